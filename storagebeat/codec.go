@@ -92,29 +92,35 @@ func leaveReasons() []haven.LeaveReason {
 // it is not complete. It fails for names that are too long and values that
 // cannot be, which are faults of the caller.
 func Encode(b Beat) ([]byte, error) {
-	r, err := encodeUnsummed(b)
-	if err == nil {
-		binary.LittleEndian.PutUint32(r[offSum:], checksum(r))
+	r := make([]byte, RecordSize)
+	ids, all := packVMs(b.VMs)
+	b.Complete = b.Complete && all
+	if err := encodeHead(r, &b, len(ids)); err != nil {
+		return nil, err
 	}
-	return r, err
+	for i, id := range ids {
+		copy(r[offVMs+16*i:], id[:])
+	}
+	binary.LittleEndian.PutUint64(r[offSequence:], b.Sequence)
+	binary.LittleEndian.PutUint32(r[offSum:], checksum(r))
+	return r, nil
 }
 
-// encodeUnsummed is Encode but for the checksum.
-func encodeUnsummed(b Beat) ([]byte, error) {
+// encodeHead writes all that comes before so many VM ids, but for the checksum.
+func encodeHead(r []byte, b *Beat, vms int) error {
 	if _, err := haven.ParseHostID(string(b.Host)); err != nil {
-		return nil, fmt.Errorf("encode beat: %w", err)
+		return fmt.Errorf("encode beat: %w", err)
 	}
 	if b.Writer != WriterAgent && b.Writer != WriterHelper {
-		return nil, fmt.Errorf("encode beat: unknown %s", b.Writer)
+		return fmt.Errorf("encode beat: unknown %s", b.Writer)
 	}
 	leave := slices.Index(leaveReasons(), b.Left)
 	if leave < 0 {
-		return nil, fmt.Errorf("encode beat: unknown leave reason %q", b.Left)
+		return fmt.Errorf("encode beat: unknown leave reason %q", b.Left)
 	}
 	if b.Interval < 0 || b.Watchdog < 0 {
-		return nil, fmt.Errorf("encode beat: interval %s and watchdog %s must not be negative", b.Interval, b.Watchdog)
+		return fmt.Errorf("encode beat: interval %s and watchdog %s must not be negative", b.Interval, b.Watchdog)
 	}
-	r := make([]byte, RecordSize)
 	copy(r, recordMagic[:])
 	binary.LittleEndian.PutUint16(r[offVersion:], recordVersion)
 	r[offWriter], r[offLeave] = byte(b.Writer), byte(leave)
@@ -126,23 +132,18 @@ func encodeUnsummed(b Beat) ([]byte, error) {
 	}
 	for i, s := range []string{string(b.Host), string(b.Boot), string(b.State), string(b.Master)} {
 		if len(s) >= nameSize {
-			return nil, fmt.Errorf("encode beat: name %q is longer than %d octets", s, nameSize-1)
+			return fmt.Errorf("encode beat: name %q is longer than %d octets", s, nameSize-1)
 		}
 		at := offNames + nameSize*i
 		r[at] = byte(len(s))
 		copy(r[at+1:], s)
 	}
-	ids, all := packVMs(b.VMs)
-	for i, id := range ids {
-		copy(r[offVMs+16*i:], id[:])
-	}
-	binary.LittleEndian.PutUint32(r[offCount:], uint32(len(ids)))
-	binary.LittleEndian.PutUint32(r[offFlags:], flagsOf(b, all))
-	binary.LittleEndian.PutUint64(r[offSequence:], b.Sequence)
-	return r, nil
+	binary.LittleEndian.PutUint32(r[offCount:], uint32(vms))
+	binary.LittleEndian.PutUint32(r[offFlags:], flagsOf(b))
+	return nil
 }
 
-func flagsOf(b Beat, all bool) uint32 {
+func flagsOf(b *Beat) uint32 {
 	var f uint32
 	if b.Isolated {
 		f |= flagIsolated
@@ -156,7 +157,7 @@ func flagsOf(b Beat, all bool) uint32 {
 	if b.Resetting {
 		f |= flagResetting
 	}
-	if b.Complete && all {
+	if b.Complete {
 		f |= flagComplete
 	}
 	return f
@@ -164,7 +165,7 @@ func flagsOf(b Beat, all bool) uint32 {
 
 // packVMs sorts the ids, drops doubles, and says whether it kept all others.
 func packVMs(vms []haven.VMID) (ids [][16]byte, all bool) {
-	all = true
+	ids, all = make([][16]byte, 0, len(vms)), true
 	for _, vm := range vms {
 		id, ok := parseUUID(string(vm))
 		if !ok {
@@ -205,13 +206,14 @@ func Decode(r []byte) (Beat, error) {
 	}
 	// A record with a right checksum that Encode would not write so was written
 	// by something else, and what it means is a guess.
-	if again, err := encodeUnsummed(b); err != nil || !sameButNewer(again, r) {
+	var head [offVMs]byte
+	if err := encodeHead(head[:], &b, len(b.VMs)); err != nil || !sameButNewer(head[:], r) || !ascending(r[offVMs:offTail], len(b.VMs)) {
 		return Beat{}, fmt.Errorf("not in canonical form: %w", ErrForeign)
 	}
 	return b, nil
 }
 
-// sameButNewer says whether a record is what this program would write, but for its
+// sameButNewer says whether a record begins with what this program would write, but for its
 // checksum and for what only a newer program writes. Every beat that is read is compared:
 // nothing is copied.
 func sameButNewer(own, r []byte) bool {
@@ -219,13 +221,23 @@ func sameButNewer(own, r []byte) bool {
 		return false
 	}
 	for _, known := range [][2]int{
-		{0, offSum}, {offCount, offNumbers + 6*8}, {offNames, offNames + 4*nameSize}, {offVMs, offTail}, {offSequence, RecordSize},
+		{0, offSum}, {offCount, offNumbers + 6*8}, {offNames, offNames + 4*nameSize},
 	} {
 		if !bytes.Equal(own[known[0]:known[1]], r[known[0]:known[1]]) {
 			return false
 		}
 	}
 	return true
+}
+
+// ascending says whether a list has so many VM ids, sorted and each once, and nothing else.
+func ascending(list []byte, vms int) bool {
+	for at := 16; at < 16*vms; at += 16 {
+		if bytes.Compare(list[at-16:at], list[at:at+16]) >= 0 {
+			return false
+		}
+	}
+	return blank(list[16*vms:])
 }
 
 func unpack(r []byte) (Beat, error) {
@@ -267,6 +279,7 @@ func unpack(r []byte) (Beat, error) {
 		Releasing:   flags&flagReleasing != 0,
 		Resetting:   flags&flagResetting != 0,
 	}
+	b.VMs = slices.Grow(b.VMs, int(count))
 	for i := range int(count) {
 		b.VMs = append(b.VMs, haven.VMID(formatUUID([16]byte(r[offVMs+16*i:]))))
 	}
@@ -305,7 +318,7 @@ func checksum(r []byte) uint32 {
 	return crc32.Update(sum, table, r[offSum+4:RecordSize])
 }
 
-func blank(r []byte) bool { return !slices.ContainsFunc(r, func(c byte) bool { return c != 0 }) }
+func blank(r []byte) bool { return bytes.Count(r, []byte{0}) == len(r) }
 
 // Claims says whose record this seems to be, sound or not: it begins as a record of
 // the store does and names a host. A write that was torn leaves as much, because

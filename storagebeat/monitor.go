@@ -106,8 +106,12 @@ func NewMonitor(cfg MonitorConfig, dev Device, content func() Beat, log *slog.Lo
 	if err := cfg.check(); err != nil {
 		return nil, fmt.Errorf("store %s: %w", cfg.Store, err)
 	}
+	var focus []haven.HostID
+	if cfg.WriteOnly {
+		focus = []haven.HostID{cfg.Self} // It reads only to learn which store this is.
+	}
 	return &Monitor{
-		cfg: cfg, dev: dev, content: content, log: log.With("store", cfg.Store),
+		focus: focus, cfg: cfg, dev: dev, content: content, log: log.With("store", cfg.Store),
 		nudge: make(chan struct{}, 1), early: make(chan struct{}, 1), mail: Mailbox{Store: cfg.Store},
 		own: Own{Boot: cfg.Boot, State: cfg.State, Incarnation: cfg.Incarnation},
 		tracker: NewTracker(TrackerConfig{
