@@ -109,6 +109,12 @@ func (inv Inventory) Find(id VMID) (VMInfo, bool) {
 	return VMInfo{}, false
 }
 
+// Equal says whether two inventories tell the same, in the same order.
+func (inv Inventory) Equal(o Inventory) bool {
+	return inv.Host == o.Host && inv.Boot == o.Boot && inv.Complete == o.Complete && inv.Why == o.Why &&
+		slices.Equal(inv.VMs, o.VMs) && slices.Equal(inv.Processes, o.Processes)
+}
+
 // Has tells whether the VM is present on the host: Yes when the VM manager or
 // the process table shows it, No only when both were read whole and neither
 // does, Unknown otherwise.

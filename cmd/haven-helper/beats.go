@@ -17,7 +17,7 @@ import (
 
 // inventories is what beats need of the VM manager.
 type inventories interface {
-	Inventory(ctx context.Context) (haven.Inventory, error)
+	Poll(ctx context.Context) (haven.Inventory, error)
 }
 
 // beats are the helper's own beats, one writer for each store.
@@ -109,7 +109,7 @@ func (b *beats) look(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, max(b.interval, time.Second))
 	defer cancel()
 	s := &seen{at: time.Now()}
-	inv, err := b.vms.Inventory(ctx)
+	inv, err := b.vms.Poll(ctx)
 	s.vms, s.complete = present(inv)
 	s.complete = s.complete && err == nil
 	b.last.Store(s)

@@ -41,6 +41,11 @@ func newWatcher(hyp Hypervisor, host haven.HostID, boot haven.BootID) *watcher {
 	return w
 }
 
+// poller is a VM manager that has a cheaper way to find that nothing changed.
+type poller interface {
+	Poll(ctx context.Context) (haven.Inventory, error)
+}
+
 // run polls until the context ends. Hints make it look at once.
 func (w *watcher) run(ctx context.Context) {
 	if w.hyp == nil {
@@ -49,8 +54,12 @@ func (w *watcher) run(ctx context.Context) {
 	}
 	tick := time.NewTicker(inventoryEvery)
 	defer tick.Stop()
+	poll := w.hyp.Inventory
+	if p, ok := w.hyp.(poller); ok {
+		poll = p.Poll
+	}
 	for {
-		w.fresh(ctx)
+		w.take(ctx, poll)
 		select {
 		case <-ctx.Done():
 			return
@@ -66,10 +75,14 @@ func (w *watcher) fresh(ctx context.Context) haven.Inventory {
 	if w.hyp == nil {
 		return haven.Inventory{Host: w.host, Boot: w.boot, Complete: true}
 	}
+	return w.take(ctx, w.hyp.Inventory)
+}
+
+func (w *watcher) take(ctx context.Context, read func(context.Context) (haven.Inventory, error)) haven.Inventory {
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
 	defer cancel()
 	begun := time.Now()
-	inv, err := w.hyp.Inventory(ctx)
+	inv, err := read(ctx)
 	if err != nil {
 		inv.Complete, inv.Why = false, err.Error()
 	}
@@ -80,13 +93,18 @@ func (w *watcher) fresh(ctx context.Context) haven.Inventory {
 	return inv
 }
 
-func (w *watcher) set(inv haven.Inventory, begun time.Time) {
-	data, err := json.Marshal(inv)
+// nameOf names plain data by its content.
+func nameOf(v any) string {
+	data, err := json.Marshal(v)
 	if err != nil {
 		panic(err) // plain strings and numbers
 	}
 	sum := sha256.Sum256(data)
-	sha := hex.EncodeToString(sum[:8])
+	return hex.EncodeToString(sum[:8])
+}
+
+func (w *watcher) set(inv haven.Inventory, begun time.Time) {
+	var err error
 	var load haven.HostLoad
 	why := ""
 	if w.hyp != nil && begun.IsZero() {
@@ -102,10 +120,10 @@ func (w *watcher) set(inv haven.Inventory, begun time.Time) {
 	if begun.Before(w.begun) {
 		return // a slower, older look
 	}
-	w.follow(inv, begun)
-	changed := sha != w.sha
-	w.latest, w.sha, w.begun, w.load, w.loadWhy = inv, sha, begun, load, why
-	if changed {
+	w.begun, w.load, w.loadWhy = begun, load, why
+	if !inv.Equal(w.latest) {
+		w.follow(inv, begun)
+		w.latest, w.sha = inv, nameOf(inv)
 		close(w.changed)
 		w.changed = make(chan struct{})
 	}
@@ -157,7 +175,7 @@ func (w *watcher) getLoad() (haven.HostLoad, string) {
 func (w *watcher) running() ([]haven.VMID, bool) {
 	inv, _, begun, _ := w.get()
 	var ids []haven.VMID
-	seen := map[haven.VMID]bool{}
+	seen := make(map[haven.VMID]bool, len(inv.VMs))
 	for _, info := range inv.VMs {
 		if info.State.Present() && !seen[info.ID] {
 			seen[info.ID] = true

@@ -2,9 +2,6 @@ package agent
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"sync"
 	"time"
 
@@ -39,12 +36,7 @@ func (o *offering) soon() {
 
 // set notes what was found, and says whether it is news.
 func (o *offering) set(found haven.HostOffers) bool {
-	data, err := json.Marshal(found)
-	if err != nil {
-		panic(err) // plain strings
-	}
-	sum := sha256.Sum256(data)
-	sha := hex.EncodeToString(sum[:8])
+	sha := nameOf(found)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	news := sha != o.sha

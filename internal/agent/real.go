@@ -154,6 +154,7 @@ func (r Real) openHost(d *Deps, closers *[]func() error) error {
 	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Host: r.Host, Boot: d.Boot, Starts: min(cfg.Restart.MaxStartsInFlight, libvirt.MostStarts), Net: netx.Real{}, Log: r.Log})
 	*closers = append(*closers, func() error { virt.Close(); return nil })
 	hyp := libvirt.Hypervisor{Client: virt, AsideDir: asideDir(cfg)}
+	var _ poller = hyp
 	d.Hypervisor, d.Stopper, d.Guests, d.Treater = hyp, hyp, hyp, hyp
 	dir := cfg.DataDir
 	if cfg.API.Socket != "" {

@@ -22,6 +22,7 @@ const crowd = 100
 type spent struct {
 	sample
 	cpu         time.Duration
+	own         int64 // octets of memory that no file backs; the children share all else with their parent
 	read, wrote int64 // octets, by the child processes: the store's, and what goes through their pipes
 }
 
@@ -57,8 +58,8 @@ func TestFootprint(t *testing.T) {
 		}
 		for _, program := range programs {
 			b, a := before[h.Name+" "+program], after[h.Name+" "+program]
-			fmt.Fprintf(&table, "%-12s %3d VMs  %3d MiB  %5.2f %% of a core  children: %6.1f MiB read and %5.1f MiB written an hour  goroutines %d, %d  descriptors %d, %d\n",
-				program, vms, a.Resident>>20, 100*(a.cpu-b.cpu).Seconds()/took.Seconds(), perHour(a.read-b.read, took), perHour(a.wrote-b.wrote, took), b.Goroutines, a.Goroutines, b.Files, a.Files)
+			fmt.Fprintf(&table, "%-12s %3d VMs  %3d MiB, %3d without the program's file  %5.2f %% of a core  children: %6.1f MiB read and %5.1f MiB written an hour  goroutines %d, %d  descriptors %d, %d\n",
+				program, vms, a.Resident>>20, a.own>>20, 100*(a.cpu-b.cpu).Seconds()/took.Seconds(), perHour(a.read-b.read, took), perHour(a.wrote-b.wrote, took), b.Goroutines, a.Goroutines, b.Files, a.Files)
 			if a.Goroutines > b.Goroutines+slack || a.Files > b.Files+slack {
 				t.Errorf("P8: %s of %s had %d goroutines and %d descriptors, and has %d and %d", program, h.Name, b.Goroutines, b.Files, a.Goroutines, a.Files)
 			}
@@ -81,8 +82,10 @@ func (g *gauge) spentBy(hosts ...*lab.Host) map[string]spent {
 		if !slices.Contains(hosts, h) {
 			continue
 		}
-		total := spent{sample: v, cpu: g.cpuOf(h, v.PID)}
+		total := spent{sample: v, cpu: g.cpuOf(h, v.PID), own: g.ownMemory(h, v.PID)}
 		for _, child := range v.Children {
+			own := g.ownMemory(h, child.PID)
+			total.own, total.Resident = total.own+own, total.Resident+own
 			r, w := g.ioOf(h, child.PID)
 			total.cpu, total.read, total.wrote = total.cpu+g.cpuOf(h, child.PID), total.read+r, total.wrote+w
 		}
@@ -110,6 +113,15 @@ func (g *gauge) cpuOf(h *lab.Host, pid int) time.Duration {
 		ticks += n
 	}
 	return time.Duration(ticks) * time.Second / 100 // USER_HZ
+}
+
+// ownMemory reads how many octets of a process are resident and not backed by a file.
+func (g *gauge) ownMemory(h *lab.Host, pid int) int64 {
+	g.t.Helper()
+	var size, resident, shared int64
+	_, err := fmt.Sscan(g.proc(h, pid, "statm"), &size, &resident, &shared)
+	g.ok(err)
+	return (resident - shared) * int64(os.Getpagesize())
 }
 
 // ioOf reads what one process read and wrote.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	lv "github.com/digitalocean/go-libvirt"
@@ -49,7 +50,8 @@ type Options struct {
 	// a start on hung storage was seen to take 9 minutes.
 	ReadHold, ControlHold time.Duration
 	// DefinitionAge is how old a definition's checksum in an inventory may be
-	// when no event called for a fresh look; 0 means 10 s. Reading one costs
+	// when no event called for a fresh look and its file cannot be seen, and how old
+	// what Poll repeats; 0 means 10 s. Reading one costs
 	// 0.4 ms of libvirtd's time, which matters when hundreds are polled.
 	DefinitionAge time.Duration
 	Net           netx.Stack
@@ -109,6 +111,7 @@ type Client struct {
 	cancel context.CancelFunc
 	hints  chan struct{}
 	procs  *scanner
+	polled atomic.Pointer[polled] // nil: the next Poll reads everything
 
 	inventory, jobs, probe, control *pool
 	// leisure is for what takes long, and what nobody's start waits for.

@@ -42,6 +42,14 @@ type definition struct {
 // could be read is there all the same. The error is not nil only when nothing
 // could be read at all.
 func (c *Client) Inventory(ctx context.Context) (haven.Inventory, error) {
+	inv, err := c.readInventory(ctx)
+	if last := c.polled.Load(); last != nil && !last.inv.Equal(inv) {
+		c.polled.Store(nil) // Poll must not tell what is known to be past.
+	}
+	return inv, err
+}
+
+func (c *Client) readInventory(ctx context.Context) (haven.Inventory, error) {
 	inv := haven.Inventory{Host: c.opts.Host, Boot: c.opts.Boot}
 	// The table of processes is read last: a domain that is shut off at this
 	// moment may still have a process, never the other way round.
@@ -211,8 +219,7 @@ const jobLimit = 500 * time.Millisecond
 // its way to another host. It is not asked again before it has answered.
 func (c *Client) describeJob(ctx context.Context, d lv.Domain, vm *haven.VMInfo) {
 	file := c.stateFile(d.Name)
-	settled := vm.State == haven.VMRunning || vm.State == haven.VMPaused && vm.Standing() != haven.StandingMoving && vm.Reason != "starting-up"
-	if settled && c.hadNoJob(d, file) {
+	if settled(vm) && c.hadNoJob(d, file) {
 		return
 	}
 	op, err := c.jobOf(ctx, d)
@@ -323,7 +330,11 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, vm *haven.VMInfo
 	from := c.defsFrom
 	c.mu.Unlock()
 	stored := c.storedAt(d.Name)
-	if !ok || def.from != from || !def.stored.Equal(stored) || time.Since(def.read) > c.opts.DefinitionAge {
+	age := c.opts.DefinitionAge
+	if !stored.IsZero() && def.read.Sub(stored) > stampGrain {
+		age *= storedLonger
+	}
+	if !ok || def.from != from || !def.stored.Equal(stored) || time.Since(def.read) > age {
 		xml, err := l.DomainGetXMLDesc(d, definitionFlags)
 		if err != nil && !fromLibvirt(err) {
 			return fmt.Errorf("read definition of %s: %w", d.Name, err)
@@ -331,20 +342,29 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, vm *haven.VMInfo
 		if err != nil {
 			return nil // The empty checksum says so.
 		}
-		def = definition{sha: DefinitionSHA([]byte(xml)), from: from, read: time.Now(), stored: stored}
-		if p, err := Parse([]byte(xml)); err == nil {
-			def.memory, def.vcpus = p.MemoryMiB, p.VCPUs
-			_, found, err := Policy([]byte(xml))
-			def.policy = found || err != nil
-		} else {
-			c.opts.Log.Warn("definition cannot be read", "vm", vm.ID, "name", d.Name, "error", err)
+		if sha := DefinitionSHA([]byte(xml)); sha != def.sha {
+			def = c.parseDefinition(vm, sha, []byte(xml))
 		}
+		def.from, def.read, def.stored = from, time.Now(), stored
 		c.mu.Lock()
 		c.defs[d.UUID] = def
 		c.mu.Unlock()
 	}
 	vm.DefinitionSHA, vm.MemoryMiB, vm.VCPUs, vm.HasPolicy = def.sha, def.memory, def.vcpus, def.policy
 	return nil
+}
+
+// storedLonger is how many times as old a definition may get whose file tells of changes.
+const storedLonger = 30
+
+func (c *Client) parseDefinition(vm *haven.VMInfo, sha string, xml []byte) definition {
+	p, err := Parse(xml)
+	if err != nil {
+		c.opts.Log.Warn("definition cannot be read", "vm", vm.ID, "name", vm.Name, "error", err)
+		return definition{sha: sha}
+	}
+	_, found, err := Policy(xml)
+	return definition{sha: sha, memory: p.MemoryMiB, vcpus: p.VCPUs, policy: found || err != nil}
 }
 
 // storedAt is when libvirt last wrote the definition to the host's own disk.

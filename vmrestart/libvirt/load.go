@@ -28,7 +28,7 @@ func (c *Client) NodeInfo(inv haven.Inventory) (haven.HostLoad, error) {
 	}
 	load := haven.HostLoad{MemoryMiB: total, MemoryFreeMiB: total, CPUs: cpus}
 	for _, vm := range inv.VMs {
-		if inv.Has(vm.ID) == haven.No {
+		if !vm.State.Present() && inv.Has(vm.ID) == haven.No {
 			continue
 		}
 		load.MemoryFreeMiB -= min(load.MemoryFreeMiB, vm.MemoryMiB)

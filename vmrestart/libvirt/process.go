@@ -24,7 +24,15 @@ import (
 type scanner struct {
 	root string
 	slot chan struct{}
-	last map[int]haven.VMID // the VM processes that the last scan found; whoever has the slot has it
+	last processTable // whoever has the slot has it
+}
+
+// processTable is what a scan found.
+type processTable struct {
+	vms map[int]haven.VMID
+	ids []haven.VMID // the same, sorted, each once
+	// all are the processes that were looked into; nil when some could not be.
+	all map[int]bool
 }
 
 func newScanner(root string) *scanner { return &scanner{root: root, slot: make(chan struct{}, 1)} }
@@ -32,6 +40,55 @@ func newScanner(root string) *scanner { return &scanner{root: root, slot: make(c
 // scan returns the UUIDs of all VM processes, sorted, each once. The scan began
 // after the call did. An error means that the list may miss some.
 func (s *scanner) scan(ctx context.Context) ([]haven.VMID, error) {
+	return s.inTurn(ctx, func() ([]haven.VMID, error) {
+		s.last.all = nil
+		pids, err := listProcesses(s.root)
+		if err != nil {
+			return nil, err
+		}
+		found, err := vmProcesses(ctx, s.root, pids, s.last.vms)
+		s.last = processTable{vms: found, ids: slices.Compact(slices.Sorted(maps.Values(found)))}
+		if err != nil {
+			return s.last.ids, err
+		}
+		if !slices.Contains(pids, 1) { // There is always a first one. Who does not see it does not see all others.
+			return s.last.ids, fmt.Errorf("read process table: %s hides processes from this one (hidepid); it needs CAP_SYS_PTRACE", s.root)
+		}
+		s.last.all = make(map[int]bool, len(pids))
+		for _, pid := range pids {
+			s.last.all[pid] = true
+		}
+		return s.last.ids, nil
+	})
+}
+
+var errChanged = errors.New("VM processes began or ended")
+
+// still says whether the last scan found these VMs, their processes are there, and none of
+// those that began since is a VM's. Only they are looked into.
+func (s *scanner) still(ctx context.Context, ids []haven.VMID) bool {
+	last, err := s.inTurn(ctx, func() ([]haven.VMID, error) {
+		pids, err := listProcesses(s.root)
+		if err != nil || s.last.all == nil {
+			return nil, errChanged
+		}
+		left := 0
+		for _, pid := range pids {
+			if s.last.vms[pid] != "" {
+				left++
+			}
+		}
+		begun, err := vmProcesses(ctx, s.root, slices.DeleteFunc(pids, func(pid int) bool { return s.last.all[pid] }), nil)
+		if err != nil || len(begun) > 0 || left < len(s.last.vms) {
+			return nil, errChanged
+		}
+		return s.last.ids, nil
+	})
+	return err == nil && slices.Equal(last, ids)
+}
+
+// inTurn reads when nobody else does, and returns when the context ends at the latest.
+func (s *scanner) inTurn(ctx context.Context, read func() ([]haven.VMID, error)) ([]haven.VMID, error) {
 	type answer struct {
 		ids []haven.VMID
 		err error
@@ -43,11 +100,7 @@ func (s *scanner) scan(ctx context.Context) ([]haven.VMID, error) {
 	}
 	answers := make(chan answer, 1)
 	go func() {
-		found, err := vmProcesses(ctx, s.root, s.last)
-		if found != nil {
-			s.last = found
-		}
-		ids := slices.Compact(slices.Sorted(maps.Values(found)))
+		ids, err := read()
 		<-s.slot
 		answers <- answer{ids, err}
 	}()
@@ -59,31 +112,47 @@ func (s *scanner) scan(ctx context.Context) ([]haven.VMID, error) {
 	}
 }
 
-// vmProcesses reads a whole process table: which process is of which VM. A process that
-// ends meanwhile is not there; one that cannot be looked into makes the table incomplete.
-// One that is ending is of the VM that it was of before.
-func vmProcesses(ctx context.Context, root string, before map[int]haven.VMID) (map[int]haven.VMID, error) {
-	entries, err := os.ReadDir(root)
+// listProcesses returns the numbers of all processes, of which there is one at least.
+func listProcesses(root string) ([]int, error) {
+	dir, err := os.Open(root)
 	if err != nil {
 		return nil, fmt.Errorf("read process table: %w", err)
 	}
-	found := map[int]haven.VMID{}
-	var blind error
-	seen := 0
-	buf := make([]byte, commandLine)
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
+	defer func() { _ = dir.Close() }()
+	names, err := dir.Readdirnames(0)
+	if err != nil {
+		return nil, fmt.Errorf("read process table: %w", err)
+	}
+	pids := make([]int, 0, len(names))
+	for _, name := range names {
+		if pid, err := strconv.Atoi(name); err == nil {
+			pids = append(pids, pid)
 		}
-		seen++
-		id, err := vmOf(filepath.Join(root, e.Name()), buf)
+	}
+	if len(pids) == 0 {
+		return nil, fmt.Errorf("read process table: %s shows no process at all", root)
+	}
+	return pids, nil
+}
+
+// vmProcesses finds out which of some processes is of which VM. A process that
+// ends meanwhile is not there; one that cannot be looked into makes the table incomplete.
+// One that is ending is of the VM that it was of before.
+func vmProcesses(ctx context.Context, root string, pids []int, before map[int]haven.VMID) (found map[int]haven.VMID, blind error) {
+	found = map[int]haven.VMID{}
+	if len(pids) == 0 {
+		return found, nil
+	}
+	buf := make([]byte, commandLine)
+	for _, pid := range pids {
+		dir := filepath.Join(root, strconv.Itoa(pid))
+		id, err := vmOf(dir, buf)
 		for n := 0; mayBeVM(err) && before[pid] == "" && n < looksAgain; n++ {
 			select {
 			case <-ctx.Done():
 			case <-time.After(lookAgainAfter << n):
 			}
-			id, err = vmOf(filepath.Join(root, e.Name()), buf)
+			id, err = vmOf(dir, buf)
 		}
 		if ending := (*endingError)(nil); errors.As(err, &ending) {
 			if id = before[pid]; id != "" || !mayBeVM(err) {
@@ -96,13 +165,6 @@ func vmProcesses(ctx context.Context, root string, before map[int]haven.VMID) (m
 		case id != "":
 			found[pid] = id
 		}
-	}
-	switch {
-	case seen == 0:
-		return nil, fmt.Errorf("read process table: %s shows no process at all", root)
-	case !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == "1" }) && blind == nil:
-		// There is always a first one. Who does not see it does not see all others.
-		blind = fmt.Errorf("read process table: %s hides processes from this one (hidepid); it needs CAP_SYS_PTRACE", root)
 	}
 	return found, blind
 }

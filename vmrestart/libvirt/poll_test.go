@@ -1,0 +1,79 @@
+package libvirt
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	lv "github.com/digitalocean/go-libvirt"
+)
+
+const procListActive = 37
+
+// TestPoll guards P1 and P5: an inventory is repeated only while nothing speaks against it.
+func TestPoll(t *testing.T) {
+	touch := func(t *testing.T, dir string, ago time.Duration) {
+		t.Helper()
+		if err := os.Chtimes(dir, time.Time{}, time.Now().Add(-ago)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, tt := range []struct {
+		name     string
+		repeated bool
+		change   func(*testing.T, *fakeLibvirtd, *Client)
+	}{
+		{"nothing", true, func(*testing.T, *fakeLibvirtd, *Client) {}},
+		{"some process begins", true, func(t *testing.T, _ *fakeLibvirtd, c *Client) { addProcess(t, c.opts.ProcRoot, 7, "cron\x00") }},
+		{"a VM's process begins", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) {
+			addProcess(t, c.opts.ProcRoot, 7, "qemu\x00-uuid\x00"+string(vmNumber(2))+"\x00")
+		}},
+		{"a VM's process begins, and another scan finds it", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) {
+			addProcess(t, c.opts.ProcRoot, 7, "qemu\x00-uuid\x00"+string(vmNumber(2))+"\x00")
+			if _, err := c.Gone(t.Context(), vmNumber(1)); err != nil {
+				t.Fatal(err)
+			}
+		}},
+		{"a VM's process ends", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) {
+			if err := os.RemoveAll(filepath.Join(c.opts.ProcRoot, "100")); err != nil {
+				t.Fatal(err)
+			}
+		}},
+		{"another domain is active", false, func(_ *testing.T, f *fakeLibvirtd, _ *Client) { f.activeIs(8) }},
+		{"libvirtd does not tell", false, func(_ *testing.T, f *fakeLibvirtd, _ *Client) { f.fail(procListActive, lv.ErrInternalError, "no") }},
+		{"an event", false, func(_ *testing.T, _ *fakeLibvirtd, c *Client) { c.hint() }},
+		{"a state is written", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) { touch(t, c.opts.StateDir, time.Minute) }},
+		{"a definition is written", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) { touch(t, c.opts.ConfigDir, time.Minute) }},
+		{"it is old", false, func(_ *testing.T, _ *fakeLibvirtd, c *Client) { c.polled.Load().at = time.Now().Add(-2 * time.Hour) }},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			f := newFake(t, running(1))
+			f.activeIs(7)
+			c := newClient(t, f, func(o *Options) {
+				o.ProcRoot, o.StateDir, o.ConfigDir, o.DefinitionAge = fakeProc(t, vmNumber(1)), t.TempDir(), t.TempDir(), time.Hour
+				for _, dir := range []string{o.StateDir, o.ConfigDir, o.SaveDir} {
+					touch(t, dir, time.Hour)
+				}
+			})
+			poll := func() int {
+				if inv, err := c.Poll(t.Context()); err != nil || !inv.Complete || len(inv.VMs) != 1 {
+					t.Fatalf("%+v, %v", inv, err)
+				}
+				return f.count(procList)
+			}
+			before := poll()
+			tt.change(t, f, c)
+			if repeated := poll() == before; repeated != tt.repeated {
+				t.Errorf("repeated: %t", repeated)
+			}
+		})
+	}
+}
+
+// activeIs has the fake name one active domain.
+func (f *fakeLibvirtd) activeIs(number uint32) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.more = map[uint32]func([]byte) []byte{procListActive: func([]byte) []byte { return put32(put32(nil, 1), number) }}
+}
