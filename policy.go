@@ -389,18 +389,28 @@ type EffectivePolicy struct {
 // is no reason to refuse a policy. The result shares no memory with either. For
 // Isolation and StorageLost the default is no word: the host's configuration counts.
 func MergePolicies(metadata, ledger Policy) EffectivePolicy {
-	e := EffectivePolicy{From: make(map[string]PolicySource, 10)}
-	from := func(field string, inLedger, inMetadata bool) (src *Policy) {
+	from := make(map[string]PolicySource, 10)
+	return EffectivePolicy{merge(metadata, ledger, func(field string, src PolicySource) { from[field] = src }), from}
+}
+
+// MergedPolicy is [MergePolicies] for who decides about thousands of VMs, and does not ask
+// where each field comes from.
+func MergedPolicy(metadata, ledger Policy) Policy {
+	return merge(metadata, ledger, func(string, PolicySource) {})
+}
+
+func merge(metadata, ledger Policy, note func(field string, src PolicySource)) (e Policy) {
+	from := func(field string, inLedger, inMetadata bool) Policy {
 		switch {
 		case inLedger:
-			e.From[field] = PolicyLedger
-			return &ledger
+			note(field, PolicyLedger)
+			return ledger
 		case inMetadata:
-			e.From[field] = PolicyMetadata
-			return &metadata
+			note(field, PolicyMetadata)
+			return metadata
 		}
-		e.From[field] = PolicyDefault
-		return &Policy{}
+		note(field, PolicyDefault)
+		return Policy{}
 	}
 	m, l := &metadata, &ledger
 	e.Priority = cmp.Or(from("priority", l.Priority != "", m.Priority != "").Priority, DefaultPriority)

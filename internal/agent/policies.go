@@ -103,7 +103,7 @@ func (a *Agent) viewVM(name string) (any, error) {
 		if known == nil {
 			known = &ledger.VM{ID: vm.VM}
 		}
-		out.Policy, out.Needs = s.PolicyOf(known), known.Facts.Needs
+		out.Policy, out.Needs = s.ExplainPolicy(known), known.Facts.Needs
 		if w := s.Wishes[vm.VM]; w != nil {
 			out.Wish = &client.VMWish{Protect: w.Protect, Policy: w.Policy, By: w.By, At: w.At}
 		}

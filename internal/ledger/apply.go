@@ -241,23 +241,6 @@ func (s *State) present(host haven.HostID, boot haven.BootID) error {
 	return nil
 }
 
-// covered checks that every host that may have a VM said that it does not,
-// in its present boot; except is a host whose word is not needed.
-func (s *State) covered(absent []Absence, except haven.HostID) error {
-	for _, id := range s.MayHave() {
-		if id == except {
-			continue
-		}
-		said := slices.ContainsFunc(absent, func(a Absence) bool {
-			return a.Host == id && a.Boot == s.Hosts[id].Boot
-		})
-		if !said {
-			return reject("host %s has not said that it does not have the VM", id)
-		}
-	}
-	return nil
-}
-
 func (c ProtectVM) apply(s *State, _ Position) error {
 	if err := s.present(c.Host, c.Boot); err != nil {
 		return err
@@ -359,7 +342,7 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	if vm.arrives(c) {
 		err = s.sourceLeft(vm, c.Absent)
 	} else {
-		err = s.covered(c.Absent, c.Host)
+		err = s.covered(c.Absent, Roll{}, c.Host)
 	}
 	if err != nil {
 		return err
@@ -434,7 +417,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	if err := s.orderFits(vm, o, at); err != nil {
 		return err
 	}
-	if err := s.covered(c.Absent, ""); err != nil {
+	if err := s.covered(c.Absent, c.Roll, ""); err != nil {
 		return err
 	}
 	if err := s.notAtTarget(vm, c.Absent); err != nil {
@@ -449,7 +432,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	if vm.Migrating = false; !betweenTries(vm.Hold) {
 		vm.Hold = haven.Hold{}
 	}
-	vm.Order = &OrderRecord{Order: o, CommittedAt: c.At, Absent: c.Absent}
+	vm.Order = &OrderRecord{Order: o, CommittedAt: c.At, Absent: c.Absent, Roll: c.Roll}
 	return nil
 }
 

@@ -160,7 +160,9 @@ type HoldVM struct {
 type CommitOrder struct {
 	Order  haven.Order `json:"order"`
 	Absent []Absence   `json:"absent"`
-	At     time.Time   `json:"at"`
+	// Roll stands for the word of all hosts that Absent does not name; see [State.Fold].
+	Roll Roll      `json:"roll,omitzero" level:"2"`
+	At   time.Time `json:"at"`
 }
 
 // ReportOrder records what became of an order.

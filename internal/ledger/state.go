@@ -242,6 +242,8 @@ type OrderRecord struct {
 	Detail      string            `json:"detail,omitempty"`
 	// Absent lists who said, before the commit, that it does not have the VM.
 	Absent []Absence `json:"absent,omitempty"`
+	// Roll stands for those of them that are not listed.
+	Roll Roll `json:"roll,omitzero" level:"2"`
 }
 
 // Absence is one host's word that it does not have a VM.
@@ -372,13 +374,20 @@ func (s *State) OpenIncidents() []*Incident {
 // MayHave returns the hosts whose word is needed before a VM is started: every
 // registered hypervisor whose boot is not proved dead or off, and which was not released
 // by name after a restore (P1).
-func (s *State) MayHave() []haven.HostID {
-	var ids []haven.HostID
-	for _, id := range s.HostIDs() {
-		if h := s.Hosts[id]; h.Role != haven.RoleWitness && !h.Over() && !s.released(h) {
+func (s *State) MayHave() []haven.HostID { return s.hostsThat(s.mayHave) }
+
+func (s *State) mayHave(h *Host) bool {
+	return h.Role != haven.RoleWitness && !h.Over() && !s.released(h)
+}
+
+// hostsThat lists the hosts of which something is so, sorted.
+func (s *State) hostsThat(are func(*Host) bool) (ids []haven.HostID) {
+	for id, h := range s.Hosts {
+		if are(h) {
 			ids = append(ids, id)
 		}
 	}
+	slices.Sort(ids)
 	return ids
 }
 
@@ -386,12 +395,5 @@ func (s *State) MayHave() []haven.HostID {
 // generation was raised, nor are proved dead or off, nor released by name. While
 // there is one, nothing is started.
 func (s *State) AwaitedHosts() []haven.HostID {
-	var ids []haven.HostID
-	for _, id := range s.HostIDs() {
-		h := s.Hosts[id]
-		if h.Generation != s.Generation && !h.Over() && h.Released == "" {
-			ids = append(ids, id)
-		}
-	}
-	return ids
+	return s.hostsThat(func(h *Host) bool { return h.Generation != s.Generation && !h.Over() && h.Released == "" })
 }

@@ -139,29 +139,42 @@ func (s *State) OptedOut(id haven.VMID) bool {
 // those of its definition, and these before the defaults. One that can run on its
 // host only is allowed no other, whatever was said. One that is not to be protected,
 // and is still in the ledger, is not started.
-func (s *State) PolicyOf(vm *VM) haven.EffectivePolicy {
+func (s *State) PolicyOf(vm *VM) haven.Policy {
 	return s.policyOf(vm, len(vm.Facts.Obstacles) > 0)
 }
 
 // PolicyOfMove is what counts for a VM that is moved while it runs: what travels with it
 // does not tie it to its host.
-func (s *State) PolicyOfMove(vm *VM) haven.EffectivePolicy {
+func (s *State) PolicyOfMove(vm *VM) haven.Policy {
 	return s.policyOf(vm, slices.ContainsFunc(vm.Facts.Obstacles, func(o haven.Obstacle) bool { return !o.Travels() }))
 }
 
-func (s *State) policyOf(vm *VM, tied bool) haven.EffectivePolicy {
-	var said haven.Policy
-	if w := s.Wishes[vm.ID]; w != nil {
-		said = w.Policy
-	}
-	e := haven.MergePolicies(vm.Facts.Policy, said)
+func (s *State) policyOf(vm *VM, tied bool) haven.Policy {
+	p := haven.MergedPolicy(vm.Facts.Policy, s.wished(vm.ID))
 	if tied {
-		e.AllowedHosts, e.PreferredHosts = []haven.HostID{vm.Owner}, nil
-		e.From["allowed_hosts"], e.From["preferred_hosts"] = haven.PolicyObstacle, haven.PolicyObstacle
+		p.AllowedHosts, p.PreferredHosts = []haven.HostID{vm.Owner}, nil
 	}
 	if s.OptedOut(vm.ID) {
-		e.Priority = haven.PriorityOff
-		e.From["priority"] = haven.PolicyLedger
+		p.Priority = haven.PriorityOff
 	}
-	return e
+	return p
+}
+
+func (s *State) wished(id haven.VMID) haven.Policy {
+	if w := s.Wishes[id]; w != nil {
+		return w.Policy
+	}
+	return haven.Policy{}
+}
+
+// ExplainPolicy is [State.PolicyOf] with where each field comes from (P9).
+func (s *State) ExplainPolicy(vm *VM) haven.EffectivePolicy {
+	from := haven.MergePolicies(vm.Facts.Policy, s.wished(vm.ID)).From
+	if len(vm.Facts.Obstacles) > 0 {
+		from["allowed_hosts"], from["preferred_hosts"] = haven.PolicyObstacle, haven.PolicyObstacle
+	}
+	if s.OptedOut(vm.ID) {
+		from["priority"] = haven.PolicyLedger
+	}
+	return haven.EffectivePolicy{Policy: s.PolicyOf(vm), From: from}
 }

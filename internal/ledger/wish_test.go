@@ -150,16 +150,16 @@ func TestWishesAreChecked(t *testing.T) {
 func TestPolicyOf(t *testing.T) {
 	s := New("c")
 	vm := &VM{ID: vm1, Owner: "a", Facts: haven.VMFacts{Policy: haven.Policy{AllowedHosts: []haven.HostID{"b", "c"}, PreferredHosts: []haven.HostID{"b"}}}}
-	if e := s.PolicyOf(vm); len(e.AllowedHosts) != 2 || e.From["allowed_hosts"] != haven.PolicyMetadata {
+	if e := s.ExplainPolicy(vm); len(e.AllowedHosts) != 2 || e.From["allowed_hosts"] != haven.PolicyMetadata {
 		t.Errorf("without an obstacle: %+v", e)
 	}
 	vm.Facts.Obstacles = []haven.Obstacle{{Reason: haven.ObstacleHostDevice}}
-	if e := s.PolicyOf(vm); !reflect.DeepEqual(e.AllowedHosts, []haven.HostID{"a"}) || len(e.PreferredHosts) != 0 || e.From["allowed_hosts"] != haven.PolicyObstacle {
+	if e := s.ExplainPolicy(vm); !reflect.DeepEqual(e.AllowedHosts, []haven.HostID{"a"}) || len(e.PreferredHosts) != 0 || e.From["allowed_hosts"] != haven.PolicyObstacle {
 		t.Errorf("with one: %+v", e)
 	}
 	no := false
 	s.Wishes = map[haven.VMID]*Wish{vm1: {Protect: &no, Policy: haven.Policy{Priority: haven.PriorityHigh}}}
-	if e := s.PolicyOf(vm); e.Priority != haven.PriorityOff {
+	if e := s.ExplainPolicy(vm); e.Priority != haven.PriorityOff {
 		t.Errorf("not to be protected: priority %s", e.Priority)
 	}
 }

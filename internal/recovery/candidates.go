@@ -24,7 +24,7 @@ func wantedLive(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
 	return describe(vm, s.PolicyOfMove(vm), cfg, left)
 }
 
-func describe(vm *ledger.VM, policy haven.EffectivePolicy, cfg Config, obstacles []haven.Obstacle) vmrestart.PlanVM {
+func describe(vm *ledger.VM, policy haven.Policy, cfg Config, obstacles []haven.Obstacle) vmrestart.PlanVM {
 	needs := vm.Facts.Needs
 	p := vmrestart.PlanVM{
 		ID: vm.ID, Name: vm.Name, MemoryMiB: vm.MemoryMiB, OverheadMiB: cfg.OverheadMiB, VCPUs: vm.VCPUs,

@@ -43,14 +43,15 @@ const (
 
 // examined is what hosts said of disks.
 type examined struct {
-	wanted []wantedDisk // in this step, by path
-	seen   map[haven.HostID]map[string]diskSight
+	wanted  []wantedDisk // in this step, by path
+	samples []wantedDisk // the first of them in each directory
+	seen    map[haven.HostID]map[string]diskSight
 }
 
 // wantedDisk is a disk of a VM that needs a host, or may need one soon.
 type wantedDisk struct {
-	path string
-	now  bool // its VM waits for a host
+	path, dir string
+	now       bool // its VM waits for a host
 }
 
 type diskSight struct {
@@ -62,6 +63,7 @@ type diskSight struct {
 // for a host, and of those whose host is in trouble.
 func (m *Machine) examine(s *ledger.State) {
 	m.exam.wanted = m.wantedDisks(s)
+	m.exam.samples = samplesOf(m.exam.wanted)
 	for host, seen := range m.exam.seen {
 		for disk, sight := range seen {
 			if m.now.Sub(sight.at) > examineKept {
@@ -119,21 +121,45 @@ func (m *Machine) wantedDisks(s *ledger.State) []wantedDisk {
 	}
 	wanted := make([]wantedDisk, 0, len(now))
 	for disk, waits := range now {
-		wanted = append(wanted, wantedDisk{disk, waits})
+		wanted = append(wanted, wantedDisk{disk, path.Dir(disk), waits})
 	}
 	slices.SortFunc(wanted, func(a, b wantedDisk) int { return strings.Compare(a.path, b.path) })
 	return wanted
+}
+
+func samplesOf(wanted []wantedDisk) (samples []wantedDisk) {
+	dirs := map[string]bool{}
+	for _, d := range wanted {
+		if !dirs[d.dir] {
+			dirs[d.dir], samples = true, append(samples, d)
+		}
+	}
+	return samples
+}
+
+// lacksAny says whether a host said of any disk that it cannot read it. Few do, and of the
+// others no more has to be found out for each of thousands of disks.
+func (e *examined) lacksAny(host haven.HostID) bool {
+	for _, sight := range e.seen[host] {
+		if sight.readable == haven.No {
+			return true
+		}
+	}
+	return false
 }
 
 // unexamined lists what a host is to be asked about next.
 func (m *Machine) unexamined(host haven.HostID, sample bool) (disks []string) {
 	seen := m.exam.seen[host]
 	first := map[string]haven.Tri{} // by directory
-	for _, d := range m.exam.wanted {
+	wanted := m.exam.wanted
+	if sample && !m.exam.lacksAny(host) {
+		wanted = m.exam.samples
+	}
+	for _, d := range wanted {
 		sight, known := seen[d.path]
-		dir := path.Dir(d.path)
-		if said, sampled := first[dir]; !sampled {
-			first[dir] = sight.readable
+		if said, sampled := first[d.dir]; !sampled {
+			first[d.dir] = sight.readable
 		} else if sample && said != haven.No {
 			continue
 		}
@@ -182,6 +208,9 @@ func (m *Machine) withDisks(s *ledger.State, vms []vmrestart.PlanVM, hosts []vmr
 // it said it cannot read. What it did not tell keeps no VM away: the host looks
 // again right before it starts one.
 func (m *Machine) disksAt(host haven.HostID) vmrestart.Offer {
+	if !m.exam.lacksAny(host) {
+		return vmrestart.Offer{}
+	}
 	seen := m.exam.seen[host]
 	var there []string
 	for _, d := range m.exam.wanted {

@@ -496,7 +496,7 @@ func (m *Machine) settle(s *ledger.State, in *ledger.Incident) {
 		case vm.Phase == ledger.PhaseOwned:
 			running++
 		case vm.Incident != in.ID || vm.Desired != ledger.DesiredRunning: // it is another incident's, or nobody's
-		case vm.Phase == ledger.PhaseFreed && m.policy(s, vm).Priority == haven.PriorityOff: // nobody starts it
+		case vm.Phase == ledger.PhaseFreed && s.PolicyOf(vm).Priority == haven.PriorityOff: // nobody starts it
 		case vm.Migrating && vm.MayBeOutside(): // its hold says so; that may last, and is not about the host
 		case vm.Phase == ledger.PhaseFreed:
 			waiting++

@@ -498,11 +498,7 @@ func (m *Machine) forget(s *ledger.State) {
 			delete(m.tries, id)
 		}
 	}
-	for id := range m.sent {
-		if !m.orderIsOut(s, id) {
-			delete(m.sent, id)
-		}
-	}
+	maps.DeleteFunc(m.sent, func(_ haven.OrderID, at time.Time) bool { return m.now.Sub(at) >= sendEvery })
 	for id := range m.blocked {
 		if in := s.Incidents[id]; in == nil || !in.Open() {
 			delete(m.blocked, id)
@@ -536,15 +532,6 @@ func (m *Machine) forget(s *ledger.State) {
 			delete(m.fetched, key)
 		}
 	}
-}
-
-func (m *Machine) orderIsOut(s *ledger.State, id haven.OrderID) bool {
-	for _, vm := range s.VMs {
-		if vm.Phase == ledger.PhaseOrdered && vm.Order.ID == id {
-			return true
-		}
-	}
-	return false
 }
 
 func (m *Machine) propose(c ...ledger.Command) { m.out.Commands = append(m.out.Commands, c...) }

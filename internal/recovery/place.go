@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -11,51 +12,102 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
+// queued is a VM that may be given to a host now, and on whose word.
+type queued struct {
+	vm     *ledger.VM
+	turn   vmrestart.Turn
+	absent []ledger.Absence
+}
+
+// planAtOnce is how many VMs are planned together: those of dozens of hosts. After a power
+// cut of a large room a plan for all would take seconds, and a few of them are started by it.
+const planAtOnce = 1024
+
 // place finds hosts for the VMs that nobody may run.
 func (m *Machine) place(s *ledger.State) {
-	var vms []vmrestart.PlanVM
-	absences := map[haven.VMID][]ledger.Absence{}
-	turns := map[haven.VMID]vmrestart.Turn{}
+	var queue []queued
 	for _, turn := range m.turns(s) {
 		vm := s.VMs[turn.VM]
-		absent, ok := m.ready(s, vm, turn)
-		if !ok || m.mateMoves(s, vm) {
-			continue
+		if absent, ok := m.ready(s, vm, turn); ok && !m.mateMoves(s, vm) {
+			queue = append(queue, queued{vm, turn, absent})
 		}
-		absences[vm.ID], turns[vm.ID] = absent, turn
-		want := m.wanted(s, vm)
-		want.Priority = turn.Priority
-		vms = append(vms, want)
 	}
-	if len(vms) == 0 {
+	if len(queue) > planAtOnce && m.startsLeft(s) == 0 {
+		m.wake(200 * time.Millisecond)
 		return
+	}
+	// Those behind have their turn in this step only if nobody before them takes any room.
+	for taken := false; len(queue) > 0 && !taken; {
+		var head []queued
+		head, queue = headOf(s, queue, planAtOnce)
+		taken = m.placeTogether(s, head)
+	}
+}
+
+// headOf takes the first n of a queue, by priority, and all that are strictly kept together
+// with one of them: a host must have room for such a group as a whole.
+func headOf(s *ledger.State, queue []queued, n int) (head, rest []queued) {
+	if len(queue) <= n {
+		return queue, nil
+	}
+	slices.SortStableFunc(queue, func(a, b queued) int { return cmp.Compare(a.turn.Priority.Rank(), b.turn.Priority.Rank()) })
+	head, rest = slices.Clone(queue[:n]), queue[n:]
+	groups := map[vmrestart.PlanGroup]bool{}
+	for looked, known := 0, 0; ; known = len(groups) {
+		for ; looked < len(head); looked++ {
+			for _, g := range keptTogether(s, head[looked].vm) {
+				groups[g] = true
+			}
+		}
+		if len(groups) == known {
+			return head, rest
+		}
+		rest = slices.DeleteFunc(rest, func(q queued) bool {
+			mate := slices.ContainsFunc(keptTogether(s, q.vm), func(g vmrestart.PlanGroup) bool { return groups[g] })
+			if mate {
+				head = append(head, q)
+			}
+			return mate
+		})
+	}
+}
+
+// keptTogether are the groups of a VM whose members must be on one host.
+func keptTogether(s *ledger.State, vm *ledger.VM) []vmrestart.PlanGroup {
+	return slices.DeleteFunc(groupsOf(s, vm), func(g vmrestart.PlanGroup) bool { return g.Apart || !g.Strict })
+}
+
+// placeTogether makes one plan for some VMs, and orders as many as may be started now. It says
+// whether there is room for any of them.
+func (m *Machine) placeTogether(s *ledger.State, queue []queued) (taken bool) {
+	vms, byID := make([]vmrestart.PlanVM, len(queue)), make(map[haven.VMID]queued, len(queue))
+	for i, q := range queue {
+		vms[i], byID[q.vm.ID] = m.wanted(s, q.vm), q
+		vms[i].Priority = q.turn.Priority
 	}
 	left := m.startsLeft(s)
 	hosts := asMoved(s, Candidates(s, m.in, m.cfg), m.out.Commands)
 	for _, p := range vmrestart.Plan(vms, m.withDisks(s, vms, hosts), m.cfg.Limits) {
-		vm := s.VMs[p.VM]
-		if p.Host != "" {
-			if left--; left < 0 {
-				m.wake(200 * time.Millisecond)
-				continue
-			}
-		}
-		if p.Host == "" {
-			if p.Hold != "" {
-				m.holdVM(vm, haven.Hold{Reason: p.Hold, Detail: p.Why})
-			}
-			m.wake(200 * time.Millisecond)
+		q := byID[p.VM]
+		taken = taken || p.Hold == ""
+		if p.Host != "" && left > 0 {
+			left--
+			m.unawaited(s, q.vm, q.turn)
+			m.order(s, q.vm, p, q.absent)
 			continue
 		}
-		m.unawaited(s, vm, turns[p.VM])
-		m.order(s, vm, p, absences[p.VM])
+		if p.Host == "" && p.Hold != "" {
+			m.holdVM(q.vm, haven.Hold{Reason: p.Hold, Detail: p.Why})
+		}
+		m.wake(200 * time.Millisecond)
 	}
+	return taken
 }
 
 // mateMoves says whether a VM waits because one that it is strictly kept together with is
 // between two hosts: where it will be is not known before it is there.
 func (m *Machine) mateMoves(s *ledger.State, vm *ledger.VM) bool {
-	mine := slices.DeleteFunc(groupsOf(s, vm), func(g vmrestart.PlanGroup) bool { return g.Apart || !g.Strict })
+	mine := keptTogether(s, vm)
 	if len(mine) == 0 {
 		return false
 	}
@@ -77,7 +129,7 @@ func (m *Machine) mateMoves(s *ledger.State, vm *ledger.VM) bool {
 // wanted describes a VM that is to be started now.
 func (m *Machine) wanted(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
 	want := Wanted(s, vm, m.cfg)
-	if nextTryOf(vm, *m.policy(s, vm).RestartsInPlace, m.now).inPlace {
+	if nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, m.now).inPlace {
 		want.Preferred = []haven.HostID{vm.Owner}
 	} else {
 		want.Failed = m.failures(vm)
@@ -122,7 +174,7 @@ func (m *Machine) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bool 
 	if m.homeComes(s, vm) {
 		return false
 	}
-	next := nextTryOf(vm, *m.policy(s, vm).RestartsInPlace, m.now)
+	next := nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, m.now)
 	if next.spent != "" || vm.GaveUp != nil {
 		m.giveUp(vm, next.spent)
 		return false
@@ -235,7 +287,8 @@ func (m *Machine) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement, a
 		Target: h.ID, TargetBoot: h.Boot, TargetState: h.State, Term: m.in.Term,
 		DefinitionSHA: vm.Definition.SHA, MemoryMiB: vm.MemoryMiB,
 	}
-	m.propose(ledger.CommitOrder{Order: o, Absent: absent, At: m.now})
+	listed, roll := s.Fold(vm, absent)
+	m.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, At: m.now})
 	m.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s goes to %s: %s", vm.Name, h.ID, p.Why)})
 	m.wake(time.Millisecond)
 }

@@ -3,6 +3,7 @@ package recovery
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -56,14 +57,15 @@ func (m *Machine) protect(s *ledger.State) {
 	for _, id := range m.vmIDs {
 		m.unprotect(s, s.VMs[id])
 	}
+	fetching := m.fetching()
 	for _, host := range m.hostIDs {
 		view := m.in.Hosts[host]
 		if !view.Connected {
 			continue
 		}
 		for _, info := range view.Inventory.VMs {
-			if m.wantsFetch(s, host, info) {
-				m.fetch(s, host, info)
+			if m.wantsFetch(s, host, info) && fetching[host] < fetchesPerHost && m.fetch(s, host, info) {
+				fetching[host]++
 			}
 		}
 	}
@@ -139,29 +141,30 @@ const (
 	readAgain  = 50 * time.Second
 )
 
-func (m *Machine) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) {
+// fetch asks for a definition, and says whether it did.
+func (m *Machine) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
 	act, again := Fetch{Host: host, VM: info.ID}, fetchAgain
 	if vm := s.VMs[info.ID]; vm != nil && vm.Definition.SHA == info.DefinitionSHA && !s.Claimable(vm) {
 		again = readAgain
 	}
 	tried := act.Key() + info.DefinitionSHA
-	if at, ok := m.fetched[tried]; ok && m.now.Sub(at) < again {
-		return
+	if at, ok := m.fetched[tried]; ok && m.now.Sub(at) < again || !m.begin(act) {
+		return false
 	}
-	flying := 0
-	for key := range m.flying {
-		if len(key) > len("fetch/") && key[:len("fetch/")] == "fetch/" && hasHost(key, host) {
-			flying++
-		}
-	}
-	if flying < fetchesPerHost && m.begin(act) {
-		m.fetched[tried] = m.now
-	}
+	m.fetched[tried] = m.now
+	return true
 }
 
-func hasHost(key string, host haven.HostID) bool {
-	prefix := "fetch/" + string(host) + "/"
-	return len(key) > len(prefix) && key[:len(prefix)] == prefix
+// fetching counts the definitions that each host is being asked for.
+func (m *Machine) fetching() map[haven.HostID]int {
+	count := map[haven.HostID]int{}
+	for key := range m.flying {
+		if rest, ok := strings.CutPrefix(key, "fetch/"); ok {
+			host, _, _ := strings.Cut(rest, "/")
+			count[haven.HostID(host)]++
+		}
+	}
+	return count
 }
 
 // protected takes in a definition. A VM is protected only from the moment the

@@ -23,19 +23,24 @@ const MaxAwaited = 256
 // soon have none. In quiet times that is nothing. How long a VM has run tells a delay,
 // and is asked of each VM that is waited for.
 func Awaited(s *ledger.State) map[haven.HostID][]Condition {
-	var vms []vmrestart.WaveVM
-	waiting := false
+	waits := map[haven.VMID][]haven.StartAfter{}
 	for id, vm := range s.VMs {
-		w := vmrestart.WaveVM{ID: id, Name: vm.Name, Phase: vmrestart.WaveRunning}
-		h := s.Hosts[vm.Owner]
-		if vm.Desired == ledger.DesiredRunning && (vm.Phase == ledger.PhaseFreed || h != nil && h.Incident != "") {
-			w.Phase, w.After = vmrestart.WaveQueued, s.PolicyOf(vm).StartAfter
-			waiting = waiting || len(w.After) > 0
+		if h := s.Hosts[vm.Owner]; vm.Desired == ledger.DesiredRunning && (vm.Phase == ledger.PhaseFreed || h != nil && h.Incident != "") {
+			if after := s.PolicyOf(vm).StartAfter; len(after) > 0 {
+				waits[id] = after
+			}
+		}
+	}
+	if len(waits) == 0 {
+		return nil
+	}
+	vms := make([]vmrestart.WaveVM, 0, len(s.VMs))
+	for id, vm := range s.VMs {
+		w := vmrestart.WaveVM{ID: id, Name: vm.Name, Phase: vmrestart.WaveRunning, After: waits[id]}
+		if w.After != nil {
+			w.Phase = vmrestart.WaveQueued
 		}
 		vms = append(vms, w)
-	}
-	if !waiting {
-		return nil
 	}
 	all := map[haven.HostID][]Condition{}
 	for id, conditions := range vmrestart.Awaited(vms) {

@@ -90,13 +90,13 @@ func (m *Machine) respond(s *ledger.State, h *ledger.Host, in *ledger.Incident, 
 
 // boundTo says whether Haven would not start a VM on any other host. Then it is not
 // stopped so that it can be started there.
-func boundTo(owner haven.HostID, policy haven.EffectivePolicy) bool {
+func boundTo(owner haven.HostID, policy haven.Policy) bool {
 	return policy.Priority == haven.PriorityOff || len(policy.AllowedHosts) == 1 && policy.AllowedHosts[0] == owner
 }
 
 // onIsolation is what a VM's policy says for an isolated host; nothing leaves it to the
 // host's configuration.
-func onIsolation(owner haven.HostID, policy haven.EffectivePolicy) haven.IsolationPolicy {
+func onIsolation(owner haven.HostID, policy haven.Policy) haven.IsolationPolicy {
 	if policy.Isolation == "" && boundTo(owner, policy) {
 		return haven.IsolationLeave
 	}

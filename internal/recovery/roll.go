@@ -20,20 +20,8 @@ type roll struct {
 	some   map[haven.VMID]bool
 	// awaited is what is missing for a VM that was freed at freed, and so for those
 	// that were freed later.
-	awaited  *words
-	freed    time.Time
-	policies map[haven.VMID]haven.EffectivePolicy
-}
-
-// policy is what counts for a VM, found out once in a step.
-func (m *Machine) policy(s *ledger.State, vm *ledger.VM) haven.EffectivePolicy {
-	r := m.callRoll(s)
-	p, known := r.policies[vm.ID]
-	if !known {
-		p = s.PolicyOf(vm)
-		r.policies[vm.ID] = p
-	}
-	return p
+	awaited *words
+	freed   time.Time
 }
 
 // callRoll looks at the answers of all hosts, once in a step.
@@ -42,7 +30,7 @@ func (m *Machine) callRoll(s *ledger.State) *roll {
 	if r.taken {
 		return r
 	}
-	*r = roll{taken: true, hosts: s.MayHave(), held: generation(s), since: m.now, some: map[haven.VMID]bool{}, policies: map[haven.VMID]haven.EffectivePolicy{}}
+	*r = roll{taken: true, hosts: s.MayHave(), held: generation(s), since: m.now, some: map[haven.VMID]bool{}}
 	for _, host := range m.hostIDs {
 		vms, known := m.unregistered(s, host)
 		if !known {

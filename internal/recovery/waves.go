@@ -43,7 +43,7 @@ func (m *Machine) turns(s *ledger.State) []vmrestart.Turn {
 
 // waveVM describes a VM to those that wait for it.
 func (m *Machine) waveVM(s *ledger.State, vm *ledger.VM) vmrestart.WaveVM {
-	policy := m.policy(s, vm)
+	policy := s.PolicyOf(vm)
 	w := vmrestart.WaveVM{ID: vm.ID, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Queued: vm.Queued, Phase: vmrestart.WaveStarting}
 	switch {
 	case vm.Desired != ledger.DesiredRunning || m.twice[vm.ID]:

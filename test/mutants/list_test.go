@@ -73,7 +73,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a VM is ordered without the word of the other hosts", promise: "P1", file: "internal/ledger/apply.go",
-			old: "if err := s.covered(c.Absent, \"\"); err != nil {", new: "if err := s.covered(c.Absent, \"\"); err != nil && false {", tests: "internal/ledger",
+			old: "if err := s.covered(c.Absent, c.Roll, \"\"); err != nil {", new: "if err := s.covered(c.Absent, c.Roll, \"\"); err != nil && false {", tests: "internal/ledger",
 		},
 		{
 			name: "an order of an earlier term is committed", promise: "P3", file: "internal/ledger/apply.go",

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 const root = "../.."
@@ -69,7 +70,7 @@ func TestRollingUpgrade(t *testing.T) {
 
 	t.Log("every agent is new: the next level of the ledger is put in force")
 	master.restart(now)
-	c.settle(2)
+	c.settle(ledger.Newest + 1)
 
 	t.Log("an agent that is too old ends, and harms nothing")
 	master.stop()
@@ -78,7 +79,7 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Errorf("the old agent does not say what is wrong: %s", said)
 	}
 	master.start(now)
-	c.settle(2)
+	c.settle(ledger.Newest + 1)
 }
 
 // TestFormerLedger holds what the former version has of the ledger against this one:
