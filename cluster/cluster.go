@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	crand "crypto/rand"
 	"encoding/binary"
@@ -53,8 +54,8 @@ type Cluster struct {
 	// method of list may be called with it held.
 	mu      sync.Mutex
 	table   *table
-	live    []Member // see Live; nil when it has to be made anew
-	hint    Meta
+	live    []haven.HostID // see Live; nil when it has to be copied anew
+	silence silence
 	mail    mailbox
 	meta    Meta
 	raw     []byte            // meta encoded
@@ -164,7 +165,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, loop := range []func(context.Context){c.deliver, c.announceLoop, c.rejoinLoop, c.logLoop} {
+	for _, loop := range []func(context.Context){c.deliver, c.announceLoop, c.rejoinLoop, c.hailLoop, c.logLoop} {
 		wg.Go(func() { loop(ctx) })
 	}
 	select {
@@ -220,24 +221,46 @@ func (c *Cluster) Members() []Member {
 	return c.table.all(time.Now())
 }
 
-// Live returns the members that can be trusted, this one included, sorted by host, and
-// the meta of the one that knows of the newest master; an empty one when nobody does.
-// What this agent itself told last is no hint. It is for reading only and costs nothing
-// while nobody changes; the ages are not kept up.
-func (c *Cluster) Live() ([]Member, Meta) {
+// Member returns what is known of one host; the zero member when nothing is.
+func (c *Cluster) Member(host haven.HostID) Member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.live != nil {
-		return c.live, c.hint
+	if c.table.members[host] == nil {
+		return Member{}
 	}
-	c.hint = Meta{}
-	c.live = slices.DeleteFunc(c.table.all(time.Now()), func(m Member) bool { return !m.Trusted() })
-	for _, m := range c.live {
-		if !m.Self && m.Meta.Master != "" && (c.hint.Master == "" || c.hint.MasterTerm.Older(m.Meta.MasterTerm)) {
-			c.hint = m.Meta
-		}
+	return c.table.member(time.Now(), host)
+}
+
+// Live returns the members that can be trusted, this one included, sorted. It is for
+// reading only, and costs nothing while nobody changes.
+func (c *Cluster) Live() []haven.HostID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cutOff() {
+		return []haven.HostID{c.cfg.Host}
 	}
-	return c.live, c.hint
+	if c.live == nil {
+		c.live = slices.Clone(c.table.live)
+	}
+	return c.live
+}
+
+// Voters returns the live members that say that they vote, sorted.
+func (c *Cluster) Voters() []haven.HostID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.table.voters()
+}
+
+// Master returns the newest master that a live member knows of; empty when nobody knows
+// one. What this agent itself told last is no hint.
+func (c *Cluster) Master() haven.HostID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cutOff() {
+		return ""
+	}
+	return c.table.master()
 }
 
 // SetMeta changes what is told about this agent. It returns at once; the
@@ -260,7 +283,9 @@ func (c *Cluster) setMeta(m Meta) error {
 		return fmt.Errorf("set meta: %w", err)
 	}
 	c.meta, c.raw = m, raw
-	poke(c.metaSet)
+	if !bytes.Equal(raw, c.table.members[c.cfg.Host].raw) {
+		poke(c.metaSet)
+	}
 	return nil
 }
 

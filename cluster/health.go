@@ -48,11 +48,12 @@ func (c *Cluster) Health() Health {
 	return h
 }
 
-// Alone says whether no other configured host is alive at its address.
+// Alone says whether no other configured host is alive at its address, or none answers
+// when all are called.
 func (c *Cluster) Alone() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.table.alone()
+	return c.cutOff() || c.table.alone()
 }
 
 // stats counts. Its lock is taken under any other and covers nothing else.

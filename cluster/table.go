@@ -30,6 +30,10 @@ type table struct {
 	members map[haven.HostID]*entry
 	// names are those of members, sorted; nil when they have to be sorted anew.
 	names []haven.HostID
+	// live are the members that can be trusted, sorted, and council those of them that
+	// vote or know a master. Both are kept up change by change: they are asked for several
+	// times a second, and in a cluster that starts each host hears of every other one.
+	live, council []haven.HostID
 }
 
 // entry is what is remembered of one member.
@@ -104,6 +108,7 @@ func (t *table) alive(now time.Time, name string, addr netip.AddrPort, raw []byt
 		e = &entry{state: StateUnknown, since: now}
 		t.members[id], t.names = e, nil
 	}
+	defer t.file(now, id)
 	before, was, left, unreadable := e.meta, e.state, e.leave(), e.metaErr
 	e.addr = addr
 	if !bytes.Equal(raw, e.raw) || e.raw == nil {
@@ -143,7 +148,42 @@ func (t *table) gone(now time.Time, name string) []Event {
 	if e.leave() != haven.LeaveNone {
 		e.state = StateLeft
 	}
+	t.file(now, haven.HostID(name))
 	return t.tellGone(now, haven.HostID(name))
+}
+
+// file brings the lists of live members up to date for one that changed.
+func (t *table) file(now time.Time, id haven.HostID) {
+	m := t.member(now, id)
+	t.live = listed(t.live, id, m.Trusted())
+	t.council = listed(t.council, id, m.Trusted() && (m.Meta.Voter || m.Meta.Master != ""))
+}
+
+// listed returns a sorted list with a host in it, or without.
+func listed(list []haven.HostID, id haven.HostID, in bool) []haven.HostID {
+	switch i, was := slices.BinarySearch(list, id); {
+	case in && !was:
+		return slices.Insert(list, i, id)
+	case was && !in:
+		return slices.Delete(list, i, i+1)
+	}
+	return list
+}
+
+// master is the newest one that another live member knows of.
+func (t *table) master() (master haven.HostID) {
+	var term haven.Term
+	for _, id := range t.council {
+		if m := &t.members[id].meta; id != t.self && m.Master != "" && (master == "" || term.Older(m.MasterTerm)) {
+			master, term = m.Master, m.MasterTerm
+		}
+	}
+	return master
+}
+
+// voters are the live members that say that they vote, sorted.
+func (t *table) voters() []haven.HostID {
+	return slices.DeleteFunc(slices.Clone(t.council), func(id haven.HostID) bool { return !t.members[id].meta.Voter })
 }
 
 func (t *table) tellGone(now time.Time, id haven.HostID) []Event {
@@ -238,6 +278,9 @@ func (t *table) all(now time.Time) []Member {
 // missing returns the configured hosts, by host, that are not alive at their
 // address, and whether no other configured host is alive at all.
 func (t *table) missing() (out []haven.HostID, alone bool) {
+	if len(t.live) == len(t.peers) {
+		return nil, t.alone()
+	}
 	for id := range t.peers {
 		if id != t.self && !t.atHome(id) {
 			out = append(out, id)

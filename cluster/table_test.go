@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -228,8 +229,12 @@ func TestTableProperty(t *testing.T) {
 				}
 			}
 			seen := map[haven.HostID]bool{}
+			var live []haven.HostID
 			for _, m := range tab.all(now) {
 				seen[m.Host] = true
+				if m.Trusted() {
+					live = append(live, m.Host)
+				}
 				if !gave[[2]any{string(m.Host), newest[string(m.Host)]}][m.Leave] && m.Leave != "" {
 					t.Fatalf("%s shows reason %q, which session %d never gave", m.Host, m.Leave, newest[string(m.Host)])
 				}
@@ -239,6 +244,9 @@ func TestTableProperty(t *testing.T) {
 				if m.Age < 0 {
 					t.Fatalf("age %v", m.Age)
 				}
+			}
+			if !slices.Equal(tab.live, live) {
+				t.Fatalf("the list that is kept up has %v, live are %v", tab.live, live)
 			}
 			if !seen["a"] || !seen["b"] {
 				t.Fatal("a configured host is not shown")

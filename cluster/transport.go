@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -43,6 +44,9 @@ type transport struct {
 	streams net.Listener
 	in      chan *memberlist.Packet
 	inConn  chan net.Conn
+
+	// heard counts the packets and pieces of streams that came.
+	heard atomic.Uint64
 
 	ctx  context.Context
 	stop context.CancelFunc
@@ -97,6 +101,7 @@ func (t *transport) readPackets() {
 			t.drop(DropPacket)
 			continue
 		}
+		t.heard.Add(1)
 		p := &memberlist.Packet{Buf: append([]byte(nil), buf[:n]...), From: from, Timestamp: now}
 		select {
 		case t.in <- p:
@@ -277,6 +282,9 @@ func (s *stream) Read(p []byte) (int, error) {
 		return 0, errStreamTooLong
 	}
 	n, err := s.Conn.Read(p[:min(len(p), s.left)])
+	if n > 0 {
+		s.owner.heard.Add(1)
+	}
 	s.left -= n
 	return n, err
 }

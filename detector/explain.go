@@ -10,10 +10,13 @@ import (
 // powerListed is how many power readings are listed: the last ones.
 const powerListed = 4
 
+// probesListed is how many probes are, as a rule: the latest of three kinds by four observers.
+const probesListed = 12
+
 // evidence lists what is known of the host, path by path (P9).
 func (s *sight) evidence() []haven.Evidence {
 	now, self, h := s.now, s.in.Self.Host, s.h
-	list := make([]haven.Evidence, 0, 4+len(h.Probes)+2*len(h.Beats)+len(h.Disks)+powerListed)
+	list := make([]haven.Evidence, 0, 3+min(len(h.Probes), probesListed)+len(h.Beats)*3/2+len(h.Disks)+min(len(h.Power), powerListed))
 	add := func(e haven.Evidence, at time.Duration) {
 		e.Subject, e.Age = h.ID, max(0, now-at)
 		list = append(list, e)

@@ -50,8 +50,12 @@ func (n *Node) RunKeeper(ctx context.Context, k Keeper) {
 		}
 		now := time.Now()
 		lead := n.Leader()
+		var members []Member
+		if lead.Self { // To list them costs as much as there are hosts.
+			members = k.Members()
+		}
 		conf := n.voterConfig()
-		if !t.observe(now, lead, k.Members(), conf.Servers) {
+		if !t.observe(now, lead, members, conf.Servers) {
 			continue
 		}
 		health := t.health(k.Configured(), n.contactsOf(lead.Term))

@@ -1,6 +1,7 @@
 package election
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -57,6 +58,24 @@ func (n *Node) servers() []Server {
 		return nil
 	}
 	return convertServers(f.Configuration())
+}
+
+// Votes says whether this server votes in the newest configuration that it has.
+func (n *Node) Votes() bool {
+	return slices.ContainsFunc(n.raft.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
+		return ServerID(s.ID) == n.id && s.Suffrage == raft.Voter
+	})
+}
+
+// Voters are the hosts that vote in the newest configuration that this server has; none
+// when it has no log.
+func (n *Node) Voters() (hosts []haven.HostID) {
+	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+		if s.Suffrage == raft.Voter {
+			hosts = append(hosts, ServerID(s.ID).Host())
+		}
+	}
+	return hosts
 }
 
 func convertServers(conf raft.Configuration) []Server {

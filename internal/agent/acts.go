@@ -145,7 +145,7 @@ func (a *Agent) mayCallDead(id haven.HostID) error {
 			return refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
 		}
 	}
-	if rep, _ := a.ev.view(id); rep != nil && time.Since(rep.at) <= a.connectedFor() {
+	if rep := a.ev.reportOf(id); rep != nil && time.Since(rep.at) <= a.connectedFor() {
 		return refused("the agent of host %s reports; when you are certain that the host is off, use --force", id)
 	}
 	for _, snap := range a.snapshots() {

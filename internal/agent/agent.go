@@ -109,7 +109,7 @@ type Agent struct {
 	expected  []haven.HostID                     // the judge loop's own: whose beats are expected
 	// otherMaster is the judge loop's own: the last master that this agent was not itself.
 	otherMaster haven.HostID
-	done        chan ended
+	done        chan *ended
 	kicked      chan struct{}
 	reloaded    chan struct{} // secrets may be others now
 	judged      chan struct{} // there is a new judgement
@@ -144,7 +144,7 @@ func New(d Deps) (a *Agent, err error) {
 	a = &Agent{
 		d: d, cfg: d.Config, log: d.Log, origin: time.Now(), metrics: newMetrics(d.Metrics),
 		ledger: ledger.NewStore(), events: events.NewLog(), watch: newWatcher(d.Hypervisor, d.Host, d.Boot), offering: newOffering(), conditions: newConditions(), pulses: newPulses(d.Config.Response.GuestHung.Silence), power: newPower(d.Fences), relays: newRelays(),
-		ev: newEvidence(), dogs: newDogs(), quiet: newQuiet(), kinds: notify.NewCatalogue(), done: make(chan ended, doneQueueLimit),
+		ev: newEvidence(), dogs: newDogs(), quiet: newQuiet(), kinds: notify.NewCatalogue(), done: make(chan *ended, doneQueueLimit),
 		examining: make(chan struct{}, 1), borrowers: make(chan chan lentJudge), kicked: make(chan struct{}, 1), reloaded: make(chan struct{}, 1), judged: make(chan struct{}, 1), newMaster: make(chan struct{}, 1), standing: make(chan standing, 1), fatal: make(chan error, 1),
 	}
 	a.moves, a.arrivals = newMoves(), newArrivals()

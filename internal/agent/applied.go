@@ -21,19 +21,11 @@ func (m machine) Apply(index, term uint64, at time.Time, data []byte) any {
 	if err, broken := answer.(error); broken {
 		m.a.fail(fmt.Errorf("apply log entry %d: %w; this agent is too old for the cluster", index, err))
 	}
-	m.tellApplied(index, term, data, answer)
+	if words, applied := answer.([]error); applied && m.a.d.Applied != nil {
+		m.a.d.Applied(ledger.Position{Index: index, Term: term}, data, words)
+	}
 	m.a.kick()
 	return answer
-}
-
-func (m machine) tellApplied(index, term uint64, data []byte, answer any) {
-	words, applied := answer.([]error)
-	if m.a.d.Applied == nil || !applied {
-		return
-	}
-	if cmds, err := ledger.Decode(data); err == nil { // It was decoded a moment ago.
-		m.a.d.Applied(ledger.Position{Index: index, Term: term}, cmds, words)
-	}
 }
 
 func (m machine) Snapshot() ([]byte, error) { return m.a.ledger.Snapshot() }

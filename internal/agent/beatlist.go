@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -58,7 +59,7 @@ func (l *beatLists) look(now time.Time, snaps []storagebeat.Snapshot) map[haven.
 			h := &snap.Hosts[i]
 			switch best, b := lists[h.Host], &h.Agent.Beat; {
 			case best.Complete && b.Boot == best.Boot:
-				best.AgentHad = append(best.AgentHad, b.VMs...)
+				best.AgentHad = joined(best.AgentHad, b.VMs)
 				lists[h.Host] = best
 			case h.Helper.Moving == haven.Yes && h.Helper.Beat.Boot != b.Boot: // It is up again, and may have VMs that its farewell does not name (P1).
 			case !best.Complete && h.Agent.Whole && h.Agent.Left == haven.LeaveShutdown && b.Complete:
@@ -67,6 +68,14 @@ func (l *beatLists) look(now time.Time, snaps []storagebeat.Snapshot) map[haven.
 		}
 	}
 	return lists
+}
+
+// joined has the VMs of two lists, and changes neither. As a rule there is nothing to copy.
+func joined(a, b []haven.VMID) []haven.VMID {
+	if len(a) == 0 || slices.Equal(a, b) {
+		return b
+	}
+	return slices.Concat(a, b)
 }
 
 func (l *beatLists) better(best recovery.BeatList, key recordKey, v *storagebeat.View, read time.Time) recovery.BeatList {

@@ -185,7 +185,7 @@ func TestArmedWatchdogsAreMeasured(t *testing.T) {
 // TestCountOfAnotherReign (P2): what was counted in one reign is no proof in the next:
 // somebody else may have answered the host meanwhile.
 func TestCountOfAnotherReign(t *testing.T) {
-	a := &Agent{ev: newEvidence(), done: make(chan ended)}
+	a := &Agent{ev: newEvidence(), done: make(chan *ended)}
 	a.d.Host = "kvm-01"
 	first, second := new(mastery), new(mastery)
 	a.judgement.Store(&judged{

@@ -194,7 +194,7 @@ func (a *Agent) lastVote() string {
 	voters, live := a.voters(), 0
 	reached, _ := a.reach()
 	for _, id := range voters {
-		if reached[id] {
+		if reached.has(id) {
 			live++
 		}
 	}

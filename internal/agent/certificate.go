@@ -55,7 +55,7 @@ func endingCertificate(host haven.HostID, end, now time.Time) string {
 func (a *Agent) endingCertificates(now time.Time) (all []string) {
 	for _, id := range a.cfg.HostIDs() {
 		end := time.Time{}
-		if rep, _ := a.ev.view(id); rep != nil {
+		if rep := a.ev.reportOf(id); rep != nil {
 			end = rep.CertificateEnds
 		} else if id == a.d.Host {
 			end = a.d.Credentials.NotAfter()

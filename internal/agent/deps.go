@@ -81,7 +81,7 @@ type Deps struct {
 	// Applied is told of each log entry right after it was applied to this
 	// agent's ledger, before anybody acts on it, with the ledger's word on each
 	// command. It must not wait. Nil for nobody.
-	Applied func(at ledger.Position, cmds []ledger.Command, words []error)
+	Applied func(at ledger.Position, entry []byte, words []error)
 	// Secrets are the secrets of the configuration, and RereadGossipKeys reads those
 	// of gossip; nil where there is nothing to read again.
 	Secrets          *config.Secrets

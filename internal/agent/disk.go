@@ -237,7 +237,7 @@ func (a *Agent) listDisks(host haven.HostID) (disks []client.WatchedDisk, partia
 	}
 	// What ran there when it last reported and is not in the ledger writes, too,
 	// and nobody here knows where.
-	if rep, _ := a.ev.view(host); rep != nil {
+	if rep := a.ev.reportOf(host); rep != nil {
 		for _, info := range rep.inventory.VMs {
 			if info.State.Present() && !listed[info.ID] && elsewhere[info.ID] == "" {
 				add(client.WatchedDisk{VM: info.ID, Blind: "it ran there, and by the ledger it is not that host's to run"})

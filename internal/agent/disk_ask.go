@@ -175,7 +175,7 @@ func (a *Agent) ownedBy(host haven.HostID) (vms []ownedVM) {
 func (a *Agent) runElsewhere(host haven.HostID) map[haven.VMID]haven.HostID {
 	at := map[haven.VMID]haven.HostID{}
 	for _, id := range a.ev.connected(time.Now().Add(-2 * a.cfg.Detection.SuspectAfter)) {
-		rep, _ := a.ev.view(id)
+		rep := a.ev.reportOf(id)
 		if id == host || rep == nil {
 			continue
 		}

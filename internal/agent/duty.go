@@ -265,7 +265,7 @@ func (a *Agent) recoveryInput(m *mastery) (recovery.Input, map[haven.HostID]*hea
 		in.Brakes = append(in.Brakes, a.holdOf(h))
 	}
 	for _, h := range j.out.Hosts {
-		reports[h.Host], _ = a.ev.view(h.Host)
+		reports[h.Host] = a.ev.reportOf(h.Host)
 		v := a.hostView(in.Now, h, reports[h.Host])
 		v.Boot, v.Beat = j.boots[h.Host], j.lists[h.Host]
 		if j.reign == m {
@@ -305,7 +305,7 @@ func (a *Agent) tellDone(ctx context.Context, m *mastery, d recovery.Done) {
 		return
 	}
 	select {
-	case a.done <- ended{m, d}:
+	case a.done <- &ended{m, d}:
 		a.kick()
 	case <-ctx.Done():
 	}

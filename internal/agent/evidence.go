@@ -22,6 +22,8 @@ type evidence struct {
 	rejections map[haven.HostID]rejection
 	// disowned are the latest reports of hosts that the ledger does not take.
 	disowned map[haven.HostID]*heard
+	// protected is what each host was told last of its protected VMs.
+	protected map[haven.HostID]protectedList
 	// acked is when the master last answered this agent, and who it was. earlier is
 	// the last answer of the master before that one.
 	acked, earlier ackHeard
@@ -71,7 +73,7 @@ const maxProbes = 64
 func newEvidence() *evidence {
 	return &evidence{
 		reports: map[haven.HostID]*heard{}, probes: map[haven.HostID][]detector.Probe{}, rejections: map[haven.HostID]rejection{},
-		beats: map[haven.HostID]map[haven.HostID]told{}, disowned: map[haven.HostID]*heard{},
+		beats: map[haven.HostID]map[haven.HostID]told{}, disowned: map[haven.HostID]*heard{}, protected: map[haven.HostID]protectedList{},
 	}
 }
 
@@ -105,6 +107,22 @@ func (e *evidence) report(r *client.Report, at time.Time) (known, news bool) {
 	e.reports[r.Host] = h
 	known = h.inventorySHA == r.InventorySHA && h.offersSHA == r.OffersSHA
 	return known, news || !known
+}
+
+// protectedList is how the protected VMs stand with one host, and a name for just that.
+type protectedList struct {
+	vms []haven.VMStanding
+	sha string
+}
+
+// nameProtected returns the name of a host's list; it is worked out when that changed.
+func (e *evidence) nameProtected(host haven.HostID, vms []haven.VMStanding) string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if last, ok := e.protected[host]; !ok || !slices.Equal(last.vms, vms) {
+		e.protected[host] = protectedList{vms, nameOf(vms)}
+	}
+	return e.protected[host].sha
 }
 
 // disown keeps what a host that the ledger does not take says of its VMs. It says
@@ -171,6 +189,7 @@ func (e *evidence) forgetReports() {
 	clear(e.rejections)
 	clear(e.beats)
 	clear(e.disowned)
+	clear(e.protected)
 }
 
 func (e *evidence) ack(heard ackHeard) {
@@ -186,10 +205,7 @@ func (e *evidence) probe(host haven.HostID, ps ...detector.Probe) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	all := append(e.probes[host], ps...)
-	if len(all) > maxProbes {
-		all = slices.Clone(all[len(all)-maxProbes:])
-	}
-	e.probes[host] = all
+	e.probes[host] = all[max(0, len(all)-maxProbes):]
 }
 
 // tell keeps what a neighbour read of a suspect's beats: the latest of each. Only
@@ -225,11 +241,19 @@ func (e *evidence) told(since time.Time) (all []told) {
 	return all
 }
 
-// view copies what is known of one host.
-func (e *evidence) view(host haven.HostID) (*heard, []detector.Probe) {
+// reportOf is the latest report of a host, for reading only; nil when there is none.
+func (e *evidence) reportOf(host haven.HostID) *heard {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.reports[host], slices.Clone(e.probes[host])
+	return e.reports[host]
+}
+
+// probesOf are the latest probes of a host, for reading only: more are appended, and
+// none is ever changed.
+func (e *evidence) probesOf(host haven.HostID) []detector.Probe {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Clip(e.probes[host])
 }
 
 // inventoryOf is what a host reported of its VMs last; nothing when it did not.

@@ -20,10 +20,9 @@ func (a *Agent) bootstrap(ctx context.Context) error {
 // liveHosts are the configured hosts that gossip holds for alive.
 func (a *Agent) liveHosts() []haven.HostID {
 	ids := []haven.HostID{a.d.Host}
-	live, _ := a.cluster.Live()
-	for i := range live {
-		if m := &live[i]; !m.Self {
-			ids = append(ids, m.Host)
+	for _, id := range a.cluster.Live() {
+		if id != a.d.Host {
+			ids = append(ids, id)
 		}
 	}
 	return ids
@@ -120,22 +119,11 @@ func (a *Agent) meta() cluster.Meta {
 	if a.election == nil {
 		return m // not open yet
 	}
-	m.Server, m.Voter = string(a.election.ServerID()), a.votes()
+	m.Server, m.Voter = string(a.election.ServerID()), a.election.Votes()
 	m.Generation = a.ledger.Generation()
 	m.Ledger = m.Generation > 0 || a.election.HasLedger()
 	if lead := a.election.Leader(); lead.Host != "" {
 		m.Master, m.MasterTerm = lead.Host, haven.Term{Generation: m.Generation, Term: lead.Term}
 	}
 	return m
-}
-
-// votes says whether this agent believes to be a voter.
-func (a *Agent) votes() bool {
-	st := a.election.Status()
-	for _, s := range st.Servers {
-		if s.ID == st.Server {
-			return s.Voter
-		}
-	}
-	return false
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/isolation"
-	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // Echo says whether anything on this host's own network answers.
@@ -79,8 +78,8 @@ type selfWatch struct {
 
 func (w *selfWatch) look(ctx context.Context, now time.Time) {
 	reached, hosts := w.a.reach()
-	in := w.input(now, haven.TriOf(2*len(reached) > hosts))
-	v := selfView{Output: w.machine.Step(now, in), reached: len(reached), hosts: hosts}
+	in := w.input(now, haven.TriOf(2*reached.count > hosts))
+	v := selfView{Output: w.machine.Step(now, in), reached: reached.count, hosts: hosts}
 	w.quorum(now, &v, reached)
 	w.tell(&v)
 	w.last = v
@@ -158,7 +157,7 @@ func (w *selfWatch) ask(ctx context.Context, now time.Time, addresses []string) 
 
 // quorum notes how long a side with half of the hosts has been without a master.
 // A host that does not vote has no ledger of its own, and alarms all the same.
-func (w *selfWatch) quorum(now time.Time, v *selfView, reached map[haven.HostID]bool) {
+func (w *selfWatch) quorum(now time.Time, v *selfView, reached side) {
 	_, known := w.a.master()
 	w.founded = w.founded || known || w.a.ledger.Generation() > 0
 	if known || !w.founded {
@@ -177,7 +176,7 @@ func (w *selfWatch) quorum(now time.Time, v *selfView, reached map[haven.HostID]
 	voters := w.a.voters()
 	seen := 0
 	for _, host := range voters {
-		if reached[host] {
+		if reached.has(host) {
 			seen++
 		}
 	}
@@ -187,12 +186,7 @@ func (w *selfWatch) quorum(now time.Time, v *selfView, reached map[haven.HostID]
 // voters are the hosts that vote: by the replicated log, or, where that is not
 // kept, by what they last told in gossip.
 func (a *Agent) voters() (hosts []haven.HostID) {
-	for _, s := range a.election.Status().Servers {
-		if s.Voter {
-			hosts = append(hosts, s.Host)
-		}
-	}
-	if len(hosts) > 0 {
+	if hosts = a.election.Voters(); len(hosts) > 0 {
 		return hosts
 	}
 	for _, m := range a.cluster.Members() {
@@ -206,6 +200,9 @@ func (a *Agent) voters() (hosts []haven.HostID) {
 // tell logs what changed, and notifies people of it.
 func (w *selfWatch) tell(v *selfView) {
 	w.a.notifySelf(time.Now(), v, &w.last)
+	if v.State == w.last.State && v.noQuorum.IsZero() == w.last.noQuorum.IsZero() {
+		return
+	}
 	log := w.a.log.With("reached", v.reached, "hosts", v.hosts)
 	if v.State != w.last.State && (w.last.State != "" || v.State != isolation.Connected) {
 		switch v.State {
@@ -270,52 +267,4 @@ func (a *Agent) selfSentence(v client.SelfView) string {
 	case isolation.Connected, isolation.Alone:
 	}
 	return watchdogSentence(a.d.Host, v.Watchdog)
-}
-
-// reach is whom this agent reaches, and of how many hosts. Those that are proved
-// dead are on nobody's side. A host is reached when its agent reports or is
-// alive in gossip, or when it answered a probe from here: for the trust in one's
-// own network it is enough that some process on the host answers.
-func (a *Agent) reach() (reached map[haven.HostID]bool, hosts int) {
-	now := time.Now()
-	reached = make(map[haven.HostID]bool, len(a.hostIDs()))
-	reached[a.d.Host] = true
-	for _, id := range a.ev.connected(now.Add(-2 * a.cfg.Detection.SuspectAfter)) {
-		reached[id] = true
-	}
-	// A master gets reports; a member that gossip still holds for alive, and
-	// that stopped reporting, is not reached.
-	if since, master := a.masterFor(); !master || since <= 2*a.cfg.Detection.SuspectAfter {
-		live, _ := a.cluster.Live()
-		for i := range live {
-			reached[live[i].Host] = true
-		}
-	}
-	// An answer as old as the silence that condemns a suspect would vouch for a network
-	// that broke with it. Half of that holds two rounds of probes.
-	for _, id := range a.ev.answered(a.d.Host, a.at(now)-a.cfg.Detection.Silence/2) {
-		reached[id] = true
-	}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, id := range a.hostIDs() {
-			if h := s.Hosts[id]; h != nil && h.Over() {
-				delete(reached, id)
-			} else {
-				hosts++
-			}
-		}
-	})
-	return reached, hosts
-}
-
-// majority says whether this agent reaches more than half of the hosts, or one half and
-// most of the voters: no other half has those.
-func (a *Agent) majority() haven.Tri {
-	reached, hosts := a.reach()
-	if 2*len(reached) != hosts {
-		return haven.TriOf(2*len(reached) > hosts)
-	}
-	voters := a.voters()
-	lost := slices.DeleteFunc(slices.Clone(voters), func(id haven.HostID) bool { return reached[id] })
-	return haven.TriOf(2*len(lost) < len(voters))
 }

@@ -21,13 +21,13 @@ const (
 	judgeSuspect = 50 * time.Millisecond
 	// judgeLeast is between two turns when many hosts fall silent one after the other.
 	judgeLeast = 10 * time.Millisecond
+	// judgePerHost, for each host, is the least time from one turn to the next. A turn looks at
+	// all of them, and the answers of a thousand hosts are not worth a thousand turns.
+	judgePerHost = 100 * time.Microsecond
 	// judgeAside is the pace of agents that cannot be the next master, and focusAside how
 	// often they look whether they still are none; see aside.
 	judgeAside = 10 * time.Second
 	focusAside = time.Second
-	// troubleFresh is for how long what happened to a host is worth haste. One that is
-	// down for days is not.
-	troubleFresh = time.Minute
 )
 
 // judged is one conclusion, for everybody else to read.
@@ -46,9 +46,10 @@ type judged struct {
 	dogs  map[haven.HostID]fencing.TimeCount
 	// index is that of a log entry that the ledger had by then.
 	index uint64
-	// troubled are the hosts about which every word counts. Each host is told, with the
-	// answer to each report.
+	// troubled are the hosts about which every word counts, and watch those of them that each
+	// host is to tell of. It hears so with the answer to each report.
 	troubled []haven.HostID
+	watch    map[haven.HostID][]haven.HostID
 }
 
 func (j *judged) host(id haven.HostID) (detector.Judgement, bool) {
@@ -71,7 +72,7 @@ func (a *Agent) judgeLoop(ctx context.Context) {
 		begun := time.Now()
 		next := judgeIdle // The loop turns all the same: that tells whether this agent stood still.
 		if !a.rests(begun) {
-			next = a.judge(ctx, begun)
+			next = max(a.judge(ctx, begun), a.leastBetweenTurns())
 		}
 		a.metrics.lag.Observe(a.loop.turned(begun, time.Now()).Seconds())
 		timer.Reset(next)
@@ -81,9 +82,27 @@ func (a *Agent) judgeLoop(ctx context.Context) {
 		case <-timer.C:
 		case <-a.kicked:
 			a.roused = true
+			a.gather(ctx, timer, begun)
 		}
 		a.loop.due(begun.Add(next))
 	}
+}
+
+// gather lets news add up for a moment after the turn that was begun last.
+func (a *Agent) gather(ctx context.Context, timer *time.Timer, begun time.Time) {
+	timer.Reset(a.leastBetweenTurns() - time.Since(begun))
+	select {
+	case <-ctx.Done():
+	case <-timer.C:
+	}
+	select {
+	case <-a.kicked:
+	default:
+	}
+}
+
+func (a *Agent) leastBetweenTurns() time.Duration {
+	return time.Duration(len(a.hostIDs())) * judgePerHost
 }
 
 // rests says whether there is nothing to judge at this turn.
@@ -122,7 +141,7 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 	next, master, fresh := judgeIdle, a.isMaster(), false
 	for i := range out.Hosts {
 		h := &out.Hosts[i]
-		fresh = fresh || h.Suspected && a.at(now)-max(h.Since, h.SuspectedSince) < troubleFresh
+		fresh = fresh || !in.Hosts[i].Proved && a.worthHaste(now, h)
 		j.hosts[h.Host] = i
 		if h.Suspected || h.Verdict != haven.VerdictHealthy {
 			j.troubled = append(j.troubled, h.Host)
@@ -135,14 +154,17 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 			a.inquire(ctx, h)
 		}
 	}
+	if master {
+		j.watch = a.watchers(j.troubled)
+	}
 	soon, late := a.overdue(&in)
 	if !aside {
 		next = min(next, soon)
 	}
-	if fresh || late && !aside {
+	if (fresh || late) && !aside {
 		a.readBeats()
 	}
-	if fresh && a.urgent(&out) {
+	if fresh && !aside && a.urgent(&out) {
 		next = judgeSuspect
 	}
 	a.tellHolds(a.judgement.Load(), &out)
@@ -156,6 +178,12 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 	default:
 	}
 	return next
+}
+
+// worthHaste says whether a verdict about a host may be near. One that has been isolated, or
+// without its agent, for longer than any verdict takes is looked at no more often than others.
+func (a *Agent) worthHaste(now time.Time, h *detector.Judgement) bool {
+	return h.Suspected && a.at(now)-max(h.Since, h.SuspectedSince) < a.cfg.Detection.Silence*3/2
 }
 
 // urgent says whether this agent should look more often while hosts are suspected: the
@@ -215,59 +243,6 @@ func (a *Agent) expectBeats() {
 	}
 }
 
-// aside says whether this agent's judgement matters to nobody but itself: it has no
-// vote, so it is not the next master, and it knows the present one.
-func (a *Agent) aside() bool {
-	if a.votes() {
-		return false
-	}
-	_, known := a.master()
-	return known
-}
-
-// How many other hosts' beats an agent that judges for nobody reads at least, and how
-// many of those that come after it by name.
-const (
-	leastRead = 2
-	nextRead  = 3
-)
-
-// focusBeats has an agent that judges for nobody read only what it needs: its own
-// beats, those of the hosts that vote and of the next few by name, and what the master
-// wants to hear of. So somebody without a vote knows each host's beats, too, and the
-// reads of a store do not grow with the square of the hosts.
-func (a *Agent) focusBeats(aside bool) {
-	var hosts []haven.HostID
-	if aside {
-		live, _ := a.cluster.Live()
-		for i := range live {
-			m := &live[i]
-			if h, _ := a.cfg.Host(m.Host); h.Role != haven.RoleWitness && !m.Self && m.Meta.Voter {
-				hosts = append(hosts, m.Host)
-			}
-		}
-		all := a.hypervisors()
-		self, _ := slices.BinarySearch(all, a.d.Host)
-		for i := range min(nextRead, len(all)-1) {
-			hosts = append(hosts, all[(self+1+i)%len(all)])
-		}
-		if len(hosts) < leastRead {
-			hosts = nil
-		} else {
-			for _, id := range a.watched() {
-				if h, _ := a.cfg.Host(id); h.Role != haven.RoleWitness {
-					hosts = append(hosts, id)
-				}
-			}
-			slices.Sort(hosts)
-			hosts = slices.Compact(hosts)
-		}
-	}
-	for _, m := range a.monitors {
-		m.Focus(hosts)
-	}
-}
-
 // probeAfterOff bounds the probes of a host whose BMC said off. They only have to
 // find a live host that the BMC is wrong about, and such a host answers at once;
 // one that does not is looked at again before anything follows.
@@ -299,7 +274,6 @@ func ago(now, age time.Duration) time.Duration { return now - age }
 func (a *Agent) detectorInput(now time.Time, snaps []storagebeat.Snapshot) detector.Input {
 	at := a.at(now)
 	a.learnPower(now, snaps)
-	gossip := members(a.cluster.Members())
 	master := a.dueMaster()
 	in := detector.Input{Self: detector.Self{Host: a.d.Host}}
 	in.Self.Master, in.Self.MasterSince = a.masterSince()
@@ -308,7 +282,7 @@ func (a *Agent) detectorInput(now time.Time, snaps []storagebeat.Snapshot) detec
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in.Hosts = make([]detector.Host, 0, len(a.hostIDs()))
 		for _, id := range a.hostIDs() {
-			h := a.detectorHost(s, id, at, gossip.of(id), snaps)
+			h := a.detectorHost(s, id, at, a.cluster.Member(id), snaps)
 			h.Report.Expected = id == a.d.Host || in.Self.Master || id == master
 			in.Hosts = append(in.Hosts, h)
 		}
@@ -381,7 +355,7 @@ func (a *Agent) detectorHost(s *ledger.State, id haven.HostID, at time.Duration,
 		h.Boot, h.Proved, trust = reg.Boot, reg.ProvedDead(), reg.Power
 		h.Maintenance = reg.Maintenance != nil
 	}
-	h.Report, h.Probes = a.hostReport(id, at)
+	h.Report, h.Probes = a.hostReport(id, at), a.ev.probesOf(id)
 	h.Gossip = gossipOf(m, at)
 	h.Beats = make([]detector.Beat, 0, 2*len(snaps))
 	for i := range snaps {
@@ -398,19 +372,18 @@ func (a *Agent) detectorHost(s *ledger.State, id haven.HostID, at time.Duration,
 
 // hostReport is the direct word of a host: its reports to this master, or what
 // the master answered to this agent's own.
-func (a *Agent) hostReport(id haven.HostID, at time.Duration) (detector.Report, []detector.Probe) {
-	rep, probes := a.ev.view(id)
+func (a *Agent) hostReport(id haven.HostID, at time.Duration) detector.Report {
 	var out detector.Report
 	if id == a.d.Host {
-		return detector.Report{Heard: true, At: at, Boot: a.d.Boot}, probes
+		return detector.Report{Heard: true, At: at, Boot: a.d.Boot}
 	}
-	if rep != nil {
+	if rep := a.ev.reportOf(id); rep != nil {
 		out = detector.Report{Heard: true, At: a.at(rep.at), Boot: rep.Boot}
 	}
 	if ack, ok := a.ev.ackOf(id); ok && (!out.Heard || a.at(ack.at) > out.At) {
 		out = detector.Report{Heard: true, At: a.at(ack.at), Boot: ack.boot}
 	}
-	return out, probes
+	return out
 }
 
 func gossipOf(m cluster.Member, at time.Duration) detector.Gossip {
@@ -469,7 +442,7 @@ func (a *Agent) addNeighbours(in *detector.Input, now time.Time) {
 		in.Hosts[i].Disks = a.diskEvidence.view(h.ID)
 	}
 	for _, id := range a.ev.connected(now.Add(-a.cfg.Detection.Silence)) {
-		rep, _ := a.ev.view(id)
+		rep := a.ev.reportOf(id)
 		if id == a.d.Host || rep == nil {
 			continue
 		}

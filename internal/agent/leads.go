@@ -75,8 +75,8 @@ func (a *Agent) master() (haven.HostID, bool) {
 	if l := a.election.Leader(); l.Host != "" {
 		return l.Host, true
 	}
-	_, hint := a.cluster.Live()
-	return hint.Master, hint.Master != ""
+	hint := a.cluster.Master()
+	return hint, hint != ""
 }
 
 func (a *Agent) bootOf(host haven.HostID) (boot haven.BootID) {
@@ -86,7 +86,7 @@ func (a *Agent) bootOf(host haven.HostID) (boot haven.BootID) {
 		}
 	})
 	if boot == "" {
-		boot = members(a.cluster.Members()).of(host).Meta.Boot
+		boot = a.cluster.Member(host).Meta.Boot
 	}
 	return boot
 }

@@ -235,7 +235,7 @@ func TestJudgementDoesNotWaitForCommits(t *testing.T) {
 	d := partsWith(t, 60, 1)
 	blocked, free := make(chan struct{}), make(chan struct{})
 	var once sync.Once
-	d.Applied = func(ledger.Position, []ledger.Command, []error) {
+	d.Applied = func(ledger.Position, []byte, []error) {
 		once.Do(func() {
 			close(blocked)
 			<-free
@@ -263,7 +263,7 @@ func TestJudgementDoesNotWaitForCommits(t *testing.T) {
 // next, and an act that could not be begun has an end all the same.
 
 func TestActsOfAnEarlierMastery(t *testing.T) {
-	a := &Agent{done: make(chan ended, 8), kicked: make(chan struct{}, 1)}
+	a := &Agent{done: make(chan *ended, 8), kicked: make(chan struct{}, 1)}
 	first, second := new(mastery), new(mastery)
 	fence := recovery.Fence{Host: "kvm-02", N: 1}
 	a.reign.Store(first)

@@ -264,7 +264,7 @@ func (a *Agent) measureHosts(m *obs.Metrics) {
 			return
 		}
 		for _, id := range a.cfg.HostIDs() {
-			if rep, _ := a.ev.view(id); rep != nil {
+			if rep := a.ev.reportOf(id); rep != nil {
 				emit(time.Since(rep.at).Seconds(), string(id))
 			}
 		}
@@ -372,7 +372,7 @@ func (a *Agent) countVMs(s *ledger.State) map[string]int {
 		count[vmState(s, vm, a.infoOf(vm).State)]++
 	}
 	for _, host := range s.HostIDs() {
-		rep, _ := a.ev.view(host)
+		rep := a.ev.reportOf(host)
 		if rep == nil || time.Since(rep.at) > a.connectedFor() {
 			continue
 		}

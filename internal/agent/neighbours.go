@@ -19,6 +19,8 @@ type neighbour struct {
 	sound bool
 	// deaf says that it gave no answer when it was last asked.
 	deaf bool
+	// blind says that it does not read the suspect's beats, as most do not in a large cluster.
+	blind bool
 	// turn is when it was last asked, counted in questions; 0 for never.
 	turn uint64
 }
@@ -26,8 +28,10 @@ type neighbour struct {
 func (n neighbour) rank() int {
 	switch {
 	case n.deaf:
-		return 2 // An answer that stays out keeps a verdict open for a whole window.
+		return 3 // An answer that stays out keeps a verdict open for a whole window.
 	case !n.sound:
+		return 2
+	case n.blind:
 		return 1
 	}
 	return 0
@@ -112,6 +116,7 @@ func (a *Agent) neighboursFor(suspect haven.HostID, n int) []haven.HostID {
 			continue
 		}
 		c := neighbour{id: id, zone: conf.Zone, sound: a.isSound(last, id)}
+		c.blind = a.large() && last != nil && !slices.Contains(last.watch[id], suspect)
 		c.turn, c.deaf = a.asked.of(id, now)
 		candidates = append(candidates, c)
 	}
@@ -123,7 +128,7 @@ func (a *Agent) neighboursFor(suspect haven.HostID, n int) []haven.HostID {
 
 func (a *Agent) isSound(last *judged, id haven.HostID) bool {
 	j, known := last.host(id)
-	rep, _ := a.ev.view(id)
+	rep := a.ev.reportOf(id)
 	return known && rep != nil && !j.Suspected && goodNeighbour(j) &&
 		rep.Observer.Majority != haven.No && rep.Observer.LoopOK != haven.No
 }

@@ -57,11 +57,11 @@ func (a *Agent) TakeReport(ctx context.Context, from haven.HostID, r *client.Rep
 	a.dogs.answered(r.Host, r.Boot, time.Now())
 	ack.WantInventory = !known
 	if j := a.judgement.Load(); j != nil {
-		ack.Watch = j.troubled
+		ack.Watch = j.watch[r.Host]
 	}
 	ack.Ready = a.readyWishes(r.Host)
 	a.power.alive(r.Host, a.deviceKeys(r.Host), r.Boot, time.Now())
-	rep, _ := a.ev.view(r.Host)
+	rep := a.ev.reportOf(r.Host)
 	if rep == nil { // This agent lost its mastery a moment ago, and forgot all reports.
 		return client.Ack{}, haven.ErrNotMaster
 	}
@@ -79,6 +79,9 @@ func (a *Agent) TakeReport(ctx context.Context, from haven.HostID, r *client.Rep
 		}
 		ack.LeaveRunning = leaveRunning(s, r.Host)
 	})
+	if ack.ProtectedSHA = a.ev.nameProtected(r.Host, ack.Protected); ack.ProtectedSHA == r.ProtectedSHA {
+		ack.Protected = nil
+	}
 	if news {
 		a.kick()
 	}
@@ -250,7 +253,7 @@ func (a *Agent) Confirm(ctx context.Context, from haven.HostID, q client.Confirm
 // the order for it was committed, nobody did; a person may have started it since.
 func (a *Agent) seenRunning(s *ledger.State, id haven.VMID, but haven.HostID) haven.HostID {
 	for _, host := range a.ev.connected(time.Now().Add(-a.connectedFor())) {
-		rep, _ := a.ev.view(host)
+		rep := a.ev.reportOf(host)
 		if host == but || rep == nil || !s.Knows(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() {
 			continue
 		}

@@ -97,7 +97,11 @@ func TestRejectedHostDoesNotFillTheLog(t *testing.T) {
 	entries := 0
 	var mu sync.Mutex
 	d := partsWith(t, 70, 1)
-	d.Applied = func(_ ledger.Position, cmds []ledger.Command, _ []error) {
+	d.Applied = func(_ ledger.Position, entry []byte, _ []error) {
+		cmds, err := ledger.Decode(entry)
+		if err != nil {
+			t.Error(err)
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		for _, c := range cmds {
@@ -157,7 +161,7 @@ func TestReportsGoOnWhileTheVMManagerHangs(t *testing.T) {
 	guard := time.After(keepTimeout - time.Second)
 	seen := map[*heard]bool{}
 	for len(seen) < 4 {
-		rep, _ := a.ev.view("kvm-01")
+		rep := a.ev.reportOf("kvm-01")
 		seen[rep] = true
 		select {
 		case <-guard:

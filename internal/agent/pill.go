@@ -256,7 +256,7 @@ func (a *Agent) PillStands(ctx context.Context, from haven.HostID, q client.Pill
 // are not taken.
 func (a *Agent) pillStands(from haven.HostID, q client.PillRequest, now time.Time) (ans client.PillAnswer, err error) {
 	asking := a.pills.asking(from, q.Boot, now)
-	rep, _ := a.ev.view(from)
+	rep := a.ev.reportOf(from)
 	if rep != nil && rep.Boot == q.Boot && now.Sub(rep.at) <= a.connectedFor() {
 		ans.Why = "the host's agent reports to the master"
 	} else if err := a.fenceStands(recovery.Fence{Incident: q.Incident, N: q.Attempt, Host: from, Boot: q.Boot}); err != nil {

@@ -135,7 +135,7 @@ func (a *Agent) planned(s *ledger.State, h *ledger.Host) *client.Maintenance {
 			v.Left = append(v.Left, client.LeftVM{VM: id, Name: vm.Name, Migration: a.migrationView(vm)})
 		}
 	}
-	rep, _ := a.ev.view(h.ID)
+	rep := a.ev.reportOf(h.ID)
 	if rep == nil {
 		return v
 	}

@@ -214,14 +214,15 @@ func (p *power) vouches(host haven.HostID, key, ledgerDistrust string, now time.
 // detectorReadings renders the readings of one host, oldest first.
 func (p *power) detectorReadings(host, by haven.HostID, since time.Time, ledger ledger.PowerTrust, at func(time.Time) time.Duration) []detector.PowerReading {
 	p.mu.Lock()
-	all := slices.Clone(p.readings[host])
+	all := p.readings[host] // More are appended, and none is ever changed.
 	p.mu.Unlock()
 	if len(all) == 0 {
 		return nil
 	}
 	firstOff := map[string]fencing.Reading{}
 	var out []detector.PowerReading
-	for _, r := range all {
+	for i := range all {
+		r := &all[i]
 		if r.State != haven.PowerOff {
 			delete(firstOff, r.device)
 		} else if _, ok := firstOff[r.device]; !ok {
@@ -242,7 +243,7 @@ func (p *power) detectorReadings(host, by haven.HostID, since time.Time, ledger 
 		}
 		d.Trusted, d.Why = p.trusted(r.device, first, ledger.Doubted())
 		if d.Trusted && off && len(p.mates[r.device]) > 0 {
-			d.Trusted, d.Why = p.withMates(all, r, ledger.Doubted())
+			d.Trusted, d.Why = p.withMates(all, *r, ledger.Doubted())
 		}
 		if ledger.GUID != "" && r.GUID != "" {
 			d.GUID = haven.TriOf(string(r.GUID) == ledger.GUID)
@@ -321,7 +322,7 @@ func (a *Agent) testDevices(ctx context.Context) {
 	t := &fencing.Tester{
 		Policy: policy, Random: rand.Float64, Log: a.log, Again: a.reloaded,
 		Devices: func() []fencing.Device {
-			if !a.votes() {
+			if !a.election.Votes() {
 				return nil
 			}
 			var all []fencing.Device

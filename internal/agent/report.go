@@ -76,6 +76,7 @@ type reporter struct {
 	// sentTo has what sentSHA and sentOffers name; empty when that is not certain.
 	sentTo              haven.HostID
 	sentSHA, sentOffers string
+	protected           protectedList // of the last answer
 	// began is a time before the last report was made; asked is what it said of the
 	// watchdog.
 	began time.Duration
@@ -86,21 +87,20 @@ type reporter struct {
 // happened that the master should hear at once. Two reports are at least 20 ms
 // apart.
 func (a *Agent) waitToReport(ctx context.Context, every time.Duration, inventory, orders <-chan struct{}) {
-	least := time.NewTimer(min(every, 20*time.Millisecond))
-	defer least.Stop()
-	next := time.NewTimer(every)
+	begun, next := time.Now(), time.NewTimer(every)
 	defer next.Stop()
 	select {
 	case <-ctx.Done():
-		return
-	case <-least.C:
-	}
-	select {
-	case <-ctx.Done():
 	case <-next.C:
+		return
 	case <-inventory:
 	case <-orders:
 	case <-a.newMaster:
+	}
+	next.Reset(min(every, 20*time.Millisecond) - time.Since(begun))
+	select {
+	case <-ctx.Done():
+	case <-next.C:
 	}
 }
 
@@ -126,6 +126,7 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (client.Ack, e
 	if r.sentTo != master || r.sentOffers != name {
 		rep.Offers = &offers
 	}
+	rep.ProtectedSHA = r.protected.sha
 	ack, err := r.a.tell(ctx, master, rep)
 	if err != nil {
 		if context.Cause(ctx) == errRedirected { //nolint:errorlint // it is the very one
@@ -134,6 +135,10 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (client.Ack, e
 		return client.Ack{}, err
 	}
 	r.sentTo, r.sentSHA, r.sentOffers = master, sha, name
+	if ack.ProtectedSHA != "" && ack.ProtectedSHA == r.protected.sha {
+		ack.Protected = r.protected.vms
+	}
+	r.protected = protectedList{ack.Protected, ack.ProtectedSHA}
 	return ack, nil
 }
 

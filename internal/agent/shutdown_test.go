@@ -22,7 +22,7 @@ func TestShutdownIsAnnouncedAndTakenBack(t *testing.T) {
 		if err := a.Announce(t.Context(), reason); err != nil {
 			t.Fatal(err)
 		}
-		rep, _ := a.ev.view(d.Host)
+		rep := a.ev.reportOf(d.Host)
 		if rep == nil || rep.Leaving != reason || a.beat().Left != reason || a.Leaving() != reason {
 			t.Fatalf("report %+v, beat %q, want %q", rep, a.beat().Left, reason)
 		}

@@ -228,7 +228,7 @@ func sentence(st client.Status) (string, bool) {
 // infoOf is what the owner's latest report says of a VM.
 func (a *Agent) infoOf(vm *ledger.VM) haven.VMInfo {
 	unknown := haven.VMInfo{State: haven.VMUnknown}
-	rep, _ := a.ev.view(vm.Owner)
+	rep := a.ev.reportOf(vm.Owner)
 	if rep == nil || rep.Boot != vm.OwnerBoot || time.Since(rep.at) > a.connectedFor() {
 		return unknown
 	}
@@ -245,7 +245,7 @@ func (a *Agent) viewHosts() []client.Host {
 	out := []client.Host{}
 	now := time.Now()
 	j := a.judgement.Load()
-	gossip, snaps := members(a.cluster.Members()), a.snapshots()
+	snaps := a.snapshots()
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		owned := map[haven.HostID]int{}
 		for _, vm := range s.VMs {
@@ -275,12 +275,12 @@ func (a *Agent) viewHosts() []client.Host {
 				} else if h.Over() {
 					v.Explanation += "; it is proved off: no VM of another host waits for its word"
 				}
-				if rep, _ := a.ev.view(id); rep != nil {
+				if rep := a.ev.reportOf(id); rep != nil {
 					v.Connected = now.Sub(rep.at) <= a.connectedFor() && s.Knows(id, rep.Boot, rep.State)
 					v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.offers.Networks, rep.CertificateEnds
 				}
 			}
-			a.viewPaths(&v, gossip.of(id), snaps, distrust, now)
+			a.viewPaths(&v, a.cluster.Member(id), snaps, distrust, now)
 			out = append(out, v)
 		}
 	})
@@ -290,7 +290,7 @@ func (a *Agent) viewHosts() []client.Host {
 // viewPaths shows each path of evidence of a host by itself.
 func (a *Agent) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat.Snapshot, distrust string, now time.Time) {
 	v.Network = client.PathView{State: string(m.State), Age: client.MillisOf(m.Age), Why: "by gossip"}
-	if rep, _ := a.ev.view(v.Host); rep != nil {
+	if rep := a.ev.reportOf(v.Host); rep != nil {
 		age := now.Sub(rep.at)
 		v.Network = client.PathView{State: "alive", Age: client.MillisOf(age), Why: "it reports"}
 		if age > a.cfg.Detection.SuspectAfter {
@@ -393,7 +393,7 @@ func treatments(vm *ledger.VM) (all []client.Treatment) {
 func (a *Agent) unprotected(s *ledger.State) []client.VM {
 	var out []client.VM
 	for _, host := range s.HostIDs() {
-		rep, _ := a.ev.view(host)
+		rep := a.ev.reportOf(host)
 		if rep == nil {
 			continue
 		}

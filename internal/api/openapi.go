@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/haven-ha/haven/internal/client"
 )
@@ -20,13 +21,12 @@ const PathDocument = "/v1/openapi.json"
 // Described returns the routes with one more, which describes them all as an OpenAPI
 // 3.1 document. Routes between hosts are left out of it.
 func Described(version string, routes []Route) []Route {
-	var doc json.RawMessage
+	doc := sync.OnceValue(func() json.RawMessage { return describe(version, routes) }) // Few ever ask.
 	self := Route{
 		Pattern: "GET " + PathDocument, Need: NeedViewer, Summary: "This description, as an OpenAPI 3.1 document.", Answer: map[string]any{},
-		Serve: func(context.Context, *Call) (any, error) { return doc, nil },
+		Serve: func(context.Context, *Call) (any, error) { return doc(), nil },
 	}
 	routes = append(routes, self)
-	doc = describe(version, routes)
 	return routes
 }
 

@@ -64,6 +64,8 @@ type Report struct {
 	// inventory. It is empty while nothing is known.
 	OffersSHA string            `json:"offers_sha,omitempty"`
 	Offers    *haven.HostOffers `json:"offers,omitempty"`
+	// ProtectedSHA names the list of protected VMs that the agent has from an earlier answer.
+	ProtectedSHA string `json:"protected_sha,omitempty"`
 	// Ready is what the agent found out about the VMs that it was asked to watch.
 	Ready []VMReady `json:"ready,omitempty"`
 	// HungGuests are VMs that run here while their guests hang.
@@ -181,6 +183,8 @@ type Ack struct {
 	// them whose definitions it is to set aside, because they run elsewhere.
 	Protected []haven.VMStanding `json:"protected,omitempty"`
 	SetAside  []haven.VMID       `json:"set_aside,omitempty"`
+	// ProtectedSHA names Protected, which is left out when the report had that name.
+	ProtectedSHA string `json:"protected_sha,omitempty"`
 	// LeaveRunning says why the agent is to stop no VMs should it be isolated: recovery
 	// is disarmed, or its host is in maintenance. Empty when it may, as configured.
 	LeaveRunning string `json:"leave_running,omitempty"`

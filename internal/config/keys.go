@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	maxHosts  = 400 // the largest gossip cluster that was simulated
-	maxStores = 8   // each is a child process on every host
+	maxHosts  = 1000 // the largest gossip cluster that was simulated
+	maxStores = 8    // each is a child process on every host
 	// maxIsolationAddresses are pinged all at once, each second, while nobody is seen.
 	maxIsolationAddresses = 8
 )

@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// maxFile bounds a file's size in octets: 400 hosts with all their keys need a
-// fifth of it.
+// maxFile bounds a file's size in octets: 1000 hosts with all their keys need
+// half of it.
 const maxFile = 1 << 20
 
 // Option changes what Load and Parse accept.

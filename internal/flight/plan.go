@@ -332,8 +332,8 @@ func number(out []byte, x int64) []byte {
 	return strconv.AppendInt(out, x, 10)
 }
 
-// Bounds of one input in a file that may be damaged: 400 hosts with all their
-// evidence are a fifth of it.
+// Bounds of one input in a file that may be damaged: 1000 hosts with all their
+// evidence are half of it.
 const (
 	maxList  = 1 << 14
 	maxNodes = 1 << 18

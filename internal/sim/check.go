@@ -105,7 +105,7 @@ func (k *checker) found() []string {
 
 // first says whether a log entry is applied for the first time anywhere. An
 // entry that differs from what another agent applied there is the end of P7.
-func (k *checker) first(at ledger.Position, host haven.HostID, _ []ledger.Command) bool {
+func (k *checker) first(at ledger.Position, host haven.HostID) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	old, known := k.applied[at.Index]

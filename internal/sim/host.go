@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -367,9 +366,9 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		Journal: journal{l}, Taken: taken{l}, Helper: h.askHelper(p), Fences: map[haven.HostID][][]agent.FenceDevice{},
 		Boottime: func() time.Duration { return time.Since(origin) }, Metrics: obs.NewMetrics(),
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
-		Applied: func(at ledger.Position, cmds []ledger.Command, words []error) {
+		Applied: func(at ledger.Position, entry []byte, words []error) {
 			if !l.dead() {
-				c.applied(h, at, cmds, words)
+				c.applied(h, at, entry, words)
 			}
 		},
 	}
@@ -464,7 +463,7 @@ func (h *Host) startHelper(boot haven.BootID) {
 	for _, s := range h.c.stores {
 		m, err := storagebeat.NewMonitor(storagebeat.MonitorConfig{
 			Store: s.name, Cluster: clusterName, Self: h.ID, Writer: storagebeat.WriterHelper, Boot: boot, State: "helper",
-			Incarnation: haven.Incarnation(lives), Hosts: h.c.config.Hypervisors(), Interval: hb.Interval,
+			Incarnation: haven.Incarnation(lives), Interval: hb.Interval,
 			StaleAfter: hb.StaleAfter, Timeout: hb.IOTimeout, WriteOnly: true,
 		}, device{s, l}, h.listed, slog.New(slog.DiscardHandler))
 		if err != nil {
@@ -477,14 +476,7 @@ func (h *Host) startHelper(boot haven.BootID) {
 
 // listed is what the helper writes: the VMs that are there, as it finds by their processes.
 func (h *Host) listed() storagebeat.Beat {
-	b := storagebeat.Beat{Complete: true}
-	for id, at := range h.c.whereabouts() {
-		if slices.Contains(at, h.ID) {
-			b.VMs = append(b.VMs, id)
-		}
-	}
-	slices.Sort(b.VMs)
-	return b
+	return storagebeat.Beat{Complete: true, VMs: h.Machine.Present()}
 }
 
 // serveHelper answers every question, until the process is killed.

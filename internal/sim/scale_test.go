@@ -11,13 +11,12 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
 )
 
 // cost is what a cluster spends while nothing happens, and how it does when hosts fail.
 type cost struct {
-	hosts       int
+	hosts, vms  int
 	cpu         time.Duration // of the whole simulation, for each host and minute
 	heap        uint64        // of the whole simulation, for each host
 	gossip, api float64       // octets a second that a host sends that is not the master
@@ -28,6 +27,7 @@ type cost struct {
 	replaced    time.Duration // from a power cut of the master's host to the verdict of the next master
 	cold        time.Duration // from the start of all hosts at once until the last one is healthy
 	coldRun     time.Duration // and until the last VM ran
+	snapshot    int           // octets of the ledger after that
 }
 
 // idle counts what a cluster spends that has nothing to do.
@@ -60,10 +60,10 @@ func (k *cost) idle(c *sim.Cluster, d time.Duration) {
 	k.heap = m.HeapAlloc / uint64(k.hosts)
 }
 
-// Of the power cut that the table is about.
+// Of the clusters that the table is about: each host has so many VMs, and so many hosts fail.
 const (
-	hostsLost  = 4
-	vmsPerHost = 25
+	vmsPerHost = 20
+	hostsLost  = 5
 )
 
 // lose cuts the power of some hosts at once and waits for their VMs.
@@ -76,16 +76,10 @@ func (k *cost) lose(c *sim.Cluster) {
 			continue
 		}
 		lost = append(lost, h)
-		for range vmsPerHost {
-			vms = append(vms, k.hosts+len(vms)+1) // Each host has one already.
-			c.UserStart(h, vms[len(vms)-1])
+		for n := h.N(); n <= k.vms; n += k.hosts {
+			vms = append(vms, n)
 		}
 	}
-	c.Until("protected VMs", time.Minute, func() (all bool) {
-		c.Ledger(func(s *ledger.State) { all = len(s.VMs) == k.hosts+len(vms) })
-		return all
-	})
-	c.Sleep(10 * time.Second)
 	begun := c.Now()
 	for _, h := range lost {
 		h.PowerOff(false)
@@ -108,7 +102,7 @@ func (k *cost) succeed(c *sim.Cluster) {
 		return m != nil && m != old && m.Agent().Verdict(old.ID) == haven.VerdictDead
 	})
 	k.replaced = c.Now() - begun
-	c.Sleep(10 * time.Second)
+	c.Recovered(time.Minute, old.N())
 }
 
 // startAll has all hosts lose their power, and gives it back to all at once.
@@ -126,24 +120,36 @@ func (k *cost) startAll(c *sim.Cluster) {
 		return m != nil && !slices.ContainsFunc(c.Hosts(), func(h *sim.Host) bool { return m.Agent().Verdict(h.ID) != haven.VerdictHealthy })
 	})
 	k.cold = c.Now() - begun
-	vms := make([]int, k.hosts+hostsLost*vmsPerHost)
+	vms := make([]int, k.vms)
 	for i := range vms {
 		vms[i] = i + 1
 	}
 	c.Recovered(10*time.Minute, vms...)
 	k.coldRun = c.Now() - begun
+	snapshot, err := c.Master().Agent().Ledger().Snapshot()
+	if err != nil {
+		c.Broken("no snapshot: %v", err)
+	}
+	k.snapshot = len(snapshot)
 }
 
-// measure plays one cluster, with one VM on each host.
+// measure plays one cluster.
 func measure(t *testing.T, hosts int, d time.Duration, fail bool) cost {
 	t.Helper()
-	k := cost{hosts: hosts}
-	r := sim.Play(t, sim.Scenario{Seed: 1, Hosts: hosts, VMs: hosts, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
+	k := cost{hosts: hosts, vms: hosts * vmsPerHost}
+	// The storage of a larger cluster takes more starts at once.
+	config := func(yaml string) string {
+		return strings.Replace(yaml, "restart: {", fmt.Sprintf("restart: {max_starts_total: %d, ", max(64, hosts)), 1)
+	}
+	r := sim.Play(t, sim.Scenario{Seed: 1, Hosts: hosts, VMs: k.vms, Config: config, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
 		k.idle(c, d)
 		if fail {
 			k.lose(c)
 			k.succeed(c)
 			k.startAll(c)
+		}
+		for _, twice := range c.World.Violations() {
+			t.Error(twice)
 		}
 	}})
 	for _, v := range r.Violations {
@@ -185,9 +191,9 @@ func TestCostPerHost(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k := measure(t, hosts, time.Minute, hosts > 2*hostsLost)
-		t.Logf("| %d | %.2f | %.1f | %.0f | %.2f | %.2f | %.0f | %s | %s | %s | %s | %s |", hosts, k.cpu.Seconds(), float64(k.heap)/(1<<20),
-			k.records, k.gossip/1024, k.api/1024, k.master/1024, seconds(k.found), seconds(k.restarted), seconds(k.replaced), seconds(k.cold), seconds(k.coldRun))
+		k := measure(t, hosts, 20*time.Second, hosts >= 5*hostsLost)
+		t.Logf("| %d | %.2f | %.1f | %.0f | %.2f | %.2f | %.0f | %s | %s | %s | %s | %s | %.1f |", hosts, k.cpu.Seconds(), float64(k.heap)/(1<<20),
+			k.records, k.gossip/1024, k.api/1024, k.master/1024, seconds(k.found), seconds(k.restarted), seconds(k.replaced), seconds(k.cold), seconds(k.coldRun), float64(k.snapshot)/(1<<20))
 	}
 }
 

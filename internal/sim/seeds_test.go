@@ -24,7 +24,14 @@ func seedsByDefault() int {
 // faults may be left out.
 func chaos(seed uint64, without map[int]bool) sim.Scenario {
 	s := sim.Scenario{Seed: seed, Hosts: 3 + int(seed%3), VMs: 6, Stores: 1 + int(seed/3%2), Rules: seed%4 != 0, StartAfter: seed%4 == 1}
-	if seed%7 == 0 {
+	switch { // The larger, the rarer: what a seed costs grows with its hosts.
+	case seed%499 == 50:
+		s.Hosts, s.VMs = 50, 50
+	case seed%199 == 20:
+		s.Hosts, s.VMs = manyHosts, manyHosts
+	case seed%41 == 9:
+		s.Hosts, s.VMs = 9, 9
+	case seed%7 == 0:
 		s.Hosts, s.Witnesses = 2, 1
 	}
 	if seed%5 == 0 {

@@ -91,26 +91,27 @@ type Cluster struct {
 	// outside is a machine that has no agent. Users take VMs there.
 	outside *world.Machine
 
-	t        *testing.T
-	s        Scenario
-	begun    time.Time
-	net      *simnet.Net
-	operator *simnet.Machine
-	hosts    []*Host
-	stores   []*store
-	pool     *diskPool
-	config   *config.Config
-	key      cluster.Key
-	api      *client.Client
-	apiDone  func()
-	level    slog.Level
-	trace    *transcript
-	check    *checker
-	rng      *rand.Rand
-	rules    map[haven.VMID]rule // never changed after the beginning
-	vms      vmDeeds
-	wg       sync.WaitGroup
-	goodbyes sync.WaitGroup // machines that shut down in good order
+	t           *testing.T
+	s           Scenario
+	begun       time.Time
+	net         *simnet.Net
+	operator    *simnet.Machine
+	hosts       []*Host
+	hypervisors []haven.HostID // sorted
+	stores      []*store
+	pool        *diskPool
+	config      *config.Config
+	key         cluster.Key
+	api         *client.Client
+	apiDone     func()
+	level       slog.Level
+	trace       *transcript
+	check       *checker
+	rng         *rand.Rand
+	rules       map[haven.VMID]rule // never changed after the beginning
+	vms         vmDeeds
+	wg          sync.WaitGroup
+	goodbyes    sync.WaitGroup // machines that shut down in good order
 
 	mu       sync.Mutex
 	hooks    map[int]func(Event)
@@ -238,6 +239,7 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	}
 	c.config, err = config.Parse("sim.yaml", []byte(yaml))
 	c.must(err)
+	c.hypervisors = c.config.Hypervisors()
 	c.openAPI(ca)
 	c.wg.Go(c.sampling)
 	for _, h := range c.hosts {
@@ -364,10 +366,12 @@ func (c *Cluster) worldEvent(e world.Event) {
 }
 
 // applied passes on what agents apply; each log entry counts once.
-func (c *Cluster) applied(h *Host, at ledger.Position, cmds []ledger.Command, words []error) {
-	if !c.check.first(at, h.ID, cmds) {
+func (c *Cluster) applied(h *Host, at ledger.Position, entry []byte, words []error) {
+	if !c.check.first(at, h.ID) {
 		return
 	}
+	cmds, err := ledger.Decode(entry)
+	c.must(err)
 	for i, cmd := range cmds {
 		text := describe(cmd)
 		if words[i] != nil {

@@ -145,10 +145,11 @@ func (d device) slow(ctx context.Context, takes time.Duration, then error) error
 
 // ReadAll reads every record.
 func (d device) ReadAll(ctx context.Context) (storagebeat.Contents, error) {
-	return d.read(ctx, func(haven.HostID) bool { return true })
+	return d.ReadHosts(ctx, d.s.c.hypervisors)
 }
 
-func (d device) read(ctx context.Context, wanted func(haven.HostID) bool) (storagebeat.Contents, error) {
+// ReadHosts reads the records of some hosts, as [storagebeat.HostReader] tells.
+func (d device) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebeat.Contents, error) {
 	f, err := d.enter(ctx)
 	if err != nil {
 		return storagebeat.Contents{}, err
@@ -156,24 +157,23 @@ func (d device) read(ctx context.Context, wanted func(haven.HostID) bool) (stora
 	d.s.mu.Lock()
 	defer d.s.mu.Unlock()
 	d.s.reads++
-	c := storagebeat.Contents{Identity: d.s.identity, Pills: d.s.readPills(f == StoreTears && d.s.reads%2 == 0)}
-	for k, data := range d.s.records {
-		if !wanted(k.host) {
-			continue
+	torn := f == StoreTears && d.s.reads%2 == 0
+	c := storagebeat.Contents{Identity: d.s.identity, Pills: d.s.readPills(torn), Beats: make([]storagebeat.RawBeat, 0, 2*len(hosts))}
+	for _, host := range hosts {
+		for _, writer := range []storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper} {
+			data, written := d.s.records[beatKey{host, writer}] // Nobody changes what was written.
+			if !written {
+				continue
+			}
+			if torn {
+				data = slices.Clone(data)
+				clear(data[len(data)/2:])
+			}
+			c.Beats = append(c.Beats, storagebeat.RawBeat{Host: host, Writer: writer, Data: data})
 		}
-		data = slices.Clone(data)
-		if f == StoreTears && d.s.reads%2 == 0 {
-			clear(data[len(data)/2:])
-		}
-		c.Beats = append(c.Beats, storagebeat.RawBeat{Host: k.host, Writer: k.writer, Data: data})
 	}
 	d.l.h.records.Add(uint64(len(c.Beats)))
 	return c, nil
-}
-
-// ReadHosts reads the records of some hosts, as [storagebeat.HostReader] tells.
-func (d device) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebeat.Contents, error) {
-	return d.read(ctx, func(h haven.HostID) bool { return slices.Contains(hosts, h) })
 }
 
 // Write writes one record. One that was given up may still land.
@@ -181,12 +181,11 @@ func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
 	if d.l.dead() {
 		return errGone
 	}
-	data := slices.Clone(b.Data)
 	f, err := d.enter(ctx)
 	if err == nil && f == StoreReadOnly {
 		err = errIO
 	}
-	land := func() { d.s.records[beatKey{b.Host, b.Writer}] = data }
+	land := func() { d.s.records[beatKey{b.Host, b.Writer}] = b.Data }
 	switch {
 	case err == nil:
 		d.s.mu.Lock()

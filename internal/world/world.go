@@ -309,13 +309,26 @@ func (m *Machine) hint() {
 // where lists the machines with power on which a VM is as asked.
 func (w *World) where(id haven.VMID, is func(haven.VMInfo) bool) []haven.HostID {
 	var at []haven.HostID
-	for _, host := range slices.Sorted(maps.Keys(w.machines)) {
-		m := w.machines[host]
+	for host, m := range w.machines {
 		if v := m.vms[id]; m.on && v != nil && is(v.info) {
 			at = append(at, host)
 		}
 	}
+	slices.Sort(at)
 	return at
+}
+
+// Present lists the VMs that really are on a machine, sorted.
+func (m *Machine) Present() (ids []haven.VMID) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	for id, v := range m.vms {
+		if m.on && v.info.State.Present() {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
 }
 
 // RunsOn tells where a VM really is: running, paused, or on its way from or to.

@@ -1,0 +1,113 @@
+package agent
+
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+)
+
+// Who reads whose beats. If all read all, a thousand hosts would read two million records a
+// second; see docs/decisions/0026-cost-per-host.md.
+const (
+	// leastRead is how many other hosts' beats an agent reads at least, and nextRead how
+	// many of those that come after it by name.
+	leastRead = 2
+	nextRead  = 3
+	// manyReaders is how many hosts may all read the same beats, and tell the master of
+	// them. A cluster with more hypervisors is large.
+	manyReaders = 16
+)
+
+func (a *Agent) large() bool { return len(a.hypervisors()) > manyReaders }
+
+// aside says whether this agent's judgement matters to nobody but itself: it has no
+// vote, so it is not the next master. In a small cluster it judges all the same while it
+// knows no master, for the people who ask it.
+func (a *Agent) aside() bool {
+	if a.election.Votes() {
+		return false
+	}
+	_, known := a.master()
+	return known || a.large()
+}
+
+// focusBeats has an agent that judges for nobody read only what it needs.
+func (a *Agent) focusBeats(aside bool) {
+	var hosts []haven.HostID
+	if aside {
+		hosts = a.worthReading()
+	}
+	for _, m := range a.monitors {
+		m.Focus(hosts)
+	}
+}
+
+// worthReading are the hosts that vote, the next few by name, and those that the master
+// wants to hear of; nil for all. So somebody without a vote knows each host's beats, too.
+func (a *Agent) worthReading() []haven.HostID {
+	hosts := a.cluster.Voters()
+	if _, known := a.master(); !known {
+		var led bool
+		// Before a cluster is founded, any beat may tell of a ledger. And an isolated host has
+		// to count how many of the others still have a master, if any has.
+		if hosts, led = a.ledgerKeepers(); len(hosts) == 0 || led && a.saysIsolated() {
+			return nil
+		}
+	}
+	all := a.hypervisors()
+	self, _ := slices.BinarySearch(all, a.d.Host)
+	for i := range min(nextRead, len(all)-1) {
+		hosts = append(hosts, all[(self+1+i)%len(all)])
+	}
+	hosts = slices.DeleteFunc(append(hosts, a.watched()...), func(id haven.HostID) bool {
+		_, writes := slices.BinarySearch(all, id)
+		return !writes || id == a.d.Host
+	})
+	slices.Sort(hosts)
+	if hosts = slices.Compact(hosts); len(hosts) < leastRead {
+		return nil
+	}
+	return hosts
+}
+
+// ledgerKeepers are the hosts whose beats say that they have the ledger, and whether one of
+// them lives and has a master.
+func (a *Agent) ledgerKeepers() (hosts []haven.HostID, led bool) {
+	for _, s := range a.snapshots() {
+		for i := range s.Hosts {
+			if h := &s.Hosts[i]; h.Host != a.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
+				hosts = append(hosts, h.Host)
+				led = led || h.Agent.Moving == haven.Yes && h.Agent.Beat.Master != ""
+			}
+		}
+	}
+	return hosts, led
+}
+
+// watches says whether the reader is one of those without a vote that tell of a subject in
+// trouble; both are places among so many hypervisors, sorted by name. They are those that read
+// it all the time, and some that are spread evenly: neighbours by name share a rack.
+func watches(reader, subject, hosts int) bool {
+	ahead := (subject - reader + hosts) % hosts
+	return ahead <= nextRead || ahead%((hosts+manyReaders-1)/manyReaders) == 0
+}
+
+// watchers says, for each reader, of which hosts in trouble the master wants to hear from it.
+func (a *Agent) watchers(troubled []haven.HostID) map[haven.HostID][]haven.HostID {
+	if len(troubled) == 0 {
+		return nil
+	}
+	all, by := a.hypervisors(), map[haven.HostID][]haven.HostID{}
+	for _, id := range troubled {
+		subject, writes := slices.BinarySearch(all, id)
+		for reader := 0; writes && reader < len(all); reader++ {
+			if watches(reader, subject, len(all)) {
+				by[all[reader]] = append(by[all[reader]], id)
+			}
+		}
+	}
+	for _, voter := range a.election.Voters() {
+		by[voter] = troubled
+	}
+	return by
+}
