@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -39,6 +40,7 @@ type material struct {
 	caPEM []byte
 	pair  Pair
 	cert  tls.Certificate
+	cas   []*x509.Certificate
 	roots *x509.CertPool
 	id    Identity
 }
@@ -62,7 +64,7 @@ func NewVisitor(caCerts []byte) (*Credentials, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read CA certificates: %w", err)
 	}
-	m := &material{caPEM: caCerts, roots: x509.NewCertPool()}
+	m := &material{caPEM: caCerts, cas: cas, roots: x509.NewCertPool()}
 	cluster := ""
 	for _, ca := range cas {
 		if org := ca.Subject.Organization; ca.IsCA && len(org) == 1 {
@@ -103,7 +105,7 @@ func newMaterial(cluster string, caCerts []byte, pair Pair) (*material, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &material{caPEM: caCerts, pair: pair, cert: cert, roots: x509.NewCertPool(), id: id}
+	m := &material{caPEM: caCerts, pair: pair, cert: cert, cas: cas, roots: x509.NewCertPool(), id: id}
 	for _, ca := range cas {
 		m.roots.AddCert(ca)
 	}
@@ -178,13 +180,31 @@ func (c *Credentials) NotAfter() time.Time { return c.now.Load().cert.Leaf.NotAf
 // a CA is replaced, the old one may end before.
 func (c *Credentials) CANotAfter() time.Time {
 	var last time.Time
-	certs, _ := parseCertificates(c.now.Load().caPEM) // They were parsed when they were loaded.
-	for _, cert := range certs {
+	for _, cert := range c.now.Load().cas {
 		if cert.NotAfter.After(last) {
 			last = cert.NotAfter
 		}
 	}
 	return last
+}
+
+// Lapsed says why a peer counts no more whose handshake verified these chains, or nil: its
+// authority was dropped since, or it is an operator whose certificate has ended. That a
+// host's has ended is no reason: one clock that jumps, or certificates that were all made
+// in one second, would take a working cluster apart at a stroke.
+func (c *Credentials) Lapsed(chains [][]*x509.Certificate, now time.Time) error {
+	for _, chain := range chains {
+		if !slices.ContainsFunc(c.now.Load().cas, chain[len(chain)-1].Equal) {
+			continue
+		}
+		if now.After(chain[0].NotAfter) {
+			if peer, err := CertificateIdentity(chain[0]); err != nil || !peer.IsHost() {
+				return fmt.Errorf("the certificate of %s has ended", peer)
+			}
+		}
+		return nil
+	}
+	return errors.New("the authority of its certificate is trusted no more")
 }
 
 // ServerConfig is for accepting connections: TLS 1.3, a client certificate of

@@ -14,10 +14,12 @@ package tlsmux
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -37,6 +39,9 @@ const (
 	protoH2        = "h2"
 	protoHTTP1     = "http/1.1"
 )
+
+// lapseEvery is how often the certificates of open connections are looked at again.
+const lapseEvery = 10 * time.Second
 
 // Config configures a Mux. Zero bounds take the defaults named beside them.
 type Config struct {
@@ -107,6 +112,8 @@ type Mux struct {
 	perIP   map[string]int // the same by address
 	guests  int            // open connections that are no host's
 	guestIP map[string]int // the same by address
+	// proved are the open connections that showed a certificate, with its chains.
+	proved map[*countedConn][][]*x509.Certificate
 }
 
 // Listen opens the port. Nothing is accepted before Run.
@@ -122,7 +129,7 @@ func Listen(cfg Config) (*Mux, error) {
 		raft:  newQueue(ln.Addr()),
 		move:  newQueue(ln.Addr()),
 		http:  newQueue(ln.Addr()),
-		perIP: map[string]int{}, guestIP: map[string]int{},
+		perIP: map[string]int{}, guestIP: map[string]int{}, proved: map[*countedConn][][]*x509.Certificate{},
 	}
 	m.tls = cfg.Credentials.ServerConfig([]string{ProtoRaft, ProtoMigration, protoH2, protoHTTP1}, m.allow, protoH2, protoHTTP1, "")
 	return m, nil
@@ -163,7 +170,9 @@ func (m *Mux) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() {
-		<-ctx.Done()
+		for sleep(ctx, lapseEvery) {
+			m.cutLapsed()
+		}
 		_ = m.ln.Close()
 		_ = m.raft.Close()
 		_ = m.move.Close()
@@ -194,6 +203,20 @@ func (m *Mux) Run(ctx context.Context) error {
 			continue
 		}
 		wg.Go(func() { m.handshake(ctx, conn) })
+	}
+}
+
+// cutLapsed ends the connections whose certificate counts no more. Else whoever has a
+// lost key would keep its rights for as long as he keeps a connection open.
+func (m *Mux) cutLapsed() {
+	m.mu.Lock()
+	proved := maps.Clone(m.proved)
+	m.mu.Unlock()
+	for conn, chains := range proved {
+		if err := m.cfg.Credentials.Lapsed(chains, time.Now()); err != nil {
+			m.cfg.Refusals.Refuse(remoteIP(conn), "credential", "why", err.Error())
+			_ = conn.Close()
+		}
 	}
 }
 
@@ -272,6 +295,7 @@ func (m *Mux) gone(c *countedConn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.conns--
+	delete(m.proved, c)
 	if ip := remoteIP(c.Conn); c.guest {
 		m.guests--
 		if m.guestIP[ip]--; m.guestIP[ip] == 0 {
@@ -317,6 +341,11 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 		m.cfg.Refusals.Refuse(remoteIP(raw), "connection", "why", "too many connections that are no hosts'")
 		_ = conn.NetConn().Close()
 		return
+	}
+	if chains := conn.ConnectionState().VerifiedChains; len(chains) > 0 {
+		m.mu.Lock()
+		m.proved[counted] = chains
+		m.mu.Unlock()
 	}
 	target := m.http
 	switch conn.ConnectionState().NegotiatedProtocol {
