@@ -191,17 +191,32 @@ func capacitySentence(v client.Capacity) string {
 // lastVote says that there are no more voters than a majority needs, if that is so: then
 // nothing would be restarted if one of them failed, whatever room there is.
 func (a *Agent) lastVote() string {
-	voters, live := a.voters(), 0
+	live, all := a.votesWithout()
+	if all == 0 || 2*(live-1) > all {
+		return ""
+	}
+	return fmt.Sprintf(" But only %d of %d voters are there: if one more of them failed, nothing would be restarted.", live, all)
+}
+
+// noMajority says that there could be no master if these hosts failed, if that is so.
+func (a *Agent) noMajority(failed ...haven.HostID) string {
+	live, all := a.votesWithout(failed...)
+	if all == 0 || 2*live > all {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d voters would be left, which is no majority", live, all)
+}
+
+// votesWithout counts the voters that are reached and not among these hosts, and all.
+func (a *Agent) votesWithout(failed ...haven.HostID) (live, all int) {
+	voters := a.voters()
 	reached, _ := a.reach()
 	for _, id := range voters {
-		if reached.has(id) {
+		if reached.has(id) && !slices.Contains(failed, id) {
 			live++
 		}
 	}
-	if len(voters) == 0 || 2*(live-1) > len(voters) {
-		return ""
-	}
-	return fmt.Sprintf(" But only %d of %d voters are there: if one more of them failed, nothing would be restarted.", live, len(voters))
+	return live, len(voters)
 }
 
 func hostsAtOnce(n int) string {
@@ -288,7 +303,7 @@ func (a *Agent) planFailure(ctx context.Context, names string) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("the master has not looked at the hosts yet: %w", haven.ErrUnavailable)
 	}
-	p := client.FailurePlan{Hosts: failed, VMs: []client.PlannedVM{}}
+	p := client.FailurePlan{Hosts: failed, VMs: []client.PlannedVM{}, NoMajority: a.noMajority(failed...)}
 	var f recovery.Forecast
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		start, measured := recovery.StartTook(s)

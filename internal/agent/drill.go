@@ -119,10 +119,14 @@ func (a *Agent) drill(ctx context.Context, m *mastery, host haven.HostID) (clien
 		return client.Drill{}, err
 	}
 	d := client.Drill{Host: host, By: a.d.Host}
+	lost := a.noMajority(host)
 	for _, cause := range []drill.Cause{drill.PowerLost, drill.Hung} {
 		r, err := drill.Play(ctx, s, cause)
 		if err != nil {
 			return client.Drill{}, err
+		}
+		if lost != "" {
+			r = masterless(r, lost)
 		}
 		d.Walks = append(d.Walks, walkOf(cause, r))
 	}
@@ -132,6 +136,17 @@ func (a *Agent) drill(ctx context.Context, m *mastery, host haven.HostID) (clien
 	})
 	d.Asked = q.all
 	return d, nil
+}
+
+// masterless is what is left of a play, which takes its master for granted, when there
+// would be none.
+func masterless(played drill.Result, why string) drill.Result {
+	hold := haven.Hold{Reason: haven.HoldNoQuorum, Detail: why}
+	r := drill.Result{Held: []string{hold.Reason + ": " + why}}
+	for _, vm := range played.VMs {
+		r.VMs = append(r.VMs, drill.VM{ID: vm.ID, Name: vm.Name, Hold: hold})
+	}
+	return r
 }
 
 func walkOf(cause drill.Cause, r drill.Result) client.DrillWalk {

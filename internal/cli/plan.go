@@ -72,6 +72,9 @@ func planSentence(p client.FailurePlan) string {
 	if len(p.VMs) == 0 {
 		return fmt.Sprintf("No protected VM runs on %s.", hosts)
 	}
+	if p.NoMajority != "" {
+		return fmt.Sprintf("If %s failed now, NO VM would run again: %s. With a majority it would go like this.", hosts, p.NoMajority)
+	}
 	say := fmt.Sprintf("If %s failed now, %d of %d VMs would run again, the last about %s after the proof that it is dead.", hosts, len(p.VMs)-p.Left, len(p.VMs), roughly(p.All))
 	if p.Left > 0 {
 		say += fmt.Sprintf(" %d would find no host", p.Left)

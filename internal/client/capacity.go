@@ -76,6 +76,9 @@ type FailurePlan struct {
 	Fenced    Millis `json:"fenced_ms"`
 	// Unproved are the hosts of which no fence device could prove it.
 	Unproved []haven.HostID `json:"unproved,omitempty"`
+	// NoMajority says in words that the voters that are left could have no master, if
+	// that is so. Nothing of the plan would be carried out then.
+	NoMajority string `json:"no_majority,omitempty"`
 	// Start is how long one start takes: the median of Measured starts, or a guess
 	// when that is 0.
 	Start    Millis `json:"start_ms"`

@@ -1,6 +1,8 @@
 package sim_test
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,6 +32,28 @@ func TestPlanIsKept(t *testing.T) {
 				}
 			}
 			return true
+		})
+	}})
+}
+
+// Neither plan nor drill promises a restart for which there would be no master (P3).
+func TestForecastsCountVotes(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 3, VMs: 3, Script: func(c *sim.Cluster) {
+		master := c.Master()
+		others := slices.DeleteFunc(slices.Clone(c.Hosts()), func(h *sim.Host) bool { return h == master })
+		one, two := string(others[0].ID), string(others[1].ID)
+		for fail, lost := range map[string]bool{one: false, one + "," + two: true} {
+			var plan client.FailurePlan
+			if err := c.Ask(master, "/v1/plan?fail="+fail, &plan); err != nil || (plan.NoMajority != "") != lost {
+				c.Broken("without %s: %+v, %v", fail, plan, err)
+			}
+		}
+		others[0].PowerOff(false)
+		c.Until("a drill in which nothing runs again", time.Minute, func() bool {
+			var d client.Drill
+			return c.Ask(master, "/v1/drill?fail="+two, &d) == nil && len(d.Walks) == 2 && !slices.ContainsFunc(d.Walks, func(w client.DrillWalk) bool {
+				return len(w.VMs) == 0 || w.VMs[0].To != "" || len(w.Held) != 1 || !strings.Contains(w.Held[0], "1 of 3 voters")
+			})
 		})
 	}})
 }

@@ -38,6 +38,7 @@ function plan(hosts) {
   const p = value(planPath(hosts));
   if (!p) return asking(planPath(hosts));
   return el("div", { "data-key": "plan" },
+    p.no_majority && el("p", { class: "note warn" }, `No VM would run again: ${p.no_majority}. With a majority it would go like this.`),
     el("p", null, p.vms.length === 0 ? `No protected VM runs on ${p.hosts.join(", ")}.` : `${plural(p.vms.length, "VM")} would start elsewhere` + (p.left ? `, ${p.left} of them would find no host.` : ".") +
       ` All run again about ${age(p.all_ms)} after the proof that it is dead, which takes ${age(p.off_proved_ms)} if its power fails, and ${age(p.fenced_ms)} if it must be powered off first.`),
     (p.unproved || []).length > 0 && el("p", { class: "note warn" }, `No fence device could prove it of ${p.unproved.join(", ")}: its VMs would wait for an operator's word, or for its watchdog.`),
