@@ -77,6 +77,7 @@ func (a *Agent) grantToken(ctx context.Context, c *api.Call) (any, error) {
 	if !a.isMaster() {
 		return a.passOn(ctx, c, q)
 	}
+	deedOf(ctx).with = particulars{Name: q.Name, Role: q.Role, Days: q.Days}
 	secret, hash := newToken()
 	now := time.Now()
 	t := ledger.Token{Name: q.Name, Role: q.Role, Hash: hash, By: q.By, At: now, Until: now.AddDate(0, 0, q.Days)}

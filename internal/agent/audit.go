@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"slices"
@@ -20,10 +21,27 @@ import (
 type deed struct {
 	call      *api.Call
 	agent     haven.HostID // that was asked
+	with      particulars  // those that are not in the call's Act
 	entered   bool
 	begun     bool // it is recorded, and its end is to be
 	elsewhere bool // it was passed on, and is recorded there
 	none      bool // it only looked
+}
+
+// particulars are what a write's body says of it. Keys and backups have no place here:
+// every viewer reads the record.
+type particulars struct {
+	Name    string       `json:"name,omitempty"`
+	Role    string       `json:"role,omitempty"`
+	Days    int          `json:"days,omitempty"`
+	Protect string       `json:"protect,omitempty"`
+	Clear   []string     `json:"clear,omitempty"`
+	Set     haven.Policy `json:"set,omitzero"`
+	Cancel  bool         `json:"cancel,omitempty"`
+	Now     bool         `json:"now,omitempty"`
+	Stopped bool         `json:"stopped,omitempty"`
+	VMs     string       `json:"vms,omitempty"`
+	To      haven.HostID `json:"to,omitempty"`
 }
 
 type deedKey struct{}
@@ -60,12 +78,23 @@ func (a *Agent) recorded(r api.Route) api.Route {
 	return r
 }
 
+// what is the method and the path of a write, and behind them its particulars, if it has any.
+func (d *deed) what() string {
+	p, q := d.with, d.call.Act
+	p.Cancel, p.Now, p.Stopped, p.VMs, p.To = q.Cancel, q.Now, q.Stopped, q.VMs, q.To
+	with, err := json.Marshal(p)
+	if err != nil || string(with) == "{}" {
+		return d.call.What()
+	}
+	return d.call.What() + " " + string(with)
+}
+
 // act is the record of a write.
 func (d *deed) act() ledger.Act {
 	c := d.call
 	act := ledger.Act{
 		By: c.Act.By, Reason: c.Act.Reason, Force: c.Act.Force, At: c.At,
-		What: clip(c.What(), maxReason), Role: string(c.Role), Via: string(c.Via), From: c.Remote, Agent: d.agent,
+		What: clip(d.what(), maxReason), Role: string(c.Role), Via: string(c.Via), From: c.Remote, Agent: d.agent,
 	}
 	if act.By == "" {
 		act.By = c.By
@@ -200,7 +229,11 @@ func (a *Agent) viewAudit(bool) (any, error) {
 	out := []client.Audit{}
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, act := range slices.Backward(s.Acts) {
-			out = append(out, viewAct(act))
+			v := viewAct(act)
+			if what, with, ok := strings.Cut(v.What, " {"); ok { // a path is escaped: it has neither
+				v.What, v.With = what, "{"+with
+			}
+			out = append(out, v)
 		}
 	})
 	return out, nil

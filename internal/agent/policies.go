@@ -46,6 +46,7 @@ func (a *Agent) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if !a.isMaster() {
 		return a.passOn(ctx, c, q)
 	}
+	deedOf(ctx).with = particulars{Protect: q.Protect, Clear: q.Clear, Set: q.Set}
 	vm, err := a.findVM(c.Path("vm"))
 	if err != nil {
 		return nil, err

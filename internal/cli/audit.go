@@ -33,7 +33,7 @@ func (a *app) showAudit(all []client.Audit) {
 	t := newTable("WHEN (UTC)", "WHO", "WHAT", "OUTCOME")
 	for _, e := range all {
 		what := strings.TrimPrefix(strings.TrimPrefix(e.What, "POST "), "/v1/")
-		t.row([]string{e.At.UTC().Format(time.DateTime), e.By, what, e.Outcome}, origin(e), labelled("why", e.Reason), e.Detail)
+		t.row([]string{e.At.UTC().Format(time.DateTime), e.By, what, e.Outcome}, origin(e), labelled("with", e.With), labelled("why", e.Reason), e.Detail)
 	}
 	a.show(t)
 }

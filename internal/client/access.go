@@ -84,6 +84,9 @@ type Audit struct {
 	Agent haven.HostID `json:"agent,omitempty"`
 	What  string       `json:"what"` // method and path
 	Host  haven.HostID `json:"host,omitempty"`
+	// With is what the body said of the act, for people: a token's name and role, the
+	// fields of a policy, where a VM is to go. A long one is cut.
+	With string `json:"with,omitempty"`
 	// Reason is his own, and Force says that he overruled a check.
 	Reason string `json:"reason,omitempty"`
 	Force  bool   `json:"force,omitempty"`

@@ -111,6 +111,9 @@ func TestTokensAndAudit(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("the audit log:\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
+	if with := `{"name":"ci","role":"operator","days":90}`; len(audit) == 0 || audit[0].With != with {
+		t.Errorf("the audit log does not tell which token was made: %+v", audit)
+	}
 
 	c.Close()
 	if log.has(made.Secret) {

@@ -111,7 +111,7 @@ export const audit = {
     return [
       filterBox("Filter the log", "name, host, action …", q, `${found.length} of ${plural(list.length, "act")}`),
       list.length === 0 ? el("p", { class: "dim", "data-key": "none" }, "Nobody did anything yet.") : table("What was done, the latest first", ["When", "Who", "What", "Outcome", "Reason"], found.slice((page - 1) * PAGE, page * PAGE).map((entry) => ({
-        key: entry.at + entry.by + entry.what, cells: [when(entry.at), [entry.by, " ", dim(origin(entry))], entry.what,
+        key: entry.at + entry.by + entry.what, cells: [when(entry.at), [entry.by, " ", dim(origin(entry))], [entry.what, entry.with && dim(" " + entry.with.replaceAll(",", ", "))],
           entry.outcome && [word(entry.outcome), entry.detail && `: ${entry.detail}`], [entry.reason, entry.force && dim(" overruled a check")]],
       }))),
       pager(page, pages, (n) => "#/audit?" + new URLSearchParams({ ...(q ? { q } : {}), page: n })),
