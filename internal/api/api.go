@@ -127,6 +127,9 @@ func (c *Call) decode(into any, strict bool) error {
 		d.DisallowUnknownFields()
 	}
 	err := d.Decode(into)
+	if errors.Is(err, io.EOF) {
+		err = errors.New("the body is empty: want JSON, {} at least")
+	}
 	if err == nil {
 		if _, end := d.Token(); !errors.Is(end, io.EOF) {
 			err = errors.New("there is more after the value")
@@ -276,7 +279,7 @@ func problem(status int, title, detail string) error {
 func (s *server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	var e *client.Error
 	if !errors.As(err, &e) {
-		e = &client.Error{Problem: client.Problem{Title: http.StatusText(statusOf(err)), Status: statusOf(err), Detail: err.Error()}}
+		e = &client.Error{Problem: client.Problem{Title: strings.ToLower(http.StatusText(statusOf(err))), Status: statusOf(err), Detail: err.Error()}}
 	}
 	if e.Status == 0 {
 		e.Status = http.StatusInternalServerError

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -238,6 +239,25 @@ func TestLocalSocketIsRoot(t *testing.T) {
 		_ = resp.Body.Close()
 		if resp.StatusCode != want {
 			t.Errorf("%s: %d, want %d", path, resp.StatusCode, want)
+		}
+	}
+}
+
+// TestWordsOfErrors: a status has one title, whoever finds the error, and a person reads
+// it once.
+func TestWordsOfErrors(t *testing.T) {
+	s := serve(t, []api.Route{
+		{Pattern: "POST /missing", Serve: func(context.Context, *api.Call) (any, error) { return nil, fmt.Errorf("host x: %w", haven.ErrNotFound) }},
+		{Pattern: "POST /body", Serve: func(_ context.Context, c *api.Call) (any, error) { return nil, c.Decode(&client.Act{}) }},
+	})
+	for _, tt := range []struct{ path, title, words string }{
+		{"/missing", "not found", "host x: not found"},
+		{"/body", "bad request", "bad request: the body is empty: want JSON, {} at least"},
+	} {
+		_, body := s.ask(t, s.operator(t, pki.RoleViewer), http.MethodPost, tt.path, "", nil)
+		var e client.Error
+		if err := json.Unmarshal(body, &e.Problem); err != nil || e.Title != tt.title || e.Error() != tt.words {
+			t.Errorf("%s: %s reads %q, %v", tt.path, body, e.Error(), err)
 		}
 	}
 }

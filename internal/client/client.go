@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/haven-ha/haven"
 )
@@ -44,7 +45,10 @@ type Error struct {
 
 func (e *Error) Error() string {
 	s := e.Title
-	if e.Detail != "" {
+	switch {
+	case strings.Contains(e.Detail, ": "+e.Title) && e.Status == http.StatusNotFound:
+		s = e.Detail
+	case e.Detail != "":
 		s += ": " + e.Detail
 	}
 	if e.Master != "" {
