@@ -212,7 +212,9 @@ func (a *Agent) votesWithout(failed ...haven.HostID) (live, all int) {
 	voters := a.voters()
 	reached, _ := a.reach()
 	for _, id := range voters {
-		if reached.has(id) && !slices.Contains(failed, id) {
+		j, _ := a.judgement.Load().host(id)
+		agentless := j.Verdict == haven.VerdictAgentDown || j.Verdict == haven.VerdictStopped // its host answers all the same
+		if reached.has(id) && !agentless && !slices.Contains(failed, id) {
 			live++
 		}
 	}

@@ -48,7 +48,15 @@ func TestForecastsCountVotes(t *testing.T) {
 				c.Broken("without %s: %+v, %v", fail, plan, err)
 			}
 		}
-		others[0].PowerOff(false)
+		others[0].KillAgent() // its host still answers, and has no vote
+		c.Until("a dead agent", time.Minute, func() bool {
+			var h client.Host
+			return c.Ask(master, "/v1/hosts/"+one, &h) == nil && h.Verdict == haven.VerdictAgentDown
+		})
+		var plan client.FailurePlan
+		if err := c.Ask(master, "/v1/plan?fail="+two, &plan); err != nil || plan.NoMajority == "" {
+			c.Broken("without %s and the agent of %s: %+v, %v", two, one, plan, err)
+		}
 		c.Until("a drill in which nothing runs again", time.Minute, func() bool {
 			var d client.Drill
 			return c.Ask(master, "/v1/drill?fail="+two, &d) == nil && len(d.Walks) == 2 && !slices.ContainsFunc(d.Walks, func(w client.DrillWalk) bool {
