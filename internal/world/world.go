@@ -216,13 +216,6 @@ func (m *Machine) Refuse(err error) {
 	m.refuses = err
 }
 
-// StartTakes sets how long a start takes.
-func (m *Machine) StartTakes(d time.Duration) {
-	m.w.mu.Lock()
-	defer m.w.mu.Unlock()
-	m.startTakes = d
-}
-
 // UserStart defines and starts a VM, as its user would.
 func (m *Machine) UserStart(xml []byte) (haven.VMID, error) {
 	m.w.mu.Lock()

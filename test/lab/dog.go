@@ -140,18 +140,6 @@ func (h *Host) WatchdogStatus(ctx context.Context) (WatchdogStatus, error) {
 	return h.dog().Status(ctx)
 }
 
-// WatchdogNoWayOut makes the watchdog one that a magic close does not stop.
-func (h *Host) WatchdogNoWayOut(ctx context.Context, on bool) error {
-	return h.dog().NoWayOut(ctx, on)
-}
-
-// BreakWatchdog makes the device fail each write, until on is false again; what it
-// counts it goes on to count.
-func (h *Host) BreakWatchdog(ctx context.Context, on bool) error {
-	h.mark(fmt.Sprintf("watchdog broken %v", on))
-	return h.dog().Broken(ctx, on)
-}
-
 // WatchdogDoes chooses what the host's watchdog does when it expires. Without it
 // the host is reset.
 func (h *Host) WatchdogDoes(action DogAction) error {

@@ -150,12 +150,6 @@ func (g *Guest) Define(ctx context.Context, h *Host) error {
 	return err
 }
 
-// Undefine makes a host forget the VM.
-func (g *Guest) Undefine(ctx context.Context, h *Host) error {
-	_, err := h.Virsh(ctx, "undefine", g.Name)
-	return err
-}
-
 // Start starts the VM on a host that knows it.
 func (g *Guest) Start(ctx context.Context, h *Host) error {
 	h.mark(g.Name + " start")

@@ -265,18 +265,6 @@ func runOutlet(address, word, outlet string) (code int, err error) {
 	return 1, errors.New(answer)
 }
 
-// HangStrip stops a power strip's firmware: it takes connections and answers none.
-func (l *Lab) HangStrip(ctx context.Context, name string) error {
-	l.Mark("strip " + name + " hung")
-	return l.spec.stripCgroup(name).freeze(ctx)
-}
-
-// HealStrip ends [Lab.HangStrip].
-func (l *Lab) HealStrip(name string) error {
-	l.Mark("strip " + name + " healed")
-	return l.spec.stripCgroup(name).thaw()
-}
-
 // SwitchOutlet is a hand at the power strip: the commands that came to the strip
 // do not show it.
 func (h *Host) SwitchOutlet(ctx context.Context, feed string, on bool) error {
