@@ -140,13 +140,9 @@ func (r Recovery) write(s *stores, was Survivor, next uint64, state []byte) erro
 	if err := stateSnapshot(state).Persist(sink); err != nil {
 		return err
 	}
-	first, err := s.log.FirstIndex()
+	first, last, err := s.logRange()
 	if err != nil {
-		return fmt.Errorf("read first log index: %w", err)
-	}
-	last, err := s.log.LastIndex()
-	if err != nil {
-		return fmt.Errorf("read last log index: %w", err)
+		return err
 	}
 	if last > 0 {
 		if err := s.log.DeleteRange(first, last); err != nil {

@@ -166,6 +166,17 @@ func loadServerID(s *stores, cluster string, host haven.HostID) (ServerID, error
 	return id, nil
 }
 
+// logRange tells the first and the last index of the log.
+func (s *stores) logRange() (first, last uint64, err error) {
+	if first, err = s.log.FirstIndex(); err != nil {
+		return 0, 0, fmt.Errorf("read first log index: %w", err)
+	}
+	if last, err = s.log.LastIndex(); err != nil {
+		return 0, 0, fmt.Errorf("read last log index: %w", err)
+	}
+	return first, last, nil
+}
+
 // checkWhole looks for damage that Raft would answer with a panic, and mends
 // a bootstrap that was cut off between its two writes.
 func checkWhole(s *stores) error {
@@ -173,13 +184,9 @@ func checkWhole(s *stores) error {
 	if err != nil {
 		return fmt.Errorf("list snapshots: %w", err)
 	}
-	first, err := s.log.FirstIndex()
+	first, last, err := s.logRange()
 	if err != nil {
-		return fmt.Errorf("read first log index: %w", err)
-	}
-	last, err := s.log.LastIndex()
-	if err != nil {
-		return fmt.Errorf("read last log index: %w", err)
+		return err
 	}
 	if first > 1 && len(snaps) == 0 {
 		return fmt.Errorf("the raft log begins at %d and there is no snapshot: remove the data directory to rejoin as a new server", first)

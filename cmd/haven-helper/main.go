@@ -12,7 +12,6 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -49,7 +48,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.SetOutput(stderr)
 	path := flags.String("config", "/etc/haven/haven.yaml", "configuration `file` of the cluster")
 	name := flags.String("host", "", "`name` of this host in the hosts section (default: its hostname)")
-	bootID := flags.String("boot-id", "/proc/sys/kernel/random/boot_id", "`file` that names this boot")
+	bootID := flags.String("boot-id", service.KernelBootID, "`file` that names this boot")
 	uri := flags.String("libvirt-uri", "", "libvirt driver to open (default: qemu:///system)")
 	check := flags.Bool("check", false, "check the configuration and the files that it names, and exit")
 	showVersion := flags.Bool("version", false, "print the version and exit")
@@ -101,7 +100,7 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	if err != nil {
 		return err
 	}
-	boot, err := readBootID(at.bootFile)
+	boot, err := service.BootID(at.bootFile)
 	if err != nil {
 		return err
 	}
@@ -164,18 +163,6 @@ func self(cfg *config.Config, name string) (haven.HostID, error) {
 		return "", fmt.Errorf("host %q is a witness: it has no VMs to tell of", id)
 	}
 	return id, nil
-}
-
-func readBootID(path string) (haven.BootID, error) {
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return "", fmt.Errorf("read boot id: %w", err)
-	}
-	id := strings.TrimSpace(string(data))
-	if id == "" || len(id) > 64 {
-		return "", fmt.Errorf("read boot id: %s holds %d octets, want 1 to 64", path, len(id))
-	}
-	return haven.BootID(id), nil
 }
 
 // newWeb makes the web server. Its neighbours are the helpers of the configured

@@ -15,7 +15,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -98,9 +97,9 @@ var (
 
 // New checks the configuration and makes a driver. It does not talk to the device.
 func New(cfg Config) (*Driver, error) {
-	addr, err := parseAddress(cfg.Address)
+	addr, err := netx.AddrPort(cfg.Address, defaultPort)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("ipmi: %w", err)
 	}
 	if cfg.Net == nil || cfg.Password == nil {
 		return nil, errors.New("ipmi: a network and a password are needed")
@@ -132,20 +131,6 @@ func New(cfg Config) (*Driver, error) {
 		d.suites = append(d.suites, s)
 	}
 	return d, nil
-}
-
-func parseAddress(s string) (netip.AddrPort, error) {
-	if ap, err := netip.ParseAddrPort(s); err == nil {
-		if ap.Port() == 0 {
-			return netip.AddrPort{}, fmt.Errorf("ipmi: address %q: port 0", s)
-		}
-		return ap, nil
-	}
-	a, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(s, "["), "]"))
-	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("ipmi: address %q: want a literal IP address, with or without a port", s)
-	}
-	return netip.AddrPortFrom(a, defaultPort), nil
 }
 
 // Address returns the device's address and port in one normal form: the key

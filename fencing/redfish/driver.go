@@ -113,9 +113,9 @@ var (
 
 // New checks the configuration and makes a driver. It does not talk to the device.
 func New(cfg Config) (*Driver, error) {
-	addr, err := parseAddress(cfg.Address)
+	addr, err := netx.AddrPort(cfg.Address, defaultPort)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("redfish: %w", err)
 	}
 	if cfg.Login == "" {
 		cfg.Login = LoginSession
@@ -152,20 +152,6 @@ func New(cfg Config) (*Driver, error) {
 		}
 	}
 	return d, nil
-}
-
-func parseAddress(s string) (netip.AddrPort, error) {
-	if ap, err := netip.ParseAddrPort(s); err == nil {
-		if ap.Port() == 0 {
-			return netip.AddrPort{}, fmt.Errorf("redfish: address %q: port 0", s)
-		}
-		return ap, nil
-	}
-	a, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(s, "["), "]"))
-	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("redfish: address %q: want a literal IP address, with or without a port", s)
-	}
-	return netip.AddrPortFrom(a, defaultPort), nil
 }
 
 // Address returns the device's address and port in one normal form.

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/service"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -64,7 +65,7 @@ func GiveBack(ctx context.Context, cfg *config.Config, out io.Writer) (err error
 		return err
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
-	boot, err := readBootID("")
+	boot, err := service.BootID("")
 	if err != nil {
 		return err
 	}

@@ -15,15 +15,19 @@ import (
 // errNoDevice is returned for a host that has no fence device.
 var errNoDevice = errors.New("no fence device is configured")
 
+// takeLadder gives a host's fence devices to one act at a time, until it leaves.
+func (a *Agent) takeLadder(host haven.HostID) (ladder [][]fencing.Rung, leave func(), err error) {
+	if ladder = a.rungs(host); len(ladder) == 0 {
+		return nil, nil, errNoDevice
+	}
+	leave, err = a.power.enter(host)
+	return ladder, leave, err
+}
+
 // performFence takes a host's ladder once: all devices of one level must prove
 // the host off.
 func (a *Agent) performFence(ctx context.Context, m *mastery, act recovery.Fence, d *recovery.Done) {
-	ladder := a.rungs(act.Host)
-	if len(ladder) == 0 {
-		d.Err = errNoDevice
-		return
-	}
-	leave, err := a.power.enter(act.Host)
+	ladder, leave, err := a.takeLadder(act.Host)
 	if err != nil {
 		d.Err = err
 		return
@@ -142,12 +146,7 @@ const turnOnLimit = 3 * time.Minute
 
 // performPowerOn switches a host on whose boot is proved dead.
 func (a *Agent) performPowerOn(ctx context.Context, m *mastery, act recovery.PowerOn, d *recovery.Done) {
-	ladder := a.rungs(act.Host)
-	if len(ladder) == 0 {
-		d.Err = errNoDevice
-		return
-	}
-	leave, err := a.power.enter(act.Host)
+	ladder, leave, err := a.takeLadder(act.Host)
 	if err != nil {
 		d.Err = err
 		return
@@ -181,12 +180,7 @@ func (a *Agent) mayTurnOn(ctx context.Context, m *mastery, act recovery.PowerOn)
 
 // performBlink makes a host's identify light blink.
 func (a *Agent) performBlink(ctx context.Context, m *mastery, act recovery.Blink, d *recovery.Done) {
-	ladder := a.rungs(act.Host)
-	if len(ladder) == 0 {
-		d.Err = errNoDevice
-		return
-	}
-	leave, err := a.power.enter(act.Host)
+	ladder, leave, err := a.takeLadder(act.Host)
 	if err != nil {
 		d.Err = err
 		return

@@ -30,6 +30,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/service"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -51,12 +52,8 @@ type Real struct {
 	Log           *slog.Logger
 }
 
-// kernelBootID is where Linux names its boot, and kernelUUID where it shows the
-// system's UUID from the firmware's tables.
-const (
-	kernelBootID = "/proc/sys/kernel/random/boot_id"
-	kernelUUID   = "/sys/class/dmi/id/product_uuid"
-)
+// kernelUUID is where Linux shows the system's UUID from the firmware's tables.
+const kernelUUID = "/sys/class/dmi/id/product_uuid"
 
 // Open opens the real parts. The function that it returns closes them, after
 // the agent that was made of them has ended.
@@ -83,7 +80,7 @@ func (r Real) Open() (d Deps, closeAll func(), err error) {
 		Config: cfg, Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: obs.NewMetrics(), Boottime: boottime,
 		Echo: icmp.Pinger{}, UUID: systemUUID(kernelUUID), Machine: NewMachine("/", r.ConfigOptions...),
 	}
-	if d.Boot, err = readBootID(r.BootIDFile); err != nil {
+	if d.Boot, err = service.BootID(r.BootIDFile); err != nil {
 		return d, nil, err
 	}
 	if err = os.MkdirAll(cfg.DataDir, 0o700); err != nil {
@@ -206,21 +203,6 @@ func systemUUID(path string) string {
 		return ""
 	}
 	return fencing.CleanUUID(string(data))
-}
-
-func readBootID(path string) (haven.BootID, error) {
-	if path == "" {
-		path = kernelBootID
-	}
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return "", fmt.Errorf("read boot id: %w", err)
-	}
-	id := strings.TrimSpace(string(data))
-	if id == "" || len(id) > 64 {
-		return "", fmt.Errorf("read boot id: %s holds %d octets, want 1 to 64", path, len(id))
-	}
-	return haven.BootID(id), nil
 }
 
 // lockDir makes sure that one agent at a time has the data directory.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"strings"
 )
 
 // Stack opens sockets on one machine.
@@ -45,4 +46,20 @@ func UDPAddr(addr string) (*net.UDPAddr, error) {
 		return nil, fmt.Errorf("parse address %q: %w", addr, err)
 	}
 	return net.UDPAddrFromAddrPort(ap), nil
+}
+
+// AddrPort parses a literal IP address with or without a port; without one it has the
+// usual one.
+func AddrPort(s string, usual uint16) (netip.AddrPort, error) {
+	if ap, err := netip.ParseAddrPort(s); err == nil {
+		if ap.Port() == 0 {
+			return netip.AddrPort{}, fmt.Errorf("address %q: port 0", s)
+		}
+		return ap, nil
+	}
+	a, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(s, "["), "]"))
+	if err != nil {
+		return netip.AddrPort{}, fmt.Errorf("address %q: want a literal IP address, with or without a port", s)
+	}
+	return netip.AddrPortFrom(a, usual), nil
 }

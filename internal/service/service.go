@@ -41,6 +41,25 @@ func HostID(name string) (haven.HostID, error) {
 	return haven.ParseHostID(name)
 }
 
+// KernelBootID is where Linux names its boot.
+const KernelBootID = "/proc/sys/kernel/random/boot_id"
+
+// BootID reads the name of this boot from a file; without one, from the kernel.
+func BootID(path string) (haven.BootID, error) {
+	if path == "" {
+		path = KernelBootID
+	}
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return "", fmt.Errorf("read boot id: %w", err)
+	}
+	id := strings.TrimSpace(string(data))
+	if id == "" || len(id) > 64 {
+		return "", fmt.Errorf("read boot id: %s holds %d octets, want 1 to 64", path, len(id))
+	}
+	return haven.BootID(id), nil
+}
+
 // States to tell; see sd_notify(3).
 const (
 	Ready    = daemon.SdNotifyReady
