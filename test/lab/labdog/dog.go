@@ -155,9 +155,3 @@ type Status struct {
 	NoWayOut      bool
 	Pets, Fired   int // since it is served
 }
-
-func (d *dog) set(f func(*dog)) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	f(d)
-}
