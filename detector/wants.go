@@ -11,7 +11,7 @@ import (
 func (s *sight) want(j *Judgement) {
 	h, st := s.h, s.st
 	// Only a master asks. A new one must not wait because it would have asked before.
-	if !s.in.Self.Master || !h.Configured || h.Proved || h.ID == s.in.Self.Host || !st.suspected && !s.watchLeft() {
+	if !s.in.Self.Master || !h.Configured || h.Proved && !s.fellAgain() || h.ID == s.in.Self.Host || !st.suspected && !s.watchLeft() {
 		st.probed, st.read, st.alone = moment{}, moment{}, false
 		return
 	}
@@ -39,6 +39,17 @@ func (s *sight) want(j *Judgement) {
 		st.read = moment{true, s.now}
 		j.WantPower = true
 	}
+}
+
+// fellAgain says whether the helper of a host has stopped beating in a boot that never
+// registered. No proof is about that boot, and VMs may have been started in it by hand.
+func (s *sight) fellAgain() bool {
+	for i := range s.h.Beats {
+		if b := &s.h.Beats[i]; b.Writer == WriterHelper && !b.Absent && b.Changed && b.Moving == haven.No && b.Boot != "" && b.Boot != s.h.Boot {
+			return true
+		}
+	}
+	return false
 }
 
 // neighbours says whether anybody else can vouch for what he sees of the host.

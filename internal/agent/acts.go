@@ -73,11 +73,11 @@ func (a *Agent) confirmDead(ctx context.Context, c *api.Call, q client.Act) erro
 	j, _ := a.judgement.Load().host(id)
 	var incident haven.IncidentID
 	var boot haven.BootID
-	open, kept := false, false
+	open, kept, dead := false, false, false
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			boot, incident = h.Boot, h.Incident
-			open = incident != ""
+			open, dead = incident != "", h.ProvedDead()
 			kept = h.ProvedDead() && h.Maintenance != nil && h.Maintenance.Keeps == h.Boot
 		}
 	})
@@ -97,6 +97,15 @@ func (a *Agent) confirmDead(ctx context.Context, c *api.Call, q client.Act) erro
 	m := a.reign.Load()
 	if m == nil {
 		return haven.ErrNotMaster
+	}
+	if dead {
+		// The word is about a boot that never registered. The ledger keeps who gave it.
+		said := time.Now()
+		if err := a.commitOne(ctx); err != nil {
+			return err
+		}
+		m.saidOff.Store(id, said)
+		return nil
 	}
 	now := c.At
 	entry := ledger.Entry{At: now, Term: m.term, By: a.d.Host, What: fmt.Sprintf("%s says%s that the host is off: %s", q.By, map[bool]string{true: ", and forces it,"}[q.Force], q.Reason), Evidence: j.Evidence}

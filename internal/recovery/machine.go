@@ -105,6 +105,9 @@ type HostView struct {
 	// Off says that all conditions of a proof by power hold (P2). A host that shut down
 	// is not dead by that.
 	Off bool
+	// SaidOff is when an operator last told this master that the host is off, though its
+	// registered boot was proved dead already: that is about a boot which never registered.
+	SaidOff time.Time
 	// Connected says that its agent reports to this master, registered, in the
 	// boot and with the agent state that the ledger knows.
 	Connected bool
@@ -294,7 +297,7 @@ type Machine struct {
 	refusedIn map[haven.VMID]time.Time
 	began     time.Time
 	// byHand are the VMs that the helper of a host told last which runs without its agent.
-	byHand map[haven.HostID][]haven.VMID
+	byHand map[haven.HostID]BeatList
 	// booted is since when a host's helper beats in a boot that has not registered.
 	booted map[haven.HostID]time.Time
 	// handed counts hand-overs, and handedAt is when the last was asked for.
@@ -366,7 +369,7 @@ func New(cfg Config) *Machine {
 		blocked: map[haven.IncidentID]retry{}, recounted: map[haven.IncidentID]time.Time{},
 		healthy: map[haven.HostID]time.Time{}, troubled: map[haven.HostID]time.Time{},
 		dead: map[haven.HostID]time.Time{}, there: map[haven.VMID]time.Time{}, defined: map[haven.VMID]haven.BootID{}, retold: map[haven.VMID]time.Time{},
-		guests: map[haven.VMID]haven.HostID{}, refusedIn: map[haven.VMID]time.Time{}, booted: map[haven.HostID]time.Time{}, byHand: map[haven.HostID][]haven.VMID{}, kept: map[haven.VMID]haven.Epoch{}, alone: map[haven.VMID]time.Time{},
+		guests: map[haven.VMID]haven.HostID{}, refusedIn: map[haven.VMID]time.Time{}, booted: map[haven.HostID]time.Time{}, byHand: map[haven.HostID]BeatList{}, kept: map[haven.VMID]haven.Epoch{}, alone: map[haven.VMID]time.Time{},
 		lost: map[haven.HostID]time.Time{}, stops: map[string]time.Time{}, held: map[holdKey]*heldFor{}, faces: map[haven.HostID]*face{},
 		ended: map[haven.IncidentID]ledger.EndFence{}, proofs: map[haven.IncidentID]ledger.ProveDead{},
 		exam: examined{seen: map[haven.HostID]map[string]diskSight{}}, switched: map[haven.IncidentID]ledger.EndOn{}, refused: map[haven.IncidentID]retry{}, blinked: map[haven.IncidentID]time.Time{}, blinking: map[haven.IncidentID]bool{},

@@ -236,9 +236,12 @@ func (m *Machine) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) ([]
 	return said.absent, true
 }
 
-// whyUnknown is what a host that answers says of a VM of which it cannot tell.
+// whyUnknown says why a host that is heard of gives no word on a VM, and what ends that (P9).
 func (m *Machine) whyUnknown(id haven.VMID, silent []haven.HostID) string {
 	for _, host := range silent {
+		if slices.Contains(m.byHand[host].VMs, id) {
+			return fmt.Sprintf("; it was started by hand on %[1]s, whose agent does not run: start havend there; if the host is off, say so: haven fence confirm %[1]s --reason \"how you know\" --by NAME", host)
+		}
 		if info, ok := m.answers[host].inv.Find(id); ok && info.State == haven.VMUnknown && info.Reason != "" {
 			return fmt.Sprintf("; %s: %s", host, info.Reason)
 		}

@@ -371,8 +371,8 @@ func speaksByBeat(v haven.Verdict) bool {
 const newcomer = 30 * time.Second
 
 // unregistered are the VMs of a host whose registered boot is over, and that runs in another
-// one without its agent: somebody started them by hand, and its helper told (P1). It is not
-// known while this master may not have heard yet.
+// one without its agent: somebody started them by hand, and its helper told (P1). They are there
+// until the host is proved off (P2). It is not known while this master may not have heard yet.
 func (m *Machine) unregistered(s *ledger.State, host haven.HostID) (vms []haven.VMID, known bool) {
 	h, view := s.Hosts[host], m.in.Hosts[host]
 	if !h.Over() || view.Connected {
@@ -380,11 +380,13 @@ func (m *Machine) unregistered(s *ledger.State, host haven.HostID) (vms []haven.
 		return nil, true
 	}
 	if b := view.Beat; b.Complete && b.Boot != "" && b.Boot != h.Boot && !slices.Contains(h.PastBoots, b.Boot) {
-		m.byHand[host] = b.VMs
+		m.byHand[host] = b
+	} else if last, told := m.byHand[host]; told && (view.Off || view.SaidOff.After(last.Since)) {
+		m.byHand[host] = BeatList{}
 	}
-	vms, known = m.byHand[host]
+	last, known := m.byHand[host]
 	if known || h.Proof == nil || h.Proof.Kind != haven.ProofReboot || m.now.Sub(m.began) >= newcomer {
-		return vms, true
+		return last.VMs, true
 	}
 	m.handOver(s)
 	m.wake(time.Second)

@@ -45,6 +45,25 @@ func verdict(c *sim.Cluster, h *sim.Host, limit time.Duration, want ...haven.Ver
 	c.Until(fmt.Sprintf("a verdict %v of %s", want, h.ID), limit, func() bool { return slices.Contains(want, c.Verdict(h)) })
 }
 
+// vmHeld waits until a VM is held with these words.
+func vmHeld(c *sim.Cluster, n int, words string) {
+	c.Until(fmt.Sprintf("vm%d to be held: %s", n, words), 3*time.Minute, func() (is bool) {
+		c.Ledger(func(s *ledger.State) { is = strings.Contains(s.VMs[sim.VMID(n)].Hold.Detail, words) })
+		return is
+	})
+}
+
+// agentless boots a host without its agent, and starts its VM there by hand.
+func agentless(c *sim.Cluster) *sim.Host {
+	h := c.Slave()
+	h.ShutDown()
+	h.KillAgent()
+	h.PowerOn()
+	c.UserStart(h, h.N())
+	vmHeld(c, h.N(), string(h.ID))
+	return h
+}
+
 // noQuorum says whether an agent holds its own side for one without quorum.
 func noQuorum(c *sim.Cluster, h *sim.Host) bool {
 	const words = "sees 2 of 4 hosts and 1 of 3 voters, and no master"
@@ -771,6 +790,24 @@ func TestScripts(t *testing.T) {
 			c.Until("all VMs to run", time.Minute, func() bool {
 				return len(c.World.RunsOn(sim.VMID(1))) == 1 && len(c.World.RunsOn(sim.VMID(3))) == 1
 			})
+		}}},
+		{"a host without its agent dies with a VM that was started by hand", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
+			h := agentless(c)
+			h.PowerOff(false)
+			c.Recovered(2*time.Minute, h.N())
+			once(c, 3, h.N())
+			commands(c, 0)
+		}}},
+		{"a host without its agent hangs with a VM that was started by hand, and is unplugged", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
+			h := agentless(c)
+			h.Freeze(true)
+			c.Sleep(time.Minute)
+			h.PowerOff(true)
+			c.Sleep(time.Minute)
+			once(c, 2, h.N()) // Silence proves nothing.
+			c.ConfirmDead(h)
+			c.Recovered(time.Minute, h.N())
+			once(c, 3, h.N())
 		}}},
 		{"three hosts without their witness, and a hang", sim.Scenario{Hosts: 3, Witnesses: 1, VMs: 3, Script: func(c *sim.Cluster) {
 			c.At(4).PowerOff(false)
