@@ -93,10 +93,14 @@ type Inventory struct {
 	// state is shut off and its UUID is not here (P1).
 	Processes []VMID `json:"processes"`
 	// Complete says that both the VM manager and the process table were read
-	// whole. An incomplete inventory is never evidence that a VM is absent.
+	// whole. An incomplete inventory is never evidence that a VM is gone.
 	Complete bool `json:"complete"`
 	// Why tells what is missing when Complete is false.
 	Why string `json:"why,omitempty"`
+	// Dormant says of an incomplete inventory that the VM manager does not run at all, and
+	// that the host has neither a process nor a definition of any VM but those in Known.
+	Dormant bool   `json:"dormant,omitempty"`
+	Known   []VMID `json:"known,omitempty"`
 }
 
 // Find returns the VM manager's entry for id.

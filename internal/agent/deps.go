@@ -44,6 +44,9 @@ type Deps struct {
 	Taken TakenStore
 	// Hypervisor is nil on a witness.
 	Hypervisor Hypervisor
+	// Dormant lists the VMs of which there is any trace on a host whose VM manager does not
+	// run. It fails when that may run; nil where it cannot be told.
+	Dormant func(context.Context) ([]haven.VMID, error)
 	// Stopper ends VMs for configured responses; nil where that is not possible.
 	Stopper Stopper
 	// Guests tells what answers in VMs; nil where that cannot be known.

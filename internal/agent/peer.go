@@ -128,6 +128,11 @@ func (a *Agent) register(ctx context.Context, id client.Identity) error {
 func (a *Agent) Inventory(ctx context.Context, generation uint64) (haven.Inventory, error) {
 	starting := a.starting(generation) // before: what ends meanwhile is in the inventory
 	inv := a.watch.fresh(ctx)
+	if !inv.Complete && a.d.Dormant != nil {
+		if known, err := a.d.Dormant(ctx); err == nil {
+			inv.Dormant, inv.Known = true, append(known, starting...)
+		}
+	}
 	for _, id := range starting {
 		if inv.Has(id) == haven.No {
 			inv.VMs = slices.DeleteFunc(slices.Clone(inv.VMs), func(i haven.VMInfo) bool { return i.ID == id })

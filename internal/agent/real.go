@@ -153,6 +153,7 @@ func (r Real) openHost(d *Deps, closers *[]func() error) error {
 	hyp := libvirt.Hypervisor{Client: virt, AsideDir: asideDir(cfg)}
 	var _ poller = hyp
 	d.Hypervisor, d.Stopper, d.Guests, d.Treater = hyp, hyp, hyp, hyp
+	d.Dormant = virt.Dormant
 	dir := cfg.DataDir
 	if cfg.API.Socket != "" {
 		dir = filepath.Dir(cfg.API.Socket)

@@ -250,7 +250,7 @@ type OrderRecord struct {
 type Absence struct {
 	Host haven.HostID `json:"host"`
 	Boot haven.BootID `json:"boot"`
-	Via  string       `json:"via"` // "inventory" or "beat"
+	Via  string       `json:"via"` // "inventory", "files", "beat" or "farewell"
 }
 
 // Incident is the durable record of one host's trouble.

@@ -87,6 +87,11 @@ func (m *Machine) placeTogether(s *ledger.State, queue []queued) (taken bool) {
 	}
 	left := m.startsLeft(s)
 	hosts := asMoved(s, Candidates(s, m.in, m.cfg), m.out.Commands)
+	for i := range hosts {
+		if hosts[i].Refuses == "" && m.answers[hosts[i].ID].inv.Dormant {
+			hosts[i].Refuses = "its VM manager does not run"
+		}
+	}
 	for _, p := range vmrestart.Plan(vms, m.withDisks(s, vms, hosts), m.cfg.Limits) {
 		q := byID[p.VM]
 		taken = taken || p.Hold == ""
@@ -244,6 +249,9 @@ func (m *Machine) whyUnknown(id haven.VMID, silent []haven.HostID) string {
 		}
 		if info, ok := m.answers[host].inv.Find(id); ok && info.State == haven.VMUnknown && info.Reason != "" {
 			return fmt.Sprintf("; %s: %s", host, info.Reason)
+		}
+		if view := m.in.Hosts[host]; view.Connected && !view.Inventory.Complete && view.Inventory.Why != "" {
+			return fmt.Sprintf("; %s cannot tell which VMs it has (%s): start or restart libvirtd there, or power the host off", host, view.Inventory.Why)
 		}
 	}
 	return ""

@@ -217,6 +217,8 @@ var deeds = map[string]deed{
 		clear(h.orders)
 		w.register(h)
 	}),
+	// dormant HOST VM: its VM manager does not run, and has a definition of the VM.
+	"dormant": hostDeed(func(_ *world, h *host, f []string) { h.partial, h.traces = true, []haven.VMID{vmID(f[2])} }),
 	// orders HOST refuse|fail|lock|unknown|lose|obey is what becomes of orders there.
 	"orders":      hostDeed(func(_ *world, h *host, f []string) { h.onOrder = f[2] }),
 	"starts-take": hostDeed(func(_ *world, h *host, f []string) { h.takes, _ = time.ParseDuration(f[2]) }),

@@ -321,8 +321,8 @@ func (m *Machine) words(s *ledger.State, vm *ledger.VM) words {
 		if view.Connected {
 			var inv haven.Inventory
 			if inv, answered = m.ask(host, since); answered && inv.Boot == boot {
-				has = inv.Has(vm.ID)
-				said.special = said.special || has == haven.Unknown && inv.Complete
+				via, has = inventorySays(inv, vm)
+				said.special = said.special || has == haven.Unknown && (inv.Complete || inv.Dormant)
 			}
 		} else if beatSaysAbsent(view.Beat, vm.ID, boot, since) && !vm.OnTheMove() {
 			if via, has = "beat", haven.No; startForgotten(s, vm, view.Beat) {
@@ -351,6 +351,17 @@ func (m *Machine) words(s *ledger.State, vm *ledger.VM) words {
 		}
 	}
 	return said
+}
+
+// inventorySays is a host's word on a VM. One whose VM manager does not run can speak of a VM
+// of which it has no trace: nothing would start that there. That a VM is gone from its owner,
+// or where a migration left it, only the VM manager can say (P1).
+func inventorySays(inv haven.Inventory, vm *ledger.VM) (via string, has haven.Tri) {
+	has = inv.Has(vm.ID)
+	if has == haven.Unknown && inv.Dormant && !slices.Contains(inv.Known, vm.ID) && inv.Host != vm.Owner && !vm.OnTheMove() {
+		return "files", haven.No
+	}
+	return "inventory", has
 }
 
 // speaksByBeat says whether a host that does not report lives, or shut down, so that its beats

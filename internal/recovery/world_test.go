@@ -74,15 +74,16 @@ type host struct {
 	state    haven.StateID
 	inc      haven.Incarnation
 	boots    int
-	on       bool   // powered, and its kernel works
-	agent    bool   // its agent works
-	network  bool   // its agent reaches the master
-	told     bool   // registered in this boot
-	mute     bool   // answers no requests, though it reports
-	disowned bool   // the ledger does not take its reports
-	partial  bool   // its inventories are incomplete
-	onLand   string // why migrations do not land there
-	keeps    bool   // its VM manager does not let go of autostart
+	on       bool         // powered, and its kernel works
+	agent    bool         // its agent works
+	network  bool         // its agent reaches the master
+	told     bool         // registered in this boot
+	mute     bool         // answers no requests, though it reports
+	disowned bool         // the ledger does not take its reports
+	partial  bool         // its inventories are incomplete
+	traces   []haven.VMID // of these there are some, while its VM manager does not run
+	onLand   string       // why migrations do not land there
+	keeps    bool         // its VM manager does not let go of autostart
 	refuses  string
 	leave    haven.LeaveReason
 	readOff  bool // its BMC says so, with all that a proof needs
@@ -458,6 +459,10 @@ func (w *world) reportOf(h *host, o orderAt) haven.OrderReport {
 
 func (w *world) inventory(h *host) haven.Inventory {
 	inv := haven.Inventory{Host: h.id, Boot: h.boot, Complete: !h.partial}
+	if h.partial && h.traces != nil {
+		inv.Dormant, inv.Known, inv.Why = true, h.traces, "connection refused"
+		return inv
+	}
 	for _, id := range slices.Sorted(maps.Keys(h.vms)) {
 		info := h.vms[id]
 		if h.starting[id] {

@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
 	"github.com/haven-ha/haven/internal/world"
@@ -48,7 +50,10 @@ func verdict(c *sim.Cluster, h *sim.Host, limit time.Duration, want ...haven.Ver
 // vmHeld waits until a VM is held with these words.
 func vmHeld(c *sim.Cluster, n int, words string) {
 	c.Until(fmt.Sprintf("vm%d to be held: %s", n, words), 3*time.Minute, func() (is bool) {
-		c.Ledger(func(s *ledger.State) { is = strings.Contains(s.VMs[sim.VMID(n)].Hold.Detail, words) })
+		c.Ledger(func(s *ledger.State) {
+			vm := s.VMs[sim.VMID(n)]
+			is = vm != nil && strings.Contains(vm.Hold.Detail, words)
+		})
 		return is
 	})
 }
@@ -62,6 +67,52 @@ func agentless(c *sim.Cluster) *sim.Host {
 	c.UserStart(h, h.N())
 	vmHeld(c, h.N(), string(h.ID))
 	return h
+}
+
+// unreachable is a VM manager that tells nothing while it is down.
+type unreachable struct {
+	agent.Hypervisor
+	down *atomic.Bool
+}
+
+func (u unreachable) Inventory(ctx context.Context) (haven.Inventory, error) {
+	if u.down.Load() {
+		return haven.Inventory{Why: "no connection"}, nil
+	}
+	return u.Hypervisor.Inventory(ctx)
+}
+
+// withoutLibvirtd has the second host come back from a power cut of all without its VM
+// manager, which is known not to run, or not. Its own VM waits for that either way (P1).
+func withoutLibvirtd(dormant bool, meanwhile func(*sim.Cluster)) sim.Scenario {
+	var down atomic.Bool
+	return sim.Scenario{VMs: 3, Wrap: func(h *sim.Host, d *agent.Deps) {
+		if h.N() != 2 {
+			return
+		}
+		d.Hypervisor = unreachable{d.Hypervisor, &down}
+		d.Dormant = func(context.Context) ([]haven.VMID, error) {
+			if !dormant || !down.Load() {
+				return nil, haven.ErrUnavailable
+			}
+			return []haven.VMID{sim.VMID(2)}, nil
+		}
+	}, Script: func(c *sim.Cluster) {
+		for _, h := range c.Hosts() {
+			h.PowerOff(true)
+		}
+		down.Store(true)
+		c.Sleep(5 * time.Second)
+		for _, h := range c.Hosts() {
+			h.PowerOn()
+		}
+		vmHeld(c, 2, string(c.At(2).ID)+" cannot tell which VMs it has (no connection): start or restart libvirtd there")
+		c.Sleep(time.Minute)
+		meanwhile(c)
+		once(c, 1, 2)
+		down.Store(false)
+		c.Until("its own VM to run", time.Minute, func() bool { return len(c.World.RunsOn(sim.VMID(2))) == 1 })
+	}}
 }
 
 // noQuorum says whether an agent holds its own side for one without quorum.
@@ -809,6 +860,19 @@ func TestScripts(t *testing.T) {
 			c.Recovered(time.Minute, h.N())
 			once(c, 3, h.N())
 		}}},
+		{"all power cut, and libvirtd of one host does not start again", withoutLibvirtd(true, func(c *sim.Cluster) {
+			once(c, 2, 1, 3)
+			c.At(3).PowerOff(false)
+			c.Recovered(time.Minute, 3)
+			c.Ledger(func(s *ledger.State) {
+				if tried := s.VMs[sim.VMID(3)].Attempts; len(tried) > 0 {
+					c.Broken("a host without libvirtd was tried: %+v", tried)
+				}
+			})
+		})},
+		{"all power cut, and libvirtd of one host hangs at its start", withoutLibvirtd(false, func(c *sim.Cluster) {
+			once(c, 1, 1, 3)
+		})},
 		{"three hosts without their witness, and a hang", sim.Scenario{Hosts: 3, Witnesses: 1, VMs: 3, Script: func(c *sim.Cluster) {
 			c.At(4).PowerOff(false)
 			c.Until("the three hosts to vote", 5*time.Minute, func() bool {

@@ -112,6 +112,8 @@ type Client struct {
 	hints  chan struct{}
 	procs  *scanner
 	polled atomic.Pointer[polled] // nil: the next Poll reads everything
+	// listened is when somebody was last found to listen on the socket; see Dormant.
+	listened atomic.Pointer[time.Time]
 
 	inventory, jobs, probe, control *pool
 	// leisure is for what takes long, and what nobody's start waits for.

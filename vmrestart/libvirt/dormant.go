@@ -1,0 +1,93 @@
+package libvirt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// knockEvery is how long a socket that was listened on is left alone: connections pile up
+// before a libvirtd that hangs (P8).
+const knockEvery = 10 * time.Second
+
+var uuidElement = regexp.MustCompile(`<uuid>([^<]*)</uuid>`)
+
+// Dormant lists the VMs that a host whose libvirtd does not run has, or may get by itself when
+// that starts: those with a process, a definition, or the state of an active domain. It fails
+// while anybody listens on libvirtd's socket: a request may wait there, about any VM (P1).
+func (c *Client) Dormant(ctx context.Context) ([]haven.VMID, error) {
+	if c.mayListen(ctx) {
+		return nil, fmt.Errorf("somebody may listen on %s", c.opts.Socket)
+	}
+	defined, err := storedIn(c.opts.ConfigDir)
+	if err != nil {
+		return nil, err
+	}
+	var active []haven.VMID
+	if _, err := os.Stat(c.opts.StateDir); !errors.Is(err, fs.ErrNotExist) { // Else it never ran in this boot.
+		if active, err = storedIn(c.opts.StateDir); err != nil {
+			return nil, err
+		}
+	}
+	processes, err := c.procs.scan(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all := slices.Concat(defined, active, processes)
+	slices.Sort(all)
+	return slices.Compact(all), nil
+}
+
+// mayListen is false when the kernel says that nobody listens on libvirtd's socket.
+func (c *Client) mayListen(ctx context.Context) bool {
+	if at := c.listened.Load(); at != nil && time.Since(*at) < knockEvery {
+		return true
+	}
+	conn, err := c.opts.Net.DialContext(ctx, "unix", c.opts.Socket)
+	if err == nil {
+		now := time.Now()
+		c.listened.Store(&now)
+		_ = conn.Close()
+	}
+	return !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.ENOENT)
+}
+
+// storedIn lists the UUIDs in libvirt's files of domains. One that names none may be any VM's.
+func storedIn(dir string) ([]haven.VMID, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	var ids []haven.VMID
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) != ".xml" {
+			continue
+		}
+		path := filepath.Join(dir, e.Name())
+		xml, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		found := uuidElement.FindAllSubmatch(xml, -1)
+		if len(found) == 0 {
+			return nil, fmt.Errorf("%s names no UUID", path)
+		}
+		for _, match := range found {
+			id, err := haven.ParseVMID(string(match[1]))
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", path, err)
+			}
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
+}

@@ -1,0 +1,58 @@
+package libvirt
+
+import (
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/haven-ha/haven"
+)
+
+// P1, P5: without libvirtd a host speaks of its VMs only when nothing can wait there, and
+// all could be read.
+func TestDormant(t *testing.T) {
+	store := func(dir string, id haven.VMID) error {
+		return os.WriteFile(filepath.Join(dir, "vm.xml"), []byte("<domain><uuid>"+id+"</uuid></domain>"), 0o600)
+	}
+	listen := func(o Options, dies bool) error {
+		ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: o.Socket})
+		if err != nil {
+			return err
+		}
+		t.Cleanup(func() { _ = ln.Close() })
+		if ln.SetUnlinkOnClose(false); dies {
+			return ln.Close()
+		}
+		return nil
+	}
+	all := []haven.VMID{vmNumber(1), vmNumber(2), vmNumber(3)}
+	for _, tt := range []struct {
+		name string
+		do   func(Options) error
+		want []haven.VMID // nil: an error
+	}{
+		{"never ran", func(o Options) error { return os.RemoveAll(o.StateDir) }, all[:2]},
+		{"killed", func(o Options) error { return listen(o, true) }, all},
+		{"hangs", func(o Options) error { return listen(o, false) }, nil},
+		{"no definitions", func(o Options) error { return os.RemoveAll(o.ConfigDir) }, nil},
+		{"torn file", func(o Options) error { return os.Truncate(filepath.Join(o.ConfigDir, "vm.xml"), 20) }, nil},
+		{"odd UUID", func(o Options) error { return store(o.StateDir, "1") }, nil},
+		{"no processes", func(o Options) error { return os.RemoveAll(o.ProcRoot) }, nil},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			o := Options{Socket: filepath.Join(t.TempDir(), "s"), ProcRoot: fakeProc(t, all[0]), ConfigDir: t.TempDir(), StateDir: t.TempDir()}
+			for _, err := range []error{store(o.ConfigDir, all[1]), store(o.StateDir, all[2]), tt.do(o)} {
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			c := New(o)
+			defer c.Close()
+			if got, err := c.Dormant(t.Context()); !slices.Equal(got, tt.want) || (err != nil) != (tt.want == nil) {
+				t.Errorf("%v, %v; want %v", got, err, tt.want)
+			}
+		})
+	}
+}
