@@ -1,12 +1,15 @@
 package vmrestart
 
 import (
+	"cmp"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
 	"os"
+	"syscall"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/blockio"
@@ -88,5 +91,34 @@ func (j FileJournal) Save(s JournalState) error {
 		return err
 	}
 	// After an error the file may be either one. The caller takes neither for granted.
-	return blockio.ReplaceFile(j.Path, data)
+	err = blockio.ReplaceFile(j.Path, data)
+	if full := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT); full && os.Remove(j.reserve()) == nil {
+		return blockio.ReplaceFile(j.Path, data)
+	}
+	return err
+}
+
+// reserveSize is what is kept of the disk for the moment in which it is full: enough for the
+// journal of a thousand VMs.
+const reserveSize = 1 << 20
+
+func (j FileJournal) reserve() string { return j.Path + ".reserve" }
+
+// Room fails when the journal could not be written now, or only by its reserve, which it makes.
+// That is for orders which are on their way by then.
+func (j FileJournal) Room() error {
+	if _, err := os.Stat(j.reserve()); err != nil {
+		if err := blockio.ReplaceFile(j.reserve(), noise(reserveSize)); err != nil {
+			return err
+		}
+	}
+	probe := j.Path + ".probe" // It is not synced, and so seldom reaches the disk.
+	return cmp.Or(os.WriteFile(probe, noise(8<<10), 0o600), os.Remove(probe))
+}
+
+// noise takes its room also where files are compressed.
+func noise(n int) []byte {
+	data := make([]byte, n)
+	_, _ = rand.Read(data) // It never fails.
+	return data
 }

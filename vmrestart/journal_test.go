@@ -21,6 +21,36 @@ func someState() JournalState {
 	}}
 }
 
+// P7: a full disk is noticed, and an order that comes before that is written down all the same.
+func TestJournalOnAFullDisk(t *testing.T) {
+	j := FileJournal{Path: filepath.Join(t.TempDir(), "orders.json")}
+	full := func(suffix string) { // for one write
+		t.Helper()
+		if err := os.Symlink("/dev/full", j.Path+suffix); err != nil {
+			t.Fatal(err)
+		}
+	}
+	room := func(when string, want error) {
+		t.Helper()
+		if err := j.Room(); !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", when, err, want)
+		}
+	}
+	room("at first", nil)
+	full(".probe")
+	room("when it is full", unix.ENOSPC)
+	full(".new")
+	if err := j.Save(someState()); err != nil {
+		t.Errorf("with a reserve: %v", err)
+	}
+	if got, err := j.Load(); err != nil || !reflect.DeepEqual(got, someState()) {
+		t.Errorf("the journal is %+v, %v", got, err)
+	}
+	full(".reserve.new")
+	room("when the reserve is spent", unix.ENOSPC)
+	room("in the end", nil)
+}
+
 func TestFileJournal(t *testing.T) {
 	j := FileJournal{Path: filepath.Join(t.TempDir(), "orders.json")}
 	empty, err := j.Load()

@@ -100,6 +100,7 @@ type Agent struct {
 	self      atomic.Pointer[selfView]
 	judgement atomic.Pointer[judged]
 	reign     atomic.Pointer[mastery]            // set while this agent is master and ready
+	noRoom    atomic.Pointer[string]             // why the data directory takes no writes
 	releasing atomic.Bool                        // this isolated host stops its VMs, as configured
 	protects  atomic.Pointer[[]haven.VMStanding] // what the master told last to be protected here
 	mastery   *mastery                           // the duty loop's own
@@ -293,6 +294,9 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 		part("migrations away", quietly(a.moveLoop))
 		part("responses", quietly(a.respondLoop))
 		part("offers", quietly(a.offerLoop))
+		if a.d.Room != nil {
+			part("room for orders", quietly(a.watchRoom))
+		}
 	}
 	if a.d.Guests != nil {
 		part("guests", quietly(a.readyLoop))

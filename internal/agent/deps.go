@@ -39,6 +39,8 @@ type Deps struct {
 	GossipKeys  []cluster.Key
 	Raft        election.Storage
 	Journal     vmrestart.Journal
+	// Room fails when the journal could not be written now; nil where nobody looks.
+	Room func() error
 	// Taken keeps what was taken over from the VM manager; nil where that is not to
 	// outlive the agent.
 	Taken TakenStore

@@ -95,7 +95,8 @@ func (r Real) Open() (d Deps, closeAll func(), err error) {
 		return d, nil, err
 	}
 	d.Raft = election.DirStorage(filepath.Join(cfg.DataDir, "raft"))
-	d.Journal = vmrestart.FileJournal{Path: filepath.Join(cfg.DataDir, "orders.json")}
+	orders := vmrestart.FileJournal{Path: filepath.Join(cfg.DataDir, "orders.json")}
+	d.Journal, d.Room = orders, orders.Room
 	d.Taken = TakenFile(filepath.Join(cfg.DataDir, takenName))
 	d.Recordings = flight.Dir(filepath.Join(cfg.DataDir, "flight"))
 	if d.Credentials, err = pki.LoadCredentials(cfg.Cluster, pki.Files{CA: cfg.API.CAFile, Cert: cfg.API.CertFile, Key: cfg.API.KeyFile}, r.Log); err != nil {

@@ -188,9 +188,11 @@ func (a *Agent) makeReport() *client.Report {
 	rep.Ready = a.conditions.report(time.Now(), a.watch.runningSince)
 	rep.HungGuests = a.pulses.hung(time.Now(), a.watch.runningSince)
 	a.number(rep)
-	switch {
+	switch noRoom := a.noRoom.Load(); {
 	case a.d.Hypervisor == nil:
 		rep.Refuses = "it is a witness"
+	case noRoom != nil:
+		rep.Refuses = *noRoom
 	case !a.told():
 		rep.Refuses = "it was not told yet that it is registered"
 	case loadWhy != "":

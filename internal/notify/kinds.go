@@ -65,6 +65,7 @@ const (
 	KindWatchdogWorks   = "watchdog-works"
 	KindReloadBad       = "reload-failed"
 	KindCertificateEnds = "certificate-ends"
+	KindDataDir         = "data-dir-unwritable"
 
 	KindLedgerDiffers = "ledger-differs"
 
@@ -134,6 +135,7 @@ func catalogue() []Kind {
 		{KindLedgerDiffers, ClassHost, Critical, true, "Keep the logs and data directories of both. Then stop havend on {host}, remove its data_dir/raft, start it: it gets the master's copy. Report it"},
 		{KindReloadBad, ClassHost, Warning, false, "Mend what is named; what was read before stays in use. Then, on {host}: systemctl reload havend"},
 		{KindCertificateEnds, ClassHost, Warning, true, "Renew it where the CA's key is: haven pki renew. Copy it to {host}, which takes it up by itself"},
+		{KindDataDir, ClassHost, Critical, true, "Make room in data_dir on {host}, or mend its disk. It takes VMs again by itself: haven hosts {host}"},
 		{KindWatchdogTrouble, ClassHost, Critical, true, "Look on {host}: haven status, journalctl -u havend. A host that shows no life is reset by its watchdog"},
 		{KindWatchdogWorks, ClassHost, Info, false, ""},
 

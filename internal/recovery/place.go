@@ -353,6 +353,8 @@ func outOfSight(h *ledger.Host, o *ledger.OrderRecord, view HostView) string {
 		return "whose agent lost its data directory since; a start of the VM there by hand, or a reboot of the host, ends this"
 	case !view.Connected:
 		return "which does not answer; it stays there until the host answers or is proved dead"
+	case o.Status == haven.OrderNone && view.Refuses != "":
+		return "which answers, but has not taken it: " + view.Refuses
 	case o.Status == haven.OrderNone:
 		return "which answers, but has not taken it"
 	case o.Status == haven.OrderUnknown:

@@ -14,8 +14,10 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/sim"
 	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/vmrestart"
 )
 
 // once fails the run unless each VM was started exactly so often, its user's
@@ -112,6 +114,62 @@ func withoutLibvirtd(dormant bool, meanwhile func(*sim.Cluster)) sim.Scenario {
 		once(c, 1, 2)
 		down.Store(false)
 		c.Until("its own VM to run", time.Minute, func() bool { return len(c.World.RunsOn(sim.VMID(2))) == 1 })
+	}}
+}
+
+// smallDisk is a journal on a disk that may be full, and counts the alarms about that.
+type smallDisk struct {
+	vmrestart.Journal
+	agent.Notifier
+	full   atomic.Bool
+	alarms atomic.Int32
+}
+
+func (d *smallDisk) room() error {
+	if d.full.Load() {
+		return errors.New("no space left on device")
+	}
+	return nil
+}
+
+func (d *smallDisk) Save(s vmrestart.JournalState) error {
+	if err := d.room(); err != nil {
+		return err
+	}
+	return d.Journal.Save(s)
+}
+
+func (d *smallDisk) Run(context.Context) {}
+
+func (d *smallDisk) Notify(e notify.Event) {
+	if e.Kind == notify.KindDataDir {
+		d.alarms.Add(1)
+	}
+}
+
+// fullDirectory has a VM crash on a host that can write no order down.
+func fullDirectory() sim.Scenario {
+	var disk smallDisk
+	return sim.Scenario{VMs: 3, Wrap: func(h *sim.Host, d *agent.Deps) {
+		if h.N() == 2 {
+			disk.Journal = d.Journal
+			d.Journal, d.Room, d.Notifier = &disk, disk.room, &disk
+		}
+	}, Script: func(c *sim.Cluster) {
+		h := c.At(2)
+		disk.full.Store(true)
+		c.Sleep(time.Minute)
+		h.Machine.UserStop(sim.VMID(2), true)
+		c.Until("vm2 to run elsewhere", time.Minute, func() bool { return len(c.World.RunsOn(sim.VMID(2))) == 1 })
+		if n := disk.alarms.Load(); n != 1 {
+			c.Broken("%d alarms, want 1", n)
+		}
+		disk.full.Store(false)
+		c.Sleep(time.Minute)
+		c.At(3).PowerOff(false)
+		c.Until("the host to take VMs again", time.Minute, func() bool {
+			return slices.Contains(slices.Concat(c.World.RunsOn(sim.VMID(2)), c.World.RunsOn(sim.VMID(3))), h.ID)
+		})
 	}}
 }
 
@@ -873,6 +931,7 @@ func TestScripts(t *testing.T) {
 		{"all power cut, and libvirtd of one host hangs at its start", withoutLibvirtd(false, func(c *sim.Cluster) {
 			once(c, 1, 1, 3)
 		})},
+		{"the data directory of a host is full", fullDirectory()},
 		{"three hosts without their witness, and a hang", sim.Scenario{Hosts: 3, Witnesses: 1, VMs: 3, Script: func(c *sim.Cluster) {
 			c.At(4).PowerOff(false)
 			c.Until("the three hosts to vote", 5*time.Minute, func() bool {
