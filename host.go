@@ -98,4 +98,6 @@ type HostLoad struct {
 	MemoryFreeMiB uint64 `json:"memory_free_mib"` // not promised to any VM that is there
 	CPUs          int    `json:"cpus"`            // logical processors
 	VCPUsRunning  int    `json:"vcpus_running"`   // virtual processors of the VMs that are there
+	// BusyPercent is the load of the last minute for each processor, up to 100; 0 when it is not known.
+	BusyPercent int `json:"busy_percent,omitempty"`
 }

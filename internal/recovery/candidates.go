@@ -141,7 +141,7 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 		used := t.promised + cfg.ReserveMiB + uint64(running)*cfg.OverheadMiB
 		hosts = append(hosts, vmrestart.PlanHost{
 			ID: id, Refuses: refuses(s, h, view), FreeMiB: free - min(free, used),
-			CPUs: view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, Zone: cfg.Zones[id],
+			CPUs: view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, LoadPercent: view.Load.BusyPercent, Zone: cfg.Zones[id],
 			Starting: t.starting, Slow: t.slow, Running: running, Groups: t.groups,
 			MachineTypes: offered(view.Offers.MachineTypes), CPUModels: offered(view.Offers.CPUModels), Networks: offered(view.Offers.Networks),
 		})

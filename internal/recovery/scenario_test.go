@@ -158,6 +158,7 @@ var deeds = map[string]deed{
 		w.cfg.Devices[h.id] = false
 	}),
 	"memory": hostDeed(func(_ *world, h *host, f []string) { h.freeMiB, _ = strconv.ParseUint(f[2], 10, 64) }),
+	"busy":   hostDeed(func(_ *world, h *host, f []string) { h.busy, _ = strconv.Atoi(f[2]) }),
 	// run DURATION lets time pass.
 	"run": clusterDeed(func(w *world, f []string) error {
 		d, err := time.ParseDuration(f[1])

@@ -85,6 +85,7 @@ type host struct {
 	onLand   string       // why migrations do not land there
 	keeps    bool         // its VM manager does not let go of autostart
 	refuses  string
+	busy     int // percent
 	leave    haven.LeaveReason
 	readOff  bool // its BMC says so, with all that a proof needs
 	freeMiB  uint64
@@ -436,7 +437,7 @@ func (w *world) view(h *host) (v HostView) {
 			used += info.MemoryMiB
 		}
 	}
-	v.Load = haven.HostLoad{MemoryMiB: h.freeMiB, MemoryFreeMiB: h.freeMiB - min(used, h.freeMiB)}
+	v.Load = haven.HostLoad{MemoryMiB: h.freeMiB, MemoryFreeMiB: h.freeMiB - min(used, h.freeMiB), BusyPercent: h.busy}
 	for _, id := range slices.Sorted(maps.Keys(h.orders)) {
 		if o := h.orders[id]; o.order.TargetBoot == h.boot && o.order.TargetState == h.state && h.onOrder != "lose" {
 			v.Orders = append(v.Orders, w.reportOf(h, o))

@@ -130,6 +130,14 @@ func TestNodeInfo(t *testing.T) {
 	if err != nil || load != want {
 		t.Errorf("NodeInfo() = %+v, %v, want %+v", load, err, want)
 	}
+	for text, want := range map[string]int{"1.50 0.20 0.10 2/300 4711\n": 50, "40.00 1 1": 100, "": 0} {
+		if err := os.WriteFile(filepath.Join(root, "loadavg"), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if load, err := c.NodeInfo(inv); err != nil || load.BusyPercent != want {
+			t.Errorf("a load of %q is %d %%, %v; want %d", text, load.BusyPercent, err, want)
+		}
+	}
 	inv.VMs[0].MemoryMiB = 100 << 20
 	if load, err := c.NodeInfo(inv); err != nil || load.MemoryFreeMiB != 0 {
 		t.Errorf("an overcommitted host has %d MiB free, %v", load.MemoryFreeMiB, err)

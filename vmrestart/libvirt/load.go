@@ -26,7 +26,7 @@ func (c *Client) NodeInfo(inv haven.Inventory) (haven.HostLoad, error) {
 	if err != nil {
 		return haven.HostLoad{}, err
 	}
-	load := haven.HostLoad{MemoryMiB: total, MemoryFreeMiB: total, CPUs: cpus}
+	load := haven.HostLoad{MemoryMiB: total, MemoryFreeMiB: total, CPUs: cpus, BusyPercent: busyPercent(filepath.Join(c.opts.ProcRoot, "loadavg"), cpus)}
 	for _, vm := range inv.VMs {
 		if !vm.State.Present() && inv.Has(vm.ID) == haven.No {
 			continue
@@ -35,6 +35,20 @@ func (c *Client) NodeInfo(inv haven.Inventory) (haven.HostLoad, error) {
 		load.VCPUsRunning += vm.VCPUs
 	}
 	return load, nil
+}
+
+// busyPercent is 0 when it cannot be told: it only sorts hosts, and keeps no VM from one.
+func busyPercent(path string, cpus int) int {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return 0
+	}
+	minute, _, _ := strings.Cut(string(b), " ")
+	load, err := strconv.ParseFloat(minute, 64)
+	if err != nil {
+		return 0
+	}
+	return min(100, int(100*load)/cpus)
 }
 
 func memTotalMiB(path string) (uint64, error) {
