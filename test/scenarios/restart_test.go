@@ -396,6 +396,27 @@ func TestColdStart(t *testing.T) {
 	}
 }
 
+// TestNeighbourWithoutLibvirtd: a host dies while libvirtd of another does not run. Its guest
+// does not wait for that one, whose own guest runs on (P1, P4, P7).
+func TestNeighbourWithoutLibvirtd(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, options{})
+	victim := s.slave()
+	neighbour := s.but(victim)[0]
+	lost := s.guest(victim, lab.GuestConfig{Name: "lost", Slow: true})
+	stays := s.guest(neighbour, lab.GuestConfig{Name: "stays", Slow: true})
+	s.neverTwice(lost, stays)
+	s.protectedAnywhere(lost, stays)
+	before := s.nonce(lost)
+	s.ok(neighbour.Hold(t.Context(), "libvirtd"))
+	s.ok(victim.CutPower(t.Context()))
+	s.elsewhere(2*time.Minute, lost, before)
+	s.ok(neighbour.Start(t.Context(), "libvirtd"))
+	s.ok(neighbour.WaitReady(t.Context()))
+	s.once(2, lost)
+	s.once(1, stays)
+}
+
 // TestTargetDies: the host that was told to start the guests of a dead one dies
 // too, in the middle of it (P1, P7).
 func TestTargetDies(t *testing.T) {
