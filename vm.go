@@ -116,7 +116,7 @@ func (inv Inventory) Find(id VMID) (VMInfo, bool) {
 // Equal says whether two inventories tell the same, in the same order.
 func (inv Inventory) Equal(o Inventory) bool {
 	return inv.Host == o.Host && inv.Boot == o.Boot && inv.Complete == o.Complete && inv.Why == o.Why &&
-		slices.Equal(inv.VMs, o.VMs) && slices.Equal(inv.Processes, o.Processes)
+		inv.Dormant == o.Dormant && slices.Equal(inv.Known, o.Known) && slices.Equal(inv.VMs, o.VMs) && slices.Equal(inv.Processes, o.Processes)
 }
 
 // Has tells whether the VM is present on the host: Yes when the VM manager or

@@ -50,11 +50,31 @@ func (c *Cluster) joinMissing() time.Duration {
 		if _, busy := c.joining[id]; busy {
 			continue
 		}
+		addr, turn := c.table.peers[id], time.Duration(len(c.joining))*joinGap
 		c.joining[id] = struct{}{}
-		addr := c.table.peers[id]
-		c.work.Go(func() { c.join(id, addr) })
+		c.work.Go(func() {
+			if c.missingAfter(id, turn) {
+				c.join(id, addr)
+			}
+		})
 	}
 	return wait
+}
+
+// joinGap lies between the beginnings of two joins. An exchange tells of all members, so that
+// as a rule the first one makes the others needless.
+const joinGap = 25 * time.Millisecond
+
+// missingAfter waits, and ends the join of a host that was heard of meanwhile.
+func (c *Cluster) missingAfter(id haven.HostID, wait time.Duration) bool {
+	open := sleep(c.transport.ctx, wait)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if open && !c.leaving && !c.table.atHome(id) {
+		return true
+	}
+	delete(c.joining, id)
+	return false
 }
 
 // join makes one full exchange with one host. It is bounded by the stream
