@@ -67,7 +67,22 @@ func (l *beatLists) look(now time.Time, snaps []storagebeat.Snapshot) map[haven.
 			}
 		}
 	}
+	addSilentHelpers(lists, snaps)
 	return lists
+}
+
+// addSilentHelpers adds the last word of helpers that ran without their agents.
+func addSilentHelpers(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat.Snapshot) {
+	for _, snap := range snaps {
+		for i := range snap.Hosts {
+			h := &snap.Hosts[i]
+			if b := &h.Helper.Beat; h.Helper.Moving != haven.Yes && len(b.VMs) > 0 && b.Boot != h.Agent.Beat.Boot {
+				list := lists[h.Host]
+				list.HelperHad, list.HelperBoot = joined(list.HelperHad, b.VMs), b.Boot
+				lists[h.Host] = list
+			}
+		}
+	}
 }
 
 // joined has the VMs of two lists, and changes neither. As a rule there is nothing to copy.

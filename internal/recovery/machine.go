@@ -164,6 +164,10 @@ type BeatList struct {
 	// AgentHad are the VMs that the host's agent listed last in this boot, however long
 	// ago. It knows of starts that it has begun, and its helper does not.
 	AgentHad []haven.VMID
+	// HelperHad are the VMs that the host's helper listed last, however long ago, in a boot in
+	// which its agent never wrote a beat; HelperBoot is that boot.
+	HelperHad  []haven.VMID
+	HelperBoot haven.BootID
 }
 
 // Act is something to be done outside. Acts of one key never run at once.

@@ -390,7 +390,14 @@ func (m *Machine) unregistered(s *ledger.State, host haven.HostID) (vms []haven.
 		delete(m.byHand, host)
 		return nil, true
 	}
-	if b := view.Beat; b.Complete && b.Boot != "" && b.Boot != h.Boot && !slices.Contains(h.PastBoots, b.Boot) {
+	b := view.Beat
+	unheardOf := func(boot haven.BootID) bool {
+		return boot != "" && boot != h.Boot && !slices.Contains(h.PastBoots, boot)
+	}
+	if _, told := m.byHand[host]; !told && unheardOf(b.HelperBoot) {
+		m.byHand[host] = BeatList{VMs: b.HelperHad} // It may have fallen silent under an earlier master.
+	}
+	if b.Complete && unheardOf(b.Boot) {
 		m.byHand[host] = b
 	} else if last, told := m.byHand[host]; told && (view.Off || view.SaidOff.After(last.Since)) {
 		m.byHand[host] = BeatList{}

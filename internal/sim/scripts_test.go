@@ -918,6 +918,16 @@ func TestScripts(t *testing.T) {
 			c.Recovered(time.Minute, h.N())
 			once(c, 3, h.N())
 		}}},
+		{"a host without its agent hangs with a VM that was started by hand, and the master changes", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
+			h := agentless(c)
+			h.Freeze(true)
+			c.Sleep(10 * time.Second)
+			c.Master().KillAgent()
+			c.Sleep(time.Minute)
+			once(c, 2, h.N()) // P1
+			h.PowerOff(false)
+			c.Recovered(2*time.Minute, h.N())
+		}}},
 		{"all power cut, and libvirtd of one host does not start again", withoutLibvirtd(true, func(c *sim.Cluster) {
 			once(c, 2, 1, 3)
 			c.At(3).PowerOff(false)
