@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 func (a *Agent) arm(armed bool) func(context.Context, *api.Call, client.Act) error {
@@ -98,18 +99,12 @@ func (a *Agent) confirmDead(ctx context.Context, c *api.Call, q client.Act) erro
 	if m == nil {
 		return haven.ErrNotMaster
 	}
-	if dead {
-		// The word is about a boot that never registered. The ledger keeps who gave it.
-		said := time.Now()
-		if err := a.commitOne(ctx); err != nil {
-			return err
-		}
-		m.saidOff.Store(id, said)
-		return nil
+	cmds := a.endOpenBoots(id, q, c.At)
+	if dead && len(cmds) > 0 {
+		return a.commitOne(ctx, cmds...)
 	}
 	now := c.At
 	entry := ledger.Entry{At: now, Term: m.term, By: a.d.Host, What: fmt.Sprintf("%s says%s that the host is off: %s", q.By, map[bool]string{true: ", and forces it,"}[q.Force], q.Reason), Evidence: j.Evidence}
-	var cmds []ledger.Command
 	if !open {
 		incident = haven.IncidentID(fmt.Sprintf("%s-%s-confirm", now.UTC().Format("0102-150405"), id))
 		cmds = append(cmds, ledger.OpenIncident{ID: incident, Host: id, Boot: boot, Verdict: j.Verdict, Entry: entry})
@@ -119,6 +114,19 @@ func (a *Agent) confirmDead(ctx context.Context, c *api.Call, q client.Act) erro
 		Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: now, Detail: q.Reason, Evidence: j.Evidence},
 	})
 	return a.commitOne(ctx, cmds...)
+}
+
+// endOpenBoots is an operator's word about the boots of a host that never registered.
+func (a *Agent) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
+	beats := a.judgement.Load().lists[id] // A master has judged.
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			for _, boot := range recovery.OpenBoots(s, h, beats) {
+				cmds = append(cmds, ledger.ProveOff{Unregistered: true, Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: at, Detail: q.Reason}})
+			}
+		}
+	})
+	return cmds
 }
 
 // byName refuses an operator's word about a host when nobody stands for it.

@@ -67,19 +67,24 @@ func (l *beatLists) look(now time.Time, snaps []storagebeat.Snapshot) map[haven.
 			}
 		}
 	}
-	addSilentHelpers(lists, snaps)
 	return lists
 }
 
-// addSilentHelpers adds the last word of helpers that ran without their agents.
-func addSilentHelpers(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat.Snapshot) {
+// addOtherBoots adds what the beats list that are not of a host's registered boot.
+func addOtherBoots(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat.Snapshot, registered map[haven.HostID]haven.BootID) {
 	for _, snap := range snaps {
 		for i := range snap.Hosts {
 			h := &snap.Hosts[i]
-			if b := &h.Helper.Beat; h.Helper.Moving != haven.Yes && len(b.VMs) > 0 && b.Boot != h.Agent.Beat.Boot {
+			for _, b := range []*storagebeat.Beat{&h.Agent.Beat, &h.Helper.Beat} {
+				if b.Boot == "" || b.Boot == registered[h.Host] {
+					continue
+				}
 				list := lists[h.Host]
-				list.HelperHad, list.HelperBoot = joined(list.HelperHad, b.VMs), b.Boot
-				lists[h.Host] = list
+				if list.OtherBoots == nil {
+					list.OtherBoots = map[haven.BootID][]haven.VMID{}
+					lists[h.Host] = list
+				}
+				list.OtherBoots[b.Boot] = joined(list.OtherBoots[b.Boot], b.VMs)
 			}
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -35,8 +34,6 @@ type mastery struct {
 	readyAt time.Time
 	// input is what the machine was told last.
 	input atomic.Pointer[recovery.Input]
-	// saidOff has a time for a host; see recovery.HostView.
-	saidOff sync.Map
 }
 
 // dutyIdle is the pace of the master's work while nothing happens. With 20 000 VMs one
@@ -271,9 +268,6 @@ func (a *Agent) recoveryInput(m *mastery) (recovery.Input, map[haven.HostID]*hea
 		reports[h.Host] = a.ev.reportOf(h.Host)
 		v := a.hostView(in.Now, h, reports[h.Host])
 		v.Boot, v.Beat = j.boots[h.Host], j.lists[h.Host]
-		if at, said := m.saidOff.Load(h.Host); said {
-			v.SaidOff, _ = at.(time.Time)
-		}
 		if j.reign == m {
 			a.addWatchdog(&v, h.Host, in.Now, j.dogs[h.Host])
 		}

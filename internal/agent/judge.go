@@ -138,6 +138,7 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 	for i := range in.Hosts {
 		j.boots[in.Hosts[i].ID] = in.Hosts[i].Boot
 	}
+	addOtherBoots(j.lists, snaps, j.boots)
 	next, master, fresh := judgeIdle, a.isMaster(), false
 	for i := range out.Hosts {
 		h := &out.Hosts[i]

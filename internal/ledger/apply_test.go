@@ -52,7 +52,7 @@ func proved(id haven.IncidentID, host haven.HostID, boot haven.BootID) ProveDead
 }
 
 func off(host haven.HostID, boot haven.BootID) ProveOff {
-	return ProveOff{haven.Proof{Kind: haven.ProofPowerOff, Host: host, Boot: boot, By: "b", At: stamp}}
+	return ProveOff{Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: host, Boot: boot, By: "b", At: stamp}}
 }
 
 func order(vm haven.VMID, epoch haven.Epoch, host haven.HostID, boot haven.BootID, absent ...Absence) CommitOrder {
@@ -374,7 +374,7 @@ func TestApply(t *testing.T) {
 			return want(len(s.AwaitedHosts()) == 3 && len(s.MayHave()) == 3, "awaited %v, may have %v", s.AwaitedHosts(), s.MayHave())
 		}},
 		{name: "P2: off is another boot than the present one", before: with(three(), register("a", "a2", "sa", 2)), do: off("a", "a1"), reject: "registered with boot a2"},
-		{name: "P2: off by a word", before: three(), do: ProveOff{haven.Proof{Kind: haven.ProofOperator, Host: "a", Boot: "a1", By: "op"}}, reject: "is proved by"},
+		{name: "P2: off by a word", before: three(), do: ProveOff{Proof: haven.Proof{Kind: haven.ProofOperator, Host: "a", Boot: "a1", By: "op"}}, reject: "is proved by"},
 		{name: "close", before: dead(), do: CloseIncident{ID: "i1", Outcome: "done", Entry: line("closed")}, check: func(s *State) string {
 			return want(!s.Incidents["i1"].Open() && s.Hosts["a"].Incident == "", "%+v", s.Incidents["i1"])
 		}},

@@ -481,7 +481,7 @@ func (c ProveDead) tell(s *State) []Event {
 }
 
 func (c ProveOff) tell(s *State) []Event {
-	if h := s.Hosts[c.Proof.Host]; h == nil || h.Over() {
+	if h := s.Hosts[c.Proof.Host]; h == nil || h.Over() && !c.Unregistered {
 		return nil
 	}
 	return one(Event{Kind: "host-proved-off", At: c.Proof.At, Host: c.Proof.Host, Text: cmp.Or(c.Proof.Detail, "it shut down and is off")})

@@ -1,13 +1,23 @@
 package ledger
 
-import "github.com/haven-ha/haven"
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+)
 
 // ProveOff records that a host which had said that it shuts down is off. That is no
 // trouble: its VMs stay with it, and wait for its next boot. But nobody has to wait for
 // its word about the VMs of others.
 type ProveOff struct {
 	Proof haven.Proof `json:"proof"`
+	// Unregistered says that it is about a boot that never registered, of a host whose
+	// registered one is over. An operator's word will do for that.
+	Unregistered bool `json:"unregistered,omitempty" level:"2"`
 }
+
+// OffBootsLevel is the level from which on the ledger keeps [Host.OffBoots].
+const OffBootsLevel = 2
 
 func (ProveOff) kind() string { return "prove-off" }
 
@@ -21,6 +31,8 @@ func (c ProveOff) apply(s *State, _ Position) error {
 	switch {
 	case h == nil:
 		return reject("host %s is not registered", p.Host)
+	case c.Unregistered && s.Level >= OffBootsLevel:
+		return h.endUnregistered(p)
 	case h.Boot != p.Boot:
 		return reject("host %s is registered with boot %s, not %s", p.Host, h.Boot, p.Boot)
 	case p.Kind != haven.ProofPowerOff || p.By == "":
@@ -30,5 +42,22 @@ func (c ProveOff) apply(s *State, _ Position) error {
 	}
 	p.Evidence = p.Evidence[:min(len(p.Evidence), MaxEvidence)]
 	h.Off = &p
+	return nil
+}
+
+// Unregistered says whether a boot is none that the ledger knows to have registered.
+func (h *Host) Unregistered(boot haven.BootID) bool {
+	return boot != "" && boot != h.Boot && !slices.Contains(h.PastBoots, boot)
+}
+
+func (h *Host) endUnregistered(p haven.Proof) error {
+	switch {
+	case !h.Over() || !h.Unregistered(p.Boot):
+		return reject("host %s has registered, with boot %s", p.Host, h.Boot)
+	case p.Kind != haven.ProofPowerOff && p.Kind != haven.ProofOperator || p.By == "":
+		return reject("that host %s is off is proved by %q in the name of %q", p.Host, p.Kind, p.By)
+	case !slices.Contains(h.OffBoots, p.Boot):
+		h.OffBoots = keepLast(append(h.OffBoots, p.Boot), MaxPastBoots)
+	}
 	return nil
 }

@@ -85,6 +85,9 @@ type Host struct {
 	// may register again: a late copy of an old registration must not end the
 	// present boot.
 	PastBoots []haven.BootID `json:"past_boots,omitempty"`
+	// OffBoots are the latest boots that never registered and are proved off: the VMs that
+	// their last beats list are gone.
+	OffBoots []haven.BootID `json:"off_boots,omitempty" level:"2"`
 	// PastStates are agent states that were given up in the present boot. One
 	// that comes back, from a backup for example, does not know what was begun
 	// since, and could refuse an order that it carried out.

@@ -3,7 +3,6 @@ package recovery
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -229,7 +228,7 @@ const mute = time.Minute
 // otherwise, which never comes (P7); for those that the helper lists they still do.
 func (m *Machine) proveByBoot(h *ledger.Host, in *ledger.Incident, view HostView) bool {
 	b := view.Beat
-	if view.Connected || !b.Complete || b.Boot == "" || b.Boot == h.Boot || slices.Contains(h.PastBoots, b.Boot) {
+	if view.Connected || !b.Complete || !h.Unregistered(b.Boot) {
 		delete(m.booted, h.ID)
 		return false
 	}

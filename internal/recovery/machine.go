@@ -105,9 +105,6 @@ type HostView struct {
 	// Off says that all conditions of a proof by power hold (P2). A host that shut down
 	// is not dead by that.
 	Off bool
-	// SaidOff is when an operator last told this master that the host is off, though its
-	// registered boot was proved dead already: that is about a boot which never registered.
-	SaidOff time.Time
 	// Connected says that its agent reports to this master, registered, in the
 	// boot and with the agent state that the ledger knows.
 	Connected bool
@@ -164,10 +161,9 @@ type BeatList struct {
 	// AgentHad are the VMs that the host's agent listed last in this boot, however long
 	// ago. It knows of starts that it has begun, and its helper does not.
 	AgentHad []haven.VMID
-	// HelperHad are the VMs that the host's helper listed last, however long ago, in a boot in
-	// which its agent never wrote a beat; HelperBoot is that boot.
-	HelperHad  []haven.VMID
-	HelperBoot haven.BootID
+	// OtherBoots has the VMs that the host's last beats list, however old, in boots other than
+	// the registered one.
+	OtherBoots map[haven.BootID][]haven.VMID
 }
 
 // Act is something to be done outside. Acts of one key never run at once.
@@ -394,8 +390,10 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 		m.absorb(s, d)
 	}
 	m.watch(s)
+	m.spareDormant()
 	for _, id := range m.hostIDs {
 		m.host(s, s.Hosts[id])
+		m.endOpenBoots(s, s.Hosts[id])
 	}
 	m.settleAll(s)
 	m.protect(s)
@@ -487,6 +485,23 @@ func (m *Machine) watch(s *ledger.State) {
 		} else if m.dead[id].IsZero() {
 			m.dead[id] = m.now
 		}
+	}
+}
+
+// spareDormant has the hosts take no VMs whose VM manager did not run when they were asked, and
+// has not told of its VMs since.
+func (m *Machine) spareDormant() {
+	own := false
+	for id, a := range m.answers {
+		if !a.inv.Dormant || m.in.Hosts[id].Inventory.Complete {
+			continue
+		}
+		if !own {
+			m.in.Hosts, own = maps.Clone(m.in.Hosts), true
+		}
+		view := m.in.Hosts[id]
+		view.Refuses = cmp.Or(view.Refuses, "its VM manager does not run")
+		m.in.Hosts[id] = view
 	}
 }
 

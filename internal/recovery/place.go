@@ -36,11 +36,12 @@ func (m *Machine) place(s *ledger.State) {
 		m.wake(200 * time.Millisecond)
 		return
 	}
-	// Those behind have their turn in this step only if nobody before them takes any room.
-	for taken := false; len(queue) > 0 && !taken; {
-		var head []queued
+	// Those behind have their turn when nobody before them can be started. Who only waits for a
+	// busy host is planned again with them, and so keeps its room.
+	var head, waiting []queued
+	for taken := false; len(queue) > 0 && !taken && len(waiting) < planAtOnce; {
 		head, queue = headOf(s, queue, planAtOnce)
-		taken = m.placeTogether(s, head)
+		taken, waiting = m.placeTogether(s, append(waiting, head...))
 	}
 }
 
@@ -78,8 +79,8 @@ func keptTogether(s *ledger.State, vm *ledger.VM) []vmrestart.PlanGroup {
 }
 
 // placeTogether makes one plan for some VMs, and orders as many as may be started now. It says
-// whether there is room for any of them.
-func (m *Machine) placeTogether(s *ledger.State, queue []queued) (taken bool) {
+// whether any has got a host, and who has room at one that is busy.
+func (m *Machine) placeTogether(s *ledger.State, queue []queued) (taken bool, waiting []queued) {
 	vms, byID := make([]vmrestart.PlanVM, len(queue)), make(map[haven.VMID]queued, len(queue))
 	for i, q := range queue {
 		vms[i], byID[q.vm.ID] = m.wanted(s, q.vm), q
@@ -87,14 +88,12 @@ func (m *Machine) placeTogether(s *ledger.State, queue []queued) (taken bool) {
 	}
 	left := m.startsLeft(s)
 	hosts := asMoved(s, Candidates(s, m.in, m.cfg), m.out.Commands)
-	for i := range hosts {
-		if hosts[i].Refuses == "" && m.answers[hosts[i].ID].inv.Dormant {
-			hosts[i].Refuses = "its VM manager does not run"
-		}
-	}
 	for _, p := range vmrestart.Plan(vms, m.withDisks(s, vms, hosts), m.cfg.Limits) {
 		q := byID[p.VM]
-		taken = taken || p.Hold == ""
+		taken = taken || p.Host != ""
+		if p.Host == "" && p.Hold == "" {
+			waiting = append(waiting, q)
+		}
 		if p.Host != "" && left > 0 {
 			left--
 			m.unawaited(s, q.vm, q.turn)
@@ -106,7 +105,7 @@ func (m *Machine) placeTogether(s *ledger.State, queue []queued) (taken bool) {
 		}
 		m.wake(200 * time.Millisecond)
 	}
-	return taken
+	return taken, waiting
 }
 
 // mateMoves says whether a VM waits because one that it is strictly kept together with is
@@ -228,7 +227,7 @@ func (m *Machine) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) ([]
 	switch {
 	case len(said.silent) > 0 && m.now.Sub(at.due) > 2*m.cfg.AbsenceAge:
 		// A host that goes silent for a moment is not worth a hold.
-		m.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf("no word that it is not there from %v", said.silent) + m.whyUnknown(vm.ID, said.silent) + m.ifShut(said.silent)})
+		m.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf("no word that it is not there from %v", said.silent) + m.whyUnknown(s, vm.ID, said.silent) + m.ifShut(said.silent)})
 		return nil, false
 	case !said.all():
 		return nil, false
@@ -242,9 +241,9 @@ func (m *Machine) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) ([]
 }
 
 // whyUnknown says why a host that is heard of gives no word on a VM, and what ends that (P9).
-func (m *Machine) whyUnknown(id haven.VMID, silent []haven.HostID) string {
+func (m *Machine) whyUnknown(s *ledger.State, id haven.VMID, silent []haven.HostID) string {
 	for _, host := range silent {
-		if slices.Contains(m.byHand[host].VMs, id) {
+		if slices.Contains(m.startedByHand(s, s.Hosts[host]), id) {
 			return fmt.Sprintf("; it was started by hand on %[1]s, whose agent does not run: start havend there; if the host is off, say so: haven fence confirm %[1]s --reason \"how you know\" --by NAME", host)
 		}
 		if info, ok := m.answers[host].inv.Find(id); ok && info.State == haven.VMUnknown && info.Reason != "" {

@@ -390,25 +390,55 @@ func (m *Machine) unregistered(s *ledger.State, host haven.HostID) (vms []haven.
 		delete(m.byHand, host)
 		return nil, true
 	}
-	b := view.Beat
-	unheardOf := func(boot haven.BootID) bool {
-		return boot != "" && boot != h.Boot && !slices.Contains(h.PastBoots, boot)
-	}
-	if _, told := m.byHand[host]; !told && unheardOf(b.HelperBoot) {
-		m.byHand[host] = BeatList{VMs: b.HelperHad} // It may have fallen silent under an earlier master.
-	}
-	if b.Complete && unheardOf(b.Boot) {
+	if b := view.Beat; b.Complete && h.Unregistered(b.Boot) {
 		m.byHand[host] = b
-	} else if last, told := m.byHand[host]; told && (view.Off || view.SaidOff.After(last.Since)) {
+		return b.VMs, true
+	}
+	if slices.Contains(h.OffBoots, m.byHand[host].Boot) {
 		m.byHand[host] = BeatList{}
 	}
-	last, known := m.byHand[host]
+	_, known = m.byHand[host]
 	if known || h.Proof == nil || h.Proof.Kind != haven.ProofReboot || m.now.Sub(m.began) >= newcomer {
-		return last.VMs, true
+		return m.startedByHand(s, h), true
 	}
 	m.handOver(s)
 	m.wake(time.Second)
 	return nil, false
+}
+
+// startedByHand are the VMs that a host was last known to have in boots that never registered:
+// by this master's memory, and by beats that may have stopped under an earlier one.
+func (m *Machine) startedByHand(s *ledger.State, h *ledger.Host) []haven.VMID {
+	vms, beats := m.byHand[h.ID].VMs, m.in.Hosts[h.ID].Beat
+	for _, boot := range OpenBoots(s, h, beats) {
+		vms = slices.Concat(vms, beats.OtherBoots[boot])
+	}
+	return vms
+}
+
+// OpenBoots are the boots of a host that is over for the ledger which never registered, wrote
+// beats, and are not proved off; sorted. There are none while the ledger
+// could not record such a proof.
+func OpenBoots(s *ledger.State, h *ledger.Host, beats BeatList) (open []haven.BootID) {
+	for boot := range beats.OtherBoots {
+		if s.Level >= ledger.OffBootsLevel && h.Over() && h.Unregistered(boot) && !slices.Contains(h.OffBoots, boot) {
+			open = append(open, boot)
+		}
+	}
+	slices.Sort(open)
+	return open
+}
+
+// endOpenBoots records that a host is off that had VMs without its agent (P7).
+func (m *Machine) endOpenBoots(s *ledger.State, h *ledger.Host) {
+	if !h.Over() || !m.in.Hosts[h.ID].Off || len(m.startedByHand(s, h)) == 0 {
+		return
+	}
+	for _, boot := range OpenBoots(s, h, m.in.Hosts[h.ID].Beat) {
+		m.propose(ledger.ProveOff{Unregistered: true, Proof: haven.Proof{
+			Kind: haven.ProofPowerOff, Host: h.ID, Boot: boot, By: string(m.in.Self), At: m.now, Detail: "it had VMs without its agent, and is off",
+		}})
+	}
 }
 
 // shutWithout says whether a host shut down in good order in a boot: it has no VM that its

@@ -917,6 +917,16 @@ func TestScripts(t *testing.T) {
 			c.ConfirmDead(h)
 			c.Recovered(time.Minute, h.N())
 			once(c, 3, h.N())
+			m := c.Master() // The word counts for the next master, too (P7).
+			m.KillAgent()
+			c.Sleep(5 * time.Second)
+			m.StartAgent()
+			c.Sleep(time.Minute)
+			for _, at := range c.World.RunsOn(sim.VMID(h.N())) {
+				c.Host(at).Machine.UserStop(sim.VMID(h.N()), true)
+			}
+			c.Recovered(time.Minute, h.N())
+			once(c, 4, h.N())
 		}}},
 		{"a host without its agent hangs with a VM that was started by hand, and the master changes", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
 			h := agentless(c)
