@@ -159,14 +159,14 @@ DAYS ?= 7
 days: ## a cluster lives for DAYS=7 days of virtual time, with a power cut each hour: nothing may grow
 	CGO_ENABLED=0 $(GO) test -count=1 -run '^TestLongLife$$' -v -timeout 10h ./internal/sim -args -days $(DAYS)
 
-SIZES ?= 10,50,100
+SIZES ?= 25,100
 
 .PHONY: scale
-scale: ## what clusters of SIZES=10,50,100 hosts cost, and a ledger of 1 000 hosts and 20 000 VMs
+scale: ## what clusters of SIZES=25,100 hosts with 20 VMs each cost, and a ledger of 1 000 hosts and 20 000 VMs
 	@CGO_ENABLED=0 $(GO) test -count=1 -run '^TestCostPerHost$$' -v -timeout 120m ./internal/sim -args -scale $(SIZES) >scale.out 2>&1 \
 		|| { cat scale.out; exit 1; }
-	@echo '| hosts | CPU, s | MiB | beats read a second | gossip, KiB/s | reports and Raft, KiB/s | the master sends, KiB/s | found after, s | 100 VMs run after, s | lost master found after, s | all hosts started: healthy after, s | all VMs run after, s |'
-	@echo '|---|---|---|---|---|---|---|---|---|---|---|---|'
+	@echo '| hosts | CPU, s | MiB | beats read a second | gossip, KiB/s | reports and Raft, KiB/s | the master sends, KiB/s | found after, s | 100 VMs run after, s | lost master found after, s | all hosts started: healthy after, s | all VMs run after, s | snapshot, MiB |'
+	@echo '|---|---|---|---|---|---|---|---|---|---|---|---|---|'
 	@sed -n 's/^ *scale_test.go:[0-9]*: //p' scale.out; rm -f scale.out
 	@CGO_ENABLED=0 $(GO) test -run '^$$' -bench '^BenchmarkLarge$$' -benchtime 10x -timeout 30m ./internal/recovery
 

@@ -139,8 +139,9 @@ func sortedKeys[V any](m map[haven.HostID]V) []haven.HostID {
 // liveMembers are the configured live hosts, sorted, this one included.
 func liveMembers(v BootstrapView, self haven.HostID) []haven.HostID {
 	live := []haven.HostID{self}
+	members := slices.Sorted(slices.Values(v.Members))
 	for _, h := range v.Live {
-		if h != self && slices.Contains(v.Members, h) {
+		if _, member := slices.BinarySearch(members, h); member && h != self {
 			live = append(live, h)
 		}
 	}

@@ -47,10 +47,10 @@ func (a *Agent) focusBeats(aside bool) {
 func (a *Agent) worthReading() []haven.HostID {
 	hosts := a.cluster.Voters()
 	if _, known := a.master(); !known {
-		var led bool
+		var leaderless bool
 		// Before a cluster is founded, any beat may tell of a ledger. And an isolated host has
-		// to count how many of the others still have a master, if any has.
-		if hosts, led = a.ledgerKeepers(); len(hosts) == 0 || led && a.saysIsolated() {
+		// to count how many of the others still have a master, unless it sees that there is none.
+		if hosts, leaderless = a.ledgerKeepers(); len(hosts) == 0 || !leaderless && a.saysIsolated() {
 			return nil
 		}
 	}
@@ -70,18 +70,20 @@ func (a *Agent) worthReading() []haven.HostID {
 	return hosts
 }
 
-// ledgerKeepers are the hosts whose beats say that they have the ledger, and whether one of
-// them lives and has a master.
-func (a *Agent) ledgerKeepers() (hosts []haven.HostID, led bool) {
+// ledgerKeepers are the hosts whose beats say that they have the ledger, and whether some of
+// them live and none of those has a master.
+func (a *Agent) ledgerKeepers() (hosts []haven.HostID, leaderless bool) {
+	live, led := false, false
 	for _, s := range a.snapshots() {
 		for i := range s.Hosts {
 			if h := &s.Hosts[i]; h.Host != a.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
 				hosts = append(hosts, h.Host)
+				live = live || h.Agent.Moving == haven.Yes
 				led = led || h.Agent.Moving == haven.Yes && h.Agent.Beat.Master != ""
 			}
 		}
 	}
-	return hosts, led
+	return hosts, live && !led
 }
 
 // watches says whether the reader is one of those without a vote that tell of a subject in

@@ -170,7 +170,7 @@ func spent() time.Duration {
 }
 
 // TestCostPerHost guards that a host does not send more because there are more hosts. With
-// -args -scale 10,50,100 it prints the table of docs/performance.md instead.
+// -args -scale 25,100 it prints the table of docs/performance.md instead.
 func TestCostPerHost(t *testing.T) {
 	if underRace {
 		t.Skip("make test plays it without the race detector, too, and ten times as fast")

@@ -72,6 +72,14 @@ func mutants() []mutant {
 			old: "\t\ts.doubt(h)\n", new: "", tests: "internal/ledger",
 		},
 		{
+			name: "a roll counts hosts, whatever their boots", promise: "P1", file: "internal/ledger/roll.go",
+			old: "case rollOf(rest) == roll:", new: "case len(rest) == roll.Hosts:", tests: "internal/ledger",
+		},
+		{
+			name: "a poll does not look at new processes", promise: "P1", file: "vmrestart/libvirt/process.go",
+			old: "len(begun) > 0 ||", new: "len(begun) < 0 ||", tests: "vmrestart/libvirt",
+		},
+		{
 			name: "a VM is ordered without the word of the other hosts", promise: "P1", file: "internal/ledger/apply.go",
 			old: "if err := s.covered(c.Absent, c.Roll, \"\"); err != nil {", new: "if err := s.covered(c.Absent, c.Roll, \"\"); err != nil && false {", tests: "internal/ledger",
 		},
