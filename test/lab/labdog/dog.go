@@ -20,6 +20,7 @@ type dog struct {
 	mu       sync.Mutex
 	timeout  time.Duration
 	nowayout bool
+	broken   bool    // every write fails
 	opened   *handle // nil: it can be opened
 	running  *time.Timer
 	petted   time.Time
@@ -84,7 +85,7 @@ func (h *handle) valid() bool { return h.dog.opened == h }
 func (h *handle) write(data []byte) syscall.Errno {
 	h.dog.mu.Lock()
 	defer h.dog.mu.Unlock()
-	if !h.valid() {
+	if !h.valid() || h.dog.broken {
 		return syscall.EIO
 	}
 	h.magic = bytes.ContainsRune(data, 'V')
@@ -143,15 +144,21 @@ func (d *dog) status() Status {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return Status{
-		Open: d.opened != nil, Running: d.running != nil, Timeout: d.timeout, NoWayOut: d.nowayout,
+		Open: d.opened != nil, Running: d.running != nil, Timeout: d.timeout, NoWayOut: d.nowayout, Broken: d.broken,
 		Pets: d.pets, Fired: d.fired,
 	}
 }
 
 // Status is the state of one device.
 type Status struct {
-	Open, Running bool
-	Timeout       time.Duration
-	NoWayOut      bool
-	Pets, Fired   int // since it is served
+	Open, Running    bool
+	Timeout          time.Duration
+	NoWayOut, Broken bool
+	Pets, Fired      int // since it is served
+}
+
+func (d *dog) set(f func(*dog)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f(d)
 }

@@ -225,6 +225,10 @@ func command(d *dog, line string) answer {
 	case "status":
 	case "power-cut":
 		d.cutPower()
+	case "nowayout on", "nowayout off":
+		d.set(func(d *dog) { d.nowayout = line == "nowayout on" })
+	case "broken on", "broken off":
+		d.set(func(d *dog) { d.broken = line == "broken on" })
 	default:
 		return answer{Error: fmt.Sprintf("unknown command %q", line)}
 	}
@@ -241,6 +245,25 @@ func (c Control) Status(ctx context.Context) (Status, error) { return c.do(ctx, 
 func (c Control) CutPower(ctx context.Context) error {
 	_, err := c.do(ctx, "power-cut")
 	return err
+}
+
+// NoWayOut makes the device go on after a magic close.
+func (c Control) NoWayOut(ctx context.Context, on bool) error {
+	_, err := c.do(ctx, "nowayout "+onOff(on))
+	return err
+}
+
+// Broken makes every write fail.
+func (c Control) Broken(ctx context.Context, on bool) error {
+	_, err := c.do(ctx, "broken "+onOff(on))
+	return err
+}
+
+func onOff(on bool) string {
+	if on {
+		return "on"
+	}
+	return "off"
 }
 
 func (c Control) do(ctx context.Context, line string) (Status, error) {
