@@ -15,6 +15,9 @@ func (a *Agent) Reign() (haven.Term, bool) {
 	return haven.Term{}, false
 }
 
+// Voters are the hosts that vote by this agent's log.
+func (a *Agent) Voters() []haven.HostID { return a.election.Voters() }
+
 // Verdict returns what this agent holds a host for.
 func (a *Agent) Verdict(host haven.HostID) haven.Verdict {
 	if j, ok := a.judgement.Load().host(host); ok {

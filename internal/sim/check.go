@@ -407,10 +407,10 @@ func (k *checker) sample() {
 		}
 	}
 	lossy := k.c.lossy()
-	reigns := map[haven.HostID]haven.Term{}
+	reigns, backed := map[haven.HostID]haven.Term{}, map[haven.HostID]bool{}
 	for _, h := range k.c.hosts {
 		if term, leads := h.leads(); leads && !h.frozen() {
-			reigns[h.ID] = term
+			reigns[h.ID], backed[h.ID] = term, h.reachesMostVoters(talks)
 		}
 	}
 	k.mu.Lock()
@@ -435,7 +435,7 @@ func (k *checker) sample() {
 		if term, leads := reigns[a.ID]; leads {
 			k.led[a.ID] = reign{now, term.Term}
 		}
-		if reached > len(k.boots)/2 {
+		if 2*reached > len(k.boots) || 2*reached == len(k.boots) && backed[a.ID] {
 			k.quorate[a.ID] = now
 		}
 		lands := false
@@ -452,6 +452,21 @@ func (k *checker) sample() {
 	case k.allStore < 0:
 		k.allStore = now
 	}
+}
+
+// reachesMostVoters tells which of two equal halves may act: only one has most voters.
+func (h *Host) reachesMostVoters(talks map[[2]haven.HostID]bool) bool {
+	a := h.Agent()
+	if a == nil {
+		return false
+	}
+	voters, reached := a.Voters(), 0
+	for _, id := range voters {
+		if talks[[2]haven.HostID{h.ID, id}] {
+			reached++
+		}
+	}
+	return 2*reached > len(voters)
 }
 
 // reachable says whether a host talks to most of those that have power.
