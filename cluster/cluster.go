@@ -260,7 +260,7 @@ func (c *Cluster) Master() haven.HostID {
 	if c.cutOff() {
 		return ""
 	}
-	return c.table.master()
+	return c.table.master(time.Now())
 }
 
 // SetMeta changes what is told about this agent. It returns at once; the

@@ -66,8 +66,12 @@ func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 	})
 }
 
-// NotifyMsg takes a direct message. Leave notices are the only ones.
+// NotifyMsg takes a direct message: a proclamation, or a leave notice.
 func (d *delegate) NotifyMsg(b []byte) {
+	if p, err := decodeProclamation(b); err == nil {
+		d.c.change(func(t *table, now time.Time) []Event { return t.proclaim(now, p) })
+		return
+	}
 	n, err := decodeNotice(b)
 	if err != nil {
 		d.c.stats.drop(DropMessage)

@@ -34,6 +34,9 @@ type table struct {
 	// vote or know a master. Both are kept up change by change: they are asked for several
 	// times a second, and in a cluster that starts each host hears of every other one.
 	live, council []haven.HostID
+	// proclaimed is the newest that came, at proclaimedAt.
+	proclaimed   proclamation
+	proclaimedAt time.Time
 }
 
 // entry is what is remembered of one member.
@@ -171,8 +174,11 @@ func listed(list []haven.HostID, id haven.HostID, in bool) []haven.HostID {
 }
 
 // master is the newest one that another live member knows of.
-func (t *table) master() (master haven.HostID) {
+func (t *table) master(now time.Time) (master haven.HostID) {
 	var term haven.Term
+	if now.Sub(t.proclaimedAt) < proclaimedFor {
+		master, term = t.proclaimed.master, t.proclaimed.term
+	}
 	for _, id := range t.council {
 		if m := &t.members[id].meta; id != t.self && m.Master != "" && (master == "" || term.Older(m.MasterTerm)) {
 			master, term = m.Master, m.MasterTerm

@@ -190,10 +190,17 @@ type Station struct {
 // configured for two hosts, one device that answers at two hosts' addresses,
 // a device whose GUID is another host's UUID and not its own host's.
 func CrossCheck(stations []Station) map[string]string {
-	found := map[string]string{}
+	found, at := map[string]string{}, map[string][]Station{}
+	for _, s := range stations {
+		at[s.Address] = append(at[s.Address], s)
+	}
 	for _, a := range stations {
 		var whys []string
-		for _, b := range stations {
+		others := stations
+		if a.GUID == "" { // As with all of them when an agent starts.
+			others = at[a.Address]
+		}
+		for _, b := range others {
 			if b.Host == a.Host {
 				continue
 			}

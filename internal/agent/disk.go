@@ -216,7 +216,7 @@ func (a *Agent) diskActivity(q client.DiskRequest) (client.DiskAnswer, error) {
 // its own.
 func (a *Agent) listDisks(host haven.HostID) (disks []client.WatchedDisk, partial bool) {
 	vms := a.ownedBy(host)
-	elsewhere := a.runElsewhere(host)
+	elsewhere := a.runElsewhere(host, vms)
 	listed := map[haven.VMID]bool{}
 	add := func(d client.WatchedDisk) {
 		if len(disks) < diskwatch.MaxDisks {

@@ -172,15 +172,18 @@ func (a *Agent) ownedBy(host haven.HostID) (vms []ownedVM) {
 
 // runElsewhere says which other host says that it has a VM: what is written then
 // is no sign of life of its owner.
-func (a *Agent) runElsewhere(host haven.HostID) map[haven.VMID]haven.HostID {
-	at := map[haven.VMID]haven.HostID{}
+func (a *Agent) runElsewhere(host haven.HostID, vms []ownedVM) map[haven.VMID]haven.HostID {
+	at := make(map[haven.VMID]haven.HostID, len(vms))
+	for _, vm := range vms {
+		at[vm.id] = ""
+	}
 	for _, id := range a.ev.connected(time.Now().Add(-2 * a.cfg.Detection.SuspectAfter)) {
 		rep := a.ev.reportOf(id)
 		if id == host || rep == nil {
 			continue
 		}
 		for _, vm := range rep.inventory.VMs {
-			if rep.inventory.Has(vm.ID) == haven.Yes {
+			if _, asked := at[vm.ID]; asked && rep.inventory.Has(vm.ID) == haven.Yes {
 				at[vm.ID] = id
 			}
 		}
@@ -277,5 +280,12 @@ func (a *Agent) neighbourOrder(suspect haven.HostID) []haven.HostID {
 		candidates = append(candidates, neighbour{id: id, zone: conf.Zone, sound: a.isSound(last, id)})
 	}
 	own, _ := a.cfg.Host(a.d.Host)
-	return chooseNeighbours(candidates, own.Zone, len(candidates))
+	best := chooseNeighbours(candidates, own.Zone, manyReaders) // Each one costs a look at all.
+	order := slices.Clone(best)
+	for _, c := range candidates {
+		if !slices.Contains(best, c.id) {
+			order = append(order, c.id)
+		}
+	}
+	return order
 }

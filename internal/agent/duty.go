@@ -178,6 +178,7 @@ func (a *Agent) currentMastery(ctx context.Context) *mastery {
 		m.ready, m.readyAt = true, time.Now()
 		m.term.Generation = a.ledger.Generation()
 		a.reign.Store(m)
+		a.owned.Go(func() { a.cluster.Proclaim(m.term) })
 		a.log.Info("this agent is the master", "term", m.term.String())
 		// What was judged so far was judged by an older ledger.
 		a.decided.Store(a.ledgerIndex())

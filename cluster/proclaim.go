@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"encoding/binary"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/haven-ha/haven"
+)
+
+// proclamation is a new master's direct word that it leads. Gossip takes seconds to tell a
+// thousand hosts, and the master suspects each one that has not reported after one.
+type proclamation struct {
+	master haven.HostID
+	term   haven.Term
+}
+
+const (
+	proclamationKind = 'M'
+	// proclaimedFor is how long one counts; by then gossip tells the same, or better.
+	proclaimedFor = 10 * time.Second
+)
+
+func (p proclamation) encode() []byte {
+	b := binary.BigEndian.AppendUint64([]byte{proclamationKind, metaVersion}, p.term.Generation)
+	return append(binary.BigEndian.AppendUint64(b, p.term.Term), p.master...)
+}
+
+func decodeProclamation(b []byte) (p proclamation, err error) {
+	if len(b) < 18 || b[0] != proclamationKind || b[1] != metaVersion {
+		return p, errors.New("not a proclamation")
+	}
+	p.term = haven.Term{Generation: binary.BigEndian.Uint64(b[2:]), Term: binary.BigEndian.Uint64(b[10:])}
+	p.master, err = haven.ParseHostID(string(b[18:]))
+	return p, err
+}
+
+// Proclaim tells the live members without a vote, with one packet each, that this host leads
+// in a term. It is a hint for [Cluster.Master], and waits for no answer.
+func (c *Cluster) Proclaim(term haven.Term) {
+	msg := proclamation{c.cfg.Host, term}.encode()
+	for _, id := range c.Live() {
+		if m := c.Member(id); !m.Self && !m.Meta.Voter {
+			// Who does not get it hears by gossip.
+			_ = c.list.SendBestEffort(&memberlist.Node{Name: string(id), Addr: net.IP(m.Addr.Addr().AsSlice()), Port: m.Addr.Port()}, msg)
+		}
+	}
+}
+
+// proclaim takes a configured host's word that it leads. One that comes late or twice says nothing.
+func (t *table) proclaim(now time.Time, p proclamation) []Event {
+	if _, configured := t.peers[p.master]; !configured || !t.proclaimed.term.Older(p.term) {
+		return nil
+	}
+	t.proclaimed, t.proclaimedAt = p, now
+	return t.tell(now, EventUpdated, p.master, "it says that it leads")
+}
