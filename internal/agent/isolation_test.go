@@ -70,8 +70,8 @@ func TestAgentKnowsThatItIsIsolated(t *testing.T) {
 		w := &selfWatch{a: a, founded: true}
 		v := selfView{Output: isolation.Output{State: isolation.Partitioned}, reached: 1, hosts: hosts}
 		now := time.Now()
-		w.quorum(now, &v, nil)
-		w.quorum(now.Add(quorumPatience), &v, nil)
+		w.quorum(now, &v, side{})
+		w.quorum(now.Add(quorumPatience), &v, side{})
 		if v.noQuorum.IsZero() == want {
 			t.Errorf("one of %d hosts: no quorum since %s", hosts, v.noQuorum)
 		}

@@ -23,7 +23,7 @@ func TestOffersAreSentOnce(t *testing.T) {
 	take := func(r client.Report) (bool, []string) {
 		r.Identity = id
 		known, _ := e.report(&r, time.Now())
-		rep, _ := e.view("kvm-02")
+		rep := e.reportOf("kvm-02")
 		return known, rep.offers.Networks
 	}
 	if known, _ := take(client.Report{OffersSHA: "x"}); known {

@@ -22,8 +22,16 @@ func TestLabPoll(t *testing.T) {
 	again := time.NewTicker(100 * time.Millisecond)
 	defer again.Stop()
 	for _, deed := range [][]string{
-		{"suspend", "vm1"}, {"resume", "vm1"}, {"autostart", "vm1"}, {"autostart", "--disable", "vm1"}, {"desc", "vm1", "--config", "new"},
-		{"managedsave", "vm1"}, {"managedsave-remove", "vm1"}, {"start", "vm1"}, {"destroy", "vm1"}, {"undefine", "vm1"},
+		{"suspend", "vm1"},
+		{"resume", "vm1"},
+		{"autostart", "vm1"},
+		{"autostart", "--disable", "vm1"},
+		{"desc", "vm1", "--config", "new"},
+		{"managedsave", "vm1"},
+		{"managedsave-remove", "vm1"},
+		{"start", "vm1"},
+		{"destroy", "vm1"},
+		{"undefine", "vm1"},
 	} {
 		for limit := time.Now().Add(time.Minute); c.polled.Load() == nil; <-again.C {
 			if inv, err := c.Poll(ctx); err != nil || time.Now().After(limit) {
