@@ -25,8 +25,9 @@ type checker struct {
 	applied map[uint64]ledger.Position
 	terms   map[uint64]time.Duration // when the first entry of a Raft term was applied
 	ordered map[haven.VMID]haven.Order
-	starts  map[haven.OrderID]int        // how often an order made a VM run
-	runs    map[haven.VMID]haven.OrderID // by which order a VM runs
+	joined  map[haven.HostID]haven.BootID // that registered last
+	starts  map[haven.OrderID]int         // how often an order made a VM run
+	runs    map[haven.VMID]haven.OrderID  // by which order a VM runs
 	downs   []powerDown
 	about   map[haven.IncidentID]haven.HostID
 	ons     map[haven.HostID]bool // a power-on is in the ledger
@@ -79,6 +80,7 @@ const (
 func newChecker(c *Cluster) *checker {
 	return &checker{
 		c: c, boots: map[haven.HostID]haven.BootID{}, applied: map[uint64]ledger.Position{}, terms: map[uint64]time.Duration{},
+		joined:  map[haven.HostID]haven.BootID{},
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{}, near: map[[2]haven.HostID]time.Duration{},
 		alive: map[[2]haven.HostID]time.Duration{}, beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{},
@@ -172,10 +174,12 @@ func (k *checker) commit(e Event) {
 	case ledger.BeginOn:
 		k.ons[k.about[cmd.ID]] = true
 	case ledger.RegisterHost:
-		// It ends every older boot; none of them may still have power.
-		if now, on := k.boots[cmd.Host]; on && now != cmd.Boot {
+		// It ends every older boot; none of them may still have power. An entry that waited
+		// for a majority may be late for its boot, and ends no later one that has not registered.
+		if now, on := k.boots[cmd.Host]; on && now != cmd.Boot && now == k.joined[cmd.Host] {
 			k.broken("P2", "boot %s of %s was registered while it runs in %s", cmd.Boot, cmd.Host, now)
 		}
+		k.joined[cmd.Host] = cmd.Boot
 	case ledger.CommitOrder:
 		if old, ok := k.ordered[cmd.Order.VM]; ok && old.Epoch >= cmd.Order.Epoch && old != cmd.Order {
 			k.broken("P1", "order %s came after order %s", cmd.Order.ID, old.ID)
