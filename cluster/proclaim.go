@@ -21,7 +21,7 @@ type proclamation struct {
 const (
 	proclamationKind = 'M'
 	// proclaimedFor is how long one counts; by then gossip tells the same, or better.
-	proclaimedFor = 10 * time.Second
+	proclaimedFor = 30 * time.Second
 )
 
 func (p proclamation) encode() []byte {
@@ -38,14 +38,14 @@ func decodeProclamation(b []byte) (p proclamation, err error) {
 	return p, err
 }
 
-// Proclaim tells the live members without a vote, with one packet each, that this host leads
+// Proclaim tells the configured hosts without a vote, with one packet each, that this host leads
 // in a term. It is a hint for [Cluster.Master], and waits for no answer.
 func (c *Cluster) Proclaim(term haven.Term) {
 	msg := proclamation{c.cfg.Host, term}.encode()
-	for _, id := range c.Live() {
+	for id, addr := range c.cfg.Peers { // After a cold start gossip does not know all yet.
 		if m := c.Member(id); !m.Self && !m.Meta.Voter {
 			// Who does not get it hears by gossip.
-			_ = c.list.SendBestEffort(&memberlist.Node{Name: string(id), Addr: net.IP(m.Addr.Addr().AsSlice()), Port: m.Addr.Port()}, msg)
+			_ = c.list.SendBestEffort(&memberlist.Node{Name: string(id), Addr: net.IP(addr.Addr().AsSlice()), Port: addr.Port()}, msg)
 		}
 	}
 }

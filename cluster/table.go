@@ -176,7 +176,7 @@ func listed(list []haven.HostID, id haven.HostID, in bool) []haven.HostID {
 // master is the newest one that another live member knows of.
 func (t *table) master(now time.Time) (master haven.HostID) {
 	var term haven.Term
-	if now.Sub(t.proclaimedAt) < proclaimedFor {
+	if e := t.members[t.proclaimed.master]; e != nil && e.state != StateDead && e.state != StateLeft && now.Sub(t.proclaimedAt) < proclaimedFor {
 		master, term = t.proclaimed.master, t.proclaimed.term
 	}
 	for _, id := range t.council {

@@ -216,6 +216,8 @@ func (t *Tester) Run(ctx context.Context) error {
 	plan := NewTestPlan(t.Policy, t.Random)
 	ended := make(chan done, t.Policy.Concurrency) // never more under way
 	exams := map[string]*exam{}
+	var devices map[string]Device
+	var listed time.Time
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	timer := time.NewTimer(0)
@@ -231,21 +233,15 @@ func (t *Tester) Run(ctx context.Context) error {
 		case <-timer.C:
 		}
 		now := time.Now()
-		devices := map[string]Device{}
-		var keys []string
-		for _, d := range t.Devices() {
-			if _, twice := devices[d.Key]; !twice {
-				keys = append(keys, d.Key)
-			}
-			devices[d.Key] = d
+		if now.Sub(listed) >= time.Second { // With a thousand, some test ends all the time.
+			devices, listed = t.list(now, plan), now
 		}
-		plan.Set(now, keys)
 		for _, k := range plan.Take(now) {
 			if exams[k] == nil {
 				exams[k] = new(exam) // by key: as many as there ever were devices
 			}
-			latest := exams[k] // The map itself is this goroutine's.
-			wg.Go(func() { ended <- done{k, t.test(ctx, devices[k], latest)} })
+			device, latest := devices[k], exams[k] // The maps themselves are this goroutine's.
+			wg.Go(func() { ended <- done{k, t.test(ctx, device, latest)} })
 		}
 		wake := testerLook
 		if next, ok := plan.Next(); ok {
@@ -253,6 +249,20 @@ func (t *Tester) Run(ctx context.Context) error {
 		}
 		timer.Reset(wake)
 	}
+}
+
+// list tells the plan which devices there are now, and returns them by key.
+func (t *Tester) list(now time.Time, plan *TestPlan) map[string]Device {
+	devices := map[string]Device{}
+	var keys []string
+	for _, d := range t.Devices() {
+		if _, twice := devices[d.Key]; !twice {
+			keys = append(keys, d.Key)
+		}
+		devices[d.Key] = d
+	}
+	plan.Set(now, keys)
+	return devices
 }
 
 // exam is the latest examination of a device. One test of a device runs at a time.

@@ -191,7 +191,7 @@ func TestCostPerHost(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k := measure(t, hosts, 20*time.Second, hosts >= 5*hostsLost)
+		k := measure(t, hosts, 10*time.Second, hosts >= 5*hostsLost)
 		t.Logf("| %d | %.2f | %.1f | %.0f | %.2f | %.2f | %.0f | %s | %s | %s | %s | %s | %.1f |", hosts, k.cpu.Seconds(), float64(k.heap)/(1<<20),
 			k.records, k.gossip/1024, k.api/1024, k.master/1024, seconds(k.found), seconds(k.restarted), seconds(k.replaced), seconds(k.cold), seconds(k.coldRun), float64(k.snapshot)/(1<<20))
 	}

@@ -178,7 +178,7 @@ func (h *Hypervisor) start(v *vm, takes time.Duration) error {
 		}
 		v.info.Autostart = old.info.Autostart
 	}
-	h.m.vms[v.info.ID] = v
+	h.m.define(v)
 	h.m.run(v, ByOrder)
 	return nil
 }

@@ -74,7 +74,7 @@ func (h *Hypervisor) incoming(id haven.VMID, from haven.HostID) error {
 	}
 	v := *source.vms[id]
 	v.info.State, v.info.Reason, v.info.Autostart = haven.VMIncoming, "", false
-	h.m.vms[id] = &v
+	h.m.define(&v)
 	h.m.hint()
 	return nil
 }

@@ -31,6 +31,7 @@ type World struct {
 	busy       []haven.VMID             // see Busy
 	lease      time.Duration            // see Leases
 	locked     map[haven.VMID]time.Time // until when a dead machine holds a VM's disks
+	users      map[string][]*Machine    // that ever had a VM with a disk
 }
 
 // Kind says what an event is about.
@@ -82,7 +83,7 @@ func New(onEvent func(string)) *World {
 // happens to VMs and power. It is called with the world locked and must not
 // call back.
 func Observed(observe func(Event)) *World {
-	return &World{machines: map[haven.HostID]*Machine{}, starts: map[haven.VMID]int{}, locked: map[haven.VMID]time.Time{}, observe: observe}
+	return &World{machines: map[haven.HostID]*Machine{}, starts: map[haven.VMID]int{}, locked: map[haven.VMID]time.Time{}, users: map[string][]*Machine{}, observe: observe}
 }
 
 func (m *Machine) tell(kind Kind, v *vm, how How, format string, args ...any) {
@@ -119,6 +120,16 @@ type vm struct {
 	xml      []byte
 	disks    []string
 	activity uint64 // see Hypervisor.Activity
+}
+
+// define puts a VM on a machine. The world is locked.
+func (m *Machine) define(v *vm) {
+	m.vms[v.info.ID] = v
+	for _, disk := range v.disks {
+		if !slices.Contains(m.w.users[disk], m) {
+			m.w.users[disk] = append(m.w.users[disk], m)
+		}
+	}
 }
 
 // Add adds a machine, powered off.
@@ -230,7 +241,7 @@ func (m *Machine) UserStart(xml []byte) (haven.VMID, error) {
 	if old := m.vms[v.info.ID]; old != nil && old.info.State.Present() {
 		return v.info.ID, nil
 	}
-	m.vms[v.info.ID] = v
+	m.define(v)
 	m.run(v, ByUser)
 	return v.info.ID, nil
 }
@@ -335,13 +346,13 @@ func (w *World) RunsOn(id haven.VMID) []haven.HostID {
 func (w *World) Writers(path string) (hosts []haven.HostID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for host, m := range w.machines {
+	for _, m := range w.users[path] {
 		for _, v := range m.vms {
 			if v.info.State != haven.VMRunning && v.info.State != haven.VMMigrating {
 				continue
 			}
 			if slices.Contains(v.disks, path) {
-				hosts = append(hosts, host)
+				hosts = append(hosts, m.id)
 			}
 		}
 	}
@@ -410,7 +421,7 @@ func (w *World) beginMove(id haven.VMID, from, to *Machine) (src, dst *vm, err e
 	src.info.State, src.info.Reason = haven.VMMigrating, ""
 	dst.info.State, dst.info.Reason, dst.info.Autostart = haven.VMIncoming, "", false
 	dst.info.Persistent = !w.bare || old != nil && old.info.Persistent
-	to.vms[id] = dst
+	to.define(dst)
 	from.tell(VMMoves, src, "", "%s begins to move from %s to %s", src.info.Name, from.id, to.id)
 	from.hint()
 	to.hint()
