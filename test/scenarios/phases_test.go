@@ -77,6 +77,28 @@ func TestPhaseTable(t *testing.T) {
 			{name: "kernel hang", victim: (*site).slave, strike: strike(hang), guests: 1, long: true},
 		})
 	})
+	t.Run("in place", restartsInPlace)
+}
+
+// restartsInPlace measures from the kill of a QEMU to its guest's next first write.
+func restartsInPlace(t *testing.T) {
+	n := runs(t)
+	if wanted, err := regexp.MatchString(os.Getenv("HAVEN_LAB_ROWS"), "in place"); err != nil || !wanted || n == 1 {
+		t.Skip("measured by make phases only")
+	}
+	s := newSite(t, options{})
+	var took []time.Duration
+	for i := range n {
+		g := s.guest(s.slave(), lab.GuestConfig{Name: fmt.Sprintf("killed-%d", i)})
+		s.protectedAnywhere(g)
+		before := s.nonce(g)
+		s.whole()
+		killed := s.kill(g)
+		took = append(took, s.elsewhere(time.Minute, g, before).At.Sub(killed))
+		s.once(2, g)
+		s.remove(g)
+	}
+	t.Logf("RESTART IN PLACE, ms from the kill to the first write: %s n=%d", spread(took, func(d time.Duration) time.Duration { return d }), n)
 }
 
 func phaseTable(t *testing.T, profile string, rows []row) {
