@@ -103,7 +103,7 @@ upgradetest: ## agents of the former version, built from git, beside those of th
 	CGO_ENABLED=0 $(GO) test -count=1 -timeout 15m -v ./test/upgrade
 
 .PHONY: sim
-sim: ## the simulator: SEEDS=20 clusters, the first of them FIRST=1, with faults, in virtual time; 2000 take 36 minutes on two idle cores
+sim: ## the simulator: SEEDS=20 clusters, the first of them FIRST=1, with faults, in virtual time; 2000 take 38 minutes on two cores
 	CGO_ENABLED=0 GOGC=300 $(GO) test -count=1 -timeout 6h ./internal/sim -args -seeds $(SEEDS) -first $(FIRST)
 
 .PHONY: pairs
