@@ -252,8 +252,8 @@ func (c *Cluster) Voters() []haven.HostID {
 	return c.table.voters()
 }
 
-// Master returns the newest master that a live member knows of; empty when nobody knows
-// one. What this agent itself told last is no hint.
+// Master returns the newest master that a live member knows of, or that proclaimed itself
+// lately; empty when there is none. What this agent itself told last is no hint.
 func (c *Cluster) Master() haven.HostID {
 	c.mu.Lock()
 	defer c.mu.Unlock()

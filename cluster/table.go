@@ -173,7 +173,7 @@ func listed(list []haven.HostID, id haven.HostID, in bool) []haven.HostID {
 	return list
 }
 
-// master is the newest one that another live member knows of.
+// master is the newest one that another live member knows of, or that proclaimed itself lately.
 func (t *table) master(now time.Time) (master haven.HostID) {
 	var term haven.Term
 	if e := t.members[t.proclaimed.master]; e != nil && e.state != StateDead && e.state != StateLeft && now.Sub(t.proclaimedAt) < proclaimedFor {
