@@ -96,6 +96,8 @@ type Beat struct {
 	// nothing otherwise.
 	VMs      []haven.VMID `json:"vms"`
 	Complete bool         `json:"complete"`
+	// Departed are the VMs that were migrated away last.
+	Departed haven.Departures `json:"departed,omitzero"`
 }
 
 // life is what a sequence counts within.

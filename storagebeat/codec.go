@@ -31,7 +31,7 @@ const MaxVMs = (offTail - offVMs) / 16
 //	  24  store id          16 octets
 //	  40  incarnation, sequence, interval (ns), generation, term, watchdog (ns)   u64 each
 //	  96  host, boot, state, master   64 octets each: length u8, then text
-//	 352  reserved
+//	 352  departures        8 × u32
 //	 384  VM ids            16 octets each
 //	4080  reserved
 //	4088  sequence again: a record of two halves does not depend on the checksum alone
@@ -49,6 +49,7 @@ const (
 	offStore    = 24
 	offNumbers  = 40
 	offNames    = 96
+	offDeparted = 352
 	offVMs      = 384
 	offTail     = 4080
 	offSequence = 4088
@@ -137,6 +138,9 @@ func encodeHead(r []byte, b *Beat, vms int) error {
 		at := offNames + nameSize*i
 		r[at] = byte(len(s))
 		copy(r[at+1:], s)
+	}
+	for i, sum := range b.Departed {
+		binary.LittleEndian.PutUint32(r[offDeparted+4*i:], sum)
 	}
 	binary.LittleEndian.PutUint32(r[offCount:], uint32(vms))
 	binary.LittleEndian.PutUint32(r[offFlags:], flagsOf(b))
@@ -278,6 +282,9 @@ func unpack(r []byte) (Beat, error) {
 		Complete:    flags&flagComplete != 0,
 		Releasing:   flags&flagReleasing != 0,
 		Resetting:   flags&flagResetting != 0,
+	}
+	for i := range b.Departed {
+		b.Departed[i] = binary.LittleEndian.Uint32(r[offDeparted+4*i:])
 	}
 	b.VMs = slices.Grow(b.VMs, int(count))
 	for i := range int(count) {

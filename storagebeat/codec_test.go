@@ -357,7 +357,7 @@ func withoutNewer(r []byte) []byte {
 	r = bytes.Clone(r)
 	flags := binary.LittleEndian.Uint32(r[offFlags:])
 	binary.LittleEndian.PutUint32(r[offFlags:], flags&(flagEnd-1))
-	for _, reserved := range [][2]int{{offNumbers + 6*8, offNames}, {offNames + 4*nameSize, offVMs}, {offTail, offSequence}} {
+	for _, reserved := range [][2]int{{offNumbers + 6*8, offNames}, {offTail, offSequence}} {
 		clear(r[reserved[0]:reserved[1]])
 	}
 	binary.LittleEndian.PutUint32(r[offSum:], checksum(r))

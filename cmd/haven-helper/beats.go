@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -36,6 +37,8 @@ type seen struct {
 	at       time.Time
 	vms      []haven.VMID
 	complete bool
+	inv      haven.Inventory
+	departed haven.Departures
 }
 
 // newBeats prepares the writers. Each start of a helper has a State of its own:
@@ -110,8 +113,13 @@ func (b *beats) look(ctx context.Context) {
 	defer cancel()
 	s := &seen{at: time.Now()}
 	inv, err := b.vms.Poll(ctx)
-	s.vms, s.complete = present(inv)
-	s.complete = s.complete && err == nil
+	if last := cmp.Or(b.last.Load(), &seen{}); last.complete && inv.Equal(last.inv) {
+		s.vms, s.complete, s.departed = last.vms, true, last.departed
+	} else {
+		s.vms, s.complete = present(inv)
+		s.departed = last.departed.After(last.inv, inv)
+	}
+	s.inv, s.complete = inv, s.complete && err == nil
 	b.last.Store(s)
 }
 
@@ -139,8 +147,11 @@ func present(inv haven.Inventory) (ids []haven.VMID, complete bool) {
 // content fills in what a beat says. A list is part of it for two intervals.
 func (b *beats) content() storagebeat.Beat {
 	var beat storagebeat.Beat
-	if s := b.last.Load(); s != nil && time.Since(s.at) <= 2*b.interval {
-		beat.VMs, beat.Complete = s.vms, s.complete
+	if s := b.last.Load(); s != nil {
+		beat.Departed = s.departed
+		if time.Since(s.at) <= 2*b.interval {
+			beat.VMs, beat.Complete = s.vms, s.complete
+		}
 	}
 	if b.leaving.Load() {
 		beat.Left = haven.LeaveStopped

@@ -90,6 +90,28 @@ func addOtherBoots(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat
 	}
 }
 
+// departures are those in the last beats of one boot of a host. A record that stopped well
+// before the others, with its writer or its store, may name a VM that has come back since.
+func (l *beatLists) departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.Departed) {
+	var last time.Time
+	for i := range snaps {
+		h := snaps[i].Host(host)
+		for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
+			if !v.Seen || v.Beat.Boot != boot {
+				continue
+			}
+			read := now.Add(-v.Age)
+			if read.After(last) && v.Beat.Complete {
+				last = read
+			}
+			if v.Beat.Departed != (haven.Departures{}) {
+				all = append(all, recovery.Departed{VMs: v.Beat.Departed, Read: read})
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(d recovery.Departed) bool { return last.Sub(d.Read) > 2*l.oldest })
+}
+
 // joined has the VMs of two lists, and changes neither. As a rule there is nothing to copy.
 func joined(a, b []haven.VMID) []haven.VMID {
 	if len(a) == 0 || slices.Equal(a, b) {

@@ -268,7 +268,7 @@ func (a *Agent) recoveryInput(m *mastery) (recovery.Input, map[haven.HostID]*hea
 	for _, h := range j.out.Hosts {
 		reports[h.Host] = a.ev.reportOf(h.Host)
 		v := a.hostView(in.Now, h, reports[h.Host])
-		v.Boot, v.Beat = j.boots[h.Host], j.lists[h.Host]
+		v.Boot, v.Beat, v.Departed = j.boots[h.Host], j.lists[h.Host], j.departed[h.Host]
 		if j.reign == m {
 			a.addWatchdog(&v, h.Host, in.Now, j.dogs[h.Host])
 		}

@@ -33,6 +33,7 @@ type watcher struct {
 	loadWhy string
 	changed chan struct{}
 	runs    map[haven.VMID]time.Time // since when VMs have been seen to run
+	left    haven.Departures
 }
 
 func newWatcher(hyp Hypervisor, host haven.HostID, boot haven.BootID) *watcher {
@@ -123,6 +124,7 @@ func (w *watcher) set(inv haven.Inventory, begun time.Time) {
 	w.begun, w.load, w.loadWhy = begun, load, why
 	if !inv.Equal(w.latest) {
 		w.follow(inv, begun)
+		w.left = w.left.After(w.latest, inv)
 		w.latest, w.sha = inv, nameOf(inv)
 		close(w.changed)
 		w.changed = make(chan struct{})
@@ -189,4 +191,11 @@ func (w *watcher) running() ([]haven.VMID, bool) {
 		}
 	}
 	return ids, inv.Complete && time.Since(begun) < inventoryFresh
+}
+
+// departed are the VMs that were migrated away last.
+func (w *watcher) departed() haven.Departures {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.left
 }

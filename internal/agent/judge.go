@@ -41,6 +41,8 @@ type judged struct {
 	boots map[haven.HostID]haven.BootID
 	// lists are the VMs of each host as its beats tell them.
 	lists map[haven.HostID]recovery.BeatList
+	// departed is what the beats of troubled hosts tell of migrations away; on the master.
+	departed map[haven.HostID][]recovery.Departed
 	// dogs are what follows from the hosts' watchdogs, for one mastery.
 	reign *mastery
 	dogs  map[haven.HostID]fencing.TimeCount
@@ -156,7 +158,10 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 		}
 	}
 	if master {
-		j.watch = a.watchers(j.troubled)
+		j.watch, j.departed = a.watchers(j.troubled), map[haven.HostID][]recovery.Departed{}
+		for _, id := range j.troubled {
+			j.departed[id] = a.lists.departures(now, snaps, id, j.boots[id])
+		}
 	}
 	soon, late := a.overdue(&in)
 	if !aside {

@@ -142,6 +142,14 @@ type HostView struct {
 	// Beat is what the host's own beats tell of its VMs, for a host that does
 	// not answer.
 	Beat BeatList
+	// Departed is what the last beats of that boot, however old, tell of migrations away.
+	Departed []Departed
+}
+
+// Departed are the departures in one beat, and when this observer first read it.
+type Departed struct {
+	VMs  haven.Departures
+	Read time.Time
 }
 
 // BeatList is the list of VMs in a host's beat on a store.
@@ -391,6 +399,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	}
 	m.watch(s)
 	m.spareDormant()
+	m.noteDepartures(s)
 	for _, id := range m.hostIDs {
 		m.host(s, s.Hosts[id])
 		m.endOpenBoots(s, s.Hosts[id])

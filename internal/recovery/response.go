@@ -151,7 +151,7 @@ func (m *Machine) takeReleased(s *ledger.State, h *ledger.Host, in *ledger.Incid
 		return
 	}
 	for _, vm := range vms {
-		if vm.OnTheMove() || !beatSaysAbsent(view.Beat, vm.ID, h.Boot, m.seen[vm.ID].at) {
+		if vm.OnTheMove() || m.departed(vm) || !beatSaysAbsent(view.Beat, vm.ID, h.Boot, m.seen[vm.ID].at) {
 			continue
 		}
 		m.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByBeat, At: m.now, Detail: "the isolated host's beat says that it stopped it"})

@@ -72,6 +72,16 @@ func (d *vmDeeds) leaves(n int) {
 // outside is a machine that runs VMs and is not of the cluster.
 const outside haven.HostID = "outside"
 
+// TakeOutside is a user who migrates a VM from a host to a machine that is not of the
+// cluster. It returns when the VM runs there.
+func (c *Cluster) TakeOutside(h *Host, n int) {
+	c.outside.PowerOn()
+	c.vms.leaves(n)
+	if err := c.World.Migrate(VMID(n), h.Machine, c.outside, 2*time.Second, 0); err != nil {
+		c.fail("take vm%d outside: %v", n, err)
+	}
+}
+
 // home is the only host on which a VM is, if it is of the cluster.
 func (c *Cluster) home(n int) *Host {
 	at := c.World.RunsOn(VMID(n))

@@ -465,7 +465,7 @@ func (h *Host) startHelper(boot haven.BootID) {
 			Store: s.name, Cluster: clusterName, Self: h.ID, Writer: storagebeat.WriterHelper, Boot: boot, State: "helper",
 			Incarnation: haven.Incarnation(lives), Interval: hb.Interval,
 			StaleAfter: hb.StaleAfter, Timeout: hb.IOTimeout, WriteOnly: true,
-		}, device{s, l}, h.listed, slog.New(slog.DiscardHandler))
+		}, device{s, l}, h.lister(), slog.New(slog.DiscardHandler))
 		if err != nil {
 			h.c.fail("helper of %s: %v", h.ID, err)
 			return
@@ -474,9 +474,16 @@ func (h *Host) startHelper(boot haven.BootID) {
 	}
 }
 
-// listed is what the helper writes: the VMs that are there, as it finds by their processes.
-func (h *Host) listed() storagebeat.Beat {
-	return storagebeat.Beat{Complete: true, VMs: h.Machine.Present()}
+// lister makes what a helper writes: the VMs that are there, as it finds by their processes,
+// and those that it saw leave.
+func (h *Host) lister() func() storagebeat.Beat {
+	var last haven.Inventory
+	var departed haven.Departures
+	return func() storagebeat.Beat {
+		now := h.Machine.Listed()
+		last, departed = now, departed.After(last, now)
+		return storagebeat.Beat{Complete: true, VMs: h.Machine.Present(), Departed: departed}
+	}
 }
 
 // serveHelper answers every question, until the process is killed.

@@ -1,0 +1,53 @@
+package haven_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/haven-ha/haven"
+)
+
+// TestDepartures guards P1: a VM that left is named until it is known to be back.
+func TestDepartures(t *testing.T) {
+	var d haven.Departures
+	var last haven.Inventory
+	for i, step := range []struct {
+		state  haven.VMState // none: it is not listed
+		reason string
+		named  bool
+	}{
+		{haven.VMRunning, "booted", false},
+		{haven.VMCrashed, "", false},
+		{haven.VMMigrating, "", true},
+		{haven.VMRunning, "migration-failed", false},
+		{haven.VMShutOff, "migrated", true},
+		{haven.VMShutOff, "unknown", true},
+		{haven.VMUnknown, "", true},
+		{"", "", true},
+		{haven.VMIncoming, "", false},
+		{haven.VMPaused, "migration", true},
+		{haven.VMShutOff, "destroyed", false},
+	} {
+		var now haven.Inventory
+		if step.state != "" {
+			now.VMs = []haven.VMInfo{{ID: "web", State: step.state, Reason: step.reason}}
+		}
+		if d, last = d.After(last, now), now; d.Has("web") != step.named || d.Has("db") {
+			t.Errorf("step %d, %s (%s): %v", i, step.state, step.reason, d)
+		}
+	}
+}
+
+func TestLatestDepartureStays(t *testing.T) {
+	inventory := func(state haven.VMState) haven.Inventory {
+		inv := haven.Inventory{VMs: []haven.VMInfo{{ID: "web", State: state, Reason: "migrated"}}}
+		for i := range 20 {
+			inv.VMs = append(inv.VMs, haven.VMInfo{ID: haven.VMID(fmt.Sprint(i)), State: haven.VMShutOff, Reason: "migrated"})
+		}
+		return inv
+	}
+	runs, left := inventory(haven.VMRunning), inventory(haven.VMShutOff)
+	if d := (haven.Departures{}).After(haven.Inventory{}, runs).After(runs, left).After(left, left); !d.Has("web") {
+		t.Errorf("those that left long ago pushed it out: %v", d)
+	}
+}
