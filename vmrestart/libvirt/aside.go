@@ -17,16 +17,18 @@ import (
 )
 
 // SetAside takes the definition of a VM that moved away off this host, so that
-// nothing can start it here. First the definition is written to a file in dir,
-// flushed to disk; then a managed-save image is renamed, into dir or, when that
+// nothing can start it here. First the definition and the metadata of its snapshots
+// and checkpoints are written to files in dir, and flushed to disk;
+// then a managed-save image is renamed, into dir or, when that
 // is another file system, beside itself; then the domain is undefined. Storage is
 // not touched, and nothing is deleted but saved images that are older than the latest
 // two of the VM. A VM that is not defined is success,
 // and a call that died half-way may be repeated.
 //
 // ErrAlreadyRunning is returned for an active VM, which stays as it is. ErrKept
-// is returned when undefining would lose something, such as the metadata of
-// snapshots; then the definition stays, with its autostart switched off.
+// is returned when undefining would lose something, because it could not be written,
+// or is the state of a TPM that an old libvirt would delete; then the definition
+// stays, with its autostart switched off.
 func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error {
 	const op = "set VM aside"
 	sent, err := c.change(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
@@ -46,25 +48,29 @@ func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error 
 		if err != nil {
 			return err
 		}
+		if err := keepDefinition(dir, d.Name, id, []byte(xml)); err != nil {
+			return leaveDefined(l, d, err)
+		}
+		drop, err := c.keepHistory(l, d, id, dir)
+		if err != nil {
+			return leaveDefined(l, d, err)
+		}
+		// Only now: copies harm nobody, but after a slow disk the VM may be wanted here again.
 		if ctx.Err() != nil || !send() {
 			return haven.ErrUnavailable
 		}
-		if err := keepDefinition(dir, d.Name, id, []byte(xml)); err != nil {
-			return &Error{Op: op, Kind: ErrKept, Err: err}
-		}
 		if err := keepSavedImage(c.opts.SaveDir, dir, d.Name, id); err != nil {
-			return &Error{Op: op, Kind: ErrKept, Err: errors.Join(err, autostartOff(l, d))}
+			return leaveDefined(l, d, err)
 		}
-		return undefine(l, d, []byte(xml))
+		return undefine(l, d, []byte(xml), drop)
 	})
 	return changed(op, sent, err)
 }
 
-// undefine removes the definition with the flags that keep everything else.
-// libvirt refuses when there are snapshots or checkpoints, whose metadata it
-// would drop.
-func undefine(l *lv.Libvirt, d lv.Domain, xml []byte) error {
-	flags := lv.DomainUndefineKeepNvram
+// undefine removes the definition and the metadata that drop names, with the flags
+// that keep everything else.
+func undefine(l *lv.Libvirt, d lv.Domain, xml []byte, drop lv.DomainUndefineFlagsValues) error {
+	flags := drop | lv.DomainUndefineKeepNvram
 	if p, err := Parse(xml); err != nil || p.tpm {
 		flags |= lv.DomainUndefineKeepTpm // Since libvirt 8.9; an older one refuses it.
 	}
@@ -75,7 +81,12 @@ func undefine(l *lv.Libvirt, d lv.Domain, xml []byte) error {
 	case !fromLibvirt(err):
 		return err
 	}
-	return &Error{Op: "set VM aside", Kind: ErrKept, Err: errors.Join(err, autostartOff(l, d))}
+	return leaveDefined(l, d, err)
+}
+
+// leaveDefined gives up, and sees to it that libvirt does not start the VM by itself.
+func leaveDefined(l *lv.Libvirt, d lv.Domain, why error) error {
+	return &Error{Op: "set VM aside", Kind: ErrKept, Err: errors.Join(why, autostartOff(l, d))}
 }
 
 func autostartOff(l *lv.Libvirt, d lv.Domain) error {
@@ -92,22 +103,27 @@ func keepDefinition(dir, name string, id haven.VMID, xml []byte) error {
 		return fmt.Errorf("keep definition: %w", err)
 	}
 	path := filepath.Join(dir, fmt.Sprintf("%s-%s-%s.xml", fileName(name), id, DefinitionSHA(xml)[:12]))
-	if old, err := os.ReadFile(path); err == nil && string(old) == string(xml) {
-		return blockio.SyncDir(dir) // Kept by a call that died half-way.
-	}
-	f, err := os.CreateTemp(dir, ".definition-*")
-	if err != nil {
+	if err := keepFile(path, xml); err != nil {
 		return fmt.Errorf("keep definition: %w", err)
+	}
+	return errors.Join(blockio.SyncDir(dir), blockio.SyncDir(filepath.Dir(dir))) // dir itself may be new.
+}
+
+// keepFile writes a file, whole or not at all. Its directory is the caller's to flush.
+func keepFile(path string, xml []byte) error {
+	if old, err := os.ReadFile(path); err == nil && string(old) == string(xml) {
+		return nil // Kept by a call that died half-way.
+	}
+	f, err := os.CreateTemp(filepath.Dir(path), ".definition-*")
+	if err != nil {
+		return err
 	}
 	defer func() { _ = os.Remove(f.Name()) }()
 	_, err = f.Write(xml)
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("keep definition: %w", err)
+		return err
 	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return fmt.Errorf("keep definition: %w", err)
-	}
-	return blockio.SyncDir(dir)
+	return os.Rename(f.Name(), path)
 }
 
 // keepSavedImage renames the managed-save image of a VM so that libvirt does
@@ -134,6 +150,9 @@ func linkSavedImage(saveDir, dir, name string, id haven.VMID) (from string, err 
 	image, err := os.Lstat(from)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("look for managed-save image: %w", err)
 	}
 	// Named after when it was saved, so that a call that died half-way finds its own.
 	prefix := fmt.Sprintf("%s-%s-", fileName(name), id)

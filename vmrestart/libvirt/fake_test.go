@@ -37,6 +37,10 @@ const (
 	procDestroy      = 234
 	procShutdown     = 258
 	procList         = 273
+	procSnapshots    = 274
+	procSnapshotXML  = 186
+	procIsCurrent    = 271
+	procCheckpoints  = 413
 	procJob          = 298
 	procMigrate      = 305
 	procRegister     = 316

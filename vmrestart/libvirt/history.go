@@ -1,0 +1,154 @@
+package libvirt
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/blockio"
+)
+
+// history is what libvirt knows of the snapshots of a VM, or of its checkpoints: the XML
+// of each, by the name of its file. The names sort parents before their children, as
+// libvirt wants them back. The loop in docs/operations.md relies on them.
+type history map[string]string
+
+func (h history) add(name, xml string, current bool) {
+	mark := "" // Before the name, which may be anything.
+	if current {
+		mark = ".current"
+	}
+	h[fmt.Sprintf("%06d%s-%s.xml", len(h)+1, mark, fileName(name))] = xml
+}
+
+func (h history) sum() string {
+	var all []byte
+	for _, name := range slices.Sorted(maps.Keys(h)) {
+		all = append(all, name+"\x00"+h[name]+"\x00"...)
+	}
+	return DefinitionSHA(all)[:12]
+}
+
+// historyKinds are kept apart, for libvirt may drop one and fail before the other.
+var historyKinds = []struct {
+	name string
+	read func(*lv.Libvirt, lv.Domain) (history, error)
+	drop lv.DomainUndefineFlagsValues // of metadata only: no disk is opened
+}{
+	{"snapshots", readSnapshots, lv.DomainUndefineSnapshotsMetadata},
+	{"checkpoints", readCheckpoints, lv.DomainUndefineCheckpointsMetadata},
+}
+
+// keepHistory writes the snapshots and checkpoints of a VM to dir, and returns the flags
+// that let libvirt forget them. Of a kind that was not kept there is no flag, so that
+// libvirt refuses should it have any.
+func (c *Client) keepHistory(l *lv.Libvirt, d lv.Domain, id haven.VMID, dir string) (drop lv.DomainUndefineFlagsValues, err error) {
+	for _, kind := range historyKinds {
+		h, err := kind.read(l, d)
+		if err != nil {
+			return 0, err
+		}
+		if len(h) == 0 {
+			continue
+		}
+		// Named after what it holds: a repeat finds its own, and nothing else takes its place.
+		path := filepath.Join(dir, fmt.Sprintf("%s-%s-%s.%s", fileName(d.Name), id, h.sum(), kind.name))
+		fresh, err := h.keep(path)
+		if err != nil {
+			return 0, fmt.Errorf("keep %s: %w", kind.name, err)
+		}
+		if fresh {
+			c.opts.Log.Info("metadata of a VM that runs elsewhere was kept", "vm", d.Name, "uuid", id, "of", kind.name, "kept_in", path)
+		}
+		// Writing takes its time, and libvirt has no lock to hold meanwhile.
+		if now, err := kind.read(l, d); err != nil {
+			return 0, err
+		} else if !maps.Equal(now, h) {
+			return 0, fmt.Errorf("keep %s: they changed meanwhile", kind.name)
+		}
+		drop |= kind.drop
+	}
+	return drop, nil
+}
+
+func readSnapshots(l *lv.Libvirt, d lv.Domain) (history, error) {
+	all, _, err := l.DomainListAllSnapshots(d, 1, uint32(lv.DomainSnapshotListTopological))
+	if err != nil && !unsupported(err) {
+		return nil, fmt.Errorf("list snapshots: %w", err)
+	}
+	h := history{}
+	for _, s := range all {
+		xml, err := l.DomainSnapshotGetXMLDesc(s, uint32(lv.DomainSnapshotXMLSecure))
+		if err != nil {
+			return nil, fmt.Errorf("read snapshot %q: %w", s.Name, err)
+		}
+		current, err := l.DomainSnapshotIsCurrent(s, 0)
+		if err != nil {
+			return nil, fmt.Errorf("ask whether snapshot %q is current: %w", s.Name, err)
+		}
+		h.add(s.Name, xml, current != 0)
+	}
+	return h, nil
+}
+
+// readCheckpoints marks none as current: libvirt neither tells that nor can be told.
+func readCheckpoints(l *lv.Libvirt, d lv.Domain) (history, error) {
+	all, _, err := l.DomainListAllCheckpoints(d, 1, uint32(lv.DomainCheckpointListTopological))
+	if err != nil && !unsupported(err) {
+		return nil, fmt.Errorf("list checkpoints: %w", err)
+	}
+	h := history{}
+	for _, p := range all {
+		// Without sizes, which would be asked of the disks.
+		xml, err := l.DomainCheckpointGetXMLDesc(p, uint32(lv.DomainCheckpointXMLSecure))
+		if err != nil {
+			return nil, fmt.Errorf("read checkpoint %q: %w", p.Name, err)
+		}
+		h.add(p.Name, xml, false)
+	}
+	return h, nil
+}
+
+// unsupported says whether libvirtd, or its driver, does not have the call.
+func unsupported(err error) bool {
+	var le lv.Error
+	return errors.Is(err, lv.ErrUnsupported) || errors.As(err, &le) && lv.ErrorNumber(le.Code) == lv.ErrNoSupport
+}
+
+// keep makes a directory of the history, which appears whole or not at all, and says
+// whether it is new. It may hold secrets, so only its owner can read it.
+func (h history) keep(path string) (fresh bool, err error) {
+	dir := filepath.Dir(path)
+	if _, err := os.Stat(path); err == nil {
+		// Somebody may have taken files out of it. Its time tells which one is the latest.
+		return false, errors.Join(h.write(path), os.Chtimes(path, time.Time{}, time.Now()), blockio.SyncDir(dir))
+	}
+	tmp, err := os.MkdirTemp(dir, ".history-*")
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = os.RemoveAll(tmp) }()
+	if err := h.write(tmp); err != nil {
+		return false, err
+	}
+	if err := os.Rename(tmp, path); err != nil {
+		return false, err
+	}
+	return true, blockio.SyncDir(dir)
+}
+
+func (h history) write(dir string) error {
+	for name, xml := range h {
+		if err := keepFile(filepath.Join(dir, name), []byte(xml)); err != nil {
+			return err
+		}
+	}
+	return blockio.SyncDir(dir)
+}
