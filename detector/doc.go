@@ -62,7 +62,8 @@
 // Dead by the BMC needs, besides the readings: a trusted observer, a silent
 // network, a boot that registered, failing probes of the agent by all neighbours
 // asked after the first off, every beat older than OffBeatAge intervals on every
-// store somebody can vouch for, and no start-up grace. If stores are configured
+// store somebody can vouch for and read again near the end of that time, and no
+// start-up grace. If stores are configured
 // and none works, the BMC's GUID must be known to be the host's: the beat that
 // would unmask an off of the wrong chassis cannot be read. A storage outage does
 // not hold such a proof back, because what it holds back are power commands.

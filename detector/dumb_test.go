@@ -855,8 +855,15 @@ func (d *dumb) chainProves(k int, h *Host, chain []PowerReading, noStore bool, d
 			return false
 		}
 	}
+	looked := *h // without the readings that came too early to show the next beat
+	looked.Beats = nil
+	for _, b := range h.Beats {
+		if b.Absent || b.Moving == haven.No || 10*(b.ReadAt-b.ChangedAt) >= 9*margin {
+			looked.Beats = append(looked.Beats, b)
+		}
+	}
 	for _, store := range good {
-		if !d.still(k, h, store, WriterAgent, margin, false, due) || !d.still(k, h, store, WriterHelper, margin, false, due) {
+		if !d.still(k, &looked, store, WriterAgent, margin, false, due) || !d.still(k, &looked, store, WriterHelper, margin, false, due) {
 			return false
 		}
 	}

@@ -183,7 +183,7 @@ func (s *sight) beatsOld(guid bool) string {
 	}
 	for _, store := range s.stores {
 		for _, w := range [...]Writer{WriterAgent, WriterHelper} {
-			if !s.stillOn(store, w, margin, false) {
+			if !s.stillOn(store, w, margin, lookedAgain) {
 				return fmt.Sprintf("a reading of its %s on %s", w.kind(), store)
 			}
 		}

@@ -293,29 +293,40 @@ func (s *sight) beat(w Writer) haven.Tri {
 	}
 	for _, store := range s.stores {
 		back, dated := s.m.storeSince[store]
-		if !dated || s.now-back <= s.cfg.StaleAfter || !s.stillOn(store, w, s.cfg.StaleAfter, true) {
+		if !dated || s.now-back <= s.cfg.StaleAfter || !s.stillOn(store, w, s.cfg.StaleAfter, judgedStale) {
 			return haven.Unknown
 		}
 	}
 	return haven.No
 }
 
+// A stillness is how well it must be known that a beat stands still.
+type stillness int
+
+const (
+	lastKnown stillness = iota // no newer one is known
+	// lookedAgain needs a read in the last tenth of the time, or later: one of before the
+	// next beat was due does not show that none came (P2).
+	lookedAgain
+	judgedStale // the reader has concluded so itself
+)
+
 // stillOn says whether an observer who can vouch for the store saw the writer's
-// beat stand still there for longer than age. If judged, the reader must also
-// have concluded so itself.
-func (s *sight) stillOn(store string, w Writer, age time.Duration, judged bool) bool {
+// beat stand still there for longer than age.
+func (s *sight) stillOn(store string, w Writer, age time.Duration, how stillness) bool {
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
 		if b.Writer != w || b.Store != store || !s.recent(b.ReadAt) || !s.vouches(b.Reader, store, s.h) {
 			continue
 		}
 		if b.Absent {
-			if w == WriterHelper || !judged {
+			if w == WriterHelper || how != judgedStale {
 				return true
 			}
 			continue
 		}
-		if b.ChangedAt <= s.now && s.now-b.ChangedAt > age && (!judged || b.Moving == haven.No) {
+		known := b.Moving == haven.No || how == lastKnown || how == lookedAgain && b.ReadAt-b.ChangedAt >= age-age/10
+		if b.ChangedAt <= s.now && s.now-b.ChangedAt > age && known {
 			return true
 		}
 	}
@@ -400,7 +411,7 @@ func (s *sight) roundStill(start time.Duration) bool {
 			return false // It is back for some readers, and may not be for the host.
 		}
 		// A beat that changed at the very start belongs to what was before.
-		if age := s.now - start - 1; !s.stillOn(store, WriterAgent, age, false) || !s.stillOn(store, WriterHelper, age, false) {
+		if age := s.now - start - 1; !s.stillOn(store, WriterAgent, age, lastKnown) || !s.stillOn(store, WriterHelper, age, lastKnown) {
 			return false
 		}
 	}

@@ -241,18 +241,24 @@ func TestProofNeedsEverything(t *testing.T) {
 		}
 	}
 	for name, tamper := range map[string]func(*Input){
-		"no reading":                           func(in *Input) { in.Hosts[2].Power = nil },
-		"one reading":                          func(in *Input) { in.Hosts[2].Power = in.Hosts[2].Power[:min(1, len(in.Hosts[2].Power))] },
-		"one session":                          readings(func(_ int, r *PowerReading) { r.Session = 1 }),
-		"too close":                            readings(func(_ int, r *PowerReading) { r.Started, r.Finished = 21*time.Second, 21*time.Second }),
-		"each of another device":               readings(func(i int, r *PowerReading) { r.Device = string(rune('a' + i)) }),
-		"not trusted":                          readings(func(_ int, r *PowerReading) { r.Trusted = false }),
-		"another host's GUID":                  readings(func(_ int, r *PowerReading) { r.GUID = haven.No }),
-		"old":                                  readings(func(_ int, r *PowerReading) { r.Started -= 11 * time.Second }),
-		"from before the last life":            readings(func(_ int, r *PowerReading) { r.Started = 19 * time.Second }),
-		"on at last":                           func(in *Input) { lastReadingOn(in) },
-		"unknown":                              readings(func(_ int, r *PowerReading) { r.State = haven.PowerUnknown }),
-		"nobody was asked":                     func(in *Input) { in.Hosts[2].Probes = nil },
+		"no reading":                func(in *Input) { in.Hosts[2].Power = nil },
+		"one reading":               func(in *Input) { in.Hosts[2].Power = in.Hosts[2].Power[:min(1, len(in.Hosts[2].Power))] },
+		"one session":               readings(func(_ int, r *PowerReading) { r.Session = 1 }),
+		"too close":                 readings(func(_ int, r *PowerReading) { r.Started, r.Finished = 21*time.Second, 21*time.Second }),
+		"each of another device":    readings(func(i int, r *PowerReading) { r.Device = string(rune('a' + i)) }),
+		"not trusted":               readings(func(_ int, r *PowerReading) { r.Trusted = false }),
+		"another host's GUID":       readings(func(_ int, r *PowerReading) { r.GUID = haven.No }),
+		"old":                       readings(func(_ int, r *PowerReading) { r.Started -= 11 * time.Second }),
+		"from before the last life": readings(func(_ int, r *PowerReading) { r.Started = 19 * time.Second }),
+		"on at last":                func(in *Input) { lastReadingOn(in) },
+		"unknown":                   readings(func(_ int, r *PowerReading) { r.State = haven.PowerUnknown }),
+		"nobody was asked":          func(in *Input) { in.Hosts[2].Probes = nil },
+		"not read since its next beat was due": func(in *Input) {
+			for i := range in.Hosts[2].Beats {
+				b := &in.Hosts[2].Beats[i]
+				b.Moving, b.ReadAt = haven.Yes, min(b.ReadAt, b.ChangedAt+time.Second)
+			}
+		},
 		"asked before the first off":           func(in *Input) { probesStarted(in, 20*time.Second) },
 		"a neighbour did not tell":             func(in *Input) { probeResult(in, "d", haven.Unknown) },
 		"a neighbour gets an answer":           func(in *Input) { probeResult(in, "d", haven.Yes) },
