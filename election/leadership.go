@@ -62,7 +62,7 @@ func (n *Node) IsLeader() bool { return n.Leader().Self }
 func (n *Node) Changes() <-chan Leadership { return n.changes }
 
 // watchEvery bounds how late a change is seen that Raft did not announce.
-const watchEvery = 250 * time.Millisecond
+const watchEvery = time.Second
 
 // watch publishes changes. Raft's announcements only wake it up: it never
 // waits for us, and may drop them.

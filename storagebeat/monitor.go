@@ -74,7 +74,7 @@ type Monitor struct {
 	dev     Device
 	content func() Beat
 	log     *slog.Logger
-	nudge   chan struct{}
+	nudge   chan time.Duration
 	early   chan struct{}
 
 	// Those below belong to Run.
@@ -112,7 +112,7 @@ func NewMonitor(cfg MonitorConfig, dev Device, content func() Beat, log *slog.Lo
 	}
 	return &Monitor{
 		focus: focus, cfg: cfg, dev: dev, content: content, log: log.With("store", cfg.Store),
-		nudge: make(chan struct{}, 1), early: make(chan struct{}, 1), mail: Mailbox{Store: cfg.Store},
+		nudge: make(chan time.Duration, 1), early: make(chan struct{}, 1), mail: Mailbox{Store: cfg.Store},
 		own: Own{Boot: cfg.Boot, State: cfg.State, Incarnation: cfg.Incarnation},
 		tracker: NewTracker(TrackerConfig{
 			Self: cfg.Self, Writer: cfg.Writer, Hosts: cfg.Hosts, Interval: cfg.Interval, StaleAfter: cfg.StaleAfter,
@@ -152,20 +152,20 @@ func (m *Monitor) wait(ctx, work context.Context, tick <-chan time.Time) {
 			return
 		case <-m.early:
 			return
-		case <-m.nudge:
-			if !m.cfg.WriteOnly && time.Since(m.lastRead) >= m.cfg.Interval/4 {
+		case apart := <-m.nudge:
+			if !m.cfg.WriteOnly && time.Since(m.lastRead) >= apart {
 				m.read(work)
 			}
 		}
 	}
 }
 
-// ReadNow asks for a read before the next one is due, when a suspicion makes a
-// quarter of an interval matter. It never blocks; more often than four times an
-// interval it does nothing.
-func (m *Monitor) ReadNow() {
+// ReadNow asks for a read before the next one is due, when a suspicion makes a part
+// of an interval matter. It never blocks, and does nothing when the read would
+// begin less than apart after the last one.
+func (m *Monitor) ReadNow(apart time.Duration) {
 	select {
-	case m.nudge <- struct{}{}:
+	case m.nudge <- apart:
 	default:
 	}
 }

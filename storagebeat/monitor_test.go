@@ -403,13 +403,13 @@ func TestReadNow(t *testing.T) {
 		time.Sleep(3300 * time.Millisecond)
 		count := func() int { a.path.mu.Lock(); defer a.path.mu.Unlock(); return a.path.done }
 		before := count()
-		a.ReadNow()
+		a.ReadNow(time.Second / 4)
 		time.Sleep(10 * time.Millisecond)
 		if n := count() - before; n != 1 {
 			t.Fatalf("%d reads", n)
 		}
 		for range 1000 {
-			a.ReadNow()
+			a.ReadNow(time.Second / 4)
 			time.Sleep(10 * time.Millisecond)
 		}
 		// Ten seconds: at most four reads a second, and a write.
@@ -454,7 +454,7 @@ func TestOtherWriterOfTheSameName(t *testing.T) {
 		for range 50 {
 			time.Sleep(100 * time.Millisecond)
 			for _, m := range []*member{a, twin} {
-				m.ReadNow()
+				m.ReadNow(time.Second / 4)
 				if h := m.Snapshot().Health; strings.Contains(h.Problem, "another writer") {
 					troubled++
 				}

@@ -15,21 +15,6 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// The pace of judgement. Time is worth more to the master while somebody is suspected.
-const (
-	judgeIdle    = 200 * time.Millisecond
-	judgeSuspect = 50 * time.Millisecond
-	// judgeLeast is between two turns when many hosts fall silent one after the other.
-	judgeLeast = 10 * time.Millisecond
-	// judgePerHost, for each host, is the least time from one turn to the next. A turn looks at
-	// all of them, and the answers of a thousand hosts are not worth a thousand turns.
-	judgePerHost = 100 * time.Microsecond
-	// judgeAside is the pace of agents that cannot be the next master, and focusAside how
-	// often they look whether they still are none; see aside.
-	judgeAside = 10 * time.Second
-	focusAside = time.Second
-)
-
 // judged is one conclusion, for everybody else to read.
 type judged struct {
 	at    time.Time
@@ -65,65 +50,6 @@ func (j *judged) host(id haven.HostID) (detector.Judgement, bool) {
 	return j.out.Hosts[i], true
 }
 
-// judgeLoop judges all hosts, again and again. It waits for nobody: an agent
-// whose loop is late is not trusted, and a slow disk or peer must not do that.
-func (a *Agent) judgeLoop(ctx context.Context) {
-	timer := time.NewTimer(judgeIdle)
-	defer timer.Stop()
-	for {
-		begun := time.Now()
-		next := judgeIdle // The loop turns all the same: that tells whether this agent stood still.
-		if !a.rests(begun) {
-			next = max(a.judge(ctx, begun), a.leastBetweenTurns())
-		}
-		a.metrics.lag.Observe(a.loop.turned(begun, time.Now()).Seconds())
-		timer.Reset(next)
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		case <-a.kicked:
-			a.roused = true
-			a.gather(ctx, timer, begun)
-		}
-		a.loop.due(begun.Add(next))
-	}
-}
-
-// gather lets news add up for a moment after the turn that was begun last.
-func (a *Agent) gather(ctx context.Context, timer *time.Timer, begun time.Time) {
-	timer.Reset(a.leastBetweenTurns() - time.Since(begun))
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
-	select {
-	case <-a.kicked:
-	default:
-	}
-}
-
-func (a *Agent) leastBetweenTurns() time.Duration {
-	return time.Duration(len(a.hostIDs())) * judgePerHost
-}
-
-// rests says whether there is nothing to judge at this turn.
-func (a *Agent) rests(now time.Time) bool {
-	last := a.judgement.Load()
-	if last == nil || !last.aside || a.isMaster() {
-		return false
-	}
-	if now.Sub(a.looked) < focusAside {
-		return true
-	}
-	a.looked = now
-	if !a.aside() {
-		return false
-	}
-	a.focusBeats(true)
-	return now.Sub(last.at) < judgeAside
-}
-
 // judge takes one look at everything and returns when to look again.
 func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 	a.expectBeats()
@@ -141,10 +67,9 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 		j.boots[in.Hosts[i].ID] = in.Hosts[i].Boot
 	}
 	addOtherBoots(j.lists, snaps, j.boots)
-	next, master, fresh := judgeIdle, a.isMaster(), false
+	master := a.isMaster()
 	for i := range out.Hosts {
 		h := &out.Hosts[i]
-		fresh = fresh || !in.Hosts[i].Proved && a.worthHaste(now, h)
 		j.hosts[h.Host] = i
 		if h.Suspected || h.Verdict != haven.VerdictHealthy {
 			j.troubled = append(j.troubled, h.Host)
@@ -163,19 +88,15 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 			j.departed[id] = a.lists.departures(now, snaps, id, j.boots[id])
 		}
 	}
-	soon, late := a.overdue(&in)
-	if !aside {
-		next = min(next, soon)
-	}
-	if (fresh || late) && !aside {
-		a.readBeats()
-	}
-	if fresh && !aside && a.urgent(&out) {
-		next = judgeSuspect
+	p := a.paceAfter(j, &in)
+	if p.reads > 0 {
+		for _, m := range a.monitors {
+			m.ReadNow(p.reads)
+		}
 	}
 	a.tellHolds(a.judgement.Load(), &out)
 	a.judgement.Store(j)
-	if a.roused || fresh || len(out.Ended) > 0 || slices.ContainsFunc(out.Hosts, func(h detector.Judgement) bool { return h.Changed }) {
+	if a.roused || p.stirs || len(out.Ended) > 0 || slices.ContainsFunc(out.Hosts, func(h detector.Judgement) bool { return h.Changed }) {
 		a.roused = false
 		a.stirred.Store(true) // once the judgement is there that tells of it
 	}
@@ -183,50 +104,7 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 	case a.judged <- struct{}{}:
 	default:
 	}
-	return next
-}
-
-// worthHaste says whether a verdict about a host may be near. One that has been isolated, or
-// without its agent, for longer than any verdict takes is looked at no more often than others.
-func (a *Agent) worthHaste(now time.Time, h *detector.Judgement) bool {
-	return h.Suspected && a.at(now)-max(h.Since, h.SuspectedSince) < a.cfg.Detection.Silence*3/2
-}
-
-// urgent says whether this agent should look more often while hosts are suspected: the
-// master should, and everybody when it may be the master that is lost.
-func (a *Agent) urgent(out *detector.Output) bool {
-	if a.isMaster() {
-		return true
-	}
-	master, known := a.master()
-	return !known || slices.ContainsFunc(out.Hosts, func(h detector.Judgement) bool { return h.Suspected && h.Host == master })
-}
-
-// overdue looks at the reports that did not come in time. It returns when the next host
-// will have been silent for long enough to be suspected, and whether anybody is late:
-// then the stores are worth a look, for the last beat of a host that has died grows old
-// from when it was seen.
-func (a *Agent) overdue(in *detector.Input) (soon time.Duration, late bool) {
-	soon = judgeIdle
-	now, d := a.at(time.Now()), &a.cfg.Detection
-	for i := range in.Hosts {
-		h := &in.Hosts[i]
-		silent := now - h.Report.At
-		if h.ID == a.d.Host || !h.Report.Expected || !h.Report.Heard || silent > d.SuspectAfter {
-			continue
-		}
-		late = late || silent > (d.ReportInterval+d.SuspectAfter)/2
-		soon = min(soon, max(d.SuspectAfter-silent+time.Millisecond, judgeLeast))
-	}
-	return soon, late
-}
-
-// readBeats reads the stores again at once: while somebody is suspected, a part
-// of an interval matters.
-func (a *Agent) readBeats() {
-	for _, m := range a.monitors {
-		m.ReadNow()
-	}
+	return p.next
 }
 
 // expectBeats leaves hosts that are proved dead or off out of those whose beats show
@@ -294,7 +172,7 @@ func (a *Agent) detectorInput(now time.Time, snaps []storagebeat.Snapshot) detec
 		}
 	})
 	if in.Self.Master {
-		a.addNeighbours(&in, now)
+		a.addNeighbours(&in, now, snaps)
 	}
 	return in
 }
@@ -441,11 +319,24 @@ func (a *Agent) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *stor
 
 // addNeighbours adds what the reporting agents say of their own paths, and what
 // they read of the beats of hosts that are not healthy.
-func (a *Agent) addNeighbours(in *detector.Input, now time.Time) {
-	index := map[haven.HostID]int{}
-	for i, h := range in.Hosts {
-		index[h.ID] = i
-		in.Hosts[i].Disks = a.diskEvidence.view(h.ID)
+func (a *Agent) addNeighbours(in *detector.Input, now time.Time, snaps []storagebeat.Snapshot) {
+	for i := range in.Hosts {
+		in.Hosts[i].Disks = a.diskEvidence.view(in.Hosts[i].ID)
+	}
+	last := a.judgement.Load()
+	add := func(reader haven.HostID, beats []client.BeatView, arrived time.Time) {
+		for _, b := range beats {
+			if j, ok := last.host(b.Host); !ok || b.Host == reader || j.Verdict == haven.VerdictHealthy && !j.Suspected {
+				continue
+			}
+			beat := neighbourBeat(reader, b, a.at(arrived))
+			if age, ok := readHere(snaps, &b); ok {
+				beat.ChangedAt = min(beat.ChangedAt, ago(a.at(time.Now()), age))
+			}
+			if i, ok := slices.BinarySearch(a.hostIDs(), b.Host); ok {
+				in.Hosts[i].Beats = append(in.Hosts[i].Beats, beat)
+			}
+		}
 	}
 	for _, id := range a.ev.connected(now.Add(-a.cfg.Detection.Silence)) {
 		rep := a.ev.reportOf(id)
@@ -453,25 +344,27 @@ func (a *Agent) addNeighbours(in *detector.Input, now time.Time) {
 			continue
 		}
 		in.Observers = append(in.Observers, a.observer(id, rep.Observer, a.at(rep.at)))
-		a.addBeats(in, index, id, rep.Beats, rep.at)
+		add(id, rep.Beats, rep.at)
 	}
 	for _, w := range a.ev.told(now.Add(-a.cfg.Detection.Silence)) {
-		a.addBeats(in, index, w.observer, w.beats, w.at)
+		add(w.observer, w.beats, w.at)
 	}
 }
 
-// addBeats adds what a neighbour reads of the beats of hosts in trouble.
-func (a *Agent) addBeats(in *detector.Input, index map[haven.HostID]int, reader haven.HostID, beats []client.BeatView, at time.Time) {
-	last, arrived := a.judgement.Load(), a.at(at)
-	for _, b := range beats {
-		i, ok := index[b.Host]
-		if !ok || b.Host == reader {
-			continue
-		}
-		if j, judgedBefore := last.host(b.Host); judgedBefore && (j.Verdict != haven.VerdictHealthy || j.Suspected) {
-			in.Hosts[i].Beats = append(in.Hosts[i].Beats, neighbourBeat(reader, b, arrived))
-		}
+// readHere says how long ago this agent read the very record that a neighbour tells of. That
+// the neighbour came to read it later is no later sign of life; a proof would wait for the
+// slowest reader otherwise.
+func readHere(snaps []storagebeat.Snapshot, b *client.BeatView) (age time.Duration, same bool) {
+	i := slices.IndexFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Store == b.Store })
+	if i < 0 {
+		return 0, false
 	}
+	h := snaps[i].Host(b.Host)
+	v := &h.Agent
+	if b.Helper {
+		v = &h.Helper
+	}
+	return v.Age, v.Seen && v.Beat.Boot == b.Boot && v.Beat.State == b.State && v.Beat.Incarnation == b.Incarnation && v.Beat.Sequence == b.Sequence
 }
 
 func neighbourBeat(reader haven.HostID, b client.BeatView, arrived time.Duration) detector.Beat {

@@ -39,9 +39,10 @@ const (
 // conditions are what the master wants to hear of VMs on this host, because others
 // wait for it.
 type conditions struct {
-	mu    sync.Mutex
-	all   map[client.ReadyWish]*condition
-	tries int // under way
+	mu     sync.Mutex
+	all    map[client.ReadyWish]*condition
+	tries  int           // under way
+	wanted chan struct{} // holds a token when there may be something to try
 }
 
 type condition struct {
@@ -50,7 +51,9 @@ type condition struct {
 	busy  bool
 }
 
-func newConditions() *conditions { return &conditions{all: map[client.ReadyWish]*condition{}} }
+func newConditions() *conditions {
+	return &conditions{all: map[client.ReadyWish]*condition{}, wanted: make(chan struct{}, 1)}
+}
 
 // want replaces what is wanted, and keeps what is known of it.
 func (c *conditions) want(list []client.ReadyWish) {
@@ -62,6 +65,18 @@ func (c *conditions) want(list []client.ReadyWish) {
 			c.all[w] = &condition{}
 		}
 	}
+	c.rouse()
+}
+
+// rouse has the loop turn once more if anything is wanted. The caller holds the lock.
+func (c *conditions) rouse() {
+	if len(c.all) == 0 {
+		return
+	}
+	select {
+	case c.wanted <- struct{}{}:
+	default:
+	}
 }
 
 // due takes the conditions to be tried now, those first that were tried longest ago.
@@ -69,6 +84,7 @@ func (c *conditions) want(list []client.ReadyWish) {
 func (c *conditions) due(now time.Time, running func(haven.VMID) time.Time) (due []client.ReadyWish) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.rouse()
 	busy := map[haven.VMID]bool{}
 	for w, is := range c.all {
 		busy[w.VM] = busy[w.VM] || is.busy
@@ -163,6 +179,11 @@ func (a *Agent) readyLoop(ctx context.Context) {
 	tick := time.NewTicker(readyEvery / 4)
 	defer tick.Stop()
 	for {
+		select { // As a rule nobody waits for anything, and then this does not wake.
+		case <-ctx.Done():
+			return
+		case <-a.conditions.wanted:
+		}
 		select {
 		case <-ctx.Done():
 			return

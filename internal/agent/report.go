@@ -359,6 +359,7 @@ func (a *Agent) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool,
 	}
 	if v.Seen {
 		b.Boot, b.Interval = v.Beat.Boot, client.MillisOf(v.Beat.Interval)
+		b.State, b.Incarnation, b.Sequence = v.Beat.State, v.Beat.Incarnation, v.Beat.Sequence
 		b.Isolated, b.SeesOthers = haven.TriOf(v.Beat.Isolated), haven.TriOf(v.Beat.Master != "")
 	}
 	return b

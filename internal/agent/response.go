@@ -141,7 +141,8 @@ const (
 func (a *Agent) respondLoop(ctx context.Context) {
 	conf := a.cfg.Response.Isolation
 	r := &isolationResponse{action: a.cfg.Hosts[a.d.Host].Response.Isolation, delay: conf.Delay, shutdown: conf.ShutdownTimeout}
-	tick := time.NewTicker(respondEvery)
+	isolated := false
+	tick := time.NewTicker(respondPace(isolated))
 	defer tick.Stop()
 	slots := make(chan struct{}, stopsAtOnce)
 	runs := map[haven.VMID]time.Time{}
@@ -151,7 +152,12 @@ func (a *Agent) respondLoop(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		out := r.Step(a.at(time.Now()), a.isolationInput())
+		in := a.isolationInput()
+		if in.Isolated != isolated {
+			isolated = in.Isolated
+			tick.Reset(respondPace(isolated))
+		}
+		out := r.Step(a.at(time.Now()), in)
 		if was := a.releasing.Swap(out.Releasing); was != out.Releasing {
 			a.log.Warn("response to isolation", "action", r.action, "begun", out.Releasing)
 			a.notifyReleasing(out.Releasing, string(r.action))
@@ -170,6 +176,14 @@ func (a *Agent) respondLoop(ctx context.Context) {
 			clear(runs)
 		}
 	}
+}
+
+// respondPace is no quicker than an agent can find itself isolated, until it has.
+func respondPace(isolated bool) time.Duration {
+	if isolated {
+		return respondEvery
+	}
+	return isolationEvery
 }
 
 // isolationInput gathers what the response may know.

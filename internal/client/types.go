@@ -155,6 +155,11 @@ type BeatView struct {
 	Isolated   haven.Tri         `json:"isolated"`
 	SeesOthers haven.Tri         `json:"sees_others"`
 	Left       haven.LeaveReason `json:"left,omitempty"`
+	// State, Incarnation and Sequence tell, with Boot, which record was read; an older
+	// agent leaves them out.
+	State       haven.StateID     `json:"state,omitempty"`
+	Incarnation haven.Incarnation `json:"incarnation,omitempty"`
+	Sequence    uint64            `json:"sequence,omitempty"`
 }
 
 // Millis is a duration in whole milliseconds on the wire.

@@ -1,0 +1,170 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+)
+
+// The pace of judgement. Time is worth more to the master while somebody is suspected.
+const (
+	judgeIdle    = 200 * time.Millisecond
+	judgeSuspect = 50 * time.Millisecond
+	// judgeCalm is the pace while no verdict is near; see calm.
+	judgeCalm = 3 * judgeIdle
+	// judgeLeast is between two turns when many hosts fall silent one after the other.
+	judgeLeast = 10 * time.Millisecond
+	// judgePerHost, for each host, is the least time from one turn to the next. A turn looks at
+	// all of them, and the answers of a thousand hosts are not worth a thousand turns.
+	judgePerHost = 100 * time.Microsecond
+	// judgeAside is the pace of agents that cannot be the next master, and focusAside how
+	// often they look whether they still are none; see aside.
+	judgeAside = 10 * time.Second
+	focusAside = time.Second
+)
+
+// judgeLoop judges all hosts, again and again. It waits for nobody: an agent
+// whose loop is late is not trusted, and a slow disk or peer must not do that.
+func (a *Agent) judgeLoop(ctx context.Context) {
+	timer := time.NewTimer(judgeIdle)
+	defer timer.Stop()
+	for {
+		begun := time.Now()
+		next := judgeIdle // The loop turns all the same: that tells whether this agent stood still.
+		if !a.rests(begun) {
+			next = max(a.judge(ctx, begun), a.leastBetweenTurns())
+		}
+		a.metrics.lag.Observe(a.loop.turned(begun, time.Now()).Seconds())
+		timer.Reset(next)
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		case <-a.kicked:
+			a.roused = true
+			a.gather(ctx, timer, begun)
+		}
+		a.loop.due(begun.Add(next))
+	}
+}
+
+// gather lets news add up for a moment after the turn that was begun last.
+func (a *Agent) gather(ctx context.Context, timer *time.Timer, begun time.Time) {
+	timer.Reset(a.leastBetweenTurns() - time.Since(begun))
+	select {
+	case <-ctx.Done():
+	case <-timer.C:
+	}
+	select {
+	case <-a.kicked:
+	default:
+	}
+}
+
+func (a *Agent) leastBetweenTurns() time.Duration {
+	return time.Duration(len(a.hostIDs())) * judgePerHost
+}
+
+// rests says whether there is nothing to judge at this turn.
+func (a *Agent) rests(now time.Time) bool {
+	last := a.judgement.Load()
+	if last == nil || last.aside && a.isMaster() {
+		return false
+	}
+	if !last.aside {
+		return !a.roused && now.Sub(last.at) < judgeCalm && a.calm(now, last)
+	}
+	if now.Sub(a.looked) < focusAside {
+		return true
+	}
+	a.looked = now
+	if !a.aside() {
+		return false
+	}
+	a.focusBeats(true)
+	return now.Sub(last.at) < judgeAside
+}
+
+// calm says whether nothing waits for this agent's next judgement: the master found all
+// well and has all reports in time, and anybody else has the master's answers in time.
+func (a *Agent) calm(now time.Time, last *judged) bool {
+	since := now.Add(-a.lateAfter())
+	if !a.isMaster() {
+		return a.ev.lastAck().at.After(since)
+	}
+	return len(last.troubled) == 0 && len(last.out.Holds) == 0 && len(a.ev.connected(since)) == len(a.hostIDs())
+}
+
+// lateAfter is how long after a report the next one is late.
+func (a *Agent) lateAfter() time.Duration {
+	d := &a.cfg.Detection
+	return d.ReportInterval + (d.SuspectAfter-d.ReportInterval)/8
+}
+
+// pace is how it goes on after a judgement.
+type pace struct {
+	next  time.Duration // to the next one
+	reads time.Duration // between two reads of a store; 0 for the interval of beats
+	stirs bool          // the master has work to do, even if no verdict changed
+}
+
+func (p *pace) readEvery(d time.Duration) {
+	if p.reads == 0 || d < p.reads {
+		p.reads = d
+	}
+}
+
+// paceAfter hurries as far as a verdict may be near.
+func (a *Agent) paceAfter(j *judged, in *detector.Input) pace {
+	p := pace{next: judgeIdle}
+	if j.aside {
+		return p
+	}
+	a.overdue(in, &p)
+	for i := range j.out.Hosts {
+		h := &j.out.Hosts[i]
+		if in.Hosts[i].Proved || !a.worthHaste(j.at, h) {
+			continue
+		}
+		p.readEvery(a.cfg.Heartbeat.Interval / 4)
+		if !in.Self.Master {
+			continue
+		}
+		off := a.power.saysOff(h.Host)
+		if off && !h.PowerOff { // The proof waits for a read that shows no further beat.
+			p.readEvery(a.cfg.Heartbeat.Interval / 12)
+		}
+		ripe := h.Verdict == haven.VerdictFailed || h.Verdict == haven.VerdictDead
+		if off || ripe || h.Verdict == haven.VerdictSuspect {
+			p.next = min(p.next, judgeSuspect)
+		}
+		p.stirs = p.stirs || ripe || h.PowerOff
+	}
+	return p
+}
+
+// worthHaste says whether a verdict about a host may be near. One that has been isolated, or
+// without its agent, for longer than any verdict takes is looked at no more often than others.
+func (a *Agent) worthHaste(now time.Time, h *detector.Judgement) bool {
+	return h.Suspected && a.at(now)-max(h.Since, h.SuspectedSince) < a.cfg.Detection.Silence*3/2
+}
+
+// overdue has the next look come when a host will have been silent for long enough to be
+// suspected. While a report is late the stores are worth a look, for the last beat of a host
+// that has died grows old from when it was seen.
+func (a *Agent) overdue(in *detector.Input, p *pace) {
+	now, suspectAfter := a.at(time.Now()), a.cfg.Detection.SuspectAfter
+	for i := range in.Hosts {
+		h := &in.Hosts[i]
+		silent := now - h.Report.At
+		if h.ID == a.d.Host || !h.Report.Expected || !h.Report.Heard || silent > suspectAfter {
+			continue
+		}
+		if silent > a.lateAfter() {
+			p.readEvery(a.cfg.Heartbeat.Interval / 6)
+		}
+		p.next = min(p.next, max(suspectAfter-silent+time.Millisecond, judgeLeast))
+	}
+}
