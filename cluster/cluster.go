@@ -143,7 +143,8 @@ func (c *Cluster) memberlistConfig() *memberlist.Config {
 		SuspicionMult: t.SuspicionMult, SuspicionMaxTimeoutMult: 2, AwarenessMaxMultiplier: 8,
 		GossipInterval: t.GossipInterval, GossipNodes: 3, RetransmitMult: 4,
 		GossipToTheDeadTime: t.GossipToTheDead, DeadNodeReclaimTime: t.ReclaimAfter,
-		PushPullInterval: t.PushPullInterval,
+		// An exchange grows with the hosts, and memberlist stretches the time by their logarithm only.
+		PushPullInterval: t.PushPullInterval * time.Duration(max(len(c.cfg.Peers), stretchFrom)) / stretchFrom,
 
 		GossipVerifyIncoming: true, GossipVerifyOutgoing: true,
 		EnableCompression: false, // It costs more CPU than the octets are worth.

@@ -259,3 +259,7 @@ func checkKeys(keys []Key) ([]Key, error) {
 	}
 	return out, nil
 }
+
+// stretchFrom is the number of hosts above which full exchanges become rarer in proportion, so
+// that they cost a host no more than they do there.
+const stretchFrom = 256

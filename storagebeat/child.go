@@ -382,8 +382,10 @@ func startProcess(cfg ChildConfig) (*process, error) {
 	if err == nil {
 		args := append(append([]string{}, cfg.Command...), cfg.Type, cfg.Path, cfg.Cluster, options)
 		pid, err = syscall.ForkExec(cfg.Command[0], args, &syscall.ProcAttr{
-			Dir:   "/",
-			Env:   []string{},
+			Dir: "/",
+			// It waits for storage and keeps next to nothing: Go would wake idle processors, and
+			// wait for 4 MiB of garbage.
+			Env:   []string{"GOMAXPROCS=1", "GOGC=25"},
 			Files: []uintptr{childIn.Fd(), childOut.Fd(), stderr.Fd()},
 			Sys:   &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL},
 		})

@@ -9,7 +9,6 @@ import (
 	"io"
 	"os/signal"
 	"path/filepath"
-	"runtime/debug"
 	"syscall"
 	"time"
 
@@ -35,7 +34,6 @@ type Probe struct {
 // still to be written then.
 func ChildMain(args []string, stdin io.Reader, stdout io.Writer, types ...Type) int {
 	signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
-	debug.SetGCPercent(25) // It keeps next to nothing, and would wait for 4 MiB of garbage.
 	return childMain(args, stdin, stdout, func(op) {}, types...)
 }
 

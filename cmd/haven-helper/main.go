@@ -73,6 +73,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stderr, err)
 		return exitFailed
 	}
+	service.Economize(1)
 	log := service.NewLog(cfg.Log, stderr)
 	// A reload that is asked for too early waits; by default the signal would kill.
 	reloads := make(chan os.Signal, 1)

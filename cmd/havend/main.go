@@ -98,6 +98,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if *recoverBy != "" {
 		return exitCode(recoverQuorum(cfg, *name, *recoverBy, stdout, stderr), stderr)
 	}
+	service.Economize(4) // A plan for thousands of VMs, or a flood of handshakes, must not keep the judge waiting.
 	log := service.NewLog(cfg.Log, stderr)
 	for _, w := range cfg.Warnings {
 		log.Warn("configuration", "warning", w.String())

@@ -12,7 +12,7 @@ import (
 const credentialPrefix = "credential:"
 
 // credentialName is what systemd allows, but for "." and "..".
-var credentialName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,255}$`)
+var credentialName = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 
 // IsCredential says whether a value is the name of a credential whose directory is
 // not known.

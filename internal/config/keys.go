@@ -56,7 +56,7 @@ func (g *Gossip) keys() []field {
 		duration("probe_timeout", &g.ProbeTimeout, 50*time.Millisecond, 10*time.Second, "How long a direct probe may take before others are asked to probe. Less than probe_interval."),
 		integer("suspicion_multiplier", &g.SuspicionMultiplier, 2, 20, "A silent member is held for dead after about this × max(1, log10(hosts)) × probe_interval."),
 		duration("gossip_interval", &g.Interval, 50*time.Millisecond, 5*time.Second, "Time between two rounds of passing on news."),
-		duration("push_pull_interval", &g.PushPullInterval, 2*time.Second, 5*time.Minute, "Time between two exchanges of the whole membership with one other member. It repairs what gossip lost."),
+		duration("push_pull_interval", &g.PushPullInterval, 2*time.Second, 5*time.Minute, "Time between two exchanges of the whole membership with one other member. It repairs what gossip lost. Above 32 hosts it is stretched: threefold among 100, 23-fold among 1000."),
 		duration("rejoin_interval", &g.RejoinInterval, time.Second, time.Minute, "Time between two attempts to join configured hosts that are not seen. Members forget each other after a long cut; this heals it."),
 	}
 }

@@ -158,7 +158,7 @@ func (w *Webhook) keys() []field {
 }
 
 // machinePattern is a name of DNS.
-var machinePattern = regexp.MustCompile(`^[a-zA-Z0-9_]([a-zA-Z0-9_.-]{0,251}[a-zA-Z0-9])?$`)
+var machinePattern = regexp.MustCompile(`^[a-zA-Z0-9_]([a-zA-Z0-9_.-]*[a-zA-Z0-9])?$`)
 
 // machine is a name or an address. Names are looked up when something is sent:
 // what waits for a name server there holds up nothing else.
@@ -170,7 +170,7 @@ func machine(key string, dst *string, doc string) field {
 			if !ok {
 				return
 			}
-			if _, err := netip.ParseAddr(text); err != nil && !machinePattern.MatchString(text) {
+			if _, err := netip.ParseAddr(text); err != nil && (len(text) > 253 || !machinePattern.MatchString(text)) {
 				d.bad(n, path, "is neither a name nor an address", "write it without port and brackets, such as mail.example.org or 10.0.0.25")
 				return
 			}

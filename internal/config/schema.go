@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
 
@@ -350,7 +351,7 @@ func secretFile(key string, dst *string, doc string) field {
 		if _, ok := d.scalar(path, n); !ok {
 			return
 		}
-		if !credentialName.MatchString(name) || name == "." || name == ".." {
+		if len(name) > 255 || !credentialName.MatchString(name) || name == "." || name == ".." {
 			d.bad(n, path, "is not a possible name of a credential", "use 1 to 255 of a-z, A-Z, 0-9, '.', '_' and '-', as in LoadCredential= of the unit")
 			return
 		}
@@ -417,8 +418,11 @@ func addresses(key string, dst *[]netip.Addr, most int, doc string) field {
 	}
 }
 
-// linePattern is one line of printable text.
-var linePattern = regexp.MustCompile(`^[^\x00-\x1f\x7f]{0,1000}$`)
+// isLine says whether a text is one line of printable characters. A pattern that counts to
+// 1000 would take a megabyte in each process.
+func isLine(text string) bool {
+	return utf8.RuneCountInString(text) <= 1000 && !strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r == 0x7f })
+}
 
 const lineLimits = "one line of at most 1000 characters"
 
@@ -429,7 +433,7 @@ func line(key string, dst *string, doc string) field {
 		set: func(d *decoder, path string, n *yaml.Node) {
 			if text, ok := d.scalar(path, n); !ok {
 				return
-			} else if !linePattern.MatchString(text) {
+			} else if !isLine(text) {
 				d.bad(n, path, "is not one line of text", "use "+lineLimits)
 			} else {
 				*dst = text

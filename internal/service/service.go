@@ -7,6 +7,8 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"runtime"
+	"runtime/debug"
 	"strings"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -22,6 +24,18 @@ import (
 // the credentials of the service.
 func ConfigOptions() []config.Option {
 	return []config.Option{config.WithStoreTypes(stores.Usable()...), config.WithCredentials(os.Getenv("CREDENTIALS_DIRECTORY"))}
+}
+
+// Economize has this process work on so many processors at most, and collect its garbage
+// early. Go would take all of a hypervisor's, keep memory for each, and wake an idle one
+// whenever a goroutine wakes another. GOMAXPROCS and GOGC in the environment go first.
+func Economize(processors int) {
+	if os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(min(processors, runtime.GOMAXPROCS(0)))
+	}
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(50)
+	}
 }
 
 // NewLog logs as configured to w, in the journal's way when that reads it.
