@@ -102,9 +102,15 @@ cephlab: packages ## agents whose only store is in Ceph, in the lab, as root
 upgradetest: ## agents of the former version, built from git, beside those of this one
 	CGO_ENABLED=0 $(GO) test -count=1 -timeout 15m -v ./test/upgrade
 
+# A simulation does one thing at a time, and is quickest in a process with one processor that
+# seldom collects its garbage.
+BUBBLE := GOMAXPROCS=1 GOGC=800 GOMEMLIMIT=2GiB GODEBUG=gcshrinkstackoff=1
+
 .PHONY: sim
-sim: ## the simulator: SEEDS=20 clusters, the first of them FIRST=1, with faults, in virtual time; 2000 take 38 minutes on two cores
-	CGO_ENABLED=0 GOGC=300 $(GO) test -count=1 -timeout 6h ./internal/sim -args -seeds $(SEEDS) -first $(FIRST)
+sim: ## the simulator: SEEDS=20 clusters, the first of them FIRST=1, with faults, in virtual time; 1000 take a quarter of an hour on two cores
+	@mkdir -p build && CGO_ENABLED=0 $(GO) test -c -o build/sim.test ./internal/sim
+	@end=$$(($(FIRST) + $(SEEDS))); for n in $$(seq $(FIRST) 10 $$((end - 1))); do echo "-first $$n -seeds $$((end - n < 10 ? end - n : 10))"; done | \
+		$(BUBBLE) xargs -L1 -P "$$(nproc)" sh -c 'out=$$(build/sim.test -test.run "^TestSeeds$$" -test.timeout 2h "$$@" 2>&1); failed=$$?; printf "%s: %s\n" "$$*" "$$out"; exit $$failed' sh
 
 .PHONY: pairs
 pairs: ## the simulator: every kind of fault alone and with every other one, ten minutes
@@ -157,7 +163,7 @@ DAYS ?= 7
 
 .PHONY: days
 days: ## a cluster lives for DAYS=7 days of virtual time, with a power cut each hour: nothing may grow
-	CGO_ENABLED=0 $(GO) test -count=1 -run '^TestLongLife$$' -v -timeout 10h ./internal/sim -args -days $(DAYS)
+	CGO_ENABLED=0 $(BUBBLE) $(GO) test -count=1 -run '^TestLongLife$$' -v -timeout 10h ./internal/sim -args -days $(DAYS)
 
 SIZES ?= 25,100
 
@@ -165,8 +171,8 @@ SIZES ?= 25,100
 scale: ## what clusters of SIZES=25,100 hosts with 20 VMs each cost, and a ledger of 1 000 hosts and 20 000 VMs
 	@CGO_ENABLED=0 $(GO) test -count=1 -run '^TestCostPerHost$$' -v -timeout 120m ./internal/sim -args -scale $(SIZES) >scale.out 2>&1 \
 		|| { cat scale.out; exit 1; }
-	@echo '| hosts | CPU, s | MiB | beats read a second | gossip, KiB/s | reports and Raft, KiB/s | the master sends, KiB/s | found after, s | 100 VMs run after, s | lost master found after, s | all hosts started: healthy after, s | all VMs run after, s | snapshot, MiB |'
-	@echo '|---|---|---|---|---|---|---|---|---|---|---|---|---|'
+	@echo '| hosts | CPU, s | MiB | beats read a second | gossip, KiB/s | reports and Raft, KiB/s | the master sends, KiB/s | it takes of a core | its heap, MiB | found after, s | 100 VMs run after, s | lost master found after, s | all hosts started: healthy after, s | all VMs run after, s | snapshot, MiB |'
+	@echo '|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|'
 	@sed -n 's/^ *scale_test.go:[0-9]*: //p' scale.out; rm -f scale.out
 	@CGO_ENABLED=0 $(GO) test -run '^$$' -bench '^BenchmarkLarge$$' -benchtime 10x -timeout 30m ./internal/recovery
 

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
+	"runtime/pprof"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -296,7 +297,12 @@ func (h *Host) LoseData() {
 	h.disk = disk{wiped: h.disk.wiped + 1}
 }
 
+// startAgent marks all goroutines of the agent, so that a profile tells what each host spends.
 func (h *Host) startAgent(boot haven.BootID) {
+	pprof.Do(context.Background(), pprof.Labels("host", string(h.ID)), func(context.Context) { h.runAgent(boot) })
+}
+
+func (h *Host) runAgent(boot haven.BootID) {
 	h.mu.Lock()
 	if h.boot != boot || h.agent != nil || h.stopped {
 		h.mu.Unlock()

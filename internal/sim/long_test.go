@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sim"
 )
 
@@ -23,12 +24,13 @@ func weigh() holding {
 
 // TestLongLife guards P8: what a cluster holds does not grow with its age. With -args
 // -days N three hosts live for so many days, and each hour one of them loses its power.
+// Profile calm halves what a day costs.
 func TestLongLife(t *testing.T) {
 	if *flagDays == 0 {
 		t.Skip("it takes minutes for each day: make days DAYS=7")
 	}
 	var all []holding
-	sim.Play(t, sim.Scenario{Seed: 1, VMs: 3, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
+	sim.Play(t, profiled(sim.Scenario{Seed: 1, VMs: 3, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
 		for range *flagDays {
 			for range 24 {
 				h := c.Slave()
@@ -37,11 +39,12 @@ func TestLongLife(t *testing.T) {
 				h.PowerOn()
 				c.Sleep(time.Hour)
 			}
+			c.DropTranscript()
 			all = append(all, weigh())
 			now := all[len(all)-1]
 			t.Logf("after %d days: %d goroutines, %.1f MiB", len(all), now.goroutines, float64(now.heap)/(1<<20))
 		}
-	}})
+	}}, config.ProfileCalm))
 	first, last := all[0], all[len(all)-1]
 	if last.goroutines > first.goroutines+first.goroutines/10 {
 		t.Errorf("P8: %d goroutines after the first day, %d after the last", first.goroutines, last.goroutines)

@@ -2,7 +2,6 @@ package sim_test
 
 import (
 	"fmt"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +20,9 @@ type cost struct {
 	heap        uint64        // of the whole simulation, for each host
 	gossip, api float64       // octets a second that a host sends that is not the master
 	master      float64       // octets a second that the master sends
+	leader      haven.HostID  // the master at that time
+	masterCPU   float64       // of a core
+	masterHeap  int64         // what is set free when the master's host dies
 	records     float64       // beats a second that a host reads that has no vote
 	found       time.Duration // from a power cut to the verdict, for the last of the hosts
 	restarted   time.Duration // and until the last of their VMs ran elsewhere
@@ -30,16 +32,38 @@ type cost struct {
 	snapshot    int           // octets of the ledger after that
 }
 
+// quieten waits until the news of who has joined is not passed on any more: until gossip has
+// fallen to a tenth of the most that memberlist sends, three packets five times a second.
+func quieten(c *sim.Cluster) {
+	const span, most = 5, 3 * 1400 * 5
+	sent := func() (octets float64) {
+		for _, h := range c.Hosts() {
+			octets += float64(h.Traffic().Gossip)
+		}
+		return octets / float64(len(c.Hosts()))
+	}
+	for end := c.Now() + 10*time.Minute; c.Now() < end; {
+		before := sent()
+		if c.Sleep(span * time.Second); (sent()-before)/span < most/10 {
+			return
+		}
+	}
+	c.Broken("gossip does not come to rest")
+}
+
 // idle counts what a cluster spends that has nothing to do.
-func (k *cost) idle(c *sim.Cluster, d time.Duration) {
+func (k *cost) idle(c *sim.Cluster, d time.Duration, p *profiler) {
 	master, before := c.Master(), map[*sim.Host]sim.Traffic{}
 	for _, h := range c.Hosts() {
 		before[h] = h.Traffic()
 	}
 	voters, others := c.Voters(), 0
+	k.leader = master.ID
+	p.toggle()
 	begun := spent()
 	c.Sleep(d)
 	k.cpu = time.Duration(float64(spent()-begun) / d.Minutes() / float64(k.hosts))
+	p.toggle()
 	for _, h := range c.Hosts() {
 		now := h.Traffic()
 		gossip, api := float64(now.Gossip-before[h].Gossip)/d.Seconds(), float64(now.API-before[h].API)/d.Seconds()
@@ -54,10 +78,7 @@ func (k *cost) idle(c *sim.Cluster, d time.Duration) {
 		k.api += api / float64(k.hosts-1)
 	}
 	k.records /= float64(max(1, others))
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	k.heap = m.HeapAlloc / uint64(k.hosts)
+	k.heap = weigh().heap / uint64(k.hosts)
 }
 
 // Of the clusters that the table is about: each host has so many VMs, and so many hosts fail.
@@ -96,7 +117,11 @@ func (k *cost) lose(c *sim.Cluster) {
 // succeed has the master's host lose its power.
 func (k *cost) succeed(c *sim.Cluster) {
 	old, begun := c.Master(), c.Now()
+	weigh() // Pools are empty after two collections.
+	before := weigh()
 	old.PowerOff(false)
+	c.Sleep(100 * time.Millisecond)
+	k.masterHeap = int64(before.heap) - int64(weigh().heap)
 	c.Until("another master's verdict", time.Minute, func() bool {
 		m := c.Master()
 		return m != nil && m != old && m.Agent().Verdict(old.ID) == haven.VerdictDead
@@ -141,8 +166,13 @@ func measure(t *testing.T, hosts int, d time.Duration, fail bool) cost {
 	config := func(yaml string) string {
 		return strings.Replace(yaml, "restart: {", fmt.Sprintf("restart: {max_starts_total: %d, ", max(64, hosts)), 1)
 	}
+	var p *profiler
+	if fail {
+		p = newProfiler(t)
+	}
 	r := sim.Play(t, sim.Scenario{Seed: 1, Hosts: hosts, VMs: k.vms, Config: config, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
-		k.idle(c, d)
+		quieten(c)
+		k.idle(c, d, p)
 		if fail {
 			k.lose(c)
 			k.succeed(c)
@@ -157,6 +187,7 @@ func measure(t *testing.T, hosts int, d time.Duration, fail bool) cost {
 			t.Error(v)
 		}
 	}
+	k.masterCPU = p.of(k.leader).Seconds() / d.Seconds()
 	return k
 }
 
@@ -192,8 +223,8 @@ func TestCostPerHost(t *testing.T) {
 			t.Fatal(err)
 		}
 		k := measure(t, hosts, 10*time.Second, hosts >= 5*hostsLost)
-		t.Logf("| %d | %.2f | %.1f | %.0f | %.2f | %.2f | %.0f | %s | %s | %s | %s | %s | %.1f |", hosts, k.cpu.Seconds(), float64(k.heap)/(1<<20),
-			k.records, k.gossip/1024, k.api/1024, k.master/1024, seconds(k.found), seconds(k.restarted), seconds(k.replaced), seconds(k.cold), seconds(k.coldRun), float64(k.snapshot)/(1<<20))
+		t.Logf("| %d | %.2f | %.1f | %.0f | %.2f | %.2f | %.0f | %.1f %% | %.0f | %s | %s | %s | %s | %s | %.1f |", hosts, k.cpu.Seconds(), float64(k.heap)/(1<<20),
+			k.records, k.gossip/1024, k.api/1024, k.master/1024, 100*k.masterCPU, float64(k.masterHeap)/(1<<20), seconds(k.found), seconds(k.restarted), seconds(k.replaced), seconds(k.cold), seconds(k.coldRun), float64(k.snapshot)/(1<<20))
 	}
 }
 

@@ -82,7 +82,14 @@ func (t *transcript) add(e Event) {
 	t.events = append(t.events, e)
 }
 
-// String writes the transcript, with or without the agents' logs.
+// DropTranscript forgets the events so far, for who weighs what the agents hold.
+func (c *Cluster) DropTranscript() {
+	c.trace.mu.Lock()
+	defer c.trace.mu.Unlock()
+	c.trace.events, c.trace.logs = nil, 0
+}
+
+// text writes the transcript, with or without the agents' logs.
 func (t *transcript) text(logs bool) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
