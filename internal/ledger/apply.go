@@ -165,6 +165,9 @@ func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incid
 			continue
 		}
 		vm.free(why)
+		if vm.Passenger {
+			continue // no incident waits for it
+		}
 		if incident != "" {
 			vm.Incident = incident
 		}
@@ -248,6 +251,9 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 	if c.Definition.SHA == "" || len(c.Definition.GZ) == 0 || len(c.Definition.GZ) > MaxDefinitionBytes {
 		return reject("definition of VM %s has %d bytes and digest %q", c.VM, len(c.Definition.GZ), c.Definition.SHA)
 	}
+	if c.Passenger && !s.TakesPassengers() {
+		return reject("passengers came with level %d, in force is %d", passengerLevel, s.Level)
+	}
 	if err := CheckFacts(c.Facts); err != nil {
 		return reject("VM %s: %s", c.VM, err)
 	}
@@ -259,7 +265,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 		epoch := s.Forgotten + 1
 		s.VMs[c.VM] = &VM{
 			ID: c.VM, Name: c.Name, MemoryMiB: c.MemoryMiB, VCPUs: c.VCPUs, Definition: c.Definition, Facts: c.Facts, Autostart: c.Autostart,
-			Desired: DesiredRunning, Phase: PhaseOwned, Owner: c.Host, OwnerBoot: c.Boot, Epoch: epoch,
+			Desired: DesiredRunning, Phase: PhaseOwned, Owner: c.Host, OwnerBoot: c.Boot, Epoch: epoch, Passenger: c.Passenger,
 		}
 		return nil
 	}
@@ -267,6 +273,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 		return reject("VM %s is not owned by host %s in boot %s", c.VM, c.Host, c.Boot)
 	}
 	vm.Name, vm.MemoryMiB, vm.VCPUs, vm.Definition, vm.Facts = c.Name, c.MemoryMiB, c.VCPUs, c.Definition, c.Facts
+	vm.Passenger = vm.Passenger && c.Passenger
 	if s.Claimable(vm) { // its host has handed over its start
 		vm.GaveUp, vm.Autostart = nil, c.Autostart
 	}

@@ -164,7 +164,7 @@ func (c RetryVM) apply(s *State, _ Position) error {
 func (c StartVM) apply(s *State, _ Position) error {
 	vm := s.VMs[c.VM]
 	switch {
-	case vm == nil:
+	case vm == nil || vm.Passenger:
 		return reject("VM %s is not protected", c.VM)
 	case c.By == "":
 		return reject("no operator is named")

@@ -104,6 +104,8 @@ type ProtectVM struct {
 	// Autostart says that its host's VM manager was to start it, before Haven took
 	// that over.
 	Autostart bool `json:"autostart,omitempty"`
+	// Passenger is [VM.Passenger]. It never ends the protection of a VM that has it.
+	Passenger bool `json:"passenger,omitempty" level:"2"`
 }
 
 // ForgetVM ends the protection of a VM that its user undefined at its owner.

@@ -205,7 +205,8 @@ func (c RecordDecisions) tell(s *State) (all []Event) {
 func (c ProtectVM) tell(s *State) []Event {
 	vm := s.VMs[c.VM]
 	switch {
-	case vm == nil:
+	case c.Passenger:
+	case vm == nil || vm.Passenger:
 		return one(Event{Kind: "vm-protected", Host: c.Host, VM: c.VM, Text: fmt.Sprintf("%s on %s is protected", c.Name, c.Host)})
 	case vm.Definition.SHA != c.Definition.SHA:
 		return one(Event{Kind: "vm-redefined", Host: c.Host, VM: c.VM, Text: fmt.Sprintf("the definition of %s has changed", c.Name)})
@@ -215,14 +216,14 @@ func (c ProtectVM) tell(s *State) []Event {
 
 func (c ForgetVM) tell(s *State) []Event {
 	vm := s.VMs[c.VM]
-	if vm == nil {
+	if vm == nil || vm.Passenger {
 		return nil
 	}
 	return one(Event{Kind: "vm-undefined", Host: vm.Owner, VM: c.VM, Text: vm.Name + " was undefined by its user and is not protected any more"})
 }
 
 func (c UnprotectVM) tell(s *State) []Event {
-	if s.VMs[c.VM] == nil {
+	if vm := s.VMs[c.VM]; vm == nil || vm.Passenger {
 		return nil
 	}
 	return one(Event{Kind: "vm-unprotected", Host: c.Host, VM: c.VM, Text: s.nameOf(c.VM) + " is not protected any more"})

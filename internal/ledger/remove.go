@@ -83,7 +83,8 @@ func (s *State) leftAt(host haven.HostID) (stopped []haven.VMID, err error) {
 		vm := s.VMs[id]
 		m := vm.Moving()
 		switch {
-		case vm.Owner == host && vm.Phase == PhaseOwned && vm.Desired == DesiredStopped:
+		case vm.Owner == host && vm.Phase == PhaseOwned && vm.Desired == DesiredStopped,
+			vm.Owner == host && vm.Phase == PhaseFreed && vm.Passenger && m == nil:
 			stopped = append(stopped, id)
 		case vm.Owner == host, m != nil && (m.From == host || m.To == host):
 			waiting = append(waiting, id)

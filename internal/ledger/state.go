@@ -166,6 +166,9 @@ type VM struct {
 	Definition Definition `json:"definition"`
 	// Facts are what the definition tells.
 	Facts haven.VMFacts `json:"facts,omitzero"`
+	// Passenger says that the VM is not protected: it is here for as long as planned work
+	// moves it or shuts it down, and nobody starts it.
+	Passenger bool `json:"passenger,omitempty" level:"2"`
 	// Autostart says that its users want it started with its host. It is given back
 	// to the VM manager when the protection ends.
 	Autostart bool    `json:"autostart,omitempty"`

@@ -111,9 +111,11 @@ func (c UnprotectVM) apply(s *State, _ Position) error {
 	switch {
 	case vm == nil:
 		return nil
-	case s.OptedIn(c.VM): // since the master looked: one that has no host would be started by nobody
+	case vm.Passenger && vm.Runs() && vm.Move != nil: // since the master looked
+		return reject("%s wants VM %s to move", vm.Move.By, c.VM)
+	case s.OptedIn(c.VM) && !vm.Passenger: // since the master looked: one that has no host would be started by nobody
 		return reject("%s wants VM %s to be protected", s.Wishes[c.VM].By, c.VM)
-	case vm.Epoch != c.Epoch || vm.Phase == PhaseOrdered || vm.OnTheMove() && !vm.MayBeOutside():
+	case vm.Epoch != c.Epoch || vm.Phase == PhaseOrdered || vm.Underway():
 		return reject("VM %s is at epoch %d and %s, or on the move", c.VM, vm.Epoch, vm.Phase)
 	case vm.Phase == PhaseOwned && (vm.Owner != c.Host || vm.OwnerBoot != c.Boot):
 		return reject("VM %s is owned by host %s in boot %s", c.VM, vm.Owner, vm.OwnerBoot)
@@ -153,6 +155,9 @@ func (s *State) policyOf(vm *VM, tied bool) haven.Policy {
 	p := haven.MergedPolicy(vm.Facts.Policy, s.wished(vm.ID))
 	if tied {
 		p.AllowedHosts, p.PreferredHosts = []haven.HostID{vm.Owner}, nil
+	}
+	if vm.Passenger {
+		return ofPassenger(p)
 	}
 	if s.OptedOut(vm.ID) {
 		p.Priority = haven.PriorityOff
