@@ -361,7 +361,7 @@ func (p *play) result() (r Result) {
 		}
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
-			if last := p.s.View.Hosts[p.s.Host].Inventory; last.Has(id) != haven.Yes && !slices.Contains(in.VMs, id) {
+			if last := p.s.View.Hosts[p.s.Host].Inventory; vm.Passenger || last.Has(id) != haven.Yes && !slices.Contains(in.VMs, id) {
 				continue
 			}
 			v := VM{ID: id, Name: vm.Name, Hold: vm.Hold}

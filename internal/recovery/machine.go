@@ -410,6 +410,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	for _, id := range m.vmIDs {
 		m.vm(s, s.VMs[id])
 	}
+	m.passengers(s)
 	m.examine(s)
 	m.straysTwice(s)
 	m.place(s)

@@ -54,6 +54,7 @@ type journeys struct {
 	immobile map[haven.VMID]time.Time   // when it was found last that a VM cannot move, for whatever reason
 	leaving  map[haven.HostID]time.Time // since when a host has been shutting down
 	downs    map[haven.VMID]*downSeen
+	rested   map[haven.VMID]time.Time // since when nothing has needed the record of a passenger
 }
 
 func newJourneys() journeys {
@@ -376,7 +377,7 @@ func (m *Machine) errand(s *ledger.State, vm *ledger.VM) (want errand, ok bool) 
 	w := h.Maintenance
 	empties := w != nil && w.VMs == ledger.MaintenanceMigrate
 	switch {
-	case m.in.Hosts[h.ID].Leave == haven.LeaveShutdown && m.cfg.OnShutdown[h.ID] == ShutdownMigrate:
+	case m.in.Hosts[h.ID].Leave == haven.LeaveShutdown && m.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Passenger:
 		return errand{ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}, ""}, true
 	case vm.Move != nil && (!empties || vm.Move.At.After(w.At)): // An older wish, maybe one that cannot be met, does not keep it here.
 		return errand{ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, vm.Move.To}, true

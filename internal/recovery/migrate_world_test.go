@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"errors"
+	"strconv"
 	"strings"
 	"time"
 
@@ -199,6 +200,13 @@ func journeyDeeds() map[string]deed {
 			w.m = New(w.cfg)
 			return nil
 		}),
+		// level N puts a level of the ledger in force.
+		"level": clusterDeed(func(w *world, f []string) error {
+			n, _ := strconv.Atoi(f[1])
+			return w.apply(ledger.RaiseLevel{Level: n, At: w.now})
+		}),
+		// set-aside VM HOST: its agent takes the stale definition away.
+		"set-aside": vmDeed(func(_ *world, h *host, id haven.VMID, _ []string) { delete(h.vms, id) }),
 		// agent HOST dies|back.
 		"agent": hostDeed(func(w *world, h *host, f []string) {
 			h.agent, h.told = f[2] == "back", false

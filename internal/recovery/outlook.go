@@ -28,7 +28,7 @@ func Look(s *ledger.State, in Input, cfg Config) Outlook {
 	for _, id := range s.VMIDs() {
 		vm := s.VMs[id]
 		switch {
-		case vm.Desired != ledger.DesiredRunning:
+		case vm.Desired != ledger.DesiredRunning || vm.Passenger:
 		case vm.Phase == ledger.PhaseFreed:
 			o.Waits++
 		default:

@@ -77,10 +77,11 @@ func (m *Machine) wantsFetch(s *ledger.State, host haven.HostID, info haven.VMIn
 	}
 	vm := s.VMs[info.ID]
 	if vm == nil {
-		return WhyUnprotected(s, m.cfg.ProtectAll, info) == UnprotectedUnread
+		yes, _ := m.enters(s, host, info)
+		return yes
 	}
 	claim := s.Claimable(vm) && info.State == haven.VMRunning
-	return vm.Phase == ledger.PhaseOwned && vm.Owner == host && (vm.Definition.SHA != info.DefinitionSHA || unread(vm) || claim)
+	return vm.Phase == ledger.PhaseOwned && vm.Owner == host && (vm.Definition.SHA != info.DefinitionSHA || unread(vm) || claim || m.promoted(s, vm, info))
 }
 
 // toldWithin is how long after a host registered its agent knows which VMs are its own.
@@ -92,7 +93,7 @@ const toldWithin = 2 * time.Second
 // one left; it is not started meanwhile if an operator said so.
 func (m *Machine) unprotect(s *ledger.State, vm *ledger.VM) {
 	why := chosen(s, m.cfg.ProtectAll, vm.ID, vm.Facts.HasPolicy || unread(vm))
-	if why == "" || vm.Phase == ledger.PhaseOrdered || vm.OnTheMove() && !vm.MayBeOutside() {
+	if why == "" || vm.Passenger || vm.Phase == ledger.PhaseOrdered || vm.Underway() {
 		return
 	}
 	for _, host := range m.hostIDs {
@@ -144,7 +145,7 @@ const (
 // fetch asks for a definition, and says whether it did.
 func (m *Machine) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
 	act, again := Fetch{Host: host, VM: info.ID}, fetchAgain
-	if vm := s.VMs[info.ID]; vm != nil && vm.Definition.SHA == info.DefinitionSHA && !s.Claimable(vm) {
+	if vm := s.VMs[info.ID]; vm != nil && vm.Definition.SHA == info.DefinitionSHA && !s.Claimable(vm) && !m.promoted(s, vm, info) {
 		again = readAgain
 	}
 	tried := act.Key() + info.DefinitionSHA
@@ -173,16 +174,24 @@ func (m *Machine) protected(s *ledger.State, act Fetch, d Done) {
 	if d.Err != nil || d.Definition.SHA == "" {
 		return
 	}
+	enters, passenger := m.enters(s, act.Host, d.Info)
 	switch vm := s.VMs[act.VM]; {
 	case d.Info.DefinitionSHA != d.Definition.SHA:
 		return // its name and size are those of another definition
-	case vm == nil && WhyUnprotected(s, m.cfg.ProtectAll, d.Info) != UnprotectedUnread:
+	case vm == nil && !enters:
 		return
-	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !s.Claimable(vm):
+	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !s.Claimable(vm) && !m.promoted(s, vm, d.Info):
 		return // nothing new
+	case vm != nil:
+		passenger = passenger && vm.Passenger
 	}
-	m.protectVM(s, ledger.ProtectVM{
-		VM: act.VM, Name: d.Info.Name, Host: act.Host, Boot: d.Boot,
+	m.protectVM(s, act.Record(d, passenger))
+}
+
+// Record is what puts a VM into the ledger whose definition was fetched.
+func (a Fetch) Record(d Done, passenger bool) ledger.ProtectVM {
+	return ledger.ProtectVM{
+		VM: a.VM, Name: d.Info.Name, Host: a.Host, Boot: d.Boot, Passenger: passenger,
 		MemoryMiB: d.Info.MemoryMiB, VCPUs: d.Info.VCPUs, Definition: d.Definition, Facts: d.Facts,
-	})
+	}
 }

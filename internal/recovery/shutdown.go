@@ -49,7 +49,7 @@ func (m *Machine) emptied(s *ledger.State, vm *ledger.VM) (yes, force bool) {
 		// Who asks for a move since wants that instead: a guest may not listen.
 		return vm.Move == nil || !vm.Move.At.After(h.Maintenance.At), false
 	}
-	if view.Leave != haven.LeaveShutdown || !view.Connected || s.Disarm != nil || len(vm.Facts.Obstacles) > 0 {
+	if view.Leave != haven.LeaveShutdown || !view.Connected || s.Disarm != nil || vm.Passenger || len(vm.Facts.Obstacles) > 0 {
 		return false, false
 	}
 	switch m.cfg.OnShutdown[h.ID] {

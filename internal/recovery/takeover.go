@@ -63,12 +63,12 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 			VM: vm.ID, Here: here, Autostart: vm.Autostart,
 			Isolation: onIsolation(vm.Owner, policy), StorageLost: policy.StorageLost, Heartbeat: policy.Heartbeat != haven.HeartbeatOff,
 			Define: here && !info.Persistent && info.State.Present() && definedElsewhere(s, vm, latest),
-			Stays:  s.Disarm != nil || slices.ContainsFunc(vm.Facts.Obstacles, func(o haven.Obstacle) bool { return !o.Travels() }),
+			Stays:  s.Disarm != nil || vm.Passenger || slices.ContainsFunc(vm.Facts.Obstacles, func(o haven.Obstacle) bool { return !o.Travels() }),
 		})
 		// It may be about to arrive. And whoever defines here what was stopped on a host that
 		// is gone means to start it.
 		moved := vm.Phase == ledger.PhaseOwned && vm.Owner != host && !vm.OnTheMove() && s.Boots(vm.Owner, vm.OwnerBoot)
-		if moved && inv.Has(vm.ID) == haven.No {
+		if (moved || neverArrived(s, vm, host)) && inv.Has(vm.ID) == haven.No {
 			// The definition here may be the only one (P5).
 			if now, listed := latest(vm.Owner).Find(vm.ID); listed && now.Persistent {
 				to.SetAside = append(to.SetAside, vm.ID)

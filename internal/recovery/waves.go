@@ -19,7 +19,7 @@ func (m *Machine) turns(s *ledger.State) []vmrestart.Turn {
 	var queue, rest []vmrestart.WaveVM
 	after := false
 	for _, vm := range s.VMs {
-		if vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || m.twice[vm.ID] {
+		if vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || m.twice[vm.ID] || vm.Passenger {
 			continue
 		}
 		w := m.waveVM(s, vm)

@@ -219,7 +219,7 @@ func (w *world) register(h *host) {
 	if !h.on || !h.agent || !h.network || w.state.Knows(h.id, h.boot, h.state) && h.told {
 		return
 	}
-	h.told = w.apply(ledger.RegisterHost{Host: h.id, Role: h.role, Boot: h.boot, State: h.state, Incarnation: h.inc, At: w.now}) == nil
+	h.told = w.apply(ledger.RegisterHost{Host: h.id, Role: h.role, Boot: h.boot, State: h.state, Incarnation: h.inc, Level: ledger.Newest, At: w.now}) == nil
 }
 
 // apply puts a command through the log.
@@ -867,6 +867,9 @@ func summary(w *world, c ledger.Command, err error) string {
 		s = fmt.Sprintf("close %s: %s", c.ID, c.Outcome)
 	case ledger.ProtectVM:
 		s = fmt.Sprintf("protect %s on %s", name(c.VM), c.Host)
+		if c.Passenger {
+			s = fmt.Sprintf("%s on %s is a passenger", name(c.VM), c.Host)
+		}
 	case ledger.ForgetVM:
 		s = "forget " + name(c.VM)
 	case ledger.UnprotectVM:

@@ -1,0 +1,120 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// restFor is how long a passenger's record outlasts its errand, with all hosts listening.
+// By then its host knows that the autostart is its own to give back, the others that it is
+// not theirs (P1), and whoever waited has seen the result.
+const restFor = 15 * time.Second
+
+// WhyNoPassenger says why planned work cannot take along a VM that the ledger does not have,
+// or nothing.
+func WhyNoPassenger(s *ledger.State, info haven.VMInfo) string {
+	switch {
+	case !info.Persistent:
+		return "it is transient: a migration would define it for good, a shutdown would leave nothing of it"
+	case info.State != haven.VMRunning:
+		return "it is not protected, and " + string(info.State)
+	case !s.TakesPassengers():
+		return "it is not protected, and not all hosts have a version that takes such VMs along"
+	}
+	return ""
+}
+
+// isEmptied says whether an operator wants no VM to run on a host.
+func isEmptied(h *ledger.Host) bool {
+	return h != nil && h.Maintenance != nil && h.Maintenance.VMs != ledger.MaintenanceLeave
+}
+
+// enters says whether a VM that the ledger does not have is to be put there, and as what.
+func (m *Machine) enters(s *ledger.State, host haven.HostID, info haven.VMInfo) (yes, passenger bool) {
+	if WhyUnprotected(s, m.cfg.ProtectAll, info) == UnprotectedUnread {
+		return true, false
+	}
+	return isEmptied(s.Hosts[host]) && WhyNoPassenger(s, info) == "", true
+}
+
+// passengers looks after the VMs that are in the ledger for planned work only.
+func (m *Machine) passengers(s *ledger.State) {
+	rested := m.rested
+	m.rested = map[haven.VMID]time.Time{}
+	for _, id := range m.vmIDs {
+		vm := s.VMs[id]
+		if !vm.Passenger {
+			continue
+		}
+		if vm.Phase == ledger.PhaseFreed {
+			m.seek(s, vm)
+		}
+		if !m.hasErrand(s, vm) && m.allKnow(s, vm) {
+			m.rest(s, vm, rested[id])
+		}
+	}
+}
+
+// seek finds out what became of a passenger that lost its owner. No order will end its
+// migration, so the target's word does.
+func (m *Machine) seek(s *ledger.State, vm *ledger.VM) {
+	mig := vm.Moving()
+	if mig == nil {
+		m.followHand(s, vm)
+	} else if !m.landed(s, vm) {
+		to := m.sayAt(s, vm.ID, mig.To, mig.ToBoot, m.seen[vm.ID].at)
+		m.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: m.now, Detail: "its host died; it is not protected, and nobody starts it"})
+	}
+}
+
+// neverArrived says whether what a host has of a passenger is left of a migration whose source
+// died, and is back. No start elsewhere will make that definition stale.
+func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
+	if !vm.Passenger || vm.Phase != ledger.PhaseFreed || vm.Migration == nil || vm.Owner == host {
+		return false
+	}
+	h := s.Hosts[vm.Owner]
+	return vm.Migration.Result == ledger.MoveLost && vm.Migration.To == host && h != nil && s.Boots(h.ID, h.Boot)
+}
+
+// hasErrand says whether planned work is not done with a passenger. One that is down stays
+// for the whole maintenance: a host that reboots as it gives an autostart back loses that.
+func (m *Machine) hasErrand(s *ledger.State, vm *ledger.VM) bool {
+	returns := vm.Left != nil && !m.exhausted(vm, ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At})
+	return vm.Underway() || isEmptied(s.Hosts[vm.Owner]) || vm.Runs() && (vm.Move != nil || returns)
+}
+
+// allKnow says whether every host hears whose a passenger is, and the one that it left has set
+// its definition aside. A host that is down gives no autostart back in its next boot.
+func (m *Machine) allKnow(s *ledger.State, vm *ledger.VM) bool {
+	if h := s.Hosts[vm.Owner]; h == nil || !s.Boots(h.ID, h.Boot) || m.in.Hosts[h.ID].Leave != haven.LeaveNone {
+		return false
+	}
+	return !slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool {
+		view := m.in.Hosts[id]
+		if !view.Connected || !view.Inventory.Complete {
+			return id == vm.Owner || view.Verdict != haven.VerdictShutdown
+		}
+		_, listed := view.Inventory.Find(vm.ID)
+		stale := listed && vm.Runs() && vm.Migration != nil && vm.Migration.From == id
+		return id != vm.Owner && (stale || view.Inventory.Has(vm.ID) != haven.No)
+	})
+}
+
+// rest ends a passenger's record when nothing has needed it for a while.
+func (m *Machine) rest(s *ledger.State, vm *ledger.VM, since time.Time) {
+	if since.IsZero() {
+		since = m.now
+	}
+	if m.rested[vm.ID] = since; m.now.Sub(since) >= restFor {
+		m.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: s.Hosts[vm.Owner].Boot})
+	}
+}
+
+// promoted says whether somebody has chosen a passenger to be protected.
+func (m *Machine) promoted(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
+	return vm.Passenger && WhyUnprotected(s, m.cfg.ProtectAll, info) == UnprotectedUnread
+}
