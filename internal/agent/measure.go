@@ -389,7 +389,7 @@ func (a *Agent) countVMs(s *ledger.State) map[string]int {
 // says of it.
 func vmState(s *ledger.State, vm *ledger.VM, is haven.VMState) string {
 	switch {
-	case s.OptedOut(vm.ID):
+	case s.OptedOut(vm.ID) || vm.Passenger:
 		return vmUnprotected
 	case vm.Desired == ledger.DesiredStopped:
 		return vmStopped

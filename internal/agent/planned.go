@@ -93,16 +93,32 @@ func (a *Agent) askMove(ctx context.Context, c *api.Call, q client.Act) error {
 			}
 		}
 	})
-	switch {
-	case len(found) == 0:
-		return fmt.Errorf("protected VM %q: %w", name, haven.ErrNotFound)
-	case len(found) > 1:
+	if len(found) > 1 {
 		return badRequest(fmt.Errorf("%d VMs are called %q: give the UUID", len(found), name))
 	}
 	if _, known := a.cfg.Host(q.To); q.To != "" && !known {
 		return fmt.Errorf("host %q: %w", q.To, haven.ErrNotFound)
 	}
-	return a.commitOne(ctx, ledger.AskMove{VM: found[0], Cancel: q.Cancel, Wish: ledger.MoveWish{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}})
+	ask := ledger.AskMove{Cancel: q.Cancel, Wish: ledger.MoveWish{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}
+	if len(found) == 0 {
+		return a.askMoveUnprotected(ctx, name, ask)
+	}
+	ask.VM = found[0]
+	return a.commitOne(ctx, ask)
+}
+
+// askMoveUnprotected records the wish together with the passenger that it makes of a VM.
+func (a *Agent) askMoveUnprotected(ctx context.Context, name string, ask ledger.AskMove) error {
+	vm, err := a.findVM(name)
+	if err != nil || ask.Cancel { // there is nothing to call back
+		return err
+	}
+	record, err := a.board(ctx, vm)
+	if err != nil {
+		return err
+	}
+	ask.VM = vm.VM
+	return a.commitOne(ctx, record, ask)
 }
 
 // migrationView is a VM's latest migration for people.
@@ -141,7 +157,7 @@ func (a *Agent) planned(s *ledger.State, h *ledger.Host) *client.Maintenance {
 	}
 	for _, info := range rep.inventory.VMs {
 		if s.VMs[info.ID] == nil && info.State.Present() {
-			v.Left = append(v.Left, client.LeftVM{VM: info.ID, Name: info.Name, Unprotected: true})
+			v.Left = append(v.Left, a.outsider(s, m, info))
 		}
 	}
 	// Its host's own word, too: a VM may be there that the ledger has elsewhere.

@@ -101,7 +101,7 @@ func (a *Agent) viewVM(name string) (any, error) {
 	out := client.VMDetail{VM: vm}
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		known := s.VMs[vm.VM]
-		if known == nil {
+		if known == nil || known.Passenger {
 			known = &ledger.VM{ID: vm.VM}
 		}
 		out.Policy, out.Needs = s.ExplainPolicy(known), known.Facts.Needs

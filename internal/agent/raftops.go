@@ -73,7 +73,7 @@ func (a *Agent) saveLedger(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	file, err := backup.Write(backup.Header{
-		Cluster: a.cfg.Cluster, Generation: s.Generation, Index: at.Index, Term: at.Term, Hosts: len(s.Hosts), VMs: len(s.VMs),
+		Cluster: a.cfg.Cluster, Generation: s.Generation, Index: at.Index, Term: at.Term, Hosts: len(s.Hosts), VMs: s.CountProtected(),
 		TakenAt: time.Now(), TakenBy: a.d.Host,
 	}, state)
 	if err != nil {

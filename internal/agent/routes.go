@@ -259,7 +259,7 @@ func (a *Agent) actRoutes() []api.Route {
 		a.act("/v1/disarm", api.NeedOperator, "Keeps recovery from fencing hosts and starting VMs.", a.arm(false)),
 		a.act("/v1/hosts/{host}/maintenance", api.NeedOperator, "Puts a host into maintenance.", a.maintenance(true)),
 		a.act("/v1/hosts/{host}/maintenance/end", api.NeedOperator, "Ends a host's maintenance.", a.maintenance(false)),
-		a.act("/v1/vms/{vm}/migrate", api.NeedOperator, "Has a protected VM migrated, or takes that back.", a.askMove),
+		a.act("/v1/vms/{vm}/migrate", api.NeedOperator, "Has a VM migrated, or takes that back.", a.askMove),
 		a.act("/v1/hosts/{host}/confirm-dead", api.NeedOperator, "Takes an operator's word that a host is off, as the proof that it is dead.", a.confirmDead),
 		a.act("/v1/hosts/{host}/release", api.NeedAdmin, "Says that a host need not be waited for.", a.releaseHost),
 		a.act("/v1/hosts/{host}/remove", api.NeedAdmin, "Has the ledger forget a host that is gone for good.", a.removeHost),

@@ -90,7 +90,7 @@ func (a *Agent) viewStatus() client.Status {
 		st.PowerDowns = a.powerDowns(s)
 		st.Level, st.Upgrade = s.Level, upgrading(s)
 		for _, vm := range s.VMs {
-			if vm.Desired != ledger.DesiredRunning || s.OptedOut(vm.ID) {
+			if vm.Desired != ledger.DesiredRunning || s.OptedOut(vm.ID) || vm.Passenger {
 				continue
 			}
 			st.VMs++
@@ -249,7 +249,7 @@ func (a *Agent) viewHosts() []client.Host {
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		owned := map[haven.HostID]int{}
 		for _, vm := range s.VMs {
-			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning {
+			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
 				owned[vm.Owner]++
 			}
 		}
@@ -350,6 +350,10 @@ func (a *Agent) viewVMs() []client.VM {
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
+			if vm.Passenger {
+				out = append(out, a.passengerView(s, vm))
+				continue
+			}
 			info := a.infoOf(vm)
 			v := client.VM{
 				VM: id, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,

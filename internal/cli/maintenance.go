@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -30,6 +31,7 @@ maintenance is over. With --leave, or nothing, they run on where they are.
 With either of the first two, --wait shows how it goes until no VM is on the
 host: then a reboot or power-off ends none. 'haven maintenance off' calls off
 what is under way; to ask again renews what did not succeed.
+VMs that are not protected move or shut down too, but Haven never starts them.
 
 When it is powered off in maintenance, its VMs are not started elsewhere but
 held, until 'haven maintenance off HOST' or 'haven fence confirm HOST'. When it
@@ -153,7 +155,7 @@ func leftLine(vm client.LeftVM, work *client.Maintenance) (line string, ends boo
 	m := vm.Migration
 	switch {
 	case vm.Unprotected:
-		return "it is not protected: stop or move it by hand", true
+		return cmp.Or(vm.Why, "it is not protected") + ": stop or move it by hand", true
 	case work.VMs == "shutdown" && time.Since(work.At) > shutdownPatience:
 		return "its guest was asked to shut down again and again, and runs on: see to it by hand", true
 	case work.VMs == "shutdown":

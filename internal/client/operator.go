@@ -61,6 +61,7 @@ type LeftVM struct {
 	VM          haven.VMID `json:"vm"`
 	Name        string     `json:"name"`
 	Unprotected bool       `json:"unprotected,omitempty"` // Haven does not touch it
+	Why         string     `json:"why,omitempty"`         // it does not
 	Migration   *Migration `json:"migration,omitempty"`
 }
 

@@ -140,7 +140,7 @@ func (c *Cluster) UserStart(h *Host, n int) {
 }
 
 // Operate sends an operator's act to any agent that takes it.
-func (c *Cluster) Operate(path string, act client.Act) error {
+func (c *Cluster) Operate(path string, act any) error {
 	m := c.Master()
 	if m == nil {
 		return errNoMaster

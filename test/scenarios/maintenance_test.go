@@ -5,6 +5,7 @@ package scenarios
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,11 +25,17 @@ func (s *site) act(path string, q client.Act) {
 
 // TestMaintenance: a host is emptied by live migration through libvirt and the agents'
 // port, shuts down and boots. No guest ever stops (P1), and there is no incident (P4).
+// One guest is not protected, and takes its autostart along.
 func TestMaintenance(t *testing.T) {
 	s := newSite(t, options{})
 	host := s.slave()
-	guests := s.guests(host, "web", "db", "mail")
+	guests := s.guests(host, "web", "db", "mail", "scratch")
 	s.protected(host, guests...)
+	scratch := guests[3]
+	_, err := host.Virsh(t.Context(), "autostart", scratch.Name)
+	s.ok(err)
+	s.ok(s.api.Post(t.Context(), haven.HostID(s.master().Name), "/v1/vms/"+scratch.Name+"/policy", client.VMAct{Act: client.Act{By: "op"}, Protect: "no"}, nil))
+	s.vm(time.Minute, scratch, "not protected", func(v client.VM) bool { return !v.Protected })
 	s.act("/v1/hosts/"+host.Name+"/maintenance", client.Act{VMs: "migrate", Reason: "new fans"})
 	begun := time.Now()
 	ask(s, 3*time.Minute, "/v1/hosts", host.Name+" empty", func(hosts []client.Host) bool {
@@ -48,6 +55,7 @@ func TestMaintenance(t *testing.T) {
 	s.act("/v1/hosts/"+host.Name+"/maintenance/end", client.Act{})
 	s.settled(time.Minute)
 	s.ranOn(guests)
+	s.handedBack(scratch)
 	s.noPowerCommands()
 	ask(s, 10*time.Second, "/v1/incidents", "the incidents", func(all []client.Incident) bool {
 		for _, in := range all {
@@ -57,6 +65,18 @@ func TestMaintenance(t *testing.T) {
 			}
 		}
 		return true
+	})
+}
+
+// handedBack checks that a guest is not protected, and starts with its host and no other (P1).
+func (s *site) handedBack(g *lab.Guest) {
+	s.t.Helper()
+	v := s.vm(time.Minute, g, "out of the ledger", func(v client.VM) bool { return !v.Protected && v.Migration == nil && v.State == haven.VMRunning })
+	s.eventually(time.Minute, "its autostart on "+string(v.Owner)+" only", func() bool {
+		return !slices.ContainsFunc(s.lab.Hosts(), func(h *lab.Host) bool {
+			out, err := h.Virsh(s.t.Context(), "list", "--all", "--autostart", "--name")
+			return err != nil || strings.Contains(out, g.Name) != (h.Name == string(v.Owner))
+		})
 	})
 }
 

@@ -109,7 +109,7 @@ function leaving(m) {
   if (left.length === 0) return null;
   const stands = (vm) => {
     const move = vm.migration;
-    if (vm.unprotected) return "not protected: stop or move it by hand";
+    if (vm.unprotected) return (vm.why || "not protected") + ": stop or move it by hand";
     if (!move || move.cause !== "maintenance") return m.vms ? "waits for its turn" : "stays, as the operator said";
     return move.result ? `${move.result}: ${move.detail || ""}` : `moves to ${move.to}, ${move.percent || 0} %`;
   };

@@ -58,7 +58,7 @@ function one(id) {
   return [
     el("p", { class: "lead" }, word(state(vm)), vm.owner && [" on ", link("hosts/" + vm.owner, vm.owner)], vm.protected ? ", protected" : `, not protected: ${vm.why || vm.not_protected || ""}`),
     el("div", { class: "buttons", role: "group", "aria-label": "What can be done with " + vm.name },
-      vm.protected && vm.state === "running" && (move && !move.result ? button("migrate-cancel", { vm: vm.vm }) : button("migrate", { vm: vm.vm })),
+      vm.state === "running" && (move && !move.result ? button("migrate-cancel", { vm: vm.vm }) : button("migrate", { vm: vm.vm })),
       vm.hold && vm.hold.reason === "needs-operator" && button("retry", { vm: vm.vm }), button("policy", { vm: vm.vm }), button("protection", { vm: vm.vm })),
     remarks(vm).map((text) => el("p", { class: "note " + (vm.hold ? "warn" : ""), "data-key": text }, text)),
     (vm.problems || []).map((text) => el("p", { class: "note warn", "data-key": text }, "Its policy: " + text)),

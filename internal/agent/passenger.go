@@ -1,0 +1,70 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// board has a host hand over the start of a VM that the ledger does not have, and returns
+// what makes it a passenger. If that is never committed, the host takes the start back.
+func (a *Agent) board(ctx context.Context, vm client.VM) (ledger.Command, error) {
+	m := a.reign.Load()
+	if m == nil {
+		return nil, haven.ErrNotMaster
+	}
+	info, listed := a.ev.inventoryOf(vm.Owner).Find(vm.VM)
+	why := "no host that reports has it"
+	if listed {
+		a.ledger.View(func(s *ledger.State, _ ledger.Position) { why = recovery.WhyNoPassenger(s, info) })
+	}
+	if why != "" {
+		return nil, refused("%s cannot move: %s", cmp.Or(vm.Name, string(vm.VM)), why)
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	fetch, d := recovery.Fetch{Host: vm.Owner, VM: vm.VM}, recovery.Done{}
+	if a.performFetch(ctx, fetch, &d); d.Err != nil {
+		return nil, d.Err
+	}
+	if d.Info.DefinitionSHA != d.Definition.SHA {
+		return nil, refused("the definition of %s is changing: ask again", vm.Name)
+	}
+	record := fetch.Record(d, true)
+	var err error
+	record.Autostart, err = a.askTakeOver(ctx, m, recovery.TakeOver{Host: vm.Owner, VM: vm.VM})
+	return record, err
+}
+
+// outsider tells of a VM on a host in maintenance that the ledger does not have. Without a
+// reason to stay it is about to be a passenger.
+func (a *Agent) outsider(s *ledger.State, work *ledger.Maintenance, info haven.VMInfo) client.LeftVM {
+	why := recovery.WhyNoPassenger(s, info)
+	switch {
+	case work.VMs == ledger.MaintenanceLeave:
+		why = "it is not protected"
+	case why == "" && time.Since(work.At) > boardPatience:
+		why = cmp.Or(a.unread.of(info.ID), "its definition is not in the ledger yet")
+	}
+	return client.LeftVM{VM: info.ID, Name: info.Name, Unprotected: why != "", Why: why}
+}
+
+// boardPatience is how long it may take to make passengers of a host's VMs, before an
+// operator who waits is told.
+const boardPatience = time.Minute
+
+// passengerView shows a passenger as the unprotected VM that it is, with its migration.
+func (a *Agent) passengerView(s *ledger.State, vm *ledger.VM) client.VM {
+	info := a.infoOf(vm)
+	v := client.VM{
+		VM: vm.ID, Name: vm.Name, Owner: vm.Owner, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs,
+		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: a.migrationView(vm), ToMove: vm.Move != nil,
+	}
+	v.NotProtected, v.Why = a.whyUnprotected(s, haven.VMInfo{ID: vm.ID, Name: vm.Name, State: info.State, Persistent: true, HasPolicy: vm.Facts.HasPolicy})
+	return v
+}
