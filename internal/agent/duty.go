@@ -341,7 +341,7 @@ func (a *Agent) hostView(now time.Time, h detector.Judgement, rep *heard) recove
 		v.SuspectedFor = a.at(now) - h.SuspectedSince
 	}
 	if rep != nil {
-		v.Offers, v.Ready, v.HungGuests = rep.offers, readyViews(rep), rep.HungGuests
+		v.Reported, v.Offers, v.Ready, v.HungGuests = rep.at, rep.offers, readyViews(rep), rep.HungGuests
 		v.Inventory, v.Load, v.Refuses, v.Orders, v.Released = rep.inventory, rep.Load, rep.Refuses, rep.Orders, rep.Released
 		for _, store := range rep.Observer.Stores {
 			if store.Hung || store.OwnBack == haven.Unknown { // An agent that was just started does not know yet (P1).

@@ -1,7 +1,9 @@
 package recovery
 
 import (
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven/internal/ledger"
 )
@@ -15,18 +17,50 @@ func (m *Machine) noteDepartures(s *ledger.State) {
 			continue
 		}
 		for _, vm := range runsAt(s, s.Hosts[id]) {
-			if s.Boots(id, vm.OwnerBoot) && !vm.OnTheMove() && m.departed(vm) {
-				m.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: id, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
+			if s.Boots(id, vm.OwnerBoot) && vm.Moving() == nil && m.departed(vm) {
+				m.named[vm.ID] = m.now
+				m.observeMigrating(vm, true)
 			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(m.named)) {
+		switch vm := s.VMs[id]; {
+		case m.named[id].Equal(m.now):
+		case vm == nil || !vm.Migrating || vm.Phase != ledger.PhaseOwned || !s.Boots(vm.Owner, vm.OwnerBoot) || m.in.Hosts[vm.Owner].Connected:
+			delete(m.named, id)
+		case m.stayed(vm):
+			m.observeMigrating(vm, false)
 		}
 	}
 }
 
-// departed says whether a VM's owner, which does not report, has told in a beat since that
-// the VM is leaving or has left.
+func (m *Machine) observeMigrating(vm *ledger.VM, is bool) {
+	if vm.Migrating != is {
+		m.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: is})
+	}
+}
+
+// departureLags is for how long after a VM has come back to a host a beat may be read that
+// still says that it left: a look at the VMs, a write and a read, each an interval apart.
+const departureLags = 4 * time.Second
+
+// departed says whether a VM's owner has told in a beat, since its reports stopped, that the
+// VM is leaving or has left.
 func (m *Machine) departed(vm *ledger.VM) bool {
 	view := m.in.Hosts[vm.Owner]
-	return !view.Connected && view.Boot == vm.OwnerBoot && slices.ContainsFunc(view.Departed, func(d Departed) bool {
-		return d.VMs.Has(vm.ID) && d.Read.After(m.there[vm.ID])
-	})
+	if len(view.Departed) == 0 || view.Boot != vm.OwnerBoot || view.Connected && view.SuspectedFor == 0 {
+		return false
+	}
+	since := view.Reported
+	if came := m.seen[vm.ID].at; came.After(m.began) {
+		since = later(since, came.Add(departureLags))
+	}
+	return slices.ContainsFunc(view.Departed, func(d Departed) bool { return d.VMs.Has(vm.ID) && d.Read.After(since) })
+}
+
+// stayed says whether a VM is in a beat of its owner that is newer than any that named it as
+// leaving: its migration failed, and it is to be started elsewhere should the host die (P7).
+func (m *Machine) stayed(vm *ledger.VM) bool {
+	b := m.in.Hosts[vm.Owner].Beat
+	return b.Complete && b.Boot == vm.OwnerBoot && b.Since.After(m.named[vm.ID]) && slices.Contains(b.VMs, vm.ID)
 }

@@ -108,6 +108,8 @@ type HostView struct {
 	// Connected says that its agent reports to this master, registered, in the
 	// boot and with the agent state that the ledger knows.
 	Connected bool
+	// Reported is when its last report came; zero when this master had none.
+	Reported time.Time
 	// Inventory is the latest that it reported. It is a hint: it may have been
 	// under way for long.
 	Inventory haven.Inventory
@@ -304,6 +306,8 @@ type Machine struct {
 	// migrates it.
 	refusedIn map[haven.VMID]time.Time
 	began     time.Time
+	// named is when the beats of a VM's silent owner last said that it leaves.
+	named map[haven.VMID]time.Time
 	// byHand are the VMs that the helper of a host told last which runs without its agent.
 	byHand map[haven.HostID]BeatList
 	// booted is since when a host's helper beats in a boot that has not registered.
@@ -381,7 +385,7 @@ func New(cfg Config) *Machine {
 		lost: map[haven.HostID]time.Time{}, stops: map[string]time.Time{}, held: map[holdKey]*heldFor{}, faces: map[haven.HostID]*face{},
 		ended: map[haven.IncidentID]ledger.EndFence{}, proofs: map[haven.IncidentID]ledger.ProveDead{},
 		exam: examined{seen: map[haven.HostID]map[string]diskSight{}}, switched: map[haven.IncidentID]ledger.EndOn{}, refused: map[haven.IncidentID]retry{}, blinked: map[haven.IncidentID]time.Time{}, blinking: map[haven.IncidentID]bool{},
-		journeys: newJourneys(),
+		journeys: newJourneys(), named: map[haven.VMID]time.Time{},
 	}
 }
 

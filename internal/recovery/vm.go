@@ -41,6 +41,9 @@ func (m *Machine) owned(s *ledger.State, vm *ledger.VM) {
 		m.holdLeftBehind(s, vm)
 		return
 	}
+	if m.departed(vm) {
+		return // That is newer than its last report.
+	}
 	info, listed := view.Inventory.Find(vm.ID)
 	present := view.Inventory.Has(vm.ID)
 	if present == haven.Yes {
