@@ -90,9 +90,7 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 	}
 	p := a.paceAfter(j, &in)
 	if p.reads > 0 {
-		for _, m := range a.monitors {
-			m.ReadNow(p.reads)
-		}
+		a.readBeats(p.reads)
 	}
 	a.tellHolds(a.judgement.Load(), &out)
 	a.judgement.Store(j)

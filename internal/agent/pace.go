@@ -36,6 +36,9 @@ func (a *Agent) judgeLoop(ctx context.Context) {
 		if !a.rests(begun) {
 			next = max(a.judge(ctx, begun), a.leastBetweenTurns())
 		}
+		if a.isMaster() && len(a.hostIDs()) <= readTwiceUpTo {
+			a.readBeats(a.cfg.Heartbeat.Interval * 2 / 5)
+		}
 		a.metrics.lag.Observe(a.loop.turned(begun, time.Now()).Seconds())
 		timer.Reset(next)
 		select {
@@ -47,6 +50,17 @@ func (a *Agent) judgeLoop(ctx context.Context) {
 			a.gather(ctx, timer, begun)
 		}
 		a.loop.due(begun.Add(next))
+	}
+}
+
+// readTwiceUpTo is the most hosts whose master reads the stores between two beats, too. The last
+// beat of a host grows old from when it is read, and a proof by the BMC waits for that.
+const readTwiceUpTo = 64
+
+// readBeats has the stores read at once, unless they were less than apart ago.
+func (a *Agent) readBeats(apart time.Duration) {
+	for _, m := range a.monitors {
+		m.ReadNow(apart)
 	}
 }
 
