@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"net"
+	"syscall"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -109,25 +110,31 @@ func (h hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmres
 	}
 }
 
-func (h hypervisor) Stop(ctx context.Context, id haven.VMID, graceful bool) error {
+// change makes a call with an event before and after it, at which its agent can be killed.
+func (h hypervisor) change(ctx context.Context, what string, id haven.VMID, call func() error) error {
+	tell := func(how string) {
+		if !h.l.dead() {
+			h.l.h.c.emit(Event{What: Call, Host: h.l.h.ID, VM: id, Text: what + " " + shortVM(id) + ": " + how})
+		}
+	}
+	tell("to be asked")
 	if err := h.l.gate(ctx); err != nil {
 		return err
 	}
-	return h.v.Stop(ctx, id, graceful)
+	defer tell("answered")
+	return call()
+}
+
+func (h hypervisor) Stop(ctx context.Context, id haven.VMID, graceful bool) error {
+	return h.change(ctx, "stop", id, func() error { return h.v.Stop(ctx, id, graceful) })
 }
 
 func (h hypervisor) Resume(ctx context.Context, id haven.VMID) error {
-	if err := h.l.gate(ctx); err != nil {
-		return err
-	}
-	return h.v.Resume(ctx, id)
+	return h.change(ctx, "resume", id, func() error { return h.v.Resume(ctx, id) })
 }
 
 func (h hypervisor) Migrate(ctx context.Context, id haven.VMID, to haven.HostID, dial func(context.Context) (net.Conn, error), progress func(percent int)) error {
-	if err := h.l.gate(ctx); err != nil {
-		return err
-	}
-	return h.v.Migrate(ctx, id, to, dial, progress)
+	return h.change(ctx, "migrate", id, func() error { return h.v.Migrate(ctx, id, to, dial, progress) })
 }
 
 func (h hypervisor) Receive(ctx context.Context) (net.Conn, error) {
@@ -138,17 +145,11 @@ func (h hypervisor) Receive(ctx context.Context) (net.Conn, error) {
 }
 
 func (h hypervisor) Discard(ctx context.Context, id haven.VMID) error {
-	if err := h.l.gate(ctx); err != nil {
-		return err
-	}
-	return h.v.Discard(ctx, id)
+	return h.change(ctx, "discard", id, func() error { return h.v.Discard(ctx, id) })
 }
 
 func (h hypervisor) Reset(ctx context.Context, id haven.VMID) error {
-	if err := h.l.gate(ctx); err != nil {
-		return err
-	}
-	return h.v.Reset(ctx, id)
+	return h.change(ctx, "reset", id, func() error { return h.v.Reset(ctx, id) })
 }
 
 func (h hypervisor) Definition(ctx context.Context, id haven.VMID) ([]byte, error) {
@@ -198,24 +199,15 @@ func (h hypervisor) Offers(ctx context.Context) (haven.HostOffers, error) {
 }
 
 func (h hypervisor) SetAutostart(ctx context.Context, id haven.VMID, on bool) error {
-	if err := h.l.gate(ctx); err != nil {
-		return err
-	}
-	return h.v.SetAutostart(ctx, id, on)
+	return h.change(ctx, "set autostart of", id, func() error { return h.v.SetAutostart(ctx, id, on) })
 }
 
 func (h hypervisor) Keep(ctx context.Context, id haven.VMID) error {
-	if err := h.l.gate(ctx); err != nil {
-		return err
-	}
-	return h.v.Keep(ctx, id)
+	return h.change(ctx, "define", id, func() error { return h.v.Keep(ctx, id) })
 }
 
 func (h hypervisor) SetAside(ctx context.Context, id haven.VMID) error {
-	if err := h.l.gate(ctx); err != nil {
-		return err
-	}
-	return h.v.SetAside(ctx, id)
+	return h.change(ctx, "set aside", id, func() error { return h.v.SetAside(ctx, id) })
 }
 
 func (h hypervisor) Disks(xml []byte) ([]string, error)               { return h.v.Disks(xml) }
@@ -235,6 +227,14 @@ type disk struct {
 	wiped       int
 }
 
+// room says whether the machine's disk takes new files.
+func (h *Host) room() error {
+	if h.full.Load() {
+		return syscall.ENOSPC
+	}
+	return nil
+}
+
 // taken is what an agent took over from the VM manager, on its machine's disk.
 type taken struct{ l *life }
 
@@ -247,6 +247,9 @@ func (t taken) Load() (map[haven.VMID]agent.Taken, error) {
 func (t taken) Save(all map[haven.VMID]agent.Taken) error {
 	if t.l.dead() {
 		return errGone
+	}
+	if err := t.l.h.room(); err != nil {
+		return err
 	}
 	t.l.h.mu.Lock()
 	defer t.l.h.mu.Unlock()
@@ -265,6 +268,9 @@ func (j journal) Save(s vmrestart.JournalState) error {
 	h := j.l.h
 	if j.l.dead() {
 		return errGone
+	}
+	if err := h.room(); err != nil {
+		return err
 	}
 	h.mu.Lock()
 	var fresh []haven.Order

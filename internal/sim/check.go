@@ -28,6 +28,7 @@ type checker struct {
 	joined  map[haven.HostID]haven.BootID // that registered last
 	starts  map[haven.OrderID]int         // how often an order made a VM run
 	runs    map[haven.VMID]haven.OrderID  // by which order a VM runs
+	holders map[haven.VMID]holder
 	downs   []powerDown
 	about   map[haven.IncidentID]haven.HostID
 	ons     map[haven.HostID]bool // a power-on is in the ledger
@@ -80,7 +81,7 @@ const (
 func newChecker(c *Cluster) *checker {
 	return &checker{
 		c: c, boots: map[haven.HostID]haven.BootID{}, applied: map[uint64]ledger.Position{}, terms: map[uint64]time.Duration{},
-		joined:  map[haven.HostID]haven.BootID{},
+		joined: map[haven.HostID]haven.BootID{}, holders: map[haven.VMID]holder{},
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{}, near: map[[2]haven.HostID]time.Duration{},
 		alive: map[[2]haven.HostID]time.Duration{}, beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{},
@@ -147,7 +148,7 @@ func (k *checker) see(e Event) []string {
 		k.powerUp(e)
 	case Commit:
 		k.commit(e)
-	case DogFired, PillObeyed, BMCBlinks, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Said, Violated: // they break nothing by themselves
+	case DogFired, PillObeyed, BMCBlinks, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated: // they break nothing by themselves
 	}
 	return slices.Clone(k.bad[before:])
 }
@@ -157,6 +158,7 @@ func (k *checker) commit(e Event) {
 	if e.Refused != nil {
 		return
 	}
+	k.followProofs(e.Command)
 	switch cmd := e.Command.(type) {
 	case ledger.ProveDead:
 		p := cmd.Proof

@@ -73,11 +73,14 @@ func (d *vmDeeds) leaves(n int) {
 const outside haven.HostID = "outside"
 
 // TakeOutside is a user who migrates a VM from a host to a machine that is not of the
-// cluster. It returns when the VM runs there.
-func (c *Cluster) TakeOutside(h *Host, n int) {
+// cluster. It returns when the VM runs there, or when that has failed as it should.
+func (c *Cluster) TakeOutside(h *Host, n int, fails bool) {
 	c.outside.PowerOn()
+	if fails {
+		c.After(time.Second, c.outside.PowerOff)
+	}
 	c.vms.leaves(n)
-	if err := c.World.Migrate(VMID(n), h.Machine, c.outside, 2*time.Second, 0); err != nil {
+	if err := c.World.Migrate(VMID(n), h.Machine, c.outside, 2*time.Second, 0); (err != nil) != fails {
 		c.fail("take vm%d outside: %v", n, err)
 	}
 }

@@ -26,10 +26,25 @@ func TestTakenOutsideUnheard(t *testing.T) {
 				h := c.Slave()
 				silence(c, h)
 				c.Sleep(10 * time.Second)
-				c.TakeOutside(h, h.N())
+				c.TakeOutside(h, h.N(), false)
 				h.PowerOff(false)
 				c.Recovered(3*time.Minute, h.N()+3)
 			}})
 		})
 	}
+}
+
+// TestNotTakenOutside guards P7: a VM whose migration from a host that is cut off has failed is
+// started elsewhere when that host dies.
+func TestNotTakenOutside(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Script: func(c *sim.Cluster) {
+		h := c.Slave()
+		c.Isolate(h, true)
+		c.Sleep(10 * time.Second)
+		c.TakeOutside(h, h.N(), true)
+		c.Sleep(15 * time.Second)
+		h.PowerOff(false)
+		c.Recovered(time.Minute, h.N())
+	}})
 }

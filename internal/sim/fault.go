@@ -205,6 +205,8 @@ func (c *Cluster) HealAll() {
 		h.HangDisk(false)
 		h.Freeze(false)
 		h.HangLibvirt(false)
+		h.full.Store(false)
+		h.Machine.Lack()
 		h.Machine.Refuse(nil)
 		h.Machine.Memory(hostMiB)
 		h.PowerOn()

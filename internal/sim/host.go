@@ -45,6 +45,7 @@ type Host struct {
 	ice   atomic.Pointer[chan struct{}] // closed when the machine thaws; nil while it is not frozen
 	stuck atomic.Pointer[chan struct{}] // closed when the Raft disk goes on
 
+	full    atomic.Bool   // its data directory is
 	records atomic.Uint64 // read from stores
 
 	mu      sync.Mutex
@@ -369,7 +370,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		Config: c.config, Host: h.ID, Boot: l.boot, Version: "sim", State: state, Incarnation: incarnation,
 		Net: p.net, Credentials: h.creds, GossipKeys: []cluster.Key{c.key},
 		Raft:    election.WithFaults(h.raft, func(op election.Op) error { return h.diskWaits(l, op) }),
-		Journal: journal{l}, Taken: taken{l}, Helper: h.askHelper(p), Fences: map[haven.HostID][][]agent.FenceDevice{},
+		Journal: journal{l}, Taken: taken{l}, Room: h.room, Helper: h.askHelper(p), Fences: map[haven.HostID][][]agent.FenceDevice{},
 		Boottime: func() time.Duration { return time.Since(origin) }, Metrics: obs.NewMetrics(),
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
 		Applied: func(at ledger.Position, entry []byte, words []error) {

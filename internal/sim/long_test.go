@@ -2,10 +2,10 @@ package sim_test
 
 import (
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sim"
 )
 
@@ -22,15 +22,25 @@ func weigh() holding {
 	return holding{runtime.NumGoroutine(), m.HeapAlloc}
 }
 
+// leisurely has hosts speak about a fifth as often as they do by default, so that a month takes
+// less than an hour.
+func leisurely(yaml string) string {
+	return strings.NewReplacer(
+		"detection: {", "raft: {heartbeat_timeout: 8s, election_timeout: 8s, lease_timeout: 8s, commit_timeout: 4s}\n"+
+			"detection: {profile: calm, report_interval: 3s, suspect_after: 6s, silence: 30s, ",
+		"gossip: {", "gossip: {probe_interval: 5s, gossip_interval: 1s, push_pull_interval: 1m, ",
+		"heartbeat:\n", "heartbeat:\n  interval: 5s\n  stale_after: 20s\n",
+	).Replace(yaml)
+}
+
 // TestLongLife guards P8: what a cluster holds does not grow with its age. With -args
 // -days N three hosts live for so many days, and each hour one of them loses its power.
-// Profile calm halves what a day costs.
 func TestLongLife(t *testing.T) {
 	if *flagDays == 0 {
 		t.Skip("it takes minutes for each day: make days DAYS=7")
 	}
 	var all []holding
-	sim.Play(t, profiled(sim.Scenario{Seed: 1, VMs: 3, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
+	r := sim.Play(t, sim.Scenario{Seed: 1, Config: leisurely, VMs: 3, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
 		for range *flagDays {
 			for range 24 {
 				h := c.Slave()
@@ -44,7 +54,12 @@ func TestLongLife(t *testing.T) {
 			now := all[len(all)-1]
 			t.Logf("after %d days: %d goroutines, %.1f MiB", len(all), now.goroutines, float64(now.heap)/(1<<20))
 		}
-	}}, config.ProfileCalm))
+	}})
+	for _, v := range r.Violations {
+		if !strings.HasPrefix(v, "P3") { // That takes the samples of who reaches whom.
+			t.Error(v)
+		}
+	}
 	first, last := all[0], all[len(all)-1]
 	if last.goroutines > first.goroutines+first.goroutines/10 {
 		t.Errorf("P8: %d goroutines after the first day, %d after the last", first.goroutines, last.goroutines)

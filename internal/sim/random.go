@@ -37,7 +37,7 @@ type misfortune struct {
 
 func misfortunes() []misfortune {
 	const s, m = time.Second, time.Minute
-	return []misfortune{
+	return append([]misfortune{
 		{"power", 6, powerFault(false), 10 * s, 3 * m},
 		{"mains", 3, powerFault(true), 20 * s, 3 * m},
 		{"freeze", 5, freezeFault, 500 * time.Millisecond, 60 * s},
@@ -71,7 +71,7 @@ func misfortunes() []misfortune {
 		{"guest hangs", 3, guestFault, 10 * s, 4 * m},
 		{"all power", 1, blackoutFault, 5 * s, 1 * m},
 		{"kill at a step", 5, stepFault, 5 * s, 40 * s},
-	}
+	}, chores()...)
 }
 
 // Script turns the chaos into a script.
@@ -247,9 +247,8 @@ func allStoresFault(c *Cluster, r *rand.Rand) func() {
 	return func() { c.AllStores("") }
 }
 
-// boardFault breaks a BMC. A board that lies about power is only believed when
-// nothing can unmask it, so a lie of off is told about a host that lives, and
-// the host keeps its peace for as long as it takes to see through it.
+// boardFault breaks a BMC. None lies that power is off: together with a host that is silent on
+// every path nothing could unmask that, and nothing is promised. Scripts play it alone.
 func boardFault(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
 	switch r.IntN(4) {
@@ -394,9 +393,9 @@ func migrationDeed(c *Cluster, r *rand.Rand) func() {
 // stepFault kills the master, or somebody else's agent, right after the next
 // thing that matters.
 func stepFault(c *Cluster, r *rand.Rand) func() {
-	kinds := []What{Commit, Commit, OrderSaved, StartCall, BMCOff}
+	kinds := []What{Commit, Commit, OrderSaved, StartCall, BMCOff, Call}
 	kind, skip := kinds[r.IntN(len(kinds))], r.IntN(6)
-	if kind != Commit {
+	if kind != Commit && kind != Call {
 		skip = 0
 	}
 	var left atomic.Int64

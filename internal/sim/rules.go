@@ -77,7 +77,8 @@ func (c *Cluster) definition(n int) []byte {
 		fmt.Fprintf(&in, "<group name='%s' rule='keep-together' strength='strict'/>", r.together)
 	}
 	if r.after > 0 {
-		fmt.Fprintf(&in, "<start-after vm='vm%d' timeout='%d'/>", r.after, int(afterTimeout.Seconds()))
+		ready := []haven.Readiness{haven.ReadyRunning, haven.ReadyAgent, "tcp:22"}[(n-1)%3]
+		fmt.Fprintf(&in, "<start-after vm='vm%d' ready='%s' timeout='%d'/>", r.after, ready, int(afterTimeout.Seconds()))
 	}
 	return world.WithMetadata(xml, fmt.Sprintf("<haven xmlns='https://github.com/haven-ha/haven/xmlns/policy/1' priority='%s' io-error='%s' heartbeat='%s'>%s</haven>",
 		r.priority, r.ioError, r.heartbeat, in.String()))

@@ -70,6 +70,7 @@ func (c *Cluster) becomesWell() (missing string) {
 // looked at and trusted again.
 func (c *Cluster) operator1() {
 	c.repair()
+	c.arm()
 	var distrusted, worked []haven.HostID
 	c.Ledger(func(s *ledger.State) {
 		for _, id := range s.HostIDs() {

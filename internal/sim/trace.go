@@ -31,6 +31,7 @@ const (
 	BMCReadOff What = "bmc-reads"   // a BMC answered that power is off
 	OrderSaved What = "order-saved" // an agent has an order on its disk
 	StartCall  What = "start-call"  // an agent asks its VM manager for a start
+	Call       What = "call"        // an agent is about to ask it for another change, or has the answer
 	Commit     What = "commit"      // a command was applied by the first agent that did
 	Said       What = "log"         // an agent's log
 	Violated   What = "VIOLATION"   // the checker found a broken promise

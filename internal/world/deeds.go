@@ -2,6 +2,8 @@ package world
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"fmt"
 
 	"github.com/haven-ha/haven"
 )
@@ -25,6 +27,19 @@ func (m *Machine) UserUndefine(id haven.VMID) bool {
 	delete(m.vms, id)
 	m.hint()
 	return true
+}
+
+// UserRedefine changes the definition of a VM that runs, in what does not matter.
+func (m *Machine) UserRedefine(id haven.VMID) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	v := m.vms[id]
+	if !m.on || m.hung != nil || v == nil || v.info.State != haven.VMRunning {
+		return
+	}
+	v.xml = bytes.Replace(v.xml, []byte("<devices>"), []byte(" <devices>"), 1)
+	v.info.DefinitionSHA = fmt.Sprintf("%x", sha256.Sum256(v.xml))
+	m.hint()
 }
 
 // WithMetadata puts something into a definition's metadata.

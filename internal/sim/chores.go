@@ -1,0 +1,133 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// chores are the small faults and deeds of every day, which matter when a large one comes on top.
+func chores() []misfortune {
+	const s, m = time.Second, time.Minute
+	return []misfortune{
+		{"helper", 2, helperFault, s, 2 * m},
+		{"agent stopped", 2, stopAgentDeed, 5 * s, 2 * m},
+		{"data directory full", 2, fullFault, 5 * s, 2 * m},
+		{"disk missing", 2, lackFault, 10 * s, 2 * m},
+		{"disarmed", 1, disarmDeed, 5 * s, 1 * m},
+		{"confirmed dead", 2, confirmDeed, s, s},
+		{"priority set", 1, priorityDeed, s, s},
+		{"move called off", 2, cancelDeed, 100 * time.Millisecond, 4 * s},
+		{"VM redefined", 2, redefineDeed, s, s},
+		{"unprotected VM", 2, unprotectedDeed, 2 * s, 30 * s},
+	}
+}
+
+func helperFault(c *Cluster, r *rand.Rand) func() {
+	h := c.anyHypervisor(r)
+	h.mu.Lock()
+	p := h.helper
+	h.helper = nil
+	h.mu.Unlock()
+	if p == nil {
+		return nil
+	}
+	c.tell(true, h, "its helper is killed")
+	p.kill()
+	return func() { c.tell(false, h, "its helper is started"); h.startHelper(p.life.boot) }
+}
+
+// stopAgentDeed is an operator who stops an agent in good order.
+func stopAgentDeed(c *Cluster, r *rand.Rand) func() {
+	h := c.anyHost(r)
+	a := h.Agent()
+	if a == nil || h.frozen() {
+		return nil
+	}
+	c.tell(true, h, "its agent is stopped by an operator")
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	_ = a.Leave(ctx, haven.LeaveStopped) // It ends, whoever has heard of it.
+	h.KillAgent()
+	return h.StartAgent
+}
+
+func fullFault(c *Cluster, r *rand.Rand) func() {
+	h := c.anyHypervisor(r)
+	c.tell(true, h, "has no room to write orders down")
+	h.full.Store(true)
+	return func() { c.tell(false, h, "has room again"); h.full.Store(false) }
+}
+
+func lackFault(c *Cluster, r *rand.Rand) func() {
+	h, n := c.anyHypervisor(r), c.vms.any(r)
+	c.tell(true, h, fmt.Sprintf("cannot open the disk of vm%d", n))
+	h.Machine.Lack(fmt.Sprintf("/shared/vm%d.img", n))
+	return func() { c.tell(false, h, "has all disks again"); h.Machine.Lack() }
+}
+
+func disarmDeed(c *Cluster, r *rand.Rand) func() {
+	_ = c.Operate("/v1/disarm", client.Act{By: "sim", Reason: "work on the switches", Now: r.IntN(2) == 0})
+	return c.arm
+}
+
+// arm is an operator who arms the cluster if it is not.
+func (c *Cluster) arm() {
+	disarmed := false
+	c.Ledger(func(s *ledger.State) { disarmed = s.Disarm != nil })
+	if disarmed {
+		_ = c.Operate("/v1/arm", client.Act{By: "sim"})
+	}
+}
+
+// confirmDeed is an operator who says of a host without power that it is dead.
+func confirmDeed(c *Cluster, r *rand.Rand) func() {
+	for _, i := range r.Perm(c.s.Hosts) {
+		if h := c.hosts[i]; h.Boot() == "" {
+			c.ConfirmDead(h)
+			break
+		}
+	}
+	return nil
+}
+
+func priorityDeed(c *Cluster, r *rand.Rand) func() {
+	set := haven.Policy{Priority: haven.Priorities()[r.IntN(5)]} // not off
+	_ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/policy", c.vms.any(r)), client.VMAct{Act: client.Act{By: "sim"}, Set: set})
+	return nil
+}
+
+// cancelDeed is an operator who has a VM moved, and thinks better of it.
+func cancelDeed(c *Cluster, r *rand.Rand) func() {
+	path := fmt.Sprintf("/v1/vms/vm%d/migrate", c.vms.any(r))
+	_ = c.Operate(path, client.Act{By: "sim"})
+	return func() { _ = c.Operate(path, client.Act{By: "sim", Cancel: true}) }
+}
+
+func redefineDeed(c *Cluster, r *rand.Rand) func() {
+	n := c.vms.any(r)
+	if h := c.home(n); h != nil && !h.frozen() {
+		c.emit(Event{What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("changes the definition of vm%d", n)})
+		h.Machine.UserRedefine(VMID(n))
+	}
+	return nil
+}
+
+// unprotectedDeed is a user who makes a VM that starts with its host and is not to be protected,
+// and an operator who has it moved. Nobody else touches it, so that it is Haven's doing should
+// it run twice.
+func unprotectedDeed(c *Cluster, r *rand.Rand) func() {
+	h, n := c.anyHypervisor(r), c.s.VMs+newVMs+1
+	if h.Boot() != "" && !h.frozen() && c.vms.started(n, 0) == 0 {
+		c.UserStart(h, n)
+		h.Machine.Autostart(VMID(n), true)
+		c.Sleep(time.Second)
+	}
+	_ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/policy", n), client.VMAct{Act: client.Act{By: "sim"}, Protect: "no"})
+	return func() { _ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/migrate", n), client.Act{By: "sim"}) }
+}
