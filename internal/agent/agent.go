@@ -88,6 +88,7 @@ type Agent struct {
 	taken        *takings
 	copies       copies
 	unread       unread
+	boarding     boarding
 	keysTurn     chan struct{}   // held while the gossip keys of this host change
 	rotating     chan struct{}   // held while this master changes those of all hosts
 	dutyTurn     chan struct{}   // held by the duty loop at work, and by a restore of the ledger

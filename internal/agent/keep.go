@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -133,7 +134,10 @@ func (a *Agent) giveBack(ctx context.Context, w standing) {
 				return nil
 			}
 			if !was.ours(a.d.Boot) {
-				a.log.Warn("VM is not protected any more, and may have been started elsewhere while this host was down: its autostart stays off", "vm", was.Name)
+				a.tellPeople(recovery.Notice{
+					Kind: notify.KindAutostartLost, Alarm: true, Host: a.d.Host, VM: id, About: string(a.d.Boot),
+					Text: fmt.Sprintf("%s is not protected, and may have been started elsewhere while %s was down: its autostart stays off", was.Name, a.d.Host),
+				})
 				return nil
 			}
 			a.log.Info("VM is not protected any more, its autostart is switched on as it was", "vm", was.Name)

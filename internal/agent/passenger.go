@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -48,7 +49,9 @@ func (a *Agent) outsider(s *ledger.State, work *ledger.Maintenance, info haven.V
 	switch {
 	case work.VMs == ledger.MaintenanceLeave:
 		why = "it is not protected"
-	case why == "" && time.Since(work.At) > boardPatience:
+	case why == "" && !work.Passengers:
+		why = "it is not protected, and the maintenance is from before Haven took such VMs along (ask for it again, and it does)"
+	case why == "" && a.boarding.waited(info.ID, work.At) > boardPatience:
 		why = cmp.Or(a.unread.of(info.ID), "its definition is not in the ledger yet")
 	}
 	return client.LeftVM{VM: info.ID, Name: info.Name, Unprotected: why != "", Why: why}
@@ -57,6 +60,26 @@ func (a *Agent) outsider(s *ledger.State, work *ledger.Maintenance, info haven.V
 // boardPatience is how long it may take to make passengers of a host's VMs, before an
 // operator who waits is told.
 const boardPatience = time.Minute
+
+// boarding is since when VMs have been shown as about to be passengers.
+type boarding struct {
+	mu    sync.Mutex
+	since map[haven.VMID]time.Time
+}
+
+// waited says for how long that is so of a VM, in the maintenance that began at begun.
+func (b *boarding) waited(id haven.VMID, begun time.Time) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if since, known := b.since[id]; known && !since.Before(begun) {
+		return time.Since(since)
+	}
+	if b.since == nil || len(b.since) >= maxUnread {
+		b.since = map[haven.VMID]time.Time{}
+	}
+	b.since[id] = time.Now()
+	return 0
+}
 
 // passengerView shows a passenger as the unprotected VM that it is, with its migration.
 func (a *Agent) passengerView(s *ledger.State, vm *ledger.VM) client.VM {

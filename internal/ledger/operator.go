@@ -45,7 +45,13 @@ type Maintenance struct {
 	VMs MaintenanceVMs `json:"vms,omitempty"`
 	// LetGo says that an operator gave away the VMs that were shut down to stay.
 	LetGo bool `json:"let_go,omitempty"`
+	// Passengers says that VMs holds for those that are not protected, too. Who asked for
+	// the maintenance at level 1 did not ask for that (P4).
+	Passengers bool `json:"passengers,omitempty" level:"2"`
 }
+
+// Covers says whether what the maintenance does with VMs is done with this one.
+func (m *Maintenance) Covers(vm *VM) bool { return m != nil && (m.Passengers || !vm.Passenger) }
 
 // Kept says whether a freed VM waits for the end of its last host's maintenance.
 func (s *State) Kept(vm *VM) bool {
@@ -162,6 +168,7 @@ func (s *State) DisarmPending() (incidents []haven.IncidentID, orders []haven.VM
 }
 
 func (c SetMaintenance) apply(s *State, _ Position) error {
+	passengers := c.VMs != MaintenanceLeave && s.TakesPassengers()
 	h := s.Hosts[c.Host]
 	switch {
 	case h == nil:
@@ -186,10 +193,10 @@ func (c SetMaintenance) apply(s *State, _ Position) error {
 			s.joined(c.Host)
 		}
 	case h.Maintenance == nil:
-		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs}
+		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, Passengers: passengers}
 	case c.VMs != h.Maintenance.VMs || c.VMs != MaintenanceLeave:
 		if c.At.After(h.Maintenance.At) { // not an old one that comes again
-			h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, Keeps: h.Maintenance.Keeps}
+			h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, Passengers: passengers, Keeps: h.Maintenance.Keeps}
 		}
 	}
 	return nil

@@ -61,6 +61,8 @@ const (
 	KindDeviceBad  = "fence-device-failed"
 	KindDeviceGood = "fence-device-works"
 
+	KindAutostartLost = "vm-autostart-lost"
+
 	KindWatchdogTrouble = "watchdog-trouble"
 	KindWatchdogWorks   = "watchdog-works"
 	KindReloadBad       = "reload-failed"
@@ -118,6 +120,8 @@ func catalogue() []Kind {
 		{"vm-treatment-over", ClassVM, Info, false, ""},
 		{"vm-undefined", ClassVM, Info, false, ""},
 		{"vm-unprotected", ClassVM, Info, false, "When it was to be protected: haven vm show"},
+		{"vm-autostart-waits", ClassVM, Warning, true, "End what it waits for. Until then, after a boot of {host}: virsh start"},
+		{KindAutostartLost, ClassVM, Warning, false, "If no other host has the VM (haven vms), on {host}: virsh autostart, and virsh start"},
 		{"vm-ended", ClassVM, Warning, false, "Look: haven vms"},
 		{"runs-twice", ClassVM, Critical, true, "Stop the wrong one NOW, by hand, with virsh on its host; Haven never kills one. Then check the VM's file systems"},
 		{KindCapacityLost, ClassVM, Warning, true, "Free memory, or add a host, before one fails. Look: haven capacity"},

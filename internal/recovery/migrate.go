@@ -55,6 +55,7 @@ type journeys struct {
 	leaving  map[haven.HostID]time.Time // since when a host has been shutting down
 	downs    map[haven.VMID]*downSeen
 	rested   map[haven.VMID]time.Time // since when nothing has needed the record of a passenger
+	lingers  map[haven.VMID]time.Time // when people are told that a passenger's autostart is still off
 }
 
 func newJourneys() journeys {
@@ -375,7 +376,7 @@ func (m *Machine) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migratio
 func (m *Machine) errand(s *ledger.State, vm *ledger.VM) (want errand, ok bool) {
 	h := s.Hosts[vm.Owner]
 	w := h.Maintenance
-	empties := w != nil && w.VMs == ledger.MaintenanceMigrate
+	empties := w.Covers(vm) && w.VMs == ledger.MaintenanceMigrate
 	switch {
 	case m.in.Hosts[h.ID].Leave == haven.LeaveShutdown && m.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Passenger:
 		return errand{ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}, ""}, true

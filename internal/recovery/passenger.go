@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -27,9 +28,9 @@ func WhyNoPassenger(s *ledger.State, info haven.VMInfo) string {
 	return ""
 }
 
-// isEmptied says whether an operator wants no VM to run on a host.
+// isEmptied says whether an operator wants no VM to run on a host, protected or not.
 func isEmptied(h *ledger.Host) bool {
-	return h != nil && h.Maintenance != nil && h.Maintenance.VMs != ledger.MaintenanceLeave
+	return h != nil && h.Maintenance != nil && h.Maintenance.Passengers
 }
 
 // enters says whether a VM that the ledger does not have is to be put there, and as what.
@@ -42,8 +43,8 @@ func (m *Machine) enters(s *ledger.State, host haven.HostID, info haven.VMInfo) 
 
 // passengers looks after the VMs that are in the ledger for planned work only.
 func (m *Machine) passengers(s *ledger.State) {
-	rested := m.rested
-	m.rested = map[haven.VMID]time.Time{}
+	rested, lingers := m.rested, m.lingers
+	m.rested, m.lingers = map[haven.VMID]time.Time{}, map[haven.VMID]time.Time{}
 	for _, id := range m.vmIDs {
 		vm := s.VMs[id]
 		if !vm.Passenger {
@@ -54,8 +55,47 @@ func (m *Machine) passengers(s *ledger.State) {
 		}
 		if !m.hasErrand(s, vm) && m.allKnow(s, vm) {
 			m.rest(s, vm, rested[id])
+		} else if vm.Autostart && !vm.Underway() && !isEmptied(s.Hosts[vm.Owner]) {
+			m.linger(s, vm, lingers[id])
 		}
 	}
+}
+
+// A passenger's autostart that waits is told of after lingerFor, and then every lingerAgain.
+const (
+	lingerFor   = 10 * time.Minute
+	lingerAgain = 24 * time.Hour
+)
+
+// linger tells people of a passenger whose record does not end. Time alone must not end it:
+// another host may still have its definition (P1).
+func (m *Machine) linger(s *ledger.State, vm *ledger.VM, due time.Time) {
+	if due.IsZero() {
+		due = m.now.Add(lingerFor)
+	}
+	if m.lingers[vm.ID] = due; m.now.Before(due) {
+		return
+	}
+	m.lingers[vm.ID] = m.now.Add(lingerAgain)
+	m.notice(Notice{
+		Kind: "vm-autostart-waits", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch),
+		Text: fmt.Sprintf("%s is not protected, and its autostart is still off after planned work: it waits %s", vm.Name, m.lingersFor(s, vm)),
+	})
+}
+
+// lingersFor says what keeps the record of a passenger that is not on its way.
+func (m *Machine) lingersFor(s *ledger.State, vm *ledger.VM) string {
+	switch errand := m.hasErrand(s, vm); {
+	case errand && vm.Move != nil:
+		return "for the migration that an operator asked for"
+	case errand && vm.Left != nil:
+		return "to go back to " + string(vm.Left.Host)
+	case vm.Runs() && vm.Migration != nil && vm.Migration.From != vm.Owner:
+		if _, listed := m.in.Hosts[vm.Migration.From].Inventory.Find(vm.ID); listed {
+			return fmt.Sprintf("for %s to set its old definition aside; see the log there", vm.Migration.From)
+		}
+	}
+	return "for all hosts to report, and none but its own to have it"
 }
 
 // seek finds out what became of a passenger that lost its owner. No order will end its

@@ -45,7 +45,7 @@ func (m *Machine) emptied(s *ledger.State, vm *ledger.VM) (yes, force bool) {
 	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.OnTheMove() || h == nil || !s.Boots(vm.Owner, vm.OwnerBoot) {
 		return false, false
 	}
-	if h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown {
+	if h.Maintenance.Covers(vm) && h.Maintenance.VMs == ledger.MaintenanceShutdown {
 		// Who asks for a move since wants that instead: a guest may not listen.
 		return vm.Move == nil || !vm.Move.At.After(h.Maintenance.At), false
 	}

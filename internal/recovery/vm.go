@@ -93,7 +93,11 @@ func (m *Machine) latest(host haven.HostID) haven.Inventory { return m.in.Hosts[
 // forgetVM ends the protection of a VM that its user undefined.
 func (m *Machine) forgetVM(vm *ledger.VM) {
 	m.propose(ledger.ForgetVM{VM: vm.ID, Epoch: vm.Epoch})
-	m.notice(Notice{Kind: "vm-undefined", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was undefined by its user and is not protected any more"})
+	text := vm.Name + " was undefined by its user"
+	if !vm.Passenger {
+		text += " and is not protected any more"
+	}
+	m.notice(Notice{Kind: "vm-undefined", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
 }
 
 // vanished deals with a VM that its owner may not have any more. The hint is

@@ -120,6 +120,9 @@ type Program struct {
 	StopTimeout time.Duration
 	// Once leaves the program alone after it ended.
 	Once bool
+	// Early runs it at each power-on, to its end, before libvirtd starts, whether it fails
+	// or not. It is not among the supervised programs.
+	Early bool
 }
 
 var (

@@ -23,6 +23,8 @@ type GuestConfig struct {
 	// Thick gives its disk all space at once, as a user who fears a full file
 	// system does; without, it takes space as it writes.
 	Thick bool
+	// StopOnError has it paused at any error of its disk, not only when that is full.
+	StopOnError bool
 	// Metadata is raw XML for the domain's metadata element, Devices for more devices.
 	Metadata, Devices string
 	// MemoryMiB is what the VM is promised; 0 is 16, or 128 for Linux. It touches next to nothing of it.
@@ -56,7 +58,7 @@ const guestXML = `<domain type='qemu'>
   <devices>
     <emulator>%s</emulator>
     <disk type='file' device='disk'>
-      <driver name='qemu' type='raw' cache='none'/>
+      <driver name='qemu' type='raw' cache='none'%s/>
       <source file='%s'/>
       <target dev='vda' bus='virtio'/>
     </disk>
@@ -87,7 +89,11 @@ func (l *Lab) NewGuest(c GuestConfig) (*Guest, error) {
 		c.Devices += devices
 		c.MemoryMiB = cmp.Or(c.MemoryMiB, linuxMemoryMiB)
 	}
-	g.XML = fmt.Sprintf(guestXML, c.Name, c.UUID, c.Metadata, cmp.Or(c.MemoryMiB, 16), kernel, cmp.Or(c.Emulator, "/usr/bin/qemu-system-x86_64"), g.DiskPath(), c.Devices)
+	onError := ""
+	if c.StopOnError {
+		onError = " error_policy='stop' rerror_policy='stop'"
+	}
+	g.XML = fmt.Sprintf(guestXML, c.Name, c.UUID, c.Metadata, cmp.Or(c.MemoryMiB, 16), kernel, cmp.Or(c.Emulator, "/usr/bin/qemu-system-x86_64"), onError, g.DiskPath(), c.Devices)
 	boot := guestos.Fast
 	if c.Slow {
 		boot = guestos.Slow

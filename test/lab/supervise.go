@@ -89,6 +89,11 @@ func supervise(ctx context.Context, logDir string, programs []Program) error {
 	}
 	go serveRequests(l, calls) // ends with the host
 
+	for _, p := range programs {
+		if err := s.runEarly(p); err != nil {
+			return err
+		}
+	}
 	for _, p := range append([]Program{{Name: libvirtd, Args: []string{libvirtd}}}, programs...) {
 		s.add(p)
 	}
@@ -108,7 +113,26 @@ func supervise(ctx context.Context, logDir string, programs []Program) error {
 	}
 }
 
+// runEarly runs a program to its end, if it is [Program.Early].
+func (s *supervisor) runEarly(p Program) error {
+	if !p.Early {
+		return nil
+	}
+	pid, err := s.fork(p)
+	if err != nil {
+		return err
+	}
+	for {
+		if _, err := syscall.Wait4(pid, nil, 0, nil); !errors.Is(err, syscall.EINTR) {
+			return err
+		}
+	}
+}
+
 func (s *supervisor) add(p Program) {
+	if p.Early {
+		return
+	}
 	if p.RestartAfter == 0 {
 		p.RestartAfter = defaultRestartAfter
 	}

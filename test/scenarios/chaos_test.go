@@ -8,9 +8,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -65,6 +67,7 @@ func faults() []fault {
 		{"is not heard", false, 10 * s, 40 * s, func(ctx context.Context, h *lab.Host) error { return h.Mute(ctx) }, func(ctx context.Context, h *lab.Host) error { return h.Unmute(ctx) }},
 		{"loses 30 % of all packets", false, 20 * s, 60 * s, func(ctx context.Context, h *lab.Host) error { return h.Lose(ctx, 30) }, func(ctx context.Context, h *lab.Host) error { return h.Lose(ctx, 0) }},
 		{"storage hangs", false, 10 * s, 40 * s, storage(lab.StorageHang), storage(lab.StorageOK)},
+		{"storage fails", false, 10 * s, 40 * s, storage(lab.StorageEIO), storage(lab.StorageOK)},
 		{"storage is slow", false, 10 * s, 40 * s, storage(lab.StorageSlow(500 * time.Millisecond)), storage(lab.StorageOK)},
 		{"second store fails", false, 10 * s, 60 * s, second(lab.StorageEIO), second(lab.StorageOK)},
 		{"second store hangs", false, 10 * s, 60 * s, second(lab.StorageHang), second(lab.StorageOK)},
@@ -165,8 +168,49 @@ type chaos struct {
 	guests []*lab.Guest
 	struck []struckBlow
 
-	mu    sync.Mutex
-	twice []string // moments at which a guest had two processes
+	mu     sync.Mutex
+	twice  []string // moments at which a guest had two processes
+	judged []judged
+}
+
+// judged is a verdict other than healthy that the master had of a host at some moment.
+type judged struct {
+	at      time.Time
+	host    haven.HostID
+	verdict haven.Verdict
+}
+
+// chaosGuest is paused when its disk fails, and resumed by Haven: it sees no failed write,
+// so what its journal says of other writers stays true.
+func chaosGuest(i int) lab.GuestConfig {
+	return lab.GuestConfig{Name: fmt.Sprintf("vm-%02d", i), Slow: true, Thick: true, StopOnError: true, Metadata: policy(`io-error="resume"`)}
+}
+
+// TestGuestOutlivesEIO: a guest of the chaos goes on in the same boot after its storage failed.
+func TestGuestOutlivesEIO(t *testing.T) {
+	t.Parallel()
+	c := &chaos{site: newSite(t, options{})} // With one store there is a verdict to report.
+	h := c.slave()
+	g := c.guest(h, chaosGuest(0))
+	c.guests = append(c.guests, g)
+	c.protected(h, g)
+	defer c.observe(0)()
+	all := faults()
+	fails := all[slices.IndexFunc(all, func(f fault) bool { return f.name == "storage fails" })]
+	c.rage([]blow{{fault: fails, host: slices.Index(c.lab.Hosts(), h), to: fails.most}})
+	c.vm(time.Minute, g, "resumed", func(v client.VM) bool { return !isDown(v) && len(v.Treated) > 0 })
+	before, err := g.Header()
+	c.ok(err)
+	c.eventually(30*time.Second, "its next write", func() bool {
+		now, err := g.Header()
+		return err == nil && !reflect.DeepEqual(now, before)
+	})
+	c.once(1, g)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if seen := c.verdicts(c.struck[0]); !strings.Contains(seen, string(haven.VerdictStorageLost)) {
+		t.Errorf("verdicts seen: %s", seen)
+	}
 }
 
 type struckBlow struct {
@@ -193,20 +237,81 @@ func TestChaos(t *testing.T) {
 	c := &chaos{site: newSite(t, options{hosts: chaosHosts, twoStores: true, fencing: "limit: {count: 100, window: 1h}"})}
 	c.whole()
 	for i := range chaosGuests {
-		c.guests = append(c.guests, c.guest(c.lab.Host(1+i%chaosHosts), lab.GuestConfig{Name: fmt.Sprintf("vm-%02d", i), Slow: true, Thick: true}))
+		c.guests = append(c.guests, c.guest(c.lab.Host(1+i%chaosHosts), chaosGuest(i)))
 	}
 	c.settled(time.Minute)
-	ctx, stop := context.WithCancel(t.Context())
-	var watching sync.WaitGroup
-	watching.Go(func() { c.count(ctx) })
+	defer c.observe(seed)()
 	c.rage(plan(seed, time.Duration(minutes)*time.Minute))
 	calm := time.Now()
-	c.settled(chaosEnd)
+	ask(c.site, chaosEnd, "/v1/vms", "all guests running", func(vms []client.VM) bool { return !slices.ContainsFunc(vms, isDown) })
+	c.settled(chaosEnd - time.Since(calm))
 	c.whole()
 	t.Logf("all guests ran %s after the last fault was over", time.Since(calm).Round(time.Second))
-	stop()
-	watching.Wait()
-	c.report(seed)
+}
+
+func isDown(v client.VM) bool { return v.Phase != "owned" || v.State != haven.VMRunning }
+
+// observe watches guests and verdicts until report is called. Deferred, that also tells of a
+// test that gave up.
+func (c *chaos) observe(seed uint64) (report func()) {
+	ctx, stop := context.WithCancel(c.t.Context())
+	var watching sync.WaitGroup
+	watching.Go(func() { c.count(ctx) })
+	for _, h := range c.lab.Hosts() { // each by itself: one that hangs delays no other
+		watching.Go(func() { every(ctx, 500*time.Millisecond, func() { c.sample(ctx, haven.HostID(h.Name)) }) })
+	}
+	return func() {
+		stop()
+		watching.Wait()
+		c.report(seed)
+	}
+}
+
+// sample notes the verdicts of a host that is the master.
+func (c *chaos) sample(ctx context.Context, from haven.HostID) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	var st client.Status
+	var hosts []client.Host
+	if c.api.Get(ctx, from, "/v1/status", &st) != nil || st.Stale || st.Master != from || c.api.Get(ctx, from, "/v1/hosts", &hosts) != nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, h := range hosts {
+		if h.Verdict != haven.VerdictHealthy && h.Verdict != "" {
+			c.judged = append(c.judged, judged{time.Now(), h.Host, h.Verdict})
+		}
+	}
+}
+
+// verdicts are those seen of a struck host until it has rested, each once, in their order.
+func (c *chaos) verdicts(b struckBlow) string {
+	var seen []string
+	for _, j := range c.judged {
+		during := j.at.After(b.at) && (b.healed.IsZero() || j.at.Before(b.healed.Add(rest)))
+		if during && string(j.host) == c.lab.Host(1+b.host).Name && !slices.Contains(seen, string(j.verdict)) {
+			seen = append(seen, string(j.verdict))
+		}
+	}
+	return cmp.Or(strings.Join(seen, " → "), "none but healthy")
+}
+
+// tally prints how often each fault struck, and to which verdicts that led.
+func (c *chaos) tally(r *strings.Builder) {
+	for _, f := range faults() {
+		n, led := 0, map[string]int{}
+		for _, b := range c.struck {
+			if b.name == f.name {
+				n++
+				led[c.verdicts(b)]++
+			}
+		}
+		fmt.Fprintf(r, "%4d × %s\n", n, f.name)
+		for _, v := range slices.Sorted(maps.Keys(led)) {
+			fmt.Fprintf(r, "%11d × verdicts seen: %s\n", led[v], v)
+		}
+	}
 }
 
 // rage carries out the plan.
@@ -271,14 +376,9 @@ func (c *chaos) count(ctx context.Context) {
 func (c *chaos) report(seed uint64) {
 	c.t.Helper()
 	var r strings.Builder
-	fmt.Fprintf(&r, "CHAOS REPORT, seed %d, %d hosts, %d guests\n\n", seed, chaosHosts, chaosGuests)
-	count := map[string]int{}
-	for _, b := range c.struck {
-		count[b.name]++
-	}
-	for _, f := range faults() {
-		fmt.Fprintf(&r, "%4d × %s\n", count[f.name], f.name)
-	}
+	defer func() { c.t.Log(r.String()) }() // as far as it got, if no host answers
+	fmt.Fprintf(&r, "CHAOS REPORT, seed %d, %d hosts, %d guests\n\n", seed, len(c.lab.Hosts()), len(c.guests))
+	c.tally(&r)
 	writers := 0
 	for _, g := range c.guests {
 		j, err := g.Journal()
@@ -294,7 +394,7 @@ func (c *chaos) report(seed uint64) {
 	right, wrong := c.fences()
 	down := 0
 	for _, v := range ask(c.site, 10*time.Second, "/v1/vms", "the VMs", func([]client.VM) bool { return true }) {
-		if v.Phase != "owned" || v.State != haven.VMRunning {
+		if isDown(v) {
 			down++
 			c.t.Errorf("%s does not run: %s, %+v", v.Name, v.Phase, v.Hold)
 		}
@@ -302,7 +402,6 @@ func (c *chaos) report(seed uint64) {
 	fmt.Fprintf(&r, "\nsecond writers %d, guests seen twice %d, fences of dead hosts %d, of live hosts %d, guests down at the end %d\n\n",
 		writers, len(c.twice), right, wrong, down)
 	c.recoveries(&r)
-	c.t.Log(r.String())
 }
 
 // fences counts the power commands to hosts that were dead, and to others.
@@ -311,7 +410,7 @@ func (c *chaos) fences() (right, wrong int) {
 	for h, cmds := range c.powerCommands() {
 		for _, cmd := range cmds {
 			ok := slices.ContainsFunc(c.struck, func(b struckBlow) bool {
-				return b.deadly && c.lab.Host(1+b.host) == h && cmd.At.After(b.at) && cmd.At.Before(b.healed)
+				return b.deadly && c.lab.Host(1+b.host) == h && cmd.At.After(b.at) && (b.healed.IsZero() || cmd.At.Before(b.healed))
 			})
 			if ok {
 				right++

@@ -139,6 +139,7 @@ func newSite(t testing.TB, o options) *site {
 				}
 			}
 			return []lab.Program{
+				{Name: "haven-gate", Args: []string{o.programs + "/havend", "--boot-gate", lab.HostDataDir}, Early: true},
 				{Name: "haven-helper", Args: []string{o.programs + "/haven-helper", "--host", h.Name}, Env: env, RestartAfter: time.Second},
 				{Name: "havend", Args: []string{o.programs + "/havend", "--host", h.Name}, Env: env, RestartAfter: time.Second, StopTimeout: time.Minute},
 			}, nil

@@ -4,6 +4,8 @@ package scenarios
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -304,16 +306,21 @@ func TestReturningHost(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, options{})
 	victim := s.slave()
-	guests := s.guests(victim, "a")
+	guests := s.guests(victim, "a", "b")
 	_, err := victim.Virsh(t.Context(), "autostart", "a")
 	s.ok(err)
-	before := s.nonce(guests[0])
+	before, beforeB := s.nonce(guests[0]), s.nonce(guests[1])
 	// Haven takes the autostart over; only then is the host lost.
 	s.eventually(30*time.Second, "autostart taken over", func() bool {
 		out, err := victim.Virsh(t.Context(), "dominfo", "a")
 		return err == nil && autostartOff.MatchString(out)
 	})
+	// That of b is set when the host returns: only the boot gate holds it back.
+	s.ok(victim.Pause(t.Context(), "havend"))
+	_, err = victim.Virsh(t.Context(), "autostart", "b")
+	s.ok(err)
 	s.ok(victim.CutPower(t.Context()))
+	s.elsewhere(30*time.Second, guests[1], beforeB)
 	s.elsewhere(30*time.Second, guests[0], before)
 	s.settled(30*time.Second, victim)
 	s.ok(victim.PowerOn(t.Context()))
@@ -321,8 +328,11 @@ func TestReturningHost(t *testing.T) {
 	s.whole()
 	s.eventually(60*time.Second, "stale definition set aside", func() bool {
 		out, err := victim.Virsh(t.Context(), "list", "--all", "--name")
-		return err == nil && !slices.Contains(strings.Fields(out), "a")
+		return err == nil && len(strings.Fields(out)) == 0
 	})
+	if said, err := os.ReadFile(filepath.Join(victim.LogDir, "haven-gate.log")); !strings.Contains(string(said), "b is protected: its autostart was on again") {
+		t.Errorf("the boot gate did not find the autostart of b: %q, %v", said, err)
+	}
 	s.once(2, guests...)
 }
 

@@ -39,10 +39,8 @@ func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error 
 		if err != nil {
 			return err
 		}
-		if active, err := l.DomainIsActive(d); err != nil {
+		if err := refuseActive(l, d, op); err != nil {
 			return err
-		} else if active != 0 {
-			return &Error{Op: op, Kind: ErrAlreadyRunning}
 		}
 		xml, err := l.DomainGetXMLDesc(d, definitionFlags)
 		if err != nil {
@@ -62,9 +60,22 @@ func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error 
 		if err := keepSavedImage(c.opts.SaveDir, dir, d.Name, id); err != nil {
 			return leaveDefined(l, d, err)
 		}
+		// Again: one that was started meanwhile would be left transient.
+		if err := refuseActive(l, d, op); err != nil {
+			return err
+		}
 		return undefine(l, d, []byte(xml), drop)
 	})
 	return changed(op, sent, err)
+}
+
+// refuseActive returns ErrAlreadyRunning for an active VM.
+func refuseActive(l *lv.Libvirt, d lv.Domain, op string) error {
+	active, err := l.DomainIsActive(d)
+	if err == nil && active != 0 {
+		return &Error{Op: op, Kind: ErrAlreadyRunning}
+	}
+	return err
 }
 
 // undefine removes the definition and the metadata that drop names, with the flags

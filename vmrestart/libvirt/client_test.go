@@ -642,6 +642,20 @@ func TestSetAsideLeavesInPlace(t *testing.T) {
 			t.Errorf("SetAside() = %v", err)
 		}
 	})
+	t.Run("started meanwhile", func(t *testing.T) {
+		f := newFake(t, shutOff(1))
+		c, dir, done := newClient(t, f), t.TempDir(), make(chan error, 1)
+		entered, release := f.hang(procXML)
+		go func() { done <- c.SetAside(t.Context(), vmNumber(1), dir) }()
+		<-entered
+		f.mu.Lock()
+		f.domains[0].active = true
+		f.mu.Unlock()
+		release()
+		if err := <-done; !errors.Is(err, ErrAlreadyRunning) || f.count(procUndefine) != 0 {
+			t.Errorf("SetAside() = %v, undefined %d times", err, f.count(procUndefine))
+		}
+	})
 	t.Run("snapshots", func(t *testing.T) {
 		f := newFake(t, shutOff(1))
 		f.domains[0].autostart = true
