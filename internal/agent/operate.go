@@ -142,9 +142,9 @@ func (a *Agent) command(ctx context.Context, m *mastery, c *api.Call, answer cli
 	over := make(chan client.FenceAnswer, 1)
 	a.owned.Go(func() {
 		defer cancel()
-		defer leave()
 		ended := a.carryOut(long, answer, q, ladder, permit)
 		a.endAct(long, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.Outcome(ended.Status), Detail: ended.Detail})
+		leave() // first: who has the answer may send the next command
 		over <- ended
 	})
 	timer := time.NewTimer(operateWait)
