@@ -190,11 +190,25 @@ func TestDecodeRefusals(t *testing.T) {
 	}
 }
 
+// Departures lie where older programs pass over, and change nothing else in a record.
+func TestDeparturesInARecord(t *testing.T) {
+	b := fullBeat()
+	b.Departed = haven.Departures{1, 2, 3, 4, 5, 6, 7, 1 << 31}
+	r := mustEncode(t, b)
+	if back, err := Decode(r); err != nil || !reflect.DeepEqual(back, b) {
+		t.Errorf("got %+v, %v", back, err)
+	}
+	clear(r[352:384])
+	if !bytes.Equal(resum(r), mustEncode(t, fullBeat())) {
+		t.Error("they change other octets than those that were reserved")
+	}
+}
+
 // Hosts of two versions read each other: what a newer one adds is passed over.
 func TestDecodeOfANewerProgram(t *testing.T) {
 	r := mustEncode(t, fullBeat())
 	r[offFlags+3] = 0x80
-	for _, at := range []int{offNumbers + 6*8, offVMs - 1, offTail} {
+	for _, at := range []int{offNumbers + 6*8, offTail, offSequence - 1} {
 		r[at] = 1
 	}
 	if b, err := Decode(resum(r)); err != nil || !reflect.DeepEqual(b, fullBeat()) {

@@ -88,10 +88,13 @@ func (s *stage) host(id haven.HostID) detector.Host {
 		Report: detector.Report{Heard: true, At: s.shake(s.last(id, 500*time.Millisecond)), Boot: boot, Expected: true},
 		Gossip: detector.Gossip{State: detector.GossipAlive, Since: s.shake(0)},
 	}
-	changed := s.last(id, time.Second)
+	changed, read := s.last(id, time.Second), s.now.Truncate(time.Second)
+	if !s.lives(id) { // A master reads more often then.
+		read = s.now.Truncate(100 * time.Millisecond)
+	}
 	for _, w := range []detector.Writer{detector.WriterAgent, detector.WriterHelper} {
 		h.Beats = append(h.Beats, detector.Beat{
-			Store: "nfs1", Writer: w, Reader: s.hosts[0], Moving: haven.TriOf(s.now-changed <= s.cfg.StaleAfter), ReadAt: s.shake(s.now.Truncate(time.Second)),
+			Store: "nfs1", Writer: w, Reader: s.hosts[0], Moving: haven.TriOf(s.now-changed <= s.cfg.StaleAfter), ReadAt: s.shake(read),
 			Changed: true, ChangedAt: s.shake(changed), Boot: boot, Interval: time.Second, SeesOthers: haven.Yes,
 		})
 	}

@@ -125,6 +125,10 @@ func mutants() []mutant {
 			old: "\tdefault:\n\t\tt.state = threadEnds\n", new: "", tests: "vmrestart/libvirt",
 		},
 		{
+			name: "a beat stands still that nobody has read again", promise: "P2", file: "detector/power.go",
+			old: "margin, lookedAgain)", new: "margin, lastKnown)", tests: "detector",
+		},
+		{
 			name: "a VM that its user stopped is started again", promise: "P4", file: "internal/recovery/vm.go",
 			old: "case info.Standing() == haven.StandingStopped && !m.wasReleased(s, vm, view):", new: "case false:", tests: "internal/recovery",
 		},
