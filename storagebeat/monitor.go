@@ -81,6 +81,7 @@ type Monitor struct {
 	store    StoreID // zero until the first read
 	own      Own
 	lastRead time.Time
+	readTook time.Duration
 
 	mu      sync.Mutex // guards what Snapshot reads; never held over a call of the device
 	tracker *Tracker
@@ -130,11 +131,12 @@ func (m *Monitor) Run(ctx context.Context) error {
 	ticker := time.NewTicker(m.cfg.Interval)
 	defer ticker.Stop()
 	for ctx.Err() == nil {
+		due := time.Now().Add(m.cfg.Interval)
 		m.beat(work)
 		if !m.cfg.WriteOnly && ctx.Err() == nil {
 			m.read(work)
 		}
-		m.wait(ctx, work, ticker.C)
+		m.wait(ctx, work, ticker.C, due)
 	}
 	if b := m.content(); b.Left != haven.LeaveNone && !m.store.IsZero() {
 		m.write(work, b)
@@ -143,7 +145,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 }
 
 // wait waits for the next beat, and reads in between when it is nudged.
-func (m *Monitor) wait(ctx, work context.Context, tick <-chan time.Time) {
+func (m *Monitor) wait(ctx, work context.Context, tick <-chan time.Time, due time.Time) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -153,7 +155,7 @@ func (m *Monitor) wait(ctx, work context.Context, tick <-chan time.Time) {
 		case <-m.early:
 			return
 		case apart := <-m.nudge:
-			if !m.cfg.WriteOnly && time.Since(m.lastRead) >= apart {
+			if !m.cfg.WriteOnly && time.Since(m.lastRead) >= apart && m.readTook < time.Until(due) {
 				m.read(work)
 			}
 		}
@@ -162,7 +164,7 @@ func (m *Monitor) wait(ctx, work context.Context, tick <-chan time.Time) {
 
 // ReadNow asks for a read before the next one is due, when a suspicion makes a part
 // of an interval matter. It never blocks, and does nothing when the read would
-// begin less than apart after the last one.
+// begin less than apart after the last one, or would keep the next beat back.
 func (m *Monitor) ReadNow(apart time.Duration) {
 	select {
 	case m.nudge <- apart:
@@ -301,7 +303,7 @@ func (m *Monitor) read(ctx context.Context) {
 	case errors.Is(err, ErrForeign) || errors.Is(err, ErrNoIdentity):
 		m.store = StoreID{}
 	}
-	m.lastRead = start
+	m.lastRead, m.readTook = start, end.Sub(start)
 	m.mu.Lock()
 	was := m.tracker.err
 	if err == nil {

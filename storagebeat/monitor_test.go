@@ -574,3 +574,47 @@ func TestReadBeforeSuspensionIsOld(t *testing.T) {
 		}
 	})
 }
+
+// slowDevice takes its time for a read, and notes when it is written.
+type slowDevice struct {
+	takes  time.Duration
+	writes []time.Time
+}
+
+func (d *slowDevice) ReadAll(context.Context) (Contents, error) {
+	time.Sleep(d.takes)
+	return Contents{Identity: Identity{ID: testStore(1), Cluster: "c"}}, nil
+}
+
+func (d *slowDevice) Write(context.Context, RawBeat) error {
+	d.writes = append(d.writes, time.Now())
+	return nil
+}
+
+// TestReadNowKeepsNoBeatBack guards P4: on a slow store, who asks for more reads does not make
+// its own beat look stale.
+func TestReadNowKeepsNoBeatBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dev := &slowDevice{takes: 800 * time.Millisecond}
+		m, err := NewMonitor(MonitorConfig{
+			Store: "s", Cluster: "c", Self: "a", Writer: WriterAgent, Interval: time.Second, StaleAfter: 4 * time.Second, Timeout: 2 * time.Second,
+		}, dev, func() Beat { return Beat{} }, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var running sync.WaitGroup
+		running.Go(func() { _ = m.Run(ctx) })
+		for ctx.Err() == nil {
+			m.ReadNow(time.Second / 4)
+			time.Sleep(50 * time.Millisecond)
+		}
+		running.Wait()
+		for i := 1; i < len(dev.writes); i++ {
+			if gap := dev.writes[i].Sub(dev.writes[i-1]); gap > time.Second {
+				t.Fatalf("beat %d came %s after the one before", i, gap)
+			}
+		}
+	})
+}
