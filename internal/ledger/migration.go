@@ -199,7 +199,7 @@ func (c EndMigration) apply(s *State, _ Position) error {
 		return reject("migration %d of VM %s is over: %s", c.N, c.VM, vm.Migration.Result)
 	case c.Result != MoveFailed && c.Result != MoveCancelled && c.Result != MoveLost:
 		return reject("%q is not how a migration ends with this command", c.Result)
-	case vm.Phase != PhaseOwned && !vm.Passenger:
+	case vm.Phase != PhaseOwned && !s.NeverOrdered(vm):
 		return reject("VM %s is %s: its migration ends with who gets it", c.VM, vm.Phase)
 	}
 	if err := s.notAtTarget(vm, c.Absent); err != nil {

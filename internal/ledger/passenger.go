@@ -9,6 +9,12 @@ const passengerLevel = 2
 // left out of a command, and the VM be protected.
 func (s *State) TakesPassengers() bool { return s.Level >= passengerLevel }
 
+// NeverOrdered says whether no order will end the migration of a VM that has lost its owner, so
+// that the target's word may. Versions without passengers refuse that.
+func (s *State) NeverOrdered(vm *VM) bool {
+	return vm.Phase == PhaseFreed && s.TakesPassengers() && (vm.Passenger || s.OptedOut(vm.ID))
+}
+
 // CountProtected counts the VMs of the ledger that are no passengers.
 func (s *State) CountProtected() (n int) {
 	for _, vm := range s.VMs {

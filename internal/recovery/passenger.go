@@ -101,13 +101,18 @@ func (m *Machine) lingersFor(s *ledger.State, vm *ledger.VM) string {
 // seek finds out what became of a passenger that lost its owner. No order will end its
 // migration, so the target's word does.
 func (m *Machine) seek(s *ledger.State, vm *ledger.VM) {
-	mig := vm.Moving()
-	if mig == nil {
+	if vm.Moving() == nil {
 		m.followHand(s, vm)
 	} else if !m.landed(s, vm) {
-		to := m.sayAt(s, vm.ID, mig.To, mig.ToBoot, m.seen[vm.ID].at)
-		m.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: m.now, Detail: "its host died; it is not protected, and nobody starts it"})
+		m.lostWithSource(s, vm)
 	}
+}
+
+// lostWithSource ends the migration of a VM that nobody starts, and that its target has not.
+func (m *Machine) lostWithSource(s *ledger.State, vm *ledger.VM) {
+	mig := vm.Moving()
+	to := m.sayAt(s, vm.ID, mig.To, mig.ToBoot, m.seen[vm.ID].at)
+	m.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: m.now, Detail: "its host died; it is not protected, and nobody starts it"})
 }
 
 // neverArrived says whether what a host has of a passenger is left of a migration whose source

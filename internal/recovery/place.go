@@ -225,6 +225,9 @@ func (m *Machine) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) ([]
 		return nil, false
 	}
 	switch {
+	case vm.Moving() != nil && s.NeverOrdered(vm):
+		m.lostWithSource(s, vm)
+		return nil, false
 	case len(said.silent) > 0 && m.now.Sub(at.due) > 2*m.cfg.AbsenceAge:
 		// A host that goes silent for a moment is not worth a hold.
 		m.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf("no word that it is not there from %v", said.silent) + m.whyUnknown(s, vm.ID, said.silent) + m.ifShut(said.silent)})
