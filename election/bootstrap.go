@@ -179,6 +179,9 @@ func oddFloor(n int) int { return n - (n+1)%2 }
 func refusals(v BootstrapView) string {
 	var s strings.Builder
 	for _, host := range sortedKeys(v.Replies) {
+		if s.Len() > 1000 { // Enough for a line of the log.
+			return s.String() + "; …"
+		}
 		if r := v.Replies[host]; !r.Granted && r.Reason != "" {
 			fmt.Fprintf(&s, "; %s: %s", host, r.Reason)
 		}

@@ -40,6 +40,11 @@ type MonitorConfig struct {
 	// its snapshots only what tells about writes means anything.
 	WriteOnly bool
 
+	// Focus is asked before each read for the hosts whose records are wanted beside this host's;
+	// nil, as function or result, is for all. Of the others nothing is known then. A device that
+	// cannot read a part reads all. failed tells of the read before. It must not block.
+	Focus func(failed bool) []haven.HostID
+
 	// Wrote is told of each beat that was written, before the next content is asked
 	// for; nil for nobody. It must not block.
 	Wrote func(Beat)
@@ -78,14 +83,14 @@ type Monitor struct {
 	early   chan struct{}
 
 	// Those below belong to Run.
-	store    StoreID // zero until the first read
-	own      Own
-	lastRead time.Time
-	readTook time.Duration
+	store      StoreID // zero until the first read
+	own        Own
+	lastRead   time.Time
+	readTook   time.Duration
+	readFailed bool
 
 	mu      sync.Mutex // guards what Snapshot reads; never held over a call of the device
 	tracker *Tracker
-	focus   []haven.HostID
 	io      ioState
 	mail    Mailbox
 	readAt  time.Duration // the start of the last good read, by Boottime
@@ -107,12 +112,8 @@ func NewMonitor(cfg MonitorConfig, dev Device, content func() Beat, log *slog.Lo
 	if err := cfg.check(); err != nil {
 		return nil, fmt.Errorf("store %s: %w", cfg.Store, err)
 	}
-	var focus []haven.HostID
-	if cfg.WriteOnly {
-		focus = []haven.HostID{cfg.Self} // It reads only to learn which store this is.
-	}
 	return &Monitor{
-		focus: focus, cfg: cfg, dev: dev, content: content, log: log.With("store", cfg.Store),
+		cfg: cfg, dev: dev, content: content, log: log.With("store", cfg.Store),
 		nudge: make(chan time.Duration, 1), early: make(chan struct{}, 1), mail: Mailbox{Store: cfg.Store},
 		own: Own{Boot: cfg.Boot, State: cfg.State, Incarnation: cfg.Incarnation},
 		tracker: NewTracker(TrackerConfig{
@@ -179,16 +180,19 @@ func (m *Monitor) SetHosts(hosts []haven.HostID) {
 	m.tracker.SetHosts(hosts)
 }
 
-// Focus has only the records of some hosts read from now on, this host's included;
-// nil is for all. Of the others nothing is known then. A device that cannot read a
-// part goes on to read all.
-func (m *Monitor) Focus(hosts []haven.HostID) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.focus = hosts
-	if hosts != nil && !slices.Contains(hosts, m.cfg.Self) {
-		m.focus = append(slices.Clone(hosts), m.cfg.Self)
+// focus returns the hosts whose records are to be read now; nil for all.
+func (m *Monitor) focus() []haven.HostID {
+	switch {
+	case m.cfg.WriteOnly:
+		return []haven.HostID{m.cfg.Self} // It reads only to learn which store this is.
+	case m.cfg.Focus == nil:
+		return nil
 	}
+	hosts := m.cfg.Focus(m.readFailed)
+	if hosts != nil && !slices.Contains(hosts, m.cfg.Self) {
+		return append(slices.Clone(hosts), m.cfg.Self)
+	}
+	return hosts
 }
 
 // Snapshot returns what is known now. It never blocks on the store.
@@ -272,9 +276,7 @@ func (m *Monitor) read(ctx context.Context) {
 	if m.cfg.Boottime != nil {
 		begun = m.cfg.Boottime()
 	}
-	m.mu.Lock()
-	hosts := m.focus
-	m.mu.Unlock()
+	hosts := m.focus()
 	some, able := m.dev.(HostReader)
 	if !able {
 		hosts = nil
@@ -303,7 +305,7 @@ func (m *Monitor) read(ctx context.Context) {
 	case errors.Is(err, ErrForeign) || errors.Is(err, ErrNoIdentity):
 		m.store = StoreID{}
 	}
-	m.lastRead, m.readTook = start, end.Sub(start)
+	m.lastRead, m.readTook, m.readFailed = start, end.Sub(start), err != nil
 	m.mu.Lock()
 	was := m.tracker.err
 	if err == nil {

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"net/http"
 	"path"
+	"sync"
 	"time"
 )
 
@@ -30,18 +31,21 @@ type file struct {
 // Handler serves the page at / and its files at /web/NAME. Whatever else it is
 // asked for is not found; there are no directories to list.
 func Handler() http.Handler {
-	files := map[string]file{}
-	for _, f := range load() {
-		files["/web/"+f.name] = f
-	}
-	files["/"] = files["/web/index.html"]
+	files := sync.OnceValue(func() map[string]file { // Most agents are never asked for them.
+		all := map[string]file{}
+		for _, f := range load() {
+			all["/web/"+f.name] = f
+		}
+		all["/"] = all["/web/index.html"]
+		return all
+	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", policy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
-		f, ok := files[r.URL.Path]
+		f, ok := files()[r.URL.Path]
 		switch {
 		case !ok:
 			http.NotFound(w, r)

@@ -63,6 +63,9 @@ type founders struct{ a *Agent }
 
 func (f founders) RequestPromise(ctx context.Context, host haven.HostID, req election.PromiseRequest) (election.PromiseReply, error) {
 	var reply election.PromiseReply
+	if err := f.a.searched(); err != nil {
+		return reply, err
+	}
 	err := f.a.client.Post(ctx, host, client.PathPromise, req, &reply)
 	return reply, err
 }

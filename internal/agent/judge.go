@@ -54,7 +54,6 @@ func (j *judged) host(id haven.HostID) (detector.Judgement, bool) {
 func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 	a.expectBeats()
 	aside := a.aside()
-	a.focusBeats(aside)
 	index := a.ledgerIndex()
 	snaps := a.snapshots()
 	in := a.detectorInput(now, snaps)

@@ -19,10 +19,10 @@ const (
 	// judgePerHost, for each host, is the least time from one turn to the next. A turn looks at
 	// all of them, and the answers of a thousand hosts are not worth a thousand turns.
 	judgePerHost = 100 * time.Microsecond
-	// judgeAside is the pace of agents that cannot be the next master, and focusAside how
+	// judgeAside is the pace of agents that cannot be the next master, and lookAside how
 	// often they look whether they still are none; see aside.
 	judgeAside = 10 * time.Second
-	focusAside = time.Second
+	lookAside  = time.Second
 )
 
 // judgeLoop judges all hosts, again and again. It waits for nobody: an agent
@@ -90,15 +90,11 @@ func (a *Agent) rests(now time.Time) bool {
 	if !last.aside {
 		return !a.roused && now.Sub(last.at) < judgeCalm && a.calm(now, last)
 	}
-	if now.Sub(a.looked) < focusAside {
+	if now.Sub(a.looked) < lookAside {
 		return true
 	}
 	a.looked = now
-	if !a.aside() {
-		return false
-	}
-	a.focusBeats(true)
-	return now.Sub(last.at) < judgeAside
+	return a.aside() && now.Sub(last.at) < judgeAside
 }
 
 // calm says whether nothing waits for this agent's next judgement: the master found all

@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"errors"
 	"slices"
+	"sync/atomic"
 
 	"github.com/haven-ha/haven"
 )
@@ -31,26 +33,64 @@ func (a *Agent) aside() bool {
 	return known || a.large()
 }
 
-// focusBeats has an agent that judges for nobody read only what it needs.
-func (a *Agent) focusBeats(aside bool) {
-	var hosts []haven.HostID
-	if aside {
-		hosts = a.worthReading()
+// search gives a host its turns to read all of one store for signs of a ledger. Hosts that boot
+// together do that manyReaders at a time.
+type search struct {
+	wait, period int  // in reads
+	begun        bool // the read before was one of all
+	tried        atomic.Bool
+}
+
+// newSearch is that of the host at a place among so many.
+func newSearch(place, hosts int) *search {
+	return &search{wait: place / manyReaders, period: hosts / manyReaders}
+}
+
+// due says whether the next read is one of all. A turn lasts until one has not failed.
+func (s *search) due(failed bool) bool {
+	if s.begun {
+		s.tried.Store(true)
+		if !failed {
+			s.wait = s.period
+		}
 	}
-	for _, m := range a.monitors {
-		m.Focus(hosts)
+	s.begun = s.wait == 0
+	s.wait = max(0, s.wait-1)
+	return s.begun
+}
+
+// searched returns an error while this host has to keep out of the founding of a cluster,
+// because a beat that it has not read yet may tell of a ledger.
+func (a *Agent) searched() error {
+	waits := a.large() && slices.ContainsFunc(a.searches, func(s *search) bool { return !s.tried.Load() })
+	if waits && !a.election.HasLedger() && a.ledgerSeen() == "" {
+		return errors.New("it has not searched the stores for a ledger yet")
+	}
+	return nil
+}
+
+// newFocus has an agent that judges for nobody read only what it needs of one more store.
+func (a *Agent) newFocus() func(failed bool) []haven.HostID {
+	place, _ := slices.BinarySearch(a.hypervisors(), a.d.Host)
+	s := newSearch(place, len(a.hypervisors()))
+	a.searches = append(a.searches, s)
+	return func(failed bool) []haven.HostID {
+		if !a.aside() {
+			return nil
+		}
+		return a.worthReading(s, failed)
 	}
 }
 
 // worthReading are the hosts that vote, the next few by name, and those that the master
 // wants to hear of; nil for all. So somebody without a vote knows each host's beats, too.
-func (a *Agent) worthReading() []haven.HostID {
+func (a *Agent) worthReading(s *search, failed bool) []haven.HostID {
 	hosts := a.cluster.Voters()
 	if _, known := a.master(); !known {
 		var leaderless bool
 		// Before a cluster is founded, any beat may tell of a ledger. And an isolated host has
 		// to count how many of the others still have a master, unless it sees that there is none.
-		if hosts, leaderless = a.ledgerKeepers(); len(hosts) == 0 || !leaderless && a.saysIsolated() {
+		if hosts, leaderless = a.ledgerKeepers(); len(hosts) == 0 && s.due(failed) || !leaderless && a.saysIsolated() {
 			return nil
 		}
 	}

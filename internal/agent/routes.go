@@ -99,6 +99,9 @@ func (a *Agent) peerRoutes() []api.Route {
 			return a.LeavePill(ctx, from, *q)
 		})),
 		host("POST "+client.PathPromise, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *election.PromiseRequest) (election.PromiseReply, error) {
+			if err := a.searched(); err != nil {
+				return election.PromiseReply{Reason: err.Error()}, nil
+			}
 			return a.election.Promises().Request(ctx, from, a.cfg.HostIDs(), *q)
 		})),
 		host("POST "+client.PathWithdrawn, client.MaxSmallBytes, taking(func(_ context.Context, _ haven.HostID, p *election.Promise) (bool, error) {
