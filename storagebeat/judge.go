@@ -65,7 +65,7 @@ func (t *Tracker) view(now time.Time, blind string, k key, v *View) {
 		}
 		return
 	}
-	v.Seen, v.Beat = tr.seen, tr.beat
+	v.Seen, v.Beat, v.Undated = tr.seen, tr.beat, tr.undated
 	if tr.seen {
 		v.Age = now.Sub(tr.start)
 	}

@@ -43,6 +43,10 @@ type View struct {
 	// that a writer would have moved it. Moving is Unknown then, because nothing tells here
 	// whether anybody is to write it: a reader may have begun after its writer died.
 	Still bool `json:"still,omitempty"`
+	// Undated says that Beat may have been stale when it was first read: no read showed the
+	// record in the stale time before. It may as well have been new, so Moving and Age take it
+	// for that (P5); but it does not show that its writer lives.
+	Undated bool `json:"undated,omitempty"`
 	// Why explains Moving to people.
 	Why string `json:"why"`
 	// Age is the time since the start of the read that last saw a new

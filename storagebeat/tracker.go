@@ -68,6 +68,8 @@ type track struct {
 	beat    Beat
 	moved   bool      // its sequence was seen to change in this life
 	start   time.Time // of the read that last saw a new sequence, or the first record of a life
+	shown   time.Time // start of the last read that showed beat
+	undated bool      // see View.Undated
 	quiet   time.Time // from when on silence counts
 	problem error     // why the last good reading showed no valid record; nil when it did
 	past    []life    // lives that ended
@@ -230,7 +232,10 @@ func (t *Tracker) take(r Reading) map[key]bool {
 			continue
 		}
 		if tr.take(b, r.Start) {
-			changed[k] = true
+			changed[k], tr.undated = true, tr.shown.IsZero() || r.Start.Sub(tr.shown) > t.cfg.StaleAfter
+		}
+		if tr.problem == nil {
+			tr.shown = r.Start
 		}
 	}
 	for k, tr := range t.tracks {

@@ -446,3 +446,35 @@ func TestTrackerNamelessRecordMayBeAnybodys(t *testing.T) {
 		t.Errorf("nothing there again: %+v", v)
 	}
 }
+
+// TestUndated guards P5: what changed while the reader did not see it counts as new, and is
+// marked as of any age until the next change.
+func TestUndated(t *testing.T) {
+	for name, blind := range map[string]func(*shelf){
+		"reads fail":   func(s *shelf) { s.fail(10 * time.Second) },
+		"none is made": func(s *shelf) { s.now = s.now.Add(10 * time.Second) },
+		"it is torn": func(s *shelf) {
+			s.raw[key{"b", WriterAgent}] = RawBeat{Host: "b", Writer: WriterAgent, Data: []byte("torn")}
+			s.rounds(10, "a", "c")
+			clear(s.raw)
+		},
+	} {
+		s := newShelf(t)
+		want := func(when string, moving haven.Tri, undated bool) {
+			if v := s.of("b"); v.Moving != moving || v.Undated != undated {
+				t.Errorf("%s, %s: moving %s, undated %t", name, when, v.Moving, v.Undated)
+			}
+		}
+		s.round("a", "b", "c")
+		want("at first", haven.Unknown, true)
+		s.round("a", "b", "c")
+		want("before", haven.Yes, false)
+		s.write("b")
+		blind(s)
+		s.rounds(3, "a", "c")
+		want("afterwards", haven.Yes, true)
+		s.rounds(5, "a", "c")
+		s.round("a", "b", "c")
+		want("at the next beat", haven.Yes, false)
+	}
+}
