@@ -92,6 +92,7 @@ func addOtherBoots(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat
 
 // departures are those in the last beats of one boot of a host. A record that stopped well
 // before the others, with its writer or its store, may name a VM that has come back since.
+// One that was only read late does not show that (P1).
 func (l *beatLists) departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.Departed) {
 	var last time.Time
 	for i := range snaps {
@@ -101,7 +102,7 @@ func (l *beatLists) departures(now time.Time, snaps []storagebeat.Snapshot, host
 				continue
 			}
 			read := now.Add(-v.Age)
-			if read.After(last) && v.Beat.Complete {
+			if read.After(last) && v.Beat.Complete && !v.Undated {
 				last = read
 			}
 			if v.Beat.Departed != (haven.Departures{}) {

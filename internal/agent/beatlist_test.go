@@ -119,3 +119,21 @@ func TestFarewell(t *testing.T) {
 		t.Errorf("it is up again: %+v", b)
 	}
 }
+
+// TestDepartureOutlastsLateRead guards P1: an old record on a store that comes back is read last,
+// and was not written last. Only one that is known to be newer outdates a departure.
+func TestDepartureOutlastsLateRead(t *testing.T) {
+	on := func(store string, v storagebeat.View) storagebeat.Snapshot {
+		v.Seen, v.Beat.Boot, v.Beat.Complete = true, "b", true
+		return storagebeat.Snapshot{Store: store, Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: v}}}
+	}
+	for _, undated := range []bool{true, false} {
+		got := newBeatLists(2*time.Second).departures(time.Now(), []storagebeat.Snapshot{
+			on("nfs", storagebeat.View{Age: 20 * time.Second, Beat: storagebeat.Beat{Departed: haven.Departures{1}}}),
+			on("san", storagebeat.View{Undated: undated}),
+		}, "kvm-02", "b")
+		if kept := len(got) == 1; kept != undated {
+			t.Errorf("the other record is undated: %t; the departure counts: %t", undated, kept)
+		}
+	}
+}
