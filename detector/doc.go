@@ -48,6 +48,8 @@
 //	network alive, beat stale                  storage-lost
 //	not silent for long enough                 as before, or unknown
 //	network silent, not yet dead               suspect
+//	dead, beat changed, nobody knows when      unknown, or still unreachable; in all
+//	                                           other rules it is a beat that moves
 //	dead, beat moves and says isolated         isolated
 //	dead, beat moves                           partitioned
 //	dead, beat unknown                         unknown, perhaps hold storage-outage

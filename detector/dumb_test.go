@@ -701,6 +701,14 @@ func (d *dumb) verdict(k int, h *Host, s situation) haven.Verdict {
 	case d.silence(k, h.ID, "net") < c.Silence, d.asked(k, h, haven.EvidenceProbeAgent, window) != haven.No:
 		return haven.VerdictSuspect
 	case s.agent == haven.Yes:
+		dated := slices.ContainsFunc(h.Beats, func(b Beat) bool {
+			return b.Writer == WriterAgent && b.Moving == haven.Yes && !b.Absent && b.Left == "" && d.fresh(k, b.ReadAt) && !b.Undated
+		})
+		if !dated && s.wrote {
+			return haven.VerdictUnreachable
+		} else if !dated {
+			return haven.VerdictUnknown
+		}
 		newest, isolated := time.Duration(-1<<62), haven.Unknown
 		for _, b := range h.Beats {
 			if b.Writer == WriterAgent && b.Moving == haven.Yes && !b.Absent && b.ChangedAt > newest {

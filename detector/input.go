@@ -209,6 +209,9 @@ type Beat struct {
 	// the last time. If it never did, ChangedAt is when it first read the slot.
 	Changed   bool          `json:"changed,omitzero"`
 	ChangedAt time.Duration `json:"changed_at,omitzero"`
+	// Undated says that the change may be much older than ChangedAt: the reader had
+	// not seen the slot for longer than a beat may take.
+	Undated bool `json:"undated,omitzero"`
 	// The rest is what the record says.
 	Boot       haven.BootID      `json:"boot,omitzero"`
 	Interval   time.Duration     `json:"interval,omitzero"`

@@ -75,6 +75,9 @@ type Judgement struct {
 	Rounds         int           `json:"rounds,omitzero"`          // rounds in a row that found every path dead
 	RoundsNeeded   int           `json:"rounds_needed,omitzero"`
 
+	// MayBeat says that the host would be partitioned or isolated if the change of its
+	// beat could be dated. What these verdicts hold back is to be held back (P5).
+	MayBeat bool `json:"may_beat,omitzero"`
 	// Hold holds this host's verdict, or the power command it asks for, back.
 	Hold Hold `json:"hold,omitzero"`
 	// Left is why the agent left on purpose, as long as it is gone.

@@ -300,6 +300,17 @@ func (s *sight) beat(w Writer) haven.Tri {
 	return haven.No
 }
 
+// beatDated says whether anybody who sees the agent's beat move knows that it did so lately.
+func (s *sight) beatDated() bool {
+	for i := range s.h.Beats {
+		b := &s.h.Beats[i]
+		if b.Writer == WriterAgent && !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.Left == haven.LeaveNone && !b.Undated {
+			return true
+		}
+	}
+	return false
+}
+
 // A stillness is how well it must be known that a beat stands still.
 type stillness int
 

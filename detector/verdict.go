@@ -133,6 +133,8 @@ func (s *sight) unitWords() string {
 func (s *sight) concludeSilent(j *Judgement) {
 	helper, st := s.helperState(), s.st
 	switch {
+	case s.agentBeat == haven.Yes && !s.beatDated():
+		s.concludeUndated(j)
 	case s.agentBeat == haven.Yes:
 		s.flags()
 		if s.isolated == haven.Yes {
@@ -167,6 +169,16 @@ func (s *sight) concludeSilent(j *Judgement) {
 		j.Missing = append(j.Missing, "idle disks")
 	default:
 		s.concludeRounds(j)
+	}
+}
+
+// concludeUndated judges a host with a dead network whose beat may move, or may have
+// stopped long ago.
+func (s *sight) concludeUndated(j *Judgement) {
+	j.Verdict, j.Why = haven.VerdictUnknown, "no network to it; its beat changed at some time while a reader could not read it"
+	j.MayBeat, j.Missing = true, append(j.Missing, "its next beat, or its beat's stillness for that reader")
+	if s.wrote() {
+		j.Verdict, j.Why = haven.VerdictUnreachable, j.Why+"; its VMs' disks changed, and are not known to be idle now"
 	}
 }
 

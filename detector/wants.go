@@ -15,15 +15,18 @@ func (s *sight) want(j *Judgement) {
 		st.probed, st.read, st.alone = moment{}, moment{}, false
 		return
 	}
-	every := s.cfg.Round
+	every, slowly := s.cfg.Round, j.MayBeat
 	switch j.Verdict {
 	case haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictAgentDown,
 		haven.VerdictUnreachable, haven.VerdictStopped, haven.VerdictShutdown:
+		slowly = true
+	case haven.VerdictUnknown, haven.VerdictHealthy, haven.VerdictSuspect,
+		haven.VerdictStorageLost, haven.VerdictFailed, haven.VerdictDead:
+	}
+	if slowly {
 		// Nothing waits for a round there, but the answers that such a verdict
 		// rests on must not grow stale between two looks.
 		every = max(s.cfg.Round, min(s.cfg.Silence/4, s.cfg.ProbeFresh*3/4))
-	case haven.VerdictUnknown, haven.VerdictHealthy, haven.VerdictSuspect,
-		haven.VerdictStorageLost, haven.VerdictFailed, haven.VerdictDead:
 	}
 	// A proof needs probes that began after the first off: ask at once.
 	after := s.off.count > 0 && s.off.first != st.offAt

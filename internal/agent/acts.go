@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -156,9 +157,8 @@ func (a *Agent) takesWord(id haven.HostID, q client.Act) error {
 // not enough: it is unknown, too, when this master does not trust itself.
 func (a *Agent) mayCallDead(id haven.HostID) error {
 	if j, judgedBefore := a.judgement.Load().host(id); judgedBefore {
-		switch j.Verdict {
-		case haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect:
-		default:
+		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
+		if j.MayBeat || !slices.Contains(silent, j.Verdict) {
 			return refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
 		}
 	}

@@ -305,7 +305,7 @@ func standsStill(moving haven.Tri, still bool) haven.Tri {
 func (a *Agent) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *storagebeat.View, at time.Duration) detector.Beat {
 	b := detector.Beat{
 		Store: s.Store, Writer: w, Reader: a.d.Host, Absent: v.Missing, Moving: standsStill(v.Moving, a.mayJudge(v.Still)),
-		ReadAt: ago(at, s.Health.ReadAge), Changed: v.Moving != haven.Unknown, ChangedAt: ago(at, v.Age), Left: v.Left,
+		ReadAt: ago(at, s.Health.ReadAge), Changed: v.Moving != haven.Unknown, ChangedAt: ago(at, v.Age), Undated: v.Undated, Left: v.Left,
 	}
 	if v.Seen {
 		b.Boot, b.Interval = v.Beat.Boot, v.Beat.Interval
@@ -371,7 +371,7 @@ func neighbourBeat(reader haven.HostID, b client.BeatView, arrived time.Duration
 	}
 	return detector.Beat{
 		Store: b.Store, Writer: w, Reader: reader, Absent: b.Absent, Moving: standsStill(b.Moving, b.Still),
-		ReadAt: ago(arrived, b.ReadAge.Duration()), Changed: b.Moving != haven.Unknown, ChangedAt: ago(arrived, b.ChangedAge.Duration()),
+		ReadAt: ago(arrived, b.ReadAge.Duration()), Changed: b.Moving != haven.Unknown, ChangedAt: ago(arrived, b.ChangedAge.Duration()), Undated: b.Undated,
 		Boot: b.Boot, Interval: b.Interval.Duration(), Isolated: b.Isolated, SeesOthers: b.SeesOthers, Left: b.Left,
 	}
 }

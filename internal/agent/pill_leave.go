@@ -335,7 +335,9 @@ func (j *judged) againstPill(act recovery.Fence) string {
 		}
 		return ""
 	case haven.VerdictDead, haven.VerdictSuspect, haven.VerdictUnknown:
-		return ""
+		if !h.MayBeat {
+			return ""
+		}
 	case haven.VerdictHealthy, haven.VerdictStorageLost, haven.VerdictStopped, haven.VerdictShutdown, haven.VerdictIsolated,
 		haven.VerdictPartitioned, haven.VerdictAgentDown, haven.VerdictUnreachable:
 	}

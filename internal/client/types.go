@@ -147,7 +147,8 @@ type BeatView struct {
 	Helper     bool              `json:"helper,omitempty"` // written by the helper
 	Absent     bool              `json:"absent,omitempty"`
 	Moving     haven.Tri         `json:"moving"`
-	Still      bool              `json:"still,omitempty"` // see storagebeat.View
+	Still      bool              `json:"still,omitempty"`   // see storagebeat.View
+	Undated    bool              `json:"undated,omitempty"` // likewise
 	ReadAge    Millis            `json:"read_age_ms"`
 	ChangedAge Millis            `json:"changed_age_ms"`
 	Boot       haven.BootID      `json:"boot,omitempty"`
