@@ -180,15 +180,16 @@ scale: ## what clusters of SIZES=25,100 hosts with 20 VMs each cost, and a ledge
 	@sed -n 's/^ *scale_test.go:[0-9]*: //p' scale.out; rm -f scale.out
 	@CGO_ENABLED=0 $(GO) test -run '^$$' -bench '^BenchmarkLarge$$' -benchtime 10x -timeout 30m ./internal/recovery
 
-SOCKETS ?= 10,30
+SOCKETS ?= 25,100
+SLOW    ?= 1
 
+# The files are in memory: one disk is not a thousand.
 .PHONY: sockets
-sockets: ## clusters of SOCKETS=10,30 hosts on real sockets, all on this machine
-	@CGO_ENABLED=0 $(GO) test -count=1 -run '^TestManyHosts$$' -v -timeout 60m ./internal/minicluster -args -sockets $(SOCKETS) >sockets.out 2>&1 \
-		|| { cat sockets.out; exit 1; }
-	@echo '| hosts | of a core, each | MiB, each | founded after, s | 20 VMs run after, s | lost master found after, s | all hosts started: healthy after, s |'
-	@echo '|---|---|---|---|---|---|---|'
-	@sed -n 's/^ *many_test.go:[0-9]*: //p' sockets.out; rm -f sockets.out
+sockets: ## clusters of SOCKETS=25,100 hosts on real sockets, all on this machine, with a clock that is SLOW=1 times slower
+	@test/cost/slowclock.sh "$$($(GO) env GOROOT)" $(CURDIR)/build/slowclock
+	@CGO_ENABLED=0 $(GO) test -c -o build/sockets.test -overlay build/slowclock/overlay.json -ldflags '-X runtime.slowdown=$(SLOW)' ./internal/minicluster
+	@echo '| hosts | of a core, each | MiB, each | the master, of a core | founded after, s | five found dead after, s | their 100 VMs run after, s | lost master found after, s | all hosts started: healthy after, s | all VMs run after, s |'
+	@PATH="$(dir $(GO)):$$PATH" TMPDIR=/dev/shm build/sockets.test -test.run '^TestManyHosts$$' -test.v -test.timeout 60m -sockets $(SOCKETS)
 
 MINUTES ?= 20
 

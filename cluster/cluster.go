@@ -253,6 +253,22 @@ func (c *Cluster) Voters() []haven.HostID {
 	return c.table.voters()
 }
 
+// KnowsLedger returns another configured host, alive or not, whose last word was that it knows a
+// ledger; empty when there is none.
+func (c *Cluster) KnowsLedger() haven.HostID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t := c.table
+	for _, hosts := range [][]haven.HostID{t.council, t.sorted()} { // As a rule the first few tell.
+		for _, id := range hosts {
+			if e := t.members[id]; e.meta.Ledger && id != t.self && t.stranger(id, e) == StrangerNone {
+				return id
+			}
+		}
+	}
+	return ""
+}
+
 // Master returns the newest master that a live member knows of, or that proclaimed itself
 // lately; empty when there is none. What this agent itself told last is no hint.
 func (c *Cluster) Master() haven.HostID {

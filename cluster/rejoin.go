@@ -50,7 +50,7 @@ func (c *Cluster) joinMissing() time.Duration {
 		if _, busy := c.joining[id]; busy {
 			continue
 		}
-		addr, turn := c.table.peers[id], time.Duration(len(c.joining))*joinGap
+		addr, turn := c.table.peers[id], time.Duration(len(c.joining))*joinGap(len(c.table.peers))
 		c.joining[id] = struct{}{}
 		c.work.Go(func() {
 			if c.missingAfter(id, turn) {
@@ -62,8 +62,10 @@ func (c *Cluster) joinMissing() time.Duration {
 }
 
 // joinGap lies between the beginnings of two joins. An exchange tells of all members, so that
-// as a rule the first one makes the others needless.
-const joinGap = 25 * time.Millisecond
+// as a rule the first one makes the others needless; and it takes the longer the more they are.
+func joinGap(hosts int) time.Duration {
+	return max(25*time.Millisecond, time.Duration(hosts)*400*time.Microsecond)
+}
 
 // missingAfter waits, and ends the join of a host that was heard of meanwhile.
 func (c *Cluster) missingAfter(id haven.HostID, wait time.Duration) bool {

@@ -269,13 +269,18 @@ func (t *table) stranger(id haven.HostID, e *entry) Stranger {
 	return StrangerNone
 }
 
-// all returns every member, by host: all configured ones, and strangers.
-func (t *table) all(now time.Time) []Member {
+// sorted returns the names of all members, for reading only.
+func (t *table) sorted() []haven.HostID {
 	if t.names == nil {
 		t.names = slices.Sorted(maps.Keys(t.members))
 	}
-	out := make([]Member, len(t.names))
-	for i, id := range t.names {
+	return t.names
+}
+
+// all returns every member, by host: all configured ones, and strangers.
+func (t *table) all(now time.Time) []Member {
+	out := make([]Member, len(t.members))
+	for i, id := range t.sorted() {
 		out[i] = t.member(now, id)
 	}
 	return out

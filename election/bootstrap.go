@@ -138,13 +138,11 @@ func sortedKeys[V any](m map[haven.HostID]V) []haven.HostID {
 
 // liveMembers are the configured live hosts, sorted, this one included.
 func liveMembers(v BootstrapView, self haven.HostID) []haven.HostID {
-	live := []haven.HostID{self}
-	members := slices.Sorted(slices.Values(v.Members))
+	here := make(map[haven.HostID]bool, len(v.Live))
 	for _, h := range v.Live {
-		if _, member := slices.BinarySearch(members, h); member && h != self {
-			live = append(live, h)
-		}
+		here[h] = true
 	}
+	live := slices.DeleteFunc(slices.Clone(v.Members), func(h haven.HostID) bool { return h != self && !here[h] })
 	slices.Sort(live)
 	return slices.Compact(live)
 }
@@ -276,8 +274,11 @@ func (n *Node) ledgerSeen() string {
 func (n *Node) bootstrapStep(ctx context.Context, b Bootstrap, replies map[haven.HostID]PromiseReply) BootstrapPlan {
 	held, _ := n.promises.Held()
 	view := BootstrapView{
-		Self: n.id, Address: n.cfg.Address, Members: b.Members, Expect: b.Expect, Live: b.Live(),
+		Self: n.id, Address: n.cfg.Address, Members: b.Members, Expect: b.Expect,
 		HasLedger: n.HasLedger(), LedgerSeen: n.ledgerSeen(), Held: held, Replies: replies,
+	}
+	if view.LedgerSeen == "" { // Hosts that never vote come by here for ever.
+		view.Live = b.Live()
 	}
 	plan := PlanBootstrap(view)
 	ctx, cancel := context.WithTimeout(ctx, bootstrapTimeout)

@@ -45,6 +45,7 @@ type Agent struct {
 	metrics *metrics
 
 	ledger    *ledger.Store
+	packer    ledger.Packer
 	events    *events.Log
 	mux       *tlsmux.Mux
 	transport *http.Transport

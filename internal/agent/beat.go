@@ -40,15 +40,8 @@ func (a *Agent) beat() storagebeat.Beat {
 
 // ledgerSeen tells of signs that a ledger exists somewhere.
 func (a *Agent) ledgerSeen() string {
-	for _, id := range a.cluster.Voters() { // As a rule they tell, and they are few.
-		if m := a.cluster.Member(id); !m.Self && m.Meta.Ledger {
-			return fmt.Sprintf("host %s knows one", id)
-		}
-	}
-	for _, m := range a.cluster.Members() {
-		if !m.Self && m.Stranger == "" && m.Meta.Ledger {
-			return fmt.Sprintf("host %s knows one", m.Host)
-		}
+	if id := a.cluster.KnowsLedger(); id != "" {
+		return fmt.Sprintf("host %s knows one", id)
 	}
 	for _, s := range a.snapshots() {
 		for _, h := range s.Hosts {

@@ -53,7 +53,7 @@ func endingCertificate(host haven.HostID, end, now time.Time) string {
 
 // endingCertificates names the hosts whose certificates end soon, as their agents tell.
 func (a *Agent) endingCertificates(now time.Time) (all []string) {
-	for _, id := range a.cfg.HostIDs() {
+	for _, id := range a.hostIDs() {
 		end := time.Time{}
 		if rep := a.ev.reportOf(id); rep != nil {
 			end = rep.CertificateEnds

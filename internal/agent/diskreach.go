@@ -111,7 +111,7 @@ func (a *Agent) askReach(ctx context.Context, m *mastery) {
 func (a *Agent) wellHosts() []haven.HostID {
 	var all []haven.HostID
 	judged := a.judgement.Load()
-	for _, id := range a.cfg.Hypervisors() {
+	for _, id := range a.hypervisors() {
 		if j, ok := judged.host(id); ok && j.Verdict == haven.VerdictHealthy {
 			all = append(all, id)
 		}

@@ -36,7 +36,7 @@ func (a *Agent) keepVoters(ctx context.Context) {
 // places says where the configured hosts stand, for the choice of voters.
 func (a *Agent) places() map[haven.HostID]election.Place {
 	all := map[haven.HostID]election.Place{}
-	for _, id := range a.cfg.HostIDs() {
+	for _, id := range a.hostIDs() {
 		host, _ := a.cfg.Host(id)
 		all[id] = election.Place{Zone: host.Zone, Witness: host.Role == haven.RoleWitness}
 	}

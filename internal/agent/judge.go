@@ -56,7 +56,7 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 	aside := a.aside()
 	index := a.ledgerIndex()
 	snaps := a.snapshots()
-	in := a.detectorInput(now, snaps)
+	in := a.detectorInput(now, a.worthJudging(aside), snaps)
 	out := a.step(now, in)
 	a.lend(a.at(now), in)
 	j := &judged{at: now, aside: aside, index: index, out: out, hosts: make(map[haven.HostID]int, len(out.Hosts)), boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
@@ -152,7 +152,7 @@ func (a *Agent) at(t time.Time) time.Duration { return t.Sub(a.origin) }
 // ago turns an age that counts to now into the detector's time.
 func ago(now, age time.Duration) time.Duration { return now - age }
 
-func (a *Agent) detectorInput(now time.Time, snaps []storagebeat.Snapshot) detector.Input {
+func (a *Agent) detectorInput(now time.Time, hosts []haven.HostID, snaps []storagebeat.Snapshot) detector.Input {
 	at := a.at(now)
 	a.learnPower(now, snaps)
 	master := a.dueMaster()
@@ -161,8 +161,8 @@ func (a *Agent) detectorInput(now time.Time, snaps []storagebeat.Snapshot) detec
 	in.Self.ColdStart, in.Self.ColdStarted = a.coldStart()
 	in.Observers = append(in.Observers, a.observer(a.d.Host, a.observerView(snaps), at))
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		in.Hosts = make([]detector.Host, 0, len(a.hostIDs()))
-		for _, id := range a.hostIDs() {
+		in.Hosts = make([]detector.Host, 0, len(hosts))
+		for _, id := range hosts {
 			h := a.detectorHost(s, id, at, a.cluster.Member(id), snaps)
 			h.Report.Expected = id == a.d.Host || in.Self.Master || id == master
 			in.Hosts = append(in.Hosts, h)

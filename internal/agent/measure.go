@@ -263,7 +263,7 @@ func (a *Agent) measureHosts(m *obs.Metrics) {
 		if !a.isMaster() {
 			return
 		}
-		for _, id := range a.cfg.HostIDs() {
+		for _, id := range a.hostIDs() {
 			if rep := a.ev.reportOf(id); rep != nil {
 				emit(time.Since(rep.at).Seconds(), string(id))
 			}

@@ -143,7 +143,7 @@ func (a *Agent) performFetch(ctx context.Context, act recovery.Fetch, d *recover
 	}
 	d.Info, d.Boot, d.Facts = answer.Info, answer.Boot, answer.Facts
 	if d.Err = ledger.CheckFacts(answer.Facts); d.Err == nil {
-		d.Definition, d.Err = ledger.Pack(answer.XML)
+		d.Definition, d.Err = a.packer.Pack(answer.XML)
 	}
 }
 

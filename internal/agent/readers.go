@@ -33,6 +33,15 @@ func (a *Agent) aside() bool {
 	return known || a.large()
 }
 
+// worthJudging are all hosts, but for an agent aside in a large cluster: it reads few beats and
+// gets no reports. With a vote it begins on the others as an agent does that was just started.
+func (a *Agent) worthJudging(aside bool) []haven.HostID {
+	if aside && a.large() && !a.isMaster() {
+		return []haven.HostID{a.d.Host}
+	}
+	return a.hostIDs()
+}
+
 // search gives a host its turns to read all of one store for signs of a ledger. Hosts that boot
 // together do that manyReaders at a time.
 type search struct {

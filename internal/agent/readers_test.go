@@ -1,6 +1,9 @@
 package agent
 
-import "testing"
+import (
+	"slices"
+	"testing"
+)
 
 // TestWatches: a host in trouble is told of by enough others, also when its whole rack is
 // gone (P7), and by no more because the cluster is larger (P8).
@@ -20,5 +23,33 @@ func TestWatches(t *testing.T) {
 				t.Fatalf("host %d of %d has %d readers, %d of them in the other half", subject, hosts, all, far)
 			}
 		}
+	}
+}
+
+// TestSearch: each host has its turns to read all beats, few have theirs at once (P8), and
+// none says that it has searched before it did (P3).
+func TestSearch(t *testing.T) {
+	const hosts, reads = 1000, 2 * (1000/manyReaders + 1)
+	var together [reads]int
+	for place := range hosts {
+		s, turns := newSearch(place, hosts), 0
+		for n := range reads {
+			due := s.due(false)
+			if s.tried.Load() != (turns > 0) {
+				t.Fatalf("host %d has read all %d times, and says %v", place, turns, s.tried.Load())
+			}
+			if due {
+				turns, together[n] = turns+1, together[n]+1
+			}
+		}
+		if turns != 2 {
+			t.Fatalf("host %d has %d turns in %d reads", place, turns, reads)
+		}
+	}
+	if most := slices.Max(together[:]); most != manyReaders {
+		t.Errorf("%d hosts read all at once", most)
+	}
+	if s := newSearch(0, hosts); !s.due(false) || !s.due(true) || s.due(false) {
+		t.Error("a turn does not last until a read has not failed")
 	}
 }

@@ -259,7 +259,7 @@ func (a *Agent) backed(snaps []storagebeat.Snapshot) bool {
 			sees[b.Master][h.Host] = true
 		}
 	}
-	others := len(a.cfg.Hypervisors()) - 1
+	others := len(a.hypervisors()) - 1
 	return slices.ContainsFunc(slices.Collect(maps.Values(sees)), func(by map[haven.HostID]bool) bool { return 2*len(by) > others })
 }
 

@@ -38,7 +38,7 @@ func (a *Agent) recoveryConfig() recovery.Config {
 		MovesPerHost: min(a.cfg.Migration.PerHost, libvirt.MostMigrations), MovesTotal: a.cfg.Migration.Total, Failback: a.cfg.Migration.Failback,
 		OnShutdown: map[haven.HostID]recovery.ShutdownPolicy{}, ShutdownTimeout: a.cfg.Response.Shutdown.Timeout / 2,
 	}
-	for _, id := range a.cfg.HostIDs() {
+	for _, id := range a.hostIDs() {
 		h, _ := a.cfg.Host(id)
 		rc.Actions[id] = h.Fencing.Action
 		rc.Zones[id] = h.Zone

@@ -78,6 +78,9 @@ func (a *Agent) viewStatus() client.Status {
 				st.HostsUp++
 			}
 		}
+		if len(j.out.Hosts) < st.Hosts { // See worthJudging.
+			st.HostsUp = len(a.liveHosts())
+		}
 	}
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if d := s.Disarm; d != nil {
@@ -253,7 +256,7 @@ func (a *Agent) viewHosts() []client.Host {
 				owned[vm.Owner]++
 			}
 		}
-		for _, id := range a.cfg.HostIDs() {
+		for _, id := range a.hostIDs() {
 			conf, _ := a.cfg.Host(id)
 			distrust := ""
 			v := client.Host{Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown, VMs: owned[id]}
@@ -263,6 +266,8 @@ func (a *Agent) viewHosts() []client.Host {
 				if jh.Flapping {
 					v.Quarantine = cmp.Or(jh.Quarantine.Detail, haven.HoldFlapping)
 				}
+			} else if j != nil {
+				v.Explanation = "only hosts that vote judge it; ask one of them"
 			}
 			if h := s.Hosts[id]; h != nil {
 				v.Registered, v.Boot, v.Incident, distrust = true, h.Boot, h.Incident, h.Power.Doubted()

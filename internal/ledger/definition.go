@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"sync"
 )
 
 // Definition is a VM's raw domain XML, compressed. It is never parsed and
@@ -17,12 +18,24 @@ type Definition struct {
 }
 
 // Pack compresses a definition.
-func Pack(xml []byte) (Definition, error) {
+func Pack(xml []byte) (Definition, error) { return new(Packer).Pack(xml) }
+
+// Packer compresses many definitions with few compressors, of which each takes most of a MiB.
+// The zero value is ready, and safe for concurrent use.
+type Packer struct{ idle sync.Pool }
+
+// Pack compresses a definition.
+func (p *Packer) Pack(xml []byte) (Definition, error) {
 	if len(xml) > MaxDefinitionBytes {
 		return Definition{}, fmt.Errorf("pack definition: %d bytes, at most %d are kept", len(xml), MaxDefinitionBytes)
 	}
 	var b bytes.Buffer
-	w := gzip.NewWriter(&b)
+	w, used := p.idle.Get().(*gzip.Writer)
+	if !used {
+		w = gzip.NewWriter(nil)
+	}
+	defer p.idle.Put(w)
+	w.Reset(&b)
 	if _, err := w.Write(xml); err != nil {
 		return Definition{}, fmt.Errorf("pack definition: %w", err)
 	}

@@ -12,7 +12,7 @@ import (
 // with the machine's power it is gone.
 type gatedDevice struct {
 	h *Host
-	*storagebeat.Child
+	store
 }
 
 func (g *gatedDevice) gate(ctx context.Context) error {
@@ -38,7 +38,7 @@ func (g *gatedDevice) ReadAll(ctx context.Context) (storagebeat.Contents, error)
 	if err := g.gate(ctx); err != nil {
 		return storagebeat.Contents{}, err
 	}
-	return g.Child.ReadAll(ctx)
+	return g.store.ReadAll(ctx)
 }
 
 // ReadHosts reads a part of the store.
@@ -46,7 +46,7 @@ func (g *gatedDevice) ReadHosts(ctx context.Context, hosts []haven.HostID) (stor
 	if err := g.gate(ctx); err != nil {
 		return storagebeat.Contents{}, err
 	}
-	return g.Child.ReadHosts(ctx, hosts)
+	return g.store.ReadHosts(ctx, hosts)
 }
 
 // Write writes a beat.
@@ -54,7 +54,7 @@ func (g *gatedDevice) Write(ctx context.Context, b storagebeat.RawBeat) error {
 	if err := g.mayWrite(ctx); err != nil {
 		return err
 	}
-	return g.Child.Write(ctx, b)
+	return g.store.Write(ctx, b)
 }
 
 // WritePill writes a pill.
@@ -62,7 +62,7 @@ func (g *gatedDevice) WritePill(ctx context.Context, p storagebeat.RawPill) erro
 	if err := g.mayWrite(ctx); err != nil {
 		return err
 	}
-	return g.Child.WritePill(ctx, p)
+	return g.store.WritePill(ctx, p)
 }
 
 func (g *gatedDevice) mayWrite(ctx context.Context) error {

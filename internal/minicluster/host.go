@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime/pprof"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -179,14 +180,25 @@ func (h *Host) StopAgent(ctx context.Context) error {
 }
 
 // AgentRuns says whether the machine's agent runs.
-func (h *Host) AgentRuns() bool {
+func (h *Host) AgentRuns() bool { return h.Agent() != nil }
+
+// Agent is the machine's agent, to look at; nil while none runs.
+func (h *Host) Agent() *agent.Agent {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.agent != nil
+	if h.agent == nil {
+		return nil
+	}
+	return h.agent.agent
 }
 
 // StartAgent starts the agent of a machine that has power.
-func (h *Host) StartAgent() error {
+func (h *Host) StartAgent() (err error) {
+	pprof.Do(context.Background(), pprof.Labels("host", string(h.ID)), func(context.Context) { err = h.startAgent() })
+	return err
+}
+
+func (h *Host) startAgent() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	on, boot := h.Machine.On() // Power that goes from here on finds the agent.
@@ -255,7 +267,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	if d.Fences, err = c.fences(d.Secrets); err != nil {
 		return d, nil, err
 	}
-	child, err := c.child(filepath.Join(c.opts.Dir, "store"))
+	child, err := c.openStore()
 	if err != nil {
 		return d, nil, err
 	}
@@ -282,7 +294,7 @@ func (h *Host) startHelper() error {
 		return nil
 	}
 	h.lives++
-	child, err := h.c.child(filepath.Join(h.c.opts.Dir, "store"))
+	child, err := h.c.openStore()
 	if err != nil {
 		return err
 	}

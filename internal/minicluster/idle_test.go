@@ -3,7 +3,6 @@ package minicluster_test
 import (
 	"log/slog"
 	"os"
-	"syscall"
 	"testing"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/minicluster"
 	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/test/cost"
 )
 
 // BenchmarkIdle prints what an agent costs that has nothing to do: the CPU time
@@ -41,16 +41,8 @@ func benchmark(b *testing.B, prepare func(*minicluster.Cluster), settled func(cl
 	until(b, c, "/v1/status", "calm", settled)
 	time.Sleep(10 * time.Second) // the grace and the first tests of devices
 	for b.Loop() {
-		begun, spent := time.Now(), cpu(b)
+		begun, spent := time.Now(), cost.CPU()
 		time.Sleep(20 * time.Second)
-		b.ReportMetric(100*(cpu(b)-spent).Seconds()/time.Since(begun).Seconds()/3, "%core/agent")
+		b.ReportMetric(100*(cost.CPU()-spent).Seconds()/time.Since(begun).Seconds()/3, "%core/agent")
 	}
-}
-
-func cpu(b *testing.B) time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

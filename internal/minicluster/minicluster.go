@@ -38,8 +38,11 @@ type Options struct {
 	Dir string
 	// StoreChild starts a store's child process; see storagebeat.ChildMain.
 	StoreChild []string
+	// Childless has beats read and written by this process, for more hosts than this machine
+	// has room for child processes.
+	Childless bool
 	// Net is the second and third octet of 127.x.y.z, so that two clusters on
-	// one machine do not meet.
+	// one machine do not meet. Each further hundred hosts take the next y.
 	Net [2]byte
 	// Config changes the YAML of the configuration; nil for nothing.
 	Config func(yaml string) string
@@ -93,11 +96,12 @@ type Cluster struct {
 	storeID storagebeat.StoreID
 	hosts   []*Host
 	wg      sync.WaitGroup
+	readers chan struct{} // see inProcess
 }
 
 // New builds the cluster and powers every machine on.
 func New(opts Options) (c *Cluster, err error) {
-	c = &Cluster{World: world.Observed(opts.OnEvent), Net: loopnet.New(), opts: opts}
+	c = &Cluster{World: world.Observed(opts.OnEvent), Net: loopnet.New(), opts: opts, readers: make(chan struct{}, 64)}
 	made := c // An error returns nil in its place.
 	defer func() {
 		if err != nil {
@@ -141,7 +145,7 @@ func New(opts Options) (c *Cluster, err error) {
 func (c *Cluster) addHost(i int) error {
 	h := &Host{
 		ID: haven.HostID(fmt.Sprintf("kvm-%02d", i+1)), c: c,
-		Addr: netip.AddrFrom4([4]byte{127, c.opts.Net[0], c.opts.Net[1], byte(11 + i)}),
+		Addr: netip.AddrFrom4([4]byte{127, c.opts.Net[0], c.opts.Net[1] + byte(i/100), byte(11 + i%100)}),
 	}
 	h.Machine = c.World.Add(h.ID, c.opts.MemoryMiB)
 	pair, err := c.ca.IssueHost(h.ID, []netip.Addr{h.Addr}, pki.DefaultHostLifetime)
@@ -160,7 +164,7 @@ func (c *Cluster) addHost(i int) error {
 	password, kg := c.boardSecrets()
 	h.BMC, err = ipmitest.Start(c.bmcAddr(h), ipmitest.Config{
 		Accounts: []ipmitest.Account{{Name: "haven", Password: password, Privilege: ipmitest.Operator}}, KG: kg,
-		GUID: [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, c.opts.Net[1], byte(i + 1)}, Off: true,
+		GUID: [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14 + byte(i/100), c.opts.Net[1], byte(i + 1)}, Off: true,
 		OnPower: func(on bool) error {
 			if on {
 				return h.boot()

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/test/cost"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -111,24 +111,15 @@ func domain(name string) string {
 	return b.String()
 }
 
-// spent is the CPU time of this process: on a busy machine it says more than the clock.
-func spent(b *testing.B) time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
 func timed(b *testing.B, name string, f func(*testing.B)) {
 	b.Run(name, func(b *testing.B) {
 		runtime.GC()
 		b.ReportAllocs()
-		before := spent(b)
+		before := cost.CPU()
 		for b.Loop() {
 			f(b)
 		}
-		b.ReportMetric(float64((spent(b)-before).Microseconds())/1000/float64(b.N), "cpu-ms/op")
+		b.ReportMetric(float64((cost.CPU()-before).Microseconds())/1000/float64(b.N), "cpu-ms/op")
 	})
 }
 
@@ -172,4 +163,35 @@ func BenchmarkLarge(b *testing.B) {
 	}
 	b.Logf("%d orders", orders)
 	timed(b, "step=100-wait", func(*testing.B) { l.answer(l.step(m)) })
+	for n := range 1000 {
+		l.boot(b, n, boot+2)
+	}
+	l.answer(l.step(m))
+	l.answer(l.step(m))
+	timed(b, "step=all-wait", func(*testing.B) { l.answer(l.step(m)) })
+}
+
+// TestFetchesAreBounded: a master that meets many new VMs asks for so many definitions at once,
+// and for the others after those (P8). With all at once it lost its majority.
+func TestFetchesAreBounded(t *testing.T) {
+	const hosts = 2 * fetchesTotal / fetchesPerHost
+	l := newLarge(t, hosts, 0)
+	for id, view := range l.in.Hosts {
+		for k := range fetchesPerHost {
+			view.Inventory.VMs = append(view.Inventory.VMs, haven.VMInfo{ID: vmID(fmt.Sprint(id, "/", k)), State: haven.VMRunning, Persistent: true, DefinitionSHA: "sha"})
+		}
+		l.in.Hosts[id] = view
+	}
+	m, asked := l.machine(), map[Fetch]bool{}
+	for round := 1; round <= 2; round++ {
+		for _, a := range append(l.step(m).Acts, l.step(m).Acts...) {
+			if f, ok := a.(Fetch); ok {
+				asked[f] = true
+				l.in.Done = append(l.in.Done, Done{Act: a, Begun: l.in.Now, Err: haven.ErrUnavailable})
+			}
+		}
+		if len(asked) != round*fetchesTotal {
+			t.Fatalf("after round %d, %d definitions were asked for", round, len(asked))
+		}
+	}
 }

@@ -57,15 +57,16 @@ func (m *Machine) protect(s *ledger.State) {
 	for _, id := range m.vmIDs {
 		m.unprotect(s, s.VMs[id])
 	}
-	fetching := m.fetching()
+	fetching, total := m.fetching()
 	for _, host := range m.hostIDs {
 		view := m.in.Hosts[host]
 		if !view.Connected {
 			continue
 		}
 		for _, info := range view.Inventory.VMs {
-			if m.wantsFetch(s, host, info) && fetching[host] < fetchesPerHost && m.fetch(s, host, info) {
+			if total < fetchesTotal && fetching[host] < fetchesPerHost && m.wantsFetch(s, host, info) && m.fetch(s, host, info) {
 				fetching[host]++
+				total++
 			}
 		}
 	}
@@ -134,8 +135,10 @@ func (m *Machine) listedAnywhere(vm *ledger.VM) bool {
 func unread(vm *ledger.VM) bool { return vm.Facts.Version < haven.FactsVersion }
 
 const (
-	// fetchesPerHost bounds the definitions asked of one host at once.
+	// fetchesPerHost bounds the definitions asked of one host at once, and fetchesTotal of all:
+	// a master that meets thousands of new VMs has to go on leading meanwhile (P8).
 	fetchesPerHost = 4
+	fetchesTotal   = 256
 	// fetchAgain is how long a definition that did not come is not asked for, and
 	// readAgain one that an agent of an older version may read no better.
 	fetchAgain = 5 * time.Second
@@ -156,16 +159,17 @@ func (m *Machine) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) b
 	return true
 }
 
-// fetching counts the definitions that each host is being asked for.
-func (m *Machine) fetching() map[haven.HostID]int {
-	count := map[haven.HostID]int{}
+// fetching counts the definitions that each host is being asked for, and all of them.
+func (m *Machine) fetching() (count map[haven.HostID]int, total int) {
+	count = map[haven.HostID]int{}
 	for key := range m.flying {
 		if rest, ok := strings.CutPrefix(key, "fetch/"); ok {
 			host, _, _ := strings.Cut(rest, "/")
 			count[haven.HostID(host)]++
+			total++
 		}
 	}
-	return count
+	return count, total
 }
 
 // protected takes in a definition. A VM is protected only from the moment the

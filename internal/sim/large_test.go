@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"cmp"
 	"slices"
 	"testing"
 	"time"
@@ -74,4 +75,28 @@ func TestLarge(t *testing.T) {
 			run(t, s)
 		})
 	}
+}
+
+// TestLargeIsNotFoundedTwice: after a power cut most hosts come back, and none that has the
+// ledger or reads the beats of one that has. They find those in their search, and wait (P3).
+func TestLargeIsNotFoundedTwice(t *testing.T) {
+	if underRace {
+		t.Skip("make test plays it without the race detector, too, and ten times as fast")
+	}
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, Hosts: 40, VMs: 1, Unsettled: true, Script: func(c *sim.Cluster) {
+		c.Calm(3 * time.Second)
+		byName := slices.SortedFunc(slices.Values(c.Hosts()), func(a, b *sim.Host) int { return cmp.Compare(a.ID, b.ID) })
+		for _, h := range byName {
+			h.PowerOff(false)
+		}
+		c.Sleep(time.Second)
+		for _, h := range byName[16:37] {
+			h.PowerOn()
+		}
+		c.Sleep(15 * time.Second)
+		if m := c.Master(); m != nil {
+			c.Broken("%s leads a second cluster", m.ID)
+		}
+	}})
 }

@@ -5,16 +5,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/cost"
 )
 
-// cost is what a cluster spends while nothing happens, and how it does when hosts fail.
-type cost struct {
+// bill is what a cluster spends while nothing happens, and how it does when hosts fail.
+type bill struct {
 	hosts, vms  int
 	cpu         time.Duration // of the whole simulation, for each host and minute
 	heap        uint64        // of the whole simulation, for each host
@@ -52,18 +52,18 @@ func quieten(c *sim.Cluster) {
 }
 
 // idle counts what a cluster spends that has nothing to do.
-func (k *cost) idle(c *sim.Cluster, d time.Duration, p *profiler) {
+func (k *bill) idle(c *sim.Cluster, d time.Duration, p *cost.Profiler) {
 	master, before := c.Master(), map[*sim.Host]sim.Traffic{}
 	for _, h := range c.Hosts() {
 		before[h] = h.Traffic()
 	}
 	voters, others := c.Voters(), 0
 	k.leader = master.ID
-	p.toggle()
-	begun := spent()
+	p.Toggle()
+	begun := cost.CPU()
 	c.Sleep(d)
-	k.cpu = time.Duration(float64(spent()-begun) / d.Minutes() / float64(k.hosts))
-	p.toggle()
+	k.cpu = time.Duration(float64(cost.CPU()-begun) / d.Minutes() / float64(k.hosts))
+	p.Toggle()
 	for _, h := range c.Hosts() {
 		now := h.Traffic()
 		gossip, api := float64(now.Gossip-before[h].Gossip)/d.Seconds(), float64(now.API-before[h].API)/d.Seconds()
@@ -88,7 +88,7 @@ const (
 )
 
 // lose cuts the power of some hosts at once and waits for their VMs.
-func (k *cost) lose(c *sim.Cluster) {
+func (k *bill) lose(c *sim.Cluster) {
 	var lost []*sim.Host
 	var vms []int
 	voters := c.Voters()
@@ -115,7 +115,7 @@ func (k *cost) lose(c *sim.Cluster) {
 }
 
 // succeed has the master's host lose its power.
-func (k *cost) succeed(c *sim.Cluster) {
+func (k *bill) succeed(c *sim.Cluster) {
 	old, begun := c.Master(), c.Now()
 	weigh() // Pools are empty after two collections.
 	before := weigh()
@@ -131,7 +131,7 @@ func (k *cost) succeed(c *sim.Cluster) {
 }
 
 // startAll has all hosts lose their power, and gives it back to all at once.
-func (k *cost) startAll(c *sim.Cluster) {
+func (k *bill) startAll(c *sim.Cluster) {
 	for _, h := range c.Hosts() {
 		h.PowerOff(false)
 	}
@@ -159,16 +159,16 @@ func (k *cost) startAll(c *sim.Cluster) {
 }
 
 // measure plays one cluster.
-func measure(t *testing.T, hosts int, d time.Duration, fail bool) cost {
+func measure(t *testing.T, hosts int, d time.Duration, fail bool) bill {
 	t.Helper()
-	k := cost{hosts: hosts, vms: hosts * vmsPerHost}
+	k := bill{hosts: hosts, vms: hosts * vmsPerHost}
 	// The storage of a larger cluster takes more starts at once.
 	config := func(yaml string) string {
 		return strings.Replace(yaml, "restart: {", fmt.Sprintf("restart: {max_starts_total: %d, ", max(64, hosts)), 1)
 	}
-	var p *profiler
+	var p *cost.Profiler
 	if fail {
-		p = newProfiler(t)
+		p = cost.NewProfiler(t)
 	}
 	r := sim.Play(t, sim.Scenario{Seed: 1, Hosts: hosts, VMs: k.vms, Config: config, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
 		quieten(c)
@@ -187,17 +187,8 @@ func measure(t *testing.T, hosts int, d time.Duration, fail bool) cost {
 			t.Error(v)
 		}
 	}
-	k.masterCPU = p.of(k.leader).Seconds() / d.Seconds()
+	k.masterCPU = p.Of(k.leader).Seconds() / d.Seconds()
 	return k
-}
-
-// spent is the CPU time of this process.
-func spent() time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		panic(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 // TestCostPerHost guards that a host does not send more because there are more hosts. With

@@ -1,4 +1,5 @@
-package sim_test
+// Package cost tells what a process that holds many agents spends, and what one of them does.
+package cost
 
 import (
 	"os"
@@ -6,27 +7,30 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime/pprof"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
 )
 
-// profiler tells what one of the agents of a simulation spends. It is made outside the
-// bubble and works there: a profile that is begun inside would keep virtual time from passing.
-type profiler struct {
+// Profiler tells what the goroutines spend that have a label with a host's name; a nil one does
+// nothing. It is made outside a simulation's bubble and works there: a profile that is begun
+// inside would keep virtual time from passing.
+type Profiler struct {
 	t    *testing.T
 	file *os.File
 	turn chan struct{}
 }
 
-func newProfiler(t *testing.T) *profiler {
+// NewProfiler makes one that lasts as long as the test.
+func NewProfiler(t *testing.T) *Profiler {
 	t.Helper()
 	file, err := os.Create(filepath.Join(t.TempDir(), "cpu"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &profiler{t, file, make(chan struct{})}
+	p := &Profiler{t, file, make(chan struct{})}
 	t.Cleanup(func() { close(p.turn); _ = file.Close() })
 	go func() {
 		for range p.turn {
@@ -42,16 +46,16 @@ func newProfiler(t *testing.T) *profiler {
 	return p
 }
 
-// toggle begins or ends the profile, and returns when that is done.
-func (p *profiler) toggle() {
+// Toggle begins or ends the profile, and returns when that is done.
+func (p *Profiler) Toggle() {
 	if p != nil {
 		p.turn <- struct{}{}
 		p.turn <- struct{}{}
 	}
 }
 
-// of is the CPU time of a host's agent in the profile, without the garbage collector's.
-func (p *profiler) of(host haven.HostID) time.Duration {
+// Of is the CPU time of a host's agent in the profile, without the garbage collector's.
+func (p *Profiler) Of(host haven.HostID) time.Duration {
 	if p == nil {
 		return 0
 	}
@@ -66,4 +70,13 @@ func (p *profiler) of(host haven.HostID) time.Duration {
 		p.t.Error(err)
 	}
 	return d
+}
+
+// CPU is the time that this process has computed, without its children.
+func CPU() time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		panic(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

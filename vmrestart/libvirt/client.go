@@ -111,6 +111,7 @@ type Client struct {
 	cancel context.CancelFunc
 	hints  chan struct{}
 	procs  *scanner
+	size   atomic.Pointer[size]
 	polled atomic.Pointer[polled] // nil: the next Poll reads everything
 	// listened is when somebody was last found to listen on the socket; see Dormant.
 	listened atomic.Pointer[time.Time]

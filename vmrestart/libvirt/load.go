@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/haven-ha/haven"
 )
@@ -18,15 +19,10 @@ import (
 // means not promised to any VM that is there, so a VM that is paused or on its
 // way in counts, and whether its guest has touched the memory does not.
 func (c *Client) NodeInfo(inv haven.Inventory) (haven.HostLoad, error) {
-	total, err := memTotalMiB(filepath.Join(c.opts.ProcRoot, "meminfo"))
+	load, err := c.measure()
 	if err != nil {
 		return haven.HostLoad{}, err
 	}
-	cpus, err := countCPUs(filepath.Join(c.opts.ProcRoot, "stat"))
-	if err != nil {
-		return haven.HostLoad{}, err
-	}
-	load := haven.HostLoad{MemoryMiB: total, MemoryFreeMiB: total, CPUs: cpus, BusyPercent: busyPercent(filepath.Join(c.opts.ProcRoot, "loadavg"), cpus)}
 	for _, vm := range inv.VMs {
 		if !vm.State.Present() && inv.Has(vm.ID) == haven.No {
 			continue
@@ -35,6 +31,34 @@ func (c *Client) NodeInfo(inv haven.Inventory) (haven.HostLoad, error) {
 		load.VCPUsRunning += vm.VCPUs
 	}
 	return load, nil
+}
+
+// size is the memory and the processors of the host, as they were read at some time.
+type size struct {
+	mib  uint64
+	cpus int
+	at   time.Time
+}
+
+// sizeFor is how long a size is believed. It seldom changes, and for /proc/stat the kernel adds
+// up every interrupt of every processor.
+const sizeFor = 10 * time.Second
+
+// measure returns the load of a host without VMs.
+func (c *Client) measure() (load haven.HostLoad, err error) {
+	s := c.size.Load()
+	if s == nil || time.Since(s.at) >= sizeFor {
+		s = &size{at: time.Now()}
+		if s.mib, err = memTotalMiB(filepath.Join(c.opts.ProcRoot, "meminfo")); err != nil {
+			return load, err
+		}
+		if s.cpus, err = countCPUs(filepath.Join(c.opts.ProcRoot, "stat")); err != nil {
+			return load, err
+		}
+		c.size.Store(s)
+	}
+	busy := busyPercent(filepath.Join(c.opts.ProcRoot, "loadavg"), s.cpus)
+	return haven.HostLoad{MemoryMiB: s.mib, MemoryFreeMiB: s.mib, CPUs: s.cpus, BusyPercent: busy}, nil
 }
 
 // busyPercent is 0 when it cannot be told: it only sorts hosts, and keeps no VM from one.
