@@ -1,10 +1,12 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -40,4 +42,33 @@ func (m machine) Restore(state []byte) error {
 	}
 	m.a.ledger.View(func(s *ledger.State, at ledger.Position) { m.a.events.Jump(s.Generation, at.Index) })
 	return nil
+}
+
+// Outcome is what came of a commit, or of a verified read of the ledger.
+type Outcome struct {
+	// Index is that of the entry that was committed, or of the last one that was read.
+	Index      uint64
+	Generation uint64  // of the ledger that was read
+	Words      []error // of the ledger, on each command
+	// Err is election.ErrAmbiguous when the entry may be committed all the same.
+	Err error
+}
+
+// applyEntry commits one log entry.
+func (a *Agent) applyEntry(ctx context.Context, entry []byte) (election.Applied, error) {
+	if a.d.Asked == nil {
+		return a.election.Apply(ctx, entry)
+	}
+	answered := a.d.Asked(entry)
+	answer, err := a.election.Apply(ctx, entry)
+	words, _ := answer.Value.([]error)
+	answered(Outcome{Index: answer.Index, Words: words, Err: err})
+	return answer, err
+}
+
+// tellRead tells what the ledger has for those who read it after a verification.
+func (a *Agent) tellRead(answered func(Outcome), err error) {
+	o := Outcome{Err: err}
+	a.ledger.View(func(s *ledger.State, at ledger.Position) { o.Generation, o.Index = s.Generation, at.Index })
+	answered(o)
 }

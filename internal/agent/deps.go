@@ -87,6 +87,10 @@ type Deps struct {
 	// agent's ledger, before anybody acts on it, with the ledger's word on each
 	// command. It must not wait. Nil for nobody.
 	Applied func(at ledger.Position, entry []byte, words []error)
+	// Asked is told when this agent begins to commit a log entry, or, without one, to verify
+	// that its ledger is the master's; what it returns is told the outcome. Neither must wait.
+	// Nil for nobody.
+	Asked func(entry []byte) (answered func(Outcome))
 	// Secrets are the secrets of the configuration, and RereadGossipKeys reads those
 	// of gossip; nil where there is nothing to read again.
 	Secrets          *config.Secrets

@@ -220,7 +220,7 @@ func (a *Agent) commit(ctx context.Context, cmds ...ledger.Command) ([]error, er
 			return all, err
 		}
 		ctx, cancel := context.WithTimeout(ctx, applyTimeout)
-		answer, err := a.election.Apply(ctx, data)
+		answer, err := a.applyEntry(ctx, data)
 		cancel()
 		if err != nil {
 			return all, fmt.Errorf("commit %s: %w", ledger.Kind(cmds[0]), err)

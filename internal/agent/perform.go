@@ -114,7 +114,11 @@ func (a *Agent) sendOrder(ctx context.Context, m *mastery, act recovery.Send) (h
 
 // verified makes sure that this agent still leads, in the term that decided. When
 // it returns, the word of the majority is at most one lease old.
-func (a *Agent) verified(ctx context.Context, m *mastery) error {
+func (a *Agent) verified(ctx context.Context, m *mastery) (err error) {
+	if a.d.Asked != nil {
+		answered := a.d.Asked(nil)
+		defer func() { a.tellRead(answered, err) }()
+	}
 	for {
 		if g := a.ledger.Generation(); g != m.term.Generation {
 			return fmt.Errorf("%w: the ledger was restored: it has generation %d, decided in %d", haven.ErrNotMaster, g, m.term.Generation)

@@ -9,7 +9,8 @@
 // event; at the end everything is healed and every VM must run exactly once. It
 // also knows what users wrote into their VMs' policies and whether they stopped
 // them (RULE): no order may break a strict group, leave the allowed hosts or start
-// what a user stopped.
+// what a user stopped. What masters asked of the ledger and were answered must be
+// linearizable, which porcupine checks at the end of each life.
 //
 //	go test ./internal/sim/                           scripts and a few seeds
 //	go test ./internal/sim/ -run TestSeeds -args -seeds 500

@@ -375,9 +375,11 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
 		Applied: func(at ledger.Position, entry []byte, words []error) {
 			if !l.dead() {
+				c.must(c.history.applied(p.agent.Ledger(), at, entry, words))
 				c.applied(h, at, entry, words)
 			}
 		},
+		Asked: func(entry []byte) func(agent.Outcome) { return c.history.asked(l, entry) },
 	}
 	for _, s := range c.stores {
 		d.Stores = append(d.Stores, agent.Store{Name: s.name, Device: device{s, l}})

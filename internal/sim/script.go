@@ -105,7 +105,16 @@ func (c *Cluster) Master() *Host {
 // Ledger shows the master's ledger, or that of the agent that knows most. It
 // returns false when there is none.
 func (c *Cluster) Ledger(f func(s *ledger.State)) bool {
-	var best *ledger.Store
+	best := c.furthest()
+	if best == nil {
+		return false
+	}
+	best.View(func(s *ledger.State, _ ledger.Position) { f(s) })
+	return true
+}
+
+// furthest is the ledger of the agent that knows most; nil when none runs.
+func (c *Cluster) furthest() (best *ledger.Store) {
 	var at ledger.Position
 	for _, h := range c.hosts {
 		a := h.Agent()
@@ -118,11 +127,7 @@ func (c *Cluster) Ledger(f func(s *ledger.State)) bool {
 			}
 		})
 	}
-	if best == nil {
-		return false
-	}
-	best.View(func(s *ledger.State, _ ledger.Position) { f(s) })
-	return true
+	return best
 }
 
 // VMID is the name of the n-th VM, from 1.

@@ -107,6 +107,7 @@ type Cluster struct {
 	level       slog.Level
 	trace       *transcript
 	check       *checker
+	history     *history
 	rng         *rand.Rand
 	rules       map[haven.VMID]rule // never changed after the beginning
 	vms         vmDeeds
@@ -158,9 +159,11 @@ func Play(t *testing.T, s Scenario) (r *Result) {
 	}
 	r = &Result{trace: &transcript{}}
 	defer watchdog(s, r.trace)()
+	var c *Cluster
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, s, r.trace)
+		c = newCluster(t, s, r.trace)
 		defer func() {
+			c.endHistory()
 			c.close()
 			r.Virtual, r.Faults = c.Now(), c.faults
 			r.Violations = c.check.found()
@@ -173,6 +176,7 @@ func Play(t *testing.T, s Scenario) (r *Result) {
 			c.settle()
 		}
 	})
+	r.Violations = append(r.Violations, c.history.check()...)
 	return r
 }
 
@@ -210,7 +214,7 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 		t: t, s: s, begun: time.Now(), trace: trace, level: slog.LevelWarn,
 		net: simnet.New(s.Seed, s.Link), rng: rand.New(rand.NewPCG(s.Seed, 0x9e3779b97f4a7c15)),
 		hooks: map[int]func(Event){}, boardCut: map[haven.HostID]bool{}, cuts: map[string]cut{}, quit: make(chan struct{}),
-		rules: map[haven.VMID]rule{}, vms: newVMDeeds(s.VMs),
+		rules: map[haven.VMID]rule{}, vms: newVMDeeds(s.VMs), history: newHistory(),
 	}
 	if s.Logs {
 		c.level = slog.LevelInfo

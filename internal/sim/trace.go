@@ -83,8 +83,10 @@ func (t *transcript) add(e Event) {
 	t.events = append(t.events, e)
 }
 
-// DropTranscript forgets the events so far, for who weighs what the agents hold.
+// DropTranscript forgets the events so far, for who weighs what the agents hold. The history
+// of the ledger, which would grow too, is checked up to here.
 func (c *Cluster) DropTranscript() {
+	c.endHistory()
 	c.trace.mu.Lock()
 	defer c.trace.mu.Unlock()
 	c.trace.events, c.trace.logs = nil, 0
