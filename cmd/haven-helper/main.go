@@ -117,11 +117,15 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	if err != nil {
 		return err
 	}
-	beats, err := newBeats(cfg, host, boot, virt, log)
+	devices, closeStores, err := openStores(cfg)
 	if err != nil {
 		return err
 	}
-	defer beats.close()
+	defer closeStores()
+	beats, err := helper.NewBeats(cfg, host, boot, virt, devices, log)
+	if err != nil {
+		return err
+	}
 
 	// Parts have a context of their own, so that beats can say farewell first.
 	parts, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -129,7 +133,7 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	defer running.Wait()
 	defer stop()
 	running.Go(func() { certs.renew(parts) })
-	running.Go(func() { beats.run(parts) })
+	running.Go(func() { beats.Run(parts) })
 	go reloadAt(parts, reloads, web, password, certs, log) // It is not waited for: the file system may hang.
 	ended := make(chan error, 1)
 	running.Go(func() {
@@ -144,7 +148,7 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	case <-ctx.Done():
 		log.Info("stopping")
 		service.Tell(log, service.Stopping)
-		beats.farewell()
+		beats.Farewell()
 		stop()
 		return <-ended
 	}

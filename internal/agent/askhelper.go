@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/helper"
+	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/pki"
 )
 
 // maxHelperAnswer bounds what is read of a helper's answer.
@@ -17,6 +20,24 @@ const maxHelperAnswer = 1 << 20
 
 // helperRefuses are the words of a helper that lives and has another password.
 const helperRefuses = "it answers, and does not take this host's password"
+
+// NewHelperProbe asks helpers over HTTP as CloudStack's client would. It returns nil where
+// none are configured.
+func NewHelperProbe(cfg *config.Config, stack netx.Stack, secrets *config.Secrets, credentials *pki.Credentials) HelperProbe {
+	h := cfg.Helper
+	if h.Port == 0 {
+		return nil
+	}
+	transport := &http.Transport{DialContext: stack.DialContext, MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second, ResponseHeaderTimeout: 3 * time.Second}
+	if !h.Plain {
+		transport.DialTLSContext = pki.Dial(stack.DialContext).TLS(credentials.Roots)
+	}
+	c := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	password := secrets.File(h.PasswordFile)
+	return func(ctx context.Context, id haven.HostID) (haven.Tri, string) {
+		return askHelper(ctx, c, cfg, password, id)
+	}
+}
 
 // askHelper says whether a helper answers, and in which state it finds the
 // agent's unit. One that answers with an error, as it does while the VM manager

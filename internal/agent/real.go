@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -129,7 +128,7 @@ func (r Real) Open() (d Deps, closeAll func(), err error) {
 	if d.Notifier, err = NewNotifier(cfg, r.Host, d.Incarnation, d.Net, d.Secrets, d.Metrics, r.Log); err != nil {
 		return d, nil, err
 	}
-	d.Helper = r.helperProbe(d.Secrets, d.Credentials)
+	d.Helper = NewHelperProbe(r.Config, netx.Real{}, d.Secrets, d.Credentials)
 	// All of them are read now, so that a disk that fails later keeps nobody from
 	// fencing. One that is missing is no reason not to protect the others.
 	for _, f := range d.Secrets.Reload() {
@@ -352,23 +351,6 @@ func (r Real) programDevice(host haven.HostID, name string, d config.Device, pas
 		return FenceDevice{}, err
 	}
 	return FenceDevice{Name: name, Key: string(host) + "/" + name, Address: driver.Target(), Driver: driver, Storage: cfg.Storage, Session: c.RunTimeout + 5*time.Second}, nil
-}
-
-// helperProbe asks helpers over HTTP as CloudStack's client would.
-func (r Real) helperProbe(secrets *config.Secrets, credentials *pki.Credentials) HelperProbe {
-	h := r.Config.Helper
-	if h.Port == 0 {
-		return nil
-	}
-	transport := &http.Transport{MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second, ResponseHeaderTimeout: 3 * time.Second}
-	if !h.Plain {
-		transport.DialTLSContext = pki.Dial(netx.Real{}.DialContext).TLS(credentials.Roots)
-	}
-	c := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	password := secrets.File(h.PasswordFile)
-	return func(ctx context.Context, id haven.HostID) (haven.Tri, string) {
-		return askHelper(ctx, c, r.Config, password, id)
-	}
 }
 
 // listenLocal opens the socket for operators on this host. It is for root, and the

@@ -16,4 +16,6 @@
 //
 // A libvirtd that hangs costs one question at a time: requests share the answer
 // that is under way, or one that is at most half a second old.
+//
+// [Beats] tell the same on every store, for when the network does not.
 package helper

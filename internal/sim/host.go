@@ -2,11 +2,10 @@ package sim
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"net"
 	"net/netip"
 	"runtime"
 	"runtime/pprof"
@@ -23,7 +22,6 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/sim/simnet"
 	"github.com/haven-ha/haven/internal/world"
-	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -40,6 +38,7 @@ type Host struct {
 	n     int
 	net   *simnet.Machine
 	creds *pki.Credentials
+	cert  tls.Certificate // of its helper
 	raft  *election.MemStorage
 	dog   *dog
 	ice   atomic.Pointer[chan struct{}] // closed when the machine thaws; nil while it is not frozen
@@ -53,7 +52,6 @@ type Host struct {
 	disk    disk
 	agent   *process
 	helper  *process
-	lives   int
 	libHung bool
 	stopped bool // its agent stays down until somebody starts it
 	keptOff bool // a fault keeps its power off
@@ -437,104 +435,6 @@ func (h *Host) diskWaits(l *life, op election.Op) error {
 		case <-*ch:
 		case <-l.gone:
 		}
-	}
-}
-
-const helperPort = 8443
-
-// startHelper starts what stands for the host helper: a process with a port and
-// a beat of its own.
-func (h *Host) startHelper(boot haven.BootID) {
-	if h.Witness {
-		return
-	}
-	h.mu.Lock()
-	if h.boot != boot || h.helper != nil {
-		h.mu.Unlock()
-		return
-	}
-	h.lives++
-	l := &life{h: h, boot: boot, gone: make(chan struct{}), began: time.Now()}
-	p := &process{life: l, net: h.net.Process(), ended: make(chan struct{})}
-	ctx, stop := context.WithCancel(context.Background())
-	p.stop = stop
-	h.helper = p
-	lives := h.lives
-	h.mu.Unlock()
-
-	ln, err := p.net.Listen("tcp", netip.AddrPortFrom(h.Addr, helperPort).String())
-	if err != nil {
-		h.c.fail("helper of %s: %v", h.ID, err)
-		return
-	}
-	h.c.wg.Go(func() { h.serveHelper(ln) })
-	hb := h.c.config.Heartbeat
-	for _, s := range h.c.stores {
-		m, err := storagebeat.NewMonitor(storagebeat.MonitorConfig{
-			Store: s.name, Cluster: clusterName, Self: h.ID, Writer: storagebeat.WriterHelper, Boot: boot, State: "helper",
-			Incarnation: haven.Incarnation(lives), Interval: hb.Interval,
-			StaleAfter: hb.StaleAfter, Timeout: hb.IOTimeout, WriteOnly: true,
-		}, device{s, l}, h.lister(), slog.New(slog.DiscardHandler))
-		if err != nil {
-			h.c.fail("helper of %s: %v", h.ID, err)
-			return
-		}
-		h.c.wg.Go(func() { _ = m.Run(ctx) })
-	}
-}
-
-// lister makes what a helper writes: the VMs that are there, as it finds by their processes,
-// and those that it saw leave.
-func (h *Host) lister() func() storagebeat.Beat {
-	var last haven.Inventory
-	var departed haven.Departures
-	return func() storagebeat.Beat {
-		now := h.Machine.Listed()
-		last, departed = now, departed.After(last, now)
-		return storagebeat.Beat{Complete: true, VMs: h.Machine.Present(), Departed: departed}
-	}
-}
-
-// serveHelper answers every question, until the process is killed.
-func (h *Host) serveHelper(ln net.Listener) {
-	for {
-		conn, err := ln.Accept()
-		if err != nil {
-			return
-		}
-		h.c.wg.Go(func() {
-			_ = conn.SetDeadline(time.Now().Add(2 * time.Second))
-			if _, err := io.ReadFull(conn, make([]byte, 1)); err == nil {
-				_, _ = conn.Write([]byte("+"))
-			}
-			_ = conn.Close()
-		})
-	}
-}
-
-// askHelper asks another machine's helper, over the network that a process has.
-func (h *Host) askHelper(p *process) agent.HelperProbe {
-	return func(ctx context.Context, id haven.HostID) (haven.Tri, string) {
-		other := h.c.Host(id)
-		if other == nil || other.Witness {
-			return haven.Unknown, "it has no helper"
-		}
-		conn, err := p.net.DialContext(ctx, "tcp", netip.AddrPortFrom(other.Addr, helperPort).String())
-		if err != nil {
-			return haven.No, err.Error()
-		}
-		defer func() { _ = conn.Close() }()
-		if deadline, ok := ctx.Deadline(); ok {
-			_ = conn.SetDeadline(deadline)
-		}
-		_, err = conn.Write([]byte("?"))
-		if err == nil {
-			_, err = io.ReadFull(conn, make([]byte, 1))
-		}
-		if err != nil {
-			return haven.No, err.Error()
-		}
-		return haven.Yes, "it answers"
 	}
 }
 

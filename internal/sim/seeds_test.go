@@ -34,6 +34,7 @@ func chaos(seed uint64, without map[int]bool) sim.Scenario {
 	case seed%7 == 0:
 		s.Hosts, s.Witnesses = 2, 1
 	}
+	s.PlainHelpers = seed%23 != 11
 	if seed%5 == 0 {
 		s.Link = simnet.Link{Latency: 2 * time.Millisecond, Jitter: 20 * time.Millisecond, Loss: 0.01}
 	}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"crypto/sha256"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -50,6 +51,8 @@ type Scenario struct {
 	PoolApart bool
 	// Dogs says that every host has an armed watchdog.
 	Dogs bool
+	// PlainHelpers has helpers answer without TLS, which spares a handshake for each probe.
+	PlainHelpers bool
 	// Rules gives the VMs policies: priorities, strict groups, allowed hosts.
 	Rules bool
 	// StartAfter makes VMs wait for others, besides.
@@ -277,6 +280,8 @@ func (c *Cluster) addHost(i int, ca *pki.CA) {
 	c.must(err)
 	h.creds, err = pki.NewCredentials(clusterName, ca.Pair().Cert, pair)
 	c.must(err)
+	h.cert, err = tls.X509KeyPair(pair.Cert, pair.Key)
+	c.must(err)
 	c.hosts = append(c.hosts, h)
 }
 
@@ -321,7 +326,7 @@ data_dir: /sim
 bootstrap_expect: %d
 gossip: {port: 7946, key_file: /sim/gossip.key}
 api: {port: 7947, ca_file: /sim/ca.pem, cert_file: /sim/host.pem, key_file: /sim/host.key}
-helper: {port: 8443, cert_file: /sim/host.pem, key_file: /sim/host.key, username: haven, password_file: /sim/password}
+helper: %s
 heartbeat:
   stores: [%s]
 detection: {start_up_grace: %s}
@@ -332,7 +337,7 @@ fencing:
   devices: {bmc: {driver: ipmi, username: haven, password_file: /sim/password}}
 restart: {memory_reserve_mib: 256}
 hosts:
-`, len(c.hosts)/2+1, strings.Join(stores, ", "), Grace)
+`, len(c.hosts)/2+1, c.helperYAML(), strings.Join(stores, ", "), Grace)
 	for i, h := range c.hosts {
 		if h.Witness {
 			fmt.Fprintf(&y, "  %s: {address: %s, role: witness}\n", h.ID, h.Addr)

@@ -335,18 +335,6 @@ func (m *Machine) Present() (ids []haven.VMID) {
 	return ids
 }
 
-// Listed are the VMs that a machine's VM manager lists, in no order; none while it hangs.
-func (m *Machine) Listed() (inv haven.Inventory) {
-	m.w.mu.Lock()
-	defer m.w.mu.Unlock()
-	for _, v := range m.vms {
-		if m.on && m.hung == nil {
-			inv.VMs = append(inv.VMs, v.info)
-		}
-	}
-	return inv
-}
-
 // RunsOn tells where a VM really is: running, paused, or on its way from or to.
 func (w *World) RunsOn(id haven.VMID) []haven.HostID {
 	w.mu.Lock()

@@ -1,0 +1,144 @@
+package helper
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// Inventories is what beats need of the VM manager.
+type Inventories interface {
+	Poll(ctx context.Context) (haven.Inventory, error)
+}
+
+// Beats are the helper's own beats, one writer for each store.
+type Beats struct {
+	interval time.Duration
+	vms      Inventories
+	monitors []*storagebeat.Monitor
+
+	leaving atomic.Bool
+	last    atomic.Pointer[seen]
+}
+
+// seen is an inventory and when it began.
+type seen struct {
+	at       time.Time
+	vms      []haven.VMID
+	complete bool
+	inv      haven.Inventory
+	departed haven.Departures
+}
+
+// NewBeats prepares the writers, with a device for each store of the configuration.
+// Each start of a helper has a State of its own:
+// so it needs nothing on a disk, and its beats are never taken for those of a
+// helper before.
+func NewBeats(cfg *config.Config, host haven.HostID, boot haven.BootID, vms Inventories, devices []storagebeat.Device, log *slog.Logger) (*Beats, error) {
+	hb := cfg.Heartbeat
+	b := &Beats{interval: hb.Interval, vms: vms}
+	state := haven.StateID(rand.Text())
+	for i, s := range hb.Stores {
+		m, err := storagebeat.NewMonitor(storagebeat.MonitorConfig{
+			Store: s.Name, Cluster: cfg.Cluster,
+			Self: host, Writer: storagebeat.WriterHelper, Boot: boot, State: state, Incarnation: 1, Hosts: cfg.Hypervisors(),
+			Interval: hb.Interval, StaleAfter: hb.StaleAfter, Timeout: hb.IOTimeout, WriteOnly: true,
+		}, devices[i], b.content, log)
+		if err != nil {
+			return nil, err
+		}
+		b.monitors = append(b.monitors, m)
+	}
+	return b, nil
+}
+
+// Run writes beats until ctx ends, and returns when all writers have ended.
+func (b *Beats) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	if len(b.monitors) == 0 {
+		return
+	}
+	running.Go(func() { b.watch(ctx) })
+	for _, m := range b.monitors {
+		running.Go(func() { _ = m.Run(ctx) }) // It always returns nil.
+	}
+}
+
+// Farewell makes the last beats say that the helper stopped on purpose.
+func (b *Beats) Farewell() { b.leaving.Store(true) }
+
+// watch keeps the list of VMs for the beats, one question at a time. Writing a
+// beat never waits for it.
+func (b *Beats) watch(ctx context.Context) {
+	tick := time.NewTicker(b.interval)
+	defer tick.Stop()
+	for {
+		b.look(ctx)
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+func (b *Beats) look(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, max(b.interval, time.Second))
+	defer cancel()
+	s := &seen{at: time.Now()}
+	inv, err := b.vms.Poll(ctx)
+	if last := cmp.Or(b.last.Load(), &seen{}); last.complete && inv.Equal(last.inv) {
+		s.vms, s.complete, s.departed = last.vms, true, last.departed
+	} else {
+		s.vms, s.complete = present(inv)
+		s.departed = last.departed.After(last.inv, inv)
+	}
+	s.inv, s.complete = inv, s.complete && err == nil
+	b.last.Store(s)
+}
+
+// present lists the VMs that are on the host, and says whether these are all.
+// One that may be there or not is listed, and then nobody knows what is not.
+func present(inv haven.Inventory) (ids []haven.VMID, complete bool) {
+	complete = inv.Complete
+	for _, vm := range inv.VMs {
+		switch inv.Has(vm.ID) {
+		case haven.Yes:
+			ids = append(ids, vm.ID)
+		case haven.Unknown:
+			complete = false
+			if vm.State.Present() {
+				ids = append(ids, vm.ID)
+			}
+		case haven.No:
+		}
+	}
+	ids = append(ids, inv.Processes...)
+	slices.Sort(ids)
+	return slices.Compact(ids), complete
+}
+
+// content fills in what a beat says. A list is part of it for two intervals.
+func (b *Beats) content() storagebeat.Beat {
+	var beat storagebeat.Beat
+	if s := b.last.Load(); s != nil {
+		beat.Departed = s.departed
+		if time.Since(s.at) <= 2*b.interval {
+			beat.VMs, beat.Complete = s.vms, s.complete
+		}
+	}
+	if b.leaving.Load() {
+		beat.Left = haven.LeaveStopped
+	}
+	return beat
+}

@@ -1,0 +1,113 @@
+package sim
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/helper"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+const (
+	helperPort     = 8443
+	helperPassword = "a password that guards nothing"
+)
+
+// helperYAML configures the helpers. Agents read the password from a real file.
+func (c *Cluster) helperYAML() string {
+	file := filepath.Join(c.t.TempDir(), "password")
+	c.must(os.WriteFile(file, []byte(helperPassword), 0o600))
+	how := "cert_file: /sim/host.pem, key_file: /sim/host.key"
+	if c.s.PlainHelpers {
+		how = "plain: true"
+	}
+	return fmt.Sprintf("{port: %d, %s, username: haven, password_file: %q}", helperPort, how, file)
+}
+
+// startHelper starts the helper if it does not run.
+func (h *Host) startHelper(boot haven.BootID) {
+	h.mu.Lock()
+	if h.Witness || h.boot != boot || h.helper != nil {
+		h.mu.Unlock()
+		return
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	l := &life{h: h, boot: boot, gone: make(chan struct{}), began: time.Now()}
+	p := &process{life: l, net: h.net.Process(), stop: stop}
+	h.helper = p
+	h.mu.Unlock()
+	h.runHelper(ctx, p)
+}
+
+// runHelper puts the web server and the beats together, as haven-helper does.
+func (h *Host) runHelper(ctx context.Context, p *process) {
+	c, l, log := h.c, p.life, slog.New(slog.DiscardHandler)
+	vms := hypervisor{l, h.Machine.Hypervisor()}
+	o := helper.Options{
+		Address: netip.AddrPortFrom(h.Addr, helperPort).String(), Username: c.config.Helper.Username, Password: helperPassword,
+		VMs: vms, Unit: h.unit, Net: p.net, Log: log,
+	}
+	o.Client = helper.NewClient(p.net, h.creds.Roots, o.Username, o.Password)
+	if !c.s.PlainHelpers {
+		o.TLS = &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{h.cert}}
+	}
+	web, err := helper.New(o)
+	c.must(err)
+	var devices []storagebeat.Device
+	for _, s := range c.stores {
+		devices = append(devices, device{s, l})
+	}
+	beats, err := helper.NewBeats(c.config, h.ID, l.boot, vms, devices, log)
+	c.must(err)
+	c.wg.Go(func() { beats.Run(ctx) })
+	c.wg.Go(func() {
+		if err := web.Run(ctx, nil); err != nil && !l.dead() && h.bootIs(l.boot) {
+			c.fail("helper of %s: %v", h.ID, err)
+		}
+	})
+}
+
+// unit is what systemd says of the agent.
+func (h *Host) unit(context.Context) (helper.Unit, error) {
+	if h.Up() {
+		return helper.Unit{Unit: helper.AgentUnit, Active: "active", Sub: "running"}, nil
+	}
+	return helper.Unit{Unit: helper.AgentUnit, Active: "failed", Sub: "failed", Result: "signal"}, nil
+}
+
+// askHelper asks other machines' helpers, over the network that a process has.
+func (h *Host) askHelper(p *process) agent.HelperProbe {
+	return agent.NewHelperProbe(h.c.config, p.net, config.NewSecrets(slog.New(slog.DiscardHandler)), h.creds)
+}
+
+// Poll is the helper's inventory. It has the processes, also when the VM manager does not answer.
+func (h hypervisor) Poll(ctx context.Context) (haven.Inventory, error) {
+	if err := h.l.gate(ctx); err != nil {
+		return haven.Inventory{}, err
+	}
+	inv, err := h.v.Inventory(ctx)
+	if err != nil {
+		inv.Processes = h.l.h.Machine.Present()
+	}
+	return inv, nil
+}
+
+// Running names the VMs that are active.
+func (h hypervisor) Running(ctx context.Context) (names []string, err error) {
+	inv, err := h.v.Inventory(ctx)
+	for _, vm := range inv.VMs {
+		if vm.State.Present() {
+			names = append(names, vm.Name)
+		}
+	}
+	return names, err
+}
