@@ -40,6 +40,9 @@ type QuorumRecovery struct {
 	In    io.Reader
 	Out   io.Writer
 	Log   *slog.Logger
+	// Applied is told of each entry of the log that is gone on from, as Deps.Applied is: the last
+	// ones may never have been committed. Nil for nobody.
+	Applied func(at ledger.Position, entry []byte, words []error)
 }
 
 // RecoverQuorum does it with the real parts of this host.
@@ -115,7 +118,7 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 		}
 		return data, nil
 	}
-	if err := r.Run(replayed{store}); err != nil {
+	if err := r.Run(replayed{store, q.Applied}); err != nil {
 		return err
 	}
 	q.say("Done. Now:\n"+
@@ -128,11 +131,18 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 	return nil
 }
 
-// replayed is a copy of the ledger that is made from the log, with nobody to tell.
-type replayed struct{ *ledger.Store }
+// replayed is a copy of the ledger that is made from the log.
+type replayed struct {
+	*ledger.Store
+	applied func(ledger.Position, []byte, []error)
+}
 
 func (r replayed) Apply(index, term uint64, _ time.Time, data []byte) any {
-	return r.Store.Apply(index, term, data)
+	answer := r.Store.Apply(index, term, data)
+	if words, ok := answer.([]error); ok && r.applied != nil {
+		r.applied(ledger.Position{Index: index, Term: term}, data, words)
+	}
+	return answer
 }
 
 func (q QuorumRecovery) say(format string, args ...any) { fmt.Fprintf(q.Out, format+"\n", args...) }

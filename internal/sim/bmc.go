@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -27,6 +28,8 @@ type BMC struct {
 	takes   time.Duration    // of one session
 	acts    time.Duration    // from a command to its effect
 	ignores int              // commands that it accepts and forgets
+	refuses error            // what each session ends with
+	instead *BMC             // the board that has taken its address
 	history []powerMark
 }
 
@@ -96,6 +99,7 @@ func (b *BMC) change(f func(b *BMC)) {
 func (b *BMC) mend() {
 	b.change(func(b *BMC) {
 		b.dead, b.lies, b.lag, b.takes, b.acts, b.ignores = false, "", 0, bmcTakes, bmcActs, 0
+		b.refuses, b.instead = nil, nil
 	})
 }
 
@@ -124,13 +128,20 @@ type driver struct {
 
 var _ fencing.Driver = driver{}
 
+// reached is the driver of whichever board has the address now.
+func (d driver) reached() driver {
+	d.b.mu.Lock()
+	defer d.b.mu.Unlock()
+	return driver{cmp.Or(d.b.instead, d.b), d.l}
+}
+
 // session opens one, which a board that is dead or dark never answers.
 func (d driver) session(ctx context.Context) error {
 	if err := d.l.gate(ctx); err != nil {
 		return err
 	}
 	d.b.mu.Lock()
-	takes, silent := d.b.takes, d.b.dead || d.b.dark
+	takes, silent, refuses := d.b.takes, d.b.dead || d.b.dark, d.b.refuses
 	d.b.mu.Unlock()
 	if silent || d.l.h.c.boardsCut(d.l.h) {
 		takes = time.Hour
@@ -138,11 +149,12 @@ func (d driver) session(ctx context.Context) error {
 	if err := d.l.pass(ctx, takes); err != nil {
 		return fmt.Errorf("%w: %w", fencing.ErrUnreachable, err)
 	}
-	return nil
+	return refuses
 }
 
 // Power reads the chassis' power.
 func (d driver) Power(ctx context.Context) (fencing.Reading, error) {
+	d = d.reached()
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
 	err := d.session(ctx)
 	r.Finish = time.Now()
@@ -160,6 +172,7 @@ func (d driver) Power(ctx context.Context) (fencing.Reading, error) {
 
 // Identity reads the board's GUID.
 func (d driver) Identity(ctx context.Context) (fencing.GUID, error) {
+	d = d.reached()
 	if err := d.session(ctx); err != nil {
 		return "", err
 	}
@@ -168,6 +181,7 @@ func (d driver) Identity(ctx context.Context) (fencing.GUID, error) {
 
 // Set sends a power command.
 func (d driver) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
+	d = d.reached()
 	if err := d.session(ctx); err != nil {
 		return err
 	}

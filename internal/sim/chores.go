@@ -98,13 +98,13 @@ func confirmDeed(c *Cluster, r *rand.Rand) func() {
 
 func priorityDeed(c *Cluster, r *rand.Rand) func() {
 	set := haven.Policy{Priority: haven.Priorities()[r.IntN(5)]} // not off
-	_ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/policy", c.vms.any(r)), client.VMAct{Act: client.Act{By: "sim"}, Set: set})
+	_ = c.Operate(fmt.Sprintf("/v1/vms/%s/policy", VMID(c.vms.any(r))), client.VMAct{Act: client.Act{By: "sim"}, Set: set})
 	return nil
 }
 
 // cancelDeed is an operator who has a VM moved, and thinks better of it.
 func cancelDeed(c *Cluster, r *rand.Rand) func() {
-	path := fmt.Sprintf("/v1/vms/vm%d/migrate", c.vms.any(r))
+	path := fmt.Sprintf("/v1/vms/%s/migrate", VMID(c.vms.any(r)))
 	_ = c.Operate(path, client.Act{By: "sim"})
 	return func() { _ = c.Operate(path, client.Act{By: "sim", Cancel: true}) }
 }

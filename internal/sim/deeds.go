@@ -185,7 +185,7 @@ func moveDeed(c *Cluster, r *rand.Rand) func() {
 	if r.IntN(2) == 0 {
 		act.To = c.anyHypervisor(r).ID
 	}
-	_ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/migrate", c.vms.any(r)), act)
+	_ = c.Operate(fmt.Sprintf("/v1/vms/%s/migrate", VMID(c.vms.any(r))), act)
 	return nil
 }
 
@@ -290,17 +290,18 @@ func autostartDeed(c *Cluster, r *rand.Rand) func() {
 	return nil
 }
 
-// pauseFault pauses a VM on an I/O error. Its user lets it go on later, if it is still
-// where it was and nobody did that before.
-func pauseFault(c *Cluster, r *rand.Rand) func() {
-	n := c.vms.any(r)
+func pauseFault(c *Cluster, r *rand.Rand) func() { return c.pause(c.vms.any(r), "io-error") }
+
+// pause pauses a VM. Its user lets it go on later, if it is still where it was and nobody
+// did that before.
+func (c *Cluster) pause(n int, reason string) func() {
 	h := c.home(n)
 	if h == nil {
 		return nil
 	}
 	boot := h.Boot()
-	c.tell(true, h, fmt.Sprintf("vm%d is paused on an I/O error", n))
-	h.Machine.Pause(VMID(n), "io-error")
+	c.tell(true, h, fmt.Sprintf("vm%d is paused: %s", n, reason))
+	h.Machine.Pause(VMID(n), reason)
 	return func() {
 		if !h.bootIs(boot) {
 			return

@@ -187,6 +187,7 @@ func (c *Cluster) tell(on bool, h *Host, text string) {
 // HealAll ends every fault. Machines without power boot, agents that are down
 // start.
 func (c *Cluster) HealAll() {
+	c.mendLasting()
 	c.tell(false, nil, "everything")
 	c.mu.Lock()
 	clear(c.cuts)

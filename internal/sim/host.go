@@ -387,6 +387,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		vms := hypervisor{l, h.Machine.Hypervisor()}
 		d.Hypervisor, d.Stopper, d.Guests, d.Treater = vms, vms, vms, vms
 		d.Mover = vms
+		d.Dormant = func(context.Context) ([]haven.VMID, error) { return h.Machine.Dormant() }
 		d.Probe = diskProbe{device{c.stores[0], l}}
 		if self, _ := c.config.Host(h.ID); self.Fencing.PoisonPill {
 			d.Reset = func() error { return h.resetItself(l) }

@@ -37,7 +37,7 @@ type misfortune struct {
 
 func misfortunes() []misfortune {
 	const s, m = time.Second, time.Minute
-	return append([]misfortune{
+	return slices.Concat([]misfortune{
 		{"power", 6, powerFault(false), 10 * s, 3 * m},
 		{"mains", 3, powerFault(true), 20 * s, 3 * m},
 		{"freeze", 5, freezeFault, 500 * time.Millisecond, 60 * s},
@@ -71,7 +71,7 @@ func misfortunes() []misfortune {
 		{"guest hangs", 3, guestFault, 10 * s, 4 * m},
 		{"all power", 1, blackoutFault, 5 * s, 1 * m},
 		{"kill at a step", 5, stepFault, 5 * s, 40 * s},
-	}, chores()...)
+	}, chores(), mishaps())
 }
 
 // Script turns the chaos into a script.
@@ -247,8 +247,7 @@ func allStoresFault(c *Cluster, r *rand.Rand) func() {
 	return func() { c.AllStores("") }
 }
 
-// boardFault breaks a BMC. None lies that power is off: together with a host that is silent on
-// every path nothing could unmask that, and nothing is promised. Scripts play it alone.
+// boardFault breaks a BMC. One that lies off is lieFault.
 func boardFault(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
 	switch r.IntN(4) {
@@ -285,7 +284,7 @@ func dataFault(c *Cluster, r *rand.Rand) func() {
 }
 
 // wellFor says whether every agent has run for at least so long, and neither a VM
-// manager hangs nor a network fault is about.
+// manager hangs or is down nor a network fault is about.
 func (c *Cluster) wellFor(d time.Duration) bool {
 	c.mu.Lock()
 	cuts := len(c.cuts)
@@ -294,7 +293,7 @@ func (c *Cluster) wellFor(d time.Duration) bool {
 		h.mu.Lock()
 		well := h.agent != nil && !h.libHung && time.Since(h.agent.life.began) >= d
 		h.mu.Unlock()
-		if !well || h.frozen() {
+		if !well || h.frozen() || h.libvirtDown() {
 			return false
 		}
 	}
@@ -334,9 +333,7 @@ func userDeed(c *Cluster, r *rand.Rand) func() {
 	}
 	crash := r.IntN(2) == 0
 	c.emit(Event{What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("ends vm%d, crash=%t", n, crash)})
-	if !h.Up() {
-		c.check.unseen(VMID(n))
-	}
+	c.endsOn(h, n)
 	if crash {
 		h.Machine.UserStop(VMID(n), true)
 		return nil
@@ -346,14 +343,24 @@ func userDeed(c *Cluster, r *rand.Rand) func() {
 	return func() { c.startAgain(h, boot, n) }
 }
 
+// endsOn tells the checker of an end of a VM that no agent is there to see.
+func (c *Cluster) endsOn(h *Host, n int) {
+	if !h.Up() {
+		c.check.unseen(VMID(n))
+	}
+}
+
 // startAgain is a user who starts a VM again where it was stopped, if the ledger
 // agrees that it belongs there: nobody would start it by hand in the middle of a
 // recovery.
 func (c *Cluster) startAgain(h *Host, boot haven.BootID, n int) {
-	if !h.bootIs(boot) || h.frozen() || len(c.World.RunsOn(VMID(n))) > 0 || !c.restsAt(h, boot, n) {
-		return
+	if c.mayStartAgain(h, boot, n) {
+		c.UserStart(h, n)
 	}
-	c.UserStart(h, n)
+}
+
+func (c *Cluster) mayStartAgain(h *Host, boot haven.BootID, n int) bool {
+	return h.bootIs(boot) && !h.frozen() && !h.libvirtDown() && len(c.World.RunsOn(VMID(n))) == 0 && c.restsAt(h, boot, n)
 }
 
 // restsAt says whether a VM, for the ledger, is stopped and belongs to a host.
@@ -377,7 +384,7 @@ func migrationDeed(c *Cluster, r *rand.Rand) func() {
 	transfer := time.Duration(500+r.IntN(8000)) * time.Millisecond
 	handover := time.Duration(r.IntN(1500)) * time.Millisecond
 	target, name := to.Machine, to.ID
-	if r.IntN(4) == 0 {
+	if r.IntN(4) == 0 && c.canTell(from) {
 		target, name = c.outside, outside
 		target.PowerOn()
 		c.vms.leaves(n)
@@ -388,6 +395,15 @@ func migrationDeed(c *Cluster, r *rand.Rand) func() {
 		}
 	})
 	return nil
+}
+
+// canTell says whether a host has a way to tell that a VM leaves the cluster. Without one nothing
+// is promised: see "Not guaranteed" in docs/architecture.md.
+func (c *Cluster) canTell(h *Host) bool {
+	c.mu.Lock()
+	cuts := len(c.cuts)
+	c.mu.Unlock()
+	return h.Up() && cuts == 0 && c.Master() != nil || (h.Up() || h.helperUp()) && c.check.storeWorks(h.ID)
 }
 
 // stepFault kills the master, or somebody else's agent, right after the next

@@ -122,6 +122,7 @@ type Cluster struct {
 	hookN    int
 	boardCut map[haven.HostID]bool
 	cuts     map[string]cut
+	mends    []func()      // see lasting
 	lostAt   time.Duration // when a data directory was lost last
 	stirred  time.Duration // when a fault began or ended last
 	faults   int           // that were drawn

@@ -24,6 +24,8 @@ const (
 	StoreTears StoreFault = "tears"     // every other read shows half of a record
 	// StoreReadOnly refuses writes.
 	StoreReadOnly StoreFault = "is read-only"
+	// StoreUnmounted leaves an empty directory.
+	StoreUnmounted StoreFault = "is not mounted"
 )
 
 // times of a store that answers.
@@ -122,6 +124,8 @@ func (d device) enter(ctx context.Context) (StoreFault, error) {
 			}
 		case StoreFails:
 			return f, d.slow(ctx, storeTakes, errIO)
+		case StoreUnmounted:
+			return f, d.slow(ctx, storeTakes, storagebeat.ErrNoIdentity)
 		case StoreSlow:
 			return f, d.slow(ctx, storeSlow, nil)
 		case StoreLags:

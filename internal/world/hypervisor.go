@@ -88,6 +88,10 @@ func (h *Hypervisor) enter(ctx context.Context) error {
 			h.m.w.mu.Unlock()
 			return errPowerless
 		}
+		if h.m.down {
+			h.m.w.mu.Unlock()
+			return errDown
+		}
 		hung := h.m.hung
 		if hung == nil {
 			return nil
@@ -110,7 +114,7 @@ func (h *Hypervisor) Inventory(ctx context.Context) (haven.Inventory, error) {
 	inv := haven.Inventory{Host: h.m.id, Boot: h.boot, Complete: true}
 	for _, id := range slices.Sorted(maps.Keys(h.m.vms)) {
 		v := h.m.vms[id]
-		inv.VMs = append(inv.VMs, v.info)
+		inv.VMs = append(inv.VMs, h.m.listed(v))
 		if v.info.State.Present() {
 			inv.Processes = append(inv.Processes, id)
 		}

@@ -167,7 +167,7 @@ func (h *Hypervisor) handOver(v *vm, to haven.HostID, failed error) error {
 	target := h.m.w.machines[to]
 	if failed == nil {
 		there := target.vms[v.info.ID]
-		if target.on && target.hung == nil && there != nil && there.info.State == haven.VMIncoming {
+		if target.on && target.hung == nil && !target.down && !h.m.down && there != nil && there.info.State == haven.VMIncoming {
 			there.info.State, there.info.Reason = haven.VMPaused, arrived
 			v.info.State, v.info.Reason = haven.VMShutOff, "migrated"
 			target.hint()

@@ -109,8 +109,10 @@ type Machine struct {
 	// refuses makes starts fail; see Deaf and Stuck for the others.
 	refuses     error
 	deaf, stuck bool
-	lacks       []string         // see Lack
-	offers      haven.HostOffers // see Offer
+	down        bool                         // see Down
+	mistaken    map[haven.VMID]haven.VMState // see Mistake
+	lacks       []string                     // see Lack
+	offers      haven.HostOffers             // see Offer
 	aside       []haven.VMID
 	hints       chan struct{}
 }
@@ -137,7 +139,7 @@ func (w *World) Add(id haven.HostID, memoryMiB uint64) *Machine {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	m := &Machine{
-		w: w, id: id, vms: map[haven.VMID]*vm{}, load: haven.HostLoad{MemoryMiB: memoryMiB, CPUs: 16},
+		w: w, id: id, vms: map[haven.VMID]*vm{}, mistaken: map[haven.VMID]haven.VMState{}, load: haven.HostLoad{MemoryMiB: memoryMiB, CPUs: 16},
 		startTakes: 300 * time.Millisecond, moveTakes: 400 * time.Millisecond, hints: make(chan struct{}, 1),
 	}
 	w.machines[id] = m
@@ -276,7 +278,7 @@ func (m *Machine) Autostart(id haven.VMID, on bool) {
 
 // run starts a VM and checks the truth. The world is locked.
 func (m *Machine) run(v *vm, how How) {
-	v.info.State, v.info.Reason = haven.VMRunning, "booted"
+	v.info.State, v.info.Reason, v.info.ManagedSave = haven.VMRunning, "booted", false
 	m.w.starts[v.info.ID]++
 	m.tell(VMRuns, v, how, "%s runs on %s, %s", v.info.Name, m.id, how)
 	m.checkTwice(v)
@@ -409,7 +411,7 @@ func (w *World) beginMove(id haven.VMID, from, to *Machine) (src, dst *vm, err e
 	src = from.vms[id]
 	old := to.vms[id]
 	switch {
-	case !from.on || !to.on || from.hung != nil || to.hung != nil:
+	case !from.on || !to.on || from.hung != nil || to.hung != nil || from.down || to.down:
 		return nil, nil, errors.New("a machine does not answer")
 	case src == nil || src.info.State != haven.VMRunning:
 		return nil, nil, errors.New("it does not run there")
@@ -439,7 +441,7 @@ func (w *World) switchOver(src, dst *vm, from, to *Machine) error {
 	defer from.hint()
 	defer to.hint()
 	switch {
-	case leaves && arrives && from.hung == nil && to.hung == nil:
+	case leaves && arrives && from.hung == nil && to.hung == nil && !from.down && !to.down:
 		src.info.State, src.info.Reason = haven.VMPaused, handedOver
 		dst.info.State, dst.info.Reason = haven.VMRunning, "migrated"
 		to.tell(VMRuns, dst, ByMigration, "%s runs on %s, %s", dst.info.Name, to.id, ByMigration)

@@ -1,0 +1,180 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+)
+
+// mishaps are the rarer rows of docs/failure-modes.md.
+func mishaps() []misfortune {
+	const s, m = time.Second, time.Minute
+	return []misfortune{
+		{"board lies off", 2, lieFault, 10 * s, 2 * m},
+		{"board refuses", 1, refusingBoardFault, 10 * s, 2 * m},
+		{"another board", 1, otherBoardFault, 10 * s, 2 * m},
+		{"link flaps", 1, flapFault, 15 * s, 1 * m},
+		{"switch", 1, switchFault, s, 1 * m},
+		{"one store", 2, oneStoreFault, 5 * s, 2 * m},
+		{"shutdown stalls", 1, stalledShutdownFault, s, 1 * m},
+		{"libvirt down", 2, libvirtDownFault, 2 * s, 2 * m},
+		{"VM mistaken", 1, mistakeFault, 2 * s, 1 * m},
+		{"VMs do not end", 1, stuckFault, 10 * s, 2 * m},
+		{"crash loop", 1, crashLoopFault, 5 * s, 20 * s},
+		{"migrations fail", 1, brokenMoveFault, 5 * s, 1 * m},
+		{"VM paused", 1, userPauseDeed, 5 * s, 1 * m},
+		{"VM renamed", 1, renameDeed, s, 10 * s},
+		{"VM saved", 1, saveDeed, s, 50 * s},
+		{"ledger restored", 2, restoreDeed, s, 50 * s},
+		{"quorum recovered", 1, recoverDeed, s, 20 * s},
+	}
+}
+
+// lasting has a fault mended once: at its own end, or when all is healed.
+func (c *Cluster) lasting(mend func()) func() {
+	var done atomic.Bool // Who waits for a sync.Once stops the virtual clock.
+	once := func() {
+		if !done.Swap(true) {
+			mend()
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mends = append(c.mends, once)
+	return once
+}
+
+func (c *Cluster) mendLasting() {
+	c.mu.Lock()
+	mends := c.mends
+	c.mends = nil
+	c.mu.Unlock()
+	for _, mend := range mends {
+		mend()
+	}
+}
+
+// repeat calls f now and then again and again, and at last end, once it is mended.
+func (c *Cluster) repeat(every time.Duration, f, end func()) (mend func()) {
+	over := make(chan struct{})
+	c.wg.Go(func() {
+		for {
+			f()
+			select {
+			case <-time.After(every):
+			case <-over:
+				end()
+				return
+			case <-c.quit:
+				return
+			}
+		}
+	})
+	return c.lasting(func() { close(over) })
+}
+
+// lieFault has a BMC say off, whenever its host has shown life for a while. Of such a lie about a
+// host that is silent on every path nothing is promised: see "Not guaranteed" in
+// docs/architecture.md.
+func lieFault(c *Cluster, r *rand.Rand) func() {
+	h, silent := c.anyHypervisor(r), c.Now()
+	var says haven.PowerState
+	say := func(state haven.PowerState) {
+		if says != state {
+			says = state
+			c.Lie(h, state)
+		}
+	}
+	return c.repeat(100*time.Millisecond, func() {
+		if !c.showsLife(h) {
+			silent = c.Now()
+			say("")
+		} else if c.Now()-silent >= 2*time.Second {
+			say(haven.PowerOff)
+		}
+	}, func() { say("") })
+}
+
+// showsLife says whether a program of a host runs, and the network or a store is whole for all.
+func (c *Cluster) showsLife(h *Host) bool {
+	c.mu.Lock()
+	way := len(c.cuts) == 0
+	c.mu.Unlock()
+	for _, s := range c.stores {
+		whole := true
+		for _, o := range c.hosts {
+			whole = whole && s.fault(o.ID) == ""
+		}
+		way = way || whole
+	}
+	return way && !h.frozen() && (h.Up() || h.helperUp())
+}
+
+func refusingBoardFault(c *Cluster, r *rand.Rand) func() {
+	h, why := c.anyHypervisor(r), []error{fencing.ErrAuth, fencing.ErrBusy, fencing.ErrNoState}[r.IntN(3)]
+	c.tell(true, h, "its BMC: "+why.Error())
+	h.BMC.change(func(b *BMC) { b.refuses = why })
+	return func() { c.tell(false, h, "its BMC is well"); h.BMC.mend() }
+}
+
+// otherBoardFault has another host's BMC answer, and obey, at the address of a host's own.
+func otherBoardFault(c *Cluster, r *rand.Rand) func() {
+	two := r.Perm(c.s.Hosts)
+	h, other := c.hosts[two[0]], c.hosts[two[1]]
+	c.tell(true, h, "at the address of its BMC is that of "+string(other.ID))
+	h.BMC.change(func(b *BMC) { b.instead = other.BMC })
+	return func() { c.tell(false, h, "its BMC is well"); h.BMC.mend() }
+}
+
+func flapFault(c *Cluster, r *rand.Rand) func() {
+	h, down := c.anyHost(r), false
+	return c.repeat(time.Duration(2+r.IntN(6))*time.Second, func() { down = !down; c.Isolate(h, down) }, func() { c.Isolate(h, false) })
+}
+
+func switchFault(c *Cluster, _ *rand.Rand) func() {
+	all := func(on bool) {
+		for _, h := range c.hosts {
+			c.Isolate(h, on)
+		}
+	}
+	all(true)
+	return func() { all(false) }
+}
+
+// oneStoreFault breaks one store, for one host or for all.
+func oneStoreFault(c *Cluster, r *rand.Rand) func() {
+	s, hosts := c.stores[r.IntN(len(c.stores))], c.hosts
+	if r.IntN(2) == 0 {
+		hosts = []*Host{c.anyHypervisor(r)}
+	}
+	set := func(f StoreFault) {
+		for _, h := range hosts {
+			c.tell(f != "", h, fmt.Sprintf("its %s %s", s.name, f))
+			s.set(h.ID, f)
+		}
+	}
+	set([]StoreFault{StoreReadOnly, StoreUnmounted, anyStoreFault(r)}[r.IntN(3)])
+	return func() { set("") }
+}
+
+// stalledShutdownFault is a shutdown that is announced, gets no further, and is called off.
+func stalledShutdownFault(c *Cluster, r *rand.Rand) func() {
+	h := c.anyHypervisor(r)
+	a := h.Agent()
+	announce := func(reason haven.LeaveReason) {
+		if a == nil || h.Agent() != a {
+			return
+		}
+		c.tell(reason != haven.LeaveNone, h, "announces a shutdown")
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		defer cancel()
+		_ = a.Announce(ctx, reason) // It is so, whoever has heard of it.
+	}
+	announce(haven.LeaveShutdown)
+	return c.lasting(func() { announce(haven.LeaveNone) })
+}

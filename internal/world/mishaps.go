@@ -1,0 +1,89 @@
+package world
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/haven-ha/haven"
+)
+
+var errDown = errors.New("VM manager: connection refused")
+
+// Down ends the VM manager, also for later boots, or starts it. VMs run on.
+func (m *Machine) Down(down bool) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	m.down = down
+	m.hint()
+}
+
+// Dormant lists all VMs of which a machine has a trace. It fails while the VM manager runs.
+func (m *Machine) Dormant() ([]haven.VMID, error) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	if !m.down {
+		return nil, errors.New("the VM manager runs")
+	}
+	return slices.Sorted(maps.Keys(m.vms)), nil
+}
+
+// Mistake has the VM manager list a VM in another state while it runs; an empty one ends that.
+// Its process is seen all the same.
+func (m *Machine) Mistake(id haven.VMID, as haven.VMState) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	m.mistaken[id] = as
+	m.hint()
+}
+
+// listed is what the VM manager says of a VM. The world is locked.
+func (m *Machine) listed(v *vm) haven.VMInfo {
+	info := v.info
+	if as := m.mistaken[info.ID]; as != "" && info.State == haven.VMRunning {
+		info.State, info.Reason = as, "unknown"
+	}
+	return info
+}
+
+// use does something to a VM in a given state, if the VM manager answers, and says whether it did.
+func (m *Machine) use(id haven.VMID, state haven.VMState, do func(*vm)) bool {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	v := m.vms[id]
+	if !m.on || m.hung != nil || m.down || v == nil || v.info.State != state {
+		return false
+	}
+	do(v)
+	m.hint()
+	return true
+}
+
+// UserSave ends a VM with a managed save, and says whether it did.
+func (m *Machine) UserSave(id haven.VMID) bool {
+	return m.use(id, haven.VMRunning, func(v *vm) {
+		v.info.ManagedSave = true
+		m.end(v, "saved")
+	})
+}
+
+// UserRename renames a VM that is shut off, and says whether it did.
+func (m *Machine) UserRename(id haven.VMID, name string) bool {
+	return m.use(id, haven.VMShutOff, func(v *vm) {
+		v.xml = bytes.Replace(v.xml, []byte("<name>"+v.info.Name+"<"), []byte("<name>"+name+"<"), 1)
+		v.info.Name, v.info.DefinitionSHA = name, fmt.Sprintf("%x", sha256.Sum256(v.xml))
+	})
+}
+
+// UserStartDefined starts a VM that is shut off as it is defined, and says whether it did.
+func (m *Machine) UserStartDefined(id haven.VMID) bool {
+	return m.use(id, haven.VMShutOff, func(v *vm) { m.run(v, ByUser) })
+}
+
+// BreakMigration ends the copy of a VM that is coming in, and says whether there was one.
+func (m *Machine) BreakMigration(id haven.VMID) bool {
+	return m.use(id, haven.VMIncoming, func(*vm) { delete(m.vms, id) })
+}
