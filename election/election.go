@@ -133,6 +133,7 @@ type Node struct {
 	contacts *contacts
 	disk     *diskWatch
 	conf     *committedConfig
+	snapshot newestSnapshot
 	calls    *calls
 	promises *Promises
 	changes  chan Leadership
@@ -167,7 +168,7 @@ func Open(cfg Config, fsm FSM, stream Stream, storage Storage) (*Node, error) {
 		changes: make(chan Leadership, 1), fatal: make(chan error, 1),
 	}
 	n.stores = n.disk.watch(opened)
-	n.stores.snaps = notingSnapshots{opened.snaps, n.conf}
+	n.stores.snaps = notingSnapshots{opened.snaps, n.conf, &n.snapshot}
 	if err := n.start(fsm, stream); err != nil {
 		if n.trans != nil {
 			_ = n.trans.Close()
@@ -213,7 +214,8 @@ func (n *Node) start(fsm FSM, stream Stream) error {
 	n.disk.setOnError(n.diskFailed)
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
-	n.wg.Go(func() { n.trans.filter(ctx.Done(), n.mayVote) })
+	n.wg.Go(func() { n.trans.filter(ctx.Done(), n.mayVote, n.strays) })
+	n.wg.Go(func() { n.fetchStrays(ctx) })
 	n.wg.Go(func() { n.watch(ctx) })
 	n.wg.Go(func() { n.selfCheck(ctx) })
 	n.wg.Go(func() { n.hasten(ctx) })

@@ -73,13 +73,15 @@ func (c *committedConfig) get() (uint64, []Server) {
 // opened: Raft opens those that it restores. Older ones do no harm.
 type notingSnapshots struct {
 	raft.SnapshotStore
-	conf *committedConfig
+	conf   *committedConfig
+	newest *newestSnapshot
 }
 
 func (s notingSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, r, err := s.SnapshotStore.Open(id)
 	if err == nil {
 		s.conf.note(meta.ConfigurationIndex, meta.Configuration)
+		s.newest.note(meta.Index, meta.Term)
 	}
 	return meta, r, err
 }

@@ -8,17 +8,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport is Raft's network transport with two additions: it remembers who
-// acknowledged this leader's term, and when; and it keeps votes of a server
-// without a log for the proposer that has this server's promise.
+// transport is Raft's network transport with three additions: it remembers who
+// acknowledged this leader's term, and when; it keeps votes of a server without a
+// log for the proposer that has this server's promise; and it finds stray servers.
 type transport struct {
 	*raft.NetworkTransport
 	contacts *contacts
 	rpcs     chan raft.RPC
+	strays   chan uint64 // the last index of a server that answered errStray
 }
 
 func newTransport(inner *raft.NetworkTransport, c *contacts) *transport {
-	return &transport{NetworkTransport: inner, contacts: c, rpcs: make(chan raft.RPC)}
+	return &transport{NetworkTransport: inner, contacts: c, rpcs: make(chan raft.RPC), strays: make(chan uint64)}
 }
 
 // AppendEntries notes when the request went out: an answer proves that the
@@ -26,6 +27,12 @@ func newTransport(inner *raft.NetworkTransport, c *contacts) *transport {
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent, committed := time.Now(), t.contacts.commitIndex()
 	if err := t.NetworkTransport.AppendEntries(id, target, args, resp); err != nil {
+		if err.Error() == errStray.Error() {
+			select {
+			case t.strays <- resp.LastLog:
+			default:
+			}
+		}
 		return err
 	}
 	if resp.Term == args.Term {
@@ -40,8 +47,8 @@ func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 var errNoPromise = errors.New("this server has no log and gave its promise to another proposer, or to none")
 
 // filter passes requests on until done is closed. A request for a vote is
-// refused unless mayVote agrees.
-func (t *transport) filter(done <-chan struct{}, mayVote func(ServerID) bool) {
+// refused unless mayVote agrees, and any for which strays has an answer.
+func (t *transport) filter(done <-chan struct{}, mayVote func(ServerID) bool, strays func(any) *raft.AppendEntriesResponse) {
 	for {
 		select {
 		case <-done:
@@ -49,6 +56,10 @@ func (t *transport) filter(done <-chan struct{}, mayVote func(ServerID) bool) {
 		case rpc := <-t.NetworkTransport.Consumer():
 			if who, ok := candidate(rpc.Command); ok && !mayVote(who) {
 				rpc.Respond(nil, errNoPromise)
+				continue
+			}
+			if answer := strays(rpc.Command); answer != nil {
+				rpc.Respond(answer, errStray)
 				continue
 			}
 			select {
