@@ -2,7 +2,7 @@
 // cluster in one testing/synctest bubble, over a simulated network, stores,
 // BMCs, disks and machines, with faults from a seed or a script. Everything
 // above the interfaces of agent.Deps is the real thing: gossip, Raft, TLS,
-// HTTP, judgement, recovery, orders.
+// HTTP, judgement, recovery, orders. So are the helpers, with their beats.
 //
 // The world knows the truth. A checker that knows nothing of the agents' rules
 // compares what happens in the world with the promises (P1 to P7) at every
