@@ -94,7 +94,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "the master does not verify that it still leads", promise: "P3", file: "internal/agent/perform.go",
-			old: "func (a *Agent) verified(ctx context.Context, m *mastery) error {\n", new: "func (a *Agent) verified(ctx context.Context, m *mastery) error {\n\treturn nil\n", tests: "internal/sim",
+			old: "func (a *Agent) verified(ctx context.Context, m *mastery) (err error) {\n", new: "func (a *Agent) verified(ctx context.Context, m *mastery) (err error) {\n\treturn nil\n", tests: "internal/sim",
 		},
 		{
 			name: "an agent obeys a master of an earlier term", promise: "P3", file: "vmrestart/executor.go",
