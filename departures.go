@@ -15,12 +15,14 @@ func departureOf(id VMID) uint32 { return max(1, crc32.ChecksumIEEE([]byte(id)))
 // Has says whether a VM is among them. It errs about one in 500 million, to the side of yes.
 func (d Departures) Has(id VMID) bool { return d[0] != 0 && slices.Contains(d[:], departureOf(id)) }
 
-// Without leaves a VM out.
-func (d Departures) Without(id VMID) Departures {
-	if d.Has(id) {
-		i := slices.Index(d[:], departureOf(id))
-		copy(d[i:], d[i+1:])
-		d[len(d)-1] = 0
+// Without leaves VMs out.
+func (d Departures) Without(ids ...VMID) Departures {
+	for _, id := range ids {
+		if d.Has(id) {
+			i := slices.Index(d[:], departureOf(id))
+			copy(d[i:], d[i+1:])
+			d[len(d)-1] = 0
+		}
 	}
 	return d
 }
@@ -32,7 +34,7 @@ func (d Departures) After(before, now Inventory) Departures {
 	for i := range now.VMs {
 		vm := &now.VMs[i]
 		standing := vm.Standing()
-		leaves, left := standing == StandingMoving && vm.State != VMIncoming, standing == StandingMoved
+		leaves, left := vm.leaves(), standing == StandingMoved
 		switch {
 		case leaves || left:
 			// One that left at some time does not push out one that is known to have just left.
@@ -46,3 +48,13 @@ func (d Departures) After(before, now Inventory) Departures {
 	}
 	return d
 }
+
+// Misses says whether a VM of an inventory may be leaving and is not among them: there was no
+// room, or the VM manager does not tell how it stands.
+func (d Departures) Misses(inv Inventory) bool {
+	return slices.ContainsFunc(inv.VMs, func(vm VMInfo) bool {
+		return (vm.leaves() || vm.Standing() == StandingUnknown) && !d.Has(vm.ID)
+	})
+}
+
+func (i VMInfo) leaves() bool { return i.Standing() == StandingMoving && i.State != VMIncoming }

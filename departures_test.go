@@ -51,3 +51,20 @@ func TestLatestDepartureStays(t *testing.T) {
 		t.Errorf("those that left long ago pushed it out: %v", d)
 	}
 }
+
+// TestDeparturesMiss guards P1: a host knows when it does not name all VMs that may be leaving.
+func TestDeparturesMiss(t *testing.T) {
+	for _, c := range []struct {
+		state  haven.VMState
+		vms    int
+		misses bool
+	}{{haven.VMRunning, 9, false}, {haven.VMIncoming, 9, false}, {haven.VMMigrating, 8, false}, {haven.VMMigrating, 9, true}, {haven.VMUnknown, 1, true}} {
+		var inv haven.Inventory
+		for i := range c.vms {
+			inv.VMs = append(inv.VMs, haven.VMInfo{ID: haven.VMID(fmt.Sprint(i)), State: c.state})
+		}
+		if (haven.Departures{}).After(inv, inv).Misses(inv) != c.misses {
+			t.Errorf("%+v: it is the other way round", c)
+		}
+	}
+}

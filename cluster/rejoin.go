@@ -43,6 +43,7 @@ func (c *Cluster) joinMissing() time.Duration {
 	// The order is drawn anew each time, so that hosts which are down for long and
 	// take their whole timeout do not keep the same others waiting.
 	rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
+	earlier := len(c.joining)
 	for _, id := range missing {
 		if len(c.joining) >= maxJobs {
 			break
@@ -50,7 +51,7 @@ func (c *Cluster) joinMissing() time.Duration {
 		if _, busy := c.joining[id]; busy {
 			continue
 		}
-		addr, turn := c.table.peers[id], time.Duration(len(c.joining))*joinGap(len(c.table.peers))
+		addr, turn := c.table.peers[id], time.Duration(len(c.joining)-earlier)*joinGap(len(c.table.peers))
 		c.joining[id] = struct{}{}
 		c.work.Go(func() {
 			if c.missingAfter(id, turn) {

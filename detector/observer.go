@@ -89,8 +89,12 @@ func (v *view) judgeSelf() (outage, distrust Hold) {
 		return Hold{}, newHold(haven.HoldObserver, "nothing is known about this agent's own paths",
 			fmt.Sprintf("its own word must be no older than %s", v.cfg.StaleAfter), "it tells of them again")
 	case own.Majority != haven.Yes:
+		count := ""
+		if len(v.in.Hosts) > 1 { // Who judges only itself has not counted the others.
+			count = fmt.Sprintf(" %d of %d,", v.majority(), v.living())
+		}
 		return Hold{}, newHold(haven.HoldObserver, fmt.Sprintf("this agent reaches a majority of the configured hosts: %s", own.Majority),
-			fmt.Sprintf("it must reach more than half of those that are not proved dead, %d of %d, or half of them with most voters", v.majority(), v.living()), "it does")
+			"it must reach more than half of those that are not proved dead,"+count+" or half of them with most voters", "it does")
 	case own.LoopOK != haven.Yes:
 		return Hold{}, newHold(haven.HoldObserver, fmt.Sprintf("this agent's own loop is in time: %s", own.LoopOK),
 			"it must be, or it takes its own deafness for the silence of others", "it has been in time for a while")

@@ -98,6 +98,8 @@ type Beat struct {
 	Complete bool         `json:"complete"`
 	// Departed are the VMs that were migrated away last.
 	Departed haven.Departures `json:"departed,omitzero"`
+	// MayDepart says that one of VMs may be leaving although Departed does not name it.
+	MayDepart bool `json:"may_depart,omitempty"`
 }
 
 // life is what a sequence counts within.

@@ -64,6 +64,7 @@ const (
 	flagComplete
 	flagReleasing
 	flagResetting
+	flagMayDepart
 	flagEnd // the first that is not used
 )
 
@@ -154,6 +155,9 @@ func flagsOf(b *Beat) uint32 {
 	}
 	if b.KnowsLedger {
 		f |= flagKnowsLedger
+	}
+	if b.MayDepart {
+		f |= flagMayDepart
 	}
 	if b.Releasing {
 		f |= flagReleasing
@@ -280,6 +284,7 @@ func unpack(r []byte) (Beat, error) {
 		Isolated:    flags&flagIsolated != 0,
 		KnowsLedger: flags&flagKnowsLedger != 0,
 		Complete:    flags&flagComplete != 0,
+		MayDepart:   flags&flagMayDepart != 0,
 		Releasing:   flags&flagReleasing != 0,
 		Resetting:   flags&flagResetting != 0,
 	}

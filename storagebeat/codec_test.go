@@ -258,6 +258,7 @@ func drawBeat(t *rapid.T) Beat {
 		Complete:    rapid.Bool().Draw(t, "complete"),
 		Releasing:   rapid.Bool().Draw(t, "releasing"),
 		Resetting:   rapid.Bool().Draw(t, "resetting"),
+		MayDepart:   rapid.Bool().Draw(t, "may depart"),
 	}
 	for range rapid.IntRange(0, 5).Draw(t, "vms") {
 		b.VMs = append(b.VMs, haven.VMID(formatUUID(uuid("vm"))))

@@ -19,7 +19,7 @@ func (a *Agent) snapshots() []storagebeat.Snapshot {
 func (a *Agent) beat() storagebeat.Beat {
 	starting := a.starting(0)
 	vms, whole := a.watch.running()
-	departed := a.watch.departed() // After the list: who is not in that any more is known to have left.
+	departed, missed := a.watch.departed() // After the list: who is not in that any more is known to have left.
 	for _, id := range starting {
 		departed = departed.Without(id)
 		if !slices.Contains(vms, id) {
@@ -34,7 +34,7 @@ func (a *Agent) beat() storagebeat.Beat {
 	return storagebeat.Beat{
 		Term: a.term(), Master: master, KnowsLedger: a.ledger.Generation() > 0 || a.election.HasLedger(),
 		Isolated: a.saysIsolated(), Releasing: releasing, Resetting: a.resetting(), Left: a.leaving(), VMs: vms, Complete: whole,
-		Watchdog: a.dog.inBeat(), Departed: departed,
+		Watchdog: a.dog.inBeat(), Departed: departed, MayDepart: missed,
 	}
 }
 

@@ -92,25 +92,34 @@ func addOtherBoots(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat
 
 // departures are those in the last beats of one boot of a host. A record that stopped well
 // before the others, with its writer or its store, may name a VM that has come back since.
-// One that was only read late does not show that (P1).
+// Only one that lists the VM shows that, and none that was only read or written late (P1).
 func (l *beatLists) departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.Departed) {
-	var last time.Time
+	var lists []recovery.BeatList
 	for i := range snaps {
 		h := snaps[i].Host(host)
-		for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
+		for n, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
 			if !v.Seen || v.Beat.Boot != boot {
 				continue
 			}
-			read := now.Add(-v.Age)
-			if read.After(last) && v.Beat.Complete && !v.Undated {
-				last = read
+			read, writer := now.Add(-v.Age), [...]storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper}[n]
+			all = append(all, recovery.Departed{VMs: v.Beat.Departed, Read: read})
+			since := read.Add(-2 * l.oldest)
+			if seen := l.records[recordKey{snaps[i].Store, host, writer}]; seen != nil && seen.previous.Add(-l.oldest).Before(since) {
+				since = seen.previous.Add(-l.oldest)
 			}
-			if v.Beat.Departed != (haven.Departures{}) {
-				all = append(all, recovery.Departed{VMs: v.Beat.Departed, Read: read})
+			if v.Beat.Complete && !v.Undated && !v.Beat.MayDepart {
+				lists = append(lists, recovery.BeatList{VMs: v.Beat.VMs, Since: since})
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(d recovery.Departed) bool { return last.Sub(d.Read) > 2*l.oldest })
+	for i := range all {
+		for _, list := range lists {
+			if list.Since.After(all[i].Read) {
+				all[i].VMs = all[i].VMs.Without(list.VMs...)
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(d recovery.Departed) bool { return d.VMs == haven.Departures{} })
 }
 
 // joined has the VMs of two lists, and changes neither. As a rule there is nothing to copy.
@@ -141,7 +150,7 @@ func (l *beatLists) better(best recovery.BeatList, key recordKey, v *storagebeat
 	if releasing == best.Releasing && !since.After(best.Since) || best.Releasing && !releasing {
 		return best
 	}
-	return recovery.BeatList{Complete: true, VMs: v.Beat.VMs, Since: since, Boot: v.Beat.Boot, Releasing: releasing}
+	return recovery.BeatList{Complete: true, VMs: v.Beat.VMs, Since: since, Boot: v.Beat.Boot, Releasing: releasing, MayDepart: v.Beat.MayDepart}
 }
 
 func (r *recordSeen) take(b *storagebeat.Beat, read time.Time) {

@@ -127,13 +127,24 @@ func TestDepartureOutlastsLateRead(t *testing.T) {
 		v.Seen, v.Beat.Boot, v.Beat.Complete = true, "b", true
 		return storagebeat.Snapshot{Store: store, Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: v}}}
 	}
-	for _, undated := range []bool{true, false} {
-		got := newBeatLists(2*time.Second).departures(time.Now(), []storagebeat.Snapshot{
-			on("nfs", storagebeat.View{Age: 20 * time.Second, Beat: storagebeat.Beat{Departed: haven.Departures{1}}}),
-			on("san", storagebeat.View{Undated: undated}),
+	now, web := time.Now(), []haven.VMID{"web"}
+	left := haven.Departures{}.After(haven.Inventory{}, haven.Inventory{VMs: []haven.VMInfo{{ID: "web", State: haven.VMMigrating}}})
+	for name, other := range map[string]storagebeat.View{
+		"has it again":     {Beat: storagebeat.Beat{VMs: web}},
+		"was read late":    {Beat: storagebeat.Beat{VMs: web}, Undated: true},
+		"was written late": {Beat: storagebeat.Beat{VMs: web}},
+		"is not sure":      {Beat: storagebeat.Beat{VMs: web, MayDepart: true}},
+		"does not list it": {},
+	} {
+		l := newBeatLists(2 * time.Second)
+		if name == "was written late" {
+			l.records[recordKey{"san", "kvm-02", storagebeat.WriterAgent}] = &recordSeen{previous: now.Add(-time.Minute)}
+		}
+		got := l.departures(now, []storagebeat.Snapshot{
+			on("nfs", storagebeat.View{Age: 20 * time.Second, Beat: storagebeat.Beat{Departed: left}}), on("san", other),
 		}, "kvm-02", "b")
-		if kept := len(got) == 1; kept != undated {
-			t.Errorf("the other record is undated: %t; the departure counts: %t", undated, kept)
+		if kept := len(got) == 1; kept == (name == "has it again") {
+			t.Errorf("the other record %s; the departure counts: %t", name, kept)
 		}
 	}
 }

@@ -193,9 +193,9 @@ func (w *watcher) running() ([]haven.VMID, bool) {
 	return ids, inv.Complete && time.Since(begun) < inventoryFresh
 }
 
-// departed are the VMs that were migrated away last.
-func (w *watcher) departed() haven.Departures {
+// departed are the VMs that were migrated away last, and whether another one may be leaving.
+func (w *watcher) departed() (haven.Departures, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.left
+	return w.left, w.left.Misses(w.latest)
 }

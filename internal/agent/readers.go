@@ -34,7 +34,7 @@ func (a *Agent) aside() bool {
 }
 
 // worthJudging are all hosts, but for an agent aside in a large cluster: it reads few beats and
-// gets no reports. With a vote it begins on the others as an agent does that was just started.
+// gets no reports. When it gets a vote, the silence of the others counts from then.
 func (a *Agent) worthJudging(aside bool) []haven.HostID {
 	if aside && a.large() && !a.isMaster() {
 		return []haven.HostID{a.d.Host}
@@ -47,7 +47,9 @@ func (a *Agent) worthJudging(aside bool) []haven.HostID {
 type search struct {
 	wait, period int  // in reads
 	begun        bool // the read before was one of all
-	tried        atomic.Bool
+	whole        bool // one of all has not failed
+	// done says that there is nothing to wait for: all was read, or not even a part can be.
+	done atomic.Bool
 }
 
 // newSearch is that of the host at a place among so many.
@@ -55,13 +57,13 @@ func newSearch(place, hosts int) *search {
 	return &search{wait: place / manyReaders, period: hosts / manyReaders}
 }
 
-// due says whether the next read is one of all. A turn lasts until one has not failed.
+// due says whether the next read is one of all, and is told of the one before.
 func (s *search) due(failed bool) bool {
 	if s.begun {
-		s.tried.Store(true)
-		if !failed {
-			s.wait = s.period
-		}
+		s.wait, s.whole = s.period, s.whole || !failed
+	}
+	if s.whole || !s.begun {
+		s.done.Store(s.whole || failed)
 	}
 	s.begun = s.wait == 0
 	s.wait = max(0, s.wait-1)
@@ -71,7 +73,7 @@ func (s *search) due(failed bool) bool {
 // searched returns an error while this host has to keep out of the founding of a cluster,
 // because a beat that it has not read yet may tell of a ledger.
 func (a *Agent) searched() error {
-	waits := a.large() && slices.ContainsFunc(a.searches, func(s *search) bool { return !s.tried.Load() })
+	waits := a.large() && slices.ContainsFunc(a.searches, func(s *search) bool { return !s.done.Load() })
 	if waits && !a.election.HasLedger() && a.ledgerSeen() == "" {
 		return errors.New("it has not searched the stores for a ledger yet")
 	}

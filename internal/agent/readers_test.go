@@ -35,8 +35,8 @@ func TestSearch(t *testing.T) {
 		s, turns := newSearch(place, hosts), 0
 		for n := range reads {
 			due := s.due(false)
-			if s.tried.Load() != (turns > 0) {
-				t.Fatalf("host %d has read all %d times, and says %v", place, turns, s.tried.Load())
+			if s.done.Load() != (turns > 0) {
+				t.Fatalf("host %d has read all %d times, and says %v", place, turns, s.done.Load())
 			}
 			if due {
 				turns, together[n] = turns+1, together[n]+1
@@ -49,7 +49,10 @@ func TestSearch(t *testing.T) {
 	if most := slices.Max(together[:]); most != manyReaders {
 		t.Errorf("%d hosts read all at once", most)
 	}
-	if s := newSearch(0, hosts); !s.due(false) || !s.due(true) || s.due(false) {
-		t.Error("a turn does not last until a read has not failed")
+	s := newSearch(0, hosts)
+	for n, read := range []struct{ failed, done bool }{{false, false}, {true, false}, {true, true}, {false, false}} {
+		if due := s.due(read.failed); due != (n == 0) || s.done.Load() != read.done {
+			t.Errorf("read %d of a store that fails twice: due %v, done %v", n, due, s.done.Load())
+		}
 	}
 }

@@ -132,7 +132,7 @@ func present(inv haven.Inventory) (ids []haven.VMID, complete bool) {
 func (b *Beats) content() storagebeat.Beat {
 	var beat storagebeat.Beat
 	if s := b.last.Load(); s != nil {
-		beat.Departed = s.departed
+		beat.Departed, beat.MayDepart = s.departed, s.departed.Misses(s.inv)
 		if time.Since(s.at) <= 2*b.interval {
 			beat.VMs, beat.Complete = s.vms, s.complete
 		}

@@ -27,8 +27,8 @@ func (c *Cluster) openStore() (store, error) {
 	return inProcess{path, c}, nil
 }
 
-// inProcess does what a store's child does, with the same code. All hosts share one process's
-// descriptors, so it keeps no file open, and few read at the same time.
+// inProcess does what a store's child does, with the same backend. All hosts share one process's
+// descriptors, so it keeps no file open, reads all in pieces, and lets few read at the same time.
 type inProcess struct {
 	path string
 	c    *Cluster

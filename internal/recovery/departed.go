@@ -62,5 +62,5 @@ func (m *Machine) departed(vm *ledger.VM) bool {
 // leaving: its migration failed, and it is to be started elsewhere should the host die (P7).
 func (m *Machine) stayed(vm *ledger.VM) bool {
 	b := m.in.Hosts[vm.Owner].Beat
-	return b.Complete && b.Boot == vm.OwnerBoot && b.Since.After(m.named[vm.ID]) && slices.Contains(b.VMs, vm.ID)
+	return b.Complete && !b.MayDepart && b.Boot == vm.OwnerBoot && b.Since.After(m.named[vm.ID]) && slices.Contains(b.VMs, vm.ID)
 }

@@ -85,6 +85,8 @@ func TestDeparturesTwin(t *testing.T) {
 				view.Beat.Complete = false
 			case seldom("of another boot"):
 				view.Beat.Boot = "another"
+			case seldom("not sure"):
+				view.Beat.MayDepart = true
 			case seldom("gone"):
 				view.Beat.VMs = []haven.VMID{other}
 			default:

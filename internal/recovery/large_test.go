@@ -193,5 +193,6 @@ func TestFetchesAreBounded(t *testing.T) {
 		if len(asked) != round*fetchesTotal {
 			t.Fatalf("after round %d, %d definitions were asked for", round, len(asked))
 		}
+		l.in.Now = l.in.Now.Add(fetchAgain) // They hung, and are due again.
 	}
 }

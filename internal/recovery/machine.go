@@ -162,6 +162,8 @@ type BeatList struct {
 	// observer's clock. Zero when no beat was seen.
 	Since time.Time
 	Boot  haven.BootID
+	// MayDepart says that a VM in the list may be leaving all the same.
+	MayDepart bool
 	// Releasing says that the agent itself wrote it, and that it is stopping its
 	// VMs because it is isolated. Those that are not in the list are gone.
 	Releasing bool
@@ -286,6 +288,8 @@ type Machine struct {
 	sent    map[haven.OrderID]time.Time
 	fetched map[string]time.Time
 	blocked map[haven.IncidentID]retry
+	// fetchFrom is the first host that was not asked for definitions because too many were.
+	fetchFrom haven.HostID
 	// recounted is when what a hold says of a watchdog was last corrected.
 	recounted map[haven.IncidentID]time.Time
 	healthy   map[haven.HostID]time.Time

@@ -58,7 +58,12 @@ func (m *Machine) protect(s *ledger.State) {
 		m.unprotect(s, s.VMs[id])
 	}
 	fetching, total := m.fetching()
-	for _, host := range m.hostIDs {
+	next, _ := slices.BinarySearch(m.hostIDs, m.fetchFrom)
+	for _, host := range slices.Concat(m.hostIDs[next:], m.hostIDs[:next]) {
+		if total == fetchesTotal {
+			m.fetchFrom = host
+			return
+		}
 		view := m.in.Hosts[host]
 		if !view.Connected {
 			continue
