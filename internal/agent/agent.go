@@ -122,6 +122,7 @@ type Agent struct {
 	stirred     atomic.Bool              // something happened since the master's work was done last
 	looked      time.Time                // the judge loop's own: see rests
 	roused      bool                     // likewise: it was kicked since it judged last
+	inquiries   inquiries                // likewise
 	standing    chan standing            // the latest that a master wants of this host's definitions
 	fatal       chan error
 	owned       sync.WaitGroup // goroutines that answer to nobody else
@@ -151,6 +152,7 @@ func New(d Deps) (a *Agent, err error) {
 		ev: newEvidence(), dogs: newDogs(), quiet: newQuiet(), kinds: notify.NewCatalogue(), done: make(chan *ended, doneQueueLimit),
 		examining: make(chan struct{}, 1), borrowers: make(chan chan lentJudge), kicked: make(chan struct{}, 1), reloaded: make(chan struct{}, 1), judged: make(chan struct{}, 1), newMaster: make(chan struct{}, 1), standing: make(chan standing, 1), fatal: make(chan error, 1),
 	}
+	a.inquiries.open = map[haven.HostID]bool{}
 	a.moves, a.arrivals = newMoves(), newArrivals()
 	a.sessions, a.refusals = api.NewSessions(a), obs.NewRefusals(d.Log, d.Metrics)
 	a.keysTurn, a.rotating, a.dutyTurn, a.planning = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)

@@ -214,9 +214,8 @@ func (a *Agent) diskActivity(q client.DiskRequest) (client.DiskAnswer, error) {
 // listDisks lists the disks of the VMs that a host owns by the ledger and that no
 // other host has. It unpacks and reads definitions, and belongs in a goroutine of
 // its own.
-func (a *Agent) listDisks(host haven.HostID) (disks []client.WatchedDisk, partial bool) {
-	vms := a.ownedBy(host)
-	elsewhere := a.runElsewhere(host, vms)
+func (a *Agent) listDisks(host haven.HostID, c census) (disks []client.WatchedDisk, partial bool) {
+	vms, elsewhere := c.owned[host], c.elsewhere
 	listed := map[haven.VMID]bool{}
 	add := func(d client.WatchedDisk) {
 		if len(disks) < diskwatch.MaxDisks {

@@ -156,39 +156,42 @@ type ownedVM struct {
 	definition ledger.Definition
 }
 
-// ownedBy lists the VMs that a host may run by the ledger. One that its user
-// stopped writes nothing, and needs to show nothing.
-func (a *Agent) ownedBy(host haven.HostID) (vms []ownedVM) {
+// census is what some hosts may run by the ledger, and which other host says that it has such a
+// VM: what is written then is no sign of life of its owner.
+type census struct {
+	owned     map[haven.HostID][]ownedVM
+	elsewhere map[haven.VMID]haven.HostID
+}
+
+// takeCensus goes through all VMs once, for any number of hosts. One that its user stopped
+// writes nothing, and needs to show nothing.
+func (a *Agent) takeCensus(hosts ...haven.HostID) census {
+	c, owners := census{map[haven.HostID][]ownedVM{}, map[haven.VMID]haven.HostID{}}, map[haven.VMID]haven.HostID{}
+	for _, id := range hosts {
+		c.owned[id] = nil
+	}
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, vm := range s.VMs {
-			if vm.Owner == host && (vm.Phase == ledger.PhaseOrdered || vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning) {
-				vms = append(vms, ownedVM{id, vm.Definition})
+			if vms, asked := c.owned[vm.Owner]; asked && (vm.Phase == ledger.PhaseOrdered || vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning) {
+				c.owned[vm.Owner], owners[id] = append(vms, ownedVM{id, vm.Definition}), vm.Owner
 			}
 		}
 	})
-	slices.SortFunc(vms, func(x, y ownedVM) int { return cmp.Compare(x.id, y.id) })
-	return vms
-}
-
-// runElsewhere says which other host says that it has a VM: what is written then
-// is no sign of life of its owner.
-func (a *Agent) runElsewhere(host haven.HostID, vms []ownedVM) map[haven.VMID]haven.HostID {
-	at := make(map[haven.VMID]haven.HostID, len(vms))
-	for _, vm := range vms {
-		at[vm.id] = ""
+	for _, vms := range c.owned {
+		slices.SortFunc(vms, func(x, y ownedVM) int { return cmp.Compare(x.id, y.id) })
 	}
 	for _, id := range a.ev.connected(time.Now().Add(-2 * a.cfg.Detection.SuspectAfter)) {
 		rep := a.ev.reportOf(id)
-		if id == host || rep == nil {
+		if rep == nil {
 			continue
 		}
 		for _, vm := range rep.inventory.VMs {
-			if _, asked := at[vm.ID]; asked && rep.inventory.Has(vm.ID) == haven.Yes {
-				at[vm.ID] = id
+			if owner, asked := owners[vm.ID]; asked && owner != id && rep.inventory.Has(vm.ID) == haven.Yes {
+				c.elsewhere[vm.ID] = id
 			}
 		}
 	}
-	return at
+	return c
 }
 
 // maxLists bounds the definitions whose disks are remembered.
@@ -222,35 +225,41 @@ func (e *diskEvidence) written(d Disks, vm ownedVM) []diskwatch.Disk {
 	return list
 }
 
-// askDisks has this agent and some neighbours look at a suspect's disks. It
+// askDisks has this agent and some neighbours look at the disks of suspects. It
 // returns at once.
-func (a *Agent) askDisks(ctx context.Context, suspect haven.HostID) {
-	if a.d.Disks == nil || !a.diskEvidence.begin(suspect, time.Now()) {
-		return
-	}
-	a.owned.Go(func() {
-		defer a.diskEvidence.end(suspect)
-		q := client.DiskRequest{Host: suspect, Term: a.term()}
-		q.Disks, q.Partial = a.listDisks(suspect)
-		candidates := slices.DeleteFunc(a.neighbourOrder(suspect), func(id haven.HostID) bool {
-			conf, _ := a.cfg.Host(id)
-			return conf.Role == haven.RoleWitness
-		})
-		var asks sync.WaitGroup
-		defer asks.Wait()
-		for _, observer := range a.diskEvidence.observers(suspect, candidates, time.Now()) {
-			asks.Go(func() {
-				ask, cancel := context.WithTimeout(ctx, a.cfg.Detection.ProbeTimeout)
-				defer cancel()
-				answer, err := a.client.Disks(ask, observer, q)
-				a.takeDisks(ctx, suspect, observer, answer, err)
+func (a *Agent) askDisks(ctx context.Context, suspects []haven.HostID) {
+	vms := sync.OnceValue(func() census { return a.takeCensus(suspects...) })
+	for _, suspect := range suspects {
+		if a.d.Disks != nil && a.diskEvidence.begin(suspect, time.Now()) {
+			a.owned.Go(func() {
+				defer a.diskEvidence.end(suspect)
+				a.askDisksOf(ctx, suspect, vms())
 			})
 		}
-		if a.d.Hypervisor != nil {
-			answer, err := a.diskActivity(q)
-			a.takeDisks(ctx, suspect, a.d.Host, answer, err)
-		}
+	}
+}
+
+func (a *Agent) askDisksOf(ctx context.Context, suspect haven.HostID, vms census) {
+	q := client.DiskRequest{Host: suspect, Term: a.term()}
+	q.Disks, q.Partial = a.listDisks(suspect, vms)
+	candidates := slices.DeleteFunc(a.neighbourOrder(suspect), func(id haven.HostID) bool {
+		conf, _ := a.cfg.Host(id)
+		return conf.Role == haven.RoleWitness
 	})
+	var asks sync.WaitGroup
+	defer asks.Wait()
+	for _, observer := range a.diskEvidence.observers(suspect, candidates, time.Now()) {
+		asks.Go(func() {
+			ask, cancel := context.WithTimeout(ctx, a.cfg.Detection.ProbeTimeout)
+			defer cancel()
+			answer, err := a.client.Disks(ask, observer, q)
+			a.takeDisks(ctx, suspect, observer, answer, err)
+		})
+	}
+	if a.d.Hypervisor != nil {
+		answer, err := a.diskActivity(q)
+		a.takeDisks(ctx, suspect, a.d.Host, answer, err)
+	}
 }
 
 // takeDisks records an observer's answer. Who did not answer leaves its last word

@@ -318,7 +318,7 @@ func TestListDisks(t *testing.T) {
 	report("kvm-02", haven.VMInfo{ID: id(1), State: haven.VMRunning}, haven.VMInfo{ID: id(2), State: haven.VMShutOff}, haven.VMInfo{ID: id(8), State: haven.VMRunning})
 	report("kvm-03", haven.VMInfo{ID: id(7), State: haven.VMRunning})
 
-	got, partial := a.listDisks("kvm-02")
+	got, partial := a.listDisks("kvm-02", a.takeCensus("kvm-02"))
 	want := []client.WatchedDisk{
 		{VM: id(1), Path: "/pool/1"},
 		{VM: id(3), Path: "/pool/3"},
@@ -332,7 +332,7 @@ func TestListDisks(t *testing.T) {
 	for n := 100; n < 100+diskwatch.MaxDisks; n++ {
 		add(n, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, fmt.Sprintf("/pool/%d", n))
 	}
-	if got, partial := a.listDisks("kvm-02"); len(got) != diskwatch.MaxDisks || !partial {
+	if got, partial := a.listDisks("kvm-02", a.takeCensus("kvm-02")); len(got) != diskwatch.MaxDisks || !partial {
 		t.Errorf("%d of too many disks, partial %t", len(got), partial)
 	}
 }

@@ -77,11 +77,9 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 			a.log.Info("verdict", "host", h.Host, "verdict", h.Verdict, "was", h.Was, "why", h.Why)
 			a.metrics.verdicts.Inc(string(h.Verdict))
 		}
-		if master {
-			a.inquire(ctx, h)
-		}
 	}
 	if master {
+		a.inquire(ctx, now, out.Hosts)
 		j.watch, j.departed = a.watchers(j.troubled), map[haven.HostID][]recovery.Departed{}
 		for _, id := range j.troubled {
 			j.departed[id] = a.lists.departures(now, snaps, id, j.boots[id])
@@ -121,28 +119,6 @@ func (a *Agent) expectBeats() {
 	a.expected = hosts
 	for _, m := range a.monitors {
 		m.SetHosts(hosts)
-	}
-}
-
-// probeAfterOff bounds the probes of a host whose BMC said off. They only have to
-// find a live host that the BMC is wrong about, and such a host answers at once;
-// one that does not is looked at again before anything follows.
-const probeAfterOff = 300 * time.Millisecond
-
-// inquire asks for the evidence that a judgement wants.
-func (a *Agent) inquire(ctx context.Context, h *detector.Judgement) {
-	if len(h.WantProbes) > 0 {
-		limit := a.cfg.Detection.ProbeTimeout
-		if a.power.saysOff(h.Host) {
-			limit = min(limit, probeAfterOff)
-		}
-		a.probeAround(ctx, h.Host, h.WantProbes, h.WantNeighbours, limit)
-		if h.Suspected {
-			a.askDisks(ctx, h.Host)
-		}
-	}
-	if h.WantPower || a.power.unread(h.Host) {
-		a.readPower(ctx, h.Host)
 	}
 }
 

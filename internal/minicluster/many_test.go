@@ -56,7 +56,7 @@ func manyHosts(t *testing.T, n int) {
 	c.await("founding", c.whole)
 	founded := up()
 	c.populate()
-	all, master, heap := c.idle(10 * time.Second)
+	all, master, heap := c.idle(5 * time.Second)
 	found, recovered := c.lose(c.withoutVote()[:hostsLost]...)
 	replaced, _ := c.lose(c.master())
 	if off := slices.DeleteFunc(slices.Clone(c.Hosts()), (*minicluster.Host).AgentRuns); len(off) != hostsLost+1 {
@@ -126,6 +126,8 @@ func (c crowd) idle(d time.Duration) (all, master, heap float64) {
 // and until the last of their VMs ran.
 func (c crowd) lose(hosts ...*minicluster.Host) (found, recovered float64) {
 	var vms []haven.VMID
+	runtime.GC() // Else it may hold up all hosts at once meanwhile, as it does no real ones.
+	time.Sleep(time.Second)
 	lost := since(func() {
 		for _, h := range hosts {
 			vms = append(vms, vmsOf(slices.Index(c.Hosts(), h))...)
@@ -142,7 +144,8 @@ func (c crowd) lose(hosts ...*minicluster.Host) (found, recovered float64) {
 // all are healthy, and until all VMs run.
 func (c crowd) startAll() (healthy, running float64) {
 	each(c.Cluster, (*minicluster.Host).PowerOff)
-	time.Sleep(5 * time.Second)
+	time.Sleep(2 * time.Second)
+	runtime.GC()
 	cold := since(func() {
 		each(c.Cluster, func(h *minicluster.Host) {
 			if err := h.PowerOn(); err != nil {
