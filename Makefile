@@ -117,8 +117,8 @@ pairs: ## the simulator: every kind of fault alone and with every other one, ten
 	CGO_ENABLED=0 GOGC=300 $(GO) test -count=1 -timeout 2h -run '^TestPairs$$' ./internal/sim -args -pairs
 
 .PHONY: steps
-steps: ## the simulator: an agent or its host dies at every ledger entry and every call; SEEDS=20 lives with watchdogs
-	CGO_ENABLED=0 GOGC=300 $(GO) test -count=1 -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestDogSeeds)$$' ./internal/sim -args -seeds $(SEEDS)
+steps: ## the simulator: an agent or its host dies at every ledger entry and every call; SEEDS=20 lives with watchdogs, and with each other configuration
+	CGO_ENABLED=0 GOGC=300 $(GO) test -count=1 -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestDogSeeds|TestConfiguredSeeds)$$' ./internal/sim -args -seeds $(SEEDS)
 
 .PHONY: minimise
 minimise: ## few faults of a seed that fails, SEED=17, that are enough

@@ -78,6 +78,16 @@ func (b *BMC) Switch(on bool) {
 	}
 }
 
+// plugIn switches the outlets on of a machine that is to boot, when all are off.
+func (h *Host) plugIn() {
+	if slices.ContainsFunc(h.Outlets, (*BMC).on) {
+		return
+	}
+	for _, b := range h.Outlets {
+		b.noted(true)
+	}
+}
+
 // noted keeps the chassis' power for boards whose word lags.
 func (b *BMC) noted(on bool) {
 	b.mu.Lock()

@@ -339,7 +339,7 @@ func (k *checker) innocent(e Event, now time.Duration) {
 }
 
 func (k *checker) storeWorks(id haven.HostID) bool {
-	for _, s := range k.c.stores {
+	for _, s := range k.c.beatStores() {
 		if s.works(id) {
 			return true
 		}
@@ -445,7 +445,7 @@ func (k *checker) sample() {
 			k.quorate[a.ID] = now
 		}
 		lands := false
-		for _, s := range k.c.stores {
+		for _, s := range k.c.beatStores() {
 			lands = lands || s.works(a.ID)
 		}
 		anyStore = anyStore || lands
@@ -453,7 +453,7 @@ func (k *checker) sample() {
 		since(k.bad4, a.ID, !sa.power || sa.frozen || !k.reachable(a, talks), now)
 	}
 	switch {
-	case anyStore:
+	case anyStore, k.c.s.NoBeats: // What is not there has no outage.
 		k.allStore = -1
 	case k.allStore < 0:
 		k.allStore = now

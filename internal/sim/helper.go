@@ -63,7 +63,7 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	web, err := helper.New(o)
 	c.must(err)
 	var devices []storagebeat.Device
-	for _, s := range c.stores {
+	for _, s := range c.beatStores() {
 		devices = append(devices, device{s, l})
 	}
 	beats, err := helper.NewBeats(c.config, h.ID, l.boot, vms, devices, log)

@@ -190,6 +190,7 @@ func (h *Host) PowerOn() {
 	if on, _ := h.Machine.On(); on {
 		return
 	}
+	h.plugIn()
 	h.thaw()
 	h.net.PowerOn()
 	h.bootGate()
@@ -379,7 +380,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		},
 		Asked: func(entry []byte) func(agent.Outcome) { return c.history.asked(l, entry) },
 	}
-	for _, s := range c.stores {
+	for _, s := range c.beatStores() {
 		d.Stores = append(d.Stores, agent.Store{Name: s.name, Device: device{s, l}})
 	}
 	d.Disks = vmDisks{c.pool, l}

@@ -105,7 +105,7 @@ func (c *Cluster) showsLife(h *Host) bool {
 	c.mu.Lock()
 	way := len(c.cuts) == 0
 	c.mu.Unlock()
-	for _, s := range c.stores {
+	for _, s := range c.beatStores() {
 		whole := true
 		for _, o := range c.hosts {
 			whole = whole && s.fault(o.ID) == ""

@@ -54,13 +54,13 @@ func chaos(seed uint64, without map[int]bool) sim.Scenario {
 }
 
 // seeds are those to play, as the flags say.
-func seeds() (all []uint64) {
+func seeds(byDefault int) (all []uint64) {
 	if *flagSeed >= 0 {
 		return []uint64{uint64(*flagSeed)}
 	}
 	n := *flagSeeds
 	if n <= 0 {
-		n = seedsByDefault()
+		n = byDefault
 	}
 	for seed := range uint64(n) {
 		all = append(all, seed+uint64(max(1, *flagFirst)))
@@ -71,7 +71,7 @@ func seeds() (all []uint64) {
 // TestSeeds plays random faults, and checks all promises (P1 to P7) and what users
 // asked for.
 func TestSeeds(t *testing.T) {
-	for _, seed := range seeds() {
+	for _, seed := range seeds(seedsByDefault()) {
 		for i := range *flagRepeat {
 			t.Run(fmt.Sprintf("%d.%d", seed, i), func(t *testing.T) {
 				t.Parallel()

@@ -43,6 +43,8 @@ type Scenario struct {
 	VMs int
 	// Stores is the number of stores, 1 by default.
 	Stores int
+	// NoBeats configures none of them: they hold the VMs' disks and nothing else.
+	NoBeats bool
 	// Supplies is the number of power supplies of each host whose outlets are the
 	// first level of its ladder, before its BMC; 0 for none.
 	Supplies int
@@ -317,7 +319,7 @@ const Grace = 3 * time.Second
 
 func (c *Cluster) yaml() string {
 	var stores []string
-	for _, s := range c.stores {
+	for _, s := range c.beatStores() {
 		stores = append(stores, fmt.Sprintf("{name: %s, type: dir, path: /%s}", s.name, s.name))
 	}
 	var y strings.Builder

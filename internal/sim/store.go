@@ -64,6 +64,14 @@ func newStore(c *Cluster, n int) *store {
 	return s
 }
 
+// beatStores are the stores that agents and helpers know of.
+func (c *Cluster) beatStores() []*store {
+	if c.s.NoBeats {
+		return nil
+	}
+	return c.stores
+}
+
 // set changes a machine's way to the store; no fault mends it.
 func (s *store) set(host haven.HostID, f StoreFault) {
 	s.mu.Lock()
