@@ -15,6 +15,7 @@
 //	go test ./internal/sim/                           scripts and a few seeds
 //	go test ./internal/sim/ -run TestSeeds -args -seeds 500
 //	go test ./internal/sim/ -run TestSeeds -args -seed 17 -trace
+//	go test ./internal/sim/ -run TestConfiguredSeeds/pills -args -seeds 20
 //	go test ./internal/sim/ -run TestPairs -args -pairs
 //	go test ./internal/sim/ -run TestMinimise -args -minimise 17
 //

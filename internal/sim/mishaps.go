@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/client"
 )
 
 // mishaps are the rarer rows of docs/failure-modes.md.
@@ -32,6 +33,13 @@ func mishaps() []misfortune {
 		{"VM saved", 1, saveDeed, s, 50 * s},
 		{"ledger restored", 2, restoreDeed, s, 50 * s},
 		{"quorum recovered", 1, recoverDeed, s, 20 * s},
+		{"old voter returns", 1, oldVoterFault, 5 * s, 50 * s},
+		{"restore forced", 1, forcedRestoreDeed, 100 * time.Millisecond, 10 * s},
+		{"power command", 1, powerDeed, 5 * s, 50 * s},
+		{"another store", 1, otherStoreFault, 5 * s, 2 * m},
+		{"started elsewhere", 1, elsewhereDeed, 2 * s, 50 * s},
+		{"bare migration", 1, bareMigrationDeed, s, s},
+		{"source left paused", 1, strandFault, 5 * s, 30 * s},
 	}
 }
 
@@ -148,6 +156,12 @@ func switchFault(c *Cluster, _ *rand.Rand) func() {
 
 // oneStoreFault breaks one store, for one host or for all.
 func oneStoreFault(c *Cluster, r *rand.Rand) func() {
+	return c.breakStore(r, []StoreFault{StoreReadOnly, StoreUnmounted, anyStoreFault(r)}[r.IntN(3)])
+}
+
+func otherStoreFault(c *Cluster, r *rand.Rand) func() { return c.breakStore(r, StoreForeign) }
+
+func (c *Cluster) breakStore(r *rand.Rand, how StoreFault) (mend func()) {
 	s, hosts := c.stores[r.IntN(len(c.stores))], c.hosts
 	if r.IntN(2) == 0 {
 		hosts = []*Host{c.anyHypervisor(r)}
@@ -158,7 +172,7 @@ func oneStoreFault(c *Cluster, r *rand.Rand) func() {
 			s.set(h.ID, f)
 		}
 	}
-	set([]StoreFault{StoreReadOnly, StoreUnmounted, anyStoreFault(r)}[r.IntN(3)])
+	set(how)
 	return func() { set("") }
 }
 
@@ -177,4 +191,14 @@ func stalledShutdownFault(c *Cluster, r *rand.Rand) func() {
 	}
 	announce(haven.LeaveShutdown)
 	return c.lasting(func() { announce(haven.LeaveNone) })
+}
+
+// powerDeed is an operator who has a host powered off by force, and on again.
+func powerDeed(c *Cluster, r *rand.Rand) func() {
+	h := c.otherHypervisor(r, c.Master())
+	c.tell(true, h, "is to be powered off for an operator")
+	_ = c.Operate(client.FencePath(h.ID, haven.ActionOff), client.Act{By: "sim", Reason: "it smokes", Force: true})
+	return c.lasting(func() {
+		_ = c.Operate(client.FencePath(h.ID, haven.ActionOn), client.Act{By: "sim", Reason: "it was dust"})
+	})
 }

@@ -14,14 +14,27 @@ import (
 )
 
 // restoreDeed is an operator who takes a backup of the ledger, and restores it later.
-func restoreDeed(c *Cluster, _ *rand.Rand) func() {
+func restoreDeed(c *Cluster, _ *rand.Rand) func() { return c.backUp(false) }
+
+// forcedRestoreDeed restores a backup whatever is under way, soon after a VM was to move or has ended.
+func forcedRestoreDeed(c *Cluster, r *rand.Rand) func() {
+	restore := c.backUp(true)
+	if r.IntN(2) == 0 {
+		moveDeed(c, r)
+	} else {
+		c.crash(c.vms.any(r))
+	}
+	return restore
+}
+
+func (c *Cluster) backUp(force bool) (restore func()) {
 	var b client.Backup
 	if m := c.Master(); m == nil || c.Ask(m, client.PathBackup, &b) != nil {
 		return nil
 	}
 	return c.lasting(func() {
 		c.tell(true, nil, "an operator restores the ledger")
-		_ = c.Operate(client.PathRestore, client.Act{By: "sim", Reason: "as it was", File: b.File})
+		_ = c.Operate(client.PathRestore, client.Act{By: "sim", Reason: "as it was", File: b.File, Force: force})
 	})
 }
 
@@ -32,10 +45,40 @@ func recoverDeed(c *Cluster, _ *rand.Rand) func() {
 	if m == nil {
 		return nil
 	}
-	c.tell(true, m, "is the only one that keeps its log, and an operator recovers the quorum")
+	c.recoverOn(m, nil)
+	return c.startAgents
+}
+
+// oldVoterFault is a recovery after which one voter of at least three returns with its old log, until
+// an operator removes that.
+func oldVoterFault(c *Cluster, r *rand.Rand) func() {
+	m := c.Master()
+	old := c.otherHypervisor(r, m)
+	if a := old.Agent(); m == nil || a == nil || len(a.Voters()) < 3 {
+		return nil
+	}
+	c.recoverOn(m, old)
+	n := c.recoveries.Load()
+	c.tell(true, old, "returns with its old log")
+	c.startAgents()
+	return c.lasting(func() {
+		if c.recoveries.Load() != n {
+			return // A later one has seen to it.
+		}
+		c.tell(false, old, "an operator removes its old log")
+		old.KillAgent()
+		old.raft.Wipe()
+		old.StartAgent()
+	})
+}
+
+// recoverOn ends all agents and goes on from the log of one. Of the others only spared keeps its own.
+func (c *Cluster) recoverOn(m, spared *Host) {
+	c.tell(true, m, "is the one on which an operator recovers the quorum")
+	c.recoveries.Add(1)
 	c.lostAt = c.Now()
 	for _, h := range c.hosts {
-		if h.KillAgent(); h != m {
+		if h.KillAgent(); h != m && h != spared {
 			h.raft.Wipe()
 		}
 	}
@@ -49,9 +92,10 @@ func recoverDeed(c *Cluster, _ *rand.Rand) func() {
 		c.fail("recover the quorum on %s: %v", m.ID, err)
 	}
 	m.StartAgent()
-	return func() {
-		for _, h := range c.hosts {
-			h.StartAgent()
-		}
+}
+
+func (c *Cluster) startAgents() {
+	for _, h := range c.hosts {
+		h.StartAgent()
 	}
 }

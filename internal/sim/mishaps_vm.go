@@ -50,12 +50,14 @@ func stuckFault(c *Cluster, r *rand.Rand) func() {
 func crashLoopFault(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	c.tell(true, nil, fmt.Sprintf("vm%d crashes again and again", n))
-	return c.repeat(4*time.Second, func() {
-		if h := c.home(n); h != nil && !h.frozen() {
-			c.endsOn(h, n)
-			h.Machine.UserStop(VMID(n), true)
-		}
-	}, func() { c.tell(false, nil, fmt.Sprintf("vm%d crashes no more", n)) })
+	return c.repeat(4*time.Second, func() { c.crash(n) }, func() { c.tell(false, nil, fmt.Sprintf("vm%d crashes no more", n)) })
+}
+
+func (c *Cluster) crash(n int) {
+	if h := c.home(n); h != nil && !h.frozen() {
+		c.endsOn(h, n)
+		h.Machine.UserStop(VMID(n), true)
+	}
 }
 
 // brokenMoveFault is an operator who has a VM moved, whose migrations break off.
@@ -104,4 +106,55 @@ func (c *Cluster) interrupt(n int, how string, end func(*Host) bool) func() {
 			c.vms.started(n, 1)
 		}
 	}
+}
+
+// elsewhereDeed is a user who stops a VM, and later starts it on another host. Of a start by hand of
+// one that runs nothing is promised: see "Not guaranteed" in docs/architecture.md.
+func elsewhereDeed(c *Cluster, r *rand.Rand) func() {
+	n := c.vms.any(r)
+	h := c.home(n)
+	if h == nil || h.frozen() {
+		return nil
+	}
+	c.emit(Event{What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("stops vm%d", n)})
+	c.endsOn(h, n)
+	c.stopVM(h, n)
+	boot, to := h.Boot(), c.otherHypervisor(r, h)
+	return c.lasting(func() {
+		if c.mayStartAgain(h, boot, n) && !to.frozen() && !to.libvirtDown() {
+			c.tell(true, to, fmt.Sprintf("is given vm%d by hand, away from %s", n, h.ID))
+			c.UserStart(to, n)
+		}
+	})
+}
+
+// bareMigrationDeed is a user who migrates a VM by hand, without its definition.
+func bareMigrationDeed(c *Cluster, r *rand.Rand) func() {
+	n := c.vms.any(r)
+	from := c.home(n)
+	if from == nil {
+		return nil
+	}
+	to, transfer := c.otherHypervisor(r, from), time.Duration(500+r.IntN(8000))*time.Millisecond
+	c.wg.Go(func() {
+		err := c.World.MigrateBare(VMID(n), from.Machine, to.Machine, transfer, 500*time.Millisecond)
+		c.trace.add(Event{At: c.Now(), What: User, Host: from.ID, Text: fmt.Sprintf("migration of vm%d to %s without its definition: %v", n, to.ID, err)})
+	})
+	return nil
+}
+
+// strandFault is an operator who has a VM moved from a host whose VM manager restarts at each switch-over.
+func strandFault(c *Cluster, r *rand.Rand) func() {
+	n := c.vms.any(r)
+	h := c.home(n)
+	if h == nil {
+		return nil
+	}
+	set := func(on bool) {
+		c.tell(on, h, "its migrations break off at the switch-over")
+		h.Machine.Strand(on)
+	}
+	set(true)
+	_ = c.Operate(client.PathVM(string(VMID(n)))+"/migrate", client.Act{By: "sim"})
+	return c.lasting(func() { set(false) })
 }

@@ -52,7 +52,7 @@ func misfortunes() []misfortune {
 		{"store of all", 2, allStoresFault, 2 * s, 1 * m},
 		{"board", 6, boardFault, 10 * s, 3 * m},
 		{"boards cut", 2, boardsFault, 5 * s, 1 * m},
-		{"data lost", 2, dataFault, 2 * s, 20 * s},
+		{dataLost, 2, dataFault, 2 * s, 20 * s},
 		{"raft disk", 3, diskFault, s, 30 * s},
 		{"libvirt hangs", 4, libvirtFault, 2 * s, 2 * m},
 		{"starts refused", 2, refuseFault, 5 * s, 1 * m},
@@ -121,6 +121,9 @@ func Faults() (names []string) {
 // before. What is left of them after a minute is healed.
 func Together(names ...string) func(*Cluster) {
 	return func(c *Cluster) {
+		if slices.Contains(names, dataLost) {
+			c.Sleep(dataLostAfter)
+		}
 		all := misfortunes()
 		for i, name := range names {
 			r := rand.New(rand.NewPCG(c.s.Seed, uint64(i)))
@@ -152,6 +155,14 @@ func (c *Cluster) repair() {
 func (c *Cluster) anyHost(r *rand.Rand) *Host { return c.hosts[r.IntN(len(c.hosts))] }
 
 func (c *Cluster) anyHypervisor(r *rand.Rand) *Host { return c.hosts[r.IntN(c.s.Hosts)] }
+
+func (c *Cluster) otherHypervisor(r *rand.Rand, than *Host) *Host {
+	two := r.Perm(c.s.Hosts)
+	if h := c.hosts[two[0]]; h != than {
+		return h
+	}
+	return c.hosts[two[1]]
+}
 
 func powerFault(mains bool) func(*Cluster, *rand.Rand) func() {
 	return func(c *Cluster, r *rand.Rand) func() {
@@ -269,11 +280,17 @@ func boardsFault(c *Cluster, r *rand.Rand) func() {
 	return func() { c.Boards(h, false) }
 }
 
+// dataLost is the kind that happens only when all agents have run for dataLostAfter.
+const (
+	dataLost      = "data lost"
+	dataLostAfter = time.Minute
+)
+
 func dataFault(c *Cluster, r *rand.Rand) func() {
 	// A voter's disk that is lost while others are down, or have not got back
 	// their vote, is more than Raft can stand.
 	h := c.anyHost(r)
-	if c.Now()-c.lostAt < 2*time.Minute && c.lostAt > 0 || !c.wellFor(time.Minute) {
+	if c.Now()-c.lostAt < 2*time.Minute && c.lostAt > 0 || !c.wellFor(dataLostAfter) {
 		return nil
 	}
 	c.lostAt = c.Now()
@@ -347,6 +364,9 @@ func userDeed(c *Cluster, r *rand.Rand) func() {
 func (c *Cluster) endsOn(h *Host, n int) {
 	if !h.Up() {
 		c.check.unseen(VMID(n))
+	}
+	if h.Machine.Transient(VMID(n)) { // Nothing is left of it that tells a crash from its user's wish.
+		c.vms.leaves(n)
 	}
 }
 

@@ -605,8 +605,7 @@ func TestScripts(t *testing.T) {
 			}
 		}}},
 		{"migration without the definition", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			c.World.Bare()
-			if err := c.World.Migrate(sim.VMID(1), c.At(1).Machine, c.At(2).Machine, 5*time.Second, 500*time.Millisecond); err != nil {
+			if err := c.World.MigrateBare(sim.VMID(1), c.At(1).Machine, c.At(2).Machine, 5*time.Second, 500*time.Millisecond); err != nil {
 				c.Broken("%v", err)
 			}
 			c.Calm(10 * time.Second)

@@ -115,6 +115,30 @@ func TestPairs(t *testing.T) {
 	}
 }
 
+// TestKindsHappen shows that kinds which wait for their moment find it in TestPairs.
+func TestKindsHappen(t *testing.T) {
+	if underRace {
+		t.Skip("it is about the simulator alone")
+	}
+	for kind, want := range map[string]string{
+		"data lost":          "loses its data directory",
+		"power command":      "power-on command",
+		"started elsewhere":  "by hand, away from",
+		"bare migration":     "define vm",
+		"source left paused": "is left paused",
+		"restore forced":     "the ledger was restored",
+		"old voter returns":  "returns with its old log",
+	} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			r := run(t, sim.Scenario{Seed: 1, VMs: 3, PlainHelpers: true, Script: sim.Together(kind)})
+			if story := r.Transcript(true); !strings.Contains(story, want) {
+				t.Errorf("nothing says %q:\n%s", want, story)
+			}
+		})
+	}
+}
+
 // TestMinimise finds few faults of a seed that are enough to break a promise, and shows
 // what they lead to. A try counts when the same promise is broken.
 func TestMinimise(t *testing.T) {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -84,6 +85,7 @@ func (c *Cluster) operator1() {
 	})
 	c.rebootForgetful()
 	c.lookOutside()
+	c.endForgottenMoves()
 	for _, id := range worked {
 		_ = c.Operate("/v1/hosts/"+string(id)+"/maintenance/end", client.Act{By: "sim"})
 	}
@@ -107,6 +109,28 @@ func (c *Cluster) lookOutside() {
 	for _, id := range home {
 		c.trace.add(Event{At: c.Now(), What: User, VM: id, Text: "an operator has " + shortVM(id) + " tried again: it is not outside"})
 		_ = c.Operate(client.PathVM(string(id))+"/retry", client.Act{Reason: "it is not outside"})
+	}
+}
+
+// endForgottenMoves does what the hold asks for of a VM whose migration a new generation has
+// forgotten, and that was left paused: its copy is ended, and it goes on at the source.
+func (c *Cluster) endForgottenMoves() {
+	left := map[haven.VMID]ledger.Migration{}
+	c.Ledger(func(s *ledger.State) {
+		for id, vm := range s.VMs {
+			if m := vm.Migration; m != nil && m.Detail == "the ledger was restored" && vm.Hold.Reason == haven.HoldPaused && vm.Owner == m.From {
+				left[id] = *m
+			}
+		}
+	})
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	for id, m := range left {
+		err := c.Host(m.To).Machine.Hypervisor().Discard(ctx, id)
+		if err == nil {
+			err = c.Host(m.From).Machine.Hypervisor().Resume(ctx, id)
+		}
+		c.trace.add(Event{At: c.Now(), What: User, Host: m.From, VM: id, Text: fmt.Sprintf("an operator lets %s go on: %v", shortVM(id), err)})
 	}
 }
 

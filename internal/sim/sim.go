@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -118,6 +119,7 @@ type Cluster struct {
 	vms         vmDeeds
 	wg          sync.WaitGroup
 	goodbyes    sync.WaitGroup // machines that shut down in good order
+	recoveries  atomic.Int64   // of the quorum
 
 	mu       sync.Mutex
 	hooks    map[int]func(Event)

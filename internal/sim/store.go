@@ -26,6 +26,8 @@ const (
 	StoreReadOnly StoreFault = "is read-only"
 	// StoreUnmounted leaves an empty directory.
 	StoreUnmounted StoreFault = "is not mounted"
+	// StoreForeign has the store of another cluster at its path.
+	StoreForeign StoreFault = "is another cluster's"
 )
 
 // times of a store that answers.
@@ -134,6 +136,8 @@ func (d device) enter(ctx context.Context) (StoreFault, error) {
 			return f, d.slow(ctx, storeTakes, errIO)
 		case StoreUnmounted:
 			return f, d.slow(ctx, storeTakes, storagebeat.ErrNoIdentity)
+		case StoreForeign:
+			return f, d.slow(ctx, storeTakes, storagebeat.ErrForeign)
 		case StoreSlow:
 			return f, d.slow(ctx, storeSlow, nil)
 		case StoreLags:

@@ -23,6 +23,21 @@ func (m *Machine) MoveTakes(d time.Duration) {
 	m.moveTakes = d
 }
 
+// Strand has the migrations that an agent asks for break off at the switch-over, as when the VM
+// manager restarts then: the VM is paused at both ends.
+func (m *Machine) Strand(on bool) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	m.strands = on
+}
+
+// Transient says whether a machine has a VM without its definition.
+func (m *Machine) Transient(id haven.VMID) bool {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	return m.vms[id] != nil && !m.vms[id].info.Persistent
+}
+
 // Receive connects to the VM manager, for a migration that comes in. What is said
 // there is little: "migrate VM HOST", answered with "ok" or the reason why not. The
 // migration lives as long as the connection.
@@ -169,15 +184,25 @@ func (h *Hypervisor) handOver(v *vm, to haven.HostID, failed error) error {
 		there := target.vms[v.info.ID]
 		if target.on && target.hung == nil && !target.down && !h.m.down && there != nil && there.info.State == haven.VMIncoming {
 			there.info.State, there.info.Reason = haven.VMPaused, arrived
-			v.info.State, v.info.Reason = haven.VMShutOff, "migrated"
 			target.hint()
-			return nil
+			return h.m.giveAway(v)
 		}
 		failed = errors.New("the target lost it")
 	}
 	v.info.State, v.info.Reason = haven.VMRunning, "migration-failed"
 	h.m.tell(VMMoves, v, "", "%s does not move from %s to %s: %s", v.info.Name, h.m.id, to, failed)
 	return failed
+}
+
+// giveAway is the source's part of the switch-over. The world is locked.
+func (m *Machine) giveAway(v *vm) error {
+	if m.strands {
+		v.info.State, v.info.Reason, v.stranded = haven.VMPaused, handedOver, true
+		m.tell(VMMoves, v, "", "%s is left paused on %s", v.info.Name, m.id)
+		return errors.New("the VM manager has restarted")
+	}
+	v.info.State, v.info.Reason = haven.VMShutOff, "migrated"
+	return nil
 }
 
 // Resume lets a paused VM run.
@@ -194,10 +219,10 @@ func (h *Hypervisor) Resume(ctx context.Context, id haven.VMID) error {
 		return nil
 	case v.info.State != haven.VMPaused:
 		return errors.New("it is not paused")
-	case v.info.Reason == handedOver:
+	case v.info.Reason == handedOver && !v.stranded:
 		return errors.New("it is in a migration") // libvirt lets nobody in between
 	}
-	v.info.State, v.info.Reason = haven.VMRunning, "unpaused"
+	v.info.State, v.info.Reason, v.stranded = haven.VMRunning, "unpaused", false
 	h.m.tell(VMRuns, v, ByMigration, "%s runs on %s, %s", v.info.Name, h.m.id, ByMigration)
 	h.m.checkTwice(v)
 	h.m.hint()

@@ -19,7 +19,6 @@ import (
 
 // World holds all machines.
 type World struct {
-	bare       bool // see Bare
 	mu         sync.Mutex
 	machines   map[haven.HostID]*Machine
 	violations []string
@@ -115,6 +114,7 @@ type Machine struct {
 	offers      haven.HostOffers             // see Offer
 	aside       []haven.VMID
 	hints       chan struct{}
+	strands     bool // see Strand
 }
 
 type vm struct {
@@ -122,6 +122,7 @@ type vm struct {
 	xml      []byte
 	disks    []string
 	activity uint64 // see Hypervisor.Activity
+	stranded bool   // paused by a migration that is no more
 }
 
 // define puts a VM on a machine. The world is locked.
@@ -376,18 +377,20 @@ func (w *World) Violations() []string {
 	return slices.Clone(w.violations)
 }
 
-// Bare has migrations leave the definition where it was, as users do who do not ask for it.
-func (w *World) Bare() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.bare = true
-}
-
 // Migrate moves a running VM to another machine, live. It returns when that is
 // over: after transfer both machines switch, and for the time of handover the
 // source still has the VM, paused. The VM lives on at one end whatever dies.
 func (w *World) Migrate(id haven.VMID, from, to *Machine, transfer, handover time.Duration) error {
-	src, dst, err := w.beginMove(id, from, to)
+	return w.migrate(id, from, to, transfer, handover, false)
+}
+
+// MigrateBare is Migrate without the definition, as virsh migrate is without --persistent.
+func (w *World) MigrateBare(id haven.VMID, from, to *Machine, transfer, handover time.Duration) error {
+	return w.migrate(id, from, to, transfer, handover, true)
+}
+
+func (w *World) migrate(id haven.VMID, from, to *Machine, transfer, handover time.Duration, bare bool) error {
+	src, dst, err := w.beginMove(id, from, to, bare)
 	if err != nil {
 		return err
 	}
@@ -405,7 +408,7 @@ func (w *World) Migrate(id haven.VMID, from, to *Machine, transfer, handover tim
 	return nil
 }
 
-func (w *World) beginMove(id haven.VMID, from, to *Machine) (src, dst *vm, err error) {
+func (w *World) beginMove(id haven.VMID, from, to *Machine, bare bool) (src, dst *vm, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	src = from.vms[id]
@@ -422,7 +425,7 @@ func (w *World) beginMove(id haven.VMID, from, to *Machine) (src, dst *vm, err e
 	dst = &copied
 	src.info.State, src.info.Reason = haven.VMMigrating, ""
 	dst.info.State, dst.info.Reason, dst.info.Autostart = haven.VMIncoming, "", false
-	dst.info.Persistent = !w.bare || old != nil && old.info.Persistent
+	dst.info.Persistent = !bare || old != nil && old.info.Persistent
 	to.define(dst)
 	from.tell(VMMoves, src, "", "%s begins to move from %s to %s", src.info.Name, from.id, to.id)
 	from.hint()
