@@ -328,7 +328,7 @@ func (m *Machine) ordered(s *ledger.State, vm *ledger.VM) {
 		m.foundRunning(s, vm)
 	}
 	late := m.now.Sub(m.seen[vm.ID].at) > m.cfg.UnknownAfter
-	switch why := outOfSight(h, o, view); {
+	switch why := outOfSight(h, o, view, s.Generation); {
 	case why != "" && (late || h.State != o.TargetState):
 		m.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf("order %s is at %s, %s", o.ID, o.Target, why)})
 	case why == "" && vm.Hold.Reason == haven.HoldOrderUnknown:
@@ -347,7 +347,7 @@ func (m *Machine) ordered(s *ledger.State, vm *ledger.VM) {
 }
 
 // outOfSight says why nobody knows how an order stands, or nothing.
-func outOfSight(h *ledger.Host, o *ledger.OrderRecord, view HostView) string {
+func outOfSight(h *ledger.Host, o *ledger.OrderRecord, view HostView, generation uint64) string {
 	switch {
 	case h.State != o.TargetState:
 		// Nobody knows what the agent that had the order began, and a start that
@@ -359,6 +359,9 @@ func outOfSight(h *ledger.Host, o *ledger.OrderRecord, view HostView) string {
 		return "which answers, but has not taken it: " + view.Refuses
 	case o.Status == haven.OrderNone:
 		return "which answers, but has not taken it"
+	case o.Term.Generation < generation:
+		// It stands no more, so its target does not try again, which alone would tell.
+		return "which has not learnt what became of a start from before the ledger was restored; a reboot of the host ends this, or, when the VM runs nowhere, a start there by hand"
 	case o.Status == haven.OrderUnknown:
 		return "which does not know what became of it: " + o.Detail
 	}

@@ -2,12 +2,16 @@ package sim_test
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
 )
 
@@ -78,4 +82,29 @@ func (o overheard) Handle(ctx context.Context, r slog.Record) error {
 
 func (o overheard) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return overheard{o.Handler.WithAttrs(attrs), o.message, o.do}
+}
+
+// TestRestoreOverUnansweredStart restores the ledger after a start has failed whose agent did not
+// live to hear of it. The order stands no more and cannot be refused: people must be told (P7, P9).
+func TestRestoreOverUnansweredStart(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Script: func(c *sim.Cluster) {
+		h := c.Slave()
+		h.Machine.Refuse(errors.New("not now"))
+		c.Once(sim.Is(sim.StartCall), func(sim.Event) { h.KillAgent() })
+		h.Machine.UserStop(sim.VMID(h.N()), true)
+		c.Until("the start", time.Minute, func() bool { return !h.Up() })
+		var b client.Backup
+		err := c.Ask(c.Master(), client.PathBackup, &b)
+		if err = errors.Join(err, c.Operate(client.PathRestore, client.Act{By: "sim", Reason: "as it was", File: b.File, Force: true})); err != nil {
+			c.Broken("no restore: %v", err)
+		}
+		c.Sleep(time.Second)
+		h.StartAgent()
+		c.Calm(30 * time.Second)
+		c.Ledger(func(s *ledger.State) {
+			if hold := s.VMs[sim.VMID(h.N())].Hold; hold.Reason != haven.HoldOrderUnknown || !strings.Contains(hold.Detail, "reboot") {
+				c.Broken("the hold is %+v", hold)
+			}
+		})
+	}})
 }

@@ -135,7 +135,8 @@ func (c *Cluster) endForgottenMoves() {
 }
 
 // rebootForgetful reboots hosts whose agent lost its data directory with an order
-// in it: the hold on such a VM asks for that.
+// in it, or never heard how a start of an earlier generation ended: the hold
+// on such a VM asks for that.
 func (c *Cluster) rebootForgetful() {
 	var hosts []haven.HostID
 	c.Ledger(func(s *ledger.State) {
@@ -143,7 +144,7 @@ func (c *Cluster) rebootForgetful() {
 			if vm.Phase != ledger.PhaseOrdered || vm.Hold.Reason != haven.HoldOrderUnknown {
 				continue
 			}
-			if h := s.Hosts[vm.Order.Target]; h != nil && h.State != vm.Order.TargetState && h.Boot == vm.Order.TargetBoot {
+			if h := s.Hosts[vm.Order.Target]; h != nil && (h.State != vm.Order.TargetState || vm.Order.Term.Generation < s.Generation) && h.Boot == vm.Order.TargetBoot {
 				hosts = append(hosts, h.ID)
 			}
 		}
