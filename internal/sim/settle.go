@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -85,7 +86,7 @@ func (c *Cluster) operator1() {
 	})
 	c.rebootForgetful()
 	c.lookOutside()
-	c.endForgottenMoves()
+	c.resumeStranded()
 	for _, id := range worked {
 		_ = c.Operate("/v1/hosts/"+string(id)+"/maintenance/end", client.Act{By: "sim"})
 	}
@@ -112,13 +113,17 @@ func (c *Cluster) lookOutside() {
 	}
 }
 
-// endForgottenMoves does what the hold asks for of a VM whose migration a new generation has
-// forgotten, and that was left paused: its copy is ended, and it goes on at the source.
-func (c *Cluster) endForgottenMoves() {
+// resumeStranded ends the copy of a VM that a migration left paused, and lets it go on at the source,
+// where Haven holds it because it cannot know that it never ran at the target: a new generation
+// has forgotten the migration, or the target's boot is over.
+func (c *Cluster) resumeStranded() {
 	left := map[haven.VMID]ledger.Migration{}
 	c.Ledger(func(s *ledger.State) {
 		for id, vm := range s.VMs {
 			if m := vm.Migration; m != nil && m.Detail == "the ledger was restored" && vm.Hold.Reason == haven.HoldPaused && vm.Owner == m.From {
+				left[id] = *m
+			}
+			if m := vm.Moving(); m != nil && !s.Boots(m.To, m.ToBoot) && strings.Contains(vm.Hold.Detail, string(m.From)+": paused (migration)") {
 				left[id] = *m
 			}
 		}
