@@ -291,6 +291,8 @@ func (m *Machine) concludeMove(s *ledger.State, vm *ledger.VM, seen *moveSeen) {
 	case from.has == haven.No && to.has == haven.No:
 		over.Result, over.Detail = ledger.MoveLost, cmp.Or(seen.detail, "neither end has it any more")
 		m.lostOnTheWay(s, vm, over, from.info, seen.arrived || m.cameIn(vm))
+	case from.stranded() && to.has == haven.No && m.now.Sub(since) > m.cfg.UnknownAfter:
+		m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration is over, and left it on %s: %s; it may have run on %s since. Destroy it and start it anew, or resume it if you know that it did not", mig.From, from, mig.To)})
 	case from.info.State != haven.VMMigrating && m.now.Sub(since) > m.cfg.UnknownAfter:
 		m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration is over, and both ends have something of it: %s: %s, %s: %s; when one is gone, Haven goes on", mig.From, from, mig.To, to)})
 	}
