@@ -230,7 +230,7 @@ func (m *Machine) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) ([]
 		return nil, false
 	case len(said.silent) > 0 && m.now.Sub(at.due) > 2*m.cfg.AbsenceAge:
 		// A host that goes silent for a moment is not worth a hold.
-		m.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf("no word that it is not there from %v", said.silent) + m.whyUnknown(s, vm.ID, said.silent) + m.ifShut(said.silent)})
+		m.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "no word that it is not there from " + someOf(said.silent) + m.whyUnknown(s, vm.ID, said.silent) + m.ifShut(said.silent)})
 		return nil, false
 	case !said.all():
 		return nil, false
@@ -241,6 +241,15 @@ func (m *Machine) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) ([]
 		return nil, false
 	}
 	return said.absent, true
+}
+
+// someOf names the first few of some hosts: after a power cut each VM may wait for hundreds.
+func someOf(hosts []haven.HostID) string {
+	const few = 8
+	if len(hosts) > few {
+		return fmt.Sprintf("%v and %d more", hosts[:few], len(hosts)-few)
+	}
+	return fmt.Sprint(hosts)
 }
 
 // whyUnknown says why a host that is heard of gives no word on a VM, and what ends that (P9).

@@ -216,7 +216,7 @@ func (m *Machine) moved(s *ledger.State, vm *ledger.VM) {
 	said := m.words(s, vm)
 	if !said.all() {
 		if len(said.silent) > 0 {
-			m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it was on the move; no word from %v", said.silent)})
+			m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was on the move; no word from " + someOf(said.silent)})
 		}
 		return
 	}

@@ -78,7 +78,7 @@ func (c *Cluster) definition(n int) []byte {
 	}
 	if r.after > 0 {
 		ready := []haven.Readiness{haven.ReadyRunning, haven.ReadyAgent, "tcp:22"}[(n-1)%3]
-		fmt.Fprintf(&in, "<start-after vm='vm%d' ready='%s' timeout='%d'/>", r.after, ready, int(afterTimeout.Seconds()))
+		fmt.Fprintf(&in, "<start-after vm='%s' ready='%s' timeout='%d'/>", VMID(r.after), ready, int(afterTimeout.Seconds())) // Names change.
 	}
 	return world.WithMetadata(xml, fmt.Sprintf("<haven xmlns='https://github.com/haven-ha/haven/xmlns/policy/1' priority='%s' io-error='%s' heartbeat='%s'>%s</haven>",
 		r.priority, r.ioError, r.heartbeat, in.String()))

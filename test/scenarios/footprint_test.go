@@ -27,16 +27,27 @@ type spent struct {
 }
 
 // TestFootprint measures for HAVEN_FOOTPRINT, such as 10m, what agents and helpers cost that
-// have nothing to do. One of three hosts has 100 VMs. Neither goroutines nor descriptors
-// may grow.
+// have nothing to do. Of six hosts it looks at the master, at another voter, which has 100 VMs,
+// and at the one without a vote. Neither goroutines nor descriptors may grow.
 func TestFootprint(t *testing.T) {
 	length, err := time.ParseDuration(os.Getenv("HAVEN_FOOTPRINT"))
 	if err != nil || length <= 0 {
 		t.Skip("it takes as long as it is told: make footprint")
 	}
-	s := newSite(t, options{level: "info"})
-	s.whole()
-	full, empty := s.slave(), s.master()
+	s := newSite(t, options{level: "info", hosts: 6})
+	master := s.master()
+	var full, aside *lab.Host
+	s.votes(time.Minute, "five votes", func(voters []string) bool {
+		for _, h := range s.lab.Hosts() {
+			if !slices.Contains(voters, h.Name) {
+				aside = h
+			} else if h != master {
+				full = h
+			}
+		}
+		return len(voters) == 5
+	})
+	hosts := []*lab.Host{full, master, aside}
 	var guests []*lab.Guest
 	for i := range crowd {
 		// They stand still, so that they do not take the CPU time that is measured.
@@ -47,11 +58,11 @@ func TestFootprint(t *testing.T) {
 	}
 	g := newGauge(s)
 	g.sleep(time.Minute) // the definitions are read, the start is over
-	before, wire, begun := g.spentBy(full, empty), g.onWire(full, empty), time.Now()
+	before, wire, begun := g.spentBy(hosts...), g.onWire(hosts...), time.Now()
 	g.sleep(length)
-	after, wireAfter, took := g.spentBy(full, empty), g.onWire(full, empty), time.Since(begun)
+	after, wireAfter, took := g.spentBy(hosts...), g.onWire(hosts...), time.Since(begun)
 	var table strings.Builder
-	for _, h := range []*lab.Host{full, empty} {
+	for _, h := range hosts {
 		vms := 0
 		if h == full {
 			vms = len(guests)
@@ -66,7 +77,7 @@ func TestFootprint(t *testing.T) {
 		}
 		fmt.Fprintf(&table, "%-12s %3d VMs  %6.1f MiB an hour in and out on the management network\n", "host", vms, perHour(wireAfter[h]-wire[h], took))
 	}
-	t.Logf("FOOTPRINT TABLE, %s, log level info; %s leads and has no VMs\n%s", took.Round(time.Second), empty.Name, table.String())
+	t.Logf("FOOTPRINT TABLE, %s, log level info; a voter, the master, a host without a vote\n%s", took.Round(time.Second), table.String())
 }
 
 func perHour(octets int64, in time.Duration) float64 { return float64(octets) / (1 << 20) / in.Hours() }
