@@ -19,6 +19,7 @@ type history struct {
 
 	mu     sync.Mutex
 	name   string
+	saving bool        // another name is on its way to the disk
 	hasLog func() bool // nil while the server is starting
 }
 
@@ -52,17 +53,25 @@ func (h *history) started(hasLog func() bool) {
 }
 
 // admit says whether a server of another history may speak to this one. One without a
-// log takes that history over, on the disk first.
+// log takes that history over, on the disk first. Meanwhile it admits nobody, so that
+// connections do not pile up behind a disk that hangs (P8).
 func (h *history) admit(theirs string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
+	case h.saving:
+		return errors.New("a history is being saved")
 	case theirs == h.name:
 		return nil
 	case h.hasLog == nil || h.hasLog():
 		return errOtherHistory
 	}
-	if err := h.stable.Set(keyHistory, []byte(theirs)); err != nil {
+	h.saving = true
+	h.mu.Unlock()
+	err := h.stable.Set(keyHistory, []byte(theirs))
+	h.mu.Lock()
+	h.saving = false
+	if err != nil {
 		return fmt.Errorf("save history: %w", err)
 	}
 	h.name = theirs

@@ -34,6 +34,10 @@ func (k *checker) followProofs(c ledger.Command) {
 		k.holders[c.VM] = holder{c.Host, c.Boot}
 	case ledger.FreeVM:
 		says(c.VM, holder{c.Host, c.Boot})
+	case ledger.ForgetVM: // Only a restore brings these back, and only an operator has them started then.
+		delete(k.holders, c.VM)
+	case ledger.UnprotectVM:
+		delete(k.holders, c.VM)
 	case ledger.ReportOrder:
 		if r := c.Report; r.Status == haven.OrderRefused || r.Status == haven.OrderFailed {
 			says(r.VM, holder{c.Host, r.Boot})
