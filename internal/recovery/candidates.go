@@ -183,7 +183,7 @@ func unpromised(view HostView, percent uint64) uint64 {
 func asMoved(s *ledger.State, hosts []vmrestart.PlanHost, found []ledger.Command) []vmrestart.PlanHost {
 	for _, c := range found {
 		move, ok := c.(ledger.MoveVM)
-		if !ok || s.VMs[move.VM].Desired != ledger.DesiredRunning {
+		if !ok {
 			continue
 		}
 		vm := s.VMs[move.VM]
@@ -192,7 +192,7 @@ func asMoved(s *ledger.State, hosts []vmrestart.PlanHost, found []ledger.Command
 			if hosts[i].ID == move.Host {
 				by++
 			}
-			if hosts[i].ID == vm.Owner && vm.Phase != ledger.PhaseFreed {
+			if hosts[i].ID == vm.Owner && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning {
 				by--
 			}
 			if by != 0 && hosts[i].Groups == nil {

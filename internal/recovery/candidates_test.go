@@ -147,6 +147,11 @@ func TestRulesHoldForVMsJustFound(t *testing.T) {
 	if got := count(move); got != "a1 b0 c1 " {
 		t.Errorf("db was found on c: %s", got)
 	}
+	w.state.VMs[vmID("db")].Desired = ledger.DesiredStopped
+	if got := count(move); got != "a1 b0 c1 " {
+		t.Errorf("db was stopped, and started by hand on c: %s", got)
+	}
+	w.state.VMs[vmID("db")].Desired = ledger.DesiredRunning
 	w.state.VMs[vmID("db")].Phase = ledger.PhaseFreed
 	if got := count(move); got != "a1 b0 c1 " {
 		t.Errorf("db was free, and was found on c: %s", got)
