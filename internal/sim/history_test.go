@@ -15,6 +15,7 @@ import (
 
 // TestPlantedHistories proves that the check of the ledger's history sees (P7).
 func TestPlantedHistories(t *testing.T) {
+	withoutRace(t)
 	const illegal = "history is not linearizable"
 	for _, tt := range []struct {
 		name, want string

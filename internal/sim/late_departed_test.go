@@ -10,6 +10,7 @@ import (
 // TestTakenOutsideAndReadLate guards P1: while there is no master, a VM leaves the cluster and
 // its host dies. Then a store comes back, with a beat of before that nobody had read.
 func TestTakenOutsideAndReadLate(t *testing.T) {
+	withoutRace(t)
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 6, Stores: 2, PoolApart: true, Script: func(c *sim.Cluster) {
 		h, master := c.Slave(), c.Master()

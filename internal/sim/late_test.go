@@ -30,6 +30,7 @@ func verdictsFor(c *sim.Cluster, h *sim.Host, d time.Duration) (all []haven.Verd
 // TestBeatReadLate guards P5 and P9: a reader whose store comes back finds the last beat of a
 // host that died meanwhile. That holds the failure back, and is not told as a beat that moves.
 func TestBeatReadLate(t *testing.T) {
+	withoutRace(t)
 	for name, master := range map[string]bool{"by the master": true, "by a neighbour": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -53,6 +54,7 @@ func TestBeatReadLate(t *testing.T) {
 // TestDeathWhileDisksAreWatched guards P4: the last writes of a host's VMs count for their
 // whole time, also when they were seen because of a trouble that was over.
 func TestDeathWhileDisksAreWatched(t *testing.T) {
+	withoutRace(t)
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 3, PoolApart: true, Script: func(c *sim.Cluster) {
 		h := c.Slave()

@@ -16,9 +16,7 @@ import (
 // virtual. They are those of the middle one of many lives: two candidates may stand at the
 // same moment, and a new master may have to suspect the old one first.
 func TestLostMasterIsFoundSoon(t *testing.T) {
-	if underRace {
-		t.Skip("make test plays it without the race detector, too, and ten times as fast")
-	}
+	withoutRace(t)
 	const lives = 21
 	var elected, found []time.Duration // found counts from the election
 	for seed := range uint64(lives) {

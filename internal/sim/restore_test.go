@@ -87,6 +87,7 @@ func (o overheard) WithAttrs(attrs []slog.Attr) slog.Handler {
 // TestRestoreOverUnansweredStart restores the ledger after a start has failed whose agent did not
 // live to hear of it. The order stands no more and cannot be refused: people must be told (P7, P9).
 func TestRestoreOverUnansweredStart(t *testing.T) {
+	withoutRace(t)
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Script: func(c *sim.Cluster) {
 		h := c.Slave()
 		h.Machine.Refuse(errors.New("not now"))

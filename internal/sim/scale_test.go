@@ -194,9 +194,7 @@ func measure(t *testing.T, hosts int, d time.Duration, fail bool) bill {
 // TestCostPerHost guards that a host does not send more because there are more hosts. With
 // -args -scale 25,100 it prints the table of docs/performance.md instead.
 func TestCostPerHost(t *testing.T) {
-	if underRace {
-		t.Skip("make test plays it without the race detector, too, and ten times as fast")
-	}
+	withoutRace(t)
 	if *flagScale == "" {
 		few, many := measure(t, 4, 10*time.Second, false), measure(t, 16, 10*time.Second, false)
 		if few.gossip+few.api == 0 || many.gossip+many.api > 2*(few.gossip+few.api) {

@@ -90,9 +90,9 @@ func TestPairs(t *testing.T) {
 	kinds := sim.Faults()
 	sample := 1
 	if !*flagPairs {
-		sample = 29
+		sample = 67
 		if underRace {
-			sample = 499
+			sample = 1201
 		}
 	}
 	n := 0

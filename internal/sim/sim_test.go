@@ -17,6 +17,14 @@ func run(t *testing.T, s sim.Scenario) *sim.Result {
 	return r
 }
 
+// withoutRace skips a test under the race detector.
+func withoutRace(t *testing.T) {
+	t.Helper()
+	if underRace {
+		t.Skip("make test plays it without the race detector, too, and ten times as fast")
+	}
+}
+
 func TestQuiet(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, VMs: 3})
 }
