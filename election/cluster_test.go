@@ -139,10 +139,17 @@ func TestFarBehind(t *testing.T) {
 // P8: a master whose disk hangs goes on sending heartbeats. It must notice,
 // cut itself off and say that the process is to exit.
 func TestLeaderDiskHangs(t *testing.T) {
+	for idle := time.Duration(0); idle < 4*time.Second; idle += 900 * time.Millisecond { // wherever between two barriers
+		t.Run(idle.String(), func(t *testing.T) { leaderDiskHangs(t, idle) })
+	}
+}
+
+func leaderDiskHangs(t *testing.T, idle time.Duration) {
 	bubble(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, 3, nil)
 		c.startAll()
 		lead := c.waitLeader(20 * time.Second)
+		time.Sleep(idle)
 		release := make(chan struct{})
 		lead.setFault(func(op Op) error {
 			if op == OpWriteLog {

@@ -106,12 +106,13 @@ func (s watchedStable) SetUint64(key []byte, value uint64) error {
 	return s.w.do(OpWriteState, func() error { return s.StableStore.SetUint64(key, value) })
 }
 
-// selfCheck makes the leader prove, every CheckEvery, that it can still
+// selfCheck makes the leader prove, at every other CheckEvery, that it can still
 // commit. Heartbeats do not prove it: they are sent beside the log, and a
-// leader whose disk hangs keeps its followers quiet for ever.
+// leader whose disk hangs keeps its followers quiet for ever. Each proof is a write to
+// the disks of all voters.
 //
 // A leader fails when an operation on its own disk hangs for CheckDeadline, or
-// when nothing was committed for three times as long whatever the reason: then
+// when it has tried to commit for three times as long whatever the reason: then
 // its followers' disks or Raft itself are stuck, and another leader may do
 // better. CheckDeadline is several leases long: a disk that is only slow costs
 // less than a change of master.
@@ -119,7 +120,7 @@ func (n *Node) selfCheck(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.CheckEvery)
 	defer tick.Stop()
 	var term uint64
-	var good time.Time // a barrier that began then was committed
+	var due time.Time // from when on a barrier has to be committed
 	answers := make(chan selfCheckAnswer, 1)
 	waiting := false
 	for {
@@ -129,7 +130,7 @@ func (n *Node) selfCheck(ctx context.Context) {
 		case a := <-answers:
 			waiting = false
 			if a.ok && a.term == term {
-				good = a.began
+				due = a.began.Add(n.cfg.CheckEvery * 3 / 2) // the tick after the next
 			}
 			continue
 		case <-tick.C:
@@ -141,18 +142,18 @@ func (n *Node) selfCheck(ctx context.Context) {
 			continue
 		}
 		if lead.Term != term {
-			term, good = lead.Term, now
+			term, due = lead.Term, now
 		}
 		op, age, _ := n.disk.oldest(now)
 		if age >= n.cfg.CheckDeadline {
 			n.fail(fmt.Errorf("this leader's disk hangs: %s is under way for %s", op, age.Round(time.Millisecond)))
 			return
 		}
-		if silent := now.Sub(good); silent >= 3*n.cfg.CheckDeadline {
+		if silent := now.Sub(due); silent >= 3*n.cfg.CheckDeadline {
 			n.fail(fmt.Errorf("this leader committed nothing for %s", silent.Round(time.Millisecond)))
 			return
 		}
-		if !waiting {
+		if !waiting && !now.Before(due) {
 			waiting = n.checkBarrier(ctx, answers, selfCheckAnswer{term: term, began: now})
 		}
 	}
