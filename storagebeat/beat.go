@@ -129,11 +129,16 @@ func uuidParts() [5][3]int {
 }
 
 func formatUUID(b [16]byte) string {
+	text := uuidText(b)
+	return string(text[:])
+}
+
+func uuidText(b [16]byte) [36]byte {
 	text := [36]byte{8: '-', 13: '-', 18: '-', 23: '-'}
 	for _, p := range uuidParts() {
 		hex.Encode(text[p[2]:], b[p[0]:p[1]])
 	}
-	return string(text[:])
+	return text
 }
 
 // parseUUID takes the canonical lower-case form only.

@@ -132,7 +132,7 @@ func encodeHead(r []byte, b *Beat, vms int) error {
 	} {
 		binary.LittleEndian.PutUint64(r[offNumbers+8*i:], n)
 	}
-	for i, s := range []string{string(b.Host), string(b.Boot), string(b.State), string(b.Master)} {
+	for i, s := range namesOf(b) {
 		if len(s) >= nameSize {
 			return fmt.Errorf("encode beat: name %q is longer than %d octets", s, nameSize-1)
 		}
@@ -146,6 +146,11 @@ func encodeHead(r []byte, b *Beat, vms int) error {
 	binary.LittleEndian.PutUint32(r[offCount:], uint32(vms))
 	binary.LittleEndian.PutUint32(r[offFlags:], flagsOf(b))
 	return nil
+}
+
+// namesOf are the names of a beat, in the order of its record.
+func namesOf(b *Beat) [4]string {
+	return [4]string{string(b.Host), string(b.Boot), string(b.State), string(b.Master)}
 }
 
 func flagsOf(b *Beat) uint32 {
@@ -192,7 +197,11 @@ func packVMs(vms []haven.VMID) (ids [][16]byte, all bool) {
 
 // Decode reads a record. It accepts exactly what Encode makes, here or in a newer
 // program: its errors are ErrBlank, ErrTorn, ErrForeign and ErrVersion, wrapped with what was found.
-func Decode(r []byte) (Beat, error) {
+func Decode(r []byte) (Beat, error) { return decode(r, &Beat{}) }
+
+// decode shares with an earlier beat the names and the list that are the same: they seldom
+// change, and are read every second.
+func decode(r []byte, earlier *Beat) (Beat, error) {
 	if len(r) != RecordSize {
 		return Beat{}, fmt.Errorf("%d octets instead of %d: %w", len(r), RecordSize, ErrTorn)
 	}
@@ -208,7 +217,7 @@ func Decode(r []byte) (Beat, error) {
 	if v := binary.LittleEndian.Uint16(r[offVersion:]); v != recordVersion {
 		return Beat{}, fmt.Errorf("version %d, this program knows %d: %w", v, recordVersion, ErrVersion)
 	}
-	b, err := unpack(r)
+	b, err := unpack(r, earlier)
 	if err != nil {
 		return Beat{}, err
 	}
@@ -248,19 +257,21 @@ func ascending(list []byte, vms int) bool {
 	return blank(list[16*vms:])
 }
 
-func unpack(r []byte) (Beat, error) {
+func unpack(r []byte, earlier *Beat) (Beat, error) {
 	var numbers [6]uint64
 	for i := range numbers {
 		numbers[i] = binary.LittleEndian.Uint64(r[offNumbers+8*i:])
 	}
-	var names [4]string
+	names := namesOf(earlier)
 	for i := range names {
 		at := offNames + nameSize*i
 		n := int(r[at])
 		if n >= nameSize {
 			return Beat{}, fmt.Errorf("name of %d octets: %w", n, ErrForeign)
 		}
-		names[i] = string(r[at+1 : at+1+n])
+		if name := r[at+1 : at+1+n]; string(name) != names[i] {
+			names[i] = string(name)
+		}
 	}
 	leaves := leaveReasons()
 	leave, count := int(r[offLeave]), binary.LittleEndian.Uint32(r[offCount:])
@@ -291,20 +302,36 @@ func unpack(r []byte) (Beat, error) {
 	for i := range b.Departed {
 		b.Departed[i] = binary.LittleEndian.Uint32(r[offDeparted+4*i:])
 	}
-	b.VMs = slices.Grow(b.VMs, int(count))
-	for i := range int(count) {
-		b.VMs = append(b.VMs, haven.VMID(formatUUID([16]byte(r[offVMs+16*i:]))))
-	}
+	b.VMs = unpackVMs(r[offVMs:offVMs+16*count], earlier.VMs)
 	return b, nil
+}
+
+// unpackVMs reads a list of ids. It returns the earlier list itself when that has the same.
+func unpackVMs(list []byte, earlier []haven.VMID) []haven.VMID {
+	same := len(list) == 16*len(earlier)
+	for i := 0; same && i < len(earlier); i++ {
+		text := uuidText([16]byte(list[16*i:]))
+		same = string(text[:]) == string(earlier[i])
+	}
+	if same {
+		return earlier
+	}
+	vms := slices.Grow([]haven.VMID(nil), len(list)/16)
+	for id := range slices.Chunk(list, 16) {
+		vms = append(vms, haven.VMID(formatUUID([16]byte(id))))
+	}
+	return slices.Clip(vms)
 }
 
 // DecodeAt reads a record that must belong to a place on a store. Its errors are
 // those of Decode; one that the record already has is returned as it is.
-func DecodeAt(store StoreID, raw RawBeat) (Beat, error) {
+func DecodeAt(store StoreID, raw RawBeat) (Beat, error) { return decodeAt(store, raw, &Beat{}) }
+
+func decodeAt(store StoreID, raw RawBeat, earlier *Beat) (Beat, error) {
 	if raw.Err != nil {
 		return Beat{}, raw.Err
 	}
-	b, err := Decode(raw.Data)
+	b, err := decode(raw.Data, earlier)
 	if err != nil {
 		return Beat{}, err
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -377,4 +378,29 @@ func withoutNewer(r []byte) []byte {
 	}
 	binary.LittleEndian.PutUint32(r[offSum:], checksum(r))
 	return r
+}
+
+// P1: a list that is shared with the beat before is never another than the record's own.
+func TestEarlierBeatChangesNothing(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		b := drawBeat(t)
+		record, err := Encode(b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want, err := Decode(record)
+		if err != nil {
+			t.Fatal(err)
+		}
+		almost := want
+		if n := len(want.VMs); n > 0 {
+			almost.VMs = slices.Clone(want.VMs)
+			almost.VMs[rapid.IntRange(0, n-1).Draw(t, "other")] = "11111111-2222-4333-8444-555555555555"
+		}
+		for _, earlier := range []Beat{want, almost, drawBeat(t)} {
+			if got, err := decode(record, &earlier); err != nil || !reflect.DeepEqual(got, want) {
+				t.Fatalf("after %+v: got %+v, %v; want %+v", earlier, got, err, want)
+			}
+		}
+	})
 }

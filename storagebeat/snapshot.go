@@ -3,7 +3,7 @@ package storagebeat
 import (
 	"cmp"
 	"fmt"
-	"slices"
+	"sort"
 	"time"
 
 	haven "github.com/haven-ha/haven"
@@ -19,8 +19,8 @@ type Snapshot struct {
 
 // Host returns what is known of one host. The zero view is unknown.
 func (s Snapshot) Host(id haven.HostID) HostView {
-	i, ok := slices.BinarySearchFunc(s.Hosts, id, func(h HostView, id haven.HostID) int { return cmp.Compare(h.Host, id) })
-	if ok {
+	// By index: a view is too large to be copied for each comparison.
+	if i, ok := sort.Find(len(s.Hosts), func(i int) int { return cmp.Compare(id, s.Hosts[i].Host) }); ok {
 		return s.Hosts[i]
 	}
 	return HostView{Host: id, Agent: View{Why: whyNever}, Helper: View{Why: whyNever}}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	haven "github.com/haven-ha/haven"
@@ -226,7 +227,7 @@ func (t *Tracker) take(r Reading) map[key]bool {
 			tr = &track{}
 			t.tracks[k], t.names = tr, nil
 		}
-		b, err := DecodeAt(r.Store, raw)
+		b, err := decodeAt(r.Store, raw, &tr.beat)
 		if err != nil {
 			tr.problem = err
 			continue
@@ -259,7 +260,7 @@ func (tr *track) take(b Beat, start time.Time) bool {
 		case 0:
 			return false
 		case 1:
-			tr.beat, tr.moved, tr.start, tr.moving = b, true, start, fmt.Sprintf("sequence %d", b.Sequence)
+			tr.beat, tr.moved, tr.start, tr.moving = b, true, start, "sequence "+strconv.FormatUint(b.Sequence, 10)
 			return true
 		}
 		tr.problem = fmt.Errorf("sequence %d after %d: %w", b.Sequence, tr.beat.Sequence, ErrOlder)
@@ -301,7 +302,7 @@ func (t *Tracker) judgeOwn(r Reading) (haven.Tri, string) {
 	if i < 0 {
 		return haven.No, "own beat was written but is not there"
 	}
-	b, err := DecodeAt(r.Store, r.Beats[i])
+	b, err := decodeAt(r.Store, r.Beats[i], &t.tracks[key{t.cfg.Self, t.cfg.Writer}].beat)
 	if err != nil {
 		return haven.No, fmt.Sprintf("own beat was written but cannot be read: %v", err)
 	}

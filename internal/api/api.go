@@ -4,6 +4,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -122,7 +123,11 @@ func (c *Call) Decode(into any) error { return c.decode(into, true) }
 func (c *Call) Hear(into any) error { return c.decode(into, false) }
 
 func (c *Call) decode(into any, strict bool) error {
-	d := json.NewDecoder(strings.NewReader(string(c.Body)))
+	// Reports come all the time, and a decoder copies them. It says better what is wrong.
+	if !strict && json.Unmarshal(c.Body, into) == nil {
+		return nil
+	}
+	d := json.NewDecoder(bytes.NewReader(c.Body))
 	if strict {
 		d.DisallowUnknownFields()
 	}
