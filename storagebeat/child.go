@@ -378,6 +378,11 @@ func startProcess(cfg ChildConfig) (*process, error) {
 			defer func() { _ = stderr.Close() }()
 		}
 	}
+	stdin := childIn.Fd()
+	if err == nil {
+		// So the child waits for requests in Go's poller, and not in a thread that holds its one processor.
+		err = syscall.SetNonblock(int(stdin), true)
+	}
 	var pid int
 	if err == nil {
 		args := append(append([]string{}, cfg.Command...), cfg.Type, cfg.Path, cfg.Cluster, options)
@@ -386,7 +391,7 @@ func startProcess(cfg ChildConfig) (*process, error) {
 			// It waits for storage and keeps next to nothing: Go would wake idle processors, and
 			// wait for 4 MiB of garbage.
 			Env:   []string{"GOMAXPROCS=1", "GOGC=25"},
-			Files: []uintptr{childIn.Fd(), childOut.Fd(), stderr.Fd()},
+			Files: []uintptr{stdin, childOut.Fd(), stderr.Fd()},
 			Sys:   &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL},
 		})
 	}

@@ -10,6 +10,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+	"syscall"
+	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"golang.org/x/sys/unix"
@@ -26,9 +28,15 @@ func ConfigOptions() []config.Option {
 	return []config.Option{config.WithStoreTypes(stores.Usable()...), config.WithCredentials(os.Getenv("CREDENTIALS_DIRECTORY"))}
 }
 
-// Economize has this process work on so many processors at most, and collect its garbage
-// early. Go would take all of a hypervisor's, keep memory for each, and wake an idle one
-// whenever a goroutine wakes another. GOMAXPROCS and GOGC in the environment go first.
+// timerSlack is by how much the kernel may let a timer of a service be late. Whenever a Go
+// program wakes, its runtime's monitor thread polls every 20 µs until all is quiet again: that
+// was two thirds of all the times that an idle agent was switched in. The shortest time that
+// Haven goes by is 50 ms.
+const timerSlack = 2 * time.Millisecond
+
+// Economize has this process work on so many processors at most, collect its garbage
+// early, and wake seldom. Go would take all of a hypervisor's, keep memory for each, and wake an
+// idle one whenever a goroutine wakes another. GOMAXPROCS and GOGC in the environment go first.
 func Economize(processors int) {
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(min(processors, runtime.GOMAXPROCS(0)))
@@ -36,6 +44,8 @@ func Economize(processors int) {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(50)
 	}
+	// Later threads and child processes inherit it. A build with cgo refuses; its unit says the same.
+	_, _, _ = syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0)
 }
 
 // NewLog logs as configured to w, in the journal's way when that reads it.
