@@ -35,6 +35,13 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) int {
+	if length := os.Getenv(yardstickFor); length != "" {
+		if err := beYardstick(length); err != nil {
+			fmt.Fprintln(os.Stderr, "yardstick:", err)
+			return 1
+		}
+		return 0
+	}
 	dir, err := os.MkdirTemp("", "haven-bin-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

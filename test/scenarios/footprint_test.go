@@ -4,7 +4,9 @@ package scenarios
 
 import (
 	"fmt"
+	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -12,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/service"
+	"github.com/haven-ha/haven/test/cost"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -59,7 +63,7 @@ func TestFootprint(t *testing.T) {
 	g := newGauge(s)
 	g.sleep(time.Minute) // the definitions are read, the start is over
 	before, wire, begun := g.spentBy(hosts...), g.onWire(hosts...), time.Now()
-	g.sleep(length)
+	bare := g.yardstick(length)
 	after, wireAfter, took := g.spentBy(hosts...), g.onWire(hosts...), time.Since(begun)
 	var table strings.Builder
 	for _, h := range hosts {
@@ -67,17 +71,71 @@ func TestFootprint(t *testing.T) {
 		if h == full {
 			vms = len(guests)
 		}
+		var resident, own int64
+		var cpu time.Duration
 		for _, program := range programs {
 			b, a := before[h.Name+" "+program], after[h.Name+" "+program]
+			resident, own, cpu = resident+a.Resident, own+a.own, cpu+a.cpu-b.cpu
 			fmt.Fprintf(&table, "%-12s %3d VMs  %3d MiB, %3d without the program's file  %5.2f %% of a core  children: %6.1f MiB read and %5.1f MiB written an hour  goroutines %d, %d  descriptors %d, %d\n",
 				program, vms, a.Resident>>20, a.own>>20, 100*(a.cpu-b.cpu).Seconds()/took.Seconds(), perHour(a.read-b.read, took), perHour(a.wrote-b.wrote, took), b.Goroutines, a.Goroutines, b.Files, a.Files)
 			if a.Goroutines > b.Goroutines+slack || a.Files > b.Files+slack {
 				t.Errorf("P8: %s of %s had %d goroutines and %d descriptors, and has %d and %d", program, h.Name, b.Goroutines, b.Files, a.Goroutines, a.Files)
 			}
 		}
-		fmt.Fprintf(&table, "%-12s %3d VMs  %6.1f MiB an hour in and out on the management network\n", "host", vms, perHour(wireAfter[h]-wire[h], took))
+		fmt.Fprintf(&table, "%-12s %3d VMs  %3d MiB, %3d without the program's file  %5.2f %% of a core  %.1f MiB an hour in and out on the management network\n",
+			"together", vms, resident>>20, own>>20, 100*cpu.Seconds()/took.Seconds(), perHour(wireAfter[h]-wire[h], took))
 	}
+	fmt.Fprintf(&table, "a Go program that only wakes %d times a second for a packet: %.2f %% of a core\n", wakesPerSecond, 100*bare)
 	t.Logf("FOOTPRINT TABLE, %s, log level info; a voter, the master, a host without a vote\n%s", took.Round(time.Second), table.String())
+}
+
+// wakesPerSecond is how often the shipped times wake a host that votes: for Raft 10 times, gossip
+// 8, reports and their answers 4, the beats of agent and helper 2, and the helper's poll 1.
+const wakesPerSecond = 25
+
+// yardstickFor, in the environment, makes this program the yardstick for so long.
+const yardstickFor = "HAVEN_YARDSTICK"
+
+// yardstick returns what share of a core it takes on this machine, now, only to be woken as often
+// as an agent is. It waits for that long.
+func (g *gauge) yardstick(length time.Duration) float64 {
+	g.t.Helper()
+	self, err := os.Executable()
+	g.ok(err)
+	cmd := exec.CommandContext(g.t.Context(), self)
+	cmd.Env, cmd.Stderr = append(os.Environ(), yardstickFor+"="+length.String()), os.Stderr
+	out, err := cmd.Output()
+	g.ok(err)
+	share, err := strconv.ParseFloat(string(out), 64)
+	g.ok(err)
+	return share
+}
+
+// beYardstick sends itself packets, and prints what share of a core that took.
+func beYardstick(text string) error {
+	length, err := time.ParseDuration(text)
+	if err != nil {
+		return err
+	}
+	service.Economize(1)
+	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	tick := time.NewTicker(time.Second / wakesPerSecond)
+	defer tick.Stop()
+	packet, before := make([]byte, 100), cost.CPU()
+	for end := time.Now().Add(length); (<-tick.C).Before(end); {
+		if _, err := conn.WriteTo(packet, conn.LocalAddr()); err != nil {
+			return err
+		}
+		if _, _, err := conn.ReadFrom(packet); err != nil {
+			return err
+		}
+	}
+	_, err = fmt.Print((cost.CPU() - before).Seconds() / length.Seconds())
+	return err
 }
 
 func perHour(octets int64, in time.Duration) float64 { return float64(octets) / (1 << 20) / in.Hours() }
