@@ -51,7 +51,7 @@ linters:
             - {pkg: github.com/haven-ha/haven/internal/recovery, desc: "arrows go down only"}
             - {pkg: github.com/haven-ha/haven/internal/sim$, desc: "arrows go down only"}
         leaves:
-          files: ["${base-path}/internal/{blockio,config,ledger,netx,notify,obs,pki,tlsmux}/**", "!$test"]
+          files: ["${base-path}/internal/{blockio,config,ledger,netx,notify,obs,pki,prom,tlsmux}/**", "!$test"]
           deny: &domains
             - {pkg: github.com/haven-ha/haven/cluster, desc: "arrows go down only"}
             - {pkg: github.com/haven-ha/haven/detector, desc: "arrows go down only"}
@@ -105,10 +105,10 @@ linters:
           files: [$all, "!${base-path}/internal/config/*.go"]
           deny: [{pkg: go.yaml.in/yaml, desc: "only internal/config reads YAML"}]
         prometheus:
-          files: [$all, "!${base-path}/internal/obs/*.go"]
+          files: [$all, "!${base-path}/internal/prom/*.go"]
           deny:
-            - {pkg: github.com/prometheus, desc: "only internal/obs knows how metrics leave the process"}
-            - {pkg: github.com/hashicorp/go-metrics, desc: "only internal/obs bridges library metrics"}
+            - {pkg: github.com/prometheus, desc: "only internal/prom knows how metrics leave the process"}
+            - {pkg: github.com/hashicorp/go-metrics, desc: "only internal/prom bridges library metrics"}
         systemd:
           files: [$all, "!${base-path}/internal/service/*.go"]
           deny: [{pkg: github.com/coreos/go-systemd, desc: "only internal/service talks to systemd"}]
@@ -129,6 +129,7 @@ linters:
           deny: [{pkg: log$, desc: "use log/slog; internal/obs has the bridges for libraries that want another"}]
         old:
           deny:
+            - {pkg: text/template$, desc: "it makes the linker keep every method, 3 MB; see docs/decisions/0029-idle-cost.md"}
             - {pkg: io/ioutil, desc: "use io and os"}
             - {pkg: math/rand$, desc: "use math/rand/v2"}
             - {pkg: github.com/pkg/errors, desc: "use errors and fmt"}

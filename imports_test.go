@@ -23,7 +23,7 @@ var ranks = map[string]int{
 	"": 0, // the shared nouns
 
 	"internal/blockio": 1, "internal/config": 1, "internal/icmp": 1, "internal/isolation": 1, "internal/logind": 1, "internal/ledger": 1, "internal/netx": 1, "internal/ratelimit": 1,
-	"internal/backup": 1, "internal/notify": 1, "internal/obs": 1, "internal/pki": 1, "internal/redact": 1,
+	"internal/backup": 1, "internal/notify": 1, "internal/obs": 1, "internal/pki": 1, "internal/prom": 1, "internal/redact": 1,
 
 	"internal/tlsmux": 2,
 
@@ -78,25 +78,26 @@ var domainsMay = []string{"internal/blockio", "internal/netx", "internal/obs", "
 
 // owners says which packages may import a library, or anything below it.
 var owners = map[string][]string{
-	"github.com/hashicorp/memberlist":         {"cluster"},
-	"github.com/hashicorp/raft":               {"election"},
-	"github.com/hashicorp/raft-boltdb/v2":     {"election"},
-	"go.etcd.io/bbolt":                        {"election"},
-	"github.com/hashicorp/go-hclog":           {"election", "internal/obs"}, // raft takes one; the bridge to slog gives it
-	"github.com/hashicorp/go-metrics":         {"internal/obs"},
-	"github.com/prometheus/client_golang":     {"internal/obs"},
-	"github.com/digitalocean/go-libvirt":      {"vmrestart/libvirt"},
-	"libvirt.org/go/libvirtxml":               {"vmrestart/libvirt"},
-	"github.com/bougou/go-ipmi":               {"fencing/ipmi", "fencing/ipmi/ipmitest", "test/lab/gobmc"}, // driver; boards to try it on
-	"go.yaml.in/yaml/v4":                      {"internal/config"},
-	"github.com/spf13":                        {"internal/cli"},      // cobra and its flags
-	"github.com/ceph/go-ceph":                 {"storagebeat/rados"}, // with the tag ceph
-	"github.com/coreos/go-systemd/v22/daemon": {"internal/service"},
-	"github.com/godbus/dbus/v5":               {"internal/logind"},
-	"github.com/gosnmp/gosnmp":                {"internal/notify/snmp"},
-	"github.com/hanwen/go-fuse/v2":            {"test/lab/labfs", "test/lab/labdog"},
-	"golang.org/x/time/rate":                  {"internal/ratelimit"},
-	"golang.org/x/sys/unix":                   {"internal/blockio", "storagebeat", "internal/agent", "internal/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
+	"github.com/hashicorp/memberlist":               {"cluster"},
+	"github.com/hashicorp/raft":                     {"election"},
+	"github.com/hashicorp/raft-boltdb/v2":           {"election"},
+	"go.etcd.io/bbolt":                              {"election"},
+	"github.com/hashicorp/go-hclog":                 {"election", "internal/obs"}, // raft takes one; the bridge to slog gives it
+	"github.com/hashicorp/go-metrics":               {"internal/prom"},
+	"github.com/prometheus/client_golang":           {"internal/prom"},
+	"github.com/DataDog/datadog-agent/pkg/template": {"internal/config", "internal/notify/email"}, // checks mails; writes them
+	"github.com/digitalocean/go-libvirt":            {"vmrestart/libvirt"},
+	"libvirt.org/go/libvirtxml":                     {"vmrestart/libvirt"},
+	"github.com/bougou/go-ipmi":                     {"fencing/ipmi", "fencing/ipmi/ipmitest", "test/lab/gobmc"}, // driver; boards to try it on
+	"go.yaml.in/yaml/v4":                            {"internal/config"},
+	"github.com/spf13":                              {"internal/cli"},      // cobra and its flags
+	"github.com/ceph/go-ceph":                       {"storagebeat/rados"}, // with the tag ceph
+	"github.com/coreos/go-systemd/v22/daemon":       {"internal/service"},
+	"github.com/godbus/dbus/v5":                     {"internal/logind"},
+	"github.com/gosnmp/gosnmp":                      {"internal/notify/snmp"},
+	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog"},
+	"golang.org/x/time/rate":                        {"internal/ratelimit"},
+	"golang.org/x/sys/unix":                         {"internal/blockio", "storagebeat", "internal/agent", "internal/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.
 	"pgregory.net/rapid":                 {},
 	"github.com/anishathalye/porcupine":  {"internal/sim"},
@@ -115,6 +116,9 @@ var notInBinaries = []string{
 	module + "/test", module + "/internal/sim", module + "/internal/world", module + "/internal/loopnet", module + "/internal/minicluster", module + "/fencing/ipmi/ipmitest", module + "/fencing/redfish/redfishtest", module + "/storagebeat/storetest",
 	"github.com/bougou/go-ipmi/pkg/server", "github.com/bougou/go-ipmi/pkg/hal",
 }
+
+// notInHelper may not be linked into the helper, which is to stay small.
+var notInHelper = []string{"github.com/prometheus", "github.com/hashicorp/memberlist", "github.com/hashicorp/raft", module + "/internal/agent"}
 
 // notInTool may not be linked into the operator's tool, which is a client.
 var notInTool = []string{
@@ -274,8 +278,11 @@ func TestBinariesLinkNothingForTests(t *testing.T) {
 		}
 		name, _ := own(p.ImportPath)
 		forbidden := notInBinaries
-		if name == "cmd/haven" {
+		switch name {
+		case "cmd/haven":
 			forbidden = slices.Concat(forbidden, notInTool)
+		case "cmd/haven-helper":
+			forbidden = slices.Concat(forbidden, notInHelper)
 		}
 		for _, dep := range p.Deps {
 			for _, f := range forbidden {

@@ -193,7 +193,7 @@ const (
 	maxVMName          = 255
 )
 
-var groupPattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,63}$`)
+var groupPattern = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 
 // Validate returns all that is wrong with the policy, each error with the place
 // as it is written in JSON, such as start_after[0].ready.
@@ -313,7 +313,7 @@ func (p Policy) checkGroups(wrong complain) {
 	}
 	for i, g := range p.Groups {
 		at := fmt.Sprintf("groups[%d]", i)
-		if !groupPattern.MatchString(g.Name) {
+		if len(g.Name) > 63 || !groupPattern.MatchString(g.Name) {
 			wrong(at+".name", "%q: want 1 to 63 of A-Z, a-z, 0-9, '.', '_' and '-'", g.Name)
 		} else if slices.ContainsFunc(p.Groups[:i], func(o Group) bool { return o.Name == g.Name }) {
 			wrong(at+".name", "%s is named twice", g.Name)

@@ -42,10 +42,12 @@ type identityFile struct {
 	Identity
 }
 
-var clusterPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$`)
+var clusterPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?$`)
 
-func (id Identity) check() error {
-	if id.ID.IsZero() || !clusterPattern.MatchString(id.Cluster) {
+// Check says what is wrong with an identity: it needs an id, and a cluster's name of 1 to 63
+// letters, digits, '.', '_' and '-' that begins and ends with a letter or digit.
+func (id Identity) Check() error {
+	if id.ID.IsZero() || len(id.Cluster) > 63 || !clusterPattern.MatchString(id.Cluster) {
 		return fmt.Errorf("identity %s of cluster %q is not valid", id.ID, id.Cluster)
 	}
 	return nil
@@ -53,7 +55,7 @@ func (id Identity) check() error {
 
 // EncodeIdentity writes an identity as text, of at most 4096 octets.
 func EncodeIdentity(id Identity) ([]byte, error) {
-	if err := id.check(); err != nil {
+	if err := id.Check(); err != nil {
 		return nil, err
 	}
 	b, err := json.MarshalIndent(identityFile{identityMagic, identityVersion, id}, "", "  ")
@@ -75,7 +77,7 @@ func DecodeIdentity(b []byte) (Identity, error) {
 	if f.Format != identityVersion {
 		return Identity{}, fmt.Errorf("store format %d, this program knows %d: %w", f.Format, identityVersion, ErrForeign)
 	}
-	if err := f.check(); err != nil {
+	if err := f.Check(); err != nil {
 		return Identity{}, fmt.Errorf("%w: %w", err, ErrForeign)
 	}
 	return f.Identity, nil

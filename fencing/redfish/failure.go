@@ -19,7 +19,7 @@ var errCondition = fmt.Errorf("%w: it wants the version of what is changed", fen
 // idsMax bounds the message ids that are kept of an answer.
 const idsMax = 8
 
-var idForm = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,80}$`)
+var idForm = regexp.MustCompile(`^[A-Za-z0-9_.-]+$`)
 
 // extended is the body of an answer that is an error (DSP0266 §8.6).
 type extended struct {
@@ -47,7 +47,7 @@ func messageIDs(body []byte, secrets ...string) []string {
 	}
 	ids = append(ids, e.Error.Code)
 	ids = slices.DeleteFunc(ids, func(id string) bool {
-		return !idForm.MatchString(id) || redact.Holds(id, secrets...)
+		return len(id) > 80 || !idForm.MatchString(id) || redact.Holds(id, secrets...)
 	})
 	ids = slices.Compact(ids)
 	return ids[:min(len(ids), idsMax)]

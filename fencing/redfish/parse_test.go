@@ -84,7 +84,7 @@ func FuzzSystem(f *testing.F) {
 		_, _ = sys.light.blinking(), sys.light.dark()
 		_ = a.task()
 		for _, id := range messageIDs(body, "secret") {
-			if !idForm.MatchString(id) || strings.Contains(id, "secret") {
+			if len(id) > 80 || !idForm.MatchString(id) || strings.Contains(id, "secret") {
 				t.Errorf("message id %q", id)
 			}
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/numbers"
-	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/prom"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -57,7 +57,7 @@ func (c *capacity) latest(m *mastery) *capacityFound {
 }
 
 // measureCapacity shows capacity as metrics. They are there on the master only.
-func (a *Agent) measureCapacity(m *obs.Metrics) {
+func (a *Agent) measureCapacity(m *prom.Metrics) {
 	read := func(value func(client.Capacity) float64) func(emit func(v float64, labels ...string)) {
 		return func(emit func(v float64, labels ...string)) {
 			if found := a.capacity.latest(a.reign.Load()); found != nil {

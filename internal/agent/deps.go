@@ -15,8 +15,8 @@ import (
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
-	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/prom"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -100,7 +100,7 @@ type Deps struct {
 	GossipKeyFile string
 	// Notifier tells people; nil for nobody.
 	Notifier Notifier
-	Metrics  *obs.Metrics
+	Metrics  *prom.Metrics
 	Log      *slog.Logger
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/prom"
 )
 
 // deviceTests keeps the latest test of each fence device.
@@ -136,7 +136,7 @@ func (a *Agent) ledgerTrust(host haven.HostID) (known ledger.PowerTrust) {
 
 // countDevices shows the latest tests as metrics. The labels come from the
 // configuration.
-func (a *Agent) countDevices(m *obs.Metrics) {
+func (a *Agent) countDevices(m *prom.Metrics) {
 	each := func(emit func(host, device string, t deviceTest)) {
 		for _, host := range a.cfg.HostIDs() {
 			for _, dev := range slices.Concat(a.d.Fences[host]...) {

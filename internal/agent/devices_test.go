@@ -19,7 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/prom"
 )
 
 // Each kind of failure is one news, with what to do about it; and what the boards
@@ -48,7 +48,7 @@ func TestWeakAccountIsFound(t *testing.T) {
 	a.d.Fences = map[haven.HostID][][]FenceDevice{"kvm-03": {{{Name: "bmc", Key: "k", Address: "k"}}}}
 	a.power, a.ledger = newPower(a.d.Fences), ledger.NewStore()
 	a.reign.Store(&mastery{})
-	m := obs.NewMetrics()
+	m := prom.NewMetrics()
 	a.countDevices(m)
 	for _, tt := range []struct {
 		name           string

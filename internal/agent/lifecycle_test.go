@@ -23,8 +23,8 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
-	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/prom"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/world"
 	"github.com/haven-ha/haven/vmrestart"
@@ -76,7 +76,7 @@ hosts:
 		Config: cfg, Host: "kvm-01", Boot: boot, Version: "test", Net: netx.Real{}, Credentials: creds,
 		GossipKeys: []cluster.Key{make([]byte, 32)}, Raft: election.DirStorage(filepath.Join(dir, "raft")),
 		Journal: vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")}, Hypervisor: machine.Hypervisor(),
-		Probe: noProbe{}, Boottime: boottime, Metrics: obs.NewMetrics(), Log: slog.New(slog.DiscardHandler),
+		Probe: noProbe{}, Boottime: boottime, Metrics: prom.NewMetrics(), Log: slog.New(slog.DiscardHandler),
 	}
 	if d.State, d.Incarnation, err = OpenIdentity(dir); err != nil {
 		t.Fatal(err)
@@ -152,7 +152,7 @@ func TestNewThatFailsLeavesNothing(t *testing.T) {
 			good := parts(t, byte(10+i))
 			goroutines, files := runtime.NumGoroutine(), openFiles(t)
 			bad := good
-			bad.Metrics = obs.NewMetrics()
+			bad.Metrics = prom.NewMetrics()
 			t.Run("broken", func(t *testing.T) {
 				tt.damage(t, &bad)
 				if _, err := New(bad); err == nil {
@@ -180,7 +180,7 @@ func TestAgentLeavesNothingBehind(t *testing.T) {
 	d := parts(t, 50)
 	var goroutines, files int
 	for i := range 20 {
-		d.Metrics = obs.NewMetrics()
+		d.Metrics = prom.NewMetrics()
 		a, err := New(d)
 		if err != nil {
 			t.Fatal(err)

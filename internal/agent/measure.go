@@ -12,20 +12,20 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/prom"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // metrics are what is counted when it happens. All else is read when it is scraped.
 type metrics struct {
-	verdicts *obs.Counter
-	notices  *obs.Counter
-	requests *obs.Counter
-	lag      *obs.Histogram
-	phases   *obs.Histogram
+	verdicts *prom.Counter
+	notices  *prom.Counter
+	requests *prom.Counter
+	lag      *prom.Histogram
+	phases   *prom.Histogram
 }
 
-func newMetrics(m *obs.Metrics) *metrics {
+func newMetrics(m *prom.Metrics) *metrics {
 	return &metrics{
 		verdicts: m.Counter("verdict_changes_total", "Changes of a host's verdict, as this agent judges, by the new verdict.", "verdict"),
 		notices:  m.Counter("notices_total", "What the master told people, by kind.", "kind"),
@@ -136,7 +136,7 @@ func truth(is bool) float64 {
 
 // measure registers all that is read when it is scraped. It is read from memory: a hung
 // disk, BMC or peer does not keep the one who scrapes waiting.
-func (a *Agent) measure(m *obs.Metrics) {
+func (a *Agent) measure(m *prom.Metrics) {
 	a.measureSelf(m)
 	a.measureRaft(m)
 	a.measureStores(m)
@@ -148,7 +148,7 @@ func (a *Agent) measure(m *obs.Metrics) {
 }
 
 // measureSelf is what each agent tells of itself.
-func (a *Agent) measureSelf(m *obs.Metrics) {
+func (a *Agent) measureSelf(m *prom.Metrics) {
 	m.GaugesFunc("build_info", "1, with the version of this agent and of the Go that built it.", []string{"version", "goversion"}, func(emit emit) {
 		emit(1, a.d.Version, runtime.Version())
 	})
@@ -186,7 +186,7 @@ func (a *Agent) measureSelf(m *obs.Metrics) {
 }
 
 // measureRaft is what each agent tells of the replicated log.
-func (a *Agent) measureRaft(m *obs.Metrics) {
+func (a *Agent) measureRaft(m *prom.Metrics) {
 	raft := func(read func(election.Status, emit)) func(emit) {
 		return func(emit emit) { read(a.election.Status(), emit) }
 	}
@@ -225,7 +225,7 @@ func countVoters(st election.Status) (voters, answering int) {
 }
 
 // measureStores is how this host's ways to the stores are.
-func (a *Agent) measureStores(m *obs.Metrics) {
+func (a *Agent) measureStores(m *prom.Metrics) {
 	m.GaugesFunc("store_ok", "1 while this host reads back from a store what it writes there.", []string{"store"}, func(emit emit) {
 		for _, s := range a.snapshots() {
 			emit(truth(s.Health.Readable == haven.Yes && s.Health.OwnReadBack == haven.Yes && s.Health.HungFor == 0), s.Store)
@@ -251,7 +251,7 @@ func (a *Agent) measureStores(m *obs.Metrics) {
 }
 
 // measureHosts is what the master holds the hosts for.
-func (a *Agent) measureHosts(m *obs.Metrics) {
+func (a *Agent) measureHosts(m *prom.Metrics) {
 	m.GaugesFunc("host_verdict", "1 for the verdict that the master has on a host now.", []string{"host", "verdict"}, func(emit emit) {
 		if j := a.judgement.Load(); j != nil && a.isMaster() {
 			for _, h := range j.out.Hosts {
@@ -293,7 +293,7 @@ func (a *Agent) asMaster(read func(*ledger.State, emit)) func(emit) {
 }
 
 // measureRecovery is what the master does, and what keeps it from doing.
-func (a *Agent) measureRecovery(m *obs.Metrics) {
+func (a *Agent) measureRecovery(m *prom.Metrics) {
 	m.GaugesFunc("armed", "0 while an operator has switched recovery off, told by the master.", nil, a.asMaster(func(s *ledger.State, emit emit) {
 		emit(truth(s.Disarm == nil))
 	}))

@@ -17,7 +17,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/prom"
 )
 
 var update = flag.Bool("update", false, "rewrite what is generated: the table of docs/metrics.md, testdata/api.txt")
@@ -63,7 +63,7 @@ func TestWhatIsMeasured(t *testing.T) {
 		eventually(t, want, func() bool { return strings.Contains(page(), want) })
 	}
 
-	defs, scraped := map[string]obs.Definition{}, page()
+	defs, scraped := map[string]prom.Definition{}, page()
 	table := []string{"| metric | kind | labels | meaning |", "|---|---|---|---|"}
 	for _, def := range d.Metrics.Definitions() {
 		defs[def.Name] = def
@@ -107,7 +107,7 @@ var (
 )
 
 // checkExpressions finds metrics and labels that no agent exports.
-func checkExpressions(t *testing.T, where, text string, defs map[string]obs.Definition) {
+func checkExpressions(t *testing.T, where, text string, defs map[string]prom.Definition) {
 	t.Helper()
 	used := metricUsed.FindAllStringSubmatch(text, -1)
 	if len(used) == 0 {
@@ -133,7 +133,7 @@ func checkExpressions(t *testing.T, where, text string, defs map[string]obs.Defi
 }
 
 // checkDashboard checks what Grafana needs to load a dashboard, and each query.
-func checkDashboard(t *testing.T, text string, defs map[string]obs.Definition) {
+func checkDashboard(t *testing.T, text string, defs map[string]prom.Definition) {
 	t.Helper()
 	type source struct{ Type, UID string }
 	var board struct {
@@ -249,7 +249,7 @@ func TestStatesOfVMs(t *testing.T) {
 // TestRequestsAreCounted by the route, never by what was asked for; and a handler that
 // sends events can do so.
 func TestRequestsAreCounted(t *testing.T) {
-	m := obs.NewMetrics()
+	m := prom.NewMetrics()
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/hosts/{host}", func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusTeapot)

@@ -18,14 +18,14 @@ import (
 	"github.com/haven-ha/haven/internal/notify/email"
 	"github.com/haven-ha/haven/internal/notify/snmp"
 	"github.com/haven-ha/haven/internal/notify/webhook"
-	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/prom"
 )
 
 // NewNotifier makes the notifier that the configuration describes; nil when it
 // describes no target. The network is that of the agent, but for SNMP's, which is
 // the machine's own.
-func NewNotifier(cfg *config.Config, host haven.HostID, inc haven.Incarnation, stack netx.Stack, secrets *config.Secrets, m *obs.Metrics, log *slog.Logger) (Notifier, error) {
+func NewNotifier(cfg *config.Config, host haven.HostID, inc haven.Incarnation, stack netx.Stack, secrets *config.Secrets, m *prom.Metrics, log *slog.Logger) (Notifier, error) {
 	n := cfg.Notify
 	limits := notify.DefaultLimits()
 	limits.PerMinute, limits.Pending, limits.Remind = n.PerMinute, n.Queue, n.RemindEvery
@@ -153,14 +153,14 @@ func (b targetBuilder) webhook(w config.Webhook) (notify.Sender, error) {
 
 // notifyMeter counts what becomes of notifications, by target.
 type notifyMeter struct {
-	sent, failed, dropped *obs.Counter
-	queued                *obs.Gauge
+	sent, failed, dropped *prom.Counter
+	queued                *prom.Gauge
 
 	mu   sync.Mutex
 	lost map[string]uint64
 }
 
-func newNotifyMeter(m *obs.Metrics) *notifyMeter {
+func newNotifyMeter(m *prom.Metrics) *notifyMeter {
 	return &notifyMeter{
 		sent:    m.Counter("notifications_sent_total", "Notifications that a target took, by target.", "target"),
 		failed:  m.Counter("notifications_failed_total", "Attempts to notify that failed, by target.", "target"),

@@ -21,7 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/notify/email"
-	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/prom"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -212,7 +212,7 @@ func TestFenceDevicesAreTold(t *testing.T) {
 
 // What becomes of notifications is counted by target; drops only ever grow.
 func TestNotificationsAreCounted(t *testing.T) {
-	m := obs.NewMetrics()
+	m := prom.NewMetrics()
 	n := newNotifyMeter(m)
 	n.Sent("ops")
 	n.Failed("ops")
@@ -235,7 +235,7 @@ func TestNotificationsAreCounted(t *testing.T) {
 func TestNewNotifier(t *testing.T) {
 	cfg := config.Default(config.ProfileNormal)
 	made := func() (Notifier, error) {
-		return NewNotifier(cfg, "kvm-01", 7, netx.Real{}, config.NewSecrets(slog.New(slog.DiscardHandler)), obs.NewMetrics(), slog.New(slog.DiscardHandler))
+		return NewNotifier(cfg, "kvm-01", 7, netx.Real{}, config.NewSecrets(slog.New(slog.DiscardHandler)), prom.NewMetrics(), slog.New(slog.DiscardHandler))
 	}
 	if n, err := made(); n != nil || err != nil {
 		t.Errorf("%v, %v", n, err)

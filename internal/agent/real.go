@@ -27,8 +27,8 @@ import (
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/icmp"
 	"github.com/haven-ha/haven/internal/netx"
-	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/prom"
 	"github.com/haven-ha/haven/internal/service"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
@@ -76,7 +76,7 @@ func (r Real) Open() (d Deps, closeAll func(), err error) {
 		return d, nil, fmt.Errorf("host %q is not in the hosts section of the configuration; --host gives another name", r.Host)
 	}
 	d = Deps{
-		Config: cfg, Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: obs.NewMetrics(), Boottime: boottime,
+		Config: cfg, Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: boottime,
 		Echo: icmp.Pinger{}, UUID: systemUUID(kernelUUID), Machine: NewMachine("/", r.ConfigOptions...),
 	}
 	if d.Boot, err = service.BootID(r.BootIDFile); err != nil {

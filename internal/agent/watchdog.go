@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/prom"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -390,7 +390,7 @@ func watchdogSentence(host haven.HostID, v *client.WatchdogView) string {
 }
 
 // measureWatchdog puts it among the metrics.
-func (a *Agent) measureWatchdog(m *obs.Metrics) {
+func (a *Agent) measureWatchdog(m *prom.Metrics) {
 	if a.dog == nil {
 		return
 	}

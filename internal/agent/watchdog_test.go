@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/prom"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -231,7 +231,7 @@ func TestWatchdogFollowsTheAgent(t *testing.T) {
 
 	equip(&d, dog, store, left, &benchTerms)
 	d.Incarnation++
-	d.Metrics = obs.NewMetrics()
+	d.Metrics = prom.NewMetrics()
 	a, end = startAgent(t, d)
 	comes(t, "it is taken over", func() bool { doings, _, _ := dog.saw(); return slices.Contains(doings, "take over") })
 	comes(t, "it is in order again", func() bool { return a.dog.out.Load().State == watchdog.Armed })

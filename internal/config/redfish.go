@@ -83,7 +83,7 @@ func resource(key string, dst *string, doc string) field {
 	}
 }
 
-var sha256Pattern = regexp.MustCompile(`^[0-9a-fA-F]{64}$`)
+var hexPattern = regexp.MustCompile(`^[0-9a-fA-F]+$`)
 
 // fingerprint is a SHA-256, with or without colons.
 func fingerprint(key string, dst *string, doc string) field {
@@ -95,7 +95,7 @@ func fingerprint(key string, dst *string, doc string) field {
 				return
 			}
 			digits := strings.ToLower(strings.ReplaceAll(text, ":", ""))
-			if !sha256Pattern.MatchString(digits) {
+			if len(digits) != 64 || !hexPattern.MatchString(digits) {
 				d.bad(n, at, "is not a SHA-256", "write its 64 hexadecimal digits, in quotes; operations.md shows how to get them")
 				return
 			}

@@ -230,12 +230,14 @@ func wordsOf[T ~string](ws []T) []string {
 	return out
 }
 
-var namePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9._-]{0,61}[a-z0-9])?$`)
+var namePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9._-]*[a-z0-9])?$`)
+
+func isName(s string) bool { return len(s) <= 63 && namePattern.MatchString(s) }
 
 const nameLimits = "1 to 63 of a-z, 0-9, '.', '_' and '-', starting and ending with a letter or digit"
 
 func checkName(s string) error {
-	if !namePattern.MatchString(s) {
+	if !isName(s) {
 		return fmt.Errorf("%q is not a possible name: want %s", s, nameLimits)
 	}
 	return nil
@@ -249,7 +251,7 @@ func name(key string, dst *string, doc string) field {
 			if !ok {
 				return
 			}
-			if !namePattern.MatchString(text) {
+			if !isName(text) {
 				d.bad(n, path, "is not a possible name", "use "+nameLimits)
 				return
 			}
@@ -264,7 +266,7 @@ func clusterName(key string, dst *string, doc string) field {
 	f := name(key, dst, doc)
 	some := f.set
 	f.set = func(d *decoder, path string, n *yaml.Node) {
-		if _, err := haven.ParseHostID(n.Value); err != nil && namePattern.MatchString(n.Value) {
+		if _, err := haven.ParseHostID(n.Value); err != nil && isName(n.Value) {
 			d.bad(n, path, "is no name that a certificate can have", "use 1 to 63 of a-z, 0-9, '.' and '-', starting and ending with a letter or digit, the same as in the hosts' certificates")
 			return
 		}
@@ -273,7 +275,7 @@ func clusterName(key string, dst *string, doc string) field {
 	return f
 }
 
-var userPattern = regexp.MustCompile(`^[!-~]{1,64}$`)
+var userPattern = regexp.MustCompile(`^[!-~]+$`)
 
 func username(dst *string, doc string) field {
 	return field{
@@ -283,7 +285,7 @@ func username(dst *string, doc string) field {
 			if !ok {
 				return
 			}
-			if !userPattern.MatchString(text) || strings.Contains(text, ":") {
+			if len(text) > 64 || !userPattern.MatchString(text) || strings.Contains(text, ":") {
 				d.bad(n, path, "is not a possible user name", "use 1 to 64 visible ASCII characters without a colon")
 				return
 			}

@@ -54,7 +54,7 @@ func WithStoreTypes(types ...string) Option {
 	return func(o *options) { o.storeTypes = types }
 }
 
-var cephPattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._-]{0,127}$`)
+var cephPattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._-]*$`)
 
 // cephName is a name that Ceph gives to something.
 func cephName(key string, dst *string, doc string) field {
@@ -65,7 +65,7 @@ func cephName(key string, dst *string, doc string) field {
 			if !ok {
 				return
 			}
-			if !cephPattern.MatchString(text) {
+			if len(text) > 128 || !cephPattern.MatchString(text) {
 				d.bad(n, path, "is not a possible name", "use 1 to 128 letters, digits, dots, dashes and underscores, without a dot or dash at its start")
 				return
 			}

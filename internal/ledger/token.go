@@ -45,18 +45,18 @@ func (GrantToken) kind() string  { return "grant-token" }
 func (RevokeToken) kind() string { return "revoke-token" }
 
 var (
-	tokenName = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9._@-]{0,62}[a-zA-Z0-9])?$`)
-	tokenHash = regexp.MustCompile(`^[0-9a-f]{64}$`)
+	tokenName = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9._@-]*[a-zA-Z0-9])?$`)
+	tokenHash = regexp.MustCompile(`^[0-9a-f]+$`)
 )
 
 func (c GrantToken) apply(s *State, _ Position) error {
 	old := s.Tokens[c.Name]
 	switch {
-	case !tokenName.MatchString(c.Name):
+	case len(c.Name) > 64 || !tokenName.MatchString(c.Name):
 		return reject("%q is no name for a token: want up to 64 letters, digits and ._@- between them", c.Name)
 	case !slices.Contains([]string{"viewer", "operator", "admin"}, c.Role):
 		return reject("role %q: want viewer, operator or admin", c.Role)
-	case !tokenHash.MatchString(c.Hash):
+	case len(c.Hash) != 64 || !tokenHash.MatchString(c.Hash):
 		return reject("the hash of token %s is damaged", c.Name)
 	case c.By == "" || !c.Until.After(c.At):
 		return reject("token %s: nobody is named who made it, or it is over when it begins", c.Name)

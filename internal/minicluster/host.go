@@ -20,8 +20,8 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/diskwatch"
 	"github.com/haven-ha/haven/internal/flight"
-	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/prom"
 	"github.com/haven-ha/haven/internal/world"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
@@ -239,7 +239,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 		Config: c.config, Host: h.ID, Boot: boot, Version: "demo", Net: c.Net.Stack(h.Addr), Credentials: h.creds,
 		GossipKeys: []cluster.Key{c.key}, Raft: election.DirStorage(filepath.Join(dir, "raft")),
 		Journal: vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")}, Hypervisor: h.Machine.Hypervisor(),
-		Probe: diskProbe{h}, Helper: h.askHelper, Boottime: bootClock(), Metrics: obs.NewMetrics(), Log: log,
+		Probe: diskProbe{h}, Helper: h.askHelper, Boottime: bootClock(), Metrics: prom.NewMetrics(), Log: log,
 		Taken:      agent.TakenFile(filepath.Join(dir, "taken-over.json")),
 		Recordings: flight.Dir(filepath.Join(dir, "flight")),
 	}

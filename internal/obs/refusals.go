@@ -12,21 +12,20 @@ import (
 type Refusals struct {
 	log   *slog.Logger
 	quiet *quiet
-	count *Counter
+	count func(kind string)
 }
 
-// NewRefusals makes the one record of refusals of an agent. The registry may be nil.
-func NewRefusals(log *slog.Logger, m *Metrics) *Refusals {
-	return &Refusals{
-		log: log, quiet: newQuiet(),
-		count: m.Counter("refused_total", "What peers and clients were refused, by kind.", "kind"),
-	}
+// NewRefusals makes the one record of refusals of an agent. Count is told of each; it may be nil.
+func NewRefusals(log *slog.Logger, count func(kind string)) *Refusals {
+	return &Refusals{log: log, quiet: newQuiet(), count: count}
 }
 
 // Refuse notes that a client, named by its address, was refused something. The kinds are
 // a few fixed words.
 func (r *Refusals) Refuse(client, kind string, args ...any) {
-	r.count.Inc(kind)
+	if r.count != nil {
+		r.count(kind)
+	}
 	level, repeated := r.quiet.admit(time.Now(), slog.LevelWarn, kind+" "+client)
 	args = append([]any{"client", client, "kind", kind}, args...)
 	if repeated > 0 {

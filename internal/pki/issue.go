@@ -115,7 +115,7 @@ func (ca *CA) IssueOperator(name string, role Role, lifetime time.Duration) (Pai
 	if _, err := ParseRole(string(role)); err != nil {
 		return Pair{}, err
 	}
-	if !namePattern.MatchString(name) {
+	if !isOperatorName(name) {
 		return Pair{}, fmt.Errorf("operator name %q: want 1 to 64 of a-z, A-Z, 0-9 and ._@-, starting and ending with a letter or digit", name)
 	}
 	return ca.issue(&x509.Certificate{

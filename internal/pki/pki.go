@@ -98,7 +98,9 @@ var (
 	ErrWrongIdentity = errors.New("peer has another identity")
 )
 
-var namePattern = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9._@-]{0,62}[a-zA-Z0-9])?$`)
+var namePattern = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9._@-]*[a-zA-Z0-9])?$`)
+
+func isOperatorName(s string) bool { return len(s) <= 64 && namePattern.MatchString(s) }
 
 // CheckCluster checks that name can be the name of a cluster in a
 // certificate: the rules for a host's name hold.
@@ -143,7 +145,7 @@ func parseURI(u *url.URL) (Identity, error) {
 	case len(parts) == 2 && parts[0] == "host":
 		id.Host, err = haven.ParseHostID(parts[1])
 	case len(parts) == 3 && parts[0] == "role":
-		if id.Role, err = ParseRole(parts[1]); err == nil && !namePattern.MatchString(parts[2]) {
+		if id.Role, err = ParseRole(parts[1]); err == nil && !isOperatorName(parts[2]) {
 			err = fmt.Errorf("operator name %q", parts[2])
 		}
 		id.Name = parts[2]

@@ -1,4 +1,6 @@
-package obs
+// Package prom makes counters, gauges and histograms named haven_…, and serves them. It is the
+// only importer of the Prometheus client, which a program without metrics is spared.
+package prom
 
 import (
 	"fmt"
@@ -77,14 +79,14 @@ var (
 
 func fullName(name, help string, labels []string, suffixes ...string) string {
 	if !metricName.MatchString(name) || strings.HasPrefix(name, "haven_") {
-		panic(fmt.Sprintf("obs: metric name %q: want snake_case without the prefix haven_", name))
+		panic(fmt.Sprintf("prom: metric name %q: want snake_case without the prefix haven_", name))
 	}
 	if help == "" {
-		panic(fmt.Sprintf("obs: metric %q has no help text", name))
+		panic(fmt.Sprintf("prom: metric %q has no help text", name))
 	}
 	for _, l := range labels {
 		if !labelName.MatchString(l) {
-			panic(fmt.Sprintf("obs: metric %q: label %q is not snake_case", name, l))
+			panic(fmt.Sprintf("prom: metric %q: label %q is not snake_case", name, l))
 		}
 	}
 	if len(suffixes) == 0 {
@@ -95,7 +97,7 @@ func fullName(name, help string, labels []string, suffixes ...string) string {
 			return "haven_" + name
 		}
 	}
-	panic(fmt.Sprintf("obs: metric name %q: want one of the endings %v", name, suffixes))
+	panic(fmt.Sprintf("prom: metric name %q: want one of the endings %v", name, suffixes))
 }
 
 func (m *Metrics) register(c prometheus.Collector, d Definition) {

@@ -18,8 +18,8 @@ import (
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/prom"
 	"github.com/haven-ha/haven/internal/sim/simnet"
 	"github.com/haven-ha/haven/internal/world"
 	"github.com/haven-ha/haven/vmrestart"
@@ -370,7 +370,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		Net: p.net, Credentials: h.creds, GossipKeys: []cluster.Key{c.key},
 		Raft:    election.WithFaults(h.raft, func(op election.Op) error { return h.diskWaits(l, op) }),
 		Journal: journal{l}, Taken: taken{l}, Room: h.room, Helper: h.askHelper(p), Fences: map[haven.HostID][][]agent.FenceDevice{},
-		Boottime: func() time.Duration { return time.Since(origin) }, Metrics: obs.NewMetrics(),
+		Boottime: func() time.Duration { return time.Since(origin) }, Metrics: prom.NewMetrics(),
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
 		Applied: func(at ledger.Position, entry []byte, words []error) {
 			if !l.dead() {

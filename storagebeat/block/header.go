@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
-	"regexp"
 
 	"github.com/haven-ha/haven/internal/blockio"
 	"github.com/haven-ha/haven/storagebeat"
@@ -57,9 +56,6 @@ const (
 
 var headerMagic = [8]byte{'H', 'A', 'V', 'E', 'N', 'B', 'L', 'K'}
 
-// clusterPattern is that of identities of other kinds of stores.
-var clusterPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$`)
-
 // header says which store this is and how it lies on the device.
 type header struct {
 	id      storagebeat.Identity
@@ -106,9 +102,10 @@ func (h header) at(slot int, w storagebeat.Writer) int64 {
 }
 
 func (h header) check() error {
+	if err := h.id.Check(); err != nil {
+		return err
+	}
 	switch {
-	case h.id.ID.IsZero() || !clusterPattern.MatchString(h.id.Cluster):
-		return fmt.Errorf("identity %s of cluster %q is not valid", h.id.ID, h.id.Cluster)
 	case h.slots < 1 || h.slots > MaxSlots:
 		return fmt.Errorf("%d slots: want 1 to %d", h.slots, MaxSlots)
 	case h.block < blockio.Align || h.block > maxBlock || h.block%blockio.Align != 0:

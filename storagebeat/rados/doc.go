@@ -47,15 +47,17 @@ type Place struct {
 }
 
 // Ceph allows more in names; these are what can be typed and shown.
-var namePattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._-]{0,127}$`)
+var namePattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._-]*$`)
+
+func isName(s string) bool { return len(s) <= 128 && namePattern.MatchString(s) }
 
 // ParsePlace reads POOL or POOL/NAMESPACE.
 func ParsePlace(s string) (Place, error) {
 	pool, namespace, named := strings.Cut(s, "/")
-	if !namePattern.MatchString(pool) {
+	if !isName(pool) {
 		return Place{}, fmt.Errorf("pool %q: want letters, digits, dots, dashes and underscores", pool)
 	}
-	if named && !namePattern.MatchString(namespace) {
+	if named && !isName(namespace) {
 		return Place{}, fmt.Errorf("namespace %q: want letters, digits, dots, dashes and underscores", namespace)
 	}
 	return Place{pool, namespace}, nil

@@ -7,8 +7,9 @@ import (
 	"mime/quotedprintable"
 	"net/mail"
 	"strings"
-	"text/template"
 	"time"
+
+	template "github.com/DataDog/datadog-agent/pkg/template/text"
 
 	"github.com/haven-ha/haven/internal/notify"
 )

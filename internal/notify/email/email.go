@@ -14,8 +14,9 @@ import (
 	"net/textproto"
 	"slices"
 	"strings"
-	"text/template"
 	"time"
+
+	template "github.com/DataDog/datadog-agent/pkg/template/text"
 
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/redact"
