@@ -157,7 +157,7 @@ func parseURI(u *url.URL) (Identity, error) {
 	}
 	// What parses must also be written the one way it is issued: no query,
 	// no user, no second spelling of the same identity.
-	if u.String() != id.uri().String() {
+	if *u != *id.uri() {
 		return Identity{}, errors.New("not in canonical form")
 	}
 	return id, nil

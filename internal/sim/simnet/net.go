@@ -45,7 +45,7 @@ const (
 type Net struct {
 	seed  uint64
 	start time.Time
-	wake  chan struct{}
+	alarm *time.Timer // for the first event in the queue
 	stop  chan struct{}
 	ended chan struct{}
 	once  sync.Once
@@ -56,7 +56,7 @@ type Net struct {
 	routes   map[route]*direction
 	queue    events
 	seq      uint64
-	next     time.Duration // when the dispatcher wakes up; negative: not by time
+	busy     bool // the dispatcher is awake, and will set the alarm itself
 }
 
 type route struct{ from, to netip.Addr }
@@ -72,8 +72,8 @@ type direction struct {
 // bubble in which the network is used; Close must be called before it ends.
 func New(seed uint64, standard Link) *Net {
 	n := &Net{
-		seed: seed, standard: standard, start: time.Now(), next: -1,
-		wake: make(chan struct{}, 1), stop: make(chan struct{}), ended: make(chan struct{}),
+		seed: seed, standard: standard, start: time.Now(),
+		alarm: time.NewTimer(0), stop: make(chan struct{}), ended: make(chan struct{}),
 		machines: map[netip.Addr]*Machine{}, routes: map[route]*direction{},
 	}
 	go n.dispatch()
@@ -180,12 +180,8 @@ func (q *events) Pop() any {
 func (n *Net) push(at time.Duration, locked bool, do func()) {
 	n.seq++
 	heap.Push(&n.queue, event{at, n.seq, locked, do})
-	if n.next < 0 || at < n.next {
-		n.next = at
-		select {
-		case n.wake <- struct{}{}:
-		default:
-		}
+	if !n.busy && n.queue[0].seq == n.seq {
+		n.alarm.Reset(at - n.Now())
 	}
 }
 
@@ -194,45 +190,36 @@ func (n *Net) later(d time.Duration, do func()) { n.push(n.Now()+d, true, do) }
 
 func (n *Net) dispatch() {
 	defer close(n.ended)
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
+	defer n.alarm.Stop()
 	for {
-		if n.deliver(timer) {
-			continue
-		}
 		select {
-		case <-timer.C:
-		case <-n.wake:
+		case <-n.alarm.C:
+			n.deliver()
 		case <-n.stop:
 			return
 		}
 	}
 }
 
-// deliver lets the next event happen if its time has come, or sets the timer.
-func (n *Net) deliver(timer *time.Timer) bool {
+// deliver lets the events happen whose time has come, and sets the alarm for the next one.
+func (n *Net) deliver() {
 	n.mu.Lock()
-	now := n.Now()
-	if len(n.queue) == 0 || n.queue[0].at > now {
-		n.next = -1
-		pause := 24 * time.Hour
-		if len(n.queue) > 0 {
-			n.next = n.queue[0].at
-			pause = n.next - now
+	defer n.mu.Unlock()
+	n.busy = true
+	for len(n.queue) > 0 && n.queue[0].at <= n.Now() {
+		e := heap.Pop(&n.queue).(event)
+		if e.locked {
+			e.do()
+			continue
 		}
-		timer.Reset(pause)
 		n.mu.Unlock()
-		return false
-	}
-	e := heap.Pop(&n.queue).(event)
-	if e.locked {
 		e.do()
-		n.mu.Unlock()
-		return true
+		n.mu.Lock()
 	}
-	n.mu.Unlock()
-	e.do()
-	return true
+	n.busy = false
+	if len(n.queue) > 0 {
+		n.alarm.Reset(n.queue[0].at - n.Now())
+	}
 }
 
 // mix is the finaliser of splitmix64.

@@ -263,11 +263,14 @@ func (c *Conn) receive(segment [][]byte) {
 		return
 	}
 	for _, data := range segment {
-		if data == nil {
+		switch {
+		case data == nil:
 			c.ended = true
-			continue
+		case c.arrived == nil:
+			c.arrived = data // It is a copy already.
+		default:
+			c.arrived = append(c.arrived, data...)
 		}
-		c.arrived = append(c.arrived, data...)
 	}
 	if len(c.arrived) > maxBuffered {
 		c.sendReset()
