@@ -98,7 +98,9 @@
 //
 // Life of the same boot well after enough offs (OffBeatAge intervals) is a
 // contradiction: hold, and Distrust of the BMC. The verdict is then what the
-// other paths say.
+// other paths say. Against offs, and against a proof in the ledger, a beat that was
+// read late counts as of the earliest time at which it may have changed: it may be
+// the last one of a host that died while the reader could not read.
 //
 // # Brakes
 //

@@ -663,6 +663,34 @@ func (d *dumb) provedSince(k int, h *Host) time.Duration {
 	return since
 }
 
+// writtenAfter says whether a reader that is in time could not have seen a change by an instant.
+func writtenAfter(b Beat, at time.Duration) bool {
+	if b.Late > 0 {
+		return b.ChangedAt > at+b.Late
+	}
+	return b.ChangedAt > at && !b.Undated
+}
+
+// mayAccuse says whether any step so far told of life, other than by a beat that may be older, well
+// after an off that this step has. Without that no BMC is in the wrong.
+func (d *dumb) mayAccuse(k int, h *Host) bool {
+	return slices.ContainsFunc(h.Power, func(p PowerReading) bool {
+		after := p.Finished + time.Duration(d.cfg.OffBeatAge*float64(d.cfg.BeatInterval))
+		return p.State == haven.PowerOff && slices.ContainsFunc(d.hist[:k+1], func(r rec) bool {
+			return slices.ContainsFunc(r.in.Hosts, func(e Host) bool {
+				if e.ID != h.ID {
+					return false
+				}
+				beats := e.Beats
+				e.Beats = nil
+				return e.Gossip.State == GossipAlive && r.now > after || // it may count as of this step
+					slices.ContainsFunc(lives(r, &e), func(l life) bool { return l.at > after }) ||
+					slices.ContainsFunc(beats, func(b Beat) bool { return b.Changed && writtenAfter(b, after) })
+			})
+		})
+	})
+}
+
 // verdict goes down the table.
 func (d *dumb) verdict(k int, h *Host, s situation) haven.Verdict {
 	r, st, c := d.hist[k], d.hosts[h.ID], d.cfg
@@ -679,7 +707,7 @@ func (d *dumb) verdict(k int, h *Host, s situation) haven.Verdict {
 		}
 		same = same && h.Report.Heard && h.Report.Boot == h.Boot && at > over
 		for _, b := range h.Beats {
-			same = same || !b.Absent && b.Moving == haven.Yes && d.fresh(k, b.ReadAt) && b.ChangedAt > over && b.Boot != "" && b.Boot == h.Boot
+			same = same || !b.Absent && b.Moving == haven.Yes && d.fresh(k, b.ReadAt) && writtenAfter(b, over) && b.Boot != "" && b.Boot == h.Boot
 		}
 		if !same {
 			return haven.VerdictDead
@@ -949,6 +977,9 @@ func (d *dumb) disagrees(r rec, out *Output) string {
 		}
 		if j.PowerOff && !want[i].proof {
 			return fmt.Sprintf("step %d at %v: power off of %s proved, the dumb one disagrees", k, r.now, j.Host)
+		}
+		if j.Distrust && !d.mayAccuse(k, &r.in.Hosts[i]) {
+			return fmt.Sprintf("step %d at %v: the BMC of %s is distrusted, the dumb one knows of no life after an off", k, r.now, j.Host)
 		}
 		if j.Flapping != want[i].flapping {
 			return fmt.Sprintf("step %d at %v: %s flapping: %t, the dumb one says %t", k, r.now, j.Host, j.Flapping, want[i].flapping)

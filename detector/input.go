@@ -212,12 +212,27 @@ type Beat struct {
 	// Undated says that the change may be much older than ChangedAt: the reader had
 	// not seen the slot for longer than a beat may take.
 	Undated bool `json:"undated,omitzero"`
+	// Late is by how much the reader may have seen the change later than one that
+	// reads each interval. An older agent does not tell it.
+	Late time.Duration `json:"late,omitzero"`
 	// The rest is what the record says.
 	Boot       haven.BootID      `json:"boot,omitzero"`
 	Interval   time.Duration     `json:"interval,omitzero"`
 	Isolated   haven.Tri         `json:"isolated,omitzero"`
 	SeesOthers haven.Tri         `json:"sees_others,omitzero"` // it sees a master or other hosts
 	Left       haven.LeaveReason `json:"left,omitzero"`        // the clean-stop flag
+}
+
+// changedAfter says whether the change is known to be of after an instant, as well as it is to a
+// reader that is in time. That it may be is enough to hold back; to accuse a proof or a BMC it is not.
+func (b *Beat) changedAfter(t time.Duration) bool {
+	at := b.surelyAt()
+	return at.ok && at.at > t
+}
+
+// surelyAt is the earliest ChangedAt that a reader that is in time could have told.
+func (b *Beat) surelyAt() moment {
+	return moment{b.Late > 0 || !b.Undated, b.ChangedAt - max(0, b.Late)}
 }
 
 // Disk is what one observer sees of the disks of the host's VMs.

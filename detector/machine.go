@@ -51,6 +51,7 @@ type hostState struct {
 	net      moment        // last sign of life of its agent on the network
 	helper   moment        // … of its helper or network stack, by net or beat
 	life     moment        // … on any path
+	sure     moment        // … with beats as of when they surely changed: see Beat.surelyAt
 	boot     haven.BootID  // the newest that registered
 	bootAt   moment        // when that was seen, if another one was known before
 	provedAt moment        // since when the ledger has held a proof of this boot's end

@@ -208,17 +208,17 @@ func (s *sight) contradicted(lastOn moment) (against, sameBoot bool) {
 			}
 		}
 	}
-	if !full.ok || !s.st.life.ok {
+	if !full.ok || !s.st.sure.ok {
 		return false, false
 	}
 	after := full.at + s.beatMargin()
-	against = s.st.life.at > after
+	against = s.st.sure.at > after
 	if r := &s.h.Report; r.Heard && r.Boot != "" && r.Boot == s.h.Boot && s.reportAt() > after {
 		sameBoot = true
 	}
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
-		if b.Changed && !b.Absent && b.Boot != "" && b.Boot == s.h.Boot && b.ChangedAt > after && b.ChangedAt <= s.now {
+		if b.Changed && !b.Absent && b.Boot != "" && b.Boot == s.h.Boot && b.changedAfter(after) && b.ChangedAt <= s.now {
 			sameBoot = true
 		}
 	}

@@ -285,6 +285,10 @@ func (h *history) beat(store string, reader haven.HostID, boot haven.BootID, w W
 	if h.odd() {
 		b.Left, b.Boot = haven.LeaveShutdown, "y"
 	}
+	if h.odd() { // It was read late; an older agent does not tell by how much.
+		b.Late = time.Duration(h.r.IntN(8)) * h.cfg.BeatInterval
+		b.Undated = b.Late == 0 || b.Late >= h.cfg.StaleAfter
+	}
 	return b
 }
 

@@ -65,12 +65,16 @@ func (s *sight) remember() bool {
 	st.expected = s.expected
 
 	newLife := false
-	live := func(mark *moment, at time.Duration) {
-		at = min(at, s.now)
+	mayLive := func(mark *moment, at time.Duration) {
 		if mark != nil {
 			mark.raise(at)
 		}
 		newLife = st.life.raise(at) || newLife
+	}
+	live := func(mark *moment, at time.Duration) {
+		at = min(at, s.now)
+		mayLive(mark, at)
+		st.sure.raise(at)
 	}
 	var agent moment // apart from gossip and beats
 	if s.h.Report.Heard || s.h.ID == s.in.Self.Host {
@@ -89,7 +93,7 @@ func (s *sight) remember() bool {
 			live(&st.helper, p.Finished)
 		}
 	}
-	agentBeat := s.rememberBeats(live)
+	agentBeat := s.rememberBeats(mayLive)
 	for i := range s.h.Disks {
 		if d := &s.h.Disks[i]; d.Active == haven.Yes && d.At <= s.now {
 			live(nil, d.At-max(0, d.Quiet))
@@ -103,17 +107,20 @@ func (s *sight) remember() bool {
 
 // rememberBeats returns when the agent's beat last changed without saying that
 // the agent left.
-func (s *sight) rememberBeats(live func(*moment, time.Duration)) (agent moment) {
+func (s *sight) rememberBeats(mayLive func(*moment, time.Duration)) (agent moment) {
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
 		if b.Absent || !b.Changed || b.ChangedAt > s.now {
 			continue
 		}
+		if sure := b.surelyAt(); sure.ok {
+			s.st.sure.raise(sure.at)
+		}
 		if b.Writer == WriterHelper {
-			live(&s.st.helper, b.ChangedAt)
+			mayLive(&s.st.helper, b.ChangedAt)
 			continue
 		}
-		live(nil, b.ChangedAt)
+		mayLive(nil, b.ChangedAt)
 		if b.Left == haven.LeaveNone && b.Moving == haven.Yes {
 			agent.raise(b.ChangedAt)
 		}

@@ -38,6 +38,7 @@ type HostSnapshot struct {
 	Net            *time.Duration    `json:"net,omitempty"`
 	Helper         *time.Duration    `json:"helper,omitempty"`
 	Life           *time.Duration    `json:"life,omitempty"`
+	Sure           *time.Duration    `json:"sure,omitempty"`
 	Boot           haven.BootID      `json:"boot,omitempty"`
 	BootAt         *time.Duration    `json:"boot_at,omitempty"`
 	ProvedAt       *time.Duration    `json:"proved_at,omitempty"`
@@ -77,7 +78,7 @@ func (m *Machine) Snapshot() Snapshot {
 	for id, st := range m.hosts {
 		h := HostSnapshot{
 			Host: id, Writer: st.writer, First: st.since0,
-			Net: st.net.copied(), Helper: st.helper.copied(), Life: st.life.copied(), Boot: st.boot, BootAt: st.bootAt.copied(), ProvedAt: st.provedAt.copied(),
+			Net: st.net.copied(), Helper: st.helper.copied(), Life: st.life.copied(), Sure: st.sure.copied(), Boot: st.boot, BootAt: st.bootAt.copied(), ProvedAt: st.provedAt.copied(),
 			Expected: st.expected, Due: st.due, Alive: st.alive.copied(), Suspected: st.suspected, SuspectedSince: st.suspectedSince,
 			Rounds: st.rounds, RoundStart: st.roundStart, CountStart: st.countStart, Left: st.left, LeftAt: st.leftAt, Up: st.up.copied(), Verdict: st.verdict, Since: st.since,
 			Hold: st.hold, Failed: st.failed, Wrote: st.wrote, Quarantine: st.quarantine, Calm: st.calm.copied(), Fallen: st.fallen, Probed: st.probed.copied(), Alone: st.alone, Read: st.read.copied(), OffAt: st.offAt.copied(),
@@ -105,7 +106,7 @@ func Restore(cfg Config, s Snapshot) (*Machine, error) {
 	for _, h := range s.Hosts {
 		st := &hostState{
 			writer: h.Writer, since0: h.First,
-			net: momentOf(h.Net), helper: momentOf(h.Helper), life: momentOf(h.Life), boot: h.Boot, bootAt: momentOf(h.BootAt), provedAt: momentOf(h.ProvedAt),
+			net: momentOf(h.Net), helper: momentOf(h.Helper), life: momentOf(h.Life), sure: momentOf(h.Sure), boot: h.Boot, bootAt: momentOf(h.BootAt), provedAt: momentOf(h.ProvedAt),
 			expected: h.Expected, due: h.Due, alive: momentOf(h.Alive), suspected: h.Suspected, suspectedSince: h.SuspectedSince,
 			rounds: h.Rounds, roundStart: h.RoundStart, countStart: h.CountStart, left: h.Left, leftAt: h.LeftAt, up: momentOf(h.Up), verdict: h.Verdict, since: h.Since,
 			hold: h.Hold, failed: h.Failed, wrote: h.Wrote, quarantine: h.Quarantine, calm: momentOf(h.Calm), fallen: max(0, h.Fallen), probed: momentOf(h.Probed), alone: h.Alone, read: momentOf(h.Read), offAt: momentOf(h.OffAt),

@@ -3,9 +3,50 @@ package detector
 import (
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/haven-ha/haven"
 )
+
+// withUndated is a copy in which all changes are undated, or none, and each is late. What lateness does to a
+// contradiction is in the transcripts last_beat_read_late and beat_moves_after_proof.
+func withUndated(in Input, undated bool) Input {
+	in = cloneInput(in)
+	for _, host := range in.Hosts {
+		for i := range host.Beats {
+			b := &host.Beats[i]
+			b.Undated, b.Late = undated, max(b.Late, time.Nanosecond)
+		}
+	}
+	return in
+}
+
+// TestLateBeatsContradict guards P1 and P2: a reader that is late each time still shows a proof to be
+// wrong, by a change that it saw after a read that came after the proof.
+func TestLateBeatsContradict(t *testing.T) {
+	for name, tt := range map[string]struct {
+		late time.Duration
+		want string
+	}{
+		"since before the proof":      {7 * time.Second, ""},
+		"since after the proof":       {4 * time.Second, haven.HoldContradiction},
+		"an older agent does not say": {0, ""},
+	} {
+		w := testWorld(t, nil)
+		c := w.host("c")
+		c.group, c.proved = 1, true
+		w.tamper = func(in *Input) {
+			for i := range in.Hosts[2].Beats {
+				b := &in.Hosts[2].Beats[i]
+				b.Undated, b.Late = true, tt.late
+			}
+		}
+		w.pass(8 * time.Second)
+		if j := w.judgement("c"); j.Hold.Reason != tt.want || (j.Verdict == haven.VerdictDead) != (tt.want == "") {
+			t.Errorf("%s: %s, held %v", name, j.Verdict, j.Hold)
+		}
+	}
+}
 
 // TestUndatedChangesOnlyWords guards P2 and P5: a change that cannot be dated is never told as a
 // beat that moves, and every round, question, proof and fence comes when it would with one.
@@ -23,13 +64,9 @@ func TestUndatedChangesOnlyWords(t *testing.T) {
 		twin := newDumb(h.cfg)
 		for range 30 {
 			r := h.next()
+			r.in = withUndated(r.in, false)
 			want := dated.Step(r.now, r.in)
-			r.in = cloneInput(r.in)
-			for _, host := range r.in.Hosts {
-				for i := range host.Beats {
-					host.Beats[i].Undated = true
-				}
-			}
+			r.in = withUndated(r.in, true)
 			got := undated.Step(r.now, r.in)
 			if why := twin.disagrees(r, &got); why != "" {
 				t.Fatalf("seed %d: %s", seed, why)

@@ -65,7 +65,7 @@ func (s *sight) provedStands(j *Judgement) bool {
 	same := s.reportFresh && h.Report.Heard && h.Report.Boot == h.Boot && s.reportAt() > over
 	for i := range h.Beats {
 		b := &h.Beats[i]
-		same = same || !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.ChangedAt > over && b.Boot != "" && b.Boot == h.Boot
+		same = same || !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.changedAfter(over) && b.Boot != "" && b.Boot == h.Boot
 	}
 	if same {
 		j.Hold = newHold(haven.HoldContradiction, "the ledger holds a proof that this boot is over, and it shows signs of life", "", "it shows none any more, or a newer boot registers")

@@ -248,10 +248,15 @@ func (w *world) readBeats(r *worldHost) {
 				if !ok {
 					b = Beat{Store: s.name, Writer: Writer(writer), Reader: r.id, ChangedAt: w.now, Absent: true}
 				}
+				gap := w.now - b.ReadAt
 				b.ReadAt = w.now
 				if rec != nil {
 					if n := rec.seq; b.Absent || haven.BootID(fmt.Sprint(n)) != b.seq() {
 						b.Changed = ok
+						b.Undated, b.Late = ok && gap > w.cfg.StaleAfter, 0
+						if ok && gap > w.cfg.BeatInterval*3/2 {
+							b.Late = gap - w.cfg.BeatInterval
+						}
 						b.ChangedAt, b.Absent = w.now, false
 						b.Boot, b.Left = bootID(rec.boot), rec.left
 						b.setSeq(n)

@@ -65,7 +65,7 @@ func (t *Tracker) view(now time.Time, blind string, k key, v *View) {
 		}
 		return
 	}
-	v.Seen, v.Beat, v.Undated = tr.seen, tr.beat, tr.undated
+	v.Seen, v.Beat, v.Undated, v.Late = tr.seen, tr.beat, tr.undated, tr.late
 	if tr.seen {
 		v.Age = now.Sub(tr.start)
 	}

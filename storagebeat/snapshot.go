@@ -47,6 +47,9 @@ type View struct {
 	// record in the stale time before. It may as well have been new, so Moving and Age take it
 	// for that (P5); but it does not show that its writer lives.
 	Undated bool `json:"undated,omitempty"`
+	// Late is by how much Age may be less than for a reader that sees the record each interval:
+	// Beat was not there yet an interval before Age and Late together. It is 0 while reads are in time.
+	Late time.Duration `json:"late_ns,omitempty"`
 	// Why explains Moving to people.
 	Why string `json:"why"`
 	// Age is the time since the start of the read that last saw a new

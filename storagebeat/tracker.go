@@ -38,6 +38,15 @@ type TrackerConfig struct {
 // after at most two, because the phases of writer and reader drift.
 func (c TrackerConfig) maxGap() time.Duration { return c.Interval * 5 / 2 }
 
+// lateBy is by how much a read came later than an interval after the last one that showed a
+// record. Half an interval is no delay: reads that are in time differ by that.
+func (c TrackerConfig) lateBy(shown, start time.Time) time.Duration {
+	if gap := start.Sub(shown); !shown.IsZero() && gap > c.Interval*3/2 {
+		return gap - c.Interval
+	}
+	return 0
+}
+
 // Reading is one attempt to read a whole store.
 type Reading struct {
 	Start, End time.Time // by the reader's monotonic clock
@@ -67,14 +76,15 @@ type key struct {
 type track struct {
 	seen    bool // a valid record was read; beat is the newest
 	beat    Beat
-	moved   bool      // its sequence was seen to change in this life
-	start   time.Time // of the read that last saw a new sequence, or the first record of a life
-	shown   time.Time // start of the last read that showed beat
-	undated bool      // see View.Undated
-	quiet   time.Time // from when on silence counts
-	problem error     // why the last good reading showed no valid record; nil when it did
-	past    []life    // lives that ended
-	moving  string    // what is told of beat while it moves: made once, and asked for ten times a second
+	moved   bool          // its sequence was seen to change in this life
+	start   time.Time     // of the read that last saw a new sequence, or the first record of a life
+	shown   time.Time     // start of the last read that showed beat
+	undated bool          // see View.Undated
+	late    time.Duration // see View.Late
+	quiet   time.Time     // from when on silence counts
+	problem error         // why the last good reading showed no valid record; nil when it did
+	past    []life        // lives that ended
+	moving  string        // what is told of beat while it moves: made once, and asked for ten times a second
 }
 
 // Tracker judges from readings of one store which beats move. It is pure: it has
@@ -234,6 +244,7 @@ func (t *Tracker) take(r Reading) map[key]bool {
 		}
 		if tr.take(b, r.Start) {
 			changed[k], tr.undated = true, tr.shown.IsZero() || r.Start.Sub(tr.shown) > t.cfg.StaleAfter
+			tr.late = t.cfg.lateBy(tr.shown, r.Start)
 		}
 		if tr.problem == nil {
 			tr.shown = r.Start

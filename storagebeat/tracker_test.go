@@ -464,6 +464,13 @@ func TestUndated(t *testing.T) {
 			if v := s.of("b"); v.Moving != moving || v.Undated != undated {
 				t.Errorf("%s, %s: moving %s, undated %t", name, when, v.Moving, v.Undated)
 			}
+			var late time.Duration
+			if undated && moving == haven.Yes {
+				late = 10 * time.Second
+			}
+			if v := s.of("b"); v.Late.Round(time.Second) != late {
+				t.Errorf("%s, %s: late by %s, want %s", name, when, v.Late, late)
+			}
 		}
 		s.round("a", "b", "c")
 		want("at first", haven.Unknown, true)

@@ -132,6 +132,25 @@ func lastFresh(rs []Reading, recs []record, upTo int) (start time.Time, moved, o
 	return start, moved, ok
 }
 
+// late is by how much the reading that showed the last change came later than an interval after
+// the one before it that showed the record.
+func (w twin) late(k key) (late time.Duration) {
+	rs, _ := w.good()
+	var shown time.Time
+	for i, rec := range w.records(rs, k) {
+		if rec.changed {
+			late = rs[i].Start.Sub(shown) - w.cfg.Interval
+		}
+		if rec.ok {
+			shown = rs[i].Start
+		}
+	}
+	if late <= w.cfg.Interval/2 {
+		return 0
+	}
+	return late
+}
+
 // othersMoved is the start of the last reading up to the i-th that showed
 // movement of a host that vouches for the store.
 func (w twin) othersMoved(rs []Reading, subject haven.HostID, i int) (last time.Time, ok bool) {
@@ -230,6 +249,9 @@ func TestTrackerAgreesWithItsTwin(t *testing.T) {
 				if v.Moving != moving || v.Silent != silent || v.Lively != lively {
 					t.Fatalf("%s of %s: tracker says %s, silent %s, lively %v (%s); twin says %s, %s, %v",
 						k.writer, k.host, v.Moving, v.Silent, v.Lively, v.Why, moving, silent, lively)
+				}
+				if late := w.late(k); moving == haven.Yes && v.Late != late {
+					t.Fatalf("%s of %s: tracker says late by %s; twin says %s", k.writer, k.host, v.Late, late)
 				}
 			}
 		}

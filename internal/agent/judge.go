@@ -190,7 +190,7 @@ func (a *Agent) learnPower(now time.Time, snaps []storagebeat.Snapshot) {
 			h := &snap.Hosts[i]
 			for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
 				if v.Moving == haven.Yes {
-					a.power.alive(h.Host, a.deviceKeys(h.Host), v.Beat.Boot, now.Add(-v.Age))
+					a.power.alive(h.Host, a.deviceKeys(h.Host), v.Beat.Boot, now.Add(-v.Age-v.Late))
 				}
 			}
 		}
@@ -281,7 +281,7 @@ func standsStill(moving haven.Tri, still bool) haven.Tri {
 func (a *Agent) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *storagebeat.View, at time.Duration) detector.Beat {
 	b := detector.Beat{
 		Store: s.Store, Writer: w, Reader: a.d.Host, Absent: v.Missing, Moving: standsStill(v.Moving, a.mayJudge(v.Still)),
-		ReadAt: ago(at, s.Health.ReadAge), Changed: v.Moving != haven.Unknown, ChangedAt: ago(at, v.Age), Undated: v.Undated, Left: v.Left,
+		ReadAt: ago(at, s.Health.ReadAge), Changed: v.Moving != haven.Unknown, ChangedAt: ago(at, v.Age), Undated: v.Undated, Late: v.Late, Left: v.Left,
 	}
 	if v.Seen {
 		b.Boot, b.Interval = v.Beat.Boot, v.Beat.Interval
@@ -347,7 +347,7 @@ func neighbourBeat(reader haven.HostID, b client.BeatView, arrived time.Duration
 	}
 	return detector.Beat{
 		Store: b.Store, Writer: w, Reader: reader, Absent: b.Absent, Moving: standsStill(b.Moving, b.Still),
-		ReadAt: ago(arrived, b.ReadAge.Duration()), Changed: b.Moving != haven.Unknown, ChangedAt: ago(arrived, b.ChangedAge.Duration()), Undated: b.Undated,
+		ReadAt: ago(arrived, b.ReadAge.Duration()), Changed: b.Moving != haven.Unknown, ChangedAt: ago(arrived, b.ChangedAge.Duration()), Undated: b.Undated, Late: b.Late.Duration(),
 		Boot: b.Boot, Interval: b.Interval.Duration(), Isolated: b.Isolated, SeesOthers: b.SeesOthers, Left: b.Left,
 	}
 }

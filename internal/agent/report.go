@@ -355,7 +355,7 @@ func (a *Agent) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool,
 	b := client.BeatView{
 		Store: s.Store, Host: host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: a.mayJudge(v.Still),
 		StoreID: storeID(s), Vouched: vouched(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
-		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age), Undated: v.Undated, Left: v.Left,
+		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age), Undated: v.Undated, Late: client.MillisOf(v.Late), Left: v.Left,
 	}
 	if v.Seen {
 		b.Boot, b.Interval = v.Beat.Boot, client.MillisOf(v.Beat.Interval)

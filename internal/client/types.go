@@ -149,6 +149,7 @@ type BeatView struct {
 	Moving     haven.Tri         `json:"moving"`
 	Still      bool              `json:"still,omitempty"`   // see storagebeat.View
 	Undated    bool              `json:"undated,omitempty"` // likewise
+	Late       Millis            `json:"late_ms,omitempty"` // likewise
 	ReadAge    Millis            `json:"read_age_ms"`
 	ChangedAge Millis            `json:"changed_age_ms"`
 	Boot       haven.BootID      `json:"boot,omitempty"`

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
 )
 
@@ -46,6 +47,36 @@ func TestBeatReadLate(t *testing.T) {
 				if slices.Contains(seen, haven.VerdictPartitioned) || !slices.Contains(seen, haven.VerdictUnknown) || seen[len(seen)-1] != haven.VerdictFailed {
 					c.Broken("verdicts on a host without power: %v", seen)
 				}
+			}})
+		})
+	}
+}
+
+// TestLastBeatIsNoContradiction guards P2 and P9: a master whose store comes back finds the last
+// beat of a host that lost its power meanwhile. That speaks neither against the proof nor the BMC.
+func TestLastBeatIsNoContradiction(t *testing.T) {
+	withoutRace(t)
+	for name, tt := range map[string]struct{ before, after time.Duration }{ // blind around the power cut
+		"long after the proof": {3 * time.Second, 20 * time.Second},
+		"soon after the proof": {3 * time.Second, 7 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			run(t, sim.Scenario{Seed: 1, VMs: 3, PoolApart: true, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
+				m, h := c.Master(), c.Slave()
+				c.Store(m, sim.StoreFails)
+				c.Sleep(tt.before)
+				h.PowerOff(false)
+				c.Sleep(tt.after)
+				c.Store(m, "")
+				if seen := verdictsFor(c, h, 6*time.Second); !slices.Equal(seen, []haven.Verdict{haven.VerdictDead}) {
+					c.Broken("verdicts on a host that is proved dead: %v", seen)
+				}
+				c.Ledger(func(s *ledger.State) {
+					if why := s.Hosts[h.ID].Power.Distrust; why != "" {
+						c.Broken("a BMC that told the truth is distrusted: %s", why)
+					}
+				})
 			}})
 		})
 	}
