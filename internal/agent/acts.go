@@ -154,12 +154,17 @@ func (a *Agent) takesWord(id haven.HostID, q client.Act) error {
 }
 
 // mayCallDead refuses while anything shows life of a host. The verdict alone is
-// not enough: it is unknown, too, when this master does not trust itself.
+// not enough: it is unknown, too, when this master does not trust itself, and suspect
+// for the first seconds of the agent's silence, whatever else lives.
 func (a *Agent) mayCallDead(id haven.HostID) error {
 	if j, judgedBefore := a.judgement.Load().host(id); judgedBefore {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
 		if j.MayBeat || !slices.Contains(silent, j.Verdict) {
 			return refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
+		}
+		// Probes are made each quarter of the silence.
+		if sign, lives := signOfLife(j.Evidence, max(a.cfg.Heartbeat.StaleAfter, a.cfg.Detection.Silence/2)); lives {
+			return refused("host %s shows life: %s; when you are certain that it is off, use --force", id, sign)
 		}
 	}
 	if rep := a.ev.reportOf(id); rep != nil && time.Since(rep.at) <= a.connectedFor() {
@@ -171,6 +176,19 @@ func (a *Agent) mayCallDead(id haven.HostID) error {
 		}
 	}
 	return nil
+}
+
+// signOfLife finds an answer to a probe, a beat that moves or a disk that changes, whoever saw it lately.
+func signOfLife(all []haven.Evidence, fresh time.Duration) (haven.Evidence, bool) {
+	lively := []haven.EvidenceKind{
+		haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP, haven.EvidenceAgentBeat, haven.EvidenceHelperBeat, haven.EvidenceDisk,
+	}
+	for _, e := range all {
+		if e.Value == haven.Yes && e.Age <= fresh && slices.Contains(lively, e.Kind) {
+			return e, true
+		}
+	}
+	return haven.Evidence{}, false
 }
 
 // releaseFenced lets a host that was fenced be given VMs again.
