@@ -310,6 +310,8 @@ type Machine struct {
 	// migrates it.
 	refusedIn map[haven.VMID]time.Time
 	began     time.Time
+	// rests is the epoch in which a VM was seen to run elsewhere while its owner had it paused; see isRest.
+	rests map[haven.VMID]haven.Epoch
 	// named is when the beats of a VM's silent owner last said that it leaves.
 	named map[haven.VMID]time.Time
 	// byHand are the VMs that the helper of a host told last which runs without its agent.
@@ -385,7 +387,7 @@ func New(cfg Config) *Machine {
 		blocked: map[haven.IncidentID]retry{}, recounted: map[haven.IncidentID]time.Time{},
 		healthy: map[haven.HostID]time.Time{}, troubled: map[haven.HostID]time.Time{},
 		dead: map[haven.HostID]time.Time{}, there: map[haven.VMID]time.Time{}, defined: map[haven.VMID]haven.BootID{}, retold: map[haven.VMID]time.Time{},
-		guests: map[haven.VMID]haven.HostID{}, refusedIn: map[haven.VMID]time.Time{}, booted: map[haven.HostID]time.Time{}, byHand: map[haven.HostID]BeatList{}, kept: map[haven.VMID]haven.Epoch{}, alone: map[haven.VMID]time.Time{},
+		guests: map[haven.VMID]haven.HostID{}, refusedIn: map[haven.VMID]time.Time{}, rests: map[haven.VMID]haven.Epoch{}, booted: map[haven.HostID]time.Time{}, byHand: map[haven.HostID]BeatList{}, kept: map[haven.VMID]haven.Epoch{}, alone: map[haven.VMID]time.Time{},
 		lost: map[haven.HostID]time.Time{}, stops: map[string]time.Time{}, held: map[holdKey]*heldFor{}, faces: map[haven.HostID]*face{},
 		ended: map[haven.IncidentID]ledger.EndFence{}, proofs: map[haven.IncidentID]ledger.ProveDead{},
 		exam: examined{seen: map[haven.HostID]map[string]diskSight{}}, switched: map[haven.IncidentID]ledger.EndOn{}, refused: map[haven.IncidentID]retry{}, blinked: map[haven.IncidentID]time.Time{}, blinking: map[haven.IncidentID]bool{},
@@ -535,6 +537,7 @@ func (m *Machine) forget(s *ledger.State) {
 			delete(m.alone, id)
 			delete(m.guests, id)
 			delete(m.refusedIn, id)
+			delete(m.rests, id)
 			delete(m.tries, id)
 		}
 	}

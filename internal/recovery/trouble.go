@@ -43,6 +43,9 @@ var resumeDelays = [...]time.Duration{0, 10 * time.Second, 30 * time.Second, tim
 func (m *Machine) ails(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	if info.Standing() != haven.StandingMoving {
 		delete(m.alone, vm.ID)
+		if info.Standing() != haven.StandingUnknown {
+			delete(m.rests, vm.ID)
+		}
 	}
 	switch info.Standing() {
 	case haven.StandingIOError:
@@ -72,7 +75,11 @@ func (m *Machine) brokenOff(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	halved := info.Reason == "postcopy-failed"
 	if !halved && (info.State == haven.VMMigrating || m.comesBack(vm)) {
 		delete(m.alone, vm.ID)
+		delete(m.rests, vm.ID)
 		return haven.Hold{}
+	}
+	if m.elsewhere(vm) != "" {
+		m.rests[vm.ID] = vm.Epoch
 	}
 	if m.alone[vm.ID].IsZero() {
 		m.alone[vm.ID] = m.now
@@ -88,9 +95,24 @@ func (m *Machine) brokenOff(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	if at := m.elsewhere(vm); halved {
 		why = "its migration broke off half-way, and each end has a part of its memory: end neither; virsh migrate --postcopy-resume goes on with it"
 	} else if at != "" {
-		why = fmt.Sprintf("it runs on %s; what %s has, paused, is an old rest of its migration: virsh destroy it there, and never resume it", at, vm.Owner)
+		why = fmt.Sprintf("it runs on %s; what %s has, paused, %s", at, vm.Owner, oldRest)
+	} else if m.isRest(vm) {
+		why = fmt.Sprintf("it went on on another host, and is not seen there any more; what %s has, paused, %s", vm.Owner, oldRest)
 	}
 	return haven.Hold{Reason: haven.HoldPaused, Detail: why}
+}
+
+// These words of holds tell the next master that a VM has left its owner.
+const (
+	oldRest   = "is an old rest of its migration: virsh destroy it there, and never resume it"
+	wasMoving = "it was on the move; no word from "
+)
+
+// isRest says whether a VM went on elsewhere, and left a paused copy at its owner. That stays so when
+// it runs nowhere any more: the copy would ruin the disks (P1), and to end it is not to stop the VM (P7).
+func (m *Machine) isRest(vm *ledger.VM) bool {
+	epoch, seen := m.rests[vm.ID]
+	return vm.Migrating && (seen && epoch == vm.Epoch || strings.HasSuffix(vm.Hold.Detail, oldRest) || strings.HasPrefix(vm.Hold.Detail, wasMoving))
 }
 
 // comesBack says whether another host is sending a VM to its owner.

@@ -113,7 +113,7 @@ func (m *Machine) vanished(s *ledger.State, vm *ledger.VM, view HostView) {
 		// It was too quick to be seen moving. Should its host die now, that must be known.
 		m.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
 	}
-	if vm.Migrating && info.Standing() != haven.StandingStopped || info.Standing() == haven.StandingMoved || m.elsewhere(vm) != "" {
+	if vm.Migrating && info.Standing() != haven.StandingStopped || info.Standing() == haven.StandingMoved || m.elsewhere(vm) != "" || m.isRest(vm) {
 		m.moved(s, vm)
 		return
 	}
@@ -216,7 +216,7 @@ func (m *Machine) moved(s *ledger.State, vm *ledger.VM) {
 	said := m.words(s, vm)
 	if !said.all() {
 		if len(said.silent) > 0 {
-			m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was on the move; no word from " + someOf(said.silent)})
+			m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: wasMoving + someOf(said.silent)})
 		}
 		return
 	}
@@ -230,7 +230,11 @@ func (m *Machine) moved(s *ledger.State, vm *ledger.VM) {
 			return
 		}
 		if !m.cameIn(vm) {
-			m.leave(vm, fmt.Sprintf("it was migrated away from %s, and was seen on no host of the cluster since; it may run outside", vm.Owner))
+			seen := "was seen on no host of the cluster since"
+			if m.isRest(vm) {
+				seen = "no host of the cluster has it now"
+			}
+			m.leave(vm, fmt.Sprintf("it was migrated away from %s, and %s; it may run outside", vm.Owner, seen))
 			return
 		}
 		m.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: m.now, Detail: "lost in migration: no host has it"})
