@@ -33,7 +33,7 @@ type checker struct {
 	downs   []powerDown
 	about   map[haven.IncidentID]haven.HostID
 	ons     map[haven.HostID]bool // a power-on is in the ledger
-	forced  map[haven.HostID]forcedOff
+	asked   map[haven.HostID]askedOff
 
 	// What the world was like, by samples.
 	quorate  map[haven.HostID]time.Duration    // when it last reached a majority of the hosts with power
@@ -58,10 +58,11 @@ type powerDown struct {
 	at   time.Duration
 }
 
-// forcedOff is a power-off that an operator has forced, and that has not ended.
-type forcedOff struct {
-	at   time.Time
-	term uint64 // of Raft: it ends with its master
+// askedOff is a power-off that an operator has asked for, and that has not ended.
+type askedOff struct {
+	at    time.Time
+	term  uint64 // of Raft: it ends with its master
+	force bool
 }
 
 // Margins of the checks. They are wide: the checker must never accuse wrongly,
@@ -93,7 +94,7 @@ func newChecker(c *Cluster) *checker {
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{}, near: map[[2]haven.HostID]time.Duration{},
 		alive: map[[2]haven.HostID]time.Duration{}, beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{},
-		allStore: -1, about: map[haven.IncidentID]haven.HostID{}, ons: map[haven.HostID]bool{}, forced: map[haven.HostID]forcedOff{},
+		allStore: -1, about: map[haven.IncidentID]haven.HostID{}, ons: map[haven.HostID]bool{}, asked: map[haven.HostID]askedOff{},
 	}
 }
 
@@ -181,11 +182,11 @@ func (k *checker) commit(e Event) {
 		k.about[cmd.ID] = cmd.Host
 	case ledger.RecordAct:
 		k.ons[cmd.Host] = k.ons[cmd.Host] || cmd.Action == haven.ActionOn
-		if cmd.Action == haven.ActionOff && cmd.Force && cmd.Outcome == ledger.OutcomeBegun {
-			k.forced[cmd.Host] = forcedOff{cmd.At, k.applied[e.Index].Term}
+		if cmd.Action == haven.ActionOff && cmd.Outcome == ledger.OutcomeBegun {
+			k.asked[cmd.Host] = askedOff{cmd.At, k.applied[e.Index].Term, cmd.Force}
 		}
 	case ledger.EndAct:
-		maps.DeleteFunc(k.forced, func(_ haven.HostID, f forcedOff) bool { return f.at.Equal(cmd.At) })
+		maps.DeleteFunc(k.asked, func(_ haven.HostID, f askedOff) bool { return f.at.Equal(cmd.At) })
 	case ledger.BeginOn:
 		k.ons[k.about[cmd.ID]] = true
 	case ledger.RegisterHost:
@@ -291,16 +292,28 @@ func (k *checker) powerDown(e Event) {
 		k.broken("P3", "%s sent a power-off to %s without having reached a majority", e.By, e.Host)
 	}
 	k.superseded(e, now)
-	if k.isForced(k.c.Host(e.By), e.Host) {
+	asked := k.isAsked(k.c.Host(e.By), e.Host)
+	if asked && k.asked[e.Host].force {
 		return // P4 and P6 are about what Haven decides.
 	}
 	k.innocent(e, now)
+	if asked {
+		return // Without force it is refused for signs of life, and for nothing else.
+	}
+	k.configured(e)
 	k.brakes(e, now)
 }
 
-// isForced says whether a master has an operator's forced power-off out for a host, and none of its own.
-func (k *checker) isForced(m *Host, target haven.HostID) bool {
-	f, out := k.forced[target]
+// configured checks that a host whose action is to leave it on goes off for an operator only (P4).
+func (k *checker) configured(e Event) {
+	if h, _ := k.c.config.Host(e.Host); h.Fencing.Action == haven.ActionNone || h.Fencing.Action == haven.ActionBlink {
+		k.broken("P4", "%s sent a power-off to %s, whose action is %s", e.By, e.Host, h.Fencing.Action)
+	}
+}
+
+// isAsked says whether a master has an operator's power-off out for a host, and none of its own.
+func (k *checker) isAsked(m *Host, target haven.HostID) bool {
+	f, out := k.asked[target]
 	term, leads := m.leads()
 	return out && leads && term.Term == f.term && !m.fencing(target)
 }
@@ -323,7 +336,7 @@ func (k *checker) decider(e Event) haven.HostID {
 	by, newest := e.By, haven.Term{}
 	for _, h := range k.c.hosts {
 		term, leads := h.leads()
-		if leads && (h.fencing(e.Host) || k.isForced(h, e.Host)) && newest.Older(term) {
+		if leads && (h.fencing(e.Host) || k.isAsked(h, e.Host)) && newest.Older(term) {
 			by, newest = h.ID, term
 		}
 	}

@@ -40,7 +40,7 @@ func newDiskPool(c *Cluster) *diskPool { return &diskPool{c: c, writes: map[stri
 
 // works says whether a machine reaches the pool.
 func (p *diskPool) works(host haven.HostID) bool {
-	return p.c.s.PoolApart || p.c.stores[0].works(host)
+	return p.c.s.PoolApart || p.c.stores[0].fault(host).serves()
 }
 
 // attr is what the pool tells of a disk: its time moves on whenever somebody looks

@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -40,6 +41,11 @@ func mishaps() []misfortune {
 		{"started elsewhere", 1, elsewhereDeed, 2 * s, 50 * s},
 		{"bare migration", 1, bareMigrationDeed, s, s},
 		{"source left paused", 1, strandFault, 5 * s, 30 * s},
+		{"left paused by hand", 1, strandByHandDeed, 10 * s, 1 * m},
+		{"started before Haven", 2, forestallDeed, 10 * s, 1 * m},
+		{"power-off asked for", 1, askOffDeed, 5 * s, 50 * s},
+		{"second store", 1, secondStoreFault, 5 * s, 2 * m},
+		{Outlet, 1, outletFault, 5 * s, 2 * m},
 	}
 }
 
@@ -161,6 +167,8 @@ func oneStoreFault(c *Cluster, r *rand.Rand) func() {
 
 func otherStoreFault(c *Cluster, r *rand.Rand) func() { return c.breakStore(r, StoreForeign) }
 
+func secondStoreFault(c *Cluster, r *rand.Rand) func() { return c.breakStore(r, StoreSecond) }
+
 func (c *Cluster) breakStore(r *rand.Rand, how StoreFault) (mend func()) {
 	s, hosts := c.stores[r.IntN(len(c.stores))], c.hosts
 	if r.IntN(2) == 0 {
@@ -201,4 +209,51 @@ func powerDeed(c *Cluster, r *rand.Rand) func() {
 	return c.lasting(func() {
 		_ = c.Operate(client.FencePath(h.ID, haven.ActionOn), client.Act{By: "sim", Reason: "it was dust"})
 	})
+}
+
+// askOffDeed is an operator who asks again and again, without force, for the power-off of a host that
+// is not well; of any, when all are. It must be refused while the host shows life (P4).
+func askOffDeed(c *Cluster, r *rand.Rand) func() {
+	first := c.anyHypervisor(r).ID
+	return c.repeat(3*time.Second, func() {
+		var hosts []client.Host
+		if m := c.Master(); m == nil || c.Ask(m, "/v1/hosts", &hosts) != nil {
+			return
+		}
+		id := first
+		for _, v := range hosts {
+			if v.Verdict != haven.VerdictHealthy && v.Verdict != haven.VerdictDead && !c.Host(v.Host).Witness {
+				id = v.Host
+			}
+		}
+		_ = c.Operate(client.FencePath(id, haven.ActionOff), client.Act{By: "sim", Reason: "it looks dead"})
+	}, func() {})
+}
+
+// Outlet names the kind of fault that happens only in a scenario with Supplies.
+const Outlet = "outlet"
+
+// outletFault has one outlet of a host switched off, silent, stuck, slow or locked.
+func outletFault(c *Cluster, r *rand.Rand) func() {
+	h := c.anyHypervisor(r)
+	if len(h.Outlets) == 0 {
+		return nil
+	}
+	b := h.Outlets[r.IntN(len(h.Outlets))]
+	switch r.IntN(5) {
+	case 0:
+		b.Switch(false)
+		return c.lasting(func() { b.Switch(true) })
+	case 1:
+		Kill(b)
+	case 2:
+		c.tell(true, h, "an outlet of it takes commands and stays on")
+		b.change(func(b *BMC) { b.ignores = math.MaxInt })
+	case 3:
+		Slow(b, time.Duration(r.IntN(3000))*time.Millisecond, time.Duration(r.IntN(10))*time.Second, time.Duration(r.IntN(5000))*time.Millisecond)
+	default:
+		c.tell(true, h, "an outlet of it: "+fencing.ErrAuth.Error())
+		b.change(func(b *BMC) { b.refuses = fencing.ErrAuth })
+	}
+	return func() { c.tell(false, h, "its outlet is well"); b.mend() }
 }

@@ -10,10 +10,6 @@ import (
 
 // WritePill writes into a mailbox. What is under way when the store hangs is lost.
 func (d device) WritePill(ctx context.Context, raw storagebeat.RawPill) error {
-	p, err := storagebeat.DecodePillAt(d.s.identity.ID, raw)
-	if err != nil {
-		return err
-	}
 	f, err := d.enter(ctx)
 	if err == nil && f == StoreReadOnly {
 		err = errIO
@@ -21,17 +17,22 @@ func (d device) WritePill(ctx context.Context, raw storagebeat.RawPill) error {
 	if err != nil {
 		return fmt.Errorf("write pill: %w", err)
 	}
+	at := d.s.found(f)
+	p, err := storagebeat.DecodePillAt(at.identity.ID, raw)
+	if err != nil {
+		return err
+	}
 	d.s.mu.Lock()
 	defer d.s.mu.Unlock()
-	if err := p.MayReplace(d.s.pills[raw.Host]); err != nil {
+	if err := p.MayReplace(at.pills[raw.Host]); err != nil {
 		return fmt.Errorf("write pill: %w", err)
 	}
-	d.s.pills[raw.Host] = slices.Clone(raw.Data)
+	at.pills[raw.Host] = slices.Clone(raw.Data)
 	return nil
 }
 
 // readPills lists what is in the mailboxes; the caller holds the lock.
-func (s *store) readPills(torn bool) (all []storagebeat.RawPill) {
+func (s *shelf) readPills(torn bool) (all []storagebeat.RawPill) {
 	for host, data := range s.pills {
 		data = slices.Clone(data)
 		if torn {

@@ -258,8 +258,11 @@ func allStoresFault(c *Cluster, r *rand.Rand) func() {
 	return func() { c.AllStores("") }
 }
 
-// boardFault breaks a BMC. One that lies off is lieFault.
+// boardFault breaks a BMC, or as often an outlet where there are some. One that lies off is lieFault.
 func boardFault(c *Cluster, r *rand.Rand) func() {
+	if c.s.Supplies > 0 && r.IntN(2) == 0 {
+		return outletFault(c, r)
+	}
 	h := c.anyHypervisor(r)
 	switch r.IntN(4) {
 	case 0:

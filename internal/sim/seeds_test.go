@@ -90,7 +90,7 @@ func TestPairs(t *testing.T) {
 	kinds := sim.Faults()
 	sample := 1
 	if !*flagPairs {
-		sample = 67
+		sample = 77
 		if underRace {
 			sample = 1201
 		}
@@ -107,9 +107,7 @@ func TestPairs(t *testing.T) {
 			}
 			t.Run(strings.Join(names, " + "), func(t *testing.T) {
 				t.Parallel()
-				s := chaos(uint64(n), nil)
-				s.Script = sim.Together(names...)
-				run(t, s)
+				run(t, together(chaos(uint64(n), nil), names...))
 			})
 		}
 	}
@@ -128,10 +126,16 @@ func TestKindsHappen(t *testing.T) {
 		"source left paused": "is left paused",
 		"restore forced":     "the ledger was restored",
 		"old voter returns":  "returns with its old log",
+
+		"left paused by hand":  "is an old rest of its migration",
+		"started before Haven": "by hand before its host is proved dead",
+		"power-off asked for":  "use --force",
+		"second store":         "written for store",
+		sim.Outlet:             "a board of it is slow",
 	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			r := run(t, sim.Scenario{Seed: 1, VMs: 3, PlainHelpers: true, Script: sim.Together(kind)})
+			r := run(t, together(sim.Scenario{Seed: 1, VMs: 3, PlainHelpers: true}, kind))
 			if story := r.Transcript(true); !strings.Contains(story, want) {
 				t.Errorf("nothing says %q:\n%s", want, story)
 			}

@@ -1,11 +1,13 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -47,23 +49,22 @@ type store struct {
 	c    *Cluster
 	name string
 
-	mu       sync.Mutex
-	identity storagebeat.Identity
-	records  map[beatKey][]byte
-	pills    map[haven.HostID][]byte
-	faults   map[haven.HostID]StoreFault
-	changed  chan struct{} // closed when the faults change
-	late     []func()      // writes that wait in a hung store
-	reads    int
+	mixed atomic.Bool // somebody has had the second one at the path
+
+	mu      sync.Mutex
+	first   *shelf
+	second  *shelf // see StoreSecond
+	faults  map[haven.HostID]StoreFault
+	changed chan struct{} // closed when the faults change
+	late    []func()      // writes that wait in a hung store
+	reads   int
 }
 
 func newStore(c *Cluster, n int) *store {
-	s := &store{
-		c: c, name: fmt.Sprintf("store%d", n+1), records: map[beatKey][]byte{}, pills: map[haven.HostID][]byte{}, faults: map[haven.HostID]StoreFault{},
+	return &store{
+		c: c, name: fmt.Sprintf("store%d", n+1), first: newShelf(n, false), second: newShelf(n, true), faults: map[haven.HostID]StoreFault{},
 		changed: make(chan struct{}),
 	}
-	s.identity.ID[0], s.identity.ID[15], s.identity.Cluster = 1, byte(n+1), clusterName
-	return s
 }
 
 // beatStores are the stores that agents and helpers know of.
@@ -82,6 +83,9 @@ func (s *store) set(host haven.HostID, f StoreFault) {
 		return
 	}
 	s.faults[host] = f
+	if f == StoreSecond {
+		s.mixed.Store(true)
+	}
 	close(s.changed)
 	s.changed = make(chan struct{})
 	if f != StoreHangs {
@@ -98,10 +102,10 @@ func (s *store) fault(host haven.HostID) StoreFault {
 	return s.faults[host]
 }
 
-// works says whether beats of the host land, and are read by it.
+// works says whether beats of the host land where the cluster's are, and are read by it.
 func (s *store) works(host haven.HostID) bool {
 	f := s.fault(host)
-	return f == "" || f == StoreSlow
+	return f.serves() && (f == StoreSecond) == s.secondCounts()
 }
 
 // device is a store as one process reaches it.
@@ -174,10 +178,11 @@ func (d device) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 	defer d.s.mu.Unlock()
 	d.s.reads++
 	torn := f == StoreTears && d.s.reads%2 == 0
-	c := storagebeat.Contents{Identity: d.s.identity, Pills: d.s.readPills(torn), Beats: make([]storagebeat.RawBeat, 0, 2*len(hosts))}
+	at := d.s.found(f)
+	c := storagebeat.Contents{Identity: at.identity, Pills: at.readPills(torn), Beats: make([]storagebeat.RawBeat, 0, 2*len(hosts))}
 	for _, host := range hosts {
 		for _, writer := range []storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper} {
-			data, written := d.s.records[beatKey{host, writer}] // Nobody changes what was written.
+			data, written := at.records[beatKey{host, writer}] // Nobody changes what was written.
 			if !written {
 				continue
 			}
@@ -201,7 +206,11 @@ func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
 	if err == nil && f == StoreReadOnly {
 		err = errIO
 	}
-	land := func() { d.s.records[beatKey{b.Host, b.Writer}] = b.Data }
+	at := d.s.found(f)
+	if foreign := d.s.misplaced(at, b); foreign != nil {
+		return cmp.Or(err, foreign)
+	}
+	land := func() { at.records[beatKey{b.Host, b.Writer}] = b.Data }
 	switch {
 	case err == nil:
 		d.s.mu.Lock()

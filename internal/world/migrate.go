@@ -245,3 +245,54 @@ func (h *Hypervisor) Discard(ctx context.Context, id haven.VMID) error {
 	h.m.end(v, "destroyed")
 	return nil
 }
+
+// MigrateStranded is a migration by hand whose source stays paused at the switch-over, as when its
+// VM manager restarts then. The VM goes on at the target, or is lost there.
+func (w *World) MigrateStranded(id haven.VMID, from, to *Machine, transfer time.Duration, arrives bool) error {
+	src, dst, err := w.beginMove(id, from, to, false)
+	if err != nil {
+		return err
+	}
+	time.Sleep(transfer) //nolint:forbidigo // the machines do this by themselves
+	if arrives {
+		if err := w.switchOver(src, dst, from, to); err != nil {
+			return err
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if to.on && to.vms[id] == dst && dst.info.State == haven.VMIncoming {
+		delete(to.vms, id)
+		to.hint()
+	}
+	waits := src.info.State == haven.VMMigrating || src.info.State == haven.VMPaused && src.info.Reason == handedOver
+	if !from.on || from.vms[id] != src || !waits {
+		return errors.New("the source has it no more")
+	}
+	src.info.State, src.info.Reason, src.stranded = haven.VMPaused, handedOver, true
+	from.tell(VMMoves, src, "", "%s is left paused on %s", src.info.Name, from.id)
+	from.hint()
+	return nil
+}
+
+// UserClearUp is a user who sees to a VM that a migration has left paused here. It is ended if it has
+// gone on elsewhere, and resumed if not. It says whether nothing is left to do.
+func (m *Machine) UserClearUp(id haven.VMID, wentOn bool) bool {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	v := m.vms[id]
+	switch {
+	case !m.on || v == nil || !v.stranded || v.info.State != haven.VMPaused || v.info.Reason != handedOver:
+		return true
+	case m.hung != nil || m.down:
+		return false
+	case wentOn || len(m.w.where(id, executes)) > 0:
+		m.end(v, "destroyed")
+	default:
+		v.info.State, v.info.Reason = haven.VMRunning, "unpaused"
+		m.tell(VMRuns, v, ByMigration, "%s runs on %s, %s", v.info.Name, m.id, ByMigration)
+		m.hint()
+	}
+	v.stranded = false
+	return true
+}

@@ -1,0 +1,175 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// strandByHandDeed is a user whose migration leaves its source paused, and who sees to that later.
+func strandByHandDeed(c *Cluster, r *rand.Rand) func() {
+	n := c.vms.any(r)
+	from := c.home(n)
+	if from == nil {
+		return nil
+	}
+	to, transfer, arrives := c.otherHypervisor(r, from), time.Duration(500+r.IntN(8000))*time.Millisecond, r.IntN(2) == 0
+	noticed := make(chan struct{})
+	c.wg.Go(func() {
+		err := c.World.MigrateStranded(VMID(n), from.Machine, to.Machine, transfer, arrives)
+		c.trace.add(Event{At: c.Now(), What: User, Host: from.ID, Text: fmt.Sprintf("migration of vm%d to %s by hand breaks off, arrived=%t: %v", n, to.ID, arrives, err)})
+		if err != nil {
+			return
+		}
+		select {
+		case <-noticed:
+		case <-c.quit:
+			return
+		}
+		c.tell(false, from, fmt.Sprintf("the user of vm%d sees to what was left paused", n))
+		c.until(time.Second, func() bool {
+			if arrives && len(c.World.RunsOn(VMID(n))) == 1 && !c.saysRest(n) {
+				c.vms.leaves(n) // It was lost before a master saw it arrive: its user ends all there is of it.
+			}
+			return from.Machine.UserClearUp(VMID(n), arrives)
+		})
+	})
+	return c.lasting(func() { close(noticed) })
+}
+
+// saysRest says whether a hold tells that what is left of a VM at its owner is to be ended.
+func (c *Cluster) saysRest(n int) (says bool) {
+	c.Ledger(func(s *ledger.State) {
+		vm := s.VMs[VMID(n)]
+		says = vm != nil && strings.Contains(vm.Hold.Detail, "an old rest")
+	})
+	return says
+}
+
+// until waits for something without a limit but the end of the simulation.
+func (c *Cluster) until(every time.Duration, done func() bool) {
+	for !done() {
+		select {
+		case <-time.After(every):
+		case <-c.quit:
+			return
+		}
+	}
+}
+
+// forestallDeed is a user who starts a VM by hand that Haven is about to start. Of one who does that
+// on another host than the order's when it is too late for the master to hear of it nothing is promised:
+// see "Not guaranteed" in docs/architecture.md.
+func forestallDeed(c *Cluster, r *rand.Rand) func() {
+	n := c.vms.any(r)
+	h := c.home(n)
+	if h == nil || h.frozen() {
+		return nil
+	}
+	return []func(*Cluster, *rand.Rand, *Host, int) func(){startBeforeProof, startAtTarget, startBesideTarget}[r.IntN(3)](c, r, h, n)
+}
+
+// startByHand starts a VM that is nowhere on a host that is in order, and says whether it did.
+func (c *Cluster) startByHand(h *Host, n int, when string) bool {
+	h.mu.Lock()
+	hung := h.libHung
+	h.mu.Unlock()
+	if hung || !h.Up() || h.frozen() || h.libvirtDown() || len(c.World.RunsOn(VMID(n))) > 0 {
+		return false
+	}
+	c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, Text: fmt.Sprintf("is given vm%d by hand %s", n, when)})
+	c.UserStart(h, n)
+	return true
+}
+
+// startBeforeProof has a host lose its power, and one of its VMs started elsewhere at once.
+func startBeforeProof(c *Cluster, r *rand.Rand, h *Host, n int) func() {
+	h.keepOff(true)
+	h.PowerOff(r.IntN(2) == 0)
+	owned := false
+	c.Ledger(func(s *ledger.State) {
+		vm := s.VMs[VMID(n)]
+		owned = vm != nil && vm.Phase == ledger.PhaseOwned && vm.Owner == h.ID
+	})
+	if owned {
+		c.startByHand(c.otherHypervisor(r, h), n, "before its host is proved dead")
+	}
+	return func() { h.keepOff(false); h.PowerOn() }
+}
+
+// atOrder crashes a VM, and calls f as On does when its next order is committed.
+func (c *Cluster) atOrder(n int, f func(haven.Order)) (off func()) {
+	var met atomic.Bool
+	off = c.On(func(e Event) {
+		if cmd, ok := e.Command.(ledger.CommitOrder); ok && e.Refused == nil && cmd.Order.VM == VMID(n) && !met.Swap(true) {
+			f(cmd.Order)
+		}
+	})
+	c.tell(true, nil, fmt.Sprintf("vm%d crashes, and its user does not wait", n))
+	c.crash(n)
+	return off
+}
+
+// isOut says whether the ledger waits for the end of an order.
+func (c *Cluster) isOut(o haven.Order) (out bool) {
+	c.Ledger(func(s *ledger.State) {
+		vm := s.VMs[o.VM]
+		out = vm != nil && vm.Phase == ledger.PhaseOrdered && vm.Order.ID == o.ID
+	})
+	return out
+}
+
+// startAtTarget races with an order on its own target.
+func startAtTarget(c *Cluster, r *rand.Rand, _ *Host, n int) func() {
+	after := time.Duration(1+r.IntN(20000)) * time.Microsecond // about as long as an order takes
+	return c.atOrder(n, func(o haven.Order) {
+		c.After(after, func() {
+			if h := c.Host(o.Target); c.isOut(o) && h.bootIs(o.TargetBoot) {
+				c.startByHand(h, n, "while it has the order")
+			}
+		})
+	})
+}
+
+// startBesideTarget starts a VM on another host while the target of its order is slow, so that the
+// master hears of it in time. With any other fault that is not certain: then the user ends it again.
+func startBesideTarget(c *Cluster, r *rand.Rand, _ *Host, n int) func() {
+	if !c.wellFor(0) || !c.calmFor(time.Second) {
+		return nil
+	}
+	two := r.Perm(c.s.Hosts)
+	return c.atOrder(n, func(o haven.Order) {
+		target, h := c.Host(o.Target), c.hosts[two[0]]
+		if h == target {
+			h = c.hosts[two[1]]
+		}
+		target.HangLibvirt(true)
+		c.After(3*time.Second, func() { target.HangLibvirt(false) })
+		c.After(time.Millisecond, func() {
+			if !c.whole() || !c.isOut(o) || !c.startByHand(h, n, "while another host has the order") {
+				return
+			}
+			var ended atomic.Bool
+			off := c.On(func(e Event) {
+				if (e.What == Fault || e.What == Heal || e.What == AgentDown) && !ended.Swap(true) {
+					c.After(0, func() { c.crash(n) })
+				}
+			})
+			defer off()
+			c.until(100*time.Millisecond, func() bool { return !c.isOut(o) })
+		})
+	})
+}
+
+// whole says whether the network is, and there is a master.
+func (c *Cluster) whole() bool {
+	c.mu.Lock()
+	cuts := len(c.cuts)
+	c.mu.Unlock()
+	return cuts == 0 && c.Master() != nil
+}
