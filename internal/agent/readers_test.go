@@ -3,6 +3,8 @@ package agent
 import (
 	"slices"
 	"testing"
+
+	"pgregory.net/rapid"
 )
 
 // TestWatches: a host in trouble is told of by enough others, also when its whole rack is
@@ -55,4 +57,31 @@ func TestSearch(t *testing.T) {
 			t.Errorf("read %d of a store that fails twice: due %v, done %v", n, due, s.done.Load())
 		}
 	}
+}
+
+// TestSearchTwin holds a search against its rules, looked up in all that it was told: it has its turns
+// by its place alone (P8), and is done only after a read of all that worked, or while a store cannot
+// be read even in part (P3).
+func TestSearchTwin(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		hosts := rapid.IntRange(manyReaders+1, 6*manyReaders).Draw(t, "hosts")
+		place := rapid.IntRange(0, hosts-1).Draw(t, "place")
+		fails := rapid.SliceOfN(rapid.Bool(), 1, 40).Draw(t, "whether each read fails")
+		// The hosts stand in rows, which take turns.
+		turn := func(read int) bool { return read%(hosts/manyReaders+1) == place/manyReaders }
+		s := newSearch(place, hosts)
+		for n := range fails {
+			whole, hopeless := false, false
+			for read, failed := range fails[:n] {
+				if turn(read) {
+					whole = whole || !failed
+				} else {
+					hopeless = failed
+				}
+			}
+			if due := s.due(n > 0 && fails[n-1]); due != turn(n) || s.done.Load() != (whole || hopeless) {
+				t.Fatalf("before read %d: due %t, done %t; the twin says %t, %t", n, due, s.done.Load(), turn(n), whole || hopeless)
+			}
+		}
+	})
 }

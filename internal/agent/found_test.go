@@ -1,0 +1,68 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// TestNoPromiseBeforeTheSearch guards P3: a host of a large cluster neither gives a promise nor asks
+// for one before it has had its turn to read all beats of each store. One of them may tell of a ledger.
+func TestNoPromiseBeforeTheSearch(t *testing.T) {
+	d := parts(t, 87)
+	d.Stores = []Store{{Name: "nfs1", Device: &numbered{}}, {Name: "nfs2", Device: &numbered{}}}
+	for i := range manyReaders { // They come first by name, and so have the first turn.
+		h := d.Config.Hosts["kvm-02"]
+		h.ID, h.Address = haven.HostID(fmt.Sprintf("first-%02d", i)), netip.AddrFrom4([4]byte{127, 0, 1, byte(1 + i)})
+		d.Config.Hosts[h.ID] = h
+	}
+	a, err := New(d)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := a.Run(ctx); err != nil {
+			t.Error(err)
+		}
+	}()
+	routes := a.routes()
+	route := routes[slices.IndexFunc(routes, func(r api.Route) bool { return r.Pattern == "POST "+client.PathPromise })]
+	req := election.PromiseRequest{Cluster: a.cfg.Cluster, Members: a.cfg.HostIDs(), Proposer: "first-00/0123456789abcdef", Round: 1}
+	ask := func() election.PromiseReply {
+		body, _ := json.Marshal(req)
+		answer, err := route.Serve(t.Context(), &api.Call{From: "first-00", Body: body})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return answer.(election.PromiseReply)
+	}
+	for _, s := range a.searches {
+		// Before its first read, while others have their turn, and while it reads all.
+		for n, all := range []bool{false, true, false} {
+			reply := ask()
+			if _, held := a.election.Promises().Held(); reply.Granted || held || !strings.Contains(reply.Reason, "not searched") {
+				t.Fatalf("before read %d: %+v, held %t", n, reply, held)
+			}
+			if _, err := (founders{a}).RequestPromise(t.Context(), "kvm-02", req); err == nil || !strings.Contains(err.Error(), "not searched") {
+				t.Fatalf("before read %d it asks for a promise: %v", n, err)
+			}
+			if due := s.due(false); due != all {
+				t.Fatalf("read %d is one of all: %t", n, due)
+			}
+		}
+	}
+	if reply := ask(); !reply.Granted {
+		t.Errorf("after its turns: %+v", reply)
+	}
+}
