@@ -157,14 +157,11 @@ func (a *Agent) takesWord(id haven.HostID, q client.Act) error {
 // not enough: it is unknown, too, when this master does not trust itself, and suspect
 // for the first seconds of the agent's silence, whatever else lives.
 func (a *Agent) mayCallDead(id haven.HostID) error {
-	if j, judgedBefore := a.judgement.Load().host(id); judgedBefore {
+	j, judgedBefore := a.judgement.Load().host(id)
+	if judgedBefore {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
 		if j.MayBeat || !slices.Contains(silent, j.Verdict) {
 			return refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
-		}
-		// Probes are made each quarter of the silence.
-		if sign, lives := signOfLife(j.Evidence, max(a.cfg.Heartbeat.StaleAfter, a.cfg.Detection.Silence/2)); lives {
-			return refused("host %s shows life: %s; when you are certain that it is off, use --force", id, sign)
 		}
 	}
 	if rep := a.ev.reportOf(id); rep != nil && time.Since(rep.at) <= a.connectedFor() {
@@ -174,6 +171,10 @@ func (a *Agent) mayCallDead(id haven.HostID) error {
 		if hv := snap.Host(id); hv.Agent.Moving == haven.Yes || hv.Helper.Moving == haven.Yes {
 			return refused("host %s writes beats on store %s; when you are certain that it is off, use --force", id, snap.Store)
 		}
+	}
+	// Probes are made each quarter of the silence.
+	if sign, lives := signOfLife(j.Evidence, max(a.cfg.Heartbeat.StaleAfter, a.cfg.Detection.Silence/2)); lives {
+		return refused("host %s shows life: %s; when you are certain that it is off, use --force", id, sign)
 	}
 	return nil
 }
