@@ -28,15 +28,42 @@ build: ## build havend, haven and haven-helper into bin/
 	@echo "build $(BINARIES:%=bin/%) $(VERSION)"
 	@$(BUILD) -o bin/ $(BINARIES:%=./cmd/%)
 
+# Nothing can race in these packages and in ./detector, and the race detector makes them ten times as slow.
+PURE  := ./internal/recovery ./test/docs
+# These hold some such tests.
+MIXED  = $(filter-out $(WHOLE),$(shell grep -rl --include='*_test.go' 'race\.Skip' . | xargs -n1 dirname | sort -u))
+# Whole clusters. "make test" plays a part of them, "make more" the others.
+WHOLE := ./internal/minicluster ./internal/sim
+# These wait for the real clock most of the time, so they begin first.
+WAITS := ./test/cli ./internal/agent ./test/demo
+ALL    = $(shell $(GO) list ./... | sed 's,^github.com/haven-ha/haven,.,')
+# What the simulator plays in many variants.
+SWEEPS := ^Test(MasterKilledAfterEachStep|KilledAtEachCall|Pairs|DogSeeds|ConfiguredSeeds|Large.*|Ladder|Responses|Dogs|DiskActivity|KindsHappen|Detection)$$
+
+# The linter has vetted it.
+SHORT := test -short -vet=off -timeout 20m
+PLAIN := CGO_ENABLED=0 $(GO) $(SHORT)
+RACE  := $(if $(CC_FOUND),CGO_ENABLED=1 $(GO) $(SHORT) -race,$(PLAIN))
+
 .PHONY: test
 test: ## unit, property and simulation tests, with the race detector where possible
-ifneq ($(CC_FOUND),)
-	CGO_ENABLED=1 $(GO) test -race -short -timeout 20m ./...
-	CGO_ENABLED=0 $(GO) test -short -timeout 20m ./internal/sim ./internal/flight
-else
-	@echo "no C compiler: the tests run without the race detector (apt-get install gcc libc6-dev brings it)"
-	CGO_ENABLED=0 $(GO) test -short -timeout 20m ./...
-endif
+	@[ -n '$(CC_FOUND)' ] || echo "no C compiler: the tests run without the race detector (apt-get install gcc libc6-dev brings it)"
+	@$(MAKE) --no-print-directory -j2 test-race test-plain
+
+.PHONY: test-race test-plain
+test-race:
+	@$(RACE) $(WAITS) $(filter-out $(WAITS) ./detector $(PURE) $(WHOLE),$(ALL))
+
+test-plain:
+	@$(PLAIN) ./detector -args -histories 10000
+	@$(PLAIN) -p 1 $(PURE) $(MIXED)
+	@$(BUBBLE) $(PLAIN) -skip '$(SWEEPS)' ./internal/sim -args -seeds 3
+	@$(RACE) -run '^TestPowerCut$$' ./internal/minicluster
+
+.PHONY: more
+more: ## what "make test" has no time for: whole clusters with the race detector, the simulator's sweeps, 100 000 histories; a quarter of an hour
+	$(RACE) $(WHOLE)
+	GOGC=400 $(PLAIN) ./internal/sim ./detector
 
 .PHONY: agents
 agents: ## whole agents for longer: the API as it is described, hostile peers, events across agents; two minutes
@@ -103,8 +130,8 @@ upgradetest: ## agents of the former version, built from git, beside those of th
 	CGO_ENABLED=0 $(GO) test -count=1 -timeout 15m -v ./test/upgrade
 
 # A simulation does one thing at a time, and is quickest in a process with one processor that
-# seldom collects its garbage.
-BUBBLE := GOMAXPROCS=1 GOGC=800 GOMEMLIMIT=2GiB GODEBUG=gcshrinkstackoff=1
+# seldom collects its garbage. Its handshakes need not withstand a quantum computer.
+BUBBLE := GOMAXPROCS=1 GOGC=800 GOMEMLIMIT=2GiB GODEBUG=gcshrinkstackoff=1,tlsmlkem=0
 
 .PHONY: sim
 sim: ## the simulator: SEEDS=20 clusters, the first of them FIRST=1, with faults, in virtual time; 1000 take 20 minutes on two cores

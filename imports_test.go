@@ -64,7 +64,7 @@ var ranks = map[string]int{
 
 	"cmd/havend": 9, "cmd/haven": 9, "cmd/haven-helper": 9,
 
-	"test/cost": 1, "test/lab/gobmc": 1, "test/lab/guestos": 1, "test/lab/labfs": 1, "test/lab/labdog": 1,
+	"test/cost": 1, "test/race": 1, "test/lab/gobmc": 1, "test/lab/guestos": 1, "test/lab/labfs": 1, "test/lab/labdog": 1,
 	"test/lab": 3, "test/lab/cmd/lab": 9,
 	"test/scenarios": 9, "test/demo": 9, "test/upgrade/host": 9,
 	"packaging/manual": 9, // the manual pages; in no package itself

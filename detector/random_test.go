@@ -5,10 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -338,15 +334,9 @@ var histories = flag.Int("histories", bulk, "compare the two implementations on 
 
 // TestDumbTwinAgrees compares the machine with the dumb one on 100 000 random
 // histories of evidence (P2, P4, P5, P6). It also counts what was reached, so
-// that the comparison cannot become empty. The race detector would make it ten
-// times slower and has nothing to find in it: a test binary without it, built
-// on the spot, does the bulk then.
+// that the comparison cannot become empty.
 func TestDumbTwinAgrees(t *testing.T) {
 	n := *histories
-	if raceEnabled {
-		t.Run("bulk", compareElsewhere)
-		n = 400
-	}
 	defer debug.SetGCPercent(debug.SetGCPercent(800)) // What is made lives for one history.
 	workers := runtime.GOMAXPROCS(0)
 	tallies := make([]tally, workers)
@@ -369,26 +359,6 @@ func TestDumbTwinAgrees(t *testing.T) {
 	}
 	total.check(t, n)
 	t.Logf("%d histories, %d steps, %d judgements compared in %s: %+v", total.histories, total.steps, total.judgements, time.Since(begun).Round(time.Millisecond), total)
-}
-
-// compareElsewhere builds this package's tests without the race detector and
-// lets them compare all the histories.
-func compareElsewhere(t *testing.T) {
-	binary := filepath.Join(t.TempDir(), "detector.test")
-	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-o", binary, ".")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the tests without the race detector: %v\n%s", err, out)
-	}
-	out, err := exec.CommandContext(t.Context(), binary, "-test.v", "-test.run=^TestDumbTwinAgrees$", fmt.Sprintf("-histories=%d", *histories)).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	said := regexp.MustCompile(`(\d+) histories, .*`).FindStringSubmatch(string(out))
-	if said == nil || said[1] != fmt.Sprint(*histories) {
-		t.Fatalf("it did not compare %d histories:\n%s", *histories, out)
-	}
-	t.Log(said[0])
 }
 
 // tally counts what the histories came to.
@@ -634,7 +604,7 @@ func actionable(j *Judgement) int {
 // may fall back to failed, so ranks above 0 are compared only with 0.
 func TestWeakerEvidenceNeverActsSooner(t *testing.T) {
 	n := 20_000
-	if testing.Short() || raceEnabled {
+	if testing.Short() {
 		n = 300
 	}
 	acted := 0

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // A cluster begins, its master dies, another takes over, and the first one
@@ -629,6 +630,7 @@ func TestTransferAndRemove(t *testing.T) {
 // ones come back after all, they are a majority of what was: neither side takes up
 // anything of the other's, and whoever loses his old log joins the survivor.
 func TestRecovery(t *testing.T) {
+	race.Skip(t)
 	bubble(t, func(t *testing.T) {
 		c := newTestCluster(t, 5, 5, nil)
 		c.startAll()

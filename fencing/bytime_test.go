@@ -10,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/test/race"
 )
 
 const boot1 = haven.BootID("boot-1")
@@ -153,6 +154,7 @@ func (w *timeTwin) nothingSince(t time.Time) bool {
 // P1, P2: whenever the count says so, the host's watchdog has fired. The host, the
 // stores, the readers and the masters are in world below.
 func TestByTimeNeverTooEarly(t *testing.T) {
+	race.Skip(t)
 	proved, outlived := 0, 0
 	stages := []func(w *dogWorld){nil, nil, nil, oldMaster, newMaster, lateBeat, hungReads, latePets}
 	rapid.Check(t, func(t *rapid.T) {
@@ -183,6 +185,7 @@ type mutant struct {
 
 // The model must be able to show each of these: else its silence means nothing.
 func TestByTimeMutants(t *testing.T) {
+	race.Skip(t)
 	for _, m := range []mutant{
 		{name: "a declared store is left out", count: func(_ *dogWorld, in *fencing.TimeInput) {
 			in.Promised.Stores = slices.Clone(in.Promised.Stores[1:])

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/race"
 )
 
 func TestPlan(t *testing.T) {
@@ -224,6 +225,7 @@ func most(vms []PlanVM, hosts []PlanHost, limits PlanLimits) int {
 // measured are 85 % of the cases optimal, 94 % of the possible VMs placed, and never more
 // than 2 fewer than possible.
 func TestPlanQuality(t *testing.T) {
+	race.Skip(t)
 	const cases = 3000
 	optimal, placed, possible, worst, all, allFound := 0, 0, 0, 0, 0, 0
 	for seed := range uint64(cases) {

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/race"
 )
 
 var (
@@ -278,6 +279,7 @@ func TestPlanKeepsRules(t *testing.T) {
 // The same judge over many more cases than rapid draws, and a count that shows
 // that moves happen in them.
 func TestPlanKeepsRulesInMany(t *testing.T) {
+	race.Skip(t)
 	moved := 0
 	for seed := range uint64(20_000) {
 		vms, hosts, limits := drawRules(plain(seed), 12, 5)
@@ -346,6 +348,7 @@ func optimum(vms []PlanVM, hosts []PlanHost, limits PlanLimits) (best, most tall
 // Against every plan there is, on tight cases with rules. docs/placement.md tells
 // these numbers.
 func TestPlanQualityWithRules(t *testing.T) {
+	race.Skip(t)
 	const cases = 1500
 	optimal, placed, possible, all, allFound, worst := 0, 0, 0, 0, 0, 0
 	for seed := range uint64(cases) {

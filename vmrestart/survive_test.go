@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/race"
 )
 
 func TestSurvives(t *testing.T) {
@@ -59,6 +60,7 @@ func TestSurvives(t *testing.T) {
 // Every set of hosts, planned for by the dumb search over all plans, must agree
 // with what Survives says of it, and of the sum.
 func TestSurvivesAgainstAllPlans(t *testing.T) {
+	race.Skip(t)
 	proofs := map[LossProof]int{}
 	holds := map[haven.Tri]int{}
 	for seed := range uint64(3000) {
@@ -128,6 +130,7 @@ func TestSurvivesAgainstAllPlans(t *testing.T) {
 // The search for several failures is bounded and says so; the one for a single
 // failure is never cut.
 func TestSurvivesGivesUp(t *testing.T) {
+	race.Skip(t)
 	var hosts []PlanHost
 	var vms []PlanVM
 	for i := range surviveCases + 1 {

@@ -21,12 +21,14 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // TestLossIsReplayed guards P9: the recording of a loss has the minute before it,
 // says the same again at the same instants, and tells what other settings would
 // have said.
 func TestLossIsReplayed(t *testing.T) {
+	race.Skip(t)
 	s, d := newStage(t, 1, 5), newMemDisk()
 	died := playLoss(t, s, newRecorder(t, s, d))
 	data := d.read(t, file1)
@@ -57,6 +59,7 @@ func TestLossIsReplayed(t *testing.T) {
 // TestAnyHistoryReplays guards P9 with evidence at random: whatever went in, the
 // recording gives it back exactly and the outputs are the same.
 func TestAnyHistoryReplays(t *testing.T) {
+	race.Skip(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		s := newStage(t, rapid.Uint64().Draw(rt, "seed"), rapid.IntRange(1, 6).Draw(rt, "hosts"))
 		s.noise = rapid.SampledFrom([]float64{0, 0.01, 0.3}).Draw(rt, "noise")
@@ -112,7 +115,7 @@ func packText(s string) []byte {
 
 // TestReplayFindsDifferences shows that the check can fail.
 func TestReplayFindsDifferences(t *testing.T) {
-	notUnderRace(t)
+	race.Skip(t)
 	s, d := newStage(t, 2, 4), newMemDisk()
 	playLoss(t, s, newRecorder(t, s, d))
 	whole := text(t, d.read(t, file1))
@@ -144,7 +147,7 @@ func TestReplayFindsDifferences(t *testing.T) {
 // TestCutAnywhere guards P7 for recordings: an agent that dies while it writes
 // leaves what it has written, readable, and what is read is right.
 func TestCutAnywhere(t *testing.T) {
-	notUnderRace(t)
+	race.Skip(t)
 	s, d := newStage(t, 3, 3), newMemDisk()
 	playLoss(t, s, newRecorder(t, s, d))
 	data := d.read(t, file1)
@@ -173,7 +176,7 @@ func TestCutAnywhere(t *testing.T) {
 
 // TestDamagedFiles: what is wrong is named, by its line where there is one.
 func TestDamagedFiles(t *testing.T) {
-	notUnderRace(t)
+	race.Skip(t)
 	s, d := newStage(t, 4, 3), newMemDisk()
 	playLoss(t, s, newRecorder(t, s, d))
 	whole := text(t, d.read(t, file1))
@@ -217,6 +220,7 @@ func TestDamagedFiles(t *testing.T) {
 
 // TestEvidenceOfAnotherVersion: a recording tells by name what it holds.
 func TestEvidenceOfAnotherVersion(t *testing.T) {
+	race.Skip(t)
 	s, d := newStage(t, 5, 3), newMemDisk()
 	playLoss(t, s, newRecorder(t, s, d))
 	whole := text(t, d.read(t, file1))
@@ -324,7 +328,7 @@ func TestRecorderTooSlow(t *testing.T) {
 // TestCalmIsLeftOut: of a long incident the minute after each change is kept, and
 // the minute before the next; the file says what is missing.
 func TestCalmIsLeftOut(t *testing.T) {
-	notUnderRace(t)
+	race.Skip(t)
 	s, d := newStage(t, 9, 3), newMemDisk()
 	r := newRecorder(t, s, d)
 	w := &writer{r: r, disk: d, log: r.cfg.Log, files: map[string]*openFile{}}
@@ -352,6 +356,7 @@ func TestCalmIsLeftOut(t *testing.T) {
 
 // TestBounds: one recording, all of them, and the memory for the past are bounded.
 func TestBounds(t *testing.T) {
+	race.Skip(t)
 	s, d := newStage(t, 10, 8), newMemDisk()
 	r := newRecorder(t, s, d)
 	r.cfg.MaxBytes, r.cfg.Keep = 200<<10, 3
@@ -389,7 +394,7 @@ func TestBounds(t *testing.T) {
 // TestRingFitsMemory: a minute of 50 hosts, all of it under suspicion, stays
 // within the budget.
 func TestRingFitsMemory(t *testing.T) {
-	notUnderRace(t)
+	race.Skip(t)
 	s, d := newStage(t, 11, 50), newMemDisk()
 	r := newRecorder(t, s, d)
 	w := &writer{r: r, disk: d, log: r.cfg.Log, files: map[string]*openFile{}}
@@ -703,13 +708,5 @@ func BenchmarkPack(b *testing.B) {
 	b.ReportMetric(float64(len(r.pack(blk))), "B/packed")
 	for b.Loop() {
 		r.pack(blk)
-	}
-}
-
-// notUnderRace leaves out what runs in one goroutine and takes ten times as long
-// under the race detector. "make test" runs it without.
-func notUnderRace(t *testing.T) {
-	if underRace {
-		t.Skip("there is nothing here that could race")
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // together applies commands as one log entry.
@@ -66,6 +67,7 @@ func TestOutcomeOfActs(t *testing.T) {
 
 // Many acts of one sort push none of another out.
 func TestActsAreBounded(t *testing.T) {
+	race.Skip(t)
 	s := build(t, three()...)
 	n := 0
 	add := func(a Act) {

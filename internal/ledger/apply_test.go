@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // stamp is the time in all commands of these tests; the transition never looks at it.
@@ -464,6 +465,7 @@ func later(c OpenIncident) OpenIncident {
 
 // Everything that grows with time stays bounded, and what matters stays in.
 func TestBounds(t *testing.T) {
+	race.Skip(t)
 	t.Run("time line", func(t *testing.T) {
 		s := build(t, with(three(), opened("i1", "a", "a1"))...)
 		for i := range 1000 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // everyCommand is one of each kind, with every field set.
@@ -211,6 +212,7 @@ func TestSnapshot(t *testing.T) {
 
 // A snapshot with any octet changed is refused, or means the same.
 func TestDamagedSnapshot(t *testing.T) {
+	race.Skip(t)
 	from := fullStore(t)
 	data, err := from.Snapshot()
 	if err != nil {
@@ -308,6 +310,7 @@ func pack(t testing.TB, data []byte) []byte {
 }
 
 func TestDefinition(t *testing.T) {
+	race.Skip(t)
 	xml := []byte("<domain>\n  <name>ü</name>  <!-- as it was -->\n</domain>\n")
 	d, err := Pack(xml)
 	if err != nil {

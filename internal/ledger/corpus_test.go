@@ -16,6 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // The corpus in testdata/corpus is what versions before this one wrote: log entries,
@@ -36,6 +37,7 @@ type written struct {
 // TestCorpus fails when a command does something else than it did in the version
 // that wrote the corpus; docs/upgrades.md says how to change one.
 func TestCorpus(t *testing.T) {
+	race.Skip(t)
 	if *update {
 		writeCorpus(t)
 	}

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/race"
 )
 
 func snapshotBytes(t interface {
@@ -381,6 +382,7 @@ func (r *room) order(h haven.HostID, vm haven.VMID) {
 // present ledger at hand or lost, after VMs moved, hosts booted, joined and died, and while
 // orders are on their way. Whatever follows, no VM is started while it runs.
 func TestRestoreNeverTwice(t *testing.T) {
+	race.Skip(t)
 	seen := map[string]int{}
 	rapid.Check(t, func(t *rapid.T) {
 		r := &room{

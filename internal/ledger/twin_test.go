@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // The twin knows nothing of phases. It reads the history of commands that the
@@ -861,6 +862,7 @@ func copyOf(s *State) *State {
 // P1 and P7: whatever is proposed, in whatever order and how often, the ledger
 // never lets two boots run one VM, and everybody who replays it gets the same.
 func TestTwin(t *testing.T) {
+	race.Skip(t)
 	taken := map[string]int{}
 	check := func(t *rapid.T) {
 		s := New("")

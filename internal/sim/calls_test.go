@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // TestKilledAtEachCall guards P1 and P7: whichever agent makes the k-th ledger entry, or call of
@@ -40,7 +41,7 @@ func TestKilledAtEachCall(t *testing.T) {
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			if underRace {
+			if race.Enabled {
 				t.Skip("make test plays it without the race detector")
 			}
 			t.Parallel()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // responding adds a response to the one that a seed has drawn.
@@ -33,7 +34,7 @@ const configuredInShort = 7
 // TestConfiguredSeeds plays random faults under what seeds do not configure, and checks all
 // promises (P1 to P7).
 func TestConfiguredSeeds(t *testing.T) {
-	if underRace {
+	if race.Enabled {
 		t.Skip("scripts play these configurations under the race detector")
 	}
 	for i, tt := range []struct {

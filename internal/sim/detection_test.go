@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sim"
 	"github.com/haven-ha/haven/internal/sim/simnet"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // noise is what goes on in a cluster in which nothing is broken: a share of all
@@ -165,7 +166,7 @@ func (a *tally) row(hosts int, n noise) string {
 func TestDetection(t *testing.T) {
 	lives := map[int]int{3: 1}
 	noises := []noise{{loss: 0.2}, {stall: 6 * time.Second}}
-	if underRace {
+	if race.Enabled {
 		noises = noises[:1]
 	}
 	if *flagTable > 0 {

@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // withoutStore takes the stores out of a scenario.
@@ -87,7 +88,7 @@ func TestDiskActivity(t *testing.T) {
 		}})},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if underRace && i > 0 {
+			if race.Enabled && i > 0 {
 				t.Skip("a sample is enough under the race detector")
 			}
 			t.Parallel()

@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // byTime checks that a host was proved dead by its watchdog's time.
@@ -171,7 +172,7 @@ func TestDogs(t *testing.T) {
 	} {
 		tt.s.Seed, tt.s.Dogs = uint64(7700+i), true
 		t.Run(tt.name, func(t *testing.T) {
-			if underRace && i%5 != 0 {
+			if race.Enabled && i%5 != 0 {
 				t.Skip("a sample is enough under the race detector")
 			}
 			t.Parallel()
@@ -185,7 +186,7 @@ func TestDogs(t *testing.T) {
 // who lives (P2).
 func TestDogSeeds(t *testing.T) {
 	n := uint64(4)
-	if underRace {
+	if race.Enabled {
 		n = 1
 	}
 	if *flagSeeds > 0 {

@@ -7,12 +7,13 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // TestVariantsHappen shows that each way of the kinds that have several is drawn, and comes to what
 // it is there for. One of each kind is in TestKindsHappen.
 func TestVariantsHappen(t *testing.T) {
-	if underRace || testing.Short() {
+	if race.Enabled || testing.Short() {
 		t.Skip("it is about the simulator alone")
 	}
 	for _, tt := range []struct {
@@ -42,7 +43,7 @@ func TestVariantsHappen(t *testing.T) {
 // TestFenceWithoutStore guards P5 and P7: a host that hangs, with no store and no word of its disks, is
 // fenced where the configuration says so, and only there.
 func TestFenceWithoutStore(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	for name, config := range map[string]func(string) string{"set": fenceWithoutStore, "not set": nil} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -65,7 +66,7 @@ func TestFenceWithoutStore(t *testing.T) {
 // TestSecondStoreIsNoLife guards P1 and P2: beats that land on another store of the cluster do not
 // feed a watchdog whose promise names the first one. The host is reset before it is proved dead.
 func TestSecondStoreIsNoLife(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Dogs: true, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
 		h := c.Slave()

@@ -11,11 +11,12 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // TestPlantedHistories proves that the check of the ledger's history sees (P7).
 func TestPlantedHistories(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	const illegal = "history is not linearizable"
 	for _, tt := range []struct {
 		name, want string

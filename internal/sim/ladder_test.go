@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // fencingOf changes keys of the fencing section.
@@ -263,7 +264,7 @@ func TestLadder(t *testing.T) {
 	} {
 		tt.s.Seed = uint64(7000 + i)
 		t.Run(tt.name, func(t *testing.T) {
-			if underRace && i%8 != 0 {
+			if race.Enabled && i%8 != 0 {
 				t.Skip("a sample is enough under the race detector")
 			}
 			t.Parallel()

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
 	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // manyHosts are enough for all that a large cluster does in another way than a small one.
@@ -24,7 +25,7 @@ func withoutVote(c *sim.Cluster) []*sim.Host {
 // TestLarge plays faults where few hosts read each one's beats, and orders do not name
 // every host: P1, P2, P4, P7.
 func TestLarge(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	for name, s := range map[string]sim.Scenario{
 		"a host hangs": {Script: func(c *sim.Cluster) {
 			h := withoutVote(c)[0]
@@ -78,7 +79,7 @@ func TestLarge(t *testing.T) {
 // TestLargeIsNotFoundedTwice: after a power cut most hosts come back, and none that has the
 // ledger or reads the beats of one that has. They find those in their search, and wait (P3).
 func TestLargeIsNotFoundedTwice(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, Hosts: 40, VMs: 1, Unsettled: true, Script: func(c *sim.Cluster) {
 		c.Calm(3 * time.Second)

@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // TestTakenOutsideAndReadLate guards P1: while there is no master, a VM leaves the cluster and
 // its host dies. Then a store comes back, with a beat of before that nobody had read.
 func TestTakenOutsideAndReadLate(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 6, Stores: 2, PoolApart: true, Script: func(c *sim.Cluster) {
 		h, master := c.Slave(), c.Master()

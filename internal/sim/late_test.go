@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // verdictsFor lets time pass, and returns the verdicts on a host as they followed each other.
@@ -31,7 +32,7 @@ func verdictsFor(c *sim.Cluster, h *sim.Host, d time.Duration) (all []haven.Verd
 // TestBeatReadLate guards P5 and P9: a reader whose store comes back finds the last beat of a
 // host that died meanwhile. That holds the failure back, and is not told as a beat that moves.
 func TestBeatReadLate(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	for name, master := range map[string]bool{"by the master": true, "by a neighbour": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -55,7 +56,7 @@ func TestBeatReadLate(t *testing.T) {
 // TestLastBeatIsNoContradiction guards P2 and P9: a master whose store comes back finds the last
 // beat of a host that lost its power meanwhile. That speaks neither against the proof nor the BMC.
 func TestLastBeatIsNoContradiction(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	for name, tt := range map[string]struct{ before, after time.Duration }{ // blind around the power cut
 		"long after the proof": {3 * time.Second, 20 * time.Second},
 		"soon after the proof": {3 * time.Second, 7 * time.Second},
@@ -85,7 +86,7 @@ func TestLastBeatIsNoContradiction(t *testing.T) {
 // TestDeathWhileDisksAreWatched guards P4: the last writes of a host's VMs count for their
 // whole time, also when they were seen because of a trouble that was over.
 func TestDeathWhileDisksAreWatched(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 3, PoolApart: true, Script: func(c *sim.Cluster) {
 		h := c.Slave()

@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // TestLostMasterIsFoundSoon guards P7: the death of the master's own host is found hardly
@@ -16,7 +17,7 @@ import (
 // virtual. They are those of the middle one of many lives: two candidates may stand at the
 // same moment, and a new master may have to suspect the old one first.
 func TestLostMasterIsFoundSoon(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	const lives = 21
 	var elected, found []time.Duration // found counts from the election
 	for seed := range uint64(lives) {

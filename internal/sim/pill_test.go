@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // unproved checks that nothing was proved about a host that reset itself (P2).
@@ -92,7 +93,7 @@ func TestPills(t *testing.T) {
 		}}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if underRace && i > 0 {
+			if race.Enabled && i > 0 {
 				t.Skip("a sample is enough under the race detector")
 			}
 			t.Parallel()

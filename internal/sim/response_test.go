@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
 	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // configured switches a response on.
@@ -203,7 +204,7 @@ func TestResponses(t *testing.T) {
 		}}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if underRace && i%10 != 0 {
+			if race.Enabled && i%10 != 0 {
 				t.Skip("a sample is enough under the race detector")
 			}
 			t.Parallel()

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // TestRestoreCutOff loses the master while it restores its own ledger, so that no other one gets
@@ -87,7 +88,7 @@ func (o overheard) WithAttrs(attrs []slog.Attr) slog.Handler {
 // TestRestoreOverUnansweredStart restores the ledger after a start has failed whose agent did not
 // live to hear of it. The order stands no more and cannot be refused: people must be told (P7, P9).
 func TestRestoreOverUnansweredStart(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Script: func(c *sim.Cluster) {
 		h := c.Slave()
 		h.Machine.Refuse(errors.New("not now"))

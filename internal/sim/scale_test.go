@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sim"
 	"github.com/haven-ha/haven/test/cost"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // bill is what a cluster spends while nothing happens, and how it does when hosts fail.
@@ -194,7 +195,7 @@ func measure(t *testing.T, hosts int, d time.Duration, fail bool) bill {
 // TestCostPerHost guards that a host does not send more because there are more hosts. With
 // -args -scale 25,100 it prints the table of docs/performance.md instead.
 func TestCostPerHost(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	if *flagScale == "" {
 		few, many := measure(t, 4, 10*time.Second, false), measure(t, 16, 10*time.Second, false)
 		if few.gossip+few.api == 0 || many.gossip+many.api > 2*(few.gossip+few.api) {

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/sim"
 	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/test/race"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -984,7 +985,7 @@ func TestScripts(t *testing.T) {
 		}}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if underRace && i%12 != 0 {
+			if race.Enabled && i%12 != 0 {
 				t.Skip("a sample is enough under the race detector")
 			}
 			t.Parallel()

@@ -9,12 +9,13 @@ import (
 
 	"github.com/haven-ha/haven/internal/sim"
 	"github.com/haven-ha/haven/internal/sim/simnet"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // seedsByDefault is how many seeds plain tests run: a sample that takes half a
 // minute on two cores.
 func seedsByDefault() int {
-	if underRace {
+	if race.Enabled {
 		return 1
 	}
 	return 12
@@ -91,7 +92,7 @@ func TestPairs(t *testing.T) {
 	sample := 1
 	if !*flagPairs {
 		sample = 77
-		if underRace {
+		if race.Enabled {
 			sample = 1201
 		}
 	}
@@ -115,7 +116,7 @@ func TestPairs(t *testing.T) {
 
 // TestKindsHappen shows that kinds which wait for their moment find it in TestPairs.
 func TestKindsHappen(t *testing.T) {
-	if underRace {
+	if race.Enabled {
 		t.Skip("it is about the simulator alone")
 	}
 	for kind, want := range map[string]string{

@@ -1,10 +1,14 @@
 package sim_test
 
 import (
+	"os"
 	"testing"
 
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
+
+func TestMain(m *testing.M) { os.Exit(race.Bubbles(m)) }
 
 // run plays a scenario, with its transcript when asked for.
 func run(t *testing.T, s sim.Scenario) *sim.Result {
@@ -15,14 +19,6 @@ func run(t *testing.T, s sim.Scenario) *sim.Result {
 		t.Logf("%s virtual\n%s", r.Virtual, r.Transcript(true))
 	}
 	return r
-}
-
-// withoutRace skips a test under the race detector.
-func withoutRace(t *testing.T) {
-	t.Helper()
-	if underRace {
-		t.Skip("make test plays it without the race detector, too, and ten times as fast")
-	}
 }
 
 func TestQuiet(t *testing.T) {

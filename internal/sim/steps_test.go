@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // TestMasterKilledAfterEachStep guards P7: a recovery whose master dies right
@@ -33,7 +34,7 @@ func TestMasterKilledAfterEachStep(t *testing.T) {
 	}
 	for what, breakIt := range breaks {
 		t.Run(what, func(t *testing.T) {
-			if underRace && what != "power cut" {
+			if race.Enabled && what != "power cut" {
 				t.Skip("a sample is enough under the race detector")
 			}
 			t.Parallel()
@@ -60,7 +61,7 @@ func stride(what, who string) int {
 	switch {
 	case *flagSeeds > 0:
 		return 1
-	case underRace:
+	case race.Enabled:
 		return 9
 	case who == "agent" && what != "mains cut, operator":
 		return 1

@@ -7,12 +7,13 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/sim"
+	"github.com/haven-ha/haven/test/race"
 )
 
 // TestSuspectThatLives guards P1 and P4: a host is only suspected for the first seconds of a silence,
 // whatever else of it lives. Without force an operator neither powers it off then nor calls it dead.
 func TestSuspectThatLives(t *testing.T) {
-	withoutRace(t)
+	race.Skip(t)
 	for name, tt := range map[string]struct {
 		noBeats bool
 		silence func(c *sim.Cluster, h *sim.Host)

@@ -1,6 +1,0 @@
-//go:build race
-
-package detector
-
-// raceEnabled says that the race detector slows everything down.
-const raceEnabled = true
