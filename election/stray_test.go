@@ -1,6 +1,7 @@
 package election
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -29,7 +30,7 @@ func TestStrayTwin(t *testing.T) {
 		// A leader restores above all that it has, in its own term, and falls.
 		restored := &raft.Log{Index: uint64(len(agreed) + rapid.IntRange(1, 12).Draw(t, "above")), Term: fell}
 		// Snapshots are opened in any order: an old one, too, to be sent or to fall back on.
-		opened := rapid.SliceOfN(rapid.SampledFrom(append(agreed[:len(agreed):len(agreed)], restored, restored, log[len(log)-1])), 0, 4).Draw(t, "opened")
+		opened := rapid.SliceOfN(rapid.SampledFrom(append(slices.Clip(agreed), restored, restored, log[len(log)-1])), 0, 4).Draw(t, "opened")
 		var s newestSnapshot
 		stray, fetched := false, false
 		for _, at := range opened {
