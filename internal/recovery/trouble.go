@@ -73,7 +73,7 @@ func (m *Machine) ails(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 // goes on. One that is simply on its way has none.
 func (m *Machine) brokenOff(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	halved := info.Reason == "postcopy-failed"
-	if !halved && (info.State == haven.VMMigrating || m.comesBack(vm)) {
+	if !halved && (info.State == haven.VMMigrating || m.comesBack(vm) && !m.seenAsRest(vm)) { // Nothing is migrated onto a rest.
 		delete(m.alone, vm.ID)
 		delete(m.rests, vm.ID)
 		return haven.Hold{}
@@ -111,8 +111,13 @@ const (
 // isRest says whether a VM went on elsewhere, and left a paused copy at its owner. That stays so when
 // it runs nowhere any more: the copy would ruin the disks (P1), and to end it is not to stop the VM (P7).
 func (m *Machine) isRest(vm *ledger.VM) bool {
+	return vm.Migrating && (m.seenAsRest(vm) || strings.HasPrefix(vm.Hold.Detail, wasMoving))
+}
+
+// seenAsRest says whether a master saw a VM run elsewhere while its owner had it paused.
+func (m *Machine) seenAsRest(vm *ledger.VM) bool {
 	epoch, seen := m.rests[vm.ID]
-	return vm.Migrating && (seen && epoch == vm.Epoch || strings.HasSuffix(vm.Hold.Detail, oldRest) || strings.HasPrefix(vm.Hold.Detail, wasMoving))
+	return seen && epoch == vm.Epoch || strings.HasSuffix(vm.Hold.Detail, oldRest)
 }
 
 // comesBack says whether another host is sending a VM to its owner.

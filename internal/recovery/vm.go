@@ -229,7 +229,9 @@ func (m *Machine) moved(s *ledger.State, vm *ledger.VM) {
 			m.holdVM(vm, mayWrite(hung))
 			return
 		}
-		if !m.cameIn(vm) {
+		// Who ends a rest by hand may as well have ended the VM, or taken it out of the cluster (P1).
+		own, _ := m.answers[vm.Owner].inv.Find(vm.ID)
+		if !m.cameIn(vm) || m.isRest(vm) && own.Standing() == haven.StandingStopped {
 			seen := "was seen on no host of the cluster since"
 			if m.isRest(vm) {
 				seen = "no host of the cluster has it now"
