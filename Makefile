@@ -38,7 +38,7 @@ WHOLE := ./internal/minicluster ./internal/sim
 WAITS := ./test/cli ./internal/agent ./test/demo
 ALL    = $(shell $(GO) list ./... | sed 's,^github.com/haven-ha/haven,.,')
 # What the simulator plays in many variants.
-SWEEPS := ^Test(MasterKilledAfterEachStep|KilledAtEachCall|Pairs|DogSeeds|ConfiguredSeeds|Large.*|Ladder|Responses|Dogs|DiskActivity|KindsHappen|Detection)$$
+SWEEPS := ^Test(MasterKilledAfterEachStep|KilledAtEachCall|Pairs|DogSeeds|ConfiguredSeeds|Large.*|Ladder|Responses|Dogs|DiskActivity|KindsHappen|VariantsHappen|Detection)$$
 
 # The linter has vetted it.
 SHORT := test -short -vet=off -timeout 20m

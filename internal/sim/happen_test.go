@@ -13,9 +13,7 @@ import (
 // TestVariantsHappen shows that each way of the kinds that have several is drawn, and comes to what
 // it is there for. One of each kind is in TestKindsHappen.
 func TestVariantsHappen(t *testing.T) {
-	if race.Enabled || testing.Short() {
-		t.Skip("it is about the simulator alone")
-	}
+	race.Skip(t)
 	for _, tt := range []struct {
 		kinds string
 		seed  uint64
