@@ -100,7 +100,8 @@
 // contradiction: hold, and Distrust of the BMC. The verdict is then what the
 // other paths say. Against offs, and against a proof in the ledger, a beat that was
 // read late counts as of the earliest time at which it may have changed: it may be
-// the last one of a host that died while the reader could not read.
+// the last one of a host that died while the reader could not read. What the proof frees waits
+// for it all the same (MayOutlive), until it moves again or is stale.
 //
 // # Brakes
 //

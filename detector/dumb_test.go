@@ -691,6 +691,17 @@ func (d *dumb) mayAccuse(k int, h *Host) bool {
 	})
 }
 
+// mayOutlive says whether a beat was seen to change after a proof, however late it was read.
+func (d *dumb) mayOutlive(k int, h *Host) bool {
+	for _, b := range h.Beats {
+		own := !b.Absent && b.Boot != "" && b.Boot == h.Boot
+		if h.Proved && own && b.Moving == haven.Yes && d.fresh(k, b.ReadAt) && b.ChangedAt-d.provedSince(k, h) > 2*d.cfg.BeatInterval {
+			return true
+		}
+	}
+	return false
+}
+
 // verdict goes down the table.
 func (d *dumb) verdict(k int, h *Host, s situation) haven.Verdict {
 	r, st, c := d.hist[k], d.hosts[h.ID], d.cfg
@@ -977,6 +988,9 @@ func (d *dumb) disagrees(r rec, out *Output) string {
 		}
 		if j.PowerOff && !want[i].proof {
 			return fmt.Sprintf("step %d at %v: power off of %s proved, the dumb one disagrees", k, r.now, j.Host)
+		}
+		if h := &r.in.Hosts[i]; j.MayOutlive != d.mayOutlive(k, h) {
+			return fmt.Sprintf("step %d at %v: %s may outlive its proof: %t, the dumb one disagrees", k, r.now, j.Host, j.MayOutlive)
 		}
 		if j.Distrust && !d.mayAccuse(k, &r.in.Hosts[i]) {
 			return fmt.Sprintf("step %d at %v: the BMC of %s is distrusted, the dumb one knows of no life after an off", k, r.now, j.Host)

@@ -78,6 +78,9 @@ type Judgement struct {
 	// MayBeat says that the host would be partitioned or isolated if the change of its
 	// beat could be dated. What these verdicts hold back is to be held back (P5).
 	MayBeat bool `json:"may_beat,omitzero"`
+	// MayOutlive says that the ledger holds a proof, and a beat of that boot moves which may be
+	// younger. One that was read late accuses nobody, but what the proof frees has to wait (P1).
+	MayOutlive bool `json:"may_outlive,omitzero"`
 	// Hold holds this host's verdict, or the power command it asks for, back.
 	Hold Hold `json:"hold,omitzero"`
 	// Left is why the agent left on purpose, as long as it is gone.

@@ -45,6 +45,9 @@ func TestLateBeatsContradict(t *testing.T) {
 		if j := w.judgement("c"); j.Hold.Reason != tt.want || (j.Verdict == haven.VerdictDead) != (tt.want == "") {
 			t.Errorf("%s: %s, held %v", name, j.Verdict, j.Hold)
 		}
+		if !w.judgement("c").MayOutlive {
+			t.Errorf("P1: %s: nothing waits for a beat that moves after the proof", name)
+		}
 	}
 }
 

@@ -2,6 +2,8 @@ package detector
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 )
@@ -13,6 +15,7 @@ import (
 func (s *sight) conclude(j *Judgement) {
 	h, st := s.h, s.st
 	j.PowerOff = s.off.proved
+	j.MayOutlive = h.Proved && slices.ContainsFunc(h.Beats, func(b Beat) bool { return s.movesInBoot(&b) && b.ChangedAt > s.proofSettles() })
 	if s.off.against {
 		j.Distrust = s.off.doubt
 		j.Hold = newHold(haven.HoldContradiction, "the BMC says off, and the host shows signs of life", "", "either stops, or the BMC is distrusted")
@@ -57,15 +60,13 @@ func (s *sight) conclude(j *Judgement) {
 
 // provedStands deals with a host whose newest boot the ledger holds for over.
 // Signs of life of a boot that has not registered do not touch that proof;
-// those of the same boot contradict it, if they are younger than the proof. A
-// beat moves for a while after the last write, and what was on its way when the
-// proof was made may arrive up to two intervals later.
+// those of the same boot contradict it, if they are younger than the proof.
 func (s *sight) provedStands(j *Judgement) bool {
-	h, over := s.h, s.st.provedAt.at+2*s.cfg.BeatInterval
+	h, over := s.h, s.proofSettles()
 	same := s.reportFresh && h.Report.Heard && h.Report.Boot == h.Boot && s.reportAt() > over
 	for i := range h.Beats {
 		b := &h.Beats[i]
-		same = same || !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.changedAfter(over) && b.Boot != "" && b.Boot == h.Boot
+		same = same || s.movesInBoot(b) && b.changedAfter(over)
 	}
 	if same {
 		j.Hold = newHold(haven.HoldContradiction, "the ledger holds a proof that this boot is over, and it shows signs of life", "", "it shows none any more, or a newer boot registers")
@@ -74,6 +75,15 @@ func (s *sight) provedStands(j *Judgement) bool {
 	j.Verdict, j.Why = haven.VerdictDead, "the ledger holds a proof that its last boot is over; no newer one has registered"
 	j.Hold = Hold{}
 	return true
+}
+
+// proofSettles is when all has arrived that was on its way when the proof was made.
+func (s *sight) proofSettles() time.Duration { return s.st.provedAt.at + 2*s.cfg.BeatInterval }
+
+// movesInBoot says whether a beat of the host's registered boot moves, as it does for a while after
+// the last write, too.
+func (s *sight) movesInBoot(b *Beat) bool {
+	return !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.Boot != "" && b.Boot == s.h.Boot
 }
 
 // concludeAlive judges a host whose agent lives on the network.

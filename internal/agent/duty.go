@@ -329,7 +329,7 @@ func (a *Agent) holdOf(h detector.Hold) haven.Hold {
 // hostView turns a judgement and a report into the machine's view of a host.
 func (a *Agent) hostView(now time.Time, h detector.Judgement, rep *heard) recovery.HostView {
 	v := recovery.HostView{
-		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: a.holdOf(h.Hold), Leave: h.Left, Off: h.PowerOff,
+		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: a.holdOf(h.Hold), Leave: h.Left, Off: h.PowerOff, MayOutlive: h.MayOutlive,
 	}
 	if !h.MayFence() {
 		v.NoFence = "the detector withholds a power command: " + h.NoFence

@@ -105,6 +105,8 @@ type HostView struct {
 	// Off says that all conditions of a proof by power hold (P2). A host that shut down
 	// is not dead by that.
 	Off bool
+	// MayOutlive says that a beat of a boot that is proved over may be younger than the proof.
+	MayOutlive bool
 	// Connected says that its agent reports to this master, registered, in the
 	// boot and with the agent state that the ledger knows.
 	Connected bool

@@ -126,7 +126,12 @@ func TestContradictedProofHolds(t *testing.T) {
 	if vm := w.state.VMs[web]; vm.Phase != ledger.PhaseFreed || vm.Hold.Reason != haven.HoldContradiction {
 		t.Errorf("with a host that shows life: %s, %+v", vm.Phase, vm.Hold)
 	}
-	a.hold = haven.Hold{}
+	a.hold, a.outlives = haven.Hold{}, true
+	w.run(10 * time.Second)
+	if vm := w.state.VMs[web]; vm.Phase != ledger.PhaseFreed || vm.Hold.Reason != haven.HoldMaybeElsewhere {
+		t.Errorf("with a beat that was read late: %s, %+v", vm.Phase, vm.Hold)
+	}
+	a.outlives = false
 	w.run(10 * time.Second)
 	if vm := w.state.VMs[web]; vm.Phase != ledger.PhaseOwned || vm.Owner != "b" {
 		t.Errorf("when it shows none any more: %s at %s, %+v", vm.Phase, vm.Owner, vm.Hold)

@@ -293,8 +293,13 @@ func (m *Machine) contradicted(s *ledger.State, vm *ledger.VM) haven.Hold {
 	}
 	for _, id := range hosts {
 		h, view := s.Hosts[id], m.in.Hosts[id]
-		if h != nil && h.ProvedDead() && view.Boot == h.Boot && view.Hold.Reason == haven.HoldContradiction {
+		switch {
+		case h == nil || !h.ProvedDead() || view.Boot != h.Boot:
+		case view.Hold.Reason == haven.HoldContradiction:
 			return view.Hold
+		case view.MayOutlive:
+			return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
+				"a beat of %s was read late, and may be younger than the proof of its death; it goes on when that beat stands still", id)}
 		}
 	}
 	return haven.Hold{}

@@ -93,6 +93,7 @@ type host struct {
 	fired    *haven.Proof  // what its count proves
 	verdict  haven.Verdict // overrides what is true
 	hold     haven.Hold
+	outlives bool      // see HostView.MayOutlive
 	since    time.Time // since when it has been in trouble
 	vms      map[haven.VMID]haven.VMInfo
 	starting map[haven.VMID]bool // a start in the VM manager that has not ended
@@ -397,7 +398,7 @@ func (w *world) watchRejections(c ledger.Command, err error) {
 }
 
 func (w *world) view(h *host) (v HostView) {
-	v = HostView{Boot: w.bootKnown(h), Connected: h.on && h.agent && h.network && h.told, Explanation: "as the script says", Hold: h.hold, Leave: h.leave, Off: h.readOff}
+	v = HostView{Boot: w.bootKnown(h), Connected: h.on && h.agent && h.network && h.told, Explanation: "as the script says", Hold: h.hold, Leave: h.leave, Off: h.readOff, MayOutlive: h.outlives}
 	v.Watchdog, v.Fired = h.watchdog, h.fired
 	v.Verdict = h.verdict
 	if v.Verdict == "" {
