@@ -56,24 +56,32 @@ func (h *history) started(hasLog func() bool) {
 // log takes that history over, on the disk first. Meanwhile it admits nobody, so that
 // connections do not pile up behind a disk that hangs (P8).
 func (h *history) admit(theirs string) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	switch {
-	case h.saving:
-		return errors.New("a history is being saved")
-	case theirs == h.name:
-		return nil
-	case h.hasLog == nil || h.hasLog():
-		return errOtherHistory
+	if save, err := h.consider(theirs); !save {
+		return err
 	}
-	h.saving = true
-	h.mu.Unlock()
 	err := h.stable.Set(keyHistory, []byte(theirs))
 	h.mu.Lock()
+	defer h.mu.Unlock()
 	h.saving = false
 	if err != nil {
 		return fmt.Errorf("save history: %w", err)
 	}
 	h.name = theirs
 	return nil
+}
+
+// consider says whether a history is to be saved by the caller, or why it is not admitted.
+func (h *history) consider(theirs string) (save bool, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch {
+	case h.saving:
+		return false, errors.New("a history is being saved")
+	case theirs == h.name:
+		return false, nil
+	case h.hasLog == nil || h.hasLog():
+		return false, errOtherHistory
+	}
+	h.saving = true
+	return true, nil
 }

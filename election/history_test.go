@@ -1,6 +1,8 @@
 package election
 
 import (
+	"runtime"
+	"sync"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -29,5 +31,17 @@ func TestHistoryOnHungDisk(t *testing.T) {
 	}}
 	if err := h.admit("new"); err != nil || h.admit("new") != nil {
 		t.Errorf("it was not taken over: %v", err)
+	}
+}
+
+// TestHistoryWriterEnds: a write that does not come back, as by a panic or in a process that the
+// simulator has killed, does not take the whole program down with a lock that is not held.
+func TestHistoryWriterEnds(t *testing.T) {
+	h := &history{hasLog: func() bool { return false }, stable: slowStable{meanwhile: runtime.Goexit}}
+	var writer sync.WaitGroup
+	writer.Go(func() { _ = h.admit("new") })
+	writer.Wait()
+	if h.get() != "" {
+		t.Error("a history counts that was not written")
 	}
 }
