@@ -68,6 +68,8 @@ func (m *Machine) owned(s *ledger.State, vm *ledger.VM) {
 		m.vanished(s, vm, view)
 	case present == haven.No && !listed:
 		m.undefined(s, vm)
+	case present == haven.No && vm.Hold.Reason == haven.HoldMigrating:
+		m.holdVM(vm, haven.Hold{}) // It is stopped, and where it ran for a while it does so no more.
 	}
 }
 

@@ -230,7 +230,7 @@ func (c *Cluster) missing(mayMove bool) string {
 			say("%s runs on %v, the ledger says on %s", shortVM(cl.vm), at, cl.owner)
 		case cl.desired == ledger.DesiredRunning && at[0] != cl.owner:
 			say("%s runs on %s, the ledger says on %s", shortVM(cl.vm), at[0], cl.owner)
-		case cl.desired == ledger.DesiredStopped && len(at) > 0:
+		case cl.desired == ledger.DesiredStopped && len(at) > 0 && !slices.Equal(at, []haven.HostID{outside}): // Only users bring VMs there.
 			say("%s was stopped by its user and runs on %v", shortVM(cl.vm), at)
 		}
 	}
