@@ -172,11 +172,16 @@ func (a *Agent) mayCallDead(id haven.HostID) error {
 			return refused("host %s writes beats on store %s; when you are certain that it is off, use --force", id, snap.Store)
 		}
 	}
-	// Probes are made each quarter of the silence.
-	if sign, lives := signOfLife(j.Evidence, max(a.cfg.Heartbeat.StaleAfter, a.cfg.Detection.Silence/2)); lives {
+	if sign, lives := signOfLife(j.Evidence, a.lifeLasts()); lives {
 		return refused("host %s shows life: %s; when you are certain that it is off, use --force", id, sign)
 	}
 	return nil
+}
+
+// lifeLasts is within how long a host that lives shows that again: probes are made each quarter
+// of the silence.
+func (a *Agent) lifeLasts() time.Duration {
+	return max(a.cfg.Heartbeat.StaleAfter, a.cfg.Detection.Silence/2)
 }
 
 // signOfLife finds an answer to a probe, a beat that moves or a disk that changes, whoever saw it lately.

@@ -45,8 +45,37 @@ func (a *Agent) performFence(ctx context.Context, m *mastery, act recovery.Fence
 		d.Err = &unproved{out}
 		return
 	}
-	d.Proof = &haven.Proof{
-		Kind: proofOf(a.d.Fences[act.Host][out.Level]), Host: act.Host, Boot: act.Boot, By: string(a.d.Host), At: time.Now(), Detail: out.Detail,
+	kind := proofOf(a.d.Fences[act.Host][out.Level])
+	if kind == haven.ProofPowerOff {
+		if d.Err = a.fallsSilent(ctx, act.Host); d.Err != nil {
+			d.Detail += "; " + d.Err.Error()
+			return
+		}
+	}
+	d.Proof = &haven.Proof{Kind: kind, Host: act.Host, Boot: act.Boot, By: string(a.d.Host), At: time.Now(), Detail: out.Detail}
+}
+
+// errLivesOn is returned when the devices of a host say off, and it goes on showing life.
+var errLivesOn = errors.New("that is no proof: the host shows life")
+
+// fallsSilent waits until the last sign of life of a host that was just read off is old. A failed
+// host's is. But one may come back while its ladder is climbed, and then only time tells whether the
+// command hit it or the device lies (P1, P2). What it wrote last may be read two intervals later.
+func (a *Agent) fallsSilent(ctx context.Context, host haven.HostID) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, a.lifeLasts()+2*a.cfg.Heartbeat.Interval, errLivesOn)
+	defer cancel()
+	look := time.NewTicker(judgeIdle)
+	defer look.Stop()
+	for {
+		j, _ := a.judgement.Load().host(host)
+		if _, lives := signOfLife(j.Evidence, a.lifeLasts()); !lives && time.Since(a.power.lastLife(host)) > a.lifeLasts() {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-look.C:
+		}
 	}
 }
 

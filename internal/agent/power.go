@@ -150,6 +150,13 @@ func (p *power) alive(host haven.HostID, keys []string, boot haven.BootID, at ti
 	}
 }
 
+// lastLife is when a host's own report or beat showed life last; zero for never.
+func (p *power) lastLife(host haven.HostID) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.lived[host]
+}
+
 // record tells a host's first device what the ledger knows of it. When an
 // operator cleared a distrust since the last time, what this agent holds against
 // the host's devices is dropped.

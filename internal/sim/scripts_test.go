@@ -489,6 +489,17 @@ func TestScripts(t *testing.T) {
 			c.Lie(h, haven.PowerOff)
 			c.Calm(2 * time.Minute)
 		}}},
+		{"host comes back while it is fenced, and then its board lies", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
+			h := c.Slave()
+			c.SlowBoard(h, time.Second, 0, 0, 9)
+			h.Freeze(true)
+			c.Until("a power command", time.Minute, func() bool { return c.Count(sim.BMCOff) > 0 })
+			h.Freeze(false)
+			c.Sleep(time.Second)
+			c.Lie(h, haven.PowerOff)
+			c.Sleep(time.Minute)
+			once(c, 1, h.N())
+		}}},
 		{"board that says on for ever", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
 			h := c.Slave()
 			c.Lie(h, haven.PowerOn)
