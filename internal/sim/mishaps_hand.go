@@ -33,8 +33,8 @@ func strandByHandDeed(c *Cluster, r *rand.Rand) func() {
 		}
 		c.tell(false, from, fmt.Sprintf("the user of vm%d sees to what was left paused", n))
 		c.until(time.Second, func() bool {
-			if arrives && len(c.World.RunsOn(VMID(n))) == 1 && !c.saysRest(n) {
-				c.vms.leaves(n) // It was lost before a master saw it arrive: its user ends all there is of it.
+			if arrives && !c.saysRest(n) {
+				c.vms.leaves(n) // No master may know that it arrived: see "Not guaranteed" in docs/architecture.md.
 			}
 			return from.Machine.UserClearUp(VMID(n), arrives)
 		})
