@@ -61,9 +61,16 @@ test-plain:
 	@$(RACE) -run '^TestPowerCut$$' ./internal/minicluster
 
 .PHONY: more
-more: ## what "make test" has no time for: whole clusters with the race detector, the simulator's sweeps, 100 000 histories; a quarter of an hour
+more: ## what "make test" has no time for: whole clusters with the race detector, the simulator's sweeps, 100 000 histories; ten minutes
+	@$(MAKE) --no-print-directory -j2 more-race more-plain
+
+.PHONY: more-race more-plain
+more-race:
 	$(RACE) $(WHOLE)
-	GOGC=400 $(PLAIN) ./internal/sim ./detector
+
+more-plain:
+	$(BUBBLE) $(PLAIN) -run '$(SWEEPS)|^TestSeeds$$' ./internal/sim
+	$(PLAIN) -run '^TestDumbTwinAgrees$$' ./detector
 
 .PHONY: agents
 agents: ## whole agents for longer: the API as it is described, hostile peers, events across agents; two minutes
