@@ -372,6 +372,9 @@ func TestChanges(t *testing.T) {
 		if watcher == lead {
 			watcher = c.hosts[1]
 		}
+		c.eventually(10*time.Second, "all have the log", func() bool { // Who has none votes only for the founder.
+			return !slices.ContainsFunc(c.hosts, func(h *testHost) bool { return len(h.voters()) != 3 })
+		})
 		lead.crash() // Nobody reads the channel meanwhile.
 		next := c.waitLeader(10 * time.Second)
 		time.Sleep(2 * time.Second)
