@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -44,6 +43,8 @@ type fault struct {
 	heal        func(context.Context, *lab.Host) error
 }
 
+const mainsCut = "mains cut, BMC and all"
+
 func faults() []fault {
 	const s = time.Second
 	program := func(name string, f func(*lab.Host, context.Context, string) error) func(context.Context, *lab.Host) error {
@@ -59,9 +60,7 @@ func faults() []fault {
 	return []fault{
 		{"power cut", true, 30 * s, 60 * s, func(ctx context.Context, h *lab.Host) error { return h.CutPower(ctx) }, powerBack},
 		{"kernel hang", true, 40 * s, 70 * s, func(ctx context.Context, h *lab.Host) error { return h.Hang(ctx) }, powerBack},
-		{"mains cut, BMC and all", true, 30 * s, 60 * s, func(ctx context.Context, h *lab.Host) error { return h.CutMains(ctx) }, func(ctx context.Context, h *lab.Host) error {
-			return errors.Join(h.RestoreMains(ctx), h.PowerOn(ctx))
-		}},
+		{mainsCut, true, 30 * s, 60 * s, func(ctx context.Context, h *lab.Host) error { return h.CutMains(ctx) }, func(ctx context.Context, h *lab.Host) error { return h.RestoreMains(ctx) }},
 		{"management network unplugged", false, 10 * s, 60 * s, func(_ context.Context, h *lab.Host) error { return h.CutMgmt() }, func(ctx context.Context, h *lab.Host) error { return h.HealMgmt(ctx) }},
 		{"hears nothing", false, 10 * s, 40 * s, func(ctx context.Context, h *lab.Host) error { return h.Deafen(ctx) }, func(ctx context.Context, h *lab.Host) error { return h.Undeafen(ctx) }},
 		{"is not heard", false, 10 * s, 40 * s, func(ctx context.Context, h *lab.Host) error { return h.Mute(ctx) }, func(ctx context.Context, h *lab.Host) error { return h.Unmute(ctx) }},
@@ -340,6 +339,10 @@ func (c *chaos) rage(blows []blow) {
 		if e.heals {
 			c.lab.Mark(h.Name + " heals: " + b.name)
 			c.ok(b.heal(ctx, h))
+			if b.name == mainsCut { // On before the proof, it would be a failed host that boots, and rightly fenced.
+				c.verdict(3*time.Minute, h, haven.VerdictDead)
+				c.ok(h.PowerOn(c.t.Context()))
+			}
 			c.struck[e.blow].healed = time.Now()
 		} else {
 			c.lab.Mark(h.Name + " struck: " + b.name)
