@@ -141,7 +141,7 @@ upgradetest: ## agents of the former version, built from git, beside those of th
 BUBBLE := GOMAXPROCS=1 GOGC=800 GOMEMLIMIT=2GiB GODEBUG=gcshrinkstackoff=1,tlsmlkem=0
 
 .PHONY: sim
-sim: ## the simulator: SEEDS=20 clusters, the first of them FIRST=1, with faults, in virtual time; 1000 take 20 minutes on two cores
+sim: ## the simulator: SEEDS=20 clusters, the first of them FIRST=1, with faults, in virtual time; 1000 take half an hour on two cores
 	@mkdir -p build && CGO_ENABLED=0 $(GO) test -c -o build/sim.test ./internal/sim
 	@end=$$(($(FIRST) + $(SEEDS))); for n in $$(seq $(FIRST) 10 $$((end - 1))); do echo "-first $$n -seeds $$((end - n < 10 ? end - n : 10))"; done | \
 		$(BUBBLE) xargs -L1 -P "$$(nproc)" sh -c 'out=$$(build/sim.test -test.run "^TestSeeds$$" -test.timeout 2h "$$@" 2>&1); failed=$$?; printf "%s: %s\n" "$$*" "$$out"; exit $$failed' sh
