@@ -1,5 +1,4 @@
-# The house rules that a machine can hold. The package graph is held a second
-# time, as a whole, by imports_test.go; depguard says the same in the editor.
+# Lint rules for all Go code.
 version: "2"
 
 run:
@@ -28,102 +27,9 @@ linters:
     - unparam
     - unused
   settings:
+    # Which package may import which, and which library, is in imports_test.go.
     depguard:
       rules:
-        # Arrows go down only.
-        root:
-          list-mode: strict
-          files: ["${base-path}/*.go", "!$test"]
-          allow: [$gostd]
-        detector:
-          list-mode: strict
-          files: ["${base-path}/detector/*.go", "!$test"]
-          allow: [$gostd, github.com/haven-ha/haven$]
-        domains:
-          files: ["${base-path}/{cluster,detector,election,storagebeat,fencing,vmrestart}/**"]
-          deny:
-            - {pkg: github.com/haven-ha/haven/internal/agent, desc: "arrows go down only: the agent knows the domains, not they it"}
-            - {pkg: github.com/haven-ha/haven/internal/api, desc: "arrows go down only"}
-            - {pkg: github.com/haven-ha/haven/internal/client, desc: "domains talk through interfaces that they declare"}
-            - {pkg: github.com/haven-ha/haven/internal/config, desc: "domains have settings of their own; the agent fills them from the file"}
-            - {pkg: github.com/haven-ha/haven/internal/helper, desc: "arrows go down only"}
-            - {pkg: github.com/haven-ha/haven/internal/ledger, desc: "domains do not know the replicated state; the agent does"}
-            - {pkg: github.com/haven-ha/haven/internal/recovery, desc: "arrows go down only"}
-            - {pkg: github.com/haven-ha/haven/internal/sim$, desc: "arrows go down only"}
-        leaves:
-          files: ["${base-path}/internal/{blockio,config,ledger,line,netx,notify,obs,pki,prom,tlsmux}/**", "!$test"]
-          deny: &domains
-            - {pkg: github.com/haven-ha/haven/cluster, desc: "arrows go down only"}
-            - {pkg: github.com/haven-ha/haven/detector, desc: "arrows go down only"}
-            - {pkg: github.com/haven-ha/haven/election, desc: "arrows go down only"}
-            - {pkg: github.com/haven-ha/haven/storagebeat, desc: "arrows go down only"}
-            - {pkg: github.com/haven-ha/haven/fencing, desc: "arrows go down only"}
-            - {pkg: github.com/haven-ha/haven/vmrestart, desc: "arrows go down only"}
-        # The six domains meet in internal/agent and nowhere else.
-        not-cluster:
-          files: ["${base-path}/{detector,election,storagebeat,fencing,vmrestart}/**"]
-          deny: [{pkg: github.com/haven-ha/haven/cluster, desc: "domain packages never import each other"}]
-        not-detector:
-          files: ["${base-path}/{cluster,election,storagebeat,fencing,vmrestart}/**"]
-          deny: [{pkg: github.com/haven-ha/haven/detector, desc: "domain packages never import each other"}]
-        not-election:
-          files: ["${base-path}/{cluster,detector,storagebeat,fencing,vmrestart}/**"]
-          deny: [{pkg: github.com/haven-ha/haven/election, desc: "domain packages never import each other"}]
-        not-storagebeat:
-          files: ["${base-path}/{cluster,detector,election,fencing,vmrestart}/**"]
-          deny: [{pkg: github.com/haven-ha/haven/storagebeat, desc: "domain packages never import each other"}]
-        not-fencing:
-          files: ["${base-path}/{cluster,detector,election,storagebeat,vmrestart}/**"]
-          deny: [{pkg: github.com/haven-ha/haven/fencing, desc: "domain packages never import each other"}]
-        not-vmrestart:
-          files: ["${base-path}/{cluster,detector,election,storagebeat,fencing}/**"]
-          deny: [{pkg: github.com/haven-ha/haven/vmrestart, desc: "domain packages never import each other"}]
-        # Each library is touched in one place, behind our own words.
-        memberlist:
-          files: [$all, "!${base-path}/cluster/*.go"]
-          deny: [{pkg: github.com/hashicorp/memberlist, desc: "only cluster talks to memberlist"}]
-        raft:
-          files: [$all, "!${base-path}/election/*.go"]
-          deny:
-            - {pkg: github.com/hashicorp/raft, desc: "only election talks to raft"}
-            - {pkg: go.etcd.io/bbolt, desc: "only election opens the log store"}
-        hclog:
-          files: [$all, "!${base-path}/{election,internal/obs}/*.go"]
-          deny: [{pkg: github.com/hashicorp/go-hclog, desc: "write to a *slog.Logger; internal/obs has the bridge"}]
-        libvirt:
-          files: [$all, "!${base-path}/vmrestart/libvirt/*.go"]
-          deny:
-            - {pkg: github.com/digitalocean/go-libvirt, desc: "only vmrestart/libvirt talks to libvirt"}
-            - {pkg: libvirt.org/go/libvirtxml, desc: "only vmrestart/libvirt reads domain XML"}
-        ipmi:
-          files: [$all, "!${base-path}/fencing/ipmi/**", "!${base-path}/test/lab/**"]
-          deny: [{pkg: github.com/bougou/go-ipmi, desc: "only fencing/ipmi talks IPMI"}]
-        fuse:
-          files: [$all, "!${base-path}/test/lab/**"]
-          deny: [{pkg: github.com/hanwen/go-fuse, desc: "only the lab mounts file systems"}]
-        yaml:
-          files: [$all, "!${base-path}/internal/config/*.go"]
-          deny: [{pkg: go.yaml.in/yaml, desc: "only internal/config reads YAML"}]
-        prometheus:
-          files: [$all, "!${base-path}/internal/prom/*.go"]
-          deny:
-            - {pkg: github.com/prometheus, desc: "only internal/prom knows how metrics leave the process"}
-            - {pkg: github.com/hashicorp/go-metrics, desc: "only internal/prom bridges library metrics"}
-        systemd:
-          files: [$all, "!${base-path}/internal/service/*.go"]
-          deny: [{pkg: github.com/coreos/go-systemd, desc: "only internal/service talks to systemd"}]
-        cobra:
-          files: [$all, "!${base-path}/internal/cli/*.go"]
-          deny: [{pkg: github.com/spf13, desc: "only the operator's tool has a command tree"}]
-        testing-only:
-          files: [$all, "!$test", "!${base-path}/internal/sim/**", "!${base-path}/test/**"]
-          deny:
-            - {pkg: pgregory.net/rapid, desc: "for tests only"}
-            - {pkg: github.com/anishathalye/porcupine, desc: "for tests only"}
-            - {pkg: github.com/rogpeppe/go-internal, desc: "for tests only"}
-        syscalls:
-          files: [$all, "!$test", "!${base-path}/{internal/blockio,internal/fileid,storagebeat,internal/agent,internal/service,fencing/watchdog}/**", "!${base-path}/test/**"]
-          deny: [{pkg: golang.org/x/sys, desc: "system calls belong to internal/blockio and few others; see imports_test.go"}]
         log:
           files: [$all, "!$test", "!${base-path}/{cluster,election,internal/obs}/*.go"]
           deny: [{pkg: log$, desc: "use log/slog; internal/obs has the bridges for libraries that want another"}]
@@ -227,7 +133,7 @@ linters:
       - path: ^(test|cmd|packaging)/
         linters: [forbidigo]
       # What both daemons' main functions have in common.
-      - path: ^internal/service/
+      - path: ^internal/sys/service/
         linters: [forbidigo]
         text: os\.
       # netx is the door itself.

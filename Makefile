@@ -39,7 +39,7 @@ ALL = $(shell $(GO) list ./... | sed 's,^github.com/haven-ha/haven,.,')
 # These run agents or child processes against the real clock, so they never run beside CPU-bound tests.
 REALTIME := ./test/cli ./internal/agent ./test/demo ./storagebeat ./fencing/ipmi
 # These have targets of their own.
-SEPARATE := ./internal/minicluster ./internal/sim ./test/upgrade
+SEPARATE := ./internal/testkit/minicluster ./internal/testkit/sim ./test/upgrade
 UNIT      = $(filter-out $(REALTIME) $(SEPARATE),$(ALL))
 # These start no goroutines, and the race detector makes them ten times slower.
 PURE     := . ./detector ./internal/recovery ./test/docs ./test/compat ./test/mutants
@@ -56,7 +56,7 @@ LONG  := CGO_ENABLED=0 $(GO) test -count=1 -vet=off -timeout 90m
 test: ## unit, property, CLI and compatibility tests; needs only Go, git and make
 	@$(PLAIN) $(UNIT)
 	@$(PLAIN) $(REALTIME)
-	@$(PLAIN) -run '^TestPowerCut$$' ./internal/minicluster
+	@$(PLAIN) -run '^TestPowerCut$$' ./internal/testkit/minicluster
 
 .PHONY: compiler
 compiler:
@@ -66,17 +66,17 @@ compiler:
 race: compiler ## packages that start goroutines, with the race detector; needs a C compiler
 	@$(RACE) $(filter-out $(PURE),$(UNIT))
 	@$(RACE) $(filter-out ./test/cli ./test/demo,$(REALTIME))
-	@$(RACE) -run '^TestPowerCut$$' ./internal/minicluster
+	@$(RACE) -run '^TestPowerCut$$' ./internal/testkit/minicluster
 
 .PHONY: simtest
-simtest: build/sim.test ## the simulator's scripts, and the seeds in internal/sim/testdata/seeds.txt
+simtest: build/sim.test ## the simulator's scripts, and the seeds in internal/testkit/sim/testdata/seeds.txt
 	@$(MAKE) --no-print-directory -j2 -O -o build/sim.test simtest-scripts simtest-others simtest-seeds
 
 .PHONY: build/sim.test
 build/sim.test:
-	@mkdir -p build && CGO_ENABLED=0 $(GO) test -vet=off -c -o $@ ./internal/sim
+	@mkdir -p build && CGO_ENABLED=0 $(GO) test -vet=off -c -o $@ ./internal/testkit/sim
 
-SIMTEST := cd internal/sim && $(BUBBLE) $(CURDIR)/build/sim.test -test.short -test.timeout 20m
+SIMTEST := cd internal/testkit/sim && $(BUBBLE) $(CURDIR)/build/sim.test -test.short -test.timeout 20m
 
 .PHONY: simtest-scripts simtest-others simtest-seeds
 simtest-scripts: build/sim.test
@@ -93,13 +93,13 @@ long: ## the tests of "make test" at full length, with many more random cases
 
 .PHONY: clusters
 clusters: compiler ## whole clusters in real time, one at a time, without and with the race detector
-	$(LONG) ./internal/minicluster
-	$(RACE) -p 1 ./internal/minicluster ./test/cli ./test/demo
+	$(LONG) ./internal/testkit/minicluster
+	$(RACE) -p 1 ./internal/testkit/minicluster ./test/cli ./test/demo
 
 .PHONY: sweeps
 sweeps: compiler ## every variant of the simulator's scripts, and a sample with the race detector
-	GOGC=300 $(LONG) ./internal/sim
-	$(RACE) -timeout 60m ./internal/sim
+	GOGC=300 $(LONG) ./internal/testkit/sim
+	$(RACE) -timeout 60m ./internal/testkit/sim
 
 .PHONY: more
 more: ## "make clusters", then "make sweeps"
@@ -108,7 +108,7 @@ more: ## "make clusters", then "make sweeps"
 
 .PHONY: agents
 agents: ## a quick part of "make clusters": the API description, hostile peers, events across agents
-	CGO_ENABLED=0 $(GO) test -count=1 -timeout 10m -run '^(TestAnswersAreAsDescribed|TestHostilePeers|TestEventsGoOnElsewhere)$$' ./internal/minicluster
+	CGO_ENABLED=0 $(GO) test -count=1 -timeout 10m -run '^(TestAnswersAreAsDescribed|TestHostilePeers|TestEventsGoOnElsewhere)$$' ./internal/testkit/minicluster
 	CGO_ENABLED=0 $(GO) test -count=1 -timeout 5m -run '/cluster$$' ./test/cli
 
 # $(call install,FILE) installs the Debian packages in FILE that are missing.
@@ -162,8 +162,8 @@ CEPH_TESTS = $(shell grep -rl --include='*_test.go' '^//go:build ceph$$' . 2>/de
 .PHONY: ceph
 ceph: ## stores in Ceph pools (build tag ceph), tested on a one-node Ceph that it installs
 	@$(call install,test/lab/packages-ceph.txt)
-	CGO_ENABLED=1 $(GO) vet -tags ceph $(CEPH_TESTS) ./internal/stores ./cmd/...
-	CGO_ENABLED=1 $(GO) test -race -tags ceph -count=1 -timeout 15m -p 1 $(CEPH_TESTS) ./internal/stores
+	CGO_ENABLED=1 $(GO) vet -tags ceph $(CEPH_TESTS) ./internal/sys/stores ./cmd/...
+	CGO_ENABLED=1 $(GO) test -race -tags ceph -count=1 -timeout 15m -p 1 $(CEPH_TESTS) ./internal/sys/stores
 	@if [ "$(CEPHLAB)" = no ]; then :; elif [ "$$(id -u)" = 0 ]; then $(MAKE) --no-print-directory cephlab; else echo "agents with a store in Ceph need the lab, and it root: sudo make cephlab"; fi
 
 # Where the pictures of the dashboard go, and the one of them that the README shows.
@@ -195,15 +195,15 @@ sim: build/sim.test ## the simulator: SEEDS=20 clusters, the first of them FIRST
 
 .PHONY: pairs
 pairs: ## the simulator: every kind of fault alone and with every other one, half an hour
-	CGO_ENABLED=0 GOGC=300 $(GO) test -count=1 -timeout 2h -run '^TestPairs$$' ./internal/sim -args -pairs
+	CGO_ENABLED=0 GOGC=300 $(GO) test -count=1 -timeout 2h -run '^TestPairs$$' ./internal/testkit/sim -args -pairs
 
 .PHONY: steps
 steps: ## the simulator: an agent or its host dies at every ledger entry and every call; SEEDS=20 lives with watchdogs, and with each other configuration
-	CGO_ENABLED=0 GOGC=300 $(GO) test -count=1 -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestDogSeeds|TestConfiguredSeeds)$$' ./internal/sim -args -first $(FIRST) -seeds $(SEEDS)
+	CGO_ENABLED=0 GOGC=300 $(GO) test -count=1 -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestDogSeeds|TestConfiguredSeeds)$$' ./internal/testkit/sim -args -first $(FIRST) -seeds $(SEEDS)
 
 .PHONY: minimise
 minimise: ## few faults of a seed that fails, SEED=17, that are enough
-	CGO_ENABLED=0 GOGC=300 $(GO) test -count=1 -timeout 2h -v -run '^TestMinimise$$' ./internal/sim -args -minimise $(SEED)
+	CGO_ENABLED=0 GOGC=300 $(GO) test -count=1 -timeout 2h -v -run '^TestMinimise$$' ./internal/testkit/sim -args -minimise $(SEED)
 
 .PHONY: mutants
 mutants: ## plants mistakes in the code, one at a time: the tests must notice each; ONLY=REGEXP picks some
@@ -236,25 +236,25 @@ LIVES ?= 1
 
 .PHONY: detection
 detection: ## how soon a power cut is found in noise, and what noise alone leads to
-	@CGO_ENABLED=0 $(GO) test -count=1 -run '^TestDetection$$' -v -timeout 120m ./internal/sim -args -table $(LIVES) >detection.out 2>&1 \
+	@CGO_ENABLED=0 $(GO) test -count=1 -run '^TestDetection$$' -v -timeout 120m ./internal/testkit/sim -args -table $(LIVES) >detection.out 2>&1 \
 		|| { cat detection.out; exit 1; }; sed -n 's/^ *detection_test.go:[0-9]*: //p' detection.out; rm -f detection.out
 
 .PHONY: stalls
 stalls: ## how long a healthy host may stand still, for each profile, and what a hang costs
-	@CGO_ENABLED=0 $(GO) test -count=1 -run '^TestStallTolerance$$' -v -timeout 120m ./internal/sim -args -table $(LIVES) >stalls.out 2>&1 \
+	@CGO_ENABLED=0 $(GO) test -count=1 -run '^TestStallTolerance$$' -v -timeout 120m ./internal/testkit/sim -args -table $(LIVES) >stalls.out 2>&1 \
 		|| { cat stalls.out; exit 1; }; sed -n 's/^ *stall_test.go:[0-9]*: //p' stalls.out; rm -f stalls.out
 
 DAYS ?= 7
 
 .PHONY: days
 days: ## a cluster lives for DAYS=7 days of virtual time, with a power cut each hour: nothing may grow
-	CGO_ENABLED=0 $(BUBBLE) $(GO) test -count=1 -run '^TestLongLife$$' -v -timeout 10h ./internal/sim -args -days $(DAYS)
+	CGO_ENABLED=0 $(BUBBLE) $(GO) test -count=1 -run '^TestLongLife$$' -v -timeout 10h ./internal/testkit/sim -args -days $(DAYS)
 
 SIZES ?= 25,100
 
 .PHONY: scale
 scale: ## what clusters of SIZES=25,100 hosts with 20 VMs each cost, and a ledger of 1 000 hosts and 20 000 VMs
-	@CGO_ENABLED=0 $(GO) test -count=1 -run '^TestCostPerHost$$' -v -timeout 120m ./internal/sim -args -scale $(SIZES) >scale.out 2>&1 \
+	@CGO_ENABLED=0 $(GO) test -count=1 -run '^TestCostPerHost$$' -v -timeout 120m ./internal/testkit/sim -args -scale $(SIZES) >scale.out 2>&1 \
 		|| { cat scale.out; exit 1; }
 	@echo '| hosts | CPU, s | MiB | beats read a second | gossip, KiB/s | reports and Raft, KiB/s | the master sends, KiB/s | it takes of a core | its heap, MiB | found after, s | 100 VMs run after, s | lost master found after, s | all hosts started: healthy after, s | all VMs run after, s | snapshot, MiB |'
 	@echo '|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|'
@@ -268,7 +268,7 @@ SLOW    ?= 1
 .PHONY: sockets
 sockets: ## clusters of SOCKETS=25,100 hosts on real sockets, all on this machine, with a clock that is SLOW=1 times slower
 	@test/cost/slowclock.sh "$$($(GO) env GOROOT)" $(CURDIR)/build/slowclock
-	@CGO_ENABLED=0 $(GO) test -c -o build/sockets.test -overlay build/slowclock/overlay.json -ldflags '-X runtime.slowdown=$(SLOW)' ./internal/minicluster
+	@CGO_ENABLED=0 $(GO) test -c -o build/sockets.test -overlay build/slowclock/overlay.json -ldflags '-X runtime.slowdown=$(SLOW)' ./internal/testkit/minicluster
 	@echo '| hosts | of a core, each | MiB, each | the master, of a core | founded after, s | five found dead after, s | their 100 VMs run after, s | lost master found after, s | all hosts started: healthy after, s | all VMs run after, s |'
 	@PATH="$(dir $(GO)):$$PATH" TMPDIR=/dev/shm build/sockets.test -test.run '^TestManyHosts$$' -test.v -test.timeout 60m -sockets $(SOCKETS)
 

@@ -22,12 +22,12 @@ import (
 var ranks = map[string]int{
 	"": 0, // the shared nouns
 
-	"internal/fileform": 0, // encodings of text and PEM files, for config and pki
+	"internal/sys/fileform": 0, // encodings of text and PEM files, for config and pki
 
-	"internal/blockio": 1, "internal/config": 1, "internal/icmp": 1, "internal/isolation": 1, "internal/logind": 1, "internal/ledger": 1, "internal/line": 1, "internal/netx": 1, "internal/ratelimit": 1,
-	"internal/backup": 1, "internal/notify": 1, "internal/obs": 1, "internal/pki": 1, "internal/prom": 1, "internal/redact": 1,
+	"internal/sys/blockio": 1, "internal/config": 1, "internal/netx/icmp": 1, "internal/agent/detect/isolation": 1, "internal/sys/logind": 1, "internal/ledger": 1, "internal/netx/line": 1, "internal/netx": 1, "internal/netx/ratelimit": 1,
+	"internal/ledger/backup": 1, "internal/notify": 1, "internal/obs": 1, "internal/pki": 1, "internal/obs/prom": 1, "internal/obs/redact": 1,
 
-	"internal/tlsmux": 2,
+	"internal/netx/tlsmux": 2,
 
 	// Each way to notify is an adapter of its own.
 	"internal/notify/email": 2, "internal/notify/snmp": 2, "internal/notify/webhook": 2,
@@ -39,39 +39,39 @@ var ranks = map[string]int{
 	"fencing/ipmi": 4, "fencing/ipmi/ipmitest": 3, "fencing/redfish": 4, "fencing/redfish/redfishtest": 3, "fencing/command": 4, "fencing/watchdog": 4,
 	"vmrestart/libvirt": 4, "storagebeat/storetest": 4, "storagebeat/block": 4,
 	"storagebeat/rados": 4, "storagebeat/rados/cephtest": 3,
-	"internal/diskwatch": 4, // it reads through storagebeat's child processes
+	"internal/agent/detect/diskwatch": 4, // it reads through storagebeat's child processes
 
 	// The kinds of stores that a program is built with.
-	"internal/stores": 5,
+	"internal/sys/stores": 5,
 
-	"internal/service": 6, // what the two services have in common
+	"internal/sys/service": 6, // what the two services have in common
 
-	"internal/pill": 4, // decides over what storagebeat read
+	"internal/agent/selffence/pill": 4, // decides over what storagebeat read
 
-	"internal/flight":  4, // recordings of the judge
-	"internal/numbers": 4, // the judge's, from the configuration
-	"internal/doctor":  4, // facts → findings
+	"internal/flight":             4, // recordings of the judge
+	"internal/config/detectorcfg": 4, // the judge's, from the configuration
+	"internal/doctor":             4, // facts → findings
 
-	"internal/lockrelease": 4, // decides when a dead host's locks are released
-	"internal/nfsd":        4, // releases them on a Linux NFS server
+	"internal/agent/master/lockrelease": 4, // decides when a dead host's locks are released
+	"internal/sys/nfsd":                 4, // releases them on a Linux NFS server
 
-	"internal/events": 4, // of the ledger, for listeners
+	"internal/ledger/events": 4, // of the ledger, for listeners
 
 	"internal/recovery": 5, "internal/helper": 5, "web": 5,
-	"internal/drill": 6, // failures played through, by detector and recovery
-	"internal/api":   6,
+	"internal/recovery/drill": 6, // failures played through, by detector and recovery
+	"internal/api":            6,
 
-	"internal/fileid":       1, // do two hosts see the same file?
-	"internal/firmware":     2, // UEFI variables and TPM state
-	"internal/firmwaresync": 4, // sends them to the master
-	"internal/vmstart":      5, // prepares a host for a VM
-	"internal/hostcheck":    6, // which hosts meet the needs of which VMs
+	"internal/sys/fileid":             1, // do two hosts see the same file?
+	"internal/agent/vms/firmware":     2, // UEFI variables and TPM state
+	"internal/agent/vms/firmwaresync": 4, // sends them to the master
+	"internal/agent/vms/vmstart":      5, // prepares a host for a VM
+	"internal/agent/master/hostcheck": 6, // which hosts meet the needs of which VMs
 
 	"internal/agent": 7,
 
 	// The world outside the agents, for the simulator, the demo and tests.
-	"internal/loopnet": 2, "internal/sim/simnet": 2, "internal/world": 5,
-	"internal/minicluster": 8, "internal/sim": 8,
+	"internal/testkit/loopnet": 2, "internal/testkit/simnet": 2, "internal/testkit/world": 5,
+	"internal/testkit/minicluster": 8, "internal/testkit/sim": 8,
 	"internal/cli": 8,
 
 	"cmd/havend": 9, "cmd/haven": 9, "cmd/haven-helper": 9,
@@ -86,7 +86,7 @@ var domains = []string{"cluster", "detector", "election", "fencing", "storagebea
 
 // domainsMay lists what a domain package and its adapters may import of ours,
 // besides the shared nouns and, for adapters, their own domain.
-var domainsMay = []string{"internal/blockio", "internal/fileid", "internal/netx", "internal/obs", "internal/redact", "internal/tlsmux"}
+var domainsMay = []string{"internal/sys/blockio", "internal/sys/fileid", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
 
 // owners says which packages may import a library, or anything below it.
 var owners = map[string][]string{
@@ -95,8 +95,8 @@ var owners = map[string][]string{
 	"github.com/hashicorp/raft-boltdb/v2":           {"election"},
 	"go.etcd.io/bbolt":                              {"election"},
 	"github.com/hashicorp/go-hclog":                 {"election", "internal/obs"}, // raft takes one; the bridge to slog gives it
-	"github.com/hashicorp/go-metrics":               {"internal/prom"},
-	"github.com/prometheus/client_golang":           {"internal/prom"},
+	"github.com/hashicorp/go-metrics":               {"internal/obs/prom"},
+	"github.com/prometheus/client_golang":           {"internal/obs/prom"},
 	"github.com/DataDog/datadog-agent/pkg/template": {"internal/config", "internal/notify/email"}, // checks mails; writes them
 	"github.com/digitalocean/go-libvirt":            {"vmrestart/libvirt"},
 	"libvirt.org/go/libvirtxml":                     {"vmrestart/libvirt"},
@@ -104,17 +104,17 @@ var owners = map[string][]string{
 	"go.yaml.in/yaml/v4":                            {"internal/config"},
 	"github.com/spf13":                              {"internal/cli"},      // cobra and its flags
 	"github.com/ceph/go-ceph":                       {"storagebeat/rados"}, // with the tag ceph
-	"github.com/coreos/go-systemd/v22/daemon":       {"internal/service"},
-	"github.com/godbus/dbus/v5":                     {"internal/logind"},
+	"github.com/coreos/go-systemd/v22/daemon":       {"internal/sys/service"},
+	"github.com/godbus/dbus/v5":                     {"internal/sys/logind"},
 	"github.com/gosnmp/gosnmp":                      {"internal/notify/snmp"},
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog"},
-	"golang.org/x/time/rate":                        {"internal/ratelimit"},
-	"golang.org/x/sys/unix":                         {"internal/blockio", "internal/fileid", "internal/firmware", "storagebeat", "internal/agent", "internal/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
+	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
+	"golang.org/x/sys/unix":                         {"internal/sys/blockio", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.
 	"pgregory.net/rapid":                 {"test/property"},
-	"github.com/anishathalye/porcupine":  {"internal/sim"},
+	"github.com/anishathalye/porcupine":  {"internal/testkit/sim"},
 	"github.com/rogpeppe/go-internal":    {},
-	"github.com/hashicorp/go-msgpack/v2": {"internal/sim"},
+	"github.com/hashicorp/go-msgpack/v2": {"internal/testkit/sim"},
 	"github.com/google/jsonschema-go":    {},
 }
 
@@ -125,7 +125,7 @@ var anyTest = []string{"pgregory.net/rapid", "github.com/anishathalye/porcupine"
 var notInBinaries = []string{
 	// Not "testing" itself: raft links it, for helpers of its own.
 	"pgregory.net/rapid", "github.com/anishathalye/porcupine", "github.com/rogpeppe/go-internal/testscript", "github.com/hanwen/go-fuse",
-	module + "/test", module + "/internal/sim", module + "/internal/world", module + "/internal/loopnet", module + "/internal/minicluster", module + "/fencing/ipmi/ipmitest", module + "/fencing/redfish/redfishtest", module + "/storagebeat/storetest",
+	module + "/test", module + "/internal/testkit/sim", module + "/internal/testkit/world", module + "/internal/testkit/loopnet", module + "/internal/testkit/minicluster", module + "/fencing/ipmi/ipmitest", module + "/fencing/redfish/redfishtest", module + "/storagebeat/storetest",
 	"github.com/bougou/go-ipmi/pkg/server", "github.com/bougou/go-ipmi/pkg/hal",
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	haven "github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // BenchmarkInterval is what a store costs an agent each interval: one write and

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	haven "github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
-	"github.com/haven-ha/haven/internal/fileid"
+	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
 // Probe is what was seen of the first block of a file or device.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // TestStat guards P8 and P5: a child without a store tells of files, whatever they

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	haven "github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // Device is one store as a Monitor uses it. Child is the real one; the simulator

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 
 	haven "github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	haven "github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // faulty is a file system that fails when it is told to. Before each call it asks

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // initStore makes a store in a directory. The directory is made too, but

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // permissionAdvice says what to do when making a store at path was refused.

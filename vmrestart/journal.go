@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // Journal keeps what an executor must not forget. Save has it on disk when it

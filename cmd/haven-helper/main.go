@@ -18,8 +18,8 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/helper"
 	"github.com/haven-ha/haven/internal/netx"
-	"github.com/haven-ha/haven/internal/service"
-	"github.com/haven-ha/haven/internal/stores"
+	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/sys/stores"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )

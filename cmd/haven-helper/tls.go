@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/fileform"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // certAge is how often the certificate's files are looked at for a new one.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/stores"
+	"github.com/haven-ha/haven/internal/sys/stores"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/service"
+	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 // realParts describes this host's agent, for the start and for the check.

@@ -21,9 +21,9 @@ import (
 	"github.com/haven-ha/haven/fencing/command"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/logind"
-	"github.com/haven-ha/haven/internal/service"
-	"github.com/haven-ha/haven/internal/stores"
+	"github.com/haven-ha/haven/internal/sys/logind"
+	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/sys/stores"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/service"
+	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 // reloadable is what can read its secrets again.

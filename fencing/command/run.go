@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/redact"
+	"github.com/haven-ha/haven/internal/obs/redact"
 )
 
 // Bounds of what is kept of a program.

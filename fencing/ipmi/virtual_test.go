@@ -17,7 +17,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/ipmi"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
-	"github.com/haven-ha/haven/internal/sim/simnet"
+	"github.com/haven-ha/haven/internal/testkit/simnet"
 	"github.com/haven-ha/haven/test/property"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/redact"
+	"github.com/haven-ha/haven/internal/obs/redact"
 )
 
 // errCondition is returned when a change needs an If-Match, or another one.

@@ -18,18 +18,18 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/agent/detect/isolation"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/events"
+	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/flight"
-	"github.com/haven-ha/haven/internal/isolation"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/ledger/events"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/numbers"
 	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/recovery"
-	"github.com/haven-ha/haven/internal/tlsmux"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -175,7 +175,7 @@ func New(d Deps) (a *Agent, err error) {
 	// A list may be as old as a list in a beat may be: the agent's two seconds, the
 	// helper's two intervals.
 	a.lists = newBeatLists(max(inventoryFresh, 2*d.Config.Heartbeat.Interval))
-	if a.detector, err = detector.New(numbers.Of(d.Config)); err != nil {
+	if a.detector, err = detector.New(detectorcfg.Of(d.Config)); err != nil {
 		return nil, fmt.Errorf("set up judgement: %w", err)
 	}
 	if a.pills, err = newPills(d.Config.Cluster, d.GossipKeys); err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/prom"
+	"github.com/haven-ha/haven/internal/obs/prom"
 )
 
 // deviceTests keeps the latest test of each fence device.

@@ -19,7 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/prom"
+	"github.com/haven-ha/haven/internal/obs/prom"
 )
 
 // Each kind of failure is one news, with what to do about it; and what the boards

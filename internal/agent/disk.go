@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/diskwatch"
 )
 
 // Disks tells of the disks of VMs, as this host sees them.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/diskwatch"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 

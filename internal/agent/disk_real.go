@@ -3,7 +3,7 @@ package agent
 import (
 	"fmt"
 
-	"github.com/haven-ha/haven/internal/diskwatch"
+	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 

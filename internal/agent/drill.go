@@ -15,10 +15,10 @@ import (
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/drill"
+	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/numbers"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/drill"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -197,7 +197,7 @@ func walkOf(cause drill.Cause, r drill.Result, planned map[haven.VMID]client.Pla
 // scene asks everybody who would be needed, and takes down what is known now.
 func (a *Agent) scene(ctx context.Context, m *mastery, host haven.HostID, q *asking) (drill.Scene, error) {
 	s := drill.Scene{
-		Host: host, Self: a.d.Host, Term: m.term, Judge: numbers.Of(a.cfg), Recovery: a.recoveryConfig(),
+		Host: host, Self: a.d.Host, Term: m.term, Judge: detectorcfg.Of(a.cfg), Recovery: a.recoveryConfig(),
 		ProbeTimeout: a.cfg.Detection.ProbeTimeout, ProbeAfterOff: probeAfterOff, GossipDead: a.cfg.GossipDead(),
 		Picture: func(now time.Time, j detector.Judgement) recovery.HostView { return a.hostView(now, j, nil) },
 		Brakes: func(_ time.Time, out detector.Output) (all []haven.Hold) {
@@ -246,7 +246,7 @@ func (a *Agent) scene(ctx context.Context, m *mastery, host haven.HostID, q *ask
 
 // drillNeighbours asks those who would be asked about the host, which answers now.
 func (a *Agent) drillNeighbours(ctx context.Context, host haven.HostID, q *asking) []drill.Neighbour {
-	ids := a.neighboursFor(host, numbers.Of(a.cfg).ProbeCount)
+	ids := a.neighboursFor(host, detectorcfg.Of(a.cfg).ProbeCount)
 	all := make([]drill.Neighbour, len(ids))
 	kinds := []haven.EvidenceKind{haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP}
 	var wg sync.WaitGroup

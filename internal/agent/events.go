@@ -10,7 +10,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/events"
+	"github.com/haven-ha/haven/internal/ledger/events"
 )
 
 func (a *Agent) eventRoutes() []api.Route {

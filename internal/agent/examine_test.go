@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/recovery"
-	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
 // TestExamine guards P5 and P8: what the storage says is told, what hangs is

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms/firmware"
+	"github.com/haven-ha/haven/internal/agent/vms/firmwaresync"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/firmware"
-	"github.com/haven-ha/haven/internal/firmwaresync"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 

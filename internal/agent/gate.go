@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
-	"github.com/haven-ha/haven/internal/service"
+	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 

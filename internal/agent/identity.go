@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 type identityFile struct {

@@ -3,7 +3,7 @@ package agent
 import (
 	"testing"
 
-	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
 // TestRoomIsNotKnownAtFirst: until its VM manager was asked once, a host takes no VMs and

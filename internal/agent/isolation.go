@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/detect/isolation"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/isolation"
 )
 
 // Echo says whether anything on this host's own network answers.

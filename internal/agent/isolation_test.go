@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/detect/isolation"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/isolation"
 )
 
 // gateway is a network that answers pings as it is told to.

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven/cluster"
-	"github.com/haven-ha/haven/internal/blockio"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // markedKey is a gossip key with how it stands in a rotation.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/lockrelease"
+	"github.com/haven-ha/haven/internal/agent/master/lockrelease"
 )
 
 // silenceProbe is how long a dead host is given to answer. Every release waits for it.

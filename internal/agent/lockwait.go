@@ -11,9 +11,9 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/doctor"
-	"github.com/haven-ha/haven/internal/drill"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/drill"
 )
 
 // askPlacesTimeout bounds the question to one host about its mounts.

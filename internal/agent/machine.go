@@ -19,7 +19,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
-	"github.com/haven-ha/haven/internal/fileform"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // Machine reads what the kernel and the files of this host tell of it, for the doctor.

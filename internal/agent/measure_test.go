@@ -17,7 +17,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/prom"
+	"github.com/haven-ha/haven/internal/obs/prom"
 )
 
 var update = flag.Bool("update", false, "rewrite what is generated: the table of docs/metrics.md, testdata/api.txt")

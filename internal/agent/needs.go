@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/hostcheck"
 )
 
 // Needs lists what the VMs of this host require, and checks what those of others do.

@@ -18,8 +18,8 @@ import (
 	"github.com/haven-ha/haven/internal/notify/email"
 	"github.com/haven-ha/haven/internal/notify/snmp"
 	"github.com/haven-ha/haven/internal/notify/webhook"
+	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/prom"
 )
 
 // NewNotifier makes the notifier that the configuration describes; nil when it

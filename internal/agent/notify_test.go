@@ -16,12 +16,12 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/detect/isolation"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/isolation"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/notify/email"
-	"github.com/haven-ha/haven/internal/prom"
+	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 

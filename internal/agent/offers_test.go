@@ -11,7 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
 // TestOffersAreSentOnce guards the master's work: what a host offers comes with one

@@ -16,7 +16,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
 // TestAnswerOf guards P5: what went wrong on the asker's side is not the silence

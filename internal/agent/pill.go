@@ -10,8 +10,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/internal/agent/selffence/pill"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/pill"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )

@@ -9,8 +9,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/numbers"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -72,7 +72,7 @@ func (a *Agent) hypervisorsNamed(names string) ([]haven.HostID, error) {
 
 // estimateProof says how long it takes until the hosts are proved dead.
 func (a *Agent) estimateProof(p *client.FailurePlan) {
-	d := numbers.Of(a.cfg)
+	d := detectorcfg.Of(a.cfg)
 	read := time.Duration(d.OffReadings-1) * d.OffGap
 	p.OffProved = client.MillisOf(max(d.SuspectAfter, time.Duration(d.OffBeatAge*float64(d.BeatInterval))) + read)
 	p.Fenced = client.MillisOf(max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round) + read)

@@ -10,9 +10,9 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/api"
-	"github.com/haven-ha/haven/internal/backup"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/ledger/backup"
 )
 
 // raftRoutes are what operators do about the replicated log. Looking at it is with the

@@ -14,9 +14,9 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/line"
 	"github.com/haven-ha/haven/internal/netx"
-	"github.com/haven-ha/haven/internal/tlsmux"
+	"github.com/haven-ha/haven/internal/netx/line"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
 )
 
 // On a line a question is a report in JSON. An answer is one of these octets, and JSON.

@@ -14,9 +14,9 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/sim/simnet"
-	"github.com/haven-ha/haven/internal/tlsmux"
+	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
 // P4: a master of the former version hears a host, also when a handshake takes longer than a report waits.

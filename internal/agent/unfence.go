@@ -15,7 +15,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/service"
+	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 // Unfencer restores this host's storage access, for devices such as fence_scsi whose on

@@ -3,8 +3,8 @@ package agent
 import (
 	"context"
 
-	"github.com/haven-ha/haven/internal/firmware"
-	"github.com/haven-ha/haven/internal/vmstart"
+	"github.com/haven-ha/haven/internal/agent/vms/firmware"
+	"github.com/haven-ha/haven/internal/agent/vms/vmstart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/prom"
+	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

@@ -19,9 +19,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/netx/ratelimit"
 	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/ratelimit"
 )
 
 // Need says who may use a route.

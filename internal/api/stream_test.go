@@ -14,9 +14,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/sim/simnet"
-	"github.com/haven-ha/haven/internal/tlsmux"
+	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
 // ticks streams a line every 20 s until its listener is gone, and says why it ended.

@@ -21,10 +21,10 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/fileform"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/tlsmux"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // defaultTimeout is a little more than an agent takes at most for an answer.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/haven-ha/haven/internal/backup"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger/backup"
 )
 
 func (a *app) raftSnapshot() *cobra.Command {

@@ -17,8 +17,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/flight"
-	"github.com/haven-ha/haven/internal/numbers"
 )
 
 // replayFlags are what a replay can be asked for.
@@ -178,7 +178,7 @@ func (f *replayFlags) other(was detector.Config) (*detector.Config, error) {
 			return nil, err
 		}
 	}
-	numbers.Fit(&c)
+	detectorcfg.Fit(&c)
 	if err := c.Validate(); err != nil {
 		return nil, usagef("these settings do not fit together: %s", strings.ReplaceAll(err.Error(), "\n", "; "))
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/flight"
-	"github.com/haven-ha/haven/internal/numbers"
 )
 
 // set takes one key=value of the command line.
 func set(c *detector.Config, arg string) error {
 	key, text, ok := strings.Cut(arg, "=")
-	known := numbers.Keys(c)
+	known := detectorcfg.Keys(c)
 	dst := known[key]
 	if !ok || dst == nil {
 		return usagef("--set %s: want KEY=VALUE; keys are %s", arg, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
@@ -45,7 +45,7 @@ func set(c *detector.Config, arg string) error {
 func profiled(was detector.Config, name string) (detector.Config, error) {
 	switch p := config.Profile(name); p {
 	case config.ProfileFast, config.ProfileNormal, config.ProfileCalm:
-		return numbers.Profiled(was, p), nil
+		return detectorcfg.Profiled(was, p), nil
 	}
 	return was, usagef("--profile %s: want fast, normal or calm", name)
 }
@@ -53,7 +53,7 @@ func profiled(was detector.Config, name string) (detector.Config, error) {
 // changedSettings says in words what is different.
 func changedSettings(was, is detector.Config) []string {
 	var out []string
-	a, b := numbers.Keys(&was), numbers.Keys(&is)
+	a, b := detectorcfg.Keys(&was), detectorcfg.Keys(&is)
 	for _, key := range slices.Sorted(maps.Keys(a)) {
 		if x, y := settingText(a[key]), settingText(b[key]); x != y {
 			out = append(out, fmt.Sprintf("%s %s instead of %s", key, y, x))

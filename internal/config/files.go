@@ -9,7 +9,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/haven-ha/haven/internal/fileform"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // CheckFiles looks at the files that the configuration names, as they are on

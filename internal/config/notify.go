@@ -14,7 +14,7 @@ import (
 	template "github.com/DataDog/datadog-agent/pkg/template/text"
 	"go.yaml.in/yaml/v4"
 
-	"github.com/haven-ha/haven/internal/fileform"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // Notify says who is told, and how.

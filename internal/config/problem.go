@@ -11,7 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/haven-ha/haven/internal/fileform"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // Problem is one thing that is wrong with a file, or worth a warning.

@@ -15,7 +15,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/haven-ha/haven/internal/fileform"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // maxSecret bounds a secret's size in octets. IPMI takes 20, HTTP hardly more.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/netx"
-	"github.com/haven-ha/haven/internal/ratelimit"
+	"github.com/haven-ha/haven/internal/netx/ratelimit"
 )
 
 // Options are what a Server needs.

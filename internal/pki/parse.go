@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/haven-ha/haven/internal/fileform"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // maxCertificates bounds a file. It leaves room for a company's whole bundle.

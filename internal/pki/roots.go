@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/haven-ha/haven/internal/fileform"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // Roots reads the CA certificates of a file, for clients of servers whose

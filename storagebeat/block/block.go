@@ -10,7 +10,7 @@ import (
 	"time"
 
 	haven "github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/storagebeat/storetest"
 	"github.com/haven-ha/haven/test/lab/labfs"

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	haven "github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

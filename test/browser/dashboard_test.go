@@ -25,9 +25,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/minicluster"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/internal/testkit/minicluster"
+	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/minicluster"
+	"github.com/haven-ha/haven/internal/testkit/minicluster"
 	"github.com/haven-ha/haven/web"
 )
 

@@ -48,7 +48,28 @@ func lost(t *testing.T, s surface) []string {
 	if want := header(t); lines[0] != want || len(lines) == 1 {
 		t.Fatalf("%s does not describe the commit in test/upgrade/former; run: go test ./test/compat -update", golden)
 	}
-	return slices.DeleteFunc(lines[1:], func(line string) bool { return s[line] })
+	moved := moves(t)
+	return slices.DeleteFunc(lines[1:], func(line string) bool { return s[line] || s[moved.Replace(line)] })
+}
+
+// moves rewrites the former names of internal types to today's.
+func moves(t *testing.T) *strings.Replacer {
+	t.Helper()
+	var pairs []string
+	for line := range strings.Lines(read(t, ".", "testdata/moved.txt")) {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		pair := strings.Fields(line)
+		if len(pair) != 2 || !strings.HasPrefix(pair[0], "internal/") {
+			t.Fatalf("testdata/moved.txt: want an internal name and its new name, got %q", line)
+		}
+		if !strings.HasSuffix(pair[0], ".") {
+			pair[0], pair[1] = pair[0]+" ", pair[1]+" "
+		}
+		pairs = append(pairs, pair...)
+	}
+	return strings.NewReplacer(pairs...)
 }
 
 func TestNothingIsLost(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
-	"github.com/haven-ha/haven/internal/minicluster"
+	"github.com/haven-ha/haven/internal/testkit/minicluster"
 )
 
 // hostParts is what of one host works, in truth.

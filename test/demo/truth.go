@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
 // truth is what really happened to power and VMs, whatever any agent believes.

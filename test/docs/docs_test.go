@@ -375,7 +375,7 @@ func TestRunbooks(t *testing.T) {
 // TestLogMessages: what people are told to look for in the log is what programs write.
 func TestLogMessages(t *testing.T) {
 	var code strings.Builder
-	for _, pattern := range []string{"internal/*/*.go", "cmd/*/*.go"} {
+	for _, pattern := range []string{"internal/*/*.go", "internal/*/*/*.go", "internal/*/*/*/*.go", "cmd/*/*.go"} {
 		files, err := filepath.Glob(filepath.Join(root, pattern))
 		if err != nil {
 			t.Fatal(err)

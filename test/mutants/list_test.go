@@ -29,7 +29,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a disarmed cluster fences", promise: "P6", file: "internal/recovery/incident.go",
-			old: "\tif s.Disarm != nil {\n\t\treturn disarmed(s)\n\t}\n\tif h.Maintenance != nil {", new: "\tif h.Maintenance != nil {", tests: "internal/recovery internal/sim",
+			old: "\tif s.Disarm != nil {\n\t\treturn disarmed(s)\n\t}\n\tif h.Maintenance != nil {", new: "\tif h.Maintenance != nil {", tests: "internal/recovery internal/testkit/sim",
 		},
 		{
 			name: "the limit on power-downs is ignored", promise: "P6", file: "internal/recovery/incident.go",
@@ -44,8 +44,8 @@ func mutants() []mutant {
 			old: "case r.offs.count >= r.policy.Confirmations:", new: "case r.offs.count >= 1:", tests: "fencing",
 		},
 		{
-			name: "a late answer to a report passes for that of a newer one", promise: "P2", file: "internal/line/ask.go",
-			old: "case number == l.number:", new: "case number <= l.number:", tests: "internal/line",
+			name: "a late answer to a report passes for that of a newer one", promise: "P2", file: "internal/netx/line/ask.go",
+			old: "case number == l.number:", new: "case number <= l.number:", tests: "internal/netx/line",
 		},
 		{
 			name: "an off is a proof while the host shows life", promise: "P2", file: "internal/agent/silence.go",
@@ -158,13 +158,13 @@ func mutants() []mutant {
 		{
 			name: "an order whose outcome is unknown is given to another host", promise: "P1", file: "internal/ledger/apply_vm.go",
 			old: "\tcase haven.OrderNone, haven.OrderAccepted, haven.OrderUnknown:\n\t}\n\treturn nil",
-			new: "\tcase haven.OrderUnknown:\n\t\tvm.free(Freed{By: FreedByFailure, Host: c.Host, Boot: r.Boot, At: c.At})\n\tcase haven.OrderNone, haven.OrderAccepted:\n\t}\n\treturn nil", tests: "internal/ledger internal/recovery internal/sim",
+			new: "\tcase haven.OrderUnknown:\n\t\tvm.free(Freed{By: FreedByFailure, Host: c.Host, Boot: r.Boot, At: c.At})\n\tcase haven.OrderNone, haven.OrderAccepted:\n\t}\n\treturn nil", tests: "internal/ledger internal/recovery internal/testkit/sim",
 		},
 		{
 			name: "the master does not verify that it still leads", promise: "P3", file: "internal/agent/perform.go",
 			// Below the simulator's hook, or its own tests would miss the reads and fail for that.
 			old: "\tfor {\n\t\tif g := a.ledger.Generation();", new: "\treturn nil\n\tfor {\n\t\tif g := a.ledger.Generation();",
-			tests: "internal/sim", only: "^TestScripts$/^master",
+			tests: "internal/testkit/sim", only: "^TestScripts$/^master",
 		},
 		{
 			name: "an agent obeys a master of an earlier term", promise: "P3", file: "vmrestart/executor.go",

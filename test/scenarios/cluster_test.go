@@ -21,8 +21,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/tlsmux"
 	"github.com/haven-ha/haven/test/lab"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven/internal/service"
+	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/test/cost"
 	"github.com/haven-ha/haven/test/lab"
 )

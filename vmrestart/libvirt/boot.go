@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // BootFiles are the files by which a host's VMs are started at boot without anybody's

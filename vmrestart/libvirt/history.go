@@ -12,7 +12,7 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // history is what libvirt knows of the snapshots of a VM, or of its checkpoints: the XML

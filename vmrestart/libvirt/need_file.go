@@ -13,7 +13,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/fileid"
+	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
 // The values of a NeedFile. They are also its name in messages.

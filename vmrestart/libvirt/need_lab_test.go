@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/fileid"
+	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
 // exportedDir identifies real files, and presents those below a directory as on NFS.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/fileid"
+	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
 // declaredShared reports whether a path is at or below one of SharedPaths.

@@ -17,7 +17,7 @@ import (
 	"unsafe"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/blockio"
+	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/test/lab/labfs"
 )
 

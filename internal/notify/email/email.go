@@ -19,7 +19,7 @@ import (
 	template "github.com/DataDog/datadog-agent/pkg/template/text"
 
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/redact"
+	"github.com/haven-ha/haven/internal/obs/redact"
 )
 
 // Dialer opens connections; netx.Stack is one.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/redact"
+	"github.com/haven-ha/haven/internal/obs/redact"
 )
 
 // Base is the OID of HAVEN-MIB: a placeholder under the experimental arc, until

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/redact"
+	"github.com/haven-ha/haven/internal/obs/redact"
 )
 
 // Dialer opens connections; netx.Stack is one.

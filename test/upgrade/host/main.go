@@ -34,9 +34,9 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/loopnet"
-	"github.com/haven-ha/haven/internal/stores"
-	"github.com/haven-ha/haven/internal/world"
+	"github.com/haven-ha/haven/internal/sys/stores"
+	"github.com/haven-ha/haven/internal/testkit/loopnet"
+	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

@@ -1,0 +1,418 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/world"
+)
+
+// checker compares what happens with the promises. It looks at the world and at
+// what was committed, and shares nothing with the rules of the agents: where
+// they weigh evidence, it knows the truth.
+type checker struct {
+	c *Cluster
+
+	mu    sync.Mutex
+	bad   []string
+	boots map[haven.HostID]haven.BootID // of machines with power
+
+	// What was committed.
+	applied map[uint64]ledger.Position
+	terms   map[uint64]time.Duration // when the first entry of a Raft term was applied
+	ordered map[haven.VMID]haven.Order
+	joined  map[haven.HostID]haven.BootID // that registered last
+	starts  map[haven.OrderID]int         // how often an order made a VM run
+	runs    map[haven.VMID]haven.OrderID  // by which order a VM runs
+	holders map[haven.VMID]holder
+	downs   []powerDown
+	about   map[haven.IncidentID]haven.HostID
+	ons     map[haven.HostID]bool // a power-on is in the ledger
+	asked   map[haven.HostID]askedOff
+
+	// What the world was like, by samples.
+	quorate  map[haven.HostID]time.Duration // when it last reached a majority of the hosts with power
+	led      map[haven.HostID]reign         // when it was last master
+	links    [][]link                       // from each host to each, by their numbers
+	beating  map[haven.HostID]time.Duration // since when its beats have landed without a break
+	bad4     map[haven.HostID]time.Duration // since when it has been in trouble
+	allStore time.Duration                  // since when no store has worked for anybody; -1: one does
+}
+
+// reign is when somebody was master, and in what Raft term.
+type reign struct {
+	at   time.Duration
+	term uint64
+}
+
+// powerDown is one host that was told to go off in one boot.
+type powerDown struct {
+	host haven.HostID
+	boot haven.BootID
+	at   time.Duration
+}
+
+// askedOff is a power-off that an operator has asked for, and that has not ended.
+type askedOff struct {
+	at    time.Time
+	term  uint64 // of Raft: it ends with its master
+	force bool
+}
+
+// Margins of the checks. They are wide: the checker must never accuse wrongly,
+// and what it looks for is far beyond them.
+const (
+	sampleEvery = 200 * time.Millisecond
+	// seenFor is how long a host must have been visibly alive before a power-off
+	// of it is a crime. The shortest verdict needs 8 s of silence.
+	seenFor = 6 * time.Second
+	// actAge is how long ago a master may have been in place, and may have
+	// reached a majority, when something is done: a verification, a lease and one
+	// slow session.
+	actAge = 4 * time.Second
+	// reignOverlap is how long after the first commit of a new term an act of an
+	// older one is still tolerated: what was verified right before it.
+	reignOverlap = 1500 * time.Millisecond
+	// troubleFor is how long a host must be in trouble to count as bad at once
+	// with others.
+	troubleFor = 15 * time.Second
+
+	capCount  = 3
+	capWindow = time.Hour
+)
+
+func newChecker(c *Cluster) *checker {
+	return &checker{
+		c: c, boots: map[haven.HostID]haven.BootID{}, applied: map[uint64]ledger.Position{}, terms: map[uint64]time.Duration{},
+		joined: map[haven.HostID]haven.BootID{}, holders: map[haven.VMID]holder{},
+		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
+		quorate: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{},
+		beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{},
+		allStore: -1, about: map[haven.IncidentID]haven.HostID{}, ons: map[haven.HostID]bool{}, asked: map[haven.HostID]askedOff{},
+	}
+}
+
+// violate records a broken promise.
+func (k *checker) violate(promise, format string, args ...any) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.broken(promise, format, args...)
+}
+
+func (k *checker) broken(promise, format string, args ...any) {
+	k.bad = append(k.bad, fmt.Sprintf("%s at %.3f s: %s", promise, k.c.Now().Seconds(), fmt.Sprintf(format, args...)))
+}
+
+func (k *checker) found() []string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.Clone(k.bad)
+}
+
+// first says whether a log entry is applied for the first time anywhere. An
+// entry that differs from what another agent applied there is the end of P7.
+func (k *checker) first(at ledger.Position, host haven.HostID) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	old, known := k.applied[at.Index]
+	if known && old != at {
+		k.broken("P7", "%s applied entry %d of term %d, another agent one of term %d", host, at.Index, at.Term, old.Term)
+	}
+	k.applied[at.Index] = at
+	if _, ok := k.terms[at.Term]; !ok {
+		k.terms[at.Term] = k.c.Now()
+	}
+	return !known
+}
+
+// see checks one event and returns what it breaks.
+func (k *checker) see(e Event) []string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	before := len(k.bad)
+	switch e.What {
+	case What(world.PowerOn):
+		if e.Host != outside {
+			k.boots[e.Host] = e.Boot
+		}
+	case What(world.PowerOff):
+		delete(k.boots, e.Host)
+	case What(world.Broken):
+		k.broken("P1", "%s", e.Text)
+	case What(world.VMRuns):
+		k.vmRuns(e)
+	case What(world.VMEnds):
+		delete(k.runs, e.VM)
+	case StartCall:
+		k.startCall(e)
+	case BMCOff:
+		k.powerDown(e)
+	case BMCOn:
+		k.powerUp(e)
+	case Commit:
+		k.commit(e)
+	case DogFired, PillObeyed, BMCBlinks, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated: // they break nothing by themselves
+	}
+	return slices.Clone(k.bad[before:])
+}
+
+// commit checks what the ledger took in against the world.
+func (k *checker) commit(e Event) {
+	if e.Refused != nil {
+		return
+	}
+	k.followProofs(e.Command)
+	switch cmd := e.Command.(type) {
+	case ledger.ProveDead:
+		p := cmd.Proof
+		if k.boots[p.Host] == p.Boot && p.Boot != "" {
+			k.broken("P2", "boot %s of %s was proved dead (%s: %s) while it lives", p.Boot, p.Host, p.Kind, p.Detail)
+		}
+	case ledger.ProveOff:
+		if p := cmd.Proof; k.boots[p.Host] == p.Boot && p.Boot != "" {
+			k.broken("P2", "boot %s of %s was proved off while it lives", p.Boot, p.Host)
+		}
+	case ledger.OpenIncident:
+		k.about[cmd.ID] = cmd.Host
+	case ledger.RecordAct:
+		k.ons[cmd.Host] = k.ons[cmd.Host] || cmd.Action == haven.ActionOn
+		if cmd.Action == haven.ActionOff && cmd.Outcome == ledger.OutcomeBegun {
+			k.asked[cmd.Host] = askedOff{cmd.At, k.applied[e.Index].Term, cmd.Force}
+		}
+	case ledger.EndAct:
+		maps.DeleteFunc(k.asked, func(_ haven.HostID, f askedOff) bool { return f.at.Equal(cmd.At) })
+	case ledger.BeginOn:
+		k.ons[k.about[cmd.ID]] = true
+	case ledger.RegisterHost:
+		// It ends every older boot; none of them may still have power. An entry that waited
+		// for a majority may be late for its boot, and ends no later one that has not registered.
+		if now, on := k.boots[cmd.Host]; on && now != cmd.Boot && now == k.joined[cmd.Host] {
+			k.broken("P2", "boot %s of %s was registered while it runs in %s", cmd.Boot, cmd.Host, now)
+		}
+		k.joined[cmd.Host] = cmd.Boot
+	case ledger.CommitOrder:
+		if old, ok := k.ordered[cmd.Order.VM]; ok && old.Epoch >= cmd.Order.Epoch && old != cmd.Order {
+			k.broken("P1", "order %s came after order %s", cmd.Order.ID, old.ID)
+		}
+		k.ordered[cmd.Order.VM] = cmd.Order
+		k.orderKeepsRules(e.Host, cmd)
+	case ledger.BeginMigration:
+		k.moveKeepsRules(e.Host, cmd)
+	}
+}
+
+// vmRuns checks who made a VM run. That it runs twice the world tells itself.
+func (k *checker) vmRuns(e Event) {
+	if e.Order.Name != string(world.ByOrder) {
+		return
+	}
+	o, ok := k.ordered[e.VM]
+	if !ok || o.Target != e.Host || o.TargetBoot != e.Boot {
+		k.broken("P1", "%s was started on %s in %s; the last order is %s for %s in %s", shortVM(e.VM), e.Host, e.Boot, o.ID, o.Target, o.TargetBoot)
+	}
+	k.runs[e.VM] = o.ID
+	if k.starts[o.ID]++; k.starts[o.ID] > 1 {
+		k.broken("P7", "order %s started its VM %d times", o.ID, k.starts[o.ID])
+	}
+}
+
+// unseen takes note of a VM that ended while the agent that was to start it may have been
+// dead. That one finds no VM that runs, and starts it once more.
+func (k *checker) unseen(vm haven.VMID) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	delete(k.starts, k.ordered[vm].ID)
+}
+
+// startCall checks a start at the moment at which an agent asks for it (P3): a
+// master must have been at hand, and none newer may have begun.
+func (k *checker) startCall(e Event) {
+	now := k.c.Now()
+	if id := k.ordered[e.VM].ID; k.runs[e.VM] == id {
+		// It began to run a moment ago, unseen by its agent. Such a call is refused, unless
+		// it hangs in the VM manager until the VM has crashed: then it runs once more.
+		k.starts[id]--
+	}
+	why := "no master is near"
+	for _, m := range k.c.hosts {
+		r, led := k.led[m.ID]
+		if term, leads := m.leads(); leads {
+			r, led = reign{now, term.Term}, true
+		}
+		l := k.link(e.Host, m.ID)
+		met, talked := l.near, l.met
+		if k.c.net.Talks(k.c.Host(e.Host).Addr, m.Addr) {
+			met, talked = now, true
+		}
+		if !led || now-r.at > actAge || m.ID != e.Host && (!talked || now-met > actAge) {
+			continue
+		}
+		newer := k.newer(r.term, now)
+		if newer == 0 {
+			return
+		}
+		why = fmt.Sprintf("%s near by leads in term %d, term %d has begun", m.ID, r.term, newer)
+	}
+	k.broken("P3", "%s asks for a start of %s: %s", e.Host, shortVM(e.VM), why)
+}
+
+// reachesMost says whether a host talks right now to a majority of the hosts
+// that have power.
+func (k *checker) reachesMost(a *Host) bool {
+	n := 0
+	for _, b := range k.c.hosts {
+		if k.c.net.Talks(a.Addr, b.Addr) {
+			n++
+		}
+	}
+	return n > len(k.boots)/2
+}
+
+// newer returns a term that began, for certain, before now and after the given
+// one; 0 when there is none.
+func (k *checker) newer(term uint64, now time.Duration) uint64 {
+	for t, began := range k.terms {
+		if t > term && now-began > reignOverlap {
+			return t
+		}
+	}
+	return 0
+}
+
+// powerDown checks a power-off command at the moment at which the board has it.
+func (k *checker) powerDown(e Event) {
+	now := k.c.Now()
+	e.By = k.decider(e)
+	if at, ok := k.quorate[e.By]; (!ok || now-at > actAge) && !k.reachesMost(k.c.Host(e.By)) {
+		k.broken("P3", "%s sent a power-off to %s without having reached a majority", e.By, e.Host)
+	}
+	k.superseded(e, now)
+	asked := k.isAsked(k.c.Host(e.By), e.Host)
+	if asked && k.asked[e.Host].force {
+		return // P4 and P6 are about what Haven decides.
+	}
+	k.innocent(e, now)
+	if asked {
+		return // Without force it is refused for signs of life, and for nothing else.
+	}
+	k.configured(e)
+	k.brakes(e, now)
+}
+
+// configured checks that a host whose action is to leave it on goes off for an operator only (P4).
+func (k *checker) configured(e Event) {
+	if h, _ := k.c.config.Host(e.Host); h.Fencing.Action == haven.ActionNone || h.Fencing.Action == haven.ActionBlink {
+		k.broken("P4", "%s sent a power-off to %s, whose action is %s", e.By, e.Host, h.Fencing.Action)
+	}
+}
+
+// isAsked says whether a master has an operator's power-off out for a host, and none of its own.
+func (k *checker) isAsked(m *Host, target haven.HostID) bool {
+	f, out := k.asked[target]
+	term, leads := m.leads()
+	return out && leads && term.Term == f.term && !m.fencing(target)
+}
+
+// powerUp checks a power-on command: the ledger must have had a decision of it
+// before (P7).
+func (k *checker) powerUp(e Event) {
+	if !k.ons[e.Host] {
+		k.broken("P7", "%s switched %s on, and no ledger says so", e.By, e.Host)
+	}
+}
+
+// decider is who answers for a power command. An agent may send one for a master
+// that cannot reach the board; then that master's paths and term are what counts.
+// A command that nobody's ledger asks for stays with its sender.
+func (k *checker) decider(e Event) haven.HostID {
+	if _, leads := k.c.Host(e.By).leads(); leads {
+		return e.By
+	}
+	by, newest := e.By, haven.Term{}
+	for _, h := range k.c.hosts {
+		term, leads := h.leads()
+		if leads && (h.fencing(e.Host) || k.isAsked(h, e.Host)) && newest.Older(term) {
+			by, newest = h.ID, term
+		}
+	}
+	return by
+}
+
+// superseded checks that no master acts when a newer one has begun.
+func (k *checker) superseded(e Event, now time.Duration) {
+	term, leads := k.c.Host(e.By).leads()
+	if !leads {
+		k.broken("P3", "%s sent a power-off to %s and is no master", e.By, e.Host)
+		return
+	}
+	if t := k.newer(term.Term, now); t != 0 {
+		k.broken("P3", "%s sent a power-off to %s in term %d; term %d has begun", e.By, e.Host, term.Term, t)
+	}
+}
+
+// innocent checks that the host did not live where its fencer could see it (P4,
+// P5).
+func (k *checker) innocent(e Event, now time.Duration) {
+	if k.boots[e.Host] == "" {
+		return // It has no power: nothing can happen to it.
+	}
+	for _, o := range k.c.hosts {
+		l, by := k.link(o.ID, e.Host), k.link(e.By, o.ID)
+		if l.sees && now-l.alive >= seenFor && (o.ID == e.By || by.met && now-by.near <= sampleEvery) {
+			k.broken("P4", "%s sent a power-off to %s, which %s could have seen live for %s by network", e.By, e.Host, o.ID, now-l.alive)
+			return
+		}
+	}
+	if since, ok := k.beating[e.Host]; ok && now-since >= seenFor && k.storeWorks(e.By) {
+		k.broken("P4", "%s sent a power-off to %s, whose beats have landed for %s", e.By, e.Host, now-since)
+	}
+}
+
+func (k *checker) storeWorks(id haven.HostID) bool {
+	for _, s := range k.c.beatStores() {
+		if s.works(id) {
+			return true
+		}
+	}
+	return false
+}
+
+// brakes checks what must hold power commands back (P6).
+func (k *checker) brakes(e Event, now time.Duration) {
+	if k.allStore >= 0 && now-k.allStore > troubleFor {
+		k.broken("P6", "%s sent a power-off to %s while no store has worked for anybody for %s", e.By, e.Host, now-k.allStore)
+	}
+	if !slices.ContainsFunc(k.downs, func(d powerDown) bool { return d.host == e.Host && d.boot == e.Boot }) {
+		k.downs = append(k.downs, powerDown{e.Host, e.Boot, now})
+	}
+	recent := 0
+	for _, d := range k.downs {
+		if now-d.at < capWindow {
+			recent++
+		}
+	}
+	if recent > capCount {
+		k.broken("P6", "%d power-downs in %s", recent, capWindow)
+	}
+	bad, all := 0, 0
+	for _, h := range k.c.hosts {
+		if h.Witness {
+			continue
+		}
+		all++
+		if l := k.link(e.By, h.ID); l.met && now-l.near < time.Second {
+			continue // Whoever tells the master that it is well is, whatever else it cannot reach.
+		}
+		if since, ok := k.bad4[h.ID]; ok && now-since > troubleFor {
+			bad++
+		}
+	}
+	if bad > max(1, all/2) {
+		k.broken("P6", "%s sent a power-off to %s while %d of %d hosts are in trouble", e.By, e.Host, bad, all)
+	}
+}

@@ -1,0 +1,70 @@
+package sim_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven/internal/testkit/sim"
+	"github.com/haven-ha/haven/test/race"
+)
+
+// responding adds a response to the one that a seed has drawn.
+func responding(response string) func(string) string {
+	return func(yaml string) string {
+		return strings.Replace(yaml, "\nresponse: {", "\nresponse: {"+response+", ", 1)
+	}
+}
+
+// fenceWithoutStore lets network and helper alone decide.
+func fenceWithoutStore(yaml string) string { return "fence_without_store: true" + yaml }
+
+// together makes a scenario one of these kinds of faults, with the outlets that they need.
+func together(s sim.Scenario, kinds ...string) sim.Scenario {
+	if s.Script = sim.Together(kinds...); slices.Contains(kinds, sim.Outlet) {
+		s.Supplies = 2
+	}
+	return s
+}
+
+// configuredInShort is how many of the configurations short tests play.
+const configuredInShort = 7
+
+// TestConfiguredSeeds plays random faults under what seeds do not configure, and checks all
+// promises (P1 to P7).
+func TestConfiguredSeeds(t *testing.T) {
+	if race.Enabled {
+		t.Skip("scripts play these configurations under the race detector")
+	}
+	for i, tt := range []struct {
+		name string
+		s    sim.Scenario
+	}{
+		{"isolation, power-off", sim.Scenario{Config: responding("isolation: {action: power-off, delay: 20s}")}},
+		{"isolation, shutdown", sim.Scenario{Config: responding("isolation: {action: shutdown, delay: 20s, shutdown_timeout: 30s}")}},
+		{"storage lost", sim.Scenario{Config: responding("storage_lost: {action: restart-elsewhere, delay: 30s}")}},
+		{"pills", sim.Scenario{Config: fencingOf("action: off\n  poison_pill: true\n  watchdog: {device: /dev/watchdog}")}},
+		{"outlets", sim.Scenario{Supplies: 2}},
+		{"reboot", sim.Scenario{Config: fencingOf("action: reboot")}},
+		{"no store", sim.Scenario{NoBeats: true}},
+		{"no store, and fenced all the same", sim.Scenario{NoBeats: true, Config: fenceWithoutStore}},
+		{"blink", sim.Scenario{Config: fencingOf("action: blink")}},
+		{"none", sim.Scenario{Config: fencingOf("action: none")}},
+	} {
+		for _, seed := range seeds(1) {
+			t.Run(fmt.Sprintf("%s/%d", tt.name, seed), func(t *testing.T) {
+				if i >= configuredInShort && testing.Short() {
+					t.Skip("scripts play this configuration in short tests")
+				}
+				t.Parallel()
+				s := chaos(seed, nil)
+				s.Supplies, s.NoBeats = tt.s.Supplies, tt.s.NoBeats
+				if drawn := s.Config; tt.s.Config != nil {
+					s.Config = func(yaml string) string { return tt.s.Config(drawn(yaml)) }
+				}
+				run(t, s)
+			})
+		}
+	}
+}

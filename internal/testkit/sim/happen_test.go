@@ -1,0 +1,77 @@
+package sim_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+	"github.com/haven-ha/haven/test/race"
+)
+
+// TestVariantsHappen shows that each way of the kinds that have several is drawn, and comes to what
+// it is there for. One of each kind is in TestKindsHappen.
+func TestVariantsHappen(t *testing.T) {
+	race.Skip(t)
+	for _, tt := range []struct {
+		kinds string
+		seed  uint64
+		want  string
+	}{
+		{"left paused by hand", 5, "broke off and left it paused"},
+		{"started before Haven", 2, "somebody started it there"},
+		{"started before Haven", 5, "by hand while it has the order"},
+		{"freeze + power-off asked for", 2, "fence/off: <nil>"},
+		{sim.Outlet, 2, "answers nobody"},
+		{sim.Outlet, 3, "an outlet is switched, on: false"},
+		{sim.Outlet, 5, "takes commands and stays on"},
+		{sim.Outlet, 6, "an outlet of it: "},
+	} {
+		t.Run(tt.kinds, func(t *testing.T) {
+			t.Parallel()
+			r := run(t, together(sim.Scenario{Seed: tt.seed, VMs: 3, PlainHelpers: true}, strings.Split(tt.kinds, " + ")...))
+			if story := r.Transcript(true); !strings.Contains(story, tt.want) {
+				t.Errorf("nothing says %q:\n%s", tt.want, story)
+			}
+		})
+	}
+}
+
+// TestFenceWithoutStore guards P5 and P7: a host that hangs, with no store and no word of its disks, is
+// fenced where the configuration says so, and only there.
+func TestFenceWithoutStore(t *testing.T) {
+	race.Skip(t)
+	for name, config := range map[string]func(string) string{"set": fenceWithoutStore, "not set": nil} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: true, PlainHelpers: true, Unsettled: true, Config: config, Script: func(c *sim.Cluster) {
+				h := c.Slave()
+				c.BlindDisks(true)
+				h.Freeze(true)
+				if config == nil {
+					c.Calm(30 * time.Second)
+					held(c, h, haven.HoldNeedsOperator, time.Second)
+					return
+				}
+				c.Recovered(30*time.Second, h.N())
+				commands(c, 1)
+			}})
+		})
+	}
+}
+
+// TestSecondStoreIsNoLife guards P1 and P2: beats that land on another store of the cluster do not
+// feed a watchdog whose promise names the first one. The host is reset before it is proved dead.
+func TestSecondStoreIsNoLife(t *testing.T) {
+	race.Skip(t)
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Dogs: true, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
+		h := c.Slave()
+		sim.Kill(h.BMC)
+		c.Isolate(h, true)
+		c.Store(h, sim.StoreSecond)
+		c.Recovered(2*time.Minute, h.N())
+		byTime(c, h)
+	}})
+}

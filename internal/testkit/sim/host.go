@@ -1,0 +1,470 @@
+package sim
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"runtime"
+	"runtime/pprof"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/simnet"
+	"github.com/haven-ha/haven/internal/testkit/world"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// Host is one machine with everything on it.
+type Host struct {
+	ID      haven.HostID
+	Addr    netip.Addr
+	Machine *world.Machine
+	BMC     *BMC
+	Outlets []*BMC // of its power supplies, when they are a level of its ladder
+	Witness bool
+
+	c     *Cluster
+	n     int
+	net   *simnet.Machine
+	creds *pki.Credentials
+	cert  tls.Certificate // of its helper
+	raft  *election.MemStorage
+	dog   *dog
+	ice   atomic.Pointer[chan struct{}] // closed when the machine thaws; nil while it is not frozen
+	stuck atomic.Pointer[chan struct{}] // closed when the Raft disk goes on
+
+	full    atomic.Bool   // its data directory is
+	records atomic.Uint64 // read from stores
+
+	mu      sync.Mutex
+	boot    haven.BootID // empty without power
+	disk    disk
+	agent   *process
+	helper  *process
+	libHung bool
+	stopped bool // its agent stays down until somebody starts it
+	keptOff bool // a fault keeps its power off
+	onAt    time.Time
+	offAt   time.Time
+}
+
+// process is a running program.
+type process struct {
+	life  *life
+	net   *simnet.Process
+	agent *agent.Agent // nil: a helper
+	stop  context.CancelFunc
+	ended chan struct{}
+	once  sync.Once
+}
+
+// lingers is how long the goroutines of a killed process run on.
+const lingers = 200 * time.Millisecond
+
+// kill takes everything away from a process at once. Its goroutines end a
+// little later, without effect.
+func (p *process) kill() {
+	if p == nil {
+		return
+	}
+	p.once.Do(func() {
+		close(p.life.gone)
+		p.net.Kill()
+		p.life.h.dog.left(p.life)
+		if p.agent != nil {
+			p.life.h.raft.Crash()
+		}
+		// What is left runs on for a moment, as it must not matter. Raft needs it
+		// to answer whom it would leave waiting for ever when it is shut down while
+		// its disk hangs.
+		p.life.h.c.wg.Go(func() { pass(lingers); p.stop() })
+	})
+}
+
+// Boot is the machine's present boot; empty without power.
+func (h *Host) Boot() haven.BootID {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.boot
+}
+
+func (h *Host) bootIs(b haven.BootID) bool { return b != "" && h.Boot() == b }
+
+// Up says whether the machine's agent runs.
+func (h *Host) Up() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.agent != nil
+}
+
+// Agent returns the running agent, or nil.
+func (h *Host) Agent() *agent.Agent {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.agent == nil {
+		return nil
+	}
+	return h.agent.agent
+}
+
+// helperUp says whether the machine's helper runs.
+func (h *Host) helperUp() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.helper != nil
+}
+
+func (h *Host) frozen() bool { return h.ice.Load() != nil }
+
+// restartAfter is the pause before an agent that ended by itself starts again.
+const restartAfter = 2 * time.Second
+
+// PowerOff cuts the machine's power. The board keeps its own unless the mains
+// went.
+func (h *Host) PowerOff(mains bool) {
+	if mains {
+		h.BMC.change(func(b *BMC) { b.dark = true })
+	}
+	h.powerLost("its power is cut")
+}
+
+// ShutDown shuts the machine down in good order, as systemctl poweroff does.
+func (h *Host) ShutDown() {
+	if err := h.sayGoodbye(); err != nil {
+		h.c.Broken("%s does not shut down in good order: %v", h.ID, err)
+	}
+	h.powerLost("it was shut down")
+}
+
+// sayGoodbye is what the agent does before its machine shuts down.
+func (h *Host) sayGoodbye() error {
+	a := h.Agent()
+	if a == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	return errors.Join(a.Announce(ctx, haven.LeaveShutdown), a.LeaveVMs(ctx, func(time.Duration) {}), a.Leave(ctx, haven.LeaveShutdown))
+}
+
+func (h *Host) powerLost(why string) {
+	h.mu.Lock()
+	if h.boot == "" {
+		h.mu.Unlock()
+		return
+	}
+	a, p := h.agent, h.helper
+	h.agent, h.helper, h.boot, h.offAt = nil, nil, "", time.Now()
+	h.mu.Unlock()
+	h.dog.powerLost()
+	h.net.PowerOff() // before the processes are killed: nobody hears a reset
+	a.kill()
+	p.kill()
+	h.BMC.noted(false)
+	h.c.trace.add(Event{At: h.c.Now(), What: Fault, Host: h.ID, Text: "no power: " + why})
+	h.Machine.PowerOff()
+	h.thaw()
+}
+
+// keepOff keeps operators from giving the machine its power back.
+func (h *Host) keepOff(keep bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.keptOff = keep
+}
+
+// PowerOn gives the machine its power back. It boots, and its programs start.
+func (h *Host) PowerOn() {
+	h.BMC.change(func(b *BMC) { b.dark = false })
+	if on, _ := h.Machine.On(); on {
+		return
+	}
+	h.plugIn()
+	h.thaw()
+	h.net.PowerOn()
+	h.bootGate()
+	boot := h.Machine.PowerOn()
+	h.BMC.noted(true)
+	h.mu.Lock()
+	h.boot, h.libHung, h.onAt = boot, false, time.Now()
+	h.mu.Unlock()
+	h.c.After(h.c.s.BootTakes, func() {
+		if h.bootIs(boot) {
+			h.startHelper(boot)
+			h.startAgent(boot)
+		}
+	})
+}
+
+// bootGate clears what would start VMs that the agent took over, as haven-gate does
+// before the VM manager starts.
+func (h *Host) bootGate() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for id := range h.disk.taken {
+		h.Machine.Autostart(id, false)
+	}
+}
+
+// Freeze stops the whole machine, as a kernel that hangs, or lets it go on. The
+// chassis keeps its power, and its VMs can write again when it goes on.
+func (h *Host) Freeze(frozen bool) {
+	if !frozen {
+		h.thaw()
+		return
+	}
+	if h.Boot() == "" || h.frozen() {
+		return
+	}
+	ice := make(chan struct{})
+	h.ice.Store(&ice)
+	h.net.Freeze(true)
+	h.Machine.Hang(true)
+}
+
+func (h *Host) thaw() {
+	if ice := h.ice.Swap(nil); ice != nil {
+		h.mu.Lock()
+		hung := h.libHung
+		h.mu.Unlock()
+		h.Machine.Hang(hung)
+		h.net.Freeze(false)
+		close(*ice)
+	}
+}
+
+// HangLibvirt makes the VM manager hang, or go on.
+func (h *Host) HangLibvirt(hung bool) {
+	h.mu.Lock()
+	h.libHung = hung
+	h.mu.Unlock()
+	h.Machine.Hang(hung || h.frozen())
+}
+
+// HangDisk makes the disk under Raft hang, or go on.
+func (h *Host) HangDisk(hung bool) {
+	if hung {
+		ch := make(chan struct{})
+		h.stuck.CompareAndSwap(nil, &ch)
+		return
+	}
+	if ch := h.stuck.Swap(nil); ch != nil {
+		close(*ch)
+	}
+}
+
+// KillAgent ends the agent as SIGKILL does; the machine and its VMs live on.
+// The agent stays down until StartAgent.
+func (h *Host) KillAgent() {
+	h.mu.Lock()
+	p := h.agent
+	h.agent, h.stopped = nil, true
+	h.mu.Unlock()
+	if p != nil {
+		p.kill()
+		h.c.emit(Event{What: AgentDown, Host: h.ID, Text: "killed"})
+	}
+}
+
+// StartAgent starts the agent if it does not run.
+func (h *Host) StartAgent() {
+	h.mu.Lock()
+	h.stopped = false
+	boot, booted := h.boot, time.Since(h.onAt) >= h.c.s.BootTakes
+	h.mu.Unlock()
+	if boot != "" && booted { // Else it starts at the end of the boot.
+		h.startAgent(boot)
+	}
+}
+
+// LoseData wipes the agent's data directory, as a new disk would. The agent
+// must be down.
+func (h *Host) LoseData() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.raft.Wipe()
+	h.disk = disk{wiped: h.disk.wiped + 1}
+}
+
+// startAgent marks all goroutines of the agent, so that a profile tells what each host spends.
+func (h *Host) startAgent(boot haven.BootID) {
+	pprof.Do(context.Background(), pprof.Labels("host", string(h.ID)), func(context.Context) { h.runAgent(boot) })
+}
+
+func (h *Host) runAgent(boot haven.BootID) {
+	h.mu.Lock()
+	if h.boot != boot || h.agent != nil || h.stopped {
+		h.mu.Unlock()
+		return
+	}
+	if h.disk.state == "" {
+		h.disk.state = haven.StateID(fmt.Sprintf("state-%d-%d", h.n+1, h.disk.wiped))
+	}
+	h.disk.incarnation++
+	state, incarnation := h.disk.state, h.disk.incarnation
+	l := &life{h: h, boot: boot, gone: make(chan struct{}), began: time.Now()}
+	p := &process{life: l, net: h.net.Process(), ended: make(chan struct{})}
+	h.mu.Unlock()
+
+	d := h.deps(p, state, incarnation)
+	a, err := agent.New(d)
+	if err != nil {
+		h.c.trace.add(Event{At: h.c.Now(), What: AgentDown, Host: h.ID, Text: "does not start: " + err.Error()})
+		p.net.Kill()
+		h.again(boot)
+		return
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	p.agent, p.stop = a, stop
+	h.mu.Lock()
+	if h.boot != boot || h.agent != nil || h.stopped {
+		h.mu.Unlock()
+		stop()
+		close(l.gone)
+		p.net.Kill()
+	} else {
+		h.agent = p
+		h.mu.Unlock()
+		h.c.emit(Event{What: AgentUp, Host: h.ID, Boot: boot, Text: fmt.Sprintf("%s, %s.%d", boot, state, incarnation)})
+	}
+	h.c.wg.Go(func() {
+		err := a.Run(ctx)
+		close(p.ended)
+		h.mu.Lock()
+		own := h.agent == p
+		if own {
+			h.agent = nil
+		}
+		h.mu.Unlock()
+		if own { // It ended by itself; systemd starts it again.
+			p.kill()
+			h.c.emit(Event{What: AgentDown, Host: h.ID, Text: fmt.Sprintf("ended by itself: %v", err)})
+			h.again(boot)
+		}
+		answerLeft(a, 30*time.Second)
+	})
+}
+
+func (h *Host) again(boot haven.BootID) {
+	h.c.After(restartAfter, func() { h.startAgent(boot) })
+}
+
+func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnation) agent.Deps {
+	c, l := h.c, p.life
+	h.mu.Lock()
+	origin := h.onAt
+	h.mu.Unlock()
+	d := agent.Deps{
+		Config: c.config, Host: h.ID, Boot: l.boot, Version: "sim", State: state, Incarnation: incarnation,
+		Net: p.net, Credentials: h.creds, GossipKeys: []cluster.Key{c.key},
+		Raft:    election.WithFaults(h.raft, func(op election.Op) error { return h.diskWaits(l, op) }),
+		Journal: journal{l}, Taken: taken{l}, Room: h.room, Helper: h.askHelper(p), Fences: map[haven.HostID][][]agent.FenceDevice{},
+		Boottime: func() time.Duration { return time.Since(origin) }, Metrics: prom.NewMetrics(),
+		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
+		Applied: func(at ledger.Position, entry []byte, words []error) {
+			if !l.dead() {
+				c.must(c.history.applied(p.agent.Ledger(), at, entry, words))
+				c.applied(h, at, entry, words)
+			}
+		},
+		Asked: func(entry []byte) func(agent.Outcome) { return c.history.asked(l, entry) },
+	}
+	for _, s := range c.beatStores() {
+		d.Stores = append(d.Stores, agent.Store{Name: s.name, Device: device{s, l}})
+	}
+	d.Disks = vmDisks{c.pool, l}
+	if !h.Witness {
+		vms := hypervisor{l, h.Machine.Hypervisor()}
+		d.Hypervisor, d.Stopper, d.Guests, d.Treater = vms, vms, vms, vms
+		d.Mover = vms
+		d.Dormant = func(context.Context) ([]haven.VMID, error) { return h.Machine.Dormant() }
+		d.Probe = diskProbe{device{c.stores[0], l}}
+		if self, _ := c.config.Host(h.ID); self.Fencing.PoisonPill {
+			d.Reset = func() error { return h.resetItself(l) }
+		}
+		if c.s.Dogs {
+			d.Watchdog = h.dog.deps(l)
+		}
+	}
+	for _, o := range c.hosts {
+		if !o.Witness {
+			key := "bmc-" + string(o.ID)
+			d.Fences[o.ID] = [][]agent.FenceDevice{{{Name: "bmc", Key: key, Address: key, Driver: driver{o.BMC, l}, Chassis: true}}}
+			var level []agent.FenceDevice
+			for i, b := range o.Outlets {
+				key := fmt.Sprintf("outlet-%d-%s", i+1, o.ID)
+				level = append(level, agent.FenceDevice{Name: fmt.Sprintf("psu-%d", i+1), Key: key, Address: key, Driver: driver{b, l}})
+			}
+			if len(level) > 0 {
+				d.Fences[o.ID] = append([][]agent.FenceDevice{level}, d.Fences[o.ID]...)
+			}
+		}
+	}
+	if c.s.Wrap != nil {
+		c.s.Wrap(h, &d)
+	}
+	return d
+}
+
+// diskWaits is called before each operation of Raft on its disk.
+func (h *Host) diskWaits(l *life, op election.Op) error {
+	for {
+		ch := h.stuck.Load()
+		switch {
+		case op == election.OpReadLog && l.dead():
+			return nil
+		case op == election.OpWriteState && l.dead():
+			// Raft panics when it cannot write its term. A goroutine of a process
+			// that is no more just ends.
+			runtime.Goexit()
+		case l.dead():
+			return errGone
+		case ch == nil:
+			return nil
+		}
+		select {
+		case <-*ch:
+		case <-l.gone:
+		}
+	}
+}
+
+// leads says whether the machine's agent is master and ready, and in what term.
+func (h *Host) leads() (haven.Term, bool) {
+	if a := h.Agent(); a != nil {
+		return a.Reign()
+	}
+	return haven.Term{}, false
+}
+
+// fencing says whether the machine's copy of the ledger has a power command out
+// for a host.
+func (h *Host) fencing(target haven.HostID) (out bool) {
+	a := h.Agent()
+	if a == nil {
+		return false
+	}
+	a.Ledger().View(func(s *ledger.State, _ ledger.Position) {
+		for _, in := range s.OpenIncidents() {
+			if _, pending := in.Pending(); pending && in.Host == target {
+				out = true
+			}
+		}
+	})
+	return out
+}
+
+var errNoMaster = errors.New("no master")
+
+var _ vmrestart.Journal = journal{}

@@ -1,0 +1,39 @@
+package sim_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/internal/testkit/sim"
+	"github.com/haven-ha/haven/test/race"
+)
+
+// TestTakenOutsideAndReadLate guards P1: while there is no master, a VM leaves the cluster and
+// its host dies. Then a store comes back, with a beat of before that nobody had read.
+func TestTakenOutsideAndReadLate(t *testing.T) {
+	race.Skip(t)
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 6, Stores: 2, PoolApart: true, Script: func(c *sim.Cluster) {
+		h, master := c.Slave(), c.Master()
+		others := func(f sim.StoreFault) {
+			for _, o := range c.Hosts() {
+				if o != h {
+					c.FirstStore(o, f)
+				}
+			}
+		}
+		c.Isolate(h, true)
+		c.Isolate(master, true)
+		others(sim.StoreFails)
+		c.Sleep(2 * time.Second)
+		c.FirstStore(h, sim.StoreFails)
+		c.Sleep(8 * time.Second)
+		c.TakeOutside(h, h.N(), false)
+		h.PowerOff(false)
+		c.Sleep(15 * time.Second)
+		others("")
+		c.Sleep(5 * time.Second)
+		c.Isolate(master, false)
+		c.Recovered(3*time.Minute, h.N()+3)
+	}})
+}

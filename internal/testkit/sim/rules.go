@@ -1,0 +1,139 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/world"
+)
+
+// rule is what a VM's user wrote into its definition. The checker reads it here,
+// and not where the agents do.
+type rule struct {
+	priority haven.Priority
+	allowed  []haven.HostID
+	// apart and together name strict groups.
+	apart, together string
+	after           int // the VM that it starts after; 0: none
+	// ioError and heartbeat are what is done when it is in trouble; empty: nothing.
+	ioError, heartbeat string
+}
+
+// afterTimeout is how long a VM waits at most for the one that it starts after.
+const afterTimeout = time.Minute
+
+// drawRules gives the first VMs policies. Whatever happens to the VMs, each has a
+// place once all hosts are well: else that a VM waits would be right.
+func (c *Cluster) drawRules() {
+	var some []int
+	if c.s.Rules {
+		some = c.rng.Perm(c.s.VMs)
+	}
+	pick := func() int { n := some[0]; some = some[1:]; return n + 1 }
+	for _, group := range []rule{{apart: "apart"}, {together: "together"}} {
+		if len(some) >= 2 {
+			c.rules[VMID(pick())], c.rules[VMID(pick())] = group, group
+		}
+	}
+	if len(some) > 0 {
+		hosts := c.rng.Perm(c.s.Hosts)[:2]
+		c.rules[VMID(pick())] = rule{allowed: []haven.HostID{c.hosts[hosts[0]].ID, c.hosts[hosts[1]].ID}}
+	}
+	if c.s.StartAfter {
+		for n := 1; n+c.s.Hosts <= c.s.VMs; n++ { // Both are on one host at first.
+			r := c.rules[VMID(n)]
+			r.after = n + c.s.Hosts
+			c.rules[VMID(n)] = r
+		}
+	}
+	for n := range c.s.VMs {
+		r := c.rules[VMID(n+1)]
+		r.priority = haven.Priorities()[c.rng.IntN(5)] // not off
+		r.ioError = []string{"report", "resume", "restart"}[c.rng.IntN(3)]
+		r.heartbeat = []string{"off", "reset", "restart"}[c.rng.IntN(3)]
+		c.rules[VMID(n+1)] = r
+	}
+}
+
+// definition is that of the n-th VM.
+func (c *Cluster) definition(n int) []byte {
+	xml := world.XML(VMID(n), fmt.Sprintf("vm%d", n), vmMiB)
+	r, ok := c.rules[VMID(n)]
+	if !ok {
+		return xml
+	}
+	var in strings.Builder
+	for _, h := range r.allowed {
+		fmt.Fprintf(&in, "<allow host='%s'/>", h)
+	}
+	if r.apart != "" {
+		fmt.Fprintf(&in, "<group name='%s' rule='keep-apart' strength='strict'/>", r.apart)
+	}
+	if r.together != "" {
+		fmt.Fprintf(&in, "<group name='%s' rule='keep-together' strength='strict'/>", r.together)
+	}
+	if r.after > 0 {
+		ready := []haven.Readiness{haven.ReadyRunning, haven.ReadyAgent, "tcp:22"}[(n-1)%3]
+		fmt.Fprintf(&in, "<start-after vm='%s' ready='%s' timeout='%d'/>", VMID(r.after), ready, int(afterTimeout.Seconds())) // Names change.
+	}
+	return world.WithMetadata(xml, fmt.Sprintf("<haven xmlns='https://github.com/haven-ha/haven/xmlns/policy/1' priority='%s' io-error='%s' heartbeat='%s'>%s</haven>",
+		r.priority, r.ioError, r.heartbeat, in.String()))
+}
+
+// moveKeepsRules checks a migration that was begun. VMs that are kept together leave one after
+// the other.
+func (k *checker) moveKeepsRules(by haven.HostID, cmd ledger.BeginMigration) {
+	a, to, mine := k.c.Host(by).Agent(), cmd.Migration.To, k.c.rules[cmd.VM]
+	if a == nil {
+		return
+	}
+	if len(mine.allowed) > 0 && !slices.Contains(mine.allowed, to) {
+		k.broken("RULE", "%s moves to %s, and may run on %v only", shortVM(cmd.VM), to, mine.allowed)
+	}
+	a.Ledger().View(func(s *ledger.State, _ ledger.Position) {
+		for id, vm := range s.VMs {
+			if id != cmd.VM && mine.apart != "" && mine.apart == k.c.rules[id].apart && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && vm.Owner == to {
+				k.broken("RULE", "%s moves to %s, where %s is, and both are kept apart", shortVM(cmd.VM), to, shortVM(id))
+			}
+		}
+	})
+}
+
+// orderKeepsRules checks an order, at the moment at which it was committed, against
+// what users asked for.
+func (k *checker) orderKeepsRules(by haven.HostID, cmd ledger.CommitOrder) {
+	o := cmd.Order
+	a := k.c.Host(by).Agent()
+	if a == nil {
+		return
+	}
+	mine := k.c.rules[o.VM]
+	if len(mine.allowed) > 0 && !slices.Contains(mine.allowed, o.Target) {
+		k.broken("RULE", "%s is ordered to %s, and may run on %v only", shortVM(o.VM), o.Target, mine.allowed)
+	}
+	a.Ledger().View(func(s *ledger.State, _ ledger.Position) {
+		if vm := s.VMs[o.VM]; vm != nil && vm.Epoch == o.Epoch && vm.Desired != ledger.DesiredRunning {
+			k.broken("RULE", "%s is ordered to %s, and its user stopped it", shortVM(o.VM), o.Target)
+		}
+		if vm, first := s.VMs[o.VM], s.VMs[VMID(mine.after)]; mine.after > 0 && vm != nil && first != nil && vm.Epoch == o.Epoch &&
+			first.Phase != ledger.PhaseOwned && first.GaveUp == nil && first.Desired == ledger.DesiredRunning && cmd.At.Sub(vm.Queued) < afterTimeout {
+			k.broken("RULE", "%s is ordered %s after it was queued, and vm%d, after which it starts, is %s", shortVM(o.VM), cmd.At.Sub(vm.Queued), mine.after, first.Phase)
+		}
+		for id, vm := range s.VMs {
+			theirs := k.c.rules[id]
+			if id == o.VM || vm.Phase == ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning {
+				continue
+			}
+			switch {
+			case mine.apart != "" && mine.apart == theirs.apart && vm.Owner == o.Target:
+				k.broken("RULE", "%s is ordered to %s, where %s is, and both are kept apart", shortVM(o.VM), o.Target, shortVM(id))
+			case mine.together != "" && mine.together == theirs.together && vm.Owner != o.Target:
+				k.broken("RULE", "%s is ordered to %s, and %s, with which it is kept, is on %s", shortVM(o.VM), o.Target, shortVM(id), vm.Owner)
+			}
+		}
+	})
+}

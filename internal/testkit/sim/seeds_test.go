@@ -1,0 +1,210 @@
+package sim_test
+
+import (
+	_ "embed"
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/internal/testkit/sim"
+	"github.com/haven-ha/haven/internal/testkit/simnet"
+	"github.com/haven-ha/haven/test/race"
+)
+
+// seedList holds the seeds that every change must pass.
+//
+//go:embed testdata/seeds.txt
+var seedList string
+
+// listedSeeds returns the seeds of seedList; under the race detector, only the first.
+func listedSeeds(t *testing.T) (all []uint64) {
+	t.Helper()
+	for line := range strings.Lines(seedList) {
+		line, _, _ = strings.Cut(line, "#")
+		for field := range strings.FieldsSeq(line) {
+			seed, err := strconv.ParseUint(field, 10, 64)
+			if err != nil {
+				t.Fatalf("testdata/seeds.txt: %v", err)
+			}
+			all = append(all, seed)
+		}
+	}
+	if len(all) == 0 {
+		t.Fatal("testdata/seeds.txt lists no seed")
+	}
+	if race.Enabled {
+		return all[:1]
+	}
+	return all
+}
+
+// chaos is the scenario of a seed: its size and its network are drawn as well. Some
+// faults may be left out.
+func chaos(seed uint64, without map[int]bool) sim.Scenario {
+	s := sim.Scenario{Seed: seed, Hosts: 3 + int(seed%3), VMs: 6, Stores: 1 + int(seed/3%2), Rules: seed%4 != 0, StartAfter: seed%4 == 1}
+	switch { // The larger, the rarer: what a seed costs grows with its hosts.
+	case seed%499 == 50:
+		s.Hosts, s.VMs = 50, 50
+	case seed%199 == 20:
+		s.Hosts, s.VMs = manyHosts, manyHosts
+	case seed%41 == 9:
+		s.Hosts, s.VMs = 9, 9
+	case seed%7 == 0:
+		s.Hosts, s.Witnesses = 2, 1
+	}
+	s.PlainHelpers = seed%23 != 11
+	if seed%5 == 0 {
+		s.Link = simnet.Link{Latency: 2 * time.Millisecond, Jitter: 20 * time.Millisecond, Loss: 0.01}
+	}
+	if seed%3 == 1 {
+		s.Leases = 45 * time.Second
+	}
+	// What becomes of the VMs of a host that shuts down, and whether they come back.
+	action := []string{"freeze", "failover", "migrate"}[seed/2%3]
+	starts := 1 + 3*int(seed/6%2) // at once on a host: a queue, or none
+	s.Config = func(yaml string) string {
+		yaml = strings.Replace(yaml, "restart: {", fmt.Sprintf("restart: {max_starts_in_flight: %d, ", starts), 1)
+		return strings.Replace(yaml, "\nhosts:", fmt.Sprintf("\nresponse: {shutdown: {action: %s}}\nmigration: {failback: %t}\nhosts:", action, seed%5 > 2), 1)
+	}
+	x := sim.Chaos{For: 4 * time.Minute, Every: 8 * time.Second, Without: without}
+	s.Script = x.Script
+	return s
+}
+
+// seeds are those to play, as the flags say.
+func seeds(byDefault int) (all []uint64) {
+	if *flagSeed >= 0 {
+		return []uint64{uint64(*flagSeed)}
+	}
+	n := *flagSeeds
+	if n <= 0 {
+		n = byDefault
+	}
+	for seed := range uint64(n) {
+		all = append(all, seed+uint64(max(1, *flagFirst)))
+	}
+	return all
+}
+
+// TestSeeds plays random faults, and checks all promises (P1 to P7) and what users
+// asked for.
+func TestSeeds(t *testing.T) {
+	all := seeds(0)
+	if len(all) == 0 {
+		all = listedSeeds(t)
+	}
+	for _, seed := range all {
+		for i := range *flagRepeat {
+			t.Run(fmt.Sprintf("%d.%d", seed, i), func(t *testing.T) {
+				t.Parallel()
+				run(t, chaos(seed, nil))
+				if t.Failed() {
+					t.Logf("again: go test ./internal/testkit/sim/ -run TestSeeds -args -seed %d -repeat 10", seed)
+				}
+			})
+		}
+	}
+}
+
+// TestPairs plays each kind of fault alone and together with each other kind, begun after it
+// (P1 to P7). Plain tests draw a sample; -args -pairs plays all.
+func TestPairs(t *testing.T) {
+	kinds := sim.Faults()
+	sample := 1
+	if !*flagPairs {
+		sample = 77
+		if race.Enabled {
+			sample = 1201
+		}
+	}
+	n := 0
+	for _, first := range kinds {
+		for _, second := range append([]string{""}, kinds...) {
+			if n++; n%sample != 0 {
+				continue
+			}
+			names := []string{first, second}
+			if second == "" {
+				names = names[:1]
+			}
+			t.Run(strings.Join(names, " + "), func(t *testing.T) {
+				t.Parallel()
+				run(t, together(chaos(uint64(n), nil), names...))
+			})
+		}
+	}
+}
+
+// TestKindsHappen shows that kinds which wait for their moment find it in TestPairs.
+func TestKindsHappen(t *testing.T) {
+	if race.Enabled {
+		t.Skip("it is about the simulator alone")
+	}
+	for kind, want := range map[string]string{
+		"data lost":          "loses its data directory",
+		"power command":      "power-on command",
+		"started elsewhere":  "by hand, away from",
+		"bare migration":     "define vm",
+		"source left paused": "is left paused",
+		"restore forced":     "the ledger was restored",
+		"old voter returns":  "returns with its old log",
+
+		"left paused by hand":  "is an old rest of its migration",
+		"started before Haven": "by hand before its host is proved dead",
+		"power-off asked for":  "use --force",
+		"second store":         "written for store",
+		sim.Outlet:             "a board of it is slow",
+	} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			r := run(t, together(sim.Scenario{Seed: 1, VMs: 3, PlainHelpers: true}, kind))
+			if story := r.Transcript(true); !strings.Contains(story, want) {
+				t.Errorf("nothing says %q:\n%s", want, story)
+			}
+		})
+	}
+}
+
+// TestMinimise finds few faults of a seed that are enough to break a promise, and shows
+// what they lead to. A try counts when the same promise is broken.
+func TestMinimise(t *testing.T) {
+	if *flagLess < 0 {
+		t.Skip("it takes -args -minimise SEED")
+	}
+	seed := uint64(*flagLess)
+	play := func(without map[int]bool) (promise string, r *sim.Result) {
+		for range max(3, *flagRepeat) { // the scheduler draws its own luck
+			s := chaos(seed, without)
+			s.Logs = true
+			if r = sim.Play(t, s); len(r.Violations) > 0 {
+				promise, _, _ = strings.Cut(r.Violations[0], " ")
+				return promise, r
+			}
+		}
+		return "", r
+	}
+	broken, worst := play(nil)
+	if broken == "" {
+		t.Fatalf("seed %d breaks nothing; a higher -repeat may", seed)
+	}
+	without := map[int]bool{}
+	for size := (worst.Faults + 1) / 2; size >= 1; size /= 2 {
+		for first := 1; first <= worst.Faults; first += size {
+			fewer := maps.Clone(without)
+			for n := first; n < first+size; n++ {
+				fewer[n] = true
+			}
+			if len(fewer) == len(without) {
+				continue
+			}
+			if promise, r := play(fewer); promise == broken {
+				without, worst = fewer, r
+				t.Logf("without %d faults still: %s", len(without), r.Violations[0])
+			}
+		}
+	}
+	t.Errorf("%s\n%s", strings.Join(worst.Violations, "\n"), worst.Transcript(false))
+}

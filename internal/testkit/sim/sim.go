@@ -1,0 +1,473 @@
+package sim
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/netip"
+	"os"
+	"runtime/pprof"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/simnet"
+	"github.com/haven-ha/haven/internal/testkit/world"
+)
+
+const clusterName = "sim"
+
+// Scenario is one life of one cluster.
+type Scenario struct {
+	Seed uint64
+	// Hosts is the number of hypervisors, 3 by default; Witnesses come on top.
+	Hosts, Witnesses int
+	// VMs are started by their user before the scenario begins, spread over the
+	// hosts: the first on the first host, and so on.
+	VMs int
+	// Stores is the number of stores, 1 by default.
+	Stores int
+	// NoBeats configures none of them: they hold the VMs' disks and nothing else.
+	NoBeats bool
+	// Supplies is the number of power supplies of each host whose outlets are the
+	// first level of its ladder, before its BMC; 0 for none.
+	Supplies int
+	// PoolApart puts the VMs' disks on a pool of their own, which shares no fault
+	// with the stores; else they are on the first store.
+	PoolApart bool
+	// Dogs says that every host has an armed watchdog.
+	Dogs bool
+	// PlainHelpers has helpers answer without TLS, which spares a handshake for each probe.
+	PlainHelpers bool
+	// Rules gives the VMs policies: priorities, strict groups, allowed hosts.
+	Rules bool
+	// StartAfter makes VMs wait for others, besides.
+	StartAfter bool
+	// Leases is for how long the storage keeps the locks of a machine that died.
+	Leases time.Duration
+	// Certificates is how long those of the hosts last; as by default when zero.
+	Certificates time.Duration
+	// Link is how the network is between any two machines.
+	Link simnet.Link
+	// Script is what happens. It runs once the cluster is ready.
+	Script func(c *Cluster)
+	// Unsettled leaves out the end: healing all, and waiting until every VM runs
+	// exactly once.
+	Unsettled bool
+	// Unwatched leaves out the checker's samples of who reaches whom, which cost more
+	// than the agents when there are hundreds of hosts. Without them the checker
+	// accuses wrongly as soon as a host is powered off or a VM started.
+	Unwatched bool
+	// Config changes the YAML of the configuration.
+	Config func(yaml string) string
+	// BootTakes is the time from power to the first agent, 4 s by default.
+	BootTakes time.Duration
+	// Wrap changes what an agent is given.
+	Wrap func(h *Host, d *agent.Deps)
+	// Logs keeps the agents' logs for the transcript.
+	Logs bool
+}
+
+// Result is what came of a scenario.
+type Result struct {
+	Violations []string
+	Faults     int // that were drawn
+	trace      *transcript
+	Virtual    time.Duration
+}
+
+// Cluster is a running cluster.
+type Cluster struct {
+	World *world.World
+	// outside is a machine that has no agent. Users take VMs there.
+	outside *world.Machine
+
+	t           *testing.T
+	s           Scenario
+	begun       time.Time
+	net         *simnet.Net
+	operator    *simnet.Machine
+	hosts       []*Host
+	hypervisors []haven.HostID // sorted
+	stores      []*store
+	pool        *diskPool
+	config      *config.Config
+	key         cluster.Key
+	api         *client.Client
+	apiDone     func()
+	level       slog.Level
+	trace       *transcript
+	check       *checker
+	history     *history
+	rng         *rand.Rand
+	rules       map[haven.VMID]rule // never changed after the beginning
+	vms         vmDeeds
+	wg          sync.WaitGroup
+	goodbyes    sync.WaitGroup // machines that shut down in good order
+	recoveries  atomic.Int64   // of the quorum
+
+	mu       sync.Mutex
+	hooks    map[int]func(Event)
+	hookN    int
+	boardCut map[haven.HostID]bool
+	cuts     map[string]cut
+	mends    []func()      // see lasting
+	lostAt   time.Duration // when a data directory was lost last
+	stirred  time.Duration // when a fault began or ended last
+	faults   int           // that were drawn
+	quit     chan struct{}
+}
+
+// Run plays a scenario and fails the test, with the transcript, when a promise
+// was broken.
+func Run(t *testing.T, s Scenario) *Result {
+	t.Helper()
+	r := Play(t, s)
+	for _, v := range r.Violations {
+		t.Error(v)
+	}
+	if t.Failed() {
+		t.Logf("transcript of seed %d:\n%s", s.Seed, r.Transcript(true))
+	}
+	return r
+}
+
+// Transcript is the story of a scenario, a line for each event.
+func (r *Result) Transcript(logs bool) string { return r.trace.text(logs) }
+
+// Play plays a scenario in a bubble of its own and returns what came of it.
+func Play(t *testing.T, s Scenario) (r *Result) {
+	t.Helper()
+	if s.Hosts == 0 {
+		s.Hosts = 3
+	}
+	if s.BootTakes == 0 {
+		s.BootTakes = 4 * time.Second
+	}
+	if s.Stores == 0 {
+		s.Stores = 1
+	}
+	if s.Link == (simnet.Link{}) {
+		s.Link = simnet.Link{Latency: 300 * time.Microsecond, Jitter: 400 * time.Microsecond}
+	}
+	r = &Result{trace: &transcript{}}
+	defer watchdog(s, r.trace)()
+	var c *Cluster
+	synctest.Test(t, func(t *testing.T) {
+		c = newCluster(t, s, r.trace)
+		defer func() {
+			c.endHistory()
+			c.close()
+			r.Virtual, r.Faults = c.Now(), c.faults
+			r.Violations = c.check.found()
+		}()
+		c.ready()
+		if s.Script != nil {
+			s.Script(c)
+		}
+		if !s.Unsettled {
+			c.settle()
+		}
+	})
+	r.Violations = append(r.Violations, c.history.check()...)
+	return r
+}
+
+// watchdogAfter is how long virtual time may stand still by the real clock. A bubble
+// that stands still says nothing by itself; on a busy machine it is only slow.
+const watchdogAfter = 4 * time.Minute
+
+func watchdog(s Scenario, trace *transcript) (stop func()) {
+	over := make(chan struct{})
+	go func() {
+		tick := time.NewTicker(watchdogAfter)
+		defer tick.Stop()
+		for seen := int64(0); ; {
+			select {
+			case <-over:
+				return
+			case <-tick.C:
+			}
+			now := trace.ticks.Load()
+			if now == seen {
+				break
+			}
+			seen = now
+		}
+		fmt.Fprintf(os.Stderr, "seed %d stood still for %s by the real clock; the goroutines:\n", s.Seed, watchdogAfter)
+		_ = pprof.Lookup("goroutine").WriteTo(os.Stderr, 2)
+		fmt.Fprintln(os.Stderr, trace.text(true))
+		os.Exit(3) //nolint:forbidigo // nothing else ends a bubble that stands still
+	}()
+	return func() { close(over) }
+}
+
+func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
+	c := &Cluster{
+		t: t, s: s, begun: time.Now(), trace: trace, level: slog.LevelWarn,
+		net: simnet.New(s.Seed, s.Link), rng: rand.New(rand.NewPCG(s.Seed, 0x9e3779b97f4a7c15)),
+		hooks: map[int]func(Event){}, boardCut: map[haven.HostID]bool{}, cuts: map[string]cut{}, quit: make(chan struct{}),
+		rules: map[haven.VMID]rule{}, vms: newVMDeeds(s.VMs), history: newHistory(),
+	}
+	if s.Logs {
+		c.level = slog.LevelInfo
+	}
+	c.check = newChecker(c)
+	c.World = world.Observed(c.worldEvent)
+	c.World.Leases(s.Leases)
+	sum := sha256.Sum256([]byte("a key that guards nothing"))
+	c.key = sum[:]
+	c.pool = newDiskPool(c)
+	for i := range s.Stores {
+		c.stores = append(c.stores, newStore(c, i))
+	}
+	ca, err := pki.NewCA(clusterName, pki.DefaultCALifetime)
+	c.must(err)
+	for i := range s.Hosts + s.Witnesses {
+		c.addHost(i, ca)
+	}
+	c.outside = c.World.Add(outside, hostMiB)
+	if s.Rules || s.StartAfter {
+		c.drawRules()
+	}
+	yaml := c.yaml()
+	if s.Config != nil {
+		yaml = s.Config(yaml)
+	}
+	c.config, err = config.Parse("sim.yaml", []byte(yaml))
+	c.must(err)
+	c.hypervisors = c.config.Hypervisors()
+	c.openAPI(ca)
+	c.wg.Go(c.sampling)
+	for _, h := range c.hosts {
+		h.PowerOn()
+	}
+	return c
+}
+
+func (c *Cluster) must(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+func (c *Cluster) addHost(i int, ca *pki.CA) {
+	h := &Host{
+		c: c, n: i, ID: haven.HostID(fmt.Sprintf("kvm-%d", i+1)), Addr: netip.AddrFrom4(address(0, i)),
+		Witness: i >= c.s.Hosts, raft: election.NewMemStorage(),
+	}
+	if h.Witness {
+		h.ID = haven.HostID(fmt.Sprintf("vote-%d", i+1-c.s.Hosts))
+	}
+	h.Machine = c.World.Add(h.ID, hostMiB)
+	h.Machine.MoveTakes(3 * time.Second) // long enough to die in
+	h.net = c.net.Add(h.Addr)
+	h.BMC, h.dog = newBMC(h, i), &dog{h: h}
+	for range c.s.Supplies {
+		h.Outlets = append(h.Outlets, newOutlet(h))
+	}
+	pair, err := ca.IssueHost(h.ID, []netip.Addr{h.Addr}, cmp.Or(c.s.Certificates, pki.DefaultHostLifetime))
+	c.must(err)
+	h.creds, err = pki.NewCredentials(clusterName, ca.Pair().Cert, pair)
+	c.must(err)
+	h.cert, err = tls.X509KeyPair(pair.Cert, pair.Key)
+	c.must(err)
+	c.hosts = append(c.hosts, h)
+}
+
+// address is that of the n-th machine in one of the simulation's networks. The
+// operator sits at 10.0.0.250.
+func address(network byte, n int) [4]byte {
+	return [4]byte{10, network, byte(n / 200), byte(11 + n%200)}
+}
+
+func (c *Cluster) openAPI(ca *pki.CA) {
+	c.operator = c.net.Add(netip.MustParseAddr("10.0.0.250"))
+	c.operator.PowerOn()
+	pair, err := ca.IssueOperator("sim", pki.RoleAdmin, pki.DefaultOperatorLifetime)
+	c.must(err)
+	creds, err := pki.NewCredentials(clusterName, ca.Pair().Cert, pair)
+	c.must(err)
+	tr := tlsmux.NewTransport(c.operator.Process(), creds, func(id haven.HostID) (string, bool) {
+		h := c.Host(id)
+		if h == nil {
+			return "", false
+		}
+		return netip.AddrPortFrom(h.Addr, uint16(c.config.API.Port)).String(), true
+	})
+	c.api = client.New(tr)
+	c.apiDone = func() { closeIdle(tr) }
+}
+
+func closeIdle(tr *http.Transport) { tr.CloseIdleConnections() }
+
+// Grace is the start-up grace of simulated clusters.
+const Grace = 3 * time.Second
+
+func (c *Cluster) yaml() string {
+	var stores []string
+	for _, s := range c.beatStores() {
+		stores = append(stores, fmt.Sprintf("{name: %s, type: dir, path: /%s}", s.name, s.name))
+	}
+	var y strings.Builder
+	fmt.Fprintf(&y, `
+cluster: sim
+data_dir: /sim
+bootstrap_expect: %d
+gossip: {port: 7946, key_file: /sim/gossip.key}
+api: {port: 7947, ca_file: /sim/ca.pem, cert_file: /sim/host.pem, key_file: /sim/host.key}
+helper: %s
+heartbeat:
+  stores: [%s]
+detection: {start_up_grace: %s}
+fencing:
+  action: off
+  levels: [[bmc]]
+  check_interval: 20s
+  devices: {bmc: {driver: ipmi, username: haven, password_file: /sim/password}}
+restart: {memory_reserve_mib: 256}
+hosts:
+`, len(c.hosts)/2+1, c.helperYAML(), strings.Join(stores, ", "), Grace)
+	for i, h := range c.hosts {
+		if h.Witness {
+			fmt.Fprintf(&y, "  %s: {address: %s, role: witness}\n", h.ID, h.Addr)
+			continue
+		}
+		fmt.Fprintf(&y, "  %s: {address: %s, fencing: {devices: {bmc: {address: %s}}}}\n", h.ID, h.Addr, netip.AddrFrom4(address(1, i)))
+	}
+	return y.String()
+}
+
+// emit records an event, checks it and tells the hooks.
+func (c *Cluster) emit(e Event) {
+	e.At = c.Now()
+	c.trace.add(e)
+	for _, v := range c.check.see(e) {
+		c.trace.add(Event{At: e.At, What: Violated, Host: e.Host, Text: v})
+	}
+	c.mu.Lock()
+	if e.What == Fault || e.What == Heal {
+		c.stirred = e.At
+	}
+	var hooks []func(Event)
+	for _, n := range slices.Sorted(maps.Keys(c.hooks)) {
+		hooks = append(hooks, c.hooks[n])
+	}
+	c.mu.Unlock()
+	for _, f := range hooks {
+		f(e)
+	}
+}
+
+// worldEvent passes on what the world tells.
+func (c *Cluster) worldEvent(e world.Event) {
+	c.emit(Event{What: What(e.Kind), Host: e.Machine, Boot: e.Boot, VM: e.VM, Text: e.Text, Order: haven.Order{Name: string(e.How)}})
+}
+
+// applied passes on what agents apply; each log entry counts once.
+func (c *Cluster) applied(h *Host, at ledger.Position, entry []byte, words []error) {
+	if !c.check.first(at, h.ID) {
+		return
+	}
+	cmds, err := ledger.Decode(entry)
+	c.must(err)
+	for i, cmd := range cmds {
+		text := describe(cmd)
+		if words[i] != nil {
+			text += " -- REFUSED: " + words[i].Error()
+		}
+		c.emit(Event{What: Commit, Host: h.ID, Index: at.Index, Command: cmd, Refused: words[i], Text: fmt.Sprintf("%d/%d %s", at.Index, at.Term, text)})
+	}
+}
+
+// fail records that the simulation itself cannot go on.
+func (c *Cluster) fail(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	c.check.violate("SIM", "%s", text)
+	c.trace.add(Event{At: c.Now(), What: Violated, Text: text})
+}
+
+// vmMiB is the memory of a simulated VM, and hostMiB that of a host.
+const (
+	vmMiB   = 512
+	hostMiB = 16384
+)
+
+// ready waits until the cluster is up, protects its VMs and trusts its BMCs.
+func (c *Cluster) ready() {
+	up := c.Until("a master that knows all hosts", time.Minute, func() bool {
+		registered := 0
+		c.Ledger(func(s *ledger.State) { registered = len(s.Hosts) })
+		return c.Master() != nil && registered == len(c.hosts)
+	})
+	if !up {
+		return
+	}
+	for i := range c.s.VMs {
+		c.UserStart(c.hosts[i%c.s.Hosts], i+1)
+	}
+	c.Until("VMs that are protected, and boards that are known", time.Minute, func() bool {
+		vms, boards := 0, 0
+		c.Ledger(func(s *ledger.State) {
+			vms = len(s.VMs)
+			for _, h := range s.Hosts {
+				if h.Power.GUID != "" {
+					boards++
+				}
+			}
+		})
+		return c.declared() && vms == c.s.VMs && (boards == c.s.Hosts || c.s.Supplies > 0) // outlets have no GUID
+	})
+	if c.s.Supplies > 0 {
+		c.Sleep(30 * time.Second) // each was read on by now
+	}
+	c.Sleep(Grace)
+}
+
+// close ends everything and lets the bubble run empty.
+func (c *Cluster) close() {
+	close(c.quit)
+	for _, h := range c.hosts {
+		h.HangDisk(false)
+		h.mu.Lock()
+		h.stopped = true
+		h.mu.Unlock()
+		h.powerLost("the simulation ends")
+		for _, s := range c.stores {
+			s.set(h.ID, "")
+		}
+	}
+	c.apiDone()
+	c.operator.PowerOff()
+	done := make(chan struct{})
+	go func() { c.wg.Wait(); close(done) }()
+	// What production code left behind must end within its own bounds.
+	select {
+	case <-done:
+	case <-time.After(10 * time.Minute):
+		c.fail("goroutines did not end within 10 minutes of virtual time")
+		fmt.Fprintln(os.Stderr, c.trace.text(true))
+		_ = pprof.Lookup("goroutine").WriteTo(os.Stderr, 2)
+		panic("goroutines are left")
+	}
+	pass(3 * time.Minute)
+	c.net.Close()
+}
