@@ -35,7 +35,7 @@ linters:
           deny: [{pkg: log$, desc: "use log/slog; internal/obs has the bridges for libraries that want another"}]
         old:
           deny:
-            - {pkg: text/template$, desc: "it makes the linker keep every method, 3 MB; see docs/decisions/0029-idle-cost.md"}
+            - {pkg: text/template$, desc: "it makes the linker keep every method, 3 MB; see docs/dev/decisions/0029-idle-cost.md"}
             - {pkg: io/ioutil, desc: "use io and os"}
             - {pkg: math/rand$, desc: "use math/rand/v2"}
             - {pkg: github.com/pkg/errors, desc: "use errors and fmt"}

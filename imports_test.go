@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// The package graph of docs/architecture.md, held against what the code
+// The package graph of docs/dev/architecture.md, held against what the code
 // imports. A package may import packages of lower rank only.
 //
 // A new package gets its rank here. Think twice before one of these numbers or

@@ -66,7 +66,7 @@ const MaxKeys = 3
 
 // Timing has the times of the gossip protocol. The defaults are memberlist's LAN
 // profile with a quicker full exchange, as measured in the simulations that
-// docs/architecture.md tells of.
+// docs/dev/architecture.md tells of.
 type Timing struct {
 	ProbeInterval time.Duration // between probes of one member each
 	ProbeTimeout  time.Duration // of a direct probe; shorter than ProbeInterval

@@ -7,7 +7,7 @@
 #     havend --check
 #
 # Lines that begin with "# " and a key show the default. All keys, with ranges
-# and reasons, are in docs/configuration.md. Passwords and keys are never in this
+# and reasons, are in docs/reference/configuration.md. Passwords and keys are never in this
 # file: it names the files that hold them, which only root should be able to read.
 
 # Gossip and heartbeats carry this name. Do not change it later.
@@ -64,7 +64,7 @@ detection:
 # What is done to a host that has failed, and by which devices. The level "bmc"
 # is the host's own IPMI controller; what all have in common stands here.
 fencing:
-  action: "off"                       # or none, reboot, blink: docs/configuration.md
+  action: "off"                       # or none, reboot, blink: docs/reference/configuration.md
   limit: {count: 3, window: 1h}       # then stop, and call for a person
   levels: [[bmc]]
   devices:

@@ -20,7 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/obs/prom"
 )
 
-var update = flag.Bool("update", false, "rewrite what is generated: the table of docs/metrics.md, testdata/api.txt")
+var update = flag.Bool("update", false, "rewrite what is generated: the table of docs/reference/metrics.md, testdata/api.txt")
 
 func readFile(t *testing.T, path string) string {
 	t.Helper()
@@ -84,7 +84,7 @@ func TestWhatIsMeasured(t *testing.T) {
 
 func checkMetricsPage(t *testing.T, table string) {
 	t.Helper()
-	const path, begin, end = "../../docs/metrics.md", "<!-- begin metrics -->\n", "\n<!-- end metrics -->"
+	const path, begin, end = "../../docs/reference/metrics.md", "<!-- begin metrics -->\n", "\n<!-- end metrics -->"
 	text := readFile(t, path)
 	before, rest, ok := strings.Cut(text, begin)
 	body, after, ended := strings.Cut(rest, end)

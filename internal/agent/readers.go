@@ -9,7 +9,7 @@ import (
 )
 
 // Who reads whose beats. If all read all, a thousand hosts would read two million records a
-// second; see docs/decisions/0026-cost-per-host.md.
+// second; see docs/dev/decisions/0026-cost-per-host.md.
 const (
 	// leastRead is how many other hosts' beats an agent reads at least, and nextRead how
 	// many of those that come after it by name.

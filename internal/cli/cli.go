@@ -20,7 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// Exit codes. They are part of what programs may rely on; docs/cli.md lists them.
+// Exit codes. They are part of what programs may rely on; docs/reference/cli.md lists them.
 const (
 	ExitOK          = 0
 	ExitFailed      = 1 // what was asked for could not be done

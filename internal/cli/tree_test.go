@@ -107,10 +107,10 @@ func TestPagesParse(t *testing.T) {
 	}
 }
 
-// docs/cli.md has every verb with its summary, every flag and every exit code,
+// docs/reference/cli.md has every verb with its summary, every flag and every exit code,
 // and none that does not exist.
 func TestDocumentation(t *testing.T) {
-	data, err := os.ReadFile("../../docs/cli.md")
+	data, err := os.ReadFile("../../docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,27 +129,27 @@ func TestDocumentation(t *testing.T) {
 	rows = append(rows, "| `completion SHELL` | Completion for bash, zsh, fish or powershell |")
 	for _, row := range rows {
 		if !strings.Contains(text, row+"\n") {
-			t.Errorf("docs/cli.md lacks this row:\n%s", row)
+			t.Errorf("docs/reference/cli.md lacks this row:\n%s", row)
 		}
 	}
 	for _, row := range regexp.MustCompile("(?m)^\\| `[a-z][^`]*` \\| .*\\|$").FindAllString(text, -1) {
 		if !slices.Contains(rows, row) {
-			t.Errorf("docs/cli.md has a verb that is not there:\n%s", row)
+			t.Errorf("docs/reference/cli.md has a verb that is not there:\n%s", row)
 		}
 	}
 	for name := range flags {
 		if !strings.Contains(text, "`--"+name) && name != "help" {
-			t.Errorf("docs/cli.md says nothing of --%s", name)
+			t.Errorf("docs/reference/cli.md says nothing of --%s", name)
 		}
 	}
 	for _, m := range regexp.MustCompile("`--([a-z][a-z-]*)").FindAllStringSubmatch(text, -1) {
 		if !flags[m[1]] {
-			t.Errorf("docs/cli.md tells of --%s, which is not there", m[1])
+			t.Errorf("docs/reference/cli.md tells of --%s, which is not there", m[1])
 		}
 	}
 	for _, code := range []string{"| 0 |", "| 1 |", "| 2 |", "| 3 |", "| 4 |", "| 5 |", "| 6 |"} {
 		if !strings.Contains(text, code) {
-			t.Errorf("docs/cli.md lacks exit code %s", code)
+			t.Errorf("docs/reference/cli.md lacks exit code %s", code)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Config is a whole configuration file, checked, with every default filled in.
-// It is not changed after Load returned it. docs/configuration.md tells what
+// It is not changed after Load returned it. docs/reference/configuration.md tells what
 // each value means; here only what a caller in Go must know beyond that.
 type Config struct {
 	Cluster         string

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	docsPath  = "../../docs/configuration.md"
+	docsPath  = "../../docs/reference/configuration.md"
 	docsBegin = "<!-- begin generated: go test ./internal/config -update -->\n"
 	docsEnd   = "<!-- end generated -->\n"
 )

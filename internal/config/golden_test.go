@@ -11,7 +11,7 @@ import (
 
 // update rewrites golden files and the generated part of the documentation.
 // Read the difference before it is committed.
-var update = flag.Bool("update", false, "rewrite golden files and docs/configuration.md")
+var update = flag.Bool("update", false, "rewrite golden files and docs/reference/configuration.md")
 
 func golden(t *testing.T, path, got string) {
 	t.Helper()

@@ -35,7 +35,7 @@ type written struct {
 }
 
 // TestCorpus fails when a command does something else than it did in the version
-// that wrote the corpus; docs/upgrades.md says how to change one.
+// that wrote the corpus; docs/dev/compatibility.md says how to change one.
 func TestCorpus(t *testing.T) {
 	race.Skip(t)
 	if *update {

@@ -107,7 +107,7 @@ func TestPolicyWords(t *testing.T) {
 	}
 	if want, err := os.ReadFile(path); err != nil || got != string(want) {
 		t.Errorf("agents of two versions would not take the same policies: %s (%v).\n"+
-			"Have the commands refuse what is new until its level is in force, see docs/upgrades.md; then run the test with -update.", firstDifference(got, string(want)), err)
+			"Have the commands refuse what is new until its level is in force, see docs/dev/compatibility.md; then run the test with -update.", firstDifference(got, string(want)), err)
 	}
 }
 
@@ -129,7 +129,7 @@ func valuesOfPolicy() string {
 }
 
 // TestSchema fails when a command, the state, or anything in them is changed without
-// a level. Agents of two versions work together because of it; docs/upgrades.md says
+// a level. Agents of two versions work together because of it; docs/dev/compatibility.md says
 // what to do.
 func TestSchema(t *testing.T) {
 	for level := firstLevel; level <= Newest; level++ {
@@ -146,7 +146,7 @@ func TestSchema(t *testing.T) {
 		}
 		if got != string(want) {
 			t.Errorf("agents of level %d would not understand this ledger any more, or not alike: %s.\n"+
-				"Once a version with that level is out, what is new needs the next one; see docs/upgrades.md. Before, run the test with -update.", level, firstDifference(got, string(want)))
+				"Once a version with that level is out, what is new needs the next one; see docs/dev/compatibility.md. Before, run the test with -update.", level, firstDifference(got, string(want)))
 		}
 	}
 }

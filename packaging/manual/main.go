@@ -1,6 +1,6 @@
 // Manual writes the manual pages: haven(1) and one for each of its verbs, havend(8),
 // haven-helper(8) and haven.yaml(5). What they say is taken from the programs and
-// from docs/configuration.md, which are held against the code by tests.
+// from docs/reference/configuration.md, which are held against the code by tests.
 //
 //	go run ./packaging/manual -date 2026-01-02 -version 1.0 DIRECTORY
 package main
@@ -21,7 +21,7 @@ func main() {
 	flag.StringVar(&m.date, "date", "", "`date` of the sources")
 	flag.StringVar(&m.version, "version", "", "`version` of the programs")
 	bin := flag.String("bin", "bin", "`directory` of the built programs")
-	keys := flag.String("configuration", "docs/configuration.md", "`file` that documents the configuration")
+	keys := flag.String("configuration", "docs/reference/configuration.md", "`file` that documents the configuration")
 	flag.Parse()
 	if err := write(m, *bin, *keys, flag.Arg(0)); err != nil {
 		fmt.Fprintln(os.Stderr, "manual:", err)

@@ -34,7 +34,7 @@ func TestVerbs(t *testing.T) {
 
 // haven.yaml(5) has every key of the documentation, which has every key of the code.
 func TestConfiguration(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/configuration.md")
+	doc, err := os.ReadFile("../../docs/reference/configuration.md")
 	if err != nil {
 		t.Fatal(err)
 	}

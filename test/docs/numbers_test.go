@@ -16,7 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-var updateNumbers = flag.Bool("update", false, "rewrite the tables of docs/numbers.md")
+var updateNumbers = flag.Bool("update", false, "rewrite the tables of docs/reference/timings.md")
 
 // profile is one set of numbers, of the configuration and of the detector.
 type profile struct {
@@ -189,10 +189,10 @@ func byProfile(all []profile) string {
 	return strings.Join(g.lines, "\n")
 }
 
-// TestNumbersPage holds docs/numbers.md against the code. With -update it
+// TestNumbersPage holds docs/reference/timings.md against the code. With -update it
 // rewrites the page's tables.
 func TestNumbersPage(t *testing.T) {
-	const path = "docs/numbers.md"
+	const path = "docs/reference/timings.md"
 	all := profiles(t)
 	page := read(t, path)
 	for name, text := range map[string]string{"by size": bySize(t, all), "by profile": byProfile(all)} {

@@ -18,11 +18,11 @@ import (
 
 const policyPage = "docs/vm-policies.md"
 
-// wordsOf are the constants of a type, as written in a file.
+// wordsOf are the constants of a type, as written in a package.
 func wordsOf(t *testing.T, path, typ string) []string {
 	t.Helper()
 	var all []string
-	for _, m := range regexp.MustCompile(`(?m)^\s+\w+\s+`+typ+`\s+= "([a-z-]+)"`).FindAllStringSubmatch(read(t, path), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^\s+\w+\s+`+typ+`\s+= "([a-z-]+)"`).FindAllStringSubmatch(source(t, path, false), -1) {
 		all = append(all, m[1])
 	}
 	if len(all) < 2 {
@@ -92,7 +92,7 @@ func TestPolicySchema(t *testing.T) {
 	if ns != libvirt.PolicyNamespace || !strings.Contains(read(t, policyPage), "\n    "+ns+"\n") {
 		t.Errorf("the schema's namespace is %s, the code's %s; the page must name it", ns, libvirt.PolicyNamespace)
 	}
-	const p = "policy.go"
+	const p = "."
 	host := []string{`pattern=[a-z0-9]([a-z0-9.\-]{0,61}[a-z0-9])?`}
 	want := map[string]map[string][]string{
 		"haven": {
@@ -170,8 +170,8 @@ func TestPolicyTable(t *testing.T) {
 	_, elements := schema(t)
 	defaults := haven.MergePolicies(haven.Policy{}, haven.Policy{})
 	words := map[string][]string{
-		"priority": wordsOf(t, "policy.go", "Priority"), "storage_lost": wordsOf(t, "policy.go", "StorageLostPolicy"), "isolation": wordsOf(t, "policy.go", "IsolationPolicy"),
-		"io_error": wordsOf(t, "policy.go", "IOErrorPolicy"), "heartbeat": wordsOf(t, "policy.go", "HeartbeatPolicy"), "groups": {"name", "rule", "keep-together", "keep-apart", "strength", "strict", "preferred"},
+		"priority": wordsOf(t, ".", "Priority"), "storage_lost": wordsOf(t, ".", "StorageLostPolicy"), "isolation": wordsOf(t, ".", "IsolationPolicy"),
+		"io_error": wordsOf(t, ".", "IOErrorPolicy"), "heartbeat": wordsOf(t, ".", "HeartbeatPolicy"), "groups": {"name", "rule", "keep-together", "keep-apart", "strength", "strict", "preferred"},
 		"start_after": {"vm", "ready", "running", "guest-agent", "tcp:PORT", "delay:SECONDS"}, "allowed_hosts": nil, "preferred_hosts": nil, "restarts_in_place": nil,
 	}
 	fallback := map[string]string{
@@ -214,7 +214,7 @@ func TestPolicyTable(t *testing.T) {
 		t.Errorf("%s explains %s, which no policy has", policyPage, row)
 	}
 	obstacles := table(t, policyPage, "obstacles")
-	for _, w := range wordsOf(t, "obstacle.go", "ObstacleReason") {
+	for _, w := range wordsOf(t, ".", "ObstacleReason") {
 		if len(obstacles["`"+w+"`"]) != 1 {
 			t.Errorf("%s does not explain %s", policyPage, w)
 		}
@@ -278,7 +278,7 @@ func TestUnprotected(t *testing.T) {
 	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z-]+)` \\|").FindAllStringSubmatch(table, -1) {
 		got = append(got, m[1])
 	}
-	if want := wordsOf(t, "internal/recovery/protect.go", "Unprotected"); !slices.Equal(got, want) {
+	if want := wordsOf(t, "internal/recovery", "Unprotected"); !slices.Equal(got, want) {
 		t.Errorf("%s has %v, the code %v", policyPage, got, want)
 	}
 }

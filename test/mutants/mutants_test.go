@@ -25,7 +25,6 @@ var (
 
 const (
 	root = "../.."
-	page = "docs/mutations.md"
 	// patience is how long the tests of one package may take with a mistake in them.
 	// Those that take longer have noticed nothing: the machine may only be slow.
 	patience = 6 * time.Minute
@@ -42,12 +41,8 @@ type mutant struct {
 	only    string // of their tests, as for -run; empty for all
 }
 
-// TestMutantsFit holds the list against the code and against the page that shows it.
+// TestMutantsFit holds the list against the code.
 func TestMutantsFit(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(root, page))
-	if err != nil {
-		t.Fatal(err)
-	}
 	seen := map[string]bool{}
 	for _, m := range mutants() {
 		if _, err := m.apply(); err != nil {
@@ -57,9 +52,6 @@ func TestMutantsFit(t *testing.T) {
 			t.Errorf("%s: it is there twice", m.name)
 		}
 		seen[m.name] = true
-		if !bytes.Contains(text, []byte("| "+m.name+" | "+m.promise+" |")) {
-			t.Errorf("%s: not in %s; make mutants writes it", m.name, page)
-		}
 	}
 }
 
@@ -69,7 +61,6 @@ func TestMutants(t *testing.T) {
 		t.Skip("it takes ten minutes: make mutants")
 	}
 	chosen := regexp.MustCompile(*only)
-	rows := map[string]string{}
 	for _, m := range mutants() {
 		if !chosen.MatchString(m.name) {
 			continue
@@ -80,12 +71,8 @@ func TestMutants(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Logf("noticed by %s after %s", by, time.Since(begun).Round(time.Second))
-			rows[m.name] = fmt.Sprintf("| %s | %s | `%s` | %s |\n", m.name, m.promise, m.file, by)
+			t.Logf("%s: noticed by %s after %s", m.promise, by, time.Since(begun).Round(time.Second))
 		})
-	}
-	if err := write(rows); err != nil {
-		t.Fatal(err)
 	}
 }
 
@@ -155,32 +142,4 @@ func noticed(ctx context.Context, overlay, pkg, only string) (string, error) {
 		return fmt.Sprintf("`%s`, which panics", pkg), nil
 	}
 	return "", fmt.Errorf("test %s: %w: %s", pkg, err, out)
-}
-
-// write puts new rows into the table of the page. Those of mistakes that were not
-// planted this time stay.
-func write(rows map[string]string) error {
-	path := filepath.Join(root, page)
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	const head = "|---|---|---|---|\n"
-	before, old, ok := strings.Cut(string(data), head)
-	if !ok {
-		return fmt.Errorf("%s has no table", page)
-	}
-	var table strings.Builder
-	for _, m := range mutants() {
-		if row, ran := rows[m.name]; ran {
-			table.WriteString(row)
-			continue
-		}
-		for line := range strings.Lines(old) {
-			if strings.HasPrefix(line, "| "+m.name+" |") {
-				table.WriteString(line)
-			}
-		}
-	}
-	return os.WriteFile(path, []byte(before+head+table.String()), 0o600)
 }

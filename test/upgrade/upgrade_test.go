@@ -143,7 +143,7 @@ func compareLedger(t *testing.T, source string) {
 		}
 		is, err := os.ReadFile(filepath.Join(root, "internal", "ledger", "testdata", filepath.Base(path)))
 		if err != nil || string(is) != string(was) {
-			t.Errorf("%s was changed since the former version (%v); see docs/upgrades.md", filepath.Base(path), err)
+			t.Errorf("%s was changed since the former version (%v); see docs/dev/compatibility.md", filepath.Base(path), err)
 		}
 	}
 	run(t, root, "go", "test", "./internal/ledger", "-run", "^TestCorpus$", "-args", "-corpus", filepath.Join(data, "corpus"))

@@ -42,7 +42,7 @@ func TestProfiles(t *testing.T) {
 // TestKeys: every number has a key of the documentation, a place of its own, and
 // reaches the detector. What has no key is named here.
 func TestKeys(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/configuration.md")
+	page, err := os.ReadFile("../../../docs/reference/configuration.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 // Package line asks one question after the other on a connection that is kept. It is for the
 // one thing that every host says all the time, its report: a request of HTTP/2 costs more than
-// the report itself (docs/decisions/0030-a-line-for-reports.md).
+// the report itself (docs/dev/decisions/0030-a-line-for-reports.md).
 //
 // A message is its length and its number, four octets each and big-endian, and then so many
 // octets. An answer has the number of its question.

@@ -196,10 +196,10 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	checkPage(t, d)
 }
 
-// checkPage: the examples of docs/api.md ask for what there is.
+// checkPage: the examples of docs/reference/api.md ask for what there is.
 func checkPage(t *testing.T, d document) {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/api.md")
+	page, err := os.ReadFile("../../../docs/reference/api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -223,7 +223,7 @@ func checkPage(t *testing.T, d document) {
 			query, err := url.ParseQuery(m[3])
 			for name := range query {
 				if !slices.ContainsFunc(op.Parameters, func(p parameter) bool { return p.In == "query" && p.Name == name }) {
-					t.Errorf("docs/api.md: %s has no parameter %s", m[2], name)
+					t.Errorf("docs/reference/api.md: %s has no parameter %s", m[2], name)
 				}
 			}
 			if err != nil {
@@ -231,7 +231,7 @@ func checkPage(t *testing.T, d document) {
 			}
 		}
 		if !found {
-			t.Errorf("docs/api.md: there is no %s %s", method, m[2])
+			t.Errorf("docs/reference/api.md: there is no %s %s", method, m[2])
 		}
 	}
 }

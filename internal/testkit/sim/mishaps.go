@@ -94,7 +94,7 @@ func (c *Cluster) repeat(every time.Duration, f, end func()) (mend func()) {
 
 // lieFault has a BMC say off, whenever its host has shown life for a while. Of such a lie about a
 // host that is silent on every path nothing is promised: see "Not guaranteed" in
-// docs/architecture.md.
+// docs/dev/architecture.md.
 func lieFault(c *Cluster, r *rand.Rand) func() {
 	h, silent := c.anyHypervisor(r), c.Now()
 	var says haven.PowerState
