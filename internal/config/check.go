@@ -471,7 +471,7 @@ func (k *checker) lack(what string, ids []haven.HostID) {
 		return
 	}
 	if name == "redfish.pin" {
-		k.wrong("is missing ("+hosts+"), and so is ca_file: what answers there could be anything", "add the pin of each board, or ca_file for all; operations.md shows how to get a pin", common+"."+name, deviceKey(ids[0], n)+"."+name)
+		k.wrong("is missing ("+hosts+"), and so is ca_file: what answers there could be anything", "add the pin of each board, or ca_file for all; docs/fencing.md shows how to get a pin", common+"."+name, deviceKey(ids[0], n)+"."+name)
 		return
 	}
 	if k.given(common) {

@@ -6,7 +6,8 @@
 // stated ranges, and relations between values are checked. All errors are
 // reported at once, each with its place in the file, the line itself and what
 // to do about it. The keys, their defaults, ranges and meanings are written
-// down once, in keys.go; docs/reference/configuration.md is generated from there.
+// down once, in the keys methods of the sections, starting in keys.go.
+// docs/reference/configuration.md is generated from them.
 //
 // Secrets are never in the file: it names files that hold them (see Secret).
 package config

@@ -58,29 +58,38 @@ func reference() string {
 	all := Default(ProfileNormal).keys()
 	b.WriteString("### Top level\n\n")
 	keyTable(&b, all)
-	var sections func(path string, fields []field)
-	sections = func(path string, fields []field) {
-		for _, f := range fields {
-			if f.inner == nil {
-				continue
-			}
-			at := join(path, f.name)
-			switch {
-			case f.kind == "section":
-			case strings.HasPrefix(f.kind, "list of"):
-				at += "[]"
-			default:
-				at += ".NAME"
-			}
-			fmt.Fprintf(&b, "### `%s`\n\n%s\n\n", at, f.doc)
-			keyTable(&b, f.inner())
-			sections(at, f.inner())
-		}
-	}
-	sections("", all)
+	sections(&b, "", all, map[string]string{})
 	b.WriteString("### Times set by `detection.profile`\n\n")
 	profileTable(&b)
 	return b.String()
+}
+
+// sections writes the sections among fields, and those inside them. A section whose
+// table is in written, by its text, only refers to the first one.
+func sections(b *strings.Builder, path string, fields []field, written map[string]string) {
+	for _, f := range fields {
+		if f.inner == nil {
+			continue
+		}
+		at := join(path, f.name)
+		switch {
+		case f.kind == "section":
+		case strings.HasPrefix(f.kind, "list of"):
+			at += "[]"
+		default:
+			at += ".NAME"
+		}
+		fmt.Fprintf(b, "### `%s`\n\n%s\n\n", at, f.doc)
+		var keys strings.Builder
+		keyTable(&keys, f.inner())
+		if first, ok := written[keys.String()]; ok && strings.HasSuffix(at, first) {
+			fmt.Fprintf(b, "It takes the same keys as `%s`.\n\n", first)
+			continue
+		}
+		written[keys.String()] = at
+		b.WriteString(keys.String())
+		sections(b, at, f.inner(), written)
+	}
 }
 
 func keyTable(b *strings.Builder, fields []field) {
@@ -97,7 +106,11 @@ func keyTable(b *strings.Builder, fields []field) {
 		if limits == "" {
 			limits = "–"
 		}
-		fmt.Fprintf(b, "| `%s` | %s | %s | %s | %s |\n", f.name, f.kind, preset, limits, f.doc)
+		doc := f.doc
+		if f.inner != nil {
+			doc = "See its section below."
+		}
+		fmt.Fprintf(b, "| `%s` | %s | %s | %s | %s |\n", f.name, f.kind, preset, limits, doc)
 	}
 	b.WriteString("\n")
 }

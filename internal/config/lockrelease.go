@@ -70,7 +70,7 @@ func (h Host) StorageAddrs() []netip.Addr {
 }
 
 func (c *Config) lockReleaseKey() field {
-	const doc = "Steps that release a dead host's locks on shared storage, so that its VMs can open their disks elsewhere. The master runs every step after the host is proved dead, and never before. See nfs.md."
+	const doc = "Steps that release a dead host's locks on shared storage, so that its VMs can open their disks elsewhere. The master runs every step after the host is proved dead, and never before. See docs/nfs.md."
 	return list("lock_release", "list of steps", doc, maxLockReleases, func() ([]field, func()) {
 		s := LockRelease{Timeout: 20 * time.Second}
 		return s.keys(), func() { c.LockRelease = append(c.LockRelease, s) }

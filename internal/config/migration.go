@@ -14,10 +14,10 @@ type Migration struct {
 
 func (m *Migration) keys() []field {
 	return []field{
-		integer("max_per_host", &m.PerHost, 1, 16, "Number of VMs that leave or reach one host at the same time. More share one wire, and each takes longer."),
-		integer("max_total", &m.Total, 1, 256, "Number of VMs that move in the whole cluster at the same time."),
-		duration("timeout", &m.Timeout, time.Minute, 24*time.Hour, "How long one migration may take before it is called back. A guest that writes faster than the network carries never arrives."),
-		boolean("failback", &m.Failback, "VMs that left a host for planned work go back when it takes VMs again."),
+		integer("max_per_host", &m.PerHost, 1, 16, "Number of VMs that migrate from or to one host at the same time. They share its bandwidth."),
+		integer("max_total", &m.Total, 1, 256, "Number of simultaneous migrations in the whole cluster."),
+		duration("timeout", &m.Timeout, time.Minute, 24*time.Hour, "How long a migration may take before it is cancelled. A guest that changes memory faster than the network can copy it never finishes."),
+		boolean("failback", &m.Failback, "Migrate VMs back to their host after planned work, once it accepts VMs again."),
 	}
 }
 

@@ -87,19 +87,19 @@ var severities = []string{"info", "warning", "critical"}
 
 func (n *Notify) keys() []field {
 	return []field{
-		word("min_severity", &n.MinSeverity, severities, nil, "The least severity that is sent. critical: VMs are down, or what protects them is. Targets can have their own."),
-		integer("messages_per_minute", &n.PerMinute, 1, 600, "The most messages to one target within any minute. What is more becomes one summary, with counts and the first few."),
-		duration("remind_every", &n.RemindEvery, time.Minute, 7*24*time.Hour, "A state that lasts, such as a hold, is told again after this time at the earliest, with the number of times that it came."),
-		integer("queue", &n.Queue, 10, 10_000, "The most events that wait for one target. When there are more, the least severe and oldest are dropped, and the next message says how many."),
-		list("email", "list of mail servers", "Mail servers that are sent events.", maxTargets, func() ([]field, func()) {
+		word("min_severity", &n.MinSeverity, severities, nil, "Lowest severity that is sent. critical means that VMs are down or their protection has failed. Each target can override it."),
+		integer("messages_per_minute", &n.PerMinute, 1, 600, "Maximum number of messages per minute to one target. Further events are combined into one summary."),
+		duration("remind_every", &n.RemindEvery, time.Minute, 7*24*time.Hour, "Minimum time before a lasting condition, such as a hold, is reported again."),
+		integer("queue", &n.Queue, 10, 10_000, "Maximum number of events queued for one target. Beyond it the oldest of the least severe events are dropped, and the next message says how many."),
+		list("email", "list of mail servers", "Mail servers to send events to.", maxTargets, func() ([]field, func()) {
 			e := Email{Port: 587, TLS: "starttls", Auth: "auto"}
 			return e.keys(), func() { n.Email = append(n.Email, e) }
 		}),
-		list("snmp", "list of SNMP managers", "SNMP managers that are sent events, as packaging/HAVEN-MIB.txt describes them.", maxTargets, func() ([]field, func()) {
+		list("snmp", "list of SNMP managers", "SNMP managers to send events to, in the format of HAVEN-MIB.txt.", maxTargets, func() ([]field, func()) {
 			s := SNMP{Port: 162, Version: "v3", Auth: "sha256", Privacy: "aes128"}
 			return s.keys(), func() { n.SNMP = append(n.SNMP, s) }
 		}),
-		list("webhook", "list of web hooks", "HTTP servers that events are posted to, as JSON.", maxTargets, func() ([]field, func()) {
+		list("webhook", "list of web hooks", "Webhooks that receive events as JSON.", maxTargets, func() ([]field, func()) {
 			var w Webhook
 			return w.keys(), func() { n.Webhook = append(n.Webhook, w) }
 		}),
@@ -107,7 +107,7 @@ func (n *Notify) keys() []field {
 }
 
 func ownSeverity(dst *string) field {
-	return word("min_severity", dst, severities, nil, "The least severity that is sent to this target. Without it, notify.min_severity.")
+	return word("min_severity", dst, severities, nil, "Lowest severity that is sent to this target. The default is notify.min_severity.")
 }
 
 const targetName = "Name of the target, in the log, in metrics and for \"haven notify test\"."
@@ -116,17 +116,17 @@ func (e *Email) keys() []field {
 	return []field{
 		must(name("name", &e.Name, targetName)),
 		must(server("server", &e.Server, &e.Port, "The mail server.")),
-		port(&e.Port, "TCP port. With tls: tls it is mostly 465."),
-		word("tls", &e.TLS, []string{"starttls", "tls", "none"}, nil, "starttls: the connection must become TLS before anything is sent; a server that does not offer it is sent nothing. tls: TLS from the beginning. none: no protection, and no password."),
-		machine("server_name", &e.ServerName, "What the server's certificate must be for. Without it, server."),
-		file("ca_file", &e.CAFile, "Authority that signed the server's certificate, PEM. Without it, those of the system."),
-		word("auth", &e.Auth, []string{"auto", "plain", "login"}, nil, "How user name and password are told. auto: PLAIN if the server offers it, else LOGIN."),
-		username(&e.Username, "User name at the server. Without it, none is told."),
-		secretFile("password_file", &e.PasswordFile, "File with that user's password. Required, if there is a user name."),
+		port(&e.Port, "TCP port; usually 465 with tls: tls."),
+		word("tls", &e.TLS, []string{"starttls", "tls", "none"}, nil, "starttls: require STARTTLS, and send nothing to a server without it. tls: use TLS from the start. none: no encryption, and no password is sent."),
+		machine("server_name", &e.ServerName, "Name that the server's certificate must have. The default is server."),
+		file("ca_file", &e.CAFile, "CA that signed the server's certificate. The default is the system's CAs."),
+		word("auth", &e.Auth, []string{"auto", "plain", "login"}, nil, "SMTP authentication method. auto uses PLAIN if the server offers it, otherwise LOGIN."),
+		username(&e.Username, "SMTP user name. If it is not set, Haven does not authenticate."),
+		secretFile("password_file", &e.PasswordFile, "File with that user's password. Required if username is set."),
 		must(mailbox("from", &e.From, "Address of the sender.")),
 		must(mailboxes("to", &e.To, maxRecipients, "Addresses of the recipients.")),
 		line("subject", &e.Subject, "Template of the subject (Go's text/template). "+fieldsDoc),
-		file("body_file", &e.BodyFile, "File with a template of the text. Its fields are those of subject."),
+		file("body_file", &e.BodyFile, "File with a template for the message body. It has the same fields as subject."),
 		ownSeverity(&e.MinSeverity),
 	}
 }
@@ -134,16 +134,16 @@ func (e *Email) keys() []field {
 func (s *SNMP) keys() []field {
 	return []field{
 		must(name("name", &s.Name, targetName)),
-		must(server("address", &s.Address, &s.Port, "The manager.")),
+		must(server("address", &s.Address, &s.Port, "Address of the SNMP manager.")),
 		port(&s.Port, "UDP port."),
-		word("version", &s.Version, []string{"v2c", "v3"}, nil, "Version of the protocol. v3 is sent with authentication and privacy only."),
-		boolean("inform", &s.Inform, "Send informs, which the manager acknowledges and which are repeated until it does. Traps are sent once, and may be lost."),
-		secretFile("community_file", &s.CommunityFile, "File with the community. Required of v2c; it crosses the network in the clear."),
-		username(&s.Username, "User name. Required of v3."),
-		word("auth", &s.Auth, []string{"sha256", "sha384", "sha512"}, nil, "Authentication of v3 (RFC 7860)."),
-		secretFile("auth_password_file", &s.AuthPasswordFile, "File with the password of the authentication, at least 8 characters. Required of v3."),
-		word("privacy", &s.Privacy, []string{"aes128", "aes192", "aes256"}, nil, "Encryption of v3. Only aes128 is a standard (RFC 3826); the longer ones are as most managers have them."),
-		secretFile("privacy_password_file", &s.PrivacyPasswordFile, "File with the password of the encryption, at least 8 characters. Required of v3."),
+		word("version", &s.Version, []string{"v2c", "v3"}, nil, "SNMP version. v3 always uses authentication and privacy."),
+		boolean("inform", &s.Inform, "Send informs, which are repeated until the manager acknowledges them. Traps are sent once and can be lost."),
+		secretFile("community_file", &s.CommunityFile, "File with the community string. Required for v2c, which sends it unencrypted."),
+		username(&s.Username, "User name. Required for v3."),
+		word("auth", &s.Auth, []string{"sha256", "sha384", "sha512"}, nil, "Authentication protocol for v3 (RFC 7860)."),
+		secretFile("auth_password_file", &s.AuthPasswordFile, "File with the authentication password, at least 8 characters. Required for v3."),
+		word("privacy", &s.Privacy, []string{"aes128", "aes192", "aes256"}, nil, "Privacy protocol for v3. Only aes128 is standardised (RFC 3826); the others follow the variant that most managers use."),
+		secretFile("privacy_password_file", &s.PrivacyPasswordFile, "File with the privacy password, at least 8 characters. Required for v3."),
 		ownSeverity(&s.MinSeverity),
 	}
 }
@@ -151,10 +151,10 @@ func (s *SNMP) keys() []field {
 func (w *Webhook) keys() []field {
 	return []field{
 		must(name("name", &w.Name, targetName)),
-		link("url", &w.URL, "Where events are posted to. This, or url_file."),
-		secretFile("url_file", &w.URLFile, "File with the URL, for one that holds a secret."),
-		secretFile("secret_file", &w.SecretFile, "File with the key of the signature (HMAC-SHA256). Without it, nothing is signed."),
-		file("ca_file", &w.CAFile, "Authority that signed the server's certificate, PEM. Without it, those of the system."),
+		link("url", &w.URL, "URL to post events to. Set either this or url_file."),
+		secretFile("url_file", &w.URLFile, "File with the URL, for a URL that contains a secret."),
+		secretFile("secret_file", &w.SecretFile, "File with the HMAC-SHA256 key for signing requests. If it is not set, requests are not signed."),
+		file("ca_file", &w.CAFile, "CA that signed the server's certificate. The default is the system's CAs."),
 		ownSeverity(&w.MinSeverity),
 	}
 }
@@ -255,7 +255,7 @@ func MailFields() []string {
 	return []string{"Cluster", "Severity", "Kind", "Host", "VM", "Incident", "Text", "Do", "Time", "By", "ID", "Reminder", "Count", "Dropped", "Summary"}
 }
 
-const fieldsDoc = "Fields are .Cluster, .Severity, .Kind, .Host, .VM, .Incident, .Text, .Do (what to do), .Time, .By, .ID, .Reminder, .Count, .Dropped and .Summary; each is a text, and empty for nothing."
+const fieldsDoc = "The fields are .Cluster, .Severity, .Kind, .Host, .VM, .Incident, .Text, .Do (what to do), .Time, .By, .ID, .Reminder, .Count, .Dropped and .Summary. Each is a string, which is empty if it does not apply."
 
 // CheckMailTemplate says what is wrong with a template, or nothing.
 func CheckMailTemplate(text string) error {

@@ -67,7 +67,7 @@ func (v Device) system() string {
 func resource(key string, dst *string, doc string) field {
 	const below = "/redfish/v1/"
 	return field{
-		name: key, kind: "path at the board", limits: "below " + below, preset: *dst, doc: doc,
+		name: key, kind: "Redfish path", limits: "below " + below, preset: *dst, doc: doc,
 		set: func(d *decoder, at string, n *yaml.Node) {
 			text, ok := d.scalar(at, n)
 			if !ok {
@@ -96,7 +96,7 @@ func fingerprint(key string, dst *string, doc string) field {
 			}
 			digits := strings.ToLower(strings.ReplaceAll(text, ":", ""))
 			if len(digits) != 64 || !hexPattern.MatchString(digits) {
-				d.bad(n, at, "is not a SHA-256", "write its 64 hexadecimal digits, in quotes; operations.md shows how to get them")
+				d.bad(n, at, "is not a SHA-256", "write its 64 hexadecimal digits, in quotes; docs/fencing.md shows how to get them")
 				return
 			}
 			*dst = digits

@@ -71,36 +71,36 @@ func isolationAction(dst *IsolationAction, doc string) field {
 func (r *Response) keys() []field {
 	i, s := &r.Isolation, &r.StorageLost
 	return []field{
-		section("isolation", "A host that reaches nobody on the network, while a majority of the others, by their beats on a store, see a master that can start its VMs.", []field{
-			isolationAction(&i.Action, "leave: its VMs run on. shutdown: it asks each VM to shut down, and ends it at once after shutdown_timeout. power-off: it ends each VM at once. It says so in its beat, and VMs that are proved gone are started elsewhere. It needs a store."),
-			duration("delay", &i.Delay, 10*time.Second, time.Hour, "How long both must have lasted before it begins. When the network comes back before, nothing is done."),
-			duration("shutdown_timeout", &i.ShutdownTimeout, 10*time.Second, time.Hour, "How long a VM is given to shut down."),
+		section("isolation", "Response of a host that reaches no other host, while the heartbeats of a majority of the others show that they have a master.", []field{
+			isolationAction(&i.Action, "leave: keep the VMs running. shutdown: shut each VM down, and destroy it after shutdown_timeout. power-off: destroy each VM immediately. The host announces this in its heartbeat, and VMs that are proved stopped restart elsewhere. Needs a store."),
+			duration("delay", &i.Delay, 10*time.Second, time.Hour, "How long the isolation must last before the action starts. If the network returns earlier, nothing is done."),
+			duration("shutdown_timeout", &i.ShutdownTimeout, 10*time.Second, time.Hour, "How long a guest may take to shut down."),
 		}),
-		section("storage_lost", "A host whose beats reach no store, while its agent reports and others' beats move.", []field{
-			word("action", &s.Action, []StorageLostAction{StorageLostReport, StorageLostRestart}, nil, "report: only that. restart-elsewhere: the master has the host end each VM for which another host has room, and starts it there once it is proved gone. On storage that hangs it is not proved gone, and is held."),
-			duration("delay", &s.Delay, 10*time.Second, 24*time.Hour, "How long it must have lasted before it begins."),
+		section("storage_lost", "Response to a host that still reports to the master but cannot write heartbeats to any store, while other hosts can.", []field{
+			word("action", &s.Action, []StorageLostAction{StorageLostReport, StorageLostRestart}, nil, "report: only report it. restart-elsewhere: destroy each VM for which another host has room, and start it there once it is proved stopped. If the storage hangs, that cannot be proved, and the VM is held."),
+			duration("delay", &s.Delay, 10*time.Second, 24*time.Hour, "How long the storage must be lost before the action starts."),
 		}),
-		section("shutdown", "A host that is shut down or rebooted in good order, as by systemctl reboot.", []field{
-			shutdownAction("action", &r.Shutdown.Action, "freeze: its VMs go down with it, and are started on it when it is back. failover: their guests are shut down, and they are started elsewhere. migrate: they are moved while they run; what cannot be moved is failed over. The shutdown waits for that."),
-			duration("timeout", &r.Shutdown.Timeout, 10*time.Second, time.Hour, "How long the shutdown waits for VMs to leave. A guest that has not shut down by half of it is ended."),
+		section("shutdown", "Response to a clean shutdown or reboot of a host, such as systemctl reboot.", []field{
+			shutdownAction("action", &r.Shutdown.Action, "freeze: the VMs go down with the host and start there when it is back. failover: the VMs are shut down and started elsewhere. migrate: the VMs are live-migrated, and those that cannot be are failed over. The host's shutdown waits for this."),
+			duration("timeout", &r.Shutdown.Timeout, 10*time.Second, time.Hour, "How long the host's shutdown waits for VMs to leave. A guest that is still running after half of this time is destroyed."),
 		}),
-		section("guest_hung", "A VM that runs while its guest hangs. Only those are looked at whose policy says what to do then: `heartbeat`.", []field{
-			duration("silence", &r.GuestHung.Silence, 10*time.Second, time.Hour, "For how long its guest agent, which answered before, must have been silent. For twice as long its guest must have used neither disks nor networks, and the VM must have run."),
+		section("guest_hung", "Detection of hung guests. It applies only to VMs whose heartbeat policy is reset or restart.", []field{
+			duration("silence", &r.GuestHung.Silence, 10*time.Second, time.Hour, "How long a guest agent that answered before must be silent. In addition, the VM must have run without disk or network activity for twice as long."),
 		}),
 	}
 }
 
 func (h *HostResponse) keys() []field {
 	return []field{
-		word("isolation", &h.Isolation, []IsolationAction{IsolationLeave, IsolationShutdown, IsolationPowerOff}, nil, "As response.isolation.action."),
-		word("storage_lost", &h.StorageLost, []StorageLostAction{StorageLostReport, StorageLostRestart}, nil, "As response.storage_lost.action."),
-		shutdownAction("shutdown", &h.Shutdown, "As response.shutdown.action."),
+		word("isolation", &h.Isolation, []IsolationAction{IsolationLeave, IsolationShutdown, IsolationPowerOff}, nil, "Overrides response.isolation.action."),
+		word("storage_lost", &h.StorageLost, []StorageLostAction{StorageLostReport, StorageLostRestart}, nil, "Overrides response.storage_lost.action."),
+		shutdownAction("shutdown", &h.Shutdown, "Overrides response.shutdown.action."),
 	}
 }
 
 func (h *Holds) keys() []field {
 	return []field{
-		duration("alarm_after", &h.AlarmAfter, 10*time.Second, 24*time.Hour, "A hold that has lasted for so long is an alarm. The start-up grace is none."),
+		duration("alarm_after", &h.AlarmAfter, 10*time.Second, 24*time.Hour, "A hold that lasts this long raises an alarm. The start-up grace period does not count."),
 		duration("repeat_every", &h.RepeatEvery, time.Minute, 7*24*time.Hour, "How often the alarm is repeated while the hold lasts."),
 	}
 }

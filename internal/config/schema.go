@@ -310,7 +310,7 @@ func username(dst *string, doc string) field {
 // be a secret that was put where the path of its file belongs.
 func file(key string, dst *string, doc string) field {
 	return field{
-		name: key, kind: "path", limits: "absolute, at most 4095 octets", preset: *dst, doc: doc,
+		name: key, kind: "path", limits: "absolute, at most 4095 bytes", preset: *dst, doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
@@ -324,7 +324,7 @@ func file(key string, dst *string, doc string) field {
 			case !filepath.IsAbs(text):
 				d.bad(n, path, "is not an absolute path", advice)
 			case len(text) > 4095 || strings.ContainsFunc(text, func(r rune) bool { return r < ' ' }):
-				d.bad(n, path, "is not a possible path", "use at most 4095 octets and no control characters")
+				d.bad(n, path, "is not a possible path", "use at most 4095 bytes and no control characters")
 			default:
 				*dst = filepath.Clean(text)
 			}
@@ -339,7 +339,7 @@ const maxSocket = 107
 func socket(key string, dst *string, doc string) field {
 	f := file(key, dst, doc)
 	plain := f.set
-	f.limits = fmt.Sprintf("absolute, at most %d octets", maxSocket)
+	f.limits = fmt.Sprintf("absolute, at most %d bytes", maxSocket)
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		if filepath.IsAbs(n.Value) && len(filepath.Clean(n.Value)) > maxSocket {
 			d.bad(n, path, fmt.Sprintf("is longer than the %d octets that a socket's path can have", maxSocket), "choose a shorter path, such as one in /run")
@@ -355,7 +355,7 @@ func socket(key string, dst *string, doc string) field {
 func secretFile(key string, dst *string, doc string) field {
 	f := file(key, dst, doc)
 	plain := f.set
-	f.kind, f.limits = "path or credential", "absolute, at most 4095 octets; or "+credentialPrefix+"NAME"
+	f.kind, f.limits = "path or credential", "absolute, at most 4095 bytes; or "+credentialPrefix+"NAME"
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		name, ok := strings.CutPrefix(n.Value, credentialPrefix)
 		if n.Kind != yaml.ScalarNode || !ok {

@@ -22,10 +22,10 @@ func defaultWatchdog() Watchdog {
 
 func (w *Watchdog) keys() []field {
 	return []field{
-		lineDevice("device", &w.Device, "The device, such as /dev/watchdog. Empty, it is left alone. A host whose watchdog is armed is reset when it loses every path: no report of its is acknowledged and no beat is written for so long. Nothing else may use the device, systemd (RuntimeWatchdogSec) included. Its pretimeout is cleared; a device that keeps it is refused."),
-		duration("timeout", &w.Timeout, 2*time.Second, time.Minute, "The device's own timeout, in whole seconds. It is petted at least four times as often."),
-		duration("silence", &w.Silence, 2*time.Second, 10*time.Minute, "How long after its last life the host still pets the device. At most silence + 3 × timeout after it the host has been reset; whoever waits for that proof waits a little longer. At least 2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval, so that a change of master resets nobody, and at least 3 × heartbeat.interval + 2 × heartbeat.io_timeout."),
-		boolean("allow_softdog", &w.AllowSoftdog, "Use Linux' software watchdog too. It is a timer of the kernel that it watches over: a kernel that hangs hard enough is not reset by it, although the cluster believes so."),
+		lineDevice("device", &w.Device, "The device, such as /dev/watchdog; empty turns the watchdog off. An armed watchdog resets the host when no report is acknowledged and no heartbeat is written for the silence time. Nothing else may use the device, including systemd (RuntimeWatchdogSec). Haven clears its pretimeout, and refuses a device that keeps one."),
+		duration("timeout", &w.Timeout, 2*time.Second, time.Minute, "The device's timeout, in whole seconds. The agent feeds it at least four times per timeout."),
+		duration("silence", &w.Silence, 2*time.Second, 10*time.Minute, "How long the agent keeps feeding the device after its last acknowledged report or written heartbeat. The host is reset within silence + 3 × timeout. At least 2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval, so that a change of master resets no host, and at least 3 × heartbeat.interval + 2 × heartbeat.io_timeout."),
+		boolean("allow_softdog", &w.AllowSoftdog, "Also accept the Linux software watchdog. It is unsafe: it does not reset a kernel that hangs completely, but the cluster assumes that it did."),
 	}
 }
 
@@ -33,7 +33,7 @@ func (w *Watchdog) keys() []field {
 func lineDevice(key string, dst *string, doc string) field {
 	f := file(key, dst, doc)
 	some := f.set
-	f.kind, f.limits, f.preset = "path", `absolute, at most 4095 octets, or ""`, ""
+	f.kind, f.limits, f.preset = "path", `absolute, at most 4095 bytes, or ""`, ""
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		if n.Kind == yaml.ScalarNode && n.Value == "" && quoted(n) && n.Style&yaml.TaggedStyle == 0 {
 			*dst = ""

@@ -43,7 +43,7 @@ func TestConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		".SH \"HEARTBEAT.STORES[]\"", bold("stale_after") + "\n(duration, default 4s; 1s to 2m)\n.br\nTime without", bold("cluster") + "\n(name, required;",
+		".SH \"HEARTBEAT.STORES[]\"", bold("stale_after") + "\n(duration, default 4s; 1s to 2m)\n.br\nHow long a heartbeat", bold("cluster") + "\n(name, required;",
 	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("%q is missing", want)

@@ -68,20 +68,31 @@ func addKeys(t *testing.T, s surface, dir string) {
 	t.Helper()
 	_, page, _ := strings.Cut(referencePage(t, dir, "configuration.md"), "<!-- begin generated")
 	section := ""
+	var keys []string
 	for line := range strings.Lines(page) {
 		if name, ok := strings.CutPrefix(line, "### `"); ok {
 			section = strings.Trim(name, "`\n") + "."
+		}
+		if same, ok := strings.CutPrefix(line, "It takes the same keys as `"); ok {
+			for _, key := range keys {
+				if rest, ok := strings.CutPrefix(key, strings.TrimSuffix(same, "`.\n")+"."); ok {
+					keys = append(keys, section+rest)
+				}
+			}
 		}
 		row := cells(line) // key, type, default, range, meaning
 		if len(row) < 5 || !strings.HasPrefix(line, "| `") {
 			continue
 		}
-		s.add("key %s%s", section, row[0])
+		keys = append(keys, section+row[0])
 		if row[1] == "word" {
 			for value := range strings.SplitSeq(row[3], ", ") {
-				s.add("key %s%s may be %s", section, row[0], value)
+				keys = append(keys, section+row[0]+" may be "+value)
 			}
 		}
+	}
+	for _, key := range keys {
+		s.add("key %s", key)
 	}
 }
 

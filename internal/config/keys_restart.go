@@ -1,0 +1,15 @@
+package config
+
+func (r *Restart) keys() []field {
+	return []field{
+		word("protect", &r.Protect, []string{"all", "opt-in"}, nil, "Which running persistent VMs are protected. all: every VM, except after \"haven vm unprotect\". opt-in: VMs named with \"haven vm protect\", and VMs with a haven element in their definition."),
+		integer("max_starts_in_flight", &r.MaxStartsInFlight, 1, 64, "Number of VMs that one host starts at the same time. Higher values make each start slower on a busy host. At most 7 are passed to libvirt at once; the rest queue on the host."),
+		integer("max_starts_total", &r.MaxStartsTotal, 1, 1024, "Number of VMs that the whole cluster starts at the same time, which limits the load on shared storage. Starts on hosts that do not answer are not counted."),
+		integer("memory_reserve_mib", &r.MemoryReserveMiB, 0, 1<<20, "Memory reserved for the host itself, in MiB."),
+		integer("memory_overhead_mib", &r.MemoryOverheadMiB, 0, 1<<16, "Memory that each VM needs in addition to its guest memory, in MiB. An idle QEMU needs about 40, plus video memory, devices and page tables."),
+		integer("memory_percent", &r.MemoryPercent, 50, 400, "Percentage of a host's memory that its VMs may be given in total. Set more than 100 if you overcommit memory (KSM, balloons); otherwise not all VMs fit on their host again after a reboot."),
+		integer("vcpu_ratio", &r.VCPURatio, 0, 256, "Maximum number of vCPUs per hardware thread of a host. A VM that would exceed it waits for another host. 0 means no limit."),
+		integer("host_failures", &r.HostFailures, 0, 4, "Number of simultaneous host failures to keep spare capacity for. The master checks this continuously and sends a notification if VMs would not fit, but blocks nothing. 0 turns the check off."),
+		paths("shared_paths", &r.SharedPaths, maxSharedPaths, "Disks, or directories of disks, that you declare to hold the same data on every host. Haven does not check these paths before it starts a VM. List disks that appear only when a libvirt hook activates them, such as /dev/vg0 for shared LVM, and replicated storage such as DRBD. A local directory in this list lets VMs start from outdated copies."),
+	}
+}
