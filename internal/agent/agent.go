@@ -155,7 +155,7 @@ func New(d Deps) (a *Agent, err error) {
 	}
 	a.inquiries.open = map[haven.HostID]bool{}
 	a.moves, a.arrivals = newMoves(), newArrivals()
-	refused := d.Metrics.Counter("refused_total", "What peers and clients were refused, by kind.", "kind")
+	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")
 	a.sessions, a.refusals = api.NewSessions(a), obs.NewRefusals(d.Log, func(kind string) { refused.Inc(kind) })
 	a.keysTurn, a.rotating, a.dutyTurn, a.planning = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	var opened []func() error

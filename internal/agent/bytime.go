@@ -312,7 +312,7 @@ func (a *Agent) storeNames(ids []string) []string {
 // countArmed shows, while this agent is the master, which hosts' watchdogs the ledger
 // holds armed: by them a host could be proved dead without its fence device.
 func (a *Agent) countArmed(m *prom.Metrics) {
-	m.GaugesFunc("host_watchdog_armed", "1 while the ledger holds a host's watchdog armed in its present boot, told by the master.", []string{"host"}, func(emit func(float64, ...string)) {
+	m.GaugesFunc("host_watchdog_armed", "1 while the ledger records a host's watchdog as armed in its current boot. Master only.", []string{"host"}, func(emit func(float64, ...string)) {
 		if !a.isMaster() {
 			return
 		}

@@ -63,10 +63,10 @@ func (a *Agent) measureCapacity(m *prom.Metrics) {
 			}
 		}
 	}
-	m.GaugesFunc("survived_host_failures", "Hosts of which any may fail at once so that all VMs find a place, up to restart.host_failures.", nil,
+	m.GaugesFunc("survived_host_failures", "Number of simultaneous host failures after which all VMs would still fit, up to restart.host_failures.", nil,
 		read(func(c client.Capacity) float64 { return float64(c.Survived) }))
-	m.GaugeFunc("planned_host_failures", "Hosts that may fail at once, as restart.host_failures has it.", func() float64 { return float64(a.cfg.Restart.HostFailures) })
-	m.GaugesFunc("capacity_missing_bytes", "Memory that lacks for the VMs in the worst failure of restart.host_failures hosts.", nil,
+	m.GaugeFunc("planned_host_failures", "The value of restart.host_failures.", func() float64 { return float64(a.cfg.Restart.HostFailures) })
+	m.GaugesFunc("capacity_missing_bytes", "Memory that would be missing in the worst failure of restart.host_failures hosts.", nil,
 		read(func(c client.Capacity) float64 {
 			if len(c.Worst) == 0 {
 				return 0

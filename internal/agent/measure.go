@@ -27,12 +27,12 @@ type metrics struct {
 
 func newMetrics(m *prom.Metrics) *metrics {
 	return &metrics{
-		verdicts: m.Counter("verdict_changes_total", "Changes of a host's verdict, as this agent judges, by the new verdict.", "verdict"),
-		notices:  m.Counter("notices_total", "What the master told people, by kind.", "kind"),
+		verdicts: m.Counter("verdict_changes_total", "Verdict changes seen by this agent's detector, by the new verdict.", "verdict"),
+		notices:  m.Counter("notices_total", "Notices raised by the master, by kind.", "kind"),
 		requests: m.Counter("api_requests_total", "Requests that the API answered, by route and status code.", "route", "code"),
-		lag: m.Histogram("judge_lag_seconds", "By how much each turn of the judging loop was late, or how long it took if that is more.",
+		lag: m.Histogram("judge_lag_seconds", "Delay of each run of the detection loop, or its duration if that is longer.",
 			[]float64{.01, .05, .1, .25, .5, 1, 2.5, 10}),
-		phases: m.Histogram("recovery_phase_seconds", "How long the phases of finished recoveries took, told by the master: to verdict and proof for each incident, to order and running for each VM, and all of it for each VM.",
+		phases: m.Histogram("recovery_phase_seconds", "Duration of the phases of finished recoveries: verdict and proof for each incident; order, running and the total for each VM. Master only.",
 			[]float64{.5, 1, 2, 3, 5, 8, 13, 20, 30, 60, 120, 300, 900, 3600}, "phase"),
 	}
 }
@@ -149,7 +149,7 @@ func (a *Agent) measure(m *prom.Metrics) {
 
 // measureSelf is what each agent tells of itself.
 func (a *Agent) measureSelf(m *prom.Metrics) {
-	m.GaugesFunc("build_info", "1, with the version of this agent and of the Go that built it.", []string{"version", "goversion"}, func(emit emit) {
+	m.GaugesFunc("build_info", "Always 1; the labels give the versions of the agent and of Go.", []string{"version", "goversion"}, func(emit emit) {
 		emit(1, a.d.Version, runtime.Version())
 	})
 	m.GaugeFunc("master", "1 on the master, 0 on all others.", func() float64 { return truth(a.isMaster()) })
@@ -178,7 +178,7 @@ func (a *Agent) measureSelf(m *prom.Metrics) {
 		}
 	})
 	if a.d.Hypervisor != nil {
-		m.GaugeFunc("vm_manager_ok", "1 while this host's VM manager tells all its VMs in time.", func() float64 {
+		m.GaugeFunc("vm_manager_ok", "1 while this host's libvirt lists all its VMs in time.", func() float64 {
 			_, whole := a.watch.running()
 			return truth(whole)
 		})
@@ -193,10 +193,10 @@ func (a *Agent) measureRaft(m *prom.Metrics) {
 	m.GaugesFunc("raft_term", "Raft's term, as this agent knows it. Each election begins a new one.", nil, raft(func(st election.Status, emit emit) {
 		emit(float64(st.Term))
 	}))
-	m.GaugesFunc("raft_log_pending_seconds", "For how long the oldest operation on this agent's log disk has been under way.", nil, raft(func(st election.Status, emit emit) {
+	m.GaugesFunc("raft_log_pending_seconds", "Age of the oldest unfinished operation on the disk that holds this agent's Raft log.", nil, raft(func(st election.Status, emit emit) {
 		emit(float64(st.Disk.RunningMS) / 1000)
 	}))
-	m.GaugesFunc("raft_voters", "Voters of the cluster, told by the master.", nil, raft(func(st election.Status, emit emit) {
+	m.GaugesFunc("raft_voters", "Number of Raft voters. Master only.", nil, raft(func(st election.Status, emit emit) {
 		if voters, _ := countVoters(st); a.isMaster() {
 			emit(float64(voters))
 		}
@@ -226,18 +226,18 @@ func countVoters(st election.Status) (voters, answering int) {
 
 // measureStores is how this host's ways to the stores are.
 func (a *Agent) measureStores(m *prom.Metrics) {
-	m.GaugesFunc("store_ok", "1 while this host reads back from a store what it writes there.", []string{"store"}, func(emit emit) {
+	m.GaugesFunc("store_ok", "1 while this host can write its heartbeat to a store and read it back.", []string{"store"}, func(emit emit) {
 		for _, s := range a.snapshots() {
 			emit(truth(s.Health.Readable == haven.Yes && s.Health.OwnReadBack == haven.Yes && s.Health.HungFor == 0), s.Store)
 		}
 	})
-	m.GaugesFunc("store_latency_seconds", "How long the latest read and write of a store took that succeeded.", []string{"store", "op"}, func(emit emit) {
+	m.GaugesFunc("store_latency_seconds", "Duration of the latest successful read and write on a store.", []string{"store", "op"}, func(emit emit) {
 		for _, s := range a.snapshots() {
 			emit(s.Health.ReadLatency.Seconds(), s.Store, "read")
 			emit(s.Health.WriteLatency.Seconds(), s.Store, "write")
 		}
 	})
-	m.GaugesFunc("beat_age_seconds", "Time since a new beat of this host's agent, or helper, was read on a store.", []string{"store", "writer"}, func(emit emit) {
+	m.GaugesFunc("beat_age_seconds", "Time since a new heartbeat of this host's agent or helper was read on a store.", []string{"store", "writer"}, func(emit emit) {
 		for _, s := range a.snapshots() {
 			own := s.Host(a.d.Host)
 			if own.Agent.Seen {
@@ -252,14 +252,14 @@ func (a *Agent) measureStores(m *prom.Metrics) {
 
 // measureHosts is what the master holds the hosts for.
 func (a *Agent) measureHosts(m *prom.Metrics) {
-	m.GaugesFunc("host_verdict", "1 for the verdict that the master has on a host now.", []string{"host", "verdict"}, func(emit emit) {
+	m.GaugesFunc("host_verdict", "1 for a host's current verdict. Master only.", []string{"host", "verdict"}, func(emit emit) {
 		if j := a.judgement.Load(); j != nil && a.isMaster() {
 			for _, h := range j.out.Hosts {
 				emit(1, string(h.Host), string(h.Verdict))
 			}
 		}
 	})
-	m.GaugesFunc("host_report_age_seconds", "Time since the master heard a host's agent.", []string{"host"}, func(emit emit) {
+	m.GaugesFunc("host_report_age_seconds", "Time since the master received a report from a host.", []string{"host"}, func(emit emit) {
 		if !a.isMaster() {
 			return
 		}
@@ -294,27 +294,27 @@ func (a *Agent) asMaster(read func(*ledger.State, emit)) func(emit) {
 
 // measureRecovery is what the master does, and what keeps it from doing.
 func (a *Agent) measureRecovery(m *prom.Metrics) {
-	m.GaugesFunc("armed", "0 while an operator has switched recovery off, told by the master.", nil, a.asMaster(func(s *ledger.State, emit emit) {
+	m.GaugesFunc("armed", "0 while recovery is disarmed. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
 		emit(truth(s.Disarm == nil))
 	}))
-	m.GaugesFunc("incidents_open", "Incidents that are not closed, told by the master.", nil, a.asMaster(func(s *ledger.State, emit emit) {
+	m.GaugesFunc("incidents_open", "Number of open incidents. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
 		emit(float64(len(s.OpenIncidents())))
 	}))
-	m.GaugesFunc("holds", "What is held, by what kind of thing it is and by the reason, told by the master.", []string{"of", "reason"}, a.asMaster(func(s *ledger.State, emit emit) {
+	m.GaugesFunc("holds", "Number of holds, by scope and reason. Master only.", []string{"of", "reason"}, a.asMaster(func(s *ledger.State, emit emit) {
 		for k, h := range a.countHolds(s) {
 			emit(float64(h.count), k.of, k.reason)
 		}
 	}))
-	m.GaugesFunc("hold_age_seconds", "Age of the oldest hold of each kind and reason, told by the master.", []string{"of", "reason"}, a.asMaster(func(s *ledger.State, emit emit) {
+	m.GaugesFunc("hold_age_seconds", "Age of the oldest hold for each scope and reason. Master only.", []string{"of", "reason"}, a.asMaster(func(s *ledger.State, emit emit) {
 		for k, h := range a.countHolds(s) {
 			emit(h.oldest.Seconds(), k.of, k.reason)
 		}
 	}))
-	m.GaugesFunc("power_downs_counted", "Power-downs that count for the limit now, told by the master.", nil, a.asMaster(func(s *ledger.State, emit emit) {
+	m.GaugesFunc("power_downs_counted", "Power-offs that currently count towards fencing.limit. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
 		emit(float64(a.powerDowns(s).Used))
 	}))
-	m.GaugeFunc("power_downs_limit", "Power-downs that fencing.limit allows in its window.", func() float64 { return float64(a.cfg.Fencing.Limit.Count) })
-	m.GaugesFunc("vms", "VMs of the cluster by state, each counted once, told by the master.", []string{"state"}, a.asMaster(func(s *ledger.State, emit emit) {
+	m.GaugeFunc("power_downs_limit", "Power-offs that fencing.limit allows in its window.", func() float64 { return float64(a.cfg.Fencing.Limit.Count) })
+	m.GaugesFunc("vms", "Number of VMs in the cluster, by state. Master only.", []string{"state"}, a.asMaster(func(s *ledger.State, emit emit) {
 		for state, n := range a.countVMs(s) {
 			emit(float64(n), state)
 		}

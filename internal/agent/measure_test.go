@@ -64,7 +64,7 @@ func TestWhatIsMeasured(t *testing.T) {
 	}
 
 	defs, scraped := map[string]prom.Definition{}, page()
-	table := []string{"| metric | kind | labels | meaning |", "|---|---|---|---|"}
+	table := []string{"| Metric | Type | Labels | Meaning |", "|---|---|---|---|"}
 	for _, def := range d.Metrics.Definitions() {
 		defs[def.Name] = def
 		labels := ""

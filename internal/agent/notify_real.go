@@ -162,8 +162,8 @@ type notifyMeter struct {
 
 func newNotifyMeter(m *prom.Metrics) *notifyMeter {
 	return &notifyMeter{
-		sent:    m.Counter("notifications_sent_total", "Notifications that a target took, by target.", "target"),
-		failed:  m.Counter("notifications_failed_total", "Attempts to notify that failed, by target.", "target"),
+		sent:    m.Counter("notifications_sent_total", "Notifications delivered, by target.", "target"),
+		failed:  m.Counter("notifications_failed_total", "Failed attempts to send a notification, by target.", "target"),
 		dropped: m.Counter("notifications_dropped_total", "Events that were dropped and never sent, by target.", "target"),
 		queued:  m.Gauge("notifications_queued", "Events that wait to be sent, by target.", "target"),
 		lost:    map[string]uint64{},

@@ -394,13 +394,13 @@ func (a *Agent) measureWatchdog(m *prom.Metrics) {
 	if a.dog == nil {
 		return
 	}
-	m.GaugesFunc("watchdog_armed", "1 while this host's watchdog is armed and petted, 0 while it is configured and is not.", nil, func(emit func(float64, ...string)) {
+	m.GaugesFunc("watchdog_armed", "1 while this host's watchdog is armed and fed, 0 while it is configured but not.", nil, func(emit func(float64, ...string)) {
 		s := a.dog.out.Load().State
 		if armed := a.dog.stuck() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || a.dog.d.Terms != nil {
 			emit(truth(armed))
 		}
 	})
-	m.GaugesFunc("watchdog_life_age_seconds", "Time since this host showed the cluster life, as its watchdog counts it.", nil, func(emit func(float64, ...string)) {
+	m.GaugesFunc("watchdog_life_age_seconds", "Time since this host's last acknowledged report or written heartbeat, as counted for its watchdog.", nil, func(emit func(float64, ...string)) {
 		if out := a.dog.out.Load(); out.Life != 0 {
 			emit((a.d.Boottime() - out.Life).Seconds())
 		}
