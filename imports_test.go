@@ -61,6 +61,8 @@ var ranks = map[string]int{
 	"internal/recovery/drill": 6, // failures played through, by detector and recovery
 	"internal/api":            6,
 
+	"internal/recovery/readiness": 6, // would a failover work?
+
 	"internal/sys/fileid":             1, // do two hosts see the same file?
 	"internal/agent/vms/firmware":     2, // UEFI variables and TPM state
 	"internal/agent/vms/firmwaresync": 4, // sends them to the master

@@ -43,6 +43,8 @@ type Agent struct {
 	log     *slog.Logger
 	origin  time.Time
 	metrics *metrics
+	// configSHA is the fingerprint of the shared settings in cfg.
+	configSHA string
 
 	ledger    *ledger.Store
 	packer    ledger.Packer
@@ -153,6 +155,7 @@ func New(d Deps) (a *Agent, err error) {
 		ev: newEvidence(), dogs: newDogs(), quiet: newQuiet(), kinds: notify.NewCatalogue(), done: make(chan *ended, doneQueueLimit),
 		examining: make(chan struct{}, 1), borrowers: make(chan chan lentJudge), kicked: make(chan struct{}, 1), reloaded: make(chan struct{}, 1), judged: make(chan struct{}, 1), newMaster: make(chan struct{}, 1), standing: make(chan standing, 1), fatal: make(chan error, 1),
 	}
+	a.configSHA = d.Config.Fingerprint()
 	a.inquiries.open = map[haven.HostID]bool{}
 	a.moves, a.arrivals = newMoves(), newArrivals()
 	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")
@@ -361,6 +364,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.cfg.Restart.HostFailures > 0 {
 		part("capacity", quietly(a.capacityLoop))
 	}
+	part("readiness", quietly(a.readinessLoop))
 	part("needs of VMs", quietly(a.surveyLoop))
 	if len(a.d.LockReleases) > 0 {
 		part("lock release", quietly(func(ctx context.Context) { a.lockReleaseLoop(ctx, a.d.LockReleases) }))

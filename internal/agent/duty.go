@@ -38,6 +38,8 @@ type mastery struct {
 	// survey holds what the hosts have for VMs, and assessments what follows from it.
 	survey      hostcheck.Survey
 	assessments atomic.Pointer[assessments]
+	// placements holds where the VMs of each host would go if it failed.
+	placements atomic.Pointer[placements]
 }
 
 // dutyIdle is the pace of the master's work while nothing happens. With 20 000 VMs one

@@ -145,6 +145,7 @@ func (a *Agent) measure(m *prom.Metrics) {
 	a.countDevices(m)
 	a.countArmed(m)
 	a.measureCapacity(m)
+	a.measureReadiness(m)
 }
 
 // measureSelf is what each agent tells of itself.

@@ -191,6 +191,7 @@ func (a *Agent) makeReport() *client.Report {
 		Observer: a.observerView(snaps), Beats: a.beatViews(snaps, a.watched()), CertificateEnds: a.d.Credentials.NotAfter().UTC(),
 	}
 	rep.Ledger = a.latestMark()
+	rep.ConfigSHA = a.configSHA
 	rep.Ready = a.conditions.report(time.Now(), a.watch.runningSince)
 	rep.HungGuests = a.pulses.hung(time.Now(), a.watch.runningSince)
 	a.number(rep)

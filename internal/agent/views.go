@@ -109,6 +109,8 @@ func (a *Agent) viewStatus() client.Status {
 	if h, ok := a.selfHold(); ok {
 		st.Holds = append([]haven.Hold{h}, st.Holds...)
 	}
+	ready := a.readiness()
+	st.Readiness = &ready
 	st.Sentence, st.Healthy = sentence(st)
 	st.Local = a.viewSelf()
 	if own := a.selfSentence(st.Local); own != "" {
@@ -224,6 +226,8 @@ func sentence(st client.Status) (string, bool) {
 		return fmt.Sprintf("%d of %d protected VMs run; %d of %d hosts are healthy.", st.VMsUp, st.VMs, st.HostsUp, st.Hosts), false
 	case st.HostsUp < st.Hosts:
 		return fmt.Sprintf("All %d protected VMs run; %d of %d hosts are healthy.", st.VMs, st.HostsUp, st.Hosts), false
+	case st.Readiness != nil && st.Readiness.State != client.ReadinessReady:
+		return st.Readiness.Summary, false
 	}
 	return fmt.Sprintf("All %d hosts are healthy and all %d protected VMs run.", st.Hosts, st.VMs), true
 }

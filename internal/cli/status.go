@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -18,7 +17,7 @@ func (a *app) status() *cobra.Command {
 		Example: "  haven status\n  haven status --watch\n  haven status --check || echo \"exit code $?: 5 is not healthy\"",
 	}
 	to := a.target(cmd)
-	check := cmd.Flags().Bool("check", false, "exit with 5 when the cluster is not healthy")
+	check := cmd.Flags().Bool("check", false, "exit with 5 if unhealthy or failover would not work")
 	watch := cmd.Flags().Bool("watch", false, "go on showing it, as it changes, until interrupted")
 	cmd.MarkFlagsMutuallyExclusive("check", "watch")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -44,7 +43,7 @@ func (a *app) status() *cobra.Command {
 			a.showStatus(st)
 		}
 		if *check && !st.Healthy {
-			return exitError{ExitUnhealthy, errors.New("the cluster is not healthy")}
+			return unhealthy(st)
 		}
 		return nil
 	}
@@ -54,10 +53,6 @@ func (a *app) status() *cobra.Command {
 func (a *app) showStatus(st client.Status) {
 	a.wrapped("", st.Sentence)
 	a.printf("\n")
-	recovery := "armed"
-	if !st.Armed {
-		recovery = disarmedText(st)
-	}
 	master := "none"
 	if st.Master != "" {
 		master = fmt.Sprintf("%s, term %s", st.Master, st.Term)
@@ -68,7 +63,7 @@ func (a *app) showStatus(st client.Status) {
 	}
 	a.field("Cluster", st.Cluster)
 	a.field("Master", master)
-	a.field("Recovery", recovery)
+	a.field("Recovery", recoveryText(st))
 	a.field("Hosts", fmt.Sprintf("%d of %d healthy", st.HostsUp, st.Hosts))
 	a.field("VMs", fmt.Sprintf("%d of %d protected ones run", st.VMsUp, st.VMs))
 	a.field("Incidents", incidents)
@@ -101,6 +96,7 @@ func (a *app) showStatus(st client.Status) {
 		a.field("Watchdog", watchdogText(st.Self, *w))
 	}
 	a.field("Asked", fmt.Sprintf("%s, version %s", st.Self, st.Version))
+	a.showReadiness(st.Readiness)
 }
 
 // disarmedText says that recovery is switched off, by whom, why, and what is

@@ -92,6 +92,8 @@ type Report struct {
 	Beats    []BeatView   `json:"beats,omitempty"`
 	// CertificateEnds is when the agent's certificate does.
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"`
+	// ConfigSHA is a fingerprint of the settings that must be the same on all hosts.
+	ConfigSHA string `json:"config_sha,omitempty"`
 	// Ledger is the latest mark of the agent's own copy of the ledger.
 	Ledger LedgerMark `json:"ledger,omitzero"`
 }

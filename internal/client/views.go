@@ -274,6 +274,8 @@ type Status struct {
 	Sentence string       `json:"sentence"`
 	Healthy  bool         `json:"healthy"`
 	Holds    []haven.Hold `json:"holds,omitempty"`
+	// Readiness says whether a failover would work; nil from an older agent.
+	Readiness *Readiness `json:"readiness,omitempty"`
 	// Held is everything that is held: in the cluster, incidents and VMs.
 	Held      []Held `json:"held,omitempty"`
 	Hosts     int    `json:"hosts"`

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 )
 
 // Shared has a fingerprint of each section that must be the same on all hosts, by its
@@ -28,6 +29,12 @@ func (c *Config) Shared() map[string]string {
 		all[name] = hex.EncodeToString(sum[:8])
 	}
 	return all
+}
+
+// Fingerprint is one fingerprint of all sections that must be the same on all hosts.
+func (c *Config) Fingerprint() string {
+	sum := sha256.Sum256(fmt.Append(nil, c.Shared())) // Maps are printed in key order.
+	return hex.EncodeToString(sum[:8])
 }
 
 // File is the path that the configuration was read from, as it was given.

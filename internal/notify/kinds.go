@@ -75,6 +75,9 @@ const (
 
 	KindCapacityLost = "capacity-lost"
 	KindCapacityBack = "capacity-back"
+
+	KindNotReady = "failover-not-ready"
+	KindReady    = "failover-ready"
 )
 
 // catalogue lists every kind that is told.
@@ -130,6 +133,8 @@ func catalogue() []Kind {
 		{"runs-twice", ClassVM, Critical, true, "Stop the wrong one NOW, by hand, with virsh on its host; Haven never kills one. Then check the VM's file systems"},
 		{KindCapacityLost, ClassVM, Warning, true, "Free memory, or add a host, before one fails. Look: haven capacity"},
 		{KindCapacityBack, ClassVM, Info, false, ""},
+		{KindNotReady, ClassVM, Critical, true, "Fix it before a host fails. All problems and their fixes: haven status"},
+		{KindReady, ClassVM, Info, false, ""},
 
 		{KindIsolated, ClassHost, Critical, true, "Look at the network of {host}; its VMs keep running. On it: haven status"},
 		{KindCutOff, ClassHost, Critical, true, "Look at the network between {host} and the other hosts. On it: haven status"},

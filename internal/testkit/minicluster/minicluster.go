@@ -301,7 +301,7 @@ func (c *Cluster) fences(secrets *config.Secrets) (map[haven.HostID][][]agent.Fe
 		if err != nil {
 			return nil, err
 		}
-		all[h.ID] = [][]agent.FenceDevice{{{Name: "bmc", Key: h.BMC.Addr(), Address: h.BMC.Addr(), Driver: driver}}}
+		all[h.ID] = [][]agent.FenceDevice{{{Name: "bmc", Key: h.BMC.Addr(), Address: h.BMC.Addr(), Driver: driver, Chassis: true}}}
 	}
 	return all, nil
 }

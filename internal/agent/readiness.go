@@ -1,0 +1,178 @@
+package agent
+
+import (
+	"context"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/readiness"
+)
+
+// readinessEvery is the shortest pause between two rounds of planning for each host's failure.
+const readinessEvery = 2 * time.Second
+
+// placements is what the planner said about the failure of each host. It is never modified.
+type placements struct {
+	outlook   recovery.Outlook
+	stranded  map[haven.HostID][]readiness.VM
+	unchecked map[haven.HostID]int
+}
+
+// readinessLoop keeps the expensive facts fresh on the master, and notifies people of changes.
+func (a *Agent) readinessLoop(ctx context.Context) {
+	var alarm readiness.Alarm
+	timer := time.NewTimer(readinessEvery)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		begun := time.Now()
+		if m := a.reign.Load(); m == nil {
+			alarm = readiness.Alarm{}
+		} else {
+			a.planEachFailure(m)
+			if n, due := alarm.Step(begun, a.readiness()); due {
+				a.tellPeople(n)
+			}
+		}
+		timer.Reset(max(readinessEvery, capacityRest*time.Since(begun)))
+	}
+}
+
+func (a *Agent) planEachFailure(m *mastery) {
+	o, assessed, ok := a.assessedOutlook(m)
+	if !ok {
+		return
+	}
+	p := &placements{unchecked: map[haven.HostID]int{}}
+	for _, vm := range o.VMs {
+		if assessed[vm.ID].State == client.FailoverUnchecked {
+			p.unchecked[vm.Last]++
+		}
+	}
+	for i := range o.Hosts {
+		o.Hosts[i].LoadPercent = 0 // It always changes, and only sorts.
+	}
+	o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed)
+	if last := m.placements.Load(); last != nil && reflect.DeepEqual(last.outlook, o) {
+		p.outlook, p.stranded = o, last.stranded
+	} else {
+		p.outlook, p.stranded = o, readiness.Stranded(o)
+	}
+	m.placements.Store(p)
+}
+
+// readiness is the one answer that the status, the metrics and the notifications show.
+func (a *Agent) readiness() client.Readiness {
+	m, j := a.reign.Load(), a.judgement.Load()
+	if m == nil || j == nil {
+		return readiness.WithoutMaster()
+	}
+	f := readiness.Facts{
+		Now: time.Now(), Master: a.d.Host, AtFailureLimit: j.out.Bad >= j.out.Allowed,
+		Stores: len(a.cfg.Heartbeat.Stores), FenceWithoutStore: a.cfg.FenceWithoutStore,
+	}
+	var brakes []haven.Hold
+	for _, h := range j.out.Holds {
+		brakes = append(brakes, a.holdOf(h))
+	}
+	var views map[haven.HostID]recovery.HostView
+	if in := m.input.Load(); in != nil {
+		views = in.Hosts
+	}
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, held := range recovery.Holds(s, brakes) {
+			if held.Of == recovery.HeldCluster {
+				f.Holds = append(f.Holds, held.Hold)
+			}
+		}
+		f.Hosts = a.ledgerFacts(s, views, f.Now)
+		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := a.cfg.Host(id); return listed })
+	})
+	p, voters := m.placements.Load(), a.voters()
+	f.Planned = p != nil
+	for i := range f.Hosts {
+		h := &f.Hosts[i]
+		a.addReportedFacts(h, f.Now)
+		if slices.Contains(voters, h.ID) {
+			h.NoMajority = a.noMajority(h.ID)
+		}
+		if p != nil {
+			h.Stranded, h.Unchecked = p.stranded[h.ID], p.unchecked[h.ID]
+		}
+	}
+	return readiness.Assess(f)
+}
+
+// ledgerFacts describes each configured host by the ledger and the recovery's latest view of it.
+func (a *Agent) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.HostView, now time.Time) (all []readiness.Host) {
+	holds, awaited := recovery.FenceHolds(s, a.recoveryConfig(), now), s.MayHave()
+	owned := map[haven.HostID]int{}
+	for _, vm := range s.VMs {
+		if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
+			owned[vm.Owner]++
+		}
+	}
+	for _, id := range a.hostIDs() {
+		conf, _ := a.cfg.Host(id)
+		h := readiness.Host{ID: id, Witness: conf.Role == haven.RoleWitness, VMs: owned[id], FenceHold: holds[id]}
+		if known := s.Hosts[id]; known != nil {
+			view, seen := views[id]
+			h.InService = slices.Contains(awaited, id) && (view.Verdict != haven.VerdictShutdown || !recovery.ListsVMs(view, known.Boot))
+			h.Silent = seen && !recovery.ListsVMs(view, known.Boot)
+			h.Down = seen && !view.Connected
+			h.Watchdog, h.Levels = known.Watchdog.Armed(), a.fenceLevels(id, known.Power, now)
+			if inv := view.Inventory; view.Connected && !inv.Complete {
+				h.Libvirt, h.LibvirtDormant = inv.Why, inv.Dormant
+			}
+		}
+		all = append(all, h)
+	}
+	return all
+}
+
+func (a *Agent) fenceLevels(id haven.HostID, trust ledger.PowerTrust, now time.Time) (levels [][]readiness.Device) {
+	tests := a.viewDevices(id, trust, now)
+	for _, level := range a.d.Fences[id] {
+		var devices []readiness.Device
+		for _, dev := range level {
+			t := tests[0]
+			tests = tests[1:]
+			devices = append(devices, readiness.Device{
+				Name: dev.Name, BMC: dev.Chassis, Tested: !t.Tested.IsZero(), Failure: fencing.Failure(t.Failed), Trusted: t.Trusted, Why: t.Why,
+			})
+		}
+		levels = append(levels, devices)
+	}
+	return levels
+}
+
+// addReportedFacts adds what a host says about itself.
+func (a *Agent) addReportedFacts(h *readiness.Host, now time.Time) {
+	if why := a.noRoom.Load(); why != nil && h.ID == a.d.Host {
+		h.DataDisk, h.DataDiskWhy = readiness.DiskFull, *why
+	}
+	rep := a.ev.reportOf(h.ID)
+	if rep == nil {
+		return
+	}
+	if h.InService || h.Witness {
+		h.CertificateEnds = rep.CertificateEnds
+	}
+	if now.Sub(rep.at) > a.connectedFor() {
+		return
+	}
+	// Another version has other keys and defaults, so its fingerprint says nothing.
+	h.ConfigDiffers = rep.ConfigSHA != "" && rep.ConfigSHA != a.configSHA && a.cluster.Member(h.ID).Meta.Version == a.d.Version
+	h.StoreWorks, h.StoreWhy = readiness.StoreWorks(rep.Observer.Stores)
+}

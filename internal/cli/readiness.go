@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// recoveryText says whether recovery would work. An older master says only whether it is armed.
+func recoveryText(st client.Status) string {
+	r := st.Readiness
+	switch {
+	case !st.Armed:
+		return disarmedText(st)
+	case r == nil:
+		return "armed"
+	case r.State == client.ReadinessReady:
+		return "armed and ready"
+	case r.State == client.ReadinessUnknown:
+		return "readiness is not known"
+	}
+	var hosts []string
+	for _, h := range r.Hosts {
+		if h.Hang.Recovers == haven.No {
+			hosts = append(hosts, string(h.Host))
+		}
+	}
+	const named = 5
+	switch {
+	case len(hosts) == len(r.Hosts):
+		return "NOT READY for the failure of any host"
+	case len(hosts) == 0 || len(hosts) > named:
+		return fmt.Sprintf("NOT READY for the failure of %d of %d hosts", len(hosts), len(r.Hosts))
+	}
+	return "NOT READY for the failure of " + strings.Join(hosts, ", ")
+}
+
+// showReadiness lists the problems, each with its fix.
+func (a *app) showReadiness(r *client.Readiness) {
+	if r == nil || len(r.Problems) == 0 {
+		return
+	}
+	a.printf("\n")
+	labels := map[client.ProblemLevel]string{client.LevelBlocking: "PROBLEM", client.LevelPending: "Pending", client.LevelWarning: "Warning"}
+	for _, p := range r.Problems {
+		a.field(labels[p.Level], p.Text())
+		if p.Fix != "" {
+			a.field("  Fix", p.Fix)
+		}
+	}
+}
+
+// unhealthy is the error of a failed check. It names the cause, for a monitor that shows only this line.
+func unhealthy(st client.Status) error {
+	why := st.Sentence
+	if r := st.Readiness; r != nil && r.State == client.ReadinessNotReady && !strings.Contains(why, r.Summary) {
+		why += " " + r.Summary
+	}
+	return exitError{ExitUnhealthy, fmt.Errorf("the cluster is not healthy. %s", why)}
+}

@@ -1,0 +1,122 @@
+package client
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/haven-ha/haven"
+)
+
+// Readiness says whether VMs would be restarted if a host failed now.
+type Readiness struct {
+	// State is about a host that hangs. A total power loss that needs a person is only a warning.
+	State ReadinessState `json:"state"`
+	// Summary is the answer in one sentence, with the most serious problem.
+	Summary string `json:"summary"`
+	// Problems are sorted by level, the most serious first.
+	Problems []ReadinessProblem `json:"problems,omitempty"`
+	// Hosts are the hypervisors that are in service.
+	Hosts []HostReadiness `json:"hosts,omitempty"`
+}
+
+// ReadinessState is the answer for the whole cluster.
+type ReadinessState string
+
+// The states of readiness.
+const (
+	ReadinessReady    ReadinessState = "ready"
+	ReadinessNotReady ReadinessState = "not-ready"
+	ReadinessUnknown  ReadinessState = "unknown" // there is no master, or its checks are still running
+)
+
+// HostReadiness says what would become of one host's VMs.
+type HostReadiness struct {
+	Host haven.HostID `json:"host"`
+	VMs  int          `json:"vms"` // protected VMs that are to run there
+	// Hang is for a host that stops responding while its fence devices still have power.
+	Hang FailureOutcome `json:"hang"`
+	// PowerLoss is for a host that loses power together with its BMC.
+	PowerLoss FailureOutcome `json:"power_loss"`
+}
+
+// FailureOutcome says whether all VMs would be restarted without a person, and if not, why.
+type FailureOutcome struct {
+	Recovers haven.Tri `json:"recovers"`
+	Causes   []Cause   `json:"causes,omitempty"`
+}
+
+// ReadinessProblem is one finding and its fix.
+type ReadinessProblem struct {
+	Cause Cause        `json:"cause"`
+	Level ProblemLevel `json:"level"`
+	// Hosts are where the fault is; empty when it is in no single host.
+	Hosts  []haven.HostID `json:"hosts,omitempty"`
+	Detail string         `json:"detail"`
+	Fix    string         `json:"fix,omitempty"`
+}
+
+// namedHosts is how many hosts a problem's text names.
+const namedHosts = 5
+
+// Text is the detail, preceded by the hosts that it is about.
+func (p ReadinessProblem) Text() string {
+	if len(p.Hosts) == 0 {
+		return p.Detail
+	}
+	var names []string
+	for _, id := range p.Hosts[:min(len(p.Hosts), namedHosts)] {
+		names = append(names, string(id))
+	}
+	list := strings.Join(names, ", ")
+	if more := len(p.Hosts) - namedHosts; more > 0 {
+		list += fmt.Sprintf(" and %d more", more)
+	}
+	return list + ": " + p.Detail
+}
+
+// ProblemLevel says how serious a problem is.
+type ProblemLevel string
+
+// The levels of problems.
+const (
+	LevelBlocking ProblemLevel = "blocking" // it prevents a recovery
+	LevelPending  ProblemLevel = "pending"  // a check has no result yet
+	LevelWarning  ProblemLevel = "warning"  // the VMs of a hung host are restarted all the same
+)
+
+// Cause is a stable code for a kind of problem. New ones may be added.
+type Cause string
+
+// Causes that concern every host.
+const (
+	CauseNoMaster           Cause = "no-master"
+	CauseStarting           Cause = "starting"
+	CauseDisarmed           Cause = "disarmed"
+	CauseSafetyLimit        Cause = "safety-limit"
+	CauseSecondMaster       Cause = "second-master"
+	CauseConfigDiffers      Cause = "config-differs"
+	CauseHostNotConfigured  Cause = "host-not-configured"
+	CauseHostSilent         Cause = "host-silent"
+	CauseLibvirtDown        Cause = "libvirt-down"
+	CauseCertificateExpired Cause = "certificate-expired"
+	CauseDataDiskFull       Cause = "data-disk-full"
+	CauseDataDiskLow        Cause = "data-disk-low"
+	CauseNoStore            Cause = "no-store"
+)
+
+// Causes that concern the failure of one host.
+const (
+	CauseQuorum          Cause = "quorum-at-risk"
+	CauseMaintenance     Cause = "maintenance"
+	CauseFencingOff      Cause = "fencing-off"
+	CauseNoFenceDevice   Cause = "no-fence-device"
+	CauseFenceDevice     Cause = "fence-device-fails"
+	CauseFenceUntrusted  Cause = "fence-device-untrusted"
+	CauseFenceUntested   Cause = "fence-device-untested"
+	CausePowerDownLimit  Cause = "power-down-limit"
+	CauseNoCapacity      Cause = "no-capacity"
+	CauseNoSuitableHost  Cause = "no-suitable-host"
+	CauseDisksStayLocked Cause = "disks-stay-locked"
+	CauseVMsUnchecked    Cause = "vms-unchecked"
+	CausePowerLoss       Cause = "power-loss-needs-operator"
+)
