@@ -1,0 +1,69 @@
+#!/bin/sh
+# Runs the tests on real libvirt, QEMU, BMCs and storage. Usage: sudo make TARGET
+# shellcheck disable=SC2086 # Lists of tests and packages are split into words on purpose.
+set -eu
+. test/common.sh
+
+# The scenarios that every change must pass.
+CORE_SCENARIOS=${CORE_SCENARIOS:-TestPowerCut TestMasterPowerCut TestKernelHang TestAgentKilled TestNetworkCut \
+	TestStorageHungForAll TestReturningHost TestLockLease TestLockRelease TestUEFIGuestFailsOver TestDefinitions}
+# Where the files of the lab's Linux guest are unpacked.
+GUEST=${GUEST:-/var/cache/haven-lab/guest}
+
+install_lab() {
+	is_root || fail "the lab makes network namespaces and mounts: run it as root (sudo make lab)"
+	.ci/install test/lab/packages.txt
+	[ -e "$GUEST" ] || test/lab/guestos/unpack.sh "$GUEST"
+}
+
+lab_test() {
+	export HAVEN_LAB_RUNS="${HAVEN_LAB_RUNS:-1}"
+	go_test -tags lab -p 1 -parallel 2 -v "$@"
+}
+
+# tagged REGEXP prints the directories of the tests whose build constraint matches.
+tagged() {
+	grep -rl --include='*_test.go' "^//go:build$1" . 2>/dev/null | xargs -r -n1 dirname | sort -u
+}
+
+ceph_lab() {
+	.ci/install test/lab/packages-ceph.txt
+	CGO_ENABLED=1 "$GO" test -count=1 -tags lab,ceph -timeout 15m -v -run '^TestCeph$' ./test/scenarios
+}
+
+case ${1:-} in
+packages) install_lab ;;
+labcore)
+	names=$(printf '%s|' $CORE_SCENARIOS)
+	lab_test -timeout 25m -run "^(${names%|})\$" ./test/scenarios | .ci/require-pass $CORE_SCENARIOS
+	;;
+adapters) # The lab's own tests, and each adapter against the real program.
+	LAB_TESTS=${LAB_TESTS-$(tagged '.*\<lab\>' | sed '\,^\./test/,d')}
+	lab_test -timeout 45m ./test/lab/... $LAB_TESTS
+	;;
+scenarios) lab_test -timeout 90m ./test/scenarios ;;
+chaos) # MINUTES of random faults on five hosts. SEED repeats a run.
+	export HAVEN_CHAOS="${MINUTES:-20}" HAVEN_CHAOS_SEED="${SEED:-}"
+	go_test -tags lab -timeout 6h -v -run '^TestChaos' ./test/scenarios
+	;;
+kernels) # Failovers between real kernels on kernel NFS.
+	is_root || fail "these tests make network namespaces and disk images: run them as root (sudo make kernels)"
+	.ci/install test/kernels/packages.txt
+	"$GO" test -count=1 -tags kernels -timeout 90m -v ./test/kernels
+	;;
+ceph) # Stores in Ceph pools, on a one-node Ceph; then "cephlab", unless CEPHLAB=no.
+	CEPH_TESTS=${CEPH_TESTS-$(tagged ' ceph$')}
+	.ci/install test/lab/packages-ceph.txt
+	CGO_ENABLED=1 "$GO" vet -tags ceph $CEPH_TESTS ./internal/sys/stores ./cmd/...
+	CGO_ENABLED=1 "$GO" test -count=1 -race -tags ceph -timeout 15m -p 1 $CEPH_TESTS ./internal/sys/stores
+	[ "${CEPHLAB:-}" != no ] || exit 0
+	if is_root; then
+		install_lab
+		ceph_lab
+	else
+		echo "the test of agents with a store in Ceph needs root: sudo make cephlab"
+	fi
+	;;
+cephlab) ceph_lab ;; # Agents whose only store is in Ceph.
+*) unknown_target "${1:-}" ;;
+esac

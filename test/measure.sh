@@ -1,0 +1,70 @@
+#!/bin/sh
+# Takes the measurements of docs/performance.md. Usage: make TARGET
+set -eu
+. test/common.sh
+
+# sim_rows TEST FILE FLAG... runs a simulator test and prints what it logs from FILE.
+# If the test fails, it prints the whole output instead.
+sim_rows() {
+	name=$1 file=$2
+	shift 2
+	out=$(go_test -run "^$name\$" -v -timeout 120m ./internal/testkit/sim -args "$@" 2>&1) || fail "$out"
+	printf '%s\n' "$out" | sed -n "s/^ *$file:[0-9]*: //p"
+}
+
+# row CELL... prints a row of a Markdown table.
+row() {
+	printf '| %s ' "$@"
+	echo '|'
+}
+
+detection() {
+	sim_rows TestDetection detection_test.go -table "${LIVES:-1}"
+}
+
+phases() {
+	export HAVEN_LAB_ROWS="${ROWS:-}"
+	go_test -tags lab -timeout 90m -v -run '^TestPhaseTable$' ./test/scenarios
+}
+
+case ${1:-} in
+bench) # The Go benchmarks, then "detection" and "phases".
+	CGO_ENABLED=0 "$GO" test -run '^$' -bench . -benchmem -timeout 30m ./...
+	detection
+	if is_root; then
+		test/lab.sh packages
+		phases
+	else
+		echo "measuring the phases of a recovery needs root: sudo make phases"
+	fi
+	;;
+detection) detection ;; # Detection time and false alarms on a noisy network.
+phases) phases ;;       # The duration of each phase of a recovery in the lab. ROWS=REGEXP selects some.
+stalls) # How long a healthy host may stall with each profile, and what a hang costs.
+	sim_rows TestStallTolerance stall_test.go -table "${LIVES:-1}"
+	;;
+scale) # The cost of simulated clusters of SIZES hosts, and of a ledger of 1 000 hosts.
+	rows=$(sim_rows TestCostPerHost scale_test.go -scale "${SIZES:-25,100}")
+	row hosts 'CPU, s' MiB 'beats read a second' 'gossip, KiB/s' 'reports and Raft, KiB/s' 'the master sends, KiB/s' \
+		'it takes of a core' 'its heap, MiB' 'found after, s' '100 VMs run after, s' 'lost master found after, s' \
+		'all hosts started: healthy after, s' 'all VMs run after, s' 'snapshot, MiB'
+	echo '|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|'
+	printf '%s\n' "$rows"
+	CGO_ENABLED=0 "$GO" test -run '^$' -bench '^BenchmarkLarge$' -benchtime 10x -timeout 30m ./internal/recovery
+	;;
+sockets) # Clusters of SOCKETS hosts on real sockets, with a clock that is SLOW times slower.
+	test/cost/slowclock.sh "$("$GO" env GOROOT)" "$PWD/build/slowclock"
+	CGO_ENABLED=0 "$GO" test -c -o build/sockets.test -overlay build/slowclock/overlay.json \
+		-ldflags "-X runtime.slowdown=${SLOW:-1}" ./internal/testkit/minicluster
+	row hosts 'of a core, each' 'MiB, each' 'the master, of a core' 'founded after, s' 'five found dead after, s' \
+		'their 100 VMs run after, s' 'lost master found after, s' 'all hosts started: healthy after, s' 'all VMs run after, s'
+	# The files are kept in memory, because all hosts would share one disk.
+	PATH="$(dirname "$GO"):$PATH" TMPDIR=/dev/shm \
+		build/sockets.test -test.run '^TestManyHosts$' -test.v -test.timeout 60m -sockets "${SOCKETS:-25,100}"
+	;;
+footprint) # The cost of idle agents and helpers with 100 VMs in the lab, over LENGTH.
+	export HAVEN_FOOTPRINT="${LENGTH:-10m}"
+	go_test -tags lab -timeout 6h -v -run '^TestFootprint$' ./test/scenarios
+	;;
+*) unknown_target "${1:-}" ;;
+esac

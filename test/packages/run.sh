@@ -1,0 +1,26 @@
+#!/bin/sh
+# Tests the packages under a real systemd. Usage: sudo make TARGET
+set -eu
+. test/common.sh
+
+# A small Debian system in which the packages are installed.
+PACKAGE_ROOT=${PACKAGE_ROOT:-/var/cache/haven-lab/debian}
+
+# The tests get their own namespaces, so that their mounts and interfaces end with them.
+package_test() {
+	CGO_ENABLED=0 unshare --mount --net "$GO" test -count=1 -tags lab -timeout 10m -v ./test/packages "$@" \
+		-args -root "$PACKAGE_ROOT" -newer "$PWD/build/newer" -again "$PWD/build/again"
+}
+
+case ${1:-} in
+packagehosts) # Prepares the Debian system, a second build of the packages and a newer version.
+	.ci/install test/packages/packages.txt
+	[ -e "$PACKAGE_ROOT" ] || test/packages/root.sh "$PACKAGE_ROOT"
+	rm -rf build/again build/newer
+	packaging/package.sh build/again
+	PACKAGE_VERSION=99.1 packaging/package.sh build/newer
+	;;
+packagetest) package_test -skip TestInstall ;; # Install, upgrade and remove.
+installtest) package_test -run TestInstall ;;  # Follow docs/install.md on three hosts.
+*) unknown_target "${1:-}" ;;
+esac
