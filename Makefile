@@ -17,7 +17,7 @@ FUZZTIME ?= 60s
 
 # Everyday targets
 
-.PHONY: help build test lint fmt demo simtest labcore package clean
+.PHONY: help build test lint jslint fmt demo simtest labcore package clean
 
 help:
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -34,6 +34,9 @@ test: ## run the unit, property, CLI and compatibility tests
 
 lint: bin/golangci-lint ## lint the Go code
 	PATH="$(dir $(GO)):$$PATH" CGO_ENABLED=0 bin/golangci-lint run ./...
+
+jslint: internal/tools/js/node_modules/.package-lock.json ## lint and type-check the JavaScript; needs Node.js and npm
+	@internal/tools/js/check.sh
 
 fmt: bin/golangci-lint ## format the Go code
 	PATH="$(dir $(GO)):$$PATH" bin/golangci-lint fmt
@@ -107,7 +110,7 @@ licences:
 
 # "make packagetest" checks the maintainer scripts in packaging/scripts.
 SCRIPTS = $(shell grep -rlE '^\#! ?/.*[/ ](ba)?sh( |$$)' .ci) \
-	$(filter-out test/fuzz/run.sh,$(wildcard packaging/*.sh test/*.sh test/*/*.sh))
+	$(filter-out test/fuzz/run.sh,$(wildcard internal/tools/js/*.sh packaging/*.sh test/*.sh test/*/*.sh))
 
 shellcheck:
 	shellcheck -x $(SCRIPTS)
@@ -127,6 +130,11 @@ bin/nfpm: internal/tools/nfpm/go.mod internal/tools/nfpm/go.sum
 	@mkdir -p bin
 	@echo "build $@"
 	@cd internal/tools/nfpm && CGO_ENABLED=0 $(GO) build -o ../../../$@ github.com/goreleaser/nfpm/v2/cmd/nfpm
+	@touch $@
+
+internal/tools/js/node_modules/.package-lock.json: internal/tools/js/package.json internal/tools/js/package-lock.json
+	@command -v npm >/dev/null || { echo "the JavaScript checks need Node.js and npm: apt-get install nodejs npm" >&2; exit 1; }
+	cd internal/tools/js && npm ci --include=dev --no-audit --no-fund
 	@touch $@
 
 # Debian's package is unpacked, not installed, so that no daemon starts.

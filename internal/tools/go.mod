@@ -2,6 +2,9 @@ module github.com/haven-ha/haven/internal/tools
 
 go 1.26.0
 
+// Some npm packages contain Go files.
+ignore ./js/node_modules
+
 tool github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
 require (
