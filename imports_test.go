@@ -61,27 +61,29 @@ var ranks = map[string]int{
 	"internal/recovery/drill": 6, // failures played through, by detector and recovery
 	"internal/api":            6,
 
-	"internal/recovery/readiness": 6, // would a failover work?
+	"internal/recovery/readiness": 8, // would a failover work?
 
 	"internal/sys/fileid":             1, // do two hosts see the same file?
 	"internal/agent/vms/firmware":     2, // UEFI variables and TPM state
-	"internal/agent/vms/firmwaresync": 4, // sends them to the master
-	"internal/agent/vms/vmstart":      5, // prepares a host for a VM
+	"internal/agent/vms/firmwaresync": 8, // sends them to the master
+	"internal/agent/vms/vmstart":      8, // prepares a host for a VM
 	"internal/agent/master/hostcheck": 6, // which hosts meet the needs of which VMs
 
-	"internal/agent": 7,
+	"internal/peer": 7, // the protocol between agents
+
+	"internal/agent": 30,
 
 	// The world outside the agents, for the simulator, the demo and tests.
 	"internal/testkit/loopnet": 2, "internal/testkit/simnet": 2, "internal/testkit/world": 5,
-	"internal/testkit/minicluster": 8, "internal/testkit/sim": 8,
-	"internal/cli": 8,
+	"internal/testkit/minicluster": 38, "internal/testkit/sim": 38,
+	"internal/cli": 38,
 
-	"cmd/havend": 9, "cmd/haven": 9, "cmd/haven-helper": 9,
+	"cmd/havend": 39, "cmd/haven": 39, "cmd/haven-helper": 39,
 
 	"test/cost": 1, "test/property": 1, "test/race": 1, "test/lab/gobmc": 1, "test/lab/guestos": 1, "test/lab/labfs": 1, "test/lab/labdog": 1,
-	"test/lab": 3, "test/lab/cmd/lab": 9,
-	"test/scenarios": 9, "test/demo": 9, "test/upgrade/host": 9,
-	"packaging/manual": 9, // the manual pages; in no package itself
+	"test/lab": 3, "test/lab/cmd/lab": 39,
+	"test/scenarios": 39, "test/demo": 39, "test/upgrade/host": 39,
+	"packaging/manual": 39, // the manual pages; in no package itself
 }
 
 var domains = []string{"cluster", "detector", "election", "fencing", "storagebeat", "vmrestart"}
@@ -271,7 +273,7 @@ func rankOf(name string) (int, bool) {
 		return r, true
 	}
 	if within(name, "test") { // programs of the lab
-		return 10, true
+		return 40, true
 	}
 	return 0, false
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
 )
 
@@ -36,8 +37,6 @@ func (a *Agent) accessRoutes() []api.Route {
 		},
 		a.act(client.PathTokens+"/{name}/revoke", api.NeedAdmin, "Ends a bearer token, and the sessions that were begun with it.", a.revokeToken),
 		listBy("at", view(client.PathAudit, "What operators did and tried, the latest first.", []client.Audit{}, a.atMaster(a.viewAudit))),
-		{Pattern: "POST " + client.PathRecord, Need: api.NeedHost, MaxBytes: client.MaxSmallBytes, Serve: taking(a.takeRecord)},
-		{Pattern: "POST " + client.PathTokenLookup, Need: api.NeedHost, MaxBytes: client.MaxSmallBytes, Serve: taking(a.lookUpToken)},
 	}...)
 }
 
@@ -69,10 +68,10 @@ func (a *Agent) grantToken(ctx context.Context, c *api.Call) (any, error) {
 		q.Days = tokenDays
 	}
 	if q.Days < 1 || q.Days > maxTokenDays {
-		return nil, badRequest(fmt.Errorf("days: want 1 to %d", maxTokenDays))
+		return nil, api.BadRequest(fmt.Errorf("days: want 1 to %d", maxTokenDays))
 	}
 	if _, err := pki.ParseRole(q.Role); err != nil {
-		return nil, badRequest(err)
+		return nil, api.BadRequest(err)
 	}
 	if !a.isMaster() {
 		return a.passOn(ctx, c, q)
@@ -124,8 +123,7 @@ func (a *Agent) Token(ctx context.Context, hash api.TokenHash) (api.Token, error
 	}
 	ctx, cancel := context.WithTimeout(ctx, askMasterTimeout)
 	defer cancel()
-	var answer client.Token
-	err := a.client.Post(ctx, master, client.PathTokenLookup, client.TokenLookup{Hash: hex.EncodeToString(hash[:])}, &answer)
+	answer, err := a.peers.LookUpToken.Call(ctx, master, peer.TokenLookup{Hash: hex.EncodeToString(hash[:])})
 	switch {
 	case err == nil:
 		return api.Token{Name: answer.Name, Role: pki.Role(answer.Role)}, nil
@@ -160,7 +158,7 @@ func (a *Agent) ownToken(hash string) (found client.Token, ok bool) {
 }
 
 // lookUpToken answers an agent that has no ledger of its own, or an old one.
-func (a *Agent) lookUpToken(_ context.Context, _ haven.HostID, q *client.TokenLookup) (client.Token, error) {
+func (a *Agent) lookUpToken(_ context.Context, _ haven.HostID, q peer.TokenLookup) (client.Token, error) {
 	if !a.isMaster() {
 		return client.Token{}, haven.ErrNotMaster
 	}

@@ -48,10 +48,6 @@ func (a *Agent) commitOne(ctx context.Context, cmds ...ledger.Command) error {
 	return nil
 }
 
-func refused(format string, args ...any) error {
-	return &client.Error{Problem: client.Problem{Title: "refused", Status: http.StatusConflict, Detail: fmt.Sprintf(format, args...)}}
-}
-
 func (a *Agent) namedHost(c *api.Call) (haven.HostID, error) {
 	id := haven.HostID(c.Path("host"))
 	known := false
@@ -94,7 +90,7 @@ func (a *Agent) confirmDead(ctx context.Context, c *api.Call, q client.Act) erro
 		}
 	}
 	if boot == "" {
-		return refused("host %s never took part in the cluster", id)
+		return api.Refused("host %s never took part in the cluster", id)
 	}
 	m := a.reign.Load()
 	if m == nil {
@@ -133,7 +129,7 @@ func (a *Agent) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (cmds 
 // byName refuses an operator's word about a host when nobody stands for it.
 func byName(q client.Act) error {
 	if q.By == api.ByLocal {
-		return badRequest(errors.New("an operator's word is a proof by name, and root is nobody's name: use --by NAME"))
+		return api.BadRequest(errors.New("an operator's word is a proof by name, and root is nobody's name: use --by NAME"))
 	}
 	return nil
 }
@@ -161,19 +157,19 @@ func (a *Agent) mayCallDead(id haven.HostID) error {
 	if judgedBefore {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
 		if j.MayBeat || !slices.Contains(silent, j.Verdict) {
-			return refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
+			return api.Refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
 		}
 	}
 	if rep := a.ev.reportOf(id); rep != nil && time.Since(rep.at) <= a.connectedFor() {
-		return refused("the agent of host %s reports; when you are certain that the host is off, use --force", id)
+		return api.Refused("the agent of host %s reports; when you are certain that the host is off, use --force", id)
 	}
 	for _, snap := range a.snapshots() {
 		if hv := snap.Host(id); hv.Agent.Moving == haven.Yes || hv.Helper.Moving == haven.Yes {
-			return refused("host %s writes beats on store %s; when you are certain that it is off, use --force", id, snap.Store)
+			return api.Refused("host %s writes beats on store %s; when you are certain that it is off, use --force", id, snap.Store)
 		}
 	}
 	if sign, lives := signOfLife(j.Evidence, a.lifeLasts()); lives {
-		return refused("host %s shows life: %s; when you are certain that it is off, use --force", id, sign)
+		return api.Refused("host %s shows life: %s; when you are certain that it is off, use --force", id, sign)
 	}
 	return nil
 }
@@ -215,7 +211,7 @@ func (a *Agent) releaseFenced(ctx context.Context, c *api.Call, q client.Act) er
 		}
 	})
 	if fenced == nil {
-		return refused("host %s does not wait for a release", id)
+		return api.Refused("host %s does not wait for a release", id)
 	}
 	return a.commitOne(ctx, ledger.ReleaseFenced{Host: id, Incident: fenced.Incident, By: q.By, Reason: q.Reason, At: c.At})
 }

@@ -29,6 +29,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
@@ -52,6 +53,7 @@ type Agent struct {
 	mux       *tlsmux.Mux
 	transport *http.Transport
 	client    *client.Client
+	peers     *peer.Calls
 	sessions  *api.Sessions
 	refusals  *obs.Refusals
 	cluster   *cluster.Cluster
@@ -196,6 +198,8 @@ func New(d Deps) (a *Agent, err error) {
 	opened = append(opened, a.closePort)
 	a.transport = tlsmux.NewTransport(d.Net, d.Credentials, a.apiAddress)
 	a.client = client.New(a.transport)
+	a.peers = peer.New(d.Host, a.client)
+	a.servePeers()
 	if err = a.openExecutor(); err != nil {
 		return nil, err
 	}
@@ -502,16 +506,10 @@ func (c confirmer) Confirm(ctx context.Context, o haven.Order, boot haven.BootID
 	if !ok {
 		return haven.ErrNotMaster
 	}
-	q := client.ConfirmRequest{Order: o.ID, VM: o.VM, Epoch: o.Epoch, Boot: boot, State: state}
+	q := peer.ConfirmRequest{Order: o.ID, VM: o.VM, Epoch: o.Epoch, Boot: boot, State: state}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	var ans client.ConfirmAnswer
-	var err error
-	if master == c.a.d.Host {
-		ans, err = c.a.Confirm(ctx, c.a.d.Host, q)
-	} else {
-		ans, err = c.a.client.Confirm(ctx, master, q)
-	}
+	ans, err := c.a.peers.ConfirmOrder.Call(ctx, master, q)
 	if err != nil {
 		return err
 	}

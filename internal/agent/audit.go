@@ -188,12 +188,13 @@ func (a *Agent) recordAct(ctx context.Context, act ledger.Act) error {
 	if !ok || master == a.d.Host {
 		return haven.ErrNotMaster
 	}
-	return a.client.Post(ctx, master, client.PathRecord, viewAct(act), nil)
+	_, err := a.peers.Audit.Call(ctx, master, viewAct(act))
+	return err
 }
 
 // takeRecord records what an operator did at another agent than the master, and that
 // was that agent's own matter.
-func (a *Agent) takeRecord(ctx context.Context, from haven.HostID, q *client.Audit) (client.Done, error) {
+func (a *Agent) takeRecord(ctx context.Context, from haven.HostID, q client.Audit) (client.Done, error) {
 	if !a.isMaster() {
 		return client.Done{}, haven.ErrNotMaster
 	}

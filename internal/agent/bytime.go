@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -93,14 +94,14 @@ func (d *dogs) settle(host haven.HostID, doubt bool) {
 }
 
 // refuses says whether the ledger refused a host just this lately.
-func (d *dogs) refuses(r *client.Report, now time.Time) bool {
+func (d *dogs) refuses(r *peer.Report, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	no, ok := d.refused[r.Host]
 	return ok && no.boot == r.Boot && no.asked.Equal(r.Watchdog) && now.Sub(no.at) < rejectionFor
 }
 
-func (d *dogs) refuse(r *client.Report, now time.Time) {
+func (d *dogs) refuse(r *peer.Report, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.refused[r.Host] = dogRefusal{r.Boot, r.Watchdog, now}
@@ -112,7 +113,7 @@ var errOutdated = fmt.Errorf("a newer report came before this one: %w", haven.Er
 // declare brings what a report says of its host's watchdog into the ledger. When
 // it returns without an error, the ledger has it, or something newer, and
 // nothing older can follow: the host may act on the ledger's word (P2).
-func (a *Agent) declare(ctx context.Context, m *mastery, r *client.Report) error {
+func (a *Agent) declare(ctx context.Context, m *mastery, r *peer.Report) error {
 	turn := a.dogs.turn(r.Host)
 	select {
 	case turn <- struct{}{}:

@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/watchdog"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -27,8 +27,8 @@ func TestAnswersAboutWatchdogs(t *testing.T) {
 	awaitReign(t, a)
 	const many = uint64(1) << 40 // above what the agent's own reports count
 	armed := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
-	tell := func(n uint64, w haven.Watchdog) (client.Ack, error) {
-		return a.TakeReport(t.Context(), a.d.Host, &client.Report{Identity: a.identity(), Number: many + n, Watchdog: w})
+	tell := func(n uint64, w haven.Watchdog) (peer.Ack, error) {
+		return a.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.identity(), Number: many + n, Watchdog: w})
 	}
 	held := func() (w haven.Watchdog) {
 		a.ledger.View(func(s *ledger.State, _ ledger.Position) { w = s.Hosts[a.d.Host].Watchdog })
@@ -103,8 +103,8 @@ func TestReportThatComesAfterAChangeOfMaster(t *testing.T) {
 	declared := countDeclarations(t, &d, many)
 	a := run(t, d)
 	awaitReign(t, a)
-	tell := func(n, since uint64, w haven.Watchdog) (client.Ack, error) {
-		return a.TakeReport(t.Context(), a.d.Host, &client.Report{Identity: a.identity(), Number: many + n, WatchdogSince: many + since, Watchdog: w})
+	tell := func(n, since uint64, w haven.Watchdog) (peer.Ack, error) {
+		return a.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.identity(), Number: many + n, WatchdogSince: many + since, Watchdog: w})
 	}
 	if ack, err := tell(3, 3, haven.Watchdog{}); err != nil || ack.Watchdog.Armed() {
 		t.Fatalf("%+v, %v", ack, err)
@@ -127,7 +127,7 @@ func TestReportThatComesAfterAChangeOfMaster(t *testing.T) {
 		t.Errorf("%d entries for nothing", now-before)
 	}
 	// Nor does a report of an earlier reign decide anything.
-	if err := a.declare(t.Context(), new(mastery), &client.Report{Identity: a.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: haven.Watchdog{Bound: time.Minute, Stores: []string{"s1"}}}); !errors.Is(err, haven.ErrNotMaster) {
+	if err := a.declare(t.Context(), new(mastery), &peer.Report{Identity: a.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: haven.Watchdog{Bound: time.Minute, Stores: []string{"s1"}}}); !errors.Is(err, haven.ErrNotMaster) {
 		t.Errorf("in another reign: %v", err)
 	}
 }
@@ -142,7 +142,7 @@ func TestRefusedPromiseIsNotAskedAgain(t *testing.T) {
 	awaitReign(t, a)
 	eventually(t, "the agent to be registered", a.told)
 	for n := range uint64(10) {
-		ack, err := a.TakeReport(t.Context(), a.d.Host, &client.Report{Identity: a.identity(), Number: many + n, WatchdogSince: many, Watchdog: haven.Watchdog{Bound: time.Second}})
+		ack, err := a.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.identity(), Number: many + n, WatchdogSince: many, Watchdog: haven.Watchdog{Bound: time.Second}})
 		if err != nil || ack.Watchdog.Armed() {
 			t.Fatalf("%+v, %v", ack, err)
 		}
@@ -152,7 +152,7 @@ func TestRefusedPromiseIsNotAskedAgain(t *testing.T) {
 	}
 	// Something else is asked at once.
 	w := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
-	if ack, err := a.TakeReport(t.Context(), a.d.Host, &client.Report{Identity: a.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: w}); err != nil || !ack.Watchdog.Equal(w) {
+	if ack, err := a.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: w}); err != nil || !ack.Watchdog.Equal(w) {
 		t.Errorf("%+v, %v", ack, err)
 	}
 }
@@ -167,7 +167,7 @@ func TestAskedSince(t *testing.T) {
 		since uint64
 	}{{haven.Watchdog{}, 0}, {haven.Watchdog{}, 0}, {armed, 3}, {armed, 3}, {haven.Watchdog{}, 5}, {haven.Watchdog{}, 5}, {armed, 7}} {
 		k.out.Store(&watchdog.Output{Declare: tc.asks})
-		var rep client.Report
+		var rep peer.Report
 		if a.number(&rep); rep.Number != uint64(i+1) || rep.WatchdogSince != tc.since || !rep.Watchdog.Equal(tc.asks) {
 			t.Errorf("report %d: %d, since %d of %+v; want since %d", i+1, rep.Number, rep.WatchdogSince, rep.Watchdog, tc.since)
 		}
@@ -191,7 +191,7 @@ func TestArmedWatchdogsAreMeasured(t *testing.T) {
 	eventually(t, "a host that is not armed", shows(0))
 	const many = uint64(1) << 40 // above what the agent's own reports count
 	w := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
-	if _, err := a.TakeReport(t.Context(), a.d.Host, &client.Report{Identity: a.identity(), Number: many, WatchdogSince: many, Watchdog: w}); err != nil {
+	if _, err := a.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.identity(), Number: many, WatchdogSince: many, Watchdog: w}); err != nil {
 		t.Fatal(err)
 	}
 	if !shows(1)() {
@@ -235,12 +235,12 @@ func TestCountOfAnotherReign(t *testing.T) {
 // and nobody speaks for himself.
 func TestToldSights(t *testing.T) {
 	now := time.Now()
-	view := client.BeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Vouched: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000}
+	view := peer.BeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Vouched: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000}
 	helper, other, none := view, view, view
 	helper.Helper, other.Host, none.Boot = true, "kvm-03", ""
 	got := toldSights("kvm-02", []told{
-		{observer: "kvm-01", beats: []client.BeatView{view, helper, other, none}, asked: now.Add(-time.Second), at: now},
-		{observer: "kvm-02", beats: []client.BeatView{view}, asked: now, at: now},
+		{observer: "kvm-01", beats: []peer.BeatView{view, helper, other, none}, asked: now.Add(-time.Second), at: now},
+		{observer: "kvm-02", beats: []peer.BeatView{view}, asked: now, at: now},
 	})
 	if len(got) != 1 {
 		t.Fatalf("%+v", got)

@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
 )
 
@@ -165,7 +166,7 @@ func (a *Agent) reachAll(ctx context.Context) []doctor.Reach {
 		var hello, stream error
 		var both sync.WaitGroup
 		both.Go(func() { r.Helper, r.HelperWhy = a.helperWord(ctx, id) })
-		both.Go(func() { _, hello = a.client.Hello(ctx, id) })
+		both.Go(func() { _, hello = a.peers.Hello.Call(ctx, id, peer.None{}) })
 		both.Go(func() { stream = connect(ctx, a.d.Net, hostPort(conf.Address, a.cfg.Gossip.Port)) })
 		_, packet := a.cluster.Ping(id)
 		both.Wait()
@@ -243,4 +244,9 @@ func answerWord(err error) doctor.Answer {
 		return doctor.AnswerWrong
 	}
 	return doctor.AnswerSilent
+}
+
+// serveFacts answers another agent's doctor.
+func (a *Agent) serveFacts(ctx context.Context, _ haven.HostID, _ peer.None) (doctor.Facts, error) {
+	return a.Facts(ctx), nil
 }

@@ -5,9 +5,9 @@ import (
 	"sync"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // copies compares the hosts' copies of the ledger with this one. All are made of the
@@ -20,18 +20,18 @@ type copies struct {
 }
 
 // latestMark is what a report tells of this agent's copy.
-func (a *Agent) latestMark() client.LedgerMark {
+func (a *Agent) latestMark() peer.LedgerMark {
 	marks := a.ledger.Marks()
 	if len(marks) == 0 {
-		return client.LedgerMark{}
+		return peer.LedgerMark{}
 	}
 	m := marks[len(marks)-1]
-	return client.LedgerMark{Index: m.Index, Sum: m.Sum}
+	return peer.LedgerMark{Index: m.Index, Sum: m.Sum}
 }
 
 // compare holds what a host reports against this agent's own marks, and tells people
 // once for each mark at which they differ. Which of the two is right is not known.
-func (a *Agent) compare(host haven.HostID, told client.LedgerMark) {
+func (a *Agent) compare(host haven.HostID, told peer.LedgerMark) {
 	if !a.copies.news(host, told, a.ledger.Marks()) {
 		return
 	}
@@ -43,7 +43,7 @@ func (a *Agent) compare(host haven.HostID, told client.LedgerMark) {
 }
 
 // news says whether a mark is the first one at which a host differs so.
-func (c *copies) news(host haven.HostID, told client.LedgerMark, own []ledger.Mark) bool {
+func (c *copies) news(host haven.HostID, told peer.LedgerMark, own []ledger.Mark) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range own {

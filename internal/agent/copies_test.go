@@ -4,9 +4,9 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // Two agents that applied the same log and have another state are an alarm, once for
@@ -33,15 +33,15 @@ func TestCopiesThatDifferAreTold(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name string
-		told client.LedgerMark
+		told peer.LedgerMark
 		want int // events until now
 	}{
-		{"no copy at all", client.LedgerMark{}, 0},
-		{"the same", client.LedgerMark{Index: marks[0].Index, Sum: marks[0].Sum}, 0},
-		{"a mark that is not known here", client.LedgerMark{Index: 1 << 20, Sum: "x"}, 0},
-		{"another state", client.LedgerMark{Index: marks[0].Index, Sum: "x"}, 1},
-		{"again", client.LedgerMark{Index: marks[0].Index, Sum: "x"}, 1},
-		{"still at the next mark", client.LedgerMark{Index: marks[1].Index, Sum: "y"}, 2},
+		{"no copy at all", peer.LedgerMark{}, 0},
+		{"the same", peer.LedgerMark{Index: marks[0].Index, Sum: marks[0].Sum}, 0},
+		{"a mark that is not known here", peer.LedgerMark{Index: 1 << 20, Sum: "x"}, 0},
+		{"another state", peer.LedgerMark{Index: marks[0].Index, Sum: "x"}, 1},
+		{"again", peer.LedgerMark{Index: marks[0].Index, Sum: "x"}, 1},
+		{"still at the next mark", peer.LedgerMark{Index: marks[1].Index, Sum: "y"}, 2},
 	} {
 		a.compare("h", tt.told)
 		if len(people.events) != tt.want {

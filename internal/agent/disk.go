@@ -10,7 +10,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // Disks tells of the disks of VMs, as this host sees them.
@@ -164,16 +166,16 @@ func (a *Agent) readDisks(ctx context.Context, paths []string) []diskwatch.Readi
 // DiskActivity says whether a suspect's VMs write to their disks, as seen from
 // here. Only who leads is told: the paths are the caller's, and must not be a way
 // to look around on this host.
-func (a *Agent) DiskActivity(_ context.Context, from haven.HostID, q client.DiskRequest) (client.DiskAnswer, error) {
+func (a *Agent) DiskActivity(_ context.Context, from haven.HostID, q peer.DiskRequest) (peer.DiskAnswer, error) {
 	if _, configured := a.cfg.Host(q.Host); !configured || q.Host == a.d.Host {
-		return client.DiskAnswer{}, fmt.Errorf("disks of %s: not another configured host: %w", q.Host, haven.ErrNotFound)
+		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: not another configured host: %w", q.Host, haven.ErrNotFound)
 	}
 	if a.d.Disks == nil || a.d.Hypervisor == nil {
-		return client.DiskAnswer{}, fmt.Errorf("disks of %s: this host sees none: %w", q.Host, haven.ErrNotFound)
+		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: this host sees none: %w", q.Host, haven.ErrNotFound)
 	}
 	master, _ := a.master()
 	if err := leads(from, master, q.Term, a.executor.Highest()); err != nil {
-		return client.DiskAnswer{}, fmt.Errorf("disks of %s: %w", q.Host, err)
+		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: %w", q.Host, err)
 	}
 	return a.diskActivity(q)
 }
@@ -191,21 +193,21 @@ func leads(from, master haven.HostID, term, highest haven.Term) error {
 }
 
 // diskActivity answers whoever may ask.
-func (a *Agent) diskActivity(q client.DiskRequest) (client.DiskAnswer, error) {
+func (a *Agent) diskActivity(q peer.DiskRequest) (peer.DiskAnswer, error) {
 	disks := make([]diskwatch.Disk, 0, len(q.Disks))
 	for _, d := range q.Disks {
 		disks = append(disks, diskwatch.Disk(d))
 	}
 	if err := diskwatch.CheckList(disks); err != nil {
-		return client.DiskAnswer{}, badRequest(err)
+		return peer.DiskAnswer{}, api.BadRequest(err)
 	}
 	at := time.Now()
 	now := a.at(at)
 	s, err := a.disks.ask(q.Host, disks, q.Partial, at, now)
 	if err != nil {
-		return client.DiskAnswer{}, err
+		return peer.DiskAnswer{}, err
 	}
-	return client.DiskAnswer{
+	return peer.DiskAnswer{
 		Active: s.Active, Age: client.MillisOf(now - s.At), Quiet: client.Millis(s.Quiet / time.Millisecond),
 		Span: client.Millis(s.Span / time.Millisecond), Seen: s.Seen, Why: s.Why,
 	}, nil
@@ -214,10 +216,10 @@ func (a *Agent) diskActivity(q client.DiskRequest) (client.DiskAnswer, error) {
 // listDisks lists the disks of the VMs that a host owns by the ledger and that no
 // other host has. It unpacks and reads definitions, and belongs in a goroutine of
 // its own.
-func (a *Agent) listDisks(host haven.HostID, c census) (disks []client.WatchedDisk, partial bool) {
+func (a *Agent) listDisks(host haven.HostID, c census) (disks []peer.WatchedDisk, partial bool) {
 	vms, elsewhere := c.owned[host], c.elsewhere
 	listed := map[haven.VMID]bool{}
-	add := func(d client.WatchedDisk) {
+	add := func(d peer.WatchedDisk) {
 		if len(disks) < diskwatch.MaxDisks {
 			disks = append(disks, d)
 		} else {
@@ -227,11 +229,11 @@ func (a *Agent) listDisks(host haven.HostID, c census) (disks []client.WatchedDi
 	for _, vm := range vms {
 		listed[vm.id] = true
 		if at := elsewhere[vm.id]; at != "" {
-			add(client.WatchedDisk{VM: vm.id, Blind: fmt.Sprintf("host %s says that it has this VM", at)})
+			add(peer.WatchedDisk{VM: vm.id, Blind: fmt.Sprintf("host %s says that it has this VM", at)})
 			continue
 		}
 		for _, d := range a.diskEvidence.written(a.d.Disks, vm) {
-			add(client.WatchedDisk(d))
+			add(peer.WatchedDisk(d))
 		}
 	}
 	// What ran there when it last reported and is not in the ledger writes, too,
@@ -239,10 +241,10 @@ func (a *Agent) listDisks(host haven.HostID, c census) (disks []client.WatchedDi
 	if rep := a.ev.reportOf(host); rep != nil {
 		for _, info := range rep.inventory.VMs {
 			if info.State.Present() && !listed[info.ID] && elsewhere[info.ID] == "" {
-				add(client.WatchedDisk{VM: info.ID, Blind: "it ran there, and by the ledger it is not that host's to run"})
+				add(peer.WatchedDisk{VM: info.ID, Blind: "it ran there, and by the ledger it is not that host's to run"})
 			}
 		}
 	}
-	slices.SortStableFunc(disks, func(x, y client.WatchedDisk) int { return cmp.Compare(x.VM, y.VM) })
+	slices.SortStableFunc(disks, func(x, y peer.WatchedDisk) int { return cmp.Compare(x.VM, y.VM) })
 	return disks, partial
 }

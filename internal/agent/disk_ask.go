@@ -10,8 +10,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // diskNeighbours is how many neighbours look at a suspect's disks, beside the
@@ -114,7 +114,7 @@ func (e *diskEvidence) observers(host haven.HostID, candidates []haven.HostID, n
 }
 
 // told notes an observer's answer, dated by its age when it arrived.
-func (e *diskEvidence) told(host, observer haven.HostID, a client.DiskAnswer, at time.Time, arrived time.Duration) {
+func (e *diskEvidence) told(host, observer haven.HostID, a peer.DiskAnswer, at time.Time, arrived time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	o := e.hosts[host].observers[observer]
@@ -254,7 +254,7 @@ func (a *Agent) askDisks(ctx context.Context, suspects []haven.HostID) {
 }
 
 func (a *Agent) askDisksOf(ctx context.Context, suspect haven.HostID, vms census) {
-	q := client.DiskRequest{Host: suspect, Term: a.term()}
+	q := peer.DiskRequest{Host: suspect, Term: a.term()}
 	q.Disks, q.Partial = a.listDisks(suspect, vms)
 	candidates := slices.DeleteFunc(a.neighbourOrder(suspect), func(id haven.HostID) bool {
 		conf, _ := a.cfg.Host(id)
@@ -266,7 +266,7 @@ func (a *Agent) askDisksOf(ctx context.Context, suspect haven.HostID, vms census
 		asks.Go(func() {
 			ask, cancel := context.WithTimeout(ctx, a.cfg.Detection.ProbeTimeout)
 			defer cancel()
-			answer, err := a.client.Disks(ask, observer, q)
+			answer, err := a.peers.Disks.Call(ask, observer, q)
 			a.takeDisks(ctx, suspect, observer, answer, err)
 		})
 	}
@@ -278,7 +278,7 @@ func (a *Agent) askDisksOf(ctx context.Context, suspect haven.HostID, vms census
 
 // takeDisks records an observer's answer. Who did not answer leaves its last word
 // to grow old.
-func (a *Agent) takeDisks(ctx context.Context, suspect, observer haven.HostID, answer client.DiskAnswer, err error) {
+func (a *Agent) takeDisks(ctx context.Context, suspect, observer haven.HostID, answer peer.DiskAnswer, err error) {
 	if err != nil {
 		if ctx.Err() == nil {
 			a.log.Debug("neighbour did not answer about a suspect's disks", "observer", observer, "host", suspect, "error", err)

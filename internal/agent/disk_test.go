@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
@@ -100,11 +101,11 @@ func watching(t *testing.T, p *pool) *Agent {
 	return a
 }
 
-func (a *Agent) askedDisks(t *testing.T, host haven.HostID, paths ...string) client.DiskAnswer {
+func (a *Agent) askedDisks(t *testing.T, host haven.HostID, paths ...string) peer.DiskAnswer {
 	t.Helper()
-	q := client.DiskRequest{Host: host}
+	q := peer.DiskRequest{Host: host}
 	for _, p := range paths {
-		q.Disks = append(q.Disks, client.WatchedDisk{VM: diskVM, Path: p})
+		q.Disks = append(q.Disks, peer.WatchedDisk{VM: diskVM, Path: p})
 	}
 	answer, err := a.diskActivity(q)
 	if err != nil {
@@ -170,7 +171,7 @@ func TestDiskWatchBounded(t *testing.T) {
 		for i := range maxWatched {
 			a.askedDisks(t, haven.HostID(fmt.Sprintf("kvm-%02d", i)), "/pool/a")
 		}
-		if _, err := a.diskActivity(client.DiskRequest{Host: "kvm-99"}); !errors.Is(err, haven.ErrUnavailable) {
+		if _, err := a.diskActivity(peer.DiskRequest{Host: "kvm-99"}); !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("one host too many: %v", err)
 		}
 		time.Sleep(diskTurn / 2)
@@ -185,7 +186,7 @@ func TestDiskWatchBounded(t *testing.T) {
 // TestDiskListBad: what is not a list of disks is refused as a whole.
 func TestDiskListBad(t *testing.T) {
 	a := &Agent{origin: time.Now(), disks: newDiskWatches(time.Second, 1)}
-	_, err := a.diskActivity(client.DiskRequest{Host: "kvm-02", Disks: []client.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
+	_, err := a.diskActivity(peer.DiskRequest{Host: "kvm-02", Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 400 || len(a.disks.all) != 0 {
 		t.Errorf("got %v, and %d watches", err, len(a.disks.all))
 	}
@@ -210,8 +211,8 @@ func TestDiskObservers(t *testing.T) {
 	is("at first", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02", "kvm-03")
 	is("in another order", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-03", "kvm-02", "kvm-01")
 	now = now.Add(diskBlindAfter - time.Second)
-	e.told("kvm-05", "kvm-01", client.DiskAnswer{Seen: 1, Age: 100, Active: haven.Yes, Quiet: 50, Why: "it writes"}, now, time.Minute)
-	e.told("kvm-05", "kvm-02", client.DiskAnswer{}, now, time.Minute)
+	e.told("kvm-05", "kvm-01", peer.DiskAnswer{Seen: 1, Age: 100, Active: haven.Yes, Quiet: 50, Why: "it writes"}, now, time.Minute)
+	e.told("kvm-05", "kvm-02", peer.DiskAnswer{}, now, time.Minute)
 	now = now.Add(2 * time.Second)
 	is("one is blind", []haven.HostID{"kvm-01", "kvm-03"}, "kvm-01", "kvm-02", "kvm-03")
 	is("nobody is better than the blind one", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02")
@@ -252,11 +253,11 @@ func TestDiskActivityRights(t *testing.T) {
 		{"by who does not lead", "kvm-02", "kvm-02", haven.ErrNotMaster},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			_, err := a.DiskActivity(t.Context(), tt.from, client.DiskRequest{Host: tt.host, Disks: []client.WatchedDisk{{VM: diskVM, Path: "/etc/shadow"}}})
+			_, err := a.DiskActivity(t.Context(), tt.from, peer.DiskRequest{Host: tt.host, Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/etc/shadow"}}})
 			if !errors.Is(err, tt.want) || len(a.disks.all) != 0 {
 				t.Errorf("got %v and %d watches, want %v", err, len(a.disks.all), tt.want)
 			}
-			if _, err := a.Examine(t.Context(), tt.from, client.ExamineRequest{Disks: []string{"/etc/shadow"}}); !errors.Is(err, haven.ErrNotMaster) {
+			if _, err := a.Examine(t.Context(), tt.from, peer.ExamineRequest{Disks: []string{"/etc/shadow"}}); !errors.Is(err, haven.ErrNotMaster) {
 				t.Errorf("an examination: %v", err)
 			}
 		})
@@ -313,13 +314,13 @@ func TestListDisks(t *testing.T) {
 	add(6, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, "")
 	add(7, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, "/pool/7")
 	report := func(host haven.HostID, vms ...haven.VMInfo) {
-		a.ev.report(&client.Report{Identity: client.Identity{Host: host, Boot: "boot"}, Inventory: &haven.Inventory{VMs: vms, Complete: true}, InventorySHA: "sha"}, time.Now())
+		a.ev.report(&peer.Report{Identity: peer.Identity{Host: host, Boot: "boot"}, Inventory: &haven.Inventory{VMs: vms, Complete: true}, InventorySHA: "sha"}, time.Now())
 	}
 	report("kvm-02", haven.VMInfo{ID: id(1), State: haven.VMRunning}, haven.VMInfo{ID: id(2), State: haven.VMShutOff}, haven.VMInfo{ID: id(8), State: haven.VMRunning})
 	report("kvm-03", haven.VMInfo{ID: id(7), State: haven.VMRunning})
 
 	got, partial := a.listDisks("kvm-02", a.takeCensus("kvm-02"))
-	want := []client.WatchedDisk{
+	want := []peer.WatchedDisk{
 		{VM: id(1), Path: "/pool/1"},
 		{VM: id(3), Path: "/pool/3"},
 		{VM: id(6), Blind: "its definition cannot be read: empty"},

@@ -14,10 +14,8 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 )
-
-// PathFacts is where a host is asked what it finds out about itself.
-const PathFacts = "/v1/agent/facts"
 
 // Bounds of an examination of all hosts.
 const (
@@ -29,15 +27,14 @@ const (
 
 // doctorRoutes are for those who want to know what is wrong.
 func (a *Agent) doctorRoutes() []api.Route {
-	return append([]api.Route{
-		{Pattern: "GET " + PathFacts, Need: api.NeedHost, Serve: func(ctx context.Context, _ *api.Call) (any, error) { return a.Facts(ctx), nil }},
+	return []api.Route{
 		{
 			Pattern: "GET /v1/doctor", Need: api.NeedViewer, Summary: "What is wrong or doubtful on each host and in the cluster, and what to do about it. Nothing is changed, but a lock test briefly creates an empty file on shared storage.",
 			Query:  []api.Param{{Name: "host", About: "Only these hosts, with commas between them; without it all.", Example: "kvm-03"}},
 			Answer: doctor.Report{}, Errors: mayBeMissing, Serve: a.examineHosts,
 		},
 		a.drillRoute(),
-	}, a.lockRoutes()...)
+	}
 }
 
 // examineHosts answers an operator. One examination is made at a time: each host has
@@ -89,7 +86,7 @@ func (a *Agent) see(ctx context.Context, named []haven.HostID) doctor.Seen {
 			}
 			ctx, cancel := context.WithTimeout(ctx, askFactsTimeout)
 			defer cancel()
-			why[i] = a.client.Get(ctx, id, PathFacts, &facts[i])
+			facts[i], why[i] = a.peers.Facts.Call(ctx, id, peer.None{})
 		})
 	}
 	wg.Wait()
@@ -193,7 +190,7 @@ func (a *Agent) compareClock(ctx context.Context, id haven.HostID) (best *doctor
 	defer cancel()
 	for range askedHellos {
 		asked := time.Now()
-		hello, err := a.client.Hello(ctx, id)
+		hello, err := a.peers.Hello.Call(ctx, id, peer.None{})
 		took := time.Since(asked)
 		if err != nil && best == nil {
 			return nil, err

@@ -84,10 +84,10 @@ func (a *Agent) serveDrill(ctx context.Context, c *api.Call) (any, error) {
 		err = errors.New("fail: want one host")
 	}
 	if err != nil {
-		return nil, badRequest(err)
+		return nil, api.BadRequest(err)
 	}
 	if named[0] == a.d.Host {
-		return nil, refused("host %s is the master: when it fails another one is elected first, which then does what it would do about any other host; play the failure of another host, or make another one master", named[0])
+		return nil, api.Refused("host %s is the master: when it fails another one is elected first, which then does what it would do about any other host; play the failure of another host, or make another one master", named[0])
 	}
 	select {
 	case a.examining <- struct{}{}:

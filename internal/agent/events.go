@@ -31,18 +31,18 @@ func (a *Agent) streamEvents(ctx context.Context, c *api.Call, send func([]byte)
 	if last := cmp.Or(c.LastEvent(), c.Query("after")); last != "" {
 		id, err := events.ParseID(last)
 		if err != nil {
-			return badRequest(err)
+			return api.BadRequest(err)
 		}
 		from.After = &id
 	}
 	latest, err := strconv.Atoi(cmp.Or(c.Query("latest"), "0"))
 	if err != nil || latest < 0 {
-		return badRequest(fmt.Errorf("latest %.30q: want a number of events", c.Query("latest")))
+		return api.BadRequest(fmt.Errorf("latest %.30q: want a number of events", c.Query("latest")))
 	}
 	from.Latest = latest
 	follow, err := strconv.ParseBool(cmp.Or(c.Query("follow"), "true"))
 	if err != nil {
-		return badRequest(fmt.Errorf("follow %.30q: want true or false", c.Query("follow")))
+		return api.BadRequest(fmt.Errorf("follow %.30q: want true or false", c.Query("follow")))
 	}
 	err = a.events.Stream(ctx, c.By, from, !follow, send)
 	if errors.Is(err, events.ErrTooMany) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // evidence holds what others told this agent and what it found out by asking.
@@ -31,7 +31,7 @@ type evidence struct {
 
 // heard is the latest report of one host.
 type heard struct {
-	client.Report
+	peer.Report
 	at time.Time
 	// inventory is the latest one, which not every report repeats.
 	inventory    haven.Inventory
@@ -51,13 +51,13 @@ type ackHeard struct {
 // told is what a neighbour read of a suspect's beats when it was asked.
 type told struct {
 	observer haven.HostID
-	beats    []client.BeatView
+	beats    []peer.BeatView
 	asked    time.Time
 	at       time.Time
 }
 
 type rejection struct {
-	id  client.Identity
+	id  peer.Identity
 	why error
 	at  time.Time
 }
@@ -79,7 +79,7 @@ func newEvidence() *evidence {
 
 // report takes in a host's report. It says whether the host's inventory is at
 // hand, and whether the report tells more than that the host still lives.
-func (e *evidence) report(r *client.Report, at time.Time) (known, news bool) {
+func (e *evidence) report(r *peer.Report, at time.Time) (known, news bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	h := &heard{Report: *r, at: at}
@@ -90,7 +90,7 @@ func (e *evidence) report(r *client.Report, at time.Time) (known, news bool) {
 	news = old == nil || old.Identity != r.Identity || r.Inventory != nil || r.Offers != nil || old.Leaving != r.Leaving ||
 		old.Refuses != r.Refuses || !slices.Equal(old.Orders, r.Orders) || !slices.Equal(old.Released, r.Released) ||
 		!slices.Equal(old.HungGuests, r.HungGuests) ||
-		!slices.EqualFunc(old.Ready, r.Ready, func(x, y client.VMReady) bool { return byCondition(x, y) == 0 })
+		!slices.EqualFunc(old.Ready, r.Ready, func(x, y peer.VMReady) bool { return byCondition(x, y) == 0 })
 	if old != nil && old.Boot == r.Boot && old.inventorySHA == r.InventorySHA {
 		h.inventory, h.inventorySHA = old.inventory, old.inventorySHA
 	}
@@ -127,7 +127,7 @@ func (e *evidence) nameProtected(host haven.HostID, vms []haven.VMStanding) stri
 
 // disown keeps what a host that the ledger does not take says of its VMs. It says
 // whether the host's inventory is at hand.
-func (e *evidence) disown(r *client.Report, at time.Time) (known bool) {
+func (e *evidence) disown(r *peer.Report, at time.Time) (known bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	h := &heard{at: at, inventorySHA: r.InventorySHA}
@@ -156,7 +156,7 @@ func (e *evidence) strays(host haven.HostID, since time.Time) []haven.VMInfo {
 // outdated says whether a newer report of the same life of an agent came before.
 // One that was given up by its sender may still arrive, after what it says was
 // taken back.
-func (e *evidence) outdated(r *client.Report) bool {
+func (e *evidence) outdated(r *peer.Report) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	old := e.reports[r.Host]
@@ -164,14 +164,14 @@ func (e *evidence) outdated(r *client.Report) bool {
 }
 
 // rejected notes that the ledger does not take a host as it describes itself.
-func (e *evidence) rejected(id client.Identity, why error, at time.Time) {
+func (e *evidence) rejected(id peer.Identity, why error, at time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.rejections[id.Host] = rejection{id, why, at}
 }
 
 // lastRejection returns why the ledger rejected just this identity lately.
-func (e *evidence) lastRejection(id client.Identity, now time.Time) error {
+func (e *evidence) lastRejection(id peer.Identity, now time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if r, ok := e.rejections[id.Host]; ok && r.id == id && now.Sub(r.at) < rejectionFor {
@@ -211,7 +211,7 @@ func (e *evidence) probe(host haven.HostID, ps ...detector.Probe) {
 // tell keeps what a neighbour read of a suspect's beats: the latest of each. Only
 // words about the suspect count.
 func (e *evidence) tell(suspect haven.HostID, t told) {
-	t.beats = slices.DeleteFunc(t.beats, func(b client.BeatView) bool { return b.Host != suspect })
+	t.beats = slices.DeleteFunc(t.beats, func(b peer.BeatView) bool { return b.Host != suspect })
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.beats[suspect] == nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
@@ -18,7 +18,7 @@ func TestExamine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pool{times: map[string]int64{"/pool/a": 1}}
 		a := &Agent{d: Deps{Disks: p, Hypervisor: world.New(nil).Add("kvm-01", 1).Hypervisor()}, disks: newDiskWatches(time.Minute, 3), offering: newOffering()}
-		q := client.ExamineRequest{Disks: []string{"/pool/a", "/pool/b"}}
+		q := peer.ExamineRequest{Disks: []string{"/pool/a", "/pool/b"}}
 		got, err := a.examine(t.Context(), q)
 		if err != nil || !slices.Equal(got.Readable, []haven.Tri{haven.Yes, haven.No}) || got.Why == "" {
 			t.Errorf("got %+v, %v", got, err)
@@ -30,7 +30,7 @@ func TestExamine(t *testing.T) {
 			t.Errorf("of hung storage: %+v, %v after %s", got, err, time.Since(begun))
 		}
 		for _, disks := range [][]string{{"pool/a"}, {"/pool/../etc/shadow"}, make([]string, recovery.MaxExamined+1)} {
-			if _, err := a.examine(t.Context(), client.ExamineRequest{Disks: disks}); err == nil {
+			if _, err := a.examine(t.Context(), peer.ExamineRequest{Disks: disks}); err == nil {
 				t.Errorf("%.40q is taken", disks)
 			}
 		}

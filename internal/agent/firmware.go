@@ -9,8 +9,10 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms/firmware"
 	"github.com/haven-ha/haven/internal/agent/vms/firmwaresync"
+	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // Firmware reads the UEFI variables and TPM state of this host's VMs.
@@ -67,28 +69,26 @@ func (a *Agent) replicatedVMs() (vms []firmwaresync.VM) {
 	return vms
 }
 
-func (a *Agent) sendFirmware(ctx context.Context, u client.FirmwareUpdate) error {
+func (a *Agent) sendFirmware(ctx context.Context, u peer.FirmwareUpdate) error {
 	master, ok := a.master()
-	switch {
-	case !ok:
+	if !ok {
 		return haven.ErrNotMaster
-	case master == a.d.Host:
-		return a.saveFirmware(ctx, a.d.Host, u)
 	}
-	return a.client.Post(ctx, master, client.PathFirmware, u, nil)
+	_, err := a.peers.SaveFirmware.Call(ctx, master, u)
+	return err
 }
 
 // TakeFirmware stores the firmware state that a host sends. Only the master does.
-func (a *Agent) TakeFirmware(ctx context.Context, from haven.HostID, u *client.FirmwareUpdate) (client.Done, error) {
-	return client.Done{Status: "done"}, a.saveFirmware(ctx, from, *u)
+func (a *Agent) TakeFirmware(ctx context.Context, from haven.HostID, u peer.FirmwareUpdate) (client.Done, error) {
+	return client.Done{Status: "done"}, a.saveFirmware(ctx, from, u)
 }
 
-func (a *Agent) saveFirmware(ctx context.Context, from haven.HostID, u client.FirmwareUpdate) error {
+func (a *Agent) saveFirmware(ctx context.Context, from haven.HostID, u peer.FirmwareUpdate) error {
 	if a.reign.Load() == nil {
 		return haven.ErrNotMaster
 	}
 	if len(u.Data) > ledger.MaxPackedBytes {
-		return badRequest(fmt.Errorf("firmware state of %d bytes, want at most %d", len(u.Data), ledger.MaxPackedBytes))
+		return api.BadRequest(fmt.Errorf("firmware state of %d bytes, want at most %d", len(u.Data), ledger.MaxPackedBytes))
 	}
 	errs, err := a.commit(ctx, ledger.SaveFirmware{
 		VM: u.VM, Host: from, Replaces: u.Replaces,
@@ -98,21 +98,21 @@ func (a *Agent) saveFirmware(ctx context.Context, from haven.HostID, u client.Fi
 		return err
 	}
 	if errs[0] != nil {
-		return refused("%s", errs[0])
+		return api.Refused("%s", errs[0])
 	}
 	return nil
 }
 
 // ReadFirmware returns the encrypted state that a VM has left on this host, or why there is
 // none. Only the master may ask.
-func (a *Agent) ReadFirmware(ctx context.Context, from haven.HostID, q *client.FirmwareRequest) (client.FirmwareUpdate, error) {
+func (a *Agent) ReadFirmware(ctx context.Context, from haven.HostID, q peer.FirmwareRequest) (peer.FirmwareUpdate, error) {
 	master, _ := a.master()
 	if err := leads(from, master, q.Term, a.executor.Highest()); err != nil {
-		return client.FirmwareUpdate{}, fmt.Errorf("read firmware state: %w", err)
+		return peer.FirmwareUpdate{}, fmt.Errorf("read firmware state: %w", err)
 	}
 	state, err := a.captureFirmware(ctx, q.XML)
 	if err != nil {
-		return client.FirmwareUpdate{VM: q.VM, Problem: err.Error()}, ctx.Err()
+		return peer.FirmwareUpdate{VM: q.VM, Problem: err.Error()}, ctx.Err()
 	}
 	return firmwaresync.Seal(q.VM, state, a.firmwareKeys())
 }

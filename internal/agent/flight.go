@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/flight"
@@ -72,7 +73,7 @@ func (a *Agent) subjects() (all []flight.Subject) {
 func (a *Agent) readRecording(ctx context.Context, id haven.IncidentID, offset string) (any, error) {
 	off, err := strconv.ParseInt(cmp.Or(offset, "0"), 10, 64)
 	if err != nil || off < 0 {
-		return nil, badRequest(fmt.Errorf("offset %.30q: want a number of bytes", offset))
+		return nil, api.BadRequest(fmt.Errorf("offset %.30q: want a number of bytes", offset))
 	}
 	if a.recorder == nil {
 		return nil, fmt.Errorf("%s records nothing: %w", a.d.Host, haven.ErrNotFound)

@@ -7,7 +7,6 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/election"
-	"github.com/haven-ha/haven/internal/client"
 )
 
 // bootstrap takes part in beginning the cluster, until there is a ledger.
@@ -62,18 +61,27 @@ func (a *Agent) raftServers() []election.Member {
 type founders struct{ a *Agent }
 
 func (f founders) RequestPromise(ctx context.Context, host haven.HostID, req election.PromiseRequest) (election.PromiseReply, error) {
-	var reply election.PromiseReply
 	if err := f.a.searched(); err != nil {
-		return reply, err
+		return election.PromiseReply{}, err
 	}
-	err := f.a.client.Post(ctx, host, client.PathPromise, req, &reply)
-	return reply, err
+	return f.a.peers.Promise.Call(ctx, host, req)
 }
 
 func (f founders) ProposalWithdrawn(ctx context.Context, host haven.HostID, p election.Promise) (bool, error) {
-	var withdrawn bool
-	err := f.a.client.Post(ctx, host, client.PathWithdrawn, p, &withdrawn)
-	return withdrawn, err
+	return f.a.peers.Withdrawn.Call(ctx, host, p)
+}
+
+// servePromise answers a host that asks for this host's vote to bootstrap the cluster.
+func (a *Agent) servePromise(ctx context.Context, from haven.HostID, q election.PromiseRequest) (election.PromiseReply, error) {
+	if err := a.searched(); err != nil {
+		return election.PromiseReply{Reason: err.Error()}, nil
+	}
+	return a.election.Promises().Request(ctx, from, a.cfg.HostIDs(), q)
+}
+
+// serveWithdrawn reports whether this host has withdrawn a bootstrap proposal.
+func (a *Agent) serveWithdrawn(_ context.Context, _ haven.HostID, p election.Promise) (bool, error) {
+	return a.election.Promises().Withdrawn(p), nil
 }
 
 // gossipEvery is how often what gossip tells of this agent is brought up to

@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/api"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // TestNoPromiseBeforeTheSearch guards P3: a host of a large cluster neither gives a promise nor asks
@@ -37,7 +37,7 @@ func TestNoPromiseBeforeTheSearch(t *testing.T) {
 		}
 	}()
 	routes := a.routes()
-	route := routes[slices.IndexFunc(routes, func(r api.Route) bool { return r.Pattern == "POST "+client.PathPromise })]
+	route := routes[slices.IndexFunc(routes, func(r api.Route) bool { return r.Pattern == "POST "+peer.PathPromise })]
 	req := election.PromiseRequest{Cluster: a.cfg.Cluster, Members: a.cfg.HostIDs(), Proposer: "first-00/0123456789abcdef", Round: 1}
 	ask := func() election.PromiseReply {
 		body, _ := json.Marshal(req)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -25,7 +26,7 @@ func managerOf(d ledger.Definition) haven.Manager {
 func (a *Agent) refuseManaged(id haven.VMID) error {
 	inv, _, _, _ := a.watch.get()
 	if info, _ := inv.Find(id); info.Manager != "" {
-		return refused("%s belongs to %s", info.Name, info.Manager.Title())
+		return api.Refused("%s belongs to %s", info.Name, info.Manager.Title())
 	}
 	return nil
 }
@@ -99,7 +100,7 @@ func (a *Agent) listGuests(ctx context.Context, inv haven.Inventory, known []led
 func (a *Agent) readGuest(ctx context.Context, host haven.HostID, info haven.VMInfo) (ledger.Guest, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	answer, err := a.fetchDefinition(ctx, host, info.ID)
+	answer, err := a.peers.Definition.Call(ctx, host, info.ID)
 	if err != nil {
 		return ledger.Guest{}, fmt.Errorf("fetch definition from %s: %w", host, err)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -168,7 +168,7 @@ func (a *Agent) dueMaster() haven.HostID {
 	return a.otherMaster
 }
 
-func (a *Agent) observer(host haven.HostID, v client.ObserverView, at time.Duration) detector.Observer {
+func (a *Agent) observer(host haven.HostID, v peer.ObserverView, at time.Duration) detector.Observer {
 	o := detector.Observer{Host: host, At: at, Majority: v.Majority, LoopOK: v.LoopOK}
 	for _, s := range v.Stores {
 		o.Stores = append(o.Stores, detector.StoreView{Store: s.Store, OwnBack: s.OwnBack, Others: s.Others, Hung: s.Hung})
@@ -298,7 +298,7 @@ func (a *Agent) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 		in.Hosts[i].Disks = a.diskEvidence.view(in.Hosts[i].ID)
 	}
 	last := a.judgement.Load()
-	add := func(reader haven.HostID, beats []client.BeatView, arrived time.Time) {
+	add := func(reader haven.HostID, beats []peer.BeatView, arrived time.Time) {
 		for n := range beats {
 			b := &beats[n]
 			if j, ok := last.host(b.Host); !ok || b.Host == reader || j.Verdict == haven.VerdictHealthy && !j.Suspected {
@@ -329,7 +329,7 @@ func (a *Agent) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 // readHere says how long ago this agent read the very record that a neighbour tells of. That
 // the neighbour came to read it later is no later sign of life; a proof would wait for the
 // slowest reader otherwise.
-func readHere(snaps []storagebeat.Snapshot, b *client.BeatView) (age time.Duration, same bool) {
+func readHere(snaps []storagebeat.Snapshot, b *peer.BeatView) (age time.Duration, same bool) {
 	i := slices.IndexFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Store == b.Store })
 	if i < 0 {
 		return 0, false
@@ -342,7 +342,7 @@ func readHere(snaps []storagebeat.Snapshot, b *client.BeatView) (age time.Durati
 	return v.Age, v.Seen && v.Beat.Boot == b.Boot && v.Beat.State == b.State && v.Beat.Incarnation == b.Incarnation && v.Beat.Sequence == b.Sequence
 }
 
-func neighbourBeat(reader haven.HostID, b *client.BeatView, arrived time.Duration) detector.Beat {
+func neighbourBeat(reader haven.HostID, b *peer.BeatView, arrived time.Duration) detector.Beat {
 	w := detector.WriterAgent
 	if b.Helper {
 		w = detector.WriterHelper

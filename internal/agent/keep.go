@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -47,8 +47,8 @@ func (a *Agent) keepLoop(ctx context.Context) {
 
 // TakeOver takes the start of a VM over from the VM manager. What it was is on disk
 // before it is changed. Only who leads may ask.
-func (a *Agent) TakeOver(ctx context.Context, from haven.HostID, q client.TakeOverRequest) (client.TakeOverAnswer, error) {
-	var ans client.TakeOverAnswer
+func (a *Agent) TakeOver(ctx context.Context, from haven.HostID, q peer.TakeOverRequest) (peer.TakeOverAnswer, error) {
+	var ans peer.TakeOverAnswer
 	if a.d.Hypervisor == nil {
 		return ans, haven.ErrNotFound
 	}
@@ -68,7 +68,7 @@ func (a *Agent) TakeOver(ctx context.Context, from haven.HostID, q client.TakeOv
 		return ans, err
 	}
 	was, err := a.takeStart(ctx, info, haven.VMStanding{VM: q.VM, Here: true})
-	return client.TakeOverAnswer{Autostart: was.Autostart}, err
+	return peer.TakeOverAnswer{Autostart: was.Autostart}, err
 }
 
 // takeStart remembers a VM whose start is Haven's, and switches its autostart off.
@@ -188,12 +188,7 @@ func (a *Agent) ordered(id haven.VMID) bool {
 
 // askTakeOver asks a host to take over the start of a VM.
 func (a *Agent) askTakeOver(ctx context.Context, m *mastery, act recovery.TakeOver) (autostart bool, err error) {
-	q := client.TakeOverRequest{VM: act.VM, Term: m.term}
-	var ans client.TakeOverAnswer
-	if act.Host == a.d.Host {
-		ans, err = a.TakeOver(ctx, a.d.Host, q)
-	} else {
-		err = a.client.Post(ctx, act.Host, client.PathTakeOver, q, &ans)
-	}
+	q := peer.TakeOverRequest{VM: act.VM, Term: m.term}
+	ans, err := a.peers.TakeOver.Call(ctx, act.Host, q)
 	return ans.Autostart, err
 }

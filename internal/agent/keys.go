@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // keysTimeout bounds the question for one host's gossip keys, and their change.
@@ -26,10 +27,6 @@ const newKeyOctets = 32
 // keyRoutes are about the gossip keys.
 func (a *Agent) keyRoutes() []api.Route {
 	return []api.Route{
-		{Pattern: "GET " + client.PathHostKeys, Need: api.NeedHost, Serve: func(ctx context.Context, _ *api.Call) (any, error) { return a.ownKeys(ctx) }},
-		{Pattern: "POST " + client.PathHostKeys, Need: api.NeedHost, MaxBytes: client.MaxSmallBytes, Serve: taking(func(ctx context.Context, _ haven.HostID, q *client.KeyChange) (client.HostKeys, error) {
-			return a.changeKeys(ctx, *q)
-		})},
 		{
 			Pattern: "GET " + client.PathKeys, Need: api.NeedViewer, Summary: "The gossip keys of all hosts, by fingerprint, and what comes next in a rotation.", Answer: client.Keys{},
 			Serve: func(ctx context.Context, _ *api.Call) (any, error) {
@@ -54,7 +51,7 @@ func (a *Agent) useKeys(keys []cluster.Key) (changed bool, err error) {
 
 // ownKeys is hostKeys for others. One looks at a time: a file system that hangs holds up
 // one question, not all that ever come.
-func (a *Agent) ownKeys(ctx context.Context) (client.HostKeys, error) {
+func (a *Agent) ownKeys(ctx context.Context, _ haven.HostID, _ peer.None) (client.HostKeys, error) {
 	select {
 	case a.keysTurn <- struct{}{}:
 		defer func() { <-a.keysTurn }()
@@ -102,7 +99,7 @@ func sameKeys(a, b []string) bool {
 
 // changeKeys carries out one step on this host: on the disk first, so that a restart in
 // between finds what the others count on.
-func (a *Agent) changeKeys(ctx context.Context, q client.KeyChange) (client.HostKeys, error) {
+func (a *Agent) changeKeys(ctx context.Context, _ haven.HostID, q peer.KeyChange) (client.HostKeys, error) {
 	select {
 	case a.keysTurn <- struct{}{}:
 		defer func() { <-a.keysTurn }()
@@ -111,7 +108,7 @@ func (a *Agent) changeKeys(ctx context.Context, q client.KeyChange) (client.Host
 	}
 	was := a.hostKeys()
 	if was.Trouble != "" {
-		return was, refused("%s", was.Trouble)
+		return was, api.Refused("%s", was.Trouble)
 	}
 	var ring []markedKey
 	for _, k := range a.cluster.Ring() {
@@ -127,7 +124,7 @@ func (a *Agent) changeKeys(ctx context.Context, q client.KeyChange) (client.Host
 		// What only decrypts must be there after a restart as well. The rest is said of
 		// the host until somebody has seen to it.
 		if q.Do == client.KeyStepAdd && len(next) > len(ring) {
-			return was, refused("%s", byHand(was))
+			return was, api.Refused("%s", byHand(was))
 		}
 	} else if err := file.save(next); err != nil {
 		return was, err
@@ -144,7 +141,7 @@ func (a *Agent) changeKeys(ctx context.Context, q client.KeyChange) (client.Host
 }
 
 // changeRing is a ring after one step. A step that was done before changes nothing.
-func changeRing(ring []markedKey, q client.KeyChange) ([]markedKey, error) {
+func changeRing(ring []markedKey, q peer.KeyChange) ([]markedKey, error) {
 	at := slices.IndexFunc(ring, func(k markedKey) bool { return k.ID() == q.Fingerprint })
 	next := slices.Clone(ring)
 	switch q.Do {
@@ -152,16 +149,16 @@ func changeRing(ring []markedKey, q client.KeyChange) ([]markedKey, error) {
 		k := cluster.Key(q.Key)
 		switch {
 		case k.ID() != q.Fingerprint:
-			return nil, badRequest(errors.New("the key does not have the fingerprint that it comes with"))
+			return nil, api.BadRequest(errors.New("the key does not have the fingerprint that it comes with"))
 		case at >= 0:
 			return next, nil
 		case len(ring) >= cluster.MaxKeys:
-			return nil, refused("%d gossip keys are installed, the limit: remove one", len(ring))
+			return nil, api.Refused("%d gossip keys are installed, the limit: remove one", len(ring))
 		}
 		return append(next, markedKey{k, client.KeyNew}), nil
 	case client.KeyStepUse:
 		if at < 0 {
-			return nil, refused("key %s is not installed", q.Fingerprint)
+			return nil, api.Refused("key %s is not installed", q.Fingerprint)
 		}
 		if at == 0 {
 			return next, nil
@@ -172,11 +169,11 @@ func changeRing(ring []markedKey, q client.KeyChange) ([]markedKey, error) {
 		return slices.Insert(slices.Delete(next, at, at+1), 0, k), nil
 	case client.KeyStepRemove:
 		if at == 0 {
-			return nil, refused("key %s encrypts", q.Fingerprint)
+			return nil, api.Refused("key %s encrypts", q.Fingerprint)
 		}
 		return slices.DeleteFunc(next, func(k markedKey) bool { return k.ID() == q.Fingerprint }), nil
 	}
-	return nil, badRequest(fmt.Errorf("%q is nothing that is done with a key", q.Do))
+	return nil, api.BadRequest(fmt.Errorf("%q is nothing that is done with a key", q.Do))
 }
 
 // eachHost calls f for every configured host at once, and waits for all.
@@ -196,12 +193,7 @@ func (a *Agent) allKeys(ctx context.Context) []client.HostKeys {
 	out := make([]client.HostKeys, len(a.cfg.HostIDs()))
 	a.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
 		var err error
-		if id == a.d.Host {
-			out[i], err = a.ownKeys(ctx)
-		} else {
-			err = a.client.Get(ctx, id, client.PathHostKeys, &out[i])
-		}
-		if err != nil {
+		if out[i], err = a.peers.Keys.Call(ctx, id, peer.None{}); err != nil {
 			out[i] = client.HostKeys{Host: id, Trouble: "it does not tell its keys: " + err.Error(), Out: a.notWaitedFor(id)}
 		}
 	})
@@ -235,9 +227,9 @@ func (a *Agent) stepKeys(do string) func(context.Context, *api.Call, client.Act)
 		case a.rotating <- struct{}{}:
 			defer func() { <-a.rotating }()
 		default:
-			return refused("%s", errBusyKeys)
+			return api.Refused("%s", errBusyKeys)
 		}
-		change := client.KeyChange{Do: do, Fingerprint: q.Fingerprint}
+		change := peer.KeyChange{Do: do, Fingerprint: q.Fingerprint}
 		if do == client.KeyStepAdd {
 			if change.Key = q.Key; len(change.Key) == 0 {
 				change.Key = make([]byte, newKeyOctets)
@@ -246,13 +238,13 @@ func (a *Agent) stepKeys(do string) func(context.Context, *api.Call, client.Act)
 				}
 			}
 			if n := len(change.Key); n != 16 && n != 24 && n != 32 {
-				return badRequest(fmt.Errorf("a gossip key has 16, 24 or 32 octets, not %d", n))
+				return api.BadRequest(fmt.Errorf("a gossip key has 16, 24 or 32 octets, not %d", n))
 			}
 			change.Fingerprint = cluster.Key(change.Key).ID()
 		}
 		hosts := a.allKeys(ctx)
 		if why := mayStep(do, change.Fingerprint, hosts); why != "" {
-			return refused("%s", why)
+			return api.Refused("%s", why)
 		}
 		if do == client.KeyStepRemove {
 			if err := a.resealFirmware(ctx, change.Fingerprint); err != nil {
@@ -264,23 +256,18 @@ func (a *Agent) stepKeys(do string) func(context.Context, *api.Call, client.Act)
 }
 
 // tellKeys has every host that counts carry out a change.
-func (a *Agent) tellKeys(ctx context.Context, change client.KeyChange, hosts []client.HostKeys) error {
+func (a *Agent) tellKeys(ctx context.Context, change peer.KeyChange, hosts []client.HostKeys) error {
 	failed := make([]string, len(hosts))
 	a.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
-		var err error
-		switch {
-		case hosts[i].Out != "":
-		case id == a.d.Host:
-			_, err = a.changeKeys(ctx, change)
-		default:
-			err = a.client.Post(ctx, id, client.PathHostKeys, change, nil)
+		if hosts[i].Out != "" {
+			return
 		}
-		if err != nil {
+		if _, err := a.peers.ChangeKeys.Call(ctx, id, change); err != nil {
 			failed[i] = fmt.Sprintf("%s: %s", id, err)
 		}
 	})
 	if failed = slices.DeleteFunc(failed, func(s string) bool { return s == "" }); len(failed) > 0 {
-		return refused("not every host did it; nobody is cut off, ask again: %s", strings.Join(failed, "; "))
+		return api.Refused("not every host did it; nobody is cut off, ask again: %s", strings.Join(failed, "; "))
 	}
 	return nil
 }

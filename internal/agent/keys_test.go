@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // ringHost is a host in a rotation, with its keys on disk and in use.
@@ -68,7 +69,7 @@ func TestRotation(t *testing.T) {
 				}
 				continue
 			}
-			q := client.KeyChange{Do: step.Do, Fingerprint: step.Fingerprint}
+			q := peer.KeyChange{Do: step.Do, Fingerprint: step.Fingerprint}
 			if step.Do == client.KeyStepAdd {
 				made++
 				q.Key = bytes.Repeat([]byte{byte(made)}, 32)

@@ -13,9 +13,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // lamp is a board with a light that can be timed and put out.
@@ -113,7 +113,7 @@ func TestLight(t *testing.T) {
 	r := relayed{a, "kvm-02", a.ownFences["kvm-02"][0][0]}
 	var permit error
 	order := func(action haven.FenceAction, seconds int) error {
-		return r.order(t.Context(), "kvm-01", client.PowerRequest{Action: action, Light: &seconds}, func(context.Context) error { return permit })
+		return r.order(t.Context(), "kvm-01", peer.PowerRequest{Action: action, Light: &seconds}, func(context.Context) error { return permit })
 	}
 	if err := errors.Join(order(haven.ActionBlink, 30), order(haven.ActionBlink, 0)); err != nil {
 		t.Error(err)

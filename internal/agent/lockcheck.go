@@ -12,15 +12,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/doctor"
-)
-
-// The routes between agents for storage locks.
-const (
-	pathLockPlaces = "/v1/agent/locks"      // where a host's VMs hold locks
-	pathLockHold   = "/v1/agent/locks/hold" // hold a probe lock and have peers try it
-	pathLockTry    = "/v1/agent/locks/try"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // Bounds of a lock test. Each is longer than the one that it contains, and all are shorter
@@ -31,24 +24,6 @@ const (
 	lockTestTimeout = 5 * time.Second
 	lockTestPeers   = 32 // hosts that try one lock
 )
-
-// lockRequest asks a host to hold a lock for Peers to try, or to try the lock on File.
-type lockRequest struct {
-	Mount string         `json:"mount"`
-	Peers []haven.HostID `json:"peers,omitempty"`
-	File  string         `json:"file,omitempty"`
-	Slot  int            `json:"slot,omitempty"` // which bytes of File to try
-}
-
-func (a *Agent) lockRoutes() []api.Route {
-	return []api.Route{
-		{Pattern: "GET " + pathLockPlaces, Need: api.NeedHost, Serve: func(ctx context.Context, c *api.Call) (any, error) {
-			return a.lockPlacesOf(ctx, haven.HostID(c.Query("of"))), nil
-		}},
-		{Pattern: "POST " + pathLockHold, Need: api.NeedHost, MaxBytes: client.MaxSmallBytes, Serve: hearing(a.holdLock)},
-		{Pattern: "POST " + pathLockTry, Need: api.NeedHost, MaxBytes: client.MaxSmallBytes, Serve: hearing(a.tryLock)},
-	}
-}
 
 // testLocks tests each shared mount on which the examined hosts' VMs hold locks. A result is
 // about the host that tries the lock, so when hosts are named, another one holds it.
@@ -91,15 +66,10 @@ func testable(p doctor.LockPlace) bool { return !p.Unresolved && p.Mount.Type !=
 
 func (a *Agent) testMount(ctx context.Context, mount string, holder haven.HostID, hypervisors []haven.HostID) (tests []doctor.LockTest) {
 	peers := slices.DeleteFunc(slices.Clone(hypervisors), func(id haven.HostID) bool { return id == holder })
-	q := lockRequest{Mount: mount, Peers: peers[:min(len(peers), lockTestPeers)]}
-	var err error
-	switch {
-	case len(peers) == 0:
-		err = errors.New("no second hypervisor was examined")
-	case holder == a.d.Host:
-		tests, err = a.holdLock(ctx, holder, &q)
-	default:
-		err = a.client.Post(ctx, holder, pathLockHold, q, &tests)
+	q := peer.LockRequest{Mount: mount, Peers: peers[:min(len(peers), lockTestPeers)]}
+	err := errors.New("no second hypervisor was examined")
+	if len(peers) > 0 {
+		tests, err = a.peers.HoldLock.Call(ctx, holder, q)
 	}
 	if err != nil {
 		return []doctor.LockTest{{Mount: mount, Holder: holder, Outcome: doctor.LockUntested, Detail: whyUntested(err)}}
@@ -115,13 +85,13 @@ func whyUntested(err error) string {
 }
 
 // holdLock locks a new probe file, has the peers try it, and removes it.
-func (a *Agent) holdLock(ctx context.Context, _ haven.HostID, q *lockRequest) (tests []doctor.LockTest, err error) {
+func (a *Agent) holdLock(ctx context.Context, _ haven.HostID, q peer.LockRequest) (tests []doctor.LockTest, err error) {
 	if len(q.Peers) > lockTestPeers {
-		return nil, badRequest(fmt.Errorf("%d peers: at most %d can try a lock", len(q.Peers), lockTestPeers))
+		return nil, api.BadRequest(fmt.Errorf("%d peers: at most %d can try a lock", len(q.Peers), lockTestPeers))
 	}
 	for _, id := range q.Peers {
 		if !slices.Contains(a.cfg.Hypervisors(), id) || id == a.d.Host {
-			return nil, badRequest(fmt.Errorf("%q is not another hypervisor of this cluster", id))
+			return nil, api.BadRequest(fmt.Errorf("%q is not another hypervisor of this cluster", id))
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, lockHoldTimeout)
@@ -129,13 +99,13 @@ func (a *Agent) holdLock(ctx context.Context, _ haven.HostID, q *lockRequest) (t
 	own := doctor.LockTest{Mount: q.Mount, Holder: a.d.Host, Outcome: doctor.LockUntested}
 	dirs, err := a.probeDirs(ctx, q.Mount)
 	if err == nil {
-		err = a.d.Machine.Locks.run(ctx, "hold "+q.Mount, lockJob{Hold: dirs, Owner: string(a.d.Host)}, func(held lockAnswer) {
+		err = a.d.Machine.Locks.run(ctx, "hold "+q.Mount, lockJob{Hold: dirs, Owner: string(a.d.Host)}, func(held peer.LockAnswer) {
 			if held.File == "" {
 				own.Outcome, own.Detail = held.Outcome, held.Detail
 				tests = []doctor.LockTest{own}
 				return
 			}
-			tests = a.askPeersToTry(ctx, lockRequest{Mount: q.Mount, File: held.File}, q.Peers)
+			tests = a.askPeersToTry(ctx, peer.LockRequest{Mount: q.Mount, File: held.File}, q.Peers)
 		})
 	}
 	if err != nil {
@@ -147,16 +117,16 @@ func (a *Agent) holdLock(ctx context.Context, _ haven.HostID, q *lockRequest) (t
 
 // askPeersToTry asks all peers at once. Each has its own bytes of the file, or they would
 // meet each other's locks.
-func (a *Agent) askPeersToTry(ctx context.Context, q lockRequest, peers []haven.HostID) []doctor.LockTest {
+func (a *Agent) askPeersToTry(ctx context.Context, q peer.LockRequest, peers []haven.HostID) []doctor.LockTest {
 	tests := make([]doctor.LockTest, len(peers))
 	var wg sync.WaitGroup
 	for i, id := range peers {
 		wg.Go(func() {
-			var tried lockAnswer
 			q := q
 			q.Slot = i
-			if err := a.client.Post(ctx, id, pathLockTry, q, &tried); err != nil {
-				tried = lockAnswer{Outcome: doctor.LockUntested, Detail: whyUntested(err)}
+			tried, err := a.peers.TryLock.Call(ctx, id, q)
+			if err != nil {
+				tried = peer.LockAnswer{Outcome: doctor.LockUntested, Detail: whyUntested(err)}
 			}
 			tests[i] = doctor.LockTest{Mount: q.Mount, Holder: a.d.Host, Peer: id, Outcome: tried.Outcome, Detail: tried.Detail}
 		})
@@ -166,12 +136,12 @@ func (a *Agent) askPeersToTry(ctx context.Context, q lockRequest, peers []haven.
 }
 
 // tryLock tries the lock on a probe file of the host that asks.
-func (a *Agent) tryLock(ctx context.Context, from haven.HostID, q *lockRequest) (tried lockAnswer, err error) {
+func (a *Agent) tryLock(ctx context.Context, from haven.HostID, q peer.LockRequest) (tried peer.LockAnswer, err error) {
 	if !strings.HasPrefix(filepath.Base(q.File), lockProbePrefix+string(from)+"@") || filepath.Clean(q.File) != q.File {
-		return tried, badRequest(fmt.Errorf("%q is not a probe file of %s", q.File, from))
+		return tried, api.BadRequest(fmt.Errorf("%q is not a probe file of %s", q.File, from))
 	}
 	if q.Slot < 0 || q.Slot >= lockTestPeers {
-		return tried, badRequest(fmt.Errorf("slot %d: want 0 to %d", q.Slot, lockTestPeers-1))
+		return tried, api.BadRequest(fmt.Errorf("slot %d: want 0 to %d", q.Slot, lockTestPeers-1))
 	}
 	ctx, cancel := context.WithTimeout(ctx, lockTryTimeout)
 	defer cancel()
@@ -180,10 +150,10 @@ func (a *Agent) tryLock(ctx context.Context, from haven.HostID, q *lockRequest) 
 		err = fmt.Errorf("%s holds neither a store nor disks of VMs on this host", dir)
 	}
 	if err == nil {
-		err = a.d.Machine.Locks.run(ctx, "try "+q.Mount, lockJob{Try: q.File, Slot: q.Slot}, func(answer lockAnswer) { tried = answer })
+		err = a.d.Machine.Locks.run(ctx, "try "+q.Mount, lockJob{Try: q.File, Slot: q.Slot}, func(answer peer.LockAnswer) { tried = answer })
 	}
 	if err != nil {
-		return lockAnswer{Outcome: doctor.LockUntested, Detail: err.Error()}, nil
+		return peer.LockAnswer{Outcome: doctor.LockUntested, Detail: err.Error()}, nil
 	}
 	return tried, nil
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 const (
@@ -41,14 +42,6 @@ type lockJob struct {
 	Slot int    `json:"slot,omitempty"`
 }
 
-// lockAnswer is a lock child's result.
-type lockAnswer struct {
-	Resolved map[string]string  `json:"resolved,omitempty"`
-	File     string             `json:"file,omitempty"` // the probe file that is now locked
-	Outcome  doctor.LockOutcome `json:"outcome,omitempty"`
-	Detail   string             `json:"detail,omitempty"`
-}
-
 // LockChildMain is the child process of a [LockProber]. It reads one job and writes one
 // answer. It blocks for as long as the storage hangs.
 func LockChildMain(in io.Reader, out io.Writer) error {
@@ -65,16 +58,16 @@ func LockChildMain(in io.Reader, out io.Writer) error {
 	}
 	f, err := createProbeFile(job.Hold, job.Owner)
 	if err != nil {
-		return answer.Encode(lockAnswer{Outcome: doctor.LockUntested, Detail: err.Error()})
+		return answer.Encode(peer.LockAnswer{Outcome: doctor.LockUntested, Detail: err.Error()})
 	}
 	defer func() {
 		_ = f.Close() // first, or NFS would keep the file under another name
 		_ = os.Remove(f.Name())
 	}()
 	if _, err := lockBytes(f, unix.F_OFD_SETLK, unix.F_RDLCK, lockedByte, lockTestPeers); err != nil {
-		return answer.Encode(lockAnswer{Outcome: doctor.LockBroken, Detail: err.Error()})
+		return answer.Encode(peer.LockAnswer{Outcome: doctor.LockBroken, Detail: err.Error()})
 	}
-	if err := answer.Encode(lockAnswer{File: f.Name()}); err != nil {
+	if err := answer.Encode(peer.LockAnswer{File: f.Name()}); err != nil {
 		return err
 	}
 	ended := make(chan struct{})
@@ -90,8 +83,8 @@ func LockChildMain(in io.Reader, out io.Writer) error {
 }
 
 // resolvePaths leaves out the paths that it cannot resolve.
-func resolvePaths(paths []string) lockAnswer {
-	a := lockAnswer{Resolved: map[string]string{}}
+func resolvePaths(paths []string) peer.LockAnswer {
+	a := peer.LockAnswer{Resolved: map[string]string{}}
 	for _, path := range paths {
 		if target, err := filepath.EvalSymlinks(path); err == nil {
 			a.Resolved[path] = target
@@ -123,38 +116,38 @@ func createProbeFile(dirs []string, owner string) (*os.File, error) {
 }
 
 // tryProbeFile asks for the holder's lock in both ways.
-func tryProbeFile(path string, slot int64) lockAnswer {
+func tryProbeFile(path string, slot int64) peer.LockAnswer {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if errors.Is(err, os.ErrNotExist) {
-		return lockAnswer{Outcome: doctor.LockNotShared}
+		return peer.LockAnswer{Outcome: doctor.LockNotShared}
 	}
 	if err != nil {
-		return lockAnswer{Outcome: doctor.LockUntested, Detail: fmt.Sprintf("the probe file cannot be opened: %v", errors.Unwrap(err))}
+		return peer.LockAnswer{Outcome: doctor.LockUntested, Detail: fmt.Sprintf("the probe file cannot be opened: %v", errors.Unwrap(err))}
 	}
 	defer f.Close() //nolint:errcheck // nothing was written
 	// A refusal means something only if a free byte can be locked.
 	if _, err := lockBytes(f, unix.F_OFD_SETLK, unix.F_WRLCK, freeByte+slot, 1); err != nil {
-		return lockAnswer{Outcome: doctor.LockBroken, Detail: err.Error()}
+		return peer.LockAnswer{Outcome: doctor.LockBroken, Detail: err.Error()}
 	}
 	found, err := lockBytes(f, unix.F_OFD_GETLK, unix.F_WRLCK, lockedByte+slot, 1)
 	if err != nil {
-		return lockAnswer{Outcome: doctor.LockBroken, Detail: err.Error()}
+		return peer.LockAnswer{Outcome: doctor.LockBroken, Detail: err.Error()}
 	}
 	_, err = lockBytes(f, unix.F_OFD_SETLK, unix.F_WRLCK, lockedByte+slot, 1)
 	return lockOutcome(found != unix.F_UNLCK, err)
 }
 
 // lockOutcome combines the results of F_OFD_GETLK and F_OFD_SETLK.
-func lockOutcome(reported bool, set error) lockAnswer {
+func lockOutcome(reported bool, set error) peer.LockAnswer {
 	switch {
 	case set == nil:
-		return lockAnswer{Outcome: doctor.LockIgnored}
+		return peer.LockAnswer{Outcome: doctor.LockIgnored}
 	case !errors.Is(set, unix.EAGAIN) && !errors.Is(set, unix.EACCES):
-		return lockAnswer{Outcome: doctor.LockBroken, Detail: set.Error()}
+		return peer.LockAnswer{Outcome: doctor.LockBroken, Detail: set.Error()}
 	case reported:
-		return lockAnswer{Outcome: doctor.LockSeen}
+		return peer.LockAnswer{Outcome: doctor.LockSeen}
 	default:
-		return lockAnswer{Outcome: doctor.LockHidden}
+		return peer.LockAnswer{Outcome: doctor.LockHidden}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // resolveTimeout bounds the resolution of symbolic links in disk paths.
@@ -135,7 +136,7 @@ func (m *Machine) resolveLocal(ctx context.Context, mountOf func(string) doctor.
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	_ = m.Locks.run(ctx, "resolve", job, func(a lockAnswer) { resolved = a.Resolved }) // After an error they count as unresolved.
+	_ = m.Locks.run(ctx, "resolve", job, func(a peer.LockAnswer) { resolved = a.Resolved }) // After an error they count as unresolved.
 	for path, target := range resolved {
 		if strings.HasSuffix(path, "/.") {
 			resolved[path] = target + "/."
@@ -177,4 +178,9 @@ func lockPlacesFromDisks(cfg *config.Config, disks []doctor.DiskDir) (all []doct
 		}
 	}
 	return all
+}
+
+// serveLockPlaces answers with the mounts on which the VMs of host "of" hold locks.
+func (a *Agent) serveLockPlaces(ctx context.Context, _, of haven.HostID) ([]doctor.LockPlace, error) {
+	return a.lockPlacesOf(ctx, of), nil
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os/exec"
 	"sync"
+
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // LockProber touches shared storage for the lock checks, through child processes. It
@@ -38,7 +40,7 @@ var errStorageHangs = errors.New("the storage did not answer in time")
 // run starts a child and passes its answer to use. The child's input ends when use
 // returns. Run returns when the child has exited, or when the context ends. A child that
 // is stuck is not killed: it removes its probe file once the storage answers.
-func (p *LockProber) run(ctx context.Context, key string, job lockJob, use func(lockAnswer)) error {
+func (p *LockProber) run(ctx context.Context, key string, job lockJob, use func(peer.LockAnswer)) error {
 	turn := p.turn(key)
 	select {
 	case turn <- struct{}{}:
@@ -57,7 +59,7 @@ func (p *LockProber) run(ctx context.Context, key string, job lockJob, use func(
 		<-turn
 		return fmt.Errorf("start the lock probe: %w", err)
 	}
-	var answer lockAnswer
+	var answer peer.LockAnswer
 	answered, exited := make(chan error, 1), make(chan struct{})
 	go func() { // It ends with the child.
 		err := json.NewEncoder(in).Encode(job)

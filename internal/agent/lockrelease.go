@@ -9,9 +9,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master/lockrelease"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -152,7 +152,7 @@ func (a *Agent) observeDead(now time.Time, host haven.HostID, boot haven.BootID)
 		}
 	}
 	// A witness reads no store itself, and a hypervisor may have lost one.
-	var reported []client.BeatView
+	var reported []peer.BeatView
 	for _, id := range a.ev.connected(now.Add(-a.connectedFor())) {
 		if rep := a.ev.reportOf(id); rep != nil {
 			reported = append(reported, rep.Beats...)

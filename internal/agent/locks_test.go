@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // TestLockChildProcess is the child of testProber, and no test of its own.
@@ -42,13 +43,13 @@ func TestLockProbe(t *testing.T) {
 	}
 	try := func(file string, slot int, want doctor.LockOutcome) {
 		t.Helper()
-		var got lockAnswer
-		if err := p.run(t.Context(), "try", lockJob{Try: file, Slot: slot}, func(a lockAnswer) { got = a }); err != nil || got.Outcome != want {
+		var got peer.LockAnswer
+		if err := p.run(t.Context(), "try", lockJob{Try: file, Slot: slot}, func(a peer.LockAnswer) { got = a }); err != nil || got.Outcome != want {
 			t.Errorf("%s: %+v, %v; want %s", file, got, err, want)
 		}
 	}
 	var file string
-	err := p.run(t.Context(), "hold", lockJob{Hold: []string{dir + "/missing", dir}, Owner: "h1"}, func(a lockAnswer) {
+	err := p.run(t.Context(), "hold", lockJob{Hold: []string{dir + "/missing", dir}, Owner: "h1"}, func(a peer.LockAnswer) {
 		file = a.File
 		try(file, 0, doctor.LockSeen)
 		try(file, lockTestPeers-1, doctor.LockSeen)
@@ -61,8 +62,8 @@ func TestLockProbe(t *testing.T) {
 	if files, _ := filepath.Glob(dir + "/*"); !slices.Equal(files, []string{others}) {
 		t.Errorf("files afterwards: %v, want only the other host's", files)
 	}
-	var refused lockAnswer
-	err = p.run(t.Context(), "hold", lockJob{Hold: []string{dir + "/missing"}, Owner: "h1"}, func(a lockAnswer) { refused = a })
+	var refused peer.LockAnswer
+	err = p.run(t.Context(), "hold", lockJob{Hold: []string{dir + "/missing"}, Owner: "h1"}, func(a peer.LockAnswer) { refused = a })
 	if err != nil || refused.Outcome != doctor.LockUntested || !strings.Contains(refused.Detail, "/missing") {
 		t.Errorf("without a writable directory: %+v, %v", refused, err)
 	}
@@ -87,7 +88,7 @@ func TestLockProberWithHungChild(t *testing.T) {
 	p := NewLockProber("/bin/sh", "-c", `echo >>"$1"; read -r line <"$0"`, fifo, starts)
 	for range 3 {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		err := p.run(ctx, "hold", lockJob{}, func(lockAnswer) { t.Error("a hung child answered") })
+		err := p.run(ctx, "hold", lockJob{}, func(peer.LockAnswer) { t.Error("a hung child answered") })
 		cancel()
 		if !errors.Is(err, errStorageHangs) {
 			t.Errorf("got %v", err)
@@ -172,7 +173,7 @@ func TestPlanIncludesLockWaits(t *testing.T) {
 // A peer cannot have anything tried but its own probe files.
 func TestTryLockRefusesOtherFiles(t *testing.T) {
 	for _, file := range []string{"/srv/vm1.img", "/srv/" + lockProbePrefix + "h3@A", "/srv/../etc/" + lockProbePrefix + "h2@A", ""} {
-		if _, err := new(Agent).tryLock(t.Context(), "h2", &lockRequest{Mount: "/srv", File: file}); err == nil {
+		if _, err := new(Agent).tryLock(t.Context(), "h2", peer.LockRequest{Mount: "/srv", File: file}); err == nil {
 			t.Errorf("%q was accepted", file)
 		}
 	}

@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -72,8 +71,7 @@ func (a *Agent) askLockPlaces(ctx context.Context, asked, of haven.HostID) (plac
 	}
 	ctx, cancel := context.WithTimeout(ctx, askPlacesTimeout)
 	defer cancel()
-	err = a.client.Get(ctx, asked, pathLockPlaces+"?of="+url.QueryEscape(string(of)), &places)
-	return places, err
+	return a.peers.LockPlaces.Call(ctx, asked, of)
 }
 
 // addLockWaits adds the waits to a plan. They count from the proof, because a host may

@@ -9,8 +9,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -50,7 +51,7 @@ type moves struct {
 
 // leaving is one migration at its source.
 type leaving struct {
-	q      client.MigrateRequest
+	q      peer.MigrateRequest
 	report haven.MigrationReport
 	over   time.Time
 	cancel context.CancelCauseFunc
@@ -64,7 +65,7 @@ func newMoves() *moves {
 
 // find returns how a migration stands that was asked for before, and gives it up when
 // the master wants that.
-func (m *moves) find(q client.MigrateRequest) (haven.MigrationReport, bool) {
+func (m *moves) find(q peer.MigrateRequest) (haven.MigrationReport, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := m.all[q.VM]
@@ -124,9 +125,9 @@ func (a *Agent) moveLoop(ctx context.Context) {
 func (a *Agent) fromMaster(from haven.HostID, boot haven.BootID, term haven.Term) error {
 	switch master, known := a.master(); {
 	case a.d.Mover == nil || a.d.Hypervisor == nil:
-		return refused("this host cannot move VMs")
+		return api.Refused("this host cannot move VMs")
 	case boot != a.d.Boot:
-		return refused("this is boot %s, not %s", a.d.Boot, boot)
+		return api.Refused("this is boot %s, not %s", a.d.Boot, boot)
 	case known && master != from:
 		return fmt.Errorf("request of %s: the master is %s: %w", from, master, haven.ErrNotMaster)
 	}
@@ -134,7 +135,7 @@ func (a *Agent) fromMaster(from haven.HostID, boot haven.BootID, term haven.Term
 }
 
 // TakeMigration carries out a migration for the master, or says how it stands.
-func (a *Agent) TakeMigration(_ context.Context, from haven.HostID, q client.MigrateRequest) (haven.MigrationReport, error) {
+func (a *Agent) TakeMigration(_ context.Context, from haven.HostID, q peer.MigrateRequest) (haven.MigrationReport, error) {
 	if err := a.fromMaster(from, q.Boot, q.Term); err != nil {
 		return haven.MigrationReport{}, err
 	}
@@ -205,19 +206,19 @@ func (a *Agent) migrate(ctx context.Context, l *leaving) {
 
 // land tells the target that it may let the VM run, which is gone from here. When that
 // is lost, the master sees that the VM waits, and says the same.
-func (a *Agent) land(ctx context.Context, q client.MigrateRequest) {
+func (a *Agent) land(ctx context.Context, q peer.MigrateRequest) {
 	ctx, cancel := context.WithTimeout(ctx, landTimeout)
 	defer cancel()
-	err := a.client.Post(ctx, q.To, client.PathLand, client.LandRequest{VM: q.VM, N: q.N}, nil)
+	_, err := a.peers.FinishMigration.Call(ctx, q.To, peer.LandRequest{VM: q.VM, N: q.N})
 	if err != nil {
 		a.log.Warn("a VM has arrived, and its new host does not say that it runs", "vm", q.VM, "to", q.To, "error", err)
 	}
 }
 
 // TakeLanding lets a VM run that arrived here, or ends a copy that is not the VM.
-func (a *Agent) TakeLanding(ctx context.Context, from haven.HostID, q client.LandRequest) (bool, error) {
+func (a *Agent) TakeLanding(ctx context.Context, from haven.HostID, q peer.LandRequest) (bool, error) {
 	if a.d.Mover == nil {
-		return false, refused("this host cannot move VMs")
+		return false, api.Refused("this host cannot move VMs")
 	}
 	ctx, cancel := context.WithTimeout(ctx, landTimeout)
 	defer cancel()
@@ -225,7 +226,7 @@ func (a *Agent) TakeLanding(ctx context.Context, from haven.HostID, q client.Lan
 	if q.Term.IsZero() {
 		// The source has just given it away. Only who brought it here may say so.
 		if q.Discard || !a.arrivals.from(q.VM, q.N, from) {
-			return false, refused("VM %s did not come from %s by migration %d", q.VM, from, q.N)
+			return false, api.Refused("VM %s did not come from %s by migration %d", q.VM, from, q.N)
 		}
 		return true, a.d.Mover.Resume(ctx, q.VM)
 	}
@@ -244,21 +245,15 @@ func (a *Agent) TakeLanding(ctx context.Context, from haven.HostID, q client.Lan
 
 // moveStands asks the master of the moment whether a migration from or to this host is
 // under way. Peer is who wants to bring the VM here, or empty.
-func (a *Agent) moveStands(ctx context.Context, vm haven.VMID, n int, peer haven.HostID) error {
+func (a *Agent) moveStands(ctx context.Context, vm haven.VMID, n int, other haven.HostID) error {
 	master, ok := a.master()
 	if !ok {
 		return haven.ErrNotMaster
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	q := client.StandsRequest{VM: vm, N: n, Boot: a.d.Boot, Peer: peer}
-	var ans client.ConfirmAnswer
-	var err error
-	if master == a.d.Host {
-		ans, err = a.MigrationStands(ctx, a.d.Host, q)
-	} else {
-		err = a.client.Post(ctx, master, client.PathStands, q, &ans)
-	}
+	q := peer.StandsRequest{VM: vm, N: n, Boot: a.d.Boot, Peer: other}
+	ans, err := a.peers.ConfirmMigration.Call(ctx, master, q)
 	if err != nil {
 		return fmt.Errorf("ask the master whether the migration stands: %w", err)
 	}
@@ -273,15 +268,15 @@ func (a *Agent) moveStands(ctx context.Context, vm haven.VMID, n int, peer haven
 
 // MigrationStands says whether a migration is under way from or to the host that
 // asks, after this agent verified that it leads.
-func (a *Agent) MigrationStands(ctx context.Context, from haven.HostID, q client.StandsRequest) (client.ConfirmAnswer, error) {
+func (a *Agent) MigrationStands(ctx context.Context, from haven.HostID, q peer.StandsRequest) (peer.ConfirmAnswer, error) {
 	m := a.reign.Load()
 	if m == nil {
-		return client.ConfirmAnswer{}, haven.ErrNotMaster
+		return peer.ConfirmAnswer{}, haven.ErrNotMaster
 	}
 	if err := a.verified(ctx, m); err != nil {
-		return client.ConfirmAnswer{}, err
+		return peer.ConfirmAnswer{}, err
 	}
-	var ans client.ConfirmAnswer
+	var ans peer.ConfirmAnswer
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		ans.Term = haven.Term{Generation: s.Generation, Term: m.term.Term}
 		ans.Why = notMoving(s, from, q)
@@ -292,7 +287,7 @@ func (a *Agent) MigrationStands(ctx context.Context, from haven.HostID, q client
 
 // notMoving says why a migration that a host asks about is not under way there, or
 // nothing when it is.
-func notMoving(s *ledger.State, asks haven.HostID, q client.StandsRequest) string {
+func notMoving(s *ledger.State, asks haven.HostID, q peer.StandsRequest) string {
 	vm := s.VMs[q.VM]
 	if vm == nil || vm.Moving() == nil || vm.Moving().N != q.N {
 		return "the ledger has no such migration under way"
@@ -322,13 +317,9 @@ func (a *Agent) performMove(ctx context.Context, m *mastery, act recovery.Move, 
 		d.Err = errNotStanding
 		return
 	}
-	q := client.MigrateRequest{VM: act.VM, Epoch: act.Epoch, N: act.N, Boot: boot, To: act.To, Term: m.term, Cancel: act.Cancel}
-	report := haven.MigrationReport{}
-	if act.From == a.d.Host {
-		report, d.Err = a.TakeMigration(ctx, a.d.Host, q)
-	} else {
-		d.Err = a.client.Post(ctx, act.From, client.PathMigrate, q, &report)
-	}
+	q := peer.MigrateRequest{VM: act.VM, Epoch: act.Epoch, N: act.N, Boot: boot, To: act.To, Term: m.term, Cancel: act.Cancel}
+	report, err := a.peers.Migrate.Call(ctx, act.From, q)
+	d.Err = err
 	if d.Err == nil {
 		d.Migration = &report
 		a.moves.mu.Lock()
@@ -339,12 +330,8 @@ func (a *Agent) performMove(ctx context.Context, m *mastery, act recovery.Move, 
 
 // performLand has the target of a migration do something about what arrived.
 func (a *Agent) performLand(ctx context.Context, m *mastery, act recovery.Land, d *recovery.Done) {
-	q := client.LandRequest{VM: act.VM, N: act.N, Boot: act.Boot, Discard: act.Discard, Term: m.term}
-	if act.Host == a.d.Host {
-		_, d.Err = a.TakeLanding(ctx, a.d.Host, q)
-		return
-	}
-	d.Err = a.client.Post(ctx, act.Host, client.PathLand, q, nil)
+	q := peer.LandRequest{VM: act.VM, N: act.N, Boot: act.Boot, Discard: act.Discard, Term: m.term}
+	_, d.Err = a.peers.FinishMigration.Call(ctx, act.Host, q)
 }
 
 // percentOf is how far a migration is, as its source told this master.

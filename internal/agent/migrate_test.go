@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -37,18 +37,18 @@ func TestMigrationStands(t *testing.T) {
 	tests := []struct {
 		name   string
 		asks   haven.HostID
-		q      client.StandsRequest
+		q      peer.StandsRequest
 		stands bool
 	}{
-		{"the source begins", "a", client.StandsRequest{N: 2, Boot: "a1"}, true},
-		{"the target lets it in", "b", client.StandsRequest{N: 2, Boot: "b1", Peer: "a"}, true},
-		{"the target lets it run", "b", client.StandsRequest{N: 2, Boot: "b1"}, true},
-		{"a third host knocks at the target", "b", client.StandsRequest{N: 2, Boot: "b1", Peer: "c"}, false},
-		{"the target knocks at the source", "a", client.StandsRequest{N: 2, Boot: "a1", Peer: "b"}, false},
-		{"the source knocks at itself", "a", client.StandsRequest{N: 2, Boot: "a1", Peer: "a"}, false},
-		{"a third host lets it in", "c", client.StandsRequest{N: 2, Boot: "c1", Peer: "a"}, false},
-		{"an earlier migration", "b", client.StandsRequest{N: 1, Boot: "b1", Peer: "a"}, false},
-		{"an earlier boot", "b", client.StandsRequest{N: 2, Boot: "b0", Peer: "a"}, false},
+		{"the source begins", "a", peer.StandsRequest{N: 2, Boot: "a1"}, true},
+		{"the target lets it in", "b", peer.StandsRequest{N: 2, Boot: "b1", Peer: "a"}, true},
+		{"the target lets it run", "b", peer.StandsRequest{N: 2, Boot: "b1"}, true},
+		{"a third host knocks at the target", "b", peer.StandsRequest{N: 2, Boot: "b1", Peer: "c"}, false},
+		{"the target knocks at the source", "a", peer.StandsRequest{N: 2, Boot: "a1", Peer: "b"}, false},
+		{"the source knocks at itself", "a", peer.StandsRequest{N: 2, Boot: "a1", Peer: "a"}, false},
+		{"a third host lets it in", "c", peer.StandsRequest{N: 2, Boot: "c1", Peer: "a"}, false},
+		{"an earlier migration", "b", peer.StandsRequest{N: 1, Boot: "b1", Peer: "a"}, false},
+		{"an earlier boot", "b", peer.StandsRequest{N: 2, Boot: "b0", Peer: "a"}, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestMigrationStands(t *testing.T) {
 // is no answer for it.
 func TestMigrationOfAnEarlierProtection(t *testing.T) {
 	m := newMoves()
-	first := client.MigrateRequest{VM: "vm", Epoch: 3, N: 1, Boot: "a1"}
+	first := peer.MigrateRequest{VM: "vm", Epoch: 3, N: 1, Boot: "a1"}
 	l := &leaving{q: first, report: haven.MigrationReport{State: haven.MigrationOver, Arrived: true}, cancel: func(error) {}}
 	if !m.add(l) {
 		t.Fatal("it is not taken")

@@ -8,7 +8,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // Needs lists what the VMs of this host require, and checks what those of others do.
@@ -48,21 +49,21 @@ func (a *Agent) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, need
 
 // CheckNeeds reports which needs this host meets. Only the master may ask, because the
 // answers reveal which files exist here.
-func (a *Agent) CheckNeeds(ctx context.Context, from haven.HostID, q *client.NeedsRequest) (client.NeedsAnswer, error) {
+func (a *Agent) CheckNeeds(ctx context.Context, from haven.HostID, q peer.NeedsRequest) (peer.NeedsAnswer, error) {
 	master, _ := a.master()
 	if err := leads(from, master, q.Term, a.executor.Highest()); err != nil {
-		return client.NeedsAnswer{}, fmt.Errorf("check needs: %w", err)
+		return peer.NeedsAnswer{}, fmt.Errorf("check needs: %w", err)
 	}
 	if a.d.Needs == nil {
-		return client.NeedsAnswer{}, fmt.Errorf("check needs: this host runs no VMs: %w", haven.ErrNotFound)
+		return peer.NeedsAnswer{}, fmt.Errorf("check needs: this host runs no VMs: %w", haven.ErrNotFound)
 	}
 	if len(q.Needs) > hostcheck.MaxNeeds {
-		return client.NeedsAnswer{}, badRequest(fmt.Errorf("%d needs, want at most %d", len(q.Needs), hostcheck.MaxNeeds))
+		return peer.NeedsAnswer{}, api.BadRequest(fmt.Errorf("%d needs, want at most %d", len(q.Needs), hostcheck.MaxNeeds))
 	}
 	ctx, cancel := context.WithTimeout(ctx, readingTimeout)
 	defer cancel()
 	defer a.disks.used()
-	return client.NeedsAnswer{Checks: a.d.Needs.Check(ctx, q.Needs, false)}, nil
+	return peer.NeedsAnswer{Checks: a.d.Needs.Check(ctx, q.Needs, false)}, nil
 }
 
 // unreadable is the result for a path that a host says it does not have.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
@@ -19,23 +19,23 @@ import (
 func TestOffersAreSentOnce(t *testing.T) {
 	e := newEvidence()
 	has := &haven.HostOffers{Networks: []string{"network:lan"}}
-	id := client.Identity{Host: "kvm-02", Boot: "b1"}
-	take := func(r client.Report) (bool, []string) {
+	id := peer.Identity{Host: "kvm-02", Boot: "b1"}
+	take := func(r peer.Report) (bool, []string) {
 		r.Identity = id
 		known, _ := e.report(&r, time.Now())
 		rep := e.reportOf("kvm-02")
 		return known, rep.offers.Networks
 	}
-	if known, _ := take(client.Report{OffersSHA: "x"}); known {
+	if known, _ := take(peer.Report{OffersSHA: "x"}); known {
 		t.Error("nothing was told, and all is known")
 	}
-	if known, got := take(client.Report{OffersSHA: "x", Offers: has}); !known || len(got) != 1 {
+	if known, got := take(peer.Report{OffersSHA: "x", Offers: has}); !known || len(got) != 1 {
 		t.Errorf("told: %t, %v", known, got)
 	}
-	if known, got := take(client.Report{OffersSHA: "x"}); !known || len(got) != 1 {
+	if known, got := take(peer.Report{OffersSHA: "x"}); !known || len(got) != 1 {
 		t.Errorf("not repeated: %t, %v", known, got)
 	}
-	if known, got := take(client.Report{OffersSHA: "y"}); known || got != nil {
+	if known, got := take(peer.Report{OffersSHA: "y"}); known || got != nil {
 		t.Errorf("after a change that was not told: %t, %v", known, got)
 	}
 }

@@ -80,11 +80,11 @@ func (a *Agent) operate(ctx context.Context, c *api.Call) (any, error) {
 	}
 	answer := client.FenceAnswer{Host: id, Action: haven.FenceAction(c.Path("action")), Status: "done"}
 	if err := checkLight(answer.Action, q.Light); err != nil {
-		return nil, badRequest(err)
+		return nil, api.BadRequest(err)
 	}
 	ladder := a.rungs(id)
 	if len(ladder) == 0 {
-		return nil, refused("host %s: %s", id, errNoDevice)
+		return nil, api.Refused("host %s: %s", id, errNoDevice)
 	}
 	switch answer.Action {
 	case haven.ActionStatus, haven.ActionTest:
@@ -100,7 +100,7 @@ func (a *Agent) operate(ctx context.Context, c *api.Call) (any, error) {
 	case haven.ActionNone, haven.ActionReboot:
 		fallthrough
 	default:
-		return nil, badRequest(fmt.Errorf("action %q: want on, off, status, blink or test", answer.Action))
+		return nil, api.BadRequest(fmt.Errorf("action %q: want on, off, status, blink or test", answer.Action))
 	}
 }
 
@@ -122,7 +122,7 @@ func looked(answer client.FenceAnswer, by string) notify.Event {
 func (a *Agent) command(ctx context.Context, m *mastery, c *api.Call, answer client.FenceAnswer, q client.Act, ladder [][]fencing.Rung) (any, error) {
 	leave, err := a.power.enter(answer.Host)
 	if err != nil {
-		return nil, refused("host %s: %s", answer.Host, err)
+		return nil, api.Refused("host %s: %s", answer.Host, err)
 	}
 	act := ledger.Act{Action: answer.Action, Host: answer.Host, By: q.By, Reason: reasonOf(q), Force: q.Force, At: c.At, Outcome: ledger.OutcomeBegun}
 	if err := a.commitOne(ctx, ledger.RecordAct{Act: act}); err != nil {
@@ -247,17 +247,17 @@ func (a *Agent) mayOperate(id haven.HostID, action haven.FenceAction, q client.A
 	case action == haven.ActionBlink:
 		return nil
 	case wrong != "":
-		return refused("a device of host %s seems to be another host's: %s; when it is its own: haven host trust-bmc %s", id, wrong, id)
+		return api.Refused("a device of host %s seems to be another host's: %s; when it is its own: haven host trust-bmc %s", id, wrong, id)
 	case pending:
-		return refused("host %s is being fenced: its power is not touched before that is over", id)
+		return api.Refused("host %s is being fenced: its power is not touched before that is over", id)
 	case action == haven.ActionOn && cut:
-		return refused("host %s was cut off its storage and has not booted since: it may still run VMs that were started elsewhere, and would write to their disks; power-cycle it first", id)
+		return api.Refused("host %s was cut off its storage and has not booted since: it may still run VMs that were started elsewhere, and would write to their disks; power-cycle it first", id)
 	case action == haven.ActionOn:
 		return nil
 	case id == a.d.Host:
-		return refused("host %s is the master: a host does not power itself off", id)
+		return api.Refused("host %s is the master: a host does not power itself off", id)
 	case q.Force && q.By == api.ByLocal:
-		return badRequest(errors.New("a live host is powered off by name, and root is nobody's name: use --by NAME"))
+		return api.BadRequest(errors.New("a live host is powered off by name, and root is nobody's name: use --by NAME"))
 	case q.Force:
 		return nil
 	}

@@ -7,15 +7,15 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms/firmware"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
 // Starts prepares this host for the VM of an order, and starts it.
 type Starts interface {
-	Starter(o haven.Order, xml []byte, details client.StartDetails, keys firmware.Keys) vmrestart.Starter
+	Starter(o haven.Order, xml []byte, details peer.StartDetails, keys firmware.Keys) vmrestart.Starter
 }
 
 const (
@@ -58,11 +58,8 @@ func (a *Agent) sendOrder(ctx context.Context, m *mastery, act recovery.Send) (h
 	if err := a.verified(ctx, m); err != nil {
 		return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
 	}
-	q := client.OrderRequest{Order: order.Order, XML: xml, Start: startDetails(&vm, act.Host)}
-	if act.Host == a.d.Host {
-		return a.acceptOrder(q)
-	}
-	return a.client.Order(ctx, act.Host, q)
+	q := peer.OrderRequest{Order: order.Order, XML: xml, Start: startDetails(&vm, act.Host)}
+	return a.peers.Order.Call(ctx, act.Host, q)
 }
 
 // collectFirmware brings the ledger's copy up to date from the VM's last host, if that answers.
@@ -73,13 +70,8 @@ func (a *Agent) collectFirmware(ctx context.Context, m *mastery, vm *ledger.VM, 
 	}
 	ask, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
-	q := client.FirmwareRequest{VM: vm.ID, XML: xml, Term: m.term}
-	var u client.FirmwareUpdate
-	if vm.LastHost == a.d.Host {
-		u, err = a.ReadFirmware(ask, a.d.Host, &q)
-	} else {
-		err = a.client.Post(ask, vm.LastHost, client.PathFirmwareRead, q, &u)
-	}
+	q := peer.FirmwareRequest{VM: vm.ID, XML: xml, Term: m.term}
+	u, err := a.peers.ReadFirmware.Call(ask, vm.LastHost, q)
 	switch {
 	case err != nil:
 		return fmt.Errorf("fetch firmware state from %s: %w", vm.LastHost, err)
@@ -95,18 +87,18 @@ func (a *Agent) collectFirmware(ctx context.Context, m *mastery, vm *ledger.VM, 
 
 // startDetails is nil for a VM that the ledger has from before level 3: older agents refuse an
 // order with fields that they do not know.
-func startDetails(vm *ledger.VM, target haven.HostID) *client.StartDetails {
+func startDetails(vm *ledger.VM, target haven.HostID) *peer.StartDetails {
 	if vm.LastHost == "" {
 		return nil
 	}
 	needs := vm.Facts.Needs
-	return &client.StartDetails{
+	return &peer.StartDetails{
 		Needs: needs.Host, Listed: needs.Listed, Home: vm.LastHost == target, AcceptDisks: vm.ChangedDisksAccepted,
 		HasFirmware: needs.FirmwareState, Firmware: vm.Firmware.Data, Outdated: !vm.Firmware.Current(), AcceptLoss: vm.FirmwareLossAccepted,
 	}
 }
 
-func (a *Agent) acceptOrder(q client.OrderRequest) (haven.OrderReport, error) {
+func (a *Agent) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
 	if q.Start == nil || a.d.Starts == nil {
 		return a.executor.Accept(q.Order, q.XML)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -25,7 +26,7 @@ func (a *Agent) board(ctx context.Context, vm client.VM) (ledger.Command, error)
 		a.ledger.View(func(s *ledger.State, _ ledger.Position) { why = recovery.WhyNoPassenger(s, info) })
 	}
 	if why != "" {
-		return nil, refused("%s cannot move: %s", cmp.Or(vm.Name, string(vm.VM)), why)
+		return nil, api.Refused("%s cannot move: %s", cmp.Or(vm.Name, string(vm.VM)), why)
 	}
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
@@ -34,7 +35,7 @@ func (a *Agent) board(ctx context.Context, vm client.VM) (ledger.Command, error)
 		return nil, d.Err
 	}
 	if d.Info.DefinitionSHA != d.Definition.SHA {
-		return nil, refused("the definition of %s is changing: ask again", vm.Name)
+		return nil, api.Refused("the definition of %s is changing: ask again", vm.Name)
 	}
 	record := fetch.Record(d, true)
 	var err error

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -19,40 +20,41 @@ import (
 // speaks for itself only.
 
 // Hello tells who this agent is.
-func (a *Agent) Hello(context.Context) (client.Hello, error) {
+func (a *Agent) Hello(context.Context, haven.HostID, peer.None) (peer.Hello, error) {
 	master, _ := a.master()
-	return client.Hello{
+	return peer.Hello{
 		Identity: a.identity(), Cluster: a.cfg.Cluster, Generation: a.ledger.Generation(), Term: a.executor.Highest(), Master: master, At: time.Now(),
 	}, nil
 }
 
 // TakeReport takes in a host's report. Only the master does.
-func (a *Agent) TakeReport(ctx context.Context, from haven.HostID, r *client.Report) (client.Ack, error) {
+func (a *Agent) TakeReport(ctx context.Context, from haven.HostID, report peer.Report) (peer.Ack, error) {
+	r := &report
 	if r.Host != from {
-		return client.Ack{}, &client.Error{Problem: client.Problem{Title: "not allowed", Status: http.StatusForbidden, Detail: fmt.Sprintf("a report about %s by %s", r.Host, from)}}
+		return peer.Ack{}, &client.Error{Problem: client.Problem{Title: "not allowed", Status: http.StatusForbidden, Detail: fmt.Sprintf("a report about %s by %s", r.Host, from)}}
 	}
 	if _, ok := a.cfg.Host(r.Host); !ok {
-		return client.Ack{}, fmt.Errorf("report by %s: not a configured host: %w", r.Host, haven.ErrNotFound)
+		return peer.Ack{}, fmt.Errorf("report by %s: not a configured host: %w", r.Host, haven.ErrNotFound)
 	}
 	a.hearGeneration(r.Highest.Generation)
 	m := a.reign.Load()
 	if m == nil {
-		return client.Ack{}, haven.ErrNotMaster
+		return peer.Ack{}, haven.ErrNotMaster
 	}
 	term := m.term
-	ack := client.Ack{Master: a.d.Host, Term: term, Every: client.MillisOf(a.cfg.Detection.ReportInterval), Verified: -1}
+	ack := peer.Ack{Master: a.d.Host, Term: term, Every: client.MillisOf(a.cfg.Detection.ReportInterval), Verified: -1}
 	if why := a.register(ctx, r.Identity); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {
 			ack.Rejected, ack.WantInventory = why.Error(), !a.ev.disown(r, time.Now())
 			return ack, nil
 		}
-		return client.Ack{}, why
+		return peer.Ack{}, why
 	}
 	ack.Registered = true
 	a.compare(r.Host, r.Ledger)
 	known, news := a.ev.report(r, time.Now())
 	if a.ev.outdated(r) {
-		return client.Ack{}, errOutdated
+		return peer.Ack{}, errOutdated
 	}
 	a.dogs.answered(r.Host, r.Boot, time.Now())
 	ack.WantInventory = !known
@@ -63,10 +65,10 @@ func (a *Agent) TakeReport(ctx context.Context, from haven.HostID, r *client.Rep
 	a.power.alive(r.Host, a.deviceKeys(r.Host), r.Boot, time.Now())
 	rep := a.ev.reportOf(r.Host)
 	if rep == nil { // This agent lost its mastery a moment ago, and forgot all reports.
-		return client.Ack{}, haven.ErrNotMaster
+		return peer.Ack{}, haven.ErrNotMaster
 	}
 	if err := a.declare(ctx, m, r); err != nil {
-		return client.Ack{}, err
+		return peer.Ack{}, err
 	}
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		to := recovery.Instruct(s, r.Host, rep.inventory, a.ev.inventoryOf)
@@ -91,7 +93,7 @@ func (a *Agent) TakeReport(ctx context.Context, from haven.HostID, r *client.Rep
 }
 
 // register makes sure that the ledger has a host as it describes itself.
-func (a *Agent) register(ctx context.Context, id client.Identity) error {
+func (a *Agent) register(ctx context.Context, id peer.Identity) error {
 	known := false
 	id.UUID, id.Version = fencing.CleanUUID(id.UUID), plainVersion(id.Version)
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -125,7 +127,7 @@ func (a *Agent) register(ctx context.Context, id client.Identity) error {
 // Inventory takes an inventory now, for a master whose ledger is of the given generation.
 // Of a VM that is being started nothing can be said: that ledger may have taken the place
 // of the one that ordered it (P1).
-func (a *Agent) Inventory(ctx context.Context, generation uint64) (haven.Inventory, error) {
+func (a *Agent) Inventory(ctx context.Context, _ haven.HostID, generation uint64) (haven.Inventory, error) {
 	starting := a.starting(generation) // before: what ends meanwhile is in the inventory
 	inv := a.watch.fresh(ctx)
 	if !inv.Complete && a.d.Dormant != nil {
@@ -143,18 +145,18 @@ func (a *Agent) Inventory(ctx context.Context, generation uint64) (haven.Invento
 }
 
 // Definition reads a VM's definition and describes the VM.
-func (a *Agent) Definition(ctx context.Context, id haven.VMID) (client.DefinitionAnswer, error) {
+func (a *Agent) Definition(ctx context.Context, _ haven.HostID, id haven.VMID) (peer.DefinitionAnswer, error) {
 	if a.d.Hypervisor == nil {
-		return client.DefinitionAnswer{}, haven.ErrNotFound
+		return peer.DefinitionAnswer{}, haven.ErrNotFound
 	}
 	inv, _, _, _ := a.watch.get()
 	info, ok := inv.Find(id)
 	if !ok {
-		return client.DefinitionAnswer{}, fmt.Errorf("VM %s: %w", id, haven.ErrNotFound)
+		return peer.DefinitionAnswer{}, fmt.Errorf("VM %s: %w", id, haven.ErrNotFound)
 	}
 	xml, err := a.d.Hypervisor.Definition(ctx, id)
 	if err != nil {
-		return client.DefinitionAnswer{}, fmt.Errorf("read definition of VM %s: %w", id, err)
+		return peer.DefinitionAnswer{}, fmt.Errorf("read definition of VM %s: %w", id, err)
 	}
 	facts, err := a.d.Hypervisor.Facts(ctx, xml)
 	if err != nil {
@@ -164,14 +166,7 @@ func (a *Agent) Definition(ctx context.Context, id haven.VMID) (client.Definitio
 	if info.Manager == "" {
 		a.listNeeds(ctx, info, xml, &facts.Needs)
 	}
-	return client.DefinitionAnswer{Boot: a.d.Boot, Info: info, XML: xml, Facts: facts}, nil
-}
-
-func (a *Agent) fetchDefinition(ctx context.Context, host haven.HostID, id haven.VMID) (client.DefinitionAnswer, error) {
-	if host == a.d.Host {
-		return a.Definition(ctx, id)
-	}
-	return a.client.Definition(ctx, host, id)
+	return peer.DefinitionAnswer{Boot: a.d.Boot, Info: info, XML: xml, Facts: facts}, nil
 }
 
 // starting lists the VMs whose start may take effect at any time, though the ledger may
@@ -203,36 +198,36 @@ func (a *Agent) findStarted(ctx context.Context) {
 }
 
 // TakeOrder takes an order from the master.
-func (a *Agent) TakeOrder(_ context.Context, from haven.HostID, q client.OrderRequest) (haven.OrderReport, error) {
+func (a *Agent) TakeOrder(_ context.Context, from haven.HostID, q peer.OrderRequest) (haven.OrderReport, error) {
 	if a.d.Hypervisor == nil {
 		return haven.OrderReport{}, fmt.Errorf("this is a witness: %w", haven.ErrNotFound)
 	}
-	if !a.told() {
+	if from != a.d.Host && !a.told() { // A master knows from its own ledger that it is registered.
 		return haven.OrderReport{}, fmt.Errorf("order from %s: this agent was not told yet that it is registered: %w", from, haven.ErrUnavailable)
 	}
 	return a.acceptOrder(q)
 }
 
 // Probe looks for a suspect from here.
-func (a *Agent) Probe(ctx context.Context, q client.ProbeRequest) (client.ProbeAnswer, error) {
+func (a *Agent) Probe(ctx context.Context, _ haven.HostID, q peer.ProbeRequest) (peer.ProbeAnswer, error) {
 	if q.Host == a.d.Host {
-		return client.ProbeAnswer{}, fmt.Errorf("probe of %s: that is this host: %w", q.Host, haven.ErrNotFound)
+		return peer.ProbeAnswer{}, fmt.Errorf("probe of %s: that is this host: %w", q.Host, haven.ErrNotFound)
 	}
-	answer := client.ProbeAnswer{Results: a.look(ctx, q.Host, q.Kinds, min(q.Limit.Duration(), a.cfg.Detection.ProbeTimeout))}
+	answer := peer.ProbeAnswer{Results: a.look(ctx, q.Host, q.Kinds, min(q.Limit.Duration(), a.cfg.Detection.ProbeTimeout))}
 	answer.Beats = a.beatViews(a.snapshots(), []haven.HostID{q.Host})
 	return answer, nil
 }
 
 // Confirm says whether an order stands, after this agent verified that it leads.
-func (a *Agent) Confirm(ctx context.Context, from haven.HostID, q client.ConfirmRequest) (client.ConfirmAnswer, error) {
+func (a *Agent) Confirm(ctx context.Context, from haven.HostID, q peer.ConfirmRequest) (peer.ConfirmAnswer, error) {
 	m := a.reign.Load()
 	if m == nil {
-		return client.ConfirmAnswer{}, haven.ErrNotMaster
+		return peer.ConfirmAnswer{}, haven.ErrNotMaster
 	}
 	if err := a.verified(ctx, m); err != nil {
-		return client.ConfirmAnswer{}, err
+		return peer.ConfirmAnswer{}, err
 	}
-	var ans client.ConfirmAnswer
+	var ans peer.ConfirmAnswer
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		elsewhere := a.seenRunning(s, q.VM, from)
 		ans.Term = haven.Term{Generation: s.Generation, Term: m.term.Term}

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
@@ -59,30 +60,30 @@ func TestAnswerOf(t *testing.T) {
 // not make the master think at once, however many orders it ever had.
 func TestReportThatIsNoNews(t *testing.T) {
 	ev := newEvidence()
-	report := func(change func(*client.Report)) bool {
-		r := client.Report{
-			Identity: client.Identity{Host: "kvm-02", Boot: "b"}, InventorySHA: "x",
+	report := func(change func(*peer.Report)) bool {
+		r := peer.Report{
+			Identity: peer.Identity{Host: "kvm-02", Boot: "b"}, InventorySHA: "x",
 			Orders: []haven.OrderReport{{Order: "o", Status: haven.OrderStarted}},
 		}
 		change(&r)
 		_, news := ev.report(&r, time.Now())
 		return news
 	}
-	same := func(*client.Report) {}
+	same := func(*peer.Report) {}
 	steps := []struct {
 		name   string
-		change func(*client.Report)
+		change func(*peer.Report)
 		want   bool
 	}{
-		{"the first", func(r *client.Report) { r.Inventory = new(haven.Inventory) }, true},
+		{"the first", func(r *peer.Report) { r.Inventory = new(haven.Inventory) }, true},
 		{"the same", same, false},
-		{"an order that changed", func(r *client.Report) { r.Orders[0].Status = haven.OrderUnknown }, true},
+		{"an order that changed", func(r *peer.Report) { r.Orders[0].Status = haven.OrderUnknown }, true},
 		{"and back", same, true},
 		{"the same again", same, false},
-		{"leaving", func(r *client.Report) { r.Leaving = haven.LeaveStopped }, true},
-		{"it refuses", func(r *client.Report) { r.Refuses = "x" }, true},
-		{"another inventory that is not at hand", func(r *client.Report) { r.InventorySHA = "y" }, true},
-		{"another boot", func(r *client.Report) { r.Boot = "c" }, true},
+		{"leaving", func(r *peer.Report) { r.Leaving = haven.LeaveStopped }, true},
+		{"it refuses", func(r *peer.Report) { r.Refuses = "x" }, true},
+		{"another inventory that is not at hand", func(r *peer.Report) { r.InventorySHA = "y" }, true},
+		{"another boot", func(r *peer.Report) { r.Boot = "c" }, true},
 	}
 	for _, s := range steps {
 		if got := report(s.change); got != s.want {
@@ -113,7 +114,7 @@ func TestRejectedHostDoesNotFillTheLog(t *testing.T) {
 	a := run(t, d)
 	awaitReign(t, a)
 	for range 20 {
-		ack, err := a.TakeReport(t.Context(), "kvm-01", &client.Report{Identity: client.Identity{Host: "kvm-01", Boot: "x"}})
+		ack, err := a.TakeReport(t.Context(), "kvm-01", peer.Report{Identity: peer.Identity{Host: "kvm-01", Boot: "x"}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -233,8 +234,8 @@ func TestStartedByHandIsSeen(t *testing.T) {
 		{haven.VMRunning, "b0", "kvm-01", ""}, // what an earlier boot ran is over
 	} {
 		a.ev = newEvidence()
-		a.ev.report(&client.Report{
-			Identity:  client.Identity{Host: "kvm-02", Boot: tt.boot, State: "s2", Incarnation: 1},
+		a.ev.report(&peer.Report{
+			Identity:  peer.Identity{Host: "kvm-02", Boot: tt.boot, State: "s2", Incarnation: 1},
 			Inventory: &haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: respVM1, State: tt.state}}},
 		}, time.Now())
 		if got := a.seenRunning(s, respVM1, tt.but); got != tt.want {

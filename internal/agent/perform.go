@@ -80,10 +80,7 @@ func (a *Agent) perform(ctx context.Context, m *mastery, act recovery.Act) {
 }
 
 func (a *Agent) askInventory(ctx context.Context, host haven.HostID) (haven.Inventory, error) {
-	if host == a.d.Host {
-		return a.Inventory(ctx, 0)
-	}
-	return a.client.Inventory(ctx, host, a.ledger.Generation())
+	return a.peers.Inventory.Call(ctx, host, a.ledger.Generation())
 }
 
 // verified makes sure that this agent still leads, in the term that decided. When
@@ -114,7 +111,7 @@ func (a *Agent) verified(ctx context.Context, m *mastery) (err error) {
 }
 
 func (a *Agent) performFetch(ctx context.Context, act recovery.Fetch, d *recovery.Done) {
-	answer, err := a.fetchDefinition(ctx, act.Host, act.VM)
+	answer, err := a.peers.Definition.Call(ctx, act.Host, act.VM)
 	if err != nil {
 		d.Err = err
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/internal/agent/selffence/pill"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -218,17 +218,13 @@ func (w *pillWatch) ask(ctx context.Context, p storagebeat.Pill) {
 	})
 }
 
-func (a *Agent) askAboutPill(ctx context.Context, p storagebeat.Pill) (ans client.PillAnswer, err error) {
+func (a *Agent) askAboutPill(ctx context.Context, p storagebeat.Pill) (ans peer.PillAnswer, err error) {
 	master, ok := a.master()
 	if !ok {
 		return ans, haven.ErrNotMaster
 	}
-	q := client.PillRequest{Boot: a.d.Boot, Incident: p.Incident, Attempt: int(p.Attempt)}
-	if master == a.d.Host {
-		ans, err = a.PillStands(ctx, a.d.Host, q)
-	} else {
-		err = a.client.Post(ctx, master, client.PathPill, q, &ans)
-	}
+	q := peer.PillRequest{Boot: a.d.Boot, Incident: p.Incident, Attempt: int(p.Attempt)}
+	ans, err = a.peers.ConfirmPill.Call(ctx, master, q)
 	if err == nil && ans.Term.Older(a.executor.Highest()) {
 		err = fmt.Errorf("answer of %s: %w", master, haven.ErrStaleTerm)
 	}
@@ -237,13 +233,13 @@ func (a *Agent) askAboutPill(ctx context.Context, p storagebeat.Pill) (ans clien
 
 // PillStands says whether a pill for the asking host stands, after this agent
 // verified that it leads. A host whose agent reports again is not to be fenced.
-func (a *Agent) PillStands(ctx context.Context, from haven.HostID, q client.PillRequest) (client.PillAnswer, error) {
+func (a *Agent) PillStands(ctx context.Context, from haven.HostID, q peer.PillRequest) (peer.PillAnswer, error) {
 	m := a.reign.Load()
 	if m == nil {
-		return client.PillAnswer{}, haven.ErrNotMaster
+		return peer.PillAnswer{}, haven.ErrNotMaster
 	}
 	if err := a.verified(ctx, m); err != nil {
-		return client.PillAnswer{}, err
+		return peer.PillAnswer{}, err
 	}
 	ans, err := a.pillStands(from, q, time.Now())
 	ans.Term = m.term
@@ -254,7 +250,7 @@ func (a *Agent) PillStands(ctx context.Context, from haven.HostID, q client.Pill
 // that woke up, may ask before its first report is taken: it is not told to reset a
 // host that is back (P4). A yes is only for one that goes on asking while its reports
 // are not taken.
-func (a *Agent) pillStands(from haven.HostID, q client.PillRequest, now time.Time) (ans client.PillAnswer, err error) {
+func (a *Agent) pillStands(from haven.HostID, q peer.PillRequest, now time.Time) (ans peer.PillAnswer, err error) {
 	asking := a.pills.asking(from, q.Boot, now)
 	rep := a.ev.reportOf(from)
 	if rep != nil && rep.Boot == q.Boot && now.Sub(rep.at) <= a.connectedFor() {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -135,8 +135,8 @@ func (a *Agent) postHere(ctx context.Context, p storagebeat.Pill) (all posted) {
 	return all
 }
 
-func (a *Agent) postThrough(ctx context.Context, delegate haven.HostID, p storagebeat.Pill, permit fencing.Permit) (ans client.LeavePillAnswer, err error) {
-	q := client.LeavePillRequest{
+func (a *Agent) postThrough(ctx context.Context, delegate haven.HostID, p storagebeat.Pill, permit fencing.Permit) (ans peer.LeavePillAnswer, err error) {
+	q := peer.LeavePillRequest{
 		Host: p.Host, Boot: p.Boot, Incident: p.Incident, Attempt: int(p.Attempt), Term: p.Term, Withdrawn: p.Withdrawn,
 	}
 	if !p.Withdrawn {
@@ -146,30 +146,30 @@ func (a *Agent) postThrough(ctx context.Context, delegate haven.HostID, p storag
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout+a.cfg.Heartbeat.IOTimeout)
 	defer cancel()
-	return ans, a.client.Post(ctx, delegate, client.PathPillLeave, q, &ans)
+	return a.peers.LeavePill.Call(ctx, delegate, q)
 }
 
 // LeavePill leaves a pill on this agent's stores for the master, who is asked again
 // right before.
-func (a *Agent) LeavePill(ctx context.Context, from haven.HostID, q client.LeavePillRequest) (client.LeavePillAnswer, error) {
+func (a *Agent) LeavePill(ctx context.Context, from haven.HostID, q peer.LeavePillRequest) (peer.LeavePillAnswer, error) {
 	if master, ok := a.master(); !ok || master != from {
-		return client.LeavePillAnswer{}, fmt.Errorf("leave a pill for %s: %s is not the master: %w", q.Host, from, haven.ErrNotMaster)
+		return peer.LeavePillAnswer{}, fmt.Errorf("leave a pill for %s: %s is not the master: %w", q.Host, from, haven.ErrNotMaster)
 	}
 	if err := a.executor.See(q.Term); err != nil {
-		return client.LeavePillAnswer{}, err
+		return peer.LeavePillAnswer{}, err
 	}
 	if _, ok := a.cfg.Host(q.Host); !ok || q.Host == a.d.Host || q.Attempt < 0 {
-		return client.LeavePillAnswer{}, fmt.Errorf("leave a pill for %s, attempt %d: %w", q.Host, q.Attempt, haven.ErrNotFound)
+		return peer.LeavePillAnswer{}, fmt.Errorf("leave a pill for %s, attempt %d: %w", q.Host, q.Attempt, haven.ErrNotFound)
 	}
 	if !q.Withdrawn {
 		if err := a.permitOf(from, q.Permit)(ctx); err != nil {
-			return client.LeavePillAnswer{Failed: []string{err.Error()}}, nil
+			return peer.LeavePillAnswer{Failed: []string{err.Error()}}, nil
 		}
 	}
 	p := a.postHere(ctx, storagebeat.Pill{
 		Host: q.Host, Boot: q.Boot, Incident: q.Incident, Attempt: uint32(q.Attempt), Term: q.Term, Withdrawn: q.Withdrawn,
 	})
-	return client.LeavePillAnswer{Stores: p.stores, Failed: p.failed, Open: p.open}, nil
+	return peer.LeavePillAnswer{Stores: p.stores, Failed: p.failed, Open: p.open}, nil
 }
 
 func (p *pills) keep(l leftPill) {

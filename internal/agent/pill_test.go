@@ -15,9 +15,9 @@ import (
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/agent/selffence/pill"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -217,11 +217,11 @@ func TestDelegateLeavesPillsForTheMasterOnly(t *testing.T) {
 	box := newPostbox(d.Host)
 	d.Stores = []Store{{Name: "nfs1", Device: box}}
 	a := run(t, d)
-	q := client.LeavePillRequest{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: haven.Term{Generation: 1, Term: 1}}
+	q := peer.LeavePillRequest{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: haven.Term{Generation: 1, Term: 1}}
 	if ans, err := a.LeavePill(t.Context(), "kvm-02", q); !errors.Is(err, haven.ErrNotMaster) {
 		t.Errorf("for one that is not the master: %+v, %v", ans, err)
 	}
-	if ans, err := a.PillStands(t.Context(), "kvm-02", client.PillRequest{Boot: "b", Incident: "i", Attempt: 1}); !errors.Is(err, haven.ErrNotMaster) {
+	if ans, err := a.PillStands(t.Context(), "kvm-02", peer.PillRequest{Boot: "b", Incident: "i", Attempt: 1}); !errors.Is(err, haven.ErrNotMaster) {
 		t.Errorf("a question to one that is not the master: %+v, %v", ans, err)
 	}
 	if len(box.wrote) > 0 {
@@ -464,11 +464,11 @@ func TestPillOfHostThatIsBack(t *testing.T) {
 	if err := errors.Join(errs...); err != nil || len(errs) != 5 {
 		t.Fatal(err)
 	}
-	ask := func(after time.Duration) (client.PillAnswer, error) {
+	ask := func(after time.Duration) (peer.PillAnswer, error) {
 		j := &judged{at: time.Now(), hosts: map[haven.HostID]int{"a": 0}, boots: map[haven.HostID]haven.BootID{"a": "a1"}}
 		j.out.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
 		a.judgement.Store(j)
-		return a.pillStands("a", client.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
+		return a.pillStands("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
 	}
 	for _, after := range []time.Duration{0, time.Second, 2 * time.Second, 20 * time.Second, 21 * time.Second} { // it paused in between
 		if ans, err := ask(after); ans.Stands || !errors.Is(err, haven.ErrUnavailable) {
@@ -481,7 +481,7 @@ func TestPillOfHostThatIsBack(t *testing.T) {
 	if ans, err := ask(20*time.Second + pillAskedFor); err != nil || !ans.Stands {
 		t.Errorf("of one that is not heard otherwise: %+v, %v", ans, err)
 	}
-	a.ev.report(&client.Report{Identity: client.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+pillAskedFor))
+	a.ev.report(&peer.Report{Identity: peer.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+pillAskedFor))
 	if ans, err := ask(20*time.Second + pillAskedFor); err != nil || ans.Stands || ans.Why == "" {
 		t.Errorf("of one that reports: %+v, %v", ans, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -26,7 +27,7 @@ func (a *Agent) planFailure(ctx context.Context, names string) (any, error) {
 	}
 	failed, err := a.hypervisorsNamed(names)
 	if err != nil {
-		return nil, badRequest(err)
+		return nil, api.BadRequest(err)
 	}
 	waits := a.lockWaits(ctx, failed)
 	select {

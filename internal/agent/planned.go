@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -41,33 +42,33 @@ func (m *moves) asksDown(id haven.VMID) {
 // TakeShutDown asks a VM's guest to shut down, for planned work on this host, and says
 // whether the VM is gone. That it was asked is on disk before, so that nobody takes
 // its end for its user's wish.
-func (a *Agent) TakeShutDown(ctx context.Context, from haven.HostID, q client.ShutDownRequest) (client.StopAnswer, error) {
+func (a *Agent) TakeShutDown(ctx context.Context, from haven.HostID, q peer.ShutDownRequest) (peer.StopAnswer, error) {
 	if a.d.Stopper == nil {
-		return client.StopAnswer{}, refused("this host cannot stop VMs")
+		return peer.StopAnswer{}, api.Refused("this host cannot stop VMs")
 	}
 	if err := a.fromMaster(from, q.Boot, q.Term); err != nil {
-		return client.StopAnswer{}, err
+		return peer.StopAnswer{}, err
 	}
 	if err := a.refuseManaged(q.VM); err != nil {
-		return client.StopAnswer{}, err
+		return peer.StopAnswer{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	inv := a.watch.fresh(ctx)
 	if inv.Has(q.VM) == haven.No {
 		if !slices.Contains(a.executor.Released(), q.VM) {
-			return client.StopAnswer{Detail: "it ended before it was asked to"}, nil
+			return peer.StopAnswer{Detail: "it ended before it was asked to"}, nil
 		}
 		return goneAnswer(inv, q.VM, a.hungStore()), nil
 	}
 	a.moves.asksDown(q.VM)
 	if err := a.executor.Release(q.VM); err != nil {
-		return client.StopAnswer{}, err
+		return peer.StopAnswer{}, err
 	}
 	if err := a.d.Stopper.Stop(ctx, q.VM, !q.Force); err != nil {
-		return client.StopAnswer{}, err
+		return peer.StopAnswer{}, err
 	}
-	return client.StopAnswer{Gone: haven.No, Detail: "its guest was asked to shut down"}, nil
+	return peer.StopAnswer{Gone: haven.No, Detail: "its guest was asked to shut down"}, nil
 }
 
 // performShutDown has a host's agent ask a guest to shut down.
@@ -75,13 +76,9 @@ func (a *Agent) performShutDown(ctx context.Context, m *mastery, act recovery.Sh
 	if d.Err = a.verified(ctx, m); d.Err != nil {
 		return
 	}
-	q := client.ShutDownRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, Force: act.Force, Term: m.term}
-	var ans client.StopAnswer
-	if act.Host == a.d.Host {
-		ans, d.Err = a.TakeShutDown(ctx, a.d.Host, q)
-	} else {
-		d.Err = a.client.Post(ctx, act.Host, client.PathShutDown, q, &ans)
-	}
+	q := peer.ShutDownRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, Force: act.Force, Term: m.term}
+	ans, err := a.peers.ShutDown.Call(ctx, act.Host, q)
+	d.Err = err
 	d.Gone, d.Detail = ans.Gone, ans.Detail
 }
 
@@ -97,7 +94,7 @@ func (a *Agent) askMove(ctx context.Context, c *api.Call, q client.Act) error {
 		}
 	})
 	if len(found) > 1 {
-		return badRequest(fmt.Errorf("%d VMs are called %q: give the UUID", len(found), name))
+		return api.BadRequest(fmt.Errorf("%d VMs are called %q: give the UUID", len(found), name))
 	}
 	if _, known := a.cfg.Host(q.To); q.To != "" && !known {
 		return fmt.Errorf("host %q: %w", q.To, haven.ErrNotFound)

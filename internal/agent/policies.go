@@ -41,7 +41,7 @@ func (a *Agent) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	if err := q.Set.Validate(); err != nil {
-		return nil, badRequest(err)
+		return nil, api.BadRequest(err)
 	}
 	if !a.isMaster() {
 		return a.passOn(ctx, c, q)
@@ -52,7 +52,7 @@ func (a *Agent) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	if vm.Manager != "" && ledger.Protection(q.Protect) == ledger.ProtectYes {
-		return nil, refused("%s belongs to %s: if Haven restarted it too, it could run twice", vm.Name, vm.Manager.Title())
+		return nil, api.Refused("%s belongs to %s: if Haven restarted it too, it could run twice", vm.Name, vm.Manager.Title())
 	}
 	wish := ledger.SetWish{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
 	if err := a.commitOne(ctx, wish); err != nil {
@@ -86,7 +86,7 @@ func (a *Agent) findVM(name string) (client.VM, error) {
 		for _, v := range found {
 			ids = append(ids, string(v.VM))
 		}
-		return client.VM{}, refused("%d VMs have the name %s; say which by its UUID: %s", len(found), name, strings.Join(ids, ", "))
+		return client.VM{}, api.Refused("%d VMs have the name %s; say which by its UUID: %s", len(found), name, strings.Join(ids, ", "))
 	}
 	said := false
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) { said = notID == nil && s.Wishes[id] != nil })

@@ -13,19 +13,20 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // look probes a host from here, all kinds at once. Every kind gets an answer
 // within the probe timeout; what could not be tried is unknown.
-func (a *Agent) look(ctx context.Context, host haven.HostID, kinds []haven.EvidenceKind, limit time.Duration) []client.ProbeResult {
+func (a *Agent) look(ctx context.Context, host haven.HostID, kinds []haven.EvidenceKind, limit time.Duration) []peer.ProbeResult {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	results := make([]client.ProbeResult, len(kinds))
+	results := make([]peer.ProbeResult, len(kinds))
 	var wg sync.WaitGroup
 	for i, kind := range kinds {
 		wg.Go(func() {
 			value, detail := a.lookOnce(ctx, host, kind)
-			results[i] = client.ProbeResult{Kind: kind, Value: value, Detail: detail}
+			results[i] = peer.ProbeResult{Kind: kind, Value: value, Detail: detail}
 		})
 	}
 	wg.Wait()
@@ -39,7 +40,7 @@ func (a *Agent) lookOnce(ctx context.Context, host haven.HostID, kind haven.Evid
 	}
 	switch kind {
 	case haven.EvidenceProbeAgent:
-		hello, err := a.client.Hello(ctx, host)
+		hello, err := a.peers.Hello.Call(ctx, host, peer.None{})
 		if err != nil {
 			return answerOf(err), err.Error()
 		}
@@ -117,13 +118,13 @@ func (a *Agent) probeAround(ctx context.Context, suspect haven.HostID, kinds []h
 	}
 }
 
-func (a *Agent) askNeighbour(ctx context.Context, observer, suspect haven.HostID, kinds []haven.EvidenceKind, limit time.Duration) (client.ProbeAnswer, error) {
+func (a *Agent) askNeighbour(ctx context.Context, observer, suspect haven.HostID, kinds []haven.EvidenceKind, limit time.Duration) (peer.ProbeAnswer, error) {
 	if observer == a.d.Host {
-		return client.ProbeAnswer{Results: a.look(ctx, suspect, kinds, limit)}, nil
+		return peer.ProbeAnswer{Results: a.look(ctx, suspect, kinds, limit)}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit+a.cfg.Detection.ProbeTimeout/2)
 	defer cancel()
-	return a.client.Probe(ctx, observer, client.ProbeRequest{Host: suspect, Kinds: kinds, Limit: client.MillisOf(limit), Term: a.term()})
+	return a.peers.Probe.Call(ctx, observer, peer.ProbeRequest{Host: suspect, Kinds: kinds, Limit: client.MillisOf(limit), Term: a.term()})
 }
 
 // maxProbeDetail bounds the words of an answer that are kept.
@@ -131,7 +132,7 @@ const maxProbeDetail = 200
 
 // takeProbes records what an observer found. A kind without an answer is
 // recorded as unknown: it was asked and nothing is known (P5).
-func (a *Agent) takeProbes(observer, suspect haven.HostID, kinds []haven.EvidenceKind, results []client.ProbeResult, begun time.Time) {
+func (a *Agent) takeProbes(observer, suspect haven.HostID, kinds []haven.EvidenceKind, results []peer.ProbeResult, begun time.Time) {
 	finished := a.at(time.Now())
 	for _, kind := range kinds {
 		p := detector.Probe{Observer: observer, Kind: kind, Started: a.at(begun), Finished: finished}

@@ -34,7 +34,7 @@ func (a *Agent) raftRoutes() []api.Route {
 // electionError tells an operator why the replicated log does not do what he wants.
 func electionError(err error) error {
 	if errors.Is(err, election.ErrRefused) {
-		return refused("%s", err)
+		return api.Refused("%s", err)
 	}
 	return err
 }
@@ -80,7 +80,7 @@ func (a *Agent) saveLedger(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	if len(file) > client.MaxBackup {
-		return nil, refused("the backup has %d octets, more than the %d that can be sent", len(file), client.MaxBackup)
+		return nil, api.Refused("the backup has %d octets, more than the %d that can be sent", len(file), client.MaxBackup)
 	}
 	a.log.Warn("a backup of the ledger was given out", "by", c.By, "generation", s.Generation, "index", at.Index)
 	return client.Backup{File: file}, nil
@@ -94,13 +94,13 @@ func countVMs(starting, moving int) string {
 func (a *Agent) restoreLedger(ctx context.Context, _ *api.Call, q client.Act) error {
 	h, state, err := backup.Read(q.File)
 	if err != nil {
-		return badRequest(err)
+		return api.BadRequest(err)
 	}
 	if h.Cluster != a.cfg.Cluster {
-		return refused("the backup is of cluster %q, this is %q", h.Cluster, a.cfg.Cluster)
+		return api.Refused("the backup is of cluster %q, this is %q", h.Cluster, a.cfg.Cluster)
 	}
 	if why := a.underWay(); why != "" && !q.Force {
-		return refused("%s: the restored ledger would know nothing of it; wait for the end, or force it", why)
+		return api.Refused("%s: the restored ledger would know nothing of it; wait for the end, or force it", why)
 	}
 	select { // From here on this master decides nothing.
 	case a.dutyTurn <- struct{}{}:
@@ -130,7 +130,7 @@ func (a *Agent) restoreLedger(ctx context.Context, _ *api.Call, q client.Act) er
 		By: q.By, At: time.Now(), Seen: a.newestGeneration(), Index: index, Present: present, Configured: a.roles(),
 	})
 	if err != nil {
-		return refused("%s", err)
+		return api.Refused("%s", err)
 	}
 	if err := a.election.RestoreState(ctx, 0, next, q.By); err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // Guests tells what answers in the VMs of this host, and what they do. All methods end
@@ -40,7 +41,7 @@ const (
 // wait for it.
 type conditions struct {
 	mu     sync.Mutex
-	all    map[client.ReadyWish]*condition
+	all    map[peer.ReadyWish]*condition
 	tries  int           // under way
 	wanted chan struct{} // holds a token when there may be something to try
 }
@@ -52,14 +53,14 @@ type condition struct {
 }
 
 func newConditions() *conditions {
-	return &conditions{all: map[client.ReadyWish]*condition{}, wanted: make(chan struct{}, 1)}
+	return &conditions{all: map[peer.ReadyWish]*condition{}, wanted: make(chan struct{}, 1)}
 }
 
 // want replaces what is wanted, and keeps what is known of it.
-func (c *conditions) want(list []client.ReadyWish) {
+func (c *conditions) want(list []peer.ReadyWish) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.all, func(w client.ReadyWish, _ *condition) bool { return !slices.Contains(list, w) })
+	maps.DeleteFunc(c.all, func(w peer.ReadyWish, _ *condition) bool { return !slices.Contains(list, w) })
 	for _, w := range list[:min(len(list), maxReadyAsks)] {
 		if c.all[w] == nil {
 			c.all[w] = &condition{}
@@ -81,7 +82,7 @@ func (c *conditions) rouse() {
 
 // due takes the conditions to be tried now, those first that were tried longest ago.
 // Of one VM one is tried at a time.
-func (c *conditions) due(now time.Time, running func(haven.VMID) time.Time) (due []client.ReadyWish) {
+func (c *conditions) due(now time.Time, running func(haven.VMID) time.Time) (due []peer.ReadyWish) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.rouse()
@@ -89,7 +90,7 @@ func (c *conditions) due(now time.Time, running func(haven.VMID) time.Time) (due
 	for w, is := range c.all {
 		busy[w.VM] = busy[w.VM] || is.busy
 	}
-	order := slices.SortedFunc(maps.Keys(c.all), func(a, b client.ReadyWish) int { return c.all[a].tried.Compare(c.all[b].tried) })
+	order := slices.SortedFunc(maps.Keys(c.all), func(a, b peer.ReadyWish) int { return c.all[a].tried.Compare(c.all[b].tried) })
 	for _, w := range order {
 		is := c.all[w]
 		if c.tries >= readyAtOnce {
@@ -106,7 +107,7 @@ func (c *conditions) due(now time.Time, running func(haven.VMID) time.Time) (due
 }
 
 // end takes in how a try ended, and says whether that is news.
-func (c *conditions) end(w client.ReadyWish, met bool, now time.Time) bool {
+func (c *conditions) end(w peer.ReadyWish, met bool, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.tries--
@@ -127,32 +128,32 @@ func (c *conditions) end(w client.ReadyWish, met bool, now time.Time) bool {
 
 // report lists the conditions that are met. What a VM met before it was started anew
 // is lost.
-func (c *conditions) report(now time.Time, running func(haven.VMID) time.Time) []client.VMReady {
+func (c *conditions) report(now time.Time, running func(haven.VMID) time.Time) []peer.VMReady {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var all []client.VMReady
+	var all []peer.VMReady
 	for w, is := range c.all {
 		since, met := running(w.VM), is.met
 		if w.Ready == haven.ReadyRunning {
 			met = since
 		}
 		if !since.IsZero() && !met.IsZero() && !met.Before(since) {
-			all = append(all, client.VMReady{VM: w.VM, Ready: w.Ready, For: client.MillisOf(now.Sub(met))})
+			all = append(all, peer.VMReady{VM: w.VM, Ready: w.Ready, For: client.MillisOf(now.Sub(met))})
 		}
 	}
 	slices.SortFunc(all, byCondition)
 	return all
 }
 
-func byCondition(a, b client.VMReady) int {
+func byCondition(a, b peer.VMReady) int {
 	return cmp.Or(cmp.Compare(a.VM, b.VM), cmp.Compare(a.Ready, b.Ready))
 }
 
 // readyWishes is what a host is to find out for this master.
-func (a *Agent) readyWishes(host haven.HostID) (list []client.ReadyWish) {
+func (a *Agent) readyWishes(host haven.HostID) (list []peer.ReadyWish) {
 	if awaited := a.awaited.Load(); awaited != nil {
 		for _, c := range (*awaited)[host] {
-			list = append(list, client.ReadyWish(c))
+			list = append(list, peer.ReadyWish(c))
 		}
 	}
 	return list
@@ -201,7 +202,7 @@ func (a *Agent) readyLoop(ctx context.Context) {
 	}
 }
 
-func (a *Agent) tryCondition(ctx context.Context, w client.ReadyWish) error {
+func (a *Agent) tryCondition(ctx context.Context, w peer.ReadyWish) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTry)
 	defer cancel()
 	kind, port, err := w.Ready.Parse()

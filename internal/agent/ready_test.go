@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // guests are VMs of which some hang when they are asked.
@@ -95,9 +95,9 @@ func TestReadiness(t *testing.T) {
 		if asked != 0 || len(told()) != 0 {
 			t.Fatalf("%d guests were asked, told %v, and nobody wants to know", asked, told())
 		}
-		wishes := []client.ReadyWish{{VM: vm(0), Ready: "running"}, {VM: vm(0), Ready: "tcp:80"}}
+		wishes := []peer.ReadyWish{{VM: vm(0), Ready: "running"}, {VM: vm(0), Ready: "tcp:80"}}
 		for i := 1; i < 7; i++ {
-			wishes = append(wishes, client.ReadyWish{VM: vm(i), Ready: "guest-agent"})
+			wishes = append(wishes, peer.ReadyWish{VM: vm(i), Ready: "guest-agent"})
 		}
 		g.set(true, vm(0))
 		a.conditions.want(wishes)

@@ -22,6 +22,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -35,7 +36,7 @@ type QuorumRecovery struct {
 	Raft    election.Storage
 	Journal vmrestart.Journal
 	// Hello asks another host's agent who it is.
-	Hello func(ctx context.Context, host haven.HostID) (client.Hello, error)
+	Hello func(ctx context.Context, host haven.HostID, _ peer.None) (peer.Hello, error)
 	By    string // the operator
 	In    io.Reader
 	Out   io.Writer
@@ -63,7 +64,7 @@ func RecoverQuorum(ctx context.Context, cfg *config.Config, host haven.HostID, b
 	return errors.Join(QuorumRecovery{
 		Config: cfg, Host: host, By: by, In: in, Out: out, Log: log,
 		Raft: election.DirStorage(filepath.Join(cfg.DataDir, "raft")), Journal: vmrestart.FileJournal{Path: filepath.Join(cfg.DataDir, "orders.json")},
-		Hello: client.New(transport).Hello,
+		Hello: peer.New("", client.New(transport)).Hello.Call,
 	}.Run(ctx), unlock())
 }
 
@@ -162,7 +163,7 @@ func (q QuorumRecovery) askOthers(ctx context.Context, seen *uint64) (running []
 			continue
 		}
 		all.Go(func() {
-			h, herr := q.Hello(ctx, id)
+			h, herr := q.Hello(ctx, id, peer.None{})
 			mu.Lock()
 			defer mu.Unlock()
 			if herr != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // A master may have no way to the boards: a witness in another building, or a
@@ -131,7 +132,7 @@ func (r relayed) Power(ctx context.Context) (fencing.Reading, error) {
 		// The delegate's clock means nothing here. The state was true at some
 		// moment between the question and the answer.
 		reading = fencing.Reading{State: haven.PowerUnknown, Start: time.Now(), Via: delegate}
-		answer, err := r.ask(ctx, delegate, client.PowerRequest{})
+		answer, err := r.ask(ctx, delegate, peer.PowerRequest{})
 		reading.Finish = time.Now()
 		if err != nil {
 			return err
@@ -149,7 +150,7 @@ func (r relayed) Set(ctx context.Context, action haven.FenceAction, permit fenci
 	return r.do(ctx, func(ctx context.Context) error {
 		return r.dev.Driver.Set(ctx, action, permit)
 	}, func(ctx context.Context, delegate haven.HostID) error {
-		return r.order(ctx, delegate, client.PowerRequest{Action: action}, permit)
+		return r.order(ctx, delegate, peer.PowerRequest{Action: action}, permit)
 	})
 }
 
@@ -159,12 +160,12 @@ func (r relayed) Light(ctx context.Context, length time.Duration, permit fencing
 		return fencing.Light(ctx, r.dev.Driver, length, permit)
 	}, func(ctx context.Context, delegate haven.HostID) error {
 		seconds := int((length + time.Second - 1) / time.Second)
-		return r.order(ctx, delegate, client.PowerRequest{Action: haven.ActionBlink, Light: &seconds}, permit)
+		return r.order(ctx, delegate, peer.PowerRequest{Action: haven.ActionBlink, Light: &seconds}, permit)
 	})
 }
 
 // order has a delegate send one command.
-func (r relayed) order(ctx context.Context, delegate haven.HostID, q client.PowerRequest, permit fencing.Permit) error {
+func (r relayed) order(ctx context.Context, delegate haven.HostID, q peer.PowerRequest, permit fencing.Permit) error {
 	if err := permit.Check(ctx); err != nil {
 		return err
 	}
@@ -180,7 +181,7 @@ func (r relayed) Identity(ctx context.Context) (id fencing.GUID, err error) {
 		id, err = r.dev.Driver.Identity(ctx)
 		return err
 	}, func(ctx context.Context, delegate haven.HostID) error {
-		answer, err := r.ask(ctx, delegate, client.PowerRequest{Identity: true})
+		answer, err := r.ask(ctx, delegate, peer.PowerRequest{Identity: true})
 		id = fencing.GUID(answer.GUID)
 		return err
 	})
@@ -257,14 +258,14 @@ func (a *Agent) delegate(subject haven.HostID, w way) haven.HostID {
 
 // ask has a delegate do one thing with the device. What goes wrong on the way to
 // the delegate leaves open what became of it, as with the device itself.
-func (r relayed) ask(ctx context.Context, delegate haven.HostID, q client.PowerRequest) (client.PowerAnswer, error) {
+func (r relayed) ask(ctx context.Context, delegate haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
 	q.Host, q.Device, q.Term = r.host, r.dev.Key, r.a.term()
 	q.Limit = client.MillisOf(r.dev.session())
 	if end, ok := ctx.Deadline(); ok {
 		q.Limit = min(q.Limit, client.MillisOf(time.Until(end)))
 	}
-	var answer client.PowerAnswer
-	if err := r.a.client.Post(ctx, delegate, client.PathPower, q, &answer); err != nil {
+	answer, err := r.a.peers.Power.Call(ctx, delegate, q)
+	if err != nil {
 		return answer, fmt.Errorf("%w: through %s: %w", fencing.ErrUnreachable, delegate, err)
 	}
 	if answer.Failed != "" {
@@ -283,19 +284,19 @@ func (e *relayError) Error() string { return e.text }
 func (e *relayError) Unwrap() error { return e.is }
 
 // Power reaches a fence device for another agent.
-func (a *Agent) Power(ctx context.Context, from haven.HostID, q client.PowerRequest) (client.PowerAnswer, error) {
+func (a *Agent) Power(ctx context.Context, from haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
 	dev, ok := a.ownDevice(q.Host, q.Device)
 	switch {
 	case !ok:
-		return client.PowerAnswer{}, fmt.Errorf("device %s of %s: %w", q.Device, q.Host, haven.ErrNotFound)
+		return peer.PowerAnswer{}, fmt.Errorf("device %s of %s: %w", q.Device, q.Host, haven.ErrNotFound)
 	case q.Host == a.d.Host:
-		return client.PowerAnswer{}, fmt.Errorf("device of %s: a host does not fence itself: %w", q.Host, haven.ErrUnavailable)
+		return peer.PowerAnswer{}, fmt.Errorf("device of %s: a host does not fence itself: %w", q.Host, haven.ErrUnavailable)
 	case a.loop.ok() != haven.Yes || a.majority() != haven.Yes:
-		return client.PowerAnswer{}, fmt.Errorf("this agent cannot vouch for its own paths: %w", haven.ErrUnavailable)
+		return peer.PowerAnswer{}, fmt.Errorf("this agent cannot vouch for its own paths: %w", haven.ErrUnavailable)
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(q.Limit.Duration(), dev.session()))
 	defer cancel()
-	var answer client.PowerAnswer
+	var answer peer.PowerAnswer
 	var err error
 	switch {
 	case q.Action != "":
@@ -316,7 +317,7 @@ func (a *Agent) Power(ctx context.Context, from haven.HostID, q client.PowerRequ
 }
 
 // setFor sends a power command for the master, who is asked again right before.
-func (a *Agent) setFor(ctx context.Context, from haven.HostID, dev FenceDevice, q client.PowerRequest) error {
+func (a *Agent) setFor(ctx context.Context, from haven.HostID, dev FenceDevice, q peer.PowerRequest) error {
 	if q.Action != haven.ActionOff && q.Action != haven.ActionOn && q.Action != haven.ActionBlink {
 		return fmt.Errorf("%w: action %q", fencing.ErrUnsupported, q.Action)
 	}
@@ -350,8 +351,8 @@ func (a *Agent) permitOf(master haven.HostID, name string) fencing.Permit {
 	return func(ctx context.Context) error {
 		for ctx.Err() == nil {
 			asked := a.d.Boottime()
-			var answer client.PermitAnswer
-			if err := a.client.Post(ctx, master, client.PathPermit, client.PermitRequest{Permit: name}, &answer); err != nil {
+			answer, err := a.peers.Permit.Call(ctx, master, peer.PermitRequest{Permit: name})
+			if err != nil {
 				return fmt.Errorf("ask %s for the permit: %w", master, err)
 			}
 			if !answer.Stands {
@@ -365,20 +366,20 @@ func (a *Agent) permitOf(master haven.HostID, name string) fencing.Permit {
 	}
 }
 
-func failedPower(err error) client.PowerAnswer {
-	return client.PowerAnswer{Failed: string(fencing.FailureOf(err)), Detail: err.Error()}
+func failedPower(err error) peer.PowerAnswer {
+	return peer.PowerAnswer{Failed: string(fencing.FailureOf(err)), Detail: err.Error()}
 }
 
 // Permit tells a delegate whether a power command may still leave.
-func (a *Agent) Permit(ctx context.Context, from haven.HostID, q client.PermitRequest) (client.PermitAnswer, error) {
+func (a *Agent) Permit(ctx context.Context, from haven.HostID, q peer.PermitRequest) (peer.PermitAnswer, error) {
 	permit, ok := a.relays.permit(q.Permit, from)
 	if !ok {
-		return client.PermitAnswer{Why: "nothing of that name is asked for any more"}, nil
+		return peer.PermitAnswer{Why: "nothing of that name is asked for any more"}, nil
 	}
 	if err := permit.Check(ctx); err != nil {
-		return client.PermitAnswer{Why: err.Error()}, nil
+		return peer.PermitAnswer{Why: err.Error()}, nil
 	}
-	return client.PermitAnswer{Stands: true}, nil
+	return peer.PermitAnswer{Stands: true}, nil
 }
 
 // ownDevice finds a device with this agent's own way to it.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // TestWays: a way that is closed makes room for the other one, and a delegate
@@ -77,21 +77,21 @@ func TestPowerThroughAnother(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	r := relayed{a, "kvm-02", a.ownFences["kvm-02"][0][0]}
-	ask := func(q client.PowerRequest) (client.PowerAnswer, error) { return r.ask(t.Context(), "kvm-01", q) }
+	ask := func(q peer.PowerRequest) (peer.PowerAnswer, error) { return r.ask(t.Context(), "kvm-01", q) }
 
 	asked := time.Now()
-	if answer, err := ask(client.PowerRequest{}); err != nil || answer.State != haven.PowerOff || answer.GUID != "aa" {
+	if answer, err := ask(peer.PowerRequest{}); err != nil || answer.State != haven.PowerOff || answer.GUID != "aa" {
 		t.Errorf("reading: %+v, %v, asked at %s", answer, err, asked)
 	}
-	if answer, err := ask(client.PowerRequest{Identity: true}); err != nil || answer.GUID != "aa" {
+	if answer, err := ask(peer.PowerRequest{Identity: true}); err != nil || answer.GUID != "aa" {
 		t.Errorf("identity: %+v, %v", answer, err)
 	}
-	if _, err := ask(client.PowerRequest{Action: haven.ActionOff, Permit: "made up"}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 0 {
+	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: "made up"}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 0 {
 		t.Errorf("with a permit that nobody gave: %v, sent %d", err, b.sent)
 	}
 	var permit error
 	name, back := a.relays.lend("kvm-01", func(context.Context) error { return permit })
-	if _, err := ask(client.PowerRequest{Action: haven.ActionOff, Permit: name}); err != nil || b.sent != 1 {
+	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: name}); err != nil || b.sent != 1 {
 		t.Errorf("with a permit: %v, sent %d", err, b.sent)
 	}
 	// The delegate's machine sleeps while the answer is on its way: meanwhile another
@@ -104,28 +104,28 @@ func TestPowerThroughAnother(t *testing.T) {
 		}
 		return errors.New("a newer master leads")
 	})
-	if _, err := ask(client.PowerRequest{Action: haven.ActionOff, Permit: late}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 1 || questions != 2 {
+	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: late}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 1 || questions != 2 {
 		t.Errorf("with a permit that is an hour old: %v, sent %d, asked %d times", err, b.sent, questions)
 	}
 	backLate()
 	permit = errors.New("a newer master leads")
-	if _, err := ask(client.PowerRequest{Action: haven.ActionOff, Permit: name}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 1 {
+	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: name}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 1 {
 		t.Errorf("with a permit that was withdrawn: %v, sent %d", err, b.sent)
 	}
 	permit = nil
 	back()
-	if _, err := ask(client.PowerRequest{Action: haven.ActionOff, Permit: name}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 1 {
+	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: name}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 1 {
 		t.Errorf("with a permit that was taken back: %v, sent %d", err, b.sent)
 	}
-	if _, err := ask(client.PowerRequest{Action: haven.ActionReboot, Permit: name}); err == nil || b.sent != 1 {
+	if _, err := ask(peer.PowerRequest{Action: haven.ActionReboot, Permit: name}); err == nil || b.sent != 1 {
 		t.Errorf("an action that is no command: %v, sent %d", err, b.sent)
 	}
 	b.closed = fmt.Errorf("%w: no way", fencing.ErrUnreachable)
-	if _, err := ask(client.PowerRequest{}); !errors.Is(err, fencing.ErrUnreachable) {
+	if _, err := ask(peer.PowerRequest{}); !errors.Is(err, fencing.ErrUnreachable) {
 		t.Errorf("a board out of reach: %v", err)
 	}
 	b.closed = fmt.Errorf("%w: wrong password", fencing.ErrAuth)
-	if _, err := ask(client.PowerRequest{}); !errors.Is(err, fencing.ErrAuth) {
+	if _, err := ask(peer.PowerRequest{}); !errors.Is(err, fencing.ErrAuth) {
 		t.Errorf("a board that refuses: %v", err)
 	}
 
@@ -133,11 +133,11 @@ func TestPowerThroughAnother(t *testing.T) {
 	name, back = a.relays.lend("kvm-01", nil)
 	defer back()
 	b.closed = nil
-	q := client.PowerRequest{Host: "kvm-02", Device: "bmc-2", Action: haven.ActionOff, Permit: name, Limit: 1000, Term: a.term()}
+	q := peer.PowerRequest{Host: "kvm-02", Device: "bmc-2", Action: haven.ActionOff, Permit: name, Limit: 1000, Term: a.term()}
 	if answer, err := a.Power(t.Context(), "kvm-03", q); err != nil || answer.Failed != "not-permitted" || b.sent != 1 {
 		t.Errorf("for a host that is not the master: %+v, %v, sent %d", answer, err, b.sent)
 	}
-	if answer, err := a.Permit(t.Context(), "kvm-03", client.PermitRequest{Permit: name}); err != nil || answer.Stands {
+	if answer, err := a.Permit(t.Context(), "kvm-03", peer.PermitRequest{Permit: name}); err != nil || answer.Stands {
 		t.Errorf("a permit asked for by another delegate: %+v, %v", answer, err)
 	}
 	q.Device = "bmc-9"

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -109,7 +110,7 @@ func (a *Agent) waitToReport(ctx context.Context, every time.Duration, inventory
 	}
 }
 
-func (r *reporter) send(ctx context.Context, master haven.HostID) (client.Ack, error) {
+func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, error) {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	ctx, giveUp := context.WithCancelCause(ctx)
@@ -137,7 +138,7 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (client.Ack, e
 		if context.Cause(ctx) == errRedirected { //nolint:errorlint // it is the very one
 			err = errRedirected
 		}
-		return client.Ack{}, err
+		return peer.Ack{}, err
 	}
 	r.sentTo, r.sentSHA, r.sentOffers = master, sha, name
 	if ack.ProtectedSHA != "" && ack.ProtectedSHA == r.protected.sha {
@@ -166,13 +167,9 @@ func (a *Agent) redirect() {
 	}
 }
 
-// tell gives a report to the master, which may be this very agent; else send takes it there.
-func (a *Agent) tell(ctx context.Context, master haven.HostID, rep *client.Report, send sendReport) (ack client.Ack, err error) {
-	if master == a.d.Host {
-		ack, err = a.TakeReport(ctx, master, rep)
-	} else {
-		ack, err = send(ctx, master, rep)
-	}
+// tell sends a report to the master, and notes whether the master now knows that this agent leaves.
+func (a *Agent) tell(ctx context.Context, master haven.HostID, rep *peer.Report, send sendReport) (peer.Ack, error) {
+	ack, err := send(ctx, master, *rep)
 	if err == nil {
 		a.mu.Lock()
 		a.leaveTold = a.leaveTold || rep.Leaving == a.leave
@@ -181,12 +178,12 @@ func (a *Agent) tell(ctx context.Context, master haven.HostID, rep *client.Repor
 	return ack, err
 }
 
-func (a *Agent) makeReport() *client.Report {
+func (a *Agent) makeReport() *peer.Report {
 	orders, _ := a.reports()
 	load, loadWhy := a.watch.getLoad()
 	snaps, done := a.glance()
 	defer done()
-	rep := &client.Report{
+	rep := &peer.Report{
 		Identity: a.identity(), Highest: a.executor.Highest(), Load: load, Orders: orders,
 		Observer: a.observerView(snaps), Beats: a.beatViews(snaps, a.watched()), CertificateEnds: a.d.Credentials.NotAfter().UTC(),
 	}
@@ -211,7 +208,7 @@ func (a *Agent) makeReport() *client.Report {
 // number counts the reports that are made. What a report wants of the ledger, and
 // whether the agent leaves, is read under the same lock: of two reports the later one
 // says what is so.
-func (a *Agent) number(rep *client.Report) {
+func (a *Agent) number(rep *peer.Report) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.made++
@@ -222,9 +219,9 @@ func (a *Agent) number(rep *client.Report) {
 	rep.WatchdogSince = a.asksSince
 }
 
-func (a *Agent) identity() client.Identity {
+func (a *Agent) identity() peer.Identity {
 	host, _ := a.cfg.Host(a.d.Host)
-	return client.Identity{
+	return peer.Identity{
 		Host: a.d.Host, Boot: a.d.Boot, State: a.d.State, Incarnation: a.d.Incarnation,
 		Role: host.Role, Address: host.Address.String(), ServerID: string(a.election.ServerID()),
 		UUID: a.d.UUID, Version: a.d.Version, Level: ledger.Newest,
@@ -248,7 +245,7 @@ func (a *Agent) reports() ([]haven.OrderReport, <-chan struct{}) { return a.exec
 
 // obey does what the master's answer to a report asks for. An answer from a
 // master that was superseded is worth nothing; obey says whether it counts.
-func (a *Agent) obey(ack client.Ack) bool {
+func (a *Agent) obey(ack peer.Ack) bool {
 	if err := a.executor.See(ack.Term); err != nil {
 		a.log.Warn("answer to a report is not obeyed", "master", ack.Master, "error", err)
 		return false
@@ -306,17 +303,17 @@ func (a *Agent) setWatched(hosts []haven.HostID) {
 }
 
 // observerView is what this agent can say for its own paths.
-func (a *Agent) observerView(snaps []storagebeat.Snapshot) client.ObserverView {
-	o := client.ObserverView{Majority: a.majority(), LoopOK: a.loop.ok()}
+func (a *Agent) observerView(snaps []storagebeat.Snapshot) peer.ObserverView {
+	o := peer.ObserverView{Majority: a.majority(), LoopOK: a.loop.ok()}
 	for _, s := range snaps {
 		o.Stores = append(o.Stores, storeView(s))
 	}
 	return o
 }
 
-func storeView(s storagebeat.Snapshot) client.StoreView {
+func storeView(s storagebeat.Snapshot) peer.StoreView {
 	h := s.Health
-	v := client.StoreView{Store: s.Store, OwnBack: h.OwnReadBack, Hung: h.HungFor > 0, Why: h.Problem}
+	v := peer.StoreView{Store: s.Store, OwnBack: h.OwnReadBack, Hung: h.HungFor > 0, Why: h.Problem}
 	switch {
 	case h.OthersMoving > 0:
 		v.Others = haven.Yes
@@ -332,8 +329,8 @@ func storeView(s storagebeat.Snapshot) client.StoreView {
 // beatViews is what this agent reads of other hosts' beats: whatever it is of
 // those that are watched, and of the others only that a beat stands still. In
 // quiet times there is nothing to tell, however many hosts there are.
-func (a *Agent) beatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) []client.BeatView {
-	var all []client.BeatView
+func (a *Agent) beatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) []peer.BeatView {
+	var all []peer.BeatView
 	for _, s := range snaps {
 		for i := range s.Hosts {
 			h := &s.Hosts[i]
@@ -359,8 +356,8 @@ func (a *Agent) watched() []haven.HostID {
 	return a.troubled
 }
 
-func (a *Agent) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) client.BeatView {
-	b := client.BeatView{
+func (a *Agent) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) peer.BeatView {
+	b := peer.BeatView{
 		Store: s.Store, Host: host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: a.mayJudge(v.Still),
 		StoreID: storeID(s), Vouched: vouched(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
 		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age), Undated: v.Undated, Late: client.MillisOf(v.Late), Left: v.Left,

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/line"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // On a line a question is a report in JSON. An answer is one of these octets, and JSON.
@@ -25,8 +26,8 @@ const (
 	lineProblem = 'P'
 )
 
-// sendReport is a way to another host that is the master.
-type sendReport func(ctx context.Context, master haven.HostID, r *client.Report) (client.Ack, error)
+// sendReport delivers a report to the master.
+type sendReport func(ctx context.Context, master haven.HostID, r peer.Report) (peer.Ack, error)
 
 // reportLine is the report loop's way to the master.
 type reportLine struct {
@@ -38,18 +39,21 @@ type reportLine struct {
 }
 
 // report is a sendReport. A master of the former version gets a request of the API.
-func (l *reportLine) report(ctx context.Context, master haven.HostID, r *client.Report) (client.Ack, error) {
+func (l *reportLine) report(ctx context.Context, master haven.HostID, r peer.Report) (peer.Ack, error) {
+	if master == l.a.d.Host {
+		return l.a.peers.Report.Call(ctx, master, r)
+	}
 	if l.to != master {
 		l.close()
-		l.to, l.line = master, line.New(l.dialer(master), client.MaxReportBytes)
+		l.to, l.line = master, line.New(l.dialer(master), peer.MaxReportBytes)
 		l.older.Store(false)
 	}
 	if !l.older.Load() {
-		if ack, err := l.ask(ctx, r); err == nil || !l.older.Load() {
+		if ack, err := l.ask(ctx, &r); err == nil || !l.older.Load() {
 			return ack, err
 		}
 	}
-	return l.a.client.Report(ctx, master, r)
+	return l.a.peers.Report.Call(ctx, master, r)
 }
 
 func (l *reportLine) dialer(master haven.HostID) func(context.Context) (net.Conn, error) {
@@ -66,18 +70,18 @@ func (l *reportLine) dialer(master haven.HostID) func(context.Context) (net.Conn
 	}
 }
 
-func (l *reportLine) ask(ctx context.Context, r *client.Report) (client.Ack, error) {
+func (l *reportLine) ask(ctx context.Context, r *peer.Report) (peer.Ack, error) {
 	question, err := json.Marshal(r)
 	if err != nil {
-		return client.Ack{}, fmt.Errorf("encode report: %w", err)
+		return peer.Ack{}, fmt.Errorf("encode report: %w", err)
 	}
 	answer, err := l.line.Ask(ctx, question)
 	if err != nil {
-		return client.Ack{}, fmt.Errorf("report to %s: %w", l.to, err)
+		return peer.Ack{}, fmt.Errorf("report to %s: %w", l.to, err)
 	}
 	ack, err := decodeAnswer(answer)
 	if err != nil {
-		return client.Ack{}, fmt.Errorf("report to %s: %w", l.to, err)
+		return peer.Ack{}, fmt.Errorf("report to %s: %w", l.to, err)
 	}
 	return ack, nil
 }
@@ -105,14 +109,14 @@ func (a *Agent) keepInTouch(ctx context.Context) {
 		}
 		if master, ok := a.master(); ok && master != a.d.Host {
 			ctx, cancel := context.WithTimeout(ctx, askTimeout)
-			_, _ = a.client.Hello(ctx, master) // Reports tell when it cannot be reached.
+			_, _ = a.peers.Hello.Call(ctx, master, peer.None{}) // Reports tell when it cannot be reached.
 			cancel()
 		}
 	}
 }
 
 // decodeAnswer returns a master's refusal as a *client.Error.
-func decodeAnswer(answer []byte) (ack client.Ack, err error) {
+func decodeAnswer(answer []byte) (ack peer.Ack, err error) {
 	switch {
 	case len(answer) > 0 && answer[0] == lineAck:
 		if err = ack.UnmarshalJSON(answer[1:]); err == nil {
@@ -121,17 +125,17 @@ func decodeAnswer(answer []byte) (ack client.Ack, err error) {
 	case len(answer) > 0 && answer[0] == lineProblem:
 		refusal := &client.Error{}
 		if err = json.Unmarshal(answer[1:], &refusal.Problem); err == nil {
-			return client.Ack{}, refusal
+			return peer.Ack{}, refusal
 		}
 	default:
 		err = fmt.Errorf("it begins with %.8q", answer)
 	}
-	return client.Ack{}, fmt.Errorf("decode answer: %w", err)
+	return peer.Ack{}, fmt.Errorf("decode answer: %w", err)
 }
 
 // serveReports answers the lines of other hosts, until the port is closed.
 func (a *Agent) serveReports(ctx context.Context) error {
-	s := line.Server{Accept: a.mux.Reports().Accept, Limit: client.MaxReportBytes, Answer: a.answerReport, Ended: a.lineEnded}
+	s := line.Server{Accept: a.mux.Reports().Accept, Limit: peer.MaxReportBytes, Answer: a.answerReport, Ended: a.lineEnded}
 	return s.Run(ctx)
 }
 
@@ -140,13 +144,13 @@ func (a *Agent) serveReports(ctx context.Context) error {
 func (a *Agent) answerReport(ctx context.Context, from line.Peer, question []byte) []byte {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	var r client.Report
+	var r peer.Report
 	var said any
 	err := json.Unmarshal(question, &r)
 	if err != nil {
-		err = badRequest(err)
+		err = api.BadRequest(err)
 	} else {
-		said, err = a.TakeReport(ctx, from.Host, &r)
+		said, err = a.peers.Report.Serve(ctx, from.Host, r)
 	}
 	kind, status := byte(lineAck), http.StatusOK
 	if err != nil {
@@ -157,12 +161,12 @@ func (a *Agent) answerReport(ctx context.Context, from line.Peer, question []byt
 	case http.StatusForbidden:
 		a.refusals.Refuse(netx.IPOf(from.Addr.String()), "right", "host", from.Host, "why", err.Error())
 	case http.StatusInternalServerError:
-		a.log.Warn("request failed", "path", client.PathReport, "error", err)
+		a.log.Warn("request failed", "path", peer.PathReport, "error", err)
 	}
-	a.metrics.requests.Inc(http.MethodPost+" "+client.PathReport, strconv.Itoa(status))
+	a.metrics.requests.Inc(http.MethodPost+" "+peer.PathReport, strconv.Itoa(status))
 	data, err := json.Marshal(said)
 	if err != nil {
-		a.log.Error("answer could not be encoded", "path", client.PathReport, "error", err)
+		a.log.Error("answer could not be encoded", "path", peer.PathReport, "error", err)
 		return nil
 	}
 	return append([]byte{kind}, data...)

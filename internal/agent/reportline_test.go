@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
@@ -32,7 +33,7 @@ func TestReportsReachAnOlderMaster(t *testing.T) {
 			var err error
 			for range within {
 				ctx, cancel := context.WithTimeout(t.Context(), reportTimeout)
-				_, err = l.report(ctx, "old", &client.Report{})
+				_, err = l.report(ctx, "old", peer.Report{})
 				cancel()
 				time.Sleep(500 * time.Millisecond)
 			}
@@ -75,6 +76,6 @@ func reporterToOlder(t *testing.T, n *simnet.Net) (a *Agent, end func()) {
 	own, creds, port := host("new", "10.0.0.2")
 	a.mux, err = tlsmux.Listen(tlsmux.Config{Stack: own, Addr: port, Credentials: creds, Log: slog.New(slog.DiscardHandler)})
 	must(err)
-	a.client = client.New(tlsmux.NewTransport(own, creds, a.apiAddress))
+	a.peers = peer.New("new", client.New(tlsmux.NewTransport(own, creds, a.apiAddress)))
 	return a, func() { own.Kill(); old.Kill(); time.Sleep(time.Minute) }
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -317,21 +318,21 @@ func (a *Agent) unrelease(runs map[haven.VMID]time.Time) {
 
 // TakeStop ends a VM for the master, because this host lost its storage and the
 // configuration says so, and says whether the VM is proved gone.
-func (a *Agent) TakeStop(ctx context.Context, from haven.HostID, q client.StopRequest) (client.StopAnswer, error) {
+func (a *Agent) TakeStop(ctx context.Context, from haven.HostID, q peer.StopRequest) (peer.StopAnswer, error) {
 	if err := cmp.Or(a.mayStop(from, q), a.refuseManaged(q.VM)); err != nil {
-		return client.StopAnswer{}, err
+		return peer.StopAnswer{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	if err := a.executor.Release(q.VM); err != nil {
-		return client.StopAnswer{}, err
+		return peer.StopAnswer{}, err
 	}
 	var stopErr error
 	if a.watch.fresh(ctx).Has(q.VM) != haven.No {
 		// That took time: the storage may have come back meanwhile, and the VM been
 		// started anew.
 		if err := a.mayStop(from, q); err != nil {
-			return client.StopAnswer{}, err
+			return peer.StopAnswer{}, err
 		}
 		a.log.Warn("stopping a VM for the master, as configured", "vm", q.VM, "master", from)
 		stopErr = a.d.Stopper.Stop(ctx, q.VM, false)
@@ -346,19 +347,19 @@ func (a *Agent) TakeStop(ctx context.Context, from haven.HostID, q client.StopRe
 
 // goneAnswer says whether a VM is gone: shut off, with no process, and with no
 // write that may still be under way to storage that hangs (P1).
-func goneAnswer(inv haven.Inventory, id haven.VMID, hung string) client.StopAnswer {
+func goneAnswer(inv haven.Inventory, id haven.VMID, hung string) peer.StopAnswer {
 	switch inv.Has(id) {
 	case haven.Yes:
 		info, _ := inv.Find(id)
-		return client.StopAnswer{Gone: haven.No, Detail: fmt.Sprintf("it is still there: %s, process: %t", info.State, slices.Contains(inv.Processes, id))}
+		return peer.StopAnswer{Gone: haven.No, Detail: fmt.Sprintf("it is still there: %s, process: %t", info.State, slices.Contains(inv.Processes, id))}
 	case haven.Unknown:
-		return client.StopAnswer{Detail: "whether it is gone cannot be told: " + inv.Why}
+		return peer.StopAnswer{Detail: "whether it is gone cannot be told: " + inv.Why}
 	case haven.No:
 	}
 	if hung != "" {
-		return client.StopAnswer{Detail: "its process is gone, but store " + hung + " hangs: a write of it may still be under way"}
+		return peer.StopAnswer{Detail: "its process is gone, but store " + hung + " hangs: a write of it may still be under way"}
 	}
-	return client.StopAnswer{Gone: haven.Yes, Detail: "it is shut off, and no process of it is left"}
+	return peer.StopAnswer{Gone: haven.Yes, Detail: "it is shut off, and no process of it is left"}
 }
 
 // hungStore names a store of which an operation does not come back, or of which that is not
@@ -373,7 +374,7 @@ func (a *Agent) hungStore() string {
 }
 
 // mayStop holds the master's wish against what this host itself knows.
-func (a *Agent) mayStop(from haven.HostID, q client.StopRequest) error {
+func (a *Agent) mayStop(from haven.HostID, q peer.StopRequest) error {
 	no := func(format string, args ...any) error {
 		return &client.Error{Problem: client.Problem{Title: "refused", Status: http.StatusConflict, Detail: fmt.Sprintf(format, args...)}}
 	}
@@ -435,12 +436,8 @@ func (a *Agent) performStop(ctx context.Context, m *mastery, act recovery.Stop, 
 		d.Err = errors.New("the ledger does not ask for it any more")
 		return
 	}
-	q := client.StopRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, Term: m.term}
-	var ans client.StopAnswer
-	if act.Host == a.d.Host {
-		ans, d.Err = a.TakeStop(ctx, a.d.Host, q)
-	} else {
-		d.Err = a.client.Post(ctx, act.Host, client.PathStop, q, &ans)
-	}
+	q := peer.StopRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, Term: m.term}
+	ans, err := a.peers.Stop.Call(ctx, act.Host, q)
+	d.Err = err
 	d.Gone, d.Detail = ans.Gone, ans.Detail
 }

@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
@@ -21,122 +19,11 @@ import (
 
 // routes is the whole API.
 func (a *Agent) routes() []api.Route {
-	all := slices.Concat(a.peerRoutes(), a.operatorRoutes(), a.operateRoutes(), a.policyRoutes(), a.keyRoutes(), a.raftRoutes(), a.accessRoutes(), a.eventRoutes(), a.doctorRoutes())
+	all := slices.Concat(a.peers.Routes(), a.operatorRoutes(), a.operateRoutes(), a.policyRoutes(), a.keyRoutes(), a.raftRoutes(), a.accessRoutes(), a.eventRoutes(), a.doctorRoutes())
 	for i := range all {
 		all[i] = a.recorded(all[i])
 	}
 	return api.Described(a.d.Version, all)
-}
-
-// peerRoutes are for other agents.
-func (a *Agent) peerRoutes() []api.Route {
-	host := func(pattern string, limit int64, serve func(context.Context, *api.Call) (any, error)) api.Route {
-		return api.Route{Pattern: pattern, Need: api.NeedHost, MaxBytes: limit, Serve: serve}
-	}
-	return []api.Route{
-		host("GET "+client.PathHello, 0, func(ctx context.Context, _ *api.Call) (any, error) { return a.Hello(ctx) }),
-		host("POST "+client.PathReport, client.MaxReportBytes, hearing(a.TakeReport)),
-		host("GET "+client.PathInventory, 0, func(ctx context.Context, c *api.Call) (any, error) {
-			generation, _ := strconv.ParseUint(c.Query("generation"), 10, 64) // an older agent does not say
-			return a.Inventory(ctx, generation)
-		}),
-		host("GET "+client.PathDefinition, 0, func(ctx context.Context, c *api.Call) (any, error) {
-			id, err := haven.ParseVMID(c.Path("vm"))
-			if err != nil {
-				return nil, badRequest(err)
-			}
-			return a.Definition(ctx, id)
-		}),
-		host("POST "+client.PathOrders, client.MaxOrderBytes, taking(func(ctx context.Context, from haven.HostID, q *client.OrderRequest) (haven.OrderReport, error) {
-			return a.TakeOrder(ctx, from, *q)
-		})),
-		host("POST "+client.PathTakeOver, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.TakeOverRequest) (client.TakeOverAnswer, error) {
-			return a.TakeOver(ctx, from, *q)
-		})),
-		host("POST "+client.PathMigrate, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.MigrateRequest) (haven.MigrationReport, error) {
-			return a.TakeMigration(ctx, from, *q)
-		})),
-		host("POST "+client.PathLand, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.LandRequest) (bool, error) {
-			return a.TakeLanding(ctx, from, *q)
-		})),
-		host("POST "+client.PathStands, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.StandsRequest) (client.ConfirmAnswer, error) {
-			return a.MigrationStands(ctx, from, *q)
-		})),
-		host("POST "+client.PathShutDown, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.ShutDownRequest) (client.StopAnswer, error) {
-			return a.TakeShutDown(ctx, from, *q)
-		})),
-		host("POST "+client.PathStop, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.StopRequest) (client.StopAnswer, error) {
-			return a.TakeStop(ctx, from, *q)
-		})),
-		host("POST "+client.PathTreat, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.TreatRequest) (client.StopAnswer, error) {
-			return a.TakeTreat(ctx, from, *q)
-		})),
-		host("POST "+client.PathTreatStands, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.TreatRequest) (client.TreatStands, error) {
-			return a.TreatStands(ctx, from, *q)
-		})),
-		host("POST "+client.PathProbe, client.MaxSmallBytes, hearing(func(ctx context.Context, _ haven.HostID, q *client.ProbeRequest) (client.ProbeAnswer, error) {
-			return a.Probe(ctx, *q)
-		})),
-		host("POST "+client.PathDisks, client.MaxDisksBytes, hearing(func(ctx context.Context, from haven.HostID, q *client.DiskRequest) (client.DiskAnswer, error) {
-			return a.DiskActivity(ctx, from, *q)
-		})),
-		host("POST "+client.PathExamine, client.MaxExamineBytes, hearing(func(ctx context.Context, from haven.HostID, q *client.ExamineRequest) (client.ExamineAnswer, error) {
-			return a.Examine(ctx, from, *q)
-		})),
-		host("POST "+client.PathNeeds, client.MaxExamineBytes, hearing(a.CheckNeeds)),
-		host("POST "+client.PathFirmware, client.MaxOrderBytes, taking(a.TakeFirmware)),
-		host("POST "+client.PathFirmwareRead, client.MaxOrderBytes, hearing(a.ReadFirmware)),
-		host("POST "+client.PathConfirm, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.ConfirmRequest) (client.ConfirmAnswer, error) {
-			return a.Confirm(ctx, from, *q)
-		})),
-		host("POST "+client.PathPower, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.PowerRequest) (client.PowerAnswer, error) {
-			return a.Power(ctx, from, *q)
-		})),
-		host("POST "+client.PathPermit, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.PermitRequest) (client.PermitAnswer, error) {
-			return a.Permit(ctx, from, *q)
-		})),
-		host("POST "+client.PathPill, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.PillRequest) (client.PillAnswer, error) {
-			return a.PillStands(ctx, from, *q)
-		})),
-		host("POST "+client.PathPillLeave, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *client.LeavePillRequest) (client.LeavePillAnswer, error) {
-			return a.LeavePill(ctx, from, *q)
-		})),
-		host("POST "+client.PathPromise, client.MaxSmallBytes, taking(func(ctx context.Context, from haven.HostID, q *election.PromiseRequest) (election.PromiseReply, error) {
-			if err := a.searched(); err != nil {
-				return election.PromiseReply{Reason: err.Error()}, nil
-			}
-			return a.election.Promises().Request(ctx, from, a.cfg.HostIDs(), *q)
-		})),
-		host("POST "+client.PathWithdrawn, client.MaxSmallBytes, taking(func(_ context.Context, _ haven.HostID, p *election.Promise) (bool, error) {
-			return a.election.Promises().Withdrawn(*p), nil
-		})),
-	}
-}
-
-// taking makes a route of a function of who asks and of the decoded body. What the
-// body has must be known here: it has something done, or asks whether it may be.
-func taking[Q, A any](serve func(context.Context, haven.HostID, *Q) (A, error)) func(context.Context, *api.Call) (any, error) {
-	return read((*api.Call).Decode, serve)
-}
-
-// hearing is taking for what only tells something, or asks what is seen. A newer
-// agent may tell more than is known here.
-func hearing[Q, A any](serve func(context.Context, haven.HostID, *Q) (A, error)) func(context.Context, *api.Call) (any, error) {
-	return read((*api.Call).Hear, serve)
-}
-
-func read[Q, A any](decode func(*api.Call, any) error, serve func(context.Context, haven.HostID, *Q) (A, error)) func(context.Context, *api.Call) (any, error) {
-	return func(ctx context.Context, c *api.Call) (any, error) {
-		var q Q
-		if err := decode(c, &q); err != nil {
-			return nil, err
-		}
-		return serve(ctx, c.From, &q)
-	}
-}
-
-func badRequest(err error) error {
-	return &client.Error{Problem: client.Problem{Title: "bad request", Status: http.StatusBadRequest, Detail: err.Error()}}
 }
 
 // operatorRoutes are for people and their programs.
@@ -240,7 +127,7 @@ func vmsOf(all []client.VM, host haven.HostID) []client.VM {
 // incidentsOf picks the incidents of one host, if one is named, and of one state.
 func incidentsOf(all []client.Incident, host haven.HostID, state string) (any, error) {
 	if state != "" && state != "open" && state != "closed" {
-		return nil, badRequest(fmt.Errorf("state %.30q: want open or closed", state))
+		return nil, api.BadRequest(fmt.Errorf("state %.30q: want open or closed", state))
 	}
 	return slices.DeleteFunc(all, func(in client.Incident) bool {
 		return host != "" && in.Host != host || state != "" && (state == "closed") != (in.Step == haven.StepClosed)
@@ -353,7 +240,7 @@ func sign(q *client.Act, c *api.Call) error {
 	}{{"by", q.By, maxBy}, {"reason", q.Reason, maxReason}} {
 		// It is shown on terminals, too.
 		if len(w.text) > w.limit || !utf8.ValidString(w.text) || strings.ContainsFunc(w.text, unicode.IsControl) {
-			return badRequest(fmt.Errorf("%s: want at most %d characters on one line", w.name, w.limit))
+			return api.BadRequest(fmt.Errorf("%s: want at most %d characters on one line", w.name, w.limit))
 		}
 	}
 	c.Act = *q

@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
 )
 
@@ -117,7 +118,7 @@ var rights = map[string]string{
 
 // TestRoutesAreDescribed: whoever adds a route says what it does, takes and gives.
 func TestRoutesAreDescribed(t *testing.T) {
-	a := &Agent{log: slog.New(slog.DiscardHandler)}
+	a := &Agent{log: slog.New(slog.DiscardHandler), peers: peer.New("", nil)}
 	for _, r := range a.routes() {
 		if r.Need == api.NeedHost {
 			continue
@@ -160,7 +161,7 @@ func (roleTokens) Token(_ context.Context, hash api.TokenHash) (api.Token, error
 
 // TestRights asks every route, over real TLS, as everybody.
 func TestRights(t *testing.T) {
-	a := &Agent{log: slog.New(slog.DiscardHandler)}
+	a := &Agent{log: slog.New(slog.DiscardHandler), peers: peer.New("", nil)}
 	routes := a.routes()
 	for i, r := range routes {
 		if _, listed := rights[r.Pattern]; !listed {
@@ -268,8 +269,8 @@ func TestRights(t *testing.T) {
 
 // TestHostsSpeakForThemselves: a host cannot report about another.
 func TestHostsSpeakForThemselves(t *testing.T) {
-	a := &Agent{log: slog.New(slog.DiscardHandler)}
-	_, err := a.TakeReport(t.Context(), "kvm-02", &client.Report{Identity: client.Identity{Host: "kvm-03"}})
+	a := &Agent{log: slog.New(slog.DiscardHandler), peers: peer.New("", nil)}
+	_, err := a.TakeReport(t.Context(), "kvm-02", peer.Report{Identity: peer.Identity{Host: "kvm-03"}})
 	if err == nil {
 		t.Fatal("kvm-02 reported about kvm-03")
 	}
@@ -322,7 +323,7 @@ func TestConfirmDeadOfTheLiving(t *testing.T) {
 		for _, reports := range []bool{false, true} {
 			a := &Agent{cfg: &config.Config{}, ev: newEvidence()}
 			if reports {
-				a.ev.report(&client.Report{Identity: client.Identity{Host: "kvm-02"}}, time.Now())
+				a.ev.report(&peer.Report{Identity: peer.Identity{Host: "kvm-02"}}, time.Now())
 			}
 			a.judgement.Store(&judged{
 				out:   detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: verdict}}},

@@ -46,7 +46,7 @@ func (a *Agent) tellLeaving(ctx context.Context, master haven.HostID) error {
 	a.leaveTold = false // what an earlier master heard does not count
 	a.mu.Unlock()
 	for {
-		_, err := a.tell(ctx, master, a.makeReport(), a.client.Report)
+		_, err := a.tell(ctx, master, a.makeReport(), a.peers.Report.Call)
 		a.mu.Lock()
 		told := a.leaveTold
 		a.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -31,7 +32,7 @@ func TestStoresLearnTheirSlot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, ack := range []client.Ack{
+	for _, ack := range []peer.Ack{
 		{Slot: 3},                                    // not registered
 		{Slot: 4, Rejected: "its boot is over"},      // never will be
 		{Registered: true, Every: client.Millis(10)}, // a master that knows no slots

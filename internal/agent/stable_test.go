@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // TestAPIStaysAsItIs guards the promise of v1: what a program reads or sends today is
@@ -18,7 +19,7 @@ import (
 // new to it, and never takes anything away.
 func TestAPIStaysAsItIs(t *testing.T) {
 	const path = "testdata/api.txt"
-	a := &Agent{log: slog.New(slog.DiscardHandler)}
+	a := &Agent{log: slog.New(slog.DiscardHandler), peers: peer.New("", nil)}
 	now := surface(t, a.routes())
 	data, err := os.ReadFile(path)
 	if err != nil && !*update {

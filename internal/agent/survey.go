@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -122,14 +123,8 @@ func (a *Agent) askHost(ctx context.Context, m *mastery, q hostcheck.Question) {
 }
 
 func (a *Agent) askNeeds(ctx context.Context, m *mastery, q hostcheck.Question) ([]haven.NeedCheck, error) {
-	request := client.NeedsRequest{Needs: q.Needs, Term: m.term}
-	var answer client.NeedsAnswer
-	var err error
-	if q.Host == a.d.Host {
-		answer, err = a.CheckNeeds(ctx, a.d.Host, &request)
-	} else {
-		err = a.client.Post(ctx, q.Host, client.PathNeeds, request, &answer)
-	}
+	request := peer.NeedsRequest{Needs: q.Needs, Term: m.term}
+	answer, err := a.peers.Needs.Call(ctx, q.Host, request)
 	return answer.Checks, err
 }
 

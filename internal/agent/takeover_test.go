@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
@@ -70,7 +70,7 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 		if all, err := file.Load(); err != nil || all[id] != (Taken{Name: "vm1", Autostart: true, Here: true, Boot: d.Boot}) {
 			t.Errorf("on disk: %+v, %v", all, err)
 		}
-		if _, err := a.TakeOver(t.Context(), "kvm-02", client.TakeOverRequest{VM: id}); !errors.Is(err, haven.ErrNotMaster) {
+		if _, err := a.TakeOver(t.Context(), "kvm-02", peer.TakeOverRequest{VM: id}); !errors.Is(err, haven.ErrNotMaster) {
 			t.Errorf("a host that does not lead took a VM's start over: %v", err)
 		}
 	}
@@ -217,7 +217,7 @@ func TestTakenFile(t *testing.T) {
 // A witness has no VMs, and a VM that is not here cannot be taken over.
 func TestTakeOverOfNothing(t *testing.T) {
 	a := run(t, partsWith(t, 80, 1))
-	if _, err := a.TakeOver(t.Context(), a.d.Host, client.TakeOverRequest{VM: respVM1}); !errors.Is(err, haven.ErrNotFound) {
+	if _, err := a.TakeOver(t.Context(), a.d.Host, peer.TakeOverRequest{VM: respVM1}); !errors.Is(err, haven.ErrNotFound) {
 		t.Errorf("%v", err)
 	}
 }

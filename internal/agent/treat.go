@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -24,36 +26,36 @@ type Treater interface {
 // TakeTreat treats a VM for the master, as its policy says. What this host sees of it
 // must agree, and the master is asked once more right before: a VM that was started
 // elsewhere since must not go on here (P1).
-func (a *Agent) TakeTreat(ctx context.Context, from haven.HostID, q client.TreatRequest) (client.StopAnswer, error) {
+func (a *Agent) TakeTreat(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.StopAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	do := ledger.Treatment(q.Do)
 	gone, err := a.needsTreatment(ctx, from, q)
 	if err != nil {
-		return client.StopAnswer{}, err
+		return peer.StopAnswer{}, err
 	}
 	if do == ledger.TreatStop {
 		if err := a.executor.Release(q.VM); err != nil {
-			return client.StopAnswer{}, err
+			return peer.StopAnswer{}, err
 		}
 	}
 	if !gone {
 		asked := a.d.Boottime()
 		if err := a.treatStands(ctx, from, q); err != nil {
-			return client.StopAnswer{}, err
+			return peer.StopAnswer{}, err
 		}
 		if a.d.Boottime()-asked > a.cfg.Raft.Lease {
-			return client.StopAnswer{}, fmt.Errorf("treat VM %s: the master's word came too late: %w", q.VM, haven.ErrUnavailable)
+			return peer.StopAnswer{}, fmt.Errorf("treat VM %s: the master's word came too late: %w", q.VM, haven.ErrUnavailable)
 		}
 		a.log.Warn("treating a VM for the master, as its policy says", "vm", q.VM, "treatment", do, "master", from)
 		if err = a.treat(ctx, q.VM, do); err != nil && do != ledger.TreatStop {
-			return client.StopAnswer{}, refused("%v", err)
+			return peer.StopAnswer{}, api.Refused("%v", err)
 		}
 	}
 	inv := a.watch.fresh(ctx)
 	if do != ledger.TreatStop {
 		info, _ := inv.Find(q.VM)
-		return client.StopAnswer{Detail: "it is " + string(info.State)}, nil
+		return peer.StopAnswer{Detail: "it is " + string(info.State)}, nil
 	}
 	ans := goneAnswer(inv, q.VM, a.hungStore())
 	if err != nil && ans.Gone != haven.Yes {
@@ -77,16 +79,16 @@ func (a *Agent) treat(ctx context.Context, id haven.VMID, do ledger.Treatment) e
 
 // needsTreatment holds the master's wish against what this host itself sees. A VM that
 // is to be stopped may be gone already: an answer was lost.
-func (a *Agent) needsTreatment(ctx context.Context, from haven.HostID, q client.TreatRequest) (gone bool, err error) {
+func (a *Agent) needsTreatment(ctx context.Context, from haven.HostID, q peer.TreatRequest) (gone bool, err error) {
 	switch master, known := a.master(); {
 	case a.d.Treater == nil || a.d.Stopper == nil || a.d.Hypervisor == nil:
-		return false, refused("this host cannot treat VMs")
+		return false, api.Refused("this host cannot treat VMs")
 	case q.Boot != a.d.Boot:
-		return false, refused("this is boot %s, not %s", a.d.Boot, q.Boot)
+		return false, api.Refused("this is boot %s, not %s", a.d.Boot, q.Boot)
 	case known && master != from:
 		return false, fmt.Errorf("treatment of VM %s by %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
 	case a.ordered(q.VM):
-		return false, refused("an order for the VM is at work")
+		return false, api.Refused("an order for the VM is at work")
 	}
 	if err := a.executor.See(q.Term); err != nil {
 		return false, err
@@ -101,33 +103,28 @@ func (a *Agent) needsTreatment(ctx context.Context, from haven.HostID, q client.
 	case standing == haven.StandingUnknown:
 		return false, fmt.Errorf("treat VM %s: its state cannot be told: %w", q.VM, haven.ErrUnavailable)
 	}
-	return false, refused("it is not in trouble any more: %s", info.State)
+	return false, api.Refused("it is not in trouble any more: %s", info.State)
 }
 
 // treatStands asks the master, who verifies that it leads.
-func (a *Agent) treatStands(ctx context.Context, master haven.HostID, q client.TreatRequest) (err error) {
-	var word client.TreatStands
-	if master == a.d.Host {
-		word, err = a.TreatStands(ctx, a.d.Host, q)
-	} else {
-		word, err = a.client.TreatStands(ctx, master, q)
-	}
+func (a *Agent) treatStands(ctx context.Context, master haven.HostID, q peer.TreatRequest) (err error) {
+	word, err := a.peers.ConfirmRemediation.Call(ctx, master, q)
 	if err == nil && !word.Stands {
-		err = refused("%s", word.Why)
+		err = api.Refused("%s", word.Why)
 	}
 	return err
 }
 
 // TreatStands says whether a treatment stands, after this agent verified that it leads.
-func (a *Agent) TreatStands(ctx context.Context, from haven.HostID, q client.TreatRequest) (client.TreatStands, error) {
+func (a *Agent) TreatStands(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.TreatStands, error) {
 	m := a.reign.Load()
 	if m == nil {
-		return client.TreatStands{}, haven.ErrNotMaster
+		return peer.TreatStands{}, haven.ErrNotMaster
 	}
 	if err := a.verified(ctx, m); err != nil {
-		return client.TreatStands{}, err
+		return peer.TreatStands{}, err
 	}
-	word := client.TreatStands{}
+	word := peer.TreatStands{}
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		vm, h := s.VMs[q.VM], s.Hosts[from]
 		switch {
@@ -150,13 +147,9 @@ const treatTimeout = stopTimeout + 2*time.Second
 
 // performTreat asks a host to treat a VM.
 func (a *Agent) performTreat(ctx context.Context, m *mastery, act recovery.Treat, d *recovery.Done) {
-	q := client.TreatRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, N: act.N, Do: string(act.Do), Term: m.term}
-	var ans client.StopAnswer
-	if act.Host == a.d.Host {
-		ans, d.Err = a.TakeTreat(ctx, a.d.Host, q)
-	} else {
-		ans, d.Err = a.client.Treat(ctx, act.Host, q)
-	}
+	q := peer.TreatRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, N: act.N, Do: string(act.Do), Term: m.term}
+	ans, err := a.peers.Remediate.Call(ctx, act.Host, q)
+	d.Err = err
 	if e, said := errors.AsType[*client.Error](d.Err); said {
 		d.Refused = e.Status == http.StatusConflict
 	}

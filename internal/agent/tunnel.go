@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // What VM managers say to each other in a migration goes through the agents: from the
@@ -71,7 +71,7 @@ func (r *arrivals) from(vm haven.VMID, n int, host haven.HostID) bool {
 }
 
 // dialTarget opens a way to the target's VM manager.
-func (a *Agent) dialTarget(ctx context.Context, q client.MigrateRequest) (net.Conn, error) {
+func (a *Agent) dialTarget(ctx context.Context, q peer.MigrateRequest) (net.Conn, error) {
 	addr, ok := a.apiAddress(q.To)
 	if !ok {
 		return nil, fmt.Errorf("address of host %s: %w", q.To, haven.ErrNotFound)

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -213,7 +214,7 @@ func (k *dog) wrote(start time.Duration, b storagebeat.Beat) {
 }
 
 // heard notes a master's answer to a report. Sent is a time before it was made.
-func (k *dog) heard(sent time.Duration, asked haven.Watchdog, ack client.Ack) {
+func (k *dog) heard(sent time.Duration, asked haven.Watchdog, ack peer.Ack) {
 	if k == nil {
 		return
 	}

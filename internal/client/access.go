@@ -55,21 +55,8 @@ type NewToken struct {
 	Secret string `json:"secret"`
 }
 
-// PathTokenLookup is where an agent without a copy of the ledger asks the master for
-// the token with a hash.
-const PathTokenLookup = "/v1/master/token"
-
-// TokenLookup asks for a token by its SHA-256, in hexadecimal digits.
-type TokenLookup struct {
-	Hash string `json:"hash"`
-}
-
-// PathAudit lists what operators did and tried, the latest first. PathRecord is where an
-// agent has the master record what was its own matter.
-const (
-	PathAudit  = "/v1/audit"
-	PathRecord = "/v1/master/record"
-)
+// PathAudit lists what operators did and tried, the latest first.
+const PathAudit = "/v1/audit"
 
 // Audit is one write of an operator.
 type Audit struct {

@@ -1,5 +1,5 @@
-// Package client speaks Haven's HTTPS API: from agent to agent over mutual TLS,
-// and from the operator's command line over mutual TLS or the local socket.
+// Package client has the types of the operator API, and an HTTP client that reaches an agent
+// over TLS or the local socket. Package peer uses the same client between agents.
 package client
 
 import (
@@ -14,6 +14,12 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
+)
+
+// Limits of the bodies of requests and answers, in bytes.
+const (
+	MaxSmallBytes  = 64 << 10
+	MaxAnswerBytes = 64 << 20
 )
 
 // Client calls one agent at a time. It keeps connections.
@@ -73,8 +79,8 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
-// call sends a request and decodes the answer. In and out may be nil.
-func (c *Client) call(ctx context.Context, host haven.HostID, method, path string, in, out any, limit int64) error {
+// Do sends a request and decodes an answer of at most limit bytes. In and out may be nil.
+func (c *Client) Do(ctx context.Context, host haven.HostID, method, path string, in, out any, limit int64) error {
 	return c.callFor(ctx, host, method, path, Behalf{}, in, out, limit)
 }
 
@@ -164,7 +170,7 @@ func unwrapURL(err error) error {
 
 // Get reads any resource into out.
 func (c *Client) Get(ctx context.Context, host haven.HostID, path string, out any) error {
-	return c.call(ctx, host, http.MethodGet, path, nil, out, MaxAnswerBytes)
+	return c.Do(ctx, host, http.MethodGet, path, nil, out, MaxAnswerBytes)
 }
 
 // GetFor reads a resource of the master for an operator who asked this host.
@@ -174,47 +180,5 @@ func (c *Client) GetFor(ctx context.Context, host haven.HostID, path string, who
 
 // Post sends an operator's act.
 func (c *Client) Post(ctx context.Context, host haven.HostID, path string, in, out any) error {
-	return c.call(ctx, host, http.MethodPost, path, in, out, MaxAnswerBytes)
-}
-
-// Hello asks an agent who it is.
-func (c *Client) Hello(ctx context.Context, host haven.HostID) (Hello, error) {
-	var h Hello
-	return h, c.call(ctx, host, http.MethodGet, PathHello, nil, &h, MaxSmallBytes)
-}
-
-// Report tells the master about this host.
-func (c *Client) Report(ctx context.Context, master haven.HostID, r *Report) (Ack, error) {
-	var a Ack
-	return a, c.call(ctx, master, http.MethodPost, PathReport, r, &a, MaxReportBytes)
-}
-
-// Inventory asks an agent for an inventory that it takes now.
-func (c *Client) Inventory(ctx context.Context, host haven.HostID, generation uint64) (haven.Inventory, error) {
-	var inv haven.Inventory
-	return inv, c.call(ctx, host, http.MethodGet, fmt.Sprintf("%s?generation=%d", PathInventory, generation), nil, &inv, MaxInventoryBytes)
-}
-
-// Definition asks an agent for a VM's definition.
-func (c *Client) Definition(ctx context.Context, host haven.HostID, vm haven.VMID) (DefinitionAnswer, error) {
-	var d DefinitionAnswer
-	return d, c.call(ctx, host, http.MethodGet, "/v1/agent/vms/"+string(vm)+"/definition", nil, &d, MaxOrderBytes)
-}
-
-// Order gives an agent an order, or asks how it stands.
-func (c *Client) Order(ctx context.Context, host haven.HostID, q OrderRequest) (haven.OrderReport, error) {
-	var r haven.OrderReport
-	return r, c.call(ctx, host, http.MethodPost, PathOrders, q, &r, MaxSmallBytes)
-}
-
-// Probe asks a neighbour to look for a suspect.
-func (c *Client) Probe(ctx context.Context, neighbour haven.HostID, q ProbeRequest) (ProbeAnswer, error) {
-	var a ProbeAnswer
-	return a, c.call(ctx, neighbour, http.MethodPost, PathProbe, q, &a, MaxSmallBytes)
-}
-
-// Confirm asks the master whether an order stands.
-func (c *Client) Confirm(ctx context.Context, master haven.HostID, q ConfirmRequest) (ConfirmAnswer, error) {
-	var a ConfirmAnswer
-	return a, c.call(ctx, master, http.MethodPost, PathConfirm, q, &a, MaxSmallBytes)
+	return c.Do(ctx, host, http.MethodPost, path, in, out, MaxAnswerBytes)
 }

@@ -15,3 +15,14 @@ type FailoverProblem struct {
 	// Optional is true when the VM starts without it.
 	Optional bool `json:"optional,omitempty"`
 }
+
+// FailoverState says whether a VM could start on another host, if that had room.
+type FailoverState string
+
+// The failover states of a protected VM.
+const (
+	FailoverReady     FailoverState = "ready"     // at least one other host meets its needs
+	FailoverBlocked   FailoverState = "blocked"   // no other host does
+	FailoverUnchecked FailoverState = "unchecked" // not known yet
+	FailoverOff       FailoverState = "off"       // its policy does not ask for a failover
+)

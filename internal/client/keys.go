@@ -9,7 +9,6 @@ import (
 // Paths of the gossip keys, and of the ledger's backups.
 const (
 	PathKeys      = "/v1/keys"
-	PathHostKeys  = "/v1/agent/keys"
 	PathRaft      = "/v1/raft"
 	PathTransfer  = "/v1/raft/transfer"
 	PathBackup    = "/v1/raft/snapshot"
@@ -81,13 +80,6 @@ type KeyStep struct {
 type Keys struct {
 	Hosts []HostKeys `json:"hosts"`
 	Next  KeyStep    `json:"next"`
-}
-
-// KeyChange tells one agent to change its keys.
-type KeyChange struct {
-	Do          string    `json:"do"`
-	Key         SecretKey `json:"key,omitempty"` // to install
-	Fingerprint string    `json:"fingerprint"`
 }
 
 // Backup is a saved ledger; see package backup.

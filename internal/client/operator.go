@@ -6,24 +6,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// PathStop is where the master asks an agent to stop a VM; see StopRequest.
-const PathStop = "/v1/agent/stop"
-
-// StopRequest asks an agent to end a VM and to prove that it is gone. Only the
-// configured response to lost storage sends it.
-type StopRequest struct {
-	VM    haven.VMID   `json:"vm"`
-	Epoch haven.Epoch  `json:"epoch"`
-	Boot  haven.BootID `json:"boot"`
-	Term  haven.Term   `json:"term"`
-}
-
-// StopAnswer says whether the VM is proved gone.
-type StopAnswer struct {
-	Gone   haven.Tri `json:"gone"`
-	Detail string    `json:"detail"`
-}
-
 // Done is the answer to an act that has no other.
 type Done struct {
 	Status string `json:"status"` // done

@@ -11,7 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // Facts is what the master knows about the cluster.
@@ -77,7 +77,7 @@ type Host struct {
 }
 
 // StoreWorks says whether a host reads its own heartbeat back from any store, and if not, why.
-func StoreWorks(stores []client.StoreView) (works haven.Tri, why string) {
+func StoreWorks(stores []peer.StoreView) (works haven.Tri, why string) {
 	works = haven.No
 	for _, s := range stores {
 		switch {

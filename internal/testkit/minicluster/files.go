@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -73,7 +74,7 @@ func (h *Host) RecoverQuorum(ctx context.Context, by string, in io.Reader, out i
 	return agent.QuorumRecovery{
 		Config: h.c.config, Host: h.ID, By: by, In: in, Out: out, Log: h.c.opts.Log(h.ID),
 		Raft: election.DirStorage(filepath.Join(dir, "raft")), Journal: vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")},
-		Hello: client.New(transport).Hello,
+		Hello: peer.New("", client.New(transport)).Hello.Call,
 	}.Run(ctx)
 }
 

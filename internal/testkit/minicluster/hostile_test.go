@@ -25,6 +25,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/netx/line"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 	"github.com/haven-ha/haven/vmrestart"
@@ -118,11 +119,11 @@ func (p hostilePeer) asHost(id haven.HostID) *tls.Config {
 }
 
 // newOrder is one that the target was never given, with a term.
-func (p hostilePeer) newOrder(vm int, term haven.Term) client.OrderRequest {
+func (p hostilePeer) newOrder(vm int, term haven.Term) peer.OrderRequest {
 	o := p.order
 	o.VM, o.Epoch, o.Term = vmID(vm), 1, term
 	o.ID = haven.OrderID(fmt.Sprintf("%s-1", o.VM))
-	return client.OrderRequest{Order: o}
+	return peer.OrderRequest{Order: o}
 }
 
 // attacks are what a hostile peer does. Each returns what went wrong: that it was not
@@ -137,15 +138,15 @@ var attacks = []struct {
 		if err != nil {
 			p.t.Fatal(err)
 		}
-		status, _ := p.post(p.as(ca.IssueHost(p.other.ID, nil, time.Hour)), client.PathReport, client.Report{})
+		status, _ := p.post(p.as(ca.IssueHost(p.other.ID, nil, time.Hour)), peer.PathReport, peer.Report{})
 		return wrong(status, 0)
 	}},
 	{"expired certificate", "handshake", func(p hostilePeer) string {
-		status, _ := p.post(p.as(p.c.CA().IssueHost(p.other.ID, nil, -time.Minute)), client.PathReport, client.Report{})
+		status, _ := p.post(p.as(p.c.CA().IssueHost(p.other.ID, nil, -time.Minute)), peer.PathReport, peer.Report{})
 		return wrong(status, 0)
 	}},
 	{"another host's certificate", "right", func(p hostilePeer) string {
-		status, _ := p.post(p.asHost(p.other.ID), client.PathReport, client.Report{Identity: client.Identity{Host: p.target.ID}})
+		status, _ := p.post(p.asHost(p.other.ID), peer.PathReport, peer.Report{Identity: peer.Identity{Host: p.target.ID}})
 		return wrong(status, http.StatusForbidden)
 	}},
 	{"an operator's certificate for Raft", "handshake", func(p hostilePeer) string {
@@ -181,7 +182,7 @@ var attacks = []struct {
 		return wrong(status, http.StatusForbidden)
 	}},
 	{"replayed order", "", func(p hostilePeer) string {
-		status, answer := p.post(p.asHost(p.other.ID), client.PathOrders, client.OrderRequest{Order: p.order})
+		status, answer := p.post(p.asHost(p.other.ID), peer.PathOrders, peer.OrderRequest{Order: p.order})
 		if !strings.Contains(string(answer), `"status":"started"`) {
 			return fmt.Sprintf("it is told as %s", answer)
 		}
@@ -190,11 +191,11 @@ var attacks = []struct {
 	{"replayed order of an older epoch", "stale", func(p hostilePeer) string {
 		old := p.order
 		old.Epoch--
-		status, _ := p.post(p.asHost(p.other.ID), client.PathOrders, client.OrderRequest{Order: old})
+		status, _ := p.post(p.asHost(p.other.ID), peer.PathOrders, peer.OrderRequest{Order: old})
 		return wrong(status, http.StatusPreconditionFailed)
 	}},
 	{"order of an older term", "", func(p hostilePeer) string {
-		_, answer := p.post(p.asHost(p.other.ID), client.PathOrders, p.newOrder(7, haven.Term{Generation: p.order.Term.Generation}))
+		_, answer := p.post(p.asHost(p.other.ID), peer.PathOrders, p.newOrder(7, haven.Term{Generation: p.order.Term.Generation}))
 		if !strings.Contains(string(answer), `"status":"refused"`) || !strings.Contains(string(answer), "stale") {
 			return string(answer)
 		}
@@ -203,7 +204,7 @@ var attacks = []struct {
 	{"power command of an older term", "", func(p hostilePeer) string {
 		for _, h := range p.c.Hosts() {
 			for _, from := range p.c.Hosts() {
-				_, answer := p.post(p.asHost(from.ID), client.PathPower, client.PowerRequest{
+				_, answer := p.post(p.asHost(from.ID), peer.PathPower, peer.PowerRequest{
 					Host: h.ID, Device: h.BMC.Addr(), Action: haven.ActionOff, Permit: "x", Limit: 1000, Term: haven.Term{Generation: p.order.Term.Generation},
 				})
 				if strings.Contains(string(answer), `"state"`) {

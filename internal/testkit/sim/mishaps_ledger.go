@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // restoreDeed is an operator who takes a backup of the ledger, and restores it later.
@@ -84,7 +85,7 @@ func (c *Cluster) recoverOn(m, spared *Host) {
 	}
 	err := agent.QuorumRecovery{
 		Config: c.config, Host: m.ID, Raft: m.raft, Journal: journal{&life{h: m}}, By: "sim",
-		Hello: func(context.Context, haven.HostID) (client.Hello, error) { return client.Hello{}, errGone },
+		Hello: func(context.Context, haven.HostID, peer.None) (peer.Hello, error) { return peer.Hello{}, errGone },
 		In:    strings.NewReader(clusterName + "\n"), Out: io.Discard, Log: slog.New(slog.DiscardHandler),
 		Applied: func(at ledger.Position, entry []byte, words []error) { c.applied(m, at, entry, words) },
 	}.Run(context.Background())

@@ -13,8 +13,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms/firmware"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 const (
@@ -48,7 +48,7 @@ type Replicator struct {
 	// Locate finds the files of a VM on this host.
 	Locate func(ctx context.Context, id haven.VMID) (firmware.Location, error)
 	// Send has the master commit an update.
-	Send func(ctx context.Context, u client.FirmwareUpdate) error
+	Send func(ctx context.Context, u peer.FirmwareUpdate) error
 	Log  *slog.Logger
 
 	vms map[haven.VMID]*tracked
@@ -124,7 +124,7 @@ func (t *tracked) justSent(now time.Time, replaces, content string) bool {
 }
 
 // update returns what the master should be sent, or nil if the ledger has the present state.
-func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *tracked, keys firmware.Keys) (*client.FirmwareUpdate, error) {
+func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *tracked, keys firmware.Keys) (*peer.FirmwareUpdate, error) {
 	if key := vm.DefinitionSHA + string(vm.State); key != t.located {
 		location, err := r.Locate(ctx, vm.ID)
 		if err != nil {
@@ -155,7 +155,7 @@ func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *tracke
 
 // failed returns the update that marks the copy outdated, once that is due. The files of a VM
 // that does not run change no more: if they are damaged or gone, the copy is the best there is.
-func (t *tracked) failed(now time.Time, vm VM, err error) *client.FirmwareUpdate {
+func (t *tracked) failed(now time.Time, vm VM, err error) *peer.FirmwareUpdate {
 	if t.failingSince.IsZero() || vm.State != haven.VMRunning {
 		t.failingSince = now
 	}
@@ -169,14 +169,14 @@ func (t *tracked) failed(now time.Time, vm VM, err error) *client.FirmwareUpdate
 	if problem == t.problem && vm.Digest == "" {
 		return nil
 	}
-	return &client.FirmwareUpdate{VM: vm.ID, Replaces: vm.Digest, Problem: problem}
+	return &peer.FirmwareUpdate{VM: vm.ID, Replaces: vm.Digest, Problem: problem}
 }
 
 // Seal encrypts a state for the master.
-func Seal(id haven.VMID, state firmware.State, keys firmware.Keys) (client.FirmwareUpdate, error) {
+func Seal(id haven.VMID, state firmware.State, keys firmware.Keys) (peer.FirmwareUpdate, error) {
 	sealed, err := keys.Seal(id, state)
 	if err != nil {
-		return client.FirmwareUpdate{}, fmt.Errorf("encrypt firmware state: %w", err)
+		return peer.FirmwareUpdate{}, fmt.Errorf("encrypt firmware state: %w", err)
 	}
-	return client.FirmwareUpdate{VM: id, Digest: sealed.Digest, KeyID: sealed.KeyID, Data: sealed.Data}, nil
+	return peer.FirmwareUpdate{VM: id, Digest: sealed.Digest, KeyID: sealed.KeyID, Data: sealed.Data}, nil
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms/firmware"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // rig is one VM with real TPM state files, and a master that keeps the digest.
@@ -25,7 +25,7 @@ type rig struct {
 	keys firmware.Keys
 	now  time.Time
 	down bool
-	sent []client.FirmwareUpdate
+	sent []peer.FirmwareUpdate
 }
 
 func newRig(t *testing.T) *rig {
@@ -37,7 +37,7 @@ func newRig(t *testing.T) *rig {
 		Locate: func(context.Context, haven.VMID) (firmware.Location, error) {
 			return firmware.Location{TPMDir: g.dir}, nil
 		},
-		Send: func(_ context.Context, u client.FirmwareUpdate) error {
+		Send: func(_ context.Context, u peer.FirmwareUpdate) error {
 			if g.down || u.Replaces != g.vm.Digest {
 				return errors.New("refused")
 			}
@@ -69,7 +69,7 @@ func (g *rig) expect(what string, rounds, updates int) {
 	}
 }
 
-func (g *rig) last() client.FirmwareUpdate { return g.sent[len(g.sent)-1] }
+func (g *rig) last() peer.FirmwareUpdate { return g.sent[len(g.sent)-1] }
 
 func TestChangesAreSentOnce(t *testing.T) {
 	g := newRig(t)

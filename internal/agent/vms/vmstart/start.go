@@ -15,7 +15,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms/firmware"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -57,7 +57,7 @@ type Host struct {
 }
 
 // Starter returns the Starter for one order. The keys open its copy of firmware state.
-func (h Host) Starter(o haven.Order, xml []byte, details client.StartDetails, keys firmware.Keys) vmrestart.Starter {
+func (h Host) Starter(o haven.Order, xml []byte, details peer.StartDetails, keys firmware.Keys) vmrestart.Starter {
 	return &start{Host: h, order: o, xml: xml, details: details, keys: keys}
 }
 
@@ -65,7 +65,7 @@ type start struct {
 	Host
 	order   haven.Order
 	xml     []byte
-	details client.StartDetails
+	details peer.StartDetails
 	keys    firmware.Keys
 
 	prepared bool

@@ -13,7 +13,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms/firmware"
-	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -62,7 +62,7 @@ func (m *machine) ReadProbe(_ context.Context, path string) error {
 	return nil
 }
 
-func (m *machine) starter(d client.StartDetails, keys firmware.Keys, shared ...string) vmrestart.Starter {
+func (m *machine) starter(d peer.StartDetails, keys firmware.Keys, shared ...string) vmrestart.Starter {
 	h := Host{Hypervisor: m, Needs: m, Firmware: &firmware.Store{Files: m}, Files: m, Prober: m, SharedPaths: shared, Log: slog.New(slog.DiscardHandler)}
 	return h.Starter(haven.Order{VM: vm, Name: "web"}, m.xml, d, keys)
 }
@@ -122,7 +122,7 @@ func TestWhichFirmwareStateIsUsed(t *testing.T) {
 	for _, tt := range tests {
 		m := &machine{tpmDir: filepath.Join(t.TempDir(), "swtpm", vm, "tpm2")}
 		keys := firmware.Keys{bytes.Repeat([]byte("a"), 32)}
-		d := client.StartDetails{Listed: true, HasFirmware: true, Home: tt.home, AcceptLoss: tt.accept, Outdated: tt.copy == none || tt.copy == outdated}
+		d := peer.StartDetails{Listed: true, HasFirmware: true, Home: tt.home, AcceptLoss: tt.accept, Outdated: tt.copy == none || tt.copy == outdated}
 		if m.setTPM(t, "copy"); tt.copy != none {
 			state, err := new(firmware.Store).Capture(t.Context(), firmware.Location{TPMDir: m.tpmDir})
 			if err != nil {
@@ -160,7 +160,7 @@ func TestDataNeedsAreCheckedBeforeTheStart(t *testing.T) {
 		{haven.Unknown, haven.Yes, "/srv/disk is wrong", ""},
 	} {
 		m := &machine{disks: []string{"/srv/disk", "/iso"}, checks: map[string]haven.Tri{"/srv/disk": tt.disk, "/iso": tt.iso}}
-		refusal, _ := run(t, m.starter(client.StartDetails{Listed: true, Needs: needs}, nil))
+		refusal, _ := run(t, m.starter(peer.StartDetails{Listed: true, Needs: needs}, nil))
 		if refusal != tt.refusal || strings.Join(m.empty, ",") != tt.empty || refusal == "" && strings.Join(m.probed, ",") != "/srv/disk" {
 			t.Errorf("%+v: refusal %q, empty drives %v, probed %v", tt, refusal, m.empty, m.probed)
 		}
@@ -173,13 +173,13 @@ func TestUnlistedLocalDiskIsUsedOnlyAtHome(t *testing.T) {
 	if err := os.WriteFile(m.disks[0], nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if refusal, _ := run(t, m.starter(client.StartDetails{}, nil)); !strings.Contains(refusal, "not on shared storage") {
+	if refusal, _ := run(t, m.starter(peer.StartDetails{}, nil)); !strings.Contains(refusal, "not on shared storage") {
 		t.Errorf("on another host: %q", refusal)
 	}
-	if refusal, _ := run(t, m.starter(client.StartDetails{}, nil, dir)); refusal != "" || len(m.probed) > 0 {
+	if refusal, _ := run(t, m.starter(peer.StartDetails{}, nil, dir)); refusal != "" || len(m.probed) > 0 {
 		t.Errorf("declared shared: %q, probed %v", refusal, m.probed)
 	}
-	if refusal, _ := run(t, m.starter(client.StartDetails{Home: true}, nil)); refusal != "" {
+	if refusal, _ := run(t, m.starter(peer.StartDetails{Home: true}, nil)); refusal != "" {
 		t.Errorf("at home: %q", refusal)
 	}
 }
@@ -191,7 +191,7 @@ func TestChangedDisksNeedAnOperatorAndSharedStorage(t *testing.T) {
 	}
 	for disk, starts := range map[string]bool{local: false, local + "-merged-and-deleted": true} {
 		m := &machine{checks: map[string]haven.Tri{disk: haven.No}}
-		refusal, notes := run(t, m.starter(client.StartDetails{Listed: true, AcceptDisks: true, Needs: []haven.Need{{Kind: haven.NeedDisk, Name: disk}}}, nil))
+		refusal, notes := run(t, m.starter(peer.StartDetails{Listed: true, AcceptDisks: true, Needs: []haven.Need{{Kind: haven.NeedDisk, Name: disk}}}, nil))
 		if (refusal == "") != starts || strings.Contains(notes, disk) != starts || strings.Join(m.pooled, ",") != disk {
 			t.Errorf("%s: refusal %q, notes %q, pools for %v", disk, refusal, notes, m.pooled)
 		}
@@ -209,7 +209,7 @@ func TestMovedFirmwarePathIsRefused(t *testing.T) {
 	}
 	m.tpmDir += "-moved"
 	m.xml = []byte("<source path='" + m.tpmDir + "'/>")
-	if refusal, _ := run(t, m.starter(client.StartDetails{Listed: true, HasFirmware: true, Firmware: sealed.Data}, keys)); !strings.Contains(refusal, "now names "+m.tpmDir) {
+	if refusal, _ := run(t, m.starter(peer.StartDetails{Listed: true, HasFirmware: true, Firmware: sealed.Data}, keys)); !strings.Contains(refusal, "now names "+m.tpmDir) {
 		t.Errorf("refusal %q", refusal)
 	}
 }

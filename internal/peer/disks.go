@@ -1,10 +1,8 @@
-package client
+package peer
 
 import (
-	"context"
-	"net/http"
-
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
 )
 
 // PathDisks is where a neighbour is asked whether a suspect's VMs write.
@@ -34,16 +32,10 @@ type WatchedDisk struct {
 
 // DiskAnswer is what the neighbour knows.
 type DiskAnswer struct {
-	Active haven.Tri `json:"active"`
-	Age    Millis    `json:"age_ms"`             // of its latest reading
-	Quiet  Millis    `json:"quiet_ms,omitempty"` // from the last change that it found to that reading
-	Span   Millis    `json:"span_ms,omitempty"`  // for how long all were found the same
-	Seen   int       `json:"seen"`               // files that it could read about
-	Why    string    `json:"why,omitempty"`
-}
-
-// Disks asks a neighbour whether a suspect's VMs write to their disks.
-func (c *Client) Disks(ctx context.Context, neighbour haven.HostID, q DiskRequest) (DiskAnswer, error) {
-	var a DiskAnswer
-	return a, c.call(ctx, neighbour, http.MethodPost, PathDisks, q, &a, MaxSmallBytes)
+	Active haven.Tri     `json:"active"`
+	Age    client.Millis `json:"age_ms"`             // of its latest reading
+	Quiet  client.Millis `json:"quiet_ms,omitempty"` // from the last change that it found to that reading
+	Span   client.Millis `json:"span_ms,omitempty"`  // for how long all were found the same
+	Seen   int           `json:"seen"`               // files that it could read about
+	Why    string        `json:"why,omitempty"`
 }

@@ -1,35 +1,11 @@
-package client
+package peer
 
 import (
 	"encoding/json"
 	"time"
 
 	"github.com/haven-ha/haven"
-)
-
-// The paths between agents. Only certificates of hosts may use them.
-const (
-	PathHello      = "/v1/agent/hello"
-	PathReport     = "/v1/agent/report"
-	PathInventory  = "/v1/agent/inventory"
-	PathDefinition = "/v1/agent/vms/{vm}/definition"
-	PathOrders     = "/v1/agent/orders"
-	PathProbe      = "/v1/agent/probe"
-	PathPromise    = "/v1/agent/promise"
-	PathConfirm    = "/v1/agent/confirm"
-	PathTakeOver   = "/v1/agent/take-over"
-	PathWithdrawn  = "/v1/agent/withdrawn"
-	PathPower      = "/v1/agent/power"
-	PathPermit     = "/v1/agent/power/permit"
-)
-
-// Limits of the bodies of requests and answers, in bytes.
-const (
-	MaxReportBytes    = 16 << 20
-	MaxOrderBytes     = 4 << 20
-	MaxSmallBytes     = 64 << 10
-	MaxAnswerBytes    = 64 << 20
-	MaxInventoryBytes = 16 << 20
+	"github.com/haven-ha/haven/internal/client"
 )
 
 // Identity is who an agent is: the same host may come back as another boot, or
@@ -110,7 +86,7 @@ type LedgerMark struct {
 type VMReady struct {
 	VM    haven.VMID      `json:"vm"`
 	Ready haven.Readiness `json:"ready"`
-	For   Millis          `json:"for_ms"`
+	For   client.Millis   `json:"for_ms"`
 }
 
 // ReadyWish asks an agent to find out whether a VM on its host meets a condition.
@@ -144,18 +120,18 @@ type BeatView struct {
 	// found its own beat as well.
 	Vouched bool `json:"vouched,omitempty"`
 	// Watchdog is the bound of the armed watchdog that the record tells; 0: none.
-	Watchdog   Millis            `json:"watchdog_ms,omitempty"`
+	Watchdog   client.Millis     `json:"watchdog_ms,omitempty"`
 	Host       haven.HostID      `json:"host"`
 	Helper     bool              `json:"helper,omitempty"` // written by the helper
 	Absent     bool              `json:"absent,omitempty"`
 	Moving     haven.Tri         `json:"moving"`
 	Still      bool              `json:"still,omitempty"`   // see storagebeat.View
 	Undated    bool              `json:"undated,omitempty"` // likewise
-	Late       Millis            `json:"late_ms,omitempty"` // likewise
-	ReadAge    Millis            `json:"read_age_ms"`
-	ChangedAge Millis            `json:"changed_age_ms"`
+	Late       client.Millis     `json:"late_ms,omitempty"` // likewise
+	ReadAge    client.Millis     `json:"read_age_ms"`
+	ChangedAge client.Millis     `json:"changed_age_ms"`
 	Boot       haven.BootID      `json:"boot,omitempty"`
-	Interval   Millis            `json:"interval_ms,omitempty"`
+	Interval   client.Millis     `json:"interval_ms,omitempty"`
 	Isolated   haven.Tri         `json:"isolated"`
 	SeesOthers haven.Tri         `json:"sees_others"`
 	Left       haven.LeaveReason `json:"left,omitempty"`
@@ -165,17 +141,6 @@ type BeatView struct {
 	Incarnation haven.Incarnation `json:"incarnation,omitempty"`
 	Sequence    uint64            `json:"sequence,omitempty"`
 }
-
-// Millis is a duration in whole milliseconds on the wire.
-type Millis int64
-
-// MillisOf rounds up, so that an age is never told too young.
-func MillisOf(d time.Duration) Millis {
-	return Millis((d + time.Millisecond - 1) / time.Millisecond)
-}
-
-// Duration is the reverse of MillisOf.
-func (m Millis) Duration() time.Duration { return time.Duration(m) * time.Millisecond }
 
 // Ack is the master's answer to a report.
 type Ack struct {
@@ -209,9 +174,9 @@ type Ack struct {
 	// Verified is how long before this answer the master began the latest question
 	// to the majority that said that it leads; negative when there was none, and
 	// when the answer does not say.
-	Verified Millis `json:"verified_ms"`
+	Verified client.Millis `json:"verified_ms"`
 	// Every is how long to wait before the next report.
-	Every Millis `json:"every_ms"`
+	Every client.Millis `json:"every_ms"`
 }
 
 // UnmarshalJSON takes an answer that does not say when the master was verified, as
@@ -225,119 +190,4 @@ func (a *Ack) UnmarshalJSON(data []byte) error {
 	}
 	*a = Ack(p)
 	return nil
-}
-
-// OrderRequest carries an order with the definition to start.
-type OrderRequest struct {
-	Order haven.Order   `json:"order"`
-	XML   []byte        `json:"xml"`
-	Start *StartDetails `json:"start,omitempty" level:"3"`
-}
-
-// ConfirmRequest asks the master whether an order still stands.
-type ConfirmRequest struct {
-	Order haven.OrderID `json:"order"`
-	VM    haven.VMID    `json:"vm"`
-	Epoch haven.Epoch   `json:"epoch"`
-	Boot  haven.BootID  `json:"boot"`
-	State haven.StateID `json:"state"`
-}
-
-// ConfirmAnswer is given after the master verified that it leads.
-type ConfirmAnswer struct {
-	Stands bool       `json:"stands"`
-	Why    string     `json:"why,omitempty"`
-	Term   haven.Term `json:"term"`
-}
-
-// ProbeRequest asks a neighbour to look for a suspect.
-type ProbeRequest struct {
-	Host  haven.HostID         `json:"host"`
-	Kinds []haven.EvidenceKind `json:"kinds"`
-	Limit Millis               `json:"limit_ms"` // of all probes together
-	Term  haven.Term           `json:"term"`
-}
-
-// ProbeAnswer is what the neighbour found.
-type ProbeAnswer struct {
-	Results []ProbeResult `json:"results"`
-	// Beats are the suspect's beats as the neighbour reads them.
-	Beats []BeatView `json:"beats,omitempty"`
-}
-
-// ProbeResult is the answer to one kind of probe.
-type ProbeResult struct {
-	Kind   haven.EvidenceKind `json:"kind"`
-	Value  haven.Tri          `json:"value"`
-	Detail string             `json:"detail,omitempty"`
-}
-
-// PowerRequest asks an agent to reach a host's fence device for the caller, who
-// cannot. It asks for the power state unless Identity or Action is set.
-type PowerRequest struct {
-	Host     haven.HostID      `json:"host"`
-	Device   string            `json:"device"` // its key
-	Identity bool              `json:"identity,omitempty"`
-	Action   haven.FenceAction `json:"action,omitempty"`  // off, on or blink
-	Light    *int              `json:"light_s,omitempty"` // of blink, as in Act
-	// Permit names what is asked back at PathPermit right before a command leaves.
-	Permit string     `json:"permit,omitempty"`
-	Limit  Millis     `json:"limit_ms"`
-	Term   haven.Term `json:"term"`
-}
-
-// PowerAnswer is what the device said, or why it said nothing.
-type PowerAnswer struct {
-	State haven.PowerState `json:"state,omitempty"`
-	GUID  string           `json:"guid,omitempty"`
-	// Restore is what the device does when lost power returns; see DeviceWord.
-	Restore string `json:"restore,omitempty"`
-	Failed  string `json:"failed,omitempty"` // auth, privilege, unreachable, busy, unsupported, rejected, not-permitted or other
-	Detail  string `json:"detail,omitempty"`
-}
-
-// PermitRequest asks whether a power command may still leave.
-type PermitRequest struct {
-	Permit string `json:"permit"`
-}
-
-// PermitAnswer is given after the master verified that it leads and that the
-// host is still to be fenced.
-type PermitAnswer struct {
-	Stands bool   `json:"stands"`
-	Why    string `json:"why,omitempty"`
-}
-
-// DefinitionAnswer is a VM's definition with its present description.
-type DefinitionAnswer struct {
-	Boot haven.BootID `json:"boot"`
-	Info haven.VMInfo `json:"info"`
-	XML  []byte       `json:"xml"`
-	// Facts are what the definition tells.
-	Facts haven.VMFacts `json:"facts,omitzero"`
-}
-
-// TakeOverRequest asks an agent to take the start of a VM over from its VM manager,
-// because the VM is about to be protected.
-type TakeOverRequest struct {
-	VM   haven.VMID `json:"vm"`
-	Term haven.Term `json:"term"`
-}
-
-// TakeOverAnswer is given once nothing but an order starts the VM on that host any
-// more, and a crash of the host does not undo that.
-type TakeOverAnswer struct {
-	// Autostart says that the VM manager was to start it with the host.
-	Autostart bool `json:"autostart,omitempty"`
-}
-
-// Hello is an agent's answer to a caller that wants to know who it is.
-type Hello struct {
-	Identity
-	Cluster    string       `json:"cluster"`
-	Generation uint64       `json:"generation"` // 0: it knows no ledger
-	Term       haven.Term   `json:"term"`
-	Master     haven.HostID `json:"master,omitempty"`
-	// At is the time by the agent's clock.
-	At time.Time `json:"at,omitzero"`
 }

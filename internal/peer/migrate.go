@@ -1,4 +1,4 @@
-package client
+package peer
 
 import (
 	"github.com/haven-ha/haven"

@@ -1,9 +1,6 @@
-package client
+package peer
 
 import (
-	"context"
-	"net/http"
-
 	"github.com/haven-ha/haven"
 )
 
@@ -28,16 +25,4 @@ type TreatRequest struct {
 type TreatStands struct {
 	Stands bool   `json:"stands"`
 	Why    string `json:"why,omitempty"`
-}
-
-// Treat asks an agent to treat a VM.
-func (c *Client) Treat(ctx context.Context, host haven.HostID, q TreatRequest) (StopAnswer, error) {
-	var a StopAnswer
-	return a, c.call(ctx, host, http.MethodPost, PathTreat, q, &a, MaxSmallBytes)
-}
-
-// TreatStands asks the master whether a treatment stands.
-func (c *Client) TreatStands(ctx context.Context, master haven.HostID, q TreatRequest) (TreatStands, error) {
-	var a TreatStands
-	return a, c.call(ctx, master, http.MethodPost, PathTreatStands, q, &a, MaxSmallBytes)
 }

@@ -1,9 +1,6 @@
-package client
+package peer
 
 import (
-	"context"
-	"net/http"
-
 	"github.com/haven-ha/haven"
 )
 
@@ -25,10 +22,4 @@ type ExamineRequest struct {
 type ExamineAnswer struct {
 	Readable []haven.Tri `json:"readable"`
 	Why      string      `json:"why,omitempty"` // about the first that cannot be read, or did not answer
-}
-
-// Examine asks a host whether it can read disks.
-func (c *Client) Examine(ctx context.Context, host haven.HostID, q ExamineRequest) (ExamineAnswer, error) {
-	var a ExamineAnswer
-	return a, c.call(ctx, host, http.MethodPost, PathExamine, q, &a, MaxSmallBytes)
 }

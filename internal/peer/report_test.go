@@ -1,10 +1,11 @@
-package client
+package peer
 
 import (
 	"encoding/json"
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
 )
 
 // P2: life is what a verified master acknowledged. An answer that does not say when
@@ -12,7 +13,7 @@ import (
 func TestAckWithoutVerification(t *testing.T) {
 	for _, tc := range []struct {
 		name, text string
-		want       Millis
+		want       client.Millis
 	}{
 		{"it does not say", `{"master": "kvm-01", "registered": true, "every_ms": 500}`, -1},
 		{"never", `{"master": "kvm-01", "verified_ms": -1}`, -1},

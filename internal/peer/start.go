@@ -1,23 +1,14 @@
-package client
+package peer
 
-import "github.com/haven-ha/haven"
+import (
+	"github.com/haven-ha/haven"
+)
 
 // Routes between agents for the needs and the firmware state of VMs.
 const (
 	PathNeeds        = "/v1/agent/needs"         // takes a NeedsRequest from the master
 	PathFirmware     = "/v1/agent/firmware"      // the master takes a FirmwareUpdate
 	PathFirmwareRead = "/v1/agent/firmware/read" // takes a FirmwareRequest from the master
-)
-
-// FailoverState says whether a VM could start on another host, if that had room.
-type FailoverState string
-
-// The failover states of a protected VM.
-const (
-	FailoverReady     FailoverState = "ready"     // at least one other host meets its needs
-	FailoverBlocked   FailoverState = "blocked"   // no other host does
-	FailoverUnchecked FailoverState = "unchecked" // not known yet
-	FailoverOff       FailoverState = "off"       // its policy does not ask for a failover
 )
 
 // NeedsRequest asks a host which needs it meets.

@@ -1,0 +1,132 @@
+package peer
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/doctor"
+)
+
+// Calls holds every call that an agent can make and must answer.
+type Calls struct {
+	// Any agent to any other.
+	Hello      *Endpoint[None, Hello]
+	Promise    *Endpoint[election.PromiseRequest, election.PromiseReply]
+	Withdrawn  *Endpoint[election.Promise, bool]
+	Power      *Endpoint[PowerRequest, PowerAnswer]
+	Facts      *Endpoint[None, doctor.Facts]
+	LockPlaces *Endpoint[haven.HostID, []doctor.LockPlace]
+	HoldLock   *Endpoint[LockRequest, []doctor.LockTest]
+	TryLock    *Endpoint[LockRequest, LockAnswer]
+	Keys       *Endpoint[None, client.HostKeys]
+	ChangeKeys *Endpoint[KeyChange, client.HostKeys]
+
+	// A host to the master.
+	Report             *Endpoint[Report, Ack]
+	ConfirmOrder       *Endpoint[ConfirmRequest, ConfirmAnswer]
+	ConfirmMigration   *Endpoint[StandsRequest, ConfirmAnswer]
+	ConfirmRemediation *Endpoint[TreatRequest, TreatStands]
+	ConfirmPill        *Endpoint[PillRequest, PillAnswer]
+	Permit             *Endpoint[PermitRequest, PermitAnswer]
+	SaveFirmware       *Endpoint[FirmwareUpdate, client.Done]
+	Audit              *Endpoint[client.Audit, client.Done]
+	LookUpToken        *Endpoint[TokenLookup, client.Token]
+
+	// The master to a host. A migration's source also calls FinishMigration.
+	Inventory       *Endpoint[uint64, haven.Inventory]
+	Definition      *Endpoint[haven.VMID, DefinitionAnswer]
+	Order           *Endpoint[OrderRequest, haven.OrderReport]
+	TakeOver        *Endpoint[TakeOverRequest, TakeOverAnswer]
+	Migrate         *Endpoint[MigrateRequest, haven.MigrationReport]
+	FinishMigration *Endpoint[LandRequest, bool]
+	ShutDown        *Endpoint[ShutDownRequest, StopAnswer]
+	Stop            *Endpoint[StopRequest, StopAnswer]
+	Remediate       *Endpoint[TreatRequest, StopAnswer]
+	Probe           *Endpoint[ProbeRequest, ProbeAnswer]
+	Disks           *Endpoint[DiskRequest, DiskAnswer]
+	Examine         *Endpoint[ExamineRequest, ExamineAnswer]
+	Needs           *Endpoint[NeedsRequest, NeedsAnswer]
+	ReadFirmware    *Endpoint[FirmwareRequest, FirmwareUpdate]
+	LeavePill       *Endpoint[LeavePillRequest, LeavePillAnswer]
+
+	self   haven.HostID
+	client *client.Client
+	routes []api.Route
+}
+
+// New returns the calls of the agent on host self, which reaches other agents through remote.
+// With an empty self, every call is remote.
+func New(self haven.HostID, remote *client.Client) *Calls {
+	const small, large = client.MaxSmallBytes, client.MaxAnswerBytes
+	c := &Calls{self: self, client: remote}
+
+	c.Hello = add[None, Hello](c, "GET "+PathHello, 0, small, noRequest)
+	c.Promise = add[election.PromiseRequest, election.PromiseReply](c, "POST "+PathPromise, small, large, strict)
+	c.Withdrawn = add[election.Promise, bool](c, "POST "+PathWithdrawn, small, large, strict)
+	c.Power = add[PowerRequest, PowerAnswer](c, "POST "+PathPower, small, large, strict)
+	c.Facts = add[None, doctor.Facts](c, "GET "+PathFacts, 0, large, noRequest)
+	c.LockPlaces = add[haven.HostID, []doctor.LockPlace](c, "GET "+PathLockPlaces, 0, large, decodeLockPlaces)
+	c.HoldLock = add[LockRequest, []doctor.LockTest](c, "POST "+PathLockHold, small, large, lenient)
+	c.TryLock = add[LockRequest, LockAnswer](c, "POST "+PathLockTry, small, large, lenient)
+	c.Keys = add[None, client.HostKeys](c, "GET "+PathHostKeys, 0, large, noRequest)
+	c.ChangeKeys = add[KeyChange, client.HostKeys](c, "POST "+PathHostKeys, small, large, strict)
+
+	c.Report = add[Report, Ack](c, "POST "+PathReport, MaxReportBytes, MaxReportBytes, lenient)
+	c.ConfirmOrder = add[ConfirmRequest, ConfirmAnswer](c, "POST "+PathConfirm, small, small, strict)
+	c.ConfirmMigration = add[StandsRequest, ConfirmAnswer](c, "POST "+PathStands, small, large, strict)
+	c.ConfirmRemediation = add[TreatRequest, TreatStands](c, "POST "+PathTreatStands, small, small, strict)
+	c.ConfirmPill = add[PillRequest, PillAnswer](c, "POST "+PathPill, small, large, strict)
+	c.Permit = add[PermitRequest, PermitAnswer](c, "POST "+PathPermit, small, large, strict)
+	c.SaveFirmware = add[FirmwareUpdate, client.Done](c, "POST "+PathFirmware, MaxOrderBytes, large, strict)
+	c.Audit = add[client.Audit, client.Done](c, "POST "+PathRecord, small, large, strict)
+	c.LookUpToken = add[TokenLookup, client.Token](c, "POST "+PathTokenLookup, small, large, strict)
+
+	c.Inventory = add[uint64, haven.Inventory](c, "GET "+PathInventory, 0, MaxInventoryBytes, decodeGeneration)
+	c.Definition = add[haven.VMID, DefinitionAnswer](c, "GET "+PathDefinition, 0, MaxOrderBytes, decodeVM)
+	c.Order = add[OrderRequest, haven.OrderReport](c, "POST "+PathOrders, MaxOrderBytes, small, strict)
+	c.TakeOver = add[TakeOverRequest, TakeOverAnswer](c, "POST "+PathTakeOver, small, large, strict)
+	c.Migrate = add[MigrateRequest, haven.MigrationReport](c, "POST "+PathMigrate, small, large, strict)
+	c.FinishMigration = add[LandRequest, bool](c, "POST "+PathLand, small, large, strict)
+	c.ShutDown = add[ShutDownRequest, StopAnswer](c, "POST "+PathShutDown, small, large, strict)
+	c.Stop = add[StopRequest, StopAnswer](c, "POST "+PathStop, small, large, strict)
+	c.Remediate = add[TreatRequest, StopAnswer](c, "POST "+PathTreat, small, small, strict)
+	c.Probe = add[ProbeRequest, ProbeAnswer](c, "POST "+PathProbe, small, small, lenient)
+	c.Disks = add[DiskRequest, DiskAnswer](c, "POST "+PathDisks, MaxDisksBytes, small, lenient)
+	c.Examine = add[ExamineRequest, ExamineAnswer](c, "POST "+PathExamine, MaxExamineBytes, small, lenient)
+	c.Needs = add[NeedsRequest, NeedsAnswer](c, "POST "+PathNeeds, MaxExamineBytes, large, lenient)
+	c.ReadFirmware = add[FirmwareRequest, FirmwareUpdate](c, "POST "+PathFirmwareRead, MaxOrderBytes, large, lenient)
+	c.LeavePill = add[LeavePillRequest, LeavePillAnswer](c, "POST "+PathPillLeave, small, large, strict)
+
+	c.Inventory.uri = func(generation uint64) string { return fmt.Sprintf("%s?generation=%d", PathInventory, generation) }
+	c.Definition.uri = func(vm haven.VMID) string { return strings.Replace(PathDefinition, "{vm}", string(vm), 1) }
+	c.LockPlaces.uri = func(of haven.HostID) string { return PathLockPlaces + "?of=" + url.QueryEscape(string(of)) }
+	return c
+}
+
+// Routes returns the HTTP routes through which other agents reach the Serve functions.
+func (c *Calls) Routes() []api.Route { return slices.Clone(c.routes) }
+
+// decodeGeneration reads the generation of the master's ledger. An older agent sends none.
+func decodeGeneration(c *api.Call, generation *uint64) error {
+	*generation, _ = strconv.ParseUint(c.Query("generation"), 10, 64)
+	return nil
+}
+
+func decodeVM(c *api.Call, vm *haven.VMID) (err error) {
+	if *vm, err = haven.ParseVMID(c.Path("vm")); err != nil {
+		return api.BadRequest(err)
+	}
+	return nil
+}
+
+func decodeLockPlaces(c *api.Call, of *haven.HostID) error {
+	*of = haven.HostID(c.Query("of"))
+	return nil
+}

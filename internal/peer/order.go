@@ -1,0 +1,69 @@
+package peer
+
+import (
+	"github.com/haven-ha/haven"
+)
+
+// OrderRequest carries an order with the definition to start.
+type OrderRequest struct {
+	Order haven.Order   `json:"order"`
+	XML   []byte        `json:"xml"`
+	Start *StartDetails `json:"start,omitempty" level:"3"`
+}
+
+// ConfirmRequest asks the master whether an order still stands.
+type ConfirmRequest struct {
+	Order haven.OrderID `json:"order"`
+	VM    haven.VMID    `json:"vm"`
+	Epoch haven.Epoch   `json:"epoch"`
+	Boot  haven.BootID  `json:"boot"`
+	State haven.StateID `json:"state"`
+}
+
+// ConfirmAnswer is given after the master verified that it leads.
+type ConfirmAnswer struct {
+	Stands bool       `json:"stands"`
+	Why    string     `json:"why,omitempty"`
+	Term   haven.Term `json:"term"`
+}
+
+// DefinitionAnswer is a VM's definition with its present description.
+type DefinitionAnswer struct {
+	Boot haven.BootID `json:"boot"`
+	Info haven.VMInfo `json:"info"`
+	XML  []byte       `json:"xml"`
+	// Facts are what the definition tells.
+	Facts haven.VMFacts `json:"facts,omitzero"`
+}
+
+// TakeOverRequest asks an agent to take the start of a VM over from its VM manager,
+// because the VM is about to be protected.
+type TakeOverRequest struct {
+	VM   haven.VMID `json:"vm"`
+	Term haven.Term `json:"term"`
+}
+
+// TakeOverAnswer is given once nothing but an order starts the VM on that host any
+// more, and a crash of the host does not undo that.
+type TakeOverAnswer struct {
+	// Autostart says that the VM manager was to start it with the host.
+	Autostart bool `json:"autostart,omitempty"`
+}
+
+// PathStop is where the master asks an agent to stop a VM; see StopRequest.
+const PathStop = "/v1/agent/stop"
+
+// StopRequest asks an agent to end a VM and to prove that it is gone. Only the
+// configured response to lost storage sends it.
+type StopRequest struct {
+	VM    haven.VMID   `json:"vm"`
+	Epoch haven.Epoch  `json:"epoch"`
+	Boot  haven.BootID `json:"boot"`
+	Term  haven.Term   `json:"term"`
+}
+
+// StopAnswer says whether the VM is proved gone.
+type StopAnswer struct {
+	Gone   haven.Tri `json:"gone"`
+	Detail string    `json:"detail"`
+}

@@ -1,0 +1,42 @@
+package peer
+
+import (
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// PowerRequest asks an agent to reach a host's fence device for the caller, who
+// cannot. It asks for the power state unless Identity or Action is set.
+type PowerRequest struct {
+	Host     haven.HostID      `json:"host"`
+	Device   string            `json:"device"` // its key
+	Identity bool              `json:"identity,omitempty"`
+	Action   haven.FenceAction `json:"action,omitempty"`  // off, on or blink
+	Light    *int              `json:"light_s,omitempty"` // of blink, as in Act
+	// Permit names what is asked back at PathPermit right before a command leaves.
+	Permit string        `json:"permit,omitempty"`
+	Limit  client.Millis `json:"limit_ms"`
+	Term   haven.Term    `json:"term"`
+}
+
+// PowerAnswer is what the device said, or why it said nothing.
+type PowerAnswer struct {
+	State haven.PowerState `json:"state,omitempty"`
+	GUID  string           `json:"guid,omitempty"`
+	// Restore is what the device does when lost power returns; see DeviceWord.
+	Restore string `json:"restore,omitempty"`
+	Failed  string `json:"failed,omitempty"` // auth, privilege, unreachable, busy, unsupported, rejected, not-permitted or other
+	Detail  string `json:"detail,omitempty"`
+}
+
+// PermitRequest asks whether a power command may still leave.
+type PermitRequest struct {
+	Permit string `json:"permit"`
+}
+
+// PermitAnswer is given after the master verified that it leads and that the
+// host is still to be fenced.
+type PermitAnswer struct {
+	Stands bool   `json:"stands"`
+	Why    string `json:"why,omitempty"`
+}
