@@ -72,6 +72,7 @@ func (a *Agent) see(ctx context.Context, named []haven.HostID) doctor.Seen {
 	s := doctor.Seen{By: a.d.Host, Now: time.Now(), Cluster: a.clusterFacts()}
 	var wg sync.WaitGroup
 	wg.Go(func() { s.Cluster.Capacity = a.askCapacity(ctx, s.Cluster.Master) })
+	wg.Go(func() { s.Cluster.Readiness = a.askReadiness(ctx, s.Cluster.Master) })
 	wg.Go(func() { s.Devices = a.deviceFacts(ctx, hosts) })
 	facts, why, clocks := make([]doctor.Facts, len(hosts)), make([]error, len(hosts)), make([]*doctor.Offset, len(hosts))
 	for i, id := range hosts {
@@ -154,6 +155,21 @@ func (a *Agent) askCapacity(ctx context.Context, master haven.HostID) *client.Ca
 		return nil
 	}
 	return &v
+}
+
+// askReadiness asks the master; nil when it does not answer.
+func (a *Agent) askReadiness(ctx context.Context, master haven.HostID) *client.Readiness {
+	if a.isMaster() {
+		r := a.readiness()
+		return &r
+	}
+	ctx, cancel := context.WithTimeout(ctx, askMasterTimeout)
+	defer cancel()
+	var st client.Status
+	if master == "" || a.client.Get(ctx, master, "/v1/status", &st) != nil {
+		return nil
+	}
+	return st.Readiness
 }
 
 // deviceFacts are the latest tests of the hosts' fence devices. Where there is none

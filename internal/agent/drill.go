@@ -272,7 +272,7 @@ func (a *Agent) drillNeighbours(ctx context.Context, host haven.HostID, q *askin
 func (a *Agent) drillBoards(ctx context.Context, host haven.HostID, q *asking) (all []drill.Board) {
 	known := a.ledgerTrust(host)
 	for _, w := range a.readDevices(ctx, host) {
-		b := drill.Board{Device: w.Device, Answers: w.Failed == "", Took: w.Took.Duration(), Trusted: w.Trusted, Why: w.Why}
+		b := drill.Board{Device: w.Device, Level: w.Level, Answers: w.Failed == "", Took: w.Took.Duration(), Trusted: w.Trusted, Why: w.Why}
 		if known.GUID != "" && w.GUID != "" {
 			b.GUID = haven.TriOf(known.GUID == w.GUID)
 		}

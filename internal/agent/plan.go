@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/readiness"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -77,8 +78,9 @@ func (a *Agent) estimateProof(p *client.FailurePlan) {
 	read := time.Duration(d.OffReadings-1) * d.OffGap
 	p.OffProved = client.MillisOf(max(d.SuspectAfter, time.Duration(d.OffBeatAge*float64(d.BeatInterval))) + read)
 	p.Fenced = client.MillisOf(max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round) + read)
+	ready := a.readiness()
 	for _, id := range p.Hosts {
-		if len(a.d.Fences[id]) == 0 {
+		if len(a.d.Fences[id]) == 0 || readiness.CannotFence(ready, id) {
 			p.Unproved = append(p.Unproved, id)
 		}
 	}

@@ -23,6 +23,8 @@ type placements struct {
 	outlook   recovery.Outlook
 	stranded  map[haven.HostID][]readiness.VM
 	unchecked map[haven.HostID]int
+	locks     map[haven.HostID]hostLocks
+	locked    map[haven.HostID][]readiness.VM
 }
 
 // readinessLoop keeps the expensive facts fresh on the master, and notifies people of changes.
@@ -36,23 +38,25 @@ func (a *Agent) readinessLoop(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
-		begun := time.Now()
+		var worked time.Duration
 		if m := a.reign.Load(); m == nil {
 			alarm = readiness.Alarm{}
 		} else {
-			a.planEachFailure(m)
-			if n, due := alarm.Step(begun, a.readiness()); due {
+			worked = a.planEachFailure(ctx, m)
+			if n, due := alarm.Step(time.Now(), a.readiness()); due {
 				a.tellPeople(n)
 			}
 		}
-		timer.Reset(max(readinessEvery, capacityRest*time.Since(begun)))
+		timer.Reset(max(readinessEvery, capacityRest*worked))
 	}
 }
 
-func (a *Agent) planEachFailure(m *mastery) {
+// planEachFailure returns how long it computed, without the wait for other hosts.
+func (a *Agent) planEachFailure(ctx context.Context, m *mastery) time.Duration {
+	begun := time.Now()
 	o, assessed, ok := a.assessedOutlook(m)
 	if !ok {
-		return
+		return 0
 	}
 	p := &placements{unchecked: map[haven.HostID]int{}}
 	for _, vm := range o.VMs {
@@ -64,19 +68,29 @@ func (a *Agent) planEachFailure(m *mastery) {
 		o.Hosts[i].LoadPercent = 0 // It always changes, and only sorts.
 	}
 	o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed)
-	if last := m.placements.Load(); last != nil && reflect.DeepEqual(last.outlook, o) {
+	last := m.placements.Load()
+	if last == nil {
+		last = &placements{}
+	}
+	if reflect.DeepEqual(last.outlook, o) {
 		p.outlook, p.stranded = o, last.stranded
 	} else {
 		p.outlook, p.stranded = o, readiness.Stranded(o)
 	}
+	worked := time.Since(begun)
+	p.locks = a.refreshLocks(ctx, o, last.locks)
+	p.locked = lockedOut(o, p.locks)
 	m.placements.Store(p)
+	return worked
 }
 
 // readiness is the one answer that the status, the metrics and the notifications show.
 func (a *Agent) readiness() client.Readiness {
 	m, j := a.reign.Load(), a.judgement.Load()
 	if m == nil || j == nil {
-		return readiness.WithoutMaster()
+		self := readiness.Host{ID: a.d.Host, CertificateEnds: a.d.Credentials.NotAfter()}
+		a.addDiskFacts(&self)
+		return readiness.WithoutMaster(time.Now(), self)
 	}
 	f := readiness.Facts{
 		Now: time.Now(), Master: a.d.Host, AtFailureLimit: j.out.Bad >= j.out.Allowed,
@@ -108,7 +122,7 @@ func (a *Agent) readiness() client.Readiness {
 			h.NoMajority = a.noMajority(h.ID)
 		}
 		if p != nil {
-			h.Stranded, h.Unchecked = p.stranded[h.ID], p.unchecked[h.ID]
+			h.Stranded, h.Unchecked = slices.Concat(p.stranded[h.ID], p.locked[h.ID]), p.unchecked[h.ID]
 		}
 	}
 	return readiness.Assess(f)
@@ -159,9 +173,7 @@ func (a *Agent) fenceLevels(id haven.HostID, trust ledger.PowerTrust, now time.T
 
 // addReportedFacts adds what a host says about itself.
 func (a *Agent) addReportedFacts(h *readiness.Host, now time.Time) {
-	if why := a.noRoom.Load(); why != nil && h.ID == a.d.Host {
-		h.DataDisk, h.DataDiskWhy = readiness.DiskFull, *why
-	}
+	a.addDiskFacts(h)
 	rep := a.ev.reportOf(h.ID)
 	if rep == nil {
 		return
@@ -175,4 +187,10 @@ func (a *Agent) addReportedFacts(h *readiness.Host, now time.Time) {
 	// Another version has other keys and defaults, so its fingerprint says nothing.
 	h.ConfigDiffers = rep.ConfigSHA != "" && rep.ConfigSHA != a.configSHA && a.cluster.Member(h.ID).Meta.Version == a.d.Version
 	h.StoreWorks, h.StoreWhy = readiness.StoreWorks(rep.Observer.Stores)
+}
+
+func (a *Agent) addDiskFacts(h *readiness.Host) {
+	if why := a.noRoom.Load(); why != nil && h.ID == a.d.Host {
+		h.DataDisk, h.DataDiskWhy = readiness.DiskFull, *why
+	}
 }

@@ -223,4 +223,6 @@ type Cluster struct {
 	// Disarmed says who switched recovery off; empty while it is on.
 	Disarmed string           `json:"disarmed,omitempty"`
 	Capacity *client.Capacity `json:"capacity,omitempty"`
+	// Readiness is nil when the master does not tell.
+	Readiness *client.Readiness `json:"readiness,omitempty"`
 }

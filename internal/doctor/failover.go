@@ -4,6 +4,7 @@ import "cmp"
 
 // checkFailover reports what VMs need and other hosts lack, as the master found it.
 func checkFailover(b *book, s *Seen) {
+	checkReadiness(b, s)
 	c := s.Cluster.Capacity
 	if c == nil {
 		return

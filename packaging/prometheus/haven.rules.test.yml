@@ -208,6 +208,25 @@ tests:
               summary: 'The disk of the data directory on kvm-01 does not answer'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
 
+  - name: HavenFailoverNotReady, also across a change of master, and not for a warning or a short problem
+    interval: 1m
+    input_series:
+      - {series: 'haven_failover_problems{job="haven",instance="kvm-01",cause="fence-device-fails",level="blocking"}', values: '1x3 stale'}
+      - {series: 'haven_failover_problems{job="haven",instance="kvm-02",cause="fence-device-fails",level="blocking"}', values: '_x4 1x6 stale'}
+      - {series: 'haven_failover_problems{job="haven",instance="kvm-02",cause="host-silent",level="blocking"}', values: '_x4 1x2 stale'}
+      - {series: 'haven_failover_problems{job="haven",instance="kvm-02",cause="power-loss-needs-operator",level="warning"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HavenFailoverNotReady, exp_alerts: []}
+      - eval_time: 6m
+        alertname: HavenFailoverNotReady
+        exp_alerts:
+          - exp_labels: {severity: critical, job: haven, cause: fence-device-fails}
+            exp_annotations:
+              summary: 'A failover would not work: fence-device-fails'
+              description: '"haven status" names the hosts and the fix.'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#what-to-watch'
+      - {eval_time: 12m, alertname: HavenFailoverNotReady, exp_alerts: []}
+
   - name: HavenCapacityLost
     interval: 1m
     input_series:

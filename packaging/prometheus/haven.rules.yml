@@ -33,6 +33,15 @@ groups:
           description: '"haven status" names what is held, and what releases it.'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds
 
+      - alert: HavenFailoverNotReady
+        expr: max without (instance, level) (haven_failover_problems{level="blocking"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'A failover would not work: {{ $labels.cause }}'
+          description: '"haven status" names the hosts and the fix.'
+          runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#what-to-watch
+
       - alert: HavenNoMaster
         expr: sum without (instance) (haven_master) == 0
         for: 1m

@@ -6,6 +6,7 @@ import { room } from "./demo.js";
 import { dim, el, link, name, part, section, table, word } from "./dom.js";
 import { hostTable } from "./hosts.js";
 import { brief, detailPath } from "./incidents.js";
+import { readinessSection, recoveryState } from "./readiness.js";
 import { age, clock, plural, tone } from "./words.js";
 
 const ROWS = 20;    // a larger cluster is shown as a field of hosts
@@ -25,12 +26,15 @@ export const overview = {
     const hosts = value("/v1/hosts");
     if (!status || !hosts) return el("p", { class: "dim" }, "Asking …");
     const incidents = shown();
+    const below = status.readiness?.state === "ready" || status.incidents_open > 0; // An open incident comes first.
     return [
       tiles(status),
       held(status),
+      !below && readinessSection(status.readiness),
       room(),
       incidents.length > 0 && part("incidents", status.incidents_open > 0 ? "Open and latest incidents" : "Latest incidents", incidents.map(brief)),
       section("Hosts", hosts.length <= ROWS ? hostTable(hosts, status.master) : field(hosts)),
+      below && readinessSection(status.readiness),
       live.events.length > 0 && section("Just now", el("ol", { class: "events" }, live.events.slice(0, 12).map((event) =>
         el("li", { "data-key": event.id || event.at + event.text }, el("span", { class: "mono dim" }, event.at ? clock(event.at) : ""), " ", event.text || event.kind)))),
     ];
@@ -46,7 +50,7 @@ function tiles(s) {
     tile("Protected VMs running", "vms", `${s.vms_up} of ${s.vms}`, s.vms_up === s.vms ? "good" : "bad"),
     tile("Open incidents", "incidents", s.incidents_open, s.incidents_open ? "busy" : "good"),
     tile("Room for failures", "capacity", c ? { yes: "enough", no: "not enough" }[c.survives] || "not known" : "not watched", c ? { yes: "good", no: "bad" }[c.survives] || "none" : "none"),
-    tile("Recovery", null, s.armed ? "armed" : "disarmed", s.armed ? "good" : "warn", button(s.armed ? "disarm" : "arm")));
+    tile("Recovery", null, ...recoveryState(s), button(s.armed ? "disarm" : "arm")));
 }
 
 // held lists all that does not go on, and what would let it.

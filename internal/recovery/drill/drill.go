@@ -69,6 +69,7 @@ type Neighbour struct {
 // Board is a fence device of the host.
 type Board struct {
 	Device  string
+	Level   int // all devices of one level are needed for a proof
 	Answers bool
 	Took    time.Duration
 	Trusted bool
@@ -78,7 +79,9 @@ type Board struct {
 
 // provable says whether a power-off could be proved.
 func (s *Scene) provable() bool {
-	return slices.ContainsFunc(s.Boards, func(b Board) bool { return b.Answers && b.Trusted })
+	return slices.ContainsFunc(s.Boards, func(b Board) bool {
+		return !slices.ContainsFunc(s.Boards, func(o Board) bool { return o.Level == b.Level && (!o.Answers || !o.Trusted) })
+	})
 }
 
 // Result is how it went.

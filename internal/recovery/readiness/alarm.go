@@ -3,7 +3,6 @@ package readiness
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven/internal/client"
@@ -27,24 +26,15 @@ type Alarm struct {
 // Step takes the present answer and returns the notice that is due, if any. Each cause is
 // reported once, until the cluster is ready again.
 func (a *Alarm) Step(now time.Time, r client.Readiness) (recovery.Notice, bool) {
-	seen := map[client.Cause]time.Time{}
-	var lines, causes []string
-	news := false
-	for _, p := range r.Problems {
-		if p.Level != client.LevelBlocking {
-			continue
-		}
+	problems := slices.DeleteFunc(slices.Clone(r.Problems), func(p client.ReadinessProblem) bool { return p.Level != client.LevelBlocking })
+	seen, news := map[client.Cause]time.Time{}, false
+	for _, p := range problems {
 		since, known := a.seen[p.Cause]
 		if !known {
 			since = now
 		}
-		if seen[p.Cause] = since; now.Sub(since) < Settle {
-			continue
-		}
-		if !slices.Contains(a.notified, p.Cause) {
-			a.notified, news = append(a.notified, p.Cause), true
-		}
-		lines, causes = append(lines, strings.TrimSuffix(p.Text()+". "+p.Fix, ". ")+"."), append(causes, string(p.Cause))
+		seen[p.Cause] = since
+		news = news || now.Sub(since) >= Settle && !slices.Contains(a.notified, p.Cause)
 	}
 	a.seen = seen
 	if r.State != client.ReadinessReady {
@@ -54,21 +44,36 @@ func (a *Alarm) Step(now time.Time, r client.Readiness) (recovery.Notice, bool) 
 	}
 	switch {
 	case news:
-		if a.lostAt.IsZero() {
-			a.lostAt = now
-		}
-		slices.Sort(causes)
-		text := "Failover would not work: " + strings.Join(lines[:min(len(lines), noticeProblems)], " ")
-		if more := len(lines) - noticeProblems; more > 0 {
-			text += fmt.Sprintf(" There are %d more.", more)
-		}
-		return recovery.Notice{Kind: notify.KindNotReady, Alarm: true, About: a.episode() + strings.Join(slices.Compact(causes), ","), Text: text}, true
+		return a.lost(now, problems), true
 	case len(a.notified) > 0 && !a.readyAt.IsZero() && now.Sub(a.readyAt) >= Settle:
 		n := recovery.Notice{Kind: notify.KindReady, About: a.episode(), Text: "Failover works again. " + r.Summary}
 		a.notified, a.lostAt = nil, time.Time{}
 		return n, true
 	}
 	return recovery.Notice{}, false
+}
+
+// lost reports all blocking problems in one notice, also those that have not lasted as long.
+func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery.Notice {
+	if a.lostAt.IsZero() {
+		a.lostAt = now
+	}
+	text := "Failover would not work."
+	for i, p := range problems {
+		if !slices.Contains(a.notified, p.Cause) {
+			a.notified = append(a.notified, p.Cause)
+		}
+		if i < noticeProblems {
+			text += " Problem: " + p.Text() + "."
+			if p.Fix != "" {
+				text += " Fix: " + p.Fix + "."
+			}
+		}
+	}
+	if more := len(problems) - noticeProblems; more > 0 {
+		text += " And " + count(more, "more problem") + "."
+	}
+	return recovery.Notice{Kind: notify.KindNotReady, Alarm: true, About: a.episode() + fmt.Sprint(a.notified), Text: text}
 }
 
 // noticeProblems is how many problems a notice spells out.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
@@ -44,7 +45,7 @@ func Assess(f Facts) client.Readiness {
 		r.Hosts = append(r.Hosts, client.HostReadiness{
 			Host: h.ID, VMs: h.VMs, Hang: outcome(common, own, hang), PowerLoss: outcome(common, own, powerLoss),
 		})
-		all = append(append(all, fenceProblems...), own...)
+		all = append(append(all, own...), fenceProblems...)
 	}
 	if len(r.Hosts) == 0 {
 		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "no hypervisor is in service yet"})
@@ -54,14 +55,31 @@ func Assess(f Facts) client.Readiness {
 	return r
 }
 
-// WithoutMaster is the answer of an agent that cannot reach a master.
-func WithoutMaster() client.Readiness {
-	r := client.Readiness{Problems: []client.ReadinessProblem{{
-		Cause: client.CauseNoMaster, Level: client.LevelPending, Detail: "no master can be reached",
-		Fix: "Check that a majority of the voters run and reach each other: haven raft",
-	}}}
+// WithoutMaster is the answer of an agent that cannot reach a master. What is wrong with its
+// own host may be the reason.
+func WithoutMaster(now time.Time, self Host) client.Readiness {
+	all := []finding{{
+		cause: client.CauseNoMaster, level: client.LevelPending, detail: "no master can be reached",
+		fix: "Check that a majority of the voters run and reach each other: haven raft",
+	}}
+	for _, check := range []func(Facts, Host) (finding, bool){certificate, dataDisk} {
+		if x, found := check(Facts{Now: now}, self); found {
+			all = append(all, x)
+		}
+	}
+	r := client.Readiness{Problems: merge(all)}
 	r.State, r.Summary = summarize(r.Problems)
 	return r
+}
+
+// CannotFence reports whether no fence device would be used on a host, or none would prove it off.
+func CannotFence(r client.Readiness, host haven.HostID) bool {
+	causes := []client.Cause{
+		client.CauseFencingOff, client.CauseNoFenceDevice, client.CauseFenceDevice, client.CauseFenceUntrusted, client.CausePowerDownLimit,
+	}
+	return slices.ContainsFunc(r.Problems, func(p client.ReadinessProblem) bool {
+		return p.Level == client.LevelBlocking && slices.Contains(causes, p.Cause) && slices.Contains(p.Hosts, host)
+	})
 }
 
 // outcome is no if anything blocks, else unknown if anything is pending.

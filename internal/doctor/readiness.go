@@ -1,0 +1,24 @@
+package doctor
+
+import (
+	"cmp"
+
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// checkReadiness repeats the master's answer, so that doctor never passes while
+// 'haven status --check' says that a failover would not work.
+func checkReadiness(b *book, s *Seen) {
+	r := s.Cluster.Readiness
+	if r == nil {
+		return
+	}
+	for _, p := range r.Problems {
+		if p.Level == client.LevelBlocking {
+			b.note(Fail, p.Hosts, "failover would not work: "+p.Detail, "VMs would stay down after a host failure.", cmp.Or(p.Fix, "See 'haven status'")+".")
+		}
+	}
+	if r.State == client.ReadinessReady {
+		b.ok("", "the protected VMs of any host that hangs would be restarted")
+	}
+}
