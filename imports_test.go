@@ -71,6 +71,10 @@ var ranks = map[string]int{
 
 	"internal/peer": 7, // the protocol between agents
 
+	"internal/sys/diskspace":          1,
+	"internal/agent/operator/pending": 8, // audit entries that wait for a master
+	"internal/agent/consensus/quorum": 8, // no master, or two
+
 	"internal/agent": 30,
 
 	// The world outside the agents, for the simulator, the demo and tests.
@@ -113,7 +117,7 @@ var owners = map[string][]string{
 	"github.com/gosnmp/gosnmp":                      {"internal/notify/snmp"},
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
-	"golang.org/x/sys/unix":                         {"internal/sys/blockio", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
+	"golang.org/x/sys/unix":                         {"internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.
 	"pgregory.net/rapid":                 {"test/property"},
 	"github.com/anishathalye/porcupine":  {"internal/testkit/sim"},

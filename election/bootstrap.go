@@ -264,6 +264,9 @@ func dropPromises(replies map[haven.HostID]PromiseReply) {
 }
 
 func (n *Node) ledgerSeen() string {
+	if n.layer.history.awaited {
+		return "this server waits for the log of a recovered cluster"
+	}
 	if n.cfg.LedgerSeen == nil {
 		return ""
 	}

@@ -209,7 +209,7 @@ func (n *Node) start(fsm FSM, stream Stream) error {
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	hist.started(n.HasLedger)
+	hist.started(n.bound)
 	n.contacts.setCommitIndex(n.raft.CommitIndex)
 	n.disk.setOnError(n.diskFailed)
 	ctx, cancel := context.WithCancel(context.Background())

@@ -15,7 +15,8 @@ import (
 // from there takes it over. Two logs of different histories must never be continued by
 // one another: the same index would mean different things, and nobody would notice.
 type history struct {
-	stable raft.StableStore
+	stable  raft.StableStore
+	awaited bool // see keyAwaited
 
 	mu     sync.Mutex
 	name   string
@@ -24,14 +25,18 @@ type history struct {
 }
 
 var errOtherHistory = errors.New("the logs are of different histories, as after a recovery from one survivor: " +
-	"stop the agent whose history was given up, remove the directory raft in its data_dir, and start it")
+	"the host with the older ledger sets it aside and rejoins; see 'haven status'")
 
 func openHistory(s raft.StableStore) (*history, error) {
 	name, err := getStable(s, keyHistory)
 	if err != nil {
 		return nil, fmt.Errorf("read history: %w", err)
 	}
-	return &history{stable: s, name: string(name)}, nil
+	awaited, err := getStable(s, keyAwaited)
+	if err != nil {
+		return nil, fmt.Errorf("read history: %w", err)
+	}
+	return &history{stable: s, name: string(name), awaited: len(awaited) > 0}, nil
 }
 
 func newHistory() string {

@@ -24,6 +24,7 @@ type MemStorage struct {
 	disk  *raft.InmemStore
 	snaps []*memSnapshot // newest first, finished ones only
 	names int
+	aside []*MemStorage
 }
 
 // NewMemStorage returns an empty disk.

@@ -35,8 +35,8 @@ type Recovery struct {
 
 // Run carries the recovery out. The server has another id afterwards, and its log another
 // history: should lost voters return after all, they cannot count it as one of theirs, and
-// neither side takes up the other's log. Servers with a log of before have to lose it to
-// take part. Run may be run again when it was cut off.
+// neither side takes up the other's log. Servers with a log of before have to SetAside
+// that log to take part. Run may be run again when it was cut off.
 func (r Recovery) Run(fsm FSM) error {
 	s, err := r.Storage.open(obs.HCLog(r.Log))
 	if err != nil {

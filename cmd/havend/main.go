@@ -114,11 +114,23 @@ func run(args []string, stdout, stderr io.Writer) int {
 	for _, w := range cfg.Warnings {
 		log.Warn("configuration", "warning", w.String())
 	}
-	if err := serve(cfg, *path, *name, *bootID, log); err != nil {
+	if err = serve(cfg, *path, *name, *bootID, log); errors.Is(err, agent.ErrRejoin) {
+		err = startAgain()
+	}
+	if err != nil {
 		log.Error("havend failed", "error", err)
 		return exitFailed
 	}
 	return exitOK
+}
+
+// startAgain replaces this process by a new agent. It returns only if that fails.
+func startAgain() error {
+	program, err := os.Executable()
+	if err == nil {
+		err = syscall.Exec(program, os.Args, os.Environ())
+	}
+	return fmt.Errorf("start again to rejoin the cluster: %w", err)
 }
 
 // removableFrom says whether Haven may be removed from a host with this configuration,

@@ -18,7 +18,9 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/agent/consensus/quorum"
 	"github.com/haven-ha/haven/internal/agent/detect/isolation"
+	"github.com/haven-ha/haven/internal/agent/operator/pending"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
@@ -103,11 +105,14 @@ type Agent struct {
 	dog          *dog            // nil: there is no watchdog
 	selfTold     isolation.State // the isolation loop's own: of what people were told
 
+	pendingActs  *pending.Queue
+	otherMasters atomic.Pointer[[]quorum.OtherMaster]
+
 	roster    roster
 	self      atomic.Pointer[selfView]
 	judgement atomic.Pointer[judged]
-	reign     atomic.Pointer[mastery]            // set while this agent is master and ready
-	noRoom    atomic.Pointer[string]             // why the data directory takes no writes
+	reign     atomic.Pointer[mastery] // set while this agent is master and ready
+	dataDisk  atomic.Pointer[dataDiskState]
 	releasing atomic.Bool                        // this isolated host stops its VMs, as configured
 	protects  atomic.Pointer[[]haven.VMStanding] // what the master told last to be protected here
 	mastery   *mastery                           // the duty loop's own
@@ -172,6 +177,9 @@ func New(d Deps) (a *Agent, err error) {
 	}()
 	a.ownFences, a.d.Fences = d.Fences, a.throughOthers(d.Fences)
 	a.taken = newTakings(d.Taken, d.Boot, d.Log)
+	if a.pendingActs, err = pending.Open(d.PendingActsFile); err != nil {
+		d.Log.Error("cannot read the audit entries that wait for a master", "error", err)
+	}
 	a.measure(d.Metrics)
 	self, ok := d.Config.Host(d.Host)
 	if !ok {
@@ -311,9 +319,6 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 		if a.d.Firmware != nil {
 			part("firmware state", quietly(a.replicateFirmware))
 		}
-		if a.d.Room != nil {
-			part("room for orders", quietly(a.watchRoom))
-		}
 	}
 	if a.d.Guests != nil {
 		part("guests", quietly(a.readyLoop))
@@ -359,7 +364,12 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.d.Disks != nil {
 		part("disks of suspects", quietly(a.watchDisks))
 	}
+	if a.d.Room != nil {
+		part("data disk", quietly(a.watchDataDisk))
+	}
 	part("bootstrap", a.bootstrap)
+	part("pending audit entries", quietly(a.recordPending))
+	part("other masters", a.watchMasters)
 	part("voters", quietly(a.keepVoters))
 	part("isolation", quietly(a.isolationLoop))
 	part("judgement", quietly(a.judgeLoop))
@@ -394,6 +404,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		err = errors.Join(err, ErrStuck)
 	}
 	a.transport.CloseIdleConnections()
+	if obsolete, ok := errors.AsType[*obsoleteLedger](err); ok && !errors.Is(err, ErrStuck) && a.election.Close() == nil {
+		return a.setLedgerAside(obsolete)
+	}
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // deed is an operator's write while it is carried out. Its record is committed together
@@ -188,19 +189,22 @@ func (a *Agent) recordAct(ctx context.Context, act ledger.Act) error {
 	if !ok || master == a.d.Host {
 		return haven.ErrNotMaster
 	}
-	_, err := a.peers.Audit.Call(ctx, master, viewAct(act))
+	_, err := a.peers.Audit.Call(ctx, master, peer.RecordRequest{Audit: viewAct(act), PowerOn: act.Action == haven.ActionOn})
 	return err
 }
 
 // takeRecord records what an operator did at another agent than the master, and that
 // was that agent's own matter.
-func (a *Agent) takeRecord(ctx context.Context, from haven.HostID, q client.Audit) (client.Done, error) {
+func (a *Agent) takeRecord(ctx context.Context, from haven.HostID, q peer.RecordRequest) (client.Done, error) {
 	if !a.isMaster() {
 		return client.Done{}, haven.ErrNotMaster
 	}
 	act := ledger.Act{
 		Host: q.Host, By: clip(q.By, maxBy), Reason: clip(q.Reason, maxReason), Force: q.Force, At: q.At, What: clip(q.What, maxReason),
 		Role: q.Role, Via: q.Via, From: q.From, Agent: from, Outcome: ledger.Outcome(q.Outcome), Detail: clip(q.Detail, maxReason),
+	}
+	if q.PowerOn {
+		act.Action = haven.ActionOn
 	}
 	return client.Done{Status: "done"}, a.commitOne(ctx, ledger.RecordAct{Act: act})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/sys/diskspace"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -41,9 +42,13 @@ type Deps struct {
 	Journal     vmrestart.Journal
 	// Room fails when the journal could not be written now; nil where nobody looks.
 	Room func() error
+	// Space measures the file system of the data directory. Optional.
+	Space func() (diskspace.Usage, error)
 	// Taken keeps what was taken over from the VM manager; nil where that is not to
 	// outlive the agent.
 	Taken TakenStore
+	// PendingActsFile keeps audit entries until there is a master; empty keeps them in memory.
+	PendingActsFile string
 	// Hypervisor is nil on a witness.
 	Hypervisor Hypervisor
 	// Dormant lists the VMs of which there is any trace on a host whose VM manager does not

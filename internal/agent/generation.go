@@ -52,7 +52,7 @@ func (a *Agent) superseded(ctx context.Context) bool {
 		return false
 	}
 	a.quiet.warn(ctx, a.log, "superseded", "this agent leads a ledger that was given up: it decides nothing", "generation", own, "newest", newest,
-		"advice", "if another master leads the newer one: stop this agent, remove the directory raft in its data_dir, and start it; it joins the others then")
+		"advice", "this host rejoins by itself once it reaches the master of the newer generation; see 'haven status'")
 	return true
 }
 

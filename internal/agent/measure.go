@@ -139,6 +139,7 @@ func truth(is bool) float64 {
 func (a *Agent) measure(m *prom.Metrics) {
 	a.measureSelf(m)
 	a.measureRaft(m)
+	a.measureDataDisk(m)
 	a.measureStores(m)
 	a.measureHosts(m)
 	a.measureRecovery(m)

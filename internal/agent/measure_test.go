@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/sys/diskspace"
 )
 
 var update = flag.Bool("update", false, "rewrite what is generated: the table of docs/reference/metrics.md, testdata/api.txt")
@@ -45,6 +46,8 @@ func TestWhatIsMeasured(t *testing.T) {
 	d := partsWith(t, 91, 1)
 	equip(&d, &benchDog{timeout: 30 * time.Second}, newMemoryStore(), watchdog.Record{}, &benchTerms)
 	newNotifyMeter(d.Metrics)
+	d.Room = func() error { return nil }
+	d.Space = func() (diskspace.Usage, error) { return diskspace.Usage{FreeBytes: 4096, TotalBytes: 1 << 30}, nil }
 	a := run(t, d)
 	awaitReign(t, a)
 	eventually(t, "the agent to be registered", a.told)
@@ -59,6 +62,7 @@ func TestWhatIsMeasured(t *testing.T) {
 		`haven_store_ok{store="nfs1"} 1`, `haven_beat_age_seconds{store="nfs1",writer="agent"} `, `haven_host_verdict{host="kvm-01",verdict="`,
 		`haven_certificate_not_after_timestamp_seconds{certificate="ca"} 1`, `haven_vms{state="running"} 0`, `haven_gossip_members{state="alive"} 1`,
 		`haven_api_requests_total{code="404",route="none"} 1`, "\nhaven_power_downs_counted 0\n", "\nhaven_power_downs_limit 3\n", "\nhaven_vm_manager_ok 1\n",
+		"\nhaven_data_disk_free_bytes 4096\n", "\nhaven_data_disk_low 1\n", "\nhaven_data_disk_full 0\n",
 	} {
 		eventually(t, want, func() bool { return strings.Contains(page(), want) })
 	}

@@ -72,7 +72,7 @@ func (a *Agent) operate(ctx context.Context, c *api.Call) (any, error) {
 	}
 	m := a.reign.Load()
 	if m == nil {
-		return a.passOn(ctx, c, q)
+		return a.operateElsewhere(ctx, c, q)
 	}
 	id, err := a.namedHost(c)
 	if err != nil {
@@ -137,15 +137,22 @@ func (a *Agent) command(ctx context.Context, m *mastery, c *api.Call, answer cli
 		}
 		return a.mayOperate(answer.Host, answer.Action, q)
 	}
-	// It goes on when the operator's request is over, and ends before the agent.
+	return a.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
+		defer leave() // before the answer: who has that may send the next command
+		ended := a.carryOut(ctx, answer, q, ladder, permit)
+		a.endAct(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.Outcome(ended.Status), Detail: ended.Detail})
+		return ended
+	})
+}
+
+// awaitCommand runs a power command, and returns its result or that it goes on. The command
+// outlives the operator's request, and ends before the agent.
+func (a *Agent) awaitCommand(ctx context.Context, answer client.FenceAnswer, run func(context.Context) client.FenceAnswer) (any, error) {
 	long, cancel := context.WithTimeout(context.WithoutCancel(ctx), operateLimit)
 	over := make(chan client.FenceAnswer, 1)
 	a.owned.Go(func() {
 		defer cancel()
-		ended := a.carryOut(long, answer, q, ladder, permit)
-		a.endAct(long, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.Outcome(ended.Status), Detail: ended.Detail})
-		leave() // first: who has the answer may send the next command
-		over <- ended
+		over <- run(long)
 	})
 	timer := time.NewTimer(operateWait)
 	defer timer.Stop()

@@ -24,6 +24,7 @@ func (a *Agent) Hello(context.Context, haven.HostID, peer.None) (peer.Hello, err
 	master, _ := a.master()
 	return peer.Hello{
 		Identity: a.identity(), Cluster: a.cfg.Cluster, Generation: a.ledger.Generation(), Term: a.executor.Highest(), Master: master, At: time.Now(),
+		Raft: a.raftRole(),
 	}, nil
 }
 

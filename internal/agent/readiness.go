@@ -88,9 +88,7 @@ func (a *Agent) planEachFailure(ctx context.Context, m *mastery) time.Duration {
 func (a *Agent) readiness() client.Readiness {
 	m, j := a.reign.Load(), a.judgement.Load()
 	if m == nil || j == nil {
-		self := readiness.Host{ID: a.d.Host, CertificateEnds: a.d.Credentials.NotAfter()}
-		a.addDiskFacts(&self)
-		return readiness.WithoutMaster(time.Now(), self)
+		return a.readinessWithoutMaster()
 	}
 	f := readiness.Facts{
 		Now: time.Now(), Master: a.d.Host, AtFailureLimit: j.out.Bad >= j.out.Allowed,
@@ -125,6 +123,7 @@ func (a *Agent) readiness() client.Readiness {
 			h.Stranded, h.Unchecked = slices.Concat(p.stranded[h.ID], p.locked[h.ID]), p.unchecked[h.ID]
 		}
 	}
+	a.addOtherMasters(f.Hosts)
 	return readiness.Assess(f)
 }
 
@@ -173,7 +172,7 @@ func (a *Agent) fenceLevels(id haven.HostID, trust ledger.PowerTrust, now time.T
 
 // addReportedFacts adds what a host says about itself.
 func (a *Agent) addReportedFacts(h *readiness.Host, now time.Time) {
-	a.addDiskFacts(h)
+	a.addDataDisk(h, now)
 	rep := a.ev.reportOf(h.ID)
 	if rep == nil {
 		return
@@ -187,10 +186,4 @@ func (a *Agent) addReportedFacts(h *readiness.Host, now time.Time) {
 	// Another version has other keys and defaults, so its fingerprint says nothing.
 	h.ConfigDiffers = rep.ConfigSHA != "" && rep.ConfigSHA != a.configSHA && a.cluster.Member(h.ID).Meta.Version == a.d.Version
 	h.StoreWorks, h.StoreWhy = readiness.StoreWorks(rep.Observer.Stores)
-}
-
-func (a *Agent) addDiskFacts(h *readiness.Host) {
-	if why := a.noRoom.Load(); why != nil && h.ID == a.d.Host {
-		h.DataDisk, h.DataDiskWhy = readiness.DiskFull, *why
-	}
 }

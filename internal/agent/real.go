@@ -29,6 +29,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/icmp"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/sys/diskspace"
 	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
@@ -171,7 +172,9 @@ func openDataDir(dir string, d *Deps, closers *[]func() error) error {
 	d.Raft = election.DirStorage(filepath.Join(dir, raftName))
 	orders := vmrestart.FileJournal{Path: filepath.Join(dir, ordersName)}
 	d.Journal, d.Room = orders, orders.Room
+	d.Space = func() (diskspace.Usage, error) { return diskspace.Of(dir) }
 	d.Taken = TakenFile(filepath.Join(dir, takenName))
+	d.PendingActsFile = filepath.Join(dir, "pending-audit.json")
 	d.Recordings = flight.Dir(filepath.Join(dir, "flight"))
 	return nil
 }

@@ -123,9 +123,9 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 		return err
 	}
 	q.say("Done. Now:\n"+
-		"  1. On every other host that voted or may have: systemctl stop havend, and remove %s.\n"+
-		"     First on all of them, then start them: a majority of old logs would go on by itself.\n"+
-		"  2. Here: systemctl start havend. 'haven raft' shows how the others join.\n"+
+		"  1. Here: systemctl start havend.\n"+
+		"  2. The other hosts, and lost ones that return, set their old ledgers aside and rejoin. 'haven raft' shows them.\n"+
+		"     On a host with an older version of Haven: systemctl stop havend, rename %s, and start it.\n"+
 		"  3. 'haven status' names the hosts that are waited for before anything is started: %s.\n"+
 		"     Bring them back, 'haven fence confirm' those that are off, 'haven host release' those that are no more.",
 		filepath.Join(q.Config.DataDir, "raft"), joinHosts(renewed.AwaitedHosts()))

@@ -192,11 +192,12 @@ func (a *Agent) makeReport() *peer.Report {
 	rep.Ready = a.conditions.report(time.Now(), a.watch.runningSince)
 	rep.HungGuests = a.pulses.hung(time.Now(), a.watch.runningSince)
 	a.number(rep)
-	switch noRoom := a.noRoom.Load(); {
+	rep.DataDisk = a.ownDataDisk()
+	switch {
 	case a.d.Hypervisor == nil:
 		rep.Refuses = "it is a witness"
-	case noRoom != nil:
-		rep.Refuses = *noRoom
+	case rep.DataDisk != nil && rep.DataDisk.Full:
+		rep.Refuses = "its data directory takes no writes: " + rep.DataDisk.Detail
 	case !a.told():
 		rep.Refuses = "it was not told yet that it is registered"
 	case loadWhy != "":

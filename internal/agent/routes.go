@@ -190,6 +190,9 @@ func (a *Agent) atMaster(serve func(stale bool) (any, error)) func(context.Conte
 			} else if said := a.selfSentence(a.viewSelf()); said != "" {
 				own = "; " + strings.TrimSuffix(said, ".")
 			}
+			for _, p := range a.masterProblems() {
+				own += fmt.Sprintf(". %s. %s", p.Text(), p.Fix)
+			}
 			return nil, fmt.Errorf("no master can be reached, and this agent has no copy of the ledger%s: %w", own, haven.ErrUnavailable)
 		}
 		return serve(true)

@@ -214,6 +214,8 @@ func (a *Agent) viewDecisions(id haven.HostID) (any, error) {
 // sentence says how the cluster is, the worst first.
 func sentence(st client.Status) (string, bool) {
 	switch {
+	case st.Stale && st.Readiness != nil && st.Readiness.State == client.ReadinessNotReady:
+		return st.Readiness.Summary + " What follows may be old.", false
 	case st.Stale:
 		return "The master cannot be reached from here; what follows may be old.", false
 	case !st.Armed && st.DisarmPending != "":

@@ -93,6 +93,7 @@ const (
 	CauseStarting           Cause = "starting"
 	CauseDisarmed           Cause = "disarmed"
 	CauseSafetyLimit        Cause = "safety-limit"
+	CauseNoQuorum           Cause = "no-quorum"
 	CauseSecondMaster       Cause = "second-master"
 	CauseConfigDiffers      Cause = "config-differs"
 	CauseHostNotConfigured  Cause = "host-not-configured"

@@ -70,6 +70,8 @@ const (
 	KindReloadBad       = "reload-failed"
 	KindCertificateEnds = "certificate-ends"
 	KindDataDir         = "data-dir-unwritable"
+	KindDataDirLow      = "data-dir-nearly-full"
+	KindDataDirOK       = "data-dir-ok"
 
 	KindLedgerDiffers = "ledger-differs"
 
@@ -139,7 +141,7 @@ func catalogue() []Kind {
 		{KindIsolated, ClassHost, Critical, true, "Look at the network of {host}; its VMs keep running. On it: haven status"},
 		{KindCutOff, ClassHost, Critical, true, "Look at the network between {host} and the other hosts. On it: haven status"},
 		{KindRejoined, ClassHost, Info, false, ""},
-		{KindNoQuorum, ClassHost, Critical, true, "Nothing is fenced or restarted on this side. Bring voters or the network back. Look: haven raft"},
+		{KindNoQuorum, ClassHost, Critical, true, "Nothing is fenced or restarted on this side. For the lost voters and the way out, run on {host}: haven status"},
 		{KindQuorum, ClassHost, Info, false, ""},
 
 		{KindReleases, ClassHost, Critical, false, "Nothing: they are started elsewhere when they are proved gone. Look at the network of {host}"},
@@ -149,6 +151,8 @@ func catalogue() []Kind {
 		{KindReloadBad, ClassHost, Warning, false, "Mend what is named; what was read before stays in use. Then, on {host}: systemctl reload havend"},
 		{KindCertificateEnds, ClassHost, Warning, true, "Renew it where the CA's key is: haven pki renew. Copy it to {host}, which takes it up by itself"},
 		{KindDataDir, ClassHost, Critical, true, "Make room in data_dir on {host}, or mend its disk. It takes VMs again by itself: haven hosts {host}"},
+		{KindDataDirLow, ClassHost, Warning, true, "Free some space on the file system of data_dir on {host}. When it is full, the host can neither vote nor take VMs"},
+		{KindDataDirOK, ClassHost, Info, false, ""},
 		{KindWatchdogTrouble, ClassHost, Critical, true, "Look on {host}: haven status, journalctl -u havend. A host that shows no life is reset by its watchdog"},
 		{KindWatchdogWorks, ClassHost, Info, false, ""},
 

@@ -36,7 +36,7 @@ type Calls struct {
 	ConfirmPill        *Endpoint[PillRequest, PillAnswer]
 	Permit             *Endpoint[PermitRequest, PermitAnswer]
 	SaveFirmware       *Endpoint[FirmwareUpdate, client.Done]
-	Audit              *Endpoint[client.Audit, client.Done]
+	Audit              *Endpoint[RecordRequest, client.Done]
 	LookUpToken        *Endpoint[TokenLookup, client.Token]
 
 	// The master to a host. A migration's source also calls FinishMigration.
@@ -85,7 +85,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.ConfirmPill = add[PillRequest, PillAnswer](c, "POST "+PathPill, small, large, strict)
 	c.Permit = add[PermitRequest, PermitAnswer](c, "POST "+PathPermit, small, large, strict)
 	c.SaveFirmware = add[FirmwareUpdate, client.Done](c, "POST "+PathFirmware, MaxOrderBytes, large, strict)
-	c.Audit = add[client.Audit, client.Done](c, "POST "+PathRecord, small, large, strict)
+	c.Audit = add[RecordRequest, client.Done](c, "POST "+PathRecord, small, large, strict)
 	c.LookUpToken = add[TokenLookup, client.Token](c, "POST "+PathTokenLookup, small, large, strict)
 
 	c.Inventory = add[uint64, haven.Inventory](c, "GET "+PathInventory, 0, MaxInventoryBytes, decodeGeneration)

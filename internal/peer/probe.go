@@ -16,6 +16,17 @@ type Hello struct {
 	Master     haven.HostID `json:"master,omitempty"`
 	// At is the time by the agent's clock.
 	At time.Time `json:"at,omitzero"`
+	// Raft is nil in the answer of an older version.
+	Raft *RaftRole `json:"raft,omitempty"`
+}
+
+// RaftRole identifies an agent's Raft log and its role in it.
+type RaftRole struct {
+	// History differs between logs that a quorum recovery has separated.
+	History string `json:"history"`
+	// Leader means that the agent is the Raft leader; Ready that it also acts as the master.
+	Leader bool `json:"leader,omitempty"`
+	Ready  bool `json:"ready,omitempty"`
 }
 
 // ProbeRequest asks a neighbour to look for a suspect.

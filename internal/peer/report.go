@@ -70,6 +70,8 @@ type Report struct {
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"`
 	// ConfigSHA is a fingerprint of the settings that must be the same on all hosts.
 	ConfigSHA string `json:"config_sha,omitempty"`
+	// DataDisk is set while the host's data disk is nearly full or full.
+	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest mark of the agent's own copy of the ledger.
 	Ledger LedgerMark `json:"ledger,omitzero"`
 }
@@ -190,4 +192,12 @@ func (a *Ack) UnmarshalJSON(data []byte) error {
 	}
 	*a = Ack(p)
 	return nil
+}
+
+// DataDisk describes a data directory that is short of space or cannot be written.
+type DataDisk struct {
+	// Full means that writes fail. Otherwise the disk is nearly full.
+	Full bool `json:"full,omitempty"`
+	// Detail names the directory, and gives the free space or the error.
+	Detail string `json:"detail"`
 }

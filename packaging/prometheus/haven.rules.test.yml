@@ -423,3 +423,29 @@ tests:
             exp_annotations:
               summary: 'The agents have had different versions for a day'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#upgrade'
+
+  - name: a data disk fills
+    interval: 1m
+    input_series:
+      - {series: 'haven_data_disk_low{job="haven",instance="kvm-01"}', values: '0x5 1x20'}
+      - {series: 'haven_data_disk_full{job="haven",instance="kvm-01"}', values: '0x15 1x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HavenDataDiskLow, exp_alerts: []}
+      - eval_time: 10m
+        alertname: HavenDataDiskLow
+        exp_alerts:
+          - exp_labels: {severity: warning, job: haven, instance: kvm-01}
+            exp_annotations:
+              summary: 'The data disk of kvm-01 is nearly full'
+              description: Free some space in data_dir. When it is full, the host can neither vote nor take VMs.
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
+      - {eval_time: 10m, alertname: HavenDataDiskFull, exp_alerts: []}
+      - {eval_time: 20m, alertname: HavenDataDiskLow, exp_alerts: []}
+      - eval_time: 20m
+        alertname: HavenDataDiskFull
+        exp_alerts:
+          - exp_labels: {severity: critical, job: haven, instance: kvm-01}
+            exp_annotations:
+              summary: 'The data disk of kvm-01 is full or not writable'
+              description: Free some space in data_dir, or repair its disk.
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'

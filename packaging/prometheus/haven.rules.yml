@@ -115,6 +115,23 @@ groups:
           description: Look at the network between the voters, their load, and the disks of their data directories.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum
 
+      - alert: HavenDataDiskLow
+        expr: haven_data_disk_low == 1 unless haven_data_disk_full == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The data disk of {{ $labels.instance }} is nearly full'
+          description: Free some space in data_dir. When it is full, the host can neither vote nor take VMs.
+          runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum
+
+      - alert: HavenDataDiskFull
+        expr: haven_data_disk_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: 'The data disk of {{ $labels.instance }} is full or not writable'
+          description: Free some space in data_dir, or repair its disk.
+          runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum
+
       - alert: HavenLogDiskHangs
         expr: haven_raft_log_pending_seconds > 2
         for: 1m

@@ -55,7 +55,7 @@ func clusterHold(hold haven.Hold) finding {
 
 func secondMaster(_ Facts, h Host) (finding, bool) {
 	return blocking(client.CauseSecondMaster, h.ID, "following a second master, "+string(h.OtherMaster),
-		"These hosts still use the ledger from before a quorum recovery or a restore. If they do not rejoin by themselves, see their logs: journalctl -u havend"), h.OtherMaster != ""
+		cmp.Or(h.OtherMasterFix, "If these hosts do not rejoin by themselves, see their logs: journalctl -u havend")), h.OtherMaster != ""
 }
 
 func certificate(f Facts, h Host) (finding, bool) {

@@ -60,6 +60,8 @@ type Host struct {
 	DataDiskWhy string
 	// OtherMaster is the master that it follows, if that is not this one.
 	OtherMaster haven.HostID
+	// OtherMasterFix is the way out, which depends on whose ledger is the newer one.
+	OtherMasterFix string
 
 	// NoMajority says why there would be no master without it; empty if there would be one.
 	NoMajority string

@@ -34,6 +34,7 @@ type checker struct {
 	about   map[haven.IncidentID]haven.HostID
 	ons     map[haven.HostID]bool // a power-on is in the ledger
 	asked   map[haven.HostID]askedOff
+	askedOn askedOn
 
 	// What the world was like, by samples.
 	quorate  map[haven.HostID]time.Duration // when it last reached a majority of the hosts with power
@@ -318,9 +319,21 @@ func (k *checker) isAsked(m *Host, target haven.HostID) bool {
 	return out && leads && term.Term == f.term && !m.fencing(target)
 }
 
+// askedOn is an operator's open request to one agent to switch a host on.
+type askedOn struct{ agent, host haven.HostID }
+
+func (k *checker) operatorAsks(on askedOn) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.askedOn = on
+}
+
 // powerUp checks a power-on command: the ledger must have had a decision of it
-// before (P7).
+// before (P7), unless an operator is asking an agent for it that is not the master.
 func (k *checker) powerUp(e Event) {
+	if _, leads := k.c.Host(e.By).leads(); !leads && k.askedOn == (askedOn{e.By, e.Host}) {
+		return
+	}
 	if !k.ons[e.Host] {
 		k.broken("P7", "%s switched %s on, and no ledger says so", e.By, e.Host)
 	}

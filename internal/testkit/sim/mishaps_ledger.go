@@ -50,8 +50,8 @@ func recoverDeed(c *Cluster, _ *rand.Rand) func() {
 	return c.startAgents
 }
 
-// oldVoterFault is a recovery after which one voter of at least three returns with its old log, until
-// an operator removes that.
+// oldVoterFault is a recovery after which one voter of at least three returns with its old log,
+// which it has to set aside by itself.
 func oldVoterFault(c *Cluster, r *rand.Rand) func() {
 	m := c.Master()
 	old := c.otherHypervisor(r, m)
@@ -59,30 +59,26 @@ func oldVoterFault(c *Cluster, r *rand.Rand) func() {
 		return nil
 	}
 	c.recoverOn(m, old)
-	n := c.recoveries.Load()
 	c.tell(true, old, "returns with its old log")
 	c.startAgents()
-	return c.lasting(func() {
-		if c.recoveries.Load() != n {
-			return // A later one has seen to it.
-		}
-		c.tell(false, old, "an operator removes its old log")
-		old.KillAgent()
-		old.raft.Wipe()
-		old.StartAgent()
-	})
+	return c.lasting(func() {})
 }
 
 // recoverOn ends all agents and goes on from the log of one. Of the others only spared keeps its own.
 func (c *Cluster) recoverOn(m, spared *Host) {
-	c.tell(true, m, "is the one on which an operator recovers the quorum")
-	c.recoveries.Add(1)
-	c.lostAt = c.Now()
 	for _, h := range c.hosts {
 		if h.KillAgent(); h != m && h != spared {
 			h.raft.Wipe()
 		}
 	}
+	c.RecoverQuorum(m)
+}
+
+// RecoverQuorum ends a host's agent, makes the host the only voter, and starts its agent.
+func (c *Cluster) RecoverQuorum(m *Host) {
+	c.tell(true, m, "is the one on which an operator recovers the quorum")
+	c.lostAt = c.Now()
+	m.KillAgent()
 	err := agent.QuorumRecovery{
 		Config: c.config, Host: m.ID, Raft: m.raft, Journal: journal{&life{h: m}}, By: "sim",
 		Hello: func(context.Context, haven.HostID, peer.None) (peer.Hello, error) { return peer.Hello{}, errGone },
@@ -100,3 +96,6 @@ func (c *Cluster) startAgents() {
 		h.StartAgent()
 	}
 }
+
+// LogsAside counts the Raft logs that the host's agents have set aside.
+func (h *Host) LogsAside() int { return len(h.raft.Aside()) }

@@ -157,6 +157,21 @@ func (c *Cluster) Operate(path string, act any) error {
 	return err
 }
 
+// Tell sends an operator's request to one agent, whether or not there is a master.
+func (c *Cluster) Tell(h *Host, path string, act, into any) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	return c.api.Post(ctx, h.ID, path, act, into)
+}
+
+// FenceOn asks one agent to switch a host on.
+func (c *Cluster) FenceOn(at, host *Host, act client.Act) (answer client.FenceAnswer, err error) {
+	c.check.operatorAsks(askedOn{at.ID, host.ID})
+	defer c.check.operatorAsks(askedOn{})
+	err = c.Tell(at, "/v1/hosts/"+string(host.ID)+"/fence/on", act, &answer)
+	return answer, err
+}
+
 // Status asks one agent for its status, as an operator does who is beside it.
 func (c *Cluster) Status(h *Host) (st client.Status, err error) {
 	err = c.Ask(h, "/v1/status", &st)

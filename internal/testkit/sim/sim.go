@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -122,7 +121,6 @@ type Cluster struct {
 	vms         vmDeeds
 	wg          sync.WaitGroup
 	goodbyes    sync.WaitGroup // machines that shut down in good order
-	recoveries  atomic.Int64   // of the quorum
 
 	mu       sync.Mutex
 	hooks    map[int]func(Event)

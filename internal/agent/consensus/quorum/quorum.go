@@ -1,0 +1,89 @@
+// Package quorum decides what an agent does, and tells operators, when the cluster has no
+// master or has two. It does no I/O.
+package quorum
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// Lost returns the problem if too few voters are reachable to elect a master. Its hosts are
+// the lost voters. There is none if no voter is known.
+func Lost(voters, reachable []haven.HostID) (p client.ReadinessProblem, found bool) {
+	var lost, left []haven.HostID
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(voters))) {
+		if slices.Contains(reachable, id) {
+			left = append(left, id)
+		} else {
+			lost = append(lost, id)
+		}
+	}
+	all := len(lost) + len(left)
+	needed := all/2 + 1 - len(left)
+	if all == 0 || needed <= 0 {
+		return p, false
+	}
+	last := "If all voters are gone for good, set the cluster up again and use 'haven raft snapshot restore'"
+	if len(left) > 0 {
+		last = fmt.Sprintf("Only if they are gone for good, run on %s: systemctl stop havend && havend --recover-quorum YOUR-NAME", left[0])
+	}
+	return client.ReadinessProblem{
+		Cause: client.CauseNoQuorum, Level: client.LevelBlocking, Hosts: lost,
+		Detail: fmt.Sprintf("unreachable (%d of %d voters), so there is no quorum", len(lost), all),
+		Fix: fmt.Sprintf("Bring back %d of them: 'haven fence status %s' reads its power, 'haven fence on %[2]s' switches it on. "+
+			"If they are on, check havend there and the network. %s", needed, lost[0], last),
+	}, true
+}
+
+// Own is what an agent knows of its own ledger.
+type Own struct {
+	Generation uint64
+	Newest     uint64 // the highest generation that it has heard of
+	History    string
+	Bound      bool // it has a Raft log, or waits for that of History
+	HasLeader  bool
+}
+
+// IsOtherMaster reports whether the agent that sent h leads another ledger than one's own.
+func (o Own) IsOtherMaster(h peer.Hello) bool {
+	if h.Raft == nil { // an older version
+		return o.HasLeader && h.Master == h.Host && o.Generation > 0 && h.Generation > 0 && h.Generation != o.Generation
+	}
+	return o.Bound && h.Raft.Leader && h.Raft.History != o.History
+}
+
+// MustJoin reports whether one's own log is to be given up for that of the agent that sent h.
+// Only a working master of the newest generation is joined. A higher generation in the same
+// history is a restored backup, which Raft replicates itself.
+func (o Own) MustJoin(h peer.Hello) bool {
+	return o.IsOtherMaster(h) && h.Raft != nil && h.Raft.Ready && h.Generation > o.Generation && h.Generation >= o.Newest
+}
+
+// OtherMaster is a second master. It leads another ledger, as after a quorum recovery.
+type OtherMaster struct {
+	Master     haven.HostID
+	Generation uint64
+	Hosts      []haven.HostID // that follow it, itself included
+}
+
+// Problem describes it to the operator of an agent whose ledger has the given generation.
+func (m OtherMaster) Problem(generation uint64) client.ReadinessProblem {
+	p := client.ReadinessProblem{
+		Cause: client.CauseSecondMaster, Level: client.LevelBlocking, Hosts: m.Hosts, Detail: "following a second master, " + string(m.Master),
+	}
+	const byHand = "If this lasts, check the network between the hosts. On such a host with an older Haven: stop havend, rename raft in its data_dir, and start it"
+	switch {
+	case m.Generation < generation:
+		p.Fix = "Their ledger is obsolete. They rejoin by themselves once they reach the master. " + byHand
+	case m.Generation > generation:
+		p.Fix = fmt.Sprintf("The ledger here is obsolete. Its hosts rejoin by themselves once they reach %s. %s", m.Master, byHand)
+	default:
+		p.Fix = "The quorum was recovered twice. On the master whose ledger you want to keep, run 'haven raft snapshot save FILE', " +
+			"then 'haven raft snapshot restore FILE --reason TEXT'. The other hosts then rejoin it"
+	}
+	return p
+}

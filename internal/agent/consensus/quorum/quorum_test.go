@@ -1,0 +1,62 @@
+package quorum_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus/quorum"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+func hosts(letters string) []haven.HostID {
+	all := []haven.HostID{}
+	for _, l := range letters {
+		all = append(all, haven.HostID(l))
+	}
+	return all
+}
+
+func TestLost(t *testing.T) {
+	for _, tt := range []struct{ voters, reachable, lost, says string }{
+		{"", "a", "", ""},
+		{"abc", "ab", "", ""},
+		{"edcba", "abx", "cde", "run on a: systemctl stop havend && havend --recover-quorum"},
+		{"abcd", "ab", "cd", "c, d: unreachable (2 of 4 voters), so there is no quorum. Bring back 1 "},
+		{"abc", "x", "abc", "snapshot restore"},
+	} {
+		p, found := quorum.Lost(hosts(tt.voters), hosts(tt.reachable))
+		if found != (tt.lost != "") || !slices.Equal(p.Hosts, hosts(tt.lost)) || !strings.Contains(p.Text()+". "+p.Fix, tt.says) {
+			t.Errorf("voters %s, reachable %s: got %+v, want %s and %q", tt.voters, tt.reachable, p, tt.lost, tt.says)
+		}
+	}
+}
+
+func TestOtherMaster(t *testing.T) {
+	hello := func(generation uint64, role *peer.RaftRole) peer.Hello {
+		return peer.Hello{Identity: peer.Identity{Host: "m"}, Master: "m", Generation: generation, Raft: role}
+	}
+	old := quorum.Own{Generation: 1, Newest: 2, Bound: true, HasLeader: true}
+	recovered := quorum.Own{Generation: 2, Newest: 2, History: "x", Bound: true, HasLeader: true}
+	for name, tt := range map[string]struct {
+		own         quorum.Own
+		hello       peer.Hello
+		other, join bool
+	}{
+		"recovered elsewhere":        {old, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), true, true},
+		"not ready yet":              {old, hello(2, &peer.RaftRole{History: "x", Leader: true}), true, false},
+		"a follower":                 {old, hello(2, &peer.RaftRole{History: "x"}), false, false},
+		"restored backup":            {old, hello(2, &peer.RaftRole{Leader: true, Ready: true}), false, false},
+		"the obsolete master":        {recovered, hello(1, &peer.RaftRole{Leader: true, Ready: true}), true, false},
+		"recovered twice":            {recovered, hello(2, &peer.RaftRole{History: "y", Leader: true, Ready: true}), true, false},
+		"a newer one is known":       {quorum.Own{Generation: 1, Newest: 3, Bound: true}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), true, false},
+		"no log here":                {quorum.Own{}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), false, false},
+		"older version":              {old, hello(2, nil), true, false},
+		"older version, same ledger": {old, hello(1, nil), false, false},
+	} {
+		if other, join := tt.own.IsOtherMaster(tt.hello), tt.own.MustJoin(tt.hello); other != tt.other || join != tt.join {
+			t.Errorf("%s: other master %v, join %v; want %v, %v", name, other, join, tt.other, tt.join)
+		}
+	}
+}
