@@ -3,6 +3,6 @@
 // standard library only and does nothing; the verbs live in the packages that
 // use these words.
 //
-// The words are those of docs/dev/architecture.md. The promises P1 to P9 named in
-// comments all over the code are written down there as well.
+// docs/concepts.md defines the terms. The rules P1 to P9 that comments refer to
+// are in docs/dev/safety-rules.md.
 package haven

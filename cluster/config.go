@@ -65,8 +65,7 @@ const (
 const MaxKeys = 3
 
 // Timing has the times of the gossip protocol. The defaults are memberlist's LAN
-// profile with a quicker full exchange, as measured in the simulations that
-// docs/dev/architecture.md tells of.
+// profile with a quicker full exchange.
 type Timing struct {
 	ProbeInterval time.Duration // between probes of one member each
 	ProbeTimeout  time.Duration // of a direct probe; shorter than ProbeInterval

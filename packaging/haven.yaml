@@ -64,19 +64,19 @@ detection:
 # What is done to a host that has failed, and by which devices. The level "bmc"
 # is the host's own IPMI controller; what all have in common stands here.
 fencing:
-  action: "off"                       # or none, reboot, blink: docs/reference/configuration.md
+  action: "off"                       # or none, reboot, blink: docs/fencing.md
   limit: {count: 3, window: 1h}       # then stop, and call for a person
   levels: [[bmc]]
   devices:
     bmc:
-      driver: ipmi                    # or redfish, command: docs/operations.md
+      driver: ipmi                    # or redfish, command: docs/fencing.md
       username: haven                 # privilege OPERATOR is enough
       # Secrets are in files of root's with mode 0600, or in credentials that systemd
       # gives to the service: credential:NAME. systemctl reload reads them again.
       password_file: /etc/haven/bmc.password
 
   # The hosts' own watchdogs, for the case that board and host die together. A host
-  # that loses every path is then RESET. Read "Watchdog" in docs/operations.md first.
+  # that loses every path is then RESET. Read docs/watchdog.md first.
   # watchdog: {device: "", timeout: 10s, silence: 10s}   # such as /dev/watchdog
 
 restart:
@@ -100,7 +100,7 @@ restart:
 ##     command: [/usr/bin/ssh, -F, /etc/haven/ssh_config, nfs1, "{addresses}"]
 
 # Who is told of what happens, by mail, SNMP (packaging/HAVEN-MIB.txt) or web hook:
-# docs/operations.md shows how. "haven notify test" tries it.
+# docs/monitoring.md shows how. "haven notify test" tries it.
 # notify:
 #   min_severity: info                # or warning, critical
 #   messages_per_minute: 10           # to each target; what is more is summarised

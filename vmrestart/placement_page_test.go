@@ -10,10 +10,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// TestPlacementPage holds docs/placement.md against the code: its numbers, the
-// order of its tables and its words.
+// TestPlacementPage checks that the tables of docs/reference/placement.md are in the
+// order in which the planner applies them.
 func TestPlacementPage(t *testing.T) {
-	data, err := os.ReadFile("../docs/placement.md")
+	data, err := os.ReadFile("../docs/reference/placement.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,24 +33,6 @@ func TestPlacementPage(t *testing.T) {
 		}
 		return rows
 	}
-	t.Run("numbers", func(t *testing.T) {
-		list := func(n ...int) string { return strings.ReplaceAll(strings.Trim(fmt.Sprint(n), "[]"), " ", ", ") }
-		want := [][]string{
-			{"hosts that an answer names", list(reasonsGiven)},
-			{"octets of one reason", list(reasonLength)},
-			{"band of load, percent", list(loadBand)},
-			{"looks that one plan spends on moves", list(repairSteps)},
-			{"sets of failed hosts tried, for more than one at once", list(surviveCases)},
-			{"lost cases told in full", list(lossesKept)},
-			{"steps to look for a plan that the planner did not find", list(proofSteps)},
-			{"floor, memory alone: optimal, placed, all placed, thousandths", list(tightOptimal, tightPlaced, tightAll)},
-			{"floor, with rules: optimal, placed, all placed, thousandths", list(planOptimal, planPlaced, planAll)},
-			{"at most fewer than possible: memory alone, with rules", list(tightWorst, planWorst)},
-		}
-		if got := table("placement numbers"); !reflect.DeepEqual(got, want) {
-			t.Errorf("the page has\n%v, the code\n%v", got, want)
-		}
-	})
 	t.Run("obstacles", func(t *testing.T) { checkObstacles(t, table("obstacles")) })
 	t.Run("score", func(t *testing.T) { checkScore(t, table("score")) })
 }

@@ -123,7 +123,7 @@ type Placement struct {
 // order of the VMs.
 //
 // It leaves no VM out for which there is room, but as it spreads, it does not
-// always find the plan that places most: docs/placement.md tells the gap.
+// always find the plan that places most: docs/dev/benchmarks.md tells the gap.
 func Plan(vms []PlanVM, hosts []PlanHost, limits PlanLimits) []Placement {
 	p := newPlanner(vms, hosts, limits)
 	p.run()

@@ -255,7 +255,7 @@ func TestPlanQuality(t *testing.T) {
 	t.Logf("%d cases: %d optimal; %d of %d possible VMs placed; at most %d fewer than possible; all placed in %d of %d cases in which that is possible",
 		cases, optimal, placed, possible, worst, allFound, all)
 	if optimal*1000 < cases*tightOptimal || placed*1000 < possible*tightPlaced || allFound*1000 < all*tightAll || worst > tightWorst {
-		t.Errorf("the plan is worse than it was, and than docs/placement.md says")
+		t.Errorf("the plan is worse than it was, and than docs/dev/benchmarks.md says")
 	}
 }
 

@@ -345,7 +345,7 @@ func optimum(vms []PlanVM, hosts []PlanHost, limits PlanLimits) (best, most tall
 	return best, most
 }
 
-// Against every plan there is, on tight cases with rules. docs/placement.md tells
+// Against every plan there is, on tight cases with rules. docs/dev/benchmarks.md tells
 // these numbers.
 func TestPlanQualityWithRules(t *testing.T) {
 	race.Skip(t)
@@ -387,7 +387,7 @@ func TestPlanQualityWithRules(t *testing.T) {
 	t.Logf("%d cases: %d optimal by priority; %d of %d possible VMs placed, at most %d fewer; all placed in %d of %d cases in which that is possible",
 		cases, optimal, placed, possible, worst, allFound, all)
 	if optimal*1000 < cases*planOptimal || placed*1000 < possible*planPlaced || allFound*1000 < all*planAll || worst > planWorst {
-		t.Error("the plan is worse than it was, and than docs/placement.md says")
+		t.Error("the plan is worse than it was, and than docs/dev/benchmarks.md says")
 	}
 }
 

@@ -176,7 +176,7 @@ func checkDevice(b *book, s *Seen, host haven.HostID, d client.DeviceWord) {
 		b.ok(host, name+" answers")
 	case !d.Trusted:
 		b.warn(host, name+" answers, but its \"off\" would be no proof now: "+d.Why,
-			"The VMs of a host that lost its power would wait.", "'haven hosts "+string(host)+"' tells more; the section BMCs of docs/operations.md what to do.")
+			"The VMs of a host that lost its power would wait.", "'haven hosts "+string(host)+"' shows the details, and docs/fencing.md says what to do.")
 	default:
 		b.ok(host, fmt.Sprintf("%s answers, and its \"off\" would be a proof", name))
 	}
@@ -212,12 +212,12 @@ func checkWatchdog(b *book, f *Facts) {
 	case w.Configured == "":
 	case len(w.Users) > 0:
 		b.fail(f.Host, "another program uses the watchdog: "+list(w.Users, 3), why+" One program alone can have it.",
-			"Take it from that program, or name a second device; the section Watchdog of docs/operations.md says how.")
+			"Take it from that program, or name a second device; docs/watchdog.md says how.")
 	case len(w.Present) > 0 && !slices.Contains(w.Present, w.Configured), len(w.Present) == 0:
 		b.fail(f.Host, "there is no watchdog "+w.Configured, why, "Load its driver, or correct fencing.watchdog.device.")
 	case w.View == nil:
 	case w.View.Why != "":
-		b.fail(f.Host, "the watchdog is "+w.View.State+": "+w.View.Why+users, why, "The section Watchdog of docs/operations.md has what to do.")
+		b.fail(f.Host, "the watchdog is "+w.View.State+": "+w.View.Why+users, why, "docs/watchdog.md says what to do.")
 	case w.View.State != "armed":
 		b.warn(f.Host, "the watchdog is "+w.View.State, why, "It is armed when a master answers and beats are written. When this lasts, the agent's log says why.")
 	default:

@@ -71,7 +71,7 @@ func TestNextTry(t *testing.T) {
 
 // The page tells the schedule as it is.
 func TestRetryTable(t *testing.T) {
-	data, err := os.ReadFile("../../docs/placement.md")
+	data, err := os.ReadFile("../../docs/reference/placement.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,16 +87,16 @@ func TestRetryTable(t *testing.T) {
 	for _, d := range RetryDelays() {
 		delays = append(delays, short(d))
 	}
-	want := fmt.Sprintf(`| what happened | it is started again | counts |
+	want := fmt.Sprintf(`| What happened | Next start | Counts as an attempt |
 |---|---|---|
-| its host is proved dead, booted anew, or stopped it as configured | at once | no |
-| it ended by itself, up to %d times in an hour (`+"`restarts_in_place`"+`) | at once, where it was | no |
-| it ended once more, or a start failed | after %s, on another host first; after the next failure it needs an operator | yes |
-| a lock on its disks | after %s, there, for %s; then as any failure | then |
-| the host refused: nothing was begun | after 1s, growing to %s, on another host first, for ever | no |
-| no host has room, or none may run it | as soon as one has or may, for ever | no |
+| Its host was proved dead, rebooted, or stopped it as configured. | At once | No |
+| It crashed, up to %d times in an hour (`+"`restarts_in_place`"+`). | At once, on the same host | No |
+| It crashed again, or a start failed. | After %s, on other hosts first; then it needs an operator | Yes |
+| Its disks are locked. | Every %s on the same host for %s; then as a failed start | After that |
+| The host refused the order. | After 1s, growing to %s, on other hosts first, without limit | No |
+| No host has room or may run it. | As soon as one does, without limit | No |
 `, haven.DefaultRestartsInPlace, strings.Join(delays, ", "), LockRetry, short(ledger.LockPatience), maxRefusalPause)
 	if !ok || got != want {
-		t.Errorf("docs/placement.md has\n%s\nwant\n%s", got, want)
+		t.Errorf("docs/reference/placement.md has\n%s\nwant\n%s", got, want)
 	}
 }

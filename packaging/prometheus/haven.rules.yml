@@ -3,7 +3,7 @@
 # The scrape job is expected to be called "haven"; with several clusters give each a
 # job, or a label of its own. What only the master tells moves from agent to agent with
 # it: these alerts leave the instance out, so that a change of master does not begin them
-# anew. docs/reference/metrics.md has the scrape configuration.
+# anew. docs/monitoring.md has the scrape configuration.
 groups:
   - name: haven-now
     rules:

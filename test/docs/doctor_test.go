@@ -7,10 +7,9 @@ import (
 	"github.com/haven-ha/haven/internal/doctor"
 )
 
-// TestDoctorChecks: operations.md says what each check of the doctor minds, in their
-// order.
+// TestDoctorChecks checks that the reference lists the doctor's checks, in their order.
 func TestDoctorChecks(t *testing.T) {
-	_, section, ok := strings.Cut(read(t, "docs/operations.md"), "\n| it looks at | and minds |\n")
+	_, section, ok := strings.Cut(read(t, "docs/reference/cli.md"), "\n| Check | Looks for |\n")
 	if !ok {
 		t.Fatal("the table of checks is missing")
 	}

@@ -16,7 +16,10 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-const policyPage = "docs/vm-policies.md"
+const (
+	policyPage = "docs/vm-policies.md"
+	vmPage     = "docs/vms.md"
+)
 
 // wordsOf are the constants of a type, as written in a package.
 func wordsOf(t *testing.T, path, typ string) []string {
@@ -176,7 +179,7 @@ func TestPolicyTable(t *testing.T) {
 	}
 	fallback := map[string]string{
 		"priority": "`" + string(defaults.Priority) + "`", "io_error": "`" + string(defaults.IOError) + "`", "heartbeat": "`" + string(defaults.Heartbeat) + "`", "restarts_in_place": fmt.Sprint(*defaults.RestartsInPlace),
-		"storage_lost": "as its host: `response.storage_lost.action`", "isolation": "as its host: `response.isolation.action`",
+		"storage_lost": "the host's `response.storage_lost.action`", "isolation": "the host's `response.isolation.action`",
 		"groups":        fmt.Sprintf("none; `strength` is `%s`", haven.DefaultGroupStrength),
 		"start_after":   fmt.Sprintf("none; `ready` is `%s`, the timeout %d s", haven.ReadyRunning, haven.DefaultStartTimeoutS),
 		"allowed_hosts": "all", "preferred_hosts": "none",
@@ -213,15 +216,15 @@ func TestPolicyTable(t *testing.T) {
 	for row := range rows {
 		t.Errorf("%s explains %s, which no policy has", policyPage, row)
 	}
-	obstacles := table(t, policyPage, "obstacles")
+	obstacles := table(t, vmPage, "obstacles")
 	for _, w := range wordsOf(t, ".", "ObstacleReason") {
 		if len(obstacles["`"+w+"`"]) != 1 {
-			t.Errorf("%s does not explain %s", policyPage, w)
+			t.Errorf("%s does not explain %s", vmPage, w)
 		}
 		delete(obstacles, "`"+w+"`")
 	}
 	if len(obstacles) > 0 {
-		t.Errorf("%s explains %v, which is no obstacle", policyPage, obstacles)
+		t.Errorf("%s explains %v, which is no obstacle", vmPage, obstacles)
 	}
 }
 
@@ -271,7 +274,7 @@ func TestPolicyExamples(t *testing.T) {
 
 // TestUnprotected holds the words of the page against the code's.
 func TestUnprotected(t *testing.T) {
-	text := read(t, policyPage)
+	text := read(t, vmPage)
 	_, rest, _ := strings.Cut(text, "<!-- begin unprotected -->")
 	table, _, _ := strings.Cut(rest, "<!-- end unprotected -->")
 	var got []string
@@ -279,6 +282,6 @@ func TestUnprotected(t *testing.T) {
 		got = append(got, m[1])
 	}
 	if want := wordsOf(t, "internal/recovery", "Unprotected"); !slices.Equal(got, want) {
-		t.Errorf("%s has %v, the code %v", policyPage, got, want)
+		t.Errorf("%s has %v, the code %v", vmPage, got, want)
 	}
 }

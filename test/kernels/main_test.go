@@ -2,7 +2,7 @@
 
 // Package kernels tests failovers between hosts that have kernels of their own,
 // on the kernel's NFS server. Each machine is an emulated QEMU, so the tests need
-// root and two idle cores, but no KVM. docs/nfs.md says how to run them.
+// root and two idle cores, but no KVM. docs/dev/testing.md says how to run them.
 package kernels
 
 import (

@@ -17,7 +17,7 @@ import (
 
 // history is what libvirt knows of the snapshots of a VM, or of its checkpoints: the XML
 // of each, by the name of its file. The names sort parents before their children, as
-// libvirt wants them back. The loop in docs/operations.md relies on them.
+// libvirt wants them back. The loop in docs/vms.md relies on them.
 type history map[string]string
 
 func (h history) add(name, xml string, current bool) {

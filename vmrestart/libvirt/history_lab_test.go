@@ -18,11 +18,11 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// bringBack runs the loop of docs/operations.md for a kind, snapshot or checkpoint, over
+// bringBack runs the loop of docs/vms.md for a kind, snapshot or checkpoint, over
 // what is kept of a VM in dir, and returns what it printed.
 func (d *daemon) bringBack(dir, vm, kind string) string {
 	d.t.Helper()
-	page, err := os.ReadFile("../../docs/operations.md")
+	page, err := os.ReadFile("../../docs/vms.md")
 	loop := regexp.MustCompile(`    for f in .*\n(.+\n)? +virsh ` + kind + `-create .*\n    done`).Find(page)
 	kept, _ := filepath.Glob(filepath.Join(dir, vm+"-*."+kind+"s"))
 	if err != nil || loop == nil || len(kept) != 1 {

@@ -49,11 +49,11 @@ func TestUnknownStates(t *testing.T) {
 	}
 }
 
-// The table of states in docs/vm-policies.md is what the code makes of every pair.
+// The table of states in docs/reference/vm-states.md is what the code makes of every pair.
 func TestStandingPage(t *testing.T) {
-	const page, begin, end = "../../docs/vm-policies.md", "<!-- begin standings -->\n", "<!-- end standings -->"
+	const page, begin, end = "../../docs/reference/vm-states.md", "<!-- begin standings -->\n", "<!-- end standings -->"
 	var rows strings.Builder
-	rows.WriteString("| libvirt's state | its reasons | Haven says | and takes it for |\n|---|---|---|---|\n")
+	rows.WriteString("| libvirt state | libvirt reason | Shown as | Class |\n|---|---|---|---|\n")
 	row := func(s, reasons string, state haven.VMState, standing haven.Standing) {
 		fmt.Fprintf(&rows, "| %s | %s | `%s` | *%s* |\n", s, reasons, state, standing)
 	}

@@ -162,7 +162,7 @@ func (a *tally) row(hosts int, n noise) string {
 
 // TestDetection guards P4 and P5: noise alone leads to no power command, and a
 // power cut in the midst of it is found. With -args -table it plays every size
-// and every noise and prints the table of docs/performance.md.
+// and every noise and prints the figures of docs/dev/benchmarks.md.
 func TestDetection(t *testing.T) {
 	lives := map[int]int{3: 1}
 	noises := []noise{{loss: 0.2}, {stall: 6 * time.Second}}

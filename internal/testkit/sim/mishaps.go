@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// mishaps are the rarer rows of docs/failure-modes.md.
+// mishaps are the rarer kinds of faults.
 func mishaps() []misfortune {
 	const s, m = time.Second, time.Minute
 	return []misfortune{
@@ -93,8 +93,7 @@ func (c *Cluster) repeat(every time.Duration, f, end func()) (mend func()) {
 }
 
 // lieFault has a BMC say off, whenever its host has shown life for a while. Of such a lie about a
-// host that is silent on every path nothing is promised: see "Not guaranteed" in
-// docs/dev/architecture.md.
+// host that is silent on every path nothing is promised: see docs/limits.md.
 func lieFault(c *Cluster, r *rand.Rand) func() {
 	h, silent := c.anyHypervisor(r), c.Now()
 	var says haven.PowerState

@@ -33,7 +33,7 @@ func strandByHandDeed(c *Cluster, r *rand.Rand) func() {
 		c.tell(false, from, fmt.Sprintf("the user of vm%d sees to what was left paused", n))
 		c.until(time.Second, func() bool {
 			if arrives && !c.saysRest(n) {
-				c.vms.leaves(n) // No master may know that it arrived: see "Not guaranteed" in docs/dev/architecture.md.
+				c.vms.leaves(n) // No master may know that it arrived: see docs/limits.md.
 			}
 			return from.Machine.UserClearUp(VMID(n), arrives)
 		})
@@ -63,7 +63,7 @@ func (c *Cluster) until(every time.Duration, done func() bool) {
 
 // forestallDeed is a user who starts a VM by hand that Haven is about to start. Of one who does that
 // on another host than the order's when it is too late for the master to hear of it nothing is promised:
-// see "Not guaranteed" in docs/dev/architecture.md.
+// see docs/limits.md.
 func forestallDeed(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	h := c.home(n)

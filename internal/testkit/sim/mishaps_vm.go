@@ -109,7 +109,7 @@ func (c *Cluster) interrupt(n int, how string, end func(*Host) bool) func() {
 }
 
 // elsewhereDeed is a user who stops a VM, and later starts it on another host. Of a start by hand of
-// one that runs nothing is promised: see "Not guaranteed" in docs/dev/architecture.md.
+// one that runs nothing is promised: see docs/limits.md.
 func elsewhereDeed(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	h := c.home(n)

@@ -193,7 +193,7 @@ func measure(t *testing.T, hosts int, d time.Duration, fail bool) bill {
 }
 
 // TestCostPerHost guards that a host does not send more because there are more hosts. With
-// -args -scale 25,100 it prints the table of docs/performance.md instead.
+// -args -scale 25,100 it prints the figures of docs/dev/benchmarks.md instead.
 func TestCostPerHost(t *testing.T) {
 	race.Skip(t)
 	if *flagScale == "" {

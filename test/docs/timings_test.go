@@ -111,24 +111,24 @@ func bySize(t *testing.T, all []profile) string {
 	number := func(name string, f func(c *config.Config) int) {
 		row(name, func(c *config.Config) string { return strconv.Itoa(f(c)) })
 	}
-	number("configured hosts", func(c *config.Config) int { return len(c.Hosts) })
-	number("hypervisors", func(c *config.Config) int { return len(c.Hypervisors()) })
-	number("*majority*: hosts an observer must reach, itself included", (*config.Config).Majority)
-	number("… with one host proved dead, which is then on nobody's side", func(c *config.Config) int { return (len(c.Hosts)-1)/2 + 1 })
-	number("voters when all are there at the beginning", func(c *config.Config) int { return voters(t, c) })
-	number("voters that must answer a master", func(c *config.Config) int { return voters(t, c)/2 + 1 })
+	number("Configured hosts", func(c *config.Config) int { return len(c.Hosts) })
+	number("Hypervisors", func(c *config.Config) int { return len(c.Hypervisors()) })
+	number("Hosts that an observer must reach, including itself", (*config.Config).Majority)
+	number("The same, with one host proved dead", func(c *config.Config) int { return (len(c.Hosts)-1)/2 + 1 })
+	number("Voters", func(c *config.Config) int { return voters(t, c) })
+	number("Voters needed for a quorum", func(c *config.Config) int { return voters(t, c)/2 + 1 })
 	asked := func(c *config.Config) int { return min(c.Detection.ProbeCount, len(c.Hosts)-2) }
-	number("*several*: neighbours asked about a suspect, beside the master", asked)
-	number("neighbours that must have failed to get an answer (none may keep silent about it)", func(*config.Config) int { return 1 })
-	number("probes of one round: agent, helper and network stack", func(c *config.Config) int { return 3 * asked(c) })
-	number("*share*: hypervisors that may be bad at once", func(c *config.Config) int {
+	number("Hosts that probe a suspect, besides the master", asked)
+	number("Minimum of those with a failed probe; all that were asked must report", func(*config.Config) int { return 1 })
+	number("Their probes per round: agent, helper and TCP port", func(c *config.Config) int { return 3 * asked(c) })
+	number("Hypervisors that may be in trouble before `mass-failure`", func(c *config.Config) int {
 		d := detector.Normal()
 		d.MassFailureShare = c.Detection.MassFailureShare
 		return d.MassFailureAllowed(len(c.Hypervisors()))
 	})
-	number("readers whose stores must be dead for a storage outage (1 if the master has no store)", func(*config.Config) int { return 2 })
+	number("Readers that must report a `storage-outage` (1 if the master has no store)", func(*config.Config) int { return 2 })
 	for _, p := range all {
-		row(fmt.Sprintf("gossip calls a silent member dead after about, `%s`", p.name), func(c *config.Config) string {
+		row(fmt.Sprintf("Time until gossip marks a member dead, `%s`", p.name), func(c *config.Config) string {
 			g := p.c.Gossip
 			dead := float64(g.SuspicionMultiplier) * max(1, math.Log10(float64(len(c.Hosts)))) * g.ProbeInterval.Seconds()
 			return strconv.FormatFloat(math.Round(dead*10)/10, 'f', -1, 64) + " s"
@@ -158,40 +158,40 @@ func byProfile(all []profile) string {
 	span := func(name string, f func(d detector.Config) time.Duration) {
 		row(name, func(p profile) string { return short(f(p.d)) })
 	}
-	row("an agent reports every", func(p profile) string { return short(p.c.Detection.ReportInterval) })
-	span("*suspect*: no report for", func(d detector.Config) time.Duration { return d.SuspectAfter })
-	span("*dead* network, and all paths for `failed`: silent for", func(d detector.Config) time.Duration { return d.Silence })
-	row("*rounds* in a row that find every path dead", func(p profile) string { return strconv.Itoa(p.d.Rounds) })
-	span("a round lasts at least, and twice that at most", func(d detector.Config) time.Duration { return d.Round })
-	row("a probe may take", func(p profile) string { return short(p.c.Detection.ProbeTimeout) })
-	span("*fresh* answer of an agent to a probe, as life", func(d detector.Config) time.Duration { return d.ProbeFresh })
-	span("an answer of the helper or of the network stack, as life", func(d detector.Config) time.Duration { return d.Silence / 2 })
-	span("an active disk, as life", func(d detector.Config) time.Duration { return d.Silence })
-	span("a beat is written every", func(d detector.Config) time.Duration { return d.BeatInterval })
-	span("*stale*: a beat that stood still for, and an observer's words after", func(d detector.Config) time.Duration { return d.StaleAfter })
-	row("*off*: readings of one BMC, each in a session of its own", func(p profile) string { return strconv.Itoa(p.d.OffReadings) })
-	span("… and at least so far apart", func(d detector.Config) time.Duration { return d.OffGap })
-	span("… and no older than", func(d detector.Config) time.Duration { return d.OffFresh })
-	span("… with no beat younger than", func(d detector.Config) time.Duration {
+	row("Report interval", func(p profile) string { return short(p.c.Detection.ReportInterval) })
+	span("Silence before a host is suspected", func(d detector.Config) time.Duration { return d.SuspectAfter })
+	span("Silence on all paths before `failed`", func(d detector.Config) time.Duration { return d.Silence })
+	row("Failed probe rounds before `failed`", func(p profile) string { return strconv.Itoa(p.d.Rounds) })
+	span("Minimum length of a round (the maximum is twice that)", func(d detector.Config) time.Duration { return d.Round })
+	row("Probe timeout", func(p profile) string { return short(p.c.Detection.ProbeTimeout) })
+	span("An agent's answer counts as a sign of life for", func(d detector.Config) time.Duration { return d.ProbeFresh })
+	span("An answer from the helper or the TCP port counts for", func(d detector.Config) time.Duration { return d.Silence / 2 })
+	span("A report of disk activity counts for", func(d detector.Config) time.Duration { return d.Silence })
+	span("Heartbeat interval", func(d detector.Config) time.Duration { return d.BeatInterval })
+	span("A heartbeat or another observer's report is stale after", func(d detector.Config) time.Duration { return d.StaleAfter })
+	row("Off readings needed for a proof", func(p profile) string { return strconv.Itoa(p.d.OffReadings) })
+	span("Minimum gap between them", func(d detector.Config) time.Duration { return d.OffGap })
+	span("Their maximum age", func(d detector.Config) time.Duration { return d.OffFresh })
+	span("Minimum age of the last heartbeat for that proof", func(d detector.Config) time.Duration {
 		return time.Duration(d.OffBeatAge * float64(d.BeatInterval))
 	})
-	span("a suspect's BMC is read every", func(d detector.Config) time.Duration { return d.PowerEvery })
-	span("… after 30 s of suspicion", func(d detector.Config) time.Duration { return max(d.PowerEvery, 5*time.Second) })
-	span("… after 5 min", func(d detector.Config) time.Duration { return max(d.PowerEvery, 30*time.Second) })
-	span("gossip's \"alive\" may be late by", func(d detector.Config) time.Duration { return d.GossipLag })
+	span("Interval between readings of a suspect's BMC", func(d detector.Config) time.Duration { return d.PowerEvery })
+	span("The same, after 30 s of suspicion", func(d detector.Config) time.Duration { return max(d.PowerEvery, 5*time.Second) })
+	span("The same, after 5 min", func(d detector.Config) time.Duration { return max(d.PowerEvery, 30*time.Second) })
+	span("Allowed lag of gossip", func(d detector.Config) time.Duration { return d.GossipLag })
 	row("`failed` waits for gossip to notice", func(p profile) string { return map[bool]string{true: "yes", false: "no"}[p.d.WaitForGossip] })
-	span("start-up grace", func(d detector.Config) time.Duration { return d.StartupGrace })
-	span("the mass-failure brake opens after a calm of", func(d detector.Config) time.Duration { return d.MassFailureCalm })
-	row("a host is quarantined after so many falls from health", func(p profile) string { return strconv.Itoa(p.d.FlapCount) })
-	span("… within", func(d detector.Config) time.Duration { return d.FlapWindow })
-	span("… until it has been healthy for", func(d detector.Config) time.Duration { return d.FlapCalm })
-	span("a hold becomes an alarm after", func(d detector.Config) time.Duration { return d.HoldAlarm })
+	span("Start-up grace period", func(d detector.Config) time.Duration { return d.StartupGrace })
+	span("Quiet time before `mass-failure` ends", func(d detector.Config) time.Duration { return d.MassFailureCalm })
+	row("Times that a host becomes unhealthy before `flapping`", func(p profile) string { return strconv.Itoa(p.d.FlapCount) })
+	span("Window for that count", func(d detector.Config) time.Duration { return d.FlapWindow })
+	span("Healthy time before `flapping` ends", func(d detector.Config) time.Duration { return d.FlapCalm })
+	span("Age at which a hold raises an alarm", func(d detector.Config) time.Duration { return d.HoldAlarm })
 	return strings.Join(g.lines, "\n")
 }
 
-// TestNumbersPage holds docs/reference/timings.md against the code. With -update it
+// TestTimingsPage holds docs/reference/timings.md against the code. With -update it
 // rewrites the page's tables.
-func TestNumbersPage(t *testing.T) {
+func TestTimingsPage(t *testing.T) {
 	const path = "docs/reference/timings.md"
 	all := profiles(t)
 	page := read(t, path)
@@ -205,7 +205,7 @@ func TestNumbersPage(t *testing.T) {
 			continue
 		}
 		if !*updateNumbers {
-			t.Errorf("%s: the table %q is not what the code says; go test ./test/docs -run TestNumbersPage -update", path, name)
+			t.Errorf("%s: the table %q is not what the code says; go test ./test/docs -run TestTimingsPage -update", path, name)
 		}
 		page = before + "<!-- begin " + name + " -->\n" + text + "\n<!-- end " + name + " -->" + after
 	}
