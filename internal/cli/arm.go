@@ -16,7 +16,7 @@ type actFlags struct {
 
 func (a *app) act(cmd *cobra.Command, reason string) *actFlags {
 	f := &actFlags{target: a.target(cmd)}
-	cmd.Flags().StringVar(&f.by, "by", "", "your `name` for the record, when you act as root or with an admin's certificate; under sudo, your own is taken")
+	cmd.Flags().StringVar(&f.by, "by", "", "your `name` for the audit log, if you act as root or with an admin's certificate; sudo supplies it")
 	cmd.Flags().StringVar(&f.reason, "reason", "", reason)
 	return f
 }
@@ -51,13 +51,12 @@ func (f *actFlags) signed(act client.Act) client.Act {
 
 func (a *app) arm() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "arm", Short: "Switch recovery on again", Args: cobra.NoArgs,
-		Long: `Switch recovery on again after 'haven disarm'. What was held meanwhile goes on
-at once: hosts that are failed now will be fenced, and their VMs started
-elsewhere.`,
+		Use: "arm", Short: "Enable fencing and restarts again", Args: cobra.NoArgs,
+		Long: `Enable recovery again after 'haven disarm'. Hosts that are failed now are fenced
+at once, and their VMs are started elsewhere.`,
 		Example: "  haven hosts\n  haven arm --reason \"switch replaced\"",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return f.do(cmd.Context(), "/v1/arm", client.Act{}, "Recovery is armed.")
 	}
@@ -66,17 +65,17 @@ elsewhere.`,
 
 func (a *app) disarm() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "disarm --reason WHY", Short: "Switch recovery off: nothing is fenced or started until 'haven arm'", Args: cobra.NoArgs,
-		Long: `Switch recovery off in the whole cluster. Hosts are watched on and verdicts are
-given, but nothing is fenced and nothing is started until 'haven arm'.
+		Use: "disarm --reason WHY", Short: "Disable fencing and restarts until 'haven arm'", Args: cobra.NoArgs,
+		Long: `Disable recovery in the whole cluster. Detection continues, but nothing is
+fenced or started until 'haven arm'.
 
-What is under way is finished first: an incident in which a power-off has
-begun, or whose host is proved dead, goes on until its VMs run. 'haven status'
-shows what is pending. With --now that stops as well, before its next step.`,
+An incident that has already reached a power-off or a proof continues until its
+VMs run, and 'haven status' shows it as pending. --now stops that too, before
+its next step.`,
 		Example: "  haven disarm --reason \"work on the core switch until 14:00\"\n  haven disarm --now --reason \"stop it\"",
 	}
-	f := a.act(cmd, "why, for the record (required)")
-	now := cmd.Flags().Bool("now", false, "finish nothing first: stop what is under way before its next step")
+	f := a.act(cmd, "the reason, for the audit log (required)")
+	now := cmd.Flags().Bool("now", false, "also stop recoveries that are in progress, before their next step")
 	must(cmd.MarkFlagRequired("reason"))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if f.reason == "" {

@@ -11,11 +11,11 @@ import (
 
 func (a *app) audit() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "audit", Short: "What operators did and tried: who, from where, why, and what came of it", Args: cobra.NoArgs,
-		Long: `What operators did and tried, the newest first: who, how he proved that, from
-which address and at which agent, what, why, and what came of it. It is in the
-ledger. Old entries fall off. Who was not let in, or may not do what he asked
-for, is not in it: the logs of the agents tell.`,
+		Use: "audit", Short: "List operators' actions: who, from where, why, and the result", Args: cobra.NoArgs,
+		Long: `List operators' actions, newest first: who, with which credential, from which
+address, what, why, and the result. The ledger keeps a limited number of
+entries. Failed logins and requests without the needed role are only in the
+agents' logs.`,
 		Example: "  haven audit\n  haven audit -o json",
 	}
 	to := a.target(cmd)

@@ -12,13 +12,12 @@ import (
 
 func (a *app) capacity() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "capacity", Short: "Whether all VMs would find a host again if hosts failed", Args: cobra.NoArgs,
-		Long: `Whether there is a place for every VM whichever hosts fail: as many at once as
-restart.host_failures says. It is found out by the planner that restarts use,
-every few seconds, and holds no restart back. 'haven plan --fail HOST' shows one
-failure in full.
+		Use: "capacity", Short: "Check whether all VMs would fit after host failures", Args: cobra.NoArgs,
+		Long: `Check whether every VM would find a host after any restart.host_failures hosts
+fail at once. The check uses the same planner as a real failover, and never
+blocks a restart. 'haven plan --fail HOST' shows one failure in full.
 
-It also lists what VMs need and other hosts lack, with the remedy.`,
+It also lists what VMs need and other hosts lack, and how to fix that.`,
 		Example: "  haven capacity\n  haven capacity -o json",
 	}
 	to := a.target(cmd)

@@ -106,15 +106,15 @@ func (a *app) code(err error) int {
 	return ExitFailed
 }
 
-const about = `haven shows and steers a Haven cluster.
+const about = `haven inspects and controls a Haven cluster.
 
-It talks to the agent on this host over its local socket, which only root can
-use, or with --server to the agent of any host over mutual TLS. Every agent
-answers for the whole cluster: it asks the master.
+It talks to the local agent over a socket that only root can use, or with
+--server to any host's agent over TLS. Every agent answers for the whole
+cluster.
 
-Exit codes: 0 done; 1 failed; 2 wrong usage; 3 no agent or no master could be
-reached; 4 the cluster refused; 5 not healthy (status --check, doctor); 6 not as
-it was recorded (replay).`
+Exit codes: 0 success; 1 failure; 2 wrong usage; 3 no agent or master reachable;
+4 refused by the cluster; 5 not healthy (status --check, doctor); 6 result
+differs from the recording (replay).`
 
 // tree makes all verbs.
 func (a *app) tree() *cobra.Command {
@@ -122,9 +122,9 @@ func (a *app) tree() *cobra.Command {
 		Use: "haven", Short: "Operate a Haven cluster", Long: about, SilenceErrors: true, SilenceUsage: true,
 		Example: "  haven status\n  haven explain 1122-045449-kvm-03\n  haven hosts --server kvm-01 --ca ca.pem --cert me.pem --key me.key",
 	}
-	root.PersistentFlags().StringVarP(&a.output, "output", "o", "table", "table for people, or json for programs: the API's own documents")
+	root.PersistentFlags().StringVarP(&a.output, "output", "o", "table", "table, or json for the API's documents")
 	root.PersistentFlags().StringVar(&a.configPath, "config", a.env("HAVEN_CONFIG", "/etc/haven/haven.yaml"), "configuration `file` of the cluster")
-	root.PersistentFlags().BoolVar(&a.wide, "wide", false, "more columns, and nothing cut to fit 80")
+	root.PersistentFlags().BoolVar(&a.wide, "wide", false, "show more columns, and do not cut lines to 80 columns")
 	must(root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp)))
 	root.AddGroup(&cobra.Group{ID: "look", Title: "Look:"}, &cobra.Group{ID: "act", Title: "Act:"}, &cobra.Group{ID: "prepare", Title: "Prepare:"})
 	addTo(root, "look", a.status(), a.members(), a.hosts(), a.vms(), a.incidents(), a.events(), a.explain(), a.capacity(), a.plan(), a.drill(), a.doctor(), a.replay(), a.raft(), a.audit())

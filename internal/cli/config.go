@@ -19,7 +19,7 @@ import (
 )
 
 func (a *app) config() *cobra.Command {
-	return group("config", "Look at the configuration", "  haven config check", a.configCheck())
+	return group("config", "Check the configuration", "  haven config check", a.configCheck())
 }
 
 // configProblem is a problem for programs.
@@ -35,7 +35,7 @@ type configProblem struct {
 
 func (a *app) configCheck() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "check [FILE]", Short: "Check the configuration as the agent would, with the files that it names", Args: cobra.MaximumNArgs(1),
+		Use: "check [FILE]", Short: "Check the configuration and the files that it names", Args: cobra.MaximumNArgs(1),
 		Long: `Check the configuration and the files that it names on this machine, then have
 havend run its start-up without opening ports. A running agent is not affected.
 Exits with 0 when the agent can start, perhaps with warnings. Where havend is

@@ -22,20 +22,19 @@ import (
 
 func (a *app) doctor() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "doctor [HOST...]", Short: "What is wrong or doubtful on each host, why it matters and what to do",
-		Long: `Have each host look at itself, and tell what is wrong or doubtful, the worst
-first: what was found, why it matters, and what to do. Nothing is changed,
-but to test locking between hosts, an empty file is created and removed on each
-shared mount with disks of VMs.
+		Use: "doctor [HOST...]", Short: "Find problems on each host, and say how to fix them",
+		Long: `Check each host and list the problems, worst first, with why they matter and how
+to fix them. Nothing is changed, except that the lock test creates and removes
+an empty file on each shared mount with VM disks.
 
-When no agent answers on this host, this host alone is looked at: that works
-before the cluster has formed, and with a configuration that cannot be used.
+If the local agent does not answer, only this host is checked. That also works
+before the cluster has formed, and with an invalid configuration.
 
-Exits with 5 when something is wrong, and with 0 when there are warnings only.`,
+Exits with 5 if a check fails, and with 0 if there are only warnings.`,
 		Example: "  haven doctor\n  haven doctor kvm-03 --all\n  haven doctor -o json",
 	}
 	to := a.target(cmd)
-	all := cmd.Flags().Bool("all", false, "what is as it should be, too")
+	all := cmd.Flags().Bool("all", false, "also show checks that passed")
 	cmd.ValidArgsFunction = a.completeHosts(to)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var hosts []haven.HostID

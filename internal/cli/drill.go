@@ -13,17 +13,17 @@ import (
 
 func (a *app) drill() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "drill --fail HOST", Short: "How the failure of a host would go now, step by step, without touching it", Args: cobra.NoArgs,
-		Long: `Play the failure of a host through. What the recovery would need is really
-asked, read-only, and timed: neighbours, stores, fence devices, the other hosts'
-VMs, their disks, and whether the master leads. Then the detector and the
-recovery themselves decide over a copy of the ledger, with the host's words
-replaced by silence: once as if it had lost its power, once as if it hung.
+		Use: "drill --fail HOST", Short: "Simulate the failure of a host without touching it", Args: cobra.NoArgs,
+		Long: `Simulate the failure of a host. The drill sends real, read-only queries to the
+other hosts, the stores and the fence devices, and times them. It then runs
+detection and recovery on a copy of the ledger, once for a power loss and once
+for a hang.
+
 Nothing is powered off, committed or started.`,
 		Example: "  haven drill --fail kvm-03\n  haven drill --fail kvm-03 -o json",
 	}
 	to := a.target(cmd)
-	fail := cmd.Flags().String("fail", "", "the `host` that fails")
+	fail := cmd.Flags().String("fail", "", "the `host` whose failure to simulate")
 	must(cmd.RegisterFlagCompletionFunc("fail", a.completeHosts(to)))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *fail == "" {

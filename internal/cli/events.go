@@ -18,16 +18,16 @@ const comeBack = time.Second
 
 func (a *app) events() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "events", Short: "What happened lately, and with --follow what happens", Args: cobra.NoArgs,
-		Long: `What happened lately, the latest last, from the copy of the ledger of the agent
-that is asked; times are UTC. With --follow it goes on until it is interrupted,
-also when that agent is started again. With -o json each event is one line.`,
+		Use: "events", Short: "Show recent events, or follow new ones", Args: cobra.NoArgs,
+		Long: `Show recent events from the agent's copy of the ledger, oldest first, in UTC.
+--follow keeps printing until interrupted, also across a restart of the agent.
+With -o json, each event is one line.`,
 		Example: "  haven events\n  haven events --follow\n  haven events --since 1.2048.1 -o json",
 	}
 	to := a.target(cmd)
-	follow := cmd.Flags().BoolP("follow", "f", false, "go on with what happens from now on")
-	since := cmd.Flags().String("since", "", "only what came after the event with this `id`")
-	latest := cmd.Flags().Int("latest", 20, "how many of the latest events are shown first")
+	follow := cmd.Flags().BoolP("follow", "f", false, "keep printing new events")
+	since := cmd.Flags().String("since", "", "show only events after the one with this `id`")
+	latest := cmd.Flags().Int("latest", 20, "number of recent events to show first")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *latest < 0 {
 			return usagef("--latest %d: want 0 or more", *latest)

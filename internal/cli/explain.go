@@ -16,15 +16,13 @@ import (
 
 func (a *app) explain() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "explain INCIDENT|HOST", Short: "One incident, or what was concluded about one host lately, with all evidence", Args: cobra.ExactArgs(1),
-		Long: `One incident from the first suspicion to the end: each step with the evidence
-that it rested on, what held it back, the proof, the power-offs, and every VM
-with its phases. Times in the time line count from the first suspicion; they are
-taken by the clocks of the masters.
+		Use: "explain INCIDENT|HOST", Short: "Show an incident, or a host's recent verdicts, with the evidence", Args: cobra.ExactArgs(1),
+		Long: `Show an incident from the first suspicion to the end: each step with its
+evidence, the holds, the power-offs, the proof and each VM's restart. Times
+count from the first suspicion, by the master's clock.
 
-With a host's name: what is concluded about it now, and the latest changes of
-its verdict, each with the evidence that it rested on. A host that changes all
-the time is recorded less often, and then the number left out is told.`,
+For a host, show its current verdict and its latest changes, with the evidence.
+If its verdict changes very often, some changes are only counted.`,
 		Example: "  haven incidents\n  haven explain 1122-045449-kvm-03\n  haven explain kvm-03",
 	}
 	to := a.target(cmd)

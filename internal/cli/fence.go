@@ -15,7 +15,7 @@ func (a *app) fence() *cobra.Command {
 	for _, v := range powerVerbs() {
 		verbs = append(verbs, a.fencePower(v))
 	}
-	return group("fence", "Look after the power of hosts, and take part in fencing",
+	return group("fence", "Control hosts' power, and test and manage fencing",
 		"  haven fence test --all\n  haven fence confirm kvm-03 --reason \"I pulled both plugs\"", verbs...)
 }
 
@@ -29,20 +29,20 @@ func hostPath(name, verb string) (string, error) {
 
 func (a *app) fenceConfirm() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "confirm HOST --reason WHY", Short: "Say by name that a host is off, when no device can prove it", Args: cobra.ExactArgs(1),
-		Long: `Say that a host is off. This is a proof like that of a BMC: its VMs are started
-elsewhere at once. Look at the machine first. If it still runs, its VMs run
-twice and destroy their disks.
+		Use: "confirm HOST --reason WHY", Short: "Confirm that a host is off when no device can prove it", Args: cobra.ExactArgs(1),
+		Long: `Confirm that a host is off. This counts as a proof, and its VMs start elsewhere
+at once. Check the machine first: if it is still running, its VMs run twice and
+corrupt their disks.
 
-It is refused while anything shows that the host lives; --force overrules that.
-It shows what the cluster knows of the host and asks for the host's name before
-it goes on, unless --yes is given.`,
+The command is refused while the host shows any sign of life, unless you pass
+--force. It shows what the cluster knows and asks for the host's name, unless
+you pass --yes.`,
 		Example: "  haven fence confirm kvm-03 --reason \"I pulled both plugs\"\n  haven fence confirm kvm-03 --reason \"rack burnt\" --yes --by maria",
 	}
-	f := a.act(cmd, "how you know that it is off, for the record (required)")
+	f := a.act(cmd, "how you know that it is off, for the audit log (required)")
 	must(cmd.MarkFlagRequired("reason"))
-	force := cmd.Flags().Bool("force", false, "even though something shows that the host lives")
-	yes := cmd.Flags().Bool("yes", false, "do not ask")
+	force := cmd.Flags().Bool("force", false, "proceed even though the host shows signs of life")
+	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "confirm-dead")
@@ -65,13 +65,12 @@ it goes on, unless --yes is given.`,
 
 func (a *app) fenceRelease() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "release HOST --reason WHY", Short: "Let a host that was fenced be given VMs again", Args: cobra.ExactArgs(1),
-		Long: `With fencing.release: manual, a host that was fenced is given no VMs, even when
-it is back and healthy, until somebody has looked at it and says so with this.
-A host that is still away is released for its return. It is recorded.`,
+		Use: "release HOST --reason WHY", Short: "Allow a fenced host to get VMs again", Args: cobra.ExactArgs(1),
+		Long: `With fencing.release: manual, a fenced host gets no VMs until an operator
+releases it with this command. You can also release a host before it is back.`,
 		Example: "  haven fence release kvm-03 --reason \"new power supply, memory tested\"",
 	}
-	f := a.act(cmd, "what you found, for the record (required)")
+	f := a.act(cmd, "what you found, for the audit log (required)")
 	must(cmd.MarkFlagRequired("reason"))
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -89,10 +88,10 @@ A host that is still away is released for its return. It is recorded.`,
 
 func (a *app) fenceLog() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "log", Short: "What operators did about power: who, what and why, the newest first", Args: cobra.NoArgs,
-		Long: `What operators did about the power of hosts and about fencing, the newest first:
-on, off, blink, confirm, release, trust-bmc and cap-reset. Power-offs that Haven
-decided itself are in 'haven incidents'. The latest 256 are kept.`,
+		Use: "log", Short: "List operators' power and fencing actions, newest first", Args: cobra.NoArgs,
+		Long: `List operators' power and fencing actions, newest first: on, off, blink,
+confirm, release, trust-bmc and cap-reset. The latest 256 are kept. Haven's own
+power-offs are in 'haven incidents'.`,
 		Example: "  haven fence log\n  haven fence log -o json",
 	}
 	to := a.target(cmd)

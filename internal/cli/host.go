@@ -9,21 +9,20 @@ import (
 )
 
 func (a *app) host() *cobra.Command {
-	return group("host", "Decide about one host", "  haven host release kvm-03\n  haven host remove kvm-03 --reason \"scrapped\"\n  haven host trust-bmc kvm-03", a.hostRelease(), a.hostRemove(), a.hostTrustBMC())
+	return group("host", "Release or remove a host, or trust its BMC", "  haven host release kvm-03\n  haven host remove kvm-03 --reason \"scrapped\"\n  haven host trust-bmc kvm-03", a.hostRelease(), a.hostRemove(), a.hostTrustBMC())
 }
 
 func (a *app) hostRelease() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "release HOST", Short: "After a restore of the ledger: do not wait for this host", Args: cobra.ExactArgs(1),
-		Long: `After the ledger was restored, nothing is started until each host has reported
-what runs on it, is proved dead, or is released by name. Release a host only
-when you know that none of the cluster's VMs runs on it: Haven will take your
-word. It is refused while anything shows that the host lives; --force overrules
-that. It is for admins.`,
+		Use: "release HOST", Short: "Stop waiting for a host after a restore of the ledger", Args: cobra.ExactArgs(1),
+		Long: `After a restore of the ledger, no VM starts until each host has reported, is
+proved dead or is released. Release a host only if you are sure that it runs
+none of the cluster's VMs. The command is refused while the host shows any sign
+of life, unless you pass --force. Needs the admin role.`,
 		Example: "  haven host release kvm-03 --reason \"scrapped last month\"",
 	}
-	f := a.act(cmd, "why, for the record")
-	force := cmd.Flags().Bool("force", false, "even though something shows that the host lives")
+	f := a.act(cmd, "the reason, for the audit log")
+	force := cmd.Flags().Bool("force", false, "proceed even though the host shows signs of life")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "release")
@@ -37,15 +36,14 @@ that. It is for admins.`,
 
 func (a *app) hostTrustBMC() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "trust-bmc HOST", Short: "Trust a host's BMC again after it was caught lying", Args: cobra.ExactArgs(1),
-		Long: `A BMC that said "off" about a live host, or that answers for two hosts, proves
-nothing any more. When its cause is found and mended, trust it again with this.
-A host of which a device says another identity than the host itself is not
-fenced: with this you say that the device is its own all the same. It is for
-admins, and recorded.`,
+		Use: "trust-bmc HOST", Short: "Trust a host's BMC again", Args: cobra.ExactArgs(1),
+		Long: `Haven distrusts a BMC that reported "off" for a running host, answers for two
+hosts, or has an identity that does not match its host. After you have fixed the
+cause, or checked that it is the right device, use this command to trust it
+again. Needs the admin role.`,
 		Example: "  haven host trust-bmc kvm-03 --reason \"address was that of kvm-04; corrected\"",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "trust-bmc")

@@ -11,20 +11,20 @@ import (
 
 func (a *app) hostRemove() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove HOST --reason WHY", Short: "Have the ledger forget a host that is gone for good", Args: cobra.ExactArgs(1),
-		Long: `Have the ledger forget a host that is gone for good: nobody waits for its word
-any more. The host must be proved dead ('haven fence confirm'), and its VMs
-must have found others. VMs that their users had stopped there are forgotten
-only with --forget, together with their definitions.
+		Use: "remove HOST --reason WHY", Short: "Remove a host from the ledger permanently", Args: cobra.ExactArgs(1),
+		Long: `Remove a host from the ledger, so that recoveries no longer wait for it. It must
+be proved dead ('haven fence confirm'), and its VMs must have other hosts. VMs
+that were shut off there are dropped, with their definitions, only with
+--forget.
 
-Take the host out of the configuration of all others as well. Should it boot
-again while it stands there, it takes part as a new one. It is for admins.`,
+Also delete the host from the configuration on every host. Otherwise it joins as
+a new host if it boots again. Needs the admin role.`,
 		Example: "  haven host remove kvm-03 --reason \"scrapped\"",
 	}
-	f := a.act(cmd, "why, for the record (required)")
+	f := a.act(cmd, "the reason, for the audit log (required)")
 	must(cmd.MarkFlagRequired("reason"))
-	force := cmd.Flags().Bool("force", false, "even though something shows that the host lives")
-	stopped := cmd.Flags().Bool("forget", false, "forget the VMs that were stopped on it, too")
+	force := cmd.Flags().Bool("force", false, "proceed even though the host shows signs of life")
+	stopped := cmd.Flags().Bool("forget", false, "also forget the VMs that were shut off on it")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "remove")

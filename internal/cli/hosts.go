@@ -14,9 +14,8 @@ import (
 
 func (a *app) hosts() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "hosts [HOST]", Short: "What the master concludes about each host, and why", Args: cobra.MaximumNArgs(1),
-		Long: `What the master concludes about each host. With a name: everything that this
-rests on, path by path, with every piece of evidence.`,
+		Use: "hosts [HOST]", Short: "Show each host's verdict and the reasons for it", Args: cobra.MaximumNArgs(1),
+		Long:    `Show each host's verdict. With a name, show all evidence for that host.`,
 		Example: "  haven hosts\n  haven hosts kvm-03\n  haven hosts kvm-03 -o json",
 	}
 	to := a.target(cmd)

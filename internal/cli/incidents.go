@@ -11,7 +11,7 @@ import (
 
 func (a *app) incidents() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "incidents", Short: "What happened, and what is going on, the newest first", Args: cobra.NoArgs,
+		Use: "incidents", Short: "List incidents, newest first", Args: cobra.NoArgs,
 		Example: "  haven incidents\n  haven incidents -o json",
 	}
 	to := a.target(cmd)

@@ -22,18 +22,18 @@ const keyOctets = 32
 const defaultKeyFile = "/etc/haven/gossip.key"
 
 func (a *app) keys() *cobra.Command {
-	return group("keys", "Make and replace the keys that gossip is encrypted with",
+	return group("keys", "Create and rotate gossip keys",
 		"  haven keys generate ./gossip.key\n  haven keys list\n  haven keys rotate",
 		a.keysGenerate(), a.keysShow(), a.keysList(), a.keysRotate(), a.keysInstall(), a.keysUse(), a.keysRemove())
 }
 
 func (a *app) keysGenerate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "generate [FILE]", Short: "Make a gossip key", Args: cobra.MaximumNArgs(1),
-		Long: `Make a gossip key of 32 random octets in a new file that only its owner can read
-(default: gossip.key_file of the configuration). Every host needs the same file.
-An existing file is left alone, unless --replace is given: hosts with different
-keys do not hear each other.`,
+		Use: "generate [FILE]", Short: "Create a gossip key", Args: cobra.MaximumNArgs(1),
+		Long: `Create a gossip key of 32 random bytes in a file that only its owner can read
+(default: gossip.key_file). Every host needs the same file, because hosts with
+different keys cannot gossip. An existing file is overwritten only with
+--replace.`,
 		Example: "  haven keys generate\n  haven keys generate ./gossip.key",
 	}
 	replace := cmd.Flags().Bool("replace", false, "overwrite an existing file: all hosts need the new one then")
@@ -71,7 +71,7 @@ type keyInfo struct {
 
 func (a *app) keysShow() *cobra.Command {
 	return &cobra.Command{
-		Use: "show [FILE]", Short: "Show the fingerprints of the gossip keys, never the keys", Args: cobra.MaximumNArgs(1),
+		Use: "show [FILE]", Short: "Show the fingerprints of the keys in a file", Args: cobra.MaximumNArgs(1),
 		Long: `Show the fingerprints of the keys in a file (default: gossip.key_file of the
 configuration), so that the files of two hosts can be compared. The keys
 themselves are never shown. The first encrypts; all decrypt.`,

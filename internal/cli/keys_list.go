@@ -10,10 +10,10 @@ import (
 
 func (a *app) keysList() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "Which host has which gossip keys, by fingerprint", Args: cobra.NoArgs,
-		Long: `Ask every host which gossip keys it has. The keys themselves are never shown.
-One of them encrypts, all of them decrypt. "New" was installed to be used next,
-"replaced" is to be removed. Below stands what would come next in a rotation.`,
+		Use: "list", Short: "List each host's gossip keys by fingerprint", Args: cobra.NoArgs,
+		Long: `List the fingerprints of each host's gossip keys. One key encrypts, and all
+decrypt. A "new" key is installed for use next, and a "replaced" key is due for
+removal. The next step of a rotation is shown at the end.`,
 		Example: "  haven keys list\n  haven keys list -o json",
 	}
 	to := a.target(cmd)

@@ -15,18 +15,16 @@ const maxKeySteps = 10
 func (a *app) keysRotate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rotate", Short: "Replace the gossip key on all hosts, without a restart", Args: cobra.NoArgs,
-		Long: `Make a new gossip key, install it on every host, use it on every host, and
-remove the old one. Each step is done everywhere before the next, so that hosts
-hear each other all the time, and is on the disk of each host, so that restarts
-do no harm. The key travels between the agents only.
+		Long: `Create a new gossip key, install it on every host, activate it, and remove the
+old one. Each step is saved on all hosts before the next begins, so gossip is
+never interrupted and restarts are safe.
 
-It stops when a host does not answer, or when a key file must be changed by
-hand, and says so. Ask again to go on where it was. Hosts that are proved dead
-are left out: give them the key file of another host before they start again.
-It is for admins.`,
+The rotation stops if a host does not answer or a key file must be changed by
+hand. Run the command again to continue. Hosts that are proved dead are skipped:
+copy the new key file to them before their agents start. Needs the admin role.`,
 		Example: "  haven keys rotate --reason \"a disk was stolen\"",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		for range maxKeySteps {
 			done, err := a.nextKeyStep(cmd, f)

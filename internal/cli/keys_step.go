@@ -16,11 +16,11 @@ import (
 func (a *app) keysInstall() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "install FILE", Short: "Install a gossip key on every host, for decryption only", Args: cobra.ExactArgs(1),
-		Long: `Install the first key in FILE on every host. Nothing is encrypted with it
-before 'haven keys use'. It is for admins.`,
+		Long: `Install the first key in FILE on every host. It is not used for encryption until
+'haven keys use'. Needs the admin role.`,
 		Example: "  haven keys generate ./new.key\n  haven keys install ./new.key",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		lines, _, err := config.LoadSecrets(args[0])
 		if err != nil {
@@ -38,10 +38,9 @@ before 'haven keys use'. It is for admins.`,
 
 func (a *app) keysUse() *cobra.Command {
 	return a.keyStep(client.KeyStepUse, "Every host encrypts with key %s.", &cobra.Command{
-		Use: "use FINGERPRINT", Short: "Have every host encrypt with an installed key",
-		Long: `Have every host encrypt with a key that is installed on all of them. It is
-refused while one lacks it: that host would not hear the others any more. It is
-for admins.`,
+		Use: "use FINGERPRINT", Short: "Make an installed key the active one on every host",
+		Long: `Make every host encrypt with an installed key. The command is refused while any
+host lacks the key. Needs the admin role.`,
 		Example: "  haven keys list\n  haven keys use 3f5a9c01d2e4b678",
 	})
 }
@@ -49,15 +48,15 @@ for admins.`,
 func (a *app) keysRemove() *cobra.Command {
 	return a.keyStep(client.KeyStepRemove, "Key %s is removed from every host.", &cobra.Command{
 		Use: "remove FINGERPRINT", Short: "Remove a gossip key from every host",
-		Long: `Remove a key from every host. It is refused while one encrypts with it, or
-would after a restart. It is for admins.`,
+		Long: `Remove a key from every host. The command is refused while a host encrypts with
+it, or would after a restart. Needs the admin role.`,
 		Example: "  haven keys list\n  haven keys remove 3f5a9c01d2e4b678",
 	})
 }
 
 func (a *app) keyStep(do, done string, cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return f.do(cmd.Context(), client.PathKeys+"/"+do, client.Act{Fingerprint: args[0]}, fmt.Sprintf(done, args[0]))
 	}

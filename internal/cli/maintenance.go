@@ -15,35 +15,36 @@ import (
 )
 
 func (a *app) maintenance() *cobra.Command {
-	return group("maintenance", "Take a host out of the planner's hands, and give it back",
+	return group("maintenance", "Start or end maintenance on a host",
 		"  haven maintenance on kvm-03 --reason \"new fans\"\n  haven maintenance off kvm-03", a.maintenanceOn(), a.maintenanceOff())
 }
 
 func (a *app) maintenanceOn() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "on HOST --reason WHY", Short: "Give a host no VMs and no power command, and empty it if asked", Args: cobra.ExactArgs(1),
-		Long: `Put a host into maintenance. It is given no VMs and gets no power command, and
-it does not count when many hosts are bad at once.
+		Use: "on HOST --reason WHY", Short: "Put a host into maintenance, and optionally empty it", Args: cobra.ExactArgs(1),
+		Long: `Put a host into maintenance. It gets no VMs, is not fenced, and does not count
+towards the mass-failure limit.
 
-With --migrate its VMs move to other hosts while they run. With --shutdown their
-guests are shut down; they stay with the host and are started there when the
-maintenance is over. With --leave, or nothing, they run on where they are.
-With either of the first two, --wait shows how it goes until no VM is on the
-host: then a reboot or power-off ends none. 'haven maintenance off' calls off
-what is under way; to ask again renews what did not succeed.
-VMs that are not protected move or shut down too, but Haven never starts them.
+--migrate live-migrates its VMs to other hosts. --shutdown shuts them down, and
+they start there again after the maintenance. --leave, the default, keeps them
+running. Unprotected VMs are moved or shut down too, but Haven never starts
+them.
 
-When it is powered off in maintenance, its VMs are not started elsewhere but
-held, until 'haven maintenance off HOST' or 'haven fence confirm HOST'. When it
-boots anew in maintenance, they are started on other hosts.`,
+With --migrate or --shutdown, --wait shows progress until the host is empty.
+Repeat the command to retry what failed. 'haven maintenance off' cancels what is
+in progress.
+
+If the host is powered off in maintenance, its VMs are held until 'haven
+maintenance off HOST' or 'haven fence confirm HOST'. If it boots again in
+maintenance, they start on other hosts.`,
 		Example: "  haven maintenance on kvm-03 --migrate --wait --reason \"new fans\"\n  haven maintenance on kvm-03 --reason \"flaky disk\"",
 	}
-	f := a.act(cmd, "why, for the record (required)")
-	migrate := cmd.Flags().Bool("migrate", false, "move its VMs to other hosts while they run")
-	shutdown := cmd.Flags().Bool("shutdown", false, "shut its VMs' guests down; they stay with the host")
+	f := a.act(cmd, "the reason, for the audit log (required)")
+	migrate := cmd.Flags().Bool("migrate", false, "live-migrate its VMs to other hosts")
+	shutdown := cmd.Flags().Bool("shutdown", false, "shut its VMs down; they start there again after the maintenance")
 	cmd.Flags().Bool("leave", false, "leave its VMs where they are (the default)")
 	cmd.MarkFlagsMutuallyExclusive("migrate", "shutdown", "leave")
-	wait := cmd.Flags().Bool("wait", false, "show how it goes, until no VM is on the host")
+	wait := cmd.Flags().Bool("wait", false, "show progress until the host is empty")
 	must(cmd.MarkFlagRequired("reason"))
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -75,11 +76,11 @@ boots anew in maintenance, they are started on other hosts.`,
 func (a *app) maintenanceOff() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "off HOST", Short: "End a host's maintenance", Args: cobra.ExactArgs(1),
-		Long: `End a host's maintenance. It is judged, fenced and given VMs again as any other.
-If it lost its power meanwhile, its VMs are started elsewhere.`,
+		Long: `End a host's maintenance. It can then be fenced and get VMs again. If it has
+lost power in the meantime, its VMs start elsewhere.`,
 		Example: "  haven maintenance off kvm-03",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "maintenance/end")

@@ -9,11 +9,11 @@ import (
 
 func (a *app) members() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "members", Short: "Who is there, as the agent asked sees it by gossip", Args: cobra.NoArgs,
-		Long: `Who is there, as the agent that is asked sees it by gossip. This is the one
-agent's own view: another one may see it differently, and gossip alone never
-has a host fenced. See 'haven hosts' for what the master concludes. An agent of
-another version than the one that is asked is named; --wide shows all versions.`,
+		Use: "members", Short: "List the gossip members that one agent sees", Args: cobra.NoArgs,
+		Long: `List the gossip members as one agent sees them. Other agents may see something
+else, and gossip alone never gets a host fenced; 'haven hosts' shows the
+master's verdicts. Agents of a different version are marked, and --wide shows
+all versions.`,
 		Example: "  haven members\n  haven members -o json",
 	}
 	to := a.target(cmd)

@@ -10,18 +10,18 @@ import (
 )
 
 func (a *app) notify() *cobra.Command {
-	return group("notify", "Look after notifications", "  haven notify test", a.notifyTest())
+	return group("notify", "Test notifications", "  haven notify test", a.notifyTest())
 }
 
 func (a *app) notifyTest() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "test", Short: "Send a test to whoever is notified", Args: cobra.NoArgs,
-		Long: `Send a test event to every target in the section notify of the configuration,
-and say what became of it. The agent that is asked sends it, by its own way:
-each agent may be master one day, so test them all (--server).
+		Use: "test", Short: "Send a test event to the notification targets", Args: cobra.NoArgs,
+		Long: `Send a test event to each target in the notify section, and show the result. The
+agent that you ask sends it. Any agent can become the master, so test them all
+(--server).
 
-An SNMP trap that left the host is a success here; only an inform is
-acknowledged. The exit code is 1 when a target did not take it.`,
+An SNMP trap counts as delivered once it is sent; only an inform is
+acknowledged. Exits with 1 if a delivery fails.`,
 		Example: "  haven notify test\n  haven notify test --target ops\n  haven notify test --server kvm-02",
 	}
 	to := a.target(cmd)

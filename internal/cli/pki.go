@@ -19,7 +19,7 @@ import (
 const caName = "ca"
 
 func (a *app) pki() *cobra.Command {
-	return group("pki", "Make and look at the cluster's certificates", `  haven pki init --cluster prod-a
+	return group("pki", "Create, renew and inspect certificates", `  haven pki init --cluster prod-a
   haven pki host kvm-01=10.0.0.11 kvm-02=10.0.0.12
   haven pki client maria --role operator
   haven pki renew kvm-01.pem
@@ -62,11 +62,11 @@ func (p *pkiFlags) loadCA() (*pki.CA, error) {
 
 func (a *app) pkiInit() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "init --cluster NAME", Short: "Make the cluster's certificate authority", Args: cobra.NoArgs,
-		Long: `Make the cluster's certificate authority: ca.pem, which every host and operator
-needs, and ca.key, which signs certificates. Whoever has ca.key can be any host
-and any admin: keep it away from the hosts. The cluster's name is that of the
-configuration.`,
+		Use: "init --cluster NAME", Short: "Create the cluster's certificate authority", Args: cobra.NoArgs,
+		Long: `Create the cluster's certificate authority: ca.pem, which every host and
+operator needs, and ca.key, which signs certificates. Keep ca.key off the hosts,
+because whoever has it can act as any host or admin. Use the cluster's name from
+the configuration.`,
 		Example: "  haven pki init --cluster prod-a --dir /root/haven-pki",
 	}
 	p := &pkiFlags{}
@@ -89,11 +89,11 @@ configuration.`,
 
 func (a *app) pkiHost() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "host NAME[=ADDRESS[,ADDRESS]]...", Short: "Make the certificates of hosts",
-		Long: `Make the certificate and key of each host named. Agents know each other by name;
-helpers are asked by address, so each certificate needs those of its host.
-Without one given they come from the hosts section of the configuration, if
-there is one here. --all makes those of all hosts of the configuration.`,
+		Use: "host NAME[=ADDRESS[,ADDRESS]]...", Short: "Create certificates for hosts",
+		Long: `Create a certificate and key for each named host, or with --all for every host
+in the configuration. A certificate must include the host's addresses, because
+helpers are contacted by address. If you give none, they come from the
+configuration.`,
 		Example: "  haven pki host kvm-01=10.0.0.11 kvm-02=10.0.0.12\n  haven pki host --all --config ./haven.yaml",
 	}
 	p := &pkiFlags{}
@@ -182,12 +182,11 @@ func (a *app) hostsToIssue(args []string) ([]namedHost, error) {
 
 func (a *app) pkiClient() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "client NAME --role ROLE", Short: "Make the certificate of an operator", Args: cobra.ExactArgs(1),
-		Long: `Make the certificate and key of an operator. A viewer may look. An operator may
-also act on hosts and VMs: arm and disarm, power hosts off and on, say that one
-is off, begin maintenance, move VMs and change their policies. An admin may do
-everything, also with keys, votes, backups and tokens. The name stands in the
-record of what was done.`,
+		Use: "client NAME --role ROLE", Short: "Create a certificate for a person or program", Args: cobra.ExactArgs(1),
+		Long: `Create a certificate and key for a person or program. A viewer can read. An
+operator can also arm and disarm, control power, confirm a host dead, start
+maintenance, migrate VMs and set policies. An admin can also manage keys,
+voters, backups and tokens. The name appears in the audit log.`,
 		Example: "  haven pki client maria --role operator",
 	}
 	p := &pkiFlags{}
@@ -278,8 +277,8 @@ func sameSubject(path string, with pki.Info) error {
 func (a *app) pkiShow() *cobra.Command {
 	return &cobra.Command{
 		Use: "show FILE...", Short: "Show the certificates in files", Args: cobra.MinimumNArgs(1),
-		Long: `Show the certificates in files. One that has ended, or ends within 30 days, is
-named again as a warning; 'haven pki renew' makes it last.`,
+		Long: `Show the certificates in files, and warn about those that have expired or expire
+within 30 days. Renew them with 'haven pki renew'.`,
 		Example: "  haven pki show /etc/haven/host.pem\n  haven pki show *.pem -o json",
 		RunE: func(_ *cobra.Command, args []string) error {
 			all := []pki.Info{}

@@ -16,13 +16,12 @@ import (
 func (a *app) pkiRenew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "renew FILE...", Short: "Renew the certificates of hosts and operators", Args: cobra.MinimumNArgs(1),
-		Long: `Put a new certificate in the place of each old one, for the same host or
-operator, with the same names. It must have been signed by the CA in --dir; it
-may have ended. The key stays, so the certificate file alone is needed: copy it
-here, renew it, copy it back. Agents and helpers take it up within a minute.
+		Long: `Replace each certificate with a new one for the same names. It must have been
+signed by the CA in --dir, and may have expired. The key stays the same, so copy
+only the certificate here and back. Agents and helpers load it within a minute.
 
-With --rekey there is a new key as well, in the file beside it that ends with
-.key; both must be copied then. Should this be interrupted, do it again.`,
+--rekey also writes a new key to the matching .key file; copy both files then.
+If the command is interrupted, run it again.`,
 		Example: "  haven pki renew kvm-01.pem kvm-02.pem --dir /root/haven-pki\n  haven pki renew maria.pem --rekey",
 	}
 	var dir string
@@ -30,7 +29,7 @@ With --rekey there is a new key as well, in the file beside it that ends with
 	var newKey bool
 	cmd.Flags().StringVar(&dir, "dir", ".", "`directory` of the CA's files")
 	cmd.Flags().IntVar(&days, "days", 0, "how many `days` it is valid (default: 1095 for a host, 365 for an operator)")
-	cmd.Flags().BoolVar(&newKey, "rekey", false, "make a new key, too")
+	cmd.Flags().BoolVar(&newKey, "rekey", false, "also create a new key")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("days") && (days < 1 || days > 100*365) {
 			return usagef("--days %d: want 1 to 36500", days)

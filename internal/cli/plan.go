@@ -13,16 +13,15 @@ import (
 
 func (a *app) plan() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "plan --fail HOST[,HOST]", Short: "Where the VMs of hosts would go if these failed now", Args: cobra.NoArgs,
-		Long: `Who would go where if the named hosts failed now, all at once, and why; who
-would find no host; and about how long it would take. Nothing is done. The
-planner is the one that restarts use. The times are estimates, from the
-configured times of detection, from how long starts took so far, and from how
-long the storage keeps a dead host's locks.`,
+		Use: "plan --fail HOST[,HOST]", Short: "Show where VMs would restart if hosts failed now", Args: cobra.NoArgs,
+		Long: `Show where each VM would restart if the named hosts failed now, which VMs would
+find no host, and how long it would take. Nothing is changed. The times are
+estimates from the detection settings, from earlier starts, and from how long
+the storage keeps a dead host's locks.`,
 		Example: "  haven plan --fail kvm-03\n  haven plan --fail kvm-03,kvm-04 --wide",
 	}
 	to := a.target(cmd)
-	fail := cmd.Flags().StringSlice("fail", nil, "`hosts` that fail, with commas between them")
+	fail := cmd.Flags().StringSlice("fail", nil, "comma-separated `hosts` whose failure to plan for")
 	must(cmd.RegisterFlagCompletionFunc("fail", a.completeHosts(to)))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*fail) == 0 {

@@ -30,13 +30,13 @@ func (a *app) fencePower(v powerVerb) *cobra.Command {
 		use += " --reason WHY"
 	}
 	cmd := &cobra.Command{Use: use, Short: v.short, Long: v.long, Args: cobra.MaximumNArgs(1), Example: v.mark}
-	f := a.act(cmd, "why, for the record"+map[bool]string{true: " (required)"}[v.reason])
+	f := a.act(cmd, "the reason, for the audit log"+map[bool]string{true: " (required)"}[v.reason])
 	if v.reason {
 		must(cmd.MarkFlagRequired("reason"))
 	}
 	var force, all bool
 	if v.force {
-		cmd.Flags().BoolVar(&force, "force", false, "even though something shows that the host lives")
+		cmd.Flags().BoolVar(&force, "force", false, "proceed even though the host shows signs of life")
 	}
 	if v.all {
 		cmd.Flags().BoolVar(&all, "all", false, "all hosts that have a fence device")
@@ -45,7 +45,7 @@ func (a *app) fencePower(v powerVerb) *cobra.Command {
 	var dark bool
 	if v.light {
 		cmd.Flags().DurationVar(&length, "for", 0, "blink for this `time`, from 1s to 255s")
-		cmd.Flags().BoolVar(&dark, "off", false, "put the light out")
+		cmd.Flags().BoolVar(&dark, "off", false, "turn the light off")
 	}
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -225,37 +225,37 @@ func powerVerbs() []powerVerb {
 	return []powerVerb{
 		{
 			action: haven.ActionStatus, short: "Read the power state from each of a host's fence devices", mark: "  haven fence status kvm-03",
-			long: "Read the power state from each of a host's fence devices, now. Nothing is sent\nbut the question.",
+			long: "Read the current power state from each of a host's fence devices. No power\ncommand is sent.",
 		},
 		{
-			action: haven.ActionTest, all: true, short: "Find out whether a host's fence devices would do", mark: "  haven fence test kvm-03\n  haven fence test --all",
-			long: "Read each of a host's fence devices, tell a wrong password from an account that\nmay not switch power, a device that is out of reach or busy, and one that seems\nto be another host's, and say whether its \"off\" would be a proof. Nothing is\nsent but questions. It fails when a device would not do.",
+			action: haven.ActionTest, all: true, short: "Test fence devices without switching power", mark: "  haven fence test kvm-03\n  haven fence test --all",
+			long: "Test each of a host's fence devices without switching power. The test finds a\nwrong password, a missing privilege, an unreachable or busy device, and a device\nthat belongs to another host. It also says whether the device's \"off\" would\ncount as a proof. Exits with 1 if a device is unusable.",
 		},
 		{
-			action: haven.ActionOff, reason: true, force: true, short: "Power a host off at once", mark: "  haven fence off kvm-03 --reason \"it burns\"\n  haven fence off kvm-03 --force --by maria --reason \"it must not run on\"",
-			long: "Power a host off, by its ladder, and read that it is off. Its VMs are started\nelsewhere once it is proved dead, as after any other death; in maintenance they\nwait. It is refused while anything shows that the host lives; --force, with a\nname, overrules that. It is recorded, and does not count for the limit.",
+			action: haven.ActionOff, reason: true, force: true, short: "Power a host off immediately", mark: "  haven fence off kvm-03 --reason \"it burns\"\n  haven fence off kvm-03 --force --by maria --reason \"it must not run on\"",
+			long: "Power a host off through its fencing levels, and verify that it is off. Its VMs\nstart elsewhere once it is proved dead, unless it is in maintenance. The command\nis refused while the host shows any sign of life, unless you pass --force and\nyour name. It does not count towards fencing.limit.",
 		},
 		{
 			action: haven.ActionOn, reason: true, short: "Power a host on", mark: "  haven fence on kvm-03 --reason \"repaired\"",
-			long: "Power a host on, by all its fence devices that say off. It is refused while the\nhost is being fenced.",
+			long: "Power a host on through each of its fence devices that reports off. The command\nis refused while the host is being fenced.",
 		},
 		{
-			action: haven.ActionBlink, light: true, short: "Make a host's identify light blink, or put it out",
+			action: haven.ActionBlink, light: true, short: "Turn a host's identify light on or off",
 			mark: "  haven fence blink kvm-03\n  haven fence blink kvm-03 --for 4m\n  haven fence blink kvm-03 --off",
-			long: "Make a host's identify light blink, so that it is found in the rack: for 255 s,\nwhich is the most that IPMI's one octet of seconds holds, or --for less. A\ndevice that cannot time its light (Redfish, programs) refuses --for, and without\nit blinks until --off puts the light out, or as it pleases.",
+			long: "Blink a host's identify light, to find it in the rack. With IPMI it blinks for\n255 s, which is the maximum, or for the time given by --for. Redfish devices and\nprograms refuse --for; turn their light off with --off.",
 		},
 	}
 }
 
 func (a *app) fenceCap() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "reset --reason WHY", Short: "Let the power-downs so far count no more", Args: cobra.NoArgs,
-		Long: `At the limit of power-downs (fencing.limit) no more hosts are powered down. When
-you know why so many failed, and that the next power-down is right, this lets
-the ones so far count no more. What is held by the limit goes on at once.`,
+		Use: "reset --reason WHY", Short: "Reset the count of power-offs", Args: cobra.NoArgs,
+		Long: `Haven powers off no more hosts once fencing.limit is reached. When you know why
+so many hosts failed, use this command to reset the count. Fencing that the
+limit was holding continues at once.`,
 		Example: "  haven fence cap reset --reason \"three bad boards of one batch, replaced\"",
 	}
-	f := a.act(cmd, "why, for the record (required)")
+	f := a.act(cmd, "the reason, for the audit log (required)")
 	must(cmd.MarkFlagRequired("reason"))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if strings.TrimSpace(f.reason) == "" {
@@ -263,5 +263,5 @@ the ones so far count no more. What is held by the limit goes on at once.`,
 		}
 		return f.do(cmd.Context(), client.PathCapReset, client.Act{}, "The power-downs so far count no more.")
 	}
-	return group("cap", "The limit on power-downs", "  haven fence cap reset --reason \"three bad boards, replaced\"", cmd)
+	return group("cap", "Manage the limit on power-offs", "  haven fence cap reset --reason \"three bad boards, replaced\"", cmd)
 }

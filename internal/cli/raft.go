@@ -11,7 +11,7 @@ import (
 func (a *app) raft() *cobra.Command {
 	// Without a further verb it shows the voters, which is what one wants mostly.
 	cmd := a.raftView(&cobra.Command{
-		Use: "raft", Short: "Look after the replicated log and its voters",
+		Use: "raft", Short: "Manage Raft voters and ledger backups",
 		Example: "  haven raft\n  haven raft transfer kvm-02\n  haven raft snapshot save /root/haven.backup",
 	})
 	cmd.AddCommand(a.raftPeers(), a.raftTransfer(), a.raftRemove(), a.raftSnapshot())
@@ -20,9 +20,9 @@ func (a *app) raft() *cobra.Command {
 
 func (a *app) raftPeers() *cobra.Command {
 	return a.raftView(&cobra.Command{
-		Use: "peers", Short: "The voters and the replicated log, as the agent asked sees them",
-		Long: `The replicated log as the agent asked sees it: who leads, who votes, and how
-far each server is. Only the leader knows when it heard of the others.`,
+		Use: "peers", Short: "Show the Raft voters and log as one agent sees them",
+		Long: `Show the Raft leader, the voters and each server's progress, as one agent sees
+them. Only the leader knows when it last heard from the others.`,
 		Example: "  haven raft peers\n  haven raft peers --server kvm-02 --ca ca.pem --cert me.pem --key me.key",
 	})
 }

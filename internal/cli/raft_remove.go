@@ -9,15 +9,15 @@ import (
 
 func (a *app) raftRemove() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove HOST", Short: "Take a host's vote", Args: cobra.ExactArgs(1),
-		Long: `Take the server of HOST out of the replicated log. Haven replaces dead voters
-by itself and needs this hardly ever: for a host that is to go and has no
-successor. It is refused for the master, and when the voters that stay would
-have no majority that answers. A configured host that lives may be given a vote
-again. It is for admins. To forget the host as well: 'haven host remove'.`,
+		Use: "remove HOST", Short: "Remove a host from the Raft voters", Args: cobra.ExactArgs(1),
+		Long: `Remove a host's server from Raft. You rarely need this, because Haven replaces
+dead voters itself; use it for a host that leaves without a successor. It is
+refused for the master, and if the remaining voters would have no live majority.
+A configured host that is alive may get a vote again. To remove the host itself,
+use 'haven host remove'. Needs the admin role.`,
 		Example: "  haven raft remove kvm-03 --reason \"scrapped\"",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		host, err := haven.ParseHostID(args[0])

@@ -17,17 +17,17 @@ import (
 )
 
 func (a *app) raftSnapshot() *cobra.Command {
-	return group("snapshot", "Save the ledger, look at a backup, and restore one",
+	return group("snapshot", "Save, inspect and restore ledger backups",
 		"  haven raft snapshot save /root/haven.backup\n  haven raft snapshot inspect /root/haven.backup", a.snapshotSave(), a.snapshotInspect(), a.snapshotRestore())
 }
 
 func (a *app) snapshotSave() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "save FILE", Short: "Save the ledger to a file", Args: cobra.ExactArgs(1),
-		Long: `Save the ledger as the master has it: hosts, VMs with their definitions and
-policies, incidents. Definitions may hold secrets, such as the password of a
-console: the file is readable by its owner only, and should stay so. An
-existing file is left alone, unless --replace is given. It is for admins.`,
+		Long: `Save the master's ledger: hosts, VMs with their definitions and policies, and
+incidents. Definitions can contain secrets such as console passwords, so the
+file is readable only by its owner. An existing file is overwritten only with
+--replace. Needs the admin role.`,
 		Example: "  haven raft snapshot save /root/haven.backup\n  haven raft snapshot save /var/backups/haven.backup --replace",
 	}
 	to := a.target(cmd)
@@ -65,9 +65,9 @@ existing file is left alone, unless --replace is given. It is for admins.`,
 
 func (a *app) snapshotInspect() *cobra.Command {
 	return &cobra.Command{
-		Use: "inspect FILE", Short: "Show what a backup is, and whether it is whole", Args: cobra.ExactArgs(1),
-		Long: `Show of which cluster a backup is, when it was made and how far it goes, and
-compare its checksum. No agent is needed.`,
+		Use: "inspect FILE", Short: "Describe a backup and verify its checksum", Args: cobra.ExactArgs(1),
+		Long: `Show a backup's cluster, date and log position, and verify its checksum. No
+agent is needed.`,
 		Example: "  haven raft snapshot inspect /root/haven.backup",
 		RunE: func(_ *cobra.Command, args []string) error {
 			_, h, err := readBackup(args[0])
@@ -114,23 +114,22 @@ func (a *app) showBackup(path string, h backup.Header) error {
 
 func (a *app) snapshotRestore() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore FILE --reason WHY", Short: "Replace the ledger by a backup", Args: cobra.ExactArgs(1),
-		Long: `Replace the ledger of the running cluster by a backup. Everything recorded
-since is lost: VMs protected, policies set, incidents. No VM is stopped, and
-none is started before every host has said what runs on it, is proved dead, or
-was released by name: VMs may be elsewhere now. Those found running are
-followed.
+		Use: "restore FILE --reason WHY", Short: "Replace the ledger with a backup", Args: cobra.ExactArgs(1),
+		Long: `Replace the running cluster's ledger with a backup. Policies, incidents and
+other records since the backup are lost. No VM is stopped. None is started until
+every host has reported, is proved dead or is released, because VMs may have
+moved.
 
-It shows the backup and asks for the cluster's name, unless --yes is given.
-While VMs are being started or moved it is refused; --force overrules that. It
-is for admins. When most voters are lost there is no master who could do it:
-see 'Quorum' in the operations manual.`,
+The command shows the backup and asks for the cluster's name, unless you pass
+--yes. It is refused while VMs are being started or migrated, unless you pass
+--force. Needs the admin role and a master; if most voters are lost, see
+docs/disaster-recovery.md.`,
 		Example: "  haven raft snapshot restore /root/haven.backup --reason \"all policies were deleted\"",
 	}
-	f := a.act(cmd, "why, for the record (required)")
+	f := a.act(cmd, "the reason, for the audit log (required)")
 	must(cmd.MarkFlagRequired("reason"))
-	yes := cmd.Flags().Bool("yes", false, "do not ask")
-	force := cmd.Flags().Bool("force", false, "even while VMs are being started or moved")
+	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
+	force := cmd.Flags().Bool("force", false, "restore even while VMs are being started or migrated")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if strings.TrimSpace(f.reason) == "" {
 			return usagef("--reason is empty: others will want to know why the ledger was replaced")

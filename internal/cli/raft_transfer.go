@@ -10,13 +10,12 @@ import (
 func (a *app) raftTransfer() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "transfer [HOST]", Short: "Make another voter the master", Args: cobra.MaximumNArgs(1),
-		Long: `Have the master hand its part over to the voter on HOST, or to the one that is
-furthest in the log. It takes about a second. Whatever is under way goes on.
-Before planned work on the master's host this spares the others an election. It
-is for admins.`,
+		Long: `Make the voter on HOST the master, or the most up-to-date voter if no host is
+given. It takes about a second, and recoveries in progress continue. Use it
+before planned work on the master's host. Needs the admin role.`,
 		Example: "  haven raft transfer\n  haven raft transfer kvm-02 --reason \"kvm-01 gets new memory\"",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var act client.Act

@@ -31,30 +31,28 @@ type replayFlags struct {
 
 func (a *app) replay() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "replay FILE|INCIDENT", Short: "Judge a recorded incident again, also with other settings", Args: cobra.ExactArgs(1),
-		Long: `Judge a recorded incident again: run what the master saw through the code that
-judges, step by step, and show each change with its evidence. With a file no
-cluster is needed; 'haven explain' tells where the recording of an incident is.
-What is no file is an incident, whose recording the master is asked for, or else
-the agent that answers. Masters before and after may have one, too.
+		Use: "replay FILE|INCIDENT", Short: "Replay a recorded incident, optionally with other settings", Args: cobra.ExactArgs(1),
+		Long: `Run the evidence that the master recorded through the detector again, and show
+each change. Give a file, which needs no cluster, or an incident, whose
+recording is fetched from the master or else from the answering agent. Other
+masters of that time may have a recording too.
 
-Without --set and --profile the outcome is held against what was recorded. Exit
-code 6 says that it is not the same, as when this tool is of another version
-than the agent. With them, a table shows when each verdict would have come. What
-neighbours and BMCs were asked, and when, is as it was recorded, and so is what
-followed: the times of other settings are estimates. A suspicion that would have
-come earlier finds answers only from when they were asked for.
+Without --set and --profile, the result is compared with the recording. Exit
+code 6 means that it differs, as it may if this program and the agent have
+different versions. With them, a table shows when each verdict would have come.
+These times are estimates, because only the probes and readings that really
+happened are available.
 
-With --output json each line is one document: the steps, then a summary.`,
+With --output json, each step is one line, followed by a summary.`,
 		Example: "  haven replay 1122-045449-kvm-03\n  haven replay /var/lib/haven/flight/1122-045449-kvm-03.1.7.jsonl.gz\n" +
 			"  haven replay FILE --set detection.suspect_after=2s --set detection.rounds=5\n  haven replay FILE --profile fast --host kvm-03",
 	}
 	f := &replayFlags{}
 	to := a.target(cmd)
-	cmd.Flags().StringVar(&f.host, "host", "", "only what concerns this `host`")
-	cmd.Flags().BoolVar(&f.all, "all", false, "every step, not only changes; with --output json the evidence, too")
-	cmd.Flags().StringVar(&f.profile, "profile", "", "what if the `profile` had been this one: fast, normal or calm")
-	cmd.Flags().StringArrayVar(&f.sets, "set", nil, "what if a `key=value` of the configuration had been this; may be repeated")
+	cmd.Flags().StringVar(&f.host, "host", "", "show only this `host`")
+	cmd.Flags().BoolVar(&f.all, "all", false, "show every step, not only changes; with --output json, include the evidence")
+	cmd.Flags().StringVar(&f.profile, "profile", "", "replay with this `profile`: fast, normal or calm")
+	cmd.Flags().StringArrayVar(&f.sets, "set", nil, "replay with this configuration `key=value`; can be repeated")
 	must(cmd.RegisterFlagCompletionFunc("profile", cobra.FixedCompletions([]string{"fast", "normal", "calm"}, cobra.ShellCompDirectiveNoFileComp)))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return a.runReplay(cmd.Context(), to, args[0], f) }
 	return cmd

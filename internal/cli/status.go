@@ -13,12 +13,12 @@ import (
 
 func (a *app) status() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status", Short: "How the cluster is, in one sentence and a few numbers", Args: cobra.NoArgs,
+		Use: "status", Short: "Show a summary of the cluster's health", Args: cobra.NoArgs,
 		Example: "  haven status\n  haven status --watch\n  haven status --check || echo \"exit code $?: 5 is not healthy\"",
 	}
 	to := a.target(cmd)
 	check := cmd.Flags().Bool("check", false, "exit with 5 if unhealthy or failover would not work")
-	watch := cmd.Flags().Bool("watch", false, "go on showing it, as it changes, until interrupted")
+	watch := cmd.Flags().Bool("watch", false, "keep updating the status until interrupted")
 	cmd.MarkFlagsMutuallyExclusive("check", "watch")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *watch {

@@ -20,7 +20,7 @@ import (
 const storeTimeout = 15 * time.Second
 
 func (a *app) store() *cobra.Command {
-	return group("store", "Prepare and look at the shared stores that hosts beat on",
+	return group("store", "Create and inspect heartbeat stores",
 		"  haven store init nfs1\n  haven store check nfs1", a.storeInit(), a.storeCheck(), a.storeDump())
 }
 
@@ -145,23 +145,18 @@ func (f *storeFlags) with(ctx context.Context, p place, cluster string, do func(
 
 func (a *app) storeInit() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "init NAME|PATH", Short: "Make a shared directory, block device or Ceph pool a store", Args: cobra.ExactArgs(1),
-		Long: `Make a directory on shared storage, a shared block device or a Ceph pool a
-store: write its identity, without which no agent reads or writes there. Do it
-once, from any host, with the storage mounted. A directory is made if its parent
-exists. A pool, POOL or POOL/NAMESPACE, is best configured first and named here
-by the store's name.
+		Use: "init NAME|PATH", Short: "Create a store in a directory, block device or Ceph pool", Args: cobra.ExactArgs(1),
+		Long: `Create a store by writing its identity, without which no agent uses it. Run this
+once, on any host that has the storage. A directory is created if its parent
+exists. For Ceph, configure the store first and give its name here.
 
-What is there already is not given up unless it is named word for word. A store:
---replace with the name of its cluster. A directory that holds something else:
---replace with its path. A pool or namespace that holds other objects: --replace
-with POOL or POOL/NAMESPACE; they stay where they are. A device that holds
-anything but zeros where the store will be, or in its first or last MiB: --erase
-with DEVICE:CLUSTER, as both are given here; all that is on the device is lost
-then.
+Existing data is replaced only if you name it. For a store, pass --replace with
+its cluster's name. For another non-empty directory, pass --replace with its
+path. For a pool with other objects, pass --replace with POOL or POOL/NAMESPACE;
+the objects are kept. For a device that is not blank where the store goes or in
+its first or last MiB, pass --erase DEVICE:CLUSTER, which destroys its contents.
 
-Of a store that is made anew agents conclude nothing until they have seen beats
-move on it again.`,
+Agents ignore a recreated store until they see heartbeats on it again.`,
 		Example: `  haven store init nfs1
   haven store init /mnt/nfs1/.haven --cluster prod-a
   haven store init nfs1 --replace prod-a
@@ -169,9 +164,9 @@ move on it again.`,
 	}
 	f := a.storeFlags(cmd)
 	var o storagebeat.InitOptions
-	cmd.Flags().StringVar(&o.Replace, "replace", "", "give up the store of this `cluster`, or what is at this path")
-	cmd.Flags().StringVar(&o.Erase, "erase", "", "give up all data on this device, for this cluster: `DEVICE:CLUSTER`")
-	cmd.Flags().IntVar(&o.Slots, "slots", 0, "`number` of hosts that a device takes (default 64, at most 1024)")
+	cmd.Flags().StringVar(&o.Replace, "replace", "", "replace the existing store of this `cluster`, or the contents of this path")
+	cmd.Flags().StringVar(&o.Erase, "erase", "", "destroy all data on the device; name it and the cluster as `DEVICE:CLUSTER`")
+	cmd.Flags().IntVar(&o.Slots, "slots", 0, "`number` of hosts that a block store has room for (default 64, at most 1024)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		p, err := f.find(args[0])
 		if err != nil {
@@ -212,7 +207,7 @@ move on it again.`,
 
 func (a *app) storeCheck() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "check NAME|PATH", Short: "Look at a store from this host and try a write", Args: cobra.ExactArgs(1),
+		Use: "check NAME|PATH", Short: "Check a store from this host, including a test write", Args: cobra.ExactArgs(1),
 		Example: "  haven store check nfs1\n  haven store check /mnt/nfs1/.haven -o json",
 	}
 	f := a.storeFlags(cmd)
@@ -262,11 +257,10 @@ type storeDump struct {
 
 func (a *app) storeDump() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "dump NAME|PATH", Short: "Show every beat and every pill on a store", Args: cobra.ExactArgs(1),
-		Long: `Show every beat on a store as it is at this moment, and what is in the
-mailboxes of hosts. One look does not tell whether a beat moves: look twice, or
-ask 'haven hosts'. A poison pill proves nothing: neither that its host read it,
-nor that a master wrote it.`,
+		Use: "dump NAME|PATH", Short: "Show the heartbeats and poison pills on a store", Args: cobra.ExactArgs(1),
+		Long: `Show the heartbeats and poison pills that are on a store now. To see whether a
+heartbeat is changing, run the command twice or use 'haven hosts'. A pill on the
+store does not prove that its host read it, or that a master wrote it.`,
 		Example: "  haven store dump nfs1\n  haven store dump nfs1 -o json",
 	}
 	f := a.storeFlags(cmd)

@@ -11,21 +11,21 @@ import (
 )
 
 func (a *app) token() *cobra.Command {
-	return group("token", "Make, list and revoke bearer tokens", `  haven token create wall --role viewer
+	return group("token", "Create, list and revoke bearer tokens", `  haven token create wall --role viewer
   haven token list
   haven token revoke wall`, a.tokenCreate(), a.tokenList(), a.tokenRevoke())
 }
 
 func (a *app) tokenCreate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create NAME --role ROLE", Short: "Make a bearer token, and show its secret this once", Args: cobra.ExactArgs(1),
-		Long: `Make a bearer token, for the login to the page or for a program that has no
-certificate. It is good at every agent until it expires or is revoked. Its
-secret is shown this once: the cluster keeps only a hash of it. The name stands
-in the record of what was done with it.`,
+		Use: "create NAME --role ROLE", Short: "Create a bearer token and print its secret once", Args: cobra.ExactArgs(1),
+		Long: `Create a bearer token for the dashboard, or for a program without a certificate.
+It is valid on every agent until it expires or is revoked. The secret is shown
+only once, because the cluster keeps only its hash. The token's name appears in
+the audit log.`,
 		Example: "  haven token create wall --role viewer --days 365\n  haven token create maria --role operator --by maria",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	role := cmd.Flags().String("role", "", "viewer, operator or admin (required)")
 	days := cmd.Flags().Int("days", 90, "how many `days` it is valid")
 	must(cmd.MarkFlagRequired("role"))
@@ -63,7 +63,7 @@ in the record of what was done with it.`,
 
 func (a *app) tokenList() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List the bearer tokens, never their secrets", Args: cobra.NoArgs,
+		Use: "list", Short: "List bearer tokens, without their secrets", Args: cobra.NoArgs,
 		Example: "  haven token list",
 	}
 	to := a.target(cmd)
@@ -85,12 +85,12 @@ func (a *app) tokenList() *cobra.Command {
 
 func (a *app) tokenRevoke() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "revoke NAME", Short: "End a bearer token at every agent at once", Args: cobra.ExactArgs(1),
-		Long: `End a bearer token at every agent at once, and the browsers' sessions that were
-begun with it. An agent that reaches no master learns of it when it does again.`,
+		Use: "revoke NAME", Short: "Revoke a bearer token on every agent", Args: cobra.ExactArgs(1),
+		Long: `Revoke a bearer token, and end the dashboard sessions that use it. An agent
+without a master learns of this when it reconnects.`,
 		Example: "  haven token revoke wall --reason \"the wall was stolen\"",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return f.do(cmd.Context(), client.PathRevokeToken(args[0]), client.Act{}, fmt.Sprintf("Token %s is revoked.", args[0]))
 	}

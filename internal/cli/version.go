@@ -4,7 +4,7 @@ import "github.com/spf13/cobra"
 
 func (a *app) version() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "The version of this tool", Args: cobra.NoArgs,
+		Use: "version", Short: "Print the version of this program", Args: cobra.NoArgs,
 		Example: "  haven version\n  haven version -o json",
 		RunE: func(*cobra.Command, []string) error {
 			if a.json() {

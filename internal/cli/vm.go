@@ -11,18 +11,17 @@ import (
 )
 
 func (a *app) vm() *cobra.Command {
-	return group("vm", "Say how one VM is treated",
+	return group("vm", "Manage a VM's protection, policy and location",
 		"  haven vm show web-1\n  haven vm set web-1 priority=high\n  haven vm unprotect scratch", a.vmShow(), a.vmSet(), a.vmUnset(), a.vmRetry(), a.vmStart(), a.vmProtect(), a.vmUnprotect(), a.vmMigrate())
 }
 
 func (a *app) vmShow() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show VM", Short: "How one VM is treated, and who said so", Args: cobra.ExactArgs(1),
-		Long: `How one VM is treated: each field of its policy with where it is from, what ties
-it to its host, what is wrong with what was said of it, and if it is not
-protected, why. Sources: ledger is an operator through Haven, metadata the haven
-element in its definition, obstacle what ties it to its host. The VM is named by
-its name or UUID.`,
+		Use: "show VM", Short: "Show a VM's policy and the source of each field", Args: cobra.ExactArgs(1),
+		Long: `Show a VM's policy, any errors in it, what ties the VM to its host, and why it
+is not protected. Each field has a source: ledger is 'haven vm set', metadata is
+the haven element in the definition, and obstacle is something that ties the VM
+to its host. Give the VM's name or UUID.`,
 		Example: "  haven vm show web-1\n  haven vm show web-1 -o json",
 	}
 	to := a.target(cmd)
@@ -38,7 +37,7 @@ func (a *app) vmSet() *cobra.Command {
 		Use: "set VM FIELD=VALUE…", Short: "Set fields of a VM's policy", Args: cobra.MinimumNArgs(2),
 		Long: `Set fields of a VM's policy, also of one that is not protected yet. What is set
 here comes before the haven element in the VM's definition. Other fields stay as
-they are. docs/vm-policies.md tells what the fields mean.
+they are. docs/vm-policies.md explains the fields.
 
   priority=highest|high|medium|low|lowest|off
   allowed_hosts=HOST,…          preferred_hosts=HOST,…
@@ -49,10 +48,10 @@ they are. docs/vm-policies.md tells what the fields mean.
   io_error=report|resume|restart      heartbeat=off|reset|restart
 
 An empty list, as in groups=, says "none", whatever the definition says. A list
-may also be JSON. 'haven vm unset' takes a word back.`,
+may also be JSON. 'haven vm unset' clears a field.`,
 		Example: "  haven vm set web-1 priority=high groups=web/keep-apart/strict\n  haven vm set web-1 start_after=db-1/tcp:5432/300 --reason \"it fails without\"",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		set, err := parsePolicy(args[1:])
@@ -66,12 +65,12 @@ may also be JSON. 'haven vm unset' takes a word back.`,
 
 func (a *app) vmUnset() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "unset VM FIELD…", Short: "Take back what was set of a VM's policy", Args: cobra.MinimumNArgs(2),
-		Long: `Take back what operators set of a VM's policy in these fields. What counts then
-is the haven element in the VM's definition, or the default.`,
+		Use: "unset VM FIELD…", Short: "Clear fields of a VM's policy", Args: cobra.MinimumNArgs(2),
+		Long: `Clear fields that were set with 'haven vm set'. The haven element in the VM's
+definition, or the default, then applies.`,
 		Example: "  haven vm unset web-1 priority groups",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		fields := make([]string, len(args)-1)
@@ -88,14 +87,14 @@ is the haven element in the VM's definition, or the default.`,
 
 func (a *app) vmProtect() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "protect VM", Short: "Have a VM protected, whatever restart.protect says", Args: cobra.ExactArgs(1),
-		Long: `Have a VM protected, whatever restart.protect of the configuration says. It is
-protected once it runs and its definition is in the ledger: 'haven vm show'
-tells. With --default it is left to the configuration again.`,
+		Use: "protect VM", Short: "Protect a VM, regardless of restart.protect", Args: cobra.ExactArgs(1),
+		Long: `Protect a VM, regardless of restart.protect. Protection starts once the VM runs
+and its definition is in the ledger; check with 'haven vm show'. --default lets
+the configuration decide again.`,
 		Example: "  haven vm protect web-1\n  haven vm protect web-1 --default",
 	}
-	f := a.act(cmd, "why, for the record")
-	left := cmd.Flags().Bool("default", false, "as the configuration says")
+	f := a.act(cmd, "the reason, for the audit log")
+	left := cmd.Flags().Bool("default", false, "remove the override, so that restart.protect decides")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		word := "yes"
@@ -109,14 +108,13 @@ tells. With --default it is left to the configuration again.`,
 
 func (a *app) vmUnprotect() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "unprotect VM", Short: "Leave a VM to its users: Haven starts it no more", Args: cobra.ExactArgs(1),
-		Long: `Leave a VM to its users. It runs on, untouched, and Haven does not start it any
-more, wherever it fails. Its host's VM manager starts it with the host again if
-it did so before. A VM whose host is down stays in the ledger, and down, until
-the host has its definition again.`,
+		Use: "unprotect VM", Short: "Stop protecting a VM", Args: cobra.ExactArgs(1),
+		Long: `Stop protecting a VM. It keeps running, but Haven no longer restarts it, and its
+libvirt autostart is restored. If its host is down, the VM stays in the ledger
+and stays off until a host has its definition again.`,
 		Example: "  haven vm unprotect scratch --reason \"only a test\"",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return a.sayOfVM(cmd, f, args[0], client.VMAct{Protect: "no"})

@@ -14,15 +14,15 @@ import (
 
 func (a *app) vmMigrate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "migrate VM [HOST]", Short: "Move a VM to another host while it runs", Args: cobra.RangeArgs(1, 2),
-		Long: `Move a VM to another host while it runs: to HOST, or to the one that suits it
-best. No rule of its policy is broken for that. --wait shows how it goes until
-it is over, 'haven vms VM' at any time; --cancel calls it back.`,
+		Use: "migrate VM [HOST]", Short: "Live-migrate a VM to another host", Args: cobra.RangeArgs(1, 2),
+		Long: `Live-migrate a VM to HOST, or to the best host if none is given, within the VM's
+policy. Follow the progress with --wait or 'haven vms VM', and stop the
+migration with --cancel.`,
 		Example: "  haven vm migrate web-1\n  haven vm migrate web-1 kvm-02 --reason \"a quieter host\"\n  haven vm migrate web-1 --cancel",
 	}
-	f := a.act(cmd, "why, for the record")
-	cancel := cmd.Flags().Bool("cancel", false, "call it back: the VM goes on where it is")
-	wait := cmd.Flags().Bool("wait", false, "show how it goes, until it is over")
+	f := a.act(cmd, "the reason, for the audit log")
+	cancel := cmd.Flags().Bool("cancel", false, "cancel the migration and leave the VM where it is")
+	wait := cmd.Flags().Bool("wait", false, "show progress until the migration ends")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "wait")
 	cmd.ValidArgsFunction = complete(f.target, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -10,11 +10,11 @@ import (
 
 func (a *app) vmRetry() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "retry VM…", Short: "Have VMs that wait for their start tried again now", Args: cobra.MinimumNArgs(1),
+		Use: "retry VM…", Short: "Retry the start of waiting VMs now", Args: cobra.MinimumNArgs(1),
 		Long: `A VM whose starts fail is tried again by itself, with growing pauses, until its
-attempts are used up; then it needs an operator. Mend what its hosts said
-('haven vms' tells), and have it tried at once, as if nothing had failed. VMs
-are named by their names or UUIDs.
+attempts are used up; then it needs an operator. Fix the error that
+'haven vms' shows, then use this command to reset the attempts and try at once.
+Give the VMs' names or UUIDs.
 
 A VM with UEFI variables or an emulated TPM waits while their newest state is
 only on a host that is down. --accept-firmware-loss starts it from the last
@@ -25,10 +25,10 @@ A VM also waits while its disks are not the files that it ran with. After you
 restore or replace an image on shared storage, use --accept-changed-disks.`,
 		Example: "  haven vms db1\n  haven vm retry db1 db2",
 	}
-	f := a.act(cmd, "why, for the record")
+	f := a.act(cmd, "the reason, for the audit log")
 	var q client.Act
 	cmd.Flags().BoolVar(&q.AcceptFirmwareLoss, "accept-firmware-loss", false, "start even with outdated or blank UEFI variables and TPM state")
-	cmd.Flags().BoolVar(&q.AcceptChangedDisks, "accept-changed-disks", false, "start even if its disks on shared storage are other files than it ran with")
+	cmd.Flags().BoolVar(&q.AcceptChangedDisks, "accept-changed-disks", false, "start even if its disks on shared storage were replaced")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var failed []error

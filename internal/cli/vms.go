@@ -13,10 +13,10 @@ import (
 
 func (a *app) vms() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "vms [VM]", Short: "Every VM: where it runs, whether it is protected, what it waits for", Args: cobra.MaximumNArgs(1),
-		Long: `Every VM that the cluster knows: where it runs, whether it is protected, and why
-it waits, is not protected or could not fail over. With a name or UUID: that VM
-alone. --wide adds the UUIDs.`,
+		Use: "vms [VM]", Short: "List VMs, their hosts, and why they wait or are unprotected", Args: cobra.MaximumNArgs(1),
+		Long: `List the cluster's VMs: where each runs, whether it is protected, and why it
+waits, is not protected or could not fail over. Give a name or UUID for one VM.
+--wide adds the UUIDs.`,
 		Example: "  haven vms\n  haven vms --wide\n  haven vms 8f2b1c04-7a51-4d43-9d0c-0d6a3c1f9f10",
 	}
 	to := a.target(cmd)
