@@ -1,6 +1,7 @@
 package minicluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,8 @@ type Host struct {
 	// readOnly is set while the machine can read the store, and write nothing.
 	readOnly atomic.Bool
 	resets   atomic.Int64
+	// ownConfig replaces the cluster's configuration for the agent; see Reconfigure.
+	ownConfig atomic.Pointer[config.Config]
 
 	booting sync.Mutex // one boot at a time
 
@@ -236,7 +239,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 		return d, nil, err
 	}
 	d = agent.Deps{
-		Config: c.config, Host: h.ID, Boot: boot, Version: "demo", Net: c.Net.Stack(h.Addr), Credentials: h.creds,
+		Config: cmp.Or(h.ownConfig.Load(), c.config), Host: h.ID, Boot: boot, Version: "demo", Net: c.Net.Stack(h.Addr), Credentials: h.creds,
 		GossipKeys: []cluster.Key{c.key}, Raft: election.DirStorage(filepath.Join(dir, "raft")),
 		Journal: vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")}, Hypervisor: h.Machine.Hypervisor(),
 		Probe: diskProbe{h}, Helper: h.askHelper, Boottime: bootClock(), Metrics: prom.NewMetrics(), Log: log,
