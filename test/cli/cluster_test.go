@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"log/slog"
 	"net"
@@ -54,7 +55,7 @@ type running struct {
 func startCluster(ts *testscript.TestScript) error {
 	c, err := minicluster.New(minicluster.Options{
 		Hosts: 3, Dir: ts.MkAbs("."), Files: true, StoreChild: []string{"/proc/self/exe", storeChild}, MemoryMiB: 8192,
-		Net:     [2]byte{byte(os.Getpid() >> 8), byte(os.Getpid())},
+		Net:     [2]byte{byte(os.Getpid()>>8) + byte(crc32.ChecksumIEEE([]byte(ts.Name()))), byte(os.Getpid())}, // Scripts run in parallel.
 		OnEvent: func(world.Event) {},
 		Log:     func(haven.HostID) *slog.Logger { return slog.New(slog.DiscardHandler) },
 	})
