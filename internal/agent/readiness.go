@@ -77,6 +77,9 @@ func (a *Agent) planEachFailure(ctx context.Context, m *mastery) time.Duration {
 	} else {
 		p.outlook, p.stranded = o, readiness.Stranded(o)
 	}
+	if a.capacity.latest(m) != nil && !reflect.DeepEqual(last.stranded, p.stranded) {
+		a.lookAtCapacity(m) // The status shows both, and they must agree.
+	}
 	worked := time.Since(begun)
 	p.locks = a.refreshLocks(ctx, o, last.locks)
 	p.locked = lockedOut(o, p.locks)

@@ -1,7 +1,6 @@
 package cli_test
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"slices"
@@ -28,10 +27,7 @@ func fault(ts *testscript.TestScript, _ bool, args []string) {
 		case "libvirt": // fault libvirt HOST down|up
 			h.Machine.Down(args[2] == "down")
 		case "config": // fault config HOST OLD NEW
-			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-			err := h.Reconfigure(ctx, func(yaml string) string { return strings.Replace(yaml, args[2], args[3], 1) })
-			cancel()
-			ts.Check(err)
+			ts.Check(h.Reconfigure(func(yaml string) string { return strings.Replace(yaml, args[2], args[3], 1) }))
 		case "certificate": // fault certificate HOST: it expires in a few seconds
 			ts.Check(h.CertifyFor(5 * time.Second))
 			ts.Check(errors.Join(h.Reload()...))

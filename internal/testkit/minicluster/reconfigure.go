@@ -1,8 +1,6 @@
 package minicluster
 
 import (
-	"context"
-	"fmt"
 	"net/netip"
 	"time"
 
@@ -11,7 +9,7 @@ import (
 )
 
 // Reconfigure restarts the host's agent with its own edit of the cluster's configuration.
-func (h *Host) Reconfigure(ctx context.Context, edit func(yaml string) string) error {
+func (h *Host) Reconfigure(edit func(yaml string) string) error {
 	yaml := h.c.yaml()
 	if h.c.opts.Config != nil {
 		yaml = h.c.opts.Config(yaml)
@@ -20,9 +18,7 @@ func (h *Host) Reconfigure(ctx context.Context, edit func(yaml string) string) e
 	if err != nil {
 		return err
 	}
-	if err := h.StopAgent(ctx); err != nil {
-		return fmt.Errorf("stop agent on %s: %w", h.ID, err)
-	}
+	h.KillAgent()
 	h.ownConfig.Store(cfg)
 	return h.StartAgent()
 }
