@@ -1,14 +1,13 @@
 # Haven: the configuration of one cluster.
 #
-# The same file stands on every host, as /etc/haven/haven.yaml. What differs
-# from host to host is in the section "hosts". Check it on each host before the
-# agent reads it:
+# Install the same file on every host, as /etc/haven/haven.yaml. Settings for a
+# single host go in the "hosts" section. After a change, check it on each host:
 #
 #     havend --check
 #
-# Lines that begin with "# " and a key show the default. All keys, with ranges
-# and reasons, are in docs/reference/configuration.md. Passwords and keys are never in this
-# file: it names the files that hold them, which only root should be able to read.
+# Lines that begin with "# " and a key show the default. haven.yaml(5) and
+# docs/reference/configuration.md list all keys. Passwords and keys go in files of
+# their own, which only root should be able to read.
 
 # Gossip and heartbeats carry this name. Do not change it later.
 cluster: prod-a
@@ -16,8 +15,8 @@ cluster: prod-a
 # The agent's state. On a local disk, never on shared storage.
 # data_dir: /var/lib/haven
 
-# How many hosts must have found each other before a new cluster is founded:
-# more than half of those below. The default is the least such number.
+# How many hosts must see each other before a new cluster is created:
+# more than half of those below. The default is the smallest such number.
 # bootstrap_expect: 2
 
 # log: {level: info, format: text}
@@ -37,8 +36,8 @@ api:
 # libvirt:
 #   socket: /run/libvirt/libvirt-sock
 
-# The helper is a process of its own and lists the host's VMs, so that a dead
-# agent is not taken for a dead host.
+# The helper is a separate process that lists the host's VMs, so that a dead
+# agent is not mistaken for a dead host.
 helper:
   # port: 8443
   cert_file: /etc/haven/host.pem
@@ -46,7 +45,7 @@ helper:
   username: haven
   password_file: /etc/haven/helper.password
 
-# Beats on shared storage, the second path by which a host is seen. Prepare each
+# Heartbeats on shared storage show that a host is alive without its network. Prepare each
 # store once, from any host: haven store init nfs1
 heartbeat:
   # interval: 1s
@@ -57,15 +56,15 @@ heartbeat:
       type: dir
       path: /mnt/nfs1/.haven          # a directory on it, not the mount point
 
-# One word for all times: fast, normal or calm. Single times can be given too.
+# The profile sets all timings: fast, normal or calm. You can override single ones.
 detection:
   profile: normal
 
 # What is done to a host that has failed, and by which devices. The level "bmc"
-# is the host's own IPMI controller; what all have in common stands here.
+# is the host's own BMC. The settings that all BMCs share go here.
 fencing:
   action: "off"                       # or none, reboot, blink: docs/fencing.md
-  limit: {count: 3, window: 1h}       # then stop, and call for a person
+  limit: {count: 3, window: 1h}       # then stop, and raise an alarm
   levels: [[bmc]]
   devices:
     bmc:
@@ -75,7 +74,7 @@ fencing:
       # gives to the service: credential:NAME. systemctl reload reads them again.
       password_file: /etc/haven/bmc.password
 
-  # The hosts' own watchdogs, for the case that board and host die together. A host
+  # The hosts' watchdogs, for when a host and its BMC lose power together. A host
   # that loses every path is then RESET. Read docs/watchdog.md first.
   # watchdog: {device: "", timeout: 10s, silence: 10s}   # such as /dev/watchdog
 
@@ -85,9 +84,9 @@ restart:
   # max_starts_total: 64              # in the whole cluster
   # memory_reserve_mib: 512           # per host, for the host itself
   # memory_overhead_mib: 64           # per VM, for QEMU itself
-  # memory_percent: 100               # more where guests do not use all that they are given
+  # memory_percent: 100               # more if you overcommit memory
   # vcpu_ratio: 0                     # vCPUs for each hardware thread; 0: no limit
-  # host_failures: 1                  # tell when VMs would find no room if so many hosts failed
+  # host_failures: 1                  # warn if VMs would not fit after this many failures
 
 # On NFS, a dead host's locks keep its VMs from starting elsewhere: for about 90 s
 # with version 4, indefinitely with version 3. These steps release the locks after
@@ -99,11 +98,11 @@ restart:
 ##     paths: [/mnt/nfs1]
 ##     command: [/usr/bin/ssh, -F, /etc/haven/ssh_config, nfs1, "{addresses}"]
 
-# Who is told of what happens, by mail, SNMP (packaging/HAVEN-MIB.txt) or web hook:
+# Notifications by mail, SNMP or webhook;
 # docs/monitoring.md shows how. "haven notify test" tries it.
 # notify:
 #   min_severity: info                # or warning, critical
-#   messages_per_minute: 10           # to each target; what is more is summarised
+#   messages_per_minute: 10           # per target; the rest are summarised
 
 # All hosts. A host finds itself here by its host name, or by havend --host.
 # Addresses are IP addresses: names are not looked up.

@@ -76,18 +76,18 @@ func options(p *page, heading string, flags []cli.Flag) {
 var about = map[string]struct{ short, text, files string }{
 	"havend": {
 		"agent of a Haven cluster",
-		`havend runs on each host of a cluster, and on its witnesses. It tells the others about its host, judges theirs, and starts virtual machines when it is told to by the master that all elect.
+		`havend runs on every host of a cluster, including witnesses. It reports its host's state, monitors the other hosts, and starts virtual machines on the orders of the elected master.
 
-SIGHUP has it read secrets and certificates again. SIGTERM ends it: it says that it leaves, and why; virtual machines run on.
+On SIGHUP it rereads secrets and certificates. On SIGTERM it tells the cluster that it is stopping, and exits; virtual machines keep running.
 
-Exits with 0 when it was asked to end, 1 when it failed, 2 for a wrong command line.`,
+Exits with 0 when it was asked to stop, 1 when it failed, 2 for a wrong command line.`,
 		"/var/lib/haven\x00its state, unless data_dir says otherwise\n/run/haven/havend.sock\x00local socket for root",
 	},
 	"haven-helper": {
 		"lists the virtual machines of a Haven host",
-		`haven-helper is a process of its own beside havend(8). It tells which virtual machines run on its host, over HTTPS and in a beat of its own on every store, so that a dead agent is not taken for a dead host. It changes nothing, and keeps running when the agent is stopped.
+		`haven-helper runs beside havend(8). It lists the host's virtual machines over HTTPS and writes its own heartbeat to every store, so that a dead agent is not mistaken for a dead host. It changes nothing, and keeps running when the agent is stopped.
 
-SIGHUP has it read its password and certificate again.`,
+On SIGHUP it rereads its password and certificate.`,
 		"",
 	},
 }
