@@ -28,6 +28,11 @@ func (a *Agent) maintenance(on bool) func(context.Context, *api.Call, client.Act
 		if err != nil {
 			return err
 		}
+		if on {
+			if err := a.checkMaintenance(id, q); err != nil {
+				return err
+			}
+		}
 		return a.commitOne(ctx, ledger.SetMaintenance{Host: id, On: on, VMs: ledger.MaintenanceVMs(q.VMs), By: q.By, Reason: q.Reason, At: time.Now()})
 	}
 }

@@ -270,7 +270,7 @@ func vouched(s storagebeat.Snapshot, v storagebeat.View) bool {
 // addWatchdog tells the machine what follows from a host's watchdog. A proof
 // stands on the boot that was judged.
 func (a *Agent) addWatchdog(v *recovery.HostView, host haven.HostID, now time.Time, c fencing.TimeCount) {
-	v.Watchdog = c.Why
+	v.Watchdog, v.WatchdogStuck = c.Why, c.State != fencing.TimeWaiting && c.State != fencing.TimeProved
 	if c.State == fencing.TimeProved && c.Boot == v.Boot {
 		v.Fired = &haven.Proof{
 			Kind: haven.ProofWatchdog, Host: host, Boot: c.Boot, By: string(a.d.Host), At: now, Detail: c.Why, Evidence: v.Evidence,

@@ -72,6 +72,8 @@ func (a *Agent) tested(ctx context.Context, r fencing.TestResult) {
 	is, was, known := a.devices.note(r, time.Now())
 	if r.Err == nil {
 		a.power.take(r.Host, r.Key, r.Reading)
+	} else {
+		a.power.contacts.failed(r.Key, r.Err)
 	}
 	if is.failure != fencing.FailureNone {
 		a.quiet.warn(ctx, a.log, "test/"+r.Key+"/"+string(is.failure), "fence device failed its test", "host", r.Host, "device", r.Key, "kind", is.failure, "error", is.detail)
@@ -106,6 +108,7 @@ func (a *Agent) viewDevices(id haven.HostID, known ledger.PowerTrust, now time.T
 				w.Tested, w.Since, w.Age = t.at, t.since, client.MillisOf(now.Sub(t.at))
 				w.Took = client.MillisOf(t.reading.Finish.Sub(t.reading.Start))
 			}
+			a.power.updateDevice(&w, dev.Key, now)
 			a.wordTrust(&w, id, dev, known, now)
 			words = append(words, w)
 		}
@@ -141,6 +144,9 @@ func (a *Agent) countDevices(m *prom.Metrics) {
 		for _, host := range a.cfg.HostIDs() {
 			for _, dev := range slices.Concat(a.d.Fences[host]...) {
 				if t, ok := a.devices.get(dev.Key); ok {
+					if c := a.power.contacts.get(dev.Key); c.err != nil && c.at.After(t.at) {
+						t.failure = fencing.FailureOf(c.err)
+					}
 					emit(string(host), dev.Name, t)
 				}
 			}
@@ -229,13 +235,18 @@ func (a *Agent) wrongDevice(host haven.HostID) (why string) {
 // during a fence: the command that follows may be meant for another board (P2).
 type meeting struct {
 	fencing.Driver
-	met func(fencing.GUID)
+	met    func(fencing.GUID)
+	asked  func()
+	failed func(error)
 }
 
 func (d meeting) Power(ctx context.Context) (fencing.Reading, error) {
+	d.asked()
 	r, err := d.Driver.Power(ctx)
 	if err == nil {
 		d.met(r.GUID)
+	} else {
+		d.failed(err)
 	}
 	return r, err
 }

@@ -266,8 +266,8 @@ func TestWeakButReadable(t *testing.T) {
 	if is, _ := a.devices.get("k"); is.failure != fencing.FailurePrivilege || is.reading.State != haven.PowerOn {
 		t.Errorf("%+v", is)
 	}
-	if len(n.events) != 1 || !strings.Contains(n.events[0].Text, "privilege") || a.power.path("h", now).State != "on" {
-		t.Errorf("%+v, %+v", n.events, a.power.path("h", now))
+	if len(n.events) != 1 || !strings.Contains(n.events[0].Text, "privilege") || a.power.path("h", now, time.Time{}).State != "on" {
+		t.Errorf("%+v, %+v", n.events, a.power.path("h", now, time.Time{}))
 	}
 	if errors.Is(fencing.ErrUnreachable, fencing.ErrPrivilege) {
 		t.Error("kinds are mixed up")

@@ -265,6 +265,13 @@ func packEntry(level int, cmds []ledger.Command) (int, []byte, error) {
 // recoveryInput gathers what the machine may know, but for what only the ledger
 // tells, and the reports that it is made of.
 func (a *Agent) recoveryInput(m *mastery) (recovery.Input, map[haven.HostID]*heard) {
+	in, reports := a.currentInput(m)
+	in.Done = a.takeDone(m)
+	return in, reports
+}
+
+// currentInput is recoveryInput without the acts that ended. It has no side effects.
+func (a *Agent) currentInput(m *mastery) (recovery.Input, map[haven.HostID]*heard) {
 	in := recovery.Input{Now: time.Now(), Self: a.d.Host, Term: m.term, Hosts: map[haven.HostID]recovery.HostView{}}
 	j := a.judgement.Load()
 	reports := map[haven.HostID]*heard{}
@@ -279,9 +286,11 @@ func (a *Agent) recoveryInput(m *mastery) (recovery.Input, map[haven.HostID]*hea
 		if j.reign == m {
 			a.addWatchdog(&v, h.Host, in.Now, j.dogs[h.Host])
 		}
+		if h.Suspected {
+			v.DevicesAnswer = a.power.answersSince(h.Host, a.origin.Add(h.SuspectedSince))
+		}
 		in.Hosts[h.Host] = v
 	}
-	in.Done = a.takeDone(m)
 	return in, reports
 }
 

@@ -166,14 +166,22 @@ func (a *Agent) rung(host haven.HostID, dev FenceDevice) fencing.Rung {
 		Log:  a.log.With("host", host, "device", dev.Name),
 	}
 	if dev.Completion > 0 {
-		r.Read = func(r fencing.Reading) { a.power.noteEvent(host, dev.Key, r) }
+		r.Read = func(r fencing.Reading) {
+			a.power.contacts.set(dev.Key, contact{at: r.Finish, state: r.State})
+			a.power.noteEvent(host, dev.Key, r)
+		}
 	}
 	return r
 }
 
 // fenceDriver is a device's driver with precedence over background readings.
 func (a *Agent) fenceDriver(dev FenceDevice) fencing.Driver {
-	return meeting{a.power.gate.Fence(dev.Key, dev.Driver), func(g fencing.GUID) { a.power.meet(dev.Key, g) }}
+	return meeting{
+		Driver: a.power.gate.Fence(dev.Key, dev.Driver),
+		met:    func(g fencing.GUID) { a.power.meet(dev.Key, g) },
+		asked:  func() { a.power.contacts.ask(dev.Key) },
+		failed: func(err error) { a.power.contacts.failed(dev.Key, err) },
+	}
 }
 
 // turnOnLimit bounds a power-on: a board behind a power strip needs a minute and

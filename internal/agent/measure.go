@@ -302,6 +302,13 @@ func (a *Agent) measureRecovery(m *prom.Metrics) {
 	m.GaugesFunc("incidents_open", "Number of open incidents. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
 		emit(float64(len(s.OpenIncidents())))
 	}))
+	m.GaugesFunc("vms_awaiting_operator", "Number of protected VMs that wait for an operator. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
+		n := 0
+		for _, v := range a.actionsRequired(s) {
+			n += v.Count
+		}
+		emit(float64(n))
+	}))
 	m.GaugesFunc("holds", "Number of holds, by scope and reason. Master only.", []string{"of", "reason"}, a.asMaster(func(s *ledger.State, emit emit) {
 		for k, h := range a.countHolds(s) {
 			emit(float64(h.count), k.of, k.reason)

@@ -55,9 +55,12 @@ func (a *Agent) noticeEvent(n recovery.Notice) notify.Event {
 	if reason, _, _ := strings.Cut(n.About, "/"); k.Class == notify.ClassHold && recovery.Releases(reason) != "" {
 		e.Do = "Released by " + recovery.Releases(reason) + ". " + k.Advise(e)
 	}
+	if n.Do != "" {
+		e.Do = n.Do
+	}
 	since, master := a.masterFor()
 	cold, _ := a.coldStart()
-	e.Reminder = k.Class == notify.ClassHold && k.Standing && master && !cold && since < newMasterFor
+	e.Reminder = k.Class == notify.ClassHold && n.Kind != recovery.KindActionRequired && k.Standing && master && !cold && since < newMasterFor
 	return e
 }
 

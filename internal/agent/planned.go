@@ -101,19 +101,24 @@ func (a *Agent) askMove(ctx context.Context, c *api.Call, q client.Act) error {
 	}
 	ask := ledger.AskMove{Cancel: q.Cancel, Wish: ledger.MoveWish{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}
 	if len(found) == 0 {
-		return a.askMoveUnprotected(ctx, name, ask)
+		return a.askMoveUnprotected(ctx, name, ask, q)
 	}
 	ask.VM = found[0]
+	if !q.Cancel {
+		if err := a.checkMove(name, ask.VM, nil, q); err != nil {
+			return err
+		}
+	}
 	return a.commitOne(ctx, ask)
 }
 
 // askMoveUnprotected records the wish together with the passenger that it makes of a VM.
-func (a *Agent) askMoveUnprotected(ctx context.Context, name string, ask ledger.AskMove) error {
+func (a *Agent) askMoveUnprotected(ctx context.Context, name string, ask ledger.AskMove, q client.Act) error {
 	vm, err := a.findVM(name)
 	if err != nil || ask.Cancel { // there is nothing to call back
 		return err
 	}
-	record, err := a.board(ctx, vm)
+	record, err := a.board(ctx, vm, q)
 	if err != nil {
 		return err
 	}
@@ -153,6 +158,11 @@ func (a *Agent) planned(s *ledger.State, h *ledger.Host) *client.Maintenance {
 	}
 	rep := a.ev.reportOf(h.ID)
 	if rep == nil {
+		return v
+	}
+	if time.Since(rep.at) > a.connectedFor() {
+		// Its last report is no longer current, unless the host went off.
+		v.Empty = len(v.Left) == 0 && (h.Over() || rep.Leaving == haven.LeaveShutdown)
 		return v
 	}
 	for _, info := range rep.inventory.VMs {

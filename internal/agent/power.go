@@ -12,13 +12,13 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // power keeps what is known of all hosts' BMCs.
 type power struct {
-	gate *fencing.Gate
+	gate     *fencing.Gate
+	contacts contacts
 
 	mu        sync.Mutex
 	trust     map[string]*fencing.Trust // by device key
@@ -118,6 +118,7 @@ func (p *power) unread(host haven.HostID) bool {
 
 // take records a reading that succeeded.
 func (p *power) take(host haven.HostID, key string, r fencing.Reading) {
+	p.contacts.set(key, contact{at: r.Finish, state: r.State})
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if r.Start.Before(p.boots[host].since) {
@@ -307,6 +308,7 @@ func (a *Agent) readOnce(ctx context.Context, host haven.HostID, d FenceDevice, 
 	limited, cancel := context.WithTimeout(ctx, d.session())
 	defer cancel()
 	start := time.Now()
+	a.power.contacts.ask(d.Key)
 	r, err := driver.Power(limited)
 	switch {
 	case err == nil:
@@ -315,6 +317,7 @@ func (a *Agent) readOnce(ctx context.Context, host haven.HostID, d FenceDevice, 
 	case d.Chassis && (errors.Is(err, fencing.ErrBusy) || errors.Is(err, fencing.ErrNoState)) && a.power.staysPatient(host, d.Key, start):
 		return fmt.Errorf("%w; %w", err, errBusyForNow)
 	default:
+		a.power.contacts.failed(d.Key, err)
 		a.power.noteEvent(host, d.Key, fencing.Reading{State: haven.PowerUnknown, Start: start})
 	}
 	return err
@@ -388,16 +391,4 @@ func (p *power) saysOff(host haven.HostID) bool {
 		}
 	}
 	return false
-}
-
-// path shows the latest reading of a host's power for people.
-func (p *power) path(host haven.HostID, now time.Time) client.PathView {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	all := p.readings[host]
-	if len(all) == 0 {
-		return client.PathView{State: string(haven.PowerUnknown), Why: "not read yet"}
-	}
-	r := all[len(all)-1]
-	return client.PathView{State: string(r.State), Age: client.MillisOf(now.Sub(r.Finish)), Why: r.device}
 }

@@ -15,6 +15,9 @@ func (a *Agent) retryVM(ctx context.Context, c *api.Call, q client.Act) error {
 	if err != nil {
 		return err
 	}
+	if err := a.checkRetry(vm); err != nil {
+		return err
+	}
 	return a.commitOne(ctx, ledger.RetryVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now(), AcceptFirmwareLoss: q.AcceptFirmwareLoss, AcceptChangedDisks: q.AcceptChangedDisks})
 }
 
@@ -22,6 +25,9 @@ func (a *Agent) retryVM(ctx context.Context, c *api.Call, q client.Act) error {
 func (a *Agent) startVM(ctx context.Context, c *api.Call, q client.Act) error {
 	vm, err := a.findVM(c.Path("vm"))
 	if err != nil {
+		return err
+	}
+	if err := a.checkStart(vm); err != nil {
 		return err
 	}
 	return a.commitOne(ctx, ledger.StartVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now()})

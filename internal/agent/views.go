@@ -116,6 +116,7 @@ func (a *Agent) viewStatus() client.Status {
 	if own := a.selfSentence(st.Local); own != "" {
 		st.Sentence, st.Healthy = own, false
 	}
+	a.addActionsRequired(&st)
 	return st
 }
 
@@ -179,7 +180,7 @@ func (a *Agent) viewBrakes(v *client.Host, s *ledger.State, h *ledger.Host) {
 	}
 	v.UUID, v.WrongDevice = h.UUID, h.Power.Blocked()
 	if in := s.Incidents[h.Incident]; in != nil && v.Hold.Reason == "" {
-		v.Hold = in.Hold
+		v.Hold = recovery.IncidentHold(in)
 	}
 }
 
@@ -256,6 +257,7 @@ func (a *Agent) viewHosts() []client.Host {
 	j := a.judgement.Load()
 	snaps := a.snapshots()
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		actions := a.actionsRequired(s)
 		owned := map[haven.HostID]int{}
 		for _, vm := range s.VMs {
 			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
@@ -291,6 +293,7 @@ func (a *Agent) viewHosts() []client.Host {
 					v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.offers.Networks, rep.CertificateEnds
 				}
 			}
+			v.ActionRequired = actionsAbout(actions, func(r client.ActionRequired) bool { return r.Host == id })
 			a.viewPaths(&v, a.cluster.Member(id), snaps, distrust, now)
 			out = append(out, v)
 		}
@@ -319,7 +322,16 @@ func (a *Agent) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat.
 	}
 	v.Power = client.PathView{State: "none", Why: "no fence device is configured"}
 	if len(a.d.Fences[v.Host]) > 0 {
-		v.Power = a.power.path(v.Host, now)
+		var silentSince time.Time
+		if jh, ok := a.judgement.Load().host(v.Host); ok && jh.Suspected && v.Network.State != "alive" {
+			silentSince = a.origin.Add(jh.SuspectedSince)
+		}
+		v.Power = a.power.path(v.Host, now, silentSince)
+		for i := range v.Devices {
+			if v.Power.State == string(haven.PowerUnknown) && v.Devices[i].Tested.Before(silentSince) {
+				v.Devices[i].Power = haven.PowerUnknown
+			}
+		}
 		a.viewTrust(v, distrust, now)
 	}
 }
@@ -420,6 +432,9 @@ func (a *Agent) unprotected(s *ledger.State) []client.VM {
 			}
 			v := client.VM{VM: info.ID, Name: info.Name, Manager: info.Manager, Owner: host, State: info.State, Reason: info.Reason, MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs}
 			v.NotProtected, v.Why = a.whyUnprotected(s, info)
+			if time.Since(rep.at) > a.connectedFor() {
+				v.State, v.Reason = haven.VMUnknown, fmt.Sprintf("%s when %s last reported", info.State, host)
+			}
 			out = append(out, v)
 		}
 	}
@@ -429,8 +444,10 @@ func (a *Agent) unprotected(s *ledger.State) []client.VM {
 func (a *Agent) viewIncidents() []client.Incident {
 	out := []client.Incident{}
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		actions := a.actionsRequired(s)
 		for _, in := range s.Incidents {
 			v := incidentView(s, in)
+			addWaiting(&v, s, actions)
 			v.Timeline, v.Recording = nil, a.recording(in.ID)
 			out = append(out, v)
 		}
@@ -444,6 +461,7 @@ func (a *Agent) viewIncident(id haven.IncidentID) (v client.Incident, err error)
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := s.Incidents[id]; in != nil {
 			v, err = incidentView(s, in), nil
+			addWaiting(&v, s, a.actionsRequired(s))
 			v.Recording = a.recording(id)
 		}
 	})
@@ -452,13 +470,13 @@ func (a *Agent) viewIncident(id haven.IncidentID) (v client.Incident, err error)
 
 func incidentView(s *ledger.State, in *ledger.Incident) client.Incident {
 	v := client.Incident{
-		ID: in.ID, Host: in.Host, Boot: in.Boot, Step: in.Step, Verdict: in.Verdict, Hold: in.Hold,
+		ID: in.ID, Host: in.Host, Boot: in.Boot, Step: in.Step, Verdict: in.Verdict, Hold: recovery.IncidentHold(in),
 		SuspectedAt: in.SuspectedAt, OpenedAt: in.OpenedAt, ClosedAt: in.ClosedAt, Outcome: in.Outcome, Proof: in.Proof,
 		Dropped: in.Dropped, Response: in.Response,
 	}
 	for _, f := range in.Attempts {
 		v.Attempts = append(v.Attempts, client.FenceAttempt{
-			N: f.N, Action: f.Action, By: f.By, BegunAt: f.BegunAt, EndedAt: f.EndedAt, Proved: f.Proved, Detail: f.Detail,
+			N: f.N, Action: f.Action, By: f.By, BegunAt: f.BegunAt, EndedAt: f.EndedAt, Proved: f.Proved, Detail: f.Detail, NothingSent: f.NothingSent,
 		})
 	}
 	for _, e := range in.Timeline {

@@ -102,6 +102,7 @@ const clock = "2006-01-02 15:04:05.000 MST"
 func (a *app) showIncident(in client.Incident) {
 	a.wrapped("", fmt.Sprintf("Incident %s: %s is %s", in.ID, in.Host, in.Verdict))
 	a.printf("\n")
+	a.showActionsRequired(in.ActionRequired)
 	zero := begin(in)
 	a.field("Step", string(in.Step))
 	if in.Hold.Reason != "" {
@@ -179,7 +180,11 @@ func (a *app) showFencing(in client.Incident, zero time.Time) {
 		if !f.EndedAt.IsZero() {
 			end = precise(f.EndedAt.Sub(f.BegunAt))
 		}
-		t.row([]string{fmt.Sprint(f.N), string(f.Action), string(f.By), since(zero, f.BegunAt), end, yesNo(f.Proved)}, f.Detail)
+		sent := ""
+		if f.NothingSent {
+			sent = "no power command was sent"
+		}
+		t.row([]string{fmt.Sprint(f.N), string(f.Action), string(f.By), since(zero, f.BegunAt), end, yesNo(f.Proved)}, sent, f.Detail)
 	}
 	a.show(t)
 }
@@ -206,6 +211,9 @@ func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {
 		}
 		if a.wide {
 			cells = append(cells, string(v.VM))
+		}
+		if v.AwaitsProof {
+			cells[1] = "awaits proof"
 		}
 		t.row(cells, labelled("held", a.hold(v.Hold)), v.Explanation)
 	}

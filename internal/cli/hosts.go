@@ -164,6 +164,7 @@ func (a *app) hold(h haven.Hold) string {
 func (a *app) showHost(h client.Host) {
 	a.wrapped("", fmt.Sprintf("%s is %s, for %s", h.Host, h.Verdict, age(h.VerdictAge)))
 	a.printf("\n")
+	a.showActionsRequired(h.ActionRequired)
 	a.field("Because", h.Explanation)
 	a.field("Network", pathText(h.Network))
 	a.field("Storage", pathText(h.Storage))
@@ -206,7 +207,9 @@ func (a *app) showHost(h client.Host) {
 	}
 	if h.Role != haven.RoleWitness {
 		a.field("VMs", fmt.Sprintf("%d protected", h.VMs))
-		a.field("Memory", fmt.Sprintf("%s free of %s", memory(h.Load.MemoryFreeMiB), memory(h.Load.MemoryMiB)))
+		if h.Connected {
+			a.field("Memory", fmt.Sprintf("%s free of %s", memory(h.Load.MemoryFreeMiB), memory(h.Load.MemoryMiB)))
+		}
 	}
 	if h.Proof != nil {
 		a.printf("\nProved dead\n")

@@ -34,6 +34,10 @@ With --migrate or --shutdown, --wait shows progress until the host is empty.
 Repeat the command to retry what failed. 'haven maintenance off' cancels what is
 in progress.
 
+--migrate and --shutdown are refused if the host does not respond. --migrate is
+also refused if a protected VM cannot migrate now, unless --when-possible is
+given: then the others move, and that one follows once it can.
+
 If the host is powered off in maintenance, its VMs are held until 'haven
 maintenance off HOST' or 'haven fence confirm HOST'. If it boots again in
 maintenance, they start on other hosts.`,
@@ -45,6 +49,7 @@ maintenance, they start on other hosts.`,
 	cmd.Flags().Bool("leave", false, "leave its VMs where they are (the default)")
 	cmd.MarkFlagsMutuallyExclusive("migrate", "shutdown", "leave")
 	wait := cmd.Flags().Bool("wait", false, "show progress until the host is empty")
+	later := cmd.Flags().Bool("when-possible", false, "with --migrate: accept VMs that cannot migrate now")
 	must(cmd.MarkFlagRequired("reason"))
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -54,12 +59,18 @@ maintenance, they start on other hosts.`,
 		if *wait && !*migrate && !*shutdown {
 			return usagef("--wait needs --migrate or --shutdown: else nothing happens to the VMs")
 		}
+		if *later && !*migrate {
+			return usagef("--when-possible needs --migrate")
+		}
 		path, err := hostPath(args[0], "maintenance")
 		if err != nil {
 			return err
 		}
 		act, then := client.Act{}, "Its own VMs stay there."
 		switch {
+		case *later:
+			act.VMs, act.WhenPossible = "migrate", true
+			then = "Each of its VMs moves once it can: 'haven hosts " + args[0] + "' shows how that goes."
 		case *migrate:
 			act.VMs, then = "migrate", "Its VMs move to other hosts: 'haven hosts "+args[0]+"' shows how that goes."
 		case *shutdown:
@@ -115,6 +126,9 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string) error {
 		if m.Empty {
 			a.progress(host + " is empty: it can be rebooted or powered off.")
 			return nil
+		}
+		if hosts[i].Verdict.Actionable() {
+			return fmt.Errorf("%s failed before it was empty: see 'haven explain %s'", host, host)
 		}
 		stuck := len(m.Left) > 0
 		for _, vm := range m.Left {

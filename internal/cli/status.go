@@ -53,6 +53,7 @@ func (a *app) status() *cobra.Command {
 func (a *app) showStatus(st client.Status) {
 	a.wrapped("", st.Sentence)
 	a.printf("\n")
+	a.showActionsRequired(st.ActionRequired)
 	master := "none"
 	if st.Master != "" {
 		master = fmt.Sprintf("%s, term %s", st.Master, st.Term)

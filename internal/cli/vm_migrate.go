@@ -17,16 +17,22 @@ func (a *app) vmMigrate() *cobra.Command {
 		Use: "migrate VM [HOST]", Short: "Live-migrate a VM to another host", Args: cobra.RangeArgs(1, 2),
 		Long: `Live-migrate a VM to HOST, or to the best host if none is given, within the VM's
 policy. Follow the progress with --wait or 'haven vms VM', and stop the
-migration with --cancel.`,
+migration with --cancel.
+
+A migration that cannot be carried out now is refused, with the reason. With
+--when-possible it is accepted and waits. Use that for each VM of a strict
+keep-together group: they move once all of them are to move.`,
 		Example: "  haven vm migrate web-1\n  haven vm migrate web-1 kvm-02 --reason \"a quieter host\"\n  haven vm migrate web-1 --cancel",
 	}
 	f := a.act(cmd, "the reason, for the audit log")
 	cancel := cmd.Flags().Bool("cancel", false, "cancel the migration and leave the VM where it is")
 	wait := cmd.Flags().Bool("wait", false, "show progress until the migration ends")
+	later := cmd.Flags().Bool("when-possible", false, "if it cannot migrate now, migrate it once it can")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "wait")
+	cmd.MarkFlagsMutuallyExclusive("cancel", "when-possible")
 	cmd.ValidArgsFunction = complete(f.target, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		act, done := client.Act{Cancel: *cancel}, fmt.Sprintf("%s is to move: 'haven vms %s' shows how that goes.", args[0], args[0])
+		act, done := client.Act{Cancel: *cancel, WhenPossible: *later}, fmt.Sprintf("%s is to move: 'haven vms %s' shows how that goes.", args[0], args[0])
 		if len(args) > 1 {
 			host, err := haven.ParseHostID(args[1])
 			if err != nil {
@@ -36,6 +42,9 @@ migration with --cancel.`,
 				return usagef("--cancel takes no host")
 			}
 			act.To = host
+		}
+		if *later {
+			done = fmt.Sprintf("%s moves once it can: 'haven vms %s' shows how that goes.", args[0], args[0])
 		}
 		if *cancel {
 			done = args[0] + " stays where it is."

@@ -95,6 +95,8 @@ type Host struct {
 	WrongDevice string `json:"wrong_device,omitempty"`
 	// CertificateEnds is when its agent's certificate does; zero when the agent did not tell.
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"`
+	// ActionRequired is what waits for an operator because of this host.
+	ActionRequired []ActionRequired `json:"action_required,omitempty"`
 	// Devices are its fence devices with their latest tests.
 	Devices []DeviceWord `json:"devices,omitempty"`
 }
@@ -182,6 +184,8 @@ type Incident struct {
 	Attempts    []FenceAttempt  `json:"attempts,omitempty"`
 	VMs         []IncidentVM    `json:"vms,omitempty"`
 	Timeline    []TimelineEntry `json:"timeline,omitempty"`
+	// ActionRequired is what an operator must do for it to go on.
+	ActionRequired []ActionRequired `json:"action_required,omitempty"`
 	// Dropped counts the lines that were dropped from the middle of the time line.
 	Dropped int `json:"dropped,omitempty"`
 	// Response is what was begun on the host itself, as configured.
@@ -206,9 +210,11 @@ type FenceAttempt struct {
 	EndedAt time.Time         `json:"ended_at,omitzero"`
 	Proved  bool              `json:"proved"`
 	Detail  string            `json:"detail,omitempty"`
+	// NothingSent is set if the attempt has ended and certainly sent no power command.
+	NothingSent bool `json:"nothing_sent,omitempty"`
 }
 
-// IncidentVM is one VM that an incident set free, and where it is now.
+// IncidentVM is one VM of an incident's host, and where it is now.
 type IncidentVM struct {
 	VM          haven.VMID        `json:"vm"`
 	Name        string            `json:"name"`
@@ -220,6 +226,8 @@ type IncidentVM struct {
 	ReportedAt  time.Time         `json:"reported_at,omitzero"`
 	Hold        haven.Hold        `json:"hold,omitzero"`
 	Explanation string            `json:"explanation,omitempty"`
+	// AwaitsProof is set while it stays with the host because that is not confirmed off.
+	AwaitsProof bool `json:"awaits_proof,omitempty"`
 }
 
 // TimelineEntry is one line of an incident's time line.
@@ -283,6 +291,8 @@ type Status struct {
 	VMs       int    `json:"vms"`
 	VMsUp     int    `json:"vms_up"`
 	Incidents int    `json:"incidents_open"`
+	// ActionRequired lists what waits for an operator, at most 50 entries.
+	ActionRequired []ActionRequired `json:"action_required,omitempty"`
 	// PowerDowns says how much of fencing.limit is used up.
 	PowerDowns PowerDowns `json:"power_downs,omitzero"`
 	// Level is that of the ledger, and Upgrade says which hosts keep it from rising;
@@ -348,6 +358,9 @@ type Act struct {
 	// wish back.
 	To     haven.HostID `json:"to,omitempty"`
 	Cancel bool         `json:"cancel,omitempty"`
+	// WhenPossible, of a migration or a maintenance, accepts the request although a VM cannot
+	// migrate now. It migrates once it can.
+	WhenPossible bool `json:"when_possible,omitempty"`
 	// AcceptFirmwareLoss, of a retry, lets the VM start with outdated or blank UEFI variables
 	// and TPM state.
 	AcceptFirmwareLoss bool `json:"accept_firmware_loss,omitempty"`

@@ -124,6 +124,10 @@ func (c NoteIncident) apply(s *State, _ Position) error {
 	return nil
 }
 
+// quietRetryLevel is the level from which a fence retry does not write "no longer held" into
+// the time line: the host is still not confirmed off.
+const quietRetryLevel = 3
+
 func (c BeginFence) apply(s *State, at Position) error {
 	in, err := s.open(c.ID)
 	if err != nil {
@@ -150,6 +154,9 @@ func (c BeginFence) apply(s *State, at Position) error {
 		return reject("attempt %d is not over", in.NextAttempt()-1)
 	case n != in.NextAttempt():
 		return reject("attempt %d does not follow %d", n, in.NextAttempt()-1)
+	}
+	if s.Level >= quietRetryLevel && in.Hold.Reason == haven.HoldFenceBlocked {
+		in.Hold = haven.Hold{}
 	}
 	s.setHold(in, haven.Hold{}, Entry{At: c.Attempt.BegunAt, Term: c.Attempt.Term, By: c.Attempt.By})
 	in.Step = haven.StepFencing

@@ -105,6 +105,7 @@ func catalogue() []Kind {
 		{"power-on-failed", ClassFence, Warning, true, "It is tried again for some minutes, and for as long as a VM waits for it. By hand: haven fence on {host}"},
 		{"blink", ClassFence, Critical, true, confirmOff},
 
+		{"action-required", ClassHold, Critical, true, lookHolds},
 		{"held", ClassHold, Warning, true, lookIncident},
 		{"brake-holds", ClassHold, Critical, true, lookHolds},
 		{"hold-lasts", ClassHold, Critical, true, lookHolds},

@@ -43,8 +43,8 @@ func Holds(s *ledger.State, brakes []haven.Hold) []Held {
 		all = append(all, Held{Of: HeldCluster, Hold: b})
 	}
 	for _, in := range s.OpenIncidents() {
-		if in.Hold.Reason != "" {
-			all = append(all, Held{Of: HeldIncident, ID: string(in.ID), Host: in.Host, Hold: in.Hold})
+		if hold := IncidentHold(in); hold.Reason != "" {
+			all = append(all, Held{Of: HeldIncident, ID: string(in.ID), Host: in.Host, Hold: hold})
 		}
 	}
 	for _, id := range s.HostIDs() {
@@ -203,6 +203,8 @@ type heldFor struct {
 	held    Held
 	since   time.Time
 	alarmed time.Time
+	// ended is set while the hold is gone and that is not announced yet.
+	ended time.Time
 }
 
 // watchHolds tells people of holds that begin, end and last. What begins and ends
@@ -214,7 +216,7 @@ func (m *Machine) watchHolds(s *ledger.State) {
 		key := holdKey{h.Of, h.ID, h.Hold.Reason}
 		now[key] = true
 		memo := m.held[key]
-		if memo == nil {
+		if memo == nil || !memo.ended.IsZero() {
 			// The stamp is of whoever was master then; it only ever makes a hold older.
 			since := m.now
 			if at := h.Hold.Since; !at.IsZero() && at.Before(since) {
@@ -227,12 +229,37 @@ func (m *Machine) watchHolds(s *ledger.State) {
 		memo.held = h
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(m.held), compareKeys) {
-		if !now[key] {
-			m.holdOver(m.held[key])
+		if now[key] {
+			continue
+		}
+		memo := m.held[key]
+		if memo.ended.IsZero() {
+			memo.ended = m.now
+		}
+		if !m.stillDown(s, memo.held) {
+			m.holdOver(memo)
 			delete(m.held, key)
 		}
 	}
 	m.alarmHolds()
+}
+
+// stillDown reports whether the VMs that a hold kept from running still do not run. The end
+// of the hold is not announced before they do: it would read as an all-clear.
+func (m *Machine) stillDown(s *ledger.State, h Held) bool {
+	switch h.Of {
+	case HeldIncident:
+		in := s.Incidents[haven.IncidentID(h.ID)]
+		return in != nil && in.Open() && (in.Proof != nil || !m.in.Hosts[in.Host].Connected)
+	case HeldVM:
+		vm := s.VMs[haven.VMID(h.ID)]
+		return vm != nil && vm.Desired == ledger.DesiredRunning && vm.Phase != ledger.PhaseOwned
+	case HeldCluster: // It may give way to another hold, as the start-up grace does.
+		return slices.ContainsFunc(s.OpenIncidents(), func(in *ledger.Incident) bool {
+			return in.Proof != nil || hasFailed(s, in, m.in.Hosts[in.Host])
+		})
+	}
+	return false
 }
 
 // holdBegins tells of a hold that has no time line.
@@ -256,7 +283,7 @@ func (m *Machine) holdOver(memo *heldFor) {
 	h := memo.held
 	m.notice(Notice{
 		Kind: "hold-over", Host: h.Host, VM: vmOf(h), Incident: incidentOf(h), About: begun(h.Hold.Reason, memo.since),
-		Text: fmt.Sprintf("%sno longer held, %s: after %s", called(h), h.Hold.Reason, m.now.Sub(memo.since).Round(time.Second)),
+		Text: fmt.Sprintf("%sno longer held, %s: after %s", called(h), h.Hold.Reason, memo.ended.Sub(memo.since).Round(time.Second)),
 	})
 }
 
@@ -301,6 +328,7 @@ func (m *Machine) alarmHolds() {
 	for _, key := range slices.SortedFunc(maps.Keys(m.held), compareKeys) {
 		memo := m.held[key]
 		switch {
+		case !memo.ended.IsZero():
 		case key.reason == haven.HoldGrace || key.reason == haven.HoldStartAfter || key.of == HeldVM && key.reason == haven.HoldActionNone || !m.alarmDue(memo):
 		case key.of == HeldVM:
 			vms[key.reason] = append(vms[key.reason], memo)

@@ -177,7 +177,7 @@ func (m *Machine) judge(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 			m.wake(time.Millisecond)
 		}
 	default:
-		if !m.responds(s, h, in, view) {
+		if !m.responds(s, h, in, view) && !keepsHold(s, in, view) {
 			m.hold(in, view.Hold)
 		}
 	}

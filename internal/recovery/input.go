@@ -71,6 +71,11 @@ type HostView struct {
 	// counted.
 	Watchdog string
 	Fired    *haven.Proof
+	// WatchdogStuck is set while the countdown of an armed watchdog cannot advance.
+	WatchdogStuck bool
+	// DevicesAnswer is set if the fence devices of one level have answered since the host was
+	// first suspected, and have not failed since.
+	DevicesAnswer bool
 	// Disowned are the VMs of a host whose reports the ledger does not take, because
 	// its boot is proved dead, for example. They only show what runs twice.
 	Disowned []haven.VMInfo

@@ -143,6 +143,7 @@ type Machine struct {
 	lost      map[haven.HostID]time.Time
 	stops     map[string]time.Time
 	held      map[holdKey]*heldFor
+	announced map[Notice]announcement
 	faces     map[haven.HostID]*face
 	switched  map[haven.IncidentID]ledger.EndOn // power-ons that are over, until the ledger shows it
 	refused   map[haven.IncidentID]retry        // power-ons that failed
@@ -244,6 +245,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.shutDownAll(s)
 	m.decide(s)
 	m.watchHolds(s)
+	m.announceInterventions(s)
 	m.watchDisarm(s)
 	m.forget(s)
 	m.forgetPower(s)

@@ -401,6 +401,7 @@ func (w *world) watchRejections(c ledger.Command, err error) {
 func (w *world) view(h *host) (v HostView) {
 	v = HostView{Boot: w.bootKnown(h), Connected: h.on && h.agent && h.network && h.told, Explanation: "as the script says", Hold: h.hold, Leave: h.leave, Off: h.readOff, MayOutlive: h.outlives}
 	v.Watchdog, v.Fired = h.watchdog, h.fired
+	v.DevicesAnswer, _, _ = w.fence(h)
 	v.Verdict = h.verdict
 	if v.Verdict == "" {
 		v.Verdict = haven.VerdictHealthy

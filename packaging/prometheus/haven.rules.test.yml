@@ -68,6 +68,22 @@ tests:
               description: '"haven vms" says for each what it waits for.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds'
 
+  - name: HavenActionRequired
+    interval: 1m
+    input_series:
+      - {series: 'haven_vms_awaiting_operator{job="haven",instance="kvm-01"}', values: '0 0 2 2 0'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: HavenActionRequired, exp_alerts: []}
+      - eval_time: 2m
+        alertname: HavenActionRequired
+        exp_alerts:
+          - exp_labels: {severity: critical, job: haven}
+            exp_annotations:
+              summary: 'Protected VMs that wait for an operator: 2'
+              description: '"haven status" names the VMs, the cause and the command to run.'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds'
+      - {eval_time: 4m, alertname: HavenActionRequired, exp_alerts: []}
+
   - name: HavenNeedsPerson
     interval: 1m
     input_series:

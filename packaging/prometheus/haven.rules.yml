@@ -24,6 +24,14 @@ groups:
           description: '"haven vms" says for each what it waits for.'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds
 
+      - alert: HavenActionRequired
+        expr: max without (instance) (haven_vms_awaiting_operator) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: 'Protected VMs that wait for an operator: {{ $value }}'
+          description: '"haven status" names the VMs, the cause and the command to run.'
+          runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds
+
       - alert: HavenNeedsPerson
         expr: max without (instance) (haven_holds{reason=~"fence-blocked|no-fence-device|action-none|power-down-cap|contradiction|mass-failure|storage-outage|needs-operator|order-unknown|wrong-device"}) > 0
         for: 1m

@@ -49,6 +49,15 @@ func (s *suite) recovery(t *testing.T) {
 	p.until("it is suspected", phase("Suspected", "done"))
 	p.until("there is a verdict", phase("Verdict", "done"))
 	p.until("the proof is held, as no device answers", phase("Proof", "held"))
+	p.until("the incident names the VMs that are down", says(".incident .required", fmt.Sprintf("%d VM", len(its))))
+	p.until("and the command", says(".incident .required code", "haven fence confirm "+name))
+	p.until("the dead BMC is not shown as on", says(fmt.Sprintf(`tr[data-key=%q] [data-label="BMC"]`, name), "unknown"))
+	for _, wrong := range []string{"was sent", "it had no protected VM", "nothing had to start"} {
+		if eval[bool](p, says("#view", wrong)) {
+			t.Errorf("the page says %q:\n%s", wrong, p.text())
+		}
+	}
+	p.accessible()
 	p.until("the sentence tells of the VMs", says("#sentence", "protected VMs run"))
 	p.picture("recovery held")
 	p.size(390, 844)
@@ -58,7 +67,11 @@ func (s *suite) recovery(t *testing.T) {
 	p.view("#/hosts/"+name, name)
 	p.until("the evidence is shown", says("#view", "probe-agent: no"))
 	p.picture("host failed")
-	p.click(`[data-do="confirm-dead"]`)
+	p.until("the host has the button", `document.querySelector('[data-do="confirm-dead"]')`)
+	p.view("#/", "Overview")
+	p.click(".incident.open .head a")
+	p.until("the incident lists its VMs", fmt.Sprintf(`document.querySelectorAll('[aria-label="VMs of this incident"] tbody tr').length === %d`, len(its)))
+	p.click(`.required [data-do="confirm-dead"]`)
 	p.until("the consequences are named", says("#ask", fmt.Sprintf("Haven starts its %d protected VM", len(its))))
 	p.write("#ask-reason", "I pulled both plugs")
 	p.write("#ask-typed", "kvm-99"+kb.Enter)

@@ -16,6 +16,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
@@ -25,13 +26,25 @@ import (
 // wholeCluster starts three real agents with one VM on kvm-03 and waits until it
 // is protected ("cluster start"), or cuts kvm-03's power and waits until the VM
 // runs elsewhere ("cluster cut"). The local socket leads to the agents' API.
+// "cluster unplug" cuts the power of kvm-03 and its BMC, and waits for the call for an operator.
+// "cluster recovered" waits until the incident is closed.
 func wholeCluster(ts *testscript.TestScript, _ bool, args []string) {
 	switch args[0] {
 	case "start":
 		ts.Check(startCluster(ts))
-	case "cut":
+	case "unplug":
 		c := ts.Value(clusterKey{}).(*slot).running
+		c.Hosts()[2].BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = true })
 		c.Hosts()[2].PowerOff()
+		ts.Check(c.until("/v1/status", func(data []byte) bool {
+			var st client.Status
+			return json.Unmarshal(data, &st) == nil && !st.Stale && len(st.ActionRequired) > 0
+		}))
+	case "cut", "recovered":
+		c := ts.Value(clusterKey{}).(*slot).running
+		if args[0] == "cut" {
+			c.Hosts()[2].PowerOff()
+		}
 		ts.Check(c.until("/v1/incidents", func(data []byte) bool {
 			var all []client.Incident
 			return json.Unmarshal(data, &all) == nil && len(all) == 1 && all[0].Step == haven.StepClosed

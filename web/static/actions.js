@@ -61,8 +61,8 @@ const ACTIONS = {
       fields: [{
         name: "vms", label: `What becomes of its ${itsVMs(hostOf(host))}?`, value: "migrate",
         options: [["migrate", "Move them to other hosts while they run"], ["shutdown", "Shut them down; they start here afterwards"], ["", "Leave them running here"]],
-      }, REASON],
-      send: (v) => act(onHost(host, "maintenance"), { reason: v.reason, vms: v.vms || undefined }), done: `${host} is in maintenance.`,
+      }, REASON, { name: "later", tick: true, label: "Begin even if some VMs cannot migrate now" }],
+      send: (v) => act(onHost(host, "maintenance"), { reason: v.reason, vms: v.vms || undefined, when_possible: v.later === "yes" || undefined }), done: `${host} is in maintenance.`,
     }),
   },
   "maintenance-end": {
@@ -155,9 +155,10 @@ const ACTIONS = {
       const others = (value("/v1/hosts") || []).filter((h) => h.role !== "witness" && h.host !== it.owner && h.verdict === "healthy");
       ask({
         title: `Migrate ${it.name}?`, submit: "Migrate",
-        says: [`It moves away from ${it.owner} while it runs. It pauses for a moment at the end. No rule of its policy is broken for that: if none of the hosts suits it, it stays.`],
-        fields: [{ name: "to", label: "To which host?", options: [["", "The one that suits it best"], ...others.map((h) => [h.host, h.host])] }, WHY],
-        send: (v) => act(onVM(vm, "migrate"), { to: v.to || undefined, reason: v.reason }), done: `${it.name} is to move.`,
+        says: [`It moves away from ${it.owner} while it runs. It pauses for a moment at the end. No rule of its policy is broken for that: if no host suits it, the request is refused.`],
+        fields: [{ name: "to", label: "To which host?", options: [["", "The one that suits it best"], ...others.map((h) => [h.host, h.host])] }, WHY,
+          { name: "later", tick: true, label: "If it cannot migrate now, migrate it once it can" }],
+        send: (v) => act(onVM(vm, "migrate"), { to: v.to || undefined, reason: v.reason, when_possible: v.later === "yes" || undefined }), done: `${it.name} is to move.`,
       });
     },
   },

@@ -5,6 +5,7 @@ import { value } from "./api.js";
 import { dim, el, facts, link, part, section, table, word } from "./dom.js";
 import { observations } from "./incidents.js";
 import { filterBox, matches } from "./filter.js";
+import { actionsRequired } from "./required.js";
 import { age, memory, plural, when } from "./words.js";
 
 // path says how a path stands, and since when if that is no good sign, or is asked for.
@@ -41,7 +42,7 @@ export function hostTable(list, master) {
         host.role !== "hypervisor" && [" ", el("span", { class: "badge" }, host.role)], host.zone && [" ", dim(host.zone)]],
       [word(host.verdict), host.verdict !== "healthy" && el("span", { class: "dim" }, " ", age(host.verdict_age_ms))],
       path(host.network), path(host.storage), path(host.helper), [path(host.power, host.verdict !== "healthy"), host.power.state !== "none" && !host.power_trusted && el("span", { class: "dim" }, " no proof")],
-      host.vms, host.load.memory_mib ? `${memory(host.load.memory_free_mib)} of ${memory(host.load.memory_mib)}` : "",
+      host.vms, host.connected && host.load.memory_mib ? `${memory(host.load.memory_free_mib)} of ${memory(host.load.memory_mib)}` : "",
       el("div", { class: "remarks" }, host.verdict !== "healthy" && el("div", null, host.explanation), remarks(host).map((text) => el("div", { class: "warn" }, text))),
     ],
   })));
@@ -73,6 +74,7 @@ function one(id) {
   return [
     el("p", { class: "lead" }, word(host.verdict), dim(` for ${age(host.verdict_age_ms)}: `), host.explanation),
     hostActions(host), // Above what comes and goes, so that no button moves under a finger.
+    actionsRequired(host.action_required, false),
     remarks(host).map((text, i) => el("p", { class: "note warn", "data-key": "remark " + i }, text)),
     host.proof && el("p", { class: "note", "data-key": "proof" }, `Proved dead, ${host.proof.kind}, by ${host.proof.by}, ${when(host.proof.at)}: ${host.proof.detail || ""}`),
     section("Paths of evidence", table("Paths of evidence of " + id, ["Path", "State", "Last life", "Why"], [
@@ -80,8 +82,8 @@ function one(id) {
     ].map(([name, view]) => ({ key: name, cells: [name, word(view.state), view.age_ms ? age(view.age_ms) + " ago" : "", view.why] }))),
     host.evidence && observations(host.evidence, "evidence", host.verdict !== "healthy")),
     facts(["Address", host.address], ["Zone", host.zone], ["Role", host.role], ["Boot", host.boot], ["System UUID", host.uuid], ["Networks for VMs", (host.networks || []).join(", ")],
-      ["Memory", host.load.memory_mib > 0 && `${memory(host.load.memory_free_mib)} of ${memory(host.load.memory_mib)} free`],
-      ["Processors", host.load.cpus > 0 && `${host.load.cpus}, ${plural(host.load.vcpus_running, "virtual one")} run`],
+      ["Memory", host.connected && host.load.memory_mib > 0 && `${memory(host.load.memory_free_mib)} of ${memory(host.load.memory_mib)} free`],
+      ["Processors", host.connected && host.load.cpus > 0 && `${host.load.cpus}, ${plural(host.load.vcpus_running, "virtual one")} run`],
       ["Watchdog", host.watchdog && watchdogNote(host.watchdog)], ["Incident", host.incident && link("incidents/" + host.incident, host.incident)]),
     host.maintenance && leaving(host.maintenance),
     (host.devices || []).length > 0 && section("Fence devices", deviceTable([host])),
@@ -100,7 +102,7 @@ function hostActions(host) {
     fenced && [button("blink", on), button("fence-test", on)],
     host.fenced && button("release", on),
     host.verdict !== "healthy" && !host.proof && host.role !== "witness" && button("confirm-dead", on),
-    fenced && (host.power.state === "off" ? button("power-on", on) : button("power-off", on)),
+    fenced && (host.power.state === "off" || (host.proof && host.power.state !== "on") ? button("power-on", on) : button("power-off", on)),
     (host.wrong_device || (host.devices || []).some((d) => d.failed === "identity")) && button("trust-bmc", on));
 }
 

@@ -2,6 +2,7 @@
 
 import { failure, value } from "./api.js";
 import { dim, el, facts, link, name, section, table, word } from "./dom.js";
+import { actionsRequired } from "./required.js";
 import { age, clock, plural, when } from "./words.js";
 
 const at = (time) => (time ? Date.parse(time) : 0);
@@ -24,7 +25,7 @@ export function phases(incident) {
     {
       name: "Proof", at: incident.proof ? at(incident.proof.at) : 0, done: Boolean(incident.proof),
       text: incident.proof ? `${incident.proof.kind} by ${incident.proof.by}: ${incident.proof.detail || ""}`
-        : fenced && !fenced.ended_at ? `${fenced.action} was sent by ${fenced.by}; its end is awaited` : "that its boot is over",
+        : fenced && !fenced.ended_at ? `${fenced.by} is trying to power it off` : "that its boot is over",
     },
     {
       name: "Order", at: last(ordered, "ordered_at"), done: Boolean(incident.proof) && ordered.length === vms.length,
@@ -43,7 +44,7 @@ export function phases(incident) {
       step.state = incident.closed_at ? "left-out" : "waits";
       step.text = "";
     } else {
-      step.state = incident.hold ? "held" : "now";
+      step.state = incident.hold || incident.action_required ? "held" : "now";
       if (incident.hold) step.text = `held, ${incident.hold.reason}: ${incident.hold.detail}`;
       open = false;
     }
@@ -78,7 +79,7 @@ export function brief(incident) {
   return el("article", { class: "incident " + (full.closed_at ? "closed" : "open"), "data-key": incident.id, "aria-label": `Incident of ${incident.host}` },
     el("p", { class: "head" }, link("incidents/" + incident.id, full.host), " ", word(full.verdict), " ", dim(when(full.suspected_at || full.opened_at)),
       el("span", { class: "outcome" }, outcome(full))),
-    phaseLine(full));
+    actionsRequired(full.action_required), phaseLine(full));
 }
 
 export const incidents = {
@@ -97,7 +98,7 @@ function all() {
       link("incidents/" + incident.id, incident.host), when(incident.suspected_at || incident.opened_at), word(incident.verdict),
       incident.closed_at ? incident.outcome : word(incident.step),
       incident.closed_at ? age(at(incident.closed_at) - (at(incident.suspected_at) || at(incident.opened_at))) : "",
-      (incident.vms || []).length, incident.hold ? `${incident.hold.reason}: ${incident.hold.detail}` : "",
+      (incident.vms || []).length, incident.action_required ? actionsRequired(incident.action_required) : incident.hold ? `${incident.hold.reason}: ${incident.hold.detail}` : "",
     ],
   })));
 }
@@ -110,16 +111,17 @@ function one(id) {
   const vms = incident.vms || [];
   const attempts = incident.attempts || [];
   return [
+    actionsRequired(incident.action_required),
     phaseLine(incident),
     facts(["Host", link("hosts/" + incident.host, incident.host)], ["State", outcome(incident)], ["Suspected", when(zero)], ["Closed", incident.closed_at && when(incident.closed_at)],
       ["Boot", incident.boot], ["On the host itself", incident.response], ["Recording", incident.recording && `${incident.recording.path} on ${incident.recording.host}: haven replay ${incident.id}`]),
     vms.length > 0 && section("Its VMs", table("VMs of this incident", ["VM", "Now on", "Ordered", "Report", "What"], vms.map((vm) => ({
       key: vm.vm,
-      cells: [link("vms/" + vm.vm, vm.name), vm.owner && name(vm.owner), offset(vm.ordered_at), [word(vm.status || vm.phase), " ", offset(vm.reported_at)],
+      cells: [link("vms/" + vm.vm, vm.name), vm.owner && name(vm.owner), offset(vm.ordered_at), [vm.awaits_proof ? word("awaits proof", "warn") : word(vm.status || vm.phase), " ", offset(vm.reported_at)],
         [vm.hold && `held, ${vm.hold.reason}: ${vm.hold.detail} `, vm.explanation]],
     })))),
-    attempts.length > 0 && section("Power commands", table("Power commands of this incident", ["Attempt", "Action", "By", "Begun", "Ended", "What came of it"], attempts.map((a) => ({
-      key: "a" + a.n, cells: [a.n, a.action, a.by && name(a.by), offset(a.begun_at), offset(a.ended_at), [a.proved ? "proved off. " : "", a.detail]],
+    attempts.length > 0 && section("Fence attempts", table("Fence attempts of this incident", ["Attempt", "Action", "By", "Begun", "Ended", "What came of it"], attempts.map((a) => ({
+      key: "a" + a.n, cells: [a.n, a.action, a.by && name(a.by), offset(a.begun_at), offset(a.ended_at), [a.proved ? "proved off. " : "", a.nothing_sent ? "No power command was sent. " : "", a.detail]],
     })))),
     section("Time line", incident.dropped > 0 && el("p", { class: "dim" }, `${plural(incident.dropped, "line")} from its middle are not kept.`),
       table("Time line of this incident", ["After", "Step", "What", "By"], (incident.timeline || []).map((entry, i) => ({

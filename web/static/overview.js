@@ -7,6 +7,7 @@ import { dim, el, link, name, part, section, table, word } from "./dom.js";
 import { hostTable } from "./hosts.js";
 import { brief, detailPath } from "./incidents.js";
 import { readinessSection, recoveryState } from "./readiness.js";
+import { actionsRequired } from "./required.js";
 import { age, clock, plural, tone } from "./words.js";
 
 const ROWS = 20;    // a larger cluster is shown as a field of hosts
@@ -28,6 +29,7 @@ export const overview = {
     const incidents = shown();
     const below = status.readiness?.state === "ready" || status.incidents_open > 0; // An open incident comes first.
     return [
+      actionsRequired(status.action_required),
       tiles(status),
       held(status),
       !below && readinessSection(status.readiness),

@@ -105,7 +105,7 @@ func priorityDeed(c *Cluster, r *rand.Rand) func() {
 // cancelDeed is an operator who has a VM moved, and thinks better of it.
 func cancelDeed(c *Cluster, r *rand.Rand) func() {
 	path := fmt.Sprintf("/v1/vms/%s/migrate", VMID(c.vms.any(r)))
-	_ = c.Operate(path, client.Act{By: "sim"})
+	_ = c.Operate(path, client.Act{By: "sim", WhenPossible: true})
 	return func() { _ = c.Operate(path, client.Act{By: "sim", Cancel: true}) }
 }
 
@@ -129,5 +129,5 @@ func unprotectedDeed(c *Cluster, r *rand.Rand) func() {
 		c.Sleep(time.Second)
 	}
 	_ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/policy", n), client.VMAct{Act: client.Act{By: "sim"}, Protect: "no"})
-	return func() { _ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/migrate", n), client.Act{By: "sim"}) }
+	return func() { _ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/migrate", n), client.Act{By: "sim", WhenPossible: true}) }
 }

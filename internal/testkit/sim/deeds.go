@@ -172,7 +172,7 @@ func undefineDeed(c *Cluster, r *rand.Rand) func() {
 // maintenanceDeed is an operator who works on a host.
 func maintenanceDeed(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
-	act := client.Act{By: "sim", Reason: "new fans", VMs: []string{"", "migrate", "migrate", "shutdown"}[r.IntN(4)]}
+	act := client.Act{By: "sim", Reason: "new fans", WhenPossible: true, VMs: []string{"", "migrate", "migrate", "shutdown"}[r.IntN(4)]}
 	if c.Operate("/v1/hosts/"+string(h.ID)+"/maintenance", act) != nil {
 		return nil
 	}
@@ -181,7 +181,7 @@ func maintenanceDeed(c *Cluster, r *rand.Rand) func() {
 
 // moveDeed is an operator who has a VM moved.
 func moveDeed(c *Cluster, r *rand.Rand) func() {
-	act := client.Act{By: "sim", Reason: "a quieter host"}
+	act := client.Act{By: "sim", Reason: "a quieter host", WhenPossible: true}
 	if r.IntN(2) == 0 {
 		act.To = c.anyHypervisor(r).ID
 	}

@@ -1,0 +1,148 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// These checks tell whether an operator's request can be carried out now. They use the
+// planner that would carry it out, and change nothing.
+
+// ErrMustWait is wrapped by the error for a migration that may become possible later.
+var ErrMustWait = errors.New("not possible now")
+
+// mustWait marks an error with ErrMustWait and keeps its text.
+type mustWait struct{ error }
+
+func (mustWait) Is(target error) bool { return target == ErrMustWait }
+
+// dryRun returns a machine for one question. It has no memory, and its output is dropped.
+func dryRun(s *ledger.State, in Input, cfg Config) *Machine {
+	m := New(cfg)
+	m.in, m.now, m.hostIDs, m.vmIDs, m.lacking = in, in.Now, s.HostIDs(), s.VMIDs(), hostsLacking(in)
+	return m
+}
+
+// CheckReachable returns an error if a host's agent cannot be asked to do anything.
+func CheckReachable(s *ledger.State, in Input, host haven.HostID) error {
+	h, view := s.Hosts[host], in.Hosts[host]
+	switch {
+	case h == nil:
+		return fmt.Errorf("%s has never joined the cluster", host)
+	case h.Over():
+		return fmt.Errorf("%s is off", host)
+	case !view.Connected:
+		return fmt.Errorf("%s does not respond", host)
+	}
+	return nil
+}
+
+// CheckMove returns why a running VM cannot migrate to a host, or to any host if none is given.
+// The VM need not be in the ledger.
+func CheckMove(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven.HostID) error {
+	if err := CheckReachable(s, in, vm.Owner); err != nil {
+		return err
+	}
+	if err := movesAllowed(s); err != nil {
+		return mustWait{err}
+	}
+	if to != "" {
+		if err := CheckReachable(s, in, to); err != nil {
+			return mustWait{err}
+		}
+	}
+	if vm.OnTheMove() {
+		return nil // Where it will start from is not known yet.
+	}
+	if why := dryRun(s, in, cfg).obstacles(s, []leaver{{vm, errand{to: to}}})[0]; why != "" {
+		return mustWait{errors.New(why)}
+	}
+	return nil
+}
+
+// CheckEvacuation returns why not all protected VMs of a host can migrate to other hosts.
+func CheckEvacuation(s *ledger.State, in Input, cfg Config, host haven.HostID) error {
+	if err := CheckReachable(s, in, host); err != nil {
+		return err
+	}
+	var all []leaver
+	for _, vm := range runsAt(s, s.Hosts[host]) {
+		if !vm.OnTheMove() {
+			all = append(all, leaver{vm: vm})
+		}
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	if err := movesAllowed(s); err != nil {
+		return mustWait{err}
+	}
+	var stuck []string
+	for i, why := range dryRun(s, in, cfg).obstacles(s, all) {
+		if why != "" {
+			stuck = append(stuck, fmt.Sprintf("%s cannot migrate (%s)", all[i].vm.Name, why))
+		}
+	}
+	if len(stuck) == 0 {
+		return nil
+	}
+	if more := len(stuck) - namedHolds; more > 0 {
+		stuck = append(stuck[:namedHolds], fmt.Sprintf("nor can %d more", more))
+	}
+	return mustWait{errors.New(strings.Join(stuck, "; "))}
+}
+
+// CheckStart returns why a stopped VM would not be started now.
+func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
+	if s.Disarm != nil {
+		return errDisarmed(s)
+	}
+	want := Wanted(s, vm, cfg)
+	want.Lacks = unmetBy(vm, hostsLacking(in), in)
+	if p := vmrestart.Plan([]vmrestart.PlanVM{want}, Candidates(s, in, cfg), cfg.Limits)[0]; p.Host == "" && p.Hold != "" {
+		return errors.New(p.Why)
+	}
+	return nil
+}
+
+// CheckRetry returns why a retry would not lead to a start attempt now.
+func CheckRetry(s *ledger.State, vm *ledger.VM) error {
+	if s.Stopped(vm.Incident) {
+		return errDisarmed(s)
+	}
+	return nil
+}
+
+func errDisarmed(s *ledger.State) error {
+	return fmt.Errorf("%s disarmed recovery ('haven arm' arms it)", s.Disarm.By)
+}
+
+func movesAllowed(s *ledger.State) error {
+	if s.Disarm != nil {
+		return errDisarmed(s)
+	}
+	if awaited := s.AwaitedHosts(); len(awaited) > 0 {
+		return fmt.Errorf("%s must report first, after the restore of the ledger", joined(awaited))
+	}
+	return nil
+}
+
+// obstacles returns, for each VM, why it cannot migrate, or an empty string.
+func (m *Machine) obstacles(s *ledger.State, all []leaver) []string {
+	why := make([]string, len(all))
+	for i, p := range m.planMoves(s, all, nil) {
+		info, _ := m.in.Hosts[all[i].vm.Owner].Inventory.Find(all[i].vm.ID)
+		switch {
+		case p.Host == "" && p.Hold != "":
+			why[i] = p.Why
+		case info.State == haven.VMPaused && info.Standing() != haven.StandingMoving:
+			why[i] = "it is paused"
+		}
+	}
+	return why
+}

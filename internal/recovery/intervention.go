@@ -1,0 +1,153 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Step names what an operator does to end an intervention.
+type Step string
+
+// The steps. They are part of the API.
+const (
+	StepConfirmOff     Step = "confirm-off"
+	StepArm            Step = "arm"
+	StepEndMaintenance Step = "end-maintenance"
+	StepPowerOn        Step = "power-on"
+	StepRetry          Step = "retry"
+	StepReleaseHost    Step = "release-host"
+	StepVirsh          Step = "virsh"   // on the VM's host
+	StepInspect        Step = "inspect" // no single command ends it
+)
+
+// Intervention is a state in which recovery waits for an operator.
+type Intervention struct {
+	Reason   string // a hold reason
+	Host     haven.HostID
+	Incident haven.IncidentID
+	Since    time.Time
+	// VMs are those that wait, by name. Down is false if they may still run.
+	VMs  []*ledger.VM
+	Down bool
+	// Why is the cause, Advice what to do or check first, and Command the command to run.
+	Why, Advice, Command string
+	Step                 Step
+}
+
+// Interventions lists what waits for an operator: failed hosts first, then VMs.
+//
+// It is derived from the ledger wherever the ledger knows enough. So the answer stays the same
+// during a fence retry, under a new master that has no verdicts yet, and on an agent without
+// a master, whose input has only the time. The VMs in the result belong to the state.
+func Interventions(s *ledger.State, in Input, cfg Config) []Intervention {
+	return (&Machine{cfg: cfg, in: in, now: in.Now}).interventions(s)
+}
+
+func (m *Machine) interventions(s *ledger.State) []Intervention {
+	var all []Intervention
+	failed := map[haven.HostID]int{}
+	for _, in := range s.OpenIncidents() {
+		if iv, ok := m.hostIntervention(s, in); ok {
+			failed[in.Host] = len(all)
+			all = append(all, iv)
+		}
+	}
+	var waiting []*ledger.VM
+	for _, vm := range s.VMs {
+		_, lost := failed[vm.Owner]
+		if vm.Desired == ledger.DesiredRunning && !vm.Passenger && (lost || vm.Hold.Reason != "") {
+			waiting = append(waiting, vm)
+		}
+	}
+	slices.SortFunc(waiting, func(a, b *ledger.VM) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	groups := map[[3]string]int{}
+	silent := m.silentHost(s, failed)
+	for _, vm := range waiting {
+		i, known := failed[vm.Owner]
+		if vm.Phase == ledger.PhaseFreed {
+			// No VM starts while a host that might run it is neither heard nor known to be off.
+			i, known = failed[silent]
+			known = known && vm.Hold.Reason == haven.HoldMaybeElsewhere
+		}
+		if !known {
+			iv, ok := m.vmIntervention(s, vm, silent)
+			if !ok {
+				continue
+			}
+			key := [3]string{iv.Reason, string(iv.Host), iv.Command}
+			if i, known = groups[key]; !known {
+				i, groups[key] = len(all), len(all)
+				all = append(all, iv)
+			}
+		}
+		all[i].VMs = append(all[i].VMs, vm)
+	}
+	return slices.DeleteFunc(all, func(iv Intervention) bool { return len(iv.VMs) == 0 })
+}
+
+// namedVMs is how many VMs a summary names.
+const namedVMs = 10
+
+// Summary says which VMs wait, and why.
+func (iv Intervention) Summary() string {
+	var names []string
+	for _, vm := range iv.VMs[:min(len(iv.VMs), namedVMs)] {
+		names = append(names, vm.Name)
+	}
+	list := strings.Join(names, ", ")
+	if more := len(iv.VMs) - len(names); more > 0 {
+		list += fmt.Sprintf(" and %d more", more)
+	}
+	switch one := len(iv.VMs) == 1; {
+	case one && iv.Down:
+		return fmt.Sprintf("1 VM is down: %s. %s", list, iv.Why)
+	case iv.Down:
+		return fmt.Sprintf("%d VMs are down: %s. %s", len(iv.VMs), list, iv.Why)
+	case one:
+		return fmt.Sprintf("1 VM needs an operator: %s. %s", list, iv.Why)
+	}
+	return fmt.Sprintf("%d VMs need an operator: %s. %s", len(iv.VMs), list, iv.Why)
+}
+
+// KindActionRequired is the kind of the notice about an intervention.
+const KindActionRequired = "action-required"
+
+// A notice waits until an intervention has lasted announceAfter, and until a new master has
+// had settleAfter to hear the hosts and read their fence devices.
+const (
+	announceAfter = time.Second
+	settleAfter   = 3 * time.Second
+)
+
+// announcement is when an intervention was first seen, and last announced.
+type announcement struct{ seen, sent time.Time }
+
+// announceInterventions raises an alarm for each intervention, and repeats it while it lasts.
+func (m *Machine) announceInterventions(s *ledger.State) {
+	before := m.announced
+	m.announced = map[Notice]announcement{}
+	for _, iv := range m.interventions(s) {
+		n := Notice{Kind: KindActionRequired, Alarm: true, Host: iv.Host, Incident: iv.Incident, About: begun(iv.Reason, iv.Since)}
+		if iv.Step == StepRetry || iv.Step == StepVirsh {
+			n.VM = iv.VMs[0].ID
+		}
+		key := n
+		a, known := before[key]
+		if !known {
+			a.seen = m.now
+		}
+		settled := m.now.Sub(a.seen) >= announceAfter && m.now.Sub(m.began) >= settleAfter
+		if settled && (a.sent.IsZero() || m.cfg.HoldAlarmEvery > 0 && m.now.Sub(a.sent) >= m.cfg.HoldAlarmEvery) {
+			a.sent = m.now
+			n.Text, n.Do = iv.Summary(), iv.Advice+": "+iv.Command
+			m.notice(n)
+		}
+		m.announced[key] = a
+	}
+}

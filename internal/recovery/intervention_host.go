@@ -1,0 +1,150 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// devicePatience is how long after the first suspicion a host's fence devices may stay silent
+// before an operator is called. Fencing goes on trying meanwhile.
+const devicePatience = 8 * time.Second
+
+// hostIntervention reports whether a failed host will not be proved off without an operator.
+func (m *Machine) hostIntervention(s *ledger.State, in *ledger.Incident) (Intervention, bool) {
+	h := s.Hosts[in.Host]
+	if in.Proof != nil || h == nil || h.Boot != in.Boot || h.Role == haven.RoleWitness {
+		return Intervention{}, false
+	}
+	view := m.in.Hosts[h.ID]
+	if view.Boot != h.Boot {
+		view = HostView{}
+	}
+	iv := confirmOff(h.ID, false)
+	iv.Incident, iv.Since = in.ID, in.SuspectedAt
+	if iv.Since.IsZero() {
+		iv.Since = in.OpenedAt
+	}
+	cause := ""
+	switch {
+	case view.Connected:
+	case in.Hold.Reason == haven.HoldNeedsOperator && inconclusive(view.Verdict):
+		iv.Reason, cause = haven.HoldNeedsOperator, "without a store or disk activity, a failure cannot be told from a network outage"
+	case !hasFailed(s, in, view):
+	case s.Stopped(in.ID):
+		iv.Reason, iv.Down, iv.Why = haven.HoldDisarmed, true, fmt.Sprintf("%s has failed, and %s disarmed recovery.", h.ID, s.Disarm.By)
+		iv.Step, iv.Advice, iv.Command = StepArm, "To let recovery go on, run", "haven arm"
+		return iv, true
+	case h.Watchdog.Armed() && (!view.WatchdogStuck || m.now.Sub(iv.Since) < h.Watchdog.Bound):
+		// Its watchdog will give the proof.
+	default:
+		iv.Down = true
+		iv.Reason, cause = m.fenceObstacle(h, in, view, iv.Since)
+	}
+	iv.Why = fmt.Sprintf("%s does not respond, and Haven cannot confirm that it is off: %s.", h.ID, cause)
+	return iv, cause != ""
+}
+
+// confirmOff is the intervention that ends with the confirmation that a host is off.
+func confirmOff(host haven.HostID, force bool) Intervention {
+	flag := ""
+	if force {
+		flag = " --force"
+	}
+	return Intervention{
+		Host: host, Step: StepConfirmOff, Advice: fmt.Sprintf("Make sure that %s is off, then run", host),
+		Command: fmt.Sprintf(`haven fence confirm %s%s --reason "how you know" --by NAME`, host, flag),
+	}
+}
+
+// inconclusive reports whether a verdict shows neither life nor death.
+func inconclusive(v haven.Verdict) bool {
+	return v == "" || v == haven.VerdictUnknown || v == haven.VerdictSuspect
+}
+
+// hasFailed reports whether a host has failed. Until a new master has a verdict of its own, the
+// last conclusive one in the ledger counts.
+func hasFailed(s *ledger.State, in *ledger.Incident, view HostView) bool {
+	if !inconclusive(view.Verdict) {
+		return view.Verdict == haven.VerdictFailed
+	}
+	if _, pending := in.Pending(); pending || in.Verdict == haven.VerdictFailed {
+		return true
+	}
+	for _, d := range slices.Backward(s.Decisions) {
+		if d.Host == in.Host && d.Boot == in.Boot && !inconclusive(d.To) {
+			return d.To == haven.VerdictFailed
+		}
+	}
+	return false
+}
+
+// keepsHold reports whether an incident's hold outlasts a verdict that concludes nothing, as
+// those of a new master do at first. Nothing that the hold is about has changed by that.
+func keepsHold(s *ledger.State, in *ledger.Incident, view HostView) bool {
+	lasting := []string{haven.HoldMassFailure, haven.HoldCap, haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldActionNone, haven.HoldIdentity}
+	return view.Hold.Reason == "" && !view.Connected && slices.Contains(lasting, in.Hold.Reason) && hasFailed(s, in, view)
+}
+
+// fenceObstacle returns the hold reason and the cause that keep a failed host from being
+// fenced, or nothing while fencing can be expected to succeed.
+func (m *Machine) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostView, since time.Time) (reason, cause string) {
+	_, pending := in.Pending()
+	switch action := m.action(h.ID); {
+	case pending:
+	case h.Maintenance != nil:
+		return haven.HoldMaintenance, "a host in maintenance is not fenced"
+	case action != haven.ActionOff && action != haven.ActionReboot:
+		return haven.HoldActionNone, fmt.Sprintf("its fencing.action is %s", action)
+	case h.Power.Blocked() != "":
+		return haven.HoldIdentity, "its fence device is not trusted (" + h.Power.Blocked() + ")"
+	case !m.cfg.Devices[h.ID]:
+		return haven.HoldNoDevice, "it has no fence device"
+	case in.Hold.Reason == haven.HoldMassFailure:
+		return haven.HoldMassFailure, "fencing is paused because too many hosts failed at once"
+	case in.Hold.Reason == haven.HoldCap:
+		return haven.HoldCap, "the limit on power-offs (fencing.limit) is reached"
+	}
+	_, failed := lastFailure(in)
+	switch {
+	case !view.DevicesAnswer && (failed || m.now.Sub(since) >= devicePatience):
+		return haven.HoldFenceBlocked, "its BMC or other fence device does not answer, or refuses access"
+	case failed:
+		return haven.HoldFenceBlocked, "fencing failed, and is being retried"
+	}
+	return "", ""
+}
+
+// lastFailure returns an incident's latest fence attempt that ended without a proof.
+func lastFailure(in *ledger.Incident) (ledger.FenceAttempt, bool) {
+	for _, a := range slices.Backward(in.Attempts) {
+		if !a.EndedAt.IsZero() {
+			return a, !a.Proved
+		}
+	}
+	return ledger.FenceAttempt{}, false
+}
+
+// IncidentHold returns what holds an incident. The ledger drops the hold when a fence attempt
+// begins, but a retry after a failed attempt releases nothing.
+func IncidentHold(in *ledger.Incident) haven.Hold {
+	attempt, pending := in.Pending()
+	last, failed := lastFailure(in)
+	if in.Hold.Reason != "" || in.Proof != nil || !pending || !failed {
+		return in.Hold
+	}
+	return haven.Hold{Reason: haven.HoldFenceBlocked, Since: last.EndedAt, Detail: fmt.Sprintf(
+		"%s; attempt %d is running; if %s is off, run: %s", last.Detail, attempt.N, in.Host, confirmOff(in.Host, false).Command)}
+}
+
+// AwaitingProof lists the protected VMs that an open incident's host has not given up yet.
+func AwaitingProof(s *ledger.State, in *ledger.Incident) []*ledger.VM {
+	h := s.Hosts[in.Host]
+	if !in.Open() || in.Proof != nil || h == nil || h.Boot != in.Boot {
+		return nil
+	}
+	return slices.DeleteFunc(runsAt(s, h), func(vm *ledger.VM) bool { return vm.Passenger })
+}
