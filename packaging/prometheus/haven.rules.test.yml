@@ -51,7 +51,7 @@ tests:
             exp_annotations:
               summary: 'A VM runs on two hosts'
               description: 'Stop the wrong one now, by hand. Haven never kills one. "haven status" names it.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenVMsDown
     interval: 1m
@@ -66,7 +66,7 @@ tests:
             exp_annotations:
               summary: '3 protected VMs do not run (waiting)'
               description: '"haven vms" says for each what it waits for.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenActionRequired
     interval: 1m
@@ -81,7 +81,7 @@ tests:
             exp_annotations:
               summary: 'Protected VMs that wait for an operator: 2'
               description: '"haven status" names the VMs, the cause and the command to run.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#action-required'
       - {eval_time: 4m, alertname: HavenActionRequired, exp_alerts: []}
 
   - name: HavenNeedsPerson
@@ -96,7 +96,7 @@ tests:
             exp_annotations:
               summary: 'Recovery is held: fence-blocked'
               description: '"haven status" names what is held, and what releases it.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenNoMaster
     interval: 1m
@@ -110,8 +110,8 @@ tests:
           - exp_labels: {severity: critical, job: haven}
             exp_annotations:
               summary: 'The cluster has no master'
-              description: 'Nothing is fenced or restarted. VMs run on. "haven raft" shows which voters are missing.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
+              description: 'Nothing is fenced or restarted. VMs keep running. "haven raft" shows which voters are missing.'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#no-quorum'
 
   - name: HavenNoQuorum
     interval: 1m
@@ -125,7 +125,7 @@ tests:
             exp_annotations:
               summary: 'kvm-01 is on a side without a quorum'
               description: 'It sees half of the hosts or more, and too few voters. Nothing is fenced or restarted there.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#no-quorum'
 
   - name: HavenHostInTrouble
     interval: 1m
@@ -139,7 +139,7 @@ tests:
             exp_annotations:
               summary: 'Host kvm-03 is unreachable'
               description: '"haven hosts kvm-03" shows the evidence.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#reading-the-status'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
 
   - name: HavenAgentDown
     interval: 1m
@@ -153,7 +153,7 @@ tests:
             exp_annotations:
               summary: 'The agent on kvm-01 gives no metrics'
               description: 'If its host lives, look at "systemctl status havend" there.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#reading-the-status'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
 
   - name: HavenDisarmed
     interval: 1m
@@ -180,7 +180,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, of: vm, reason: capacity}
             exp_annotations:
               summary: 'A hold has lasted for 20m 0s: capacity'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenVotersMissing
     interval: 1m
@@ -240,7 +240,7 @@ tests:
             exp_annotations:
               summary: 'A failover would not work: fence-device-fails'
               description: '"haven status" names the hosts and the fix.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#what-to-watch'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/readiness.md'
       - {eval_time: 12m, alertname: HavenFailoverNotReady, exp_alerts: []}
 
   - name: HavenCapacityLost
@@ -256,7 +256,7 @@ tests:
             exp_annotations:
               summary: 'Not all VMs would find a host if one failed'
               description: 'Free memory, or add a host. "haven capacity" shows the worst case.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#what-to-watch'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#spare-capacity'
 
   - name: HavenFenceDeviceFails
     interval: 1m
@@ -270,7 +270,7 @@ tests:
             exp_annotations:
               summary: 'Fence device bmc of kvm-03 fails its tests'
               description: 'If that host fails now, its VMs may have to wait for a person. "haven hosts kvm-03" says what to do.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#bmcs'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/fencing.md#test-the-devices'
 
   - name: HavenFenceDeviceNotTested
     interval: 1m
@@ -283,7 +283,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, host: kvm-03, device: bmc}
             exp_annotations:
               summary: 'Nobody has tested fence device bmc of kvm-03 for half an hour'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#bmcs'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/fencing.md#test-the-devices'
 
   - name: HavenPowerDownsUsedUp
     interval: 1m
@@ -298,7 +298,7 @@ tests:
             exp_annotations:
               summary: 'The next host that fails will not be powered off'
               description: 'As many power-downs as fencing.limit allows were made in its window. Find out why so many hosts failed.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenWatchdogNotArmed
     interval: 1m
@@ -311,7 +311,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
               summary: 'The watchdog of kvm-01 is configured and not armed'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#watchdog'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/watchdog.md#if-it-does-not-arm'
 
   - name: HavenStoreFails
     interval: 1m
@@ -323,8 +323,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01, store: nfs1}
             exp_annotations:
-              summary: 'kvm-01 cannot write its beats to nfs1, or not read them back'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#stores'
+              summary: 'kvm-01 cannot write its heartbeats to nfs1, or read them back'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/storage.md'
 
   - name: HavenStoreSlow
     interval: 1m
@@ -337,8 +337,8 @@ tests:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01, store: nfs1, op: write}
             exp_annotations:
               summary: 'A write of nfs1 on kvm-01 took 2s'
-              description: 'Beats that come late look like those of a dead host.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#stores'
+              description: 'Late heartbeats look like those of a dead host.'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/storage.md'
 
   - name: HavenHelperSilent
     interval: 1m
@@ -351,9 +351,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01, store: nfs1, writer: helper}
             exp_annotations:
-              summary: 'haven-helper on kvm-01 writes no beats'
+              summary: 'haven-helper on kvm-01 writes no heartbeats'
               description: 'Without it, a dead agent looks more like a dead host. Look at "systemctl status haven-helper" there.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#reading-the-status'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
 
   - name: HavenVMManagerSilent
     interval: 1m
@@ -365,9 +365,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
-              summary: 'libvirtd on kvm-01 does not tell its VMs'
-              description: 'While it is silent, VMs of hosts that fail may have to wait for its word.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds'
+              summary: 'libvirtd on kvm-01 does not list its VMs'
+              description: 'Until it answers, the VMs of failed hosts may not be restarted.'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
 
   - name: HavenHostIsolated
     interval: 1m
@@ -380,7 +380,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
               summary: 'kvm-01 finds itself cut off from its network'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#reading-the-status'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
 
   - name: HavenAgentLags
     interval: 1m
@@ -396,7 +396,7 @@ tests:
             exp_annotations:
               summary: 'The agent on kvm-01 is short of processor time'
               description: 'A master that is late does not trust its own view, and fences nobody.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenCertificateEnds
     interval: 1m
@@ -409,7 +409,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01, certificate: host}
             exp_annotations:
               summary: 'The host certificate on kvm-01 ends in 1d 0h 40m 0s'
-              description: 'Without it the agent is a stranger to all others.'
+              description: 'Without it the agent cannot connect to the others.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#keys-and-certificates'
 
   - name: HavenNotificationsFail
@@ -423,8 +423,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01, target: ops}
             exp_annotations:
-              summary: 'kvm-01 cannot tell ops'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#notifications'
+              summary: 'kvm-01 cannot notify ops'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#notifications'
 
   - name: HavenVersionsDiffer
     interval: 1m
@@ -454,7 +454,7 @@ tests:
             exp_annotations:
               summary: 'The data disk of kvm-01 is nearly full'
               description: Free some space in data_dir. When it is full, the host can neither vote nor take VMs.
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#data-disk'
       - {eval_time: 10m, alertname: HavenDataDiskFull, exp_alerts: []}
       - {eval_time: 20m, alertname: HavenDataDiskLow, exp_alerts: []}
       - eval_time: 20m
@@ -464,4 +464,4 @@ tests:
             exp_annotations:
               summary: 'The data disk of kvm-01 is full or not writable'
               description: Free some space in data_dir, or repair its disk.
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#data-disk'
