@@ -26,7 +26,7 @@ ask() {
 
 fail() {
 	echo "FAILED: $*"
-	tail -n 15 ./*.log
+	tail -n 8 ./*.log
 	exit 1
 }
 

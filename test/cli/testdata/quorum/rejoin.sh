@@ -8,7 +8,7 @@ await 'h3, h4, h5: unreachable \(3 of 5 voters\).*haven fence on h3.*--recover-q
 shows 'pdu.* off .*exit 0' ask h1 fence status h3
 shows 'exit 0' ask h1 fence on h3 --reason 'the power is back'
 [ ! -e h3.off ] || fail "h3 was not switched on"
-shows 'without a quorum.*exit [1-9]' ask h1 fence off h2 --force --by ann --reason test --yes
+shows 'without a quorum.*exit [1-9]' ask h1 fence off h2 --force --by ann --reason test
 [ ! -e h2.off ] || fail "h2 was switched off"
 
 crash h1
