@@ -37,6 +37,8 @@ type Meta struct {
 	Leave haven.LeaveReason
 	// Version is that of the agent, for people, at most 64 octets.
 	Version string
+	// DataDiskLow says that the disk of the agent's data directory is nearly full or full.
+	DataDiskLow bool
 }
 
 // The encoding, version 1:
@@ -58,6 +60,7 @@ const (
 	flagVoter = 1 << iota
 	flagLedger
 	flagWitness
+	flagDataDiskLow
 )
 
 var errMeta = errors.New("malformed meta")
@@ -103,6 +106,9 @@ func (m Meta) encode() ([]byte, error) {
 	}
 	if m.Ledger {
 		flags |= flagLedger
+	}
+	if m.DataDiskLow {
+		flags |= flagDataDiskLow
 	}
 	switch m.Role {
 	case haven.RoleWitness:
@@ -153,6 +159,7 @@ func decodeMeta(b []byte) (Meta, error) {
 		APIPort: binary.BigEndian.Uint16(b[3:5]),
 		Session: binary.BigEndian.Uint64(b[5:13]),
 	}
+	m.DataDiskLow = flags&flagDataDiskLow != 0
 	if flags&flagWitness != 0 {
 		m.Role = haven.RoleWitness
 	}

@@ -725,12 +725,17 @@ func TestRecovery(t *testing.T) {
 		if got := was.fsm.list(); !slices.Equal(got, []string{"one", "two", "four"}) {
 			t.Fatalf("the lost ones have %v", got)
 		}
-		for _, h := range old { // all of them first: else they take one another in again
+		history, _ := survivor.node.History()
+		for _, h := range old { // one at a time: the old leader must not take it in again
 			h.stop()
-			h.mem.Wipe()
-		}
-		for _, h := range old {
+			if _, err := SetAside(h.disk, "old", history, testLog()); err != nil {
+				t.Fatal(err)
+			}
 			h.start()
+			time.Sleep(time.Minute)
+			if got, bound := h.node.History(); got != history || !bound || slices.Contains(h.fsm.list(), "one") || len(h.mem.Aside()) != 1 {
+				t.Fatalf("%s has history %q and %v", h.id, got, h.fsm.list())
+			}
 		}
 		c.eventually(10*time.Minute, "all follow the survivor", func() bool {
 			return !slices.ContainsFunc(c.hosts, func(h *testHost) bool { return !slices.Equal(h.fsm.list(), want) })

@@ -131,7 +131,7 @@ func (a *Agent) meta() cluster.Meta {
 		return m // not open yet
 	}
 	m.Server, m.Voter = string(a.election.ServerID()), a.election.Votes()
-	m.Generation = a.ledger.Generation()
+	m.Generation, m.DataDiskLow = a.ledger.Generation(), a.ownDataDisk() != nil
 	m.Ledger = m.Generation > 0 || a.election.HasLedger()
 	if lead := a.election.Leader(); lead.Host != "" {
 		m.Master, m.MasterTerm = lead.Host, haven.Term{Generation: m.Generation, Term: lead.Term}

@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/internal/agent/consensus/quorum"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery/readiness"
 )
 
@@ -43,23 +45,22 @@ func (a *Agent) addOtherMasters(hosts []readiness.Host) {
 	}
 }
 
-// addDataDisk adds the state of a host's data disk. An old report still counts: the full disk
-// may be why its agent stopped.
+// addDataDisk adds the state of a host's data disk. A master that cannot write its log ends
+// at once, and the next one has no report of it; gossip still has the earlier warning.
 func (a *Agent) addDataDisk(h *readiness.Host, now time.Time) {
-	disk, old := a.ownDataDisk(), ""
-	if h.ID != a.d.Host {
-		rep := a.ev.reportOf(h.ID)
-		if rep == nil || !h.InService && !h.Witness {
-			return
-		}
-		if disk = rep.DataDisk; now.Sub(rep.at) > a.connectedFor() {
-			old = " (at its last report)"
-		}
+	var disk *peer.DataDisk
+	switch rep, m := a.ev.reportOf(h.ID), a.cluster.Member(h.ID); {
+	case h.ID == a.d.Host:
+		disk = a.ownDataDisk()
+	case rep != nil && now.Sub(rep.at) <= a.connectedFor():
+		disk = rep.DataDisk
+	case (h.InService || h.Witness) && m.State == cluster.StateDead && m.Meta.DataDiskLow:
+		disk = &peer.DataDisk{Full: true, Detail: "probably so, as it had little or no space left when the agent stopped responding"}
 	}
 	if disk == nil {
 		return
 	}
-	h.DataDisk, h.DataDiskWhy = readiness.DiskLow, clip(disk.Detail, maxDetail)+old
+	h.DataDisk, h.DataDiskWhy = readiness.DiskLow, clip(disk.Detail, maxDetail)
 	if disk.Full {
 		h.DataDisk = readiness.DiskFull
 	}

@@ -287,3 +287,21 @@ func TestDataDiskFills(t *testing.T) {
 		}
 	}})
 }
+
+// A master whose disk is full ends, and does not start again. The next one names the cause.
+func TestMasterEndsOnFullDisk(t *testing.T) {
+	disks := make([]fillingDisk, 3)
+	for i := range disks {
+		disks[i].freeMiB.Store(50000)
+	}
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Wrap: func(h *sim.Host, d *agent.Deps) { disks[h.N()-1].wrap(h, d) }, Script: func(c *sim.Cluster) {
+		m, other := c.Master(), c.Slave()
+		disks[m.N()-1].freeMiB.Store(10)
+		c.Sleep(15 * time.Second)
+		m.KillAgent()
+		failsWith(c, other, client.CauseDataDiskFull, []*sim.Host{m}, "little or no space left")
+		disks[m.N()-1].freeMiB.Store(50000)
+		m.StartAgent()
+		statusUntil(c, other, "a healthy cluster", func(st client.Status) bool { return st.Healthy })
+	}})
+}

@@ -1,7 +1,7 @@
-# The data disk of the master fills up.
+# The data disks of the master and of a follower fill up.
 for h in h1 h2 h3; do
 	mkdir "$h"
-	mount -t tmpfs -o size=40m none "$h"
+	mount -t tmpfs -o size=40m,nr_inodes=500 none "$h"
 done
 start h1 h2 h3
 agree 1 h1 h2 h3
@@ -11,8 +11,16 @@ other=h1
 
 head -c 34M /dev/zero >"$master/filler"
 await "Warning $master: the data disk is nearly full: [0-7] of 40 MiB are free" ask "$other" status
-cat /dev/zero >>"$master/filler" || true
-await "not healthy.*$master: the data disk is full.*no space left on device.*exit [1-9]" ask "$other" status --check
-
 rm "$master/filler"
-await 'data disk has enough space again' cat "$master.log" >/dev/null
+
+# The master runs out of inodes, which lets it go on writing the log that it has.
+mkdir "$master/filler"
+n=0
+while touch "$master/filler/$n"; do n=$((n + 1)); done
+await "not healthy.*$master: the data disk is full.*no space left on device.*exit [1-9]" ask "$other" status --check
+rm -r "$master/filler"
+
+cat /dev/zero >"$other/filler" || true
+await "not healthy.* $other: the data disk is full.*no space left on device.*exit [1-9]" ask "$master" status --check
+rm "$other/filler"
+await 'data disk has enough space again' grep 'data disk' "$other.log"
