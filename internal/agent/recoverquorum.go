@@ -171,7 +171,9 @@ func (q QuorumRecovery) askOthers(ctx context.Context, seen *uint64) (running []
 			}
 			running = append(running, id)
 			*seen = max(*seen, h.Generation, h.Term.Generation)
-			if h.Master != "" {
+			if h.Master == q.Host && err == nil {
+				err = fmt.Errorf("the agent of %s still takes this host for the master; wait half a minute for the others to elect one, and try again if they do not", id)
+			} else if h.Master != "" && h.Master != q.Host {
 				err = fmt.Errorf("the agent of %s runs and knows a master, %s: the cluster has its quorum, and this host can join it", id, h.Master)
 			}
 		})
