@@ -29,13 +29,22 @@ func (n *Node) bound() bool { return n.layer.history.awaited || n.HasLedger() }
 // returns where they are kept. Nothing is deleted. The next Open makes a new server that
 // accepts only the log of the given history.
 func SetAside(s Storage, label, history string, log *slog.Logger) (kept string, err error) {
-	if kept, err = s.setAside(label); err != nil {
+	if kept, err = moveAside(s, label); err != nil {
 		return "", fmt.Errorf("set the raft log aside: %w", err)
 	}
 	if err := await(s, history, obs.HCLog(log)); err != nil {
 		return kept, fmt.Errorf("begin a new raft log (the old one is in %s): %w", kept, err)
 	}
 	return kept, nil
+}
+
+// moveAside empties a storage, and returns where its contents are kept.
+func moveAside(s Storage, label string) (string, error) {
+	movable, ok := s.(interface{ setAside(string) (string, error) })
+	if !ok {
+		return "", errors.ErrUnsupported
+	}
+	return movable.setAside(label)
 }
 
 func await(s Storage, history string, log hclog.Logger) error {
@@ -92,5 +101,5 @@ func (f faultyStorage) setAside(label string) (string, error) {
 	if err := f.fault(OpTrimLog); err != nil {
 		return "", err
 	}
-	return f.inner.setAside(label)
+	return moveAside(f.inner, label)
 }

@@ -21,8 +21,6 @@ import (
 // of them with faults.
 type Storage interface {
 	open(log hclog.Logger) (*stores, error)
-	// setAside empties the storage, and returns where its contents are kept.
-	setAside(label string) (string, error)
 }
 
 // stores is one opening of a Storage.
