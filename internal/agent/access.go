@@ -121,7 +121,7 @@ func (a *Agent) Token(ctx context.Context, hash api.TokenHash) (api.Token, error
 	if a.isMaster() || known && follows || !led || master == a.d.Host {
 		return a.tokenHere(t, known)
 	}
-	ctx, cancel := context.WithTimeout(ctx, askMasterTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
 	defer cancel()
 	answer, err := a.peers.LookUpToken.Call(ctx, master, peer.TokenLookup{Hash: hex.EncodeToString(hash[:])})
 	switch {

@@ -73,7 +73,7 @@ func (a *Agent) confirmDead(ctx context.Context, c *api.Call, q client.Act) erro
 	if err := byName(q); err != nil {
 		return err
 	}
-	j, _ := a.judgement.Load().host(id)
+	j, _ := a.latest().host(id)
 	var incident haven.IncidentID
 	var boot haven.BootID
 	open, kept, dead := false, false, false
@@ -97,7 +97,7 @@ func (a *Agent) confirmDead(ctx context.Context, c *api.Call, q client.Act) erro
 	if boot == "" {
 		return api.Refused("host %s never took part in the cluster", id)
 	}
-	m := a.reign.Load()
+	m := a.leading()
 	if m == nil {
 		return haven.ErrNotMaster
 	}
@@ -120,7 +120,7 @@ func (a *Agent) confirmDead(ctx context.Context, c *api.Call, q client.Act) erro
 
 // endOpenBoots is an operator's word about the boots of a host that never registered.
 func (a *Agent) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
-	beats := a.judgement.Load().lists[id] // A master has judged.
+	beats := a.latest().lists[id] // A master has judged.
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			for _, boot := range recovery.OpenBoots(s, h, beats) {
@@ -158,7 +158,7 @@ func (a *Agent) takesWord(id haven.HostID, q client.Act) error {
 // not enough: it is unknown, too, when this master does not trust itself, and suspect
 // for the first seconds of the agent's silence, whatever else lives.
 func (a *Agent) mayCallDead(id haven.HostID) error {
-	j, judgedBefore := a.judgement.Load().host(id)
+	j, judgedBefore := a.latest().host(id)
 	if judgedBefore {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
 		if j.MayBeat || !slices.Contains(silent, j.Verdict) {

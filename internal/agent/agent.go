@@ -31,6 +31,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
@@ -41,11 +42,13 @@ import (
 
 // Agent is one host's part in the cluster.
 type Agent struct {
-	d       Deps
-	cfg     *config.Config
-	log     *slog.Logger
-	origin  time.Time
-	metrics *metrics
+	d                     Deps
+	cfg                   *config.Config
+	log                   *slog.Logger
+	clock                 clock
+	metrics               loopMetrics
+	noticeCount, requests *prom.Counter
+	phases                *prom.Histogram
 	// configSHA is the fingerprint of the shared settings in cfg.
 	configSHA string
 
@@ -78,15 +81,15 @@ type Agent struct {
 	power      *power
 	relays     *relays
 	pills      *pills
-	// ownFences are the devices by this agent's own way; d.Fences has both ways.
-	ownFences map[haven.HostID][][]FenceDevice
-	ev        *evidence
-	dogs      *dogs
-	loop      loopWatch
-	quiet     *quiet
-	kinds     notify.Catalogue
-	asked     asked
-	disks     *diskWatches // suspects whose disks are read here
+	// ownFences are the devices as this host reaches them. Fences can also go through another agent.
+	fences, ownFences map[haven.HostID][][]FenceDevice
+	ev                *evidence
+	dogs              *dogs
+	loop              loopWatch
+	quiet             *obs.Throttle
+	kinds             notify.Catalogue
+	asked             asked
+	disks             *diskWatches // suspects whose disks are read here
 	// diskEvidence is what was told of suspects' disks to this agent as master.
 	diskEvidence *diskEvidence
 	capacity     capacity
@@ -111,7 +114,7 @@ type Agent struct {
 	roster    roster
 	self      atomic.Pointer[selfView]
 	judgement atomic.Pointer[judged]
-	reign     atomic.Pointer[mastery] // set while this agent is master and ready
+	reign     atomic.Pointer[leadership] // set while this agent is master and ready
 	dataDisk  atomic.Pointer[dataDiskState]
 	releasing atomic.Bool                        // this isolated host stops its VMs, as configured
 	protects  atomic.Pointer[[]haven.VMStanding] // what the master told last to be protected here
@@ -137,11 +140,17 @@ type Agent struct {
 	fatal       chan error
 	owned       sync.WaitGroup // goroutines that answer to nobody else
 
-	mu       sync.Mutex
-	isTold   bool
-	troubled []haven.HostID // as the master said last
-	rejected string
-	leave    haven.LeaveReason
+	current    atomic.Pointer[mastery] // the state of the latest term; see masterState
+	leadMu     sync.Mutex              // guards firstLed and coldLed
+	watchMu    sync.Mutex              // guards troubled
+	sent       *sentPills
+	progressMu sync.Mutex
+	progress   map[haven.VMID]haven.MigrationReport // the latest report of each migration's source
+	mu         sync.Mutex
+	isTold     bool
+	troubled   []haven.HostID // as the master said last
+	rejected   string
+	leave      haven.LeaveReason
 	// leaveTold says that a master took a report with it since tellLeaving began.
 	leaveTold bool
 	made      uint64 // reports
@@ -150,80 +159,6 @@ type Agent struct {
 	asksSince uint64
 	firstLed  time.Time // when this agent first knew a master
 	coldLed   bool      // and that was itself
-}
-
-// New opens everything that an agent has. Whatever it opened is closed again
-// when it fails. Run must be called once after it succeeded.
-func New(d Deps) (a *Agent, err error) {
-	d.Version = plainVersion(d.Version)
-	a = &Agent{
-		d: d, cfg: d.Config, log: d.Log, origin: time.Now(), metrics: newMetrics(d.Metrics),
-		ledger: ledger.NewStore(), events: events.NewLog(), watch: newWatcher(d.Hypervisor, d.Host, d.Boot), offering: newOffering(), conditions: newConditions(), pulses: newPulses(d.Config.Response.GuestHung.Silence), power: newPower(d.Fences), relays: newRelays(),
-		ev: newEvidence(), dogs: newDogs(), quiet: newQuiet(), kinds: notify.NewCatalogue(), done: make(chan *ended, doneQueueLimit),
-		examining: make(chan struct{}, 1), borrowers: make(chan chan lentJudge), kicked: make(chan struct{}, 1), reloaded: make(chan struct{}, 1), judged: make(chan struct{}, 1), newMaster: make(chan struct{}, 1), standing: make(chan standing, 1), fatal: make(chan error, 1),
-	}
-	a.configSHA = d.Config.Fingerprint()
-	a.inquiries.open = map[haven.HostID]bool{}
-	a.moves, a.arrivals = newMoves(), newArrivals()
-	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")
-	a.sessions, a.refusals = api.NewSessions(a), obs.NewRefusals(d.Log, func(kind string) { refused.Inc(kind) })
-	a.keysTurn, a.rotating, a.dutyTurn, a.planning = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
-	var opened []func() error
-	a.disks, a.diskEvidence = newDiskWatches(d.Config.Detection.DiskIdle, d.Config.Detection.DiskRepeats), newDiskEvidence()
-	defer func() {
-		for i := len(opened) - 1; err != nil && i >= 0; i-- {
-			err = errors.Join(err, opened[i]())
-		}
-	}()
-	a.ownFences, a.d.Fences = d.Fences, a.throughOthers(d.Fences)
-	a.taken = newTakings(d.Taken, d.Boot, d.Log)
-	if a.pendingActs, err = pending.Open(d.PendingActsFile); err != nil {
-		d.Log.Error("cannot read the audit entries that wait for a master", "error", err)
-	}
-	a.measure(d.Metrics)
-	self, ok := d.Config.Host(d.Host)
-	if !ok {
-		return nil, fmt.Errorf("host %q is not in the hosts section of the configuration", d.Host)
-	}
-	// A list may be as old as a list in a beat may be: the agent's two seconds, the
-	// helper's two intervals.
-	a.lists = newBeatLists(max(inventoryFresh, 2*d.Config.Heartbeat.Interval))
-	if a.detector, err = detector.New(detectorcfg.Of(d.Config)); err != nil {
-		return nil, fmt.Errorf("set up judgement: %w", err)
-	}
-	if a.pills, err = newPills(d.Config.Cluster, d.GossipKeys); err != nil {
-		return nil, err
-	}
-	if err = a.openRecorder(); err != nil {
-		return nil, err
-	}
-	if a.mux, err = tlsmux.Listen(tlsmux.Config{
-		Stack: d.Net, Addr: netip.AddrPortFrom(self.Address, uint16(d.Config.API.Port)).String(), Credentials: d.Credentials, Log: d.Log, Refusals: a.refusals,
-		Known: func(id haven.HostID) bool { _, ok := d.Config.Host(id); return ok }, Hosts: len(d.Config.Hosts),
-	}); err != nil {
-		return nil, fmt.Errorf("open API port: %w", err)
-	}
-	opened = append(opened, a.closePort)
-	a.transport = tlsmux.NewTransport(d.Net, d.Credentials, a.apiAddress)
-	a.client = client.New(a.transport)
-	a.peers = peer.New(d.Host, a.client)
-	a.servePeers()
-	if err = a.openExecutor(); err != nil {
-		return nil, err
-	}
-	if a.cluster, err = a.openCluster(self); err != nil {
-		return nil, fmt.Errorf("open gossip: %w", err)
-	}
-	opened = append(opened, a.cluster.Close)
-	a.dog = newWatchdog(d.Watchdog, d.Host, d.Boottime, a.reportSoon)
-	a.measureWatchdog(d.Metrics)
-	if err = a.openMonitors(); err != nil {
-		return nil, fmt.Errorf("open stores: %w", err)
-	}
-	if a.election, err = election.Open(a.electionConfig(self), machine{a}, a.mux.Raft(), d.Raft); err != nil {
-		return nil, fmt.Errorf("open election: %w", errors.Join(a.ledger.Broken(), err))
-	}
-	return a, nil
 }
 
 // closePort closes the port of an agent that never runs.
@@ -440,25 +375,9 @@ func (a *Agent) fail(err error) {
 	}
 }
 
-// Leave tells everybody why this agent is about to stop. The caller ends Run's
-// context afterwards, and then the stores get a farewell beat that says the
-// same. It takes a few seconds at most.
-func (a *Agent) Leave(ctx context.Context, reason haven.LeaveReason) error {
-	a.mu.Lock()
-	a.leave = reason
-	a.mu.Unlock()
-	a.dog.disarm(true)
-	var errs []error
-	if master, ok := a.master(); ok {
-		errs = append(errs, a.tellLeaving(ctx, master))
-	}
-	errs = append(errs, a.dog.disarmed(ctx), a.cluster.Leave(ctx, reason))
-	return errors.Join(errs...)
-}
-
 func (a *Agent) serve(ctx context.Context) error {
 	page := web.Handler()
-	h := a.metrics.counting(api.Handler(api.Config{
+	h := counting(a.requests, api.Handler(api.Config{
 		Cluster: a.cfg.Cluster, Routes: a.routes(), Sessions: a.sessions, Log: a.log, Refusals: a.refusals,
 		Guarded: map[string]http.Handler{"GET /metrics": a.d.Metrics.Handler()},
 		Open:    map[string]http.Handler{"GET /{$}": page, "GET /web/": page},
@@ -511,22 +430,188 @@ func (a *Agent) setRejected(why string) bool {
 	return news
 }
 
-// confirmer asks the master of the moment.
+// confirmer lets the executor, which is opened first, reach the part that confirms orders.
 type confirmer struct{ a *Agent }
 
+// hostPort joins an address of the configuration with a port.
+func hostPort(addr netip.Addr, port int) string {
+	return net.JoinHostPort(addr.String(), strconv.Itoa(port))
+}
+
+// Leave tells everybody why this agent is about to stop. The caller ends Run's
+// context afterwards, and then the stores get a farewell beat that says the
+// same. It takes a few seconds at most.
+func (a *Agent) Leave(ctx context.Context, reason haven.LeaveReason) error {
+	return a.depart(ctx, reason)
+}
+
+// New opens the agent's ports, stores and Raft log. If it fails, it closes what it opened. After
+// it succeeds, Run must be called once.
+func New(d Deps) (_ *Agent, err error) {
+	d.Version = plainVersion(d.Version)
+	self, ok := d.Config.Host(d.Host)
+	if !ok {
+		return nil, fmt.Errorf("host %q is not in the hosts section of the configuration", d.Host)
+	}
+	a := newAgent(d)
+	var opened []func() error
+	defer func() {
+		for i := len(opened) - 1; err != nil && i >= 0; i-- {
+			err = errors.Join(err, opened[i]())
+		}
+	}()
+	if err = a.openPort(self); err != nil {
+		return nil, fmt.Errorf("open API port: %w", err)
+	}
+	opened = append(opened, a.closePort)
+	if err = a.openExecutor(); err != nil {
+		return nil, err
+	}
+	a.assemble()
+	a.servePeers()
+	a.loadTakings()
+	a.openPendingActs()
+	a.measure(d.Metrics)
+	if err = a.openDetector(); err != nil {
+		return nil, err
+	}
+	if err = a.openSelfFencing(); err != nil {
+		return nil, err
+	}
+	if err = a.openGossip(self); err != nil {
+		return nil, fmt.Errorf("open gossip: %w", err)
+	}
+	opened = append(opened, a.cluster.Close)
+	if err = a.openMonitors(); err != nil {
+		return nil, fmt.Errorf("open stores: %w", err)
+	}
+	if err = a.openElection(self); err != nil {
+		return nil, fmt.Errorf("open election: %w", errors.Join(a.ledger.Broken(), err))
+	}
+	return a, nil
+}
+
+// newAgent makes the shared objects that need no I/O.
+func newAgent(d Deps) *Agent {
+	a := &Agent{d: d, fatal: make(chan error, 1)}
+	a.cfg, a.log, a.quiet, a.clock = d.Config, d.Log, obs.NewThrottle(), newClock()
+	a.ledger, a.ev, a.watch = ledger.NewStore(), newEvidence(), newWatcher(d.Hypervisor, d.Host, d.Boot)
+	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")
+	a.requests, a.refusals = newRequestCounter(d.Metrics), obs.NewRefusals(d.Log, func(kind string) { refused.Inc(kind) })
+	return a
+}
+
+// openPort listens on the API port, which also carries Raft, reports and migrations, and sets up
+// the calls to other agents.
+func (a *Agent) openPort(self config.Host) (err error) {
+	d := &a.d
+	a.mux, err = tlsmux.Listen(tlsmux.Config{
+		Stack: d.Net, Addr: netip.AddrPortFrom(self.Address, uint16(d.Config.API.Port)).String(),
+		Credentials: d.Credentials, Log: d.Log, Refusals: a.refusals,
+		Known: func(id haven.HostID) bool { _, ok := d.Config.Host(id); return ok }, Hosts: len(d.Config.Hosts),
+	})
+	if err != nil {
+		return err
+	}
+	a.transport = tlsmux.NewTransport(d.Net, d.Credentials, a.apiAddress)
+	a.client = client.New(a.transport)
+	a.peers = peer.New(d.Host, a.client)
+	return nil
+}
+
+// assemble builds the parts. It does no I/O.
+func (a *Agent) assemble() {
+	d := &a.d
+	a.offering = newOffering()
+	a.events = events.NewLog()
+	a.kinds, a.noticeCount = notify.NewCatalogue(), newNoticeCounter(d.Metrics)
+	a.power, a.relays, a.reloaded = newPower(d.Fences), newRelays(), make(chan struct{}, 1)
+	a.ownFences, a.fences = d.Fences, a.throughOthers(d.Fences)
+	a.disks = newDiskWatches(d.Config.Detection.DiskIdle, d.Config.Detection.DiskRepeats)
+	a.diskEvidence = newDiskEvidence()
+	a.inquiries.open = map[haven.HostID]bool{}
+	a.dogs, a.metrics = newDogs(), newLoopMetrics(d.Metrics)
+	a.kicked, a.judged = make(chan struct{}, 1), make(chan struct{}, 1)
+	a.borrowers = make(chan chan lentJudge)
+	// The VM list in a heartbeat may be two seconds old from an agent, and two intervals from a helper.
+	a.lists = newBeatLists(max(inventoryFresh, 2*d.Config.Heartbeat.Interval))
+	a.standing = make(chan standing, 1)
+	a.moves, a.arrivals = newMoves(), newArrivals()
+	a.conditions, a.pulses = newConditions(), newPulses(d.Config.Response.GuestHung.Silence)
+	a.keysTurn, a.rotating = make(chan struct{}, 1), make(chan struct{}, 1)
+	a.newMaster = make(chan struct{}, 1)
+	a.sent = newSentPills()
+	a.progress = map[haven.VMID]haven.MigrationReport{}
+	a.done, a.dutyTurn = make(chan *ended, doneQueueLimit), make(chan struct{}, 1)
+	a.phases = newPhaseHistogram(d.Metrics)
+	a.planning = make(chan struct{}, 1)
+	a.examining = make(chan struct{}, 1)
+	a.sessions = api.NewSessions(a)
+	a.configSHA = d.Config.Fingerprint()
+}
+
+// loadTakings reads which autostart flags earlier runs of this agent switched off.
+func (a *Agent) loadTakings() { a.taken = newTakings(a.d.Taken, a.d.Boot, a.log) }
+
+// openPendingActs reads the audit entries that wait for a master. The agent starts even if they are lost.
+func (a *Agent) openPendingActs() {
+	var err error
+	if a.pendingActs, err = pending.Open(a.d.PendingActsFile); err != nil {
+		a.log.Error("cannot read the audit entries that wait for a master", "error", err)
+	}
+}
+
+// openDetector sets up the detector and its flight recorder.
+func (a *Agent) openDetector() (err error) {
+	if a.detector, err = detector.New(detectorcfg.Of(a.cfg)); err != nil {
+		return fmt.Errorf("set up judgement: %w", err)
+	}
+	return a.openRecorder()
+}
+
+// openSelfFencing derives the keys of poison pills, and takes charge of the watchdog.
+func (a *Agent) openSelfFencing() (err error) {
+	if a.pills, err = newPills(a.cfg.Cluster, a.d.GossipKeys); err != nil {
+		return err
+	}
+	a.dog = newWatchdog(a.d.Watchdog, a.d.Host, a.d.Boottime, a.reportSoon)
+	a.measureWatchdog(a.d.Metrics)
+	return nil
+}
+
+// openGossip listens on the gossip port.
+func (a *Agent) openGossip(self config.Host) (err error) {
+	a.cluster, err = a.openCluster(self)
+	return err
+}
+
+// openElection opens the Raft log and starts to apply it to the ledger. All parts must exist by then.
+func (a *Agent) openElection(self config.Host) (err error) {
+	a.election, err = election.Open(a.electionConfig(self), machine{a}, a.mux.Raft(), a.d.Raft)
+	return err
+}
+
+// configFingerprint returns the fingerprint of the settings that all hosts must share.
+func (a *Agent) configFingerprint() string { return a.configSHA }
+
 func (c confirmer) Confirm(ctx context.Context, o haven.Order, boot haven.BootID, state haven.StateID) error {
-	master, ok := c.a.master()
+	return c.a.confirmOrder(ctx, o, boot, state)
+}
+
+// confirmOrder asks the current master whether an order is still valid, right before the VM starts.
+func (a *Agent) confirmOrder(ctx context.Context, o haven.Order, boot haven.BootID, state haven.StateID) error {
+	master, ok := a.master()
 	if !ok {
 		return haven.ErrNotMaster
 	}
 	q := peer.ConfirmRequest{Order: o.ID, VM: o.VM, Epoch: o.Epoch, Boot: boot, State: state}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	ans, err := c.a.peers.ConfirmOrder.Call(ctx, master, q)
+	ans, err := a.peers.ConfirmOrder.Call(ctx, master, q)
 	if err != nil {
 		return err
 	}
-	if err := c.a.executor.See(ans.Term); err != nil {
+	if err := a.executor.See(ans.Term); err != nil {
 		return err
 	}
 	if !ans.Stands {
@@ -535,7 +620,7 @@ func (c confirmer) Confirm(ctx context.Context, o haven.Order, boot haven.BootID
 	return nil
 }
 
-// hostPort joins an address of the configuration with a port.
-func hostPort(addr netip.Addr, port int) string {
-	return net.JoinHostPort(addr.String(), strconv.Itoa(port))
+// Close releases what New opened. It is for an agent that is never run.
+func (a *Agent) Close() error {
+	return errors.Join(a.election.Close(), a.cluster.Close(), a.closePort())
 }

@@ -39,7 +39,7 @@ func (a *Agent) beat() storagebeat.Beat {
 			vms = append(vms, id) // It may run before anybody reads this (P1).
 		}
 	}
-	releasing := a.releasing.Load()
+	releasing := a.stoppingVMs()
 	if releasing && a.hungStore() != "" {
 		whole = false // A VM that is not in the list may have a write under way (P1).
 	}

@@ -20,7 +20,7 @@ import (
 // what was asked of the ledger. It is bounded by the number of hosts.
 type dogs struct {
 	mu     sync.Mutex
-	reign  *mastery
+	reign  *leadership
 	acked  map[haven.HostID]dogAck
 	doubts map[haven.HostID]bool
 	turns  map[haven.HostID]chan struct{}
@@ -77,7 +77,7 @@ func (d *dogs) turn(host haven.HostID) chan struct{} {
 
 // doubt says whether a declaration of the host may be in the log of this reign
 // that is not in the ledger yet.
-func (d *dogs) doubt(m *mastery, host haven.HostID) bool {
+func (d *dogs) doubt(m *leadership, host haven.HostID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.reign != m { // What earlier terms left in the log was applied before this reign.
@@ -113,7 +113,7 @@ var errOutdated = fmt.Errorf("a newer report came before this one: %w", haven.Er
 // declare brings what a report says of its host's watchdog into the ledger. When
 // it returns without an error, the ledger has it, or something newer, and
 // nothing older can follow: the host may act on the ledger's word (P2).
-func (a *Agent) declare(ctx context.Context, m *mastery, r *peer.Report) error {
+func (a *Agent) declare(ctx context.Context, m *leadership, r *peer.Report) error {
 	turn := a.dogs.turn(r.Host)
 	select {
 	case turn <- struct{}{}:
@@ -124,7 +124,7 @@ func (a *Agent) declare(ctx context.Context, m *mastery, r *peer.Report) error {
 	if a.ev.outdated(r) { // It waited too long.
 		return errOutdated
 	}
-	if a.reign.Load() != m {
+	if a.leading() != m {
 		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, haven.ErrNotMaster)
 	}
 	same, equal := false, false
@@ -151,7 +151,7 @@ func (a *Agent) declare(ctx context.Context, m *mastery, r *peer.Report) error {
 	a.dogs.settle(r.Host, false)
 	if words[0] != nil {
 		a.dogs.refuse(r, time.Now())
-		a.quiet.warn(ctx, a.log, "watchdog/"+string(r.Host), "the ledger does not take what a host promises about its watchdog", "host", r.Host, "why", words[0])
+		a.quiet.Warn(ctx, a.log, "watchdog/"+string(r.Host), "the ledger does not take what a host promises about its watchdog", "host", r.Host, "why", words[0])
 	} else {
 		a.log.Info("watchdog declared", "host", r.Host, "boot", r.Boot, "bound", r.Watchdog.Bound, "stores", r.Watchdog.Stores)
 	}
@@ -171,14 +171,14 @@ func (a *Agent) verifiedAge(term haven.Term) client.Millis {
 // dogCounts counts the watchdogs of all hosts, for one mastery. It belongs to the
 // judge loop.
 type dogCounts struct {
-	reign  *mastery
+	reign  *leadership
 	counts map[haven.HostID]*fencing.ByTime
 }
 
 // countDogs counts what follows from the watchdogs that are declared. Only a
 // master counts. The stores were looked at after the given moment.
-func (a *Agent) countDogs(now time.Time, snaps []storagebeat.Snapshot) (*mastery, map[haven.HostID]fencing.TimeCount) {
-	m := a.reign.Load()
+func (a *Agent) countDogs(now time.Time, snaps []storagebeat.Snapshot) (*leadership, map[haven.HostID]fencing.TimeCount) {
+	m := a.leading()
 	if m != a.dogCounts.reign {
 		a.dogCounts = dogCounts{m, map[haven.HostID]*fencing.ByTime{}}
 	}

@@ -127,7 +127,7 @@ func TestReportThatComesAfterAChangeOfMaster(t *testing.T) {
 		t.Errorf("%d entries for nothing", now-before)
 	}
 	// Nor does a report of an earlier reign decide anything.
-	if err := a.declare(t.Context(), new(mastery), &peer.Report{Identity: a.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: haven.Watchdog{Bound: time.Minute, Stores: []string{"s1"}}}); !errors.Is(err, haven.ErrNotMaster) {
+	if err := a.declare(t.Context(), new(leadership), &peer.Report{Identity: a.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: haven.Watchdog{Bound: time.Minute, Stores: []string{"s1"}}}); !errors.Is(err, haven.ErrNotMaster) {
 		t.Errorf("in another reign: %v", err)
 	}
 }
@@ -209,14 +209,14 @@ func TestArmedWatchdogsAreMeasured(t *testing.T) {
 func TestCountOfAnotherReign(t *testing.T) {
 	a := &Agent{ev: newEvidence(), done: make(chan *ended)}
 	a.d.Host = "kvm-01"
-	first, second := new(mastery), new(mastery)
+	first, second := new(leadership), new(leadership)
 	a.judgement.Store(&judged{
 		at: time.Now(), hosts: map[haven.HostID]int{"kvm-02": 0}, boots: map[haven.HostID]haven.BootID{"kvm-02": "b1"}, reign: first,
 		dogs: map[haven.HostID]fencing.TimeCount{"kvm-02": {State: fencing.TimeProved, Boot: "b1", Why: "it must have fired"}},
 		out:  detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: haven.VerdictFailed, FenceAllowed: true}}},
 	})
-	view := func(m *mastery) recovery.HostView {
-		in, _ := a.recoveryInput(m)
+	view := func(m *leadership) recovery.HostView {
+		in, _ := a.recoveryInput(&mastery{leadership: m})
 		return in.Hosts["kvm-02"]
 	}
 	if v := view(first); v.Fired == nil || v.Fired.Kind != haven.ProofWatchdog || v.Fired.Boot != "b1" {

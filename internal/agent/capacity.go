@@ -58,7 +58,7 @@ func (c *capacity) latest(m *mastery) *capacityFound {
 func (a *Agent) measureCapacity(m *prom.Metrics) {
 	read := func(value func(client.Capacity) float64) func(emit func(v float64, labels ...string)) {
 		return func(emit func(v float64, labels ...string)) {
-			if found := a.capacity.latest(a.reign.Load()); found != nil {
+			if found := a.capacity.latest(a.masterState()); found != nil {
 				emit(value(found.view))
 			}
 		}
@@ -87,7 +87,7 @@ func (a *Agent) capacityLoop(ctx context.Context) {
 		case <-timer.C:
 		}
 		begun := time.Now()
-		if m := a.reign.Load(); m == nil {
+		if m := a.masterState(); m == nil {
 			alarm = capacityAlarm{}
 		} else if found := a.lookAtCapacity(m); found != nil {
 			if n := alarm.step(begun, found.view); n != nil {
@@ -106,7 +106,7 @@ func (a *Agent) outlook(m *mastery) (recovery.Outlook, bool) {
 
 // assessedOutlook also returns the assessments that the outlook is restricted by.
 func (a *Agent) assessedOutlook(m *mastery) (o recovery.Outlook, all assessments, ok bool) {
-	in := m.input.Load()
+	in := m.lastInput()
 	if in == nil {
 		return o, nil, false
 	}
@@ -229,7 +229,7 @@ func (a *Agent) votesWithout(failed ...haven.HostID) (live, all int) {
 	voters := a.voters()
 	reached, _ := a.reach()
 	for _, id := range voters {
-		j, _ := a.judgement.Load().host(id)
+		j, _ := a.latest().host(id)
 		agentless := j.Verdict == haven.VerdictAgentDown || j.Verdict == haven.VerdictStopped // its host answers all the same
 		if reached.has(id) && !agentless && !slices.Contains(failed, id) {
 			live++
@@ -294,7 +294,7 @@ func (c *capacityAlarm) step(now time.Time, v client.Capacity) *recovery.Notice 
 
 // viewCapacity answers an operator's question for the latest answer.
 func (a *Agent) viewCapacity() (any, error) {
-	m := a.reign.Load()
+	m := a.masterState()
 	if m == nil {
 		return nil, fmt.Errorf("only a master knows the capacity: %w", haven.ErrUnavailable)
 	}

@@ -67,7 +67,7 @@ func (a *Agent) Facts(ctx context.Context) doctor.Facts {
 
 // protectedHere says which VMs the master told last to be protected.
 func (a *Agent) protectedHere() func(haven.VMID) bool {
-	told := a.protects.Load()
+	told := a.protectedVMs()
 	return func(id haven.VMID) bool {
 		return told != nil && slices.ContainsFunc(*told, func(s haven.VMStanding) bool { return s.VM == id })
 	}

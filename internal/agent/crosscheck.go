@@ -264,6 +264,6 @@ func (a *Agent) readPatiently(ctx context.Context, host haven.HostID, d FenceDev
 
 // withDelegates returns a device as this agent uses it; see throughOthers.
 func (a *Agent) withDelegates(host haven.HostID, dev FenceDevice) FenceDevice {
-	all := slices.Concat(a.d.Fences[host]...)
+	all := slices.Concat(a.fences[host]...)
 	return all[slices.IndexFunc(all, func(d FenceDevice) bool { return d.Key == dev.Key })]
 }

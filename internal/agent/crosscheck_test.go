@@ -71,8 +71,8 @@ func answering(name string, answers ...haven.PowerState) FenceDevice {
 
 func sceneWith(t *testing.T, levels ...[]FenceDevice) *fenceScene {
 	s := newFenceScene(t)
-	s.a.d.Fences["a"] = levels
-	s.a.power = newPower(s.a.d.Fences)
+	s.a.fences["a"] = levels
+	s.a.power = newPower(s.a.fences)
 	for _, d := range slices.Concat(levels...) {
 		s.a.power.trust[d.Key].Record(sceneGUID)
 	}

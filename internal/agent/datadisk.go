@@ -48,7 +48,7 @@ func (a *Agent) checkDataDisk(ctx context.Context, was dataDiskState) (is dataDi
 	}
 	usage, err := a.d.Space()
 	if err != nil {
-		a.quiet.warn(ctx, a.log, "space", "cannot measure the free space of the data directory", "error", err)
+		a.quiet.Warn(ctx, a.log, "space", "cannot measure the free space of the data directory", "error", err)
 		is.low = was.low
 		return is
 	}
@@ -96,10 +96,10 @@ func (a *Agent) measureDataDisk(m *prom.Metrics) {
 		}
 	})
 	m.GaugeFunc("data_disk_low", "1 while this host's data disk is nearly full, full or cannot be written.", func() float64 {
-		return truth(a.ownDataDisk() != nil)
+		return prom.Bool(a.ownDataDisk() != nil)
 	})
 	m.GaugeFunc("data_disk_full", "1 while this host's data directory cannot be written.", func() float64 {
 		d := a.ownDataDisk()
-		return truth(d != nil && d.Full)
+		return prom.Bool(d != nil && d.Full)
 	})
 }

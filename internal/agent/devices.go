@@ -76,7 +76,7 @@ func (a *Agent) tested(ctx context.Context, r fencing.TestResult) {
 		a.power.contacts.failed(r.Key, r.Err)
 	}
 	if is.failure != fencing.FailureNone {
-		a.quiet.warn(ctx, a.log, "test/"+r.Key+"/"+string(is.failure), "fence device failed its test", "host", r.Host, "device", r.Key, "kind", is.failure, "error", is.detail)
+		a.quiet.Warn(ctx, a.log, "test/"+r.Key+"/"+string(is.failure), "fence device failed its test", "host", r.Host, "device", r.Key, "kind", is.failure, "error", is.detail)
 	}
 	if !a.isMaster() || is.failure == fencing.FailureNone && (!known || was.failure == fencing.FailureNone) {
 		return
@@ -99,7 +99,7 @@ func (a *Agent) tested(ctx context.Context, r fencing.TestResult) {
 // viewDevices shows the latest test of each of a host's fence devices.
 func (a *Agent) viewDevices(id haven.HostID, known ledger.PowerTrust, now time.Time) []client.DeviceWord {
 	var words []client.DeviceWord
-	for l, level := range a.d.Fences[id] {
+	for l, level := range a.fences[id] {
 		for _, dev := range level {
 			w := client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown}
 			if t, ok := a.devices.get(dev.Key); ok {
@@ -142,7 +142,7 @@ func (a *Agent) ledgerTrust(host haven.HostID) (known ledger.PowerTrust) {
 func (a *Agent) countDevices(m *prom.Metrics) {
 	each := func(emit func(host, device string, t deviceTest)) {
 		for _, host := range a.cfg.HostIDs() {
-			for _, dev := range slices.Concat(a.d.Fences[host]...) {
+			for _, dev := range slices.Concat(a.fences[host]...) {
 				if t, ok := a.devices.get(dev.Key); ok {
 					if c := a.power.contacts.get(dev.Key); c.err != nil && c.at.After(t.at) {
 						t.failure = fencing.FailureOf(c.err)

@@ -45,9 +45,9 @@ func TestWeakAccountIsFound(t *testing.T) {
 	}
 	a, n := telling()
 	a.cfg = &config.Config{Hosts: map[haven.HostID]config.Host{"kvm-03": {ID: "kvm-03"}}}
-	a.d.Fences = map[haven.HostID][][]FenceDevice{"kvm-03": {{{Name: "bmc", Key: "k", Address: "k"}}}}
-	a.power, a.ledger = newPower(a.d.Fences), ledger.NewStore()
-	a.reign.Store(&mastery{})
+	a.fences = map[haven.HostID][][]FenceDevice{"kvm-03": {{{Name: "bmc", Key: "k", Address: "k"}}}}
+	a.power, a.ledger = newPower(a.fences), ledger.NewStore()
+	a.reign.Store(&leadership{})
 	m := prom.NewMetrics()
 	a.countDevices(m)
 	for _, tt := range []struct {
@@ -106,7 +106,7 @@ func TestWrongBoardIsDoubted(t *testing.T) {
 	const guidA, guidB = "a123456789abcdefa123456789abcd01", "02cdab89674523a1efcdab89674523b1"
 	fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
 	master := func() *Agent {
-		return &Agent{d: Deps{Fences: fences}, cfg: &config.Config{}, power: newPower(fences), log: slog.New(slog.DiscardHandler)}
+		return &Agent{fences: fences, d: Deps{Fences: fences}, cfg: &config.Config{}, power: newPower(fences), log: slog.New(slog.DiscardHandler)}
 	}
 	read := func(a *Agent, host haven.HostID, key, guid string) {
 		a.power.take(host, key, fencing.Reading{State: haven.PowerOn, GUID: fencing.GUID(guid), Start: time.Now(), Finish: time.Now()})
@@ -182,7 +182,7 @@ func TestWrongBoardIsDoubted(t *testing.T) {
 // a off (P2). It may be that both are right, when he says so of both.
 func TestAcceptedTwin(t *testing.T) {
 	fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
-	a := &Agent{d: Deps{Fences: fences}, cfg: &config.Config{}, power: newPower(fences), ledger: ledger.NewStore()}
+	a := &Agent{fences: fences, d: Deps{Fences: fences}, cfg: &config.Config{}, power: newPower(fences), ledger: ledger.NewStore()}
 	s := ledger.New("c")
 	apply := func(c ledger.Command) {
 		t.Helper()
@@ -217,7 +217,7 @@ func TestAcceptedTwin(t *testing.T) {
 // would hit the other.
 func TestSharedAddressBlocksFencing(t *testing.T) {
 	fences := map[haven.HostID][][]FenceDevice{"a": {{{Key: "ka", Address: "x"}}}, "b": {{{Key: "kb", Address: "x"}}}, "c": {{{Key: "kc", Address: "y"}}}}
-	a := &Agent{d: Deps{Fences: fences}, cfg: &config.Config{}, power: newPower(fences)}
+	a := &Agent{fences: fences, d: Deps{Fences: fences}, cfg: &config.Config{}, power: newPower(fences)}
 	s := ledger.New("c")
 	for _, host := range []haven.HostID{"a", "b", "c"} {
 		if err := s.Apply(ledger.RegisterHost{Host: host, Boot: "b", State: "s", Incarnation: 1}, ledger.Position{}); err != nil {
@@ -257,7 +257,7 @@ func TestSystemUUID(t *testing.T) {
 func TestWeakButReadable(t *testing.T) {
 	a, n := telling()
 	a.power = newPower(map[haven.HostID][][]FenceDevice{"h": {{{Name: "bmc", Key: "k", Address: "k"}}}})
-	a.reign.Store(&mastery{})
+	a.reign.Store(&leadership{})
 	now := time.Now()
 	a.tested(t.Context(), fencing.TestResult{
 		Host: "h", Key: "k", Reading: fencing.Reading{State: haven.PowerOn, Start: now, Finish: now},

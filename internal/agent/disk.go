@@ -154,7 +154,7 @@ func (a *Agent) readDisks(ctx context.Context, paths []string) []diskwatch.Readi
 	defer cancel()
 	readings := make([]diskwatch.Reading, 0, len(paths))
 	for _, f := range a.d.Disks.Stat(ctx, paths) {
-		r := diskwatch.Reading{Path: f.Path, Started: a.at(f.Started), Ended: a.at(f.Ended), Attr: f.Attr}
+		r := diskwatch.Reading{Path: f.Path, Started: a.clock.at(f.Started), Ended: a.clock.at(f.Ended), Attr: f.Attr}
 		if f.Err != nil {
 			r.Err = f.Err.Error()
 		}
@@ -202,7 +202,7 @@ func (a *Agent) diskActivity(q peer.DiskRequest) (peer.DiskAnswer, error) {
 		return peer.DiskAnswer{}, api.BadRequest(err)
 	}
 	at := time.Now()
-	now := a.at(at)
+	now := a.clock.at(at)
 	s, err := a.disks.ask(q.Host, disks, q.Partial, at, now)
 	if err != nil {
 		return peer.DiskAnswer{}, err

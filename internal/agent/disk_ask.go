@@ -286,14 +286,14 @@ func (a *Agent) takeDisks(ctx context.Context, suspect, observer haven.HostID, a
 		return
 	}
 	at := time.Now()
-	a.diskEvidence.told(suspect, observer, answer, at, a.at(at))
+	a.diskEvidence.told(suspect, observer, answer, at, a.clock.at(at))
 	a.kick()
 }
 
 // neighbourOrder lists all who could be asked about a suspect, best first and
 // spread over zones.
 func (a *Agent) neighbourOrder(suspect haven.HostID) []haven.HostID {
-	last := a.judgement.Load()
+	last := a.latest()
 	var candidates []neighbour
 	for _, id := range a.ev.connected(time.Now().Add(-2 * a.cfg.Detection.SuspectAfter)) {
 		conf, ok := a.cfg.Host(id)

@@ -93,7 +93,7 @@ func (p *pool) write(path string) {
 // watching is an agent that does nothing but watch disks.
 func watching(t *testing.T, p *pool) *Agent {
 	t.Helper()
-	a := &Agent{d: Deps{Disks: p}, origin: time.Now(), disks: newDiskWatches(35*time.Second, 3)}
+	a := &Agent{d: Deps{Disks: p}, clock: newClock(), disks: newDiskWatches(35*time.Second, 3)}
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { defer close(ended); a.watchDisks(ctx) }()
@@ -185,7 +185,7 @@ func TestDiskWatchBounded(t *testing.T) {
 
 // TestDiskListBad: what is not a list of disks is refused as a whole.
 func TestDiskListBad(t *testing.T) {
-	a := &Agent{origin: time.Now(), disks: newDiskWatches(time.Second, 1)}
+	a := &Agent{clock: newClock(), disks: newDiskWatches(time.Second, 1)}
 	_, err := a.diskActivity(peer.DiskRequest{Host: "kvm-02", Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 400 || len(a.disks.all) != 0 {
 		t.Errorf("got %v, and %d watches", err, len(a.disks.all))

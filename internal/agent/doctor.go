@@ -141,7 +141,7 @@ func (a *Agent) clusterFacts() doctor.Cluster {
 
 // askCapacity asks the master, who alone knows it; nil when it does not tell.
 func (a *Agent) askCapacity(ctx context.Context, master haven.HostID) *client.Capacity {
-	ctx, cancel := context.WithTimeout(ctx, askMasterTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
 	defer cancel()
 	if a.isMaster() {
 		answer, _ := a.viewCapacity() // It fails only when this host is no longer the master.
@@ -163,7 +163,7 @@ func (a *Agent) askReadiness(ctx context.Context, master haven.HostID) *client.R
 		r := a.readiness()
 		return &r
 	}
-	ctx, cancel := context.WithTimeout(ctx, askMasterTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
 	defer cancel()
 	var st client.Status
 	if master == "" || a.client.Get(ctx, master, "/v1/status", &st) != nil {

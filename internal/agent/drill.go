@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/drill"
 	"github.com/haven-ha/haven/vmrestart"
@@ -70,16 +71,21 @@ func (a *Agent) serveDrill(ctx context.Context, c *api.Call) (any, error) {
 	deedOf(ctx).none = true
 	ctx, cancel := context.WithTimeout(ctx, drillTimeout)
 	defer cancel()
-	m := a.reign.Load()
+	m := a.masterState()
 	if master, ok := a.master(); m == nil && ok && master != a.d.Host && c.From == "" {
 		var answer json.RawMessage
 		err := a.client.GetFor(ctx, master, c.URI(), behalf(c), &answer)
 		return answer, err
 	}
-	if m == nil || m.input.Load() == nil {
+	return a.drillHost(ctx, m, c.Query("fail"))
+}
+
+// drillHost checks an operator's request for a drill and runs it. M is nil if this agent is not the master.
+func (a *Agent) drillHost(ctx context.Context, m *mastery, name string) (any, error) {
+	if m == nil || m.lastInput() == nil {
 		return nil, fmt.Errorf("there is no master that could play it: %w", haven.ErrUnavailable)
 	}
-	named, err := a.hypervisorsNamed(c.Query("fail"))
+	named, err := a.hypervisorsNamed(name)
 	if err == nil && len(named) != 1 {
 		err = errors.New("fail: want one host")
 	}
@@ -210,7 +216,7 @@ func (a *Agent) scene(ctx context.Context, m *mastery, host haven.HostID, q *ask
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		began := time.Now()
-		q.note("master", string(a.d.Host), began, a.verified(ctx, m), "a majority confirms that it leads")
+		q.note("master", string(a.d.Host), began, a.verified(ctx, m.leadership), "a majority confirms that it leads")
 	})
 	wg.Go(func() { s.Neighbours = a.drillNeighbours(ctx, host, q) })
 	wg.Go(func() { s.Boards = a.drillBoards(ctx, host, q) })
@@ -221,7 +227,7 @@ func (a *Agent) scene(ctx context.Context, m *mastery, host haven.HostID, q *ask
 		began, done := time.Now(), recovery.Done{}
 		ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 		defer cancel()
-		a.performExamine(ctx, m, recovery.Examine{Host: at, Disks: disks}, &done)
+		a.performExamine(ctx, m.leadership, recovery.Examine{Host: at, Disks: disks}, &done)
 		readable := 0
 		for _, can := range done.Readable {
 			if can == haven.Yes {
@@ -235,8 +241,8 @@ func (a *Agent) scene(ctx context.Context, m *mastery, host haven.HostID, q *ask
 	if err != nil {
 		return s, err
 	}
-	s.At, s.Now, s.Memory, s.Evidence = judge.at, a.origin.Add(judge.at), judge.memory, judge.evidence
-	s.View = *m.input.Load()
+	s.At, s.Now, s.Memory, s.Evidence = judge.at, a.clock.timeOf(judge.at), judge.memory, judge.evidence
+	s.View = *m.lastInput()
 	if s.Ledger, err = a.ledger.Snapshot(); err != nil {
 		return s, err
 	}
@@ -301,7 +307,7 @@ func (a *Agent) drillInventories(ctx context.Context, host haven.HostID, q *aski
 			continue
 		}
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, askTimeout)
+			ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 			defer cancel()
 			began := time.Now()
 			inv, err := a.askInventory(ctx, id)

@@ -15,24 +15,11 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Bounds of the master's calls.
-const (
-	applyTimeout   = 5 * time.Second
-	askTimeout     = 3 * time.Second
-	sendTimeout    = 3 * time.Second
-	fetchTimeout   = 5 * time.Second
-	doneQueueLimit = 4096
-)
-
 // mastery is the work of one term as master.
 type mastery struct {
+	*leadership
 	machine *recovery.Machine
-	term    haven.Term
-	since   time.Time
 	ready   bool // everything that earlier masters committed is applied here
-	// readyAt is when that was so. Whatever earlier masters answered, they answered
-	// to reports that were sent before.
-	readyAt time.Time
 	// input is what the machine was told last.
 	input atomic.Pointer[recovery.Input]
 	// survey holds what the hosts have for VMs, and assessments what follows from it.
@@ -59,14 +46,14 @@ func (a *Agent) dutyLoop(ctx context.Context) {
 		case <-timer.C:
 			a.kick() // It comes back with a judgement.
 			continue
-		case <-a.judged:
+		case <-a.evaluated():
 		}
-		if a.judgement.Load().index < a.decided.Load() {
+		if a.latest().index < a.decided.Load() {
 			a.kick() // That was judged before the last decisions.
 			continue
 		}
 		now := time.Now()
-		if !a.stirred.Swap(false) && now.Sub(last) < dutyIdle {
+		if !a.takeNews() && now.Sub(last) < dutyIdle {
 			continue
 		}
 		last = now
@@ -164,7 +151,7 @@ func (a *Agent) currentMastery(ctx context.Context) *mastery {
 	raftTerm := lead.Term
 	if a.mastery == nil || a.mastery.term.Term != raftTerm || a.superseded(ctx) {
 		a.endMastery()
-		a.mastery = &mastery{machine: recovery.New(a.recoveryConfig()), term: haven.Term{Term: raftTerm}, since: time.Now()}
+		a.mastery = &mastery{machine: recovery.New(a.recoveryConfig()), leadership: &leadership{term: haven.Term{Term: raftTerm}, since: time.Now()}}
 	}
 	m := a.mastery
 	if !m.ready {
@@ -183,7 +170,8 @@ func (a *Agent) currentMastery(ctx context.Context) *mastery {
 		}
 		m.ready, m.readyAt = true, time.Now()
 		m.term.Generation = a.ledger.Generation()
-		a.reign.Store(m)
+		a.current.Store(m)
+		a.setLeading(m.leadership)
 		a.owned.Go(func() { a.cluster.Proclaim(m.term) })
 		a.log.Info("this agent is the master", "term", m.term.String())
 		// What was judged so far was judged by an older ledger.
@@ -196,7 +184,8 @@ func (a *Agent) currentMastery(ctx context.Context) *mastery {
 
 func (a *Agent) endMastery() {
 	a.mastery = nil
-	a.reign.Store(nil)
+	a.setLeading(nil)
+	a.current.Store(nil)
 	a.ev.forgetReports()
 }
 
@@ -273,7 +262,7 @@ func (a *Agent) recoveryInput(m *mastery) (recovery.Input, map[haven.HostID]*hea
 // currentInput is recoveryInput without the acts that ended. It has no side effects.
 func (a *Agent) currentInput(m *mastery) (recovery.Input, map[haven.HostID]*heard) {
 	in := recovery.Input{Now: time.Now(), Self: a.d.Host, Term: m.term, Hosts: map[haven.HostID]recovery.HostView{}}
-	j := a.judgement.Load()
+	j := a.latest()
 	reports := map[haven.HostID]*heard{}
 	for _, h := range j.out.Holds {
 		in.Brakes = append(in.Brakes, a.holdOf(h))
@@ -283,11 +272,11 @@ func (a *Agent) currentInput(m *mastery) (recovery.Input, map[haven.HostID]*hear
 		v := a.hostView(in.Now, h, reports[h.Host])
 		v.Boot, v.Beat, v.Departed = j.boots[h.Host], j.lists[h.Host], j.departed[h.Host]
 		v.Unmet = m.survey.Unmet(h.Host)
-		if j.reign == m {
+		if j.reign == m.leadership {
 			a.addWatchdog(&v, h.Host, in.Now, j.dogs[h.Host])
 		}
 		if h.Suspected {
-			v.DevicesAnswer = a.power.answersSince(h.Host, a.origin.Add(h.SuspectedSince))
+			v.DevicesAnswer = a.power.answersSince(h.Host, a.clock.timeOf(h.SuspectedSince))
 		}
 		in.Hosts[h.Host] = v
 	}
@@ -318,7 +307,7 @@ func (a *Agent) takeDone(m *mastery) (all []recovery.Done) {
 
 // tellDone tells the machine that an act ended, unless that machine is no more.
 func (a *Agent) tellDone(ctx context.Context, m *mastery, d recovery.Done) {
-	if a.reign.Load() != m {
+	if a.masterState() != m {
 		return
 	}
 	select {
@@ -339,7 +328,7 @@ func (a *Agent) holdOf(h detector.Hold) haven.Hold {
 	if !h.Held() {
 		return haven.Hold{}
 	}
-	return haven.Hold{Reason: h.Reason, Detail: h.Detail, Since: a.origin.Add(h.Since)}
+	return haven.Hold{Reason: h.Reason, Detail: h.Detail, Since: a.clock.timeOf(h.Since)}
 }
 
 // hostView turns a judgement and a report into the machine's view of a host.
@@ -354,7 +343,7 @@ func (a *Agent) hostView(now time.Time, h detector.Judgement, rep *heard) recove
 		v.Quarantine = cmp.Or(h.Quarantine.Detail, haven.HoldFlapping)
 	}
 	if h.Suspected {
-		v.SuspectedFor = a.at(now) - h.SuspectedSince
+		v.SuspectedFor = a.clock.at(now) - h.SuspectedSince
 	}
 	if rep != nil {
 		v.Reported, v.Offers, v.Ready, v.HungGuests = rep.at, rep.offers, readyViews(rep), rep.HungGuests
@@ -408,7 +397,7 @@ func (a *Agent) lessons() []ledger.Command {
 			if len(doubts[id]) > 0 {
 				guid = "" // it is not this host's
 			}
-			if j, ok := a.judgement.Load().host(id); ok && j.Distrust && distrust == "" {
+			if j, ok := a.latest().host(id); ok && j.Distrust && distrust == "" {
 				distrust = "it said off while the host lived on"
 			}
 			c := ledger.LearnPower{Host: id, GUID: string(guid), Distrust: distrust}
@@ -422,3 +411,21 @@ func (a *Agent) lessons() []ledger.Command {
 	})
 	return cmds
 }
+
+// masterState returns the state of the current term if this agent is the master and ready, or nil.
+func (a *Agent) masterState() *mastery {
+	l := a.leading()
+	if m := a.current.Load(); m != nil && m.leadership == l {
+		return m
+	}
+	return nil
+}
+
+// lastInput returns the latest input of the recovery machine, or nil before its first step.
+func (m *mastery) lastInput() *recovery.Input { return m.input.Load() }
+
+// applyTimeout bounds one commit through Raft.
+const applyTimeout = 5 * time.Second
+
+// doneQueueLimit bounds the results of actions that wait for the reconcile loop.
+const doneQueueLimit = 4096

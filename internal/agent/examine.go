@@ -23,7 +23,7 @@ const (
 )
 
 // performExamine asks a host which disks it can read.
-func (a *Agent) performExamine(ctx context.Context, m *mastery, act recovery.Examine, d *recovery.Done) {
+func (a *Agent) performExamine(ctx context.Context, m *leadership, act recovery.Examine, d *recovery.Done) {
 	q := peer.ExamineRequest{Disks: act.Disks, Term: m.term}
 	answer, err := a.peers.Examine.Call(ctx, act.Host, q)
 	d.Err = err

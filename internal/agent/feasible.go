@@ -15,7 +15,7 @@ import (
 // its error into a refusal that begins with what. With whenPossible, a request that only has to
 // wait is accepted.
 func (a *Agent) feasible(what string, whenPossible bool, check func(*ledger.State, recovery.Input, recovery.Config) error) error {
-	m := a.reign.Load()
+	m := a.masterState()
 	if m == nil {
 		return haven.ErrNotMaster
 	}

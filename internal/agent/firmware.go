@@ -53,7 +53,7 @@ func (a *Agent) replicateFirmware(ctx context.Context) {
 
 // replicatedVMs lists the VMs whose firmware state the master last asked this host for.
 func (a *Agent) replicatedVMs() (vms []firmwaresync.VM) {
-	wanted := a.protects.Load()
+	wanted := a.protectedVMs()
 	if wanted == nil {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (a *Agent) TakeFirmware(ctx context.Context, from haven.HostID, u peer.Firm
 }
 
 func (a *Agent) saveFirmware(ctx context.Context, from haven.HostID, u peer.FirmwareUpdate) error {
-	if a.reign.Load() == nil {
+	if a.leading() == nil {
 		return haven.ErrNotMaster
 	}
 	if len(u.Data) > ledger.MaxPackedBytes {

@@ -46,18 +46,18 @@ func (a *Agent) record(ctx context.Context) {
 // master has the minute before it became one.
 func (a *Agent) step(now time.Time, in detector.Input) detector.Output {
 	if a.recorder == nil {
-		return a.detector.Step(a.at(now), in)
+		return a.detector.Step(a.clock.at(now), in)
 	}
 	tape := a.recorder.Tape()
 	tape.Before(a.detector)
-	out := a.detector.Step(a.at(now), in)
-	tape.After(a.at(now), now, &in, &out, a.subjects())
+	out := a.detector.Step(a.clock.at(now), in)
+	tape.After(a.clock.at(now), now, &in, &out, a.subjects())
 	return out
 }
 
 // subjects are the incidents that this agent records: as master, all open ones.
 func (a *Agent) subjects() (all []flight.Subject) {
-	m := a.reign.Load()
+	m := a.leading()
 	if m == nil {
 		return nil
 	}

@@ -94,7 +94,7 @@ func (a *Agent) tellGossip(ctx context.Context) {
 	defer tick.Stop()
 	tell := func() {
 		if err := a.cluster.SetMeta(a.meta()); err != nil && a.leaving() == haven.LeaveNone {
-			a.quiet.warn(ctx, a.log, "meta", "gossip does not take what is to be told", "error", err)
+			a.quiet.Warn(ctx, a.log, "meta", "gossip does not take what is to be told", "error", err)
 		}
 	}
 	tell()

@@ -51,7 +51,7 @@ func (a *Agent) superseded(ctx context.Context) bool {
 	if own == 0 || newest <= own {
 		return false
 	}
-	a.quiet.warn(ctx, a.log, "superseded", "this agent leads a ledger that was given up: it decides nothing", "generation", own, "newest", newest,
+	a.quiet.Warn(ctx, a.log, "superseded", "this agent leads a ledger that was given up: it decides nothing", "generation", own, "newest", newest,
 		"advice", "this host rejoins by itself once it reaches the master of the newer generation; see 'haven status'")
 	return true
 }

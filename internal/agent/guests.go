@@ -45,7 +45,7 @@ func (a *Agent) withoutManaged(protected []haven.VMStanding) []haven.VMStanding 
 
 // recordGuests keeps the ledger's lists of the cloud managers' guests current, on the master.
 func (a *Agent) recordGuests(ctx context.Context, m *mastery) {
-	in := m.input.Load()
+	in := m.lastInput()
 	if in == nil || a.d.Disks == nil || a.ledger.Level() < ledger.GuestsLevel {
 		return
 	}

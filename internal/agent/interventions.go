@@ -19,8 +19,8 @@ const (
 // its copy of the ledger alone.
 func (a *Agent) actionsRequired(s *ledger.State) []client.ActionRequired {
 	var in recovery.Input
-	if m := a.reign.Load(); m != nil {
-		if last := m.input.Load(); last != nil {
+	if m := a.masterState(); m != nil {
+		if last := m.lastInput(); last != nil {
 			in = *last
 		}
 	}

@@ -21,7 +21,7 @@ const (
 
 // watcher keeps the latest inventory of this host.
 type watcher struct {
-	hyp  Hypervisor
+	hyp  inventorySource
 	host haven.HostID
 	boot haven.BootID
 
@@ -36,7 +36,7 @@ type watcher struct {
 	left    haven.Departures
 }
 
-func newWatcher(hyp Hypervisor, host haven.HostID, boot haven.BootID) *watcher {
+func newWatcher(hyp inventorySource, host haven.HostID, boot haven.BootID) *watcher {
 	w := &watcher{hyp: hyp, host: host, boot: boot, changed: make(chan struct{}), runs: map[haven.VMID]time.Time{}}
 	w.set(haven.Inventory{Host: host, Boot: boot, Why: "not read yet"}, time.Time{})
 	return w
@@ -198,4 +198,12 @@ func (w *watcher) departed() (haven.Departures, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.left, w.left.Misses(w.latest)
+}
+
+// inventorySource is the part of libvirt that describes this host and its VMs.
+type inventorySource interface {
+	Inventory(ctx context.Context) (haven.Inventory, error)
+	Load(inv haven.Inventory) (haven.HostLoad, error)
+	Offers(ctx context.Context) (haven.HostOffers, error)
+	Hints() <-chan struct{}
 }

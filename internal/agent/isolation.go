@@ -96,7 +96,7 @@ func (w *selfWatch) input(now time.Time, majority haven.Tri) isolation.Input {
 	ack := a.ev.lastAck()
 	in.Direct = ack.from != "" && ack.from != a.d.Host && ack.at.After(since) ||
 		slices.ContainsFunc(a.ev.connected(since), func(id haven.HostID) bool { return id != a.d.Host }) ||
-		slices.ContainsFunc(a.ev.answered(a.d.Host, a.at(since)), func(id haven.HostID) bool { return id != a.d.Host })
+		slices.ContainsFunc(a.ev.answered(a.d.Host, a.clock.at(since)), func(id haven.HostID) bool { return id != a.d.Host })
 	for _, addr := range w.addresses(now) {
 		in.Addresses = append(in.Addresses, addr.String())
 	}
@@ -124,7 +124,7 @@ func (w *selfWatch) addresses(now time.Time) []netip.Addr {
 		w.readAt = now
 		found, err := w.a.d.Echo.Gateways()
 		if err != nil {
-			w.a.quiet.warn(context.Background(), w.a.log, "gateways", "gateways could not be found", "error", err)
+			w.a.quiet.Warn(context.Background(), w.a.log, "gateways", "gateways could not be found", "error", err)
 		}
 		if len(found) > 0 {
 			w.gateways = found[:min(len(found), maxAddresses)]

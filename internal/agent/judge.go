@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
@@ -29,7 +30,7 @@ type judged struct {
 	// departed is what the beats of troubled hosts tell of migrations away; on the master.
 	departed map[haven.HostID][]recovery.Departed
 	// dogs are what follows from the hosts' watchdogs, for one mastery.
-	reign *mastery
+	reign *leadership
 	dogs  map[haven.HostID]fencing.TimeCount
 	// index is that of a log entry that the ledger had by then.
 	index uint64
@@ -59,7 +60,7 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 	defer done()
 	in := a.detectorInput(now, a.worthJudging(aside), snaps)
 	out := a.step(now, in)
-	a.lend(a.at(now), in)
+	a.lend(a.clock.at(now), in)
 	j := &judged{at: now, aside: aside, index: index, out: out, hosts: make(map[haven.HostID]int, len(out.Hosts)), boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
 	j.lists = a.lists.look(now, snaps)
 	j.reign, j.dogs = a.countDogs(now, snaps)
@@ -90,7 +91,7 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 	if p.reads > 0 {
 		a.readBeats(p.reads)
 	}
-	a.tellHolds(a.judgement.Load(), &out)
+	a.tellHolds(a.latest(), &out)
 	a.judgement.Store(j)
 	if a.roused || p.stirs || len(out.Ended) > 0 || slices.ContainsFunc(out.Hosts, func(h detector.Judgement) bool { return h.Changed }) {
 		a.roused = false
@@ -123,14 +124,11 @@ func (a *Agent) expectBeats() {
 	}
 }
 
-// at turns a time into the detector's: since the start of this agent.
-func (a *Agent) at(t time.Time) time.Duration { return t.Sub(a.origin) }
-
 // ago turns an age that counts to now into the detector's time.
 func ago(now, age time.Duration) time.Duration { return now - age }
 
 func (a *Agent) detectorInput(now time.Time, hosts []haven.HostID, snaps []storagebeat.Snapshot) detector.Input {
-	at := a.at(now)
+	at := a.clock.at(now)
 	a.learnPower(now, snaps)
 	master := a.dueMaster()
 	in := detector.Input{Self: detector.Self{Host: a.d.Host}}
@@ -223,9 +221,9 @@ func (a *Agent) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID,
 			a.detectorBeat(&snaps[i], detector.WriterAgent, &hv.Agent, at),
 			a.detectorBeat(&snaps[i], detector.WriterHelper, &hv.Helper, at))
 	}
-	since := a.origin.Add(at - 30*time.Second)
-	a.power.booted(id, h.Boot, a.origin.Add(at))
-	h.Power = a.power.appendReadings(h.Power, id, a.d.Host, since, trust, a.at)
+	since := a.clock.timeOf(at - 30*time.Second)
+	a.power.booted(id, h.Boot, a.clock.timeOf(at))
+	h.Power = a.power.appendReadings(h.Power, id, a.d.Host, since, trust, a.clock.at)
 }
 
 // hostReport is the direct word of a host: its reports to this master, or what
@@ -236,10 +234,10 @@ func (a *Agent) hostReport(id haven.HostID, at time.Duration) detector.Report {
 		return detector.Report{Heard: true, At: at, Boot: a.d.Boot}
 	}
 	if rep := a.ev.reportOf(id); rep != nil {
-		out = detector.Report{Heard: true, At: a.at(rep.at), Boot: rep.Boot}
+		out = detector.Report{Heard: true, At: a.clock.at(rep.at), Boot: rep.Boot}
 	}
-	if ack, ok := a.ev.ackOf(id); ok && (!out.Heard || a.at(ack.at) > out.At) {
-		out = detector.Report{Heard: true, At: a.at(ack.at), Boot: ack.boot}
+	if ack, ok := a.ev.ackOf(id); ok && (!out.Heard || a.clock.at(ack.at) > out.At) {
+		out = detector.Report{Heard: true, At: a.clock.at(ack.at), Boot: ack.boot}
 	}
 	return out
 }
@@ -297,16 +295,16 @@ func (a *Agent) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 	for i := range in.Hosts {
 		in.Hosts[i].Disks = a.diskEvidence.view(in.Hosts[i].ID)
 	}
-	last := a.judgement.Load()
+	last := a.latest()
 	add := func(reader haven.HostID, beats []peer.BeatView, arrived time.Time) {
 		for n := range beats {
 			b := &beats[n]
 			if j, ok := last.host(b.Host); !ok || b.Host == reader || j.Verdict == haven.VerdictHealthy && !j.Suspected {
 				continue
 			}
-			beat := neighbourBeat(reader, b, a.at(arrived))
+			beat := neighbourBeat(reader, b, a.clock.at(arrived))
 			if age, ok := readHere(snaps, b); ok {
-				beat.ChangedAt = min(beat.ChangedAt, ago(a.at(time.Now()), age))
+				beat.ChangedAt = min(beat.ChangedAt, ago(a.clock.at(time.Now()), age))
 			}
 			if i, ok := slices.BinarySearch(a.hostIDs(), b.Host); ok {
 				in.Hosts[i].Beats = append(in.Hosts[i].Beats, beat)
@@ -318,7 +316,7 @@ func (a *Agent) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 		if id == a.d.Host || rep == nil {
 			continue
 		}
-		in.Observers = append(in.Observers, a.observer(id, rep.Observer, a.at(rep.at)))
+		in.Observers = append(in.Observers, a.observer(id, rep.Observer, a.clock.at(rep.at)))
 		add(id, rep.Beats, rep.at)
 	}
 	for _, w := range a.ev.told(now.Add(-a.cfg.Detection.Silence)) {
@@ -351,5 +349,37 @@ func neighbourBeat(reader haven.HostID, b *peer.BeatView, arrived time.Duration)
 		Store: b.Store, Writer: w, Reader: reader, Absent: b.Absent, Moving: standsStill(b.Moving, b.Still),
 		ReadAt: ago(arrived, b.ReadAge.Duration()), Changed: b.Moving != haven.Unknown, ChangedAt: ago(arrived, b.ChangedAge.Duration()), Undated: b.Undated, Late: b.Late.Duration(),
 		Boot: b.Boot, Interval: b.Interval.Duration(), Isolated: b.Isolated, SeesOthers: b.SeesOthers, Left: b.Left,
+	}
+}
+
+// latest returns the latest result of the detector, or nil before the first.
+func (a *Agent) latest() *judged { return a.judgement.Load() }
+
+// evaluated gets a value after each new result. Only the reconcile loop may read it.
+func (a *Agent) evaluated() <-chan struct{} { return a.judged }
+
+// takeNews reports whether anything happened since the last call that the master should act on.
+func (a *Agent) takeNews() bool { return a.stirred.Swap(false) }
+
+// suspects reports whether the latest result suspects a host.
+func (a *Agent) suspects(host haven.HostID) bool {
+	h, _ := a.latest().host(host)
+	return h.Suspected
+}
+
+// reliable reports whether this agent's loop runs on time and it reaches a majority of the hosts.
+func (a *Agent) reliable() bool { return a.loop.ok() == haven.Yes && a.majority() == haven.Yes }
+
+// loopMetrics are the counters of the detection loop.
+type loopMetrics struct {
+	verdicts *prom.Counter
+	lag      *prom.Histogram
+}
+
+func newLoopMetrics(m *prom.Metrics) loopMetrics {
+	return loopMetrics{
+		verdicts: m.Counter("verdict_changes_total", "Verdict changes seen by this agent's detector, by the new verdict.", "verdict"),
+		lag: m.Histogram("judge_lag_seconds", "Delay of each run of the detection loop, or its duration if that is longer.",
+			[]float64{.01, .05, .1, .25, .5, 1, 2.5, 10}),
 	}
 }

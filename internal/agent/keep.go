@@ -98,7 +98,7 @@ func (a *Agent) keepStarts(ctx context.Context, w standing) {
 		ctx, cancel := context.WithTimeout(ctx, keepTimeout)
 		_, err := a.takeStart(ctx, info, told)
 		if err != nil {
-			a.quiet.warn(ctx, a.log, "take-over/"+string(told.VM), "autostart of a protected VM could not be switched off", "vm", info.Name, "error", err)
+			a.quiet.Warn(ctx, a.log, "take-over/"+string(told.VM), "autostart of a protected VM could not be switched off", "vm", info.Name, "error", err)
 		}
 		if told.Define && !info.Persistent {
 			a.define(ctx, info)
@@ -110,7 +110,7 @@ func (a *Agent) keepStarts(ctx context.Context, w standing) {
 // define makes a definition of a VM that arrived without one.
 func (a *Agent) define(ctx context.Context, info haven.VMInfo) {
 	if err := a.d.Hypervisor.Keep(ctx, info.ID); err != nil {
-		a.quiet.warn(ctx, a.log, "define/"+string(info.ID), "VM arrived without its definition, and none could be made here: it stays defined where it came from", "vm", info.Name, "error", err)
+		a.quiet.Warn(ctx, a.log, "define/"+string(info.ID), "VM arrived without its definition, and none could be made here: it stays defined where it came from", "vm", info.Name, "error", err)
 		return
 	}
 	a.log.Info("VM arrived without its definition, and was defined here", "vm", info.Name, "uuid", info.ID)
@@ -148,7 +148,7 @@ func (a *Agent) giveBack(ctx context.Context, w standing) {
 		})
 		cancel()
 		if err != nil {
-			a.quiet.warn(ctx, a.log, "give-back/"+string(id), "autostart of a VM that is not protected any more could not be given back", "vm", was.Name, "error", err)
+			a.quiet.Warn(ctx, a.log, "give-back/"+string(id), "autostart of a VM that is not protected any more could not be given back", "vm", was.Name, "error", err)
 		}
 	}
 }
@@ -168,7 +168,7 @@ func (a *Agent) setAside(ctx context.Context, w standing) {
 		err := a.d.Hypervisor.SetAside(ctx, id)
 		cancel()
 		if err != nil {
-			a.quiet.warn(ctx, a.log, "set-aside/"+string(id), "stale definition could not be set aside", "vm", id, "error", err)
+			a.quiet.Warn(ctx, a.log, "set-aside/"+string(id), "stale definition could not be set aside", "vm", id, "error", err)
 			continue
 		}
 		a.log.Info("stale definition of a VM that runs elsewhere was set aside", "vm", info.Name, "uuid", id, "kept_in", asideDir(a.cfg))
@@ -187,8 +187,23 @@ func (a *Agent) ordered(id haven.VMID) bool {
 }
 
 // askTakeOver asks a host to take over the start of a VM.
-func (a *Agent) askTakeOver(ctx context.Context, m *mastery, act recovery.TakeOver) (autostart bool, err error) {
+func (a *Agent) askTakeOver(ctx context.Context, m *leadership, act recovery.TakeOver) (autostart bool, err error) {
 	q := peer.TakeOverRequest{VM: act.VM, Term: m.term}
 	ans, err := a.peers.TakeOver.Call(ctx, act.Host, q)
 	return ans.Autostart, err
 }
+
+// follow takes the master's latest instructions for the definitions on this host. Only the
+// report loop calls it.
+func (a *Agent) follow(protected []haven.VMStanding, setAside []haven.VMID) {
+	protected = a.withoutManaged(protected)
+	a.protects.Store(&protected)
+	select { // There is no other sender, so the channel has room after this.
+	case <-a.standing:
+	default:
+	}
+	a.standing <- standing{time.Now(), protected, setAside}
+}
+
+// protectedVMs returns the VMs that the master last reported as protected here, or nil if it has not yet.
+func (a *Agent) protectedVMs() *[]haven.VMStanding { return a.protects.Load() }

@@ -46,7 +46,7 @@ func (a *Agent) useKeys(keys []cluster.Key) (changed bool, err error) {
 	if changed, err = a.cluster.SetKeys(keys); err != nil {
 		return changed, err
 	}
-	return changed, a.pills.keys.set(a.cfg.Cluster, keys)
+	return changed, a.setSealKeys(keys)
 }
 
 // ownKeys is hostKeys for others. One looks at a time: a file system that hangs holds up
@@ -270,4 +270,18 @@ func (a *Agent) tellKeys(ctx context.Context, change peer.KeyChange, hosts []cli
 		return api.Refused("not every host did it; nobody is cut off, ask again: %s", strings.Join(failed, "; "))
 	}
 	return nil
+}
+
+// rereadKeys reads the gossip key file again and uses its keys.
+func (a *Agent) rereadKeys() (changed bool, err error) {
+	a.keysTurn <- struct{}{} // Like this read, a key change waits only for the file system.
+	defer func() { <-a.keysTurn }()
+	keys, err := a.d.RereadGossipKeys()
+	if err != nil {
+		return false, err
+	}
+	if changed, err = a.useKeys(keys); changed {
+		a.log.Info("gossip keys were read again and are others now", "keys", a.cluster.Keys())
+	}
+	return changed, err
 }

@@ -28,7 +28,7 @@ func (a *Agent) takeLadder(host haven.HostID) (ladder [][]fencing.Rung, leave fu
 
 // performFence tries a host's fencing levels once: all devices of one level must prove
 // the host off, and no other device may contradict them.
-func (a *Agent) performFence(ctx context.Context, m *mastery, act recovery.Fence, d *recovery.Done) {
+func (a *Agent) performFence(ctx context.Context, m *leadership, act recovery.Fence, d *recovery.Done) {
 	// No driver sends a command without the permit. A poison pill counts as one.
 	var permitted atomic.Bool
 	defer func() { d.NothingSent = !permitted.Load() && !a.obeysPills(act.Host) && a.begunBy(m, act) }()
@@ -59,14 +59,14 @@ func (a *Agent) performFence(ctx context.Context, m *mastery, act recovery.Fence
 	case notSilent != nil:
 		d.Err = fmt.Errorf("%s; that is no proof: %w", out.Detail, notSilent)
 	default:
-		kind := proofOf(a.d.Fences[act.Host][out.Level])
+		kind := proofOf(a.fences[act.Host][out.Level])
 		d.Proof = &haven.Proof{Kind: kind, Host: act.Host, Boot: act.Boot, By: string(a.d.Host), At: time.Now(), Detail: out.Detail}
 	}
 }
 
 // begunBy reports whether an attempt began in this master's term of office. In an older
 // one a command may have been sent that this master does not know of.
-func (a *Agent) begunBy(m *mastery, act recovery.Fence) (own bool) {
+func (a *Agent) begunBy(m *leadership, act recovery.Fence) (own bool) {
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := s.Incidents[act.Incident]; in != nil {
 			attempt, pending := in.Pending()
@@ -80,7 +80,7 @@ func (a *Agent) begunBy(m *mastery, act recovery.Fence) (own bool) {
 // device that says on meanwhile leads to the next level. Anything else that stands in the
 // way ends the attempt, and is stored in notSilent.
 func (a *Agent) awaitSilence(ladder [][]fencing.Rung, act recovery.Fence, notSilent *error) {
-	for l, level := range a.d.Fences[act.Host] {
+	for l, level := range a.fences[act.Host] {
 		crossCheck := ladder[l][0].Confirm
 		if crossCheck == nil {
 			continue
@@ -110,7 +110,7 @@ func (a *Agent) fallsSilent(ctx context.Context, act recovery.Fence, level []Fen
 		if err := a.power.contradiction(act.Host, level, read); err != nil {
 			return err
 		}
-		j := a.judgement.Load() // Before the ledger: it drops a distrust once that has it.
+		j := a.latest() // Before the ledger: it drops a distrust once that has it.
 		err := s.look(time.Now(), j, a.power.lastLife(act.Host), a.ledgerDistrust(act.Host))
 		if err == nil || errors.Is(err, errDistrusted) {
 			return err
@@ -143,7 +143,7 @@ func (e *unproved) Unwrap() error { return e.Err }
 // rungs is the ladder of a host as it is climbed.
 func (a *Agent) rungs(host haven.HostID) [][]fencing.Rung {
 	var ladder [][]fencing.Rung
-	for _, level := range a.d.Fences[host] {
+	for _, level := range a.fences[host] {
 		var rungs []fencing.Rung
 		for _, dev := range level {
 			rungs = append(rungs, a.rung(host, dev))
@@ -189,7 +189,7 @@ func (a *Agent) fenceDriver(dev FenceDevice) fencing.Driver {
 const turnOnLimit = 3 * time.Minute
 
 // performPowerOn switches a host on whose boot is proved dead.
-func (a *Agent) performPowerOn(ctx context.Context, m *mastery, act recovery.PowerOn, d *recovery.Done) {
+func (a *Agent) performPowerOn(ctx context.Context, m *leadership, act recovery.PowerOn, d *recovery.Done) {
 	ladder, leave, err := a.takeLadder(act.Host)
 	if err != nil {
 		d.Err = err
@@ -203,7 +203,7 @@ func (a *Agent) performPowerOn(ctx context.Context, m *mastery, act recovery.Pow
 
 // mayTurnOn is asked right before a power-on leaves: this agent must lead, the
 // ledger must still ask for it, and nobody may hold it back.
-func (a *Agent) mayTurnOn(ctx context.Context, m *mastery, act recovery.PowerOn) error {
+func (a *Agent) mayTurnOn(ctx context.Context, m *leadership, act recovery.PowerOn) error {
 	if err := a.verified(ctx, m); err != nil {
 		return err
 	}
@@ -223,7 +223,7 @@ func (a *Agent) mayTurnOn(ctx context.Context, m *mastery, act recovery.PowerOn)
 }
 
 // performBlink makes a host's identify light blink.
-func (a *Agent) performBlink(ctx context.Context, m *mastery, act recovery.Blink, d *recovery.Done) {
+func (a *Agent) performBlink(ctx context.Context, m *leadership, act recovery.Blink, d *recovery.Done) {
 	ladder, leave, err := a.takeLadder(act.Host)
 	if err != nil {
 		d.Err = err

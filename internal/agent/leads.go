@@ -9,7 +9,7 @@ import (
 
 // Reign returns the term in which this agent is master and ready.
 func (a *Agent) Reign() (haven.Term, bool) {
-	if m := a.reign.Load(); m != nil {
+	if m := a.leading(); m != nil {
 		return m.term, true
 	}
 	return haven.Term{}, false
@@ -20,18 +20,18 @@ func (a *Agent) Voters() []haven.HostID { return a.election.Voters() }
 
 // Verdict returns what this agent holds a host for.
 func (a *Agent) Verdict(host haven.HostID) haven.Verdict {
-	if j, ok := a.judgement.Load().host(host); ok {
+	if j, ok := a.latest().host(host); ok {
 		return j.Verdict
 	}
 	return haven.VerdictUnknown
 }
 
 // isMaster says whether this agent leads and knows all that was committed.
-func (a *Agent) isMaster() bool { return a.reign.Load() != nil }
+func (a *Agent) isMaster() bool { return a.leading() != nil }
 
 // term is that of this master, or the highest that was seen.
 func (a *Agent) term() haven.Term {
-	if m := a.reign.Load(); m != nil {
+	if m := a.leading(); m != nil {
 		return m.term
 	}
 	return a.executor.Highest()
@@ -39,14 +39,14 @@ func (a *Agent) term() haven.Term {
 
 // masterSince says whether and since when this agent is master.
 func (a *Agent) masterSince() (bool, time.Duration) {
-	if m := a.reign.Load(); m != nil {
-		return true, a.at(m.since)
+	if m := a.leading(); m != nil {
+		return true, a.clock.at(m.since)
 	}
 	return false, 0
 }
 
 func (a *Agent) masterFor() (time.Duration, bool) {
-	if m := a.reign.Load(); m != nil {
+	if m := a.leading(); m != nil {
 		return time.Since(m.since), true
 	}
 	return 0, false
@@ -55,18 +55,18 @@ func (a *Agent) masterFor() (time.Duration, bool) {
 // coldStart says whether the first master that this agent ever knew was itself:
 // then nobody was there before who knew more.
 func (a *Agent) coldStart() (bool, time.Duration) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.leadMu.Lock()
+	defer a.leadMu.Unlock()
 	if !a.coldLed {
 		return false, 0
 	}
-	return true, a.at(a.firstLed)
+	return true, a.clock.at(a.firstLed)
 }
 
 // noteMaster remembers the first master that was seen.
 func (a *Agent) noteMaster(host haven.HostID) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.leadMu.Lock()
+	defer a.leadMu.Unlock()
 	if a.firstLed.IsZero() {
 		a.firstLed, a.coldLed = time.Now(), host == a.d.Host
 	}
@@ -93,3 +93,19 @@ func (a *Agent) bootOf(host haven.HostID) (boot haven.BootID) {
 	}
 	return boot
 }
+
+// leadership is one term in which this agent is the master. It is compared by pointer, and
+// does not change once it is published.
+type leadership struct {
+	term  haven.Term
+	since time.Time
+	// readyAt is when all entries of earlier masters were applied here. Every answer of an
+	// earlier master was to a report sent before then.
+	readyAt time.Time
+}
+
+// leading returns the current term if this agent is the master and ready, or nil.
+func (a *Agent) leading() *leadership { return a.reign.Load() }
+
+// setLeading publishes the start of a term, or with nil its end. Only the reconcile loop calls it.
+func (a *Agent) setLeading(l *leadership) { a.reign.Store(l) }

@@ -264,11 +264,13 @@ func TestJudgementDoesNotWaitForCommits(t *testing.T) {
 
 func TestActsOfAnEarlierMastery(t *testing.T) {
 	a := &Agent{done: make(chan *ended, 8), kicked: make(chan struct{}, 1)}
-	first, second := new(mastery), new(mastery)
+	first, second := &mastery{leadership: new(leadership)}, &mastery{leadership: new(leadership)}
 	fence := recovery.Fence{Host: "kvm-02", N: 1}
-	a.reign.Store(first)
+	a.current.Store(first)
+	a.setLeading(first.leadership)
 	a.tellDone(t.Context(), first, recovery.Done{Act: fence})
-	a.reign.Store(second)
+	a.current.Store(second)
+	a.setLeading(second.leadership)
 	a.tellDone(t.Context(), first, recovery.Done{Act: fence})
 	if got := a.takeDone(second); len(got) != 0 {
 		t.Errorf("the second mastery was told of %v", got)

@@ -36,7 +36,7 @@ const (
 // term. It runs beside the duty loop, so a slow storage server delays no order.
 type lockReleaser struct {
 	a        *Agent
-	term     *mastery
+	term     *leadership
 	commands LockReleases
 	machine  *lockrelease.Machine
 	cancels  map[lockrelease.Job]context.CancelFunc
@@ -51,7 +51,7 @@ func (a *Agent) lockReleaseLoop(ctx context.Context, commands LockReleases) {
 		steps = append(steps, s.Name)
 	}
 	for ctx.Err() == nil {
-		if term := a.reign.Load(); term != nil {
+		if term := a.leading(); term != nil {
 			r := &lockReleaser{
 				a: a, term: term, commands: commands, machine: lockrelease.New(steps),
 				cancels: map[lockrelease.Job]context.CancelFunc{}, results: make(chan lockrelease.Result, lockrelease.MaxRunning),
@@ -73,7 +73,7 @@ func (r *lockReleaser) run(ctx context.Context) {
 	defer r.runs.Wait()
 	defer cancel()
 	var results []lockrelease.Result
-	for ctx.Err() == nil && r.a.reign.Load() == r.term {
+	for ctx.Err() == nil && r.a.leading() == r.term {
 		changed := r.a.ledger.Changed()
 		pause := lockReleaseIdle
 		if r.step(ctx, results) {
@@ -133,7 +133,7 @@ func (r *lockReleaser) observeDue(now time.Time) map[haven.HostID]lockrelease.Ob
 // observeDead looks for signs of life from a host whose boot is proved dead.
 func (a *Agent) observeDead(now time.Time, host haven.HostID, boot haven.BootID) lockrelease.Observation {
 	var o lockrelease.Observation
-	j := a.judgement.Load()
+	j := a.latest()
 	if h, ok := j.host(host); ok && host != a.d.Host && j.boots[host] == boot && now.Sub(j.at) <= judgementFresh {
 		o.Dead = h.Proved() && !h.MayOutlive
 	}

@@ -16,27 +16,6 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// metrics are what is counted when it happens. All else is read when it is scraped.
-type metrics struct {
-	verdicts *prom.Counter
-	notices  *prom.Counter
-	requests *prom.Counter
-	lag      *prom.Histogram
-	phases   *prom.Histogram
-}
-
-func newMetrics(m *prom.Metrics) *metrics {
-	return &metrics{
-		verdicts: m.Counter("verdict_changes_total", "Verdict changes seen by this agent's detector, by the new verdict.", "verdict"),
-		notices:  m.Counter("notices_total", "Notices raised by the master, by kind.", "kind"),
-		requests: m.Counter("api_requests_total", "Requests that the API answered, by route and status code.", "route", "code"),
-		lag: m.Histogram("judge_lag_seconds", "Delay of each run of the detection loop, or its duration if that is longer.",
-			[]float64{.01, .05, .1, .25, .5, 1, 2.5, 10}),
-		phases: m.Histogram("recovery_phase_seconds", "Duration of the phases of finished recoveries: verdict and proof for each incident; order, running and the total for each VM. Master only.",
-			[]float64{.5, 1, 2, 3, 5, 8, 13, 20, 30, 60, 120, 300, 900, 3600}, "phase"),
-	}
-}
-
 // The phases of a recovery, each from the end of the one before.
 const (
 	phaseVerdict = "verdict" // from the first suspicion to the incident
@@ -52,7 +31,7 @@ func (a *Agent) measureRecoveries(cmds []ledger.Command) {
 		for _, c := range cmds {
 			if done, ok := c.(ledger.CloseIncident); ok && s.Incidents[done.ID] != nil {
 				for _, p := range recoveryPhases(s, s.Incidents[done.ID]) {
-					a.metrics.phases.Observe(p.took.Seconds(), p.name)
+					a.phases.Observe(p.took.Seconds(), p.name)
 				}
 			}
 		}
@@ -88,7 +67,7 @@ func recoveryPhases(s *ledger.State, in *ledger.Incident) (all []phase) {
 
 // counting counts what a handler answers. Routes come from the program; whatever was
 // asked for and is none is one label.
-func (m *metrics) counting(next http.Handler) http.Handler {
+func counting(requests *prom.Counter, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		heard := &statusWriter{ResponseWriter: w, code: http.StatusOK}
 		next.ServeHTTP(heard, r)
@@ -96,7 +75,7 @@ func (m *metrics) counting(next http.Handler) http.Handler {
 		if route == "" {
 			route = "none"
 		}
-		m.requests.Inc(route, strconv.Itoa(heard.code))
+		requests.Inc(route, strconv.Itoa(heard.code))
 	})
 }
 
@@ -127,13 +106,6 @@ func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 // Emit takes one series: its value and the values of its labels.
 type emit = func(v float64, labelValues ...string)
 
-func truth(is bool) float64 {
-	if is {
-		return 1
-	}
-	return 0
-}
-
 // measure registers all that is read when it is scraped. It is read from memory: a hung
 // disk, BMC or peer does not keep the one who scrapes waiting.
 func (a *Agent) measure(m *prom.Metrics) {
@@ -154,16 +126,16 @@ func (a *Agent) measureSelf(m *prom.Metrics) {
 	m.GaugesFunc("build_info", "Always 1; the labels give the versions of the agent and of Go.", []string{"version", "goversion"}, func(emit emit) {
 		emit(1, a.d.Version, runtime.Version())
 	})
-	m.GaugeFunc("master", "1 on the master, 0 on all others.", func() float64 { return truth(a.isMaster()) })
+	m.GaugeFunc("master", "1 on the master, 0 on all others.", func() float64 { return prom.Bool(a.isMaster()) })
 	m.GaugeFunc("master_known", "1 while this agent knows a master.", func() float64 {
 		_, known := a.master()
-		return truth(known)
+		return prom.Bool(known)
 	})
 	m.GaugeFunc("no_quorum", "1 while this agent sees half of the hosts or more and has known no master for a while.", func() float64 {
 		_, held := a.selfHold()
-		return truth(held)
+		return prom.Bool(held)
 	})
-	m.GaugeFunc("isolated", "1 while this host finds that it is itself cut off from the network.", func() float64 { return truth(a.saysIsolated()) })
+	m.GaugeFunc("isolated", "1 while this host finds that it is itself cut off from the network.", func() float64 { return prom.Bool(a.saysIsolated()) })
 	m.GaugesFunc("certificate_not_after_timestamp_seconds", "When this agent's certificate and that of its CA expire.", []string{"certificate"}, func(emit emit) {
 		emit(float64(a.d.Credentials.NotAfter().Unix()), "host")
 		emit(float64(a.d.Credentials.CANotAfter().Unix()), "ca")
@@ -182,7 +154,7 @@ func (a *Agent) measureSelf(m *prom.Metrics) {
 	if a.d.Hypervisor != nil {
 		m.GaugeFunc("vm_manager_ok", "1 while this host's libvirt lists all its VMs in time.", func() float64 {
 			_, whole := a.watch.running()
-			return truth(whole)
+			return prom.Bool(whole)
 		})
 	}
 }
@@ -230,7 +202,7 @@ func countVoters(st election.Status) (voters, answering int) {
 func (a *Agent) measureStores(m *prom.Metrics) {
 	m.GaugesFunc("store_ok", "1 while this host can write its heartbeat to a store and read it back.", []string{"store"}, func(emit emit) {
 		for _, s := range a.snapshots() {
-			emit(truth(s.Health.Readable == haven.Yes && s.Health.OwnReadBack == haven.Yes && s.Health.HungFor == 0), s.Store)
+			emit(prom.Bool(s.Health.Readable == haven.Yes && s.Health.OwnReadBack == haven.Yes && s.Health.HungFor == 0), s.Store)
 		}
 	})
 	m.GaugesFunc("store_latency_seconds", "Duration of the latest successful read and write on a store.", []string{"store", "op"}, func(emit emit) {
@@ -255,7 +227,7 @@ func (a *Agent) measureStores(m *prom.Metrics) {
 // measureHosts is what the master holds the hosts for.
 func (a *Agent) measureHosts(m *prom.Metrics) {
 	m.GaugesFunc("host_verdict", "1 for a host's current verdict. Master only.", []string{"host", "verdict"}, func(emit emit) {
-		if j := a.judgement.Load(); j != nil && a.isMaster() {
+		if j := a.latest(); j != nil && a.isMaster() {
 			for _, h := range j.out.Hosts {
 				emit(1, string(h.Host), string(h.Verdict))
 			}
@@ -297,7 +269,7 @@ func (a *Agent) asMaster(read func(*ledger.State, emit)) func(emit) {
 // measureRecovery is what the master does, and what keeps it from doing.
 func (a *Agent) measureRecovery(m *prom.Metrics) {
 	m.GaugesFunc("armed", "0 while recovery is disarmed. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
-		emit(truth(s.Disarm == nil))
+		emit(prom.Bool(s.Disarm == nil))
 	}))
 	m.GaugesFunc("incidents_open", "Number of open incidents. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
 		emit(float64(len(s.OpenIncidents())))
@@ -349,7 +321,7 @@ type holdCount struct {
 
 func (a *Agent) countHolds(s *ledger.State) map[holdKey]holdCount {
 	var brakes []haven.Hold
-	j := a.judgement.Load()
+	j := a.latest()
 	if j != nil {
 		for _, h := range j.out.Holds {
 			brakes = append(brakes, a.holdOf(h))
@@ -412,4 +384,17 @@ func vmState(s *ledger.State, vm *ledger.VM, is haven.VMState) string {
 		return vmUnknown
 	}
 	return vmTroubled
+}
+
+func newNoticeCounter(m *prom.Metrics) *prom.Counter {
+	return m.Counter("notices_total", "Notices raised by the master, by kind.", "kind")
+}
+
+func newRequestCounter(m *prom.Metrics) *prom.Counter {
+	return m.Counter("api_requests_total", "Requests that the API answered, by route and status code.", "route", "code")
+}
+
+func newPhaseHistogram(m *prom.Metrics) *prom.Histogram {
+	return m.Histogram("recovery_phase_seconds", "Duration of the phases of finished recoveries: verdict and proof for each incident; order, running and the total for each VM. Master only.",
+		[]float64{.5, 1, 2, 3, 5, 8, 13, 20, 30, 60, 120, 300, 900, 3600}, "phase")
 }

@@ -52,7 +52,7 @@ func TestWhatIsMeasured(t *testing.T) {
 	a := run(t, d)
 	awaitReign(t, a)
 	eventually(t, "the agent to be registered", a.told)
-	a.metrics.counting(http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", "/x", nil))
+	counting(a.requests, http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", "/x", nil))
 	page := func() string {
 		w := httptest.NewRecorder()
 		d.Metrics.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/metrics", nil))
@@ -265,7 +265,7 @@ func TestRequestsAreCounted(t *testing.T) {
 			t.Error("events cannot be sent")
 		}
 	})
-	h := newMetrics(m).counting(mux)
+	h := counting(newRequestCounter(m), mux)
 	for i := range 3 {
 		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", fmt.Sprintf("/v1/hosts/%d", i), nil))
 		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", fmt.Sprintf("/%d", i), nil))

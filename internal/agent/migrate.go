@@ -43,8 +43,6 @@ type moves struct {
 
 	mu  sync.Mutex
 	all map[haven.VMID]*leaving
-	// told is what the sources said last to this agent as master.
-	told map[haven.VMID]haven.MigrationReport
 	// down is until when guests may be on their way down because they were asked.
 	down map[haven.VMID]time.Time
 }
@@ -59,7 +57,7 @@ type leaving struct {
 
 func newMoves() *moves {
 	return &moves{
-		asked: make(chan *leaving, moveQueue), all: map[haven.VMID]*leaving{}, told: map[haven.VMID]haven.MigrationReport{}, down: map[haven.VMID]time.Time{},
+		asked: make(chan *leaving, moveQueue), all: map[haven.VMID]*leaving{}, down: map[haven.VMID]time.Time{},
 	}
 }
 
@@ -250,7 +248,7 @@ func (a *Agent) moveStands(ctx context.Context, vm haven.VMID, n int, other have
 	if !ok {
 		return haven.ErrNotMaster
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 	defer cancel()
 	q := peer.StandsRequest{VM: vm, N: n, Boot: a.d.Boot, Peer: other}
 	ans, err := a.peers.ConfirmMigration.Call(ctx, master, q)
@@ -269,7 +267,7 @@ func (a *Agent) moveStands(ctx context.Context, vm haven.VMID, n int, other have
 // MigrationStands says whether a migration is under way from or to the host that
 // asks, after this agent verified that it leads.
 func (a *Agent) MigrationStands(ctx context.Context, from haven.HostID, q peer.StandsRequest) (peer.ConfirmAnswer, error) {
-	m := a.reign.Load()
+	m := a.leading()
 	if m == nil {
 		return peer.ConfirmAnswer{}, haven.ErrNotMaster
 	}
@@ -306,7 +304,7 @@ func notMoving(s *ledger.State, asks haven.HostID, q peer.StandsRequest) string 
 }
 
 // performMove has the source of a migration carry it out.
-func (a *Agent) performMove(ctx context.Context, m *mastery, act recovery.Move, d *recovery.Done) {
+func (a *Agent) performMove(ctx context.Context, m *leadership, act recovery.Move, d *recovery.Done) {
 	var boot haven.BootID
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if vm := s.VMs[act.VM]; vm != nil && vm.Moving() != nil && vm.Moving().N == act.N {
@@ -322,23 +320,23 @@ func (a *Agent) performMove(ctx context.Context, m *mastery, act recovery.Move, 
 	d.Err = err
 	if d.Err == nil {
 		d.Migration = &report
-		a.moves.mu.Lock()
-		a.moves.told[act.VM] = report
-		a.moves.mu.Unlock()
+		a.progressMu.Lock()
+		a.progress[act.VM] = report
+		a.progressMu.Unlock()
 	}
 }
 
 // performLand has the target of a migration do something about what arrived.
-func (a *Agent) performLand(ctx context.Context, m *mastery, act recovery.Land, d *recovery.Done) {
+func (a *Agent) performLand(ctx context.Context, m *leadership, act recovery.Land, d *recovery.Done) {
 	q := peer.LandRequest{VM: act.VM, N: act.N, Boot: act.Boot, Discard: act.Discard, Term: m.term}
 	_, d.Err = a.peers.FinishMigration.Call(ctx, act.Host, q)
 }
 
 // percentOf is how far a migration is, as its source told this master.
 func (a *Agent) percentOf(vm haven.VMID, n int) int {
-	a.moves.mu.Lock()
-	defer a.moves.mu.Unlock()
-	if r := a.moves.told[vm]; r.N == n {
+	a.progressMu.Lock()
+	defer a.progressMu.Unlock()
+	if r := a.progress[vm]; r.N == n {
 		return r.Percent
 	}
 	return 0

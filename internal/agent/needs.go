@@ -35,7 +35,7 @@ func (a *Agent) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, need
 	defer a.disks.used()
 	list, err := a.d.Needs.Of(ctx, xml)
 	if err != nil {
-		a.quiet.warn(ctx, a.log, "needs/"+string(vm.ID), "cannot list what a VM needs on other hosts", "vm", vm.Name, "error", err)
+		a.quiet.Warn(ctx, a.log, "needs/"+string(vm.ID), "cannot list what a VM needs on other hosts", "vm", vm.Name, "error", err)
 		return
 	}
 	if needs.FirmwareState {

@@ -108,7 +108,7 @@ func (q *asked) of(id haven.HostID, now time.Time) (turn uint64, deaf bool) {
 // this one are asked, and never the suspect.
 func (a *Agent) neighboursFor(suspect haven.HostID, n int) []haven.HostID {
 	now := time.Now()
-	last := a.judgement.Load()
+	last := a.latest()
 	var candidates []neighbour
 	for _, id := range a.ev.connected(now.Add(-2 * a.cfg.Detection.SuspectAfter)) {
 		conf, ok := a.cfg.Host(id)

@@ -132,7 +132,7 @@ func (a *Agent) notifyHold(of string, h detector.Hold) {
 	if of == "cluster" || !a.isMaster() {
 		return
 	}
-	since := a.origin.Add(h.Since).UTC().Format("20060102T1504Z")
+	since := a.clock.timeOf(h.Since).UTC().Format("20060102T1504Z")
 	a.notify(notify.Event{
 		Kind: notify.KindHoldAlarm, Host: haven.HostID(of), Text: fmt.Sprintf("%s: %s: %s", of, h.Reason, h.Detail),
 		ID: notify.NewID(notify.KindHoldAlarm, of, h.Reason, since),

@@ -21,6 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/notify/email"
+	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/recovery"
 )
@@ -100,8 +101,8 @@ func (n *noted) take() (ids []string) {
 func telling() (*Agent, *noted) {
 	n := &noted{}
 	return &Agent{
-		d: Deps{Host: "kvm-01", Notifier: n}, log: slog.New(slog.DiscardHandler), metrics: newMetrics(nil), kinds: notify.NewCatalogue(),
-		power: newPower(nil), quiet: newQuiet(),
+		d: Deps{Host: "kvm-01", Notifier: n}, log: slog.New(slog.DiscardHandler), noticeCount: newNoticeCounter(nil), kinds: notify.NewCatalogue(),
+		power: newPower(nil), quiet: obs.NewThrottle(),
 	}, n
 }
 
@@ -113,7 +114,7 @@ func TestNoticesHaveStableIDs(t *testing.T) {
 	var ids [2][]string
 	for i, since := range []time.Duration{time.Hour, time.Second} {
 		a, n := telling()
-		a.reign.Store(&mastery{since: time.Now().Add(-since)})
+		a.reign.Store(&leadership{since: time.Now().Add(-since)})
 		a.tellPeople(fence)
 		a.tellPeople(hold)
 		if n.events[0].Reminder || n.events[1].Reminder != (i == 1) || n.events[0].Severity != notify.Critical {
@@ -200,7 +201,7 @@ func TestFenceDevicesAreTold(t *testing.T) {
 	if len(n.events) != 0 {
 		t.Errorf("a voter told: %+v", n.events)
 	}
-	a.reign.Store(&mastery{})
+	a.reign.Store(&leadership{})
 	tested("kvm-02", "10.1.0.12:623", nil) // it always worked
 	tested("kvm-03", "10.1.0.13:623", bad)
 	tested("kvm-03", "10.1.0.13:623", bad)

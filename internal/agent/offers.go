@@ -64,7 +64,7 @@ func (a *Agent) offerLoop(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			a.quiet.warn(ctx, a.log, "offers", "not all is known of what this host has for VMs", "error", err)
+			a.quiet.Warn(ctx, a.log, "offers", "not all is known of what this host has for VMs", "error", err)
 		}
 		if a.offering.set(found) {
 			a.reportSoon()

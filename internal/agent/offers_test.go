@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
@@ -64,7 +65,7 @@ func TestOffersOfHungManager(t *testing.T) {
 		machine.PowerOn()
 		machine.Offer(haven.HostOffers{Networks: []string{"network:lan"}})
 		h := hungOffers{machine.Hypervisor(), make(chan struct{})}
-		a := &Agent{d: Deps{Hypervisor: h}, log: slog.New(slog.DiscardHandler), quiet: newQuiet(), offering: newOffering(), newMaster: make(chan struct{}, 1)}
+		a := &Agent{d: Deps{Hypervisor: h}, log: slog.New(slog.DiscardHandler), quiet: obs.NewThrottle(), offering: newOffering(), newMaster: make(chan struct{}, 1)}
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go a.offerLoop(ctx)

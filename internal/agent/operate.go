@@ -17,12 +17,11 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-const (
-	// operateWait is how long an operator's request waits for the end of a power
-	// command; the command itself has operateLimit, less than the end of an agent.
-	operateWait  = 8 * time.Second
-	operateLimit = time.Minute
-)
+// operateWait is how long an operator's request waits for a fence device.
+const operateWait = 8 * time.Second
+
+// operateLimit bounds an operator's power command. It is shorter than the agent's shutdown limit.
+const operateLimit = time.Minute
 
 // errBusyHost is returned while something else is done to a host's power.
 var errBusyHost = errors.New("something else is being done to its power")
@@ -70,7 +69,7 @@ func (a *Agent) operate(ctx context.Context, c *api.Call) (any, error) {
 	if err := sign(&q, c); err != nil {
 		return nil, err
 	}
-	m := a.reign.Load()
+	m := a.leading()
 	if m == nil {
 		return a.operateElsewhere(ctx, c, q)
 	}
@@ -119,7 +118,7 @@ func looked(answer client.FenceAnswer, by string) notify.Event {
 }
 
 // command sends a power command in an operator's name. It is in the ledger before.
-func (a *Agent) command(ctx context.Context, m *mastery, c *api.Call, answer client.FenceAnswer, q client.Act, ladder [][]fencing.Rung) (any, error) {
+func (a *Agent) command(ctx context.Context, m *leadership, c *api.Call, answer client.FenceAnswer, q client.Act, ladder [][]fencing.Rung) (any, error) {
 	leave, err := a.power.enter(answer.Host)
 	if err != nil {
 		return nil, api.Refused("host %s: %s", answer.Host, err)
@@ -274,14 +273,14 @@ func (a *Agent) mayOperate(id haven.HostID, action haven.FenceAction, q client.A
 // readDevices reads each device of a host once.
 func (a *Agent) readDevices(ctx context.Context, id haven.HostID) []client.DeviceWord {
 	var words []client.DeviceWord
-	for l, level := range a.d.Fences[id] {
+	for l, level := range a.fences[id] {
 		for _, dev := range level {
 			words = append(words, client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown})
 		}
 	}
 	var wg sync.WaitGroup
 	i := 0
-	for _, level := range a.d.Fences[id] {
+	for _, level := range a.fences[id] {
 		for _, dev := range level {
 			w := &words[i]
 			i++

@@ -47,7 +47,7 @@ func (a *Agent) operateElsewhere(ctx context.Context, c *api.Call, q client.Act)
 		return nil, api.BadRequest(err)
 	}
 	switch {
-	case len(a.d.Fences[id]) == 0:
+	case len(a.fences[id]) == 0:
 		return nil, api.Refused("host %s: %s", id, errNoDevice)
 	case answer.Action == haven.ActionStatus, answer.Action == haven.ActionTest:
 		deedOf(ctx).none = true
@@ -113,7 +113,7 @@ func (a *Agent) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answer cl
 
 // powerSwitches returns a host's devices that only switch power, and the names of the others.
 func (a *Agent) powerSwitches(id haven.HostID) (ladder [][]fencing.Rung, skipped []string) {
-	for _, level := range a.d.Fences[id] {
+	for _, level := range a.fences[id] {
 		for _, dev := range level {
 			if dev.Storage || dev.Completion > 0 || dev.OnAtBoot {
 				skipped = append(skipped, dev.Name)

@@ -55,7 +55,7 @@ func (a *Agent) sendOrder(ctx context.Context, m *mastery, act recovery.Send) (h
 			return haven.OrderReport{}, err
 		}
 	}
-	if err := a.verified(ctx, m); err != nil {
+	if err := a.verified(ctx, m.leadership); err != nil {
 		return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
 	}
 	q := peer.OrderRequest{Order: order.Order, XML: xml, Start: startDetails(&vm, act.Host)}
@@ -65,7 +65,7 @@ func (a *Agent) sendOrder(ctx context.Context, m *mastery, act recovery.Send) (h
 // collectFirmware brings the ledger's copy up to date from the VM's last host, if that answers.
 // A guest writes its last changes while it shuts down, or just before its host reboots.
 func (a *Agent) collectFirmware(ctx context.Context, m *mastery, vm *ledger.VM, xml []byte) (err error) {
-	if in := m.input.Load(); in == nil || !in.Hosts[vm.LastHost].Connected {
+	if in := m.lastInput(); in == nil || !in.Hosts[vm.LastHost].Connected {
 		return nil
 	}
 	ask, cancel := context.WithTimeout(ctx, collectTimeout)

@@ -83,7 +83,7 @@ func (a *Agent) leastBetweenTurns() time.Duration {
 
 // rests says whether there is nothing to judge at this turn.
 func (a *Agent) rests(now time.Time) bool {
-	last := a.judgement.Load()
+	last := a.latest()
 	if last == nil || last.aside && a.isMaster() {
 		return false
 	}
@@ -158,14 +158,14 @@ func (a *Agent) paceAfter(j *judged, in *detector.Input) pace {
 // worthHaste says whether a verdict about a host may be near. One that has been isolated, or
 // without its agent, for longer than any verdict takes is looked at no more often than others.
 func (a *Agent) worthHaste(now time.Time, h *detector.Judgement) bool {
-	return h.Suspected && a.at(now)-max(h.Since, h.SuspectedSince) < a.cfg.Detection.Silence*3/2
+	return h.Suspected && a.clock.at(now)-max(h.Since, h.SuspectedSince) < a.cfg.Detection.Silence*3/2
 }
 
 // overdue has the next look come when a host will have been silent for long enough to be
 // suspected. While a report is late the stores are worth a look, for the last beat of a host
 // that has died grows old from when it was seen.
 func (a *Agent) overdue(in *detector.Input, p *pace) {
-	now, suspectAfter := a.at(time.Now()), a.cfg.Detection.SuspectAfter
+	now, suspectAfter := a.clock.at(time.Now()), a.cfg.Detection.SuspectAfter
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
 		silent := now - h.Report.At

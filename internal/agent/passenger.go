@@ -16,7 +16,7 @@ import (
 // board has a host hand over the start of a VM that the ledger does not have, and returns
 // what makes it a passenger. If that is never committed, the host takes the start back.
 func (a *Agent) board(ctx context.Context, vm client.VM, q client.Act) (ledger.Command, error) {
-	m := a.reign.Load()
+	m := a.leading()
 	if m == nil {
 		return nil, haven.ErrNotMaster
 	}

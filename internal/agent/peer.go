@@ -38,7 +38,7 @@ func (a *Agent) TakeReport(ctx context.Context, from haven.HostID, report peer.R
 		return peer.Ack{}, fmt.Errorf("report by %s: not a configured host: %w", r.Host, haven.ErrNotFound)
 	}
 	a.hearGeneration(r.Highest.Generation)
-	m := a.reign.Load()
+	m := a.leading()
 	if m == nil {
 		return peer.Ack{}, haven.ErrNotMaster
 	}
@@ -59,7 +59,7 @@ func (a *Agent) TakeReport(ctx context.Context, from haven.HostID, report peer.R
 	}
 	a.dogs.answered(r.Host, r.Boot, time.Now())
 	ack.WantInventory = !known
-	if j := a.judgement.Load(); j != nil {
+	if j := a.latest(); j != nil {
 		ack.Watch = j.watch[r.Host]
 	}
 	ack.Ready = a.readyWishes(r.Host)
@@ -221,7 +221,7 @@ func (a *Agent) Probe(ctx context.Context, _ haven.HostID, q peer.ProbeRequest) 
 
 // Confirm says whether an order stands, after this agent verified that it leads.
 func (a *Agent) Confirm(ctx context.Context, from haven.HostID, q peer.ConfirmRequest) (peer.ConfirmAnswer, error) {
-	m := a.reign.Load()
+	m := a.leading()
 	if m == nil {
 		return peer.ConfirmAnswer{}, haven.ErrNotMaster
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -17,19 +18,19 @@ func (a *Agent) perform(ctx context.Context, m *mastery, act recovery.Act) {
 	d := recovery.Done{Act: act, Begun: time.Now()}
 	switch act := act.(type) {
 	case recovery.Fence:
-		told := a.poison(ctx, m, act)
-		a.performFence(ctx, m, act, &d)
+		told := a.poison(ctx, m.leadership, act)
+		a.performFence(ctx, m.leadership, act, &d)
 		withPill(&d, told)
 	case recovery.PowerOn:
-		a.performPowerOn(ctx, m, act, &d)
+		a.performPowerOn(ctx, m.leadership, act, &d)
 	case recovery.Blink:
-		a.performBlink(ctx, m, act, &d)
+		a.performBlink(ctx, m.leadership, act, &d)
 	case recovery.HandOver:
 		if d.Err = a.election.Transfer(ctx, act.To); d.Err == nil {
 			a.log.Info("this witness handed over to a host that reads beats: another host speaks by them only", "to", act.To)
 		}
 	case recovery.Ask:
-		ctx, cancel := context.WithTimeout(ctx, askTimeout)
+		ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 		defer cancel()
 		inv, err := a.askInventory(ctx, act.Host)
 		d.Inventory, d.Err = &inv, err
@@ -46,32 +47,32 @@ func (a *Agent) perform(ctx context.Context, m *mastery, act recovery.Act) {
 	case recovery.TakeOver:
 		ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		d.Autostart, d.Err = a.askTakeOver(ctx, m, act)
+		d.Autostart, d.Err = a.askTakeOver(ctx, m.leadership, act)
 		a.unread.note(act.VM, d.Err)
 	case recovery.Move:
 		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()
-		a.performMove(ctx, m, act, &d)
+		a.performMove(ctx, m.leadership, act, &d)
 	case recovery.Land:
-		ctx, cancel := context.WithTimeout(ctx, landTimeout+askTimeout)
+		ctx, cancel := context.WithTimeout(ctx, landTimeout+peer.Timeout)
 		defer cancel()
-		a.performLand(ctx, m, act, &d)
+		a.performLand(ctx, m.leadership, act, &d)
 	case recovery.ShutDown:
-		ctx, cancel := context.WithTimeout(ctx, stopTimeout+askTimeout)
+		ctx, cancel := context.WithTimeout(ctx, stopTimeout+peer.Timeout)
 		defer cancel()
-		a.performShutDown(ctx, m, act, &d)
+		a.performShutDown(ctx, m.leadership, act, &d)
 	case recovery.Stop:
-		ctx, cancel := context.WithTimeout(ctx, stopTimeout+askTimeout)
+		ctx, cancel := context.WithTimeout(ctx, stopTimeout+peer.Timeout)
 		defer cancel()
-		a.performStop(ctx, m, act, &d)
+		a.performStop(ctx, m.leadership, act, &d)
 	case recovery.Treat:
 		ctx, cancel := context.WithTimeout(ctx, treatTimeout)
 		defer cancel()
-		a.performTreat(ctx, m, act, &d)
+		a.performTreat(ctx, m.leadership, act, &d)
 	case recovery.Examine:
 		ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 		defer cancel()
-		a.performExamine(ctx, m, act, &d)
+		a.performExamine(ctx, m.leadership, act, &d)
 	}
 	if d.Err != nil && ctx.Err() == nil {
 		a.log.Debug("act did not succeed", "act", act.Key(), "error", d.Err)
@@ -85,7 +86,7 @@ func (a *Agent) askInventory(ctx context.Context, host haven.HostID) (haven.Inve
 
 // verified makes sure that this agent still leads, in the term that decided. When
 // it returns, the word of the majority is at most one lease old.
-func (a *Agent) verified(ctx context.Context, m *mastery) (err error) {
+func (a *Agent) verified(ctx context.Context, m *leadership) (err error) {
 	if a.d.Asked != nil {
 		answered := a.d.Asked(nil)
 		defer func() { a.tellRead(answered, err) }()
@@ -158,7 +159,7 @@ var errCameBack = errors.New("the host shows life again")
 // mayFence is asked right before a power command leaves. This agent must lead,
 // the attempt must stand in the ledger, and the host must not have come back. The
 // question that takes time comes first: meanwhile the others may change.
-func (a *Agent) mayFence(ctx context.Context, m *mastery, act recovery.Fence) error {
+func (a *Agent) mayFence(ctx context.Context, m *leadership, act recovery.Fence) error {
 	if err := a.verified(ctx, m); err != nil {
 		return err
 	}
@@ -183,7 +184,7 @@ func (a *Agent) fenceStands(act recovery.Fence) error {
 	if why := a.wrongDevice(act.Host); why != "" {
 		return errors.New("a device seems to be another host's: " + why)
 	}
-	return a.judgement.Load().stillDead(time.Now(), act)
+	return a.latest().stillDead(time.Now(), act)
 }
 
 // judgementFresh is how old the judgement may be that a power command rests on:
@@ -209,3 +210,9 @@ func (j *judged) stillDead(now time.Time, act recovery.Fence) error {
 	}
 	return nil
 }
+
+// Time limits of the master's calls.
+const (
+	sendTimeout  = 3 * time.Second
+	fetchTimeout = 5 * time.Second
+)

@@ -64,7 +64,7 @@ func TestFenceIsAskedOnceMore(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			b := &supply{guid: tt.guid}
 			fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: b}}}}
-			a := &Agent{d: Deps{Fences: fences}, cfg: config.Default(config.ProfileNormal), power: newPower(fences), ledger: ledger.NewStore(), log: slog.New(slog.DiscardHandler)}
+			a := &Agent{fences: fences, d: Deps{Fences: fences}, cfg: config.Default(config.ProfileNormal), power: newPower(fences), ledger: ledger.NewStore(), log: slog.New(slog.DiscardHandler)}
 			index := uint64(0)
 			apply := func(cmds ...ledger.Command) {
 				t.Helper()
@@ -148,7 +148,7 @@ func TestStorageIsNoPower(t *testing.T) {
 		}
 	}
 	for _, kind := range []haven.ProofKind{haven.ProofDevice, haven.ProofPowerOff} {
-		a := &Agent{d: Deps{Fences: fences, Host: "m"}, power: newPower(fences), ledger: ledger.NewStore()}
+		a := &Agent{fences: fences, d: Deps{Fences: fences, Host: "m"}, power: newPower(fences), ledger: ledger.NewStore()}
 		entry := ledger.Entry{At: at, Term: haven.Term{Generation: 1, Term: 1}, By: "m"}
 		data, err := ledger.Encode(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: at}, ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
 			ledger.OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictFailed, Entry: entry},
@@ -207,9 +207,9 @@ func TestWhatSaysNothingAboutADevice(t *testing.T) {
 				dev := FenceDevice{Name: "bmc", Key: "ka", Address: "ka", Driver: slow{&supply{}, tt.takes}, Session: 25 * time.Second}
 				a, n := telling()
 				a.cfg = &config.Config{Hosts: map[haven.HostID]config.Host{"a": {ID: "a"}}}
-				a.d.Fences = map[haven.HostID][][]FenceDevice{"a": {{dev}}}
-				a.power, a.ledger = newPower(a.d.Fences), ledger.NewStore()
-				a.reign.Store(&mastery{})
+				a.fences = map[haven.HostID][][]FenceDevice{"a": {{dev}}}
+				a.power, a.ledger = newPower(a.fences), ledger.NewStore()
+				a.reign.Store(&leadership{})
 				if tt.fence {
 					go func() {
 						time.Sleep(time.Second)

@@ -24,22 +24,26 @@ const (
 	// pillAskedFor is how long a host has to ask, and not to be heard otherwise, before
 	// a master says yes: some reports, and less than the host's own patience.
 	pillAskedFor = 3 * time.Second
-	// lastWord is how long a host that obeys waits for its last beat to be written.
-	lastWord = time.Second
 	// resetAgain is after how long a reset that did not happen is tried again.
 	resetAgain = 5 * time.Second
 )
 
-// pills is what this agent knows of poison pills: those that were left for this
-// host, and those that it left for others as master.
+// pills is what this host needs to obey poison pills.
 type pills struct {
 	keys    pillKeys
 	resets  atomic.Bool // this host obeys a pill now
 	answers chan pill.Answer
+}
 
+// sentPills tracks, on the master, the pills that it wrote and the hosts that ask about them.
+type sentPills struct {
 	mu     sync.Mutex
 	left   map[haven.HostID]leftPill
 	askers map[haven.HostID]asker // bounded by the number of hosts
+}
+
+func newSentPills() *sentPills {
+	return &sentPills{left: map[haven.HostID]leftPill{}, askers: map[haven.HostID]asker{}}
 }
 
 // pillKeys make and know the seals of pills.
@@ -49,7 +53,7 @@ type pillKeys struct {
 }
 
 func newPills(cluster string, secrets []cluster.Key) (*pills, error) {
-	p := &pills{answers: make(chan pill.Answer, 8), left: map[haven.HostID]leftPill{}, askers: map[haven.HostID]asker{}}
+	p := &pills{answers: make(chan pill.Answer, 8)}
 	return p, p.keys.set(cluster, secrets)
 }
 
@@ -172,7 +176,7 @@ func (w *pillWatch) ignored(i pill.Ignored) {
 func (w *pillWatch) input() pill.Input {
 	a := w.a
 	in := pill.Input{Highest: a.executor.Highest(), Heard: a.ev.lastAck().at}
-	keys := a.pills.keys.all()
+	keys := a.sealKeys()
 	for _, m := range a.monitors {
 		box := m.Mailbox()
 		if box.Pill != nil {
@@ -196,7 +200,7 @@ func (w *pillWatch) ask(ctx context.Context, p storagebeat.Pill) {
 		return
 	}
 	a := w.a
-	a.quiet.warn(ctx, a.log, "pill/ask", "a poison pill for this host was found; a master is asked", "incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By)
+	a.quiet.Warn(ctx, a.log, "pill/ask", "a poison pill for this host was found; a master is asked", "incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By)
 	a.owned.Go(func() {
 		defer w.asking.Store(false)
 		ctx, cancel := context.WithTimeout(ctx, pillAskTimeout)
@@ -234,7 +238,7 @@ func (a *Agent) askAboutPill(ctx context.Context, p storagebeat.Pill) (ans peer.
 // PillStands says whether a pill for the asking host stands, after this agent
 // verified that it leads. A host whose agent reports again is not to be fenced.
 func (a *Agent) PillStands(ctx context.Context, from haven.HostID, q peer.PillRequest) (peer.PillAnswer, error) {
-	m := a.reign.Load()
+	m := a.leading()
 	if m == nil {
 		return peer.PillAnswer{}, haven.ErrNotMaster
 	}
@@ -251,7 +255,7 @@ func (a *Agent) PillStands(ctx context.Context, from haven.HostID, q peer.PillRe
 // host that is back (P4). A yes is only for one that goes on asking while its reports
 // are not taken.
 func (a *Agent) pillStands(from haven.HostID, q peer.PillRequest, now time.Time) (ans peer.PillAnswer, err error) {
-	asking := a.pills.asking(from, q.Boot, now)
+	asking := a.sent.asking(from, q.Boot, now)
 	rep := a.ev.reportOf(from)
 	if rep != nil && rep.Boot == q.Boot && now.Sub(rep.at) <= a.connectedFor() {
 		ans.Why = "the host's agent reports to the master"
@@ -273,7 +277,7 @@ type asker struct {
 
 // asking notes a question, and says for how long the host has been asking without a
 // pause.
-func (p *pills) asking(host haven.HostID, boot haven.BootID, now time.Time) time.Duration {
+func (p *sentPills) asking(host haven.HostID, boot haven.BootID, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	k, known := p.askers[host]
@@ -334,3 +338,14 @@ func (a *Agent) sayLast(since time.Time) {
 		}
 	}
 }
+
+// sealKeys returns the keys that authenticate poison pills. The first one seals new pills.
+func (a *Agent) sealKeys() [][]byte { return a.pills.keys.all() }
+
+// setSealKeys derives those keys from new gossip keys.
+func (a *Agent) setSealKeys(gossip []cluster.Key) error {
+	return a.pills.keys.set(a.cfg.Cluster, gossip)
+}
+
+// lastWord is how long a host that obeys a pill waits for its final heartbeat to be written.
+const lastWord = time.Second

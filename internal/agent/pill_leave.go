@@ -33,7 +33,7 @@ const (
 
 // leftPill is a pill that this agent left, or may have left, as master.
 type leftPill struct {
-	m        *mastery
+	m        *leadership
 	act      recovery.Fence
 	unwanted time.Time // since when the judgement has spoken against it
 	tried    time.Time // when it was last taken back somewhere, and not everywhere
@@ -42,7 +42,7 @@ type leftPill struct {
 // poison leaves a pill for the host of a fence attempt, beside the ladder. What it
 // returns waits for the end and tells it in a sentence, empty when the host obeys
 // no pills. That a pill lies there proves nothing (P2).
-func (a *Agent) poison(ctx context.Context, m *mastery, act recovery.Fence) (told func() string) {
+func (a *Agent) poison(ctx context.Context, m *leadership, act recovery.Fence) (told func() string) {
 	if !a.obeysPills(act.Host) {
 		return func() string { return "" }
 	}
@@ -51,13 +51,13 @@ func (a *Agent) poison(ctx context.Context, m *mastery, act recovery.Fence) (tol
 	return func() string { return <-done }
 }
 
-func (a *Agent) leavePill(ctx context.Context, m *mastery, act recovery.Fence) string {
+func (a *Agent) leavePill(ctx context.Context, m *leadership, act recovery.Fence) string {
 	permit := func(ctx context.Context) error { return a.mayFence(ctx, m, act) }
 	if err := permit(ctx); err != nil {
 		return "no poison pill was left: " + err.Error()
 	}
 	// Before it is written: also one whose write seems to fail is to be taken back.
-	a.pills.keep(leftPill{m: m, act: act})
+	a.sent.keep(leftPill{m: m, act: act})
 	p := a.post(ctx, pillOf(m, act, false), permit)
 	where := "no poison pill could be left"
 	if len(p.stores) > 0 {
@@ -77,7 +77,7 @@ type posted struct {
 	open   bool     // of some it is not known what lies there
 }
 
-func pillOf(m *mastery, act recovery.Fence, withdrawn bool) storagebeat.Pill {
+func pillOf(m *leadership, act recovery.Fence, withdrawn bool) storagebeat.Pill {
 	return storagebeat.Pill{
 		Host: act.Host, Boot: act.Boot, Incident: act.Incident, Attempt: uint32(act.N), Term: m.term, Withdrawn: withdrawn,
 	}
@@ -113,7 +113,7 @@ func (a *Agent) post(ctx context.Context, p storagebeat.Pill, permit fencing.Per
 // postHere writes a pill to all of this agent's own stores at once. The monitors
 // bound each write.
 func (a *Agent) postHere(ctx context.Context, p storagebeat.Pill) (all posted) {
-	keys := a.pills.keys.all()
+	keys := a.sealKeys()
 	if len(keys) == 0 {
 		return posted{failed: []string{"there is no gossip key to seal a pill with"}}
 	}
@@ -144,7 +144,7 @@ func (a *Agent) postThrough(ctx context.Context, delegate haven.HostID, p storag
 		defer back()
 		q.Permit = name
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout+a.cfg.Heartbeat.IOTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout+a.cfg.Heartbeat.IOTimeout)
 	defer cancel()
 	return a.peers.LeavePill.Call(ctx, delegate, q)
 }
@@ -172,7 +172,7 @@ func (a *Agent) LeavePill(ctx context.Context, from haven.HostID, q peer.LeavePi
 	return peer.LeavePillAnswer{Stores: p.stores, Failed: p.failed, Open: p.open}, nil
 }
 
-func (p *pills) keep(l leftPill) {
+func (p *sentPills) keep(l leftPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.left[l.act.Host] = l
@@ -180,7 +180,7 @@ func (p *pills) keep(l leftPill) {
 
 // take returns the pills that were left; change notes what became of one, unless
 // another one took its place.
-func (p *pills) take() (all []leftPill) {
+func (p *sentPills) take() (all []leftPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, l := range p.left {
@@ -189,7 +189,7 @@ func (p *pills) take() (all []leftPill) {
 	return all
 }
 
-func (p *pills) change(l leftPill, gone bool) {
+func (p *sentPills) change(l leftPill, gone bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now, ok := p.left[l.act.Host]
@@ -205,7 +205,7 @@ func (p *pills) change(l leftPill, gone bool) {
 // inherit takes over the pill that a master before this one left for a host, unless
 // this one left another one since. A host that comes back with its stores and without
 // its network hears of no new term: to it that pill stands until it is taken back.
-func (p *pills) inherit(l leftPill) {
+func (p *sentPills) inherit(l leftPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now, ok := p.left[l.act.Host]; !ok || now.m != l.m {
@@ -235,43 +235,43 @@ func mayLie(s *ledger.State, obeys func(haven.HostID) bool) []recovery.Fence {
 func (a *Agent) withdrawLoop(ctx context.Context) {
 	tick := time.NewTicker(withdrawEvery)
 	defer tick.Stop()
-	var heir *mastery
+	var heir *leadership
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		if m := a.reign.Load(); m != heir {
+		if m := a.leading(); m != heir {
 			heir = m
 			a.inheritPills(m)
 		}
-		for _, l := range a.pills.take() {
+		for _, l := range a.sent.take() {
 			a.review(ctx, l, time.Now())
 		}
 	}
 }
 
-func (a *Agent) inheritPills(m *mastery) {
+func (a *Agent) inheritPills(m *leadership) {
 	if m == nil {
 		return
 	}
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, act := range mayLie(s, a.obeysPills) {
-			a.pills.inherit(leftPill{m: m, act: act})
+			a.sent.inherit(leftPill{m: m, act: act})
 		}
 	})
 }
 
 // review takes one pill back when the time has come.
 func (a *Agent) review(ctx context.Context, l leftPill, now time.Time) {
-	if a.reign.Load() != l.m {
-		a.pills.change(l, true)
+	if a.leading() != l.m {
+		a.sent.change(l, true)
 		return
 	}
 	why := a.unwanted(l.act)
 	if why == "" {
-		against := a.judgement.Load().againstPill(l.act)
+		against := a.latest().againstPill(l.act)
 		switch {
 		case against == "":
 			l.unwanted = time.Time{}
@@ -281,7 +281,7 @@ func (a *Agent) review(ctx context.Context, l leftPill, now time.Time) {
 			why = against
 		}
 		if why == "" {
-			a.pills.change(l, false)
+			a.sent.change(l, false)
 			return
 		}
 	}
@@ -296,7 +296,7 @@ func (a *Agent) review(ctx context.Context, l leftPill, now time.Time) {
 	p := a.post(ctx, pillOf(l.m, l.act, true), nil)
 	a.log.Info("a poison pill is taken back", "host", l.act.Host, "incident", l.act.Incident, "attempt", l.act.N, "why", why, "stores", p.stores, "failed", p.failed)
 	l.tried = now
-	a.pills.change(l, !p.open)
+	a.sent.change(l, !p.open)
 }
 
 // unwanted says why the ledger wants no pill for a fence attempt any more. While

@@ -91,7 +91,7 @@ func (b *postbox) leave(t *testing.T, a *Agent, sealed bool, change func(*storag
 	}
 	var err error
 	if sealed {
-		p, err = p.Sealed(a.pills.keys.all()[0])
+		p, err = p.Sealed(a.sealKeys()[0])
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -233,7 +233,7 @@ func TestDelegateLeavesPillsForTheMasterOnly(t *testing.T) {
 	if len(p.stores) != 1 || p.open || len(box.wrote) != 1 {
 		t.Fatalf("%+v, %+v", p, box.wrote)
 	}
-	if w := box.wrote[0]; w.By != d.Host || w.Host != "kvm-02" || !w.SealedBy(a.pills.keys.all()...) {
+	if w := box.wrote[0]; w.By != d.Host || w.Host != "kvm-02" || !w.SealedBy(a.sealKeys()...) {
 		t.Errorf("wrote %+v", w)
 	}
 	for name, tc := range map[string]struct {
@@ -271,11 +271,8 @@ func TestPillIsTold(t *testing.T) {
 
 // The pills that a master keeps in mind are those that it left last.
 func TestLeftPills(t *testing.T) {
-	p, err := newPills("prod", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := &mastery{}
+	p := newSentPills()
+	m := &leadership{}
 	old := leftPill{m: m, act: recovery.Fence{Host: "a", N: 1}}
 	p.keep(old)
 	next := leftPill{m: m, act: recovery.Fence{Host: "a", N: 2}}
@@ -342,7 +339,7 @@ func TestPillsOfFormerMasters(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &Agent{cfg: cfg, ledger: ledger.NewStore(), pills: p}
+	a := &Agent{cfg: cfg, ledger: ledger.NewStore(), pills: p, sent: newSentPills()}
 	apply := func(cmds ...ledger.Command) {
 		t.Helper()
 		data, err := ledger.Encode(cmds...)
@@ -367,10 +364,10 @@ func TestPillsOfFormerMasters(t *testing.T) {
 	ended := make(chan struct{})
 	go func() { defer close(ended); a.withdrawLoop(ctx) }()
 	defer func() { cancel(); <-ended }()
-	next := &mastery{term: haven.Term{Generation: 1, Term: 2}}
+	next := &leadership{term: haven.Term{Generation: 1, Term: 2}}
 	a.reign.Store(next)
-	eventually(t, "the pill to be known", func() bool { return len(a.pills.take()) == 1 })
-	l := a.pills.take()[0]
+	eventually(t, "the pill to be known", func() bool { return len(a.sent.take()) == 1 })
+	l := a.sent.take()[0]
 	if want := (recovery.Fence{Incident: "i1", N: 1, Host: "kvm-02", Boot: "b1"}); l.m != next || l.act != want {
 		t.Errorf("%+v, want %+v", l, want)
 	}
@@ -378,9 +375,9 @@ func TestPillsOfFormerMasters(t *testing.T) {
 		t.Errorf("taken back while the incident is open: %s", why)
 	}
 	own := leftPill{m: next, act: recovery.Fence{Incident: "i1", N: 2, Host: "kvm-02", Boot: "b1"}}
-	a.pills.keep(own)
+	a.sent.keep(own)
 	a.inheritPills(next)
-	if all := a.pills.take(); len(all) != 1 || all[0].act.N != 2 {
+	if all := a.sent.take(); len(all) != 1 || all[0].act.N != 2 {
 		t.Errorf("%+v, want the newer one to stay", all)
 	}
 	cancel()
@@ -448,7 +445,7 @@ func TestPillOfHostThatIsBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &Agent{cfg: config.Default(config.ProfileNormal), power: newPower(nil), ledger: ledger.NewStore(), pills: p, ev: newEvidence(), log: slog.New(slog.DiscardHandler)}
+	a := &Agent{cfg: config.Default(config.ProfileNormal), power: newPower(nil), ledger: ledger.NewStore(), pills: p, sent: newSentPills(), ev: newEvidence(), log: slog.New(slog.DiscardHandler)}
 	now := time.Now()
 	entry := ledger.Entry{At: now, Term: haven.Term{Generation: 1, Term: 1}, By: "m"}
 	data, err := ledger.Encode(

@@ -22,7 +22,7 @@ const guessedStart = 5 * time.Second
 
 // planFailure tells what would happen if the named hosts failed now.
 func (a *Agent) planFailure(ctx context.Context, names string) (any, error) {
-	m := a.reign.Load()
+	m := a.masterState()
 	if m == nil {
 		return nil, fmt.Errorf("only a master can plan: %w", haven.ErrUnavailable)
 	}
@@ -80,7 +80,7 @@ func (a *Agent) estimateProof(p *client.FailurePlan) {
 	p.Fenced = client.MillisOf(max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round) + read)
 	ready := a.readiness()
 	for _, id := range p.Hosts {
-		if len(a.d.Fences[id]) == 0 || readiness.CannotFence(ready, id) {
+		if len(a.fences[id]) == 0 || readiness.CannotFence(ready, id) {
 			p.Unproved = append(p.Unproved, id)
 		}
 	}

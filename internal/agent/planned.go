@@ -72,7 +72,7 @@ func (a *Agent) TakeShutDown(ctx context.Context, from haven.HostID, q peer.Shut
 }
 
 // performShutDown has a host's agent ask a guest to shut down.
-func (a *Agent) performShutDown(ctx context.Context, m *mastery, act recovery.ShutDown, d *recovery.Done) {
+func (a *Agent) performShutDown(ctx context.Context, m *leadership, act recovery.ShutDown, d *recovery.Done) {
 	if d.Err = a.verified(ctx, m); d.Err != nil {
 		return
 	}
@@ -203,6 +203,6 @@ func (a *Agent) LeaveVMs(ctx context.Context, atWork func(time.Duration)) error 
 
 // hasMovable says whether a protected VM is still here that is to leave.
 func (a *Agent) hasMovable(inv haven.Inventory) bool {
-	protected := a.protects.Load()
+	protected := a.protectedVMs()
 	return protected != nil && slices.ContainsFunc(*protected, func(vm haven.VMStanding) bool { return !vm.Stays && inv.Has(vm.VM) != haven.No })
 }

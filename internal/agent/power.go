@@ -276,7 +276,7 @@ func (p *power) appendReadings(out []detector.PowerReading, host, by haven.HostI
 // allDevices lists the devices of all hosts.
 func (a *Agent) allDevices() []FenceDevice {
 	var all []FenceDevice
-	for _, ladder := range a.d.Fences {
+	for _, ladder := range a.fences {
 		all = append(all, slices.Concat(ladder...)...)
 	}
 	return all
@@ -288,7 +288,7 @@ func (a *Agent) deviceKeys(host haven.HostID) []string { return a.power.keys[hos
 // readPower reads the power state of a suspect's devices once each, in sessions of their own.
 // A device that is slow to answer does not hold up the readings of the others.
 func (a *Agent) readPower(ctx context.Context, host haven.HostID) {
-	for _, d := range slices.Concat(a.d.Fences[host]...) {
+	for _, d := range slices.Concat(a.fences[host]...) {
 		// The status of a device whose off must complete proves nothing, and that off may occupy it for minutes.
 		if d.Completion > 0 || !a.power.begin(host, d.Key) {
 			continue
@@ -297,7 +297,7 @@ func (a *Agent) readPower(ctx context.Context, host haven.HostID) {
 			defer a.kick()
 			defer a.power.end(host, d.Key)
 			if err := a.readOnce(ctx, host, d, a.power.gate.Read(d.Key, d.Driver)); err != nil {
-				a.quiet.warn(ctx, a.log, "power/"+d.Key, "power state could not be read", "host", host, "device", d.Name, "error", err)
+				a.quiet.Warn(ctx, a.log, "power/"+d.Key, "power state could not be read", "host", host, "device", d.Name, "error", err)
 			}
 		})
 	}
@@ -363,7 +363,7 @@ func (a *Agent) testDevices(ctx context.Context) {
 				return nil
 			}
 			var all []fencing.Device
-			for host, ladder := range a.d.Fences {
+			for host, ladder := range a.fences {
 				for _, d := range slices.Concat(ladder...) {
 					all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: a.power.gate.Read(d.Key, d.Driver)})
 				}
@@ -391,4 +391,12 @@ func (p *power) saysOff(host haven.HostID) bool {
 		}
 	}
 	return false
+}
+
+// retestDevices has all fence devices tested again soon, because a password may have changed.
+func (a *Agent) retestDevices() {
+	select {
+	case a.reloaded <- struct{}{}:
+	default:
+	}
 }

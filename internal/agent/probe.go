@@ -133,9 +133,9 @@ const maxProbeDetail = 200
 // takeProbes records what an observer found. A kind without an answer is
 // recorded as unknown: it was asked and nothing is known (P5).
 func (a *Agent) takeProbes(observer, suspect haven.HostID, kinds []haven.EvidenceKind, results []peer.ProbeResult, begun time.Time) {
-	finished := a.at(time.Now())
+	finished := a.clock.at(time.Now())
 	for _, kind := range kinds {
-		p := detector.Probe{Observer: observer, Kind: kind, Started: a.at(begun), Finished: finished}
+		p := detector.Probe{Observer: observer, Kind: kind, Started: a.clock.at(begun), Finished: finished}
 		for _, r := range results {
 			if r.Kind == kind {
 				p.Result = r.Value

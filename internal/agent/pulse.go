@@ -178,7 +178,7 @@ func (a *Agent) pulseLoop(ctx context.Context) {
 
 // lookedAfter are the VMs of this host whose policies say what to do when they hang.
 func (a *Agent) lookedAfter() (all []haven.VMID) {
-	if told := a.protects.Load(); told != nil {
+	if told := a.protectedVMs(); told != nil {
 		for _, vm := range *told {
 			if vm.Here && vm.Heartbeat {
 				all = append(all, vm.VM)

@@ -102,20 +102,26 @@ func (a *Agent) restoreLedger(ctx context.Context, _ *api.Call, q client.Act) er
 	if why := a.underWay(); why != "" && !q.Force {
 		return api.Refused("%s: the restored ledger would know nothing of it; wait for the end, or force it", why)
 	}
+	return a.replaceLedger(ctx, h, state, q, a.begin)
+}
+
+// replaceLedger ends this master's term and installs a backup as the next generation. It calls
+// audit once nothing can refuse the restore but the backup's content.
+func (a *Agent) replaceLedger(ctx context.Context, h backup.Header, state []byte, q client.Act, audit func(context.Context) error) error {
 	select { // From here on this master decides nothing.
 	case a.dutyTurn <- struct{}{}:
 		defer func() { <-a.dutyTurn; a.kick() }()
 	case <-ctx.Done():
 		return fmt.Errorf("restore ledger: %w: %w", haven.ErrUnavailable, ctx.Err())
 	}
-	m := a.reign.Load()
+	m := a.leading()
 	if m == nil {
 		return haven.ErrNotMaster
 	}
 	if err := a.verified(ctx, m); err != nil {
 		return err
 	}
-	if err := a.begin(ctx); err != nil {
+	if err := audit(ctx); err != nil {
 		return err
 	}
 	a.endMastery()

@@ -15,9 +15,6 @@ const (
 	// many of those that come after it by name.
 	leastRead = 2
 	nextRead  = 3
-	// manyReaders is how many hosts may all read the same beats, and tell the master of
-	// them. A cluster with more hypervisors is large.
-	manyReaders = 16
 )
 
 func (a *Agent) large() bool { return len(a.hypervisors()) > manyReaders }
@@ -164,3 +161,7 @@ func (a *Agent) watchers(troubled []haven.HostID) map[haven.HostID][]haven.HostI
 	}
 	return by
 }
+
+// manyReaders is how many hosts may all read the same heartbeats and report them to the master.
+// A cluster with more hypervisors is large.
+const manyReaders = 16

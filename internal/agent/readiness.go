@@ -39,7 +39,7 @@ func (a *Agent) readinessLoop(ctx context.Context) {
 		case <-timer.C:
 		}
 		var worked time.Duration
-		if m := a.reign.Load(); m == nil {
+		if m := a.masterState(); m == nil {
 			alarm = readiness.Alarm{}
 		} else {
 			worked = a.planEachFailure(ctx, m)
@@ -89,7 +89,7 @@ func (a *Agent) planEachFailure(ctx context.Context, m *mastery) time.Duration {
 
 // readiness is the one answer that the status, the metrics and the notifications show.
 func (a *Agent) readiness() client.Readiness {
-	m, j := a.reign.Load(), a.judgement.Load()
+	m, j := a.masterState(), a.latest()
 	if m == nil || j == nil {
 		return a.readinessWithoutMaster()
 	}
@@ -102,7 +102,7 @@ func (a *Agent) readiness() client.Readiness {
 		brakes = append(brakes, a.holdOf(h))
 	}
 	var views map[haven.HostID]recovery.HostView
-	if in := m.input.Load(); in != nil {
+	if in := m.lastInput(); in != nil {
 		views = in.Hosts
 	}
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -159,7 +159,7 @@ func (a *Agent) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.Hos
 
 func (a *Agent) fenceLevels(id haven.HostID, trust ledger.PowerTrust, now time.Time) (levels [][]readiness.Device) {
 	tests := a.viewDevices(id, trust, now)
-	for _, level := range a.d.Fences[id] {
+	for _, level := range a.fences[id] {
 		var devices []readiness.Device
 		for _, dev := range level {
 			t := tests[0]
@@ -187,6 +187,6 @@ func (a *Agent) addReportedFacts(h *readiness.Host, now time.Time) {
 		return
 	}
 	// Another version has other keys and defaults, so its fingerprint says nothing.
-	h.ConfigDiffers = rep.ConfigSHA != "" && rep.ConfigSHA != a.configSHA && a.cluster.Member(h.ID).Meta.Version == a.d.Version
+	h.ConfigDiffers = rep.ConfigSHA != "" && rep.ConfigSHA != a.configFingerprint() && a.cluster.Member(h.ID).Meta.Version == a.d.Version
 	h.StoreWorks, h.StoreWhy = readiness.StoreWorks(rep.Observer.Stores)
 }

@@ -16,12 +16,14 @@ func (a *Agent) measureReadiness(m *prom.Metrics) {
 		})
 	}
 	gauge("failover_ready", "1 if the protected VMs of any host that hangs would be restarted, 0 if not or not known. On the master only.", nil,
-		func(r client.Readiness, emit func(float64, ...string)) { emit(truth(r.State == client.ReadinessReady)) })
+		func(r client.Readiness, emit func(float64, ...string)) {
+			emit(prom.Bool(r.State == client.ReadinessReady))
+		})
 	gauge("host_failover_ready", "1 if a host's protected VMs would be restarted after a failure (hang or power-loss), 0 if not or not known. On the master only.", []string{"host", "failure"},
 		func(r client.Readiness, emit func(float64, ...string)) {
 			for _, h := range r.Hosts {
-				emit(truth(h.Hang.Recovers == haven.Yes), string(h.Host), "hang")
-				emit(truth(h.PowerLoss.Recovers == haven.Yes), string(h.Host), "power-loss")
+				emit(prom.Bool(h.Hang.Recovers == haven.Yes), string(h.Host), "hang")
+				emit(prom.Bool(h.PowerLoss.Recovers == haven.Yes), string(h.Host), "power-loss")
 			}
 		})
 	gauge("failover_problems", "Problems that 'haven status' lists, by cause and level (blocking, pending or warning). On the master only.", []string{"cause", "level"},

@@ -57,7 +57,7 @@ func (a *Agent) watchMasters(ctx context.Context) error {
 			return err
 		}
 		if len(others) > 0 {
-			a.quiet.warn(ctx, a.log, "other-master", "another master leads another ledger", "master", others[0].Master, "generation", others[0].Generation, "hosts", others[0].Hosts)
+			a.quiet.Warn(ctx, a.log, "other-master", "another master leads another ledger", "master", others[0].Master, "generation", others[0].Generation, "hosts", others[0].Hosts)
 		}
 		a.otherMasters.Store(&others)
 	}

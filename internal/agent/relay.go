@@ -236,13 +236,13 @@ func (r relayed) do(ctx context.Context, near func(context.Context) error, far f
 // delegate chooses who may be asked to reach a host's device: the one that could
 // the last time, else the next in turn.
 func (a *Agent) delegate(subject haven.HostID, w way) haven.HostID {
-	live, j := a.liveHosts(), a.judgement.Load()
+	live := a.liveHosts()
 	if a.isMaster() {
 		live = a.ev.connected(time.Now().Add(-a.connectedFor()))
 	}
 	var able []haven.HostID
 	for _, id := range live {
-		if h, _ := j.host(id); id != subject && id != a.d.Host && !h.Suspected {
+		if id != subject && id != a.d.Host && !a.suspects(id) {
 			able = append(able, id)
 		}
 	}
@@ -291,7 +291,7 @@ func (a *Agent) Power(ctx context.Context, from haven.HostID, q peer.PowerReques
 		return peer.PowerAnswer{}, fmt.Errorf("device %s of %s: %w", q.Device, q.Host, haven.ErrNotFound)
 	case q.Host == a.d.Host:
 		return peer.PowerAnswer{}, fmt.Errorf("device of %s: a host does not fence itself: %w", q.Host, haven.ErrUnavailable)
-	case a.loop.ok() != haven.Yes || a.majority() != haven.Yes:
+	case !a.reliable():
 		return peer.PowerAnswer{}, fmt.Errorf("this agent cannot vouch for its own paths: %w", haven.ErrUnavailable)
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(q.Limit.Duration(), dev.session()))

@@ -30,22 +30,13 @@ func (a *Agent) Reload(configuration error) (problems []error) {
 		}
 	}
 	if changed > 0 { // The same password again would only bring an account nearer to its lock.
-		select {
-		case a.reloaded <- struct{}{}:
-		default:
-		}
+		a.retestDevices()
 	}
 	if a.d.RereadGossipKeys != nil {
-		a.keysTurn <- struct{}{} // A change takes as long as the file system does, like this reading.
-		keys, err := a.d.RereadGossipKeys()
-		if err == nil {
-			var other bool
-			if other, err = a.useKeys(keys); other {
-				changed++
-				a.log.Info("gossip keys were read again and are others now", "keys", a.cluster.Keys())
-			}
+		other, err := a.rereadKeys()
+		if other {
+			changed++
 		}
-		<-a.keysTurn
 		if err != nil {
 			problems = append(problems, fmt.Errorf("gossip keys: %w", err))
 		}

@@ -188,7 +188,7 @@ func (a *Agent) makeReport() *peer.Report {
 		Observer: a.observerView(snaps), Beats: a.beatViews(snaps, a.watched()), CertificateEnds: a.d.Credentials.NotAfter().UTC(),
 	}
 	rep.Ledger = a.latestMark()
-	rep.ConfigSHA = a.configSHA
+	rep.ConfigSHA = a.configFingerprint()
 	rep.Ready = a.conditions.report(time.Now(), a.watch.runningSince)
 	rep.HungGuests = a.pulses.hung(time.Now(), a.watch.runningSince)
 	a.number(rep)
@@ -265,13 +265,7 @@ func (a *Agent) obey(ack peer.Ack) bool {
 	if ack.WantInventory {
 		return true // it does not know what is here
 	}
-	ack.Protected = a.withoutManaged(ack.Protected)
-	a.protects.Store(&ack.Protected)
-	select { // Nobody else sends, so there is room after this.
-	case <-a.standing:
-	default:
-	}
-	a.standing <- standing{time.Now(), ack.Protected, ack.SetAside}
+	a.follow(ack.Protected, ack.SetAside)
 	return true
 }
 
@@ -298,8 +292,8 @@ func (a *Agent) watchedBeats() (content func() storagebeat.Beat, wrote func(stor
 }
 
 func (a *Agent) setWatched(hosts []haven.HostID) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.watchMu.Lock()
+	defer a.watchMu.Unlock()
 	a.troubled = hosts
 }
 
@@ -352,8 +346,8 @@ func (a *Agent) beatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) 
 
 // watched are the hosts of whose beats the master wants to hear.
 func (a *Agent) watched() []haven.HostID {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.watchMu.Lock()
+	defer a.watchMu.Unlock()
 	return a.troubled
 }
 

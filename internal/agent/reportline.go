@@ -108,7 +108,7 @@ func (a *Agent) keepInTouch(ctx context.Context) {
 		case <-tick.C:
 		}
 		if master, ok := a.master(); ok && master != a.d.Host {
-			ctx, cancel := context.WithTimeout(ctx, askTimeout)
+			ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 			_, _ = a.peers.Hello.Call(ctx, master, peer.None{}) // Reports tell when it cannot be reached.
 			cancel()
 		}
@@ -163,7 +163,7 @@ func (a *Agent) answerReport(ctx context.Context, from line.Peer, question []byt
 	case http.StatusInternalServerError:
 		a.log.Warn("request failed", "path", peer.PathReport, "error", err)
 	}
-	a.metrics.requests.Inc(http.MethodPost+" "+peer.PathReport, strconv.Itoa(status))
+	a.requests.Inc(http.MethodPost+" "+peer.PathReport, strconv.Itoa(status))
 	data, err := json.Marshal(said)
 	if err != nil {
 		a.log.Error("answer could not be encoded", "path", peer.PathReport, "error", err)

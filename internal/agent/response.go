@@ -158,7 +158,7 @@ func (a *Agent) respondLoop(ctx context.Context) {
 			isolated = in.Isolated
 			tick.Reset(respondPace(isolated))
 		}
-		out := r.Step(a.at(time.Now()), in)
+		out := r.Step(a.clock.at(time.Now()), in)
 		if was := a.releasing.Swap(out.Releasing); was != out.Releasing {
 			a.log.Warn("response to isolation", "action", r.action, "begun", out.Releasing)
 			a.notifyReleasing(out.Releasing, string(r.action))
@@ -222,7 +222,7 @@ func (a *Agent) standings(inv haven.Inventory) map[haven.VMID]haven.VMStanding {
 			all[vm.VM] = vm
 		}
 	})
-	if told := a.protects.Load(); told != nil {
+	if told := a.protectedVMs(); told != nil {
 		for _, vm := range *told {
 			all[vm.VM] = vm
 		}
@@ -285,7 +285,7 @@ func (a *Agent) stopVM(ctx context.Context, id haven.VMID, graceful bool) {
 		err = a.d.Stopper.Stop(ctx, id, graceful)
 	}
 	if err != nil {
-		a.quiet.warn(ctx, a.log, "stop/"+string(id), "VM could not be stopped for a response", "vm", id, "graceful", graceful, "error", err)
+		a.quiet.Warn(ctx, a.log, "stop/"+string(id), "VM could not be stopped for a response", "vm", id, "graceful", graceful, "error", err)
 		return
 	}
 	a.log.Warn("VM was told to stop, as configured", "vm", id, "graceful", graceful)
@@ -310,7 +310,7 @@ func (a *Agent) unrelease(runs map[haven.VMID]time.Time) {
 			runs[id] = time.Now()
 		case time.Since(since) > calm:
 			if err := a.executor.Unrelease(id); err != nil {
-				a.quiet.warn(context.Background(), a.log, "unrelease", "a VM that runs on is still noted as stopped by a response", "vm", id, "error", err)
+				a.quiet.Warn(context.Background(), a.log, "unrelease", "a VM that runs on is still noted as stopped by a response", "vm", id, "error", err)
 			}
 		}
 	}
@@ -417,7 +417,7 @@ func storageNotLost(snaps []storagebeat.Snapshot) string {
 }
 
 // performStop asks a host to stop a VM.
-func (a *Agent) performStop(ctx context.Context, m *mastery, act recovery.Stop, d *recovery.Done) {
+func (a *Agent) performStop(ctx context.Context, m *leadership, act recovery.Stop, d *recovery.Done) {
 	if err := a.verified(ctx, m); err != nil {
 		d.Err = fmt.Errorf("stop VM %s: %w", act.VM, err)
 		return
@@ -441,3 +441,6 @@ func (a *Agent) performStop(ctx context.Context, m *mastery, act recovery.Stop, 
 	d.Err = err
 	d.Gone, d.Detail = ans.Gone, ans.Detail
 }
+
+// stoppingVMs reports whether this isolated host is stopping its VMs, as configured.
+func (a *Agent) stoppingVMs() bool { return a.releasing.Load() }

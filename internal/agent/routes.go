@@ -7,13 +7,13 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
 )
 
@@ -160,9 +160,6 @@ func (a *Agent) actRoutes() []api.Route {
 	}
 }
 
-// askMasterTimeout bounds how long an operator's question waits for the master.
-const askMasterTimeout = 2 * time.Second
-
 // atMaster answers from the master, who alone knows everything. An agent that
 // cannot reach it answers from its own copy of the ledger; /v1/status then says
 // stale.
@@ -175,7 +172,7 @@ func (a *Agent) atMaster(serve func(stale bool) (any, error)) func(context.Conte
 			var answer json.RawMessage
 			// The master may have died a moment ago: what is known here, and
 			// marked as old, is worth more than an answer that never comes.
-			ask, cancel := context.WithTimeout(ctx, askMasterTimeout)
+			ask, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
 			err := a.client.Get(ask, master, c.URI(), &answer)
 			cancel()
 			if err == nil {

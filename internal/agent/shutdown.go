@@ -74,3 +74,17 @@ func (a *Agent) waitForBeat(ctx context.Context) {
 
 // Leaving is what was announced last; LeaveNone when nothing was.
 func (a *Agent) Leaving() haven.LeaveReason { return a.leaving() }
+
+// depart tells the master and gossip that this agent stops, and disarms the watchdog.
+func (a *Agent) depart(ctx context.Context, reason haven.LeaveReason) error {
+	a.mu.Lock()
+	a.leave = reason
+	a.mu.Unlock()
+	a.dog.disarm(true)
+	var errs []error
+	if master, ok := a.master(); ok {
+		errs = append(errs, a.tellLeaving(ctx, master))
+	}
+	errs = append(errs, a.dog.disarmed(ctx), a.cluster.Leave(ctx, reason))
+	return errors.Join(errs...)
+}

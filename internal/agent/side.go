@@ -57,7 +57,7 @@ func (a *Agent) reach() (reached side, hosts int) {
 	reached.add(a.ev.connected(now.Add(-2 * a.cfg.Detection.SuspectAfter))...)
 	// An answer as old as the silence that condemns a suspect would vouch for a network
 	// that broke with it. Half of that holds two rounds of probes.
-	reached.add(a.ev.answered(a.d.Host, a.at(now)-a.cfg.Detection.Silence/2)...)
+	reached.add(a.ev.answered(a.d.Host, a.clock.at(now)-a.cfg.Detection.Silence/2)...)
 	hosts = len(a.hostIDs())
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {

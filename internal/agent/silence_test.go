@@ -75,7 +75,7 @@ func (s *fenceScene) fence(turn func(*fenceScene, time.Duration)) (d recovery.Do
 			}
 		}
 	})
-	s.a.performFence(ctx, &mastery{}, recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, &d)
+	s.a.performFence(ctx, &leadership{}, recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, &d)
 	return d, time.Since(begun)
 }
 
@@ -174,10 +174,10 @@ func TestOnDuringTheLastLook(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		play := func(onAt time.Duration) (recovery.Done, time.Duration) {
 			s := newFenceScene(t)
-			quick := s.a.d.Fences["a"][0][0]
+			quick := s.a.fences["a"][0][0]
 			slow := FenceDevice{Name: "slow", Key: "kb", Address: "kb", Driver: &slowSupply{supply{guid: sceneGUID, off: true}, 3 * time.Second}}
-			s.a.d.Fences["a"][0] = []FenceDevice{quick, slow}
-			s.a.power = newPower(s.a.d.Fences)
+			s.a.fences["a"][0] = []FenceDevice{quick, slow}
+			s.a.power = newPower(s.a.fences)
 			s.a.power.trust[quick.Key].Record(sceneGUID)
 			s.a.power.trust[slow.Key].Record(sceneGUID)
 			return s.fence(func(s *fenceScene, at time.Duration) {

@@ -42,7 +42,7 @@ func (a *Agent) recoveryConfig() recovery.Config {
 		h, _ := a.cfg.Host(id)
 		rc.Actions[id] = h.Fencing.Action
 		rc.Zones[id] = h.Zone
-		rc.Devices[id] = len(a.d.Fences[id]) > 0 || h.Fencing.PoisonPill
+		rc.Devices[id] = len(a.fences[id]) > 0 || h.Fencing.PoisonPill
 		rc.HostCaps[id] = fencing.Limit{Count: h.Fencing.Limit.Count, Window: h.Fencing.Limit.Window}
 		rc.ManualRelease[id] = a.manualRelease(id)
 		rc.OnShutdown[id] = recovery.ShutdownPolicy(h.Response.Shutdown)
@@ -99,53 +99,9 @@ func (l *loopWatch) ok() haven.Tri {
 	return haven.TriOf(l.lagged.IsZero() || time.Since(l.lagged) > loopCalm)
 }
 
-// quiet warns of what repeats once a minute for each key, with the count.
-type quiet struct {
-	mu   sync.Mutex
-	last map[string]warned
-}
-
-// warned is when something was told last, and how often it came again since.
-type warned struct {
-	at    time.Time
-	again int
-}
-
-// maxQuiet bounds the keys that are remembered.
-const maxQuiet = 4096
-
-func newQuiet() *quiet { return &quiet{last: map[string]warned{}} }
-
-// level is Warn for what is news, with the number of times that it was not, and Debug
-// for what was said within a minute.
-func (q *quiet) level(key string) (level slog.Level, repeated int) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	now := time.Now()
-	last, known := q.last[key]
-	if known && now.Sub(last.at) < time.Minute {
-		q.last[key] = warned{last.at, last.again + 1}
-		return slog.LevelDebug, 0
-	}
-	if len(q.last) >= maxQuiet {
-		clear(q.last)
-	}
-	q.last[key] = warned{at: now}
-	return slog.LevelWarn, last.again
-}
-
-// warn logs a warning about the thing that key names.
-func (q *quiet) warn(ctx context.Context, log *slog.Logger, key, msg string, args ...any) {
-	level, repeated := q.level(key)
-	if repeated > 0 {
-		args = append(args, "repeated", repeated)
-	}
-	log.Log(ctx, level, msg, args...) //nolint:sloglint // Constant at each caller.
-}
-
 // tellPeople logs what operators should hear of, and notifies them.
 func (a *Agent) tellPeople(n recovery.Notice) {
-	a.metrics.notices.Inc(n.Kind)
+	a.noticeCount.Inc(n.Kind)
 	level := slog.LevelInfo
 	if n.Alarm {
 		level = slog.LevelWarn

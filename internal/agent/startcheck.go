@@ -68,7 +68,7 @@ func (r Real) Check() error {
 	r.Config = &trial
 	a, closeParts, err := r.start(func(d *Deps) { d.Net, d.Watchdog = netx.Offline{}, nil })
 	if err == nil {
-		err = errors.Join(a.election.Close(), a.cluster.Close(), a.closePort())
+		err = a.Close()
 		closeParts()
 	}
 	if err != nil {

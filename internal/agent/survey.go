@@ -26,7 +26,7 @@ const (
 	surveyPerVM = 2 * time.Millisecond
 	// surveyAtOnce is how many hosts are asked concurrently.
 	surveyAtOnce = 8
-	// planSurveyTimeout is how long a plan waits for fresh answers. A forwarded request has askMasterTimeout.
+	// planSurveyTimeout is how long a plan waits for fresh answers. A forwarded request has peer.OperatorTimeout.
 	planSurveyTimeout = 1200 * time.Millisecond
 	// maxProblems limits the list in the answer about capacity.
 	maxProblems = 200
@@ -55,7 +55,7 @@ func (a *Agent) surveyLoop(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
-		m := a.reign.Load()
+		m := a.masterState()
 		if m != nil {
 			a.survey(ctx, m, nil)
 			a.recordGuests(ctx, m)
@@ -66,7 +66,7 @@ func (a *Agent) surveyLoop(ctx context.Context) {
 
 // survey asks the hosts what is due, and assesses all VMs.
 func (a *Agent) survey(ctx context.Context, m *mastery, urgent []haven.HostID) {
-	in := m.input.Load()
+	in := m.lastInput()
 	if in == nil {
 		return
 	}
@@ -85,7 +85,7 @@ func (a *Agent) survey(ctx context.Context, m *mastery, urgent []haven.HostID) {
 	}
 	asking.Wait()
 	var all assessments
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) { all = m.survey.Assess(s, m.input.Load().Hosts) })
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) { all = m.survey.Assess(s, m.lastInput().Hosts) })
 	if old := m.assessments.Swap(&all); a.capacity.latest(m) != nil && old != nil && !reflect.DeepEqual(*old, all) {
 		a.lookAtCapacity(m)
 	}
@@ -135,7 +135,7 @@ func (a *Agent) askReadable(ctx context.Context, m *mastery, q hostcheck.Questio
 		act.Disks = append(act.Disks, need.Name)
 	}
 	var done recovery.Done
-	if a.performExamine(ctx, m, act, &done); done.Err != nil {
+	if a.performExamine(ctx, m.leadership, act, &done); done.Err != nil {
 		return nil, done.Err
 	}
 	checks := make([]haven.NeedCheck, min(len(done.Readable), len(act.Disks)))
@@ -165,7 +165,7 @@ func (a *Agent) surveyUrgently(ctx context.Context, hosts []haven.HostID) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, planSurveyTimeout)
 	defer cancel()
-	if m := a.reign.Load(); m != nil {
+	if m := a.masterState(); m != nil {
 		a.survey(ctx, m, hosts)
 	}
 }

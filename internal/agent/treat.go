@@ -117,7 +117,7 @@ func (a *Agent) treatStands(ctx context.Context, master haven.HostID, q peer.Tre
 
 // TreatStands says whether a treatment stands, after this agent verified that it leads.
 func (a *Agent) TreatStands(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.TreatStands, error) {
-	m := a.reign.Load()
+	m := a.leading()
 	if m == nil {
 		return peer.TreatStands{}, haven.ErrNotMaster
 	}
@@ -146,7 +146,7 @@ func (a *Agent) TreatStands(ctx context.Context, from haven.HostID, q peer.Treat
 const treatTimeout = stopTimeout + 2*time.Second
 
 // performTreat asks a host to treat a VM.
-func (a *Agent) performTreat(ctx context.Context, m *mastery, act recovery.Treat, d *recovery.Done) {
+func (a *Agent) performTreat(ctx context.Context, m *leadership, act recovery.Treat, d *recovery.Done) {
 	q := peer.TreatRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, N: act.N, Do: string(act.Do), Term: m.term}
 	ans, err := a.peers.Remediate.Call(ctx, act.Host, q)
 	d.Err = err

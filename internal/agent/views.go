@@ -68,7 +68,7 @@ func (a *Agent) viewStatus() client.Status {
 		Cluster: a.cfg.Cluster, Self: a.d.Host, Master: master, Term: a.term(), Version: a.d.Version, Armed: true,
 		Hosts: len(a.cfg.Hosts), Stale: !a.isMaster(),
 	}
-	j := a.judgement.Load()
+	j := a.latest()
 	if j != nil {
 		for _, h := range j.out.Holds {
 			st.Holds = append(st.Holds, a.holdOf(h))
@@ -103,7 +103,7 @@ func (a *Agent) viewStatus() client.Status {
 		}
 	})
 	st.Certificates = a.endingCertificates(time.Now())
-	if found := a.capacity.latest(a.reign.Load()); found != nil {
+	if found := a.capacity.latest(a.masterState()); found != nil {
 		st.Capacity = &client.CapacityBrief{Survives: found.view.Survives, Sentence: found.view.Sentence + a.lastVote()}
 	}
 	if h, ok := a.selfHold(); ok {
@@ -254,7 +254,7 @@ func (a *Agent) infoOf(vm *ledger.VM) haven.VMInfo {
 func (a *Agent) viewHosts() []client.Host {
 	out := []client.Host{}
 	now := time.Now()
-	j := a.judgement.Load()
+	j := a.latest()
 	snaps := a.snapshots()
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		actions := a.actionsRequired(s)
@@ -269,7 +269,7 @@ func (a *Agent) viewHosts() []client.Host {
 			distrust := ""
 			v := client.Host{Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown, VMs: owned[id]}
 			if jh, ok := j.host(id); ok {
-				v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(a.at(now)-jh.Since), jh.Why
+				v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(a.clock.at(now)-jh.Since), jh.Why
 				v.Missing, v.Hold, v.Evidence, v.Left = jh.Missing, a.holdOf(jh.Hold), jh.Evidence, jh.Left
 				if jh.Flapping {
 					v.Quarantine = cmp.Or(jh.Quarantine.Detail, haven.HoldFlapping)
@@ -321,10 +321,10 @@ func (a *Agent) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat.
 		v.Helper = betterPath(v.Helper, beatPath(hv.Helper.Moving, hv.Helper.Age, hv.Helper.Why, snap.Store))
 	}
 	v.Power = client.PathView{State: "none", Why: "no fence device is configured"}
-	if len(a.d.Fences[v.Host]) > 0 {
+	if len(a.fences[v.Host]) > 0 {
 		var silentSince time.Time
-		if jh, ok := a.judgement.Load().host(v.Host); ok && jh.Suspected && v.Network.State != "alive" {
-			silentSince = a.origin.Add(jh.SuspectedSince)
+		if jh, ok := a.latest().host(v.Host); ok && jh.Suspected && v.Network.State != "alive" {
+			silentSince = a.clock.timeOf(jh.SuspectedSince)
 		}
 		v.Power = a.power.path(v.Host, now, silentSince)
 		for i := range v.Devices {
@@ -370,7 +370,7 @@ func betterPath(a, b client.PathView) client.PathView {
 
 func (a *Agent) viewVMs() []client.VM {
 	out := []client.VM{}
-	assessed := a.reign.Load().assessed()
+	assessed := a.masterState().assessed()
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]

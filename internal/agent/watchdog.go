@@ -398,7 +398,7 @@ func (a *Agent) measureWatchdog(m *prom.Metrics) {
 	m.GaugesFunc("watchdog_armed", "1 while this host's watchdog is armed and fed, 0 while it is configured but not.", nil, func(emit func(float64, ...string)) {
 		s := a.dog.out.Load().State
 		if armed := a.dog.stuck() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || a.dog.d.Terms != nil {
-			emit(truth(armed))
+			emit(prom.Bool(armed))
 		}
 	})
 	m.GaugesFunc("watchdog_life_age_seconds", "Time since this host's last acknowledged report or written heartbeat, as counted for its watchdog.", nil, func(emit func(float64, ...string)) {

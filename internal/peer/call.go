@@ -6,10 +6,19 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
+)
+
+// Usual time limits of calls.
+const (
+	// Timeout is for a call that is answered at once.
+	Timeout = 3 * time.Second
+	// OperatorTimeout is how long an operator's request waits for the master.
+	OperatorTimeout = 2 * time.Second
 )
 
 // None is the request of a call that has no arguments.
