@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/netip"
-	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,7 +21,6 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/ledger/events"
@@ -37,7 +33,6 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
-	"github.com/haven-ha/haven/web"
 )
 
 // Agent is one host's part in the cluster.
@@ -168,65 +163,6 @@ func (a *Agent) closePort() error {
 	return a.mux.Run(ended)
 }
 
-// apiAddress finds the API of a host.
-func (a *Agent) apiAddress(host haven.HostID) (string, bool) {
-	h, ok := a.cfg.Host(host)
-	if !ok {
-		return "", false
-	}
-	return netip.AddrPortFrom(h.Address, uint16(a.cfg.API.Port)).String(), true
-}
-
-func (a *Agent) openCluster(self config.Host) (*cluster.Cluster, error) {
-	peers := map[haven.HostID]netip.AddrPort{}
-	for _, id := range a.cfg.HostIDs() {
-		h, _ := a.cfg.Host(id)
-		peers[id] = netip.AddrPortFrom(h.Address, uint16(a.cfg.Gossip.Port))
-	}
-	g := a.cfg.Gossip
-	timing := cluster.DefaultTiming()
-	timing.ProbeInterval, timing.ProbeTimeout, timing.SuspicionMult = g.ProbeInterval, g.ProbeTimeout, g.SuspicionMultiplier
-	timing.GossipInterval, timing.PushPullInterval = g.Interval, g.PushPullInterval
-	timing.RejoinMin, timing.RejoinMax = g.RejoinInterval, 2*g.RejoinInterval
-	return cluster.New(cluster.Config{
-		Cluster: a.cfg.Cluster, Host: a.d.Host, Bind: netip.AddrPortFrom(self.Address, uint16(g.Port)),
-		Keys: a.d.GossipKeys, Peers: peers, Meta: a.meta(), Timing: timing, Net: a.d.Net, Log: a.d.Log,
-	})
-}
-
-func (a *Agent) electionConfig(self config.Host) election.Config {
-	return election.Config{
-		Cluster: a.cfg.Cluster, Host: a.d.Host, Log: a.d.Log,
-		Address:   netip.AddrPortFrom(self.Address, uint16(a.cfg.API.Port)).String(),
-		AddressOf: a.apiAddress, LedgerSeen: a.ledgerSeen,
-		Heartbeat: a.cfg.Raft.Heartbeat, Election: a.cfg.Raft.Election, Lease: a.cfg.Raft.Lease, CommitTimeout: a.cfg.Raft.Commit,
-	}
-}
-
-func (a *Agent) openMonitors() error {
-	if a.d.Config.Hosts[a.d.Host].Role == haven.RoleWitness {
-		return nil
-	}
-	hosts := a.cfg.Hypervisors()
-	for _, s := range a.d.Stores {
-		content, wrote := a.watchedBeats()
-		m, err := storagebeat.NewMonitor(storagebeat.MonitorConfig{
-			Store: s.Name, Cluster: a.cfg.Cluster, Self: a.d.Host, Writer: storagebeat.WriterAgent,
-			Boot: a.d.Boot, State: a.d.State, Incarnation: a.d.Incarnation, Hosts: hosts,
-			Interval: a.cfg.Heartbeat.Interval, StaleAfter: a.cfg.Heartbeat.StaleAfter, Timeout: a.cfg.Heartbeat.IOTimeout,
-			Focus: a.newFocus(), Wrote: wrote, Boottime: a.d.Boottime,
-		}, s.Device, content, a.d.Log)
-		if err != nil {
-			return fmt.Errorf("store %s: %w", s.Name, err)
-		}
-		a.monitors = append(a.monitors, m)
-	}
-	return nil
-}
-
-// startTimeout bounds one start of a VM.
-const startTimeout = time.Minute
-
 func (a *Agent) openExecutor() (err error) {
 	a.executor, err = vmrestart.NewExecutor(vmrestart.ExecutorConfig{
 		Host: a.d.Host, Boot: a.d.Boot, State: a.d.State, Lease: a.cfg.Raft.Lease, Boottime: a.d.Boottime,
@@ -237,206 +173,11 @@ func (a *Agent) openExecutor() (err error) {
 	return err
 }
 
-// quietly makes a part of the agent of one that cannot fail.
-func quietly(run func(context.Context)) func(context.Context) error {
-	return func(ctx context.Context) error { run(ctx); return nil }
-}
-
-// runVMParts begins what only an agent with VMs has.
-func (a *Agent) runVMParts(part func(name string, run func(context.Context) error)) {
-	if a.d.Hypervisor != nil {
-		part("VM manager", quietly(a.d.Hypervisor.Run))
-		part("orders", quietly(a.afterUnfencing(a.d.Unfencer, a.executor.Run)))
-		part("starts", quietly(a.findStarted))
-		part("migrations away", quietly(a.moveLoop))
-		part("responses", quietly(a.respondLoop))
-		part("offers", quietly(a.offerLoop))
-		if a.d.Firmware != nil {
-			part("firmware state", quietly(a.replicateFirmware))
-		}
-	}
-	if a.d.Guests != nil {
-		part("guests", quietly(a.readyLoop))
-		part("pulses of guests", quietly(a.pulseLoop))
-	}
-}
-
-// Run is the agent's life: until the context ends, Leave was called, or
-// something failed that only a new process can mend.
-func (a *Agent) Run(ctx context.Context) error {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	var parts sync.WaitGroup
-	part := func(name string, run func(context.Context) error) {
-		parts.Go(func() {
-			if err := run(ctx); err != nil && ctx.Err() == nil {
-				a.fail(fmt.Errorf("%s: %w", name, err))
-			}
-		})
-	}
-	part("gossip", a.cluster.Run)
-	part("election", a.election.Run)
-	part("API port", a.mux.Run)
-	part("API", a.serve)
-	part("reports of others", a.serveReports)
-	part("migrations", a.receiveLoop)
-	part("credentials", quietly(a.d.Credentials.Run))
-	part("end of the certificate", quietly(a.watchCertificate))
-	for _, m := range a.monitors {
-		part("store", m.Run)
-	}
-	a.runVMParts(part)
-	if len(a.monitors) > 0 {
-		part("poison pills", quietly(a.pillLoop))
-	}
-	if slices.ContainsFunc(a.cfg.HostIDs(), a.obeysPills) {
-		part("poison pills of others", quietly(a.withdrawLoop))
-	}
-	part("inventory", quietly(a.watch.run))
-	if a.d.Notifier != nil {
-		part("notifications", quietly(a.d.Notifier.Run))
-	}
-	if a.d.Disks != nil {
-		part("disks of suspects", quietly(a.watchDisks))
-	}
-	if a.d.Room != nil {
-		part("data disk", quietly(a.watchDataDisk))
-	}
-	part("bootstrap", a.bootstrap)
-	part("pending audit entries", quietly(a.recordPending))
-	part("other masters", a.watchMasters)
-	part("voters", quietly(a.keepVoters))
-	part("isolation", quietly(a.isolationLoop))
-	part("judgement", quietly(a.judgeLoop))
-	part("flight recorder", quietly(a.record))
-	part("duty", quietly(a.dutyLoop))
-	if a.cfg.Restart.HostFailures > 0 {
-		part("capacity", quietly(a.capacityLoop))
-	}
-	part("readiness", quietly(a.readinessLoop))
-	part("needs of VMs", quietly(a.surveyLoop))
-	if len(a.d.LockReleases) > 0 {
-		part("lock release", quietly(func(ctx context.Context) { a.lockReleaseLoop(ctx, a.d.LockReleases) }))
-	}
-	part("reports", quietly(a.reportLoop))
-	part("touch with the master", quietly(a.keepInTouch))
-	part("definitions", quietly(a.keepLoop))
-	part("gossip meta", quietly(a.tellGossip))
-	part("fence devices", quietly(a.testDevices))
-
-	endWatchdog := a.runWatchdog(ctx)
-	var err error
-	select {
-	case <-ctx.Done():
-	case err = <-a.fatal:
-		a.log.Error("the agent ends", "error", err)
-	}
-	stop()
-	if !within(endLimit, func() { parts.Wait(); a.owned.Wait() }) {
-		err = errors.Join(err, ErrStuck)
-	}
-	if !within(time.Second, endWatchdog) {
-		err = errors.Join(err, ErrStuck)
-	}
-	a.transport.CloseIdleConnections()
-	if obsolete, ok := errors.AsType[*obsoleteLedger](err); ok && !errors.Is(err, ErrStuck) && a.election.Close() == nil {
-		return a.setLedgerAside(obsolete)
-	}
-	return err
-}
-
-// endLimit is how long the end of an agent may take: as long as one start that
-// was begun, with some room.
-const endLimit = startTimeout + 15*time.Second
-
-// ErrStuck is returned by Run when a part did not end in time, such as a write to
-// a disk that hangs. Goroutines are left behind; only the end of the process helps.
-var ErrStuck = errors.New("a part of the agent does not end")
-
-// within says whether wait came back in time.
-func within(limit time.Duration, wait func()) bool {
-	done := make(chan struct{})
-	go func() { defer close(done); wait() }()
-	t := time.NewTimer(limit)
-	defer t.Stop()
-	select {
-	case <-done:
-		return true
-	case <-t.C:
-		return false
-	}
-}
-
-// fail ends the agent.
-func (a *Agent) fail(err error) {
-	select {
-	case a.fatal <- err:
-	default:
-	}
-}
-
-func (a *Agent) serve(ctx context.Context) error {
-	page := web.Handler()
-	h := counting(a.requests, api.Handler(api.Config{
-		Cluster: a.cfg.Cluster, Routes: a.routes(), Sessions: a.sessions, Log: a.log, Refusals: a.refusals,
-		Guarded: map[string]http.Handler{"GET /metrics": a.d.Metrics.Handler()},
-		Open:    map[string]http.Handler{"GET /{$}": page, "GET /web/": page},
-	}))
-	if a.d.Local != nil {
-		a.owned.Go(func() {
-			if err := api.Serve(ctx, a.d.Local, h, true, a.log); err != nil && ctx.Err() == nil {
-				a.fail(fmt.Errorf("local socket: %w", err))
-			}
-		})
-	}
-	return api.Serve(ctx, a.mux.HTTP(), h, false, a.log)
-}
-
-// kick makes the judge loop turn at once.
-func (a *Agent) kick() {
-	select {
-	case a.kicked <- struct{}{}:
-	default:
-	}
-}
-
 // Ledger is this agent's copy of the ledger, to look at.
 func (a *Agent) Ledger() *ledger.Store { return a.ledger }
 
-func (a *Agent) leaving() haven.LeaveReason {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.leave
-}
-
-func (a *Agent) told() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.isTold
-}
-
-func (a *Agent) setTold() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.isTold, a.rejected = true, ""
-}
-
-// setRejected says whether the reason is news.
-func (a *Agent) setRejected(why string) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	news := a.rejected != why
-	a.rejected, a.isTold = why, false
-	return news
-}
-
 // confirmer lets the executor, which is opened first, reach the part that confirms orders.
 type confirmer struct{ a *Agent }
-
-// hostPort joins an address of the configuration with a port.
-func hostPort(addr netip.Addr, port int) string {
-	return net.JoinHostPort(addr.String(), strconv.Itoa(port))
-}
 
 // Leave tells everybody why this agent is about to stop. The caller ends Run's
 // context afterwards, and then the stores get a farewell beat that says the
@@ -550,77 +291,14 @@ func (a *Agent) assemble() {
 	a.configSHA = d.Config.Fingerprint()
 }
 
-// loadTakings reads which autostart flags earlier runs of this agent switched off.
-func (a *Agent) loadTakings() { a.taken = newTakings(a.d.Taken, a.d.Boot, a.log) }
-
-// openPendingActs reads the audit entries that wait for a master. The agent starts even if they are lost.
-func (a *Agent) openPendingActs() {
-	var err error
-	if a.pendingActs, err = pending.Open(a.d.PendingActsFile); err != nil {
-		a.log.Error("cannot read the audit entries that wait for a master", "error", err)
-	}
-}
-
-// openDetector sets up the detector and its flight recorder.
-func (a *Agent) openDetector() (err error) {
-	if a.detector, err = detector.New(detectorcfg.Of(a.cfg)); err != nil {
-		return fmt.Errorf("set up judgement: %w", err)
-	}
-	return a.openRecorder()
-}
-
-// openSelfFencing derives the keys of poison pills, and takes charge of the watchdog.
-func (a *Agent) openSelfFencing() (err error) {
-	if a.pills, err = newPills(a.cfg.Cluster, a.d.GossipKeys); err != nil {
-		return err
-	}
-	a.dog = newWatchdog(a.d.Watchdog, a.d.Host, a.d.Boottime, a.reportSoon)
-	a.measureWatchdog(a.d.Metrics)
-	return nil
-}
-
-// openGossip listens on the gossip port.
-func (a *Agent) openGossip(self config.Host) (err error) {
-	a.cluster, err = a.openCluster(self)
-	return err
-}
-
-// openElection opens the Raft log and starts to apply it to the ledger. All parts must exist by then.
-func (a *Agent) openElection(self config.Host) (err error) {
-	a.election, err = election.Open(a.electionConfig(self), machine{a}, a.mux.Raft(), a.d.Raft)
-	return err
-}
-
-// configFingerprint returns the fingerprint of the settings that all hosts must share.
-func (a *Agent) configFingerprint() string { return a.configSHA }
-
 func (c confirmer) Confirm(ctx context.Context, o haven.Order, boot haven.BootID, state haven.StateID) error {
 	return c.a.confirmOrder(ctx, o, boot, state)
-}
-
-// confirmOrder asks the current master whether an order is still valid, right before the VM starts.
-func (a *Agent) confirmOrder(ctx context.Context, o haven.Order, boot haven.BootID, state haven.StateID) error {
-	master, ok := a.master()
-	if !ok {
-		return haven.ErrNotMaster
-	}
-	q := peer.ConfirmRequest{Order: o.ID, VM: o.VM, Epoch: o.Epoch, Boot: boot, State: state}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	ans, err := a.peers.ConfirmOrder.Call(ctx, master, q)
-	if err != nil {
-		return err
-	}
-	if err := a.executor.See(ans.Term); err != nil {
-		return err
-	}
-	if !ans.Stands {
-		return fmt.Errorf("%w: %s", vmrestart.ErrVoid, ans.Why)
-	}
-	return nil
 }
 
 // Close releases what New opened. It is for an agent that is never run.
 func (a *Agent) Close() error {
 	return errors.Join(a.election.Close(), a.cluster.Close(), a.closePort())
 }
+
+// Leaving is what was announced last; LeaveNone when nothing was.
+func (a *Agent) Leaving() haven.LeaveReason { return a.leaving() }

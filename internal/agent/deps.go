@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -10,7 +9,6 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/election"
-	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -18,7 +16,6 @@ import (
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
-	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -118,71 +115,3 @@ type Deps struct {
 	Metrics  *prom.Metrics
 	Log      *slog.Logger
 }
-
-// Hypervisor is the host's VM manager.
-type Hypervisor interface {
-	vmrestart.Hypervisor
-	Keeper
-	// Definition returns a VM's definition as its next start will use it.
-	Definition(ctx context.Context, id haven.VMID) ([]byte, error)
-	// Facts reads what the definition of a VM on this host tells. A policy that is wrong is
-	// told in them.
-	Facts(ctx context.Context, xml []byte) (haven.VMFacts, error)
-	// Load says what the host has and what is left beside the VMs of inv.
-	Load(inv haven.Inventory) (haven.HostLoad, error)
-	// Offers says what the host has for VMs. What cannot be told is nil; the error says
-	// why.
-	Offers(ctx context.Context) (haven.HostOffers, error)
-	// Hints gets a value when something about VMs has changed, or may have.
-	Hints() <-chan struct{}
-	// Run does what must be done all the time, until the context ends.
-	Run(ctx context.Context)
-}
-
-// Keeper changes the standing of definitions on this host.
-type Keeper interface {
-	// SetAutostart says whether the VM manager starts the VM by itself.
-	SetAutostart(ctx context.Context, id haven.VMID, on bool) error
-	// Keep makes a definition of an active VM that has none, as it is now.
-	Keep(ctx context.Context, id haven.VMID) error
-	// SetAside takes the definition of a VM that moved away off this host. It
-	// must fail when the VM is active.
-	SetAside(ctx context.Context, id haven.VMID) error
-}
-
-// Store is one place where beats are written.
-type Store struct {
-	Name   string
-	Device storagebeat.Device
-}
-
-// FenceDevice is one device of a host's ladder. Devices of one key are one
-// device: one session at a time goes there.
-type FenceDevice struct {
-	Name    string
-	Key     string
-	Address string
-	Driver  fencing.Driver
-	// Storage says that its off cuts the host off its storage, which is a proof of its
-	// own and no word about power.
-	Storage bool
-	// Session bounds one call of the driver; zero for the fence policy's bound.
-	Session time.Duration
-	// Chassis means that it reports the power of the host itself, as a BMC does, and not
-	// that of an outlet.
-	Chassis bool
-	// Completion, if not zero, means that only an off command that ran to its end proves
-	// anything, and limits how long that may take. Its status is no evidence.
-	Completion time.Duration
-	// OnAtBoot means that only the host itself may switch it on, when it boots.
-	OnAtBoot bool
-}
-
-// session is how long one call of the device's driver may take.
-func (d FenceDevice) session() time.Duration {
-	return cmp.Or(d.Session, fencing.DefaultPolicy().Session)
-}
-
-// HelperProbe asks a host's helper for its list: Yes when it answers, No when
-// it does not, Unknown when it could not be asked. It ends with its context.
-type HelperProbe func(ctx context.Context, host haven.HostID) (haven.Tri, string)

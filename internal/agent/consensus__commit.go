@@ -1,0 +1,100 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// ledgerIndex is that of the latest log entry in this agent's copy of the ledger.
+func (a *Agent) ledgerIndex() (index uint64) {
+	a.ledger.View(func(_ *ledger.State, at ledger.Position) { index = at.Index })
+	return index
+}
+
+// propose commits commands, in order. Commands that the ledger rejects are
+// logged and dropped: the machine looks at the ledger again and decides anew.
+func (a *Agent) propose(ctx context.Context, cmds ...ledger.Command) error {
+	_, err := a.commit(ctx, cmds...)
+	return err
+}
+
+// commit is propose with the ledger's word on each command.
+func (a *Agent) commit(ctx context.Context, cmds ...ledger.Command) ([]error, error) {
+	var all []error
+	level := a.ledger.Level()
+	for len(cmds) > 0 {
+		n, data, err := packEntry(level, cmds)
+		if err != nil {
+			return all, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+		answer, err := a.applyEntry(ctx, data)
+		cancel()
+		if err != nil {
+			return all, fmt.Errorf("commit %s: %w", ledger.Kind(cmds[0]), err)
+		}
+		errs, ok := answer.Value.([]error)
+		if !ok {
+			return all, fmt.Errorf("commit %s: the ledger answers %v", ledger.Kind(cmds[0]), answer.Value)
+		}
+		for i, e := range errs {
+			if e != nil {
+				a.log.Info("the ledger did not take a command", "command", ledger.Kind(cmds[i]), "error", e)
+			}
+		}
+		all = append(all, errs...)
+		cmds = cmds[n:]
+	}
+	return all, nil
+}
+
+// packEntry encodes as many of the commands as fit into one log entry, as every
+// agent understands them while a level is in force.
+func packEntry(level int, cmds []ledger.Command) (int, []byte, error) {
+	n := len(cmds)
+	for {
+		data, err := ledger.EncodeAt(level, cmds[:n]...)
+		if err != nil {
+			return 0, nil, err
+		}
+		if len(data) <= election.MaxCommand || n == 1 {
+			return n, data, nil
+		}
+		n = (n + 1) / 2
+	}
+}
+
+// applyTimeout bounds one commit through Raft.
+const applyTimeout = 5 * time.Second
+
+// verified makes sure that this agent still leads, in the term that decided. When
+// it returns, the word of the majority is at most one lease old.
+func (a *Agent) verified(ctx context.Context, m *leadership) (err error) {
+	if a.d.Asked != nil {
+		answered := a.d.Asked(nil)
+		defer func() { a.tellRead(answered, err) }()
+	}
+	for {
+		if g := a.ledger.Generation(); g != m.term.Generation {
+			return fmt.Errorf("%w: the ledger was restored: it has generation %d, decided in %d", haven.ErrNotMaster, g, m.term.Generation)
+		}
+		v, err := a.election.Verify(ctx)
+		if err != nil {
+			return err
+		}
+		if v.Term != m.term.Term {
+			return fmt.Errorf("%w: term is %d, decided in %d", haven.ErrNotMaster, v.Term, m.term.Term)
+		}
+		if v.Age(time.Now()) <= a.cfg.Raft.Lease {
+			return nil
+		}
+		if err := ctx.Err(); err != nil {
+			return fmt.Errorf("verify leadership in time: %w", err)
+		}
+	}
+}

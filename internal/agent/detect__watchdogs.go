@@ -1,0 +1,187 @@
+package agent
+
+import (
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// dogs is what a master keeps about the watchdogs of hosts: what it answered, and
+// what was asked of the ledger. It is bounded by the number of hosts.
+type dogs struct {
+	mu     sync.Mutex
+	reign  *leadership
+	acked  map[haven.HostID]dogAck
+	doubts map[haven.HostID]bool
+	turns  map[haven.HostID]chan struct{}
+	// refused is what the ledger did not take, so that it is not asked again with every
+	// report: each question is an entry in the log.
+	refused map[haven.HostID]dogRefusal
+}
+
+type dogRefusal struct {
+	boot  haven.BootID
+	asked haven.Watchdog
+	at    time.Time
+}
+
+// dogAck is when a host's report was answered last, or at least taken.
+type dogAck struct {
+	boot haven.BootID
+	at   time.Time
+}
+
+func newDogs() *dogs {
+	return &dogs{acked: map[haven.HostID]dogAck{}, doubts: map[haven.HostID]bool{}, turns: map[haven.HostID]chan struct{}{}, refused: map[haven.HostID]dogRefusal{}}
+}
+
+// answered notes that a host may have life from this moment: before the answer
+// that gives it leaves.
+func (d *dogs) answered(host haven.HostID, boot haven.BootID, at time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if old := d.acked[host]; old.boot != boot || at.After(old.at) {
+		d.acked[host] = dogAck{boot, at}
+	}
+}
+
+func (d *dogs) lastAnswer(host haven.HostID, boot haven.BootID) time.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if a := d.acked[host]; a.boot == boot {
+		return a.at
+	}
+	return time.Time{}
+}
+
+// turn is held by the one report of a host about whose watchdog the ledger is
+// being asked.
+func (d *dogs) turn(host haven.HostID) chan struct{} {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.turns[host] == nil {
+		d.turns[host] = make(chan struct{}, 1)
+	}
+	return d.turns[host]
+}
+
+// doubt says whether a declaration of the host may be in the log of this reign
+// that is not in the ledger yet.
+func (d *dogs) doubt(m *leadership, host haven.HostID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.reign != m { // What earlier terms left in the log was applied before this reign.
+		d.reign = m
+		clear(d.doubts)
+	}
+	return d.doubts[host]
+}
+
+func (d *dogs) settle(host haven.HostID, doubt bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.doubts[host] = doubt
+}
+
+// refuses says whether the ledger refused a host just this lately.
+func (d *dogs) refuses(r *peer.Report, now time.Time) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	no, ok := d.refused[r.Host]
+	return ok && no.boot == r.Boot && no.asked.Equal(r.Watchdog) && now.Sub(no.at) < rejectionFor
+}
+
+func (d *dogs) refuse(r *peer.Report, now time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.refused[r.Host] = dogRefusal{r.Boot, r.Watchdog, now}
+}
+
+// dogCounts counts the watchdogs of all hosts, for one mastery. It belongs to the
+// judge loop.
+type dogCounts struct {
+	reign  *leadership
+	counts map[haven.HostID]*fencing.ByTime
+}
+
+// countDogs counts what follows from the watchdogs that are declared. Only a
+// master counts. The stores were looked at after the given moment.
+func (a *Agent) countDogs(now time.Time, snaps []storagebeat.Snapshot) (*leadership, map[haven.HostID]fencing.TimeCount) {
+	m := a.leading()
+	if m != a.dogCounts.reign {
+		a.dogCounts = dogCounts{m, map[haven.HostID]*fencing.ByTime{}}
+	}
+	if m == nil {
+		return nil, nil
+	}
+	ins := map[haven.HostID]fencing.TimeInput{}
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for id, h := range s.Hosts {
+			if h.Watchdog.Armed() && !h.ProvedDead() && id != a.d.Host {
+				ins[id] = fencing.TimeInput{Now: now, Boot: h.Boot, Promised: h.Watchdog, ReadTimeout: a.cfg.Heartbeat.IOTimeout}
+			}
+		}
+	})
+	var told []told
+	if len(ins) > 0 {
+		told = a.ev.told(now.Add(-a.cfg.Detection.Silence))
+	}
+	out := make(map[haven.HostID]fencing.TimeCount, len(ins))
+	for id, in := range ins {
+		in.Acked = m.readyAt
+		if at := a.dogs.lastAnswer(id, in.Boot); at.After(in.Acked) {
+			in.Acked = at
+		}
+		in.Sights = append(a.ownSights(id, now, time.Now(), snaps), toldSights(id, told)...)
+		if a.dogCounts.counts[id] == nil {
+			a.dogCounts.counts[id] = &fencing.ByTime{}
+		}
+		out[id] = a.dogCounts.counts[id].Step(in)
+	}
+	for id := range a.dogCounts.counts {
+		if _, armed := ins[id]; !armed {
+			delete(a.dogCounts.counts, id)
+		}
+	}
+	return m, out
+}
+
+// ownSights are a host's records as this agent reads them. The snapshots were
+// taken between two moments.
+func (a *Agent) ownSights(id haven.HostID, before, after time.Time, snaps []storagebeat.Snapshot) []fencing.BeatSight {
+	var all []fencing.BeatSight
+	for _, s := range snaps {
+		v := s.Host(id).Agent
+		if !v.Seen {
+			continue
+		}
+		all = append(all, fencing.BeatSight{
+			Reader: a.d.Host, Store: storeID(s), Name: s.Store, Vouched: vouched(s, v), Moving: v.Moving == haven.Yes, Changed: v.Moving != haven.Unknown,
+			Boot: v.Beat.Boot, Watchdog: v.Beat.Watchdog, ReadAt: before.Add(-s.Health.ReadAge), ChangedAt: after.Add(-v.Age),
+		})
+	}
+	return all
+}
+
+// toldSights are a host's records as neighbours read them that were asked about it.
+func toldSights(id haven.HostID, told []told) []fencing.BeatSight {
+	var all []fencing.BeatSight
+	for _, t := range told {
+		for _, b := range t.beats {
+			if b.Host != id || b.Helper || b.Boot == "" || t.observer == id {
+				continue
+			}
+			s := fencing.BeatSight{
+				Reader: t.observer, Store: b.StoreID, Name: b.Store, Vouched: b.Vouched, Moving: b.Moving == haven.Yes, Changed: b.Moving != haven.Unknown,
+				Boot: b.Boot, Watchdog: b.Watchdog.Duration(),
+			}
+			all = append(all, s.Told(t.asked, t.at, b.ReadAge.Duration(), b.ChangedAge.Duration()))
+		}
+	}
+	return all
+}

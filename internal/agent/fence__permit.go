@@ -1,0 +1,73 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// untilProved returns when the context ends, or when there is nothing more to be
+// proved: another proof came first, such as an operator's word or a new boot.
+func (a *Agent) untilProved(ctx context.Context, act recovery.Fence) {
+	for {
+		changed := a.ledger.Changed()
+		open := false
+		a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+			in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
+			open = in != nil && in.Open() && in.Proof == nil && h != nil && h.Boot == act.Boot && !h.ProvedDead()
+		})
+		if !open {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// fencePolicy is the default one within the configured bound.
+func (a *Agent) fencePolicy(dev FenceDevice) fencing.Policy {
+	p := fencing.DefaultPolicy()
+	p.Total, p.Session = a.cfg.Fencing.VerifyTimeout, dev.session()
+	return p
+}
+
+func (a *Agent) ledgerDistrust(host haven.HostID) string { return a.ledgerTrust(host).Doubted() }
+
+// mayFence is asked right before a power command leaves. This agent must lead,
+// the attempt must stand in the ledger, and the host must not have come back. The
+// question that takes time comes first: meanwhile the others may change.
+func (a *Agent) mayFence(ctx context.Context, m *leadership, act recovery.Fence) error {
+	if err := a.verified(ctx, m); err != nil {
+		return err
+	}
+	return a.fenceStands(act)
+}
+
+// fenceStands says why the ledger or the judgement is not for an attempt any more.
+func (a *Agent) fenceStands(act recovery.Fence) error {
+	stands := false
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		in := s.Incidents[act.Incident]
+		if in == nil || !in.Open() || s.Stopped(act.Incident) {
+			return
+		}
+		attempt, pending := in.Pending()
+		h := s.Hosts[act.Host]
+		stands = pending && attempt.N == act.N && h != nil && h.Boot == act.Boot && h.Maintenance == nil
+	})
+	if !stands {
+		return errors.New("the ledger does not ask for it any more")
+	}
+	if why := a.wrongDevice(act.Host); why != "" {
+		return errors.New("a device seems to be another host's: " + why)
+	}
+	return a.latest().stillDead(time.Now(), act)
+}

@@ -1,0 +1,152 @@
+package agent
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/haven-ha/haven"
+)
+
+// Who reads whose beats. If all read all, a thousand hosts would read two million records a
+// second; see docs/dev/decisions/0026-cost-per-host.md.
+const (
+	// leastRead is how many other hosts' beats an agent reads at least, and nextRead how
+	// many of those that come after it by name.
+	leastRead = 2
+	nextRead  = 3
+)
+
+// aside says whether this agent's judgement matters to nobody but itself: it has no
+// vote, so it is not the next master. In a small cluster it judges all the same while it
+// knows no master, for the people who ask it.
+func (a *Agent) aside() bool {
+	if a.election.Votes() {
+		return false
+	}
+	_, known := a.master()
+	return known || a.large()
+}
+
+// search gives a host its turns to read all of one store for signs of a ledger. Hosts that boot
+// together do that manyReaders at a time.
+type search struct {
+	wait, period int  // in reads
+	begun        bool // the read before was one of all
+	whole        bool // one of all has not failed
+	// done says that there is nothing to wait for: all was read, or not even a part can be.
+	done atomic.Bool
+}
+
+// newSearch is that of the host at a place among so many.
+func newSearch(place, hosts int) *search {
+	return &search{wait: place / manyReaders, period: hosts / manyReaders}
+}
+
+// due says whether the next read is one of all, and is told of the one before.
+func (s *search) due(failed bool) bool {
+	if s.begun {
+		s.wait, s.whole = s.period, s.whole || !failed
+	}
+	if s.whole || !s.begun {
+		s.done.Store(s.whole || failed)
+	}
+	s.begun = s.wait == 0
+	s.wait = max(0, s.wait-1)
+	return s.begun
+}
+
+// searched returns an error while this host has to keep out of the founding of a cluster,
+// because a beat that it has not read yet may tell of a ledger.
+func (a *Agent) searched() error {
+	waits := a.large() && slices.ContainsFunc(a.searches, func(s *search) bool { return !s.done.Load() })
+	if waits && !a.election.HasLedger() && a.ledgerSeen() == "" {
+		return errors.New("it has not searched the stores for a ledger yet")
+	}
+	return nil
+}
+
+// newFocus has an agent that judges for nobody read only what it needs of one more store.
+func (a *Agent) newFocus() func(failed bool) []haven.HostID {
+	place, _ := slices.BinarySearch(a.hypervisors(), a.d.Host)
+	s := newSearch(place, len(a.hypervisors()))
+	a.searches = append(a.searches, s)
+	return func(failed bool) []haven.HostID {
+		if !a.aside() {
+			return nil
+		}
+		return a.worthReading(s, failed)
+	}
+}
+
+// worthReading are the hosts that vote, the next few by name, and those that the master
+// wants to hear of; nil for all. So somebody without a vote knows each host's beats, too.
+func (a *Agent) worthReading(s *search, failed bool) []haven.HostID {
+	hosts := a.cluster.Voters()
+	if _, known := a.master(); !known {
+		var leaderless bool
+		// Before a cluster is founded, any beat may tell of a ledger. And an isolated host has
+		// to count how many of the others still have a master, unless it sees that there is none.
+		if hosts, leaderless = a.ledgerKeepers(); len(hosts) == 0 && s.due(failed) || !leaderless && a.saysIsolated() {
+			return nil
+		}
+	}
+	all := a.hypervisors()
+	self, _ := slices.BinarySearch(all, a.d.Host)
+	for i := range min(nextRead, len(all)-1) {
+		hosts = append(hosts, all[(self+1+i)%len(all)])
+	}
+	hosts = slices.DeleteFunc(append(hosts, a.watched()...), func(id haven.HostID) bool {
+		_, writes := slices.BinarySearch(all, id)
+		return !writes || id == a.d.Host
+	})
+	slices.Sort(hosts)
+	if hosts = slices.Compact(hosts); len(hosts) < leastRead {
+		return nil
+	}
+	return hosts
+}
+
+// ledgerKeepers are the hosts whose beats say that they have the ledger, and whether some of
+// them live and none of those has a master.
+func (a *Agent) ledgerKeepers() (hosts []haven.HostID, leaderless bool) {
+	live, led := false, false
+	for _, s := range a.snapshots() {
+		for i := range s.Hosts {
+			if h := &s.Hosts[i]; h.Host != a.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
+				hosts = append(hosts, h.Host)
+				live = live || h.Agent.Moving == haven.Yes
+				led = led || h.Agent.Moving == haven.Yes && h.Agent.Beat.Master != ""
+			}
+		}
+	}
+	return hosts, live && !led
+}
+
+// watches says whether the reader is one of those without a vote that tell of a subject in
+// trouble; both are places among so many hypervisors, sorted by name. They are those that read
+// it all the time, and some that are spread evenly: neighbours by name share a rack.
+func watches(reader, subject, hosts int) bool {
+	ahead := (subject - reader + hosts) % hosts
+	return ahead <= nextRead || ahead%((hosts+manyReaders-1)/manyReaders) == 0
+}
+
+// watchers says, for each reader, of which hosts in trouble the master wants to hear from it.
+func (a *Agent) watchers(troubled []haven.HostID) map[haven.HostID][]haven.HostID {
+	if len(troubled) == 0 {
+		return nil
+	}
+	all, by := a.hypervisors(), map[haven.HostID][]haven.HostID{}
+	for _, id := range troubled {
+		subject, writes := slices.BinarySearch(all, id)
+		for reader := 0; writes && reader < len(all); reader++ {
+			if watches(reader, subject, len(all)) {
+				by[all[reader]] = append(by[all[reader]], id)
+			}
+		}
+	}
+	for _, voter := range a.election.Voters() {
+		by[voter] = troubled
+	}
+	return by
+}

@@ -1,0 +1,271 @@
+package agent
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// keysTimeout bounds the question for one host's gossip keys, and their change.
+const keysTimeout = 4 * time.Second
+
+// newKeyOctets makes gossip use AES-256.
+const newKeyOctets = 32
+
+// useKeys makes these the keys of gossip and of the seals of poison pills, which are made
+// of them. The caller has the turn.
+func (a *Agent) useKeys(keys []cluster.Key) (changed bool, err error) {
+	if changed, err = a.cluster.SetKeys(keys); err != nil {
+		return changed, err
+	}
+	return changed, a.setSealKeys(keys)
+}
+
+// ownKeys is hostKeys for others. One looks at a time: a file system that hangs holds up
+// one question, not all that ever come.
+func (a *Agent) ownKeys(ctx context.Context, _ haven.HostID, _ peer.None) (client.HostKeys, error) {
+	select {
+	case a.keysTurn <- struct{}{}:
+		defer func() { <-a.keysTurn }()
+		return a.hostKeys(), nil
+	case <-ctx.Done():
+		return client.HostKeys{}, fmt.Errorf("look at gossip keys: %w: %w", haven.ErrUnavailable, ctx.Err())
+	}
+}
+
+// hostKeys tells of this host's gossip keys, never the keys themselves. The caller has
+// the turn.
+func (a *Agent) hostKeys() client.HostKeys {
+	file := keyFile(a.d.GossipKeyFile)
+	v := client.HostKeys{Host: a.d.Host, File: string(file), Fixed: file.fixed()}
+	marks := map[string]client.KeyMark{}
+	var saved []string
+	switch kept, err := file.load(); {
+	case file == "":
+		v.Trouble = "its agent does not know where they are kept"
+	case err != nil:
+		v.Trouble = err.Error()
+	default:
+		for _, k := range kept {
+			marks[k.ID()] = k.mark
+			saved = append(saved, k.ID())
+		}
+		v.Begins = saved[0]
+	}
+	var used []string
+	for _, k := range a.cluster.Keys() {
+		v.Keys = append(v.Keys, client.GossipKey{Fingerprint: k.ID, Encrypts: k.Primary, Mark: marks[k.ID]})
+		used = append(used, k.ID)
+	}
+	if v.Trouble == "" && !v.Fixed && !sameKeys(saved, used) {
+		v.Trouble = fmt.Sprintf("%s holds other keys than are in use: 'systemctl reload havend' there first", file)
+	}
+	return v
+}
+
+// sameKeys compares two rings: the first one encrypts, the order of the others means
+// nothing.
+func sameKeys(a, b []string) bool {
+	return len(a) == len(b) && a[0] == b[0] && slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}
+
+// changeKeys carries out one step on this host: on the disk first, so that a restart in
+// between finds what the others count on.
+func (a *Agent) changeKeys(ctx context.Context, _ haven.HostID, q peer.KeyChange) (client.HostKeys, error) {
+	select {
+	case a.keysTurn <- struct{}{}:
+		defer func() { <-a.keysTurn }()
+	case <-ctx.Done():
+		return client.HostKeys{}, fmt.Errorf("change gossip keys: %w: %w", haven.ErrUnavailable, ctx.Err())
+	}
+	was := a.hostKeys()
+	if was.Trouble != "" {
+		return was, api.Refused("%s", was.Trouble)
+	}
+	var ring []markedKey
+	for _, k := range a.cluster.Ring() {
+		known, _ := keyOf(was, k.ID())
+		ring = append(ring, markedKey{k, known.Mark})
+	}
+	next, err := changeRing(ring, q)
+	if err != nil {
+		return was, err
+	}
+	file := keyFile(a.d.GossipKeyFile)
+	if file.fixed() {
+		// What only decrypts must be there after a restart as well. The rest is said of
+		// the host until somebody has seen to it.
+		if q.Do == client.KeyStepAdd && len(next) > len(ring) {
+			return was, api.Refused("%s", byHand(was))
+		}
+	} else if err := file.save(next); err != nil {
+		return was, err
+	}
+	var keys []cluster.Key
+	for _, k := range next {
+		keys = append(keys, k.Key)
+	}
+	if _, err := a.useKeys(keys); err != nil {
+		return was, fmt.Errorf("change gossip keys: %w", err)
+	}
+	a.log.Warn("gossip keys changed", "step", q.Do, "key", q.Fingerprint, "keys", a.cluster.Keys())
+	return a.hostKeys(), nil
+}
+
+// changeRing is a ring after one step. A step that was done before changes nothing.
+func changeRing(ring []markedKey, q peer.KeyChange) ([]markedKey, error) {
+	at := slices.IndexFunc(ring, func(k markedKey) bool { return k.ID() == q.Fingerprint })
+	next := slices.Clone(ring)
+	switch q.Do {
+	case client.KeyStepAdd:
+		k := cluster.Key(q.Key)
+		switch {
+		case k.ID() != q.Fingerprint:
+			return nil, api.BadRequest(errors.New("the key does not have the fingerprint that it comes with"))
+		case at >= 0:
+			return next, nil
+		case len(ring) >= cluster.MaxKeys:
+			return nil, api.Refused("%d gossip keys are installed, the limit: remove one", len(ring))
+		}
+		return append(next, markedKey{k, client.KeyNew}), nil
+	case client.KeyStepUse:
+		if at < 0 {
+			return nil, api.Refused("key %s is not installed", q.Fingerprint)
+		}
+		if at == 0 {
+			return next, nil
+		}
+		next[0].mark = client.KeyReplaced
+		k := next[at]
+		k.mark = ""
+		return slices.Insert(slices.Delete(next, at, at+1), 0, k), nil
+	case client.KeyStepRemove:
+		if at == 0 {
+			return nil, api.Refused("key %s encrypts", q.Fingerprint)
+		}
+		return slices.DeleteFunc(next, func(k markedKey) bool { return k.ID() == q.Fingerprint }), nil
+	}
+	return nil, api.BadRequest(fmt.Errorf("%q is nothing that is done with a key", q.Do))
+}
+
+// eachHost calls f for every configured host at once, and waits for all.
+func (a *Agent) eachHost(ctx context.Context, f func(ctx context.Context, i int, id haven.HostID)) {
+	ctx, cancel := context.WithTimeout(ctx, keysTimeout)
+	defer cancel()
+	var all sync.WaitGroup
+	for i, id := range a.cfg.HostIDs() {
+		all.Go(func() { f(ctx, i, id) })
+	}
+	all.Wait()
+}
+
+// allKeys asks every host for its gossip keys. One that is proved dead, or never took
+// part, is not waited for.
+func (a *Agent) allKeys(ctx context.Context) []client.HostKeys {
+	out := make([]client.HostKeys, len(a.cfg.HostIDs()))
+	a.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
+		var err error
+		if out[i], err = a.peers.Keys.Call(ctx, id, peer.None{}); err != nil {
+			out[i] = client.HostKeys{Host: id, Trouble: "it does not tell its keys: " + err.Error(), Out: a.notWaitedFor(id)}
+		}
+	})
+	return out
+}
+
+// notWaitedFor says why a host that does not answer need not be reached, or nothing.
+func (a *Agent) notWaitedFor(id haven.HostID) (why string) {
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		switch h := s.Hosts[id]; {
+		case s.Generation == 0:
+		case h == nil || h.Boot == "":
+			why = "it never took part"
+		case h.Over():
+			why = "it is proved dead or off"
+		}
+	})
+	if why != "" {
+		why += "; give it the key file of another host before its agent starts"
+	}
+	return why
+}
+
+// errBusyKeys is returned while another operator changes the gossip keys.
+var errBusyKeys = errors.New("somebody else changes the gossip keys now")
+
+// stepKeys carries out one step on every host, unless that would cut one off.
+func (a *Agent) stepKeys(do string) func(context.Context, *api.Call, client.Act) error {
+	return func(ctx context.Context, _ *api.Call, q client.Act) error {
+		select {
+		case a.rotating <- struct{}{}:
+			defer func() { <-a.rotating }()
+		default:
+			return api.Refused("%s", errBusyKeys)
+		}
+		change := peer.KeyChange{Do: do, Fingerprint: q.Fingerprint}
+		if do == client.KeyStepAdd {
+			if change.Key = q.Key; len(change.Key) == 0 {
+				change.Key = make([]byte, newKeyOctets)
+				if _, err := rand.Read(change.Key); err != nil {
+					return fmt.Errorf("make gossip key: %w", err)
+				}
+			}
+			if n := len(change.Key); n != 16 && n != 24 && n != 32 {
+				return api.BadRequest(fmt.Errorf("a gossip key has 16, 24 or 32 octets, not %d", n))
+			}
+			change.Fingerprint = cluster.Key(change.Key).ID()
+		}
+		hosts := a.allKeys(ctx)
+		if why := mayStep(do, change.Fingerprint, hosts); why != "" {
+			return api.Refused("%s", why)
+		}
+		if do == client.KeyStepRemove {
+			if err := a.resealFirmware(ctx, change.Fingerprint); err != nil {
+				return err
+			}
+		}
+		return a.tellKeys(ctx, change, hosts)
+	}
+}
+
+// tellKeys has every host that counts carry out a change.
+func (a *Agent) tellKeys(ctx context.Context, change peer.KeyChange, hosts []client.HostKeys) error {
+	failed := make([]string, len(hosts))
+	a.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
+		if hosts[i].Out != "" {
+			return
+		}
+		if _, err := a.peers.ChangeKeys.Call(ctx, id, change); err != nil {
+			failed[i] = fmt.Sprintf("%s: %s", id, err)
+		}
+	})
+	if failed = slices.DeleteFunc(failed, func(s string) bool { return s == "" }); len(failed) > 0 {
+		return api.Refused("not every host did it; nobody is cut off, ask again: %s", strings.Join(failed, "; "))
+	}
+	return nil
+}
+
+// rereadKeys reads the gossip key file again and uses its keys.
+func (a *Agent) rereadKeys() (changed bool, err error) {
+	a.keysTurn <- struct{}{} // Like this read, a key change waits only for the file system.
+	defer func() { <-a.keysTurn }()
+	keys, err := a.d.RereadGossipKeys()
+	if err != nil {
+		return false, err
+	}
+	if changed, err = a.useKeys(keys); changed {
+		a.log.Info("gossip keys were read again and are others now", "keys", a.cluster.Keys())
+	}
+	return changed, err
+}

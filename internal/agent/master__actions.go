@@ -1,0 +1,100 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// perform carries out one act and tells how it ended.
+func (a *Agent) perform(ctx context.Context, m *mastery, act recovery.Act) {
+	d := recovery.Done{Act: act, Begun: time.Now()}
+	switch act := act.(type) {
+	case recovery.Fence:
+		told := a.poison(ctx, m.leadership, act)
+		a.performFence(ctx, m.leadership, act, &d)
+		withPill(&d, told)
+	case recovery.PowerOn:
+		a.performPowerOn(ctx, m.leadership, act, &d)
+	case recovery.Blink:
+		a.performBlink(ctx, m.leadership, act, &d)
+	case recovery.HandOver:
+		if d.Err = a.election.Transfer(ctx, act.To); d.Err == nil {
+			a.log.Info("this witness handed over to a host that reads beats: another host speaks by them only", "to", act.To)
+		}
+	case recovery.Ask:
+		ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+		defer cancel()
+		inv, err := a.askInventory(ctx, act.Host)
+		d.Inventory, d.Err = &inv, err
+	case recovery.Send:
+		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+		defer cancel()
+		report, err := a.sendOrder(ctx, m, act)
+		d.Report, d.Err = &report, err
+	case recovery.Fetch:
+		ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+		defer cancel()
+		a.performFetch(ctx, act, &d)
+		a.unread.note(act.VM, d.Err)
+	case recovery.TakeOver:
+		ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+		defer cancel()
+		d.Autostart, d.Err = a.askTakeOver(ctx, m.leadership, act)
+		a.unread.note(act.VM, d.Err)
+	case recovery.Move:
+		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+		defer cancel()
+		a.performMove(ctx, m.leadership, act, &d)
+	case recovery.Land:
+		ctx, cancel := context.WithTimeout(ctx, landTimeout+peer.Timeout)
+		defer cancel()
+		a.performLand(ctx, m.leadership, act, &d)
+	case recovery.ShutDown:
+		ctx, cancel := context.WithTimeout(ctx, stopTimeout+peer.Timeout)
+		defer cancel()
+		a.performShutDown(ctx, m.leadership, act, &d)
+	case recovery.Stop:
+		ctx, cancel := context.WithTimeout(ctx, stopTimeout+peer.Timeout)
+		defer cancel()
+		a.performStop(ctx, m.leadership, act, &d)
+	case recovery.Treat:
+		ctx, cancel := context.WithTimeout(ctx, treatTimeout)
+		defer cancel()
+		a.performTreat(ctx, m.leadership, act, &d)
+	case recovery.Examine:
+		ctx, cancel := context.WithTimeout(ctx, examineTimeout)
+		defer cancel()
+		a.performExamine(ctx, m.leadership, act, &d)
+	}
+	if d.Err != nil && ctx.Err() == nil {
+		a.log.Debug("act did not succeed", "act", act.Key(), "error", d.Err)
+	}
+	a.tellDone(ctx, m, d)
+}
+
+func (a *Agent) askInventory(ctx context.Context, host haven.HostID) (haven.Inventory, error) {
+	return a.peers.Inventory.Call(ctx, host, a.ledger.Generation())
+}
+
+func (a *Agent) performFetch(ctx context.Context, act recovery.Fetch, d *recovery.Done) {
+	answer, err := a.peers.Definition.Call(ctx, act.Host, act.VM)
+	if err != nil {
+		d.Err = err
+		return
+	}
+	d.Info, d.Boot, d.Facts = answer.Info, answer.Boot, answer.Facts
+	if d.Err = ledger.CheckFacts(answer.Facts); d.Err == nil {
+		d.Definition, d.Err = a.packer.Pack(answer.XML)
+	}
+}
+
+// Time limits of the master's calls.
+const (
+	sendTimeout  = 3 * time.Second
+	fetchTimeout = 5 * time.Second
+)

@@ -1,0 +1,146 @@
+package agent
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// addWatchdog tells the machine what follows from a host's watchdog. A proof
+// stands on the boot that was judged.
+func (a *Agent) addWatchdog(v *recovery.HostView, host haven.HostID, now time.Time, c fencing.TimeCount) {
+	v.Watchdog, v.WatchdogStuck = c.Why, c.State != fencing.TimeWaiting && c.State != fencing.TimeProved
+	if c.State == fencing.TimeProved && c.Boot == v.Boot {
+		v.Fired = &haven.Proof{
+			Kind: haven.ProofWatchdog, Host: host, Boot: c.Boot, By: string(a.d.Host), At: now, Detail: c.Why, Evidence: v.Evidence,
+		}
+	}
+}
+
+// recoveryInput gathers what the machine may know, but for what only the ledger
+// tells, and the reports that it is made of.
+func (a *Agent) recoveryInput(m *mastery) (recovery.Input, map[haven.HostID]*heard) {
+	in, reports := a.currentInput(m)
+	in.Done = a.takeDone(m)
+	return in, reports
+}
+
+// currentInput is recoveryInput without the acts that ended. It has no side effects.
+func (a *Agent) currentInput(m *mastery) (recovery.Input, map[haven.HostID]*heard) {
+	in := recovery.Input{Now: time.Now(), Self: a.d.Host, Term: m.term, Hosts: map[haven.HostID]recovery.HostView{}}
+	j := a.latest()
+	reports := map[haven.HostID]*heard{}
+	for _, h := range j.out.Holds {
+		in.Brakes = append(in.Brakes, a.holdOf(h))
+	}
+	for _, h := range j.out.Hosts {
+		reports[h.Host] = a.ev.reportOf(h.Host)
+		v := a.hostView(in.Now, h, reports[h.Host])
+		v.Boot, v.Beat, v.Departed = j.boots[h.Host], j.lists[h.Host], j.departed[h.Host]
+		v.Unmet = m.survey.Unmet(h.Host)
+		if j.reign == m.leadership {
+			a.addWatchdog(&v, h.Host, in.Now, j.dogs[h.Host])
+		}
+		if h.Suspected {
+			v.DevicesAnswer = a.power.answersSince(h.Host, a.clock.timeOf(h.SuspectedSince))
+		}
+		in.Hosts[h.Host] = v
+	}
+	return in, reports
+}
+
+// hostView turns a judgement and a report into the machine's view of a host.
+func (a *Agent) hostView(now time.Time, h detector.Judgement, rep *heard) recovery.HostView {
+	v := recovery.HostView{
+		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: a.holdOf(h.Hold), Leave: h.Left, Off: h.PowerOff, MayOutlive: h.MayOutlive,
+	}
+	if !h.MayFence() {
+		v.NoFence = "the detector withholds a power command: " + h.NoFence
+	}
+	if h.Flapping {
+		v.Quarantine = cmp.Or(h.Quarantine.Detail, haven.HoldFlapping)
+	}
+	if h.Suspected {
+		v.SuspectedFor = a.clock.at(now) - h.SuspectedSince
+	}
+	if rep != nil {
+		v.Reported, v.Offers, v.Ready, v.HungGuests = rep.at, rep.offers, readyViews(rep), rep.HungGuests
+		v.Inventory, v.Load, v.Refuses, v.Orders, v.Released = rep.inventory, rep.Load, rep.Refuses, rep.Orders, rep.Released
+		for _, store := range rep.Observer.Stores {
+			if store.Hung || store.OwnBack == haven.Unknown { // An agent that was just started does not know yet (P1).
+				v.Hung = store.Store
+			}
+		}
+		if rep.Leaving != haven.LeaveNone {
+			v.Leave = rep.Leaving
+		}
+	}
+	return v
+}
+
+// fillLedgerViews says which hosts are connected as the ledger knows them: by the
+// very reports that the views are made of.
+func (a *Agent) fillLedgerViews(s *ledger.State, in *recovery.Input, reports map[haven.HostID]*heard) {
+	for id, v := range in.Hosts {
+		rep := reports[id]
+		if vms := a.ev.strays(id, in.Now.Add(-a.connectedFor())); len(vms) > 0 {
+			v.Disowned = vms
+			in.Hosts[id] = v
+		}
+		if rep != nil && in.Now.Sub(rep.at) <= a.connectedFor() && s.Knows(id, rep.Boot, rep.State) {
+			v.Connected = true
+			in.Hosts[id] = v
+		}
+	}
+}
+
+// lessons are what was learnt about BMCs and agents, and the ledger does not know yet.
+func (a *Agent) lessons() []ledger.Command {
+	var cmds []ledger.Command
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		doubts := a.doubts(s)
+		cmds = append(a.doubtLessons(s, doubts), a.raise(s)...)
+		for _, id := range s.HostIDs() {
+			keys := a.deviceKeys(id)
+			if len(keys) == 0 {
+				continue
+			}
+			known := s.Hosts[id].Power
+			guid, distrust := a.power.learned(keys)
+			if len(doubts[id]) > 0 {
+				guid = "" // it is not this host's
+			}
+			if j, ok := a.latest().host(id); ok && j.Distrust && distrust == "" {
+				distrust = "it said off while the host lived on"
+			}
+			c := ledger.LearnPower{Host: id, GUID: string(guid), Distrust: distrust}
+			if known.Distrust != "" {
+				c.Distrust = known.Distrust
+			}
+			if (guid != "" && known.GUID == "") || c.Distrust != known.Distrust {
+				cmds = append(cmds, c)
+			}
+		}
+	})
+	return cmds
+}
+
+// readyViews is since when VMs have met conditions, by the master's clock.
+func readyViews(rep *heard) map[haven.VMID]map[haven.Readiness]time.Time {
+	if len(rep.Ready) == 0 {
+		return nil
+	}
+	all := map[haven.VMID]map[haven.Readiness]time.Time{}
+	for _, r := range rep.Ready {
+		if all[r.VM] == nil {
+			all[r.VM] = map[haven.Readiness]time.Time{}
+		}
+		all[r.VM][r.Ready] = rep.at.Add(-max(0, r.For.Duration()))
+	}
+	return all
+}

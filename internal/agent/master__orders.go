@@ -1,0 +1,139 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// performExamine asks a host which disks it can read.
+func (a *Agent) performExamine(ctx context.Context, m *leadership, act recovery.Examine, d *recovery.Done) {
+	q := peer.ExamineRequest{Disks: act.Disks, Term: m.term}
+	answer, err := a.peers.Examine.Call(ctx, act.Host, q)
+	d.Err = err
+	d.Readable = answer.Readable
+	if answer.Why != "" {
+		a.log.Info("a host cannot read all disks of VMs that it may be given", "host", act.Host, "disks", len(act.Disks), "why", answer.Why)
+	}
+}
+
+// askTakeOver asks a host to take over the start of a VM.
+func (a *Agent) askTakeOver(ctx context.Context, m *leadership, act recovery.TakeOver) (autostart bool, err error) {
+	q := peer.TakeOverRequest{VM: act.VM, Term: m.term}
+	ans, err := a.peers.TakeOver.Call(ctx, act.Host, q)
+	return ans.Autostart, err
+}
+
+const (
+	// collectTimeout bounds one request for the firmware state that a VM left on its last host.
+	collectTimeout = 1500 * time.Millisecond
+	// collectFor is how long an order waits for that state before the ledger's copy is used.
+	collectFor = 10 * time.Second
+)
+
+// orderedVM returns a copy of the record of a VM whose order is out.
+func (a *Agent) orderedVM(act recovery.Send) (vm ledger.VM, order ledger.OrderRecord, err error) {
+	err = fmt.Errorf("send order %s: %w", act.Order, haven.ErrNotFound)
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if v := s.VMs[act.VM]; v != nil && v.Phase == ledger.PhaseOrdered && v.Order.ID == act.Order {
+			vm, order, err = *v, *v.Order, nil
+		}
+	})
+	return vm, order, err
+}
+
+// sendOrder gives an order that is in the ledger to its target. The target asks back right
+// before it starts anything.
+func (a *Agent) sendOrder(ctx context.Context, m *mastery, act recovery.Send) (haven.OrderReport, error) {
+	vm, order, err := a.orderedVM(act)
+	if err != nil {
+		return haven.OrderReport{}, err
+	}
+	xml, err := vm.Definition.Unpack()
+	if err != nil {
+		return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
+	}
+	if vm.Facts.Needs.FirmwareState && order.Status == haven.OrderNone && vm.LastHost != act.Host {
+		if err := a.collectFirmware(ctx, m, &vm, xml); err != nil && time.Since(order.CommittedAt).Abs() < collectFor {
+			return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
+		}
+		if vm, order, err = a.orderedVM(act); err != nil {
+			return haven.OrderReport{}, err
+		}
+	}
+	if err := a.verified(ctx, m.leadership); err != nil {
+		return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
+	}
+	q := peer.OrderRequest{Order: order.Order, XML: xml, Start: startDetails(&vm, act.Host)}
+	return a.peers.Order.Call(ctx, act.Host, q)
+}
+
+// collectFirmware brings the ledger's copy up to date from the VM's last host, if that answers.
+// A guest writes its last changes while it shuts down, or just before its host reboots.
+func (a *Agent) collectFirmware(ctx context.Context, m *mastery, vm *ledger.VM, xml []byte) (err error) {
+	if in := m.lastInput(); in == nil || !in.Hosts[vm.LastHost].Connected {
+		return nil
+	}
+	ask, cancel := context.WithTimeout(ctx, collectTimeout)
+	defer cancel()
+	q := peer.FirmwareRequest{VM: vm.ID, XML: xml, Term: m.term}
+	u, err := a.peers.ReadFirmware.Call(ask, vm.LastHost, q)
+	switch {
+	case err != nil:
+		return fmt.Errorf("fetch firmware state from %s: %w", vm.LastHost, err)
+	case u.Problem != "":
+		a.log.Warn("the VM's last host has no usable firmware state; the ledger's copy counts", "vm", vm.Name, "host", vm.LastHost, "error", u.Problem)
+		return nil
+	case u.Digest == vm.Firmware.Digest:
+		return nil
+	}
+	u.VM, u.Replaces = vm.ID, vm.Firmware.Digest
+	return a.saveFirmware(ctx, vm.LastHost, u)
+}
+
+// startDetails is nil for a VM that the ledger has from before level 3: older agents refuse an
+// order with fields that they do not know.
+func startDetails(vm *ledger.VM, target haven.HostID) *peer.StartDetails {
+	if vm.LastHost == "" {
+		return nil
+	}
+	needs := vm.Facts.Needs
+	return &peer.StartDetails{
+		Needs: needs.Host, Listed: needs.Listed, Home: vm.LastHost == target, AcceptDisks: vm.ChangedDisksAccepted,
+		HasFirmware: needs.FirmwareState, Firmware: vm.Firmware.Data, Outdated: !vm.Firmware.Current(), AcceptLoss: vm.FirmwareLossAccepted,
+	}
+}
+
+// unread is why VMs could not be protected lately, as this master found.
+type unread struct {
+	mu  sync.Mutex
+	why map[haven.VMID]string
+}
+
+// maxUnread bounds what is remembered for people only.
+const maxUnread = 1000
+
+func (u *unread) note(id haven.VMID, err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if err == nil {
+		delete(u.why, id)
+		return
+	}
+	if u.why == nil || len(u.why) >= maxUnread {
+		u.why = map[haven.VMID]string{}
+	}
+	u.why[id] = err.Error()
+}
+
+func (u *unread) of(id haven.VMID) string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.why[id]
+}

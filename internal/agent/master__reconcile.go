@@ -1,0 +1,165 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// dutyIdle is the pace of the master's work while nothing happens. With 20 000 VMs one
+// turn takes a tenth of a second.
+const dutyIdle = time.Second
+
+// dutyLoop does the master's work after each judgement that shows something new, and
+// once a second. It may wait for the ledger to commit, which the judgements must not.
+func (a *Agent) dutyLoop(ctx context.Context) {
+	timer := time.NewTimer(judgeIdle)
+	defer timer.Stop()
+	var last time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+			a.kick() // It comes back with a judgement.
+			continue
+		case <-a.evaluated():
+		}
+		if a.latest().index < a.decided.Load() {
+			a.kick() // That was judged before the last decisions.
+			continue
+		}
+		now := time.Now()
+		if !a.takeNews() && now.Sub(last) < dutyIdle {
+			continue
+		}
+		last = now
+		if wake, ok := a.duty(ctx); ok {
+			timer.Reset(wake)
+		}
+	}
+}
+
+// duty does the master's work once, and returns when it wants to be called
+// again. On an agent that is not the master it does nothing.
+func (a *Agent) duty(ctx context.Context) (time.Duration, bool) {
+	select {
+	case a.dutyTurn <- struct{}{}:
+		defer func() { <-a.dutyTurn }()
+	case <-ctx.Done():
+		return 0, false
+	}
+	m := a.currentMastery(ctx)
+	if m == nil {
+		return 0, false
+	}
+	var out recovery.Output
+	in, heard := a.recoveryInput(m)
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if s.Generation == 0 {
+			return
+		}
+		a.fillLedgerViews(s, &in, heard)
+		out = m.machine.Step(s, in)
+		awaited := recovery.Awaited(s)
+		a.awaited.Store(&awaited)
+		m.input.Store(&in)
+	})
+	for _, n := range out.Notices {
+		a.tellPeople(n)
+	}
+	commands := append(out.Commands, a.lessons()...)
+	if len(commands) > 0 {
+		err := a.propose(ctx, commands...)
+		a.decided.Store(a.ledgerIndex())
+		if err != nil {
+			a.log.Warn("decisions were not committed", "error", err)
+			a.giveUp(ctx, m, out.Acts, err)
+			return judgeIdle, true
+		}
+	}
+	a.logDecisions(out.Commands)
+	a.measureRecoveries(out.Commands)
+	for _, act := range out.Acts {
+		a.owned.Go(func() { a.perform(ctx, m, act) })
+	}
+	if len(out.Commands) > 0 {
+		return time.Millisecond, true
+	}
+	return out.Wake, out.Wake > 0
+}
+
+// logDecisions writes one line for each change of a verdict that was recorded (P9).
+func (a *Agent) logDecisions(cmds []ledger.Command) {
+	for _, c := range cmds {
+		r, ok := c.(ledger.RecordDecisions)
+		if !ok {
+			continue
+		}
+		for _, d := range r.Decisions {
+			var evidence []string
+			for _, e := range d.Evidence {
+				evidence = append(evidence, e.String())
+			}
+			a.log.Info("decision", "host", d.Host, "boot", d.Boot, "verdict", d.To, "was", d.From, "why", d.Why, "term", d.Term.String(), "left_out", d.LeftOut, "evidence", evidence)
+		}
+	}
+}
+
+// ended is the end of an act, and in which mastery it was begun.
+type ended struct {
+	by *mastery
+	recovery.Done
+}
+
+// takeDone returns the acts that ended. What an earlier mastery began means
+// nothing to this one: its machine begins what is needed itself.
+func (a *Agent) takeDone(m *mastery) (all []recovery.Done) {
+	for {
+		select {
+		case d := <-a.done:
+			if d.by == m {
+				all = append(all, d.Done)
+			}
+			continue
+		default:
+		}
+		return all
+	}
+}
+
+// tellDone tells the machine that an act ended, unless that machine is no more.
+func (a *Agent) tellDone(ctx context.Context, m *mastery, d recovery.Done) {
+	if a.masterState() != m {
+		return
+	}
+	select {
+	case a.done <- &ended{m, d}:
+		a.kick()
+	case <-ctx.Done():
+	}
+}
+
+// giveUp ends acts that were not begun. The machine counts on an end of each.
+func (a *Agent) giveUp(ctx context.Context, m *mastery, acts []recovery.Act, why error) {
+	for _, act := range acts {
+		a.owned.Go(func() { a.tellDone(ctx, m, recovery.Done{Act: act, Begun: time.Now(), Err: why}) })
+	}
+}
+
+// doneQueueLimit bounds the results of actions that wait for the reconcile loop.
+const doneQueueLimit = 4096
+
+// readyWishes is what a host is to find out for this master.
+func (a *Agent) readyWishes(host haven.HostID) (list []peer.ReadyWish) {
+	if awaited := a.awaited.Load(); awaited != nil {
+		for _, c := range (*awaited)[host] {
+			list = append(list, peer.ReadyWish(c))
+		}
+	}
+	return list
+}

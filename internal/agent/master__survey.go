@@ -1,0 +1,131 @@
+package agent
+
+import (
+	"context"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// The master checks in quiet times that other hosts have what each VM needs, so that
+// operators learn of a problem before a host fails.
+
+const (
+	// surveyEvery is the pause between two rounds, and surveyPerVM what it grows to for each VM.
+	surveyEvery = 2 * time.Second
+	surveyPerVM = 2 * time.Millisecond
+	// surveyAtOnce is how many hosts are asked concurrently.
+	surveyAtOnce = 8
+	// planSurveyTimeout is how long a plan waits for fresh answers. A forwarded request has peer.OperatorTimeout.
+	planSurveyTimeout = 1200 * time.Millisecond
+	// maxProblems limits the list in the answer about capacity.
+	maxProblems = 200
+)
+
+func (a *Agent) surveyLoop(ctx context.Context) {
+	timer := time.NewTimer(surveyEvery)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		m := a.masterState()
+		if m != nil {
+			a.survey(ctx, m, nil)
+			a.recordGuests(ctx, m)
+		}
+		timer.Reset(max(surveyEvery, surveyPerVM*time.Duration(len(m.assessed()))))
+	}
+}
+
+// survey asks the hosts what is due, and assesses all VMs.
+func (a *Agent) survey(ctx context.Context, m *mastery, urgent []haven.HostID) {
+	in := m.lastInput()
+	if in == nil {
+		return
+	}
+	var due []hostcheck.Question
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		due = m.survey.Due(time.Now(), s, func(id haven.HostID) bool { return in.Hosts[id].Connected }, urgent)
+	})
+	var asking sync.WaitGroup
+	slots := make(chan struct{}, surveyAtOnce)
+	for _, q := range due {
+		slots <- struct{}{} // askHost ends with ctx
+		asking.Go(func() {
+			a.askHost(ctx, m, q)
+			<-slots
+		})
+	}
+	asking.Wait()
+	var all assessments
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) { all = m.survey.Assess(s, m.lastInput().Hosts) })
+	if old := m.assessments.Swap(&all); a.capacity.latest(m) != nil && old != nil && !reflect.DeepEqual(*old, all) {
+		a.lookAtCapacity(m)
+	}
+}
+
+// askHost puts a question to its host in parts. A host that does not answer is left alone
+// until the next round.
+func (a *Agent) askHost(ctx context.Context, m *mastery, q hostcheck.Question) {
+	var paths, listed []haven.Need
+	for _, need := range q.Needs {
+		if need.Kind == hostcheck.NeedReadable {
+			paths = append(paths, need)
+		} else {
+			listed = append(listed, need)
+		}
+	}
+	for _, kind := range []struct {
+		needs []haven.Need
+		ask   func(context.Context, *mastery, hostcheck.Question) ([]haven.NeedCheck, error)
+	}{{listed, a.askNeeds}, {paths, a.askReadable}} {
+		for q.Needs = range slices.Chunk(kind.needs, hostcheck.MaxNeeds) {
+			ask, cancel := context.WithTimeout(ctx, examineTimeout)
+			checks, err := kind.ask(ask, m, q)
+			cancel()
+			if ctx.Err() != nil {
+				return // the caller's deadline says nothing about the host
+			}
+			m.survey.Record(time.Now(), q, checks)
+			if err != nil {
+				a.log.Debug("host did not say what it has for VMs", "host", q.Host, "error", err)
+				return
+			}
+		}
+	}
+}
+
+func (a *Agent) askNeeds(ctx context.Context, m *mastery, q hostcheck.Question) ([]haven.NeedCheck, error) {
+	request := peer.NeedsRequest{Needs: q.Needs, Term: m.term}
+	answer, err := a.peers.Needs.Call(ctx, q.Host, request)
+	return answer.Checks, err
+}
+
+// askReadable uses the question that older agents understand as well.
+func (a *Agent) askReadable(ctx context.Context, m *mastery, q hostcheck.Question) ([]haven.NeedCheck, error) {
+	act := recovery.Examine{Host: q.Host}
+	for _, need := range q.Needs {
+		act.Disks = append(act.Disks, need.Name)
+	}
+	var done recovery.Done
+	if a.performExamine(ctx, m.leadership, act, &done); done.Err != nil {
+		return nil, done.Err
+	}
+	checks := make([]haven.NeedCheck, min(len(done.Readable), len(act.Disks)))
+	for i := range checks {
+		if checks[i].Met = done.Readable[i]; checks[i].Met == haven.No {
+			checks[i] = unreadable(act.Disks[i])
+		}
+	}
+	return checks, nil
+}

@@ -1,0 +1,186 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/ledger/backup"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// mastery is the work of one term as master.
+type mastery struct {
+	*leadership
+	machine *recovery.Machine
+	ready   bool // everything that earlier masters committed is applied here
+	// input is what the machine was told last.
+	input atomic.Pointer[recovery.Input]
+	// survey holds what the hosts have for VMs, and assessments what follows from it.
+	survey      hostcheck.Survey
+	assessments atomic.Pointer[assessments]
+	// placements holds where the VMs of each host would go if it failed.
+	placements atomic.Pointer[placements]
+}
+
+// currentMastery begins, keeps or ends this agent's work as master.
+func (a *Agent) currentMastery(ctx context.Context) *mastery {
+	lead := a.election.Leader()
+	if lead.Host != "" {
+		a.noteMaster(lead.Host)
+	}
+	if !lead.Self || !a.election.IsLeader() {
+		if a.mastery != nil {
+			a.log.Info("not the master any more", "term", a.mastery.term.String())
+			a.endMastery()
+		}
+		return nil
+	}
+	raftTerm := lead.Term
+	if a.mastery == nil || a.mastery.term.Term != raftTerm || a.superseded(ctx) {
+		a.endMastery()
+		a.mastery = &mastery{machine: recovery.New(a.recoveryConfig()), leadership: &leadership{term: haven.Term{Term: raftTerm}, since: time.Now()}}
+	}
+	m := a.mastery
+	if !m.ready {
+		ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+		defer cancel()
+		if err := a.election.Barrier(ctx); err != nil {
+			a.log.Debug("master is not ready yet", "error", err)
+			return nil
+		}
+		if err := a.found(ctx); err != nil {
+			a.log.Warn("ledger could not be founded", "error", err)
+			return nil
+		}
+		if a.superseded(ctx) {
+			return nil
+		}
+		m.ready, m.readyAt = true, time.Now()
+		m.term.Generation = a.ledger.Generation()
+		a.current.Store(m)
+		a.setLeading(m.leadership)
+		a.owned.Go(func() { a.cluster.Proclaim(m.term) })
+		a.log.Info("this agent is the master", "term", m.term.String())
+		// What was judged so far was judged by an older ledger.
+		a.decided.Store(a.ledgerIndex())
+		a.kick()
+		return nil
+	}
+	return m
+}
+
+func (a *Agent) endMastery() {
+	a.mastery = nil
+	a.setLeading(nil)
+	a.current.Store(nil)
+	a.ev.forgetReports()
+}
+
+// masterState returns the state of the current term if this agent is the master and ready, or nil.
+func (a *Agent) masterState() *mastery {
+	l := a.leading()
+	if m := a.current.Load(); m != nil && m.leadership == l {
+		return m
+	}
+	return nil
+}
+
+// lastInput returns the latest input of the recovery machine, or nil before its first step.
+func (m *mastery) lastInput() *recovery.Input { return m.input.Load() }
+
+// replaceLedger ends this master's term and installs a backup as the next generation. It calls
+// audit once nothing can refuse the restore but the backup's content.
+func (a *Agent) replaceLedger(ctx context.Context, h backup.Header, state []byte, q client.Act, audit func(context.Context) error) error {
+	select { // From here on this master decides nothing.
+	case a.dutyTurn <- struct{}{}:
+		defer func() { <-a.dutyTurn; a.kick() }()
+	case <-ctx.Done():
+		return fmt.Errorf("restore ledger: %w: %w", haven.ErrUnavailable, ctx.Err())
+	}
+	m := a.leading()
+	if m == nil {
+		return haven.ErrNotMaster
+	}
+	if err := a.verified(ctx, m); err != nil {
+		return err
+	}
+	if err := audit(ctx); err != nil {
+		return err
+	}
+	a.endMastery()
+	present, err := a.ledger.Clone()
+	if err != nil {
+		return err
+	}
+	// The log goes on where it is, not where the backup's was: a master that is lost now can be
+	// fetched back only when the others' log is longer than its own (P7).
+	index := a.ledgerIndex()
+	next, s, err := ledger.Renew(state, ledger.Renewal{
+		By: q.By, At: time.Now(), Seen: a.newestGeneration(), Index: index, Present: present, Configured: a.roles(),
+	})
+	if err != nil {
+		return api.Refused("%s", err)
+	}
+	if err := a.election.RestoreState(ctx, 0, next, q.By); err != nil {
+		return err
+	}
+	a.decided.Store(0)
+	a.log.Warn("the ledger was restored", "by", q.By, "reason", q.Reason, "generation", s.Generation, "from_generation", h.Generation, "from_index", h.Index, "taken_at", h.TakenAt)
+	return nil
+}
+
+// assessments says for each VM whether it could fail over. It is never modified.
+type assessments map[haven.VMID]hostcheck.Assessment
+
+// assessed returns the result of the latest round; nil before the first, and without a master term.
+func (m *mastery) assessed() assessments {
+	if m == nil {
+		return nil
+	}
+	if all := m.assessments.Load(); all != nil {
+		return *all
+	}
+	return nil
+}
+
+// describe adds to the view of a protected VM whether it could fail over.
+func (all assessments) describe(v *client.VM) {
+	if all == nil || v.Desired != string(ledger.DesiredRunning) {
+		return
+	}
+	found := all[v.VM]
+	v.Failover, v.FailoverProblems = cmp.Or(found.State, client.FailoverUnchecked), found.Problems
+	if found.LocalDisk != "" && len(v.Obstacles) == 0 {
+		v.Obstacles = []haven.Obstacle{{Reason: haven.ObstacleLocalDisk, Device: found.LocalDisk, Why: "no other host can read it"}}
+	}
+}
+
+// summarize adds the problems of all VMs to the answer about capacity, the worst first.
+func (all assessments) summarize(c *client.Capacity) {
+	c.Problems, c.Stuck, c.Unchecked = nil, 0, 0
+	for _, found := range all {
+		c.Problems = append(c.Problems, found.Problems...)
+		switch found.State {
+		case client.FailoverBlocked:
+			c.Stuck++
+		case client.FailoverUnchecked:
+			c.Unchecked++
+		case client.FailoverReady, client.FailoverOff:
+		}
+	}
+	rank := map[bool]int{true: 0, false: 1}
+	slices.SortFunc(c.Problems, func(p, q client.FailoverProblem) int {
+		return cmp.Or(rank[p.Stuck]-rank[q.Stuck], strings.Compare(p.Name, q.Name), cmp.Compare(p.VM, q.VM), strings.Compare(p.Problem, q.Problem))
+	})
+	c.Problems = c.Problems[:min(len(c.Problems), maxProblems)]
+}

@@ -1,0 +1,69 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/haven-ha/haven/internal/agent/operator/pending"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// openPendingActs reads the audit entries that wait for a master. The agent starts even if they are lost.
+func (a *Agent) openPendingActs() {
+	var err error
+	if a.pendingActs, err = pending.Open(a.d.PendingActsFile); err != nil {
+		a.log.Error("cannot read the audit entries that wait for a master", "error", err)
+	}
+}
+
+// Without a quorum an operator can still read a host's power and switch it on, which is how a
+// quorum comes back. A majority may be at work elsewhere, and this agent's ledger may be old,
+// so the command must be safe whatever has been proved of the host (P1, P2):
+//
+//   - "On" goes only to a device that reads off and switches power. It begins a new boot. A proof
+//     is about the boot that ended, and the boot gate keeps the new one from starting protected VMs.
+//   - It never goes to a device that cuts storage access or waits for a poison pill to act.
+//     That would undo the fence of a boot that may still run.
+//
+// Nothing is switched off, proved or ordered (P3).
+
+// pendingEvery is how often audit entries that wait for a master are offered to one.
+const pendingEvery = 2 * time.Second
+
+// recordPending hands the audit entries that were made without a quorum to the next master.
+func (a *Agent) recordPending(ctx context.Context) {
+	tick := time.NewTicker(pendingEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		for _, act := range a.pendingActs.All() {
+			if a.offerAct(ctx, act) != nil {
+				break
+			}
+			if err := a.pendingActs.Recorded(act); err != nil {
+				a.log.Warn("cannot save the audit entries that wait for a master", "error", err)
+			}
+		}
+	}
+}
+
+// offerAct has the master record one entry. The history of power commands takes neither a host
+// that never registered nor an entry that is passed to an older master; then the entry goes
+// into the audit log alone.
+func (a *Agent) offerAct(ctx context.Context, act ledger.Act) error {
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	defer cancel()
+	err := a.recordAct(ctx, act)
+	if answer, ok := errors.AsType[*client.Error](err); ok && act.Action != "" && (answer.Status == http.StatusConflict || answer.Status == http.StatusBadRequest) {
+		act.Action = ""
+		return a.recordAct(ctx, act)
+	}
+	return err
+}

@@ -1,0 +1,43 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// setPolicy takes an operator's word on one VM, at the master, and answers with what
+// counts then.
+func (a *Agent) setPolicy(ctx context.Context, c *api.Call) (any, error) {
+	var q client.VMAct
+	if err := c.Decode(&q); err != nil {
+		return nil, err
+	}
+	if err := sign(&q.Act, c); err != nil {
+		return nil, err
+	}
+	if err := q.Set.Validate(); err != nil {
+		return nil, api.BadRequest(err)
+	}
+	if !a.isMaster() {
+		return a.passOn(ctx, c, q)
+	}
+	deedOf(ctx).with = particulars{Protect: q.Protect, Clear: q.Clear, Set: q.Set}
+	vm, err := a.findVM(c.Path("vm"))
+	if err != nil {
+		return nil, err
+	}
+	if vm.Manager != "" && ledger.Protection(q.Protect) == ledger.ProtectYes {
+		return nil, api.Refused("%s belongs to %s: if Haven restarted it too, it could run twice", vm.Name, vm.Manager.Title())
+	}
+	wish := ledger.SetWish{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
+	if err := a.commitOne(ctx, wish); err != nil {
+		return nil, err
+	}
+	a.log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
+	a.notifyActed(c, q.Act)
+	return a.viewVM(string(vm.VM))
+}

@@ -1,0 +1,105 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/helper"
+	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/pki"
+)
+
+// maxHelperAnswer bounds what is read of a helper's answer.
+const maxHelperAnswer = 1 << 20
+
+// NewHelperProbe asks helpers over HTTP. It returns nil where
+// none are configured.
+func NewHelperProbe(cfg *config.Config, stack netx.Stack, secrets *config.Secrets, credentials *pki.Credentials) HelperProbe {
+	h := cfg.Helper
+	if h.Port == 0 {
+		return nil
+	}
+	transport := &http.Transport{DialContext: stack.DialContext, MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second, ResponseHeaderTimeout: 3 * time.Second}
+	if !h.Plain {
+		transport.DialTLSContext = pki.Dial(stack.DialContext).TLS(credentials.Roots)
+	}
+	c := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	password := secrets.File(h.PasswordFile)
+	return func(ctx context.Context, id haven.HostID) (haven.Tri, string) {
+		return askHelper(ctx, c, cfg, password, id)
+	}
+}
+
+// askHelper says whether a helper answers, and in which state it finds the
+// agent's unit. One that answers with an error, as it does while the VM manager
+// hangs, shows that the host lives. Both questions are asked at once: the one
+// for the unit is answered also while the VM manager hangs.
+func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password *config.SecretFile, id haven.HostID) (haven.Tri, string) {
+	host, ok := cfg.Host(id)
+	if !ok || host.Role == haven.RoleWitness {
+		return haven.Unknown, "it has no helper"
+	}
+	unit := make(chan reply, 1)
+	go func() { unit <- get(ctx, c, cfg, password, host, "/agent") }() // It ends with ctx.
+	list := get(ctx, c, cfg, password, host, "/")
+	about := <-unit
+	if list.value != haven.Yes && about.value != haven.Yes {
+		return list.value, list.words
+	}
+	if about.status == http.StatusUnauthorized || about.status == http.StatusTooManyRequests {
+		return haven.Yes, helperRefuses
+	}
+	if about.status != http.StatusOK { // A helper of an older version, perhaps.
+		return haven.Yes, fmt.Sprintf("it answers; of %s nothing is known", helper.AgentUnit)
+	}
+	var u helper.Unit
+	if err := json.Unmarshal(about.body, &u); err != nil {
+		return haven.Yes, fmt.Sprintf("it answers; of %s nothing is known", helper.AgentUnit)
+	}
+	return haven.Yes, u.String()
+}
+
+// reply is what came of one question.
+type reply struct {
+	value  haven.Tri
+	words  string
+	status int
+	body   []byte
+}
+
+func get(ctx context.Context, c *http.Client, cfg *config.Config, password *config.SecretFile, host config.Host, path string) reply {
+	scheme := "https"
+	if cfg.Helper.Plain {
+		scheme = "http"
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+hostPort(host.Address, cfg.Helper.Port)+path, nil)
+	if err != nil {
+		return reply{value: haven.Unknown, words: err.Error()}
+	}
+	if cfg.Helper.Username != "" {
+		text, err := password.Text()
+		if err != nil {
+			return reply{value: haven.Unknown, words: err.Error()}
+		}
+		req.SetBasicAuth(cfg.Helper.Username, text)
+	}
+	resp, err := c.Do(req)
+	if err != nil {
+		return reply{value: answerOf(err), words: err.Error()}
+	}
+	defer func() { _ = resp.Body.Close() }() // read to its end or not, it is done with
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxHelperAnswer))
+	if err != nil {
+		return reply{value: haven.Unknown, words: err.Error()} // it began to answer
+	}
+	if resp.StatusCode == http.StatusUnauthorized && cfg.Helper.Username != "" {
+		password.Refused()
+	}
+	return reply{value: haven.Yes, words: resp.Status, status: resp.StatusCode, body: body}
+}

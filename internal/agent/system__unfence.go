@@ -1,0 +1,36 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/sys/service"
+)
+
+// Unfencer returns the one of this host.
+func (r Real) Unfencer(fences map[haven.HostID][][]FenceDevice, boot haven.BootID) Unfencer {
+	return Unfencer{
+		Devices: slices.Concat(fences[r.Host]...), Boot: boot, Log: r.Log,
+		DoneFile: filepath.Join(filepath.Dir(handoverFile), "unfenced"), DomainDir: "/run/libvirt/qemu",
+	}
+}
+
+// Unfence restores this host's storage access without an agent, for the time before libvirt starts.
+func (r Real) Unfence(ctx context.Context) error {
+	if _, ok := r.Config.Host(r.Host); !ok {
+		return fmt.Errorf("host %q is not in the hosts section of the configuration; --host gives another name", r.Host)
+	}
+	boot, err := service.BootID(r.BootIDFile)
+	if err != nil {
+		return err
+	}
+	fences, err := r.Fences(config.NewSecrets(r.Log))
+	if err != nil {
+		return err
+	}
+	return r.Unfencer(fences, boot).Run(ctx)
+}

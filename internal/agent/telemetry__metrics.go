@@ -1,0 +1,305 @@
+package agent
+
+import (
+	"runtime"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Emit takes one series: its value and the values of its labels.
+type emit = func(v float64, labelValues ...string)
+
+// measure registers all that is read when it is scraped. It is read from memory: a hung
+// disk, BMC or peer does not keep the one who scrapes waiting.
+func (a *Agent) measure(m *prom.Metrics) {
+	a.measureSelf(m)
+	a.measureRaft(m)
+	a.measureDataDisk(m)
+	a.measureStores(m)
+	a.measureHosts(m)
+	a.measureRecovery(m)
+	a.countDevices(m)
+	a.countArmed(m)
+	a.measureCapacity(m)
+	a.measureReadiness(m)
+}
+
+// measureSelf is what each agent tells of itself.
+func (a *Agent) measureSelf(m *prom.Metrics) {
+	m.GaugesFunc("build_info", "Always 1; the labels give the versions of the agent and of Go.", []string{"version", "goversion"}, func(emit emit) {
+		emit(1, a.d.Version, runtime.Version())
+	})
+	m.GaugeFunc("master", "1 on the master, 0 on all others.", func() float64 { return prom.Bool(a.isMaster()) })
+	m.GaugeFunc("master_known", "1 while this agent knows a master.", func() float64 {
+		_, known := a.master()
+		return prom.Bool(known)
+	})
+	m.GaugeFunc("no_quorum", "1 while this agent sees half of the hosts or more and has known no master for a while.", func() float64 {
+		_, held := a.selfHold()
+		return prom.Bool(held)
+	})
+	m.GaugeFunc("isolated", "1 while this host finds that it is itself cut off from the network.", func() float64 { return prom.Bool(a.saysIsolated()) })
+	m.GaugesFunc("certificate_not_after_timestamp_seconds", "When this agent's certificate and that of its CA expire.", []string{"certificate"}, func(emit emit) {
+		emit(float64(a.d.Credentials.NotAfter().Unix()), "host")
+		emit(float64(a.d.Credentials.CANotAfter().Unix()), "ca")
+	})
+	m.GaugesFunc("gossip_members", "Configured hosts as this agent's gossip sees them, by state.", []string{"state"}, func(emit emit) {
+		count := map[cluster.State]int{cluster.StateAlive: 0}
+		for _, member := range a.cluster.Members() {
+			if member.Stranger == "" {
+				count[member.State]++
+			}
+		}
+		for state, n := range count {
+			emit(float64(n), string(state))
+		}
+	})
+	if a.d.Hypervisor != nil {
+		m.GaugeFunc("vm_manager_ok", "1 while this host's libvirt lists all its VMs in time.", func() float64 {
+			_, whole := a.watch.running()
+			return prom.Bool(whole)
+		})
+	}
+}
+
+// measureRaft is what each agent tells of the replicated log.
+func (a *Agent) measureRaft(m *prom.Metrics) {
+	raft := func(read func(election.Status, emit)) func(emit) {
+		return func(emit emit) { read(a.election.Status(), emit) }
+	}
+	m.GaugesFunc("raft_term", "Raft's term, as this agent knows it. Each election begins a new one.", nil, raft(func(st election.Status, emit emit) {
+		emit(float64(st.Term))
+	}))
+	m.GaugesFunc("raft_log_pending_seconds", "Age of the oldest unfinished operation on the disk that holds this agent's Raft log.", nil, raft(func(st election.Status, emit emit) {
+		emit(float64(st.Disk.RunningMS) / 1000)
+	}))
+	m.GaugesFunc("raft_voters", "Number of Raft voters. Master only.", nil, raft(func(st election.Status, emit emit) {
+		if voters, _ := countVoters(st); a.isMaster() {
+			emit(float64(voters))
+		}
+	}))
+	m.GaugesFunc("raft_voters_answering", "Voters that answered the master within the last 3 s, itself included.", nil, raft(func(st election.Status, emit emit) {
+		if _, answering := countVoters(st); a.isMaster() {
+			emit(float64(answering))
+		}
+	}))
+}
+
+// voterFresh is how old the latest answer of a voter may be that counts as answering.
+const voterFresh = 3 * time.Second
+
+func countVoters(st election.Status) (voters, answering int) {
+	for _, s := range st.Servers {
+		if !s.Voter {
+			continue
+		}
+		voters++
+		if s.Self || s.ContactMS >= 0 && s.ContactMS <= voterFresh.Milliseconds() {
+			answering++
+		}
+	}
+	return voters, answering
+}
+
+// measureStores is how this host's ways to the stores are.
+func (a *Agent) measureStores(m *prom.Metrics) {
+	m.GaugesFunc("store_ok", "1 while this host can write its heartbeat to a store and read it back.", []string{"store"}, func(emit emit) {
+		for _, s := range a.snapshots() {
+			emit(prom.Bool(s.Health.Readable == haven.Yes && s.Health.OwnReadBack == haven.Yes && s.Health.HungFor == 0), s.Store)
+		}
+	})
+	m.GaugesFunc("store_latency_seconds", "Duration of the latest successful read and write on a store.", []string{"store", "op"}, func(emit emit) {
+		for _, s := range a.snapshots() {
+			emit(s.Health.ReadLatency.Seconds(), s.Store, "read")
+			emit(s.Health.WriteLatency.Seconds(), s.Store, "write")
+		}
+	})
+	m.GaugesFunc("beat_age_seconds", "Time since a new heartbeat of this host's agent or helper was read on a store.", []string{"store", "writer"}, func(emit emit) {
+		for _, s := range a.snapshots() {
+			own := s.Host(a.d.Host)
+			if own.Agent.Seen {
+				emit(own.Agent.Age.Seconds(), s.Store, "agent")
+			}
+			if own.Helper.Seen {
+				emit(own.Helper.Age.Seconds(), s.Store, "helper")
+			}
+		}
+	})
+}
+
+// measureHosts is what the master holds the hosts for.
+func (a *Agent) measureHosts(m *prom.Metrics) {
+	m.GaugesFunc("host_verdict", "1 for a host's current verdict. Master only.", []string{"host", "verdict"}, func(emit emit) {
+		if j := a.latest(); j != nil && a.isMaster() {
+			for _, h := range j.out.Hosts {
+				emit(1, string(h.Host), string(h.Verdict))
+			}
+		}
+	})
+	m.GaugesFunc("host_report_age_seconds", "Time since the master received a report from a host.", []string{"host"}, func(emit emit) {
+		if !a.isMaster() {
+			return
+		}
+		for _, id := range a.hostIDs() {
+			if rep := a.ev.reportOf(id); rep != nil {
+				emit(time.Since(rep.at).Seconds(), string(id))
+			}
+		}
+	})
+}
+
+// asMaster makes a reader that looks at the ledger, and tells nothing while this agent
+// is not the master. What it found is emitted after the ledger is free again.
+func (a *Agent) asMaster(read func(*ledger.State, emit)) func(emit) {
+	type series struct {
+		v      float64
+		labels []string
+	}
+	return func(emit emit) {
+		if !a.isMaster() {
+			return
+		}
+		var all []series
+		a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+			read(s, func(v float64, labels ...string) { all = append(all, series{v, labels}) })
+		})
+		for _, one := range all {
+			emit(one.v, one.labels...)
+		}
+	}
+}
+
+// measureRecovery is what the master does, and what keeps it from doing.
+func (a *Agent) measureRecovery(m *prom.Metrics) {
+	m.GaugesFunc("armed", "0 while recovery is disarmed. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
+		emit(prom.Bool(s.Disarm == nil))
+	}))
+	m.GaugesFunc("incidents_open", "Number of open incidents. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
+		emit(float64(len(s.OpenIncidents())))
+	}))
+	m.GaugesFunc("vms_awaiting_operator", "Number of protected VMs that wait for an operator. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
+		n := 0
+		for _, v := range a.actionsRequired(s) {
+			n += v.Count
+		}
+		emit(float64(n))
+	}))
+	m.GaugesFunc("holds", "Number of holds, by scope and reason. Master only.", []string{"of", "reason"}, a.asMaster(func(s *ledger.State, emit emit) {
+		for k, h := range a.countHolds(s) {
+			emit(float64(h.count), k.of, k.reason)
+		}
+	}))
+	m.GaugesFunc("hold_age_seconds", "Age of the oldest hold for each scope and reason. Master only.", []string{"of", "reason"}, a.asMaster(func(s *ledger.State, emit emit) {
+		for k, h := range a.countHolds(s) {
+			emit(h.oldest.Seconds(), k.of, k.reason)
+		}
+	}))
+	m.GaugesFunc("power_downs_counted", "Power-offs that currently count towards fencing.limit. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
+		emit(float64(a.powerDowns(s).Used))
+	}))
+	m.GaugeFunc("power_downs_limit", "Power-offs that fencing.limit allows in its window.", func() float64 { return float64(a.cfg.Fencing.Limit.Count) })
+	m.GaugesFunc("vms", "Number of VMs in the cluster, by state. Master only.", []string{"state"}, a.asMaster(func(s *ledger.State, emit emit) {
+		for state, n := range a.countVMs(s) {
+			emit(float64(n), state)
+		}
+	}))
+}
+
+type holdKey struct{ of, reason string }
+
+type holdCount struct {
+	count  int
+	oldest time.Duration
+}
+
+func (a *Agent) countHolds(s *ledger.State) map[holdKey]holdCount {
+	var brakes []haven.Hold
+	j := a.latest()
+	if j != nil {
+		for _, h := range j.out.Holds {
+			brakes = append(brakes, a.holdOf(h))
+		}
+	}
+	all := map[holdKey]holdCount{}
+	for _, h := range append(heldViews(recovery.Holds(s, brakes), time.Now()), a.heldHosts(s, j)...) {
+		k := holdKey{h.Of, h.Hold.Reason}
+		c := all[k]
+		all[k] = holdCount{c.count + max(1, h.Count), max(c.oldest, h.Age.Duration())}
+	}
+	return all
+}
+
+// The states of VMs in the metrics. Each VM is in one.
+const (
+	vmRuns          = "running"
+	vmWaits         = "waiting"        // it is to be started, or being started
+	vmNeedsOperator = "needs-operator" // it waits, and does not go on by itself
+	vmTroubled      = "troubled"       // its host has it, and it does not run
+	vmUnknown       = "unknown"        // its host does not say
+	vmStopped       = "stopped"        // its user stopped it
+	vmUnprotected   = "unprotected"    // it is on a host, and nobody would restart it
+)
+
+func (a *Agent) countVMs(s *ledger.State) map[string]int {
+	count := map[string]int{vmRuns: 0, vmWaits: 0, vmNeedsOperator: 0, vmTroubled: 0, vmUnknown: 0, vmStopped: 0, vmUnprotected: 0}
+	for _, vm := range s.VMs {
+		count[vmState(s, vm, a.infoOf(vm).State)]++
+	}
+	for _, host := range s.HostIDs() {
+		rep := a.ev.reportOf(host)
+		if rep == nil || time.Since(rep.at) > a.connectedFor() {
+			continue
+		}
+		for _, info := range rep.inventory.VMs {
+			if s.VMs[info.ID] == nil && info.State.Present() {
+				count[vmUnprotected]++
+			}
+		}
+	}
+	return count
+}
+
+// vmState is the one state in which a VM of the ledger is counted; is what its host
+// says of it.
+func vmState(s *ledger.State, vm *ledger.VM, is haven.VMState) string {
+	switch {
+	case s.OptedOut(vm.ID) || vm.Passenger:
+		return vmUnprotected
+	case vm.Desired == ledger.DesiredStopped:
+		return vmStopped
+	case vm.Hold.Reason == haven.HoldNeedsOperator:
+		return vmNeedsOperator
+	case vm.Phase != ledger.PhaseOwned:
+		return vmWaits
+	case is == haven.VMRunning, is == haven.VMMigrating:
+		return vmRuns
+	case is == haven.VMUnknown:
+		return vmUnknown
+	}
+	return vmTroubled
+}
+
+// countArmed shows, while this agent is the master, which hosts' watchdogs the ledger
+// holds armed: by them a host could be proved dead without its fence device.
+func (a *Agent) countArmed(m *prom.Metrics) {
+	m.GaugesFunc("host_watchdog_armed", "1 while the ledger records a host's watchdog as armed in its current boot. Master only.", []string{"host"}, func(emit func(float64, ...string)) {
+		if !a.isMaster() {
+			return
+		}
+		a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+			for _, id := range a.cfg.Hypervisors() {
+				armed := 0.0
+				if h := s.Hosts[id]; h != nil && h.Watchdog.Armed() && !h.ProvedDead() {
+					armed = 1
+				}
+				emit(armed, string(id))
+			}
+		})
+	})
+}

@@ -1,0 +1,284 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// Mover moves running VMs between this host's VM manager and others.
+type Mover interface {
+	// Migrate brings a running VM to the VM manager of another host, live, over
+	// connections that dial opens to it. It tells of its progress and returns when it is
+	// over. After success the VM is gone from here, and waits there, paused. When
+	// its context ends the migration is called back.
+	Migrate(ctx context.Context, id haven.VMID, to haven.HostID, dial func(context.Context) (net.Conn, error), progress func(percent int)) error
+	// Receive connects to this host's VM manager for a VM that comes in.
+	Receive(ctx context.Context) (net.Conn, error)
+	// Resume lets a paused VM run, and Discard ends one that does not run.
+	Resume(ctx context.Context, id haven.VMID) error
+	Discard(ctx context.Context, id haven.VMID) error
+}
+
+// Bounds of migrations on one host.
+const (
+	moveQueue   = 16 // that were asked for and have not begun
+	landTimeout = 10 * time.Second
+	// keepMoves is for how long it is remembered how a migration ended.
+	keepMoves = time.Hour
+)
+
+// moves are the migrations that this agent carries out as their source.
+type moves struct {
+	asked chan *leaving
+
+	mu  sync.Mutex
+	all map[haven.VMID]*leaving
+	// down is until when guests may be on their way down because they were asked.
+	down map[haven.VMID]time.Time
+}
+
+// leaving is one migration at its source.
+type leaving struct {
+	q      peer.MigrateRequest
+	report haven.MigrationReport
+	over   time.Time
+	cancel context.CancelCauseFunc
+}
+
+func newMoves() *moves {
+	return &moves{
+		asked: make(chan *leaving, moveQueue), all: map[haven.VMID]*leaving{}, down: map[haven.VMID]time.Time{},
+	}
+}
+
+// find returns how a migration stands that was asked for before, and gives it up when
+// the master wants that.
+func (m *moves) find(q peer.MigrateRequest) (haven.MigrationReport, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	l := m.all[q.VM]
+	switch {
+	case l == nil:
+		return haven.MigrationReport{}, false
+	case l.q.N == q.N && l.q.Epoch == q.Epoch && l.q.Boot == q.Boot:
+		if q.Cancel != "" && l.over.IsZero() {
+			l.cancel(errors.New(q.Cancel))
+		}
+		return l.report, true
+	case l.over.IsZero():
+		return haven.MigrationReport{VM: q.VM, N: q.N, State: haven.MigrationWaits, Detail: "an earlier migration of it is not over"}, true
+	}
+	return haven.MigrationReport{}, false
+}
+
+// add takes a migration in.
+func (m *moves) add(l *leaving) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, old := range m.all {
+		if !old.over.IsZero() && time.Since(old.over) > keepMoves {
+			delete(m.all, id)
+		}
+	}
+	select {
+	case m.asked <- l:
+		m.all[l.q.VM] = l
+		return true
+	default:
+		return false
+	}
+}
+
+func (m *moves) change(l *leaving, change func(*leaving)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	change(l)
+}
+
+// moveLoop carries out migrations away from this host, each in a goroutine of its own
+// that ends with the agent.
+func (a *Agent) moveLoop(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case l := <-a.moves.asked:
+			a.owned.Go(func() { a.migrate(ctx, l) })
+		}
+	}
+}
+
+// fromMaster checks that who speaks is the master that this agent knows, about the
+// boot that it is in.
+func (a *Agent) fromMaster(from haven.HostID, boot haven.BootID, term haven.Term) error {
+	switch master, known := a.master(); {
+	case a.d.Mover == nil || a.d.Hypervisor == nil:
+		return api.Refused("this host cannot move VMs")
+	case boot != a.d.Boot:
+		return api.Refused("this is boot %s, not %s", a.d.Boot, boot)
+	case known && master != from:
+		return fmt.Errorf("request of %s: the master is %s: %w", from, master, haven.ErrNotMaster)
+	}
+	return a.executor.See(term)
+}
+
+// TakeMigration carries out a migration for the master, or says how it stands.
+func (a *Agent) TakeMigration(_ context.Context, from haven.HostID, q peer.MigrateRequest) (haven.MigrationReport, error) {
+	if err := a.fromMaster(from, q.Boot, q.Term); err != nil {
+		return haven.MigrationReport{}, err
+	}
+	if r, known := a.moves.find(q); known {
+		return r, nil
+	}
+	report := haven.MigrationReport{VM: q.VM, N: q.N, State: haven.MigrationOver, Detail: q.Cancel}
+	inv, _, _, _ := a.watch.get()
+	info, _ := inv.Find(q.VM)
+	switch {
+	case q.Cancel != "":
+		return report, nil
+	case info.State == haven.VMMigrating || !inv.Complete:
+		// An earlier life of this agent began it, or somebody by hand.
+		report.State, report.Detail = haven.MigrationWaits, "it is in a migration that this agent did not begin"
+		return report, nil
+	case info.Manager != "":
+		report.Detail = "it belongs to " + info.Manager.Title()
+		return report, nil
+	case info.State != haven.VMRunning:
+		report.Detail = fmt.Sprintf("it does not run here: %s", info.State)
+		return report, nil
+	}
+	report.State, report.Detail = haven.MigrationWaits, "it is about to begin"
+	l := &leaving{q: q, report: report, cancel: func(error) {}}
+	if !a.moves.add(l) {
+		report.Detail = "too many others wait to begin"
+	}
+	return report, nil
+}
+
+// errNotStanding is returned by whoever is asked to move a VM that the master does
+// not want moved any more.
+var errNotStanding = errors.New("the master says that the migration does not stand")
+
+// migrate carries out one migration.
+func (a *Agent) migrate(ctx context.Context, l *leaving) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	ctx, timeout := context.WithTimeoutCause(ctx, a.cfg.Migration.Timeout, fmt.Errorf("it took longer than migration.timeout, %s", a.cfg.Migration.Timeout))
+	defer timeout()
+	a.moves.change(l, func(l *leaving) { l.cancel = cancel })
+	q := l.q
+	// Right before it begins: whoever asked may have been superseded since.
+	err := a.moveStands(ctx, q.VM, q.N, "")
+	if err == nil {
+		a.log.Info("a VM begins to move", "vm", q.VM, "to", q.To, "migration", q.N)
+		a.moves.change(l, func(l *leaving) { l.report.State, l.report.Detail = haven.MigrationRunning, "" })
+		err = a.d.Mover.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return a.dialTarget(ctx, q) }, func(percent int) {
+			a.moves.change(l, func(l *leaving) { l.report.Percent = percent })
+		})
+	}
+	if err != nil && ctx.Err() != nil {
+		err = errors.Join(context.Cause(ctx), err)
+	}
+	if err == nil {
+		a.land(context.WithoutCancel(ctx), q)
+	}
+	a.watch.fresh(context.WithoutCancel(ctx)) // what is told next is what is so now
+	a.moves.change(l, func(l *leaving) {
+		l.over, l.report.State, l.report.Arrived = time.Now(), haven.MigrationOver, err == nil
+		if err != nil {
+			l.report.Detail = err.Error()
+		}
+	})
+	a.log.Info("a migration is over", "vm", q.VM, "to", q.To, "migration", q.N, "error", err)
+}
+
+// land tells the target that it may let the VM run, which is gone from here. When that
+// is lost, the master sees that the VM waits, and says the same.
+func (a *Agent) land(ctx context.Context, q peer.MigrateRequest) {
+	ctx, cancel := context.WithTimeout(ctx, landTimeout)
+	defer cancel()
+	_, err := a.peers.FinishMigration.Call(ctx, q.To, peer.LandRequest{VM: q.VM, N: q.N})
+	if err != nil {
+		a.log.Warn("a VM has arrived, and its new host does not say that it runs", "vm", q.VM, "to", q.To, "error", err)
+	}
+}
+
+// TakeLanding lets a VM run that arrived here, or ends a copy that is not the VM.
+func (a *Agent) TakeLanding(ctx context.Context, from haven.HostID, q peer.LandRequest) (bool, error) {
+	if a.d.Mover == nil {
+		return false, api.Refused("this host cannot move VMs")
+	}
+	ctx, cancel := context.WithTimeout(ctx, landTimeout)
+	defer cancel()
+	defer a.watch.fresh(context.WithoutCancel(ctx))
+	if q.Term.IsZero() {
+		// The source has just given it away. Only who brought it here may say so.
+		if q.Discard || !a.arrivals.from(q.VM, q.N, from) {
+			return false, api.Refused("VM %s did not come from %s by migration %d", q.VM, from, q.N)
+		}
+		return true, a.d.Mover.Resume(ctx, q.VM)
+	}
+	if err := a.fromMaster(from, q.Boot, q.Term); err != nil {
+		return false, err
+	}
+	if err := a.moveStands(ctx, q.VM, q.N, ""); err != nil {
+		return false, err
+	}
+	if q.Discard {
+		a.log.Warn("a copy that a migration left is ended", "vm", q.VM, "migration", q.N)
+		return true, a.d.Mover.Discard(ctx, q.VM)
+	}
+	return true, a.d.Mover.Resume(ctx, q.VM)
+}
+
+// moveStands asks the master of the moment whether a migration from or to this host is
+// under way. Peer is who wants to bring the VM here, or empty.
+func (a *Agent) moveStands(ctx context.Context, vm haven.VMID, n int, other haven.HostID) error {
+	master, ok := a.master()
+	if !ok {
+		return haven.ErrNotMaster
+	}
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+	defer cancel()
+	q := peer.StandsRequest{VM: vm, N: n, Boot: a.d.Boot, Peer: other}
+	ans, err := a.peers.ConfirmMigration.Call(ctx, master, q)
+	if err != nil {
+		return fmt.Errorf("ask the master whether the migration stands: %w", err)
+	}
+	if err := a.executor.See(ans.Term); err != nil {
+		return err
+	}
+	if !ans.Stands {
+		return fmt.Errorf("%w: %s", errNotStanding, ans.Why)
+	}
+	return nil
+}
+
+// notMoving says why a migration that a host asks about is not under way there, or
+// nothing when it is.
+func notMoving(s *ledger.State, asks haven.HostID, q peer.StandsRequest) string {
+	vm := s.VMs[q.VM]
+	if vm == nil || vm.Moving() == nil || vm.Moving().N != q.N {
+		return "the ledger has no such migration under way"
+	}
+	mig := vm.Moving()
+	switch {
+	case !s.Boots(asks, q.Boot):
+		return "this boot is over"
+	case q.Peer != "" && q.Peer != mig.From:
+		// A host's certificate opens no other host's VM manager but for its own VMs.
+		return fmt.Sprintf("it is from %s, not from %s", mig.From, q.Peer)
+	case q.Peer == "" && asks == mig.From && q.Boot == mig.FromBoot && vm.Phase == ledger.PhaseOwned, asks == mig.To && q.Boot == mig.ToBoot:
+		return ""
+	}
+	return fmt.Sprintf("it is from %s to %s", mig.From, mig.To)
+}

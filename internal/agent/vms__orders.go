@@ -1,0 +1,157 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms/firmware"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// Starts prepares this host for the VM of an order, and starts it.
+type Starts interface {
+	Starter(o haven.Order, xml []byte, details peer.StartDetails, keys firmware.Keys) vmrestart.Starter
+}
+
+func (a *Agent) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
+	if q.Start == nil || a.d.Starts == nil {
+		return a.executor.Accept(q.Order, q.XML)
+	}
+	return a.executor.AcceptWith(q.Order, q.XML, a.d.Starts.Starter(q.Order, q.XML, *q.Start, a.firmwareKeys()))
+}
+
+// startTimeout bounds one start of a VM.
+const startTimeout = time.Minute
+
+// confirmOrder asks the current master whether an order is still valid, right before the VM starts.
+func (a *Agent) confirmOrder(ctx context.Context, o haven.Order, boot haven.BootID, state haven.StateID) error {
+	master, ok := a.master()
+	if !ok {
+		return haven.ErrNotMaster
+	}
+	q := peer.ConfirmRequest{Order: o.ID, VM: o.VM, Epoch: o.Epoch, Boot: boot, State: state}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	ans, err := a.peers.ConfirmOrder.Call(ctx, master, q)
+	if err != nil {
+		return err
+	}
+	if err := a.executor.See(ans.Term); err != nil {
+		return err
+	}
+	if !ans.Stands {
+		return fmt.Errorf("%w: %s", vmrestart.ErrVoid, ans.Why)
+	}
+	return nil
+}
+
+// Hypervisor is the host's VM manager.
+type Hypervisor interface {
+	vmrestart.Hypervisor
+	Keeper
+	// Definition returns a VM's definition as its next start will use it.
+	Definition(ctx context.Context, id haven.VMID) ([]byte, error)
+	// Facts reads what the definition of a VM on this host tells. A policy that is wrong is
+	// told in them.
+	Facts(ctx context.Context, xml []byte) (haven.VMFacts, error)
+	// Load says what the host has and what is left beside the VMs of inv.
+	Load(inv haven.Inventory) (haven.HostLoad, error)
+	// Offers says what the host has for VMs. What cannot be told is nil; the error says
+	// why.
+	Offers(ctx context.Context) (haven.HostOffers, error)
+	// Hints gets a value when something about VMs has changed, or may have.
+	Hints() <-chan struct{}
+	// Run does what must be done all the time, until the context ends.
+	Run(ctx context.Context)
+}
+
+// Inventory takes an inventory now, for a master whose ledger is of the given generation.
+// Of a VM that is being started nothing can be said: that ledger may have taken the place
+// of the one that ordered it (P1).
+func (a *Agent) Inventory(ctx context.Context, _ haven.HostID, generation uint64) (haven.Inventory, error) {
+	starting := a.starting(generation) // before: what ends meanwhile is in the inventory
+	inv := a.watch.fresh(ctx)
+	if !inv.Complete && a.d.Dormant != nil {
+		if known, err := a.d.Dormant(ctx); err == nil {
+			inv.Dormant, inv.Known = true, append(known, starting...)
+		}
+	}
+	for _, id := range starting {
+		if inv.Has(id) == haven.No {
+			inv.VMs = slices.DeleteFunc(slices.Clone(inv.VMs), func(i haven.VMInfo) bool { return i.ID == id })
+			inv.VMs = append(inv.VMs, haven.VMInfo{ID: id, State: haven.VMUnknown, Reason: "a start of it is not known to be over; that is settled when it runs there, or the host boots anew"})
+		}
+	}
+	return inv, nil
+}
+
+// Definition reads a VM's definition and describes the VM.
+func (a *Agent) Definition(ctx context.Context, _ haven.HostID, id haven.VMID) (peer.DefinitionAnswer, error) {
+	if a.d.Hypervisor == nil {
+		return peer.DefinitionAnswer{}, haven.ErrNotFound
+	}
+	inv, _, _, _ := a.watch.get()
+	info, ok := inv.Find(id)
+	if !ok {
+		return peer.DefinitionAnswer{}, fmt.Errorf("VM %s: %w", id, haven.ErrNotFound)
+	}
+	xml, err := a.d.Hypervisor.Definition(ctx, id)
+	if err != nil {
+		return peer.DefinitionAnswer{}, fmt.Errorf("read definition of VM %s: %w", id, err)
+	}
+	facts, err := a.d.Hypervisor.Facts(ctx, xml)
+	if err != nil {
+		// It can be started all the same: the definition goes to the VM manager as it is.
+		facts = haven.VMFacts{Version: haven.FactsVersion, PolicyError: "the definition cannot be read: " + err.Error()}
+	}
+	if info.Manager == "" {
+		a.listNeeds(ctx, info, xml, &facts.Needs)
+	}
+	return peer.DefinitionAnswer{Boot: a.d.Boot, Info: info, XML: xml, Facts: facts}, nil
+}
+
+// starting lists the VMs whose start may take effect at any time, though the ledger may
+// know nothing of it. This agent's own copy of the ledger may be behind, or none.
+func (a *Agent) starting(generation uint64) []haven.VMID {
+	return a.executor.Starting(max(generation, a.ledger.Generation(), a.executor.Highest().Generation))
+}
+
+// findEvery is how often VMs are looked for whose start was not answered, though nothing
+// seems to have changed: the journal could not be written before, for example.
+const findEvery = 10 * time.Second
+
+// findStarted has the executor hear of VMs that run, until the context ends.
+func (a *Agent) findStarted(ctx context.Context) {
+	tick := time.NewTicker(findEvery)
+	defer tick.Stop()
+	for {
+		inv, _, _, changed := a.watch.get()
+		_, orders := a.reports()
+		a.executor.Found(inv)
+		select {
+		case <-changed:
+		case <-orders:
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// TakeOrder takes an order from the master.
+func (a *Agent) TakeOrder(_ context.Context, from haven.HostID, q peer.OrderRequest) (haven.OrderReport, error) {
+	if a.d.Hypervisor == nil {
+		return haven.OrderReport{}, fmt.Errorf("this is a witness: %w", haven.ErrNotFound)
+	}
+	if from != a.d.Host && !a.told() { // A master knows from its own ledger that it is registered.
+		return haven.OrderReport{}, fmt.Errorf("order from %s: this agent was not told yet that it is registered: %w", from, haven.ErrUnavailable)
+	}
+	return a.acceptOrder(q)
+}
+
+// reports returns how orders stand, and a channel that is closed at a change.
+func (a *Agent) reports() ([]haven.OrderReport, <-chan struct{}) { return a.executor.Reports() }
