@@ -28,7 +28,7 @@ func TestAnswersAboutWatchdogs(t *testing.T) {
 	const many = uint64(1) << 40 // above what the agent's own reports count
 	armed := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
 	tell := func(n uint64, w haven.Watchdog) (peer.Ack, error) {
-		return a.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.identity(), Number: many + n, Watchdog: w})
+		return a.master.server.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.identity(), Number: many + n, Watchdog: w})
 	}
 	held := func() (w haven.Watchdog) {
 		a.ledger.View(func(s *ledger.State, _ ledger.Position) { w = s.Hosts[a.d.Host].Watchdog })
@@ -42,10 +42,10 @@ func TestAnswersAboutWatchdogs(t *testing.T) {
 	if ack.Verified < 0 || ack.Verified.Duration() > time.Minute {
 		t.Errorf("verified %s ago", ack.Verified.Duration())
 	}
-	if at := a.dogs.lastAnswer(a.d.Host, a.d.Boot); at.Before(before) {
+	if at := a.detect.loop.dogs.lastAnswer(a.d.Host, a.d.Boot); at.Before(before) {
 		t.Errorf("the last answer was at %s", at)
 	}
-	if at := a.dogs.lastAnswer(a.d.Host, "another boot"); !at.IsZero() {
+	if at := a.detect.loop.dogs.lastAnswer(a.d.Host, "another boot"); !at.IsZero() {
 		t.Errorf("another boot was answered at %s", at)
 	}
 	if ack, err := tell(1, haven.Watchdog{}); !errors.Is(err, errOutdated) || !held().Equal(armed) {
@@ -104,7 +104,7 @@ func TestReportThatComesAfterAChangeOfMaster(t *testing.T) {
 	a := run(t, d)
 	awaitReign(t, a)
 	tell := func(n, since uint64, w haven.Watchdog) (peer.Ack, error) {
-		return a.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.identity(), Number: many + n, WatchdogSince: many + since, Watchdog: w})
+		return a.master.server.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.identity(), Number: many + n, WatchdogSince: many + since, Watchdog: w})
 	}
 	if ack, err := tell(3, 3, haven.Watchdog{}); err != nil || ack.Watchdog.Armed() {
 		t.Fatalf("%+v, %v", ack, err)
@@ -127,7 +127,7 @@ func TestReportThatComesAfterAChangeOfMaster(t *testing.T) {
 		t.Errorf("%d entries for nothing", now-before)
 	}
 	// Nor does a report of an earlier reign decide anything.
-	if err := a.declare(t.Context(), new(leadership), &peer.Report{Identity: a.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: haven.Watchdog{Bound: time.Minute, Stores: []string{"s1"}}}); !errors.Is(err, haven.ErrNotMaster) {
+	if err := a.master.server.declare(t.Context(), new(leadership), &peer.Report{Identity: a.report.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: haven.Watchdog{Bound: time.Minute, Stores: []string{"s1"}}}); !errors.Is(err, haven.ErrNotMaster) {
 		t.Errorf("in another reign: %v", err)
 	}
 }
@@ -140,9 +140,9 @@ func TestRefusedPromiseIsNotAskedAgain(t *testing.T) {
 	declared := countDeclarations(t, &d, many)
 	a := run(t, d)
 	awaitReign(t, a)
-	eventually(t, "the agent to be registered", a.told)
+	eventually(t, "the agent to be registered", a.report.told)
 	for n := range uint64(10) {
-		ack, err := a.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.identity(), Number: many + n, WatchdogSince: many, Watchdog: haven.Watchdog{Bound: time.Second}})
+		ack, err := a.master.server.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.identity(), Number: many + n, WatchdogSince: many, Watchdog: haven.Watchdog{Bound: time.Second}})
 		if err != nil || ack.Watchdog.Armed() {
 			t.Fatalf("%+v, %v", ack, err)
 		}
@@ -152,7 +152,7 @@ func TestRefusedPromiseIsNotAskedAgain(t *testing.T) {
 	}
 	// Something else is asked at once.
 	w := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
-	if ack, err := a.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: w}); err != nil || !ack.Watchdog.Equal(w) {
+	if ack, err := a.master.server.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: w}); err != nil || !ack.Watchdog.Equal(w) {
 		t.Errorf("%+v, %v", ack, err)
 	}
 }
@@ -160,7 +160,9 @@ func TestRefusedPromiseIsNotAskedAgain(t *testing.T) {
 // TestAskedSince: a report says with which one its host began to ask for what it asks.
 func TestAskedSince(t *testing.T) {
 	k := &dog{}
-	a := &Agent{dog: k}
+	a := unopened(Deps{}, nil, func(part *Agent) {
+		part.selffence.dog = k
+	})
 	armed := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
 	for i, tc := range []struct {
 		asks  haven.Watchdog
@@ -168,7 +170,7 @@ func TestAskedSince(t *testing.T) {
 	}{{haven.Watchdog{}, 0}, {haven.Watchdog{}, 0}, {armed, 3}, {armed, 3}, {haven.Watchdog{}, 5}, {haven.Watchdog{}, 5}, {armed, 7}} {
 		k.out.Store(&watchdog.Output{Declare: tc.asks})
 		var rep peer.Report
-		if a.number(&rep); rep.Number != uint64(i+1) || rep.WatchdogSince != tc.since || !rep.Watchdog.Equal(tc.asks) {
+		if a.report.number(&rep); rep.Number != uint64(i+1) || rep.WatchdogSince != tc.since || !rep.Watchdog.Equal(tc.asks) {
 			t.Errorf("report %d: %d, since %d of %+v; want since %d", i+1, rep.Number, rep.WatchdogSince, rep.Watchdog, tc.since)
 		}
 	}
@@ -191,32 +193,36 @@ func TestArmedWatchdogsAreMeasured(t *testing.T) {
 	eventually(t, "a host that is not armed", shows(0))
 	const many = uint64(1) << 40 // above what the agent's own reports count
 	w := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
-	if _, err := a.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.identity(), Number: many, WatchdogSince: many, Watchdog: w}); err != nil {
+	if _, err := a.master.server.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.identity(), Number: many, WatchdogSince: many, Watchdog: w}); err != nil {
 		t.Fatal(err)
 	}
 	if !shows(1)() {
 		t.Error("an armed host is not shown")
 	}
-	m := a.reign.Swap(nil)
+	m := a.consensus.reign.Swap(nil)
 	if strings.Contains(page(), "haven_host_watchdog_armed{") {
 		t.Error("told by one that is not the master")
 	}
-	a.reign.Store(m)
+	a.consensus.reign.Store(m)
 }
 
 // TestCountOfAnotherReign (P2): what was counted in one reign is no proof in the next:
 // somebody else may have answered the host meanwhile.
 func TestCountOfAnotherReign(t *testing.T) {
-	a := &Agent{ev: newEvidence(), done: make(chan *ended)}
+	a := unopened(Deps{}, func(part *Agent) {
+		part.ev = newEvidence()
+	}, func(part *Agent) {
+		part.master.reconciler.done = make(chan *ended)
+	})
 	a.d.Host = "kvm-01"
 	first, second := new(leadership), new(leadership)
-	a.judgement.Store(&judged{
+	a.detect.loop.judgement.Store(&judged{
 		at: time.Now(), hosts: map[haven.HostID]int{"kvm-02": 0}, boots: map[haven.HostID]haven.BootID{"kvm-02": "b1"}, reign: first,
 		dogs: map[haven.HostID]fencing.TimeCount{"kvm-02": {State: fencing.TimeProved, Boot: "b1", Why: "it must have fired"}},
 		out:  detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: haven.VerdictFailed, FenceAllowed: true}}},
 	})
 	view := func(m *leadership) recovery.HostView {
-		in, _ := a.recoveryInput(&mastery{leadership: m})
+		in, _ := a.master.reconciler.recoveryInput(&mastery{leadership: m})
 		return in.Hosts["kvm-02"]
 	}
 	if v := view(first); v.Fired == nil || v.Fired.Kind != haven.ProofWatchdog || v.Fired.Boot != "b1" {
@@ -225,7 +231,7 @@ func TestCountOfAnotherReign(t *testing.T) {
 	if v := view(second); v.Fired != nil || v.Watchdog != "" {
 		t.Errorf("in the next reign: %+v, %q", v.Fired, v.Watchdog)
 	}
-	a.judgement.Load().boots["kvm-02"] = "b2"
+	a.detect.loop.judgement.Load().boots["kvm-02"] = "b2"
 	if v := view(first); v.Fired != nil {
 		t.Errorf("about another boot: %+v", v.Fired)
 	}

@@ -10,17 +10,17 @@ import (
 )
 
 // bootstrap takes part in beginning the cluster, until there is a ledger.
-func (a *Agent) bootstrap(ctx context.Context) error {
-	return a.election.RunBootstrap(ctx, election.Bootstrap{
-		Members: a.cfg.HostIDs(), Expect: a.cfg.BootstrapExpect, Live: a.liveHosts, Peers: founders{a},
+func (nd *consensusNode) bootstrap(ctx context.Context) error {
+	return nd.election.RunBootstrap(ctx, election.Bootstrap{
+		Members: nd.d.Config.HostIDs(), Expect: nd.d.Config.BootstrapExpect, Live: nd.liveHosts, Peers: founders{nd},
 	})
 }
 
 // liveHosts are the configured hosts that gossip holds for alive.
-func (a *Agent) liveHosts() []haven.HostID {
-	ids := []haven.HostID{a.d.Host}
-	for _, id := range a.cluster.Live() {
-		if id != a.d.Host {
+func (nd *consensusNode) liveHosts() []haven.HostID {
+	ids := []haven.HostID{nd.d.Host}
+	for _, id := range nd.cluster.Live() {
+		if id != nd.d.Host {
 			ids = append(ids, id)
 		}
 	}
@@ -28,37 +28,37 @@ func (a *Agent) liveHosts() []haven.HostID {
 }
 
 // founders reaches the other hosts' promises.
-type founders struct{ a *Agent }
+type founders struct{ nd *consensusNode }
 
 func (f founders) RequestPromise(ctx context.Context, host haven.HostID, req election.PromiseRequest) (election.PromiseReply, error) {
-	if err := f.a.searched(); err != nil {
+	if err := f.nd.d.Searched(); err != nil {
 		return election.PromiseReply{}, err
 	}
-	return f.a.peers.Promise.Call(ctx, host, req)
+	return f.nd.d.Peers.Promise.Call(ctx, host, req)
 }
 
 func (f founders) ProposalWithdrawn(ctx context.Context, host haven.HostID, p election.Promise) (bool, error) {
-	return f.a.peers.Withdrawn.Call(ctx, host, p)
+	return f.nd.d.Peers.Withdrawn.Call(ctx, host, p)
 }
 
 // servePromise answers a host that asks for this host's vote to bootstrap the cluster.
-func (a *Agent) servePromise(ctx context.Context, from haven.HostID, q election.PromiseRequest) (election.PromiseReply, error) {
-	if err := a.searched(); err != nil {
+func (nd *consensusNode) servePromise(ctx context.Context, from haven.HostID, q election.PromiseRequest) (election.PromiseReply, error) {
+	if err := nd.d.Searched(); err != nil {
 		return election.PromiseReply{Reason: err.Error()}, nil
 	}
-	return a.election.Promises().Request(ctx, from, a.cfg.HostIDs(), q)
+	return nd.election.Promises().Request(ctx, from, nd.d.Config.HostIDs(), q)
 }
 
 // serveWithdrawn reports whether this host has withdrawn a bootstrap proposal.
-func (a *Agent) serveWithdrawn(_ context.Context, _ haven.HostID, p election.Promise) (bool, error) {
-	return a.election.Promises().Withdrawn(p), nil
+func (nd *consensusNode) serveWithdrawn(_ context.Context, _ haven.HostID, p election.Promise) (bool, error) {
+	return nd.election.Promises().Withdrawn(p), nil
 }
 
 // found names the cluster in a ledger that has just been begun. Where an older one was
 // lost, agents remember its terms, and obey only a newer generation.
-func (a *Agent) found(ctx context.Context) error {
-	if a.ledger.Generation() > 0 {
+func (nd *consensusNode) found(ctx context.Context) error {
+	if nd.d.Ledger.Generation() > 0 {
 		return nil
 	}
-	return a.propose(ctx, ledger.Found{Cluster: a.cfg.Cluster, Generation: a.newestGeneration() + 1, By: string(a.d.Host), At: time.Now()})
+	return nd.propose(ctx, ledger.Found{Cluster: nd.d.Config.Cluster, Generation: nd.newestGeneration() + 1, By: string(nd.d.Host), At: time.Now()})
 }

@@ -11,29 +11,29 @@ import (
 )
 
 // ledgerIndex is that of the latest log entry in this agent's copy of the ledger.
-func (a *Agent) ledgerIndex() (index uint64) {
-	a.ledger.View(func(_ *ledger.State, at ledger.Position) { index = at.Index })
+func (nd *consensusNode) ledgerIndex() (index uint64) {
+	nd.d.Ledger.View(func(_ *ledger.State, at ledger.Position) { index = at.Index })
 	return index
 }
 
 // propose commits commands, in order. Commands that the ledger rejects are
 // logged and dropped: the machine looks at the ledger again and decides anew.
-func (a *Agent) propose(ctx context.Context, cmds ...ledger.Command) error {
-	_, err := a.commit(ctx, cmds...)
+func (nd *consensusNode) propose(ctx context.Context, cmds ...ledger.Command) error {
+	_, err := nd.commit(ctx, cmds...)
 	return err
 }
 
 // commit is propose with the ledger's word on each command.
-func (a *Agent) commit(ctx context.Context, cmds ...ledger.Command) ([]error, error) {
+func (nd *consensusNode) commit(ctx context.Context, cmds ...ledger.Command) ([]error, error) {
 	var all []error
-	level := a.ledger.Level()
+	level := nd.d.Ledger.Level()
 	for len(cmds) > 0 {
 		n, data, err := packEntry(level, cmds)
 		if err != nil {
 			return all, err
 		}
 		ctx, cancel := context.WithTimeout(ctx, applyTimeout)
-		answer, err := a.applyEntry(ctx, data)
+		answer, err := nd.applyEntry(ctx, data)
 		cancel()
 		if err != nil {
 			return all, fmt.Errorf("commit %s: %w", ledger.Kind(cmds[0]), err)
@@ -44,7 +44,7 @@ func (a *Agent) commit(ctx context.Context, cmds ...ledger.Command) ([]error, er
 		}
 		for i, e := range errs {
 			if e != nil {
-				a.log.Info("the ledger did not take a command", "command", ledger.Kind(cmds[i]), "error", e)
+				nd.d.Log.Info("the ledger did not take a command", "command", ledger.Kind(cmds[i]), "error", e)
 			}
 		}
 		all = append(all, errs...)
@@ -74,23 +74,23 @@ const applyTimeout = 5 * time.Second
 
 // verified makes sure that this agent still leads, in the term that decided. When
 // it returns, the word of the majority is at most one lease old.
-func (a *Agent) verified(ctx context.Context, m *leadership) (err error) {
-	if a.d.Asked != nil {
-		answered := a.d.Asked(nil)
-		defer func() { a.tellRead(answered, err) }()
+func (nd *consensusNode) verified(ctx context.Context, m *leadership) (err error) {
+	if nd.d.Asked != nil {
+		answered := nd.d.Asked(nil)
+		defer func() { nd.tellRead(answered, err) }()
 	}
 	for {
-		if g := a.ledger.Generation(); g != m.term.Generation {
+		if g := nd.d.Ledger.Generation(); g != m.term.Generation {
 			return fmt.Errorf("%w: the ledger was restored: it has generation %d, decided in %d", haven.ErrNotMaster, g, m.term.Generation)
 		}
-		v, err := a.election.Verify(ctx)
+		v, err := nd.election.Verify(ctx)
 		if err != nil {
 			return err
 		}
 		if v.Term != m.term.Term {
 			return fmt.Errorf("%w: term is %d, decided in %d", haven.ErrNotMaster, v.Term, m.term.Term)
 		}
-		if v.Age(time.Now()) <= a.cfg.Raft.Lease {
+		if v.Age(time.Now()) <= nd.d.Config.Raft.Lease {
 			return nil
 		}
 		if err := ctx.Err(); err != nil {

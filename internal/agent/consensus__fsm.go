@@ -11,36 +11,36 @@ import (
 )
 
 // machine is the replicated state machine that the election drives.
-type machine struct{ a *Agent }
+type machine struct{ nd *consensusNode }
 
 // Apply carries out a log entry. An entry that cannot be read, or raises the level
 // too far, was written by a newer agent; this one must not go on with a ledger that is
 // not the others'.
 func (m machine) Apply(index, term uint64, at time.Time, data []byte) any {
 	var told []ledger.Event
-	answer := m.a.ledger.ApplyTelling(index, term, data, func(e ledger.Event) { told = append(told, e) })
-	m.a.events.Add(m.a.ledger.Generation(), index, at, told)
+	answer := m.nd.d.Ledger.ApplyTelling(index, term, data, func(e ledger.Event) { told = append(told, e) })
+	m.nd.events.Add(m.nd.d.Ledger.Generation(), index, at, told)
 	if err, broken := answer.(error); broken {
-		m.a.fail(fmt.Errorf("apply log entry %d: %w; this agent is too old for the cluster", index, err))
+		m.nd.d.Fail(fmt.Errorf("apply log entry %d: %w; this agent is too old for the cluster", index, err))
 	}
-	if words, applied := answer.([]error); applied && m.a.d.Applied != nil {
-		m.a.d.Applied(ledger.Position{Index: index, Term: term}, data, words)
+	if words, applied := answer.([]error); applied && m.nd.d.Applied != nil {
+		m.nd.d.Applied(ledger.Position{Index: index, Term: term}, data, words)
 	}
-	m.a.kick()
+	m.nd.d.Wake()
 	return answer
 }
 
-func (m machine) Snapshot() ([]byte, error) { return m.a.ledger.Snapshot() }
+func (m machine) Snapshot() ([]byte, error) { return m.nd.d.Ledger.Snapshot() }
 
 func (m machine) Restore(state []byte) error {
-	defer m.a.kick()
-	if err := m.a.ledger.Restore(state); err != nil {
+	defer m.nd.d.Wake()
+	if err := m.nd.d.Ledger.Restore(state); err != nil {
 		if errors.Is(err, ledger.ErrLevel) {
-			m.a.fail(fmt.Errorf("take over the ledger: %w", err))
+			m.nd.d.Fail(fmt.Errorf("take over the ledger: %w", err))
 		}
 		return err
 	}
-	m.a.ledger.View(func(s *ledger.State, at ledger.Position) { m.a.events.Jump(s.Generation, at.Index) })
+	m.nd.d.Ledger.View(func(s *ledger.State, at ledger.Position) { m.nd.events.Jump(s.Generation, at.Index) })
 	return nil
 }
 
@@ -55,20 +55,20 @@ type Outcome struct {
 }
 
 // applyEntry commits one log entry.
-func (a *Agent) applyEntry(ctx context.Context, entry []byte) (election.Applied, error) {
-	if a.d.Asked == nil {
-		return a.election.Apply(ctx, entry)
+func (nd *consensusNode) applyEntry(ctx context.Context, entry []byte) (election.Applied, error) {
+	if nd.d.Asked == nil {
+		return nd.election.Apply(ctx, entry)
 	}
-	answered := a.d.Asked(entry)
-	answer, err := a.election.Apply(ctx, entry)
+	answered := nd.d.Asked(entry)
+	answer, err := nd.election.Apply(ctx, entry)
 	words, _ := answer.Value.([]error)
 	answered(Outcome{Index: answer.Index, Words: words, Err: err})
 	return answer, err
 }
 
 // tellRead tells what the ledger has for those who read it after a verification.
-func (a *Agent) tellRead(answered func(Outcome), err error) {
+func (nd *consensusNode) tellRead(answered func(Outcome), err error) {
 	o := Outcome{Err: err}
-	a.ledger.View(func(s *ledger.State, at ledger.Position) { o.Generation, o.Index = s.Generation, at.Index })
+	nd.d.Ledger.View(func(s *ledger.State, at ledger.Position) { o.Generation, o.Index = s.Generation, at.Index })
 	answered(o)
 }

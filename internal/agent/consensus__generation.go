@@ -12,10 +12,10 @@ import (
 // to hear of it and stand still.
 
 // hearGeneration notes a generation that another agent has seen.
-func (a *Agent) hearGeneration(g uint64) {
+func (nd *consensusNode) hearGeneration(g uint64) {
 	for {
-		old := a.newest.Load()
-		if g <= old || a.newest.CompareAndSwap(old, g) {
+		old := nd.newest.Load()
+		if g <= old || nd.newest.CompareAndSwap(old, g) {
 			return
 		}
 	}
@@ -23,21 +23,21 @@ func (a *Agent) hearGeneration(g uint64) {
 
 // newestGeneration is the highest that this agent knows of: by its own memory on the disk,
 // by reports, by gossip and by beats.
-func (a *Agent) newestGeneration() uint64 {
-	newest := max(a.newest.Load(), a.executor.Highest().Generation)
-	for _, m := range a.cluster.Members() {
+func (nd *consensusNode) newestGeneration() uint64 {
+	newest := max(nd.newest.Load(), nd.d.Executor.Highest().Generation)
+	for _, m := range nd.cluster.Members() {
 		// One that follows this agent leads nobody astray, whatever a restore that was
 		// broken off left in its copy.
-		if m.Trusted() && !m.Self && m.Meta.Master != "" && m.Meta.Master != a.d.Host {
+		if m.Trusted() && !m.Self && m.Meta.Master != "" && m.Meta.Master != nd.d.Host {
 			newest = max(newest, m.Meta.Generation)
 		}
 	}
-	snaps, done := a.glance()
+	snaps, done := nd.d.BorrowSnapshots()
 	defer done()
 	for _, s := range snaps {
 		for i := range s.Hosts {
 			h := &s.Hosts[i]
-			if _, ours := a.cfg.Host(h.Host); ours && h.Agent.Seen {
+			if _, ours := nd.d.Config.Host(h.Host); ours && h.Agent.Seen {
 				newest = max(newest, h.Agent.Beat.Term.Generation)
 			}
 		}
@@ -47,19 +47,19 @@ func (a *Agent) newestGeneration() uint64 {
 
 // superseded says whether this agent leads a ledger that was given up: hosts obey a newer
 // generation. Nothing is decided by it any more.
-func (a *Agent) superseded(ctx context.Context) bool {
-	own, newest := a.ledger.Generation(), a.newestGeneration()
+func (nd *consensusNode) superseded(ctx context.Context) bool {
+	own, newest := nd.d.Ledger.Generation(), nd.newestGeneration()
 	if own == 0 || newest <= own {
 		return false
 	}
-	a.quiet.Warn(ctx, a.log, "superseded", "this agent leads a ledger that was given up: it decides nothing", "generation", own, "newest", newest,
+	nd.d.Throttle.Warn(ctx, nd.d.Log, "superseded", "this agent leads a ledger that was given up: it decides nothing", "generation", own, "newest", newest,
 		"advice", "this host rejoins by itself once it reaches the master of the newer generation; see 'haven status'")
 	return true
 }
 
 // underWay says what a restore of the ledger would lose sight of, or nothing.
-func (a *Agent) underWay() (why string) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (nd *consensusNode) underWay() (why string) {
+	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		starting, moving := 0, 0
 		for _, vm := range s.VMs {
 			if vm.Phase == ledger.PhaseOrdered {

@@ -13,51 +13,51 @@ import (
 // once; the rest, such as who votes, is a hint that may wait.
 const gossipEvery = time.Second
 
-func (a *Agent) tellGossip(ctx context.Context) {
+func (nd *consensusNode) tellGossip(ctx context.Context) {
 	tick := time.NewTicker(gossipEvery)
 	defer tick.Stop()
 	tell := func() {
-		if err := a.cluster.SetMeta(a.meta()); err != nil && a.leaving() == haven.LeaveNone {
-			a.quiet.Warn(ctx, a.log, "meta", "gossip does not take what is to be told", "error", err)
+		if err := nd.cluster.SetMeta(nd.meta()); err != nil && nd.d.Leaving() == haven.LeaveNone {
+			nd.d.Throttle.Warn(ctx, nd.d.Log, "meta", "gossip does not take what is to be told", "error", err)
 		}
 	}
 	tell()
-	events := a.cluster.Events()
+	events := nd.cluster.Events()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 			tell()
-		case l := <-a.election.Changes():
-			a.log.Info("leadership changed", "master", l.Host, "raft_term", l.Term)
+		case l := <-nd.election.Changes():
+			nd.d.Log.Info("leadership changed", "master", l.Host, "raft_term", l.Term)
 			tell()
-			a.redirect()
-			a.reportSoon()
-			a.kick()
+			nd.d.Redirect()
+			nd.d.ReportSoon()
+			nd.d.Wake()
 		case e, ok := <-events:
 			if !ok {
 				events = nil
 				continue
 			}
-			a.log.Info("gossip", "event", e.Kind, "host", e.Member.Host, "detail", e.Detail)
-			a.redirect()
-			a.kick()
+			nd.d.Log.Info("gossip", "event", e.Kind, "host", e.Member.Host, "detail", e.Detail)
+			nd.d.Redirect()
+			nd.d.Wake()
 		}
 	}
 }
 
 // meta is what gossip tells of this agent.
-func (a *Agent) meta() cluster.Meta {
-	self, _ := a.cfg.Host(a.d.Host)
-	m := cluster.Meta{Boot: a.d.Boot, APIPort: uint16(a.cfg.API.Port), Role: self.Role, Version: a.d.Version}
-	if a.election == nil {
+func (nd *consensusNode) meta() cluster.Meta {
+	self, _ := nd.d.Config.Host(nd.d.Host)
+	m := cluster.Meta{Boot: nd.d.Boot, APIPort: uint16(nd.d.Config.API.Port), Role: self.Role, Version: nd.d.Version}
+	if nd.election == nil {
 		return m // not open yet
 	}
-	m.Server, m.Voter = string(a.election.ServerID()), a.election.Votes()
-	m.Generation, m.DataDiskLow = a.ledger.Generation(), a.ownDataDisk() != nil
-	m.Ledger = m.Generation > 0 || a.election.HasLedger()
-	if lead := a.election.Leader(); lead.Host != "" {
+	m.Server, m.Voter = string(nd.election.ServerID()), nd.election.Votes()
+	m.Generation, m.DataDiskLow = nd.d.Ledger.Generation(), nd.d.Problem() != nil
+	m.Ledger = m.Generation > 0 || nd.election.HasLedger()
+	if lead := nd.election.Leader(); lead.Host != "" {
 		m.Master, m.MasterTerm = lead.Host, haven.Term{Generation: m.Generation, Term: lead.Term}
 	}
 	return m

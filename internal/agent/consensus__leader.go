@@ -11,26 +11,26 @@ import (
 )
 
 // Reign returns the term in which this agent is master and ready.
-func (a *Agent) Reign() (haven.Term, bool) {
-	if m := a.leading(); m != nil {
+func (nd *consensusNode) Reign() (haven.Term, bool) {
+	if m := nd.leading(); m != nil {
 		return m.term, true
 	}
 	return haven.Term{}, false
 }
 
 // isMaster says whether this agent leads and knows all that was committed.
-func (a *Agent) isMaster() bool { return a.leading() != nil }
+func (nd *consensusNode) isMaster() bool { return nd.leading() != nil }
 
 // term is that of this master, or the highest that was seen.
-func (a *Agent) term() haven.Term {
-	if m := a.leading(); m != nil {
+func (nd *consensusNode) term() haven.Term {
+	if m := nd.leading(); m != nil {
 		return m.term
 	}
-	return a.executor.Highest()
+	return nd.d.Executor.Highest()
 }
 
-func (a *Agent) masterFor() (time.Duration, bool) {
-	if m := a.leading(); m != nil {
+func (nd *consensusNode) masterFor() (time.Duration, bool) {
+	if m := nd.leading(); m != nil {
 		return time.Since(m.since), true
 	}
 	return 0, false
@@ -38,42 +38,42 @@ func (a *Agent) masterFor() (time.Duration, bool) {
 
 // coldStart says whether the first master that this agent ever knew was itself:
 // then nobody was there before who knew more.
-func (a *Agent) coldStart() (bool, time.Duration) {
-	a.leadMu.Lock()
-	defer a.leadMu.Unlock()
-	if !a.coldLed {
+func (nd *consensusNode) coldStart() (bool, time.Duration) {
+	nd.leadMu.Lock()
+	defer nd.leadMu.Unlock()
+	if !nd.coldLed {
 		return false, 0
 	}
-	return true, a.clock.at(a.firstLed)
+	return true, nd.d.Clock.at(nd.firstLed)
 }
 
 // noteMaster remembers the first master that was seen.
-func (a *Agent) noteMaster(host haven.HostID) {
-	a.leadMu.Lock()
-	defer a.leadMu.Unlock()
-	if a.firstLed.IsZero() {
-		a.firstLed, a.coldLed = time.Now(), host == a.d.Host
+func (nd *consensusNode) noteMaster(host haven.HostID) {
+	nd.leadMu.Lock()
+	defer nd.leadMu.Unlock()
+	if nd.firstLed.IsZero() {
+		nd.firstLed, nd.coldLed = time.Now(), host == nd.d.Host
 	}
 }
 
 // master finds out who leads: from Raft when this agent takes part in it, else
 // from the newest hint in gossip.
-func (a *Agent) master() (haven.HostID, bool) {
-	if l := a.election.Leader(); l.Host != "" {
+func (nd *consensusNode) master() (haven.HostID, bool) {
+	if l := nd.election.Leader(); l.Host != "" {
 		return l.Host, true
 	}
-	hint := a.cluster.Master()
+	hint := nd.cluster.Master()
 	return hint, hint != ""
 }
 
-func (a *Agent) bootOf(host haven.HostID) (boot haven.BootID) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (nd *consensusNode) bootOf(host haven.HostID) (boot haven.BootID) {
+	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[host]; h != nil {
 			boot = h.Boot
 		}
 	})
 	if boot == "" {
-		boot = a.cluster.Member(host).Meta.Boot
+		boot = nd.cluster.Member(host).Meta.Boot
 	}
 	return boot
 }
@@ -89,15 +89,15 @@ type leadership struct {
 }
 
 // leading returns the current term if this agent is the master and ready, or nil.
-func (a *Agent) leading() *leadership { return a.reign.Load() }
+func (nd *consensusNode) leading() *leadership { return nd.reign.Load() }
 
 // setLeading publishes the start of a term, or with nil its end. Only the reconcile loop calls it.
-func (a *Agent) setLeading(l *leadership) { a.reign.Store(l) }
+func (nd *consensusNode) setLeading(l *leadership) { nd.reign.Store(l) }
 
 // verifiedAge is how long ago this agent, for certain, led in a term; negative when
 // that is not known. It is measured from the sending of what was answered.
-func (a *Agent) verifiedAge(term haven.Term) client.Millis {
-	v, ok := a.election.VerifiedWithin(time.Hour)
+func (nd *consensusNode) verifiedAge(term haven.Term) client.Millis {
+	v, ok := nd.election.VerifiedWithin(time.Hour)
 	if !ok || v.Term != term.Term {
 		return -1
 	}
@@ -105,8 +105,8 @@ func (a *Agent) verifiedAge(term haven.Term) client.Millis {
 }
 
 // latestMark is what a report tells of this agent's copy.
-func (a *Agent) latestMark() peer.LedgerMark {
-	marks := a.ledger.Marks()
+func (nd *consensusNode) latestMark() peer.LedgerMark {
+	marks := nd.d.Ledger.Marks()
 	if len(marks) == 0 {
 		return peer.LedgerMark{}
 	}

@@ -10,17 +10,17 @@ import (
 
 // raise puts a newer level of the ledger in force once every host understands it.
 // One that is there and has not registered yet may be an old one.
-func (a *Agent) raise(s *ledger.State) []ledger.Command {
+func (nd *consensusNode) raise(s *ledger.State) []ledger.Command {
 	level := s.CommonLevel()
 	if level == s.Level {
 		return nil
 	}
-	for _, m := range a.cluster.Members() {
+	for _, m := range nd.cluster.Members() {
 		if m.Trusted() && s.Hosts[m.Host] == nil {
 			return nil
 		}
 	}
-	a.log.Info("every host understands a newer level of the ledger", "level", level, "was", s.Level)
+	nd.d.Log.Info("every host understands a newer level of the ledger", "level", level, "was", s.Level)
 	return []ledger.Command{ledger.RaiseLevel{Level: level, At: time.Now()}}
 }
 

@@ -10,52 +10,52 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-func (a *Agent) openCluster(self config.Host) (*cluster.Cluster, error) {
+func (nd *consensusNode) openCluster(self config.Host) (*cluster.Cluster, error) {
 	peers := map[haven.HostID]netip.AddrPort{}
-	for _, id := range a.cfg.HostIDs() {
-		h, _ := a.cfg.Host(id)
-		peers[id] = netip.AddrPortFrom(h.Address, uint16(a.cfg.Gossip.Port))
+	for _, id := range nd.d.Config.HostIDs() {
+		h, _ := nd.d.Config.Host(id)
+		peers[id] = netip.AddrPortFrom(h.Address, uint16(nd.d.Config.Gossip.Port))
 	}
-	g := a.cfg.Gossip
+	g := nd.d.Config.Gossip
 	timing := cluster.DefaultTiming()
 	timing.ProbeInterval, timing.ProbeTimeout, timing.SuspicionMult = g.ProbeInterval, g.ProbeTimeout, g.SuspicionMultiplier
 	timing.GossipInterval, timing.PushPullInterval = g.Interval, g.PushPullInterval
 	timing.RejoinMin, timing.RejoinMax = g.RejoinInterval, 2*g.RejoinInterval
 	return cluster.New(cluster.Config{
-		Cluster: a.cfg.Cluster, Host: a.d.Host, Bind: netip.AddrPortFrom(self.Address, uint16(g.Port)),
-		Keys: a.d.GossipKeys, Peers: peers, Meta: a.meta(), Timing: timing, Net: a.d.Net, Log: a.d.Log,
+		Cluster: nd.d.Config.Cluster, Host: nd.d.Host, Bind: netip.AddrPortFrom(self.Address, uint16(g.Port)),
+		Keys: nd.d.GossipKeys, Peers: peers, Meta: nd.meta(), Timing: timing, Net: nd.d.Net, Log: nd.d.Log,
 	})
 }
 
-func (a *Agent) electionConfig(self config.Host) election.Config {
+func (nd *consensusNode) electionConfig(self config.Host) election.Config {
 	return election.Config{
-		Cluster: a.cfg.Cluster, Host: a.d.Host, Log: a.d.Log,
-		Address:   netip.AddrPortFrom(self.Address, uint16(a.cfg.API.Port)).String(),
-		AddressOf: a.apiAddress, LedgerSeen: a.ledgerSeen,
-		Heartbeat: a.cfg.Raft.Heartbeat, Election: a.cfg.Raft.Election, Lease: a.cfg.Raft.Lease, CommitTimeout: a.cfg.Raft.Commit,
+		Cluster: nd.d.Config.Cluster, Host: nd.d.Host, Log: nd.d.Log,
+		Address:   netip.AddrPortFrom(self.Address, uint16(nd.d.Config.API.Port)).String(),
+		AddressOf: nd.d.Hosts.apiAddress, LedgerSeen: nd.ledgerSeen,
+		Heartbeat: nd.d.Config.Raft.Heartbeat, Election: nd.d.Config.Raft.Election, Lease: nd.d.Config.Raft.Lease, CommitTimeout: nd.d.Config.Raft.Commit,
 	}
 }
 
 // openGossip listens on the gossip port.
-func (a *Agent) openGossip(self config.Host) (err error) {
-	a.cluster, err = a.openCluster(self)
+func (nd *consensusNode) openGossip(self config.Host) (err error) {
+	nd.cluster, err = nd.openCluster(self)
 	return err
 }
 
 // openElection opens the Raft log and starts to apply it to the ledger. All parts must exist by then.
-func (a *Agent) openElection(self config.Host) (err error) {
-	a.election, err = election.Open(a.electionConfig(self), machine{a}, a.mux.Raft(), a.d.Raft)
+func (nd *consensusNode) openElection(self config.Host) (err error) {
+	nd.election, err = election.Open(nd.electionConfig(self), machine{nd}, nd.d.Mux.Raft(), nd.d.Raft)
 	return err
 }
 
 // ledgerSeen tells of signs that a ledger exists somewhere.
-func (a *Agent) ledgerSeen() string {
-	if id := a.cluster.KnowsLedger(); id != "" {
+func (nd *consensusNode) ledgerSeen() string {
+	if id := nd.cluster.KnowsLedger(); id != "" {
 		return fmt.Sprintf("host %s knows one", id)
 	}
-	for _, s := range a.snapshots() {
+	for _, s := range nd.d.Snapshots() {
 		for _, h := range s.Hosts {
-			if h.Host != a.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
+			if h.Host != nd.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
 				return fmt.Sprintf("the beat of host %s on store %s says so", h.Host, s.Store)
 			}
 		}

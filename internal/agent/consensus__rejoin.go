@@ -36,14 +36,14 @@ func (o *obsoleteLedger) Error() string {
 }
 
 // raftRole is this agent's part of a hello.
-func (a *Agent) raftRole() *peer.RaftRole {
-	history, _ := a.election.History()
-	return &peer.RaftRole{History: history, Leader: a.election.Leader().Self, Ready: a.isMaster()}
+func (nd *consensusNode) raftRole() *peer.RaftRole {
+	history, _ := nd.election.History()
+	return &peer.RaftRole{History: history, Leader: nd.election.Leader().Self, Ready: nd.isMaster()}
 }
 
 // watchMasters looks for masters of other ledgers. It returns an *obsoleteLedger when this
 // host has to join one of them.
-func (a *Agent) watchMasters(ctx context.Context) error {
+func (nd *consensusNode) watchMasters(ctx context.Context) error {
 	tick := time.NewTicker(mastersEvery)
 	defer tick.Stop()
 	for {
@@ -52,34 +52,34 @@ func (a *Agent) watchMasters(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		others, err := a.findOtherMasters(ctx)
+		others, err := nd.findOtherMasters(ctx)
 		if err != nil {
 			return err
 		}
 		if len(others) > 0 {
-			a.quiet.Warn(ctx, a.log, "other-master", "another master leads another ledger", "master", others[0].Master, "generation", others[0].Generation, "hosts", others[0].Hosts)
+			nd.d.Throttle.Warn(ctx, nd.d.Log, "other-master", "another master leads another ledger", "master", others[0].Master, "generation", others[0].Generation, "hosts", others[0].Hosts)
 		}
-		a.otherMasters.Store(&others)
+		nd.otherMasters.Store(&others)
 	}
 }
 
 // findOtherMasters asks the hosts that others call their master. Gossip is only a hint: a log
 // is given up on the authenticated answer of the master itself.
-func (a *Agent) findOtherMasters(ctx context.Context) (others []quorum.OtherMaster, err error) {
-	history, bound := a.election.History()
+func (nd *consensusNode) findOtherMasters(ctx context.Context) (others []quorum.OtherMaster, err error) {
+	history, bound := nd.election.History()
 	if !bound {
 		return nil, nil // Without a log this agent follows the newest master anyway.
 	}
-	leader := a.election.Leader().Host
+	leader := nd.election.Leader().Host
 	followers := map[haven.HostID][]haven.HostID{}
-	for _, m := range a.cluster.Members() {
-		if master := m.Meta.Master; m.Trusted() && !m.Self && master != "" && master != leader && master != a.d.Host {
+	for _, m := range nd.cluster.Members() {
+		if master := m.Meta.Master; m.Trusted() && !m.Self && master != "" && master != leader && master != nd.d.Host {
 			followers[master] = append(followers[master], m.Host)
 		}
 	}
 	masters := slices.Sorted(maps.Keys(followers))
-	for _, h := range a.askMasters(ctx, masters[:min(len(masters), maxOtherMasters)]) {
-		own := quorum.Own{Generation: a.ledger.Generation(), Newest: a.newestGeneration(), History: history, Bound: true, HasLeader: leader != ""}
+	for _, h := range nd.askMasters(ctx, masters[:min(len(masters), maxOtherMasters)]) {
+		own := quorum.Own{Generation: nd.d.Ledger.Generation(), Newest: nd.newestGeneration(), History: history, Bound: true, HasLeader: leader != ""}
 		switch {
 		case own.MustJoin(h):
 			return nil, &obsoleteLedger{h}
@@ -92,14 +92,14 @@ func (a *Agent) findOtherMasters(ctx context.Context) (others []quorum.OtherMast
 }
 
 // askMasters returns the hellos of those hosts that answer.
-func (a *Agent) askMasters(ctx context.Context, hosts []haven.HostID) []peer.Hello {
+func (nd *consensusNode) askMasters(ctx context.Context, hosts []haven.HostID) []peer.Hello {
 	ctx, cancel := context.WithTimeout(ctx, otherMasterTimeout)
 	defer cancel()
 	answers := make([]peer.Hello, len(hosts))
 	var all sync.WaitGroup
 	for i, id := range hosts {
 		all.Go(func() {
-			if h, err := a.peers.Hello.Call(ctx, id, peer.None{}); err == nil && h.Host == id {
+			if h, err := nd.d.Peers.Hello.Call(ctx, id, peer.None{}); err == nil && h.Host == id {
 				answers[i] = h
 			}
 		})
@@ -109,34 +109,34 @@ func (a *Agent) askMasters(ctx context.Context, hosts []haven.HostID) []peer.Hel
 }
 
 // setLedgerAside runs after the Raft server was closed.
-func (a *Agent) setLedgerAside(o *obsoleteLedger) error {
+func (nd *consensusNode) setLedgerAside(o *obsoleteLedger) error {
 	label := "replaced-" + time.Now().UTC().Format("20060102T150405Z")
-	kept, err := election.SetAside(a.d.Raft, label, o.master.Raft.History, a.log)
+	kept, err := election.SetAside(nd.d.Raft, label, o.master.Raft.History, nd.d.Log)
 	if err != nil {
 		return fmt.Errorf("%w: %w", o, err)
 	}
-	a.log.Warn("the obsolete ledger was set aside; rejoining", "kept_in", kept, "master", o.master.Host, "generation", o.master.Generation)
+	nd.d.Log.Warn("the obsolete ledger was set aside; rejoining", "kept_in", kept, "master", o.master.Host, "generation", o.master.Generation)
 	return fmt.Errorf("%w: %w", o, ErrRejoin)
 }
 
 // viewOtherMasters lists the masters of other ledgers. Those that the network does not reach
 // show in the heartbeats on the stores.
-func (a *Agent) viewOtherMasters() []quorum.OtherMaster {
-	if found := a.otherMasters.Load(); found != nil && len(*found) > 0 {
+func (nd *consensusNode) viewOtherMasters() []quorum.OtherMaster {
+	if found := nd.otherMasters.Load(); found != nil && len(*found) > 0 {
 		return *found
 	}
-	own, leader := a.ledger.Generation(), a.election.Leader().Host
+	own, leader := nd.d.Ledger.Generation(), nd.election.Leader().Host
 	if own == 0 {
 		return nil
 	}
-	snaps, done := a.glance()
+	snaps, done := nd.d.BorrowSnapshots()
 	defer done()
 	followers, generations := map[haven.HostID][]haven.HostID{}, map[haven.HostID]uint64{}
 	for _, s := range snaps {
 		for i := range s.Hosts {
 			h := &s.Hosts[i]
 			beat := &h.Agent.Beat
-			if h.Agent.Moving != haven.Yes || beat.Master == "" || beat.Master == leader || beat.Master == a.d.Host {
+			if h.Agent.Moving != haven.Yes || beat.Master == "" || beat.Master == leader || beat.Master == nd.d.Host {
 				continue
 			}
 			followers[beat.Master] = append(followers[beat.Master], h.Host)

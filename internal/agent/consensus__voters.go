@@ -8,25 +8,25 @@ import (
 )
 
 // keepVoters replaces dead voters while this agent leads.
-func (a *Agent) keepVoters(ctx context.Context) {
-	a.election.RunKeeper(ctx, election.Keeper{Configured: a.cfg.HostIDs, Members: a.raftServers, Places: a.places})
+func (nd *consensusNode) keepVoters(ctx context.Context) {
+	nd.election.RunKeeper(ctx, election.Keeper{Configured: nd.d.Config.HostIDs, Members: nd.raftServers, Places: nd.places})
 }
 
 // places says where the configured hosts stand, for the choice of voters.
-func (a *Agent) places() map[haven.HostID]election.Place {
+func (nd *consensusNode) places() map[haven.HostID]election.Place {
 	all := map[haven.HostID]election.Place{}
-	for _, id := range a.hostIDs() {
-		host, _ := a.cfg.Host(id)
+	for _, id := range nd.d.Hosts.hostIDs() {
+		host, _ := nd.d.Config.Host(id)
 		all[id] = election.Place{Zone: host.Zone, Witness: host.Role == haven.RoleWitness}
 	}
 	return all
 }
 
 // raftServers are the configured hosts' Raft servers, as gossip has them.
-func (a *Agent) raftServers() []election.Member {
+func (nd *consensusNode) raftServers() []election.Member {
 	var all []election.Member
-	for _, m := range a.cluster.Members() {
-		addr, ok := a.apiAddress(m.Host)
+	for _, m := range nd.cluster.Members() {
+		addr, ok := nd.d.Hosts.apiAddress(m.Host)
 		if !ok || m.Stranger != "" || m.Meta.Server == "" {
 			continue
 		}
@@ -39,11 +39,11 @@ func (a *Agent) raftServers() []election.Member {
 
 // voters are the hosts that vote: by the replicated log, or, where that is not
 // kept, by what they last told in gossip.
-func (a *Agent) voters() (hosts []haven.HostID) {
-	if hosts = a.election.Voters(); len(hosts) > 0 {
+func (nd *consensusNode) voters() (hosts []haven.HostID) {
+	if hosts = nd.election.Voters(); len(hosts) > 0 {
 		return hosts
 	}
-	for _, m := range a.cluster.Members() {
+	for _, m := range nd.cluster.Members() {
 		if m.Meta.Voter && !m.Self {
 			hosts = append(hosts, m.Host)
 		}
@@ -52,4 +52,4 @@ func (a *Agent) voters() (hosts []haven.HostID) {
 }
 
 // Voters are the hosts that vote by this agent's log.
-func (a *Agent) Voters() []haven.HostID { return a.election.Voters() }
+func (nd *consensusNode) Voters() []haven.HostID { return nd.election.Voters() }

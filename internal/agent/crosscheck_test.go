@@ -71,10 +71,10 @@ func answering(name string, answers ...haven.PowerState) FenceDevice {
 
 func sceneWith(t *testing.T, levels ...[]FenceDevice) *fenceScene {
 	s := newFenceScene(t)
-	s.a.fences["a"] = levels
-	s.a.power = newPower(s.a.fences)
+	s.a.power.fences["a"] = levels
+	s.a.power.power = newPower(s.a.power.fences)
 	for _, d := range slices.Concat(levels...) {
-		s.a.power.trust[d.Key].Record(sceneGUID)
+		s.a.power.power.trust[d.Key].Record(sceneGUID)
 	}
 	return s
 }
@@ -149,13 +149,13 @@ func TestOnlyACompletedOffProves(t *testing.T) {
 				begun := time.Now()
 				for range 2 {
 					r, _ := sbd.Power(t.Context())
-					s.a.power.take("a", "sbd", r)
+					s.a.power.power.take("a", "sbd", r)
 				}
 				d, took := s.fenceFailed()
 				if (d.Proof != nil) != tt.proved || tt.proved && took < msgwait || len(sbd.commands) != 1 {
 					t.Errorf("proof %v after %s and %v: %v", d.Proof, took, sbd.commands, d.Err)
 				}
-				if got := s.a.power.appendReadings(nil, "a", "m", begun, ledger.PowerTrust{}, func(time.Time) time.Duration { return 0 }); len(got) > 0 {
+				if got := s.a.power.power.appendReadings(nil, "a", "m", begun, ledger.PowerTrust{}, func(time.Time) time.Duration { return 0 }); len(got) > 0 {
 					t.Errorf("the detector is given %+v", got)
 				}
 			})

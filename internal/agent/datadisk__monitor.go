@@ -22,14 +22,14 @@ type dataDiskState struct {
 
 // watchDataDisk reports a data directory that is nearly full or cannot be written. The master
 // must know before it sends an order: one that is not on disk cannot even be refused (P1).
-func (a *Agent) watchDataDisk(ctx context.Context) {
+func (dd *datadiskMonitor) watchDataDisk(ctx context.Context) {
 	tick := time.NewTicker(dataDiskEvery)
 	defer tick.Stop()
 	var was dataDiskState
 	for {
-		is := a.checkDataDisk(ctx, was)
-		a.dataDisk.Store(&is)
-		a.announceDataDisk(is, was)
+		is := dd.checkDataDisk(ctx, was)
+		dd.dataDisk.Store(&is)
+		dd.announceDataDisk(is, was)
 		was = is
 		select {
 		case <-ctx.Done():
@@ -39,16 +39,16 @@ func (a *Agent) watchDataDisk(ctx context.Context) {
 	}
 }
 
-func (a *Agent) checkDataDisk(ctx context.Context, was dataDiskState) (is dataDiskState) {
-	if err := a.d.Room(); err != nil {
+func (dd *datadiskMonitor) checkDataDisk(ctx context.Context, was dataDiskState) (is dataDiskState) {
+	if err := dd.d.Room(); err != nil {
 		is.full = err.Error()
 	}
-	if a.d.Space == nil {
+	if dd.d.Space == nil {
 		return is
 	}
-	usage, err := a.d.Space()
+	usage, err := dd.d.Space()
 	if err != nil {
-		a.quiet.Warn(ctx, a.log, "space", "cannot measure the free space of the data directory", "error", err)
+		dd.d.Throttle.Warn(ctx, dd.d.Log, "space", "cannot measure the free space of the data directory", "error", err)
 		is.low = was.low
 		return is
 	}
@@ -57,49 +57,49 @@ func (a *Agent) checkDataDisk(ctx context.Context, was dataDiskState) (is dataDi
 }
 
 // announceDataDisk logs a change and notifies people of it.
-func (a *Agent) announceDataDisk(is, was dataDiskState) {
+func (dd *datadiskMonitor) announceDataDisk(is, was dataDiskState) {
 	send := func(kind, text string) {
-		a.reportSoon()
-		a.notify(notify.Event{Kind: kind, Host: a.d.Host, Text: text, ID: notify.NewID(kind, string(a.d.Host), time.Now().UTC().Format(time.RFC3339))})
+		dd.d.ReportSoon()
+		dd.d.Notices.notify(notify.Event{Kind: kind, Host: dd.d.Host, Text: text, ID: notify.NewID(kind, string(dd.d.Host), time.Now().UTC().Format(time.RFC3339))})
 	}
 	switch {
 	case is.full != "" && was.full == "":
-		a.log.Error("the data directory takes no writes: this host is given no VMs", "error", is.full)
-		send(notify.KindDataDir, fmt.Sprintf("The data disk of %s is full or cannot be written: %s", a.d.Host, is.full))
+		dd.d.Log.Error("the data directory takes no writes: this host is given no VMs", "error", is.full)
+		send(notify.KindDataDir, fmt.Sprintf("The data disk of %s is full or cannot be written: %s", dd.d.Host, is.full))
 	case is.full == "" && is.low != "" && was.low == "":
-		a.log.Warn("the data disk is nearly full", "dir", a.cfg.DataDir, "space", is.low)
-		send(notify.KindDataDirLow, fmt.Sprintf("The data disk of %s is nearly full: %s in %s", a.d.Host, is.low, a.cfg.DataDir))
+		dd.d.Log.Warn("the data disk is nearly full", "dir", dd.d.Config.DataDir, "space", is.low)
+		send(notify.KindDataDirLow, fmt.Sprintf("The data disk of %s is nearly full: %s in %s", dd.d.Host, is.low, dd.d.Config.DataDir))
 	case is.full == "" && is.low == "" && was.full+was.low != "":
-		a.log.Info("the data disk has enough space again")
-		send(notify.KindDataDirOK, fmt.Sprintf("The data disk of %s has enough space again", a.d.Host))
+		dd.d.Log.Info("the data disk has enough space again")
+		send(notify.KindDataDirOK, fmt.Sprintf("The data disk of %s has enough space again", dd.d.Host))
 	case is.full == "" && was.full != "":
-		a.log.Info("the data directory takes writes again")
+		dd.d.Log.Info("the data directory takes writes again")
 	}
 }
 
 // ownDataDisk returns the trouble of this host's data disk, or nil.
-func (a *Agent) ownDataDisk() *peer.DataDisk {
-	switch s := a.dataDisk.Load(); {
+func (dd *datadiskMonitor) ownDataDisk() *peer.DataDisk {
+	switch s := dd.dataDisk.Load(); {
 	case s != nil && s.full != "":
 		return &peer.DataDisk{Full: true, Detail: s.full}
 	case s != nil && s.low != "":
-		return &peer.DataDisk{Detail: s.low + " in " + a.cfg.DataDir}
+		return &peer.DataDisk{Detail: s.low + " in " + dd.d.Config.DataDir}
 	}
 	return nil
 }
 
 // measureDataDisk registers the metrics of this host's data disk.
-func (a *Agent) measureDataDisk(m *prom.Metrics) {
+func (dd *datadiskMonitor) measureDataDisk(m *prom.Metrics) {
 	m.GaugesFunc("data_disk_free_bytes", "Free space on the file system of this host's data directory.", nil, func(emit func(float64, ...string)) {
-		if s := a.dataDisk.Load(); s != nil && s.usage.TotalBytes > 0 {
+		if s := dd.dataDisk.Load(); s != nil && s.usage.TotalBytes > 0 {
 			emit(float64(s.usage.FreeBytes))
 		}
 	})
 	m.GaugeFunc("data_disk_low", "1 while this host's data disk is nearly full, full or cannot be written.", func() float64 {
-		return prom.Bool(a.ownDataDisk() != nil)
+		return prom.Bool(dd.ownDataDisk() != nil)
 	})
 	m.GaugeFunc("data_disk_full", "1 while this host's data directory cannot be written.", func() float64 {
-		d := a.ownDataDisk()
+		d := dd.ownDataDisk()
 		return prom.Bool(d != nil && d.Full)
 	})
 }

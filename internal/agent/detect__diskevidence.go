@@ -167,12 +167,12 @@ type census struct {
 
 // takeCensus goes through all VMs once, for any number of hosts. One that its user stopped
 // writes nothing, and needs to show nothing.
-func (a *Agent) takeCensus(hosts ...haven.HostID) census {
+func (dp *detectDiskProbe) takeCensus(hosts ...haven.HostID) census {
 	c, owners := census{map[haven.HostID][]ownedVM{}, map[haven.VMID]haven.HostID{}}, map[haven.VMID]haven.HostID{}
 	for _, id := range hosts {
 		c.owned[id] = nil
 	}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	dp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, vm := range s.VMs {
 			if vms, asked := c.owned[vm.Owner]; asked && (vm.Phase == ledger.PhaseOrdered || vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning) {
 				c.owned[vm.Owner], owners[id] = append(vms, ownedVM{id: id, definition: vm.Definition}), vm.Owner
@@ -191,8 +191,8 @@ func (a *Agent) takeCensus(hosts ...haven.HostID) census {
 	for _, vms := range c.owned {
 		slices.SortFunc(vms, func(x, y ownedVM) int { return cmp.Compare(x.id, y.id) })
 	}
-	for _, id := range a.ev.connected(time.Now().Add(-2 * a.cfg.Detection.SuspectAfter)) {
-		rep := a.ev.reportOf(id)
+	for _, id := range dp.d.Evidence.connected(time.Now().Add(-2 * dp.d.Config.Detection.SuspectAfter)) {
+		rep := dp.d.Evidence.reportOf(id)
 		if rep == nil {
 			continue
 		}
@@ -241,68 +241,68 @@ func (e *diskEvidence) written(d Disks, vm ownedVM) []diskwatch.Disk {
 
 // askDisks has this agent and some neighbours look at the disks of suspects. It
 // returns at once.
-func (a *Agent) askDisks(ctx context.Context, suspects []haven.HostID) {
-	vms := sync.OnceValue(func() census { return a.takeCensus(suspects...) })
+func (dp *detectDiskProbe) askDisks(ctx context.Context, suspects []haven.HostID) {
+	vms := sync.OnceValue(func() census { return dp.takeCensus(suspects...) })
 	for _, suspect := range suspects {
-		if a.d.Disks != nil && a.diskEvidence.begin(suspect, time.Now()) {
-			a.owned.Go(func() {
-				defer a.diskEvidence.end(suspect)
-				a.askDisksOf(ctx, suspect, vms())
+		if dp.d.Disks != nil && dp.diskEvidence.begin(suspect, time.Now()) {
+			dp.d.Tasks.Go(func() {
+				defer dp.diskEvidence.end(suspect)
+				dp.askDisksOf(ctx, suspect, vms())
 			})
 		}
 	}
 }
 
-func (a *Agent) askDisksOf(ctx context.Context, suspect haven.HostID, vms census) {
-	q := peer.DiskRequest{Host: suspect, Term: a.term()}
-	q.Disks, q.Partial = a.listDisks(suspect, vms)
-	candidates := slices.DeleteFunc(a.neighbourOrder(suspect), func(id haven.HostID) bool {
-		conf, _ := a.cfg.Host(id)
+func (dp *detectDiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms census) {
+	q := peer.DiskRequest{Host: suspect, Term: dp.d.Consensus.term()}
+	q.Disks, q.Partial = dp.listDisks(suspect, vms)
+	candidates := slices.DeleteFunc(dp.neighbourOrder(suspect), func(id haven.HostID) bool {
+		conf, _ := dp.d.Config.Host(id)
 		return conf.Role == haven.RoleWitness
 	})
 	var asks sync.WaitGroup
 	defer asks.Wait()
-	for _, observer := range a.diskEvidence.observers(suspect, candidates, time.Now()) {
+	for _, observer := range dp.diskEvidence.observers(suspect, candidates, time.Now()) {
 		asks.Go(func() {
-			ask, cancel := context.WithTimeout(ctx, a.cfg.Detection.ProbeTimeout)
+			ask, cancel := context.WithTimeout(ctx, dp.d.Config.Detection.ProbeTimeout)
 			defer cancel()
-			answer, err := a.peers.Disks.Call(ask, observer, q)
-			a.takeDisks(ctx, suspect, observer, answer, err)
+			answer, err := dp.d.Peers.Disks.Call(ask, observer, q)
+			dp.takeDisks(ctx, suspect, observer, answer, err)
 		})
 	}
-	if a.d.Hypervisor != nil {
-		answer, err := a.diskActivity(q)
-		a.takeDisks(ctx, suspect, a.d.Host, answer, err)
+	if dp.d.Hypervisor != nil {
+		answer, err := dp.diskActivity(q)
+		dp.takeDisks(ctx, suspect, dp.d.Host, answer, err)
 	}
 }
 
 // takeDisks records an observer's answer. Who did not answer leaves its last word
 // to grow old.
-func (a *Agent) takeDisks(ctx context.Context, suspect, observer haven.HostID, answer peer.DiskAnswer, err error) {
+func (dp *detectDiskProbe) takeDisks(ctx context.Context, suspect, observer haven.HostID, answer peer.DiskAnswer, err error) {
 	if err != nil {
 		if ctx.Err() == nil {
-			a.log.Debug("neighbour did not answer about a suspect's disks", "observer", observer, "host", suspect, "error", err)
+			dp.d.Log.Debug("neighbour did not answer about a suspect's disks", "observer", observer, "host", suspect, "error", err)
 		}
 		return
 	}
 	at := time.Now()
-	a.diskEvidence.told(suspect, observer, answer, at, a.clock.at(at))
-	a.kick()
+	dp.diskEvidence.told(suspect, observer, answer, at, dp.d.Clock.at(at))
+	dp.toLoop.kick()
 }
 
 // neighbourOrder lists all who could be asked about a suspect, best first and
 // spread over zones.
-func (a *Agent) neighbourOrder(suspect haven.HostID) []haven.HostID {
-	last := a.latest()
+func (dp *detectDiskProbe) neighbourOrder(suspect haven.HostID) []haven.HostID {
+	last := dp.toLoop.latest()
 	var candidates []neighbour
-	for _, id := range a.ev.connected(time.Now().Add(-2 * a.cfg.Detection.SuspectAfter)) {
-		conf, ok := a.cfg.Host(id)
-		if id == suspect || id == a.d.Host || !ok {
+	for _, id := range dp.d.Evidence.connected(time.Now().Add(-2 * dp.d.Config.Detection.SuspectAfter)) {
+		conf, ok := dp.d.Config.Host(id)
+		if id == suspect || id == dp.d.Host || !ok {
 			continue
 		}
-		candidates = append(candidates, neighbour{id: id, zone: conf.Zone, sound: a.isSound(last, id)})
+		candidates = append(candidates, neighbour{id: id, zone: conf.Zone, sound: dp.toProber.isSound(last, id)})
 	}
-	own, _ := a.cfg.Host(a.d.Host)
+	own, _ := dp.d.Config.Host(dp.d.Host)
 	best := chooseNeighbours(candidates, own.Zone, manyReaders) // Each one costs a look at all.
 	order := slices.Clone(best)
 	for _, c := range candidates {

@@ -126,7 +126,7 @@ func (w *diskWatches) take(host haven.HostID, readings []diskwatch.Reading) {
 
 // watchDisks reads the disks of suspects, one turn at a time for each. A turn that
 // hangs holds nobody else up.
-func (a *Agent) watchDisks(ctx context.Context) {
+func (dp *detectDiskProbe) watchDisks(ctx context.Context) {
 	var turns sync.WaitGroup
 	defer turns.Wait()
 	tick := time.NewTimer(diskPace)
@@ -135,26 +135,26 @@ func (a *Agent) watchDisks(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-a.disks.kick:
+		case <-dp.disks.kick:
 		case <-tick.C:
 			tick.Reset(diskPace)
 		}
-		due, over := a.disks.due(time.Now())
-		if over && !a.d.Disks.Rest() {
-			a.disks.used()
+		due, over := dp.disks.due(time.Now())
+		if over && !dp.d.Disks.Rest() {
+			dp.disks.used()
 		}
 		for host, paths := range due {
-			turns.Go(func() { a.disks.take(host, a.readDisks(ctx, paths)) })
+			turns.Go(func() { dp.disks.take(host, dp.readDisks(ctx, paths)) })
 		}
 	}
 }
 
-func (a *Agent) readDisks(ctx context.Context, paths []string) []diskwatch.Reading {
+func (dp *detectDiskProbe) readDisks(ctx context.Context, paths []string) []diskwatch.Reading {
 	ctx, cancel := context.WithTimeout(ctx, diskTurn)
 	defer cancel()
 	readings := make([]diskwatch.Reading, 0, len(paths))
-	for _, f := range a.d.Disks.Stat(ctx, paths) {
-		r := diskwatch.Reading{Path: f.Path, Started: a.clock.at(f.Started), Ended: a.clock.at(f.Ended), Attr: f.Attr}
+	for _, f := range dp.d.Disks.Stat(ctx, paths) {
+		r := diskwatch.Reading{Path: f.Path, Started: dp.d.Clock.at(f.Started), Ended: dp.d.Clock.at(f.Ended), Attr: f.Attr}
 		if f.Err != nil {
 			r.Err = f.Err.Error()
 		}
@@ -166,22 +166,22 @@ func (a *Agent) readDisks(ctx context.Context, paths []string) []diskwatch.Readi
 // DiskActivity says whether a suspect's VMs write to their disks, as seen from
 // here. Only who leads is told: the paths are the caller's, and must not be a way
 // to look around on this host.
-func (a *Agent) DiskActivity(_ context.Context, from haven.HostID, q peer.DiskRequest) (peer.DiskAnswer, error) {
-	if _, configured := a.cfg.Host(q.Host); !configured || q.Host == a.d.Host {
+func (dp *detectDiskProbe) DiskActivity(_ context.Context, from haven.HostID, q peer.DiskRequest) (peer.DiskAnswer, error) {
+	if _, configured := dp.d.Config.Host(q.Host); !configured || q.Host == dp.d.Host {
 		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: not another configured host: %w", q.Host, haven.ErrNotFound)
 	}
-	if a.d.Disks == nil || a.d.Hypervisor == nil {
+	if dp.d.Disks == nil || dp.d.Hypervisor == nil {
 		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: this host sees none: %w", q.Host, haven.ErrNotFound)
 	}
-	master, _ := a.master()
-	if err := leads(from, master, q.Term, a.executor.Highest()); err != nil {
+	master, _ := dp.d.Consensus.master()
+	if err := leads(from, master, q.Term, dp.d.Executor.Highest()); err != nil {
 		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: %w", q.Host, err)
 	}
-	return a.diskActivity(q)
+	return dp.diskActivity(q)
 }
 
 // diskActivity answers whoever may ask.
-func (a *Agent) diskActivity(q peer.DiskRequest) (peer.DiskAnswer, error) {
+func (dp *detectDiskProbe) diskActivity(q peer.DiskRequest) (peer.DiskAnswer, error) {
 	disks := make([]diskwatch.Disk, 0, len(q.Disks))
 	for _, d := range q.Disks {
 		disks = append(disks, diskwatch.Disk(d))
@@ -190,8 +190,8 @@ func (a *Agent) diskActivity(q peer.DiskRequest) (peer.DiskAnswer, error) {
 		return peer.DiskAnswer{}, api.BadRequest(err)
 	}
 	at := time.Now()
-	now := a.clock.at(at)
-	s, err := a.disks.ask(q.Host, disks, q.Partial, at, now)
+	now := dp.d.Clock.at(at)
+	s, err := dp.disks.ask(q.Host, disks, q.Partial, at, now)
 	if err != nil {
 		return peer.DiskAnswer{}, err
 	}
@@ -204,7 +204,7 @@ func (a *Agent) diskActivity(q peer.DiskRequest) (peer.DiskAnswer, error) {
 // listDisks lists the disks of the VMs that a host owns by the ledger and that no
 // other host has. It unpacks and reads definitions, and belongs in a goroutine of
 // its own.
-func (a *Agent) listDisks(host haven.HostID, c census) (disks []peer.WatchedDisk, partial bool) {
+func (dp *detectDiskProbe) listDisks(host haven.HostID, c census) (disks []peer.WatchedDisk, partial bool) {
 	vms, elsewhere := c.owned[host], c.elsewhere
 	listed := map[haven.VMID]bool{}
 	add := func(d peer.WatchedDisk) {
@@ -220,13 +220,13 @@ func (a *Agent) listDisks(host haven.HostID, c census) (disks []peer.WatchedDisk
 			add(peer.WatchedDisk{VM: vm.id, Blind: fmt.Sprintf("host %s says that it has this VM", at)})
 			continue
 		}
-		for _, d := range a.diskEvidence.written(a.d.Disks, vm) {
+		for _, d := range dp.diskEvidence.written(dp.d.Disks, vm) {
 			add(peer.WatchedDisk(d))
 		}
 	}
 	// What ran there when it last reported and is not in the ledger writes, too,
 	// and nobody here knows where.
-	if rep := a.ev.reportOf(host); rep != nil {
+	if rep := dp.d.Evidence.reportOf(host); rep != nil {
 		for _, info := range rep.inventory.VMs {
 			if info.State.Present() && !listed[info.ID] && elsewhere[info.ID] == "" {
 				add(peer.WatchedDisk{VM: info.ID, Blind: "it ran there, and by the ledger it is not that host's to run"})

@@ -15,23 +15,23 @@ import (
 )
 
 // judge takes one look at everything and returns when to look again.
-func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
-	a.expectBeats()
-	aside := a.aside()
-	index := a.ledgerIndex()
-	snaps, done := a.glance()
+func (lp *detectLoop) judge(ctx context.Context, now time.Time) time.Duration {
+	lp.expectBeats()
+	aside := lp.d.Heartbeats.aside()
+	index := lp.d.Consensus.ledgerIndex()
+	snaps, done := lp.d.Heartbeats.glance()
 	defer done()
-	in := a.detectorInput(now, a.worthJudging(aside), snaps)
-	out := a.step(now, in)
-	a.lend(a.clock.at(now), in)
+	in := lp.detectorInput(now, lp.worthJudging(aside), snaps)
+	out := lp.step(now, in)
+	lp.lend(lp.d.Clock.at(now), in)
 	j := &judged{at: now, aside: aside, index: index, out: out, hosts: make(map[haven.HostID]int, len(out.Hosts)), boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
-	j.lists = a.lists.look(now, snaps)
-	j.reign, j.dogs = a.countDogs(now, snaps)
+	j.lists = lp.lists.look(now, snaps)
+	j.reign, j.dogs = lp.countDogs(now, snaps)
 	for i := range in.Hosts {
 		j.boots[in.Hosts[i].ID] = in.Hosts[i].Boot
 	}
 	addOtherBoots(j.lists, snaps, j.boots)
-	master := a.isMaster()
+	master := lp.d.Consensus.isMaster()
 	for i := range out.Hosts {
 		h := &out.Hosts[i]
 		j.hosts[h.Host] = i
@@ -39,29 +39,29 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 			j.troubled = append(j.troubled, h.Host)
 		}
 		if h.Changed {
-			a.log.Info("verdict", "host", h.Host, "verdict", h.Verdict, "was", h.Was, "why", h.Why)
-			a.metrics.verdicts.Inc(string(h.Verdict))
+			lp.d.Log.Info("verdict", "host", h.Host, "verdict", h.Verdict, "was", h.Was, "why", h.Why)
+			lp.metrics.verdicts.Inc(string(h.Verdict))
 		}
 	}
 	if master {
-		a.inquire(ctx, now, out.Hosts)
-		j.watch, j.departed = a.watchers(j.troubled), map[haven.HostID][]recovery.Departed{}
+		lp.toProber.inquire(ctx, now, out.Hosts)
+		j.watch, j.departed = lp.d.Heartbeats.watchers(j.troubled), map[haven.HostID][]recovery.Departed{}
 		for _, id := range j.troubled {
-			j.departed[id] = a.lists.departures(now, snaps, id, j.boots[id])
+			j.departed[id] = lp.lists.departures(now, snaps, id, j.boots[id])
 		}
 	}
-	p := a.paceAfter(j, &in)
+	p := lp.paceAfter(j, &in)
 	if p.reads > 0 {
-		a.readBeats(p.reads)
+		lp.d.Heartbeats.readBeats(p.reads)
 	}
-	a.tellHolds(a.latest(), &out)
-	a.judgement.Store(j)
-	if a.roused || p.stirs || len(out.Ended) > 0 || slices.ContainsFunc(out.Hosts, func(h detector.Judgement) bool { return h.Changed }) {
-		a.roused = false
-		a.stirred.Store(true) // once the judgement is there that tells of it
+	lp.tellHolds(lp.latest(), &out)
+	lp.judgement.Store(j)
+	if lp.roused || p.stirs || len(out.Ended) > 0 || slices.ContainsFunc(out.Hosts, func(h detector.Judgement) bool { return h.Changed }) {
+		lp.roused = false
+		lp.stirred.Store(true) // once the judgement is there that tells of it
 	}
 	select {
-	case a.judged <- struct{}{}:
+	case lp.judged <- struct{}{}:
 	default:
 	}
 	return p.next
@@ -69,20 +69,20 @@ func (a *Agent) judge(ctx context.Context, now time.Time) time.Duration {
 
 // expectBeats leaves hosts that are proved dead or off out of those whose beats show
 // that a store works: else the last pair could not judge each other.
-func (a *Agent) expectBeats() {
-	hosts := make([]haven.HostID, 0, len(a.hypervisors()))
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, id := range a.hypervisors() {
+func (lp *detectLoop) expectBeats() {
+	hosts := make([]haven.HostID, 0, len(lp.d.Hosts.hypervisors()))
+	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, id := range lp.d.Hosts.hypervisors() {
 			if h := s.Hosts[id]; h == nil || !h.Over() {
 				hosts = append(hosts, id)
 			}
 		}
 	})
-	if slices.Equal(hosts, a.expected) {
+	if slices.Equal(hosts, lp.expected) {
 		return
 	}
-	a.expected = hosts
-	for _, m := range a.monitors {
+	lp.expected = hosts
+	for _, m := range lp.d.Heartbeats.monitors {
 		m.SetHosts(hosts)
 	}
 }
@@ -90,25 +90,25 @@ func (a *Agent) expectBeats() {
 // ago turns an age that counts to now into the detector's time.
 func ago(now, age time.Duration) time.Duration { return now - age }
 
-func (a *Agent) detectorInput(now time.Time, hosts []haven.HostID, snaps []storagebeat.Snapshot) detector.Input {
-	at := a.clock.at(now)
-	a.learnPower(now, snaps)
-	master := a.dueMaster()
-	in := detector.Input{Self: detector.Self{Host: a.d.Host}}
-	in.Self.Master, in.Self.MasterSince = a.masterSince()
-	in.Self.ColdStart, in.Self.ColdStarted = a.coldStart()
-	in.Observers = append(in.Observers, a.observer(a.d.Host, a.observerView(snaps), at))
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		in.Hosts = slices.Grow(a.inputs[:0], len(hosts))[:len(hosts)]
+func (lp *detectLoop) detectorInput(now time.Time, hosts []haven.HostID, snaps []storagebeat.Snapshot) detector.Input {
+	at := lp.d.Clock.at(now)
+	lp.learnPower(now, snaps)
+	master := lp.dueMaster()
+	in := detector.Input{Self: detector.Self{Host: lp.d.Host}}
+	in.Self.Master, in.Self.MasterSince = lp.masterSince()
+	in.Self.ColdStart, in.Self.ColdStarted = lp.d.Consensus.coldStart()
+	in.Observers = append(in.Observers, lp.observer(lp.d.Host, lp.observerView(snaps), at))
+	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		in.Hosts = slices.Grow(lp.inputs[:0], len(hosts))[:len(hosts)]
 		for i, id := range hosts {
 			h := &in.Hosts[i]
-			a.detectorHost(h, s, id, at, snaps)
-			h.Report.Expected = id == a.d.Host || in.Self.Master || id == master
+			lp.detectorHost(h, s, id, at, snaps)
+			h.Report.Expected = id == lp.d.Host || in.Self.Master || id == master
 		}
 	})
-	a.inputs = in.Hosts
+	lp.inputs = in.Hosts
 	if in.Self.Master {
-		a.addNeighbours(&in, now, snaps)
+		lp.addNeighbours(&in, now, snaps)
 	}
 	return in
 }
@@ -116,20 +116,20 @@ func (a *Agent) detectorInput(now time.Time, hosts []haven.HostID, snaps []stora
 // dueMaster is the host that owes this agent words as the master. While this agent is
 // elected and not ready yet, that is still the last one: its silence counts from its last
 // word, not from when the next master begins to listen. Only the judge loop calls it.
-func (a *Agent) dueMaster() haven.HostID {
-	master, ok := a.master()
+func (lp *detectLoop) dueMaster() haven.HostID {
+	master, ok := lp.d.Consensus.master()
 	switch {
 	case !ok:
 		return ""
-	case master != a.d.Host:
-		a.otherMaster = master
-	case a.isMaster():
-		a.otherMaster = ""
+	case master != lp.d.Host:
+		lp.otherMaster = master
+	case lp.d.Consensus.isMaster():
+		lp.otherMaster = ""
 	}
-	return a.otherMaster
+	return lp.otherMaster
 }
 
-func (a *Agent) observer(host haven.HostID, v peer.ObserverView, at time.Duration) detector.Observer {
+func (lp *detectLoop) observer(host haven.HostID, v peer.ObserverView, at time.Duration) detector.Observer {
 	o := detector.Observer{Host: host, At: at, Majority: v.Majority, LoopOK: v.LoopOK}
 	for _, s := range v.Stores {
 		o.Stores = append(o.Stores, detector.StoreView{Store: s.Store, OwnBack: s.OwnBack, Others: s.Others, Hung: s.Hung})
@@ -140,11 +140,11 @@ func (a *Agent) observer(host haven.HostID, v peer.ObserverView, at time.Duratio
 // learnPower tells what is known of each host's BMC what the ledger has, and
 // when the host itself last showed life. Every agent with a vote does this, so
 // that a new master knows which BMC said on while its host lived.
-func (a *Agent) learnPower(now time.Time, snaps []storagebeat.Snapshot) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, id := range a.hostIDs() { // No other host has devices.
-			if h, keys := s.Hosts[id], a.deviceKeys(id); h != nil && len(keys) > 0 {
-				a.power.record(id, keys, h.Power)
+func (lp *detectLoop) learnPower(now time.Time, snaps []storagebeat.Snapshot) {
+	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, id := range lp.d.Hosts.hostIDs() { // No other host has devices.
+			if h, keys := s.Hosts[id], lp.d.Power.deviceKeys(id); h != nil && len(keys) > 0 {
+				lp.d.Power.power.record(id, keys, h.Power)
 			}
 		}
 	})
@@ -153,54 +153,54 @@ func (a *Agent) learnPower(now time.Time, snaps []storagebeat.Snapshot) {
 			h := &snap.Hosts[i]
 			for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
 				if v.Moving == haven.Yes {
-					a.power.alive(h.Host, a.deviceKeys(h.Host), v.Beat.Boot, now.Add(-v.Age-v.Late))
+					lp.d.Power.power.alive(h.Host, lp.d.Power.deviceKeys(h.Host), v.Beat.Boot, now.Add(-v.Age-v.Late))
 				}
 			}
 		}
 	}
-	if ack := a.ev.lastAck(); ack.boot != "" {
-		a.power.alive(ack.from, a.deviceKeys(ack.from), ack.boot, ack.at)
+	if ack := lp.d.Evidence.lastAck(); ack.boot != "" {
+		lp.d.Power.power.alive(ack.from, lp.d.Power.deviceKeys(ack.from), ack.boot, ack.at)
 	}
 }
 
 // detectorHost gathers what this agent itself knows of one host. Of what h was before, it
 // keeps the room of the lists.
-func (a *Agent) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID, at time.Duration, snaps []storagebeat.Snapshot) {
-	conf, _ := a.cfg.Host(id)
+func (lp *detectLoop) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID, at time.Duration, snaps []storagebeat.Snapshot) {
+	conf, _ := lp.d.Config.Host(id)
 	*h = detector.Host{
 		ID: id, Configured: true, Role: conf.Role, Beats: h.Beats[:0], Power: h.Power[:0],
-		Storeless: len(a.cfg.Heartbeat.Stores) == 0 || conf.Role == haven.RoleWitness,
+		Storeless: len(lp.d.Config.Heartbeat.Stores) == 0 || conf.Role == haven.RoleWitness,
 	}
 	var trust ledger.PowerTrust
 	if reg := s.Hosts[id]; reg != nil {
 		h.Boot, h.Proved, trust = reg.Boot, reg.ProvedDead(), reg.Power
 		h.Maintenance = reg.Maintenance != nil
 	}
-	h.Report, h.Probes = a.hostReport(id, at), a.ev.probesOf(id)
-	h.Gossip = gossipOf(a.cluster.Member(id), at)
+	h.Report, h.Probes = lp.hostReport(id, at), lp.d.Evidence.probesOf(id)
+	h.Gossip = gossipOf(lp.d.Consensus.cluster.Member(id), at)
 	for i := range snaps {
 		hv := snaps[i].Host(id)
 		h.Beats = append(h.Beats,
-			a.detectorBeat(&snaps[i], detector.WriterAgent, &hv.Agent, at),
-			a.detectorBeat(&snaps[i], detector.WriterHelper, &hv.Helper, at))
+			lp.detectorBeat(&snaps[i], detector.WriterAgent, &hv.Agent, at),
+			lp.detectorBeat(&snaps[i], detector.WriterHelper, &hv.Helper, at))
 	}
-	since := a.clock.timeOf(at - 30*time.Second)
-	a.power.booted(id, h.Boot, a.clock.timeOf(at))
-	h.Power = a.power.appendReadings(h.Power, id, a.d.Host, since, trust, a.clock.at)
+	since := lp.d.Clock.timeOf(at - 30*time.Second)
+	lp.d.Power.power.booted(id, h.Boot, lp.d.Clock.timeOf(at))
+	h.Power = lp.d.Power.power.appendReadings(h.Power, id, lp.d.Host, since, trust, lp.d.Clock.at)
 }
 
 // hostReport is the direct word of a host: its reports to this master, or what
 // the master answered to this agent's own.
-func (a *Agent) hostReport(id haven.HostID, at time.Duration) detector.Report {
+func (lp *detectLoop) hostReport(id haven.HostID, at time.Duration) detector.Report {
 	var out detector.Report
-	if id == a.d.Host {
-		return detector.Report{Heard: true, At: at, Boot: a.d.Boot}
+	if id == lp.d.Host {
+		return detector.Report{Heard: true, At: at, Boot: lp.d.Boot}
 	}
-	if rep := a.ev.reportOf(id); rep != nil {
-		out = detector.Report{Heard: true, At: a.clock.at(rep.at), Boot: rep.Boot}
+	if rep := lp.d.Evidence.reportOf(id); rep != nil {
+		out = detector.Report{Heard: true, At: lp.d.Clock.at(rep.at), Boot: rep.Boot}
 	}
-	if ack, ok := a.ev.ackOf(id); ok && (!out.Heard || a.clock.at(ack.at) > out.At) {
-		out = detector.Report{Heard: true, At: a.clock.at(ack.at), Boot: ack.boot}
+	if ack, ok := lp.d.Evidence.ackOf(id); ok && (!out.Heard || lp.d.Clock.at(ack.at) > out.At) {
+		out = detector.Report{Heard: true, At: lp.d.Clock.at(ack.at), Boot: ack.boot}
 	}
 	return out
 }
@@ -231,9 +231,9 @@ func standsStill(moving haven.Tri, still bool) haven.Tri {
 	return moving
 }
 
-func (a *Agent) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *storagebeat.View, at time.Duration) detector.Beat {
+func (lp *detectLoop) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *storagebeat.View, at time.Duration) detector.Beat {
 	b := detector.Beat{
-		Store: s.Store, Writer: w, Reader: a.d.Host, Absent: v.Missing, Moving: standsStill(v.Moving, a.mayJudge(v.Still)),
+		Store: s.Store, Writer: w, Reader: lp.d.Host, Absent: v.Missing, Moving: standsStill(v.Moving, lp.d.Heartbeats.mayJudge(v.Still)),
 		ReadAt: ago(at, s.Health.ReadAge), Changed: v.Moving != haven.Unknown, ChangedAt: ago(at, v.Age), Undated: v.Undated, Late: v.Late, Left: v.Left,
 	}
 	if v.Seen {
@@ -245,35 +245,35 @@ func (a *Agent) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *stor
 
 // addNeighbours adds what the reporting agents say of their own paths, and what
 // they read of the beats of hosts that are not healthy.
-func (a *Agent) addNeighbours(in *detector.Input, now time.Time, snaps []storagebeat.Snapshot) {
+func (lp *detectLoop) addNeighbours(in *detector.Input, now time.Time, snaps []storagebeat.Snapshot) {
 	for i := range in.Hosts {
-		in.Hosts[i].Disks = a.diskEvidence.view(in.Hosts[i].ID)
+		in.Hosts[i].Disks = lp.toDiskProbe.diskEvidence.view(in.Hosts[i].ID)
 	}
-	last := a.latest()
+	last := lp.latest()
 	add := func(reader haven.HostID, beats []peer.BeatView, arrived time.Time) {
 		for n := range beats {
 			b := &beats[n]
 			if j, ok := last.host(b.Host); !ok || b.Host == reader || j.Verdict == haven.VerdictHealthy && !j.Suspected {
 				continue
 			}
-			beat := neighbourBeat(reader, b, a.clock.at(arrived))
+			beat := neighbourBeat(reader, b, lp.d.Clock.at(arrived))
 			if age, ok := readHere(snaps, b); ok {
-				beat.ChangedAt = min(beat.ChangedAt, ago(a.clock.at(time.Now()), age))
+				beat.ChangedAt = min(beat.ChangedAt, ago(lp.d.Clock.at(time.Now()), age))
 			}
-			if i, ok := slices.BinarySearch(a.hostIDs(), b.Host); ok {
+			if i, ok := slices.BinarySearch(lp.d.Hosts.hostIDs(), b.Host); ok {
 				in.Hosts[i].Beats = append(in.Hosts[i].Beats, beat)
 			}
 		}
 	}
-	for _, id := range a.ev.connected(now.Add(-a.cfg.Detection.Silence)) {
-		rep := a.ev.reportOf(id)
-		if id == a.d.Host || rep == nil {
+	for _, id := range lp.d.Evidence.connected(now.Add(-lp.d.Config.Detection.Silence)) {
+		rep := lp.d.Evidence.reportOf(id)
+		if id == lp.d.Host || rep == nil {
 			continue
 		}
-		in.Observers = append(in.Observers, a.observer(id, rep.Observer, a.clock.at(rep.at)))
+		in.Observers = append(in.Observers, lp.observer(id, rep.Observer, lp.d.Clock.at(rep.at)))
 		add(id, rep.Beats, rep.at)
 	}
-	for _, w := range a.ev.told(now.Add(-a.cfg.Detection.Silence)) {
+	for _, w := range lp.d.Evidence.told(now.Add(-lp.d.Config.Detection.Silence)) {
 		add(w.observer, w.beats, w.at)
 	}
 }

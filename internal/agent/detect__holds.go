@@ -13,7 +13,7 @@ import (
 // tellHolds logs what the detector holds, once when a hold begins, once when it
 // becomes an alarm, and once when it ends, with its numbers and what released it:
 // no hold ends silently. was is the conclusion before; it may be nil.
-func (a *Agent) tellHolds(was *judged, out *detector.Output) {
+func (lp *detectLoop) tellHolds(was *judged, out *detector.Output) {
 	before := func(hold detector.Hold, told []detector.Hold) detector.Hold {
 		for _, h := range told {
 			if h.Reason == hold.Reason {
@@ -27,50 +27,50 @@ func (a *Agent) tellHolds(was *judged, out *detector.Output) {
 		if was != nil {
 			told = was.out.Holds
 		}
-		a.tellHold("cluster", before(h, told), h)
+		lp.tellHold("cluster", before(h, told), h)
 	}
 	for i := range out.Hosts {
 		j := &out.Hosts[i]
 		last, _ := was.host(j.Host)
-		a.tellHold(string(j.Host), last.Hold, j.Hold)
-		a.tellHold(string(j.Host), last.Quarantine, j.Quarantine)
+		lp.tellHold(string(j.Host), last.Hold, j.Hold)
+		lp.tellHold(string(j.Host), last.Quarantine, j.Quarantine)
 	}
 	for _, e := range out.Ended {
 		host := string(e.Host)
 		if host == "" {
 			host = "cluster"
 		}
-		a.log.Info("hold ended", "of", host, "hold", e.Hold.Reason, "held_ms", (e.At - e.Hold.Since).Milliseconds(), "why", e.Why, "was", e.Hold.Detail)
+		lp.d.Log.Info("hold ended", "of", host, "hold", e.Hold.Reason, "held_ms", (e.At - e.Hold.Since).Milliseconds(), "why", e.Why, "was", e.Hold.Detail)
 	}
 }
 
-func (a *Agent) tellHold(of string, was, is detector.Hold) {
+func (lp *detectLoop) tellHold(of string, was, is detector.Hold) {
 	if !is.Held() || is.Reason == was.Reason && is.Alarm == was.Alarm {
 		return
 	}
 	level := slog.LevelInfo
 	if is.Alarm {
 		level = slog.LevelWarn
-		a.notifyHold(of, is)
+		lp.notifyHold(of, is)
 	}
-	a.log.Log(context.Background(), level, "hold", "of", of, "hold", is.Reason, "alarm", is.Alarm, "age_ms", is.Age.Milliseconds(), "detail", is.Detail)
+	lp.d.Log.Log(context.Background(), level, "hold", "of", of, "hold", is.Reason, "alarm", is.Alarm, "age_ms", is.Age.Milliseconds(), "detail", is.Detail)
 }
 
-func (a *Agent) holdOf(h detector.Hold) haven.Hold {
+func (lp *detectLoop) holdOf(h detector.Hold) haven.Hold {
 	if !h.Held() {
 		return haven.Hold{}
 	}
-	return haven.Hold{Reason: h.Reason, Detail: h.Detail, Since: a.clock.timeOf(h.Since)}
+	return haven.Hold{Reason: h.Reason, Detail: h.Detail, Since: lp.d.Clock.timeOf(h.Since)}
 }
 
 // notifyHold tells, as the master, of a detector's hold of one host that became an
 // alarm. Those of the whole cluster are told by the recovery.
-func (a *Agent) notifyHold(of string, h detector.Hold) {
-	if of == "cluster" || !a.isMaster() {
+func (lp *detectLoop) notifyHold(of string, h detector.Hold) {
+	if of == "cluster" || !lp.d.Consensus.isMaster() {
 		return
 	}
-	since := a.clock.timeOf(h.Since).UTC().Format("20060102T1504Z")
-	a.notify(notify.Event{
+	since := lp.d.Clock.timeOf(h.Since).UTC().Format("20060102T1504Z")
+	lp.d.Notices.notify(notify.Event{
 		Kind: notify.KindHoldAlarm, Host: haven.HostID(of), Text: fmt.Sprintf("%s: %s: %s", of, h.Reason, h.Detail),
 		ID: notify.NewID(notify.KindHoldAlarm, of, h.Reason, since),
 	})

@@ -14,26 +14,26 @@ import (
 const probeAfterOff = 300 * time.Millisecond
 
 // inquire asks for the evidence that judgements want.
-func (a *Agent) inquire(ctx context.Context, now time.Time, hosts []detector.Judgement) {
+func (pr *detectProber) inquire(ctx context.Context, now time.Time, hosts []detector.Judgement) {
 	var probed []haven.HostID
 	for i := range hosts {
 		h := &hosts[i]
-		open := a.inquiries.admit(now, h)
+		open := pr.inquiries.admit(now, h)
 		if open && len(h.WantProbes) > 0 {
-			limit := a.cfg.Detection.ProbeTimeout
-			if a.power.saysOff(h.Host) {
+			limit := pr.d.Config.Detection.ProbeTimeout
+			if pr.d.Power.power.saysOff(h.Host) {
 				limit = min(limit, probeAfterOff)
 			}
-			a.probeAround(ctx, h.Host, h.WantProbes, h.WantNeighbours, limit)
+			pr.probeAround(ctx, h.Host, h.WantProbes, h.WantNeighbours, limit)
 			if h.Suspected {
 				probed = append(probed, h.Host)
 			}
 		}
-		if open && h.WantPower || a.power.unread(h.Host) {
-			a.readPower(ctx, h.Host)
+		if open && h.WantPower || pr.d.Power.power.unread(h.Host) {
+			pr.d.Power.readPower(ctx, h.Host)
 		}
 	}
-	a.askDisks(ctx, probed)
+	pr.toDiskProbe.askDisks(ctx, probed)
 }
 
 // inquiriesPerSecond is at how many further hosts a master begins to look in a second: a rack.

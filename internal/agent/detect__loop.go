@@ -33,29 +33,29 @@ const (
 
 // judgeLoop judges all hosts, again and again. It waits for nobody: an agent
 // whose loop is late is not trusted, and a slow disk or peer must not do that.
-func (a *Agent) judgeLoop(ctx context.Context) {
+func (lp *detectLoop) judgeLoop(ctx context.Context) {
 	timer := time.NewTimer(judgeIdle)
 	defer timer.Stop()
 	for {
 		begun := time.Now()
 		next := judgeIdle // The loop turns all the same: that tells whether this agent stood still.
-		if !a.rests(begun) {
-			next = max(a.judge(ctx, begun), a.leastBetweenTurns())
+		if !lp.rests(begun) {
+			next = max(lp.judge(ctx, begun), lp.leastBetweenTurns())
 		}
-		if a.isMaster() && len(a.hostIDs()) <= readTwiceUpTo {
-			a.readBeats(a.cfg.Heartbeat.Interval * 2 / 5)
+		if lp.d.Consensus.isMaster() && len(lp.d.Hosts.hostIDs()) <= readTwiceUpTo {
+			lp.d.Heartbeats.readBeats(lp.d.Config.Heartbeat.Interval * 2 / 5)
 		}
-		a.metrics.lag.Observe(a.loop.turned(begun, time.Now()).Seconds())
+		lp.metrics.lag.Observe(lp.loop.turned(begun, time.Now()).Seconds())
 		timer.Reset(next)
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-		case <-a.kicked:
-			a.roused = true
-			a.gather(ctx, timer, begun)
+		case <-lp.kicked:
+			lp.roused = true
+			lp.gather(ctx, timer, begun)
 		}
-		a.loop.due(begun.Add(next))
+		lp.loop.due(begun.Add(next))
 	}
 }
 
@@ -64,51 +64,51 @@ func (a *Agent) judgeLoop(ctx context.Context) {
 const readTwiceUpTo = 64
 
 // gather lets news add up for a moment after the turn that was begun last.
-func (a *Agent) gather(ctx context.Context, timer *time.Timer, begun time.Time) {
-	timer.Reset(a.leastBetweenTurns() - time.Since(begun))
+func (lp *detectLoop) gather(ctx context.Context, timer *time.Timer, begun time.Time) {
+	timer.Reset(lp.leastBetweenTurns() - time.Since(begun))
 	select {
 	case <-ctx.Done():
 	case <-timer.C:
 	}
 	select {
-	case <-a.kicked:
+	case <-lp.kicked:
 	default:
 	}
 }
 
-func (a *Agent) leastBetweenTurns() time.Duration {
-	return time.Duration(len(a.hostIDs())) * judgePerHost
+func (lp *detectLoop) leastBetweenTurns() time.Duration {
+	return time.Duration(len(lp.d.Hosts.hostIDs())) * judgePerHost
 }
 
 // rests says whether there is nothing to judge at this turn.
-func (a *Agent) rests(now time.Time) bool {
-	last := a.latest()
-	if last == nil || last.aside && a.isMaster() {
+func (lp *detectLoop) rests(now time.Time) bool {
+	last := lp.latest()
+	if last == nil || last.aside && lp.d.Consensus.isMaster() {
 		return false
 	}
 	if !last.aside {
-		return !a.roused && now.Sub(last.at) < judgeCalm && a.calm(now, last)
+		return !lp.roused && now.Sub(last.at) < judgeCalm && lp.calm(now, last)
 	}
-	if now.Sub(a.looked) < lookAside {
+	if now.Sub(lp.looked) < lookAside {
 		return true
 	}
-	a.looked = now
-	return a.aside() && now.Sub(last.at) < judgeAside
+	lp.looked = now
+	return lp.d.Heartbeats.aside() && now.Sub(last.at) < judgeAside
 }
 
 // calm says whether nothing waits for this agent's next judgement: the master found all
 // well and has all reports in time, and anybody else has the master's answers in time.
-func (a *Agent) calm(now time.Time, last *judged) bool {
-	since := now.Add(-a.lateAfter())
-	if !a.isMaster() {
-		return a.ev.lastAck().at.After(since)
+func (lp *detectLoop) calm(now time.Time, last *judged) bool {
+	since := now.Add(-lp.lateAfter())
+	if !lp.d.Consensus.isMaster() {
+		return lp.d.Evidence.lastAck().at.After(since)
 	}
-	return len(last.troubled) == 0 && len(last.out.Holds) == 0 && len(a.ev.connected(since)) == len(a.hostIDs())
+	return len(last.troubled) == 0 && len(last.out.Holds) == 0 && len(lp.d.Evidence.connected(since)) == len(lp.d.Hosts.hostIDs())
 }
 
 // lateAfter is how long after a report the next one is late.
-func (a *Agent) lateAfter() time.Duration {
-	d := &a.cfg.Detection
+func (lp *detectLoop) lateAfter() time.Duration {
+	d := &lp.d.Config.Detection
 	return d.ReportInterval + (d.SuspectAfter-d.ReportInterval)/8
 }
 
@@ -126,24 +126,24 @@ func (p *pace) readEvery(d time.Duration) {
 }
 
 // paceAfter hurries as far as a verdict may be near.
-func (a *Agent) paceAfter(j *judged, in *detector.Input) pace {
+func (lp *detectLoop) paceAfter(j *judged, in *detector.Input) pace {
 	p := pace{next: judgeIdle}
 	if j.aside {
 		return p
 	}
-	a.overdue(in, &p)
+	lp.overdue(in, &p)
 	for i := range j.out.Hosts {
 		h := &j.out.Hosts[i]
-		if in.Hosts[i].Proved || !a.worthHaste(j.at, h) {
+		if in.Hosts[i].Proved || !lp.worthHaste(j.at, h) {
 			continue
 		}
-		p.readEvery(a.cfg.Heartbeat.Interval / 4)
+		p.readEvery(lp.d.Config.Heartbeat.Interval / 4)
 		if !in.Self.Master {
 			continue
 		}
-		off := a.power.saysOff(h.Host)
+		off := lp.d.Power.power.saysOff(h.Host)
 		if off && !h.PowerOff { // The proof waits for a read that shows no further beat.
-			p.readEvery(a.cfg.Heartbeat.Interval / 12)
+			p.readEvery(lp.d.Config.Heartbeat.Interval / 12)
 		}
 		ripe := h.Verdict == haven.VerdictFailed || h.Verdict == haven.VerdictDead
 		if off || ripe || h.Verdict == haven.VerdictSuspect {
@@ -156,52 +156,54 @@ func (a *Agent) paceAfter(j *judged, in *detector.Input) pace {
 
 // worthHaste says whether a verdict about a host may be near. One that has been isolated, or
 // without its agent, for longer than any verdict takes is looked at no more often than others.
-func (a *Agent) worthHaste(now time.Time, h *detector.Judgement) bool {
-	return h.Suspected && a.clock.at(now)-max(h.Since, h.SuspectedSince) < a.cfg.Detection.Silence*3/2
+func (lp *detectLoop) worthHaste(now time.Time, h *detector.Judgement) bool {
+	return h.Suspected && lp.d.Clock.at(now)-max(h.Since, h.SuspectedSince) < lp.d.Config.Detection.Silence*3/2
 }
 
 // overdue has the next look come when a host will have been silent for long enough to be
 // suspected. While a report is late the stores are worth a look, for the last beat of a host
 // that has died grows old from when it was seen.
-func (a *Agent) overdue(in *detector.Input, p *pace) {
-	now, suspectAfter := a.clock.at(time.Now()), a.cfg.Detection.SuspectAfter
+func (lp *detectLoop) overdue(in *detector.Input, p *pace) {
+	now, suspectAfter := lp.d.Clock.at(time.Now()), lp.d.Config.Detection.SuspectAfter
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
 		silent := now - h.Report.At
-		if h.ID == a.d.Host || !h.Report.Expected || !h.Report.Heard || silent > suspectAfter {
+		if h.ID == lp.d.Host || !h.Report.Expected || !h.Report.Heard || silent > suspectAfter {
 			continue
 		}
-		if silent > a.lateAfter() {
-			p.readEvery(a.cfg.Heartbeat.Interval / 6)
+		if silent > lp.lateAfter() {
+			p.readEvery(lp.d.Config.Heartbeat.Interval / 6)
 		}
 		p.next = min(p.next, max(suspectAfter-silent+time.Millisecond, judgeLeast))
 	}
 }
 
 // kick makes the judge loop turn at once.
-func (a *Agent) kick() {
+func (lp *detectLoop) kick() {
 	select {
-	case a.kicked <- struct{}{}:
+	case lp.kicked <- struct{}{}:
 	default:
 	}
 }
 
 // openDetector sets up the detector and its flight recorder.
-func (a *Agent) openDetector() (err error) {
-	if a.detector, err = detector.New(detectorcfg.Of(a.cfg)); err != nil {
+func (lp *detectLoop) openDetector() (err error) {
+	if lp.detector, err = detector.New(detectorcfg.Of(lp.d.Config)); err != nil {
 		return fmt.Errorf("set up judgement: %w", err)
 	}
-	return a.openRecorder()
+	return lp.openRecorder()
 }
 
 // evaluated gets a value after each new result. Only the reconcile loop may read it.
-func (a *Agent) evaluated() <-chan struct{} { return a.judged }
+func (lp *detectLoop) evaluated() <-chan struct{} { return lp.judged }
 
 // takeNews reports whether anything happened since the last call that the master should act on.
-func (a *Agent) takeNews() bool { return a.stirred.Swap(false) }
+func (lp *detectLoop) takeNews() bool { return lp.stirred.Swap(false) }
 
 // reliable reports whether this agent's loop runs on time and it reaches a majority of the hosts.
-func (a *Agent) reliable() bool { return a.loop.ok() == haven.Yes && a.majority() == haven.Yes }
+func (lp *detectLoop) reliable() bool {
+	return lp.loop.ok() == haven.Yes && lp.toSelfCheck.majority() == haven.Yes
+}
 
 // loopMetrics are the counters of the detection loop.
 type loopMetrics struct {
@@ -218,33 +220,33 @@ func newLoopMetrics(m *prom.Metrics) loopMetrics {
 }
 
 // Verdict returns what this agent holds a host for.
-func (a *Agent) Verdict(host haven.HostID) haven.Verdict {
-	if j, ok := a.latest().host(host); ok {
+func (lp *detectLoop) Verdict(host haven.HostID) haven.Verdict {
+	if j, ok := lp.latest().host(host); ok {
 		return j.Verdict
 	}
 	return haven.VerdictUnknown
 }
 
 // masterSince says whether and since when this agent is master.
-func (a *Agent) masterSince() (bool, time.Duration) {
-	if m := a.leading(); m != nil {
-		return true, a.clock.at(m.since)
+func (lp *detectLoop) masterSince() (bool, time.Duration) {
+	if m := lp.d.Consensus.leading(); m != nil {
+		return true, lp.d.Clock.at(m.since)
 	}
 	return false, 0
 }
 
 // worthJudging are all hosts, but for an agent aside in a large cluster: it reads few beats and
 // gets no reports. When it gets a vote, the silence of the others counts from then.
-func (a *Agent) worthJudging(aside bool) []haven.HostID {
-	if aside && a.large() && !a.isMaster() {
-		return []haven.HostID{a.d.Host}
+func (lp *detectLoop) worthJudging(aside bool) []haven.HostID {
+	if aside && lp.d.Hosts.large() && !lp.d.Consensus.isMaster() {
+		return []haven.HostID{lp.d.Host}
 	}
-	return a.hostIDs()
+	return lp.d.Hosts.hostIDs()
 }
 
 // observerView is what this agent can say for its own paths.
-func (a *Agent) observerView(snaps []storagebeat.Snapshot) peer.ObserverView {
-	o := peer.ObserverView{Majority: a.majority(), LoopOK: a.loop.ok()}
+func (lp *detectLoop) observerView(snaps []storagebeat.Snapshot) peer.ObserverView {
+	o := peer.ObserverView{Majority: lp.toSelfCheck.majority(), LoopOK: lp.loop.ok()}
 	for _, s := range snaps {
 		o.Stores = append(o.Stores, storeView(s))
 	}

@@ -106,29 +106,29 @@ func (q *asked) of(id haven.HostID, now time.Time) (turn uint64, deaf bool) {
 
 // neighboursFor chooses whom to ask about a suspect. Only agents that report to
 // this one are asked, and never the suspect.
-func (a *Agent) neighboursFor(suspect haven.HostID, n int) []haven.HostID {
+func (pr *detectProber) neighboursFor(suspect haven.HostID, n int) []haven.HostID {
 	now := time.Now()
-	last := a.latest()
+	last := pr.toLoop.latest()
 	var candidates []neighbour
-	for _, id := range a.ev.connected(now.Add(-2 * a.cfg.Detection.SuspectAfter)) {
-		conf, ok := a.cfg.Host(id)
-		if id == suspect || id == a.d.Host || !ok {
+	for _, id := range pr.d.Evidence.connected(now.Add(-2 * pr.d.Config.Detection.SuspectAfter)) {
+		conf, ok := pr.d.Config.Host(id)
+		if id == suspect || id == pr.d.Host || !ok {
 			continue
 		}
-		c := neighbour{id: id, zone: conf.Zone, sound: a.isSound(last, id)}
-		c.blind = a.large() && last != nil && !slices.Contains(last.watch[id], suspect)
-		c.turn, c.deaf = a.asked.of(id, now)
+		c := neighbour{id: id, zone: conf.Zone, sound: pr.isSound(last, id)}
+		c.blind = pr.d.Hosts.large() && last != nil && !slices.Contains(last.watch[id], suspect)
+		c.turn, c.deaf = pr.asked.of(id, now)
 		candidates = append(candidates, c)
 	}
-	own, _ := a.cfg.Host(a.d.Host)
+	own, _ := pr.d.Config.Host(pr.d.Host)
 	chosen := chooseNeighbours(candidates, own.Zone, n)
-	a.asked.took(chosen)
+	pr.asked.took(chosen)
 	return chosen
 }
 
-func (a *Agent) isSound(last *judged, id haven.HostID) bool {
+func (pr *detectProber) isSound(last *judged, id haven.HostID) bool {
 	j, known := last.host(id)
-	rep := a.ev.reportOf(id)
+	rep := pr.d.Evidence.reportOf(id)
 	return known && rep != nil && !j.Suspected && goodNeighbour(j) &&
 		rep.Observer.Majority != haven.No && rep.Observer.LoopOK != haven.No
 }

@@ -19,14 +19,14 @@ import (
 
 // look probes a host from here, all kinds at once. Every kind gets an answer
 // within the probe timeout; what could not be tried is unknown.
-func (a *Agent) look(ctx context.Context, host haven.HostID, kinds []haven.EvidenceKind, limit time.Duration) []peer.ProbeResult {
+func (pr *detectProber) look(ctx context.Context, host haven.HostID, kinds []haven.EvidenceKind, limit time.Duration) []peer.ProbeResult {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	results := make([]peer.ProbeResult, len(kinds))
 	var wg sync.WaitGroup
 	for i, kind := range kinds {
 		wg.Go(func() {
-			value, detail := a.lookOnce(ctx, host, kind)
+			value, detail := pr.lookOnce(ctx, host, kind)
 			results[i] = peer.ProbeResult{Kind: kind, Value: value, Detail: detail}
 		})
 	}
@@ -34,25 +34,25 @@ func (a *Agent) look(ctx context.Context, host haven.HostID, kinds []haven.Evide
 	return results
 }
 
-func (a *Agent) lookOnce(ctx context.Context, host haven.HostID, kind haven.EvidenceKind) (haven.Tri, string) {
-	conf, ok := a.cfg.Host(host)
+func (pr *detectProber) lookOnce(ctx context.Context, host haven.HostID, kind haven.EvidenceKind) (haven.Tri, string) {
+	conf, ok := pr.d.Config.Host(host)
 	if !ok {
 		return haven.Unknown, "not a configured host"
 	}
 	switch kind {
 	case haven.EvidenceProbeAgent:
-		hello, err := a.peers.Hello.Call(ctx, host, peer.None{})
+		hello, err := pr.d.Peers.Hello.Call(ctx, host, peer.None{})
 		if err != nil {
 			return answerOf(err), err.Error()
 		}
 		return haven.Yes, "boot " + string(hello.Boot)
 	case haven.EvidenceProbeHelper:
-		if a.d.Helper == nil {
+		if pr.d.Helper == nil {
 			return haven.Unknown, "no helper is configured"
 		}
-		return a.d.Helper(ctx, host)
+		return pr.d.Helper(ctx, host)
 	case haven.EvidenceProbeTCP:
-		return a.knock(ctx, hostPort(conf.Address, a.cfg.API.Port))
+		return pr.knock(ctx, hostPort(conf.Address, pr.d.Config.API.Port))
 	default:
 		return haven.Unknown, "cannot be probed"
 	}
@@ -60,8 +60,8 @@ func (a *Agent) lookOnce(ctx context.Context, host haven.HostID, kind haven.Evid
 
 // knock opens a TCP connection. A refusal is an answer too: somebody is there
 // to refuse.
-func (a *Agent) knock(ctx context.Context, addr string) (haven.Tri, string) {
-	conn, err := a.d.Net.DialContext(ctx, "tcp", addr)
+func (pr *detectProber) knock(ctx context.Context, addr string) (haven.Tri, string) {
+	conn, err := pr.d.Net.DialContext(ctx, "tcp", addr)
 	switch {
 	case err == nil:
 		_ = conn.Close() // nothing was sent
@@ -100,32 +100,32 @@ func answerOf(err error) haven.Tri {
 }
 
 // probeAround has a suspect probed by this agent and by some neighbours.
-func (a *Agent) probeAround(ctx context.Context, suspect haven.HostID, kinds []haven.EvidenceKind, neighbours int, limit time.Duration) {
-	for _, observer := range append(a.neighboursFor(suspect, neighbours), a.d.Host) {
-		a.owned.Go(func() {
+func (pr *detectProber) probeAround(ctx context.Context, suspect haven.HostID, kinds []haven.EvidenceKind, neighbours int, limit time.Duration) {
+	for _, observer := range append(pr.neighboursFor(suspect, neighbours), pr.d.Host) {
+		pr.d.Tasks.Go(func() {
 			begun := time.Now()
-			answer, err := a.askNeighbour(ctx, observer, suspect, kinds, limit)
+			answer, err := pr.askNeighbour(ctx, observer, suspect, kinds, limit)
 			if err != nil && ctx.Err() == nil {
-				a.log.Debug("neighbour did not answer about a suspect", "observer", observer, "host", suspect, "error", err)
+				pr.d.Log.Debug("neighbour did not answer about a suspect", "observer", observer, "host", suspect, "error", err)
 			}
 			if ctx.Err() == nil {
-				a.asked.answered(observer, err == nil, time.Now())
+				pr.asked.answered(observer, err == nil, time.Now())
 			}
 			if len(answer.Beats) > 0 {
-				a.ev.tell(suspect, told{observer: observer, beats: answer.Beats, asked: begun, at: time.Now()})
+				pr.d.Evidence.tell(suspect, told{observer: observer, beats: answer.Beats, asked: begun, at: time.Now()})
 			}
-			a.takeProbes(observer, suspect, kinds, answer.Results, begun)
+			pr.takeProbes(observer, suspect, kinds, answer.Results, begun)
 		})
 	}
 }
 
-func (a *Agent) askNeighbour(ctx context.Context, observer, suspect haven.HostID, kinds []haven.EvidenceKind, limit time.Duration) (peer.ProbeAnswer, error) {
-	if observer == a.d.Host {
-		return peer.ProbeAnswer{Results: a.look(ctx, suspect, kinds, limit)}, nil
+func (pr *detectProber) askNeighbour(ctx context.Context, observer, suspect haven.HostID, kinds []haven.EvidenceKind, limit time.Duration) (peer.ProbeAnswer, error) {
+	if observer == pr.d.Host {
+		return peer.ProbeAnswer{Results: pr.look(ctx, suspect, kinds, limit)}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit+a.cfg.Detection.ProbeTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, limit+pr.d.Config.Detection.ProbeTimeout/2)
 	defer cancel()
-	return a.peers.Probe.Call(ctx, observer, peer.ProbeRequest{Host: suspect, Kinds: kinds, Limit: client.MillisOf(limit), Term: a.term()})
+	return pr.d.Peers.Probe.Call(ctx, observer, peer.ProbeRequest{Host: suspect, Kinds: kinds, Limit: client.MillisOf(limit), Term: pr.d.Consensus.term()})
 }
 
 // maxProbeDetail bounds the words of an answer that are kept.
@@ -133,10 +133,10 @@ const maxProbeDetail = 200
 
 // takeProbes records what an observer found. A kind without an answer is
 // recorded as unknown: it was asked and nothing is known (P5).
-func (a *Agent) takeProbes(observer, suspect haven.HostID, kinds []haven.EvidenceKind, results []peer.ProbeResult, begun time.Time) {
-	finished := a.clock.at(time.Now())
+func (pr *detectProber) takeProbes(observer, suspect haven.HostID, kinds []haven.EvidenceKind, results []peer.ProbeResult, begun time.Time) {
+	finished := pr.d.Clock.at(time.Now())
 	for _, kind := range kinds {
-		p := detector.Probe{Observer: observer, Kind: kind, Started: a.clock.at(begun), Finished: finished}
+		p := detector.Probe{Observer: observer, Kind: kind, Started: pr.d.Clock.at(begun), Finished: finished}
 		for _, r := range results {
 			if r.Kind == kind {
 				p.Result = r.Value
@@ -145,9 +145,9 @@ func (a *Agent) takeProbes(observer, suspect haven.HostID, kinds []haven.Evidenc
 				}
 			}
 		}
-		a.ev.probe(suspect, p)
+		pr.d.Evidence.probe(suspect, p)
 	}
-	a.kick()
+	pr.toLoop.kick()
 }
 
 // helperRefuses are the words of a helper that lives and has another password.
@@ -158,11 +158,11 @@ const helperRefuses = "it answers, and does not take this host's password"
 type HelperProbe func(ctx context.Context, host haven.HostID) (haven.Tri, string)
 
 // Probe looks for a suspect from here.
-func (a *Agent) Probe(ctx context.Context, _ haven.HostID, q peer.ProbeRequest) (peer.ProbeAnswer, error) {
-	if q.Host == a.d.Host {
+func (pr *detectProber) Probe(ctx context.Context, _ haven.HostID, q peer.ProbeRequest) (peer.ProbeAnswer, error) {
+	if q.Host == pr.d.Host {
 		return peer.ProbeAnswer{}, fmt.Errorf("probe of %s: that is this host: %w", q.Host, haven.ErrNotFound)
 	}
-	answer := peer.ProbeAnswer{Results: a.look(ctx, q.Host, q.Kinds, min(q.Limit.Duration(), a.cfg.Detection.ProbeTimeout))}
-	answer.Beats = a.beatViews(a.snapshots(), []haven.HostID{q.Host})
+	answer := peer.ProbeAnswer{Results: pr.look(ctx, q.Host, q.Kinds, min(q.Limit.Duration(), pr.d.Config.Detection.ProbeTimeout))}
+	answer.Beats = pr.d.Heartbeats.beatViews(pr.d.Heartbeats.snapshots(), []haven.HostID{q.Host})
 	return answer, nil
 }

@@ -44,24 +44,24 @@ func (s *side) remove(host haven.HostID) {
 // dead are on nobody's side. A host is reached when its agent reports or is
 // alive in gossip, or when it answered a probe from here: for the trust in one's
 // own network it is enough that some process on the host answers.
-func (a *Agent) reach() (reached side, hosts int) {
+func (sc *detectSelfCheck) reach() (reached side, hosts int) {
 	now := time.Now()
 	reached.except = map[haven.HostID]bool{}
 	// A master gets reports; a member that gossip still holds for alive, and
 	// that stopped reporting, is not reached.
-	if since, master := a.masterFor(); !master || since <= 2*a.cfg.Detection.SuspectAfter {
-		reached.live = a.cluster.Live()
+	if since, master := sc.d.Consensus.masterFor(); !master || since <= 2*sc.d.Config.Detection.SuspectAfter {
+		reached.live = sc.d.Consensus.cluster.Live()
 		reached.count = len(reached.live)
 	}
-	reached.add(a.d.Host)
-	reached.add(a.ev.connected(now.Add(-2 * a.cfg.Detection.SuspectAfter))...)
+	reached.add(sc.d.Host)
+	reached.add(sc.d.Evidence.connected(now.Add(-2 * sc.d.Config.Detection.SuspectAfter))...)
 	// An answer as old as the silence that condemns a suspect would vouch for a network
 	// that broke with it. Half of that holds two rounds of probes.
-	reached.add(a.ev.answered(a.d.Host, a.clock.at(now)-a.cfg.Detection.Silence/2)...)
-	hosts = len(a.hostIDs())
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	reached.add(sc.d.Evidence.answered(sc.d.Host, sc.d.Clock.at(now)-sc.d.Config.Detection.Silence/2)...)
+	hosts = len(sc.d.Hosts.hostIDs())
+	sc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {
-			if _, configured := a.cfg.Hosts[id]; configured && h.Over() {
+			if _, configured := sc.d.Config.Hosts[id]; configured && h.Over() {
 				reached.remove(id)
 				hosts--
 			}
@@ -72,12 +72,12 @@ func (a *Agent) reach() (reached side, hosts int) {
 
 // majority says whether this agent reaches more than half of the hosts, or one half and
 // most of the voters: no other half has those.
-func (a *Agent) majority() haven.Tri {
-	reached, hosts := a.reach()
+func (sc *detectSelfCheck) majority() haven.Tri {
+	reached, hosts := sc.reach()
 	if 2*reached.count != hosts {
 		return haven.TriOf(2*reached.count > hosts)
 	}
-	voters := a.voters()
+	voters := sc.d.Consensus.voters()
 	lost := slices.DeleteFunc(slices.Clone(voters), reached.has)
 	return haven.TriOf(2*len(lost) < len(voters))
 }

@@ -14,8 +14,8 @@ import (
 
 // lifeLasts is within how long a host that lives shows that again: probes are made each quarter
 // of the silence.
-func (a *Agent) lifeLasts() time.Duration {
-	return max(a.cfg.Heartbeat.StaleAfter, a.cfg.Detection.Silence/2)
+func (lp *detectLoop) lifeLasts() time.Duration {
+	return max(lp.d.Config.Heartbeat.StaleAfter, lp.d.Config.Detection.Silence/2)
 }
 
 // showsLife says whether evidence is an answer to a probe, a beat that moves or a disk that changes.
@@ -62,11 +62,11 @@ func (j *judged) host(id haven.HostID) (detector.Judgement, bool) {
 }
 
 // latest returns the latest result of the detector, or nil before the first.
-func (a *Agent) latest() *judged { return a.judgement.Load() }
+func (lp *detectLoop) latest() *judged { return lp.judgement.Load() }
 
 // suspects reports whether the latest result suspects a host.
-func (a *Agent) suspects(host haven.HostID) bool {
-	h, _ := a.latest().host(host)
+func (lp *detectLoop) suspects(host haven.HostID) bool {
+	h, _ := lp.latest().host(host)
 	return h.Suspected
 }
 

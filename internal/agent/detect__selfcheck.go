@@ -47,8 +47,8 @@ type selfView struct {
 }
 
 // isolationLoop keeps up what this agent knows about itself, until ctx ends.
-func (a *Agent) isolationLoop(ctx context.Context) {
-	w := selfWatch{a: a, pings: make(chan isolation.Ping, 2*maxAddresses), begun: map[string]time.Time{}, busy: map[string]bool{}}
+func (sc *detectSelfCheck) isolationLoop(ctx context.Context) {
+	w := selfWatch{sc: sc, pings: make(chan isolation.Ping, 2*maxAddresses), begun: map[string]time.Time{}, busy: map[string]bool{}}
 	tick := time.NewTicker(isolationEvery)
 	defer tick.Stop()
 	for {
@@ -63,7 +63,7 @@ func (a *Agent) isolationLoop(ctx context.Context) {
 
 // selfWatch is the loop's own memory.
 type selfWatch struct {
-	a       *Agent
+	sc      *detectSelfCheck
 	machine isolation.Machine
 	pings   chan isolation.Ping // room for more than can be under way
 
@@ -78,30 +78,30 @@ type selfWatch struct {
 }
 
 func (w *selfWatch) look(ctx context.Context, now time.Time) {
-	reached, hosts := w.a.reach()
+	reached, hosts := w.sc.reach()
 	in := w.input(now, haven.TriOf(2*reached.count > hosts))
 	v := selfView{Output: w.machine.Step(now, in), reached: reached.count, hosts: hosts}
 	w.quorum(now, &v, reached)
 	w.tell(&v)
 	w.last = v
-	w.a.self.Store(&v)
+	w.sc.self.Store(&v)
 	if v.Ask {
 		w.ask(ctx, now, in.Addresses)
 	}
 }
 
 func (w *selfWatch) input(now time.Time, majority haven.Tri) isolation.Input {
-	a := w.a
-	since := now.Add(-a.connectedFor())
-	in := isolation.Input{Majority: majority, Gossip: !a.cluster.Alone()}
-	ack := a.ev.lastAck()
-	in.Direct = ack.from != "" && ack.from != a.d.Host && ack.at.After(since) ||
-		slices.ContainsFunc(a.ev.connected(since), func(id haven.HostID) bool { return id != a.d.Host }) ||
-		slices.ContainsFunc(a.ev.answered(a.d.Host, a.clock.at(since)), func(id haven.HostID) bool { return id != a.d.Host })
+	sc := w.sc
+	since := now.Add(-sc.d.Hosts.connectedFor())
+	in := isolation.Input{Majority: majority, Gossip: !sc.d.Consensus.cluster.Alone()}
+	ack := sc.d.Evidence.lastAck()
+	in.Direct = ack.from != "" && ack.from != sc.d.Host && ack.at.After(since) ||
+		slices.ContainsFunc(sc.d.Evidence.connected(since), func(id haven.HostID) bool { return id != sc.d.Host }) ||
+		slices.ContainsFunc(sc.d.Evidence.answered(sc.d.Host, sc.d.Clock.at(since)), func(id haven.HostID) bool { return id != sc.d.Host })
 	for _, addr := range w.addresses(now) {
 		in.Addresses = append(in.Addresses, addr.String())
 	}
-	if a.d.Echo == nil {
+	if sc.d.Echo == nil {
 		in.Unusable = "this agent has no means to"
 	}
 	for {
@@ -118,14 +118,14 @@ func (w *selfWatch) input(now time.Time, majority haven.Tri) isolation.Input {
 
 // addresses are those of the configuration, or the gateways.
 func (w *selfWatch) addresses(now time.Time) []netip.Addr {
-	if given := w.a.cfg.Detection.IsolationAddresses; len(given) > 0 || w.a.d.Echo == nil {
+	if given := w.sc.d.Config.Detection.IsolationAddresses; len(given) > 0 || w.sc.d.Echo == nil {
 		return given
 	}
 	if w.readAt.IsZero() || now.Sub(w.readAt) >= gatewaysEvery {
 		w.readAt = now
-		found, err := w.a.d.Echo.Gateways()
+		found, err := w.sc.d.Echo.Gateways()
 		if err != nil {
-			w.a.quiet.Warn(context.Background(), w.a.log, "gateways", "gateways could not be found", "error", err)
+			w.sc.d.Throttle.Warn(context.Background(), w.sc.d.Log, "gateways", "gateways could not be found", "error", err)
 		}
 		if len(found) > 0 {
 			w.gateways = found[:min(len(found), maxAddresses)]
@@ -142,11 +142,11 @@ func (w *selfWatch) ask(ctx context.Context, now time.Time, addresses []string) 
 			continue
 		}
 		w.busy[text], w.begun[text] = true, now
-		w.a.owned.Go(func() {
+		w.sc.d.Tasks.Go(func() {
 			limited, cancel := context.WithTimeout(ctx, pingTimeout)
 			defer cancel()
 			p := isolation.Ping{Address: text, Started: time.Now()}
-			p.Result, p.Why = w.a.d.Echo.Ping(limited, addr)
+			p.Result, p.Why = w.sc.d.Echo.Ping(limited, addr)
 			p.Ended = time.Now()
 			select {
 			case w.pings <- p:
@@ -159,8 +159,8 @@ func (w *selfWatch) ask(ctx context.Context, now time.Time, addresses []string) 
 // quorum notes how long a side with half of the hosts has been without a master.
 // A host that does not vote has no ledger of its own, and alarms all the same.
 func (w *selfWatch) quorum(now time.Time, v *selfView, reached side) {
-	_, known := w.a.master()
-	w.founded = w.founded || known || w.a.ledger.Generation() > 0
+	_, known := w.sc.d.Consensus.master()
+	w.founded = w.founded || known || w.sc.d.Ledger.Generation() > 0
 	if known || !w.founded {
 		w.masterless = time.Time{}
 		return
@@ -174,7 +174,7 @@ func (w *selfWatch) quorum(now time.Time, v *selfView, reached side) {
 		return
 	}
 	v.noQuorum = w.masterless
-	voters := w.a.voters()
+	voters := w.sc.d.Consensus.voters()
 	seen := 0
 	for _, host := range voters {
 		if reached.has(host) {
@@ -186,11 +186,11 @@ func (w *selfWatch) quorum(now time.Time, v *selfView, reached side) {
 
 // tell logs what changed, and notifies people of it.
 func (w *selfWatch) tell(v *selfView) {
-	w.a.notifySelf(time.Now(), v, &w.last)
+	w.sc.notifySelf(time.Now(), v, &w.last)
 	if v.State == w.last.State && v.noQuorum.IsZero() == w.last.noQuorum.IsZero() {
 		return
 	}
-	log := w.a.log.With("reached", v.reached, "hosts", v.hosts)
+	log := w.sc.d.Log.With("reached", v.reached, "hosts", v.hosts)
 	if v.State != w.last.State && (w.last.State != "" || v.State != isolation.Connected) {
 		switch v.State {
 		case isolation.Connected:
@@ -212,48 +212,48 @@ func (w *selfWatch) tell(v *selfView) {
 }
 
 // saysIsolated says whether this agent holds itself for isolated.
-func (a *Agent) saysIsolated() bool {
-	v := a.self.Load()
+func (sc *detectSelfCheck) saysIsolated() bool {
+	v := sc.self.Load()
 	return v != nil && v.State == isolation.Isolated
 }
 
 // viewSelf is what this agent knows about itself, for people.
-func (a *Agent) viewSelf() client.SelfView {
-	v := a.self.Load()
+func (sc *detectSelfCheck) viewSelf() client.SelfView {
+	v := sc.self.Load()
 	if v == nil {
-		return client.SelfView{Watchdog: a.viewWatchdog()}
+		return client.SelfView{Watchdog: sc.d.ViewWatchdog()}
 	}
 	return client.SelfView{
 		State: string(v.State), Since: v.Since.UTC().Round(time.Second), Why: v.Why,
 		Reached: v.reached, Hosts: v.hosts, Majority: haven.TriOf(2*v.reached > v.hosts),
-		Watchdog: a.viewWatchdog(),
+		Watchdog: sc.d.ViewWatchdog(),
 	}
 }
 
 // selfHold is this agent's own alarm, which needs no master: the larger part of
 // the hosts may be on a side that cannot act.
-func (a *Agent) selfHold() (haven.Hold, bool) {
-	v := a.self.Load()
+func (sc *detectSelfCheck) selfHold() (haven.Hold, bool) {
+	v := sc.self.Load()
 	if v == nil || v.noQuorum.IsZero() {
 		return haven.Hold{}, false
 	}
 	return haven.Hold{
 		Reason: haven.HoldNoQuorum, Since: v.noQuorum.UTC().Round(time.Second),
-		Detail: fmt.Sprintf("no quorum: %s sees %d of %d hosts and %s, and no master", a.d.Host, v.reached, v.hosts, v.votes),
+		Detail: fmt.Sprintf("no quorum: %s sees %d of %d hosts and %s, and no master", sc.d.Host, v.reached, v.hosts, v.votes),
 	}, true
 }
 
 // selfSentence is the worst that this agent knows about itself; empty when there
 // is nothing to say.
-func (a *Agent) selfSentence(v client.SelfView) string {
+func (sc *detectSelfCheck) selfSentence(v client.SelfView) string {
 	switch isolation.State(v.State) {
 	case isolation.Isolated:
-		return fmt.Sprintf("This host, %s, has been isolated since %s: %s. Its VMs keep running.", a.d.Host, v.Since.Format(time.RFC3339), v.Why)
+		return fmt.Sprintf("This host, %s, has been isolated since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), v.Why)
 	case isolation.Partitioned:
-		return fmt.Sprintf("This host, %s, has been cut off from all others since %s: %s. Its VMs keep running.", a.d.Host, v.Since.Format(time.RFC3339), v.Why)
+		return fmt.Sprintf("This host, %s, has been cut off from all others since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), v.Why)
 	case isolation.Connected, isolation.Alone:
 	}
-	return watchdogSentence(a.d.Host, v.Watchdog)
+	return watchdogSentence(sc.d.Host, v.Watchdog)
 }
 
 // selfPatience is how long an agent must have seen nobody before it tells people:
@@ -262,28 +262,28 @@ const selfPatience = 10 * time.Second
 
 // notifySelf tells what this agent found out about its own host, which no master
 // can tell: there may be none on this side.
-func (a *Agent) notifySelf(now time.Time, v, was *selfView) {
+func (sc *detectSelfCheck) notifySelf(now time.Time, v, was *selfView) {
 	tell := func(kind, text string, since time.Time) {
-		a.notify(notify.Event{Kind: kind, Host: a.d.Host, Text: text, ID: notify.NewID(kind, string(a.d.Host), since.UTC().Format(time.RFC3339))})
+		sc.d.Notices.notify(notify.Event{Kind: kind, Host: sc.d.Host, Text: text, ID: notify.NewID(kind, string(sc.d.Host), since.UTC().Format(time.RFC3339))})
 	}
 	lost := v.State == isolation.Isolated || v.State == isolation.Partitioned
 	switch {
-	case lost && v.State != a.selfTold && now.Sub(v.Since) >= selfPatience:
-		a.selfTold = v.State
+	case lost && v.State != sc.selfTold && now.Sub(v.Since) >= selfPatience:
+		sc.selfTold = v.State
 		if v.State == isolation.Isolated {
-			tell(notify.KindIsolated, fmt.Sprintf("%s is isolated; its VMs keep running: %s", a.d.Host, v.Why), v.Since)
+			tell(notify.KindIsolated, fmt.Sprintf("%s is isolated; its VMs keep running: %s", sc.d.Host, v.Why), v.Since)
 		} else {
-			tell(notify.KindCutOff, fmt.Sprintf("%s is cut off from all others, or they are dead; its network works: %s", a.d.Host, v.Why), v.Since)
+			tell(notify.KindCutOff, fmt.Sprintf("%s is cut off from all others, or they are dead; its network works: %s", sc.d.Host, v.Why), v.Since)
 		}
-	case v.State == isolation.Connected && a.selfTold != "":
-		a.selfTold = ""
-		tell(notify.KindRejoined, fmt.Sprintf("%s is not isolated any more: %s", a.d.Host, v.Why), now)
+	case v.State == isolation.Connected && sc.selfTold != "":
+		sc.selfTold = ""
+		tell(notify.KindRejoined, fmt.Sprintf("%s is not isolated any more: %s", sc.d.Host, v.Why), now)
 	}
 	switch {
 	case !v.noQuorum.IsZero() && was.noQuorum.IsZero():
-		tell(notify.KindNoQuorum, fmt.Sprintf("no quorum on the side of %s: it sees %d of %d hosts, %s and no master; nothing is fenced or restarted here", a.d.Host, v.reached, v.hosts, v.votes), v.noQuorum)
+		tell(notify.KindNoQuorum, fmt.Sprintf("no quorum on the side of %s: it sees %d of %d hosts, %s and no master; nothing is fenced or restarted here", sc.d.Host, v.reached, v.hosts, v.votes), v.noQuorum)
 	case v.noQuorum.IsZero() && !was.noQuorum.IsZero():
-		tell(notify.KindQuorum, fmt.Sprintf("there is a master again, or less than half of the hosts are on the side of %s", a.d.Host), now)
+		tell(notify.KindQuorum, fmt.Sprintf("there is a master again, or less than half of the hosts are on the side of %s", sc.d.Host), now)
 	}
 }
 

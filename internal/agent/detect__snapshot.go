@@ -17,19 +17,19 @@ type lentJudge struct {
 
 // lend gives the judge's memory to who waits for it. It belongs to the judge loop, and
 // does not wait.
-func (a *Agent) lend(at time.Duration, in detector.Input) {
+func (lp *detectLoop) lend(at time.Duration, in detector.Input) {
 	select {
-	case to := <-a.borrowers:
-		to <- lentJudge{at, a.detector.Snapshot(), in}
-		a.inputs = nil // They are the borrower's now.
+	case to := <-lp.borrowers:
+		to <- lentJudge{at, lp.detector.Snapshot(), in}
+		lp.inputs = nil // They are the borrower's now.
 	default:
 	}
 }
 
-func (a *Agent) borrow(ctx context.Context) (j lentJudge, err error) {
+func (lp *detectLoop) borrow(ctx context.Context) (j lentJudge, err error) {
 	to := make(chan lentJudge, 1)
 	select {
-	case a.borrowers <- to:
+	case lp.borrowers <- to:
 		return <-to, nil
 	case <-ctx.Done():
 		return j, fmt.Errorf("wait for the judge: %w", ctx.Err())

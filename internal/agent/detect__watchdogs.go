@@ -111,41 +111,41 @@ type dogCounts struct {
 
 // countDogs counts what follows from the watchdogs that are declared. Only a
 // master counts. The stores were looked at after the given moment.
-func (a *Agent) countDogs(now time.Time, snaps []storagebeat.Snapshot) (*leadership, map[haven.HostID]fencing.TimeCount) {
-	m := a.leading()
-	if m != a.dogCounts.reign {
-		a.dogCounts = dogCounts{m, map[haven.HostID]*fencing.ByTime{}}
+func (lp *detectLoop) countDogs(now time.Time, snaps []storagebeat.Snapshot) (*leadership, map[haven.HostID]fencing.TimeCount) {
+	m := lp.d.Consensus.leading()
+	if m != lp.dogCounts.reign {
+		lp.dogCounts = dogCounts{m, map[haven.HostID]*fencing.ByTime{}}
 	}
 	if m == nil {
 		return nil, nil
 	}
 	ins := map[haven.HostID]fencing.TimeInput{}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {
-			if h.Watchdog.Armed() && !h.ProvedDead() && id != a.d.Host {
-				ins[id] = fencing.TimeInput{Now: now, Boot: h.Boot, Promised: h.Watchdog, ReadTimeout: a.cfg.Heartbeat.IOTimeout}
+			if h.Watchdog.Armed() && !h.ProvedDead() && id != lp.d.Host {
+				ins[id] = fencing.TimeInput{Now: now, Boot: h.Boot, Promised: h.Watchdog, ReadTimeout: lp.d.Config.Heartbeat.IOTimeout}
 			}
 		}
 	})
 	var told []told
 	if len(ins) > 0 {
-		told = a.ev.told(now.Add(-a.cfg.Detection.Silence))
+		told = lp.d.Evidence.told(now.Add(-lp.d.Config.Detection.Silence))
 	}
 	out := make(map[haven.HostID]fencing.TimeCount, len(ins))
 	for id, in := range ins {
 		in.Acked = m.readyAt
-		if at := a.dogs.lastAnswer(id, in.Boot); at.After(in.Acked) {
+		if at := lp.dogs.lastAnswer(id, in.Boot); at.After(in.Acked) {
 			in.Acked = at
 		}
-		in.Sights = append(a.ownSights(id, now, time.Now(), snaps), toldSights(id, told)...)
-		if a.dogCounts.counts[id] == nil {
-			a.dogCounts.counts[id] = &fencing.ByTime{}
+		in.Sights = append(lp.ownSights(id, now, time.Now(), snaps), toldSights(id, told)...)
+		if lp.dogCounts.counts[id] == nil {
+			lp.dogCounts.counts[id] = &fencing.ByTime{}
 		}
-		out[id] = a.dogCounts.counts[id].Step(in)
+		out[id] = lp.dogCounts.counts[id].Step(in)
 	}
-	for id := range a.dogCounts.counts {
+	for id := range lp.dogCounts.counts {
 		if _, armed := ins[id]; !armed {
-			delete(a.dogCounts.counts, id)
+			delete(lp.dogCounts.counts, id)
 		}
 	}
 	return m, out
@@ -153,7 +153,7 @@ func (a *Agent) countDogs(now time.Time, snaps []storagebeat.Snapshot) (*leaders
 
 // ownSights are a host's records as this agent reads them. The snapshots were
 // taken between two moments.
-func (a *Agent) ownSights(id haven.HostID, before, after time.Time, snaps []storagebeat.Snapshot) []fencing.BeatSight {
+func (lp *detectLoop) ownSights(id haven.HostID, before, after time.Time, snaps []storagebeat.Snapshot) []fencing.BeatSight {
 	var all []fencing.BeatSight
 	for _, s := range snaps {
 		v := s.Host(id).Agent
@@ -161,7 +161,7 @@ func (a *Agent) ownSights(id haven.HostID, before, after time.Time, snaps []stor
 			continue
 		}
 		all = append(all, fencing.BeatSight{
-			Reader: a.d.Host, Store: storeID(s), Name: s.Store, Vouched: vouched(s, v), Moving: v.Moving == haven.Yes, Changed: v.Moving != haven.Unknown,
+			Reader: lp.d.Host, Store: storeID(s), Name: s.Store, Vouched: vouched(s, v), Moving: v.Moving == haven.Yes, Changed: v.Moving != haven.Unknown,
 			Boot: v.Beat.Boot, Watchdog: v.Beat.Watchdog, ReadAt: before.Add(-s.Health.ReadAge), ChangedAt: after.Add(-v.Age),
 		})
 	}

@@ -45,11 +45,14 @@ func TestWeakAccountIsFound(t *testing.T) {
 	}
 	a, n := telling()
 	a.cfg = &config.Config{Hosts: map[haven.HostID]config.Host{"kvm-03": {ID: "kvm-03"}}}
-	a.fences = map[haven.HostID][][]FenceDevice{"kvm-03": {{{Name: "bmc", Key: "k", Address: "k"}}}}
-	a.power, a.ledger = newPower(a.fences), ledger.NewStore()
-	a.reign.Store(&leadership{})
+	a.d.Config = a.cfg
+	a.members = a.newMembers()
+	a.assemble()
+	a.power.fences = map[haven.HostID][][]FenceDevice{"kvm-03": {{{Name: "bmc", Key: "k", Address: "k"}}}}
+	a.power.power = newPower(a.power.fences)
+	a.consensus.reign.Store(&leadership{})
 	m := prom.NewMetrics()
-	a.countDevices(m)
+	a.power.countDevices(m)
 	for _, tt := range []struct {
 		name           string
 		user, password string
@@ -69,8 +72,8 @@ func TestWeakAccountIsFound(t *testing.T) {
 			if tt.faults != nil {
 				b.SetFaults(func(f *ipmitest.Faults) { *f = ipmitest.Faults{}; tt.faults(f) })
 			}
-			a.tested(t.Context(), fencing.TestDevice(t.Context(), fencing.Device{Host: "kvm-03", Key: "k", Driver: driver()}, true))
-			w := a.viewDevices("kvm-03", ledger.PowerTrust{}, time.Now())[0]
+			a.power.tested(t.Context(), fencing.TestDevice(t.Context(), fencing.Device{Host: "kvm-03", Key: "k", Driver: driver()}, true))
+			w := a.power.viewDevices("kvm-03", ledger.PowerTrust{}, time.Now())[0]
 			if w.Failed != string(tt.want) || w.Tested.IsZero() || (tt.want == "") != (w.Power == haven.PowerOn) || (tt.want == "") != (w.Advice == "") {
 				t.Errorf("%+v", w)
 			}
@@ -106,20 +109,26 @@ func TestWrongBoardIsDoubted(t *testing.T) {
 	const guidA, guidB = "a123456789abcdefa123456789abcd01", "02cdab89674523a1efcdab89674523b1"
 	fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
 	master := func() *Agent {
-		return &Agent{fences: fences, d: Deps{Fences: fences}, cfg: &config.Config{}, power: newPower(fences), log: slog.New(slog.DiscardHandler)}
+		return unopened(Deps{Fences: fences}, func(part *Agent) {
+			part.cfg = &config.Config{}
+			part.log = slog.New(slog.DiscardHandler)
+		}, func(part *Agent) {
+			part.power.fences = fences
+			part.power.power = newPower(fences)
+		})
 	}
 	read := func(a *Agent, host haven.HostID, key, guid string) {
-		a.power.take(host, key, fencing.Reading{State: haven.PowerOn, GUID: fencing.GUID(guid), Start: time.Now(), Finish: time.Now()})
+		a.power.power.take(host, key, fencing.Reading{State: haven.PowerOn, GUID: fencing.GUID(guid), Start: time.Now(), Finish: time.Now()})
 	}
 	s := ledger.New("c")
 	learn := func(a *Agent) string {
 		t.Helper()
-		for _, c := range a.doubtLessons(s, a.doubts(s)) {
+		for _, c := range a.power.doubtLessons(s, a.power.doubts(s)) {
 			if err := s.Apply(c, ledger.Position{}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if more := a.doubtLessons(s, a.doubts(s)); len(more) > 0 {
+		if more := a.power.doubtLessons(s, a.power.doubts(s)); len(more) > 0 {
 			t.Fatalf("it never ends: %+v", more)
 		}
 		return s.Hosts["a"].Power.Blocked() + " | " + s.Hosts["b"].Power.Blocked()
@@ -182,7 +191,13 @@ func TestWrongBoardIsDoubted(t *testing.T) {
 // a off (P2). It may be that both are right, when he says so of both.
 func TestAcceptedTwin(t *testing.T) {
 	fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
-	a := &Agent{fences: fences, d: Deps{Fences: fences}, cfg: &config.Config{}, power: newPower(fences), ledger: ledger.NewStore()}
+	a := unopened(Deps{Fences: fences}, func(part *Agent) {
+		part.cfg = &config.Config{}
+		part.ledger = ledger.NewStore()
+	}, func(part *Agent) {
+		part.power.fences = fences
+		part.power.power = newPower(fences)
+	})
 	s := ledger.New("c")
 	apply := func(c ledger.Command) {
 		t.Helper()
@@ -192,7 +207,7 @@ func TestAcceptedTwin(t *testing.T) {
 	}
 	for _, id := range []haven.HostID{"a", "b"} {
 		apply(ledger.RegisterHost{Host: id, Boot: haven.BootID(id) + "1", State: "s", Incarnation: 1})
-		a.power.take(id, "k"+string(id), fencing.Reading{State: haven.PowerOn, GUID: "00112233445566778899aabbccddeeff", Start: time.Now(), Finish: time.Now()})
+		a.power.power.take(id, "k"+string(id), fencing.Reading{State: haven.PowerOn, GUID: "00112233445566778899aabbccddeeff", Start: time.Now(), Finish: time.Now()})
 	}
 	for _, tt := range []struct {
 		accept haven.HostID
@@ -201,7 +216,7 @@ func TestAcceptedTwin(t *testing.T) {
 		if tt.accept != "" {
 			apply(ledger.LearnPower{Host: tt.accept, By: "maria", Clears: 1, At: time.Now()})
 		}
-		for _, c := range a.doubtLessons(s, a.doubts(s)) {
+		for _, c := range a.power.doubtLessons(s, a.power.doubts(s)) {
 			apply(c)
 		}
 		if got := s.Hosts["a"].Power.Blocked(); (got != "") != tt.a {
@@ -217,14 +232,19 @@ func TestAcceptedTwin(t *testing.T) {
 // would hit the other.
 func TestSharedAddressBlocksFencing(t *testing.T) {
 	fences := map[haven.HostID][][]FenceDevice{"a": {{{Key: "ka", Address: "x"}}}, "b": {{{Key: "kb", Address: "x"}}}, "c": {{{Key: "kc", Address: "y"}}}}
-	a := &Agent{fences: fences, d: Deps{Fences: fences}, cfg: &config.Config{}, power: newPower(fences)}
+	a := unopened(Deps{Fences: fences}, func(part *Agent) {
+		part.cfg = &config.Config{}
+	}, func(part *Agent) {
+		part.power.fences = fences
+		part.power.power = newPower(fences)
+	})
 	s := ledger.New("c")
 	for _, host := range []haven.HostID{"a", "b", "c"} {
 		if err := s.Apply(ledger.RegisterHost{Host: host, Boot: "b", State: "s", Incarnation: 1}, ledger.Position{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, c := range a.doubtLessons(s, a.doubts(s)) {
+	for _, c := range a.power.doubtLessons(s, a.power.doubts(s)) {
 		if err := s.Apply(c, ledger.Position{}); err != nil {
 			t.Fatal(err)
 		}
@@ -256,18 +276,18 @@ func TestSystemUUID(t *testing.T) {
 // A weak account is news although the board was read: the reading counts.
 func TestWeakButReadable(t *testing.T) {
 	a, n := telling()
-	a.power = newPower(map[haven.HostID][][]FenceDevice{"h": {{{Name: "bmc", Key: "k", Address: "k"}}}})
-	a.reign.Store(&leadership{})
+	a.power.power = newPower(map[haven.HostID][][]FenceDevice{"h": {{{Name: "bmc", Key: "k", Address: "k"}}}})
+	a.consensus.reign.Store(&leadership{})
 	now := time.Now()
-	a.tested(t.Context(), fencing.TestResult{
+	a.power.tested(t.Context(), fencing.TestResult{
 		Host: "h", Key: "k", Reading: fencing.Reading{State: haven.PowerOn, Start: now, Finish: now},
 		Weak: fmt.Errorf("%w: role ReadOnly", fencing.ErrPrivilege),
 	})
-	if is, _ := a.devices.get("k"); is.failure != fencing.FailurePrivilege || is.reading.State != haven.PowerOn {
+	if is, _ := a.power.devices.get("k"); is.failure != fencing.FailurePrivilege || is.reading.State != haven.PowerOn {
 		t.Errorf("%+v", is)
 	}
-	if len(n.events) != 1 || !strings.Contains(n.events[0].Text, "privilege") || a.power.path("h", now, time.Time{}).State != "on" {
-		t.Errorf("%+v, %+v", n.events, a.power.path("h", now, time.Time{}))
+	if len(n.events) != 1 || !strings.Contains(n.events[0].Text, "privilege") || a.power.power.path("h", now, time.Time{}).State != "on" {
+		t.Errorf("%+v, %+v", n.events, a.power.power.path("h", now, time.Time{}))
 	}
 	if errors.Is(fencing.ErrUnreachable, fencing.ErrPrivilege) {
 		t.Error("kinds are mixed up")

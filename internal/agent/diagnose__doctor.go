@@ -27,7 +27,7 @@ const (
 
 // examineHosts answers an operator. One examination is made at a time: each host has
 // some work with it.
-func (a *Agent) examineHosts(ctx context.Context, c *api.Call) (any, error) {
+func (dr *diagnoseDoctor) examineHosts(ctx context.Context, c *api.Call) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, examineAllTimeout)
 	defer cancel()
 	var named []haven.HostID
@@ -35,47 +35,47 @@ func (a *Agent) examineHosts(ctx context.Context, c *api.Call) (any, error) {
 		if name == "" {
 			continue
 		}
-		if _, ok := a.cfg.Host(haven.HostID(name)); !ok {
+		if _, ok := dr.d.Config.Host(haven.HostID(name)); !ok {
 			return nil, fmt.Errorf("host %q: %w", name, haven.ErrNotFound)
 		}
 		named = append(named, haven.HostID(name))
 	}
 	select {
-	case a.examining <- struct{}{}:
-		defer func() { <-a.examining }()
+	case dr.examining <- struct{}{}:
+		defer func() { <-dr.examining }()
 	case <-ctx.Done():
 		return nil, fmt.Errorf("another examination is under way: %w", haven.ErrUnavailable)
 	}
-	return doctor.Examine(a.see(ctx, named)).Of(named), nil
+	return doctor.Examine(dr.see(ctx, named)).Of(named), nil
 }
 
 // see asks the hosts, or only those that are named, and this one.
-func (a *Agent) see(ctx context.Context, named []haven.HostID) doctor.Seen {
-	hosts := a.cfg.HostIDs()
+func (dr *diagnoseDoctor) see(ctx context.Context, named []haven.HostID) doctor.Seen {
+	hosts := dr.d.Config.HostIDs()
 	if len(named) > 0 {
-		hosts = append(slices.Clone(named), a.d.Host)
+		hosts = append(slices.Clone(named), dr.d.Host)
 		slices.Sort(hosts)
 		hosts = slices.Compact(hosts)
 	}
-	s := doctor.Seen{By: a.d.Host, Now: time.Now(), Cluster: a.clusterFacts()}
+	s := doctor.Seen{By: dr.d.Host, Now: time.Now(), Cluster: dr.clusterFacts()}
 	var wg sync.WaitGroup
-	wg.Go(func() { s.Cluster.Capacity = a.askCapacity(ctx, s.Cluster.Master) })
-	wg.Go(func() { s.Cluster.Readiness = a.askReadiness(ctx, s.Cluster.Master) })
-	wg.Go(func() { s.Devices = a.deviceFacts(ctx, hosts) })
+	wg.Go(func() { s.Cluster.Capacity = dr.askCapacity(ctx, s.Cluster.Master) })
+	wg.Go(func() { s.Cluster.Readiness = dr.askReadiness(ctx, s.Cluster.Master) })
+	wg.Go(func() { s.Devices = dr.deviceFacts(ctx, hosts) })
 	facts, why, clocks := make([]doctor.Facts, len(hosts)), make([]error, len(hosts)), make([]*doctor.Offset, len(hosts))
 	for i, id := range hosts {
 		wg.Go(func() {
-			if id == a.d.Host {
-				facts[i] = a.Facts(ctx)
+			if id == dr.d.Host {
+				facts[i] = dr.Facts(ctx)
 				return
 			}
 			// A host that does not even say hello is not waited for any longer.
-			if clocks[i], why[i] = a.compareClock(ctx, id); why[i] != nil {
+			if clocks[i], why[i] = dr.compareClock(ctx, id); why[i] != nil {
 				return
 			}
 			ctx, cancel := context.WithTimeout(ctx, askFactsTimeout)
 			defer cancel()
-			facts[i], why[i] = a.peers.Facts.Call(ctx, id, peer.None{})
+			facts[i], why[i] = dr.d.Peers.Facts.Call(ctx, id, peer.None{})
 		})
 	}
 	wg.Wait()
@@ -89,11 +89,11 @@ func (a *Agent) see(ctx context.Context, named []haven.HostID) doctor.Seen {
 		}
 		facts[i].Host = id // who answered is known by its certificate
 		if !facts[i].ListsLocks {
-			facts[i].Locks = lockPlacesFromDisks(a.cfg, facts[i].Disks)
+			facts[i].Locks = lockPlacesFromDisks(dr.d.Config, facts[i].Disks)
 		}
 		s.Facts = append(s.Facts, facts[i])
 	}
-	s.LockTests = a.testLocks(ctx, s.Facts, named)
+	s.LockTests = dr.testLocks(ctx, s.Facts, named)
 	return s
 }
 
@@ -109,17 +109,17 @@ func plainly(err error) string {
 }
 
 // clusterFacts is what this agent's copy of the ledger and the election tell.
-func (a *Agent) clusterFacts() doctor.Cluster {
-	c := doctor.Cluster{Voters: a.voters()}
-	if master, ok := a.master(); ok {
+func (dr *diagnoseDoctor) clusterFacts() doctor.Cluster {
+	c := doctor.Cluster{Voters: dr.d.Consensus.voters()}
+	if master, ok := dr.d.Consensus.master(); ok {
 		c.Master = master
-	} else if h, held := a.selfHold(); held {
+	} else if h, held := dr.d.SelfCheck.selfHold(); held {
 		c.Why = h.Detail
 	} else {
-		c.Why = strings.TrimSuffix(a.selfSentence(a.viewSelf()), ".")
+		c.Why = strings.TrimSuffix(dr.d.SelfCheck.selfSentence(dr.d.SelfCheck.viewSelf()), ".")
 	}
 	slices.Sort(c.Voters)
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if d := s.Disarm; d != nil {
 			c.Disarmed = fmt.Sprintf("by %s, %s", d.By, d.Reason)
 		}
@@ -128,33 +128,33 @@ func (a *Agent) clusterFacts() doctor.Cluster {
 }
 
 // askCapacity asks the master, who alone knows it; nil when it does not tell.
-func (a *Agent) askCapacity(ctx context.Context, master haven.HostID) *client.Capacity {
+func (dr *diagnoseDoctor) askCapacity(ctx context.Context, master haven.HostID) *client.Capacity {
 	ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
 	defer cancel()
-	if a.isMaster() {
-		answer, _ := a.viewCapacity() // It fails only when this host is no longer the master.
+	if dr.d.Consensus.isMaster() {
+		answer, _ := dr.d.Planner.viewCapacity() // It fails only when this host is no longer the master.
 		if v, ok := answer.(client.Capacity); ok {
 			return &v
 		}
 		return nil
 	}
 	var v client.Capacity
-	if master == "" || a.client.Get(ctx, master, "/v1/capacity", &v) != nil {
+	if master == "" || dr.d.Client.Get(ctx, master, "/v1/capacity", &v) != nil {
 		return nil
 	}
 	return &v
 }
 
 // askReadiness asks the master; nil when it does not answer.
-func (a *Agent) askReadiness(ctx context.Context, master haven.HostID) *client.Readiness {
-	if a.isMaster() {
-		r := a.readiness()
+func (dr *diagnoseDoctor) askReadiness(ctx context.Context, master haven.HostID) *client.Readiness {
+	if dr.d.Consensus.isMaster() {
+		r := dr.d.Planner.readiness()
 		return &r
 	}
 	ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
 	defer cancel()
 	var st client.Status
-	if master == "" || a.client.Get(ctx, master, "/v1/status", &st) != nil {
+	if master == "" || dr.d.Client.Get(ctx, master, "/v1/status", &st) != nil {
 		return nil
 	}
 	return st.Readiness
@@ -162,10 +162,10 @@ func (a *Agent) askReadiness(ctx context.Context, master haven.HostID) *client.R
 
 // deviceFacts are the latest tests of the hosts' fence devices. Where there is none
 // yet, as before the cluster has formed, they are read now.
-func (a *Agent) deviceFacts(ctx context.Context, hosts []haven.HostID) []doctor.Devices {
+func (dr *diagnoseDoctor) deviceFacts(ctx context.Context, hosts []haven.HostID) []doctor.Devices {
 	var all []doctor.Devices
 	for _, id := range hosts {
-		if h, _ := a.cfg.Host(id); h.Role != haven.RoleWitness {
+		if h, _ := dr.d.Config.Host(id); h.Role != haven.RoleWitness {
 			all = append(all, doctor.Devices{Host: id})
 		}
 	}
@@ -176,9 +176,9 @@ func (a *Agent) deviceFacts(ctx context.Context, hosts []haven.HostID) []doctor.
 		wg.Go(func() {
 			defer func() { <-slots }()
 			id := all[i].Host
-			all[i].Devices = a.viewDevices(id, a.ledgerTrust(id), time.Now())
+			all[i].Devices = dr.d.Power.viewDevices(id, dr.d.Power.ledgerTrust(id), time.Now())
 			if slices.ContainsFunc(all[i].Devices, func(w client.DeviceWord) bool { return w.Tested.IsZero() }) && ctx.Err() == nil {
-				all[i].Devices = a.readDevices(ctx, id)
+				all[i].Devices = dr.d.Power.readDevices(ctx, id)
 			}
 		})
 	}
@@ -189,12 +189,12 @@ func (a *Agent) deviceFacts(ctx context.Context, hosts []haven.HostID) []doctor.
 // compareClock finds out how far another host's clock is ahead of this one: its time
 // was told at some moment between the question and the answer. The error is that it did
 // not answer at all.
-func (a *Agent) compareClock(ctx context.Context, id haven.HostID) (best *doctor.Offset, err error) {
+func (dr *diagnoseDoctor) compareClock(ctx context.Context, id haven.HostID) (best *doctor.Offset, err error) {
 	ctx, cancel := context.WithTimeout(ctx, greetTimeout)
 	defer cancel()
 	for range askedHellos {
 		asked := time.Now()
-		hello, err := a.peers.Hello.Call(ctx, id, peer.None{})
+		hello, err := dr.d.Peers.Hello.Call(ctx, id, peer.None{})
 		took := time.Since(asked)
 		if err != nil && best == nil {
 			return nil, err

@@ -29,27 +29,27 @@ const (
 )
 
 // drillHost checks an operator's request for a drill and runs it. M is nil if this agent is not the master.
-func (a *Agent) drillHost(ctx context.Context, m *mastery, name string) (any, error) {
+func (dr *diagnoseDoctor) drillHost(ctx context.Context, m *mastery, name string) (any, error) {
 	if m == nil || m.lastInput() == nil {
 		return nil, fmt.Errorf("there is no master that could play it: %w", haven.ErrUnavailable)
 	}
-	named, err := a.hypervisorsNamed(name)
+	named, err := dr.d.Planner.hypervisorsNamed(name)
 	if err == nil && len(named) != 1 {
 		err = errors.New("fail: want one host")
 	}
 	if err != nil {
 		return nil, api.BadRequest(err)
 	}
-	if named[0] == a.d.Host {
+	if named[0] == dr.d.Host {
 		return nil, api.Refused("host %s is the master: when it fails another one is elected first, which then does what it would do about any other host; play the failure of another host, or make another one master", named[0])
 	}
 	select {
-	case a.examining <- struct{}{}:
-		defer func() { <-a.examining }()
+	case dr.examining <- struct{}{}:
+		defer func() { <-dr.examining }()
 	case <-ctx.Done():
 		return nil, fmt.Errorf("another examination is under way: %w", haven.ErrUnavailable)
 	}
-	return a.drill(ctx, m, named[0])
+	return dr.drill(ctx, m, named[0])
 }
 
 // asking collects what is really asked.
@@ -68,20 +68,20 @@ func (q *asking) note(what, of string, began time.Time, err error, answer string
 	q.all = append(q.all, p)
 }
 
-func (a *Agent) drill(ctx context.Context, m *mastery, host haven.HostID) (client.Drill, error) {
+func (dr *diagnoseDoctor) drill(ctx context.Context, m *mastery, host haven.HostID) (client.Drill, error) {
 	var q asking
 	var waits []client.LockWait
 	var wg sync.WaitGroup
-	wg.Go(func() { waits = a.lockWaits(ctx, []haven.HostID{host}) })
-	s, err := a.scene(ctx, m, host, &q)
+	wg.Go(func() { waits = dr.lockWaits(ctx, []haven.HostID{host}) })
+	s, err := dr.scene(ctx, m, host, &q)
 	wg.Wait()
 	if err != nil {
 		return client.Drill{}, err
 	}
 	s.Locks = drillLocks(waits)
-	d := client.Drill{Host: host, By: a.d.Host, Locks: waits}
-	lost := a.noMajority(host)
-	planned := a.plannedVMs(m, host)
+	d := client.Drill{Host: host, By: dr.d.Host, Locks: waits}
+	lost := dr.d.Planner.noMajority(host)
+	planned := dr.plannedVMs(m, host)
 	for _, cause := range []drill.Cause{drill.PowerLost, drill.Hung} {
 		r, err := drill.Play(ctx, s, cause)
 		if err != nil {
@@ -101,8 +101,8 @@ func (a *Agent) drill(ctx context.Context, m *mastery, host haven.HostID) (clien
 }
 
 // plannedVMs returns what the plan for the failure of a host says about each of its VMs.
-func (a *Agent) plannedVMs(m *mastery, host haven.HostID) map[haven.VMID]client.PlannedVM {
-	o, ok := a.outlook(m)
+func (dr *diagnoseDoctor) plannedVMs(m *mastery, host haven.HostID) map[haven.VMID]client.PlannedVM {
+	o, ok := dr.d.Planner.outlook(m)
 	if !ok {
 		return nil
 	}
@@ -149,14 +149,14 @@ func walkOf(cause drill.Cause, r drill.Result, planned map[haven.VMID]client.Pla
 }
 
 // scene asks everybody who would be needed, and takes down what is known now.
-func (a *Agent) scene(ctx context.Context, m *mastery, host haven.HostID, q *asking) (drill.Scene, error) {
+func (dr *diagnoseDoctor) scene(ctx context.Context, m *mastery, host haven.HostID, q *asking) (drill.Scene, error) {
 	s := drill.Scene{
-		Host: host, Self: a.d.Host, Term: m.term, Judge: detectorcfg.Of(a.cfg), Recovery: a.recoveryConfig(),
-		ProbeTimeout: a.cfg.Detection.ProbeTimeout, ProbeAfterOff: probeAfterOff, GossipDead: a.cfg.GossipDead(),
-		Picture: func(now time.Time, j detector.Judgement) recovery.HostView { return a.hostView(now, j, nil) },
+		Host: host, Self: dr.d.Host, Term: m.term, Judge: detectorcfg.Of(dr.d.Config), Recovery: dr.d.Master.recoveryConfig(),
+		ProbeTimeout: dr.d.Config.Detection.ProbeTimeout, ProbeAfterOff: probeAfterOff, GossipDead: dr.d.Config.GossipDead(),
+		Picture: func(now time.Time, j detector.Judgement) recovery.HostView { return dr.d.Master.hostView(now, j, nil) },
 		Brakes: func(_ time.Time, out detector.Output) (all []haven.Hold) {
 			for _, h := range out.Holds {
-				all = append(all, a.holdOf(h))
+				all = append(all, dr.d.Detector.holdOf(h))
 			}
 			return all
 		},
@@ -164,18 +164,18 @@ func (a *Agent) scene(ctx context.Context, m *mastery, host haven.HostID, q *ask
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		began := time.Now()
-		q.note("master", string(a.d.Host), began, a.verified(ctx, m.leadership), "a majority confirms that it leads")
+		q.note("master", string(dr.d.Host), began, dr.d.Consensus.verified(ctx, m.leadership), "a majority confirms that it leads")
 	})
-	wg.Go(func() { s.Neighbours = a.drillNeighbours(ctx, host, q) })
-	wg.Go(func() { s.Boards = a.drillBoards(ctx, host, q) })
-	wg.Go(func() { s.Ask = a.drillInventories(ctx, host, q) })
+	wg.Go(func() { s.Neighbours = dr.drillNeighbours(ctx, host, q) })
+	wg.Go(func() { s.Boards = dr.drillBoards(ctx, host, q) })
+	wg.Go(func() { s.Ask = dr.drillInventories(ctx, host, q) })
 	wg.Wait()
-	a.drillStores(host, q)
+	dr.drillStores(host, q)
 	s.Examine = func(ctx context.Context, at haven.HostID, disks []string) ([]haven.Tri, time.Duration, error) {
 		began, done := time.Now(), recovery.Done{}
 		ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 		defer cancel()
-		a.performExamine(ctx, m.leadership, recovery.Examine{Host: at, Disks: disks}, &done)
+		dr.d.Actions.performExamine(ctx, m.leadership, recovery.Examine{Host: at, Disks: disks}, &done)
 		readable := 0
 		for _, can := range done.Readable {
 			if can == haven.Yes {
@@ -185,29 +185,29 @@ func (a *Agent) scene(ctx context.Context, m *mastery, host haven.HostID, q *ask
 		q.note("disks", string(at), began, done.Err, fmt.Sprintf("%d of %d disks can be read", readable, len(disks)))
 		return done.Readable, time.Since(began), done.Err
 	}
-	judge, err := a.borrow(ctx)
+	judge, err := dr.d.Detector.borrow(ctx)
 	if err != nil {
 		return s, err
 	}
-	s.At, s.Now, s.Memory, s.Evidence = judge.at, a.clock.timeOf(judge.at), judge.memory, judge.evidence
+	s.At, s.Now, s.Memory, s.Evidence = judge.at, dr.d.Clock.timeOf(judge.at), judge.memory, judge.evidence
 	s.View = *m.lastInput()
-	if s.Ledger, err = a.ledger.Snapshot(); err != nil {
+	if s.Ledger, err = dr.d.Ledger.Snapshot(); err != nil {
 		return s, err
 	}
-	a.drillTimes(&s)
+	dr.drillTimes(&s)
 	return s, nil
 }
 
 // drillNeighbours asks those who would be asked about the host, which answers now.
-func (a *Agent) drillNeighbours(ctx context.Context, host haven.HostID, q *asking) []drill.Neighbour {
-	ids := a.neighboursFor(host, detectorcfg.Of(a.cfg).ProbeCount)
+func (dr *diagnoseDoctor) drillNeighbours(ctx context.Context, host haven.HostID, q *asking) []drill.Neighbour {
+	ids := dr.d.Prober.neighboursFor(host, detectorcfg.Of(dr.d.Config).ProbeCount)
 	all := make([]drill.Neighbour, len(ids))
 	kinds := []haven.EvidenceKind{haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP}
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		wg.Go(func() {
 			began := time.Now()
-			answer, err := a.askNeighbour(ctx, id, host, kinds, a.cfg.Detection.ProbeTimeout)
+			answer, err := dr.d.Prober.askNeighbour(ctx, id, host, kinds, dr.d.Config.Detection.ProbeTimeout)
 			var seen []string
 			for _, r := range answer.Results {
 				if r.Value == haven.Yes {
@@ -223,9 +223,9 @@ func (a *Agent) drillNeighbours(ctx context.Context, host haven.HostID, q *askin
 }
 
 // drillBoards tests the host's fence devices.
-func (a *Agent) drillBoards(ctx context.Context, host haven.HostID, q *asking) (all []drill.Board) {
-	known := a.ledgerTrust(host)
-	for _, w := range a.readDevices(ctx, host) {
+func (dr *diagnoseDoctor) drillBoards(ctx context.Context, host haven.HostID, q *asking) (all []drill.Board) {
+	known := dr.d.Power.ledgerTrust(host)
+	for _, w := range dr.d.Power.readDevices(ctx, host) {
 		b := drill.Board{Device: w.Device, Level: w.Level, Answers: w.Failed == "", Took: w.Took.Duration(), Trusted: w.Trusted, Why: w.Why}
 		if known.GUID != "" && w.GUID != "" {
 			b.GUID = haven.TriOf(known.GUID == w.GUID)
@@ -246,11 +246,11 @@ func (a *Agent) drillBoards(ctx context.Context, host haven.HostID, q *asking) (
 
 // drillInventories asks the other hosts for their VMs, as before each start, and
 // returns the longest time that one took.
-func (a *Agent) drillInventories(ctx context.Context, host haven.HostID, q *asking) time.Duration {
+func (dr *diagnoseDoctor) drillInventories(ctx context.Context, host haven.HostID, q *asking) time.Duration {
 	var mu sync.Mutex
 	longest := time.Millisecond
 	var wg sync.WaitGroup
-	for _, id := range a.cfg.Hypervisors() {
+	for _, id := range dr.d.Config.Hypervisors() {
 		if id == host {
 			continue
 		}
@@ -258,7 +258,7 @@ func (a *Agent) drillInventories(ctx context.Context, host haven.HostID, q *aski
 			ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 			defer cancel()
 			began := time.Now()
-			inv, err := a.askInventory(ctx, id)
+			inv, err := dr.d.Actions.askInventory(ctx, id)
 			if err == nil && !inv.Complete {
 				err = errors.New("its word on its VMs is not complete: " + inv.Why)
 			}
@@ -273,8 +273,8 @@ func (a *Agent) drillInventories(ctx context.Context, host haven.HostID, q *aski
 }
 
 // drillStores tells how the host's beats are seen. They are read all the time.
-func (a *Agent) drillStores(host haven.HostID, q *asking) {
-	for _, snap := range a.snapshots() {
+func (dr *diagnoseDoctor) drillStores(host haven.HostID, q *asking) {
+	for _, snap := range dr.d.Heartbeats.snapshots() {
 		v := snap.Host(host).Agent
 		var err error
 		if v.Moving != haven.Yes || !snap.Health.Trusted() {
@@ -285,14 +285,14 @@ func (a *Agent) drillStores(host haven.HostID, q *asking) {
 }
 
 // drillTimes fills in how long a fence and a start take, as they were measured.
-func (a *Agent) drillTimes(s *drill.Scene) {
+func (dr *diagnoseDoctor) drillTimes(s *drill.Scene) {
 	board := time.Duration(0)
 	for _, b := range s.Boards {
 		board = max(board, b.Took)
 	}
 	s.Fence = guessedOff + 3*board
 	var fences []time.Duration
-	a.ledger.View(func(st *ledger.State, _ ledger.Position) {
+	dr.d.Ledger.View(func(st *ledger.State, _ ledger.Position) {
 		if h := st.Hosts[s.Host]; h != nil && h.Watchdog.Armed() {
 			s.Fires = h.Watchdog.Bound + h.Watchdog.Bound/50 + 2*time.Second // as fencing.ByTime counts
 		}

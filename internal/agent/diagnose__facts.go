@@ -30,35 +30,35 @@ const (
 )
 
 // Facts tells of this host what the doctor wants to know. It changes nothing.
-func (a *Agent) Facts(ctx context.Context) doctor.Facts {
+func (dr *diagnoseDoctor) Facts(ctx context.Context) doctor.Facts {
 	ctx, cancel := context.WithTimeout(ctx, factsTimeout)
 	defer cancel()
-	f := doctor.Facts{Host: a.d.Host, Version: a.d.Version, Agent: true}
+	f := doctor.Facts{Host: dr.d.Host, Version: dr.d.Version, Agent: true}
 	var reach []doctor.Reach
 	var around sync.WaitGroup
 	var locks []doctor.LockPlace
-	around.Go(func() { reach = a.reachAll(ctx) })
-	around.Go(func() { locks = a.lockPlacesOf(ctx, a.d.Host) })
+	around.Go(func() { reach = dr.reachAll(ctx) })
+	around.Go(func() { locks = dr.lockPlacesOf(ctx, dr.d.Host) })
 	m := machineFacts{}
-	if a.d.Machine != nil {
+	if dr.d.Machine != nil {
 		reading, end := context.WithTimeout(ctx, machineTimeout)
 		var err error
-		if m, err = a.d.Machine.examine(reading, a.cfg.File(), a.cfg, a.d.Host); err != nil {
-			m.Data = doctor.Volume{Path: a.cfg.DataDir, Error: err.Error()}
+		if m, err = dr.d.Machine.examine(reading, dr.d.Config.File(), dr.d.Config, dr.d.Host); err != nil {
+			m.Data = doctor.Volume{Path: dr.d.Config.DataDir, Error: err.Error()}
 		}
 		end()
 		f.Config, f.Clock, f.Certificates, f.Data, f.Watchdog, f.Boot = m.Config, m.Clock, m.Certificates, m.Data, m.Watchdog, m.Boot
 	}
 	if f.Config.Shared == nil {
-		shareConfig(&f.Config, a.cfg)
+		shareConfig(&f.Config, dr.d.Config)
 	}
-	f.Watchdog.View = a.viewWatchdog()
-	if keys := a.cluster.Keys(); len(keys) > 0 {
+	f.Watchdog.View = dr.d.SelfFence.viewWatchdog()
+	if keys := dr.d.Consensus.cluster.Keys(); len(keys) > 0 {
 		f.GossipKey = keys[0].ID
 	}
-	f.Stores = a.storeFacts(m.mounts)
-	if a.d.Hypervisor != nil {
-		f.VMs, f.Disks = vmFacts(ctx, a.d.Hypervisor, a.protectedHere(), m)
+	f.Stores = dr.storeFacts(m.mounts)
+	if dr.d.Hypervisor != nil {
+		f.VMs, f.Disks = vmFacts(ctx, dr.d.Hypervisor, dr.d.Definitions.protectedHere(), m)
 	}
 	around.Wait()
 	f.Reach, f.Locks, f.ListsLocks = reach, locks, true
@@ -66,14 +66,14 @@ func (a *Agent) Facts(ctx context.Context) doctor.Facts {
 }
 
 // storeFacts is what this agent's own beats and readings found out.
-func (a *Agent) storeFacts(mounts string) (all []doctor.Store) {
-	for _, snap := range a.snapshots() {
+func (dr *diagnoseDoctor) storeFacts(mounts string) (all []doctor.Store) {
+	for _, snap := range dr.d.Heartbeats.snapshots() {
 		h := snap.Health
 		s := doctor.Store{
 			Name: snap.Store, Error: h.Problem, Hung: client.MillisOf(h.HungFor), Read: client.MillisOf(h.ReadLatency), Write: client.MillisOf(h.WriteLatency),
-			Limit: client.MillisOf(a.cfg.Heartbeat.IOTimeout),
+			Limit: client.MillisOf(dr.d.Config.Heartbeat.IOTimeout),
 		}
-		for _, c := range a.cfg.Heartbeat.Stores {
+		for _, c := range dr.d.Config.Heartbeat.Stores {
 			if c.Name == snap.Store {
 				s.Type, s.Place = c.Type, c.Place()
 			}
@@ -149,18 +149,18 @@ func addDisk(dirs []doctor.DiskDir, mount doctor.Mount, vm string) []doctor.Disk
 }
 
 // reachAll tries the ports of all other hosts.
-func (a *Agent) reachAll(ctx context.Context) []doctor.Reach {
-	return eachOther(a.cfg.HostIDs(), a.d.Host, func(id haven.HostID) doctor.Reach {
+func (dr *diagnoseDoctor) reachAll(ctx context.Context) []doctor.Reach {
+	return eachOther(dr.d.Config.HostIDs(), dr.d.Host, func(id haven.HostID) doctor.Reach {
 		r := doctor.Reach{To: id}
 		ctx, cancel := context.WithTimeout(ctx, 2*reachTimeout)
 		defer cancel()
-		conf, _ := a.cfg.Host(id)
+		conf, _ := dr.d.Config.Host(id)
 		var hello, stream error
 		var both sync.WaitGroup
-		both.Go(func() { r.Helper, r.HelperWhy = a.helperWord(ctx, id) })
-		both.Go(func() { _, hello = a.peers.Hello.Call(ctx, id, peer.None{}) })
-		both.Go(func() { stream = connect(ctx, a.d.Net, hostPort(conf.Address, a.cfg.Gossip.Port)) })
-		_, packet := a.cluster.Ping(id)
+		both.Go(func() { r.Helper, r.HelperWhy = dr.helperWord(ctx, id) })
+		both.Go(func() { _, hello = dr.d.Peers.Hello.Call(ctx, id, peer.None{}) })
+		both.Go(func() { stream = connect(ctx, dr.d.Net, hostPort(conf.Address, dr.d.Config.Gossip.Port)) })
+		_, packet := dr.d.Consensus.cluster.Ping(id)
 		both.Wait()
 		r.API, r.GossipTCP, r.GossipUDP = answerWord(hello), answerWord(stream), doctor.AnswerOpen
 		if packet != nil {
@@ -174,11 +174,11 @@ func (a *Agent) reachAll(ctx context.Context) []doctor.Reach {
 }
 
 // helperWord says how a host's helper answers.
-func (a *Agent) helperWord(ctx context.Context, id haven.HostID) (doctor.Answer, string) {
-	if conf, _ := a.cfg.Host(id); a.d.Helper == nil || conf.Role == haven.RoleWitness {
+func (dr *diagnoseDoctor) helperWord(ctx context.Context, id haven.HostID) (doctor.Answer, string) {
+	if conf, _ := dr.d.Config.Host(id); dr.d.Helper == nil || conf.Role == haven.RoleWitness {
 		return doctor.AnswerNone, ""
 	}
-	switch is, words := a.d.Helper(ctx, id); {
+	switch is, words := dr.d.Helper(ctx, id); {
 	case is == haven.Yes && words != helperRefuses:
 		return doctor.AnswerOpen, ""
 	case is == haven.No:
@@ -239,6 +239,6 @@ func answerWord(err error) doctor.Answer {
 }
 
 // serveFacts answers another agent's doctor.
-func (a *Agent) serveFacts(ctx context.Context, _ haven.HostID, _ peer.None) (doctor.Facts, error) {
-	return a.Facts(ctx), nil
+func (dr *diagnoseDoctor) serveFacts(ctx context.Context, _ haven.HostID, _ peer.None) (doctor.Facts, error) {
+	return dr.Facts(ctx), nil
 }

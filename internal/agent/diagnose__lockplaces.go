@@ -31,8 +31,8 @@ type lockPlace struct {
 
 // lockingVMs returns the protected VMs of a host, or of all hosts if it is empty. CD and
 // floppy images are left out: hosts can share them.
-func (a *Agent) lockingVMs(host haven.HostID) (vms []lockingVM) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (dr *diagnoseDoctor) lockingVMs(host haven.HostID) (vms []lockingVM) {
+	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
 			if vm.Passenger || host != "" && vm.Owner != host {
@@ -159,10 +159,10 @@ func addLocker(places []lockPlace, p lockPlace, vm lockingVM) []lockPlace {
 }
 
 // lockPlacesOf returns where the VMs of a host hold locks, by this host's mounts.
-func (a *Agent) lockPlacesOf(ctx context.Context, host haven.HostID) []doctor.LockPlace {
+func (dr *diagnoseDoctor) lockPlacesOf(ctx context.Context, host haven.HostID) []doctor.LockPlace {
 	all := []doctor.LockPlace{}
-	if a.d.Machine != nil {
-		for _, p := range a.d.Machine.lockPlaces(ctx, a.cfg, a.lockingVMs(host)) {
+	if dr.d.Machine != nil {
+		for _, p := range dr.d.Machine.lockPlaces(ctx, dr.d.Config, dr.lockingVMs(host)) {
 			all = append(all, p.LockPlace)
 		}
 	}
@@ -181,6 +181,6 @@ func lockPlacesFromDisks(cfg *config.Config, disks []doctor.DiskDir) (all []doct
 }
 
 // serveLockPlaces answers with the mounts on which the VMs of host "of" hold locks.
-func (a *Agent) serveLockPlaces(ctx context.Context, _, of haven.HostID) ([]doctor.LockPlace, error) {
-	return a.lockPlacesOf(ctx, of), nil
+func (dr *diagnoseDoctor) serveLockPlaces(ctx context.Context, _, of haven.HostID) ([]doctor.LockPlace, error) {
+	return dr.lockPlacesOf(ctx, of), nil
 }

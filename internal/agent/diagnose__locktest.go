@@ -27,7 +27,7 @@ const (
 
 // testLocks tests each shared mount on which the examined hosts' VMs hold locks. A result is
 // about the host that tries the lock, so when hosts are named, another one holds it.
-func (a *Agent) testLocks(ctx context.Context, facts []doctor.Facts, named []haven.HostID) []doctor.LockTest {
+func (dr *diagnoseDoctor) testLocks(ctx context.Context, facts []doctor.Facts, named []haven.HostID) []doctor.LockTest {
 	ctx, cancel := context.WithTimeout(ctx, lockTestTimeout)
 	defer cancel()
 	var mounts []string
@@ -48,15 +48,15 @@ func (a *Agent) testLocks(ctx context.Context, facts []doctor.Facts, named []hav
 			}
 		}
 	}
-	others := slices.DeleteFunc(slices.Clone(a.cfg.Hypervisors()), func(id haven.HostID) bool { return slices.Contains(named, id) })
+	others := slices.DeleteFunc(slices.Clone(dr.d.Config.Hypervisors()), func(id haven.HostID) bool { return slices.Contains(named, id) })
 	tests := make([][]doctor.LockTest, len(mounts))
 	var wg sync.WaitGroup
 	for i, mount := range mounts {
 		holder := holders[mount].Host
 		if len(named) > 0 && len(others) > 0 {
-			holder = others[max(0, slices.Index(others, a.d.Host))]
+			holder = others[max(0, slices.Index(others, dr.d.Host))]
 		}
-		wg.Go(func() { tests[i] = a.testMount(ctx, mount, holder, hypervisors) })
+		wg.Go(func() { tests[i] = dr.testMount(ctx, mount, holder, hypervisors) })
 	}
 	wg.Wait()
 	return slices.Concat(tests...)
@@ -64,12 +64,12 @@ func (a *Agent) testLocks(ctx context.Context, facts []doctor.Facts, named []hav
 
 func testable(p doctor.LockPlace) bool { return !p.Unresolved && p.Mount.Type != doctor.Sanlock }
 
-func (a *Agent) testMount(ctx context.Context, mount string, holder haven.HostID, hypervisors []haven.HostID) (tests []doctor.LockTest) {
+func (dr *diagnoseDoctor) testMount(ctx context.Context, mount string, holder haven.HostID, hypervisors []haven.HostID) (tests []doctor.LockTest) {
 	peers := slices.DeleteFunc(slices.Clone(hypervisors), func(id haven.HostID) bool { return id == holder })
 	q := peer.LockRequest{Mount: mount, Peers: peers[:min(len(peers), lockTestPeers)]}
 	err := errors.New("no second hypervisor was examined")
 	if len(peers) > 0 {
-		tests, err = a.peers.HoldLock.Call(ctx, holder, q)
+		tests, err = dr.d.Peers.HoldLock.Call(ctx, holder, q)
 	}
 	if err != nil {
 		return []doctor.LockTest{{Mount: mount, Holder: holder, Outcome: doctor.LockUntested, Detail: whyUntested(err)}}
@@ -85,27 +85,27 @@ func whyUntested(err error) string {
 }
 
 // holdLock locks a new probe file, has the peers try it, and removes it.
-func (a *Agent) holdLock(ctx context.Context, _ haven.HostID, q peer.LockRequest) (tests []doctor.LockTest, err error) {
+func (dr *diagnoseDoctor) holdLock(ctx context.Context, _ haven.HostID, q peer.LockRequest) (tests []doctor.LockTest, err error) {
 	if len(q.Peers) > lockTestPeers {
 		return nil, api.BadRequest(fmt.Errorf("%d peers: at most %d can try a lock", len(q.Peers), lockTestPeers))
 	}
 	for _, id := range q.Peers {
-		if !slices.Contains(a.cfg.Hypervisors(), id) || id == a.d.Host {
+		if !slices.Contains(dr.d.Config.Hypervisors(), id) || id == dr.d.Host {
 			return nil, api.BadRequest(fmt.Errorf("%q is not another hypervisor of this cluster", id))
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, lockHoldTimeout)
 	defer cancel()
-	own := doctor.LockTest{Mount: q.Mount, Holder: a.d.Host, Outcome: doctor.LockUntested}
-	dirs, err := a.probeDirs(ctx, q.Mount)
+	own := doctor.LockTest{Mount: q.Mount, Holder: dr.d.Host, Outcome: doctor.LockUntested}
+	dirs, err := dr.probeDirs(ctx, q.Mount)
 	if err == nil {
-		err = a.d.Machine.Locks.run(ctx, "hold "+q.Mount, lockJob{Hold: dirs, Owner: string(a.d.Host)}, func(held peer.LockAnswer) {
+		err = dr.d.Machine.Locks.run(ctx, "hold "+q.Mount, lockJob{Hold: dirs, Owner: string(dr.d.Host)}, func(held peer.LockAnswer) {
 			if held.File == "" {
 				own.Outcome, own.Detail = held.Outcome, held.Detail
 				tests = []doctor.LockTest{own}
 				return
 			}
-			tests = a.askPeersToTry(ctx, peer.LockRequest{Mount: q.Mount, File: held.File}, q.Peers)
+			tests = dr.askPeersToTry(ctx, peer.LockRequest{Mount: q.Mount, File: held.File}, q.Peers)
 		})
 	}
 	if err != nil {
@@ -117,18 +117,18 @@ func (a *Agent) holdLock(ctx context.Context, _ haven.HostID, q peer.LockRequest
 
 // askPeersToTry asks all peers at once. Each has its own bytes of the file, or they would
 // meet each other's locks.
-func (a *Agent) askPeersToTry(ctx context.Context, q peer.LockRequest, peers []haven.HostID) []doctor.LockTest {
+func (dr *diagnoseDoctor) askPeersToTry(ctx context.Context, q peer.LockRequest, peers []haven.HostID) []doctor.LockTest {
 	tests := make([]doctor.LockTest, len(peers))
 	var wg sync.WaitGroup
 	for i, id := range peers {
 		wg.Go(func() {
 			q := q
 			q.Slot = i
-			tried, err := a.peers.TryLock.Call(ctx, id, q)
+			tried, err := dr.d.Peers.TryLock.Call(ctx, id, q)
 			if err != nil {
 				tried = peer.LockAnswer{Outcome: doctor.LockUntested, Detail: whyUntested(err)}
 			}
-			tests[i] = doctor.LockTest{Mount: q.Mount, Holder: a.d.Host, Peer: id, Outcome: tried.Outcome, Detail: tried.Detail}
+			tests[i] = doctor.LockTest{Mount: q.Mount, Holder: dr.d.Host, Peer: id, Outcome: tried.Outcome, Detail: tried.Detail}
 		})
 	}
 	wg.Wait()
@@ -136,7 +136,7 @@ func (a *Agent) askPeersToTry(ctx context.Context, q peer.LockRequest, peers []h
 }
 
 // tryLock tries the lock on a probe file of the host that asks.
-func (a *Agent) tryLock(ctx context.Context, from haven.HostID, q peer.LockRequest) (tried peer.LockAnswer, err error) {
+func (dr *diagnoseDoctor) tryLock(ctx context.Context, from haven.HostID, q peer.LockRequest) (tried peer.LockAnswer, err error) {
 	if !strings.HasPrefix(filepath.Base(q.File), lockProbePrefix+string(from)+"@") || filepath.Clean(q.File) != q.File {
 		return tried, api.BadRequest(fmt.Errorf("%q is not a probe file of %s", q.File, from))
 	}
@@ -145,12 +145,12 @@ func (a *Agent) tryLock(ctx context.Context, from haven.HostID, q peer.LockReque
 	}
 	ctx, cancel := context.WithTimeout(ctx, lockTryTimeout)
 	defer cancel()
-	dirs, err := a.probeDirs(ctx, q.Mount)
+	dirs, err := dr.probeDirs(ctx, q.Mount)
 	if dir := filepath.Dir(q.File); err == nil && !slices.Contains(dirs, dir) {
 		err = fmt.Errorf("%s holds neither a store nor disks of VMs on this host", dir)
 	}
 	if err == nil {
-		err = a.d.Machine.Locks.run(ctx, "try "+q.Mount, lockJob{Try: q.File, Slot: q.Slot}, func(answer peer.LockAnswer) { tried = answer })
+		err = dr.d.Machine.Locks.run(ctx, "try "+q.Mount, lockJob{Try: q.File, Slot: q.Slot}, func(answer peer.LockAnswer) { tried = answer })
 	}
 	if err != nil {
 		return peer.LockAnswer{Outcome: doctor.LockUntested, Detail: err.Error()}, nil
@@ -160,19 +160,19 @@ func (a *Agent) tryLock(ctx context.Context, from haven.HostID, q peer.LockReque
 
 // probeDirs returns where a probe file may be on a mount, best first. It fails unless
 // protected VMs hold locks on that mount.
-func (a *Agent) probeDirs(ctx context.Context, mount string) ([]string, error) {
-	m := a.d.Machine
+func (dr *diagnoseDoctor) probeDirs(ctx context.Context, mount string) ([]string, error) {
+	m := dr.d.Machine
 	if m == nil || m.Locks == nil {
 		return nil, errors.New("its agent cannot run the test")
 	}
-	places := m.lockPlaces(ctx, a.cfg, a.lockingVMs(""))
+	places := m.lockPlaces(ctx, dr.d.Config, dr.lockingVMs(""))
 	i := slices.IndexFunc(places, func(p lockPlace) bool { return p.Mount.Point == mount && testable(p.LockPlace) })
 	if i < 0 {
 		return nil, errors.New("on this host it is not a shared mount with disks of protected VMs")
 	}
 	dirs := []string{mount}
 	mountinfo := m.text("proc/self/mountinfo")
-	for _, s := range a.cfg.Heartbeat.Stores {
+	for _, s := range dr.d.Config.Heartbeat.Stores {
 		if at := mountOfStore(doctor.Store{Type: s.Type, Place: s.Place()}, mountinfo); at != nil && at.Point == mount {
 			dirs = append(dirs, filepath.Clean(s.Place()))
 		}

@@ -17,14 +17,14 @@ import (
 const askPlacesTimeout = resolveTimeout + 500*time.Millisecond
 
 // lockWaits returns how long the locks of these hosts would outlive them.
-func (a *Agent) lockWaits(ctx context.Context, failed []haven.HostID) []client.LockWait {
-	if a.d.Machine == nil {
+func (dr *diagnoseDoctor) lockWaits(ctx context.Context, failed []haven.HostID) []client.LockWait {
+	if dr.d.Machine == nil {
 		return nil // a simulated host has no mounts
 	}
 	waits := make([][]client.LockWait, len(failed))
 	var wg sync.WaitGroup
 	for i, host := range failed {
-		wg.Go(func() { waits[i] = a.lockWaitsOf(ctx, host) })
+		wg.Go(func() { waits[i] = dr.lockWaitsOf(ctx, host) })
 	}
 	wg.Wait()
 	return slices.Concat(waits...)
@@ -32,18 +32,18 @@ func (a *Agent) lockWaits(ctx context.Context, failed []haven.HostID) []client.L
 
 // lockWaitsOf asks a host about its mounts. If it does not answer or is too old, the
 // mounts of another hypervisor stand in for them.
-func (a *Agent) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []client.LockWait) {
-	vms := a.lockingVMs(host)
+func (dr *diagnoseDoctor) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []client.LockWait) {
+	vms := dr.lockingVMs(host)
 	if len(vms) == 0 {
 		return nil
 	}
-	places, err := a.askLockPlaces(ctx, host, host)
+	places, err := dr.askLockPlaces(ctx, host, host)
 	from := ""
-	others := slices.DeleteFunc(slices.Clone(a.cfg.Hypervisors()), func(id haven.HostID) bool { return id == host })
+	others := slices.DeleteFunc(slices.Clone(dr.d.Config.Hypervisors()), func(id haven.HostID) bool { return id == host })
 	if err != nil && len(others) > 0 {
-		other := others[max(0, slices.Index(others, a.d.Host))]
+		other := others[max(0, slices.Index(others, dr.d.Host))]
 		from = fmt.Sprintf("; this is by the mounts of %s, because %s did not report its own", other, host)
-		places, err = a.askLockPlaces(ctx, other, host)
+		places, err = dr.askLockPlaces(ctx, other, host)
 	}
 	if err != nil {
 		w := client.LockWait{
@@ -63,13 +63,13 @@ func (a *Agent) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []cli
 	return waits
 }
 
-func (a *Agent) askLockPlaces(ctx context.Context, asked, of haven.HostID) (places []doctor.LockPlace, err error) {
-	if asked == a.d.Host {
-		return a.lockPlacesOf(ctx, of), nil
+func (dr *diagnoseDoctor) askLockPlaces(ctx context.Context, asked, of haven.HostID) (places []doctor.LockPlace, err error) {
+	if asked == dr.d.Host {
+		return dr.lockPlacesOf(ctx, of), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, askPlacesTimeout)
 	defer cancel()
-	return a.peers.LockPlaces.Call(ctx, asked, of)
+	return dr.d.Peers.LockPlaces.Call(ctx, asked, of)
 }
 
 // drillLocks returns the waits that a drill can play: those of unknown length are left out.

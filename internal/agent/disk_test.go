@@ -93,10 +93,14 @@ func (p *pool) write(path string) {
 // watching is an agent that does nothing but watch disks.
 func watching(t *testing.T, p *pool) *Agent {
 	t.Helper()
-	a := &Agent{d: Deps{Disks: p}, clock: newClock(), disks: newDiskWatches(35*time.Second, 3)}
+	a := unopened(Deps{Disks: p}, func(part *Agent) {
+		part.clock = newClock()
+	}, func(part *Agent) {
+		part.detect.diskProbe.disks = newDiskWatches(35*time.Second, 3)
+	})
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan struct{})
-	go func() { defer close(ended); a.watchDisks(ctx) }()
+	go func() { defer close(ended); a.detect.diskProbe.watchDisks(ctx) }()
 	t.Cleanup(func() { stop(); <-ended })
 	return a
 }
@@ -107,7 +111,7 @@ func (a *Agent) askedDisks(t *testing.T, host haven.HostID, paths ...string) pee
 	for _, p := range paths {
 		q.Disks = append(q.Disks, peer.WatchedDisk{VM: diskVM, Path: p})
 	}
-	answer, err := a.diskActivity(q)
+	answer, err := a.detect.diskProbe.diskActivity(q)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,8 +160,8 @@ func TestDiskWatch(t *testing.T) {
 		time.Sleep(time.Minute)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.reads != reads || len(a.disks.all) != 0 || p.rests != 3 {
-			t.Errorf("%d readings, %d watches and %d rests after nobody asked for long", p.reads-reads, len(a.disks.all), p.rests)
+		if p.reads != reads || len(a.detect.diskProbe.disks.all) != 0 || p.rests != 3 {
+			t.Errorf("%d readings, %d watches and %d rests after nobody asked for long", p.reads-reads, len(a.detect.diskProbe.disks.all), p.rests)
 		}
 	})
 }
@@ -171,7 +175,7 @@ func TestDiskWatchBounded(t *testing.T) {
 		for i := range maxWatched {
 			a.askedDisks(t, haven.HostID(fmt.Sprintf("kvm-%02d", i)), "/pool/a")
 		}
-		if _, err := a.diskActivity(peer.DiskRequest{Host: "kvm-99"}); !errors.Is(err, haven.ErrUnavailable) {
+		if _, err := a.detect.diskProbe.diskActivity(peer.DiskRequest{Host: "kvm-99"}); !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("one host too many: %v", err)
 		}
 		time.Sleep(diskTurn / 2)
@@ -185,10 +189,14 @@ func TestDiskWatchBounded(t *testing.T) {
 
 // TestDiskListBad: what is not a list of disks is refused as a whole.
 func TestDiskListBad(t *testing.T) {
-	a := &Agent{clock: newClock(), disks: newDiskWatches(time.Second, 1)}
-	_, err := a.diskActivity(peer.DiskRequest{Host: "kvm-02", Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
-	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 400 || len(a.disks.all) != 0 {
-		t.Errorf("got %v, and %d watches", err, len(a.disks.all))
+	a := unopened(Deps{}, func(part *Agent) {
+		part.clock = newClock()
+	}, func(part *Agent) {
+		part.detect.diskProbe.disks = newDiskWatches(time.Second, 1)
+	})
+	_, err := a.detect.diskProbe.diskActivity(peer.DiskRequest{Host: "kvm-02", Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 400 || len(a.detect.diskProbe.disks.all) != 0 {
+		t.Errorf("got %v, and %d watches", err, len(a.detect.diskProbe.disks.all))
 	}
 }
 
@@ -238,7 +246,7 @@ func TestDiskActivityRights(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := errors.Join(a.election.Close(), a.cluster.Close(), a.closePort()); err != nil {
+		if err := errors.Join(a.consensus.election.Close(), a.consensus.cluster.Close(), a.closePort()); err != nil {
 			t.Log(err)
 		}
 	})
@@ -253,11 +261,11 @@ func TestDiskActivityRights(t *testing.T) {
 		{"by who does not lead", "kvm-02", "kvm-02", haven.ErrNotMaster},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			_, err := a.DiskActivity(t.Context(), tt.from, peer.DiskRequest{Host: tt.host, Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/etc/shadow"}}})
-			if !errors.Is(err, tt.want) || len(a.disks.all) != 0 {
-				t.Errorf("got %v and %d watches, want %v", err, len(a.disks.all), tt.want)
+			_, err := a.detect.diskProbe.DiskActivity(t.Context(), tt.from, peer.DiskRequest{Host: tt.host, Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/etc/shadow"}}})
+			if !errors.Is(err, tt.want) || len(a.detect.diskProbe.disks.all) != 0 {
+				t.Errorf("got %v and %d watches, want %v", err, len(a.detect.diskProbe.disks.all), tt.want)
 			}
-			if _, err := a.Examine(t.Context(), tt.from, peer.ExamineRequest{Disks: []string{"/etc/shadow"}}); !errors.Is(err, haven.ErrNotMaster) {
+			if _, err := a.vms.orders.Examine(t.Context(), tt.from, peer.ExamineRequest{Disks: []string{"/etc/shadow"}}); !errors.Is(err, haven.ErrNotMaster) {
 				t.Errorf("an examination: %v", err)
 			}
 		})
@@ -293,9 +301,13 @@ func TestLeads(t *testing.T) {
 // TestListDisks guards P5: the list is that of the VMs that the host may run, and
 // whatever of it nobody can see is in it as that.
 func TestListDisks(t *testing.T) {
-	a := &Agent{
-		d: Deps{Disks: &pool{}}, cfg: config.Default(config.ProfileNormal), ledger: ledger.NewStore(), ev: newEvidence(), diskEvidence: newDiskEvidence(),
-	}
+	a := unopened(Deps{Disks: &pool{}}, func(part *Agent) {
+		part.cfg = config.Default(config.ProfileNormal)
+		part.ledger = ledger.NewStore()
+		part.ev = newEvidence()
+	}, func(part *Agent) {
+		part.detect.diskProbe.diskEvidence = newDiskEvidence()
+	})
 	id := func(n int) haven.VMID { return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n)) }
 	add := func(n int, owner haven.HostID, phase ledger.Phase, want ledger.Desired, xml string) {
 		d, err := new(ledger.Packer).Pack([]byte(xml))
@@ -319,7 +331,7 @@ func TestListDisks(t *testing.T) {
 	report("kvm-02", haven.VMInfo{ID: id(1), State: haven.VMRunning}, haven.VMInfo{ID: id(2), State: haven.VMShutOff}, haven.VMInfo{ID: id(8), State: haven.VMRunning})
 	report("kvm-03", haven.VMInfo{ID: id(7), State: haven.VMRunning})
 
-	got, partial := a.listDisks("kvm-02", a.takeCensus("kvm-02"))
+	got, partial := a.detect.diskProbe.listDisks("kvm-02", a.detect.diskProbe.takeCensus("kvm-02"))
 	want := []peer.WatchedDisk{
 		{VM: id(1), Path: "/pool/1"},
 		{VM: id(3), Path: "/pool/3"},
@@ -333,7 +345,7 @@ func TestListDisks(t *testing.T) {
 	for n := 100; n < 100+diskwatch.MaxDisks; n++ {
 		add(n, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, fmt.Sprintf("/pool/%d", n))
 	}
-	if got, partial := a.listDisks("kvm-02", a.takeCensus("kvm-02")); len(got) != diskwatch.MaxDisks || !partial {
+	if got, partial := a.detect.diskProbe.listDisks("kvm-02", a.detect.diskProbe.takeCensus("kvm-02")); len(got) != diskwatch.MaxDisks || !partial {
 		t.Errorf("%d of too many disks, partial %t", len(got), partial)
 	}
 }

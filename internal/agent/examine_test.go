@@ -17,20 +17,23 @@ import (
 func TestExamine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pool{times: map[string]int64{"/pool/a": 1}}
-		a := &Agent{d: Deps{Disks: p, Hypervisor: world.New(nil).Add("kvm-01", 1).Hypervisor()}, disks: newDiskWatches(time.Minute, 3), offering: newOffering()}
+		a := unopened(Deps{Disks: p, Hypervisor: world.New(nil).Add("kvm-01", 1).Hypervisor()}, nil, func(part *Agent) {
+			part.detect.diskProbe.disks = newDiskWatches(time.Minute, 3)
+			part.inventory.offering = newOffering()
+		})
 		q := peer.ExamineRequest{Disks: []string{"/pool/a", "/pool/b"}}
-		got, err := a.examine(t.Context(), q)
+		got, err := a.vms.orders.examine(t.Context(), q)
 		if err != nil || !slices.Equal(got.Readable, []haven.Tri{haven.Yes, haven.No}) || got.Why == "" {
 			t.Errorf("got %+v, %v", got, err)
 		}
 		p.hung = true
 		begun := time.Now()
-		got, err = a.examine(t.Context(), q)
+		got, err = a.vms.orders.examine(t.Context(), q)
 		if err != nil || !slices.Equal(got.Readable, []haven.Tri{haven.Unknown, haven.Unknown}) || time.Since(begun) > examineTimeout {
 			t.Errorf("of hung storage: %+v, %v after %s", got, err, time.Since(begun))
 		}
 		for _, disks := range [][]string{{"pool/a"}, {"/pool/../etc/shadow"}, make([]string, recovery.MaxExamined+1)} {
-			if _, err := a.examine(t.Context(), peer.ExamineRequest{Disks: disks}); err == nil {
+			if _, err := a.vms.orders.examine(t.Context(), peer.ExamineRequest{Disks: disks}); err == nil {
 				t.Errorf("%.40q is taken", disks)
 			}
 		}

@@ -18,21 +18,23 @@ import (
 var errNoDevice = errors.New("no fence device is configured")
 
 // takeLadder gives a host's fence devices to one act at a time, until it leaves.
-func (a *Agent) takeLadder(host haven.HostID) (ladder [][]fencing.Rung, leave func(), err error) {
-	if ladder = a.rungs(host); len(ladder) == 0 {
+func (fc *fenceFencer) takeLadder(host haven.HostID) (ladder [][]fencing.Rung, leave func(), err error) {
+	if ladder = fc.rungs(host); len(ladder) == 0 {
 		return nil, nil, errNoDevice
 	}
-	leave, err = a.power.enter(host)
+	leave, err = fc.d.Power.power.enter(host)
 	return ladder, leave, err
 }
 
 // performFence tries a host's fencing levels once: all devices of one level must prove
 // the host off, and no other device may contradict them.
-func (a *Agent) performFence(ctx context.Context, m *leadership, act recovery.Fence, d *recovery.Done) {
+func (fc *fenceFencer) performFence(ctx context.Context, m *leadership, act recovery.Fence, d *recovery.Done) {
 	// No driver sends a command without the permit. A poison pill counts as one.
 	var permitted atomic.Bool
-	defer func() { d.NothingSent = !permitted.Load() && !a.obeysPills(act.Host) && a.begunBy(m, act) }()
-	ladder, leave, err := a.takeLadder(act.Host)
+	defer func() {
+		d.NothingSent = !permitted.Load() && !fc.d.SelfFence.obeysPills(act.Host) && fc.begunBy(m, act)
+	}()
+	ladder, leave, err := fc.takeLadder(act.Host)
 	if err != nil {
 		d.Err = err
 		return
@@ -40,11 +42,11 @@ func (a *Agent) performFence(ctx context.Context, m *leadership, act recovery.Fe
 	defer leave()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	a.owned.Go(func() { a.untilProved(ctx, act); cancel() })
+	fc.d.Tasks.Go(func() { fc.untilProved(ctx, act); cancel() })
 	var notSilent error
-	a.awaitSilence(ladder, act, &notSilent)
+	fc.awaitSilence(ladder, act, &notSilent)
 	out, err := fencing.ExecuteClimb(ctx, fencing.DefaultClimbPolicy(), ladder, func(ctx context.Context) error {
-		err := a.mayFence(ctx, m, act)
+		err := fc.mayFence(ctx, m, act)
 		if err == nil {
 			permitted.Store(true)
 		}
@@ -59,15 +61,15 @@ func (a *Agent) performFence(ctx context.Context, m *leadership, act recovery.Fe
 	case notSilent != nil:
 		d.Err = fmt.Errorf("%s; that is no proof: %w", out.Detail, notSilent)
 	default:
-		kind := proofOf(a.fences[act.Host][out.Level])
-		d.Proof = &haven.Proof{Kind: kind, Host: act.Host, Boot: act.Boot, By: string(a.d.Host), At: time.Now(), Detail: out.Detail}
+		kind := proofOf(fc.d.Power.fences[act.Host][out.Level])
+		d.Proof = &haven.Proof{Kind: kind, Host: act.Host, Boot: act.Boot, By: string(fc.d.Host), At: time.Now(), Detail: out.Detail}
 	}
 }
 
 // begunBy reports whether an attempt began in this master's term of office. In an older
 // one a command may have been sent that this master does not know of.
-func (a *Agent) begunBy(m *leadership, act recovery.Fence) (own bool) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (fc *fenceFencer) begunBy(m *leadership, act recovery.Fence) (own bool) {
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := s.Incidents[act.Incident]; in != nil {
 			attempt, pending := in.Pending()
 			own = pending && attempt.N == act.N && !attempt.BegunAt.Before(m.since)
@@ -79,8 +81,8 @@ func (a *Agent) begunBy(m *leadership, act recovery.Fence) (own bool) {
 // awaitSilence makes each level that proves power off also wait for the host's silence. A
 // device that says on meanwhile leads to the next level. Anything else that stands in the
 // way ends the attempt, and is stored in notSilent.
-func (a *Agent) awaitSilence(ladder [][]fencing.Rung, act recovery.Fence, notSilent *error) {
-	for l, level := range a.fences[act.Host] {
+func (fc *fenceFencer) awaitSilence(ladder [][]fencing.Rung, act recovery.Fence, notSilent *error) {
+	for l, level := range fc.d.Power.fences[act.Host] {
 		crossCheck := ladder[l][0].Confirm
 		if crossCheck == nil {
 			continue
@@ -89,7 +91,7 @@ func (a *Agent) awaitSilence(ladder [][]fencing.Rung, act recovery.Fence, notSil
 			if err := crossCheck(ctx, since); err != nil {
 				return err
 			}
-			err := a.fallsSilent(ctx, act, level, since)
+			err := fc.fallsSilent(ctx, act, level, since)
 			if errors.Is(err, errSaysOn) {
 				return err
 			}
@@ -101,17 +103,17 @@ func (a *Agent) awaitSilence(ladder [][]fencing.Rung, act recovery.Fence, notSil
 
 // fallsSilent waits until the off that a level said at some time is a proof, or says why it is none;
 // see silence. What the host wrote last may be read two intervals later.
-func (a *Agent) fallsSilent(ctx context.Context, act recovery.Fence, level []FenceDevice, read time.Time) error {
-	s := newSilence(time.Now(), act, a.lifeLasts())
-	end := time.After(a.lifeLasts() + 2*a.cfg.Heartbeat.Interval)
+func (fc *fenceFencer) fallsSilent(ctx context.Context, act recovery.Fence, level []FenceDevice, read time.Time) error {
+	s := newSilence(time.Now(), act, fc.d.Detector.lifeLasts())
+	end := time.After(fc.d.Detector.lifeLasts() + 2*fc.d.Config.Heartbeat.Interval)
 	look := time.NewTicker(judgeIdle)
 	defer look.Stop()
 	for {
-		if err := a.power.contradiction(act.Host, level, read); err != nil {
+		if err := fc.d.Power.power.contradiction(act.Host, level, read); err != nil {
 			return err
 		}
-		j := a.latest() // Before the ledger: it drops a distrust once that has it.
-		err := s.look(time.Now(), j, a.power.lastLife(act.Host), a.ledgerDistrust(act.Host))
+		j := fc.d.Detector.latest() // Before the ledger: it drops a distrust once that has it.
+		err := s.look(time.Now(), j, fc.d.Power.power.lastLife(act.Host), fc.ledgerDistrust(act.Host))
 		if err == nil || errors.Is(err, errDistrusted) {
 			return err
 		}
@@ -142,34 +144,34 @@ func (e *unproved) Error() string { return e.Detail }
 func (e *unproved) Unwrap() error { return e.Err }
 
 // rungs is the ladder of a host as it is climbed.
-func (a *Agent) rungs(host haven.HostID) [][]fencing.Rung {
+func (fc *fenceFencer) rungs(host haven.HostID) [][]fencing.Rung {
 	var ladder [][]fencing.Rung
-	for _, level := range a.fences[host] {
+	for _, level := range fc.d.Power.fences[host] {
 		var rungs []fencing.Rung
 		for _, dev := range level {
-			rungs = append(rungs, a.rung(host, dev))
+			rungs = append(rungs, fc.rung(host, dev))
 		}
 		if proofOf(level) == haven.ProofPowerOff { // A host that is cut off its storage may well be on.
-			rungs[0].Confirm = func(ctx context.Context, since time.Time) error { return a.askOthers(ctx, host, level, since) }
+			rungs[0].Confirm = func(ctx context.Context, since time.Time) error { return fc.d.Power.askOthers(ctx, host, level, since) }
 		}
 		ladder = append(ladder, rungs)
 	}
 	return ladder
 }
 
-func (a *Agent) rung(host haven.HostID, dev FenceDevice) fencing.Rung {
+func (fc *fenceFencer) rung(host haven.HostID, dev FenceDevice) fencing.Rung {
 	r := fencing.Rung{
-		Name: dev.Name, Policy: a.fencePolicy(dev), Driver: a.fenceDriver(dev), Completion: dev.Completion, OnAtBoot: dev.OnAtBoot,
+		Name: dev.Name, Policy: fc.fencePolicy(dev), Driver: fc.d.Power.fenceDriver(dev), Completion: dev.Completion, OnAtBoot: dev.OnAtBoot,
 		Trusted: func(first fencing.Reading) (bool, string) {
-			return a.power.trusted(dev.Key, first, a.ledgerDistrust(host))
+			return fc.d.Power.power.trusted(dev.Key, first, fc.ledgerDistrust(host))
 		},
-		Read: func(r fencing.Reading) { a.power.take(host, dev.Key, r) },
-		Log:  a.log.With("host", host, "device", dev.Name),
+		Read: func(r fencing.Reading) { fc.d.Power.power.take(host, dev.Key, r) },
+		Log:  fc.d.Log.With("host", host, "device", dev.Name),
 	}
 	if dev.Completion > 0 {
 		r.Read = func(r fencing.Reading) {
-			a.power.contacts.set(dev.Key, contact{at: r.Finish, state: r.State})
-			a.power.noteEvent(host, dev.Key, r)
+			fc.d.Power.power.contacts.set(dev.Key, contact{at: r.Finish, state: r.State})
+			fc.d.Power.power.noteEvent(host, dev.Key, r)
 		}
 	}
 	return r
@@ -180,8 +182,8 @@ func (a *Agent) rung(host haven.HostID, dev FenceDevice) fencing.Rung {
 const turnOnLimit = 3 * time.Minute
 
 // performPowerOn switches a host on whose boot is proved dead.
-func (a *Agent) performPowerOn(ctx context.Context, m *leadership, act recovery.PowerOn, d *recovery.Done) {
-	ladder, leave, err := a.takeLadder(act.Host)
+func (fc *fenceFencer) performPowerOn(ctx context.Context, m *leadership, act recovery.PowerOn, d *recovery.Done) {
+	ladder, leave, err := fc.takeLadder(act.Host)
 	if err != nil {
 		d.Err = err
 		return
@@ -189,17 +191,17 @@ func (a *Agent) performPowerOn(ctx context.Context, m *leadership, act recovery.
 	defer leave()
 	ctx, cancel := context.WithTimeout(ctx, turnOnLimit)
 	defer cancel()
-	d.Detail, d.Err = fencing.TurnOn(ctx, ladder, func(ctx context.Context) error { return a.mayTurnOn(ctx, m, act) })
+	d.Detail, d.Err = fencing.TurnOn(ctx, ladder, func(ctx context.Context) error { return fc.mayTurnOn(ctx, m, act) })
 }
 
 // mayTurnOn is asked right before a power-on leaves: this agent must lead, the
 // ledger must still ask for it, and nobody may hold it back.
-func (a *Agent) mayTurnOn(ctx context.Context, m *leadership, act recovery.PowerOn) error {
-	if err := a.verified(ctx, m); err != nil {
+func (fc *fenceFencer) mayTurnOn(ctx context.Context, m *leadership, act recovery.PowerOn) error {
+	if err := fc.d.Consensus.verified(ctx, m); err != nil {
 		return err
 	}
 	stands := false
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
 		stands = in != nil && in.Open() && in.SwitchingOn() && h != nil && h.Boot == act.Boot && h.ProvedDead() &&
 			h.Maintenance == nil && s.Disarm == nil
@@ -207,19 +209,19 @@ func (a *Agent) mayTurnOn(ctx context.Context, m *leadership, act recovery.Power
 	if !stands {
 		return errors.New("the ledger does not ask for it any more")
 	}
-	if why := a.wrongDevice(act.Host); why != "" {
+	if why := fc.d.Power.wrongDevice(act.Host); why != "" {
 		return errors.New("a device seems to be another host's: " + why)
 	}
 	return nil
 }
 
 // performBlink makes a host's identify light blink.
-func (a *Agent) performBlink(ctx context.Context, m *leadership, act recovery.Blink, d *recovery.Done) {
-	ladder, leave, err := a.takeLadder(act.Host)
+func (fc *fenceFencer) performBlink(ctx context.Context, m *leadership, act recovery.Blink, d *recovery.Done) {
+	ladder, leave, err := fc.takeLadder(act.Host)
 	if err != nil {
 		d.Err = err
 		return
 	}
 	defer leave()
-	d.Detail, d.Err = fencing.Blink(ctx, ladder, nil, func(ctx context.Context) error { return a.verified(ctx, m) })
+	d.Detail, d.Err = fencing.Blink(ctx, ladder, nil, func(ctx context.Context) error { return fc.d.Consensus.verified(ctx, m) })
 }

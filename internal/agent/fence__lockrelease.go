@@ -35,7 +35,7 @@ const (
 // lockReleaser carries out the decisions of a lockrelease.Machine for one master
 // term. It runs beside the duty loop, so a slow storage server delays no order.
 type lockReleaser struct {
-	a        *Agent
+	fc       *fenceFencer
 	term     *leadership
 	commands LockReleases
 	machine  *lockrelease.Machine
@@ -45,15 +45,15 @@ type lockReleaser struct {
 }
 
 // lockReleaseLoop runs the lock_release steps whenever this agent is the master.
-func (a *Agent) lockReleaseLoop(ctx context.Context, commands LockReleases) {
+func (fc *fenceFencer) lockReleaseLoop(ctx context.Context, commands LockReleases) {
 	var steps []string
-	for _, s := range a.cfg.LockRelease {
+	for _, s := range fc.d.Config.LockRelease {
 		steps = append(steps, s.Name)
 	}
 	for ctx.Err() == nil {
-		if term := a.leading(); term != nil {
+		if term := fc.d.Consensus.leading(); term != nil {
 			r := &lockReleaser{
-				a: a, term: term, commands: commands, machine: lockrelease.New(steps),
+				fc: fc, term: term, commands: commands, machine: lockrelease.New(steps),
 				cancels: map[lockrelease.Job]context.CancelFunc{}, results: make(chan lockrelease.Result, lockrelease.MaxRunning),
 			}
 			r.run(ctx)
@@ -61,7 +61,7 @@ func (a *Agent) lockReleaseLoop(ctx context.Context, commands LockReleases) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-a.ledger.Changed():
+		case <-fc.d.Ledger.Changed():
 		case <-time.After(lockReleaseIdle):
 		}
 	}
@@ -73,8 +73,8 @@ func (r *lockReleaser) run(ctx context.Context) {
 	defer r.runs.Wait()
 	defer cancel()
 	var results []lockrelease.Result
-	for ctx.Err() == nil && r.a.leading() == r.term {
-		changed := r.a.ledger.Changed()
+	for ctx.Err() == nil && r.fc.d.Consensus.leading() == r.term {
+		changed := r.fc.d.Ledger.Changed()
 		pause := lockReleaseIdle
 		if r.step(ctx, results) {
 			pause = lockReleaseBusy
@@ -96,7 +96,7 @@ func (r *lockReleaser) step(ctx context.Context, results []lockrelease.Result) (
 	now := time.Now()
 	in := lockrelease.Input{Results: results, Hosts: r.observeDue(now)}
 	var out lockrelease.Output
-	r.a.ledger.View(func(s *ledger.State, _ ledger.Position) { out = r.machine.Step(now, s, in) })
+	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { out = r.machine.Step(now, s, in) })
 	for _, job := range out.Cancel {
 		r.cancels[job]()
 	}
@@ -118,23 +118,23 @@ func (r *lockReleaser) step(ctx context.Context, results []lockrelease.Result) (
 // observeDue returns what this agent sees of each host whose locks are due.
 func (r *lockReleaser) observeDue(now time.Time) map[haven.HostID]lockrelease.Observation {
 	boots := map[haven.HostID]haven.BootID{}
-	r.a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, in := range lockrelease.Due(now, s) {
 			boots[in.Host] = in.Boot
 		}
 	})
 	seen := map[haven.HostID]lockrelease.Observation{}
 	for host, boot := range boots {
-		seen[host] = r.a.observeDead(now, host, boot)
+		seen[host] = r.fc.observeDead(now, host, boot)
 	}
 	return seen
 }
 
 // observeDead looks for signs of life from a host whose boot is proved dead.
-func (a *Agent) observeDead(now time.Time, host haven.HostID, boot haven.BootID) lockrelease.Observation {
+func (fc *fenceFencer) observeDead(now time.Time, host haven.HostID, boot haven.BootID) lockrelease.Observation {
 	var o lockrelease.Observation
-	j := a.latest()
-	if h, ok := j.host(host); ok && host != a.d.Host && j.boots[host] == boot && now.Sub(j.at) <= judgementFresh {
+	j := fc.d.Detector.latest()
+	if h, ok := j.host(host); ok && host != fc.d.Host && j.boots[host] == boot && now.Sub(j.at) <= judgementFresh {
 		o.Dead = h.Proved() && !h.MayOutlive
 	}
 	heartbeat := func(boot haven.BootID, moving haven.Tri) {
@@ -143,7 +143,7 @@ func (a *Agent) observeDead(now time.Time, host haven.HostID, boot haven.BootID)
 			o.Boots = append(o.Boots, boot)
 		}
 	}
-	snaps, done := a.glance()
+	snaps, done := fc.d.Heartbeats.glance()
 	defer done()
 	for i := range snaps {
 		h := snaps[i].Host(host)
@@ -153,8 +153,8 @@ func (a *Agent) observeDead(now time.Time, host haven.HostID, boot haven.BootID)
 	}
 	// A witness reads no store itself, and a hypervisor may have lost one.
 	var reported []peer.BeatView
-	for _, id := range a.ev.connected(now.Add(-a.connectedFor())) {
-		if rep := a.ev.reportOf(id); rep != nil {
+	for _, id := range fc.d.Evidence.connected(now.Add(-fc.d.Hosts.connectedFor())) {
+		if rep := fc.d.Evidence.reportOf(id); rep != nil {
 			reported = append(reported, rep.Beats...)
 		}
 	}
@@ -163,7 +163,7 @@ func (a *Agent) observeDead(now time.Time, host haven.HostID, boot haven.BootID)
 			heartbeat(b.Boot, b.Moving)
 		}
 	}
-	if rep := a.ev.reportOf(host); rep != nil {
+	if rep := fc.d.Evidence.reportOf(host); rep != nil {
 		o.Boots = append(o.Boots, rep.Boot)
 	}
 	return o
@@ -174,27 +174,27 @@ func (a *Agent) observeDead(now time.Time, host haven.HostID, boot haven.BootID)
 func (r *lockReleaser) release(ctx context.Context, job lockrelease.Job) (string, error) {
 	command := r.commands[LockReleaseKey{Host: job.Host, Step: job.Step}]
 	if command == nil {
-		return "", fmt.Errorf("%s is not a hypervisor in the configuration of %s", job.Host, r.a.d.Host)
+		return "", fmt.Errorf("%s is not a hypervisor in the configuration of %s", job.Host, r.fc.d.Host)
 	}
-	if err := r.a.checkSilent(ctx, job.Host); err != nil {
+	if err := r.fc.checkSilent(ctx, job.Host); err != nil {
 		return "", err
 	}
 	verifyCtx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
-	if err := r.a.verified(verifyCtx, r.term); err != nil {
+	if err := r.fc.d.Consensus.verified(verifyCtx, r.term); err != nil {
 		return "", fmt.Errorf("verify leadership: %w", err)
 	}
 	if why := r.objection(job); why != "" {
 		return "", fmt.Errorf("not started: %s", why)
 	}
-	return r.a.whileSilent(ctx, job.Host, command)
+	return r.fc.whileSilent(ctx, job.Host, command)
 }
 
 func (r *lockReleaser) objection(job lockrelease.Job) string {
 	now := time.Now()
 	seen := r.observeDue(now)
 	why := "the host has registered again"
-	r.a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, in := range lockrelease.Due(now, s) {
 			if in.ID == job.Incident {
 				why = lockrelease.Check(now, s, in, seen[job.Host]).Why
@@ -207,17 +207,17 @@ func (r *lockReleaser) objection(job lockrelease.Job) string {
 // record logs a report, adds it to the incident and notifies if it is an alarm.
 // The ledger refuses lines for a closed incident; those are in the log only.
 func (r *lockReleaser) record(ctx context.Context, at time.Time, report lockrelease.Report) {
-	a := r.a
+	fc := r.fc
 	if report.Alarm == "" {
-		a.log.Info("lock release", "host", report.Host, "incident", report.Incident, "step", report.Step, "text", report.Text)
+		fc.d.Log.Info("lock release", "host", report.Host, "incident", report.Incident, "step", report.Step, "text", report.Text)
 	} else {
-		a.tellPeople(recovery.Notice{
+		fc.d.Notices.tellPeople(recovery.Notice{
 			Kind: notify.KindLockReleaseFailed, Alarm: true, Host: report.Host, Incident: report.Incident,
 			About: report.Step + "/" + report.Alarm, Text: report.Text,
 		})
 	}
-	note := ledger.NoteIncident{ID: report.Incident, Entry: ledger.Entry{At: at, Term: r.term.term, By: a.d.Host, What: report.Text}}
-	if err := a.propose(ctx, note); err != nil && ctx.Err() == nil {
-		a.log.Warn("could not record a lock release in the incident", "incident", report.Incident, "error", err)
+	note := ledger.NoteIncident{ID: report.Incident, Entry: ledger.Entry{At: at, Term: r.term.term, By: fc.d.Host, What: report.Text}}
+	if err := fc.d.Consensus.propose(ctx, note); err != nil && ctx.Err() == nil {
+		fc.d.Log.Warn("could not record a lock release in the incident", "incident", report.Incident, "error", err)
 	}
 }

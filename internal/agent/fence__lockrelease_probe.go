@@ -20,10 +20,10 @@ const silenceProbe = 300 * time.Millisecond
 // addresses. That finds a host that booted without Haven, and a storage address
 // that belongs to another machine. The master may have no route to the storage
 // network, so only the management address must be known to be silent.
-func (a *Agent) checkSilent(ctx context.Context, host haven.HostID) error {
+func (fc *fenceFencer) checkSilent(ctx context.Context, host haven.HostID) error {
 	ctx, cancel := context.WithTimeout(ctx, silenceProbe)
 	defer cancel()
-	conf := a.cfg.Hosts[host]
+	conf := fc.d.Config.Hosts[host]
 	addrs := []netip.Addr{conf.Address}
 	for _, addr := range conf.StorageAddrs() {
 		if !slices.Contains(addrs, addr) {
@@ -33,9 +33,9 @@ func (a *Agent) checkSilent(ctx context.Context, host haven.HostID) error {
 	var probes sync.WaitGroup
 	connects, pings, details := make([]haven.Tri, len(addrs)), make([]haven.Tri, len(addrs)), make([]string, len(addrs))
 	for i, addr := range addrs {
-		probes.Go(func() { connects[i], details[i] = a.knock(ctx, hostPort(addr, a.cfg.API.Port)) })
-		if a.d.Echo != nil {
-			probes.Go(func() { pings[i], _ = a.d.Echo.Ping(ctx, addr) })
+		probes.Go(func() { connects[i], details[i] = fc.d.Prober.knock(ctx, hostPort(addr, fc.d.Config.API.Port)) })
+		if fc.d.Echo != nil {
+			probes.Go(func() { pings[i], _ = fc.d.Echo.Ping(ctx, addr) })
 		}
 	}
 	probes.Wait()
@@ -51,7 +51,7 @@ func (a *Agent) checkSilent(ctx context.Context, host haven.HostID) error {
 }
 
 // whileSilent runs a command and stops it if the host starts to answer meanwhile.
-func (a *Agent) whileSilent(ctx context.Context, host haven.HostID, command func(context.Context) (string, error)) (string, error) {
+func (fc *fenceFencer) whileSilent(ctx context.Context, host haven.HostID, command func(context.Context) (string, error)) (string, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
@@ -65,7 +65,7 @@ func (a *Agent) whileSilent(ctx context.Context, host haven.HostID, command func
 				return
 			case <-ticker.C:
 			}
-			if err := a.checkSilent(ctx, host); errors.Is(err, lockrelease.ErrAlive) {
+			if err := fc.checkSilent(ctx, host); errors.Is(err, lockrelease.ErrAlive) {
 				cancel(err)
 			}
 		}

@@ -13,11 +13,11 @@ import (
 
 // untilProved returns when the context ends, or when there is nothing more to be
 // proved: another proof came first, such as an operator's word or a new boot.
-func (a *Agent) untilProved(ctx context.Context, act recovery.Fence) {
+func (fc *fenceFencer) untilProved(ctx context.Context, act recovery.Fence) {
 	for {
-		changed := a.ledger.Changed()
+		changed := fc.d.Ledger.Changed()
 		open := false
-		a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 			in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
 			open = in != nil && in.Open() && in.Proof == nil && h != nil && h.Boot == act.Boot && !h.ProvedDead()
 		})
@@ -33,28 +33,30 @@ func (a *Agent) untilProved(ctx context.Context, act recovery.Fence) {
 }
 
 // fencePolicy is the default one within the configured bound.
-func (a *Agent) fencePolicy(dev FenceDevice) fencing.Policy {
+func (fc *fenceFencer) fencePolicy(dev FenceDevice) fencing.Policy {
 	p := fencing.DefaultPolicy()
-	p.Total, p.Session = a.cfg.Fencing.VerifyTimeout, dev.session()
+	p.Total, p.Session = fc.d.Config.Fencing.VerifyTimeout, dev.session()
 	return p
 }
 
-func (a *Agent) ledgerDistrust(host haven.HostID) string { return a.ledgerTrust(host).Doubted() }
+func (fc *fenceFencer) ledgerDistrust(host haven.HostID) string {
+	return fc.d.Power.ledgerTrust(host).Doubted()
+}
 
 // mayFence is asked right before a power command leaves. This agent must lead,
 // the attempt must stand in the ledger, and the host must not have come back. The
 // question that takes time comes first: meanwhile the others may change.
-func (a *Agent) mayFence(ctx context.Context, m *leadership, act recovery.Fence) error {
-	if err := a.verified(ctx, m); err != nil {
+func (fc *fenceFencer) mayFence(ctx context.Context, m *leadership, act recovery.Fence) error {
+	if err := fc.d.Consensus.verified(ctx, m); err != nil {
 		return err
 	}
-	return a.fenceStands(act)
+	return fc.fenceStands(act)
 }
 
 // fenceStands says why the ledger or the judgement is not for an attempt any more.
-func (a *Agent) fenceStands(act recovery.Fence) error {
+func (fc *fenceFencer) fenceStands(act recovery.Fence) error {
 	stands := false
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in := s.Incidents[act.Incident]
 		if in == nil || !in.Open() || s.Stopped(act.Incident) {
 			return
@@ -66,8 +68,8 @@ func (a *Agent) fenceStands(act recovery.Fence) error {
 	if !stands {
 		return errors.New("the ledger does not ask for it any more")
 	}
-	if why := a.wrongDevice(act.Host); why != "" {
+	if why := fc.d.Power.wrongDevice(act.Host); why != "" {
 		return errors.New("a device seems to be another host's: " + why)
 	}
-	return a.latest().stillDead(time.Now(), act)
+	return fc.d.Detector.latest().stillDead(time.Now(), act)
 }

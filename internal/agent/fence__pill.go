@@ -43,23 +43,23 @@ type leftPill struct {
 // poison leaves a pill for the host of a fence attempt, beside the ladder. What it
 // returns waits for the end and tells it in a sentence, empty when the host obeys
 // no pills. That a pill lies there proves nothing (P2).
-func (a *Agent) poison(ctx context.Context, m *leadership, act recovery.Fence) (told func() string) {
-	if !a.obeysPills(act.Host) {
+func (fc *fenceFencer) poison(ctx context.Context, m *leadership, act recovery.Fence) (told func() string) {
+	if !fc.d.SelfFence.obeysPills(act.Host) {
 		return func() string { return "" }
 	}
 	done := make(chan string, 1)
-	a.owned.Go(func() { done <- a.leavePill(ctx, m, act) })
+	fc.d.Tasks.Go(func() { done <- fc.leavePill(ctx, m, act) })
 	return func() string { return <-done }
 }
 
-func (a *Agent) leavePill(ctx context.Context, m *leadership, act recovery.Fence) string {
-	permit := func(ctx context.Context) error { return a.mayFence(ctx, m, act) }
+func (fc *fenceFencer) leavePill(ctx context.Context, m *leadership, act recovery.Fence) string {
+	permit := func(ctx context.Context) error { return fc.mayFence(ctx, m, act) }
 	if err := permit(ctx); err != nil {
 		return "no poison pill was left: " + err.Error()
 	}
 	// Before it is written: also one whose write seems to fail is to be taken back.
-	a.sent.keep(leftPill{m: m, act: act})
-	p := a.post(ctx, pillOf(m, act, false), permit)
+	fc.sent.keep(leftPill{m: m, act: act})
+	p := fc.post(ctx, pillOf(m, act, false), permit)
 	where := "no poison pill could be left"
 	if len(p.stores) > 0 {
 		where = "a poison pill lies on " + strings.Join(p.stores, ", ")
@@ -67,7 +67,7 @@ func (a *Agent) leavePill(ctx context.Context, m *leadership, act recovery.Fence
 	if len(p.failed) > 0 {
 		where += "; " + strings.Join(p.failed, "; ")
 	}
-	a.log.Warn("a poison pill is left for a host", "host", act.Host, "incident", act.Incident, "attempt", act.N, "stores", p.stores, "failed", p.failed)
+	fc.d.Log.Warn("a poison pill is left for a host", "host", act.Host, "incident", act.Incident, "attempt", act.N, "stores", p.stores, "failed", p.failed)
 	return where
 }
 
@@ -86,18 +86,18 @@ func pillOf(m *leadership, act recovery.Fence, withdrawn bool) storagebeat.Pill 
 
 // post writes a pill to every store of this agent, and has another agent do it when
 // that works nowhere.
-func (a *Agent) post(ctx context.Context, p storagebeat.Pill, permit fencing.Permit) posted {
-	all := a.postHere(ctx, p)
+func (fc *fenceFencer) post(ctx context.Context, p storagebeat.Pill, permit fencing.Permit) posted {
+	all := fc.postHere(ctx, p)
 	if len(all.stores) > 0 {
 		return all
 	}
 	all.open = true // What this agent has no way to others may have written.
 	for turn := range pillDelegates {
-		delegate := a.delegate(p.Host, way{turn: turn})
+		delegate := fc.d.Power.delegate(p.Host, way{turn: turn})
 		if delegate == "" || ctx.Err() != nil {
 			break
 		}
-		ans, err := a.postThrough(ctx, delegate, p, permit)
+		ans, err := fc.postThrough(ctx, delegate, p, permit)
 		if err != nil {
 			all.failed = append(all.failed, fmt.Sprintf("through %s: %s", delegate, err))
 			continue
@@ -113,18 +113,18 @@ func (a *Agent) post(ctx context.Context, p storagebeat.Pill, permit fencing.Per
 
 // postHere writes a pill to all of this agent's own stores at once. The monitors
 // bound each write.
-func (a *Agent) postHere(ctx context.Context, p storagebeat.Pill) (all posted) {
-	keys := a.sealKeys()
+func (fc *fenceFencer) postHere(ctx context.Context, p storagebeat.Pill) (all posted) {
+	keys := fc.d.SelfFence.sealKeys()
 	if len(keys) == 0 {
 		return posted{failed: []string{"there is no gossip key to seal a pill with"}}
 	}
-	p.By = a.d.Host
-	errs := make([]chan error, len(a.monitors))
-	for i, m := range a.monitors {
+	p.By = fc.d.Host
+	errs := make([]chan error, len(fc.d.Heartbeats.monitors))
+	for i, m := range fc.d.Heartbeats.monitors {
 		errs[i] = make(chan error, 1)
-		a.owned.Go(func() { errs[i] <- m.Post(ctx, p, keys[0]) })
+		fc.d.Tasks.Go(func() { errs[i] <- m.Post(ctx, p, keys[0]) })
 	}
-	for i, m := range a.monitors {
+	for i, m := range fc.d.Heartbeats.monitors {
 		err := <-errs[i]
 		if err == nil {
 			all.stores = append(all.stores, m.Mailbox().Store)
@@ -136,38 +136,38 @@ func (a *Agent) postHere(ctx context.Context, p storagebeat.Pill) (all posted) {
 	return all
 }
 
-func (a *Agent) postThrough(ctx context.Context, delegate haven.HostID, p storagebeat.Pill, permit fencing.Permit) (ans peer.LeavePillAnswer, err error) {
+func (fc *fenceFencer) postThrough(ctx context.Context, delegate haven.HostID, p storagebeat.Pill, permit fencing.Permit) (ans peer.LeavePillAnswer, err error) {
 	q := peer.LeavePillRequest{
 		Host: p.Host, Boot: p.Boot, Incident: p.Incident, Attempt: int(p.Attempt), Term: p.Term, Withdrawn: p.Withdrawn,
 	}
 	if !p.Withdrawn {
-		name, back := a.relays.lend(delegate, permit)
+		name, back := fc.d.Power.relays.lend(delegate, permit)
 		defer back()
 		q.Permit = name
 	}
-	ctx, cancel := context.WithTimeout(ctx, peer.Timeout+a.cfg.Heartbeat.IOTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout+fc.d.Config.Heartbeat.IOTimeout)
 	defer cancel()
-	return a.peers.LeavePill.Call(ctx, delegate, q)
+	return fc.d.Peers.LeavePill.Call(ctx, delegate, q)
 }
 
 // LeavePill leaves a pill on this agent's stores for the master, who is asked again
 // right before.
-func (a *Agent) LeavePill(ctx context.Context, from haven.HostID, q peer.LeavePillRequest) (peer.LeavePillAnswer, error) {
-	if master, ok := a.master(); !ok || master != from {
+func (fc *fenceFencer) LeavePill(ctx context.Context, from haven.HostID, q peer.LeavePillRequest) (peer.LeavePillAnswer, error) {
+	if master, ok := fc.d.Consensus.master(); !ok || master != from {
 		return peer.LeavePillAnswer{}, fmt.Errorf("leave a pill for %s: %s is not the master: %w", q.Host, from, haven.ErrNotMaster)
 	}
-	if err := a.executor.See(q.Term); err != nil {
+	if err := fc.d.Executor.See(q.Term); err != nil {
 		return peer.LeavePillAnswer{}, err
 	}
-	if _, ok := a.cfg.Host(q.Host); !ok || q.Host == a.d.Host || q.Attempt < 0 {
+	if _, ok := fc.d.Config.Host(q.Host); !ok || q.Host == fc.d.Host || q.Attempt < 0 {
 		return peer.LeavePillAnswer{}, fmt.Errorf("leave a pill for %s, attempt %d: %w", q.Host, q.Attempt, haven.ErrNotFound)
 	}
 	if !q.Withdrawn {
-		if err := a.permitOf(from, q.Permit)(ctx); err != nil {
+		if err := fc.d.Power.permitOf(from, q.Permit)(ctx); err != nil {
 			return peer.LeavePillAnswer{Failed: []string{err.Error()}}, nil
 		}
 	}
-	p := a.postHere(ctx, storagebeat.Pill{
+	p := fc.postHere(ctx, storagebeat.Pill{
 		Host: q.Host, Boot: q.Boot, Incident: q.Incident, Attempt: uint32(q.Attempt), Term: q.Term, Withdrawn: q.Withdrawn,
 	})
 	return peer.LeavePillAnswer{Stores: p.stores, Failed: p.failed, Open: p.open}, nil
@@ -233,7 +233,7 @@ func mayLie(s *ledger.State, obeys func(haven.HostID) bool) []recovery.Fence {
 
 // withdrawLoop takes pills back that are not wanted any more, until ctx ends: those
 // that this master left, and those of the masters before it (P7).
-func (a *Agent) withdrawLoop(ctx context.Context) {
+func (fc *fenceFencer) withdrawLoop(ctx context.Context) {
 	tick := time.NewTicker(withdrawEvery)
 	defer tick.Stop()
 	var heir *leadership
@@ -243,36 +243,36 @@ func (a *Agent) withdrawLoop(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if m := a.leading(); m != heir {
+		if m := fc.d.Consensus.leading(); m != heir {
 			heir = m
-			a.inheritPills(m)
+			fc.inheritPills(m)
 		}
-		for _, l := range a.sent.take() {
-			a.review(ctx, l, time.Now())
+		for _, l := range fc.sent.take() {
+			fc.review(ctx, l, time.Now())
 		}
 	}
 }
 
-func (a *Agent) inheritPills(m *leadership) {
+func (fc *fenceFencer) inheritPills(m *leadership) {
 	if m == nil {
 		return
 	}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, act := range mayLie(s, a.obeysPills) {
-			a.sent.inherit(leftPill{m: m, act: act})
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, act := range mayLie(s, fc.d.SelfFence.obeysPills) {
+			fc.sent.inherit(leftPill{m: m, act: act})
 		}
 	})
 }
 
 // review takes one pill back when the time has come.
-func (a *Agent) review(ctx context.Context, l leftPill, now time.Time) {
-	if a.leading() != l.m {
-		a.sent.change(l, true)
+func (fc *fenceFencer) review(ctx context.Context, l leftPill, now time.Time) {
+	if fc.d.Consensus.leading() != l.m {
+		fc.sent.change(l, true)
 		return
 	}
-	why := a.unwanted(l.act)
+	why := fc.unwanted(l.act)
 	if why == "" {
-		against := a.latest().againstPill(l.act)
+		against := fc.d.Detector.latest().againstPill(l.act)
 		switch {
 		case against == "":
 			l.unwanted = time.Time{}
@@ -282,7 +282,7 @@ func (a *Agent) review(ctx context.Context, l leftPill, now time.Time) {
 			why = against
 		}
 		if why == "" {
-			a.sent.change(l, false)
+			fc.sent.change(l, false)
 			return
 		}
 	}
@@ -291,19 +291,19 @@ func (a *Agent) review(ctx context.Context, l leftPill, now time.Time) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
-	if err := a.verified(ctx, l.m); err != nil {
+	if err := fc.d.Consensus.verified(ctx, l.m); err != nil {
 		return // It is no business of this agent's then.
 	}
-	p := a.post(ctx, pillOf(l.m, l.act, true), nil)
-	a.log.Info("a poison pill is taken back", "host", l.act.Host, "incident", l.act.Incident, "attempt", l.act.N, "why", why, "stores", p.stores, "failed", p.failed)
+	p := fc.post(ctx, pillOf(l.m, l.act, true), nil)
+	fc.d.Log.Info("a poison pill is taken back", "host", l.act.Host, "incident", l.act.Incident, "attempt", l.act.N, "why", why, "stores", p.stores, "failed", p.failed)
 	l.tried = now
-	a.sent.change(l, !p.open)
+	fc.sent.change(l, !p.open)
 }
 
 // unwanted says why the ledger wants no pill for a fence attempt any more. While
 // the incident waits for its next attempt, or for its VMs to run, the pill stays.
-func (a *Agent) unwanted(act recovery.Fence) (why string) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (fc *fenceFencer) unwanted(act recovery.Fence) (why string) {
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
 		switch {
 		case in == nil || !in.Open():
@@ -355,15 +355,15 @@ func newSentPills() *sentPills {
 
 // PillStands says whether a pill for the asking host stands, after this agent
 // verified that it leads. A host whose agent reports again is not to be fenced.
-func (a *Agent) PillStands(ctx context.Context, from haven.HostID, q peer.PillRequest) (peer.PillAnswer, error) {
-	m := a.leading()
+func (fc *fenceFencer) PillStands(ctx context.Context, from haven.HostID, q peer.PillRequest) (peer.PillAnswer, error) {
+	m := fc.d.Consensus.leading()
 	if m == nil {
 		return peer.PillAnswer{}, haven.ErrNotMaster
 	}
-	if err := a.verified(ctx, m); err != nil {
+	if err := fc.d.Consensus.verified(ctx, m); err != nil {
 		return peer.PillAnswer{}, err
 	}
-	ans, err := a.pillStands(from, q, time.Now())
+	ans, err := fc.pillStands(from, q, time.Now())
 	ans.Term = m.term
 	return ans, err
 }
@@ -372,12 +372,12 @@ func (a *Agent) PillStands(ctx context.Context, from haven.HostID, q peer.PillRe
 // that woke up, may ask before its first report is taken: it is not told to reset a
 // host that is back (P4). A yes is only for one that goes on asking while its reports
 // are not taken.
-func (a *Agent) pillStands(from haven.HostID, q peer.PillRequest, now time.Time) (ans peer.PillAnswer, err error) {
-	asking := a.sent.asking(from, q.Boot, now)
-	rep := a.ev.reportOf(from)
-	if rep != nil && rep.Boot == q.Boot && now.Sub(rep.at) <= a.connectedFor() {
+func (fc *fenceFencer) pillStands(from haven.HostID, q peer.PillRequest, now time.Time) (ans peer.PillAnswer, err error) {
+	asking := fc.sent.asking(from, q.Boot, now)
+	rep := fc.d.Evidence.reportOf(from)
+	if rep != nil && rep.Boot == q.Boot && now.Sub(rep.at) <= fc.d.Hosts.connectedFor() {
 		ans.Why = "the host's agent reports to the master"
-	} else if err := a.fenceStands(recovery.Fence{Incident: q.Incident, N: q.Attempt, Host: from, Boot: q.Boot}); err != nil {
+	} else if err := fc.fenceStands(recovery.Fence{Incident: q.Incident, N: q.Attempt, Host: from, Boot: q.Boot}); err != nil {
 		ans.Why = err.Error()
 	} else if asking < pillAskedFor {
 		return ans, fmt.Errorf("%s reaches its master, so its report is waited for: %w", from, haven.ErrUnavailable)

@@ -36,7 +36,7 @@ func TestNoPromiseBeforeTheSearch(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	routes := a.routes()
+	routes := a.operator.aPI.routes()
 	route := routes[slices.IndexFunc(routes, func(r api.Route) bool { return r.Pattern == "POST "+peer.PathPromise })]
 	req := election.PromiseRequest{Cluster: a.cfg.Cluster, Members: a.cfg.HostIDs(), Proposer: "first-00/0123456789abcdef", Round: 1}
 	ask := func() election.PromiseReply {
@@ -47,14 +47,14 @@ func TestNoPromiseBeforeTheSearch(t *testing.T) {
 		}
 		return answer.(election.PromiseReply)
 	}
-	for _, s := range a.searches {
+	for _, s := range a.heartbeat.searches {
 		// Before its first read, while others have their turn, and while it reads all.
 		for n, all := range []bool{false, true, false} {
 			reply := ask()
-			if _, held := a.election.Promises().Held(); reply.Granted || held || !strings.Contains(reply.Reason, "not searched") {
+			if _, held := a.consensus.election.Promises().Held(); reply.Granted || held || !strings.Contains(reply.Reason, "not searched") {
 				t.Fatalf("before read %d: %+v, held %t", n, reply, held)
 			}
-			if _, err := (founders{a}).RequestPromise(t.Context(), "kvm-02", req); err == nil || !strings.Contains(err.Error(), "not searched") {
+			if _, err := (founders{a.consensus}).RequestPromise(t.Context(), "kvm-02", req); err == nil || !strings.Contains(err.Error(), "not searched") {
 				t.Fatalf("before read %d it asks for a promise: %v", n, err)
 			}
 			if due := s.due(false); due != all {

@@ -20,12 +20,12 @@ const (
 // aside says whether this agent's judgement matters to nobody but itself: it has no
 // vote, so it is not the next master. In a small cluster it judges all the same while it
 // knows no master, for the people who ask it.
-func (a *Agent) aside() bool {
-	if a.election.Votes() {
+func (hb *heartbeatStores) aside() bool {
+	if hb.d.Consensus.election.Votes() {
 		return false
 	}
-	_, known := a.master()
-	return known || a.large()
+	_, known := hb.d.Consensus.master()
+	return known || hb.d.Hosts.large()
 }
 
 // search gives a host its turns to read all of one store for signs of a ledger. Hosts that boot
@@ -58,47 +58,47 @@ func (s *search) due(failed bool) bool {
 
 // searched returns an error while this host has to keep out of the founding of a cluster,
 // because a beat that it has not read yet may tell of a ledger.
-func (a *Agent) searched() error {
-	waits := a.large() && slices.ContainsFunc(a.searches, func(s *search) bool { return !s.done.Load() })
-	if waits && !a.election.HasLedger() && a.ledgerSeen() == "" {
+func (hb *heartbeatStores) searched() error {
+	waits := hb.d.Hosts.large() && slices.ContainsFunc(hb.searches, func(s *search) bool { return !s.done.Load() })
+	if waits && !hb.d.Consensus.election.HasLedger() && hb.d.Consensus.ledgerSeen() == "" {
 		return errors.New("it has not searched the stores for a ledger yet")
 	}
 	return nil
 }
 
 // newFocus has an agent that judges for nobody read only what it needs of one more store.
-func (a *Agent) newFocus() func(failed bool) []haven.HostID {
-	place, _ := slices.BinarySearch(a.hypervisors(), a.d.Host)
-	s := newSearch(place, len(a.hypervisors()))
-	a.searches = append(a.searches, s)
+func (hb *heartbeatStores) newFocus() func(failed bool) []haven.HostID {
+	place, _ := slices.BinarySearch(hb.d.Hosts.hypervisors(), hb.d.Host)
+	s := newSearch(place, len(hb.d.Hosts.hypervisors()))
+	hb.searches = append(hb.searches, s)
 	return func(failed bool) []haven.HostID {
-		if !a.aside() {
+		if !hb.aside() {
 			return nil
 		}
-		return a.worthReading(s, failed)
+		return hb.worthReading(s, failed)
 	}
 }
 
 // worthReading are the hosts that vote, the next few by name, and those that the master
 // wants to hear of; nil for all. So somebody without a vote knows each host's beats, too.
-func (a *Agent) worthReading(s *search, failed bool) []haven.HostID {
-	hosts := a.cluster.Voters()
-	if _, known := a.master(); !known {
+func (hb *heartbeatStores) worthReading(s *search, failed bool) []haven.HostID {
+	hosts := hb.d.Consensus.cluster.Voters()
+	if _, known := hb.d.Consensus.master(); !known {
 		var leaderless bool
 		// Before a cluster is founded, any beat may tell of a ledger. And an isolated host has
 		// to count how many of the others still have a master, unless it sees that there is none.
-		if hosts, leaderless = a.ledgerKeepers(); len(hosts) == 0 && s.due(failed) || !leaderless && a.saysIsolated() {
+		if hosts, leaderless = hb.ledgerKeepers(); len(hosts) == 0 && s.due(failed) || !leaderless && hb.d.Isolated() {
 			return nil
 		}
 	}
-	all := a.hypervisors()
-	self, _ := slices.BinarySearch(all, a.d.Host)
+	all := hb.d.Hosts.hypervisors()
+	self, _ := slices.BinarySearch(all, hb.d.Host)
 	for i := range min(nextRead, len(all)-1) {
 		hosts = append(hosts, all[(self+1+i)%len(all)])
 	}
-	hosts = slices.DeleteFunc(append(hosts, a.watched()...), func(id haven.HostID) bool {
+	hosts = slices.DeleteFunc(append(hosts, hb.watched()...), func(id haven.HostID) bool {
 		_, writes := slices.BinarySearch(all, id)
-		return !writes || id == a.d.Host
+		return !writes || id == hb.d.Host
 	})
 	slices.Sort(hosts)
 	if hosts = slices.Compact(hosts); len(hosts) < leastRead {
@@ -109,11 +109,11 @@ func (a *Agent) worthReading(s *search, failed bool) []haven.HostID {
 
 // ledgerKeepers are the hosts whose beats say that they have the ledger, and whether some of
 // them live and none of those has a master.
-func (a *Agent) ledgerKeepers() (hosts []haven.HostID, leaderless bool) {
+func (hb *heartbeatStores) ledgerKeepers() (hosts []haven.HostID, leaderless bool) {
 	live, led := false, false
-	for _, s := range a.snapshots() {
+	for _, s := range hb.snapshots() {
 		for i := range s.Hosts {
-			if h := &s.Hosts[i]; h.Host != a.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
+			if h := &s.Hosts[i]; h.Host != hb.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
 				hosts = append(hosts, h.Host)
 				live = live || h.Agent.Moving == haven.Yes
 				led = led || h.Agent.Moving == haven.Yes && h.Agent.Beat.Master != ""
@@ -132,11 +132,11 @@ func watches(reader, subject, hosts int) bool {
 }
 
 // watchers says, for each reader, of which hosts in trouble the master wants to hear from it.
-func (a *Agent) watchers(troubled []haven.HostID) map[haven.HostID][]haven.HostID {
+func (hb *heartbeatStores) watchers(troubled []haven.HostID) map[haven.HostID][]haven.HostID {
 	if len(troubled) == 0 {
 		return nil
 	}
-	all, by := a.hypervisors(), map[haven.HostID][]haven.HostID{}
+	all, by := hb.d.Hosts.hypervisors(), map[haven.HostID][]haven.HostID{}
 	for _, id := range troubled {
 		subject, writes := slices.BinarySearch(all, id)
 		for reader := 0; writes && reader < len(all); reader++ {
@@ -145,7 +145,7 @@ func (a *Agent) watchers(troubled []haven.HostID) map[haven.HostID][]haven.HostI
 			}
 		}
 	}
-	for _, voter := range a.election.Voters() {
+	for _, voter := range hb.d.Consensus.election.Voters() {
 		by[voter] = troubled
 	}
 	return by

@@ -9,44 +9,44 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-func (a *Agent) snapshots() []storagebeat.Snapshot {
-	all := make([]storagebeat.Snapshot, 0, len(a.monitors))
-	for _, m := range a.monitors {
+func (hb *heartbeatStores) snapshots() []storagebeat.Snapshot {
+	all := make([]storagebeat.Snapshot, 0, len(hb.monitors))
+	for _, m := range hb.monitors {
 		all = append(all, m.Snapshot())
 	}
 	return all
 }
 
 // glance is snapshots for who asks many times a second, and keeps no view after done.
-func (a *Agent) glance() (snaps []storagebeat.Snapshot, done func()) {
-	kept, _ := a.glances.Get().(*[]storagebeat.Snapshot)
+func (hb *heartbeatStores) glance() (snaps []storagebeat.Snapshot, done func()) {
+	kept, _ := hb.glances.Get().(*[]storagebeat.Snapshot)
 	if kept == nil {
-		kept = new(make([]storagebeat.Snapshot, len(a.monitors)))
+		kept = new(make([]storagebeat.Snapshot, len(hb.monitors)))
 	}
 	snaps = *kept
-	for i, m := range a.monitors {
+	for i, m := range hb.monitors {
 		snaps[i] = m.SnapshotOver(snaps[i].Hosts)
 	}
-	return snaps, func() { a.glances.Put(kept) }
+	return snaps, func() { hb.glances.Put(kept) }
 }
 
-func (a *Agent) openMonitors() error {
-	if a.d.Config.Hosts[a.d.Host].Role == haven.RoleWitness {
+func (hb *heartbeatStores) openMonitors() error {
+	if hb.d.Config.Hosts[hb.d.Host].Role == haven.RoleWitness {
 		return nil
 	}
-	hosts := a.cfg.Hypervisors()
-	for _, s := range a.d.Stores {
-		content, wrote := a.watchedBeats()
+	hosts := hb.d.Config.Hypervisors()
+	for _, s := range hb.d.Stores {
+		content, wrote := hb.d.WatchedBeats()
 		m, err := storagebeat.NewMonitor(storagebeat.MonitorConfig{
-			Store: s.Name, Cluster: a.cfg.Cluster, Self: a.d.Host, Writer: storagebeat.WriterAgent,
-			Boot: a.d.Boot, State: a.d.State, Incarnation: a.d.Incarnation, Hosts: hosts,
-			Interval: a.cfg.Heartbeat.Interval, StaleAfter: a.cfg.Heartbeat.StaleAfter, Timeout: a.cfg.Heartbeat.IOTimeout,
-			Focus: a.newFocus(), Wrote: wrote, Boottime: a.d.Boottime,
-		}, s.Device, content, a.d.Log)
+			Store: s.Name, Cluster: hb.d.Config.Cluster, Self: hb.d.Host, Writer: storagebeat.WriterAgent,
+			Boot: hb.d.Boot, State: hb.d.State, Incarnation: hb.d.Incarnation, Hosts: hosts,
+			Interval: hb.d.Config.Heartbeat.Interval, StaleAfter: hb.d.Config.Heartbeat.StaleAfter, Timeout: hb.d.Config.Heartbeat.IOTimeout,
+			Focus: hb.newFocus(), Wrote: wrote, Boottime: hb.d.Boottime,
+		}, s.Device, content, hb.d.Log)
 		if err != nil {
 			return fmt.Errorf("store %s: %w", s.Name, err)
 		}
-		a.monitors = append(a.monitors, m)
+		hb.monitors = append(hb.monitors, m)
 	}
 	return nil
 }
@@ -61,11 +61,11 @@ func storeID(s storagebeat.Snapshot) string {
 }
 
 // storeNames names stores as people do, where this agent knows how.
-func (a *Agent) storeNames(ids []string) []string {
+func (hb *heartbeatStores) storeNames(ids []string) []string {
 	names := make([]string, len(ids))
 	for i, id := range ids {
 		names[i] = id
-		for _, s := range a.snapshots() {
+		for _, s := range hb.snapshots() {
 			if storeID(s) == id {
 				names[i] = s.Store
 			}
@@ -81,25 +81,25 @@ type Store struct {
 }
 
 // readBeats has the stores read at once, unless they were less than apart ago.
-func (a *Agent) readBeats(apart time.Duration) {
-	for _, m := range a.monitors {
+func (hb *heartbeatStores) readBeats(apart time.Duration) {
+	for _, m := range hb.monitors {
 		m.ReadNow(apart)
 	}
 }
 
 // sayLast gives the stores a moment to take one more beat, which says what this
 // host does. It is for people: nobody concludes anything from it.
-func (a *Agent) sayLast(since time.Time) {
+func (hb *heartbeatStores) sayLast(since time.Time) {
 	end := time.NewTimer(lastWord)
 	defer end.Stop()
 	tick := time.NewTicker(lastWord / 20)
 	defer tick.Stop()
-	for _, m := range a.monitors {
+	for _, m := range hb.monitors {
 		m.BeatNow()
 	}
 	for {
 		missing := false
-		for _, m := range a.monitors {
+		for _, m := range hb.monitors {
 			h := m.Snapshot().Health
 			missing = missing || h.WriteAge == 0 || time.Now().Add(-h.WriteAge).Before(since)
 		}
@@ -119,8 +119,8 @@ const lastWord = time.Second
 
 // hungStore names a store of which an operation does not come back, or of which that is not
 // known: an agent that was just started has not read any (P1).
-func (a *Agent) hungStore() string {
-	for _, snap := range a.snapshots() {
+func (hb *heartbeatStores) hungStore() string {
+	for _, snap := range hb.snapshots() {
 		if snap.Health.HungFor > 0 || snap.Health.Readable == haven.Unknown {
 			return snap.Store
 		}
@@ -130,8 +130,8 @@ func (a *Agent) hungStore() string {
 
 // waitForBeat gives every store the time for one beat more. A store that hangs
 // is not waited for any longer.
-func (a *Agent) waitForBeat(ctx context.Context) {
-	t := time.NewTimer(a.cfg.Heartbeat.Interval + a.cfg.Heartbeat.IOTimeout/2)
+func (hb *heartbeatStores) waitForBeat(ctx context.Context) {
+	t := time.NewTimer(hb.d.Config.Heartbeat.Interval + hb.d.Config.Heartbeat.IOTimeout/2)
 	defer t.Stop()
 	select {
 	case <-ctx.Done():

@@ -23,12 +23,12 @@ const selfTest = 15 * time.Minute
 // mayJudge says whether a beat that this reader never saw move, and that should have moved,
 // counts as still. After a power cut of the whole room its host may be on its way up, which
 // the reader's own boot tells.
-func (a *Agent) mayJudge(still bool) bool { return still && a.d.Boottime() >= selfTest }
+func (hb *heartbeatStores) mayJudge(still bool) bool { return still && hb.d.Boottime() >= selfTest }
 
-func (a *Agent) setWatched(hosts []haven.HostID) {
-	a.watchMu.Lock()
-	defer a.watchMu.Unlock()
-	a.troubled = hosts
+func (hb *heartbeatStores) setWatched(hosts []haven.HostID) {
+	hb.watchMu.Lock()
+	defer hb.watchMu.Unlock()
+	hb.troubled = hosts
 }
 
 func storeView(s storagebeat.Snapshot) peer.StoreView {
@@ -49,20 +49,20 @@ func storeView(s storagebeat.Snapshot) peer.StoreView {
 // beatViews is what this agent reads of other hosts' beats: whatever it is of
 // those that are watched, and of the others only that a beat stands still. In
 // quiet times there is nothing to tell, however many hosts there are.
-func (a *Agent) beatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) []peer.BeatView {
+func (hb *heartbeatStores) beatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) []peer.BeatView {
 	var all []peer.BeatView
 	for _, s := range snaps {
 		for i := range s.Hosts {
 			h := &s.Hosts[i]
 			watch := slices.Contains(watched, h.Host)
-			if h.Host == a.d.Host {
+			if h.Host == hb.d.Host {
 				continue
 			}
 			if watch || h.Agent.Moving == haven.No {
-				all = append(all, a.beatView(s, h.Host, false, h.Agent))
+				all = append(all, hb.beatView(s, h.Host, false, h.Agent))
 			}
 			if watch || h.Helper.Moving == haven.No {
-				all = append(all, a.beatView(s, h.Host, true, h.Helper))
+				all = append(all, hb.beatView(s, h.Host, true, h.Helper))
 			}
 		}
 	}
@@ -70,15 +70,15 @@ func (a *Agent) beatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) 
 }
 
 // watched are the hosts of whose beats the master wants to hear.
-func (a *Agent) watched() []haven.HostID {
-	a.watchMu.Lock()
-	defer a.watchMu.Unlock()
-	return a.troubled
+func (hb *heartbeatStores) watched() []haven.HostID {
+	hb.watchMu.Lock()
+	defer hb.watchMu.Unlock()
+	return hb.troubled
 }
 
-func (a *Agent) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) peer.BeatView {
+func (hb *heartbeatStores) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) peer.BeatView {
 	b := peer.BeatView{
-		Store: s.Store, Host: host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: a.mayJudge(v.Still),
+		Store: s.Store, Host: host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: hb.mayJudge(v.Still),
 		StoreID: storeID(s), Vouched: vouched(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
 		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age), Undated: v.Undated, Late: client.MillisOf(v.Late), Left: v.Left,
 	}

@@ -53,27 +53,27 @@ func (o *offering) get() (haven.HostOffers, string) {
 
 // offerLoop finds out what this host has for VMs, apart from all that is urgent. What
 // a VM manager that hangs does not tell is taken back, and not called missing (P5).
-func (a *Agent) offerLoop(ctx context.Context) {
+func (cp *inventoryCapabilities) offerLoop(ctx context.Context) {
 	tick := time.NewTicker(offersEvery)
 	defer tick.Stop()
 	for {
 		look, cancel := context.WithTimeout(ctx, offersTimeout)
-		found, err := a.d.Hypervisor.Offers(look)
+		found, err := cp.d.Hypervisor.Offers(look)
 		cancel()
 		if ctx.Err() != nil {
 			return
 		}
 		if err != nil {
-			a.quiet.Warn(ctx, a.log, "offers", "not all is known of what this host has for VMs", "error", err)
+			cp.d.Throttle.Warn(ctx, cp.d.Log, "offers", "not all is known of what this host has for VMs", "error", err)
 		}
-		if a.offering.set(found) {
-			a.reportSoon()
+		if cp.offering.set(found) {
+			cp.d.ReportSoon()
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-a.offering.again:
+		case <-cp.offering.again:
 		}
 	}
 }

@@ -32,12 +32,12 @@ func (g *gateway) Gateways() ([]netip.Addr, error) {
 func until(t *testing.T, a *Agent, want isolation.State) client.Status {
 	t.Helper()
 	for range 3000 {
-		if v := a.self.Load(); v != nil && v.State == want {
-			return a.viewStatus()
+		if v := a.detect.selfCheck.self.Load(); v != nil && v.State == want {
+			return a.operator.views.viewStatus()
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	t.Fatalf("it is %+v, want %s", a.self.Load(), want)
+	t.Fatalf("it is %+v, want %s", a.detect.selfCheck.self.Load(), want)
 	return client.Status{}
 }
 
@@ -67,7 +67,7 @@ func TestAgentKnowsThatItIsIsolated(t *testing.T) {
 
 	// The last of three may well be the only one that is left. Of many it is not.
 	for hosts, want := range map[int]bool{3: true, 5: false} {
-		w := &selfWatch{a: a, founded: true}
+		w := &selfWatch{sc: a.detect.selfCheck, founded: true}
 		v := selfView{Output: isolation.Output{State: isolation.Partitioned}, reached: 1, hosts: hosts}
 		now := time.Now()
 		w.quorum(now, &v, side{})

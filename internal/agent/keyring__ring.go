@@ -26,20 +26,20 @@ const newKeyOctets = 32
 
 // useKeys makes these the keys of gossip and of the seals of poison pills, which are made
 // of them. The caller has the turn.
-func (a *Agent) useKeys(keys []cluster.Key) (changed bool, err error) {
-	if changed, err = a.cluster.SetKeys(keys); err != nil {
+func (kr *keyringRing) useKeys(keys []cluster.Key) (changed bool, err error) {
+	if changed, err = kr.d.Consensus.cluster.SetKeys(keys); err != nil {
 		return changed, err
 	}
-	return changed, a.setSealKeys(keys)
+	return changed, kr.d.SelfFence.setSealKeys(keys)
 }
 
 // ownKeys is hostKeys for others. One looks at a time: a file system that hangs holds up
 // one question, not all that ever come.
-func (a *Agent) ownKeys(ctx context.Context, _ haven.HostID, _ peer.None) (client.HostKeys, error) {
+func (kr *keyringRing) ownKeys(ctx context.Context, _ haven.HostID, _ peer.None) (client.HostKeys, error) {
 	select {
-	case a.keysTurn <- struct{}{}:
-		defer func() { <-a.keysTurn }()
-		return a.hostKeys(), nil
+	case kr.keysTurn <- struct{}{}:
+		defer func() { <-kr.keysTurn }()
+		return kr.hostKeys(), nil
 	case <-ctx.Done():
 		return client.HostKeys{}, fmt.Errorf("look at gossip keys: %w: %w", haven.ErrUnavailable, ctx.Err())
 	}
@@ -47,9 +47,9 @@ func (a *Agent) ownKeys(ctx context.Context, _ haven.HostID, _ peer.None) (clien
 
 // hostKeys tells of this host's gossip keys, never the keys themselves. The caller has
 // the turn.
-func (a *Agent) hostKeys() client.HostKeys {
-	file := keyFile(a.d.GossipKeyFile)
-	v := client.HostKeys{Host: a.d.Host, File: string(file), Fixed: file.fixed()}
+func (kr *keyringRing) hostKeys() client.HostKeys {
+	file := keyFile(kr.d.GossipKeyFile)
+	v := client.HostKeys{Host: kr.d.Host, File: string(file), Fixed: file.fixed()}
 	marks := map[string]client.KeyMark{}
 	var saved []string
 	switch kept, err := file.load(); {
@@ -65,7 +65,7 @@ func (a *Agent) hostKeys() client.HostKeys {
 		v.Begins = saved[0]
 	}
 	var used []string
-	for _, k := range a.cluster.Keys() {
+	for _, k := range kr.d.Consensus.cluster.Keys() {
 		v.Keys = append(v.Keys, client.GossipKey{Fingerprint: k.ID, Encrypts: k.Primary, Mark: marks[k.ID]})
 		used = append(used, k.ID)
 	}
@@ -83,19 +83,19 @@ func sameKeys(a, b []string) bool {
 
 // changeKeys carries out one step on this host: on the disk first, so that a restart in
 // between finds what the others count on.
-func (a *Agent) changeKeys(ctx context.Context, _ haven.HostID, q peer.KeyChange) (client.HostKeys, error) {
+func (kr *keyringRing) changeKeys(ctx context.Context, _ haven.HostID, q peer.KeyChange) (client.HostKeys, error) {
 	select {
-	case a.keysTurn <- struct{}{}:
-		defer func() { <-a.keysTurn }()
+	case kr.keysTurn <- struct{}{}:
+		defer func() { <-kr.keysTurn }()
 	case <-ctx.Done():
 		return client.HostKeys{}, fmt.Errorf("change gossip keys: %w: %w", haven.ErrUnavailable, ctx.Err())
 	}
-	was := a.hostKeys()
+	was := kr.hostKeys()
 	if was.Trouble != "" {
 		return was, api.Refused("%s", was.Trouble)
 	}
 	var ring []markedKey
-	for _, k := range a.cluster.Ring() {
+	for _, k := range kr.d.Consensus.cluster.Ring() {
 		known, _ := keyOf(was, k.ID())
 		ring = append(ring, markedKey{k, known.Mark})
 	}
@@ -103,7 +103,7 @@ func (a *Agent) changeKeys(ctx context.Context, _ haven.HostID, q peer.KeyChange
 	if err != nil {
 		return was, err
 	}
-	file := keyFile(a.d.GossipKeyFile)
+	file := keyFile(kr.d.GossipKeyFile)
 	if file.fixed() {
 		// What only decrypts must be there after a restart as well. The rest is said of
 		// the host until somebody has seen to it.
@@ -117,11 +117,11 @@ func (a *Agent) changeKeys(ctx context.Context, _ haven.HostID, q peer.KeyChange
 	for _, k := range next {
 		keys = append(keys, k.Key)
 	}
-	if _, err := a.useKeys(keys); err != nil {
+	if _, err := kr.useKeys(keys); err != nil {
 		return was, fmt.Errorf("change gossip keys: %w", err)
 	}
-	a.log.Warn("gossip keys changed", "step", q.Do, "key", q.Fingerprint, "keys", a.cluster.Keys())
-	return a.hostKeys(), nil
+	kr.d.Log.Warn("gossip keys changed", "step", q.Do, "key", q.Fingerprint, "keys", kr.d.Consensus.cluster.Keys())
+	return kr.hostKeys(), nil
 }
 
 // changeRing is a ring after one step. A step that was done before changes nothing.
@@ -161,11 +161,11 @@ func changeRing(ring []markedKey, q peer.KeyChange) ([]markedKey, error) {
 }
 
 // eachHost calls f for every configured host at once, and waits for all.
-func (a *Agent) eachHost(ctx context.Context, f func(ctx context.Context, i int, id haven.HostID)) {
+func (kr *keyringRing) eachHost(ctx context.Context, f func(ctx context.Context, i int, id haven.HostID)) {
 	ctx, cancel := context.WithTimeout(ctx, keysTimeout)
 	defer cancel()
 	var all sync.WaitGroup
-	for i, id := range a.cfg.HostIDs() {
+	for i, id := range kr.d.Config.HostIDs() {
 		all.Go(func() { f(ctx, i, id) })
 	}
 	all.Wait()
@@ -173,20 +173,20 @@ func (a *Agent) eachHost(ctx context.Context, f func(ctx context.Context, i int,
 
 // allKeys asks every host for its gossip keys. One that is proved dead, or never took
 // part, is not waited for.
-func (a *Agent) allKeys(ctx context.Context) []client.HostKeys {
-	out := make([]client.HostKeys, len(a.cfg.HostIDs()))
-	a.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
+func (kr *keyringRing) allKeys(ctx context.Context) []client.HostKeys {
+	out := make([]client.HostKeys, len(kr.d.Config.HostIDs()))
+	kr.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
 		var err error
-		if out[i], err = a.peers.Keys.Call(ctx, id, peer.None{}); err != nil {
-			out[i] = client.HostKeys{Host: id, Trouble: "it does not tell its keys: " + err.Error(), Out: a.notWaitedFor(id)}
+		if out[i], err = kr.d.Peers.Keys.Call(ctx, id, peer.None{}); err != nil {
+			out[i] = client.HostKeys{Host: id, Trouble: "it does not tell its keys: " + err.Error(), Out: kr.notWaitedFor(id)}
 		}
 	})
 	return out
 }
 
 // notWaitedFor says why a host that does not answer need not be reached, or nothing.
-func (a *Agent) notWaitedFor(id haven.HostID) (why string) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (kr *keyringRing) notWaitedFor(id haven.HostID) (why string) {
+	kr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		switch h := s.Hosts[id]; {
 		case s.Generation == 0:
 		case h == nil || h.Boot == "":
@@ -205,11 +205,11 @@ func (a *Agent) notWaitedFor(id haven.HostID) (why string) {
 var errBusyKeys = errors.New("somebody else changes the gossip keys now")
 
 // stepKeys carries out one step on every host, unless that would cut one off.
-func (a *Agent) stepKeys(do string) func(context.Context, *api.Call, client.Act) error {
+func (kr *keyringRing) stepKeys(do string) func(context.Context, *api.Call, client.Act) error {
 	return func(ctx context.Context, _ *api.Call, q client.Act) error {
 		select {
-		case a.rotating <- struct{}{}:
-			defer func() { <-a.rotating }()
+		case kr.rotating <- struct{}{}:
+			defer func() { <-kr.rotating }()
 		default:
 			return api.Refused("%s", errBusyKeys)
 		}
@@ -226,27 +226,27 @@ func (a *Agent) stepKeys(do string) func(context.Context, *api.Call, client.Act)
 			}
 			change.Fingerprint = cluster.Key(change.Key).ID()
 		}
-		hosts := a.allKeys(ctx)
+		hosts := kr.allKeys(ctx)
 		if why := mayStep(do, change.Fingerprint, hosts); why != "" {
 			return api.Refused("%s", why)
 		}
 		if do == client.KeyStepRemove {
-			if err := a.resealFirmware(ctx, change.Fingerprint); err != nil {
+			if err := kr.d.ResealFirmware(ctx, change.Fingerprint); err != nil {
 				return err
 			}
 		}
-		return a.tellKeys(ctx, change, hosts)
+		return kr.tellKeys(ctx, change, hosts)
 	}
 }
 
 // tellKeys has every host that counts carry out a change.
-func (a *Agent) tellKeys(ctx context.Context, change peer.KeyChange, hosts []client.HostKeys) error {
+func (kr *keyringRing) tellKeys(ctx context.Context, change peer.KeyChange, hosts []client.HostKeys) error {
 	failed := make([]string, len(hosts))
-	a.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
+	kr.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
 		if hosts[i].Out != "" {
 			return
 		}
-		if _, err := a.peers.ChangeKeys.Call(ctx, id, change); err != nil {
+		if _, err := kr.d.Peers.ChangeKeys.Call(ctx, id, change); err != nil {
 			failed[i] = fmt.Sprintf("%s: %s", id, err)
 		}
 	})
@@ -257,15 +257,15 @@ func (a *Agent) tellKeys(ctx context.Context, change peer.KeyChange, hosts []cli
 }
 
 // rereadKeys reads the gossip key file again and uses its keys.
-func (a *Agent) rereadKeys() (changed bool, err error) {
-	a.keysTurn <- struct{}{} // Like this read, a key change waits only for the file system.
-	defer func() { <-a.keysTurn }()
-	keys, err := a.d.RereadGossipKeys()
+func (kr *keyringRing) rereadKeys() (changed bool, err error) {
+	kr.keysTurn <- struct{}{} // Like this read, a key change waits only for the file system.
+	defer func() { <-kr.keysTurn }()
+	keys, err := kr.d.RereadGossipKeys()
 	if err != nil {
 		return false, err
 	}
-	if changed, err = a.useKeys(keys); changed {
-		a.log.Info("gossip keys were read again and are others now", "keys", a.cluster.Keys())
+	if changed, err = kr.useKeys(keys); changed {
+		kr.d.Log.Info("gossip keys were read again and are others now", "keys", kr.d.Consensus.cluster.Keys())
 	}
 	return changed, err
 }

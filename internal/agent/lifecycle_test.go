@@ -188,7 +188,7 @@ func TestAgentLeavesNothingBehind(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- a.Run(ctx) }()
-		for a.judgement.Load() == nil { // it lives
+		for a.detect.loop.judgement.Load() == nil { // it lives
 			time.Sleep(time.Millisecond)
 		}
 		if i%3 == 0 { // nobody is there to be told, and no master
@@ -247,14 +247,14 @@ func TestJudgementDoesNotWaitForCommits(t *testing.T) {
 	guard := time.After(4 * time.Second) // a commit is waited for for five
 	seen := map[*judged]bool{}
 	for len(seen) < 10 {
-		seen[a.judgement.Load()] = true
+		seen[a.detect.loop.judgement.Load()] = true
 		select {
 		case <-guard:
 			t.Fatalf("%d judgements while a commit was under way", len(seen))
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
-	if ok := a.loop.ok(); ok != haven.Yes {
+	if ok := a.detect.loop.loop.ok(); ok != haven.Yes {
 		t.Errorf("the loop is in time: %s", ok)
 	}
 }
@@ -263,21 +263,24 @@ func TestJudgementDoesNotWaitForCommits(t *testing.T) {
 // next, and an act that could not be begun has an end all the same.
 
 func TestActsOfAnEarlierMastery(t *testing.T) {
-	a := &Agent{done: make(chan *ended, 8), kicked: make(chan struct{}, 1)}
+	a := unopened(Deps{}, nil, func(part *Agent) {
+		part.master.reconciler.done = make(chan *ended, 8)
+		part.detect.loop.kicked = make(chan struct{}, 1)
+	})
 	first, second := &mastery{leadership: new(leadership)}, &mastery{leadership: new(leadership)}
 	fence := recovery.Fence{Host: "kvm-02", N: 1}
-	a.current.Store(first)
-	a.setLeading(first.leadership)
-	a.tellDone(t.Context(), first, recovery.Done{Act: fence})
-	a.current.Store(second)
-	a.setLeading(second.leadership)
-	a.tellDone(t.Context(), first, recovery.Done{Act: fence})
-	if got := a.takeDone(second); len(got) != 0 {
+	a.master.reconciler.current.Store(first)
+	a.consensus.setLeading(first.leadership)
+	a.master.reconciler.tellDone(t.Context(), first, recovery.Done{Act: fence})
+	a.master.reconciler.current.Store(second)
+	a.consensus.setLeading(second.leadership)
+	a.master.reconciler.tellDone(t.Context(), first, recovery.Done{Act: fence})
+	if got := a.master.reconciler.takeDone(second); len(got) != 0 {
 		t.Errorf("the second mastery was told of %v", got)
 	}
-	a.giveUp(t.Context(), second, []recovery.Act{fence, recovery.Ask{Host: "kvm-03"}}, errors.New("not committed"))
+	a.master.reconciler.giveUp(t.Context(), second, []recovery.Act{fence, recovery.Ask{Host: "kvm-03"}}, errors.New("not committed"))
 	a.owned.Wait()
-	got := a.takeDone(second)
+	got := a.master.reconciler.takeDone(second)
 	if len(got) != 2 || got[0].Err == nil || got[1].Err == nil {
 		t.Errorf("of two acts that were given up the machine is told %v", got)
 	}
@@ -340,7 +343,7 @@ func TestEndIsBounded(t *testing.T) {
 // awaitReign waits until an agent is a master that is ready.
 func awaitReign(t testing.TB, a *Agent) {
 	t.Helper()
-	for limit := time.Now().Add(time.Minute); !a.isMaster(); time.Sleep(10 * time.Millisecond) {
+	for limit := time.Now().Add(time.Minute); !a.consensus.isMaster(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(limit) {
 			t.Fatal("the agent does not become the master")
 		}

@@ -56,7 +56,7 @@ func TestLight(t *testing.T) {
 	}
 	d.Local = local
 	a := run(t, d)
-	for registered := false; !registered || a.loop.ok() != haven.Yes; {
+	for registered := false; !registered || a.detect.loop.loop.ok() != haven.Yes; {
 		a.ledger.View(func(s *ledger.State, _ ledger.Position) { registered = s.Hosts["kvm-01"] != nil })
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -110,7 +110,7 @@ func TestLight(t *testing.T) {
 	}
 
 	// Through another agent. One plays both sides, over real sockets.
-	r := relayed{a, "kvm-02", a.ownFences["kvm-02"][0][0]}
+	r := relayed{a.power, "kvm-02", a.power.ownFences["kvm-02"][0][0]}
 	var permit error
 	order := func(action haven.FenceAction, seconds int) error {
 		return r.order(t.Context(), "kvm-01", peer.PowerRequest{Action: action, Light: &seconds}, func(context.Context) error { return permit })

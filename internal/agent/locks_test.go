@@ -173,7 +173,7 @@ func TestPlanIncludesLockWaits(t *testing.T) {
 // A peer cannot have anything tried but its own probe files.
 func TestTryLockRefusesOtherFiles(t *testing.T) {
 	for _, file := range []string{"/srv/vm1.img", "/srv/" + lockProbePrefix + "h3@A", "/srv/../etc/" + lockProbePrefix + "h2@A", ""} {
-		if _, err := new(Agent).tryLock(t.Context(), "h2", peer.LockRequest{Mount: "/srv", File: file}); err == nil {
+		if _, err := unopened(Deps{}, nil, nil).diagnose.tryLock(t.Context(), "h2", peer.LockRequest{Mount: "/srv", File: file}); err == nil {
 			t.Errorf("%q was accepted", file)
 		}
 	}

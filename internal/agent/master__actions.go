@@ -11,85 +11,85 @@ import (
 )
 
 // perform carries out one act and tells how it ended.
-func (a *Agent) perform(ctx context.Context, m *mastery, act recovery.Act) {
+func (ac *masterActions) perform(ctx context.Context, m *mastery, act recovery.Act) {
 	d := recovery.Done{Act: act, Begun: time.Now()}
 	switch act := act.(type) {
 	case recovery.Fence:
-		told := a.poison(ctx, m.leadership, act)
-		a.performFence(ctx, m.leadership, act, &d)
+		told := ac.d.Fencer.poison(ctx, m.leadership, act)
+		ac.d.Fencer.performFence(ctx, m.leadership, act, &d)
 		withPill(&d, told)
 	case recovery.PowerOn:
-		a.performPowerOn(ctx, m.leadership, act, &d)
+		ac.d.Fencer.performPowerOn(ctx, m.leadership, act, &d)
 	case recovery.Blink:
-		a.performBlink(ctx, m.leadership, act, &d)
+		ac.d.Fencer.performBlink(ctx, m.leadership, act, &d)
 	case recovery.HandOver:
-		if d.Err = a.election.Transfer(ctx, act.To); d.Err == nil {
-			a.log.Info("this witness handed over to a host that reads beats: another host speaks by them only", "to", act.To)
+		if d.Err = ac.d.Consensus.election.Transfer(ctx, act.To); d.Err == nil {
+			ac.d.Log.Info("this witness handed over to a host that reads beats: another host speaks by them only", "to", act.To)
 		}
 	case recovery.Ask:
 		ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 		defer cancel()
-		inv, err := a.askInventory(ctx, act.Host)
+		inv, err := ac.askInventory(ctx, act.Host)
 		d.Inventory, d.Err = &inv, err
 	case recovery.Send:
 		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()
-		report, err := a.sendOrder(ctx, m, act)
+		report, err := ac.sendOrder(ctx, m, act)
 		d.Report, d.Err = &report, err
 	case recovery.Fetch:
 		ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		a.performFetch(ctx, act, &d)
-		a.unread.note(act.VM, d.Err)
+		ac.performFetch(ctx, act, &d)
+		ac.unread.note(act.VM, d.Err)
 	case recovery.TakeOver:
 		ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		d.Autostart, d.Err = a.askTakeOver(ctx, m.leadership, act)
-		a.unread.note(act.VM, d.Err)
+		d.Autostart, d.Err = ac.askTakeOver(ctx, m.leadership, act)
+		ac.unread.note(act.VM, d.Err)
 	case recovery.Move:
 		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()
-		a.performMove(ctx, m.leadership, act, &d)
+		ac.performMove(ctx, m.leadership, act, &d)
 	case recovery.Land:
 		ctx, cancel := context.WithTimeout(ctx, landTimeout+peer.Timeout)
 		defer cancel()
-		a.performLand(ctx, m.leadership, act, &d)
+		ac.performLand(ctx, m.leadership, act, &d)
 	case recovery.ShutDown:
 		ctx, cancel := context.WithTimeout(ctx, stopTimeout+peer.Timeout)
 		defer cancel()
-		a.performShutDown(ctx, m.leadership, act, &d)
+		ac.performShutDown(ctx, m.leadership, act, &d)
 	case recovery.Stop:
 		ctx, cancel := context.WithTimeout(ctx, stopTimeout+peer.Timeout)
 		defer cancel()
-		a.performStop(ctx, m.leadership, act, &d)
+		ac.performStop(ctx, m.leadership, act, &d)
 	case recovery.Treat:
 		ctx, cancel := context.WithTimeout(ctx, treatTimeout)
 		defer cancel()
-		a.performTreat(ctx, m.leadership, act, &d)
+		ac.performTreat(ctx, m.leadership, act, &d)
 	case recovery.Examine:
 		ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 		defer cancel()
-		a.performExamine(ctx, m.leadership, act, &d)
+		ac.performExamine(ctx, m.leadership, act, &d)
 	}
 	if d.Err != nil && ctx.Err() == nil {
-		a.log.Debug("act did not succeed", "act", act.Key(), "error", d.Err)
+		ac.d.Log.Debug("act did not succeed", "act", act.Key(), "error", d.Err)
 	}
-	a.tellDone(ctx, m, d)
+	ac.toReconciler.tellDone(ctx, m, d)
 }
 
-func (a *Agent) askInventory(ctx context.Context, host haven.HostID) (haven.Inventory, error) {
-	return a.peers.Inventory.Call(ctx, host, a.ledger.Generation())
+func (ac *masterActions) askInventory(ctx context.Context, host haven.HostID) (haven.Inventory, error) {
+	return ac.d.Peers.Inventory.Call(ctx, host, ac.d.Ledger.Generation())
 }
 
-func (a *Agent) performFetch(ctx context.Context, act recovery.Fetch, d *recovery.Done) {
-	answer, err := a.peers.Definition.Call(ctx, act.Host, act.VM)
+func (ac *masterActions) performFetch(ctx context.Context, act recovery.Fetch, d *recovery.Done) {
+	answer, err := ac.d.Peers.Definition.Call(ctx, act.Host, act.VM)
 	if err != nil {
 		d.Err = err
 		return
 	}
 	d.Info, d.Boot, d.Facts = answer.Info, answer.Boot, answer.Facts
 	if d.Err = ledger.CheckFacts(answer.Facts); d.Err == nil {
-		d.Definition, d.Err = a.packer.Pack(answer.XML)
+		d.Definition, d.Err = ac.packer.Pack(answer.XML)
 	}
 }
 

@@ -54,17 +54,17 @@ func (c *capacity) latest(m *mastery) *capacityFound {
 }
 
 // measureCapacity shows capacity as metrics. They are there on the master only.
-func (a *Agent) measureCapacity(m *prom.Metrics) {
+func (pl *masterPlanner) measureCapacity(m *prom.Metrics) {
 	read := func(value func(client.Capacity) float64) func(emit func(v float64, labels ...string)) {
 		return func(emit func(v float64, labels ...string)) {
-			if found := a.capacity.latest(a.masterState()); found != nil {
+			if found := pl.capacity.latest(pl.toReconciler.masterState()); found != nil {
 				emit(value(found.view))
 			}
 		}
 	}
 	m.GaugesFunc("survived_host_failures", "Number of simultaneous host failures after which all VMs would still fit, up to restart.host_failures.", nil,
 		read(func(c client.Capacity) float64 { return float64(c.Survived) }))
-	m.GaugeFunc("planned_host_failures", "The value of restart.host_failures.", func() float64 { return float64(a.cfg.Restart.HostFailures) })
+	m.GaugeFunc("planned_host_failures", "The value of restart.host_failures.", func() float64 { return float64(pl.d.Config.Restart.HostFailures) })
 	m.GaugesFunc("capacity_missing_bytes", "Memory that would be missing in the worst failure of restart.host_failures hosts.", nil,
 		read(func(c client.Capacity) float64 {
 			if len(c.Worst) == 0 {
@@ -75,7 +75,7 @@ func (a *Agent) measureCapacity(m *prom.Metrics) {
 }
 
 // capacityLoop keeps up, on the master, what failures would be survived.
-func (a *Agent) capacityLoop(ctx context.Context) {
+func (pl *masterPlanner) capacityLoop(ctx context.Context) {
 	var alarm capacityAlarm
 	timer := time.NewTimer(capacityEvery)
 	defer timer.Stop()
@@ -86,11 +86,11 @@ func (a *Agent) capacityLoop(ctx context.Context) {
 		case <-timer.C:
 		}
 		begun := time.Now()
-		if m := a.masterState(); m == nil {
+		if m := pl.toReconciler.masterState(); m == nil {
 			alarm = capacityAlarm{}
-		} else if found := a.lookAtCapacity(m); found != nil {
+		} else if found := pl.lookAtCapacity(m); found != nil {
 			if n := alarm.step(begun, found.view); n != nil {
-				a.tellPeople(*n)
+				pl.d.Notices.tellPeople(*n)
 			}
 		}
 		timer.Reset(max(capacityEvery, capacityRest*time.Since(begun)))
@@ -98,27 +98,27 @@ func (a *Agent) capacityLoop(ctx context.Context) {
 }
 
 // outlook is what the planner would be told now, by this master.
-func (a *Agent) outlook(m *mastery) (recovery.Outlook, bool) {
-	o, _, ok := a.assessedOutlook(m)
+func (pl *masterPlanner) outlook(m *mastery) (recovery.Outlook, bool) {
+	o, _, ok := pl.assessedOutlook(m)
 	return o, ok
 }
 
 // assessedOutlook also returns the assessments that the outlook is restricted by.
-func (a *Agent) assessedOutlook(m *mastery) (o recovery.Outlook, all assessments, ok bool) {
+func (pl *masterPlanner) assessedOutlook(m *mastery) (o recovery.Outlook, all assessments, ok bool) {
 	in := m.lastInput()
 	if in == nil {
 		return o, nil, false
 	}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		o, all = recovery.Look(s, *in, a.recoveryConfig()), m.survey.Assess(s, in.Hosts)
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		o, all = recovery.Look(s, *in, pl.toReconciler.recoveryConfig()), m.survey.Assess(s, in.Hosts)
 		hostcheck.Restrict(&o, s, all)
 	})
 	return o, all, true
 }
 
 // lookAtCapacity plans for failures, unless nothing changed since it did.
-func (a *Agent) lookAtCapacity(m *mastery) *capacityFound {
-	o, assessed, ok := a.assessedOutlook(m)
+func (pl *masterPlanner) lookAtCapacity(m *mastery) *capacityFound {
+	o, assessed, ok := pl.assessedOutlook(m)
 	if !ok {
 		return nil
 	}
@@ -126,12 +126,12 @@ func (a *Agent) lookAtCapacity(m *mastery) *capacityFound {
 		o.Hosts[i].LoadPercent = 0 // it always changes, and only sorts
 	}
 	found := &capacityFound{by: m, outlook: o, at: time.Now()}
-	if last := a.capacity.latest(m); last != nil && reflect.DeepEqual(last.outlook, o) {
+	if last := pl.capacity.latest(m); last != nil && reflect.DeepEqual(last.outlook, o) {
 		found.view = last.view
 	} else {
-		found.view = capacityOf(o, assessed, a.cfg.Restart.HostFailures)
+		found.view = capacityOf(o, assessed, pl.d.Config.Restart.HostFailures)
 	}
-	a.capacity.found.Store(found)
+	pl.capacity.found.Store(found)
 	return found
 }
 
@@ -206,8 +206,8 @@ func capacitySentence(v client.Capacity, pinned int) string {
 
 // lastVote says that there are no more voters than a majority needs, if that is so: then
 // nothing would be restarted if one of them failed, whatever room there is.
-func (a *Agent) lastVote() string {
-	live, all := a.votesWithout()
+func (pl *masterPlanner) lastVote() string {
+	live, all := pl.votesWithout()
 	if all == 0 || 2*(live-1) > all {
 		return ""
 	}
@@ -215,8 +215,8 @@ func (a *Agent) lastVote() string {
 }
 
 // noMajority says that there could be no master if these hosts failed, if that is so.
-func (a *Agent) noMajority(failed ...haven.HostID) string {
-	live, all := a.votesWithout(failed...)
+func (pl *masterPlanner) noMajority(failed ...haven.HostID) string {
+	live, all := pl.votesWithout(failed...)
 	if all == 0 || 2*live > all {
 		return ""
 	}
@@ -224,11 +224,11 @@ func (a *Agent) noMajority(failed ...haven.HostID) string {
 }
 
 // votesWithout counts the voters that are reached and not among these hosts, and all.
-func (a *Agent) votesWithout(failed ...haven.HostID) (live, all int) {
-	voters := a.voters()
-	reached, _ := a.reach()
+func (pl *masterPlanner) votesWithout(failed ...haven.HostID) (live, all int) {
+	voters := pl.d.Consensus.voters()
+	reached, _ := pl.d.SelfCheck.reach()
 	for _, id := range voters {
-		j, _ := a.latest().host(id)
+		j, _ := pl.d.Detector.latest().host(id)
 		agentless := j.Verdict == haven.VerdictAgentDown || j.Verdict == haven.VerdictStopped // its host answers all the same
 		if reached.has(id) && !agentless && !slices.Contains(failed, id) {
 			live++
@@ -284,20 +284,20 @@ func (c *capacityAlarm) step(now time.Time, v client.Capacity) *recovery.Notice 
 }
 
 // viewCapacity answers an operator's question for the latest answer.
-func (a *Agent) viewCapacity() (any, error) {
-	m := a.masterState()
+func (pl *masterPlanner) viewCapacity() (any, error) {
+	m := pl.toReconciler.masterState()
 	if m == nil {
 		return nil, fmt.Errorf("only a master knows the capacity: %w", haven.ErrUnavailable)
 	}
-	v := client.Capacity{Failures: a.cfg.Restart.HostFailures, Sentence: "It was not looked at yet."}
-	if found := a.capacity.latest(m); found != nil {
+	v := client.Capacity{Failures: pl.d.Config.Restart.HostFailures, Sentence: "It was not looked at yet."}
+	if found := pl.capacity.latest(m); found != nil {
 		v = found.view
 		v.Age = client.MillisOf(time.Since(found.at))
-		v.Sentence += a.lastVote()
+		v.Sentence += pl.lastVote()
 	} else if v.Failures == 0 {
 		v.Sentence = "It is not watched: restart.host_failures is 0."
 	}
-	if _, assessed, ok := a.assessedOutlook(m); ok {
+	if _, assessed, ok := pl.assessedOutlook(m); ok {
 		assessed.summarize(&v)
 	}
 	return v, nil

@@ -21,14 +21,14 @@ type copies struct {
 
 // compare holds what a host reports against this agent's own marks, and tells people
 // once for each mark at which they differ. Which of the two is right is not known.
-func (a *Agent) compare(host haven.HostID, told peer.LedgerMark) {
-	if !a.copies.news(host, told, a.ledger.Marks()) {
+func (sv *masterServer) compare(host haven.HostID, told peer.LedgerMark) {
+	if !sv.copies.news(host, told, sv.d.Ledger.Marks()) {
 		return
 	}
-	a.log.Error("two copies of the ledger differ", "host", host, "index", told.Index)
-	a.notify(notify.Event{
+	sv.d.Log.Error("two copies of the ledger differ", "host", host, "index", told.Index)
+	sv.d.Notices.notify(notify.Event{
 		Kind: notify.KindLedgerDiffers, Host: host, ID: notify.NewID(notify.KindLedgerDiffers, string(host), fmt.Sprint(told.Index)),
-		Text: fmt.Sprintf("the ledgers of %s and of the master, %s, differ at log entry %d, though both applied the same log", host, a.d.Host, told.Index),
+		Text: fmt.Sprintf("the ledgers of %s and of the master, %s, differ at log entry %d, though both applied the same log", host, sv.d.Host, told.Index),
 	})
 }
 

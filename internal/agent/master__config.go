@@ -29,29 +29,29 @@ const (
 	orderUnknownAfter  = 10 * time.Second // at a host that does not answer
 )
 
-func (a *Agent) recoveryConfig() recovery.Config {
+func (rn *masterReconciler) recoveryConfig() recovery.Config {
 	rc := recovery.Config{
-		Action: a.cfg.Fencing.Action, Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{},
-		Cap:         fencing.Limit{Count: a.cfg.Fencing.Limit.Count, Window: a.cfg.Fencing.Limit.Window},
-		HostCap:     fencing.Limit{Count: a.cfg.Fencing.Limit.PerHost.Count, Window: a.cfg.Fencing.Limit.PerHost.Window},
+		Action: rn.d.Config.Fencing.Action, Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{},
+		Cap:         fencing.Limit{Count: rn.d.Config.Fencing.Limit.Count, Window: rn.d.Config.Fencing.Limit.Window},
+		HostCap:     fencing.Limit{Count: rn.d.Config.Fencing.Limit.PerHost.Count, Window: rn.d.Config.Fencing.Limit.PerHost.Window},
 		ReportAfter: reportTroubleAfter, ReturnAfter: returnAfter, AbsenceAge: absenceAge, UnknownAfter: orderUnknownAfter,
-		Limits:     vmrestart.PlanLimits{StartsPerHost: a.cfg.Restart.MaxStartsInFlight, VCPURatio: float64(a.cfg.Restart.VCPURatio)},
-		ReserveMiB: uint64(a.cfg.Restart.MemoryReserveMiB), OverheadMiB: uint64(a.cfg.Restart.MemoryOverheadMiB), MemoryPercent: uint64(a.cfg.Restart.MemoryPercent),
-		Zones: map[haven.HostID]string{}, StartsTotal: a.cfg.Restart.MaxStartsTotal, ProtectAll: a.cfg.Restart.Protect == "all",
-		HoldAlarmAfter: a.cfg.Holds.AlarmAfter, HoldAlarmEvery: a.cfg.Holds.RepeatEvery,
+		Limits:     vmrestart.PlanLimits{StartsPerHost: rn.d.Config.Restart.MaxStartsInFlight, VCPURatio: float64(rn.d.Config.Restart.VCPURatio)},
+		ReserveMiB: uint64(rn.d.Config.Restart.MemoryReserveMiB), OverheadMiB: uint64(rn.d.Config.Restart.MemoryOverheadMiB), MemoryPercent: uint64(rn.d.Config.Restart.MemoryPercent),
+		Zones: map[haven.HostID]string{}, StartsTotal: rn.d.Config.Restart.MaxStartsTotal, ProtectAll: rn.d.Config.Restart.Protect == "all",
+		HoldAlarmAfter: rn.d.Config.Holds.AlarmAfter, HoldAlarmEvery: rn.d.Config.Holds.RepeatEvery,
 		HostCaps: map[haven.HostID]fencing.Limit{}, ManualRelease: map[haven.HostID]bool{},
-		StopsIsolated: map[haven.HostID]bool{}, StopsStorageLost: map[haven.HostID]bool{}, StorageLostDelay: a.cfg.Response.StorageLost.Delay,
+		StopsIsolated: map[haven.HostID]bool{}, StopsStorageLost: map[haven.HostID]bool{}, StorageLostDelay: rn.d.Config.Response.StorageLost.Delay,
 		// One that waits for a connection at its source would use up its time there.
-		MovesPerHost: min(a.cfg.Migration.PerHost, libvirt.MostMigrations), MovesTotal: a.cfg.Migration.Total, Failback: a.cfg.Migration.Failback,
-		ManagerOf: managerOf, OnShutdown: map[haven.HostID]recovery.ShutdownPolicy{}, ShutdownTimeout: a.cfg.Response.Shutdown.Timeout / 2,
+		MovesPerHost: min(rn.d.Config.Migration.PerHost, libvirt.MostMigrations), MovesTotal: rn.d.Config.Migration.Total, Failback: rn.d.Config.Migration.Failback,
+		ManagerOf: managerOf, OnShutdown: map[haven.HostID]recovery.ShutdownPolicy{}, ShutdownTimeout: rn.d.Config.Response.Shutdown.Timeout / 2,
 	}
-	for _, id := range a.hostIDs() {
-		h, _ := a.cfg.Host(id)
+	for _, id := range rn.d.Hosts.hostIDs() {
+		h, _ := rn.d.Config.Host(id)
 		rc.Actions[id] = h.Fencing.Action
 		rc.Zones[id] = h.Zone
-		rc.Devices[id] = len(a.fences[id]) > 0 || h.Fencing.PoisonPill
+		rc.Devices[id] = len(rn.d.Power.fences[id]) > 0 || h.Fencing.PoisonPill
 		rc.HostCaps[id] = fencing.Limit{Count: h.Fencing.Limit.Count, Window: h.Fencing.Limit.Window}
-		rc.ManualRelease[id] = a.manualRelease(id)
+		rc.ManualRelease[id] = rn.manualRelease(id)
 		rc.OnShutdown[id] = recovery.ShutdownPolicy(h.Response.Shutdown)
 		rc.StopsIsolated[id] = h.Response.Isolation != config.IsolationLeave
 		rc.StopsStorageLost[id] = h.Response.StorageLost == config.StorageLostRestart
@@ -60,7 +60,7 @@ func (a *Agent) recoveryConfig() recovery.Config {
 }
 
 // manualRelease says whether a host, once it was fenced, waits for an operator.
-func (a *Agent) manualRelease(id haven.HostID) bool {
-	h, _ := a.cfg.Host(id)
+func (rn *masterReconciler) manualRelease(id haven.HostID) bool {
+	h, _ := rn.d.Config.Host(id)
 	return h.Fencing.Release == config.ReleaseManual
 }

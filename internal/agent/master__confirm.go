@@ -12,16 +12,16 @@ import (
 
 // MigrationStands says whether a migration is under way from or to the host that
 // asks, after this agent verified that it leads.
-func (a *Agent) MigrationStands(ctx context.Context, from haven.HostID, q peer.StandsRequest) (peer.ConfirmAnswer, error) {
-	m := a.leading()
+func (sv *masterServer) MigrationStands(ctx context.Context, from haven.HostID, q peer.StandsRequest) (peer.ConfirmAnswer, error) {
+	m := sv.d.Consensus.leading()
 	if m == nil {
 		return peer.ConfirmAnswer{}, haven.ErrNotMaster
 	}
-	if err := a.verified(ctx, m); err != nil {
+	if err := sv.d.Consensus.verified(ctx, m); err != nil {
 		return peer.ConfirmAnswer{}, err
 	}
 	var ans peer.ConfirmAnswer
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		ans.Term = haven.Term{Generation: s.Generation, Term: m.term.Term}
 		ans.Why = notMoving(s, from, q)
 		ans.Stands = ans.Why == ""
@@ -30,17 +30,17 @@ func (a *Agent) MigrationStands(ctx context.Context, from haven.HostID, q peer.S
 }
 
 // Confirm says whether an order stands, after this agent verified that it leads.
-func (a *Agent) Confirm(ctx context.Context, from haven.HostID, q peer.ConfirmRequest) (peer.ConfirmAnswer, error) {
-	m := a.leading()
+func (sv *masterServer) Confirm(ctx context.Context, from haven.HostID, q peer.ConfirmRequest) (peer.ConfirmAnswer, error) {
+	m := sv.d.Consensus.leading()
 	if m == nil {
 		return peer.ConfirmAnswer{}, haven.ErrNotMaster
 	}
-	if err := a.verified(ctx, m); err != nil {
+	if err := sv.d.Consensus.verified(ctx, m); err != nil {
 		return peer.ConfirmAnswer{}, err
 	}
 	var ans peer.ConfirmAnswer
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		elsewhere := a.seenRunning(s, q.VM, from)
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		elsewhere := sv.seenRunning(s, q.VM, from)
 		ans.Term = haven.Term{Generation: s.Generation, Term: m.term.Term}
 		vm, h := s.VMs[q.VM], s.Hosts[from]
 		switch {
@@ -65,9 +65,9 @@ func (a *Agent) Confirm(ctx context.Context, from haven.HostID, q peer.ConfirmRe
 
 // seenRunning names a host, other than one, that reports now that it runs a VM. When
 // the order for it was committed, nobody did; a person may have started it since.
-func (a *Agent) seenRunning(s *ledger.State, id haven.VMID, but haven.HostID) haven.HostID {
-	for _, host := range a.ev.connected(time.Now().Add(-a.connectedFor())) {
-		rep := a.ev.reportOf(host)
+func (sv *masterServer) seenRunning(s *ledger.State, id haven.VMID, but haven.HostID) haven.HostID {
+	for _, host := range sv.d.Evidence.connected(time.Now().Add(-sv.d.Hosts.connectedFor())) {
+		rep := sv.d.Evidence.reportOf(host)
 		if host == but || rep == nil || !s.Knows(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() {
 			continue
 		}
@@ -79,16 +79,16 @@ func (a *Agent) seenRunning(s *ledger.State, id haven.VMID, but haven.HostID) ha
 }
 
 // TreatStands says whether a treatment stands, after this agent verified that it leads.
-func (a *Agent) TreatStands(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.TreatStands, error) {
-	m := a.leading()
+func (sv *masterServer) TreatStands(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.TreatStands, error) {
+	m := sv.d.Consensus.leading()
 	if m == nil {
 		return peer.TreatStands{}, haven.ErrNotMaster
 	}
-	if err := a.verified(ctx, m); err != nil {
+	if err := sv.d.Consensus.verified(ctx, m); err != nil {
 		return peer.TreatStands{}, err
 	}
 	word := peer.TreatStands{}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		vm, h := s.VMs[q.VM], s.Hosts[from]
 		switch {
 		case vm == nil || h == nil || vm.Epoch != q.Epoch || vm.Owner != from || vm.OwnerBoot != q.Boot || h.Boot != q.Boot || h.ProvedDead():

@@ -13,18 +13,18 @@ import (
 )
 
 // TakeFirmware stores the firmware state that a host sends. Only the master does.
-func (a *Agent) TakeFirmware(ctx context.Context, from haven.HostID, u peer.FirmwareUpdate) (client.Done, error) {
-	return client.Done{Status: "done"}, a.saveFirmware(ctx, from, u)
+func (ac *masterActions) TakeFirmware(ctx context.Context, from haven.HostID, u peer.FirmwareUpdate) (client.Done, error) {
+	return client.Done{Status: "done"}, ac.saveFirmware(ctx, from, u)
 }
 
-func (a *Agent) saveFirmware(ctx context.Context, from haven.HostID, u peer.FirmwareUpdate) error {
-	if a.leading() == nil {
+func (ac *masterActions) saveFirmware(ctx context.Context, from haven.HostID, u peer.FirmwareUpdate) error {
+	if ac.d.Consensus.leading() == nil {
 		return haven.ErrNotMaster
 	}
 	if len(u.Data) > ledger.MaxPackedBytes {
 		return api.BadRequest(fmt.Errorf("firmware state of %d bytes, want at most %d", len(u.Data), ledger.MaxPackedBytes))
 	}
-	errs, err := a.commit(ctx, ledger.SaveFirmware{
+	errs, err := ac.d.Consensus.commit(ctx, ledger.SaveFirmware{
 		VM: u.VM, Host: from, Replaces: u.Replaces,
 		Copy: ledger.FirmwareCopy{Digest: u.Digest, Problem: u.Problem, KeyID: u.KeyID, Data: u.Data, At: time.Now()},
 	})
@@ -39,21 +39,21 @@ func (a *Agent) saveFirmware(ctx context.Context, from haven.HostID, u peer.Firm
 
 // resealFirmware encrypts with the primary key the copies that a key about to be removed has
 // sealed. Running hosts do that by themselves; a host that is down cannot.
-func (a *Agent) resealFirmware(ctx context.Context, keyID string) error {
+func (ac *masterActions) resealFirmware(ctx context.Context, keyID string) error {
 	var old []ledger.VM
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range s.VMs {
 			if vm.Firmware.Current() && vm.Firmware.KeyID == keyID {
 				old = append(old, ledger.VM{ID: vm.ID, Name: vm.Name, LastHost: vm.LastHost, Firmware: vm.Firmware})
 			}
 		}
 	})
-	keys := a.firmwareKeys()
+	keys := ac.d.Orders.firmwareKeys()
 	var commands []ledger.Command
 	for _, vm := range old {
 		state, err := keys.Open(vm.ID, vm.Firmware.Data)
 		if err != nil {
-			a.log.Warn("cannot open the copy of a VM's firmware state", "vm", vm.Name, "error", err)
+			ac.d.Log.Warn("cannot open the copy of a VM's firmware state", "vm", vm.Name, "error", err)
 			continue // the key does not help it
 		}
 		sealed, err := keys.Seal(vm.ID, state)
@@ -66,5 +66,5 @@ func (a *Agent) resealFirmware(ctx context.Context, keyID string) error {
 		})
 	}
 	// A command is rejected only if a host has just sent newer state, which has the new key.
-	return a.propose(ctx, commands...)
+	return ac.d.Consensus.propose(ctx, commands...)
 }

@@ -11,9 +11,9 @@ import (
 )
 
 // recordGuests keeps the ledger's lists of the cloud managers' guests current, on the master.
-func (a *Agent) recordGuests(ctx context.Context, m *mastery) {
+func (rn *masterReconciler) recordGuests(ctx context.Context, m *mastery) {
 	in := m.lastInput()
-	if in == nil || a.d.Disks == nil || a.ledger.Level() < ledger.GuestsLevel {
+	if in == nil || rn.d.Disks == nil || rn.d.Ledger.Level() < ledger.GuestsLevel {
 		return
 	}
 	for host, view := range in.Hosts {
@@ -21,16 +21,16 @@ func (a *Agent) recordGuests(ctx context.Context, m *mastery) {
 			continue
 		}
 		var known []ledger.Guest
-		a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 			if h := s.Hosts[host]; h != nil {
 				known = h.Guests
 			}
 		})
-		guests := a.listGuests(ctx, view.Inventory, known)
+		guests := rn.listGuests(ctx, view.Inventory, known)
 		if slices.EqualFunc(guests, known, func(g, k ledger.Guest) bool { return g.VM == k.VM && g.SHA == k.SHA }) {
 			continue
 		}
-		if err := a.propose(ctx, ledger.SetGuests{Host: host, Boot: view.Inventory.Boot, Guests: guests}); err != nil {
+		if err := rn.d.Consensus.propose(ctx, ledger.SetGuests{Host: host, Boot: view.Inventory.Boot, Guests: guests}); err != nil {
 			return // the next round tries again
 		}
 	}
@@ -38,7 +38,7 @@ func (a *Agent) recordGuests(ctx context.Context, m *mastery) {
 
 // listGuests lists the guests of an inventory with their disks. It fetches only the definitions
 // that have changed, and after one failure no more from that host.
-func (a *Agent) listGuests(ctx context.Context, inv haven.Inventory, known []ledger.Guest) (guests []ledger.Guest) {
+func (rn *masterReconciler) listGuests(ctx context.Context, inv haven.Inventory, known []ledger.Guest) (guests []ledger.Guest) {
 	size, answers := 0, true
 	for _, info := range inv.VMs {
 		if info.Manager == "" || !info.State.Present() {
@@ -49,11 +49,11 @@ func (a *Agent) listGuests(ctx context.Context, inv haven.Inventory, known []led
 			g = known[i]
 		}
 		if g.SHA != info.DefinitionSHA && answers {
-			fresh, err := a.readGuest(ctx, inv.Host, info)
+			fresh, err := rn.readGuest(ctx, inv.Host, info)
 			if answers = err == nil; answers {
 				g = fresh
 			} else {
-				a.log.Debug("cannot read the disks of a cloud manager's guest", "vm", info.Name, "error", err)
+				rn.d.Log.Debug("cannot read the disks of a cloud manager's guest", "vm", info.Name, "error", err)
 			}
 		}
 		if size += g.Size(); size > ledger.MaxGuestsBytes {
@@ -64,14 +64,14 @@ func (a *Agent) listGuests(ctx context.Context, inv haven.Inventory, known []led
 	return guests
 }
 
-func (a *Agent) readGuest(ctx context.Context, host haven.HostID, info haven.VMInfo) (ledger.Guest, error) {
+func (rn *masterReconciler) readGuest(ctx context.Context, host haven.HostID, info haven.VMInfo) (ledger.Guest, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	answer, err := a.peers.Definition.Call(ctx, host, info.ID)
+	answer, err := rn.d.Peers.Definition.Call(ctx, host, info.ID)
 	if err != nil {
 		return ledger.Guest{}, fmt.Errorf("fetch definition from %s: %w", host, err)
 	}
-	disks, err := a.d.Disks.Written(answer.XML)
+	disks, err := rn.d.Disks.Written(answer.XML)
 	if err != nil {
 		disks = []diskwatch.Disk{{Blind: "its definition cannot be read"}}
 	}

@@ -13,41 +13,41 @@ import (
 
 // addWatchdog tells the machine what follows from a host's watchdog. A proof
 // stands on the boot that was judged.
-func (a *Agent) addWatchdog(v *recovery.HostView, host haven.HostID, now time.Time, c fencing.TimeCount) {
+func (rn *masterReconciler) addWatchdog(v *recovery.HostView, host haven.HostID, now time.Time, c fencing.TimeCount) {
 	v.Watchdog, v.WatchdogStuck = c.Why, c.State != fencing.TimeWaiting && c.State != fencing.TimeProved
 	if c.State == fencing.TimeProved && c.Boot == v.Boot {
 		v.Fired = &haven.Proof{
-			Kind: haven.ProofWatchdog, Host: host, Boot: c.Boot, By: string(a.d.Host), At: now, Detail: c.Why, Evidence: v.Evidence,
+			Kind: haven.ProofWatchdog, Host: host, Boot: c.Boot, By: string(rn.d.Host), At: now, Detail: c.Why, Evidence: v.Evidence,
 		}
 	}
 }
 
 // recoveryInput gathers what the machine may know, but for what only the ledger
 // tells, and the reports that it is made of.
-func (a *Agent) recoveryInput(m *mastery) (recovery.Input, map[haven.HostID]*heard) {
-	in, reports := a.currentInput(m)
-	in.Done = a.takeDone(m)
+func (rn *masterReconciler) recoveryInput(m *mastery) (recovery.Input, map[haven.HostID]*heard) {
+	in, reports := rn.currentInput(m)
+	in.Done = rn.takeDone(m)
 	return in, reports
 }
 
 // currentInput is recoveryInput without the acts that ended. It has no side effects.
-func (a *Agent) currentInput(m *mastery) (recovery.Input, map[haven.HostID]*heard) {
-	in := recovery.Input{Now: time.Now(), Self: a.d.Host, Term: m.term, Hosts: map[haven.HostID]recovery.HostView{}}
-	j := a.latest()
+func (rn *masterReconciler) currentInput(m *mastery) (recovery.Input, map[haven.HostID]*heard) {
+	in := recovery.Input{Now: time.Now(), Self: rn.d.Host, Term: m.term, Hosts: map[haven.HostID]recovery.HostView{}}
+	j := rn.d.Detector.latest()
 	reports := map[haven.HostID]*heard{}
 	for _, h := range j.out.Holds {
-		in.Brakes = append(in.Brakes, a.holdOf(h))
+		in.Brakes = append(in.Brakes, rn.d.Detector.holdOf(h))
 	}
 	for _, h := range j.out.Hosts {
-		reports[h.Host] = a.ev.reportOf(h.Host)
-		v := a.hostView(in.Now, h, reports[h.Host])
+		reports[h.Host] = rn.d.Evidence.reportOf(h.Host)
+		v := rn.hostView(in.Now, h, reports[h.Host])
 		v.Boot, v.Beat, v.Departed = j.boots[h.Host], j.lists[h.Host], j.departed[h.Host]
 		v.Unmet = m.survey.Unmet(h.Host)
 		if j.reign == m.leadership {
-			a.addWatchdog(&v, h.Host, in.Now, j.dogs[h.Host])
+			rn.addWatchdog(&v, h.Host, in.Now, j.dogs[h.Host])
 		}
 		if h.Suspected {
-			v.DevicesAnswer = a.power.answersSince(h.Host, a.clock.timeOf(h.SuspectedSince))
+			v.DevicesAnswer = rn.d.Power.power.answersSince(h.Host, rn.d.Clock.timeOf(h.SuspectedSince))
 		}
 		in.Hosts[h.Host] = v
 	}
@@ -55,9 +55,9 @@ func (a *Agent) currentInput(m *mastery) (recovery.Input, map[haven.HostID]*hear
 }
 
 // hostView turns a judgement and a report into the machine's view of a host.
-func (a *Agent) hostView(now time.Time, h detector.Judgement, rep *heard) recovery.HostView {
+func (rn *masterReconciler) hostView(now time.Time, h detector.Judgement, rep *heard) recovery.HostView {
 	v := recovery.HostView{
-		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: a.holdOf(h.Hold), Leave: h.Left, Off: h.PowerOff, MayOutlive: h.MayOutlive,
+		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: rn.d.Detector.holdOf(h.Hold), Leave: h.Left, Off: h.PowerOff, MayOutlive: h.MayOutlive,
 	}
 	if !h.MayFence() {
 		v.NoFence = "the detector withholds a power command: " + h.NoFence
@@ -66,7 +66,7 @@ func (a *Agent) hostView(now time.Time, h detector.Judgement, rep *heard) recove
 		v.Quarantine = cmp.Or(h.Quarantine.Detail, haven.HoldFlapping)
 	}
 	if h.Suspected {
-		v.SuspectedFor = a.clock.at(now) - h.SuspectedSince
+		v.SuspectedFor = rn.d.Clock.at(now) - h.SuspectedSince
 	}
 	if rep != nil {
 		v.Reported, v.Offers, v.Ready, v.HungGuests = rep.at, rep.offers, readyViews(rep), rep.HungGuests
@@ -85,14 +85,14 @@ func (a *Agent) hostView(now time.Time, h detector.Judgement, rep *heard) recove
 
 // fillLedgerViews says which hosts are connected as the ledger knows them: by the
 // very reports that the views are made of.
-func (a *Agent) fillLedgerViews(s *ledger.State, in *recovery.Input, reports map[haven.HostID]*heard) {
+func (rn *masterReconciler) fillLedgerViews(s *ledger.State, in *recovery.Input, reports map[haven.HostID]*heard) {
 	for id, v := range in.Hosts {
 		rep := reports[id]
-		if vms := a.ev.strays(id, in.Now.Add(-a.connectedFor())); len(vms) > 0 {
+		if vms := rn.d.Evidence.strays(id, in.Now.Add(-rn.d.Hosts.connectedFor())); len(vms) > 0 {
 			v.Disowned = vms
 			in.Hosts[id] = v
 		}
-		if rep != nil && in.Now.Sub(rep.at) <= a.connectedFor() && s.Knows(id, rep.Boot, rep.State) {
+		if rep != nil && in.Now.Sub(rep.at) <= rn.d.Hosts.connectedFor() && s.Knows(id, rep.Boot, rep.State) {
 			v.Connected = true
 			in.Hosts[id] = v
 		}
@@ -100,22 +100,22 @@ func (a *Agent) fillLedgerViews(s *ledger.State, in *recovery.Input, reports map
 }
 
 // lessons are what was learnt about BMCs and agents, and the ledger does not know yet.
-func (a *Agent) lessons() []ledger.Command {
+func (rn *masterReconciler) lessons() []ledger.Command {
 	var cmds []ledger.Command
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		doubts := a.doubts(s)
-		cmds = append(a.doubtLessons(s, doubts), a.raise(s)...)
+	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		doubts := rn.d.Power.doubts(s)
+		cmds = append(rn.d.Power.doubtLessons(s, doubts), rn.d.Consensus.raise(s)...)
 		for _, id := range s.HostIDs() {
-			keys := a.deviceKeys(id)
+			keys := rn.d.Power.deviceKeys(id)
 			if len(keys) == 0 {
 				continue
 			}
 			known := s.Hosts[id].Power
-			guid, distrust := a.power.learned(keys)
+			guid, distrust := rn.d.Power.power.learned(keys)
 			if len(doubts[id]) > 0 {
 				guid = "" // it is not this host's
 			}
-			if j, ok := a.latest().host(id); ok && j.Distrust && distrust == "" {
+			if j, ok := rn.d.Detector.latest().host(id); ok && j.Distrust && distrust == "" {
 				distrust = "it said off while the host lived on"
 			}
 			c := ledger.LearnPower{Host: id, GUID: string(guid), Distrust: distrust}

@@ -14,14 +14,14 @@ import (
 )
 
 // serveReports answers the lines of other hosts, until the port is closed.
-func (a *Agent) serveReports(ctx context.Context) error {
-	s := line.Server{Accept: a.mux.Reports().Accept, Limit: peer.MaxReportBytes, Answer: a.answerReport, Ended: a.lineEnded}
+func (sv *masterServer) serveReports(ctx context.Context) error {
+	s := line.Server{Accept: sv.d.Mux.Reports().Accept, Limit: peer.MaxReportBytes, Answer: sv.answerReport, Ended: sv.lineEnded}
 	return s.Run(ctx)
 }
 
 // answerReport does what the API does for a report, and is counted as that. The next one
 // waits for it, so it takes no longer than its sender waits.
-func (a *Agent) answerReport(ctx context.Context, from line.Peer, question []byte) []byte {
+func (sv *masterServer) answerReport(ctx context.Context, from line.Peer, question []byte) []byte {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	var r peer.Report
@@ -30,7 +30,7 @@ func (a *Agent) answerReport(ctx context.Context, from line.Peer, question []byt
 	if err != nil {
 		err = api.BadRequest(err)
 	} else {
-		said, err = a.peers.Report.Serve(ctx, from.Host, r)
+		said, err = sv.d.Peers.Report.Serve(ctx, from.Host, r)
 	}
 	kind, status := byte(lineAck), http.StatusOK
 	if err != nil {
@@ -39,26 +39,26 @@ func (a *Agent) answerReport(ctx context.Context, from line.Peer, question []byt
 	}
 	switch status {
 	case http.StatusForbidden:
-		a.refusals.Refuse(netx.IPOf(from.Addr.String()), "right", "host", from.Host, "why", err.Error())
+		sv.d.Refusals.Refuse(netx.IPOf(from.Addr.String()), "right", "host", from.Host, "why", err.Error())
 	case http.StatusInternalServerError:
-		a.log.Warn("request failed", "path", peer.PathReport, "error", err)
+		sv.d.Log.Warn("request failed", "path", peer.PathReport, "error", err)
 	}
-	a.requests.Inc(http.MethodPost+" "+peer.PathReport, strconv.Itoa(status))
+	sv.d.Requests.Inc(http.MethodPost+" "+peer.PathReport, strconv.Itoa(status))
 	data, err := json.Marshal(said)
 	if err != nil {
-		a.log.Error("answer could not be encoded", "path", peer.PathReport, "error", err)
+		sv.d.Log.Error("answer could not be encoded", "path", peer.PathReport, "error", err)
 		return nil
 	}
 	return append([]byte{kind}, data...)
 }
 
-func (a *Agent) lineEnded(from line.Peer, why error) {
+func (sv *masterServer) lineEnded(from line.Peer, why error) {
 	switch {
 	case errors.Is(why, line.ErrTooLong):
-		a.refusals.Refuse(netx.IPOf(from.Addr.String()), "body", "host", from.Host, "why", why.Error())
+		sv.d.Refusals.Refuse(netx.IPOf(from.Addr.String()), "body", "host", from.Host, "why", why.Error())
 	case errors.Is(why, line.ErrPanicked):
-		a.log.Error("a report could not be taken", "host", from.Host, "error", why)
+		sv.d.Log.Error("a report could not be taken", "host", from.Host, "error", why)
 	default:
-		a.log.Debug("a line for reports has ended", "host", from.Host, "error", why)
+		sv.d.Log.Debug("a line for reports has ended", "host", from.Host, "error", why)
 	}
 }

@@ -18,12 +18,12 @@ const (
 )
 
 // measureRecoveries tells, as the master, how long it took, when an incident was closed.
-func (a *Agent) measureRecoveries(cmds []ledger.Command) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (rn *masterReconciler) measureRecoveries(cmds []ledger.Command) {
+	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, c := range cmds {
 			if done, ok := c.(ledger.CloseIncident); ok && s.Incidents[done.ID] != nil {
 				for _, p := range recoveryPhases(s, s.Incidents[done.ID]) {
-					a.phases.Observe(p.took.Seconds(), p.name)
+					rn.phases.Observe(p.took.Seconds(), p.name)
 				}
 			}
 		}

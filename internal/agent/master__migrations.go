@@ -14,9 +14,9 @@ import (
 )
 
 // performMove has the source of a migration carry it out.
-func (a *Agent) performMove(ctx context.Context, m *leadership, act recovery.Move, d *recovery.Done) {
+func (ac *masterActions) performMove(ctx context.Context, m *leadership, act recovery.Move, d *recovery.Done) {
 	var boot haven.BootID
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if vm := s.VMs[act.VM]; vm != nil && vm.Moving() != nil && vm.Moving().N == act.N {
 			boot = vm.Moving().FromBoot
 		}
@@ -26,51 +26,51 @@ func (a *Agent) performMove(ctx context.Context, m *leadership, act recovery.Mov
 		return
 	}
 	q := peer.MigrateRequest{VM: act.VM, Epoch: act.Epoch, N: act.N, Boot: boot, To: act.To, Term: m.term, Cancel: act.Cancel}
-	report, err := a.peers.Migrate.Call(ctx, act.From, q)
+	report, err := ac.d.Peers.Migrate.Call(ctx, act.From, q)
 	d.Err = err
 	if d.Err == nil {
 		d.Migration = &report
-		a.progressMu.Lock()
-		a.progress[act.VM] = report
-		a.progressMu.Unlock()
+		ac.progressMu.Lock()
+		ac.progress[act.VM] = report
+		ac.progressMu.Unlock()
 	}
 }
 
 // performLand has the target of a migration do something about what arrived.
-func (a *Agent) performLand(ctx context.Context, m *leadership, act recovery.Land, d *recovery.Done) {
+func (ac *masterActions) performLand(ctx context.Context, m *leadership, act recovery.Land, d *recovery.Done) {
 	q := peer.LandRequest{VM: act.VM, N: act.N, Boot: act.Boot, Discard: act.Discard, Term: m.term}
-	_, d.Err = a.peers.FinishMigration.Call(ctx, act.Host, q)
+	_, d.Err = ac.d.Peers.FinishMigration.Call(ctx, act.Host, q)
 }
 
 // percentOf is how far a migration is, as its source told this master.
-func (a *Agent) percentOf(vm haven.VMID, n int) int {
-	a.progressMu.Lock()
-	defer a.progressMu.Unlock()
-	if r := a.progress[vm]; r.N == n {
+func (ac *masterActions) percentOf(vm haven.VMID, n int) int {
+	ac.progressMu.Lock()
+	defer ac.progressMu.Unlock()
+	if r := ac.progress[vm]; r.N == n {
 		return r.Percent
 	}
 	return 0
 }
 
 // performShutDown has a host's agent ask a guest to shut down.
-func (a *Agent) performShutDown(ctx context.Context, m *leadership, act recovery.ShutDown, d *recovery.Done) {
-	if d.Err = a.verified(ctx, m); d.Err != nil {
+func (ac *masterActions) performShutDown(ctx context.Context, m *leadership, act recovery.ShutDown, d *recovery.Done) {
+	if d.Err = ac.d.Consensus.verified(ctx, m); d.Err != nil {
 		return
 	}
 	q := peer.ShutDownRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, Force: act.Force, Term: m.term}
-	ans, err := a.peers.ShutDown.Call(ctx, act.Host, q)
+	ans, err := ac.d.Peers.ShutDown.Call(ctx, act.Host, q)
 	d.Err = err
 	d.Gone, d.Detail = ans.Gone, ans.Detail
 }
 
 // performStop asks a host to stop a VM.
-func (a *Agent) performStop(ctx context.Context, m *leadership, act recovery.Stop, d *recovery.Done) {
-	if err := a.verified(ctx, m); err != nil {
+func (ac *masterActions) performStop(ctx context.Context, m *leadership, act recovery.Stop, d *recovery.Done) {
+	if err := ac.d.Consensus.verified(ctx, m); err != nil {
 		d.Err = fmt.Errorf("stop VM %s: %w", act.VM, err)
 		return
 	}
 	stands := false
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		vm, h := s.VMs[act.VM], s.Hosts[act.Host]
 		if vm == nil || h == nil || s.Disarm != nil {
 			return
@@ -84,15 +84,15 @@ func (a *Agent) performStop(ctx context.Context, m *leadership, act recovery.Sto
 		return
 	}
 	q := peer.StopRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, Term: m.term}
-	ans, err := a.peers.Stop.Call(ctx, act.Host, q)
+	ans, err := ac.d.Peers.Stop.Call(ctx, act.Host, q)
 	d.Err = err
 	d.Gone, d.Detail = ans.Gone, ans.Detail
 }
 
 // performTreat asks a host to treat a VM.
-func (a *Agent) performTreat(ctx context.Context, m *leadership, act recovery.Treat, d *recovery.Done) {
+func (ac *masterActions) performTreat(ctx context.Context, m *leadership, act recovery.Treat, d *recovery.Done) {
 	q := peer.TreatRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, N: act.N, Do: string(act.Do), Term: m.term}
-	ans, err := a.peers.Remediate.Call(ctx, act.Host, q)
+	ans, err := ac.d.Peers.Remediate.Call(ctx, act.Host, q)
 	d.Err = err
 	if e, said := errors.AsType[*client.Error](d.Err); said {
 		d.Refused = e.Status == http.StatusConflict

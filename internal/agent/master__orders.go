@@ -13,20 +13,20 @@ import (
 )
 
 // performExamine asks a host which disks it can read.
-func (a *Agent) performExamine(ctx context.Context, m *leadership, act recovery.Examine, d *recovery.Done) {
+func (ac *masterActions) performExamine(ctx context.Context, m *leadership, act recovery.Examine, d *recovery.Done) {
 	q := peer.ExamineRequest{Disks: act.Disks, Term: m.term}
-	answer, err := a.peers.Examine.Call(ctx, act.Host, q)
+	answer, err := ac.d.Peers.Examine.Call(ctx, act.Host, q)
 	d.Err = err
 	d.Readable = answer.Readable
 	if answer.Why != "" {
-		a.log.Info("a host cannot read all disks of VMs that it may be given", "host", act.Host, "disks", len(act.Disks), "why", answer.Why)
+		ac.d.Log.Info("a host cannot read all disks of VMs that it may be given", "host", act.Host, "disks", len(act.Disks), "why", answer.Why)
 	}
 }
 
 // askTakeOver asks a host to take over the start of a VM.
-func (a *Agent) askTakeOver(ctx context.Context, m *leadership, act recovery.TakeOver) (autostart bool, err error) {
+func (ac *masterActions) askTakeOver(ctx context.Context, m *leadership, act recovery.TakeOver) (autostart bool, err error) {
 	q := peer.TakeOverRequest{VM: act.VM, Term: m.term}
-	ans, err := a.peers.TakeOver.Call(ctx, act.Host, q)
+	ans, err := ac.d.Peers.TakeOver.Call(ctx, act.Host, q)
 	return ans.Autostart, err
 }
 
@@ -38,9 +38,9 @@ const (
 )
 
 // orderedVM returns a copy of the record of a VM whose order is out.
-func (a *Agent) orderedVM(act recovery.Send) (vm ledger.VM, order ledger.OrderRecord, err error) {
+func (ac *masterActions) orderedVM(act recovery.Send) (vm ledger.VM, order ledger.OrderRecord, err error) {
 	err = fmt.Errorf("send order %s: %w", act.Order, haven.ErrNotFound)
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if v := s.VMs[act.VM]; v != nil && v.Phase == ledger.PhaseOrdered && v.Order.ID == act.Order {
 			vm, order, err = *v, *v.Order, nil
 		}
@@ -50,8 +50,8 @@ func (a *Agent) orderedVM(act recovery.Send) (vm ledger.VM, order ledger.OrderRe
 
 // sendOrder gives an order that is in the ledger to its target. The target asks back right
 // before it starts anything.
-func (a *Agent) sendOrder(ctx context.Context, m *mastery, act recovery.Send) (haven.OrderReport, error) {
-	vm, order, err := a.orderedVM(act)
+func (ac *masterActions) sendOrder(ctx context.Context, m *mastery, act recovery.Send) (haven.OrderReport, error) {
+	vm, order, err := ac.orderedVM(act)
 	if err != nil {
 		return haven.OrderReport{}, err
 	}
@@ -60,41 +60,41 @@ func (a *Agent) sendOrder(ctx context.Context, m *mastery, act recovery.Send) (h
 		return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
 	}
 	if vm.Facts.Needs.FirmwareState && order.Status == haven.OrderNone && vm.LastHost != act.Host {
-		if err := a.collectFirmware(ctx, m, &vm, xml); err != nil && time.Since(order.CommittedAt).Abs() < collectFor {
+		if err := ac.collectFirmware(ctx, m, &vm, xml); err != nil && time.Since(order.CommittedAt).Abs() < collectFor {
 			return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
 		}
-		if vm, order, err = a.orderedVM(act); err != nil {
+		if vm, order, err = ac.orderedVM(act); err != nil {
 			return haven.OrderReport{}, err
 		}
 	}
-	if err := a.verified(ctx, m.leadership); err != nil {
+	if err := ac.d.Consensus.verified(ctx, m.leadership); err != nil {
 		return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
 	}
 	q := peer.OrderRequest{Order: order.Order, XML: xml, Start: startDetails(&vm, act.Host)}
-	return a.peers.Order.Call(ctx, act.Host, q)
+	return ac.d.Peers.Order.Call(ctx, act.Host, q)
 }
 
 // collectFirmware brings the ledger's copy up to date from the VM's last host, if that answers.
 // A guest writes its last changes while it shuts down, or just before its host reboots.
-func (a *Agent) collectFirmware(ctx context.Context, m *mastery, vm *ledger.VM, xml []byte) (err error) {
+func (ac *masterActions) collectFirmware(ctx context.Context, m *mastery, vm *ledger.VM, xml []byte) (err error) {
 	if in := m.lastInput(); in == nil || !in.Hosts[vm.LastHost].Connected {
 		return nil
 	}
 	ask, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
 	q := peer.FirmwareRequest{VM: vm.ID, XML: xml, Term: m.term}
-	u, err := a.peers.ReadFirmware.Call(ask, vm.LastHost, q)
+	u, err := ac.d.Peers.ReadFirmware.Call(ask, vm.LastHost, q)
 	switch {
 	case err != nil:
 		return fmt.Errorf("fetch firmware state from %s: %w", vm.LastHost, err)
 	case u.Problem != "":
-		a.log.Warn("the VM's last host has no usable firmware state; the ledger's copy counts", "vm", vm.Name, "host", vm.LastHost, "error", u.Problem)
+		ac.d.Log.Warn("the VM's last host has no usable firmware state; the ledger's copy counts", "vm", vm.Name, "host", vm.LastHost, "error", u.Problem)
 		return nil
 	case u.Digest == vm.Firmware.Digest:
 		return nil
 	}
 	u.VM, u.Replaces = vm.ID, vm.Firmware.Digest
-	return a.saveFirmware(ctx, vm.LastHost, u)
+	return ac.saveFirmware(ctx, vm.LastHost, u)
 }
 
 // startDetails is nil for a VM that the ledger has from before level 3: older agents refuse an

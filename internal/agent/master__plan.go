@@ -21,29 +21,29 @@ import (
 const guessedStart = 5 * time.Second
 
 // planFailure tells what would happen if the named hosts failed now.
-func (a *Agent) planFailure(ctx context.Context, names string) (any, error) {
-	m := a.masterState()
+func (pl *masterPlanner) planFailure(ctx context.Context, names string) (any, error) {
+	m := pl.toReconciler.masterState()
 	if m == nil {
 		return nil, fmt.Errorf("only a master can plan: %w", haven.ErrUnavailable)
 	}
-	failed, err := a.hypervisorsNamed(names)
+	failed, err := pl.hypervisorsNamed(names)
 	if err != nil {
 		return nil, api.BadRequest(err)
 	}
-	waits := a.lockWaits(ctx, failed)
+	waits := pl.d.LockWaits(ctx, failed)
 	select {
-	case a.planning <- struct{}{}:
-		defer func() { <-a.planning }()
+	case pl.planning <- struct{}{}:
+		defer func() { <-pl.planning }()
 	case <-ctx.Done():
 		return nil, fmt.Errorf("others are planned first: %w", haven.ErrUnavailable)
 	}
-	o, ok := a.outlook(m)
+	o, ok := pl.outlook(m)
 	if !ok {
 		return nil, fmt.Errorf("the master has not looked at the hosts yet: %w", haven.ErrUnavailable)
 	}
-	p := client.FailurePlan{Hosts: failed, VMs: []client.PlannedVM{}, NoMajority: a.noMajority(failed...)}
+	p := client.FailurePlan{Hosts: failed, VMs: []client.PlannedVM{}, NoMajority: pl.noMajority(failed...)}
 	var f recovery.Forecast
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		start, measured := recovery.StartTook(s)
 		if measured == 0 {
 			start = guessedStart
@@ -51,18 +51,18 @@ func (a *Agent) planFailure(ctx context.Context, names string) (any, error) {
 		p.Start, p.Measured = client.MillisOf(start), measured
 		f = o.Forecast(s, failed, start)
 	})
-	a.estimateProof(&p)
+	pl.estimateProof(&p)
 	fillPlan(&p, o, f)
 	addLockWaits(&p, waits)
 	return p, nil
 }
 
 // hypervisorsNamed reads a list of hosts, with commas between them.
-func (a *Agent) hypervisorsNamed(names string) ([]haven.HostID, error) {
+func (pl *masterPlanner) hypervisorsNamed(names string) ([]haven.HostID, error) {
 	var all []haven.HostID
 	for name := range strings.SplitSeq(names, ",") {
 		id := haven.HostID(name)
-		if h, ok := a.cfg.Host(id); !ok || h.Role == haven.RoleWitness {
+		if h, ok := pl.d.Config.Host(id); !ok || h.Role == haven.RoleWitness {
 			return nil, fmt.Errorf("fail: %q is not a hypervisor of this cluster", name)
 		}
 		if !slices.Contains(all, id) {
@@ -73,14 +73,14 @@ func (a *Agent) hypervisorsNamed(names string) ([]haven.HostID, error) {
 }
 
 // estimateProof says how long it takes until the hosts are proved dead.
-func (a *Agent) estimateProof(p *client.FailurePlan) {
-	d := detectorcfg.Of(a.cfg)
+func (pl *masterPlanner) estimateProof(p *client.FailurePlan) {
+	d := detectorcfg.Of(pl.d.Config)
 	read := time.Duration(d.OffReadings-1) * d.OffGap
 	p.OffProved = client.MillisOf(max(d.SuspectAfter, time.Duration(d.OffBeatAge*float64(d.BeatInterval))) + read)
 	p.Fenced = client.MillisOf(max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round) + read)
-	ready := a.readiness()
+	ready := pl.readiness()
 	for _, id := range p.Hosts {
-		if len(a.fences[id]) == 0 || readiness.CannotFence(ready, id) {
+		if len(pl.d.Power.fences[id]) == 0 || readiness.CannotFence(ready, id) {
 			p.Unproved = append(p.Unproved, id)
 		}
 	}
@@ -153,23 +153,23 @@ func nextStartAfter(wait time.Duration) (next time.Duration, tried bool) {
 
 // surveyAndPlan checks the VMs of the named hosts again, and then plans for their failure.
 // While another plan is being made it uses what is known.
-func (a *Agent) surveyAndPlan(ctx context.Context, names string) (any, error) {
-	if failed, err := a.hypervisorsNamed(names); err == nil {
-		a.surveyUrgently(ctx, failed)
+func (pl *masterPlanner) surveyAndPlan(ctx context.Context, names string) (any, error) {
+	if failed, err := pl.hypervisorsNamed(names); err == nil {
+		pl.surveyUrgently(ctx, failed)
 	}
-	return a.planFailure(ctx, names)
+	return pl.planFailure(ctx, names)
 }
 
-func (a *Agent) surveyUrgently(ctx context.Context, hosts []haven.HostID) {
+func (pl *masterPlanner) surveyUrgently(ctx context.Context, hosts []haven.HostID) {
 	select {
-	case a.planning <- struct{}{}:
-		defer func() { <-a.planning }()
+	case pl.planning <- struct{}{}:
+		defer func() { <-pl.planning }()
 	default:
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, planSurveyTimeout)
 	defer cancel()
-	if m := a.masterState(); m != nil {
-		a.survey(ctx, m, hosts)
+	if m := pl.toReconciler.masterState(); m != nil {
+		pl.survey(ctx, m, hosts)
 	}
 }

@@ -28,7 +28,7 @@ type placements struct {
 }
 
 // readinessLoop keeps the expensive facts fresh on the master, and notifies people of changes.
-func (a *Agent) readinessLoop(ctx context.Context) {
+func (pl *masterPlanner) readinessLoop(ctx context.Context) {
 	var alarm readiness.Alarm
 	timer := time.NewTimer(readinessEvery)
 	defer timer.Stop()
@@ -39,12 +39,12 @@ func (a *Agent) readinessLoop(ctx context.Context) {
 		case <-timer.C:
 		}
 		var worked time.Duration
-		if m := a.masterState(); m == nil {
+		if m := pl.toReconciler.masterState(); m == nil {
 			alarm = readiness.Alarm{}
 		} else {
-			worked = a.planEachFailure(ctx, m)
-			if n, due := alarm.Step(time.Now(), a.readiness()); due {
-				a.tellPeople(n)
+			worked = pl.planEachFailure(ctx, m)
+			if n, due := alarm.Step(time.Now(), pl.readiness()); due {
+				pl.d.Notices.tellPeople(n)
 			}
 		}
 		timer.Reset(max(readinessEvery, capacityRest*worked))
@@ -52,9 +52,9 @@ func (a *Agent) readinessLoop(ctx context.Context) {
 }
 
 // planEachFailure returns how long it computed, without the wait for other hosts.
-func (a *Agent) planEachFailure(ctx context.Context, m *mastery) time.Duration {
+func (pl *masterPlanner) planEachFailure(ctx context.Context, m *mastery) time.Duration {
 	begun := time.Now()
-	o, assessed, ok := a.assessedOutlook(m)
+	o, assessed, ok := pl.assessedOutlook(m)
 	if !ok {
 		return 0
 	}
@@ -77,77 +77,77 @@ func (a *Agent) planEachFailure(ctx context.Context, m *mastery) time.Duration {
 	} else {
 		p.outlook, p.stranded = o, readiness.Stranded(o)
 	}
-	if a.capacity.latest(m) != nil && !reflect.DeepEqual(last.stranded, p.stranded) {
-		a.lookAtCapacity(m) // The status shows both, and they must agree.
+	if pl.capacity.latest(m) != nil && !reflect.DeepEqual(last.stranded, p.stranded) {
+		pl.lookAtCapacity(m) // The status shows both, and they must agree.
 	}
 	worked := time.Since(begun)
-	p.locks = a.refreshLocks(ctx, o, last.locks)
+	p.locks = pl.refreshLocks(ctx, o, last.locks)
 	p.locked = lockedOut(o, p.locks)
 	m.placements.Store(p)
 	return worked
 }
 
 // readiness is the one answer that the status, the metrics and the notifications show.
-func (a *Agent) readiness() client.Readiness {
-	m, j := a.masterState(), a.latest()
+func (pl *masterPlanner) readiness() client.Readiness {
+	m, j := pl.toReconciler.masterState(), pl.d.Detector.latest()
 	if m == nil || j == nil {
-		return a.readinessWithoutMaster()
+		return pl.readinessWithoutMaster()
 	}
 	f := readiness.Facts{
-		Now: time.Now(), Master: a.d.Host, AtFailureLimit: j.out.Bad >= j.out.Allowed,
-		Stores: len(a.cfg.Heartbeat.Stores), FenceWithoutStore: a.cfg.FenceWithoutStore,
+		Now: time.Now(), Master: pl.d.Host, AtFailureLimit: j.out.Bad >= j.out.Allowed,
+		Stores: len(pl.d.Config.Heartbeat.Stores), FenceWithoutStore: pl.d.Config.FenceWithoutStore,
 	}
 	var brakes []haven.Hold
 	for _, h := range j.out.Holds {
-		brakes = append(brakes, a.holdOf(h))
+		brakes = append(brakes, pl.d.Detector.holdOf(h))
 	}
 	var views map[haven.HostID]recovery.HostView
 	if in := m.lastInput(); in != nil {
 		views = in.Hosts
 	}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, held := range recovery.Holds(s, brakes) {
 			if held.Of == recovery.HeldCluster {
 				f.Holds = append(f.Holds, held.Hold)
 			}
 		}
-		f.Hosts = a.ledgerFacts(s, views, f.Now)
-		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := a.cfg.Host(id); return listed })
+		f.Hosts = pl.ledgerFacts(s, views, f.Now)
+		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := pl.d.Config.Host(id); return listed })
 	})
-	p, voters := m.placements.Load(), a.voters()
+	p, voters := m.placements.Load(), pl.d.Consensus.voters()
 	f.Planned = p != nil
 	for i := range f.Hosts {
 		h := &f.Hosts[i]
-		a.addReportedFacts(h, f.Now)
+		pl.addReportedFacts(h, f.Now)
 		if slices.Contains(voters, h.ID) {
-			h.NoMajority = a.noMajority(h.ID)
+			h.NoMajority = pl.noMajority(h.ID)
 		}
 		if p != nil {
 			h.Stranded, h.Unchecked = slices.Concat(p.stranded[h.ID], p.locked[h.ID]), p.unchecked[h.ID]
 		}
 	}
-	a.addOtherMasters(f.Hosts)
+	pl.addOtherMasters(f.Hosts)
 	return readiness.Assess(f)
 }
 
 // ledgerFacts describes each configured host by the ledger and the recovery's latest view of it.
-func (a *Agent) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.HostView, now time.Time) (all []readiness.Host) {
-	holds, awaited := recovery.FenceHolds(s, a.recoveryConfig(), now), s.MayHave()
+func (pl *masterPlanner) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.HostView, now time.Time) (all []readiness.Host) {
+	holds, awaited := recovery.FenceHolds(s, pl.toReconciler.recoveryConfig(), now), s.MayHave()
 	owned := map[haven.HostID]int{}
 	for _, vm := range s.VMs {
 		if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
 			owned[vm.Owner]++
 		}
 	}
-	for _, id := range a.hostIDs() {
-		conf, _ := a.cfg.Host(id)
+	for _, id := range pl.d.Hosts.hostIDs() {
+		conf, _ := pl.d.Config.Host(id)
 		h := readiness.Host{ID: id, Witness: conf.Role == haven.RoleWitness, VMs: owned[id], FenceHold: holds[id]}
 		if known := s.Hosts[id]; known != nil {
 			view, seen := views[id]
 			h.InService = slices.Contains(awaited, id) && (view.Verdict != haven.VerdictShutdown || !recovery.ListsVMs(view, known.Boot))
 			h.Silent = seen && !recovery.ListsVMs(view, known.Boot)
 			h.Down = seen && !view.Connected
-			h.Watchdog, h.Levels = known.Watchdog.Armed(), a.fenceLevels(id, known.Power, now)
+			h.Watchdog, h.Levels = known.Watchdog.Armed(), pl.fenceLevels(id, known.Power, now)
 			if inv := view.Inventory; view.Connected && !inv.Complete {
 				h.Libvirt, h.LibvirtDormant = inv.Why, inv.Dormant
 			}
@@ -157,9 +157,9 @@ func (a *Agent) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.Hos
 	return all
 }
 
-func (a *Agent) fenceLevels(id haven.HostID, trust ledger.PowerTrust, now time.Time) (levels [][]readiness.Device) {
-	tests := a.viewDevices(id, trust, now)
-	for _, level := range a.fences[id] {
+func (pl *masterPlanner) fenceLevels(id haven.HostID, trust ledger.PowerTrust, now time.Time) (levels [][]readiness.Device) {
+	tests := pl.d.Power.viewDevices(id, trust, now)
+	for _, level := range pl.d.Power.fences[id] {
 		var devices []readiness.Device
 		for _, dev := range level {
 			t := tests[0]
@@ -174,19 +174,19 @@ func (a *Agent) fenceLevels(id haven.HostID, trust ledger.PowerTrust, now time.T
 }
 
 // addReportedFacts adds what a host says about itself.
-func (a *Agent) addReportedFacts(h *readiness.Host, now time.Time) {
-	a.addDataDisk(h, now)
-	rep := a.ev.reportOf(h.ID)
+func (pl *masterPlanner) addReportedFacts(h *readiness.Host, now time.Time) {
+	pl.addDataDisk(h, now)
+	rep := pl.d.Evidence.reportOf(h.ID)
 	if rep == nil {
 		return
 	}
 	if h.InService || h.Witness {
 		h.CertificateEnds = rep.CertificateEnds
 	}
-	if now.Sub(rep.at) > a.connectedFor() {
+	if now.Sub(rep.at) > pl.d.Hosts.connectedFor() {
 		return
 	}
 	// Another version has other keys and defaults, so its fingerprint says nothing.
-	h.ConfigDiffers = rep.ConfigSHA != "" && rep.ConfigSHA != a.configFingerprint() && a.cluster.Member(h.ID).Meta.Version == a.d.Version
+	h.ConfigDiffers = rep.ConfigSHA != "" && rep.ConfigSHA != pl.d.Hosts.configFingerprint() && pl.d.Consensus.cluster.Member(h.ID).Meta.Version == pl.d.Version
 	h.StoreWorks, h.StoreWhy = readiness.StoreWorks(rep.Observer.Stores)
 }

@@ -12,12 +12,12 @@ import (
 )
 
 // masterProblems explains why this agent has no master that it could follow.
-func (a *Agent) masterProblems() (all []client.ReadinessProblem) {
-	for _, other := range a.viewOtherMasters() {
-		all = append(all, other.Problem(a.ledger.Generation()))
+func (pl *masterPlanner) masterProblems() (all []client.ReadinessProblem) {
+	for _, other := range pl.d.Consensus.viewOtherMasters() {
+		all = append(all, other.Problem(pl.d.Ledger.Generation()))
 	}
-	if _, known := a.master(); !known && len(all) == 0 {
-		if p, found := quorum.Lost(a.voters(), a.liveHosts()); found {
+	if _, known := pl.d.Consensus.master(); !known && len(all) == 0 {
+		if p, found := quorum.Lost(pl.d.Consensus.voters(), pl.d.Consensus.liveHosts()); found {
 			all = append(all, p)
 		}
 	}
@@ -25,16 +25,16 @@ func (a *Agent) masterProblems() (all []client.ReadinessProblem) {
 }
 
 // readinessWithoutMaster is the answer of an agent that is not the master.
-func (a *Agent) readinessWithoutMaster() client.Readiness {
-	self := readiness.Host{ID: a.d.Host, CertificateEnds: a.d.Credentials.NotAfter()}
-	a.addDataDisk(&self, time.Now())
-	return readiness.WithoutMasterBecause(time.Now(), self, a.masterProblems())
+func (pl *masterPlanner) readinessWithoutMaster() client.Readiness {
+	self := readiness.Host{ID: pl.d.Host, CertificateEnds: pl.d.Credentials.NotAfter()}
+	pl.addDataDisk(&self, time.Now())
+	return readiness.WithoutMasterBecause(time.Now(), self, pl.masterProblems())
 }
 
 // addOtherMasters marks the hosts that follow a second master.
-func (a *Agent) addOtherMasters(hosts []readiness.Host) {
-	for _, other := range a.viewOtherMasters() {
-		fix := other.Problem(a.ledger.Generation()).Fix
+func (pl *masterPlanner) addOtherMasters(hosts []readiness.Host) {
+	for _, other := range pl.d.Consensus.viewOtherMasters() {
+		fix := other.Problem(pl.d.Ledger.Generation()).Fix
 		for i := range hosts {
 			if h := &hosts[i]; slices.Contains(other.Hosts, h.ID) {
 				h.OtherMaster, h.OtherMasterFix = other.Master, fix
@@ -45,12 +45,12 @@ func (a *Agent) addOtherMasters(hosts []readiness.Host) {
 
 // addDataDisk adds the state of a host's data disk. A master that cannot write its log ends
 // at once, and the next one has no report of it; gossip still has the earlier warning.
-func (a *Agent) addDataDisk(h *readiness.Host, now time.Time) {
+func (pl *masterPlanner) addDataDisk(h *readiness.Host, now time.Time) {
 	var disk *peer.DataDisk
-	switch rep, m := a.ev.reportOf(h.ID), a.cluster.Member(h.ID); {
-	case h.ID == a.d.Host:
-		disk = a.ownDataDisk()
-	case rep != nil && now.Sub(rep.at) <= a.connectedFor():
+	switch rep, m := pl.d.Evidence.reportOf(h.ID), pl.d.Consensus.cluster.Member(h.ID); {
+	case h.ID == pl.d.Host:
+		disk = pl.d.DataDisk.ownDataDisk()
+	case rep != nil && now.Sub(rep.at) <= pl.d.Hosts.connectedFor():
 		disk = rep.DataDisk
 	case (h.InService || h.Witness) && m.State == cluster.StateDead && m.Meta.DataDiskLow:
 		disk = &peer.DataDisk{Full: true, Detail: "probably so, as it had little or no space left when the agent stopped responding"}

@@ -26,7 +26,7 @@ type hostLocks struct {
 }
 
 // refreshLocks asks the hosts whose answers are oldest or are about other VMs.
-func (a *Agent) refreshLocks(ctx context.Context, o recovery.Outlook, last map[haven.HostID]hostLocks) map[haven.HostID]hostLocks {
+func (pl *masterPlanner) refreshLocks(ctx context.Context, o recovery.Outlook, last map[haven.HostID]hostLocks) map[haven.HostID]hostLocks {
 	now, vms := time.Now(), map[haven.HostID][]haven.VMID{}
 	for _, vm := range o.VMs {
 		vms[vm.Last] = append(vms[vm.Last], vm.ID)
@@ -41,7 +41,7 @@ func (a *Agent) refreshLocks(ctx context.Context, o recovery.Outlook, last map[h
 	}
 	slices.SortStableFunc(due, func(x, y haven.HostID) int { return all[x].asked.Compare(all[y].asked) })
 	due = due[:min(len(due), locksAtOnce)]
-	waits := a.lockWaits(ctx, due)
+	waits := pl.d.LockWaits(ctx, due)
 	for _, id := range due {
 		own := slices.DeleteFunc(slices.Clone(waits), func(w client.LockWait) bool { return w.Host != id })
 		all[id] = hostLocks{vms: vms[id], waits: own, asked: now}

@@ -16,7 +16,7 @@ const dutyIdle = time.Second
 
 // dutyLoop does the master's work after each judgement that shows something new, and
 // once a second. It may wait for the ledger to commit, which the judgements must not.
-func (a *Agent) dutyLoop(ctx context.Context) {
+func (rn *masterReconciler) dutyLoop(ctx context.Context) {
 	timer := time.NewTimer(judgeIdle)
 	defer timer.Stop()
 	var last time.Time
@@ -25,20 +25,20 @@ func (a *Agent) dutyLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			a.kick() // It comes back with a judgement.
+			rn.d.Detector.kick() // It comes back with a judgement.
 			continue
-		case <-a.evaluated():
+		case <-rn.d.Detector.evaluated():
 		}
-		if a.latest().index < a.decided.Load() {
-			a.kick() // That was judged before the last decisions.
+		if rn.d.Detector.latest().index < rn.decided.Load() {
+			rn.d.Detector.kick() // That was judged before the last decisions.
 			continue
 		}
 		now := time.Now()
-		if !a.takeNews() && now.Sub(last) < dutyIdle {
+		if !rn.d.Detector.takeNews() && now.Sub(last) < dutyIdle {
 			continue
 		}
 		last = now
-		if wake, ok := a.duty(ctx); ok {
+		if wake, ok := rn.duty(ctx); ok {
 			timer.Reset(wake)
 		}
 	}
@@ -46,46 +46,46 @@ func (a *Agent) dutyLoop(ctx context.Context) {
 
 // duty does the master's work once, and returns when it wants to be called
 // again. On an agent that is not the master it does nothing.
-func (a *Agent) duty(ctx context.Context) (time.Duration, bool) {
+func (rn *masterReconciler) duty(ctx context.Context) (time.Duration, bool) {
 	select {
-	case a.dutyTurn <- struct{}{}:
-		defer func() { <-a.dutyTurn }()
+	case rn.dutyTurn <- struct{}{}:
+		defer func() { <-rn.dutyTurn }()
 	case <-ctx.Done():
 		return 0, false
 	}
-	m := a.currentMastery(ctx)
+	m := rn.currentMastery(ctx)
 	if m == nil {
 		return 0, false
 	}
 	var out recovery.Output
-	in, heard := a.recoveryInput(m)
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	in, heard := rn.recoveryInput(m)
+	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if s.Generation == 0 {
 			return
 		}
-		a.fillLedgerViews(s, &in, heard)
+		rn.fillLedgerViews(s, &in, heard)
 		out = m.machine.Step(s, in)
 		awaited := recovery.Awaited(s)
-		a.awaited.Store(&awaited)
+		rn.awaited.Store(&awaited)
 		m.input.Store(&in)
 	})
 	for _, n := range out.Notices {
-		a.tellPeople(n)
+		rn.d.Notices.tellPeople(n)
 	}
-	commands := append(out.Commands, a.lessons()...)
+	commands := append(out.Commands, rn.lessons()...)
 	if len(commands) > 0 {
-		err := a.propose(ctx, commands...)
-		a.decided.Store(a.ledgerIndex())
+		err := rn.d.Consensus.propose(ctx, commands...)
+		rn.decided.Store(rn.d.Consensus.ledgerIndex())
 		if err != nil {
-			a.log.Warn("decisions were not committed", "error", err)
-			a.giveUp(ctx, m, out.Acts, err)
+			rn.d.Log.Warn("decisions were not committed", "error", err)
+			rn.giveUp(ctx, m, out.Acts, err)
 			return judgeIdle, true
 		}
 	}
-	a.logDecisions(out.Commands)
-	a.measureRecoveries(out.Commands)
+	rn.logDecisions(out.Commands)
+	rn.measureRecoveries(out.Commands)
 	for _, act := range out.Acts {
-		a.owned.Go(func() { a.perform(ctx, m, act) })
+		rn.d.Tasks.Go(func() { rn.toActions.perform(ctx, m, act) })
 	}
 	if len(out.Commands) > 0 {
 		return time.Millisecond, true
@@ -94,7 +94,7 @@ func (a *Agent) duty(ctx context.Context) (time.Duration, bool) {
 }
 
 // logDecisions writes one line for each change of a verdict that was recorded (P9).
-func (a *Agent) logDecisions(cmds []ledger.Command) {
+func (rn *masterReconciler) logDecisions(cmds []ledger.Command) {
 	for _, c := range cmds {
 		r, ok := c.(ledger.RecordDecisions)
 		if !ok {
@@ -105,7 +105,7 @@ func (a *Agent) logDecisions(cmds []ledger.Command) {
 			for _, e := range d.Evidence {
 				evidence = append(evidence, e.String())
 			}
-			a.log.Info("decision", "host", d.Host, "boot", d.Boot, "verdict", d.To, "was", d.From, "why", d.Why, "term", d.Term.String(), "left_out", d.LeftOut, "evidence", evidence)
+			rn.d.Log.Info("decision", "host", d.Host, "boot", d.Boot, "verdict", d.To, "was", d.From, "why", d.Why, "term", d.Term.String(), "left_out", d.LeftOut, "evidence", evidence)
 		}
 	}
 }
@@ -118,10 +118,10 @@ type ended struct {
 
 // takeDone returns the acts that ended. What an earlier mastery began means
 // nothing to this one: its machine begins what is needed itself.
-func (a *Agent) takeDone(m *mastery) (all []recovery.Done) {
+func (rn *masterReconciler) takeDone(m *mastery) (all []recovery.Done) {
 	for {
 		select {
-		case d := <-a.done:
+		case d := <-rn.done:
 			if d.by == m {
 				all = append(all, d.Done)
 			}
@@ -133,21 +133,21 @@ func (a *Agent) takeDone(m *mastery) (all []recovery.Done) {
 }
 
 // tellDone tells the machine that an act ended, unless that machine is no more.
-func (a *Agent) tellDone(ctx context.Context, m *mastery, d recovery.Done) {
-	if a.masterState() != m {
+func (rn *masterReconciler) tellDone(ctx context.Context, m *mastery, d recovery.Done) {
+	if rn.masterState() != m {
 		return
 	}
 	select {
-	case a.done <- &ended{m, d}:
-		a.kick()
+	case rn.done <- &ended{m, d}:
+		rn.d.Detector.kick()
 	case <-ctx.Done():
 	}
 }
 
 // giveUp ends acts that were not begun. The machine counts on an end of each.
-func (a *Agent) giveUp(ctx context.Context, m *mastery, acts []recovery.Act, why error) {
+func (rn *masterReconciler) giveUp(ctx context.Context, m *mastery, acts []recovery.Act, why error) {
 	for _, act := range acts {
-		a.owned.Go(func() { a.tellDone(ctx, m, recovery.Done{Act: act, Begun: time.Now(), Err: why}) })
+		rn.d.Tasks.Go(func() { rn.tellDone(ctx, m, recovery.Done{Act: act, Begun: time.Now(), Err: why}) })
 	}
 }
 
@@ -155,8 +155,8 @@ func (a *Agent) giveUp(ctx context.Context, m *mastery, acts []recovery.Act, why
 const doneQueueLimit = 4096
 
 // readyWishes is what a host is to find out for this master.
-func (a *Agent) readyWishes(host haven.HostID) (list []peer.ReadyWish) {
-	if awaited := a.awaited.Load(); awaited != nil {
+func (rn *masterReconciler) readyWishes(host haven.HostID) (list []peer.ReadyWish) {
+	if awaited := rn.awaited.Load(); awaited != nil {
 		for _, c := range (*awaited)[host] {
 			list = append(list, peer.ReadyWish(c))
 		}

@@ -16,50 +16,50 @@ import (
 )
 
 // TakeReport takes in a host's report. Only the master does.
-func (a *Agent) TakeReport(ctx context.Context, from haven.HostID, report peer.Report) (peer.Ack, error) {
+func (sv *masterServer) TakeReport(ctx context.Context, from haven.HostID, report peer.Report) (peer.Ack, error) {
 	r := &report
 	if r.Host != from {
 		return peer.Ack{}, &client.Error{Problem: client.Problem{Title: "not allowed", Status: http.StatusForbidden, Detail: fmt.Sprintf("a report about %s by %s", r.Host, from)}}
 	}
-	if _, ok := a.cfg.Host(r.Host); !ok {
+	if _, ok := sv.d.Config.Host(r.Host); !ok {
 		return peer.Ack{}, fmt.Errorf("report by %s: not a configured host: %w", r.Host, haven.ErrNotFound)
 	}
-	a.hearGeneration(r.Highest.Generation)
-	m := a.leading()
+	sv.d.Consensus.hearGeneration(r.Highest.Generation)
+	m := sv.d.Consensus.leading()
 	if m == nil {
 		return peer.Ack{}, haven.ErrNotMaster
 	}
 	term := m.term
-	ack := peer.Ack{Master: a.d.Host, Term: term, Every: client.MillisOf(a.cfg.Detection.ReportInterval), Verified: -1}
-	if why := a.register(ctx, r.Identity); why != nil {
+	ack := peer.Ack{Master: sv.d.Host, Term: term, Every: client.MillisOf(sv.d.Config.Detection.ReportInterval), Verified: -1}
+	if why := sv.register(ctx, r.Identity); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {
-			ack.Rejected, ack.WantInventory = why.Error(), !a.ev.disown(r, time.Now())
+			ack.Rejected, ack.WantInventory = why.Error(), !sv.d.Evidence.disown(r, time.Now())
 			return ack, nil
 		}
 		return peer.Ack{}, why
 	}
 	ack.Registered = true
-	a.compare(r.Host, r.Ledger)
-	known, news := a.ev.report(r, time.Now())
-	if a.ev.outdated(r) {
+	sv.compare(r.Host, r.Ledger)
+	known, news := sv.d.Evidence.report(r, time.Now())
+	if sv.d.Evidence.outdated(r) {
 		return peer.Ack{}, errOutdated
 	}
-	a.dogs.answered(r.Host, r.Boot, time.Now())
+	sv.d.Detector.dogs.answered(r.Host, r.Boot, time.Now())
 	ack.WantInventory = !known
-	if j := a.latest(); j != nil {
+	if j := sv.d.Detector.latest(); j != nil {
 		ack.Watch = j.watch[r.Host]
 	}
-	ack.Ready = a.readyWishes(r.Host)
-	a.power.alive(r.Host, a.deviceKeys(r.Host), r.Boot, time.Now())
-	rep := a.ev.reportOf(r.Host)
+	ack.Ready = sv.toReconciler.readyWishes(r.Host)
+	sv.d.Power.power.alive(r.Host, sv.d.Power.deviceKeys(r.Host), r.Boot, time.Now())
+	rep := sv.d.Evidence.reportOf(r.Host)
 	if rep == nil { // This agent lost its mastery a moment ago, and forgot all reports.
 		return peer.Ack{}, haven.ErrNotMaster
 	}
-	if err := a.declare(ctx, m, r); err != nil {
+	if err := sv.declare(ctx, m, r); err != nil {
 		return peer.Ack{}, err
 	}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		to := recovery.Instruct(s, r.Host, rep.inventory, a.ev.inventoryOf)
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		to := recovery.Instruct(s, r.Host, rep.inventory, sv.d.Evidence.inventoryOf)
 		ack.Protected, ack.SetAside = to.Protected, to.SetAside
 		if h := s.Hosts[r.Host]; h != nil {
 			ack.Slot = h.Slot
@@ -69,22 +69,22 @@ func (a *Agent) TakeReport(ctx context.Context, from haven.HostID, report peer.R
 		}
 		ack.LeaveRunning = leaveRunning(s, r.Host)
 	})
-	if ack.ProtectedSHA = a.ev.nameProtected(r.Host, ack.Protected); ack.ProtectedSHA == r.ProtectedSHA {
+	if ack.ProtectedSHA = sv.d.Evidence.nameProtected(r.Host, ack.Protected); ack.ProtectedSHA == r.ProtectedSHA {
 		ack.Protected = nil
 	}
 	if news {
-		a.kick()
+		sv.d.Detector.kick()
 	}
-	ack.Verified = a.verifiedAge(term)
-	a.dogs.answered(r.Host, r.Boot, time.Now()) // before it leaves
+	ack.Verified = sv.d.Consensus.verifiedAge(term)
+	sv.d.Detector.dogs.answered(r.Host, r.Boot, time.Now()) // before it leaves
 	return ack, nil
 }
 
 // register makes sure that the ledger has a host as it describes itself.
-func (a *Agent) register(ctx context.Context, id peer.Identity) error {
+func (sv *masterServer) register(ctx context.Context, id peer.Identity) error {
 	known := false
 	id.UUID, id.Version = fencing.CleanUUID(id.UUID), plainVersion(id.Version)
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[id.Host]
 		known = s.Knows(id.Host, id.Boot, id.State) && h.Incarnation == id.Incarnation && h.Generation == s.Generation &&
 			h.Role == id.Role && h.Address == id.Address && (id.UUID == "" || h.UUID == id.UUID) &&
@@ -93,10 +93,10 @@ func (a *Agent) register(ctx context.Context, id peer.Identity) error {
 	if known {
 		return nil
 	}
-	if why := a.ev.lastRejection(id, time.Now()); why != nil {
+	if why := sv.d.Evidence.lastRejection(id, time.Now()); why != nil {
 		return why
 	}
-	errs, err := a.commit(ctx, ledger.RegisterHost{
+	errs, err := sv.d.Consensus.commit(ctx, ledger.RegisterHost{
 		Host: id.Host, Role: id.Role, Address: id.Address, Boot: id.Boot, State: id.State, Incarnation: id.Incarnation,
 		UUID: id.UUID, Version: id.Version, Level: id.Level, At: time.Now(),
 	})
@@ -104,10 +104,10 @@ func (a *Agent) register(ctx context.Context, id peer.Identity) error {
 		return err
 	}
 	if errs[0] == nil {
-		a.log.Info("host registered", "host", id.Host, "boot", id.Boot, "incarnation", id.Incarnation)
-		a.kick()
+		sv.d.Log.Info("host registered", "host", id.Host, "boot", id.Boot, "incarnation", id.Incarnation)
+		sv.d.Detector.kick()
 	} else {
-		a.ev.rejected(id, errs[0], time.Now())
+		sv.d.Evidence.rejected(id, errs[0], time.Now())
 	}
 	return errs[0]
 }
@@ -118,47 +118,47 @@ var errOutdated = fmt.Errorf("a newer report came before this one: %w", haven.Er
 // declare brings what a report says of its host's watchdog into the ledger. When
 // it returns without an error, the ledger has it, or something newer, and
 // nothing older can follow: the host may act on the ledger's word (P2).
-func (a *Agent) declare(ctx context.Context, m *leadership, r *peer.Report) error {
-	turn := a.dogs.turn(r.Host)
+func (sv *masterServer) declare(ctx context.Context, m *leadership, r *peer.Report) error {
+	turn := sv.d.Detector.dogs.turn(r.Host)
 	select {
 	case turn <- struct{}{}:
 		defer func() { <-turn }()
 	case <-ctx.Done():
 		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, ctx.Err())
 	}
-	if a.ev.outdated(r) { // It waited too long.
+	if sv.d.Evidence.outdated(r) { // It waited too long.
 		return errOutdated
 	}
-	if a.leading() != m {
+	if sv.d.Consensus.leading() != m {
 		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, haven.ErrNotMaster)
 	}
 	same, equal := false, false
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[r.Host]
 		equal = h != nil && h.Boot == r.Boot && h.Watchdog.Equal(r.Watchdog)
 		// What the host asked for in between may be on its way yet: then the ledger must
 		// know that this is later.
 		same = equal && h.WatchdogAsked >= r.WatchdogSince
 	})
-	if same && !a.dogs.doubt(m, r.Host) {
+	if same && !sv.d.Detector.dogs.doubt(m, r.Host) {
 		return nil
 	}
-	if !equal && a.dogs.refuses(r, time.Now()) {
+	if !equal && sv.d.Detector.dogs.refuses(r, time.Now()) {
 		return nil // The answer shows that the ledger has something else.
 	}
-	a.dogs.settle(r.Host, true)
-	words, err := a.commit(ctx, ledger.DeclareWatchdog{
+	sv.d.Detector.dogs.settle(r.Host, true)
+	words, err := sv.d.Consensus.commit(ctx, ledger.DeclareWatchdog{
 		Host: r.Host, Boot: r.Boot, State: r.State, Incarnation: r.Incarnation, Number: r.Number, Watchdog: r.Watchdog,
 	})
 	if err != nil {
 		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, err)
 	}
-	a.dogs.settle(r.Host, false)
+	sv.d.Detector.dogs.settle(r.Host, false)
 	if words[0] != nil {
-		a.dogs.refuse(r, time.Now())
-		a.quiet.Warn(ctx, a.log, "watchdog/"+string(r.Host), "the ledger does not take what a host promises about its watchdog", "host", r.Host, "why", words[0])
+		sv.d.Detector.dogs.refuse(r, time.Now())
+		sv.d.Throttle.Warn(ctx, sv.d.Log, "watchdog/"+string(r.Host), "the ledger does not take what a host promises about its watchdog", "host", r.Host, "why", words[0])
 	} else {
-		a.log.Info("watchdog declared", "host", r.Host, "boot", r.Boot, "bound", r.Watchdog.Bound, "stores", r.Watchdog.Stores)
+		sv.d.Log.Info("watchdog declared", "host", r.Host, "boot", r.Boot, "bound", r.Watchdog.Bound, "stores", r.Watchdog.Stores)
 	}
 	return nil
 }

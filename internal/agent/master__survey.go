@@ -29,7 +29,7 @@ const (
 	maxProblems = 200
 )
 
-func (a *Agent) surveyLoop(ctx context.Context) {
+func (pl *masterPlanner) surveyLoop(ctx context.Context) {
 	timer := time.NewTimer(surveyEvery)
 	defer timer.Stop()
 	for {
@@ -38,23 +38,23 @@ func (a *Agent) surveyLoop(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
-		m := a.masterState()
+		m := pl.toReconciler.masterState()
 		if m != nil {
-			a.survey(ctx, m, nil)
-			a.recordGuests(ctx, m)
+			pl.survey(ctx, m, nil)
+			pl.toReconciler.recordGuests(ctx, m)
 		}
 		timer.Reset(max(surveyEvery, surveyPerVM*time.Duration(len(m.assessed()))))
 	}
 }
 
 // survey asks the hosts what is due, and assesses all VMs.
-func (a *Agent) survey(ctx context.Context, m *mastery, urgent []haven.HostID) {
+func (pl *masterPlanner) survey(ctx context.Context, m *mastery, urgent []haven.HostID) {
 	in := m.lastInput()
 	if in == nil {
 		return
 	}
 	var due []hostcheck.Question
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		due = m.survey.Due(time.Now(), s, func(id haven.HostID) bool { return in.Hosts[id].Connected }, urgent)
 	})
 	var asking sync.WaitGroup
@@ -62,21 +62,21 @@ func (a *Agent) survey(ctx context.Context, m *mastery, urgent []haven.HostID) {
 	for _, q := range due {
 		slots <- struct{}{} // askHost ends with ctx
 		asking.Go(func() {
-			a.askHost(ctx, m, q)
+			pl.askHost(ctx, m, q)
 			<-slots
 		})
 	}
 	asking.Wait()
 	var all assessments
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) { all = m.survey.Assess(s, m.lastInput().Hosts) })
-	if old := m.assessments.Swap(&all); a.capacity.latest(m) != nil && old != nil && !reflect.DeepEqual(*old, all) {
-		a.lookAtCapacity(m)
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { all = m.survey.Assess(s, m.lastInput().Hosts) })
+	if old := m.assessments.Swap(&all); pl.capacity.latest(m) != nil && old != nil && !reflect.DeepEqual(*old, all) {
+		pl.lookAtCapacity(m)
 	}
 }
 
 // askHost puts a question to its host in parts. A host that does not answer is left alone
 // until the next round.
-func (a *Agent) askHost(ctx context.Context, m *mastery, q hostcheck.Question) {
+func (pl *masterPlanner) askHost(ctx context.Context, m *mastery, q hostcheck.Question) {
 	var paths, listed []haven.Need
 	for _, need := range q.Needs {
 		if need.Kind == hostcheck.NeedReadable {
@@ -88,7 +88,7 @@ func (a *Agent) askHost(ctx context.Context, m *mastery, q hostcheck.Question) {
 	for _, kind := range []struct {
 		needs []haven.Need
 		ask   func(context.Context, *mastery, hostcheck.Question) ([]haven.NeedCheck, error)
-	}{{listed, a.askNeeds}, {paths, a.askReadable}} {
+	}{{listed, pl.askNeeds}, {paths, pl.askReadable}} {
 		for q.Needs = range slices.Chunk(kind.needs, hostcheck.MaxNeeds) {
 			ask, cancel := context.WithTimeout(ctx, examineTimeout)
 			checks, err := kind.ask(ask, m, q)
@@ -98,27 +98,27 @@ func (a *Agent) askHost(ctx context.Context, m *mastery, q hostcheck.Question) {
 			}
 			m.survey.Record(time.Now(), q, checks)
 			if err != nil {
-				a.log.Debug("host did not say what it has for VMs", "host", q.Host, "error", err)
+				pl.d.Log.Debug("host did not say what it has for VMs", "host", q.Host, "error", err)
 				return
 			}
 		}
 	}
 }
 
-func (a *Agent) askNeeds(ctx context.Context, m *mastery, q hostcheck.Question) ([]haven.NeedCheck, error) {
+func (pl *masterPlanner) askNeeds(ctx context.Context, m *mastery, q hostcheck.Question) ([]haven.NeedCheck, error) {
 	request := peer.NeedsRequest{Needs: q.Needs, Term: m.term}
-	answer, err := a.peers.Needs.Call(ctx, q.Host, request)
+	answer, err := pl.d.Peers.Needs.Call(ctx, q.Host, request)
 	return answer.Checks, err
 }
 
 // askReadable uses the question that older agents understand as well.
-func (a *Agent) askReadable(ctx context.Context, m *mastery, q hostcheck.Question) ([]haven.NeedCheck, error) {
+func (pl *masterPlanner) askReadable(ctx context.Context, m *mastery, q hostcheck.Question) ([]haven.NeedCheck, error) {
 	act := recovery.Examine{Host: q.Host}
 	for _, need := range q.Needs {
 		act.Disks = append(act.Disks, need.Name)
 	}
 	var done recovery.Done
-	if a.performExamine(ctx, m.leadership, act, &done); done.Err != nil {
+	if pl.toActions.performExamine(ctx, m.leadership, act, &done); done.Err != nil {
 		return nil, done.Err
 	}
 	checks := make([]haven.NeedCheck, min(len(done.Readable), len(act.Disks)))

@@ -33,63 +33,63 @@ type mastery struct {
 }
 
 // currentMastery begins, keeps or ends this agent's work as master.
-func (a *Agent) currentMastery(ctx context.Context) *mastery {
-	lead := a.election.Leader()
+func (rn *masterReconciler) currentMastery(ctx context.Context) *mastery {
+	lead := rn.d.Consensus.election.Leader()
 	if lead.Host != "" {
-		a.noteMaster(lead.Host)
+		rn.d.Consensus.noteMaster(lead.Host)
 	}
-	if !lead.Self || !a.election.IsLeader() {
-		if a.mastery != nil {
-			a.log.Info("not the master any more", "term", a.mastery.term.String())
-			a.endMastery()
+	if !lead.Self || !rn.d.Consensus.election.IsLeader() {
+		if rn.mastery != nil {
+			rn.d.Log.Info("not the master any more", "term", rn.mastery.term.String())
+			rn.endMastery()
 		}
 		return nil
 	}
 	raftTerm := lead.Term
-	if a.mastery == nil || a.mastery.term.Term != raftTerm || a.superseded(ctx) {
-		a.endMastery()
-		a.mastery = &mastery{machine: recovery.New(a.recoveryConfig()), leadership: &leadership{term: haven.Term{Term: raftTerm}, since: time.Now()}}
+	if rn.mastery == nil || rn.mastery.term.Term != raftTerm || rn.d.Consensus.superseded(ctx) {
+		rn.endMastery()
+		rn.mastery = &mastery{machine: recovery.New(rn.recoveryConfig()), leadership: &leadership{term: haven.Term{Term: raftTerm}, since: time.Now()}}
 	}
-	m := a.mastery
+	m := rn.mastery
 	if !m.ready {
 		ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 		defer cancel()
-		if err := a.election.Barrier(ctx); err != nil {
-			a.log.Debug("master is not ready yet", "error", err)
+		if err := rn.d.Consensus.election.Barrier(ctx); err != nil {
+			rn.d.Log.Debug("master is not ready yet", "error", err)
 			return nil
 		}
-		if err := a.found(ctx); err != nil {
-			a.log.Warn("ledger could not be founded", "error", err)
+		if err := rn.d.Consensus.found(ctx); err != nil {
+			rn.d.Log.Warn("ledger could not be founded", "error", err)
 			return nil
 		}
-		if a.superseded(ctx) {
+		if rn.d.Consensus.superseded(ctx) {
 			return nil
 		}
 		m.ready, m.readyAt = true, time.Now()
-		m.term.Generation = a.ledger.Generation()
-		a.current.Store(m)
-		a.setLeading(m.leadership)
-		a.owned.Go(func() { a.cluster.Proclaim(m.term) })
-		a.log.Info("this agent is the master", "term", m.term.String())
+		m.term.Generation = rn.d.Ledger.Generation()
+		rn.current.Store(m)
+		rn.d.Consensus.setLeading(m.leadership)
+		rn.d.Tasks.Go(func() { rn.d.Consensus.cluster.Proclaim(m.term) })
+		rn.d.Log.Info("this agent is the master", "term", m.term.String())
 		// What was judged so far was judged by an older ledger.
-		a.decided.Store(a.ledgerIndex())
-		a.kick()
+		rn.decided.Store(rn.d.Consensus.ledgerIndex())
+		rn.d.Detector.kick()
 		return nil
 	}
 	return m
 }
 
-func (a *Agent) endMastery() {
-	a.mastery = nil
-	a.setLeading(nil)
-	a.current.Store(nil)
-	a.ev.forgetReports()
+func (rn *masterReconciler) endMastery() {
+	rn.mastery = nil
+	rn.d.Consensus.setLeading(nil)
+	rn.current.Store(nil)
+	rn.d.Evidence.forgetReports()
 }
 
 // masterState returns the state of the current term if this agent is the master and ready, or nil.
-func (a *Agent) masterState() *mastery {
-	l := a.leading()
-	if m := a.current.Load(); m != nil && m.leadership == l {
+func (rn *masterReconciler) masterState() *mastery {
+	l := rn.d.Consensus.leading()
+	if m := rn.current.Load(); m != nil && m.leadership == l {
 		return m
 	}
 	return nil
@@ -100,42 +100,42 @@ func (m *mastery) lastInput() *recovery.Input { return m.input.Load() }
 
 // replaceLedger ends this master's term and installs a backup as the next generation. It calls
 // audit once nothing can refuse the restore but the backup's content.
-func (a *Agent) replaceLedger(ctx context.Context, h backup.Header, state []byte, q client.Act, audit func(context.Context) error) error {
+func (rn *masterReconciler) replaceLedger(ctx context.Context, h backup.Header, state []byte, q client.Act, audit func(context.Context) error) error {
 	select { // From here on this master decides nothing.
-	case a.dutyTurn <- struct{}{}:
-		defer func() { <-a.dutyTurn; a.kick() }()
+	case rn.dutyTurn <- struct{}{}:
+		defer func() { <-rn.dutyTurn; rn.d.Detector.kick() }()
 	case <-ctx.Done():
 		return fmt.Errorf("restore ledger: %w: %w", haven.ErrUnavailable, ctx.Err())
 	}
-	m := a.leading()
+	m := rn.d.Consensus.leading()
 	if m == nil {
 		return haven.ErrNotMaster
 	}
-	if err := a.verified(ctx, m); err != nil {
+	if err := rn.d.Consensus.verified(ctx, m); err != nil {
 		return err
 	}
 	if err := audit(ctx); err != nil {
 		return err
 	}
-	a.endMastery()
-	present, err := a.ledger.Clone()
+	rn.endMastery()
+	present, err := rn.d.Ledger.Clone()
 	if err != nil {
 		return err
 	}
 	// The log goes on where it is, not where the backup's was: a master that is lost now can be
 	// fetched back only when the others' log is longer than its own (P7).
-	index := a.ledgerIndex()
+	index := rn.d.Consensus.ledgerIndex()
 	next, s, err := ledger.Renew(state, ledger.Renewal{
-		By: q.By, At: time.Now(), Seen: a.newestGeneration(), Index: index, Present: present, Configured: a.roles(),
+		By: q.By, At: time.Now(), Seen: rn.d.Consensus.newestGeneration(), Index: index, Present: present, Configured: rn.d.Hosts.roles(),
 	})
 	if err != nil {
 		return api.Refused("%s", err)
 	}
-	if err := a.election.RestoreState(ctx, 0, next, q.By); err != nil {
+	if err := rn.d.Consensus.election.RestoreState(ctx, 0, next, q.By); err != nil {
 		return err
 	}
-	a.decided.Store(0)
-	a.log.Warn("the ledger was restored", "by", q.By, "reason", q.Reason, "generation", s.Generation, "from_generation", h.Generation, "from_index", h.Index, "taken_at", h.TakenAt)
+	rn.decided.Store(0)
+	rn.d.Log.Warn("the ledger was restored", "by", q.By, "reason", q.Reason, "generation", s.Generation, "from_generation", h.Generation, "from_index", h.Index, "taken_at", h.TakenAt)
 	return nil
 }
 

@@ -51,7 +51,7 @@ func TestWhatIsMeasured(t *testing.T) {
 	d.Space = func() (diskspace.Usage, error) { return diskspace.Usage{FreeBytes: 4096, TotalBytes: 1 << 30}, nil }
 	a := run(t, d)
 	awaitReign(t, a)
-	eventually(t, "the agent to be registered", a.told)
+	eventually(t, "the agent to be registered", a.report.told)
 	counting(a.requests, http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", "/x", nil))
 	page := func() string {
 		w := httptest.NewRecorder()

@@ -18,24 +18,24 @@ type roster struct {
 	all, hypervisors []haven.HostID
 }
 
-func (a *Agent) sortedHosts() *roster {
-	a.roster.once.Do(func() { a.roster.all, a.roster.hypervisors = a.cfg.HostIDs(), a.cfg.Hypervisors() })
-	return &a.roster
+func (l *membersList) sortedHosts() *roster {
+	l.roster.once.Do(func() { l.roster.all, l.roster.hypervisors = l.d.Config.HostIDs(), l.d.Config.Hypervisors() })
+	return &l.roster
 }
 
 // hostIDs are all configured hosts, for reading only.
-func (a *Agent) hostIDs() []haven.HostID { return a.sortedHosts().all }
+func (l *membersList) hostIDs() []haven.HostID { return l.sortedHosts().all }
 
 // hypervisors are those of them that run VMs, for reading only.
-func (a *Agent) hypervisors() []haven.HostID { return a.sortedHosts().hypervisors }
+func (l *membersList) hypervisors() []haven.HostID { return l.sortedHosts().hypervisors }
 
 // apiAddress finds the API of a host.
-func (a *Agent) apiAddress(host haven.HostID) (string, bool) {
-	h, ok := a.cfg.Host(host)
+func (l *membersList) apiAddress(host haven.HostID) (string, bool) {
+	h, ok := l.d.Config.Host(host)
 	if !ok {
 		return "", false
 	}
-	return netip.AddrPortFrom(h.Address, uint16(a.cfg.API.Port)).String(), true
+	return netip.AddrPortFrom(h.Address, uint16(l.d.Config.API.Port)).String(), true
 }
 
 // hostPort joins an address of the configuration with a port.
@@ -44,7 +44,7 @@ func hostPort(addr netip.Addr, port int) string {
 }
 
 // configFingerprint returns the fingerprint of the settings that all hosts must share.
-func (a *Agent) configFingerprint() string { return a.configSHA }
+func (l *membersList) configFingerprint() string { return l.configSHA }
 
 func joinHosts(ids []haven.HostID) string {
 	words := make([]string, len(ids))
@@ -55,20 +55,20 @@ func joinHosts(ids []haven.HostID) string {
 }
 
 // connectedFor is how long a host counts as connected after a report.
-func (a *Agent) connectedFor() time.Duration {
-	return max(2*time.Second, 3*a.cfg.Detection.ReportInterval)
+func (l *membersList) connectedFor() time.Duration {
+	return max(2*time.Second, 3*l.d.Config.Detection.ReportInterval)
 }
 
 // roles are those of the configured hosts.
-func (a *Agent) roles() map[haven.HostID]haven.Role {
+func (l *membersList) roles() map[haven.HostID]haven.Role {
 	all := map[haven.HostID]haven.Role{}
-	for id, h := range a.cfg.Hosts {
+	for id, h := range l.d.Config.Hosts {
 		all[id] = h.Role
 	}
 	return all
 }
 
-func (a *Agent) large() bool { return len(a.hypervisors()) > manyReaders }
+func (l *membersList) large() bool { return len(l.hypervisors()) > manyReaders }
 
 // manyReaders is how many hosts may all read the same heartbeats and report them to the master.
 // A cluster with more hypervisors is large.

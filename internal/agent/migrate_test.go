@@ -15,8 +15,10 @@ import (
 // would wait there while their time runs.
 func TestMovesPerHost(t *testing.T) {
 	for chosen, want := range map[int]int{1: 1, libvirt.MostMigrations: libvirt.MostMigrations, 16: libvirt.MostMigrations} {
-		a := &Agent{cfg: &config.Config{Migration: config.Migration{PerHost: chosen}}}
-		if got := a.recoveryConfig().MovesPerHost; got != want {
+		a := unopened(Deps{}, func(part *Agent) {
+			part.cfg = &config.Config{Migration: config.Migration{PerHost: chosen}}
+		}, nil)
+		if got := a.master.reconciler.recoveryConfig().MovesPerHost; got != want {
 			t.Errorf("max_per_host %d: %d at once, want %d", chosen, got, want)
 		}
 	}

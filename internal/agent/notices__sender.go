@@ -23,9 +23,9 @@ type Notifier interface {
 }
 
 // notify tells people of an event, if anybody is to be told.
-func (a *Agent) notify(e notify.Event) {
-	if a.d.Notifier != nil {
-		a.d.Notifier.Notify(e)
+func (ns *noticesSender) notify(e notify.Event) {
+	if ns.d.Notifier != nil {
+		ns.d.Notifier.Notify(e)
 	}
 }
 
@@ -35,8 +35,8 @@ const newMasterFor = 10 * time.Second
 
 // noticeEvent makes an event of a notice. Its id is the same whichever master
 // gives the notice.
-func (a *Agent) noticeEvent(n recovery.Notice) notify.Event {
-	k := a.kinds.Lookup(n.Kind)
+func (ns *noticesSender) noticeEvent(n recovery.Notice) notify.Event {
+	k := ns.kinds.Lookup(n.Kind)
 	e := notify.Event{
 		ID:   notify.NewID(n.Kind, string(n.Incident), string(n.Host), string(n.VM), n.About),
 		Kind: n.Kind, Severity: k.Severity, Host: n.Host, VM: n.VM, Incident: n.Incident, Text: n.Text,
@@ -53,8 +53,8 @@ func (a *Agent) noticeEvent(n recovery.Notice) notify.Event {
 	if n.Do != "" {
 		e.Do = n.Do
 	}
-	since, master := a.masterFor()
-	cold, _ := a.coldStart()
+	since, master := ns.d.Consensus.masterFor()
+	cold, _ := ns.d.Consensus.coldStart()
 	e.Reminder = k.Class == notify.ClassHold && n.Kind != recovery.KindActionRequired && k.Standing && master && !cold && since < newMasterFor
 	return e
 }
@@ -74,12 +74,12 @@ func newNoticeCounter(m *prom.Metrics) *prom.Counter {
 }
 
 // tellPeople logs what operators should hear of, and notifies them.
-func (a *Agent) tellPeople(n recovery.Notice) {
-	a.noticeCount.Inc(n.Kind)
+func (ns *noticesSender) tellPeople(n recovery.Notice) {
+	ns.noticeCount.Inc(n.Kind)
 	level := slog.LevelInfo
 	if n.Alarm {
 		level = slog.LevelWarn
 	}
-	a.log.Log(context.Background(), level, "notice", "kind", n.Kind, "host", n.Host, "vm", n.VM, "incident", n.Incident, "text", n.Text)
-	a.notify(a.noticeEvent(n))
+	ns.d.Log.Log(context.Background(), level, "notice", "kind", n.Kind, "host", n.Host, "vm", n.VM, "incident", n.Incident, "text", n.Text)
+	ns.notify(ns.noticeEvent(n))
 }

@@ -100,10 +100,14 @@ func (n *noted) take() (ids []string) {
 
 func telling() (*Agent, *noted) {
 	n := &noted{}
-	return &Agent{
-		d: Deps{Host: "kvm-01", Notifier: n}, log: slog.New(slog.DiscardHandler), noticeCount: newNoticeCounter(nil), kinds: notify.NewCatalogue(),
-		power: newPower(nil), quiet: obs.NewThrottle(),
-	}, n
+	return unopened(Deps{Host: "kvm-01", Notifier: n}, func(part *Agent) {
+		part.log = slog.New(slog.DiscardHandler)
+		part.quiet = obs.NewThrottle()
+	}, func(part *Agent) {
+		part.notices.noticeCount = newNoticeCounter(nil)
+		part.notices.kinds = notify.NewCatalogue()
+		part.power.power = newPower(nil)
+	}), n
 }
 
 // The same notice has the same id from whichever master; only what a new master
@@ -114,9 +118,9 @@ func TestNoticesHaveStableIDs(t *testing.T) {
 	var ids [2][]string
 	for i, since := range []time.Duration{time.Hour, time.Second} {
 		a, n := telling()
-		a.reign.Store(&leadership{since: time.Now().Add(-since)})
-		a.tellPeople(fence)
-		a.tellPeople(hold)
+		a.consensus.reign.Store(&leadership{since: time.Now().Add(-since)})
+		a.notices.tellPeople(fence)
+		a.notices.tellPeople(hold)
 		if n.events[0].Reminder || n.events[1].Reminder != (i == 1) || n.events[0].Severity != notify.Critical {
 			t.Errorf("master for %s: %+v", since, n.events)
 		}
@@ -127,10 +131,10 @@ func TestNoticesHaveStableIDs(t *testing.T) {
 		t.Errorf("%q", ids)
 	}
 	a, n := telling()
-	a.tellPeople(recovery.Notice{Kind: "brake-holds", About: "start-up-grace", Text: "a moment"})
-	a.tellPeople(recovery.Notice{Kind: "news-of-tomorrow", Alarm: true})
-	a.tellPeople(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", About: haven.HoldCap})
-	a.tellPeople(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", About: haven.HoldMigrating})
+	a.notices.tellPeople(recovery.Notice{Kind: "brake-holds", About: "start-up-grace", Text: "a moment"})
+	a.notices.tellPeople(recovery.Notice{Kind: "news-of-tomorrow", Alarm: true})
+	a.notices.tellPeople(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", About: haven.HoldCap})
+	a.notices.tellPeople(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", About: haven.HoldMigrating})
 	for i, want := range []notify.Severity{notify.Info, notify.Warning, notify.Critical, notify.Warning} {
 		if n.events[i].Severity != want {
 			t.Errorf("%+v, want %s", n.events[i], want)
@@ -173,7 +177,7 @@ func TestAgentTellsOfItself(t *testing.T) {
 		if tt.noQuorum {
 			v.noQuorum, v.votes = start, "1 of 3 voters"
 		}
-		a.notifySelf(now, v, last)
+		a.detect.selfCheck.notifySelf(now, v, last)
 		last = v
 		var kinds []string
 		for _, e := range n.events {
@@ -195,13 +199,13 @@ func TestFenceDevicesAreTold(t *testing.T) {
 	a, n := telling()
 	bad := errors.New("wrong password")
 	tested := func(host haven.HostID, key string, err error) {
-		a.tested(t.Context(), fencing.TestResult{Host: host, Key: key, Err: err})
+		a.power.tested(t.Context(), fencing.TestResult{Host: host, Key: key, Err: err})
 	}
 	tested("kvm-03", "10.1.0.13:623", bad)
 	if len(n.events) != 0 {
 		t.Errorf("a voter told: %+v", n.events)
 	}
-	a.reign.Store(&leadership{})
+	a.consensus.reign.Store(&leadership{})
 	tested("kvm-02", "10.1.0.12:623", nil) // it always worked
 	tested("kvm-03", "10.1.0.13:623", bad)
 	tested("kvm-03", "10.1.0.13:623", bad)

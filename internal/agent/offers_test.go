@@ -65,17 +65,23 @@ func TestOffersOfHungManager(t *testing.T) {
 		machine.PowerOn()
 		machine.Offer(haven.HostOffers{Networks: []string{"network:lan"}})
 		h := hungOffers{machine.Hypervisor(), make(chan struct{})}
-		a := &Agent{d: Deps{Hypervisor: h}, log: slog.New(slog.DiscardHandler), quiet: obs.NewThrottle(), offering: newOffering(), newMaster: make(chan struct{}, 1)}
+		a := unopened(Deps{Hypervisor: h}, func(part *Agent) {
+			part.log = slog.New(slog.DiscardHandler)
+			part.quiet = obs.NewThrottle()
+		}, func(part *Agent) {
+			part.inventory.offering = newOffering()
+			part.report.newMaster = make(chan struct{}, 1)
+		})
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go a.offerLoop(ctx)
+		go a.inventory.offerLoop(ctx)
 		synctest.Wait()
-		if got, name := a.offering.get(); !slices.Equal(got.Networks, []string{"network:lan"}) || name == "" || len(a.newMaster) != 1 {
+		if got, name := a.inventory.offering.get(); !slices.Equal(got.Networks, []string{"network:lan"}) || name == "" || len(a.report.newMaster) != 1 {
 			t.Errorf("told %+v", got)
 		}
 		close(h.hung)
 		time.Sleep(offersEvery + offersTimeout + time.Second)
-		if got, _ := a.offering.get(); got.Networks != nil {
+		if got, _ := a.inventory.offering.get(); got.Networks != nil {
 			t.Errorf("of a manager that hangs: %+v", got)
 		}
 	})

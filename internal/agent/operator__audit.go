@@ -60,19 +60,19 @@ func deedOf(ctx context.Context) *deed {
 }
 
 // recorded makes a route that lets operators write leave a record of each write.
-func (a *Agent) recorded(r api.Route) api.Route {
+func (au *operatorAudit) recorded(r api.Route) api.Route {
 	if r.Need != api.NeedOperator && r.Need != api.NeedAdmin {
 		return r
 	}
 	serve := r.Serve
 	r.Serve = func(ctx context.Context, c *api.Call) (any, error) {
-		d := &deed{call: c, agent: a.d.Host}
+		d := &deed{call: c, agent: au.d.Host}
 		if c.From != "" {
 			d.agent = c.From
 		}
 		answer, err := serve(context.WithValue(ctx, deedKey{}, d), c)
 		if !d.entered && !d.elsewhere && !d.none {
-			a.recordEnd(ctx, d, err)
+			au.recordEnd(ctx, d, err)
 		}
 		return answer, err
 	}
@@ -108,11 +108,11 @@ func (d *deed) act() ledger.Act {
 
 // begin records a write before it is carried out. What it does may take the ledger, or
 // this master's lead, away from under the record of its end.
-func (a *Agent) begin(ctx context.Context) error {
+func (au *operatorAudit) begin(ctx context.Context) error {
 	d := deedOf(ctx)
 	act := d.act()
 	act.Outcome = ledger.OutcomeBegun
-	err := a.commitOne(ctx, ledger.RecordAct{Act: act})
+	err := au.commitOne(ctx, ledger.RecordAct{Act: act})
 	d.entered, d.begun = false, true // its end is recorded, too: an error does not say that this was not
 	return err
 }
@@ -137,7 +137,7 @@ func (d *deed) enter(cmds []ledger.Command) []ledger.Command {
 
 // recordEnd records a write that came to its end without a command for the ledger. A
 // request that cannot be understood is none.
-func (a *Agent) recordEnd(ctx context.Context, d *deed, err error) {
+func (au *operatorAudit) recordEnd(ctx context.Context, d *deed, err error) {
 	d.entered = true
 	act := d.act()
 	act.Outcome = ledger.OutcomeDone
@@ -153,22 +153,22 @@ func (a *Agent) recordEnd(ctx context.Context, d *deed, err error) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), applyTimeout)
 	defer cancel()
-	record := a.recordAct
+	record := au.recordAct
 	if d.begun {
-		record = a.recordLater
+		record = au.recordLater
 	}
 	if err := record(ctx, act); err != nil {
-		a.log.Warn("an operator's act is not in the ledger", "by", act.By, "what", act.What, "outcome", act.Outcome, "error", err)
+		au.d.Log.Warn("an operator's act is not in the ledger", "by", act.By, "what", act.What, "outcome", act.Outcome, "error", err)
 	}
 }
 
 // recordLater has an act recorded by the next master, once there is one. It may be told
 // of it twice.
-func (a *Agent) recordLater(ctx context.Context, act ledger.Act) error {
+func (au *operatorAudit) recordLater(ctx context.Context, act ledger.Act) error {
 	again := time.NewTicker(recordAgain)
 	defer again.Stop()
 	for {
-		err := a.recordAct(ctx, act)
+		err := au.recordAct(ctx, act)
 		if err == nil {
 			return nil
 		}
@@ -181,22 +181,22 @@ func (a *Agent) recordLater(ctx context.Context, act ledger.Act) error {
 }
 
 // recordAct has an act recorded by the master.
-func (a *Agent) recordAct(ctx context.Context, act ledger.Act) error {
-	if a.isMaster() {
-		return a.commitOne(ctx, ledger.RecordAct{Act: act})
+func (au *operatorAudit) recordAct(ctx context.Context, act ledger.Act) error {
+	if au.d.Consensus.isMaster() {
+		return au.commitOne(ctx, ledger.RecordAct{Act: act})
 	}
-	master, ok := a.master()
-	if !ok || master == a.d.Host {
+	master, ok := au.d.Consensus.master()
+	if !ok || master == au.d.Host {
 		return haven.ErrNotMaster
 	}
-	_, err := a.peers.Audit.Call(ctx, master, peer.RecordRequest{Audit: viewAct(act), PowerOn: act.Action == haven.ActionOn})
+	_, err := au.d.Peers.Audit.Call(ctx, master, peer.RecordRequest{Audit: viewAct(act), PowerOn: act.Action == haven.ActionOn})
 	return err
 }
 
 // takeRecord records what an operator did at another agent than the master, and that
 // was that agent's own matter.
-func (a *Agent) takeRecord(ctx context.Context, from haven.HostID, q peer.RecordRequest) (client.Done, error) {
-	if !a.isMaster() {
+func (au *operatorAudit) takeRecord(ctx context.Context, from haven.HostID, q peer.RecordRequest) (client.Done, error) {
+	if !au.d.Consensus.isMaster() {
 		return client.Done{}, haven.ErrNotMaster
 	}
 	act := ledger.Act{
@@ -206,16 +206,16 @@ func (a *Agent) takeRecord(ctx context.Context, from haven.HostID, q peer.Record
 	if q.PowerOn {
 		act.Action = haven.ActionOn
 	}
-	return client.Done{Status: "done"}, a.commitOne(ctx, ledger.RecordAct{Act: act})
+	return client.Done{Status: "done"}, au.commitOne(ctx, ledger.RecordAct{Act: act})
 }
 
 // endAct records how something that went on after its record ended.
-func (a *Agent) endAct(ctx context.Context, end ledger.EndAct) {
+func (au *operatorAudit) endAct(ctx context.Context, end ledger.EndAct) {
 	end.Detail = clip(end.Detail, maxReason)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), applyTimeout)
 	defer cancel()
-	if err := a.commitOne(ctx, end); err != nil {
-		a.log.Warn("the end of an operator's act is not in the ledger", "by", end.By, "outcome", end.Outcome, "error", err)
+	if err := au.commitOne(ctx, end); err != nil {
+		au.d.Log.Warn("the end of an operator's act is not in the ledger", "by", end.By, "outcome", end.Outcome, "error", err)
 	}
 }
 
@@ -227,9 +227,9 @@ func viewAct(act ledger.Act) client.Audit {
 }
 
 // viewAudit lists what operators did, the latest first.
-func (a *Agent) viewAudit(bool) (any, error) {
+func (au *operatorAudit) viewAudit(bool) (any, error) {
 	out := []client.Audit{}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, act := range slices.Backward(s.Acts) {
 			v := viewAct(act)
 			if what, with, ok := strings.Cut(v.What, " {"); ok { // a path is escaped: it has neither
@@ -242,9 +242,9 @@ func (a *Agent) viewAudit(bool) (any, error) {
 }
 
 // viewActs lists the part of it that is about power and fencing.
-func (a *Agent) viewActs(bool) (any, error) {
+func (au *operatorAudit) viewActs(bool) (any, error) {
 	out := []client.FenceAct{}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, act := range slices.Backward(s.Acts) {
 			if act.Action != "" {
 				out = append(out, client.FenceAct{At: act.At, Action: act.Action, Host: act.Host, By: act.By, Reason: act.Reason, Force: act.Force})
@@ -256,12 +256,12 @@ func (a *Agent) viewActs(bool) (any, error) {
 
 // commitOne commits a command for an operator, who wants to know why when the
 // ledger does not take it.
-func (a *Agent) commitOne(ctx context.Context, cmds ...ledger.Command) error {
-	errs, err := a.commit(ctx, deedOf(ctx).enter(cmds)...)
+func (au *operatorAudit) commitOne(ctx context.Context, cmds ...ledger.Command) error {
+	errs, err := au.d.Consensus.commit(ctx, deedOf(ctx).enter(cmds)...)
 	if err != nil {
 		return err
 	}
-	a.kick()
+	au.d.Detector.kick()
 	for _, e := range errs {
 		if e != nil {
 			return &client.Error{Problem: client.Problem{Title: "refused", Status: http.StatusConflict, Detail: e.Error()}}

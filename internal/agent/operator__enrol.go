@@ -13,17 +13,17 @@ import (
 
 // board has a host hand over the start of a VM that the ledger does not have, and returns
 // what makes it a passenger. If that is never committed, the host takes the start back.
-func (a *Agent) board(ctx context.Context, vm client.VM, q client.Act) (ledger.Command, error) {
-	m := a.leading()
+func (cm *operatorCommands) board(ctx context.Context, vm client.VM, q client.Act) (ledger.Command, error) {
+	m := cm.d.Consensus.leading()
 	if m == nil {
 		return nil, haven.ErrNotMaster
 	}
-	info, listed := a.ev.inventoryOf(vm.Owner).Find(vm.VM)
+	info, listed := cm.d.Evidence.inventoryOf(vm.Owner).Find(vm.VM)
 	why := "no host that reports has it"
 	if listed && vm.State == haven.VMUnknown {
 		why = string(vm.Owner) + " does not report its state"
 	} else if listed {
-		a.ledger.View(func(s *ledger.State, _ ledger.Position) { why = recovery.WhyNoPassenger(s, info) })
+		cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { why = recovery.WhyNoPassenger(s, info) })
 	}
 	if why != "" {
 		return nil, api.Refused("%s cannot move: %s", cmp.Or(vm.Name, string(vm.VM)), why)
@@ -31,7 +31,7 @@ func (a *Agent) board(ctx context.Context, vm client.VM, q client.Act) (ledger.C
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	fetch, d := recovery.Fetch{Host: vm.Owner, VM: vm.VM}, recovery.Done{}
-	if a.performFetch(ctx, fetch, &d); d.Err != nil {
+	if cm.d.Actions.performFetch(ctx, fetch, &d); d.Err != nil {
 		return nil, d.Err
 	}
 	if d.Info.DefinitionSHA != d.Definition.SHA {
@@ -41,11 +41,11 @@ func (a *Agent) board(ctx context.Context, vm client.VM, q client.Act) (ledger.C
 		ID: vm.VM, Name: vm.Name, Owner: vm.Owner, OwnerBoot: d.Boot, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning,
 		MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Facts: d.Facts, Passenger: true,
 	}
-	if err := a.checkMove(vm.Name, vm.VM, unlisted, q); err != nil {
+	if err := cm.checkMove(vm.Name, vm.VM, unlisted, q); err != nil {
 		return nil, err
 	}
 	record := fetch.Record(d, true)
 	var err error
-	record.Autostart, err = a.askTakeOver(ctx, m, recovery.TakeOver{Host: vm.Owner, VM: vm.VM})
+	record.Autostart, err = cm.d.Actions.askTakeOver(ctx, m, recovery.TakeOver{Host: vm.Owner, VM: vm.VM})
 	return record, err
 }

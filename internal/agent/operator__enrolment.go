@@ -13,15 +13,15 @@ import (
 
 // outsider tells of a VM on a host in maintenance that the ledger does not have. Without a
 // reason to stay it is about to be a passenger.
-func (a *Agent) outsider(s *ledger.State, work *ledger.Maintenance, info haven.VMInfo) client.LeftVM {
+func (vw *operatorViews) outsider(s *ledger.State, work *ledger.Maintenance, info haven.VMInfo) client.LeftVM {
 	why := recovery.WhyNoPassenger(s, info)
 	switch {
 	case work.VMs == ledger.MaintenanceLeave:
 		why = "it is not protected"
 	case why == "" && !work.Passengers:
 		why = "it is not protected, and the maintenance is from before Haven took such VMs along (ask for it again, and it does)"
-	case why == "" && a.boarding.waited(info.ID, work.At) > boardPatience:
-		why = cmp.Or(a.unread.of(info.ID), "its definition is not in the ledger yet")
+	case why == "" && vw.boarding.waited(info.ID, work.At) > boardPatience:
+		why = cmp.Or(vw.d.Actions.unread.of(info.ID), "its definition is not in the ledger yet")
 	}
 	return client.LeftVM{VM: info.ID, Name: info.Name, Unprotected: why != "", Why: why}
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger/events"
 )
 
-func (a *Agent) eventRoutes() []api.Route {
+func (ap *operatorAPI) eventRoutes() []api.Route {
 	return []api.Route{{
-		Pattern: "GET " + client.PathEvents, Need: api.NeedViewer, Stream: a.streamEvents, Answer: client.Event{},
+		Pattern: "GET " + client.PathEvents, Need: api.NeedViewer, Stream: ap.streamEvents, Answer: client.Event{},
 		Summary: "Streams what happens, as server-sent events, from the copy of the ledger of the agent that answers.",
 		Query: []api.Param{
 			{Name: "after", About: "The id of the last event that is known. The header Last-Event-ID says the same, and counts more.", Example: "1.2048.1"},
@@ -26,7 +26,7 @@ func (a *Agent) eventRoutes() []api.Route {
 }
 
 // streamEvents sends what the ledger's changes mean for people. No master is needed.
-func (a *Agent) streamEvents(ctx context.Context, c *api.Call, send func([]byte) error) error {
+func (ap *operatorAPI) streamEvents(ctx context.Context, c *api.Call, send func([]byte) error) error {
 	var from events.From
 	if last := cmp.Or(c.LastEvent(), c.Query("after")); last != "" {
 		id, err := events.ParseID(last)
@@ -44,7 +44,7 @@ func (a *Agent) streamEvents(ctx context.Context, c *api.Call, send func([]byte)
 	if err != nil {
 		return api.BadRequest(fmt.Errorf("follow %.30q: want true or false", c.Query("follow")))
 	}
-	err = a.events.Stream(ctx, c.By, from, !follow, send)
+	err = ap.d.Consensus.events.Stream(ctx, c.By, from, !follow, send)
 	if errors.Is(err, events.ErrTooMany) {
 		return &client.Error{Problem: client.Problem{Title: "too many listeners", Status: http.StatusServiceUnavailable, Detail: err.Error()}}
 	}

@@ -14,22 +14,22 @@ import (
 // feasible runs a check of an operator's request against the cluster as it is now, and turns
 // its error into a refusal that begins with what. With whenPossible, a request that only has to
 // wait is accepted.
-func (a *Agent) feasible(what string, whenPossible bool, check func(*ledger.State, recovery.Input, recovery.Config) error) error {
-	m := a.masterState()
+func (cm *operatorCommands) feasible(what string, whenPossible bool, check func(*ledger.State, recovery.Input, recovery.Config) error) error {
+	m := cm.d.Master.masterState()
 	if m == nil {
 		return haven.ErrNotMaster
 	}
-	in, heard := a.currentInput(m)
+	in, heard := cm.d.Master.currentInput(m)
 	var err error
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		a.fillLedgerViews(s, &in, heard)
-		err = check(s, in, a.recoveryConfig())
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		cm.d.Master.fillLedgerViews(s, &in, heard)
+		err = check(s, in, cm.d.Master.recoveryConfig())
 	})
 	waits := errors.Is(err, recovery.ErrMustWait)
 	switch {
 	case err == nil || waits && whenPossible:
 		return nil
-	case in.Now.Sub(m.readyAt) < a.connectedFor() && len(a.ev.connected(m.since)) < len(a.liveHosts()):
+	case in.Now.Sub(m.readyAt) < cm.d.Hosts.connectedFor() && len(cm.d.Evidence.connected(m.since)) < len(cm.d.Consensus.liveHosts()):
 		return fmt.Errorf("a new master is still collecting the hosts' reports; try again in a moment: %w", haven.ErrUnavailable)
 	case waits:
 		return api.Refused("%s: %s. Nothing was changed. To migrate what can move now, and the rest once it can, add --when-possible", what, err)
@@ -38,7 +38,7 @@ func (a *Agent) feasible(what string, whenPossible bool, check func(*ledger.Stat
 }
 
 // checkMaintenance refuses a maintenance whose VMs cannot be dealt with as requested.
-func (a *Agent) checkMaintenance(host haven.HostID, q client.Act) error {
+func (cm *operatorCommands) checkMaintenance(host haven.HostID, q client.Act) error {
 	vms := ledger.MaintenanceVMs(q.VMs)
 	if vms != ledger.MaintenanceMigrate && vms != ledger.MaintenanceShutdown {
 		return nil
@@ -47,7 +47,7 @@ func (a *Agent) checkMaintenance(host haven.HostID, q client.Act) error {
 	if vms == ledger.MaintenanceShutdown {
 		what = fmt.Sprintf("cannot shut down the VMs of %s", host)
 	}
-	return a.feasible(what, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+	return cm.feasible(what, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		if err := recovery.CheckReachable(s, in, host); err != nil {
 			return fmt.Errorf("%w (see 'haven explain %s'; without --%s it can enter maintenance)", err, host, vms)
 		}
@@ -60,8 +60,8 @@ func (a *Agent) checkMaintenance(host haven.HostID, q client.Act) error {
 
 // checkMove refuses a migration that cannot be carried out. Unlisted describes a VM that the
 // ledger does not have. What the ledger itself rejects is left to it.
-func (a *Agent) checkMove(name string, id haven.VMID, unlisted *ledger.VM, q client.Act) error {
-	return a.feasible("cannot migrate "+name, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+func (cm *operatorCommands) checkMove(name string, id haven.VMID, unlisted *ledger.VM, q client.Act) error {
+	return cm.feasible("cannot migrate "+name, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		vm := s.VMs[id]
 		if vm == nil {
 			vm = unlisted
@@ -74,8 +74,8 @@ func (a *Agent) checkMove(name string, id haven.VMID, unlisted *ledger.VM, q cli
 }
 
 // checkStart refuses to start a stopped VM that would only wait.
-func (a *Agent) checkStart(v client.VM) error {
-	return a.feasible("cannot start "+v.Name, false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+func (cm *operatorCommands) checkStart(v client.VM) error {
+	return cm.feasible("cannot start "+v.Name, false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		vm := s.VMs[v.VM]
 		if vm == nil || vm.Passenger || vm.Phase != ledger.PhaseOwned || vm.Desired == ledger.DesiredRunning || s.Boots(vm.Owner, vm.OwnerBoot) {
 			return nil // The ledger answers these.
@@ -85,8 +85,8 @@ func (a *Agent) checkStart(v client.VM) error {
 }
 
 // checkRetry refuses a retry that would start nothing.
-func (a *Agent) checkRetry(v client.VM) error {
-	return a.feasible("cannot retry "+v.Name, false, func(s *ledger.State, _ recovery.Input, _ recovery.Config) error {
+func (cm *operatorCommands) checkRetry(v client.VM) error {
+	return cm.feasible("cannot retry "+v.Name, false, func(s *ledger.State, _ recovery.Input, _ recovery.Config) error {
 		if vm := s.VMs[v.VM]; vm != nil && vm.Phase == ledger.PhaseFreed {
 			return recovery.CheckRetry(s, vm)
 		}

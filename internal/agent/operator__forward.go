@@ -19,31 +19,31 @@ import (
 // atMaster answers from the master, who alone knows everything. An agent that
 // cannot reach it answers from its own copy of the ledger; /v1/status then says
 // stale.
-func (a *Agent) atMaster(serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
+func (au *operatorAudit) atMaster(serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
 	return func(ctx context.Context, c *api.Call) (any, error) {
-		if a.isMaster() {
+		if au.d.Consensus.isMaster() {
 			return serve(false)
 		}
-		if master, ok := a.master(); ok && master != a.d.Host && c.From == "" {
+		if master, ok := au.d.Consensus.master(); ok && master != au.d.Host && c.From == "" {
 			var answer json.RawMessage
 			// The master may have died a moment ago: what is known here, and
 			// marked as old, is worth more than an answer that never comes.
 			ask, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
-			err := a.client.Get(ask, master, c.URI(), &answer)
+			err := au.d.Client.Get(ask, master, c.URI(), &answer)
 			cancel()
 			if err == nil {
 				return answer, nil
 			}
-			a.log.Debug("master did not answer for an operator", "master", master, "error", err)
+			au.d.Log.Debug("master did not answer for an operator", "master", master, "error", err)
 		}
-		if a.ledger.Generation() == 0 {
+		if au.d.Ledger.Generation() == 0 {
 			own := ""
-			if h, ok := a.selfHold(); ok {
+			if h, ok := au.d.SelfCheck.selfHold(); ok {
 				own = "; " + h.Detail
-			} else if said := a.selfSentence(a.viewSelf()); said != "" {
+			} else if said := au.d.SelfCheck.selfSentence(au.d.SelfCheck.viewSelf()); said != "" {
 				own = "; " + strings.TrimSuffix(said, ".")
 			}
-			for _, p := range a.masterProblems() {
+			for _, p := range au.d.Planner.masterProblems() {
 				own += fmt.Sprintf(". %s. %s", p.Text(), p.Fix)
 			}
 			return nil, fmt.Errorf("no master can be reached, and this agent has no copy of the ledger%s: %w", own, haven.ErrUnavailable)
@@ -85,13 +85,13 @@ func behalf(c *api.Call) client.Behalf {
 	return client.Behalf{By: c.By, Role: string(c.Role), Via: string(c.Via), Address: c.Remote}
 }
 
-func (a *Agent) passOn(ctx context.Context, c *api.Call, q any) (any, error) {
-	master, ok := a.master()
-	if !ok || c.From != "" || master == a.d.Host {
+func (au *operatorAudit) passOn(ctx context.Context, c *api.Call, q any) (any, error) {
+	master, ok := au.d.Consensus.master()
+	if !ok || c.From != "" || master == au.d.Host {
 		return nil, &client.Error{Problem: client.Problem{Title: haven.ErrNotMaster.Error(), Status: http.StatusMisdirectedRequest, Master: master}}
 	}
 	deedOf(ctx).elsewhere = true
 	var answer json.RawMessage
-	err := a.client.PostFor(ctx, master, c.URI(), behalf(c), q, &answer)
+	err := au.d.Client.PostFor(ctx, master, c.URI(), behalf(c), q, &answer)
 	return answer, err
 }

@@ -14,33 +14,33 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-func (a *Agent) arm(armed bool) func(context.Context, *api.Call, client.Act) error {
+func (cm *operatorCommands) arm(armed bool) func(context.Context, *api.Call, client.Act) error {
 	return func(ctx context.Context, _ *api.Call, q client.Act) error {
-		return a.commitOne(ctx, ledger.SetArmed{Armed: armed, Now: !armed && q.Now, By: q.By, Reason: q.Reason, At: time.Now()})
+		return cm.toAudit.commitOne(ctx, ledger.SetArmed{Armed: armed, Now: !armed && q.Now, By: q.By, Reason: q.Reason, At: time.Now()})
 	}
 }
 
 // maintenance puts a host into maintenance, or ends that.
-func (a *Agent) maintenance(on bool) func(context.Context, *api.Call, client.Act) error {
+func (cm *operatorCommands) maintenance(on bool) func(context.Context, *api.Call, client.Act) error {
 	return func(ctx context.Context, c *api.Call, q client.Act) error {
-		id, err := a.namedHost(c)
+		id, err := cm.namedHost(c)
 		if err != nil {
 			return err
 		}
 		if on {
-			if err := a.checkMaintenance(id, q); err != nil {
+			if err := cm.checkMaintenance(id, q); err != nil {
 				return err
 			}
 		}
-		return a.commitOne(ctx, ledger.SetMaintenance{Host: id, On: on, VMs: ledger.MaintenanceVMs(q.VMs), By: q.By, Reason: q.Reason, At: time.Now()})
+		return cm.toAudit.commitOne(ctx, ledger.SetMaintenance{Host: id, On: on, VMs: ledger.MaintenanceVMs(q.VMs), By: q.By, Reason: q.Reason, At: time.Now()})
 	}
 }
 
-func (a *Agent) namedHost(c *api.Call) (haven.HostID, error) {
+func (cm *operatorCommands) namedHost(c *api.Call) (haven.HostID, error) {
 	id := haven.HostID(c.Path("host"))
 	known := false
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) { known = s.Hosts[id] != nil })
-	if _, ok := a.cfg.Host(id); !ok && !known {
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { known = s.Hosts[id] != nil })
+	if _, ok := cm.d.Config.Host(id); !ok && !known {
 		return "", fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
 	}
 	return id, nil
@@ -48,19 +48,19 @@ func (a *Agent) namedHost(c *api.Call) (haven.HostID, error) {
 
 // confirmDead takes an operator's word that a host is off (P2). While anything
 // shows life it is refused, unless it is forced.
-func (a *Agent) confirmDead(ctx context.Context, c *api.Call, q client.Act) error {
-	id, err := a.namedHost(c)
+func (cm *operatorCommands) confirmDead(ctx context.Context, c *api.Call, q client.Act) error {
+	id, err := cm.namedHost(c)
 	if err != nil {
 		return err
 	}
 	if err := byName(q); err != nil {
 		return err
 	}
-	j, _ := a.latest().host(id)
+	j, _ := cm.d.Detector.latest().host(id)
 	var incident haven.IncidentID
 	var boot haven.BootID
 	open, kept, dead := false, false, false
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			boot, incident = h.Boot, h.Incident
 			open, dead = incident != "", h.ProvedDead()
@@ -70,41 +70,41 @@ func (a *Agent) confirmDead(ctx context.Context, c *api.Call, q client.Act) erro
 	if kept {
 		// It is proved dead already; what is missing is the word that this was not on
 		// purpose, or that its VMs need not wait.
-		return a.commitOne(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
+		return cm.toAudit.commitOne(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
 	}
 	if !q.Force {
-		if err := a.mayCallDead(id); err != nil {
+		if err := cm.mayCallDead(id); err != nil {
 			return err
 		}
 	}
 	if boot == "" {
 		return api.Refused("host %s never took part in the cluster", id)
 	}
-	m := a.leading()
+	m := cm.d.Consensus.leading()
 	if m == nil {
 		return haven.ErrNotMaster
 	}
-	cmds := a.endOpenBoots(id, q, c.At)
+	cmds := cm.endOpenBoots(id, q, c.At)
 	if dead && len(cmds) > 0 {
-		return a.commitOne(ctx, cmds...)
+		return cm.toAudit.commitOne(ctx, cmds...)
 	}
 	now := c.At
-	entry := ledger.Entry{At: now, Term: m.term, By: a.d.Host, What: fmt.Sprintf("%s says%s that the host is off: %s", q.By, map[bool]string{true: ", and forces it,"}[q.Force], q.Reason), Evidence: j.Evidence}
+	entry := ledger.Entry{At: now, Term: m.term, By: cm.d.Host, What: fmt.Sprintf("%s says%s that the host is off: %s", q.By, map[bool]string{true: ", and forces it,"}[q.Force], q.Reason), Evidence: j.Evidence}
 	if !open {
 		incident = haven.IncidentID(fmt.Sprintf("%s-%s-confirm", now.UTC().Format("0102-150405"), id))
 		cmds = append(cmds, ledger.OpenIncident{ID: incident, Host: id, Boot: boot, Verdict: j.Verdict, Entry: entry})
 	}
 	cmds = append(cmds, ledger.ProveDead{
-		ID: incident, Entry: entry, Manual: a.manualRelease(id), Force: q.Force,
+		ID: incident, Entry: entry, Manual: cm.d.Master.manualRelease(id), Force: q.Force,
 		Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: now, Detail: q.Reason, Evidence: j.Evidence},
 	})
-	return a.commitOne(ctx, cmds...)
+	return cm.toAudit.commitOne(ctx, cmds...)
 }
 
 // endOpenBoots is an operator's word about the boots of a host that never registered.
-func (a *Agent) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
-	beats := a.latest().lists[id] // A master has judged.
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (cm *operatorCommands) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
+	beats := cm.d.Detector.latest().lists[id] // A master has judged.
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			for _, boot := range recovery.OpenBoots(s, h, beats) {
 				cmds = append(cmds, ledger.ProveOff{Unregistered: true, Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: at, Detail: q.Reason}})
@@ -124,9 +124,9 @@ func byName(q client.Act) error {
 
 // takesWord says whether an operator's word is enough for a host, of which Haven then
 // believes that it runs nothing.
-func (a *Agent) takesWord(id haven.HostID, q client.Act) error {
+func (cm *operatorCommands) takesWord(id haven.HostID, q client.Act) error {
 	over := false
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			over = h.Boot != "" && h.Over()
 		}
@@ -134,29 +134,29 @@ func (a *Agent) takesWord(id haven.HostID, q client.Act) error {
 	if err := byName(q); err != nil || over || q.Force {
 		return err
 	}
-	return a.mayCallDead(id)
+	return cm.mayCallDead(id)
 }
 
 // mayCallDead refuses while anything shows life of a host. The verdict alone is
 // not enough: it is unknown, too, when this master does not trust itself, and suspect
 // for the first seconds of the agent's silence, whatever else lives.
-func (a *Agent) mayCallDead(id haven.HostID) error {
-	j, judgedBefore := a.latest().host(id)
+func (cm *operatorCommands) mayCallDead(id haven.HostID) error {
+	j, judgedBefore := cm.d.Detector.latest().host(id)
 	if judgedBefore {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
 		if j.MayBeat || !slices.Contains(silent, j.Verdict) {
 			return api.Refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
 		}
 	}
-	if rep := a.ev.reportOf(id); rep != nil && time.Since(rep.at) <= a.connectedFor() {
+	if rep := cm.d.Evidence.reportOf(id); rep != nil && time.Since(rep.at) <= cm.d.Hosts.connectedFor() {
 		return api.Refused("the agent of host %s reports; when you are certain that the host is off, use --force", id)
 	}
-	for _, snap := range a.snapshots() {
+	for _, snap := range cm.d.Heartbeats.snapshots() {
 		if hv := snap.Host(id); hv.Agent.Moving == haven.Yes || hv.Helper.Moving == haven.Yes {
 			return api.Refused("host %s writes beats on store %s; when you are certain that it is off, use --force", id, snap.Store)
 		}
 	}
-	if sign, lives := signOfLife(j.Evidence, a.lifeLasts()); lives {
+	if sign, lives := signOfLife(j.Evidence, cm.d.Detector.lifeLasts()); lives {
 		return api.Refused("host %s shows life: %s; when you are certain that it is off, use --force", id, sign)
 	}
 	return nil
@@ -173,13 +173,13 @@ func signOfLife(all []haven.Evidence, fresh time.Duration) (haven.Evidence, bool
 }
 
 // releaseFenced lets a host that was fenced be given VMs again.
-func (a *Agent) releaseFenced(ctx context.Context, c *api.Call, q client.Act) error {
-	id, err := a.namedHost(c)
+func (cm *operatorCommands) releaseFenced(ctx context.Context, c *api.Call, q client.Act) error {
+	id, err := cm.namedHost(c)
 	if err != nil {
 		return err
 	}
 	var fenced *ledger.Fenced
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			fenced = h.Fenced
 		}
@@ -187,50 +187,50 @@ func (a *Agent) releaseFenced(ctx context.Context, c *api.Call, q client.Act) er
 	if fenced == nil {
 		return api.Refused("host %s does not wait for a release", id)
 	}
-	return a.commitOne(ctx, ledger.ReleaseFenced{Host: id, Incident: fenced.Incident, By: q.By, Reason: q.Reason, At: c.At})
+	return cm.toAudit.commitOne(ctx, ledger.ReleaseFenced{Host: id, Incident: fenced.Incident, By: q.By, Reason: q.Reason, At: c.At})
 }
 
 // releaseHost says that a host need not be waited for after a restore.
-func (a *Agent) releaseHost(ctx context.Context, c *api.Call, q client.Act) error {
-	id, err := a.namedHost(c)
+func (cm *operatorCommands) releaseHost(ctx context.Context, c *api.Call, q client.Act) error {
+	id, err := cm.namedHost(c)
 	if err != nil {
 		return err
 	}
-	if err := a.takesWord(id, q); err != nil {
+	if err := cm.takesWord(id, q); err != nil {
 		return err
 	}
-	return a.commitOne(ctx, ledger.ReleaseHost{Host: id, By: q.By, At: time.Now()})
+	return cm.toAudit.commitOne(ctx, ledger.ReleaseHost{Host: id, By: q.By, At: time.Now()})
 }
 
 // removeHost has the ledger forget a host that is gone for good.
-func (a *Agent) removeHost(ctx context.Context, c *api.Call, q client.Act) error {
-	id, err := a.namedHost(c)
+func (cm *operatorCommands) removeHost(ctx context.Context, c *api.Call, q client.Act) error {
+	id, err := cm.namedHost(c)
 	if err != nil {
 		return err
 	}
-	if err := a.takesWord(id, q); err != nil {
+	if err := cm.takesWord(id, q); err != nil {
 		return err
 	}
 	var boot haven.BootID
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			boot = h.Boot
 		}
 	})
-	return a.commitOne(ctx, ledger.RemoveHost{Host: id, Boot: boot, Stopped: q.Stopped, By: q.By, At: time.Now()})
+	return cm.toAudit.commitOne(ctx, ledger.RemoveHost{Host: id, Boot: boot, Stopped: q.Stopped, By: q.By, At: time.Now()})
 }
 
 // trustPower clears the distrust of a host's BMC.
-func (a *Agent) trustPower(ctx context.Context, c *api.Call, q client.Act) error {
-	id, err := a.namedHost(c)
+func (cm *operatorCommands) trustPower(ctx context.Context, c *api.Call, q client.Act) error {
+	id, err := cm.namedHost(c)
 	if err != nil {
 		return err
 	}
 	var clears uint64
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			clears = h.Power.Cleared + 1
 		}
 	})
-	return a.commitOne(ctx, ledger.LearnPower{Host: id, By: q.By, Reason: q.Reason, At: c.At, Clears: clears})
+	return cm.toAudit.commitOne(ctx, ledger.LearnPower{Host: id, By: q.By, Reason: q.Reason, At: c.At, Clears: clears})
 }

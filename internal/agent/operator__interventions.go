@@ -17,16 +17,16 @@ const (
 
 // actionsRequired lists what waits for an operator. An agent that is not the master goes by
 // its copy of the ledger alone.
-func (a *Agent) actionsRequired(s *ledger.State) []client.ActionRequired {
+func (vw *operatorViews) actionsRequired(s *ledger.State) []client.ActionRequired {
 	var in recovery.Input
-	if m := a.masterState(); m != nil {
+	if m := vw.d.Master.masterState(); m != nil {
 		if last := m.lastInput(); last != nil {
 			in = *last
 		}
 	}
 	in.Now = time.Now()
 	var all []client.ActionRequired
-	for _, iv := range recovery.Interventions(s, in, a.recoveryConfig()) {
+	for _, iv := range recovery.Interventions(s, in, vw.d.Master.recoveryConfig()) {
 		v := client.ActionRequired{
 			Reason: iv.Reason, Host: iv.Host, Incident: iv.Incident, Since: iv.Since, Count: len(iv.VMs), Down: iv.Down,
 			Summary: iv.Summary(), Advice: iv.Advice, Command: iv.Command, Step: string(iv.Step),
@@ -40,9 +40,9 @@ func (a *Agent) actionsRequired(s *ledger.State) []client.ActionRequired {
 }
 
 // addActionsRequired completes a status with what waits for an operator.
-func (a *Agent) addActionsRequired(st *client.Status) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		all := a.actionsRequired(s)
+func (vw *operatorViews) addActionsRequired(st *client.Status) {
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		all := vw.actionsRequired(s)
 		st.ActionRequired = all[:min(len(all), maxStatusActions)]
 	})
 	if len(st.ActionRequired) > 0 {

@@ -12,10 +12,10 @@ import (
 )
 
 // openPendingActs reads the audit entries that wait for a master. The agent starts even if they are lost.
-func (a *Agent) openPendingActs() {
+func (au *operatorAudit) openPendingActs() {
 	var err error
-	if a.pendingActs, err = pending.Open(a.d.PendingActsFile); err != nil {
-		a.log.Error("cannot read the audit entries that wait for a master", "error", err)
+	if au.pendingActs, err = pending.Open(au.d.PendingActsFile); err != nil {
+		au.d.Log.Error("cannot read the audit entries that wait for a master", "error", err)
 	}
 }
 
@@ -34,7 +34,7 @@ func (a *Agent) openPendingActs() {
 const pendingEvery = 2 * time.Second
 
 // recordPending hands the audit entries that were made without a quorum to the next master.
-func (a *Agent) recordPending(ctx context.Context) {
+func (au *operatorAudit) recordPending(ctx context.Context) {
 	tick := time.NewTicker(pendingEvery)
 	defer tick.Stop()
 	for {
@@ -43,12 +43,12 @@ func (a *Agent) recordPending(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		for _, act := range a.pendingActs.All() {
-			if a.offerAct(ctx, act) != nil {
+		for _, act := range au.pendingActs.All() {
+			if au.offerAct(ctx, act) != nil {
 				break
 			}
-			if err := a.pendingActs.Recorded(act); err != nil {
-				a.log.Warn("cannot save the audit entries that wait for a master", "error", err)
+			if err := au.pendingActs.Recorded(act); err != nil {
+				au.d.Log.Warn("cannot save the audit entries that wait for a master", "error", err)
 			}
 		}
 	}
@@ -57,13 +57,13 @@ func (a *Agent) recordPending(ctx context.Context) {
 // offerAct has the master record one entry. The history of power commands takes neither a host
 // that never registered nor an entry that is passed to an older master; then the entry goes
 // into the audit log alone.
-func (a *Agent) offerAct(ctx context.Context, act ledger.Act) error {
+func (au *operatorAudit) offerAct(ctx context.Context, act ledger.Act) error {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
-	err := a.recordAct(ctx, act)
+	err := au.recordAct(ctx, act)
 	if answer, ok := errors.AsType[*client.Error](err); ok && act.Action != "" && (answer.Status == http.StatusConflict || answer.Status == http.StatusBadRequest) {
 		act.Action = ""
-		return a.recordAct(ctx, act)
+		return au.recordAct(ctx, act)
 	}
 	return err
 }

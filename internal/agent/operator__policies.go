@@ -11,7 +11,7 @@ import (
 
 // setPolicy takes an operator's word on one VM, at the master, and answers with what
 // counts then.
-func (a *Agent) setPolicy(ctx context.Context, c *api.Call) (any, error) {
+func (cm *operatorCommands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	var q client.VMAct
 	if err := c.Decode(&q); err != nil {
 		return nil, err
@@ -22,11 +22,11 @@ func (a *Agent) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if err := q.Set.Validate(); err != nil {
 		return nil, api.BadRequest(err)
 	}
-	if !a.isMaster() {
-		return a.passOn(ctx, c, q)
+	if !cm.d.Consensus.isMaster() {
+		return cm.toAudit.passOn(ctx, c, q)
 	}
 	deedOf(ctx).with = particulars{Protect: q.Protect, Clear: q.Clear, Set: q.Set}
-	vm, err := a.findVM(c.Path("vm"))
+	vm, err := cm.toViews.findVM(c.Path("vm"))
 	if err != nil {
 		return nil, err
 	}
@@ -34,10 +34,10 @@ func (a *Agent) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 		return nil, api.Refused("%s belongs to %s: if Haven restarted it too, it could run twice", vm.Name, vm.Manager.Title())
 	}
 	wish := ledger.SetWish{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
-	if err := a.commitOne(ctx, wish); err != nil {
+	if err := cm.toAudit.commitOne(ctx, wish); err != nil {
 		return nil, err
 	}
-	a.log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
-	a.notifyActed(c, q.Act)
-	return a.viewVM(string(vm.VM))
+	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
+	cm.notifyActed(c, q.Act)
+	return cm.toViews.viewVM(string(vm.VM))
 }

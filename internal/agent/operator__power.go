@@ -19,13 +19,13 @@ import (
 // operateLimit bounds an operator's power command. It is shorter than the agent's shutdown limit.
 const operateLimit = time.Minute
 
-func (a *Agent) resetCap(ctx context.Context, c *api.Call, q client.Act) error {
+func (cm *operatorCommands) resetCap(ctx context.Context, c *api.Call, q client.Act) error {
 	act := ledger.Act{Action: ledger.ActCapReset, By: q.By, Reason: q.Reason, At: c.At}
-	return a.commitOne(ctx, ledger.RecordAct{Act: act})
+	return cm.toAudit.commitOne(ctx, ledger.RecordAct{Act: act})
 }
 
 // operate carries out an operator's action on a host's power, at the master.
-func (a *Agent) operate(ctx context.Context, c *api.Call) (any, error) {
+func (cm *operatorCommands) operate(ctx context.Context, c *api.Call) (any, error) {
 	var q client.Act
 	if err := c.Decode(&q); err != nil {
 		return nil, err
@@ -33,11 +33,11 @@ func (a *Agent) operate(ctx context.Context, c *api.Call) (any, error) {
 	if err := sign(&q, c); err != nil {
 		return nil, err
 	}
-	m := a.leading()
+	m := cm.d.Consensus.leading()
 	if m == nil {
-		return a.operateElsewhere(ctx, c, q)
+		return cm.operateElsewhere(ctx, c, q)
 	}
-	id, err := a.namedHost(c)
+	id, err := cm.namedHost(c)
 	if err != nil {
 		return nil, err
 	}
@@ -45,21 +45,21 @@ func (a *Agent) operate(ctx context.Context, c *api.Call) (any, error) {
 	if err := checkLight(answer.Action, q.Light); err != nil {
 		return nil, api.BadRequest(err)
 	}
-	ladder := a.rungs(id)
+	ladder := cm.d.Fencer.rungs(id)
 	if len(ladder) == 0 {
 		return nil, api.Refused("host %s: %s", id, errNoDevice)
 	}
 	switch answer.Action {
 	case haven.ActionStatus, haven.ActionTest:
 		deedOf(ctx).none = true
-		answer.Devices = a.readDevices(ctx, id)
-		a.notify(looked(answer, q.By))
+		answer.Devices = cm.d.Power.readDevices(ctx, id)
+		cm.d.Notices.notify(looked(answer, q.By))
 		return answer, nil
 	case haven.ActionOff, haven.ActionOn, haven.ActionBlink:
-		if err := a.mayOperate(id, answer.Action, q); err != nil {
+		if err := cm.mayOperate(id, answer.Action, q); err != nil {
 			return nil, err
 		}
-		return a.command(ctx, m, c, answer, q, ladder)
+		return cm.command(ctx, m, c, answer, q, ladder)
 	case haven.ActionNone, haven.ActionReboot:
 		fallthrough
 	default:
@@ -82,38 +82,38 @@ func looked(answer client.FenceAnswer, by string) notify.Event {
 }
 
 // command sends a power command in an operator's name. It is in the ledger before.
-func (a *Agent) command(ctx context.Context, m *leadership, c *api.Call, answer client.FenceAnswer, q client.Act, ladder [][]fencing.Rung) (any, error) {
-	leave, err := a.power.enter(answer.Host)
+func (cm *operatorCommands) command(ctx context.Context, m *leadership, c *api.Call, answer client.FenceAnswer, q client.Act, ladder [][]fencing.Rung) (any, error) {
+	leave, err := cm.d.Power.power.enter(answer.Host)
 	if err != nil {
 		return nil, api.Refused("host %s: %s", answer.Host, err)
 	}
 	act := ledger.Act{Action: answer.Action, Host: answer.Host, By: q.By, Reason: reasonOf(q), Force: q.Force, At: c.At, Outcome: ledger.OutcomeBegun}
-	if err := a.commitOne(ctx, ledger.RecordAct{Act: act}); err != nil {
+	if err := cm.toAudit.commitOne(ctx, ledger.RecordAct{Act: act}); err != nil {
 		leave()
 		return nil, err
 	}
-	a.log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
-	a.notifyActed(c, q)
+	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
+	cm.notifyActed(c, q)
 	permit := func(ctx context.Context) error {
-		if err := a.verified(ctx, m); err != nil {
+		if err := cm.d.Consensus.verified(ctx, m); err != nil {
 			return err
 		}
-		return a.mayOperate(answer.Host, answer.Action, q)
+		return cm.mayOperate(answer.Host, answer.Action, q)
 	}
-	return a.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
+	return cm.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
 		defer leave() // before the answer: who has that may send the next command
-		ended := a.carryOut(ctx, answer, q, ladder, permit)
-		a.endAct(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.Outcome(ended.Status), Detail: ended.Detail})
+		ended := cm.carryOut(ctx, answer, q, ladder, permit)
+		cm.toAudit.endAct(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.Outcome(ended.Status), Detail: ended.Detail})
 		return ended
 	})
 }
 
 // awaitCommand runs a power command, and returns its result or that it goes on. The command
 // outlives the operator's request, and ends before the agent.
-func (a *Agent) awaitCommand(ctx context.Context, answer client.FenceAnswer, run func(context.Context) client.FenceAnswer) (any, error) {
+func (cm *operatorCommands) awaitCommand(ctx context.Context, answer client.FenceAnswer, run func(context.Context) client.FenceAnswer) (any, error) {
 	long, cancel := context.WithTimeout(context.WithoutCancel(ctx), operateLimit)
 	over := make(chan client.FenceAnswer, 1)
-	a.owned.Go(func() {
+	cm.d.Tasks.Go(func() {
 		defer cancel()
 		over <- run(long)
 	})
@@ -149,7 +149,7 @@ func reasonOf(q client.Act) string {
 }
 
 // carryOut does it, and tells people how it ended.
-func (a *Agent) carryOut(ctx context.Context, answer client.FenceAnswer, q client.Act, ladder [][]fencing.Rung, permit fencing.Permit) client.FenceAnswer {
+func (cm *operatorCommands) carryOut(ctx context.Context, answer client.FenceAnswer, q client.Act, ladder [][]fencing.Rung, permit fencing.Permit) client.FenceAnswer {
 	var err error
 	switch answer.Action {
 	case haven.ActionOff:
@@ -167,21 +167,21 @@ func (a *Agent) carryOut(ctx context.Context, answer client.FenceAnswer, q clien
 	if err != nil {
 		answer.Status, answer.Detail = "failed", err.Error()
 	}
-	a.log.Warn("power command of an operator is over", "by", q.By, "host", answer.Host, "action", answer.Action, "status", answer.Status, "detail", answer.Detail)
-	a.notify(notify.Event{
+	cm.d.Log.Warn("power command of an operator is over", "by", q.By, "host", answer.Host, "action", answer.Action, "status", answer.Status, "detail", answer.Detail)
+	cm.d.Notices.notify(notify.Event{
 		Kind: notify.KindOperator, Host: answer.Host,
 		Text: fmt.Sprintf("%s of %s, for %s: %s: %s", answer.Action, answer.Host, q.By, answer.Status, answer.Detail),
 		ID:   notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), answer.Status, time.Now().UTC().Format(time.RFC3339Nano)),
 	})
-	a.kick()
+	cm.d.Detector.kick()
 	return answer
 }
 
 // mayOperate is asked before an operator's power command is recorded and right
 // before it leaves.
-func (a *Agent) mayOperate(id haven.HostID, action haven.FenceAction, q client.Act) error {
-	pending, cut, wrong := false, false, a.wrongDevice(id)
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (cm *operatorCommands) mayOperate(id haven.HostID, action haven.FenceAction, q client.Act) error {
+	pending, cut, wrong := false, false, cm.d.Power.wrongDevice(id)
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			cut = h.ProvedDead() && h.Proof.Kind == haven.ProofDevice
 		}
@@ -202,12 +202,12 @@ func (a *Agent) mayOperate(id haven.HostID, action haven.FenceAction, q client.A
 		return api.Refused("host %s was cut off its storage and has not booted since: it may still run VMs that were started elsewhere, and would write to their disks; power-cycle it first", id)
 	case action == haven.ActionOn:
 		return nil
-	case id == a.d.Host:
+	case id == cm.d.Host:
 		return api.Refused("host %s is the master: a host does not power itself off", id)
 	case q.Force && q.By == api.ByLocal:
 		return api.BadRequest(errors.New("a live host is powered off by name, and root is nobody's name: use --by NAME"))
 	case q.Force:
 		return nil
 	}
-	return a.mayCallDead(id)
+	return cm.mayCallDead(id)
 }

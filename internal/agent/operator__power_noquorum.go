@@ -14,15 +14,15 @@ import (
 )
 
 // operateElsewhere handles a power request on an agent that is not the master.
-func (a *Agent) operateElsewhere(ctx context.Context, c *api.Call, q client.Act) (any, error) {
-	_, known := a.master()
-	if a.election.Votes() { // Gossip names a master for as long as it holds its followers for alive.
-		known = a.election.Leader().Host != ""
+func (cm *operatorCommands) operateElsewhere(ctx context.Context, c *api.Call, q client.Act) (any, error) {
+	_, known := cm.d.Consensus.master()
+	if cm.d.Consensus.election.Votes() { // Gossip names a master for as long as it holds its followers for alive.
+		known = cm.d.Consensus.election.Leader().Host != ""
 	}
 	if known || c.From != "" {
-		return a.passOn(ctx, c, q)
+		return cm.toAudit.passOn(ctx, c, q)
 	}
-	id, err := a.namedHost(c)
+	id, err := cm.namedHost(c)
 	if err != nil {
 		return nil, err
 	}
@@ -31,15 +31,15 @@ func (a *Agent) operateElsewhere(ctx context.Context, c *api.Call, q client.Act)
 		return nil, api.BadRequest(err)
 	}
 	switch {
-	case len(a.fences[id]) == 0:
+	case len(cm.d.Power.fences[id]) == 0:
 		return nil, api.Refused("host %s: %s", id, errNoDevice)
 	case answer.Action == haven.ActionStatus, answer.Action == haven.ActionTest:
 		deedOf(ctx).none = true
-		answer.Devices = a.readDevices(ctx, id)
-		a.notify(looked(answer, q.By))
+		answer.Devices = cm.d.Power.readDevices(ctx, id)
+		cm.d.Notices.notify(looked(answer, q.By))
 		return answer, nil
 	case answer.Action == haven.ActionOn:
-		return a.powerOnWithoutQuorum(ctx, c, answer, q)
+		return cm.powerOnWithoutQuorum(ctx, c, answer, q)
 	}
 	return nil, &client.Error{Problem: client.Problem{
 		Title: haven.ErrNotMaster.Error(), Status: http.StatusMisdirectedRequest,
@@ -49,19 +49,19 @@ func (a *Agent) operateElsewhere(ctx context.Context, c *api.Call, q client.Act)
 
 // powerOnWithoutQuorum switches a host on. Its audit entry is saved first, and reaches the
 // ledger when there is a master again.
-func (a *Agent) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answer client.FenceAnswer, q client.Act) (any, error) {
+func (cm *operatorCommands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answer client.FenceAnswer, q client.Act) (any, error) {
 	id, d := answer.Host, deedOf(ctx)
 	d.entered = true
 	act := d.act()
 	record := func(outcome ledger.Outcome, detail string) {
 		act.Outcome, act.Detail = outcome, clip(strings.TrimSuffix("without a quorum: "+detail, ": "), maxReason)
-		if err := a.pendingActs.Put(act); err != nil { // A full disk may be what cost the quorum.
-			a.log.Warn("an audit entry is kept in memory only", "by", act.By, "what", act.What, "error", err)
+		if err := cm.toAudit.pendingActs.Put(act); err != nil { // A full disk may be what cost the quorum.
+			cm.d.Log.Warn("an audit entry is kept in memory only", "by", act.By, "what", act.What, "error", err)
 		}
 	}
-	ladder, skipped := a.powerSwitches(id)
+	ladder, skipped := cm.powerSwitches(id)
 	permit := func(context.Context) error {
-		if wrong := a.wrongDevice(id); wrong != "" {
+		if wrong := cm.d.Power.wrongDevice(id); wrong != "" {
 			return api.Refused("a device of host %s seems to be another host's: %s", id, wrong)
 		}
 		return nil
@@ -72,7 +72,7 @@ func (a *Agent) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answer cl
 	}
 	var leave func()
 	if err == nil {
-		if leave, err = a.power.enter(id); err != nil {
+		if leave, err = cm.d.Power.power.enter(id); err != nil {
 			err = api.Refused("host %s: %s", id, err)
 		}
 	}
@@ -82,11 +82,11 @@ func (a *Agent) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answer cl
 	}
 	act.Action = haven.ActionOn
 	record(ledger.OutcomeBegun, "")
-	a.log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "quorum", false)
-	a.notifyActed(c, q)
-	return a.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
+	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "quorum", false)
+	cm.notifyActed(c, q)
+	return cm.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
 		defer leave()
-		ended := a.carryOut(ctx, answer, q, ladder, permit)
+		ended := cm.carryOut(ctx, answer, q, ladder, permit)
 		if len(skipped) > 0 {
 			ended.Detail += fmt.Sprintf("; not switched without a quorum: %s", strings.Join(skipped, ", "))
 		}
@@ -96,13 +96,13 @@ func (a *Agent) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answer cl
 }
 
 // powerSwitches returns a host's devices that only switch power, and the names of the others.
-func (a *Agent) powerSwitches(id haven.HostID) (ladder [][]fencing.Rung, skipped []string) {
-	for _, level := range a.fences[id] {
+func (cm *operatorCommands) powerSwitches(id haven.HostID) (ladder [][]fencing.Rung, skipped []string) {
+	for _, level := range cm.d.Power.fences[id] {
 		for _, dev := range level {
 			if dev.Storage || dev.Completion > 0 || dev.OnAtBoot {
 				skipped = append(skipped, dev.Name)
 			} else {
-				ladder = append(ladder, []fencing.Rung{a.rung(id, dev)})
+				ladder = append(ladder, []fencing.Rung{cm.d.Fencer.rung(id, dev)})
 			}
 		}
 	}

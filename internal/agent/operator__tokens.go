@@ -28,7 +28,7 @@ const (
 
 // grantToken makes a token at the master. The ledger gets its hash only; who asked is
 // told the secret, this once.
-func (a *Agent) grantToken(ctx context.Context, c *api.Call) (any, error) {
+func (cm *operatorCommands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 	var q client.TokenAct
 	if err := c.Decode(&q); err != nil {
 		return nil, err
@@ -45,18 +45,18 @@ func (a *Agent) grantToken(ctx context.Context, c *api.Call) (any, error) {
 	if _, err := pki.ParseRole(q.Role); err != nil {
 		return nil, api.BadRequest(err)
 	}
-	if !a.isMaster() {
-		return a.passOn(ctx, c, q)
+	if !cm.d.Consensus.isMaster() {
+		return cm.toAudit.passOn(ctx, c, q)
 	}
 	deedOf(ctx).with = particulars{Name: q.Name, Role: q.Role, Days: q.Days}
 	secret, hash := newToken()
 	now := time.Now()
 	t := ledger.Token{Name: q.Name, Role: q.Role, Hash: hash, By: q.By, At: now, Until: now.AddDate(0, 0, q.Days)}
-	if err := a.commitOne(ctx, ledger.GrantToken{Token: t}); err != nil {
+	if err := cm.toAudit.commitOne(ctx, ledger.GrantToken{Token: t}); err != nil {
 		return nil, err
 	}
-	a.log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "token_name", t.Name, "role", t.Role)
-	a.notifyActed(c, q.Act)
+	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "token_name", t.Name, "role", t.Role)
+	cm.notifyActed(c, q.Act)
 	return client.NewToken{Token: viewToken(&t), Secret: secret}, nil
 }
 
@@ -70,9 +70,9 @@ func newToken() (secret, hash string) {
 	return secret, hex.EncodeToString(sum[:])
 }
 
-func (a *Agent) revokeToken(ctx context.Context, c *api.Call, q client.Act) error {
+func (cm *operatorCommands) revokeToken(ctx context.Context, c *api.Call, q client.Act) error {
 	name, hash := c.Path("name"), ""
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if t := s.Tokens[name]; t != nil {
 			hash = t.Hash
 		}
@@ -80,37 +80,37 @@ func (a *Agent) revokeToken(ctx context.Context, c *api.Call, q client.Act) erro
 	if hash == "" {
 		return fmt.Errorf("token %q: %w", name, haven.ErrNotFound)
 	}
-	return a.commitOne(ctx, ledger.RevokeToken{Name: name, Hash: hash, By: q.By, At: time.Now()})
+	return cm.toAudit.commitOne(ctx, ledger.RevokeToken{Name: name, Hash: hash, By: q.By, At: time.Now()})
 }
 
 // Token finds a token. The copy of the ledger of an agent that votes no more is old: a
 // token that was revoked may still be in it. So it counts only while this agent follows
 // the master's log, or when no master can be asked.
-func (a *Agent) Token(ctx context.Context, hash api.TokenHash) (api.Token, error) {
-	t, known := a.ownToken(hex.EncodeToString(hash[:]))
-	follows := a.election.Leader().Host != ""
-	master, led := a.master()
-	if a.isMaster() || known && follows || !led || master == a.d.Host {
-		return a.tokenHere(t, known)
+func (cm *operatorCommands) Token(ctx context.Context, hash api.TokenHash) (api.Token, error) {
+	t, known := cm.ownToken(hex.EncodeToString(hash[:]))
+	follows := cm.d.Consensus.election.Leader().Host != ""
+	master, led := cm.d.Consensus.master()
+	if cm.d.Consensus.isMaster() || known && follows || !led || master == cm.d.Host {
+		return cm.tokenHere(t, known)
 	}
 	ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
 	defer cancel()
-	answer, err := a.peers.LookUpToken.Call(ctx, master, peer.TokenLookup{Hash: hex.EncodeToString(hash[:])})
+	answer, err := cm.d.Peers.LookUpToken.Call(ctx, master, peer.TokenLookup{Hash: hex.EncodeToString(hash[:])})
 	switch {
 	case err == nil:
 		return api.Token{Name: answer.Name, Role: pki.Role(answer.Role)}, nil
 	case errors.Is(err, haven.ErrNotFound):
 		return api.Token{}, err
 	}
-	return a.tokenHere(t, known)
+	return cm.tokenHere(t, known)
 }
 
 // tokenHere is the answer from this agent's own copy of the ledger.
-func (a *Agent) tokenHere(t client.Token, known bool) (api.Token, error) {
+func (cm *operatorCommands) tokenHere(t client.Token, known bool) (api.Token, error) {
 	switch {
 	case known:
 		return api.Token{Name: t.Name, Role: pki.Role(t.Role)}, nil
-	case a.ledger.Generation() == 0:
+	case cm.d.Ledger.Generation() == 0:
 		return api.Token{}, fmt.Errorf("no master can be reached, and this agent has no copy of the ledger: %w", haven.ErrUnavailable)
 	}
 	return api.Token{}, haven.ErrNotFound
@@ -118,8 +118,8 @@ func (a *Agent) tokenHere(t client.Token, known bool) (api.Token, error) {
 
 // ownToken finds a token that is not over in this agent's copy of the ledger. How long
 // that takes tells nothing of the hashes that are there.
-func (a *Agent) ownToken(hash string) (found client.Token, ok bool) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (cm *operatorCommands) ownToken(hash string) (found client.Token, ok bool) {
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, t := range s.Tokens {
 			if subtle.ConstantTimeCompare([]byte(t.Hash), []byte(hash)) == 1 && time.Now().Before(t.Until) {
 				found, ok = viewToken(t), true
@@ -130,11 +130,11 @@ func (a *Agent) ownToken(hash string) (found client.Token, ok bool) {
 }
 
 // lookUpToken answers an agent that has no ledger of its own, or an old one.
-func (a *Agent) lookUpToken(_ context.Context, _ haven.HostID, q peer.TokenLookup) (client.Token, error) {
-	if !a.isMaster() {
+func (cm *operatorCommands) lookUpToken(_ context.Context, _ haven.HostID, q peer.TokenLookup) (client.Token, error) {
+	if !cm.d.Consensus.isMaster() {
 		return client.Token{}, haven.ErrNotMaster
 	}
-	t, ok := a.ownToken(q.Hash)
+	t, ok := cm.ownToken(q.Hash)
 	if !ok {
 		return client.Token{}, &client.Error{Problem: client.Problem{Title: "no such token", Status: http.StatusNotFound}}
 	}

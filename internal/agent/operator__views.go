@@ -18,11 +18,11 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-func (a *Agent) viewMembers() client.Members {
-	master, _ := a.master()
-	out := client.Members{Cluster: a.cfg.Cluster, Self: a.d.Host, Master: master, Term: a.term(), HealthScore: a.cluster.Health().Score}
-	for _, m := range a.cluster.Members() {
-		conf, _ := a.cfg.Host(m.Host)
+func (vw *operatorViews) viewMembers() client.Members {
+	master, _ := vw.d.Consensus.master()
+	out := client.Members{Cluster: vw.d.Config.Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.term(), HealthScore: vw.d.Consensus.cluster.Health().Score}
+	for _, m := range vw.d.Consensus.cluster.Members() {
+		conf, _ := vw.d.Config.Host(m.Host)
 		v := client.Member{
 			Host: m.Host, State: string(m.State), Since: client.MillisOf(m.Age), Left: m.Leave, Role: conf.Role, Zone: conf.Zone,
 			Master: m.Host == master, Voter: m.Meta.Voter, Boot: m.Meta.Boot, Stranger: string(m.Stranger), Version: m.Meta.Version,
@@ -30,17 +30,17 @@ func (a *Agent) viewMembers() client.Members {
 		if m.Addr.IsValid() {
 			v.Address = m.Addr.String()
 		} else if conf.Address.IsValid() {
-			v.Address = hostPort(conf.Address, a.cfg.Gossip.Port)
+			v.Address = hostPort(conf.Address, vw.d.Config.Gossip.Port)
 		}
 		out.Members = append(out.Members, v)
 	}
 	return out
 }
 
-func (a *Agent) viewRaft() client.Raft {
-	st := a.election.Status()
+func (vw *operatorViews) viewRaft() client.Raft {
+	st := vw.d.Consensus.election.Status()
 	out := client.Raft{
-		Self: a.d.Host, State: st.State, Leader: st.Leader.Host, Term: st.Term, Generation: a.ledger.Generation(),
+		Self: vw.d.Host, State: st.State, Leader: st.Leader.Host, Term: st.Term, Generation: vw.d.Ledger.Generation(),
 		LastIndex: st.LastIndex, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, Snapshot: st.SnapshotIndex,
 		Servers: []client.RaftServer{},
 	}
@@ -55,27 +55,27 @@ func (a *Agent) viewRaft() client.Raft {
 	return out
 }
 
-func (a *Agent) viewReady() (any, error) {
-	master, ok := a.master()
+func (vw *operatorViews) viewReady() (any, error) {
+	master, ok := vw.d.Consensus.master()
 	switch {
 	case !ok:
 		return nil, fmt.Errorf("no master is known: %w", haven.ErrUnavailable)
-	case a.d.Hypervisor != nil && !a.told():
+	case vw.d.Hypervisor != nil && !vw.d.Reporter.told():
 		return nil, fmt.Errorf("the master has not taken this host yet: %w", haven.ErrUnavailable)
 	}
 	return client.Ready{Status: "ready", Master: master}, nil
 }
 
-func (a *Agent) viewStatus() client.Status {
-	master, _ := a.master()
+func (vw *operatorViews) viewStatus() client.Status {
+	master, _ := vw.d.Consensus.master()
 	st := client.Status{
-		Cluster: a.cfg.Cluster, Self: a.d.Host, Master: master, Term: a.term(), Version: a.d.Version, Armed: true,
-		Hosts: len(a.cfg.Hosts), Stale: !a.isMaster(),
+		Cluster: vw.d.Config.Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.term(), Version: vw.d.Version, Armed: true,
+		Hosts: len(vw.d.Config.Hosts), Stale: !vw.d.Consensus.isMaster(),
 	}
-	j := a.latest()
+	j := vw.d.Detector.latest()
 	if j != nil {
 		for _, h := range j.out.Holds {
-			st.Holds = append(st.Holds, a.holdOf(h))
+			st.Holds = append(st.Holds, vw.d.Detector.holdOf(h))
 		}
 		for _, h := range j.out.Hosts {
 			if h.Verdict == haven.VerdictHealthy {
@@ -83,44 +83,44 @@ func (a *Agent) viewStatus() client.Status {
 			}
 		}
 		if len(j.out.Hosts) < st.Hosts { // See worthJudging.
-			st.HostsUp = len(a.liveHosts())
+			st.HostsUp = len(vw.d.Consensus.liveHosts())
 		}
 	}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if d := s.Disarm; d != nil {
 			st.Armed, st.DisarmedBy, st.DisarmedAt, st.DisarmReason = false, d.By, d.At, d.Reason
 			st.DisarmPending = recovery.Finishing(s.DisarmPending())
 		}
-		st.Held = append(heldViews(recovery.Holds(s, st.Holds), time.Now()), a.heldHosts(s, j)...)
+		st.Held = append(heldViews(recovery.Holds(s, st.Holds), time.Now()), vw.heldHosts(s, j)...)
 		st.Incidents = len(s.OpenIncidents())
 		st.Policies = policyTrouble(s)
-		st.PowerDowns = a.powerDowns(s)
+		st.PowerDowns = vw.powerDowns(s)
 		st.Level, st.Upgrade = s.Level, upgrading(s)
 		for _, vm := range s.VMs {
 			if vm.Desired != ledger.DesiredRunning || s.OptedOut(vm.ID) || vm.Passenger {
 				continue
 			}
 			st.VMs++
-			if vm.Phase == ledger.PhaseOwned && a.infoOf(vm).State == haven.VMRunning {
+			if vm.Phase == ledger.PhaseOwned && vw.infoOf(vm).State == haven.VMRunning {
 				st.VMsUp++
 			}
 		}
 	})
-	st.Certificates = a.endingCertificates(time.Now())
-	if found := a.capacity.latest(a.masterState()); found != nil {
-		st.Capacity = &client.CapacityBrief{Survives: found.view.Survives, Sentence: found.view.Sentence + a.lastVote()}
+	st.Certificates = vw.endingCertificates(time.Now())
+	if found := vw.d.Planner.capacity.latest(vw.d.Master.masterState()); found != nil {
+		st.Capacity = &client.CapacityBrief{Survives: found.view.Survives, Sentence: found.view.Sentence + vw.d.Planner.lastVote()}
 	}
-	if h, ok := a.selfHold(); ok {
+	if h, ok := vw.d.SelfCheck.selfHold(); ok {
 		st.Holds = append([]haven.Hold{h}, st.Holds...)
 	}
-	ready := a.readiness()
+	ready := vw.d.Planner.readiness()
 	st.Readiness = &ready
 	st.Sentence, st.Healthy = sentence(st)
-	st.Local = a.viewSelf()
-	if own := a.selfSentence(st.Local); own != "" {
+	st.Local = vw.d.SelfCheck.viewSelf()
+	if own := vw.d.SelfCheck.selfSentence(st.Local); own != "" {
 		st.Sentence, st.Healthy = own, false
 	}
-	a.addActionsRequired(&st)
+	vw.addActionsRequired(&st)
 	return st
 }
 
@@ -157,7 +157,7 @@ func heldViews(all []recovery.Held, now time.Time) []client.Held {
 
 // heldHosts lists the hosts that are given no VMs by an operator's word, or because
 // they flap.
-func (a *Agent) heldHosts(s *ledger.State, j *judged) (out []client.Held) {
+func (vw *operatorViews) heldHosts(s *ledger.State, j *judged) (out []client.Held) {
 	now := time.Now()
 	held := func(host haven.HostID, hold haven.Hold) {
 		out = append(out, client.Held{
@@ -169,15 +169,15 @@ func (a *Agent) heldHosts(s *ledger.State, j *judged) (out []client.Held) {
 			held(id, haven.Hold{Reason: haven.HoldMaintenance, Detail: "by " + m.By + " " + m.Reason, Since: m.At})
 		}
 		if h, ok := j.host(id); ok && h.Flapping && h.Quarantine.Held() {
-			held(id, a.holdOf(h.Quarantine))
+			held(id, vw.d.Detector.holdOf(h.Quarantine))
 		}
 	}
 	return out
 }
 
 // viewBrakes shows what the ledger has that holds a host back.
-func (a *Agent) viewBrakes(v *client.Host, s *ledger.State, h *ledger.Host) {
-	v.Maintenance = a.planned(s, h)
+func (vw *operatorViews) viewBrakes(v *client.Host, s *ledger.State, h *ledger.Host) {
+	v.Maintenance = vw.planned(s, h)
 	if f := h.Fenced; f != nil {
 		v.Fenced = &client.Fenced{Incident: f.Incident, Proof: f.Proof, At: f.At}
 		v.Quarantine = fmt.Sprintf("it was fenced in incident %s; it is given no VMs until 'haven fence release %s'", f.Incident, h.ID)
@@ -189,8 +189,8 @@ func (a *Agent) viewBrakes(v *client.Host, s *ledger.State, h *ledger.Host) {
 }
 
 // viewHost is one of the configured hosts.
-func (a *Agent) viewHost(id haven.HostID) (any, error) {
-	all := a.viewHosts()
+func (vw *operatorViews) viewHost(id haven.HostID) (any, error) {
+	all := vw.viewHosts()
 	i := slices.IndexFunc(all, func(h client.Host) bool { return h.Host == id })
 	if i < 0 {
 		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
@@ -199,12 +199,12 @@ func (a *Agent) viewHost(id haven.HostID) (any, error) {
 }
 
 // viewDecisions lists the latest changes of a host's verdict, the latest first.
-func (a *Agent) viewDecisions(id haven.HostID) (any, error) {
-	if _, ok := a.cfg.Host(id); !ok {
+func (vw *operatorViews) viewDecisions(id haven.HostID) (any, error) {
+	if _, ok := vw.d.Config.Host(id); !ok {
 		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
 	}
 	out := []client.Decision{}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, d := range slices.Backward(s.Decisions) {
 			if d.Host == id {
 				out = append(out, client.Decision{
@@ -240,10 +240,10 @@ func sentence(st client.Status) (string, bool) {
 }
 
 // infoOf is what the owner's latest report says of a VM.
-func (a *Agent) infoOf(vm *ledger.VM) haven.VMInfo {
+func (vw *operatorViews) infoOf(vm *ledger.VM) haven.VMInfo {
 	unknown := haven.VMInfo{State: haven.VMUnknown}
-	rep := a.ev.reportOf(vm.Owner)
-	if rep == nil || rep.Boot != vm.OwnerBoot || time.Since(rep.at) > a.connectedFor() {
+	rep := vw.d.Evidence.reportOf(vm.Owner)
+	if rep == nil || rep.Boot != vm.OwnerBoot || time.Since(rep.at) > vw.d.Hosts.connectedFor() {
 		return unknown
 	}
 	if info, ok := rep.inventory.Find(vm.ID); ok {
@@ -255,26 +255,26 @@ func (a *Agent) infoOf(vm *ledger.VM) haven.VMInfo {
 	return unknown
 }
 
-func (a *Agent) viewHosts() []client.Host {
+func (vw *operatorViews) viewHosts() []client.Host {
 	out := []client.Host{}
 	now := time.Now()
-	j := a.latest()
-	snaps := a.snapshots()
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		actions := a.actionsRequired(s)
+	j := vw.d.Detector.latest()
+	snaps := vw.d.Heartbeats.snapshots()
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		actions := vw.actionsRequired(s)
 		owned := map[haven.HostID]int{}
 		for _, vm := range s.VMs {
 			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
 				owned[vm.Owner]++
 			}
 		}
-		for _, id := range a.hostIDs() {
-			conf, _ := a.cfg.Host(id)
+		for _, id := range vw.d.Hosts.hostIDs() {
+			conf, _ := vw.d.Config.Host(id)
 			distrust := ""
 			v := client.Host{Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown, VMs: owned[id]}
 			if jh, ok := j.host(id); ok {
-				v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(a.clock.at(now)-jh.Since), jh.Why
-				v.Missing, v.Hold, v.Evidence, v.Left = jh.Missing, a.holdOf(jh.Hold), jh.Evidence, jh.Left
+				v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(vw.d.Clock.at(now)-jh.Since), jh.Why
+				v.Missing, v.Hold, v.Evidence, v.Left = jh.Missing, vw.d.Detector.holdOf(jh.Hold), jh.Evidence, jh.Left
 				if jh.Flapping {
 					v.Quarantine = cmp.Or(jh.Quarantine.Detail, haven.HoldFlapping)
 				}
@@ -283,22 +283,22 @@ func (a *Agent) viewHosts() []client.Host {
 			}
 			if h := s.Hosts[id]; h != nil {
 				v.Registered, v.Boot, v.Incident, distrust = true, h.Boot, h.Incident, h.Power.Doubted()
-				a.viewBrakes(&v, s, h)
-				v.Devices = a.viewDevices(id, h.Power, now)
+				vw.viewBrakes(&v, s, h)
+				v.Devices = vw.d.Power.viewDevices(id, h.Power, now)
 				v.PowerGUID = h.Power.GUID
-				v.Watchdog = a.hostWatchdog(j, h)
+				v.Watchdog = vw.hostWatchdog(j, h)
 				if h.ProvedDead() {
 					v.Proof = h.Proof
 				} else if h.Over() {
 					v.Explanation += "; it is proved off: no VM of another host waits for its word"
 				}
-				if rep := a.ev.reportOf(id); rep != nil {
-					v.Connected = now.Sub(rep.at) <= a.connectedFor() && s.Knows(id, rep.Boot, rep.State)
+				if rep := vw.d.Evidence.reportOf(id); rep != nil {
+					v.Connected = now.Sub(rep.at) <= vw.d.Hosts.connectedFor() && s.Knows(id, rep.Boot, rep.State)
 					v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.offers.Networks, rep.CertificateEnds
 				}
 			}
 			v.ActionRequired = actionsAbout(actions, func(r client.ActionRequired) bool { return r.Host == id })
-			a.viewPaths(&v, a.cluster.Member(id), snaps, distrust, now)
+			vw.viewPaths(&v, vw.d.Consensus.cluster.Member(id), snaps, distrust, now)
 			out = append(out, v)
 		}
 	})
@@ -306,16 +306,16 @@ func (a *Agent) viewHosts() []client.Host {
 }
 
 // viewPaths shows each path of evidence of a host by itself.
-func (a *Agent) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat.Snapshot, distrust string, now time.Time) {
+func (vw *operatorViews) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat.Snapshot, distrust string, now time.Time) {
 	v.Network = client.PathView{State: string(m.State), Age: client.MillisOf(m.Age), Why: "by gossip"}
-	if rep := a.ev.reportOf(v.Host); rep != nil {
+	if rep := vw.d.Evidence.reportOf(v.Host); rep != nil {
 		age := now.Sub(rep.at)
 		v.Network = client.PathView{State: "alive", Age: client.MillisOf(age), Why: "it reports"}
-		if age > a.cfg.Detection.SuspectAfter {
+		if age > vw.d.Config.Detection.SuspectAfter {
 			v.Network.State, v.Network.Why = "silent", "its reports stopped"
 		}
 	}
-	if v.Host == a.d.Host {
+	if v.Host == vw.d.Host {
 		v.Network = client.PathView{State: "alive", Why: "it is the one that answers"}
 	}
 	v.Storage, v.Helper = client.PathView{State: "none"}, client.PathView{State: "none"}
@@ -325,26 +325,26 @@ func (a *Agent) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat.
 		v.Helper = betterPath(v.Helper, beatPath(hv.Helper.Moving, hv.Helper.Age, hv.Helper.Why, snap.Store))
 	}
 	v.Power = client.PathView{State: "none", Why: "no fence device is configured"}
-	if len(a.fences[v.Host]) > 0 {
+	if len(vw.d.Power.fences[v.Host]) > 0 {
 		var silentSince time.Time
-		if jh, ok := a.latest().host(v.Host); ok && jh.Suspected && v.Network.State != "alive" {
-			silentSince = a.clock.timeOf(jh.SuspectedSince)
+		if jh, ok := vw.d.Detector.latest().host(v.Host); ok && jh.Suspected && v.Network.State != "alive" {
+			silentSince = vw.d.Clock.timeOf(jh.SuspectedSince)
 		}
-		v.Power = a.power.path(v.Host, now, silentSince)
+		v.Power = vw.d.Power.power.path(v.Host, now, silentSince)
 		for i := range v.Devices {
 			if v.Power.State == string(haven.PowerUnknown) && v.Devices[i].Tested.Before(silentSince) {
 				v.Devices[i].Power = haven.PowerUnknown
 			}
 		}
-		a.viewTrust(v, distrust, now)
+		vw.viewTrust(v, distrust, now)
 	}
 }
 
 // viewTrust shows whether an off of a host's devices would be a proof.
-func (a *Agent) viewTrust(v *client.Host, distrust string, now time.Time) {
+func (vw *operatorViews) viewTrust(v *client.Host, distrust string, now time.Time) {
 	v.PowerTrusted = true
-	for _, key := range a.deviceKeys(v.Host) {
-		if ok, why := a.power.vouches(v.Host, key, distrust, now); !ok {
+	for _, key := range vw.d.Power.deviceKeys(v.Host) {
+		if ok, why := vw.d.Power.power.vouches(v.Host, key, distrust, now); !ok {
 			v.PowerTrusted = false
 			v.Power.Why += "; an off would be no proof now: " + why
 		}
@@ -372,22 +372,22 @@ func betterPath(a, b client.PathView) client.PathView {
 	return a
 }
 
-func (a *Agent) viewVMs() []client.VM {
+func (vw *operatorViews) viewVMs() []client.VM {
 	out := []client.VM{}
-	assessed := a.masterState().assessed()
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	assessed := vw.d.Master.masterState().assessed()
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
 			if vm.Passenger {
-				out = append(out, a.passengerView(s, vm))
+				out = append(out, vw.passengerView(s, vm))
 				continue
 			}
-			info := a.infoOf(vm)
+			info := vw.infoOf(vm)
 			v := client.VM{
 				VM: id, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
 				Priority: s.PolicyOf(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,
 				Epoch: vm.Epoch, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Hold: vm.Hold, Incident: vm.Incident,
-				Migration: a.migrationView(vm), ToMove: vm.Move != nil,
+				Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
 			}
 			assessed.describe(&v)
 			v.Treated = treatments(vm)
@@ -402,7 +402,7 @@ func (a *Agent) viewVMs() []client.VM {
 			}
 			out = append(out, v)
 		}
-		out = append(out, a.unprotected(s)...)
+		out = append(out, vw.unprotected(s)...)
 	})
 	return out
 }
@@ -423,10 +423,10 @@ func treatments(vm *ledger.VM) (all []client.Treatment) {
 }
 
 // unprotected lists the VMs that hosts report and the ledger does not have.
-func (a *Agent) unprotected(s *ledger.State) []client.VM {
+func (vw *operatorViews) unprotected(s *ledger.State) []client.VM {
 	var out []client.VM
 	for _, host := range s.HostIDs() {
-		rep := a.ev.reportOf(host)
+		rep := vw.d.Evidence.reportOf(host)
 		if rep == nil {
 			continue
 		}
@@ -435,8 +435,8 @@ func (a *Agent) unprotected(s *ledger.State) []client.VM {
 				continue
 			}
 			v := client.VM{VM: info.ID, Name: info.Name, Manager: info.Manager, Owner: host, State: info.State, Reason: info.Reason, MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs}
-			v.NotProtected, v.Why = a.whyUnprotected(s, info)
-			if time.Since(rep.at) > a.connectedFor() {
+			v.NotProtected, v.Why = vw.whyUnprotected(s, info)
+			if time.Since(rep.at) > vw.d.Hosts.connectedFor() {
 				v.State, v.Reason = haven.VMUnknown, fmt.Sprintf("%s when %s last reported", info.State, host)
 			}
 			out = append(out, v)
@@ -445,14 +445,14 @@ func (a *Agent) unprotected(s *ledger.State) []client.VM {
 	return out
 }
 
-func (a *Agent) viewIncidents() []client.Incident {
+func (vw *operatorViews) viewIncidents() []client.Incident {
 	out := []client.Incident{}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		actions := a.actionsRequired(s)
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		actions := vw.actionsRequired(s)
 		for _, in := range s.Incidents {
 			v := incidentView(s, in)
 			addWaiting(&v, s, actions)
-			v.Timeline, v.Recording = nil, a.recording(in.ID)
+			v.Timeline, v.Recording = nil, vw.d.Detector.recording(in.ID)
 			out = append(out, v)
 		}
 	})
@@ -460,13 +460,13 @@ func (a *Agent) viewIncidents() []client.Incident {
 	return out
 }
 
-func (a *Agent) viewIncident(id haven.IncidentID) (v client.Incident, err error) {
+func (vw *operatorViews) viewIncident(id haven.IncidentID) (v client.Incident, err error) {
 	err = fmt.Errorf("incident %q: %w", id, haven.ErrNotFound)
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := s.Incidents[id]; in != nil {
 			v, err = incidentView(s, in), nil
-			addWaiting(&v, s, a.actionsRequired(s))
-			v.Recording = a.recording(id)
+			addWaiting(&v, s, vw.actionsRequired(s))
+			v.Recording = vw.d.Detector.recording(id)
 		}
 	})
 	return v, err
@@ -500,9 +500,9 @@ func incidentView(s *ledger.State, in *ledger.Incident) client.Incident {
 	return v
 }
 
-func (a *Agent) viewTokens(bool) (any, error) {
+func (vw *operatorViews) viewTokens(bool) (any, error) {
 	out := []client.Token{}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, name := range s.TokenNames() {
 			out = append(out, viewToken(s.Tokens[name]))
 		}
@@ -516,11 +516,11 @@ func viewToken(t *ledger.Token) client.Token {
 
 // hostWatchdog shows what a host promises about its watchdog. The count is of
 // interest when the host is silent.
-func (a *Agent) hostWatchdog(j *judged, h *ledger.Host) *client.HostWatchdog {
+func (vw *operatorViews) hostWatchdog(j *judged, h *ledger.Host) *client.HostWatchdog {
 	if !h.Watchdog.Armed() {
 		return nil
 	}
-	v := &client.HostWatchdog{Bound: client.MillisOf(h.Watchdog.Bound), State: "armed", Stores: a.storeNames(h.Watchdog.Stores)}
+	v := &client.HostWatchdog{Bound: client.MillisOf(h.Watchdog.Bound), State: "armed", Stores: vw.d.Heartbeats.storeNames(h.Watchdog.Stores)}
 	jh, known := j.host(h.ID)
 	c, counted := fencing.TimeCount{}, false
 	if j != nil {
@@ -546,13 +546,13 @@ func endingCertificate(host haven.HostID, end, now time.Time) string {
 }
 
 // endingCertificates names the hosts whose certificates end soon, as their agents tell.
-func (a *Agent) endingCertificates(now time.Time) (all []string) {
-	for _, id := range a.hostIDs() {
+func (vw *operatorViews) endingCertificates(now time.Time) (all []string) {
+	for _, id := range vw.d.Hosts.hostIDs() {
 		end := time.Time{}
-		if rep := a.ev.reportOf(id); rep != nil {
+		if rep := vw.d.Evidence.reportOf(id); rep != nil {
 			end = rep.CertificateEnds
-		} else if id == a.d.Host {
-			end = a.d.Credentials.NotAfter()
+		} else if id == vw.d.Host {
+			end = vw.d.Credentials.NotAfter()
 		}
 		if text := endingCertificate(id, end, now); text != "" {
 			all = append(all, text)
@@ -562,8 +562,8 @@ func (a *Agent) endingCertificates(now time.Time) (all []string) {
 }
 
 // powerDowns counts what fencing.limit counts.
-func (a *Agent) powerDowns(s *ledger.State) client.PowerDowns {
-	limit := fencing.Limit{Count: a.cfg.Fencing.Limit.Count, Window: a.cfg.Fencing.Limit.Window}
+func (vw *operatorViews) powerDowns(s *ledger.State) client.PowerDowns {
+	limit := fencing.Limit{Count: vw.d.Config.Fencing.Limit.Count, Window: vw.d.Config.Fencing.Limit.Window}
 	var history []fencing.FenceRecord
 	for _, f := range s.Fences {
 		history = append(history, fencing.FenceRecord{Host: f.Host, Incident: f.Incident, At: f.At})
@@ -572,18 +572,18 @@ func (a *Agent) powerDowns(s *ledger.State) client.PowerDowns {
 }
 
 // passengerView shows a passenger as the unprotected VM that it is, with its migration.
-func (a *Agent) passengerView(s *ledger.State, vm *ledger.VM) client.VM {
-	info := a.infoOf(vm)
+func (vw *operatorViews) passengerView(s *ledger.State, vm *ledger.VM) client.VM {
+	info := vw.infoOf(vm)
 	v := client.VM{
 		VM: vm.ID, Name: vm.Name, Owner: vm.Owner, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs,
-		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: a.migrationView(vm), ToMove: vm.Move != nil,
+		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
 	}
-	v.NotProtected, v.Why = a.whyUnprotected(s, haven.VMInfo{ID: vm.ID, Name: vm.Name, State: info.State, Persistent: true, HasPolicy: vm.Facts.HasPolicy})
+	v.NotProtected, v.Why = vw.whyUnprotected(s, haven.VMInfo{ID: vm.ID, Name: vm.Name, State: info.State, Persistent: true, HasPolicy: vm.Facts.HasPolicy})
 	return v
 }
 
 // migrationView is a VM's latest migration for people.
-func (a *Agent) migrationView(vm *ledger.VM) *client.Migration {
+func (vw *operatorViews) migrationView(vm *ledger.VM) *client.Migration {
 	m := vm.Migration
 	if m == nil {
 		return nil
@@ -593,13 +593,13 @@ func (a *Agent) migrationView(vm *ledger.VM) *client.Migration {
 		Result: string(m.Result), Detail: m.Detail, Tries: m.Tries,
 	}
 	if m.Result == "" {
-		v.Percent = a.percentOf(vm.ID, m.N)
+		v.Percent = vw.d.Actions.percentOf(vm.ID, m.N)
 	}
 	return v
 }
 
 // planned is how the planned work on a host stands.
-func (a *Agent) planned(s *ledger.State, h *ledger.Host) *client.Maintenance {
+func (vw *operatorViews) planned(s *ledger.State, h *ledger.Host) *client.Maintenance {
 	m := h.Maintenance
 	if m == nil {
 		return nil
@@ -609,21 +609,21 @@ func (a *Agent) planned(s *ledger.State, h *ledger.Host) *client.Maintenance {
 		vm := s.VMs[id]
 		here := vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.OwnerBoot == h.Boot && !h.ProvedDead()
 		if here {
-			v.Left = append(v.Left, client.LeftVM{VM: id, Name: vm.Name, Migration: a.migrationView(vm)})
+			v.Left = append(v.Left, client.LeftVM{VM: id, Name: vm.Name, Migration: vw.migrationView(vm)})
 		}
 	}
-	rep := a.ev.reportOf(h.ID)
+	rep := vw.d.Evidence.reportOf(h.ID)
 	if rep == nil {
 		return v
 	}
-	if time.Since(rep.at) > a.connectedFor() {
+	if time.Since(rep.at) > vw.d.Hosts.connectedFor() {
 		// Its last report is no longer current, unless the host went off.
 		v.Empty = len(v.Left) == 0 && (h.Over() || rep.Leaving == haven.LeaveShutdown)
 		return v
 	}
 	for _, info := range rep.inventory.VMs {
 		if s.VMs[info.ID] == nil && info.State.Present() {
-			v.Left = append(v.Left, a.outsider(s, m, info))
+			v.Left = append(v.Left, vw.outsider(s, m, info))
 		}
 	}
 	// Its host's own word, too: a VM may be there that the ledger has elsewhere.
@@ -632,10 +632,10 @@ func (a *Agent) planned(s *ledger.State, h *ledger.Host) *client.Maintenance {
 }
 
 // findVM finds a VM by its UUID or its name, protected or not.
-func (a *Agent) findVM(name string) (client.VM, error) {
+func (vw *operatorViews) findVM(name string) (client.VM, error) {
 	var found []client.VM
 	id, notID := haven.ParseVMID(name)
-	for _, v := range a.viewVMs() {
+	for _, v := range vw.viewVMs() {
 		if v.VM != id && v.Name != name {
 			continue
 		}
@@ -657,20 +657,20 @@ func (a *Agent) findVM(name string) (client.VM, error) {
 		return client.VM{}, api.Refused("%d VMs have the name %s; say which by its UUID: %s", len(found), name, strings.Join(ids, ", "))
 	}
 	said := false
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) { said = notID == nil && s.Wishes[id] != nil })
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { said = notID == nil && s.Wishes[id] != nil })
 	if !said {
 		return client.VM{}, fmt.Errorf("VM %q: %w: no host that reports has it", name, haven.ErrNotFound)
 	}
 	return client.VM{VM: id, State: haven.VMUnknown, Why: "no host that reports has it"}, nil
 }
 
-func (a *Agent) viewVM(name string) (any, error) {
-	vm, err := a.findVM(name)
+func (vw *operatorViews) viewVM(name string) (any, error) {
+	vm, err := vw.findVM(name)
 	if err != nil {
 		return nil, err
 	}
 	out := client.VMDetail{VM: vm}
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		known := s.VMs[vm.VM]
 		if known == nil || known.Passenger {
 			known = &ledger.VM{ID: vm.VM}
@@ -701,8 +701,8 @@ func policyTrouble(s *ledger.State) (all []string) {
 }
 
 // whyUnprotected says in words why a VM that a host reports is not protected.
-func (a *Agent) whyUnprotected(s *ledger.State, info haven.VMInfo) (reason, why string) {
-	r := recovery.WhyUnprotected(s, a.cfg.Restart.Protect == "all", info)
+func (vw *operatorViews) whyUnprotected(s *ledger.State, info haven.VMInfo) (reason, why string) {
+	r := recovery.WhyUnprotected(s, vw.d.Config.Restart.Protect == "all", info)
 	switch r {
 	case recovery.UnprotectedManaged:
 		why = "it belongs to " + info.Manager.Title() + ", and Haven leaves it alone"
@@ -717,7 +717,7 @@ func (a *Agent) whyUnprotected(s *ledger.State, info haven.VMInfo) (reason, why 
 		why = "it does not run"
 	case recovery.UnprotectedUnread:
 		why = "its definition is not in the ledger yet"
-		if trouble := a.unread.of(info.ID); trouble != "" {
+		if trouble := vw.d.Actions.unread.of(info.ID); trouble != "" {
 			why += ": " + trouble
 		}
 	}

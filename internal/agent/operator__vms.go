@@ -13,34 +13,34 @@ import (
 )
 
 // retryVM has a VM that waits for a start tried again now.
-func (a *Agent) retryVM(ctx context.Context, c *api.Call, q client.Act) error {
-	vm, err := a.findVM(c.Path("vm"))
+func (cm *operatorCommands) retryVM(ctx context.Context, c *api.Call, q client.Act) error {
+	vm, err := cm.toViews.findVM(c.Path("vm"))
 	if err != nil {
 		return err
 	}
-	if err := a.checkRetry(vm); err != nil {
+	if err := cm.checkRetry(vm); err != nil {
 		return err
 	}
-	return a.commitOne(ctx, ledger.RetryVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now(), AcceptFirmwareLoss: q.AcceptFirmwareLoss, AcceptChangedDisks: q.AcceptChangedDisks})
+	return cm.toAudit.commitOne(ctx, ledger.RetryVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now(), AcceptFirmwareLoss: q.AcceptFirmwareLoss, AcceptChangedDisks: q.AcceptChangedDisks})
 }
 
 // startVM has a VM started that its user had stopped before its host died.
-func (a *Agent) startVM(ctx context.Context, c *api.Call, q client.Act) error {
-	vm, err := a.findVM(c.Path("vm"))
+func (cm *operatorCommands) startVM(ctx context.Context, c *api.Call, q client.Act) error {
+	vm, err := cm.toViews.findVM(c.Path("vm"))
 	if err != nil {
 		return err
 	}
-	if err := a.checkStart(vm); err != nil {
+	if err := cm.checkStart(vm); err != nil {
 		return err
 	}
-	return a.commitOne(ctx, ledger.StartVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now()})
+	return cm.toAudit.commitOne(ctx, ledger.StartVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now()})
 }
 
 // askMove records that an operator wants a VM on another host, or no more.
-func (a *Agent) askMove(ctx context.Context, c *api.Call, q client.Act) error {
+func (cm *operatorCommands) askMove(ctx context.Context, c *api.Call, q client.Act) error {
 	name := c.Path("vm")
 	var found []haven.VMID
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, vm := range s.VMs {
 			if vm.Name == name || strings.EqualFold(string(id), name) {
 				found = append(found, id)
@@ -50,32 +50,32 @@ func (a *Agent) askMove(ctx context.Context, c *api.Call, q client.Act) error {
 	if len(found) > 1 {
 		return api.BadRequest(fmt.Errorf("%d VMs are called %q: give the UUID", len(found), name))
 	}
-	if _, known := a.cfg.Host(q.To); q.To != "" && !known {
+	if _, known := cm.d.Config.Host(q.To); q.To != "" && !known {
 		return fmt.Errorf("host %q: %w", q.To, haven.ErrNotFound)
 	}
 	ask := ledger.AskMove{Cancel: q.Cancel, Wish: ledger.MoveWish{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}
 	if len(found) == 0 {
-		return a.askMoveUnprotected(ctx, name, ask, q)
+		return cm.askMoveUnprotected(ctx, name, ask, q)
 	}
 	ask.VM = found[0]
 	if !q.Cancel {
-		if err := a.checkMove(name, ask.VM, nil, q); err != nil {
+		if err := cm.checkMove(name, ask.VM, nil, q); err != nil {
 			return err
 		}
 	}
-	return a.commitOne(ctx, ask)
+	return cm.toAudit.commitOne(ctx, ask)
 }
 
 // askMoveUnprotected records the wish together with the passenger that it makes of a VM.
-func (a *Agent) askMoveUnprotected(ctx context.Context, name string, ask ledger.AskMove, q client.Act) error {
-	vm, err := a.findVM(name)
+func (cm *operatorCommands) askMoveUnprotected(ctx context.Context, name string, ask ledger.AskMove, q client.Act) error {
+	vm, err := cm.toViews.findVM(name)
 	if err != nil || ask.Cancel { // there is nothing to call back
 		return err
 	}
-	record, err := a.board(ctx, vm, q)
+	record, err := cm.board(ctx, vm, q)
 	if err != nil {
 		return err
 	}
 	ask.VM = vm.VM
-	return a.commitOne(ctx, record, ask)
+	return cm.toAudit.commitOne(ctx, record, ask)
 }

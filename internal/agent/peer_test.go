@@ -114,7 +114,7 @@ func TestRejectedHostDoesNotFillTheLog(t *testing.T) {
 	a := run(t, d)
 	awaitReign(t, a)
 	for range 20 {
-		ack, err := a.TakeReport(t.Context(), "kvm-01", peer.Report{Identity: peer.Identity{Host: "kvm-01", Boot: "x"}})
+		ack, err := a.master.server.TakeReport(t.Context(), "kvm-01", peer.Report{Identity: peer.Identity{Host: "kvm-01", Boot: "x"}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -212,7 +212,10 @@ func TestLocalSocket(t *testing.T) {
 // A VM that somebody started by hand while an order for it was on its way is seen at
 // the last question before the start.
 func TestStartedByHandIsSeen(t *testing.T) {
-	a := &Agent{cfg: partsWith(t, 85, 2).Config, ev: newEvidence()}
+	a := unopened(Deps{}, func(part *Agent) {
+		part.cfg = partsWith(t, 85, 2).Config
+		part.ev = newEvidence()
+	}, nil)
 	s := ledger.New("")
 	for i, c := range []ledger.Command{
 		ledger.Found{Cluster: "prod-a", Generation: 1, By: "op", At: time.Now()},
@@ -234,11 +237,12 @@ func TestStartedByHandIsSeen(t *testing.T) {
 		{haven.VMRunning, "b0", "kvm-01", ""}, // what an earlier boot ran is over
 	} {
 		a.ev = newEvidence()
+		a.assemble()
 		a.ev.report(&peer.Report{
 			Identity:  peer.Identity{Host: "kvm-02", Boot: tt.boot, State: "s2", Incarnation: 1},
 			Inventory: &haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: respVM1, State: tt.state}}},
 		}, time.Now())
-		if got := a.seenRunning(s, respVM1, tt.but); got != tt.want {
+		if got := a.master.server.seenRunning(s, respVM1, tt.but); got != tt.want {
 			t.Errorf("%+v: seen on %q", tt, got)
 		}
 	}

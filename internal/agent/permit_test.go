@@ -64,7 +64,14 @@ func TestFenceIsAskedOnceMore(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			b := &supply{guid: tt.guid}
 			fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: b}}}}
-			a := &Agent{fences: fences, d: Deps{Fences: fences}, cfg: config.Default(config.ProfileNormal), power: newPower(fences), ledger: ledger.NewStore(), log: slog.New(slog.DiscardHandler)}
+			a := unopened(Deps{Fences: fences}, func(part *Agent) {
+				part.cfg = config.Default(config.ProfileNormal)
+				part.ledger = ledger.NewStore()
+				part.log = slog.New(slog.DiscardHandler)
+			}, func(part *Agent) {
+				part.power.fences = fences
+				part.power.power = newPower(fences)
+			})
 			index := uint64(0)
 			apply := func(cmds ...ledger.Command) {
 				t.Helper()
@@ -91,9 +98,9 @@ func TestFenceIsAskedOnceMore(t *testing.T) {
 			}
 			j := &judged{at: now, hosts: map[haven.HostID]int{"a": 0}, boots: map[haven.HostID]haven.BootID{"a": "a1"}}
 			j.out.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
-			a.judgement.Store(j)
+			a.detect.loop.judgement.Store(j)
 			act := recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}
-			out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), a.rungs("a"), func(context.Context) error { return a.fenceStands(act) })
+			out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), a.fence.rungs("a"), func(context.Context) error { return a.fence.fenceStands(act) })
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -148,7 +155,12 @@ func TestStorageIsNoPower(t *testing.T) {
 		}
 	}
 	for _, kind := range []haven.ProofKind{haven.ProofDevice, haven.ProofPowerOff} {
-		a := &Agent{fences: fences, d: Deps{Fences: fences, Host: "m"}, power: newPower(fences), ledger: ledger.NewStore()}
+		a := unopened(Deps{Fences: fences, Host: "m"}, func(part *Agent) {
+			part.ledger = ledger.NewStore()
+		}, func(part *Agent) {
+			part.power.fences = fences
+			part.power.power = newPower(fences)
+		})
 		entry := ledger.Entry{At: at, Term: haven.Term{Generation: 1, Term: 1}, By: "m"}
 		data, err := ledger.Encode(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: at}, ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
 			ledger.OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictFailed, Entry: entry},
@@ -159,7 +171,7 @@ func TestStorageIsNoPower(t *testing.T) {
 		if errs, ok := a.ledger.Apply(1, 1, data).([]error); !ok || errors.Join(errs...) != nil {
 			t.Fatal(errs)
 		}
-		if err := a.mayOperate("a", haven.ActionOn, client.Act{By: "maria"}); (err != nil) != (kind == haven.ProofDevice) {
+		if err := a.operator.commands.mayOperate("a", haven.ActionOn, client.Act{By: "maria"}); (err != nil) != (kind == haven.ProofDevice) {
 			t.Errorf("on after a proof of kind %s: %v", kind, err)
 		}
 	}
@@ -207,16 +219,16 @@ func TestWhatSaysNothingAboutADevice(t *testing.T) {
 				dev := FenceDevice{Name: "bmc", Key: "ka", Address: "ka", Driver: slow{&supply{}, tt.takes}, Session: 25 * time.Second}
 				a, n := telling()
 				a.cfg = &config.Config{Hosts: map[haven.HostID]config.Host{"a": {ID: "a"}}}
-				a.fences = map[haven.HostID][][]FenceDevice{"a": {{dev}}}
-				a.power, a.ledger = newPower(a.fences), ledger.NewStore()
-				a.reign.Store(&leadership{})
+				a.power.fences = map[haven.HostID][][]FenceDevice{"a": {{dev}}}
+				a.power.power, a.ledger = newPower(a.power.fences), ledger.NewStore()
+				a.consensus.reign.Store(&leadership{})
 				if tt.fence {
 					go func() {
 						time.Sleep(time.Second)
-						_, _ = a.power.gate.Fence(dev.Key, dev.Driver).Power(t.Context())
+						_, _ = a.power.power.gate.Fence(dev.Key, dev.Driver).Power(t.Context())
 					}()
 				}
-				w := a.readDevices(t.Context(), "a")[0]
+				w := a.power.readDevices(t.Context(), "a")[0]
 				synctest.Wait()
 				if len(n.events) > 0 {
 					t.Errorf("told: %+v", n.events)

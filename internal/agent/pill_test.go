@@ -91,7 +91,7 @@ func (b *postbox) leave(t *testing.T, a *Agent, sealed bool, change func(*storag
 	}
 	var err error
 	if sealed {
-		p, err = p.Sealed(a.sealKeys()[0])
+		p, err = p.Sealed(a.selffence.sealKeys()[0])
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func TestHostThatIsCutOffObeys(t *testing.T) {
 	box.leave(t, a, false, nil)
 	ignored("does not bear the seal")
 	time.Sleep(pill.DefaultPatience + time.Second)
-	if n := len(resets); n > 0 || a.resetting() {
+	if n := len(resets); n > 0 || a.selffence.resetting() {
 		t.Fatalf("%d resets by pills that are not for it", n)
 	}
 	left := time.Now()
@@ -184,7 +184,7 @@ func TestHostThatIsCutOffObeys(t *testing.T) {
 	if b := box.beat(); !b.Resetting || b.Left != haven.LeaveNone {
 		t.Errorf("the last beat says %+v", b)
 	}
-	if !a.resetting() || !strings.Contains(log.String(), "a poison pill is obeyed") {
+	if !a.selffence.resetting() || !strings.Contains(log.String(), "a poison pill is obeyed") {
 		t.Error("nothing is said about it")
 	}
 	select {
@@ -193,7 +193,7 @@ func TestHostThatIsCutOffObeys(t *testing.T) {
 		t.Fatal("a reset that failed is not tried again")
 	}
 	box.leave(t, a, true, func(p *storagebeat.Pill) { p.Withdrawn = true })
-	eventually(t, "the end of it", func() bool { return !a.resetting() })
+	eventually(t, "the end of it", func() bool { return !a.selffence.resetting() })
 }
 
 // P4: a host whose configuration does not name it obeys no pill, and says so.
@@ -205,7 +205,7 @@ func TestPillIsOffByDefault(t *testing.T) {
 	box.leave(t, a, true, nil)
 	eventually(t, "a line about it", func() bool { return strings.Contains(log.String(), "fencing.poison_pill is off for this host") })
 	time.Sleep(pill.DefaultPatience + time.Second)
-	if n := len(resets); n > 0 || a.resetting() {
+	if n := len(resets); n > 0 || a.selffence.resetting() {
 		t.Errorf("%d resets", n)
 	}
 }
@@ -218,22 +218,22 @@ func TestDelegateLeavesPillsForTheMasterOnly(t *testing.T) {
 	d.Stores = []Store{{Name: "nfs1", Device: box}}
 	a := run(t, d)
 	q := peer.LeavePillRequest{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: haven.Term{Generation: 1, Term: 1}}
-	if ans, err := a.LeavePill(t.Context(), "kvm-02", q); !errors.Is(err, haven.ErrNotMaster) {
+	if ans, err := a.fence.LeavePill(t.Context(), "kvm-02", q); !errors.Is(err, haven.ErrNotMaster) {
 		t.Errorf("for one that is not the master: %+v, %v", ans, err)
 	}
-	if ans, err := a.PillStands(t.Context(), "kvm-02", peer.PillRequest{Boot: "b", Incident: "i", Attempt: 1}); !errors.Is(err, haven.ErrNotMaster) {
+	if ans, err := a.fence.PillStands(t.Context(), "kvm-02", peer.PillRequest{Boot: "b", Incident: "i", Attempt: 1}); !errors.Is(err, haven.ErrNotMaster) {
 		t.Errorf("a question to one that is not the master: %+v, %v", ans, err)
 	}
 	if len(box.wrote) > 0 {
 		t.Errorf("wrote %+v", box.wrote)
 	}
 	// What it writes for a master is sealed, and in its own name.
-	eventually(t, "the store to be read", func() bool { return !a.monitors[0].Mailbox().Read.IsZero() })
-	p := a.postHere(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
+	eventually(t, "the store to be read", func() bool { return !a.heartbeat.monitors[0].Mailbox().Read.IsZero() })
+	p := a.fence.postHere(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
 	if len(p.stores) != 1 || p.open || len(box.wrote) != 1 {
 		t.Fatalf("%+v, %+v", p, box.wrote)
 	}
-	if w := box.wrote[0]; w.By != d.Host || w.Host != "kvm-02" || !w.SealedBy(a.sealKeys()...) {
+	if w := box.wrote[0]; w.By != d.Host || w.Host != "kvm-02" || !w.SealedBy(a.selffence.sealKeys()...) {
 		t.Errorf("wrote %+v", w)
 	}
 	for name, tc := range map[string]struct {
@@ -245,7 +245,7 @@ func TestDelegateLeavesPillsForTheMasterOnly(t *testing.T) {
 		"a store in doubt": {storagebeat.ErrTimeout, true},
 	} {
 		box.err = tc.err
-		p := a.postHere(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
+		p := a.fence.postHere(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
 		if len(p.stores) != 0 || len(p.failed) != 1 || p.open != tc.open {
 			t.Errorf("%s: %+v", name, p)
 		}
@@ -296,19 +296,24 @@ func TestLeftPills(t *testing.T) {
 // by that. When the pill is taken back before, it is petted again.
 func TestResettingHostPetsNoWatchdog(t *testing.T) {
 	bench := &benchDog{open: true}
-	a := &Agent{pills: &pills{}, dog: &dog{device: bench}}
+	a := unopened(Deps{}, nil, func(part *Agent) {
+		part.selffence.pills = &pills{}
+		part.selffence.dog = &dog{device: bench}
+	})
 	for _, tc := range []struct {
 		resets bool
 		pets   int
 	}{{false, 1}, {true, 1}, {true, 1}, {false, 2}} {
-		a.setResetting(tc.resets)
-		done := a.dog.act(watchdog.Output{Do: watchdog.Pet})
-		if bench.pets != tc.pets || errors.Is(done.Err, errResetting) != tc.resets || a.resetting() != tc.resets {
+		a.selffence.setResetting(tc.resets)
+		done := a.selffence.dog.act(watchdog.Output{Do: watchdog.Pet})
+		if bench.pets != tc.pets || errors.Is(done.Err, errResetting) != tc.resets || a.selffence.resetting() != tc.resets {
 			t.Errorf("resetting %t: %d pets, want %d; %v", tc.resets, bench.pets, tc.pets, done.Err)
 		}
 	}
-	none := &Agent{pills: &pills{}}
-	if none.setResetting(true); !none.resetting() {
+	none := unopened(Deps{}, nil, func(part *Agent) {
+		part.selffence.pills = &pills{}
+	})
+	if none.selffence.setResetting(true); !none.selffence.resetting() {
 		t.Error("a host without a watchdog does not reset itself")
 	}
 }
@@ -320,8 +325,10 @@ func TestPillIsAMeansToFence(t *testing.T) {
 	other := d.Config.Hosts["kvm-02"]
 	other.Fencing.PoisonPill = true
 	d.Config.Hosts["kvm-02"] = other
-	a := &Agent{d: d, cfg: d.Config}
-	if rc := a.recoveryConfig(); !rc.Devices["kvm-02"] || rc.Devices["kvm-01"] {
+	a := unopened(d, func(part *Agent) {
+		part.cfg = d.Config
+	}, nil)
+	if rc := a.master.reconciler.recoveryConfig(); !rc.Devices["kvm-02"] || rc.Devices["kvm-01"] {
 		t.Errorf("means to fence: %v", rc.Devices)
 	}
 }
@@ -339,7 +346,13 @@ func TestPillsOfFormerMasters(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &Agent{cfg: cfg, ledger: ledger.NewStore(), pills: p, sent: newSentPills()}
+	a := unopened(Deps{}, func(part *Agent) {
+		part.cfg = cfg
+		part.ledger = ledger.NewStore()
+	}, func(part *Agent) {
+		part.selffence.pills = p
+		part.fence.sent = newSentPills()
+	})
 	apply := func(cmds ...ledger.Command) {
 		t.Helper()
 		data, err := ledger.Encode(cmds...)
@@ -362,28 +375,28 @@ func TestPillsOfFormerMasters(t *testing.T) {
 	)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
-	go func() { defer close(ended); a.withdrawLoop(ctx) }()
+	go func() { defer close(ended); a.fence.withdrawLoop(ctx) }()
 	defer func() { cancel(); <-ended }()
 	next := &leadership{term: haven.Term{Generation: 1, Term: 2}}
-	a.reign.Store(next)
-	eventually(t, "the pill to be known", func() bool { return len(a.sent.take()) == 1 })
-	l := a.sent.take()[0]
+	a.consensus.reign.Store(next)
+	eventually(t, "the pill to be known", func() bool { return len(a.fence.sent.take()) == 1 })
+	l := a.fence.sent.take()[0]
 	if want := (recovery.Fence{Incident: "i1", N: 1, Host: "kvm-02", Boot: "b1"}); l.m != next || l.act != want {
 		t.Errorf("%+v, want %+v", l, want)
 	}
-	if why := a.unwanted(l.act); why != "" {
+	if why := a.fence.unwanted(l.act); why != "" {
 		t.Errorf("taken back while the incident is open: %s", why)
 	}
 	own := leftPill{m: next, act: recovery.Fence{Incident: "i1", N: 2, Host: "kvm-02", Boot: "b1"}}
-	a.sent.keep(own)
-	a.inheritPills(next)
-	if all := a.sent.take(); len(all) != 1 || all[0].act.N != 2 {
+	a.fence.sent.keep(own)
+	a.fence.inheritPills(next)
+	if all := a.fence.sent.take(); len(all) != 1 || all[0].act.N != 2 {
 		t.Errorf("%+v, want the newer one to stay", all)
 	}
 	cancel()
 	<-ended
 	apply(ledger.SetArmed{Armed: false, Now: true, By: "ann", At: time.Now()})
-	if why := a.unwanted(l.act); why == "" {
+	if why := a.fence.unwanted(l.act); why == "" {
 		t.Error("it stays although an operator disarmed recovery")
 	}
 }
@@ -418,7 +431,7 @@ func TestPillsThatMayLie(t *testing.T) {
 // A machine that was suspended has not tried to reach a master meanwhile.
 func TestPillWatchNoticesSuspension(t *testing.T) {
 	now, boot := time.Now(), time.Hour
-	w := &pillWatch{a: &Agent{d: Deps{Boottime: func() time.Duration { return boot }}}}
+	w := &pillWatch{gd: unopened(Deps{Boottime: func() time.Duration { return boot }}, nil, nil).selffence}
 	for _, tc := range []struct {
 		name         string
 		awake, sleep time.Duration
@@ -445,7 +458,16 @@ func TestPillOfHostThatIsBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &Agent{cfg: config.Default(config.ProfileNormal), power: newPower(nil), ledger: ledger.NewStore(), pills: p, sent: newSentPills(), ev: newEvidence(), log: slog.New(slog.DiscardHandler)}
+	a := unopened(Deps{}, func(part *Agent) {
+		part.cfg = config.Default(config.ProfileNormal)
+		part.ledger = ledger.NewStore()
+		part.ev = newEvidence()
+		part.log = slog.New(slog.DiscardHandler)
+	}, func(part *Agent) {
+		part.power.power = newPower(nil)
+		part.selffence.pills = p
+		part.fence.sent = newSentPills()
+	})
 	now := time.Now()
 	entry := ledger.Entry{At: now, Term: haven.Term{Generation: 1, Term: 1}, By: "m"}
 	data, err := ledger.Encode(
@@ -464,8 +486,8 @@ func TestPillOfHostThatIsBack(t *testing.T) {
 	ask := func(after time.Duration) (peer.PillAnswer, error) {
 		j := &judged{at: time.Now(), hosts: map[haven.HostID]int{"a": 0}, boots: map[haven.HostID]haven.BootID{"a": "a1"}}
 		j.out.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
-		a.judgement.Store(j)
-		return a.pillStands("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
+		a.detect.loop.judgement.Store(j)
+		return a.fence.pillStands("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
 	}
 	for _, after := range []time.Duration{0, time.Second, 2 * time.Second, 20 * time.Second, 21 * time.Second} { // it paused in between
 		if ans, err := ask(after); ans.Stands || !errors.Is(err, haven.ErrUnavailable) {

@@ -17,9 +17,9 @@ func TestShutdownWaitsForWhatLeaves(t *testing.T) {
 		{[]haven.VMStanding{{VM: "x", Here: true}}, true},
 		{[]haven.VMStanding{{VM: "x", Here: true, Stays: true}, {VM: "y", Here: true}}, false},
 	} {
-		a := new(Agent)
-		a.protects.Store(&tt.told)
-		if got := a.hasMovable(inv); got != tt.want {
+		a := unopened(Deps{}, nil, nil)
+		a.vms.definitions.protects.Store(&tt.told)
+		if got := a.vms.responses.hasMovable(inv); got != tt.want {
 			t.Errorf("%+v: waits %t", tt.told, got)
 		}
 	}

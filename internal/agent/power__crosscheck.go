@@ -223,17 +223,17 @@ func (p *power) crossCheckLevel(host haven.HostID, level []FenceDevice) error {
 }
 
 // askOthers reads every device that could contradict a level that was just shown off.
-func (a *Agent) askOthers(ctx context.Context, host haven.HostID, level []FenceDevice, read time.Time) error {
-	others := a.power.others(host, level)
+func (pw *powerDevices) askOthers(ctx context.Context, host haven.HostID, level []FenceDevice, read time.Time) error {
+	others := pw.power.others(host, level)
 	errs := make([]error, len(others))
 	var wg sync.WaitGroup
 	for i, d := range others {
 		// The power state knows the devices without their way through a delegate.
-		d = a.withDelegates(host, d)
+		d = pw.withDelegates(host, d)
 		wg.Go(func() {
-			err := a.readPatiently(ctx, host, d)
+			err := pw.readPatiently(ctx, host, d)
 			if err != nil { // See askedSince.
-				err = a.readPatiently(ctx, host, d)
+				err = pw.readPatiently(ctx, host, d)
 			}
 			if err != nil && (ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt)) {
 				errs[i] = fmt.Errorf("%s could not be asked: %w", d.Name, err)
@@ -241,13 +241,13 @@ func (a *Agent) askOthers(ctx context.Context, host haven.HostID, level []FenceD
 		})
 	}
 	wg.Wait()
-	return cmp.Or(a.power.contradiction(host, level, read), errors.Join(errs...))
+	return cmp.Or(pw.power.contradiction(host, level, read), errors.Join(errs...))
 }
 
 // readPatiently reads a device for a fence, and again while it is busy, for busyPatience at most.
-func (a *Agent) readPatiently(ctx context.Context, host haven.HostID, d FenceDevice) error {
+func (pw *powerDevices) readPatiently(ctx context.Context, host haven.HostID, d FenceDevice) error {
 	for {
-		err := a.readOnce(ctx, host, d, a.fenceDriver(d))
+		err := pw.readOnce(ctx, host, d, pw.fenceDriver(d))
 		if !errors.Is(err, errBusyForNow) {
 			return err
 		}
@@ -260,7 +260,7 @@ func (a *Agent) readPatiently(ctx context.Context, host haven.HostID, d FenceDev
 }
 
 // withDelegates returns a device as this agent uses it; see throughOthers.
-func (a *Agent) withDelegates(host haven.HostID, dev FenceDevice) FenceDevice {
-	all := slices.Concat(a.fences[host]...)
+func (pw *powerDevices) withDelegates(host haven.HostID, dev FenceDevice) FenceDevice {
+	all := slices.Concat(pw.fences[host]...)
 	return all[slices.IndexFunc(all, func(d FenceDevice) bool { return d.Key == dev.Key })]
 }

@@ -44,12 +44,12 @@ func (d FenceDevice) session() time.Duration {
 }
 
 // fenceDriver is a device's driver with precedence over background readings.
-func (a *Agent) fenceDriver(dev FenceDevice) fencing.Driver {
+func (pw *powerDevices) fenceDriver(dev FenceDevice) fencing.Driver {
 	return meeting{
-		Driver: a.power.gate.Fence(dev.Key, dev.Driver),
-		met:    func(g fencing.GUID) { a.power.meet(dev.Key, g) },
-		asked:  func() { a.power.contacts.ask(dev.Key) },
-		failed: func(err error) { a.power.contacts.failed(dev.Key, err) },
+		Driver: pw.power.gate.Fence(dev.Key, dev.Driver),
+		met:    func(g fencing.GUID) { pw.power.meet(dev.Key, g) },
+		asked:  func() { pw.power.contacts.ask(dev.Key) },
+		failed: func(err error) { pw.power.contacts.failed(dev.Key, err) },
 	}
 }
 
@@ -98,31 +98,31 @@ func lightLength(seconds *int) *time.Duration {
 }
 
 // readDevices reads each device of a host once.
-func (a *Agent) readDevices(ctx context.Context, id haven.HostID) []client.DeviceWord {
+func (pw *powerDevices) readDevices(ctx context.Context, id haven.HostID) []client.DeviceWord {
 	var words []client.DeviceWord
-	for l, level := range a.fences[id] {
+	for l, level := range pw.fences[id] {
 		for _, dev := range level {
 			words = append(words, client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown})
 		}
 	}
 	var wg sync.WaitGroup
 	i := 0
-	for _, level := range a.fences[id] {
+	for _, level := range pw.fences[id] {
 		for _, dev := range level {
 			w := &words[i]
 			i++
-			wg.Go(func() { a.readDevice(ctx, id, dev, w) })
+			wg.Go(func() { pw.readDevice(ctx, id, dev, w) })
 		}
 	}
 	wg.Wait()
 	return words
 }
 
-func (a *Agent) readDevice(ctx context.Context, id haven.HostID, dev FenceDevice, w *client.DeviceWord) {
+func (pw *powerDevices) readDevice(ctx context.Context, id haven.HostID, dev FenceDevice, w *client.DeviceWord) {
 	ctx, cancel := context.WithTimeout(ctx, min(dev.session(), operateWait))
 	defer cancel()
 	begun := time.Now()
-	r := fencing.TestDevice(ctx, fencing.Device{Host: id, Key: dev.Key, Driver: a.power.gate.Read(dev.Key, dev.Driver)}, true)
+	r := fencing.TestDevice(ctx, fencing.Device{Host: id, Key: dev.Key, Driver: pw.power.gate.Read(dev.Key, dev.Driver)}, true)
 	impatient := ctx.Err() != nil && time.Since(begun) < dev.session()
 	if r.Err != nil && (impatient || errors.Is(r.Err, fencing.ErrOursIsAtIt)) {
 		// That the operator does not wait longer, or that a fence came first, says
@@ -133,9 +133,9 @@ func (a *Agent) readDevice(ctx context.Context, id haven.HostID, dev FenceDevice
 		}
 		return
 	}
-	a.tested(ctx, r)
+	pw.tested(ctx, r)
 	level := w.Level
-	for _, said := range a.viewDevices(id, a.ledgerTrust(id), time.Now()) {
+	for _, said := range pw.viewDevices(id, pw.ledgerTrust(id), time.Now()) {
 		if said.Device == dev.Name && said.Level == level {
 			*w = said
 		}

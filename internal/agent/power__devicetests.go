@@ -68,17 +68,17 @@ func (d *deviceTests) get(key string) (deviceTest, bool) {
 // tested takes in the test of a device. Every voter tests all of them; the master
 // tells of one that fails, that fails in another way, or that works again, and a
 // new master tells what it finds.
-func (a *Agent) tested(ctx context.Context, r fencing.TestResult) {
-	is, was, known := a.devices.note(r, time.Now())
+func (pw *powerDevices) tested(ctx context.Context, r fencing.TestResult) {
+	is, was, known := pw.devices.note(r, time.Now())
 	if r.Err == nil {
-		a.power.take(r.Host, r.Key, r.Reading)
+		pw.power.take(r.Host, r.Key, r.Reading)
 	} else {
-		a.power.contacts.failed(r.Key, r.Err)
+		pw.power.contacts.failed(r.Key, r.Err)
 	}
 	if is.failure != fencing.FailureNone {
-		a.quiet.Warn(ctx, a.log, "test/"+r.Key+"/"+string(is.failure), "fence device failed its test", "host", r.Host, "device", r.Key, "kind", is.failure, "error", is.detail)
+		pw.d.Throttle.Warn(ctx, pw.d.Log, "test/"+r.Key+"/"+string(is.failure), "fence device failed its test", "host", r.Host, "device", r.Key, "kind", is.failure, "error", is.detail)
 	}
-	if !a.isMaster() || is.failure == fencing.FailureNone && (!known || was.failure == fencing.FailureNone) {
+	if !pw.d.Consensus.isMaster() || is.failure == fencing.FailureNone && (!known || was.failure == fencing.FailureNone) {
 		return
 	}
 	e := notify.Event{Kind: notify.KindDeviceBad, Host: r.Host}
@@ -93,23 +93,23 @@ func (a *Agent) tested(ctx context.Context, r fencing.TestResult) {
 		e.Kind, e.Text = notify.KindDeviceGood, fmt.Sprintf("fence device %s of %s works again", r.Key, r.Host)
 	}
 	e.ID = notify.NewID(e.Kind, string(r.Host), r.Key, string(about.failure), about.since.UTC().Format("20060102T1504Z"))
-	a.notify(e)
+	pw.d.Notices.notify(e)
 }
 
 // viewDevices shows the latest test of each of a host's fence devices.
-func (a *Agent) viewDevices(id haven.HostID, known ledger.PowerTrust, now time.Time) []client.DeviceWord {
+func (pw *powerDevices) viewDevices(id haven.HostID, known ledger.PowerTrust, now time.Time) []client.DeviceWord {
 	var words []client.DeviceWord
-	for l, level := range a.fences[id] {
+	for l, level := range pw.fences[id] {
 		for _, dev := range level {
 			w := client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown}
-			if t, ok := a.devices.get(dev.Key); ok {
+			if t, ok := pw.devices.get(dev.Key); ok {
 				w.Power, w.GUID, w.Via, w.Restore = cmp.Or(t.reading.State, haven.PowerUnknown), string(t.reading.GUID), t.reading.Via, string(t.reading.Restore)
 				w.Failed, w.Detail = string(t.failure), t.detail
 				w.Tested, w.Since, w.Age = t.at, t.since, client.MillisOf(now.Sub(t.at))
 				w.Took = client.MillisOf(t.reading.Finish.Sub(t.reading.Start))
 			}
-			a.power.updateDevice(&w, dev.Key, now)
-			a.wordTrust(&w, id, dev, known, now)
+			pw.power.updateDevice(&w, dev.Key, now)
+			pw.wordTrust(&w, id, dev, known, now)
 			words = append(words, w)
 		}
 	}
@@ -118,8 +118,8 @@ func (a *Agent) viewDevices(id haven.HostID, known ledger.PowerTrust, now time.T
 
 // wordTrust says of a device whether its off would be a proof, and what to do when
 // something is wrong with it.
-func (a *Agent) wordTrust(w *client.DeviceWord, id haven.HostID, dev FenceDevice, known ledger.PowerTrust, now time.Time) {
-	w.Trusted, w.Why = a.power.vouches(id, dev.Key, known.Doubted(), now)
+func (pw *powerDevices) wordTrust(w *client.DeviceWord, id haven.HostID, dev FenceDevice, known ledger.PowerTrust, now time.Time) {
+	w.Trusted, w.Why = pw.power.vouches(id, dev.Key, known.Doubted(), now)
 	i := slices.IndexFunc(known.Doubts, func(d ledger.DeviceDoubt) bool { return d.Device == dev.Key })
 	if i >= 0 && w.Failed == "" {
 		w.Failed, w.Detail = string(fencing.FailureIdentity), known.Doubts[i].Why
@@ -128,8 +128,8 @@ func (a *Agent) wordTrust(w *client.DeviceWord, id haven.HostID, dev FenceDevice
 }
 
 // ledgerTrust is what the ledger has about a host's devices.
-func (a *Agent) ledgerTrust(host haven.HostID) (known ledger.PowerTrust) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (pw *powerDevices) ledgerTrust(host haven.HostID) (known ledger.PowerTrust) {
+	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[host]; h != nil {
 			known = h.Power
 		}
@@ -139,12 +139,12 @@ func (a *Agent) ledgerTrust(host haven.HostID) (known ledger.PowerTrust) {
 
 // countDevices shows the latest tests as metrics. The labels come from the
 // configuration.
-func (a *Agent) countDevices(m *prom.Metrics) {
+func (pw *powerDevices) countDevices(m *prom.Metrics) {
 	each := func(emit func(host, device string, t deviceTest)) {
-		for _, host := range a.cfg.HostIDs() {
-			for _, dev := range slices.Concat(a.fences[host]...) {
-				if t, ok := a.devices.get(dev.Key); ok {
-					if c := a.power.contacts.get(dev.Key); c.err != nil && c.at.After(t.at) {
+		for _, host := range pw.d.Config.HostIDs() {
+			for _, dev := range slices.Concat(pw.fences[host]...) {
+				if t, ok := pw.devices.get(dev.Key); ok {
+					if c := pw.power.contacts.get(dev.Key); c.err != nil && c.at.After(t.at) {
 						t.failure = fencing.FailureOf(c.err)
 					}
 					emit(string(host), dev.Name, t)
@@ -168,13 +168,13 @@ func (a *Agent) countDevices(m *prom.Metrics) {
 
 // doubts finds the devices that seem to be another host's, by what they and the
 // hosts say of themselves. What an operator accepted is not doubted.
-func (a *Agent) doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt {
+func (pw *powerDevices) doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt {
 	var stations []fencing.Station
 	guids := map[string]fencing.GUID{}
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
-		for i, key := range a.deviceKeys(id) {
-			guid := a.power.guid(key)
+		for i, key := range pw.deviceKeys(id) {
+			guid := pw.power.guid(key)
 			if guid == "" && i == 0 {
 				guid = fencing.GUID(h.Power.GUID)
 			}
@@ -182,7 +182,7 @@ func (a *Agent) doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt {
 			accepted := guid != "" && slices.Contains(h.Power.Accepted, string(guid))
 			stations = append(stations, fencing.Station{Host: id, Key: key, GUID: guid, UUID: h.UUID, Accepted: accepted})
 		}
-		if len(a.deviceKeys(id)) == 0 && h.UUID != "" {
+		if len(pw.deviceKeys(id)) == 0 && h.UUID != "" {
 			stations = append(stations, fencing.Station{Host: id, UUID: h.UUID})
 		}
 	}
@@ -190,17 +190,17 @@ func (a *Agent) doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt {
 	out := map[haven.HostID][]ledger.DeviceDoubt{}
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
-		for _, key := range a.deviceKeys(id) {
+		for _, key := range pw.deviceKeys(id) {
 			guid := guids[key]
 			before := slices.IndexFunc(h.Power.Doubts, func(d ledger.DeviceDoubt) bool { return d.Device == key })
 			is, doubted := found[key]
 			switch {
-			case a.power.shared[key] != "":
+			case pw.power.shared[key] != "":
 				// No operator's word helps: what is meant for the one would hit the other.
-				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, Why: a.power.shared[key] + "; correct the configuration"})
+				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, Why: pw.power.shared[key] + "; correct the configuration"})
 			case doubted:
 				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, GUID: string(guid), Why: is.Why, Twin: is.Twin})
-			case before >= 0 && (a.power.unseen(key) || a.stands(h.Power.Doubts[before], guid)):
+			case before >= 0 && (pw.power.unseen(key) || pw.stands(h.Power.Doubts[before], guid)):
 				out[id] = append(out[id], h.Power.Doubts[before])
 			}
 		}
@@ -211,21 +211,21 @@ func (a *Agent) doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt {
 // stands says whether what an earlier master found stands, because this one has not
 // read yet what it rests on. What the ledger remembers of a device that was not met
 // yet says nothing against it (P7).
-func (a *Agent) stands(before ledger.DeviceDoubt, guid fencing.GUID) bool {
-	return before.Twin != "" && before.GUID == string(guid) && a.power.unseen(before.Twin)
+func (pw *powerDevices) stands(before ledger.DeviceDoubt, guid fencing.GUID) bool {
+	return before.Twin != "" && before.GUID == string(guid) && pw.power.unseen(before.Twin)
 }
 
 // wrongDevice says why a host's devices are not told anything: what the ledger knows
 // of them, or what they said of themselves a moment ago and the ledger does not know
 // yet.
-func (a *Agent) wrongDevice(host haven.HostID) (why string) {
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+func (pw *powerDevices) wrongDevice(host haven.HostID) (why string) {
+	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[host]
 		if h == nil {
 			return
 		}
 		if why = h.Power.Blocked(); why == "" {
-			why = ledger.PowerTrust{Doubts: a.doubts(s)[host]}.Blocked()
+			why = ledger.PowerTrust{Doubts: pw.doubts(s)[host]}.Blocked()
 		}
 	})
 	return why
@@ -266,7 +266,7 @@ func (p *power) meet(key string, guid fencing.GUID) {
 
 // doubtLessons are what the ledger does not know yet of devices that seem to be
 // other hosts'.
-func (a *Agent) doubtLessons(s *ledger.State, doubts map[haven.HostID][]ledger.DeviceDoubt) []ledger.Command {
+func (pw *powerDevices) doubtLessons(s *ledger.State, doubts map[haven.HostID][]ledger.DeviceDoubt) []ledger.Command {
 	var cmds []ledger.Command
 	for _, id := range s.HostIDs() {
 		if h := s.Hosts[id]; !slices.Equal(doubts[id], h.Power.Doubts) {

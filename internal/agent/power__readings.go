@@ -274,51 +274,51 @@ func (p *power) appendReadings(out []detector.PowerReading, host, by haven.HostI
 }
 
 // allDevices lists the devices of all hosts.
-func (a *Agent) allDevices() []FenceDevice {
+func (pw *powerDevices) allDevices() []FenceDevice {
 	var all []FenceDevice
-	for _, ladder := range a.fences {
+	for _, ladder := range pw.fences {
 		all = append(all, slices.Concat(ladder...)...)
 	}
 	return all
 }
 
 // deviceKeys lists the devices of a host.
-func (a *Agent) deviceKeys(host haven.HostID) []string { return a.power.keys[host] }
+func (pw *powerDevices) deviceKeys(host haven.HostID) []string { return pw.power.keys[host] }
 
 // readPower reads the power state of a suspect's devices once each, in sessions of their own.
 // A device that is slow to answer does not hold up the readings of the others.
-func (a *Agent) readPower(ctx context.Context, host haven.HostID) {
-	for _, d := range slices.Concat(a.fences[host]...) {
+func (pw *powerDevices) readPower(ctx context.Context, host haven.HostID) {
+	for _, d := range slices.Concat(pw.fences[host]...) {
 		// The status of a device whose off must complete proves nothing, and that off may occupy it for minutes.
-		if d.Completion > 0 || !a.power.begin(host, d.Key) {
+		if d.Completion > 0 || !pw.power.begin(host, d.Key) {
 			continue
 		}
-		a.owned.Go(func() {
-			defer a.kick()
-			defer a.power.end(host, d.Key)
-			if err := a.readOnce(ctx, host, d, a.power.gate.Read(d.Key, d.Driver)); err != nil {
-				a.quiet.Warn(ctx, a.log, "power/"+d.Key, "power state could not be read", "host", host, "device", d.Name, "error", err)
+		pw.d.Tasks.Go(func() {
+			defer pw.d.Wake()
+			defer pw.power.end(host, d.Key)
+			if err := pw.readOnce(ctx, host, d, pw.power.gate.Read(d.Key, d.Driver)); err != nil {
+				pw.d.Throttle.Warn(ctx, pw.d.Log, "power/"+d.Key, "power state could not be read", "host", host, "device", d.Name, "error", err)
 			}
 		})
 	}
 }
 
 // readOnce reads one device and records the result, also that it gave none.
-func (a *Agent) readOnce(ctx context.Context, host haven.HostID, d FenceDevice, driver fencing.Driver) error {
+func (pw *powerDevices) readOnce(ctx context.Context, host haven.HostID, d FenceDevice, driver fencing.Driver) error {
 	limited, cancel := context.WithTimeout(ctx, d.session())
 	defer cancel()
 	start := time.Now()
-	a.power.contacts.ask(d.Key)
+	pw.power.contacts.ask(d.Key)
 	r, err := driver.Power(limited)
 	switch {
 	case err == nil:
-		a.power.take(host, d.Key, r)
+		pw.power.take(host, d.Key, r)
 	case ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt): // It was not really asked.
-	case d.Chassis && (errors.Is(err, fencing.ErrBusy) || errors.Is(err, fencing.ErrNoState)) && a.power.staysPatient(host, d.Key, start):
+	case d.Chassis && (errors.Is(err, fencing.ErrBusy) || errors.Is(err, fencing.ErrNoState)) && pw.power.staysPatient(host, d.Key, start):
 		return fmt.Errorf("%w; %w", err, errBusyForNow)
 	default:
-		a.power.contacts.failed(d.Key, err)
-		a.power.noteEvent(host, d.Key, fencing.Reading{State: haven.PowerUnknown, Start: start})
+		pw.power.contacts.failed(d.Key, err)
+		pw.power.noteEvent(host, d.Key, fencing.Reading{State: haven.PowerUnknown, Start: start})
 	}
 	return err
 }
@@ -347,33 +347,33 @@ func (p *power) end(host haven.HostID, key string) {
 
 // testDevices looks at every device now and then while this agent votes, so
 // that a new master knows already whom to trust.
-func (a *Agent) testDevices(ctx context.Context) {
+func (pw *powerDevices) testDevices(ctx context.Context) {
 	policy := fencing.DefaultTestPolicy()
 	policy.Spread = 2 * time.Second
-	for _, d := range a.allDevices() {
+	for _, d := range pw.allDevices() {
 		policy.Limit = max(policy.Limit, d.session())
 	}
-	if a.cfg.Fencing.CheckInterval > 0 {
-		policy.Every = a.cfg.Fencing.CheckInterval
+	if pw.d.Config.Fencing.CheckInterval > 0 {
+		policy.Every = pw.d.Config.Fencing.CheckInterval
 	}
 	t := &fencing.Tester{
-		Policy: policy, Random: rand.Float64, Log: a.log, Again: a.reloaded,
+		Policy: policy, Random: rand.Float64, Log: pw.d.Log, Again: pw.reloaded,
 		Devices: func() []fencing.Device {
-			if !a.election.Votes() {
+			if !pw.d.Consensus.election.Votes() {
 				return nil
 			}
 			var all []fencing.Device
-			for host, ladder := range a.fences {
+			for host, ladder := range pw.fences {
 				for _, d := range slices.Concat(ladder...) {
-					all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: a.power.gate.Read(d.Key, d.Driver)})
+					all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: pw.power.gate.Read(d.Key, d.Driver)})
 				}
 			}
 			return all
 		},
-		Report: func(r fencing.TestResult) { a.tested(ctx, r) },
+		Report: func(r fencing.TestResult) { pw.tested(ctx, r) },
 	}
 	if err := t.Run(ctx); err != nil && ctx.Err() == nil {
-		a.log.Error("tests of fence devices ended", "error", err)
+		pw.d.Log.Error("tests of fence devices ended", "error", err)
 	}
 }
 
@@ -394,9 +394,9 @@ func (p *power) saysOff(host haven.HostID) bool {
 }
 
 // retestDevices has all fence devices tested again soon, because a password may have changed.
-func (a *Agent) retestDevices() {
+func (pw *powerDevices) retestDevices() {
 	select {
-	case a.reloaded <- struct{}{}:
+	case pw.reloaded <- struct{}{}:
 	default:
 	}
 }

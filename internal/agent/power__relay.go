@@ -100,21 +100,21 @@ func (r *relays) permit(name string, from haven.HostID) (fencing.Permit, bool) {
 // closed at once the other one is tried in the same call, else in the next:
 // a slow board needs the whole time of a session.
 type relayed struct {
-	a    *Agent
+	pw   *powerDevices
 	host haven.HostID
 	dev  FenceDevice
 }
 
 // throughOthers gives devices their second way. One whose off must complete gets none: a
 // delegate of an older version would report success too early.
-func (a *Agent) throughOthers(all map[haven.HostID][][]FenceDevice) map[haven.HostID][][]FenceDevice {
+func (pw *powerDevices) throughOthers(all map[haven.HostID][][]FenceDevice) map[haven.HostID][][]FenceDevice {
 	out := make(map[haven.HostID][][]FenceDevice, len(all))
 	for host, ladder := range all {
 		for _, level := range ladder {
 			level = slices.Clone(level)
 			for i, dev := range level {
 				if dev.Completion == 0 {
-					level[i].Driver = relayed{a, host, dev}
+					level[i].Driver = relayed{pw, host, dev}
 				}
 			}
 			out[host] = append(out[host], level)
@@ -169,7 +169,7 @@ func (r relayed) order(ctx context.Context, delegate haven.HostID, q peer.PowerR
 	if err := permit.Check(ctx); err != nil {
 		return err
 	}
-	name, back := r.a.relays.lend(delegate, permit)
+	name, back := r.pw.relays.lend(delegate, permit)
 	defer back()
 	q.Permit = name
 	_, err := r.ask(ctx, delegate, q)
@@ -191,7 +191,7 @@ func (r relayed) Identity(ctx context.Context) (id fencing.GUID, err error) {
 // Examine asks the driver, if it has an answer, on this agent's own way: through
 // another one nothing is known.
 func (r relayed) Examine(ctx context.Context) error {
-	if r.a.relays.way(r.dev.Key).far {
+	if r.pw.relays.way(r.dev.Key).far {
 		return fmt.Errorf("%w: it is out of this agent's own reach", fencing.ErrUnreachable)
 	}
 	return examine(ctx, r.dev.Driver)
@@ -206,10 +206,10 @@ func (r relayed) do(ctx context.Context, near func(context.Context) error, far f
 	}
 	var err, first error
 	for range 2 {
-		w := r.a.relays.way(r.dev.Key)
+		w := r.pw.relays.way(r.dev.Key)
 		delegate := haven.HostID("")
 		if w.far {
-			delegate = r.a.delegate(r.host, w)
+			delegate = r.pw.delegate(r.host, w)
 		}
 		if delegate != "" {
 			err = far(ctx, delegate)
@@ -224,8 +224,8 @@ func (r relayed) do(ctx context.Context, near func(context.Context) error, far f
 			return fmt.Errorf("%w; and no permission to send it on another way: %s", first, err.Error())
 		}
 		closed := errors.Is(err, fencing.ErrUnreachable)
-		r.a.relays.tried(r.dev.Key, delegate, !closed)
-		if !closed || ctx.Err() != nil || time.Since(began) > patience || r.a.delegate(r.host, w) == "" {
+		r.pw.relays.tried(r.dev.Key, delegate, !closed)
+		if !closed || ctx.Err() != nil || time.Since(began) > patience || r.pw.delegate(r.host, w) == "" {
 			return err
 		}
 		first = err
@@ -235,14 +235,14 @@ func (r relayed) do(ctx context.Context, near func(context.Context) error, far f
 
 // delegate chooses who may be asked to reach a host's device: the one that could
 // the last time, else the next in turn.
-func (a *Agent) delegate(subject haven.HostID, w way) haven.HostID {
-	live := a.liveHosts()
-	if a.isMaster() {
-		live = a.ev.connected(time.Now().Add(-a.connectedFor()))
+func (pw *powerDevices) delegate(subject haven.HostID, w way) haven.HostID {
+	live := pw.d.Consensus.liveHosts()
+	if pw.d.Consensus.isMaster() {
+		live = pw.d.Evidence.connected(time.Now().Add(-pw.d.Hosts.connectedFor()))
 	}
 	var able []haven.HostID
 	for _, id := range live {
-		if id != subject && id != a.d.Host && !a.suspects(id) {
+		if id != subject && id != pw.d.Host && !pw.d.Suspects(id) {
 			able = append(able, id)
 		}
 	}
@@ -259,12 +259,12 @@ func (a *Agent) delegate(subject haven.HostID, w way) haven.HostID {
 // ask has a delegate do one thing with the device. What goes wrong on the way to
 // the delegate leaves open what became of it, as with the device itself.
 func (r relayed) ask(ctx context.Context, delegate haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
-	q.Host, q.Device, q.Term = r.host, r.dev.Key, r.a.term()
+	q.Host, q.Device, q.Term = r.host, r.dev.Key, r.pw.d.Consensus.term()
 	q.Limit = client.MillisOf(r.dev.session())
 	if end, ok := ctx.Deadline(); ok {
 		q.Limit = min(q.Limit, client.MillisOf(time.Until(end)))
 	}
-	answer, err := r.a.peers.Power.Call(ctx, delegate, q)
+	answer, err := r.pw.d.Peers.Power.Call(ctx, delegate, q)
 	if err != nil {
 		return answer, fmt.Errorf("%w: through %s: %w", fencing.ErrUnreachable, delegate, err)
 	}
@@ -285,14 +285,14 @@ func (e *relayError) Error() string { return e.text }
 func (e *relayError) Unwrap() error { return e.is }
 
 // Power reaches a fence device for another agent.
-func (a *Agent) Power(ctx context.Context, from haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
-	dev, ok := a.ownDevice(q.Host, q.Device)
+func (pw *powerDevices) Power(ctx context.Context, from haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
+	dev, ok := pw.ownDevice(q.Host, q.Device)
 	switch {
 	case !ok:
 		return peer.PowerAnswer{}, fmt.Errorf("device %s of %s: %w", q.Device, q.Host, haven.ErrNotFound)
-	case q.Host == a.d.Host:
+	case q.Host == pw.d.Host:
 		return peer.PowerAnswer{}, fmt.Errorf("device of %s: a host does not fence itself: %w", q.Host, haven.ErrUnavailable)
-	case !a.reliable():
+	case !pw.d.Reliable():
 		return peer.PowerAnswer{}, fmt.Errorf("this agent cannot vouch for its own paths: %w", haven.ErrUnavailable)
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(q.Limit.Duration(), dev.session()))
@@ -301,14 +301,14 @@ func (a *Agent) Power(ctx context.Context, from haven.HostID, q peer.PowerReques
 	var err error
 	switch {
 	case q.Action != "":
-		err = a.setFor(ctx, from, dev, q)
+		err = pw.setFor(ctx, from, dev, q)
 	case q.Identity:
 		var id fencing.GUID
-		id, err = a.power.gate.Read(dev.Key, dev.Driver).Identity(ctx)
+		id, err = pw.power.gate.Read(dev.Key, dev.Driver).Identity(ctx)
 		answer.GUID = string(id)
 	default:
 		var r fencing.Reading
-		r, err = a.power.gate.Read(dev.Key, dev.Driver).Power(ctx)
+		r, err = pw.power.gate.Read(dev.Key, dev.Driver).Power(ctx)
 		answer.State, answer.GUID, answer.Restore = r.State, string(r.GUID), string(r.Restore)
 	}
 	if err != nil {
@@ -318,7 +318,7 @@ func (a *Agent) Power(ctx context.Context, from haven.HostID, q peer.PowerReques
 }
 
 // setFor sends a power command for the master, who is asked again right before.
-func (a *Agent) setFor(ctx context.Context, from haven.HostID, dev FenceDevice, q peer.PowerRequest) error {
+func (pw *powerDevices) setFor(ctx context.Context, from haven.HostID, dev FenceDevice, q peer.PowerRequest) error {
 	if q.Action != haven.ActionOff && q.Action != haven.ActionOn && q.Action != haven.ActionBlink {
 		return fmt.Errorf("%w: action %q", fencing.ErrUnsupported, q.Action)
 	}
@@ -331,14 +331,14 @@ func (a *Agent) setFor(ctx context.Context, from haven.HostID, dev FenceDevice, 
 	if err := checkLight(q.Action, q.Light); err != nil {
 		return fmt.Errorf("%w: %w", fencing.ErrUnsupported, err)
 	}
-	if master, ok := a.master(); !ok || master != from {
+	if master, ok := pw.d.Consensus.master(); !ok || master != from {
 		return fmt.Errorf("%w: %s is not the master", fencing.ErrNotPermitted, from)
 	}
-	if err := a.executor.See(q.Term); err != nil {
+	if err := pw.d.Executor.See(q.Term); err != nil {
 		return fmt.Errorf("%w: %w", fencing.ErrNotPermitted, err)
 	}
-	a.log.WarnContext(ctx, "power command for another agent", "from", from, "host", q.Host, "device", dev.Name, "action", q.Action)
-	driver, permit := a.power.gate.Fence(dev.Key, dev.Driver), a.permitOf(from, q.Permit)
+	pw.d.Log.WarnContext(ctx, "power command for another agent", "from", from, "host", q.Host, "device", dev.Name, "action", q.Action)
+	driver, permit := pw.power.gate.Fence(dev.Key, dev.Driver), pw.permitOf(from, q.Permit)
 	if length := lightLength(q.Light); length != nil {
 		return fencing.Light(ctx, driver, *length, permit)
 	}
@@ -348,18 +348,18 @@ func (a *Agent) setFor(ctx context.Context, from haven.HostID, dev FenceDevice, 
 // permitOf asks the master whether the command may leave. It verifies that it leads
 // while it answers: an answer that took longer than a lease is none any more, and is
 // asked for again (P3).
-func (a *Agent) permitOf(master haven.HostID, name string) fencing.Permit {
+func (pw *powerDevices) permitOf(master haven.HostID, name string) fencing.Permit {
 	return func(ctx context.Context) error {
 		for ctx.Err() == nil {
-			asked := a.d.Boottime()
-			answer, err := a.peers.Permit.Call(ctx, master, peer.PermitRequest{Permit: name})
+			asked := pw.d.Boottime()
+			answer, err := pw.d.Peers.Permit.Call(ctx, master, peer.PermitRequest{Permit: name})
 			if err != nil {
 				return fmt.Errorf("ask %s for the permit: %w", master, err)
 			}
 			if !answer.Stands {
 				return fmt.Errorf("%s does not permit it: %s", master, answer.Why)
 			}
-			if a.d.Boottime()-asked <= a.cfg.Raft.Lease {
+			if pw.d.Boottime()-asked <= pw.d.Config.Raft.Lease {
 				return nil
 			}
 		}
@@ -372,8 +372,8 @@ func failedPower(err error) peer.PowerAnswer {
 }
 
 // Permit tells a delegate whether a power command may still leave.
-func (a *Agent) Permit(ctx context.Context, from haven.HostID, q peer.PermitRequest) (peer.PermitAnswer, error) {
-	permit, ok := a.relays.permit(q.Permit, from)
+func (pw *powerDevices) Permit(ctx context.Context, from haven.HostID, q peer.PermitRequest) (peer.PermitAnswer, error) {
+	permit, ok := pw.relays.permit(q.Permit, from)
 	if !ok {
 		return peer.PermitAnswer{Why: "nothing of that name is asked for any more"}, nil
 	}
@@ -384,8 +384,8 @@ func (a *Agent) Permit(ctx context.Context, from haven.HostID, q peer.PermitRequ
 }
 
 // ownDevice finds a device with this agent's own way to it.
-func (a *Agent) ownDevice(host haven.HostID, key string) (FenceDevice, bool) {
-	for _, dev := range slices.Concat(a.ownFences[host]...) {
+func (pw *powerDevices) ownDevice(host haven.HostID, key string) (FenceDevice, bool) {
+	for _, dev := range slices.Concat(pw.ownFences[host]...) {
 		if dev.Key == key {
 			return dev, true
 		}

@@ -156,10 +156,13 @@ func (h *hearts) Activity(context.Context, haven.VMID) (uint64, error) { return 
 func TestPulseLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &hearts{asked: map[haven.VMID]int{}}
-		a := &Agent{
-			d: Deps{Guests: h}, log: slog.New(slog.DiscardHandler), pulses: newPulses(time.Minute), newMaster: make(chan struct{}, 1),
-			watch: newWatcher(nil, "kvm-01", "b1"),
-		}
+		a := unopened(Deps{Guests: h}, func(part *Agent) {
+			part.log = slog.New(slog.DiscardHandler)
+			part.watch = newWatcher(nil, "kvm-01", "b1")
+		}, func(part *Agent) {
+			part.vms.health.pulses = newPulses(time.Minute)
+			part.report.newMaster = make(chan struct{}, 1)
+		})
 		runs := func(ids ...haven.VMID) {
 			inv := haven.Inventory{Complete: true}
 			for _, id := range ids {
@@ -167,14 +170,14 @@ func TestPulseLoop(t *testing.T) {
 			}
 			a.watch.set(inv, time.Now())
 		}
-		told := func() []haven.VMID { return a.pulses.hung(time.Now(), a.watch.runningSince) }
+		told := func() []haven.VMID { return a.vms.health.pulses.hung(time.Now(), a.watch.runningSince) }
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan struct{})
 		defer func() { stop(); <-ended }()
-		go func() { defer close(ended); a.pulseLoop(ctx) }()
+		go func() { defer close(ended); a.vms.health.pulseLoop(ctx) }()
 
 		runs("wants", "not", "left")
-		a.protects.Store(&[]haven.VMStanding{{VM: "wants", Here: true, Heartbeat: true}, {VM: "not", Here: true}, {VM: "left", Heartbeat: true}})
+		a.vms.definitions.protects.Store(&[]haven.VMStanding{{VM: "wants", Here: true, Heartbeat: true}, {VM: "not", Here: true}, {VM: "left", Heartbeat: true}})
 		time.Sleep(10 * time.Minute)
 		h.mu.Lock()
 		if len(h.asked) != 1 || h.asked["wants"] < 50 || h.asked["wants"] > 61 {
@@ -186,10 +189,10 @@ func TestPulseLoop(t *testing.T) {
 			t.Errorf("guests that answer hang: %v", all)
 		}
 		time.Sleep(80 * time.Second)
-		if all := told(); !slices.Equal(all, []haven.VMID{"wants"}) || len(a.newMaster) != 1 {
+		if all := told(); !slices.Equal(all, []haven.VMID{"wants"}) || len(a.report.newMaster) != 1 {
 			t.Errorf("hung after 80 s: %v", all)
 		}
-		a.pulses.forget("wants")
+		a.vms.health.pulses.forget("wants")
 		time.Sleep(10 * time.Minute)
 		if all := told(); len(all) > 0 {
 			t.Errorf("a guest whose agent did not answer since its reset hangs: %v", all)

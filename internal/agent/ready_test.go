@@ -60,10 +60,13 @@ func TestReadiness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		vm := func(n int) haven.VMID { return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n)) }
 		g := &guests{silent: map[haven.VMID]bool{}, hang: map[haven.VMID]bool{}, asked: map[haven.VMID]int{}}
-		a := &Agent{
-			d: Deps{Guests: g}, log: slog.New(slog.DiscardHandler), conditions: newConditions(), newMaster: make(chan struct{}, 1),
-			watch: newWatcher(nil, "kvm-01", "b1"),
-		}
+		a := unopened(Deps{Guests: g}, func(part *Agent) {
+			part.log = slog.New(slog.DiscardHandler)
+			part.watch = newWatcher(nil, "kvm-01", "b1")
+		}, func(part *Agent) {
+			part.vms.health.conditions = newConditions()
+			part.report.newMaster = make(chan struct{}, 1)
+		})
 		inventory := func(states ...haven.VMState) {
 			inv := haven.Inventory{Complete: true}
 			for i, s := range states {
@@ -73,7 +76,7 @@ func TestReadiness(t *testing.T) {
 		}
 		told := func() map[string]time.Duration {
 			all := map[string]time.Duration{}
-			for _, r := range a.conditions.report(time.Now(), a.watch.runningSince) {
+			for _, r := range a.vms.health.conditions.report(time.Now(), a.watch.runningSince) {
 				all[fmt.Sprintf("%s %s", r.VM[len(r.VM)-1:], r.Ready)] = r.For.Duration()
 			}
 			return all
@@ -81,7 +84,7 @@ func TestReadiness(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan struct{})
 		defer func() { stop(); <-ended; a.owned.Wait() }()
-		go func() { defer close(ended); a.readyLoop(ctx) }()
+		go func() { defer close(ended); a.vms.health.readyLoop(ctx) }()
 
 		run := haven.VMRunning
 		inventory(run, run, run, run, run, run, run)
@@ -100,18 +103,18 @@ func TestReadiness(t *testing.T) {
 			wishes = append(wishes, peer.ReadyWish{VM: vm(i), Ready: "guest-agent"})
 		}
 		g.set(true, vm(0))
-		a.conditions.want(wishes)
+		a.vms.health.conditions.want(wishes)
 		time.Sleep(10 * time.Second)
 		if got := told(); len(got) != 1 || got["0 running"] != 20*time.Second {
 			t.Errorf("before its port opens: %v", got)
 		}
 		g.set(false, vm(0))
 		time.Sleep(20 * time.Second)
-		a.conditions.want(wishes) // again and again, with every answer to a report
+		a.vms.health.conditions.want(wishes) // again and again, with every answer to a report
 		g.mu.Lock()
 		most := g.most
 		g.mu.Unlock()
-		if got := told(); len(got) != 2 || got["0 tcp:80"] < 10*time.Second || most != readyAtOnce || len(a.newMaster) != 1 {
+		if got := told(); len(got) != 2 || got["0 tcp:80"] < 10*time.Second || most != readyAtOnce || len(a.report.newMaster) != 1 {
 			t.Errorf("with its port open: %v, at most %d questions at once", got, most)
 		}
 		g.set(true, vm(0))

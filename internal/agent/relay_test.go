@@ -73,10 +73,10 @@ func TestPowerThroughAnother(t *testing.T) {
 	var slept atomic.Int64
 	d.Boottime = func() time.Duration { return boottime() + time.Duration(slept.Load()) }
 	a := run(t, d)
-	for !a.isMaster() || a.loop.ok() != haven.Yes {
+	for !a.consensus.isMaster() || a.detect.loop.loop.ok() != haven.Yes {
 		time.Sleep(10 * time.Millisecond)
 	}
-	r := relayed{a, "kvm-02", a.ownFences["kvm-02"][0][0]}
+	r := relayed{a.power, "kvm-02", a.power.ownFences["kvm-02"][0][0]}
 	ask := func(q peer.PowerRequest) (peer.PowerAnswer, error) { return r.ask(t.Context(), "kvm-01", q) }
 
 	asked := time.Now()
@@ -90,14 +90,14 @@ func TestPowerThroughAnother(t *testing.T) {
 		t.Errorf("with a permit that nobody gave: %v, sent %d", err, b.sent)
 	}
 	var permit error
-	name, back := a.relays.lend("kvm-01", func(context.Context) error { return permit })
+	name, back := a.power.relays.lend("kvm-01", func(context.Context) error { return permit })
 	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: name}); err != nil || b.sent != 1 {
 		t.Errorf("with a permit: %v, sent %d", err, b.sent)
 	}
 	// The delegate's machine sleeps while the answer is on its way: meanwhile another
 	// may lead.
 	questions := 0
-	late, backLate := a.relays.lend("kvm-01", func(context.Context) error {
+	late, backLate := a.power.relays.lend("kvm-01", func(context.Context) error {
 		if questions++; questions == 1 {
 			slept.Add(int64(time.Hour))
 			return nil
@@ -130,18 +130,18 @@ func TestPowerThroughAnother(t *testing.T) {
 	}
 
 	// These come from a host that does not lead, or about what is not to be had.
-	name, back = a.relays.lend("kvm-01", nil)
+	name, back = a.power.relays.lend("kvm-01", nil)
 	defer back()
 	b.closed = nil
-	q := peer.PowerRequest{Host: "kvm-02", Device: "bmc-2", Action: haven.ActionOff, Permit: name, Limit: 1000, Term: a.term()}
-	if answer, err := a.Power(t.Context(), "kvm-03", q); err != nil || answer.Failed != "not-permitted" || b.sent != 1 {
+	q := peer.PowerRequest{Host: "kvm-02", Device: "bmc-2", Action: haven.ActionOff, Permit: name, Limit: 1000, Term: a.consensus.term()}
+	if answer, err := a.power.Power(t.Context(), "kvm-03", q); err != nil || answer.Failed != "not-permitted" || b.sent != 1 {
 		t.Errorf("for a host that is not the master: %+v, %v, sent %d", answer, err, b.sent)
 	}
-	if answer, err := a.Permit(t.Context(), "kvm-03", peer.PermitRequest{Permit: name}); err != nil || answer.Stands {
+	if answer, err := a.power.Permit(t.Context(), "kvm-03", peer.PermitRequest{Permit: name}); err != nil || answer.Stands {
 		t.Errorf("a permit asked for by another delegate: %+v, %v", answer, err)
 	}
 	q.Device = "bmc-9"
-	if _, err := a.Power(t.Context(), "kvm-01", q); !errors.Is(err, haven.ErrNotFound) {
+	if _, err := a.power.Power(t.Context(), "kvm-01", q); !errors.Is(err, haven.ErrNotFound) {
 		t.Errorf("a device that is not configured: %v", err)
 	}
 }

@@ -30,10 +30,10 @@ func (a *Agent) Reload(configuration error) (problems []error) {
 		}
 	}
 	if changed > 0 { // The same password again would only bring an account nearer to its lock.
-		a.retestDevices()
+		a.power.retestDevices()
 	}
 	if a.d.RereadGossipKeys != nil {
-		other, err := a.rereadKeys()
+		other, err := a.keyring.rereadKeys()
 		if other {
 			changed++
 		}
@@ -67,7 +67,7 @@ func (a *Agent) notifyReload(problems []error) {
 	if more := len(problems) - reloadTold; more > 0 {
 		text += fmt.Sprintf("; and %d more", more)
 	}
-	a.notify(notify.Event{
+	a.notices.notify(notify.Event{
 		Kind: notify.KindReloadBad, Host: a.d.Host, Text: text,
 		ID: notify.NewID(notify.KindReloadBad, string(a.d.Host), time.Now().UTC().Format(time.RFC3339)),
 	})

@@ -78,11 +78,11 @@ func TestReload(t *testing.T) {
 	if got, err := bmc.Text(); got != "second-secret" || err != nil {
 		t.Errorf("%q, %v", got, err)
 	}
-	if len(a.reloaded) != 1 {
+	if len(a.power.reloaded) != 1 {
 		t.Error("devices are not tested anew")
 	}
-	<-a.reloaded
-	if got, want := fmt.Sprint(a.cluster.Keys()), fmt.Sprint([]cluster.KeyInfo{{ID: one.ID(), Primary: true}, {ID: two.ID()}}); got != want {
+	<-a.power.reloaded
+	if got, want := fmt.Sprint(a.consensus.cluster.Keys()), fmt.Sprint([]cluster.KeyInfo{{ID: one.ID(), Primary: true}, {ID: two.ID()}}); got != want {
 		t.Errorf("keys %s, want %s", got, want)
 	}
 	if len(people.events) != 0 {
@@ -91,7 +91,7 @@ func TestReload(t *testing.T) {
 
 	write("bmc", "third-secret", "and a second line")
 	write("gossip", text(bytes.Repeat([]byte{8}, 32)))
-	if len(a.reloaded) != 0 {
+	if len(a.power.reloaded) != 0 {
 		t.Error("devices are tested anew although nothing changed")
 	}
 	got := a.Reload(errors.New("haven.yaml:3: is not a known key"))
@@ -101,8 +101,8 @@ func TestReload(t *testing.T) {
 	if got, err := bmc.Text(); got != "second-secret" || err != nil {
 		t.Errorf("a bad file took the old secret away: %q, %v", got, err)
 	}
-	if len(a.cluster.Keys()) != 2 {
-		t.Errorf("keys %v", a.cluster.Keys())
+	if len(a.consensus.cluster.Keys()) != 2 {
+		t.Errorf("keys %v", a.consensus.cluster.Keys())
 	}
 	if len(people.events) != 1 || people.events[0].Kind != notify.KindReloadBad || people.events[0].Host != d.Host || !strings.Contains(people.events[0].Text, "bmc") {
 		t.Errorf("%+v", people.events)

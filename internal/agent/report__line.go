@@ -27,7 +27,7 @@ type sendReport func(ctx context.Context, master haven.HostID, r peer.Report) (p
 
 // reportLine is the report loop's way to the master.
 type reportLine struct {
-	a    *Agent
+	rp   *reportReporter
 	to   haven.HostID
 	line *line.Line // nil when to is empty
 	// older says that it knows no lines. A dial sets that, which may end when no report waits for it.
@@ -36,8 +36,8 @@ type reportLine struct {
 
 // report is a sendReport. A master of the former version gets a request of the API.
 func (l *reportLine) report(ctx context.Context, master haven.HostID, r peer.Report) (peer.Ack, error) {
-	if master == l.a.d.Host {
-		return l.a.peers.Report.Call(ctx, master, r)
+	if master == l.rp.d.Host {
+		return l.rp.d.Peers.Report.Call(ctx, master, r)
 	}
 	if l.to != master {
 		l.close()
@@ -49,16 +49,16 @@ func (l *reportLine) report(ctx context.Context, master haven.HostID, r peer.Rep
 			return ack, err
 		}
 	}
-	return l.a.peers.Report.Call(ctx, master, r)
+	return l.rp.d.Peers.Report.Call(ctx, master, r)
 }
 
 func (l *reportLine) dialer(master haven.HostID) func(context.Context) (net.Conn, error) {
 	return func(ctx context.Context) (net.Conn, error) {
-		addr, ok := l.a.apiAddress(master)
+		addr, ok := l.rp.d.Hosts.apiAddress(master)
 		if !ok {
 			return nil, fmt.Errorf("address of host %s: %w", master, haven.ErrNotFound)
 		}
-		conn, err := l.a.mux.Reports().Dial(ctx, master, addr)
+		conn, err := l.rp.d.Mux.Reports().Dial(ctx, master, addr)
 		if errors.Is(err, tlsmux.ErrUnspoken) {
 			l.older.Store(true)
 		}
@@ -94,7 +94,7 @@ const touchEvery = 45 * time.Second
 
 // keepInTouch keeps the API's connection to the master open, which reports do not use. So the question
 // about an order needs no handshake, and operators still get through when certificates have ended.
-func (a *Agent) keepInTouch(ctx context.Context) {
+func (rp *reportReporter) keepInTouch(ctx context.Context) {
 	tick := time.NewTicker(touchEvery)
 	defer tick.Stop()
 	for {
@@ -103,9 +103,9 @@ func (a *Agent) keepInTouch(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if master, ok := a.master(); ok && master != a.d.Host {
+		if master, ok := rp.d.Consensus.master(); ok && master != rp.d.Host {
 			ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
-			_, _ = a.peers.Hello.Call(ctx, master, peer.None{}) // Reports tell when it cannot be reached.
+			_, _ = rp.d.Peers.Hello.Call(ctx, master, peer.None{}) // Reports tell when it cannot be reached.
 			cancel()
 		}
 	}

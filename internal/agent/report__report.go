@@ -20,34 +20,34 @@ const reportTimeout = time.Second
 const notReadyPause = 100 * time.Millisecond
 
 // reportLoop tells the master about this host, again and again.
-func (a *Agent) reportLoop(ctx context.Context) {
-	r := reporter{a: a, line: reportLine{a: a}}
+func (rp *reportReporter) reportLoop(ctx context.Context) {
+	r := reporter{rp: rp, line: reportLine{rp: rp}}
 	defer r.line.close()
 	var failing string
 	refused := notReadyPause
 	for {
-		every := a.cfg.Detection.ReportInterval
+		every := rp.d.Config.Detection.ReportInterval
 		// What changes from here on is not in the report, and is told at once.
-		_, _, _, inventory := a.watch.get()
-		_, orders := a.reports()
-		master, ok := a.master()
-		if master == a.d.Host {
+		_, _, _, inventory := rp.d.Inventory.get()
+		_, orders := rp.d.Orders.reports()
+		master, ok := rp.d.Consensus.master()
+		if master == rp.d.Host {
 			r.line.close()
 		}
 		if ok {
 			ack, err := r.send(ctx, master)
 			if err != nil && failing != err.Error() && ctx.Err() == nil && !errors.Is(err, errRedirected) {
-				a.log.Warn("report was not taken", "master", master, "error", err)
+				rp.d.Log.Warn("report was not taken", "master", master, "error", err)
 				failing = err.Error()
 			}
 			if err == nil {
 				refused = notReadyPause
 				if failing != "" {
-					a.log.Info("reports are taken again", "master", master)
+					rp.d.Log.Info("reports are taken again", "master", master)
 				}
 				failing = ""
-				if a.obey(ack) {
-					a.dog.heard(r.began, r.asked, ack)
+				if rp.obey(ack) {
+					rp.d.SelfFence.dog.heard(r.began, r.asked, ack)
 				}
 				every = max(every, ack.Every.Duration())
 				if ack.WantInventory {
@@ -58,13 +58,13 @@ func (a *Agent) reportLoop(ctx context.Context) {
 				r.sentTo = ""
 				if errors.Is(err, haven.ErrNotMaster) { // It was just elected, and is about to be ready.
 					every = min(every, refused)
-					refused = min(2*refused, a.cfg.Detection.ReportInterval)
+					refused = min(2*refused, rp.d.Config.Detection.ReportInterval)
 				}
 			}
 		} else {
 			every = min(every, notReadyPause)
 		}
-		a.waitToReport(ctx, every, inventory, orders)
+		rp.waitToReport(ctx, every, inventory, orders)
 		if ctx.Err() != nil {
 			return
 		}
@@ -74,7 +74,7 @@ func (a *Agent) reportLoop(ctx context.Context) {
 // reporter makes reports. It sends the inventory, and what the host has for VMs, only
 // when they changed.
 type reporter struct {
-	a    *Agent
+	rp   *reportReporter
 	line reportLine
 	// sentTo has what sentSHA and sentOffers name; empty when that is not certain.
 	sentTo              haven.HostID
@@ -89,7 +89,7 @@ type reporter struct {
 // waitToReport ends when it is time for the next report, or when something
 // happened that the master should hear at once. Two reports are at least 20 ms
 // apart.
-func (a *Agent) waitToReport(ctx context.Context, every time.Duration, inventory, orders <-chan struct{}) {
+func (rp *reportReporter) waitToReport(ctx context.Context, every time.Duration, inventory, orders <-chan struct{}) {
 	begun, next := time.Now(), time.NewTimer(every)
 	defer next.Stop()
 	select {
@@ -98,7 +98,7 @@ func (a *Agent) waitToReport(ctx context.Context, every time.Duration, inventory
 		return
 	case <-inventory:
 	case <-orders:
-	case <-a.newMaster:
+	case <-rp.newMaster:
 	}
 	next.Reset(min(every, 20*time.Millisecond) - time.Since(begun))
 	select {
@@ -112,25 +112,25 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, err
 	defer cancel()
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
-	r.a.reporting.Store(&underway{master, giveUp})
-	defer r.a.reporting.Store(nil)
-	r.began = r.a.d.Boottime()
-	rep := r.a.makeReport()
+	r.rp.reporting.Store(&underway{master, giveUp})
+	defer r.rp.reporting.Store(nil)
+	r.began = r.rp.d.Boottime()
+	rep := r.rp.makeReport()
 	r.asked = rep.Watchdog
-	inv, sha, _, _ := r.a.watch.get()
+	inv, sha, _, _ := r.rp.d.Inventory.get()
 	rep.InventorySHA = sha
 	// After the inventory: what it does not show any more is then known as stopped.
-	rep.Released = r.a.executor.Released()
+	rep.Released = r.rp.d.Executor.Released()
 	if r.sentTo != master || r.sentSHA != sha {
 		rep.Inventory = &inv
 	}
-	offers, name := r.a.offering.get()
+	offers, name := r.rp.d.Capabilities.offering.get()
 	rep.OffersSHA = name
 	if r.sentTo != master || r.sentOffers != name {
 		rep.Offers = &offers
 	}
 	rep.ProtectedSHA = r.protected.sha
-	ack, err := r.a.tell(ctx, master, rep, r.line.report)
+	ack, err := r.rp.tell(ctx, master, rep, r.line.report)
 	if err != nil {
 		if context.Cause(ctx) == errRedirected { //nolint:errorlint // it is the very one
 			err = errRedirected
@@ -156,46 +156,46 @@ var errRedirected = errors.New("there is another master")
 // redirect gives up a report to a host that is not the master any more, and has the next
 // one made at once. The old master is dead, as a rule: its report would take all its time,
 // and the new one judges nobody before it was told how the others are.
-func (a *Agent) redirect() {
-	master, known := a.master()
-	if r := a.reporting.Load(); r != nil && known && r.to != master {
+func (rp *reportReporter) redirect() {
+	master, known := rp.d.Consensus.master()
+	if r := rp.reporting.Load(); r != nil && known && r.to != master {
 		r.giveUp(errRedirected)
-		a.reportSoon()
+		rp.reportSoon()
 	}
 }
 
 // tell sends a report to the master, and notes whether the master now knows that this agent leaves.
-func (a *Agent) tell(ctx context.Context, master haven.HostID, rep *peer.Report, send sendReport) (peer.Ack, error) {
+func (rp *reportReporter) tell(ctx context.Context, master haven.HostID, rep *peer.Report, send sendReport) (peer.Ack, error) {
 	ack, err := send(ctx, master, *rep)
 	if err == nil {
-		a.mu.Lock()
-		a.leaveTold = a.leaveTold || rep.Leaving == a.leave
-		a.mu.Unlock()
+		rp.mu.Lock()
+		rp.leaveTold = rp.leaveTold || rep.Leaving == rp.leave
+		rp.mu.Unlock()
 	}
 	return ack, err
 }
 
-func (a *Agent) makeReport() *peer.Report {
-	orders, _ := a.reports()
-	load, loadWhy := a.watch.getLoad()
-	snaps, done := a.glance()
+func (rp *reportReporter) makeReport() *peer.Report {
+	orders, _ := rp.d.Orders.reports()
+	load, loadWhy := rp.d.Inventory.getLoad()
+	snaps, done := rp.d.Heartbeats.glance()
 	defer done()
 	rep := &peer.Report{
-		Identity: a.identity(), Highest: a.executor.Highest(), Load: load, Orders: orders,
-		Observer: a.observerView(snaps), Beats: a.beatViews(snaps, a.watched()), CertificateEnds: a.d.Credentials.NotAfter().UTC(),
+		Identity: rp.identity(), Highest: rp.d.Executor.Highest(), Load: load, Orders: orders,
+		Observer: rp.d.Detector.observerView(snaps), Beats: rp.d.Heartbeats.beatViews(snaps, rp.d.Heartbeats.watched()), CertificateEnds: rp.d.Credentials.NotAfter().UTC(),
 	}
-	rep.Ledger = a.latestMark()
-	rep.ConfigSHA = a.configFingerprint()
-	rep.Ready = a.conditions.report(time.Now(), a.watch.runningSince)
-	rep.HungGuests = a.pulses.hung(time.Now(), a.watch.runningSince)
-	a.number(rep)
-	rep.DataDisk = a.ownDataDisk()
+	rep.Ledger = rp.d.Consensus.latestMark()
+	rep.ConfigSHA = rp.d.Hosts.configFingerprint()
+	rep.Ready = rp.d.Health.conditions.report(time.Now(), rp.d.Inventory.runningSince)
+	rep.HungGuests = rp.d.Health.pulses.hung(time.Now(), rp.d.Inventory.runningSince)
+	rp.number(rep)
+	rep.DataDisk = rp.d.DataDisk.ownDataDisk()
 	switch {
-	case a.d.Hypervisor == nil:
+	case rp.d.Hypervisor == nil:
 		rep.Refuses = "it is a witness"
 	case rep.DataDisk != nil && rep.DataDisk.Full:
 		rep.Refuses = "its data directory takes no writes: " + rep.DataDisk.Detail
-	case !a.told():
+	case !rp.told():
 		rep.Refuses = "it was not told yet that it is registered"
 	case loadWhy != "":
 		rep.Refuses = loadWhy
@@ -206,23 +206,23 @@ func (a *Agent) makeReport() *peer.Report {
 // number counts the reports that are made. What a report wants of the ledger, and
 // whether the agent leaves, is read under the same lock: of two reports the later one
 // says what is so.
-func (a *Agent) number(rep *peer.Report) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.made++
-	rep.Number, rep.Watchdog, rep.Leaving = a.made, a.dog.declared(), a.leave
-	if !rep.Watchdog.Equal(a.asks) {
-		a.asks, a.asksSince = rep.Watchdog, a.made
+func (rp *reportReporter) number(rep *peer.Report) {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	rp.made++
+	rep.Number, rep.Watchdog, rep.Leaving = rp.made, rp.d.SelfFence.dog.declared(), rp.leave
+	if !rep.Watchdog.Equal(rp.asks) {
+		rp.asks, rp.asksSince = rep.Watchdog, rp.made
 	}
-	rep.WatchdogSince = a.asksSince
+	rep.WatchdogSince = rp.asksSince
 }
 
-func (a *Agent) identity() peer.Identity {
-	host, _ := a.cfg.Host(a.d.Host)
+func (rp *reportReporter) identity() peer.Identity {
+	host, _ := rp.d.Config.Host(rp.d.Host)
 	return peer.Identity{
-		Host: a.d.Host, Boot: a.d.Boot, State: a.d.State, Incarnation: a.d.Incarnation,
-		Role: host.Role, Address: host.Address.String(), ServerID: string(a.election.ServerID()),
-		UUID: a.d.UUID, Version: a.d.Version, Level: ledger.Newest,
+		Host: rp.d.Host, Boot: rp.d.Boot, State: rp.d.State, Incarnation: rp.d.Incarnation,
+		Role: host.Role, Address: host.Address.String(), ServerID: string(rp.d.Consensus.election.ServerID()),
+		UUID: rp.d.UUID, Version: rp.d.Version, Level: ledger.Newest,
 	}
 }
 
@@ -240,61 +240,61 @@ func plainVersion(v string) string {
 
 // obey does what the master's answer to a report asks for. An answer from a
 // master that was superseded is worth nothing; obey says whether it counts.
-func (a *Agent) obey(ack peer.Ack) bool {
-	if err := a.executor.See(ack.Term); err != nil {
-		a.log.Warn("answer to a report is not obeyed", "master", ack.Master, "error", err)
+func (rp *reportReporter) obey(ack peer.Ack) bool {
+	if err := rp.d.Executor.See(ack.Term); err != nil {
+		rp.d.Log.Warn("answer to a report is not obeyed", "master", ack.Master, "error", err)
 		return false
 	}
-	if ack.Rejected != "" && a.setRejected(ack.Rejected) {
-		a.log.Error("the ledger does not take this host", "reason", ack.Rejected)
+	if ack.Rejected != "" && rp.setRejected(ack.Rejected) {
+		rp.d.Log.Error("the ledger does not take this host", "reason", ack.Rejected)
 	}
 	if !ack.Registered {
 		return false
 	}
-	a.ev.ack(ackHeard{ack.Master, a.bootOf(ack.Master), time.Now(), ack.LeaveRunning})
-	a.useSlot(ack.Slot)
-	a.setTold()
-	a.setWatched(ack.Watch)
-	a.conditions.want(ack.Ready)
+	rp.d.Evidence.ack(ackHeard{ack.Master, rp.d.Consensus.bootOf(ack.Master), time.Now(), ack.LeaveRunning})
+	rp.d.Heartbeats.useSlot(ack.Slot)
+	rp.setTold()
+	rp.d.Heartbeats.setWatched(ack.Watch)
+	rp.d.Health.conditions.want(ack.Ready)
 	if ack.WantInventory {
 		return true // it does not know what is here
 	}
-	a.follow(ack.Protected, ack.SetAside)
+	rp.d.Definitions.follow(ack.Protected, ack.SetAside)
 	return true
 }
 
 // reportSoon has the next report made at once.
-func (a *Agent) reportSoon() {
+func (rp *reportReporter) reportSoon() {
 	select {
-	case a.newMaster <- struct{}{}:
+	case rp.newMaster <- struct{}{}:
 	default:
 	}
 }
 
-func (a *Agent) leaving() haven.LeaveReason {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.leave
+func (rp *reportReporter) leaving() haven.LeaveReason {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return rp.leave
 }
 
-func (a *Agent) told() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.isTold
+func (rp *reportReporter) told() bool {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return rp.isTold
 }
 
-func (a *Agent) setTold() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.isTold, a.rejected = true, ""
+func (rp *reportReporter) setTold() {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	rp.isTold, rp.rejected = true, ""
 }
 
 // setRejected says whether the reason is news.
-func (a *Agent) setRejected(why string) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	news := a.rejected != why
-	a.rejected, a.isTold = why, false
+func (rp *reportReporter) setRejected(why string) bool {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	news := rp.rejected != why
+	rp.rejected, rp.isTold = why, false
 	return news
 }
 
@@ -302,10 +302,10 @@ func (a *Agent) setRejected(why string) bool {
 // speaks for itself only.
 
 // Hello tells who this agent is.
-func (a *Agent) Hello(context.Context, haven.HostID, peer.None) (peer.Hello, error) {
-	master, _ := a.master()
+func (rp *reportReporter) Hello(context.Context, haven.HostID, peer.None) (peer.Hello, error) {
+	master, _ := rp.d.Consensus.master()
 	return peer.Hello{
-		Identity: a.identity(), Cluster: a.cfg.Cluster, Generation: a.ledger.Generation(), Term: a.executor.Highest(), Master: master, At: time.Now(),
-		Raft: a.raftRole(),
+		Identity: rp.identity(), Cluster: rp.d.Config.Cluster, Generation: rp.d.Ledger.Generation(), Term: rp.d.Executor.Highest(), Master: master, At: time.Now(),
+		Raft: rp.d.Consensus.raftRole(),
 	}, nil
 }

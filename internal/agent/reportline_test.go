@@ -28,7 +28,7 @@ func TestReportsReachAnOlderMaster(t *testing.T) {
 			defer n.Close()
 			a, end := reporterToOlder(t, n)
 			defer end()
-			l := reportLine{a: a}
+			l := reportLine{rp: a.report}
 			defer l.close()
 			var err error
 			for range within {
@@ -53,7 +53,9 @@ func reporterToOlder(t *testing.T, n *simnet.Net) (a *Agent, end func()) {
 	}
 	ca, err := pki.NewCA("c", time.Hour)
 	must(err)
-	a = &Agent{cfg: config.Default(config.ProfileNormal)}
+	a = unopened(Deps{}, func(part *Agent) {
+		part.cfg = config.Default(config.ProfileNormal)
+	}, nil)
 	a.cfg.Hosts = map[haven.HostID]config.Host{}
 	host := func(id haven.HostID, addr string) (*simnet.Process, *pki.Credentials, string) {
 		a.cfg.Hosts[id] = config.Host{Address: netip.MustParseAddr(addr)}
@@ -63,7 +65,7 @@ func reporterToOlder(t *testing.T, n *simnet.Net) (a *Agent, end func()) {
 		must(err)
 		creds, err := pki.NewCredentials("c", ca.Pair().Cert, pair)
 		must(err)
-		port, _ := a.apiAddress(id)
+		port, _ := a.members.apiAddress(id)
 		return m.Process(), creds, port
 	}
 	old, creds, port := host("old", "10.0.0.1")
@@ -76,6 +78,7 @@ func reporterToOlder(t *testing.T, n *simnet.Net) (a *Agent, end func()) {
 	own, creds, port := host("new", "10.0.0.2")
 	a.mux, err = tlsmux.Listen(tlsmux.Config{Stack: own, Addr: port, Credentials: creds, Log: slog.New(slog.DiscardHandler)})
 	must(err)
-	a.peers = peer.New("new", client.New(tlsmux.NewTransport(own, creds, a.apiAddress)))
+	a.peers = peer.New("new", client.New(tlsmux.NewTransport(own, creds, a.members.apiAddress)))
+	a.assemble()
 	return a, func() { own.Kill(); old.Kill(); time.Sleep(time.Minute) }
 }

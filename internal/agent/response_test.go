@@ -313,7 +313,7 @@ func TestStopAfterIsolation(t *testing.T) {
 	s := &stops{}
 	d.Stopper = s
 	a := run(t, d)
-	a.stopVM(t.Context(), respVM1, false)
+	a.vms.responses.stopVM(t.Context(), respVM1, false)
 	if s.asked != 0 {
 		t.Error("a VM of a host that is not isolated was told to stop")
 	}

@@ -118,8 +118,11 @@ var rights = map[string]string{
 
 // TestRoutesAreDescribed: whoever adds a route says what it does, takes and gives.
 func TestRoutesAreDescribed(t *testing.T) {
-	a := &Agent{log: slog.New(slog.DiscardHandler), peers: peer.New("", nil)}
-	for _, r := range a.routes() {
+	a := unopened(Deps{}, func(part *Agent) {
+		part.log = slog.New(slog.DiscardHandler)
+		part.peers = peer.New("", nil)
+	}, nil)
+	for _, r := range a.operator.aPI.routes() {
 		if r.Need == api.NeedHost {
 			continue
 		}
@@ -161,8 +164,11 @@ func (roleTokens) Token(_ context.Context, hash api.TokenHash) (api.Token, error
 
 // TestRights asks every route, over real TLS, as everybody.
 func TestRights(t *testing.T) {
-	a := &Agent{log: slog.New(slog.DiscardHandler), peers: peer.New("", nil)}
-	routes := a.routes()
+	a := unopened(Deps{}, func(part *Agent) {
+		part.log = slog.New(slog.DiscardHandler)
+		part.peers = peer.New("", nil)
+	}, nil)
+	routes := a.operator.aPI.routes()
 	for i, r := range routes {
 		if _, listed := rights[r.Pattern]; !listed {
 			t.Errorf("route %q is not in the table of rights", r.Pattern)
@@ -269,8 +275,11 @@ func TestRights(t *testing.T) {
 
 // TestHostsSpeakForThemselves: a host cannot report about another.
 func TestHostsSpeakForThemselves(t *testing.T) {
-	a := &Agent{log: slog.New(slog.DiscardHandler), peers: peer.New("", nil)}
-	_, err := a.TakeReport(t.Context(), "kvm-02", peer.Report{Identity: peer.Identity{Host: "kvm-03"}})
+	a := unopened(Deps{}, func(part *Agent) {
+		part.log = slog.New(slog.DiscardHandler)
+		part.peers = peer.New("", nil)
+	}, nil)
+	_, err := a.master.server.TakeReport(t.Context(), "kvm-02", peer.Report{Identity: peer.Identity{Host: "kvm-03"}})
 	if err == nil {
 		t.Fatal("kvm-02 reported about kvm-03")
 	}
@@ -321,18 +330,21 @@ func TestConfirmDeadOfTheLiving(t *testing.T) {
 		haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown,
 	} {
 		for _, reports := range []bool{false, true} {
-			a := &Agent{cfg: &config.Config{}, ev: newEvidence()}
+			a := unopened(Deps{}, func(part *Agent) {
+				part.cfg = &config.Config{}
+				part.ev = newEvidence()
+			}, nil)
 			if reports {
 				a.ev.report(&peer.Report{Identity: peer.Identity{Host: "kvm-02"}}, time.Now())
 			}
-			a.judgement.Store(&judged{
+			a.detect.loop.judgement.Store(&judged{
 				out:   detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: verdict}}},
 				hosts: map[haven.HostID]int{"kvm-02": 0},
 			})
 			silent := map[haven.Verdict]bool{
 				haven.VerdictFailed: true, haven.VerdictDead: true, haven.VerdictUnknown: true, haven.VerdictSuspect: true,
 			}
-			if got, want := a.mayCallDead("kvm-02") == nil, silent[verdict] && !reports; got != want {
+			if got, want := a.operator.commands.mayCallDead("kvm-02") == nil, silent[verdict] && !reports; got != want {
 				t.Errorf("%s, reports %t: may be called dead: %t, want %t", verdict, reports, got, want)
 			}
 		}

@@ -18,18 +18,18 @@ func quietly(run func(context.Context)) func(context.Context) error {
 func (a *Agent) runVMParts(part func(name string, run func(context.Context) error)) {
 	if a.d.Hypervisor != nil {
 		part("VM manager", quietly(a.d.Hypervisor.Run))
-		part("orders", quietly(a.afterUnfencing(a.d.Unfencer, a.executor.Run)))
-		part("starts", quietly(a.findStarted))
-		part("migrations away", quietly(a.moveLoop))
-		part("responses", quietly(a.respondLoop))
-		part("offers", quietly(a.offerLoop))
+		part("orders", quietly(a.vms.orders.afterUnfencing(a.d.Unfencer, a.executor.Run)))
+		part("starts", quietly(a.vms.orders.findStarted))
+		part("migrations away", quietly(a.vms.migrations.moveLoop))
+		part("responses", quietly(a.vms.responses.respondLoop))
+		part("offers", quietly(a.inventory.offerLoop))
 		if a.d.Firmware != nil {
-			part("firmware state", quietly(a.replicateFirmware))
+			part("firmware state", quietly(a.vms.orders.replicateFirmware))
 		}
 	}
 	if a.d.Guests != nil {
-		part("guests", quietly(a.readyLoop))
-		part("pulses of guests", quietly(a.pulseLoop))
+		part("guests", quietly(a.vms.health.readyLoop))
+		part("pulses of guests", quietly(a.vms.health.pulseLoop))
 	}
 }
 
@@ -46,57 +46,57 @@ func (a *Agent) Run(ctx context.Context) error {
 			}
 		})
 	}
-	part("gossip", a.cluster.Run)
-	part("election", a.election.Run)
+	part("gossip", a.consensus.cluster.Run)
+	part("election", a.consensus.election.Run)
 	part("API port", a.mux.Run)
 	part("API", a.serve)
-	part("reports of others", a.serveReports)
-	part("migrations", a.receiveLoop)
+	part("reports of others", a.master.server.serveReports)
+	part("migrations", a.vms.migrations.receiveLoop)
 	part("credentials", quietly(a.d.Credentials.Run))
-	part("end of the certificate", quietly(a.watchCertificate))
-	for _, m := range a.monitors {
+	part("end of the certificate", quietly(a.telemetry.watchCertificate))
+	for _, m := range a.heartbeat.monitors {
 		part("store", m.Run)
 	}
 	a.runVMParts(part)
-	if len(a.monitors) > 0 {
-		part("poison pills", quietly(a.pillLoop))
+	if len(a.heartbeat.monitors) > 0 {
+		part("poison pills", quietly(a.selffence.pillLoop))
 	}
-	if slices.ContainsFunc(a.cfg.HostIDs(), a.obeysPills) {
-		part("poison pills of others", quietly(a.withdrawLoop))
+	if slices.ContainsFunc(a.cfg.HostIDs(), a.selffence.obeysPills) {
+		part("poison pills of others", quietly(a.fence.withdrawLoop))
 	}
 	part("inventory", quietly(a.watch.run))
 	if a.d.Notifier != nil {
 		part("notifications", quietly(a.d.Notifier.Run))
 	}
 	if a.d.Disks != nil {
-		part("disks of suspects", quietly(a.watchDisks))
+		part("disks of suspects", quietly(a.detect.diskProbe.watchDisks))
 	}
 	if a.d.Room != nil {
-		part("data disk", quietly(a.watchDataDisk))
+		part("data disk", quietly(a.datadisk.watchDataDisk))
 	}
-	part("bootstrap", a.bootstrap)
-	part("pending audit entries", quietly(a.recordPending))
-	part("other masters", a.watchMasters)
-	part("voters", quietly(a.keepVoters))
-	part("isolation", quietly(a.isolationLoop))
-	part("judgement", quietly(a.judgeLoop))
-	part("flight recorder", quietly(a.record))
-	part("duty", quietly(a.dutyLoop))
+	part("bootstrap", a.consensus.bootstrap)
+	part("pending audit entries", quietly(a.operator.audit.recordPending))
+	part("other masters", a.consensus.watchMasters)
+	part("voters", quietly(a.consensus.keepVoters))
+	part("isolation", quietly(a.detect.selfCheck.isolationLoop))
+	part("judgement", quietly(a.detect.loop.judgeLoop))
+	part("flight recorder", quietly(a.detect.loop.record))
+	part("duty", quietly(a.master.reconciler.dutyLoop))
 	if a.cfg.Restart.HostFailures > 0 {
-		part("capacity", quietly(a.capacityLoop))
+		part("capacity", quietly(a.master.planner.capacityLoop))
 	}
-	part("readiness", quietly(a.readinessLoop))
-	part("needs of VMs", quietly(a.surveyLoop))
+	part("readiness", quietly(a.master.planner.readinessLoop))
+	part("needs of VMs", quietly(a.master.planner.surveyLoop))
 	if len(a.d.LockReleases) > 0 {
-		part("lock release", quietly(func(ctx context.Context) { a.lockReleaseLoop(ctx, a.d.LockReleases) }))
+		part("lock release", quietly(func(ctx context.Context) { a.fence.lockReleaseLoop(ctx, a.d.LockReleases) }))
 	}
-	part("reports", quietly(a.reportLoop))
-	part("touch with the master", quietly(a.keepInTouch))
-	part("definitions", quietly(a.keepLoop))
-	part("gossip meta", quietly(a.tellGossip))
-	part("fence devices", quietly(a.testDevices))
+	part("reports", quietly(a.report.reportLoop))
+	part("touch with the master", quietly(a.report.keepInTouch))
+	part("definitions", quietly(a.vms.definitions.keepLoop))
+	part("gossip meta", quietly(a.consensus.tellGossip))
+	part("fence devices", quietly(a.power.testDevices))
 
-	endWatchdog := a.runWatchdog(ctx)
+	endWatchdog := a.selffence.runWatchdog(ctx)
 	var err error
 	select {
 	case <-ctx.Done():
@@ -111,8 +111,8 @@ func (a *Agent) Run(ctx context.Context) error {
 		err = errors.Join(err, ErrStuck)
 	}
 	a.transport.CloseIdleConnections()
-	if obsolete, ok := errors.AsType[*obsoleteLedger](err); ok && !errors.Is(err, ErrStuck) && a.election.Close() == nil {
-		return a.setLedgerAside(obsolete)
+	if obsolete, ok := errors.AsType[*obsoleteLedger](err); ok && !errors.Is(err, ErrStuck) && a.consensus.election.Close() == nil {
+		return a.consensus.setLedgerAside(obsolete)
 	}
 	return err
 }

@@ -69,30 +69,30 @@ func (k *pillKeys) all() [][]byte {
 
 // resetting says whether this host obeys a pill now. It shows no life any more on
 // purpose: a watchdog is not petted.
-func (a *Agent) resetting() bool { return a.pills.resets.Load() }
+func (gd *selffenceGuard) resetting() bool { return gd.pills.resets.Load() }
 
 // errResetting is why a watchdog is not petted by a host that obeys a pill.
 var errResetting = errors.New("this host obeys a poison pill and resets itself")
 
-func (a *Agent) setResetting(now bool) {
-	a.pills.resets.Store(now)
-	if a.dog != nil {
-		a.dog.held.Store(now)
+func (gd *selffenceGuard) setResetting(now bool) {
+	gd.pills.resets.Store(now)
+	if gd.dog != nil {
+		gd.dog.held.Store(now)
 	}
 }
 
 // obeysPills says whether a host is configured to.
-func (a *Agent) obeysPills(id haven.HostID) bool {
-	h, ok := a.cfg.Host(id)
+func (gd *selffenceGuard) obeysPills(id haven.HostID) bool {
+	h, ok := gd.d.Config.Host(id)
 	return ok && h.Fencing.PoisonPill
 }
 
 // pillLoop looks into this host's mailboxes, until ctx ends.
-func (a *Agent) pillLoop(ctx context.Context) {
-	w := pillWatch{a: a, machine: pill.New(pill.Config{
-		Boot: a.d.Boot, Enabled: a.obeysPills(a.d.Host),
+func (gd *selffenceGuard) pillLoop(ctx context.Context) {
+	w := pillWatch{gd: gd, machine: pill.New(pill.Config{
+		Boot: gd.d.Boot, Enabled: gd.obeysPills(gd.d.Host),
 		// A slow store is read every so often only.
-		Fresh: max(pill.DefaultFresh, 2*(a.cfg.Heartbeat.Interval+a.cfg.Heartbeat.IOTimeout)),
+		Fresh: max(pill.DefaultFresh, 2*(gd.d.Config.Heartbeat.Interval+gd.d.Config.Heartbeat.IOTimeout)),
 		Gap:   2 * pillEvery,
 	})}
 	tick := time.NewTicker(pillEvery)
@@ -109,7 +109,7 @@ func (a *Agent) pillLoop(ctx context.Context) {
 
 // pillWatch is the loop's own memory.
 type pillWatch struct {
-	a       *Agent
+	gd      *selffenceGuard
 	machine *pill.Machine
 	asking  atomic.Bool
 	ending  atomic.Bool // a reset is under way
@@ -121,7 +121,7 @@ type pillWatch struct {
 
 // slept says whether this machine was suspended since the last look.
 func (w *pillWatch) slept(now time.Time) bool {
-	boot := w.a.d.Boottime()
+	boot := w.gd.d.Boottime()
 	asleep := boot - w.boot - now.Sub(w.looked)
 	first := w.looked.IsZero()
 	w.looked, w.boot = now, boot
@@ -138,7 +138,7 @@ func (w *pillWatch) look(ctx context.Context, now time.Time) {
 	for _, i := range out.Ignored {
 		w.ignored(i)
 	}
-	w.a.setResetting(out.Obey != nil)
+	w.gd.setResetting(out.Obey != nil)
 	switch {
 	case out.Obey != nil:
 		w.obey(now, *out.Obey, out.Why)
@@ -157,15 +157,15 @@ func (w *pillWatch) ignored(i pill.Ignored) {
 		w.told = map[pill.Ignored]bool{}
 	}
 	w.told[i] = true
-	w.a.log.Warn("a poison pill is not obeyed", "why", i.Why, "store", i.Store,
+	w.gd.d.Log.Warn("a poison pill is not obeyed", "why", i.Why, "store", i.Store,
 		"incident", i.Pill.Incident, "attempt", i.Pill.Attempt, "term", i.Pill.Term.String(), "by", i.Pill.By)
 }
 
 func (w *pillWatch) input() pill.Input {
-	a := w.a
-	in := pill.Input{Highest: a.executor.Highest(), Heard: a.ev.lastAck().at}
-	keys := a.sealKeys()
-	for _, m := range a.monitors {
+	gd := w.gd
+	in := pill.Input{Highest: gd.d.Executor.Highest(), Heard: gd.d.Evidence.lastAck().at}
+	keys := gd.sealKeys()
+	for _, m := range gd.d.Heartbeats.monitors {
 		box := m.Mailbox()
 		if box.Pill != nil {
 			in.Letters = append(in.Letters, pill.Letter{Store: box.Store, Read: box.Read, Pill: *box.Pill, Sealed: box.Pill.SealedBy(keys...)})
@@ -173,7 +173,7 @@ func (w *pillWatch) input() pill.Input {
 	}
 	for {
 		select {
-		case ans := <-a.pills.answers:
+		case ans := <-gd.pills.answers:
 			in.Answers = append(in.Answers, ans)
 			continue
 		default:
@@ -187,22 +187,22 @@ func (w *pillWatch) ask(ctx context.Context, p storagebeat.Pill) {
 	if !w.asking.CompareAndSwap(false, true) {
 		return
 	}
-	a := w.a
-	a.quiet.Warn(ctx, a.log, "pill/ask", "a poison pill for this host was found; a master is asked", "incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By)
-	a.owned.Go(func() {
+	gd := w.gd
+	gd.d.Throttle.Warn(ctx, gd.d.Log, "pill/ask", "a poison pill for this host was found; a master is asked", "incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By)
+	gd.d.Tasks.Go(func() {
 		defer w.asking.Store(false)
 		ctx, cancel := context.WithTimeout(ctx, pillAskTimeout)
 		defer cancel()
-		ans, err := a.askAboutPill(ctx, p)
+		ans, err := gd.askAboutPill(ctx, p)
 		if err != nil {
-			a.log.Debug("no master answers about the poison pill", "error", err)
+			gd.d.Log.Debug("no master answers about the poison pill", "error", err)
 			return
 		}
 		if !ans.Stands {
-			a.log.Info("the master says that the poison pill does not stand", "why", ans.Why, "incident", p.Incident, "attempt", p.Attempt)
+			gd.d.Log.Info("the master says that the poison pill does not stand", "why", ans.Why, "incident", p.Incident, "attempt", p.Attempt)
 		}
 		select {
-		case a.pills.answers <- pill.Answer{
+		case gd.pills.answers <- pill.Answer{
 			Name: pill.Name{Incident: p.Incident, Attempt: p.Attempt, Term: p.Term}, Stands: ans.Stands, Why: ans.Why,
 		}:
 		default: // The loop stands still; it asks again.
@@ -210,14 +210,14 @@ func (w *pillWatch) ask(ctx context.Context, p storagebeat.Pill) {
 	})
 }
 
-func (a *Agent) askAboutPill(ctx context.Context, p storagebeat.Pill) (ans peer.PillAnswer, err error) {
-	master, ok := a.master()
+func (gd *selffenceGuard) askAboutPill(ctx context.Context, p storagebeat.Pill) (ans peer.PillAnswer, err error) {
+	master, ok := gd.d.Consensus.master()
 	if !ok {
 		return ans, haven.ErrNotMaster
 	}
-	q := peer.PillRequest{Boot: a.d.Boot, Incident: p.Incident, Attempt: int(p.Attempt)}
-	ans, err = a.peers.ConfirmPill.Call(ctx, master, q)
-	if err == nil && ans.Term.Older(a.executor.Highest()) {
+	q := peer.PillRequest{Boot: gd.d.Boot, Incident: p.Incident, Attempt: int(p.Attempt)}
+	ans, err = gd.d.Peers.ConfirmPill.Call(ctx, master, q)
+	if err == nil && ans.Term.Older(gd.d.Executor.Highest()) {
 		err = fmt.Errorf("answer of %s: %w", master, haven.ErrStaleTerm)
 	}
 	return ans, err
@@ -230,26 +230,26 @@ func (w *pillWatch) obey(now time.Time, p storagebeat.Pill, why string) {
 		return
 	}
 	w.ended = now
-	a := w.a
-	a.log.Error("a poison pill is obeyed: this machine is reset now", "why", why,
+	gd := w.gd
+	gd.d.Log.Error("a poison pill is obeyed: this machine is reset now", "why", why,
 		"incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By, "boot", p.Boot)
-	a.owned.Go(func() {
+	gd.d.Tasks.Go(func() {
 		defer w.ending.Store(false)
-		a.sayLast(now)
-		if a.d.Reset == nil {
-			a.log.Error("this agent has no means to reset the machine; an armed watchdog does it")
+		gd.d.Heartbeats.sayLast(now)
+		if gd.d.Reset == nil {
+			gd.d.Log.Error("this agent has no means to reset the machine; an armed watchdog does it")
 			return
 		}
-		if err := a.d.Reset(); err != nil {
-			a.log.Error("the machine could not be reset; an armed watchdog does it, and it is tried again", "error", err)
+		if err := gd.d.Reset(); err != nil {
+			gd.d.Log.Error("the machine could not be reset; an armed watchdog does it, and it is tried again", "error", err)
 		}
 	})
 }
 
 // sealKeys returns the keys that authenticate poison pills. The first one seals new pills.
-func (a *Agent) sealKeys() [][]byte { return a.pills.keys.all() }
+func (gd *selffenceGuard) sealKeys() [][]byte { return gd.pills.keys.all() }
 
 // setSealKeys derives those keys from new gossip keys.
-func (a *Agent) setSealKeys(gossip []cluster.Key) error {
-	return a.pills.keys.set(a.cfg.Cluster, gossip)
+func (gd *selffenceGuard) setSealKeys(gossip []cluster.Key) error {
+	return gd.pills.keys.set(gd.d.Config.Cluster, gossip)
 }

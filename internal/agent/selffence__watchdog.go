@@ -86,14 +86,14 @@ func newWatchdog(d *Watchdog, host haven.HostID, boottime func() time.Duration, 
 // runWatchdog keeps the watchdog until the returned function is called, which waits
 // for the end. An agent that takes its time to end is still petted, while the last
 // life is young enough: its host must not be reset for that (P4).
-func (a *Agent) runWatchdog(ctx context.Context) (end func()) {
-	if a.dog == nil {
+func (gd *selffenceGuard) runWatchdog(ctx context.Context) (end func()) {
+	if gd.dog == nil {
 		return func() {}
 	}
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var both sync.WaitGroup
-	both.Go(func() { a.dog.pet(ctx) })
-	both.Go(func() { a.attendWatchdog(ctx) })
+	both.Go(func() { gd.dog.pet(ctx) })
+	both.Go(func() { gd.attendWatchdog(ctx) })
 	return func() { stop(); both.Wait() }
 }
 
@@ -279,8 +279,8 @@ func (k *dog) disarmed(ctx context.Context) error {
 }
 
 // attendWatchdog keeps the record in its file, and tells what goes wrong.
-func (a *Agent) attendWatchdog(ctx context.Context) {
-	k := a.dog
+func (gd *selffenceGuard) attendWatchdog(ctx context.Context) {
+	k := gd.dog
 	var saved watchdog.Record
 	var version uint64
 	var last watchdog.Output
@@ -299,7 +299,7 @@ func (a *Agent) attendWatchdog(ctx context.Context) {
 			}
 			if hangs == 2 {
 				last.Trouble = stuckText(since) // The next output ends it.
-				a.watchdogTrouble(fmt.Sprintf("the watchdog of %s: %s; its host is RESET when that lasts", a.d.Host, last.Trouble))
+				gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s: %s; its host is RESET when that lasts", gd.d.Host, last.Trouble))
 			}
 			continue
 		case <-k.news:
@@ -312,11 +312,11 @@ func (a *Agent) attendWatchdog(ctx context.Context) {
 				saved, version = out.Record, out.Version
 				k.give(func(in *watchdog.Input) { in.Saved = version })
 			} else if failing == nil {
-				a.watchdogTrouble(fmt.Sprintf("the watchdog of %s is not armed, or not as it should be: %v", a.d.Host, err))
+				gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s is not armed, or not as it should be: %v", gd.d.Host, err))
 			}
 			failing = err
 		}
-		a.tellWatchdog(&last, out)
+		gd.tellWatchdog(&last, out)
 	}
 }
 
@@ -325,47 +325,47 @@ func stuckText(since time.Duration) string {
 }
 
 // tellWatchdog tells what changed.
-func (a *Agent) tellWatchdog(last *watchdog.Output, out watchdog.Output) {
+func (gd *selffenceGuard) tellWatchdog(last *watchdog.Output, out watchdog.Output) {
 	if out.State != last.State {
-		a.log.Info("watchdog", "state", out.State, "device", out.Record.Device, "timeout", out.Record.Timeout, "silence", out.Record.Silence)
+		gd.d.Log.Info("watchdog", "state", out.State, "device", out.Record.Device, "timeout", out.Record.Timeout, "silence", out.Record.Silence)
 	}
 	silent := func(s watchdog.State) bool { return s == watchdog.Silent || s == watchdog.Orphan }
-	left := max(0, out.Resets-a.d.Boottime()).Round(time.Second)
+	left := max(0, out.Resets-gd.d.Boottime()).Round(time.Second)
 	switch {
 	case out.State == watchdog.Silent && last.State != watchdog.Silent:
-		a.watchdogTrouble(fmt.Sprintf("%s has shown no life to the cluster for %s: its watchdog is not petted and RESETS it in %s, unless a master answers or a beat is written",
-			a.d.Host, (a.d.Boottime() - out.Life).Round(time.Second), left))
+		gd.watchdogTrouble(fmt.Sprintf("%s has shown no life to the cluster for %s: its watchdog is not petted and RESETS it in %s, unless a master answers or a beat is written",
+			gd.d.Host, (gd.d.Boottime() - out.Life).Round(time.Second), left))
 	case out.State == watchdog.Orphan && last.State != watchdog.Orphan:
-		a.log.Warn("an earlier process left the watchdog armed; it is taken over when there is life", "resets_in", left)
+		gd.d.Log.Warn("an earlier process left the watchdog armed; it is taken over when there is life", "resets_in", left)
 	case out.Trouble != "" && out.Trouble != last.Trouble:
-		a.watchdogTrouble(fmt.Sprintf("the watchdog of %s: %s", a.d.Host, out.Trouble))
+		gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s: %s", gd.d.Host, out.Trouble))
 	case out.Trouble == "" && !silent(out.State) && (last.Trouble != "" || last.State == watchdog.Silent):
-		a.log.Info("the watchdog is in order", "state", out.State)
-		a.notify(notify.Event{
-			Kind: notify.KindWatchdogWorks, Host: a.d.Host, Text: fmt.Sprintf("the watchdog of %s is in order (%s)", a.d.Host, out.State),
-			ID: notify.NewID(notify.KindWatchdogWorks, string(a.d.Host), time.Now().UTC().Format(time.RFC3339)),
+		gd.d.Log.Info("the watchdog is in order", "state", out.State)
+		gd.d.Notices.notify(notify.Event{
+			Kind: notify.KindWatchdogWorks, Host: gd.d.Host, Text: fmt.Sprintf("the watchdog of %s is in order (%s)", gd.d.Host, out.State),
+			ID: notify.NewID(notify.KindWatchdogWorks, string(gd.d.Host), time.Now().UTC().Format(time.RFC3339)),
 		})
 	}
 	*last = out
 }
 
-func (a *Agent) watchdogTrouble(text string) {
-	a.log.Error("watchdog trouble", "trouble", text)
-	a.notify(notify.Event{
-		Kind: notify.KindWatchdogTrouble, Host: a.d.Host, Text: text,
-		ID: notify.NewID(notify.KindWatchdogTrouble, string(a.d.Host), time.Now().UTC().Format(time.RFC3339)),
+func (gd *selffenceGuard) watchdogTrouble(text string) {
+	gd.d.Log.Error("watchdog trouble", "trouble", text)
+	gd.d.Notices.notify(notify.Event{
+		Kind: notify.KindWatchdogTrouble, Host: gd.d.Host, Text: text,
+		ID: notify.NewID(notify.KindWatchdogTrouble, string(gd.d.Host), time.Now().UTC().Format(time.RFC3339)),
 	})
 }
 
 // viewWatchdog is what people see of it; nil when none is configured or left.
-func (a *Agent) viewWatchdog() *client.WatchdogView {
-	if a.dog == nil {
+func (gd *selffenceGuard) viewWatchdog() *client.WatchdogView {
+	if gd.dog == nil {
 		return nil
 	}
-	out := a.dog.out.Load()
-	now := a.d.Boottime()
+	out := gd.dog.out.Load()
+	now := gd.d.Boottime()
 	v := &client.WatchdogView{State: string(out.State), Device: out.Record.Device, Declared: out.Record.Declared, Agreed: out.Agreed, Why: out.Trouble}
-	if since := a.dog.stuck(); since > 0 {
+	if since := gd.dog.stuck(); since > 0 {
 		v.Why = stuckText(since)
 	}
 	if out.Life > 0 {
@@ -378,29 +378,29 @@ func (a *Agent) viewWatchdog() *client.WatchdogView {
 }
 
 // measureWatchdog puts it among the metrics.
-func (a *Agent) measureWatchdog(m *prom.Metrics) {
-	if a.dog == nil {
+func (gd *selffenceGuard) measureWatchdog(m *prom.Metrics) {
+	if gd.dog == nil {
 		return
 	}
 	m.GaugesFunc("watchdog_armed", "1 while this host's watchdog is armed and fed, 0 while it is configured but not.", nil, func(emit func(float64, ...string)) {
-		s := a.dog.out.Load().State
-		if armed := a.dog.stuck() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || a.dog.d.Terms != nil {
+		s := gd.dog.out.Load().State
+		if armed := gd.dog.stuck() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || gd.dog.d.Terms != nil {
 			emit(prom.Bool(armed))
 		}
 	})
 	m.GaugesFunc("watchdog_life_age_seconds", "Time since this host's last acknowledged report or written heartbeat, as counted for its watchdog.", nil, func(emit func(float64, ...string)) {
-		if out := a.dog.out.Load(); out.Life != 0 {
-			emit((a.d.Boottime() - out.Life).Seconds())
+		if out := gd.dog.out.Load(); out.Life != 0 {
+			emit((gd.d.Boottime() - out.Life).Seconds())
 		}
 	})
 }
 
 // openSelfFencing derives the keys of poison pills, and takes charge of the watchdog.
-func (a *Agent) openSelfFencing() (err error) {
-	if a.pills, err = newPills(a.cfg.Cluster, a.d.GossipKeys); err != nil {
+func (gd *selffenceGuard) openSelfFencing() (err error) {
+	if gd.pills, err = newPills(gd.d.Config.Cluster, gd.d.GossipKeys); err != nil {
 		return err
 	}
-	a.dog = newWatchdog(a.d.Watchdog, a.d.Host, a.d.Boottime, a.reportSoon)
-	a.measureWatchdog(a.d.Metrics)
+	gd.dog = newWatchdog(gd.d.Watchdog, gd.d.Host, gd.d.Boottime, gd.d.ReportSoon)
+	gd.measureWatchdog(gd.d.Metrics)
 	return nil
 }

@@ -13,13 +13,13 @@ func TestShutdownIsAnnouncedAndTakenBack(t *testing.T) {
 	d := partsWith(t, 73, 1)
 	a := run(t, d)
 	for range 3000 {
-		if a.isMaster() {
+		if a.consensus.isMaster() {
 			break
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
 	for _, reason := range []haven.LeaveReason{haven.LeaveShutdown, haven.LeaveNone, haven.LeaveShutdown} {
-		if err := a.Announce(t.Context(), reason); err != nil {
+		if err := a.report.Announce(t.Context(), reason); err != nil {
 			t.Fatal(err)
 		}
 		rep := a.ev.reportOf(d.Host)
@@ -30,7 +30,7 @@ func TestShutdownIsAnnouncedAndTakenBack(t *testing.T) {
 	if err := a.Leave(t.Context(), haven.LeaveShutdown); err != nil {
 		t.Error(err)
 	}
-	if err := a.Announce(t.Context(), haven.LeaveNone); err == nil {
+	if err := a.report.Announce(t.Context(), haven.LeaveNone); err == nil {
 		t.Error("an agent that has left takes it back")
 	}
 }

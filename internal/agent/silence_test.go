@@ -31,10 +31,14 @@ const sceneGUID = "a123456789abcdefa123456789abcd01"
 
 func newFenceScene(t *testing.T) *fenceScene {
 	fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: &supply{guid: sceneGUID, off: true}}}}}
-	s := &fenceScene{t: t, a: &Agent{
-		d: Deps{Fences: fences}, cfg: config.Default(config.ProfileNormal), power: newPower(fences), ledger: ledger.NewStore(), log: slog.New(slog.DiscardHandler),
-	}}
-	s.a.power.record("a", s.a.deviceKeys("a"), ledger.PowerTrust{GUID: sceneGUID})
+	s := &fenceScene{t: t, a: unopened(Deps{Fences: fences}, func(part *Agent) {
+		part.cfg = config.Default(config.ProfileNormal)
+		part.ledger = ledger.NewStore()
+		part.log = slog.New(slog.DiscardHandler)
+	}, func(part *Agent) {
+		part.power.power = newPower(fences)
+	})}
+	s.a.power.power.record("a", s.a.power.deviceKeys("a"), ledger.PowerTrust{GUID: sceneGUID})
 	s.apply(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: time.Now()},
 		ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
 		ledger.OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictFailed, Entry: ledger.Entry{At: time.Now(), By: "m"}})
@@ -52,7 +56,7 @@ func (s *fenceScene) apply(cmds ...ledger.Command) {
 
 // judge is one turn of the judge loop.
 func (s *fenceScene) judge(trusted bool, h detector.Judgement) {
-	s.a.judgement.Store(&judged{
+	s.a.detect.loop.judgement.Store(&judged{
 		at: time.Now(), hosts: map[haven.HostID]int{"a": 0}, boots: map[haven.HostID]haven.BootID{"a": "a1"},
 		out: detector.Output{Trusted: trusted, Hosts: []detector.Judgement{h}},
 	})
@@ -75,7 +79,7 @@ func (s *fenceScene) fence(turn func(*fenceScene, time.Duration)) (d recovery.Do
 			}
 		}
 	})
-	s.a.performFence(ctx, &leadership{}, recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, &d)
+	s.a.fence.performFence(ctx, &leadership{}, recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, &d)
 	return d, time.Since(begun)
 }
 
@@ -89,7 +93,7 @@ func TestOffNeedsSilence(t *testing.T) {
 	}
 	reportsUntil := func(s *fenceScene, at, end time.Duration) {
 		if at <= end {
-			s.a.power.alive("a", s.a.deviceKeys("a"), "a1", time.Now())
+			s.a.power.power.alive("a", s.a.power.deviceKeys("a"), "a1", time.Now())
 		}
 	}
 	for _, tt := range []struct {
@@ -128,7 +132,7 @@ func TestOffNeedsSilence(t *testing.T) {
 		}},
 		{name: "it hangs again, and the board says on again", want: "bmc has said on since", turn: func(s *fenceScene, at time.Duration) {
 			if reportsUntil(s, at, 500*time.Millisecond); at == 2*second {
-				s.a.power.take("a", "ka", fencing.Reading{State: haven.PowerOn, Start: time.Now(), Finish: time.Now()})
+				s.a.power.power.take("a", "ka", fencing.Reading{State: haven.PowerOn, Start: time.Now(), Finish: time.Now()})
 			}
 			s.judge(true, suspect)
 		}},
@@ -174,15 +178,15 @@ func TestOnDuringTheLastLook(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		play := func(onAt time.Duration) (recovery.Done, time.Duration) {
 			s := newFenceScene(t)
-			quick := s.a.fences["a"][0][0]
+			quick := s.a.power.fences["a"][0][0]
 			slow := FenceDevice{Name: "slow", Key: "kb", Address: "kb", Driver: &slowSupply{supply{guid: sceneGUID, off: true}, 3 * time.Second}}
-			s.a.fences["a"][0] = []FenceDevice{quick, slow}
-			s.a.power = newPower(s.a.fences)
-			s.a.power.trust[quick.Key].Record(sceneGUID)
-			s.a.power.trust[slow.Key].Record(sceneGUID)
+			s.a.power.fences["a"][0] = []FenceDevice{quick, slow}
+			s.a.power.power = newPower(s.a.power.fences)
+			s.a.power.power.trust[quick.Key].Record(sceneGUID)
+			s.a.power.power.trust[slow.Key].Record(sceneGUID)
 			return s.fence(func(s *fenceScene, at time.Duration) {
 				if at == onAt {
-					s.a.power.take("a", quick.Key, fencing.Reading{State: haven.PowerOn, GUID: sceneGUID, Start: time.Now(), Finish: time.Now()})
+					s.a.power.power.take("a", quick.Key, fencing.Reading{State: haven.PowerOn, GUID: sceneGUID, Start: time.Now(), Finish: time.Now()})
 				}
 				s.judge(true, detector.Judgement{Verdict: haven.VerdictFailed})
 			})
@@ -344,7 +348,7 @@ func TestOnCancelsOffTwin(t *testing.T) {
 
 // P1: what the detector holds against a proof reaches those who place VMs.
 func TestMayOutliveIsTold(t *testing.T) {
-	if v := newFenceScene(t).a.hostView(time.Now(), detector.Judgement{Host: "a", MayOutlive: true}, nil); !v.MayOutlive {
+	if v := newFenceScene(t).a.master.reconciler.hostView(time.Now(), detector.Judgement{Host: "a", MayOutlive: true}, nil); !v.MayOutlive {
 		t.Error("the recovery does not hear of a beat that may be younger than the proof")
 	}
 }

@@ -38,7 +38,7 @@ func TestStoresLearnTheirSlot(t *testing.T) {
 		{Registered: true, Every: client.Millis(10)}, // a master that knows no slots
 		{Registered: true, Slot: 7},
 	} {
-		a.obey(ack)
+		a.report.obey(ack)
 	}
 	if len(store.told) != 1 || store.told[0] != 7 {
 		t.Errorf("told %v", store.told)

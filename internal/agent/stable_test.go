@@ -19,8 +19,11 @@ import (
 // new to it, and never takes anything away.
 func TestAPIStaysAsItIs(t *testing.T) {
 	const path = "testdata/api.txt"
-	a := &Agent{log: slog.New(slog.DiscardHandler), peers: peer.New("", nil)}
-	now := surface(t, a.routes())
+	a := unopened(Deps{}, func(part *Agent) {
+		part.log = slog.New(slog.DiscardHandler)
+		part.peers = peer.New("", nil)
+	}, nil)
+	now := surface(t, a.operator.aPI.routes())
 	data, err := os.ReadFile(path)
 	if err != nil && !*update {
 		t.Fatal(err)

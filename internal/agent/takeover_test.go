@@ -70,7 +70,7 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 		if all, err := file.Load(); err != nil || all[id] != (Taken{Name: "vm1", Autostart: true, Here: true, Boot: d.Boot}) {
 			t.Errorf("on disk: %+v, %v", all, err)
 		}
-		if _, err := a.TakeOver(t.Context(), "kvm-02", peer.TakeOverRequest{VM: id}); !errors.Is(err, haven.ErrNotMaster) {
+		if _, err := a.vms.definitions.TakeOver(t.Context(), "kvm-02", peer.TakeOverRequest{VM: id}); !errors.Is(err, haven.ErrNotMaster) {
 			t.Errorf("a host that does not lead took a VM's start over: %v", err)
 		}
 	}
@@ -179,7 +179,7 @@ func TestOnlyOwnVMsAreGivenBack(t *testing.T) {
 		}
 		a.watch.fresh(t.Context())
 		for _, ago := range []time.Duration{unprotectedFor + time.Second, unprotectedFor / 2, 0} {
-			a.giveBack(t.Context(), standing{at: time.Now().Add(-ago)})
+			a.vms.definitions.giveBack(t.Context(), standing{at: time.Now().Add(-ago)})
 		}
 		inv := a.watch.fresh(t.Context())
 		if info, _ := inv.Find(respVM1); info.Autostart != tt.want || len(m.all) != 0 {
@@ -217,7 +217,7 @@ func TestTakenFile(t *testing.T) {
 // A witness has no VMs, and a VM that is not here cannot be taken over.
 func TestTakeOverOfNothing(t *testing.T) {
 	a := run(t, partsWith(t, 80, 1))
-	if _, err := a.TakeOver(t.Context(), a.d.Host, peer.TakeOverRequest{VM: respVM1}); !errors.Is(err, haven.ErrNotFound) {
+	if _, err := a.vms.definitions.TakeOver(t.Context(), a.d.Host, peer.TakeOverRequest{VM: respVM1}); !errors.Is(err, haven.ErrNotFound) {
 		t.Errorf("%v", err)
 	}
 }

@@ -17,41 +17,41 @@ type emit = func(v float64, labelValues ...string)
 
 // measure registers all that is read when it is scraped. It is read from memory: a hung
 // disk, BMC or peer does not keep the one who scrapes waiting.
-func (a *Agent) measure(m *prom.Metrics) {
-	a.measureSelf(m)
-	a.measureRaft(m)
-	a.measureDataDisk(m)
-	a.measureStores(m)
-	a.measureHosts(m)
-	a.measureRecovery(m)
-	a.countDevices(m)
-	a.countArmed(m)
-	a.measureCapacity(m)
-	a.measureReadiness(m)
+func (mt *telemetryMetrics) measure(m *prom.Metrics) {
+	mt.measureSelf(m)
+	mt.measureRaft(m)
+	mt.d.DataDisk.measureDataDisk(m)
+	mt.measureStores(m)
+	mt.measureHosts(m)
+	mt.measureRecovery(m)
+	mt.d.Power.countDevices(m)
+	mt.countArmed(m)
+	mt.d.Planner.measureCapacity(m)
+	mt.measureReadiness(m)
 }
 
 // measureSelf is what each agent tells of itself.
-func (a *Agent) measureSelf(m *prom.Metrics) {
+func (mt *telemetryMetrics) measureSelf(m *prom.Metrics) {
 	m.GaugesFunc("build_info", "Always 1; the labels give the versions of the agent and of Go.", []string{"version", "goversion"}, func(emit emit) {
-		emit(1, a.d.Version, runtime.Version())
+		emit(1, mt.d.Version, runtime.Version())
 	})
-	m.GaugeFunc("master", "1 on the master, 0 on all others.", func() float64 { return prom.Bool(a.isMaster()) })
+	m.GaugeFunc("master", "1 on the master, 0 on all others.", func() float64 { return prom.Bool(mt.d.Consensus.isMaster()) })
 	m.GaugeFunc("master_known", "1 while this agent knows a master.", func() float64 {
-		_, known := a.master()
+		_, known := mt.d.Consensus.master()
 		return prom.Bool(known)
 	})
 	m.GaugeFunc("no_quorum", "1 while this agent sees half of the hosts or more and has known no master for a while.", func() float64 {
-		_, held := a.selfHold()
+		_, held := mt.d.SelfCheck.selfHold()
 		return prom.Bool(held)
 	})
-	m.GaugeFunc("isolated", "1 while this host finds that it is itself cut off from the network.", func() float64 { return prom.Bool(a.saysIsolated()) })
+	m.GaugeFunc("isolated", "1 while this host finds that it is itself cut off from the network.", func() float64 { return prom.Bool(mt.d.SelfCheck.saysIsolated()) })
 	m.GaugesFunc("certificate_not_after_timestamp_seconds", "When this agent's certificate and that of its CA expire.", []string{"certificate"}, func(emit emit) {
-		emit(float64(a.d.Credentials.NotAfter().Unix()), "host")
-		emit(float64(a.d.Credentials.CANotAfter().Unix()), "ca")
+		emit(float64(mt.d.Credentials.NotAfter().Unix()), "host")
+		emit(float64(mt.d.Credentials.CANotAfter().Unix()), "ca")
 	})
 	m.GaugesFunc("gossip_members", "Configured hosts as this agent's gossip sees them, by state.", []string{"state"}, func(emit emit) {
 		count := map[cluster.State]int{cluster.StateAlive: 0}
-		for _, member := range a.cluster.Members() {
+		for _, member := range mt.d.Consensus.cluster.Members() {
 			if member.Stranger == "" {
 				count[member.State]++
 			}
@@ -60,18 +60,18 @@ func (a *Agent) measureSelf(m *prom.Metrics) {
 			emit(float64(n), string(state))
 		}
 	})
-	if a.d.Hypervisor != nil {
+	if mt.d.Hypervisor != nil {
 		m.GaugeFunc("vm_manager_ok", "1 while this host's libvirt lists all its VMs in time.", func() float64 {
-			_, whole := a.watch.running()
+			_, whole := mt.d.Inventory.running()
 			return prom.Bool(whole)
 		})
 	}
 }
 
 // measureRaft is what each agent tells of the replicated log.
-func (a *Agent) measureRaft(m *prom.Metrics) {
+func (mt *telemetryMetrics) measureRaft(m *prom.Metrics) {
 	raft := func(read func(election.Status, emit)) func(emit) {
-		return func(emit emit) { read(a.election.Status(), emit) }
+		return func(emit emit) { read(mt.d.Consensus.election.Status(), emit) }
 	}
 	m.GaugesFunc("raft_term", "Raft's term, as this agent knows it. Each election begins a new one.", nil, raft(func(st election.Status, emit emit) {
 		emit(float64(st.Term))
@@ -80,12 +80,12 @@ func (a *Agent) measureRaft(m *prom.Metrics) {
 		emit(float64(st.Disk.RunningMS) / 1000)
 	}))
 	m.GaugesFunc("raft_voters", "Number of Raft voters. Master only.", nil, raft(func(st election.Status, emit emit) {
-		if voters, _ := countVoters(st); a.isMaster() {
+		if voters, _ := countVoters(st); mt.d.Consensus.isMaster() {
 			emit(float64(voters))
 		}
 	}))
 	m.GaugesFunc("raft_voters_answering", "Voters that answered the master within the last 3 s, itself included.", nil, raft(func(st election.Status, emit emit) {
-		if _, answering := countVoters(st); a.isMaster() {
+		if _, answering := countVoters(st); mt.d.Consensus.isMaster() {
 			emit(float64(answering))
 		}
 	}))
@@ -108,21 +108,21 @@ func countVoters(st election.Status) (voters, answering int) {
 }
 
 // measureStores is how this host's ways to the stores are.
-func (a *Agent) measureStores(m *prom.Metrics) {
+func (mt *telemetryMetrics) measureStores(m *prom.Metrics) {
 	m.GaugesFunc("store_ok", "1 while this host can write its heartbeat to a store and read it back.", []string{"store"}, func(emit emit) {
-		for _, s := range a.snapshots() {
+		for _, s := range mt.d.Heartbeats.snapshots() {
 			emit(prom.Bool(s.Health.Readable == haven.Yes && s.Health.OwnReadBack == haven.Yes && s.Health.HungFor == 0), s.Store)
 		}
 	})
 	m.GaugesFunc("store_latency_seconds", "Duration of the latest successful read and write on a store.", []string{"store", "op"}, func(emit emit) {
-		for _, s := range a.snapshots() {
+		for _, s := range mt.d.Heartbeats.snapshots() {
 			emit(s.Health.ReadLatency.Seconds(), s.Store, "read")
 			emit(s.Health.WriteLatency.Seconds(), s.Store, "write")
 		}
 	})
 	m.GaugesFunc("beat_age_seconds", "Time since a new heartbeat of this host's agent or helper was read on a store.", []string{"store", "writer"}, func(emit emit) {
-		for _, s := range a.snapshots() {
-			own := s.Host(a.d.Host)
+		for _, s := range mt.d.Heartbeats.snapshots() {
+			own := s.Host(mt.d.Host)
 			if own.Agent.Seen {
 				emit(own.Agent.Age.Seconds(), s.Store, "agent")
 			}
@@ -134,20 +134,20 @@ func (a *Agent) measureStores(m *prom.Metrics) {
 }
 
 // measureHosts is what the master holds the hosts for.
-func (a *Agent) measureHosts(m *prom.Metrics) {
+func (mt *telemetryMetrics) measureHosts(m *prom.Metrics) {
 	m.GaugesFunc("host_verdict", "1 for a host's current verdict. Master only.", []string{"host", "verdict"}, func(emit emit) {
-		if j := a.latest(); j != nil && a.isMaster() {
+		if j := mt.d.Detector.latest(); j != nil && mt.d.Consensus.isMaster() {
 			for _, h := range j.out.Hosts {
 				emit(1, string(h.Host), string(h.Verdict))
 			}
 		}
 	})
 	m.GaugesFunc("host_report_age_seconds", "Time since the master received a report from a host.", []string{"host"}, func(emit emit) {
-		if !a.isMaster() {
+		if !mt.d.Consensus.isMaster() {
 			return
 		}
-		for _, id := range a.hostIDs() {
-			if rep := a.ev.reportOf(id); rep != nil {
+		for _, id := range mt.d.Hosts.hostIDs() {
+			if rep := mt.d.Evidence.reportOf(id); rep != nil {
 				emit(time.Since(rep.at).Seconds(), string(id))
 			}
 		}
@@ -156,17 +156,17 @@ func (a *Agent) measureHosts(m *prom.Metrics) {
 
 // asMaster makes a reader that looks at the ledger, and tells nothing while this agent
 // is not the master. What it found is emitted after the ledger is free again.
-func (a *Agent) asMaster(read func(*ledger.State, emit)) func(emit) {
+func (mt *telemetryMetrics) asMaster(read func(*ledger.State, emit)) func(emit) {
 	type series struct {
 		v      float64
 		labels []string
 	}
 	return func(emit emit) {
-		if !a.isMaster() {
+		if !mt.d.Consensus.isMaster() {
 			return
 		}
 		var all []series
-		a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+		mt.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 			read(s, func(v float64, labels ...string) { all = append(all, series{v, labels}) })
 		})
 		for _, one := range all {
@@ -176,36 +176,36 @@ func (a *Agent) asMaster(read func(*ledger.State, emit)) func(emit) {
 }
 
 // measureRecovery is what the master does, and what keeps it from doing.
-func (a *Agent) measureRecovery(m *prom.Metrics) {
-	m.GaugesFunc("armed", "0 while recovery is disarmed. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
+func (mt *telemetryMetrics) measureRecovery(m *prom.Metrics) {
+	m.GaugesFunc("armed", "0 while recovery is disarmed. Master only.", nil, mt.asMaster(func(s *ledger.State, emit emit) {
 		emit(prom.Bool(s.Disarm == nil))
 	}))
-	m.GaugesFunc("incidents_open", "Number of open incidents. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
+	m.GaugesFunc("incidents_open", "Number of open incidents. Master only.", nil, mt.asMaster(func(s *ledger.State, emit emit) {
 		emit(float64(len(s.OpenIncidents())))
 	}))
-	m.GaugesFunc("vms_awaiting_operator", "Number of protected VMs that wait for an operator. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
+	m.GaugesFunc("vms_awaiting_operator", "Number of protected VMs that wait for an operator. Master only.", nil, mt.asMaster(func(s *ledger.State, emit emit) {
 		n := 0
-		for _, v := range a.actionsRequired(s) {
+		for _, v := range mt.d.Views.actionsRequired(s) {
 			n += v.Count
 		}
 		emit(float64(n))
 	}))
-	m.GaugesFunc("holds", "Number of holds, by scope and reason. Master only.", []string{"of", "reason"}, a.asMaster(func(s *ledger.State, emit emit) {
-		for k, h := range a.countHolds(s) {
+	m.GaugesFunc("holds", "Number of holds, by scope and reason. Master only.", []string{"of", "reason"}, mt.asMaster(func(s *ledger.State, emit emit) {
+		for k, h := range mt.countHolds(s) {
 			emit(float64(h.count), k.of, k.reason)
 		}
 	}))
-	m.GaugesFunc("hold_age_seconds", "Age of the oldest hold for each scope and reason. Master only.", []string{"of", "reason"}, a.asMaster(func(s *ledger.State, emit emit) {
-		for k, h := range a.countHolds(s) {
+	m.GaugesFunc("hold_age_seconds", "Age of the oldest hold for each scope and reason. Master only.", []string{"of", "reason"}, mt.asMaster(func(s *ledger.State, emit emit) {
+		for k, h := range mt.countHolds(s) {
 			emit(h.oldest.Seconds(), k.of, k.reason)
 		}
 	}))
-	m.GaugesFunc("power_downs_counted", "Power-offs that currently count towards fencing.limit. Master only.", nil, a.asMaster(func(s *ledger.State, emit emit) {
-		emit(float64(a.powerDowns(s).Used))
+	m.GaugesFunc("power_downs_counted", "Power-offs that currently count towards fencing.limit. Master only.", nil, mt.asMaster(func(s *ledger.State, emit emit) {
+		emit(float64(mt.d.Views.powerDowns(s).Used))
 	}))
-	m.GaugeFunc("power_downs_limit", "Power-offs that fencing.limit allows in its window.", func() float64 { return float64(a.cfg.Fencing.Limit.Count) })
-	m.GaugesFunc("vms", "Number of VMs in the cluster, by state. Master only.", []string{"state"}, a.asMaster(func(s *ledger.State, emit emit) {
-		for state, n := range a.countVMs(s) {
+	m.GaugeFunc("power_downs_limit", "Power-offs that fencing.limit allows in its window.", func() float64 { return float64(mt.d.Config.Fencing.Limit.Count) })
+	m.GaugesFunc("vms", "Number of VMs in the cluster, by state. Master only.", []string{"state"}, mt.asMaster(func(s *ledger.State, emit emit) {
+		for state, n := range mt.countVMs(s) {
 			emit(float64(n), state)
 		}
 	}))
@@ -218,16 +218,16 @@ type holdCount struct {
 	oldest time.Duration
 }
 
-func (a *Agent) countHolds(s *ledger.State) map[holdKey]holdCount {
+func (mt *telemetryMetrics) countHolds(s *ledger.State) map[holdKey]holdCount {
 	var brakes []haven.Hold
-	j := a.latest()
+	j := mt.d.Detector.latest()
 	if j != nil {
 		for _, h := range j.out.Holds {
-			brakes = append(brakes, a.holdOf(h))
+			brakes = append(brakes, mt.d.Detector.holdOf(h))
 		}
 	}
 	all := map[holdKey]holdCount{}
-	for _, h := range append(heldViews(recovery.Holds(s, brakes), time.Now()), a.heldHosts(s, j)...) {
+	for _, h := range append(heldViews(recovery.Holds(s, brakes), time.Now()), mt.d.Views.heldHosts(s, j)...) {
 		k := holdKey{h.Of, h.Hold.Reason}
 		c := all[k]
 		all[k] = holdCount{c.count + max(1, h.Count), max(c.oldest, h.Age.Duration())}
@@ -246,14 +246,14 @@ const (
 	vmUnprotected   = "unprotected"    // it is on a host, and nobody would restart it
 )
 
-func (a *Agent) countVMs(s *ledger.State) map[string]int {
+func (mt *telemetryMetrics) countVMs(s *ledger.State) map[string]int {
 	count := map[string]int{vmRuns: 0, vmWaits: 0, vmNeedsOperator: 0, vmTroubled: 0, vmUnknown: 0, vmStopped: 0, vmUnprotected: 0}
 	for _, vm := range s.VMs {
-		count[vmState(s, vm, a.infoOf(vm).State)]++
+		count[vmState(s, vm, mt.d.Views.infoOf(vm).State)]++
 	}
 	for _, host := range s.HostIDs() {
-		rep := a.ev.reportOf(host)
-		if rep == nil || time.Since(rep.at) > a.connectedFor() {
+		rep := mt.d.Evidence.reportOf(host)
+		if rep == nil || time.Since(rep.at) > mt.d.Hosts.connectedFor() {
 			continue
 		}
 		for _, info := range rep.inventory.VMs {
@@ -287,13 +287,13 @@ func vmState(s *ledger.State, vm *ledger.VM, is haven.VMState) string {
 
 // countArmed shows, while this agent is the master, which hosts' watchdogs the ledger
 // holds armed: by them a host could be proved dead without its fence device.
-func (a *Agent) countArmed(m *prom.Metrics) {
+func (mt *telemetryMetrics) countArmed(m *prom.Metrics) {
 	m.GaugesFunc("host_watchdog_armed", "1 while the ledger records a host's watchdog as armed in its current boot. Master only.", []string{"host"}, func(emit func(float64, ...string)) {
-		if !a.isMaster() {
+		if !mt.d.Consensus.isMaster() {
 			return
 		}
-		a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-			for _, id := range a.cfg.Hypervisors() {
+		mt.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+			for _, id := range mt.d.Config.Hypervisors() {
 				armed := 0.0
 				if h := s.Hosts[id]; h != nil && h.Watchdog.Armed() && !h.ProvedDead() {
 					armed = 1

@@ -7,11 +7,11 @@ import (
 )
 
 // measureReadiness exports readiness. Only the master has these metrics.
-func (a *Agent) measureReadiness(m *prom.Metrics) {
+func (mt *telemetryMetrics) measureReadiness(m *prom.Metrics) {
 	gauge := func(name, help string, labels []string, read func(client.Readiness, func(float64, ...string))) {
 		m.GaugesFunc(name, help, labels, func(emit func(float64, ...string)) {
-			if a.isMaster() {
-				read(a.readiness(), emit)
+			if mt.d.Consensus.isMaster() {
+				read(mt.d.Planner.readiness(), emit)
 			}
 		})
 	}

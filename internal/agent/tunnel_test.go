@@ -22,7 +22,7 @@ func FuzzMigrationHello(f *testing.F) {
 		received := make(chan error, 1)
 		ours, theirs := net.Pipe()
 		go func() {
-			err := (&Agent{}).receive(t.Context(), theirs, "kvm-2")
+			err := (unopened(Deps{}, nil, nil)).vms.migrations.receive(t.Context(), theirs, "kvm-2")
 			_ = theirs.Close()
 			received <- err
 		}()

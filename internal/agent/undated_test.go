@@ -18,9 +18,9 @@ func TestMayBeatHoldsBack(t *testing.T) {
 	if j.againstPill(recovery.Fence{Host: "a"}) == "" {
 		t.Error("its pill stays")
 	}
-	a := new(Agent)
-	a.judgement.Store(j)
-	if a.mayCallDead("a") == nil {
+	a := unopened(Deps{}, nil, nil)
+	a.detect.loop.judgement.Store(j)
+	if a.operator.commands.mayCallDead("a") == nil {
 		t.Error("it may be called dead")
 	}
 }

@@ -51,11 +51,11 @@ func TestMasterDoesNotUnfence(t *testing.T) {
 	scsi := answering("scsi", haven.PowerOff)
 	scsi.OnAtBoot = true
 	s := sceneWith(t, []FenceDevice{scsi})
-	if _, err := fencing.TurnOn(t.Context(), s.a.rungs("a"), nil); !errors.Is(err, fencing.ErrOnAtBoot) {
+	if _, err := fencing.TurnOn(t.Context(), s.a.fence.rungs("a"), nil); !errors.Is(err, fencing.ErrOnAtBoot) {
 		t.Errorf("on, with no other device: %v", err)
 	}
 	s = sceneWith(t, []FenceDevice{scsi}, []FenceDevice{answering("bmc", haven.PowerOn)})
-	if detail, err := fencing.TurnOn(t.Context(), s.a.rungs("a"), nil); err != nil || detail != "bmc: on" {
+	if detail, err := fencing.TurnOn(t.Context(), s.a.fence.rungs("a"), nil); err != nil || detail != "bmc: on" {
 		t.Errorf("on, with a BMC: %s, %v", detail, err)
 	}
 	if d, _ := scsi.Driver.(*scripted); len(d.commands) > 0 {

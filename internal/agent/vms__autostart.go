@@ -205,4 +205,4 @@ func (t *takings) save(change func(all map[haven.VMID]Taken)) error {
 }
 
 // loadTakings reads which autostart flags earlier runs of this agent switched off.
-func (a *Agent) loadTakings() { a.taken = newTakings(a.d.Taken, a.d.Boot, a.log) }
+func (df *vmsDefinitions) loadTakings() { df.taken = newTakings(df.d.Taken, df.d.Boot, df.d.Log) }

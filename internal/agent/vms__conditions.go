@@ -146,33 +146,33 @@ func (c *conditions) report(now time.Time, running func(haven.VMID) time.Time) [
 
 // readyLoop tries the conditions that others wait for. A guest that hangs holds up
 // nobody but itself (P8).
-func (a *Agent) readyLoop(ctx context.Context) {
+func (hl *vmsHealth) readyLoop(ctx context.Context) {
 	tick := time.NewTicker(readyEvery / 4)
 	defer tick.Stop()
 	for {
 		select { // As a rule nobody waits for anything, and then this does not wake.
 		case <-ctx.Done():
 			return
-		case <-a.conditions.wanted:
+		case <-hl.conditions.wanted:
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		for _, w := range a.conditions.due(time.Now(), a.watch.runningSince) {
-			a.owned.Go(func() {
-				err := a.tryCondition(ctx, w)
-				if a.conditions.end(w, err == nil, time.Now()) {
-					a.log.Info("a VM that others wait for changed", "vm", w.VM, "condition", w.Ready, "met", err == nil, "error", err)
-					a.reportSoon()
+		for _, w := range hl.conditions.due(time.Now(), hl.d.Inventory.runningSince) {
+			hl.d.Tasks.Go(func() {
+				err := hl.tryCondition(ctx, w)
+				if hl.conditions.end(w, err == nil, time.Now()) {
+					hl.d.Log.Info("a VM that others wait for changed", "vm", w.VM, "condition", w.Ready, "met", err == nil, "error", err)
+					hl.d.ReportSoon()
 				}
 			})
 		}
 	}
 }
 
-func (a *Agent) tryCondition(ctx context.Context, w peer.ReadyWish) error {
+func (hl *vmsHealth) tryCondition(ctx context.Context, w peer.ReadyWish) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTry)
 	defer cancel()
 	kind, port, err := w.Ready.Parse()
@@ -180,9 +180,9 @@ func (a *Agent) tryCondition(ctx context.Context, w peer.ReadyWish) error {
 	case err != nil:
 		return err
 	case kind == haven.ReadyAgent:
-		return a.d.Guests.AskAgent(ctx, w.VM)
+		return hl.d.Guests.AskAgent(ctx, w.VM)
 	case kind == haven.ReadyTCP:
-		return a.d.Guests.TryPort(ctx, w.VM, port)
+		return hl.d.Guests.TryPort(ctx, w.VM, port)
 	}
 	return errors.New("nobody can find that out")
 }

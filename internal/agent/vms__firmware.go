@@ -19,22 +19,22 @@ type Firmware interface {
 	Locate(ctx context.Context, xml []byte) (firmware.Location, error)
 }
 
-func (a *Agent) firmwareKeys() (keys firmware.Keys) {
-	for _, k := range a.cluster.Ring() {
+func (od *vmsOrders) firmwareKeys() (keys firmware.Keys) {
+	for _, k := range od.d.Consensus.cluster.Ring() {
 		keys = append(keys, k)
 	}
 	return keys
 }
 
 // replicateFirmware keeps the ledger's copies of this host's VMs current.
-func (a *Agent) replicateFirmware(ctx context.Context) {
-	r := firmwaresync.Replicator{Store: a.d.Firmware, Send: a.sendFirmware, Log: a.log}
+func (od *vmsOrders) replicateFirmware(ctx context.Context) {
+	r := firmwaresync.Replicator{Store: od.d.Firmware, Send: od.sendFirmware, Log: od.d.Log}
 	r.Locate = func(ctx context.Context, id haven.VMID) (firmware.Location, error) {
-		xml, err := a.d.Hypervisor.Definition(ctx, id)
+		xml, err := od.d.Hypervisor.Definition(ctx, id)
 		if err != nil {
 			return firmware.Location{}, err
 		}
-		return a.d.Firmware.Locate(ctx, xml)
+		return od.d.Firmware.Locate(ctx, xml)
 	}
 	tick := time.NewTicker(firmwaresync.Every)
 	defer tick.Stop()
@@ -43,18 +43,18 @@ func (a *Agent) replicateFirmware(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			r.Round(ctx, now, a.replicatedVMs(), a.firmwareKeys())
+			r.Round(ctx, now, od.replicatedVMs(), od.firmwareKeys())
 		}
 	}
 }
 
 // replicatedVMs lists the VMs whose firmware state the master last asked this host for.
-func (a *Agent) replicatedVMs() (vms []firmwaresync.VM) {
-	wanted := a.protectedVMs()
+func (od *vmsOrders) replicatedVMs() (vms []firmwaresync.VM) {
+	wanted := od.toDefinitions.protectedVMs()
 	if wanted == nil {
 		return nil
 	}
-	inv, _, _, _ := a.watch.get()
+	inv, _, _, _ := od.d.Inventory.get()
 	for _, w := range *wanted {
 		if !w.Firmware {
 			continue
@@ -66,36 +66,36 @@ func (a *Agent) replicatedVMs() (vms []firmwaresync.VM) {
 	return vms
 }
 
-func (a *Agent) sendFirmware(ctx context.Context, u peer.FirmwareUpdate) error {
-	master, ok := a.master()
+func (od *vmsOrders) sendFirmware(ctx context.Context, u peer.FirmwareUpdate) error {
+	master, ok := od.d.Consensus.master()
 	if !ok {
 		return haven.ErrNotMaster
 	}
-	_, err := a.peers.SaveFirmware.Call(ctx, master, u)
+	_, err := od.d.Peers.SaveFirmware.Call(ctx, master, u)
 	return err
 }
 
 // ReadFirmware returns the encrypted state that a VM has left on this host, or why there is
 // none. Only the master may ask.
-func (a *Agent) ReadFirmware(ctx context.Context, from haven.HostID, q peer.FirmwareRequest) (peer.FirmwareUpdate, error) {
-	master, _ := a.master()
-	if err := leads(from, master, q.Term, a.executor.Highest()); err != nil {
+func (od *vmsOrders) ReadFirmware(ctx context.Context, from haven.HostID, q peer.FirmwareRequest) (peer.FirmwareUpdate, error) {
+	master, _ := od.d.Consensus.master()
+	if err := leads(from, master, q.Term, od.d.Executor.Highest()); err != nil {
 		return peer.FirmwareUpdate{}, fmt.Errorf("read firmware state: %w", err)
 	}
-	state, err := a.captureFirmware(ctx, q.XML)
+	state, err := od.captureFirmware(ctx, q.XML)
 	if err != nil {
 		return peer.FirmwareUpdate{VM: q.VM, Problem: err.Error()}, ctx.Err()
 	}
-	return firmwaresync.Seal(q.VM, state, a.firmwareKeys())
+	return firmwaresync.Seal(q.VM, state, od.firmwareKeys())
 }
 
-func (a *Agent) captureFirmware(ctx context.Context, xml []byte) (firmware.State, error) {
-	if a.d.Firmware == nil {
+func (od *vmsOrders) captureFirmware(ctx context.Context, xml []byte) (firmware.State, error) {
+	if od.d.Firmware == nil {
 		return firmware.State{}, errors.New("this host keeps no firmware state")
 	}
-	location, err := a.d.Firmware.Locate(ctx, xml)
+	location, err := od.d.Firmware.Locate(ctx, xml)
 	if err != nil {
 		return firmware.State{}, err
 	}
-	return a.d.Firmware.Capture(ctx, location)
+	return od.d.Firmware.Capture(ctx, location)
 }

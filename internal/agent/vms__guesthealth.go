@@ -144,13 +144,13 @@ func (p *pulses) forget(id haven.VMID) {
 }
 
 // guestHangs says whether this host takes a VM's guest for hung now.
-func (a *Agent) guestHangs(id haven.VMID) bool {
-	return slices.Contains(a.pulses.hung(time.Now(), a.watch.runningSince), id)
+func (hl *vmsHealth) guestHangs(id haven.VMID) bool {
+	return slices.Contains(hl.pulses.hung(time.Now(), hl.d.Inventory.runningSince), id)
 }
 
 // pulseLoop looks after the guests for which the master asks. One is asked at a time:
 // a hung one keeps a connection to the VM manager for seconds (P8).
-func (a *Agent) pulseLoop(ctx context.Context) {
+func (hl *vmsHealth) pulseLoop(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
@@ -159,26 +159,26 @@ func (a *Agent) pulseLoop(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		for _, id := range a.pulses.due(time.Now(), a.lookedAfter(), a.watch.runningSince) {
-			before, begun := a.guestHangs(id), time.Now()
-			l, err := a.lookAt(ctx, id)
+		for _, id := range hl.pulses.due(time.Now(), hl.lookedAfter(), hl.d.Inventory.runningSince) {
+			before, begun := hl.guestHangs(id), time.Now()
+			l, err := hl.lookAt(ctx, id)
 			if ctx.Err() != nil {
 				return
 			}
-			if a.pulses.take(id, l, begun, time.Now()) {
-				a.log.Info("a guest agent answers: should its guest hang, that will be seen", "vm", id)
+			if hl.pulses.take(id, l, begun, time.Now()) {
+				hl.d.Log.Info("a guest agent answers: should its guest hang, that will be seen", "vm", id)
 			}
-			if hangs := a.guestHangs(id); hangs != before {
-				a.log.Warn("whether a guest hangs has changed", "vm", id, "hangs", hangs, "error", err)
-				a.reportSoon()
+			if hangs := hl.guestHangs(id); hangs != before {
+				hl.d.Log.Warn("whether a guest hangs has changed", "vm", id, "hangs", hangs, "error", err)
+				hl.d.ReportSoon()
 			}
 		}
 	}
 }
 
 // lookedAfter are the VMs of this host whose policies say what to do when they hang.
-func (a *Agent) lookedAfter() (all []haven.VMID) {
-	if told := a.protectedVMs(); told != nil {
+func (hl *vmsHealth) lookedAfter() (all []haven.VMID) {
+	if told := hl.toDefinitions.protectedVMs(); told != nil {
 		for _, vm := range *told {
 			if vm.Here && vm.Heartbeat {
 				all = append(all, vm.VM)
@@ -188,13 +188,13 @@ func (a *Agent) lookedAfter() (all []haven.VMID) {
 	return all
 }
 
-func (a *Agent) lookAt(ctx context.Context, id haven.VMID) (l look, err error) {
+func (hl *vmsHealth) lookAt(ctx context.Context, id haven.VMID) (l look, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pulseTry)
 	defer cancel()
-	if l.activity, err = a.d.Guests.Activity(ctx, id); err != nil {
+	if l.activity, err = hl.d.Guests.Activity(ctx, id); err != nil {
 		return l, err
 	}
 	l.known = true
-	l.answers, err = a.d.Guests.Heartbeat(ctx, id)
+	l.answers, err = hl.d.Guests.Heartbeat(ctx, id)
 	return l, err
 }

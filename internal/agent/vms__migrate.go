@@ -106,41 +106,41 @@ func (m *moves) change(l *leaving, change func(*leaving)) {
 
 // moveLoop carries out migrations away from this host, each in a goroutine of its own
 // that ends with the agent.
-func (a *Agent) moveLoop(ctx context.Context) {
+func (mg *vmsMigrations) moveLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case l := <-a.moves.asked:
-			a.owned.Go(func() { a.migrate(ctx, l) })
+		case l := <-mg.moves.asked:
+			mg.d.Tasks.Go(func() { mg.migrate(ctx, l) })
 		}
 	}
 }
 
 // fromMaster checks that who speaks is the master that this agent knows, about the
 // boot that it is in.
-func (a *Agent) fromMaster(from haven.HostID, boot haven.BootID, term haven.Term) error {
-	switch master, known := a.master(); {
-	case a.d.Mover == nil || a.d.Hypervisor == nil:
+func (mg *vmsMigrations) fromMaster(from haven.HostID, boot haven.BootID, term haven.Term) error {
+	switch master, known := mg.d.Consensus.master(); {
+	case mg.d.Mover == nil || mg.d.Hypervisor == nil:
 		return api.Refused("this host cannot move VMs")
-	case boot != a.d.Boot:
-		return api.Refused("this is boot %s, not %s", a.d.Boot, boot)
+	case boot != mg.d.Boot:
+		return api.Refused("this is boot %s, not %s", mg.d.Boot, boot)
 	case known && master != from:
 		return fmt.Errorf("request of %s: the master is %s: %w", from, master, haven.ErrNotMaster)
 	}
-	return a.executor.See(term)
+	return mg.d.Executor.See(term)
 }
 
 // TakeMigration carries out a migration for the master, or says how it stands.
-func (a *Agent) TakeMigration(_ context.Context, from haven.HostID, q peer.MigrateRequest) (haven.MigrationReport, error) {
-	if err := a.fromMaster(from, q.Boot, q.Term); err != nil {
+func (mg *vmsMigrations) TakeMigration(_ context.Context, from haven.HostID, q peer.MigrateRequest) (haven.MigrationReport, error) {
+	if err := mg.fromMaster(from, q.Boot, q.Term); err != nil {
 		return haven.MigrationReport{}, err
 	}
-	if r, known := a.moves.find(q); known {
+	if r, known := mg.moves.find(q); known {
 		return r, nil
 	}
 	report := haven.MigrationReport{VM: q.VM, N: q.N, State: haven.MigrationOver, Detail: q.Cancel}
-	inv, _, _, _ := a.watch.get()
+	inv, _, _, _ := mg.d.Inventory.get()
 	info, _ := inv.Find(q.VM)
 	switch {
 	case q.Cancel != "":
@@ -158,7 +158,7 @@ func (a *Agent) TakeMigration(_ context.Context, from haven.HostID, q peer.Migra
 	}
 	report.State, report.Detail = haven.MigrationWaits, "it is about to begin"
 	l := &leaving{q: q, report: report, cancel: func(error) {}}
-	if !a.moves.add(l) {
+	if !mg.moves.add(l) {
 		report.Detail = "too many others wait to begin"
 	}
 	return report, nil
@@ -169,92 +169,92 @@ func (a *Agent) TakeMigration(_ context.Context, from haven.HostID, q peer.Migra
 var errNotStanding = errors.New("the master says that the migration does not stand")
 
 // migrate carries out one migration.
-func (a *Agent) migrate(ctx context.Context, l *leaving) {
+func (mg *vmsMigrations) migrate(ctx context.Context, l *leaving) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	ctx, timeout := context.WithTimeoutCause(ctx, a.cfg.Migration.Timeout, fmt.Errorf("it took longer than migration.timeout, %s", a.cfg.Migration.Timeout))
+	ctx, timeout := context.WithTimeoutCause(ctx, mg.d.Config.Migration.Timeout, fmt.Errorf("it took longer than migration.timeout, %s", mg.d.Config.Migration.Timeout))
 	defer timeout()
-	a.moves.change(l, func(l *leaving) { l.cancel = cancel })
+	mg.moves.change(l, func(l *leaving) { l.cancel = cancel })
 	q := l.q
 	// Right before it begins: whoever asked may have been superseded since.
-	err := a.moveStands(ctx, q.VM, q.N, "")
+	err := mg.moveStands(ctx, q.VM, q.N, "")
 	if err == nil {
-		a.log.Info("a VM begins to move", "vm", q.VM, "to", q.To, "migration", q.N)
-		a.moves.change(l, func(l *leaving) { l.report.State, l.report.Detail = haven.MigrationRunning, "" })
-		err = a.d.Mover.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return a.dialTarget(ctx, q) }, func(percent int) {
-			a.moves.change(l, func(l *leaving) { l.report.Percent = percent })
+		mg.d.Log.Info("a VM begins to move", "vm", q.VM, "to", q.To, "migration", q.N)
+		mg.moves.change(l, func(l *leaving) { l.report.State, l.report.Detail = haven.MigrationRunning, "" })
+		err = mg.d.Mover.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) }, func(percent int) {
+			mg.moves.change(l, func(l *leaving) { l.report.Percent = percent })
 		})
 	}
 	if err != nil && ctx.Err() != nil {
 		err = errors.Join(context.Cause(ctx), err)
 	}
 	if err == nil {
-		a.land(context.WithoutCancel(ctx), q)
+		mg.land(context.WithoutCancel(ctx), q)
 	}
-	a.watch.fresh(context.WithoutCancel(ctx)) // what is told next is what is so now
-	a.moves.change(l, func(l *leaving) {
+	mg.d.Inventory.fresh(context.WithoutCancel(ctx)) // what is told next is what is so now
+	mg.moves.change(l, func(l *leaving) {
 		l.over, l.report.State, l.report.Arrived = time.Now(), haven.MigrationOver, err == nil
 		if err != nil {
 			l.report.Detail = err.Error()
 		}
 	})
-	a.log.Info("a migration is over", "vm", q.VM, "to", q.To, "migration", q.N, "error", err)
+	mg.d.Log.Info("a migration is over", "vm", q.VM, "to", q.To, "migration", q.N, "error", err)
 }
 
 // land tells the target that it may let the VM run, which is gone from here. When that
 // is lost, the master sees that the VM waits, and says the same.
-func (a *Agent) land(ctx context.Context, q peer.MigrateRequest) {
+func (mg *vmsMigrations) land(ctx context.Context, q peer.MigrateRequest) {
 	ctx, cancel := context.WithTimeout(ctx, landTimeout)
 	defer cancel()
-	_, err := a.peers.FinishMigration.Call(ctx, q.To, peer.LandRequest{VM: q.VM, N: q.N})
+	_, err := mg.d.Peers.FinishMigration.Call(ctx, q.To, peer.LandRequest{VM: q.VM, N: q.N})
 	if err != nil {
-		a.log.Warn("a VM has arrived, and its new host does not say that it runs", "vm", q.VM, "to", q.To, "error", err)
+		mg.d.Log.Warn("a VM has arrived, and its new host does not say that it runs", "vm", q.VM, "to", q.To, "error", err)
 	}
 }
 
 // TakeLanding lets a VM run that arrived here, or ends a copy that is not the VM.
-func (a *Agent) TakeLanding(ctx context.Context, from haven.HostID, q peer.LandRequest) (bool, error) {
-	if a.d.Mover == nil {
+func (mg *vmsMigrations) TakeLanding(ctx context.Context, from haven.HostID, q peer.LandRequest) (bool, error) {
+	if mg.d.Mover == nil {
 		return false, api.Refused("this host cannot move VMs")
 	}
 	ctx, cancel := context.WithTimeout(ctx, landTimeout)
 	defer cancel()
-	defer a.watch.fresh(context.WithoutCancel(ctx))
+	defer mg.d.Inventory.fresh(context.WithoutCancel(ctx))
 	if q.Term.IsZero() {
 		// The source has just given it away. Only who brought it here may say so.
-		if q.Discard || !a.arrivals.from(q.VM, q.N, from) {
+		if q.Discard || !mg.arrivals.from(q.VM, q.N, from) {
 			return false, api.Refused("VM %s did not come from %s by migration %d", q.VM, from, q.N)
 		}
-		return true, a.d.Mover.Resume(ctx, q.VM)
+		return true, mg.d.Mover.Resume(ctx, q.VM)
 	}
-	if err := a.fromMaster(from, q.Boot, q.Term); err != nil {
+	if err := mg.fromMaster(from, q.Boot, q.Term); err != nil {
 		return false, err
 	}
-	if err := a.moveStands(ctx, q.VM, q.N, ""); err != nil {
+	if err := mg.moveStands(ctx, q.VM, q.N, ""); err != nil {
 		return false, err
 	}
 	if q.Discard {
-		a.log.Warn("a copy that a migration left is ended", "vm", q.VM, "migration", q.N)
-		return true, a.d.Mover.Discard(ctx, q.VM)
+		mg.d.Log.Warn("a copy that a migration left is ended", "vm", q.VM, "migration", q.N)
+		return true, mg.d.Mover.Discard(ctx, q.VM)
 	}
-	return true, a.d.Mover.Resume(ctx, q.VM)
+	return true, mg.d.Mover.Resume(ctx, q.VM)
 }
 
 // moveStands asks the master of the moment whether a migration from or to this host is
 // under way. Peer is who wants to bring the VM here, or empty.
-func (a *Agent) moveStands(ctx context.Context, vm haven.VMID, n int, other haven.HostID) error {
-	master, ok := a.master()
+func (mg *vmsMigrations) moveStands(ctx context.Context, vm haven.VMID, n int, other haven.HostID) error {
+	master, ok := mg.d.Consensus.master()
 	if !ok {
 		return haven.ErrNotMaster
 	}
 	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 	defer cancel()
-	q := peer.StandsRequest{VM: vm, N: n, Boot: a.d.Boot, Peer: other}
-	ans, err := a.peers.ConfirmMigration.Call(ctx, master, q)
+	q := peer.StandsRequest{VM: vm, N: n, Boot: mg.d.Boot, Peer: other}
+	ans, err := mg.d.Peers.ConfirmMigration.Call(ctx, master, q)
 	if err != nil {
 		return fmt.Errorf("ask the master whether the migration stands: %w", err)
 	}
-	if err := a.executor.See(ans.Term); err != nil {
+	if err := mg.d.Executor.See(ans.Term); err != nil {
 		return err
 	}
 	if !ans.Stands {

@@ -25,18 +25,18 @@ const (
 
 // Examine says which disks can be read from here. Only who leads is told: the paths
 // are the caller's, and must not be a way to look around on this host.
-func (a *Agent) Examine(ctx context.Context, from haven.HostID, q peer.ExamineRequest) (peer.ExamineAnswer, error) {
-	master, _ := a.master()
-	if err := leads(from, master, q.Term, a.executor.Highest()); err != nil && from != a.d.Host {
+func (od *vmsOrders) Examine(ctx context.Context, from haven.HostID, q peer.ExamineRequest) (peer.ExamineAnswer, error) {
+	master, _ := od.d.Consensus.master()
+	if err := leads(from, master, q.Term, od.d.Executor.Highest()); err != nil && from != od.d.Host {
 		return peer.ExamineAnswer{}, fmt.Errorf("examine disks: %w", err)
 	}
-	return a.examine(ctx, q)
+	return od.examine(ctx, q)
 }
 
 // examine answers whoever may ask. It reads with the processes that watch disks of
 // suspects, not with the one that a start waits for.
-func (a *Agent) examine(ctx context.Context, q peer.ExamineRequest) (peer.ExamineAnswer, error) {
-	if a.d.Disks == nil || a.d.Hypervisor == nil {
+func (od *vmsOrders) examine(ctx context.Context, q peer.ExamineRequest) (peer.ExamineAnswer, error) {
+	if od.d.Disks == nil || od.d.Hypervisor == nil {
 		return peer.ExamineAnswer{}, fmt.Errorf("examine disks: this host runs no VMs: %w", haven.ErrNotFound)
 	}
 	if len(q.Disks) > recovery.MaxExamined {
@@ -51,7 +51,7 @@ func (a *Agent) examine(ctx context.Context, q peer.ExamineRequest) (peer.Examin
 	ctx, cancel := context.WithTimeout(ctx, readingTimeout)
 	defer cancel()
 	answer := peer.ExamineAnswer{Readable: make([]haven.Tri, len(q.Disks))}
-	for i, err := range a.d.Disks.Read(ctx, disks) {
+	for i, err := range od.d.Disks.Read(ctx, disks) {
 		switch {
 		case err == nil, errors.Is(err, fs.ErrPermission):
 			// With root_squash the VM manager's user may have a right that root lacks. The
@@ -65,8 +65,8 @@ func (a *Agent) examine(ctx context.Context, q peer.ExamineRequest) (peer.Examin
 			answer.Why = fmt.Sprintf("%s: %v", q.Disks[i], err)
 		}
 	}
-	a.disks.used()
-	a.offering.soon()
+	od.d.DiskProbe.disks.used()
+	od.d.Capabilities.offering.soon()
 	return answer, nil
 }
 
@@ -83,22 +83,22 @@ const listNeedsTimeout = 3 * time.Second
 
 // listNeeds adds a VM's needs to its facts. When that fails the VM is protected all the same,
 // and the master asks again.
-func (a *Agent) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, needs *haven.VMNeeds) {
-	if a.d.Needs == nil {
+func (od *vmsOrders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, needs *haven.VMNeeds) {
+	if od.d.Needs == nil {
 		needs.Listed = true
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, listNeedsTimeout)
 	defer cancel()
-	defer a.disks.used()
-	list, err := a.d.Needs.Of(ctx, xml)
+	defer od.d.DiskProbe.disks.used()
+	list, err := od.d.Needs.Of(ctx, xml)
 	if err != nil {
-		a.quiet.Warn(ctx, a.log, "needs/"+string(vm.ID), "cannot list what a VM needs on other hosts", "vm", vm.Name, "error", err)
+		od.d.Throttle.Warn(ctx, od.d.Log, "needs/"+string(vm.ID), "cannot list what a VM needs on other hosts", "vm", vm.Name, "error", err)
 		return
 	}
 	if needs.FirmwareState {
 		// State on shared storage is needed like a disk. If it cannot be read, its replication says so.
-		if state, err := a.captureFirmware(ctx, xml); err == nil {
+		if state, err := od.captureFirmware(ctx, xml); err == nil {
 			list = append(list, state.Needs()...)
 		}
 	}
@@ -107,12 +107,12 @@ func (a *Agent) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, need
 
 // CheckNeeds reports which needs this host meets. Only the master may ask, because the
 // answers reveal which files exist here.
-func (a *Agent) CheckNeeds(ctx context.Context, from haven.HostID, q peer.NeedsRequest) (peer.NeedsAnswer, error) {
-	master, _ := a.master()
-	if err := leads(from, master, q.Term, a.executor.Highest()); err != nil {
+func (od *vmsOrders) CheckNeeds(ctx context.Context, from haven.HostID, q peer.NeedsRequest) (peer.NeedsAnswer, error) {
+	master, _ := od.d.Consensus.master()
+	if err := leads(from, master, q.Term, od.d.Executor.Highest()); err != nil {
 		return peer.NeedsAnswer{}, fmt.Errorf("check needs: %w", err)
 	}
-	if a.d.Needs == nil {
+	if od.d.Needs == nil {
 		return peer.NeedsAnswer{}, fmt.Errorf("check needs: this host runs no VMs: %w", haven.ErrNotFound)
 	}
 	if len(q.Needs) > hostcheck.MaxNeeds {
@@ -120,8 +120,8 @@ func (a *Agent) CheckNeeds(ctx context.Context, from haven.HostID, q peer.NeedsR
 	}
 	ctx, cancel := context.WithTimeout(ctx, readingTimeout)
 	defer cancel()
-	defer a.disks.used()
-	return peer.NeedsAnswer{Checks: a.d.Needs.Check(ctx, q.Needs, false)}, nil
+	defer od.d.DiskProbe.disks.used()
+	return peer.NeedsAnswer{Checks: od.d.Needs.Check(ctx, q.Needs, false)}, nil
 }
 
 // unreadable is the result for a path that a host says it does not have.

@@ -17,30 +17,30 @@ type Starts interface {
 	Starter(o haven.Order, xml []byte, details peer.StartDetails, keys firmware.Keys) vmrestart.Starter
 }
 
-func (a *Agent) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
-	if q.Start == nil || a.d.Starts == nil {
-		return a.executor.Accept(q.Order, q.XML)
+func (od *vmsOrders) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
+	if q.Start == nil || od.d.Starts == nil {
+		return od.d.Executor.Accept(q.Order, q.XML)
 	}
-	return a.executor.AcceptWith(q.Order, q.XML, a.d.Starts.Starter(q.Order, q.XML, *q.Start, a.firmwareKeys()))
+	return od.d.Executor.AcceptWith(q.Order, q.XML, od.d.Starts.Starter(q.Order, q.XML, *q.Start, od.firmwareKeys()))
 }
 
 // startTimeout bounds one start of a VM.
 const startTimeout = time.Minute
 
 // confirmOrder asks the current master whether an order is still valid, right before the VM starts.
-func (a *Agent) confirmOrder(ctx context.Context, o haven.Order, boot haven.BootID, state haven.StateID) error {
-	master, ok := a.master()
+func (od *vmsOrders) confirmOrder(ctx context.Context, o haven.Order, boot haven.BootID, state haven.StateID) error {
+	master, ok := od.d.Consensus.master()
 	if !ok {
 		return haven.ErrNotMaster
 	}
 	q := peer.ConfirmRequest{Order: o.ID, VM: o.VM, Epoch: o.Epoch, Boot: boot, State: state}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	ans, err := a.peers.ConfirmOrder.Call(ctx, master, q)
+	ans, err := od.d.Peers.ConfirmOrder.Call(ctx, master, q)
 	if err != nil {
 		return err
 	}
-	if err := a.executor.See(ans.Term); err != nil {
+	if err := od.d.Executor.See(ans.Term); err != nil {
 		return err
 	}
 	if !ans.Stands {
@@ -72,11 +72,11 @@ type Hypervisor interface {
 // Inventory takes an inventory now, for a master whose ledger is of the given generation.
 // Of a VM that is being started nothing can be said: that ledger may have taken the place
 // of the one that ordered it (P1).
-func (a *Agent) Inventory(ctx context.Context, _ haven.HostID, generation uint64) (haven.Inventory, error) {
-	starting := a.starting(generation) // before: what ends meanwhile is in the inventory
-	inv := a.watch.fresh(ctx)
-	if !inv.Complete && a.d.Dormant != nil {
-		if known, err := a.d.Dormant(ctx); err == nil {
+func (od *vmsOrders) Inventory(ctx context.Context, _ haven.HostID, generation uint64) (haven.Inventory, error) {
+	starting := od.starting(generation) // before: what ends meanwhile is in the inventory
+	inv := od.d.Inventory.fresh(ctx)
+	if !inv.Complete && od.d.Dormant != nil {
+		if known, err := od.d.Dormant(ctx); err == nil {
 			inv.Dormant, inv.Known = true, append(known, starting...)
 		}
 	}
@@ -90,34 +90,34 @@ func (a *Agent) Inventory(ctx context.Context, _ haven.HostID, generation uint64
 }
 
 // Definition reads a VM's definition and describes the VM.
-func (a *Agent) Definition(ctx context.Context, _ haven.HostID, id haven.VMID) (peer.DefinitionAnswer, error) {
-	if a.d.Hypervisor == nil {
+func (od *vmsOrders) Definition(ctx context.Context, _ haven.HostID, id haven.VMID) (peer.DefinitionAnswer, error) {
+	if od.d.Hypervisor == nil {
 		return peer.DefinitionAnswer{}, haven.ErrNotFound
 	}
-	inv, _, _, _ := a.watch.get()
+	inv, _, _, _ := od.d.Inventory.get()
 	info, ok := inv.Find(id)
 	if !ok {
 		return peer.DefinitionAnswer{}, fmt.Errorf("VM %s: %w", id, haven.ErrNotFound)
 	}
-	xml, err := a.d.Hypervisor.Definition(ctx, id)
+	xml, err := od.d.Hypervisor.Definition(ctx, id)
 	if err != nil {
 		return peer.DefinitionAnswer{}, fmt.Errorf("read definition of VM %s: %w", id, err)
 	}
-	facts, err := a.d.Hypervisor.Facts(ctx, xml)
+	facts, err := od.d.Hypervisor.Facts(ctx, xml)
 	if err != nil {
 		// It can be started all the same: the definition goes to the VM manager as it is.
 		facts = haven.VMFacts{Version: haven.FactsVersion, PolicyError: "the definition cannot be read: " + err.Error()}
 	}
 	if info.Manager == "" {
-		a.listNeeds(ctx, info, xml, &facts.Needs)
+		od.listNeeds(ctx, info, xml, &facts.Needs)
 	}
-	return peer.DefinitionAnswer{Boot: a.d.Boot, Info: info, XML: xml, Facts: facts}, nil
+	return peer.DefinitionAnswer{Boot: od.d.Boot, Info: info, XML: xml, Facts: facts}, nil
 }
 
 // starting lists the VMs whose start may take effect at any time, though the ledger may
 // know nothing of it. This agent's own copy of the ledger may be behind, or none.
-func (a *Agent) starting(generation uint64) []haven.VMID {
-	return a.executor.Starting(max(generation, a.ledger.Generation(), a.executor.Highest().Generation))
+func (od *vmsOrders) starting(generation uint64) []haven.VMID {
+	return od.d.Executor.Starting(max(generation, od.d.Ledger.Generation(), od.d.Executor.Highest().Generation))
 }
 
 // findEvery is how often VMs are looked for whose start was not answered, though nothing
@@ -125,13 +125,13 @@ func (a *Agent) starting(generation uint64) []haven.VMID {
 const findEvery = 10 * time.Second
 
 // findStarted has the executor hear of VMs that run, until the context ends.
-func (a *Agent) findStarted(ctx context.Context) {
+func (od *vmsOrders) findStarted(ctx context.Context) {
 	tick := time.NewTicker(findEvery)
 	defer tick.Stop()
 	for {
-		inv, _, _, changed := a.watch.get()
-		_, orders := a.reports()
-		a.executor.Found(inv)
+		inv, _, _, changed := od.d.Inventory.get()
+		_, orders := od.reports()
+		od.d.Executor.Found(inv)
 		select {
 		case <-changed:
 		case <-orders:
@@ -143,15 +143,15 @@ func (a *Agent) findStarted(ctx context.Context) {
 }
 
 // TakeOrder takes an order from the master.
-func (a *Agent) TakeOrder(_ context.Context, from haven.HostID, q peer.OrderRequest) (haven.OrderReport, error) {
-	if a.d.Hypervisor == nil {
+func (od *vmsOrders) TakeOrder(_ context.Context, from haven.HostID, q peer.OrderRequest) (haven.OrderReport, error) {
+	if od.d.Hypervisor == nil {
 		return haven.OrderReport{}, fmt.Errorf("this is a witness: %w", haven.ErrNotFound)
 	}
-	if from != a.d.Host && !a.told() { // A master knows from its own ledger that it is registered.
+	if from != od.d.Host && !od.d.Registered() { // A master knows from its own ledger that it is registered.
 		return haven.OrderReport{}, fmt.Errorf("order from %s: this agent was not told yet that it is registered: %w", from, haven.ErrUnavailable)
 	}
-	return a.acceptOrder(q)
+	return od.acceptOrder(q)
 }
 
 // reports returns how orders stand, and a channel that is closed at a change.
-func (a *Agent) reports() ([]haven.OrderReport, <-chan struct{}) { return a.executor.Reports() }
+func (od *vmsOrders) reports() ([]haven.OrderReport, <-chan struct{}) { return od.d.Executor.Reports() }

@@ -22,79 +22,79 @@ type Treater interface {
 // TakeTreat treats a VM for the master, as its policy says. What this host sees of it
 // must agree, and the master is asked once more right before: a VM that was started
 // elsewhere since must not go on here (P1).
-func (a *Agent) TakeTreat(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.StopAnswer, error) {
+func (hl *vmsHealth) TakeTreat(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.StopAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	do := ledger.Treatment(q.Do)
-	gone, err := a.needsTreatment(ctx, from, q)
+	gone, err := hl.needsTreatment(ctx, from, q)
 	if err != nil {
 		return peer.StopAnswer{}, err
 	}
 	if do == ledger.TreatStop {
-		if err := a.executor.Release(q.VM); err != nil {
+		if err := hl.d.Executor.Release(q.VM); err != nil {
 			return peer.StopAnswer{}, err
 		}
 	}
 	if !gone {
-		asked := a.d.Boottime()
-		if err := a.treatStands(ctx, from, q); err != nil {
+		asked := hl.d.Boottime()
+		if err := hl.treatStands(ctx, from, q); err != nil {
 			return peer.StopAnswer{}, err
 		}
-		if a.d.Boottime()-asked > a.cfg.Raft.Lease {
+		if hl.d.Boottime()-asked > hl.d.Config.Raft.Lease {
 			return peer.StopAnswer{}, fmt.Errorf("treat VM %s: the master's word came too late: %w", q.VM, haven.ErrUnavailable)
 		}
-		a.log.Warn("treating a VM for the master, as its policy says", "vm", q.VM, "treatment", do, "master", from)
-		if err = a.treat(ctx, q.VM, do); err != nil && do != ledger.TreatStop {
+		hl.d.Log.Warn("treating a VM for the master, as its policy says", "vm", q.VM, "treatment", do, "master", from)
+		if err = hl.treat(ctx, q.VM, do); err != nil && do != ledger.TreatStop {
 			return peer.StopAnswer{}, api.Refused("%v", err)
 		}
 	}
-	inv := a.watch.fresh(ctx)
+	inv := hl.d.Inventory.fresh(ctx)
 	if do != ledger.TreatStop {
 		info, _ := inv.Find(q.VM)
 		return peer.StopAnswer{Detail: "it is " + string(info.State)}, nil
 	}
-	ans := goneAnswer(inv, q.VM, a.hungStore())
+	ans := goneAnswer(inv, q.VM, hl.d.Heartbeats.hungStore())
 	if err != nil && ans.Gone != haven.Yes {
 		ans.Detail += "; " + err.Error()
 	}
 	return ans, nil
 }
 
-func (a *Agent) treat(ctx context.Context, id haven.VMID, do ledger.Treatment) error {
+func (hl *vmsHealth) treat(ctx context.Context, id haven.VMID, do ledger.Treatment) error {
 	switch do {
 	case ledger.TreatResume:
-		return a.d.Treater.Resume(ctx, id)
+		return hl.d.Treater.Resume(ctx, id)
 	case ledger.TreatReset:
-		a.pulses.forget(id) // What boots now may take its time.
-		return a.d.Treater.Reset(ctx, id)
+		hl.pulses.forget(id) // What boots now may take its time.
+		return hl.d.Treater.Reset(ctx, id)
 	case ledger.TreatStop:
-		return a.d.Stopper.Stop(ctx, id, false)
+		return hl.d.Stopper.Stop(ctx, id, false)
 	}
 	return fmt.Errorf("%q is no treatment", do)
 }
 
 // needsTreatment holds the master's wish against what this host itself sees. A VM that
 // is to be stopped may be gone already: an answer was lost.
-func (a *Agent) needsTreatment(ctx context.Context, from haven.HostID, q peer.TreatRequest) (gone bool, err error) {
-	switch master, known := a.master(); {
-	case a.d.Treater == nil || a.d.Stopper == nil || a.d.Hypervisor == nil:
+func (hl *vmsHealth) needsTreatment(ctx context.Context, from haven.HostID, q peer.TreatRequest) (gone bool, err error) {
+	switch master, known := hl.d.Consensus.master(); {
+	case hl.d.Treater == nil || hl.d.Stopper == nil || hl.d.Hypervisor == nil:
 		return false, api.Refused("this host cannot treat VMs")
-	case q.Boot != a.d.Boot:
-		return false, api.Refused("this is boot %s, not %s", a.d.Boot, q.Boot)
+	case q.Boot != hl.d.Boot:
+		return false, api.Refused("this is boot %s, not %s", hl.d.Boot, q.Boot)
 	case known && master != from:
 		return false, fmt.Errorf("treatment of VM %s by %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
-	case a.ordered(q.VM):
+	case hl.toDefinitions.ordered(q.VM):
 		return false, api.Refused("an order for the VM is at work")
 	}
-	if err := a.executor.See(q.Term); err != nil {
+	if err := hl.d.Executor.See(q.Term); err != nil {
 		return false, err
 	}
-	inv := a.watch.fresh(ctx)
+	inv := hl.d.Inventory.fresh(ctx)
 	info, _ := inv.Find(q.VM)
 	switch standing := info.Standing(); {
 	case inv.Has(q.VM) == haven.No && q.Do == string(ledger.TreatStop):
 		return true, nil
-	case standing == haven.StandingIOError, standing == haven.StandingHung, info.State == haven.VMStopping, a.guestHangs(q.VM):
+	case standing == haven.StandingIOError, standing == haven.StandingHung, info.State == haven.VMStopping, hl.guestHangs(q.VM):
 		return false, nil
 	case standing == haven.StandingUnknown:
 		return false, fmt.Errorf("treat VM %s: its state cannot be told: %w", q.VM, haven.ErrUnavailable)
@@ -103,8 +103,8 @@ func (a *Agent) needsTreatment(ctx context.Context, from haven.HostID, q peer.Tr
 }
 
 // treatStands asks the master, who verifies that it leads.
-func (a *Agent) treatStands(ctx context.Context, master haven.HostID, q peer.TreatRequest) (err error) {
-	word, err := a.peers.ConfirmRemediation.Call(ctx, master, q)
+func (hl *vmsHealth) treatStands(ctx context.Context, master haven.HostID, q peer.TreatRequest) (err error) {
+	word, err := hl.d.Peers.ConfirmRemediation.Call(ctx, master, q)
 	if err == nil && !word.Stands {
 		err = api.Refused("%s", word.Why)
 	}

@@ -138,9 +138,9 @@ const (
 
 // respondLoop carries out the response to isolation. It never waits for the VM
 // manager: a stop that hangs costs one goroutine for each VM, for stopTimeout.
-func (a *Agent) respondLoop(ctx context.Context) {
-	conf := a.cfg.Response.Isolation
-	r := &isolationResponse{action: a.cfg.Hosts[a.d.Host].Response.Isolation, delay: conf.Delay, shutdown: conf.ShutdownTimeout}
+func (rs *vmsResponses) respondLoop(ctx context.Context) {
+	conf := rs.d.Config.Response.Isolation
+	r := &isolationResponse{action: rs.d.Config.Hosts[rs.d.Host].Response.Isolation, delay: conf.Delay, shutdown: conf.ShutdownTimeout}
 	isolated := false
 	tick := time.NewTicker(respondPace(isolated))
 	defer tick.Stop()
@@ -152,26 +152,26 @@ func (a *Agent) respondLoop(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		in := a.isolationInput()
+		in := rs.isolationInput()
 		if in.Isolated != isolated {
 			isolated = in.Isolated
 			tick.Reset(respondPace(isolated))
 		}
-		out := r.Step(a.clock.at(time.Now()), in)
-		if was := a.releasing.Swap(out.Releasing); was != out.Releasing {
-			a.log.Warn("response to isolation", "action", r.action, "begun", out.Releasing)
-			a.notifyReleasing(out.Releasing, string(r.action))
+		out := r.Step(rs.d.Clock.at(time.Now()), in)
+		if was := rs.releasing.Swap(out.Releasing); was != out.Releasing {
+			rs.d.Log.Warn("response to isolation", "action", r.action, "begun", out.Releasing)
+			rs.notifyReleasing(out.Releasing, string(r.action))
 		}
 		for _, s := range out.Stop {
 			select {
 			case slots <- struct{}{}:
-				a.owned.Go(func() { defer func() { <-slots }(); a.stopVM(ctx, s.VM, s.Graceful) })
+				rs.d.Tasks.Go(func() { defer func() { <-slots }(); rs.stopVM(ctx, s.VM, s.Graceful) })
 			default: // The next turn asks again.
 				delete(r.last, s.VM)
 			}
 		}
 		if !out.Releasing {
-			a.unrelease(runs)
+			rs.unrelease(runs)
 		} else {
 			clear(runs)
 		}
@@ -187,24 +187,24 @@ func respondPace(isolated bool) time.Duration {
 }
 
 // isolationInput gathers what the response may know.
-func (a *Agent) isolationInput() isolationInput {
-	if a.d.Stopper == nil || !a.saysIsolated() {
+func (rs *vmsResponses) isolationInput() isolationInput {
+	if rs.d.Stopper == nil || !rs.d.SelfCheck.saysIsolated() {
 		return isolationInput{}
 	}
-	snaps := a.snapshots()
-	in := isolationInput{Isolated: true, Backed: a.backed(snaps), Landed: a.wordLanded(snaps), Policies: map[haven.VMID]config.IsolationAction{}, Stopped: len(a.executor.Released()) > 0}
-	inv, _, _, _ := a.watch.get()
-	told := a.standings(inv)
-	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		in.LeaveRunning = cmp.Or(leaveRunning(s, a.d.Host), a.ev.lastAck().leaveRunning)
+	snaps := rs.d.Heartbeats.snapshots()
+	in := isolationInput{Isolated: true, Backed: rs.backed(snaps), Landed: rs.wordLanded(snaps), Policies: map[haven.VMID]config.IsolationAction{}, Stopped: len(rs.d.Executor.Released()) > 0}
+	inv, _, _, _ := rs.d.Inventory.get()
+	told := rs.toDefinitions.standings(inv)
+	rs.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		in.LeaveRunning = cmp.Or(leaveRunning(s, rs.d.Host), rs.d.Evidence.lastAck().leaveRunning)
 	})
-	if a.ev.lastAck().from == "" && !in.Stopped && in.LeaveRunning == "" {
+	if rs.d.Evidence.lastAck().from == "" && !in.Stopped && in.LeaveRunning == "" {
 		// Its ledger may be of an hour ago, before an operator held this back.
 		in.LeaveRunning = "no master has answered since this agent was started"
 	}
 	for _, info := range inv.VMs {
 		there := info.State == haven.VMRunning || info.State == haven.VMStopping || info.State == haven.VMPaused && info.Reason != "migration"
-		if vm := told[info.ID]; there && vm.Here && !a.ordered(info.ID) {
+		if vm := told[info.ID]; there && vm.Here && !rs.toDefinitions.ordered(info.ID) {
 			in.VMs = append(in.VMs, info.ID)
 			in.Policies[info.ID] = config.IsolationAction(vm.Isolation)
 		}
@@ -228,12 +228,12 @@ func leaveRunning(s *ledger.State, host haven.HostID) string {
 // backed says whether more than half of the other hosts that write beats say, in
 // beats that move, that they see one and the same master, which is not this host,
 // in a term that is not older than the newest known here.
-func (a *Agent) backed(snaps []storagebeat.Snapshot) bool {
+func (rs *vmsResponses) backed(snaps []storagebeat.Snapshot) bool {
 	sees := map[haven.HostID]map[haven.HostID]bool{}
 	for _, snap := range snaps {
 		for _, h := range snap.Hosts {
 			b := h.Agent.Beat
-			if h.Host == a.d.Host || h.Agent.Moving != haven.Yes || b.Isolated || b.Left != haven.LeaveNone || b.Master == "" || b.Master == a.d.Host || b.Term.Older(a.term()) {
+			if h.Host == rs.d.Host || h.Agent.Moving != haven.Yes || b.Isolated || b.Left != haven.LeaveNone || b.Master == "" || b.Master == rs.d.Host || b.Term.Older(rs.d.Consensus.term()) {
 				continue
 			}
 			if sees[b.Master] == nil {
@@ -242,57 +242,57 @@ func (a *Agent) backed(snaps []storagebeat.Snapshot) bool {
 			sees[b.Master][h.Host] = true
 		}
 	}
-	others := len(a.hypervisors()) - 1
+	others := len(rs.d.Hosts.hypervisors()) - 1
 	return slices.ContainsFunc(slices.Collect(maps.Values(sees)), func(by map[haven.HostID]bool) bool { return 2*len(by) > others })
 }
 
 // wordLanded says whether this host reads, on a store, its own beat of this life
 // that says that it stops its VMs.
-func (a *Agent) wordLanded(snaps []storagebeat.Snapshot) bool {
+func (rs *vmsResponses) wordLanded(snaps []storagebeat.Snapshot) bool {
 	return slices.ContainsFunc(snaps, func(snap storagebeat.Snapshot) bool {
-		own := snap.Host(a.d.Host).Agent
-		return own.Moving == haven.Yes && own.Beat.Releasing && own.Beat.Boot == a.d.Boot && own.Beat.State == a.d.State && own.Beat.Incarnation == a.d.Incarnation
+		own := snap.Host(rs.d.Host).Agent
+		return own.Moving == haven.Yes && own.Beat.Releasing && own.Beat.Boot == rs.d.Boot && own.Beat.State == rs.d.State && own.Beat.Incarnation == rs.d.Incarnation
 	})
 }
 
 // stopVM ends a VM for a response. That is on disk before it is done (P7).
-func (a *Agent) stopVM(ctx context.Context, id haven.VMID, graceful bool) {
+func (rs *vmsResponses) stopVM(ctx context.Context, id haven.VMID, graceful bool) {
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
-	err := a.executor.Release(id)
-	if !a.releasing.Load() {
+	err := rs.d.Executor.Release(id)
+	if !rs.releasing.Load() {
 		return // The isolation ended while the journal was written.
 	}
 	if err == nil {
-		err = a.d.Stopper.Stop(ctx, id, graceful)
+		err = rs.d.Stopper.Stop(ctx, id, graceful)
 	}
 	if err != nil {
-		a.quiet.Warn(ctx, a.log, "stop/"+string(id), "VM could not be stopped for a response", "vm", id, "graceful", graceful, "error", err)
+		rs.d.Throttle.Warn(ctx, rs.d.Log, "stop/"+string(id), "VM could not be stopped for a response", "vm", id, "graceful", graceful, "error", err)
 		return
 	}
-	a.log.Warn("VM was told to stop, as configured", "vm", id, "graceful", graceful)
+	rs.d.Log.Warn("VM was told to stop, as configured", "vm", id, "graceful", graceful)
 }
 
 // unrelease forgets VMs that run on although a response was to stop them: it ended
 // before. Their users may stop them again.
-func (a *Agent) unrelease(runs map[haven.VMID]time.Time) {
-	released := a.executor.Released()
+func (rs *vmsResponses) unrelease(runs map[haven.VMID]time.Time) {
+	released := rs.d.Executor.Released()
 	if len(released) == 0 {
 		clear(runs)
 		return
 	}
-	calm := unreleaseCalm + a.cfg.Response.Isolation.ShutdownTimeout // a guest may still be on its way down
-	inv, _, _, _ := a.watch.get()
+	calm := unreleaseCalm + rs.d.Config.Response.Isolation.ShutdownTimeout // a guest may still be on its way down
+	inv, _, _, _ := rs.d.Inventory.get()
 	for _, id := range released {
 		info, _ := inv.Find(id)
 		switch since, seen := runs[id]; {
-		case info.State != haven.VMRunning, a.moves.goesDown(id):
+		case info.State != haven.VMRunning, rs.toMigrations.moves.goesDown(id):
 			delete(runs, id)
 		case !seen:
 			runs[id] = time.Now()
 		case time.Since(since) > calm:
-			if err := a.executor.Unrelease(id); err != nil {
-				a.quiet.Warn(context.Background(), a.log, "unrelease", "a VM that runs on is still noted as stopped by a response", "vm", id, "error", err)
+			if err := rs.d.Executor.Unrelease(id); err != nil {
+				rs.d.Throttle.Warn(context.Background(), rs.d.Log, "unrelease", "a VM that runs on is still noted as stopped by a response", "vm", id, "error", err)
 			}
 		}
 	}
@@ -300,27 +300,27 @@ func (a *Agent) unrelease(runs map[haven.VMID]time.Time) {
 
 // TakeStop ends a VM for the master, because this host lost its storage and the
 // configuration says so, and says whether the VM is proved gone.
-func (a *Agent) TakeStop(ctx context.Context, from haven.HostID, q peer.StopRequest) (peer.StopAnswer, error) {
-	if err := cmp.Or(a.mayStop(from, q), a.refuseManaged(q.VM)); err != nil {
+func (rs *vmsResponses) TakeStop(ctx context.Context, from haven.HostID, q peer.StopRequest) (peer.StopAnswer, error) {
+	if err := cmp.Or(rs.mayStop(from, q), rs.toDefinitions.refuseManaged(q.VM)); err != nil {
 		return peer.StopAnswer{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
-	if err := a.executor.Release(q.VM); err != nil {
+	if err := rs.d.Executor.Release(q.VM); err != nil {
 		return peer.StopAnswer{}, err
 	}
 	var stopErr error
-	if a.watch.fresh(ctx).Has(q.VM) != haven.No {
+	if rs.d.Inventory.fresh(ctx).Has(q.VM) != haven.No {
 		// That took time: the storage may have come back meanwhile, and the VM been
 		// started anew.
-		if err := a.mayStop(from, q); err != nil {
+		if err := rs.mayStop(from, q); err != nil {
 			return peer.StopAnswer{}, err
 		}
-		a.log.Warn("stopping a VM for the master, as configured", "vm", q.VM, "master", from)
-		stopErr = a.d.Stopper.Stop(ctx, q.VM, false)
+		rs.d.Log.Warn("stopping a VM for the master, as configured", "vm", q.VM, "master", from)
+		stopErr = rs.d.Stopper.Stop(ctx, q.VM, false)
 	}
-	inv := a.watch.fresh(ctx)
-	ans := goneAnswer(inv, q.VM, a.hungStore())
+	inv := rs.d.Inventory.fresh(ctx)
+	ans := goneAnswer(inv, q.VM, rs.d.Heartbeats.hungStore())
 	if stopErr != nil && ans.Gone != haven.Yes {
 		ans.Detail += "; " + stopErr.Error()
 	}
@@ -345,32 +345,32 @@ func goneAnswer(inv haven.Inventory, id haven.VMID, hung string) peer.StopAnswer
 }
 
 // mayStop holds the master's wish against what this host itself knows.
-func (a *Agent) mayStop(from haven.HostID, q peer.StopRequest) error {
+func (rs *vmsResponses) mayStop(from haven.HostID, q peer.StopRequest) error {
 	no := func(format string, args ...any) error {
 		return &client.Error{Problem: client.Problem{Title: "refused", Status: http.StatusConflict, Detail: fmt.Sprintf(format, args...)}}
 	}
-	switch master, known := a.master(); {
-	case a.d.Stopper == nil || a.d.Hypervisor == nil:
+	switch master, known := rs.d.Consensus.master(); {
+	case rs.d.Stopper == nil || rs.d.Hypervisor == nil:
 		return no("this host cannot stop VMs")
-	case a.storageLostAction(q.VM) != config.StorageLostRestart:
+	case rs.storageLostAction(q.VM) != config.StorageLostRestart:
 		return no("neither the VM's policy nor response.storage_lost.action of this host is %s", config.StorageLostRestart)
-	case q.Boot != a.d.Boot:
-		return no("this is boot %s, not %s", a.d.Boot, q.Boot)
+	case q.Boot != rs.d.Boot:
+		return no("this is boot %s, not %s", rs.d.Boot, q.Boot)
 	case known && master != from:
 		return fmt.Errorf("stop of VM %s by %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
-	case a.ordered(q.VM):
+	case rs.toDefinitions.ordered(q.VM):
 		return no("an order for the VM is at work")
 	}
-	if why := storageNotLost(a.snapshots()); why != "" {
+	if why := storageNotLost(rs.d.Heartbeats.snapshots()); why != "" {
 		return no("%s", why)
 	}
-	return a.executor.See(q.Term)
+	return rs.d.Executor.See(q.Term)
 }
 
 // storageLostAction is what is done with a VM when this host lost its storage.
-func (a *Agent) storageLostAction(id haven.VMID) config.StorageLostAction {
-	inv, _, _, _ := a.watch.get()
-	return cmp.Or(config.StorageLostAction(a.standings(inv)[id].StorageLost), a.cfg.Hosts[a.d.Host].Response.StorageLost)
+func (rs *vmsResponses) storageLostAction(id haven.VMID) config.StorageLostAction {
+	inv, _, _, _ := rs.d.Inventory.get()
+	return cmp.Or(config.StorageLostAction(rs.toDefinitions.standings(inv)[id].StorageLost), rs.d.Config.Hosts[rs.d.Host].Response.StorageLost)
 }
 
 // storageNotLost says why this host does not hold its storage for lost; nothing
@@ -388,15 +388,15 @@ func storageNotLost(snaps []storagebeat.Snapshot) string {
 }
 
 // stoppingVMs reports whether this isolated host is stopping its VMs, as configured.
-func (a *Agent) stoppingVMs() bool { return a.releasing.Load() }
+func (rs *vmsResponses) stoppingVMs() bool { return rs.releasing.Load() }
 
 // notifyReleasing tells that this isolated host begins to stop its VMs, or leaves
 // the rest of them running.
-func (a *Agent) notifyReleasing(begun bool, action string) {
+func (rs *vmsResponses) notifyReleasing(begun bool, action string) {
 	now := time.Now()
-	kind, text := notify.KindReleases, fmt.Sprintf("%s is isolated and stops its VMs, as configured (%s)", a.d.Host, action)
+	kind, text := notify.KindReleases, fmt.Sprintf("%s is isolated and stops its VMs, as configured (%s)", rs.d.Host, action)
 	if !begun {
-		kind, text = notify.KindReleased, fmt.Sprintf("%s does not stop VMs any more", a.d.Host)
+		kind, text = notify.KindReleased, fmt.Sprintf("%s does not stop VMs any more", rs.d.Host)
 	}
-	a.notify(notify.Event{Kind: kind, Host: a.d.Host, Text: text, ID: notify.NewID(kind, string(a.d.Host), now.UTC().Format(time.RFC3339))})
+	rs.d.Notices.notify(notify.Event{Kind: kind, Host: rs.d.Host, Text: text, ID: notify.NewID(kind, string(rs.d.Host), now.UTC().Format(time.RFC3339))})
 }

@@ -37,30 +37,30 @@ func (m *moves) asksDown(id haven.VMID) {
 // TakeShutDown asks a VM's guest to shut down, for planned work on this host, and says
 // whether the VM is gone. That it was asked is on disk before, so that nobody takes
 // its end for its user's wish.
-func (a *Agent) TakeShutDown(ctx context.Context, from haven.HostID, q peer.ShutDownRequest) (peer.StopAnswer, error) {
-	if a.d.Stopper == nil {
+func (rs *vmsResponses) TakeShutDown(ctx context.Context, from haven.HostID, q peer.ShutDownRequest) (peer.StopAnswer, error) {
+	if rs.d.Stopper == nil {
 		return peer.StopAnswer{}, api.Refused("this host cannot stop VMs")
 	}
-	if err := a.fromMaster(from, q.Boot, q.Term); err != nil {
+	if err := rs.toMigrations.fromMaster(from, q.Boot, q.Term); err != nil {
 		return peer.StopAnswer{}, err
 	}
-	if err := a.refuseManaged(q.VM); err != nil {
+	if err := rs.toDefinitions.refuseManaged(q.VM); err != nil {
 		return peer.StopAnswer{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
-	inv := a.watch.fresh(ctx)
+	inv := rs.d.Inventory.fresh(ctx)
 	if inv.Has(q.VM) == haven.No {
-		if !slices.Contains(a.executor.Released(), q.VM) {
+		if !slices.Contains(rs.d.Executor.Released(), q.VM) {
 			return peer.StopAnswer{Detail: "it ended before it was asked to"}, nil
 		}
-		return goneAnswer(inv, q.VM, a.hungStore()), nil
+		return goneAnswer(inv, q.VM, rs.d.Heartbeats.hungStore()), nil
 	}
-	a.moves.asksDown(q.VM)
-	if err := a.executor.Release(q.VM); err != nil {
+	rs.toMigrations.moves.asksDown(q.VM)
+	if err := rs.d.Executor.Release(q.VM); err != nil {
 		return peer.StopAnswer{}, err
 	}
-	if err := a.d.Stopper.Stop(ctx, q.VM, !q.Force); err != nil {
+	if err := rs.d.Stopper.Stop(ctx, q.VM, !q.Force); err != nil {
 		return peer.StopAnswer{}, err
 	}
 	return peer.StopAnswer{Gone: haven.No, Detail: "its guest was asked to shut down"}, nil
@@ -71,17 +71,17 @@ var errNotEmpty = errors.New("VMs are still on their way")
 // LeaveVMs waits until the VMs of a host that shuts down are where the configuration
 // wants them, for as long as it allows. The shutdown waits for that. Call it after
 // Announce, and before the agent leaves. It tells again and again that it is at work.
-func (a *Agent) LeaveVMs(ctx context.Context, atWork func(time.Duration)) error {
-	if a.cfg.Hosts[a.d.Host].Response.Shutdown == config.ShutdownFreeze || a.leaving() != haven.LeaveShutdown || a.d.Mover == nil {
+func (rs *vmsResponses) LeaveVMs(ctx context.Context, atWork func(time.Duration)) error {
+	if rs.d.Config.Hosts[rs.d.Host].Response.Shutdown == config.ShutdownFreeze || rs.d.Leaving() != haven.LeaveShutdown || rs.d.Mover == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.cfg.Response.Shutdown.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, rs.d.Config.Response.Shutdown.Timeout)
 	defer cancel()
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
 		atWork(10 * time.Second)
-		if !a.hasMovable(a.watch.fresh(ctx)) {
+		if !rs.hasMovable(rs.d.Inventory.fresh(ctx)) {
 			return nil
 		}
 		select {
@@ -93,7 +93,7 @@ func (a *Agent) LeaveVMs(ctx context.Context, atWork func(time.Duration)) error 
 }
 
 // hasMovable says whether a protected VM is still here that is to leave.
-func (a *Agent) hasMovable(inv haven.Inventory) bool {
-	protected := a.protectedVMs()
+func (rs *vmsResponses) hasMovable(inv haven.Inventory) bool {
+	protected := rs.toDefinitions.protectedVMs()
 	return protected != nil && slices.ContainsFunc(*protected, func(vm haven.VMStanding) bool { return !vm.Stays && inv.Has(vm.VM) != haven.No })
 }

@@ -71,12 +71,12 @@ func (r *arrivals) from(vm haven.VMID, n int, host haven.HostID) bool {
 }
 
 // dialTarget opens a way to the target's VM manager.
-func (a *Agent) dialTarget(ctx context.Context, q peer.MigrateRequest) (net.Conn, error) {
-	addr, ok := a.apiAddress(q.To)
+func (mg *vmsMigrations) dialTarget(ctx context.Context, q peer.MigrateRequest) (net.Conn, error) {
+	addr, ok := mg.d.Hosts.apiAddress(q.To)
 	if !ok {
 		return nil, fmt.Errorf("address of host %s: %w", q.To, haven.ErrNotFound)
 	}
-	conn, err := a.mux.Migrations().Dial(ctx, q.To, addr)
+	conn, err := mg.d.Mux.Migrations().Dial(ctx, q.To, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -121,8 +121,8 @@ func readLine(r io.Reader) (string, error) {
 }
 
 // receiveLoop lets migrations in.
-func (a *Agent) receiveLoop(ctx context.Context) error {
-	stream := a.mux.Migrations()
+func (mg *vmsMigrations) receiveLoop(ctx context.Context) error {
+	stream := mg.d.Mux.Migrations()
 	slots := make(chan struct{}, arrivalsAtOnce)
 	for {
 		conn, from, err := stream.Accept()
@@ -131,11 +131,11 @@ func (a *Agent) receiveLoop(ctx context.Context) error {
 		}
 		select {
 		case slots <- struct{}{}:
-			a.owned.Go(func() {
+			mg.d.Tasks.Go(func() {
 				defer func() { <-slots }()
 				defer func() { _ = conn.Close() }()
-				if err := a.receive(ctx, conn, from); err != nil && ctx.Err() == nil {
-					a.log.Info("a way for a migration is closed", "from", from, "error", err)
+				if err := mg.receive(ctx, conn, from); err != nil && ctx.Err() == nil {
+					mg.d.Log.Info("a way for a migration is closed", "from", from, "error", err)
 				}
 			})
 		default:
@@ -146,7 +146,7 @@ func (a *Agent) receiveLoop(ctx context.Context) error {
 
 // receive connects a source with this host's VM manager, for as long as the ledger has
 // the migration.
-func (a *Agent) receive(ctx context.Context, conn net.Conn, from haven.HostID) error {
+func (mg *vmsMigrations) receive(ctx context.Context, conn net.Conn, from haven.HostID) error {
 	if err := conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err
 	}
@@ -158,13 +158,13 @@ func (a *Agent) receive(ctx context.Context, conn net.Conn, from haven.HostID) e
 	if err := json.Unmarshal([]byte(line), &h); err != nil {
 		return fmt.Errorf("read what it is for: %w", err)
 	}
-	manager, err := a.openManager(ctx, h, from)
+	manager, err := mg.openManager(ctx, h, from)
 	answer := ""
 	if err != nil {
 		answer = err.Error()
 	} else {
 		defer func() { _ = manager.Close() }()
-		a.arrivals.note(h.VM, h.N, from)
+		mg.arrivals.note(h.VM, h.N, from)
 	}
 	w := bufio.NewWriter(conn)
 	fmt.Fprintln(w, answer[:min(len(answer), maxHello/2)])
@@ -173,27 +173,27 @@ func (a *Agent) receive(ctx context.Context, conn net.Conn, from haven.HostID) e
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	a.owned.Go(func() { a.whileStanding(ctx, cancel, h, from) })
+	mg.d.Tasks.Go(func() { mg.whileStanding(ctx, cancel, h, from) })
 	carry(ctx, conn, manager)
 	return nil
 }
 
 // openManager connects to this host's VM manager when the master says so.
-func (a *Agent) openManager(ctx context.Context, h hello, from haven.HostID) (net.Conn, error) {
-	if a.d.Mover == nil {
+func (mg *vmsMigrations) openManager(ctx context.Context, h hello, from haven.HostID) (net.Conn, error) {
+	if mg.d.Mover == nil {
 		return nil, errors.New("this host cannot take VMs by migration")
 	}
-	if err := a.moveStands(ctx, h.VM, h.N, from); err != nil {
+	if err := mg.moveStands(ctx, h.VM, h.N, from); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	return a.d.Mover.Receive(ctx)
+	return mg.d.Mover.Receive(ctx)
 }
 
 // whileStanding ends a way when the master says that its migration is over. That
 // nobody answers ends nothing.
-func (a *Agent) whileStanding(ctx context.Context, end func(), h hello, from haven.HostID) {
+func (mg *vmsMigrations) whileStanding(ctx context.Context, end func(), h hello, from haven.HostID) {
 	tick := time.NewTicker(standsEvery)
 	defer tick.Stop()
 	for {
@@ -202,7 +202,7 @@ func (a *Agent) whileStanding(ctx context.Context, end func(), h hello, from hav
 			return
 		case <-tick.C:
 		}
-		if err := a.moveStands(ctx, h.VM, h.N, from); errors.Is(err, errNotStanding) {
+		if err := mg.moveStands(ctx, h.VM, h.N, from); errors.Is(err, errNotStanding) {
 			end()
 			return
 		}

@@ -99,14 +99,14 @@ func (u Unfencer) running() (names []string, err error) {
 
 // afterUnfencing delays a part of the agent until this host has its storage access. If that
 // fails the part runs all the same: VMs that do not start here are tried on other hosts.
-func (a *Agent) afterUnfencing(u Unfencer, run func(context.Context)) func(context.Context) {
+func (od *vmsOrders) afterUnfencing(u Unfencer, run func(context.Context)) func(context.Context) {
 	return func(ctx context.Context) {
 		if err := u.Run(ctx); err != nil && ctx.Err() == nil {
-			a.log.ErrorContext(ctx, "storage access of this host was not restored", "error", err)
-			a.notify(notify.Event{
-				Kind: notify.KindDeviceBad, Host: a.d.Host, Text: fmt.Sprintf("%s may be unable to write to its storage: %v", a.d.Host, err),
+			od.d.Log.ErrorContext(ctx, "storage access of this host was not restored", "error", err)
+			od.d.Notices.notify(notify.Event{
+				Kind: notify.KindDeviceBad, Host: od.d.Host, Text: fmt.Sprintf("%s may be unable to write to its storage: %v", od.d.Host, err),
 				Do: "Fix the cause, run 'systemctl enable haven-unfence' and reboot the host",
-				ID: notify.NewID(notify.KindDeviceBad, string(a.d.Host), "unfence", time.Now().UTC().Format(time.RFC3339)),
+				ID: notify.NewID(notify.KindDeviceBad, string(od.d.Host), "unfence", time.Now().UTC().Format(time.RFC3339)),
 			})
 		}
 		run(ctx)

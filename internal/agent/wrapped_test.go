@@ -34,8 +34,10 @@ func TestWrappedDrivers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a := &Agent{relays: newRelays()}
-		return a.throughOthers(all)["kvm-01"][0][0]
+		a := unopened(Deps{}, nil, func(part *Agent) {
+			part.power.relays = newRelays()
+		})
+		return a.power.throughOthers(all)["kvm-01"][0][0]
 	}
 	test := func(dev FenceDevice) fencing.TestResult {
 		return fencing.TestDevice(t.Context(), fencing.Device{Host: "kvm-01", Key: dev.Key, Driver: fencing.NewGate().Read(dev.Key, dev.Driver)}, true)

@@ -163,7 +163,7 @@ func mutants() []mutant {
 		{
 			name: "the master does not verify that it still leads", promise: "P3", file: "internal/agent/consensus__commit.go",
 			// Below the simulator's hook, or its own tests would miss the reads and fail for that.
-			old: "\tfor {\n\t\tif g := a.ledger.Generation();", new: "\treturn nil\n\tfor {\n\t\tif g := a.ledger.Generation();",
+			old: "\tfor {\n\t\tif g := nd.d.Ledger.Generation();", new: "\treturn nil\n\tfor {\n\t\tif g := nd.d.Ledger.Generation();",
 			tests: "internal/testkit/sim", only: "^TestScripts$/^master",
 		},
 		{
