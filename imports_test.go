@@ -75,7 +75,26 @@ var ranks = map[string]int{
 	"internal/agent/operator/pending": 8, // audit entries that wait for a master
 	"internal/agent/consensus/quorum": 8, // no master, or two
 
-	"internal/agent": 30,
+	// The parts of the agent. Each may import only those before it, so evidence flows one way.
+	"internal/agent/members":      10,
+	"internal/agent/evidence":     11,
+	"internal/agent/inventory":    12,
+	"internal/agent/consensus":    13,
+	"internal/agent/notices":      14,
+	"internal/agent/datadisk":     15,
+	"internal/agent/heartbeat":    16,
+	"internal/agent/power":        17,
+	"internal/agent/detect":       18,
+	"internal/agent/selffence":    19,
+	"internal/agent/vms":          20,
+	"internal/agent/keyring":      21,
+	"internal/agent/report":       22,
+	"internal/agent/master/fence": 23,
+	"internal/agent/master":       24,
+	"internal/agent/diagnose":     25,
+	"internal/agent/operator":     26,
+	"internal/agent/telemetry":    27,
+	"internal/agent":              30,
 
 	// The world outside the agents, for the simulator, the demo and tests.
 	"internal/testkit/loopnet": 2, "internal/testkit/simnet": 2, "internal/testkit/world": 5,
@@ -117,7 +136,7 @@ var owners = map[string][]string{
 	"github.com/gosnmp/gosnmp":                      {"internal/notify/snmp"},
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
-	"golang.org/x/sys/unix":                         {"internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
+	"golang.org/x/sys/unix":                         {"internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.
 	"pgregory.net/rapid":                 {"test/property"},
 	"github.com/anishathalye/porcupine":  {"internal/testkit/sim"},

@@ -20,6 +20,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/command"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/logind"
 	"github.com/haven-ha/haven/internal/sys/service"
@@ -57,7 +59,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return command.Launch(args[1:], os.Environ(), stderr)
 	}
 	if len(args) > 0 && args[0] == lockChild {
-		return exitCode(agent.LockChildMain(os.Stdin, stdout), stderr)
+		return exitCode(diagnose.LockChildMain(os.Stdin, stdout), stderr)
 	}
 	flags := flag.NewFlagSet("havend", flag.ContinueOnError)
 	flags.SetOutput(stderr)
@@ -114,7 +116,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	for _, w := range cfg.Warnings {
 		log.Warn("configuration", "warning", w.String())
 	}
-	if err = serve(cfg, *path, *name, *bootID, log); errors.Is(err, agent.ErrRejoin) {
+	if err = serve(cfg, *path, *name, *bootID, log); errors.Is(err, consensus.ErrRejoin) {
 		err = startAgain()
 	}
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/operator"
 )
 
 // TestSignOfLife guards P1 and P7: what lives now stands against an operator's word. What is old, lags
@@ -18,10 +19,10 @@ func TestSignOfLife(t *testing.T) {
 		haven.EvidenceLeft: false, haven.EvidenceIsolated: false, haven.EvidenceObserver: false,
 	} {
 		others := []haven.Evidence{{Kind: kind, Value: haven.No}, {Kind: kind}, {Kind: kind, Value: haven.Yes, Age: fresh + 1}}
-		if e, lives := signOfLife(others, fresh); lives {
+		if e, lives := operator.SignOfLife(others, fresh); lives {
 			t.Errorf("%s is a sign of life", e)
 		}
-		if _, lives := signOfLife(append(others, haven.Evidence{Kind: kind, Value: haven.Yes, Age: fresh}), fresh); lives != lively {
+		if _, lives := operator.SignOfLife(append(others, haven.Evidence{Kind: kind, Value: haven.Yes, Age: fresh}), fresh); lives != lively {
 			t.Errorf("a fresh yes of %s is a sign of life: %t", kind, lives)
 		}
 	}

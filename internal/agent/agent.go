@@ -11,6 +11,24 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/datadisk"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/report"
+	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/telemetry"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -29,27 +47,27 @@ type Agent struct {
 	shared
 
 	// These run on every host.
-	members   *membersList
-	inventory *inventoryCapabilities
-	consensus *consensusNode
-	notices   *noticesSender
-	datadisk  *datadiskMonitor
-	heartbeat *heartbeatStores
-	power     *powerDevices
-	detect    *detectParts
-	selffence *selffenceGuard
-	vms       *vmsParts
-	keyring   *keyringRing
-	report    *reportReporter
+	members   *members.List
+	inventory *inventory.Capabilities
+	consensus *consensus.Node
+	notices   *notices.Sender
+	datadisk  *datadisk.Monitor
+	heartbeat *heartbeat.Stores
+	power     *power.Devices
+	detect    *detect.Parts
+	selffence *selffence.Guard
+	vms       *vms.Parts
+	keyring   *keyring.Ring
+	report    *report.Reporter
 
 	// These work only while this agent is the master.
-	fence  *fenceFencer
-	master *masterParts
+	fence  *fence.Fencer
+	master *master.Parts
 
 	// These serve operators.
-	diagnose  *diagnoseDoctor
-	operator  *operatorParts
-	telemetry *telemetryMetrics
+	diagnose  *diagnose.Doctor
+	operator  *operator.Parts
+	telemetry *telemetry.Metrics
 }
 
 // shared holds the objects that several parts use. Each is immutable or safe for concurrent use.
@@ -57,12 +75,12 @@ type shared struct {
 	cfg   *config.Config
 	log   *slog.Logger
 	quiet *obs.Throttle
-	clock clock
+	clock evidence.Clock
 	owned sync.WaitGroup // goroutines that parts start for one task; Run waits for them
 
 	ledger   *ledger.Store
-	ev       *evidence
-	watch    *watcher
+	ev       *evidence.Store
+	watch    *inventory.Watcher
 	executor *vmrestart.Executor
 
 	mux       *tlsmux.Mux
@@ -83,7 +101,7 @@ func (a *Agent) closePort() error {
 func (a *Agent) openExecutor() (err error) {
 	a.executor, err = vmrestart.NewExecutor(vmrestart.ExecutorConfig{
 		Host: a.d.Host, Boot: a.d.Boot, State: a.d.State, Lease: a.cfg.Raft.Lease, Boottime: a.d.Boottime,
-		ProbeTimeout: 5 * time.Second, ConfirmTimeout: 15 * time.Second, StartTimeout: startTimeout,
+		ProbeTimeout: 5 * time.Second, ConfirmTimeout: 15 * time.Second, StartTimeout: vms.StartTimeout,
 		Parallel:   min(a.cfg.Restart.MaxStartsInFlight, libvirt.MostStarts), // Who waits has not asked the master yet.
 		Hypervisor: a.d.Hypervisor, Prober: a.d.Probe, Master: confirmer{a}, Journal: a.d.Journal, Log: a.d.Log,
 	})
@@ -96,7 +114,7 @@ type confirmer struct{ a *Agent }
 // New opens the agent's ports, stores and Raft log. If it fails, it closes what it opened. After
 // it succeeds, Run must be called once.
 func New(d Deps) (_ *Agent, err error) {
-	d.Version = plainVersion(d.Version)
+	d.Version = report.CleanVersion(d.Version)
 	self, ok := d.Config.Host(d.Host)
 	if !ok {
 		return nil, fmt.Errorf("host %q is not in the hosts section of the configuration", d.Host)
@@ -117,23 +135,23 @@ func New(d Deps) (_ *Agent, err error) {
 	}
 	a.assemble()
 	a.servePeers()
-	a.vms.definitions.loadTakings()
-	a.operator.audit.openPendingActs()
-	a.telemetry.measure(d.Metrics)
-	if err = a.detect.loop.openDetector(); err != nil {
+	a.vms.Definitions.Load()
+	a.operator.Audit.OpenPendingActs()
+	a.telemetry.Register(d.Metrics)
+	if err = a.detect.Loop.Open(); err != nil {
 		return nil, err
 	}
-	if err = a.selffence.openSelfFencing(); err != nil {
+	if err = a.selffence.Open(); err != nil {
 		return nil, err
 	}
-	if err = a.consensus.openGossip(self); err != nil {
+	if err = a.consensus.OpenGossip(self); err != nil {
 		return nil, fmt.Errorf("open gossip: %w", err)
 	}
-	opened = append(opened, a.consensus.cluster.Close)
-	if err = a.heartbeat.openMonitors(); err != nil {
+	opened = append(opened, a.consensus.Gossip.Close)
+	if err = a.heartbeat.Open(); err != nil {
 		return nil, fmt.Errorf("open stores: %w", err)
 	}
-	if err = a.consensus.openElection(self); err != nil {
+	if err = a.consensus.OpenElection(self); err != nil {
 		return nil, fmt.Errorf("open election: %w", errors.Join(a.ledger.Broken(), err))
 	}
 	return a, nil
@@ -142,9 +160,9 @@ func New(d Deps) (_ *Agent, err error) {
 // newAgent makes the shared objects that need no I/O.
 func newAgent(d Deps) *Agent {
 	a := &Agent{d: d, fatal: make(chan error, 1)}
-	a.cfg, a.log, a.quiet, a.clock = d.Config, d.Log, obs.NewThrottle(), newClock()
+	a.cfg, a.log, a.quiet, a.clock = d.Config, d.Log, obs.NewThrottle(), evidence.NewClock()
 	a.members = a.newMembers()
-	a.ledger, a.ev, a.watch = ledger.NewStore(), newEvidence(), newWatcher(d.Hypervisor, d.Host, d.Boot)
+	a.ledger, a.ev, a.watch = ledger.NewStore(), evidence.NewStore(), inventory.NewWatcher(d.Hypervisor, d.Host, d.Boot)
 	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")
 	a.requests, a.refusals = newRequestCounter(d.Metrics), obs.NewRefusals(d.Log, func(kind string) { refused.Inc(kind) })
 	return a
@@ -162,19 +180,19 @@ func (a *Agent) openPort(self config.Host) (err error) {
 	if err != nil {
 		return err
 	}
-	a.transport = tlsmux.NewTransport(d.Net, d.Credentials, a.members.apiAddress)
+	a.transport = tlsmux.NewTransport(d.Net, d.Credentials, a.members.APIAddress)
 	a.client = client.New(a.transport)
 	a.peers = peer.New(d.Host, a.client)
 	return nil
 }
 
 func (c confirmer) Confirm(ctx context.Context, o haven.Order, boot haven.BootID, state haven.StateID) error {
-	return c.a.vms.orders.confirmOrder(ctx, o, boot, state)
+	return c.a.vms.Orders.ConfirmOrder(ctx, o, boot, state)
 }
 
 // Close releases what New opened. It is for an agent that is never run.
 func (a *Agent) Close() error {
-	return errors.Join(a.consensus.election.Close(), a.consensus.cluster.Close(), a.closePort())
+	return errors.Join(a.consensus.Election.Close(), a.consensus.Gossip.Close(), a.closePort())
 }
 
 // assemble builds the parts, each after those that it uses. It does no I/O.

@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -18,7 +19,7 @@ import (
 func TestBeatListIsNeverYoungerThanItIs(t *testing.T) {
 	start := time.Now()
 	rapid.Check(t, func(t *rapid.T) {
-		lists := newBeatLists(0)
+		lists := detect.NewBeatLists(0)
 		now := start
 		made := map[uint64]time.Time{} // when the content of each record was made
 		var seq, onDisk, hanging, shown uint64
@@ -46,7 +47,7 @@ func TestBeatListIsNeverYoungerThanItIs(t *testing.T) {
 				shown = onDisk
 				age := time.Duration(rapid.IntRange(0, 1000).Draw(t, "read age")) * time.Millisecond
 				snap := storagebeat.Snapshot{Store: "s", Health: storagebeat.Health{ReadAge: age}, Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: v}}}
-				list := lists.look(now.Add(age), []storagebeat.Snapshot{snap})["kvm-02"]
+				list := lists.Look(now.Add(age), []storagebeat.Snapshot{snap})["kvm-02"]
 				now = now.Add(age)
 				if list.Complete {
 					trusted++
@@ -67,13 +68,13 @@ func TestAgentHad(t *testing.T) {
 		boot haven.BootID
 		want int
 	}{{"b1", 1}, {"b0", 0}} {
-		lists, now := newBeatLists(0), time.Now()
+		lists, now := detect.NewBeatLists(0), time.Now()
 		var got recovery.BeatList
 		for seq := range uint64(4) {
 			now = now.Add(time.Second)
 			agent := storagebeat.View{Seen: true, Moving: haven.No, Beat: storagebeat.Beat{Boot: tt.boot, Sequence: 7, Complete: true, VMs: []haven.VMID{"x"}}}
 			helper := storagebeat.View{Seen: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b1", Sequence: seq + 1, Complete: true}}
-			got = lists.look(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: agent, Helper: helper}}}})["kvm-02"]
+			got = lists.Look(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: agent, Helper: helper}}}})["kvm-02"]
 		}
 		if !got.Complete || len(got.VMs) != 0 || len(got.AgentHad) != tt.want {
 			t.Errorf("agent's last beat of boot %s: %+v", tt.boot, got)
@@ -84,13 +85,13 @@ func TestAgentHad(t *testing.T) {
 // TestBeatListOfAHealthyHost: with a beat and a read each second a list is
 // trusted from the third record on, and is at most some seconds old.
 func TestBeatListOfAHealthyHost(t *testing.T) {
-	lists := newBeatLists(2 * time.Second)
+	lists := detect.NewBeatLists(2 * time.Second)
 	now := time.Now()
 	var got recovery.BeatList
 	for seq := range uint64(5) {
 		now = now.Add(time.Second)
 		view := storagebeat.View{Seen: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b", Sequence: seq + 1, Complete: true, VMs: []haven.VMID{"x"}}}
-		got = lists.look(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Helper: view}}}})["kvm-02"]
+		got = lists.Look(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Helper: view}}}})["kvm-02"]
 		if trusted := seq >= 2; got.Complete != trusted {
 			t.Errorf("record %d: trusted %t, want %t", seq+1, got.Complete, trusted)
 		}
@@ -109,7 +110,7 @@ func TestFarewell(t *testing.T) {
 	}}
 	look := func() recovery.BeatList {
 		snap := storagebeat.Snapshot{Store: "s", Hosts: []storagebeat.HostView{host}}
-		return newBeatLists(0).look(time.Now(), []storagebeat.Snapshot{snap})["kvm-02"]
+		return detect.NewBeatLists(0).Look(time.Now(), []storagebeat.Snapshot{snap})["kvm-02"]
 	}
 	if b := look(); !b.Farewell || b.Complete || b.Boot != "b1" || len(b.VMs) != 1 {
 		t.Errorf("it shut down: %+v", b)
@@ -136,11 +137,11 @@ func TestDepartureOutlastsLateRead(t *testing.T) {
 		"is not sure":      {Beat: storagebeat.Beat{VMs: web, MayDepart: true}},
 		"does not list it": {},
 	} {
-		l := newBeatLists(2 * time.Second)
+		l := detect.NewBeatLists(2 * time.Second)
 		if name == "was written late" {
-			l.records[recordKey{"san", "kvm-02", storagebeat.WriterAgent}] = &recordSeen{previous: now.Add(-time.Minute)}
+			l.Records[detect.RecordKey{Store: "san", Host: "kvm-02", Writer: storagebeat.WriterAgent}] = &detect.RecordSeen{Previous: now.Add(-time.Minute)}
 		}
-		got := l.departures(now, []storagebeat.Snapshot{
+		got := l.Departures(now, []storagebeat.Snapshot{
 			on("nfs", storagebeat.View{Age: 20 * time.Second, Beat: storagebeat.Beat{Departed: left}}), on("san", other),
 		}, "kvm-02", "b")
 		if kept := len(got) == 1; kept == (name == "has it again") {

@@ -14,6 +14,11 @@ import (
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -28,7 +33,7 @@ func TestAnswersAboutWatchdogs(t *testing.T) {
 	const many = uint64(1) << 40 // above what the agent's own reports count
 	armed := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
 	tell := func(n uint64, w haven.Watchdog) (peer.Ack, error) {
-		return a.master.server.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.identity(), Number: many + n, Watchdog: w})
+		return a.master.Server.ServeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.Identity(), Number: many + n, Watchdog: w})
 	}
 	held := func() (w haven.Watchdog) {
 		a.ledger.View(func(s *ledger.State, _ ledger.Position) { w = s.Hosts[a.d.Host].Watchdog })
@@ -42,13 +47,13 @@ func TestAnswersAboutWatchdogs(t *testing.T) {
 	if ack.Verified < 0 || ack.Verified.Duration() > time.Minute {
 		t.Errorf("verified %s ago", ack.Verified.Duration())
 	}
-	if at := a.detect.loop.dogs.lastAnswer(a.d.Host, a.d.Boot); at.Before(before) {
+	if at := a.detect.Loop.Watchdogs.LastAnswer(a.d.Host, a.d.Boot); at.Before(before) {
 		t.Errorf("the last answer was at %s", at)
 	}
-	if at := a.detect.loop.dogs.lastAnswer(a.d.Host, "another boot"); !at.IsZero() {
+	if at := a.detect.Loop.Watchdogs.LastAnswer(a.d.Host, "another boot"); !at.IsZero() {
 		t.Errorf("another boot was answered at %s", at)
 	}
-	if ack, err := tell(1, haven.Watchdog{}); !errors.Is(err, errOutdated) || !held().Equal(armed) {
+	if ack, err := tell(1, haven.Watchdog{}); !errors.Is(err, master.ErrOutdated) || !held().Equal(armed) {
 		t.Errorf("an older report: %+v, %v; the ledger has %+v", ack, err, held())
 	}
 	if ack, err := tell(3, haven.Watchdog{}); err != nil || ack.Watchdog.Armed() || held().Armed() {
@@ -62,7 +67,7 @@ func TestAnswersAboutWatchdogs(t *testing.T) {
 				w = armed
 			}
 			ack, err := tell(4+i, w)
-			if err != nil && !errors.Is(err, errOutdated) {
+			if err != nil && !errors.Is(err, master.ErrOutdated) {
 				t.Error(err)
 			}
 			if err == nil && !ack.Watchdog.Equal(w) && i == 19 {
@@ -104,12 +109,12 @@ func TestReportThatComesAfterAChangeOfMaster(t *testing.T) {
 	a := run(t, d)
 	awaitReign(t, a)
 	tell := func(n, since uint64, w haven.Watchdog) (peer.Ack, error) {
-		return a.master.server.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.identity(), Number: many + n, WatchdogSince: many + since, Watchdog: w})
+		return a.master.Server.ServeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.Identity(), Number: many + n, WatchdogSince: many + since, Watchdog: w})
 	}
 	if ack, err := tell(3, 3, haven.Watchdog{}); err != nil || ack.Watchdog.Armed() {
 		t.Fatalf("%+v, %v", ack, err)
 	}
-	a.ev.forgetReports() // as in a change of master
+	a.ev.ForgetReports() // as in a change of master
 	late, err := tell(2, 2, haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}})
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if w := s.Hosts[a.d.Host].Watchdog; w.Armed() {
@@ -127,7 +132,7 @@ func TestReportThatComesAfterAChangeOfMaster(t *testing.T) {
 		t.Errorf("%d entries for nothing", now-before)
 	}
 	// Nor does a report of an earlier reign decide anything.
-	if err := a.master.server.declare(t.Context(), new(leadership), &peer.Report{Identity: a.report.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: haven.Watchdog{Bound: time.Minute, Stores: []string{"s1"}}}); !errors.Is(err, haven.ErrNotMaster) {
+	if err := a.master.Server.Declare(t.Context(), new(consensus.Leadership), &peer.Report{Identity: a.report.Identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: haven.Watchdog{Bound: time.Minute, Stores: []string{"s1"}}}); !errors.Is(err, haven.ErrNotMaster) {
 		t.Errorf("in another reign: %v", err)
 	}
 }
@@ -140,9 +145,9 @@ func TestRefusedPromiseIsNotAskedAgain(t *testing.T) {
 	declared := countDeclarations(t, &d, many)
 	a := run(t, d)
 	awaitReign(t, a)
-	eventually(t, "the agent to be registered", a.report.told)
+	eventually(t, "the agent to be registered", a.report.Registered)
 	for n := range uint64(10) {
-		ack, err := a.master.server.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.identity(), Number: many + n, WatchdogSince: many, Watchdog: haven.Watchdog{Bound: time.Second}})
+		ack, err := a.master.Server.ServeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.Identity(), Number: many + n, WatchdogSince: many, Watchdog: haven.Watchdog{Bound: time.Second}})
 		if err != nil || ack.Watchdog.Armed() {
 			t.Fatalf("%+v, %v", ack, err)
 		}
@@ -152,25 +157,25 @@ func TestRefusedPromiseIsNotAskedAgain(t *testing.T) {
 	}
 	// Something else is asked at once.
 	w := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
-	if ack, err := a.master.server.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: w}); err != nil || !ack.Watchdog.Equal(w) {
+	if ack, err := a.master.Server.ServeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.Identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: w}); err != nil || !ack.Watchdog.Equal(w) {
 		t.Errorf("%+v, %v", ack, err)
 	}
 }
 
 // TestAskedSince: a report says with which one its host began to ask for what it asks.
 func TestAskedSince(t *testing.T) {
-	k := &dog{}
+	k := &selffence.Keeper{}
 	a := unopened(Deps{}, nil, func(part *Agent) {
-		part.selffence.dog = k
+		part.selffence.Watchdog = k
 	})
 	armed := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
 	for i, tc := range []struct {
 		asks  haven.Watchdog
 		since uint64
 	}{{haven.Watchdog{}, 0}, {haven.Watchdog{}, 0}, {armed, 3}, {armed, 3}, {haven.Watchdog{}, 5}, {haven.Watchdog{}, 5}, {armed, 7}} {
-		k.out.Store(&watchdog.Output{Declare: tc.asks})
+		k.Out.Store(&watchdog.Output{Declare: tc.asks})
 		var rep peer.Report
-		if a.report.number(&rep); rep.Number != uint64(i+1) || rep.WatchdogSince != tc.since || !rep.Watchdog.Equal(tc.asks) {
+		if a.report.Number(&rep); rep.Number != uint64(i+1) || rep.WatchdogSince != tc.since || !rep.Watchdog.Equal(tc.asks) {
 			t.Errorf("report %d: %d, since %d of %+v; want since %d", i+1, rep.Number, rep.WatchdogSince, rep.Watchdog, tc.since)
 		}
 	}
@@ -193,36 +198,36 @@ func TestArmedWatchdogsAreMeasured(t *testing.T) {
 	eventually(t, "a host that is not armed", shows(0))
 	const many = uint64(1) << 40 // above what the agent's own reports count
 	w := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
-	if _, err := a.master.server.TakeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.identity(), Number: many, WatchdogSince: many, Watchdog: w}); err != nil {
+	if _, err := a.master.Server.ServeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.Identity(), Number: many, WatchdogSince: many, Watchdog: w}); err != nil {
 		t.Fatal(err)
 	}
 	if !shows(1)() {
 		t.Error("an armed host is not shown")
 	}
-	m := a.consensus.reign.Swap(nil)
+	m := a.consensus.Leadership.Swap(nil)
 	if strings.Contains(page(), "haven_host_watchdog_armed{") {
 		t.Error("told by one that is not the master")
 	}
-	a.consensus.reign.Store(m)
+	a.consensus.Leadership.Store(m)
 }
 
 // TestCountOfAnotherReign (P2): what was counted in one reign is no proof in the next:
 // somebody else may have answered the host meanwhile.
 func TestCountOfAnotherReign(t *testing.T) {
 	a := unopened(Deps{}, func(part *Agent) {
-		part.ev = newEvidence()
+		part.ev = evidence.NewStore()
 	}, func(part *Agent) {
-		part.master.reconciler.done = make(chan *ended)
+		part.master.Reconciler.Done = make(chan *master.Ended)
 	})
 	a.d.Host = "kvm-01"
-	first, second := new(leadership), new(leadership)
-	a.detect.loop.judgement.Store(&judged{
-		at: time.Now(), hosts: map[haven.HostID]int{"kvm-02": 0}, boots: map[haven.HostID]haven.BootID{"kvm-02": "b1"}, reign: first,
-		dogs: map[haven.HostID]fencing.TimeCount{"kvm-02": {State: fencing.TimeProved, Boot: "b1", Why: "it must have fired"}},
-		out:  detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: haven.VerdictFailed, FenceAllowed: true}}},
+	first, second := new(consensus.Leadership), new(consensus.Leadership)
+	a.detect.Loop.Result.Store(&detect.Result{
+		At: time.Now(), Hosts: map[haven.HostID]int{"kvm-02": 0}, Boots: map[haven.HostID]haven.BootID{"kvm-02": "b1"}, Leadership: first,
+		Watchdogs: map[haven.HostID]fencing.TimeCount{"kvm-02": {State: fencing.TimeProved, Boot: "b1", Why: "it must have fired"}},
+		Output:    detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: haven.VerdictFailed, FenceAllowed: true}}},
 	})
-	view := func(m *leadership) recovery.HostView {
-		in, _ := a.master.reconciler.recoveryInput(&mastery{leadership: m})
+	view := func(m *consensus.Leadership) recovery.HostView {
+		in, _ := a.master.Reconciler.RecoveryInput(&master.Term{Leadership: m})
 		return in.Hosts["kvm-02"]
 	}
 	if v := view(first); v.Fired == nil || v.Fired.Kind != haven.ProofWatchdog || v.Fired.Boot != "b1" {
@@ -231,7 +236,7 @@ func TestCountOfAnotherReign(t *testing.T) {
 	if v := view(second); v.Fired != nil || v.Watchdog != "" {
 		t.Errorf("in the next reign: %+v, %q", v.Fired, v.Watchdog)
 	}
-	a.detect.loop.judgement.Load().boots["kvm-02"] = "b2"
+	a.detect.Loop.Result.Load().Boots["kvm-02"] = "b2"
 	if v := view(first); v.Fired != nil {
 		t.Errorf("about another boot: %+v", v.Fired)
 	}
@@ -244,9 +249,9 @@ func TestToldSights(t *testing.T) {
 	view := peer.BeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Vouched: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000}
 	helper, other, none := view, view, view
 	helper.Helper, other.Host, none.Boot = true, "kvm-03", ""
-	got := toldSights("kvm-02", []told{
-		{observer: "kvm-01", beats: []peer.BeatView{view, helper, other, none}, asked: now.Add(-time.Second), at: now},
-		{observer: "kvm-02", beats: []peer.BeatView{view}, asked: now, at: now},
+	got := detect.ToldSights("kvm-02", []evidence.NeighbourBeats{
+		{Observer: "kvm-01", Beats: []peer.BeatView{view, helper, other, none}, Asked: now.Add(-time.Second), At: now},
+		{Observer: "kvm-02", Beats: []peer.BeatView{view}, Asked: now, At: now},
 	})
 	if len(got) != 1 {
 		t.Fatalf("%+v", got)

@@ -17,26 +17,26 @@ func (a *Agent) Announce(ctx context.Context, reason haven.LeaveReason) error {
 // LeaveVMs waits until the VMs of this host have been moved or stopped for its shutdown, as
 // configured. It calls atWork with the time that this may still take.
 func (a *Agent) LeaveVMs(ctx context.Context, atWork func(time.Duration)) error {
-	return a.vms.responses.LeaveVMs(ctx, atWork)
+	return a.vms.Responses.LeaveVMs(ctx, atWork)
 }
 
 // Leave reports why this agent is about to stop. The caller then cancels Run's context, and the
 // stores get a final heartbeat with the same reason. It takes a few seconds at most.
 func (a *Agent) Leave(ctx context.Context, reason haven.LeaveReason) error {
-	return a.report.depart(ctx, reason)
+	return a.report.Leave(ctx, reason)
 }
 
 // Leaving returns the reason that was announced last, or LeaveNone.
-func (a *Agent) Leaving() haven.LeaveReason { return a.report.leaving() }
+func (a *Agent) Leaving() haven.LeaveReason { return a.report.Leaving() }
 
 // Ledger returns this agent's copy of the ledger, for reading.
 func (a *Agent) Ledger() *ledger.Store { return a.ledger }
 
 // Reign returns the term in which this agent is the master, if it is and is ready.
-func (a *Agent) Reign() (haven.Term, bool) { return a.consensus.Reign() }
+func (a *Agent) Reign() (haven.Term, bool) { return a.consensus.MasterTerm() }
 
 // Voters returns the hosts that have a Raft vote, according to this agent's log.
 func (a *Agent) Voters() []haven.HostID { return a.consensus.Voters() }
 
 // Verdict returns this agent's verdict on a host.
-func (a *Agent) Verdict(host haven.HostID) haven.Verdict { return a.detect.loop.Verdict(host) }
+func (a *Agent) Verdict(host haven.HostID) haven.Verdict { return a.detect.Loop.Verdict(host) }

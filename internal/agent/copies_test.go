@@ -31,7 +31,7 @@ func TestCopiesThatDifferAreTold(t *testing.T) {
 		part.ledger = store
 		part.log = slog.New(slog.DiscardHandler)
 	}, nil)
-	if last := a.consensus.latestMark(); last.Index != marks[1].Index || last.Sum != marks[1].Sum {
+	if last := a.consensus.LatestChecksum(); last.Index != marks[1].Index || last.Sum != marks[1].Sum {
 		t.Errorf("it reports %+v, its last mark is %+v", last, marks[1])
 	}
 	for _, tt := range []struct {
@@ -46,7 +46,7 @@ func TestCopiesThatDifferAreTold(t *testing.T) {
 		{"again", peer.LedgerMark{Index: marks[0].Index, Sum: "x"}, 1},
 		{"still at the next mark", peer.LedgerMark{Index: marks[1].Index, Sum: "y"}, 2},
 	} {
-		a.master.server.compare("h", tt.told)
+		a.master.Server.Compare("h", tt.told)
 		if len(people.events) != tt.want {
 			t.Fatalf("%s: %d events, want %d: %+v", tt.name, len(people.events), tt.want, people.events)
 		}

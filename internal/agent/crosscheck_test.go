@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 )
@@ -65,16 +66,16 @@ func (d *scripted) Set(ctx context.Context, action haven.FenceAction, _ fencing.
 
 func (d *scripted) Identity(context.Context) (fencing.GUID, error) { return "", nil }
 
-func answering(name string, answers ...haven.PowerState) FenceDevice {
-	return FenceDevice{Name: name, Key: name, Address: name, Driver: &scripted{answers: answers}, Chassis: strings.HasPrefix(name, "bmc"), Storage: name == "scsi"}
+func answering(name string, answers ...haven.PowerState) power.Device {
+	return power.Device{Name: name, Key: name, Address: name, Driver: &scripted{answers: answers}, Chassis: strings.HasPrefix(name, "bmc"), Storage: name == "scsi"}
 }
 
-func sceneWith(t *testing.T, levels ...[]FenceDevice) *fenceScene {
+func sceneWith(t *testing.T, levels ...[]power.Device) *fenceScene {
 	s := newFenceScene(t)
-	s.a.power.fences["a"] = levels
-	s.a.power.power = newPower(s.a.power.fences)
+	s.a.power.Levels["a"] = levels
+	s.a.power.Readings = power.NewReadings(s.a.power.Levels)
 	for _, d := range slices.Concat(levels...) {
-		s.a.power.power.trust[d.Key].Record(sceneGUID)
+		s.a.power.Readings.Trust[d.Key].Record(sceneGUID)
 	}
 	return s
 }
@@ -86,7 +87,7 @@ func (s *fenceScene) fenceFailed() (recovery.Done, time.Duration) {
 // P1, P2: which devices of other levels void a proof, and what follows.
 func TestContraryEvidence(t *testing.T) {
 	const on, off, gone = haven.PowerOn, haven.PowerOff, haven.PowerUnknown
-	type level = []FenceDevice
+	type level = []power.Device
 	outlets := func() level { return level{answering("a", off), answering("b", off)} }
 	for _, tt := range []struct {
 		name   string
@@ -145,17 +146,17 @@ func TestOnlyACompletedOffProves(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				sbd := &scripted{answers: []haven.PowerState{haven.PowerOff}, offTakes: msgwait, offErr: tt.err}
-				s := sceneWith(t, []FenceDevice{{Name: "sbd", Key: "sbd", Driver: sbd, Completion: tt.limit}})
+				s := sceneWith(t, []power.Device{{Name: "sbd", Key: "sbd", Driver: sbd, Completion: tt.limit}})
 				begun := time.Now()
 				for range 2 {
 					r, _ := sbd.Power(t.Context())
-					s.a.power.power.take("a", "sbd", r)
+					s.a.power.Readings.Add("a", "sbd", r)
 				}
 				d, took := s.fenceFailed()
 				if (d.Proof != nil) != tt.proved || tt.proved && took < msgwait || len(sbd.commands) != 1 {
 					t.Errorf("proof %v after %s and %v: %v", d.Proof, took, sbd.commands, d.Err)
 				}
-				if got := s.a.power.power.appendReadings(nil, "a", "m", begun, ledger.PowerTrust{}, func(time.Time) time.Duration { return 0 }); len(got) > 0 {
+				if got := s.a.power.Readings.AppendReadings(nil, "a", "m", begun, ledger.PowerTrust{}, func(time.Time) time.Duration { return 0 }); len(got) > 0 {
 					t.Errorf("the detector is given %+v", got)
 				}
 			})
@@ -176,10 +177,10 @@ func TestDetectorOffTwin(t *testing.T) {
 	states := map[string][]haven.PowerState{"a": {off, off, off, on}, "b": {off, off, off, on}, "bmc": {gone, gone, off, on}}
 	trusted := 0
 	check := func(t *rapid.T) {
-		p := newPower(map[haven.HostID][][]FenceDevice{"h": {{answering("a"), answering("b")}, {answering("bmc")}}})
+		p := power.NewReadings(map[haven.HostID][][]power.Device{"h": {{answering("a"), answering("b")}, {answering("bmc")}}})
 		all := map[string][]said{}
 		for _, key := range []string{"a", "b", "bmc"} {
-			p.trust[key].Record(sceneGUID)
+			p.Trust[key].Record(sceneGUID)
 			end := 0
 			for range rapid.IntRange(1, 4).Draw(t, "readings") {
 				from := end + rapid.IntRange(1, 6).Draw(t, "pause")
@@ -187,9 +188,9 @@ func TestDetectorOffTwin(t *testing.T) {
 				s := said{rapid.SampledFrom(states[key]).Draw(t, "state"), from, end}
 				all[key] = append(all[key], s)
 				if r := (fencing.Reading{State: s.state, GUID: sceneGUID, Start: at(from), Finish: at(end)}); s.state == gone {
-					p.noteEvent("h", key, r)
+					p.NoteEvent("h", key, r)
 				} else {
-					p.take("h", key, r)
+					p.Add("h", key, r)
 				}
 			}
 		}
@@ -224,7 +225,7 @@ func TestDetectorOffTwin(t *testing.T) {
 			}
 		}
 		want := together && (last == off || last == gone && failures >= 2)
-		got := slices.ContainsFunc(p.appendReadings(nil, "h", "m", at(0), ledger.PowerTrust{}, func(time.Time) time.Duration { return 0 }),
+		got := slices.ContainsFunc(p.AppendReadings(nil, "h", "m", at(0), ledger.PowerTrust{}, func(time.Time) time.Duration { return 0 }),
 			func(r detector.PowerReading) bool { return r.Device != "bmc" && r.State == off && r.Trusted })
 		if got != want {
 			t.Fatalf("an outlet's off counts: %v; the twin says %v of %v", got, want, all)
@@ -245,19 +246,19 @@ func TestDetectorOffTwin(t *testing.T) {
 func TestOutletDoesNotContradictACompletedOff(t *testing.T) {
 	sbd := answering("sbd")
 	sbd.Completion = time.Minute
-	p := newPower(map[haven.HostID][][]FenceDevice{"h": {{answering("outlet")}, {sbd}, {answering("bmc")}}})
-	if others := p.others("h", []FenceDevice{sbd}); len(others) != 1 || others[0].Name != "bmc" {
+	p := power.NewReadings(map[haven.HostID][][]power.Device{"h": {{answering("outlet")}, {sbd}, {answering("bmc")}}})
+	if others := p.Others("h", []power.Device{sbd}); len(others) != 1 || others[0].Name != "bmc" {
 		t.Errorf("it may be contradicted by %v", others)
 	}
 }
 
 // P6: the detector's proof by outlets does not wait for each timeout of a BMC without power.
 func TestSlowDeviceDoesNotPaceOthers(t *testing.T) {
-	p := newPower(nil)
-	if !p.begin("h", "bmc") || !p.begin("h", "outlet") || p.begin("h", "outlet") {
+	p := power.NewReadings(nil)
+	if !p.Begin("h", "bmc") || !p.Begin("h", "outlet") || p.Begin("h", "outlet") {
 		t.Fatal("want one reading at a time for each device")
 	}
-	if p.end("h", "outlet"); !p.begin("h", "outlet") || p.begin("h", "bmc") {
+	if p.End("h", "outlet"); !p.Begin("h", "outlet") || p.Begin("h", "bmc") {
 		t.Error("the outlet waits for the BMC")
 	}
 }

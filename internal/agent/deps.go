@@ -9,6 +9,15 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -43,51 +52,51 @@ type Deps struct {
 	Space func() (diskspace.Usage, error)
 	// Taken keeps what was taken over from the VM manager; nil where that is not to
 	// outlive the agent.
-	Taken TakenStore
+	Taken vms.TakenStore
 	// PendingActsFile keeps audit entries until there is a master; empty keeps them in memory.
 	PendingActsFile string
 	// Hypervisor is nil on a witness.
-	Hypervisor Hypervisor
+	Hypervisor vms.Hypervisor
 	// Dormant lists the VMs of which there is any trace on a host whose VM manager does not
 	// run. It fails when that may run; nil where it cannot be told.
 	Dormant func(context.Context) ([]haven.VMID, error)
 	// Stopper ends VMs for configured responses; nil where that is not possible.
-	Stopper Stopper
+	Stopper vms.Stopper
 	// Guests tells what answers in VMs; nil where that cannot be known.
-	Guests Guests
+	Guests vms.Guests
 	// Treater lets VMs go on, as their policies say; nil where that is not possible.
-	Treater Treater
+	Treater vms.Remediator
 	// Mover moves running VMs to other hosts; nil where that is not possible.
-	Mover Mover
+	Mover vms.Mover
 	// Probe reads VM disks without being able to hang the agent; nil on a witness.
 	Probe vmrestart.Prober
 	// Needs lists and checks what VMs require of a host; nil where that cannot be known.
-	Needs Needs
+	Needs vms.Needs
 	// Firmware reads the UEFI variables and TPM state of VMs; nil where there are none.
-	Firmware Firmware
+	Firmware vms.Firmware
 	// Starts carries out orders; without it, a VM is started if its disks are readable.
-	Starts Starts
+	Starts vms.Starts
 	// Disks tells of the disks of other hosts' VMs; nil for nothing.
-	Disks  Disks
-	Stores []Store
+	Disks  detect.Disks
+	Stores []heartbeat.Store
 	// Fences is every host's ladder of fence devices.
-	Fences map[haven.HostID][][]FenceDevice
+	Fences map[haven.HostID][][]power.Device
 	// Unfencer restores this host's storage access before it starts VMs. Optional.
-	Unfencer Unfencer
+	Unfencer vms.Unfencer
 	// LockReleases are the commands of the lock_release steps; empty if none is configured.
-	LockReleases LockReleases
+	LockReleases fence.LockReleases
 	// Recordings is where incidents are recorded; nil for nowhere.
 	Recordings flight.Disk
 	// Helper asks a host's helper whether it lives.
-	Helper HelperProbe
+	Helper detect.HelperProbe
 	// Machine tells the doctor of this host's files and kernel; nil where there are none
 	// of its own.
-	Machine *Machine
+	Machine *diagnose.Machine
 	// Echo asks addresses on this host's network whether they are there; nil when
 	// that cannot be known.
-	Echo Echo
+	Echo detect.Echo
 	// Watchdog is the host's; nil for none.
-	Watchdog *Watchdog
+	Watchdog *selffence.Watchdog
 	// Reset resets this machine at once, without a word to anything that could hang;
 	// nil where it must not. It comes back only when it failed.
 	Reset func() error
@@ -102,7 +111,7 @@ type Deps struct {
 	// Asked is told when this agent begins to commit a log entry, or, without one, to verify
 	// that its ledger is the master's; what it returns is told the outcome. Neither must wait.
 	// Nil for nobody.
-	Asked func(entry []byte) (answered func(Outcome))
+	Asked func(entry []byte) (answered func(consensus.Outcome))
 	// Secrets are the secrets of the configuration, and RereadGossipKeys reads those
 	// of gossip; nil where there is nothing to read again.
 	Secrets          *config.Secrets
@@ -111,7 +120,7 @@ type Deps struct {
 	// they cannot be.
 	GossipKeyFile string
 	// Notifier tells people; nil for nobody.
-	Notifier Notifier
+	Notifier notices.Notifier
 	Metrics  *prom.Metrics
 	Log      *slog.Logger
 }

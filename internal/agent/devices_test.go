@@ -15,6 +15,8 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/ipmi"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
@@ -48,11 +50,11 @@ func TestWeakAccountIsFound(t *testing.T) {
 	a.d.Config = a.cfg
 	a.members = a.newMembers()
 	a.assemble()
-	a.power.fences = map[haven.HostID][][]FenceDevice{"kvm-03": {{{Name: "bmc", Key: "k", Address: "k"}}}}
-	a.power.power = newPower(a.power.fences)
-	a.consensus.reign.Store(&leadership{})
+	a.power.Levels = map[haven.HostID][][]power.Device{"kvm-03": {{{Name: "bmc", Key: "k", Address: "k"}}}}
+	a.power.Readings = power.NewReadings(a.power.Levels)
+	a.consensus.Leadership.Store(&consensus.Leadership{})
 	m := prom.NewMetrics()
-	a.power.countDevices(m)
+	a.power.MeasureDevices(m)
 	for _, tt := range []struct {
 		name           string
 		user, password string
@@ -72,8 +74,8 @@ func TestWeakAccountIsFound(t *testing.T) {
 			if tt.faults != nil {
 				b.SetFaults(func(f *ipmitest.Faults) { *f = ipmitest.Faults{}; tt.faults(f) })
 			}
-			a.power.tested(t.Context(), fencing.TestDevice(t.Context(), fencing.Device{Host: "kvm-03", Key: "k", Driver: driver()}, true))
-			w := a.power.viewDevices("kvm-03", ledger.PowerTrust{}, time.Now())[0]
+			a.power.Tested(t.Context(), fencing.TestDevice(t.Context(), fencing.Device{Host: "kvm-03", Key: "k", Driver: driver()}, true))
+			w := a.power.ViewDevices("kvm-03", ledger.PowerTrust{}, time.Now())[0]
 			if w.Failed != string(tt.want) || w.Tested.IsZero() || (tt.want == "") != (w.Power == haven.PowerOn) || (tt.want == "") != (w.Advice == "") {
 				t.Errorf("%+v", w)
 			}
@@ -107,28 +109,28 @@ func TestWeakAccountIsFound(t *testing.T) {
 func TestWrongBoardIsDoubted(t *testing.T) {
 	const uuidA, uuidB = "a1234567-89ab-cdef-a123-456789abcd01", "b1234567-89ab-cdef-a123-456789abcd02"
 	const guidA, guidB = "a123456789abcdefa123456789abcd01", "02cdab89674523a1efcdab89674523b1"
-	fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
+	fences := map[haven.HostID][][]power.Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
 	master := func() *Agent {
 		return unopened(Deps{Fences: fences}, func(part *Agent) {
 			part.cfg = &config.Config{}
 			part.log = slog.New(slog.DiscardHandler)
 		}, func(part *Agent) {
-			part.power.fences = fences
-			part.power.power = newPower(fences)
+			part.power.Levels = fences
+			part.power.Readings = power.NewReadings(fences)
 		})
 	}
 	read := func(a *Agent, host haven.HostID, key, guid string) {
-		a.power.power.take(host, key, fencing.Reading{State: haven.PowerOn, GUID: fencing.GUID(guid), Start: time.Now(), Finish: time.Now()})
+		a.power.Readings.Add(host, key, fencing.Reading{State: haven.PowerOn, GUID: fencing.GUID(guid), Start: time.Now(), Finish: time.Now()})
 	}
 	s := ledger.New("c")
 	learn := func(a *Agent) string {
 		t.Helper()
-		for _, c := range a.power.doubtLessons(s, a.power.doubts(s)) {
+		for _, c := range a.power.DoubtCommands(s, a.power.Doubts(s)) {
 			if err := s.Apply(c, ledger.Position{}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if more := a.power.doubtLessons(s, a.power.doubts(s)); len(more) > 0 {
+		if more := a.power.DoubtCommands(s, a.power.Doubts(s)); len(more) > 0 {
 			t.Fatalf("it never ends: %+v", more)
 		}
 		return s.Hosts["a"].Power.Blocked() + " | " + s.Hosts["b"].Power.Blocked()
@@ -190,13 +192,13 @@ func TestWrongBoardIsDoubted(t *testing.T) {
 // operator says that a's is a's own, b's is not b's: what is meant for b would power
 // a off (P2). It may be that both are right, when he says so of both.
 func TestAcceptedTwin(t *testing.T) {
-	fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
+	fences := map[haven.HostID][][]power.Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
 	a := unopened(Deps{Fences: fences}, func(part *Agent) {
 		part.cfg = &config.Config{}
 		part.ledger = ledger.NewStore()
 	}, func(part *Agent) {
-		part.power.fences = fences
-		part.power.power = newPower(fences)
+		part.power.Levels = fences
+		part.power.Readings = power.NewReadings(fences)
 	})
 	s := ledger.New("c")
 	apply := func(c ledger.Command) {
@@ -207,7 +209,7 @@ func TestAcceptedTwin(t *testing.T) {
 	}
 	for _, id := range []haven.HostID{"a", "b"} {
 		apply(ledger.RegisterHost{Host: id, Boot: haven.BootID(id) + "1", State: "s", Incarnation: 1})
-		a.power.power.take(id, "k"+string(id), fencing.Reading{State: haven.PowerOn, GUID: "00112233445566778899aabbccddeeff", Start: time.Now(), Finish: time.Now()})
+		a.power.Readings.Add(id, "k"+string(id), fencing.Reading{State: haven.PowerOn, GUID: "00112233445566778899aabbccddeeff", Start: time.Now(), Finish: time.Now()})
 	}
 	for _, tt := range []struct {
 		accept haven.HostID
@@ -216,7 +218,7 @@ func TestAcceptedTwin(t *testing.T) {
 		if tt.accept != "" {
 			apply(ledger.LearnPower{Host: tt.accept, By: "maria", Clears: 1, At: time.Now()})
 		}
-		for _, c := range a.power.doubtLessons(s, a.power.doubts(s)) {
+		for _, c := range a.power.DoubtCommands(s, a.power.Doubts(s)) {
 			apply(c)
 		}
 		if got := s.Hosts["a"].Power.Blocked(); (got != "") != tt.a {
@@ -231,12 +233,12 @@ func TestAcceptedTwin(t *testing.T) {
 // A device that is configured for two hosts is nobody's: what is meant for the one
 // would hit the other.
 func TestSharedAddressBlocksFencing(t *testing.T) {
-	fences := map[haven.HostID][][]FenceDevice{"a": {{{Key: "ka", Address: "x"}}}, "b": {{{Key: "kb", Address: "x"}}}, "c": {{{Key: "kc", Address: "y"}}}}
+	fences := map[haven.HostID][][]power.Device{"a": {{{Key: "ka", Address: "x"}}}, "b": {{{Key: "kb", Address: "x"}}}, "c": {{{Key: "kc", Address: "y"}}}}
 	a := unopened(Deps{Fences: fences}, func(part *Agent) {
 		part.cfg = &config.Config{}
 	}, func(part *Agent) {
-		part.power.fences = fences
-		part.power.power = newPower(fences)
+		part.power.Levels = fences
+		part.power.Readings = power.NewReadings(fences)
 	})
 	s := ledger.New("c")
 	for _, host := range []haven.HostID{"a", "b", "c"} {
@@ -244,7 +246,7 @@ func TestSharedAddressBlocksFencing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, c := range a.power.doubtLessons(s, a.power.doubts(s)) {
+	for _, c := range a.power.DoubtCommands(s, a.power.Doubts(s)) {
 		if err := s.Apply(c, ledger.Position{}); err != nil {
 			t.Fatal(err)
 		}
@@ -276,18 +278,18 @@ func TestSystemUUID(t *testing.T) {
 // A weak account is news although the board was read: the reading counts.
 func TestWeakButReadable(t *testing.T) {
 	a, n := telling()
-	a.power.power = newPower(map[haven.HostID][][]FenceDevice{"h": {{{Name: "bmc", Key: "k", Address: "k"}}}})
-	a.consensus.reign.Store(&leadership{})
+	a.power.Readings = power.NewReadings(map[haven.HostID][][]power.Device{"h": {{{Name: "bmc", Key: "k", Address: "k"}}}})
+	a.consensus.Leadership.Store(&consensus.Leadership{})
 	now := time.Now()
-	a.power.tested(t.Context(), fencing.TestResult{
+	a.power.Tested(t.Context(), fencing.TestResult{
 		Host: "h", Key: "k", Reading: fencing.Reading{State: haven.PowerOn, Start: now, Finish: now},
 		Weak: fmt.Errorf("%w: role ReadOnly", fencing.ErrPrivilege),
 	})
-	if is, _ := a.power.devices.get("k"); is.failure != fencing.FailurePrivilege || is.reading.State != haven.PowerOn {
+	if is, _ := a.power.Devices.Get("k"); is.Failure != fencing.FailurePrivilege || is.Reading.State != haven.PowerOn {
 		t.Errorf("%+v", is)
 	}
-	if len(n.events) != 1 || !strings.Contains(n.events[0].Text, "privilege") || a.power.power.path("h", now, time.Time{}).State != "on" {
-		t.Errorf("%+v, %+v", n.events, a.power.power.path("h", now, time.Time{}))
+	if len(n.events) != 1 || !strings.Contains(n.events[0].Text, "privilege") || a.power.Readings.Path("h", now, time.Time{}).State != "on" {
+		t.Errorf("%+v, %+v", n.events, a.power.Readings.Path("h", now, time.Time{}))
 	}
 	if errors.Is(fencing.ErrUnreachable, fencing.ErrPrivilege) {
 		t.Error("kinds are mixed up")

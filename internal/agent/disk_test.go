@@ -12,7 +12,10 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -94,13 +97,13 @@ func (p *pool) write(path string) {
 func watching(t *testing.T, p *pool) *Agent {
 	t.Helper()
 	a := unopened(Deps{Disks: p}, func(part *Agent) {
-		part.clock = newClock()
+		part.clock = evidence.NewClock()
 	}, func(part *Agent) {
-		part.detect.diskProbe.disks = newDiskWatches(35*time.Second, 3)
+		part.detect.DiskProbe.Reads = detect.NewDiskWatches(35*time.Second, 3)
 	})
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan struct{})
-	go func() { defer close(ended); a.detect.diskProbe.watchDisks(ctx) }()
+	go func() { defer close(ended); a.detect.DiskProbe.RunReads(ctx) }()
 	t.Cleanup(func() { stop(); <-ended })
 	return a
 }
@@ -111,7 +114,7 @@ func (a *Agent) askedDisks(t *testing.T, host haven.HostID, paths ...string) pee
 	for _, p := range paths {
 		q.Disks = append(q.Disks, peer.WatchedDisk{VM: diskVM, Path: p})
 	}
-	answer, err := a.detect.diskProbe.diskActivity(q)
+	answer, err := a.detect.DiskProbe.DiskActivity(q)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,15 +156,15 @@ func TestDiskWatch(t *testing.T) {
 		p.mu.Lock()
 		p.hung = false
 		p.mu.Unlock()
-		time.Sleep(2 * diskKept)
+		time.Sleep(2 * detect.DiskKept)
 		p.mu.Lock()
 		reads := p.reads
 		p.mu.Unlock()
 		time.Sleep(time.Minute)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.reads != reads || len(a.detect.diskProbe.disks.all) != 0 || p.rests != 3 {
-			t.Errorf("%d readings, %d watches and %d rests after nobody asked for long", p.reads-reads, len(a.detect.diskProbe.disks.all), p.rests)
+		if p.reads != reads || len(a.detect.DiskProbe.Reads.All) != 0 || p.rests != 3 {
+			t.Errorf("%d readings, %d watches and %d rests after nobody asked for long", p.reads-reads, len(a.detect.DiskProbe.Reads.All), p.rests)
 		}
 	})
 }
@@ -172,17 +175,17 @@ func TestDiskWatchBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pool{times: map[string]int64{}, hung: true}
 		a := watching(t, p)
-		for i := range maxWatched {
+		for i := range detect.MaxWatched {
 			a.askedDisks(t, haven.HostID(fmt.Sprintf("kvm-%02d", i)), "/pool/a")
 		}
-		if _, err := a.detect.diskProbe.diskActivity(peer.DiskRequest{Host: "kvm-99"}); !errors.Is(err, haven.ErrUnavailable) {
+		if _, err := a.detect.DiskProbe.DiskActivity(peer.DiskRequest{Host: "kvm-99"}); !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("one host too many: %v", err)
 		}
-		time.Sleep(diskTurn / 2)
+		time.Sleep(detect.DiskTurn / 2)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.reads != maxWatched {
-			t.Errorf("%d turns are under way, want one for each of %d hosts", p.reads, maxWatched)
+		if p.reads != detect.MaxWatched {
+			t.Errorf("%d turns are under way, want one for each of %d hosts", p.reads, detect.MaxWatched)
 		}
 	})
 }
@@ -190,27 +193,27 @@ func TestDiskWatchBounded(t *testing.T) {
 // TestDiskListBad: what is not a list of disks is refused as a whole.
 func TestDiskListBad(t *testing.T) {
 	a := unopened(Deps{}, func(part *Agent) {
-		part.clock = newClock()
+		part.clock = evidence.NewClock()
 	}, func(part *Agent) {
-		part.detect.diskProbe.disks = newDiskWatches(time.Second, 1)
+		part.detect.DiskProbe.Reads = detect.NewDiskWatches(time.Second, 1)
 	})
-	_, err := a.detect.diskProbe.diskActivity(peer.DiskRequest{Host: "kvm-02", Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
-	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 400 || len(a.detect.diskProbe.disks.all) != 0 {
-		t.Errorf("got %v, and %d watches", err, len(a.detect.diskProbe.disks.all))
+	_, err := a.detect.DiskProbe.DiskActivity(peer.DiskRequest{Host: "kvm-02", Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 400 || len(a.detect.DiskProbe.Reads.All) != 0 {
+		t.Errorf("got %v, and %d watches", err, len(a.detect.DiskProbe.Reads.All))
 	}
 }
 
 // TestDiskObservers guards the comparison of readings: the same neighbours are
 // asked again as long as they see something, and others in place of the blind.
 func TestDiskObservers(t *testing.T) {
-	e := newDiskEvidence()
+	e := detect.NewDiskEvidence()
 	now := time.Now()
-	if !e.begin("kvm-05", now) || e.begin("kvm-05", now) {
+	if !e.Begin("kvm-05", now) || e.Begin("kvm-05", now) {
 		t.Fatal("one question at a time is begun")
 	}
 	is := func(what string, want []haven.HostID, candidates ...haven.HostID) {
 		t.Helper()
-		got := e.observers("kvm-05", candidates, now)
+		got := e.Observers("kvm-05", candidates, now)
 		slices.Sort(got)
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", what, got, want)
@@ -218,20 +221,20 @@ func TestDiskObservers(t *testing.T) {
 	}
 	is("at first", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02", "kvm-03")
 	is("in another order", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-03", "kvm-02", "kvm-01")
-	now = now.Add(diskBlindAfter - time.Second)
-	e.told("kvm-05", "kvm-01", peer.DiskAnswer{Seen: 1, Age: 100, Active: haven.Yes, Quiet: 50, Why: "it writes"}, now, time.Minute)
-	e.told("kvm-05", "kvm-02", peer.DiskAnswer{}, now, time.Minute)
+	now = now.Add(detect.DiskBlindAfter - time.Second)
+	e.Told("kvm-05", "kvm-01", peer.DiskAnswer{Seen: 1, Age: 100, Active: haven.Yes, Quiet: 50, Why: "it writes"}, now, time.Minute)
+	e.Told("kvm-05", "kvm-02", peer.DiskAnswer{}, now, time.Minute)
 	now = now.Add(2 * time.Second)
 	is("one is blind", []haven.HostID{"kvm-01", "kvm-03"}, "kvm-01", "kvm-02", "kvm-03")
 	is("nobody is better than the blind one", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02")
 	is("one is gone", []haven.HostID{"kvm-02", "kvm-03"}, "kvm-02", "kvm-03")
 
-	d := e.view("kvm-05")
+	d := e.View("kvm-05")
 	if len(d) != 2 || d[0].Observer != "kvm-01" || d[0].Active != haven.Yes || d[0].At != time.Minute-100*time.Millisecond || d[0].Quiet != 50*time.Millisecond || d[0].Why != "it writes" {
 		t.Errorf("what was told: %+v", d)
 	}
-	e.end("kvm-05")
-	if !e.begin("kvm-06", now.Add(2*diskKept)) || e.view("kvm-05") != nil {
+	e.End("kvm-05")
+	if !e.Begin("kvm-06", now.Add(2*detect.DiskKept)) || e.View("kvm-05") != nil {
 		t.Error("what is long over is not forgotten")
 	}
 }
@@ -246,7 +249,7 @@ func TestDiskActivityRights(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := errors.Join(a.consensus.election.Close(), a.consensus.cluster.Close(), a.closePort()); err != nil {
+		if err := errors.Join(a.consensus.Election.Close(), a.consensus.Gossip.Close(), a.closePort()); err != nil {
 			t.Log(err)
 		}
 	})
@@ -261,11 +264,11 @@ func TestDiskActivityRights(t *testing.T) {
 		{"by who does not lead", "kvm-02", "kvm-02", haven.ErrNotMaster},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			_, err := a.detect.diskProbe.DiskActivity(t.Context(), tt.from, peer.DiskRequest{Host: tt.host, Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/etc/shadow"}}})
-			if !errors.Is(err, tt.want) || len(a.detect.diskProbe.disks.all) != 0 {
-				t.Errorf("got %v and %d watches, want %v", err, len(a.detect.diskProbe.disks.all), tt.want)
+			_, err := a.detect.DiskProbe.ServeDisks(t.Context(), tt.from, peer.DiskRequest{Host: tt.host, Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/etc/shadow"}}})
+			if !errors.Is(err, tt.want) || len(a.detect.DiskProbe.Reads.All) != 0 {
+				t.Errorf("got %v and %d watches, want %v", err, len(a.detect.DiskProbe.Reads.All), tt.want)
 			}
-			if _, err := a.vms.orders.Examine(t.Context(), tt.from, peer.ExamineRequest{Disks: []string{"/etc/shadow"}}); !errors.Is(err, haven.ErrNotMaster) {
+			if _, err := a.vms.Orders.ServeExamine(t.Context(), tt.from, peer.ExamineRequest{Disks: []string{"/etc/shadow"}}); !errors.Is(err, haven.ErrNotMaster) {
 				t.Errorf("an examination: %v", err)
 			}
 		})
@@ -291,7 +294,7 @@ func TestLeads(t *testing.T) {
 		{"nobody, and no master is known", "", "", newer, newer, haven.ErrNotMaster},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if err := leads(tt.from, tt.master, tt.term, tt.highest); !errors.Is(err, tt.want) || tt.want == nil && err != nil {
+			if err := consensus.CheckMaster(tt.from, tt.master, tt.term, tt.highest); !errors.Is(err, tt.want) || tt.want == nil && err != nil {
 				t.Errorf("got %v, want %v", err, tt.want)
 			}
 		})
@@ -304,9 +307,9 @@ func TestListDisks(t *testing.T) {
 	a := unopened(Deps{Disks: &pool{}}, func(part *Agent) {
 		part.cfg = config.Default(config.ProfileNormal)
 		part.ledger = ledger.NewStore()
-		part.ev = newEvidence()
+		part.ev = evidence.NewStore()
 	}, func(part *Agent) {
-		part.detect.diskProbe.diskEvidence = newDiskEvidence()
+		part.detect.DiskProbe.DiskEvidence = detect.NewDiskEvidence()
 	})
 	id := func(n int) haven.VMID { return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n)) }
 	add := func(n int, owner haven.HostID, phase ledger.Phase, want ledger.Desired, xml string) {
@@ -326,12 +329,12 @@ func TestListDisks(t *testing.T) {
 	add(6, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, "")
 	add(7, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, "/pool/7")
 	report := func(host haven.HostID, vms ...haven.VMInfo) {
-		a.ev.report(&peer.Report{Identity: peer.Identity{Host: host, Boot: "boot"}, Inventory: &haven.Inventory{VMs: vms, Complete: true}, InventorySHA: "sha"}, time.Now())
+		a.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: host, Boot: "boot"}, Inventory: &haven.Inventory{VMs: vms, Complete: true}, InventorySHA: "sha"}, time.Now())
 	}
 	report("kvm-02", haven.VMInfo{ID: id(1), State: haven.VMRunning}, haven.VMInfo{ID: id(2), State: haven.VMShutOff}, haven.VMInfo{ID: id(8), State: haven.VMRunning})
 	report("kvm-03", haven.VMInfo{ID: id(7), State: haven.VMRunning})
 
-	got, partial := a.detect.diskProbe.listDisks("kvm-02", a.detect.diskProbe.takeCensus("kvm-02"))
+	got, partial := a.detect.DiskProbe.ListDisks("kvm-02", a.detect.DiskProbe.TakeCensus("kvm-02"))
 	want := []peer.WatchedDisk{
 		{VM: id(1), Path: "/pool/1"},
 		{VM: id(3), Path: "/pool/3"},
@@ -345,7 +348,7 @@ func TestListDisks(t *testing.T) {
 	for n := 100; n < 100+diskwatch.MaxDisks; n++ {
 		add(n, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, fmt.Sprintf("/pool/%d", n))
 	}
-	if got, partial := a.detect.diskProbe.listDisks("kvm-02", a.detect.diskProbe.takeCensus("kvm-02")); len(got) != diskwatch.MaxDisks || !partial {
+	if got, partial := a.detect.DiskProbe.ListDisks("kvm-02", a.detect.DiskProbe.TakeCensus("kvm-02")); len(got) != diskwatch.MaxDisks || !partial {
 		t.Errorf("%d of too many disks, partial %t", len(got), partial)
 	}
 }

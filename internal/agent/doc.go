@@ -1,11 +1,7 @@
-// Package agent joins Haven's parts into the agent that runs on every host, and
-// is the only place where all of them meet. It has three loops:
+// Package agent builds the agent that runs on every host from the parts in its sub-packages, and
+// runs them. It holds no logic of its own.
 //
-//   - report: tells the master about this host, several times a second;
-//   - judge: gathers evidence and lets the detector judge, on every agent, so
-//     that a new master starts with a view of its own;
-//   - duty: on the master alone, lets the recovery machine decide and carries
-//     out what it decided.
-//
-// The rest answers questions: of the master, of neighbours and of operators.
+// The wire_*.go files show what each part is given, peers.go which part answers each call from
+// another agent, and run.go which loops run. In each sub-package, part.go declares the part's
+// state and dependencies. See docs/dev/architecture.md.
 package agent

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/testkit/world"
@@ -18,22 +21,22 @@ func TestExamine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pool{times: map[string]int64{"/pool/a": 1}}
 		a := unopened(Deps{Disks: p, Hypervisor: world.New(nil).Add("kvm-01", 1).Hypervisor()}, nil, func(part *Agent) {
-			part.detect.diskProbe.disks = newDiskWatches(time.Minute, 3)
-			part.inventory.offering = newOffering()
+			part.detect.DiskProbe.Reads = detect.NewDiskWatches(time.Minute, 3)
+			part.inventory.Offers = inventory.NewOffering()
 		})
 		q := peer.ExamineRequest{Disks: []string{"/pool/a", "/pool/b"}}
-		got, err := a.vms.orders.examine(t.Context(), q)
+		got, err := a.vms.Orders.Examine(t.Context(), q)
 		if err != nil || !slices.Equal(got.Readable, []haven.Tri{haven.Yes, haven.No}) || got.Why == "" {
 			t.Errorf("got %+v, %v", got, err)
 		}
 		p.hung = true
 		begun := time.Now()
-		got, err = a.vms.orders.examine(t.Context(), q)
-		if err != nil || !slices.Equal(got.Readable, []haven.Tri{haven.Unknown, haven.Unknown}) || time.Since(begun) > examineTimeout {
+		got, err = a.vms.Orders.Examine(t.Context(), q)
+		if err != nil || !slices.Equal(got.Readable, []haven.Tri{haven.Unknown, haven.Unknown}) || time.Since(begun) > vms.ExamineTimeout {
 			t.Errorf("of hung storage: %+v, %v after %s", got, err, time.Since(begun))
 		}
 		for _, disks := range [][]string{{"pool/a"}, {"/pool/../etc/shadow"}, make([]string, recovery.MaxExamined+1)} {
-			if _, err := a.vms.orders.examine(t.Context(), peer.ExamineRequest{Disks: disks}); err == nil {
+			if _, err := a.vms.Orders.Examine(t.Context(), peer.ExamineRequest{Disks: disks}); err == nil {
 				t.Errorf("%.40q is taken", disks)
 			}
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/config"
 )
 
@@ -36,7 +37,7 @@ hosts:
 }
 
 // fencesOf makes the drivers of a configuration whose devices are given.
-func fencesOf(t *testing.T, devices, h1, h2 string) (map[haven.HostID][][]FenceDevice, error) {
+func fencesOf(t *testing.T, devices, h1, h2 string) (map[haven.HostID][][]power.Device, error) {
 	t.Helper()
 	cfg, err := devicesOf(devices, h1, h2)
 	if err != nil {
@@ -88,7 +89,7 @@ func TestFenceTargets(t *testing.T) {
 			if _, err := devicesOf("{driver: command, "+tt.common+"}", tt.h1, tt.h2); (err != nil) != tt.conflict || tt.conflict && !strings.Contains(err.Error(), "told the same for kvm-01, kvm-02") {
 				t.Errorf("the check: %v", err)
 			}
-			fences := map[haven.HostID][][]FenceDevice{} // each out of a file that is right
+			fences := map[haven.HostID][][]power.Device{} // each out of a file that is right
 			for host, own := range map[haven.HostID]string{"kvm-01": tt.h1, "kvm-02": tt.h2} {
 				all, err := fencesOf(t, "{driver: command, "+tt.common+"}", own, "{address: 10.1.0.9}")
 				if err != nil {
@@ -96,11 +97,11 @@ func TestFenceTargets(t *testing.T) {
 				}
 				dev := all["kvm-01"][0][0]
 				dev.Key = string(host) + "/strip"
-				fences[host] = [][]FenceDevice{{dev}}
+				fences[host] = [][]power.Device{{dev}}
 			}
-			p := newPower(fences)
+			p := power.NewReadings(fences)
 			for host := range fences {
-				_, why := p.vouches(host, string(host)+"/strip", "", time.Now())
+				_, why := p.Verifies(host, string(host)+"/strip", "", time.Now())
 				if got := strings.Contains(why, "kvm-0"); got != tt.conflict {
 					t.Errorf("%s: %q", host, why)
 				}

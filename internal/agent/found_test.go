@@ -11,6 +11,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/peer"
 )
@@ -19,8 +22,8 @@ import (
 // for one before it has had its turn to read all beats of each store. One of them may tell of a ledger.
 func TestNoPromiseBeforeTheSearch(t *testing.T) {
 	d := parts(t, 87)
-	d.Stores = []Store{{Name: "nfs1", Device: &numbered{}}, {Name: "nfs2", Device: &numbered{}}}
-	for i := range manyReaders { // They come first by name, and so have the first turn.
+	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: &numbered{}}, {Name: "nfs2", Device: &numbered{}}}
+	for i := range members.ManyReaders { // They come first by name, and so have the first turn.
 		h := d.Config.Hosts["kvm-02"]
 		h.ID, h.Address = haven.HostID(fmt.Sprintf("first-%02d", i)), netip.AddrFrom4([4]byte{127, 0, 1, byte(1 + i)})
 		d.Config.Hosts[h.ID] = h
@@ -36,7 +39,7 @@ func TestNoPromiseBeforeTheSearch(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	routes := a.operator.aPI.routes()
+	routes := a.operator.API.Routes()
 	route := routes[slices.IndexFunc(routes, func(r api.Route) bool { return r.Pattern == "POST "+peer.PathPromise })]
 	req := election.PromiseRequest{Cluster: a.cfg.Cluster, Members: a.cfg.HostIDs(), Proposer: "first-00/0123456789abcdef", Round: 1}
 	ask := func() election.PromiseReply {
@@ -47,17 +50,17 @@ func TestNoPromiseBeforeTheSearch(t *testing.T) {
 		}
 		return answer.(election.PromiseReply)
 	}
-	for _, s := range a.heartbeat.searches {
+	for _, s := range a.heartbeat.Searches {
 		// Before its first read, while others have their turn, and while it reads all.
 		for n, all := range []bool{false, true, false} {
 			reply := ask()
-			if _, held := a.consensus.election.Promises().Held(); reply.Granted || held || !strings.Contains(reply.Reason, "not searched") {
+			if _, held := a.consensus.Election.Promises().Held(); reply.Granted || held || !strings.Contains(reply.Reason, "not searched") {
 				t.Fatalf("before read %d: %+v, held %t", n, reply, held)
 			}
-			if _, err := (founders{a.consensus}).RequestPromise(t.Context(), "kvm-02", req); err == nil || !strings.Contains(err.Error(), "not searched") {
+			if _, err := (consensus.BootstrapPeers{Nd: a.consensus}).RequestPromise(t.Context(), "kvm-02", req); err == nil || !strings.Contains(err.Error(), "not searched") {
 				t.Fatalf("before read %d it asks for a promise: %v", n, err)
 			}
-			if due := s.due(false); due != all {
+			if due := s.Due(false); due != all {
 				t.Fatalf("read %d is one of all: %t", n, due)
 			}
 		}

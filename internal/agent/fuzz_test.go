@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 )
 
@@ -25,21 +27,21 @@ func FuzzDataFiles(f *testing.F) {
 	f.Add([]byte(``))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		dir := t.TempDir()
-		taken, identity := filepath.Join(dir, takenName), filepath.Join(dir, "identity.json")
+		taken, identity := filepath.Join(dir, vms.TakenName), filepath.Join(dir, "identity.json")
 		for _, path := range []string{taken, identity} {
 			if err := os.WriteFile(path, data, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		all, err := TakenFile(taken).Load()
+		all, err := vms.TakenFile(taken).Load()
 		if err != nil && !strings.Contains(err.Error(), taken) {
 			t.Errorf("%v does not name the file", err)
 		}
 		if err == nil {
-			if err := TakenFile(taken).Save(all); err != nil {
+			if err := vms.TakenFile(taken).Save(all); err != nil {
 				t.Fatal(err)
 			}
-			if again, err := TakenFile(taken).Load(); err != nil || !reflect.DeepEqual(again, all) {
+			if again, err := vms.TakenFile(taken).Load(); err != nil || !reflect.DeepEqual(again, all) {
 				t.Errorf("%v became %v, %v", all, again, err)
 			}
 		}
@@ -67,7 +69,7 @@ func FuzzGossipKeys(f *testing.F) {
 		if err := os.WriteFile(path, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		keys, err := LoadGossipKeys(path)
+		keys, err := keyring.LoadGossipKeys(path)
 		if err != nil {
 			if !strings.Contains(err.Error(), path) {
 				t.Errorf("%v does not name the file", err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -18,7 +19,7 @@ import (
 func TestBootGate(t *testing.T) {
 	dir := t.TempDir()
 	files := libvirt.BootFiles{Autostart: filepath.Join(dir, "autostart"), Guests: filepath.Join(dir, "libvirt-guests")}
-	store := TakenFile(filepath.Join(dir, takenName))
+	store := vms.TakenFile(filepath.Join(dir, vms.TakenName))
 	write := func(path, text string) {
 		t.Helper()
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -64,7 +65,7 @@ func TestBootGate(t *testing.T) {
 		t.Errorf("touched: %v, %q, %s", links, guests, out.String())
 	}
 
-	if err := store.Save(map[haven.VMID]Taken{respVM1: {Name: "ours", Here: true}}); err != nil {
+	if err := store.Save(map[haven.VMID]vms.Taken{respVM1: {Name: "ours", Here: true}}); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -90,7 +91,7 @@ func TestBootGate(t *testing.T) {
 // another host's. What cannot be given back now is not forgotten.
 func TestGiveBackAll(t *testing.T) {
 	const third, fourth haven.VMID = "00000000-0000-4000-8000-000000000003", "00000000-0000-4000-8000-000000000004"
-	m := &memory{all: map[haven.VMID]Taken{
+	m := &memory{all: map[haven.VMID]vms.Taken{
 		respVM1: {Name: "vm1", Autostart: true, Here: true, Boot: "b2"}, respVM2: {Name: "vm2", Autostart: true}, third: {Name: "vm3", Here: true, Boot: "b2"},
 		fourth: {Name: "vm4", Autostart: true, Here: true, Boot: "b1"}, // the host died, and it may have been started elsewhere (P1)
 	}}
@@ -118,17 +119,17 @@ func TestGiveBackAll(t *testing.T) {
 // P1: Haven cannot be removed from a host while the cluster protects VMs of its own.
 func TestRemovable(t *testing.T) {
 	dir := t.TempDir()
-	store := TakenFile(filepath.Join(dir, takenName))
+	store := vms.TakenFile(filepath.Join(dir, vms.TakenName))
 	if err := Removable(dir); err != nil {
 		t.Error("nothing was ever taken over:", err)
 	}
-	if err := store.Save(map[haven.VMID]Taken{respVM1: {Name: "vm1", Here: true}, respVM2: {Name: "vm2"}}); err != nil {
+	if err := store.Save(map[haven.VMID]vms.Taken{respVM1: {Name: "vm1", Here: true}, respVM2: {Name: "vm2"}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := Removable(dir); err == nil || !strings.Contains(err.Error(), "VMs of this host: vm1\n") {
 		t.Error(err)
 	}
-	if err := store.Save(map[haven.VMID]Taken{respVM2: {Name: "vm2"}}); err != nil {
+	if err := store.Save(map[haven.VMID]vms.Taken{respVM2: {Name: "vm2"}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := Removable(dir); err != nil {

@@ -9,31 +9,31 @@ import (
 
 // beat is what this agent writes to the stores.
 func (a *Agent) beat() storagebeat.Beat {
-	starting := a.vms.orders.starting(0)
-	vms, whole := a.watch.running()
-	departed, missed := a.watch.departed() // After the list: who is not in that any more is known to have left.
+	starting := a.vms.Orders.Starting(0)
+	vms, whole := a.watch.Running()
+	departed, missed := a.watch.Departed() // After the list: who is not in that any more is known to have left.
 	for _, id := range starting {
 		departed = departed.Without(id)
 		if !slices.Contains(vms, id) {
 			vms = append(vms, id) // It may run before anybody reads this (P1).
 		}
 	}
-	releasing := a.vms.responses.stoppingVMs()
-	if releasing && a.heartbeat.hungStore() != "" {
+	releasing := a.vms.Responses.StoppingVMs()
+	if releasing && a.heartbeat.HungStore() != "" {
 		whole = false // A VM that is not in the list may have a write under way (P1).
 	}
-	master, _ := a.consensus.master()
+	master, _ := a.consensus.Master()
 	return storagebeat.Beat{
-		Term: a.consensus.term(), Master: master, KnowsLedger: a.ledger.Generation() > 0 || a.consensus.election.HasLedger(),
-		Isolated: a.detect.selfCheck.saysIsolated(), Releasing: releasing, Resetting: a.selffence.resetting(), Left: a.report.leaving(), VMs: vms, Complete: whole,
-		Watchdog: a.selffence.dog.inBeat(), Departed: departed, MayDepart: missed,
+		Term: a.consensus.Term(), Master: master, KnowsLedger: a.ledger.Generation() > 0 || a.consensus.Election.HasLedger(),
+		Isolated: a.detect.SelfCheck.Isolated(), Releasing: releasing, Resetting: a.selffence.Resetting(), Left: a.report.Leaving(), VMs: vms, Complete: whole,
+		Watchdog: a.selffence.Watchdog.InHeartbeat(), Departed: departed, MayDepart: missed,
 	}
 }
 
 // watchedBeats returns the content of one store's beats, and what is told of those
 // that were written: the watchdog counts from a time before each was begun.
 func (a *Agent) watchedBeats() (content func() storagebeat.Beat, wrote func(storagebeat.Beat)) {
-	if a.selffence.dog == nil {
+	if a.selffence.Watchdog == nil {
 		return a.beat, nil
 	}
 	var began time.Duration // the content is made right before each write, by one goroutine
@@ -41,5 +41,5 @@ func (a *Agent) watchedBeats() (content func() storagebeat.Beat, wrote func(stor
 		began = a.d.Boottime()
 		return a.beat()
 	}
-	return content, func(b storagebeat.Beat) { a.selffence.dog.wrote(began, b) }
+	return content, func(b storagebeat.Beat) { a.selffence.Watchdog.Wrote(began, b) }
 }

@@ -3,6 +3,7 @@ package agent
 import (
 	"testing"
 
+	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
@@ -12,12 +13,12 @@ func TestRoomIsNotKnownAtFirst(t *testing.T) {
 	machine := world.New(func(string) {}).Add("kvm-01", 4096)
 	machine.PowerOn()
 	_, boot := machine.On()
-	w := newWatcher(machine.Hypervisor(), "kvm-01", boot)
-	if load, why := w.getLoad(); why == "" {
+	w := inventory.NewWatcher(machine.Hypervisor(), "kvm-01", boot)
+	if load, why := w.CurrentLoad(); why == "" {
 		t.Errorf("before the first look it has %+v, without a reason", load)
 	}
-	w.fresh(t.Context())
-	if load, why := w.getLoad(); why != "" || load.MemoryFreeMiB == 0 {
+	w.Refresh(t.Context())
+	if load, why := w.CurrentLoad(); why != "" || load.MemoryFreeMiB == 0 {
 		t.Errorf("after it %+v, %q", load, why)
 	}
 }

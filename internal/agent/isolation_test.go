@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/detect/isolation"
 	"github.com/haven-ha/haven/internal/client"
 )
@@ -32,12 +33,12 @@ func (g *gateway) Gateways() ([]netip.Addr, error) {
 func until(t *testing.T, a *Agent, want isolation.State) client.Status {
 	t.Helper()
 	for range 3000 {
-		if v := a.detect.selfCheck.self.Load(); v != nil && v.State == want {
-			return a.operator.views.viewStatus()
+		if v := a.detect.SelfCheck.Self.Load(); v != nil && v.State == want {
+			return a.operator.Views.ViewStatus()
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	t.Fatalf("it is %+v, want %s", a.detect.selfCheck.self.Load(), want)
+	t.Fatalf("it is %+v, want %s", a.detect.SelfCheck.Self.Load(), want)
 	return client.Status{}
 }
 
@@ -67,13 +68,13 @@ func TestAgentKnowsThatItIsIsolated(t *testing.T) {
 
 	// The last of three may well be the only one that is left. Of many it is not.
 	for hosts, want := range map[int]bool{3: true, 5: false} {
-		w := &selfWatch{sc: a.detect.selfCheck, founded: true}
-		v := selfView{Output: isolation.Output{State: isolation.Partitioned}, reached: 1, hosts: hosts}
+		w := &detect.SelfWatch{Sc: a.detect.SelfCheck, Founded: true}
+		v := detect.SelfView{Output: isolation.Output{State: isolation.Partitioned}, Reached: 1, Hosts: hosts}
 		now := time.Now()
-		w.quorum(now, &v, side{})
-		w.quorum(now.Add(quorumPatience), &v, side{})
-		if v.noQuorum.IsZero() == want {
-			t.Errorf("one of %d hosts: no quorum since %s", hosts, v.noQuorum)
+		w.Quorum(now, &v, detect.Reach{})
+		w.Quorum(now.Add(detect.QuorumPatience), &v, detect.Reach{})
+		if v.NoQuorum.IsZero() == want {
+			t.Errorf("one of %d hosts: no quorum since %s", hosts, v.NoQuorum)
 		}
 	}
 }

@@ -15,20 +15,22 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
 // ringHost is a host in a rotation, with its keys on disk and in use.
 type ringHost struct {
-	ring []markedKey
+	ring []keyring.MarkedKey
 	down bool
 }
 
 func ringOf(id haven.HostID, h *ringHost) client.HostKeys {
 	v := client.HostKeys{Host: id}
 	for i, k := range h.ring {
-		v.Keys = append(v.Keys, client.GossipKey{Fingerprint: k.ID(), Encrypts: i == 0, Mark: k.mark})
+		v.Keys = append(v.Keys, client.GossipKey{Fingerprint: k.ID(), Encrypts: i == 0, Mark: k.Mark})
 	}
 	v.Begins = h.ring[0].ID()
 	if h.down {
@@ -45,7 +47,7 @@ func TestRotation(t *testing.T) {
 		first := cluster.Key(bytes.Repeat([]byte{1}, 32))
 		hosts, made := make([]*ringHost, n), 1
 		for i := range hosts {
-			hosts[i] = &ringHost{ring: []markedKey{{Key: first}}}
+			hosts[i] = &ringHost{ring: []keyring.MarkedKey{{Key: first}}}
 		}
 		look := func() (all []client.HostKeys) {
 			for i, h := range hosts {
@@ -62,7 +64,7 @@ func TestRotation(t *testing.T) {
 			for _, h := range hosts {
 				h.down = !calm && rapid.IntRange(0, 9).Draw(t, "down") == 0
 			}
-			step := nextKeyStep(look())
+			step := keyring.NextStep(look())
 			if step.Do == "" {
 				if !slices.ContainsFunc(hosts, func(h *ringHost) bool { return h.down }) {
 					t.Fatalf("%s: %+v", step.Why, look())
@@ -81,7 +83,7 @@ func TestRotation(t *testing.T) {
 					whole = false
 					continue
 				}
-				next, err := changeRing(h.ring, q)
+				next, err := keyring.ChangeRing(h.ring, q)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -90,7 +92,7 @@ func TestRotation(t *testing.T) {
 			ended = step.Ends && whole
 			for _, speaker := range hosts {
 				for _, listener := range hosts {
-					if !slices.ContainsFunc(listener.ring, func(k markedKey) bool { return k.ID() == speaker.ring[0].ID() }) {
+					if !slices.ContainsFunc(listener.ring, func(k keyring.MarkedKey) bool { return k.ID() == speaker.ring[0].ID() }) {
 						t.Fatalf("after %+v a host does not hear another: %+v", step, look())
 					}
 				}
@@ -107,11 +109,13 @@ func TestRotation(t *testing.T) {
 // TestKeySteps: what would cut a host off is refused, with the reason.
 func TestKeySteps(t *testing.T) {
 	one, two := cluster.Key(bytes.Repeat([]byte{1}, 32)), cluster.Key(bytes.Repeat([]byte{2}, 32))
-	host := func(id haven.HostID, keys ...markedKey) client.HostKeys { return ringOf(id, &ringHost{ring: keys}) }
-	a, b, c := host("a", markedKey{Key: one}, markedKey{two, client.KeyNew}), host("b", markedKey{Key: one}), host("c", markedKey{Key: two}, markedKey{Key: one})
+	host := func(id haven.HostID, keys ...keyring.MarkedKey) client.HostKeys {
+		return ringOf(id, &ringHost{ring: keys})
+	}
+	a, b, c := host("a", keyring.MarkedKey{Key: one}, keyring.MarkedKey{Key: two, Mark: client.KeyNew}), host("b", keyring.MarkedKey{Key: one}), host("c", keyring.MarkedKey{Key: two}, keyring.MarkedKey{Key: one})
 	silent := client.HostKeys{Host: "d", Trouble: "it does not answer"}
 	dead := client.HostKeys{Host: "d", Trouble: "it does not answer", Out: "it is proved dead"}
-	fixed := host("e", markedKey{Key: two}, markedKey{Key: one})
+	fixed := host("e", keyring.MarkedKey{Key: two}, keyring.MarkedKey{Key: one})
 	fixed.Fixed, fixed.Begins, fixed.File = true, one.ID(), "/run/credentials/x"
 	for _, tt := range []struct {
 		name  string
@@ -129,11 +133,11 @@ func TestKeySteps(t *testing.T) {
 		{"with a silent host", client.KeyStepAdd, two, []client.HostKeys{a, silent}, "does not answer"},
 		{"with a dead host", client.KeyStepUse, two, []client.HostKeys{a, dead}, ""},
 	} {
-		if got := mayStep(tt.do, tt.key.ID(), tt.hosts); tt.want == "" && got != "" || !strings.Contains(got, tt.want) {
+		if got := keyring.MayStep(tt.do, tt.key.ID(), tt.hosts); tt.want == "" && got != "" || !strings.Contains(got, tt.want) {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
 	}
-	if step := nextKeyStep([]client.HostKeys{c, c}); step.Do != "" || !strings.Contains(step.Why, "was not put there by a rotation") {
+	if step := keyring.NextStep([]client.HostKeys{c, c}); step.Do != "" || !strings.Contains(step.Why, "was not put there by a rotation") {
 		t.Errorf("a key that a person put there: %+v", step)
 	}
 }
@@ -150,18 +154,18 @@ func TestKeyFile(t *testing.T) {
 	if err := os.Symlink(target, link); err != nil {
 		t.Fatal(err)
 	}
-	f := keyFile(link)
-	got, err := f.load()
-	if err != nil || len(got) != 1 || got[0].mark != "" {
+	f := keyring.KeyFile(link)
+	got, err := f.Load()
+	if err != nil || len(got) != 1 || got[0].Mark != "" {
 		t.Fatalf("%v, %v", got, err)
 	}
-	if err := f.save([]markedKey{{Key: two}, {one, client.KeyReplaced}}); err != nil {
+	if err := f.Save([]keyring.MarkedKey{{Key: two}, {Key: one, Mark: client.KeyReplaced}}); err != nil {
 		t.Fatal(err)
 	}
-	if got, err = f.load(); err != nil || len(got) != 2 || got[0].ID() != two.ID() || got[0].mark != "" || got[1].mark != client.KeyReplaced {
+	if got, err = f.Load(); err != nil || len(got) != 2 || got[0].ID() != two.ID() || got[0].Mark != "" || got[1].Mark != client.KeyReplaced {
 		t.Errorf("%v, %v", got, err)
 	}
-	keys, err := LoadGossipKeys(link)
+	keys, err := keyring.LoadGossipKeys(link)
 	if err != nil || len(keys) != 2 {
 		t.Errorf("%v, %v", keys, err)
 	}
@@ -174,7 +178,7 @@ func TestKeyFile(t *testing.T) {
 	if left, err := filepath.Glob(filepath.Join(dir, ".haven-*")); err != nil || len(left) > 0 {
 		t.Errorf("%v, %v", left, err)
 	}
-	if err := keyFile(filepath.Join(dir, "nowhere", "key")).save(nil); err == nil {
+	if err := keyring.KeyFile(filepath.Join(dir, "nowhere", "key")).Save(nil); err == nil {
 		t.Error("saved nowhere")
 	}
 }
@@ -183,12 +187,12 @@ func TestKeyFile(t *testing.T) {
 func TestEndingCertificate(t *testing.T) {
 	now := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
 	for days, want := range map[int]string{-2: "ended on 2026-11-29", 0: "ended on", 12: "ends on 2026-12-13, in 12 days: 'haven pki renew'", 31: ""} {
-		got := endingCertificate("kvm-01", now.Add(time.Duration(days)*24*time.Hour), now)
+		got := operator.EndingCertificate("kvm-01", now.Add(time.Duration(days)*24*time.Hour), now)
 		if want == "" && got != "" || !strings.Contains(got, want) {
 			t.Errorf("%d days: %q, want %q", days, got, want)
 		}
 	}
-	if got := endingCertificate("kvm-01", time.Time{}, now); got != "" {
+	if got := operator.EndingCertificate("kvm-01", time.Time{}, now); got != "" {
 		t.Errorf("of a host that did not tell: %q", got)
 	}
 }

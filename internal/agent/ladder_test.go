@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -42,17 +43,17 @@ func TestOneSupplyIsNoProof(t *testing.T) {
 		{"the other one is on", []word{{"a", haven.PowerOff, 0, 60 * ms}, {"b", haven.PowerOn, 0, 60 * ms}}, []bool{false, true}, true, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			p := newPower(map[haven.HostID][][]FenceDevice{"h": {{{Key: "a", Address: "a"}, {Key: "b", Address: "b"}}}})
+			p := power.NewReadings(map[haven.HostID][][]power.Device{"h": {{{Key: "a", Address: "a"}, {Key: "b", Address: "b"}}}})
 			keys := []string{"a", "b"}
 			at := begin.Add(-time.Minute)
-			p.alive("h", keys, "boot", at)
+			p.Alive("h", keys, "boot", at)
 			for _, key := range keys {
-				p.take("h", key, fencing.Reading{State: haven.PowerOn, Start: at, Finish: at.Add(50 * ms)})
+				p.Add("h", key, fencing.Reading{State: haven.PowerOn, Start: at, Finish: at.Add(50 * ms)})
 			}
 			for _, w := range tt.words {
-				p.take("h", w.device, fencing.Reading{State: w.state, Start: begin.Add(w.from), Finish: begin.Add(w.to)})
+				p.Add("h", w.device, fencing.Reading{State: w.state, Start: begin.Add(w.from), Finish: begin.Add(w.to)})
 			}
-			got := p.appendReadings(nil, "h", "m", begin, ledger.PowerTrust{}, func(at time.Time) time.Duration { return at.Sub(begin) })
+			got := p.AppendReadings(nil, "h", "m", begin, ledger.PowerTrust{}, func(at time.Time) time.Duration { return at.Sub(begin) })
 			if len(got) != len(tt.words) {
 				t.Fatalf("%d readings, want %d", len(got), len(tt.words))
 			}
@@ -63,10 +64,10 @@ func TestOneSupplyIsNoProof(t *testing.T) {
 			}
 			if tt.lived {
 				for n := range 5 {
-					p.alive("h", keys, "boot", begin.Add(time.Duration(3+3*n)*time.Second))
+					p.Alive("h", keys, "boot", begin.Add(time.Duration(3+3*n)*time.Second))
 				}
 			}
-			if _, why := p.learned(keys); (why != "") != tt.distrst {
+			if _, why := p.Learned(keys); (why != "") != tt.distrst {
 				t.Errorf("distrust %q", why)
 			}
 		})

@@ -20,6 +20,11 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
@@ -132,13 +137,13 @@ func TestNewThatFailsLeavesNothing(t *testing.T) {
 		{"no gossip key", func(_ *testing.T, d *Deps) { d.GossipKeys = nil }},
 		{"a gossip port in use", func(t *testing.T, d *Deps) {
 			self, _ := d.Config.Host(d.Host)
-			l, err := net.Listen("tcp", hostPort(self.Address, d.Config.Gossip.Port))
+			l, err := net.Listen("tcp", members.HostPort(self.Address, d.Config.Gossip.Port))
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = l.Close() })
 		}},
-		{"a store without a name", func(_ *testing.T, d *Deps) { d.Stores = []Store{{}} }},
+		{"a store without a name", func(_ *testing.T, d *Deps) { d.Stores = []heartbeat.Store{{}} }},
 		{"a Raft directory that is a file", func(t *testing.T, d *Deps) {
 			path := filepath.Join(t.TempDir(), "raft")
 			if err := os.WriteFile(path, nil, 0o600); err != nil {
@@ -188,7 +193,7 @@ func TestAgentLeavesNothingBehind(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- a.Run(ctx) }()
-		for a.detect.loop.judgement.Load() == nil { // it lives
+		for a.detect.Loop.Result.Load() == nil { // it lives
 			time.Sleep(time.Millisecond)
 		}
 		if i%3 == 0 { // nobody is there to be told, and no master
@@ -245,16 +250,16 @@ func TestJudgementDoesNotWaitForCommits(t *testing.T) {
 	defer close(free)
 	<-blocked                            // the founding of the ledger, which the master's duty waits for
 	guard := time.After(4 * time.Second) // a commit is waited for for five
-	seen := map[*judged]bool{}
+	seen := map[*detect.Result]bool{}
 	for len(seen) < 10 {
-		seen[a.detect.loop.judgement.Load()] = true
+		seen[a.detect.Loop.Result.Load()] = true
 		select {
 		case <-guard:
 			t.Fatalf("%d judgements while a commit was under way", len(seen))
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
-	if ok := a.detect.loop.loop.ok(); ok != haven.Yes {
+	if ok := a.detect.Loop.Loop.Ok(); ok != haven.Yes {
 		t.Errorf("the loop is in time: %s", ok)
 	}
 }
@@ -264,23 +269,23 @@ func TestJudgementDoesNotWaitForCommits(t *testing.T) {
 
 func TestActsOfAnEarlierMastery(t *testing.T) {
 	a := unopened(Deps{}, nil, func(part *Agent) {
-		part.master.reconciler.done = make(chan *ended, 8)
-		part.detect.loop.kicked = make(chan struct{}, 1)
+		part.master.Reconciler.Done = make(chan *master.Ended, 8)
+		part.detect.Loop.Wakeups = make(chan struct{}, 1)
 	})
-	first, second := &mastery{leadership: new(leadership)}, &mastery{leadership: new(leadership)}
+	first, second := &master.Term{Leadership: new(consensus.Leadership)}, &master.Term{Leadership: new(consensus.Leadership)}
 	fence := recovery.Fence{Host: "kvm-02", N: 1}
-	a.master.reconciler.current.Store(first)
-	a.consensus.setLeading(first.leadership)
-	a.master.reconciler.tellDone(t.Context(), first, recovery.Done{Act: fence})
-	a.master.reconciler.current.Store(second)
-	a.consensus.setLeading(second.leadership)
-	a.master.reconciler.tellDone(t.Context(), first, recovery.Done{Act: fence})
-	if got := a.master.reconciler.takeDone(second); len(got) != 0 {
+	a.master.Reconciler.Current.Store(first)
+	a.consensus.SetLeading(first.Leadership)
+	a.master.Reconciler.TellDone(t.Context(), first, recovery.Done{Act: fence})
+	a.master.Reconciler.Current.Store(second)
+	a.consensus.SetLeading(second.Leadership)
+	a.master.Reconciler.TellDone(t.Context(), first, recovery.Done{Act: fence})
+	if got := a.master.Reconciler.TakeDone(second); len(got) != 0 {
 		t.Errorf("the second mastery was told of %v", got)
 	}
-	a.master.reconciler.giveUp(t.Context(), second, []recovery.Act{fence, recovery.Ask{Host: "kvm-03"}}, errors.New("not committed"))
+	a.master.Reconciler.GiveUp(t.Context(), second, []recovery.Act{fence, recovery.Ask{Host: "kvm-03"}}, errors.New("not committed"))
 	a.owned.Wait()
-	got := a.master.reconciler.takeDone(second)
+	got := a.master.Reconciler.TakeDone(second)
 	if len(got) != 2 || got[0].Err == nil || got[1].Err == nil {
 		t.Errorf("of two acts that were given up the machine is told %v", got)
 	}
@@ -309,16 +314,16 @@ func TestStillDead(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			j := &judged{
-				at: now.Add(-tt.age), boots: map[haven.HostID]haven.BootID{tt.host: tt.boot}, hosts: map[haven.HostID]int{tt.host: 0},
-				out: detector.Output{Hosts: []detector.Judgement{{Host: tt.host, Verdict: tt.verdict}}},
+			j := &detect.Result{
+				At: now.Add(-tt.age), Boots: map[haven.HostID]haven.BootID{tt.host: tt.boot}, Hosts: map[haven.HostID]int{tt.host: 0},
+				Output: detector.Output{Hosts: []detector.Judgement{{Host: tt.host, Verdict: tt.verdict}}},
 			}
-			if err := j.stillDead(now, act); (err == nil) != tt.want {
+			if err := j.StillDead(now, act); (err == nil) != tt.want {
 				t.Errorf("%v, want it allowed: %t", err, tt.want)
 			}
 		})
 	}
-	if (*judged)(nil).stillDead(now, act) == nil {
+	if (*detect.Result)(nil).StillDead(now, act) == nil {
 		t.Error("allowed without a judgement")
 	}
 }
@@ -343,7 +348,7 @@ func TestEndIsBounded(t *testing.T) {
 // awaitReign waits until an agent is a master that is ready.
 func awaitReign(t testing.TB, a *Agent) {
 	t.Helper()
-	for limit := time.Now().Add(time.Minute); !a.consensus.isMaster(); time.Sleep(10 * time.Millisecond) {
+	for limit := time.Now().Add(time.Minute); !a.consensus.IsMaster(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(limit) {
 			t.Fatal("the agent does not become the master")
 		}

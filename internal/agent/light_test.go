@@ -13,6 +13,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/peer"
@@ -46,7 +47,7 @@ func (l *lamp) take(ctx context.Context, what string, permit fencing.Permit) err
 func TestLight(t *testing.T) {
 	d := partsWith(t, 75, 1)
 	near, far := &lamp{}, &lamp{}
-	d.Fences = map[haven.HostID][][]FenceDevice{
+	d.Fences = map[haven.HostID][][]power.Device{
 		"kvm-01": {{{Name: "bmc", Key: "bmc-1", Driver: near}, {Name: "strip", Key: "strip-1", Driver: &board{closed: fencing.ErrUnsupported}}}},
 		"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: far}}},
 	}
@@ -56,7 +57,7 @@ func TestLight(t *testing.T) {
 	}
 	d.Local = local
 	a := run(t, d)
-	for registered := false; !registered || a.detect.loop.loop.ok() != haven.Yes; {
+	for registered := false; !registered || a.detect.Loop.Loop.Ok() != haven.Yes; {
 		a.ledger.View(func(s *ledger.State, _ ledger.Position) { registered = s.Hosts["kvm-01"] != nil })
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -110,10 +111,10 @@ func TestLight(t *testing.T) {
 	}
 
 	// Through another agent. One plays both sides, over real sockets.
-	r := relayed{a.power, "kvm-02", a.power.ownFences["kvm-02"][0][0]}
+	r := power.Relayed{Pw: a.power, Host: "kvm-02", Dev: a.power.Direct["kvm-02"][0][0]}
 	var permit error
 	order := func(action haven.FenceAction, seconds int) error {
-		return r.order(t.Context(), "kvm-01", peer.PowerRequest{Action: action, Light: &seconds}, func(context.Context) error { return permit })
+		return r.Order(t.Context(), "kvm-01", peer.PowerRequest{Action: action, Light: &seconds}, func(context.Context) error { return permit })
 	}
 	if err := errors.Join(order(haven.ActionBlink, 30), order(haven.ActionBlink, 0)); err != nil {
 		t.Error(err)

@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
@@ -26,33 +28,33 @@ func TestLockChildProcess(t *testing.T) {
 	if flag.Arg(0) != "lock-child" {
 		t.Skip("runs only as a child process")
 	}
-	if err := LockChildMain(os.Stdin, os.Stdout); err != nil {
+	if err := diagnose.LockChildMain(os.Stdin, os.Stdout); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func testProber() *LockProber {
-	return NewLockProber("/proc/self/exe", "-test.run=^TestLockChildProcess$", "lock-child")
+func testProber() *diagnose.LockProber {
+	return diagnose.NewLockProber("/proc/self/exe", "-test.run=^TestLockChildProcess$", "lock-child")
 }
 
 func TestLockProbe(t *testing.T) {
 	p, dir := testProber(), t.TempDir()
-	left, others := filepath.Join(dir, lockProbePrefix+"h1@OLD"), filepath.Join(dir, lockProbePrefix+"h10@OLD")
+	left, others := filepath.Join(dir, diagnose.LockProbePrefix+"h1@OLD"), filepath.Join(dir, diagnose.LockProbePrefix+"h10@OLD")
 	if err := errors.Join(os.WriteFile(left, nil, 0o600), os.WriteFile(others, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	try := func(file string, slot int, want doctor.LockOutcome) {
 		t.Helper()
 		var got peer.LockAnswer
-		if err := p.run(t.Context(), "try", lockJob{Try: file, Slot: slot}, func(a peer.LockAnswer) { got = a }); err != nil || got.Outcome != want {
+		if err := p.Run(t.Context(), "try", diagnose.LockJob{Try: file, Slot: slot}, func(a peer.LockAnswer) { got = a }); err != nil || got.Outcome != want {
 			t.Errorf("%s: %+v, %v; want %s", file, got, err, want)
 		}
 	}
 	var file string
-	err := p.run(t.Context(), "hold", lockJob{Hold: []string{dir + "/missing", dir}, Owner: "h1"}, func(a peer.LockAnswer) {
+	err := p.Run(t.Context(), "hold", diagnose.LockJob{Hold: []string{dir + "/missing", dir}, Owner: "h1"}, func(a peer.LockAnswer) {
 		file = a.File
 		try(file, 0, doctor.LockSeen)
-		try(file, lockTestPeers-1, doctor.LockSeen)
+		try(file, diagnose.LockTestPeers-1, doctor.LockSeen)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -63,17 +65,17 @@ func TestLockProbe(t *testing.T) {
 		t.Errorf("files afterwards: %v, want only the other host's", files)
 	}
 	var refused peer.LockAnswer
-	err = p.run(t.Context(), "hold", lockJob{Hold: []string{dir + "/missing"}, Owner: "h1"}, func(a peer.LockAnswer) { refused = a })
+	err = p.Run(t.Context(), "hold", diagnose.LockJob{Hold: []string{dir + "/missing"}, Owner: "h1"}, func(a peer.LockAnswer) { refused = a })
 	if err != nil || refused.Outcome != doctor.LockUntested || !strings.Contains(refused.Detail, "/missing") {
 		t.Errorf("without a writable directory: %+v, %v", refused, err)
 	}
 }
 
 func TestLockOutcome(t *testing.T) {
-	if got := lockOutcome(false, unix.EAGAIN); got.Outcome != doctor.LockHidden {
+	if got := diagnose.LockOutcome(false, unix.EAGAIN); got.Outcome != doctor.LockHidden {
 		t.Errorf("refused but not reported: %+v", got)
 	}
-	if got := lockOutcome(false, unix.ENOLCK); got.Outcome != doctor.LockBroken {
+	if got := diagnose.LockOutcome(false, unix.ENOLCK); got.Outcome != doctor.LockBroken {
 		t.Errorf("no lock service: %+v", got)
 	}
 }
@@ -85,19 +87,19 @@ func TestLockProberWithHungChild(t *testing.T) {
 	if err := unix.Mkfifo(fifo, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p := NewLockProber("/bin/sh", "-c", `echo >>"$1"; read -r line <"$0"`, fifo, starts)
+	p := diagnose.NewLockProber("/bin/sh", "-c", `echo >>"$1"; read -r line <"$0"`, fifo, starts)
 	for range 3 {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		err := p.run(ctx, "hold", lockJob{}, func(peer.LockAnswer) { t.Error("a hung child answered") })
+		err := p.Run(ctx, "hold", diagnose.LockJob{}, func(peer.LockAnswer) { t.Error("a hung child answered") })
 		cancel()
-		if !errors.Is(err, errStorageHangs) {
+		if !errors.Is(err, diagnose.ErrStorageHangs) {
 			t.Errorf("got %v", err)
 		}
 	}
 	if err := os.WriteFile(fifo, []byte("\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p.turn("hold") <- struct{}{} // The child has exited.
+	p.Turn("hold") <- struct{}{} // The child has exited.
 	if lines, err := os.ReadFile(starts); err != nil || len(lines) != 1 {
 		t.Errorf("%d children were started: %v", len(lines), err)
 	}
@@ -123,7 +125,7 @@ func TestLockPlaces(t *testing.T) {
 	if err := os.Symlink("v4", filepath.Join(root, "images")); err != nil {
 		t.Fatal(err)
 	}
-	m := NewMachine(root)
+	m := diagnose.NewMachine(root)
 	m.Locks = testProber()
 	cfg := &config.Config{LockRelease: []config.LockRelease{{Name: "filer", Paths: []string{"/v3/fast"}}}}
 	for _, tt := range []struct{ manager, disk, want string }{
@@ -139,7 +141,7 @@ func TestLockPlaces(t *testing.T) {
 	} {
 		write("etc/libvirt/qemu.conf", fmt.Sprintf("lock_manager = %q\n", tt.manager))
 		got := ""
-		for _, p := range m.lockPlaces(t.Context(), cfg, []lockingVM{{"a", []string{tt.disk}}}) {
+		for _, p := range m.LockPlaces(t.Context(), cfg, []diagnose.LockingVM{{Id: "a", Paths: []string{tt.disk}}}) {
 			w := p.Wait("h1")
 			got += fmt.Sprintf("%s %d;", w.End, w.Wait)
 		}
@@ -155,7 +157,7 @@ func TestPlanIncludesLockWaits(t *testing.T) {
 		runs := client.Millis(5000)
 		p.VMs = append(p.VMs, client.PlannedVM{VM: id, From: "h1", To: "h2", Runs: &runs})
 	}
-	addLockWaits(&p, []client.LockWait{
+	master.AddLockWaits(&p, []client.LockWait{
 		{Place: "/v3", End: client.LockEndNever, VMs: []haven.VMID{"v3"}},
 		{Place: "/v4", End: client.LockEndLease, Wait: 90000, VMs: []haven.VMID{"v4", "v3"}},
 		{Place: "/fast", End: client.LockEndRelease, Wait: 3000, VMs: []haven.VMID{"v4"}},
@@ -172,8 +174,8 @@ func TestPlanIncludesLockWaits(t *testing.T) {
 
 // A peer cannot have anything tried but its own probe files.
 func TestTryLockRefusesOtherFiles(t *testing.T) {
-	for _, file := range []string{"/srv/vm1.img", "/srv/" + lockProbePrefix + "h3@A", "/srv/../etc/" + lockProbePrefix + "h2@A", ""} {
-		if _, err := unopened(Deps{}, nil, nil).diagnose.tryLock(t.Context(), "h2", peer.LockRequest{Mount: "/srv", File: file}); err == nil {
+	for _, file := range []string{"/srv/vm1.img", "/srv/" + diagnose.LockProbePrefix + "h3@A", "/srv/../etc/" + diagnose.LockProbePrefix + "h2@A", ""} {
+		if _, err := unopened(Deps{}, nil, nil).diagnose.ServeTryLock(t.Context(), "h2", peer.LockRequest{Mount: "/srv", File: file}); err == nil {
 			t.Errorf("%q was accepted", file)
 		}
 	}

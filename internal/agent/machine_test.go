@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/doctor"
 )
 
@@ -50,7 +51,7 @@ func machineFiles(t *testing.T) string {
 // TestMachine: what files tell of a host is read as it stands there.
 func TestMachine(t *testing.T) {
 	root := machineFiles(t)
-	f, err := NewMachine(root).examine(t.Context(), filepath.Join(root, "etc/haven/haven.yaml"), nil, "kvm-01")
+	f, err := diagnose.NewMachine(root).Examine(t.Context(), filepath.Join(root, "etc/haven/haven.yaml"), nil, "kvm-01")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +62,7 @@ func TestMachine(t *testing.T) {
 	if err := os.WriteFile(gate, []byte("[Unit]\nConditionPathExists=/var/lib/haven/taken-over.json\n[Service]\nExecStart=/usr/sbin/havend --boot-gate /var/lib/haven\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if m := NewMachine(root); m.unguarded("/var/lib/haven") != "" || m.unguarded("/srv/haven") != "/srv/haven" {
+	if m := diagnose.NewMachine(root); m.Unguarded("/var/lib/haven") != "" || m.Unguarded("/srv/haven") != "/srv/haven" {
 		t.Error("the boot gate's directory is not read as it is")
 	}
 	drop := filepath.Join(gate+".d", "override.conf")
@@ -73,18 +74,18 @@ func TestMachine(t *testing.T) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(drop), 0o755), os.WriteFile(drop, []byte(text), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		if got := NewMachine(root).unguarded("/srv/haven"); got != want {
+		if got := diagnose.NewMachine(root).Unguarded("/srv/haven"); got != want {
 			t.Errorf("%q: unguarded is %q, want %q", text, got, want)
 		}
 	}
 	if err := errors.Join(os.MkdirAll(filepath.Join(root, "etc/systemd/system"), 0o755), os.Symlink("/dev/null", filepath.Join(root, "etc/systemd/system/haven-gate.service"))); err != nil {
 		t.Fatal(err)
 	}
-	if got := NewMachine(root).enabled("haven-gate.service"); got != haven.No {
+	if got := diagnose.NewMachine(root).Enabled("haven-gate.service"); got != haven.No {
 		t.Errorf("a unit that is masked is enabled: %s", got)
 	}
-	if f.locks != "lockd" || !strings.Contains(f.mounts, "ext4") {
-		t.Errorf("locks %q, mounts %q", f.locks, f.mounts)
+	if f.Locks != "lockd" || !strings.Contains(f.Mounts, "ext4") {
+		t.Errorf("locks %q, mounts %q", f.Locks, f.Mounts)
 	}
 	if !slices.Equal(f.Watchdog.Present, []string{"/dev/watchdog0"}) || !slices.Equal(f.Watchdog.Users, []string{"sbd (process 77)"}) {
 		t.Errorf("watchdog %+v", f.Watchdog)
@@ -102,15 +103,15 @@ func TestMachineHangs(t *testing.T) {
 	if err := unix.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m := NewMachine(root)
+	m := diagnose.NewMachine(root)
 	for range 3 {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		if _, err := m.examine(ctx, path, nil, "kvm-01"); err == nil || !strings.Contains(err.Error(), "a disk hangs") {
+		if _, err := m.Examine(ctx, path, nil, "kvm-01"); err == nil || !strings.Contains(err.Error(), "a disk hangs") {
 			t.Errorf("got %v", err)
 		}
 		cancel()
 	}
-	if len(m.turn) != 0 {
+	if len(m.Turn) != 0 {
 		t.Error("the look that hangs gave its turn back")
 	}
 	// The one reader ends when the file answers.
@@ -121,5 +122,5 @@ func TestMachineHangs(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	m.turn <- <-m.turn
+	m.Turn <- <-m.Turn
 }

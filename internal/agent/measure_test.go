@@ -16,6 +16,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/telemetry"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
@@ -51,7 +53,7 @@ func TestWhatIsMeasured(t *testing.T) {
 	d.Space = func() (diskspace.Usage, error) { return diskspace.Usage{FreeBytes: 4096, TotalBytes: 1 << 30}, nil }
 	a := run(t, d)
 	awaitReign(t, a)
-	eventually(t, "the agent to be registered", a.report.told)
+	eventually(t, "the agent to be registered", a.report.Registered)
 	counting(a.requests, http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", "/x", nil))
 	page := func() string {
 		w := httptest.NewRecorder()
@@ -208,18 +210,18 @@ func TestRecoveryPhases(t *testing.T) {
 	whole := ledger.Incident{
 		ID: "i1", Step: haven.StepClosed, SuspectedAt: at(0), OpenedAt: at(2), Proof: &haven.Proof{At: at(7)}, VMs: []haven.VMID{"a", "moved on", "failed", "gone"},
 	}
-	want := []phase{
-		{phaseVerdict, 2 * time.Second}, {phaseProof, 5 * time.Second}, {phaseOrder, 3 * time.Second}, {phaseRunning, 5 * time.Second}, {phaseTotal, 15 * time.Second},
+	want := []master.Phase{
+		{Name: master.PhaseVerdict, Took: 2 * time.Second}, {Name: master.PhaseProof, Took: 5 * time.Second}, {Name: master.PhaseOrder, Took: 3 * time.Second}, {Name: master.PhaseRunning, Took: 5 * time.Second}, {Name: master.PhaseTotal, Took: 15 * time.Second},
 	}
-	if got := recoveryPhases(s, &whole); !reflect.DeepEqual(got, want) {
+	if got := master.RecoveryPhases(s, &whole); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	open, harmless, jump := whole, whole, whole
 	open.Step, harmless.Proof, jump.OpenedAt, jump.VMs = haven.StepRestarting, nil, at(-5), nil
-	if got := append(recoveryPhases(s, &open), recoveryPhases(s, &harmless)...); got != nil {
+	if got := append(master.RecoveryPhases(s, &open), master.RecoveryPhases(s, &harmless)...); got != nil {
 		t.Errorf("no recovery, and %v", got)
 	}
-	if got := recoveryPhases(s, &jump); !reflect.DeepEqual(got, []phase{{phaseVerdict, 0}, {phaseProof, 12 * time.Second}}) {
+	if got := master.RecoveryPhases(s, &jump); !reflect.DeepEqual(got, []master.Phase{{Name: master.PhaseVerdict, Took: 0}, {Name: master.PhaseProof, Took: 12 * time.Second}}) {
 		t.Errorf("after a jump of the clock: %v", got)
 	}
 }
@@ -234,18 +236,18 @@ func TestStatesOfVMs(t *testing.T) {
 		is   haven.VMState
 		want string
 	}{
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMRunning, vmRuns},
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMMigrating, vmRuns},
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMPaused, vmTroubled},
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMUnknown, vmUnknown},
-		{ledger.VM{Phase: ledger.PhaseFreed}, haven.VMUnknown, vmWaits},
-		{ledger.VM{Phase: ledger.PhaseOrdered}, haven.VMShutOff, vmWaits},
-		{ledger.VM{Phase: ledger.PhaseFreed, Hold: haven.Hold{Reason: haven.HoldNeedsOperator}}, haven.VMUnknown, vmNeedsOperator},
-		{ledger.VM{Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped}, haven.VMShutOff, vmStopped},
-		{ledger.VM{ID: "out", Phase: ledger.PhaseOwned}, haven.VMRunning, vmUnprotected},
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMRunning, telemetry.VmRuns},
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMMigrating, telemetry.VmRuns},
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMPaused, telemetry.VmTroubled},
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMUnknown, telemetry.VmUnknown},
+		{ledger.VM{Phase: ledger.PhaseFreed}, haven.VMUnknown, telemetry.VmWaits},
+		{ledger.VM{Phase: ledger.PhaseOrdered}, haven.VMShutOff, telemetry.VmWaits},
+		{ledger.VM{Phase: ledger.PhaseFreed, Hold: haven.Hold{Reason: haven.HoldNeedsOperator}}, haven.VMUnknown, telemetry.VmNeedsOperator},
+		{ledger.VM{Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped}, haven.VMShutOff, telemetry.VmStopped},
+		{ledger.VM{ID: "out", Phase: ledger.PhaseOwned}, haven.VMRunning, telemetry.VmUnprotected},
 	}
 	for _, tt := range tests {
-		if got := vmState(s, &tt.vm, tt.is); got != tt.want {
+		if got := telemetry.VmState(s, &tt.vm, tt.is); got != tt.want {
 			t.Errorf("%+v that is %s: %s, want %s", tt.vm, tt.is, got, tt.want)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
@@ -18,7 +19,7 @@ func TestMovesPerHost(t *testing.T) {
 		a := unopened(Deps{}, func(part *Agent) {
 			part.cfg = &config.Config{Migration: config.Migration{PerHost: chosen}}
 		}, nil)
-		if got := a.master.reconciler.recoveryConfig().MovesPerHost; got != want {
+		if got := a.master.Reconciler.RecoveryConfig().MovesPerHost; got != want {
 			t.Errorf("max_per_host %d: %d at once, want %d", chosen, got, want)
 		}
 	}
@@ -55,7 +56,7 @@ func TestMigrationStands(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.q.VM = vm
-			if why := notMoving(s, tt.asks, tt.q); (why == "") != tt.stands {
+			if why := vms.NotMoving(s, tt.asks, tt.q); (why == "") != tt.stands {
 				t.Errorf("it stands: %v (%s), want %v", why == "", why, tt.stands)
 			}
 		})
@@ -65,19 +66,19 @@ func TestMigrationStands(t *testing.T) {
 // A VM that is protected anew counts its migrations anew: what became of an earlier one
 // is no answer for it.
 func TestMigrationOfAnEarlierProtection(t *testing.T) {
-	m := newMoves()
+	m := vms.NewMoves()
 	first := peer.MigrateRequest{VM: "vm", Epoch: 3, N: 1, Boot: "a1"}
-	l := &leaving{q: first, report: haven.MigrationReport{State: haven.MigrationOver, Arrived: true}, cancel: func(error) {}}
-	if !m.add(l) {
+	l := &vms.Leaving{Q: first, Report: haven.MigrationReport{State: haven.MigrationOver, Arrived: true}, Cancel: func(error) {}}
+	if !m.Add(l) {
 		t.Fatal("it is not taken")
 	}
-	l.over = time.Now()
-	if r, known := m.find(first); !known || !r.Arrived {
+	l.Over = time.Now()
+	if r, known := m.Find(first); !known || !r.Arrived {
 		t.Errorf("the one that was carried out: %+v, %t", r, known)
 	}
 	second := first
 	second.Epoch = 5
-	if r, known := m.find(second); known {
+	if r, known := m.Find(second); known {
 		t.Errorf("one that never began: %+v", r)
 	}
 }

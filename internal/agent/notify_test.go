@@ -16,7 +16,11 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/detect/isolation"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/notify"
@@ -104,9 +108,9 @@ func telling() (*Agent, *noted) {
 		part.log = slog.New(slog.DiscardHandler)
 		part.quiet = obs.NewThrottle()
 	}, func(part *Agent) {
-		part.notices.noticeCount = newNoticeCounter(nil)
-		part.notices.kinds = notify.NewCatalogue()
-		part.power.power = newPower(nil)
+		part.notices.NoticeCount = notices.NewNoticeCounter(nil)
+		part.notices.Kinds = notify.NewCatalogue()
+		part.power.Readings = power.NewReadings(nil)
 	}), n
 }
 
@@ -118,9 +122,9 @@ func TestNoticesHaveStableIDs(t *testing.T) {
 	var ids [2][]string
 	for i, since := range []time.Duration{time.Hour, time.Second} {
 		a, n := telling()
-		a.consensus.reign.Store(&leadership{since: time.Now().Add(-since)})
-		a.notices.tellPeople(fence)
-		a.notices.tellPeople(hold)
+		a.consensus.Leadership.Store(&consensus.Leadership{Since: time.Now().Add(-since)})
+		a.notices.Publish(fence)
+		a.notices.Publish(hold)
 		if n.events[0].Reminder || n.events[1].Reminder != (i == 1) || n.events[0].Severity != notify.Critical {
 			t.Errorf("master for %s: %+v", since, n.events)
 		}
@@ -131,10 +135,10 @@ func TestNoticesHaveStableIDs(t *testing.T) {
 		t.Errorf("%q", ids)
 	}
 	a, n := telling()
-	a.notices.tellPeople(recovery.Notice{Kind: "brake-holds", About: "start-up-grace", Text: "a moment"})
-	a.notices.tellPeople(recovery.Notice{Kind: "news-of-tomorrow", Alarm: true})
-	a.notices.tellPeople(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", About: haven.HoldCap})
-	a.notices.tellPeople(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", About: haven.HoldMigrating})
+	a.notices.Publish(recovery.Notice{Kind: "brake-holds", About: "start-up-grace", Text: "a moment"})
+	a.notices.Publish(recovery.Notice{Kind: "news-of-tomorrow", Alarm: true})
+	a.notices.Publish(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", About: haven.HoldCap})
+	a.notices.Publish(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", About: haven.HoldMigrating})
 	for i, want := range []notify.Severity{notify.Info, notify.Warning, notify.Critical, notify.Warning} {
 		if n.events[i].Severity != want {
 			t.Errorf("%+v, want %s", n.events[i], want)
@@ -150,7 +154,7 @@ func TestNoticesHaveStableIDs(t *testing.T) {
 func TestAgentTellsOfItself(t *testing.T) {
 	a, n := telling()
 	start := time.Date(2026, 11, 22, 5, 0, 0, 0, time.UTC)
-	last := &selfView{}
+	last := &detect.SelfView{}
 	for i, tt := range []struct {
 		name     string
 		state    isolation.State
@@ -173,11 +177,11 @@ func TestAgentTellsOfItself(t *testing.T) {
 		{"quorum again", isolation.Connected, time.Minute, false, []string{notify.KindQuorum}},
 	} {
 		now := start.Add(time.Duration(i) * time.Hour)
-		v := &selfView{Output: isolation.Output{State: tt.state, Since: now.Add(-tt.since), Why: "no answer"}}
+		v := &detect.SelfView{Output: isolation.Output{State: tt.state, Since: now.Add(-tt.since), Why: "no answer"}}
 		if tt.noQuorum {
-			v.noQuorum, v.votes = start, "1 of 3 voters"
+			v.NoQuorum, v.Votes = start, "1 of 3 voters"
 		}
-		a.detect.selfCheck.notifySelf(now, v, last)
+		a.detect.SelfCheck.NotifySelf(now, v, last)
 		last = v
 		var kinds []string
 		for _, e := range n.events {
@@ -199,13 +203,13 @@ func TestFenceDevicesAreTold(t *testing.T) {
 	a, n := telling()
 	bad := errors.New("wrong password")
 	tested := func(host haven.HostID, key string, err error) {
-		a.power.tested(t.Context(), fencing.TestResult{Host: host, Key: key, Err: err})
+		a.power.Tested(t.Context(), fencing.TestResult{Host: host, Key: key, Err: err})
 	}
 	tested("kvm-03", "10.1.0.13:623", bad)
 	if len(n.events) != 0 {
 		t.Errorf("a voter told: %+v", n.events)
 	}
-	a.consensus.reign.Store(&leadership{})
+	a.consensus.Leadership.Store(&consensus.Leadership{})
 	tested("kvm-02", "10.1.0.12:623", nil) // it always worked
 	tested("kvm-03", "10.1.0.13:623", bad)
 	tested("kvm-03", "10.1.0.13:623", bad)
@@ -239,7 +243,7 @@ func TestNotificationsAreCounted(t *testing.T) {
 // A configuration makes a target for each entry, and none makes no notifier.
 func TestNewNotifier(t *testing.T) {
 	cfg := config.Default(config.ProfileNormal)
-	made := func() (Notifier, error) {
+	made := func() (notices.Notifier, error) {
 		return NewNotifier(cfg, "kvm-01", 7, netx.Real{}, config.NewSecrets(slog.New(slog.DiscardHandler)), prom.NewMetrics(), slog.New(slog.DiscardHandler))
 	}
 	if n, err := made(); n != nil || err != nil {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/testkit/world"
@@ -18,14 +20,14 @@ import (
 // TestOffersAreSentOnce guards the master's work: what a host offers comes with one
 // report and stays known, and is asked for when it is not.
 func TestOffersAreSentOnce(t *testing.T) {
-	e := newEvidence()
+	e := evidence.NewStore()
 	has := &haven.HostOffers{Networks: []string{"network:lan"}}
 	id := peer.Identity{Host: "kvm-02", Boot: "b1"}
 	take := func(r peer.Report) (bool, []string) {
 		r.Identity = id
-		known, _ := e.report(&r, time.Now())
-		rep := e.reportOf("kvm-02")
-		return known, rep.offers.Networks
+		known, _ := e.AddReport(&r, time.Now())
+		rep := e.ReportOf("kvm-02")
+		return known, rep.Capabilities.Networks
 	}
 	if known, _ := take(peer.Report{OffersSHA: "x"}); known {
 		t.Error("nothing was told, and all is known")
@@ -69,19 +71,19 @@ func TestOffersOfHungManager(t *testing.T) {
 			part.log = slog.New(slog.DiscardHandler)
 			part.quiet = obs.NewThrottle()
 		}, func(part *Agent) {
-			part.inventory.offering = newOffering()
-			part.report.newMaster = make(chan struct{}, 1)
+			part.inventory.Offers = inventory.NewOffering()
+			part.report.Wakeups = make(chan struct{}, 1)
 		})
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go a.inventory.offerLoop(ctx)
+		go a.inventory.Run(ctx)
 		synctest.Wait()
-		if got, name := a.inventory.offering.get(); !slices.Equal(got.Networks, []string{"network:lan"}) || name == "" || len(a.report.newMaster) != 1 {
+		if got, name := a.inventory.Offers.Get(); !slices.Equal(got.Networks, []string{"network:lan"}) || name == "" || len(a.report.Wakeups) != 1 {
 			t.Errorf("told %+v", got)
 		}
 		close(h.hung)
-		time.Sleep(offersEvery + offersTimeout + time.Second)
-		if got, _ := a.inventory.offering.get(); got.Networks != nil {
+		time.Sleep(inventory.OffersEvery + inventory.OffersTimeout + time.Second)
+		if got, _ := a.inventory.Offers.Get(); got.Networks != nil {
 			t.Errorf("of a manager that hangs: %+v", got)
 		}
 	})

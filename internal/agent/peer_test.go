@@ -14,6 +14,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
@@ -49,7 +52,7 @@ func TestAnswerOf(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := answerOf(fmt.Errorf("ask: %w", tt.err)); got != tt.want {
+			if got := detect.AnswerOf(fmt.Errorf("ask: %w", tt.err)); got != tt.want {
 				t.Errorf("%s, want %s", got, tt.want)
 			}
 		})
@@ -59,14 +62,14 @@ func TestAnswerOf(t *testing.T) {
 // TestReportThatIsNoNews: a report that only says that a host still lives does
 // not make the master think at once, however many orders it ever had.
 func TestReportThatIsNoNews(t *testing.T) {
-	ev := newEvidence()
+	ev := evidence.NewStore()
 	report := func(change func(*peer.Report)) bool {
 		r := peer.Report{
 			Identity: peer.Identity{Host: "kvm-02", Boot: "b"}, InventorySHA: "x",
 			Orders: []haven.OrderReport{{Order: "o", Status: haven.OrderStarted}},
 		}
 		change(&r)
-		_, news := ev.report(&r, time.Now())
+		_, news := ev.AddReport(&r, time.Now())
 		return news
 	}
 	same := func(*peer.Report) {}
@@ -114,7 +117,7 @@ func TestRejectedHostDoesNotFillTheLog(t *testing.T) {
 	a := run(t, d)
 	awaitReign(t, a)
 	for range 20 {
-		ack, err := a.master.server.TakeReport(t.Context(), "kvm-01", peer.Report{Identity: peer.Identity{Host: "kvm-01", Boot: "x"}})
+		ack, err := a.master.Server.ServeReport(t.Context(), "kvm-01", peer.Report{Identity: peer.Identity{Host: "kvm-01", Boot: "x"}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -131,7 +134,7 @@ func TestRejectedHostDoesNotFillTheLog(t *testing.T) {
 
 // hungKeeper is a VM manager that hangs when it is to change a flag.
 type hungKeeper struct {
-	Hypervisor
+	vms.Hypervisor
 	asked chan struct{}
 	once  *sync.Once
 }
@@ -159,10 +162,10 @@ func TestReportsGoOnWhileTheVMManagerHangs(t *testing.T) {
 	d.Hypervisor = h
 	a := run(t, d)
 	<-h.asked
-	guard := time.After(keepTimeout - time.Second)
-	seen := map[*heard]bool{}
+	guard := time.After(vms.KeepTimeout - time.Second)
+	seen := map[*evidence.HostReport]bool{}
 	for len(seen) < 4 {
-		rep := a.ev.reportOf("kvm-01")
+		rep := a.ev.ReportOf("kvm-01")
 		seen[rep] = true
 		select {
 		case <-guard:
@@ -214,7 +217,7 @@ func TestLocalSocket(t *testing.T) {
 func TestStartedByHandIsSeen(t *testing.T) {
 	a := unopened(Deps{}, func(part *Agent) {
 		part.cfg = partsWith(t, 85, 2).Config
-		part.ev = newEvidence()
+		part.ev = evidence.NewStore()
 	}, nil)
 	s := ledger.New("")
 	for i, c := range []ledger.Command{
@@ -236,13 +239,13 @@ func TestStartedByHandIsSeen(t *testing.T) {
 		{haven.VMRunning, "b1", "kvm-02", ""}, // the one that asks
 		{haven.VMRunning, "b0", "kvm-01", ""}, // what an earlier boot ran is over
 	} {
-		a.ev = newEvidence()
+		a.ev = evidence.NewStore()
 		a.assemble()
-		a.ev.report(&peer.Report{
+		a.ev.AddReport(&peer.Report{
 			Identity:  peer.Identity{Host: "kvm-02", Boot: tt.boot, State: "s2", Incarnation: 1},
 			Inventory: &haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: respVM1, State: tt.state}}},
 		}, time.Now())
-		if got := a.master.server.seenRunning(s, respVM1, tt.but); got != tt.want {
+		if got := a.master.Server.SeenRunning(s, respVM1, tt.but); got != tt.want {
 			t.Errorf("%+v: seen on %q", tt, got)
 		}
 	}

@@ -13,6 +13,11 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -63,14 +68,14 @@ func TestFenceIsAskedOnceMore(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := &supply{guid: tt.guid}
-			fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: b}}}}
+			fences := map[haven.HostID][][]power.Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: b}}}}
 			a := unopened(Deps{Fences: fences}, func(part *Agent) {
 				part.cfg = config.Default(config.ProfileNormal)
 				part.ledger = ledger.NewStore()
 				part.log = slog.New(slog.DiscardHandler)
 			}, func(part *Agent) {
-				part.power.fences = fences
-				part.power.power = newPower(fences)
+				part.power.Levels = fences
+				part.power.Readings = power.NewReadings(fences)
 			})
 			index := uint64(0)
 			apply := func(cmds ...ledger.Command) {
@@ -96,11 +101,11 @@ func TestFenceIsAskedOnceMore(t *testing.T) {
 			if tt.then != nil {
 				apply(tt.then)
 			}
-			j := &judged{at: now, hosts: map[haven.HostID]int{"a": 0}, boots: map[haven.HostID]haven.BootID{"a": "a1"}}
-			j.out.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
-			a.detect.loop.judgement.Store(j)
+			j := &detect.Result{At: now, Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"}}
+			j.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
+			a.detect.Loop.Result.Store(j)
 			act := recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}
-			out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), a.fence.rungs("a"), func(context.Context) error { return a.fence.fenceStands(act) })
+			out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), a.fence.Levels("a"), func(context.Context) error { return a.fence.CheckAttempt(act) })
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -122,35 +127,35 @@ func TestFenceIsAskedOnceMore(t *testing.T) {
 // for what it is; and no operator gives the host its disks back before it booted (P1).
 func TestStorageIsNoPower(t *testing.T) {
 	b, bmc := &supply{}, &supply{}
-	fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "scsi", Key: "ks", Address: "ks", Driver: b, Storage: true}, {Name: "bmc", Key: "kb", Address: "kb", Driver: bmc}}}}
-	p := newPower(fences)
+	fences := map[haven.HostID][][]power.Device{"a": {{{Name: "scsi", Key: "ks", Address: "ks", Driver: b, Storage: true}, {Name: "bmc", Key: "kb", Address: "kb", Driver: bmc}}}}
+	p := power.NewReadings(fences)
 	at := time.Now().Add(-time.Minute)
-	p.alive("a", []string{"ks", "kb"}, "a1", at)
+	p.Alive("a", []string{"ks", "kb"}, "a1", at)
 	for _, key := range []string{"ks", "kb"} {
-		p.take("a", key, fencing.Reading{State: haven.PowerOn, Start: at, Finish: at})
+		p.Add("a", key, fencing.Reading{State: haven.PowerOn, Start: at, Finish: at})
 	}
 	for i := range 3 {
 		now := at.Add(time.Duration(10+i) * time.Second)
-		p.take("a", "ks", fencing.Reading{State: haven.PowerOff, Start: now, Finish: now})
-		p.alive("a", []string{"ks", "kb"}, "a1", now.Add(time.Duration(5*i)*time.Second))
+		p.Add("a", "ks", fencing.Reading{State: haven.PowerOff, Start: now, Finish: now})
+		p.Alive("a", []string{"ks", "kb"}, "a1", now.Add(time.Duration(5*i)*time.Second))
 	}
-	if _, why := p.learned([]string{"ks", "kb"}); why != "" {
+	if _, why := p.Learned([]string{"ks", "kb"}); why != "" {
 		t.Errorf("it is taken for a liar: %s", why)
 	}
-	for _, r := range p.appendReadings(nil, "a", "m", at.Add(-time.Hour), ledger.PowerTrust{}, func(at time.Time) time.Duration { return 0 }) {
+	for _, r := range p.AppendReadings(nil, "a", "m", at.Add(-time.Hour), ledger.PowerTrust{}, func(at time.Time) time.Duration { return 0 }) {
 		if r.Device == "ks" {
 			t.Errorf("the detector is told of its storage: %+v", r)
 		}
 	}
-	if ok, why := p.trusted("ks", fencing.Reading{Start: time.Now()}, ""); !ok {
+	if ok, why := p.Trusted("ks", fencing.Reading{Start: time.Now()}, ""); !ok {
 		t.Errorf("it is not trusted: %s", why)
 	}
-	if off := (reading{fencing.Reading{State: haven.PowerOff}, "kb", 1}); !p.maybeOffTogether(nil, off) {
+	if off := (power.Reading{Reading: fencing.Reading{State: haven.PowerOff}, Device: "kb", Session: 1}); !p.MaybeOffTogether(nil, off) {
 		t.Error("an off of the board waits for a word of the storage")
 	}
-	scsi, power := FenceDevice{Storage: true}, FenceDevice{}
-	for want, level := range map[haven.ProofKind][]FenceDevice{haven.ProofDevice: {scsi, scsi}, haven.ProofPowerOff: {scsi, power}} {
-		if got := proofOf(level); got != want {
+	scsi, pow := power.Device{Storage: true}, power.Device{}
+	for want, level := range map[haven.ProofKind][]power.Device{haven.ProofDevice: {scsi, scsi}, haven.ProofPowerOff: {scsi, pow}} {
+		if got := fence.ProofOf(level); got != want {
 			t.Errorf("%d devices prove %s, want %s", len(level), got, want)
 		}
 	}
@@ -158,8 +163,8 @@ func TestStorageIsNoPower(t *testing.T) {
 		a := unopened(Deps{Fences: fences, Host: "m"}, func(part *Agent) {
 			part.ledger = ledger.NewStore()
 		}, func(part *Agent) {
-			part.power.fences = fences
-			part.power.power = newPower(fences)
+			part.power.Levels = fences
+			part.power.Readings = power.NewReadings(fences)
 		})
 		entry := ledger.Entry{At: at, Term: haven.Term{Generation: 1, Term: 1}, By: "m"}
 		data, err := ledger.Encode(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: at}, ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
@@ -171,7 +176,7 @@ func TestStorageIsNoPower(t *testing.T) {
 		if errs, ok := a.ledger.Apply(1, 1, data).([]error); !ok || errors.Join(errs...) != nil {
 			t.Fatal(errs)
 		}
-		if err := a.operator.commands.mayOperate("a", haven.ActionOn, client.Act{By: "maria"}); (err != nil) != (kind == haven.ProofDevice) {
+		if err := a.operator.Commands.MayOperate("a", haven.ActionOn, client.Act{By: "maria"}); (err != nil) != (kind == haven.ProofDevice) {
 			t.Errorf("on after a proof of kind %s: %v", kind, err)
 		}
 	}
@@ -179,7 +184,7 @@ func TestStorageIsNoPower(t *testing.T) {
 
 // What an operator only looks at is told as well, to those who want to know.
 func TestLooksAreTold(t *testing.T) {
-	e := looked(client.FenceAnswer{Host: "a", Action: haven.ActionTest, Devices: []client.DeviceWord{{Device: "bmc", Power: haven.PowerOn}, {Device: "strip", Failed: "auth"}}}, "maria")
+	e := operator.Looked(client.FenceAnswer{Host: "a", Action: haven.ActionTest, Devices: []client.DeviceWord{{Device: "bmc", Power: haven.PowerOn}, {Device: "strip", Failed: "auth"}}}, "maria")
 	if e.Severity != notify.Info || e.Kind != notify.KindOperator || e.Host != "a" || e.Text != "test of a, for maria: bmc: on, strip: auth" {
 		t.Errorf("%+v", e)
 	}
@@ -216,19 +221,19 @@ func TestWhatSaysNothingAboutADevice(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				dev := FenceDevice{Name: "bmc", Key: "ka", Address: "ka", Driver: slow{&supply{}, tt.takes}, Session: 25 * time.Second}
+				dev := power.Device{Name: "bmc", Key: "ka", Address: "ka", Driver: slow{&supply{}, tt.takes}, Session: 25 * time.Second}
 				a, n := telling()
 				a.cfg = &config.Config{Hosts: map[haven.HostID]config.Host{"a": {ID: "a"}}}
-				a.power.fences = map[haven.HostID][][]FenceDevice{"a": {{dev}}}
-				a.power.power, a.ledger = newPower(a.power.fences), ledger.NewStore()
-				a.consensus.reign.Store(&leadership{})
+				a.power.Levels = map[haven.HostID][][]power.Device{"a": {{dev}}}
+				a.power.Readings, a.ledger = power.NewReadings(a.power.Levels), ledger.NewStore()
+				a.consensus.Leadership.Store(&consensus.Leadership{})
 				if tt.fence {
 					go func() {
 						time.Sleep(time.Second)
-						_, _ = a.power.power.gate.Fence(dev.Key, dev.Driver).Power(t.Context())
+						_, _ = a.power.Readings.Gate.Fence(dev.Key, dev.Driver).Power(t.Context())
 					}()
 				}
-				w := a.power.readDevices(t.Context(), "a")[0]
+				w := a.power.ReadDevices(t.Context(), "a")[0]
 				synctest.Wait()
 				if len(n.events) > 0 {
 					t.Errorf("told: %+v", n.events)

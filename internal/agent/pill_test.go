@@ -14,6 +14,13 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/selffence/pill"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -91,7 +98,7 @@ func (b *postbox) leave(t *testing.T, a *Agent, sealed bool, change func(*storag
 	}
 	var err error
 	if sealed {
-		p, err = p.Sealed(a.selffence.sealKeys()[0])
+		p, err = p.Sealed(a.selffence.SealKeys()[0])
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -132,7 +139,7 @@ func pilled(t *testing.T, last byte, enabled bool) (a *Agent, box *postbox, log 
 	self := d.Config.Hosts[d.Host]
 	self.Fencing.PoisonPill = enabled
 	d.Config.Hosts[d.Host] = self
-	d.Stores = []Store{{Name: "nfs1", Device: box}}
+	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: box}}
 	d.Reset = func() error { resets <- time.Now(); return errors.New("it is a test") }
 	d.Log = slog.New(slog.NewTextHandler(log, nil))
 	return run(t, d), box, log, resets
@@ -168,7 +175,7 @@ func TestHostThatIsCutOffObeys(t *testing.T) {
 	box.leave(t, a, false, nil)
 	ignored("does not bear the seal")
 	time.Sleep(pill.DefaultPatience + time.Second)
-	if n := len(resets); n > 0 || a.selffence.resetting() {
+	if n := len(resets); n > 0 || a.selffence.Resetting() {
 		t.Fatalf("%d resets by pills that are not for it", n)
 	}
 	left := time.Now()
@@ -184,16 +191,16 @@ func TestHostThatIsCutOffObeys(t *testing.T) {
 	if b := box.beat(); !b.Resetting || b.Left != haven.LeaveNone {
 		t.Errorf("the last beat says %+v", b)
 	}
-	if !a.selffence.resetting() || !strings.Contains(log.String(), "a poison pill is obeyed") {
+	if !a.selffence.Resetting() || !strings.Contains(log.String(), "a poison pill is obeyed") {
 		t.Error("nothing is said about it")
 	}
 	select {
 	case <-resets:
-	case <-time.After(3 * resetAgain):
+	case <-time.After(3 * selffence.ResetAgain):
 		t.Fatal("a reset that failed is not tried again")
 	}
 	box.leave(t, a, true, func(p *storagebeat.Pill) { p.Withdrawn = true })
-	eventually(t, "the end of it", func() bool { return !a.selffence.resetting() })
+	eventually(t, "the end of it", func() bool { return !a.selffence.Resetting() })
 }
 
 // P4: a host whose configuration does not name it obeys no pill, and says so.
@@ -205,7 +212,7 @@ func TestPillIsOffByDefault(t *testing.T) {
 	box.leave(t, a, true, nil)
 	eventually(t, "a line about it", func() bool { return strings.Contains(log.String(), "fencing.poison_pill is off for this host") })
 	time.Sleep(pill.DefaultPatience + time.Second)
-	if n := len(resets); n > 0 || a.selffence.resetting() {
+	if n := len(resets); n > 0 || a.selffence.Resetting() {
 		t.Errorf("%d resets", n)
 	}
 }
@@ -215,25 +222,25 @@ func TestPillIsOffByDefault(t *testing.T) {
 func TestDelegateLeavesPillsForTheMasterOnly(t *testing.T) {
 	d := partsWith(t, 73, 2)
 	box := newPostbox(d.Host)
-	d.Stores = []Store{{Name: "nfs1", Device: box}}
+	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: box}}
 	a := run(t, d)
 	q := peer.LeavePillRequest{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: haven.Term{Generation: 1, Term: 1}}
-	if ans, err := a.fence.LeavePill(t.Context(), "kvm-02", q); !errors.Is(err, haven.ErrNotMaster) {
+	if ans, err := a.fence.ServeLeavePill(t.Context(), "kvm-02", q); !errors.Is(err, haven.ErrNotMaster) {
 		t.Errorf("for one that is not the master: %+v, %v", ans, err)
 	}
-	if ans, err := a.fence.PillStands(t.Context(), "kvm-02", peer.PillRequest{Boot: "b", Incident: "i", Attempt: 1}); !errors.Is(err, haven.ErrNotMaster) {
+	if ans, err := a.fence.ServeConfirmPill(t.Context(), "kvm-02", peer.PillRequest{Boot: "b", Incident: "i", Attempt: 1}); !errors.Is(err, haven.ErrNotMaster) {
 		t.Errorf("a question to one that is not the master: %+v, %v", ans, err)
 	}
 	if len(box.wrote) > 0 {
 		t.Errorf("wrote %+v", box.wrote)
 	}
 	// What it writes for a master is sealed, and in its own name.
-	eventually(t, "the store to be read", func() bool { return !a.heartbeat.monitors[0].Mailbox().Read.IsZero() })
-	p := a.fence.postHere(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
-	if len(p.stores) != 1 || p.open || len(box.wrote) != 1 {
+	eventually(t, "the store to be read", func() bool { return !a.heartbeat.Monitors[0].Mailbox().Read.IsZero() })
+	p := a.fence.PostHere(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
+	if len(p.Stores) != 1 || p.Open || len(box.wrote) != 1 {
 		t.Fatalf("%+v, %+v", p, box.wrote)
 	}
-	if w := box.wrote[0]; w.By != d.Host || w.Host != "kvm-02" || !w.SealedBy(a.selffence.sealKeys()...) {
+	if w := box.wrote[0]; w.By != d.Host || w.Host != "kvm-02" || !w.SealedBy(a.selffence.SealKeys()...) {
 		t.Errorf("wrote %+v", w)
 	}
 	for name, tc := range map[string]struct {
@@ -245,8 +252,8 @@ func TestDelegateLeavesPillsForTheMasterOnly(t *testing.T) {
 		"a store in doubt": {storagebeat.ErrTimeout, true},
 	} {
 		box.err = tc.err
-		p := a.fence.postHere(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
-		if len(p.stores) != 0 || len(p.failed) != 1 || p.open != tc.open {
+		p := a.fence.PostHere(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
+		if len(p.Stores) != 0 || len(p.Failed) != 1 || p.Open != tc.open {
 			t.Errorf("%s: %+v", name, p)
 		}
 	}
@@ -257,37 +264,37 @@ func TestDelegateLeavesPillsForTheMasterOnly(t *testing.T) {
 func TestPillIsTold(t *testing.T) {
 	why := errors.New("no answer")
 	d := recovery.Done{Err: why}
-	withPill(&d, func() string { return "a poison pill lies on nfs1" })
+	fence.WithPill(&d, func() string { return "a poison pill lies on nfs1" })
 	if !errors.Is(d.Err, why) || d.Err.Error() != "no answer; a poison pill lies on nfs1" || d.Proof != nil {
 		t.Errorf("%v", d.Err)
 	}
 	proved := recovery.Done{Proof: &haven.Proof{Kind: haven.ProofPowerOff}}
-	withPill(&proved, func() string { t.Error("waited for"); return "" })
+	fence.WithPill(&proved, func() string { t.Error("waited for"); return "" })
 	none := recovery.Done{Err: why}
-	if withPill(&none, func() string { return "" }); none.Err != why { //nolint:errorlint // the very same one
+	if fence.WithPill(&none, func() string { return "" }); none.Err != why { //nolint:errorlint // the very same one
 		t.Errorf("%v", none.Err)
 	}
 }
 
 // The pills that a master keeps in mind are those that it left last.
 func TestLeftPills(t *testing.T) {
-	p := newSentPills()
-	m := &leadership{}
-	old := leftPill{m: m, act: recovery.Fence{Host: "a", N: 1}}
-	p.keep(old)
-	next := leftPill{m: m, act: recovery.Fence{Host: "a", N: 2}}
-	p.keep(next)
-	p.change(old, true) // Its end comes late, and is not that of the next one.
-	if all := p.take(); len(all) != 1 || all[0].act.N != 2 {
+	p := fence.NewSentPills()
+	m := &consensus.Leadership{}
+	old := fence.LeftPill{M: m, Act: recovery.Fence{Host: "a", N: 1}}
+	p.Keep(old)
+	next := fence.LeftPill{M: m, Act: recovery.Fence{Host: "a", N: 2}}
+	p.Keep(next)
+	p.Change(old, true) // Its end comes late, and is not that of the next one.
+	if all := p.Take(); len(all) != 1 || all[0].Act.N != 2 {
 		t.Errorf("%+v", all)
 	}
-	next.tried = time.Now()
-	p.change(next, false)
-	if all := p.take(); len(all) != 1 || all[0].tried.IsZero() {
+	next.Tried = time.Now()
+	p.Change(next, false)
+	if all := p.Take(); len(all) != 1 || all[0].Tried.IsZero() {
 		t.Errorf("%+v", all)
 	}
-	p.change(next, true)
-	if all := p.take(); len(all) != 0 {
+	p.Change(next, true)
+	if all := p.Take(); len(all) != 0 {
 		t.Errorf("%+v", all)
 	}
 }
@@ -297,23 +304,23 @@ func TestLeftPills(t *testing.T) {
 func TestResettingHostPetsNoWatchdog(t *testing.T) {
 	bench := &benchDog{open: true}
 	a := unopened(Deps{}, nil, func(part *Agent) {
-		part.selffence.pills = &pills{}
-		part.selffence.dog = &dog{device: bench}
+		part.selffence.Pills = &selffence.Pills{}
+		part.selffence.Watchdog = &selffence.Keeper{Device: bench}
 	})
 	for _, tc := range []struct {
 		resets bool
 		pets   int
 	}{{false, 1}, {true, 1}, {true, 1}, {false, 2}} {
-		a.selffence.setResetting(tc.resets)
-		done := a.selffence.dog.act(watchdog.Output{Do: watchdog.Pet})
-		if bench.pets != tc.pets || errors.Is(done.Err, errResetting) != tc.resets || a.selffence.resetting() != tc.resets {
+		a.selffence.SetResetting(tc.resets)
+		done := a.selffence.Watchdog.Act(watchdog.Output{Do: watchdog.Pet})
+		if bench.pets != tc.pets || errors.Is(done.Err, selffence.ErrResetting) != tc.resets || a.selffence.Resetting() != tc.resets {
 			t.Errorf("resetting %t: %d pets, want %d; %v", tc.resets, bench.pets, tc.pets, done.Err)
 		}
 	}
 	none := unopened(Deps{}, nil, func(part *Agent) {
-		part.selffence.pills = &pills{}
+		part.selffence.Pills = &selffence.Pills{}
 	})
-	if none.selffence.setResetting(true); !none.selffence.resetting() {
+	if none.selffence.SetResetting(true); !none.selffence.Resetting() {
 		t.Error("a host without a watchdog does not reset itself")
 	}
 }
@@ -328,7 +335,7 @@ func TestPillIsAMeansToFence(t *testing.T) {
 	a := unopened(d, func(part *Agent) {
 		part.cfg = d.Config
 	}, nil)
-	if rc := a.master.reconciler.recoveryConfig(); !rc.Devices["kvm-02"] || rc.Devices["kvm-01"] {
+	if rc := a.master.Reconciler.RecoveryConfig(); !rc.Devices["kvm-02"] || rc.Devices["kvm-01"] {
 		t.Errorf("means to fence: %v", rc.Devices)
 	}
 }
@@ -342,7 +349,7 @@ func TestPillsOfFormerMasters(t *testing.T) {
 	other := config.Host{}
 	other.Fencing.PoisonPill = true
 	cfg.Hosts = map[haven.HostID]config.Host{"kvm-02": other}
-	p, err := newPills("prod", nil)
+	p, err := selffence.NewPills("prod", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -350,8 +357,8 @@ func TestPillsOfFormerMasters(t *testing.T) {
 		part.cfg = cfg
 		part.ledger = ledger.NewStore()
 	}, func(part *Agent) {
-		part.selffence.pills = p
-		part.fence.sent = newSentPills()
+		part.selffence.Pills = p
+		part.fence.Sent = fence.NewSentPills()
 	})
 	apply := func(cmds ...ledger.Command) {
 		t.Helper()
@@ -375,28 +382,28 @@ func TestPillsOfFormerMasters(t *testing.T) {
 	)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
-	go func() { defer close(ended); a.fence.withdrawLoop(ctx) }()
+	go func() { defer close(ended); a.fence.RunPillWithdrawal(ctx) }()
 	defer func() { cancel(); <-ended }()
-	next := &leadership{term: haven.Term{Generation: 1, Term: 2}}
-	a.consensus.reign.Store(next)
-	eventually(t, "the pill to be known", func() bool { return len(a.fence.sent.take()) == 1 })
-	l := a.fence.sent.take()[0]
-	if want := (recovery.Fence{Incident: "i1", N: 1, Host: "kvm-02", Boot: "b1"}); l.m != next || l.act != want {
+	next := &consensus.Leadership{Term: haven.Term{Generation: 1, Term: 2}}
+	a.consensus.Leadership.Store(next)
+	eventually(t, "the pill to be known", func() bool { return len(a.fence.Sent.Take()) == 1 })
+	l := a.fence.Sent.Take()[0]
+	if want := (recovery.Fence{Incident: "i1", N: 1, Host: "kvm-02", Boot: "b1"}); l.M != next || l.Act != want {
 		t.Errorf("%+v, want %+v", l, want)
 	}
-	if why := a.fence.unwanted(l.act); why != "" {
+	if why := a.fence.Unwanted(l.Act); why != "" {
 		t.Errorf("taken back while the incident is open: %s", why)
 	}
-	own := leftPill{m: next, act: recovery.Fence{Incident: "i1", N: 2, Host: "kvm-02", Boot: "b1"}}
-	a.fence.sent.keep(own)
-	a.fence.inheritPills(next)
-	if all := a.fence.sent.take(); len(all) != 1 || all[0].act.N != 2 {
+	own := fence.LeftPill{M: next, Act: recovery.Fence{Incident: "i1", N: 2, Host: "kvm-02", Boot: "b1"}}
+	a.fence.Sent.Keep(own)
+	a.fence.InheritPills(next)
+	if all := a.fence.Sent.Take(); len(all) != 1 || all[0].Act.N != 2 {
 		t.Errorf("%+v, want the newer one to stay", all)
 	}
 	cancel()
 	<-ended
 	apply(ledger.SetArmed{Armed: false, Now: true, By: "ann", At: time.Now()})
-	if why := a.fence.unwanted(l.act); why == "" {
+	if why := a.fence.Unwanted(l.Act); why == "" {
 		t.Error("it stays although an operator disarmed recovery")
 	}
 }
@@ -422,7 +429,7 @@ func TestPillsThatMayLie(t *testing.T) {
 			"8": incident("8", "free", "b1", ledger.FenceAttempt{N: 1, BegunAt: at(3)}),
 		},
 	}
-	got := mayLie(s, func(h haven.HostID) bool { return h != "free" })
+	got := fence.MayLie(s, func(h haven.HostID) bool { return h != "free" })
 	if want := []recovery.Fence{{Incident: "3", N: 1, Host: "a", Boot: "b2"}}; !slices.Equal(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
@@ -431,7 +438,7 @@ func TestPillsThatMayLie(t *testing.T) {
 // A machine that was suspended has not tried to reach a master meanwhile.
 func TestPillWatchNoticesSuspension(t *testing.T) {
 	now, boot := time.Now(), time.Hour
-	w := &pillWatch{gd: unopened(Deps{Boottime: func() time.Duration { return boot }}, nil, nil).selffence}
+	w := &selffence.PillWatch{Gd: unopened(Deps{Boottime: func() time.Duration { return boot }}, nil, nil).selffence}
 	for _, tc := range []struct {
 		name         string
 		awake, sleep time.Duration
@@ -444,7 +451,7 @@ func TestPillWatchNoticesSuspension(t *testing.T) {
 		{"the one after that", 500 * time.Millisecond, 0, false},
 	} {
 		now, boot = now.Add(tc.awake), boot+tc.awake+tc.sleep
-		if got := w.slept(now); got != tc.slept {
+		if got := w.Slept(now); got != tc.slept {
 			t.Errorf("%s: %t", tc.name, got)
 		}
 	}
@@ -454,19 +461,19 @@ func TestPillWatchNoticesSuspension(t *testing.T) {
 // before its first report is taken. The master does not tell it to reset a host that
 // is back: it says yes only to one that asks on and is not heard otherwise.
 func TestPillOfHostThatIsBack(t *testing.T) {
-	p, err := newPills("prod", nil)
+	p, err := selffence.NewPills("prod", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	a := unopened(Deps{}, func(part *Agent) {
 		part.cfg = config.Default(config.ProfileNormal)
 		part.ledger = ledger.NewStore()
-		part.ev = newEvidence()
+		part.ev = evidence.NewStore()
 		part.log = slog.New(slog.DiscardHandler)
 	}, func(part *Agent) {
-		part.power.power = newPower(nil)
-		part.selffence.pills = p
-		part.fence.sent = newSentPills()
+		part.power.Readings = power.NewReadings(nil)
+		part.selffence.Pills = p
+		part.fence.Sent = fence.NewSentPills()
 	})
 	now := time.Now()
 	entry := ledger.Entry{At: now, Term: haven.Term{Generation: 1, Term: 1}, By: "m"}
@@ -484,24 +491,24 @@ func TestPillOfHostThatIsBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	ask := func(after time.Duration) (peer.PillAnswer, error) {
-		j := &judged{at: time.Now(), hosts: map[haven.HostID]int{"a": 0}, boots: map[haven.HostID]haven.BootID{"a": "a1"}}
-		j.out.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
-		a.detect.loop.judgement.Store(j)
-		return a.fence.pillStands("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
+		j := &detect.Result{At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"}}
+		j.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
+		a.detect.Loop.Result.Store(j)
+		return a.fence.ConfirmPill("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
 	}
 	for _, after := range []time.Duration{0, time.Second, 2 * time.Second, 20 * time.Second, 21 * time.Second} { // it paused in between
 		if ans, err := ask(after); ans.Stands || !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("after %s: %+v, %v", after, ans, err)
 		}
 	}
-	for after := 22 * time.Second; after < 23*time.Second; after += pillEvery {
+	for after := 22 * time.Second; after < 23*time.Second; after += selffence.PillInterval {
 		_, _ = ask(after)
 	}
-	if ans, err := ask(20*time.Second + pillAskedFor); err != nil || !ans.Stands {
+	if ans, err := ask(20*time.Second + selffence.PillAskedFor); err != nil || !ans.Stands {
 		t.Errorf("of one that is not heard otherwise: %+v, %v", ans, err)
 	}
-	a.ev.report(&peer.Report{Identity: peer.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+pillAskedFor))
-	if ans, err := ask(20*time.Second + pillAskedFor); err != nil || ans.Stands || ans.Why == "" {
+	a.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+selffence.PillAskedFor))
+	if ans, err := ask(20*time.Second + selffence.PillAskedFor); err != nil || ans.Stands || ans.Why == "" {
 		t.Errorf("of one that reports: %+v, %v", ans, err)
 	}
 }

@@ -18,8 +18,8 @@ func TestShutdownWaitsForWhatLeaves(t *testing.T) {
 		{[]haven.VMStanding{{VM: "x", Here: true, Stays: true}, {VM: "y", Here: true}}, false},
 	} {
 		a := unopened(Deps{}, nil, nil)
-		a.vms.definitions.protects.Store(&tt.told)
-		if got := a.vms.responses.hasMovable(inv); got != tt.want {
+		a.vms.Definitions.Protects.Store(&tt.told)
+		if got := a.vms.Responses.HasMovable(inv); got != tt.want {
 			t.Errorf("%+v: waits %t", tt.told, got)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/power"
 )
 
 // A host that comes back with a new boot has its power read once, at once: what
@@ -22,10 +23,10 @@ func TestPowerIsReadOnceAfterANewBoot(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			p := newPower(nil)
+			p := power.NewReadings(nil)
 			for i, boot := range tt.boots {
-				p.booted("kvm-01", boot, time.Now())
-				if got := p.unread("kvm-01"); got != tt.want[i] {
+				p.Booted("kvm-01", boot, time.Now())
+				if got := p.Unread("kvm-01"); got != tt.want[i] {
 					t.Errorf("after boot %d of %v: %t, want %t", i, tt.boots, got, tt.want[i])
 				}
 			}

@@ -5,6 +5,9 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/members"
 )
 
 // TestWatches: a host in trouble is told of by enough others, also when its whole rack is
@@ -14,14 +17,14 @@ func TestWatches(t *testing.T) {
 		for subject := range hosts {
 			all, far := 0, 0
 			for reader := range hosts {
-				if watches(reader, subject, hosts) {
+				if heartbeat.Watches(reader, subject, hosts) {
 					all++
 					if (reader < hosts/2) != (subject < hosts/2) {
 						far++
 					}
 				}
 			}
-			if hosts <= manyReaders && all != hosts || all > manyReaders+nextRead || far < min(4, hosts/2) {
+			if hosts <= members.ManyReaders && all != hosts || all > members.ManyReaders+heartbeat.NextRead || far < min(4, hosts/2) {
 				t.Fatalf("host %d of %d has %d readers, %d of them in the other half", subject, hosts, all, far)
 			}
 		}
@@ -31,14 +34,14 @@ func TestWatches(t *testing.T) {
 // TestSearch: each host has its turns to read all beats, few have theirs at once (P8), and
 // none says that it has searched before it did (P3).
 func TestSearch(t *testing.T) {
-	const hosts, reads = 1000, 2 * (1000/manyReaders + 1)
+	const hosts, reads = 1000, 2 * (1000/members.ManyReaders + 1)
 	var together [reads]int
 	for place := range hosts {
-		s, turns := newSearch(place, hosts), 0
+		s, turns := heartbeat.NewSearch(place, hosts), 0
 		for n := range reads {
-			due := s.due(false)
-			if s.done.Load() != (turns > 0) {
-				t.Fatalf("host %d has read all %d times, and says %v", place, turns, s.done.Load())
+			due := s.Due(false)
+			if s.Done.Load() != (turns > 0) {
+				t.Fatalf("host %d has read all %d times, and says %v", place, turns, s.Done.Load())
 			}
 			if due {
 				turns, together[n] = turns+1, together[n]+1
@@ -48,13 +51,13 @@ func TestSearch(t *testing.T) {
 			t.Fatalf("host %d has %d turns in %d reads", place, turns, reads)
 		}
 	}
-	if most := slices.Max(together[:]); most != manyReaders {
+	if most := slices.Max(together[:]); most != members.ManyReaders {
 		t.Errorf("%d hosts read all at once", most)
 	}
-	s := newSearch(0, hosts)
+	s := heartbeat.NewSearch(0, hosts)
 	for n, read := range []struct{ failed, done bool }{{false, false}, {true, false}, {true, true}, {false, false}} {
-		if due := s.due(read.failed); due != (n == 0) || s.done.Load() != read.done {
-			t.Errorf("read %d of a store that fails twice: due %v, done %v", n, due, s.done.Load())
+		if due := s.Due(read.failed); due != (n == 0) || s.Done.Load() != read.done {
+			t.Errorf("read %d of a store that fails twice: due %v, done %v", n, due, s.Done.Load())
 		}
 	}
 }
@@ -64,12 +67,12 @@ func TestSearch(t *testing.T) {
 // be read even in part (P3).
 func TestSearchTwin(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		hosts := rapid.IntRange(manyReaders+1, 6*manyReaders).Draw(t, "hosts")
+		hosts := rapid.IntRange(members.ManyReaders+1, 6*members.ManyReaders).Draw(t, "hosts")
 		place := rapid.IntRange(0, hosts-1).Draw(t, "place")
 		fails := rapid.SliceOfN(rapid.Bool(), 1, 40).Draw(t, "whether each read fails")
 		// The hosts stand in rows, which take turns.
-		turn := func(read int) bool { return read%(hosts/manyReaders+1) == place/manyReaders }
-		s := newSearch(place, hosts)
+		turn := func(read int) bool { return read%(hosts/members.ManyReaders+1) == place/members.ManyReaders }
+		s := heartbeat.NewSearch(place, hosts)
 		for n := range fails {
 			whole, hopeless := false, false
 			for read, failed := range fails[:n] {
@@ -79,8 +82,8 @@ func TestSearchTwin(t *testing.T) {
 					hopeless = failed
 				}
 			}
-			if due := s.due(n > 0 && fails[n-1]); due != turn(n) || s.done.Load() != (whole || hopeless) {
-				t.Fatalf("before read %d: due %t, done %t; the twin says %t, %t", n, due, s.done.Load(), turn(n), whole || hopeless)
+			if due := s.Due(n > 0 && fails[n-1]); due != turn(n) || s.Done.Load() != (whole || hopeless) {
+				t.Fatalf("before read %d: due %t, done %t; the twin says %t, %t", n, due, s.Done.Load(), turn(n), whole || hopeless)
 			}
 		}
 	})

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -62,21 +64,21 @@ func TestReadiness(t *testing.T) {
 		g := &guests{silent: map[haven.VMID]bool{}, hang: map[haven.VMID]bool{}, asked: map[haven.VMID]int{}}
 		a := unopened(Deps{Guests: g}, func(part *Agent) {
 			part.log = slog.New(slog.DiscardHandler)
-			part.watch = newWatcher(nil, "kvm-01", "b1")
+			part.watch = inventory.NewWatcher(nil, "kvm-01", "b1")
 		}, func(part *Agent) {
-			part.vms.health.conditions = newConditions()
-			part.report.newMaster = make(chan struct{}, 1)
+			part.vms.Health.Conditions = vms.NewConditions()
+			part.report.Wakeups = make(chan struct{}, 1)
 		})
 		inventory := func(states ...haven.VMState) {
 			inv := haven.Inventory{Complete: true}
 			for i, s := range states {
 				inv.VMs = append(inv.VMs, haven.VMInfo{ID: vm(i), State: s})
 			}
-			a.watch.set(inv, time.Now())
+			a.watch.Set(inv, time.Now())
 		}
 		told := func() map[string]time.Duration {
 			all := map[string]time.Duration{}
-			for _, r := range a.vms.health.conditions.report(time.Now(), a.watch.runningSince) {
+			for _, r := range a.vms.Health.Conditions.Report(time.Now(), a.watch.RunningSince) {
 				all[fmt.Sprintf("%s %s", r.VM[len(r.VM)-1:], r.Ready)] = r.For.Duration()
 			}
 			return all
@@ -84,7 +86,7 @@ func TestReadiness(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan struct{})
 		defer func() { stop(); <-ended; a.owned.Wait() }()
-		go func() { defer close(ended); a.vms.health.readyLoop(ctx) }()
+		go func() { defer close(ended); a.vms.Health.RunConditions(ctx) }()
 
 		run := haven.VMRunning
 		inventory(run, run, run, run, run, run, run)
@@ -103,18 +105,18 @@ func TestReadiness(t *testing.T) {
 			wishes = append(wishes, peer.ReadyWish{VM: vm(i), Ready: "guest-agent"})
 		}
 		g.set(true, vm(0))
-		a.vms.health.conditions.want(wishes)
+		a.vms.Health.Conditions.Want(wishes)
 		time.Sleep(10 * time.Second)
 		if got := told(); len(got) != 1 || got["0 running"] != 20*time.Second {
 			t.Errorf("before its port opens: %v", got)
 		}
 		g.set(false, vm(0))
 		time.Sleep(20 * time.Second)
-		a.vms.health.conditions.want(wishes) // again and again, with every answer to a report
+		a.vms.Health.Conditions.Want(wishes) // again and again, with every answer to a report
 		g.mu.Lock()
 		most := g.most
 		g.mu.Unlock()
-		if got := told(); len(got) != 2 || got["0 tcp:80"] < 10*time.Second || most != readyAtOnce || len(a.report.newMaster) != 1 {
+		if got := told(); len(got) != 2 || got["0 tcp:80"] < 10*time.Second || most != vms.ReadyAtOnce || len(a.report.Wakeups) != 1 {
 			t.Errorf("with its port open: %v, at most %d questions at once", got, most)
 		}
 		g.set(true, vm(0))

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/redfish/redfishtest"
+	"github.com/haven-ha/haven/internal/agent/power"
 )
 
 // TestRedfishDevices: a board that the configuration describes is read, switched
@@ -47,8 +48,8 @@ func TestRedfishDevices(t *testing.T) {
 	}
 	for host, b := range map[haven.HostID]*redfishtest.Service{"kvm-01": b1, "kvm-02": b2} {
 		d := all[host][0][0]
-		if d.session() <= 15*time.Second {
-			t.Errorf("%s: %s for a call leaves no time for the goodbye", host, d.session())
+		if d.SessionLimit() <= 15*time.Second {
+			t.Errorf("%s: %s for a call leaves no time for the goodbye", host, d.SessionLimit())
 		}
 		if r, err := d.Driver.Power(t.Context()); err != nil || r.State != haven.PowerOn || r.GUID == "" {
 			t.Errorf("%s: %v, %v", host, r, err)
@@ -64,8 +65,8 @@ func TestRedfishDevices(t *testing.T) {
 		t.Errorf("without its authority: %v, %v", r, err)
 	}
 
-	p := newPower(all)
-	if _, why := p.vouches("kvm-01", all["kvm-01"][0][0].Key, "", time.Now()); strings.Contains(why, "kvm-02") {
+	p := power.NewReadings(all)
+	if _, why := p.Verifies("kvm-01", all["kvm-01"][0][0].Key, "", time.Now()); strings.Contains(why, "kvm-02") {
 		t.Errorf("two boards are taken for one: %s", why)
 	}
 	one := fencing.CrossCheck([]fencing.Station{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -20,21 +21,21 @@ func TestWays(t *testing.T) {
 		name     string
 		delegate haven.HostID
 		reached  bool
-		want     way
+		want     power.Route
 	}{
-		{"the own way is open", "", true, way{}},
-		{"it closes", "", false, way{far: true}},
-		{"a delegate can", "kvm-2", true, way{far: true, last: "kvm-2"}},
-		{"and again", "kvm-2", true, way{far: true, last: "kvm-2"}},
-		{"it cannot any more", "kvm-2", false, way{turn: 1}},
-		{"nor is the own way open", "", false, way{far: true, turn: 1}},
-		{"another delegate cannot either", "kvm-3", false, way{turn: 2}},
-		{"the own way is open again", "", true, way{turn: 2}},
+		{"the own way is open", "", true, power.Route{}},
+		{"it closes", "", false, power.Route{Far: true}},
+		{"a delegate can", "kvm-2", true, power.Route{Far: true, Last: "kvm-2"}},
+		{"and again", "kvm-2", true, power.Route{Far: true, Last: "kvm-2"}},
+		{"it cannot any more", "kvm-2", false, power.Route{Turn: 1}},
+		{"nor is the own way open", "", false, power.Route{Far: true, Turn: 1}},
+		{"another delegate cannot either", "kvm-3", false, power.Route{Turn: 2}},
+		{"the own way is open again", "", true, power.Route{Turn: 2}},
 	}
-	r := newRelays()
+	r := power.NewRelays()
 	for _, s := range steps {
-		r.tried("bmc", s.delegate, s.reached)
-		if got := r.way("bmc"); got != s.want {
+		r.Tried("bmc", s.delegate, s.reached)
+		if got := r.Way("bmc"); got != s.want {
 			t.Fatalf("%s: %+v, want %+v", s.name, got, s.want)
 		}
 	}
@@ -69,15 +70,15 @@ func (b *board) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Per
 func TestPowerThroughAnother(t *testing.T) {
 	d := partsWith(t, 72, 1)
 	b := &board{}
-	d.Fences = map[haven.HostID][][]FenceDevice{"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: b}}}}
+	d.Fences = map[haven.HostID][][]power.Device{"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: b}}}}
 	var slept atomic.Int64
 	d.Boottime = func() time.Duration { return boottime() + time.Duration(slept.Load()) }
 	a := run(t, d)
-	for !a.consensus.isMaster() || a.detect.loop.loop.ok() != haven.Yes {
+	for !a.consensus.IsMaster() || a.detect.Loop.Loop.Ok() != haven.Yes {
 		time.Sleep(10 * time.Millisecond)
 	}
-	r := relayed{a.power, "kvm-02", a.power.ownFences["kvm-02"][0][0]}
-	ask := func(q peer.PowerRequest) (peer.PowerAnswer, error) { return r.ask(t.Context(), "kvm-01", q) }
+	r := power.Relayed{Pw: a.power, Host: "kvm-02", Dev: a.power.Direct["kvm-02"][0][0]}
+	ask := func(q peer.PowerRequest) (peer.PowerAnswer, error) { return r.Ask(t.Context(), "kvm-01", q) }
 
 	asked := time.Now()
 	if answer, err := ask(peer.PowerRequest{}); err != nil || answer.State != haven.PowerOff || answer.GUID != "aa" {
@@ -90,14 +91,14 @@ func TestPowerThroughAnother(t *testing.T) {
 		t.Errorf("with a permit that nobody gave: %v, sent %d", err, b.sent)
 	}
 	var permit error
-	name, back := a.power.relays.lend("kvm-01", func(context.Context) error { return permit })
+	name, back := a.power.Relays.Lend("kvm-01", func(context.Context) error { return permit })
 	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: name}); err != nil || b.sent != 1 {
 		t.Errorf("with a permit: %v, sent %d", err, b.sent)
 	}
 	// The delegate's machine sleeps while the answer is on its way: meanwhile another
 	// may lead.
 	questions := 0
-	late, backLate := a.power.relays.lend("kvm-01", func(context.Context) error {
+	late, backLate := a.power.Relays.Lend("kvm-01", func(context.Context) error {
 		if questions++; questions == 1 {
 			slept.Add(int64(time.Hour))
 			return nil
@@ -130,18 +131,18 @@ func TestPowerThroughAnother(t *testing.T) {
 	}
 
 	// These come from a host that does not lead, or about what is not to be had.
-	name, back = a.power.relays.lend("kvm-01", nil)
+	name, back = a.power.Relays.Lend("kvm-01", nil)
 	defer back()
 	b.closed = nil
-	q := peer.PowerRequest{Host: "kvm-02", Device: "bmc-2", Action: haven.ActionOff, Permit: name, Limit: 1000, Term: a.consensus.term()}
-	if answer, err := a.power.Power(t.Context(), "kvm-03", q); err != nil || answer.Failed != "not-permitted" || b.sent != 1 {
+	q := peer.PowerRequest{Host: "kvm-02", Device: "bmc-2", Action: haven.ActionOff, Permit: name, Limit: 1000, Term: a.consensus.Term()}
+	if answer, err := a.power.ServePower(t.Context(), "kvm-03", q); err != nil || answer.Failed != "not-permitted" || b.sent != 1 {
 		t.Errorf("for a host that is not the master: %+v, %v, sent %d", answer, err, b.sent)
 	}
-	if answer, err := a.power.Permit(t.Context(), "kvm-03", peer.PermitRequest{Permit: name}); err != nil || answer.Stands {
+	if answer, err := a.power.ServePermit(t.Context(), "kvm-03", peer.PermitRequest{Permit: name}); err != nil || answer.Stands {
 		t.Errorf("a permit asked for by another delegate: %+v, %v", answer, err)
 	}
 	q.Device = "bmc-9"
-	if _, err := a.power.Power(t.Context(), "kvm-01", q); !errors.Is(err, haven.ErrNotFound) {
+	if _, err := a.power.ServePower(t.Context(), "kvm-01", q); !errors.Is(err, haven.ErrNotFound) {
 		t.Errorf("a device that is not configured: %v", err)
 	}
 }

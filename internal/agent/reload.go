@@ -30,10 +30,10 @@ func (a *Agent) Reload(configuration error) (problems []error) {
 		}
 	}
 	if changed > 0 { // The same password again would only bring an account nearer to its lock.
-		a.power.retestDevices()
+		a.power.Retest()
 	}
 	if a.d.RereadGossipKeys != nil {
-		other, err := a.keyring.rereadKeys()
+		other, err := a.keyring.Reload()
 		if other {
 			changed++
 		}
@@ -67,7 +67,7 @@ func (a *Agent) notifyReload(problems []error) {
 	if more := len(problems) - reloadTold; more > 0 {
 		text += fmt.Sprintf("; and %d more", more)
 	}
-	a.notices.notify(notify.Event{
+	a.notices.Notify(notify.Event{
 		Kind: notify.KindReloadBad, Host: a.d.Host, Text: text,
 		ID: notify.NewID(notify.KindReloadBad, string(a.d.Host), time.Now().UTC().Format(time.RFC3339)),
 	})

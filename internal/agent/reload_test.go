@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
+	"github.com/haven-ha/haven/internal/agent/keyring"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/notify"
 )
@@ -57,7 +58,7 @@ func TestReload(t *testing.T) {
 	text := func(k cluster.Key) string { return base64.StdEncoding.EncodeToString(k) }
 	password, keys := write("bmc", "first-secret"), write("gossip", text(one))
 	d.Secrets = config.NewSecrets(d.Log)
-	d.RereadGossipKeys = func() ([]cluster.Key, error) { return LoadGossipKeys(keys) }
+	d.RereadGossipKeys = func() ([]cluster.Key, error) { return keyring.LoadGossipKeys(keys) }
 	a, err := New(d)
 	if err != nil {
 		t.Fatal(err)
@@ -78,11 +79,11 @@ func TestReload(t *testing.T) {
 	if got, err := bmc.Text(); got != "second-secret" || err != nil {
 		t.Errorf("%q, %v", got, err)
 	}
-	if len(a.power.reloaded) != 1 {
+	if len(a.power.Reloaded) != 1 {
 		t.Error("devices are not tested anew")
 	}
-	<-a.power.reloaded
-	if got, want := fmt.Sprint(a.consensus.cluster.Keys()), fmt.Sprint([]cluster.KeyInfo{{ID: one.ID(), Primary: true}, {ID: two.ID()}}); got != want {
+	<-a.power.Reloaded
+	if got, want := fmt.Sprint(a.consensus.Gossip.Keys()), fmt.Sprint([]cluster.KeyInfo{{ID: one.ID(), Primary: true}, {ID: two.ID()}}); got != want {
 		t.Errorf("keys %s, want %s", got, want)
 	}
 	if len(people.events) != 0 {
@@ -91,7 +92,7 @@ func TestReload(t *testing.T) {
 
 	write("bmc", "third-secret", "and a second line")
 	write("gossip", text(bytes.Repeat([]byte{8}, 32)))
-	if len(a.power.reloaded) != 0 {
+	if len(a.power.Reloaded) != 0 {
 		t.Error("devices are tested anew although nothing changed")
 	}
 	got := a.Reload(errors.New("haven.yaml:3: is not a known key"))
@@ -101,8 +102,8 @@ func TestReload(t *testing.T) {
 	if got, err := bmc.Text(); got != "second-secret" || err != nil {
 		t.Errorf("a bad file took the old secret away: %q, %v", got, err)
 	}
-	if len(a.consensus.cluster.Keys()) != 2 {
-		t.Errorf("keys %v", a.consensus.cluster.Keys())
+	if len(a.consensus.Gossip.Keys()) != 2 {
+		t.Errorf("keys %v", a.consensus.Gossip.Keys())
 	}
 	if len(people.events) != 1 || people.events[0].Kind != notify.KindReloadBad || people.events[0].Host != d.Host || !strings.Contains(people.events[0].Text, "bmc") {
 		t.Errorf("%+v", people.events)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
@@ -28,12 +29,12 @@ func TestReportsReachAnOlderMaster(t *testing.T) {
 			defer n.Close()
 			a, end := reporterToOlder(t, n)
 			defer end()
-			l := reportLine{rp: a.report}
-			defer l.close()
+			l := report.ReportLine{Rp: a.report}
+			defer l.Close()
 			var err error
 			for range within {
-				ctx, cancel := context.WithTimeout(t.Context(), reportTimeout)
-				_, err = l.report(ctx, "old", peer.Report{})
+				ctx, cancel := context.WithTimeout(t.Context(), report.Timeout)
+				_, err = l.Report(ctx, "old", peer.Report{})
 				cancel()
 				time.Sleep(500 * time.Millisecond)
 			}
@@ -65,7 +66,7 @@ func reporterToOlder(t *testing.T, n *simnet.Net) (a *Agent, end func()) {
 		must(err)
 		creds, err := pki.NewCredentials("c", ca.Pair().Cert, pair)
 		must(err)
-		port, _ := a.members.apiAddress(id)
+		port, _ := a.members.APIAddress(id)
 		return m.Process(), creds, port
 	}
 	old, creds, port := host("old", "10.0.0.1")
@@ -78,7 +79,7 @@ func reporterToOlder(t *testing.T, n *simnet.Net) (a *Agent, end func()) {
 	own, creds, port := host("new", "10.0.0.2")
 	a.mux, err = tlsmux.Listen(tlsmux.Config{Stack: own, Addr: port, Credentials: creds, Log: slog.New(slog.DiscardHandler)})
 	must(err)
-	a.peers = peer.New("new", client.New(tlsmux.NewTransport(own, creds, a.members.apiAddress)))
+	a.peers = peer.New("new", client.New(tlsmux.NewTransport(own, creds, a.members.APIAddress)))
 	a.assemble()
 	return a, func() { own.Kill(); old.Kill(); time.Sleep(time.Minute) }
 }

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/test/property"
@@ -23,8 +24,8 @@ const (
 // moment is one look of the response, and what was made of it.
 type moment struct {
 	at  time.Duration
-	in  isolationInput
-	out isolationOutput
+	in  vms.IsolationInput
+	out vms.IsolationOutput
 }
 
 // allowed is the dumb check: it reads the whole history backwards and knows no
@@ -87,7 +88,7 @@ func allowed(action config.IsolationAction, delay, shutdown time.Duration, histo
 		}
 		asked := false
 		for _, m := range history[from:] {
-			asked = asked || now.at-m.at >= shutdown && slices.Contains(m.out.Stop, vmStop{s.VM, true})
+			asked = asked || now.at-m.at >= shutdown && slices.Contains(m.out.Stop, vms.VmStop{VM: s.VM, Graceful: true})
 		}
 		if !asked {
 			return fmt.Errorf("it ends %s at once, which was not given %s to shut down", s.VM, shutdown)
@@ -102,7 +103,7 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 	stops := 0
 	property.Check(t, func(t *rapid.T) {
 		action := rapid.SampledFrom([]config.IsolationAction{config.IsolationLeave, config.IsolationShutdown, config.IsolationPowerOff}).Draw(t, "action")
-		r := &isolationResponse{action: action, delay: 10 * time.Second, shutdown: 20 * time.Second}
+		r := &vms.IsolationResponse{Action: action, Delay: 10 * time.Second, Shutdown: 20 * time.Second}
 		// Small numbers are drawn more often than large ones.
 		mostly := func(what string) bool { return rapid.IntRange(0, 79).Draw(t, what) < 79 }
 		var history []moment
@@ -112,7 +113,7 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 		at := time.Duration(0)
 		for range rapid.IntRange(20, 80).Draw(t, "moments") {
 			at += time.Duration(rapid.IntRange(100, 6000).Draw(t, "pause")) * time.Millisecond
-			in := isolationInput{Isolated: mostly("isolated"), Backed: mostly("backed"), Landed: mostly("landed"), Policies: policies, Stopped: !mostly("stopped")}
+			in := vms.IsolationInput{Isolated: mostly("isolated"), Backed: mostly("backed"), Landed: mostly("landed"), Policies: policies, Stopped: !mostly("stopped")}
 			if !mostly("armed") {
 				in.LeaveRunning = "an operator says so"
 			}
@@ -124,7 +125,7 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 			out := r.Step(at, in)
 			history = append(history, moment{at, in, out})
 			stops += len(out.Stop)
-			if err := allowed(action, r.delay, r.shutdown, history); err != nil {
+			if err := allowed(action, r.Delay, r.Shutdown, history); err != nil {
 				t.Fatalf("P4: %v at %s: %+v", err, at, out)
 			}
 		}
@@ -139,8 +140,8 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 // saying it: the VM would stay down until the host is back.
 func TestStoppedBeforeTheAgentRestarted(t *testing.T) {
 	for _, stopped := range []bool{true, false} {
-		r := &isolationResponse{action: config.IsolationLeave, delay: 10 * time.Second}
-		in := isolationInput{Isolated: true, Backed: true, Landed: true, Stopped: stopped}
+		r := &vms.IsolationResponse{Action: config.IsolationLeave, Delay: 10 * time.Second}
+		in := vms.IsolationInput{Isolated: true, Backed: true, Landed: true, Stopped: stopped}
 		r.Step(0, in)
 		if out := r.Step(10*time.Second, in); out.Releasing != stopped || len(out.Stop) > 0 {
 			t.Errorf("stopped %t: %+v", stopped, out)
@@ -149,23 +150,23 @@ func TestStoppedBeforeTheAgentRestarted(t *testing.T) {
 }
 
 func TestIsolationResponse(t *testing.T) {
-	all := isolationInput{Isolated: true, Backed: true, Landed: true, VMs: []haven.VMID{respVM1}}
-	with := func(change func(in *isolationInput)) isolationInput {
+	all := vms.IsolationInput{Isolated: true, Backed: true, Landed: true, VMs: []haven.VMID{respVM1}}
+	with := func(change func(in *vms.IsolationInput)) vms.IsolationInput {
 		in := all
 		change(&in)
 		return in
 	}
-	isolated := with(func(in *isolationInput) { in.Landed = false })
-	alone := with(func(in *isolationInput) {
+	isolated := with(func(in *vms.IsolationInput) { in.Landed = false })
+	alone := with(func(in *vms.IsolationInput) {
 		in.VMs, in.Policies = []haven.VMID{respVM1, respVM2}, map[haven.VMID]config.IsolationAction{respVM1: config.IsolationPowerOff}
 	})
 	type look struct {
 		at        time.Duration
-		in        isolationInput
+		in        vms.IsolationInput
 		releasing bool
-		stop      []vmStop
+		stop      []vms.VmStop
 	}
-	hard, soft := []vmStop{{respVM1, false}}, []vmStop{{respVM1, true}}
+	hard, soft := []vms.VmStop{{VM: respVM1, Graceful: false}}, []vms.VmStop{{VM: respVM1, Graceful: true}}
 	tests := []struct {
 		name   string
 		action config.IsolationAction
@@ -180,7 +181,7 @@ func TestIsolationResponse(t *testing.T) {
 			{31 * time.Second, all, true, hard},
 			{32 * time.Second, all, true, nil},
 			{37 * time.Second, all, true, hard},
-			{38 * time.Second, with(func(in *isolationInput) { in.VMs = nil }), true, nil},
+			{38 * time.Second, with(func(in *vms.IsolationInput) { in.VMs = nil }), true, nil},
 		}},
 		{"shutdown: asked, and ended when that does not help", config.IsolationShutdown, []look{
 			{0, isolated, false, nil},
@@ -191,7 +192,7 @@ func TestIsolationResponse(t *testing.T) {
 		}},
 		{"the network comes back before the delay", config.IsolationPowerOff, []look{
 			{0, isolated, false, nil},
-			{29 * time.Second, isolationInput{Backed: true}, false, nil},
+			{29 * time.Second, vms.IsolationInput{Backed: true}, false, nil},
 			{30 * time.Second, all, false, nil},
 			{59 * time.Second, all, false, nil},
 			{60 * time.Second, all, true, hard},
@@ -199,35 +200,35 @@ func TestIsolationResponse(t *testing.T) {
 		{"it comes back when the word is out, and nothing was stopped", config.IsolationPowerOff, []look{
 			{0, isolated, false, nil},
 			{30 * time.Second, isolated, true, nil},
-			{31 * time.Second, isolationInput{VMs: all.VMs}, false, nil},
+			{31 * time.Second, vms.IsolationInput{VMs: all.VMs}, false, nil},
 		}},
 		{"nobody could start them", config.IsolationPowerOff, []look{
-			{0, with(func(in *isolationInput) { in.Backed = false }), false, nil}, {time.Hour, with(func(in *isolationInput) { in.Backed = false }), false, nil},
+			{0, with(func(in *vms.IsolationInput) { in.Backed = false }), false, nil}, {time.Hour, with(func(in *vms.IsolationInput) { in.Backed = false }), false, nil},
 		}},
 		{"the master goes away in the middle", config.IsolationPowerOff, []look{
 			{0, all, false, nil},
 			{30 * time.Second, all, true, hard},
-			{40 * time.Second, with(func(in *isolationInput) { in.Backed = false }), true, nil},
+			{40 * time.Second, with(func(in *vms.IsolationInput) { in.Backed = false }), true, nil},
 			{41 * time.Second, all, true, hard},
 		}},
 		{"a VM that is to be left running, where others are not", config.IsolationPowerOff, []look{
 			{0, isolated, false, nil},
-			{30 * time.Second, with(func(in *isolationInput) {
+			{30 * time.Second, with(func(in *vms.IsolationInput) {
 				in.VMs, in.Policies = []haven.VMID{respVM1, respVM2}, map[haven.VMID]config.IsolationAction{respVM2: config.IsolationLeave}
 			}), true, hard},
 		}},
 		{"a VM that is to be stopped, where others are not", config.IsolationLeave, []look{
 			{0, alone, false, nil},
 			{30 * time.Second, alone, true, hard},
-			{31 * time.Second, with(func(in *isolationInput) { in.VMs = []haven.VMID{respVM2} }), true, nil},
+			{31 * time.Second, with(func(in *vms.IsolationInput) { in.VMs = []haven.VMID{respVM2} }), true, nil},
 		}},
 		{"disarmed, or in maintenance, before", config.IsolationPowerOff, []look{
-			{0, with(func(in *isolationInput) { in.LeaveRunning = "an operator says so" }), false, nil}, {time.Hour, with(func(in *isolationInput) { in.LeaveRunning = "an operator says so" }), false, nil},
+			{0, with(func(in *vms.IsolationInput) { in.LeaveRunning = "an operator says so" }), false, nil}, {time.Hour, with(func(in *vms.IsolationInput) { in.LeaveRunning = "an operator says so" }), false, nil},
 		}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			r := &isolationResponse{action: tt.action, delay: 30 * time.Second, shutdown: 2 * time.Minute}
+			r := &vms.IsolationResponse{Action: tt.action, Delay: 30 * time.Second, Shutdown: 2 * time.Minute}
 			for _, l := range tt.looks {
 				out := r.Step(l.at, l.in)
 				if out.Releasing != l.releasing || !slices.Equal(out.Stop, l.stop) {
@@ -260,7 +261,7 @@ func TestGoneAnswer(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := goneAnswer(tt.inv, respVM1, tt.hung); got.Gone != tt.want || got.Detail == "" {
+			if got := vms.GoneAnswer(tt.inv, respVM1, tt.hung); got.Gone != tt.want || got.Detail == "" {
 				t.Errorf("%+v, want %s", got, tt.want)
 			}
 		})
@@ -292,7 +293,7 @@ func TestStorageNotLost(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if why := storageNotLost(tt.snaps); (why == "") != tt.lost {
+			if why := vms.StorageNotLost(tt.snaps); (why == "") != tt.lost {
 				t.Errorf("%q, want lost %t", why, tt.lost)
 			}
 		})
@@ -313,7 +314,7 @@ func TestStopAfterIsolation(t *testing.T) {
 	s := &stops{}
 	d.Stopper = s
 	a := run(t, d)
-	a.vms.responses.stopVM(t.Context(), respVM1, false)
+	a.vms.Responses.StopVM(t.Context(), respVM1, false)
 	if s.asked != 0 {
 		t.Error("a VM of a host that is not isolated was told to stop")
 	}

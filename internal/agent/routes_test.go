@@ -15,6 +15,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
@@ -122,7 +125,7 @@ func TestRoutesAreDescribed(t *testing.T) {
 		part.log = slog.New(slog.DiscardHandler)
 		part.peers = peer.New("", nil)
 	}, nil)
-	for _, r := range a.operator.aPI.routes() {
+	for _, r := range a.operator.API.Routes() {
 		if r.Need == api.NeedHost {
 			continue
 		}
@@ -168,7 +171,7 @@ func TestRights(t *testing.T) {
 		part.log = slog.New(slog.DiscardHandler)
 		part.peers = peer.New("", nil)
 	}, nil)
-	routes := a.operator.aPI.routes()
+	routes := a.operator.API.Routes()
 	for i, r := range routes {
 		if _, listed := rights[r.Pattern]; !listed {
 			t.Errorf("route %q is not in the table of rights", r.Pattern)
@@ -279,7 +282,7 @@ func TestHostsSpeakForThemselves(t *testing.T) {
 		part.log = slog.New(slog.DiscardHandler)
 		part.peers = peer.New("", nil)
 	}, nil)
-	_, err := a.master.server.TakeReport(t.Context(), "kvm-02", peer.Report{Identity: peer.Identity{Host: "kvm-03"}})
+	_, err := a.master.Server.ServeReport(t.Context(), "kvm-02", peer.Report{Identity: peer.Identity{Host: "kvm-03"}})
 	if err == nil {
 		t.Fatal("kvm-02 reported about kvm-03")
 	}
@@ -312,7 +315,7 @@ func TestSign(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			q := client.Act{By: tt.by, Reason: tt.reason}
-			err := sign(&q, &tt.call)
+			err := operator.Sign(&q, &tt.call)
 			if (err == nil) != (tt.want != "") || err == nil && q.By != tt.want {
 				t.Errorf("by %q, error %v, want %q", q.By, err, tt.want)
 			}
@@ -332,19 +335,19 @@ func TestConfirmDeadOfTheLiving(t *testing.T) {
 		for _, reports := range []bool{false, true} {
 			a := unopened(Deps{}, func(part *Agent) {
 				part.cfg = &config.Config{}
-				part.ev = newEvidence()
+				part.ev = evidence.NewStore()
 			}, nil)
 			if reports {
-				a.ev.report(&peer.Report{Identity: peer.Identity{Host: "kvm-02"}}, time.Now())
+				a.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: "kvm-02"}}, time.Now())
 			}
-			a.detect.loop.judgement.Store(&judged{
-				out:   detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: verdict}}},
-				hosts: map[haven.HostID]int{"kvm-02": 0},
+			a.detect.Loop.Result.Store(&detect.Result{
+				Output: detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: verdict}}},
+				Hosts:  map[haven.HostID]int{"kvm-02": 0},
 			})
 			silent := map[haven.Verdict]bool{
 				haven.VerdictFailed: true, haven.VerdictDead: true, haven.VerdictUnknown: true, haven.VerdictSuspect: true,
 			}
-			if got, want := a.operator.commands.mayCallDead("kvm-02") == nil, silent[verdict] && !reports; got != want {
+			if got, want := a.operator.Commands.MayCallDead("kvm-02") == nil, silent[verdict] && !reports; got != want {
 				t.Errorf("%s, reports %t: may be called dead: %t, want %t", verdict, reports, got, want)
 			}
 		}

@@ -7,6 +7,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/vms"
 )
 
 // quietly makes a part of the agent of one that cannot fail.
@@ -18,18 +21,18 @@ func quietly(run func(context.Context)) func(context.Context) error {
 func (a *Agent) runVMParts(part func(name string, run func(context.Context) error)) {
 	if a.d.Hypervisor != nil {
 		part("VM manager", quietly(a.d.Hypervisor.Run))
-		part("orders", quietly(a.vms.orders.afterUnfencing(a.d.Unfencer, a.executor.Run)))
-		part("starts", quietly(a.vms.orders.findStarted))
-		part("migrations away", quietly(a.vms.migrations.moveLoop))
-		part("responses", quietly(a.vms.responses.respondLoop))
-		part("offers", quietly(a.inventory.offerLoop))
+		part("orders", quietly(a.vms.Orders.AfterUnfencing(a.d.Unfencer, a.executor.Run)))
+		part("starts", quietly(a.vms.Orders.RunStartWatch))
+		part("migrations away", quietly(a.vms.Migrations.RunSource))
+		part("responses", quietly(a.vms.Responses.Run))
+		part("offers", quietly(a.inventory.Run))
 		if a.d.Firmware != nil {
-			part("firmware state", quietly(a.vms.orders.replicateFirmware))
+			part("firmware state", quietly(a.vms.Orders.RunFirmwareReplication))
 		}
 	}
 	if a.d.Guests != nil {
-		part("guests", quietly(a.vms.health.readyLoop))
-		part("pulses of guests", quietly(a.vms.health.pulseLoop))
+		part("guests", quietly(a.vms.Health.RunConditions))
+		part("pulses of guests", quietly(a.vms.Health.RunGuestChecks))
 	}
 }
 
@@ -46,57 +49,57 @@ func (a *Agent) Run(ctx context.Context) error {
 			}
 		})
 	}
-	part("gossip", a.consensus.cluster.Run)
-	part("election", a.consensus.election.Run)
+	part("gossip", a.consensus.Gossip.Run)
+	part("election", a.consensus.Election.Run)
 	part("API port", a.mux.Run)
 	part("API", a.serve)
-	part("reports of others", a.master.server.serveReports)
-	part("migrations", a.vms.migrations.receiveLoop)
+	part("reports of others", a.master.Server.RunReportLines)
+	part("migrations", a.vms.Migrations.RunTarget)
 	part("credentials", quietly(a.d.Credentials.Run))
-	part("end of the certificate", quietly(a.telemetry.watchCertificate))
-	for _, m := range a.heartbeat.monitors {
+	part("end of the certificate", quietly(a.telemetry.RunCertificateWatch))
+	for _, m := range a.heartbeat.Monitors {
 		part("store", m.Run)
 	}
 	a.runVMParts(part)
-	if len(a.heartbeat.monitors) > 0 {
-		part("poison pills", quietly(a.selffence.pillLoop))
+	if len(a.heartbeat.Monitors) > 0 {
+		part("poison pills", quietly(a.selffence.RunPills))
 	}
-	if slices.ContainsFunc(a.cfg.HostIDs(), a.selffence.obeysPills) {
-		part("poison pills of others", quietly(a.fence.withdrawLoop))
+	if slices.ContainsFunc(a.cfg.HostIDs(), a.selffence.ObeysPills) {
+		part("poison pills of others", quietly(a.fence.RunPillWithdrawal))
 	}
-	part("inventory", quietly(a.watch.run))
+	part("inventory", quietly(a.watch.Run))
 	if a.d.Notifier != nil {
 		part("notifications", quietly(a.d.Notifier.Run))
 	}
 	if a.d.Disks != nil {
-		part("disks of suspects", quietly(a.detect.diskProbe.watchDisks))
+		part("disks of suspects", quietly(a.detect.DiskProbe.RunReads))
 	}
 	if a.d.Room != nil {
-		part("data disk", quietly(a.datadisk.watchDataDisk))
+		part("data disk", quietly(a.datadisk.Run))
 	}
-	part("bootstrap", a.consensus.bootstrap)
-	part("pending audit entries", quietly(a.operator.audit.recordPending))
-	part("other masters", a.consensus.watchMasters)
-	part("voters", quietly(a.consensus.keepVoters))
-	part("isolation", quietly(a.detect.selfCheck.isolationLoop))
-	part("judgement", quietly(a.detect.loop.judgeLoop))
-	part("flight recorder", quietly(a.detect.loop.record))
-	part("duty", quietly(a.master.reconciler.dutyLoop))
+	part("bootstrap", a.consensus.RunBootstrap)
+	part("pending audit entries", quietly(a.operator.Audit.RecordPending))
+	part("other masters", a.consensus.WatchMasters)
+	part("voters", quietly(a.consensus.RunVoterKeeper))
+	part("isolation", quietly(a.detect.SelfCheck.RunSelfCheck))
+	part("judgement", quietly(a.detect.Loop.Run))
+	part("flight recorder", quietly(a.detect.Loop.RunRecorder))
+	part("duty", quietly(a.master.Reconciler.Run))
 	if a.cfg.Restart.HostFailures > 0 {
-		part("capacity", quietly(a.master.planner.capacityLoop))
+		part("capacity", quietly(a.master.Planner.RunCapacity))
 	}
-	part("readiness", quietly(a.master.planner.readinessLoop))
-	part("needs of VMs", quietly(a.master.planner.surveyLoop))
+	part("readiness", quietly(a.master.Planner.RunReadiness))
+	part("needs of VMs", quietly(a.master.Planner.RunSurvey))
 	if len(a.d.LockReleases) > 0 {
-		part("lock release", quietly(func(ctx context.Context) { a.fence.lockReleaseLoop(ctx, a.d.LockReleases) }))
+		part("lock release", quietly(func(ctx context.Context) { a.fence.RunLockRelease(ctx, a.d.LockReleases) }))
 	}
-	part("reports", quietly(a.report.reportLoop))
-	part("touch with the master", quietly(a.report.keepInTouch))
-	part("definitions", quietly(a.vms.definitions.keepLoop))
-	part("gossip meta", quietly(a.consensus.tellGossip))
-	part("fence devices", quietly(a.power.testDevices))
+	part("reports", quietly(a.report.Run))
+	part("touch with the master", quietly(a.report.RunKeepAlive))
+	part("definitions", quietly(a.vms.Definitions.Run))
+	part("gossip meta", quietly(a.consensus.RunGossipUpdates))
+	part("fence devices", quietly(a.power.RunTests))
 
-	endWatchdog := a.selffence.runWatchdog(ctx)
+	endWatchdog := a.selffence.RunWatchdog(ctx)
 	var err error
 	select {
 	case <-ctx.Done():
@@ -111,15 +114,15 @@ func (a *Agent) Run(ctx context.Context) error {
 		err = errors.Join(err, ErrStuck)
 	}
 	a.transport.CloseIdleConnections()
-	if obsolete, ok := errors.AsType[*obsoleteLedger](err); ok && !errors.Is(err, ErrStuck) && a.consensus.election.Close() == nil {
-		return a.consensus.setLedgerAside(obsolete)
+	if obsolete, ok := errors.AsType[*consensus.ObsoleteLedger](err); ok && !errors.Is(err, ErrStuck) && a.consensus.Election.Close() == nil {
+		return a.consensus.SetLedgerAside(obsolete)
 	}
 	return err
 }
 
 // endLimit is how long the end of an agent may take: as long as one start that
 // was begun, with some room.
-const endLimit = startTimeout + 15*time.Second
+const endLimit = vms.StartTimeout + 15*time.Second
 
 // ErrStuck is returned by Run when a part did not end in time, such as a write to
 // a disk that hangs. Goroutines are left behind; only the end of the process helps.

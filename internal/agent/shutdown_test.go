@@ -13,7 +13,7 @@ func TestShutdownIsAnnouncedAndTakenBack(t *testing.T) {
 	d := partsWith(t, 73, 1)
 	a := run(t, d)
 	for range 3000 {
-		if a.consensus.isMaster() {
+		if a.consensus.IsMaster() {
 			break
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -22,7 +22,7 @@ func TestShutdownIsAnnouncedAndTakenBack(t *testing.T) {
 		if err := a.report.Announce(t.Context(), reason); err != nil {
 			t.Fatal(err)
 		}
-		rep := a.ev.reportOf(d.Host)
+		rep := a.ev.ReportOf(d.Host)
 		if rep == nil || rep.Leaving != reason || a.beat().Left != reason || a.Leaving() != reason {
 			t.Fatalf("report %+v, beat %q, want %q", rep, a.beat().Left, reason)
 		}

@@ -14,6 +14,10 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -30,15 +34,15 @@ type fenceScene struct {
 const sceneGUID = "a123456789abcdefa123456789abcd01"
 
 func newFenceScene(t *testing.T) *fenceScene {
-	fences := map[haven.HostID][][]FenceDevice{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: &supply{guid: sceneGUID, off: true}}}}}
+	fences := map[haven.HostID][][]power.Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: &supply{guid: sceneGUID, off: true}}}}}
 	s := &fenceScene{t: t, a: unopened(Deps{Fences: fences}, func(part *Agent) {
 		part.cfg = config.Default(config.ProfileNormal)
 		part.ledger = ledger.NewStore()
 		part.log = slog.New(slog.DiscardHandler)
 	}, func(part *Agent) {
-		part.power.power = newPower(fences)
+		part.power.Readings = power.NewReadings(fences)
 	})}
-	s.a.power.power.record("a", s.a.power.deviceKeys("a"), ledger.PowerTrust{GUID: sceneGUID})
+	s.a.power.Readings.Record("a", s.a.power.DeviceKeys("a"), ledger.PowerTrust{GUID: sceneGUID})
 	s.apply(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: time.Now()},
 		ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
 		ledger.OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictFailed, Entry: ledger.Entry{At: time.Now(), By: "m"}})
@@ -56,9 +60,9 @@ func (s *fenceScene) apply(cmds ...ledger.Command) {
 
 // judge is one turn of the judge loop.
 func (s *fenceScene) judge(trusted bool, h detector.Judgement) {
-	s.a.detect.loop.judgement.Store(&judged{
-		at: time.Now(), hosts: map[haven.HostID]int{"a": 0}, boots: map[haven.HostID]haven.BootID{"a": "a1"},
-		out: detector.Output{Trusted: trusted, Hosts: []detector.Judgement{h}},
+	s.a.detect.Loop.Result.Store(&detect.Result{
+		At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"},
+		Output: detector.Output{Trusted: trusted, Hosts: []detector.Judgement{h}},
 	})
 }
 
@@ -70,7 +74,7 @@ func (s *fenceScene) fence(turn func(*fenceScene, time.Duration)) (d recovery.Do
 	begun := time.Now()
 	turn(s, 0)
 	s.a.owned.Go(func() {
-		for tick := time.Tick(judgeSuspect); ; {
+		for tick := time.Tick(detect.SuspectInterval); ; {
 			select {
 			case <-ctx.Done():
 				return
@@ -79,7 +83,7 @@ func (s *fenceScene) fence(turn func(*fenceScene, time.Duration)) (d recovery.Do
 			}
 		}
 	})
-	s.a.fence.performFence(ctx, &leadership{}, recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, &d)
+	s.a.fence.Fence(ctx, &consensus.Leadership{}, recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, &d)
 	return d, time.Since(begun)
 }
 
@@ -93,7 +97,7 @@ func TestOffNeedsSilence(t *testing.T) {
 	}
 	reportsUntil := func(s *fenceScene, at, end time.Duration) {
 		if at <= end {
-			s.a.power.power.alive("a", s.a.power.deviceKeys("a"), "a1", time.Now())
+			s.a.power.Readings.Alive("a", s.a.power.DeviceKeys("a"), "a1", time.Now())
 		}
 	}
 	for _, tt := range []struct {
@@ -132,7 +136,7 @@ func TestOffNeedsSilence(t *testing.T) {
 		}},
 		{name: "it hangs again, and the board says on again", want: "bmc has said on since", turn: func(s *fenceScene, at time.Duration) {
 			if reportsUntil(s, at, 500*time.Millisecond); at == 2*second {
-				s.a.power.power.take("a", "ka", fencing.Reading{State: haven.PowerOn, Start: time.Now(), Finish: time.Now()})
+				s.a.power.Readings.Add("a", "ka", fencing.Reading{State: haven.PowerOn, Start: time.Now(), Finish: time.Now()})
 			}
 			s.judge(true, suspect)
 		}},
@@ -178,15 +182,15 @@ func TestOnDuringTheLastLook(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		play := func(onAt time.Duration) (recovery.Done, time.Duration) {
 			s := newFenceScene(t)
-			quick := s.a.power.fences["a"][0][0]
-			slow := FenceDevice{Name: "slow", Key: "kb", Address: "kb", Driver: &slowSupply{supply{guid: sceneGUID, off: true}, 3 * time.Second}}
-			s.a.power.fences["a"][0] = []FenceDevice{quick, slow}
-			s.a.power.power = newPower(s.a.power.fences)
-			s.a.power.power.trust[quick.Key].Record(sceneGUID)
-			s.a.power.power.trust[slow.Key].Record(sceneGUID)
+			quick := s.a.power.Levels["a"][0][0]
+			slow := power.Device{Name: "slow", Key: "kb", Address: "kb", Driver: &slowSupply{supply{guid: sceneGUID, off: true}, 3 * time.Second}}
+			s.a.power.Levels["a"][0] = []power.Device{quick, slow}
+			s.a.power.Readings = power.NewReadings(s.a.power.Levels)
+			s.a.power.Readings.Trust[quick.Key].Record(sceneGUID)
+			s.a.power.Readings.Trust[slow.Key].Record(sceneGUID)
 			return s.fence(func(s *fenceScene, at time.Duration) {
 				if at == onAt {
-					s.a.power.power.take("a", quick.Key, fencing.Reading{State: haven.PowerOn, GUID: sceneGUID, Start: time.Now(), Finish: time.Now()})
+					s.a.power.Readings.Add("a", quick.Key, fencing.Reading{State: haven.PowerOn, GUID: sceneGUID, Start: time.Now(), Finish: time.Now()})
 				}
 				s.judge(true, detector.Judgement{Verdict: haven.VerdictFailed})
 			})
@@ -195,7 +199,7 @@ func TestOnDuringTheLastLook(t *testing.T) {
 		if d.Proof == nil {
 			t.Fatalf("no proof although both stay off: %v", d.Err)
 		}
-		if d, _ := play((took - 2*time.Second).Truncate(judgeSuspect)); d.Proof != nil || !strings.Contains(d.Err.Error(), "bmc has said on since") {
+		if d, _ := play((took - 2*time.Second).Truncate(detect.SuspectInterval)); d.Proof != nil || !strings.Contains(d.Err.Error(), "bmc has said on since") {
 			t.Errorf("proof %v, %v", d.Proof, d.Err)
 		}
 	})
@@ -211,7 +215,7 @@ type glance struct {
 }
 
 const (
-	glanceTick  = judgementFresh / 4
+	glanceTick  = detect.MaxResultAge / 4
 	glanceBegin = 100
 	glanceLasts = 6
 )
@@ -279,23 +283,23 @@ func TestSilenceTwin(t *testing.T) {
 	at := func(tick int) time.Time { return time.Unix(0, 0).Add(time.Duration(tick) * glanceTick) }
 	seen := map[string]bool{}
 	check := func(t *rapid.T) {
-		s := newSilence(at(glanceBegin), recovery.Fence{Host: "a", Boot: "a1"}, glanceLasts*glanceTick)
+		s := fence.NewSilence(at(glanceBegin), recovery.Fence{Host: "a", Boot: "a1"}, glanceLasts*glanceTick)
 		var all []glance
 		for now := glanceBegin; len(all) < 60; {
 			g := drawGlance(t, now)
 			all, now = append(all, g), g.now
-			j := &judged{at: at(now - g.age), boots: map[haven.HostID]haven.BootID{"a": "a2"}, out: detector.Output{
+			j := &detect.Result{At: at(now - g.age), Boots: map[haven.HostID]haven.BootID{"a": "a2"}, Output: detector.Output{
 				Trusted: g.trusted, Hosts: []detector.Judgement{{Verdict: g.verdict, Distrust: g.accused, Evidence: g.evidence}},
 			}}
 			if g.judged {
-				j.hosts = map[haven.HostID]int{"a": 0}
+				j.Hosts = map[haven.HostID]int{"a": 0}
 			}
 			if g.ownBoot {
-				j.boots["a"] = "a1"
+				j.Boots["a"] = "a1"
 			}
-			err := s.look(at(now), j, at(g.lived), map[bool]string{true: "it lies"}[g.doubted])
+			err := s.Look(at(now), j, at(g.lived), map[bool]string{true: "it lies"}[g.doubted])
 			lies := g.doubted || g.judged && g.accused
-			if want := !lies && dumbSilent(all); (err == nil) != want || errors.Is(err, errDistrusted) != lies {
+			if want := !lies && dumbSilent(all); (err == nil) != want || errors.Is(err, fence.ErrDistrusted) != lies {
 				t.Fatalf("look %d: %v; the twin says proof %t, distrusted %t", len(all), err, want, lies)
 			}
 			if lies {
@@ -303,7 +307,7 @@ func TestSilenceTwin(t *testing.T) {
 			}
 			seen["a proof by the verdict"] = seen["a proof by the verdict"] || err == nil && g.verdict.Actionable()
 			seen["a proof by silence"] = seen["a proof by silence"] || err == nil && !g.verdict.Actionable()
-			seen["life"] = seen["life"] || errors.Is(err, errLivesOn)
+			seen["life"] = seen["life"] || errors.Is(err, fence.ErrLivesOn)
 		}
 	}
 	for range 9 { // The 20 cases of one short check miss a wrong clock more often than not.
@@ -322,22 +326,22 @@ func TestSilenceTwin(t *testing.T) {
 // whatever the device says later. P7: nothing else does. The twin keeps one mark for each device.
 func TestOnCancelsOffTwin(t *testing.T) {
 	at := func(tick int) time.Time { return time.Unix(int64(tick), 0) }
-	device := func(key string) FenceDevice { return FenceDevice{Name: "the " + key, Key: key, Driver: &supply{}} }
-	fences := map[haven.HostID][][]FenceDevice{"a": {{device("left"), device("right")}, {device("bmc")}}, "b": {{device("other")}}}
+	device := func(key string) power.Device { return power.Device{Name: "the " + key, Key: key, Driver: &supply{}} }
+	fences := map[haven.HostID][][]power.Device{"a": {{device("left"), device("right")}, {device("bmc")}}, "b": {{device("other")}}}
 	hostOf := map[string]haven.HostID{"left": "a", "right": "a", "bmc": "a", "other": "b"}
 	rapid.Check(t, func(t *rapid.T) {
-		p, lastOn := newPower(fences), map[string]int{}
-		for range rapid.IntRange(1, maxReadings).Draw(t, "readings") {
+		p, lastOn := power.NewReadings(fences), map[string]int{}
+		for range rapid.IntRange(1, power.MaxReadings).Draw(t, "readings") {
 			key := rapid.SampledFrom([]string{"left", "right", "bmc", "other"}).Draw(t, "device")
 			state := rapid.SampledFrom([]haven.PowerState{haven.PowerOn, haven.PowerOff, haven.PowerUnknown}).Draw(t, "state")
 			asked := rapid.IntRange(1, 9).Draw(t, "asked") // Answers overtake each other.
-			p.take(hostOf[key], key, fencing.Reading{State: state, Start: at(asked), Finish: at(10)})
+			p.Add(hostOf[key], key, fencing.Reading{State: state, Start: at(asked), Finish: at(10)})
 			if state == haven.PowerOn {
 				lastOn["the "+key] = max(lastOn["the "+key], asked)
 			}
 			for off := 1; off <= 10; off++ {
 				for n, latest := range []int{max(lastOn["the left"], lastOn["the right"]), lastOn["the bmc"]} {
-					if name, on := p.onSince("a", fences["a"][n], at(off)); on != (latest >= off) || on && lastOn[name] < off {
+					if name, on := p.OnSince("a", fences["a"][n], at(off)); on != (latest >= off) || on && lastOn[name] < off {
 						t.Fatalf("level %d, off at %d: %q cancels it: %t; the twin has %v", n, off, name, on, lastOn)
 					}
 				}
@@ -348,7 +352,7 @@ func TestOnCancelsOffTwin(t *testing.T) {
 
 // P1: what the detector holds against a proof reaches those who place VMs.
 func TestMayOutliveIsTold(t *testing.T) {
-	if v := newFenceScene(t).a.master.reconciler.hostView(time.Now(), detector.Judgement{Host: "a", MayOutlive: true}, nil); !v.MayOutlive {
+	if v := newFenceScene(t).a.master.Reconciler.HostView(time.Now(), detector.Judgement{Host: "a", MayOutlive: true}, nil); !v.MayOutlive {
 		t.Error("the recovery does not hear of a beat that may be younger than the proof")
 	}
 }

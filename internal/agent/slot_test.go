@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/storagebeat"
@@ -27,7 +28,7 @@ type plain struct{ storagebeat.Device }
 // Only what a master says of a host that the ledger has is a slot.
 func TestStoresLearnTheirSlot(t *testing.T) {
 	d, store := parts(t, 60), &numbered{}
-	d.Stores = []Store{{Name: "lun1", Device: store}, {Name: "nfs1", Device: plain{store}}}
+	d.Stores = []heartbeat.Store{{Name: "lun1", Device: store}, {Name: "nfs1", Device: plain{store}}}
 	a, err := New(d)
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +39,7 @@ func TestStoresLearnTheirSlot(t *testing.T) {
 		{Registered: true, Every: client.Millis(10)}, // a master that knows no slots
 		{Registered: true, Slot: 7},
 	} {
-		a.report.obey(ack)
+		a.report.ApplyAck(ack)
 	}
 	if len(store.told) != 1 || store.told[0] != 7 {
 		t.Errorf("told %v", store.told)

@@ -23,7 +23,7 @@ func TestAPIStaysAsItIs(t *testing.T) {
 		part.log = slog.New(slog.DiscardHandler)
 		part.peers = peer.New("", nil)
 	}, nil)
-	now := surface(t, a.operator.aPI.routes())
+	now := surface(t, a.operator.API.Routes())
 	data, err := os.ReadFile(path)
 	if err != nil && !*update {
 		t.Fatal(err)

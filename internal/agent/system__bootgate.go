@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/sys/service"
@@ -22,7 +23,7 @@ import (
 // configuration nor network nor a working agent, and reads no more than what the
 // agent wrote into its data directory.
 func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
-	store := TakenFile(filepath.Join(dataDir, takenName))
+	store := vms.TakenFile(filepath.Join(dataDir, vms.TakenName))
 	all, err := store.Load()
 	if err != nil {
 		return fmt.Errorf("read which VMs Haven starts: %w", err)
@@ -71,7 +72,7 @@ func GiveBack(ctx context.Context, cfg *config.Config, out io.Writer) (err error
 	}
 	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Net: netx.Real{}})
 	defer virt.Close()
-	return giveBackAll(ctx, TakenFile(filepath.Join(cfg.DataDir, takenName)), boot, virt.SetAutostart, out)
+	return giveBackAll(ctx, vms.TakenFile(filepath.Join(cfg.DataDir, vms.TakenName)), boot, virt.SetAutostart, out)
 }
 
 // Removable says whether Haven may be removed from this host. It returns an error, for
@@ -79,7 +80,7 @@ func GiveBack(ctx context.Context, cfg *config.Config, out io.Writer) (err error
 // the boot gate the host would start them after a boot, whoever runs them by then, or
 // would not start them at all.
 func Removable(dataDir string) error {
-	all, err := TakenFile(filepath.Join(dataDir, takenName)).Load()
+	all, err := vms.TakenFile(filepath.Join(dataDir, vms.TakenName)).Load()
 	if err != nil {
 		return fmt.Errorf("read which VMs Haven starts: %w", err)
 	}
@@ -101,7 +102,7 @@ They could run twice after its next boot. Before Haven is removed, do one of the
 		strings.Join(names, ", "))
 }
 
-func giveBackAll(ctx context.Context, store TakenStore, boot haven.BootID, set func(context.Context, haven.VMID, bool) error, out io.Writer) error {
+func giveBackAll(ctx context.Context, store vms.TakenStore, boot haven.BootID, set func(context.Context, haven.VMID, bool) error, out io.Writer) error {
 	all, err := store.Load()
 	if err != nil {
 		return err
@@ -112,7 +113,7 @@ func giveBackAll(ctx context.Context, store TakenStore, boot haven.BootID, set f
 		switch {
 		case !was.Here:
 			_, _ = fmt.Fprintf(out, "%s belongs to another host: its autostart stays off here\n", was.Name)
-		case was.Autostart && !was.ours(boot):
+		case was.Autostart && !was.Ours(boot):
 			_, _ = fmt.Fprintf(out, "%s was this host's before it booted, and may be another's since: its autostart stays off here; if it is not, virsh autostart %s\n", was.Name, was.Name)
 		case was.Autostart:
 			if err := giveBackOne(ctx, id, set); err != nil {
@@ -127,7 +128,7 @@ func giveBackAll(ctx context.Context, store TakenStore, boot haven.BootID, set f
 }
 
 func giveBackOne(ctx context.Context, id haven.VMID, set func(context.Context, haven.VMID, bool) error) error {
-	ctx, cancel := context.WithTimeout(ctx, keepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, vms.KeepTimeout)
 	defer cancel()
 	return set(ctx, id, true)
 }

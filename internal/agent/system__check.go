@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/netx"
 )
 
@@ -80,7 +81,7 @@ func (r Real) Check() error {
 // copyState copies the files that a start reads. The Raft log of an agent that runs is left
 // out: a copy would be inconsistent, and that agent has loaded it.
 func copyState(from, to string) error {
-	for _, name := range []string{identityName, ordersName, takenName} {
+	for _, name := range []string{identityName, ordersName, vms.TakenName} {
 		data, err := os.ReadFile(filepath.Join(from, name))
 		if err == nil {
 			err = os.WriteFile(filepath.Join(to, name), data, 0o600)

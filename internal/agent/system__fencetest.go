@@ -12,6 +12,11 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
@@ -26,8 +31,8 @@ import (
 func (r Real) See(ctx context.Context, file string) doctor.Seen {
 	s := doctor.Seen{By: r.Host, Now: time.Now(), Alone: true}
 	f := doctor.Facts{Host: r.Host, Version: r.Version}
-	reading, end := context.WithTimeout(ctx, machineTimeout)
-	m, err := NewMachine("/", r.ConfigOptions...).examine(reading, file, nil, r.Host)
+	reading, end := context.WithTimeout(ctx, diagnose.MachineTimeout)
+	m, err := diagnose.NewMachine("/", r.ConfigOptions...).Examine(reading, file, nil, r.Host)
 	end()
 	if err != nil {
 		f.Data = doctor.Volume{Path: file, Error: err.Error()}
@@ -36,7 +41,7 @@ func (r Real) See(ctx context.Context, file string) doctor.Seen {
 	}
 	f = m.Facts
 	f.Host, f.Version = r.Host, r.Version
-	if r.Config = m.next; r.Config != nil {
+	if r.Config = m.Next; r.Config != nil {
 		r.look(ctx, &f, &s, m)
 	}
 	s.Facts = []doctor.Facts{f}
@@ -44,7 +49,7 @@ func (r Real) See(ctx context.Context, file string) doctor.Seen {
 }
 
 // look uses a configuration that can be used.
-func (r Real) look(ctx context.Context, f *doctor.Facts, s *doctor.Seen, m machineFacts) {
+func (r Real) look(ctx context.Context, f *doctor.Facts, s *doctor.Seen, m diagnose.MachineFacts) {
 	self, ok := r.Config.Host(r.Host)
 	if !ok {
 		f.Config.Problems = append(f.Config.Problems, doctor.Problem{
@@ -54,7 +59,7 @@ func (r Real) look(ctx context.Context, f *doctor.Facts, s *doctor.Seen, m machi
 		return
 	}
 	if path := r.Config.Gossip.KeyFile; !config.IsCredential(path) {
-		if keys, err := LoadGossipKeys(path); err == nil { // else the check of the configuration says so
+		if keys, err := keyring.LoadGossipKeys(path); err == nil { // else the check of the configuration says so
 			f.GossipKey = keys[0].ID()
 		}
 	}
@@ -62,23 +67,23 @@ func (r Real) look(ctx context.Context, f *doctor.Facts, s *doctor.Seen, m machi
 	wg.Go(func() { f.Reach = r.knockAll(ctx) })
 	wg.Go(func() { s.Devices = r.testFences(ctx) })
 	if self.Role != haven.RoleWitness {
-		wg.Go(func() { f.Stores = r.readStores(ctx, m.mounts) })
+		wg.Go(func() { f.Stores = r.readStores(ctx, m.Mounts) })
 		wg.Go(func() { f.VMs, f.Disks = r.askVMManager(ctx, m) })
 	}
 	wg.Wait()
-	f.Locks = lockPlacesFromDisks(r.Config, f.Disks)
+	f.Locks = diagnose.LockPlacesFromDisks(r.Config, f.Disks)
 }
 
 // askVMManager asks libvirt on a connection of its own.
-func (r Real) askVMManager(ctx context.Context, m machineFacts) (*doctor.VMManager, []doctor.DiskDir) {
+func (r Real) askVMManager(ctx context.Context, m diagnose.MachineFacts) (*doctor.VMManager, []doctor.DiskDir) {
 	virt := libvirt.New(libvirt.Options{Socket: r.Config.Libvirt.Socket, Host: r.Host, Net: netx.Real{}, Log: r.Log})
 	defer virt.Close()
-	taken, err := TakenFile(filepath.Join(r.Config.DataDir, takenName)).Load()
+	taken, err := vms.TakenFile(filepath.Join(r.Config.DataDir, vms.TakenName)).Load()
 	if err != nil {
 		return &doctor.VMManager{Error: "which VMs Haven starts cannot be read: " + err.Error()}, nil
 	}
 	protected := func(id haven.VMID) bool { _, is := taken[id]; return is }
-	return vmFacts(ctx, libvirt.Hypervisor{Client: virt}, protected, m)
+	return diagnose.VmFacts(ctx, libvirt.Hypervisor{Client: virt}, protected, m)
 }
 
 // readStores reads each store once.
@@ -88,7 +93,7 @@ func (r Real) readStores(ctx context.Context, mounts string) []doctor.Store {
 	for i, c := range r.Config.Heartbeat.Stores {
 		wg.Go(func() {
 			s := doctor.Store{Name: c.Name, Type: c.Type, Place: c.Place(), Limit: client.MillisOf(r.Config.Heartbeat.IOTimeout)}
-			s.Mount = mountOfStore(s, mounts)
+			s.Mount = diagnose.MountOfStore(s, mounts)
 			begun := time.Now()
 			err := r.readStore(ctx, c)
 			if took := client.MillisOf(time.Since(begun)); err == nil {
@@ -118,14 +123,14 @@ func (r Real) readStore(ctx context.Context, c config.Store) (err error) {
 // knockAll tries the TCP ports of the other hosts. Nobody here could understand an
 // answer by UDP.
 func (r Real) knockAll(ctx context.Context) []doctor.Reach {
-	return eachOther(r.Config.HostIDs(), r.Host, func(id haven.HostID) doctor.Reach {
+	return diagnose.EachOther(r.Config.HostIDs(), r.Host, func(id haven.HostID) doctor.Reach {
 		h, _ := r.Config.Host(id)
-		ctx, cancel := context.WithTimeout(ctx, 2*reachTimeout)
+		ctx, cancel := context.WithTimeout(ctx, 2*diagnose.ReachTimeout)
 		defer cancel()
 		return doctor.Reach{
 			To:        id,
-			API:       answerWord(connect(ctx, netx.Real{}, hostPort(h.Address, r.Config.API.Port))),
-			GossipTCP: answerWord(connect(ctx, netx.Real{}, hostPort(h.Address, r.Config.Gossip.Port))),
+			API:       diagnose.AnswerOf(diagnose.Connect(ctx, netx.Real{}, members.HostPort(h.Address, r.Config.API.Port))),
+			GossipTCP: diagnose.AnswerOf(diagnose.Connect(ctx, netx.Real{}, members.HostPort(h.Address, r.Config.Gossip.Port))),
 		}
 	})
 }
@@ -138,7 +143,7 @@ func (r Real) testFences(ctx context.Context) []doctor.Devices {
 	}
 	hosts := r.Config.Hypervisors()
 	all := make([]doctor.Devices, len(hosts))
-	slots := make(chan struct{}, reachedAtOnce)
+	slots := make(chan struct{}, diagnose.ReachedAtOnce)
 	var wg sync.WaitGroup
 	for i, id := range hosts {
 		all[i].Host = id
@@ -159,8 +164,8 @@ func (r Real) testFences(ctx context.Context) []doctor.Devices {
 	return all
 }
 
-func testFence(ctx context.Context, id haven.HostID, dev FenceDevice, w *client.DeviceWord) {
-	ctx, cancel := context.WithTimeout(ctx, min(dev.session(), operateWait))
+func testFence(ctx context.Context, id haven.HostID, dev power.Device, w *client.DeviceWord) {
+	ctx, cancel := context.WithTimeout(ctx, min(dev.SessionLimit(), power.OperatorWait))
 	defer cancel()
 	t := fencing.TestDevice(ctx, fencing.Device{Host: id, Key: dev.Key, Driver: dev.Driver}, true)
 	err := t.Err

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/helper"
 	"github.com/haven-ha/haven/internal/netx"
@@ -20,7 +22,7 @@ const maxHelperAnswer = 1 << 20
 
 // NewHelperProbe asks helpers over HTTP. It returns nil where
 // none are configured.
-func NewHelperProbe(cfg *config.Config, stack netx.Stack, secrets *config.Secrets, credentials *pki.Credentials) HelperProbe {
+func NewHelperProbe(cfg *config.Config, stack netx.Stack, secrets *config.Secrets, credentials *pki.Credentials) detect.HelperProbe {
 	h := cfg.Helper
 	if h.Port == 0 {
 		return nil
@@ -53,7 +55,7 @@ func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password
 		return list.value, list.words
 	}
 	if about.status == http.StatusUnauthorized || about.status == http.StatusTooManyRequests {
-		return haven.Yes, helperRefuses
+		return haven.Yes, detect.HelperWrongPassword
 	}
 	if about.status != http.StatusOK { // A helper of an older version, perhaps.
 		return haven.Yes, fmt.Sprintf("it answers; of %s nothing is known", helper.AgentUnit)
@@ -78,7 +80,7 @@ func get(ctx context.Context, c *http.Client, cfg *config.Config, password *conf
 	if cfg.Helper.Plain {
 		scheme = "http"
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+hostPort(host.Address, cfg.Helper.Port)+path, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+members.HostPort(host.Address, cfg.Helper.Port)+path, nil)
 	if err != nil {
 		return reply{value: haven.Unknown, words: err.Error()}
 	}
@@ -91,7 +93,7 @@ func get(ctx context.Context, c *http.Client, cfg *config.Config, password *conf
 	}
 	resp, err := c.Do(req)
 	if err != nil {
-		return reply{value: answerOf(err), words: err.Error()}
+		return reply{value: detect.AnswerOf(err), words: err.Error()}
 	}
 	defer func() { _ = resp.Body.Close() }() // read to its end or not, it is done with
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxHelperAnswer))

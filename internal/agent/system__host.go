@@ -23,6 +23,12 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/command"
 	"github.com/haven-ha/haven/fencing/ipmi"
+	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/netx"
@@ -89,10 +95,10 @@ func (r Real) Open() (d Deps, _ func(), err error) {
 	}
 	d = Deps{
 		Config: cfg, Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: boottime,
-		Echo: icmp.Pinger{}, UUID: systemUUID(kernelUUID), Machine: NewMachine("/", r.ConfigOptions...),
+		Echo: icmp.Pinger{}, UUID: systemUUID(kernelUUID), Machine: diagnose.NewMachine("/", r.ConfigOptions...),
 	}
 	if len(r.LockChild) > 0 {
-		d.Machine.Locks = NewLockProber(r.LockChild...)
+		d.Machine.Locks = diagnose.NewLockProber(r.LockChild...)
 	}
 	if d.Boot, err = service.BootID(r.BootIDFile); err != nil {
 		return d, nil, err
@@ -106,12 +112,12 @@ func (r Real) Open() (d Deps, _ func(), err error) {
 	if id := d.Credentials.Identity(); id.Host != r.Host {
 		return d, nil, fmt.Errorf("load certificates: %s is the certificate of %s, not of host %s; install this host's own certificate and key", cfg.API.CertFile, id, r.Host)
 	}
-	if d.GossipKeys, err = LoadGossipKeys(cfg.Gossip.KeyFile); err != nil {
+	if d.GossipKeys, err = keyring.LoadGossipKeys(cfg.Gossip.KeyFile); err != nil {
 		return d, nil, err
 	}
 	d.Secrets = config.NewSecrets(r.Log)
 	d.GossipKeyFile = cfg.Gossip.KeyFile
-	d.RereadGossipKeys = func() ([]cluster.Key, error) { return LoadGossipKeys(cfg.Gossip.KeyFile) }
+	d.RereadGossipKeys = func() ([]cluster.Key, error) { return keyring.LoadGossipKeys(cfg.Gossip.KeyFile) }
 	if d.Fences, err = r.Fences(d.Secrets); err != nil {
 		return d, nil, err
 	}
@@ -173,7 +179,7 @@ func openDataDir(dir string, d *Deps, closers *[]func() error) error {
 	orders := vmrestart.FileJournal{Path: filepath.Join(dir, ordersName)}
 	d.Journal, d.Room = orders, orders.Room
 	d.Space = func() (diskspace.Usage, error) { return diskspace.Of(dir) }
-	d.Taken = TakenFile(filepath.Join(dir, takenName))
+	d.Taken = vms.TakenFile(filepath.Join(dir, vms.TakenName))
 	d.PendingActsFile = filepath.Join(dir, "pending-audit.json")
 	d.Recordings = flight.Dir(filepath.Join(dir, "flight"))
 	return nil
@@ -184,8 +190,8 @@ func (r Real) openHost(d *Deps, disks realDisks, closers *[]func() error) error 
 	cfg := r.Config
 	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Host: r.Host, Boot: d.Boot, Starts: min(cfg.Restart.MaxStartsInFlight, libvirt.MostStarts), Net: netx.Real{}, Log: r.Log})
 	*closers = append(*closers, func() error { virt.Close(); return nil })
-	hyp := libvirt.Hypervisor{Client: virt, AsideDir: asideDir(cfg)}
-	var _ poller = hyp
+	hyp := libvirt.Hypervisor{Client: virt, AsideDir: vms.AsideDir(cfg)}
+	var _ inventory.Poller = hyp
 	d.Hypervisor, d.Stopper, d.Guests, d.Treater = hyp, hyp, hyp, hyp
 	d.Dormant = virt.Dormant
 	dir := cfg.DataDir
@@ -215,7 +221,7 @@ func (r Real) openHost(d *Deps, disks realDisks, closers *[]func() error) error 
 			return fmt.Errorf("store %s: %w", s.Name, err)
 		}
 		*closers = append(*closers, child.Close)
-		d.Stores = append(d.Stores, Store{Name: s.Name, Device: child})
+		d.Stores = append(d.Stores, heartbeat.Store{Name: s.Name, Device: child})
 	}
 	return nil
 }
@@ -263,12 +269,12 @@ func boottime() time.Duration {
 }
 
 // Fences makes the drivers of all hosts' fence devices.
-func (r Real) Fences(secrets *config.Secrets) (map[haven.HostID][][]FenceDevice, error) {
-	all := map[haven.HostID][][]FenceDevice{}
+func (r Real) Fences(secrets *config.Secrets) (map[haven.HostID][][]power.Device, error) {
+	all := map[haven.HostID][][]power.Device{}
 	for _, id := range r.Config.HostIDs() {
 		host, _ := r.Config.Host(id)
 		for _, names := range host.Fencing.Levels {
-			var level []FenceDevice
+			var level []power.Device
 			for _, name := range names {
 				dev, err := r.fenceDevice(id, name, host.Fencing.Devices[name], secrets)
 				if err != nil {
@@ -284,9 +290,9 @@ func (r Real) Fences(secrets *config.Secrets) (map[haven.HostID][][]FenceDevice,
 	return all, nil
 }
 
-func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secrets *config.Secrets) (FenceDevice, error) {
+func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secrets *config.Secrets) (power.Device, error) {
 	password, kg := secrets.File(d.PasswordFile), secrets.File(d.KGFile)
-	var dev FenceDevice
+	var dev power.Device
 	var err error
 	switch d.Driver {
 	case "command":
@@ -310,7 +316,7 @@ func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secre
 }
 
 // ipmiDevice is a BMC that speaks IPMI.
-func ipmiDevice(name string, d config.Device, password func() (string, error), kg *config.SecretFile) (FenceDevice, error) {
+func ipmiDevice(name string, d config.Device, password func() (string, error), kg *config.SecretFile) (power.Device, error) {
 	var suites []int
 	for _, s := range d.CipherSuite.Suites() {
 		suites = append(suites, int(s))
@@ -324,10 +330,10 @@ func ipmiDevice(name string, d config.Device, password func() (string, error), k
 	}
 	driver, err := ipmi.New(cfg)
 	if err != nil {
-		return FenceDevice{}, err
+		return power.Device{}, err
 	}
 	// A board that turns out to be slow is given more than its timeout.
-	return FenceDevice{Name: name, Key: addr, Address: addr, Driver: driver, Session: ipmi.SessionMax + time.Second}, nil
+	return power.Device{Name: name, Key: addr, Address: addr, Driver: driver, Session: ipmi.SessionMax + time.Second}, nil
 }
 
 // bmcKey is a BMC's own key: text, or hexadecimal digits behind 0x, as boards and
@@ -349,7 +355,7 @@ func bmcKey(f *config.SecretFile) ([]byte, error) {
 }
 
 // programDevice is a device that comes with a program.
-func (r Real) programDevice(host haven.HostID, name string, d config.Device, password func() (string, error)) (FenceDevice, error) {
+func (r Real) programDevice(host haven.HostID, name string, d config.Device, password func() (string, error)) (power.Device, error) {
 	c := d.Command
 	cfg := command.Config{
 		Launcher: r.FenceLauncher,
@@ -367,9 +373,9 @@ func (r Real) programDevice(host haven.HostID, name string, d config.Device, pas
 	}
 	driver, err := command.New(cfg)
 	if err != nil {
-		return FenceDevice{}, err
+		return power.Device{}, err
 	}
-	return FenceDevice{
+	return power.Device{
 		Name: name, Key: string(host) + "/" + name, Address: driver.Target(), Driver: driver, Storage: cfg.Storage, Session: c.RunTimeout + 5*time.Second,
 		Chassis: c.Chassis(), Completion: driver.Completion(), OnAtBoot: c.Unfences(),
 	}, nil

@@ -4,18 +4,19 @@ import (
 	"fmt"
 
 	"github.com/haven-ha/haven/fencing/command"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
 )
 
 // lockReleases prepares the command of each lock_release step for each hypervisor.
-func (r Real) lockReleases() (LockReleases, error) {
-	all := LockReleases{}
+func (r Real) lockReleases() (fence.LockReleases, error) {
+	all := fence.LockReleases{}
 	for _, step := range r.Config.LockRelease {
 		for _, id := range r.Config.Hypervisors() {
 			program, err := command.NewProgram(r.FenceLauncher, step.Argv(r.Config.Hosts[id]), step.Timeout)
 			if err != nil {
 				return nil, fmt.Errorf("lock release %s: %w", step.Name, err)
 			}
-			all[LockReleaseKey{Host: id, Step: step.Name}] = program.Run
+			all[fence.LockReleaseKey{Host: id, Step: step.Name}] = program.Run
 		}
 	}
 	return all, nil

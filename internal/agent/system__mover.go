@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -91,7 +92,7 @@ func (m *libvirtMover) offer(ctx context.Context, ln net.Listener, dial func(con
 				m.log.Warn("the target of a migration cannot be reached", "error", err)
 				return
 			}
-			carry(ctx, local, far)
+			vms.Carry(ctx, local, far)
 		})
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/notify"
@@ -25,7 +26,7 @@ import (
 // NewNotifier makes the notifier that the configuration describes; nil when it
 // describes no target. The network is that of the agent, but for SNMP's, which is
 // the machine's own.
-func NewNotifier(cfg *config.Config, host haven.HostID, inc haven.Incarnation, stack netx.Stack, secrets *config.Secrets, m *prom.Metrics, log *slog.Logger) (Notifier, error) {
+func NewNotifier(cfg *config.Config, host haven.HostID, inc haven.Incarnation, stack netx.Stack, secrets *config.Secrets, m *prom.Metrics, log *slog.Logger) (notices.Notifier, error) {
 	n := cfg.Notify
 	limits := notify.DefaultLimits()
 	limits.PerMinute, limits.Pending, limits.Remind = n.PerMinute, n.Queue, n.RemindEvery

@@ -17,6 +17,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -128,7 +129,7 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 		"     On a host with an older version of Haven: systemctl stop havend, rename %s, and start it.\n"+
 		"  3. 'haven status' names the hosts that are waited for before anything is started: %s.\n"+
 		"     Bring them back, 'haven fence confirm' those that are off, 'haven host release' those that are no more.",
-		filepath.Join(q.Config.DataDir, "raft"), joinHosts(renewed.AwaitedHosts()))
+		filepath.Join(q.Config.DataDir, "raft"), members.JoinHosts(renewed.AwaitedHosts()))
 	return nil
 }
 
@@ -194,7 +195,7 @@ func (q QuorumRecovery) show(s election.Survivor, was *ledger.Store, after *ledg
 	slices.Sort(voters)
 	q.say("The copy of the ledger on %s: cluster %s, generation %d, up to log entry %d of term %d, %d hosts, %d protected VMs.",
 		q.Host, q.Config.Cluster, was.Generation(), s.Index, s.Term, len(after.Hosts), len(after.VMs))
-	q.say("Voters, as it knows them: %s. Agents that run now: %s.", strings.Join(voters, ", "), cmp.Or(joinHosts(running), "none"))
+	q.say("Voters, as it knows them: %s. Agents that run now: %s.", strings.Join(voters, ", "), cmp.Or(members.JoinHosts(running), "none"))
 	q.say("")
 	q.say("If you go on, this copy becomes the ledger, as generation %d, and this host the only voter.", after.Generation)
 	q.say("What only lost voters had is lost: VMs that were moved or protected last, for example. If another voter is left, compare: the greater term, then the greater entry, is the newer copy.")

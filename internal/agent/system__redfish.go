@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/fencing/redfish"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/pki"
@@ -13,7 +14,7 @@ import (
 
 // redfishDevice is a board that speaks Redfish. The authorities of its certificate
 // are read for each session, so that a new one needs no restart.
-func redfishDevice(name string, d config.Device, password func() (string, error)) (FenceDevice, error) {
+func redfishDevice(name string, d config.Device, password func() (string, error)) (power.Device, error) {
 	cfg := redfish.Config{
 		Net: netx.Real{}, Address: netip.AddrPortFrom(d.Address, uint16(d.Port)).String(), Username: d.Username, Password: password,
 		System: d.Redfish.System, Name: d.Redfish.CertificateName, Pin: d.Redfish.Pin,
@@ -24,7 +25,7 @@ func redfishDevice(name string, d config.Device, password func() (string, error)
 	}
 	driver, err := redfish.New(cfg)
 	if err != nil {
-		return FenceDevice{}, err
+		return power.Device{}, err
 	}
-	return FenceDevice{Name: name, Key: driver.Target(), Address: driver.Target(), Driver: driver, Session: d.Timeout + redfish.Goodbye + time.Second}, nil
+	return power.Device{Name: name, Key: driver.Target(), Address: driver.Target(), Driver: driver, Session: d.Timeout + redfish.Goodbye + time.Second}, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/notify"
 )
@@ -67,7 +68,7 @@ func (d rereading) Identity(ctx context.Context) (id fencing.GUID, err error) {
 
 // Examine asks the driver, if it has an answer. It is not asked again: a reading
 // that succeeded came before.
-func (d rereading) Examine(ctx context.Context) error { return examine(ctx, d.Driver) }
+func (d rereading) Examine(ctx context.Context) error { return power.ExamineDriver(ctx, d.Driver) }
 
 // forgetful is the driver of a program, which cannot say that it was the password:
 // after any failure the file is read again before the next run.
@@ -98,7 +99,7 @@ func (d forgetful) Set(ctx context.Context, action haven.FenceAction, permit fen
 
 // Examine runs the program's own test.
 func (d forgetful) Examine(ctx context.Context) error {
-	err := examine(ctx, d.Driver)
+	err := power.ExamineDriver(ctx, d.Driver)
 	d.after(err)
 	return err
 }

@@ -7,13 +7,15 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 // Unfencer returns the one of this host.
-func (r Real) Unfencer(fences map[haven.HostID][][]FenceDevice, boot haven.BootID) Unfencer {
-	return Unfencer{
+func (r Real) Unfencer(fences map[haven.HostID][][]power.Device, boot haven.BootID) vms.Unfencer {
+	return vms.Unfencer{
 		Devices: slices.Concat(fences[r.Host]...), Boot: boot, Log: r.Log,
 		DoneFile: filepath.Join(filepath.Dir(handoverFile), "unfenced"), DomainDir: "/run/libvirt/qemu",
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/agent/selffence"
 )
 
 // handoverFile is where the agent's next process finds what this one left armed. It
@@ -14,7 +15,7 @@ const handoverFile = "/run/haven/watchdog"
 
 // openWatchdog makes this host's watchdog; nil when none is configured and none
 // was left armed. The device itself stays closed: opening it starts it.
-func (r Real) openWatchdog(boot haven.BootID) (*Watchdog, error) {
+func (r Real) openWatchdog(boot haven.BootID) (*selffence.Watchdog, error) {
 	host, _ := r.Config.Host(r.Host)
 	w := host.Fencing.Watchdog
 	file := watchdog.File(handoverFile)
@@ -31,8 +32,8 @@ func (r Real) openWatchdog(boot haven.BootID) (*Watchdog, error) {
 		return nil, fmt.Errorf("find out when this process started: %w", err)
 	}
 	finder := watchdog.Finder{AllowSoft: w.AllowSoftdog}
-	d := &Watchdog{
-		Open: func(device string, takeOver bool) (WatchdogDevice, error) {
+	d := &selffence.Watchdog{
+		Open: func(device string, takeOver bool) (selffence.WatchdogDevice, error) {
 			dev, err := finder.Open(device, takeOver)
 			if err != nil {
 				return nil, err

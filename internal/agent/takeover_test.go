@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/testkit/world"
@@ -18,7 +19,7 @@ import (
 
 // stubborn is a VM manager that does not let go of autostart.
 type stubborn struct {
-	Hypervisor
+	vms.Hypervisor
 	refused chan struct{}
 }
 
@@ -42,7 +43,7 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 			t.Fatal(err)
 		}
 		machine.Autostart(id, true)
-		file := TakenFile(filepath.Join(t.TempDir(), takenName))
+		file := vms.TakenFile(filepath.Join(t.TempDir(), vms.TakenName))
 		d.Hypervisor, d.Taken = machine.Hypervisor(), file
 		refused := make(chan struct{})
 		if !lets {
@@ -63,14 +64,14 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 			continue
 		}
 		eventually(t, "a protected VM", func() bool { return protected() != nil })
-		inv := a.watch.fresh(t.Context())
+		inv := a.watch.Refresh(t.Context())
 		if info, _ := inv.Find(id); info.Autostart || !protected().Autostart {
 			t.Errorf("on the host %t, in the ledger %t: want off, and remembered", info.Autostart, protected().Autostart)
 		}
-		if all, err := file.Load(); err != nil || all[id] != (Taken{Name: "vm1", Autostart: true, Here: true, Boot: d.Boot}) {
+		if all, err := file.Load(); err != nil || all[id] != (vms.Taken{Name: "vm1", Autostart: true, Here: true, Boot: d.Boot}) {
 			t.Errorf("on disk: %+v, %v", all, err)
 		}
-		if _, err := a.vms.definitions.TakeOver(t.Context(), "kvm-02", peer.TakeOverRequest{VM: id}); !errors.Is(err, haven.ErrNotMaster) {
+		if _, err := a.vms.Definitions.ServeTakeOver(t.Context(), "kvm-02", peer.TakeOverRequest{VM: id}); !errors.Is(err, haven.ErrNotMaster) {
 			t.Errorf("a host that does not lead took a VM's start over: %v", err)
 		}
 	}
@@ -78,12 +79,12 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 
 // memory is a store that a test can look into.
 type memory struct {
-	all map[haven.VMID]Taken
+	all map[haven.VMID]vms.Taken
 	err error
 }
 
-func (m *memory) Load() (map[haven.VMID]Taken, error) { return maps.Clone(m.all), m.err }
-func (m *memory) Save(all map[haven.VMID]Taken) error {
+func (m *memory) Load() (map[haven.VMID]vms.Taken, error) { return maps.Clone(m.all), m.err }
+func (m *memory) Save(all map[haven.VMID]vms.Taken) error {
 	if m.err == nil {
 		m.all = maps.Clone(all)
 	}
@@ -104,21 +105,21 @@ func TestTakenIsRemembered(t *testing.T) {
 		return nil
 	}
 	m.err = errors.New("disk full")
-	k := newTakings(m, "boot-1", slog.New(slog.DiscardHandler))
-	if _, err := k.take(t.Context(), info, haven.VMStanding{VM: respVM1, Here: true}, off); err == nil || asked != 0 {
+	k := vms.NewTakings(m, "boot-1", slog.New(slog.DiscardHandler))
+	if _, err := k.Take(t.Context(), info, haven.VMStanding{VM: respVM1, Here: true}, off); err == nil || asked != 0 {
 		t.Errorf("on a disk that is full: %v, asked %d times", err, asked)
 	}
 	m.err = nil
-	if _, err := k.take(t.Context(), info, haven.VMStanding{VM: respVM1, Here: true}, off); err != nil || asked != 1 {
+	if _, err := k.Take(t.Context(), info, haven.VMStanding{VM: respVM1, Here: true}, off); err != nil || asked != 1 {
 		t.Errorf("%v, asked %d times", err, asked)
 	}
 	info.Autostart = false
-	k = newTakings(m, "boot-1", slog.New(slog.DiscardHandler)) // the agent's next life
-	if was, err := k.take(t.Context(), info, haven.VMStanding{VM: respVM1, Here: true}, off); err != nil || !was.Autostart || asked != 1 {
+	k = vms.NewTakings(m, "boot-1", slog.New(slog.DiscardHandler)) // the agent's next life
+	if was, err := k.Take(t.Context(), info, haven.VMStanding{VM: respVM1, Here: true}, off); err != nil || !was.Autostart || asked != 1 {
 		t.Errorf("%+v, %v, asked %d times", was, err, asked)
 	}
 	// A VM that came from another host brings along what its users want.
-	if was, err := k.take(t.Context(), haven.VMInfo{ID: respVM2}, haven.VMStanding{VM: respVM2, Autostart: true}, off); err != nil || !was.Autostart {
+	if was, err := k.Take(t.Context(), haven.VMInfo{ID: respVM2}, haven.VMStanding{VM: respVM2, Autostart: true}, off); err != nil || !was.Autostart {
 		t.Errorf("%+v, %v", was, err)
 	}
 }
@@ -145,9 +146,9 @@ func TestGivenBackWhenUnprotected(t *testing.T) {
 		"undefined, and known as such ": {{0, nil, haven.Inventory{Complete: true}, false}, {9 * time.Second, nil, haven.Inventory{Complete: true}, false}, {11 * time.Second, nil, haven.Inventory{Complete: true}, true}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			k := newTakings(&memory{all: map[haven.VMID]Taken{respVM1: {Autostart: true}}}, "boot-1", slog.New(slog.DiscardHandler))
+			k := vms.NewTakings(&memory{all: map[haven.VMID]vms.Taken{respVM1: {Autostart: true}}}, "boot-1", slog.New(slog.DiscardHandler))
 			for _, ans := range answers {
-				free, err := k.unprotected(t.Context(), standing{at: begin.Add(ans.after), protected: ans.told}, ans.inv)
+				free, err := k.Unprotected(t.Context(), vms.Instructions{At: begin.Add(ans.after), Protected: ans.told}, ans.inv)
 				if _, is := free[respVM1]; err != nil || is != ans.free {
 					t.Errorf("after %s: %v, %v, want %t", ans.after, free, err, ans.free)
 				}
@@ -171,17 +172,17 @@ func TestOnlyOwnVMsAreGivenBack(t *testing.T) {
 		if tt.before {
 			told = "an earlier one"
 		}
-		m := &memory{all: map[haven.VMID]Taken{respVM1: {Name: "vm1", Autostart: true, Here: tt.here, Boot: told}}}
+		m := &memory{all: map[haven.VMID]vms.Taken{respVM1: {Name: "vm1", Autostart: true, Here: tt.here, Boot: told}}}
 		d.Hypervisor, d.Taken = machine.Hypervisor(), m
 		a, err := New(d)
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.watch.fresh(t.Context())
-		for _, ago := range []time.Duration{unprotectedFor + time.Second, unprotectedFor / 2, 0} {
-			a.vms.definitions.giveBack(t.Context(), standing{at: time.Now().Add(-ago)})
+		a.watch.Refresh(t.Context())
+		for _, ago := range []time.Duration{vms.UnprotectedFor + time.Second, vms.UnprotectedFor / 2, 0} {
+			a.vms.Definitions.GiveBack(t.Context(), vms.Instructions{At: time.Now().Add(-ago)})
 		}
-		inv := a.watch.fresh(t.Context())
+		inv := a.watch.Refresh(t.Context())
 		if info, _ := inv.Find(respVM1); info.Autostart != tt.want || len(m.all) != 0 {
 			t.Errorf("%+v: autostart is %t, remembered %v", tt, info.Autostart, m.all)
 		}
@@ -193,11 +194,11 @@ func TestOnlyOwnVMsAreGivenBack(t *testing.T) {
 
 // TestTakenFile: what is damaged is said to be, and never taken for nothing.
 func TestTakenFile(t *testing.T) {
-	f := TakenFile(filepath.Join(t.TempDir(), takenName))
+	f := vms.TakenFile(filepath.Join(t.TempDir(), vms.TakenName))
 	if all, err := f.Load(); err != nil || len(all) != 0 {
 		t.Errorf("%v, %v", all, err)
 	}
-	want := map[haven.VMID]Taken{respVM1: {Name: "vm1", Autostart: true}}
+	want := map[haven.VMID]vms.Taken{respVM1: {Name: "vm1", Autostart: true}}
 	if err := f.Save(want); err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +218,7 @@ func TestTakenFile(t *testing.T) {
 // A witness has no VMs, and a VM that is not here cannot be taken over.
 func TestTakeOverOfNothing(t *testing.T) {
 	a := run(t, partsWith(t, 80, 1))
-	if _, err := a.vms.definitions.TakeOver(t.Context(), a.d.Host, peer.TakeOverRequest{VM: respVM1}); !errors.Is(err, haven.ErrNotFound) {
+	if _, err := a.vms.Definitions.ServeTakeOver(t.Context(), a.d.Host, peer.TakeOverRequest{VM: respVM1}); !errors.Is(err, haven.ErrNotFound) {
 		t.Errorf("%v", err)
 	}
 }

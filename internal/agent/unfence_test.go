@@ -10,14 +10,16 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/vms"
 )
 
 // P1: a host restores its storage access once in a boot, and never under VMs that run.
 func TestUnfence(t *testing.T) {
 	scsi, outlet := &scripted{answers: []haven.PowerState{haven.PowerOff}}, &scripted{}
 	dir := t.TempDir()
-	u := Unfencer{
-		Devices:  []FenceDevice{{Name: "scsi", Driver: scsi, OnAtBoot: true}, {Name: "outlet", Driver: outlet}},
+	u := vms.Unfencer{
+		Devices:  []power.Device{{Name: "scsi", Driver: scsi, OnAtBoot: true}, {Name: "outlet", Driver: outlet}},
 		DoneFile: filepath.Join(dir, "run", "unfenced"), DomainDir: dir, Log: slog.New(slog.DiscardHandler),
 	}
 	run := func(boot haven.BootID, commands int, fails string) {
@@ -50,12 +52,12 @@ func TestUnfence(t *testing.T) {
 func TestMasterDoesNotUnfence(t *testing.T) {
 	scsi := answering("scsi", haven.PowerOff)
 	scsi.OnAtBoot = true
-	s := sceneWith(t, []FenceDevice{scsi})
-	if _, err := fencing.TurnOn(t.Context(), s.a.fence.rungs("a"), nil); !errors.Is(err, fencing.ErrOnAtBoot) {
+	s := sceneWith(t, []power.Device{scsi})
+	if _, err := fencing.TurnOn(t.Context(), s.a.fence.Levels("a"), nil); !errors.Is(err, fencing.ErrOnAtBoot) {
 		t.Errorf("on, with no other device: %v", err)
 	}
-	s = sceneWith(t, []FenceDevice{scsi}, []FenceDevice{answering("bmc", haven.PowerOn)})
-	if detail, err := fencing.TurnOn(t.Context(), s.a.fence.rungs("a"), nil); err != nil || detail != "bmc: on" {
+	s = sceneWith(t, []power.Device{scsi}, []power.Device{answering("bmc", haven.PowerOn)})
+	if detail, err := fencing.TurnOn(t.Context(), s.a.fence.Levels("a"), nil); err != nil || detail != "bmc: on" {
 		t.Errorf("on, with a BMC: %s, %v", detail, err)
 	}
 	if d, _ := scsi.Driver.(*scripted); len(d.commands) > 0 {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/prom"
@@ -130,11 +132,11 @@ func (d *benchDog) saw() (doings []string, pets int, record watchdog.Record) {
 
 // equip gives an agent's parts a watchdog and a store.
 func equip(d *Deps, dog *benchDog, store *memoryStore, left watchdog.Record, terms *watchdog.Terms) {
-	d.Stores = []Store{{Name: "nfs1", Device: store}}
-	d.Watchdog = &Watchdog{
+	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: store}}
+	d.Watchdog = &selffence.Watchdog{
 		Terms: terms, Left: left, Self: watchdog.Record{Boot: d.Boot, PID: left.PID + 1},
 		Gone: func(int, uint64) bool { return true },
-		Open: func(_ string, takeOver bool) (WatchdogDevice, error) {
+		Open: func(_ string, takeOver bool) (selffence.WatchdogDevice, error) {
 			what := "open"
 			if takeOver {
 				what = "take over"
@@ -234,8 +236,8 @@ func TestWatchdogFollowsTheAgent(t *testing.T) {
 	d.Metrics = prom.NewMetrics()
 	a, end = startAgent(t, d)
 	comes(t, "it is taken over", func() bool { doings, _, _ := dog.saw(); return slices.Contains(doings, "take over") })
-	comes(t, "it is in order again", func() bool { return a.selffence.dog.out.Load().State == watchdog.Armed })
-	comes(t, "the ledger answers", func() bool { return a.report.told() })
+	comes(t, "it is in order again", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
+	comes(t, "the ledger answers", func() bool { return a.report.Registered() })
 	if got := inLedger(a); !got.Equal(want) {
 		t.Errorf("the ledger holds %+v", got)
 	}
@@ -260,7 +262,7 @@ func TestWatchdogTakenOutOfTheConfiguration(t *testing.T) {
 	equip(&d, dog, store, left, nil)
 	a, _ := startAgent(t, d)
 	comes(t, "it is stopped", func() bool { doings, _, _ := dog.saw(); return slices.Equal(doings, []string{"take over", "stop"}) })
-	comes(t, "that is told", func() bool { return a.selffence.viewWatchdog().State == string(watchdog.Off) })
+	comes(t, "that is told", func() bool { return a.selffence.ViewWatchdog().State == string(watchdog.Off) })
 }
 
 // A clean stop that nobody hears of leaves it armed and says so.
@@ -274,7 +276,7 @@ func TestWatchdogLeftArmedIsLoud(t *testing.T) {
 	store.die(true)
 	equip(&d, dog, store, left, &benchTerms)
 	a := run(t, d)
-	comes(t, "it is taken over", func() bool { return a.selffence.dog.out.Load().State == watchdog.Armed })
+	comes(t, "it is taken over", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
 	bye, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	err := a.Leave(bye, haven.LeaveStopped)
@@ -301,12 +303,12 @@ func TestWatchdogLivesByBeats(t *testing.T) {
 	store.die(true)
 	equip(&d, dog, store, left, &benchTerms)
 	a := run(t, d)
-	comes(t, "people see that it counts down", func() bool { return a.selffence.viewWatchdog().State == string(watchdog.Orphan) })
+	comes(t, "people see that it counts down", func() bool { return a.selffence.ViewWatchdog().State == string(watchdog.Orphan) })
 	if doings, _, _ := dog.saw(); len(doings) > 0 {
 		t.Errorf("without life it did %q", doings)
 	}
 	store.die(false)
-	comes(t, "new life brings it back", func() bool { return a.selffence.dog.out.Load().State == watchdog.Armed })
+	comes(t, "new life brings it back", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
 	dog.broken(errors.New("device gone"))
 	comes(t, "people are told", func() bool { return told.has(notify.KindWatchdogTrouble, "device gone") })
 	dog.broken(nil)
@@ -333,17 +335,17 @@ func TestWatchdogWhoseDeviceHangs(t *testing.T) {
 		value, _, _ := strings.Cut(rest, "\n")
 		return value
 	}
-	comes(t, "it is petted", func() bool { return a.selffence.dog.out.Load().State == watchdog.Armed && armed() == "1" })
+	comes(t, "it is petted", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed && armed() == "1" })
 	dog.driver.Lock()
 	release := sync.OnceFunc(dog.driver.Unlock)
 	defer release()
 	comes(t, "people are told", func() bool { return told.has(notify.KindWatchdogTrouble, "has not come back") })
-	if v := a.selffence.viewWatchdog(); !strings.Contains(v.Why, "not petted") || armed() != "0" {
+	if v := a.selffence.ViewWatchdog(); !strings.Contains(v.Why, "not petted") || armed() != "0" {
 		t.Errorf("%+v, measured as armed %s", v, armed())
 	}
 	release()
 	comes(t, "and of its end", func() bool { return told.has(notify.KindWatchdogWorks, "in order") })
-	if v := a.selffence.viewWatchdog(); v.Why != "" {
+	if v := a.selffence.ViewWatchdog(); v.Why != "" {
 		t.Errorf("%+v afterwards", v)
 	}
 }

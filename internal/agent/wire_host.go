@@ -4,136 +4,148 @@ import (
 	"context"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/datadisk"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/report"
+	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-func (a *Agent) newMembers() *membersList {
-	return newMembersPart(membersDeps{
+func (a *Agent) newMembers() *members.List {
+	return members.New(members.Deps{
 		Config: a.cfg,
 	})
 }
 
-func (a *Agent) newInventory() *inventoryCapabilities {
-	return newInventoryPart(inventoryDeps{
+func (a *Agent) newInventory() *inventory.Capabilities {
+	return inventory.New(inventory.Deps{
 		Hypervisor: a.d.Hypervisor, Log: a.log,
 		Throttle:   a.quiet,
-		ReportSoon: func() { a.report.reportSoon() },
+		ReportSoon: func() { a.report.Soon() },
 	})
 }
 
-func (a *Agent) newConsensus() *consensusNode {
-	return newConsensusPart(consensusDeps{
+func (a *Agent) newConsensus() *consensus.Node {
+	return consensus.New(consensus.Deps{
 		Applied: a.d.Applied, Asked: a.d.Asked, Boot: a.d.Boot, Config: a.cfg, GossipKeys: a.d.GossipKeys,
 		Host: a.d.Host, Log: a.d.Log, Net: a.d.Net, Raft: a.d.Raft, Version: a.d.Version,
 		Clock: a.clock, Executor: a.executor, Ledger: a.ledger, Mux: a.mux, Peers: a.peers, Throttle: a.quiet,
 		Hosts:           a.members,
-		BorrowSnapshots: func() (snaps []storagebeat.Snapshot, done func()) { return a.heartbeat.glance() },
+		BorrowSnapshots: func() (snaps []storagebeat.Snapshot, done func()) { return a.heartbeat.BorrowSnapshots() },
 		Fail:            a.fail,
-		Leaving:         func() haven.LeaveReason { return a.report.leaving() },
-		Problem:         func() *peer.DataDisk { return a.datadisk.ownDataDisk() },
-		Redirect:        func() { a.report.redirect() },
-		ReportSoon:      func() { a.report.reportSoon() },
-		Searched:        func() error { return a.heartbeat.searched() },
-		Snapshots:       func() []storagebeat.Snapshot { return a.heartbeat.snapshots() },
-		Wake:            func() { a.detect.loop.kick() },
+		Leaving:         func() haven.LeaveReason { return a.report.Leaving() },
+		Problem:         func() *peer.DataDisk { return a.datadisk.Problem() },
+		Redirect:        func() { a.report.Redirect() },
+		ReportSoon:      func() { a.report.Soon() },
+		Searched:        func() error { return a.heartbeat.Searched() },
+		Snapshots:       func() []storagebeat.Snapshot { return a.heartbeat.Snapshots() },
+		Wake:            func() { a.detect.Loop.Wake() },
 	})
 }
 
-func (a *Agent) newNotices() *noticesSender {
-	return newNoticesPart(noticesDeps{
+func (a *Agent) newNotices() *notices.Sender {
+	return notices.New(notices.Deps{
 		Log: a.log, Metrics: a.d.Metrics, Notifier: a.d.Notifier,
 		Consensus: a.consensus,
 	})
 }
 
-func (a *Agent) newDatadisk() *datadiskMonitor {
-	return newDatadiskPart(datadiskDeps{
+func (a *Agent) newDatadisk() *datadisk.Monitor {
+	return datadisk.New(datadisk.Deps{
 		Config: a.cfg, Host: a.d.Host, Log: a.log, Room: a.d.Room, Space: a.d.Space,
 		Throttle:   a.quiet,
 		Notices:    a.notices,
-		ReportSoon: func() { a.report.reportSoon() },
+		ReportSoon: func() { a.report.Soon() },
 	})
 }
 
-func (a *Agent) newHeartbeat() *heartbeatStores {
-	return newHeartbeatPart(heartbeatDeps{
+func (a *Agent) newHeartbeat() *heartbeat.Stores {
+	return heartbeat.New(heartbeat.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.d.Config, Host: a.d.Host, Incarnation: a.d.Incarnation,
 		Log: a.d.Log, State: a.d.State, Stores: a.d.Stores,
 		Consensus: a.consensus, Hosts: a.members,
-		Isolated:     func() bool { return a.detect.selfCheck.saysIsolated() },
+		Isolated:     func() bool { return a.detect.SelfCheck.Isolated() },
 		WatchedBeats: a.watchedBeats,
 	})
 }
 
-func (a *Agent) newPower() *powerDevices {
-	return newPowerPart(powerDeps{
+func (a *Agent) newPower() *power.Devices {
+	return power.New(power.Deps{
 		Boottime: a.d.Boottime, Config: a.cfg, Fences: a.d.Fences, Host: a.d.Host, Log: a.log,
 		Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
 		Consensus: a.consensus, Hosts: a.members, Notices: a.notices,
-		Reliable: func() bool { return a.detect.loop.reliable() },
-		Suspects: func(host haven.HostID) bool { return a.detect.loop.suspects(host) },
-		Wake:     func() { a.detect.loop.kick() },
+		Reliable: func() bool { return a.detect.Loop.Reliable() },
+		Suspects: func(host haven.HostID) bool { return a.detect.Loop.Suspects(host) },
+		Wake:     func() { a.detect.Loop.Wake() },
 	})
 }
 
-func (a *Agent) newDetect() *detectParts {
-	return newDetectPart(detectDeps{
+func (a *Agent) newDetect() *detect.Parts {
+	return detect.New(detect.Deps{
 		Boot: a.d.Boot, Config: a.cfg, Disks: a.d.Disks, Echo: a.d.Echo, Helper: a.d.Helper, Host: a.d.Host,
 		Hypervisor: a.d.Hypervisor, Log: a.log, Metrics: a.d.Metrics, Net: a.d.Net, Recordings: a.d.Recordings,
 		Version: a.d.Version,
 		Clock:   a.clock, Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned,
 		Throttle:  a.quiet,
 		Consensus: a.consensus, Heartbeats: a.heartbeat, Hosts: a.members, Notices: a.notices, Power: a.power,
-		ViewWatchdog: func() *client.WatchdogView { return a.selffence.viewWatchdog() },
+		ViewWatchdog: func() *client.WatchdogView { return a.selffence.ViewWatchdog() },
 	})
 }
 
-func (a *Agent) newSelffence() *selffenceGuard {
-	return newSelffencePart(selffenceDeps{
+func (a *Agent) newSelffence() *selffence.Guard {
+	return selffence.New(selffence.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, GossipKeys: a.d.GossipKeys, Host: a.d.Host, Log: a.log,
 		Metrics: a.d.Metrics, Reset: a.d.Reset, Watchdog: a.d.Watchdog,
 		Evidence: a.ev, Executor: a.executor, Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
 		Consensus: a.consensus, Heartbeats: a.heartbeat, Notices: a.notices,
-		ReportSoon: func() { a.report.reportSoon() },
+		ReportSoon: func() { a.report.Soon() },
 	})
 }
 
-func (a *Agent) newVms() *vmsParts {
-	return newVmsPart(vmsDeps{
+func (a *Agent) newVms() *vms.Parts {
+	return vms.New(vms.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Disks: a.d.Disks, Dormant: a.d.Dormant,
 		Firmware: a.d.Firmware, Guests: a.d.Guests, Host: a.d.Host, Hypervisor: a.d.Hypervisor,
 		Incarnation: a.d.Incarnation, Log: a.log, Mover: a.d.Mover, Needs: a.d.Needs, Starts: a.d.Starts,
 		State: a.d.State, Stopper: a.d.Stopper, Taken: a.d.Taken, Treater: a.d.Treater,
 		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Mux: a.mux,
 		Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
-		Capabilities: a.inventory, Consensus: a.consensus, DiskProbe: a.detect.diskProbe, Heartbeats: a.heartbeat,
-		Hosts: a.members, Notices: a.notices, SelfCheck: a.detect.selfCheck,
-		Leaving:    func() haven.LeaveReason { return a.report.leaving() },
-		Registered: func() bool { return a.report.told() },
-		ReportSoon: func() { a.report.reportSoon() },
+		Capabilities: a.inventory, Consensus: a.consensus, DiskProbe: a.detect.DiskProbe, Heartbeats: a.heartbeat,
+		Hosts: a.members, Notices: a.notices, SelfCheck: a.detect.SelfCheck,
+		Leaving:    func() haven.LeaveReason { return a.report.Leaving() },
+		Registered: func() bool { return a.report.Registered() },
+		ReportSoon: func() { a.report.Soon() },
 	})
 }
 
-func (a *Agent) newKeyring() *keyringRing {
-	return newKeyringPart(keyringDeps{
+func (a *Agent) newKeyring() *keyring.Ring {
+	return keyring.New(keyring.Deps{
 		Config: a.cfg, GossipKeyFile: a.d.GossipKeyFile, Host: a.d.Host, Log: a.log,
 		RereadGossipKeys: a.d.RereadGossipKeys,
 		Ledger:           a.ledger, Peers: a.peers,
 		Consensus: a.consensus, SelfFence: a.selffence,
-		ResealFirmware: func(ctx context.Context, keyID string) error { return a.master.actions.resealFirmware(ctx, keyID) },
+		ResealFirmware: func(ctx context.Context, keyID string) error { return a.master.Actions.ResealFirmware(ctx, keyID) },
 	})
 }
 
-func (a *Agent) newReport() *reportReporter {
-	return newReportPart(reportDeps{
+func (a *Agent) newReport() *report.Reporter {
+	return report.New(report.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host,
 		Hypervisor: a.d.Hypervisor, Incarnation: a.d.Incarnation, Log: a.log, State: a.d.State, UUID: a.d.UUID,
 		Version:  a.d.Version,
 		Evidence: a.ev, Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
-		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.definitions,
-		Detector: a.detect.loop, Health: a.vms.health, Heartbeats: a.heartbeat, Hosts: a.members,
-		Orders: a.vms.orders, SelfFence: a.selffence,
+		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.Definitions,
+		Detector: a.detect.Loop, Health: a.vms.Health, Heartbeats: a.heartbeat, Hosts: a.members,
+		Orders: a.vms.Orders, SelfFence: a.selffence,
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/fencing/redfish/redfishtest"
+	"github.com/haven-ha/haven/internal/agent/power"
 )
 
 // What a driver can do beside what all can is not lost in what is wrapped around it
@@ -24,7 +25,7 @@ func TestWrappedDrivers(t *testing.T) {
 	if err := os.WriteFile(password, []byte("s3cret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	device := func(text, at string) FenceDevice {
+	device := func(text, at string) power.Device {
 		t.Helper()
 		h1, h2 := "{}", "{}"
 		if at != "" {
@@ -35,11 +36,11 @@ func TestWrappedDrivers(t *testing.T) {
 			t.Fatal(err)
 		}
 		a := unopened(Deps{}, nil, func(part *Agent) {
-			part.power.relays = newRelays()
+			part.power.Relays = power.NewRelays()
 		})
-		return a.power.throughOthers(all)["kvm-01"][0][0]
+		return a.power.ThroughOthers(all)["kvm-01"][0][0]
 	}
-	test := func(dev FenceDevice) fencing.TestResult {
+	test := func(dev power.Device) fencing.TestResult {
 		return fencing.TestDevice(t.Context(), fencing.Device{Host: "kvm-01", Key: dev.Key, Driver: fencing.NewGate().Read(dev.Key, dev.Driver)}, true)
 	}
 	common := "username: haven, password_file: " + password

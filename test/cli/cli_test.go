@@ -22,7 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/keyring"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/client"
@@ -133,7 +133,7 @@ func saved(ts *testscript.TestScript, _ bool, args []string) {
 
 // gossipKeys reads a file as the agent does: gossipkeys FILE COUNT.
 func gossipKeys(ts *testscript.TestScript, _ bool, args []string) {
-	keys, err := agent.LoadGossipKeys(ts.MkAbs(args[0]))
+	keys, err := keyring.LoadGossipKeys(ts.MkAbs(args[0]))
 	ts.Check(err)
 	if fmt.Sprint(len(keys)) != args[1] {
 		ts.Fatalf("%d keys, want %s", len(keys), args[1])

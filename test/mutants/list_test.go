@@ -48,27 +48,27 @@ func mutants() []mutant {
 			old: "case number == l.number:", new: "case number <= l.number:", tests: "internal/netx/line",
 		},
 		{
-			name: "an off is a proof while the host shows life", promise: "P2", file: "internal/agent/fence__silence.go",
-			old: "case j.at.Sub(s.life) <= s.lasts:", new: "case false:", tests: "internal/agent",
+			name: "an off is a proof while the host shows life", promise: "P2", file: "internal/agent/master/fence/silence.go",
+			old: "case j.At.Sub(s.life) <= s.lasts:", new: "case false:", tests: "internal/agent",
 		},
 		{
-			name: "an on that came after the off is overlooked", promise: "P2", file: "internal/agent/power__crosscheck.go",
+			name: "an on that came after the off is overlooked", promise: "P2", file: "internal/agent/power/crosscheck.go",
 			old: "dev.reportsPower() && !t.on.IsZero() && !t.on.Before(since)", new: "dev.reportsPower() && t.on.After(since)", tests: "internal/agent", only: "TestOnCancelsOffTwin",
 		},
 		{
-			name: "a fence does not ask the devices of other levels", promise: "P1", file: "internal/agent/fence__levels.go",
+			name: "a fence does not ask the devices of other levels", promise: "P1", file: "internal/agent/master/fence/levels.go",
 			old: "if err := crossCheck(ctx, since); err != nil {", new: "if err := error(nil); err != nil {", tests: "internal/agent", only: "TestContraryEvidence",
 		},
 		{
-			name: "the detector believes outlets that a BMC contradicts", promise: "P1", file: "internal/agent/power__readings.go",
-			old: "if err := p.crossCheck(host, r.device); err != nil {", new: "if err := error(nil); err != nil {", tests: "internal/agent", only: "TestDetectorOffTwin",
+			name: "the detector believes outlets that a BMC contradicts", promise: "P1", file: "internal/agent/power/readings.go",
+			old: "if err := p.crossCheck(host, r.Device); err != nil {", new: "if err := error(nil); err != nil {", tests: "internal/agent", only: "TestDetectorOffTwin",
 		},
 		{
-			name: "a BMC's on is forgotten when it stops answering", promise: "P2", file: "internal/agent/power__crosscheck.go",
+			name: "a BMC's on is forgotten when it stops answering", promise: "P2", file: "internal/agent/power/crosscheck.go",
 			old: "off && from.Before(read) {", new: "off && from.IsZero() {", tests: "internal/agent", only: "TestContraryEvidence",
 		},
 		{
-			name: "readings that overlap count as off at the same time", promise: "P2", file: "internal/agent/power__readings.go",
+			name: "readings that overlap count as off at the same time", promise: "P2", file: "internal/agent/power/readings.go",
 			old: "d.Trusted, d.Why = p.withMates(all, *r, ledger.Doubted())", new: "d.Trusted = p.maybeOffTogether(all, *r)", tests: "internal/agent", only: "TestOneSupplyIsNoProof",
 		},
 		{
@@ -80,7 +80,7 @@ func mutants() []mutant {
 			old: "r.State != haven.PowerOff {", new: "r.State != haven.PowerOff || true {", tests: "fencing/command", only: "TestOffThatMustComplete",
 		},
 		{
-			name: "a host that runs VMs restores its own storage access", promise: "P1", file: "internal/agent/vms__unfence.go",
+			name: "a host that runs VMs restores its own storage access", promise: "P1", file: "internal/agent/vms/unfence.go",
 			old: "if len(running) == 0 {", new: "if true {", tests: "internal/agent", only: "TestUnfence",
 		},
 		{
@@ -88,15 +88,15 @@ func mutants() []mutant {
 			old: " && attempt.Term == m.in.Term", new: "", tests: "internal/recovery", only: "TestNothingSentOnlyInOwnAttempt",
 		},
 		{
-			name: "a host counts as silent while nobody judges it", promise: "P5", file: "internal/agent/fence__silence.go",
+			name: "a host counts as silent while nobody judges it", promise: "P5", file: "internal/agent/master/fence/silence.go",
 			old: "\t\ts.blind = now\n", new: "", tests: "internal/agent",
 		},
 		{
-			name: "an off that a host outlived is a proof when it hangs again", promise: "P2", file: "internal/agent/fence__silence.go",
+			name: "an off that a host outlived is a proof when it hangs again", promise: "P2", file: "internal/agent/master/fence/silence.go",
 			old: "case h.Distrust:", new: "case false:", tests: "internal/agent",
 		},
 		{
-			name: "a fence does not wait for the silence of its host", promise: "P1", file: "internal/agent/fence__levels.go",
+			name: "a fence does not wait for the silence of its host", promise: "P1", file: "internal/agent/master/fence/levels.go",
 			old: "case notSilent != nil:", new: "case false:", tests: "internal/agent", only: "TestOffNeedsSilence",
 		},
 		{
@@ -128,7 +128,7 @@ func mutants() []mutant {
 			old: "b.ChangedAt > s.proofSettles()", new: "b.changedAfter(s.proofSettles())", tests: "detector",
 		},
 		{
-			name: "the recovery is not told of a beat that may outlive the proof", promise: "P1", file: "internal/agent/master__input.go",
+			name: "the recovery is not told of a beat that may outlive the proof", promise: "P1", file: "internal/agent/master/input.go",
 			old: "MayOutlive: h.MayOutlive,", new: "", tests: "internal/agent",
 		},
 		{
@@ -161,7 +161,7 @@ func mutants() []mutant {
 			new: "\tcase haven.OrderUnknown:\n\t\tvm.free(Freed{By: FreedByFailure, Host: c.Host, Boot: r.Boot, At: c.At})\n\tcase haven.OrderNone, haven.OrderAccepted:\n\t}\n\treturn nil", tests: "internal/ledger internal/recovery internal/testkit/sim",
 		},
 		{
-			name: "the master does not verify that it still leads", promise: "P3", file: "internal/agent/consensus__commit.go",
+			name: "the master does not verify that it still leads", promise: "P3", file: "internal/agent/consensus/commit.go",
 			// Below the simulator's hook, or its own tests would miss the reads and fail for that.
 			old: "\tfor {\n\t\tif g := nd.d.Ledger.Generation();", new: "\treturn nil\n\tfor {\n\t\tif g := nd.d.Ledger.Generation();",
 			tests: "internal/testkit/sim", only: "^TestScripts$/^master",

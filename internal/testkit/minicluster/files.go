@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/keyring"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
@@ -51,7 +52,7 @@ func (h *Host) Certify(by *pki.CA, believe []byte) error {
 
 func (h *Host) readFiles(d *agent.Deps) (err error) {
 	d.GossipKeyFile = h.KeyFile()
-	d.RereadGossipKeys = func() ([]cluster.Key, error) { return agent.LoadGossipKeys(h.KeyFile()) }
+	d.RereadGossipKeys = func() ([]cluster.Key, error) { return keyring.LoadGossipKeys(h.KeyFile()) }
 	d.GossipKeys, err = d.RereadGossipKeys()
 	return err
 }

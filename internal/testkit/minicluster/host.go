@@ -19,6 +19,8 @@ import (
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/obs/prom"
@@ -243,7 +245,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 		GossipKeys: []cluster.Key{c.key}, Raft: election.DirStorage(filepath.Join(dir, "raft")),
 		Journal: vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")}, Hypervisor: h.Machine.Hypervisor(),
 		Probe: diskProbe{h}, Helper: h.askHelper, Boottime: bootClock(), Metrics: prom.NewMetrics(), Log: log,
-		Taken:      agent.TakenFile(filepath.Join(dir, "taken-over.json")),
+		Taken:      vms.TakenFile(filepath.Join(dir, "taken-over.json")),
 		Recordings: flight.Dir(filepath.Join(dir, "flight")),
 	}
 	if c.opts.Files {
@@ -274,7 +276,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	if err != nil {
 		return d, nil, err
 	}
-	d.Stores = []agent.Store{{Name: "nfs1", Device: &gatedDevice{h, child}}}
+	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: &gatedDevice{h, child}}}
 	reader, err := diskwatch.NewReader(c.opts.StoreChild, c.config.Heartbeat.IOTimeout)
 	if err != nil {
 		return d, nil, errors.Join(err, child.Close())

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/keyring"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
@@ -24,7 +24,7 @@ func TestRotateAndReload(t *testing.T) {
 	c := startWith(t, 3, func(o *minicluster.Options) { o.Files = true })
 	until(t, c, "/v1/status", "all hosts", func(s client.Status) bool { return s.Master != "" && !s.Stale && s.HostsUp == 3 })
 	until(t, c, "/v1/members", "gossip", allHere(c))
-	old, err := agent.LoadGossipKeys(c.Hosts()[0].KeyFile())
+	old, err := keyring.LoadGossipKeys(c.Hosts()[0].KeyFile())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestRotateAndReload(t *testing.T) {
 		ended = step.Ends
 	}
 	for _, h := range c.Hosts() {
-		keys, err := agent.LoadGossipKeys(h.KeyFile())
+		keys, err := keyring.LoadGossipKeys(h.KeyFile())
 		if err != nil || len(keys) != 1 || keys[0].ID() == old[0].ID() {
 			t.Errorf("%s has %v, %v; the old one is %v", h.ID, keys, err, old)
 		}

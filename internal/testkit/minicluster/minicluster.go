@@ -22,6 +22,7 @@ import (
 	"github.com/haven-ha/haven/fencing/ipmi"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
@@ -289,11 +290,11 @@ func (c *Cluster) Close() {
 	c.wg.Wait()
 }
 
-func (c *Cluster) fences(secrets *config.Secrets) (map[haven.HostID][][]agent.FenceDevice, error) {
+func (c *Cluster) fences(secrets *config.Secrets) (map[haven.HostID][][]power.Device, error) {
 	if s := c.opts.Secrets; s != nil {
 		return agent.Real{Config: c.config, FenceLauncher: s.Launcher}.Fences(secrets)
 	}
-	all := map[haven.HostID][][]agent.FenceDevice{}
+	all := map[haven.HostID][][]power.Device{}
 	for _, h := range c.hosts {
 		driver, err := ipmi.New(ipmi.Config{
 			Net: netx.Real{}, Address: h.BMC.Addr(), Username: "haven", Password: func() (string, error) { return bmcPassword, nil },
@@ -301,7 +302,7 @@ func (c *Cluster) fences(secrets *config.Secrets) (map[haven.HostID][][]agent.Fe
 		if err != nil {
 			return nil, err
 		}
-		all[h.ID] = [][]agent.FenceDevice{{{Name: "bmc", Key: h.BMC.Addr(), Address: h.BMC.Addr(), Driver: driver, Chassis: true}}}
+		all[h.ID] = [][]power.Device{{{Name: "bmc", Key: h.BMC.Addr(), Address: h.BMC.Addr(), Driver: driver, Chassis: true}}}
 	}
 	return all, nil
 }

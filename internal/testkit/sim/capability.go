@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -77,7 +77,7 @@ type hypervisor struct {
 	v *world.Hypervisor
 }
 
-var _ agent.Hypervisor = hypervisor{}
+var _ vms.Hypervisor = hypervisor{}
 
 func (h hypervisor) Inventory(ctx context.Context) (haven.Inventory, error) {
 	if err := h.l.pass(ctx, 2*time.Millisecond); err != nil {
@@ -221,7 +221,7 @@ type journal struct{ l *life }
 // disk is what a machine keeps while its agents come and go.
 type disk struct {
 	orders      vmrestart.JournalState
-	taken       map[haven.VMID]agent.Taken
+	taken       map[haven.VMID]vms.Taken
 	state       haven.StateID
 	incarnation haven.Incarnation
 	wiped       int
@@ -238,13 +238,13 @@ func (h *Host) room() error {
 // taken is what an agent took over from the VM manager, on its machine's disk.
 type taken struct{ l *life }
 
-func (t taken) Load() (map[haven.VMID]agent.Taken, error) {
+func (t taken) Load() (map[haven.VMID]vms.Taken, error) {
 	t.l.h.mu.Lock()
 	defer t.l.h.mu.Unlock()
 	return maps.Clone(t.l.h.disk.taken), nil
 }
 
-func (t taken) Save(all map[haven.VMID]agent.Taken) error {
+func (t taken) Save(all map[haven.VMID]vms.Taken) error {
 	if t.l.dead() {
 		return errGone
 	}

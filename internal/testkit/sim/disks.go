@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/internal/testkit/world"
@@ -68,7 +68,7 @@ type vmDisks struct {
 	l *life
 }
 
-var _ agent.Disks = vmDisks{}
+var _ detect.Disks = vmDisks{}
 
 // Written lists the disks of a definition.
 func (d vmDisks) Written(xml []byte) ([]diskwatch.Disk, error) {

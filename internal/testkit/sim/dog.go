@@ -7,7 +7,7 @@ import (
 	"time"
 
 	keeping "github.com/haven-ha/haven/fencing/watchdog"
-	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -40,7 +40,7 @@ var (
 )
 
 // deps is the device as one process reaches it.
-func (d *dog) deps(l *life) *agent.Watchdog {
+func (d *dog) deps(l *life) *selffence.Watchdog {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lives = append(d.lives, l)
@@ -49,9 +49,9 @@ func (d *dog) deps(l *life) *agent.Watchdog {
 		left = keeping.Record{}
 	}
 	pid := len(d.lives)
-	return &agent.Watchdog{
+	return &selffence.Watchdog{
 		Terms: &keeping.Terms{Device: "dog", Timeout: dogTimeout, Silence: dogSilence},
-		Open:  func(string, bool) (agent.WatchdogDevice, error) { return d.open(l) },
+		Open:  func(string, bool) (selffence.WatchdogDevice, error) { return d.open(l) },
 		Left:  left,
 		Save: func(r keeping.Record) error {
 			return d.do(l, false, func() { d.record = r })
@@ -83,7 +83,7 @@ func (d *dog) do(l *life, open bool, f func()) error {
 	return nil
 }
 
-func (d *dog) open(l *life) (agent.WatchdogDevice, error) {
+func (d *dog) open(l *life) (selffence.WatchdogDevice, error) {
 	busy := false
 	err := d.do(l, false, func() {
 		if busy = d.by != nil && !d.by.dead(); busy {

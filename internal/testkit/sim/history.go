@@ -15,7 +15,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/haven-ha/haven/election"
-	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -54,7 +54,7 @@ type operation struct {
 	who       string
 	entry     []byte // nil: a read
 	call, ret int64
-	outcome   agent.Outcome
+	outcome   consensus.Outcome
 }
 
 // never is when an operation returns whose caller does not learn what became of it.
@@ -63,7 +63,7 @@ const never = math.MaxInt64
 func newHistory() *history { return &history{log: map[place][]byte{}, origins: map[uint64]origin{}} }
 
 // asked takes down a call of an agent, and returns how to take down its end.
-func (y *history) asked(l *life, entry []byte) func(agent.Outcome) {
+func (y *history) asked(l *life, entry []byte) func(consensus.Outcome) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	y.clock++
@@ -71,7 +71,7 @@ func (y *history) asked(l *life, entry []byte) func(agent.Outcome) {
 	if !y.over {
 		y.ops = append(y.ops, op)
 	}
-	return func(o agent.Outcome) {
+	return func(o consensus.Outcome) {
 		y.mu.Lock()
 		defer y.mu.Unlock()
 		if y.clock++; !y.over && !l.dead() && !errors.Is(o.Err, election.ErrAmbiguous) {
@@ -146,7 +146,7 @@ func (y *history) replay(order []place) (words []string, err error) {
 }
 
 // seen is how many entries a read saw.
-func seen(order []place, read agent.Outcome) int {
+func seen(order []place, read consensus.Outcome) int {
 	n, _ := slices.BinarySearchFunc(order, place{generation: read.Generation, index: read.Index + 1}, place.compare)
 	return n
 }
@@ -196,7 +196,7 @@ func (y *history) operations(order []place) (all []porcupine.Operation) {
 		add(slices.MinFunc(same, func(a, b *operation) int { return cmp.Compare(a.ret, b.ret) }))
 		add(same[len(same)-1])
 	}
-	add(&operation{who: "the end", call: y.clock + 1, ret: y.clock + 2, outcome: agent.Outcome{Generation: math.MaxUint64}})
+	add(&operation{who: "the end", call: y.clock + 1, ret: y.clock + 2, outcome: consensus.Outcome{Generation: math.MaxUint64}})
 	return all
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 	"github.com/haven-ha/haven/test/race"
@@ -23,12 +24,12 @@ func TestPlantedHistories(t *testing.T) {
 		s          sim.Scenario
 	}{
 		{"all ledgers lose a write that was acknowledged", "not what its entries make", sim.Scenario{Script: loseWrite}},
-		{"a read is stale", illegal, misled("", func(o *agent.Outcome) { o.Index-- })},
-		{"a read sees what nobody has asked for yet", illegal, misled("", func(o *agent.Outcome) { o.Index += 100 })},
-		{"a write is acknowledged where the log does not have it", illegal, misled("commit-order", func(o *agent.Outcome) { o.Index++ })},
-		{"a write failed for certain, and happened", illegal, misled("commit-order", func(o *agent.Outcome) { o.Err = haven.ErrNotMaster })},
-		{"a write was rejected, and happened", illegal, misled("commit-order", func(o *agent.Outcome) { o.Words = []error{haven.ErrNotFound} })},
-		{"a write may have happened, and did", "", misled("commit-order", func(o *agent.Outcome) { *o = agent.Outcome{Err: election.ErrAmbiguous} })},
+		{"a read is stale", illegal, misled("", func(o *consensus.Outcome) { o.Index-- })},
+		{"a read sees what nobody has asked for yet", illegal, misled("", func(o *consensus.Outcome) { o.Index += 100 })},
+		{"a write is acknowledged where the log does not have it", illegal, misled("commit-order", func(o *consensus.Outcome) { o.Index++ })},
+		{"a write failed for certain, and happened", illegal, misled("commit-order", func(o *consensus.Outcome) { o.Err = haven.ErrNotMaster })},
+		{"a write was rejected, and happened", illegal, misled("commit-order", func(o *consensus.Outcome) { o.Words = []error{haven.ErrNotFound} })},
+		{"a write may have happened, and did", "", misled("commit-order", func(o *consensus.Outcome) { *o = consensus.Outcome{Err: election.ErrAmbiguous} })},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -60,13 +61,13 @@ func loseWrite(c *sim.Cluster) {
 
 // misled is a change of master and a recovery, in which the outcomes of one kind of command are
 // changed; without a kind, those of reads.
-func misled(kind string, change func(*agent.Outcome)) sim.Scenario {
+func misled(kind string, change func(*consensus.Outcome)) sim.Scenario {
 	return sim.Scenario{
 		Wrap: func(_ *sim.Host, d *agent.Deps) {
 			asked := d.Asked
-			d.Asked = func(entry []byte) func(agent.Outcome) {
+			d.Asked = func(entry []byte) func(consensus.Outcome) {
 				answered := asked(entry)
-				return func(o agent.Outcome) {
+				return func(o consensus.Outcome) {
 					if (entry == nil) == (kind == "") && bytes.Contains(entry, []byte(kind)) {
 						change(&o)
 					}

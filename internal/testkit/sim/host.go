@@ -17,6 +17,9 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
@@ -369,7 +372,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		Config: c.config, Host: h.ID, Boot: l.boot, Version: "sim", State: state, Incarnation: incarnation,
 		Net: p.net, Credentials: h.creds, GossipKeys: []cluster.Key{c.key},
 		Raft:    election.WithFaults(h.raft, func(op election.Op) error { return h.diskWaits(l, op) }),
-		Journal: journal{l}, Taken: taken{l}, Room: h.room, Helper: h.askHelper(p), Fences: map[haven.HostID][][]agent.FenceDevice{},
+		Journal: journal{l}, Taken: taken{l}, Room: h.room, Helper: h.askHelper(p), Fences: map[haven.HostID][][]power.Device{},
 		Boottime: func() time.Duration { return time.Since(origin) }, Metrics: prom.NewMetrics(),
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
 		Applied: func(at ledger.Position, entry []byte, words []error) {
@@ -378,10 +381,10 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 				c.applied(h, at, entry, words)
 			}
 		},
-		Asked: func(entry []byte) func(agent.Outcome) { return c.history.asked(l, entry) },
+		Asked: func(entry []byte) func(consensus.Outcome) { return c.history.asked(l, entry) },
 	}
 	for _, s := range c.beatStores() {
-		d.Stores = append(d.Stores, agent.Store{Name: s.name, Device: device{s, l}})
+		d.Stores = append(d.Stores, heartbeat.Store{Name: s.name, Device: device{s, l}})
 	}
 	d.Disks = vmDisks{c.pool, l}
 	if !h.Witness {
@@ -400,14 +403,14 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 	for _, o := range c.hosts {
 		if !o.Witness {
 			key := "bmc-" + string(o.ID)
-			d.Fences[o.ID] = [][]agent.FenceDevice{{{Name: "bmc", Key: key, Address: key, Driver: driver{o.BMC, l}, Chassis: true}}}
-			var level []agent.FenceDevice
+			d.Fences[o.ID] = [][]power.Device{{{Name: "bmc", Key: key, Address: key, Driver: driver{o.BMC, l}, Chassis: true}}}
+			var level []power.Device
 			for i, b := range o.Outlets {
 				key := fmt.Sprintf("outlet-%d-%s", i+1, o.ID)
-				level = append(level, agent.FenceDevice{Name: fmt.Sprintf("psu-%d", i+1), Key: key, Address: key, Driver: driver{b, l}})
+				level = append(level, power.Device{Name: fmt.Sprintf("psu-%d", i+1), Key: key, Address: key, Driver: driver{b, l}})
 			}
 			if len(level) > 0 {
-				d.Fences[o.ID] = append([][]agent.FenceDevice{level}, d.Fences[o.ID]...)
+				d.Fences[o.ID] = append([][]power.Device{level}, d.Fences[o.ID]...)
 			}
 		}
 	}

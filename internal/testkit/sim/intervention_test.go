@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -19,7 +20,7 @@ import (
 
 // inbox collects the notifications of all agents.
 type inbox struct {
-	agent.Notifier
+	notices.Notifier
 	mu     sync.Mutex
 	events []notify.Event
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
@@ -75,7 +77,7 @@ func withoutPolicies(_ *sim.Host, d *agent.Deps) {
 	}
 }
 
-type illiterate struct{ agent.Hypervisor }
+type illiterate struct{ vms.Hypervisor }
 
 func (i illiterate) Facts(ctx context.Context, xml []byte) (haven.VMFacts, error) {
 	f, err := i.Hypervisor.Facts(ctx, xml)
@@ -89,7 +91,7 @@ func tameDogs(_ *sim.Host, d *agent.Deps) {
 		return
 	}
 	open := d.Watchdog.Open
-	d.Watchdog.Open = func(device string, takeOver bool) (agent.WatchdogDevice, error) {
+	d.Watchdog.Open = func(device string, takeOver bool) (selffence.WatchdogDevice, error) {
 		dev, err := open(device, takeOver)
 		if err != nil {
 			return nil, err
@@ -99,7 +101,7 @@ func tameDogs(_ *sim.Host, d *agent.Deps) {
 }
 
 type tameDog struct {
-	agent.WatchdogDevice
+	selffence.WatchdogDevice
 	said time.Duration
 }
 
@@ -124,7 +126,7 @@ func hideVM(n int) func(*sim.Host, *agent.Deps) {
 }
 
 type blind struct {
-	agent.Hypervisor
+	vms.Hypervisor
 	vm    haven.VMID
 	since time.Time
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
@@ -124,9 +126,9 @@ func TestPowerOnWithoutQuorum(t *testing.T) {
 
 // An "on" of these devices would undo a fence that a majority elsewhere may rely on (P1).
 func TestNoUnfencingWithoutQuorum(t *testing.T) {
-	for name, change := range map[string]func(*agent.FenceDevice){
-		"storage":     func(d *agent.FenceDevice) { d.Storage = true },
-		"poison pill": func(d *agent.FenceDevice) { d.Completion = time.Minute },
+	for name, change := range map[string]func(*power.Device){
+		"storage":     func(d *power.Device) { d.Storage = true },
+		"poison pill": func(d *power.Device) { d.Completion = time.Minute },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -230,7 +232,7 @@ func TestRestoreSetsNothingAside(t *testing.T) {
 
 // fillingDisk is a data disk of 100 GiB. It notes the notifications about itself.
 type fillingDisk struct {
-	agent.Notifier
+	notices.Notifier
 	freeMiB atomic.Uint64
 	mu      sync.Mutex
 	kinds   []string

@@ -13,6 +13,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/notify"
@@ -224,7 +225,7 @@ func TestReadinessWithPowerDownsUsedUp(t *testing.T) {
 
 // readinessMail collects the notifications about readiness of all agents.
 type readinessMail struct {
-	agent.Notifier
+	notices.Notifier
 	mu    sync.Mutex
 	kinds []string
 }

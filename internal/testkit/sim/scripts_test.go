@@ -13,6 +13,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -74,7 +76,7 @@ func agentless(c *sim.Cluster) *sim.Host {
 
 // unreachable is a VM manager that tells nothing while it is down.
 type unreachable struct {
-	agent.Hypervisor
+	vms.Hypervisor
 	down *atomic.Bool
 }
 
@@ -121,7 +123,7 @@ func withoutLibvirtd(dormant bool, meanwhile func(*sim.Cluster)) sim.Scenario {
 // smallDisk is a journal on a disk that may be full, and counts the alarms about that.
 type smallDisk struct {
 	vmrestart.Journal
-	agent.Notifier
+	notices.Notifier
 	full   atomic.Bool
 	alarms atomic.Int32
 }

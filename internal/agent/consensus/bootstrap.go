@@ -1,0 +1,64 @@
+package consensus
+
+import (
+	"context"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// RunBootstrap takes part in beginning the cluster, until there is a ledger.
+func (nd *Node) RunBootstrap(ctx context.Context) error {
+	return nd.Election.RunBootstrap(ctx, election.Bootstrap{
+		Members: nd.d.Config.HostIDs(), Expect: nd.d.Config.BootstrapExpect, Live: nd.LiveHosts, Peers: BootstrapPeers{nd},
+	})
+}
+
+// LiveHosts are the configured hosts that gossip holds for alive.
+func (nd *Node) LiveHosts() []haven.HostID {
+	ids := []haven.HostID{nd.d.Host}
+	for _, id := range nd.Gossip.Live() {
+		if id != nd.d.Host {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// BootstrapPeers reaches the other hosts' promises.
+type BootstrapPeers struct{ Nd *Node }
+
+func (f BootstrapPeers) RequestPromise(ctx context.Context, host haven.HostID, req election.PromiseRequest) (election.PromiseReply, error) {
+	if err := f.Nd.d.Searched(); err != nil {
+		return election.PromiseReply{}, err
+	}
+	return f.Nd.d.Peers.Promise.Call(ctx, host, req)
+}
+
+func (f BootstrapPeers) ProposalWithdrawn(ctx context.Context, host haven.HostID, p election.Promise) (bool, error) {
+	return f.Nd.d.Peers.Withdrawn.Call(ctx, host, p)
+}
+
+// ServePromise answers a host that asks for this host's vote to bootstrap the cluster.
+func (nd *Node) ServePromise(ctx context.Context, from haven.HostID, q election.PromiseRequest) (election.PromiseReply, error) {
+	if err := nd.d.Searched(); err != nil {
+		return election.PromiseReply{Reason: err.Error()}, nil
+	}
+	return nd.Election.Promises().Request(ctx, from, nd.d.Config.HostIDs(), q)
+}
+
+// ServeWithdrawn reports whether this host has withdrawn a bootstrap proposal.
+func (nd *Node) ServeWithdrawn(_ context.Context, _ haven.HostID, p election.Promise) (bool, error) {
+	return nd.Election.Promises().Withdrawn(p), nil
+}
+
+// InitLedger names the cluster in a ledger that has just been begun. Where an older one was
+// lost, agents remember its terms, and obey only a newer generation.
+func (nd *Node) InitLedger(ctx context.Context) error {
+	if nd.d.Ledger.Generation() > 0 {
+		return nil
+	}
+	return nd.Propose(ctx, ledger.Found{Cluster: nd.d.Config.Cluster, Generation: nd.NewestGeneration() + 1, By: string(nd.d.Host), At: time.Now()})
+}

@@ -1,0 +1,64 @@
+package consensus
+
+import (
+	"fmt"
+	"net/netip"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/config"
+)
+
+func (nd *Node) openCluster(self config.Host) (*cluster.Cluster, error) {
+	peers := map[haven.HostID]netip.AddrPort{}
+	for _, id := range nd.d.Config.HostIDs() {
+		h, _ := nd.d.Config.Host(id)
+		peers[id] = netip.AddrPortFrom(h.Address, uint16(nd.d.Config.Gossip.Port))
+	}
+	g := nd.d.Config.Gossip
+	timing := cluster.DefaultTiming()
+	timing.ProbeInterval, timing.ProbeTimeout, timing.SuspicionMult = g.ProbeInterval, g.ProbeTimeout, g.SuspicionMultiplier
+	timing.GossipInterval, timing.PushPullInterval = g.Interval, g.PushPullInterval
+	timing.RejoinMin, timing.RejoinMax = g.RejoinInterval, 2*g.RejoinInterval
+	return cluster.New(cluster.Config{
+		Cluster: nd.d.Config.Cluster, Host: nd.d.Host, Bind: netip.AddrPortFrom(self.Address, uint16(g.Port)),
+		Keys: nd.d.GossipKeys, Peers: peers, Meta: nd.meta(), Timing: timing, Net: nd.d.Net, Log: nd.d.Log,
+	})
+}
+
+func (nd *Node) electionConfig(self config.Host) election.Config {
+	return election.Config{
+		Cluster: nd.d.Config.Cluster, Host: nd.d.Host, Log: nd.d.Log,
+		Address:   netip.AddrPortFrom(self.Address, uint16(nd.d.Config.API.Port)).String(),
+		AddressOf: nd.d.Hosts.APIAddress, LedgerSeen: nd.LedgerSeen,
+		Heartbeat: nd.d.Config.Raft.Heartbeat, Election: nd.d.Config.Raft.Election, Lease: nd.d.Config.Raft.Lease, CommitTimeout: nd.d.Config.Raft.Commit,
+	}
+}
+
+// OpenGossip listens on the gossip port.
+func (nd *Node) OpenGossip(self config.Host) (err error) {
+	nd.Gossip, err = nd.openCluster(self)
+	return err
+}
+
+// OpenElection opens the Raft log and starts to apply it to the ledger. All parts must exist by then.
+func (nd *Node) OpenElection(self config.Host) (err error) {
+	nd.Election, err = election.Open(nd.electionConfig(self), machine{nd}, nd.d.Mux.Raft(), nd.d.Raft)
+	return err
+}
+
+// LedgerSeen tells of signs that a ledger exists somewhere.
+func (nd *Node) LedgerSeen() string {
+	if id := nd.Gossip.KnowsLedger(); id != "" {
+		return fmt.Sprintf("host %s knows one", id)
+	}
+	for _, s := range nd.d.Snapshots() {
+		for _, h := range s.Hosts {
+			if h.Host != nd.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
+				return fmt.Sprintf("the beat of host %s on store %s says so", h.Host, s.Store)
+			}
+		}
+	}
+	return ""
+}

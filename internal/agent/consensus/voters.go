@@ -1,0 +1,55 @@
+package consensus
+
+import (
+	"context"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/election"
+)
+
+// RunVoterKeeper replaces dead voters while this agent leads.
+func (nd *Node) RunVoterKeeper(ctx context.Context) {
+	nd.Election.RunKeeper(ctx, election.Keeper{Configured: nd.d.Config.HostIDs, Members: nd.raftServers, Places: nd.places})
+}
+
+// places says where the configured hosts stand, for the choice of voters.
+func (nd *Node) places() map[haven.HostID]election.Place {
+	all := map[haven.HostID]election.Place{}
+	for _, id := range nd.d.Hosts.All() {
+		host, _ := nd.d.Config.Host(id)
+		all[id] = election.Place{Zone: host.Zone, Witness: host.Role == haven.RoleWitness}
+	}
+	return all
+}
+
+// raftServers are the configured hosts' Raft servers, as gossip has them.
+func (nd *Node) raftServers() []election.Member {
+	var all []election.Member
+	for _, m := range nd.Gossip.Members() {
+		addr, ok := nd.d.Hosts.APIAddress(m.Host)
+		if !ok || m.Stranger != "" || m.Meta.Server == "" {
+			continue
+		}
+		all = append(all, election.Member{
+			Host: m.Host, Server: election.ServerID(m.Meta.Server), Address: addr, Alive: m.Self || m.Trusted(),
+		})
+	}
+	return all
+}
+
+// KnownVoters are the hosts that vote: by the replicated log, or, where that is not
+// kept, by what they last told in gossip.
+func (nd *Node) KnownVoters() (hosts []haven.HostID) {
+	if hosts = nd.Election.Voters(); len(hosts) > 0 {
+		return hosts
+	}
+	for _, m := range nd.Gossip.Members() {
+		if m.Meta.Voter && !m.Self {
+			hosts = append(hosts, m.Host)
+		}
+	}
+	return hosts
+}
+
+// Voters are the hosts that vote by this agent's log.
+func (nd *Node) Voters() []haven.HostID { return nd.Election.Voters() }

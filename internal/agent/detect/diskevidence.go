@@ -1,0 +1,324 @@
+package detect
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// diskNeighbours is how many neighbours look at a suspect's disks, beside the
+// master itself. They stay the same as long as they see anything: what counts is
+// the change between two readings of one observer.
+const diskNeighbours = 2
+
+// DiskBlindAfter is how long a neighbour may see none of the disks before another
+// one is asked in its place.
+const DiskBlindAfter = 5 * time.Second
+
+// DiskEvidence is what this agent, as master, was told of suspects' disks. It is
+// bounded by the number of hosts, and what it knows of definitions by the VMs of
+// the suspects.
+type DiskEvidence struct {
+	mu    sync.Mutex
+	hosts map[haven.HostID]*diskSuspect
+	// lists are what VMs write to, by the digests of their definitions.
+	lists map[string][]diskwatch.Disk
+}
+
+// diskSuspect is one host whose disks are asked about.
+type diskSuspect struct {
+	busy      bool
+	asked     time.Time
+	observers map[haven.HostID]*diskObserver
+}
+
+type diskObserver struct {
+	chosen time.Time
+	saw    time.Time // when it last said that it sees a file
+	disk   detector.Disk
+	told   bool
+}
+
+func NewDiskEvidence() *DiskEvidence {
+	return &DiskEvidence{hosts: map[haven.HostID]*diskSuspect{}, lists: map[string][]diskwatch.Disk{}}
+}
+
+// Begin says whether a suspect may be asked about now: one question at a time.
+func (e *DiskEvidence) Begin(host haven.HostID, now time.Time) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for id, s := range e.hosts {
+		if !s.busy && now.Sub(s.asked) > DiskKept {
+			delete(e.hosts, id)
+		}
+	}
+	if len(e.hosts) == 0 {
+		clear(e.lists)
+	}
+	s := e.hosts[host]
+	if s == nil {
+		s = &diskSuspect{observers: map[haven.HostID]*diskObserver{}}
+		e.hosts[host] = s
+	}
+	if s.busy {
+		return false
+	}
+	s.busy, s.asked = true, now
+	return true
+}
+
+func (e *DiskEvidence) End(host haven.HostID) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.hosts[host].busy = false // One that is busy is not forgotten.
+}
+
+// Observers picks who is asked: those that were asked before and see something,
+// and others of the candidates, which come best first.
+func (e *DiskEvidence) Observers(host haven.HostID, candidates []haven.HostID, now time.Time) []haven.HostID {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	known := e.hosts[host].observers
+	var chosen, blind []haven.HostID
+	for id, o := range known {
+		if !slices.Contains(candidates, id) {
+			continue
+		}
+		if now.Sub(o.chosen) < DiskBlindAfter || now.Sub(o.saw) < DiskBlindAfter {
+			chosen = append(chosen, id)
+		} else {
+			blind = append(blind, id)
+		}
+	}
+	slices.Sort(chosen)
+	for _, id := range append(slices.DeleteFunc(slices.Clone(candidates), func(id haven.HostID) bool { return known[id] != nil }), blind...) {
+		if len(chosen) >= diskNeighbours {
+			break
+		}
+		if o := known[id]; o != nil {
+			o.chosen = now
+		} else {
+			known[id] = &diskObserver{chosen: now}
+		}
+		chosen = append(chosen, id)
+	}
+	return chosen
+}
+
+// Told notes an observer's answer, dated by its age when it arrived.
+func (e *DiskEvidence) Told(host, observer haven.HostID, a peer.DiskAnswer, at time.Time, arrived time.Duration) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	o := e.hosts[host].observers[observer]
+	if o == nil { // This agent itself.
+		o = &diskObserver{chosen: at}
+		e.hosts[host].observers[observer] = o
+	}
+	if a.Seen > 0 {
+		o.saw = at
+	}
+	o.told = true
+	o.disk = detector.Disk{
+		Observer: observer, Active: a.Active, At: ago(arrived, max(0, a.Age.Duration())), Quiet: max(0, a.Quiet.Duration()),
+		Span: a.Span.Duration(), Why: a.Why,
+	}
+}
+
+// View lists what was told about a host.
+func (e *DiskEvidence) View(host haven.HostID) []detector.Disk {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	s := e.hosts[host]
+	if s == nil {
+		return nil
+	}
+	var disks []detector.Disk
+	for _, o := range s.observers {
+		if o.told {
+			disks = append(disks, o.disk)
+		}
+	}
+	slices.SortFunc(disks, func(a, b detector.Disk) int { return cmp.Compare(a.Observer, b.Observer) })
+	return disks
+}
+
+// ownedVM is a VM as the ledger has it.
+type ownedVM struct {
+	id         haven.VMID
+	definition ledger.Definition
+	// disks is not nil for a cloud manager's guest, of which the ledger has no definition.
+	disks []diskwatch.Disk
+}
+
+// Census is what some hosts may run by the ledger, and which other host says that it has such a
+// VM: what is written then is no sign of life of its owner.
+type Census struct {
+	owned     map[haven.HostID][]ownedVM
+	elsewhere map[haven.VMID]haven.HostID
+}
+
+// TakeCensus goes through all VMs once, for any number of hosts. One that its user stopped
+// writes nothing, and needs to show nothing.
+func (dp *DiskProbe) TakeCensus(hosts ...haven.HostID) Census {
+	c, owners := Census{map[haven.HostID][]ownedVM{}, map[haven.VMID]haven.HostID{}}, map[haven.VMID]haven.HostID{}
+	for _, id := range hosts {
+		c.owned[id] = nil
+	}
+	dp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for id, vm := range s.VMs {
+			if vms, asked := c.owned[vm.Owner]; asked && (vm.Phase == ledger.PhaseOrdered || vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning) {
+				c.owned[vm.Owner], owners[id] = append(vms, ownedVM{id: id, definition: vm.Definition}), vm.Owner
+			}
+		}
+		for _, id := range hosts {
+			if h := s.Hosts[id]; h != nil {
+				for _, g := range h.Guests {
+					if owners[g.VM] != id {
+						c.owned[id], owners[g.VM] = append(c.owned[id], guestVM(g)), id
+					}
+				}
+			}
+		}
+	})
+	for _, vms := range c.owned {
+		slices.SortFunc(vms, func(x, y ownedVM) int { return cmp.Compare(x.id, y.id) })
+	}
+	for _, id := range dp.d.Evidence.Connected(time.Now().Add(-2 * dp.d.Config.Detection.SuspectAfter)) {
+		rep := dp.d.Evidence.ReportOf(id)
+		if rep == nil {
+			continue
+		}
+		for _, vm := range rep.LastInventory.VMs {
+			if owner, asked := owners[vm.ID]; asked && owner != id && rep.LastInventory.Has(vm.ID) == haven.Yes {
+				c.elsewhere[vm.ID] = id
+			}
+		}
+	}
+	return c
+}
+
+// maxLists bounds the definitions whose disks are remembered.
+const maxLists = 4096
+
+// written lists what a VM writes to. A definition that cannot be read makes the
+// VM one that nobody can see (P5).
+func (e *DiskEvidence) written(d Disks, vm ownedVM) []diskwatch.Disk {
+	if vm.disks != nil {
+		return vm.disks
+	}
+	e.mu.Lock()
+	list, known := e.lists[vm.definition.SHA]
+	e.mu.Unlock()
+	if known {
+		return list
+	}
+	xml, err := vm.definition.Unpack()
+	if err == nil {
+		list, err = d.Written(xml)
+	}
+	if err != nil {
+		list = []diskwatch.Disk{{VM: vm.id, Blind: "its definition cannot be read: " + err.Error()}}
+	}
+	for i := range list {
+		list[i].VM = vm.id
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if len(e.lists) >= maxLists {
+		clear(e.lists)
+	}
+	e.lists[vm.definition.SHA] = list
+	return list
+}
+
+// askDisks has this agent and some neighbours look at the disks of suspects. It
+// returns at once.
+func (dp *DiskProbe) askDisks(ctx context.Context, suspects []haven.HostID) {
+	vms := sync.OnceValue(func() Census { return dp.TakeCensus(suspects...) })
+	for _, suspect := range suspects {
+		if dp.d.Disks != nil && dp.DiskEvidence.Begin(suspect, time.Now()) {
+			dp.d.Tasks.Go(func() {
+				defer dp.DiskEvidence.End(suspect)
+				dp.askDisksOf(ctx, suspect, vms())
+			})
+		}
+	}
+}
+
+func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms Census) {
+	q := peer.DiskRequest{Host: suspect, Term: dp.d.Consensus.Term()}
+	q.Disks, q.Partial = dp.ListDisks(suspect, vms)
+	candidates := slices.DeleteFunc(dp.neighbourOrder(suspect), func(id haven.HostID) bool {
+		conf, _ := dp.d.Config.Host(id)
+		return conf.Role == haven.RoleWitness
+	})
+	var asks sync.WaitGroup
+	defer asks.Wait()
+	for _, observer := range dp.DiskEvidence.Observers(suspect, candidates, time.Now()) {
+		asks.Go(func() {
+			ask, cancel := context.WithTimeout(ctx, dp.d.Config.Detection.ProbeTimeout)
+			defer cancel()
+			answer, err := dp.d.Peers.Disks.Call(ask, observer, q)
+			dp.takeDisks(ctx, suspect, observer, answer, err)
+		})
+	}
+	if dp.d.Hypervisor != nil {
+		answer, err := dp.DiskActivity(q)
+		dp.takeDisks(ctx, suspect, dp.d.Host, answer, err)
+	}
+}
+
+// takeDisks records an observer's answer. Who did not answer leaves its last word
+// to grow old.
+func (dp *DiskProbe) takeDisks(ctx context.Context, suspect, observer haven.HostID, answer peer.DiskAnswer, err error) {
+	if err != nil {
+		if ctx.Err() == nil {
+			dp.d.Log.Debug("neighbour did not answer about a suspect's disks", "observer", observer, "host", suspect, "error", err)
+		}
+		return
+	}
+	at := time.Now()
+	dp.DiskEvidence.Told(suspect, observer, answer, at, dp.d.Clock.At(at))
+	dp.loop.Wake()
+}
+
+// neighbourOrder lists all who could be asked about a suspect, best first and
+// spread over zones.
+func (dp *DiskProbe) neighbourOrder(suspect haven.HostID) []haven.HostID {
+	last := dp.loop.Latest()
+	var candidates []Neighbour
+	for _, id := range dp.d.Evidence.Connected(time.Now().Add(-2 * dp.d.Config.Detection.SuspectAfter)) {
+		conf, ok := dp.d.Config.Host(id)
+		if id == suspect || id == dp.d.Host || !ok {
+			continue
+		}
+		candidates = append(candidates, Neighbour{Id: id, Zone: conf.Zone, Sound: dp.prober.isSound(last, id)})
+	}
+	own, _ := dp.d.Config.Host(dp.d.Host)
+	best := ChooseNeighbours(candidates, own.Zone, members.ManyReaders) // Each one costs a look at all.
+	order := slices.Clone(best)
+	for _, c := range candidates {
+		if !slices.Contains(best, c.Id) {
+			order = append(order, c.Id)
+		}
+	}
+	return order
+}
+
+// guestVM is a guest as the watch on a suspect's disks takes it.
+func guestVM(g ledger.Guest) ownedVM {
+	vm := ownedVM{id: g.VM, disks: []diskwatch.Disk{}}
+	for _, d := range g.Disks {
+		vm.disks = append(vm.disks, diskwatch.Disk{VM: g.VM, Path: d.Path, Layer: d.Layer, Blind: d.Blind})
+	}
+	return vm
+}

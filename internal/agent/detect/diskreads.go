@@ -1,0 +1,239 @@
+package detect
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// Disks tells of the disks of VMs, as this host sees them.
+type Disks interface {
+	// Written lists the places that a VM may write to, by its definition.
+	Written(xml []byte) ([]diskwatch.Disk, error)
+	// Stat looks at files without opening them. It ends with its context, whatever
+	// the storage does, and returns one answer for each path, in order.
+	Stat(ctx context.Context, paths []string) []diskwatch.Found
+	// Read reads the first block of each file, with one error for each path, in order.
+	// Only fs.ErrNotExist and fs.ErrPermission say that it cannot be read from here.
+	Read(ctx context.Context, paths []string) []error
+	// Rest is called when no look is due for a while. It returns false to be called again
+	// soon.
+	Rest() bool
+}
+
+// Bounds of the watch on the disks of suspects.
+const (
+	diskPace   = time.Second      // from one turn of readings to the next
+	DiskTurn   = 8 * time.Second  // a turn may take this long; what was not read by then is unknown
+	diskGap    = 10 * time.Second // readings further apart are not compared
+	DiskKept   = time.Minute      // a watch that no master asks about ends after this
+	MaxWatched = 8                // hosts at a time
+)
+
+// DiskReads are the suspects whose disks this agent looks at for a master. What
+// was read is kept between two questions, and when the master changes.
+type DiskReads struct {
+	cfg  diskwatch.Config
+	kick chan struct{}
+
+	mu    sync.Mutex
+	All   map[haven.HostID]*DiskWatch
+	tired bool // something was read since the last rest
+}
+
+type DiskWatch struct {
+	tracker *diskwatch.Tracker
+	asked   time.Time
+	begun   time.Time // of the last turn
+	busy    bool      // a turn is under way
+}
+
+func NewDiskWatches(idle time.Duration, repeats int) *DiskReads {
+	return &DiskReads{
+		cfg: diskwatch.Config{Idle: idle, Repeats: repeats, Gap: diskGap}, kick: make(chan struct{}, 1), All: map[haven.HostID]*DiskWatch{},
+	}
+}
+
+// ask says what the disks of a suspect are, and returns what is known of them at
+// now, an instant that counts from the agent's origin.
+func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool, at time.Time, now time.Duration) (diskwatch.Sight, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	watch := w.All[host]
+	if watch == nil {
+		if len(w.All) >= MaxWatched {
+			return diskwatch.Sight{}, fmt.Errorf("watch disks of %s: %d hosts are watched already: %w", host, len(w.All), haven.ErrUnavailable)
+		}
+		watch = &DiskWatch{tracker: diskwatch.NewTracker(w.cfg)}
+		w.All[host] = watch
+		select {
+		case w.kick <- struct{}{}:
+		default:
+		}
+	}
+	watch.asked = at
+	watch.tracker.Watch(disks, partial)
+	return watch.tracker.Look(now), nil
+}
+
+// due forgets what nobody asks about any more, and takes the watches whose next
+// turn is due. It says when the last one has just ended.
+func (w *DiskReads) due(now time.Time) (turns map[haven.HostID][]string, over bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	turns = map[haven.HostID][]string{}
+	for host, watch := range w.All {
+		switch {
+		case watch.busy:
+		case now.Sub(watch.asked) > DiskKept:
+			delete(w.All, host)
+		case watch.begun.IsZero() || now.Sub(watch.begun) >= diskPace:
+			watch.begun, watch.busy = now, true
+			turns[host] = watch.tracker.Paths()
+		}
+	}
+	over = w.tired && len(w.All) == 0
+	w.tired = len(w.All) > 0
+	return turns, over
+}
+
+// Used notes that disks were read otherwise, so that there is a rest after it.
+func (w *DiskReads) Used() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.tired = true
+}
+
+// take takes the readings of a turn in.
+func (w *DiskReads) take(host haven.HostID, readings []diskwatch.Reading) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	watch := w.All[host]
+	watch.busy = false // One that is busy is not forgotten.
+	for _, r := range readings {
+		watch.tracker.Read(r)
+	}
+}
+
+// RunReads reads the disks of suspects, one turn at a time for each. A turn that
+// hangs holds nobody else up.
+func (dp *DiskProbe) RunReads(ctx context.Context) {
+	var turns sync.WaitGroup
+	defer turns.Wait()
+	tick := time.NewTimer(diskPace)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-dp.Reads.kick:
+		case <-tick.C:
+			tick.Reset(diskPace)
+		}
+		due, over := dp.Reads.due(time.Now())
+		if over && !dp.d.Disks.Rest() {
+			dp.Reads.Used()
+		}
+		for host, paths := range due {
+			turns.Go(func() { dp.Reads.take(host, dp.readDisks(ctx, paths)) })
+		}
+	}
+}
+
+func (dp *DiskProbe) readDisks(ctx context.Context, paths []string) []diskwatch.Reading {
+	ctx, cancel := context.WithTimeout(ctx, DiskTurn)
+	defer cancel()
+	readings := make([]diskwatch.Reading, 0, len(paths))
+	for _, f := range dp.d.Disks.Stat(ctx, paths) {
+		r := diskwatch.Reading{Path: f.Path, Started: dp.d.Clock.At(f.Started), Ended: dp.d.Clock.At(f.Ended), Attr: f.Attr}
+		if f.Err != nil {
+			r.Err = f.Err.Error()
+		}
+		readings = append(readings, r)
+	}
+	return readings
+}
+
+// ServeDisks says whether a suspect's VMs write to their disks, as seen from
+// here. Only who leads is told: the paths are the caller's, and must not be a way
+// to look around on this host.
+func (dp *DiskProbe) ServeDisks(_ context.Context, from haven.HostID, q peer.DiskRequest) (peer.DiskAnswer, error) {
+	if _, configured := dp.d.Config.Host(q.Host); !configured || q.Host == dp.d.Host {
+		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: not another configured host: %w", q.Host, haven.ErrNotFound)
+	}
+	if dp.d.Disks == nil || dp.d.Hypervisor == nil {
+		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: this host sees none: %w", q.Host, haven.ErrNotFound)
+	}
+	master, _ := dp.d.Consensus.Master()
+	if err := consensus.CheckMaster(from, master, q.Term, dp.d.Executor.Highest()); err != nil {
+		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: %w", q.Host, err)
+	}
+	return dp.DiskActivity(q)
+}
+
+// DiskActivity answers whoever may ask.
+func (dp *DiskProbe) DiskActivity(q peer.DiskRequest) (peer.DiskAnswer, error) {
+	disks := make([]diskwatch.Disk, 0, len(q.Disks))
+	for _, d := range q.Disks {
+		disks = append(disks, diskwatch.Disk(d))
+	}
+	if err := diskwatch.CheckList(disks); err != nil {
+		return peer.DiskAnswer{}, api.BadRequest(err)
+	}
+	at := time.Now()
+	now := dp.d.Clock.At(at)
+	s, err := dp.Reads.ask(q.Host, disks, q.Partial, at, now)
+	if err != nil {
+		return peer.DiskAnswer{}, err
+	}
+	return peer.DiskAnswer{
+		Active: s.Active, Age: client.MillisOf(now - s.At), Quiet: client.Millis(s.Quiet / time.Millisecond),
+		Span: client.Millis(s.Span / time.Millisecond), Seen: s.Seen, Why: s.Why,
+	}, nil
+}
+
+// ListDisks lists the disks of the VMs that a host owns by the ledger and that no
+// other host has. It unpacks and reads definitions, and belongs in a goroutine of
+// its own.
+func (dp *DiskProbe) ListDisks(host haven.HostID, c Census) (disks []peer.WatchedDisk, partial bool) {
+	vms, elsewhere := c.owned[host], c.elsewhere
+	listed := map[haven.VMID]bool{}
+	add := func(d peer.WatchedDisk) {
+		if len(disks) < diskwatch.MaxDisks {
+			disks = append(disks, d)
+		} else {
+			partial = true
+		}
+	}
+	for _, vm := range vms {
+		listed[vm.id] = true
+		if at := elsewhere[vm.id]; at != "" {
+			add(peer.WatchedDisk{VM: vm.id, Blind: fmt.Sprintf("host %s says that it has this VM", at)})
+			continue
+		}
+		for _, d := range dp.DiskEvidence.written(dp.d.Disks, vm) {
+			add(peer.WatchedDisk(d))
+		}
+	}
+	// What ran there when it last reported and is not in the ledger writes, too,
+	// and nobody here knows where.
+	if rep := dp.d.Evidence.ReportOf(host); rep != nil {
+		for _, info := range rep.LastInventory.VMs {
+			if info.State.Present() && !listed[info.ID] && elsewhere[info.ID] == "" {
+				add(peer.WatchedDisk{VM: info.ID, Blind: "it ran there, and by the ledger it is not that host's to run"})
+			}
+		}
+	}
+	slices.SortStableFunc(disks, func(x, y peer.WatchedDisk) int { return cmp.Compare(x.VM, y.VM) })
+	return disks, partial
+}

@@ -1,0 +1,307 @@
+package detect
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// evaluate takes one look at everything and returns when to look again.
+func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
+	lp.expectBeats()
+	aside := lp.d.Heartbeats.Bystander()
+	index := lp.d.Consensus.LedgerIndex()
+	snaps, done := lp.d.Heartbeats.BorrowSnapshots()
+	defer done()
+	in := lp.detectorInput(now, lp.worthJudging(aside), snaps)
+	out := lp.step(now, in)
+	lp.lend(lp.d.Clock.At(now), in)
+	j := &Result{At: now, aside: aside, Index: index, Output: out, Hosts: make(map[haven.HostID]int, len(out.Hosts)), Boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
+	j.VmLists = lp.lists.Look(now, snaps)
+	j.Leadership, j.Watchdogs = lp.countDogs(now, snaps)
+	for i := range in.Hosts {
+		j.Boots[in.Hosts[i].ID] = in.Hosts[i].Boot
+	}
+	addOtherBoots(j.VmLists, snaps, j.Boots)
+	master := lp.d.Consensus.IsMaster()
+	for i := range out.Hosts {
+		h := &out.Hosts[i]
+		j.Hosts[h.Host] = i
+		if h.Suspected || h.Verdict != haven.VerdictHealthy {
+			j.troubled = append(j.troubled, h.Host)
+		}
+		if h.Changed {
+			lp.d.Log.Info("verdict", "host", h.Host, "verdict", h.Verdict, "was", h.Was, "why", h.Why)
+			lp.metrics.verdicts.Inc(string(h.Verdict))
+		}
+	}
+	if master {
+		lp.prober.inquire(ctx, now, out.Hosts)
+		j.Watch, j.Departed = lp.d.Heartbeats.Watchers(j.troubled), map[haven.HostID][]recovery.Departed{}
+		for _, id := range j.troubled {
+			j.Departed[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
+		}
+	}
+	p := lp.paceAfter(j, &in)
+	if p.reads > 0 {
+		lp.d.Heartbeats.ReadNow(p.reads)
+	}
+	lp.tellHolds(lp.Latest(), &out)
+	lp.Result.Store(j)
+	if lp.roused || p.stirs || len(out.Ended) > 0 || slices.ContainsFunc(out.Hosts, func(h detector.Judgement) bool { return h.Changed }) {
+		lp.roused = false
+		lp.stirred.Store(true) // once the judgement is there that tells of it
+	}
+	select {
+	case lp.evaluations <- struct{}{}:
+	default:
+	}
+	return p.next
+}
+
+// expectBeats leaves hosts that are proved dead or off out of those whose beats show
+// that a store works: else the last pair could not judge each other.
+func (lp *Loop) expectBeats() {
+	hosts := make([]haven.HostID, 0, len(lp.d.Hosts.Hypervisors()))
+	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, id := range lp.d.Hosts.Hypervisors() {
+			if h := s.Hosts[id]; h == nil || !h.Over() {
+				hosts = append(hosts, id)
+			}
+		}
+	})
+	if slices.Equal(hosts, lp.expected) {
+		return
+	}
+	lp.expected = hosts
+	for _, m := range lp.d.Heartbeats.Monitors {
+		m.SetHosts(hosts)
+	}
+}
+
+// ago turns an age that counts to now into the detector's time.
+func ago(now, age time.Duration) time.Duration { return now - age }
+
+func (lp *Loop) detectorInput(now time.Time, hosts []haven.HostID, snaps []storagebeat.Snapshot) detector.Input {
+	at := lp.d.Clock.At(now)
+	lp.learnPower(now, snaps)
+	master := lp.dueMaster()
+	in := detector.Input{Self: detector.Self{Host: lp.d.Host}}
+	in.Self.Master, in.Self.MasterSince = lp.masterSince()
+	in.Self.ColdStart, in.Self.ColdStarted = lp.d.Consensus.ColdStart()
+	in.Observers = append(in.Observers, lp.observer(lp.d.Host, lp.ObserverView(snaps), at))
+	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		in.Hosts = slices.Grow(lp.inputs[:0], len(hosts))[:len(hosts)]
+		for i, id := range hosts {
+			h := &in.Hosts[i]
+			lp.detectorHost(h, s, id, at, snaps)
+			h.Report.Expected = id == lp.d.Host || in.Self.Master || id == master
+		}
+	})
+	lp.inputs = in.Hosts
+	if in.Self.Master {
+		lp.addNeighbours(&in, now, snaps)
+	}
+	return in
+}
+
+// dueMaster is the host that owes this agent words as the master. While this agent is
+// elected and not ready yet, that is still the last one: its silence counts from its last
+// word, not from when the next master begins to listen. Only the judge loop calls it.
+func (lp *Loop) dueMaster() haven.HostID {
+	master, ok := lp.d.Consensus.Master()
+	switch {
+	case !ok:
+		return ""
+	case master != lp.d.Host:
+		lp.otherMaster = master
+	case lp.d.Consensus.IsMaster():
+		lp.otherMaster = ""
+	}
+	return lp.otherMaster
+}
+
+func (lp *Loop) observer(host haven.HostID, v peer.ObserverView, at time.Duration) detector.Observer {
+	o := detector.Observer{Host: host, At: at, Majority: v.Majority, LoopOK: v.LoopOK}
+	for _, s := range v.Stores {
+		o.Stores = append(o.Stores, detector.StoreView{Store: s.Store, OwnBack: s.OwnBack, Others: s.Others, Hung: s.Hung})
+	}
+	return o
+}
+
+// learnPower tells what is known of each host's BMC what the ledger has, and
+// when the host itself last showed life. Every agent with a vote does this, so
+// that a new master knows which BMC said on while its host lived.
+func (lp *Loop) learnPower(now time.Time, snaps []storagebeat.Snapshot) {
+	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, id := range lp.d.Hosts.All() { // No other host has devices.
+			if h, keys := s.Hosts[id], lp.d.Power.DeviceKeys(id); h != nil && len(keys) > 0 {
+				lp.d.Power.Readings.Record(id, keys, h.Power)
+			}
+		}
+	})
+	for _, snap := range snaps {
+		for i := range snap.Hosts {
+			h := &snap.Hosts[i]
+			for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
+				if v.Moving == haven.Yes {
+					lp.d.Power.Readings.Alive(h.Host, lp.d.Power.DeviceKeys(h.Host), v.Beat.Boot, now.Add(-v.Age-v.Late))
+				}
+			}
+		}
+	}
+	if ack := lp.d.Evidence.LastAck(); ack.Boot != "" {
+		lp.d.Power.Readings.Alive(ack.From, lp.d.Power.DeviceKeys(ack.From), ack.Boot, ack.At)
+	}
+}
+
+// detectorHost gathers what this agent itself knows of one host. Of what h was before, it
+// keeps the room of the lists.
+func (lp *Loop) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID, at time.Duration, snaps []storagebeat.Snapshot) {
+	conf, _ := lp.d.Config.Host(id)
+	*h = detector.Host{
+		ID: id, Configured: true, Role: conf.Role, Beats: h.Beats[:0], Power: h.Power[:0],
+		Storeless: len(lp.d.Config.Heartbeat.Stores) == 0 || conf.Role == haven.RoleWitness,
+	}
+	var trust ledger.PowerTrust
+	if reg := s.Hosts[id]; reg != nil {
+		h.Boot, h.Proved, trust = reg.Boot, reg.ProvedDead(), reg.Power
+		h.Maintenance = reg.Maintenance != nil
+	}
+	h.Report, h.Probes = lp.hostReport(id, at), lp.d.Evidence.ProbesOf(id)
+	h.Gossip = gossipOf(lp.d.Consensus.Gossip.Member(id), at)
+	for i := range snaps {
+		hv := snaps[i].Host(id)
+		h.Beats = append(h.Beats,
+			lp.detectorBeat(&snaps[i], detector.WriterAgent, &hv.Agent, at),
+			lp.detectorBeat(&snaps[i], detector.WriterHelper, &hv.Helper, at))
+	}
+	since := lp.d.Clock.TimeOf(at - 30*time.Second)
+	lp.d.Power.Readings.Booted(id, h.Boot, lp.d.Clock.TimeOf(at))
+	h.Power = lp.d.Power.Readings.AppendReadings(h.Power, id, lp.d.Host, since, trust, lp.d.Clock.At)
+}
+
+// hostReport is the direct word of a host: its reports to this master, or what
+// the master answered to this agent's own.
+func (lp *Loop) hostReport(id haven.HostID, at time.Duration) detector.Report {
+	var out detector.Report
+	if id == lp.d.Host {
+		return detector.Report{Heard: true, At: at, Boot: lp.d.Boot}
+	}
+	if rep := lp.d.Evidence.ReportOf(id); rep != nil {
+		out = detector.Report{Heard: true, At: lp.d.Clock.At(rep.At), Boot: rep.Boot}
+	}
+	if ack, ok := lp.d.Evidence.AckOf(id); ok && (!out.Heard || lp.d.Clock.At(ack.At) > out.At) {
+		out = detector.Report{Heard: true, At: lp.d.Clock.At(ack.At), Boot: ack.Boot}
+	}
+	return out
+}
+
+func gossipOf(m cluster.Member, at time.Duration) detector.Gossip {
+	g := detector.Gossip{Since: ago(at, m.Age), Left: m.Leave}
+	if m.Stranger != "" {
+		return detector.Gossip{Since: g.Since}
+	}
+	switch m.State {
+	case cluster.StateAlive:
+		g.State = detector.GossipAlive
+	case cluster.StateDead:
+		g.State = detector.GossipDead
+	case cluster.StateLeft:
+		g.State = detector.GossipLeft
+	case cluster.StateUnknown:
+	}
+	return g
+}
+
+// standsStill reads what a reader tells of a beat that it may have never seen move: a host
+// that hung while the readers of its beats began anew would never be failed otherwise (P7).
+func standsStill(moving haven.Tri, still bool) haven.Tri {
+	if moving == haven.Unknown && still {
+		return haven.No
+	}
+	return moving
+}
+
+func (lp *Loop) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *storagebeat.View, at time.Duration) detector.Beat {
+	b := detector.Beat{
+		Store: s.Store, Writer: w, Reader: lp.d.Host, Absent: v.Missing, Moving: standsStill(v.Moving, lp.d.Heartbeats.CountsAsStopped(v.Still)),
+		ReadAt: ago(at, s.Health.ReadAge), Changed: v.Moving != haven.Unknown, ChangedAt: ago(at, v.Age), Undated: v.Undated, Late: v.Late, Left: v.Left,
+	}
+	if v.Seen {
+		b.Boot, b.Interval = v.Beat.Boot, v.Beat.Interval
+		b.Isolated, b.SeesOthers = haven.TriOf(v.Beat.Isolated), haven.TriOf(v.Beat.Master != "")
+	}
+	return b
+}
+
+// addNeighbours adds what the reporting agents say of their own paths, and what
+// they read of the beats of hosts that are not healthy.
+func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storagebeat.Snapshot) {
+	for i := range in.Hosts {
+		in.Hosts[i].Disks = lp.diskProbe.DiskEvidence.View(in.Hosts[i].ID)
+	}
+	last := lp.Latest()
+	add := func(reader haven.HostID, beats []peer.BeatView, arrived time.Time) {
+		for n := range beats {
+			b := &beats[n]
+			if j, ok := last.Host(b.Host); !ok || b.Host == reader || j.Verdict == haven.VerdictHealthy && !j.Suspected {
+				continue
+			}
+			beat := neighbourBeat(reader, b, lp.d.Clock.At(arrived))
+			if age, ok := ReadHere(snaps, b); ok {
+				beat.ChangedAt = min(beat.ChangedAt, ago(lp.d.Clock.At(time.Now()), age))
+			}
+			if i, ok := slices.BinarySearch(lp.d.Hosts.All(), b.Host); ok {
+				in.Hosts[i].Beats = append(in.Hosts[i].Beats, beat)
+			}
+		}
+	}
+	for _, id := range lp.d.Evidence.Connected(now.Add(-lp.d.Config.Detection.Silence)) {
+		rep := lp.d.Evidence.ReportOf(id)
+		if id == lp.d.Host || rep == nil {
+			continue
+		}
+		in.Observers = append(in.Observers, lp.observer(id, rep.Observer, lp.d.Clock.At(rep.At)))
+		add(id, rep.Beats, rep.At)
+	}
+	for _, w := range lp.d.Evidence.NeighbourBeats(now.Add(-lp.d.Config.Detection.Silence)) {
+		add(w.Observer, w.Beats, w.At)
+	}
+}
+
+// ReadHere says how long ago this agent read the very record that a neighbour tells of. That
+// the neighbour came to read it later is no later sign of life; a proof would wait for the
+// slowest reader otherwise.
+func ReadHere(snaps []storagebeat.Snapshot, b *peer.BeatView) (age time.Duration, same bool) {
+	i := slices.IndexFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Store == b.Store })
+	if i < 0 {
+		return 0, false
+	}
+	h := snaps[i].Host(b.Host)
+	v := &h.Agent
+	if b.Helper {
+		v = &h.Helper
+	}
+	return v.Age, v.Seen && v.Beat.Boot == b.Boot && v.Beat.State == b.State && v.Beat.Incarnation == b.Incarnation && v.Beat.Sequence == b.Sequence
+}
+
+func neighbourBeat(reader haven.HostID, b *peer.BeatView, arrived time.Duration) detector.Beat {
+	w := detector.WriterAgent
+	if b.Helper {
+		w = detector.WriterHelper
+	}
+	return detector.Beat{
+		Store: b.Store, Writer: w, Reader: reader, Absent: b.Absent, Moving: standsStill(b.Moving, b.Still),
+		ReadAt: ago(arrived, b.ReadAge.Duration()), Changed: b.Moving != haven.Unknown, ChangedAt: ago(arrived, b.ChangedAge.Duration()), Undated: b.Undated, Late: b.Late.Duration(),
+		Boot: b.Boot, Interval: b.Interval.Duration(), Isolated: b.Isolated, SeesOthers: b.SeesOthers, Left: b.Left,
+	}
+}

@@ -1,0 +1,77 @@
+package detect
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/notify"
+)
+
+// tellHolds logs what the detector holds, once when a hold begins, once when it
+// becomes an alarm, and once when it ends, with its numbers and what released it:
+// no hold ends silently. was is the conclusion before; it may be nil.
+func (lp *Loop) tellHolds(was *Result, out *detector.Output) {
+	before := func(hold detector.Hold, told []detector.Hold) detector.Hold {
+		for _, h := range told {
+			if h.Reason == hold.Reason {
+				return h
+			}
+		}
+		return detector.Hold{}
+	}
+	for _, h := range out.Holds {
+		var told []detector.Hold
+		if was != nil {
+			told = was.Output.Holds
+		}
+		lp.tellHold("cluster", before(h, told), h)
+	}
+	for i := range out.Hosts {
+		j := &out.Hosts[i]
+		last, _ := was.Host(j.Host)
+		lp.tellHold(string(j.Host), last.Hold, j.Hold)
+		lp.tellHold(string(j.Host), last.Quarantine, j.Quarantine)
+	}
+	for _, e := range out.Ended {
+		host := string(e.Host)
+		if host == "" {
+			host = "cluster"
+		}
+		lp.d.Log.Info("hold ended", "of", host, "hold", e.Hold.Reason, "held_ms", (e.At - e.Hold.Since).Milliseconds(), "why", e.Why, "was", e.Hold.Detail)
+	}
+}
+
+func (lp *Loop) tellHold(of string, was, is detector.Hold) {
+	if !is.Held() || is.Reason == was.Reason && is.Alarm == was.Alarm {
+		return
+	}
+	level := slog.LevelInfo
+	if is.Alarm {
+		level = slog.LevelWarn
+		lp.notifyHold(of, is)
+	}
+	lp.d.Log.Log(context.Background(), level, "hold", "of", of, "hold", is.Reason, "alarm", is.Alarm, "age_ms", is.Age.Milliseconds(), "detail", is.Detail)
+}
+
+func (lp *Loop) HoldOf(h detector.Hold) haven.Hold {
+	if !h.Held() {
+		return haven.Hold{}
+	}
+	return haven.Hold{Reason: h.Reason, Detail: h.Detail, Since: lp.d.Clock.TimeOf(h.Since)}
+}
+
+// notifyHold tells, as the master, of a detector's hold of one host that became an
+// alarm. Those of the whole cluster are told by the recovery.
+func (lp *Loop) notifyHold(of string, h detector.Hold) {
+	if of == "cluster" || !lp.d.Consensus.IsMaster() {
+		return
+	}
+	since := lp.d.Clock.TimeOf(h.Since).UTC().Format("20060102T1504Z")
+	lp.d.Notices.Notify(notify.Event{
+		Kind: notify.KindHoldAlarm, Host: haven.HostID(of), Text: fmt.Sprintf("%s: %s: %s", of, h.Reason, h.Detail),
+		ID: notify.NewID(notify.KindHoldAlarm, of, h.Reason, since),
+	})
+}

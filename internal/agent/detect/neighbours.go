@@ -1,0 +1,140 @@
+package detect
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+)
+
+// Neighbour is an agent that could be asked about a suspect.
+type Neighbour struct {
+	Id   haven.HostID
+	Zone string
+	// Sound says that it is healthy, not suspected itself, and vouches for its
+	// own paths: the words of others do not count for a verdict.
+	Sound bool
+	// Deaf says that it gave no answer when it was last asked.
+	Deaf bool
+	// blind says that it does not read the suspect's beats, as most do not in a large cluster.
+	blind bool
+	// Turn is when it was last asked, counted in questions; 0 for never.
+	Turn uint64
+}
+
+func (n Neighbour) rank() int {
+	switch {
+	case n.Deaf:
+		return 3 // An answer that stays out keeps a verdict open for a whole window.
+	case !n.Sound:
+		return 2
+	case n.blind:
+		return 1
+	}
+	return 0
+}
+
+// ChooseNeighbours picks at most n of the candidates: sound ones first, spread
+// over zones, of which the asking agent's own has one observer already, and
+// those first that were not asked for longest.
+func ChooseNeighbours(candidates []Neighbour, ownZone string, n int) []haven.HostID {
+	left := slices.Clone(candidates)
+	taken := map[string]int{ownZone: 1}
+	var chosen []haven.HostID
+	for len(chosen) < n && len(left) > 0 {
+		best := slices.MinFunc(left, func(a, b Neighbour) int {
+			return cmp.Or(
+				cmp.Compare(a.rank(), b.rank()), cmp.Compare(taken[a.Zone], taken[b.Zone]),
+				cmp.Compare(a.Turn, b.Turn), cmp.Compare(a.Id, b.Id))
+		})
+		chosen = append(chosen, best.Id)
+		taken[best.Zone]++
+		left = slices.DeleteFunc(left, func(c Neighbour) bool { return c.Id == best.Id })
+	}
+	return chosen
+}
+
+// DeafFor is for how long a neighbour that gave no answer is asked after all
+// others.
+const DeafFor = time.Minute
+
+// Asked remembers who was asked about suspects, and who did not answer. It is
+// bounded by the number of hosts.
+type Asked struct {
+	mu    sync.Mutex
+	count uint64
+	turns map[haven.HostID]uint64
+	deaf  map[haven.HostID]time.Time
+}
+
+// Took notes who is asked now.
+func (q *Asked) Took(ids []haven.HostID) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.count++
+	if q.turns == nil {
+		q.turns = map[haven.HostID]uint64{}
+	}
+	for _, id := range ids {
+		q.turns[id] = q.count
+	}
+}
+
+// Answered notes whether a neighbour told anything.
+func (q *Asked) Answered(id haven.HostID, ok bool, at time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if ok {
+		delete(q.deaf, id)
+		return
+	}
+	if q.deaf == nil {
+		q.deaf = map[haven.HostID]time.Time{}
+	}
+	q.deaf[id] = at
+}
+
+func (q *Asked) Of(id haven.HostID, now time.Time) (turn uint64, deaf bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	at, was := q.deaf[id]
+	return q.turns[id], was && now.Sub(at) < DeafFor
+}
+
+// NeighboursFor chooses whom to ask about a suspect. Only agents that report to
+// this one are asked, and never the suspect.
+func (pr *Prober) NeighboursFor(suspect haven.HostID, n int) []haven.HostID {
+	now := time.Now()
+	last := pr.loop.Latest()
+	var candidates []Neighbour
+	for _, id := range pr.d.Evidence.Connected(now.Add(-2 * pr.d.Config.Detection.SuspectAfter)) {
+		conf, ok := pr.d.Config.Host(id)
+		if id == suspect || id == pr.d.Host || !ok {
+			continue
+		}
+		c := Neighbour{Id: id, Zone: conf.Zone, Sound: pr.isSound(last, id)}
+		c.blind = pr.d.Hosts.Large() && last != nil && !slices.Contains(last.Watch[id], suspect)
+		c.Turn, c.Deaf = pr.asked.Of(id, now)
+		candidates = append(candidates, c)
+	}
+	own, _ := pr.d.Config.Host(pr.d.Host)
+	chosen := ChooseNeighbours(candidates, own.Zone, n)
+	pr.asked.Took(chosen)
+	return chosen
+}
+
+func (pr *Prober) isSound(last *Result, id haven.HostID) bool {
+	j, known := last.Host(id)
+	rep := pr.d.Evidence.ReportOf(id)
+	return known && rep != nil && !j.Suspected && goodNeighbour(j) &&
+		rep.Observer.Majority != haven.No && rep.Observer.LoopOK != haven.No
+}
+
+// goodNeighbour says whether a verdict speaks for a host's network. One that
+// lost a store still can probe.
+func goodNeighbour(j detector.Judgement) bool {
+	return j.Verdict == haven.VerdictHealthy || j.Verdict == haven.VerdictStorageLost
+}

@@ -1,0 +1,166 @@
+package detect
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// BeatLists knows how old the lists of VMs in beats can be at most. It belongs
+// to the judge loop.
+//
+// A record does not tell when it was written, and one that hung in the storage
+// may land minutes later. But a writer makes the content of a record only after
+// its write before that one ended. So the content of the present record is newer
+// than the landing of the record that was seen before it, and that one landed
+// after the start of the last read that did not show it yet.
+type BeatLists struct {
+	oldest  time.Duration // of a list when its record's write begins
+	Records map[RecordKey]*RecordSeen
+}
+
+type RecordKey struct {
+	Store  string
+	Host   haven.HostID
+	Writer storagebeat.Writer
+}
+
+// RecordSeen is what was seen of one beat: the present record, the start of the
+// last read that showed it, and of the last reads that did not yet show it and
+// the one before it.
+type RecordSeen struct {
+	beat              storagebeat.Beat
+	shown             time.Time
+	without, Previous time.Time
+}
+
+func NewBeatLists(oldest time.Duration) *BeatLists {
+	return &BeatLists{oldest: oldest, Records: map[RecordKey]*RecordSeen{}}
+}
+
+// Look takes in what the stores show and returns each host's freshest list.
+func (l *BeatLists) Look(now time.Time, snaps []storagebeat.Snapshot) map[haven.HostID]recovery.BeatList {
+	lists := map[haven.HostID]recovery.BeatList{}
+	for _, snap := range snaps {
+		read := now.Add(-snap.Health.ReadAge)
+		for i := range snap.Hosts {
+			h := &snap.Hosts[i]
+			best := lists[h.Host]
+			best = l.better(best, RecordKey{snap.Store, h.Host, storagebeat.WriterAgent}, &h.Agent, read)
+			best = l.better(best, RecordKey{snap.Store, h.Host, storagebeat.WriterHelper}, &h.Helper, read)
+			lists[h.Host] = best
+		}
+	}
+	for _, snap := range snaps {
+		for i := range snap.Hosts {
+			h := &snap.Hosts[i]
+			switch best, b := lists[h.Host], &h.Agent.Beat; {
+			case best.Complete && b.Boot == best.Boot:
+				best.AgentHad = joined(best.AgentHad, b.VMs)
+				lists[h.Host] = best
+			case h.Helper.Moving == haven.Yes && h.Helper.Beat.Boot != b.Boot: // It is up again, and may have VMs that its farewell does not name (P1).
+			case !best.Complete && h.Agent.Whole && h.Agent.Left == haven.LeaveShutdown && b.Complete:
+				lists[h.Host] = recovery.BeatList{Farewell: true, VMs: b.VMs, Boot: b.Boot}
+			}
+		}
+	}
+	return lists
+}
+
+// addOtherBoots adds what the beats list that are not of a host's registered boot.
+func addOtherBoots(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat.Snapshot, registered map[haven.HostID]haven.BootID) {
+	for _, snap := range snaps {
+		for i := range snap.Hosts {
+			h := &snap.Hosts[i]
+			for _, b := range []*storagebeat.Beat{&h.Agent.Beat, &h.Helper.Beat} {
+				if b.Boot == "" || b.Boot == registered[h.Host] {
+					continue
+				}
+				list := lists[h.Host]
+				if list.OtherBoots == nil {
+					list.OtherBoots = map[haven.BootID][]haven.VMID{}
+					lists[h.Host] = list
+				}
+				list.OtherBoots[b.Boot] = joined(list.OtherBoots[b.Boot], b.VMs)
+			}
+		}
+	}
+}
+
+// Departures are those in the last beats of one boot of a host. A record that stopped well
+// before the others, with its writer or its store, may name a VM that has come back since.
+// Only one that lists the VM shows that, and none that was only read or written late (P1).
+func (l *BeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.Departed) {
+	var lists []recovery.BeatList
+	for i := range snaps {
+		h := snaps[i].Host(host)
+		for n, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
+			if !v.Seen || v.Beat.Boot != boot {
+				continue
+			}
+			read, writer := now.Add(-v.Age), [...]storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper}[n]
+			all = append(all, recovery.Departed{VMs: v.Beat.Departed, Read: read})
+			since := read.Add(-2 * l.oldest)
+			if seen := l.Records[RecordKey{snaps[i].Store, host, writer}]; seen != nil && seen.Previous.Add(-l.oldest).Before(since) {
+				since = seen.Previous.Add(-l.oldest)
+			}
+			if v.Beat.Complete && !v.Undated && !v.Beat.MayDepart {
+				lists = append(lists, recovery.BeatList{VMs: v.Beat.VMs, Since: since})
+			}
+		}
+	}
+	for i := range all {
+		for _, list := range lists {
+			if list.Since.After(all[i].Read) {
+				all[i].VMs = all[i].VMs.Without(list.VMs...)
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(d recovery.Departed) bool { return d.VMs == haven.Departures{} })
+}
+
+// joined has the VMs of two lists, and changes neither. As a rule there is nothing to copy.
+func joined(a, b []haven.VMID) []haven.VMID {
+	if len(a) == 0 || slices.Equal(a, b) {
+		return b
+	}
+	return slices.Concat(a, b)
+}
+
+func (l *BeatLists) better(best recovery.BeatList, key RecordKey, v *storagebeat.View, read time.Time) recovery.BeatList {
+	if v.Moving != haven.Yes {
+		return best
+	}
+	seen := l.Records[key]
+	if seen == nil {
+		seen = new(RecordSeen)
+		l.Records[key] = seen
+	}
+	seen.take(&v.Beat, read)
+	since := seen.Previous.Add(-l.oldest)
+	if !v.Beat.Complete || seen.Previous.IsZero() {
+		return best
+	}
+	// A list of a host that stops its VMs is worth more than a fresher one of its
+	// helper, which does not know of that.
+	releasing := v.Beat.Releasing && key.Writer == storagebeat.WriterAgent
+	if releasing == best.Releasing && !since.After(best.Since) || best.Releasing && !releasing {
+		return best
+	}
+	return recovery.BeatList{Complete: true, VMs: v.Beat.VMs, Since: since, Boot: v.Beat.Boot, Releasing: releasing, MayDepart: v.Beat.MayDepart}
+}
+
+func (r *RecordSeen) take(b *storagebeat.Beat, read time.Time) {
+	sameLife := b.Boot == r.beat.Boot && b.State == r.beat.State && b.Incarnation == r.beat.Incarnation
+	switch {
+	case r.shown.IsZero() || !sameLife || b.Sequence < r.beat.Sequence:
+		*r = RecordSeen{beat: *b, shown: read}
+	case b.Sequence == r.beat.Sequence:
+		r.shown = read
+	default:
+		*r = RecordSeen{beat: *b, shown: read, without: r.shown, Previous: r.without}
+	}
+}

@@ -1,0 +1,61 @@
+// Package diagnose gathers the facts for "haven doctor" and runs "haven drill".
+package diagnose
+
+import (
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Config     *config.Config
+	Helper     detect.HelperProbe
+	Host       haven.HostID
+	Hypervisor vms.Hypervisor
+	Machine    *Machine
+	Net        netx.Stack
+	Version    string
+
+	Client *client.Client
+	Clock  evidence.Clock
+	Ledger *ledger.Store
+	Peers  *peer.Calls
+
+	Actions     *master.Actions
+	Consensus   *consensus.Node
+	Definitions *vms.Definitions
+	Detector    *detect.Loop
+	Heartbeats  *heartbeat.Stores
+	Master      *master.Reconciler
+	Planner     *master.Planner
+	Power       *power.Devices
+	Prober      *detect.Prober
+	SelfCheck   *detect.SelfCheck
+	SelfFence   *selffence.Guard
+}
+
+// Doctor examines hosts and the cluster, and plays failures through without causing them.
+type Doctor struct {
+	d *Deps
+
+	examining chan struct{} // holds a token during an examination of all hosts
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Doctor {
+	p := &Doctor{d: &d}
+	p.examining = make(chan struct{}, 1)
+	return p
+}

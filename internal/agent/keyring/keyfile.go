@@ -1,0 +1,112 @@
+package keyring
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/sys/blockio"
+)
+
+// MarkedKey is a gossip key with how it stands in a rotation.
+type MarkedKey struct {
+	cluster.Key
+	Mark client.KeyMark
+}
+
+// KeyFile is the file of the gossip keys: one on each line, the first encrypts. A mark is
+// a comment on the line before its key, so that it is copied along.
+type KeyFile string
+
+const markPrefix = "# haven: "
+
+// credentialsDir is where systemd shows a service its credentials. They are read-only.
+const credentialsDir = "/run/credentials/"
+
+func (f KeyFile) fixed() bool { return strings.HasPrefix(string(f), credentialsDir) }
+
+func (f KeyFile) Load() ([]MarkedKey, error) {
+	keys, err := LoadGossipKeys(string(f))
+	if err != nil {
+		return nil, err
+	}
+	data, err := os.ReadFile(string(f))
+	if err != nil {
+		return nil, fmt.Errorf("load gossip keys: %w", err)
+	}
+	marks, mark := map[string]client.KeyMark{}, client.KeyMark("")
+	for line := range strings.Lines(string(data)) {
+		line = strings.TrimSpace(line)
+		if m, ok := strings.CutPrefix(line, markPrefix); ok {
+			mark = client.KeyMark(m)
+		} else if line != "" && !strings.HasPrefix(line, "#") {
+			marks[line], mark = mark, ""
+		}
+	}
+	var all []MarkedKey
+	for _, k := range keys {
+		all = append(all, MarkedKey{k, marks[base64.StdEncoding.EncodeToString(k)]})
+	}
+	return all, nil
+}
+
+// Save puts the keys into the place of those that are there, whole or not at all, readable
+// by the owner only. The owner stays who it was.
+func (f KeyFile) Save(keys []MarkedKey) (err error) {
+	var text bytes.Buffer
+	for _, k := range keys {
+		if k.Mark != "" {
+			fmt.Fprintf(&text, "%s%s\n", markPrefix, k.Mark)
+		}
+		fmt.Fprintln(&text, base64.StdEncoding.EncodeToString(k.Key))
+	}
+	path, err := filepath.EvalSymlinks(string(f)) // a link stays one
+	if err != nil {
+		return fmt.Errorf("save gossip keys: %w", err)
+	}
+	tmp, err := os.CreateTemp(filepath.Dir(path), ".haven-*") // 0600
+	if err != nil {
+		return fmt.Errorf("save gossip keys: %w", err)
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(fmt.Errorf("save gossip keys: %w", err), os.Remove(tmp.Name()))
+		}
+	}()
+	_, err = tmp.Write(text.Bytes())
+	var was unix.Stat_t
+	if serr := unix.Stat(path, &was); serr == nil {
+		err = errors.Join(err, tmp.Chown(int(was.Uid), int(was.Gid)))
+	}
+	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
+		return err
+	}
+	if err = os.Rename(tmp.Name(), path); err != nil {
+		return err
+	}
+	_ = blockio.SyncDir(filepath.Dir(path)) // The new file is there; the rest is up to the kernel.
+	return nil
+}
+
+// LoadGossipKeys reads the gossip keys: one on each line, base64 of 16, 24 or 32
+// octets. The first encrypts.
+func LoadGossipKeys(path string) ([]cluster.Key, error) {
+	read, _, err := config.LoadGossipKeys(path)
+	if err != nil {
+		return nil, fmt.Errorf("load gossip keys: %w", err)
+	}
+	keys := make([]cluster.Key, len(read))
+	for i, k := range read {
+		keys[i] = k
+	}
+	return keys, nil
+}

@@ -1,0 +1,48 @@
+// Package keyring reads, changes and rotates the gossip keys.
+package keyring
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Config           *config.Config
+	GossipKeyFile    string
+	Host             haven.HostID
+	Log              *slog.Logger
+	RereadGossipKeys func() ([]cluster.Key, error)
+
+	Ledger *ledger.Store
+	Peers  *peer.Calls
+
+	Consensus *consensus.Node
+	SelfFence *selffence.Guard
+
+	// These come from parts that are built later. They are called only once all parts exist.
+	ResealFirmware func(ctx context.Context, keyID string) error
+}
+
+// Ring holds this host's gossip keys and rotates those of the cluster.
+type Ring struct {
+	d *Deps
+
+	keysTurn chan struct{} // held while the gossip keys of this host change
+	rotating chan struct{} // held while this master changes those of all hosts
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Ring {
+	p := &Ring{d: &d}
+	p.keysTurn, p.rotating = make(chan struct{}, 1), make(chan struct{}, 1)
+	return p
+}

@@ -1,0 +1,156 @@
+package keyring
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// A rotation of the gossip keys has three steps, each on every host before the next: the
+// new key is installed, which only decrypts; it is used, which encrypts; the old one is
+// removed. At no time does a host encrypt with a key that another one lacks. What follows
+// is pure: it looks at what the hosts have, and remembers nothing, so that whoever comes
+// after a rotation that was cut off goes on with it.
+
+// counted are the hosts that a change has to reach.
+func counted(hosts []client.HostKeys) []client.HostKeys {
+	return slices.DeleteFunc(slices.Clone(hosts), func(h client.HostKeys) bool { return h.Out != "" })
+}
+
+func keyOf(h client.HostKeys, fingerprint string) (client.GossipKey, bool) {
+	i := slices.IndexFunc(h.Keys, func(k client.GossipKey) bool { return k.Fingerprint == fingerprint })
+	if i < 0 {
+		return client.GossipKey{}, false
+	}
+	return h.Keys[i], true
+}
+
+// lacking names the hosts that do not have a key.
+func lacking(hosts []client.HostKeys, fingerprint string) (names []haven.HostID, fixed bool) {
+	for _, h := range hosts {
+		if _, has := keyOf(h, fingerprint); !has {
+			names, fixed = append(names, h.Host), fixed || h.Fixed
+		}
+	}
+	return names, fixed
+}
+
+// MayStep says why a step would cut hosts off from the others, or nothing.
+func MayStep(do, fingerprint string, hosts []client.HostKeys) string {
+	hosts = counted(hosts)
+	for _, h := range hosts {
+		if h.Trouble != "" {
+			return fmt.Sprintf("host %s: %s", h.Host, h.Trouble)
+		}
+	}
+	if do == client.KeyStepAdd {
+		return ""
+	}
+	without, _ := lacking(hosts, fingerprint)
+	if len(without) == len(hosts) {
+		return fmt.Sprintf("no host has key %s", fingerprint)
+	}
+	if do == client.KeyStepUse {
+		if len(without) > 0 {
+			return fmt.Sprintf("%s would not hear the others any more: key %s is not installed there", members.JoinHosts(without), fingerprint)
+		}
+		return ""
+	}
+	for _, h := range hosts {
+		if k, _ := keyOf(h, fingerprint); k.Encrypts {
+			return fmt.Sprintf("host %s encrypts with key %s: use another one first", h.Host, fingerprint)
+		}
+		if h.Begins == fingerprint {
+			return fmt.Sprintf("host %s would encrypt with key %s after a restart: %s", h.Host, fingerprint, byHand(h))
+		}
+	}
+	return ""
+}
+
+// byHand says what to do with a key file that only a person can change.
+func byHand(h client.HostKeys) string {
+	return fmt.Sprintf("its keys are in a credential of systemd (%s), which Haven cannot change; give it the key file of another host, and restart havend there", h.File)
+}
+
+// ringView is what all hosts have together.
+type ringView struct {
+	first []string // that encrypt somewhere
+	rest  []string // the others
+	marks map[string][]client.KeyMark
+}
+
+func viewRings(hosts []client.HostKeys) ringView {
+	v := ringView{marks: map[string][]client.KeyMark{}}
+	for _, h := range hosts {
+		for _, k := range h.Keys {
+			v.marks[k.Fingerprint] = append(v.marks[k.Fingerprint], k.Mark)
+			if k.Encrypts && !slices.Contains(v.first, k.Fingerprint) {
+				v.first = append(v.first, k.Fingerprint)
+			}
+		}
+	}
+	for f := range v.marks {
+		if !slices.Contains(v.first, f) {
+			v.rest = append(v.rest, f)
+		}
+	}
+	slices.Sort(v.first)
+	slices.Sort(v.rest)
+	return v
+}
+
+func (v ringView) marked(fingerprint string, m client.KeyMark) bool {
+	return slices.Contains(v.marks[fingerprint], m)
+}
+
+// NextStep says what comes next in a rotation.
+func NextStep(all []client.HostKeys) client.KeyStep {
+	hosts := counted(all)
+	if why := MayStep(client.KeyStepAdd, "", all); why != "" {
+		return client.KeyStep{Why: why}
+	}
+	v := viewRings(hosts)
+	if len(v.first) > 1 {
+		// It was cut off while hosts changed over: what some have replaced is the old one.
+		v.first = slices.DeleteFunc(v.first, func(f string) bool { return v.marked(f, client.KeyReplaced) })
+		if len(v.first) != 1 {
+			return client.KeyStep{Why: "hosts encrypt with different keys, and none of them is marked as replaced: say which one with 'haven keys use'"}
+		}
+		return allowedStep(client.KeyStepUse, v.first[0], all)
+	}
+	if len(v.rest) == 0 {
+		return client.KeyStep{Do: client.KeyStepAdd}
+	}
+	for _, f := range v.rest {
+		if v.marked(f, client.KeyReplaced) {
+			step := allowedStep(client.KeyStepRemove, f, all)
+			step.Ends = step.Do != ""
+			return step
+		}
+	}
+	for _, f := range v.rest {
+		if !v.marked(f, client.KeyNew) {
+			continue
+		}
+		without, fixed := lacking(hosts, f)
+		switch {
+		case len(without) == 0:
+			return allowedStep(client.KeyStepUse, f, all)
+		case fixed:
+			return client.KeyStep{Why: fmt.Sprintf("key %s is not on %s: keys in a credential of systemd are changed by hand; give it the key file of another host, and restart havend there", f, members.JoinHosts(without))}
+		}
+		// Nobody encrypts with it yet: another one is as good.
+		return allowedStep(client.KeyStepRemove, f, all)
+	}
+	return client.KeyStep{Why: fmt.Sprintf("key %s was not put there by a rotation: 'haven keys use' or 'haven keys remove' it", v.rest[0])}
+}
+
+func allowedStep(do, fingerprint string, hosts []client.HostKeys) client.KeyStep {
+	if why := MayStep(do, fingerprint, hosts); why != "" {
+		return client.KeyStep{Why: why}
+	}
+	return client.KeyStep{Do: do, Fingerprint: fingerprint}
+}

@@ -1,0 +1,102 @@
+package master
+
+import (
+	"context"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// perform carries out one act and tells how it ended.
+func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
+	d := recovery.Done{Act: act, Begun: time.Now()}
+	switch act := act.(type) {
+	case recovery.Fence:
+		told := ac.d.Fencer.SendPill(ctx, m.Leadership, act)
+		ac.d.Fencer.Fence(ctx, m.Leadership, act, &d)
+		fence.WithPill(&d, told)
+	case recovery.PowerOn:
+		ac.d.Fencer.PowerOn(ctx, m.Leadership, act, &d)
+	case recovery.Blink:
+		ac.d.Fencer.Blink(ctx, m.Leadership, act, &d)
+	case recovery.HandOver:
+		if d.Err = ac.d.Consensus.Election.Transfer(ctx, act.To); d.Err == nil {
+			ac.d.Log.Info("this witness handed over to a host that reads beats: another host speaks by them only", "to", act.To)
+		}
+	case recovery.Ask:
+		ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+		defer cancel()
+		inv, err := ac.Inventory(ctx, act.Host)
+		d.Inventory, d.Err = &inv, err
+	case recovery.Send:
+		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+		defer cancel()
+		report, err := ac.sendOrder(ctx, m, act)
+		d.Report, d.Err = &report, err
+	case recovery.Fetch:
+		ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
+		defer cancel()
+		ac.FetchDefinition(ctx, act, &d)
+		ac.ProtectErrors.note(act.VM, d.Err)
+	case recovery.TakeOver:
+		ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
+		defer cancel()
+		d.Autostart, d.Err = ac.TakeOver(ctx, m.Leadership, act)
+		ac.ProtectErrors.note(act.VM, d.Err)
+	case recovery.Move:
+		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+		defer cancel()
+		ac.performMove(ctx, m.Leadership, act, &d)
+	case recovery.Land:
+		ctx, cancel := context.WithTimeout(ctx, vms.FinishTimeout+peer.Timeout)
+		defer cancel()
+		ac.performLand(ctx, m.Leadership, act, &d)
+	case recovery.ShutDown:
+		ctx, cancel := context.WithTimeout(ctx, vms.StopTimeout+peer.Timeout)
+		defer cancel()
+		ac.performShutDown(ctx, m.Leadership, act, &d)
+	case recovery.Stop:
+		ctx, cancel := context.WithTimeout(ctx, vms.StopTimeout+peer.Timeout)
+		defer cancel()
+		ac.performStop(ctx, m.Leadership, act, &d)
+	case recovery.Treat:
+		ctx, cancel := context.WithTimeout(ctx, vms.RemediateTimeout)
+		defer cancel()
+		ac.performTreat(ctx, m.Leadership, act, &d)
+	case recovery.Examine:
+		ctx, cancel := context.WithTimeout(ctx, vms.ExamineTimeout)
+		defer cancel()
+		ac.Examine(ctx, m.Leadership, act, &d)
+	}
+	if d.Err != nil && ctx.Err() == nil {
+		ac.d.Log.Debug("act did not succeed", "act", act.Key(), "error", d.Err)
+	}
+	ac.reconciler.TellDone(ctx, m, d)
+}
+
+func (ac *Actions) Inventory(ctx context.Context, host haven.HostID) (haven.Inventory, error) {
+	return ac.d.Peers.Inventory.Call(ctx, host, ac.d.Ledger.Generation())
+}
+
+func (ac *Actions) FetchDefinition(ctx context.Context, act recovery.Fetch, d *recovery.Done) {
+	answer, err := ac.d.Peers.Definition.Call(ctx, act.Host, act.VM)
+	if err != nil {
+		d.Err = err
+		return
+	}
+	d.Info, d.Boot, d.Facts = answer.Info, answer.Boot, answer.Facts
+	if d.Err = ledger.CheckFacts(answer.Facts); d.Err == nil {
+		d.Definition, d.Err = ac.packer.Pack(answer.XML)
+	}
+}
+
+// Time limits of the master's calls.
+const (
+	sendTimeout  = 3 * time.Second
+	FetchTimeout = 5 * time.Second
+)

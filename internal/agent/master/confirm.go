@@ -1,0 +1,107 @@
+package master
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// ServeConfirmMigration says whether a migration is under way from or to the host that
+// asks, after this agent verified that it leads.
+func (sv *Server) ServeConfirmMigration(ctx context.Context, from haven.HostID, q peer.StandsRequest) (peer.ConfirmAnswer, error) {
+	m := sv.d.Consensus.Leading()
+	if m == nil {
+		return peer.ConfirmAnswer{}, haven.ErrNotMaster
+	}
+	if err := sv.d.Consensus.VerifyLeadership(ctx, m); err != nil {
+		return peer.ConfirmAnswer{}, err
+	}
+	var ans peer.ConfirmAnswer
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		ans.Term = haven.Term{Generation: s.Generation, Term: m.Term.Term}
+		ans.Why = vms.NotMoving(s, from, q)
+		ans.Stands = ans.Why == ""
+	})
+	return ans, nil
+}
+
+// ServeConfirmOrder says whether an order stands, after this agent verified that it leads.
+func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q peer.ConfirmRequest) (peer.ConfirmAnswer, error) {
+	m := sv.d.Consensus.Leading()
+	if m == nil {
+		return peer.ConfirmAnswer{}, haven.ErrNotMaster
+	}
+	if err := sv.d.Consensus.VerifyLeadership(ctx, m); err != nil {
+		return peer.ConfirmAnswer{}, err
+	}
+	var ans peer.ConfirmAnswer
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		elsewhere := sv.SeenRunning(s, q.VM, from)
+		ans.Term = haven.Term{Generation: s.Generation, Term: m.Term.Term}
+		vm, h := s.VMs[q.VM], s.Hosts[from]
+		switch {
+		case vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != q.Order || vm.Epoch != q.Epoch:
+			ans.Why = "the ledger has no such order out"
+		case vm.Owner != from || vm.OwnerBoot != q.Boot || vm.Order.TargetState != q.State:
+			ans.Why = "the order is for another host, boot or agent state"
+		case h == nil || h.ProvedDead():
+			ans.Why = "this boot is proved dead"
+		case s.Disarm != nil && s.Disarm.Now:
+			// Without "now" an order that is out is carried out; a new one is not
+			// committed.
+			ans.Why = "recovery is disarmed by " + s.Disarm.By
+		case elsewhere != "":
+			ans.Why = fmt.Sprintf("it runs on %s: somebody started it there", elsewhere)
+		default:
+			ans.Stands = true
+		}
+	})
+	return ans, nil
+}
+
+// SeenRunning names a host, other than one, that reports now that it runs a VM. When
+// the order for it was committed, nobody did; a person may have started it since.
+func (sv *Server) SeenRunning(s *ledger.State, id haven.VMID, but haven.HostID) haven.HostID {
+	for _, host := range sv.d.Evidence.Connected(time.Now().Add(-sv.d.Hosts.ConnectedFor())) {
+		rep := sv.d.Evidence.ReportOf(host)
+		if host == but || rep == nil || !s.Knows(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() {
+			continue
+		}
+		if info, _ := rep.LastInventory.Find(id); info.State == haven.VMRunning {
+			return host
+		}
+	}
+	return ""
+}
+
+// ServeConfirmRemediation says whether a treatment stands, after this agent verified that it leads.
+func (sv *Server) ServeConfirmRemediation(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.TreatStands, error) {
+	m := sv.d.Consensus.Leading()
+	if m == nil {
+		return peer.TreatStands{}, haven.ErrNotMaster
+	}
+	if err := sv.d.Consensus.VerifyLeadership(ctx, m); err != nil {
+		return peer.TreatStands{}, err
+	}
+	word := peer.TreatStands{}
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		vm, h := s.VMs[q.VM], s.Hosts[from]
+		switch {
+		case vm == nil || h == nil || vm.Epoch != q.Epoch || vm.Owner != from || vm.OwnerBoot != q.Boot || h.Boot != q.Boot || h.ProvedDead():
+			word.Why = "the ledger has the VM elsewhere"
+		case s.Disarm != nil:
+			word.Why = "recovery is disarmed by " + s.Disarm.By
+		default:
+			r, under := vm.Treated()
+			if word.Stands = under && r.N == q.N && string(r.Do) == q.Do; !word.Stands {
+				word.Why = "the ledger does not ask for it any more"
+			}
+		}
+	})
+	return word, nil
+}

@@ -1,0 +1,225 @@
+package fence
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/master/lockrelease"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// LockReleases holds the command of each lock_release step for each host. A
+// command returns its output, and ends with its context.
+type LockReleases map[LockReleaseKey]func(context.Context) (string, error)
+
+// LockReleaseKey names one lock_release step for one host.
+type LockReleaseKey struct {
+	Host haven.HostID
+	Step string
+}
+
+// How often the lock release loop runs when the ledger does not change.
+const (
+	lockReleaseBusy = 100 * time.Millisecond
+	lockReleaseIdle = time.Second
+)
+
+// lockReleaser carries out the decisions of a lockrelease.Machine for one master
+// term. It runs beside the duty loop, so a slow storage server delays no order.
+type lockReleaser struct {
+	fc       *Fencer
+	term     *consensus.Leadership
+	commands LockReleases
+	machine  *lockrelease.Machine
+	cancels  map[lockrelease.Job]context.CancelFunc
+	results  chan lockrelease.Result // has room for every run
+	runs     sync.WaitGroup
+}
+
+// RunLockRelease runs the lock_release steps whenever this agent is the master.
+func (fc *Fencer) RunLockRelease(ctx context.Context, commands LockReleases) {
+	var steps []string
+	for _, s := range fc.d.Config.LockRelease {
+		steps = append(steps, s.Name)
+	}
+	for ctx.Err() == nil {
+		if term := fc.d.Consensus.Leading(); term != nil {
+			r := &lockReleaser{
+				fc: fc, term: term, commands: commands, machine: lockrelease.New(steps),
+				cancels: map[lockrelease.Job]context.CancelFunc{}, results: make(chan lockrelease.Result, lockrelease.MaxRunning),
+			}
+			r.run(ctx)
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-fc.d.Ledger.Changed():
+		case <-time.After(lockReleaseIdle):
+		}
+	}
+}
+
+// run returns when the term or the context has ended and all commands are stopped.
+func (r *lockReleaser) run(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer r.runs.Wait()
+	defer cancel()
+	var results []lockrelease.Result
+	for ctx.Err() == nil && r.fc.d.Consensus.Leading() == r.term {
+		changed := r.fc.d.Ledger.Changed()
+		pause := lockReleaseIdle
+		if r.step(ctx, results) {
+			pause = lockReleaseBusy
+		}
+		results = nil
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-time.After(pause):
+		case result := <-r.results:
+			r.cancels[result.Job]()
+			delete(r.cancels, result.Job)
+			results = append(results, result)
+		}
+	}
+}
+
+func (r *lockReleaser) step(ctx context.Context, results []lockrelease.Result) (busy bool) {
+	now := time.Now()
+	in := lockrelease.Input{Results: results, Hosts: r.observeDue(now)}
+	var out lockrelease.Output
+	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { out = r.machine.Step(now, s, in) })
+	for _, job := range out.Cancel {
+		r.cancels[job]()
+	}
+	for _, job := range out.Start {
+		runCtx, cancel := context.WithCancel(ctx)
+		r.cancels[job] = cancel
+		r.runs.Go(func() {
+			output, err := r.release(runCtx, job)
+			r.results <- lockrelease.Result{Job: job, Output: output, Err: err}
+		})
+	}
+	for _, report := range out.Reports {
+		// A commit can take seconds, and must not delay the cancellation of a run.
+		r.runs.Go(func() { r.record(ctx, now, report) })
+	}
+	return out.Busy
+}
+
+// observeDue returns what this agent sees of each host whose locks are due.
+func (r *lockReleaser) observeDue(now time.Time) map[haven.HostID]lockrelease.Observation {
+	boots := map[haven.HostID]haven.BootID{}
+	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, in := range lockrelease.Due(now, s) {
+			boots[in.Host] = in.Boot
+		}
+	})
+	seen := map[haven.HostID]lockrelease.Observation{}
+	for host, boot := range boots {
+		seen[host] = r.fc.observeDead(now, host, boot)
+	}
+	return seen
+}
+
+// observeDead looks for signs of life from a host whose boot is proved dead.
+func (fc *Fencer) observeDead(now time.Time, host haven.HostID, boot haven.BootID) lockrelease.Observation {
+	var o lockrelease.Observation
+	j := fc.d.Detector.Latest()
+	if h, ok := j.Host(host); ok && host != fc.d.Host && j.Boots[host] == boot && now.Sub(j.At) <= detect.MaxResultAge {
+		o.Dead = h.Proved() && !h.MayOutlive
+	}
+	heartbeat := func(boot haven.BootID, moving haven.Tri) {
+		o.Heartbeat = o.Heartbeat || moving == haven.Yes
+		if !slices.Contains(o.Boots, boot) {
+			o.Boots = append(o.Boots, boot)
+		}
+	}
+	snaps, done := fc.d.Heartbeats.BorrowSnapshots()
+	defer done()
+	for i := range snaps {
+		h := snaps[i].Host(host)
+		for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
+			heartbeat(v.Beat.Boot, v.Moving)
+		}
+	}
+	// A witness reads no store itself, and a hypervisor may have lost one.
+	var reported []peer.BeatView
+	for _, id := range fc.d.Evidence.Connected(now.Add(-fc.d.Hosts.ConnectedFor())) {
+		if rep := fc.d.Evidence.ReportOf(id); rep != nil {
+			reported = append(reported, rep.Beats...)
+		}
+	}
+	for i := range reported {
+		if b := &reported[i]; b.Host == host {
+			heartbeat(b.Boot, b.Moving)
+		}
+	}
+	if rep := fc.d.Evidence.ReportOf(host); rep != nil {
+		o.Boots = append(o.Boots, rep.Boot)
+	}
+	return o
+}
+
+// release runs one step once. The checks that take time come first, so that the
+// ledger and the heartbeats are checked last, right before the command starts.
+func (r *lockReleaser) release(ctx context.Context, job lockrelease.Job) (string, error) {
+	command := r.commands[LockReleaseKey{Host: job.Host, Step: job.Step}]
+	if command == nil {
+		return "", fmt.Errorf("%s is not a hypervisor in the configuration of %s", job.Host, r.fc.d.Host)
+	}
+	if err := r.fc.checkSilent(ctx, job.Host); err != nil {
+		return "", err
+	}
+	verifyCtx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
+	defer cancel()
+	if err := r.fc.d.Consensus.VerifyLeadership(verifyCtx, r.term); err != nil {
+		return "", fmt.Errorf("verify leadership: %w", err)
+	}
+	if why := r.objection(job); why != "" {
+		return "", fmt.Errorf("not started: %s", why)
+	}
+	return r.fc.whileSilent(ctx, job.Host, command)
+}
+
+func (r *lockReleaser) objection(job lockrelease.Job) string {
+	now := time.Now()
+	seen := r.observeDue(now)
+	why := "the host has registered again"
+	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, in := range lockrelease.Due(now, s) {
+			if in.ID == job.Incident {
+				why = lockrelease.Check(now, s, in, seen[job.Host]).Why
+			}
+		}
+	})
+	return why
+}
+
+// record logs a report, adds it to the incident and notifies if it is an alarm.
+// The ledger refuses lines for a closed incident; those are in the log only.
+func (r *lockReleaser) record(ctx context.Context, at time.Time, report lockrelease.Report) {
+	fc := r.fc
+	if report.Alarm == "" {
+		fc.d.Log.Info("lock release", "host", report.Host, "incident", report.Incident, "step", report.Step, "text", report.Text)
+	} else {
+		fc.d.Notices.Publish(recovery.Notice{
+			Kind: notify.KindLockReleaseFailed, Alarm: true, Host: report.Host, Incident: report.Incident,
+			About: report.Step + "/" + report.Alarm, Text: report.Text,
+		})
+	}
+	note := ledger.NoteIncident{ID: report.Incident, Entry: ledger.Entry{At: at, Term: r.term.Term, By: fc.d.Host, What: report.Text}}
+	if err := fc.d.Consensus.Propose(ctx, note); err != nil && ctx.Err() == nil {
+		fc.d.Log.Warn("could not record a lock release in the incident", "incident", report.Incident, "error", err)
+	}
+}

@@ -1,0 +1,81 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master/lockrelease"
+	"github.com/haven-ha/haven/internal/agent/members"
+)
+
+// silenceProbe is how long a dead host is given to answer. Every release waits for it.
+const silenceProbe = 300 * time.Millisecond
+
+// checkSilent returns lockrelease.ErrAlive if anything answers at one of a host's
+// addresses. That finds a host that booted without Haven, and a storage address
+// that belongs to another machine. The master may have no route to the storage
+// network, so only the management address must be known to be silent.
+func (fc *Fencer) checkSilent(ctx context.Context, host haven.HostID) error {
+	ctx, cancel := context.WithTimeout(ctx, silenceProbe)
+	defer cancel()
+	conf := fc.d.Config.Hosts[host]
+	addrs := []netip.Addr{conf.Address}
+	for _, addr := range conf.StorageAddrs() {
+		if !slices.Contains(addrs, addr) {
+			addrs = append(addrs, addr)
+		}
+	}
+	var probes sync.WaitGroup
+	connects, pings, details := make([]haven.Tri, len(addrs)), make([]haven.Tri, len(addrs)), make([]string, len(addrs))
+	for i, addr := range addrs {
+		probes.Go(func() {
+			connects[i], details[i] = fc.d.Prober.ProbeTCP(ctx, members.HostPort(addr, fc.d.Config.API.Port))
+		})
+		if fc.d.Echo != nil {
+			probes.Go(func() { pings[i], _ = fc.d.Echo.Ping(ctx, addr) })
+		}
+	}
+	probes.Wait()
+	for i, addr := range addrs {
+		if connects[i] == haven.Yes || pings[i] == haven.Yes {
+			return fmt.Errorf("%w, at %s", lockrelease.ErrAlive, addr)
+		}
+	}
+	if connects[0] != haven.No {
+		return fmt.Errorf("could not check that the host is silent: %s", details[0])
+	}
+	return nil
+}
+
+// whileSilent runs a command and stops it if the host starts to answer meanwhile.
+func (fc *Fencer) whileSilent(ctx context.Context, host haven.HostID, command func(context.Context) (string, error)) (string, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel(nil)
+	watcher.Go(func() {
+		ticker := time.NewTicker(silenceProbe)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticker.C:
+			}
+			if err := fc.checkSilent(ctx, host); errors.Is(err, lockrelease.ErrAlive) {
+				cancel(err)
+			}
+		}
+	})
+	output, err := command(ctx)
+	if cause := context.Cause(ctx); err != nil && errors.Is(cause, lockrelease.ErrAlive) {
+		return "", cause
+	}
+	return output, err
+}

@@ -1,0 +1,60 @@
+// Package fence carries out the master's decision to fence a host, and decides when the result
+// is a proof.
+package fence
+
+import (
+	"log/slog"
+	"sync"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Config *config.Config
+	Echo   detect.Echo
+	Host   haven.HostID
+	Log    *slog.Logger
+
+	Evidence *evidence.Store
+	Executor *vmrestart.Executor
+	Ledger   *ledger.Store
+	Peers    *peer.Calls
+	Tasks    *sync.WaitGroup
+
+	Consensus  *consensus.Node
+	Detector   *detect.Loop
+	Heartbeats *heartbeat.Stores
+	Hosts      *members.List
+	Notices    *notices.Sender
+	Power      *power.Devices
+	Prober     *detect.Prober
+	SelfFence  *selffence.Guard
+}
+
+// Fencer fences hosts for the master, with fence devices and poison pills, and then releases
+// their storage locks.
+type Fencer struct {
+	d *Deps
+
+	Sent *SentPills
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Fencer {
+	p := &Fencer{d: &d}
+	p.Sent = NewSentPills()
+	return p
+}

@@ -1,0 +1,77 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// untilProved returns when the context ends, or when there is nothing more to be
+// proved: another proof came first, such as an operator's word or a new boot.
+func (fc *Fencer) untilProved(ctx context.Context, act recovery.Fence) {
+	for {
+		changed := fc.d.Ledger.Changed()
+		open := false
+		fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+			in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
+			open = in != nil && in.Open() && in.Proof == nil && h != nil && h.Boot == act.Boot && !h.ProvedDead()
+		})
+		if !open {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// fencePolicy is the default one within the configured bound.
+func (fc *Fencer) fencePolicy(dev power.Device) fencing.Policy {
+	p := fencing.DefaultPolicy()
+	p.Total, p.Session = fc.d.Config.Fencing.VerifyTimeout, dev.SessionLimit()
+	return p
+}
+
+func (fc *Fencer) ledgerDistrust(host haven.HostID) string {
+	return fc.d.Power.LedgerTrust(host).Doubted()
+}
+
+// mayFence is asked right before a power command leaves. This agent must lead,
+// the attempt must stand in the ledger, and the host must not have come back. The
+// question that takes time comes first: meanwhile the others may change.
+func (fc *Fencer) mayFence(ctx context.Context, m *consensus.Leadership, act recovery.Fence) error {
+	if err := fc.d.Consensus.VerifyLeadership(ctx, m); err != nil {
+		return err
+	}
+	return fc.CheckAttempt(act)
+}
+
+// CheckAttempt says why the ledger or the judgement is not for an attempt any more.
+func (fc *Fencer) CheckAttempt(act recovery.Fence) error {
+	stands := false
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		in := s.Incidents[act.Incident]
+		if in == nil || !in.Open() || s.Stopped(act.Incident) {
+			return
+		}
+		attempt, pending := in.Pending()
+		h := s.Hosts[act.Host]
+		stands = pending && attempt.N == act.N && h != nil && h.Boot == act.Boot && h.Maintenance == nil
+	})
+	if !stands {
+		return errors.New("the ledger does not ask for it any more")
+	}
+	if why := fc.d.Power.WrongDevice(act.Host); why != "" {
+		return errors.New("a device seems to be another host's: " + why)
+	}
+	return fc.d.Detector.Latest().StillDead(time.Now(), act)
+}

@@ -1,0 +1,70 @@
+package master
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// ServeSaveFirmware stores the firmware state that a host sends. Only the master does.
+func (ac *Actions) ServeSaveFirmware(ctx context.Context, from haven.HostID, u peer.FirmwareUpdate) (client.Done, error) {
+	return client.Done{Status: "done"}, ac.saveFirmware(ctx, from, u)
+}
+
+func (ac *Actions) saveFirmware(ctx context.Context, from haven.HostID, u peer.FirmwareUpdate) error {
+	if ac.d.Consensus.Leading() == nil {
+		return haven.ErrNotMaster
+	}
+	if len(u.Data) > ledger.MaxPackedBytes {
+		return api.BadRequest(fmt.Errorf("firmware state of %d bytes, want at most %d", len(u.Data), ledger.MaxPackedBytes))
+	}
+	errs, err := ac.d.Consensus.Commit(ctx, ledger.SaveFirmware{
+		VM: u.VM, Host: from, Replaces: u.Replaces,
+		Copy: ledger.FirmwareCopy{Digest: u.Digest, Problem: u.Problem, KeyID: u.KeyID, Data: u.Data, At: time.Now()},
+	})
+	if err != nil {
+		return err
+	}
+	if errs[0] != nil {
+		return api.Refused("%s", errs[0])
+	}
+	return nil
+}
+
+// ResealFirmware encrypts with the primary key the copies that a key about to be removed has
+// sealed. Running hosts do that by themselves; a host that is down cannot.
+func (ac *Actions) ResealFirmware(ctx context.Context, keyID string) error {
+	var old []ledger.VM
+	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, vm := range s.VMs {
+			if vm.Firmware.Current() && vm.Firmware.KeyID == keyID {
+				old = append(old, ledger.VM{ID: vm.ID, Name: vm.Name, LastHost: vm.LastHost, Firmware: vm.Firmware})
+			}
+		}
+	})
+	keys := ac.d.Orders.FirmwareKeys()
+	var commands []ledger.Command
+	for _, vm := range old {
+		state, err := keys.Open(vm.ID, vm.Firmware.Data)
+		if err != nil {
+			ac.d.Log.Warn("cannot open the copy of a VM's firmware state", "vm", vm.Name, "error", err)
+			continue // the key does not help it
+		}
+		sealed, err := keys.Seal(vm.ID, state)
+		if err != nil {
+			return fmt.Errorf("encrypt the firmware state of %s with the new key: %w", vm.Name, err)
+		}
+		commands = append(commands, ledger.SaveFirmware{
+			VM: vm.ID, Host: vm.LastHost, Replaces: vm.Firmware.Digest,
+			Copy: ledger.FirmwareCopy{Digest: sealed.Digest, KeyID: sealed.KeyID, Data: sealed.Data, At: vm.Firmware.At},
+		})
+	}
+	// A command is rejected only if a host has just sent newer state, which has the new key.
+	return ac.d.Consensus.Propose(ctx, commands...)
+}

@@ -1,0 +1,147 @@
+package master
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// addWatchdog tells the machine what follows from a host's watchdog. A proof
+// stands on the boot that was judged.
+func (rn *Reconciler) addWatchdog(v *recovery.HostView, host haven.HostID, now time.Time, c fencing.TimeCount) {
+	v.Watchdog, v.WatchdogStuck = c.Why, c.State != fencing.TimeWaiting && c.State != fencing.TimeProved
+	if c.State == fencing.TimeProved && c.Boot == v.Boot {
+		v.Fired = &haven.Proof{
+			Kind: haven.ProofWatchdog, Host: host, Boot: c.Boot, By: string(rn.d.Host), At: now, Detail: c.Why, Evidence: v.Evidence,
+		}
+	}
+}
+
+// RecoveryInput gathers what the machine may know, but for what only the ledger
+// tells, and the reports that it is made of.
+func (rn *Reconciler) RecoveryInput(m *Term) (recovery.Input, map[haven.HostID]*evidence.HostReport) {
+	in, reports := rn.CurrentInput(m)
+	in.Done = rn.TakeDone(m)
+	return in, reports
+}
+
+// CurrentInput is recoveryInput without the acts that ended. It has no side effects.
+func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*evidence.HostReport) {
+	in := recovery.Input{Now: time.Now(), Self: rn.d.Host, Term: m.Term, Hosts: map[haven.HostID]recovery.HostView{}}
+	j := rn.d.Detector.Latest()
+	reports := map[haven.HostID]*evidence.HostReport{}
+	for _, h := range j.Output.Holds {
+		in.Brakes = append(in.Brakes, rn.d.Detector.HoldOf(h))
+	}
+	for _, h := range j.Output.Hosts {
+		reports[h.Host] = rn.d.Evidence.ReportOf(h.Host)
+		v := rn.HostView(in.Now, h, reports[h.Host])
+		v.Boot, v.Beat, v.Departed = j.Boots[h.Host], j.VmLists[h.Host], j.Departed[h.Host]
+		v.Unmet = m.survey.Unmet(h.Host)
+		if j.Leadership == m.Leadership {
+			rn.addWatchdog(&v, h.Host, in.Now, j.Watchdogs[h.Host])
+		}
+		if h.Suspected {
+			v.DevicesAnswer = rn.d.Power.Readings.AnswersSince(h.Host, rn.d.Clock.TimeOf(h.SuspectedSince))
+		}
+		in.Hosts[h.Host] = v
+	}
+	return in, reports
+}
+
+// HostView turns a judgement and a report into the machine's view of a host.
+func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidence.HostReport) recovery.HostView {
+	v := recovery.HostView{
+		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: rn.d.Detector.HoldOf(h.Hold), Leave: h.Left, Off: h.PowerOff, MayOutlive: h.MayOutlive,
+	}
+	if !h.MayFence() {
+		v.NoFence = "the detector withholds a power command: " + h.NoFence
+	}
+	if h.Flapping {
+		v.Quarantine = cmp.Or(h.Quarantine.Detail, haven.HoldFlapping)
+	}
+	if h.Suspected {
+		v.SuspectedFor = rn.d.Clock.At(now) - h.SuspectedSince
+	}
+	if rep != nil {
+		v.Reported, v.Offers, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readyViews(rep), rep.HungGuests
+		v.Inventory, v.Load, v.Refuses, v.Orders, v.Released = rep.LastInventory, rep.Load, rep.Refuses, rep.Orders, rep.Released
+		for _, store := range rep.Observer.Stores {
+			if store.Hung || store.OwnBack == haven.Unknown { // An agent that was just started does not know yet (P1).
+				v.Hung = store.Store
+			}
+		}
+		if rep.Leaving != haven.LeaveNone {
+			v.Leave = rep.Leaving
+		}
+	}
+	return v
+}
+
+// FillLedgerViews says which hosts are connected as the ledger knows them: by the
+// very reports that the views are made of.
+func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, reports map[haven.HostID]*evidence.HostReport) {
+	for id, v := range in.Hosts {
+		rep := reports[id]
+		if vms := rn.d.Evidence.RejectedVMs(id, in.Now.Add(-rn.d.Hosts.ConnectedFor())); len(vms) > 0 {
+			v.Disowned = vms
+			in.Hosts[id] = v
+		}
+		if rep != nil && in.Now.Sub(rep.At) <= rn.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State) {
+			v.Connected = true
+			in.Hosts[id] = v
+		}
+	}
+}
+
+// lessons are what was learnt about BMCs and agents, and the ledger does not know yet.
+func (rn *Reconciler) lessons() []ledger.Command {
+	var cmds []ledger.Command
+	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		doubts := rn.d.Power.Doubts(s)
+		cmds = append(rn.d.Power.DoubtCommands(s, doubts), rn.d.Consensus.RaiseLevel(s)...)
+		for _, id := range s.HostIDs() {
+			keys := rn.d.Power.DeviceKeys(id)
+			if len(keys) == 0 {
+				continue
+			}
+			known := s.Hosts[id].Power
+			guid, distrust := rn.d.Power.Readings.Learned(keys)
+			if len(doubts[id]) > 0 {
+				guid = "" // it is not this host's
+			}
+			if j, ok := rn.d.Detector.Latest().Host(id); ok && j.Distrust && distrust == "" {
+				distrust = "it said off while the host lived on"
+			}
+			c := ledger.LearnPower{Host: id, GUID: string(guid), Distrust: distrust}
+			if known.Distrust != "" {
+				c.Distrust = known.Distrust
+			}
+			if (guid != "" && known.GUID == "") || c.Distrust != known.Distrust {
+				cmds = append(cmds, c)
+			}
+		}
+	})
+	return cmds
+}
+
+// readyViews is since when VMs have met conditions, by the master's clock.
+func readyViews(rep *evidence.HostReport) map[haven.VMID]map[haven.Readiness]time.Time {
+	if len(rep.Ready) == 0 {
+		return nil
+	}
+	all := map[haven.VMID]map[haven.Readiness]time.Time{}
+	for _, r := range rep.Ready {
+		if all[r.VM] == nil {
+			all[r.VM] = map[haven.Readiness]time.Time{}
+		}
+		all[r.VM][r.Ready] = rep.At.Add(-max(0, r.For.Duration()))
+	}
+	return all
+}

@@ -1,0 +1,63 @@
+package master
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/obs/prom"
+)
+
+// The phases of a recovery, each from the end of the one before.
+const (
+	PhaseVerdict = "verdict" // from the first suspicion to the incident
+	PhaseProof   = "proof"   // until the host is proved dead
+	PhaseOrder   = "order"   // until a VM has a new host
+	PhaseRunning = "running" // until it runs there
+	PhaseTotal   = "total"   // from the first suspicion until a VM runs
+)
+
+// measureRecoveries tells, as the master, how long it took, when an incident was closed.
+func (rn *Reconciler) measureRecoveries(cmds []ledger.Command) {
+	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, c := range cmds {
+			if done, ok := c.(ledger.CloseIncident); ok && s.Incidents[done.ID] != nil {
+				for _, p := range RecoveryPhases(s, s.Incidents[done.ID]) {
+					rn.phases.Observe(p.Took.Seconds(), p.Name)
+				}
+			}
+		}
+	})
+}
+
+type Phase struct {
+	Name string
+	Took time.Duration
+}
+
+// RecoveryPhases is how long each phase of a closed incident took. One that ended
+// without a proof was no recovery. The stamps are of masters' wall clocks: a change of
+// master may make one negative, which then counts as none.
+func RecoveryPhases(s *ledger.State, in *ledger.Incident) (all []Phase) {
+	if in.Open() || in.Proof == nil || in.SuspectedAt.IsZero() {
+		return nil
+	}
+	add := func(name string, from, to time.Time) { all = append(all, Phase{name, max(0, to.Sub(from))}) }
+	add(PhaseVerdict, in.SuspectedAt, in.OpenedAt)
+	add(PhaseProof, in.OpenedAt, in.Proof.At)
+	for _, id := range in.VMs {
+		vm := s.VMs[id]
+		if vm == nil || vm.Order == nil || vm.Order.Incident != in.ID || vm.Order.Status != haven.OrderStarted {
+			continue
+		}
+		add(PhaseOrder, in.Proof.At, vm.Order.CommittedAt)
+		add(PhaseRunning, vm.Order.CommittedAt, vm.Order.ReportedAt)
+		add(PhaseTotal, in.SuspectedAt, vm.Order.ReportedAt)
+	}
+	return all
+}
+
+func newPhaseHistogram(m *prom.Metrics) *prom.Histogram {
+	return m.Histogram("recovery_phase_seconds", "Duration of the phases of finished recoveries: verdict and proof for each incident; order, running and the total for each VM. Master only.",
+		[]float64{.5, 1, 2, 3, 5, 8, 13, 20, 30, 60, 120, 300, 900, 3600}, "phase")
+}

@@ -1,0 +1,140 @@
+package master
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Examine asks a host which disks it can read.
+func (ac *Actions) Examine(ctx context.Context, m *consensus.Leadership, act recovery.Examine, d *recovery.Done) {
+	q := peer.ExamineRequest{Disks: act.Disks, Term: m.Term}
+	answer, err := ac.d.Peers.Examine.Call(ctx, act.Host, q)
+	d.Err = err
+	d.Readable = answer.Readable
+	if answer.Why != "" {
+		ac.d.Log.Info("a host cannot read all disks of VMs that it may be given", "host", act.Host, "disks", len(act.Disks), "why", answer.Why)
+	}
+}
+
+// TakeOver asks a host to take over the start of a VM.
+func (ac *Actions) TakeOver(ctx context.Context, m *consensus.Leadership, act recovery.TakeOver) (autostart bool, err error) {
+	q := peer.TakeOverRequest{VM: act.VM, Term: m.Term}
+	ans, err := ac.d.Peers.TakeOver.Call(ctx, act.Host, q)
+	return ans.Autostart, err
+}
+
+const (
+	// collectTimeout bounds one request for the firmware state that a VM left on its last host.
+	collectTimeout = 1500 * time.Millisecond
+	// collectFor is how long an order waits for that state before the ledger's copy is used.
+	collectFor = 10 * time.Second
+)
+
+// orderedVM returns a copy of the record of a VM whose order is out.
+func (ac *Actions) orderedVM(act recovery.Send) (vm ledger.VM, order ledger.OrderRecord, err error) {
+	err = fmt.Errorf("send order %s: %w", act.Order, haven.ErrNotFound)
+	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if v := s.VMs[act.VM]; v != nil && v.Phase == ledger.PhaseOrdered && v.Order.ID == act.Order {
+			vm, order, err = *v, *v.Order, nil
+		}
+	})
+	return vm, order, err
+}
+
+// sendOrder gives an order that is in the ledger to its target. The target asks back right
+// before it starts anything.
+func (ac *Actions) sendOrder(ctx context.Context, m *Term, act recovery.Send) (haven.OrderReport, error) {
+	vm, order, err := ac.orderedVM(act)
+	if err != nil {
+		return haven.OrderReport{}, err
+	}
+	xml, err := vm.Definition.Unpack()
+	if err != nil {
+		return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
+	}
+	if vm.Facts.Needs.FirmwareState && order.Status == haven.OrderNone && vm.LastHost != act.Host {
+		if err := ac.collectFirmware(ctx, m, &vm, xml); err != nil && time.Since(order.CommittedAt).Abs() < collectFor {
+			return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
+		}
+		if vm, order, err = ac.orderedVM(act); err != nil {
+			return haven.OrderReport{}, err
+		}
+	}
+	if err := ac.d.Consensus.VerifyLeadership(ctx, m.Leadership); err != nil {
+		return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
+	}
+	q := peer.OrderRequest{Order: order.Order, XML: xml, Start: startDetails(&vm, act.Host)}
+	return ac.d.Peers.Order.Call(ctx, act.Host, q)
+}
+
+// collectFirmware brings the ledger's copy up to date from the VM's last host, if that answers.
+// A guest writes its last changes while it shuts down, or just before its host reboots.
+func (ac *Actions) collectFirmware(ctx context.Context, m *Term, vm *ledger.VM, xml []byte) (err error) {
+	if in := m.LastInput(); in == nil || !in.Hosts[vm.LastHost].Connected {
+		return nil
+	}
+	ask, cancel := context.WithTimeout(ctx, collectTimeout)
+	defer cancel()
+	q := peer.FirmwareRequest{VM: vm.ID, XML: xml, Term: m.Term}
+	u, err := ac.d.Peers.ReadFirmware.Call(ask, vm.LastHost, q)
+	switch {
+	case err != nil:
+		return fmt.Errorf("fetch firmware state from %s: %w", vm.LastHost, err)
+	case u.Problem != "":
+		ac.d.Log.Warn("the VM's last host has no usable firmware state; the ledger's copy counts", "vm", vm.Name, "host", vm.LastHost, "error", u.Problem)
+		return nil
+	case u.Digest == vm.Firmware.Digest:
+		return nil
+	}
+	u.VM, u.Replaces = vm.ID, vm.Firmware.Digest
+	return ac.saveFirmware(ctx, vm.LastHost, u)
+}
+
+// startDetails is nil for a VM that the ledger has from before level 3: older agents refuse an
+// order with fields that they do not know.
+func startDetails(vm *ledger.VM, target haven.HostID) *peer.StartDetails {
+	if vm.LastHost == "" {
+		return nil
+	}
+	needs := vm.Facts.Needs
+	return &peer.StartDetails{
+		Needs: needs.Host, Listed: needs.Listed, Home: vm.LastHost == target, AcceptDisks: vm.ChangedDisksAccepted,
+		HasFirmware: needs.FirmwareState, Firmware: vm.Firmware.Data, Outdated: !vm.Firmware.Current(), AcceptLoss: vm.FirmwareLossAccepted,
+	}
+}
+
+// ProtectErrors is why VMs could not be protected lately, as this master found.
+type ProtectErrors struct {
+	mu  sync.Mutex
+	why map[haven.VMID]string
+}
+
+// MaxProtectErrors bounds what is remembered for people only.
+const MaxProtectErrors = 1000
+
+func (u *ProtectErrors) note(id haven.VMID, err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if err == nil {
+		delete(u.why, id)
+		return
+	}
+	if u.why == nil || len(u.why) >= MaxProtectErrors {
+		u.why = map[haven.VMID]string{}
+	}
+	u.why[id] = err.Error()
+}
+
+func (u *ProtectErrors) Of(id haven.VMID) string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.why[id]
+}

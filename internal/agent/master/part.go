@@ -1,0 +1,136 @@
+// Package master does what only the master does. It receives reports, lets the recovery machine
+// decide, commits the decisions, carries them out, and computes capacity and readiness.
+package master
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/datadisk"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Config      *config.Config
+	Credentials *pki.Credentials
+	Disks       detect.Disks
+	Host        haven.HostID
+	Log         *slog.Logger
+	Metrics     *prom.Metrics
+	Version     string
+
+	Clock    evidence.Clock
+	Evidence *evidence.Store
+	Ledger   *ledger.Store
+	Mux      *tlsmux.Mux
+	Peers    *peer.Calls
+	Refusals *obs.Refusals
+	Requests *prom.Counter
+	Tasks    *sync.WaitGroup
+	Throttle *obs.Throttle
+
+	Consensus *consensus.Node
+	DataDisk  *datadisk.Monitor
+	Detector  *detect.Loop
+	Fencer    *fence.Fencer
+	Hosts     *members.List
+	Notices   *notices.Sender
+	Orders    *vms.Orders
+	Power     *power.Devices
+	SelfCheck *detect.SelfCheck
+
+	// These come from parts that are built later. They are called only once all parts exist.
+	LockWaits func(ctx context.Context, failed []haven.HostID) []client.LockWait
+}
+
+// Actions carries out the actions that the recovery machine decides on.
+type Actions struct {
+	d          *Deps
+	reconciler *Reconciler
+
+	packer        ledger.Packer
+	ProtectErrors ProtectErrors
+	progressMu    sync.Mutex
+	progress      map[haven.VMID]haven.MigrationReport // the latest report of each migration's source
+}
+
+// Reconciler feeds the recovery machine while this agent is the master, and commits its
+// decisions.
+type Reconciler struct {
+	d       *Deps
+	actions *Actions
+
+	phases  *prom.Histogram
+	awaited atomic.Pointer[map[haven.HostID][]recovery.Condition]
+	turn    chan struct{} // held by the duty loop at work, and by a restore of the ledger
+	term    *Term         // the duty loop's own
+	decided atomic.Uint64 // the ledger's index after the duty loop's last decisions
+	Done    chan *Ended
+	Current atomic.Pointer[Term] // the state of the latest term; see masterState
+}
+
+// Server answers what hosts send to the master: reports, and requests to confirm an action.
+type Server struct {
+	d          *Deps
+	reconciler *Reconciler
+
+	copies copies
+}
+
+// Planner works out whether the VMs would come back if hosts failed now.
+type Planner struct {
+	d          *Deps
+	actions    *Actions
+	reconciler *Reconciler
+
+	CapacityCache CapacityCache
+	planning      chan struct{} // held while an operator's "what if" is answered: each is work
+}
+
+// Parts holds the parts of this package.
+type Parts struct {
+	Actions    *Actions
+	Reconciler *Reconciler
+	Server     *Server
+	Planner    *Planner
+}
+
+// New returns the parts without starting them. It does no I/O.
+func New(d Deps) *Parts {
+	p := &Parts{
+		Actions:    &Actions{d: &d},
+		Reconciler: &Reconciler{d: &d},
+		Server:     &Server{d: &d},
+		Planner:    &Planner{d: &d},
+	}
+	p.Actions.reconciler = p.Reconciler
+	p.Reconciler.actions = p.Actions
+	p.Server.reconciler = p.Reconciler
+	p.Planner.actions, p.Planner.reconciler = p.Actions, p.Reconciler
+
+	p.Actions.progress = map[haven.VMID]haven.MigrationReport{}
+	p.Reconciler.Done, p.Reconciler.turn = make(chan *Ended, doneQueueLimit), make(chan struct{}, 1)
+	p.Reconciler.phases = newPhaseHistogram(d.Metrics)
+	p.Planner.planning = make(chan struct{}, 1)
+	return p
+}

@@ -1,0 +1,67 @@
+package master
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/internal/agent/consensus/quorum"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery/readiness"
+)
+
+// MasterProblems explains why this agent has no master that it could follow.
+func (pl *Planner) MasterProblems() (all []client.ReadinessProblem) {
+	for _, other := range pl.d.Consensus.ViewOtherMasters() {
+		all = append(all, other.Problem(pl.d.Ledger.Generation()))
+	}
+	if _, known := pl.d.Consensus.Master(); !known && len(all) == 0 {
+		if p, found := quorum.Lost(pl.d.Consensus.KnownVoters(), pl.d.Consensus.LiveHosts()); found {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+// readinessWithoutMaster is the answer of an agent that is not the master.
+func (pl *Planner) readinessWithoutMaster() client.Readiness {
+	self := readiness.Host{ID: pl.d.Host, CertificateEnds: pl.d.Credentials.NotAfter()}
+	pl.addDataDisk(&self, time.Now())
+	return readiness.WithoutMasterBecause(time.Now(), self, pl.MasterProblems())
+}
+
+// addOtherMasters marks the hosts that follow a second master.
+func (pl *Planner) addOtherMasters(hosts []readiness.Host) {
+	for _, other := range pl.d.Consensus.ViewOtherMasters() {
+		fix := other.Problem(pl.d.Ledger.Generation()).Fix
+		for i := range hosts {
+			if h := &hosts[i]; slices.Contains(other.Hosts, h.ID) {
+				h.OtherMaster, h.OtherMasterFix = other.Master, fix
+			}
+		}
+	}
+}
+
+// addDataDisk adds the state of a host's data disk. A master that cannot write its log ends
+// at once, and the next one has no report of it; gossip still has the earlier warning.
+func (pl *Planner) addDataDisk(h *readiness.Host, now time.Time) {
+	var disk *peer.DataDisk
+	switch rep, m := pl.d.Evidence.ReportOf(h.ID), pl.d.Consensus.Gossip.Member(h.ID); {
+	case h.ID == pl.d.Host:
+		disk = pl.d.DataDisk.Problem()
+	case rep != nil && now.Sub(rep.At) <= pl.d.Hosts.ConnectedFor():
+		disk = rep.DataDisk
+	case (h.InService || h.Witness) && m.State == cluster.StateDead && m.Meta.DataDiskLow:
+		disk = &peer.DataDisk{Full: true, Detail: "probably so, as it had little or no space left when the agent stopped responding"}
+	}
+	if disk == nil {
+		return
+	}
+	h.DataDisk, h.DataDiskWhy = readiness.DiskLow, notices.Clip(disk.Detail, power.MaxDetail)
+	if disk.Full {
+		h.DataDisk = readiness.DiskFull
+	}
+}

@@ -1,0 +1,65 @@
+package master
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/readiness"
+)
+
+const (
+	// locksEvery is how often a host whose VMs have not changed is asked about its mounts.
+	locksEvery = time.Minute
+	// locksAtOnce is how many hosts are asked in one round.
+	locksAtOnce = 8
+)
+
+// HostLocks is how long the locks of a host's VMs would outlive it.
+type HostLocks struct {
+	vms   []haven.VMID
+	Waits []client.LockWait
+	asked time.Time
+}
+
+// refreshLocks asks the hosts whose answers are oldest or are about other VMs.
+func (pl *Planner) refreshLocks(ctx context.Context, o recovery.Outlook, last map[haven.HostID]HostLocks) map[haven.HostID]HostLocks {
+	now, vms := time.Now(), map[haven.HostID][]haven.VMID{}
+	for _, vm := range o.VMs {
+		vms[vm.Last] = append(vms[vm.Last], vm.ID)
+	}
+	all := map[haven.HostID]HostLocks{}
+	var due []haven.HostID
+	for _, h := range o.Hosts {
+		known := last[h.ID]
+		if all[h.ID] = known; !slices.Equal(known.vms, vms[h.ID]) || len(known.vms) > 0 && now.Sub(known.asked) >= locksEvery {
+			due = append(due, h.ID)
+		}
+	}
+	slices.SortStableFunc(due, func(x, y haven.HostID) int { return all[x].asked.Compare(all[y].asked) })
+	due = due[:min(len(due), locksAtOnce)]
+	waits := pl.d.LockWaits(ctx, due)
+	for _, id := range due {
+		own := slices.DeleteFunc(slices.Clone(waits), func(w client.LockWait) bool { return w.Host != id })
+		all[id] = HostLocks{vms: vms[id], Waits: own, asked: now}
+	}
+	return all
+}
+
+// LockedOut returns, by host, the VMs that its locks would keep from starting, as a plan shows them.
+func LockedOut(o recovery.Outlook, locks map[haven.HostID]HostLocks) map[haven.HostID][]readiness.VM {
+	locked := map[haven.HostID][]readiness.VM{}
+	for _, vm := range o.VMs {
+		if len(locks[vm.Last].Waits) == 0 || vm.Priority == haven.PriorityOff || recovery.Pinned(vm) {
+			continue
+		}
+		plan := client.FailurePlan{VMs: []client.PlannedVM{{VM: vm.ID, From: vm.Last, To: "another host"}}}
+		if AddLockWaits(&plan, locks[vm.Last].Waits); plan.Locked > 0 {
+			locked[vm.Last] = append(locked[vm.Last], readiness.VM{Name: vm.Name, Hold: haven.HoldLocked})
+		}
+	}
+	return locked
+}

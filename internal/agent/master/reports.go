@@ -1,0 +1,167 @@
+package master
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/report"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// ServeReport takes in a host's report. Only the master does.
+func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report peer.Report) (peer.Ack, error) {
+	r := &report
+	if r.Host != from {
+		return peer.Ack{}, &client.Error{Problem: client.Problem{Title: "not allowed", Status: http.StatusForbidden, Detail: fmt.Sprintf("a report about %s by %s", r.Host, from)}}
+	}
+	if _, ok := sv.d.Config.Host(r.Host); !ok {
+		return peer.Ack{}, fmt.Errorf("report by %s: not a configured host: %w", r.Host, haven.ErrNotFound)
+	}
+	sv.d.Consensus.NoteGeneration(r.Highest.Generation)
+	m := sv.d.Consensus.Leading()
+	if m == nil {
+		return peer.Ack{}, haven.ErrNotMaster
+	}
+	term := m.Term
+	ack := peer.Ack{Master: sv.d.Host, Term: term, Every: client.MillisOf(sv.d.Config.Detection.ReportInterval), Verified: -1}
+	if why := sv.register(ctx, r.Identity); why != nil {
+		if errors.Is(why, ledger.ErrRejected) {
+			ack.Rejected, ack.WantInventory = why.Error(), !sv.d.Evidence.AddRejectedReport(r, time.Now())
+			return ack, nil
+		}
+		return peer.Ack{}, why
+	}
+	ack.Registered = true
+	sv.Compare(r.Host, r.Ledger)
+	known, news := sv.d.Evidence.AddReport(r, time.Now())
+	if sv.d.Evidence.Outdated(r) {
+		return peer.Ack{}, ErrOutdated
+	}
+	sv.d.Detector.Watchdogs.Answered(r.Host, r.Boot, time.Now())
+	ack.WantInventory = !known
+	if j := sv.d.Detector.Latest(); j != nil {
+		ack.Watch = j.Watch[r.Host]
+	}
+	ack.Ready = sv.reconciler.readyWishes(r.Host)
+	sv.d.Power.Readings.Alive(r.Host, sv.d.Power.DeviceKeys(r.Host), r.Boot, time.Now())
+	rep := sv.d.Evidence.ReportOf(r.Host)
+	if rep == nil { // This agent lost its mastery a moment ago, and forgot all reports.
+		return peer.Ack{}, haven.ErrNotMaster
+	}
+	if err := sv.Declare(ctx, m, r); err != nil {
+		return peer.Ack{}, err
+	}
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		to := recovery.Instruct(s, r.Host, rep.LastInventory, sv.d.Evidence.InventoryOf)
+		ack.Protected, ack.SetAside = to.Protected, to.SetAside
+		if h := s.Hosts[r.Host]; h != nil {
+			ack.Slot = h.Slot
+			if h.Boot == r.Boot {
+				ack.Watchdog = h.Watchdog
+			}
+		}
+		ack.LeaveRunning = vms.LeaveRunning(s, r.Host)
+	})
+	if ack.ProtectedSHA = sv.d.Evidence.ProtectedFingerprint(r.Host, ack.Protected); ack.ProtectedSHA == r.ProtectedSHA {
+		ack.Protected = nil
+	}
+	if news {
+		sv.d.Detector.Wake()
+	}
+	ack.Verified = sv.d.Consensus.VerifiedAge(term)
+	sv.d.Detector.Watchdogs.Answered(r.Host, r.Boot, time.Now()) // before it leaves
+	return ack, nil
+}
+
+// register makes sure that the ledger has a host as it describes itself.
+func (sv *Server) register(ctx context.Context, id peer.Identity) error {
+	known := false
+	id.UUID, id.Version = fencing.CleanUUID(id.UUID), report.CleanVersion(id.Version)
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		h := s.Hosts[id.Host]
+		known = s.Knows(id.Host, id.Boot, id.State) && h.Incarnation == id.Incarnation && h.Generation == s.Generation &&
+			h.Role == id.Role && h.Address == id.Address && (id.UUID == "" || h.UUID == id.UUID) &&
+			h.Version == id.Version && h.Level == max(id.Level, 1)
+	})
+	if known {
+		return nil
+	}
+	if why := sv.d.Evidence.LastRejection(id, time.Now()); why != nil {
+		return why
+	}
+	errs, err := sv.d.Consensus.Commit(ctx, ledger.RegisterHost{
+		Host: id.Host, Role: id.Role, Address: id.Address, Boot: id.Boot, State: id.State, Incarnation: id.Incarnation,
+		UUID: id.UUID, Version: id.Version, Level: id.Level, At: time.Now(),
+	})
+	if err != nil {
+		return err
+	}
+	if errs[0] == nil {
+		sv.d.Log.Info("host registered", "host", id.Host, "boot", id.Boot, "incarnation", id.Incarnation)
+		sv.d.Detector.Wake()
+	} else {
+		sv.d.Evidence.AddRejection(id, errs[0], time.Now())
+	}
+	return errs[0]
+}
+
+// ErrOutdated is returned for a report that a newer one overtook.
+var ErrOutdated = fmt.Errorf("a newer report came before this one: %w", haven.ErrUnavailable)
+
+// Declare brings what a report says of its host's watchdog into the ledger. When
+// it returns without an error, the ledger has it, or something newer, and
+// nothing older can follow: the host may act on the ledger's word (P2).
+func (sv *Server) Declare(ctx context.Context, m *consensus.Leadership, r *peer.Report) error {
+	turn := sv.d.Detector.Watchdogs.Turn(r.Host)
+	select {
+	case turn <- struct{}{}:
+		defer func() { <-turn }()
+	case <-ctx.Done():
+		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, ctx.Err())
+	}
+	if sv.d.Evidence.Outdated(r) { // It waited too long.
+		return ErrOutdated
+	}
+	if sv.d.Consensus.Leading() != m {
+		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, haven.ErrNotMaster)
+	}
+	same, equal := false, false
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		h := s.Hosts[r.Host]
+		equal = h != nil && h.Boot == r.Boot && h.Watchdog.Equal(r.Watchdog)
+		// What the host asked for in between may be on its way yet: then the ledger must
+		// know that this is later.
+		same = equal && h.WatchdogAsked >= r.WatchdogSince
+	})
+	if same && !sv.d.Detector.Watchdogs.Doubt(m, r.Host) {
+		return nil
+	}
+	if !equal && sv.d.Detector.Watchdogs.Refuses(r, time.Now()) {
+		return nil // The answer shows that the ledger has something else.
+	}
+	sv.d.Detector.Watchdogs.Settle(r.Host, true)
+	words, err := sv.d.Consensus.Commit(ctx, ledger.DeclareWatchdog{
+		Host: r.Host, Boot: r.Boot, State: r.State, Incarnation: r.Incarnation, Number: r.Number, Watchdog: r.Watchdog,
+	})
+	if err != nil {
+		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, err)
+	}
+	sv.d.Detector.Watchdogs.Settle(r.Host, false)
+	if words[0] != nil {
+		sv.d.Detector.Watchdogs.Refuse(r, time.Now())
+		sv.d.Throttle.Warn(ctx, sv.d.Log, "watchdog/"+string(r.Host), "the ledger does not take what a host promises about its watchdog", "host", r.Host, "why", words[0])
+	} else {
+		sv.d.Log.Info("watchdog declared", "host", r.Host, "boot", r.Boot, "bound", r.Watchdog.Bound, "stores", r.Watchdog.Stores)
+	}
+	return nil
+}

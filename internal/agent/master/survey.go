@@ -1,0 +1,132 @@
+package master
+
+import (
+	"context"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// The master checks in quiet times that other hosts have what each VM needs, so that
+// operators learn of a problem before a host fails.
+
+const (
+	// surveyEvery is the pause between two rounds, and surveyPerVM what it grows to for each VM.
+	surveyEvery = 2 * time.Second
+	surveyPerVM = 2 * time.Millisecond
+	// surveyAtOnce is how many hosts are asked concurrently.
+	surveyAtOnce = 8
+	// planSurveyTimeout is how long a plan waits for fresh answers. A forwarded request has peer.OperatorTimeout.
+	planSurveyTimeout = 1200 * time.Millisecond
+	// maxProblems limits the list in the answer about capacity.
+	maxProblems = 200
+)
+
+func (pl *Planner) RunSurvey(ctx context.Context) {
+	timer := time.NewTimer(surveyEvery)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		m := pl.reconciler.CurrentTerm()
+		if m != nil {
+			pl.survey(ctx, m, nil)
+			pl.reconciler.recordGuests(ctx, m)
+		}
+		timer.Reset(max(surveyEvery, surveyPerVM*time.Duration(len(m.Assessed()))))
+	}
+}
+
+// survey asks the hosts what is due, and assesses all VMs.
+func (pl *Planner) survey(ctx context.Context, m *Term, urgent []haven.HostID) {
+	in := m.LastInput()
+	if in == nil {
+		return
+	}
+	var due []hostcheck.Question
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		due = m.survey.Due(time.Now(), s, func(id haven.HostID) bool { return in.Hosts[id].Connected }, urgent)
+	})
+	var asking sync.WaitGroup
+	slots := make(chan struct{}, surveyAtOnce)
+	for _, q := range due {
+		slots <- struct{}{} // askHost ends with ctx
+		asking.Go(func() {
+			pl.askHost(ctx, m, q)
+			<-slots
+		})
+	}
+	asking.Wait()
+	var all Assessments
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { all = m.survey.Assess(s, m.LastInput().Hosts) })
+	if old := m.assessments.Swap(&all); pl.CapacityCache.Latest(m) != nil && old != nil && !reflect.DeepEqual(*old, all) {
+		pl.lookAtCapacity(m)
+	}
+}
+
+// askHost puts a question to its host in parts. A host that does not answer is left alone
+// until the next round.
+func (pl *Planner) askHost(ctx context.Context, m *Term, q hostcheck.Question) {
+	var paths, listed []haven.Need
+	for _, need := range q.Needs {
+		if need.Kind == hostcheck.NeedReadable {
+			paths = append(paths, need)
+		} else {
+			listed = append(listed, need)
+		}
+	}
+	for _, kind := range []struct {
+		needs []haven.Need
+		ask   func(context.Context, *Term, hostcheck.Question) ([]haven.NeedCheck, error)
+	}{{listed, pl.askNeeds}, {paths, pl.askReadable}} {
+		for q.Needs = range slices.Chunk(kind.needs, hostcheck.MaxNeeds) {
+			ask, cancel := context.WithTimeout(ctx, vms.ExamineTimeout)
+			checks, err := kind.ask(ask, m, q)
+			cancel()
+			if ctx.Err() != nil {
+				return // the caller's deadline says nothing about the host
+			}
+			m.survey.Record(time.Now(), q, checks)
+			if err != nil {
+				pl.d.Log.Debug("host did not say what it has for VMs", "host", q.Host, "error", err)
+				return
+			}
+		}
+	}
+}
+
+func (pl *Planner) askNeeds(ctx context.Context, m *Term, q hostcheck.Question) ([]haven.NeedCheck, error) {
+	request := peer.NeedsRequest{Needs: q.Needs, Term: m.Term}
+	answer, err := pl.d.Peers.Needs.Call(ctx, q.Host, request)
+	return answer.Checks, err
+}
+
+// askReadable uses the question that older agents understand as well.
+func (pl *Planner) askReadable(ctx context.Context, m *Term, q hostcheck.Question) ([]haven.NeedCheck, error) {
+	act := recovery.Examine{Host: q.Host}
+	for _, need := range q.Needs {
+		act.Disks = append(act.Disks, need.Name)
+	}
+	var done recovery.Done
+	if pl.actions.Examine(ctx, m.Leadership, act, &done); done.Err != nil {
+		return nil, done.Err
+	}
+	checks := make([]haven.NeedCheck, min(len(done.Readable), len(act.Disks)))
+	for i := range checks {
+		if checks[i].Met = done.Readable[i]; checks[i].Met == haven.No {
+			checks[i] = vms.Unreadable(act.Disks[i])
+		}
+	}
+	return checks, nil
+}

@@ -1,0 +1,27 @@
+// Package members knows the configured hosts: their names, roles and addresses.
+package members
+
+import (
+	"github.com/haven-ha/haven/internal/config"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Config *config.Config
+}
+
+// List is the list of configured hosts, with their roles and addresses.
+type List struct {
+	d *Deps
+
+	// configSHA is the fingerprint of the shared settings in cfg.
+	configSHA string
+	roster    roster
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *List {
+	p := &List{d: &d}
+	p.configSHA = d.Config.Fingerprint()
+	return p
+}

@@ -1,0 +1,34 @@
+// Package notices passes events from the other parts to the log and to the notifier.
+package notices
+
+import (
+	"log/slog"
+
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/obs/prom"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Log      *slog.Logger
+	Metrics  *prom.Metrics
+	Notifier Notifier
+
+	Consensus *consensus.Node
+}
+
+// Sender logs notices and sends notifications to operators.
+type Sender struct {
+	d *Deps
+
+	NoticeCount *prom.Counter
+	Kinds       notify.Catalogue
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Sender {
+	p := &Sender{d: &d}
+	p.Kinds, p.NoticeCount = notify.NewCatalogue(), NewNoticeCounter(d.Metrics)
+	return p
+}

@@ -1,0 +1,52 @@
+package operator
+
+import (
+	"cmp"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// UntrackedVM tells of a VM on a host in maintenance that the ledger does not have. Without a
+// reason to stay it is about to be a passenger.
+func (vw *Views) UntrackedVM(s *ledger.State, work *ledger.Maintenance, info haven.VMInfo) client.LeftVM {
+	why := recovery.WhyNoPassenger(s, info)
+	switch {
+	case work.VMs == ledger.MaintenanceLeave:
+		why = "it is not protected"
+	case why == "" && !work.Passengers:
+		why = "it is not protected, and the maintenance is from before Haven took such VMs along (ask for it again, and it does)"
+	case why == "" && vw.Enrolment.waited(info.ID, work.At) > EnrolmentTimeout:
+		why = cmp.Or(vw.d.Actions.ProtectErrors.Of(info.ID), "its definition is not in the ledger yet")
+	}
+	return client.LeftVM{VM: info.ID, Name: info.Name, Unprotected: why != "", Why: why}
+}
+
+// EnrolmentTimeout is how long it may take to make passengers of a host's VMs, before an
+// operator who waits is told.
+const EnrolmentTimeout = time.Minute
+
+// Enrolment is since when VMs have been shown as about to be passengers.
+type Enrolment struct {
+	mu    sync.Mutex
+	Since map[haven.VMID]time.Time
+}
+
+// waited says for how long that is so of a VM, in the maintenance that began at begun.
+func (b *Enrolment) waited(id haven.VMID, begun time.Time) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if since, known := b.Since[id]; known && !since.Before(begun) {
+		return time.Since(since)
+	}
+	if b.Since == nil || len(b.Since) >= master.MaxProtectErrors {
+		b.Since = map[haven.VMID]time.Time{}
+	}
+	b.Since[id] = time.Now()
+	return 0
+}

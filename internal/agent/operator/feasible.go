@@ -1,0 +1,95 @@
+package operator
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// feasible runs a check of an operator's request against the cluster as it is now, and turns
+// its error into a refusal that begins with what. With whenPossible, a request that only has to
+// wait is accepted.
+func (cm *Commands) feasible(what string, whenPossible bool, check func(*ledger.State, recovery.Input, recovery.Config) error) error {
+	m := cm.d.Master.CurrentTerm()
+	if m == nil {
+		return haven.ErrNotMaster
+	}
+	in, heard := cm.d.Master.CurrentInput(m)
+	var err error
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		cm.d.Master.FillLedgerViews(s, &in, heard)
+		err = check(s, in, cm.d.Master.RecoveryConfig())
+	})
+	waits := errors.Is(err, recovery.ErrMustWait)
+	switch {
+	case err == nil || waits && whenPossible:
+		return nil
+	case in.Now.Sub(m.ReadyAt) < cm.d.Hosts.ConnectedFor() && len(cm.d.Evidence.Connected(m.Since)) < len(cm.d.Consensus.LiveHosts()):
+		return fmt.Errorf("a new master is still collecting the hosts' reports; try again in a moment: %w", haven.ErrUnavailable)
+	case waits:
+		return api.Refused("%s: %s. Nothing was changed. To migrate what can move now, and the rest once it can, add --when-possible", what, err)
+	}
+	return api.Refused("%s: %s. Nothing was changed", what, err)
+}
+
+// checkMaintenance refuses a maintenance whose VMs cannot be dealt with as requested.
+func (cm *Commands) checkMaintenance(host haven.HostID, q client.Act) error {
+	vms := ledger.MaintenanceVMs(q.VMs)
+	if vms != ledger.MaintenanceMigrate && vms != ledger.MaintenanceShutdown {
+		return nil
+	}
+	what := fmt.Sprintf("cannot migrate the VMs of %s", host)
+	if vms == ledger.MaintenanceShutdown {
+		what = fmt.Sprintf("cannot shut down the VMs of %s", host)
+	}
+	return cm.feasible(what, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+		if err := recovery.CheckReachable(s, in, host); err != nil {
+			return fmt.Errorf("%w (see 'haven explain %s'; without --%s it can enter maintenance)", err, host, vms)
+		}
+		if vms == ledger.MaintenanceShutdown {
+			return nil
+		}
+		return recovery.CheckEvacuation(s, in, cfg, host)
+	})
+}
+
+// checkMove refuses a migration that cannot be carried out. Unlisted describes a VM that the
+// ledger does not have. What the ledger itself rejects is left to it.
+func (cm *Commands) checkMove(name string, id haven.VMID, unlisted *ledger.VM, q client.Act) error {
+	return cm.feasible("cannot migrate "+name, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+		vm := s.VMs[id]
+		if vm == nil {
+			vm = unlisted
+		}
+		if vm == nil || vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || q.To == vm.Owner {
+			return nil
+		}
+		return recovery.CheckMove(s, in, cfg, vm, q.To)
+	})
+}
+
+// checkStart refuses to start a stopped VM that would only wait.
+func (cm *Commands) checkStart(v client.VM) error {
+	return cm.feasible("cannot start "+v.Name, false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+		vm := s.VMs[v.VM]
+		if vm == nil || vm.Passenger || vm.Phase != ledger.PhaseOwned || vm.Desired == ledger.DesiredRunning || s.Boots(vm.Owner, vm.OwnerBoot) {
+			return nil // The ledger answers these.
+		}
+		return recovery.CheckStart(s, in, cfg, vm)
+	})
+}
+
+// checkRetry refuses a retry that would start nothing.
+func (cm *Commands) checkRetry(v client.VM) error {
+	return cm.feasible("cannot retry "+v.Name, false, func(s *ledger.State, _ recovery.Input, _ recovery.Config) error {
+		if vm := s.VMs[v.VM]; vm != nil && vm.Phase == ledger.PhaseFreed {
+			return recovery.CheckRetry(s, vm)
+		}
+		return nil
+	})
+}

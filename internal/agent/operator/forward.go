@@ -1,0 +1,97 @@
+package operator
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/pki"
+)
+
+// atMaster answers from the master, who alone knows everything. An agent that
+// cannot reach it answers from its own copy of the ledger; /v1/status then says
+// stale.
+func (au *Audit) atMaster(serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
+	return func(ctx context.Context, c *api.Call) (any, error) {
+		if au.d.Consensus.IsMaster() {
+			return serve(false)
+		}
+		if master, ok := au.d.Consensus.Master(); ok && master != au.d.Host && c.From == "" {
+			var answer json.RawMessage
+			// The master may have died a moment ago: what is known here, and
+			// marked as old, is worth more than an answer that never comes.
+			ask, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
+			err := au.d.Client.Get(ask, master, c.URI(), &answer)
+			cancel()
+			if err == nil {
+				return answer, nil
+			}
+			au.d.Log.Debug("master did not answer for an operator", "master", master, "error", err)
+		}
+		if au.d.Ledger.Generation() == 0 {
+			own := ""
+			if h, ok := au.d.SelfCheck.SelfHold(); ok {
+				own = "; " + h.Detail
+			} else if said := au.d.SelfCheck.SelfSummary(au.d.SelfCheck.ViewSelf()); said != "" {
+				own = "; " + strings.TrimSuffix(said, ".")
+			}
+			for _, p := range au.d.Planner.MasterProblems() {
+				own += fmt.Sprintf(". %s. %s", p.Text(), p.Fix)
+			}
+			return nil, fmt.Errorf("no master can be reached, and this agent has no copy of the ledger%s: %w", own, haven.ErrUnavailable)
+		}
+		return serve(true)
+	}
+}
+
+// Bounds of an operator's words: they are kept in the ledger.
+const (
+	maxBy     = 200
+	maxReason = 1000
+)
+
+// Sign puts the name of who acts under an act. Only an admin may act in another
+// name, and is named too. What a host passes on was signed where it came in.
+func Sign(q *client.Act, c *api.Call) error {
+	switch {
+	case q.By == "" || c.From == "" && c.Role != pki.RoleAdmin:
+		q.By = c.By
+	case c.From == "":
+		q.By += " as " + c.By
+	}
+	for _, w := range []struct {
+		name, text string
+		limit      int
+	}{{"by", q.By, maxBy}, {"reason", q.Reason, maxReason}} {
+		// It is shown on terminals, too.
+		if len(w.text) > w.limit || !utf8.ValidString(w.text) || strings.ContainsFunc(w.text, unicode.IsControl) {
+			return api.BadRequest(fmt.Errorf("%s: want at most %d characters on one line", w.name, w.limit))
+		}
+	}
+	c.Act = *q
+	return nil
+}
+
+// behalf is who a call is passed on for.
+func behalf(c *api.Call) client.Behalf {
+	return client.Behalf{By: c.By, Role: string(c.Role), Via: string(c.Via), Address: c.Remote}
+}
+
+func (au *Audit) passOn(ctx context.Context, c *api.Call, q any) (any, error) {
+	master, ok := au.d.Consensus.Master()
+	if !ok || c.From != "" || master == au.d.Host {
+		return nil, &client.Error{Problem: client.Problem{Title: haven.ErrNotMaster.Error(), Status: http.StatusMisdirectedRequest, Master: master}}
+	}
+	deedOf(ctx).elsewhere = true
+	var answer json.RawMessage
+	err := au.d.Client.PostFor(ctx, master, c.URI(), behalf(c), q, &answer)
+	return answer, err
+}

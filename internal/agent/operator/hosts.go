@@ -1,0 +1,237 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+func (cm *Commands) arm(armed bool) func(context.Context, *api.Call, client.Act) error {
+	return func(ctx context.Context, _ *api.Call, q client.Act) error {
+		return cm.audit.commitOne(ctx, ledger.SetArmed{Armed: armed, Now: !armed && q.Now, By: q.By, Reason: q.Reason, At: time.Now()})
+	}
+}
+
+// maintenance puts a host into maintenance, or ends that.
+func (cm *Commands) maintenance(on bool) func(context.Context, *api.Call, client.Act) error {
+	return func(ctx context.Context, c *api.Call, q client.Act) error {
+		id, err := cm.namedHost(c)
+		if err != nil {
+			return err
+		}
+		if on {
+			if err := cm.checkMaintenance(id, q); err != nil {
+				return err
+			}
+		}
+		return cm.audit.commitOne(ctx, ledger.SetMaintenance{Host: id, On: on, VMs: ledger.MaintenanceVMs(q.VMs), By: q.By, Reason: q.Reason, At: time.Now()})
+	}
+}
+
+func (cm *Commands) namedHost(c *api.Call) (haven.HostID, error) {
+	id := haven.HostID(c.Path("host"))
+	known := false
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { known = s.Hosts[id] != nil })
+	if _, ok := cm.d.Config.Host(id); !ok && !known {
+		return "", fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
+	}
+	return id, nil
+}
+
+// confirmDead takes an operator's word that a host is off (P2). While anything
+// shows life it is refused, unless it is forced.
+func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) error {
+	id, err := cm.namedHost(c)
+	if err != nil {
+		return err
+	}
+	if err := byName(q); err != nil {
+		return err
+	}
+	j, _ := cm.d.Detector.Latest().Host(id)
+	var incident haven.IncidentID
+	var boot haven.BootID
+	open, kept, dead := false, false, false
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			boot, incident = h.Boot, h.Incident
+			open, dead = incident != "", h.ProvedDead()
+			kept = h.ProvedDead() && h.Maintenance != nil && h.Maintenance.Keeps == h.Boot
+		}
+	})
+	if kept {
+		// It is proved dead already; what is missing is the word that this was not on
+		// purpose, or that its VMs need not wait.
+		return cm.audit.commitOne(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
+	}
+	if !q.Force {
+		if err := cm.MayCallDead(id); err != nil {
+			return err
+		}
+	}
+	if boot == "" {
+		return api.Refused("host %s never took part in the cluster", id)
+	}
+	m := cm.d.Consensus.Leading()
+	if m == nil {
+		return haven.ErrNotMaster
+	}
+	cmds := cm.endOpenBoots(id, q, c.At)
+	if dead && len(cmds) > 0 {
+		return cm.audit.commitOne(ctx, cmds...)
+	}
+	now := c.At
+	entry := ledger.Entry{At: now, Term: m.Term, By: cm.d.Host, What: fmt.Sprintf("%s says%s that the host is off: %s", q.By, map[bool]string{true: ", and forces it,"}[q.Force], q.Reason), Evidence: j.Evidence}
+	if !open {
+		incident = haven.IncidentID(fmt.Sprintf("%s-%s-confirm", now.UTC().Format("0102-150405"), id))
+		cmds = append(cmds, ledger.OpenIncident{ID: incident, Host: id, Boot: boot, Verdict: j.Verdict, Entry: entry})
+	}
+	cmds = append(cmds, ledger.ProveDead{
+		ID: incident, Entry: entry, Manual: cm.d.Master.ManualRelease(id), Force: q.Force,
+		Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: now, Detail: q.Reason, Evidence: j.Evidence},
+	})
+	return cm.audit.commitOne(ctx, cmds...)
+}
+
+// endOpenBoots is an operator's word about the boots of a host that never registered.
+func (cm *Commands) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
+	beats := cm.d.Detector.Latest().VmLists[id] // A master has judged.
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			for _, boot := range recovery.OpenBoots(s, h, beats) {
+				cmds = append(cmds, ledger.ProveOff{Unregistered: true, Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: at, Detail: q.Reason}})
+			}
+		}
+	})
+	return cmds
+}
+
+// byName refuses an operator's word about a host when nobody stands for it.
+func byName(q client.Act) error {
+	if q.By == api.ByLocal {
+		return api.BadRequest(errors.New("an operator's word is a proof by name, and root is nobody's name: use --by NAME"))
+	}
+	return nil
+}
+
+// takesWord says whether an operator's word is enough for a host, of which Haven then
+// believes that it runs nothing.
+func (cm *Commands) takesWord(id haven.HostID, q client.Act) error {
+	over := false
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			over = h.Boot != "" && h.Over()
+		}
+	})
+	if err := byName(q); err != nil || over || q.Force {
+		return err
+	}
+	return cm.MayCallDead(id)
+}
+
+// MayCallDead refuses while anything shows life of a host. The verdict alone is
+// not enough: it is unknown, too, when this master does not trust itself, and suspect
+// for the first seconds of the agent's silence, whatever else lives.
+func (cm *Commands) MayCallDead(id haven.HostID) error {
+	j, judgedBefore := cm.d.Detector.Latest().Host(id)
+	if judgedBefore {
+		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
+		if j.MayBeat || !slices.Contains(silent, j.Verdict) {
+			return api.Refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
+		}
+	}
+	if rep := cm.d.Evidence.ReportOf(id); rep != nil && time.Since(rep.At) <= cm.d.Hosts.ConnectedFor() {
+		return api.Refused("the agent of host %s reports; when you are certain that the host is off, use --force", id)
+	}
+	for _, snap := range cm.d.Heartbeats.Snapshots() {
+		if hv := snap.Host(id); hv.Agent.Moving == haven.Yes || hv.Helper.Moving == haven.Yes {
+			return api.Refused("host %s writes beats on store %s; when you are certain that it is off, use --force", id, snap.Store)
+		}
+	}
+	if sign, lives := SignOfLife(j.Evidence, cm.d.Detector.LivenessInterval()); lives {
+		return api.Refused("host %s shows life: %s; when you are certain that it is off, use --force", id, sign)
+	}
+	return nil
+}
+
+// SignOfLife finds evidence that shows life, whoever saw it lately.
+func SignOfLife(all []haven.Evidence, fresh time.Duration) (haven.Evidence, bool) {
+	for _, e := range all {
+		if e.Age <= fresh && detect.ShowsLife(e) {
+			return e, true
+		}
+	}
+	return haven.Evidence{}, false
+}
+
+// releaseFenced lets a host that was fenced be given VMs again.
+func (cm *Commands) releaseFenced(ctx context.Context, c *api.Call, q client.Act) error {
+	id, err := cm.namedHost(c)
+	if err != nil {
+		return err
+	}
+	var fenced *ledger.Fenced
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			fenced = h.Fenced
+		}
+	})
+	if fenced == nil {
+		return api.Refused("host %s does not wait for a release", id)
+	}
+	return cm.audit.commitOne(ctx, ledger.ReleaseFenced{Host: id, Incident: fenced.Incident, By: q.By, Reason: q.Reason, At: c.At})
+}
+
+// releaseHost says that a host need not be waited for after a restore.
+func (cm *Commands) releaseHost(ctx context.Context, c *api.Call, q client.Act) error {
+	id, err := cm.namedHost(c)
+	if err != nil {
+		return err
+	}
+	if err := cm.takesWord(id, q); err != nil {
+		return err
+	}
+	return cm.audit.commitOne(ctx, ledger.ReleaseHost{Host: id, By: q.By, At: time.Now()})
+}
+
+// removeHost has the ledger forget a host that is gone for good.
+func (cm *Commands) removeHost(ctx context.Context, c *api.Call, q client.Act) error {
+	id, err := cm.namedHost(c)
+	if err != nil {
+		return err
+	}
+	if err := cm.takesWord(id, q); err != nil {
+		return err
+	}
+	var boot haven.BootID
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			boot = h.Boot
+		}
+	})
+	return cm.audit.commitOne(ctx, ledger.RemoveHost{Host: id, Boot: boot, Stopped: q.Stopped, By: q.By, At: time.Now()})
+}
+
+// trustPower clears the distrust of a host's BMC.
+func (cm *Commands) trustPower(ctx context.Context, c *api.Call, q client.Act) error {
+	id, err := cm.namedHost(c)
+	if err != nil {
+		return err
+	}
+	var clears uint64
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			clears = h.Power.Cleared + 1
+		}
+	})
+	return cm.audit.commitOne(ctx, ledger.LearnPower{Host: id, By: q.By, Reason: q.Reason, At: c.At, Clears: clears})
+}

@@ -1,0 +1,56 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/notify"
+)
+
+// notifyActed tells what an operator did.
+func (cm *Commands) notifyActed(c *api.Call, q client.Act) {
+	what := strings.TrimPrefix(c.URI(), "/v1/")
+	text := fmt.Sprintf("%s did: %s", q.By, what)
+	if q.Reason != "" {
+		text += ", because: " + q.Reason
+	}
+	cm.d.Notices.Notify(notify.Event{
+		Kind: notify.KindOperator, Host: haven.HostID(c.Path("host")), Text: text,
+		ID: notify.NewID(notify.KindOperator, what, time.Now().UTC().Format(time.RFC3339Nano)),
+	})
+}
+
+// testNotify sends a test from this very agent: each has its own way to the
+// targets, and each may be master one day.
+func (cm *Commands) testNotify(ctx context.Context, c *api.Call) (any, error) {
+	var q client.NotifyTest
+	if err := c.Decode(&q); err != nil {
+		return nil, err
+	}
+	refuse := func(err error) error {
+		return &client.Error{Problem: client.Problem{Title: "nobody to notify", Status: http.StatusNotFound, Detail: err.Error()}}
+	}
+	if cm.d.Notifier == nil {
+		return nil, refuse(fmt.Errorf("%w: none is configured", notify.ErrNoTarget))
+	}
+	out, err := cm.d.Notifier.Test(ctx, q.Target, c.By)
+	if errors.Is(err, notify.ErrNoTarget) {
+		return nil, refuse(err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	cm.d.Log.Info("notifications were tested", "by", c.By, "target", q.Target)
+	answer := client.NotifyTested{By: cm.d.Host}
+	for _, o := range out {
+		answer.Targets = append(answer.Targets, client.NotifyOutcome{Target: o.Target, Type: o.Type, Took: client.MillisOf(o.Took), Error: o.Error})
+	}
+	return answer, nil
+}

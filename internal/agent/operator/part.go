@@ -1,0 +1,117 @@
+// Package operator serves the operator API: routes, views, commands and the audit log.
+package operator
+
+import (
+	"log/slog"
+	"sync"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/operator/pending"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/report"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/pki"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Config          *config.Config
+	Credentials     *pki.Credentials
+	Host            haven.HostID
+	Hypervisor      vms.Hypervisor
+	Log             *slog.Logger
+	Notifier        notices.Notifier
+	PendingActsFile string
+	Version         string
+
+	Client   *client.Client
+	Clock    evidence.Clock
+	Evidence *evidence.Store
+	Ledger   *ledger.Store
+	Peers    *peer.Calls
+	Tasks    *sync.WaitGroup
+
+	Actions    *master.Actions
+	Consensus  *consensus.Node
+	Detector   *detect.Loop
+	Doctor     *diagnose.Doctor
+	Fencer     *fence.Fencer
+	Heartbeats *heartbeat.Stores
+	Hosts      *members.List
+	Keyring    *keyring.Ring
+	Master     *master.Reconciler
+	Notices    *notices.Sender
+	Planner    *master.Planner
+	Power      *power.Devices
+	Reporter   *report.Reporter
+	SelfCheck  *detect.SelfCheck
+}
+
+// Audit records operators' actions in the ledger and forwards their requests to the master.
+type Audit struct {
+	d *Deps
+
+	pendingActs *pending.Queue
+}
+
+// Views answers the operator's read requests.
+type Views struct {
+	d *Deps
+
+	Enrolment Enrolment
+}
+
+// Commands carries out the operator's write requests.
+type Commands struct {
+	d     *Deps
+	audit *Audit
+	views *Views
+}
+
+// API is the route table of the operator API.
+type API struct {
+	d        *Deps
+	audit    *Audit
+	commands *Commands
+	views    *Views
+
+	Sessions *api.Sessions
+}
+
+// Parts holds the parts of this package.
+type Parts struct {
+	Audit    *Audit
+	Views    *Views
+	Commands *Commands
+	API      *API
+}
+
+// New returns the parts without starting them. It does no I/O.
+func New(d Deps) *Parts {
+	p := &Parts{
+		Audit:    &Audit{d: &d},
+		Views:    &Views{d: &d},
+		Commands: &Commands{d: &d},
+		API:      &API{d: &d},
+	}
+	p.Commands.audit, p.Commands.views = p.Audit, p.Views
+	p.API.audit, p.API.commands, p.API.views = p.Audit, p.Commands, p.Views
+
+	p.API.Sessions = api.NewSessions(p.API.commands)
+	return p
+}

@@ -1,0 +1,70 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/operator/pending"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// OpenPendingActs reads the audit entries that wait for a master. The agent starts even if they are lost.
+func (au *Audit) OpenPendingActs() {
+	var err error
+	if au.pendingActs, err = pending.Open(au.d.PendingActsFile); err != nil {
+		au.d.Log.Error("cannot read the audit entries that wait for a master", "error", err)
+	}
+}
+
+// Without a quorum an operator can still read a host's power and switch it on, which is how a
+// quorum comes back. A majority may be at work elsewhere, and this agent's ledger may be old,
+// so the command must be safe whatever has been proved of the host (P1, P2):
+//
+//   - "On" goes only to a device that reads off and switches power. It begins a new boot. A proof
+//     is about the boot that ended, and the boot gate keeps the new one from starting protected VMs.
+//   - It never goes to a device that cuts storage access or waits for a poison pill to act.
+//     That would undo the fence of a boot that may still run.
+//
+// Nothing is switched off, proved or ordered (P3).
+
+// pendingEvery is how often audit entries that wait for a master are offered to one.
+const pendingEvery = 2 * time.Second
+
+// RecordPending hands the audit entries that were made without a quorum to the next master.
+func (au *Audit) RecordPending(ctx context.Context) {
+	tick := time.NewTicker(pendingEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		for _, act := range au.pendingActs.All() {
+			if au.offerAct(ctx, act) != nil {
+				break
+			}
+			if err := au.pendingActs.Recorded(act); err != nil {
+				au.d.Log.Warn("cannot save the audit entries that wait for a master", "error", err)
+			}
+		}
+	}
+}
+
+// offerAct has the master record one entry. The history of power commands takes neither a host
+// that never registered nor an entry that is passed to an older master; then the entry goes
+// into the audit log alone.
+func (au *Audit) offerAct(ctx context.Context, act ledger.Act) error {
+	ctx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
+	defer cancel()
+	err := au.recordAct(ctx, act)
+	if answer, ok := errors.AsType[*client.Error](err); ok && act.Action != "" && (answer.Status == http.StatusConflict || answer.Status == http.StatusBadRequest) {
+		act.Action = ""
+		return au.recordAct(ctx, act)
+	}
+	return err
+}

@@ -1,0 +1,43 @@
+package operator
+
+import (
+	"context"
+	"time"
+
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// setPolicy takes an operator's word on one VM, at the master, and answers with what
+// counts then.
+func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
+	var q client.VMAct
+	if err := c.Decode(&q); err != nil {
+		return nil, err
+	}
+	if err := Sign(&q.Act, c); err != nil {
+		return nil, err
+	}
+	if err := q.Set.Validate(); err != nil {
+		return nil, api.BadRequest(err)
+	}
+	if !cm.d.Consensus.IsMaster() {
+		return cm.audit.passOn(ctx, c, q)
+	}
+	deedOf(ctx).with = particulars{Protect: q.Protect, Clear: q.Clear, Set: q.Set}
+	vm, err := cm.views.findVM(c.Path("vm"))
+	if err != nil {
+		return nil, err
+	}
+	if vm.Manager != "" && ledger.Protection(q.Protect) == ledger.ProtectYes {
+		return nil, api.Refused("%s belongs to %s: if Haven restarted it too, it could run twice", vm.Name, vm.Manager.Title())
+	}
+	wish := ledger.SetWish{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
+	if err := cm.audit.commitOne(ctx, wish); err != nil {
+		return nil, err
+	}
+	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
+	cm.notifyActed(c, q.Act)
+	return cm.views.viewVM(string(vm.VM))
+}

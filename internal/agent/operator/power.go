@@ -1,0 +1,216 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/notify"
+)
+
+// operateLimit bounds an operator's power command. It is shorter than the agent's shutdown limit.
+const operateLimit = time.Minute
+
+func (cm *Commands) resetCap(ctx context.Context, c *api.Call, q client.Act) error {
+	act := ledger.Act{Action: ledger.ActCapReset, By: q.By, Reason: q.Reason, At: c.At}
+	return cm.audit.commitOne(ctx, ledger.RecordAct{Act: act})
+}
+
+// operate carries out an operator's action on a host's power, at the master.
+func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
+	var q client.Act
+	if err := c.Decode(&q); err != nil {
+		return nil, err
+	}
+	if err := Sign(&q, c); err != nil {
+		return nil, err
+	}
+	m := cm.d.Consensus.Leading()
+	if m == nil {
+		return cm.operateElsewhere(ctx, c, q)
+	}
+	id, err := cm.namedHost(c)
+	if err != nil {
+		return nil, err
+	}
+	answer := client.FenceAnswer{Host: id, Action: haven.FenceAction(c.Path("action")), Status: "done"}
+	if err := power.CheckLight(answer.Action, q.Light); err != nil {
+		return nil, api.BadRequest(err)
+	}
+	ladder := cm.d.Fencer.Levels(id)
+	if len(ladder) == 0 {
+		return nil, api.Refused("host %s: %s", id, fence.ErrNoDevice)
+	}
+	switch answer.Action {
+	case haven.ActionStatus, haven.ActionTest:
+		deedOf(ctx).none = true
+		answer.Devices = cm.d.Power.ReadDevices(ctx, id)
+		cm.d.Notices.Notify(Looked(answer, q.By))
+		return answer, nil
+	case haven.ActionOff, haven.ActionOn, haven.ActionBlink:
+		if err := cm.MayOperate(id, answer.Action, q); err != nil {
+			return nil, err
+		}
+		return cm.command(ctx, m, c, answer, q, ladder)
+	case haven.ActionNone, haven.ActionReboot:
+		fallthrough
+	default:
+		return nil, api.BadRequest(fmt.Errorf("action %q: want on, off, status, blink or test", answer.Action))
+	}
+}
+
+// Looked tells of an operator's look at a host's power, for those who want to know
+// of everything that is asked of a board.
+func Looked(answer client.FenceAnswer, by string) notify.Event {
+	var words []string
+	for _, d := range answer.Devices {
+		words = append(words, d.Device+": "+cmp.Or(d.Failed, string(d.Power)))
+	}
+	return notify.Event{
+		Kind: notify.KindOperator, Severity: notify.Info, Host: answer.Host,
+		Text: fmt.Sprintf("%s of %s, for %s: %s", answer.Action, answer.Host, by, strings.Join(words, ", ")),
+		ID:   notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), time.Now().UTC().Format(time.RFC3339Nano)),
+	}
+}
+
+// command sends a power command in an operator's name. It is in the ledger before.
+func (cm *Commands) command(ctx context.Context, m *consensus.Leadership, c *api.Call, answer client.FenceAnswer, q client.Act, ladder [][]fencing.Rung) (any, error) {
+	leave, err := cm.d.Power.Readings.Acquire(answer.Host)
+	if err != nil {
+		return nil, api.Refused("host %s: %s", answer.Host, err)
+	}
+	act := ledger.Act{Action: answer.Action, Host: answer.Host, By: q.By, Reason: reasonOf(q), Force: q.Force, At: c.At, Outcome: ledger.OutcomeBegun}
+	if err := cm.audit.commitOne(ctx, ledger.RecordAct{Act: act}); err != nil {
+		leave()
+		return nil, err
+	}
+	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
+	cm.notifyActed(c, q)
+	permit := func(ctx context.Context) error {
+		if err := cm.d.Consensus.VerifyLeadership(ctx, m); err != nil {
+			return err
+		}
+		return cm.MayOperate(answer.Host, answer.Action, q)
+	}
+	return cm.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
+		defer leave() // before the answer: who has that may send the next command
+		ended := cm.carryOut(ctx, answer, q, ladder, permit)
+		cm.audit.endAct(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.Outcome(ended.Status), Detail: ended.Detail})
+		return ended
+	})
+}
+
+// awaitCommand runs a power command, and returns its result or that it goes on. The command
+// outlives the operator's request, and ends before the agent.
+func (cm *Commands) awaitCommand(ctx context.Context, answer client.FenceAnswer, run func(context.Context) client.FenceAnswer) (any, error) {
+	long, cancel := context.WithTimeout(context.WithoutCancel(ctx), operateLimit)
+	over := make(chan client.FenceAnswer, 1)
+	cm.d.Tasks.Go(func() {
+		defer cancel()
+		over <- run(long)
+	})
+	timer := time.NewTimer(power.OperatorWait)
+	defer timer.Stop()
+	select {
+	case answer = <-over:
+	case <-timer.C:
+		answer.Status, answer.Detail = "begun", "it goes on; 'haven fence status "+string(answer.Host)+"' shows the power"
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	return answer, nil
+}
+
+// reasonOf is what the ledger keeps for the reason. What was asked of a light is
+// told in it: an agent of an older version ends at an entry with an unknown field,
+// which a light is not worth.
+func reasonOf(q client.Act) string {
+	said := ""
+	switch {
+	case q.Light == nil:
+		return q.Reason
+	case *q.Light == 0:
+		said = "light out"
+	default:
+		said = fmt.Sprintf("light for %d s", *q.Light)
+	}
+	if q.Reason != "" {
+		said += ": " + q.Reason
+	}
+	return said
+}
+
+// carryOut does it, and tells people how it ended.
+func (cm *Commands) carryOut(ctx context.Context, answer client.FenceAnswer, q client.Act, ladder [][]fencing.Rung, permit fencing.Permit) client.FenceAnswer {
+	var err error
+	switch answer.Action {
+	case haven.ActionOff:
+		var out fencing.ClimbOutcome
+		if out, err = fencing.ExecuteClimb(ctx, fencing.DefaultClimbPolicy(), ladder, permit); err == nil && !out.Proved {
+			err = &fence.Unproved{ClimbOutcome: out}
+		}
+		answer.Detail = out.Detail
+	case haven.ActionOn:
+		answer.Detail, err = fencing.TurnOn(ctx, ladder, permit)
+	case haven.ActionBlink:
+		answer.Detail, err = fencing.Blink(ctx, ladder, power.LightLength(q.Light), permit)
+	case haven.ActionNone, haven.ActionReboot, haven.ActionStatus, haven.ActionTest: // see operate
+	}
+	if err != nil {
+		answer.Status, answer.Detail = "failed", err.Error()
+	}
+	cm.d.Log.Warn("power command of an operator is over", "by", q.By, "host", answer.Host, "action", answer.Action, "status", answer.Status, "detail", answer.Detail)
+	cm.d.Notices.Notify(notify.Event{
+		Kind: notify.KindOperator, Host: answer.Host,
+		Text: fmt.Sprintf("%s of %s, for %s: %s: %s", answer.Action, answer.Host, q.By, answer.Status, answer.Detail),
+		ID:   notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), answer.Status, time.Now().UTC().Format(time.RFC3339Nano)),
+	})
+	cm.d.Detector.Wake()
+	return answer
+}
+
+// MayOperate is asked before an operator's power command is recorded and right
+// before it leaves.
+func (cm *Commands) MayOperate(id haven.HostID, action haven.FenceAction, q client.Act) error {
+	pending, cut, wrong := false, false, cm.d.Power.WrongDevice(id)
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			cut = h.ProvedDead() && h.Proof.Kind == haven.ProofDevice
+		}
+		for _, in := range s.OpenIncidents() {
+			if _, p := in.Pending(); p && in.Host == id {
+				pending = true
+			}
+		}
+	})
+	switch {
+	case action == haven.ActionBlink:
+		return nil
+	case wrong != "":
+		return api.Refused("a device of host %s seems to be another host's: %s; when it is its own: haven host trust-bmc %s", id, wrong, id)
+	case pending:
+		return api.Refused("host %s is being fenced: its power is not touched before that is over", id)
+	case action == haven.ActionOn && cut:
+		return api.Refused("host %s was cut off its storage and has not booted since: it may still run VMs that were started elsewhere, and would write to their disks; power-cycle it first", id)
+	case action == haven.ActionOn:
+		return nil
+	case id == cm.d.Host:
+		return api.Refused("host %s is the master: a host does not power itself off", id)
+	case q.Force && q.By == api.ByLocal:
+		return api.BadRequest(errors.New("a live host is powered off by name, and root is nobody's name: use --by NAME"))
+	case q.Force:
+		return nil
+	}
+	return cm.MayCallDead(id)
+}

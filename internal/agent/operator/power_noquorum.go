@@ -1,0 +1,113 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// operateElsewhere handles a power request on an agent that is not the master.
+func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.Act) (any, error) {
+	_, known := cm.d.Consensus.Master()
+	if cm.d.Consensus.Election.Votes() { // Gossip names a master for as long as it holds its followers for alive.
+		known = cm.d.Consensus.Election.Leader().Host != ""
+	}
+	if known || c.From != "" {
+		return cm.audit.passOn(ctx, c, q)
+	}
+	id, err := cm.namedHost(c)
+	if err != nil {
+		return nil, err
+	}
+	answer := client.FenceAnswer{Host: id, Action: haven.FenceAction(c.Path("action")), Status: "done"}
+	if err := power.CheckLight(answer.Action, q.Light); err != nil {
+		return nil, api.BadRequest(err)
+	}
+	switch {
+	case len(cm.d.Power.Levels[id]) == 0:
+		return nil, api.Refused("host %s: %s", id, fence.ErrNoDevice)
+	case answer.Action == haven.ActionStatus, answer.Action == haven.ActionTest:
+		deedOf(ctx).none = true
+		answer.Devices = cm.d.Power.ReadDevices(ctx, id)
+		cm.d.Notices.Notify(Looked(answer, q.By))
+		return answer, nil
+	case answer.Action == haven.ActionOn:
+		return cm.powerOnWithoutQuorum(ctx, c, answer, q)
+	}
+	return nil, &client.Error{Problem: client.Problem{
+		Title: haven.ErrNotMaster.Error(), Status: http.StatusMisdirectedRequest,
+		Detail: "without a quorum only 'haven fence status', 'test' and 'on' work; see 'haven status'",
+	}}
+}
+
+// powerOnWithoutQuorum switches a host on. Its audit entry is saved first, and reaches the
+// ledger when there is a master again.
+func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answer client.FenceAnswer, q client.Act) (any, error) {
+	id, d := answer.Host, deedOf(ctx)
+	d.entered = true
+	act := d.act()
+	record := func(outcome ledger.Outcome, detail string) {
+		act.Outcome, act.Detail = outcome, notices.Clip(strings.TrimSuffix("without a quorum: "+detail, ": "), maxReason)
+		if err := cm.audit.pendingActs.Put(act); err != nil { // A full disk may be what cost the quorum.
+			cm.d.Log.Warn("an audit entry is kept in memory only", "by", act.By, "what", act.What, "error", err)
+		}
+	}
+	ladder, skipped := cm.powerSwitches(id)
+	permit := func(context.Context) error {
+		if wrong := cm.d.Power.WrongDevice(id); wrong != "" {
+			return api.Refused("a device of host %s seems to be another host's: %s", id, wrong)
+		}
+		return nil
+	}
+	err := permit(ctx)
+	if len(ladder) == 0 {
+		err = api.Refused("host %s has no device that switches its power; %s could undo a fence, and needs a quorum", id, strings.Join(skipped, ", "))
+	}
+	var leave func()
+	if err == nil {
+		if leave, err = cm.d.Power.Readings.Acquire(id); err != nil {
+			err = api.Refused("host %s: %s", id, err)
+		}
+	}
+	if err != nil {
+		record(ledger.OutcomeRefused, err.Error())
+		return nil, err
+	}
+	act.Action = haven.ActionOn
+	record(ledger.OutcomeBegun, "")
+	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "quorum", false)
+	cm.notifyActed(c, q)
+	return cm.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
+		defer leave()
+		ended := cm.carryOut(ctx, answer, q, ladder, permit)
+		if len(skipped) > 0 {
+			ended.Detail += fmt.Sprintf("; not switched without a quorum: %s", strings.Join(skipped, ", "))
+		}
+		record(ledger.Outcome(ended.Status), ended.Detail)
+		return ended
+	})
+}
+
+// powerSwitches returns a host's devices that only switch power, and the names of the others.
+func (cm *Commands) powerSwitches(id haven.HostID) (ladder [][]fencing.Rung, skipped []string) {
+	for _, level := range cm.d.Power.Levels[id] {
+		for _, dev := range level {
+			if dev.Storage || dev.Completion > 0 || dev.OnAtBoot {
+				skipped = append(skipped, dev.Name)
+			} else {
+				ladder = append(ladder, []fencing.Rung{cm.d.Fencer.Rung(id, dev)})
+			}
+		}
+	}
+	return ladder, skipped
+}

@@ -1,0 +1,86 @@
+package operator
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/ledger/backup"
+)
+
+// electionError tells an operator why the replicated log does not do what he wants.
+func electionError(err error) error {
+	if errors.Is(err, election.ErrRefused) {
+		return api.Refused("%s", err)
+	}
+	return err
+}
+
+func (cm *Commands) transfer(ctx context.Context, _ *api.Call, q client.Act) error {
+	if err := cm.audit.begin(ctx); err != nil {
+		return err
+	}
+	return electionError(cm.d.Consensus.Election.Transfer(ctx, q.To))
+}
+
+func (cm *Commands) removeServer(ctx context.Context, c *api.Call, _ client.Act) error {
+	return electionError(cm.d.Consensus.Election.Remove(ctx, haven.HostID(c.Path("host"))))
+}
+
+// saveLedger answers with a backup of the ledger as the master has it.
+func (cm *Commands) saveLedger(ctx context.Context, c *api.Call) (any, error) {
+	if !cm.d.Consensus.IsMaster() {
+		master, ok := cm.d.Consensus.Master()
+		if !ok || c.From != "" || master == cm.d.Host {
+			return nil, fmt.Errorf("no master can be reached: %w", haven.ErrUnavailable)
+		}
+		var answer json.RawMessage
+		err := cm.d.Client.GetFor(ctx, master, c.URI(), behalf(c), &answer)
+		return answer, err
+	}
+	if err := cm.d.Consensus.Election.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	state, err := cm.d.Ledger.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	s, at, err := ledger.ReadSnapshot(state)
+	if err != nil {
+		return nil, err
+	}
+	file, err := backup.Write(backup.Header{
+		Cluster: cm.d.Config.Cluster, Generation: s.Generation, Index: at.Index, Term: at.Term, Hosts: len(s.Hosts), VMs: s.CountProtected(),
+		TakenAt: time.Now(), TakenBy: cm.d.Host,
+	}, state)
+	if err != nil {
+		return nil, err
+	}
+	if len(file) > client.MaxBackup {
+		return nil, api.Refused("the backup has %d octets, more than the %d that can be sent", len(file), client.MaxBackup)
+	}
+	cm.d.Log.Warn("a backup of the ledger was given out", "by", c.By, "generation", s.Generation, "index", at.Index)
+	return client.Backup{File: file}, nil
+}
+
+// restoreLedger replaces the ledger by a backup, as the next generation.
+func (cm *Commands) restoreLedger(ctx context.Context, _ *api.Call, q client.Act) error {
+	h, state, err := backup.Read(q.File)
+	if err != nil {
+		return api.BadRequest(err)
+	}
+	if h.Cluster != cm.d.Config.Cluster {
+		return api.Refused("the backup is of cluster %q, this is %q", h.Cluster, cm.d.Config.Cluster)
+	}
+	if why := cm.d.Consensus.PendingOperations(); why != "" && !q.Force {
+		return api.Refused("%s: the restored ledger would know nothing of it; wait for the end, or force it", why)
+	}
+	return cm.d.Master.ReplaceLedger(ctx, h, state, q, cm.audit.begin)
+}

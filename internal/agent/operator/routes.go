@@ -1,0 +1,291 @@
+package operator
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/doctor"
+)
+
+// Routes is the whole API.
+func (ap *API) Routes() []api.Route {
+	all := slices.Concat(ap.d.Peers.Routes(), ap.operatorRoutes(), ap.operateRoutes(), ap.policyRoutes(), ap.keyRoutes(), ap.raftRoutes(), ap.accessRoutes(), ap.eventRoutes(), ap.doctorRoutes())
+	for i := range all {
+		all[i] = ap.audit.recorded(all[i])
+	}
+	return api.Described(ap.d.Version, all)
+}
+
+// operatorRoutes are for people and their programs.
+func (ap *API) operatorRoutes() []api.Route {
+	return slices.Concat(ap.viewRoutes(), ap.incidentRoutes(), ap.actRoutes())
+}
+
+// The statuses of a route about one thing, which may not be there, and which may be
+// in no state for what is asked.
+var (
+	mayBeMissing = []int{http.StatusNotFound}
+	mayBeRefused = []int{http.StatusNotFound, http.StatusConflict}
+)
+
+// view makes a route that only tells. Answer is a zero value of what it tells.
+func view(path, summary string, answer any, serve func(context.Context, *api.Call) (any, error)) api.Route {
+	return api.Route{Pattern: "GET " + path, Need: api.NeedViewer, Summary: summary, Answer: answer, Serve: serve}
+}
+
+// viewOf makes a route that tells of one thing in the path.
+func viewOf(path, summary string, answer any, serve func(context.Context, *api.Call) (any, error)) api.Route {
+	r := view(path, summary, answer, serve)
+	r.Errors = mayBeMissing
+	return r
+}
+
+// listBy makes a route one whose answer is a list, with the field that tells its entries
+// apart and what it can be asked for only.
+func listBy(key string, r api.Route, only ...api.Param) api.Route {
+	r.Key, r.Query = key, only
+	return r
+}
+
+var ofHost = api.Param{Name: "host", About: "Only those of this host.", Example: "kvm-01"}
+
+func (ap *API) viewRoutes() []api.Route {
+	plan := view("/v1/plan", "What would happen if hosts failed now: where each of their VMs would go, and how long it would take.", client.FailurePlan{},
+		func(ctx context.Context, c *api.Call) (any, error) {
+			return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.SurveyAndPlan(ctx, c.Query("fail")) })(ctx, c)
+		})
+	plan.Query = []api.Param{{Name: "fail", About: "The hosts that fail at once, with commas between them.", Example: "kvm-01,kvm-02", Required: true}}
+	return []api.Route{
+		view("/v1/members", "The hosts as gossip shows them to the agent that answers.", client.Members{},
+			func(context.Context, *api.Call) (any, error) { return ap.views.viewMembers(), nil }),
+		view("/v1/raft", "Raft as the agent that answers sees it.", client.Raft{},
+			func(context.Context, *api.Call) (any, error) { return ap.views.viewRaft(), nil }),
+		view("/v1/status", "The health of the cluster, and all that is held.", client.Status{},
+			ap.audit.atMaster(func(bool) (any, error) { return ap.views.ViewStatus(), nil })),
+		listBy("host", view("/v1/hosts", "All configured hosts, with their verdicts and the evidence for them.", []client.Host{},
+			ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewHosts(), nil }))),
+		viewOf("/v1/hosts/{host}", "One configured host.", client.Host{},
+			func(ctx context.Context, c *api.Call) (any, error) {
+				return ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewHost(haven.HostID(c.Path("host"))) })(ctx, c)
+			}),
+		listBy("at", viewOf("/v1/hosts/{host}/decisions", "The latest changes of a host's verdict, the latest first.", []client.Decision{},
+			func(ctx context.Context, c *api.Call) (any, error) {
+				return ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewDecisions(haven.HostID(c.Path("host"))) })(ctx, c)
+			})),
+		listBy("vm", view("/v1/vms", "All VMs that hosts report or that are protected.", []client.VM{},
+			func(ctx context.Context, c *api.Call) (any, error) {
+				return ap.audit.atMaster(func(bool) (any, error) { return vmsOf(ap.views.viewVMs(), haven.HostID(c.Query("host"))), nil })(ctx, c)
+			}), ofHost),
+		view("/v1/capacity", "Whether all VMs would find a host again if hosts failed.", client.Capacity{},
+			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.ViewCapacity() })),
+		plan,
+		view("/healthz", "Says that the agent answers.", client.Health{},
+			func(context.Context, *api.Call) (any, error) { return client.Health{Status: "ok"}, nil }),
+		view("/readyz", "Says that the agent takes part in a cluster that has a master; 503 when not.", client.Ready{},
+			func(context.Context, *api.Call) (any, error) { return ap.views.viewReady() }),
+	}
+}
+
+func (ap *API) incidentRoutes() []api.Route {
+	recording := viewOf("/v1/incidents/{id}/recording", "A piece of what the flight recorder of the master, or else of the agent that answers, has of an incident.", client.RecordingPiece{},
+		func(ctx context.Context, c *api.Call) (any, error) {
+			return ap.audit.atMaster(func(bool) (any, error) {
+				return ap.d.Detector.ReadRecording(ctx, haven.IncidentID(c.Path("id")), c.Query("offset"))
+			})(ctx, c)
+		})
+	recording.Query = []api.Param{{Name: "offset", About: "Where the piece begins, in bytes.", Example: "0"}}
+	return []api.Route{
+		listBy("id", view("/v1/incidents", "All incidents, the latest first, without their time lines.", []client.Incident{},
+			func(ctx context.Context, c *api.Call) (any, error) {
+				return ap.audit.atMaster(func(bool) (any, error) {
+					return incidentsOf(ap.views.viewIncidents(), haven.HostID(c.Query("host")), c.Query("state"))
+				})(ctx, c)
+			}), ofHost, api.Param{Name: "state", About: "Only those that are open, or closed.", Example: "open"}),
+		viewOf("/v1/incidents/{id}", "One incident with its time line.", client.Incident{},
+			func(ctx context.Context, c *api.Call) (any, error) {
+				return ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewIncident(haven.IncidentID(c.Path("id"))) })(ctx, c)
+			}),
+		recording,
+	}
+}
+
+// vmsOf picks the VMs of one host, if one is named.
+func vmsOf(all []client.VM, host haven.HostID) []client.VM {
+	return slices.DeleteFunc(all, func(v client.VM) bool { return host != "" && v.Owner != host })
+}
+
+// incidentsOf picks the incidents of one host, if one is named, and of one state.
+func incidentsOf(all []client.Incident, host haven.HostID, state string) (any, error) {
+	if state != "" && state != "open" && state != "closed" {
+		return nil, api.BadRequest(fmt.Errorf("state %.30q: want open or closed", state))
+	}
+	return slices.DeleteFunc(all, func(in client.Incident) bool {
+		return host != "" && in.Host != host || state != "" && (state == "closed") != (in.Step == haven.StepClosed)
+	}), nil
+}
+
+// act makes a route of an operator's act, which the master carries out.
+func (ap *API) act(path string, need api.Need, summary string, serve func(context.Context, *api.Call, client.Act) error) api.Route {
+	return api.Route{
+		Pattern: "POST " + path, Need: need, MaxBytes: client.MaxSmallBytes, Serve: ap.acting(serve),
+		Summary: summary, Body: client.Act{}, Answer: client.Done{}, Errors: mayBeRefused,
+	}
+}
+
+func (ap *API) actRoutes() []api.Route {
+	return []api.Route{
+		{
+			Pattern: "POST " + client.PathNotifyTest, Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.testNotify,
+			Summary: "Has the agent that answers send a test notification.", Body: client.NotifyTest{}, Answer: client.NotifyTested{}, Errors: mayBeMissing,
+		},
+		ap.act("/v1/arm", api.NeedOperator, "Lets recovery fence hosts and start VMs again.", ap.commands.arm(true)),
+		ap.act("/v1/disarm", api.NeedOperator, "Keeps recovery from fencing hosts and starting VMs.", ap.commands.arm(false)),
+		ap.act("/v1/hosts/{host}/maintenance", api.NeedOperator, "Puts a host into maintenance.", ap.commands.maintenance(true)),
+		ap.act("/v1/hosts/{host}/maintenance/end", api.NeedOperator, "Ends a host's maintenance.", ap.commands.maintenance(false)),
+		ap.act("/v1/vms/{vm}/migrate", api.NeedOperator, "Has a VM migrated, or takes that back.", ap.commands.askMove),
+		ap.act("/v1/hosts/{host}/confirm-dead", api.NeedOperator, "Takes an operator's word that a host is off, as the proof that it is dead.", ap.commands.confirmDead),
+		ap.act("/v1/hosts/{host}/release", api.NeedAdmin, "Says that a host need not be waited for.", ap.commands.releaseHost),
+		ap.act("/v1/hosts/{host}/remove", api.NeedAdmin, "Has the ledger forget a host that is gone for good.", ap.commands.removeHost),
+		ap.act("/v1/hosts/{host}/trust-bmc", api.NeedAdmin, "Clears the distrust of a host's fence devices.", ap.commands.trustPower),
+	}
+}
+
+// acting makes a route of an operator's act. The master carries it out; any
+// other agent passes it on, in the operator's name.
+func (ap *API) acting(serve func(context.Context, *api.Call, client.Act) error) func(context.Context, *api.Call) (any, error) {
+	return func(ctx context.Context, c *api.Call) (any, error) {
+		var q client.Act
+		if err := c.Decode(&q); err != nil {
+			return nil, err
+		}
+		if err := Sign(&q, c); err != nil {
+			return nil, err
+		}
+		if !ap.d.Consensus.IsMaster() {
+			return ap.audit.passOn(ctx, c, q)
+		}
+		if err := serve(ctx, c, q); err != nil {
+			return nil, err
+		}
+		ap.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
+		ap.commands.notifyActed(c, q)
+		return client.Done{Status: "done"}, nil
+	}
+}
+
+// accessRoutes are about who may come in, and what he did.
+func (ap *API) accessRoutes() []api.Route {
+	return append(ap.Sessions.Routes(), []api.Route{
+		api.WhoAmI(),
+		listBy("name", view(client.PathTokens, "The bearer tokens, without their secrets.", []client.Token{}, ap.audit.atMaster(ap.views.viewTokens))),
+		{
+			Pattern: "POST " + client.PathTokens, Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.grantToken,
+			Summary: "Makes a bearer token, and tells its secret this once.", Body: client.TokenAct{}, Answer: client.NewToken{}, Errors: []int{http.StatusConflict},
+		},
+		ap.act(client.PathTokens+"/{name}/revoke", api.NeedAdmin, "Ends a bearer token, and the sessions that were begun with it.", ap.commands.revokeToken),
+		listBy("at", view(client.PathAudit, "What operators did and tried, the latest first.", []client.Audit{}, ap.audit.atMaster(ap.audit.viewAudit))),
+	}...)
+}
+
+// doctorRoutes are for those who want to know what is wrong.
+func (ap *API) doctorRoutes() []api.Route {
+	return []api.Route{
+		{
+			Pattern: "GET /v1/doctor", Need: api.NeedViewer, Summary: "What is wrong or doubtful on each host and in the cluster, and what to do about it. Nothing is changed, but a lock test briefly creates an empty file on shared storage.",
+			Query:  []api.Param{{Name: "host", About: "Only these hosts, with commas between them; without it all.", Example: "kvm-03"}},
+			Answer: doctor.Report{}, Errors: mayBeMissing, Serve: ap.d.Doctor.ServeDoctor,
+		},
+		ap.drillRoute(),
+	}
+}
+
+// drillRoute plays a failure through, at the master. It asks boards and stores, which is
+// work for them: who only looks may not have them kept busy.
+func (ap *API) drillRoute() api.Route {
+	return api.Route{
+		Pattern: "GET /v1/drill", Need: api.NeedOperator, Summary: "How the failure of a host would go now: what is needed is really asked, read-only, and nothing is commanded or started.",
+		Query:  []api.Param{{Name: "fail", About: "The hypervisor that fails.", Example: "kvm-03", Required: true}},
+		Answer: client.Drill{}, Errors: mayBeRefused, Serve: ap.serveDrill,
+	}
+}
+
+func (ap *API) serveDrill(ctx context.Context, c *api.Call) (any, error) {
+	deedOf(ctx).none = true
+	ctx, cancel := context.WithTimeout(ctx, diagnose.DrillTimeout)
+	defer cancel()
+	m := ap.d.Master.CurrentTerm()
+	if master, ok := ap.d.Consensus.Master(); m == nil && ok && master != ap.d.Host && c.From == "" {
+		var answer json.RawMessage
+		err := ap.d.Client.GetFor(ctx, master, c.URI(), behalf(c), &answer)
+		return answer, err
+	}
+	return ap.d.Doctor.RunDrill(ctx, m, c.Query("fail"))
+}
+
+// keyRoutes are about the gossip keys.
+func (ap *API) keyRoutes() []api.Route {
+	return []api.Route{
+		{
+			Pattern: "GET " + client.PathKeys, Need: api.NeedViewer, Summary: "The gossip keys of all hosts, by fingerprint, and what comes next in a rotation.", Answer: client.Keys{},
+			Serve: func(ctx context.Context, _ *api.Call) (any, error) {
+				hosts := ap.d.Keyring.All(ctx)
+				return client.Keys{Hosts: hosts, Next: keyring.NextStep(hosts)}, nil
+			},
+		},
+		ap.act(client.PathKeys+"/"+client.KeyStepAdd, api.NeedAdmin, "Installs a gossip key on every host, a new one unless it is given.", ap.d.Keyring.Rotate(client.KeyStepAdd)),
+		ap.act(client.PathKeys+"/"+client.KeyStepUse, api.NeedAdmin, "Has every host encrypt gossip with an installed key.", ap.d.Keyring.Rotate(client.KeyStepUse)),
+		ap.act(client.PathKeys+"/"+client.KeyStepRemove, api.NeedAdmin, "Removes a gossip key from every host.", ap.d.Keyring.Rotate(client.KeyStepRemove)),
+	}
+}
+
+// operateRoutes are what operators do about power.
+func (ap *API) operateRoutes() []api.Route {
+	return []api.Route{
+		{
+			Pattern: "POST /v1/hosts/{host}/fence/{action}", Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.operate,
+			Summary: "Reads or switches a host's power: status, test, on, off or blink.", Body: client.Act{}, Answer: client.FenceAnswer{}, Errors: mayBeRefused,
+		},
+		ap.act("/v1/hosts/{host}/fence/release", api.NeedOperator, "Gives a host that was fenced VMs again.", ap.commands.releaseFenced),
+		listBy("at", view(client.PathActs, "What operators did about power, the latest first.", []client.FenceAct{}, ap.audit.atMaster(ap.audit.viewActs))),
+		ap.act(client.PathCapReset, api.NeedOperator, "Lets the power-downs so far count no more against the limit.", ap.commands.resetCap),
+	}
+}
+
+// policyRoutes are how operators see and say how VMs are treated.
+func (ap *API) policyRoutes() []api.Route {
+	return []api.Route{
+		viewOf("/v1/vms/{vm}", "One VM, by its UUID or name, with its policy.", client.VMDetail{}, func(ctx context.Context, c *api.Call) (any, error) {
+			return ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewVM(c.Path("vm")) })(ctx, c)
+		}),
+		{
+			Pattern: "POST /v1/vms/{vm}/policy", Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.setPolicy,
+			Summary: "Says how a VM is treated. What the body does not name stays as it is.", Body: client.VMAct{}, Answer: client.VMDetail{}, Errors: mayBeRefused,
+		},
+		ap.act("/v1/vms/{vm}/retry", api.NeedOperator, "Tries a VM that waits for a start again now.", ap.commands.retryVM),
+		ap.act("/v1/vms/{vm}/start", api.NeedOperator, "Starts a VM that its user had stopped on a host that is gone.", ap.commands.startVM),
+	}
+}
+
+// raftRoutes are what operators do about the replicated log. Looking at it is with the
+// other views.
+func (ap *API) raftRoutes() []api.Route {
+	restore := ap.act(client.PathRestore, api.NeedAdmin, "Replaces the ledger by a backup, as the next generation.", ap.commands.restoreLedger)
+	restore.MaxBytes = client.MaxRestore
+	return []api.Route{
+		ap.act(client.PathTransfer, api.NeedAdmin, "Has another voter become the master.", ap.commands.transfer),
+		ap.act(client.PathRaft+"/servers/{host}/remove", api.NeedAdmin, "Takes a host's vote.", ap.commands.removeServer),
+		{
+			Pattern: "GET " + client.PathBackup, Need: api.NeedAdmin, Serve: ap.commands.saveLedger,
+			Summary: "A backup of the ledger. It may hold secrets of VMs.", Answer: client.Backup{}, Errors: mayBeRefused,
+		},
+		restore,
+	}
+}

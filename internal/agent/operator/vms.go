@@ -1,0 +1,81 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// retryVM has a VM that waits for a start tried again now.
+func (cm *Commands) retryVM(ctx context.Context, c *api.Call, q client.Act) error {
+	vm, err := cm.views.findVM(c.Path("vm"))
+	if err != nil {
+		return err
+	}
+	if err := cm.checkRetry(vm); err != nil {
+		return err
+	}
+	return cm.audit.commitOne(ctx, ledger.RetryVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now(), AcceptFirmwareLoss: q.AcceptFirmwareLoss, AcceptChangedDisks: q.AcceptChangedDisks})
+}
+
+// startVM has a VM started that its user had stopped before its host died.
+func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) error {
+	vm, err := cm.views.findVM(c.Path("vm"))
+	if err != nil {
+		return err
+	}
+	if err := cm.checkStart(vm); err != nil {
+		return err
+	}
+	return cm.audit.commitOne(ctx, ledger.StartVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now()})
+}
+
+// askMove records that an operator wants a VM on another host, or no more.
+func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) error {
+	name := c.Path("vm")
+	var found []haven.VMID
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for id, vm := range s.VMs {
+			if vm.Name == name || strings.EqualFold(string(id), name) {
+				found = append(found, id)
+			}
+		}
+	})
+	if len(found) > 1 {
+		return api.BadRequest(fmt.Errorf("%d VMs are called %q: give the UUID", len(found), name))
+	}
+	if _, known := cm.d.Config.Host(q.To); q.To != "" && !known {
+		return fmt.Errorf("host %q: %w", q.To, haven.ErrNotFound)
+	}
+	ask := ledger.AskMove{Cancel: q.Cancel, Wish: ledger.MoveWish{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}
+	if len(found) == 0 {
+		return cm.askMoveUnprotected(ctx, name, ask, q)
+	}
+	ask.VM = found[0]
+	if !q.Cancel {
+		if err := cm.checkMove(name, ask.VM, nil, q); err != nil {
+			return err
+		}
+	}
+	return cm.audit.commitOne(ctx, ask)
+}
+
+// askMoveUnprotected records the wish together with the passenger that it makes of a VM.
+func (cm *Commands) askMoveUnprotected(ctx context.Context, name string, ask ledger.AskMove, q client.Act) error {
+	vm, err := cm.views.findVM(name)
+	if err != nil || ask.Cancel { // there is nothing to call back
+		return err
+	}
+	record, err := cm.board(ctx, vm, q)
+	if err != nil {
+		return err
+	}
+	ask.VM = vm.VM
+	return cm.audit.commitOne(ctx, record, ask)
+}

@@ -1,0 +1,135 @@
+package power
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// Contacts remembers how the latest exchange with each fence device ended, whether it was a
+// test, a reading or part of a fence. It is for people: no proof rests on it.
+type Contacts struct {
+	mu   sync.Mutex
+	last map[string]Contact // by device key
+}
+
+type Contact struct {
+	At    time.Time // when it ended
+	State haven.PowerState
+	err   error
+	took  time.Duration // of one that failed
+	// asked is when the first reading after it began; zero if none did.
+	asked time.Time
+}
+
+// answerPatience is how long a device may leave a reading unanswered before it counts as silent.
+const answerPatience = 8 * time.Second
+
+func (c Contact) overdue() bool { return !c.asked.IsZero() && time.Since(c.asked) >= answerPatience }
+
+// ask records that a reading begins.
+func (c *Contacts) ask(key string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if last, ok := c.last[key]; ok && last.asked.IsZero() {
+		last.asked = time.Now()
+		c.last[key] = last
+	}
+}
+
+func (c *Contacts) Set(key string, is Contact) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.last == nil {
+		c.last = map[string]Contact{}
+	}
+	if !is.At.Before(c.last[key].At) {
+		c.last[key] = is
+	}
+}
+
+func (c *Contacts) get(key string) Contact {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.last[key]
+}
+
+// failed records a failed exchange, unless this agent itself called it off.
+func (c *Contacts) failed(key string, err error) {
+	if !errors.Is(err, context.Canceled) && !errors.Is(err, fencing.ErrOursIsAtIt) {
+		is := Contact{At: time.Now(), State: haven.PowerUnknown, err: err}
+		if asked := c.get(key).asked; !asked.IsZero() {
+			is.took = is.At.Sub(asked)
+		}
+		c.Set(key, is)
+	}
+}
+
+// AnswersSince reports whether all devices of some level have answered since a given time, and
+// have not failed since. A device whose off must complete is not read, and counts until it fails.
+func (p *Readings) AnswersSince(host haven.HostID, since time.Time) bool {
+	silent := func(d Device) bool {
+		c := p.Contacts.get(d.Key)
+		return c.err != nil || d.Completion == 0 && (c.overdue() || c.At.IsZero() || c.At.Before(since))
+	}
+	return slices.ContainsFunc(p.levels[host], func(level []Device) bool { return !slices.ContainsFunc(level, silent) })
+}
+
+// outdated returns why a device's reading no longer tells the host's power state, or an empty
+// string. SilentSince is when the host stopped responding; zero if it responds.
+func (p *Readings) outdated(key string, state haven.PowerState, read, silentSince time.Time) string {
+	c := p.Contacts.get(key)
+	if c.overdue() {
+		return "it does not answer"
+	}
+	if c.err != nil && c.At.After(read) {
+		return "the last attempt to read it failed (" + string(fencing.FailureOf(c.err)) + ")"
+	}
+	if state == haven.PowerOn && read.Before(silentSince) {
+		return "it has not answered since the host stopped responding"
+	}
+	return ""
+}
+
+// Path shows a host's power state: the latest reading that is still valid.
+func (p *Readings) Path(host haven.HostID, now, silentSince time.Time) client.PathView {
+	p.mu.Lock()
+	all := p.readings[host] // More are appended, and none is ever changed.
+	p.mu.Unlock()
+	v := client.PathView{State: string(haven.PowerUnknown), Why: "not read yet"}
+	for i, r := range slices.Backward(all) {
+		age := client.MillisOf(now.Sub(r.Finish))
+		if slices.ContainsFunc(all[i+1:], func(later Reading) bool { return later.Device == r.Device }) {
+			continue
+		}
+		why := p.outdated(r.Device, r.State, r.Finish, silentSince)
+		if why == "" {
+			return client.PathView{State: string(r.State), Age: age, Why: r.Device}
+		}
+		if i == len(all)-1 {
+			v.Age, v.Why = age, r.Device+" last reported "+string(r.State)+"; "+why
+		}
+	}
+	return v
+}
+
+// updateDevice corrects the result of a device's last test by what has happened since.
+func (p *Readings) updateDevice(w *client.DeviceWord, key string, now time.Time) {
+	c := p.Contacts.get(key)
+	if w.Tested.IsZero() || !c.At.After(w.Tested) {
+		return
+	}
+	w.Power = c.State
+	if c.err != nil && w.Failed == "" {
+		text := c.err.Error()
+		w.Failed, w.Detail = string(fencing.FailureOf(c.err)), strings.ToValidUTF8(text[:min(len(text), MaxDetail)], "")
+		w.Tested, w.Since, w.Age, w.Took = c.At, c.At, client.MillisOf(now.Sub(c.At)), client.MillisOf(c.took)
+	}
+}

@@ -1,0 +1,266 @@
+package power
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+)
+
+// Outlets may be cabled to another machine. So a level that is off proves nothing until the
+// host's other devices were asked, and nothing while one of them says on (P1, P2).
+//
+//   - A device that fails to answer twice contradicts nothing: a BMC loses its power with the
+//     outlets. But once it has said on, only its own off ends the contradiction.
+//   - A BMC that says that it is busy has power, and is asked again for busyPatience first.
+//   - An outlet that is on does not contradict a BMC: a host can be off while it is plugged in.
+//   - Storage devices, and those whose off must complete, say nothing about power.
+//   - An on counts unless its device is known to be wrong. One that was merely never
+//     verified, as after a change of master, is heard.
+
+// ErrSaysOn voids a proof.
+var ErrSaysOn = errors.New("has said on since")
+
+// errBusyForNow marks a reading that does not count as failed yet.
+var errBusyForNow = errors.New("it is asked again")
+
+// busyPatience is how long a BMC may answer without a power state before that counts as a
+// failure, and busyPause the pause between two tries.
+const (
+	busyPatience = 5 * time.Second
+	busyPause    = 500 * time.Millisecond
+)
+
+// track sums up what one device said in the host's present boot. Each time is zero for never.
+type track struct {
+	on, off time.Time    // when the latest reading of that state began
+	failed  [2]time.Time // when the last two readings that failed began, the latest first
+	offFrom time.Time    // when the first off after the latest on ended
+	busy    time.Time    // when the first reading began that it answered without a state, since the last with one
+}
+
+// add takes in a reading. They may arrive in any order.
+func (t *track) add(r fencing.Reading) {
+	if r.State != haven.PowerUnknown {
+		t.busy = time.Time{}
+	}
+	switch r.State {
+	case haven.PowerOn:
+		t.on = latest(t.on, r.Start)
+		if !t.saysOff() {
+			t.offFrom = time.Time{}
+		} else if t.offFrom.Before(r.Finish) {
+			t.offFrom = latest(t.off, r.Finish)
+		}
+	case haven.PowerOff:
+		t.off = latest(t.off, r.Start)
+		if r.Start.After(t.on) && (t.offFrom.IsZero() || r.Finish.Before(t.offFrom)) {
+			t.offFrom = r.Finish
+		}
+	case haven.PowerUnknown:
+		t.failed[1] = latest(t.failed[1], r.Start)
+		if t.failed[1].After(t.failed[0]) {
+			t.failed[0], t.failed[1] = t.failed[1], t.failed[0]
+		}
+	}
+}
+
+// askedSince reports whether it answered, or failed twice, at some time or later. The second
+// try goes through a delegate, in case only this agent cannot reach it.
+func (t *track) askedSince(since time.Time) bool {
+	return !latest(latest(t.on, t.off), t.failed[1]).Before(since)
+}
+
+func (t *track) saysOff() bool { return t.off.After(t.on) }
+
+// saysOnSince reports whether its last answer is an on that was asked for at some time or later.
+func (t *track) saysOnSince(since time.Time) bool {
+	return !t.on.IsZero() && !t.saysOff() && !t.on.Before(since)
+}
+
+// note adds a reading to its device's track. The mutex is held.
+func (p *Readings) note(host haven.HostID, key string, r fencing.Reading) {
+	if p.tracks[host] == nil {
+		p.tracks[host] = map[string]track{}
+	}
+	t := p.tracks[host][key]
+	if p.completes[key] {
+		t = track{} // Each completed command stands for itself.
+	}
+	t.add(r)
+	p.tracks[host][key] = t
+}
+
+// NoteEvent records what is no reading for the detector: one that failed, or a completed command.
+func (p *Readings) NoteEvent(host haven.HostID, key string, r fencing.Reading) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !r.Start.Before(p.boots[host].since) {
+		p.note(host, key, r)
+	}
+}
+
+// staysPatient notes that a device answered without a power state, and reports whether it has
+// done so for less than busyPatience.
+func (p *Readings) staysPatient(host haven.HostID, key string, start time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.tracks[host] == nil {
+		p.tracks[host] = map[string]track{}
+	}
+	t := p.tracks[host][key]
+	if t.busy.IsZero() {
+		t.busy = start
+		p.tracks[host][key] = t
+	}
+	return start.Sub(t.busy) < busyPatience
+}
+
+// Others lists the devices outside a level whose on would contradict its off.
+func (p *Readings) Others(host haven.HostID, level []Device) (others []Device) {
+	chassis := slices.ContainsFunc(level, func(d Device) bool { return !d.Storage && (d.Chassis || d.Completion > 0) })
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, devices := range p.levels[host] {
+		for _, d := range devices {
+			same := func(o Device) bool { return o.Key == d.Key }
+			wrong := p.shared[d.Key] != "" || p.Trust[d.Key].Distrusted() != ""
+			if d.reportsPower() && (d.Chassis || !chassis) && !wrong && !slices.ContainsFunc(level, same) && !slices.ContainsFunc(others, same) {
+				others = append(others, d)
+			}
+		}
+	}
+	return others
+}
+
+// offFrom returns since when all power devices of a level have been off; false if one is not.
+// The mutex is held.
+func (p *Readings) offFrom(host haven.HostID, level []Device) (from time.Time, off bool) {
+	for _, d := range level {
+		if d.Storage {
+			continue
+		}
+		t := p.tracks[host][d.Key]
+		if t.offFrom.IsZero() {
+			return time.Time{}, false
+		}
+		from = latest(from, t.offFrom)
+	}
+	return from, true
+}
+
+// Contradiction returns an errSaysOn if a device contradicts the off of a level whose last
+// readings began at some time.
+func (p *Readings) Contradiction(host haven.HostID, level []Device, read time.Time) error {
+	if name, on := p.OnSince(host, level, read); on {
+		return fmt.Errorf("%s %w", name, ErrSaysOn)
+	}
+	others := p.Others(host, level)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if from, off := p.offFrom(host, level); off && from.Before(read) {
+		read = from
+	}
+	for _, d := range others {
+		if t := p.tracks[host][d.Key]; t.saysOnSince(read) {
+			return stillOn(d)
+		}
+	}
+	return nil
+}
+
+func stillOn(d Device) error {
+	return fmt.Errorf("%s %w, so the host still has power: check the cabling and the device settings", d.Name, ErrSaysOn)
+}
+
+// OnSince names a device of a level that said on in a reading that began at some time or later.
+func (p *Readings) OnSince(host haven.HostID, level []Device, since time.Time) (name string, on bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, dev := range level {
+		if t := p.tracks[host][dev.Key]; dev.reportsPower() && !t.on.IsZero() && !t.on.Before(since) {
+			return dev.Name, true
+		}
+	}
+	return "", false
+}
+
+// crossCheck returns why the detector must not take a device's off for a proof yet.
+func (p *Readings) crossCheck(host haven.HostID, key string) error {
+	for _, level := range p.levels[host] {
+		if !slices.ContainsFunc(level, func(d Device) bool { return d.Key == key }) {
+			continue
+		}
+		if err := p.crossCheckLevel(host, level); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *Readings) crossCheckLevel(host haven.HostID, level []Device) error {
+	others := p.Others(host, level)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	from, off := p.offFrom(host, level)
+	for _, d := range others {
+		switch t := p.tracks[host][d.Key]; {
+		case !off:
+			return errors.New("a device of its level is not off any more")
+		case t.saysOnSince(from):
+			return stillOn(d)
+		case !t.askedSince(from):
+			return fmt.Errorf("%s has not been read since", d.Name)
+		}
+	}
+	return nil
+}
+
+// CrossCheck reads every device that could contradict a level that was just shown off.
+func (pw *Devices) CrossCheck(ctx context.Context, host haven.HostID, level []Device, read time.Time) error {
+	others := pw.Readings.Others(host, level)
+	errs := make([]error, len(others))
+	var wg sync.WaitGroup
+	for i, d := range others {
+		// The power state knows the devices without their way through a delegate.
+		d = pw.withDelegates(host, d)
+		wg.Go(func() {
+			err := pw.readPatiently(ctx, host, d)
+			if err != nil { // See askedSince.
+				err = pw.readPatiently(ctx, host, d)
+			}
+			if err != nil && (ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt)) {
+				errs[i] = fmt.Errorf("%s could not be asked: %w", d.Name, err)
+			}
+		})
+	}
+	wg.Wait()
+	return cmp.Or(pw.Readings.Contradiction(host, level, read), errors.Join(errs...))
+}
+
+// readPatiently reads a device for a fence, and again while it is busy, for busyPatience at most.
+func (pw *Devices) readPatiently(ctx context.Context, host haven.HostID, d Device) error {
+	for {
+		err := pw.readOnce(ctx, host, d, pw.FenceDriver(d))
+		if !errors.Is(err, errBusyForNow) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(busyPause):
+		}
+	}
+}
+
+// withDelegates returns a device as this agent uses it; see throughOthers.
+func (pw *Devices) withDelegates(host haven.HostID, dev Device) Device {
+	all := slices.Concat(pw.Levels[host]...)
+	return all[slices.IndexFunc(all, func(d Device) bool { return d.Key == dev.Key })]
+}

@@ -1,0 +1,104 @@
+package power
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+)
+
+// A host with two power supplies is off only if both are off at the same time (P2). A reading
+// was true at some unknown moment of its session, so sessions that overlap show nothing.
+// A device is known to be off only between two readings of off: from the end of the one to
+// the start of the next. These spans must have a moment in common.
+
+// span is a time during which a device was off.
+type span struct{ from, to time.Time }
+
+// levelMates finds the other devices of each device's level.
+func levelMates(fences map[haven.HostID][][]Device) map[string][]string {
+	mates := map[string][]string{}
+	for _, ladder := range fences {
+		for _, level := range ladder {
+			for _, d := range level {
+				for _, o := range level {
+					if o.Key != d.Key && !o.Storage {
+						mates[d.Key] = append(mates[d.Key], o.Key)
+					}
+				}
+			}
+		}
+	}
+	return mates
+}
+
+// offSpans returns the spans between consecutive offs of a device that are close enough,
+// with no on during or between them. It also returns the device's latest off.
+func offSpans(all []Reading, device string) (spans []span, last Reading) {
+	own := slices.DeleteFunc(slices.Clone(all), func(r Reading) bool { return r.Device != device })
+	offs := slices.DeleteFunc(slices.Clone(own), func(r Reading) bool { return r.State != haven.PowerOff })
+	slices.SortStableFunc(offs, func(a, b Reading) int { return a.Start.Compare(b.Start) })
+	for i, next := range offs {
+		prev := last
+		last = next
+		if gap := next.Start.Sub(prev.Finish); i == 0 || gap < 0 || gap > fencing.DefaultPolicy().Window {
+			continue
+		}
+		if !slices.ContainsFunc(own, func(r Reading) bool {
+			return r.State == haven.PowerOn && r.Finish.After(prev.Start) && r.Start.Before(next.Finish)
+		}) {
+			spans = append(spans, span{prev.Finish, next.Start})
+		}
+	}
+	return spans, last
+}
+
+// intersect returns the times that are in both lists.
+func intersect(as, bs []span) (both []span) {
+	for _, a := range as {
+		for _, b := range bs {
+			if s := (span{latest(a.from, b.from), slices.MinFunc([]time.Time{a.to, b.to}, time.Time.Compare)}); !s.to.Before(s.from) {
+				both = append(both, s)
+			}
+		}
+	}
+	return both
+}
+
+// withMates says whether an off counts for the host: right before or after it, all devices
+// of its level were off at the same time, and the others are trusted as well.
+func (p *Readings) withMates(all []Reading, off Reading, ledgerDistrust string) (bool, string) {
+	common, _ := offSpans(all, off.Device)
+	common = slices.DeleteFunc(common, func(s span) bool { return !s.from.Equal(off.Finish) && !s.to.Equal(off.Start) })
+	for _, mate := range p.mates[off.Device] {
+		spans, last := offSpans(all, mate)
+		if common = intersect(common, spans); len(common) == 0 {
+			return false, "the other device of its level, " + mate + ", was not shown off at the same time"
+		}
+		if ok, why := p.Trusted(mate, fencing.Reading{Start: common[0].from, GUID: last.GUID}, ledgerDistrust); !ok {
+			return false, "the other device of its level, " + mate + ": " + why
+		}
+	}
+	return true, "all devices of its level are off at the same time"
+}
+
+// MaybeOffTogether reports whether each other device of the level said off in a session
+// that overlaps this one. That is no proof, but enough to distrust them if the host lives on.
+func (p *Readings) MaybeOffTogether(all []Reading, off Reading) bool {
+	for _, mate := range p.mates[off.Device] {
+		if !slices.ContainsFunc(all, func(r Reading) bool {
+			return r.Device == mate && r.State == haven.PowerOff && !r.Start.After(off.Finish) && !r.Finish.Before(off.Start)
+		}) {
+			return false
+		}
+	}
+	return true
+}
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,66 @@
+// Package power talks to fence devices, and keeps their readings and how far each is trusted.
+package power
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Boottime func() time.Duration
+	Config   *config.Config
+	Fences   map[haven.HostID][][]Device
+	Host     haven.HostID
+	Log      *slog.Logger
+
+	Evidence *evidence.Store
+	Executor *vmrestart.Executor
+	Ledger   *ledger.Store
+	Peers    *peer.Calls
+	Tasks    *sync.WaitGroup
+	Throttle *obs.Throttle
+
+	Consensus *consensus.Node
+	Hosts     *members.List
+	Notices   *notices.Sender
+
+	// These come from parts that are built later. They are called only once all parts exist.
+	Reliable func() bool
+	Suspects func(host haven.HostID) bool
+	Wake     func()
+}
+
+// Devices reaches the fence devices of all hosts, directly or through another agent, and tests
+// them.
+type Devices struct {
+	d *Deps
+
+	Readings *Readings
+	Relays   *Relays
+	// ownFences are the devices as this host reaches them. Fences can also go through another agent.
+	Levels   map[haven.HostID][][]Device
+	Direct   map[haven.HostID][][]Device
+	Devices  DeviceTests
+	Reloaded chan struct{} // secrets may be others now
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Devices {
+	p := &Devices{d: &d}
+	p.Readings, p.Relays, p.Reloaded = NewReadings(d.Fences), NewRelays(), make(chan struct{}, 1)
+	p.Direct, p.Levels = d.Fences, p.ThroughOthers(d.Fences)
+	return p
+}

@@ -1,0 +1,130 @@
+package report
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/netx/line"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// On a line a question is a report in JSON. An answer is one of these octets, and JSON.
+const (
+	LineAck     = 'A'
+	LineProblem = 'P'
+)
+
+// sendReport delivers a report to the master.
+type sendReport func(ctx context.Context, master haven.HostID, r peer.Report) (peer.Ack, error)
+
+// ReportLine is the report loop's way to the master.
+type ReportLine struct {
+	Rp   *Reporter
+	to   haven.HostID
+	line *line.Line // nil when to is empty
+	// older says that it knows no lines. A dial sets that, which may end when no report waits for it.
+	older atomic.Bool
+}
+
+// Report is a sendReport. A master of the former version gets a request of the API.
+func (l *ReportLine) Report(ctx context.Context, master haven.HostID, r peer.Report) (peer.Ack, error) {
+	if master == l.Rp.d.Host {
+		return l.Rp.d.Peers.Report.Call(ctx, master, r)
+	}
+	if l.to != master {
+		l.Close()
+		l.to, l.line = master, line.New(l.dialer(master), peer.MaxReportBytes)
+		l.older.Store(false)
+	}
+	if !l.older.Load() {
+		if ack, err := l.ask(ctx, &r); err == nil || !l.older.Load() {
+			return ack, err
+		}
+	}
+	return l.Rp.d.Peers.Report.Call(ctx, master, r)
+}
+
+func (l *ReportLine) dialer(master haven.HostID) func(context.Context) (net.Conn, error) {
+	return func(ctx context.Context) (net.Conn, error) {
+		addr, ok := l.Rp.d.Hosts.APIAddress(master)
+		if !ok {
+			return nil, fmt.Errorf("address of host %s: %w", master, haven.ErrNotFound)
+		}
+		conn, err := l.Rp.d.Mux.Reports().Dial(ctx, master, addr)
+		if errors.Is(err, tlsmux.ErrUnspoken) {
+			l.older.Store(true)
+		}
+		return conn, err
+	}
+}
+
+func (l *ReportLine) ask(ctx context.Context, r *peer.Report) (peer.Ack, error) {
+	question, err := json.Marshal(r)
+	if err != nil {
+		return peer.Ack{}, fmt.Errorf("encode report: %w", err)
+	}
+	answer, err := l.line.Ask(ctx, question)
+	if err != nil {
+		return peer.Ack{}, fmt.Errorf("report to %s: %w", l.to, err)
+	}
+	ack, err := decodeAnswer(answer)
+	if err != nil {
+		return peer.Ack{}, fmt.Errorf("report to %s: %w", l.to, err)
+	}
+	return ack, nil
+}
+
+func (l *ReportLine) Close() {
+	if l.line != nil {
+		l.line.Close()
+	}
+	l.to, l.line = "", nil
+}
+
+// touchEvery is half the time after which a connection of the API is closed that is not used.
+const touchEvery = 45 * time.Second
+
+// RunKeepAlive keeps the API's connection to the master open, which reports do not use. So the question
+// about an order needs no handshake, and operators still get through when certificates have ended.
+func (rp *Reporter) RunKeepAlive(ctx context.Context) {
+	tick := time.NewTicker(touchEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if master, ok := rp.d.Consensus.Master(); ok && master != rp.d.Host {
+			ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+			_, _ = rp.d.Peers.Hello.Call(ctx, master, peer.None{}) // Reports tell when it cannot be reached.
+			cancel()
+		}
+	}
+}
+
+// decodeAnswer returns a master's refusal as a *client.Error.
+func decodeAnswer(answer []byte) (ack peer.Ack, err error) {
+	switch {
+	case len(answer) > 0 && answer[0] == LineAck:
+		if err = ack.UnmarshalJSON(answer[1:]); err == nil {
+			return ack, nil
+		}
+	case len(answer) > 0 && answer[0] == LineProblem:
+		refusal := &client.Error{}
+		if err = json.Unmarshal(answer[1:], &refusal.Problem); err == nil {
+			return peer.Ack{}, refusal
+		}
+	default:
+		err = fmt.Errorf("it begins with %.8q", answer)
+	}
+	return peer.Ack{}, fmt.Errorf("decode answer: %w", err)
+}

@@ -1,0 +1,84 @@
+// Package report sends this host's state to the master several times a second.
+package report
+
+import (
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/datadisk"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Boot        haven.BootID
+	Boottime    func() time.Duration
+	Config      *config.Config
+	Credentials *pki.Credentials
+	Host        haven.HostID
+	Hypervisor  vms.Hypervisor
+	Incarnation haven.Incarnation
+	Log         *slog.Logger
+	State       haven.StateID
+	UUID        string
+	Version     string
+
+	Evidence  *evidence.Store
+	Executor  *vmrestart.Executor
+	Inventory *inventory.Watcher
+	Ledger    *ledger.Store
+	Mux       *tlsmux.Mux
+	Peers     *peer.Calls
+
+	Capabilities *inventory.Capabilities
+	Consensus    *consensus.Node
+	DataDisk     *datadisk.Monitor
+	Definitions  *vms.Definitions
+	Detector     *detect.Loop
+	Health       *vms.Health
+	Heartbeats   *heartbeat.Stores
+	Hosts        *members.List
+	Orders       *vms.Orders
+	SelfFence    *selffence.Guard
+}
+
+// Reporter sends this host's state to the master and applies the master's answer.
+type Reporter struct {
+	d *Deps
+
+	Wakeups      chan struct{}
+	reporting    atomic.Pointer[underway] // the report that is being made, if any
+	mu           sync.Mutex
+	isRegistered bool
+	rejected     string
+	leaveReason  haven.LeaveReason
+	// leaveTold says that a master took a report with it since tellLeaving began.
+	leaveTold bool
+	made      uint64 // reports
+	// asks is what they want of the ledger for the watchdog, since the one so numbered.
+	asks      haven.Watchdog
+	asksSince uint64
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Reporter {
+	p := &Reporter{d: &d}
+	p.Wakeups = make(chan struct{}, 1)
+	return p
+}

@@ -1,0 +1,312 @@
+package report
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// Timeout bounds one report. It is as long as a suspicion takes, so that
+// a report that is lost does not keep the next ones back for longer.
+const Timeout = time.Second
+
+// notReadyPause lies between two tries to report while nobody takes reports. It doubles
+// each time that a master refuses.
+const notReadyPause = 100 * time.Millisecond
+
+// Run tells the master about this host, again and again.
+func (rp *Reporter) Run(ctx context.Context) {
+	r := reporter{rp: rp, line: ReportLine{Rp: rp}}
+	defer r.line.Close()
+	var failing string
+	refused := notReadyPause
+	for {
+		every := rp.d.Config.Detection.ReportInterval
+		// What changes from here on is not in the report, and is told at once.
+		_, _, _, inventory := rp.d.Inventory.Get()
+		_, orders := rp.d.Orders.Reports()
+		master, ok := rp.d.Consensus.Master()
+		if master == rp.d.Host {
+			r.line.Close()
+		}
+		if ok {
+			ack, err := r.send(ctx, master)
+			if err != nil && failing != err.Error() && ctx.Err() == nil && !errors.Is(err, errRedirected) {
+				rp.d.Log.Warn("report was not taken", "master", master, "error", err)
+				failing = err.Error()
+			}
+			if err == nil {
+				refused = notReadyPause
+				if failing != "" {
+					rp.d.Log.Info("reports are taken again", "master", master)
+				}
+				failing = ""
+				if rp.ApplyAck(ack) {
+					rp.d.SelfFence.Watchdog.Heard(r.began, r.asked, ack)
+				}
+				every = max(every, ack.Every.Duration())
+				if ack.WantInventory {
+					r.sentTo = ""
+					every = time.Millisecond
+				}
+			} else {
+				r.sentTo = ""
+				if errors.Is(err, haven.ErrNotMaster) { // It was just elected, and is about to be ready.
+					every = min(every, refused)
+					refused = min(2*refused, rp.d.Config.Detection.ReportInterval)
+				}
+			}
+		} else {
+			every = min(every, notReadyPause)
+		}
+		rp.waitToReport(ctx, every, inventory, orders)
+		if ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+// reporter makes reports. It sends the inventory, and what the host has for VMs, only
+// when they changed.
+type reporter struct {
+	rp   *Reporter
+	line ReportLine
+	// sentTo has what sentSHA and sentOffers name; empty when that is not certain.
+	sentTo              haven.HostID
+	sentSHA, sentOffers string
+	protected           evidence.ProtectedList // of the last answer
+	// began is a time before the last report was made; asked is what it said of the
+	// watchdog.
+	began time.Duration
+	asked haven.Watchdog
+}
+
+// waitToReport ends when it is time for the next report, or when something
+// happened that the master should hear at once. Two reports are at least 20 ms
+// apart.
+func (rp *Reporter) waitToReport(ctx context.Context, every time.Duration, inventory, orders <-chan struct{}) {
+	begun, next := time.Now(), time.NewTimer(every)
+	defer next.Stop()
+	select {
+	case <-ctx.Done():
+	case <-next.C:
+		return
+	case <-inventory:
+	case <-orders:
+	case <-rp.Wakeups:
+	}
+	next.Reset(min(every, 20*time.Millisecond) - time.Since(begun))
+	select {
+	case <-ctx.Done():
+	case <-next.C:
+	}
+}
+
+func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, error) {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	r.rp.reporting.Store(&underway{master, giveUp})
+	defer r.rp.reporting.Store(nil)
+	r.began = r.rp.d.Boottime()
+	rep := r.rp.makeReport()
+	r.asked = rep.Watchdog
+	inv, sha, _, _ := r.rp.d.Inventory.Get()
+	rep.InventorySHA = sha
+	// After the inventory: what it does not show any more is then known as stopped.
+	rep.Released = r.rp.d.Executor.Released()
+	if r.sentTo != master || r.sentSHA != sha {
+		rep.Inventory = &inv
+	}
+	offers, name := r.rp.d.Capabilities.Offers.Get()
+	rep.OffersSHA = name
+	if r.sentTo != master || r.sentOffers != name {
+		rep.Offers = &offers
+	}
+	rep.ProtectedSHA = r.protected.SHA
+	ack, err := r.rp.tell(ctx, master, rep, r.line.Report)
+	if err != nil {
+		if context.Cause(ctx) == errRedirected { //nolint:errorlint // it is the very one
+			err = errRedirected
+		}
+		return peer.Ack{}, err
+	}
+	r.sentTo, r.sentSHA, r.sentOffers = master, sha, name
+	if ack.ProtectedSHA != "" && ack.ProtectedSHA == r.protected.SHA {
+		ack.Protected = r.protected.VMs
+	}
+	r.protected = evidence.ProtectedList{VMs: ack.Protected, SHA: ack.ProtectedSHA}
+	return ack, nil
+}
+
+// underway is a report that is being made.
+type underway struct {
+	to     haven.HostID
+	giveUp context.CancelCauseFunc
+}
+
+var errRedirected = errors.New("there is another master")
+
+// Redirect gives up a report to a host that is not the master any more, and has the next
+// one made at once. The old master is dead, as a rule: its report would take all its time,
+// and the new one judges nobody before it was told how the others are.
+func (rp *Reporter) Redirect() {
+	master, known := rp.d.Consensus.Master()
+	if r := rp.reporting.Load(); r != nil && known && r.to != master {
+		r.giveUp(errRedirected)
+		rp.Soon()
+	}
+}
+
+// tell sends a report to the master, and notes whether the master now knows that this agent leaves.
+func (rp *Reporter) tell(ctx context.Context, master haven.HostID, rep *peer.Report, send sendReport) (peer.Ack, error) {
+	ack, err := send(ctx, master, *rep)
+	if err == nil {
+		rp.mu.Lock()
+		rp.leaveTold = rp.leaveTold || rep.Leaving == rp.leaveReason
+		rp.mu.Unlock()
+	}
+	return ack, err
+}
+
+func (rp *Reporter) makeReport() *peer.Report {
+	orders, _ := rp.d.Orders.Reports()
+	load, loadWhy := rp.d.Inventory.CurrentLoad()
+	snaps, done := rp.d.Heartbeats.BorrowSnapshots()
+	defer done()
+	rep := &peer.Report{
+		Identity: rp.Identity(), Highest: rp.d.Executor.Highest(), Load: load, Orders: orders,
+		Observer: rp.d.Detector.ObserverView(snaps), Beats: rp.d.Heartbeats.BeatViews(snaps, rp.d.Heartbeats.Watched()), CertificateEnds: rp.d.Credentials.NotAfter().UTC(),
+	}
+	rep.Ledger = rp.d.Consensus.LatestChecksum()
+	rep.ConfigSHA = rp.d.Hosts.ConfigFingerprint()
+	rep.Ready = rp.d.Health.Conditions.Report(time.Now(), rp.d.Inventory.RunningSince)
+	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)
+	rp.Number(rep)
+	rep.DataDisk = rp.d.DataDisk.Problem()
+	switch {
+	case rp.d.Hypervisor == nil:
+		rep.Refuses = "it is a witness"
+	case rep.DataDisk != nil && rep.DataDisk.Full:
+		rep.Refuses = "its data directory takes no writes: " + rep.DataDisk.Detail
+	case !rp.Registered():
+		rep.Refuses = "it was not told yet that it is registered"
+	case loadWhy != "":
+		rep.Refuses = loadWhy
+	}
+	return rep
+}
+
+// Number counts the reports that are made. What a report wants of the ledger, and
+// whether the agent leaves, is read under the same lock: of two reports the later one
+// says what is so.
+func (rp *Reporter) Number(rep *peer.Report) {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	rp.made++
+	rep.Number, rep.Watchdog, rep.Leaving = rp.made, rp.d.SelfFence.Watchdog.Declared(), rp.leaveReason
+	if !rep.Watchdog.Equal(rp.asks) {
+		rp.asks, rp.asksSince = rep.Watchdog, rp.made
+	}
+	rep.WatchdogSince = rp.asksSince
+}
+
+func (rp *Reporter) Identity() peer.Identity {
+	host, _ := rp.d.Config.Host(rp.d.Host)
+	return peer.Identity{
+		Host: rp.d.Host, Boot: rp.d.Boot, State: rp.d.State, Incarnation: rp.d.Incarnation,
+		Role: host.Role, Address: host.Address.String(), ServerID: string(rp.d.Consensus.Election.ServerID()),
+		UUID: rp.d.UUID, Version: rp.d.Version, Level: ledger.Newest,
+	}
+}
+
+// CleanVersion is an agent's version as gossip and the ledger take it: at most 64
+// printable octets without spaces.
+func CleanVersion(v string) string {
+	v = strings.Map(func(r rune) rune {
+		if r <= ' ' || r > '~' {
+			return '-'
+		}
+		return r
+	}, v)
+	return v[:min(len(v), 64)]
+}
+
+// ApplyAck does what the master's answer to a report asks for. An answer from a
+// master that was superseded is worth nothing; obey says whether it counts.
+func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
+	if err := rp.d.Executor.See(ack.Term); err != nil {
+		rp.d.Log.Warn("answer to a report is not obeyed", "master", ack.Master, "error", err)
+		return false
+	}
+	if ack.Rejected != "" && rp.setRejected(ack.Rejected) {
+		rp.d.Log.Error("the ledger does not take this host", "reason", ack.Rejected)
+	}
+	if !ack.Registered {
+		return false
+	}
+	rp.d.Evidence.AddAck(evidence.Ack{From: ack.Master, Boot: rp.d.Consensus.BootOf(ack.Master), At: time.Now(), LeaveRunning: ack.LeaveRunning})
+	rp.d.Heartbeats.UseSlot(ack.Slot)
+	rp.setRegistered()
+	rp.d.Heartbeats.SetWatched(ack.Watch)
+	rp.d.Health.Conditions.Want(ack.Ready)
+	if ack.WantInventory {
+		return true // it does not know what is here
+	}
+	rp.d.Definitions.Follow(ack.Protected, ack.SetAside)
+	return true
+}
+
+// Soon has the next report made at once.
+func (rp *Reporter) Soon() {
+	select {
+	case rp.Wakeups <- struct{}{}:
+	default:
+	}
+}
+
+func (rp *Reporter) Leaving() haven.LeaveReason {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return rp.leaveReason
+}
+
+func (rp *Reporter) Registered() bool {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return rp.isRegistered
+}
+
+func (rp *Reporter) setRegistered() {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	rp.isRegistered, rp.rejected = true, ""
+}
+
+// setRejected says whether the reason is news.
+func (rp *Reporter) setRejected(why string) bool {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	news := rp.rejected != why
+	rp.rejected, rp.isRegistered = why, false
+	return news
+}
+
+// What follows answers other agents. The caller has proved who it is; a host
+// speaks for itself only.
+
+// ServeHello tells who this agent is.
+func (rp *Reporter) ServeHello(context.Context, haven.HostID, peer.None) (peer.Hello, error) {
+	master, _ := rp.d.Consensus.Master()
+	return peer.Hello{
+		Identity: rp.Identity(), Cluster: rp.d.Config.Cluster, Generation: rp.d.Ledger.Generation(), Term: rp.d.Executor.Highest(), Master: master, At: time.Now(),
+		Raft: rp.d.Consensus.RaftRole(),
+	}, nil
+}

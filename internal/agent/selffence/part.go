@@ -1,0 +1,61 @@
+// Package selffence resets this host when it must not keep running, through the watchdog or
+// because of a poison pill.
+package selffence
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Boot       haven.BootID
+	Boottime   func() time.Duration
+	Config     *config.Config
+	GossipKeys []cluster.Key
+	Host       haven.HostID
+	Log        *slog.Logger
+	Metrics    *prom.Metrics
+	Reset      func() error
+	Watchdog   *Watchdog
+
+	Evidence *evidence.Store
+	Executor *vmrestart.Executor
+	Peers    *peer.Calls
+	Tasks    *sync.WaitGroup
+	Throttle *obs.Throttle
+
+	Consensus  *consensus.Node
+	Heartbeats *heartbeat.Stores
+	Notices    *notices.Sender
+
+	// These come from parts that are built later. They are called only once all parts exist.
+	ReportSoon func()
+}
+
+// Guard makes this host reset itself: it keeps the watchdog and obeys poison pills.
+type Guard struct {
+	d *Deps
+
+	Pills    *Pills
+	Watchdog *Keeper // nil: there is no watchdog
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Guard {
+	p := &Guard{d: &d}
+	return p
+}

@@ -1,0 +1,37 @@
+package telemetry
+
+import (
+	"context"
+	"time"
+
+	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/notify"
+)
+
+// certificateEvery is how often an agent looks when its certificate ends.
+const certificateEvery = time.Hour
+
+// RunCertificateWatch tells people in time that this host's certificate ends: with it the
+// host falls out of the cluster. Whoever is to be told is reminded once a day.
+func (mt *Metrics) RunCertificateWatch(ctx context.Context) {
+	tick := time.NewTicker(certificateEvery)
+	defer tick.Stop()
+	told := ""
+	for {
+		now := time.Now()
+		today := now.UTC().Format(time.DateOnly)
+		end := mt.d.Credentials.NotAfter()
+		if text := operator.EndingCertificate(mt.d.Host, end, now); text != "" && told != today {
+			told = today
+			mt.d.Log.Warn("the certificate of this host ends soon", "not_after", end)
+			mt.d.Notices.Notify(notify.Event{
+				Kind: notify.KindCertificateEnds, Host: mt.d.Host, Text: text, ID: notify.NewID(notify.KindCertificateEnds, string(mt.d.Host), today),
+			})
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}

@@ -1,0 +1,59 @@
+// Package telemetry exposes the agent's state as metrics, and warns before its certificate expires.
+package telemetry
+
+import (
+	"log/slog"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/datadisk"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/pki"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Config      *config.Config
+	Credentials *pki.Credentials
+	Host        haven.HostID
+	Hypervisor  vms.Hypervisor
+	Log         *slog.Logger
+	Version     string
+
+	Evidence  *evidence.Store
+	Inventory *inventory.Watcher
+	Ledger    *ledger.Store
+
+	Consensus  *consensus.Node
+	DataDisk   *datadisk.Monitor
+	Detector   *detect.Loop
+	Heartbeats *heartbeat.Stores
+	Hosts      *members.List
+	Notices    *notices.Sender
+	Planner    *master.Planner
+	Power      *power.Devices
+	SelfCheck  *detect.SelfCheck
+	Views      *operator.Views
+}
+
+// Metrics exposes the state of the other parts as Prometheus metrics.
+type Metrics struct {
+	d *Deps
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Metrics {
+	p := &Metrics{d: &d}
+	return p
+}

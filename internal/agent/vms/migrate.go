@@ -1,0 +1,284 @@
+package vms
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// Mover moves running VMs between this host's VM manager and others.
+type Mover interface {
+	// Migrate brings a running VM to the VM manager of another host, live, over
+	// connections that dial opens to it. It tells of its progress and returns when it is
+	// over. After success the VM is gone from here, and waits there, paused. When
+	// its context ends the migration is called back.
+	Migrate(ctx context.Context, id haven.VMID, to haven.HostID, dial func(context.Context) (net.Conn, error), progress func(percent int)) error
+	// Receive connects to this host's VM manager for a VM that comes in.
+	Receive(ctx context.Context) (net.Conn, error)
+	// Resume lets a paused VM run, and Discard ends one that does not run.
+	Resume(ctx context.Context, id haven.VMID) error
+	Discard(ctx context.Context, id haven.VMID) error
+}
+
+// Bounds of migrations on one host.
+const (
+	moveQueue     = 16 // that were asked for and have not begun
+	FinishTimeout = 10 * time.Second
+	// keepMoves is for how long it is remembered how a migration ended.
+	keepMoves = time.Hour
+)
+
+// Moves are the migrations that this agent carries out as their source.
+type Moves struct {
+	asked chan *Leaving
+
+	mu  sync.Mutex
+	all map[haven.VMID]*Leaving
+	// down is until when guests may be on their way down because they were asked.
+	down map[haven.VMID]time.Time
+}
+
+// Leaving is one migration at its source.
+type Leaving struct {
+	Q      peer.MigrateRequest
+	Report haven.MigrationReport
+	Over   time.Time
+	Cancel context.CancelCauseFunc
+}
+
+func NewMoves() *Moves {
+	return &Moves{
+		asked: make(chan *Leaving, moveQueue), all: map[haven.VMID]*Leaving{}, down: map[haven.VMID]time.Time{},
+	}
+}
+
+// Find returns how a migration stands that was asked for before, and gives it up when
+// the master wants that.
+func (m *Moves) Find(q peer.MigrateRequest) (haven.MigrationReport, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	l := m.all[q.VM]
+	switch {
+	case l == nil:
+		return haven.MigrationReport{}, false
+	case l.Q.N == q.N && l.Q.Epoch == q.Epoch && l.Q.Boot == q.Boot:
+		if q.Cancel != "" && l.Over.IsZero() {
+			l.Cancel(errors.New(q.Cancel))
+		}
+		return l.Report, true
+	case l.Over.IsZero():
+		return haven.MigrationReport{VM: q.VM, N: q.N, State: haven.MigrationWaits, Detail: "an earlier migration of it is not over"}, true
+	}
+	return haven.MigrationReport{}, false
+}
+
+// Add takes a migration in.
+func (m *Moves) Add(l *Leaving) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, old := range m.all {
+		if !old.Over.IsZero() && time.Since(old.Over) > keepMoves {
+			delete(m.all, id)
+		}
+	}
+	select {
+	case m.asked <- l:
+		m.all[l.Q.VM] = l
+		return true
+	default:
+		return false
+	}
+}
+
+func (m *Moves) change(l *Leaving, change func(*Leaving)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	change(l)
+}
+
+// RunSource carries out migrations away from this host, each in a goroutine of its own
+// that ends with the agent.
+func (mg *Migrations) RunSource(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case l := <-mg.moves.asked:
+			mg.d.Tasks.Go(func() { mg.migrate(ctx, l) })
+		}
+	}
+}
+
+// fromMaster checks that who speaks is the master that this agent knows, about the
+// boot that it is in.
+func (mg *Migrations) fromMaster(from haven.HostID, boot haven.BootID, term haven.Term) error {
+	switch master, known := mg.d.Consensus.Master(); {
+	case mg.d.Mover == nil || mg.d.Hypervisor == nil:
+		return api.Refused("this host cannot move VMs")
+	case boot != mg.d.Boot:
+		return api.Refused("this is boot %s, not %s", mg.d.Boot, boot)
+	case known && master != from:
+		return fmt.Errorf("request of %s: the master is %s: %w", from, master, haven.ErrNotMaster)
+	}
+	return mg.d.Executor.See(term)
+}
+
+// ServeMigrate carries out a migration for the master, or says how it stands.
+func (mg *Migrations) ServeMigrate(_ context.Context, from haven.HostID, q peer.MigrateRequest) (haven.MigrationReport, error) {
+	if err := mg.fromMaster(from, q.Boot, q.Term); err != nil {
+		return haven.MigrationReport{}, err
+	}
+	if r, known := mg.moves.Find(q); known {
+		return r, nil
+	}
+	report := haven.MigrationReport{VM: q.VM, N: q.N, State: haven.MigrationOver, Detail: q.Cancel}
+	inv, _, _, _ := mg.d.Inventory.Get()
+	info, _ := inv.Find(q.VM)
+	switch {
+	case q.Cancel != "":
+		return report, nil
+	case info.State == haven.VMMigrating || !inv.Complete:
+		// An earlier life of this agent began it, or somebody by hand.
+		report.State, report.Detail = haven.MigrationWaits, "it is in a migration that this agent did not begin"
+		return report, nil
+	case info.Manager != "":
+		report.Detail = "it belongs to " + info.Manager.Title()
+		return report, nil
+	case info.State != haven.VMRunning:
+		report.Detail = fmt.Sprintf("it does not run here: %s", info.State)
+		return report, nil
+	}
+	report.State, report.Detail = haven.MigrationWaits, "it is about to begin"
+	l := &Leaving{Q: q, Report: report, Cancel: func(error) {}}
+	if !mg.moves.Add(l) {
+		report.Detail = "too many others wait to begin"
+	}
+	return report, nil
+}
+
+// ErrNotStanding is returned by whoever is asked to move a VM that the master does
+// not want moved any more.
+var ErrNotStanding = errors.New("the master says that the migration does not stand")
+
+// migrate carries out one migration.
+func (mg *Migrations) migrate(ctx context.Context, l *Leaving) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	ctx, timeout := context.WithTimeoutCause(ctx, mg.d.Config.Migration.Timeout, fmt.Errorf("it took longer than migration.timeout, %s", mg.d.Config.Migration.Timeout))
+	defer timeout()
+	mg.moves.change(l, func(l *Leaving) { l.Cancel = cancel })
+	q := l.Q
+	// Right before it begins: whoever asked may have been superseded since.
+	err := mg.moveStands(ctx, q.VM, q.N, "")
+	if err == nil {
+		mg.d.Log.Info("a VM begins to move", "vm", q.VM, "to", q.To, "migration", q.N)
+		mg.moves.change(l, func(l *Leaving) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
+		err = mg.d.Mover.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) }, func(percent int) {
+			mg.moves.change(l, func(l *Leaving) { l.Report.Percent = percent })
+		})
+	}
+	if err != nil && ctx.Err() != nil {
+		err = errors.Join(context.Cause(ctx), err)
+	}
+	if err == nil {
+		mg.land(context.WithoutCancel(ctx), q)
+	}
+	mg.d.Inventory.Refresh(context.WithoutCancel(ctx)) // what is told next is what is so now
+	mg.moves.change(l, func(l *Leaving) {
+		l.Over, l.Report.State, l.Report.Arrived = time.Now(), haven.MigrationOver, err == nil
+		if err != nil {
+			l.Report.Detail = err.Error()
+		}
+	})
+	mg.d.Log.Info("a migration is over", "vm", q.VM, "to", q.To, "migration", q.N, "error", err)
+}
+
+// land tells the target that it may let the VM run, which is gone from here. When that
+// is lost, the master sees that the VM waits, and says the same.
+func (mg *Migrations) land(ctx context.Context, q peer.MigrateRequest) {
+	ctx, cancel := context.WithTimeout(ctx, FinishTimeout)
+	defer cancel()
+	_, err := mg.d.Peers.FinishMigration.Call(ctx, q.To, peer.LandRequest{VM: q.VM, N: q.N})
+	if err != nil {
+		mg.d.Log.Warn("a VM has arrived, and its new host does not say that it runs", "vm", q.VM, "to", q.To, "error", err)
+	}
+}
+
+// ServeFinishMigration lets a VM run that arrived here, or ends a copy that is not the VM.
+func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostID, q peer.LandRequest) (bool, error) {
+	if mg.d.Mover == nil {
+		return false, api.Refused("this host cannot move VMs")
+	}
+	ctx, cancel := context.WithTimeout(ctx, FinishTimeout)
+	defer cancel()
+	defer mg.d.Inventory.Refresh(context.WithoutCancel(ctx))
+	if q.Term.IsZero() {
+		// The source has just given it away. Only who brought it here may say so.
+		if q.Discard || !mg.arrivals.from(q.VM, q.N, from) {
+			return false, api.Refused("VM %s did not come from %s by migration %d", q.VM, from, q.N)
+		}
+		return true, mg.d.Mover.Resume(ctx, q.VM)
+	}
+	if err := mg.fromMaster(from, q.Boot, q.Term); err != nil {
+		return false, err
+	}
+	if err := mg.moveStands(ctx, q.VM, q.N, ""); err != nil {
+		return false, err
+	}
+	if q.Discard {
+		mg.d.Log.Warn("a copy that a migration left is ended", "vm", q.VM, "migration", q.N)
+		return true, mg.d.Mover.Discard(ctx, q.VM)
+	}
+	return true, mg.d.Mover.Resume(ctx, q.VM)
+}
+
+// moveStands asks the master of the moment whether a migration from or to this host is
+// under way. Peer is who wants to bring the VM here, or empty.
+func (mg *Migrations) moveStands(ctx context.Context, vm haven.VMID, n int, other haven.HostID) error {
+	master, ok := mg.d.Consensus.Master()
+	if !ok {
+		return haven.ErrNotMaster
+	}
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+	defer cancel()
+	q := peer.StandsRequest{VM: vm, N: n, Boot: mg.d.Boot, Peer: other}
+	ans, err := mg.d.Peers.ConfirmMigration.Call(ctx, master, q)
+	if err != nil {
+		return fmt.Errorf("ask the master whether the migration stands: %w", err)
+	}
+	if err := mg.d.Executor.See(ans.Term); err != nil {
+		return err
+	}
+	if !ans.Stands {
+		return fmt.Errorf("%w: %s", ErrNotStanding, ans.Why)
+	}
+	return nil
+}
+
+// NotMoving says why a migration that a host asks about is not under way there, or
+// nothing when it is.
+func NotMoving(s *ledger.State, asks haven.HostID, q peer.StandsRequest) string {
+	vm := s.VMs[q.VM]
+	if vm == nil || vm.Moving() == nil || vm.Moving().N != q.N {
+		return "the ledger has no such migration under way"
+	}
+	mig := vm.Moving()
+	switch {
+	case !s.Boots(asks, q.Boot):
+		return "this boot is over"
+	case q.Peer != "" && q.Peer != mig.From:
+		// A host's certificate opens no other host's VM manager but for its own VMs.
+		return fmt.Sprintf("it is from %s, not from %s", mig.From, q.Peer)
+	case q.Peer == "" && asks == mig.From && q.Boot == mig.FromBoot && vm.Phase == ledger.PhaseOwned, asks == mig.To && q.Boot == mig.ToBoot:
+		return ""
+	}
+	return fmt.Sprintf("it is from %s to %s", mig.From, mig.To)
+}

@@ -1,0 +1,115 @@
+package vms
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// Remediator lets VMs on this host go on.
+type Remediator interface {
+	// Resume lets a paused VM execute. One that executes is success.
+	Resume(ctx context.Context, id haven.VMID) error
+	// Reset resets a VM as its reset button would, and lets it execute.
+	Reset(ctx context.Context, id haven.VMID) error
+}
+
+// ServeRemediate treats a VM for the master, as its policy says. What this host sees of it
+// must agree, and the master is asked once more right before: a VM that was started
+// elsewhere since must not go on here (P1).
+func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.StopAnswer, error) {
+	ctx, cancel := context.WithTimeout(ctx, StopTimeout)
+	defer cancel()
+	do := ledger.Treatment(q.Do)
+	gone, err := hl.needsTreatment(ctx, from, q)
+	if err != nil {
+		return peer.StopAnswer{}, err
+	}
+	if do == ledger.TreatStop {
+		if err := hl.d.Executor.Release(q.VM); err != nil {
+			return peer.StopAnswer{}, err
+		}
+	}
+	if !gone {
+		asked := hl.d.Boottime()
+		if err := hl.treatStands(ctx, from, q); err != nil {
+			return peer.StopAnswer{}, err
+		}
+		if hl.d.Boottime()-asked > hl.d.Config.Raft.Lease {
+			return peer.StopAnswer{}, fmt.Errorf("treat VM %s: the master's word came too late: %w", q.VM, haven.ErrUnavailable)
+		}
+		hl.d.Log.Warn("treating a VM for the master, as its policy says", "vm", q.VM, "treatment", do, "master", from)
+		if err = hl.treat(ctx, q.VM, do); err != nil && do != ledger.TreatStop {
+			return peer.StopAnswer{}, api.Refused("%v", err)
+		}
+	}
+	inv := hl.d.Inventory.Refresh(ctx)
+	if do != ledger.TreatStop {
+		info, _ := inv.Find(q.VM)
+		return peer.StopAnswer{Detail: "it is " + string(info.State)}, nil
+	}
+	ans := GoneAnswer(inv, q.VM, hl.d.Heartbeats.HungStore())
+	if err != nil && ans.Gone != haven.Yes {
+		ans.Detail += "; " + err.Error()
+	}
+	return ans, nil
+}
+
+func (hl *Health) treat(ctx context.Context, id haven.VMID, do ledger.Treatment) error {
+	switch do {
+	case ledger.TreatResume:
+		return hl.d.Treater.Resume(ctx, id)
+	case ledger.TreatReset:
+		hl.Guests.Forget(id) // What boots now may take its time.
+		return hl.d.Treater.Reset(ctx, id)
+	case ledger.TreatStop:
+		return hl.d.Stopper.Stop(ctx, id, false)
+	}
+	return fmt.Errorf("%q is no treatment", do)
+}
+
+// needsTreatment holds the master's wish against what this host itself sees. A VM that
+// is to be stopped may be gone already: an answer was lost.
+func (hl *Health) needsTreatment(ctx context.Context, from haven.HostID, q peer.TreatRequest) (gone bool, err error) {
+	switch master, known := hl.d.Consensus.Master(); {
+	case hl.d.Treater == nil || hl.d.Stopper == nil || hl.d.Hypervisor == nil:
+		return false, api.Refused("this host cannot treat VMs")
+	case q.Boot != hl.d.Boot:
+		return false, api.Refused("this is boot %s, not %s", hl.d.Boot, q.Boot)
+	case known && master != from:
+		return false, fmt.Errorf("treatment of VM %s by %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
+	case hl.definitions.ordered(q.VM):
+		return false, api.Refused("an order for the VM is at work")
+	}
+	if err := hl.d.Executor.See(q.Term); err != nil {
+		return false, err
+	}
+	inv := hl.d.Inventory.Refresh(ctx)
+	info, _ := inv.Find(q.VM)
+	switch standing := info.Standing(); {
+	case inv.Has(q.VM) == haven.No && q.Do == string(ledger.TreatStop):
+		return true, nil
+	case standing == haven.StandingIOError, standing == haven.StandingHung, info.State == haven.VMStopping, hl.guestHangs(q.VM):
+		return false, nil
+	case standing == haven.StandingUnknown:
+		return false, fmt.Errorf("treat VM %s: its state cannot be told: %w", q.VM, haven.ErrUnavailable)
+	}
+	return false, api.Refused("it is not in trouble any more: %s", info.State)
+}
+
+// treatStands asks the master, who verifies that it leads.
+func (hl *Health) treatStands(ctx context.Context, master haven.HostID, q peer.TreatRequest) (err error) {
+	word, err := hl.d.Peers.ConfirmRemediation.Call(ctx, master, q)
+	if err == nil && !word.Stands {
+		err = api.Refused("%s", word.Why)
+	}
+	return err
+}
+
+// RemediateTimeout leaves the host time to answer after its VM manager did not.
+const RemediateTimeout = StopTimeout + 2*time.Second
