@@ -2,61 +2,14 @@ package agent
 
 import (
 	"bytes"
-	"context"
 	"encoding/base64"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/keyring"
-	"github.com/haven-ha/haven/internal/agent/vms"
-	"github.com/haven-ha/haven/internal/config"
 )
-
-// FuzzDataFiles: a file of the data directory is read, and then written and read again
-// as the same, or its error names it.
-func FuzzDataFiles(f *testing.F) {
-	f.Add([]byte(`{"version":1,"vms":{"00000000-0000-4000-8000-000000000001":{"name":"a","autostart":true,"here":true,"boot":"b"}}}`))
-	f.Add([]byte(`{"state":"ABC","incarnation":18446744073709551615}`))
-	f.Add([]byte(`{"version":1,"vms":null,"state":""}`))
-	f.Add([]byte(``))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		dir := t.TempDir()
-		taken, identity := filepath.Join(dir, vms.TakenName), filepath.Join(dir, "identity.json")
-		for _, path := range []string{taken, identity} {
-			if err := os.WriteFile(path, data, 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-		all, err := vms.TakenFile(taken).Load()
-		if err != nil && !strings.Contains(err.Error(), taken) {
-			t.Errorf("%v does not name the file", err)
-		}
-		if err == nil {
-			if err := vms.TakenFile(taken).Save(all); err != nil {
-				t.Fatal(err)
-			}
-			if again, err := vms.TakenFile(taken).Load(); err != nil || !reflect.DeepEqual(again, all) {
-				t.Errorf("%v became %v, %v", all, again, err)
-			}
-		}
-		state, n, err := OpenIdentity(dir)
-		if err != nil {
-			if !strings.Contains(err.Error(), identity) {
-				t.Errorf("%v does not name the file", err)
-			}
-			return
-		}
-		if again, next, err := OpenIdentity(dir); err != nil || state == "" || again != state || next <= n {
-			t.Errorf("%q in life %d became %q in life %d, %v", state, n, again, next, err)
-		}
-	})
-}
 
 // FuzzGossipKeys: keys that were read are keys, and no error tells one.
 func FuzzGossipKeys(f *testing.F) {
@@ -85,41 +38,6 @@ func FuzzGossipKeys(f *testing.F) {
 			if len(k) != 16 && len(k) != 24 && len(k) != 32 {
 				t.Errorf("a key of %d octets", len(k))
 			}
-		}
-	})
-}
-
-// saying answers every request with the same.
-type saying struct {
-	code int
-	body string
-}
-
-func (s saying) RoundTrip(*http.Request) (*http.Response, error) {
-	return &http.Response{StatusCode: s.code, Status: http.StatusText(s.code), Header: http.Header{}, Body: io.NopCloser(strings.NewReader(s.body))}, nil
-}
-
-// FuzzHelperWord: a helper that answers anything lives, and its words stay short: they
-// are evidence, and go to the ledger.
-func FuzzHelperWord(f *testing.F) {
-	cfg, err := config.Parse("test.yaml", []byte(`
-cluster: prod-a
-gossip: {key_file: /k}
-api: {ca_file: /a, cert_file: /b, key_file: /c}
-helper: {plain: true}
-fencing: {action: none}
-hosts: {kvm-01: {address: 127.0.0.1}}
-`))
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(200, `{"unit":"havend.service","active":"failed","sub":"failed","result":"signal","since":"2026-01-02T03:04:05Z"}`)
-	f.Add(500, `{"count":-1}`)
-	f.Add(200, ``)
-	f.Fuzz(func(t *testing.T, code int, body string) {
-		is, words := askHelper(context.Background(), &http.Client{Transport: saying{code, body}}, cfg, nil, "kvm-01")
-		if is != haven.Yes || words == "" || len(words) > 300 {
-			t.Errorf("%s, %q", is, words)
 		}
 	})
 }

@@ -16,6 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"crypto/rand"
+
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/detector"
@@ -81,11 +83,9 @@ hosts:
 		Config: cfg, Host: "kvm-01", Boot: boot, Version: "test", Net: netx.Real{}, Credentials: creds,
 		GossipKeys: []cluster.Key{make([]byte, 32)}, Raft: election.DirStorage(filepath.Join(dir, "raft")),
 		Journal: vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")}, Hypervisor: machine.Hypervisor(),
-		Probe: noProbe{}, Boottime: boottime, Metrics: prom.NewMetrics(), Log: slog.New(slog.DiscardHandler),
+		Probe: noProbe{}, Boottime: uptime(), Metrics: prom.NewMetrics(), Log: slog.New(slog.DiscardHandler),
 	}
-	if d.State, d.Incarnation, err = OpenIdentity(dir); err != nil {
-		t.Fatal(err)
-	}
+	d.State, d.Incarnation = haven.StateID(rand.Text()), 1
 	return d
 }
 
@@ -353,4 +353,10 @@ func awaitReign(t testing.TB, a *Agent) {
 			t.Fatal("the agent does not become the master")
 		}
 	}
+}
+
+// uptime returns the boot clock of a host that has been up for an hour.
+func uptime() func() time.Duration {
+	start := time.Now()
+	return func() time.Duration { return time.Hour + time.Since(start) }
 }

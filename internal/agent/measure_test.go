@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/telemetry"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
@@ -48,7 +49,7 @@ var quietMetrics = []string{
 func TestWhatIsMeasured(t *testing.T) {
 	d := partsWith(t, 91, 1)
 	equip(&d, &benchDog{timeout: 30 * time.Second}, newMemoryStore(), watchdog.Record{}, &benchTerms)
-	newNotifyMeter(d.Metrics)
+	notices.NewMeter(d.Metrics)
 	d.Room = func() error { return nil }
 	d.Space = func() (diskspace.Usage, error) { return diskspace.Usage{FreeBytes: 4096, TotalBytes: 1 << 30}, nil }
 	a := run(t, d)

@@ -72,6 +72,7 @@ func TestPowerThroughAnother(t *testing.T) {
 	b := &board{}
 	d.Fences = map[haven.HostID][][]power.Device{"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: b}}}}
 	var slept atomic.Int64
+	boottime := d.Boottime
 	d.Boottime = func() time.Duration { return boottime() + time.Duration(slept.Load()) }
 	a := run(t, d)
 	for !a.consensus.IsMaster() || a.detect.Loop.Loop.Ok() != haven.Yes {

@@ -7,17 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
-	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/internal/agent/keyring"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/notify"
@@ -116,75 +112,5 @@ func TestReload(t *testing.T) {
 	}
 	if strings.Count(log.String(), "level=ERROR") != 3 {
 		t.Error(log.String())
-	}
-}
-
-// TestPasswordChangedUnderUs: a board whose password was changed is read again with
-// what its file holds now, in the same call, and a wrong password is sent no oftener
-// than without that (accounts get locked). Power commands keep to their permit.
-func TestPasswordChangedUnderUs(t *testing.T) {
-	dir := t.TempDir()
-	file := filepath.Join(dir, "bmc")
-	write := func(text string) {
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	var b *ipmitest.BMC
-	at := "127.0.0.1:0"
-	// board starts the board with another password, at the same place.
-	board := func(password string) {
-		t.Helper()
-		if b != nil {
-			if err := b.Close(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		var err error
-		if b, err = ipmitest.Start(at, ipmitest.Config{Accounts: []ipmitest.Account{{Name: "haven", Password: password, Privilege: ipmitest.Operator}}}); err != nil {
-			t.Fatal(err)
-		}
-		at = b.Addr()
-	}
-	board("new-one")
-	defer func() { _ = b.Close() }()
-	addr := netip.MustParseAddrPort(at)
-	all, err := fencesOf(t, fmt.Sprintf("{driver: ipmi, username: haven, port: %d, password_file: %s}", addr.Port(), file), "{address: 127.0.0.1}", "{address: 127.0.0.9}")
-	if err != nil {
-		t.Fatal(err)
-	}
-	driver := all["kvm-01"][0][0].Driver
-	write("old-one")
-	if _, err := driver.Power(t.Context()); !errors.Is(err, fencing.ErrAuth) {
-		t.Fatal(err)
-	}
-	if n := b.Logins(); n != 1 {
-		t.Errorf("one wrong password was tried %d times", n)
-	}
-	write("new-one")
-	if r, err := driver.Power(t.Context()); err != nil || r.State != haven.PowerOn {
-		t.Errorf("%v, %v", r, err)
-	}
-	write("newest-one") // The board has the one before: what works is kept.
-	if _, err := driver.Identity(t.Context()); err != nil {
-		t.Error(err)
-	}
-	board("newest-one")
-	asked := 0
-	permit := func(context.Context) error { asked++; return nil }
-	if err := driver.Set(t.Context(), haven.ActionOff, permit); err != nil || asked != 1 {
-		t.Errorf("%v; the permit was asked %d times", err, asked)
-	}
-	write("newest-one-of-all")
-	board("newest-one-of-all")
-	if err := driver.(fencing.Lamp).Light(t.Context(), 0, nil); err != nil {
-		t.Error(err)
-	}
-	write("the-latest")
-	board("the-latest")
-	b.SetPower(false)
-	no := func(context.Context) error { return errors.New("somebody else is master") }
-	if err := driver.Set(t.Context(), haven.ActionOn, no); !errors.Is(err, fencing.ErrNotPermitted) || b.On() {
-		t.Errorf("%v, on %v", err, b.On())
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"math"
 	"net"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -61,7 +60,7 @@ func NewNotifier(cfg *config.Config, host haven.HostID, inc haven.Incarnation, s
 	if len(targets) == 0 {
 		return nil, nil
 	}
-	return notify.New(notify.Config{Cluster: cfg.Cluster, Self: host, Targets: targets, Limits: limits, Meter: newNotifyMeter(m), Log: log}), nil
+	return notify.New(notify.Config{Cluster: cfg.Cluster, Self: host, Targets: targets, Limits: limits, Meter: notices.NewMeter(m), Log: log}), nil
 }
 
 type targetBuilder struct {
@@ -150,35 +149,4 @@ func (b targetBuilder) webhook(w config.Webhook) (notify.Sender, error) {
 		c.Secret = b.secrets.File(w.SecretFile).Text
 	}
 	return b.rereads(webhook.New(c), nil, w.URLFile, w.SecretFile)
-}
-
-// notifyMeter counts what becomes of notifications, by target.
-type notifyMeter struct {
-	sent, failed, dropped *prom.Counter
-	queued                *prom.Gauge
-
-	mu   sync.Mutex
-	lost map[string]uint64
-}
-
-func newNotifyMeter(m *prom.Metrics) *notifyMeter {
-	return &notifyMeter{
-		sent:    m.Counter("notifications_sent_total", "Notifications delivered, by target.", "target"),
-		failed:  m.Counter("notifications_failed_total", "Failed attempts to send a notification, by target.", "target"),
-		dropped: m.Counter("notifications_dropped_total", "Events that were dropped and never sent, by target.", "target"),
-		queued:  m.Gauge("notifications_queued", "Events that wait to be sent, by target.", "target"),
-		lost:    map[string]uint64{},
-	}
-}
-
-func (n *notifyMeter) Sent(target string) { n.sent.Inc(target) }
-
-func (n *notifyMeter) Failed(target string) { n.failed.Inc(target) }
-
-func (n *notifyMeter) Queued(target string, waiting int, dropped uint64) {
-	n.queued.Set(float64(waiting), target)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.dropped.Add(float64(dropped-n.lost[target]), target)
-	n.lost[target] = dropped
 }

@@ -62,3 +62,20 @@ func TestLockDir(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The firmware's UUID is read where there is one, and nothing else is taken for one.
+func TestSystemUUID(t *testing.T) {
+	dir := t.TempDir()
+	for text, want := range map[string]string{"A1234567-89AB-CDEF-A123-456789ABCD01\n": "a1234567-89ab-cdef-a123-456789abcd01", "Not Settable\n": "", "": ""} {
+		path := filepath.Join(dir, "uuid")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := systemUUID(path); got != want {
+			t.Errorf("%q: %q", text, got)
+		}
+	}
+	if got := systemUUID(filepath.Join(dir, "absent")); got != "" {
+		t.Errorf("absent: %q", got)
+	}
+}

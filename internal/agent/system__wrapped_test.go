@@ -35,10 +35,7 @@ func TestWrappedDrivers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a := unopened(Deps{}, nil, func(part *Agent) {
-			part.power.Relays = power.NewRelays()
-		})
-		return a.power.ThroughOthers(all)["kvm-01"][0][0]
+		return power.New(power.Deps{Fences: all}).Levels["kvm-01"][0][0]
 	}
 	test := func(dev power.Device) fencing.TestResult {
 		return fencing.TestDevice(t.Context(), fencing.Device{Host: "kvm-01", Key: dev.Key, Driver: fencing.NewGate().Read(dev.Key, dev.Driver)}, true)

@@ -86,3 +86,40 @@ func TestPeerOfLocalSocket(t *testing.T) {
 		t.Error("two were let in")
 	}
 }
+
+// TestLocalSocket: the socket is root's own; one that was left behind is
+// replaced, and nothing else is ever removed.
+func TestLocalSocket(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "run", "havend.sock")
+	l, err := listenLocal(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	info, err := os.Lstat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := info.Mode().Perm(); got != 0o600 {
+		t.Errorf("the socket has mode %o", got)
+	}
+	l.(ownersOnly).Listener.(*net.UnixListener).SetUnlinkOnClose(false) // as after a kill
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	again, err := listenLocal(path)
+	if err != nil {
+		t.Fatalf("with a socket left behind: %v", err)
+	}
+	if err := again.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := listenLocal(path); err == nil {
+		t.Error("a file was replaced by the socket")
+	}
+	if data, err := os.ReadFile(path); err != nil || string(data) != "precious" {
+		t.Errorf("the file is now %q, %v", data, err)
+	}
+}

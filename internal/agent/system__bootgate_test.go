@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -29,13 +30,13 @@ func TestBootGate(t *testing.T) {
 	if err := os.Mkdir(files.Autostart, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for name, id := range map[string]haven.VMID{"ours": respVM1, "other": respVM2} {
+	for name, id := range map[string]haven.VMID{"ours": gateVM1, "other": gateVM2} {
 		write(filepath.Join(dir, name+".xml"), string(world.XML(id, name, 512)))
 		if err := os.Symlink(filepath.Join(dir, name+".xml"), filepath.Join(files.Autostart, name+".xml")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	write(files.Guests, "default "+string(respVM1)+" "+string(respVM2)+"\n")
+	write(files.Guests, "default "+string(gateVM1)+" "+string(gateVM2)+"\n")
 	stands := func() (links []string, guests string) {
 		t.Helper()
 		entries, err := os.ReadDir(files.Autostart)
@@ -61,18 +62,18 @@ func TestBootGate(t *testing.T) {
 	if err := BootGate(dir, files, &out); err == nil {
 		t.Error("a damaged record passes")
 	}
-	if links, guests := stands(); len(links) != 2 || !strings.Contains(guests, string(respVM1)) || out.Len() > 0 {
+	if links, guests := stands(); len(links) != 2 || !strings.Contains(guests, string(gateVM1)) || out.Len() > 0 {
 		t.Errorf("touched: %v, %q, %s", links, guests, out.String())
 	}
 
-	if err := store.Save(map[haven.VMID]vms.Taken{respVM1: {Name: "ours", Here: true}}); err != nil {
+	if err := store.Save(map[haven.VMID]vms.Taken{gateVM1: {Name: "ours", Here: true}}); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
 		if err := BootGate(dir, files, &out); err != nil {
 			t.Error(err)
 		}
-		if links, guests := stands(); len(links) != 1 || links[0] != "other.xml" || guests != "default "+string(respVM2)+"\n" {
+		if links, guests := stands(); len(links) != 1 || links[0] != "other.xml" || guests != "default "+string(gateVM2)+"\n" {
 			t.Errorf("%v, %q", links, guests)
 		}
 	}
@@ -82,7 +83,7 @@ func TestBootGate(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "ours.xml")); err != nil {
 		t.Error("its definition is gone:", err)
 	}
-	if all, err := store.Load(); err != nil || !all[respVM1].Autostart {
+	if all, err := store.Load(); err != nil || !all[gateVM1].Autostart {
 		t.Errorf("that it was on again is forgotten: %v, %v", all, err)
 	}
 }
@@ -91,8 +92,8 @@ func TestBootGate(t *testing.T) {
 // another host's. What cannot be given back now is not forgotten.
 func TestGiveBackAll(t *testing.T) {
 	const third, fourth haven.VMID = "00000000-0000-4000-8000-000000000003", "00000000-0000-4000-8000-000000000004"
-	m := &memory{all: map[haven.VMID]vms.Taken{
-		respVM1: {Name: "vm1", Autostart: true, Here: true, Boot: "b2"}, respVM2: {Name: "vm2", Autostart: true}, third: {Name: "vm3", Here: true, Boot: "b2"},
+	m := &takenInMemory{all: map[haven.VMID]vms.Taken{
+		gateVM1: {Name: "vm1", Autostart: true, Here: true, Boot: "b2"}, gateVM2: {Name: "vm2", Autostart: true}, third: {Name: "vm3", Here: true, Boot: "b2"},
 		fourth: {Name: "vm4", Autostart: true, Here: true, Boot: "b1"}, // the host died, and it may have been started elsewhere (P1)
 	}}
 	var on []haven.VMID
@@ -104,11 +105,11 @@ func TestGiveBackAll(t *testing.T) {
 		return fails
 	}
 	var out strings.Builder
-	if err := giveBackAll(t.Context(), m, "b2", set, &out); !errors.Is(err, fails) || len(m.all) != 1 || !m.all[respVM1].Autostart {
+	if err := giveBackAll(t.Context(), m, "b2", set, &out); !errors.Is(err, fails) || len(m.all) != 1 || !m.all[gateVM1].Autostart {
 		t.Errorf("%v, left %v", err, m.all)
 	}
 	fails = nil
-	if err := giveBackAll(t.Context(), m, "b2", set, &out); err != nil || len(m.all) != 0 || len(on) != 1 || on[0] != respVM1 {
+	if err := giveBackAll(t.Context(), m, "b2", set, &out); err != nil || len(m.all) != 0 || len(on) != 1 || on[0] != gateVM1 {
 		t.Errorf("%v, left %v, switched on %v", err, m.all, on)
 	}
 	if !strings.Contains(out.String(), "vm2 belongs to another host") || !strings.Contains(out.String(), "vm4 was this host's before it booted") {
@@ -123,13 +124,13 @@ func TestRemovable(t *testing.T) {
 	if err := Removable(dir); err != nil {
 		t.Error("nothing was ever taken over:", err)
 	}
-	if err := store.Save(map[haven.VMID]vms.Taken{respVM1: {Name: "vm1", Here: true}, respVM2: {Name: "vm2"}}); err != nil {
+	if err := store.Save(map[haven.VMID]vms.Taken{gateVM1: {Name: "vm1", Here: true}, gateVM2: {Name: "vm2"}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := Removable(dir); err == nil || !strings.Contains(err.Error(), "VMs of this host: vm1\n") {
 		t.Error(err)
 	}
-	if err := store.Save(map[haven.VMID]vms.Taken{respVM2: {Name: "vm2"}}); err != nil {
+	if err := store.Save(map[haven.VMID]vms.Taken{gateVM2: {Name: "vm2"}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := Removable(dir); err != nil {
@@ -141,4 +142,18 @@ func TestRemovable(t *testing.T) {
 	if err := Removable(dir); err == nil {
 		t.Error("a damaged record passes")
 	}
+}
+
+const (
+	gateVM1 haven.VMID = "00000000-0000-4000-8000-000000000001"
+	gateVM2 haven.VMID = "00000000-0000-4000-8000-000000000002"
+)
+
+type takenInMemory struct{ all map[haven.VMID]vms.Taken }
+
+func (m *takenInMemory) Load() (map[haven.VMID]vms.Taken, error) { return maps.Clone(m.all), nil }
+
+func (m *takenInMemory) Save(all map[haven.VMID]vms.Taken) error {
+	m.all = maps.Clone(all)
+	return nil
 }

@@ -1,0 +1,67 @@
+package agent
+
+import (
+	"log/slog"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/obs/prom"
+)
+
+// What becomes of notifications is counted by target; drops only ever grow.
+func TestNotificationsAreCounted(t *testing.T) {
+	m := prom.NewMetrics()
+	n := notices.NewMeter(m)
+	n.Sent("ops")
+	n.Failed("ops")
+	n.Queued("ops", 3, 2)
+	n.Queued("ops", 1, 5)
+	n.Queued("nms", 0, 0)
+	w := httptest.NewRecorder()
+	m.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/metrics", nil))
+	for _, want := range []string{
+		`haven_notifications_sent_total{target="ops"} 1`, `haven_notifications_failed_total{target="ops"} 1`,
+		`haven_notifications_dropped_total{target="ops"} 5`, `haven_notifications_queued{target="ops"} 1`, `haven_notifications_queued{target="nms"} 0`,
+	} {
+		if !strings.Contains(w.Body.String(), want+"\n") {
+			t.Errorf("%s is not shown", want)
+		}
+	}
+}
+
+// A configuration makes a target for each entry, and none makes no notifier.
+func TestNewNotifier(t *testing.T) {
+	cfg := config.Default(config.ProfileNormal)
+	made := func() (notices.Notifier, error) {
+		return NewNotifier(cfg, "kvm-01", 7, netx.Real{}, config.NewSecrets(slog.New(slog.DiscardHandler)), prom.NewMetrics(), slog.New(slog.DiscardHandler))
+	}
+	if n, err := made(); n != nil || err != nil {
+		t.Errorf("%v, %v", n, err)
+	}
+	dir := t.TempDir()
+	secret := filepath.Join(dir, "secret")
+	if err := os.WriteFile(secret, []byte("long-enough-secret\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cfg.Notify.Email = []config.Email{{Name: "ops", Server: "127.0.0.1", Port: 1, TLS: "starttls", Auth: "auto", From: "a@example.org", To: []string{"b@example.org"}, Username: "haven", PasswordFile: secret}}
+	cfg.Notify.SNMP = []config.SNMP{{Name: "nms", Address: "127.0.0.1", Port: 1, Version: "v3", Auth: "sha256", Privacy: "aes128", Username: "haven", AuthPasswordFile: secret, PrivacyPasswordFile: secret}}
+	cfg.Notify.Webhook = []config.Webhook{{Name: "chat", URL: "http://127.0.0.1:1/"}}
+	n, err := made()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := n.Test(t.Context(), "", "maria")
+	if err != nil || len(out) != 3 || out[0].Error == "" || out[2].Error == "" {
+		t.Errorf("%+v, %v", out, err)
+	}
+	cfg.Notify.Webhook[0].CAFile = filepath.Join(dir, "absent")
+	if _, err := made(); err == nil || !strings.Contains(err.Error(), "notification target chat") {
+		t.Errorf("%v", err)
+	}
+}
