@@ -95,6 +95,7 @@ var ranks = map[string]int{
 	"internal/agent/operator":     26,
 	"internal/agent/telemetry":    27,
 	"internal/agent":              30,
+	"internal/agent/system":       31,
 
 	// The world outside the agents, for the simulator, the demo and tests.
 	"internal/testkit/loopnet": 2, "internal/testkit/simnet": 2, "internal/testkit/world": 5,
@@ -136,7 +137,7 @@ var owners = map[string][]string{
 	"github.com/gosnmp/gosnmp":                      {"internal/notify/snmp"},
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
-	"golang.org/x/sys/unix":                         {"internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
+	"golang.org/x/sys/unix":                         {"internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.
 	"pgregory.net/rapid":                 {"test/property"},
 	"github.com/anishathalye/porcupine":  {"internal/testkit/sim"},

@@ -6,15 +6,15 @@ import (
 	"io"
 	"log/slog"
 
-	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 // realParts describes this host's agent, for the start and for the check.
-func realParts(cfg *config.Config, name, bootID string, log *slog.Logger) (agent.Real, error) {
+func realParts(cfg *config.Config, name, bootID string, log *slog.Logger) (system.Real, error) {
 	host, err := service.Self(cfg, name)
-	return agent.Real{
+	return system.Real{
 		Config: cfg, Host: host, BootIDFile: bootID, Version: version, Log: log.With("self", host),
 		StoreChild: []string{"/proc/self/exe", storeChild}, LockChild: []string{"/proc/self/exe", lockChild},
 		FenceLauncher: []string{"/proc/self/exe", fenceLauncher}, ConfigOptions: service.ConfigOptions(),

@@ -22,6 +22,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/logind"
 	"github.com/haven-ha/haven/internal/sys/service"
@@ -89,7 +90,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stdout, version)
 		return exitOK
 	case *gate != "":
-		return exitCode(agent.BootGate(*gate, libvirt.SystemBootFiles(), stdout), stderr)
+		return exitCode(system.BootGate(*gate, libvirt.SystemBootFiles(), stdout), stderr)
 	case *removable:
 		return exitCode(removableFrom(*path), stderr)
 	case *check:
@@ -103,7 +104,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return exitFailed
 	}
 	if *giveBack {
-		return exitCode(agent.GiveBack(context.Background(), cfg, stdout), stderr)
+		return exitCode(system.GiveBack(context.Background(), cfg, stdout), stderr)
 	}
 	if *unfence {
 		return exitCode(unfenceHost(cfg, *name, *bootID, stderr), stderr)
@@ -142,7 +143,7 @@ func removableFrom(path string) error {
 	if err != nil {
 		return fmt.Errorf("find the agent's data directory: %w", err)
 	}
-	return agent.Removable(dir)
+	return system.Removable(dir)
 }
 
 // exitCode tells of an error and returns what the process ends with.
@@ -228,7 +229,7 @@ func recoverQuorum(cfg *config.Config, name, by string, stdout, stderr io.Writer
 		return err
 	}
 	cfg.Log.Level = "error"
-	return agent.RecoverQuorum(context.Background(), cfg, host, by, os.Stdin, stdout, service.NewLog(cfg.Log, stderr))
+	return system.RecoverQuorum(context.Background(), cfg, host, by, os.Stdin, stdout, service.NewLog(cfg.Log, stderr))
 }
 
 // unfenceHost restores this host's storage access; see haven-unfence.service.
@@ -237,7 +238,7 @@ func unfenceHost(cfg *config.Config, name, bootID string, stderr io.Writer) erro
 	if err != nil {
 		return err
 	}
-	parts := agent.Real{Config: cfg, Host: host, BootIDFile: bootID, Log: service.NewLog(cfg.Log, stderr), FenceLauncher: []string{"/proc/self/exe", fenceLauncher}}
+	parts := system.Real{Config: cfg, Host: host, BootIDFile: bootID, Log: service.NewLog(cfg.Log, stderr), FenceLauncher: []string{"/proc/self/exe", fenceLauncher}}
 	return parts.Unfence(context.Background())
 }
 
@@ -258,7 +259,7 @@ func printFacts(path, name string, stdout io.Writer) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), examineTimeout)
 	defer cancel()
-	parts := agent.Real{
+	parts := system.Real{
 		Host: host, Version: version, Log: slog.New(slog.DiscardHandler), ConfigOptions: service.ConfigOptions(),
 		StoreChild: []string{"/proc/self/exe", storeChild}, FenceLauncher: []string{"/proc/self/exe", fenceLauncher},
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
@@ -72,7 +73,7 @@ func (h *Host) Reload() []error {
 func (h *Host) RecoverQuorum(ctx context.Context, by string, in io.Reader, out io.Writer) error {
 	dir, transport := h.c.DataDir(h.ID), h.c.asHost(h.ID, h.c.Net.Stack(h.Addr))
 	defer transport.CloseIdleConnections()
-	return agent.QuorumRecovery{
+	return system.QuorumRecovery{
 		Config: h.c.config, Host: h.ID, By: by, In: in, Out: out, Log: h.c.opts.Log(h.ID),
 		Raft: election.DirStorage(filepath.Join(dir, "raft")), Journal: vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")},
 		Hello: peer.New("", client.New(transport)).Hello.Call,

@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/flight"
@@ -263,10 +264,10 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 		d.Reset = h.reset
 	}
 	d.Secrets = config.NewSecrets(log)
-	if d.State, d.Incarnation, err = agent.OpenIdentity(dir); err != nil {
+	if d.State, d.Incarnation, err = system.OpenIdentity(dir); err != nil {
 		return d, nil, err
 	}
-	if d.Notifier, err = agent.NewNotifier(c.config, h.ID, d.Incarnation, d.Net, d.Secrets, d.Metrics, log); err != nil {
+	if d.Notifier, err = system.NewNotifier(c.config, h.ID, d.Incarnation, d.Net, d.Secrets, d.Metrics, log); err != nil {
 		return d, nil, err
 	}
 	if d.Fences, err = c.fences(d.Secrets); err != nil {

@@ -21,8 +21,8 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/fencing/ipmi"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
-	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
@@ -70,7 +70,7 @@ type Secrets struct {
 	BMC    string // the password of all boards, and
 	KG     string // their own key; empty for none
 	Gossip []byte // 32 octets
-	// Launcher starts fence programs; see agent.Real.
+	// Launcher starts fence programs; see system.Real.
 	Launcher []string
 }
 
@@ -292,7 +292,7 @@ func (c *Cluster) Close() {
 
 func (c *Cluster) fences(secrets *config.Secrets) (map[haven.HostID][][]power.Device, error) {
 	if s := c.opts.Secrets; s != nil {
-		return agent.Real{Config: c.config, FenceLauncher: s.Launcher}.Fences(secrets)
+		return system.Real{Config: c.config, FenceLauncher: s.Launcher}.Fences(secrets)
 	}
 	all := map[haven.HostID][][]power.Device{}
 	for _, h := range c.hosts {

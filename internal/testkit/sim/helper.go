@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/helper"
 	"github.com/haven-ha/haven/storagebeat"
@@ -87,7 +87,7 @@ func (h *Host) unit(context.Context) (helper.Unit, error) {
 
 // askHelper asks other machines' helpers, over the network that a process has.
 func (h *Host) askHelper(p *process) detect.HelperProbe {
-	return agent.NewHelperProbe(h.c.config, p.net, config.NewSecrets(slog.New(slog.DiscardHandler)), h.creds)
+	return system.NewHelperProbe(h.c.config, p.net, config.NewSecrets(slog.New(slog.DiscardHandler)), h.creds)
 }
 
 // Poll is the helper's inventory. It has the processes, also when the VM manager does not answer.

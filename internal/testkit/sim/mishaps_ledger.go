@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
@@ -79,7 +79,7 @@ func (c *Cluster) RecoverQuorum(m *Host) {
 	c.tell(true, m, "is the one on which an operator recovers the quorum")
 	c.lostAt = c.Now()
 	m.KillAgent()
-	err := agent.QuorumRecovery{
+	err := system.QuorumRecovery{
 		Config: c.config, Host: m.ID, Raft: m.raft, Journal: journal{&life{h: m}}, By: "sim",
 		Hello: func(context.Context, haven.HostID, peer.None) (peer.Hello, error) { return peer.Hello{}, errGone },
 		In:    strings.NewReader(clusterName + "\n"), Out: io.Discard, Log: slog.New(slog.DiscardHandler),

@@ -32,6 +32,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sys/stores"
@@ -107,7 +108,7 @@ func (h *host) open(cfg *config.Config, name haven.HostID) (closeParts func(), e
 	if !ok {
 		return nil, fmt.Errorf("host %q is not configured", name)
 	}
-	parts := agent.Real{
+	parts := system.Real{
 		Config: cfg, Host: name, Version: version, StoreChild: []string{"/proc/self/exe", storeChild},
 		Log: slog.New(slog.NewTextHandler(os.Stderr, nil)).With("self", name),
 	}

@@ -1,8 +1,9 @@
-package agent
+package system
 
 import (
 	"context"
 
+	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/vms/firmware"
 	"github.com/haven-ha/haven/internal/agent/vms/vmstart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -20,7 +21,7 @@ func (f realFirmware) Locate(ctx context.Context, xml []byte) (firmware.Location
 }
 
 // openVMParts sets up what follows a VM to another host. d.Probe must be set.
-func (r Real) openVMParts(d *Deps, hyp libvirt.Hypervisor, files firmware.Identifier) {
+func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.Identifier) {
 	shared := r.Config.Restart.SharedPaths
 	needs, store := libvirt.Needs{Client: hyp.Client, Files: files, SharedPaths: shared}, &firmware.Store{Files: files}
 	d.Needs, d.Firmware = needs, realFirmware{store, hyp.Client}

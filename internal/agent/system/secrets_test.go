@@ -1,15 +1,14 @@
-package agent
+package system
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"testing"
-
-	"errors"
-	"net/netip"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"

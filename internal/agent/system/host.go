@@ -1,4 +1,6 @@
-package agent
+// Package system builds an agent on a real Linux host: its data directory, libvirt, fence devices,
+// stores and watchdog. It also has the tasks that run without an agent, such as the boot gate.
+package system
 
 import (
 	"context"
@@ -23,6 +25,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/command"
 	"github.com/haven-ha/haven/fencing/ipmi"
+	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/inventory"
@@ -74,7 +77,7 @@ const (
 
 // Open opens the real parts. The function that it returns closes them, after
 // the agent that was made of them has ended.
-func (r Real) Open() (d Deps, _ func(), err error) {
+func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	var closers []func() error
 	closeAll := func() {
 		for _, closer := range slices.Backward(closers) {
@@ -93,7 +96,7 @@ func (r Real) Open() (d Deps, _ func(), err error) {
 	if !ok {
 		return d, nil, fmt.Errorf("host %q is not in the hosts section of the configuration; --host gives another name", r.Host)
 	}
-	d = Deps{
+	d = agent.Deps{
 		Config: cfg, Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: boottime,
 		Echo: icmp.Pinger{}, UUID: systemUUID(kernelUUID), Machine: diagnose.NewMachine("/", r.ConfigOptions...),
 	}
@@ -160,7 +163,7 @@ func (r Real) Open() (d Deps, _ func(), err error) {
 }
 
 // openDataDir locks the data directory and opens what is kept there.
-func openDataDir(dir string, d *Deps, closers *[]func() error) error {
+func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("make data directory: %w", err)
 	}
@@ -186,7 +189,7 @@ func openDataDir(dir string, d *Deps, closers *[]func() error) error {
 }
 
 // openHost opens what only a hypervisor has.
-func (r Real) openHost(d *Deps, disks realDisks, closers *[]func() error) error {
+func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) error {
 	cfg := r.Config
 	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Host: r.Host, Boot: d.Boot, Starts: min(cfg.Restart.MaxStartsInFlight, libvirt.MostStarts), Net: netx.Real{}, Log: r.Log})
 	*closers = append(*closers, func() error { virt.Close(); return nil })

@@ -1,4 +1,4 @@
-package agent
+package system
 
 import (
 	"errors"
@@ -12,15 +12,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/netx"
 )
 
 // Start opens the real parts and makes an agent of them. The returned function closes
 // the parts after the agent has ended.
-func (r Real) Start() (*Agent, func(), error) { return r.start(func(*Deps) {}) }
+func (r Real) Start() (*agent.Agent, func(), error) { return r.start(func(*agent.Deps) {}) }
 
-func (r Real) start(adjust func(*Deps)) (*Agent, func(), error) {
+func (r Real) start(adjust func(*agent.Deps)) (*agent.Agent, func(), error) {
 	deps, closeParts, err := r.Open()
 	if err != nil {
 		return nil, nil, err
@@ -38,14 +39,14 @@ const damagedAdvice = "if the other hosts have a quorum, move the whole data dir
 
 // newOrError is New. Raft and its database panic when their files are inconsistent; that
 // becomes an error.
-func newOrError(d Deps) (a *Agent, err error) {
+func newOrError(d agent.Deps) (a *agent.Agent, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			d.Log.Debug("start-up stopped", "stack", string(debug.Stack()))
 			a, err = nil, fmt.Errorf("load the state in %s: %v; it may be damaged: %s", d.Config.DataDir, cause, damagedAdvice)
 		}
 	}()
-	return New(d)
+	return agent.New(d)
 }
 
 // Check reports what would keep the agent from starting, except a port that is in use. It
@@ -67,7 +68,7 @@ func (r Real) Check() error {
 	trial := *cfg
 	trial.DataDir, trial.API.Socket = scratch, ""
 	r.Config = &trial
-	a, closeParts, err := r.start(func(d *Deps) { d.Net, d.Watchdog = netx.Offline{}, nil })
+	a, closeParts, err := r.start(func(d *agent.Deps) { d.Net, d.Watchdog = netx.Offline{}, nil })
 	if err == nil {
 		err = a.Close()
 		closeParts()
