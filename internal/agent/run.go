@@ -12,30 +12,6 @@ import (
 	"github.com/haven-ha/haven/internal/agent/vms"
 )
 
-// quietly makes a part of the agent of one that cannot fail.
-func quietly(run func(context.Context)) func(context.Context) error {
-	return func(ctx context.Context) error { run(ctx); return nil }
-}
-
-// runVMParts begins what only an agent with VMs has.
-func (a *Agent) runVMParts(part func(name string, run func(context.Context) error)) {
-	if a.d.Hypervisor != nil {
-		part("VM manager", quietly(a.d.Hypervisor.Run))
-		part("orders", quietly(a.vms.Orders.AfterUnfencing(a.d.Unfencer, a.executor.Run)))
-		part("starts", quietly(a.vms.Orders.RunStartWatch))
-		part("migrations away", quietly(a.vms.Migrations.RunSource))
-		part("responses", quietly(a.vms.Responses.Run))
-		part("offers", quietly(a.inventory.Run))
-		if a.d.Firmware != nil {
-			part("firmware state", quietly(a.vms.Orders.RunFirmwareReplication))
-		}
-	}
-	if a.d.Guests != nil {
-		part("guests", quietly(a.vms.Health.RunConditions))
-		part("pulses of guests", quietly(a.vms.Health.RunGuestChecks))
-	}
-}
-
 // Run is the agent's life: until the context ends, Leave was called, or
 // something failed that only a new process can mend.
 func (a *Agent) Run(ctx context.Context) error {
@@ -128,6 +104,38 @@ const endLimit = vms.StartTimeout + 15*time.Second
 // a disk that hangs. Goroutines are left behind; only the end of the process helps.
 var ErrStuck = errors.New("a part of the agent does not end")
 
+// fail ends the agent.
+func (a *Agent) fail(err error) {
+	select {
+	case a.fatal <- err:
+	default:
+	}
+}
+
+// runVMParts begins what only an agent with VMs has.
+func (a *Agent) runVMParts(part func(name string, run func(context.Context) error)) {
+	if a.d.Hypervisor != nil {
+		part("VM manager", quietly(a.d.Hypervisor.Run))
+		part("orders", quietly(a.vms.Orders.AfterUnfencing(a.d.Unfencer, a.executor.Run)))
+		part("starts", quietly(a.vms.Orders.RunStartWatch))
+		part("migrations away", quietly(a.vms.Migrations.RunSource))
+		part("responses", quietly(a.vms.Responses.Run))
+		part("offers", quietly(a.inventory.Run))
+		if a.d.Firmware != nil {
+			part("firmware state", quietly(a.vms.Orders.RunFirmwareReplication))
+		}
+	}
+	if a.d.Guests != nil {
+		part("guests", quietly(a.vms.Health.RunConditions))
+		part("pulses of guests", quietly(a.vms.Health.RunGuestChecks))
+	}
+}
+
+// quietly makes a part of the agent of one that cannot fail.
+func quietly(run func(context.Context)) func(context.Context) error {
+	return func(ctx context.Context) error { run(ctx); return nil }
+}
+
 // within says whether wait came back in time.
 func within(limit time.Duration, wait func()) bool {
 	done := make(chan struct{})
@@ -139,13 +147,5 @@ func within(limit time.Duration, wait func()) bool {
 		return true
 	case <-t.C:
 		return false
-	}
-}
-
-// fail ends the agent.
-func (a *Agent) fail(err error) {
-	select {
-	case a.fatal <- err:
-	default:
 	}
 }

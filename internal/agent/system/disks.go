@@ -3,7 +3,11 @@ package system
 import (
 	"fmt"
 
+	"context"
+	"time"
+
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
+	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -30,4 +34,15 @@ func (realDisks) Written(xml []byte) ([]diskwatch.Disk, error) {
 		disks = append(disks, diskwatch.Disk{VM: id, Path: p.Path, Layer: p.Layer, Blind: p.Blind})
 	}
 	return disks, nil
+}
+
+// probeChildTimeout bounds the reading of one disk before a start.
+const probeChildTimeout = 5 * time.Second
+
+// childProber reads VM disks in a child process.
+type childProber struct{ child *storagebeat.Child }
+
+func (p childProber) ReadProbe(ctx context.Context, path string) error {
+	_, err := p.child.ReadProbe(ctx, path)
+	return err
 }

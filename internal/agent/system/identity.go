@@ -9,7 +9,10 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
@@ -43,4 +46,29 @@ func OpenIdentity(dir string) (haven.StateID, haven.Incarnation, error) {
 		return "", 0, fmt.Errorf("write identity: %w", err)
 	}
 	return id.State, id.Incarnation, nil
+}
+
+// kernelUUID is where Linux shows the system's UUID from the firmware's tables.
+const kernelUUID = "/sys/class/dmi/id/product_uuid"
+
+// systemUUID reads the system's own UUID, which root alone may read. Where there
+// is none, nothing is compared with it.
+func systemUUID(path string) string {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return ""
+	}
+	return fencing.CleanUUID(string(data))
+}
+
+// lockDir makes sure that one agent at a time has the data directory.
+func lockDir(dir string) (func() error, error) {
+	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("lock data directory: %w", err)
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		return nil, errors.Join(fmt.Errorf("lock data directory %s: another agent has it: %w", dir, err), f.Close())
+	}
+	return f.Close, nil
 }

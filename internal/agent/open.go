@@ -1,0 +1,147 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/report"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/vmrestart"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
+)
+
+// New opens the agent's ports, stores and Raft log. If it fails, it closes what it opened. After
+// it succeeds, Run must be called once.
+func New(d Deps) (_ *Agent, err error) {
+	d.Version = report.CleanVersion(d.Version)
+	self, ok := d.Config.Host(d.Host)
+	if !ok {
+		return nil, fmt.Errorf("host %q is not in the hosts section of the configuration", d.Host)
+	}
+	a := newAgent(d)
+	var opened []func() error
+	defer func() {
+		for i := len(opened) - 1; err != nil && i >= 0; i-- {
+			err = errors.Join(err, opened[i]())
+		}
+	}()
+	if err = a.openPort(self); err != nil {
+		return nil, fmt.Errorf("open API port: %w", err)
+	}
+	opened = append(opened, a.closePort)
+	if err = a.openExecutor(); err != nil {
+		return nil, err
+	}
+	a.assemble()
+	a.servePeers()
+	a.vms.Definitions.Load()
+	a.operator.Audit.OpenPendingActs()
+	a.telemetry.Register(d.Metrics)
+	if err = a.detect.Loop.Open(); err != nil {
+		return nil, err
+	}
+	if err = a.selffence.Open(); err != nil {
+		return nil, err
+	}
+	if err = a.consensus.OpenGossip(self); err != nil {
+		return nil, fmt.Errorf("open gossip: %w", err)
+	}
+	opened = append(opened, a.consensus.Gossip.Close)
+	if err = a.heartbeat.Open(); err != nil {
+		return nil, fmt.Errorf("open stores: %w", err)
+	}
+	if err = a.consensus.OpenElection(self); err != nil {
+		return nil, fmt.Errorf("open election: %w", errors.Join(a.ledger.Broken(), err))
+	}
+	return a, nil
+}
+
+// newAgent makes the shared objects that need no I/O.
+func newAgent(d Deps) *Agent {
+	a := &Agent{d: d, fatal: make(chan error, 1)}
+	a.cfg, a.log, a.quiet, a.clock = d.Config, d.Log, obs.NewThrottle(), evidence.NewClock()
+	a.members = a.newMembers()
+	a.ledger, a.ev, a.watch = ledger.NewStore(), evidence.NewStore(), inventory.NewWatcher(d.Hypervisor, d.Host, d.Boot)
+	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")
+	a.requests, a.refusals = newRequestCounter(d.Metrics), obs.NewRefusals(d.Log, func(kind string) { refused.Inc(kind) })
+	return a
+}
+
+// assemble builds the parts, each after those that it uses. It does no I/O.
+func (a *Agent) assemble() {
+	a.inventory = a.newInventory()
+	a.consensus = a.newConsensus()
+	a.notices = a.newNotices()
+	a.datadisk = a.newDatadisk()
+	a.heartbeat = a.newHeartbeat()
+	a.power = a.newPower()
+	a.detect = a.newDetect()
+	a.selffence = a.newSelffence()
+	a.vms = a.newVms()
+	a.keyring = a.newKeyring()
+	a.report = a.newReport()
+	a.fence = a.newFence()
+	a.master = a.newMaster()
+	a.diagnose = a.newDiagnose()
+	a.operator = a.newOperator()
+	a.telemetry = a.newTelemetry()
+}
+
+// openPort listens on the API port, which also carries Raft, reports and migrations, and sets up
+// the calls to other agents.
+func (a *Agent) openPort(self config.Host) (err error) {
+	d := &a.d
+	a.mux, err = tlsmux.Listen(tlsmux.Config{
+		Stack: d.Net, Addr: netip.AddrPortFrom(self.Address, uint16(d.Config.API.Port)).String(),
+		Credentials: d.Credentials, Log: d.Log, Refusals: a.refusals,
+		Known: func(id haven.HostID) bool { _, ok := d.Config.Host(id); return ok }, Hosts: len(d.Config.Hosts),
+	})
+	if err != nil {
+		return err
+	}
+	a.transport = tlsmux.NewTransport(d.Net, d.Credentials, a.members.APIAddress)
+	a.client = client.New(a.transport)
+	a.peers = peer.New(d.Host, a.client)
+	return nil
+}
+
+// closePort closes the port of an agent that never runs.
+func (a *Agent) closePort() error {
+	ended, end := context.WithCancel(context.Background())
+	end()
+	return a.mux.Run(ended)
+}
+
+func (a *Agent) openExecutor() (err error) {
+	a.executor, err = vmrestart.NewExecutor(vmrestart.ExecutorConfig{
+		Host: a.d.Host, Boot: a.d.Boot, State: a.d.State, Lease: a.cfg.Raft.Lease, Boottime: a.d.Boottime,
+		ProbeTimeout: 5 * time.Second, ConfirmTimeout: 15 * time.Second, StartTimeout: vms.StartTimeout,
+		Parallel:   min(a.cfg.Restart.MaxStartsInFlight, libvirt.MostStarts), // Who waits has not asked the master yet.
+		Hypervisor: a.d.Hypervisor, Prober: a.d.Probe, Master: confirmer{a}, Journal: a.d.Journal, Log: a.d.Log,
+	})
+	return err
+}
+
+// confirmer lets the executor, which is opened first, reach the part that confirms orders.
+type confirmer struct{ a *Agent }
+
+func (c confirmer) Confirm(ctx context.Context, o haven.Order, boot haven.BootID, state haven.StateID) error {
+	return c.a.vms.Orders.ConfirmOrder(ctx, o, boot, state)
+}
+
+// Close releases what New opened. It is for an agent that is never run.
+func (a *Agent) Close() error {
+	return errors.Join(a.consensus.Election.Close(), a.consensus.Gossip.Close(), a.closePort())
+}

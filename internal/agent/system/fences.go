@@ -1,0 +1,152 @@
+package system
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"time"
+
+	"crypto/x509"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing/command"
+	"github.com/haven-ha/haven/fencing/ipmi"
+	"github.com/haven-ha/haven/fencing/redfish"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/pki"
+)
+
+// Fences makes the drivers of all hosts' fence devices.
+func (r Real) Fences(secrets *config.Secrets) (map[haven.HostID][][]power.Device, error) {
+	all := map[haven.HostID][][]power.Device{}
+	for _, id := range r.Config.HostIDs() {
+		host, _ := r.Config.Host(id)
+		for _, names := range host.Fencing.Levels {
+			var level []power.Device
+			for _, name := range names {
+				dev, err := r.fenceDevice(id, name, host.Fencing.Devices[name], secrets)
+				if err != nil {
+					return nil, fmt.Errorf("fence device %s of host %s: %w", name, id, err)
+				}
+				level = append(level, dev)
+			}
+			if len(level) > 0 {
+				all[id] = append(all[id], level)
+			}
+		}
+	}
+	return all, nil
+}
+
+func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secrets *config.Secrets) (power.Device, error) {
+	password, kg := secrets.File(d.PasswordFile), secrets.File(d.KGFile)
+	var dev power.Device
+	var err error
+	switch d.Driver {
+	case "command":
+		if dev, err = r.programDevice(host, name, d, password.Text); err == nil && d.PasswordFile != "" {
+			dev.Driver = forgetful{dev.Driver, password}
+		}
+		return dev, err
+	case "redfish":
+		dev, err = redfishDevice(name, d, password.Text)
+	default:
+		dev, err = ipmiDevice(name, d, password.Text, kg)
+	}
+	if err == nil {
+		files := []*config.SecretFile{password}
+		if d.KGFile != "" {
+			files = append(files, kg)
+		}
+		dev.Driver, dev.Chassis = rereading{dev.Driver, files}, true
+	}
+	return dev, err
+}
+
+// ipmiDevice is a BMC that speaks IPMI.
+func ipmiDevice(name string, d config.Device, password func() (string, error), kg *config.SecretFile) (power.Device, error) {
+	var suites []int
+	for _, s := range d.CipherSuite.Suites() {
+		suites = append(suites, int(s))
+	}
+	addr := netip.AddrPortFrom(d.Address, uint16(d.Port)).String()
+	cfg := ipmi.Config{
+		Net: netx.Real{}, Address: addr, Username: d.Username, Suites: suites, Timeout: min(d.Timeout, ipmi.SessionMax), Password: password,
+	}
+	if d.KGFile != "" {
+		cfg.KG = func() ([]byte, error) { return bmcKey(kg) }
+	}
+	driver, err := ipmi.New(cfg)
+	if err != nil {
+		return power.Device{}, err
+	}
+	// A board that turns out to be slow is given more than its timeout.
+	return power.Device{Name: name, Key: addr, Address: addr, Driver: driver, Session: ipmi.SessionMax + time.Second}, nil
+}
+
+// bmcKey is a BMC's own key: text, or hexadecimal digits behind 0x, as boards and
+// ipmitool take both.
+func bmcKey(f *config.SecretFile) ([]byte, error) {
+	text, err := f.Text()
+	if err != nil {
+		return nil, err
+	}
+	digits, isHex := strings.CutPrefix(text, "0x")
+	if !isHex {
+		return []byte(text), nil
+	}
+	key, err := hex.DecodeString(digits)
+	if err != nil {
+		return nil, errors.New("behind 0x the key is not made of hexadecimal digits") // The cause quotes it.
+	}
+	return key, nil
+}
+
+// programDevice is a device that comes with a program.
+func (r Real) programDevice(host haven.HostID, name string, d config.Device, password func() (string, error)) (power.Device, error) {
+	c := d.Command
+	cfg := command.Config{
+		Launcher: r.FenceLauncher,
+		Style:    command.Style(c.Style), Program: c.Program, Arguments: c.Arguments, Options: c.Options,
+		Words: map[command.Action]string{
+			command.Off: c.Words.Off, command.On: c.Words.On, command.Blink: c.Words.Blink, command.BlinkOff: c.Words.BlinkOff,
+			command.Status: c.Words.Status, command.Test: c.Words.Test,
+		},
+		ExitOn: c.ExitOn, ExitOff: c.ExitOff, Host: host, Username: d.Username, PasswordFile: d.PasswordFile, Timeout: c.RunTimeout,
+		Storage: c.Proves == config.ProvesStorage, OffTimeout: c.OffLimit(), SBD: c.SBD(),
+	}
+	cfg.Address = d.Target()
+	if d.PasswordFile != "" {
+		cfg.Password = password
+	}
+	driver, err := command.New(cfg)
+	if err != nil {
+		return power.Device{}, err
+	}
+	return power.Device{
+		Name: name, Key: string(host) + "/" + name, Address: driver.Target(), Driver: driver, Storage: cfg.Storage, Session: c.RunTimeout + 5*time.Second,
+		Chassis: c.Chassis(), Completion: driver.Completion(), OnAtBoot: c.Unfences(),
+	}, nil
+}
+
+// redfishDevice is a board that speaks Redfish. The authorities of its certificate
+// are read for each session, so that a new one needs no restart.
+func redfishDevice(name string, d config.Device, password func() (string, error)) (power.Device, error) {
+	cfg := redfish.Config{
+		Net: netx.Real{}, Address: netip.AddrPortFrom(d.Address, uint16(d.Port)).String(), Username: d.Username, Password: password,
+		System: d.Redfish.System, Name: d.Redfish.CertificateName, Pin: d.Redfish.Pin,
+		Login: redfish.Login(d.Redfish.Session), Timeout: d.Timeout,
+	}
+	if file := d.Redfish.CAFile; file != "" {
+		cfg.Roots = func() (*x509.CertPool, error) { return pki.Roots(file) }
+	}
+	driver, err := redfish.New(cfg)
+	if err != nil {
+		return power.Device{}, err
+	}
+	return power.Device{Name: name, Key: driver.Target(), Address: driver.Target(), Driver: driver, Session: d.Timeout + redfish.Goodbye + time.Second}, nil
+}
