@@ -28,16 +28,16 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Deps is everything that an agent needs from the world. Production gives it
-// the real parts, the simulator and the demo their own.
+// Deps is everything that an agent needs from its host. Package system supplies the real things; the
+// simulator and the demo supply their own.
 type Deps struct {
 	Config  *config.Config
 	Host    haven.HostID
 	Boot    haven.BootID
 	Version string
-	// UUID is the system's own, as its firmware tells it; empty when it is not known.
+	// UUID is the system UUID from the firmware; empty if unknown.
 	UUID string
-	// State and Incarnation come from the data directory; see OpenIdentity.
+	// State and Incarnation come from the data directory; see system.OpenIdentity.
 	State       haven.StateID
 	Incarnation haven.Incarnation
 
@@ -46,80 +46,74 @@ type Deps struct {
 	GossipKeys  []cluster.Key
 	Raft        election.Storage
 	Journal     vmrestart.Journal
-	// Room fails when the journal could not be written now; nil where nobody looks.
+	// Room returns an error if the order journal is not writable. Optional.
 	Room func() error
 	// Space measures the file system of the data directory. Optional.
 	Space func() (diskspace.Usage, error)
-	// Taken keeps what was taken over from the VM manager; nil where that is not to
-	// outlive the agent.
+	// Taken stores the autostart flags that Haven switched off. If nil, they are kept in memory
+	// only.
 	Taken vms.TakenStore
 	// PendingActsFile keeps audit entries until there is a master; empty keeps them in memory.
 	PendingActsFile string
 	// Hypervisor is nil on a witness.
 	Hypervisor vms.Hypervisor
-	// Dormant lists the VMs of which there is any trace on a host whose VM manager does not
-	// run. It fails when that may run; nil where it cannot be told.
+	// Dormant lists every VM that has left a trace on this host, while libvirt is not running. It
+	// fails if libvirt may be running. Optional.
 	Dormant func(context.Context) ([]haven.VMID, error)
-	// Stopper ends VMs for configured responses; nil where that is not possible.
+	// Stopper stops VMs for the configured responses. Optional.
 	Stopper vms.Stopper
-	// Guests tells what answers in VMs; nil where that cannot be known.
+	// Guests checks whether guests are responsive. Optional.
 	Guests vms.Guests
-	// Treater lets VMs go on, as their policies say; nil where that is not possible.
+	// Treater remediates VMs as their policies say. Optional.
 	Treater vms.Remediator
-	// Mover moves running VMs to other hosts; nil where that is not possible.
+	// Mover migrates running VMs. Optional.
 	Mover vms.Mover
-	// Probe reads VM disks without being able to hang the agent; nil on a witness.
+	// Probe reads VM disks in a way that cannot hang the agent; nil on a witness.
 	Probe vmrestart.Prober
-	// Needs lists and checks what VMs require of a host; nil where that cannot be known.
+	// Needs lists and checks what VMs require of a host. Optional.
 	Needs vms.Needs
-	// Firmware reads the UEFI variables and TPM state of VMs; nil where there are none.
+	// Firmware reads the UEFI variables and TPM state of VMs. Optional.
 	Firmware vms.Firmware
 	// Starts carries out orders; without it, a VM is started if its disks are readable.
 	Starts vms.Starts
-	// Disks tells of the disks of other hosts' VMs; nil for nothing.
+	// Disks reads the disks of other hosts' VMs. Optional.
 	Disks  detect.Disks
 	Stores []heartbeat.Store
-	// Fences is every host's ladder of fence devices.
+	// Fences holds each host's fence devices, by level.
 	Fences map[haven.HostID][][]power.Device
 	// Unfencer restores this host's storage access before it starts VMs. Optional.
 	Unfencer vms.Unfencer
 	// LockReleases are the commands of the lock_release steps; empty if none is configured.
 	LockReleases fence.LockReleases
-	// Recordings is where incidents are recorded; nil for nowhere.
+	// Recordings stores the recordings of incidents. Optional.
 	Recordings flight.Disk
-	// Helper asks a host's helper whether it lives.
+	// Helper probes a host's haven-helper. Optional.
 	Helper detect.HelperProbe
-	// Machine tells the doctor of this host's files and kernel; nil where there are none
-	// of its own.
+	// Machine inspects this host's files and kernel for the doctor; nil on a simulated host.
 	Machine *diagnose.Machine
-	// Echo asks addresses on this host's network whether they are there; nil when
-	// that cannot be known.
+	// Echo pings addresses on this host's network. Optional.
 	Echo detect.Echo
-	// Watchdog is the host's; nil for none.
+	// Watchdog is this host's watchdog. Optional.
 	Watchdog *selffence.Watchdog
-	// Reset resets this machine at once, without a word to anything that could hang;
-	// nil where it must not. It comes back only when it failed.
+	// Reset resets this machine at once, without touching anything that could hang. It returns only
+	// if it fails. It is nil if the host must not reset itself.
 	Reset func() error
-	// Boottime counts while the machine is suspended.
+	// Boottime is a monotonic clock that also counts while the machine is suspended.
 	Boottime func() time.Duration
-	// Local is where operators on this host come in; nil for nowhere.
+	// Local is the socket for operators on this host. Optional.
 	Local net.Listener
-	// Applied is told of each log entry right after it was applied to this
-	// agent's ledger, before anybody acts on it, with the ledger's word on each
-	// command. It must not wait. Nil for nobody.
+	// Applied is called after each log entry is applied to this agent's ledger, before anything acts
+	// on it, with one result for each command. It must not block. Optional.
 	Applied func(at ledger.Position, entry []byte, words []error)
-	// Asked is told when this agent begins to commit a log entry, or, without one, to verify
-	// that its ledger is the master's; what it returns is told the outcome. Neither must wait.
-	// Nil for nobody.
+	// Asked is called when this agent starts to commit a log entry or, with a nil entry, to verify
+	// its leadership. The function that it returns gets the outcome. Neither may block. Optional.
 	Asked func(entry []byte) (answered func(consensus.Outcome))
-	// Secrets are the secrets of the configuration, and RereadGossipKeys reads those
-	// of gossip; nil where there is nothing to read again.
+	// Secrets and RereadGossipKeys are what Reload reads again. Optional.
 	Secrets          *config.Secrets
 	RereadGossipKeys func() ([]cluster.Key, error)
-	// GossipKeyFile is where the gossip keys are kept when they are rotated; empty where
-	// they cannot be.
+	// GossipKeyFile is where rotated gossip keys are saved. If empty, they cannot be rotated.
 	GossipKeyFile string
-	// Notifier tells people; nil for nobody.
+	// Notifier sends notifications. Optional.
 	Notifier notices.Notifier
 	Metrics  *prom.Metrics
 	Log      *slog.Logger

@@ -7,11 +7,11 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// beat is what this agent writes to the stores.
+// beat returns the heartbeat that this agent writes to the stores.
 func (a *Agent) beat() storagebeat.Beat {
 	starting := a.vms.Orders.Starting(0)
-	vms, whole := a.watch.Running()
-	departed, missed := a.watch.Departed() // After the list: who is not in that any more is known to have left.
+	vms, complete := a.watch.Running()
+	departed, missed := a.watch.Departed() // Read second, so that it covers every VM that the list lacks.
 	for _, id := range starting {
 		departed = departed.Without(id)
 		if !slices.Contains(vms, id) {
@@ -20,18 +20,19 @@ func (a *Agent) beat() storagebeat.Beat {
 	}
 	releasing := a.vms.Responses.StoppingVMs()
 	if releasing && a.heartbeat.HungStore() != "" {
-		whole = false // A VM that is not in the list may have a write under way (P1).
+		complete = false // A VM that is not in the list may have a write under way (P1).
 	}
 	master, _ := a.consensus.Master()
 	return storagebeat.Beat{
 		Term: a.consensus.Term(), Master: master, KnowsLedger: a.ledger.Generation() > 0 || a.consensus.Election.HasLedger(),
-		Isolated: a.detect.SelfCheck.Isolated(), Releasing: releasing, Resetting: a.selffence.Resetting(), Left: a.report.Leaving(), VMs: vms, Complete: whole,
+		Isolated: a.detect.SelfCheck.Isolated(), Releasing: releasing, Resetting: a.selffence.Resetting(),
+		Left: a.report.Leaving(), VMs: vms, Complete: complete,
 		Watchdog: a.selffence.Watchdog.InHeartbeat(), Departed: departed, MayDepart: missed,
 	}
 }
 
-// watchedBeats returns the content of one store's beats, and what is told of those
-// that were written: the watchdog counts from a time before each was begun.
+// watchedBeats returns the functions that make one store's heartbeats and that are called after each
+// write. The watchdog's deadline counts from a time before the write began.
 func (a *Agent) watchedBeats() (content func() storagebeat.Beat, wrote func(storagebeat.Beat)) {
 	if a.selffence.Watchdog == nil {
 		return a.beat, nil

@@ -84,12 +84,12 @@ func (a *Agent) assemble() {
 	a.inventory = a.newInventory()
 	a.consensus = a.newConsensus()
 	a.notices = a.newNotices()
-	a.datadisk = a.newDatadisk()
+	a.datadisk = a.newDataDisk()
 	a.heartbeat = a.newHeartbeat()
 	a.power = a.newPower()
 	a.detect = a.newDetect()
-	a.selffence = a.newSelffence()
-	a.vms = a.newVms()
+	a.selffence = a.newSelfFence()
+	a.vms = a.newVMs()
 	a.keyring = a.newKeyring()
 	a.report = a.newReport()
 	a.fence = a.newFence()
@@ -117,18 +117,19 @@ func (a *Agent) openPort(self config.Host) (err error) {
 	return nil
 }
 
-// closePort closes the port of an agent that never runs.
+// closePort closes the API port of an agent that is never run.
 func (a *Agent) closePort() error {
 	ended, end := context.WithCancel(context.Background())
 	end()
 	return a.mux.Run(ended)
 }
 
+// openExecutor opens the journal of start orders.
 func (a *Agent) openExecutor() (err error) {
 	a.executor, err = vmrestart.NewExecutor(vmrestart.ExecutorConfig{
 		Host: a.d.Host, Boot: a.d.Boot, State: a.d.State, Lease: a.cfg.Raft.Lease, Boottime: a.d.Boottime,
 		ProbeTimeout: 5 * time.Second, ConfirmTimeout: 15 * time.Second, StartTimeout: vms.StartTimeout,
-		Parallel:   min(a.cfg.Restart.MaxStartsInFlight, libvirt.MostStarts), // Who waits has not asked the master yet.
+		Parallel:   min(a.cfg.Restart.MaxStartsInFlight, libvirt.MostStarts), // A waiting start has not been confirmed yet.
 		Hypervisor: a.d.Hypervisor, Prober: a.d.Probe, Master: confirmer{a}, Journal: a.d.Journal, Log: a.d.Log,
 	})
 	return err

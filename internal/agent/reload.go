@@ -8,11 +8,10 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// Reload reads again what may change while the agent runs: all secrets, the gossip
-// keys and the certificates. What cannot be used leaves what was read before in
-// use; the problems that are returned are in the log, and people are told. The
-// configuration's own problem, if its file cannot be used any more, comes from the
-// caller. It takes a few seconds at most, unless the file system hangs.
+// Reload reads the secrets, gossip keys and certificates again. If one is unusable, the old value
+// stays in use; the problem is returned, logged and sent as a notification. The caller passes an
+// error if the configuration file has become unusable. Reload takes a few seconds at most, unless
+// the file system hangs.
 func (a *Agent) Reload(configuration error) (problems []error) {
 	if configuration != nil {
 		problems = append(problems, fmt.Errorf("configuration: %w", configuration))
@@ -29,7 +28,7 @@ func (a *Agent) Reload(configuration error) (problems []error) {
 			}
 		}
 	}
-	if changed > 0 { // The same password again would only bring an account nearer to its lock.
+	if changed > 0 { // Trying an unchanged password again could lock the account.
 		a.power.Retest()
 	}
 	if a.d.RereadGossipKeys != nil {
@@ -52,19 +51,19 @@ func (a *Agent) Reload(configuration error) (problems []error) {
 	return problems
 }
 
-// reloadTold is how many problems of one reload people are told by name.
-const reloadTold = 3
+// maxReloadProblems is how many problems of one reload the notification lists.
+const maxReloadProblems = 3
 
 func (a *Agent) notifyReload(problems []error) {
 	if len(problems) == 0 {
 		return
 	}
 	var words []string
-	for _, p := range problems[:min(len(problems), reloadTold)] {
+	for _, p := range problems[:min(len(problems), maxReloadProblems)] {
 		words = append(words, strings.ReplaceAll(p.Error(), "\n", " "))
 	}
 	text := fmt.Sprintf("the reload on %s left what was read before in use: %s", a.d.Host, strings.Join(words, "; "))
-	if more := len(problems) - reloadTold; more > 0 {
+	if more := len(problems) - maxReloadProblems; more > 0 {
 		text += fmt.Sprintf("; and %d more", more)
 	}
 	a.notices.Notify(notify.Event{

@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/agent/vms"
 )
 
-// Run is the agent's life: until the context ends, Leave was called, or
-// something failed that only a new process can mend.
+// Run runs all parts until the context ends, or until one fails in a way that only a restart can
+// fix.
 func (a *Agent) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -31,49 +31,49 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("API", a.serve)
 	part("reports of others", a.master.Server.RunReportLines)
 	part("migrations", a.vms.Migrations.RunTarget)
-	part("credentials", quietly(a.d.Credentials.Run))
-	part("end of the certificate", quietly(a.telemetry.RunCertificateWatch))
+	part("credentials", infallible(a.d.Credentials.Run))
+	part("end of the certificate", infallible(a.telemetry.RunCertificateWatch))
 	for _, m := range a.heartbeat.Monitors {
 		part("store", m.Run)
 	}
 	a.runVMParts(part)
 	if len(a.heartbeat.Monitors) > 0 {
-		part("poison pills", quietly(a.selffence.RunPills))
+		part("poison pills", infallible(a.selffence.RunPills))
 	}
 	if slices.ContainsFunc(a.cfg.HostIDs(), a.selffence.ObeysPills) {
-		part("poison pills of others", quietly(a.fence.RunPillWithdrawal))
+		part("poison pills of others", infallible(a.fence.RunPillWithdrawal))
 	}
-	part("inventory", quietly(a.watch.Run))
+	part("inventory", infallible(a.watch.Run))
 	if a.d.Notifier != nil {
-		part("notifications", quietly(a.d.Notifier.Run))
+		part("notifications", infallible(a.d.Notifier.Run))
 	}
 	if a.d.Disks != nil {
-		part("disks of suspects", quietly(a.detect.DiskProbe.RunReads))
+		part("disks of suspects", infallible(a.detect.DiskProbe.RunReads))
 	}
 	if a.d.Room != nil {
-		part("data disk", quietly(a.datadisk.Run))
+		part("data disk", infallible(a.datadisk.Run))
 	}
 	part("bootstrap", a.consensus.RunBootstrap)
-	part("pending audit entries", quietly(a.operator.Audit.RecordPending))
+	part("pending audit entries", infallible(a.operator.Audit.RecordPending))
 	part("other masters", a.consensus.WatchMasters)
-	part("voters", quietly(a.consensus.RunVoterKeeper))
-	part("isolation", quietly(a.detect.SelfCheck.RunSelfCheck))
-	part("judgement", quietly(a.detect.Loop.Run))
-	part("flight recorder", quietly(a.detect.Loop.RunRecorder))
-	part("duty", quietly(a.master.Reconciler.Run))
+	part("voters", infallible(a.consensus.RunVoterKeeper))
+	part("isolation", infallible(a.detect.SelfCheck.RunSelfCheck))
+	part("judgement", infallible(a.detect.Loop.Run))
+	part("flight recorder", infallible(a.detect.Loop.RunRecorder))
+	part("duty", infallible(a.master.Reconciler.Run))
 	if a.cfg.Restart.HostFailures > 0 {
-		part("capacity", quietly(a.master.Planner.RunCapacity))
+		part("capacity", infallible(a.master.Planner.RunCapacity))
 	}
-	part("readiness", quietly(a.master.Planner.RunReadiness))
-	part("needs of VMs", quietly(a.master.Planner.RunSurvey))
+	part("readiness", infallible(a.master.Planner.RunReadiness))
+	part("needs of VMs", infallible(a.master.Planner.RunSurvey))
 	if len(a.d.LockReleases) > 0 {
-		part("lock release", quietly(func(ctx context.Context) { a.fence.RunLockRelease(ctx, a.d.LockReleases) }))
+		part("lock release", infallible(func(ctx context.Context) { a.fence.RunLockRelease(ctx, a.d.LockReleases) }))
 	}
-	part("reports", quietly(a.report.Run))
-	part("touch with the master", quietly(a.report.RunKeepAlive))
-	part("definitions", quietly(a.vms.Definitions.Run))
-	part("gossip meta", quietly(a.consensus.RunGossipUpdates))
-	part("fence devices", quietly(a.power.RunTests))
+	part("reports", infallible(a.report.Run))
+	part("touch with the master", infallible(a.report.RunKeepAlive))
+	part("definitions", infallible(a.vms.Definitions.Run))
+	part("gossip meta", infallible(a.consensus.RunGossipUpdates))
+	part("fence devices", infallible(a.power.RunTests))
 
 	endWatchdog := a.selffence.RunWatchdog(ctx)
 	var err error
@@ -96,15 +96,14 @@ func (a *Agent) Run(ctx context.Context) error {
 	return err
 }
 
-// endLimit is how long the end of an agent may take: as long as one start that
-// was begun, with some room.
+// endLimit bounds the agent's shutdown. It leaves time for a VM start that has already begun.
 const endLimit = vms.StartTimeout + 15*time.Second
 
-// ErrStuck is returned by Run when a part did not end in time, such as a write to
-// a disk that hangs. Goroutines are left behind; only the end of the process helps.
+// ErrStuck is returned by Run when a part did not stop in time, for example in a write to a hung
+// disk. Goroutines are left behind, so the process must exit.
 var ErrStuck = errors.New("a part of the agent does not end")
 
-// fail ends the agent.
+// fail stops the agent with an error.
 func (a *Agent) fail(err error) {
 	select {
 	case a.fatal <- err:
@@ -112,31 +111,31 @@ func (a *Agent) fail(err error) {
 	}
 }
 
-// runVMParts begins what only an agent with VMs has.
+// runVMParts starts the loops that only a hypervisor has.
 func (a *Agent) runVMParts(part func(name string, run func(context.Context) error)) {
 	if a.d.Hypervisor != nil {
-		part("VM manager", quietly(a.d.Hypervisor.Run))
-		part("orders", quietly(a.vms.Orders.AfterUnfencing(a.d.Unfencer, a.executor.Run)))
-		part("starts", quietly(a.vms.Orders.RunStartWatch))
-		part("migrations away", quietly(a.vms.Migrations.RunSource))
-		part("responses", quietly(a.vms.Responses.Run))
-		part("offers", quietly(a.inventory.Run))
+		part("VM manager", infallible(a.d.Hypervisor.Run))
+		part("orders", infallible(a.vms.Orders.AfterUnfencing(a.d.Unfencer, a.executor.Run)))
+		part("starts", infallible(a.vms.Orders.RunStartWatch))
+		part("migrations away", infallible(a.vms.Migrations.RunSource))
+		part("responses", infallible(a.vms.Responses.Run))
+		part("offers", infallible(a.inventory.Run))
 		if a.d.Firmware != nil {
-			part("firmware state", quietly(a.vms.Orders.RunFirmwareReplication))
+			part("firmware state", infallible(a.vms.Orders.RunFirmwareReplication))
 		}
 	}
 	if a.d.Guests != nil {
-		part("guests", quietly(a.vms.Health.RunConditions))
-		part("pulses of guests", quietly(a.vms.Health.RunGuestChecks))
+		part("guests", infallible(a.vms.Health.RunConditions))
+		part("pulses of guests", infallible(a.vms.Health.RunGuestChecks))
 	}
 }
 
-// quietly makes a part of the agent of one that cannot fail.
-func quietly(run func(context.Context)) func(context.Context) error {
+// infallible adapts a loop that cannot fail.
+func infallible(run func(context.Context)) func(context.Context) error {
 	return func(ctx context.Context) error { run(ctx); return nil }
 }
 
-// within says whether wait came back in time.
+// within reports whether wait returned within the limit.
 func within(limit time.Duration, wait func()) bool {
 	done := make(chan struct{})
 	go func() { defer close(done); wait() }()

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/web"
 )
 
+// serve serves the API, the metrics and the dashboard on the API port and the local socket.
 func (a *Agent) serve(ctx context.Context) error {
 	page := web.Handler()
 	h := counting(a.requests, api.Handler(api.Config{
@@ -28,22 +29,22 @@ func (a *Agent) serve(ctx context.Context) error {
 	return api.Serve(ctx, a.mux.HTTP(), h, false, a.log)
 }
 
-// counting counts what a handler answers. Routes come from the program; whatever was
-// asked for and is none is one label.
+// counting counts a handler's responses by route and status. All unknown paths share one label, so
+// that clients cannot add series.
 func counting(requests *prom.Counter, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		heard := &statusWriter{ResponseWriter: w, code: http.StatusOK}
-		next.ServeHTTP(heard, r)
+		recorded := &statusWriter{ResponseWriter: w, code: http.StatusOK}
+		next.ServeHTTP(recorded, r)
 		route := r.Pattern
 		if route == "" {
 			route = "none"
 		}
-		requests.Inc(route, strconv.Itoa(heard.code))
+		requests.Inc(route, strconv.Itoa(recorded.code))
 	})
 }
 
-// statusWriter remembers the status code. What else the writer can do is found by
-// http.ResponseController.
+// statusWriter records the status code. http.ResponseController reaches the writer's other methods
+// through Unwrap.
 type statusWriter struct {
 	http.ResponseWriter
 	code int
@@ -56,8 +57,7 @@ func (w *statusWriter) WriteHeader(code int) {
 	w.ResponseWriter.WriteHeader(code)
 }
 
-// Flush is for handlers that send events, and FlushError for those that want to know
-// whether somebody still takes them.
+// Flush lets handlers stream events. FlushError also tells them whether the client is still there.
 func (w *statusWriter) Flush() { _ = w.FlushError() }
 
 func (w *statusWriter) FlushError() error {

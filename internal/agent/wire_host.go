@@ -60,7 +60,7 @@ func (a *Agent) newNotices() *notices.Sender {
 	})
 }
 
-func (a *Agent) newDatadisk() *datadisk.Monitor {
+func (a *Agent) newDataDisk() *datadisk.Monitor {
 	return datadisk.New(datadisk.Deps{
 		Config: a.cfg, Host: a.d.Host, Log: a.log, Room: a.d.Room, Space: a.d.Space,
 		Throttle:   a.quiet,
@@ -102,7 +102,7 @@ func (a *Agent) newDetect() *detect.Parts {
 	})
 }
 
-func (a *Agent) newSelffence() *selffence.Guard {
+func (a *Agent) newSelfFence() *selffence.Guard {
 	return selffence.New(selffence.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, GossipKeys: a.d.GossipKeys, Host: a.d.Host, Log: a.log,
 		Metrics: a.d.Metrics, Reset: a.d.Reset, Watchdog: a.d.Watchdog,
@@ -112,7 +112,7 @@ func (a *Agent) newSelffence() *selffence.Guard {
 	})
 }
 
-func (a *Agent) newVms() *vms.Parts {
+func (a *Agent) newVMs() *vms.Parts {
 	return vms.New(vms.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Disks: a.d.Disks, Dormant: a.d.Dormant,
 		Firmware: a.d.Firmware, Guests: a.d.Guests, Host: a.d.Host, Hypervisor: a.d.Hypervisor,

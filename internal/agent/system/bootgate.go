@@ -18,10 +18,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// BootGate keeps the VMs that Haven starts from being started by this host's VM
-// manager or by libvirt-guests. It runs at each boot before those, needs neither
-// configuration nor network nor a working agent, and reads no more than what the
-// agent wrote into its data directory.
+// BootGate keeps libvirt and libvirt-guests from starting the VMs that Haven starts. It runs before
+// them at each boot. It needs no configuration, network or agent, and reads only what the agent
+// wrote to its data directory.
 func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 	store := vms.TakenFile(filepath.Join(dataDir, vms.TakenName))
 	all, err := store.Load()
@@ -38,7 +37,7 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 		if !taken {
 			continue
 		}
-		// Somebody switched it on again. That is given back, like the first time.
+		// Autostart was switched on again. Remember that too, to restore it later.
 		if !was.Autostart {
 			was.Autostart = true
 			all[id] = was
@@ -57,9 +56,9 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// GiveBack lets this host's VM manager start VMs again as it did before Haven took
-// that over. It is for a host that leaves Haven for good: while other hosts protect
-// these VMs, they would run twice after its next boot. No agent may run here.
+// GiveBack restores the autostart flags that Haven switched off. Use it only on a host that leaves
+// Haven for good: while other hosts protect these VMs, they would run twice after its next boot. The
+// agent must be stopped.
 func GiveBack(ctx context.Context, cfg *config.Config, out io.Writer) (err error) {
 	unlock, err := lockDir(cfg.DataDir)
 	if err != nil {
@@ -75,10 +74,9 @@ func GiveBack(ctx context.Context, cfg *config.Config, out io.Writer) (err error
 	return giveBackAll(ctx, vms.TakenFile(filepath.Join(cfg.DataDir, vms.TakenName)), boot, virt.SetAutostart, out)
 }
 
-// Removable says whether Haven may be removed from this host. It returns an error, for
-// people, while the cluster protects VMs that are this host's: without the agent and
-// the boot gate the host would start them after a boot, whoever runs them by then, or
-// would not start them at all.
+// Removable returns an error for the operator while the cluster protects VMs of this host. Without
+// the agent and the boot gate, the host would start them after a boot even if they run elsewhere by
+// then, or not start them at all.
 func Removable(dataDir string) error {
 	all, err := vms.TakenFile(filepath.Join(dataDir, vms.TakenName)).Load()
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// Start opens the real parts and makes an agent of them. The returned function closes
-// the parts after the agent has ended.
+// Start builds an agent on this host. The returned function closes what it opened, after the agent
+// has stopped.
 func (r Real) Start() (*agent.Agent, func(), error) { return r.start(func(*agent.Deps) {}) }
 
 func (r Real) start(adjust func(*agent.Deps)) (*agent.Agent, func(), error) {
@@ -37,7 +37,7 @@ func (r Real) start(adjust func(*agent.Deps)) (*agent.Agent, func(), error) {
 
 const damagedAdvice = "if the other hosts have a quorum, move the whole data directory away and start again"
 
-// newOrError is New. Raft and its database panic when their files are inconsistent; that
+// newOrError calls agent.New. Raft and its database panic when their files are inconsistent; that
 // becomes an error.
 func newOrError(d agent.Deps) (a *agent.Agent, err error) {
 	defer func() {

@@ -25,9 +25,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// See looks at this host while no agent runs on it, or none that answers: that is
-// when people need it most. It opens what it looks at by itself, takes no lock and
-// changes nothing. The configuration is read from the file; r.Config is not used.
+// See collects the doctor's facts while no agent on this host answers. It opens what it needs
+// itself, takes no lock and changes nothing. It reads the configuration from file and ignores
+// r.Config.
 func (r Real) See(ctx context.Context, file string) doctor.Seen {
 	s := doctor.Seen{By: r.Host, Now: time.Now(), Alone: true}
 	f := doctor.Facts{Host: r.Host, Version: r.Version}
@@ -48,7 +48,7 @@ func (r Real) See(ctx context.Context, file string) doctor.Seen {
 	return s
 }
 
-// look uses a configuration that can be used.
+// look adds the facts that need a valid configuration.
 func (r Real) look(ctx context.Context, f *doctor.Facts, s *doctor.Seen, m diagnose.MachineFacts) {
 	self, ok := r.Config.Host(r.Host)
 	if !ok {
@@ -64,18 +64,18 @@ func (r Real) look(ctx context.Context, f *doctor.Facts, s *doctor.Seen, m diagn
 		}
 	}
 	var wg sync.WaitGroup
-	wg.Go(func() { f.Reach = r.knockAll(ctx) })
+	wg.Go(func() { f.Reach = r.probePorts(ctx) })
 	wg.Go(func() { s.Devices = r.testFences(ctx) })
 	if self.Role != haven.RoleWitness {
 		wg.Go(func() { f.Stores = r.readStores(ctx, m.Mounts) })
-		wg.Go(func() { f.VMs, f.Disks = r.askVMManager(ctx, m) })
+		wg.Go(func() { f.VMs, f.Disks = r.askLibvirt(ctx, m) })
 	}
 	wg.Wait()
 	f.Locks = diagnose.LockPlacesFromDisks(r.Config, f.Disks)
 }
 
-// askVMManager asks libvirt on a connection of its own.
-func (r Real) askVMManager(ctx context.Context, m diagnose.MachineFacts) (*doctor.VMManager, []doctor.DiskDir) {
+// askLibvirt queries libvirt over a new connection.
+func (r Real) askLibvirt(ctx context.Context, m diagnose.MachineFacts) (*doctor.VMManager, []doctor.DiskDir) {
 	virt := libvirt.New(libvirt.Options{Socket: r.Config.Libvirt.Socket, Host: r.Host, Net: netx.Real{}, Log: r.Log})
 	defer virt.Close()
 	taken, err := vms.TakenFile(filepath.Join(r.Config.DataDir, vms.TakenName)).Load()
@@ -120,9 +120,9 @@ func (r Real) readStore(ctx context.Context, c config.Store) (err error) {
 	return err
 }
 
-// knockAll tries the TCP ports of the other hosts. Nobody here could understand an
-// answer by UDP.
-func (r Real) knockAll(ctx context.Context) []doctor.Reach {
+// probePorts tries the TCP ports of the other hosts. Gossip over UDP cannot be tested without an
+// agent.
+func (r Real) probePorts(ctx context.Context) []doctor.Reach {
 	return diagnose.EachOther(r.Config.HostIDs(), r.Host, func(id haven.HostID) doctor.Reach {
 		h, _ := r.Config.Host(id)
 		ctx, cancel := context.WithTimeout(ctx, 2*diagnose.ReachTimeout)
@@ -135,7 +135,7 @@ func (r Real) knockAll(ctx context.Context) []doctor.Reach {
 	})
 }
 
-// testFences tests the fence devices of all hosts: this one may have to use them.
+// testFences tests the fence devices of all hosts, because this host may have to use them.
 func (r Real) testFences(ctx context.Context) []doctor.Devices {
 	ladders, err := r.Fences(config.NewSecrets(r.Log))
 	if err != nil {

@@ -49,7 +49,7 @@ func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secre
 	switch d.Driver {
 	case "command":
 		if dev, err = r.programDevice(host, name, d, password.Text); err == nil && d.PasswordFile != "" {
-			dev.Driver = forgetful{dev.Driver, password}
+			dev.Driver = rereadingCommand{dev.Driver, password}
 		}
 		return dev, err
 	case "redfish":
@@ -67,7 +67,7 @@ func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secre
 	return dev, err
 }
 
-// ipmiDevice is a BMC that speaks IPMI.
+// ipmiDevice returns the device for a BMC that speaks IPMI.
 func ipmiDevice(name string, d config.Device, password func() (string, error), kg *config.SecretFile) (power.Device, error) {
 	var suites []int
 	for _, s := range d.CipherSuite.Suites() {
@@ -84,12 +84,12 @@ func ipmiDevice(name string, d config.Device, password func() (string, error), k
 	if err != nil {
 		return power.Device{}, err
 	}
-	// A board that turns out to be slow is given more than its timeout.
+	// A slow BMC is given more time than its timeout.
 	return power.Device{Name: name, Key: addr, Address: addr, Driver: driver, Session: ipmi.SessionMax + time.Second}, nil
 }
 
-// bmcKey is a BMC's own key: text, or hexadecimal digits behind 0x, as boards and
-// ipmitool take both.
+// bmcKey reads a BMC's Kg key. Like BMCs and ipmitool, it accepts text, or hexadecimal digits after
+// 0x.
 func bmcKey(f *config.SecretFile) ([]byte, error) {
 	text, err := f.Text()
 	if err != nil {
@@ -106,7 +106,7 @@ func bmcKey(f *config.SecretFile) ([]byte, error) {
 	return key, nil
 }
 
-// programDevice is a device that comes with a program.
+// programDevice returns a device that is driven by a fence agent or another command.
 func (r Real) programDevice(host haven.HostID, name string, d config.Device, password func() (string, error)) (power.Device, error) {
 	c := d.Command
 	cfg := command.Config{
@@ -133,8 +133,8 @@ func (r Real) programDevice(host haven.HostID, name string, d config.Device, pas
 	}, nil
 }
 
-// redfishDevice is a board that speaks Redfish. The authorities of its certificate
-// are read for each session, so that a new one needs no restart.
+// redfishDevice returns the device for a BMC that speaks Redfish. Its CA file is read for each
+// session, so a new certificate needs no restart.
 func redfishDevice(name string, d config.Device, password func() (string, error)) (power.Device, error) {
 	cfg := redfish.Config{
 		Net: netx.Real{}, Address: netip.AddrPortFrom(d.Address, uint16(d.Port)).String(), Username: d.Username, Password: password,

@@ -17,11 +17,10 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// maxHelperAnswer bounds what is read of a helper's answer.
+// maxHelperAnswer bounds the size of a helper's response.
 const maxHelperAnswer = 1 << 20
 
-// NewHelperProbe asks helpers over HTTP. It returns nil where
-// none are configured.
+// NewHelperProbe returns a probe that asks helpers over HTTP, or nil if none are configured.
 func NewHelperProbe(cfg *config.Config, stack netx.Stack, secrets *config.Secrets, credentials *pki.Credentials) detect.HelperProbe {
 	h := cfg.Helper
 	if h.Port == 0 {
@@ -38,10 +37,9 @@ func NewHelperProbe(cfg *config.Config, stack netx.Stack, secrets *config.Secret
 	}
 }
 
-// askHelper says whether a helper answers, and in which state it finds the
-// agent's unit. One that answers with an error, as it does while the VM manager
-// hangs, shows that the host lives. Both questions are asked at once: the one
-// for the unit is answered also while the VM manager hangs.
+// askHelper reports whether a helper answers, and the state of the agent's systemd unit. An error
+// response, as when libvirt hangs, still shows that the host is alive. Both requests are sent at
+// once, because the one about the unit is answered even while libvirt hangs.
 func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password *config.SecretFile, id haven.HostID) (haven.Tri, string) {
 	host, ok := cfg.Host(id)
 	if !ok || host.Role == haven.RoleWitness {
@@ -67,7 +65,7 @@ func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password
 	return haven.Yes, u.String()
 }
 
-// reply is what came of one question.
+// reply is the result of one request to a helper.
 type reply struct {
 	value  haven.Tri
 	words  string

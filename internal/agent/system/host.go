@@ -36,7 +36,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// Real says where the real parts of one host are.
+// Real describes the Linux host that an agent runs on.
 type Real struct {
 	Config *config.Config
 	Host   haven.HostID
@@ -44,7 +44,7 @@ type Real struct {
 	BootIDFile string
 	// StoreChild starts the child process of a store; see storagebeat.ChildMain.
 	StoreChild []string
-	// LockChild starts the child process of doctor's lock test; see [LockChildMain].
+	// LockChild starts the child process of doctor's lock test; see [diagnose.LockChildMain].
 	LockChild []string
 	// FenceLauncher starts the programs of fence devices; see command.Launch.
 	FenceLauncher []string
@@ -63,8 +63,8 @@ const (
 	migrateName  = "migrate"
 )
 
-// Open opens the real parts. The function that it returns closes them, after
-// the agent that was made of them has ended.
+// Open opens what an agent needs on this host. The returned function closes it all, after the agent
+// has stopped.
 func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	var closers []func() error
 	closeAll := func() {
@@ -134,8 +134,8 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 		return d, nil, err
 	}
 	d.Helper = NewHelperProbe(r.Config, netx.Real{}, d.Secrets, d.Credentials)
-	// All of them are read now, so that a disk that fails later keeps nobody from
-	// fencing. One that is missing is no reason not to protect the others.
+	// Read all secrets now, so that a later disk failure cannot prevent fencing. A missing one
+	// must not leave the other hosts unprotected.
 	for _, f := range d.Secrets.Reload() {
 		if f.Err != nil {
 			r.Log.Error("a secret cannot be read", "file", f.Path, "error", f.Err)
@@ -217,7 +217,7 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	return nil
 }
 
-// boottime counts while the machine is suspended.
+// boottime reads a monotonic clock that also counts while the machine is suspended.
 func boottime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

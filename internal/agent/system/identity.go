@@ -21,9 +21,9 @@ type identityFile struct {
 	Incarnation haven.Incarnation `json:"incarnation"`
 }
 
-// OpenIdentity reads who the agent of this data directory is, and counts this
-// start. A directory without an identity gets a new one: to the others it is a
-// stranger. The new count is on disk when OpenIdentity returns.
+// OpenIdentity reads the identity of this data directory and increments its incarnation, which is on
+// disk when it returns. A directory without an identity gets a new one, which other hosts do not
+// know.
 func OpenIdentity(dir string) (haven.StateID, haven.Incarnation, error) {
 	path := filepath.Join(dir, identityName)
 	var id identityFile
@@ -51,8 +51,7 @@ func OpenIdentity(dir string) (haven.StateID, haven.Incarnation, error) {
 // kernelUUID is where Linux shows the system's UUID from the firmware's tables.
 const kernelUUID = "/sys/class/dmi/id/product_uuid"
 
-// systemUUID reads the system's own UUID, which root alone may read. Where there
-// is none, nothing is compared with it.
+// systemUUID returns the system UUID, which only root may read, or "" if there is none.
 func systemUUID(path string) string {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -61,7 +60,7 @@ func systemUUID(path string) string {
 	return fencing.CleanUUID(string(data))
 }
 
-// lockDir makes sure that one agent at a time has the data directory.
+// lockDir locks the data directory against a second agent.
 func lockDir(dir string) (func() error, error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

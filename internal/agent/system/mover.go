@@ -19,8 +19,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// libvirtMover moves VMs through libvirt. The target's libvirtd is offered to this
-// host's on a socket that only root can open, for the time of one migration.
+// libvirtMover migrates VMs through libvirt. For the duration of one migration, it makes the
+// target's libvirtd available on a local socket that only root can open.
 type libvirtMover struct {
 	*libvirt.Client
 	socket string // of this host's libvirtd
@@ -30,7 +30,7 @@ type libvirtMover struct {
 
 const socketSuffix = ".sock"
 
-// newMover clears the directory of the sockets that an earlier life left.
+// newMover removes the sockets that an earlier run left in dir.
 func newMover(c *libvirt.Client, socket, dir string, log *slog.Logger) (*libvirtMover, error) {
 	if err := errors.Join(os.MkdirAll(dir, 0o700), clearSockets(dir)); err != nil {
 		return nil, fmt.Errorf("make room for migrations: %w", err)
@@ -38,8 +38,8 @@ func newMover(c *libvirt.Client, socket, dir string, log *slog.Logger) (*libvirt
 	return &libvirtMover{Client: c, socket: socket, dir: dir, log: log}, nil
 }
 
-// clearSockets removes what Migrate makes, and nothing else: the directory lies beside the
-// local socket, which the operator may have put among files of his own.
+// clearSockets removes only what Migrate creates: the directory is beside the local socket, which
+// the operator may have put among other files.
 func clearSockets(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -54,17 +54,17 @@ func clearSockets(dir string) error {
 	return err
 }
 
-// progressEvery is how often libvirt is asked how far a migration is.
+// progressEvery is how often libvirt is asked for a migration's progress.
 const progressEvery = 2 * time.Second
 
-// Migrate moves a VM. libvirtd opens one connection, or more; all of them end with it.
+// Migrate migrates a VM. It closes all connections that libvirtd opened for it before it returns.
 func (m *libvirtMover) Migrate(ctx context.Context, id haven.VMID, _ haven.HostID, dial func(context.Context) (net.Conn, error), progress func(percent int)) error {
 	path := filepath.Join(m.dir, string(id)+socketSuffix)
 	ln, err := listenLocal(path)
 	if err != nil {
 		return fmt.Errorf("offer the target to libvirtd: %w", err)
 	}
-	offering, end := context.WithCancel(context.WithoutCancel(ctx)) // the migration ends before its way does
+	offering, end := context.WithCancel(context.WithoutCancel(ctx)) // the tunnel must outlive the migration
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	defer func() { _ = ln.Close() }()
@@ -76,7 +76,7 @@ func (m *libvirtMover) Migrate(ctx context.Context, id haven.VMID, _ haven.HostI
 	return err
 }
 
-// offer carries what connects to the listener to the target.
+// offer forwards connections from the listener to the target.
 func (m *libvirtMover) offer(ctx context.Context, ln net.Listener, dial func(context.Context) (net.Conn, error)) {
 	var ways sync.WaitGroup
 	defer ways.Wait()

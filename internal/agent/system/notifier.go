@@ -22,9 +22,8 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// NewNotifier makes the notifier that the configuration describes; nil when it
-// describes no target. The network is that of the agent, but for SNMP's, which is
-// the machine's own.
+// NewNotifier returns the configured notifier, or nil if there is no target. It uses the agent's
+// network stack, except for SNMP, which uses the machine's.
 func NewNotifier(cfg *config.Config, host haven.HostID, inc haven.Incarnation, stack netx.Stack, secrets *config.Secrets, m *prom.Metrics, log *slog.Logger) (notices.Notifier, error) {
 	n := cfg.Notify
 	limits := notify.DefaultLimits()
@@ -73,13 +72,13 @@ type targetBuilder struct {
 	started time.Time
 }
 
-// rereads has the secrets of these files read again after each failure. Empty
-// paths are passed over.
+// rereads wraps a sender so that these secret files are read again after each failure. Empty paths
+// are ignored.
 func (b targetBuilder) rereads(s notify.Sender, err error, paths ...string) (notify.Sender, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := refusable{Sender: s}
+	r := rereadingSender{Sender: s}
 	for _, p := range paths {
 		if p != "" {
 			r.secrets = append(r.secrets, b.secrets.File(p))
@@ -88,7 +87,7 @@ func (b targetBuilder) rereads(s notify.Sender, err error, paths ...string) (not
 	return r, nil
 }
 
-// rootsOf is the pool of a CA file; nil for the system's.
+// rootsOf returns the certificates of a CA file, or nil for the system's.
 func rootsOf(path string) (*x509.CertPool, error) {
 	if path == "" {
 		return nil, nil

@@ -42,12 +42,12 @@ type QuorumRecovery struct {
 	In    io.Reader
 	Out   io.Writer
 	Log   *slog.Logger
-	// Applied is told of each entry of the log that is gone on from, as Deps.Applied is: the last
-	// ones may never have been committed. Nil for nobody.
+	// Applied is called for each replayed log entry, like agent.Deps.Applied. The last entries may
+	// never have been committed. Optional.
 	Applied func(at ledger.Position, entry []byte, words []error)
 }
 
-// RecoverQuorum does it with the real parts of this host.
+// RecoverQuorum runs a QuorumRecovery on this host.
 func RecoverQuorum(ctx context.Context, cfg *config.Config, host haven.HostID, by string, in io.Reader, out io.Writer, log *slog.Logger) error {
 	unlock, err := lockDir(cfg.DataDir)
 	if err != nil {
@@ -69,11 +69,11 @@ func RecoverQuorum(ctx context.Context, cfg *config.Config, host haven.HostID, b
 	}.Run(ctx), unlock())
 }
 
-// errNotConfirmed is returned when the operator did not type what he was asked for.
+// errNotConfirmed is returned when the operator did not type the confirmation.
 var errNotConfirmed = errors.New("not confirmed: nothing was changed")
 
-// Run shows what is there and what will be, asks, and does it. It refuses while any host
-// knows a master: then there is a quorum.
+// Run shows the current state and the plan, asks for confirmation, and recovers the quorum. It
+// refuses while any host knows a master, because then a quorum exists.
 func (q QuorumRecovery) Run(ctx context.Context) error {
 	self, ok := q.Config.Host(q.Host)
 	if !ok {
@@ -110,7 +110,7 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 		if err := q.confirm(); err != nil {
 			return nil, err
 		}
-		// Who reads and compares takes his time, and a quorum may have come back meanwhile.
+		// The quorum may have returned while the operator was reading.
 		newest := seen
 		if _, err := q.askOthers(ctx, &newest); err != nil {
 			return nil, err
@@ -133,7 +133,7 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 	return nil
 }
 
-// replayed is a copy of the ledger that is made from the log.
+// replayed is a copy of the ledger that is rebuilt from the Raft log.
 type replayed struct {
 	*ledger.Store
 	applied func(ledger.Position, []byte, []error)
@@ -149,10 +149,10 @@ func (r replayed) Apply(index, term uint64, _ time.Time, data []byte) any {
 
 func (q QuorumRecovery) say(format string, args ...any) { fmt.Fprintf(q.Out, format+"\n", args...) }
 
-// recoveryHello bounds the question whether another agent runs.
+// recoveryHello bounds the check whether another agent is running.
 const recoveryHello = 5 * time.Second
 
-// askOthers finds out which agents run, and raises seen to the newest generation that one
+// askOthers returns the agents that are running, and raises seen to the newest generation that any
 // of them knows.
 func (q QuorumRecovery) askOthers(ctx context.Context, seen *uint64) (running []haven.HostID, err error) {
 	ctx, cancel := context.WithTimeout(ctx, recoveryHello)
@@ -184,7 +184,7 @@ func (q QuorumRecovery) askOthers(ctx context.Context, seen *uint64) (running []
 	return running, err
 }
 
-// show says what is known and what will be.
+// show prints the current state and the plan.
 func (q QuorumRecovery) show(s election.Survivor, was *ledger.Store, after *ledger.State, running []haven.HostID) {
 	var voters []string
 	for _, v := range s.Servers {

@@ -19,13 +19,13 @@ const (
 	resetTakes = time.Second
 )
 
-// resetMachine resets this machine without syncing, unmounting or stopping
-// anything: any of that could hang on the storage that is in trouble. In a
-// container it ends that, and leaves the machine alone, which is not this host's.
+// resetMachine resets this machine without syncing, unmounting or stopping anything, since any of
+// that could hang on failed storage. In a container it ends the container and leaves the machine
+// alone.
 func resetMachine() error {
 	machine, err := inFirstPIDNamespace()
 	if err == nil && machine {
-		err = pullTrigger()
+		err = sysrqReboot()
 	}
 	if rerr := unix.Reboot(unix.LINUX_REBOOT_CMD_RESTART); rerr != nil {
 		err = errors.Join(err, fmt.Errorf("reboot: %w", rerr))
@@ -42,9 +42,9 @@ func inFirstPIDNamespace() (bool, error) {
 	return st.Ino == firstPIDNamespace, nil
 }
 
-// pullTrigger asks the kernel for an immediate reboot (sysrq "b"). Root may do that
-// whatever kernel.sysrq says, which is about keyboards.
-func pullTrigger() error {
+// sysrqReboot asks the kernel for an immediate reboot (sysrq "b"). Root may do that regardless of
+// kernel.sysrq, which applies only to keyboards.
+func sysrqReboot() error {
 	f, err := os.OpenFile(sysrqTrigger, os.O_WRONLY, 0)
 	if err != nil {
 		return fmt.Errorf("pull sysrq trigger: %w", err)

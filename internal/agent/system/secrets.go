@@ -12,17 +12,16 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// rereading is the driver of a device whose password may be changed under us. When
-// the device refuses the credentials, the files are read again, once; if another
-// password is there, the call is made again with that one. The same password is
-// never sent twice for it: accounts get locked.
+// rereading wraps the driver of a device whose password may change. When the device refuses the
+// credentials, it reads the files again, and retries once if the password has changed. It never
+// retries with the same password, because that locks accounts.
 type rereading struct {
 	fencing.Driver
 	secrets []*config.SecretFile
 }
 
-// do makes a call, and once more with another password if the file holds one now.
-// Devices may share a file: then another one may have had it read again meanwhile.
+// do makes a call, and repeats it once if the password has changed. Devices may share a file, so
+// another device may already have read it again.
 func (d rereading) do(ctx context.Context, call func() error) error {
 	var before []uint64
 	for _, f := range d.secrets {
@@ -35,7 +34,7 @@ func (d rereading) do(ctx context.Context, call func() error) error {
 	}
 	other := false
 	for i, f := range d.secrets {
-		_, _ = f.Reload() // What cannot be read leaves the old one.
+		_, _ = f.Reload() // If that fails, the old password stays in use.
 		other = other || f.Changes() != before[i]
 	}
 	if other {
@@ -66,60 +65,59 @@ func (d rereading) Identity(ctx context.Context) (id fencing.GUID, err error) {
 	return id, err
 }
 
-// Examine asks the driver, if it has an answer. It is not asked again: a reading
-// that succeeded came before.
+// Examine runs the driver's own test, if it has one. It needs no retry, because a successful reading
+// precedes it.
 func (d rereading) Examine(ctx context.Context) error { return power.ExamineDriver(ctx, d.Driver) }
 
-// forgetful is the driver of a program, which cannot say that it was the password:
-// after any failure the file is read again before the next run.
-type forgetful struct {
+// rereadingCommand wraps the driver of a command, which cannot report a wrong password. After any failure
+// it reads the password file again.
+type rereadingCommand struct {
 	fencing.Driver
 	password *config.SecretFile
 }
 
-func (d forgetful) after(err error) {
+func (d rereadingCommand) after(err error) {
 	if err != nil {
 		d.password.Refused()
 	}
 }
 
 // Power asks for the status.
-func (d forgetful) Power(ctx context.Context) (fencing.Reading, error) {
+func (d rereadingCommand) Power(ctx context.Context) (fencing.Reading, error) {
 	r, err := d.Driver.Power(ctx)
 	d.after(err)
 	return r, err
 }
 
 // Set sends a power command.
-func (d forgetful) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
+func (d rereadingCommand) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
 	err := d.Driver.Set(ctx, action, permit)
 	d.after(err)
 	return err
 }
 
 // Examine runs the program's own test.
-func (d forgetful) Examine(ctx context.Context) error {
+func (d rereadingCommand) Examine(ctx context.Context) error {
 	err := power.ExamineDriver(ctx, d.Driver)
 	d.after(err)
 	return err
 }
 
 // Light times a light or puts it out.
-func (d forgetful) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
+func (d rereadingCommand) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	err := fencing.Light(ctx, d.Driver, length, permit)
 	d.after(err)
 	return err
 }
 
-// refusable is a sender whose secrets are read again after each failure: its
-// target may want others now.
-type refusable struct {
+// rereadingSender wraps a sender whose secrets may change. After each failure it reads them again.
+type rereadingSender struct {
 	notify.Sender
 	secrets []*config.SecretFile
 }
 
-// Send sends.
-func (s refusable) Send(ctx context.Context, m notify.Message) error {
+// Send sends a message.
+func (s rereadingSender) Send(ctx context.Context, m notify.Message) error {
 	err := s.Sender.Send(ctx, m)
 	if err != nil {
 		for _, f := range s.secrets {

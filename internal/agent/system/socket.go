@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listenLocal opens the socket for operators on this host. It is for root, and the
-// user that the agent runs as: the file's mode says so, and the kernel of who connects.
+// listenLocal opens the socket for operators on this host. Only root and the agent's user may
+// connect: both the file mode and the peer's credentials are checked.
 func listenLocal(path string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
 		return nil, fmt.Errorf("open local socket: %w", err)
@@ -29,8 +29,7 @@ func listenLocal(path string) (net.Listener, error) {
 	return ownersOnly{l}, nil
 }
 
-// ownersOnly lets nobody in but root and the user that this process runs as, also when
-// somebody changed the mode of the socket's file.
+// ownersOnly accepts only root and this process's user, even if the socket's mode was changed.
 type ownersOnly struct{ net.Listener }
 
 func (l ownersOnly) Accept() (net.Conn, error) {
@@ -46,7 +45,7 @@ func (l ownersOnly) Accept() (net.Conn, error) {
 	}
 }
 
-// peerUser is whom the kernel names as the other end of a connection on this host.
+// peerUser returns the user at the other end of a Unix socket.
 func peerUser(conn net.Conn) (uid uint32, err error) {
 	c, ok := conn.(syscall.Conn)
 	if !ok {
@@ -63,8 +62,8 @@ func peerUser(conn net.Conn) (uid uint32, err error) {
 	return cred.Uid, nil
 }
 
-// removeSocket removes the socket that an agent left behind which was killed.
-// What is not a socket is somebody else's.
+// removeSocket removes the socket that a killed agent left behind. It leaves any other kind of file
+// alone.
 func removeSocket(path string) error {
 	if found, err := staleSocket(path); !found {
 		return err

@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/service"
 )
 
-// Unfencer returns the one of this host.
+// Unfencer returns this host's unfencer.
 func (r Real) Unfencer(fences map[haven.HostID][][]power.Device, boot haven.BootID) vms.Unfencer {
 	return vms.Unfencer{
 		Devices: slices.Concat(fences[r.Host]...), Boot: boot, Log: r.Log,

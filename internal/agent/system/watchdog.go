@@ -8,20 +8,19 @@ import (
 	"github.com/haven-ha/haven/internal/agent/selffence"
 )
 
-// handoverFile is where the agent's next process finds what this one left armed. It
-// is in memory, and its directory outlives the agent: RuntimeDirectoryPreserve in
-// the unit.
+// handoverFile tells the agent's next process what this one left armed. It is on a tmpfs, and
+// RuntimeDirectoryPreserve in the unit keeps its directory.
 const handoverFile = "/run/haven/watchdog"
 
-// openWatchdog makes this host's watchdog; nil when none is configured and none
-// was left armed. The device itself stays closed: opening it starts it.
+// openWatchdog returns this host's watchdog, or nil if none is configured or left armed. It does not
+// open the device, because that starts it.
 func (r Real) openWatchdog(boot haven.BootID) (*selffence.Watchdog, error) {
 	host, _ := r.Config.Host(r.Host)
 	w := host.Fencing.Watchdog
 	file := watchdog.File(handoverFile)
 	left, err := file.Load(boot)
 	if err != nil {
-		// Then nothing is opened before the ledger holds no promise of this boot.
+		// The device then stays closed until the ledger holds no watchdog deadline for this boot.
 		r.Log.Error("what an earlier process may have left of the watchdog is not known", "error", err)
 	}
 	if w.Device == "" && !left.Armed {
