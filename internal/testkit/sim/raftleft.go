@@ -6,6 +6,7 @@ import (
 	"unsafe"
 
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/consensus"
 )
 
 // answerLeft answers whoever still waits for a verification of a Raft that was
@@ -14,7 +15,8 @@ import (
 // bubble could not end. There is no door to this queue, hence the reflection.
 func answerLeft(a *agent.Agent, after time.Duration) {
 	pass(after)
-	raft := field(field(reflect.ValueOf(a).Elem(), "election").Elem(), "raft").Elem()
+	node := field(reflect.ValueOf(a).Elem(), "consensus").Interface().(*consensus.Node)
+	raft := field(reflect.ValueOf(node.Election).Elem(), "raft").Elem()
 	questions := field(raft, "verifyCh")
 	for {
 		q, ok := questions.TryRecv()
