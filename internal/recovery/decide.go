@@ -27,45 +27,45 @@ type face struct {
 // decide records changes of verdicts (P9). What stands in the ledger is compared
 // with what is so now, so that a new master goes on where the old one ended, and
 // a record that was lost is made again.
-func (m *Machine) decide(s *ledger.State) {
+func (ih *incidentHandler) decide(s *ledger.State) {
 	last := map[haven.HostID]haven.Verdict{}
 	for _, d := range s.Decisions {
 		last[d.Host] = d.To
 	}
 	var all []ledger.Decision
-	for _, id := range m.hostIDs {
-		view, judged := m.in.Hosts[id]
+	for _, id := range ih.hostIDs {
+		view, judged := ih.in.Hosts[id]
 		if !judged || view.Verdict == "" {
 			continue
 		}
-		f := m.faces[id]
+		f := ih.verdicts[id]
 		if f == nil {
 			f = &face{}
-			m.faces[id] = f
+			ih.verdicts[id] = f
 		}
 		if was, ok := last[id]; ok {
 			f.recorded = was
 		}
-		if d, ok := m.changed(f, view); ok {
+		if d, ok := ih.changed(f, view); ok {
 			d.Host, d.Boot = id, s.Hosts[id].Boot
 			all = append(all, d)
 		}
 	}
 	if len(all) > 0 {
-		m.propose(ledger.RecordDecisions{Decisions: all})
+		ih.propose(ledger.RecordDecisions{Decisions: all})
 	}
-	for id := range m.faces {
+	for id := range ih.verdicts {
 		if s.Hosts[id] == nil {
-			delete(m.faces, id)
+			delete(ih.verdicts, id)
 		}
 	}
 }
 
 // changed says whether a verdict is another one than the recorded one, for long
 // enough and not too often.
-func (m *Machine) changed(f *face, view HostView) (ledger.Decision, bool) {
+func (ih *incidentHandler) changed(f *face, view HostView) (ledger.Decision, bool) {
 	if view.Verdict != f.seen {
-		f.seen, f.since = view.Verdict, m.now
+		f.seen, f.since = view.Verdict, ih.now
 		f.changes++
 	}
 	if view.Verdict == f.recorded {
@@ -73,19 +73,19 @@ func (m *Machine) changed(f *face, view HostView) (ledger.Decision, bool) {
 	}
 	// A master that is new, or cannot trust itself for a moment, knows nothing of
 	// anybody; that is no news of each of them.
-	if left := m.cfg.ReportAfter - m.now.Sub(f.since); view.Verdict == haven.VerdictUnknown && left > 0 {
-		m.wake(left)
+	if left := ih.cfg.ReportAfter - ih.now.Sub(f.since); view.Verdict == haven.VerdictUnknown && left > 0 {
+		ih.wake(left)
 		return ledger.Decision{}, false
 	}
-	f.at = slices.DeleteFunc(f.at, func(t time.Time) bool { return m.now.Sub(t) >= decisionsWindow })
+	f.at = slices.DeleteFunc(f.at, func(t time.Time) bool { return ih.now.Sub(t) >= decisionsWindow })
 	if len(f.at) >= decisionsPer {
 		return ledger.Decision{}, false
 	}
 	d := ledger.Decision{
-		At: m.now, Term: m.in.Term, By: m.in.Self, From: f.recorded, To: view.Verdict, Why: view.Explanation,
+		At: ih.now, Term: ih.in.Term, By: ih.in.Self, From: f.recorded, To: view.Verdict, Why: view.Explanation,
 		Evidence: view.Evidence[:min(len(view.Evidence), ledger.MaxDecisionEvidence)], LeftOut: max(0, f.changes-1),
 	}
-	f.at = append(f.at, m.now)
+	f.at = append(f.at, ih.now)
 	f.recorded, f.changes = view.Verdict, 0
 	return d, true
 }

@@ -11,32 +11,32 @@ import (
 // noteDepartures records the migrations by hand of which only the beats of their source
 // tell. It comes before all else in a step: once the host is proved dead, its VMs are free,
 // and one that may have arrived outside the cluster must be known by then (P1).
-func (m *Machine) noteDepartures(s *ledger.State) {
-	for _, id := range m.hostIDs {
-		if len(m.in.Hosts[id].Departed) == 0 {
+func (vl *vmLocator) noteDepartures(s *ledger.State) {
+	for _, id := range vl.hostIDs {
+		if len(vl.in.Hosts[id].Departed) == 0 {
 			continue
 		}
 		for _, vm := range runsAt(s, s.Hosts[id]) {
-			if s.Boots(id, vm.OwnerBoot) && vm.Moving() == nil && m.departed(vm) {
-				m.named[vm.ID] = m.now
-				m.observeMigrating(vm, true)
+			if s.Boots(id, vm.OwnerBoot) && vm.Moving() == nil && vl.departed(vm) {
+				vl.departedAt[vm.ID] = vl.now
+				vl.observeMigrating(vm, true)
 			}
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(m.named)) {
+	for _, id := range slices.Sorted(maps.Keys(vl.departedAt)) {
 		switch vm := s.VMs[id]; {
-		case m.named[id].Equal(m.now):
-		case vm == nil || !vm.Migrating || vm.Phase != ledger.PhaseOwned || !s.Boots(vm.Owner, vm.OwnerBoot) || m.in.Hosts[vm.Owner].Connected:
-			delete(m.named, id)
-		case m.stayed(vm):
-			m.observeMigrating(vm, false)
+		case vl.departedAt[id].Equal(vl.now):
+		case vm == nil || !vm.Migrating || vm.Phase != ledger.PhaseOwned || !s.Boots(vm.Owner, vm.OwnerBoot) || vl.in.Hosts[vm.Owner].Connected:
+			delete(vl.departedAt, id)
+		case vl.stayed(vm):
+			vl.observeMigrating(vm, false)
 		}
 	}
 }
 
-func (m *Machine) observeMigrating(vm *ledger.VM, is bool) {
+func (vl *vmLocator) observeMigrating(vm *ledger.VM, is bool) {
 	if vm.Migrating != is {
-		m.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: is})
+		vl.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: is})
 	}
 }
 
@@ -46,13 +46,13 @@ const departureLags = 4 * time.Second
 
 // departed says whether a VM's owner has told in a beat, since its reports stopped, that the
 // VM is leaving or has left.
-func (m *Machine) departed(vm *ledger.VM) bool {
-	view := m.in.Hosts[vm.Owner]
+func (vl *vmLocator) departed(vm *ledger.VM) bool {
+	view := vl.in.Hosts[vm.Owner]
 	if len(view.Departed) == 0 || view.Boot != vm.OwnerBoot || view.Connected && view.SuspectedFor == 0 {
 		return false
 	}
 	since := view.Reported
-	if came := m.seen[vm.ID].at; came.After(m.began) {
+	if came := vl.inventories.phaseSince(vm.ID); came.After(vl.firstStep) {
 		since = later(since, came.Add(departureLags))
 	}
 	return slices.ContainsFunc(view.Departed, func(d Departed) bool { return d.VMs.Has(vm.ID) && d.Read.After(since) })
@@ -60,7 +60,7 @@ func (m *Machine) departed(vm *ledger.VM) bool {
 
 // stayed says whether a VM is in a beat of its owner that is newer than any that named it as
 // leaving: its migration failed, and it is to be started elsewhere should the host die (P7).
-func (m *Machine) stayed(vm *ledger.VM) bool {
-	b := m.in.Hosts[vm.Owner].Beat
-	return b.Complete && !b.MayDepart && b.Boot == vm.OwnerBoot && b.Since.After(m.named[vm.ID]) && slices.Contains(b.VMs, vm.ID)
+func (vl *vmLocator) stayed(vm *ledger.VM) bool {
+	b := vl.in.Hosts[vm.Owner].Beat
+	return b.Complete && !b.MayDepart && b.Boot == vm.OwnerBoot && b.Since.After(vl.departedAt[vm.ID]) && slices.Contains(b.VMs, vm.ID)
 }

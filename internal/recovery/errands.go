@@ -12,18 +12,18 @@ import (
 )
 
 // errand is what a VM is to leave its host for, if it is.
-func (m *Machine) errand(s *ledger.State, vm *ledger.VM) (want errand, ok bool) {
+func (mg *migrator) errand(s *ledger.State, vm *ledger.VM) (want errand, ok bool) {
 	h := s.Hosts[vm.Owner]
 	w := h.Maintenance
 	empties := w.Covers(vm) && w.VMs == ledger.MaintenanceMigrate
 	switch {
-	case m.in.Hosts[h.ID].Leave == haven.LeaveShutdown && m.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Passenger:
+	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Passenger:
 		return errand{ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}, ""}, true
 	case vm.Move != nil && (!empties || vm.Move.At.After(w.At)): // An older wish, maybe one that cannot be met, does not keep it here.
 		return errand{ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, vm.Move.To}, true
 	case empties:
 		return errand{ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}, ""}, true
-	case vm.Left != nil && m.takesBack(s, vm.Left.Host):
+	case vm.Left != nil && mg.takesBack(s, vm.Left.Host):
 		return errand{ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At}, vm.Left.Host}, true
 	}
 	return errand{}, false
@@ -36,10 +36,10 @@ type errand struct {
 }
 
 // takesBack says whether a host that VMs left for planned work takes VMs again.
-func (m *Machine) takesBack(s *ledger.State, id haven.HostID) bool {
-	h, view := s.Hosts[id], m.in.Hosts[id]
-	since := m.healthy[id]
-	return h != nil && refuses(s, h, view) == "" && !since.IsZero() && m.now.Sub(since) >= m.cfg.ReturnAfter
+func (mg *migrator) takesBack(s *ledger.State, id haven.HostID) bool {
+	h, view := s.Hosts[id], mg.in.Hosts[id]
+	since := mg.healthySince[id]
+	return h != nil && refuses(s, h, view) == "" && !since.IsZero() && mg.now.Sub(since) >= mg.cfg.ReturnAfter
 }
 
 // leaver is a VM that is to move and has not begun to.
@@ -50,50 +50,50 @@ type leaver struct {
 
 // moveAll begins the migrations for which there is room, those of the highest
 // priority first.
-func (m *Machine) moveAll(s *ledger.State) {
+func (mg *migrator) moveAll(s *ledger.State) {
 	flying := map[haven.HostID]int{}
 	total := 0
 	var all []leaver
-	for _, id := range m.vmIDs {
+	for _, id := range mg.vmIDs {
 		vm := s.VMs[id]
 		if mig := vm.Moving(); mig != nil {
 			flying[mig.From]++
 			flying[mig.To]++
 			total++
-		} else if want, ok := m.errand(s, vm); !ok {
+		} else if want, ok := mg.errand(s, vm); !ok {
 			continue
-		} else if kind, why := m.busy(vm); kind != "" {
-			m.deferMove(leaver{vm, want}, kind, why)
-		} else if m.mayMove(s, vm, want) {
+		} else if kind, why := mg.busy(vm); kind != "" {
+			mg.deferMove(leaver{vm, want}, kind, why)
+		} else if mg.mayMove(s, vm, want) {
 			all = append(all, leaver{vm, want})
 		}
 	}
-	if len(all) == 0 || s.Disarm != nil || len(s.AwaitedHosts()) > 0 || m.ordersNow() {
+	if len(all) == 0 || s.Disarm != nil || len(s.AwaitedHosts()) > 0 || mg.ordersNow() {
 		return
 	}
 	slices.SortStableFunc(all, func(a, b leaver) int {
 		return cmp.Compare(s.PolicyOf(a.vm).Priority.Rank(), s.PolicyOf(b.vm).Priority.Rank())
 	})
-	for i, p := range m.planMoves(s, all, flying) {
+	for i, p := range mg.planMoves(s, all, flying) {
 		l := all[i]
 		switch {
 		case p.Host == "" && p.Hold != "":
-			m.deferMove(l, p.Hold, p.Why)
-		case p.Host == "" || total >= m.cfg.MovesTotal || flying[l.vm.Owner] >= m.cfg.MovesPerHost || flying[p.Host] >= m.cfg.MovesPerHost:
-			m.wake(time.Second) // in its turn
+			mg.deferMove(l, p.Hold, p.Why)
+		case p.Host == "" || total >= mg.cfg.MovesTotal || flying[l.vm.Owner] >= mg.cfg.MovesPerHost || flying[p.Host] >= mg.cfg.MovesPerHost:
+			mg.wake(time.Second) // in its turn
 		default:
 			flying[l.vm.Owner]++
 			flying[p.Host]++
 			total++
-			m.beginMove(s, l, p)
+			mg.beginMove(s, l, p)
 		}
 	}
 }
 
 // ordersNow says whether this step gives VMs to hosts, which the ledger does not show yet.
 // The next one does.
-func (m *Machine) ordersNow() bool {
-	return slices.ContainsFunc(m.out.Commands, func(c ledger.Command) bool {
+func (mg *migrator) ordersNow() bool {
+	return slices.ContainsFunc(mg.out.Commands, func(c ledger.Command) bool {
 		switch c.(type) {
 		case ledger.CommitOrder, ledger.MoveVM:
 			return true
@@ -103,43 +103,43 @@ func (m *Machine) ordersNow() bool {
 }
 
 // setsOut says whether this step has a VM begin to move, which the ledger does not show yet.
-func (m *Machine) setsOut(id haven.VMID) bool {
-	return slices.ContainsFunc(m.out.Commands, func(c ledger.Command) bool {
+func (mg *migrator) setsOut(id haven.VMID) bool {
+	return slices.ContainsFunc(mg.out.Commands, func(c ledger.Command) bool {
 		begin, ok := c.(ledger.BeginMigration)
 		return ok && begin.VM == id
 	})
 }
 
 // mayMove says whether a VM that is to move can be asked to now.
-func (m *Machine) mayMove(s *ledger.State, vm *ledger.VM, want errand) bool {
-	view := m.in.Hosts[vm.Owner]
+func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want errand) bool {
+	view := mg.in.Hosts[vm.Owner]
 	info, listed := view.Inventory.Find(vm.ID)
 	switch {
-	case vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.Migrating || m.twice[vm.ID]:
+	case vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.Migrating || mg.locations.isDuplicate(vm.ID):
 		return false
 	case !s.Boots(vm.Owner, vm.OwnerBoot) || !view.Connected || !listed || info.State != haven.VMRunning:
 		return false
-	case m.exhausted(vm, want.Errand):
+	case mg.exhausted(vm, want.Errand):
 		return false
 	}
 	last := vm.Migration
 	if last == nil || last.Result != ledger.MoveFailed || !last.Errand.Same(want.Errand) {
 		return true
 	}
-	seen := m.moveOf(vm)
+	seen := mg.moveOf(vm)
 	if seen.ended.IsZero() {
-		seen.ended = m.now
+		seen.ended = mg.now
 	}
-	if left := time.Duration(last.Tries)*movePause - m.now.Sub(seen.ended); left > 0 {
-		m.wake(left)
+	if left := time.Duration(last.Tries)*movePause - mg.now.Sub(seen.ended); left > 0 {
+		mg.wake(left)
 		return false
 	}
 	return true
 }
 
 // busy says why a VM that is on its host is not to be moved at this moment, whoever wants it.
-func (m *Machine) busy(vm *ledger.VM) (kind, why string) {
-	info, _ := m.in.Hosts[vm.Owner].Inventory.Find(vm.ID)
+func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
+	info, _ := mg.in.Hosts[vm.Owner].Inventory.Find(vm.ID)
 	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.Migrating {
 		return "", ""
 	}
@@ -149,7 +149,7 @@ func (m *Machine) busy(vm *ledger.VM) (kind, why string) {
 		return "paused", "a VM that arrives is let run, and this one is paused; virsh resume or virsh shutdown ends that"
 	case info.State != haven.VMRunning:
 		return "", ""
-	case m.askedDown(vm):
+	case mg.shuttingDown(vm):
 		// Its new host would take its end for its user's wish.
 		return "going down", "its guest was asked to shut down; if it does not, it moves later"
 	case treated:
@@ -159,7 +159,7 @@ func (m *Machine) busy(vm *ledger.VM) (kind, why string) {
 }
 
 // exhausted says whether an errand was given up for a VM.
-func (m *Machine) exhausted(vm *ledger.VM, e ledger.Errand) bool {
+func (mg *migrator) exhausted(vm *ledger.VM, e ledger.Errand) bool {
 	last := vm.Migration
 	if last == nil || !last.Errand.Same(e) || last.Result != ledger.MoveFailed && last.Result != ledger.MoveWaits {
 		return false
@@ -169,15 +169,15 @@ func (m *Machine) exhausted(vm *ledger.VM, e ledger.Errand) bool {
 
 // planMoves asks the planner for all VMs at once. What they wait for now is a slot
 // on the target, not a start.
-func (m *Machine) planMoves(s *ledger.State, all []leaver, flying map[haven.HostID]int) []vmrestart.Placement {
-	hosts := Candidates(s, m.in, m.cfg)
-	left := m.room(s, "")
+func (mg *migrator) planMoves(s *ledger.State, all []leaver, flying map[haven.HostID]int) []vmrestart.Placement {
+	hosts := Candidates(s, mg.in, mg.cfg)
+	left := mg.placement.room(s, "")
 	for i := range hosts {
 		if free, ok := left[hosts[i].ID]; ok {
 			hosts[i].FreeMiB = free // VMs that are down come first
 		}
 		hosts[i].Starting, hosts[i].Slow = flying[hosts[i].ID], true
-		if hosts[i].Refuses == "" && !m.in.Hosts[hosts[i].ID].Inventory.Complete {
+		if hosts[i].Refuses == "" && !mg.in.Hosts[hosts[i].ID].Inventory.Complete {
 			// After a boot its agent is there first. One failure would end an operator's wish.
 			hosts[i].Refuses = "its VM manager does not answer in full"
 		}
@@ -186,12 +186,12 @@ func (m *Machine) planMoves(s *ledger.State, all []leaver, flying map[haven.Host
 	fixed := map[int]vmrestart.Placement{}
 	for i, l := range all {
 		leaving(s, hosts, l.vm)
-		vms[i] = wantedLive(s, l.vm, m.cfg)
-		vms[i].Lacks = unmetBy(l.vm, m.lacking, m.in)
+		vms[i] = wantedLive(s, l.vm, mg.cfg)
+		vms[i].Lacks = unmetBy(l.vm, mg.lacking, mg.in)
 		if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Errand.Same(l.want.Errand) {
 			vms[i].Failed = map[haven.HostID]int{last.To: 1}
 		}
-		targets := m.targets(hosts, l, vms[i].Allowed)
+		targets := mg.targets(hosts, l, vms[i].Allowed)
 		if len(targets) == 0 {
 			vms[i].Priority = haven.PriorityOff
 			fixed[i] = vmrestart.Placement{VM: l.vm.ID, Hold: haven.HoldNoHost, Why: cmp.Or(vms[i].AllowedWhy, bound(l, vms[i].Allowed))}
@@ -202,7 +202,7 @@ func (m *Machine) planMoves(s *ledger.State, all []leaver, flying map[haven.Host
 			vms[i].Priority = haven.PriorityLowest // Haven does not start it, and may move it
 		}
 	}
-	placed := vmrestart.Plan(vms, hosts, vmrestart.PlanLimits{StartsPerHost: m.cfg.MovesPerHost, VCPURatio: m.cfg.Limits.VCPURatio})
+	placed := vmrestart.Plan(vms, hosts, vmrestart.PlanLimits{StartsPerHost: mg.cfg.MovesPerHost, VCPURatio: mg.cfg.Limits.VCPURatio})
 	for i, p := range fixed {
 		placed[i] = p
 	}
@@ -239,7 +239,7 @@ func stayTogether(vms []vmrestart.PlanVM, placed []vmrestart.Placement) {
 }
 
 // targets are the hosts to which a VM may move at all.
-func (m *Machine) targets(hosts []vmrestart.PlanHost, l leaver, allowed []haven.HostID) []haven.HostID {
+func (mg *migrator) targets(hosts []vmrestart.PlanHost, l leaver, allowed []haven.HostID) []haven.HostID {
 	var all []haven.HostID
 	for _, h := range hosts {
 		if h.ID != l.vm.Owner && (l.want.to == "" || l.want.to == h.ID) && (len(allowed) == 0 || slices.Contains(allowed, h.ID)) {
@@ -258,32 +258,32 @@ func bound(l leaver, allowed []haven.HostID) string {
 }
 
 // deferMove records why a VM does not move, once for each kind of reason.
-func (m *Machine) deferMove(l leaver, kind, why string) {
+func (mg *migrator) deferMove(l leaver, kind, why string) {
 	last := l.vm.Migration
-	m.immobile[l.vm.ID] = m.now
-	m.wake(time.Second)
+	mg.lastBlocked[l.vm.ID] = mg.now
+	mg.wake(time.Second)
 	why = kind + ": " + why // older masters read the kind from there
 	if last != nil && last.Result == ledger.MoveWaits && last.Errand.Same(l.want.Errand) {
-		if at, told := m.deferred[l.vm.ID]; waitsFor(last) == kind || told && m.now.Sub(at) < deferredEvery {
+		if at, told := mg.lastDeferred[l.vm.ID]; waitsFor(last) == kind || told && mg.now.Sub(at) < deferredEvery {
 			return
 		}
 	}
-	m.deferred[l.vm.ID] = m.now
-	m.propose(ledger.DeferMigration{VM: l.vm.ID, Epoch: l.vm.Epoch, Errand: l.want.Errand, Detail: why, Waits: kind, At: m.now})
-	m.notice(Notice{Kind: "vm-move-waits", Host: l.vm.Owner, VM: l.vm.ID, About: kind, Text: fmt.Sprintf("%s is to leave %s and does not: %s", l.vm.Name, l.vm.Owner, why)})
+	mg.lastDeferred[l.vm.ID] = mg.now
+	mg.propose(ledger.DeferMigration{VM: l.vm.ID, Epoch: l.vm.Epoch, Errand: l.want.Errand, Detail: why, Waits: kind, At: mg.now})
+	mg.notice(Notice{Kind: "vm-move-waits", Host: l.vm.Owner, VM: l.vm.ID, About: kind, Text: fmt.Sprintf("%s is to leave %s and does not: %s", l.vm.Name, l.vm.Owner, why)})
 }
 
 // beginMove records a migration. Its source is asked when the ledger has it (P7).
-func (m *Machine) beginMove(s *ledger.State, l leaver, p vmrestart.Placement) {
+func (mg *migrator) beginMove(s *ledger.State, l leaver, p vmrestart.Placement) {
 	vm, n := l.vm, 1
 	if vm.Migration != nil {
 		n = vm.Migration.N + 1
 	}
-	returns := m.cfg.Failback && (l.want.Cause == ledger.MoveMaintenance || l.want.Cause == ledger.MoveShutdown)
-	m.propose(ledger.BeginMigration{VM: vm.ID, Epoch: vm.Epoch, Migration: ledger.Migration{
-		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: m.in.Term,
-		Errand: l.want.Errand, Returns: returns, BegunAt: m.now,
+	returns := mg.cfg.Failback && (l.want.Cause == ledger.MoveMaintenance || l.want.Cause == ledger.MoveShutdown)
+	mg.propose(ledger.BeginMigration{VM: vm.ID, Epoch: vm.Epoch, Migration: ledger.Migration{
+		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: mg.in.Term,
+		Errand: l.want.Errand, Returns: returns, BegunAt: mg.now,
 	}})
-	m.notice(Notice{Kind: "vm-moves", Host: p.Host, VM: vm.ID, About: fmt.Sprint(n), Text: fmt.Sprintf("%s moves from %s to %s: %s", vm.Name, vm.Owner, p.Host, p.Why)})
-	m.wake(time.Millisecond)
+	mg.notice(Notice{Kind: "vm-moves", Host: p.Host, VM: vm.ID, About: fmt.Sprint(n), Text: fmt.Sprintf("%s moves from %s to %s: %s", vm.Name, vm.Owner, p.Host, p.Why)})
+	mg.wake(time.Millisecond)
 }

@@ -61,58 +61,58 @@ type diskSight struct {
 
 // examine asks the hosts that could take VMs about the disks of those that wait
 // for a host, and of those whose host is in trouble.
-func (m *Machine) examine(s *ledger.State) {
-	m.exam.wanted = m.wantedDisks(s)
-	m.exam.samples = samplesOf(m.exam.wanted)
-	for host, seen := range m.exam.seen {
+func (pl *placer) examine(s *ledger.State) {
+	pl.disks.wanted = pl.wantedDisks(s)
+	pl.disks.samples = samplesOf(pl.disks.wanted)
+	for host, seen := range pl.disks.seen {
 		for disk, sight := range seen {
-			if m.now.Sub(sight.at) > examineKept {
+			if pl.now.Sub(sight.at) > examineKept {
 				delete(seen, disk)
 			}
 		}
 		if len(seen) == 0 || s.Hosts[host] == nil {
-			delete(m.exam.seen, host)
+			delete(pl.disks.seen, host)
 		}
 	}
-	if len(m.exam.wanted) == 0 {
+	if len(pl.disks.wanted) == 0 {
 		return
 	}
 	var hosts []haven.HostID
-	for _, id := range m.hostIDs {
-		if h := s.Hosts[id]; h.Role != haven.RoleWitness && !h.ProvedDead() && m.in.Hosts[id].Connected && !m.inTrouble(h) {
+	for _, id := range pl.hostIDs {
+		if h := s.Hosts[id]; h.Role != haven.RoleWitness && !h.ProvedDead() && pl.in.Hosts[id].Connected && !pl.inTrouble(h) {
 			hosts = append(hosts, id)
 		}
 	}
 	underWay := 0
-	for key := range m.flying {
+	for key := range pl.inFlight {
 		if strings.HasPrefix(key, examineKey) {
 			underWay++
 		}
 	}
-	sample := len(m.exam.wanted)*len(hosts) > maxQuestions
+	sample := len(pl.disks.wanted)*len(hosts) > maxQuestions
 	for _, id := range hosts {
 		if underWay >= examineAtOnce {
 			return // The end of each is a step.
 		}
-		if disks := m.unexamined(id, sample); len(disks) > 0 && m.begin(Examine{Host: id, Disks: disks}) {
+		if disks := pl.unexamined(id, sample); len(disks) > 0 && pl.begin(Examine{Host: id, Disks: disks}) {
 			underWay++
 		}
 	}
 }
 
 // inTrouble says whether a host may soon need others to take its VMs.
-func (m *Machine) inTrouble(h *ledger.Host) bool {
-	return m.in.Hosts[h.ID].SuspectedFor > 0 || h.Incident != ""
+func (pl *placer) inTrouble(h *ledger.Host) bool {
+	return pl.in.Hosts[h.ID].SuspectedFor > 0 || h.Incident != ""
 }
 
-func (m *Machine) wantedDisks(s *ledger.State) []wantedDisk {
+func (pl *placer) wantedDisks(s *ledger.State) []wantedDisk {
 	now := map[string]bool{}
 	for _, vm := range s.VMs {
 		if vm.Desired != ledger.DesiredRunning {
 			continue
 		}
 		waits := vm.Phase == ledger.PhaseFreed
-		if h := s.Hosts[vm.Owner]; !waits && (h == nil || !m.inTrouble(h)) {
+		if h := s.Hosts[vm.Owner]; !waits && (h == nil || !pl.inTrouble(h)) {
 			continue
 		}
 		for _, disk := range UnlistedDisks(vm) {
@@ -149,12 +149,12 @@ func (e *examined) lacksAny(host haven.HostID) bool {
 }
 
 // unexamined lists what a host is to be asked about next.
-func (m *Machine) unexamined(host haven.HostID, sample bool) (disks []string) {
-	seen := m.exam.seen[host]
+func (pl *placer) unexamined(host haven.HostID, sample bool) (disks []string) {
+	seen := pl.disks.seen[host]
 	first := map[string]haven.Tri{} // by directory
-	wanted := m.exam.wanted
-	if sample && !m.exam.lacksAny(host) {
-		wanted = m.exam.samples
+	wanted := pl.disks.wanted
+	if sample && !pl.disks.lacksAny(host) {
+		wanted = pl.disks.samples
 	}
 	for _, d := range wanted {
 		sight, known := seen[d.path]
@@ -167,7 +167,7 @@ func (m *Machine) unexamined(host haven.HostID, sample bool) (disks []string) {
 		if d.now && sight.readable != haven.Yes {
 			lasts = lackedFor
 		}
-		if known && m.now.Sub(sight.at) < lasts {
+		if known && pl.now.Sub(sight.at) < lasts {
 			continue
 		}
 		if disks = append(disks, d.path); len(disks) == MaxExamined {
@@ -179,13 +179,13 @@ func (m *Machine) unexamined(host haven.HostID, sample bool) (disks []string) {
 
 // examinedDisks takes in what a host said. What it did not tell is unknown, and is
 // asked again later.
-func (m *Machine) examinedDisks(act Examine, d Done) {
-	if m.exam.seen[act.Host] == nil {
-		m.exam.seen[act.Host] = map[string]diskSight{}
+func (pl *placer) examinedDisks(act Examine, d Done) {
+	if pl.disks.seen[act.Host] == nil {
+		pl.disks.seen[act.Host] = map[string]diskSight{}
 	}
-	seen := m.exam.seen[act.Host]
+	seen := pl.disks.seen[act.Host]
 	for i, disk := range act.Disks {
-		sight := diskSight{at: m.now}
+		sight := diskSight{at: pl.now}
 		if d.Err == nil && i < len(d.Readable) {
 			sight.readable = d.Readable[i]
 		}
@@ -194,12 +194,12 @@ func (m *Machine) examinedDisks(act Examine, d Done) {
 }
 
 // withDisks adds to a plan which disks the VMs need, and what hosts said of them.
-func (m *Machine) withDisks(s *ledger.State, vms []vmrestart.PlanVM, hosts []vmrestart.PlanHost) []vmrestart.PlanHost {
+func (pl *placer) withDisks(s *ledger.State, vms []vmrestart.PlanVM, hosts []vmrestart.PlanHost) []vmrestart.PlanHost {
 	for i := range vms {
 		vms[i].Disks = UnlistedDisks(s.VMs[vms[i].ID])
 	}
 	for i := range hosts {
-		hosts[i].Disks = m.disksAt(hosts[i].ID)
+		hosts[i].Disks = pl.disksAt(hosts[i].ID)
 	}
 	return hosts
 }
@@ -207,18 +207,18 @@ func (m *Machine) withDisks(s *ledger.State, vms []vmrestart.PlanVM, hosts []vmr
 // disksAt is what a host offers of the disks that are wanted: all but those that
 // it said it cannot read. What it did not tell keeps no VM away: the host looks
 // again right before it starts one.
-func (m *Machine) disksAt(host haven.HostID) vmrestart.Offer {
-	if !m.exam.lacksAny(host) {
+func (pl *placer) disksAt(host haven.HostID) vmrestart.Offer {
+	if !pl.disks.lacksAny(host) {
 		return vmrestart.Offer{}
 	}
-	seen := m.exam.seen[host]
+	seen := pl.disks.seen[host]
 	var there []string
-	for _, d := range m.exam.wanted {
+	for _, d := range pl.disks.wanted {
 		if seen[d.path].readable != haven.No {
 			there = append(there, d.path)
 		}
 	}
-	if len(there) == len(m.exam.wanted) {
+	if len(there) == len(pl.disks.wanted) {
 		return vmrestart.Offer{}
 	}
 	return vmrestart.Offer{Known: true, Names: there}

@@ -27,15 +27,15 @@ func TestExaminedInTheSuspicion(t *testing.T) {
 	if b, c := w.hosts["b"].examined, w.hosts["c"].examined; b != 2 || c != 2 || w.hosts["w"].examined != 0 {
 		t.Errorf("in the suspicion b was asked about %d disks and c about %d, want 2 each, and no witness", b, c)
 	}
-	if got := w.m.disksAt("b"); got.Known {
+	if got := w.m.placement.disksAt("b"); got.Known {
 		t.Errorf("b can read all, and offers %+v", got)
 	}
-	if got := w.m.disksAt("c"); !got.Known || !slices.Equal(got.Names, []string{"/srv/web.img"}) {
+	if got := w.m.placement.disksAt("c"); !got.Known || !slices.Equal(got.Names, []string{"/srv/web.img"}) {
 		t.Errorf("c offers %+v", got)
 	}
 	// A new master asks anew.
 	w.script(t, "master", "run 200ms")
-	if got := w.m.disksAt("c"); !got.Known {
+	if got := w.m.placement.disksAt("c"); !got.Known {
 		t.Error("a new master does not know what c lacks")
 	}
 }
@@ -66,12 +66,12 @@ func TestExaminedAgain(t *testing.T) {
 	if got := w.ownerOf("web"); got != "freed a" {
 		t.Fatal(got)
 	}
-	if b, c := w.m.disksAt("b"), w.m.disksAt("c"); b.Known || !c.Known || len(c.Names) > 0 {
+	if b, c := w.m.placement.disksAt("b"), w.m.placement.disksAt("c"); b.Known || !c.Known || len(c.Names) > 0 {
 		t.Errorf("b, which does not answer, offers %+v, c %+v", b, c)
 	}
 	w.hosts["c"].lacks = nil
 	w.script(t, "run 20s")
-	if got := w.m.disksAt("c"); got.Known {
+	if got := w.m.placement.disksAt("c"); got.Known {
 		t.Errorf("c was mended, and offers %+v", got)
 	}
 	if n := w.hosts["c"].examined; n > 6 {
@@ -113,7 +113,7 @@ func TestExaminationIsBounded(t *testing.T) {
 			t.Errorf("%s was asked about %d disks, want %d", id, h.examined, want)
 		}
 	}
-	if got := w.m.disksAt("h07"); !got.Known || len(got.Names) != 500 {
+	if got := w.m.placement.disksAt("h07"); !got.Known || len(got.Names) != 500 {
 		t.Errorf("h07 offers %d disks", len(got.Names))
 	}
 }

@@ -59,7 +59,7 @@ func CheckMove(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven.Ho
 	if vm.OnTheMove() {
 		return nil // Where it will start from is not known yet.
 	}
-	if why := dryRun(s, in, cfg).obstacles(s, []leaver{{vm, errand{to: to}}})[0]; why != "" {
+	if why := dryRun(s, in, cfg).migrations.obstacles(s, []leaver{{vm, errand{to: to}}})[0]; why != "" {
 		return mustWait{errors.New(why)}
 	}
 	return nil
@@ -83,7 +83,7 @@ func CheckEvacuation(s *ledger.State, in Input, cfg Config, host haven.HostID) e
 		return mustWait{err}
 	}
 	var stuck []string
-	for i, why := range dryRun(s, in, cfg).obstacles(s, all) {
+	for i, why := range dryRun(s, in, cfg).migrations.obstacles(s, all) {
 		if why != "" {
 			stuck = append(stuck, fmt.Sprintf("%s cannot migrate (%s)", all[i].vm.Name, why))
 		}
@@ -133,10 +133,10 @@ func movesAllowed(s *ledger.State) error {
 }
 
 // obstacles returns, for each VM, why it cannot migrate, or an empty string.
-func (m *Machine) obstacles(s *ledger.State, all []leaver) []string {
+func (mg *migrator) obstacles(s *ledger.State, all []leaver) []string {
 	why := make([]string, len(all))
-	for i, p := range m.planMoves(s, all, nil) {
-		info, _ := m.in.Hosts[all[i].vm.Owner].Inventory.Find(all[i].vm.ID)
+	for i, p := range mg.planMoves(s, all, nil) {
+		info, _ := mg.in.Hosts[all[i].vm.Owner].Inventory.Find(all[i].vm.ID)
 		switch {
 		case p.Host == "" && p.Hold != "":
 			why[i] = p.Why

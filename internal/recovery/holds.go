@@ -210,67 +210,67 @@ type heldFor struct {
 // watchHolds tells people of holds that begin, end and last. What begins and ends
 // is in the time lines of incidents as well; this is for the log, and for the
 // holds that have no time line.
-func (m *Machine) watchHolds(s *ledger.State) {
+func (al *alerter) watchHolds(s *ledger.State) {
 	now := map[holdKey]bool{}
-	for _, h := range Holds(s, m.in.Brakes) {
+	for _, h := range Holds(s, al.in.Brakes) {
 		key := holdKey{h.Of, h.ID, h.Hold.Reason}
 		now[key] = true
-		memo := m.held[key]
+		memo := al.holds[key]
 		if memo == nil || !memo.ended.IsZero() {
 			// The stamp is of whoever was master then; it only ever makes a hold older.
-			since := m.now
+			since := al.now
 			if at := h.Hold.Since; !at.IsZero() && at.Before(since) {
 				since = at
 			}
 			memo = &heldFor{since: since}
-			m.held[key] = memo
-			m.holdBegins(h, memo.since)
+			al.holds[key] = memo
+			al.holdBegins(h, memo.since)
 		}
 		memo.held = h
 	}
-	for _, key := range slices.SortedFunc(maps.Keys(m.held), compareKeys) {
+	for _, key := range slices.SortedFunc(maps.Keys(al.holds), compareKeys) {
 		if now[key] {
 			continue
 		}
-		memo := m.held[key]
+		memo := al.holds[key]
 		if memo.ended.IsZero() {
-			memo.ended = m.now
+			memo.ended = al.now
 		}
-		if !m.stillDown(s, memo.held) {
-			m.holdOver(memo)
-			delete(m.held, key)
+		if !al.stillDown(s, memo.held) {
+			al.holdOver(memo)
+			delete(al.holds, key)
 		}
 	}
-	m.alarmHolds()
+	al.alarmHolds()
 }
 
 // stillDown reports whether the VMs that a hold kept from running still do not run. The end
 // of the hold is not announced before they do: it would read as an all-clear.
-func (m *Machine) stillDown(s *ledger.State, h Held) bool {
+func (al *alerter) stillDown(s *ledger.State, h Held) bool {
 	switch h.Of {
 	case HeldIncident:
 		in := s.Incidents[haven.IncidentID(h.ID)]
-		return in != nil && in.Open() && (in.Proof != nil || !m.in.Hosts[in.Host].Connected)
+		return in != nil && in.Open() && (in.Proof != nil || !al.in.Hosts[in.Host].Connected)
 	case HeldVM:
 		vm := s.VMs[haven.VMID(h.ID)]
 		return vm != nil && vm.Desired == ledger.DesiredRunning && vm.Phase != ledger.PhaseOwned
 	case HeldCluster: // It may give way to another hold, as the start-up grace does.
 		return slices.ContainsFunc(s.OpenIncidents(), func(in *ledger.Incident) bool {
-			return in.Proof != nil || hasFailed(s, in, m.in.Hosts[in.Host])
+			return in.Proof != nil || hasFailed(s, in, al.in.Hosts[in.Host])
 		})
 	}
 	return false
 }
 
 // holdBegins tells of a hold that has no time line.
-func (m *Machine) holdBegins(h Held, since time.Time) {
+func (al *alerter) holdBegins(h Held, since time.Time) {
 	switch {
 	case h.Of == HeldHost && h.Hold.Reason == haven.HoldIdentity:
-		m.notice(Notice{Kind: "fence-device-mismatch", Alarm: true, Host: h.Host, About: begun("", since), Text: h.Hold.Detail})
+		al.notice(Notice{Kind: "fence-device-mismatch", Alarm: true, Host: h.Host, About: begun("", since), Text: h.Hold.Detail})
 	case h.Of == HeldHost:
-		m.notice(Notice{Kind: "awaits-release", Alarm: true, Host: h.Host, About: begun("", since), Text: h.Hold.Detail})
+		al.notice(Notice{Kind: "awaits-release", Alarm: true, Host: h.Host, About: begun("", since), Text: h.Hold.Detail})
 	case h.Of == HeldCluster:
-		m.notice(Notice{Kind: "brake-holds", Alarm: h.Hold.Reason != haven.HoldGrace, About: begun(h.Hold.Reason, since), Text: h.Hold.Reason + ": " + h.Hold.Detail})
+		al.notice(Notice{Kind: "brake-holds", Alarm: h.Hold.Reason != haven.HoldGrace, About: begun(h.Hold.Reason, since), Text: h.Hold.Reason + ": " + h.Hold.Detail})
 	}
 }
 
@@ -279,9 +279,9 @@ func compareKeys(a, b holdKey) int {
 }
 
 // holdOver tells that a hold ended.
-func (m *Machine) holdOver(memo *heldFor) {
+func (al *alerter) holdOver(memo *heldFor) {
 	h := memo.held
-	m.notice(Notice{
+	al.notice(Notice{
 		Kind: "hold-over", Host: h.Host, VM: vmOf(h), Incident: incidentOf(h), About: begun(h.Hold.Reason, memo.since),
 		Text: fmt.Sprintf("%sno longer held, %s: after %s", called(h), h.Hold.Reason, memo.ended.Sub(memo.since).Round(time.Second)),
 	})
@@ -320,37 +320,37 @@ const namedHolds = 5
 // alarmHolds raises an alarm for every hold that lasts, again and again. Holds
 // of VMs of one reason are one alarm: a rack that waits for capacity is one
 // thing to look at.
-func (m *Machine) alarmHolds() {
-	if m.cfg.HoldAlarmAfter <= 0 {
+func (al *alerter) alarmHolds() {
+	if al.cfg.HoldAlarmAfter <= 0 {
 		return
 	}
 	vms := map[string][]*heldFor{}
-	for _, key := range slices.SortedFunc(maps.Keys(m.held), compareKeys) {
-		memo := m.held[key]
+	for _, key := range slices.SortedFunc(maps.Keys(al.holds), compareKeys) {
+		memo := al.holds[key]
 		switch {
 		case !memo.ended.IsZero():
-		case key.reason == haven.HoldGrace || key.reason == haven.HoldStartAfter || key.of == HeldVM && key.reason == haven.HoldActionNone || !m.alarmDue(memo):
+		case key.reason == haven.HoldGrace || key.reason == haven.HoldStartAfter || key.of == HeldVM && key.reason == haven.HoldActionNone || !al.alarmDue(memo):
 		case key.of == HeldVM:
 			vms[key.reason] = append(vms[key.reason], memo)
 		default:
-			memo.alarmed = m.now
+			memo.alarmed = al.now
 			h := memo.held
-			m.notice(Notice{
+			al.notice(Notice{
 				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h), About: begun(key.reason, memo.since),
-				Text: fmt.Sprintf("held for %s, %s: %s; released by %s", m.now.Sub(memo.since).Round(time.Second), key.reason, h.Hold.Detail, Releases(key.reason)),
+				Text: fmt.Sprintf("held for %s, %s: %s; released by %s", al.now.Sub(memo.since).Round(time.Second), key.reason, h.Hold.Detail, Releases(key.reason)),
 			})
 		}
 	}
 	for _, reason := range slices.Sorted(maps.Keys(vms)) {
-		m.alarmVMs(reason, vms[reason])
+		al.alarmVMs(reason, vms[reason])
 	}
 }
 
-func (m *Machine) alarmVMs(reason string, memos []*heldFor) {
+func (al *alerter) alarmVMs(reason string, memos []*heldFor) {
 	var names []string
-	longest := m.now
+	longest := al.now
 	for _, memo := range memos {
-		memo.alarmed = m.now
+		memo.alarmed = al.now
 		if memo.since.Before(longest) {
 			longest = memo.since
 		}
@@ -362,32 +362,32 @@ func (m *Machine) alarmVMs(reason string, memos []*heldFor) {
 	if len(memos) > len(names) {
 		more = fmt.Sprintf(" and %d more", len(memos)-len(names))
 	}
-	m.notice(Notice{
+	al.notice(Notice{
 		Kind: "hold-lasts", Alarm: true, About: "vms/" + reason,
 		Text: fmt.Sprintf("held VMs: %d, %s, the longest for %s: %s%s; released by %s",
-			len(memos), reason, m.now.Sub(longest).Round(time.Second), strings.Join(names, ", "), more, Releases(reason)),
+			len(memos), reason, al.now.Sub(longest).Round(time.Second), strings.Join(names, ", "), more, Releases(reason)),
 	})
 }
 
-func (m *Machine) alarmDue(memo *heldFor) bool {
+func (al *alerter) alarmDue(memo *heldFor) bool {
 	if memo.alarmed.IsZero() {
-		return m.now.Sub(memo.since) >= m.cfg.HoldAlarmAfter
+		return al.now.Sub(memo.since) >= al.cfg.HoldAlarmAfter
 	}
-	return m.now.Sub(memo.alarmed) >= m.cfg.HoldAlarmEvery
+	return al.now.Sub(memo.alarmed) >= al.cfg.HoldAlarmEvery
 }
 
 // watchDisarm tells when a disarm that waited for what was under way takes
 // effect.
-func (m *Machine) watchDisarm(s *ledger.State) {
+func (al *alerter) watchDisarm(s *ledger.State) {
 	pending := ""
 	if s.Disarm != nil {
 		pending = Finishing(s.DisarmPending())
 	}
 	switch {
-	case pending != "" && m.finishing == "":
-		m.notice(Notice{Kind: "disarm-pending", About: begun("", s.Disarm.At), Text: "disarmed by " + s.Disarm.By + "; pending: " + pending})
-	case pending == "" && m.finishing != "" && s.Disarm != nil:
-		m.notice(Notice{Kind: "disarmed", About: begun("", s.Disarm.At), Text: "what was under way is finished: nothing is fenced or started until 'haven arm'"})
+	case pending != "" && al.disarmWaitsFor == "":
+		al.notice(Notice{Kind: "disarm-pending", About: begun("", s.Disarm.At), Text: "disarmed by " + s.Disarm.By + "; pending: " + pending})
+	case pending == "" && al.disarmWaitsFor != "" && s.Disarm != nil:
+		al.notice(Notice{Kind: "disarmed", About: begun("", s.Disarm.At), Text: "what was under way is finished: nothing is fenced or started until 'haven arm'"})
 	}
-	m.finishing = pending
+	al.disarmWaitsFor = pending
 }

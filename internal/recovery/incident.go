@@ -10,38 +10,24 @@ import (
 )
 
 // host takes one host's trouble a step further.
-func (m *Machine) host(s *ledger.State, h *ledger.Host) {
-	view, judged := m.in.Hosts[h.ID]
+func (ih *incidentHandler) host(s *ledger.State, h *ledger.Host) {
+	view, judged := ih.in.Hosts[h.ID]
 	judged = judged && view.Boot == h.Boot
-	if view.Verdict != haven.VerdictHealthy {
-		delete(m.healthy, h.ID)
-	} else if m.healthy[h.ID].IsZero() {
-		m.healthy[h.ID] = m.now
-	}
-	if !trouble(view.Verdict) {
-		delete(m.troubled, h.ID)
-	} else if m.troubled[h.ID].IsZero() {
-		m.troubled[h.ID] = m.now
-	}
-	if view.Verdict != haven.VerdictStorageLost {
-		delete(m.lost, h.ID)
-	} else if m.lost[h.ID].IsZero() {
-		m.lost[h.ID] = m.now
-	}
+	trackSince(ih.troubledSince, h.ID, trouble(view.Verdict), ih.now)
 	if judged {
-		m.shutOff(s, h, view)
+		ih.shutOff(s, h, view)
 	}
 	in := s.Incidents[h.Incident]
 	if in == nil {
 		if judged && !h.ProvedDead() {
-			m.openIncident(s, h, view)
+			ih.openIncident(s, h, view)
 		}
 		return
 	}
 	switch in.Step {
 	case haven.StepSuspected, haven.StepConfirmed, haven.StepFencing:
 		if judged {
-			m.pursue(s, h, in, view)
+			ih.pursue(s, h, in, view)
 		}
 	case haven.StepProved, haven.StepPlacing, haven.StepRestarting, haven.StepClosed: // see settleAll
 	}
@@ -49,36 +35,36 @@ func (m *Machine) host(s *ledger.State, h *ledger.Host) {
 
 // settleAll takes the incidents with a proof further. A host that came back may
 // have several: its old ones are open until the VMs they freed run again.
-func (m *Machine) settleAll(s *ledger.State) {
+func (ih *incidentHandler) settleAll(s *ledger.State) {
 	for _, in := range s.OpenIncidents() {
 		switch in.Step {
 		case haven.StepProved, haven.StepPlacing, haven.StepRestarting:
-			m.settle(s, in)
+			ih.settle(s, in)
 		case haven.StepSuspected, haven.StepConfirmed, haven.StepFencing, haven.StepClosed:
 		}
 	}
 }
 
 // openIncident begins an incident when the verdict deserves one.
-func (m *Machine) openIncident(s *ledger.State, h *ledger.Host, view HostView) {
+func (ih *incidentHandler) openIncident(s *ledger.State, h *ledger.Host, view HostView) {
 	if !trouble(view.Verdict) {
 		return
 	}
 	// It counts from the first verdict that this master saw: a new master may have
 	// been the one that was cut off before, and a host that lost its storage only
 	// is never suspected.
-	lasted := m.now.Sub(m.troubled[h.ID])
-	if !view.Verdict.Actionable() && lasted < m.cfg.ReportAfter {
-		m.wake(m.cfg.ReportAfter - lasted)
+	lasted := ih.now.Sub(ih.troubledSince[h.ID])
+	if !view.Verdict.Actionable() && lasted < ih.cfg.ReportAfter {
+		ih.wake(ih.cfg.ReportAfter - lasted)
 		return
 	}
-	id := m.incidentID(s, h)
-	m.propose(ledger.OpenIncident{
-		ID: id, Host: h.ID, Boot: h.Boot, Verdict: view.Verdict, SuspectedAt: m.now.Add(-view.SuspectedFor),
-		Entry: m.entry(view.Evidence, "%s after %s of suspicion: %s", view.Verdict, round(view.SuspectedFor), view.Explanation),
+	id := ih.incidentID(s, h)
+	ih.propose(ledger.OpenIncident{
+		ID: id, Host: h.ID, Boot: h.Boot, Verdict: view.Verdict, SuspectedAt: ih.now.Add(-view.SuspectedFor),
+		Entry: ih.entry(view.Evidence, "%s after %s of suspicion: %s", view.Verdict, round(view.SuspectedFor), view.Explanation),
 	})
-	m.notice(Notice{Kind: "incident-opened", Alarm: true, Host: h.ID, Incident: id, Text: fmt.Sprintf("%s: %s", view.Verdict, view.Explanation)})
-	m.judge(s, h, &ledger.Incident{ID: id, Host: h.ID, Boot: h.Boot, Step: haven.StepSuspected, Verdict: view.Verdict}, view)
+	ih.notice(Notice{Kind: "incident-opened", Alarm: true, Host: h.ID, Incident: id, Text: fmt.Sprintf("%s: %s", view.Verdict, view.Explanation)})
+	ih.judge(s, h, &ledger.Incident{ID: id, Host: h.ID, Boot: h.Boot, Step: haven.StepSuspected, Verdict: view.Verdict}, view)
 }
 
 // trouble says whether a verdict is worth an incident.
@@ -93,8 +79,8 @@ func trouble(v haven.Verdict) bool {
 }
 
 // incidentID makes a name that is short enough to be typed: day, time, host.
-func (m *Machine) incidentID(s *ledger.State, h *ledger.Host) haven.IncidentID {
-	base := haven.IncidentID(fmt.Sprintf("%s-%s", m.now.UTC().Format("0102-150405"), h.ID))
+func (ih *incidentHandler) incidentID(s *ledger.State, h *ledger.Host) haven.IncidentID {
+	base := haven.IncidentID(fmt.Sprintf("%s-%s", ih.now.UTC().Format("0102-150405"), h.ID))
 	id := base
 	for n := 2; s.Incidents[id] != nil; n++ {
 		id = haven.IncidentID(fmt.Sprintf("%s-%d", base, n))
@@ -103,60 +89,59 @@ func (m *Machine) incidentID(s *ledger.State, h *ledger.Host) haven.IncidentID {
 }
 
 // pursue takes an incident without proof further.
-func (m *Machine) pursue(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
-	m.recount(in, view)
-	proof, proved := m.proofs[in.ID]
+func (ih *incidentHandler) pursue(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+	ih.recount(in, view)
+	proof, proved := ih.fencing.unrecordedProof(in.ID)
 	if proved {
-		m.propose(proof)
-		m.wake(time.Millisecond)
+		ih.propose(proof)
+		ih.wake(time.Millisecond)
 	}
 	if attempt, pending := in.Pending(); pending {
-		if end, ok := m.ended[in.ID]; ok && end.N == attempt.N {
-			m.end(end)
+		if ih.fencing.endIfFinished(in.ID, attempt.N) {
 			return
 		}
 		if view.Verdict == haven.VerdictDead {
-			m.prove(h, in, view)
+			ih.prove(h, in, view)
 			return
 		}
-		if m.proveByTime(h, in, view) {
+		if ih.proveByTime(h, in, view) {
 			return
 		}
 		// An attempt that this master did not begin was its predecessor's. Fencing
 		// reads the power state first, so that beginning again repeats nothing.
-		m.begin(Fence{Incident: in.ID, N: attempt.N, Host: in.Host, Boot: in.Boot})
+		ih.begin(Fence{Incident: in.ID, N: attempt.N, Host: in.Host, Boot: in.Boot})
 		return
 	}
 	if proved {
 		return
 	}
 	if view.Verdict == haven.VerdictHealthy {
-		m.returned(h, in)
+		ih.returned(h, in)
 		return
 	}
 	if view.Verdict != in.Verdict {
-		m.propose(ledger.NoteIncident{
-			ID: in.ID, Verdict: view.Verdict, Step: m.backTo(in, view),
-			Entry: m.entry(view.Evidence, "now %s: %s", view.Verdict, view.Explanation),
+		ih.propose(ledger.NoteIncident{
+			ID: in.ID, Verdict: view.Verdict, Step: ih.backTo(in, view),
+			Entry: ih.entry(view.Evidence, "now %s: %s", view.Verdict, view.Explanation),
 		})
-		m.notice(Notice{Kind: "verdict-changed", Host: h.ID, Incident: in.ID, About: string(view.Verdict), Text: fmt.Sprintf("%s: %s", view.Verdict, view.Explanation)})
+		ih.notice(Notice{Kind: "verdict-changed", Host: h.ID, Incident: in.ID, About: string(view.Verdict), Text: fmt.Sprintf("%s: %s", view.Verdict, view.Explanation)})
 	}
-	if m.proveByTime(h, in, view) || m.proveByBoot(h, in, view) {
+	if ih.proveByTime(h, in, view) || ih.proveByBoot(h, in, view) {
 		return
 	}
 	if view.Verdict == haven.VerdictAgentDown && len(runsAt(s, h)) > 0 {
-		m.handOver(s)
+		ih.inventories.handOver(s)
 	}
-	m.judge(s, h, in, view)
-	m.respond(s, h, in, view)
+	ih.judge(s, h, in, view)
+	ih.responses.respond(s, h, in, view)
 	if view.Verdict == haven.VerdictFailed && in.Step != haven.StepSuspected {
-		m.fence(s, h, in, view)
+		ih.fencing.fence(s, h, in, view)
 	}
 }
 
 // backTo says whether a change of verdict takes an incident back: a host that
 // shows life before anything was done to it is only suspected.
-func (m *Machine) backTo(in *ledger.Incident, view HostView) haven.Step {
+func (ih *incidentHandler) backTo(in *ledger.Incident, view HostView) haven.Step {
 	if in.Step == haven.StepConfirmed && !view.Verdict.Actionable() {
 		return haven.StepSuspected
 	}
@@ -164,56 +149,56 @@ func (m *Machine) backTo(in *ledger.Incident, view HostView) haven.Step {
 }
 
 // judge confirms an incident whose verdict is actionable, or says what holds it.
-func (m *Machine) judge(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+func (ih *incidentHandler) judge(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	switch view.Verdict {
 	case haven.VerdictDead:
-		m.prove(h, in, view)
+		ih.prove(h, in, view)
 	case haven.VerdictFailed:
 		if in.Step == haven.StepSuspected {
-			m.propose(ledger.NoteIncident{
+			ih.propose(ledger.NoteIncident{
 				ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict,
-				Entry: m.entry(view.Evidence, "confirmed: %s", view.Explanation),
+				Entry: ih.entry(view.Evidence, "confirmed: %s", view.Explanation),
 			})
-			m.wake(time.Millisecond)
+			ih.wake(time.Millisecond)
 		}
 	default:
-		if !m.responds(s, h, in, view) && !keepsHold(s, in, view) {
-			m.hold(in, view.Hold)
+		if !ih.responses.responds(s, h, in, view) && !keepsHold(s, in, view) {
+			ih.hold(in, view.Hold)
 		}
 	}
 }
 
 // prove records that the BMC's readings prove the host off.
-func (m *Machine) prove(h *ledger.Host, in *ledger.Incident, view HostView) {
+func (ih *incidentHandler) prove(h *ledger.Host, in *ledger.Incident, view HostView) {
 	if in.Step == haven.StepSuspected {
-		m.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
+		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
 	}
-	m.propose(ledger.ProveDead{
+	ih.propose(ledger.ProveDead{
 		ID: in.ID,
 		Proof: haven.Proof{
-			Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(m.in.Self), At: m.now,
+			Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now,
 			Detail: view.Explanation, Evidence: view.Evidence,
 		},
-		Entry: m.entry(view.Evidence, "proved dead: %s", view.Explanation), Manual: m.cfg.ManualRelease[h.ID],
+		Entry: ih.entry(view.Evidence, "proved dead: %s", view.Explanation), Manual: ih.cfg.ManualRelease[h.ID],
 	})
-	m.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: view.Explanation})
-	m.wake(time.Millisecond)
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: view.Explanation})
+	ih.wake(time.Millisecond)
 }
 
 // proveByTime records that the host's watchdog must have reset it, beside whatever
 // its devices say meanwhile: the first proof wins. Only a host that is dead on
 // every path is taken for reset: any sign of life says that the count is wrong.
-func (m *Machine) proveByTime(h *ledger.Host, in *ledger.Incident, view HostView) bool {
-	if _, proved := m.proofs[in.ID]; proved || view.Fired == nil || view.Fired.Boot != h.Boot || view.Fired.Host != h.ID || view.Verdict != haven.VerdictFailed {
+func (ih *incidentHandler) proveByTime(h *ledger.Host, in *ledger.Incident, view HostView) bool {
+	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || view.Fired == nil || view.Fired.Boot != h.Boot || view.Fired.Host != h.ID || view.Verdict != haven.VerdictFailed {
 		return false
 	}
 	if in.Step == haven.StepSuspected {
-		m.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
+		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
 	}
 	proof := *view.Fired
-	m.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: m.entry(proof.Evidence, "proved dead: %s", proof.Detail), Manual: m.cfg.ManualRelease[in.Host]})
-	m.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail})
-	m.wake(time.Millisecond)
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "proved dead: %s", proof.Detail), Manual: ih.cfg.ManualRelease[in.Host]})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail})
+	ih.wake(time.Millisecond)
 	return true
 }
 
@@ -224,92 +209,92 @@ const mute = time.Minute
 // proveByBoot records that a host has booted, though its agent does not say so: it does not
 // start. Its helper beats in another boot. All VMs of the cluster would wait for its word
 // otherwise, which never comes (P7); for those that the helper lists they still do.
-func (m *Machine) proveByBoot(h *ledger.Host, in *ledger.Incident, view HostView) bool {
+func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view HostView) bool {
 	b := view.Beat
 	if view.Connected || !b.Complete || !h.Unregistered(b.Boot) {
-		delete(m.booted, h.ID)
+		delete(ih.rebootedSince, h.ID)
 		return false
 	}
-	if m.booted[h.ID].IsZero() {
-		m.booted[h.ID] = m.now
+	if ih.rebootedSince[h.ID].IsZero() {
+		ih.rebootedSince[h.ID] = ih.now
 	}
-	if left := mute - m.now.Sub(m.booted[h.ID]); left > 0 {
-		m.wake(left)
+	if left := mute - ih.now.Sub(ih.rebootedSince[h.ID]); left > 0 {
+		ih.wake(left)
 		return false
 	}
-	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(m.in.Self), At: m.now, Detail: fmt.Sprintf("it runs in boot %s, says its helper; its agent does not register", b.Boot), Evidence: view.Evidence}
-	m.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: m.entry(proof.Evidence, "proved: boot %s is over: %s", h.Boot, proof.Detail)})
-	m.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail + ": look at havend there"})
-	m.wake(time.Millisecond)
+	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("it runs in boot %s, says its helper; its agent does not register", b.Boot), Evidence: view.Evidence}
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "proved: boot %s is over: %s", h.Boot, proof.Detail)})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail + ": look at havend there"})
+	ih.wake(time.Millisecond)
 	return true
 }
 
 // returned ends the incident of a host that has been healthy for long enough.
-func (m *Machine) returned(h *ledger.Host, in *ledger.Incident) {
-	if left := m.cfg.ReturnAfter - m.now.Sub(m.healthy[h.ID]); left > 0 {
-		m.wake(left)
+func (ih *incidentHandler) returned(h *ledger.Host, in *ledger.Incident) {
+	if left := ih.cfg.ReturnAfter - ih.now.Sub(ih.healthySince[h.ID]); left > 0 {
+		ih.wake(left)
 		return
 	}
 	outcome := "host is healthy again"
 	if len(in.Attempts) > 0 {
 		outcome = "host is healthy again; fencing was given up"
 	}
-	m.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: m.entry(nil, "closed: %s", outcome)})
-	m.notice(Notice{Kind: "incident-closed", Host: h.ID, Incident: in.ID, Text: outcome})
+	ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "closed: %s", outcome)})
+	ih.notice(Notice{Kind: "incident-closed", Host: h.ID, Incident: in.ID, Text: outcome})
 }
 
 // hold records why an incident does not go on, once for each reason.
-func (m *Machine) hold(in *ledger.Incident, hold haven.Hold) {
+func (sc *stepContext) hold(in *ledger.Incident, hold haven.Hold) {
 	if in.Hold.Reason == hold.Reason {
 		return
 	}
 	if hold.Reason != "" {
-		hold.Since = m.now
+		hold.Since = sc.now
 	}
-	note := ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: m.entry(nil, "")}
+	note := ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: sc.entry(nil, "")}
 	if hold.Reason != "" {
-		note.Entry = m.entry(nil, "held, %s: %s", hold.Reason, hold.Detail)
-		m.notice(Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, About: hold.Reason, Text: hold.Reason + ": " + hold.Detail})
+		note.Entry = sc.entry(nil, "held, %s: %s", hold.Reason, hold.Detail)
+		sc.notice(Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, About: hold.Reason, Text: hold.Reason + ": " + hold.Detail})
 	}
-	m.propose(note)
+	sc.propose(note)
 }
 
 // end says that an attempt is over.
-func (m *Machine) end(e ledger.EndFence) {
-	m.propose(e)
-	m.wake(time.Millisecond)
+func (fc *fencer) end(e ledger.EndFence) {
+	fc.propose(e)
+	fc.wake(time.Millisecond)
 }
 
 // fence decides a power-off, unless something forbids it.
-func (m *Machine) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
-	if hold := m.brake(s, h, in, view); hold.Reason != "" {
-		m.hold(in, hold)
+func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+	if hold := fc.brake(s, h, in, view); hold.Reason != "" {
+		fc.hold(in, hold)
 		if hold.Reason == haven.HoldActionNone && h.Role != haven.RoleWitness {
-			m.blink(in)
+			fc.blink(in)
 		}
 		return
 	}
-	if r, ok := m.blocked[in.ID]; ok && m.now.Before(r.after) {
-		m.wake(r.after.Sub(m.now))
+	if r, ok := fc.fenceBackoff[in.ID]; ok && fc.now.Before(r.after) {
+		fc.wake(r.after.Sub(fc.now))
 		return
 	}
-	m.propose(ledger.BeginFence{ID: in.ID, Attempt: ledger.FenceAttempt{
-		N: in.NextAttempt(), Action: haven.ActionOff, Term: m.in.Term, By: m.in.Self, BegunAt: m.now,
-	}, Manual: m.cfg.ManualRelease[h.ID]})
-	m.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprint(in.NextAttempt()), Text: "power-off decided: " + view.Explanation})
-	m.wake(time.Millisecond)
+	fc.propose(ledger.BeginFence{ID: in.ID, Attempt: ledger.FenceAttempt{
+		N: in.NextAttempt(), Action: haven.ActionOff, Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now,
+	}, Manual: fc.cfg.ManualRelease[h.ID]})
+	fc.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprint(in.NextAttempt()), Text: "power-off decided: " + view.Explanation})
+	fc.wake(time.Millisecond)
 }
 
 // brake returns what forbids a power command about this host now (P6).
-func (m *Machine) brake(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
+func (fc *fencer) brake(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
 	if s.Disarm != nil {
 		return disarmed(s)
 	}
 	if h.Maintenance != nil {
 		return maintenance(h)
 	}
-	if len(m.in.Brakes) > 0 {
-		return m.in.Brakes[0]
+	if len(fc.in.Brakes) > 0 {
+		return fc.in.Brakes[0]
 	}
 	if view.Hold.Reason != "" {
 		return view.Hold
@@ -320,7 +305,7 @@ func (m *Machine) brake(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 	if h.Role == haven.RoleWitness {
 		return haven.Hold{Reason: haven.HoldActionNone, Detail: "it is a witness: it runs no VMs, and nothing is won by powering it off"}
 	}
-	switch m.action(h.ID) {
+	switch fc.cfg.action(h.ID) {
 	case haven.ActionOff, haven.ActionReboot:
 	case haven.ActionBlink:
 		return awaitingProof(haven.HoldActionNone, "fencing.action is blink for this host: its identify light is made to blink, and nothing else", h.ID, view)
@@ -332,38 +317,38 @@ func (m *Machine) brake(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 	if hold := wrongDevice(h); hold.Reason != "" {
 		return hold
 	}
-	if !m.cfg.Devices[h.ID] {
+	if !fc.cfg.Devices[h.ID] {
 		return awaitingProof(haven.HoldNoDevice, "no fence device is configured", h.ID, view)
 	}
-	return m.capped(s, in, view)
+	return fc.capped(s, in, view)
 }
 
 // capped asks the limit on power-downs. Going on with a host that was counted
 // already is not another power-down.
-func (m *Machine) capped(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
-	may, whose := m.cfg.Cap.Allow(m.now, m.fences(s, ""), in.ID, in.Host), ""
-	if limit := m.hostCap(in.Host); may.Allowed && limit.Count > 0 {
-		may, whose = limit.Allow(m.now, m.fences(s, in.Host), in.ID, in.Host), "of this host, "
+func (fc *fencer) capped(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
+	may, whose := fc.cfg.Cap.Allow(fc.now, fc.fences(s, ""), in.ID, in.Host), ""
+	if limit := fc.cfg.hostCap(in.Host); may.Allowed && limit.Count > 0 {
+		may, whose = limit.Allow(fc.now, fc.fences(s, in.Host), in.ID, in.Host), "of this host, "
 	}
 	if may.Allowed {
 		return haven.Hold{}
 	}
 	if !may.Until.IsZero() {
-		m.wake(may.Until.Sub(m.now))
+		fc.wake(may.Until.Sub(fc.now))
 	}
 	return awaitingProof(haven.HoldCap, whose+may.Why+"; it goes on by itself when the limit allows", in.Host, view)
 }
 
 // hostCap is the limit on power-downs of one host.
-func (m *Machine) hostCap(host haven.HostID) fencing.Limit {
-	if limit, ok := m.cfg.HostCaps[host]; ok {
+func (c *Config) hostCap(host haven.HostID) fencing.Limit {
+	if limit, ok := c.HostCaps[host]; ok {
 		return limit
 	}
-	return m.cfg.HostCap
+	return c.HostCap
 }
 
 // fences is the history of power-downs, of all hosts or of one.
-func (m *Machine) fences(s *ledger.State, of haven.HostID) []fencing.FenceRecord {
+func (fc *fencer) fences(s *ledger.State, of haven.HostID) []fencing.FenceRecord {
 	history := make([]fencing.FenceRecord, 0, len(s.Fences))
 	add := func(r fencing.FenceRecord) {
 		if of == "" || of == r.Host {
@@ -373,7 +358,7 @@ func (m *Machine) fences(s *ledger.State, of haven.HostID) []fencing.FenceRecord
 	for _, f := range s.Fences {
 		add(fencing.FenceRecord{Host: f.Host, Incident: f.Incident, At: f.At})
 	}
-	for _, c := range m.out.Commands { // decided a moment ago
+	for _, c := range fc.out.Commands { // decided a moment ago
 		if b, ok := c.(ledger.BeginFence); ok {
 			add(fencing.FenceRecord{Host: s.Incidents[b.ID].Host, Incident: b.ID, At: b.Attempt.BegunAt})
 		}
@@ -385,7 +370,7 @@ func (m *Machine) fences(s *ledger.State, of haven.HostID) []fencing.FenceRecord
 const provedFirst = "another proof came first"
 
 // fenced takes in the end of a fence attempt.
-func (m *Machine) fenced(s *ledger.State, act Fence, d Done) {
+func (fc *fencer) fenced(s *ledger.State, act Fence, d Done) {
 	in := s.Incidents[act.Incident]
 	if in == nil || !in.Open() {
 		return
@@ -399,19 +384,19 @@ func (m *Machine) fenced(s *ledger.State, act Fence, d Done) {
 	}
 	// An earlier master may have sent a command in an attempt that this one only resumed.
 	attempt, pending := in.Pending()
-	nothingSent := d.NothingSent && pending && attempt.N == act.N && attempt.Term == m.in.Term
-	m.ended[in.ID] = ledger.EndFence{ID: in.ID, N: act.N, Proved: proves(in, d), Detail: detail, At: m.now, NothingSent: nothingSent}
-	if in.Proof != nil || m.keepProof(s, act, d) {
+	nothingSent := d.NothingSent && pending && attempt.N == act.N && attempt.Term == fc.in.Term
+	fc.attemptEnds[in.ID] = ledger.EndFence{ID: in.ID, N: act.N, Proved: proves(in, d), Detail: detail, At: fc.now, NothingSent: nothingSent}
+	if in.Proof != nil || fc.keepProof(s, act, d) {
 		return
 	}
-	r := m.blocked[in.ID]
+	r := fc.fenceBackoff[in.ID]
 	r.n++
-	r.after = m.now.Add(fencePause(r.n))
-	m.blocked[in.ID] = r
-	hold := awaitingProof(haven.HoldFenceBlocked, fmt.Sprintf("%s; next attempt in %s", detail, fencePause(r.n)), in.Host, m.in.Hosts[in.Host])
-	hold.Since = m.now
-	m.propose(ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: m.entry(nil, "held, %s: %s", hold.Reason, hold.Detail)})
-	m.notice(Notice{Kind: "fence-blocked", Alarm: true, Host: in.Host, Incident: in.ID, Text: hold.Detail})
+	r.after = fc.now.Add(fencePause(r.n))
+	fc.fenceBackoff[in.ID] = r
+	hold := awaitingProof(haven.HoldFenceBlocked, fmt.Sprintf("%s; next attempt in %s", detail, fencePause(r.n)), in.Host, fc.in.Hosts[in.Host])
+	hold.Since = fc.now
+	fc.propose(ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: fc.entry(nil, "held, %s: %s", hold.Reason, hold.Detail)})
+	fc.notice(Notice{Kind: "fence-blocked", Alarm: true, Host: in.Host, Incident: in.ID, Text: hold.Detail})
 }
 
 // proves says whether a fence brought a proof about the boot of an incident.
@@ -422,15 +407,15 @@ func proves(in *ledger.Incident, d Done) bool {
 // keepProof takes what a fence proved, if it did, and keeps it until the ledger
 // has it. A proof is about a boot, not about an attempt: it counts whoever began
 // the fence.
-func (m *Machine) keepProof(s *ledger.State, act Fence, d Done) bool {
+func (fc *fencer) keepProof(s *ledger.State, act Fence, d Done) bool {
 	in := s.Incidents[act.Incident]
 	if in == nil || !in.Open() || in.Proof != nil || !proves(in, d) {
 		return false
 	}
-	m.proofs[in.ID] = ledger.ProveDead{
-		ID: in.ID, Proof: *d.Proof, Entry: m.entry(d.Proof.Evidence, "proved dead: %s", d.Proof.Detail), Manual: m.cfg.ManualRelease[in.Host],
+	fc.proofs[in.ID] = ledger.ProveDead{
+		ID: in.ID, Proof: *d.Proof, Entry: fc.entry(d.Proof.Evidence, "proved dead: %s", d.Proof.Detail), Manual: fc.cfg.ManualRelease[in.Host],
 	}
-	m.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: in.Host, Incident: in.ID, Text: d.Proof.Detail})
+	fc.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: in.Host, Incident: in.ID, Text: d.Proof.Detail})
 	return true
 }
 
@@ -441,16 +426,9 @@ func fencePause(n int) time.Duration {
 }
 
 // settle follows the VMs of a proved incident until each runs again.
-func (m *Machine) settle(s *ledger.State, in *ledger.Incident) {
+func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
 	if attempt, pending := in.Pending(); pending {
-		// While it is at work its end is awaited.
-		if _, flies := m.flying[Fence{Host: in.Host}.Key()]; !flies {
-			end, ok := m.ended[in.ID]
-			if !ok || end.N != attempt.N {
-				end = ledger.EndFence{ID: in.ID, N: attempt.N, Detail: provedFirst, At: m.now}
-			}
-			m.end(end)
-		}
+		ih.fencing.endAfterProof(in, attempt.N)
 		return
 	}
 	waiting, ordered, running, locked := 0, 0, 0, 0
@@ -471,7 +449,7 @@ func (m *Machine) settle(s *ledger.State, in *ledger.Incident) {
 			ordered++
 		}
 	}
-	switchesOn := m.powerOn(s, in, waiting, ordered)
+	switchesOn := ih.fencing.powerOn(s, in, waiting, ordered)
 	switch {
 	case waiting+ordered == 0 && switchesOn:
 	case waiting+ordered == 0:
@@ -482,13 +460,13 @@ func (m *Machine) settle(s *ledger.State, in *ledger.Incident) {
 		case running < len(in.VMs):
 			outcome = fmt.Sprintf("%d of %d VMs run again; the others were lost once more, given up by their users, may run outside the cluster, or are not to be started", running, len(in.VMs))
 		}
-		m.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: m.entry(nil, "closed: %s", outcome)})
-		m.notice(Notice{Kind: "incident-closed", Host: in.Host, Incident: in.ID, Text: outcome})
+		ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "closed: %s", outcome)})
+		ih.notice(Notice{Kind: "incident-closed", Host: in.Host, Incident: in.ID, Text: outcome})
 	case waiting > 0 && waiting == locked && in.Step == haven.StepRestarting: // two lines for each retry would flood the timeline
 	case waiting > 0 && in.Step != haven.StepPlacing:
-		m.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepPlacing, Entry: m.entry(nil, "%d VMs want a host", waiting)})
+		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepPlacing, Entry: ih.entry(nil, "%d VMs want a host", waiting)})
 	case waiting == 0 && in.Step != haven.StepRestarting:
-		m.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepRestarting, Entry: m.entry(nil, "%d VMs are being started", ordered)})
+		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepRestarting, Entry: ih.entry(nil, "%d VMs are being started", ordered)})
 	}
 }
 

@@ -46,14 +46,14 @@ type Intervention struct {
 // during a fence retry, under a new master that has no verdicts yet, and on an agent without
 // a master, whose input has only the time. The VMs in the result belong to the state.
 func Interventions(s *ledger.State, in Input, cfg Config) []Intervention {
-	return (&Machine{cfg: cfg, in: in, now: in.Now}).interventions(s)
+	return newAlerter(&stepContext{cfg: cfg, in: in, now: in.Now}).interventions(s)
 }
 
-func (m *Machine) interventions(s *ledger.State) []Intervention {
+func (al *alerter) interventions(s *ledger.State) []Intervention {
 	var all []Intervention
 	failed := map[haven.HostID]int{}
 	for _, in := range s.OpenIncidents() {
-		if iv, ok := m.hostIntervention(s, in); ok {
+		if iv, ok := al.hostIntervention(s, in); ok {
 			failed[in.Host] = len(all)
 			all = append(all, iv)
 		}
@@ -67,7 +67,7 @@ func (m *Machine) interventions(s *ledger.State) []Intervention {
 	}
 	slices.SortFunc(waiting, func(a, b *ledger.VM) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	groups := map[[3]string]int{}
-	silent := m.silentHost(s, failed)
+	silent := al.silentHost(s, failed)
 	for _, vm := range waiting {
 		i, known := failed[vm.Owner]
 		if vm.Phase == ledger.PhaseFreed {
@@ -76,7 +76,7 @@ func (m *Machine) interventions(s *ledger.State) []Intervention {
 			known = known && vm.Hold.Reason == haven.HoldMaybeElsewhere
 		}
 		if !known {
-			iv, ok := m.vmIntervention(s, vm, silent)
+			iv, ok := al.vmIntervention(s, vm, silent)
 			if !ok {
 				continue
 			}
@@ -129,10 +129,10 @@ const (
 type announcement struct{ seen, sent time.Time }
 
 // announceInterventions raises an alarm for each intervention, and repeats it while it lasts.
-func (m *Machine) announceInterventions(s *ledger.State) {
-	before := m.announced
-	m.announced = map[Notice]announcement{}
-	for _, iv := range m.interventions(s) {
+func (al *alerter) announceInterventions(s *ledger.State) {
+	before := al.announced
+	al.announced = map[Notice]announcement{}
+	for _, iv := range al.interventions(s) {
 		n := Notice{Kind: KindActionRequired, Alarm: true, Host: iv.Host, Incident: iv.Incident, About: begun(iv.Reason, iv.Since)}
 		if iv.Step == StepRetry || iv.Step == StepVirsh {
 			n.VM = iv.VMs[0].ID
@@ -140,14 +140,14 @@ func (m *Machine) announceInterventions(s *ledger.State) {
 		key := n
 		a, known := before[key]
 		if !known {
-			a.seen = m.now
+			a.seen = al.now
 		}
-		settled := m.now.Sub(a.seen) >= announceAfter && m.now.Sub(m.began) >= settleAfter
-		if settled && (a.sent.IsZero() || m.cfg.HoldAlarmEvery > 0 && m.now.Sub(a.sent) >= m.cfg.HoldAlarmEvery) {
-			a.sent = m.now
+		settled := al.now.Sub(a.seen) >= announceAfter && al.now.Sub(al.firstStep) >= settleAfter
+		if settled && (a.sent.IsZero() || al.cfg.HoldAlarmEvery > 0 && al.now.Sub(a.sent) >= al.cfg.HoldAlarmEvery) {
+			a.sent = al.now
 			n.Text, n.Do = iv.Summary(), iv.Advice+": "+iv.Command
-			m.notice(n)
+			al.notice(n)
 		}
-		m.announced[key] = a
+		al.announced[key] = a
 	}
 }

@@ -14,12 +14,12 @@ import (
 const devicePatience = 8 * time.Second
 
 // hostIntervention reports whether a failed host will not be proved off without an operator.
-func (m *Machine) hostIntervention(s *ledger.State, in *ledger.Incident) (Intervention, bool) {
+func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Intervention, bool) {
 	h := s.Hosts[in.Host]
 	if in.Proof != nil || h == nil || h.Boot != in.Boot || h.Role == haven.RoleWitness {
 		return Intervention{}, false
 	}
-	view := m.in.Hosts[h.ID]
+	view := al.in.Hosts[h.ID]
 	if view.Boot != h.Boot {
 		view = HostView{}
 	}
@@ -38,11 +38,11 @@ func (m *Machine) hostIntervention(s *ledger.State, in *ledger.Incident) (Interv
 		iv.Reason, iv.Down, iv.Why = haven.HoldDisarmed, true, fmt.Sprintf("%s has failed, and %s disarmed recovery.", h.ID, s.Disarm.By)
 		iv.Step, iv.Advice, iv.Command = StepArm, "To let recovery go on, run", "haven arm"
 		return iv, true
-	case h.Watchdog.Armed() && (!view.WatchdogStuck || m.now.Sub(iv.Since) < h.Watchdog.Bound):
+	case h.Watchdog.Armed() && (!view.WatchdogStuck || al.now.Sub(iv.Since) < h.Watchdog.Bound):
 		// Its watchdog will give the proof.
 	default:
 		iv.Down = true
-		iv.Reason, cause = m.fenceObstacle(h, in, view, iv.Since)
+		iv.Reason, cause = al.fenceObstacle(h, in, view, iv.Since)
 	}
 	iv.Why = fmt.Sprintf("%s does not respond, and Haven cannot confirm that it is off: %s.", h.ID, cause)
 	return iv, cause != ""
@@ -91,9 +91,9 @@ func keepsHold(s *ledger.State, in *ledger.Incident, view HostView) bool {
 
 // fenceObstacle returns the hold reason and the cause that keep a failed host from being
 // fenced, or nothing while fencing can be expected to succeed.
-func (m *Machine) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostView, since time.Time) (reason, cause string) {
+func (al *alerter) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostView, since time.Time) (reason, cause string) {
 	_, pending := in.Pending()
-	switch action := m.action(h.ID); {
+	switch action := al.cfg.action(h.ID); {
 	case pending:
 	case h.Maintenance != nil:
 		return haven.HoldMaintenance, "a host in maintenance is not fenced"
@@ -101,7 +101,7 @@ func (m *Machine) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostVi
 		return haven.HoldActionNone, fmt.Sprintf("its fencing.action is %s", action)
 	case h.Power.Blocked() != "":
 		return haven.HoldIdentity, "its fence device is not trusted (" + h.Power.Blocked() + ")"
-	case !m.cfg.Devices[h.ID]:
+	case !al.cfg.Devices[h.ID]:
 		return haven.HoldNoDevice, "it has no fence device"
 	case in.Hold.Reason == haven.HoldMassFailure:
 		return haven.HoldMassFailure, "fencing is paused because too many hosts failed at once"
@@ -110,7 +110,7 @@ func (m *Machine) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostVi
 	}
 	_, failed := lastFailure(in)
 	switch {
-	case !view.DevicesAnswer && (failed || m.now.Sub(since) >= devicePatience):
+	case !view.DevicesAnswer && (failed || al.now.Sub(since) >= devicePatience):
 		return haven.HoldFenceBlocked, "its BMC or other fence device does not answer, or refuses access"
 	case failed:
 		return haven.HoldFenceBlocked, "fencing failed, and is being retried"

@@ -14,25 +14,25 @@ const holdPatience = 10 * time.Second
 
 // vmIntervention reports whether a held VM waits for an operator. Silent is the host whose
 // answer VMs wait for, if there is one.
-func (m *Machine) vmIntervention(s *ledger.State, vm *ledger.VM, silent haven.HostID) (Intervention, bool) {
+func (al *alerter) vmIntervention(s *ledger.State, vm *ledger.VM, silent haven.HostID) (Intervention, bool) {
 	iv, ok := Intervention{}, false
 	switch {
 	case vm.Hold.Reason == haven.HoldRunsTwice:
 		iv, ok = virsh(vm, "destroy"), true
 		iv.Down, iv.Why, iv.Advice = false, "It runs on two hosts at once, which destroys its disks.", "On the host with the wrong copy, run"
 	case vm.Phase == ledger.PhaseFreed:
-		iv, ok = m.startIntervention(s, vm, silent)
+		iv, ok = al.startIntervention(s, vm, silent)
 		iv.Down = true
 	case vm.Phase == ledger.PhaseOwned:
-		iv, ok = m.ownedIntervention(s, vm)
+		iv, ok = al.ownedIntervention(s, vm)
 	}
 	iv.Reason, iv.Since = vm.Hold.Reason, vm.Hold.Since
 	return iv, ok
 }
 
 // startIntervention is for a VM that no host has.
-func (m *Machine) startIntervention(s *ledger.State, vm *ledger.VM, silent haven.HostID) (Intervention, bool) {
-	lasts := m.now.Sub(vm.Hold.Since) >= holdPatience
+func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent haven.HostID) (Intervention, bool) {
+	lasts := al.now.Sub(vm.Hold.Since) >= holdPatience
 	from := vm.Freed.Host
 	switch vm.Hold.Reason {
 	case haven.HoldDisarmed:
@@ -61,25 +61,25 @@ func (m *Machine) startIntervention(s *ledger.State, vm *ledger.VM, silent haven
 		if silent == "" {
 			break
 		}
-		if m.in.Hosts[silent].Verdict == haven.VerdictShutdown {
+		if al.in.Hosts[silent].Verdict == haven.VerdictShutdown {
 			return shutDownUnproved(silent), lasts
 		}
 		return inspect(silent, fmt.Sprintf("%s does not report which VMs it runs, so a start elsewhere is not safe.", silent)), lasts
 	case haven.HoldContradiction:
 		return inspect(from, fmt.Sprintf("%s was confirmed off, but still shows activity.", from)), lasts
 	case haven.HoldCapacity, haven.HoldNoHost:
-		return m.placementIntervention(s, vm), lasts && !m.mayBeBooting(s.Hosts[from])
+		return al.placementIntervention(s, vm), lasts && !al.mayBeBooting(s.Hosts[from])
 	}
 	return Intervention{}, false
 }
 
 // placementIntervention is for a VM that no running host can take.
-func (m *Machine) placementIntervention(s *ledger.State, vm *ledger.VM) Intervention {
+func (al *alerter) placementIntervention(s *ledger.State, vm *ledger.VM) Intervention {
 	iv := Intervention{Host: vm.Freed.Host, Incident: vm.Incident, Why: "No running host is suitable.", Step: StepInspect, Advice: "To see what each host lacks, run", Command: "haven vms"}
 	if vm.Hold.Reason == haven.HoldCapacity {
 		iv.Why = "No running host has enough capacity."
 	}
-	if h := s.Hosts[iv.Host]; h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff && m.cfg.Devices[h.ID] {
+	if h := s.Hosts[iv.Host]; h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff && al.cfg.Devices[h.ID] {
 		iv.Step, iv.Advice = StepPowerOn, fmt.Sprintf("See 'haven vms' for details. To bring %s back, run", h.ID)
 		iv.Command = fmt.Sprintf(`haven fence on %s --reason "why"`, h.ID)
 	}
@@ -87,27 +87,27 @@ func (m *Machine) placementIntervention(s *ledger.State, vm *ledger.VM) Interven
 }
 
 // mayBeBooting reports whether Haven has power-cycled a host that may still be booting.
-func (m *Machine) mayBeBooting(h *ledger.Host) bool {
-	return h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff && m.action(h.ID) == haven.ActionReboot && m.now.Sub(h.Proof.At) < awayPatience
+func (al *alerter) mayBeBooting(h *ledger.Host) bool {
+	return h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff && al.cfg.action(h.ID) == haven.ActionReboot && al.now.Sub(h.Proof.At) < awayPatience
 }
 
 // ownedIntervention is for a VM that is still on its host.
-func (m *Machine) ownedIntervention(s *ledger.State, vm *ledger.VM) (Intervention, bool) {
+func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Intervention, bool) {
 	iv := virsh(vm, "resume")
-	untreated := m.treatment(s, vm, vm.Hold.Reason) == ""
-	lasts := m.now.Sub(vm.Hold.Since) >= holdPatience
+	untreated := treatment(s, vm, vm.Hold.Reason) == ""
+	lasts := al.now.Sub(vm.Hold.Since) >= holdPatience
 	switch vm.Hold.Reason {
 	case haven.HoldMaybeElsewhere:
 		iv = shutDownUnproved(vm.Owner)
 		iv.Down = true
-		return iv, !m.in.Hosts[vm.Owner].Connected
+		return iv, !al.in.Hosts[vm.Owner].Connected
 	case haven.HoldIOError:
 		iv.Why, iv.Advice = "It is paused after a disk I/O error.", fmt.Sprintf("Repair the storage, then run on %s", vm.Owner)
 		return iv, untreated
 	case haven.HoldGuestHung:
 		iv = virsh(vm, "reset")
 		iv.Why = "Its guest hangs."
-		if info, _ := m.in.Hosts[vm.Owner].Inventory.Find(vm.ID); info.State == haven.VMPaused {
+		if info, _ := al.in.Hosts[vm.Owner].Inventory.Find(vm.ID); info.State == haven.VMPaused {
 			iv.Command += " && virsh resume " + shellWord(vm.Name)
 		}
 		return iv, untreated
@@ -127,13 +127,13 @@ func (m *Machine) ownedIntervention(s *ledger.State, vm *ledger.VM) (Interventio
 
 // silentHost returns a hypervisor that might run VMs and does not report which, preferring one
 // that has failed. It is empty if there is none, or if the input knows no host.
-func (m *Machine) silentHost(s *ledger.State, failed map[haven.HostID]int) (silent haven.HostID) {
+func (al *alerter) silentHost(s *ledger.State, failed map[haven.HostID]int) (silent haven.HostID) {
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
 		if _, ok := failed[id]; ok {
 			return id
 		}
-		view, judged := m.in.Hosts[id]
+		view, judged := al.in.Hosts[id]
 		if silent == "" && judged && h.Role != haven.RoleWitness && !h.Over() && (!view.Connected || !view.Inventory.Complete) {
 			silent = id
 		}

@@ -79,91 +79,6 @@ type Config struct {
 	ManagerOf func(ledger.Definition) haven.Manager
 }
 
-// Machine is the recovery of one master in one term. It keeps only what can be
-// learnt again: what acts are under way, and since when it has seen things.
-type Machine struct {
-	cfg Config
-	// hostIDs and vmIDs are those of the ledger, in order. Each step goes through them many
-	// times, and they seldom change.
-	hostIDs []haven.HostID
-	vmIDs   []haven.VMID
-	flying  map[string]time.Time
-	// answers are the latest inventories that were asked for.
-	answers map[haven.HostID]answer
-	asked   map[haven.HostID]time.Time
-	seen    map[haven.VMID]sight
-	sent    map[haven.OrderID]time.Time
-	fetched map[string]time.Time
-	blocked map[haven.IncidentID]retry
-	// fetchFrom is the first host that was not asked for definitions because too many were.
-	fetchFrom haven.HostID
-	// recounted is when what a hold says of a watchdog was last corrected.
-	recounted map[haven.IncidentID]time.Time
-	healthy   map[haven.HostID]time.Time
-	// troubled is since when a host's verdict has been worth an incident.
-	troubled map[haven.HostID]time.Time
-	// dead is since when this master has known that a host's boot is over, and there is when
-	// it last saw a VM at its owner.
-	dead  map[haven.HostID]time.Time
-	there map[haven.VMID]time.Time
-	// kept is at which epoch its owner had a definition of a VM, and alone since when a
-	// copy that a migration left is all that there is of one.
-	kept  map[haven.VMID]haven.Epoch
-	alone map[haven.VMID]time.Time
-	// guests says on which host other than its owner a VM was seen since that last had it for
-	// itself; see cameIn. began is when this master first looked.
-	guests map[haven.VMID]haven.HostID
-	// refusedIn is since when such a host has had the VM no more, while its owner still
-	// migrates it.
-	refusedIn map[haven.VMID]time.Time
-	began     time.Time
-	// rests is the epoch in which a VM was seen to run elsewhere while its owner had it paused; see isRest.
-	rests map[haven.VMID]haven.Epoch
-	// wentTo is where it ran, when its owner could not tell what it had; see wentOn.
-	wentTo map[haven.VMID]haven.HostID
-	// named is when the beats of a VM's silent owner last said that it leaves.
-	named map[haven.VMID]time.Time
-	// byHand are the VMs that the helper of a host told last which runs without its agent.
-	byHand map[haven.HostID]BeatList
-	// booted is since when a host's helper beats in a boot that has not registered.
-	booted map[haven.HostID]time.Time
-	// handed counts hand-overs, and handedAt is when the last was asked for.
-	handed   int
-	handedAt time.Time
-	// retold is when the words on what holds a VM were written last.
-	retold map[haven.VMID]time.Time
-	// defined is in which boot a VM's owner listed it last, running or not.
-	defined map[haven.VMID]haven.BootID
-	twice   map[haven.VMID]bool                   // seen on two hosts, in this step
-	ended   map[haven.IncidentID]ledger.EndFence  // of attempts that are over, until the ledger shows it
-	proofs  map[haven.IncidentID]ledger.ProveDead // that a fence brought, until the ledger has it
-
-	// lost is since when a host's verdict has been storage-lost, stops when a VM
-	// was last asked to be stopped.
-	lost      map[haven.HostID]time.Time
-	stops     map[string]time.Time
-	held      map[holdKey]*heldFor
-	announced map[Notice]announcement
-	faces     map[haven.HostID]*face
-	switched  map[haven.IncidentID]ledger.EndOn // power-ons that are over, until the ledger shows it
-	refused   map[haven.IncidentID]retry        // power-ons that failed
-	blinked   map[haven.IncidentID]time.Time    // when a light was made to blink last
-	blinking  map[haven.IncidentID]bool         // and was told of
-	finishing string                            // what a disarm waits for
-	exam      examined
-	managers  map[string]haven.Manager // of the definitions of VMs that wait for a start, by digest
-	doubles
-	journeys
-	tries map[haven.VMID]tried // of remedies that are under way
-
-	now  time.Time
-	in   Input
-	out  Output
-	roll roll // of this step
-	// lacking are the hosts with unmet needs, in this step.
-	lacking []haven.HostID
-}
-
 type answer struct {
 	inv   haven.Inventory
 	asked time.Time
@@ -185,71 +100,89 @@ type retry struct {
 	why   string
 }
 
+// Machine makes the recovery decisions of one master in one term. It only calls its parts in
+// order. Each part owns its state, and lists the other parts that it uses. None keeps anything
+// that a new master cannot learn again from the ledger and from reports.
+type Machine struct {
+	*stepContext
+
+	// Where VMs are, and where they could go.
+	inventories *inventoryCache
+	locations   *vmLocator
+	placement   *placer
+
+	// Hosts.
+	incidents *incidentHandler
+	fencing   *fencer
+	responses *responder
+
+	// VMs.
+	protection *protector
+	monitor    *vmMonitor
+	remedies   *remediator
+	restarts   *restarter
+	migrations *migrator
+	shutdowns  *shutdownHandler
+
+	alerts *alerter
+}
+
 // New returns a machine for a master that has just been elected.
 func New(cfg Config) *Machine {
-	return &Machine{
-		cfg:     cfg,
-		doubles: doubles{doubled: map[haven.VMID]time.Time{}, strays: map[haven.VMID]bool{}},
-		tries:   map[haven.VMID]tried{},
-		flying:  map[string]time.Time{},
-		answers: map[haven.HostID]answer{},
-		asked:   map[haven.HostID]time.Time{},
-		seen:    map[haven.VMID]sight{},
-		sent:    map[haven.OrderID]time.Time{},
-		fetched: map[string]time.Time{},
-		blocked: map[haven.IncidentID]retry{}, recounted: map[haven.IncidentID]time.Time{},
-		healthy: map[haven.HostID]time.Time{}, troubled: map[haven.HostID]time.Time{},
-		dead: map[haven.HostID]time.Time{}, there: map[haven.VMID]time.Time{}, defined: map[haven.VMID]haven.BootID{}, retold: map[haven.VMID]time.Time{},
-		guests: map[haven.VMID]haven.HostID{}, refusedIn: map[haven.VMID]time.Time{}, rests: map[haven.VMID]haven.Epoch{}, wentTo: map[haven.VMID]haven.HostID{}, booted: map[haven.HostID]time.Time{}, byHand: map[haven.HostID]BeatList{}, kept: map[haven.VMID]haven.Epoch{}, alone: map[haven.VMID]time.Time{},
-		lost: map[haven.HostID]time.Time{}, stops: map[string]time.Time{}, held: map[holdKey]*heldFor{}, faces: map[haven.HostID]*face{},
-		ended: map[haven.IncidentID]ledger.EndFence{}, proofs: map[haven.IncidentID]ledger.ProveDead{},
-		exam: examined{seen: map[haven.HostID]map[string]diskSight{}}, switched: map[haven.IncidentID]ledger.EndOn{}, refused: map[haven.IncidentID]retry{}, blinked: map[haven.IncidentID]time.Time{}, blinking: map[haven.IncidentID]bool{},
-		journeys: newJourneys(), named: map[haven.VMID]time.Time{},
-	}
+	sc := newStepContext(cfg)
+	m := &Machine{stepContext: sc, inventories: newInventoryCache(sc), fencing: newFencer(sc), alerts: newAlerter(sc)}
+	m.locations = newVMLocator(sc, m.inventories)
+	m.placement = newPlacer(sc, func(vm *ledger.VM) int { return m.responses.asks(vm) })
+	m.responses = newResponder(sc, m.inventories, m.locations, m.placement)
+	m.remedies = newRemediator(sc, m.locations, m.placement)
+	m.migrations = newMigrator(sc, m.inventories, m.locations, m.placement, m.responses,
+		func(vm *ledger.VM) bool { return m.shutdowns.askedDown(vm) })
+	m.shutdowns = newShutdownHandler(sc, m.inventories, m.migrations)
+	m.incidents = newIncidentHandler(sc, m.inventories, m.fencing, m.responses, m.shutdowns)
+	m.protection = newProtector(sc, m.inventories, m.locations, m.migrations)
+	m.monitor = newVMMonitor(sc, m.inventories, m.locations, m.responses, m.remedies, m.shutdowns)
+	m.restarts = newRestarter(sc, m.inventories, m.locations, m.placement, m.migrations)
+	return m
 }
 
 // Step decides. The state is only read. The caller commits the commands, begins
 // the acts and steps again when something changed.
 func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.now, m.in, m.out = in.Now, in, Output{Wake: time.Second}
-	m.twice, m.roll = map[haven.VMID]bool{}, roll{}
-	if m.began.IsZero() {
-		m.began = m.now
+	if m.firstStep.IsZero() {
+		m.firstStep = m.now
 	}
 	m.hostIDs, m.vmIDs = inOrder(m.hostIDs, s.Hosts), inOrder(m.vmIDs, s.VMs)
 	m.lacking = hostsLacking(in)
 	for _, d := range in.Done {
 		m.absorb(s, d)
 	}
-	m.watch(s)
-	m.spareDormant()
-	m.noteDepartures(s)
+	m.inventories.watch(s)
+	m.fencing.trackOff(s)
+	m.inventories.spareDormant()
+	m.locations.noteDepartures(s)
 	for _, id := range m.hostIDs {
-		m.host(s, s.Hosts[id])
-		m.endOpenBoots(s, s.Hosts[id])
-		m.sweep(s, s.Hosts[id])
+		m.stepHost(s, s.Hosts[id])
 	}
-	m.settleAll(s)
-	m.dropManaged(s)
-	m.protect(s)
-	m.findCopies(s)
+	m.incidents.settleAll(s)
+	m.protection.dropManaged(s)
+	m.protection.protect(s)
+	m.locations.findCopies(s)
 	for _, id := range m.vmIDs {
-		m.clearStale(s, s.VMs[id])
+		m.protection.clearStale(s, s.VMs[id])
 		m.vm(s, s.VMs[id])
 	}
-	m.passengers(s)
-	m.examine(s)
-	m.straysTwice(s)
-	m.place(s)
-	m.moveAll(s)
-	m.shutDownAll(s)
-	m.decide(s)
-	m.watchHolds(s)
-	m.announceInterventions(s)
-	m.watchDisarm(s)
+	m.protection.passengers(s)
+	m.placement.examine(s)
+	m.locations.straysTwice(s)
+	m.restarts.place(s)
+	m.migrations.moveAll(s)
+	m.shutdowns.shutDownAll(s)
+	m.incidents.decide(s)
+	m.alerts.watchHolds(s)
+	m.alerts.announceInterventions(s)
+	m.alerts.watchDisarm(s)
 	m.forget(s)
-	m.forgetPower(s)
-	m.forgetMoves(s)
 	return m.out
 }
 
@@ -265,173 +198,310 @@ func inOrder[K cmp.Ordered, V any](last []K, all map[K]V) []K {
 // absorb takes in the end of an act. It may be one that this machine did not
 // begin: when a host becomes master again, acts of its earlier term still end.
 func (m *Machine) absorb(s *ledger.State, d Done) {
-	began, flies := m.flying[d.Act.Key()]
+	began, flies := m.inFlight[d.Act.Key()]
 	mine := flies && !d.Begun.Before(began)
 	if mine {
-		delete(m.flying, d.Act.Key())
+		delete(m.inFlight, d.Act.Key())
 	}
 	switch act := d.Act.(type) {
 	case Fence:
 		if mine {
-			m.fenced(s, act, d)
+			m.fencing.fenced(s, act, d)
 		} else {
-			m.keepProof(s, act, d)
+			m.fencing.keepProof(s, act, d)
 		}
 	case PowerOn:
 		if mine {
-			m.switchedOn(s, act, d)
+			m.fencing.switchedOn(s, act, d)
 		}
 	case HandOver:
-		m.handedOver(d)
+		m.inventories.handedOver(d)
 	case Blink:
-		m.blinks(s, act, d)
+		m.fencing.blinks(s, act, d)
 	case Ask:
-		if d.Err == nil && d.Inventory != nil && d.Inventory.Host == act.Host && !d.Begun.Before(m.answers[act.Host].asked) {
-			m.answers[act.Host] = answer{*d.Inventory, d.Begun}
-		}
+		m.inventories.queryDone(act, d)
 	case Send:
-		m.delivered(s, act, d)
+		m.restarts.delivered(s, act, d)
 	case Fetch:
-		m.protected(s, act, d)
+		m.protection.protected(s, act, d)
 	case TakeOver:
-		m.tookOver(act, d)
+		m.protection.tookOver(act, d)
 	case Stop:
-		m.stopped(s, act, d)
+		m.responses.stopped(s, act, d)
 	case Treat:
-		m.treated(s, act, d)
+		m.remedies.treated(s, act, d)
 	case Examine:
-		m.examinedDisks(act, d)
+		m.placement.examinedDisks(act, d)
 	case Move:
-		m.moveAnswered(s, act, d)
+		m.migrations.moveAnswered(s, act, d)
 	case Land:
-		m.landDone(s, act, d)
+		m.migrations.landDone(s, act, d)
 	case ShutDown:
-		m.wentDown(s, act, d)
+		m.shutdowns.wentDown(s, act, d)
 	}
 }
 
 // watch notes since when each VM has been in its phase.
-func (m *Machine) watch(s *ledger.State) {
+func (ic *inventoryCache) watch(s *ledger.State) {
+	ic.survey = roll{}
 	for id, vm := range s.VMs {
-		if at := m.seen[id]; at.epoch != vm.Epoch || at.phase != vm.Phase || at.at.IsZero() {
-			m.seen[id] = sight{epoch: vm.Epoch, phase: vm.Phase, at: m.now}
-		}
-	}
-	for id, h := range s.Hosts {
-		if !h.Over() {
-			delete(m.dead, id)
-		} else if m.dead[id].IsZero() {
-			m.dead[id] = m.now
+		if at := ic.phases[id]; at.epoch != vm.Epoch || at.phase != vm.Phase || at.at.IsZero() {
+			ic.phases[id] = sight{epoch: vm.Epoch, phase: vm.Phase, at: ic.now}
 		}
 	}
 }
 
 // spareDormant has the hosts take no VMs whose VM manager did not run when they were asked, and
 // has not told of its VMs since.
-func (m *Machine) spareDormant() {
+func (ic *inventoryCache) spareDormant() {
 	own := false
-	for id, a := range m.answers {
-		if !a.inv.Dormant || m.in.Hosts[id].Inventory.Complete {
+	for id, a := range ic.replies {
+		if !a.inv.Dormant || ic.in.Hosts[id].Inventory.Complete {
 			continue
 		}
 		if !own {
-			m.in.Hosts, own = maps.Clone(m.in.Hosts), true
+			ic.in.Hosts, own = maps.Clone(ic.in.Hosts), true
 		}
-		view := m.in.Hosts[id]
+		view := ic.in.Hosts[id]
 		view.Refuses = cmp.Or(view.Refuses, "its VM manager does not run")
-		m.in.Hosts[id] = view
+		ic.in.Hosts[id] = view
 	}
 }
 
-// forget drops what the machine remembers of things that are no more.
-func (m *Machine) forget(s *ledger.State) {
-	for id := range m.seen {
-		if s.VMs[id] == nil {
-			delete(m.seen, id)
-			delete(m.there, id)
-			delete(m.defined, id)
-			delete(m.retold, id)
-			delete(m.kept, id)
-			delete(m.alone, id)
-			delete(m.guests, id)
-			delete(m.refusedIn, id)
-			delete(m.rests, id)
-			delete(m.wentTo, id)
-			delete(m.tries, id)
-		}
-	}
-	maps.DeleteFunc(m.sent, func(_ haven.OrderID, at time.Time) bool { return m.now.Sub(at) >= sendEvery })
-	for id := range m.blocked {
-		if in := s.Incidents[id]; in == nil || !in.Open() {
-			delete(m.blocked, id)
-		}
-	}
-	for id := range m.recounted {
-		if in := s.Incidents[id]; in == nil || !in.Open() {
-			delete(m.recounted, id)
-		}
-	}
-	for id := range m.proofs {
-		if in := s.Incidents[id]; in == nil || !in.Open() || in.Proof != nil {
-			delete(m.proofs, id)
-		}
-	}
-	for id, end := range m.ended {
-		in := s.Incidents[id]
-		if in == nil {
-			delete(m.ended, id)
-		} else if attempt, pending := in.Pending(); !pending || attempt.N != end.N {
-			delete(m.ended, id)
-		}
-	}
-	for key, at := range m.stops {
-		if m.now.Sub(at) > time.Minute {
-			delete(m.stops, key)
-		}
-	}
-	for key, at := range m.fetched {
-		if m.now.Sub(at) > time.Minute {
-			delete(m.fetched, key)
-		}
-	}
-}
-
-func (m *Machine) propose(c ...ledger.Command) { m.out.Commands = append(m.out.Commands, c...) }
+func (sc *stepContext) propose(c ...ledger.Command) { sc.out.Commands = append(sc.out.Commands, c...) }
 
 // begin starts an act unless one of its key is under way.
-func (m *Machine) begin(a Act) bool {
-	if _, flies := m.flying[a.Key()]; flies {
+func (sc *stepContext) begin(a Act) bool {
+	if _, flies := sc.inFlight[a.Key()]; flies {
 		return false
 	}
-	m.flying[a.Key()] = m.now
-	m.out.Acts = append(m.out.Acts, a)
+	sc.inFlight[a.Key()] = sc.now
+	sc.out.Acts = append(sc.out.Acts, a)
 	return true
 }
 
-func (m *Machine) notice(n Notice) { m.out.Notices = append(m.out.Notices, n) }
+func (sc *stepContext) notice(n Notice) { sc.out.Notices = append(sc.out.Notices, n) }
 
 // wake makes sure that the machine is stepped again within d.
-func (m *Machine) wake(d time.Duration) { m.out.Wake = max(time.Millisecond, min(m.out.Wake, d)) }
+func (sc *stepContext) wake(d time.Duration) {
+	sc.out.Wake = max(time.Millisecond, min(sc.out.Wake, d))
+}
 
 // entry is a line for a time line, in this master's name.
-func (m *Machine) entry(evidence []haven.Evidence, format string, args ...any) ledger.Entry {
-	return ledger.Entry{At: m.now, Term: m.in.Term, By: m.in.Self, What: fmt.Sprintf(format, args...), Evidence: evidence}
+func (sc *stepContext) entry(evidence []haven.Evidence, format string, args ...any) ledger.Entry {
+	return ledger.Entry{At: sc.now, Term: sc.in.Term, By: sc.in.Self, What: fmt.Sprintf(format, args...), Evidence: evidence}
 }
 
 // askEvery bounds how often one agent is asked for its inventory.
 const askEvery = 200 * time.Millisecond
 
 // ask wants the host's word, given after since.
-func (m *Machine) ask(host haven.HostID, since time.Time) (haven.Inventory, bool) {
-	if a, ok := m.answers[host]; ok && a.asked.After(since) && m.now.Sub(a.asked) <= m.cfg.AbsenceAge {
+func (ic *inventoryCache) ask(host haven.HostID, since time.Time) (haven.Inventory, bool) {
+	if a, ok := ic.replies[host]; ok && a.asked.After(since) && ic.now.Sub(a.asked) <= ic.cfg.AbsenceAge {
 		return a.inv, true
 	}
-	if last, ok := m.asked[host]; ok && last.After(since) && m.now.Sub(last) < askEvery {
-		m.wake(askEvery - m.now.Sub(last))
+	if last, ok := ic.queried[host]; ok && last.After(since) && ic.now.Sub(last) < askEvery {
+		ic.wake(askEvery - ic.now.Sub(last))
 		return haven.Inventory{}, false
 	}
-	if m.begin(Ask{host}) {
-		m.asked[host] = m.now
+	if ic.begin(Ask{host}) {
+		ic.queried[host] = ic.now
 	}
 	return haven.Inventory{}, false
+}
+
+// stepHost advances one host.
+func (m *Machine) stepHost(s *ledger.State, h *ledger.Host) {
+	trackSince(m.healthySince, h.ID, m.in.Hosts[h.ID].Verdict == haven.VerdictHealthy, m.now)
+	m.responses.trackStorageLoss(h.ID)
+	m.incidents.host(s, h)
+	m.incidents.endOpenBoots(s, h)
+	m.protection.sweep(s, h)
+}
+
+// forget drops what the machine remembers of things that are no more.
+func (m *Machine) forget(s *ledger.State) {
+	for _, id := range m.inventories.pruneRemovedVMs(s) {
+		delete(m.holdRefreshed, id)
+		m.locations.pruneLocation(id)
+		m.monitor.pruneListing(id)
+		m.remedies.pruneRemedy(id)
+	}
+	m.restarts.pruneOrders()
+	m.incidents.pruneIncidents(s)
+	m.fencing.pruneAttempts(s)
+	m.fencing.forgetPower(s)
+	m.responses.pruneStops()
+	m.protection.pruneFetches()
+	m.migrations.forgetMoves(s)
+}
+
+// trackSince keeps in since the time from which a condition has held for a host.
+func trackSince(since map[haven.HostID]time.Time, host haven.HostID, holds bool, now time.Time) {
+	if !holds {
+		delete(since, host)
+	} else if since[host].IsZero() {
+		since[host] = now
+	}
+}
+
+// phaseSince returns since when this master has seen a VM in its current phase and epoch.
+func (ic *inventoryCache) phaseSince(id haven.VMID) time.Time { return ic.phases[id].at }
+
+// markDue records whether a freed VM waits only for the hosts' inventories. It returns since
+// when it has, or the zero time.
+func (ic *inventoryCache) markDue(id haven.VMID, due bool) time.Time {
+	phase := ic.phases[id]
+	if !due {
+		phase.due = time.Time{}
+	} else if phase.due.IsZero() {
+		phase.due = ic.now
+	}
+	ic.phases[id] = phase
+	return phase.due
+}
+
+// lastAtOwner returns when a VM was last seen on its owner, or the zero time.
+func (ic *inventoryCache) lastAtOwner(id haven.VMID) time.Time { return ic.atOwner[id] }
+
+func (ic *inventoryCache) markAtOwner(id haven.VMID) { ic.atOwner[id] = ic.now }
+
+// queryDone stores a host's inventory, unless a newer one is stored.
+func (ic *inventoryCache) queryDone(act Ask, d Done) {
+	if d.Err == nil && d.Inventory != nil && d.Inventory.Host == act.Host && !d.Begun.Before(ic.replies[act.Host].asked) {
+		ic.replies[act.Host] = answer{*d.Inventory, d.Begun}
+	}
+}
+
+// lastAnswer returns a host's answer to the last query, however old.
+func (ic *inventoryCache) lastAnswer(host haven.HostID) haven.Inventory { return ic.replies[host].inv }
+
+// pruneRemovedVMs forgets the VMs that have left the ledger, and returns them.
+func (ic *inventoryCache) pruneRemovedVMs(s *ledger.State) (removed []haven.VMID) {
+	for id := range ic.phases {
+		if s.VMs[id] == nil {
+			delete(ic.phases, id)
+			delete(ic.atOwner, id)
+			removed = append(removed, id)
+		}
+	}
+	return removed
+}
+
+func (vl *vmLocator) pruneLocation(id haven.VMID) {
+	delete(vl.pausedSince, id)
+	delete(vl.visiting, id)
+	delete(vl.visitEnded, id)
+	delete(vl.staleEpoch, id)
+	delete(vl.ranOn, id)
+}
+
+// isDuplicate reports whether this step found that a VM runs, or may still run, on two hosts.
+func (vl *vmLocator) isDuplicate(id haven.VMID) bool { return vl.duplicates[id] }
+
+// clearInterrupted forgets an interrupted migration once the owner reports another state.
+func (vl *vmLocator) clearInterrupted(id haven.VMID, standing haven.Standing) {
+	if standing != haven.StandingMoving {
+		delete(vl.pausedSince, id)
+		if standing != haven.StandingUnknown {
+			delete(vl.staleEpoch, id)
+		}
+	}
+}
+
+// diskState returns a host's last answer about a disk, and whether there is one.
+func (pl *placer) diskState(host haven.HostID, disk string) (diskSight, bool) {
+	check, known := pl.disks.seen[host][disk]
+	return check, known
+}
+
+func (ih *incidentHandler) pruneIncidents(s *ledger.State) {
+	for id := range ih.watchdogRefreshed {
+		if in := s.Incidents[id]; in == nil || !in.Open() {
+			delete(ih.watchdogRefreshed, id)
+		}
+	}
+}
+
+// unrecordedProof returns the proof from a fence attempt that the ledger does not have yet.
+func (fc *fencer) unrecordedProof(id haven.IncidentID) (ledger.ProveDead, bool) {
+	proof, ok := fc.proofs[id]
+	return proof, ok
+}
+
+// endIfFinished records the end of an incident's attempt n if its result is in, and reports
+// whether it was.
+func (fc *fencer) endIfFinished(id haven.IncidentID, n int) bool {
+	result, ok := fc.attemptEnds[id]
+	if !ok || result.N != n {
+		return false
+	}
+	fc.end(result)
+	return true
+}
+
+// endAfterProof ends attempt n of an incident that has a proof, unless it is still in flight.
+func (fc *fencer) endAfterProof(in *ledger.Incident, n int) {
+	if _, inFlight := fc.inFlight[Fence{Host: in.Host}.Key()]; !inFlight && !fc.endIfFinished(in.ID, n) {
+		fc.end(ledger.EndFence{ID: in.ID, N: n, Detail: provedFirst, At: fc.now})
+	}
+}
+
+// pruneAttempts drops the results that the ledger has, and the state of closed incidents.
+func (fc *fencer) pruneAttempts(s *ledger.State) {
+	for id := range fc.fenceBackoff {
+		if in := s.Incidents[id]; in == nil || !in.Open() {
+			delete(fc.fenceBackoff, id)
+		}
+	}
+	for id := range fc.proofs {
+		if in := s.Incidents[id]; in == nil || !in.Open() || in.Proof != nil {
+			delete(fc.proofs, id)
+		}
+	}
+	for id, end := range fc.attemptEnds {
+		in := s.Incidents[id]
+		if in == nil {
+			delete(fc.attemptEnds, id)
+		} else if attempt, pending := in.Pending(); !pending || attempt.N != end.N {
+			delete(fc.attemptEnds, id)
+		}
+	}
+}
+
+// trackOff records since when each host's boot has been over.
+func (fc *fencer) trackOff(s *ledger.State) {
+	for id, h := range s.Hosts {
+		trackSince(fc.offSince, id, h.Over(), fc.now)
+	}
+}
+
+// trackStorageLoss records since when a host's verdict has been storage-lost.
+func (rp *responder) trackStorageLoss(host haven.HostID) {
+	trackSince(rp.storageLostSince, host, rp.in.Hosts[host].Verdict == haven.VerdictStorageLost, rp.now)
+}
+
+func (rp *responder) pruneStops() {
+	maps.DeleteFunc(rp.lastStop, func(_ string, at time.Time) bool { return rp.now.Sub(at) > time.Minute })
+}
+
+func (rm *remediator) pruneRemedy(id haven.VMID) { delete(rm.attempts, id) }
+
+// recentlyBlocked reports whether a VM was found unable to migrate a moment ago.
+func (mg *migrator) recentlyBlocked(id haven.VMID) bool {
+	at, found := mg.lastBlocked[id]
+	return found && mg.now.Sub(at) <= immobileFor
+}
+
+func (pr *protector) pruneFetches() {
+	maps.DeleteFunc(pr.lastFetch, func(_ string, at time.Time) bool { return pr.now.Sub(at) > time.Minute })
+}
+
+func (mon *vmMonitor) pruneListing(id haven.VMID) {
+	delete(mon.listedInBoot, id)
+	delete(mon.definedInEpoch, id)
+}
+
+func (rs *restarter) pruneOrders() {
+	maps.DeleteFunc(rs.lastSent, func(_ haven.OrderID, at time.Time) bool { return rs.now.Sub(at) >= sendEvery })
 }

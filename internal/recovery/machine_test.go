@@ -59,17 +59,17 @@ func TestAnswersOutOfOrder(t *testing.T) {
 		return Done{Act: Ask{"b"}, Begun: since.Add(after), Inventory: &inv}
 	}
 	m.Step(w.state, w.input(answer(absent, -time.Millisecond)))
-	if inv, ok := m.ask("b", since); ok {
+	if inv, ok := m.inventories.ask("b", since); ok {
 		t.Errorf("an answer to an older question counts: %+v", inv)
 	}
 	w.now = w.now.Add(100 * time.Millisecond)
 	m.Step(w.state, w.input(answer(present, 2*time.Millisecond), answer(absent, time.Millisecond)))
-	if inv, ok := m.ask("b", since); !ok || inv.Has(vm) != haven.Yes {
+	if inv, ok := m.inventories.ask("b", since); !ok || inv.Has(vm) != haven.Yes {
 		t.Errorf("the older answer counts: %+v, %t", inv, ok)
 	}
 	w.now = w.now.Add(w.cfg.AbsenceAge + time.Second)
 	m.Step(w.state, w.input())
-	if inv, ok := m.ask("b", since); ok {
+	if inv, ok := m.inventories.ask("b", since); ok {
 		t.Errorf("an answer that is too old counts: %+v", inv)
 	}
 }
@@ -83,7 +83,7 @@ func TestLateFence(t *testing.T) {
 	w.run(time.Second)
 	in := w.state.OpenIncidents()[0]
 	act := Fence{Incident: in.ID, N: 1, Host: "a", Boot: "a/1"}
-	if _, flies := w.m.flying[act.Key()]; !flies {
+	if _, flies := w.m.inFlight[act.Key()]; !flies {
 		t.Fatal("nothing is under way")
 	}
 	late := Done{Act: act, Begun: w.now.Add(-time.Hour), Err: haven.ErrUnavailable}

@@ -9,60 +9,60 @@ import (
 
 // dropManaged takes the guests of cloud managers out of the ledger, where an older version put
 // them. It runs before anything else is decided about VMs, so that the ledger rejects the rest.
-func (m *Machine) dropManaged(s *ledger.State) {
+func (pr *protector) dropManaged(s *ledger.State) {
 	dropped := map[haven.VMID]bool{}
 	drop := func(vm *ledger.VM, manager haven.Manager) {
 		if vm != nil && manager != "" && !dropped[vm.ID] {
 			dropped[vm.ID] = true
-			m.dropGuest(s, vm, manager)
+			pr.dropGuest(s, vm, manager)
 		}
 	}
-	for _, host := range m.hostIDs {
-		for _, info := range m.in.Hosts[host].Inventory.VMs {
+	for _, host := range pr.hostIDs {
+		for _, info := range pr.in.Hosts[host].Inventory.VMs {
 			if info.Manager != "" {
 				drop(s.VMs[info.ID], info.Manager)
 			}
 		}
 	}
-	if m.cfg.ManagerOf == nil {
+	if pr.cfg.ManagerOf == nil {
 		return
 	}
 	// The host of one that waits for a start may be dead, so its stored definition has to tell.
-	read := m.managers
-	m.managers = map[string]haven.Manager{}
-	for _, id := range m.vmIDs {
+	read := pr.managers
+	pr.managers = map[string]haven.Manager{}
+	for _, id := range pr.vmIDs {
 		vm := s.VMs[id]
 		if vm.Phase != ledger.PhaseFreed || vm.NeedsEpoch != 0 {
 			continue
 		}
 		manager, known := read[vm.Definition.SHA]
 		if !known {
-			manager = m.cfg.ManagerOf(vm.Definition)
+			manager = pr.cfg.ManagerOf(vm.Definition)
 		}
-		m.managers[vm.Definition.SHA] = manager
+		pr.managers[vm.Definition.SHA] = manager
 		drop(vm, manager)
 	}
 }
 
 // dropGuest ends the protection of one guest, as soon as the ledger allows that. A host refuses
 // an order for it, so an order that is out ends by itself.
-func (m *Machine) dropGuest(s *ledger.State, vm *ledger.VM, manager haven.Manager) {
+func (pr *protector) dropGuest(s *ledger.State, vm *ledger.VM, manager haven.Manager) {
 	host := vm.Owner
 	if vm.Phase == ledger.PhaseFreed {
-		host = m.in.Self // any host may say so of a VM that has no owner
+		host = pr.in.Self // any host may say so of a VM that has no owner
 	}
 	h := s.Hosts[host]
 	if h == nil || !s.Boots(host, h.Boot) || vm.Phase == ledger.PhaseOrdered || vm.Underway() || vm.Phase == ledger.PhaseOwned && h.Boot != vm.OwnerBoot {
 		return
 	}
 	if s.OptedIn(vm.ID) {
-		m.propose(ledger.SetWish{VM: vm.ID, Protect: ledger.ProtectDefault, By: string(m.in.Self), At: m.now})
+		pr.propose(ledger.SetWish{VM: vm.ID, Protect: ledger.ProtectDefault, By: string(pr.in.Self), At: pr.now})
 	}
 	if vm.Move != nil {
-		m.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Wish: ledger.MoveWish{By: string(m.in.Self), At: m.now}})
+		pr.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Wish: ledger.MoveWish{By: string(pr.in.Self), At: pr.now}})
 	}
-	m.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: h.Boot})
-	m.notice(Notice{
+	pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: h.Boot})
+	pr.notice(Notice{
 		Kind: "vm-unprotected", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch),
 		Text: fmt.Sprintf("%s is not protected any more: it belongs to %s", vm.Name, manager.Title()),
 	})

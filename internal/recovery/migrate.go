@@ -44,23 +44,6 @@ const (
 	immobileFor   = 2 * time.Second  // after it was found: that is looked at each second
 )
 
-// journeys is what this master remembers of planned work. All of it can be learnt again.
-type journeys struct {
-	moves    map[haven.VMID]*moveSeen
-	deferred map[haven.VMID]time.Time   // when it was written last why a VM does not move
-	immobile map[haven.VMID]time.Time   // when it was found last that a VM cannot move, for whatever reason
-	leaving  map[haven.HostID]time.Time // since when a host has been shutting down
-	downs    map[haven.VMID]*downSeen
-	rested   map[haven.VMID]time.Time // since when nothing has needed the record of a passenger
-	lingers  map[haven.VMID]time.Time // when people are told that a passenger's autostart is still off
-}
-
-func newJourneys() journeys {
-	return journeys{
-		moves: map[haven.VMID]*moveSeen{}, deferred: map[haven.VMID]time.Time{}, immobile: map[haven.VMID]time.Time{}, leaving: map[haven.HostID]time.Time{}, downs: map[haven.VMID]*downSeen{},
-	}
-}
-
 // moveSeen is what this master knows of a VM's latest migration.
 type moveSeen struct {
 	n     int
@@ -82,75 +65,75 @@ type moveSeen struct {
 }
 
 // moveOf is the memory of a VM's latest migration.
-func (m *Machine) moveOf(vm *ledger.VM) *moveSeen {
-	seen := m.moves[vm.ID]
+func (mg *migrator) moveOf(vm *ledger.VM) *moveSeen {
+	seen := mg.progress[vm.ID]
 	if seen == nil || seen.n != vm.Migration.N {
-		seen = &moveSeen{n: vm.Migration.N, since: m.now}
-		m.moves[vm.ID] = seen
+		seen = &moveSeen{n: vm.Migration.N, since: mg.now}
+		mg.progress[vm.ID] = seen
 	}
 	return seen
 }
 
 // moveAnswered takes in what the source of a migration says.
-func (m *Machine) moveAnswered(s *ledger.State, act Move, d Done) {
+func (mg *migrator) moveAnswered(s *ledger.State, act Move, d Done) {
 	vm := s.VMs[act.VM]
 	if vm == nil || vm.Moving() == nil || vm.Moving().N != act.N || d.Err != nil || d.Migration == nil || d.Migration.N != act.N {
 		return
 	}
-	seen := m.moveOf(vm)
-	seen.heard, seen.detail = m.now, d.Migration.Detail
+	seen := mg.moveOf(vm)
+	seen.heard, seen.detail = mg.now, d.Migration.Detail
 	if d.Migration.State == haven.MigrationOver && seen.over.IsZero() {
-		seen.over, seen.arrived = m.now, d.Migration.Arrived
-		m.wake(time.Millisecond)
+		seen.over, seen.arrived = mg.now, d.Migration.Arrived
+		mg.wake(time.Millisecond)
 	}
 }
 
 // landDone takes in whether a target did something about what it has.
-func (m *Machine) landDone(s *ledger.State, act Land, d Done) {
+func (mg *migrator) landDone(s *ledger.State, act Land, d Done) {
 	vm := s.VMs[act.VM]
 	if vm == nil || vm.Moving() == nil || vm.Moving().N != act.N {
 		return
 	}
-	seen := m.moveOf(vm)
+	seen := mg.moveOf(vm)
 	if d.Err != nil {
 		seen.refused = d.Err.Error()
 		return
 	}
-	seen.changed, seen.refused = m.now, ""
-	m.wake(time.Millisecond)
+	seen.changed, seen.refused = mg.now, ""
+	mg.wake(time.Millisecond)
 }
 
 // follow takes a migration that is under way a step further. Until both ends have
 // said who has the VM, nobody starts it, and nobody calls it lost (P1).
-func (m *Machine) follow(s *ledger.State, vm *ledger.VM) {
-	mig, seen := vm.Moving(), m.moveOf(vm)
+func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
+	mig, seen := vm.Moving(), mg.moveOf(vm)
 	every := moveEvery
-	if info, _ := m.latest(mig.To).Find(vm.ID); info.State == haven.VMRunning {
+	if info, _ := mg.latest(mig.To).Find(vm.ID); info.State == haven.VMRunning {
 		every, seen.ran = askEvery, true // it has arrived: its source will say so in a moment
 	} else if stopped := info.Standing(); stopped == haven.StandingIOError || stopped == haven.StandingHung {
 		seen.ran = true
 	}
 	if seen.over.IsZero() && !s.Boots(mig.From, mig.FromBoot) {
-		seen.over = m.now // It is proved off: it says nothing more, and has nothing.
+		seen.over = mg.now // It is proved off: it says nothing more, and has nothing.
 	}
-	if seen.over.IsZero() && (seen.asked.IsZero() || m.now.Sub(seen.asked) >= every) {
-		if m.begin(Move{VM: vm.ID, Epoch: vm.Epoch, N: mig.N, From: mig.From, To: mig.To, Cancel: m.unwanted(s, vm)}) {
-			seen.asked = m.now
+	if seen.over.IsZero() && (seen.asked.IsZero() || mg.now.Sub(seen.asked) >= every) {
+		if mg.begin(Move{VM: vm.ID, Epoch: vm.Epoch, N: mig.N, From: mig.From, To: mig.To, Cancel: mg.unwanted(s, vm)}) {
+			seen.asked = mg.now
 		}
 	}
-	m.wake(every)
-	if m.in.Hosts[mig.From].Inventory.Has(vm.ID) == haven.Yes {
-		m.there[vm.ID] = m.now
+	mg.wake(every)
+	if mg.in.Hosts[mig.From].Inventory.Has(vm.ID) == haven.Yes {
+		mg.inventories.markAtOwner(vm.ID)
 	}
 	if seen.over.IsZero() {
-		if silent := m.now.Sub(later(seen.heard, seen.since)); silent > m.cfg.UnknownAfter {
-			m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it is on its way from %s to %s, and %s does not say how that stands", mig.From, mig.To, mig.From)})
+		if silent := mg.now.Sub(later(seen.heard, seen.since)); silent > mg.cfg.UnknownAfter {
+			mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it is on its way from %s to %s, and %s does not say how that stands", mig.From, mig.To, mig.From)})
 		} else if vm.Hold.Reason == haven.HoldMigrating {
-			m.holdVM(vm, haven.Hold{})
+			mg.holdVM(vm, haven.Hold{})
 		}
 		return
 	}
-	m.concludeMove(s, vm, seen)
+	mg.concludeMove(s, vm, seen)
 }
 
 func later(a, b time.Time) time.Time {
@@ -169,11 +152,11 @@ type end struct {
 }
 
 // sayAt asks one end about a VM. A boot that is over has nothing.
-func (m *Machine) sayAt(s *ledger.State, vm haven.VMID, host haven.HostID, boot haven.BootID, since time.Time) end {
+func (mg *migrator) sayAt(s *ledger.State, vm haven.VMID, host haven.HostID, boot haven.BootID, since time.Time) end {
 	if !s.Boots(host, boot) {
 		return end{known: true, has: haven.No}
 	}
-	inv, ok := m.ask(host, since)
+	inv, ok := mg.inventories.ask(host, since)
 	if !ok || inv.Boot != boot {
 		return end{}
 	}
@@ -218,144 +201,144 @@ func (e end) String() string {
 // land asks the target to do something about what it has. A copy that its source gave
 // away whole may run. Any other may be older than what the source wrote since: to let
 // it run would ruin the VM's disks (P1).
-func (m *Machine) land(vm *ledger.VM, seen *moveSeen, discard bool) {
+func (mg *migrator) land(vm *ledger.VM, seen *moveSeen, discard bool) {
 	mig := vm.Moving()
-	m.askToLand(vm, seen, Land{VM: vm.ID, N: mig.N, Host: mig.To, Boot: mig.ToBoot, Discard: discard})
+	mg.askToLand(vm, seen, Land{VM: vm.ID, N: mig.N, Host: mig.To, Boot: mig.ToBoot, Discard: discard})
 }
 
 // askToLand asks one end of a migration, again and again, and tells when that does not help.
-func (m *Machine) askToLand(vm *ledger.VM, seen *moveSeen, act Land) {
+func (mg *migrator) askToLand(vm *ledger.VM, seen *moveSeen, act Land) {
 	if seen.tried.IsZero() {
-		seen.tried = m.now
+		seen.tried = mg.now
 	}
-	if m.now.Sub(seen.tried) > m.cfg.UnknownAfter {
+	if mg.now.Sub(seen.tried) > mg.cfg.UnknownAfter {
 		what := "let it run there"
 		if act.Discard {
 			what = "end the copy there, which is not the VM"
 		}
-		m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration left it on %s, paused, and %s does not %s: %s; it is tried again and again", act.Host, act.Host, what, cmp.Or(seen.refused, "it does not answer"))})
+		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration left it on %s, paused, and %s does not %s: %s; it is tried again and again", act.Host, act.Host, what, cmp.Or(seen.refused, "it does not answer"))})
 	}
 	every := askEvery
-	if m.now.Sub(seen.tried) > m.cfg.UnknownAfter {
+	if mg.now.Sub(seen.tried) > mg.cfg.UnknownAfter {
 		every = moveEvery
 	}
-	if left := every - m.now.Sub(seen.landed); !seen.landed.IsZero() && left > 0 {
-		m.wake(left)
+	if left := every - mg.now.Sub(seen.landed); !seen.landed.IsZero() && left > 0 {
+		mg.wake(left)
 		return
 	}
-	if m.begin(act) {
-		seen.landed = m.now
+	if mg.begin(act) {
+		seen.landed = mg.now
 	}
 }
 
 // concludeMove ends a migration that is not at work any more by what both ends say.
-func (m *Machine) concludeMove(s *ledger.State, vm *ledger.VM, seen *moveSeen) {
+func (mg *migrator) concludeMove(s *ledger.State, vm *ledger.VM, seen *moveSeen) {
 	mig := vm.Moving()
 	since := later(seen.over, seen.changed)
-	from := m.sayAt(s, vm.ID, mig.From, mig.FromBoot, since)
-	to := m.sayAt(s, vm.ID, mig.To, mig.ToBoot, since)
-	over := ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveFailed, Detail: cmp.Or(seen.detail, "it is where it was"), Absent: to.absent, At: m.now}
+	from := mg.sayAt(s, vm.ID, mig.From, mig.FromBoot, since)
+	to := mg.sayAt(s, vm.ID, mig.To, mig.ToBoot, since)
+	over := ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveFailed, Detail: cmp.Or(seen.detail, "it is where it was"), Absent: to.absent, At: mg.now}
 	if known := from.known && to.known; known {
 		seen.unknown = time.Time{}
 	} else if seen.unknown.IsZero() {
-		seen.unknown = m.now
+		seen.unknown = mg.now
 	}
 	gaveAway := from.has == haven.No && (seen.arrived || from.info.Standing() == haven.StandingMoved)
 	stays := from.stranded() && !seen.arrived && !seen.ran
 	switch {
 	case !from.known || !to.known:
-		if m.now.Sub(seen.unknown) > m.cfg.UnknownAfter {
-			m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it was on its way from %s to %s, and not both have said who has it", mig.From, mig.To)})
+		if mg.now.Sub(seen.unknown) > mg.cfg.UnknownAfter {
+			mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it was on its way from %s to %s, and not both have said who has it", mig.From, mig.To)})
 		}
 	case to.copied() && gaveAway && !seen.ran:
-		m.land(vm, seen, false)
+		mg.land(vm, seen, false)
 	case to.copied() && (from.has == haven.No || from.runs() || stays) && !seen.ran:
-		m.land(vm, seen, true)
+		mg.land(vm, seen, true)
 	case from.runs() && to.runs():
-		m.runsTwice(s, vm)
-	case to.runs() && from.has == haven.No, gaveAway && to.has == haven.No && to.info.State != "" && (seen.arrived || m.cameIn(vm)):
+		mg.locations.runsTwice(s, vm)
+	case to.runs() && from.has == haven.No, gaveAway && to.has == haven.No && to.info.State != "" && (seen.arrived || mg.locations.cameIn(vm)):
 		// What arrived may have ended since. As its owner the target says whether its user wanted that.
-		m.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, Absent: from.absent, At: m.now})
-		m.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s runs on %s now", vm.Name, mig.To)})
-		m.wake(time.Millisecond)
+		mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, Absent: from.absent, At: mg.now})
+		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s runs on %s now", vm.Name, mig.To)})
+		mg.wake(time.Millisecond)
 	case stays && to.has == haven.No && s.Boots(mig.To, mig.ToBoot) && to.info.Reason != "shutdown" && to.info.Reason != "crashed": // It never ran there.
-		m.askToLand(vm, seen, Land{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot})
-	case from.has == haven.Yes && to.has == haven.No && !from.stranded() && (from.runs() || m.now.Sub(seen.over) > m.cfg.UnknownAfter):
-		if m.unwanted(s, vm) != "" {
+		mg.askToLand(vm, seen, Land{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot})
+	case from.has == haven.Yes && to.has == haven.No && !from.stranded() && (from.runs() || mg.now.Sub(seen.over) > mg.cfg.UnknownAfter):
+		if mg.unwanted(s, vm) != "" {
 			over.Result = ledger.MoveCancelled
 		}
-		m.moveFailed(vm, over)
+		mg.moveFailed(vm, over)
 	case from.has == haven.No && to.has == haven.No:
 		over.Result, over.Detail = ledger.MoveLost, cmp.Or(seen.detail, "neither end has it any more")
-		m.lostOnTheWay(s, vm, over, from.info, seen.arrived || m.cameIn(vm))
-	case from.stranded() && to.has == haven.No && m.now.Sub(since) > m.cfg.UnknownAfter:
-		m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration is over, and left it on %s: %s; it may have run on %s since. Destroy it and start it anew, or resume it if you know that it did not", mig.From, from, mig.To)})
-	case from.info.State != haven.VMMigrating && m.now.Sub(since) > m.cfg.UnknownAfter:
-		m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration is over, and both ends have something of it: %s: %s, %s: %s; when one is gone, Haven goes on", mig.From, from, mig.To, to)})
+		mg.lostOnTheWay(s, vm, over, from.info, seen.arrived || mg.locations.cameIn(vm))
+	case from.stranded() && to.has == haven.No && mg.now.Sub(since) > mg.cfg.UnknownAfter:
+		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration is over, and left it on %s: %s; it may have run on %s since. Destroy it and start it anew, or resume it if you know that it did not", mig.From, from, mig.To)})
+	case from.info.State != haven.VMMigrating && mg.now.Sub(since) > mg.cfg.UnknownAfter:
+		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration is over, and both ends have something of it: %s: %s, %s: %s; when one is gone, Haven goes on", mig.From, from, mig.To, to)})
 	}
 }
 
 // lostOnTheWay deals with a VM that neither end of its migration has: an end died
 // with it, or its guest shut down. The source may have no definition of it any more.
-func (m *Machine) lostOnTheWay(s *ledger.State, vm *ledger.VM, over ledger.EndMigration, info haven.VMInfo, cameIn bool) {
+func (mg *migrator) lostOnTheWay(s *ledger.State, vm *ledger.VM, over ledger.EndMigration, info haven.VMInfo, cameIn bool) {
 	mig := vm.Moving()
-	if hung := cmp.Or(m.in.Hosts[mig.From].Hung, m.in.Hosts[mig.To].Hung); hung != "" {
-		m.holdVM(vm, mayWrite(hung))
+	if hung := cmp.Or(mg.in.Hosts[mig.From].Hung, mg.in.Hosts[mig.To].Hung); hung != "" {
+		mg.holdVM(vm, mayWrite(hung))
 		return
 	}
-	m.moveFailed(vm, over)
+	mg.moveFailed(vm, over)
 	if !s.Boots(mig.From, mig.FromBoot) {
 		return // It went down with its host, and what becomes of those VMs is decided for all of them.
 	}
 	if info.Standing() == haven.StandingMoved && !cameIn { // Somebody was quicker, and took it elsewhere by hand.
-		m.leave(vm, fmt.Sprintf("it was migrated away from %s, and was seen on no host of the cluster since; it may run outside", vm.Owner))
+		mg.locations.leave(vm, fmt.Sprintf("it was migrated away from %s, and was seen on no host of the cluster since; it may run outside", vm.Owner))
 		return
 	}
-	free := ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.From, Boot: mig.FromBoot, At: m.now, Detail: "lost in migration: no host has it"}
+	free := ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.From, Boot: mig.FromBoot, At: mg.now, Detail: "lost in migration: no host has it"}
 	if info.Standing() == haven.StandingStopped {
-		if !m.wasReleased(s, vm, m.in.Hosts[mig.From]) {
-			m.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.From, Boot: mig.FromBoot, Desired: ledger.DesiredStopped})
+		if !mg.responses.wasReleased(s, vm, mg.in.Hosts[mig.From]) {
+			mg.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.From, Boot: mig.FromBoot, Desired: ledger.DesiredStopped})
 			return
 		}
 		free.By, free.Detail = ledger.FreedByStop, "Haven had its guest shut down, and it ended before it could move"
 	}
-	m.propose(free)
+	mg.propose(free)
 }
 
-func (m *Machine) moveFailed(vm *ledger.VM, over ledger.EndMigration) {
-	m.propose(over)
+func (mg *migrator) moveFailed(vm *ledger.VM, over ledger.EndMigration) {
+	mg.propose(over)
 	if vm.Move != nil && vm.Moving().Errand.Cause == ledger.MoveOperator && over.Result != ledger.MoveCancelled {
 		// Who asked for one VM sees that it failed, and decides.
-		m.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Wish: ledger.MoveWish{By: string(m.in.Self), At: m.now}})
+		mg.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Wish: ledger.MoveWish{By: string(mg.in.Self), At: mg.now}})
 	}
-	m.wake(time.Millisecond)
+	mg.wake(time.Millisecond)
 	if over.Result != ledger.MoveCancelled {
 		mig := vm.Moving()
-		m.notice(Notice{Kind: "vm-move-failed", Alarm: true, Host: mig.From, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s did not move to %s: %s", vm.Name, mig.To, over.Detail)})
+		mg.notice(Notice{Kind: "vm-move-failed", Alarm: true, Host: mig.From, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s did not move to %s: %s", vm.Name, mig.To, over.Detail)})
 	}
 }
 
 // unwanted says why a migration that is under way is to be given up, or nothing.
-func (m *Machine) unwanted(s *ledger.State, vm *ledger.VM) string {
+func (mg *migrator) unwanted(s *ledger.State, vm *ledger.VM) string {
 	mig := vm.Moving()
 	target := s.Hosts[mig.To]
 	switch {
 	case !s.Boots(mig.To, mig.ToBoot):
 		return "its target is gone"
-	case m.in.Hosts[mig.To].Leave != haven.LeaveNone:
+	case mg.in.Hosts[mig.To].Leave != haven.LeaveNone:
 		return "its target is leaving"
 	case target.Maintenance != nil:
 		return "its target is in maintenance by " + target.Maintenance.By
 	case s.Disarm != nil && s.Disarm.Now:
 		return "recovery is disarmed by " + s.Disarm.By
-	case m.withdrawn(s, vm, mig):
+	case mg.withdrawn(s, vm, mig):
 		return "it is not wanted any more"
 	}
 	return ""
 }
 
 // withdrawn says whether what a migration was for is certainly over.
-func (m *Machine) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migration) bool {
+func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migration) bool {
 	source := s.Hosts[mig.From]
 	switch mig.Errand.Cause {
 	case ledger.MoveOperator:
@@ -363,7 +346,7 @@ func (m *Machine) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migratio
 	case ledger.MoveMaintenance:
 		return source.Maintenance == nil || source.Maintenance.VMs != ledger.MaintenanceMigrate
 	case ledger.MoveShutdown:
-		view := m.in.Hosts[mig.From]
+		view := mg.in.Hosts[mig.From]
 		return view.Connected && view.Leave == haven.LeaveNone
 	case ledger.MoveBack:
 		return vm.Left == nil
@@ -372,12 +355,12 @@ func (m *Machine) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migratio
 }
 
 // forgetMoves drops what is remembered of VMs that are no more.
-func (m *Machine) forgetMoves(s *ledger.State) {
-	maps.DeleteFunc(m.immobile, func(_ haven.VMID, at time.Time) bool { return m.now.Sub(at) > immobileFor })
-	for id := range m.moves {
+func (mg *migrator) forgetMoves(s *ledger.State) {
+	maps.DeleteFunc(mg.lastBlocked, func(_ haven.VMID, at time.Time) bool { return mg.now.Sub(at) > immobileFor })
+	for id := range mg.progress {
 		if vm := s.VMs[id]; vm == nil || vm.Migration == nil {
-			delete(m.moves, id)
-			delete(m.deferred, id)
+			delete(mg.progress, id)
+			delete(mg.lastDeferred, id)
 		}
 	}
 }

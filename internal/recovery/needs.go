@@ -52,7 +52,7 @@ func mayListNeeds(vm *ledger.VM, info haven.VMInfo) bool {
 
 // doubtsNeeds reports whether some host does not meet a VM's needs. The list is then read
 // again now and then, because the operator's fix may be on the VM's own host.
-func (m *Machine) doubtsNeeds(vm *ledger.VM) bool { return len(unmetBy(vm, m.lacking, m.in)) > 0 }
+func (pr *protector) doubtsNeeds(vm *ledger.VM) bool { return len(unmetBy(vm, pr.lacking, pr.in)) > 0 }
 
 // hostsLacking lists the hosts that do not meet some need. Usually there are few.
 func hostsLacking(in Input) (hosts []haven.HostID) {
@@ -86,9 +86,9 @@ func unmetBy(vm *ledger.VM, hosts []haven.HostID, in Input) (lacks map[haven.Hos
 }
 
 // lacks is what keeps a VM from each host when it is to be started now.
-func (m *Machine) lacks(s *ledger.State, vm *ledger.VM) map[haven.HostID]string {
-	lacks := unmetBy(vm, m.lacking, m.in)
-	if m.firmwareComes(vm) {
+func (pl *placer) lacks(s *ledger.State, vm *ledger.VM) map[haven.HostID]string {
+	lacks := unmetBy(vm, pl.lacking, pl.in)
+	if pl.firmwareComes(vm) {
 		return lacks
 	}
 	return withFirmware(lacks, s, vm)
@@ -96,23 +96,23 @@ func (m *Machine) lacks(s *ledger.State, vm *ledger.VM) map[haven.HostID]string 
 
 // firmwareComes reports whether a VM's firmware state can be expected with its order. While the
 // host that ran it last answers, it is fetched from there.
-func (m *Machine) firmwareComes(vm *ledger.VM) bool {
-	return !vm.LacksFirmware() || m.in.Hosts[vm.LastHost].Connected && vm.Firmware.Problem == ""
+func (pl *placer) firmwareComes(vm *ledger.VM) bool {
+	return !vm.LacksFirmware() || pl.in.Hosts[vm.LastHost].Connected && vm.Firmware.Problem == ""
 }
 
 // tryAnyway lets a VM that is down use, as the last choice, hosts that lack only things without
 // which a start merely fails. A hook may provide them, and libvirt has the last word.
-func (m *Machine) tryAnyway(vm *ledger.VM, want *vmrestart.PlanVM) {
-	if !m.firmwareComes(vm) {
+func (pl *placer) tryAnyway(vm *ledger.VM, want *vmrestart.PlanVM) {
+	if !pl.firmwareComes(vm) {
 		return
 	}
 	for id := range want.Lacks {
 		i := slices.IndexFunc(vm.Facts.Needs.Host, func(n haven.Need) bool {
-			_, unmet := m.in.Hosts[id].Unmet[n]
+			_, unmet := pl.in.Hosts[id].Unmet[n]
 			return unmet && n.HoldsData() && !n.Optional()
 		})
 		if i >= 0 && !vm.ChangedDisksAccepted {
-			want.Lacks[id] = fmt.Sprintf("%s, or if you restored it since: haven vm retry %s --accept-changed-disks", m.in.Hosts[id].Unmet[vm.Facts.Needs.Host[i]], vm.Name)
+			want.Lacks[id] = fmt.Sprintf("%s, or if you restored it since: haven vm retry %s --accept-changed-disks", pl.in.Hosts[id].Unmet[vm.Facts.Needs.Host[i]], vm.Name)
 			continue
 		}
 		if delete(want.Lacks, id); want.Failed == nil {
@@ -159,9 +159,9 @@ func FirmwareProblem(vm *ledger.VM) haven.NeedCheck {
 
 // awaitsNotes reports whether the target is about to report a start that the inventory shows
 // already. Only that report says whether the VM had to be adapted to its new host.
-func (m *Machine) awaitsNotes(vm *ledger.VM, target HostView) bool {
+func (rs *restarter) awaitsNotes(vm *ledger.VM, target HostView) bool {
 	working := slices.ContainsFunc(target.Orders, func(r haven.OrderReport) bool {
 		return r.Order == vm.Order.ID && r.Status == haven.OrderAccepted
 	})
-	return working && len(vm.Facts.Needs.Host) > 0 && m.now.Sub(m.seen[vm.ID].at) < notesWithin
+	return working && len(vm.Facts.Needs.Host) > 0 && rs.now.Sub(rs.inventories.phaseSince(vm.ID)) < notesWithin
 }

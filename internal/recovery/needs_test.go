@@ -169,11 +169,11 @@ func TestFirmwareStateGatesFailover(t *testing.T) {
 
 func TestVMIsNotStoppedForAMoveWithoutItsFirmware(t *testing.T) {
 	w, vm := needsWorld(t, haven.VMNeeds{FirmwareState: true})
-	if lacks := w.m.lacks(w.state, vm); len(lacks) > 0 {
+	if lacks := w.m.placement.lacks(w.state, vm); len(lacks) > 0 {
 		t.Errorf("its host can still be asked for the state, but: %v", lacks)
 	}
 	w.must(t, ledger.SaveFirmware{VM: vm.ID, Host: "a", Copy: ledger.FirmwareCopy{Problem: "too large"}})
-	if lacks := w.m.lacks(w.state, vm); len(lacks) != 2 {
+	if lacks := w.m.placement.lacks(w.state, vm); len(lacks) != 2 {
 		t.Errorf("its state cannot be copied, but only these hosts are ruled out: %v", lacks)
 	}
 }

@@ -36,29 +36,29 @@ func isEmptied(h *ledger.Host) bool {
 }
 
 // enters says whether a VM that the ledger does not have is to be put there, and as what.
-func (m *Machine) enters(s *ledger.State, host haven.HostID, info haven.VMInfo) (yes, passenger bool) {
-	if WhyUnprotected(s, m.cfg.ProtectAll, info) == UnprotectedUnread {
+func (pr *protector) enters(s *ledger.State, host haven.HostID, info haven.VMInfo) (yes, passenger bool) {
+	if WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread {
 		return true, false
 	}
 	return isEmptied(s.Hosts[host]) && WhyNoPassenger(s, info) == "", true
 }
 
 // passengers looks after the VMs that are in the ledger for planned work only.
-func (m *Machine) passengers(s *ledger.State) {
-	rested, lingers := m.rested, m.lingers
-	m.rested, m.lingers = map[haven.VMID]time.Time{}, map[haven.VMID]time.Time{}
-	for _, id := range m.vmIDs {
+func (pr *protector) passengers(s *ledger.State) {
+	rested, lingers := pr.idleSince, pr.nextReminder
+	pr.idleSince, pr.nextReminder = map[haven.VMID]time.Time{}, map[haven.VMID]time.Time{}
+	for _, id := range pr.vmIDs {
 		vm := s.VMs[id]
 		if !vm.Passenger {
 			continue
 		}
 		if vm.Phase == ledger.PhaseFreed {
-			m.seek(s, vm)
+			pr.seek(s, vm)
 		}
-		if !m.hasErrand(s, vm) && m.allKnow(s, vm) {
-			m.rest(s, vm, rested[id])
+		if !pr.hasErrand(s, vm) && pr.allKnow(s, vm) {
+			pr.rest(s, vm, rested[id])
 		} else if vm.Autostart && !vm.Underway() && !isEmptied(s.Hosts[vm.Owner]) {
-			m.linger(s, vm, lingers[id])
+			pr.linger(s, vm, lingers[id])
 		}
 	}
 }
@@ -71,29 +71,29 @@ const (
 
 // linger tells people of a passenger whose record does not end. Time alone must not end it:
 // another host may still have its definition (P1).
-func (m *Machine) linger(s *ledger.State, vm *ledger.VM, due time.Time) {
+func (pr *protector) linger(s *ledger.State, vm *ledger.VM, due time.Time) {
 	if due.IsZero() {
-		due = m.now.Add(lingerFor)
+		due = pr.now.Add(lingerFor)
 	}
-	if m.lingers[vm.ID] = due; m.now.Before(due) {
+	if pr.nextReminder[vm.ID] = due; pr.now.Before(due) {
 		return
 	}
-	m.lingers[vm.ID] = m.now.Add(lingerAgain)
-	m.notice(Notice{
+	pr.nextReminder[vm.ID] = pr.now.Add(lingerAgain)
+	pr.notice(Notice{
 		Kind: "vm-autostart-waits", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch),
-		Text: fmt.Sprintf("%s is not protected, and its autostart is still off after planned work: it waits %s", vm.Name, m.lingersFor(s, vm)),
+		Text: fmt.Sprintf("%s is not protected, and its autostart is still off after planned work: it waits %s", vm.Name, pr.lingersFor(s, vm)),
 	})
 }
 
 // lingersFor says what keeps the record of a passenger that is not on its way.
-func (m *Machine) lingersFor(s *ledger.State, vm *ledger.VM) string {
-	switch errand := m.hasErrand(s, vm); {
+func (pr *protector) lingersFor(s *ledger.State, vm *ledger.VM) string {
+	switch errand := pr.hasErrand(s, vm); {
 	case errand && vm.Move != nil:
 		return "for the migration that an operator asked for"
 	case errand && vm.Left != nil:
 		return "to go back to " + string(vm.Left.Host)
 	case vm.Runs() && vm.Migration != nil && vm.Migration.From != vm.Owner:
-		if _, listed := m.in.Hosts[vm.Migration.From].Inventory.Find(vm.ID); listed {
+		if _, listed := pr.in.Hosts[vm.Migration.From].Inventory.Find(vm.ID); listed {
 			return fmt.Sprintf("for %s to set its old definition aside; see the log there", vm.Migration.From)
 		}
 	}
@@ -102,19 +102,19 @@ func (m *Machine) lingersFor(s *ledger.State, vm *ledger.VM) string {
 
 // seek finds out what became of a passenger that lost its owner. No order will end its
 // migration, so the target's word does.
-func (m *Machine) seek(s *ledger.State, vm *ledger.VM) {
+func (pr *protector) seek(s *ledger.State, vm *ledger.VM) {
 	if vm.Moving() == nil {
-		m.followHand(s, vm)
-	} else if !m.landed(s, vm) {
-		m.lostWithSource(s, vm)
+		pr.locations.followHand(s, vm)
+	} else if !pr.migrations.landed(s, vm) {
+		pr.migrations.lostWithSource(s, vm)
 	}
 }
 
 // lostWithSource ends the migration of a VM that nobody starts, and that its target has not.
-func (m *Machine) lostWithSource(s *ledger.State, vm *ledger.VM) {
+func (mg *migrator) lostWithSource(s *ledger.State, vm *ledger.VM) {
 	mig := vm.Moving()
-	to := m.sayAt(s, vm.ID, mig.To, mig.ToBoot, m.seen[vm.ID].at)
-	m.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: m.now, Detail: "its host died; it is not protected, and nobody starts it"})
+	to := mg.sayAt(s, vm.ID, mig.To, mig.ToBoot, mg.inventories.phaseSince(vm.ID))
+	mg.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: mg.now, Detail: "its host died; it is not protected, and nobody starts it"})
 }
 
 // neverArrived says whether what a host has of a passenger is left of a migration whose source
@@ -129,19 +129,19 @@ func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 
 // hasErrand says whether planned work is not done with a passenger. One that is down stays
 // for the whole maintenance: a host that reboots as it gives an autostart back loses that.
-func (m *Machine) hasErrand(s *ledger.State, vm *ledger.VM) bool {
-	returns := vm.Left != nil && !m.exhausted(vm, ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At})
+func (pr *protector) hasErrand(s *ledger.State, vm *ledger.VM) bool {
+	returns := vm.Left != nil && !pr.migrations.exhausted(vm, ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At})
 	return vm.Underway() || isEmptied(s.Hosts[vm.Owner]) || vm.Runs() && (vm.Move != nil || returns)
 }
 
 // allKnow says whether every host hears whose a passenger is, and the one that it left has set
 // its definition aside. A host that is down gives no autostart back in its next boot.
-func (m *Machine) allKnow(s *ledger.State, vm *ledger.VM) bool {
-	if h := s.Hosts[vm.Owner]; h == nil || !s.Boots(h.ID, h.Boot) || m.in.Hosts[h.ID].Leave != haven.LeaveNone {
+func (pr *protector) allKnow(s *ledger.State, vm *ledger.VM) bool {
+	if h := s.Hosts[vm.Owner]; h == nil || !s.Boots(h.ID, h.Boot) || pr.in.Hosts[h.ID].Leave != haven.LeaveNone {
 		return false
 	}
 	return !slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool {
-		view := m.in.Hosts[id]
+		view := pr.in.Hosts[id]
 		if !view.Connected || !view.Inventory.Complete {
 			return id == vm.Owner || view.Verdict != haven.VerdictShutdown
 		}
@@ -152,16 +152,16 @@ func (m *Machine) allKnow(s *ledger.State, vm *ledger.VM) bool {
 }
 
 // rest ends a passenger's record when nothing has needed it for a while.
-func (m *Machine) rest(s *ledger.State, vm *ledger.VM, since time.Time) {
+func (pr *protector) rest(s *ledger.State, vm *ledger.VM, since time.Time) {
 	if since.IsZero() {
-		since = m.now
+		since = pr.now
 	}
-	if m.rested[vm.ID] = since; m.now.Sub(since) >= restFor {
-		m.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: s.Hosts[vm.Owner].Boot})
+	if pr.idleSince[vm.ID] = since; pr.now.Sub(since) >= restFor {
+		pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: s.Hosts[vm.Owner].Boot})
 	}
 }
 
 // promoted says whether somebody has chosen a passenger to be protected.
-func (m *Machine) promoted(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
-	return vm.Passenger && WhyUnprotected(s, m.cfg.ProtectAll, info) == UnprotectedUnread
+func (pr *protector) promoted(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
+	return vm.Passenger && WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread
 }

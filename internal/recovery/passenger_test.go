@@ -10,8 +10,8 @@ import (
 // A passenger that is undefined loses no protection: it had none.
 func TestUndefinedPassenger(t *testing.T) {
 	for _, passenger := range []bool{true, false} {
-		m := new(Machine)
-		m.forgetVM(&ledger.VM{Name: "web", Passenger: passenger})
+		m := New(Config{})
+		m.monitor.forgetVM(&ledger.VM{Name: "web", Passenger: passenger})
 		if text := m.out.Notices[0].Text; strings.Contains(text, "not protected any more") == passenger {
 			t.Errorf("passenger %t: %s", passenger, text)
 		}

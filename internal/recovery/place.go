@@ -24,16 +24,16 @@ type queued struct {
 const planAtOnce = 1024
 
 // place finds hosts for the VMs that nobody may run.
-func (m *Machine) place(s *ledger.State) {
+func (rs *restarter) place(s *ledger.State) {
 	var queue []queued
-	for _, turn := range m.turns(s) {
+	for _, turn := range rs.turns(s) {
 		vm := s.VMs[turn.VM]
-		if absent, ok := m.ready(s, vm, turn); ok && !m.mateMoves(s, vm) {
+		if absent, ok := rs.ready(s, vm, turn); ok && !rs.mateMoves(s, vm) {
 			queue = append(queue, queued{vm, turn, absent})
 		}
 	}
-	if len(queue) > planAtOnce && m.startsLeft(s) == 0 {
-		m.wake(200 * time.Millisecond)
+	if len(queue) > planAtOnce && rs.startsLeft(s) == 0 {
+		rs.wake(200 * time.Millisecond)
 		return
 	}
 	// Those behind have their turn when nobody before them can be started. Who only waits for a
@@ -41,7 +41,7 @@ func (m *Machine) place(s *ledger.State) {
 	var head, waiting []queued
 	for taken := false; len(queue) > 0 && !taken && len(waiting) < planAtOnce; {
 		head, queue = headOf(s, queue, planAtOnce)
-		taken, waiting = m.placeTogether(s, append(waiting, head...))
+		taken, waiting = rs.placeTogether(s, append(waiting, head...))
 	}
 }
 
@@ -80,15 +80,15 @@ func keptTogether(s *ledger.State, vm *ledger.VM) []vmrestart.PlanGroup {
 
 // placeTogether makes one plan for some VMs, and orders as many as may be started now. It says
 // whether any has got a host, and who has room at one that is busy.
-func (m *Machine) placeTogether(s *ledger.State, queue []queued) (taken bool, waiting []queued) {
+func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool, waiting []queued) {
 	vms, byID := make([]vmrestart.PlanVM, len(queue)), make(map[haven.VMID]queued, len(queue))
 	for i, q := range queue {
-		vms[i], byID[q.vm.ID] = m.wanted(s, q.vm), q
+		vms[i], byID[q.vm.ID] = rs.wanted(s, q.vm), q
 		vms[i].Priority = q.turn.Priority
 	}
-	left := m.startsLeft(s)
-	hosts := asMoved(s, Candidates(s, m.in, m.cfg), m.out.Commands)
-	for _, p := range vmrestart.Plan(vms, m.withDisks(s, vms, hosts), m.cfg.Limits) {
+	left := rs.startsLeft(s)
+	hosts := asMoved(s, Candidates(s, rs.in, rs.cfg), rs.out.Commands)
+	for _, p := range vmrestart.Plan(vms, rs.placement.withDisks(s, vms, hosts), rs.cfg.Limits) {
 		q := byID[p.VM]
 		taken = taken || p.Host != ""
 		if p.Host == "" && p.Hold == "" {
@@ -96,62 +96,62 @@ func (m *Machine) placeTogether(s *ledger.State, queue []queued) (taken bool, wa
 		}
 		if p.Host != "" && left > 0 {
 			left--
-			m.unawaited(s, q.vm, q.turn)
-			m.order(s, q.vm, p, q.absent)
+			rs.unawaited(s, q.vm, q.turn)
+			rs.order(s, q.vm, p, q.absent)
 			continue
 		}
 		if p.Host == "" && p.Hold != "" {
-			m.holdVM(q.vm, haven.Hold{Reason: p.Hold, Detail: p.Why})
+			rs.holdVM(q.vm, haven.Hold{Reason: p.Hold, Detail: p.Why})
 		}
-		m.wake(200 * time.Millisecond)
+		rs.wake(200 * time.Millisecond)
 	}
 	return taken, waiting
 }
 
 // mateMoves says whether a VM waits because one that it is strictly kept together with is
 // between two hosts: where it will be is not known before it is there.
-func (m *Machine) mateMoves(s *ledger.State, vm *ledger.VM) bool {
+func (rs *restarter) mateMoves(s *ledger.State, vm *ledger.VM) bool {
 	mine := keptTogether(s, vm)
 	if len(mine) == 0 {
 		return false
 	}
-	for _, id := range m.vmIDs {
+	for _, id := range rs.vmIDs {
 		mate := s.VMs[id]
 		mig := mate.Moving()
 		if id == vm.ID || mig == nil || mate.Phase != ledger.PhaseOwned || !slices.ContainsFunc(groupsOf(s, mate), func(g vmrestart.PlanGroup) bool { return slices.Contains(mine, g) }) {
 			continue
 		}
-		if m.now.Sub(m.moveOf(mate).since) > m.cfg.UnknownAfter {
-			m.holdVM(vm, haven.Hold{Reason: haven.HoldNoHost, Detail: fmt.Sprintf("%s, which it is kept together with, is on its way from %s to %s", mate.Name, mig.From, mig.To)})
+		if rs.now.Sub(rs.migrations.moveOf(mate).since) > rs.cfg.UnknownAfter {
+			rs.holdVM(vm, haven.Hold{Reason: haven.HoldNoHost, Detail: fmt.Sprintf("%s, which it is kept together with, is on its way from %s to %s", mate.Name, mig.From, mig.To)})
 		}
-		m.wake(200 * time.Millisecond)
+		rs.wake(200 * time.Millisecond)
 		return true
 	}
 	return false
 }
 
 // wanted describes a VM that is to be started now.
-func (m *Machine) wanted(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
-	want := Wanted(s, vm, m.cfg)
-	want.Lacks = m.lacks(s, vm)
-	if nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, m.now).inPlace {
+func (rs *restarter) wanted(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
+	want := Wanted(s, vm, rs.cfg)
+	want.Lacks = rs.placement.lacks(s, vm)
+	if nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, rs.now).inPlace {
 		want.Preferred = []haven.HostID{vm.Owner}
 	} else {
-		want.Failed = m.failures(vm)
+		want.Failed = rs.failures(vm)
 	}
-	m.tryAnyway(vm, &want)
+	rs.placement.tryAnyway(vm, &want)
 	return want
 }
 
 // startsLeft is how many more starts may be in flight in the whole cluster. One at
 // a host that does not answer is not counted: it may stay for long.
-func (m *Machine) startsLeft(s *ledger.State) int {
-	if m.cfg.StartsTotal <= 0 {
+func (rs *restarter) startsLeft(s *ledger.State) int {
+	if rs.cfg.StartsTotal <= 0 {
 		return math.MaxInt
 	}
-	left := m.cfg.StartsTotal
+	left := rs.cfg.StartsTotal
 	for _, vm := range s.VMs {
-		if vm.Phase == ledger.PhaseOrdered && m.in.Hosts[vm.Owner].Connected {
+		if vm.Phase == ledger.PhaseOrdered && rs.in.Hosts[vm.Owner].Connected {
 			left--
 		}
 	}
@@ -159,41 +159,41 @@ func (m *Machine) startsLeft(s *ledger.State) int {
 }
 
 // due says whether nothing but the word of hosts keeps a freed VM from a start.
-func (m *Machine) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bool {
+func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bool {
 	hold := haven.Hold{}
 	switch {
 	case s.Stopped(vm.Incident):
 		hold = disarmed(s)
-	case m.callRoll(s).held.Reason != "":
-		hold = m.roll.held
+	case rs.inventories.callRoll(s).held.Reason != "":
+		hold = rs.inventories.callRoll(s).held
 	case s.Kept(vm):
 		// An operator who powers a host off on purpose does not ask for its VMs to
 		// be started elsewhere; he says so when he does.
 		hold = maintenance(s.Hosts[vm.Freed.Host])
 	default:
-		hold = m.contradicted(s, vm)
+		hold = rs.contradicted(s, vm)
 	}
 	if hold.Reason != "" {
-		m.holdVM(vm, hold)
+		rs.holdVM(vm, hold)
 		return false
 	}
-	if m.homeComes(s, vm) {
+	if rs.homeComes(s, vm) {
 		return false
 	}
-	next := nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, m.now)
+	next := nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, rs.now)
 	if next.spent != "" || vm.GaveUp != nil {
-		m.giveUp(vm, next.spent)
+		rs.giveUp(vm, next.spent)
 		return false
 	}
-	if left := m.pause(vm, next); left > 0 {
+	if left := rs.pause(vm, next); left > 0 {
 		if vm.Freed.By == ledger.FreedByGone { // No start failed, so nothing says yet why it waits.
-			m.holdVM(vm, haven.Hold{Reason: haven.HoldStartFailed, Detail: fmt.Sprintf("it ended by itself again (%s), and is started %s after that; at once with 'haven vm retry %s'", vm.Freed.Detail, next.pause, vm.Name)})
+			rs.holdVM(vm, haven.Hold{Reason: haven.HoldStartFailed, Detail: fmt.Sprintf("it ended by itself again (%s), and is started %s after that; at once with 'haven vm retry %s'", vm.Freed.Detail, next.pause, vm.Name)})
 		}
-		m.wake(left)
+		rs.wake(left)
 		return false
 	}
-	if !turn.Start && m.elsewhere(vm) == "" {
-		m.waits(vm, turn)
+	if !turn.Start && rs.locations.elsewhere(vm) == "" {
+		rs.waits(vm, turn)
 		return false
 	}
 	return true
@@ -201,45 +201,40 @@ func (m *Machine) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bool 
 
 // mayBeOutside gives up a VM that somebody migrated by hand while its host died, when no
 // host of the cluster was to get it: it may have arrived outside (P1).
-func (m *Machine) mayBeOutside(vm *ledger.VM) bool {
+func (vl *vmLocator) mayBeOutside(vm *ledger.VM) bool {
 	died := vm.Freed.By == ledger.FreedByProof || vm.Freed.By == ledger.FreedByReboot
-	if !died || !vm.Migrating || vm.Forgiven >= vm.Epoch || m.cameIn(vm) {
+	if !died || !vm.Migrating || vm.Forgiven >= vm.Epoch || vl.cameIn(vm) {
 		return false
 	}
-	m.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: fmt.Sprintf("it was being migrated away from %s when that host died, and was seen on no other host of the cluster; it may run outside", vm.Owner), At: m.now, Restored: true})
+	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: fmt.Sprintf("it was being migrated away from %s when that host died, and was seen on no other host of the cluster; it may run outside", vm.Owner), At: vl.now, Restored: true})
 	return true
 }
 
 // ready says whether a freed VM may be given to a host now, and on whose word.
-func (m *Machine) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) ([]ledger.Absence, bool) {
-	at := m.seen[vm.ID]
-	if !m.due(s, vm, turn) {
-		at.due = time.Time{}
-	} else if at.due.IsZero() {
-		at.due = m.now
-	}
-	if m.seen[vm.ID] = at; at.due.IsZero() {
-		m.followHand(s, vm)
+func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) ([]ledger.Absence, bool) {
+	dueSince := rs.inventories.markDue(vm.ID, rs.due(s, vm, turn))
+	if dueSince.IsZero() {
+		rs.locations.followHand(s, vm)
 		return nil, false
 	}
-	said := m.wordOn(s, vm)
-	if m.landed(s, vm) {
+	said := rs.inventories.wordOn(s, vm)
+	if rs.migrations.landed(s, vm) {
 		return nil, false
 	}
 	switch {
 	case vm.Moving() != nil && s.NeverOrdered(vm):
-		m.lostWithSource(s, vm)
+		rs.migrations.lostWithSource(s, vm)
 		return nil, false
-	case len(said.silent) > 0 && m.now.Sub(at.due) > 2*m.cfg.AbsenceAge:
+	case len(said.silent) > 0 && rs.now.Sub(dueSince) > 2*rs.cfg.AbsenceAge:
 		// A host that goes silent for a moment is not worth a hold.
-		m.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "no word that it is not there from " + someOf(said.silent) + m.whyUnknown(s, vm.ID, said.silent) + m.ifShut(said.silent)})
+		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "no word that it is not there from " + someOf(said.silent) + rs.inventories.whyUnknown(s, vm.ID, said.silent) + rs.inventories.ifShut(said.silent)})
 		return nil, false
 	case !said.all():
 		return nil, false
 	case len(said.present) == 1:
-		m.runsAt(s, vm, said, "already")
+		rs.locations.runsAt(s, vm, said, "already")
 		return nil, false
-	case len(said.present) > 1, m.mayBeOutside(vm):
+	case len(said.present) > 1, rs.locations.mayBeOutside(vm):
 		return nil, false
 	}
 	return said.absent, true
@@ -255,15 +250,15 @@ func someOf(hosts []haven.HostID) string {
 }
 
 // whyUnknown says why a host that is heard of gives no word on a VM, and what ends that (P9).
-func (m *Machine) whyUnknown(s *ledger.State, id haven.VMID, silent []haven.HostID) string {
+func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, silent []haven.HostID) string {
 	for _, host := range silent {
-		if slices.Contains(m.startedByHand(s, s.Hosts[host]), id) {
+		if slices.Contains(ic.startedByHand(s, s.Hosts[host]), id) {
 			return fmt.Sprintf("; it was started by hand on %[1]s, whose agent does not run: start havend there; if the host is off, say so: haven fence confirm %[1]s --reason \"how you know\" --by NAME", host)
 		}
-		if info, ok := m.answers[host].inv.Find(id); ok && info.State == haven.VMUnknown && info.Reason != "" {
+		if info, ok := ic.replies[host].inv.Find(id); ok && info.State == haven.VMUnknown && info.Reason != "" {
 			return fmt.Sprintf("; %s: %s", host, info.Reason)
 		}
-		if view := m.in.Hosts[host]; view.Connected && !view.Inventory.Complete && view.Inventory.Why != "" {
+		if view := ic.in.Hosts[host]; view.Connected && !view.Inventory.Complete && view.Inventory.Why != "" {
 			return fmt.Sprintf("; %s cannot tell which VMs it has (%s): start or restart libvirtd there, or power the host off", host, view.Inventory.Why)
 		}
 	}
@@ -272,29 +267,29 @@ func (m *Machine) whyUnknown(s *ledger.State, id haven.VMID, silent []haven.Host
 
 // followHand looks for a VM that Haven does not start now, or not any more, where
 // somebody started it all the same. It is protected there from then on.
-func (m *Machine) followHand(s *ledger.State, vm *ledger.VM) {
-	at := m.copies[vm.ID]
+func (vl *vmLocator) followHand(s *ledger.State, vm *ledger.VM) {
+	at := vl.copies[vm.ID]
 	if len(at) != 1 {
 		return
 	}
-	if info, _ := m.in.Hosts[at[0]].Inventory.Find(vm.ID); info.State != haven.VMRunning {
+	if info, _ := vl.in.Hosts[at[0]].Inventory.Find(vm.ID); info.State != haven.VMRunning {
 		return // a copy that a migration left, for example
 	}
-	if said := m.words(s, vm); said.all() && slices.Equal(said.present, at) {
-		m.runsAt(s, vm, said, "already")
+	if said := vl.inventories.words(s, vm); said.all() && slices.Equal(said.present, at) {
+		vl.runsAt(s, vm, said, "already")
 	}
 }
 
 // contradicted is the hold of a VM that was freed by a proof, while the host shows
 // life of the very boot that is proved over (P1). An order that is out already
 // cannot be called back.
-func (m *Machine) contradicted(s *ledger.State, vm *ledger.VM) haven.Hold {
+func (rs *restarter) contradicted(s *ledger.State, vm *ledger.VM) haven.Hold {
 	hosts := []haven.HostID{vm.Freed.Host}
 	if in := s.Incidents[vm.Incident]; in != nil {
 		hosts = append(hosts, in.Host) // another host may have had it since, and failed
 	}
 	for _, id := range hosts {
-		h, view := s.Hosts[id], m.in.Hosts[id]
+		h, view := s.Hosts[id], rs.in.Hosts[id]
 		switch {
 		case h == nil || !h.ProvedDead() || view.Boot != h.Boot:
 		case view.Hold.Reason == haven.HoldContradiction:
@@ -308,18 +303,18 @@ func (m *Machine) contradicted(s *ledger.State, vm *ledger.VM) haven.Hold {
 }
 
 // order gives a VM to a host.
-func (m *Machine) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement, absent []ledger.Absence) {
+func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement, absent []ledger.Absence) {
 	h := s.Hosts[p.Host]
 	epoch := vm.Epoch + 1
 	o := haven.Order{
 		ID: ledger.OrderID(vm.ID, epoch), VM: vm.ID, Name: vm.Name, Epoch: epoch, Incident: vm.Incident,
-		Target: h.ID, TargetBoot: h.Boot, TargetState: h.State, Term: m.in.Term,
+		Target: h.ID, TargetBoot: h.Boot, TargetState: h.State, Term: rs.in.Term,
 		DefinitionSHA: vm.Definition.SHA, MemoryMiB: vm.MemoryMiB,
 	}
 	listed, roll := s.Fold(vm, absent)
-	m.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, At: m.now})
-	m.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s goes to %s: %s", vm.Name, h.ID, p.Why)})
-	m.wake(time.Millisecond)
+	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, At: rs.now})
+	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s goes to %s: %s", vm.Name, h.ID, p.Why)})
+	rs.wake(time.Millisecond)
 }
 
 // sendEvery is how often an order that is out is sent, which also asks how it
@@ -328,37 +323,37 @@ const sendEvery = time.Second
 
 // ordered follows an order until it is settled. The order stays with its target
 // until the target says what became of it, or is proved dead.
-func (m *Machine) ordered(s *ledger.State, vm *ledger.VM) {
+func (rs *restarter) ordered(s *ledger.State, vm *ledger.VM) {
 	o := vm.Order
 	h := s.Hosts[o.Target]
-	if h == nil || h.ProvedDead() || h.Boot != o.TargetBoot || m.reported(o.ID) {
+	if h == nil || h.ProvedDead() || h.Boot != o.TargetBoot || rs.reported(o.ID) {
 		return
 	}
-	view := m.in.Hosts[o.Target]
+	view := rs.in.Hosts[o.Target]
 	for _, r := range view.Orders {
-		if r.Order == o.ID && view.Connected && m.report(s, vm, r) {
+		if r.Order == o.ID && view.Connected && rs.report(s, vm, r) {
 			return
 		}
 	}
-	if view.Connected && view.Inventory.Has(vm.ID) == haven.Yes && !m.awaitsNotes(vm, view) {
-		m.foundRunning(s, vm)
+	if view.Connected && view.Inventory.Has(vm.ID) == haven.Yes && !rs.awaitsNotes(vm, view) {
+		rs.foundRunning(s, vm)
 	}
-	late := m.now.Sub(m.seen[vm.ID].at) > m.cfg.UnknownAfter
+	late := rs.now.Sub(rs.inventories.phaseSince(vm.ID)) > rs.cfg.UnknownAfter
 	switch why := outOfSight(h, o, view, s.Generation); {
 	case why != "" && (late || h.State != o.TargetState):
-		m.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf("order %s is at %s, %s", o.ID, o.Target, why)})
+		rs.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf("order %s is at %s, %s", o.ID, o.Target, why)})
 	case why == "" && vm.Hold.Reason == haven.HoldOrderUnknown:
-		m.holdVM(vm, haven.Hold{})
+		rs.holdVM(vm, haven.Hold{})
 	}
 	if h.State != o.TargetState {
 		return // nobody is there who could take it
 	}
-	if last, ok := m.sent[o.ID]; ok && m.now.Sub(last) < sendEvery {
-		m.wake(sendEvery - m.now.Sub(last))
+	if last, ok := rs.lastSent[o.ID]; ok && rs.now.Sub(last) < sendEvery {
+		rs.wake(sendEvery - rs.now.Sub(last))
 		return
 	}
-	if m.begin(Send{Order: o.ID, VM: vm.ID, Host: o.Target}) {
-		m.sent[o.ID] = m.now
+	if rs.begin(Send{Order: o.ID, VM: vm.ID, Host: o.Target}) {
+		rs.lastSent[o.ID] = rs.now
 	}
 }
 
@@ -386,51 +381,51 @@ func outOfSight(h *ledger.Host, o *ledger.OrderRecord, view HostView, generation
 
 // foundRunning settles an order whose report was lost, by what the target says
 // when it is asked after the order went out.
-func (m *Machine) foundRunning(s *ledger.State, vm *ledger.VM) {
-	inv, ok := m.ask(vm.Order.Target, m.seen[vm.ID].at)
+func (rs *restarter) foundRunning(s *ledger.State, vm *ledger.VM) {
+	inv, ok := rs.inventories.ask(vm.Order.Target, rs.inventories.phaseSince(vm.ID))
 	if !ok || inv.Boot != vm.Order.TargetBoot {
 		return
 	}
 	if info, listed := inv.Find(vm.ID); listed && info.State == haven.VMRunning {
-		m.report(s, vm, haven.OrderReport{Boot: inv.Boot, State: vm.Order.TargetState, Order: vm.Order.ID, VM: vm.ID, Epoch: vm.Epoch, Status: haven.OrderStarted, Detail: "found running"})
+		rs.report(s, vm, haven.OrderReport{Boot: inv.Boot, State: vm.Order.TargetState, Order: vm.Order.ID, VM: vm.ID, Epoch: vm.Epoch, Status: haven.OrderStarted, Detail: "found running"})
 	}
 }
 
 // delivered takes in what a target answered to an order.
-func (m *Machine) delivered(s *ledger.State, act Send, d Done) {
+func (rs *restarter) delivered(s *ledger.State, act Send, d Done) {
 	vm := s.VMs[act.VM]
 	if d.Err != nil || d.Report == nil || vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != act.Order {
 		return
 	}
-	m.report(s, vm, *d.Report)
+	rs.report(s, vm, *d.Report)
 }
 
 // reported says whether this step has recorded already how an order stands.
-func (m *Machine) reported(id haven.OrderID) bool {
-	return slices.ContainsFunc(m.out.Commands, func(c ledger.Command) bool {
+func (rs *restarter) reported(id haven.OrderID) bool {
+	return slices.ContainsFunc(rs.out.Commands, func(c ledger.Command) bool {
 		earlier, ok := c.(ledger.ReportOrder)
 		return ok && earlier.Report.Order == id
 	})
 }
 
 // report records what became of an order, and says whether that ends it.
-func (m *Machine) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport) bool {
+func (rs *restarter) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport) bool {
 	o := vm.Order
 	mayFree := r.State == o.TargetState || (r.Status != haven.OrderRefused && r.Status != haven.OrderFailed)
 	if r.Order != o.ID || r.Boot != o.TargetBoot || !mayFree || r.Status == haven.OrderNone || (r.Status == o.Status && r.Detail == o.Detail) {
 		return false
 	}
-	if m.reported(o.ID) {
+	if rs.reported(o.ID) {
 		return true
 	}
 	h := s.Hosts[o.Target]
-	m.propose(ledger.ReportOrder{Report: r, Host: h.ID, At: m.now})
+	rs.propose(ledger.ReportOrder{Report: r, Host: h.ID, At: rs.now})
 	if !r.Status.Final() {
 		return false
 	}
-	m.wake(time.Millisecond)
+	rs.wake(time.Millisecond)
 	if n := len(vm.Attempts); !r.Locked || n == 0 || !vm.Attempts[n-1].Locked { // each 2 s the same is no news
-		m.notice(Notice{Kind: "vm-" + string(r.Status), Alarm: r.Status != haven.OrderStarted, Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(r.Epoch), Text: vm.Name + " on " + string(h.ID) + ": " + string(r.Status) + " " + r.Detail})
+		rs.notice(Notice{Kind: "vm-" + string(r.Status), Alarm: r.Status != haven.OrderStarted, Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(r.Epoch), Text: vm.Name + " on " + string(h.ID) + ": " + string(r.Status) + " " + r.Detail})
 	}
 	return true
 }

@@ -57,23 +57,23 @@ func WhyUnprotected(s *ledger.State, protectAll bool, info haven.VMInfo) Unprote
 
 // protect fetches the definitions of VMs that are to be protected, or that
 // changed. What reports say is a hint; the fetch brings the truth.
-func (m *Machine) protect(s *ledger.State) {
-	for _, id := range m.vmIDs {
-		m.unprotect(s, s.VMs[id])
+func (pr *protector) protect(s *ledger.State) {
+	for _, id := range pr.vmIDs {
+		pr.unprotect(s, s.VMs[id])
 	}
-	fetching, total := m.fetching()
-	next, _ := slices.BinarySearch(m.hostIDs, m.fetchFrom)
-	for _, host := range slices.Concat(m.hostIDs[next:], m.hostIDs[:next]) {
+	fetching, total := pr.fetching()
+	next, _ := slices.BinarySearch(pr.hostIDs, pr.nextFetchHost)
+	for _, host := range slices.Concat(pr.hostIDs[next:], pr.hostIDs[:next]) {
 		if total == fetchesTotal {
-			m.fetchFrom = host
+			pr.nextFetchHost = host
 			return
 		}
-		view := m.in.Hosts[host]
+		view := pr.in.Hosts[host]
 		if !view.Connected {
 			continue
 		}
 		for _, info := range view.Inventory.VMs {
-			if total < fetchesTotal && fetching[host] < fetchesPerHost && m.wantsFetch(s, host, info) && m.fetch(s, host, info) {
+			if total < fetchesTotal && fetching[host] < fetchesPerHost && pr.wantsFetch(s, host, info) && pr.fetch(s, host, info) {
 				fetching[host]++
 				total++
 			}
@@ -81,21 +81,21 @@ func (m *Machine) protect(s *ledger.State) {
 	}
 }
 
-func (m *Machine) wantsFetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
+func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
 	if info.DefinitionSHA == "" || info.Manager != "" {
 		return false
 	}
 	vm := s.VMs[info.ID]
 	if vm == nil {
-		yes, _ := m.enters(s, host, info)
+		yes, _ := pr.enters(s, host, info)
 		return yes
 	}
 	if vm.Phase != ledger.PhaseOwned || vm.Owner != host || !info.Persistent && vm.OnTheMove() || lostLiveChanges(vm, info) {
 		return false
 	}
 	claim := s.Claimable(vm) && info.State == haven.VMRunning
-	return vm.Definition.SHA != info.DefinitionSHA || unread(vm) || claim || m.promoted(s, vm, info) ||
-		mayListNeeds(vm, info) && (needsOutdated(s, vm) || m.doubtsNeeds(vm))
+	return vm.Definition.SHA != info.DefinitionSHA || unread(vm) || claim || pr.promoted(s, vm, info) ||
+		mayListNeeds(vm, info) && (needsOutdated(s, vm) || pr.doubtsNeeds(vm))
 }
 
 // lostLiveChanges reports whether a VM has ended although it is to run. libvirt has then dropped
@@ -111,41 +111,41 @@ const toldWithin = 2 * time.Second
 // unprotect lets a VM go that is not to be protected any more. It stays until a host
 // says that it has the very definition that the ledger has, which may be the only
 // one left; it is not started meanwhile if an operator said so.
-func (m *Machine) unprotect(s *ledger.State, vm *ledger.VM) {
-	why := chosen(s, m.cfg.ProtectAll, vm.ID, vm.Facts.HasPolicy || unread(vm))
+func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
+	why := chosen(s, pr.cfg.ProtectAll, vm.ID, vm.Facts.HasPolicy || unread(vm))
 	if why == "" || vm.Passenger || vm.Phase == ledger.PhaseOrdered || vm.Underway() {
 		return
 	}
-	for _, host := range m.hostIDs {
-		view := m.in.Hosts[host]
+	for _, host := range pr.hostIDs {
+		view := pr.in.Hosts[host]
 		info, listed := view.Inventory.Find(vm.ID)
 		// A transient VM loses nothing that it would have without Haven.
 		kept := listed && (info.Persistent || host == vm.Owner && info.State.Present()) && info.DefinitionSHA == vm.Definition.SHA
 		// An operator gives up one that only a restored copy knows, or whose definition is
 		// gone from all hosts with its user's last word that it is not to run.
-		gone := vm.Unclaimed() && vm.Phase == ledger.PhaseFreed || vm.Desired == ledger.DesiredStopped && !m.listedAnywhere(vm)
+		gone := vm.Unclaimed() && vm.Phase == ledger.PhaseFreed || vm.Desired == ledger.DesiredStopped && !pr.listedAnywhere(vm)
 		kept = kept || why == UnprotectedOperator && gone
 		if !view.Connected || !kept || vm.Phase == ledger.PhaseOwned && host != vm.Owner {
 			continue
 		}
-		if left := toldWithin - m.now.Sub(s.Hosts[host].RegisteredAt); left > 0 && left <= toldWithin {
-			m.wake(left)
+		if left := toldWithin - pr.now.Sub(s.Hosts[host].RegisteredAt); left > 0 && left <= toldWithin {
+			pr.wake(left)
 			return
 		}
-		m.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: s.Hosts[host].Boot})
+		pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: s.Hosts[host].Boot})
 		text := vm.Name + " is not protected any more: restart.protect is opt-in, and nobody chose it"
 		if why == UnprotectedOperator {
 			text = vm.Name + " is not protected any more: " + s.Wishes[vm.ID].By + " said so"
 		}
-		m.notice(Notice{Kind: "vm-unprotected", Host: host, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
+		pr.notice(Notice{Kind: "vm-unprotected", Host: host, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
 		return
 	}
 }
 
 // listedAnywhere says whether a host has a VM's definition, by its last report.
-func (m *Machine) listedAnywhere(vm *ledger.VM) bool {
-	return slices.ContainsFunc(m.hostIDs, func(id haven.HostID) bool {
-		_, listed := m.latest(id).Find(vm.ID)
+func (pr *protector) listedAnywhere(vm *ledger.VM) bool {
+	return slices.ContainsFunc(pr.hostIDs, func(id haven.HostID) bool {
+		_, listed := pr.latest(id).Find(vm.ID)
 		return listed
 	})
 }
@@ -166,26 +166,26 @@ const (
 )
 
 // fetch asks for a definition, and says whether it did.
-func (m *Machine) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
+func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
 	act, again := Fetch{Host: host, VM: info.ID}, fetchAgain
-	if vm := s.VMs[info.ID]; vm != nil && vm.Definition.SHA == info.DefinitionSHA && !s.Claimable(vm) && !m.promoted(s, vm, info) {
+	if vm := s.VMs[info.ID]; vm != nil && vm.Definition.SHA == info.DefinitionSHA && !s.Claimable(vm) && !pr.promoted(s, vm, info) {
 		again = readAgain
 	}
 	tried := act.Key() + info.DefinitionSHA
 	if vm := s.VMs[info.ID]; vm != nil && needsOutdated(s, vm) {
 		tried, again = fmt.Sprintf("%s/%d", tried, vm.Epoch), min(again, needsAgain)
 	}
-	if at, ok := m.fetched[tried]; ok && m.now.Sub(at) < again || !m.begin(act) {
+	if at, ok := pr.lastFetch[tried]; ok && pr.now.Sub(at) < again || !pr.begin(act) {
 		return false
 	}
-	m.fetched[tried] = m.now
+	pr.lastFetch[tried] = pr.now
 	return true
 }
 
 // fetching counts the definitions that each host is being asked for, and all of them.
-func (m *Machine) fetching() (count map[haven.HostID]int, total int) {
+func (pr *protector) fetching() (count map[haven.HostID]int, total int) {
 	count = map[haven.HostID]int{}
-	for key := range m.flying {
+	for key := range pr.inFlight {
 		if rest, ok := strings.CutPrefix(key, "fetch/"); ok {
 			host, _, _ := strings.Cut(rest, "/")
 			count[haven.HostID(host)]++
@@ -197,22 +197,22 @@ func (m *Machine) fetching() (count map[haven.HostID]int, total int) {
 
 // protected takes in a definition. A VM is protected only from the moment the
 // ledger has it.
-func (m *Machine) protected(s *ledger.State, act Fetch, d Done) {
+func (pr *protector) protected(s *ledger.State, act Fetch, d Done) {
 	if d.Err != nil || d.Definition.SHA == "" {
 		return
 	}
-	enters, passenger := m.enters(s, act.Host, d.Info)
+	enters, passenger := pr.enters(s, act.Host, d.Info)
 	switch vm := s.VMs[act.VM]; {
 	case d.Info.DefinitionSHA != d.Definition.SHA:
 		return // its name and size are those of another definition
 	case vm == nil && !enters, vm != nil && lostLiveChanges(vm, d.Info):
 		return
-	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !needsNews(s, vm, d) && !s.Claimable(vm) && !m.promoted(s, vm, d.Info):
+	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !needsNews(s, vm, d) && !s.Claimable(vm) && !pr.promoted(s, vm, d.Info):
 		return // nothing new
 	case vm != nil:
 		passenger = passenger && vm.Passenger
 	}
-	m.protectVM(s, act.Record(d, passenger))
+	pr.protectVM(s, act.Record(d, passenger))
 }
 
 // Record is what puts a VM into the ledger whose definition was fetched.

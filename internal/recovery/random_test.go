@@ -176,12 +176,12 @@ func newChaos(t *rapid.T) *chaos {
 
 // checkRoll holds the short way to the word of all hosts against the long one (P1).
 func (c *chaos) checkRoll() {
-	r := c.m.roll
+	r := c.m.inventories.survey
 	for id, vm := range c.state.VMs {
-		if vm.Phase != ledger.PhaseFreed || r.absent == nil || !r.since.After(c.m.seen[id].at) || r.some[id] {
+		if vm.Phase != ledger.PhaseFreed || r.absent == nil || !r.since.After(c.m.inventories.phases[id].at) || r.some[id] {
 			continue
 		}
-		if said := c.m.words(c.state, vm); !said.all() || len(said.present) > 0 || !slices.Equal(said.absent, r.absent) {
+		if said := c.m.inventories.words(c.state, vm); !said.all() || len(said.present) > 0 || !slices.Equal(said.absent, r.absent) {
 			c.violation("P1: %s counts as absent everywhere, and the hosts say %+v", c.names[id], said)
 		}
 	}

@@ -157,7 +157,7 @@ func TestOperatorsOffStaysOff(t *testing.T) {
 		if on := logged("act    switch on a") > 0; on == operator {
 			t.Errorf("powered off by an operator: %v; switched on: %v", operator, on)
 		}
-		if why := w.m.staysOff(w.state, w.state.Hosts["a"], &ledger.Incident{Host: "a", OpenedAt: w.now.Add(-5 * time.Minute)}); strings.Contains(why, "powered off by maria") != operator {
+		if why := w.m.fencing.staysOff(w.state, w.state.Hosts["a"], &ledger.Incident{Host: "a", OpenedAt: w.now.Add(-5 * time.Minute)}); strings.Contains(why, "powered off by maria") != operator {
 			t.Errorf("powered off by an operator: %v; told why it stays off: %q", operator, why)
 		}
 	}
@@ -169,7 +169,7 @@ func TestOnlyWhatIsOffIsSwitchedOn(t *testing.T) {
 	m := New(Config{Action: haven.ActionReboot})
 	for kind, want := range map[haven.ProofKind]bool{haven.ProofPowerOff: true, haven.ProofDevice: false, haven.ProofOperator: false} {
 		p := &haven.Proof{Kind: kind, Host: "a", Boot: "a1"}
-		if got := m.cycles(&ledger.Host{ID: "a", Boot: "a1", Proof: p}, &ledger.Incident{Host: "a", Boot: "a1", Proof: p, Attempts: []ledger.FenceAttempt{{N: 1}}}); got != want {
+		if got := m.fencing.cycles(&ledger.Host{ID: "a", Boot: "a1", Proof: p}, &ledger.Incident{Host: "a", Boot: "a1", Proof: p, Attempts: []ledger.FenceAttempt{{N: 1}}}); got != want {
 			t.Errorf("after a proof of kind %s: %v", kind, got)
 		}
 	}

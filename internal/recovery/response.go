@@ -41,33 +41,33 @@ const handOverEvery = 5 * time.Second
 
 // handOver makes a hypervisor the master, if a witness is: only who sees a store learns
 // from the beats of a host that is cut off which VMs it has, and which it has stopped.
-func (m *Machine) handOver(s *ledger.State) {
-	self := s.Hosts[m.in.Self]
+func (ic *inventoryCache) handOver(s *ledger.State) {
+	self := s.Hosts[ic.in.Self]
 	if self == nil || self.Role != haven.RoleWitness {
 		return
 	}
-	if left := handOverEvery - m.now.Sub(m.handedAt); !m.handedAt.IsZero() && left > 0 {
-		m.wake(left)
+	if left := handOverEvery - ic.now.Sub(ic.lastHandOver); !ic.lastHandOver.IsZero() && left > 0 {
+		ic.wake(left)
 		return
 	}
-	able := slices.DeleteFunc(slices.Clone(m.hostIDs), func(id haven.HostID) bool {
-		h, view := s.Hosts[id], m.in.Hosts[id]
+	able := slices.DeleteFunc(slices.Clone(ic.hostIDs), func(id haven.HostID) bool {
+		h, view := s.Hosts[id], ic.in.Hosts[id]
 		return h.Role == haven.RoleWitness || !view.Connected || view.Verdict != haven.VerdictHealthy
 	})
 	if len(able) == 0 {
 		return
 	}
-	to := able[m.handed%len(able)]
-	if m.begin(HandOver{To: to}) {
-		m.handed, m.handedAt = m.handed+1, m.now
+	to := able[ic.handOvers%len(able)]
+	if ic.begin(HandOver{To: to}) {
+		ic.handOvers, ic.lastHandOver = ic.handOvers+1, ic.now
 	}
 }
 
 // handedOver takes in the end of a hand-over. The next host is asked at once when one has no
 // vote, until all were asked.
-func (m *Machine) handedOver(d Done) {
-	if d.Err != nil && m.handed%len(m.hostIDs) != 0 {
-		m.handedAt = time.Time{}
+func (ic *inventoryCache) handedOver(d Done) {
+	if d.Err != nil && ic.handOvers%len(ic.hostIDs) != 0 {
+		ic.lastHandOver = time.Time{}
 	}
 }
 
@@ -79,12 +79,12 @@ const (
 
 // respond carries out what the operator configured for a host that is alive and
 // in trouble. Without that nothing is ever stopped (P4).
-func (m *Machine) respond(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+func (rp *responder) respond(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	switch {
 	case view.Verdict == haven.VerdictIsolated:
-		m.takeReleased(s, h, in, view)
-	case view.Verdict == haven.VerdictStorageLost && m.stopsAnyLost(s, h, in):
-		m.stopAll(s, h, in, view)
+		rp.takeReleased(s, h, in, view)
+	case view.Verdict == haven.VerdictStorageLost && rp.stopsAnyLost(s, h, in):
+		rp.stopAll(s, h, in, view)
 	}
 }
 
@@ -105,58 +105,58 @@ func onIsolation(owner haven.HostID, policy haven.Policy) haven.IsolationPolicy 
 
 // stopsIsolated says whether a VM is stopped by its own host while that is isolated:
 // by its policy, or else by the host's configuration.
-func (m *Machine) stopsIsolated(s *ledger.State, vm *ledger.VM) bool {
+func (rp *responder) stopsIsolated(s *ledger.State, vm *ledger.VM) bool {
 	if policy := onIsolation(vm.Owner, s.PolicyOf(vm)); policy != "" {
 		return policy != haven.IsolationLeave
 	}
-	return m.cfg.StopsIsolated[vm.Owner]
+	return rp.cfg.StopsIsolated[vm.Owner]
 }
 
 // stopsLost says whether a VM is stopped when its host lost its storage.
-func (m *Machine) stopsLost(s *ledger.State, vm *ledger.VM) bool {
+func (rp *responder) stopsLost(s *ledger.State, vm *ledger.VM) bool {
 	switch policy := s.PolicyOf(vm); {
 	case boundTo(vm.Owner, policy):
 		return false
 	case policy.StorageLost != "":
 		return policy.StorageLost == haven.StorageLostRestart
 	}
-	return m.cfg.StopsStorageLost[vm.Owner]
+	return rp.cfg.StopsStorageLost[vm.Owner]
 }
 
 // stopsAnyLost says whether there is, or was, something to do for a host that lost
 // its storage.
-func (m *Machine) stopsAnyLost(s *ledger.State, h *ledger.Host, in *ledger.Incident) bool {
-	return m.cfg.StopsStorageLost[h.ID] || in.Response == ResponseStorageLost ||
-		slices.ContainsFunc(runsAt(s, h), func(vm *ledger.VM) bool { return m.stopsLost(s, vm) })
+func (rp *responder) stopsAnyLost(s *ledger.State, h *ledger.Host, in *ledger.Incident) bool {
+	return rp.cfg.StopsStorageLost[h.ID] || in.Response == ResponseStorageLost ||
+		slices.ContainsFunc(runsAt(s, h), func(vm *ledger.VM) bool { return rp.stopsLost(s, vm) })
 }
 
 // responds says whether a response decides what is written of a host's hold.
-func (m *Machine) responds(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
-	return view.Verdict == haven.VerdictStorageLost && m.now.Sub(m.lost[h.ID]) >= m.cfg.StorageLostDelay && m.stopsAnyLost(s, h, in)
+func (rp *responder) responds(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
+	return view.Verdict == haven.VerdictStorageLost && rp.now.Sub(rp.storageLostSince[h.ID]) >= rp.cfg.StorageLostDelay && rp.stopsAnyLost(s, h, in)
 }
 
 // takeReleased frees the VMs that an isolated host stopped, by the word of its
 // own beat: a complete list, newer than anything that this master knows of the
 // VM, in which it is not. The host leaves a VM out only when it is gone (P1).
-func (m *Machine) takeReleased(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
-	vms := slices.DeleteFunc(runsAt(s, h), func(vm *ledger.VM) bool { return !m.stopsIsolated(s, vm) })
+func (rp *responder) takeReleased(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+	vms := slices.DeleteFunc(runsAt(s, h), func(vm *ledger.VM) bool { return !rp.stopsIsolated(s, vm) })
 	if len(vms) > 0 {
-		m.handOver(s)
+		rp.inventories.handOver(s)
 	}
 	if !view.Beat.Releasing || view.Beat.Boot != h.Boot || len(vms) == 0 {
 		return
 	}
 	if in.Response != ResponseIsolation {
-		m.beginResponse(h, in, ResponseIsolation, "response to isolation: its beat says that it stops its VMs, so that they may be started elsewhere")
+		rp.beginResponse(h, in, ResponseIsolation, "response to isolation: its beat says that it stops its VMs, so that they may be started elsewhere")
 		return
 	}
 	for _, vm := range vms {
-		if vm.OnTheMove() || m.departed(vm) || !beatSaysAbsent(view.Beat, vm.ID, h.Boot, m.seen[vm.ID].at) {
+		if vm.OnTheMove() || rp.locations.departed(vm) || !beatSaysAbsent(view.Beat, vm.ID, h.Boot, rp.inventories.phaseSince(vm.ID)) {
 			continue
 		}
-		m.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByBeat, At: m.now, Detail: "the isolated host's beat says that it stopped it"})
-		m.notice(Notice{Kind: "vm-released", Host: h.ID, VM: vm.ID, Incident: in.ID, Text: vm.Name + " was stopped by its isolated host, as configured"})
-		m.wake(time.Millisecond)
+		rp.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByBeat, At: rp.now, Detail: "the isolated host's beat says that it stopped it"})
+		rp.notice(Notice{Kind: "vm-released", Host: h.ID, VM: vm.ID, Incident: in.ID, Text: vm.Name + " was stopped by its isolated host, as configured"})
+		rp.wake(time.Millisecond)
 	}
 }
 
@@ -174,59 +174,59 @@ func runsAt(s *ledger.State, h *ledger.Host) []*ledger.VM {
 
 // beginResponse writes a response down before anything is done (P7). Which VMs end
 // on the host from here on were not stopped by their users.
-func (m *Machine) beginResponse(h *ledger.Host, in *ledger.Incident, response, what string) {
-	m.propose(ledger.NoteIncident{ID: in.ID, Response: response, Entry: m.entry(nil, "%s", what)})
-	m.notice(Notice{Kind: "response", Alarm: true, Host: h.ID, Incident: in.ID, Text: what})
-	m.wake(time.Millisecond)
+func (rp *responder) beginResponse(h *ledger.Host, in *ledger.Incident, response, what string) {
+	rp.propose(ledger.NoteIncident{ID: in.ID, Response: response, Entry: rp.entry(nil, "%s", what)})
+	rp.notice(Notice{Kind: "response", Alarm: true, Host: h.ID, Incident: in.ID, Text: what})
+	rp.wake(time.Millisecond)
 }
 
 // stopAll stops the VMs of a host that lost its storage, one by one, when there is
 // a host for each.
-func (m *Machine) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
-	if left := m.cfg.StorageLostDelay - m.now.Sub(m.lost[h.ID]); left > 0 {
-		m.wake(left)
+func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+	if left := rp.cfg.StorageLostDelay - rp.now.Sub(rp.storageLostSince[h.ID]); left > 0 {
+		rp.wake(left)
 		return
 	}
-	if hold := m.noResponse(s, h, view); hold.Reason != "" {
-		m.hold(in, hold)
+	if hold := rp.noResponse(s, h, view); hold.Reason != "" {
+		rp.hold(in, hold)
 		return
 	}
-	m.hold(in, haven.Hold{})
-	vms := slices.DeleteFunc(runsAt(s, h), func(vm *ledger.VM) bool { return !m.stopsLost(s, vm) })
+	rp.hold(in, haven.Hold{})
+	vms := slices.DeleteFunc(runsAt(s, h), func(vm *ledger.VM) bool { return !rp.stopsLost(s, vm) })
 	if in.Response != ResponseStorageLost {
 		if len(vms) > 0 {
-			m.beginResponse(h, in, ResponseStorageLost, fmt.Sprintf("response to lost storage after %s: its %d VMs are stopped there, to be started elsewhere", m.cfg.StorageLostDelay, len(vms)))
+			rp.beginResponse(h, in, ResponseStorageLost, fmt.Sprintf("response to lost storage after %s: its %d VMs are stopped there, to be started elsewhere", rp.cfg.StorageLostDelay, len(vms)))
 		}
 		return
 	}
 	// Those that were asked to stop keep the room that was found for them.
-	slices.SortStableFunc(vms, func(x, y *ledger.VM) int { return cmp.Compare(m.asks(y), m.asks(x)) })
-	left, others := m.room(s, h.ID), m.others(s, h)
+	slices.SortStableFunc(vms, func(x, y *ledger.VM) int { return cmp.Compare(rp.asks(y), rp.asks(x)) })
+	left, others := rp.placement.room(s, h.ID), rp.placement.others(s, h)
 	for _, vm := range vms {
 		r, treated := vm.Treated()
-		switch why := m.barred(s, vm, others); {
+		switch why := rp.placement.barred(s, vm, others); {
 		case vm.OnTheMove():
 		case treated && r.Do == ledger.TreatStop:
-			m.stop(h, vm) // room found its place already
-		case why != "" && m.asks(vm) == 0:
-			m.holdVM(vm, haven.Hold{Reason: haven.HoldNoHost, Detail: "its host lost its storage, and no other host may run it; it is left where it is: " + why})
+			rp.stop(h, vm) // room found its place already
+		case why != "" && rp.asks(vm) == 0:
+			rp.holdVM(vm, haven.Hold{Reason: haven.HoldNoHost, Detail: "its host lost its storage, and no other host may run it; it is left where it is: " + why})
 		case left.take(vm.MemoryMiB):
-			m.stop(h, vm)
+			rp.stop(h, vm)
 		default:
-			m.holdVM(vm, haven.Hold{Reason: haven.HoldCapacity, Detail: "its host lost its storage, and no other host has room for it; it is left where it is"})
+			rp.holdVM(vm, haven.Hold{Reason: haven.HoldCapacity, Detail: "its host lost its storage, and no other host has room for it; it is left where it is"})
 		}
 	}
 }
 
 // noResponse says what forbids a response now.
-func (m *Machine) noResponse(s *ledger.State, h *ledger.Host, view HostView) haven.Hold {
+func (rp *responder) noResponse(s *ledger.State, h *ledger.Host, view HostView) haven.Hold {
 	switch {
 	case s.Disarm != nil:
 		return disarmed(s)
 	case h.Maintenance != nil:
 		return maintenance(h)
-	case len(m.in.Brakes) > 0:
-		return m.in.Brakes[0]
+	case len(rp.in.Brakes) > 0:
+		return rp.in.Brakes[0]
 	case view.Hold.Reason != "":
 		return view.Hold
 	case !view.Connected:
@@ -256,18 +256,18 @@ func (r room) take(mib uint64) bool {
 // room is what is left on the others for the VMs of a host: a VM that is stopped for nothing
 // is worse off than before. VMs that wait for a host, and those that are being stopped to
 // be started elsewhere, come first.
-func (m *Machine) room(s *ledger.State, of haven.HostID) room {
+func (pl *placer) room(s *ledger.State, of haven.HostID) room {
 	left := room{}
-	for _, c := range Candidates(s, m.in, m.cfg) {
+	for _, c := range Candidates(s, pl.in, pl.cfg) {
 		if c.ID != of && c.Refuses == "" {
 			left[c.ID] = c.FreeMiB
 		}
 	}
-	for _, id := range m.vmIDs {
+	for _, id := range pl.vmIDs {
 		vm := s.VMs[id]
-		waits := vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && m.startsElsewhere(s, vm)
+		waits := vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && pl.startsElsewhere(s, vm)
 		r, treated := vm.Treated()
-		stops := vm.Owner != of && m.asks(vm) > 0 || treated && r.Do == ledger.TreatStop
+		stops := vm.Owner != of && pl.pendingStops(vm) > 0 || treated && r.Do == ledger.TreatStop
 		if waits || vm.Phase == ledger.PhaseOwned && stops {
 			left.take(vm.MemoryMiB)
 		}
@@ -276,13 +276,13 @@ func (m *Machine) room(s *ledger.State, of haven.HostID) room {
 }
 
 // startsElsewhere says whether a VM that waits will take room on another host when it can.
-func (m *Machine) startsElsewhere(s *ledger.State, vm *ledger.VM) bool {
+func (pl *placer) startsElsewhere(s *ledger.State, vm *ledger.VM) bool {
 	return vm.GaveUp == nil && !s.Kept(vm) && len(vm.Obstacles()) == 0 && s.PolicyOf(vm).Priority != haven.PriorityOff
 }
 
 // others are the hosts that could take what a host has now.
-func (m *Machine) others(s *ledger.State, h *ledger.Host) []vmrestart.PlanHost {
-	all := slices.DeleteFunc(Candidates(s, m.in, m.cfg), func(c vmrestart.PlanHost) bool { return c.ID == h.ID })
+func (pl *placer) others(s *ledger.State, h *ledger.Host) []vmrestart.PlanHost {
+	all := slices.DeleteFunc(Candidates(s, pl.in, pl.cfg), func(c vmrestart.PlanHost) bool { return c.ID == h.ID })
 	for i := range all {
 		all[i].Starting = 0 // one that waits for its turn has a place all the same
 	}
@@ -291,8 +291,8 @@ func (m *Machine) others(s *ledger.State, h *ledger.Host) []vmrestart.PlanHost {
 
 // othersFor are the hosts that could take one VM, while the others stay on its host: those
 // that it is kept together with keep it there.
-func (m *Machine) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost {
-	all := Candidates(s, m.in, m.cfg)
+func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost {
+	all := Candidates(s, pl.in, pl.cfg)
 	leaving(s, all, vm)
 	for i := range all {
 		all[i].Starting = 0
@@ -305,10 +305,10 @@ func (m *Machine) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost
 
 // barred says why none of these hosts may run a VM, or nothing when one may. Whether
 // there is room for all at once is for room to say.
-func (m *Machine) barred(s *ledger.State, vm *ledger.VM, others []vmrestart.PlanHost) string {
-	vms := []vmrestart.PlanVM{Wanted(s, vm, m.cfg)}
-	vms[0].Lacks = m.lacks(s, vm)
-	p := vmrestart.Plan(vms, m.withDisks(s, vms, others), m.cfg.Limits)[0]
+func (pl *placer) barred(s *ledger.State, vm *ledger.VM, others []vmrestart.PlanHost) string {
+	vms := []vmrestart.PlanVM{Wanted(s, vm, pl.cfg)}
+	vms[0].Lacks = pl.lacks(s, vm)
+	p := vmrestart.Plan(vms, pl.withDisks(s, vms, others), pl.cfg.Limits)[0]
 	if p.Host != "" || p.Hold == haven.HoldCapacity {
 		return ""
 	}
@@ -316,8 +316,8 @@ func (m *Machine) barred(s *ledger.State, vm *ledger.VM, others []vmrestart.Plan
 }
 
 // asks is 1 for a VM that is being stopped, else 0.
-func (m *Machine) asks(vm *ledger.VM) int {
-	if _, asked := m.stops[stopOf(vm).Key()]; asked {
+func (rp *responder) asks(vm *ledger.VM) int {
+	if _, asked := rp.lastStop[stopOf(vm).Key()]; asked {
 		return 1
 	}
 	return 0
@@ -327,41 +327,41 @@ func stopOf(vm *ledger.VM) Stop {
 	return Stop{Host: vm.Owner, Boot: vm.OwnerBoot, VM: vm.ID, Epoch: vm.Epoch}
 }
 
-func (m *Machine) stop(h *ledger.Host, vm *ledger.VM) {
+func (rp *responder) stop(h *ledger.Host, vm *ledger.VM) {
 	act := stopOf(vm)
-	if last, ok := m.stops[act.Key()]; ok && m.now.Sub(last) < stopEvery {
-		m.wake(stopEvery - m.now.Sub(last))
+	if last, ok := rp.lastStop[act.Key()]; ok && rp.now.Sub(last) < stopEvery {
+		rp.wake(stopEvery - rp.now.Sub(last))
 		return
 	}
 	flying := 0
-	for key := range m.flying {
+	for key := range rp.inFlight {
 		if prefix := "stop/" + string(h.ID) + "/"; len(key) > len(prefix) && key[:len(prefix)] == prefix {
 			flying++
 		}
 	}
-	if flying < stopsPerHost && m.begin(act) {
-		m.stops[act.Key()] = m.now
+	if flying < stopsPerHost && rp.begin(act) {
+		rp.lastStop[act.Key()] = rp.now
 	}
 }
 
 // stopped takes in what became of a stop. Only the proof that the VM is gone frees
 // it; on storage that hangs that is not to be had (P1).
-func (m *Machine) stopped(s *ledger.State, act Stop, d Done) {
+func (rp *responder) stopped(s *ledger.State, act Stop, d Done) {
 	vm, h := s.VMs[act.VM], s.Hosts[act.Host]
 	if vm == nil || h == nil || vm.Phase != ledger.PhaseOwned || vm.Epoch != act.Epoch || vm.Owner != act.Host || h.Boot != act.Boot {
 		return
 	}
 	if d.Err == nil && d.Gone == haven.Yes {
-		m.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByStop, At: m.now, Detail: d.Detail})
-		m.notice(Notice{Kind: "vm-released", Host: h.ID, VM: vm.ID, Incident: h.Incident, Text: vm.Name + " was stopped on its host, as configured: " + d.Detail})
-		m.wake(time.Millisecond)
+		rp.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByStop, At: rp.now, Detail: d.Detail})
+		rp.notice(Notice{Kind: "vm-released", Host: h.ID, VM: vm.ID, Incident: h.Incident, Text: vm.Name + " was stopped on its host, as configured: " + d.Detail})
+		rp.wake(time.Millisecond)
 		return
 	}
 	why := d.Detail
 	if d.Err != nil {
 		why = d.Err.Error()
 	}
-	m.holdVM(vm, unproved(why))
+	rp.holdVM(vm, unproved(why))
 }
 
 func unproved(why string) haven.Hold {
@@ -369,21 +369,21 @@ func unproved(why string) haven.Hold {
 }
 
 // stopping says whether a VM's owner is being asked to stop it.
-func (m *Machine) stopping(s *ledger.State, vm *ledger.VM) bool {
+func (rp *responder) stopping(s *ledger.State, vm *ledger.VM) bool {
 	h := s.Hosts[vm.Owner]
 	in := s.Incidents[h.Incident]
-	return in != nil && in.Response == ResponseStorageLost && m.in.Hosts[h.ID].Verdict == haven.VerdictStorageLost && m.stopsLost(s, vm)
+	return in != nil && in.Response == ResponseStorageLost && rp.in.Hosts[h.ID].Verdict == haven.VerdictStorageLost && rp.stopsLost(s, vm)
 }
 
 // wasReleased says whether a VM that is shut off on its owner was stopped by a
 // response there, and not by its user: the agent remembers it, and so does the
 // incident.
-func (m *Machine) wasReleased(s *ledger.State, vm *ledger.VM, view HostView) bool {
+func (rp *responder) wasReleased(s *ledger.State, vm *ledger.VM, view HostView) bool {
 	if slices.Contains(view.Released, vm.ID) {
 		return true
 	}
 	in := s.Incidents[s.Hosts[vm.Owner].Incident]
-	return in != nil && (in.Response == ResponseIsolation && m.stopsIsolated(s, vm) || in.Response == ResponseStorageLost && m.stopsLost(s, vm))
+	return in != nil && (in.Response == ResponseIsolation && rp.stopsIsolated(s, vm) || in.Response == ResponseStorageLost && rp.stopsLost(s, vm))
 }
 
 // maintenance is the hold of a host that an operator has in maintenance.

@@ -90,14 +90,14 @@ func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 
 // pause returns how long a VM must still wait after attempts that failed. It counts
 // from the time in the ledger, so that a new master does not begin anew.
-func (m *Machine) pause(vm *ledger.VM, r nextTry) time.Duration {
-	return r.pause - max(m.now.Sub(vm.Freed.At), m.now.Sub(m.seen[vm.ID].at))
+func (rs *restarter) pause(vm *ledger.VM, r nextTry) time.Duration {
+	return r.pause - max(rs.now.Sub(vm.Freed.At), rs.now.Sub(rs.inventories.phaseSince(vm.ID)))
 }
 
 // giveUp records that the attempts to start a VM are used up, and holds it.
-func (m *Machine) giveUp(vm *ledger.VM, why string) {
+func (rs *restarter) giveUp(vm *ledger.VM, why string) {
 	if vm.GaveUp == nil {
-		m.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: why, At: m.now})
+		rs.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: why, At: rs.now})
 	} else {
 		why = vm.GaveUp.Why
 	}
@@ -105,15 +105,15 @@ func (m *Machine) giveUp(vm *ledger.VM, why string) {
 	if vm.Unclaimed() {
 		then = fmt.Sprintf("'haven vm retry %[1]s' starts it from the ledger's definition, 'haven vm unprotect %[1]s' gives it up", vm.Name)
 	}
-	m.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: why + "; " + then})
+	rs.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: why + "; " + then})
 }
 
 // failures says on which hosts a VM failed lately, in the order of the last time
 // on each. A lock on its disks is no host's fault, at first.
-func (m *Machine) failures(vm *ledger.VM) map[haven.HostID]int {
+func (rs *restarter) failures(vm *ledger.VM) map[haven.HostID]int {
 	failed := map[haven.HostID]int{}
 	for i, a := range vm.Attempts {
-		if m.now.Sub(a.At) < ledger.AttemptsWindow && (!a.Locked || a.Counts()) {
+		if rs.now.Sub(a.At) < ledger.AttemptsWindow && (!a.Locked || a.Counts()) {
 			failed[a.Host] = i + 1
 		}
 	}

@@ -25,14 +25,14 @@ type roll struct {
 }
 
 // callRoll looks at the answers of all hosts, once in a step.
-func (m *Machine) callRoll(s *ledger.State) *roll {
-	r := &m.roll
+func (ic *inventoryCache) callRoll(s *ledger.State) *roll {
+	r := &ic.survey
 	if r.taken {
 		return r
 	}
-	*r = roll{taken: true, hosts: s.MayHave(), held: generation(s), since: m.now, some: map[haven.VMID]bool{}}
-	for _, host := range m.hostIDs {
-		vms, known := m.unregistered(s, host)
+	*r = roll{taken: true, hosts: s.MayHave(), held: generation(s), since: ic.now, some: map[haven.VMID]bool{}}
+	for _, host := range ic.hostIDs {
+		vms, known := ic.unregistered(s, host)
 		if !known {
 			return r
 		}
@@ -42,8 +42,8 @@ func (m *Machine) callRoll(s *ledger.State) *roll {
 	}
 	all := make([]ledger.Absence, 0, len(r.hosts))
 	for _, host := range r.hosts {
-		a, boot := m.answers[host], s.Hosts[host].Boot
-		if !m.in.Hosts[host].Connected || a.asked.IsZero() || m.now.Sub(a.asked) > m.cfg.AbsenceAge || a.inv.Boot != boot || !a.inv.Complete {
+		a, boot := ic.replies[host], s.Hosts[host].Boot
+		if !ic.in.Hosts[host].Connected || a.asked.IsZero() || ic.now.Sub(a.asked) > ic.cfg.AbsenceAge || a.inv.Boot != boot || !a.inv.Complete {
 			return r
 		}
 		for _, info := range a.inv.VMs {
@@ -65,15 +65,15 @@ func (m *Machine) callRoll(s *ledger.State) *roll {
 
 // wordOn is what words says of a VM that nobody may run, without asking each host
 // again when what is known of all says enough.
-func (m *Machine) wordOn(s *ledger.State, vm *ledger.VM) words {
-	r, since := m.callRoll(s), m.seen[vm.ID].at
+func (ic *inventoryCache) wordOn(s *ledger.State, vm *ledger.VM) words {
+	r, since := ic.callRoll(s), ic.phases[vm.ID].at
 	if r.absent != nil && r.since.After(since) && !r.some[vm.ID] {
 		return words{absent: r.absent}
 	}
 	if r.awaited != nil && !since.Before(r.freed) && !vm.OnTheMove() {
 		return *r.awaited
 	}
-	said := m.words(s, vm)
+	said := ic.words(s, vm)
 	if !said.all() && !said.special && !vm.OnTheMove() && len(said.present) == 0 {
 		r.awaited, r.freed = &said, since
 	}

@@ -18,24 +18,24 @@ func isStale(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 }
 
 // clearStale records which of the definitions that a VM left behind are gone.
-func (m *Machine) clearStale(s *ledger.State, vm *ledger.VM) {
+func (pr *protector) clearStale(s *ledger.State, vm *ledger.VM) {
 	if vm.Phase != ledger.PhaseOwned || vm.OnTheMove() {
 		return
 	}
 	for _, host := range vm.StaleOn {
-		view := m.in.Hosts[host]
+		view := pr.in.Hosts[host]
 		_, listed := view.Inventory.Find(vm.ID)
 		// A report from before this epoch may not show yet what a failed start has left.
-		gone := view.Connected && view.Inventory.Complete && !listed && view.Reported.After(m.seen[vm.ID].at)
+		gone := view.Connected && view.Inventory.Complete && !listed && view.Reported.After(pr.inventories.phaseSince(vm.ID))
 		if gone || s.Hosts[host] == nil {
-			m.propose(ledger.ClearStale{VM: vm.ID, Host: host, Epoch: vm.Epoch})
+			pr.propose(ledger.ClearStale{VM: vm.ID, Host: host, Epoch: vm.Epoch})
 		}
 	}
 }
 
 // sweep records that a host has none left of the definitions that VMs left there before level 3.
-func (m *Machine) sweep(s *ledger.State, h *ledger.Host) {
-	view := m.in.Hosts[h.ID]
+func (pr *protector) sweep(s *ledger.State, h *ledger.Host) {
+	view := pr.in.Hosts[h.ID]
 	if !h.Unswept || !view.Connected || !view.Inventory.Complete {
 		return
 	}
@@ -43,6 +43,6 @@ func (m *Machine) sweep(s *ledger.State, h *ledger.Host) {
 		vm := s.VMs[info.ID]
 		return vm != nil && vm.Owner != h.ID && vm.Desired == ledger.DesiredRunning
 	}) {
-		m.propose(ledger.ClearStale{Host: h.ID})
+		pr.propose(ledger.ClearStale{Host: h.ID})
 	}
 }

@@ -22,22 +22,22 @@ func (a TakeOver) Key() string { return "take-over/" + string(a.Host) + "/" + st
 
 // protectVM puts a VM and its definition into the ledger; one that is not there yet, or
 // that only a restored copy knows, when its host has taken over its start.
-func (m *Machine) protectVM(s *ledger.State, c ledger.ProtectVM) {
+func (pr *protector) protectVM(s *ledger.State, c ledger.ProtectVM) {
 	if vm := s.VMs[c.VM]; vm == nil || s.Claimable(vm) {
-		m.begin(TakeOver{Host: c.Host, VM: c.VM, Protect: c})
+		pr.begin(TakeOver{Host: c.Host, VM: c.VM, Protect: c})
 		return
 	}
-	m.propose(c)
+	pr.propose(c)
 }
 
 // tookOver protects a VM that nothing but an order starts any more. When that failed,
 // the VM stays unprotected, and it is tried again with its next fetch.
-func (m *Machine) tookOver(act TakeOver, d Done) {
+func (pr *protector) tookOver(act TakeOver, d Done) {
 	if d.Err != nil {
 		return
 	}
 	act.Protect.Autostart = d.Autostart
-	m.propose(act.Protect)
+	pr.propose(act.Protect)
 }
 
 // Instruction is what a host is told about the VMs that it has defined.

@@ -40,16 +40,11 @@ var resumeDelays = [...]time.Duration{0, 10 * time.Second, 30 * time.Second, tim
 
 // ails says what is wrong with a VM that is on its owner and does not go on, or
 // nothing: one that its user paused is left alone.
-func (m *Machine) ails(vm *ledger.VM, info haven.VMInfo) haven.Hold {
-	if info.Standing() != haven.StandingMoving {
-		delete(m.alone, vm.ID)
-		if info.Standing() != haven.StandingUnknown {
-			delete(m.rests, vm.ID)
-		}
-	}
+func (rm *remediator) ails(vm *ledger.VM, info haven.VMInfo) haven.Hold {
+	rm.locations.clearInterrupted(vm.ID, info.Standing())
 	switch info.Standing() {
 	case haven.StandingIOError:
-		return haven.Hold{Reason: haven.HoldIOError, Detail: "its host paused it: " + m.failedDisk(vm) + "; when the storage is back: virsh resume " + vm.Name}
+		return haven.Hold{Reason: haven.HoldIOError, Detail: "its host paused it: " + rm.failedDisk(vm) + "; when the storage is back: virsh resume " + vm.Name}
 	case haven.StandingHung:
 		return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its watchdog fired, and paused it; virsh reset and virsh resume let it go on"}
 	case haven.StandingStuck:
@@ -59,11 +54,11 @@ func (m *Machine) ails(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 		}
 		return haven.Hold{Reason: haven.HoldPaused, Detail: why + "; look at it, then: virsh resume, or virsh destroy and virsh start"}
 	case haven.StandingRuns:
-		if slices.Contains(m.in.Hosts[vm.Owner].HungGuests, vm.ID) {
+		if slices.Contains(rm.in.Hosts[vm.Owner].HungGuests, vm.ID) {
 			return haven.Hold{Reason: haven.HoldGuestHung, Detail: "it runs, but its guest agent does not answer any more, and it uses neither its disks nor its networks; virsh reset lets it go on"}
 		}
 	case haven.StandingMoving:
-		return m.brokenOff(vm, info)
+		return rm.locations.brokenOff(vm, info)
 	case haven.StandingPaused, haven.StandingMoved, haven.StandingStopped, haven.StandingFailed, haven.StandingUnknown:
 	}
 	return haven.Hold{}
@@ -71,32 +66,32 @@ func (m *Machine) ails(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 
 // brokenOff is the hold of a VM that somebody migrated by hand, and that neither left nor
 // goes on. One that is simply on its way has none.
-func (m *Machine) brokenOff(vm *ledger.VM, info haven.VMInfo) haven.Hold {
+func (vl *vmLocator) brokenOff(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	halved := info.Reason == "postcopy-failed"
-	if !halved && (info.State == haven.VMMigrating || m.comesBack(vm) && !m.seenAsRest(vm)) { // Nothing is migrated onto a rest.
-		delete(m.alone, vm.ID)
-		delete(m.rests, vm.ID)
+	if !halved && (info.State == haven.VMMigrating || vl.comesBack(vm) && !vl.seenAsRest(vm)) { // Nothing is migrated onto a rest.
+		delete(vl.pausedSince, vm.ID)
+		delete(vl.staleEpoch, vm.ID)
 		return haven.Hold{}
 	}
-	if m.elsewhere(vm) != "" {
-		m.rests[vm.ID] = vm.Epoch
-		delete(m.wentTo, vm.ID)
+	if vl.elsewhere(vm) != "" {
+		vl.staleEpoch[vm.ID] = vm.Epoch
+		delete(vl.ranOn, vm.ID)
 	}
-	if m.alone[vm.ID].IsZero() {
-		m.alone[vm.ID] = m.now
+	if vl.pausedSince[vm.ID].IsZero() {
+		vl.pausedSince[vm.ID] = vl.now
 	}
-	misleads := vm.Hold.Reason == haven.HoldPaused && m.seenAsRest(vm) // Its advice to resume must go at once (P1).
-	if left := m.cfg.UnknownAfter - m.now.Sub(m.alone[vm.ID]); left > 0 && !misleads {
-		m.wake(left)
+	misleads := vm.Hold.Reason == haven.HoldPaused && vl.seenAsRest(vm) // Its advice to resume must go at once (P1).
+	if left := vl.cfg.UnknownAfter - vl.now.Sub(vl.pausedSince[vm.ID]); left > 0 && !misleads {
+		vl.wake(left)
 		if vm.Hold.Reason == haven.HoldPaused || vm.Hold.Reason == haven.HoldRest {
 			return vm.Hold // an earlier master's
 		}
 		return haven.Hold{}
 	}
-	switch at := m.elsewhere(vm); {
+	switch at := vl.elsewhere(vm); {
 	case halved:
 		return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration broke off half-way, and each end has a part of its memory: end neither; virsh migrate --postcopy-resume goes on with it"}
-	case at != "" || m.isRest(vm):
+	case at != "" || vl.isRest(vm):
 		return restOf(vm, at)
 	}
 	return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration broke off and left it paused; when no other host has a copy of it: virsh resume " + vm.Name}
@@ -121,50 +116,50 @@ func cannotTell(inv haven.Inventory, id haven.VMID) bool {
 // wentOn looks for a VM on the move whose owner cannot tell what it has. When it runs elsewhere,
 // whatever the owner turns out to have is a rest, and an advice to resume that must go at once (P1).
 // That holds until the VM is sent on from there, maybe back to its owner; see visits.
-func (m *Machine) wentOn(vm *ledger.VM) {
+func (vl *vmLocator) wentOn(vm *ledger.VM) {
 	if !vm.Migrating {
 		return
 	}
-	at := m.elsewhere(vm)
-	if info, _ := m.latest(at).Find(vm.ID); at == "" || strings.HasPrefix(info.Reason, "postcopy") {
+	at := vl.elsewhere(vm)
+	if info, _ := vl.latest(at).Find(vm.ID); at == "" || strings.HasPrefix(info.Reason, "postcopy") {
 		return // In post-copy it runs there and needs the memory that its owner has.
 	}
-	if !m.seenAsRest(vm) || m.wentTo[vm.ID] != "" {
-		m.rests[vm.ID], m.wentTo[vm.ID] = vm.Epoch, at
+	if !vl.seenAsRest(vm) || vl.ranOn[vm.ID] != "" {
+		vl.staleEpoch[vm.ID], vl.ranOn[vm.ID] = vm.Epoch, at
 	}
 	if vm.Hold.Reason == haven.HoldPaused {
-		m.holdVM(vm, restOf(vm, at))
+		vl.holdVM(vm, restOf(vm, at))
 	}
 }
 
 // isRest says whether a VM went on elsewhere, and left a paused copy at its owner. That stays so when
 // it runs nowhere any more: the copy would ruin the disks (P1), and to end it is not to stop the VM (P7).
 // The hold of one that has left its owner, and is looked for, takes the place of the rest's; see moved.
-func (m *Machine) isRest(vm *ledger.VM) bool {
-	return vm.Migrating && (m.seenAsRest(vm) || vm.Hold.Reason == haven.HoldMigrating)
+func (vl *vmLocator) isRest(vm *ledger.VM) bool {
+	return vm.Migrating && (vl.seenAsRest(vm) || vm.Hold.Reason == haven.HoldMigrating)
 }
 
 // seenAsRest says whether a master saw a VM run elsewhere while its owner had it paused. An earlier
 // one tells by its hold.
-func (m *Machine) seenAsRest(vm *ledger.VM) bool {
-	epoch, seen := m.rests[vm.ID]
+func (vl *vmLocator) seenAsRest(vm *ledger.VM) bool {
+	epoch, seen := vl.staleEpoch[vm.ID]
 	return seen && epoch == vm.Epoch || vm.Hold.Reason == haven.HoldRest || isLegacyRest(vm.Hold)
 }
 
 // comesBack says whether another host is sending a VM to its owner.
-func (m *Machine) comesBack(vm *ledger.VM) bool {
-	return slices.ContainsFunc(m.hostIDs, func(id haven.HostID) bool {
-		info, _ := m.latest(id).Find(vm.ID)
+func (vl *vmLocator) comesBack(vm *ledger.VM) bool {
+	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
+		info, _ := vl.latest(id).Find(vm.ID)
 		return id != vm.Owner && info.State == haven.VMMigrating
 	})
 }
 
 // failedDisk says which of the VM's disks failed it, as far as that is known: libvirt
 // tells only that one did.
-func (m *Machine) failedDisk(vm *ledger.VM) string {
+func (rm *remediator) failedDisk(vm *ledger.VM) string {
 	disks := vm.Facts.Needs.Disks
 	for _, disk := range disks {
-		if m.exam.seen[vm.Owner][disk].readable == haven.No {
+		if check, _ := rm.placement.diskState(vm.Owner, disk); check.readable == haven.No {
 			return disk + " cannot be read"
 		}
 	}
@@ -179,66 +174,66 @@ func (m *Machine) failedDisk(vm *ledger.VM) string {
 
 // tend holds a VM that does not go on, and treats it when its policy says so. Whoever
 // said nothing gets the hold alone (P4).
-func (m *Machine) tend(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
-	hold := m.ails(vm, info)
+func (rm *remediator) tend(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
+	hold := rm.ails(vm, info)
 	r, treated := vm.Treated()
 	if info.Standing() == haven.StandingUnknown && (!treated || r.Do != ledger.TreatStop) {
 		return // Its process is there, and what it does is not told: that ends nothing (P5).
 	}
 	if treated {
-		m.goOn(vm, r, hold)
+		rm.goOn(vm, r, hold)
 		return
 	}
-	do := m.treatment(s, vm, hold.Reason)
+	do := treatment(s, vm, hold.Reason)
 	if hold.Reason == "" && vm.Unclaimed() && !s.Claimable(vm) {
 		hold = haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("it runs, and is not protected: host %[1]s, where a restored copy of the ledger has it, may start it at its next boot; it is protected when %[1]s has joined, or after 'haven host remove %[1]s'", vm.GaveUp.Host)}
 	}
 	if do == "" {
-		m.holdVM(vm, hold)
+		rm.holdVM(vm, hold)
 		return
 	}
-	n, last := m.treatments(vm, hold.Reason)
+	n, last := rm.treatments(vm, hold.Reason)
 	if do != ledger.TreatResume && n >= treatmentsPerHour {
-		m.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("%s, again: it was treated %d times within the hour", hold.Reason, n)})
+		rm.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("%s, again: it was treated %d times within the hour", hold.Reason, n)})
 		return
 	}
-	m.holdVM(vm, hold)
-	if left := m.patience(vm, do, n, last); left > 0 {
-		m.wake(left)
+	rm.holdVM(vm, hold)
+	if left := rm.patience(vm, do, n, last); left > 0 {
+		rm.wake(left)
 		return
 	}
-	if s.Disarm != nil || s.Hosts[vm.Owner].Maintenance != nil || m.elsewhere(vm) != "" {
+	if s.Disarm != nil || s.Hosts[vm.Owner].Maintenance != nil || rm.locations.elsewhere(vm) != "" {
 		return
 	}
-	if do == ledger.TreatResume && !m.readsDisks(vm) {
+	if do == ledger.TreatResume && !rm.readsDisks(vm) {
 		return
 	}
 	// A guest that hung may start again where it was, if that host takes VMs.
-	leaves := hold.Reason == haven.HoldIOError || refuses(s, s.Hosts[vm.Owner], m.in.Hosts[vm.Owner]) != ""
-	if do == ledger.TreatStop && leaves && !m.wouldStartElsewhere(s, vm) {
+	leaves := hold.Reason == haven.HoldIOError || refuses(s, s.Hosts[vm.Owner], rm.in.Hosts[vm.Owner]) != ""
+	if do == ledger.TreatStop && leaves && !rm.wouldStartElsewhere(s, vm) {
 		return
 	}
-	m.propose(ledger.BeginRemedy{VM: vm.ID, Boot: vm.OwnerBoot, Remedy: ledger.Remedy{
-		N: vm.LastRemedy().N + 1, Epoch: vm.Epoch, Host: vm.Owner, Do: do, For: hold.Reason, Term: m.in.Term, BegunAt: m.now,
+	rm.propose(ledger.BeginRemedy{VM: vm.ID, Boot: vm.OwnerBoot, Remedy: ledger.Remedy{
+		N: vm.LastRemedy().N + 1, Epoch: vm.Epoch, Host: vm.Owner, Do: do, For: hold.Reason, Term: rm.in.Term, BegunAt: rm.now,
 	}})
-	m.notice(Notice{Kind: "vm-treated", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.LastRemedy().N + 1), Text: fmt.Sprintf("%s: %s, as its policy says: %s", vm.Name, do, hold.Reason)})
-	m.wake(time.Millisecond)
+	rm.notice(Notice{Kind: "vm-treated", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.LastRemedy().N + 1), Text: fmt.Sprintf("%s: %s, as its policy says: %s", vm.Name, do, hold.Reason)})
+	rm.wake(time.Millisecond)
 }
 
 // wouldStartElsewhere says whether a VM that cannot start again where it is finds another host
 // when it is stopped. One is stopped in a step: the next one sees the room that is left.
-func (m *Machine) wouldStartElsewhere(s *ledger.State, vm *ledger.VM) bool {
-	for _, c := range m.out.Commands {
+func (rm *remediator) wouldStartElsewhere(s *ledger.State, vm *ledger.VM) bool {
+	for _, c := range rm.out.Commands {
 		if r, ok := c.(ledger.BeginRemedy); ok && r.Remedy.Do == ledger.TreatStop {
-			m.wake(time.Millisecond)
+			rm.wake(time.Millisecond)
 			return false
 		}
 	}
-	return m.room(s, vm.Owner).take(vm.MemoryMiB) && m.barred(s, vm, m.othersFor(s, vm)) == ""
+	return rm.placement.room(s, vm.Owner).take(vm.MemoryMiB) && rm.placement.barred(s, vm, rm.placement.othersFor(s, vm)) == ""
 }
 
 // treatment is what a VM's policy has for a trouble; nothing when it is only told.
-func (m *Machine) treatment(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatment {
+func treatment(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatment {
 	if reason != haven.HoldIOError && reason != haven.HoldGuestHung {
 		return "" // Most VMs are well, and there are many: their policies need not be merged.
 	}
@@ -258,9 +253,9 @@ func (m *Machine) treatment(s *ledger.State, vm *ledger.VM, reason string) ledge
 
 // treatments counts those for one trouble in the last hour, by the stamps of masters,
 // and returns the last one's end.
-func (m *Machine) treatments(vm *ledger.VM, reason string) (n int, last time.Time) {
+func (rm *remediator) treatments(vm *ledger.VM, reason string) (n int, last time.Time) {
 	for _, r := range vm.Remedies {
-		if r.For == reason && m.now.Sub(r.BegunAt) < time.Hour {
+		if r.For == reason && rm.now.Sub(r.BegunAt) < time.Hour {
 			n, last = n+1, r.EndedAt
 		}
 	}
@@ -268,19 +263,19 @@ func (m *Machine) treatments(vm *ledger.VM, reason string) (n int, last time.Tim
 }
 
 // patience is how long it is still waited before the next treatment.
-func (m *Machine) patience(vm *ledger.VM, do ledger.Treatment, n int, last time.Time) time.Duration {
+func (rm *remediator) patience(vm *ledger.VM, do ledger.Treatment, n int, last time.Time) time.Duration {
 	switch {
 	case do == ledger.TreatResume:
 		if n == 0 {
 			return 0
 		}
-		return resumeDelays[min(n, len(resumeDelays)-1)] - m.now.Sub(last)
+		return resumeDelays[min(n, len(resumeDelays)-1)] - rm.now.Sub(last)
 	case vm.Hold.Reason == haven.HoldIOError:
-		return ioErrorPatience - m.now.Sub(vm.Hold.Since)
+		return ioErrorPatience - rm.now.Sub(vm.Hold.Since)
 	case vm.Hold.Reason == haven.HoldGuestHung && n == 0:
 		return 0
 	case vm.Hold.Reason == haven.HoldGuestHung: // A report that is on its way is older than the last reset.
-		return treatEvery - m.now.Sub(last)
+		return treatEvery - rm.now.Sub(last)
 	}
 	return time.Second // the hold comes first
 }
@@ -288,52 +283,52 @@ func (m *Machine) patience(vm *ledger.VM, do ledger.Treatment, n int, last time.
 // readsDisks says whether the owner can read the VM's disks now, and asks it when it
 // has not said so lately. A disk that has no path on the host is not asked about, and one
 // that is gone may be the image of a CD that nobody needs any more: another one will do.
-func (m *Machine) readsDisks(vm *ledger.VM) bool {
+func (rm *remediator) readsDisks(vm *ledger.VM) bool {
 	disks := vm.Facts.Needs.Disks[:min(len(vm.Facts.Needs.Disks), MaxExamined)]
 	some := len(disks) == 0
 	for _, disk := range disks {
-		sight, known := m.exam.seen[vm.Owner][disk]
-		if !known || m.now.Sub(sight.at) > treatEvery || sight.at.Before(vm.Hold.Since) {
-			m.begin(Examine{Host: vm.Owner, Disks: disks})
-			m.wake(treatEvery)
+		sight, known := rm.placement.diskState(vm.Owner, disk)
+		if !known || rm.now.Sub(sight.at) > treatEvery || sight.at.Before(vm.Hold.Since) {
+			rm.begin(Examine{Host: vm.Owner, Disks: disks})
+			rm.wake(treatEvery)
 			return false
 		}
 		if sight.readable == haven.Unknown {
-			m.wake(treatEvery)
+			rm.wake(treatEvery)
 			return false
 		}
 		some = some || sight.readable == haven.Yes
 	}
 	if !some {
-		m.wake(treatEvery)
+		rm.wake(treatEvery)
 	}
 	return some
 }
 
 // goOn takes a treatment further that stands in the ledger, whoever began it.
-func (m *Machine) goOn(vm *ledger.VM, r ledger.Remedy, hold haven.Hold) {
+func (rm *remediator) goOn(vm *ledger.VM, r ledger.Remedy, hold haven.Hold) {
 	act := Treat{Host: vm.Owner, Boot: vm.OwnerBoot, VM: vm.ID, Epoch: vm.Epoch, N: r.N, Do: r.Do}
-	try := m.tries[vm.ID]
+	try := rm.attempts[vm.ID]
 	if try.n != r.N {
 		try = tried{n: r.N}
 	}
-	_, flies := m.flying[act.Key()]
+	_, flies := rm.inFlight[act.Key()]
 	switch {
-	case flies, try.over.Equal(m.now):
+	case flies, try.over.Equal(rm.now):
 		return
 	case hold.Reason == "" && r.Do != ledger.TreatStop:
-		m.endRemedy(vm, r, false, "it goes on")
+		rm.endRemedy(vm, r, false, "it goes on")
 		return
 	case try.times >= treatTries && r.Do != ledger.TreatStop: // what may be half stopped is asked for ever
-		m.endRemedy(vm, r, true, "its host does not answer")
+		rm.endRemedy(vm, r, true, "its host does not answer")
 		return
-	case try.times > 0 && m.now.Sub(try.at) < treatEvery:
-		m.wake(treatEvery - m.now.Sub(try.at))
+	case try.times > 0 && rm.now.Sub(try.at) < treatEvery:
+		rm.wake(treatEvery - rm.now.Sub(try.at))
 		return
 	}
-	try.times, try.at = try.times+1, m.now
-	m.tries[vm.ID] = try
-	m.begin(act)
+	try.times, try.at = try.times+1, rm.now
+	rm.attempts[vm.ID] = try
+	rm.begin(act)
 }
 
 // tried is how often the owner was asked to carry out a remedy.
@@ -343,19 +338,19 @@ type tried struct {
 	over     time.Time // the step in which its end was proposed
 }
 
-func (m *Machine) endRemedy(vm *ledger.VM, r ledger.Remedy, failed bool, detail string) {
-	m.tries[vm.ID] = tried{n: r.N, over: m.now}
-	m.propose(ledger.EndRemedy{VM: vm.ID, N: r.N, Failed: failed, Detail: detail, At: m.now})
+func (rm *remediator) endRemedy(vm *ledger.VM, r ledger.Remedy, failed bool, detail string) {
+	rm.attempts[vm.ID] = tried{n: r.N, over: rm.now}
+	rm.propose(ledger.EndRemedy{VM: vm.ID, N: r.N, Failed: failed, Detail: detail, At: rm.now})
 	word := "done"
 	if failed {
 		word = "failed"
 	}
-	m.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(r.N), Text: fmt.Sprintf("%s: %s for %s %s: %s", vm.Name, r.Do, r.For, word, detail)})
+	rm.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(r.N), Text: fmt.Sprintf("%s: %s for %s %s: %s", vm.Name, r.Do, r.For, word, detail)})
 }
 
 // treated takes in what became of a treatment. A VM that was stopped is free only when
 // its host proved it gone (P1).
-func (m *Machine) treated(s *ledger.State, act Treat, d Done) {
+func (rm *remediator) treated(s *ledger.State, act Treat, d Done) {
 	vm := s.VMs[act.VM]
 	if vm == nil {
 		return
@@ -365,15 +360,15 @@ func (m *Machine) treated(s *ledger.State, act Treat, d Done) {
 	case !under || r.N != act.N || vm.Owner != act.Host || vm.OwnerBoot != act.Boot:
 	case d.Err != nil && !d.Refused: // It is asked again: the ledger says so still.
 	case d.Err != nil:
-		m.endRemedy(vm, r, true, d.Err.Error())
+		rm.endRemedy(vm, r, true, d.Err.Error())
 	case act.Do != ledger.TreatStop:
-		m.endRemedy(vm, r, false, d.Detail)
+		rm.endRemedy(vm, r, false, d.Detail)
 	case d.Gone == haven.Yes:
-		m.tries[vm.ID] = tried{n: r.N, over: m.now}
-		m.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: act.Host, Boot: act.Boot, By: ledger.FreedByRemedy, At: m.now, Detail: d.Detail})
-		m.notice(Notice{Kind: "vm-released", Host: act.Host, VM: vm.ID, Text: vm.Name + " was stopped on its host, as its policy says: " + d.Detail})
-		m.wake(time.Millisecond)
+		rm.attempts[vm.ID] = tried{n: r.N, over: rm.now}
+		rm.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: act.Host, Boot: act.Boot, By: ledger.FreedByRemedy, At: rm.now, Detail: d.Detail})
+		rm.notice(Notice{Kind: "vm-released", Host: act.Host, VM: vm.ID, Text: vm.Name + " was stopped on its host, as its policy says: " + d.Detail})
+		rm.wake(time.Millisecond)
 	default:
-		m.holdVM(vm, unproved(d.Detail))
+		rm.holdVM(vm, unproved(d.Detail))
 	}
 }

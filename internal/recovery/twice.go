@@ -3,7 +3,6 @@ package recovery
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -14,46 +13,46 @@ type copies map[haven.VMID][]haven.HostID
 
 // findCopies looks through what all hosts say, also those that the ledger does not
 // take: one that is proved dead and lives has its VMs still.
-func (m *Machine) findCopies(s *ledger.State) {
-	m.copies, m.travels = make(copies, len(m.copies)), false
-	for _, host := range m.hostIDs {
-		view := m.in.Hosts[host]
+func (vl *vmLocator) findCopies(s *ledger.State) {
+	vl.copies, vl.anyMigrating, vl.duplicates = make(copies, len(vl.copies)), false, map[haven.VMID]bool{}
+	for _, host := range vl.hostIDs {
+		view := vl.in.Hosts[host]
 		vms := view.Disowned
 		if view.Connected {
 			vms = view.Inventory.VMs
 		}
 		for _, info := range vms {
 			if vm := s.VMs[info.ID]; vm != nil && vm.Owner != host {
-				m.visits(host, info)
+				vl.visits(host, info)
 			}
 			if canWrite(info) {
-				m.copies[info.ID] = append(m.copies[info.ID], host)
+				vl.copies[info.ID] = append(vl.copies[info.ID], host)
 			} else if info.State == haven.VMRunning {
-				m.travels = true
+				vl.anyMigrating = true
 			}
 		}
 	}
-	for id := range m.doubled {
-		if len(m.copies[id]) < 2 {
-			delete(m.doubled, id)
-			delete(m.strays, id)
+	for id := range vl.duplicateSince {
+		if len(vl.copies[id]) < 2 {
+			delete(vl.duplicateSince, id)
+			delete(vl.duplicateReported, id)
 		}
 	}
 }
 
 // visits takes note of a VM on a host that is not its owner: it arrives, or leaves again.
-func (m *Machine) visits(host haven.HostID, info haven.VMInfo) {
+func (vl *vmLocator) visits(host haven.HostID, info haven.VMInfo) {
 	switch {
 	case info.State == haven.VMMigrating || info.Standing() == haven.StandingMoved:
-		if m.guests[info.ID] == host {
-			delete(m.guests, info.ID)
+		if vl.visiting[info.ID] == host {
+			delete(vl.visiting, info.ID)
 		}
-		if m.wentTo[info.ID] == host {
-			delete(m.wentTo, info.ID)
-			delete(m.rests, info.ID)
+		if vl.ranOn[info.ID] == host {
+			delete(vl.ranOn, info.ID)
+			delete(vl.staleEpoch, info.ID)
 		}
 	case info.State.Present() && info.State != haven.VMUnknown:
-		m.guests[info.ID] = host
+		vl.visiting[info.ID] = host
 	}
 }
 
@@ -65,76 +64,76 @@ func canWrite(info haven.VMInfo) bool {
 
 // isDouble says whether a VM has been on several hosts for so long that no report can
 // be older: a quick migration shows at both ends for a moment.
-func (m *Machine) isDouble(id haven.VMID) bool {
-	since, seen := m.doubled[id]
+func (vl *vmLocator) isDouble(id haven.VMID) bool {
+	since, seen := vl.duplicateSince[id]
 	if !seen {
-		since = m.now
-		m.doubled[id] = since
+		since = vl.now
+		vl.duplicateSince[id] = since
 	}
-	left := m.cfg.AbsenceAge - m.now.Sub(since)
+	left := vl.cfg.AbsenceAge - vl.now.Sub(since)
 	if left > 0 {
-		m.wake(left)
+		vl.wake(left)
 	}
 	return left <= 0
 }
 
 // runsTwice looks for a VM that runs on two hosts. That is an alarm and a hold,
 // never a kill: nobody can know which copy is the right one.
-func (m *Machine) runsTwice(s *ledger.State, vm *ledger.VM) bool {
-	at := m.copies[vm.ID]
+func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
+	at := vl.copies[vm.ID]
 	held := vm.Hold.Reason == haven.HoldRunsTwice
-	if len(at) > 1 && !held && m.isDouble(vm.ID) {
-		hold := haven.Hold{Reason: haven.HoldRunsTwice, Since: m.now, Detail: fmt.Sprintf("seen running on %v; stop the wrong one by hand", at)}
-		m.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
-		m.notice(Notice{Kind: "runs-twice", Alarm: true, VM: vm.ID, Host: at[0], Text: vm.Name + ": " + hold.Detail})
+	if len(at) > 1 && !held && vl.isDouble(vm.ID) {
+		hold := haven.Hold{Reason: haven.HoldRunsTwice, Since: vl.now, Detail: fmt.Sprintf("seen running on %v; stop the wrong one by hand", at)}
+		vl.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
+		vl.notice(Notice{Kind: "runs-twice", Alarm: true, VM: vm.ID, Host: at[0], Text: vm.Name + ": " + hold.Detail})
 	}
 	// A host that does not answer now may still have one of the two.
-	twice := len(at) > 1 || held && !m.allConnected(s)
+	twice := len(at) > 1 || held && !vl.allConnected(s)
 	var next haven.Hold
 	if held && vm.Migrating && vm.Phase == ledger.PhaseOwned {
 		// This hold may have taken the place of a rest's. That returns without a wait and
 		// without a gap, in which a new master would know nothing of it (P7).
-		switch own, _ := m.latest(vm.Owner).Find(vm.ID); {
-		case s.Boots(vm.Owner, vm.OwnerBoot) && cannotTell(m.latest(vm.Owner), vm.ID):
+		switch own, _ := vl.latest(vm.Owner).Find(vm.ID); {
+		case s.Boots(vm.Owner, vm.OwnerBoot) && cannotTell(vl.latest(vm.Owner), vm.ID):
 			twice = true
 		case own.Standing() == haven.StandingMoving && own.State != haven.VMMigrating:
-			m.rests[vm.ID], m.alone[vm.ID] = vm.Epoch, m.now.Add(-m.cfg.UnknownAfter)
-			next = m.brokenOff(vm, own)
+			vl.staleEpoch[vm.ID], vl.pausedSince[vm.ID] = vm.Epoch, vl.now.Add(-vl.cfg.UnknownAfter)
+			next = vl.brokenOff(vm, own)
 		}
 	}
 	if twice {
-		m.twice[vm.ID] = true
+		vl.duplicates[vm.ID] = true
 	} else if held {
-		m.holdVM(vm, next)
+		vl.holdVM(vm, next)
 	}
 	return twice
 }
 
 // straysTwice tells of VMs that Haven does not protect and that run on two hosts.
 // There is no place in the ledger for a hold of them; each master tells once.
-func (m *Machine) straysTwice(s *ledger.State) {
+func (vl *vmLocator) straysTwice(s *ledger.State) {
 	var doubles []haven.VMID // few of many
-	for id, at := range m.copies {
-		if len(at) > 1 && s.VMs[id] == nil && !m.strays[id] {
+	for id, at := range vl.copies {
+		if len(at) > 1 && s.VMs[id] == nil && !vl.duplicateReported[id] {
 			doubles = append(doubles, id)
 		}
 	}
 	slices.Sort(doubles)
 	for _, id := range doubles {
-		at := m.copies[id]
-		if !m.isDouble(id) {
+		at := vl.copies[id]
+		if !vl.isDouble(id) {
 			continue
 		}
-		m.strays[id] = true
-		m.notice(Notice{Kind: "runs-twice", Alarm: true, VM: id, Host: at[0], Text: fmt.Sprintf(
-			"%s, which is not protected: seen running on %v; stop the wrong one by hand", m.nameOf(id, at), at)})
+		vl.duplicateReported[id] = true
+		vl.notice(Notice{Kind: "runs-twice", Alarm: true, VM: id, Host: at[0], Text: fmt.Sprintf(
+			"%s, which is not protected: seen running on %v; stop the wrong one by hand", vl.nameOf(id, at), at)})
 	}
 }
 
 // nameOf is how a host calls a VM.
-func (m *Machine) nameOf(id haven.VMID, at []haven.HostID) string {
+func (vl *vmLocator) nameOf(id haven.VMID, at []haven.HostID) string {
 	for _, host := range at {
-		if info, ok := m.in.Hosts[host].Inventory.Find(id); ok && info.Name != "" {
+		if info, ok := vl.in.Hosts[host].Inventory.Find(id); ok && info.Name != "" {
 			return info.Name
 		}
 	}
@@ -142,14 +141,6 @@ func (m *Machine) nameOf(id haven.VMID, at []haven.HostID) string {
 }
 
 // allConnected says whether every host that may have VMs reports.
-func (m *Machine) allConnected(s *ledger.State) bool {
-	return !slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool { return !m.in.Hosts[id].Connected })
-}
-
-// doubles is what this master remembers of VMs on several hosts.
-type doubles struct {
-	copies  copies                   // of this step
-	travels bool                     // some VM runs and is no copy, because it migrates
-	doubled map[haven.VMID]time.Time // since when
-	strays  map[haven.VMID]bool      // that are not protected, and were told of
+func (vl *vmLocator) allConnected(s *ledger.State) bool {
+	return !slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool { return !vl.in.Hosts[id].Connected })
 }

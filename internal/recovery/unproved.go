@@ -25,18 +25,18 @@ const recountEvery = 5 * time.Second
 
 // recount corrects what a hold says about the watchdog when that has changed, so that nobody
 // waits for a proof that cannot come, or confirms what will prove itself soon (P9).
-func (m *Machine) recount(in *ledger.Incident, view HostView) {
+func (ih *incidentHandler) recount(in *ledger.Incident, view HostView) {
 	hold := in.Hold
 	was := cmp.Or(hold.Watchdog, legacyWatchdog(hold))
 	at := strings.LastIndex(hold.Detail, was)
 	if was == "" || at < 0 || view.Watchdog == "" || view.Watchdog == was || view.Fired != nil {
 		return
 	}
-	if last, ok := m.recounted[in.ID]; ok && m.now.Sub(last) < recountEvery {
-		m.wake(recountEvery - m.now.Sub(last))
+	if last, ok := ih.watchdogRefreshed[in.ID]; ok && ih.now.Sub(last) < recountEvery {
+		ih.wake(recountEvery - ih.now.Sub(last))
 		return
 	}
-	m.recounted[in.ID] = m.now
+	ih.watchdogRefreshed[in.ID] = ih.now
 	hold.Detail, hold.Watchdog = hold.Detail[:at]+view.Watchdog+hold.Detail[at+len(was):], view.Watchdog
-	m.propose(ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: m.entry(nil, "")})
+	ih.propose(ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: ih.entry(nil, "")})
 }

@@ -12,68 +12,68 @@ import (
 // vm takes one VM a step further.
 func (m *Machine) vm(s *ledger.State, vm *ledger.VM) {
 	if vm.Phase == ledger.PhaseOwned && vm.Moving() != nil {
-		m.follow(s, vm) // Reports of two hosts are of two moments: both seem to have it.
+		m.migrations.follow(s, vm) // Reports of two hosts are of two moments: both seem to have it.
 		return
 	}
-	if m.runsTwice(s, vm) {
+	if m.locations.runsTwice(s, vm) {
 		return
 	}
 	switch vm.Phase {
 	case ledger.PhaseOwned:
-		m.owned(s, vm)
+		m.monitor.owned(s, vm)
 	case ledger.PhaseOrdered:
-		m.ordered(s, vm)
+		m.restarts.ordered(s, vm)
 	case ledger.PhaseFreed: // place looks at all of them at once
 	}
 }
 
 // owned compares what the owner says with what the ledger says.
-func (m *Machine) owned(s *ledger.State, vm *ledger.VM) {
+func (mon *vmMonitor) owned(s *ledger.State, vm *ledger.VM) {
 	if !s.Boots(vm.Owner, vm.OwnerBoot) {
-		m.followHand(s, vm) // It was stopped before its host died, and somebody started it elsewhere.
+		mon.locations.followHand(s, vm) // It was stopped before its host died, and somebody started it elsewhere.
 		if h := s.Hosts[vm.Owner]; h != nil && h.Boot == vm.OwnerBoot && !h.ProvedDead() {
-			m.holdAway(s, vm)
+			mon.shutdowns.holdAway(s, vm)
 		}
 		return
 	}
-	view := m.in.Hosts[vm.Owner]
+	view := mon.in.Hosts[vm.Owner]
 	if !view.Connected {
-		m.wentOn(vm)
-		m.holdLeftBehind(s, vm)
+		mon.locations.wentOn(vm)
+		mon.shutdowns.holdLeftBehind(s, vm)
 		return
 	}
-	if m.departed(vm) {
+	if mon.locations.departed(vm) {
 		return // That is newer than its last report.
 	}
 	if vm.Migrating && cannotTell(view.Inventory, vm.ID) {
-		m.wentOn(vm)
+		mon.locations.wentOn(vm)
 	}
 	info, listed := view.Inventory.Find(vm.ID)
 	present := view.Inventory.Has(vm.ID)
 	if present == haven.Yes {
-		m.there[vm.ID] = m.now
+		mon.inventories.markAtOwner(vm.ID)
 	}
 	if listed {
-		m.defined[vm.ID] = vm.OwnerBoot
+		mon.listedInBoot[vm.ID] = vm.OwnerBoot
 		if info.Persistent {
-			m.kept[vm.ID] = vm.Epoch
+			mon.definedInEpoch[vm.ID] = vm.Epoch
 		}
 	}
 	switch {
 	case present == haven.Yes && listed:
 		migrating := info.Standing() == haven.StandingMoving || info.Standing() == haven.StandingUnknown && vm.Migrating
-		m.stays(vm, migrating)
+		mon.locations.stays(vm, migrating)
 		if vm.Desired != ledger.DesiredRunning || vm.Migrating != migrating {
-			m.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredRunning, Migrating: migrating})
-		} else if vm.Hold.Reason != haven.HoldRunsTwice && !m.stopping(s, vm) {
-			m.tend(s, vm, info) // what held it before is over
+			mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredRunning, Migrating: migrating})
+		} else if vm.Hold.Reason != haven.HoldRunsTwice && !mon.responses.stopping(s, vm) {
+			mon.remedies.tend(s, vm, info) // what held it before is over
 		}
-	case present == haven.No && (vm.Desired == ledger.DesiredRunning || m.elsewhere(vm) != ""):
-		m.vanished(s, vm, view)
+	case present == haven.No && (vm.Desired == ledger.DesiredRunning || mon.locations.elsewhere(vm) != ""):
+		mon.vanished(s, vm, view)
 	case present == haven.No && !listed:
-		m.undefined(s, vm)
+		mon.undefined(s, vm)
 	case present == haven.No && endsWithStop(vm.Hold):
-		m.holdVM(vm, haven.Hold{}) // It is stopped, and where it ran for a while it does so no more.
+		mon.holdVM(vm, haven.Hold{}) // It is stopped, and where it ran for a while it does so no more.
 	}
 }
 
@@ -85,107 +85,107 @@ func endsWithStop(h haven.Hold) bool {
 // undefined forgets a VM that its user had stopped, and that no host lists any more. Its
 // owner must have listed it before, in this boot: one whose disk was replaced has lost the
 // definition, and the ledger has the last one.
-func (m *Machine) undefined(s *ledger.State, vm *ledger.VM) {
-	if m.defined[vm.ID] != vm.OwnerBoot || definedElsewhere(s, vm, m.latest) {
+func (mon *vmMonitor) undefined(s *ledger.State, vm *ledger.VM) {
+	if mon.listedInBoot[vm.ID] != vm.OwnerBoot || definedElsewhere(s, vm, mon.latest) {
 		return
 	}
-	inv, ok := m.ask(vm.Owner, m.seen[vm.ID].at)
+	inv, ok := mon.inventories.ask(vm.Owner, mon.inventories.phaseSince(vm.ID))
 	if !ok || inv.Boot != vm.OwnerBoot || inv.Has(vm.ID) != haven.No {
 		return
 	}
-	if _, listed := inv.Find(vm.ID); !listed && m.nowhere(s, vm) {
-		m.forgetVM(vm)
+	if _, listed := inv.Find(vm.ID); !listed && mon.locations.nowhere(s, vm) {
+		mon.forgetVM(vm)
 	}
 }
 
 // latest is what a host reported of its VMs last.
-func (m *Machine) latest(host haven.HostID) haven.Inventory { return m.in.Hosts[host].Inventory }
+func (sc *stepContext) latest(host haven.HostID) haven.Inventory { return sc.in.Hosts[host].Inventory }
 
 // forgetVM ends the protection of a VM that its user undefined.
-func (m *Machine) forgetVM(vm *ledger.VM) {
-	m.propose(ledger.ForgetVM{VM: vm.ID, Epoch: vm.Epoch})
+func (mon *vmMonitor) forgetVM(vm *ledger.VM) {
+	mon.propose(ledger.ForgetVM{VM: vm.ID, Epoch: vm.Epoch})
 	text := vm.Name + " was undefined by its user"
 	if !vm.Passenger {
 		text += " and is not protected any more"
 	}
-	m.notice(Notice{Kind: "vm-undefined", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
+	mon.notice(Notice{Kind: "vm-undefined", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
 }
 
 // vanished deals with a VM that its owner may not have any more. The hint is
 // old; only what the owner says after it was asked counts.
-func (m *Machine) vanished(s *ledger.State, vm *ledger.VM, view HostView) {
-	since := later(m.seen[vm.ID].at, m.there[vm.ID]) // an answer of before says only what was known
-	inv, ok := m.ask(vm.Owner, since)
+func (mon *vmMonitor) vanished(s *ledger.State, vm *ledger.VM, view HostView) {
+	since := later(mon.inventories.phaseSince(vm.ID), mon.inventories.lastAtOwner(vm.ID)) // an answer of before says only what was known
+	inv, ok := mon.inventories.ask(vm.Owner, since)
 	if !ok || inv.Boot != vm.OwnerBoot || inv.Has(vm.ID) != haven.No {
 		return
 	}
 	info, listed := inv.Find(vm.ID)
 	if info.Standing() == haven.StandingMoved && !vm.Migrating && vm.Desired == ledger.DesiredRunning {
 		// It was too quick to be seen moving. Should its host die now, that must be known.
-		m.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
+		mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
 	}
-	if vm.Migrating && info.Standing() != haven.StandingStopped || info.Standing() == haven.StandingMoved || m.elsewhere(vm) != "" || m.isRest(vm) {
-		m.moved(s, vm)
+	if vm.Migrating && info.Standing() != haven.StandingStopped || info.Standing() == haven.StandingMoved || mon.locations.elsewhere(vm) != "" || mon.locations.isRest(vm) {
+		mon.locations.moved(s, vm)
 		return
 	}
 	switch {
-	case m.goingDown(s, vm, view): // see shutDownAll
+	case mon.shutdowns.goingDown(s, vm, view): // see shutDownAll
 	case view.Leave == haven.LeaveShutdown:
 		// The host takes its VMs down with it. Their users did not stop them.
-	case !listed && !m.nowhere(s, vm):
-	case !listed && m.unseen(s, vm):
-		m.leave(vm, "after the restore of the ledger no host has it, or knows it")
-	case !listed && m.kept[vm.ID] != vm.Epoch && definedElsewhere(s, vm, m.latest):
+	case !listed && !mon.locations.nowhere(s, vm):
+	case !listed && mon.unseen(s, vm):
+		mon.locations.leave(vm, "after the restore of the ledger no host has it, or knows it")
+	case !listed && mon.definedInEpoch[vm.ID] != vm.Epoch && definedElsewhere(s, vm, mon.latest):
 		// It arrived without its definition a moment ago, so nobody undefined it.
-		m.freeGone(vm, "it ended on a host that had no definition of it yet")
+		mon.freeGone(vm, "it ended on a host that had no definition of it yet")
 	case !listed:
-		m.forgetVM(vm)
-	case info.Standing() == haven.StandingStopped && !m.wasReleased(s, vm, view):
-		m.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredStopped})
-		m.notice(Notice{Kind: "vm-stopped", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its user (" + info.Reason + ")"})
+		mon.forgetVM(vm)
+	case info.Standing() == haven.StandingStopped && !mon.responses.wasReleased(s, vm, view):
+		mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredStopped})
+		mon.notice(Notice{Kind: "vm-stopped", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its user (" + info.Reason + ")"})
 	case view.Hung != "":
 		// That its process is gone proves nothing on storage that hangs, whatever
 		// the verdict is at this moment (P1).
-		m.holdVM(vm, mayWrite(view.Hung))
+		mon.holdVM(vm, mayWrite(view.Hung))
 	case info.Standing() == haven.StandingStopped:
 		// The process is gone by its host's own word; while the storage is lost the
 		// answer to a stop is waited for.
 		if view.Verdict == haven.VerdictStorageLost {
-			m.holdVM(vm, unproved("its host's storage is lost"))
+			mon.holdVM(vm, unproved("its host's storage is lost"))
 			return
 		}
 		by := ledger.FreedByStop
 		if r, treated := vm.Treated(); treated && r.Do == ledger.TreatStop {
 			by = ledger.FreedByRemedy
 		}
-		m.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: by, At: m.now, Detail: "it was stopped by a response on its host"})
-		m.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by a response on its host, as configured"})
-		m.wake(time.Millisecond)
+		mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: by, At: mon.now, Detail: "it was stopped by a response on its host"})
+		mon.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by a response on its host, as configured"})
+		mon.wake(time.Millisecond)
 	default:
-		m.freeGone(vm, info.Reason)
+		mon.freeGone(vm, info.Reason)
 	}
 }
 
 // freeGone frees a VM that ended by itself.
-func (m *Machine) freeGone(vm *ledger.VM, why string) {
-	m.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: m.now, Detail: why})
-	m.notice(Notice{Kind: "vm-ended", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " ended by itself (" + why + ")"})
-	m.wake(time.Millisecond)
+func (mon *vmMonitor) freeGone(vm *ledger.VM, why string) {
+	mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: mon.now, Detail: why})
+	mon.notice(Notice{Kind: "vm-ended", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " ended by itself (" + why + ")"})
+	mon.wake(time.Millisecond)
 }
 
 // leave gives a VM up that may run where Haven does not see it: nobody starts it (P1) until
 // an operator says so. Both commands are in one entry of the log, or no master ever sees
 // only the first.
-func (m *Machine) leave(vm *ledger.VM, why string) {
-	m.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: ledger.FreedByStop, At: m.now, Detail: why})
-	m.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: why, At: m.now, Restored: true})
+func (vl *vmLocator) leave(vm *ledger.VM, why string) {
+	vl.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: ledger.FreedByStop, At: vl.now, Detail: why})
+	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: why, At: vl.now, Restored: true})
 }
 
 // unseen says whether nobody has had a VM since the ledger was restored. It may have moved
 // after the copy was made, to a host that is dead now: that its old host does not know it
 // any more does not mean that its user gave it up.
-func (m *Machine) unseen(s *ledger.State, vm *ledger.VM) bool {
-	return copied(s, vm) && m.there[vm.ID].IsZero()
+func (mon *vmMonitor) unseen(s *ledger.State, vm *ledger.VM) bool {
+	return copied(s, vm) && mon.inventories.lastAtOwner(vm.ID).IsZero()
 }
 
 // mayWrite is the hold of a VM that ended on a host with a store that hangs.
@@ -196,21 +196,21 @@ func mayWrite(store string) haven.Hold {
 
 // nowhere says whether every host says that it does not have a VM which its owner
 // does not even list. A migration may have taken the definition along.
-func (m *Machine) nowhere(s *ledger.State, vm *ledger.VM) bool {
-	said := m.words(s, vm)
+func (vl *vmLocator) nowhere(s *ledger.State, vm *ledger.VM) bool {
+	said := vl.inventories.words(s, vm)
 	if len(said.present) > 0 {
-		m.moved(s, vm)
+		vl.moved(s, vm)
 	}
 	return said.all() && len(said.present) == 0
 }
 
 // elsewhere returns another host whose report shows the VM.
-func (m *Machine) elsewhere(vm *ledger.VM) haven.HostID {
-	if len(m.copies[vm.ID]) == 0 && !m.travels {
+func (vl *vmLocator) elsewhere(vm *ledger.VM) haven.HostID {
+	if len(vl.copies[vm.ID]) == 0 && !vl.anyMigrating {
 		return "" // All that run are among the copies, but for those that migrate.
 	}
-	for _, host := range m.hostIDs {
-		view := m.in.Hosts[host]
+	for _, host := range vl.hostIDs {
+		view := vl.in.Hosts[host]
 		if host == vm.Owner && vm.Phase != ledger.PhaseFreed {
 			continue
 		}
@@ -223,11 +223,11 @@ func (m *Machine) elsewhere(vm *ledger.VM) haven.HostID {
 
 // moved follows a VM to the host on which it runs now, once every other host
 // says that it does not have it. A VM that nobody has is free.
-func (m *Machine) moved(s *ledger.State, vm *ledger.VM) {
-	said := m.words(s, vm)
+func (vl *vmLocator) moved(s *ledger.State, vm *ledger.VM) {
+	said := vl.inventories.words(s, vm)
 	if !said.all() {
 		if len(said.silent) > 0 {
-			m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was on the move; no word from " + someOf(said.silent)})
+			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was on the move; no word from " + someOf(said.silent)})
 		}
 		return
 	}
@@ -236,55 +236,55 @@ func (m *Machine) moved(s *ledger.State, vm *ledger.VM) {
 		if vm.Desired != ledger.DesiredRunning {
 			return
 		}
-		if hung := m.in.Hosts[vm.Owner].Hung; hung != "" {
-			m.holdVM(vm, mayWrite(hung))
+		if hung := vl.in.Hosts[vm.Owner].Hung; hung != "" {
+			vl.holdVM(vm, mayWrite(hung))
 			return
 		}
 		// Who ends a rest by hand may as well have ended the VM, or taken it out of the cluster (P1).
-		own, _ := m.answers[vm.Owner].inv.Find(vm.ID)
-		if !m.cameIn(vm) || m.isRest(vm) && own.Standing() == haven.StandingStopped {
+		own, _ := vl.inventories.lastAnswer(vm.Owner).Find(vm.ID)
+		if !vl.cameIn(vm) || vl.isRest(vm) && own.Standing() == haven.StandingStopped {
 			seen := "was seen on no host of the cluster since"
-			if m.isRest(vm) {
+			if vl.isRest(vm) {
 				seen = "no host of the cluster has it now"
 			}
-			m.leave(vm, fmt.Sprintf("it was migrated away from %s, and %s; it may run outside", vm.Owner, seen))
+			vl.leave(vm, fmt.Sprintf("it was migrated away from %s, and %s; it may run outside", vm.Owner, seen))
 			return
 		}
-		m.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: m.now, Detail: "lost in migration: no host has it"})
-		m.wake(time.Millisecond)
+		vl.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: vl.now, Detail: "lost in migration: no host has it"})
+		vl.wake(time.Millisecond)
 	case 1:
-		m.runsAt(s, vm, said, "now")
+		vl.runsAt(s, vm, said, "now")
 	}
 }
 
 // stays forgets where a VM was seen beside its owner when it did not go there after all. A
 // host that has it no more may only have been the first to tell of its end.
-func (m *Machine) stays(vm *ledger.VM, migrating bool) {
-	at := m.guests[vm.ID]
+func (vl *vmLocator) stays(vm *ledger.VM, migrating bool) {
+	at := vl.visiting[vm.ID]
 	switch {
 	case !migrating:
-		delete(m.guests, vm.ID)
-		delete(m.refusedIn, vm.ID)
-	case at == "" || m.latest(at).Has(vm.ID) != haven.No:
-		delete(m.refusedIn, vm.ID)
-	case m.refusedIn[vm.ID].IsZero():
-		m.refusedIn[vm.ID] = m.now
-	case m.now.Sub(m.refusedIn[vm.ID]) > m.cfg.AbsenceAge:
-		delete(m.guests, vm.ID)
+		delete(vl.visiting, vm.ID)
+		delete(vl.visitEnded, vm.ID)
+	case at == "" || vl.latest(at).Has(vm.ID) != haven.No:
+		delete(vl.visitEnded, vm.ID)
+	case vl.visitEnded[vm.ID].IsZero():
+		vl.visitEnded[vm.ID] = vl.now
+	case vl.now.Sub(vl.visitEnded[vm.ID]) > vl.cfg.AbsenceAge:
+		delete(vl.visiting, vm.ID)
 	}
 }
 
 // cameIn says whether a VM that left its owner was seen on another host of the cluster,
 // which it cannot reach without being there for as long as its memory takes to come: by
 // this master, or in the last beat of a host that died. Who was not seen left the cluster.
-func (m *Machine) cameIn(vm *ledger.VM) bool {
-	if m.guests[vm.ID] != "" {
+func (vl *vmLocator) cameIn(vm *ledger.VM) bool {
+	if vl.visiting[vm.ID] != "" {
 		return true
 	}
 	// A master that has just been elected did not see where the VM was before.
-	since := later(m.there[vm.ID], m.began.Add(-newMaster))
-	return slices.ContainsFunc(m.hostIDs, func(id haven.HostID) bool {
-		b := m.in.Hosts[id].Beat
+	since := later(vl.inventories.lastAtOwner(vm.ID), vl.firstStep.Add(-newMaster))
+	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
+		b := vl.in.Hosts[id].Beat
 		return id != vm.Owner && b.Since.After(since) && slices.Contains(b.VMs, vm.ID)
 	})
 }
@@ -295,24 +295,24 @@ const newMaster = time.Minute
 // runsAt gives a VM to the one host that has it, unless that has only what a migration
 // left when its source died: a copy that is older than the VM's disks would ruin them when
 // it went on (P1). A person can tell.
-func (m *Machine) runsAt(s *ledger.State, vm *ledger.VM, said words, since string) {
+func (vl *vmLocator) runsAt(s *ledger.State, vm *ledger.VM, said words, since string) {
 	to := said.present[0]
-	if info, _ := m.answers[to].inv.Find(vm.ID); info.State != haven.VMRunning && info.Standing() == haven.StandingMoving {
+	if info, _ := vl.inventories.lastAnswer(to).Find(vm.ID); info.State != haven.VMRunning && info.Standing() == haven.StandingMoving {
 		// The VM manager ends most of them by itself, when it notices.
-		if m.alone[vm.ID].IsZero() {
-			m.alone[vm.ID] = m.now
+		if vl.pausedSince[vm.ID].IsZero() {
+			vl.pausedSince[vm.ID] = vl.now
 		}
-		if left := m.cfg.UnknownAfter - m.now.Sub(m.alone[vm.ID]); left > 0 {
-			m.wake(min(left, time.Second))
+		if left := vl.cfg.UnknownAfter - vl.now.Sub(vl.pausedSince[vm.ID]); left > 0 {
+			vl.wake(min(left, time.Second))
 			return
 		}
-		m.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("%s has a copy of it, paused, which a migration left; 'virsh destroy' there has it started anew, 'virsh resume' has the copy go on: only when it had arrived whole", to)})
-		m.wake(time.Second)
+		vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("%s has a copy of it, paused, which a migration left; 'virsh destroy' there has it started anew, 'virsh resume' has the copy go on: only when it had arrived whole", to)})
+		vl.wake(time.Second)
 		return
 	}
-	delete(m.alone, vm.ID)
-	m.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent})
-	m.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: fmt.Sprintf("%s runs on %s %s", vm.Name, to, since)})
+	delete(vl.pausedSince, vm.ID)
+	vl.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent})
+	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: fmt.Sprintf("%s runs on %s %s", vm.Name, to, since)})
 }
 
 // words is what the hosts that may have a VM say about it.
@@ -331,20 +331,20 @@ func (w words) all() bool { return len(w.asked)+len(w.silent) == 0 }
 // words gathers what every host that may have a VM says about it, asked after
 // the VM came into its present phase. A host that does not answer counts as
 // absent only through a complete beat that is newer than that (P1).
-func (m *Machine) words(s *ledger.State, vm *ledger.VM) words {
+func (ic *inventoryCache) words(s *ledger.State, vm *ledger.VM) words {
 	var said words
-	since := later(m.seen[vm.ID].at, m.there[vm.ID])
-	for _, host := range m.hostIDs {
-		if vms, known := m.unregistered(s, host); !known || slices.Contains(vms, vm.ID) {
+	since := later(ic.phases[vm.ID].at, ic.atOwner[vm.ID])
+	for _, host := range ic.hostIDs {
+		if vms, known := ic.unregistered(s, host); !known || slices.Contains(vms, vm.ID) {
 			said.silent, said.special = append(said.silent, host), true
 		}
 	}
-	for _, host := range m.callRoll(s).hosts {
-		boot, view := s.Hosts[host].Boot, m.in.Hosts[host]
+	for _, host := range ic.callRoll(s).hosts {
+		boot, view := s.Hosts[host].Boot, ic.in.Hosts[host]
 		via, has, answered := "inventory", haven.Unknown, false
 		if view.Connected {
 			var inv haven.Inventory
-			if inv, answered = m.ask(host, since); answered && inv.Boot == boot {
+			if inv, answered = ic.ask(host, since); answered && inv.Boot == boot {
 				via, has = inventorySays(inv, vm)
 				said.special = said.special || has == haven.Unknown && (inv.Complete || inv.Dormant)
 			}
@@ -358,8 +358,8 @@ func (m *Machine) words(s *ledger.State, vm *ledger.VM) words {
 			via, has = "farewell", haven.No
 		}
 		// A host that answered a moment ago may answer again in a moment.
-		patience := m.now.Add(-2 * m.cfg.AbsenceAge)
-		waiting := !answered && (since.After(patience) || m.answers[host].asked.After(patience) || m.healthy[host].After(patience))
+		patience := ic.now.Add(-2 * ic.cfg.AbsenceAge)
+		waiting := !answered && (since.After(patience) || ic.replies[host].asked.After(patience) || ic.healthySince[host].After(patience))
 		switch {
 		case has == haven.No:
 			said.absent = append(said.absent, ledger.Absence{Host: host, Boot: boot, Via: via})
@@ -370,7 +370,7 @@ func (m *Machine) words(s *ledger.State, vm *ledger.VM) words {
 		default:
 			said.silent = append(said.silent, host)
 			if !view.Connected && speaksByBeat(view.Verdict) {
-				m.handOver(s)
+				ic.handOver(s)
 			}
 		}
 	}
@@ -408,32 +408,32 @@ const newcomer = 30 * time.Second
 // unregistered are the VMs of a host whose registered boot is over, and that runs in another
 // one without its agent: somebody started them by hand, and its helper told (P1). They are there
 // until the host is proved off (P2). It is not known while this master may not have heard yet.
-func (m *Machine) unregistered(s *ledger.State, host haven.HostID) (vms []haven.VMID, known bool) {
-	h, view := s.Hosts[host], m.in.Hosts[host]
+func (ic *inventoryCache) unregistered(s *ledger.State, host haven.HostID) (vms []haven.VMID, known bool) {
+	h, view := s.Hosts[host], ic.in.Hosts[host]
 	if !h.Over() || view.Connected {
-		delete(m.byHand, host)
+		delete(ic.helperLists, host)
 		return nil, true
 	}
 	if b := view.Beat; b.Complete && h.Unregistered(b.Boot) {
-		m.byHand[host] = b
+		ic.helperLists[host] = b
 		return b.VMs, true
 	}
-	if slices.Contains(h.OffBoots, m.byHand[host].Boot) {
-		m.byHand[host] = BeatList{}
+	if slices.Contains(h.OffBoots, ic.helperLists[host].Boot) {
+		ic.helperLists[host] = BeatList{}
 	}
-	_, known = m.byHand[host]
-	if known || h.Proof == nil || h.Proof.Kind != haven.ProofReboot || m.now.Sub(m.began) >= newcomer {
-		return m.startedByHand(s, h), true
+	_, known = ic.helperLists[host]
+	if known || h.Proof == nil || h.Proof.Kind != haven.ProofReboot || ic.now.Sub(ic.firstStep) >= newcomer {
+		return ic.startedByHand(s, h), true
 	}
-	m.handOver(s)
-	m.wake(time.Second)
+	ic.handOver(s)
+	ic.wake(time.Second)
 	return nil, false
 }
 
 // startedByHand are the VMs that a host was last known to have in boots that never registered:
 // by this master's memory, and by beats that may have stopped under an earlier one.
-func (m *Machine) startedByHand(s *ledger.State, h *ledger.Host) []haven.VMID {
-	vms, beats := m.byHand[h.ID].VMs, m.in.Hosts[h.ID].Beat
+func (ic *inventoryCache) startedByHand(s *ledger.State, h *ledger.Host) []haven.VMID {
+	vms, beats := ic.helperLists[h.ID].VMs, ic.in.Hosts[h.ID].Beat
 	for _, boot := range OpenBoots(s, h, beats) {
 		vms = slices.Concat(vms, beats.OtherBoots[boot])
 	}
@@ -454,13 +454,13 @@ func OpenBoots(s *ledger.State, h *ledger.Host, beats BeatList) (open []haven.Bo
 }
 
 // endOpenBoots records that a host is off that had VMs without its agent (P7).
-func (m *Machine) endOpenBoots(s *ledger.State, h *ledger.Host) {
-	if !h.Over() || !m.in.Hosts[h.ID].Off || len(m.startedByHand(s, h)) == 0 {
+func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
+	if !h.Over() || !ih.in.Hosts[h.ID].Off || len(ih.inventories.startedByHand(s, h)) == 0 {
 		return
 	}
-	for _, boot := range OpenBoots(s, h, m.in.Hosts[h.ID].Beat) {
-		m.propose(ledger.ProveOff{Unregistered: true, Proof: haven.Proof{
-			Kind: haven.ProofPowerOff, Host: h.ID, Boot: boot, By: string(m.in.Self), At: m.now, Detail: "it had VMs without its agent, and is off",
+	for _, boot := range OpenBoots(s, h, ih.in.Hosts[h.ID].Beat) {
+		ih.propose(ledger.ProveOff{Unregistered: true, Proof: haven.Proof{
+			Kind: haven.ProofPowerOff, Host: h.ID, Boot: boot, By: string(ih.in.Self), At: ih.now, Detail: "it had VMs without its agent, and is off",
 		}})
 	}
 }
@@ -494,28 +494,28 @@ func beatSaysAbsent(b BeatList, id haven.VMID, boot haven.BootID, since time.Tim
 const retellEvery = 5 * time.Minute
 
 // holdVM records why a VM waits, once for each reason, and now and then how that stands.
-func (m *Machine) holdVM(vm *ledger.VM, hold haven.Hold) {
+func (sc *stepContext) holdVM(vm *ledger.VM, hold haven.Hold) {
 	if vm.Hold.Reason == hold.Reason {
-		m.retell(vm, hold)
+		sc.retell(vm, hold)
 		return
 	}
-	delete(m.retold, vm.ID)
+	delete(sc.holdRefreshed, vm.ID)
 	if hold.Reason != "" {
-		hold.Since = m.now
-		m.notice(Notice{Kind: "vm-held", Alarm: hold.Reason != haven.HoldActionNone, VM: vm.ID, Host: vm.Owner, About: hold.Reason, Text: vm.Name + ": " + hold.Reason + ": " + hold.Detail})
+		hold.Since = sc.now
+		sc.notice(Notice{Kind: "vm-held", Alarm: hold.Reason != haven.HoldActionNone, VM: vm.ID, Host: vm.Owner, About: hold.Reason, Text: vm.Name + ": " + hold.Reason + ": " + hold.Detail})
 	}
-	m.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
+	sc.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
 }
 
 // retell brings the words on a hold up to date.
-func (m *Machine) retell(vm *ledger.VM, hold haven.Hold) {
-	last, told := m.retold[vm.ID]
+func (sc *stepContext) retell(vm *ledger.VM, hold haven.Hold) {
+	last, told := sc.holdRefreshed[vm.ID]
 	if !told {
-		m.retold[vm.ID] = m.now
+		sc.holdRefreshed[vm.ID] = sc.now
 	}
-	if !told || hold.Detail == vm.Hold.Detail || m.now.Sub(last) < retellEvery {
+	if !told || hold.Detail == vm.Hold.Detail || sc.now.Sub(last) < retellEvery {
 		return
 	}
-	m.retold[vm.ID], hold.Since = m.now, vm.Hold.Since
-	m.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
+	sc.holdRefreshed[vm.ID], hold.Since = sc.now, vm.Hold.Since
+	sc.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
 }

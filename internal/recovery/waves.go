@@ -15,24 +15,24 @@ import (
 // turns says of the VMs that nobody may run in which order they are started, and
 // which wait for others. All it rests on is in the ledger or learnt again from
 // reports, so that a new master counts the same timeouts.
-func (m *Machine) turns(s *ledger.State) []vmrestart.Turn {
+func (rs *restarter) turns(s *ledger.State) []vmrestart.Turn {
 	var queue, rest []vmrestart.WaveVM
 	after := false
 	for _, vm := range s.VMs {
-		if vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || m.twice[vm.ID] || vm.Passenger {
+		if vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || rs.locations.isDuplicate(vm.ID) || vm.Passenger {
 			continue
 		}
-		w := m.waveVM(s, vm)
+		w := rs.waveVM(s, vm)
 		queue, after = append(queue, w), after || len(w.After) > 0
 	}
 	if after { // else nobody asks for the others
 		for _, vm := range s.VMs {
-			if vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || m.twice[vm.ID] {
-				rest = append(rest, m.waveVM(s, vm))
+			if vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || rs.locations.isDuplicate(vm.ID) {
+				rest = append(rest, rs.waveVM(s, vm))
 			}
 		}
 	}
-	turns := vmrestart.Waves(m.now, append(queue, rest...))
+	turns := vmrestart.Waves(rs.now, append(queue, rest...))
 	for _, w := range queue {
 		if w.Phase == vmrestart.WaveAbsent { // it has a turn all the same, to be held
 			turns = append(turns, vmrestart.Turn{VM: w.ID, Priority: w.Priority, Start: true})
@@ -42,27 +42,27 @@ func (m *Machine) turns(s *ledger.State) []vmrestart.Turn {
 }
 
 // waveVM describes a VM to those that wait for it.
-func (m *Machine) waveVM(s *ledger.State, vm *ledger.VM) vmrestart.WaveVM {
+func (rs *restarter) waveVM(s *ledger.State, vm *ledger.VM) vmrestart.WaveVM {
 	policy := s.PolicyOf(vm)
 	w := vmrestart.WaveVM{ID: vm.ID, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Queued: vm.Queued, Phase: vmrestart.WaveStarting}
 	switch {
-	case vm.Desired != ledger.DesiredRunning || m.twice[vm.ID]:
+	case vm.Desired != ledger.DesiredRunning || rs.locations.isDuplicate(vm.ID):
 		w.Phase = vmrestart.WaveAbsent
 	case vm.Phase == ledger.PhaseFreed && (vm.GaveUp != nil || policy.Priority == haven.PriorityOff):
 		w.Phase = vmrestart.WaveAbsent
 	case vm.Phase == ledger.PhaseFreed:
 		w.Phase = vmrestart.WaveQueued
-	case vm.Phase == ledger.PhaseOwned && m.executes(s, vm) && !m.freedNow(vm.ID):
+	case vm.Phase == ledger.PhaseOwned && rs.executes(s, vm) && !rs.freedNow(vm.ID):
 		w.Phase = vmrestart.WaveRunning
-		m.readiness(vm, &w)
+		rs.readiness(vm, &w)
 	}
 	return w
 }
 
 // freedNow says whether a VM was found to have ended in this very step: the ledger still has
 // it where it was, and nobody may take it for running.
-func (m *Machine) freedNow(id haven.VMID) bool {
-	return slices.ContainsFunc(m.out.Commands, func(c ledger.Command) bool {
+func (rs *restarter) freedNow(id haven.VMID) bool {
+	return slices.ContainsFunc(rs.out.Commands, func(c ledger.Command) bool {
 		free, is := c.(ledger.FreeVM)
 		return is && free.VM == id
 	})
@@ -70,8 +70,8 @@ func (m *Machine) freedNow(id haven.VMID) bool {
 
 // executes says whether a VM runs at its owner, as far as is known. A host that is
 // silent may have died with it; one that is only cut off runs it on (P4).
-func (m *Machine) executes(s *ledger.State, vm *ledger.VM) bool {
-	h, view := s.Hosts[vm.Owner], m.in.Hosts[vm.Owner]
+func (rs *restarter) executes(s *ledger.State, vm *ledger.VM) bool {
+	h, view := s.Hosts[vm.Owner], rs.in.Hosts[vm.Owner]
 	if h == nil || h.ProvedDead() || h.Boot != vm.OwnerBoot {
 		return false
 	}
@@ -88,17 +88,17 @@ func (m *Machine) executes(s *ledger.State, vm *ledger.VM) bool {
 	}
 	// The report may be older than its start; but one that was there and is not any
 	// more has ended.
-	return !m.there[vm.ID].After(m.seen[vm.ID].at)
+	return !rs.inventories.lastAtOwner(vm.ID).After(rs.inventories.phaseSince(vm.ID))
 }
 
 // readiness fills in since when a VM that runs has met conditions.
-func (m *Machine) readiness(vm *ledger.VM, w *vmrestart.WaveVM) {
+func (rs *restarter) readiness(vm *ledger.VM, w *vmrestart.WaveVM) {
 	// One that Haven did not start has run for long, unless its host says otherwise.
 	w.Running = time.Unix(0, 0)
 	if o := vm.Order; o != nil && o.Epoch == vm.Epoch && o.Status == haven.OrderStarted {
 		w.Running = o.ReportedAt
 	}
-	for ready, since := range m.in.Hosts[vm.Owner].Ready[vm.ID] {
+	for ready, since := range rs.in.Hosts[vm.Owner].Ready[vm.ID] {
 		switch kind, n, _ := ready.Parse(); kind {
 		case haven.ReadyRunning:
 			w.Running = since
@@ -115,29 +115,29 @@ func (m *Machine) readiness(vm *ledger.VM, w *vmrestart.WaveVM) {
 }
 
 // waits holds a VM that waits for others. That is as its policy says, and no alarm.
-func (m *Machine) waits(vm *ledger.VM, turn vmrestart.Turn) {
+func (rs *restarter) waits(vm *ledger.VM, turn vmrestart.Turn) {
 	var whom []string
 	for _, w := range turn.Waits {
 		whom = append(whom, fmt.Sprintf("%s (%s), until %s at the latest", cmp.Or(w.Name, string(w.On)), w.Ready, w.Until.UTC().Format("15:04 UTC")))
-		m.wake(w.Until.Sub(m.now))
+		rs.wake(w.Until.Sub(rs.now))
 	}
-	hold := haven.Hold{Reason: haven.HoldStartAfter, Detail: "it waits for " + strings.Join(whom, "; "), Since: m.now}
+	hold := haven.Hold{Reason: haven.HoldStartAfter, Detail: "it waits for " + strings.Join(whom, "; "), Since: rs.now}
 	if vm.Hold.Reason == hold.Reason {
 		if vm.Hold.Detail == hold.Detail {
 			return
 		}
 		hold.Since = vm.Hold.Since
 	}
-	m.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
+	rs.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
 }
 
 // unawaited tells which VMs a start did not wait for although the policy names them.
-func (m *Machine) unawaited(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) {
+func (rs *restarter) unawaited(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) {
 	for _, skip := range turn.Skips {
 		text := fmt.Sprintf("%s is started without waiting for %s: %s", vm.Name, skip.VM, skip.Why)
-		m.notice(Notice{Kind: "vm-not-awaited", Alarm: skip.Late, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprintf("%d/%s", vm.Epoch, skip.VM), Text: text})
+		rs.notice(Notice{Kind: "vm-not-awaited", Alarm: skip.Late, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprintf("%d/%s", vm.Epoch, skip.VM), Text: text})
 		if in := s.Incidents[vm.Incident]; in != nil && in.Open() {
-			m.propose(ledger.NoteIncident{ID: in.ID, Entry: m.entry(nil, "%s", text)})
+			rs.propose(ledger.NoteIncident{ID: in.ID, Entry: rs.entry(nil, "%s", text)})
 		}
 	}
 }

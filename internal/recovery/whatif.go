@@ -14,7 +14,7 @@ func FenceHolds(s *ledger.State, cfg Config, now time.Time) map[haven.HostID]hav
 	m.now, armed.Disarm = now, nil
 	holds := map[haven.HostID]haven.Hold{}
 	for id, h := range s.Hosts {
-		if hold := m.brake(&armed, h, &ledger.Incident{Host: id}, HostView{}); hold.Reason != "" {
+		if hold := m.fencing.brake(&armed, h, &ledger.Incident{Host: id}, HostView{}); hold.Reason != "" {
 			holds[id] = hold
 		}
 	}

@@ -85,7 +85,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a resumed attempt is taken off the cap", promise: "P6", file: "internal/recovery/incident.go",
-			old: " && attempt.Term == m.in.Term", new: "", tests: "internal/recovery", only: "TestNothingSentOnlyInOwnAttempt",
+			old: " && attempt.Term == fc.in.Term", new: "", tests: "internal/recovery", only: "TestNothingSentOnlyInOwnAttempt",
 		},
 		{
 			name: "a host counts as silent while nobody judges it", promise: "P5", file: "internal/agent/master/fence/silence.go",
@@ -200,7 +200,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a VM that its user stopped is started again", promise: "P4", file: "internal/recovery/vm.go",
-			old: "case info.Standing() == haven.StandingStopped && !m.wasReleased(s, vm, view):", new: "case false:", tests: "internal/recovery",
+			old: "case info.Standing() == haven.StandingStopped && !mon.responses.wasReleased(s, vm, view):", new: "case false:", tests: "internal/recovery",
 		},
 		{
 			name: "VMs that must be kept apart are put together", promise: "rules", file: "vmrestart/planner.go",
