@@ -18,7 +18,7 @@ func TestNothingSentOnlyInOwnAttempt(t *testing.T) {
 		m, s := New(Config{}), ledger.New("c")
 		m.in.Term = own
 		s.Incidents["i"] = &ledger.Incident{ID: "i", Host: "a", Boot: "a1", Step: haven.StepFencing, Attempts: []ledger.FenceAttempt{{N: 1, Term: tt.begun}}}
-		m.fencing.fenced(s, Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, Done{Err: errors.New("unreachable"), NothingSent: tt.unsent})
+		m.fencing.fenceDone(s, Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, Done{Err: errors.New("unreachable"), NothingSent: tt.unsent})
 		if end := m.fencing.attemptEnds["i"]; end.N != 1 || end.NothingSent != tt.out {
 			t.Errorf("%+v: %+v", tt, end)
 		}

@@ -15,19 +15,18 @@ const (
 	decisionsWindow = 5 * time.Minute
 )
 
-// face is what this master has seen of one host's verdicts.
-type face struct {
-	seen     haven.Verdict
-	since    time.Time   // since when it has been as it is
-	changes  int         // since the last one that was recorded
-	at       []time.Time // of the latest that were recorded
-	recorded haven.Verdict
+// verdictHistory is what this master has seen of one host's verdicts.
+type verdictHistory struct {
+	seen       haven.Verdict
+	since      time.Time   // since when the verdict has been seen
+	changes    int         // since the last record
+	recordedAt []time.Time // of the latest records
+	recorded   haven.Verdict
 }
 
-// decide records changes of verdicts (P9). What stands in the ledger is compared
-// with what is so now, so that a new master goes on where the old one ended, and
-// a record that was lost is made again.
-func (ih *incidentHandler) decide(s *ledger.State) {
+// recordVerdicts records changes of verdicts (P9). It compares with the ledger, so a new master
+// continues where the old one stopped, and a lost record is written again.
+func (ih *incidentHandler) recordVerdicts(s *ledger.State) {
 	last := map[haven.HostID]haven.Verdict{}
 	for _, d := range s.Decisions {
 		last[d.Host] = d.To
@@ -40,13 +39,13 @@ func (ih *incidentHandler) decide(s *ledger.State) {
 		}
 		f := ih.verdicts[id]
 		if f == nil {
-			f = &face{}
+			f = &verdictHistory{}
 			ih.verdicts[id] = f
 		}
 		if was, ok := last[id]; ok {
 			f.recorded = was
 		}
-		if d, ok := ih.changed(f, view); ok {
+		if d, ok := ih.verdictChanged(f, view); ok {
 			d.Host, d.Boot = id, s.Hosts[id].Boot
 			all = append(all, d)
 		}
@@ -61,9 +60,9 @@ func (ih *incidentHandler) decide(s *ledger.State) {
 	}
 }
 
-// changed says whether a verdict is another one than the recorded one, for long
-// enough and not too often.
-func (ih *incidentHandler) changed(f *face, view HostView) (ledger.Decision, bool) {
+// verdictChanged returns the record to write if a verdict differs from the recorded one, has lasted
+// long enough, and is within the rate limit.
+func (ih *incidentHandler) verdictChanged(f *verdictHistory, view HostView) (ledger.Decision, bool) {
 	if view.Verdict != f.seen {
 		f.seen, f.since = view.Verdict, ih.now
 		f.changes++
@@ -77,15 +76,15 @@ func (ih *incidentHandler) changed(f *face, view HostView) (ledger.Decision, boo
 		ih.wake(left)
 		return ledger.Decision{}, false
 	}
-	f.at = slices.DeleteFunc(f.at, func(t time.Time) bool { return ih.now.Sub(t) >= decisionsWindow })
-	if len(f.at) >= decisionsPer {
+	f.recordedAt = slices.DeleteFunc(f.recordedAt, func(t time.Time) bool { return ih.now.Sub(t) >= decisionsWindow })
+	if len(f.recordedAt) >= decisionsPer {
 		return ledger.Decision{}, false
 	}
 	d := ledger.Decision{
 		At: ih.now, Term: ih.in.Term, By: ih.in.Self, From: f.recorded, To: view.Verdict, Why: view.Explanation,
 		Evidence: view.Evidence[:min(len(view.Evidence), ledger.MaxDecisionEvidence)], LeftOut: max(0, f.changes-1),
 	}
-	f.at = append(f.at, ih.now)
+	f.recordedAt = append(f.recordedAt, ih.now)
 	f.recorded, f.changes = view.Verdict, 0
 	return d, true
 }

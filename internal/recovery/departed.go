@@ -8,15 +8,15 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// noteDepartures records the migrations by hand of which only the beats of their source
-// tell. It comes before all else in a step: once the host is proved dead, its VMs are free,
-// and one that may have arrived outside the cluster must be known by then (P1).
+// noteDepartures records manual migrations that only the source's heartbeats show. It runs first in
+// a step: once the host is proved dead its VMs are freed, and one that may have arrived outside the
+// cluster must be known by then (P1).
 func (vl *vmLocator) noteDepartures(s *ledger.State) {
 	for _, id := range vl.hostIDs {
 		if len(vl.in.Hosts[id].Departed) == 0 {
 			continue
 		}
-		for _, vm := range runsAt(s, s.Hosts[id]) {
+		for _, vm := range vmsOn(s, s.Hosts[id]) {
 			if s.Boots(id, vm.OwnerBoot) && vm.Moving() == nil && vl.departed(vm) {
 				vl.departedAt[vm.ID] = vl.now
 				vl.observeMigrating(vm, true)
@@ -44,8 +44,8 @@ func (vl *vmLocator) observeMigrating(vm *ledger.VM, is bool) {
 // still says that it left: a look at the VMs, a write and a read, each an interval apart.
 const departureLags = 4 * time.Second
 
-// departed says whether a VM's owner has told in a beat, since its reports stopped, that the
-// VM is leaving or has left.
+// departed reports whether a heartbeat of the VM's owner, since its reports stopped, lists the VM
+// as leaving or gone.
 func (vl *vmLocator) departed(vm *ledger.VM) bool {
 	view := vl.in.Hosts[vm.Owner]
 	if len(view.Departed) == 0 || view.Boot != vm.OwnerBoot || view.Connected && view.SuspectedFor == 0 {
@@ -58,8 +58,8 @@ func (vl *vmLocator) departed(vm *ledger.VM) bool {
 	return slices.ContainsFunc(view.Departed, func(d Departed) bool { return d.VMs.Has(vm.ID) && d.Read.After(since) })
 }
 
-// stayed says whether a VM is in a beat of its owner that is newer than any that named it as
-// leaving: its migration failed, and it is to be started elsewhere should the host die (P7).
+// stayed reports whether the owner lists a VM in a heartbeat that is newer than any that listed it
+// as leaving. Its migration then failed, and it must be restarted if the host dies (P7).
 func (vl *vmLocator) stayed(vm *ledger.VM) bool {
 	b := vl.in.Hosts[vm.Owner].Beat
 	return b.Complete && !b.MayDepart && b.Boot == vm.OwnerBoot && b.Since.After(vl.departedAt[vm.ID]) && slices.Contains(b.VMs, vm.ID)

@@ -57,7 +57,7 @@ func TestDeparturesTwin(t *testing.T) {
 		w.addHost("b", haven.RoleHypervisor)
 		id, other := w.addVM("v", h, 1024), w.addVM("other", h, 1024)
 		w.run(seconds(1, 6, "heard for"))
-		came, reported, master := w.m.inventories.phases[id].at, w.now, 0
+		came, reported, master := w.m.inventories.phases[id].since, w.now, 0
 		leaving := haven.Departures{}.After(haven.Inventory{}, haven.Inventory{VMs: []haven.VMInfo{{ID: id, State: haven.VMMigrating}}})
 		var all []beatsTold
 		for left := rapid.IntRange(0, 20).Draw(t, "steps"); left >= 0; left-- {

@@ -11,67 +11,66 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// errand is what a VM is to leave its host for, if it is.
-func (mg *migrator) errand(s *ledger.State, vm *ledger.VM) (want errand, ok bool) {
+// requestFor returns why a VM is to leave its host, if it is.
+func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest, ok bool) {
 	h := s.Hosts[vm.Owner]
 	w := h.Maintenance
 	empties := w.Covers(vm) && w.VMs == ledger.MaintenanceMigrate
 	switch {
 	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Passenger:
-		return errand{ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}, ""}, true
+		return moveRequest{ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}, ""}, true
 	case vm.Move != nil && (!empties || vm.Move.At.After(w.At)): // An older wish, maybe one that cannot be met, does not keep it here.
-		return errand{ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, vm.Move.To}, true
+		return moveRequest{ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, vm.Move.To}, true
 	case empties:
-		return errand{ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}, ""}, true
+		return moveRequest{ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}, ""}, true
 	case vm.Left != nil && mg.takesBack(s, vm.Left.Host):
-		return errand{ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At}, vm.Left.Host}, true
+		return moveRequest{ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At}, vm.Left.Host}, true
 	}
-	return errand{}, false
+	return moveRequest{}, false
 }
 
-// errand is why a VM moves, and to where; no host: any.
-type errand struct {
+// moveRequest is why a VM is to migrate, and to which host; none means any.
+type moveRequest struct {
 	ledger.Errand
 	to haven.HostID
 }
 
-// takesBack says whether a host that VMs left for planned work takes VMs again.
+// takesBack reports whether a host that VMs left for planned work accepts VMs again.
 func (mg *migrator) takesBack(s *ledger.State, id haven.HostID) bool {
 	h, view := s.Hosts[id], mg.in.Hosts[id]
 	since := mg.healthySince[id]
 	return h != nil && refuses(s, h, view) == "" && !since.IsZero() && mg.now.Sub(since) >= mg.cfg.ReturnAfter
 }
 
-// leaver is a VM that is to move and has not begun to.
-type leaver struct {
+// pendingMove is a VM that is to migrate and has not begun.
+type pendingMove struct {
 	vm   *ledger.VM
-	want errand
+	want moveRequest
 }
 
-// moveAll begins the migrations for which there is room, those of the highest
-// priority first.
-func (mg *migrator) moveAll(s *ledger.State) {
+// beginAll begins as many migrations as the limits allow, highest priority first.
+func (mg *migrator) beginAll(s *ledger.State) {
 	flying := map[haven.HostID]int{}
 	total := 0
-	var all []leaver
+	var all []pendingMove
 	for _, id := range mg.vmIDs {
 		vm := s.VMs[id]
 		if mig := vm.Moving(); mig != nil {
 			flying[mig.From]++
 			flying[mig.To]++
 			total++
-		} else if want, ok := mg.errand(s, vm); !ok {
+		} else if want, ok := mg.requestFor(s, vm); !ok {
 			continue
 		} else if kind, why := mg.busy(vm); kind != "" {
-			mg.deferMove(leaver{vm, want}, kind, why)
+			mg.deferMove(pendingMove{vm, want}, kind, why)
 		} else if mg.mayMove(s, vm, want) {
-			all = append(all, leaver{vm, want})
+			all = append(all, pendingMove{vm, want})
 		}
 	}
 	if len(all) == 0 || s.Disarm != nil || len(s.AwaitedHosts()) > 0 || mg.ordersNow() {
 		return
 	}
-	slices.SortStableFunc(all, func(a, b leaver) int {
+	slices.SortStableFunc(all, func(a, b pendingMove) int {
 		return cmp.Compare(s.PolicyOf(a.vm).Priority.Rank(), s.PolicyOf(b.vm).Priority.Rank())
 	})
 	for i, p := range mg.planMoves(s, all, flying) {
@@ -90,8 +89,8 @@ func (mg *migrator) moveAll(s *ledger.State) {
 	}
 }
 
-// ordersNow says whether this step gives VMs to hosts, which the ledger does not show yet.
-// The next one does.
+// ordersNow reports whether this step assigns VMs to hosts. The ledger shows that only in the next
+// step.
 func (mg *migrator) ordersNow() bool {
 	return slices.ContainsFunc(mg.out.Commands, func(c ledger.Command) bool {
 		switch c.(type) {
@@ -102,16 +101,16 @@ func (mg *migrator) ordersNow() bool {
 	})
 }
 
-// setsOut says whether this step has a VM begin to move, which the ledger does not show yet.
-func (mg *migrator) setsOut(id haven.VMID) bool {
+// beginsNow reports whether this step begins a VM's migration, which the ledger does not show yet.
+func (mg *migrator) beginsNow(id haven.VMID) bool {
 	return slices.ContainsFunc(mg.out.Commands, func(c ledger.Command) bool {
 		begin, ok := c.(ledger.BeginMigration)
 		return ok && begin.VM == id
 	})
 }
 
-// mayMove says whether a VM that is to move can be asked to now.
-func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want errand) bool {
+// mayMove reports whether a VM that is to migrate can begin now.
+func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want moveRequest) bool {
 	view := mg.in.Hosts[vm.Owner]
 	info, listed := view.Inventory.Find(vm.ID)
 	switch {
@@ -126,18 +125,18 @@ func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want errand) bool {
 	if last == nil || last.Result != ledger.MoveFailed || !last.Errand.Same(want.Errand) {
 		return true
 	}
-	seen := mg.moveOf(vm)
-	if seen.ended.IsZero() {
-		seen.ended = mg.now
+	seen := mg.progressOf(vm)
+	if seen.endedAt.IsZero() {
+		seen.endedAt = mg.now
 	}
-	if left := time.Duration(last.Tries)*movePause - mg.now.Sub(seen.ended); left > 0 {
+	if left := time.Duration(last.Tries)*movePause - mg.now.Sub(seen.endedAt); left > 0 {
 		mg.wake(left)
 		return false
 	}
 	return true
 }
 
-// busy says why a VM that is on its host is not to be moved at this moment, whoever wants it.
+// busy returns why a VM must not migrate at this moment, whoever requested it.
 func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
 	info, _ := mg.in.Hosts[vm.Owner].Inventory.Find(vm.ID)
 	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.Migrating {
@@ -158,7 +157,7 @@ func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
 	return "", ""
 }
 
-// exhausted says whether an errand was given up for a VM.
+// exhausted reports whether a VM has used up its attempts for one request.
 func (mg *migrator) exhausted(vm *ledger.VM, e ledger.Errand) bool {
 	last := vm.Migration
 	if last == nil || !last.Errand.Same(e) || last.Result != ledger.MoveFailed && last.Result != ledger.MoveWaits {
@@ -167,11 +166,11 @@ func (mg *migrator) exhausted(vm *ledger.VM, e ledger.Errand) bool {
 	return last.Tries >= moveTries
 }
 
-// planMoves asks the planner for all VMs at once. What they wait for now is a slot
-// on the target, not a start.
-func (mg *migrator) planMoves(s *ledger.State, all []leaver, flying map[haven.HostID]int) []vmrestart.Placement {
+// planMoves plans all migrations at once. The planner's starts per host stand for migration slots
+// here.
+func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[haven.HostID]int) []vmrestart.Placement {
 	hosts := Candidates(s, mg.in, mg.cfg)
-	left := mg.placement.room(s, "")
+	left := mg.placement.spareMemory(s, "")
 	for i := range hosts {
 		if free, ok := left[hosts[i].ID]; ok {
 			hosts[i].FreeMiB = free // VMs that are down come first
@@ -238,8 +237,8 @@ func stayTogether(vms []vmrestart.PlanVM, placed []vmrestart.Placement) {
 	}
 }
 
-// targets are the hosts to which a VM may move at all.
-func (mg *migrator) targets(hosts []vmrestart.PlanHost, l leaver, allowed []haven.HostID) []haven.HostID {
+// targets returns the hosts to which a VM may migrate at all.
+func (mg *migrator) targets(hosts []vmrestart.PlanHost, l pendingMove, allowed []haven.HostID) []haven.HostID {
 	var all []haven.HostID
 	for _, h := range hosts {
 		if h.ID != l.vm.Owner && (l.want.to == "" || l.want.to == h.ID) && (len(allowed) == 0 || slices.Contains(allowed, h.ID)) {
@@ -250,15 +249,15 @@ func (mg *migrator) targets(hosts []vmrestart.PlanHost, l leaver, allowed []have
 }
 
 // bound says why there is no host at all to which a VM may move.
-func bound(l leaver, allowed []haven.HostID) string {
+func bound(l pendingMove, allowed []haven.HostID) string {
 	if l.want.to != "" {
 		return fmt.Sprintf("%s is not one of the hosts on which it may run", l.want.to)
 	}
 	return fmt.Sprintf("it may run on %v only", allowed)
 }
 
-// deferMove records why a VM does not move, once for each kind of reason.
-func (mg *migrator) deferMove(l leaver, kind, why string) {
+// deferMove records why a VM does not migrate, once for each kind of reason.
+func (mg *migrator) deferMove(l pendingMove, kind, why string) {
 	last := l.vm.Migration
 	mg.lastBlocked[l.vm.ID] = mg.now
 	mg.wake(time.Second)
@@ -273,8 +272,8 @@ func (mg *migrator) deferMove(l leaver, kind, why string) {
 	mg.notice(Notice{Kind: "vm-move-waits", Host: l.vm.Owner, VM: l.vm.ID, About: kind, Text: fmt.Sprintf("%s is to leave %s and does not: %s", l.vm.Name, l.vm.Owner, why)})
 }
 
-// beginMove records a migration. Its source is asked when the ledger has it (P7).
-func (mg *migrator) beginMove(s *ledger.State, l leaver, p vmrestart.Placement) {
+// beginMove records a migration. The source is asked only once the ledger has it (P7).
+func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placement) {
 	vm, n := l.vm, 1
 	if vm.Migration != nil {
 		n = vm.Migration.N + 1

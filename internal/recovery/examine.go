@@ -41,11 +41,11 @@ const (
 	examineKept = 2 * examinedFor
 )
 
-// examined is what hosts said of disks.
-type examined struct {
+// diskChecks holds which disks the hosts can read.
+type diskChecks struct {
 	wanted  []wantedDisk // in this step, by path
 	samples []wantedDisk // the first of them in each directory
-	seen    map[haven.HostID]map[string]diskSight
+	byHost  map[haven.HostID]map[string]diskCheck
 }
 
 // wantedDisk is a disk of a VM that needs a host, or may need one soon.
@@ -54,24 +54,24 @@ type wantedDisk struct {
 	now       bool // its VM waits for a host
 }
 
-type diskSight struct {
+type diskCheck struct {
 	readable haven.Tri
 	at       time.Time
 }
 
-// examine asks the hosts that could take VMs about the disks of those that wait
-// for a host, and of those whose host is in trouble.
-func (pl *placer) examine(s *ledger.State) {
+// checkDisks asks the hosts that could take VMs whether they can read the disks of VMs that wait
+// for a host, or whose host is in trouble.
+func (pl *placer) checkDisks(s *ledger.State) {
 	pl.disks.wanted = pl.wantedDisks(s)
 	pl.disks.samples = samplesOf(pl.disks.wanted)
-	for host, seen := range pl.disks.seen {
+	for host, seen := range pl.disks.byHost {
 		for disk, sight := range seen {
 			if pl.now.Sub(sight.at) > examineKept {
 				delete(seen, disk)
 			}
 		}
 		if len(seen) == 0 || s.Hosts[host] == nil {
-			delete(pl.disks.seen, host)
+			delete(pl.disks.byHost, host)
 		}
 	}
 	if len(pl.disks.wanted) == 0 {
@@ -94,13 +94,13 @@ func (pl *placer) examine(s *ledger.State) {
 		if underWay >= examineAtOnce {
 			return // The end of each is a step.
 		}
-		if disks := pl.unexamined(id, sample); len(disks) > 0 && pl.begin(Examine{Host: id, Disks: disks}) {
+		if disks := pl.uncheckedDisks(id, sample); len(disks) > 0 && pl.begin(Examine{Host: id, Disks: disks}) {
 			underWay++
 		}
 	}
 }
 
-// inTrouble says whether a host may soon need others to take its VMs.
+// inTrouble reports whether a host's VMs may soon need other hosts.
 func (pl *placer) inTrouble(h *ledger.Host) bool {
 	return pl.in.Hosts[h.ID].SuspectedFor > 0 || h.Incident != ""
 }
@@ -139,8 +139,8 @@ func samplesOf(wanted []wantedDisk) (samples []wantedDisk) {
 
 // lacksAny says whether a host said of any disk that it cannot read it. Few do, and of the
 // others no more has to be found out for each of thousands of disks.
-func (e *examined) lacksAny(host haven.HostID) bool {
-	for _, sight := range e.seen[host] {
+func (e *diskChecks) lacksAny(host haven.HostID) bool {
+	for _, sight := range e.byHost[host] {
 		if sight.readable == haven.No {
 			return true
 		}
@@ -148,9 +148,9 @@ func (e *examined) lacksAny(host haven.HostID) bool {
 	return false
 }
 
-// unexamined lists what a host is to be asked about next.
-func (pl *placer) unexamined(host haven.HostID, sample bool) (disks []string) {
-	seen := pl.disks.seen[host]
+// uncheckedDisks returns the disks to ask a host about next.
+func (pl *placer) uncheckedDisks(host haven.HostID, sample bool) (disks []string) {
+	seen := pl.disks.byHost[host]
 	first := map[string]haven.Tri{} // by directory
 	wanted := pl.disks.wanted
 	if sample && !pl.disks.lacksAny(host) {
@@ -177,15 +177,15 @@ func (pl *placer) unexamined(host haven.HostID, sample bool) (disks []string) {
 	return disks
 }
 
-// examinedDisks takes in what a host said. What it did not tell is unknown, and is
-// asked again later.
-func (pl *placer) examinedDisks(act Examine, d Done) {
-	if pl.disks.seen[act.Host] == nil {
-		pl.disks.seen[act.Host] = map[string]diskSight{}
+// diskCheckDone stores a host's answer. Disks that it left out are unknown, and are asked about
+// again later.
+func (pl *placer) diskCheckDone(act Examine, d Done) {
+	if pl.disks.byHost[act.Host] == nil {
+		pl.disks.byHost[act.Host] = map[string]diskCheck{}
 	}
-	seen := pl.disks.seen[act.Host]
+	seen := pl.disks.byHost[act.Host]
 	for i, disk := range act.Disks {
-		sight := diskSight{at: pl.now}
+		sight := diskCheck{at: pl.now}
 		if d.Err == nil && i < len(d.Readable) {
 			sight.readable = d.Readable[i]
 		}
@@ -193,7 +193,7 @@ func (pl *placer) examinedDisks(act Examine, d Done) {
 	}
 }
 
-// withDisks adds to a plan which disks the VMs need, and what hosts said of them.
+// withDisks adds to a plan the disks that the VMs need, and which of them each host can read.
 func (pl *placer) withDisks(s *ledger.State, vms []vmrestart.PlanVM, hosts []vmrestart.PlanHost) []vmrestart.PlanHost {
 	for i := range vms {
 		vms[i].Disks = UnlistedDisks(s.VMs[vms[i].ID])
@@ -204,14 +204,13 @@ func (pl *placer) withDisks(s *ledger.State, vms []vmrestart.PlanVM, hosts []vmr
 	return hosts
 }
 
-// disksAt is what a host offers of the disks that are wanted: all but those that
-// it said it cannot read. What it did not tell keeps no VM away: the host looks
-// again right before it starts one.
+// disksAt returns the wanted disks, less those that a host reported as unreadable. A missing answer
+// keeps no VM away, because the host checks again just before a start.
 func (pl *placer) disksAt(host haven.HostID) vmrestart.Offer {
 	if !pl.disks.lacksAny(host) {
 		return vmrestart.Offer{}
 	}
-	seen := pl.disks.seen[host]
+	seen := pl.disks.byHost[host]
 	var there []string
 	for _, d := range pl.disks.wanted {
 		if seen[d.path].readable != haven.No {

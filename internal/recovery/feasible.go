@@ -59,7 +59,7 @@ func CheckMove(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven.Ho
 	if vm.OnTheMove() {
 		return nil // Where it will start from is not known yet.
 	}
-	if why := dryRun(s, in, cfg).migrations.obstacles(s, []leaver{{vm, errand{to: to}}})[0]; why != "" {
+	if why := dryRun(s, in, cfg).migrations.obstacles(s, []pendingMove{{vm, moveRequest{to: to}}})[0]; why != "" {
 		return mustWait{errors.New(why)}
 	}
 	return nil
@@ -70,10 +70,10 @@ func CheckEvacuation(s *ledger.State, in Input, cfg Config, host haven.HostID) e
 	if err := CheckReachable(s, in, host); err != nil {
 		return err
 	}
-	var all []leaver
-	for _, vm := range runsAt(s, s.Hosts[host]) {
+	var all []pendingMove
+	for _, vm := range vmsOn(s, s.Hosts[host]) {
 		if !vm.OnTheMove() {
-			all = append(all, leaver{vm: vm})
+			all = append(all, pendingMove{vm: vm})
 		}
 	}
 	if len(all) == 0 {
@@ -133,7 +133,7 @@ func movesAllowed(s *ledger.State) error {
 }
 
 // obstacles returns, for each VM, why it cannot migrate, or an empty string.
-func (mg *migrator) obstacles(s *ledger.State, all []leaver) []string {
+func (mg *migrator) obstacles(s *ledger.State, all []pendingMove) []string {
 	why := make([]string, len(all))
 	for i, p := range mg.planMoves(s, all, nil) {
 		info, _ := mg.in.Hosts[all[i].vm.Owner].Inventory.Find(all[i].vm.ID)

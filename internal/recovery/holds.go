@@ -198,8 +198,8 @@ func Releases(reason string) string {
 // holdKey names a hold across steps.
 type holdKey struct{ of, id, reason string }
 
-// heldFor is what this master remembers of a hold.
-type heldFor struct {
+// holdRecord is what this master remembers of a hold.
+type holdRecord struct {
 	held    Held
 	since   time.Time
 	alarmed time.Time
@@ -207,9 +207,8 @@ type heldFor struct {
 	ended time.Time
 }
 
-// watchHolds tells people of holds that begin, end and last. What begins and ends
-// is in the time lines of incidents as well; this is for the log, and for the
-// holds that have no time line.
+// watchHolds notifies of holds that begin, end or last. Incident timelines also show the beginnings
+// and ends; this serves the log, and the holds that have no timeline.
 func (al *alerter) watchHolds(s *ledger.State) {
 	now := map[holdKey]bool{}
 	for _, h := range Holds(s, al.in.Brakes) {
@@ -222,7 +221,7 @@ func (al *alerter) watchHolds(s *ledger.State) {
 			if at := h.Hold.Since; !at.IsZero() && at.Before(since) {
 				since = at
 			}
-			memo = &heldFor{since: since}
+			memo = &holdRecord{since: since}
 			al.holds[key] = memo
 			al.holdBegins(h, memo.since)
 		}
@@ -262,7 +261,7 @@ func (al *alerter) stillDown(s *ledger.State, h Held) bool {
 	return false
 }
 
-// holdBegins tells of a hold that has no time line.
+// holdBegins notifies of a hold that has no timeline.
 func (al *alerter) holdBegins(h Held, since time.Time) {
 	switch {
 	case h.Of == HeldHost && h.Hold.Reason == haven.HoldIdentity:
@@ -278,8 +277,8 @@ func compareKeys(a, b holdKey) int {
 	return cmp.Or(strings.Compare(a.of, b.of), strings.Compare(a.id, b.id), strings.Compare(a.reason, b.reason))
 }
 
-// holdOver tells that a hold ended.
-func (al *alerter) holdOver(memo *heldFor) {
+// holdOver notifies that a hold has ended.
+func (al *alerter) holdOver(memo *holdRecord) {
 	h := memo.held
 	al.notice(Notice{
 		Kind: "hold-over", Host: h.Host, VM: vmOf(h), Incident: incidentOf(h), About: begun(h.Hold.Reason, memo.since),
@@ -317,14 +316,13 @@ func called(h Held) string {
 // namedHolds is how many VMs one alarm names.
 const namedHolds = 5
 
-// alarmHolds raises an alarm for every hold that lasts, again and again. Holds
-// of VMs of one reason are one alarm: a rack that waits for capacity is one
-// thing to look at.
+// alarmHolds repeats an alarm for every hold that lasts. VM holds with the same reason share one
+// alarm: a rack that waits for capacity is one problem.
 func (al *alerter) alarmHolds() {
 	if al.cfg.HoldAlarmAfter <= 0 {
 		return
 	}
-	vms := map[string][]*heldFor{}
+	vms := map[string][]*holdRecord{}
 	for _, key := range slices.SortedFunc(maps.Keys(al.holds), compareKeys) {
 		memo := al.holds[key]
 		switch {
@@ -346,7 +344,7 @@ func (al *alerter) alarmHolds() {
 	}
 }
 
-func (al *alerter) alarmVMs(reason string, memos []*heldFor) {
+func (al *alerter) alarmVMs(reason string, memos []*holdRecord) {
 	var names []string
 	longest := al.now
 	for _, memo := range memos {
@@ -369,15 +367,14 @@ func (al *alerter) alarmVMs(reason string, memos []*heldFor) {
 	})
 }
 
-func (al *alerter) alarmDue(memo *heldFor) bool {
+func (al *alerter) alarmDue(memo *holdRecord) bool {
 	if memo.alarmed.IsZero() {
 		return al.now.Sub(memo.since) >= al.cfg.HoldAlarmAfter
 	}
 	return al.now.Sub(memo.alarmed) >= al.cfg.HoldAlarmEvery
 }
 
-// watchDisarm tells when a disarm that waited for what was under way takes
-// effect.
+// watchDisarm notifies when a disarm that waited for work in progress takes effect.
 func (al *alerter) watchDisarm(s *ledger.State) {
 	pending := ""
 	if s.Disarm != nil {

@@ -9,13 +9,13 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// host takes one host's trouble a step further.
-func (ih *incidentHandler) host(s *ledger.State, h *ledger.Host) {
+// step opens or advances the incident of one host.
+func (ih *incidentHandler) step(s *ledger.State, h *ledger.Host) {
 	view, judged := ih.in.Hosts[h.ID]
 	judged = judged && view.Boot == h.Boot
-	trackSince(ih.troubledSince, h.ID, trouble(view.Verdict), ih.now)
+	trackSince(ih.troubledSince, h.ID, warrantsIncident(view.Verdict), ih.now)
 	if judged {
-		ih.shutOff(s, h, view)
+		ih.recordShutOff(s, h, view)
 	}
 	in := s.Incidents[h.Incident]
 	if in == nil {
@@ -27,14 +27,14 @@ func (ih *incidentHandler) host(s *ledger.State, h *ledger.Host) {
 	switch in.Step {
 	case haven.StepSuspected, haven.StepConfirmed, haven.StepFencing:
 		if judged {
-			ih.pursue(s, h, in, view)
+			ih.advance(s, h, in, view)
 		}
 	case haven.StepProved, haven.StepPlacing, haven.StepRestarting, haven.StepClosed: // see settleAll
 	}
 }
 
-// settleAll takes the incidents with a proof further. A host that came back may
-// have several: its old ones are open until the VMs they freed run again.
+// settleAll advances the incidents that have a proof. A host that came back may have several,
+// because each stays open until the VMs that it freed run again.
 func (ih *incidentHandler) settleAll(s *ledger.State) {
 	for _, in := range s.OpenIncidents() {
 		switch in.Step {
@@ -45,9 +45,9 @@ func (ih *incidentHandler) settleAll(s *ledger.State) {
 	}
 }
 
-// openIncident begins an incident when the verdict deserves one.
+// openIncident opens an incident if the verdict warrants one.
 func (ih *incidentHandler) openIncident(s *ledger.State, h *ledger.Host, view HostView) {
-	if !trouble(view.Verdict) {
+	if !warrantsIncident(view.Verdict) {
 		return
 	}
 	// It counts from the first verdict that this master saw: a new master may have
@@ -64,11 +64,11 @@ func (ih *incidentHandler) openIncident(s *ledger.State, h *ledger.Host, view Ho
 		Entry: ih.entry(view.Evidence, "%s after %s of suspicion: %s", view.Verdict, round(view.SuspectedFor), view.Explanation),
 	})
 	ih.notice(Notice{Kind: "incident-opened", Alarm: true, Host: h.ID, Incident: id, Text: fmt.Sprintf("%s: %s", view.Verdict, view.Explanation)})
-	ih.judge(s, h, &ledger.Incident{ID: id, Host: h.ID, Boot: h.Boot, Step: haven.StepSuspected, Verdict: view.Verdict}, view)
+	ih.applyVerdict(s, h, &ledger.Incident{ID: id, Host: h.ID, Boot: h.Boot, Step: haven.StepSuspected, Verdict: view.Verdict}, view)
 }
 
-// trouble says whether a verdict is worth an incident.
-func trouble(v haven.Verdict) bool {
+// warrantsIncident reports whether a verdict warrants an incident.
+func warrantsIncident(v haven.Verdict) bool {
 	switch v {
 	case haven.VerdictHealthy, haven.VerdictUnknown, haven.VerdictStopped, haven.VerdictShutdown:
 		return false
@@ -78,7 +78,7 @@ func trouble(v haven.Verdict) bool {
 	return true
 }
 
-// incidentID makes a name that is short enough to be typed: day, time, host.
+// incidentID returns an ID that is short enough to type: day, time and host.
 func (ih *incidentHandler) incidentID(s *ledger.State, h *ledger.Host) haven.IncidentID {
 	base := haven.IncidentID(fmt.Sprintf("%s-%s", ih.now.UTC().Format("0102-150405"), h.ID))
 	id := base
@@ -88,9 +88,9 @@ func (ih *incidentHandler) incidentID(s *ledger.State, h *ledger.Host) haven.Inc
 	return id
 }
 
-// pursue takes an incident without proof further.
-func (ih *incidentHandler) pursue(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
-	ih.recount(in, view)
+// advance advances an incident that has no proof yet.
+func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+	ih.refreshWatchdogHold(in, view)
 	proof, proved := ih.fencing.unrecordedProof(in.ID)
 	if proved {
 		ih.propose(proof)
@@ -101,10 +101,10 @@ func (ih *incidentHandler) pursue(s *ledger.State, h *ledger.Host, in *ledger.In
 			return
 		}
 		if view.Verdict == haven.VerdictDead {
-			ih.prove(h, in, view)
+			ih.proveByPower(h, in, view)
 			return
 		}
-		if ih.proveByTime(h, in, view) {
+		if ih.proveByWatchdog(h, in, view) {
 			return
 		}
 		// An attempt that this master did not begin was its predecessor's. Fencing
@@ -116,43 +116,43 @@ func (ih *incidentHandler) pursue(s *ledger.State, h *ledger.Host, in *ledger.In
 		return
 	}
 	if view.Verdict == haven.VerdictHealthy {
-		ih.returned(h, in)
+		ih.closeIfHealthy(h, in)
 		return
 	}
 	if view.Verdict != in.Verdict {
 		ih.propose(ledger.NoteIncident{
-			ID: in.ID, Verdict: view.Verdict, Step: ih.backTo(in, view),
+			ID: in.ID, Verdict: view.Verdict, Step: ih.revertedStep(in, view),
 			Entry: ih.entry(view.Evidence, "now %s: %s", view.Verdict, view.Explanation),
 		})
 		ih.notice(Notice{Kind: "verdict-changed", Host: h.ID, Incident: in.ID, About: string(view.Verdict), Text: fmt.Sprintf("%s: %s", view.Verdict, view.Explanation)})
 	}
-	if ih.proveByTime(h, in, view) || ih.proveByBoot(h, in, view) {
+	if ih.proveByWatchdog(h, in, view) || ih.proveByBoot(h, in, view) {
 		return
 	}
-	if view.Verdict == haven.VerdictAgentDown && len(runsAt(s, h)) > 0 {
+	if view.Verdict == haven.VerdictAgentDown && len(vmsOn(s, h)) > 0 {
 		ih.inventories.handOver(s)
 	}
-	ih.judge(s, h, in, view)
+	ih.applyVerdict(s, h, in, view)
 	ih.responses.respond(s, h, in, view)
 	if view.Verdict == haven.VerdictFailed && in.Step != haven.StepSuspected {
 		ih.fencing.fence(s, h, in, view)
 	}
 }
 
-// backTo says whether a change of verdict takes an incident back: a host that
-// shows life before anything was done to it is only suspected.
-func (ih *incidentHandler) backTo(in *ledger.Incident, view HostView) haven.Step {
+// revertedStep returns the step to which a new verdict sets an incident back, if any. A host that
+// shows activity before anything was done to it is only suspected.
+func (ih *incidentHandler) revertedStep(in *ledger.Incident, view HostView) haven.Step {
 	if in.Step == haven.StepConfirmed && !view.Verdict.Actionable() {
 		return haven.StepSuspected
 	}
 	return ""
 }
 
-// judge confirms an incident whose verdict is actionable, or says what holds it.
-func (ih *incidentHandler) judge(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+// applyVerdict confirms an incident whose verdict is actionable, or records what holds it.
+func (ih *incidentHandler) applyVerdict(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	switch view.Verdict {
 	case haven.VerdictDead:
-		ih.prove(h, in, view)
+		ih.proveByPower(h, in, view)
 	case haven.VerdictFailed:
 		if in.Step == haven.StepSuspected {
 			ih.propose(ledger.NoteIncident{
@@ -162,14 +162,14 @@ func (ih *incidentHandler) judge(s *ledger.State, h *ledger.Host, in *ledger.Inc
 			ih.wake(time.Millisecond)
 		}
 	default:
-		if !ih.responses.responds(s, h, in, view) && !keepsHold(s, in, view) {
-			ih.hold(in, view.Hold)
+		if !ih.responses.ownsHold(s, h, in, view) && !keepsHold(s, in, view) {
+			ih.holdIncident(in, view.Hold)
 		}
 	}
 }
 
-// prove records that the BMC's readings prove the host off.
-func (ih *incidentHandler) prove(h *ledger.Host, in *ledger.Incident, view HostView) {
+// proveByPower records that the BMC's readings prove the host off.
+func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, view HostView) {
 	if in.Step == haven.StepSuspected {
 		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
 	}
@@ -185,10 +185,10 @@ func (ih *incidentHandler) prove(h *ledger.Host, in *ledger.Incident, view HostV
 	ih.wake(time.Millisecond)
 }
 
-// proveByTime records that the host's watchdog must have reset it, beside whatever
-// its devices say meanwhile: the first proof wins. Only a host that is dead on
-// every path is taken for reset: any sign of life says that the count is wrong.
-func (ih *incidentHandler) proveByTime(h *ledger.Host, in *ledger.Incident, view HostView) bool {
+// proveByWatchdog records that the host's watchdog must have reset it, whatever its fence devices
+// report meanwhile: the first proof wins. The host must be silent on every path, because any
+// activity means that the countdown is wrong.
+func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, view HostView) bool {
 	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || view.Fired == nil || view.Fired.Boot != h.Boot || view.Fired.Host != h.ID || view.Verdict != haven.VerdictFailed {
 		return false
 	}
@@ -202,13 +202,13 @@ func (ih *incidentHandler) proveByTime(h *ledger.Host, in *ledger.Incident, view
 	return true
 }
 
-// mute is how long a host that has booted may take to register before its helper's word is
-// enough for the end of the boot before.
-const mute = time.Minute
+// registerWithin is how long a rebooted host may take to register before its helper's heartbeat is
+// enough to prove that the previous boot ended.
+const registerWithin = time.Minute
 
-// proveByBoot records that a host has booted, though its agent does not say so: it does not
-// start. Its helper beats in another boot. All VMs of the cluster would wait for its word
-// otherwise, which never comes (P7); for those that the helper lists they still do.
+// proveByBoot records that a host has rebooted although its agent does not start: its helper sends
+// heartbeats from another boot. Otherwise every VM in the cluster would wait for a report that
+// never comes (P7). The VMs that the helper lists still wait.
 func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view HostView) bool {
 	b := view.Beat
 	if view.Connected || !b.Complete || !h.Unregistered(b.Boot) {
@@ -218,7 +218,7 @@ func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view
 	if ih.rebootedSince[h.ID].IsZero() {
 		ih.rebootedSince[h.ID] = ih.now
 	}
-	if left := mute - ih.now.Sub(ih.rebootedSince[h.ID]); left > 0 {
+	if left := registerWithin - ih.now.Sub(ih.rebootedSince[h.ID]); left > 0 {
 		ih.wake(left)
 		return false
 	}
@@ -229,8 +229,8 @@ func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view
 	return true
 }
 
-// returned ends the incident of a host that has been healthy for long enough.
-func (ih *incidentHandler) returned(h *ledger.Host, in *ledger.Incident) {
+// closeIfHealthy closes the incident of a host that has been healthy for long enough.
+func (ih *incidentHandler) closeIfHealthy(h *ledger.Host, in *ledger.Incident) {
 	if left := ih.cfg.ReturnAfter - ih.now.Sub(ih.healthySince[h.ID]); left > 0 {
 		ih.wake(left)
 		return
@@ -243,8 +243,8 @@ func (ih *incidentHandler) returned(h *ledger.Host, in *ledger.Incident) {
 	ih.notice(Notice{Kind: "incident-closed", Host: h.ID, Incident: in.ID, Text: outcome})
 }
 
-// hold records why an incident does not go on, once for each reason.
-func (sc *stepContext) hold(in *ledger.Incident, hold haven.Hold) {
+// holdIncident records why an incident cannot advance, once for each reason.
+func (sc *stepContext) holdIncident(in *ledger.Incident, hold haven.Hold) {
 	if in.Hold.Reason == hold.Reason {
 		return
 	}
@@ -259,16 +259,16 @@ func (sc *stepContext) hold(in *ledger.Incident, hold haven.Hold) {
 	sc.propose(note)
 }
 
-// end says that an attempt is over.
-func (fc *fencer) end(e ledger.EndFence) {
+// endAttempt records the end of a fence attempt.
+func (fc *fencer) endAttempt(e ledger.EndFence) {
 	fc.propose(e)
 	fc.wake(time.Millisecond)
 }
 
 // fence decides a power-off, unless something forbids it.
 func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
-	if hold := fc.brake(s, h, in, view); hold.Reason != "" {
-		fc.hold(in, hold)
+	if hold := fc.fenceHold(s, h, in, view); hold.Reason != "" {
+		fc.holdIncident(in, hold)
 		if hold.Reason == haven.HoldActionNone && h.Role != haven.RoleWitness {
 			fc.blink(in)
 		}
@@ -285,8 +285,8 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 	fc.wake(time.Millisecond)
 }
 
-// brake returns what forbids a power command about this host now (P6).
-func (fc *fencer) brake(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
+// fenceHold returns what forbids a power command for this host now (P6).
+func (fc *fencer) fenceHold(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
 	if s.Disarm != nil {
 		return disarmed(s)
 	}
@@ -320,15 +320,15 @@ func (fc *fencer) brake(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 	if !fc.cfg.Devices[h.ID] {
 		return awaitingProof(haven.HoldNoDevice, "no fence device is configured", h.ID, view)
 	}
-	return fc.capped(s, in, view)
+	return fc.limitHold(s, in, view)
 }
 
-// capped asks the limit on power-downs. Going on with a host that was counted
-// already is not another power-down.
-func (fc *fencer) capped(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
-	may, whose := fc.cfg.Cap.Allow(fc.now, fc.fences(s, ""), in.ID, in.Host), ""
+// limitHold checks the limits on power-offs. A further attempt on a host that was already counted
+// is not another power-off.
+func (fc *fencer) limitHold(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
+	may, whose := fc.cfg.Cap.Allow(fc.now, fc.history(s, ""), in.ID, in.Host), ""
 	if limit := fc.cfg.hostCap(in.Host); may.Allowed && limit.Count > 0 {
-		may, whose = limit.Allow(fc.now, fc.fences(s, in.Host), in.ID, in.Host), "of this host, "
+		may, whose = limit.Allow(fc.now, fc.history(s, in.Host), in.ID, in.Host), "of this host, "
 	}
 	if may.Allowed {
 		return haven.Hold{}
@@ -347,8 +347,8 @@ func (c *Config) hostCap(host haven.HostID) fencing.Limit {
 	return c.HostCap
 }
 
-// fences is the history of power-downs, of all hosts or of one.
-func (fc *fencer) fences(s *ledger.State, of haven.HostID) []fencing.FenceRecord {
+// history returns the past power-offs of one host, or of all hosts.
+func (fc *fencer) history(s *ledger.State, of haven.HostID) []fencing.FenceRecord {
 	history := make([]fencing.FenceRecord, 0, len(s.Fences))
 	add := func(r fencing.FenceRecord) {
 		if of == "" || of == r.Host {
@@ -369,8 +369,8 @@ func (fc *fencer) fences(s *ledger.State, of haven.HostID) []fencing.FenceRecord
 // provedFirst is how an attempt ends whose host was proved dead otherwise.
 const provedFirst = "another proof came first"
 
-// fenced takes in the end of a fence attempt.
-func (fc *fencer) fenced(s *ledger.State, act Fence, d Done) {
+// fenceDone handles the result of a fence attempt.
+func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 	in := s.Incidents[act.Incident]
 	if in == nil || !in.Open() {
 		return
@@ -404,9 +404,8 @@ func proves(in *ledger.Incident, d Done) bool {
 	return d.Proof != nil && d.Proof.Boot == in.Boot && d.Proof.Host == in.Host
 }
 
-// keepProof takes what a fence proved, if it did, and keeps it until the ledger
-// has it. A proof is about a boot, not about an attempt: it counts whoever began
-// the fence.
+// keepProof keeps the proof that a fence attempt produced, if any, until the ledger has it. A proof
+// is about a boot, so it counts whichever master began the attempt.
 func (fc *fencer) keepProof(s *ledger.State, act Fence, d Done) bool {
 	in := s.Incidents[act.Incident]
 	if in == nil || !in.Open() || in.Proof != nil || !proves(in, d) {
@@ -425,7 +424,7 @@ func fencePause(n int) time.Duration {
 	return min(5*time.Minute, 10*time.Second<<min(n-1, 5))
 }
 
-// settle follows the VMs of a proved incident until each runs again.
+// settle follows the VMs of a proved incident until each runs again, and then closes it.
 func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
 	if attempt, pending := in.Pending(); pending {
 		ih.fencing.endAfterProof(in, attempt.N)

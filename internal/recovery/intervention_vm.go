@@ -94,7 +94,7 @@ func (al *alerter) mayBeBooting(h *ledger.Host) bool {
 // ownedIntervention is for a VM that is still on its host.
 func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Intervention, bool) {
 	iv := virsh(vm, "resume")
-	untreated := treatment(s, vm, vm.Hold.Reason) == ""
+	untreated := remedyFor(s, vm, vm.Hold.Reason) == ""
 	lasts := al.now.Sub(vm.Hold.Since) >= holdPatience
 	switch vm.Hold.Reason {
 	case haven.HoldMaybeElsewhere:

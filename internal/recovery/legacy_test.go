@@ -14,7 +14,7 @@ func TestLegacyRestIsRead(t *testing.T) {
 		"its migration broke off and left it paused; when no other host has a copy of it: virsh resume web":              false,
 	} {
 		vm := &ledger.VM{Migrating: true, Hold: haven.Hold{Reason: haven.HoldPaused, Detail: detail}}
-		if got := New(Config{}).locations.isRest(vm); got != stale {
+		if got := New(Config{}).locations.hasStaleCopy(vm); got != stale {
 			t.Errorf("%q: stale is %t", detail, got)
 		}
 	}
@@ -30,7 +30,7 @@ func TestWatchdogPartOfAHoldIsCorrected(t *testing.T) {
 		{haven.Hold{Detail: "too many hosts are down"}, ""},
 	} {
 		m, got := New(Config{}), ""
-		m.incidents.recount(&ledger.Incident{Hold: tt.hold}, HostView{Watchdog: "Timer on"})
+		m.incidents.refreshWatchdogHold(&ledger.Incident{Hold: tt.hold}, HostView{Watchdog: "Timer on"})
 		for _, c := range m.out.Commands {
 			got = c.(ledger.NoteIncident).Hold.Detail
 		}

@@ -1,10 +1,11 @@
-// Package recovery is the incident machine: it decides, on the master, what
-// becomes of a host that the detector judged and of the VMs that it ran.
+// Package recovery decides, on the master, what happens to a host after the detector's verdict,
+// and to the VMs that it ran.
 //
-// The machine is level-triggered. Every decision is a ledger command; every act
-// follows from what stands in the ledger, not from what was decided a moment
-// ago. A new master therefore goes on wherever the old one died: it sees the
-// same ledger, starts the same acts, and those are idempotent (P7).
+// It is level-triggered. Every decision is a ledger command, and every act follows from the
+// ledger's state, not from an earlier decision. A new master therefore continues wherever the old
+// one stopped: it sees the same ledger and starts the same acts, which are idempotent (P7).
+//
+// [Machine] lists the parts. The files of a part share a prefix, such as fence or restart.
 package recovery
 
 import (
@@ -79,22 +80,24 @@ type Config struct {
 	ManagerOf func(ledger.Definition) haven.Manager
 }
 
-type answer struct {
-	inv   haven.Inventory
-	asked time.Time
+// inventoryReply is a host's answer to an inventory query.
+type inventoryReply struct {
+	inv       haven.Inventory
+	queriedAt time.Time
 }
 
-// sight is since when this master has seen a VM in one phase of one epoch. Only
-// what was asked after it can tell anything about that phase.
-type sight struct {
+// phaseRecord records since when this master has seen a VM in one phase of one epoch. Only an
+// inventory requested after that is evidence about the phase.
+type phaseRecord struct {
 	epoch haven.Epoch
 	phase ledger.Phase
-	at    time.Time
-	// due is since when nothing but the word of hosts keeps it from a start.
-	due time.Time
+	since time.Time
+	// dueSince is since when a freed VM has waited only for the hosts' inventories.
+	dueSince time.Time
 }
 
-type retry struct {
+// backoff counts failed attempts, and holds the last error and the time of the next attempt.
+type backoff struct {
 	n     int
 	after time.Time
 	why   string
@@ -132,11 +135,11 @@ func New(cfg Config) *Machine {
 	sc := newStepContext(cfg)
 	m := &Machine{stepContext: sc, inventories: newInventoryCache(sc), fencing: newFencer(sc), alerts: newAlerter(sc)}
 	m.locations = newVMLocator(sc, m.inventories)
-	m.placement = newPlacer(sc, func(vm *ledger.VM) int { return m.responses.asks(vm) })
+	m.placement = newPlacer(sc, func(vm *ledger.VM) int { return m.responses.stopRequests(vm) })
 	m.responses = newResponder(sc, m.inventories, m.locations, m.placement)
 	m.remedies = newRemediator(sc, m.locations, m.placement)
 	m.migrations = newMigrator(sc, m.inventories, m.locations, m.placement, m.responses,
-		func(vm *ledger.VM) bool { return m.shutdowns.askedDown(vm) })
+		func(vm *ledger.VM) bool { return m.shutdowns.shutdownRequested(vm) })
 	m.shutdowns = newShutdownHandler(sc, m.inventories, m.migrations)
 	m.incidents = newIncidentHandler(sc, m.inventories, m.fencing, m.responses, m.shutdowns)
 	m.protection = newProtector(sc, m.inventories, m.locations, m.migrations)
@@ -145,115 +148,115 @@ func New(cfg Config) *Machine {
 	return m
 }
 
-// Step decides. The state is only read. The caller commits the commands, begins
-// the acts and steps again when something changed.
+// Step runs one round of decisions. It only reads the state. The caller commits the commands,
+// starts the acts, and calls Step again when something has changed.
 func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.now, m.in, m.out = in.Now, in, Output{Wake: time.Second}
 	if m.firstStep.IsZero() {
 		m.firstStep = m.now
 	}
-	m.hostIDs, m.vmIDs = inOrder(m.hostIDs, s.Hosts), inOrder(m.vmIDs, s.VMs)
+	m.hostIDs, m.vmIDs = sortedKeys(m.hostIDs, s.Hosts), sortedKeys(m.vmIDs, s.VMs)
 	m.lacking = hostsLacking(in)
 	for _, d := range in.Done {
-		m.absorb(s, d)
+		m.handleDone(s, d)
 	}
-	m.inventories.watch(s)
+	m.inventories.trackPhases(s)
 	m.fencing.trackOff(s)
-	m.inventories.spareDormant()
+	m.inventories.excludeDormant()
 	m.locations.noteDepartures(s)
 	for _, id := range m.hostIDs {
 		m.stepHost(s, s.Hosts[id])
 	}
 	m.incidents.settleAll(s)
 	m.protection.dropManaged(s)
-	m.protection.protect(s)
+	m.protection.step(s)
 	m.locations.findCopies(s)
 	for _, id := range m.vmIDs {
 		m.protection.clearStale(s, s.VMs[id])
-		m.vm(s, s.VMs[id])
+		m.stepVM(s, s.VMs[id])
 	}
-	m.protection.passengers(s)
-	m.placement.examine(s)
-	m.locations.straysTwice(s)
-	m.restarts.place(s)
-	m.migrations.moveAll(s)
+	m.protection.stepPassengers(s)
+	m.placement.checkDisks(s)
+	m.locations.reportUnprotectedDuplicates(s)
+	m.restarts.step(s)
+	m.migrations.beginAll(s)
 	m.shutdowns.shutDownAll(s)
-	m.incidents.decide(s)
+	m.incidents.recordVerdicts(s)
 	m.alerts.watchHolds(s)
 	m.alerts.announceInterventions(s)
 	m.alerts.watchDisarm(s)
-	m.forget(s)
+	m.prune(s)
 	return m.out
 }
 
-// inOrder returns the keys of a map, sorted. The last answer is good as long as the map
-// has the same keys, which is found out sooner than they are sorted.
-func inOrder[K cmp.Ordered, V any](last []K, all map[K]V) []K {
+// sortedKeys returns the sorted keys of a map. It reuses the last result if the keys are the same,
+// which is quicker than sorting.
+func sortedKeys[K cmp.Ordered, V any](last []K, all map[K]V) []K {
 	if len(last) == len(all) && !slices.ContainsFunc(last, func(k K) bool { _, ok := all[k]; return !ok }) {
 		return last
 	}
 	return slices.Sorted(maps.Keys(all))
 }
 
-// absorb takes in the end of an act. It may be one that this machine did not
-// begin: when a host becomes master again, acts of its earlier term still end.
-func (m *Machine) absorb(s *ledger.State, d Done) {
-	began, flies := m.inFlight[d.Act.Key()]
-	mine := flies && !d.Begun.Before(began)
+// handleDone passes the result of an act to the part that started it. The act may be from an
+// earlier term of this master, whose acts still finish after a re-election.
+func (m *Machine) handleDone(s *ledger.State, d Done) {
+	began, inFlight := m.inFlight[d.Act.Key()]
+	mine := inFlight && !d.Begun.Before(began)
 	if mine {
 		delete(m.inFlight, d.Act.Key())
 	}
 	switch act := d.Act.(type) {
 	case Fence:
 		if mine {
-			m.fencing.fenced(s, act, d)
+			m.fencing.fenceDone(s, act, d)
 		} else {
 			m.fencing.keepProof(s, act, d)
 		}
 	case PowerOn:
 		if mine {
-			m.fencing.switchedOn(s, act, d)
+			m.fencing.powerOnDone(s, act, d)
 		}
 	case HandOver:
-		m.inventories.handedOver(d)
+		m.inventories.handOverDone(d)
 	case Blink:
-		m.fencing.blinks(s, act, d)
+		m.fencing.blinkDone(s, act, d)
 	case Ask:
 		m.inventories.queryDone(act, d)
 	case Send:
-		m.restarts.delivered(s, act, d)
+		m.restarts.sendDone(s, act, d)
 	case Fetch:
-		m.protection.protected(s, act, d)
+		m.protection.fetchDone(s, act, d)
 	case TakeOver:
-		m.protection.tookOver(act, d)
+		m.protection.takeOverDone(act, d)
 	case Stop:
-		m.responses.stopped(s, act, d)
+		m.responses.stopDone(s, act, d)
 	case Treat:
-		m.remedies.treated(s, act, d)
+		m.remedies.remedyDone(s, act, d)
 	case Examine:
-		m.placement.examinedDisks(act, d)
+		m.placement.diskCheckDone(act, d)
 	case Move:
-		m.migrations.moveAnswered(s, act, d)
+		m.migrations.moveDone(s, act, d)
 	case Land:
 		m.migrations.landDone(s, act, d)
 	case ShutDown:
-		m.shutdowns.wentDown(s, act, d)
+		m.shutdowns.shutDownDone(s, act, d)
 	}
 }
 
-// watch notes since when each VM has been in its phase.
-func (ic *inventoryCache) watch(s *ledger.State) {
-	ic.survey = roll{}
+// trackPhases records since when each VM has been in its phase.
+func (ic *inventoryCache) trackPhases(s *ledger.State) {
+	ic.survey = hostSurvey{}
 	for id, vm := range s.VMs {
-		if at := ic.phases[id]; at.epoch != vm.Epoch || at.phase != vm.Phase || at.at.IsZero() {
-			ic.phases[id] = sight{epoch: vm.Epoch, phase: vm.Phase, at: ic.now}
+		if at := ic.phases[id]; at.epoch != vm.Epoch || at.phase != vm.Phase || at.since.IsZero() {
+			ic.phases[id] = phaseRecord{epoch: vm.Epoch, phase: vm.Phase, since: ic.now}
 		}
 	}
 }
 
-// spareDormant has the hosts take no VMs whose VM manager did not run when they were asked, and
-// has not told of its VMs since.
-func (ic *inventoryCache) spareDormant() {
+// excludeDormant keeps VMs away from hosts whose libvirt was not running when they were queried,
+// and has not listed its VMs since.
+func (ic *inventoryCache) excludeDormant() {
 	own := false
 	for id, a := range ic.replies {
 		if !a.inv.Dormant || ic.in.Hosts[id].Inventory.Complete {
@@ -270,9 +273,9 @@ func (ic *inventoryCache) spareDormant() {
 
 func (sc *stepContext) propose(c ...ledger.Command) { sc.out.Commands = append(sc.out.Commands, c...) }
 
-// begin starts an act unless one of its key is under way.
+// begin starts an act, unless one with the same key is in flight. It reports whether it did.
 func (sc *stepContext) begin(a Act) bool {
-	if _, flies := sc.inFlight[a.Key()]; flies {
+	if _, inFlight := sc.inFlight[a.Key()]; inFlight {
 		return false
 	}
 	sc.inFlight[a.Key()] = sc.now
@@ -282,26 +285,27 @@ func (sc *stepContext) begin(a Act) bool {
 
 func (sc *stepContext) notice(n Notice) { sc.out.Notices = append(sc.out.Notices, n) }
 
-// wake makes sure that the machine is stepped again within d.
+// wake requests the next step within d.
 func (sc *stepContext) wake(d time.Duration) {
 	sc.out.Wake = max(time.Millisecond, min(sc.out.Wake, d))
 }
 
-// entry is a line for a time line, in this master's name.
+// entry returns a timeline entry in this master's name.
 func (sc *stepContext) entry(evidence []haven.Evidence, format string, args ...any) ledger.Entry {
 	return ledger.Entry{At: sc.now, Term: sc.in.Term, By: sc.in.Self, What: fmt.Sprintf(format, args...), Evidence: evidence}
 }
 
-// askEvery bounds how often one agent is asked for its inventory.
-const askEvery = 200 * time.Millisecond
+// queryEvery is the least time between two inventory queries to one agent.
+const queryEvery = 200 * time.Millisecond
 
-// ask wants the host's word, given after since.
-func (ic *inventoryCache) ask(host haven.HostID, since time.Time) (haven.Inventory, bool) {
-	if a, ok := ic.replies[host]; ok && a.asked.After(since) && ic.now.Sub(a.asked) <= ic.cfg.AbsenceAge {
+// query returns a host's inventory if it was requested after since and is recent enough. Otherwise
+// it requests one.
+func (ic *inventoryCache) query(host haven.HostID, since time.Time) (haven.Inventory, bool) {
+	if a, ok := ic.replies[host]; ok && a.queriedAt.After(since) && ic.now.Sub(a.queriedAt) <= ic.cfg.AbsenceAge {
 		return a.inv, true
 	}
-	if last, ok := ic.queried[host]; ok && last.After(since) && ic.now.Sub(last) < askEvery {
-		ic.wake(askEvery - ic.now.Sub(last))
+	if last, ok := ic.queried[host]; ok && last.After(since) && ic.now.Sub(last) < queryEvery {
+		ic.wake(queryEvery - ic.now.Sub(last))
 		return haven.Inventory{}, false
 	}
 	if ic.begin(Ask{host}) {
@@ -314,13 +318,13 @@ func (ic *inventoryCache) ask(host haven.HostID, since time.Time) (haven.Invento
 func (m *Machine) stepHost(s *ledger.State, h *ledger.Host) {
 	trackSince(m.healthySince, h.ID, m.in.Hosts[h.ID].Verdict == haven.VerdictHealthy, m.now)
 	m.responses.trackStorageLoss(h.ID)
-	m.incidents.host(s, h)
+	m.incidents.step(s, h)
 	m.incidents.endOpenBoots(s, h)
 	m.protection.sweep(s, h)
 }
 
-// forget drops what the machine remembers of things that are no more.
-func (m *Machine) forget(s *ledger.State) {
+// prune drops the state kept for VMs, incidents and requests that no longer exist.
+func (m *Machine) prune(s *ledger.State) {
 	for _, id := range m.inventories.pruneRemovedVMs(s) {
 		delete(m.holdRefreshed, id)
 		m.locations.pruneLocation(id)
@@ -330,10 +334,10 @@ func (m *Machine) forget(s *ledger.State) {
 	m.restarts.pruneOrders()
 	m.incidents.pruneIncidents(s)
 	m.fencing.pruneAttempts(s)
-	m.fencing.forgetPower(s)
+	m.fencing.prunePowerOns(s)
 	m.responses.pruneStops()
 	m.protection.pruneFetches()
-	m.migrations.forgetMoves(s)
+	m.migrations.pruneMigrations(s)
 }
 
 // trackSince keeps in since the time from which a condition has held for a host.
@@ -346,19 +350,19 @@ func trackSince(since map[haven.HostID]time.Time, host haven.HostID, holds bool,
 }
 
 // phaseSince returns since when this master has seen a VM in its current phase and epoch.
-func (ic *inventoryCache) phaseSince(id haven.VMID) time.Time { return ic.phases[id].at }
+func (ic *inventoryCache) phaseSince(id haven.VMID) time.Time { return ic.phases[id].since }
 
 // markDue records whether a freed VM waits only for the hosts' inventories. It returns since
 // when it has, or the zero time.
 func (ic *inventoryCache) markDue(id haven.VMID, due bool) time.Time {
 	phase := ic.phases[id]
 	if !due {
-		phase.due = time.Time{}
-	} else if phase.due.IsZero() {
-		phase.due = ic.now
+		phase.dueSince = time.Time{}
+	} else if phase.dueSince.IsZero() {
+		phase.dueSince = ic.now
 	}
 	ic.phases[id] = phase
-	return phase.due
+	return phase.dueSince
 }
 
 // lastAtOwner returns when a VM was last seen on its owner, or the zero time.
@@ -368,8 +372,8 @@ func (ic *inventoryCache) markAtOwner(id haven.VMID) { ic.atOwner[id] = ic.now }
 
 // queryDone stores a host's inventory, unless a newer one is stored.
 func (ic *inventoryCache) queryDone(act Ask, d Done) {
-	if d.Err == nil && d.Inventory != nil && d.Inventory.Host == act.Host && !d.Begun.Before(ic.replies[act.Host].asked) {
-		ic.replies[act.Host] = answer{*d.Inventory, d.Begun}
+	if d.Err == nil && d.Inventory != nil && d.Inventory.Host == act.Host && !d.Begun.Before(ic.replies[act.Host].queriedAt) {
+		ic.replies[act.Host] = inventoryReply{*d.Inventory, d.Begun}
 	}
 }
 
@@ -410,8 +414,8 @@ func (vl *vmLocator) clearInterrupted(id haven.VMID, standing haven.Standing) {
 }
 
 // diskState returns a host's last answer about a disk, and whether there is one.
-func (pl *placer) diskState(host haven.HostID, disk string) (diskSight, bool) {
-	check, known := pl.disks.seen[host][disk]
+func (pl *placer) diskState(host haven.HostID, disk string) (diskCheck, bool) {
+	check, known := pl.disks.byHost[host][disk]
 	return check, known
 }
 
@@ -436,14 +440,14 @@ func (fc *fencer) endIfFinished(id haven.IncidentID, n int) bool {
 	if !ok || result.N != n {
 		return false
 	}
-	fc.end(result)
+	fc.endAttempt(result)
 	return true
 }
 
 // endAfterProof ends attempt n of an incident that has a proof, unless it is still in flight.
 func (fc *fencer) endAfterProof(in *ledger.Incident, n int) {
 	if _, inFlight := fc.inFlight[Fence{Host: in.Host}.Key()]; !inFlight && !fc.endIfFinished(in.ID, n) {
-		fc.end(ledger.EndFence{ID: in.ID, N: n, Detail: provedFirst, At: fc.now})
+		fc.endAttempt(ledger.EndFence{ID: in.ID, N: n, Detail: provedFirst, At: fc.now})
 	}
 }
 

@@ -59,17 +59,17 @@ func TestAnswersOutOfOrder(t *testing.T) {
 		return Done{Act: Ask{"b"}, Begun: since.Add(after), Inventory: &inv}
 	}
 	m.Step(w.state, w.input(answer(absent, -time.Millisecond)))
-	if inv, ok := m.inventories.ask("b", since); ok {
+	if inv, ok := m.inventories.query("b", since); ok {
 		t.Errorf("an answer to an older question counts: %+v", inv)
 	}
 	w.now = w.now.Add(100 * time.Millisecond)
 	m.Step(w.state, w.input(answer(present, 2*time.Millisecond), answer(absent, time.Millisecond)))
-	if inv, ok := m.inventories.ask("b", since); !ok || inv.Has(vm) != haven.Yes {
+	if inv, ok := m.inventories.query("b", since); !ok || inv.Has(vm) != haven.Yes {
 		t.Errorf("the older answer counts: %+v, %t", inv, ok)
 	}
 	w.now = w.now.Add(w.cfg.AbsenceAge + time.Second)
 	m.Step(w.state, w.input())
-	if inv, ok := m.inventories.ask("b", since); ok {
+	if inv, ok := m.inventories.query("b", since); ok {
 		t.Errorf("an answer that is too old counts: %+v", inv)
 	}
 }

@@ -85,25 +85,25 @@ func unmetBy(vm *ledger.VM, hosts []haven.HostID, in Input) (lacks map[haven.Hos
 	return lacks
 }
 
-// lacks is what keeps a VM from each host when it is to be started now.
+// lacks returns, by host, what would keep a VM from starting there now.
 func (pl *placer) lacks(s *ledger.State, vm *ledger.VM) map[haven.HostID]string {
 	lacks := unmetBy(vm, pl.lacking, pl.in)
-	if pl.firmwareComes(vm) {
+	if pl.firmwareAvailable(vm) {
 		return lacks
 	}
 	return withFirmware(lacks, s, vm)
 }
 
-// firmwareComes reports whether a VM's firmware state can be expected with its order. While the
+// firmwareAvailable reports whether a VM's firmware state can be expected with its order. While the
 // host that ran it last answers, it is fetched from there.
-func (pl *placer) firmwareComes(vm *ledger.VM) bool {
+func (pl *placer) firmwareAvailable(vm *ledger.VM) bool {
 	return !vm.LacksFirmware() || pl.in.Hosts[vm.LastHost].Connected && vm.Firmware.Problem == ""
 }
 
 // tryAnyway lets a VM that is down use, as the last choice, hosts that lack only things without
 // which a start merely fails. A hook may provide them, and libvirt has the last word.
 func (pl *placer) tryAnyway(vm *ledger.VM, want *vmrestart.PlanVM) {
-	if !pl.firmwareComes(vm) {
+	if !pl.firmwareAvailable(vm) {
 		return
 	}
 	for id := range want.Lacks {

@@ -41,13 +41,13 @@ func newStepContext(cfg Config) *stepContext {
 type inventoryCache struct {
 	*stepContext
 
-	replies map[haven.HostID]answer    // the latest from each host
-	queried map[haven.HostID]time.Time // when each host was last queried
-	phases  map[haven.VMID]sight
+	replies map[haven.HostID]inventoryReply // the latest from each host
+	queried map[haven.HostID]time.Time      // when each host was last queried
+	phases  map[haven.VMID]phaseRecord
 	atOwner map[haven.VMID]time.Time // when a VM was last seen on its owner
 	// helperLists has the last VM list from the helper of a host that runs without its agent.
 	helperLists map[haven.HostID]BeatList
-	survey      roll // of the current step
+	survey      hostSurvey // of the current step
 
 	handOvers    int // how many were requested
 	lastHandOver time.Time
@@ -56,9 +56,9 @@ type inventoryCache struct {
 func newInventoryCache(sc *stepContext) *inventoryCache {
 	return &inventoryCache{
 		stepContext: sc,
-		replies:     map[haven.HostID]answer{},
+		replies:     map[haven.HostID]inventoryReply{},
 		queried:     map[haven.HostID]time.Time{},
-		phases:      map[haven.VMID]sight{},
+		phases:      map[haven.VMID]phaseRecord{},
 		atOwner:     map[haven.VMID]time.Time{},
 		helperLists: map[haven.HostID]BeatList{},
 	}
@@ -112,14 +112,14 @@ type placer struct {
 	// pendingStops returns 1 for a VM that a response is stopping, which will need memory elsewhere.
 	pendingStops func(*ledger.VM) int
 
-	disks examined
+	disks diskChecks
 }
 
 func newPlacer(sc *stepContext, pendingStops func(*ledger.VM) int) *placer {
 	return &placer{
 		stepContext:  sc,
 		pendingStops: pendingStops,
-		disks:        examined{seen: map[haven.HostID]map[string]diskSight{}},
+		disks:        diskChecks{byHost: map[haven.HostID]map[string]diskCheck{}},
 	}
 }
 
@@ -132,7 +132,7 @@ type incidentHandler struct {
 	responses   *responder
 	shutdowns   *shutdownHandler
 
-	verdicts map[haven.HostID]*face
+	verdicts map[haven.HostID]*verdictHistory
 	// troubledSince is since when a host's verdict has warranted an incident.
 	troubledSince map[haven.HostID]time.Time
 	// rebootedSince is since when a host's helper has run in a boot that has not registered.
@@ -151,7 +151,7 @@ func newIncidentHandler(
 		fencing:           fencing,
 		responses:         responses,
 		shutdowns:         shutdowns,
-		verdicts:          map[haven.HostID]*face{},
+		verdicts:          map[haven.HostID]*verdictHistory{},
 		troubledSince:     map[haven.HostID]time.Time{},
 		rebootedSince:     map[haven.HostID]time.Time{},
 		watchdogRefreshed: map[haven.IncidentID]time.Time{},
@@ -167,8 +167,8 @@ type fencer struct {
 	proofs      map[haven.IncidentID]ledger.ProveDead
 	powerOnEnds map[haven.IncidentID]ledger.EndOn
 
-	fenceBackoff   map[haven.IncidentID]retry
-	powerOnBackoff map[haven.IncidentID]retry
+	fenceBackoff   map[haven.IncidentID]backoff
+	powerOnBackoff map[haven.IncidentID]backoff
 	offSince       map[haven.HostID]time.Time // since when this master has known that a boot ended
 	lastBlink      map[haven.IncidentID]time.Time
 	blinkReported  map[haven.IncidentID]bool
@@ -180,8 +180,8 @@ func newFencer(sc *stepContext) *fencer {
 		attemptEnds:    map[haven.IncidentID]ledger.EndFence{},
 		proofs:         map[haven.IncidentID]ledger.ProveDead{},
 		powerOnEnds:    map[haven.IncidentID]ledger.EndOn{},
-		fenceBackoff:   map[haven.IncidentID]retry{},
-		powerOnBackoff: map[haven.IncidentID]retry{},
+		fenceBackoff:   map[haven.IncidentID]backoff{},
+		powerOnBackoff: map[haven.IncidentID]backoff{},
 		offSince:       map[haven.HostID]time.Time{},
 		lastBlink:      map[haven.IncidentID]time.Time{},
 		blinkReported:  map[haven.IncidentID]bool{},
@@ -217,7 +217,7 @@ type remediator struct {
 	locations *vmLocator
 	placement *placer
 
-	attempts map[haven.VMID]tried // of the remedies in progress
+	attempts map[haven.VMID]remedyAttempts // of the remedies in progress
 }
 
 func newRemediator(sc *stepContext, locations *vmLocator, placement *placer) *remediator {
@@ -225,7 +225,7 @@ func newRemediator(sc *stepContext, locations *vmLocator, placement *placer) *re
 		stepContext: sc,
 		locations:   locations,
 		placement:   placement,
-		attempts:    map[haven.VMID]tried{},
+		attempts:    map[haven.VMID]remedyAttempts{},
 	}
 }
 
@@ -240,7 +240,7 @@ type migrator struct {
 	// shuttingDown reports whether a VM's guest was asked to shut down. It must not migrate then.
 	shuttingDown func(*ledger.VM) bool
 
-	progress     map[haven.VMID]*moveSeen
+	progress     map[haven.VMID]*migrationProgress
 	lastBlocked  map[haven.VMID]time.Time // when a VM was last found unable to migrate
 	lastDeferred map[haven.VMID]time.Time // when the reason was last written to the ledger
 }
@@ -256,7 +256,7 @@ func newMigrator(
 		placement:    placement,
 		responses:    responses,
 		shuttingDown: shuttingDown,
-		progress:     map[haven.VMID]*moveSeen{},
+		progress:     map[haven.VMID]*migrationProgress{},
 		lastBlocked:  map[haven.VMID]time.Time{},
 		lastDeferred: map[haven.VMID]time.Time{},
 	}
@@ -270,7 +270,7 @@ type shutdownHandler struct {
 	migrations  *migrator
 
 	leavingSince map[haven.HostID]time.Time // since when a host has been shutting down
-	requests     map[haven.VMID]*downSeen
+	requests     map[haven.VMID]*shutdownRequest
 }
 
 func newShutdownHandler(sc *stepContext, inventories *inventoryCache, migrations *migrator) *shutdownHandler {
@@ -279,7 +279,7 @@ func newShutdownHandler(sc *stepContext, inventories *inventoryCache, migrations
 		inventories:  inventories,
 		migrations:   migrations,
 		leavingSince: map[haven.HostID]time.Time{},
-		requests:     map[haven.VMID]*downSeen{},
+		requests:     map[haven.VMID]*shutdownRequest{},
 	}
 }
 
@@ -371,7 +371,7 @@ func newRestarter(
 type alerter struct {
 	*stepContext
 
-	holds          map[holdKey]*heldFor
+	holds          map[holdKey]*holdRecord
 	announced      map[Notice]announcement
 	disarmWaitsFor string // the work in progress that delays a disarm
 }
@@ -379,6 +379,6 @@ type alerter struct {
 func newAlerter(sc *stepContext) *alerter {
 	return &alerter{
 		stepContext: sc,
-		holds:       map[holdKey]*heldFor{},
+		holds:       map[holdKey]*holdRecord{},
 	}
 }

@@ -35,16 +35,18 @@ func isEmptied(h *ledger.Host) bool {
 	return h != nil && h.Maintenance != nil && h.Maintenance.Passengers
 }
 
-// enters says whether a VM that the ledger does not have is to be put there, and as what.
-func (pr *protector) enters(s *ledger.State, host haven.HostID, info haven.VMInfo) (yes, passenger bool) {
+// shouldRecord reports whether a VM that the ledger lacks is to be recorded, and whether only as a
+// passenger.
+func (pr *protector) shouldRecord(s *ledger.State, host haven.HostID, info haven.VMInfo) (yes, passenger bool) {
 	if WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread {
 		return true, false
 	}
 	return isEmptied(s.Hosts[host]) && WhyNoPassenger(s, info) == "", true
 }
 
-// passengers looks after the VMs that are in the ledger for planned work only.
-func (pr *protector) passengers(s *ledger.State) {
+// stepPassengers advances the passengers: unprotected VMs that are in the ledger only for planned
+// work.
+func (pr *protector) stepPassengers(s *ledger.State) {
 	rested, lingers := pr.idleSince, pr.nextReminder
 	pr.idleSince, pr.nextReminder = map[haven.VMID]time.Time{}, map[haven.VMID]time.Time{}
 	for _, id := range pr.vmIDs {
@@ -53,12 +55,12 @@ func (pr *protector) passengers(s *ledger.State) {
 			continue
 		}
 		if vm.Phase == ledger.PhaseFreed {
-			pr.seek(s, vm)
+			pr.findPassenger(s, vm)
 		}
-		if !pr.hasErrand(s, vm) && pr.allKnow(s, vm) {
-			pr.rest(s, vm, rested[id])
+		if !pr.hasPlannedWork(s, vm) && pr.allKnow(s, vm) {
+			pr.releaseIfIdle(s, vm, rested[id])
 		} else if vm.Autostart && !vm.Underway() && !isEmptied(s.Hosts[vm.Owner]) {
-			pr.linger(s, vm, lingers[id])
+			pr.remindAutostart(s, vm, lingers[id])
 		}
 	}
 }
@@ -69,9 +71,9 @@ const (
 	lingerAgain = 24 * time.Hour
 )
 
-// linger tells people of a passenger whose record does not end. Time alone must not end it:
-// another host may still have its definition (P1).
-func (pr *protector) linger(s *ledger.State, vm *ledger.VM, due time.Time) {
+// remindAutostart raises an alarm for a passenger whose record does not end. Time alone must not
+// end it, because another host may still have its definition (P1).
+func (pr *protector) remindAutostart(s *ledger.State, vm *ledger.VM, due time.Time) {
 	if due.IsZero() {
 		due = pr.now.Add(lingerFor)
 	}
@@ -81,13 +83,13 @@ func (pr *protector) linger(s *ledger.State, vm *ledger.VM, due time.Time) {
 	pr.nextReminder[vm.ID] = pr.now.Add(lingerAgain)
 	pr.notice(Notice{
 		Kind: "vm-autostart-waits", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch),
-		Text: fmt.Sprintf("%s is not protected, and its autostart is still off after planned work: it waits %s", vm.Name, pr.lingersFor(s, vm)),
+		Text: fmt.Sprintf("%s is not protected, and its autostart is still off after planned work: it waits %s", vm.Name, pr.whyRecordStays(s, vm)),
 	})
 }
 
-// lingersFor says what keeps the record of a passenger that is not on its way.
-func (pr *protector) lingersFor(s *ledger.State, vm *ledger.VM) string {
-	switch errand := pr.hasErrand(s, vm); {
+// whyRecordStays explains what keeps the record of a passenger that is not migrating.
+func (pr *protector) whyRecordStays(s *ledger.State, vm *ledger.VM) string {
+	switch errand := pr.hasPlannedWork(s, vm); {
 	case errand && vm.Move != nil:
 		return "for the migration that an operator asked for"
 	case errand && vm.Left != nil:
@@ -100,20 +102,21 @@ func (pr *protector) lingersFor(s *ledger.State, vm *ledger.VM) string {
 	return "for all hosts to report, and none but its own to have it"
 }
 
-// seek finds out what became of a passenger that lost its owner. No order will end its
-// migration, so the target's word does.
-func (pr *protector) seek(s *ledger.State, vm *ledger.VM) {
+// findPassenger finds out what became of a passenger that lost its owner. No order will end its
+// migration, so the target's report does.
+func (pr *protector) findPassenger(s *ledger.State, vm *ledger.VM) {
 	if vm.Moving() == nil {
-		pr.locations.followHand(s, vm)
-	} else if !pr.migrations.landed(s, vm) {
+		pr.locations.followManualStart(s, vm)
+	} else if !pr.migrations.checkTarget(s, vm) {
 		pr.migrations.lostWithSource(s, vm)
 	}
 }
 
-// lostWithSource ends the migration of a VM that nobody starts, and that its target has not.
+// lostWithSource ends the migration of a VM that Haven will not start and that the target does not
+// have.
 func (mg *migrator) lostWithSource(s *ledger.State, vm *ledger.VM) {
 	mig := vm.Moving()
-	to := mg.sayAt(s, vm.ID, mig.To, mig.ToBoot, mg.inventories.phaseSince(vm.ID))
+	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, mg.inventories.phaseSince(vm.ID))
 	mg.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: mg.now, Detail: "its host died; it is not protected, and nobody starts it"})
 }
 
@@ -127,15 +130,16 @@ func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 	return vm.Migration.Result == ledger.MoveLost && vm.Migration.To == host && h != nil && s.Boots(h.ID, h.Boot)
 }
 
-// hasErrand says whether planned work is not done with a passenger. One that is down stays
-// for the whole maintenance: a host that reboots as it gives an autostart back loses that.
-func (pr *protector) hasErrand(s *ledger.State, vm *ledger.VM) bool {
+// hasPlannedWork reports whether planned work still involves a passenger. One that is shut down
+// stays for the whole maintenance, because a host that reboots while it restores an autostart
+// setting loses it.
+func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 	returns := vm.Left != nil && !pr.migrations.exhausted(vm, ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At})
 	return vm.Underway() || isEmptied(s.Hosts[vm.Owner]) || vm.Runs() && (vm.Move != nil || returns)
 }
 
-// allKnow says whether every host hears whose a passenger is, and the one that it left has set
-// its definition aside. A host that is down gives no autostart back in its next boot.
+// allKnow reports whether every host can learn who owns a passenger, and the host that it left has
+// set its definition aside. A host that is down restores no autostart in its next boot.
 func (pr *protector) allKnow(s *ledger.State, vm *ledger.VM) bool {
 	if h := s.Hosts[vm.Owner]; h == nil || !s.Boots(h.ID, h.Boot) || pr.in.Hosts[h.ID].Leave != haven.LeaveNone {
 		return false
@@ -151,8 +155,8 @@ func (pr *protector) allKnow(s *ledger.State, vm *ledger.VM) bool {
 	})
 }
 
-// rest ends a passenger's record when nothing has needed it for a while.
-func (pr *protector) rest(s *ledger.State, vm *ledger.VM, since time.Time) {
+// releaseIfIdle removes a passenger's record when nothing has needed it for a while.
+func (pr *protector) releaseIfIdle(s *ledger.State, vm *ledger.VM, since time.Time) {
 	if since.IsZero() {
 		since = pr.now
 	}
@@ -161,7 +165,7 @@ func (pr *protector) rest(s *ledger.State, vm *ledger.VM, since time.Time) {
 	}
 }
 
-// promoted says whether somebody has chosen a passenger to be protected.
+// promoted reports whether a passenger has been chosen for protection.
 func (pr *protector) promoted(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	return vm.Passenger && WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread
 }

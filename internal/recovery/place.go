@@ -12,7 +12,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// queued is a VM that may be given to a host now, and on whose word.
+// queued is a VM that may be given to a host now, with the hosts' confirmations that they do not
+// have it.
 type queued struct {
 	vm     *ledger.VM
 	turn   vmrestart.Turn
@@ -23,12 +24,12 @@ type queued struct {
 // cut of a large room a plan for all would take seconds, and a few of them are started by it.
 const planAtOnce = 1024
 
-// place finds hosts for the VMs that nobody may run.
-func (rs *restarter) place(s *ledger.State) {
+// step finds hosts for the freed VMs and orders their starts.
+func (rs *restarter) step(s *ledger.State) {
 	var queue []queued
 	for _, turn := range rs.turns(s) {
 		vm := s.VMs[turn.VM]
-		if absent, ok := rs.ready(s, vm, turn); ok && !rs.mateMoves(s, vm) {
+		if absent, ok := rs.ready(s, vm, turn); ok && !rs.groupIsMigrating(s, vm) {
 			queue = append(queue, queued{vm, turn, absent})
 		}
 	}
@@ -78,8 +79,8 @@ func keptTogether(s *ledger.State, vm *ledger.VM) []vmrestart.PlanGroup {
 	return slices.DeleteFunc(groupsOf(s, vm), func(g vmrestart.PlanGroup) bool { return g.Apart || !g.Strict })
 }
 
-// placeTogether makes one plan for some VMs, and orders as many as may be started now. It says
-// whether any has got a host, and who has room at one that is busy.
+// placeTogether plans a batch of VMs and orders as many as may start now. It returns whether any
+// got a host, and those that wait for a busy one.
 func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool, waiting []queued) {
 	vms, byID := make([]vmrestart.PlanVM, len(queue)), make(map[haven.VMID]queued, len(queue))
 	for i, q := range queue {
@@ -96,7 +97,7 @@ func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool,
 		}
 		if p.Host != "" && left > 0 {
 			left--
-			rs.unawaited(s, q.vm, q.turn)
+			rs.reportSkipped(s, q.vm, q.turn)
 			rs.order(s, q.vm, p, q.absent)
 			continue
 		}
@@ -108,9 +109,9 @@ func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool,
 	return taken, waiting
 }
 
-// mateMoves says whether a VM waits because one that it is strictly kept together with is
-// between two hosts: where it will be is not known before it is there.
-func (rs *restarter) mateMoves(s *ledger.State, vm *ledger.VM) bool {
+// groupIsMigrating reports whether a VM must wait because a member of its strict affinity group is
+// migrating, so that the group's host is not known yet.
+func (rs *restarter) groupIsMigrating(s *ledger.State, vm *ledger.VM) bool {
 	mine := keptTogether(s, vm)
 	if len(mine) == 0 {
 		return false
@@ -121,7 +122,7 @@ func (rs *restarter) mateMoves(s *ledger.State, vm *ledger.VM) bool {
 		if id == vm.ID || mig == nil || mate.Phase != ledger.PhaseOwned || !slices.ContainsFunc(groupsOf(s, mate), func(g vmrestart.PlanGroup) bool { return slices.Contains(mine, g) }) {
 			continue
 		}
-		if rs.now.Sub(rs.migrations.moveOf(mate).since) > rs.cfg.UnknownAfter {
+		if rs.now.Sub(rs.migrations.progressOf(mate).since) > rs.cfg.UnknownAfter {
 			rs.holdVM(vm, haven.Hold{Reason: haven.HoldNoHost, Detail: fmt.Sprintf("%s, which it is kept together with, is on its way from %s to %s", mate.Name, mig.From, mig.To)})
 		}
 		rs.wake(200 * time.Millisecond)
@@ -130,7 +131,7 @@ func (rs *restarter) mateMoves(s *ledger.State, vm *ledger.VM) bool {
 	return false
 }
 
-// wanted describes a VM that is to be started now.
+// wanted describes a VM that is to start now, for the planner.
 func (rs *restarter) wanted(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
 	want := Wanted(s, vm, rs.cfg)
 	want.Lacks = rs.placement.lacks(s, vm)
@@ -143,8 +144,8 @@ func (rs *restarter) wanted(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
 	return want
 }
 
-// startsLeft is how many more starts may be in flight in the whole cluster. One at
-// a host that does not answer is not counted: it may stay for long.
+// startsLeft returns how many more starts may be in flight in the cluster. A start on a host that
+// does not answer is not counted, because it may last long.
 func (rs *restarter) startsLeft(s *ledger.State) int {
 	if rs.cfg.StartsTotal <= 0 {
 		return math.MaxInt
@@ -158,26 +159,26 @@ func (rs *restarter) startsLeft(s *ledger.State) int {
 	return max(0, left)
 }
 
-// due says whether nothing but the word of hosts keeps a freed VM from a start.
+// due reports whether a freed VM waits only for the hosts to confirm that they do not have it.
 func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bool {
 	hold := haven.Hold{}
 	switch {
 	case s.Stopped(vm.Incident):
 		hold = disarmed(s)
-	case rs.inventories.callRoll(s).held.Reason != "":
-		hold = rs.inventories.callRoll(s).held
+	case rs.inventories.surveyHosts(s).hold.Reason != "":
+		hold = rs.inventories.surveyHosts(s).hold
 	case s.Kept(vm):
 		// An operator who powers a host off on purpose does not ask for its VMs to
 		// be started elsewhere; he says so when he does.
 		hold = maintenance(s.Hosts[vm.Freed.Host])
 	default:
-		hold = rs.contradicted(s, vm)
+		hold = rs.contradictionHold(s, vm)
 	}
 	if hold.Reason != "" {
 		rs.holdVM(vm, hold)
 		return false
 	}
-	if rs.homeComes(s, vm) {
+	if rs.waitsForLastHost(s, vm) {
 		return false
 	}
 	next := nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, rs.now)
@@ -193,32 +194,33 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 		return false
 	}
 	if !turn.Start && rs.locations.elsewhere(vm) == "" {
-		rs.waits(vm, turn)
+		rs.holdForDependencies(vm, turn)
 		return false
 	}
 	return true
 }
 
-// mayBeOutside gives up a VM that somebody migrated by hand while its host died, when no
-// host of the cluster was to get it: it may have arrived outside (P1).
+// mayBeOutside gives up a VM whose host died while somebody was migrating it by hand, if no host of
+// the cluster was the target. It may have arrived outside the cluster (P1).
 func (vl *vmLocator) mayBeOutside(vm *ledger.VM) bool {
 	died := vm.Freed.By == ledger.FreedByProof || vm.Freed.By == ledger.FreedByReboot
-	if !died || !vm.Migrating || vm.Forgiven >= vm.Epoch || vl.cameIn(vm) {
+	if !died || !vm.Migrating || vm.Forgiven >= vm.Epoch || vl.reachedCluster(vm) {
 		return false
 	}
 	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: fmt.Sprintf("it was being migrated away from %s when that host died, and was seen on no other host of the cluster; it may run outside", vm.Owner), At: vl.now, Restored: true})
 	return true
 }
 
-// ready says whether a freed VM may be given to a host now, and on whose word.
+// ready reports whether a freed VM may be given to a host now, and returns the hosts'
+// confirmations.
 func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) ([]ledger.Absence, bool) {
 	dueSince := rs.inventories.markDue(vm.ID, rs.due(s, vm, turn))
 	if dueSince.IsZero() {
-		rs.locations.followHand(s, vm)
+		rs.locations.followManualStart(s, vm)
 		return nil, false
 	}
-	said := rs.inventories.wordOn(s, vm)
-	if rs.migrations.landed(s, vm) {
+	said := rs.inventories.presenceOfFreed(s, vm)
+	if rs.migrations.checkTarget(s, vm) {
 		return nil, false
 	}
 	switch {
@@ -227,12 +229,12 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 		return nil, false
 	case len(said.silent) > 0 && rs.now.Sub(dueSince) > 2*rs.cfg.AbsenceAge:
 		// A host that goes silent for a moment is not worth a hold.
-		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "no word that it is not there from " + someOf(said.silent) + rs.inventories.whyUnknown(s, vm.ID, said.silent) + rs.inventories.ifShut(said.silent)})
+		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "no word that it is not there from " + someOf(said.silent) + rs.inventories.whyUnknown(s, vm.ID, said.silent) + rs.inventories.shutdownAdvice(said.silent)})
 		return nil, false
-	case !said.all():
+	case !said.complete():
 		return nil, false
 	case len(said.present) == 1:
-		rs.locations.runsAt(s, vm, said, "already")
+		rs.locations.adopt(s, vm, said, "already")
 		return nil, false
 	case len(said.present) > 1, rs.locations.mayBeOutside(vm):
 		return nil, false
@@ -249,7 +251,8 @@ func someOf(hosts []haven.HostID) string {
 	return fmt.Sprint(hosts)
 }
 
-// whyUnknown says why a host that is heard of gives no word on a VM, and what ends that (P9).
+// whyUnknown explains why a host that is alive cannot confirm that it lacks a VM, and what ends
+// that (P9).
 func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, silent []haven.HostID) string {
 	for _, host := range silent {
 		if slices.Contains(ic.startedByHand(s, s.Hosts[host]), id) {
@@ -265,9 +268,9 @@ func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, silent []ha
 	return ""
 }
 
-// followHand looks for a VM that Haven does not start now, or not any more, where
-// somebody started it all the same. It is protected there from then on.
-func (vl *vmLocator) followHand(s *ledger.State, vm *ledger.VM) {
+// followManualStart looks for a VM that Haven is not starting but that somebody started by hand.
+// From then on it is protected on that host.
+func (vl *vmLocator) followManualStart(s *ledger.State, vm *ledger.VM) {
 	at := vl.copies[vm.ID]
 	if len(at) != 1 {
 		return
@@ -275,15 +278,14 @@ func (vl *vmLocator) followHand(s *ledger.State, vm *ledger.VM) {
 	if info, _ := vl.in.Hosts[at[0]].Inventory.Find(vm.ID); info.State != haven.VMRunning {
 		return // a copy that a migration left, for example
 	}
-	if said := vl.inventories.words(s, vm); said.all() && slices.Equal(said.present, at) {
-		vl.runsAt(s, vm, said, "already")
+	if said := vl.inventories.presenceOf(s, vm); said.complete() && slices.Equal(said.present, at) {
+		vl.adopt(s, vm, said, "already")
 	}
 }
 
-// contradicted is the hold of a VM that was freed by a proof, while the host shows
-// life of the very boot that is proved over (P1). An order that is out already
-// cannot be called back.
-func (rs *restarter) contradicted(s *ledger.State, vm *ledger.VM) haven.Hold {
+// contradictionHold returns the hold of a VM that a proof freed, while its host shows activity from
+// the boot that was proved dead (P1). An order that was already sent cannot be recalled.
+func (rs *restarter) contradictionHold(s *ledger.State, vm *ledger.VM) haven.Hold {
 	hosts := []haven.HostID{vm.Freed.Host}
 	if in := s.Incidents[vm.Incident]; in != nil {
 		hosts = append(hosts, in.Host) // another host may have had it since, and failed
@@ -302,7 +304,7 @@ func (rs *restarter) contradicted(s *ledger.State, vm *ledger.VM) haven.Hold {
 	return haven.Hold{}
 }
 
-// order gives a VM to a host.
+// order commits the order that gives a VM to a host.
 func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement, absent []ledger.Absence) {
 	h := s.Hosts[p.Host]
 	epoch := vm.Epoch + 1
@@ -321,9 +323,9 @@ func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement
 // stands.
 const sendEvery = time.Second
 
-// ordered follows an order until it is settled. The order stays with its target
-// until the target says what became of it, or is proved dead.
-func (rs *restarter) ordered(s *ledger.State, vm *ledger.VM) {
+// followOrder follows an order until it ends. It stays with its target until the target reports the
+// result or is proved dead.
+func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 	o := vm.Order
 	h := s.Hosts[o.Target]
 	if h == nil || h.ProvedDead() || h.Boot != o.TargetBoot || rs.reported(o.ID) {
@@ -339,7 +341,7 @@ func (rs *restarter) ordered(s *ledger.State, vm *ledger.VM) {
 		rs.foundRunning(s, vm)
 	}
 	late := rs.now.Sub(rs.inventories.phaseSince(vm.ID)) > rs.cfg.UnknownAfter
-	switch why := outOfSight(h, o, view, s.Generation); {
+	switch why := whyOrderUnknown(h, o, view, s.Generation); {
 	case why != "" && (late || h.State != o.TargetState):
 		rs.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf("order %s is at %s, %s", o.ID, o.Target, why)})
 	case why == "" && vm.Hold.Reason == haven.HoldOrderUnknown:
@@ -357,8 +359,8 @@ func (rs *restarter) ordered(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// outOfSight says why nobody knows how an order stands, or nothing.
-func outOfSight(h *ledger.Host, o *ledger.OrderRecord, view HostView, generation uint64) string {
+// whyOrderUnknown returns why the status of an order is unknown, or nothing.
+func whyOrderUnknown(h *ledger.Host, o *ledger.OrderRecord, view HostView, generation uint64) string {
 	switch {
 	case h.State != o.TargetState:
 		// Nobody knows what the agent that had the order began, and a start that
@@ -379,10 +381,10 @@ func outOfSight(h *ledger.Host, o *ledger.OrderRecord, view HostView, generation
 	return ""
 }
 
-// foundRunning settles an order whose report was lost, by what the target says
-// when it is asked after the order went out.
+// foundRunning ends an order whose report was lost, from an inventory of the target requested after
+// the order.
 func (rs *restarter) foundRunning(s *ledger.State, vm *ledger.VM) {
-	inv, ok := rs.inventories.ask(vm.Order.Target, rs.inventories.phaseSince(vm.ID))
+	inv, ok := rs.inventories.query(vm.Order.Target, rs.inventories.phaseSince(vm.ID))
 	if !ok || inv.Boot != vm.Order.TargetBoot {
 		return
 	}
@@ -391,8 +393,8 @@ func (rs *restarter) foundRunning(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// delivered takes in what a target answered to an order.
-func (rs *restarter) delivered(s *ledger.State, act Send, d Done) {
+// sendDone handles the target's answer to an order.
+func (rs *restarter) sendDone(s *ledger.State, act Send, d Done) {
 	vm := s.VMs[act.VM]
 	if d.Err != nil || d.Report == nil || vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != act.Order {
 		return
@@ -400,7 +402,7 @@ func (rs *restarter) delivered(s *ledger.State, act Send, d Done) {
 	rs.report(s, vm, *d.Report)
 }
 
-// reported says whether this step has recorded already how an order stands.
+// reported reports whether this step has already recorded an order's status.
 func (rs *restarter) reported(id haven.OrderID) bool {
 	return slices.ContainsFunc(rs.out.Commands, func(c ledger.Command) bool {
 		earlier, ok := c.(ledger.ReportOrder)
@@ -408,7 +410,7 @@ func (rs *restarter) reported(id haven.OrderID) bool {
 	})
 }
 
-// report records what became of an order, and says whether that ends it.
+// report records an order's status, and reports whether that ends the order.
 func (rs *restarter) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport) bool {
 	o := vm.Order
 	mayFree := r.State == o.TargetState || (r.Status != haven.OrderRefused && r.Status != haven.OrderFailed)

@@ -43,8 +43,8 @@ func (c *Config) action(host haven.HostID) haven.FenceAction {
 	return c.Action
 }
 
-// powerOn takes the second half of action reboot further. It says whether the
-// incident must stay open for it.
+// powerOn advances the power-on half of the action "reboot". It reports whether the incident must
+// stay open for it.
 func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered int) bool {
 	h := s.Hosts[in.Host]
 	if in.On != nil && !in.SwitchingOn() {
@@ -52,7 +52,7 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 	}
 	why := fc.staysOff(s, h, in)
 	if in.SwitchingOn() {
-		if _, flies := fc.inFlight[PowerOn{Host: in.Host}.Key()]; flies {
+		if _, inFlight := fc.inFlight[PowerOn{Host: in.Host}.Key()]; inFlight {
 			return true
 		}
 		end, over := fc.powerOnEnds[in.ID]
@@ -62,7 +62,7 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 			end = ledger.EndOn{ID: in.ID, Detail: "it booted", At: fc.now}
 		case why != "":
 			end = ledger.EndOn{ID: in.ID, Failed: true, Detail: why, At: fc.now}
-		case fc.refusedOn(in, waiting, &end):
+		case fc.powerOnBlocked(in, waiting, &end):
 			if end.At.IsZero() {
 				return true
 			}
@@ -76,7 +76,7 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 		fc.wake(time.Millisecond)
 		return true
 	}
-	if !fc.cycles(h, in) {
+	if !fc.shouldPowerOn(h, in) {
 		return false
 	}
 	if waited := fc.now.Sub(fc.offSince[in.Host]); waiting > 0 && waited < onAfter {
@@ -99,10 +99,9 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 // wait is asked again for as long as they do.
 const onTries = 6
 
-// refusedOn says whether a host is not to be switched on at this moment, because it was not
-// a moment ago: its BMC may only have been busy. It writes the end when it is not tried any
-// more.
-func (fc *fencer) refusedOn(in *ledger.Incident, waiting int, end *ledger.EndOn) bool {
+// powerOnBlocked reports whether a power-on must wait because the last one failed; the BMC may only
+// have been busy. It sets end when it gives up.
+func (fc *fencer) powerOnBlocked(in *ledger.Incident, waiting int, end *ledger.EndOn) bool {
 	r, failed := fc.powerOnBackoff[in.ID]
 	switch {
 	case !failed:
@@ -118,16 +117,16 @@ func (fc *fencer) refusedOn(in *ledger.Incident, waiting int, end *ledger.EndOn)
 	return false
 }
 
-// cycles says whether a host is one to be switched on: a device proved it off
-// after Haven decided so. A host that was found off, or that an operator says is
-// off, is somebody else's; and one that was cut off its storage may still run what is
-// started elsewhere: it must not get its disks back (P1).
-func (fc *fencer) cycles(h *ledger.Host, in *ledger.Incident) bool {
+// shouldPowerOn reports whether a host is to be powered on: Haven decided the power-off, and a
+// device proved it. A host that was found off, or that an operator confirmed off, is left alone.
+// One that was only cut off from its storage may still run VMs that restart elsewhere, and must not
+// get its disks back (P1).
+func (fc *fencer) shouldPowerOn(h *ledger.Host, in *ledger.Incident) bool {
 	return fc.cfg.action(in.Host) == haven.ActionReboot && h != nil && h.Boot == in.Boot && h.ProvedDead() && len(in.Attempts) > 0 &&
 		in.Proof != nil && in.Proof.Kind == haven.ProofPowerOff
 }
 
-// staysOff says what forbids to switch a host on.
+// staysOff returns what forbids powering a host on.
 func (fc *fencer) staysOff(s *ledger.State, h *ledger.Host, in *ledger.Incident) string {
 	switch {
 	case s.Disarm != nil:
@@ -138,7 +137,7 @@ func (fc *fencer) staysOff(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 	if by := poweredOff(s, in); by != "" {
 		return "it was powered off by " + by + "; 'haven fence on " + string(in.Host) + "' switches it on"
 	}
-	return fc.worn(s, in)
+	return fc.atHostLimit(s, in)
 }
 
 // shortlyBefore is how long before an incident an operator's power-off may have been
@@ -164,21 +163,21 @@ func poweredOff(s *ledger.State, in *ledger.Incident) (by string) {
 	return by
 }
 
-// worn says why a host that is switched on could not be powered off once more: a
-// host that fails again and again stays off at its cap.
-func (fc *fencer) worn(s *ledger.State, in *ledger.Incident) string {
+// atHostLimit returns why a host could not be powered off once more if it were powered on. A host
+// that keeps failing stays off at its limit.
+func (fc *fencer) atHostLimit(s *ledger.State, in *ledger.Incident) string {
 	limit := fc.cfg.hostCap(in.Host)
 	if limit.Count <= 0 {
 		return ""
 	}
-	if may := limit.Allow(fc.now, fc.fences(s, in.Host), "", in.Host); !may.Allowed {
+	if may := limit.Allow(fc.now, fc.history(s, in.Host), "", in.Host); !may.Allowed {
 		return "it reached its own limit: " + may.Why
 	}
 	return ""
 }
 
-// switchedOn takes in the end of a power-on.
-func (fc *fencer) switchedOn(s *ledger.State, act PowerOn, d Done) {
+// powerOnDone handles the result of a power-on.
+func (fc *fencer) powerOnDone(s *ledger.State, act PowerOn, d Done) {
 	in := s.Incidents[act.Incident]
 	if in == nil || !in.SwitchingOn() {
 		return
@@ -200,7 +199,7 @@ func (fc *fencer) switchedOn(s *ledger.State, act PowerOn, d Done) {
 	fc.powerOnBackoff[in.ID] = r
 }
 
-// blink makes a host's light blink, and again before it would stop.
+// blink turns on a host's identify light, and again before it would time out.
 func (fc *fencer) blink(in *ledger.Incident) {
 	if fc.cfg.action(in.Host) != haven.ActionBlink || !fc.cfg.Devices[in.Host] {
 		return
@@ -214,8 +213,8 @@ func (fc *fencer) blink(in *ledger.Incident) {
 	}
 }
 
-// blinks takes in the end of a blink. The first of a master is told.
-func (fc *fencer) blinks(s *ledger.State, act Blink, d Done) {
+// blinkDone handles the result of a blink. Each master reports its first.
+func (fc *fencer) blinkDone(s *ledger.State, act Blink, d Done) {
 	in := s.Incidents[act.Incident]
 	if in == nil || !in.Open() || fc.blinkReported[in.ID] {
 		return
@@ -229,8 +228,8 @@ func (fc *fencer) blinks(s *ledger.State, act Blink, d Done) {
 	fc.notice(Notice{Kind: "blink", Alarm: true, Host: in.Host, Incident: in.ID, Text: what})
 }
 
-// forgetPower drops what is remembered of incidents that are over.
-func (fc *fencer) forgetPower(s *ledger.State) {
+// prunePowerOns drops the power-on and blink state of incidents that no longer need it.
+func (fc *fencer) prunePowerOns(s *ledger.State) {
 	for id := range fc.powerOnEnds {
 		if in := s.Incidents[id]; in == nil || !in.SwitchingOn() {
 			delete(fc.powerOnEnds, id)

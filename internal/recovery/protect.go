@@ -55,9 +55,9 @@ func WhyUnprotected(s *ledger.State, protectAll bool, info haven.VMInfo) Unprote
 	return UnprotectedUnread
 }
 
-// protect fetches the definitions of VMs that are to be protected, or that
-// changed. What reports say is a hint; the fetch brings the truth.
-func (pr *protector) protect(s *ledger.State) {
+// step releases VMs that are no longer to be protected, and fetches the definitions of new and
+// changed ones. Reports are only a hint; the fetched definition counts.
+func (pr *protector) step(s *ledger.State) {
 	for _, id := range pr.vmIDs {
 		pr.unprotect(s, s.VMs[id])
 	}
@@ -87,7 +87,7 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 	}
 	vm := s.VMs[info.ID]
 	if vm == nil {
-		yes, _ := pr.enters(s, host, info)
+		yes, _ := pr.shouldRecord(s, host, info)
 		return yes
 	}
 	if vm.Phase != ledger.PhaseOwned || vm.Owner != host || !info.Persistent && vm.OnTheMove() || lostLiveChanges(vm, info) {
@@ -108,9 +108,9 @@ func lostLiveChanges(vm *ledger.VM, info haven.VMInfo) bool {
 // Of others it gives no autostart back.
 const toldWithin = 2 * time.Second
 
-// unprotect lets a VM go that is not to be protected any more. It stays until a host
-// says that it has the very definition that the ledger has, which may be the only
-// one left; it is not started meanwhile if an operator said so.
+// unprotect releases a VM that is no longer to be protected. Its record stays until a host reports
+// the same definition as the ledger's, which may be the only one left. Meanwhile it is not started
+// if an operator opted it out.
 func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 	why := chosen(s, pr.cfg.ProtectAll, vm.ID, vm.Facts.HasPolicy || unread(vm))
 	if why == "" || vm.Passenger || vm.Phase == ledger.PhaseOrdered || vm.Underway() {
@@ -142,7 +142,7 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// listedAnywhere says whether a host has a VM's definition, by its last report.
+// listedAnywhere reports whether any host's last report lists a VM.
 func (pr *protector) listedAnywhere(vm *ledger.VM) bool {
 	return slices.ContainsFunc(pr.hostIDs, func(id haven.HostID) bool {
 		_, listed := pr.latest(id).Find(vm.ID)
@@ -165,7 +165,7 @@ const (
 	readAgain  = 50 * time.Second
 )
 
-// fetch asks for a definition, and says whether it did.
+// fetch requests a definition, and reports whether it did.
 func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
 	act, again := Fetch{Host: host, VM: info.ID}, fetchAgain
 	if vm := s.VMs[info.ID]; vm != nil && vm.Definition.SHA == info.DefinitionSHA && !s.Claimable(vm) && !pr.promoted(s, vm, info) {
@@ -182,7 +182,7 @@ func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo
 	return true
 }
 
-// fetching counts the definitions that each host is being asked for, and all of them.
+// fetching counts the fetches in flight, by host and in total.
 func (pr *protector) fetching() (count map[haven.HostID]int, total int) {
 	count = map[haven.HostID]int{}
 	for key := range pr.inFlight {
@@ -195,13 +195,12 @@ func (pr *protector) fetching() (count map[haven.HostID]int, total int) {
 	return count, total
 }
 
-// protected takes in a definition. A VM is protected only from the moment the
-// ledger has it.
-func (pr *protector) protected(s *ledger.State, act Fetch, d Done) {
+// fetchDone handles a fetched definition. A VM is protected only once the ledger has it.
+func (pr *protector) fetchDone(s *ledger.State, act Fetch, d Done) {
 	if d.Err != nil || d.Definition.SHA == "" {
 		return
 	}
-	enters, passenger := pr.enters(s, act.Host, d.Info)
+	enters, passenger := pr.shouldRecord(s, act.Host, d.Info)
 	switch vm := s.VMs[act.VM]; {
 	case d.Info.DefinitionSHA != d.Definition.SHA:
 		return // its name and size are those of another definition

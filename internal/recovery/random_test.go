@@ -178,10 +178,10 @@ func newChaos(t *rapid.T) *chaos {
 func (c *chaos) checkRoll() {
 	r := c.m.inventories.survey
 	for id, vm := range c.state.VMs {
-		if vm.Phase != ledger.PhaseFreed || r.absent == nil || !r.since.After(c.m.inventories.phases[id].at) || r.some[id] {
+		if vm.Phase != ledger.PhaseFreed || r.absent == nil || !r.since.After(c.m.inventories.phases[id].since) || r.present[id] {
 			continue
 		}
-		if said := c.m.inventories.words(c.state, vm); !said.all() || len(said.present) > 0 || !slices.Equal(said.absent, r.absent) {
+		if said := c.m.inventories.presenceOf(c.state, vm); !said.complete() || len(said.present) > 0 || !slices.Equal(said.absent, r.absent) {
 			c.violation("P1: %s counts as absent everywhere, and the hosts say %+v", c.names[id], said)
 		}
 	}

@@ -169,7 +169,7 @@ func TestOnlyWhatIsOffIsSwitchedOn(t *testing.T) {
 	m := New(Config{Action: haven.ActionReboot})
 	for kind, want := range map[haven.ProofKind]bool{haven.ProofPowerOff: true, haven.ProofDevice: false, haven.ProofOperator: false} {
 		p := &haven.Proof{Kind: kind, Host: "a", Boot: "a1"}
-		if got := m.fencing.cycles(&ledger.Host{ID: "a", Boot: "a1", Proof: p}, &ledger.Incident{Host: "a", Boot: "a1", Proof: p, Attempts: []ledger.FenceAttempt{{N: 1}}}); got != want {
+		if got := m.fencing.shouldPowerOn(&ledger.Host{ID: "a", Boot: "a1", Proof: p}, &ledger.Incident{Host: "a", Boot: "a1", Proof: p, Attempts: []ledger.FenceAttempt{{N: 1}}}); got != want {
 			t.Errorf("after a proof of kind %s: %v", kind, got)
 		}
 	}

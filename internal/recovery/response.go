@@ -39,8 +39,8 @@ func (a HandOver) Key() string { return "hand-over" }
 // host: not everybody has a vote.
 const handOverEvery = 5 * time.Second
 
-// handOver makes a hypervisor the master, if a witness is: only who sees a store learns
-// from the beats of a host that is cut off which VMs it has, and which it has stopped.
+// handOver passes the master role from a witness to a hypervisor. Only a master that can read a
+// store learns from an isolated host's heartbeats which VMs it has, and which it has stopped.
 func (ic *inventoryCache) handOver(s *ledger.State) {
 	self := s.Hosts[ic.in.Self]
 	if self == nil || self.Role != haven.RoleWitness {
@@ -63,9 +63,9 @@ func (ic *inventoryCache) handOver(s *ledger.State) {
 	}
 }
 
-// handedOver takes in the end of a hand-over. The next host is asked at once when one has no
-// vote, until all were asked.
-func (ic *inventoryCache) handedOver(d Done) {
+// handOverDone handles the result of a hand-over. If the host has no vote, the next one is tried at
+// once, until all have been tried.
+func (ic *inventoryCache) handOverDone(d Done) {
 	if d.Err != nil && ic.handOvers%len(ic.hostIDs) != 0 {
 		ic.lastHandOver = time.Time{}
 	}
@@ -77,12 +77,12 @@ const (
 	stopEvery    = 5 * time.Second
 )
 
-// respond carries out what the operator configured for a host that is alive and
-// in trouble. Without that nothing is ever stopped (P4).
+// respond carries out the configured response for a host that is alive but isolated or without
+// storage. Unless one is configured, no VM is stopped (P4).
 func (rp *responder) respond(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	switch {
 	case view.Verdict == haven.VerdictIsolated:
-		rp.takeReleased(s, h, in, view)
+		rp.freeReleased(s, h, in, view)
 	case view.Verdict == haven.VerdictStorageLost && rp.stopsAnyLost(s, h, in):
 		rp.stopAll(s, h, in, view)
 	}
@@ -103,8 +103,8 @@ func onIsolation(owner haven.HostID, policy haven.Policy) haven.IsolationPolicy 
 	return policy.Isolation
 }
 
-// stopsIsolated says whether a VM is stopped by its own host while that is isolated:
-// by its policy, or else by the host's configuration.
+// stopsIsolated reports whether a VM's host stops it while isolated, by the VM's policy or else the
+// host's configuration.
 func (rp *responder) stopsIsolated(s *ledger.State, vm *ledger.VM) bool {
 	if policy := onIsolation(vm.Owner, s.PolicyOf(vm)); policy != "" {
 		return policy != haven.IsolationLeave
@@ -112,7 +112,7 @@ func (rp *responder) stopsIsolated(s *ledger.State, vm *ledger.VM) bool {
 	return rp.cfg.StopsIsolated[vm.Owner]
 }
 
-// stopsLost says whether a VM is stopped when its host lost its storage.
+// stopsLost reports whether a VM is stopped when its host has lost its storage.
 func (rp *responder) stopsLost(s *ledger.State, vm *ledger.VM) bool {
 	switch policy := s.PolicyOf(vm); {
 	case boundTo(vm.Owner, policy):
@@ -123,23 +123,22 @@ func (rp *responder) stopsLost(s *ledger.State, vm *ledger.VM) bool {
 	return rp.cfg.StopsStorageLost[vm.Owner]
 }
 
-// stopsAnyLost says whether there is, or was, something to do for a host that lost
-// its storage.
+// stopsAnyLost reports whether a response applies, or has begun, on a host that lost its storage.
 func (rp *responder) stopsAnyLost(s *ledger.State, h *ledger.Host, in *ledger.Incident) bool {
 	return rp.cfg.StopsStorageLost[h.ID] || in.Response == ResponseStorageLost ||
-		slices.ContainsFunc(runsAt(s, h), func(vm *ledger.VM) bool { return rp.stopsLost(s, vm) })
+		slices.ContainsFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return rp.stopsLost(s, vm) })
 }
 
-// responds says whether a response decides what is written of a host's hold.
-func (rp *responder) responds(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
+// ownsHold reports whether a response, and not the detector, sets the hold of a host's incident.
+func (rp *responder) ownsHold(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
 	return view.Verdict == haven.VerdictStorageLost && rp.now.Sub(rp.storageLostSince[h.ID]) >= rp.cfg.StorageLostDelay && rp.stopsAnyLost(s, h, in)
 }
 
-// takeReleased frees the VMs that an isolated host stopped, by the word of its
-// own beat: a complete list, newer than anything that this master knows of the
-// VM, in which it is not. The host leaves a VM out only when it is gone (P1).
-func (rp *responder) takeReleased(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
-	vms := slices.DeleteFunc(runsAt(s, h), func(vm *ledger.VM) bool { return !rp.stopsIsolated(s, vm) })
+// freeReleased frees the VMs that an isolated host has stopped. The evidence is its heartbeat: a
+// complete list, newer than anything this master knows of the VM, that omits it. The host omits a
+// VM only when it is gone (P1).
+func (rp *responder) freeReleased(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+	vms := slices.DeleteFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return !rp.stopsIsolated(s, vm) })
 	if len(vms) > 0 {
 		rp.inventories.handOver(s)
 	}
@@ -151,7 +150,7 @@ func (rp *responder) takeReleased(s *ledger.State, h *ledger.Host, in *ledger.In
 		return
 	}
 	for _, vm := range vms {
-		if vm.OnTheMove() || rp.locations.departed(vm) || !beatSaysAbsent(view.Beat, vm.ID, h.Boot, rp.inventories.phaseSince(vm.ID)) {
+		if vm.OnTheMove() || rp.locations.departed(vm) || !heartbeatOmits(view.Beat, vm.ID, h.Boot, rp.inventories.phaseSince(vm.ID)) {
 			continue
 		}
 		rp.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByBeat, At: rp.now, Detail: "the isolated host's beat says that it stopped it"})
@@ -160,8 +159,8 @@ func (rp *responder) takeReleased(s *ledger.State, h *ledger.Host, in *ledger.In
 	}
 }
 
-// runsAt lists the VMs that a host owns in its present boot and that are to run.
-func runsAt(s *ledger.State, h *ledger.Host) []*ledger.VM {
+// vmsOn lists the VMs that a host owns in its present boot and that are to run.
+func vmsOn(s *ledger.State, h *ledger.Host) []*ledger.VM {
 	var all []*ledger.VM
 	for _, vm := range s.VMs {
 		if vm.Phase == ledger.PhaseOwned && vm.Owner == h.ID && vm.OwnerBoot == h.Boot && vm.Desired == ledger.DesiredRunning {
@@ -172,27 +171,26 @@ func runsAt(s *ledger.State, h *ledger.Host) []*ledger.VM {
 	return all
 }
 
-// beginResponse writes a response down before anything is done (P7). Which VMs end
-// on the host from here on were not stopped by their users.
+// beginResponse records a response before anything is done (P7). VMs that end on the host from then
+// on were not stopped by their users.
 func (rp *responder) beginResponse(h *ledger.Host, in *ledger.Incident, response, what string) {
 	rp.propose(ledger.NoteIncident{ID: in.ID, Response: response, Entry: rp.entry(nil, "%s", what)})
 	rp.notice(Notice{Kind: "response", Alarm: true, Host: h.ID, Incident: in.ID, Text: what})
 	rp.wake(time.Millisecond)
 }
 
-// stopAll stops the VMs of a host that lost its storage, one by one, when there is
-// a host for each.
+// stopAll stops the VMs of a host that lost its storage, each only if another host can take it.
 func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	if left := rp.cfg.StorageLostDelay - rp.now.Sub(rp.storageLostSince[h.ID]); left > 0 {
 		rp.wake(left)
 		return
 	}
-	if hold := rp.noResponse(s, h, view); hold.Reason != "" {
-		rp.hold(in, hold)
+	if hold := rp.responseHold(s, h, view); hold.Reason != "" {
+		rp.holdIncident(in, hold)
 		return
 	}
-	rp.hold(in, haven.Hold{})
-	vms := slices.DeleteFunc(runsAt(s, h), func(vm *ledger.VM) bool { return !rp.stopsLost(s, vm) })
+	rp.holdIncident(in, haven.Hold{})
+	vms := slices.DeleteFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return !rp.stopsLost(s, vm) })
 	if in.Response != ResponseStorageLost {
 		if len(vms) > 0 {
 			rp.beginResponse(h, in, ResponseStorageLost, fmt.Sprintf("response to lost storage after %s: its %d VMs are stopped there, to be started elsewhere", rp.cfg.StorageLostDelay, len(vms)))
@@ -200,15 +198,15 @@ func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 		return
 	}
 	// Those that were asked to stop keep the room that was found for them.
-	slices.SortStableFunc(vms, func(x, y *ledger.VM) int { return cmp.Compare(rp.asks(y), rp.asks(x)) })
-	left, others := rp.placement.room(s, h.ID), rp.placement.others(s, h)
+	slices.SortStableFunc(vms, func(x, y *ledger.VM) int { return cmp.Compare(rp.stopRequests(y), rp.stopRequests(x)) })
+	left, others := rp.placement.spareMemory(s, h.ID), rp.placement.others(s, h)
 	for _, vm := range vms {
 		r, treated := vm.Treated()
-		switch why := rp.placement.barred(s, vm, others); {
+		switch why := rp.placement.whyNoHost(s, vm, others); {
 		case vm.OnTheMove():
 		case treated && r.Do == ledger.TreatStop:
-			rp.stop(h, vm) // room found its place already
-		case why != "" && rp.asks(vm) == 0:
+			rp.stop(h, vm) // spareMemory has counted it already
+		case why != "" && rp.stopRequests(vm) == 0:
 			rp.holdVM(vm, haven.Hold{Reason: haven.HoldNoHost, Detail: "its host lost its storage, and no other host may run it; it is left where it is: " + why})
 		case left.take(vm.MemoryMiB):
 			rp.stop(h, vm)
@@ -218,8 +216,8 @@ func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 	}
 }
 
-// noResponse says what forbids a response now.
-func (rp *responder) noResponse(s *ledger.State, h *ledger.Host, view HostView) haven.Hold {
+// responseHold returns what forbids a response now.
+func (rp *responder) responseHold(s *ledger.State, h *ledger.Host, view HostView) haven.Hold {
 	switch {
 	case s.Disarm != nil:
 		return disarmed(s)
@@ -235,11 +233,11 @@ func (rp *responder) noResponse(s *ledger.State, h *ledger.Host, view HostView) 
 	return haven.Hold{}
 }
 
-// room is the memory that is left on each host that takes VMs.
-type room map[haven.HostID]uint64
+// freeMemory is the memory left on each host that accepts VMs, in MiB.
+type freeMemory map[haven.HostID]uint64
 
 // take takes room for one VM where most is left, if there is enough.
-func (r room) take(mib uint64) bool {
+func (r freeMemory) take(mib uint64) bool {
 	best := haven.HostID("")
 	for id, free := range r {
 		if free >= mib && (best == "" || cmp.Or(cmp.Compare(free, r[best]), cmp.Compare(best, id)) > 0) {
@@ -253,11 +251,11 @@ func (r room) take(mib uint64) bool {
 	return true
 }
 
-// room is what is left on the others for the VMs of a host: a VM that is stopped for nothing
-// is worse off than before. VMs that wait for a host, and those that are being stopped to
-// be started elsewhere, come first.
-func (pl *placer) room(s *ledger.State, of haven.HostID) room {
-	left := room{}
+// spareMemory returns the memory that other hosts have left for the VMs of one host, so that no VM
+// is stopped with nowhere to go. VMs that wait for a host, and those being stopped for a restart
+// elsewhere, come first.
+func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
+	left := freeMemory{}
 	for _, c := range Candidates(s, pl.in, pl.cfg) {
 		if c.ID != of && c.Refuses == "" {
 			left[c.ID] = c.FreeMiB
@@ -275,12 +273,12 @@ func (pl *placer) room(s *ledger.State, of haven.HostID) room {
 	return left
 }
 
-// startsElsewhere says whether a VM that waits will take room on another host when it can.
+// startsElsewhere reports whether a waiting VM will take memory on another host as soon as it can.
 func (pl *placer) startsElsewhere(s *ledger.State, vm *ledger.VM) bool {
 	return vm.GaveUp == nil && !s.Kept(vm) && len(vm.Obstacles()) == 0 && s.PolicyOf(vm).Priority != haven.PriorityOff
 }
 
-// others are the hosts that could take what a host has now.
+// others returns the hosts that could take the VMs of a host now.
 func (pl *placer) others(s *ledger.State, h *ledger.Host) []vmrestart.PlanHost {
 	all := slices.DeleteFunc(Candidates(s, pl.in, pl.cfg), func(c vmrestart.PlanHost) bool { return c.ID == h.ID })
 	for i := range all {
@@ -289,8 +287,8 @@ func (pl *placer) others(s *ledger.State, h *ledger.Host) []vmrestart.PlanHost {
 	return all
 }
 
-// othersFor are the hosts that could take one VM, while the others stay on its host: those
-// that it is kept together with keep it there.
+// othersFor returns the hosts that could take one VM while the rest stay on its host. A group that
+// must stay together keeps it there.
 func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost {
 	all := Candidates(s, pl.in, pl.cfg)
 	leaving(s, all, vm)
@@ -303,9 +301,9 @@ func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost
 	return all
 }
 
-// barred says why none of these hosts may run a VM, or nothing when one may. Whether
-// there is room for all at once is for room to say.
-func (pl *placer) barred(s *ledger.State, vm *ledger.VM, others []vmrestart.PlanHost) string {
+// whyNoHost returns why none of the hosts may run a VM, or nothing if one may. It leaves free
+// memory to spareMemory.
+func (pl *placer) whyNoHost(s *ledger.State, vm *ledger.VM, others []vmrestart.PlanHost) string {
 	vms := []vmrestart.PlanVM{Wanted(s, vm, pl.cfg)}
 	vms[0].Lacks = pl.lacks(s, vm)
 	p := vmrestart.Plan(vms, pl.withDisks(s, vms, others), pl.cfg.Limits)[0]
@@ -315,8 +313,8 @@ func (pl *placer) barred(s *ledger.State, vm *ledger.VM, others []vmrestart.Plan
 	return cmp.Or(p.Why, p.Hold)
 }
 
-// asks is 1 for a VM that is being stopped, else 0.
-func (rp *responder) asks(vm *ledger.VM) int {
+// stopRequests returns 1 for a VM that is being stopped, else 0.
+func (rp *responder) stopRequests(vm *ledger.VM) int {
 	if _, asked := rp.lastStop[stopOf(vm).Key()]; asked {
 		return 1
 	}
@@ -344,9 +342,9 @@ func (rp *responder) stop(h *ledger.Host, vm *ledger.VM) {
 	}
 }
 
-// stopped takes in what became of a stop. Only the proof that the VM is gone frees
-// it; on storage that hangs that is not to be had (P1).
-func (rp *responder) stopped(s *ledger.State, act Stop, d Done) {
+// stopDone handles the result of a stop. Only proof that the VM is gone frees it, and hung storage
+// gives none (P1).
+func (rp *responder) stopDone(s *ledger.State, act Stop, d Done) {
 	vm, h := s.VMs[act.VM], s.Hosts[act.Host]
 	if vm == nil || h == nil || vm.Phase != ledger.PhaseOwned || vm.Epoch != act.Epoch || vm.Owner != act.Host || h.Boot != act.Boot {
 		return
@@ -368,16 +366,15 @@ func unproved(why string) haven.Hold {
 	return haven.Hold{Reason: haven.HoldStoppedRunning, Detail: fmt.Sprintf("it was to be stopped on its host, and is not proved gone: %s; it is asked again; when the host is off, say so: haven fence confirm", why)}
 }
 
-// stopping says whether a VM's owner is being asked to stop it.
+// stopping reports whether a VM's owner is being asked to stop it.
 func (rp *responder) stopping(s *ledger.State, vm *ledger.VM) bool {
 	h := s.Hosts[vm.Owner]
 	in := s.Incidents[h.Incident]
 	return in != nil && in.Response == ResponseStorageLost && rp.in.Hosts[h.ID].Verdict == haven.VerdictStorageLost && rp.stopsLost(s, vm)
 }
 
-// wasReleased says whether a VM that is shut off on its owner was stopped by a
-// response there, and not by its user: the agent remembers it, and so does the
-// incident.
+// wasReleased reports whether a response, and not its user, stopped a VM that is shut off on its
+// owner. Both the agent and the incident record that.
 func (rp *responder) wasReleased(s *ledger.State, vm *ledger.VM, view HostView) bool {
 	if slices.Contains(view.Released, vm.ID) {
 		return true

@@ -88,13 +88,13 @@ func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 	return nextTry{pause: delays[n-1]}
 }
 
-// pause returns how long a VM must still wait after attempts that failed. It counts
-// from the time in the ledger, so that a new master does not begin anew.
+// pause returns how long a VM must still wait after failed attempts. It counts from the time in the
+// ledger, so a new master does not start over.
 func (rs *restarter) pause(vm *ledger.VM, r nextTry) time.Duration {
 	return r.pause - max(rs.now.Sub(vm.Freed.At), rs.now.Sub(rs.inventories.phaseSince(vm.ID)))
 }
 
-// giveUp records that the attempts to start a VM are used up, and holds it.
+// giveUp records that a VM's start attempts are used up, and holds it.
 func (rs *restarter) giveUp(vm *ledger.VM, why string) {
 	if vm.GaveUp == nil {
 		rs.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: why, At: rs.now})
@@ -108,8 +108,8 @@ func (rs *restarter) giveUp(vm *ledger.VM, why string) {
 	rs.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: why + "; " + then})
 }
 
-// failures says on which hosts a VM failed lately, in the order of the last time
-// on each. A lock on its disks is no host's fault, at first.
+// failures returns the hosts on which a VM failed lately, ranked by the latest failure on each. A
+// lock on its disks does not count against a host at first.
 func (rs *restarter) failures(vm *ledger.VM) map[haven.HostID]int {
 	failed := map[haven.HostID]int{}
 	for i, a := range vm.Attempts {

@@ -7,55 +7,55 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// roll is what one step needs of all hosts for each of many VMs, found out once: a
-// thousand VMs may wait, and two hundred hosts be asked about each.
-type roll struct {
-	taken bool
-	hosts []haven.HostID // whose word is needed
-	held  haven.Hold     // of the whole cluster, after a restore
-	// absent is the word of every host, all asked after since, about every VM that is
-	// not in some. It is nil while a word is missing.
-	absent []ledger.Absence
-	since  time.Time
-	some   map[haven.VMID]bool
-	// awaited is what is missing for a VM that was freed at freed, and so for those
-	// that were freed later.
-	awaited *words
-	freed   time.Time
+// hostSurvey summarises the inventories of all hosts for one step. Without it, each of a thousand
+// waiting VMs would be looked up on two hundred hosts.
+type hostSurvey struct {
+	done  bool
+	hosts []haven.HostID // that must answer
+	hold  haven.Hold     // on the whole cluster, after a restore
+	// absent has every host's confirmation, each requested after since, for every VM that is not
+	// in present. It is nil while an answer is missing.
+	absent  []ledger.Absence
+	since   time.Time
+	present map[haven.VMID]bool
+	// incomplete is the result for a VM that was freed at freedAt. It also applies to VMs that
+	// were freed later.
+	incomplete *presence
+	freedAt    time.Time
 }
 
-// callRoll looks at the answers of all hosts, once in a step.
-func (ic *inventoryCache) callRoll(s *ledger.State) *roll {
+// surveyHosts summarises the inventories of all hosts, once per step.
+func (ic *inventoryCache) surveyHosts(s *ledger.State) *hostSurvey {
 	r := &ic.survey
-	if r.taken {
+	if r.done {
 		return r
 	}
-	*r = roll{taken: true, hosts: s.MayHave(), held: generation(s), since: ic.now, some: map[haven.VMID]bool{}}
+	*r = hostSurvey{done: true, hosts: s.MayHave(), hold: generation(s), since: ic.now, present: map[haven.VMID]bool{}}
 	for _, host := range ic.hostIDs {
-		vms, known := ic.unregistered(s, host)
+		vms, known := ic.unregisteredVMs(s, host)
 		if !known {
 			return r
 		}
 		for _, id := range vms {
-			r.some[id] = true
+			r.present[id] = true
 		}
 	}
 	all := make([]ledger.Absence, 0, len(r.hosts))
 	for _, host := range r.hosts {
 		a, boot := ic.replies[host], s.Hosts[host].Boot
-		if !ic.in.Hosts[host].Connected || a.asked.IsZero() || ic.now.Sub(a.asked) > ic.cfg.AbsenceAge || a.inv.Boot != boot || !a.inv.Complete {
+		if !ic.in.Hosts[host].Connected || a.queriedAt.IsZero() || ic.now.Sub(a.queriedAt) > ic.cfg.AbsenceAge || a.inv.Boot != boot || !a.inv.Complete {
 			return r
 		}
 		for _, info := range a.inv.VMs {
 			if info.State.Present() {
-				r.some[info.ID] = true
+				r.present[info.ID] = true
 			}
 		}
 		for _, id := range a.inv.Processes {
-			r.some[id] = true
+			r.present[id] = true
 		}
-		if a.asked.Before(r.since) {
-			r.since = a.asked
+		if a.queriedAt.Before(r.since) {
+			r.since = a.queriedAt
 		}
 		all = append(all, ledger.Absence{Host: host, Boot: boot, Via: "inventory"})
 	}
@@ -63,19 +63,19 @@ func (ic *inventoryCache) callRoll(s *ledger.State) *roll {
 	return r
 }
 
-// wordOn is what words says of a VM that nobody may run, without asking each host
-// again when what is known of all says enough.
-func (ic *inventoryCache) wordOn(s *ledger.State, vm *ledger.VM) words {
-	r, since := ic.callRoll(s), ic.phases[vm.ID].at
-	if r.absent != nil && r.since.After(since) && !r.some[vm.ID] {
-		return words{absent: r.absent}
+// presenceOfFreed is presenceOf for a freed VM. It skips the query of each host when the survey
+// already gives the answer.
+func (ic *inventoryCache) presenceOfFreed(s *ledger.State, vm *ledger.VM) presence {
+	r, since := ic.surveyHosts(s), ic.phases[vm.ID].since
+	if r.absent != nil && r.since.After(since) && !r.present[vm.ID] {
+		return presence{absent: r.absent}
 	}
-	if r.awaited != nil && !since.Before(r.freed) && !vm.OnTheMove() {
-		return *r.awaited
+	if r.incomplete != nil && !since.Before(r.freedAt) && !vm.OnTheMove() {
+		return *r.incomplete
 	}
-	said := ic.words(s, vm)
-	if !said.all() && !said.special && !vm.OnTheMove() && len(said.present) == 0 {
-		r.awaited, r.freed = &said, since
+	said := ic.presenceOf(s, vm)
+	if !said.complete() && !said.vmSpecific && !vm.OnTheMove() && len(said.present) == 0 {
+		r.incomplete, r.freedAt = &said, since
 	}
 	return said
 }

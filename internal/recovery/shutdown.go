@@ -38,9 +38,9 @@ func (a ShutDown) Key() string { return "shut-down/" + string(a.Host) + "/" + st
 // become possible, before it is failed over.
 const movePatience = 20 * time.Second
 
-// emptied says whether a VM's guest is to shut down for planned work on its host,
-// and whether the VM is ended when it does not.
-func (sh *shutdownHandler) emptied(s *ledger.State, vm *ledger.VM) (yes, force bool) {
+// mustShutDown reports whether a VM's guest is to shut down for planned work on its host, and
+// whether it is destroyed if it does not.
+func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, force bool) {
 	h, view := s.Hosts[vm.Owner], sh.in.Hosts[vm.Owner]
 	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.OnTheMove() || h == nil || !s.Boots(vm.Owner, vm.OwnerBoot) {
 		return false, false
@@ -57,7 +57,7 @@ func (sh *shutdownHandler) emptied(s *ledger.State, vm *ledger.VM) (yes, force b
 		return true, true
 	case ShutdownMigrate:
 		// The ledger's last word may be old: one that waits for its turn is not stuck.
-		want, _ := sh.migrations.errand(s, vm)
+		want, _ := sh.migrations.requestFor(s, vm)
 		stuck := sh.migrations.recentlyBlocked(vm.ID) || sh.migrations.exhausted(vm, want.Errand) || slices.Contains(view.Released, vm.ID)
 		return stuck && sh.now.Sub(sh.leavingSince[h.ID]) > movePatience, true
 	case ShutdownFreeze:
@@ -65,28 +65,28 @@ func (sh *shutdownHandler) emptied(s *ledger.State, vm *ledger.VM) (yes, force b
 	return false, false
 }
 
-// shutDownAll asks guests to shut down, again and again, until their VMs are gone.
+// shutDownAll repeatedly asks guests to shut down until their VMs are gone.
 func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 	for id := range s.Hosts {
 		trackSince(sh.leavingSince, id, sh.in.Hosts[id].Leave == haven.LeaveShutdown, sh.now)
 	}
-	if !sh.anyGoes(s) { // then emptied says so of each VM
-		maps.DeleteFunc(sh.requests, func(_ haven.VMID, asked *downSeen) bool { return sh.wasTold(asked) })
+	if !sh.anyHostDrains(s) { // Then mustShutDown is false for every VM.
+		maps.DeleteFunc(sh.requests, func(_ haven.VMID, asked *shutdownRequest) bool { return sh.reportedSince(asked) })
 		return
 	}
-	needed := sh.needed(s)
+	needed := sh.dependencies(s)
 	for _, id := range sh.vmIDs {
 		vm := s.VMs[id]
-		yes, force := sh.emptied(s, vm)
+		yes, force := sh.mustShutDown(s, vm)
 		asked := sh.requests[id]
-		if !yes || !sh.in.Hosts[vm.Owner].Connected || sh.migrations.setsOut(id) {
-			if asked != nil && sh.wasTold(asked) {
+		if !yes || !sh.in.Hosts[vm.Owner].Connected || sh.migrations.beginsNow(id) {
+			if asked != nil && sh.reportedSince(asked) {
 				delete(sh.requests, id)
 			}
 			continue
 		}
 		if asked == nil {
-			asked = &downSeen{first: sh.now}
+			asked = &shutdownRequest{first: sh.now}
 			sh.requests[id] = asked
 		}
 		if left := sh.cfg.ShutdownTimeout/2 - sh.now.Sub(asked.first); needed[id] && left > 0 {
@@ -95,7 +95,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 		}
 		every := stopEvery
 		if sh.in.Hosts[vm.Owner].Inventory.Has(id) == haven.No {
-			every = askEvery // only its agent's word is missing
+			every = queryEvery // only its agent's word is missing
 		}
 		if left := every - sh.now.Sub(asked.last); !asked.last.IsZero() && left > 0 {
 			sh.wake(left)
@@ -112,9 +112,8 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 	}
 }
 
-// anyGoes says whether there is planned work on any host for which guests may have to
-// shut down.
-func (sh *shutdownHandler) anyGoes(s *ledger.State) bool {
+// anyHostDrains reports whether any host has planned work for which guests may have to shut down.
+func (sh *shutdownHandler) anyHostDrains(s *ledger.State) bool {
 	for id, h := range s.Hosts {
 		if h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown || sh.in.Hosts[id].Leave == haven.LeaveShutdown {
 			return true
@@ -123,13 +122,13 @@ func (sh *shutdownHandler) anyGoes(s *ledger.State) bool {
 	return false
 }
 
-// needed lists the VMs that another one beside them starts after, where both are to shut
-// down: that one goes first, so that no guest loses what it works with. A guest that does
-// not listen must not keep the others up, so this holds for half of the time that they have.
-func (sh *shutdownHandler) needed(s *ledger.State) map[haven.VMID]bool {
+// dependencies returns the VMs that another VM on the same host starts after, where both are to
+// shut down. The dependent VM goes first. A guest that ignores the request must not keep the others
+// up, so this order holds for only half of the timeout.
+func (sh *shutdownHandler) dependencies(s *ledger.State) map[haven.VMID]bool {
 	going := map[haven.HostID][]vmrestart.WaveVM{}
 	for id, vm := range s.VMs {
-		if yes, _ := sh.emptied(s, vm); yes && sh.in.Hosts[vm.Owner].Inventory.Has(id) != haven.No {
+		if yes, _ := sh.mustShutDown(s, vm); yes && sh.in.Hosts[vm.Owner].Inventory.Has(id) != haven.No {
 			going[vm.Owner] = append(going[vm.Owner], vmrestart.WaveVM{ID: id, Name: vm.Name, After: s.PolicyOf(vm).StartAfter, Phase: vmrestart.WaveQueued})
 		}
 	}
@@ -142,24 +141,24 @@ func (sh *shutdownHandler) needed(s *ledger.State) map[haven.VMID]bool {
 	return all
 }
 
-// downSeen is when a guest was asked to shut down, for the first and the last time.
-type downSeen struct{ first, last time.Time }
+// shutdownRequest records when a guest was first and last asked to shut down.
+type shutdownRequest struct{ first, last time.Time }
 
-// wasTold says whether a host has reported since that a guest was asked there.
-func (sh *shutdownHandler) wasTold(asked *downSeen) bool {
+// reportedSince reports whether the host has had time to report since the last request.
+func (sh *shutdownHandler) reportedSince(asked *shutdownRequest) bool {
 	return sh.now.Sub(asked.last) > sh.cfg.AbsenceAge
 }
 
-// askedDown says whether a VM's guest may be on its way down because Haven asked it to.
-func (sh *shutdownHandler) askedDown(vm *ledger.VM) bool {
-	_, flies := sh.inFlight[ShutDown{Host: vm.Owner, VM: vm.ID}.Key()]
+// shutdownRequested reports whether a guest may be shutting down at Haven's request.
+func (sh *shutdownHandler) shutdownRequested(vm *ledger.VM) bool {
+	_, inFlight := sh.inFlight[ShutDown{Host: vm.Owner, VM: vm.ID}.Key()]
 	asked := sh.requests[vm.ID]
-	return flies || asked != nil && !asked.last.IsZero() || slices.Contains(sh.in.Hosts[vm.Owner].Released, vm.ID)
+	return inFlight || asked != nil && !asked.last.IsZero() || slices.Contains(sh.in.Hosts[vm.Owner].Released, vm.ID)
 }
 
-// wentDown takes in what became of a request to shut down. Only the proof that the
-// VM is gone frees it (P1).
-func (sh *shutdownHandler) wentDown(s *ledger.State, act ShutDown, d Done) {
+// shutDownDone handles the result of a shutdown request. Only proof that the VM is gone frees it
+// (P1).
+func (sh *shutdownHandler) shutDownDone(s *ledger.State, act ShutDown, d Done) {
 	vm := s.VMs[act.VM]
 	if vm == nil || d.Err != nil || d.Gone != haven.Yes || vm.Phase != ledger.PhaseOwned || vm.Epoch != act.Epoch || vm.Owner != act.Host || vm.OwnerBoot != act.Boot {
 		return
@@ -169,21 +168,21 @@ func (sh *shutdownHandler) wentDown(s *ledger.State, act ShutDown, d Done) {
 	sh.wake(time.Millisecond)
 }
 
-// goingDown says whether the end of a VM is what its guest was asked for: then the
-// answer to that is waited for, and nobody calls it its user's wish.
+// goingDown reports whether a VM ended because Haven asked it to. The answer to that request is
+// then awaited, and the end is not attributed to its user.
 func (sh *shutdownHandler) goingDown(s *ledger.State, vm *ledger.VM, view HostView) bool {
-	yes, _ := sh.emptied(s, vm)
+	yes, _ := sh.mustShutDown(s, vm)
 	return yes && slices.Contains(view.Released, vm.ID)
 }
 
-// shutOff records that a host which shut down is off. That is no trouble, and its VMs
-// stay with it; but nobody has to wait for its word about the VMs of others. Only when it
-// took VMs along that were to be started elsewhere it is treated as any dead host.
-func (ih *incidentHandler) shutOff(s *ledger.State, h *ledger.Host, view HostView) {
+// recordShutOff records that a host that shut down is off. Its VMs stay assigned to it, but other
+// VMs need not wait for its report. It is treated as a dead host only if it took down VMs that were
+// to restart elsewhere.
+func (ih *incidentHandler) recordShutOff(s *ledger.State, h *ledger.Host, view HostView) {
 	if view.Verdict != haven.VerdictShutdown || !view.Off || view.Connected || h.ProvedDead() {
 		return
 	}
-	if n := ih.tookAlong(s, h); n > 0 {
+	if n := ih.countLeftBehind(s, h); n > 0 {
 		ih.proveShutOff(s, h, view, n)
 		return
 	}
@@ -196,9 +195,9 @@ func (ih *incidentHandler) shutOff(s *ledger.State, h *ledger.Host, view HostVie
 	}})
 }
 
-// tookAlong counts the VMs of a host that shut down which were to be started elsewhere, and
-// that nobody has said to be gone.
-func (ih *incidentHandler) tookAlong(s *ledger.State, h *ledger.Host) int {
+// countLeftBehind counts the VMs of a shut-down host that were to restart elsewhere, and are not
+// confirmed stopped.
+func (ih *incidentHandler) countLeftBehind(s *ledger.State, h *ledger.Host) int {
 	n := 0
 	for _, vm := range s.VMs {
 		if vm.Owner == h.ID && ih.shutdowns.leftBehind(s, vm) {
@@ -208,22 +207,22 @@ func (ih *incidentHandler) tookAlong(s *ledger.State, h *ledger.Host) int {
 	return n
 }
 
-// leftBehind says whether a VM went down with a host that was to let it go first.
+// leftBehind reports whether a VM went down with a host that should have released it first.
 func (sh *shutdownHandler) leftBehind(s *ledger.State, vm *ledger.VM) bool {
 	h, view := s.Hosts[vm.Owner], sh.in.Hosts[vm.Owner]
 	return view.Verdict == haven.VerdictShutdown && !view.Connected && sh.failsOver(s, h) && vm.Phase != ledger.PhaseFreed &&
 		vm.OwnerBoot == h.Boot && vm.Desired == ledger.DesiredRunning && len(vm.Obstacles()) == 0 && s.PolicyOf(vm).Priority != haven.PriorityOff
 }
 
-// failsOver says whether the VMs of a host are to be started elsewhere when it shuts down;
-// see emptied.
+// failsOver reports whether a host's VMs are to restart elsewhere when it shuts down; see
+// mustShutDown.
 func (sh *shutdownHandler) failsOver(s *ledger.State, h *ledger.Host) bool {
 	policy := sh.cfg.OnShutdown[h.ID]
 	stay := h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown
 	return s.Disarm == nil && !stay && (policy == ShutdownFailover || policy == ShutdownMigrate)
 }
 
-// proveShutOff frees the VMs of a host that shut down, by its BMC's proof that it is off.
+// proveShutOff frees the VMs of a host that shut down, on its BMC's proof that it is off.
 func (ih *incidentHandler) proveShutOff(s *ledger.State, h *ledger.Host, view HostView, vms int) {
 	in := s.Incidents[h.Incident]
 	why := fmt.Sprintf("it shut down with %d VMs that were to be started elsewhere, and its BMC says that it is off", vms)
@@ -244,7 +243,7 @@ func (ih *incidentHandler) proveShutOff(s *ledger.State, h *ledger.Host, view Ho
 // had their time.
 const offPatience = time.Minute
 
-// holdLeftBehind says that a VM waits for the proof that its host, which shut down, is off.
+// holdLeftBehind holds a VM until its host, which shut down, is proved off.
 func (sh *shutdownHandler) holdLeftBehind(s *ledger.State, vm *ledger.VM) {
 	if !sh.leftBehind(s, vm) {
 		sh.holdAway(s, vm)
@@ -255,15 +254,15 @@ func (sh *shutdownHandler) holdLeftBehind(s *ledger.State, vm *ledger.VM) {
 		sh.wake(max(left, time.Millisecond))
 		return
 	}
-	sh.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "it was to be started elsewhere when its host shut down" + sh.inventories.ifShut([]haven.HostID{vm.Owner})})
+	sh.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "it was to be started elsewhere when its host shut down" + sh.inventories.shutdownAdvice([]haven.HostID{vm.Owner})})
 }
 
 // awayPatience is how long a host that shut down may stay away before its VMs, which wait for
 // it, are said to be down. A server with much memory takes minutes to boot.
 const awayPatience = 15 * time.Minute
 
-// holdAway says that a VM waits for its host, which shut down in good order and does not come
-// back: it may hang in its firmware, and nobody would hear of it.
+// holdAway holds a VM whose host shut down cleanly and has not come back. The host may hang in its
+// firmware, and nobody would notice otherwise.
 func (sh *shutdownHandler) holdAway(s *ledger.State, vm *ledger.VM) {
 	h, since := s.Hosts[vm.Owner], sh.leavingSince[vm.Owner]
 	if vm.Desired != ledger.DesiredRunning || sh.in.Hosts[h.ID].Verdict != haven.VerdictShutdown || h.Maintenance != nil || since.IsZero() ||
@@ -274,22 +273,22 @@ func (sh *shutdownHandler) holdAway(s *ledger.State, vm *ledger.VM) {
 		sh.wake(left)
 		return
 	}
-	what := sh.inventories.ifShut([]haven.HostID{h.ID})
+	what := sh.inventories.shutdownAdvice([]haven.HostID{h.ID})
 	if h.Over() {
 		what = fmt.Sprintf("; %[1]s is off: power it on, or have its VMs started elsewhere: haven fence confirm %[1]s --force --reason \"how you know\" --by NAME", h.ID)
 	}
 	sh.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "it went down with its host and waits for it, as response.shutdown says" + what})
 }
 
-// homePatience is how long VMs wait for the host with which they went down, when it has
+// lastHostWait is how long VMs wait for the host with which they went down, when it has
 // booted and does not take VMs yet.
-const homePatience = 5 * time.Second
+const lastHostWait = 5 * time.Second
 
-// homeComes says whether a VM waits for the host with which it went down. An agent takes
-// VMs only when it was told that it is registered, a moment after that freed them.
-func (rs *restarter) homeComes(s *ledger.State, vm *ledger.VM) bool {
+// waitsForLastHost reports whether a VM waits for the host that it went down with. An agent accepts
+// VMs only once it knows that it is registered, a moment after its registration freed them.
+func (rs *restarter) waitsForLastHost(s *ledger.State, vm *ledger.VM) bool {
 	h, view := s.Hosts[vm.Freed.Host], rs.in.Hosts[vm.Freed.Host]
-	left := homePatience - rs.now.Sub(rs.inventories.phaseSince(vm.ID))
+	left := lastHostWait - rs.now.Sub(rs.inventories.phaseSince(vm.ID))
 	if vm.Freed.By != ledger.FreedByReboot || left <= 0 || refuses(s, h, view) == "" || h.Maintenance != nil || h.Fenced != nil || view.Quarantine != "" {
 		return false
 	}
@@ -297,9 +296,9 @@ func (rs *restarter) homeComes(s *ledger.State, vm *ledger.VM) bool {
 	return true
 }
 
-// ifShut says what an operator can do about the first of some silent hosts that shut
-// down, and that no device proves off.
-func (ic *inventoryCache) ifShut(silent []haven.HostID) string {
+// shutdownAdvice returns what an operator can do about the first silent host that shut down and
+// that no device proves off.
+func (ic *inventoryCache) shutdownAdvice(silent []haven.HostID) string {
 	for _, id := range silent {
 		if ic.in.Hosts[id].Verdict == haven.VerdictShutdown {
 			return fmt.Sprintf("; %s shut down, and no device proves that it is off; if it is, say so, and its own VMs start elsewhere too: haven fence confirm %s --force --reason \"how you know\" --by NAME", id, id)

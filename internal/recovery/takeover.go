@@ -20,8 +20,8 @@ type TakeOver struct {
 // Key of a request to take over a start.
 func (a TakeOver) Key() string { return "take-over/" + string(a.Host) + "/" + string(a.VM) }
 
-// protectVM puts a VM and its definition into the ledger; one that is not there yet, or
-// that only a restored copy knows, when its host has taken over its start.
+// protectVM puts a VM and its definition into the ledger. For a new VM, or one known only from a
+// restored ledger, the agent must first take over its autostart.
 func (pr *protector) protectVM(s *ledger.State, c ledger.ProtectVM) {
 	if vm := s.VMs[c.VM]; vm == nil || s.Claimable(vm) {
 		pr.begin(TakeOver{Host: c.Host, VM: c.VM, Protect: c})
@@ -30,9 +30,9 @@ func (pr *protector) protectVM(s *ledger.State, c ledger.ProtectVM) {
 	pr.propose(c)
 }
 
-// tookOver protects a VM that nothing but an order starts any more. When that failed,
-// the VM stays unprotected, and it is tried again with its next fetch.
-func (pr *protector) tookOver(act TakeOver, d Done) {
+// takeOverDone protects a VM that only an order can start from now on. After a failure the VM stays
+// unprotected until its next fetch.
+func (pr *protector) takeOverDone(act TakeOver, d Done) {
 	if d.Err != nil {
 		return
 	}

@@ -38,9 +38,9 @@ const (
 // disk that is full fails the VM again at once.
 var resumeDelays = [...]time.Duration{0, 10 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute, 5 * time.Minute}
 
-// ails says what is wrong with a VM that is on its owner and does not go on, or
-// nothing: one that its user paused is left alone.
-func (rm *remediator) ails(vm *ledger.VM, info haven.VMInfo) haven.Hold {
+// diagnose returns the hold for a VM that is on its owner but not working, if any. A VM that its
+// user paused is left alone.
+func (rm *remediator) diagnose(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	rm.locations.clearInterrupted(vm.ID, info.Standing())
 	switch info.Standing() {
 	case haven.StandingIOError:
@@ -58,17 +58,17 @@ func (rm *remediator) ails(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 			return haven.Hold{Reason: haven.HoldGuestHung, Detail: "it runs, but its guest agent does not answer any more, and it uses neither its disks nor its networks; virsh reset lets it go on"}
 		}
 	case haven.StandingMoving:
-		return rm.locations.brokenOff(vm, info)
+		return rm.locations.interruptedHold(vm, info)
 	case haven.StandingPaused, haven.StandingMoved, haven.StandingStopped, haven.StandingFailed, haven.StandingUnknown:
 	}
 	return haven.Hold{}
 }
 
-// brokenOff is the hold of a VM that somebody migrated by hand, and that neither left nor
-// goes on. One that is simply on its way has none.
-func (vl *vmLocator) brokenOff(vm *ledger.VM, info haven.VMInfo) haven.Hold {
+// interruptedHold returns the hold of a VM that somebody migrated by hand, and that has neither
+// left nor resumed. A migration in progress has none.
+func (vl *vmLocator) interruptedHold(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	halved := info.Reason == "postcopy-failed"
-	if !halved && (info.State == haven.VMMigrating || vl.comesBack(vm) && !vl.seenAsRest(vm)) { // Nothing is migrated onto a rest.
+	if !halved && (info.State == haven.VMMigrating || vl.comesBack(vm) && !vl.seenAsStale(vm)) { // Nothing is migrated onto a rest.
 		delete(vl.pausedSince, vm.ID)
 		delete(vl.staleEpoch, vm.ID)
 		return haven.Hold{}
@@ -80,7 +80,7 @@ func (vl *vmLocator) brokenOff(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	if vl.pausedSince[vm.ID].IsZero() {
 		vl.pausedSince[vm.ID] = vl.now
 	}
-	misleads := vm.Hold.Reason == haven.HoldPaused && vl.seenAsRest(vm) // Its advice to resume must go at once (P1).
+	misleads := vm.Hold.Reason == haven.HoldPaused && vl.seenAsStale(vm) // Its advice to resume must go at once (P1).
 	if left := vl.cfg.UnknownAfter - vl.now.Sub(vl.pausedSince[vm.ID]); left > 0 && !misleads {
 		vl.wake(left)
 		if vm.Hold.Reason == haven.HoldPaused || vm.Hold.Reason == haven.HoldRest {
@@ -91,14 +91,15 @@ func (vl *vmLocator) brokenOff(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	switch at := vl.elsewhere(vm); {
 	case halved:
 		return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration broke off half-way, and each end has a part of its memory: end neither; virsh migrate --postcopy-resume goes on with it"}
-	case at != "" || vl.isRest(vm):
-		return restOf(vm, at)
+	case at != "" || vl.hasStaleCopy(vm):
+		return staleCopyHold(vm, at)
 	}
 	return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration broke off and left it paused; when no other host has a copy of it: virsh resume " + vm.Name}
 }
 
-// restOf is the hold of a VM that went on at another host, and runs there still unless at is empty.
-func restOf(vm *ledger.VM, at haven.HostID) haven.Hold {
+// staleCopyHold returns the hold of a VM that ran on at another host, and still runs there unless
+// at is empty.
+func staleCopyHold(vm *ledger.VM, at haven.HostID) haven.Hold {
 	where := "it went on on another host, and is not seen there any more"
 	if at != "" {
 		where = "it runs on " + string(at)
@@ -107,16 +108,16 @@ func restOf(vm *ledger.VM, at haven.HostID) haven.Hold {
 		"%s; what %s has, paused, %s", where, vm.Owner, legacyRest)}
 }
 
-// cannotTell says whether a host that reports may have a VM, and does not know in what state.
-func cannotTell(inv haven.Inventory, id haven.VMID) bool {
+// stateUnknown reports whether a host may have a VM and does not know its state.
+func stateUnknown(inv haven.Inventory, id haven.VMID) bool {
 	info, _ := inv.Find(id)
 	return inv.Has(id) != haven.No && info.Standing() == haven.StandingUnknown
 }
 
-// wentOn looks for a VM on the move whose owner cannot tell what it has. When it runs elsewhere,
-// whatever the owner turns out to have is a rest, and an advice to resume that must go at once (P1).
-// That holds until the VM is sent on from there, maybe back to its owner; see visits.
-func (vl *vmLocator) wentOn(vm *ledger.VM) {
+// trackRunElsewhere looks for a migrating VM whose owner cannot report its state. If the VM runs
+// elsewhere, whatever the owner has is a stale copy, and any advice to resume it must be withdrawn
+// at once (P1). That lasts until the VM migrates again, possibly back to its owner; see trackVisit.
+func (vl *vmLocator) trackRunElsewhere(vm *ledger.VM) {
 	if !vm.Migrating {
 		return
 	}
@@ -124,29 +125,30 @@ func (vl *vmLocator) wentOn(vm *ledger.VM) {
 	if info, _ := vl.latest(at).Find(vm.ID); at == "" || strings.HasPrefix(info.Reason, "postcopy") {
 		return // In post-copy it runs there and needs the memory that its owner has.
 	}
-	if !vl.seenAsRest(vm) || vl.ranOn[vm.ID] != "" {
+	if !vl.seenAsStale(vm) || vl.ranOn[vm.ID] != "" {
 		vl.staleEpoch[vm.ID], vl.ranOn[vm.ID] = vm.Epoch, at
 	}
 	if vm.Hold.Reason == haven.HoldPaused {
-		vl.holdVM(vm, restOf(vm, at))
+		vl.holdVM(vm, staleCopyHold(vm, at))
 	}
 }
 
-// isRest says whether a VM went on elsewhere, and left a paused copy at its owner. That stays so when
-// it runs nowhere any more: the copy would ruin the disks (P1), and to end it is not to stop the VM (P7).
-// The hold of one that has left its owner, and is looked for, takes the place of the rest's; see moved.
-func (vl *vmLocator) isRest(vm *ledger.VM) bool {
-	return vm.Migrating && (vl.seenAsRest(vm) || vm.Hold.Reason == haven.HoldMigrating)
+// hasStaleCopy reports whether a VM ran on elsewhere and left a paused copy on its owner. That
+// stays true when the VM no longer runs anywhere: the copy would corrupt the disks (P1), and
+// destroying it does not mean that the user stopped the VM (P7). While a VM that left its owner is
+// being searched for, that hold replaces the stale copy's; see followMove.
+func (vl *vmLocator) hasStaleCopy(vm *ledger.VM) bool {
+	return vm.Migrating && (vl.seenAsStale(vm) || vm.Hold.Reason == haven.HoldMigrating)
 }
 
-// seenAsRest says whether a master saw a VM run elsewhere while its owner had it paused. An earlier
-// one tells by its hold.
-func (vl *vmLocator) seenAsRest(vm *ledger.VM) bool {
+// seenAsStale reports whether a master saw a VM run elsewhere while its owner had it paused. The
+// hold shows what an earlier master saw.
+func (vl *vmLocator) seenAsStale(vm *ledger.VM) bool {
 	epoch, seen := vl.staleEpoch[vm.ID]
 	return seen && epoch == vm.Epoch || vm.Hold.Reason == haven.HoldRest || isLegacyRest(vm.Hold)
 }
 
-// comesBack says whether another host is sending a VM to its owner.
+// comesBack reports whether another host is migrating a VM to its owner.
 func (vl *vmLocator) comesBack(vm *ledger.VM) bool {
 	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
 		info, _ := vl.latest(id).Find(vm.ID)
@@ -154,8 +156,8 @@ func (vl *vmLocator) comesBack(vm *ledger.VM) bool {
 	})
 }
 
-// failedDisk says which of the VM's disks failed it, as far as that is known: libvirt
-// tells only that one did.
+// failedDisk describes which disk of a VM failed, as far as is known. libvirt reports only that one
+// did.
 func (rm *remediator) failedDisk(vm *ledger.VM) string {
 	disks := vm.Facts.Needs.Disks
 	for _, disk := range disks {
@@ -172,19 +174,19 @@ func (rm *remediator) failedDisk(vm *ledger.VM) string {
 	return fmt.Sprintf("one of its disks failed, or has no space left: %s", strings.Join(disks[:min(len(disks), namedHolds)], ", "))
 }
 
-// tend holds a VM that does not go on, and treats it when its policy says so. Whoever
-// said nothing gets the hold alone (P4).
-func (rm *remediator) tend(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
-	hold := rm.ails(vm, info)
+// step holds a VM that is not working, and remediates it if its policy asks for that. Without a
+// policy it is only held (P4).
+func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
+	hold := rm.diagnose(vm, info)
 	r, treated := vm.Treated()
 	if info.Standing() == haven.StandingUnknown && (!treated || r.Do != ledger.TreatStop) {
 		return // Its process is there, and what it does is not told: that ends nothing (P5).
 	}
 	if treated {
-		rm.goOn(vm, r, hold)
+		rm.continueRemedy(vm, r, hold)
 		return
 	}
-	do := treatment(s, vm, hold.Reason)
+	do := remedyFor(s, vm, hold.Reason)
 	if hold.Reason == "" && vm.Unclaimed() && !s.Claimable(vm) {
 		hold = haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("it runs, and is not protected: host %[1]s, where a restored copy of the ledger has it, may start it at its next boot; it is protected when %[1]s has joined, or after 'haven host remove %[1]s'", vm.GaveUp.Host)}
 	}
@@ -192,13 +194,13 @@ func (rm *remediator) tend(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 		rm.holdVM(vm, hold)
 		return
 	}
-	n, last := rm.treatments(vm, hold.Reason)
+	n, last := rm.recentRemedies(vm, hold.Reason)
 	if do != ledger.TreatResume && n >= treatmentsPerHour {
 		rm.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("%s, again: it was treated %d times within the hour", hold.Reason, n)})
 		return
 	}
 	rm.holdVM(vm, hold)
-	if left := rm.patience(vm, do, n, last); left > 0 {
+	if left := rm.delay(vm, do, n, last); left > 0 {
 		rm.wake(left)
 		return
 	}
@@ -220,8 +222,9 @@ func (rm *remediator) tend(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	rm.wake(time.Millisecond)
 }
 
-// wouldStartElsewhere says whether a VM that cannot start again where it is finds another host
-// when it is stopped. One is stopped in a step: the next one sees the room that is left.
+// wouldStartElsewhere reports whether a VM that cannot restart in place would find another host
+// once stopped. Only one VM is stopped per step, so that the next step sees the memory that is
+// left.
 func (rm *remediator) wouldStartElsewhere(s *ledger.State, vm *ledger.VM) bool {
 	for _, c := range rm.out.Commands {
 		if r, ok := c.(ledger.BeginRemedy); ok && r.Remedy.Do == ledger.TreatStop {
@@ -229,11 +232,12 @@ func (rm *remediator) wouldStartElsewhere(s *ledger.State, vm *ledger.VM) bool {
 			return false
 		}
 	}
-	return rm.placement.room(s, vm.Owner).take(vm.MemoryMiB) && rm.placement.barred(s, vm, rm.placement.othersFor(s, vm)) == ""
+	return rm.placement.spareMemory(s, vm.Owner).take(vm.MemoryMiB) && rm.placement.whyNoHost(s, vm, rm.placement.othersFor(s, vm)) == ""
 }
 
-// treatment is what a VM's policy has for a trouble; nothing when it is only told.
-func treatment(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatment {
+// remedyFor returns the remedy that a VM's policy has for a hold reason, or nothing if the VM is
+// only held.
+func remedyFor(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatment {
 	if reason != haven.HoldIOError && reason != haven.HoldGuestHung {
 		return "" // Most VMs are well, and there are many: their policies need not be merged.
 	}
@@ -251,9 +255,9 @@ func treatment(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatment {
 	return ""
 }
 
-// treatments counts those for one trouble in the last hour, by the stamps of masters,
-// and returns the last one's end.
-func (rm *remediator) treatments(vm *ledger.VM, reason string) (n int, last time.Time) {
+// recentRemedies counts the remedies for one hold reason in the last hour, by the masters'
+// timestamps, and returns when the last one ended.
+func (rm *remediator) recentRemedies(vm *ledger.VM, reason string) (n int, last time.Time) {
 	for _, r := range vm.Remedies {
 		if r.For == reason && rm.now.Sub(r.BegunAt) < time.Hour {
 			n, last = n+1, r.EndedAt
@@ -262,8 +266,8 @@ func (rm *remediator) treatments(vm *ledger.VM, reason string) (n int, last time
 	return n, last
 }
 
-// patience is how long it is still waited before the next treatment.
-func (rm *remediator) patience(vm *ledger.VM, do ledger.Treatment, n int, last time.Time) time.Duration {
+// delay returns how long to wait before the next remedy.
+func (rm *remediator) delay(vm *ledger.VM, do ledger.Treatment, n int, last time.Time) time.Duration {
 	switch {
 	case do == ledger.TreatResume:
 		if n == 0 {
@@ -280,9 +284,9 @@ func (rm *remediator) patience(vm *ledger.VM, do ledger.Treatment, n int, last t
 	return time.Second // the hold comes first
 }
 
-// readsDisks says whether the owner can read the VM's disks now, and asks it when it
-// has not said so lately. A disk that has no path on the host is not asked about, and one
-// that is gone may be the image of a CD that nobody needs any more: another one will do.
+// readsDisks reports whether the owner can read a VM's disks now, and asks it if it has not
+// answered lately. Disks without a path on the host are skipped. One readable disk is enough,
+// because a missing one may be a CD image that is no longer needed.
 func (rm *remediator) readsDisks(vm *ledger.VM) bool {
 	disks := vm.Facts.Needs.Disks[:min(len(vm.Facts.Needs.Disks), MaxExamined)]
 	some := len(disks) == 0
@@ -305,16 +309,16 @@ func (rm *remediator) readsDisks(vm *ledger.VM) bool {
 	return some
 }
 
-// goOn takes a treatment further that stands in the ledger, whoever began it.
-func (rm *remediator) goOn(vm *ledger.VM, r ledger.Remedy, hold haven.Hold) {
+// continueRemedy advances a remedy that is in the ledger, whichever master began it.
+func (rm *remediator) continueRemedy(vm *ledger.VM, r ledger.Remedy, hold haven.Hold) {
 	act := Treat{Host: vm.Owner, Boot: vm.OwnerBoot, VM: vm.ID, Epoch: vm.Epoch, N: r.N, Do: r.Do}
 	try := rm.attempts[vm.ID]
 	if try.n != r.N {
-		try = tried{n: r.N}
+		try = remedyAttempts{n: r.N}
 	}
-	_, flies := rm.inFlight[act.Key()]
+	_, inFlight := rm.inFlight[act.Key()]
 	switch {
-	case flies, try.over.Equal(rm.now):
+	case inFlight, try.endedAt.Equal(rm.now):
 		return
 	case hold.Reason == "" && r.Do != ledger.TreatStop:
 		rm.endRemedy(vm, r, false, "it goes on")
@@ -331,15 +335,15 @@ func (rm *remediator) goOn(vm *ledger.VM, r ledger.Remedy, hold haven.Hold) {
 	rm.begin(act)
 }
 
-// tried is how often the owner was asked to carry out a remedy.
-type tried struct {
+// remedyAttempts counts how often the owner was asked to carry out a remedy.
+type remedyAttempts struct {
 	n, times int
 	at       time.Time
-	over     time.Time // the step in which its end was proposed
+	endedAt  time.Time // the step in which its end was proposed
 }
 
 func (rm *remediator) endRemedy(vm *ledger.VM, r ledger.Remedy, failed bool, detail string) {
-	rm.attempts[vm.ID] = tried{n: r.N, over: rm.now}
+	rm.attempts[vm.ID] = remedyAttempts{n: r.N, endedAt: rm.now}
 	rm.propose(ledger.EndRemedy{VM: vm.ID, N: r.N, Failed: failed, Detail: detail, At: rm.now})
 	word := "done"
 	if failed {
@@ -348,9 +352,9 @@ func (rm *remediator) endRemedy(vm *ledger.VM, r ledger.Remedy, failed bool, det
 	rm.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(r.N), Text: fmt.Sprintf("%s: %s for %s %s: %s", vm.Name, r.Do, r.For, word, detail)})
 }
 
-// treated takes in what became of a treatment. A VM that was stopped is free only when
-// its host proved it gone (P1).
-func (rm *remediator) treated(s *ledger.State, act Treat, d Done) {
+// remedyDone handles the result of a remedy. A stopped VM is freed only when its host has proved it
+// gone (P1).
+func (rm *remediator) remedyDone(s *ledger.State, act Treat, d Done) {
 	vm := s.VMs[act.VM]
 	if vm == nil {
 		return
@@ -364,7 +368,7 @@ func (rm *remediator) treated(s *ledger.State, act Treat, d Done) {
 	case act.Do != ledger.TreatStop:
 		rm.endRemedy(vm, r, false, d.Detail)
 	case d.Gone == haven.Yes:
-		rm.attempts[vm.ID] = tried{n: r.N, over: rm.now}
+		rm.attempts[vm.ID] = remedyAttempts{n: r.N, endedAt: rm.now}
 		rm.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: act.Host, Boot: act.Boot, By: ledger.FreedByRemedy, At: rm.now, Detail: d.Detail})
 		rm.notice(Notice{Kind: "vm-released", Host: act.Host, VM: vm.ID, Text: vm.Name + " was stopped on its host, as its policy says: " + d.Detail})
 		rm.wake(time.Millisecond)

@@ -8,11 +8,11 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// copies says on which hosts VMs are that can write to their disks.
+// copies lists, for each VM, the hosts on which it can write to its disks.
 type copies map[haven.VMID][]haven.HostID
 
-// findCopies looks through what all hosts say, also those that the ledger does not
-// take: one that is proved dead and lives has its VMs still.
+// findCopies records which hosts have a writable copy of each VM. It includes reports that the
+// ledger rejects: a host that is proved dead but alive still has its VMs.
 func (vl *vmLocator) findCopies(s *ledger.State) {
 	vl.copies, vl.anyMigrating, vl.duplicates = make(copies, len(vl.copies)), false, map[haven.VMID]bool{}
 	for _, host := range vl.hostIDs {
@@ -23,7 +23,7 @@ func (vl *vmLocator) findCopies(s *ledger.State) {
 		}
 		for _, info := range vms {
 			if vm := s.VMs[info.ID]; vm != nil && vm.Owner != host {
-				vl.visits(host, info)
+				vl.trackVisit(host, info)
 			}
 			if canWrite(info) {
 				vl.copies[info.ID] = append(vl.copies[info.ID], host)
@@ -40,8 +40,8 @@ func (vl *vmLocator) findCopies(s *ledger.State) {
 	}
 }
 
-// visits takes note of a VM on a host that is not its owner: it arrives, or leaves again.
-func (vl *vmLocator) visits(host haven.HostID, info haven.VMInfo) {
+// trackVisit records that a VM is arriving on, or leaving, a host that is not its owner.
+func (vl *vmLocator) trackVisit(host haven.HostID, info haven.VMInfo) {
 	switch {
 	case info.State == haven.VMMigrating || info.Standing() == haven.StandingMoved:
 		if vl.visiting[info.ID] == host {
@@ -62,9 +62,9 @@ func canWrite(info haven.VMInfo) bool {
 	return (info.State == haven.VMRunning || info.State == haven.VMPaused) && standing != haven.StandingMoving
 }
 
-// isDouble says whether a VM has been on several hosts for so long that no report can
-// be older: a quick migration shows at both ends for a moment.
-func (vl *vmLocator) isDouble(id haven.VMID) bool {
+// duplicateLasts reports whether a VM has been on several hosts for longer than a report can be
+// outdated. A quick migration shows at both ends for a moment.
+func (vl *vmLocator) duplicateLasts(id haven.VMID) bool {
 	since, seen := vl.duplicateSince[id]
 	if !seen {
 		since = vl.now
@@ -77,12 +77,12 @@ func (vl *vmLocator) isDouble(id haven.VMID) bool {
 	return left <= 0
 }
 
-// runsTwice looks for a VM that runs on two hosts. That is an alarm and a hold,
-// never a kill: nobody can know which copy is the right one.
+// runsTwice checks whether a VM runs on two hosts. That raises an alarm and a hold, and never stops
+// a copy: Haven cannot know which is the right one.
 func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 	at := vl.copies[vm.ID]
 	held := vm.Hold.Reason == haven.HoldRunsTwice
-	if len(at) > 1 && !held && vl.isDouble(vm.ID) {
+	if len(at) > 1 && !held && vl.duplicateLasts(vm.ID) {
 		hold := haven.Hold{Reason: haven.HoldRunsTwice, Since: vl.now, Detail: fmt.Sprintf("seen running on %v; stop the wrong one by hand", at)}
 		vl.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
 		vl.notice(Notice{Kind: "runs-twice", Alarm: true, VM: vm.ID, Host: at[0], Text: vm.Name + ": " + hold.Detail})
@@ -94,11 +94,11 @@ func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 		// This hold may have taken the place of a rest's. That returns without a wait and
 		// without a gap, in which a new master would know nothing of it (P7).
 		switch own, _ := vl.latest(vm.Owner).Find(vm.ID); {
-		case s.Boots(vm.Owner, vm.OwnerBoot) && cannotTell(vl.latest(vm.Owner), vm.ID):
+		case s.Boots(vm.Owner, vm.OwnerBoot) && stateUnknown(vl.latest(vm.Owner), vm.ID):
 			twice = true
 		case own.Standing() == haven.StandingMoving && own.State != haven.VMMigrating:
 			vl.staleEpoch[vm.ID], vl.pausedSince[vm.ID] = vm.Epoch, vl.now.Add(-vl.cfg.UnknownAfter)
-			next = vl.brokenOff(vm, own)
+			next = vl.interruptedHold(vm, own)
 		}
 	}
 	if twice {
@@ -109,9 +109,9 @@ func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 	return twice
 }
 
-// straysTwice tells of VMs that Haven does not protect and that run on two hosts.
-// There is no place in the ledger for a hold of them; each master tells once.
-func (vl *vmLocator) straysTwice(s *ledger.State) {
+// reportUnprotectedDuplicates raises an alarm for unprotected VMs that run on two hosts. The ledger
+// has no record in which to hold them, so each master reports them once.
+func (vl *vmLocator) reportUnprotectedDuplicates(s *ledger.State) {
 	var doubles []haven.VMID // few of many
 	for id, at := range vl.copies {
 		if len(at) > 1 && s.VMs[id] == nil && !vl.duplicateReported[id] {
@@ -121,7 +121,7 @@ func (vl *vmLocator) straysTwice(s *ledger.State) {
 	slices.Sort(doubles)
 	for _, id := range doubles {
 		at := vl.copies[id]
-		if !vl.isDouble(id) {
+		if !vl.duplicateLasts(id) {
 			continue
 		}
 		vl.duplicateReported[id] = true
@@ -130,7 +130,7 @@ func (vl *vmLocator) straysTwice(s *ledger.State) {
 	}
 }
 
-// nameOf is how a host calls a VM.
+// nameOf returns the name under which one of the hosts lists a VM.
 func (vl *vmLocator) nameOf(id haven.VMID, at []haven.HostID) string {
 	for _, host := range at {
 		if info, ok := vl.in.Hosts[host].Inventory.Find(id); ok && info.Name != "" {
@@ -140,7 +140,7 @@ func (vl *vmLocator) nameOf(id haven.VMID, at []haven.HostID) string {
 	return string(id)
 }
 
-// allConnected says whether every host that may have VMs reports.
+// allConnected reports whether every host that may have VMs is connected.
 func (vl *vmLocator) allConnected(s *ledger.State) bool {
 	return !slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool { return !vl.in.Hosts[id].Connected })
 }

@@ -20,20 +20,20 @@ func awaitingProof(reason, why string, host haven.HostID, view HostView) haven.H
 	}
 }
 
-// recountEvery is the least time between two corrections of a hold: each is a log entry.
-const recountEvery = 5 * time.Second
+// watchdogHoldEvery is the least time between two updates of a hold, because each is a log entry.
+const watchdogHoldEvery = 5 * time.Second
 
-// recount corrects what a hold says about the watchdog when that has changed, so that nobody
-// waits for a proof that cannot come, or confirms what will prove itself soon (P9).
-func (ih *incidentHandler) recount(in *ledger.Incident, view HostView) {
+// refreshWatchdogHold updates the watchdog status in a hold when it has changed, so that nobody
+// waits for a proof that cannot come, or confirms by hand what will soon be proved (P9).
+func (ih *incidentHandler) refreshWatchdogHold(in *ledger.Incident, view HostView) {
 	hold := in.Hold
 	was := cmp.Or(hold.Watchdog, legacyWatchdog(hold))
 	at := strings.LastIndex(hold.Detail, was)
 	if was == "" || at < 0 || view.Watchdog == "" || view.Watchdog == was || view.Fired != nil {
 		return
 	}
-	if last, ok := ih.watchdogRefreshed[in.ID]; ok && ih.now.Sub(last) < recountEvery {
-		ih.wake(recountEvery - ih.now.Sub(last))
+	if last, ok := ih.watchdogRefreshed[in.ID]; ok && ih.now.Sub(last) < watchdogHoldEvery {
+		ih.wake(watchdogHoldEvery - ih.now.Sub(last))
 		return
 	}
 	ih.watchdogRefreshed[in.ID] = ih.now

@@ -9,10 +9,10 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// vm takes one VM a step further.
-func (m *Machine) vm(s *ledger.State, vm *ledger.VM) {
+// stepVM advances one VM, unless it waits for a host.
+func (m *Machine) stepVM(s *ledger.State, vm *ledger.VM) {
 	if vm.Phase == ledger.PhaseOwned && vm.Moving() != nil {
-		m.migrations.follow(s, vm) // Reports of two hosts are of two moments: both seem to have it.
+		m.migrations.follow(s, vm) // The two ends report at different times, so both may seem to have it.
 		return
 	}
 	if m.locations.runsTwice(s, vm) {
@@ -20,17 +20,17 @@ func (m *Machine) vm(s *ledger.State, vm *ledger.VM) {
 	}
 	switch vm.Phase {
 	case ledger.PhaseOwned:
-		m.monitor.owned(s, vm)
+		m.monitor.step(s, vm)
 	case ledger.PhaseOrdered:
-		m.restarts.ordered(s, vm)
-	case ledger.PhaseFreed: // place looks at all of them at once
+		m.restarts.followOrder(s, vm)
+	case ledger.PhaseFreed: // The restarter handles all of them together.
 	}
 }
 
-// owned compares what the owner says with what the ledger says.
-func (mon *vmMonitor) owned(s *ledger.State, vm *ledger.VM) {
+// step compares the owner's report of a VM with the ledger.
+func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 	if !s.Boots(vm.Owner, vm.OwnerBoot) {
-		mon.locations.followHand(s, vm) // It was stopped before its host died, and somebody started it elsewhere.
+		mon.locations.followManualStart(s, vm) // It was stopped before its host died, and somebody started it elsewhere.
 		if h := s.Hosts[vm.Owner]; h != nil && h.Boot == vm.OwnerBoot && !h.ProvedDead() {
 			mon.shutdowns.holdAway(s, vm)
 		}
@@ -38,15 +38,15 @@ func (mon *vmMonitor) owned(s *ledger.State, vm *ledger.VM) {
 	}
 	view := mon.in.Hosts[vm.Owner]
 	if !view.Connected {
-		mon.locations.wentOn(vm)
+		mon.locations.trackRunElsewhere(vm)
 		mon.shutdowns.holdLeftBehind(s, vm)
 		return
 	}
 	if mon.locations.departed(vm) {
 		return // That is newer than its last report.
 	}
-	if vm.Migrating && cannotTell(view.Inventory, vm.ID) {
-		mon.locations.wentOn(vm)
+	if vm.Migrating && stateUnknown(view.Inventory, vm.ID) {
+		mon.locations.trackRunElsewhere(vm)
 	}
 	info, listed := view.Inventory.Find(vm.ID)
 	present := view.Inventory.Has(vm.ID)
@@ -62,16 +62,16 @@ func (mon *vmMonitor) owned(s *ledger.State, vm *ledger.VM) {
 	switch {
 	case present == haven.Yes && listed:
 		migrating := info.Standing() == haven.StandingMoving || info.Standing() == haven.StandingUnknown && vm.Migrating
-		mon.locations.stays(vm, migrating)
+		mon.locations.trackStay(vm, migrating)
 		if vm.Desired != ledger.DesiredRunning || vm.Migrating != migrating {
 			mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredRunning, Migrating: migrating})
 		} else if vm.Hold.Reason != haven.HoldRunsTwice && !mon.responses.stopping(s, vm) {
-			mon.remedies.tend(s, vm, info) // what held it before is over
+			mon.remedies.step(s, vm, info) // what held it before is over
 		}
 	case present == haven.No && (vm.Desired == ledger.DesiredRunning || mon.locations.elsewhere(vm) != ""):
-		mon.vanished(s, vm, view)
+		mon.checkVanished(s, vm, view)
 	case present == haven.No && !listed:
-		mon.undefined(s, vm)
+		mon.checkUndefined(s, vm)
 	case present == haven.No && endsWithStop(vm.Hold):
 		mon.holdVM(vm, haven.Hold{}) // It is stopped, and where it ran for a while it does so no more.
 	}
@@ -82,14 +82,14 @@ func endsWithStop(h haven.Hold) bool {
 	return slices.Contains([]string{haven.HoldMigrating, haven.HoldPaused, haven.HoldIOError, haven.HoldGuestHung}, h.Reason)
 }
 
-// undefined forgets a VM that its user had stopped, and that no host lists any more. Its
-// owner must have listed it before, in this boot: one whose disk was replaced has lost the
-// definition, and the ledger has the last one.
-func (mon *vmMonitor) undefined(s *ledger.State, vm *ledger.VM) {
+// checkUndefined forgets a stopped VM that no host lists any more. Its owner must have listed it
+// earlier in this boot: a host whose disk was replaced has lost the definition, and the ledger has
+// the last copy.
+func (mon *vmMonitor) checkUndefined(s *ledger.State, vm *ledger.VM) {
 	if mon.listedInBoot[vm.ID] != vm.OwnerBoot || definedElsewhere(s, vm, mon.latest) {
 		return
 	}
-	inv, ok := mon.inventories.ask(vm.Owner, mon.inventories.phaseSince(vm.ID))
+	inv, ok := mon.inventories.query(vm.Owner, mon.inventories.phaseSince(vm.ID))
 	if !ok || inv.Boot != vm.OwnerBoot || inv.Has(vm.ID) != haven.No {
 		return
 	}
@@ -98,7 +98,7 @@ func (mon *vmMonitor) undefined(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// latest is what a host reported of its VMs last.
+// latest returns the inventory in a host's last report.
 func (sc *stepContext) latest(host haven.HostID) haven.Inventory { return sc.in.Hosts[host].Inventory }
 
 // forgetVM ends the protection of a VM that its user undefined.
@@ -111,11 +111,11 @@ func (mon *vmMonitor) forgetVM(vm *ledger.VM) {
 	mon.notice(Notice{Kind: "vm-undefined", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
 }
 
-// vanished deals with a VM that its owner may not have any more. The hint is
-// old; only what the owner says after it was asked counts.
-func (mon *vmMonitor) vanished(s *ledger.State, vm *ledger.VM, view HostView) {
+// checkVanished handles a VM that its owner may no longer have. A report can be outdated, so only
+// the answer to a new query counts.
+func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostView) {
 	since := later(mon.inventories.phaseSince(vm.ID), mon.inventories.lastAtOwner(vm.ID)) // an answer of before says only what was known
-	inv, ok := mon.inventories.ask(vm.Owner, since)
+	inv, ok := mon.inventories.query(vm.Owner, since)
 	if !ok || inv.Boot != vm.OwnerBoot || inv.Has(vm.ID) != haven.No {
 		return
 	}
@@ -124,8 +124,8 @@ func (mon *vmMonitor) vanished(s *ledger.State, vm *ledger.VM, view HostView) {
 		// It was too quick to be seen moving. Should its host die now, that must be known.
 		mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
 	}
-	if vm.Migrating && info.Standing() != haven.StandingStopped || info.Standing() == haven.StandingMoved || mon.locations.elsewhere(vm) != "" || mon.locations.isRest(vm) {
-		mon.locations.moved(s, vm)
+	if vm.Migrating && info.Standing() != haven.StandingStopped || info.Standing() == haven.StandingMoved || mon.locations.elsewhere(vm) != "" || mon.locations.hasStaleCopy(vm) {
+		mon.locations.followMove(s, vm)
 		return
 	}
 	switch {
@@ -133,8 +133,8 @@ func (mon *vmMonitor) vanished(s *ledger.State, vm *ledger.VM, view HostView) {
 	case view.Leave == haven.LeaveShutdown:
 		// The host takes its VMs down with it. Their users did not stop them.
 	case !listed && !mon.locations.nowhere(s, vm):
-	case !listed && mon.unseen(s, vm):
-		mon.locations.leave(vm, "after the restore of the ledger no host has it, or knows it")
+	case !listed && mon.unseenSinceRestore(s, vm):
+		mon.locations.giveUpOutside(vm, "after the restore of the ledger no host has it, or knows it")
 	case !listed && mon.definedInEpoch[vm.ID] != vm.Epoch && definedElsewhere(s, vm, mon.latest):
 		// It arrived without its definition a moment ago, so nobody undefined it.
 		mon.freeGone(vm, "it ended on a host that had no definition of it yet")
@@ -173,19 +173,18 @@ func (mon *vmMonitor) freeGone(vm *ledger.VM, why string) {
 	mon.wake(time.Millisecond)
 }
 
-// leave gives a VM up that may run where Haven does not see it: nobody starts it (P1) until
-// an operator says so. Both commands are in one entry of the log, or no master ever sees
-// only the first.
-func (vl *vmLocator) leave(vm *ledger.VM, why string) {
+// giveUpOutside gives up a VM that may run where Haven cannot see it. Nobody starts it until an
+// operator asks (P1). Both commands go into one log entry, so no master ever sees only the first.
+func (vl *vmLocator) giveUpOutside(vm *ledger.VM, why string) {
 	vl.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: ledger.FreedByStop, At: vl.now, Detail: why})
 	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: why, At: vl.now, Restored: true})
 }
 
-// unseen says whether nobody has had a VM since the ledger was restored. It may have moved
-// after the copy was made, to a host that is dead now: that its old host does not know it
-// any more does not mean that its user gave it up.
-func (mon *vmMonitor) unseen(s *ledger.State, vm *ledger.VM) bool {
-	return copied(s, vm) && mon.inventories.lastAtOwner(vm.ID).IsZero()
+// unseenSinceRestore reports whether no host has had a VM since the ledger was restored. It may
+// have moved after the backup to a host that is dead now, so its absence from the old host does not
+// mean that its user undefined it.
+func (mon *vmMonitor) unseenSinceRestore(s *ledger.State, vm *ledger.VM) bool {
+	return fromRestore(s, vm) && mon.inventories.lastAtOwner(vm.ID).IsZero()
 }
 
 // mayWrite is the hold of a VM that ended on a host with a store that hangs.
@@ -194,17 +193,17 @@ func mayWrite(store string) haven.Hold {
 		"its process is gone from its host, but store %s hangs there: a write of it may still be under way; it goes on when the store answers again; when the host is off, say so: haven fence confirm", store)}
 }
 
-// nowhere says whether every host says that it does not have a VM which its owner
-// does not even list. A migration may have taken the definition along.
+// nowhere reports whether every host confirms that it does not have a VM that its owner no longer
+// lists. A migration may have taken the definition along.
 func (vl *vmLocator) nowhere(s *ledger.State, vm *ledger.VM) bool {
-	said := vl.inventories.words(s, vm)
+	said := vl.inventories.presenceOf(s, vm)
 	if len(said.present) > 0 {
-		vl.moved(s, vm)
+		vl.followMove(s, vm)
 	}
-	return said.all() && len(said.present) == 0
+	return said.complete() && len(said.present) == 0
 }
 
-// elsewhere returns another host whose report shows the VM.
+// elsewhere returns a host other than the owner that reports the VM as running.
 func (vl *vmLocator) elsewhere(vm *ledger.VM) haven.HostID {
 	if len(vl.copies[vm.ID]) == 0 && !vl.anyMigrating {
 		return "" // All that run are among the copies, but for those that migrate.
@@ -221,11 +220,11 @@ func (vl *vmLocator) elsewhere(vm *ledger.VM) haven.HostID {
 	return ""
 }
 
-// moved follows a VM to the host on which it runs now, once every other host
-// says that it does not have it. A VM that nobody has is free.
-func (vl *vmLocator) moved(s *ledger.State, vm *ledger.VM) {
-	said := vl.inventories.words(s, vm)
-	if !said.all() {
+// followMove follows a VM to the host that runs it now, once every other host confirms that it does
+// not have it. A VM that no host has is freed.
+func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
+	said := vl.inventories.presenceOf(s, vm)
+	if !said.complete() {
 		if len(said.silent) > 0 {
 			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was on the move; no word from " + someOf(said.silent)})
 		}
@@ -242,24 +241,24 @@ func (vl *vmLocator) moved(s *ledger.State, vm *ledger.VM) {
 		}
 		// Who ends a rest by hand may as well have ended the VM, or taken it out of the cluster (P1).
 		own, _ := vl.inventories.lastAnswer(vm.Owner).Find(vm.ID)
-		if !vl.cameIn(vm) || vl.isRest(vm) && own.Standing() == haven.StandingStopped {
+		if !vl.reachedCluster(vm) || vl.hasStaleCopy(vm) && own.Standing() == haven.StandingStopped {
 			seen := "was seen on no host of the cluster since"
-			if vl.isRest(vm) {
+			if vl.hasStaleCopy(vm) {
 				seen = "no host of the cluster has it now"
 			}
-			vl.leave(vm, fmt.Sprintf("it was migrated away from %s, and %s; it may run outside", vm.Owner, seen))
+			vl.giveUpOutside(vm, fmt.Sprintf("it was migrated away from %s, and %s; it may run outside", vm.Owner, seen))
 			return
 		}
 		vl.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: vl.now, Detail: "lost in migration: no host has it"})
 		vl.wake(time.Millisecond)
 	case 1:
-		vl.runsAt(s, vm, said, "now")
+		vl.adopt(s, vm, said, "now")
 	}
 }
 
-// stays forgets where a VM was seen beside its owner when it did not go there after all. A
-// host that has it no more may only have been the first to tell of its end.
-func (vl *vmLocator) stays(vm *ledger.VM, migrating bool) {
+// trackStay forgets a VM's migration target when the VM did not go there after all. It waits first,
+// because the target may only have been the first to report the VM's end.
+func (vl *vmLocator) trackStay(vm *ledger.VM, migrating bool) {
 	at := vl.visiting[vm.ID]
 	switch {
 	case !migrating:
@@ -274,28 +273,28 @@ func (vl *vmLocator) stays(vm *ledger.VM, migrating bool) {
 	}
 }
 
-// cameIn says whether a VM that left its owner was seen on another host of the cluster,
-// which it cannot reach without being there for as long as its memory takes to come: by
-// this master, or in the last beat of a host that died. Who was not seen left the cluster.
-func (vl *vmLocator) cameIn(vm *ledger.VM) bool {
+// reachedCluster reports whether a VM that left its owner was seen on another host of the cluster,
+// by this master or in the last heartbeat of a host that died. A VM is visible on its target for as
+// long as its memory takes to copy, so one that was never seen has left the cluster.
+func (vl *vmLocator) reachedCluster(vm *ledger.VM) bool {
 	if vl.visiting[vm.ID] != "" {
 		return true
 	}
 	// A master that has just been elected did not see where the VM was before.
-	since := later(vl.inventories.lastAtOwner(vm.ID), vl.firstStep.Add(-newMaster))
+	since := later(vl.inventories.lastAtOwner(vm.ID), vl.firstStep.Add(-newMasterLookback))
 	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
 		b := vl.in.Hosts[id].Beat
 		return id != vm.Owner && b.Since.After(since) && slices.Contains(b.VMs, vm.ID)
 	})
 }
 
-// newMaster is how old the beats of others may be in which a new master looks for a VM.
-const newMaster = time.Minute
+// newMasterLookback is the age of the oldest heartbeats in which a new master looks for a VM.
+const newMasterLookback = time.Minute
 
-// runsAt gives a VM to the one host that has it, unless that has only what a migration
-// left when its source died: a copy that is older than the VM's disks would ruin them when
-// it went on (P1). A person can tell.
-func (vl *vmLocator) runsAt(s *ledger.State, vm *ledger.VM, said words, since string) {
+// adopt gives a VM to the one host that has it, unless that host has only the paused copy left by a
+// migration whose source died. Such a copy may be older than the disks, and would corrupt them if
+// it were resumed (P1). An operator must decide.
+func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since string) {
 	to := said.present[0]
 	if info, _ := vl.inventories.lastAnswer(to).Find(vm.ID); info.State != haven.VMRunning && info.Standing() == haven.StandingMoving {
 		// The VM manager ends most of them by itself, when it notices.
@@ -315,61 +314,61 @@ func (vl *vmLocator) runsAt(s *ledger.State, vm *ledger.VM, said words, since st
 	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: fmt.Sprintf("%s runs on %s %s", vm.Name, to, since)})
 }
 
-// words is what the hosts that may have a VM say about it.
-type words struct {
+// presence is what the hosts that may have a VM report about it.
+type presence struct {
 	absent  []ledger.Absence
 	present []haven.HostID
-	// asked may answer yet; silent do not answer, or cannot tell.
-	asked, silent []haven.HostID
-	// special says that a word is missing about this VM, and maybe not about others.
-	special bool
+	// pending hosts may still answer. silent hosts do not answer, or do not know.
+	pending, silent []haven.HostID
+	// vmSpecific is set if an answer is missing for this VM that may not be missing for others.
+	vmSpecific bool
 }
 
-// all says whether every host has given its word.
-func (w words) all() bool { return len(w.asked)+len(w.silent) == 0 }
+// complete reports whether every host has answered.
+func (w presence) complete() bool { return len(w.pending)+len(w.silent) == 0 }
 
-// words gathers what every host that may have a VM says about it, asked after
-// the VM came into its present phase. A host that does not answer counts as
-// absent only through a complete beat that is newer than that (P1).
-func (ic *inventoryCache) words(s *ledger.State, vm *ledger.VM) words {
-	var said words
-	since := later(ic.phases[vm.ID].at, ic.atOwner[vm.ID])
+// presenceOf collects what every host that may have a VM reports about it, queried after the VM
+// entered its current phase. A host that does not answer counts as not having it only by a complete
+// heartbeat that is newer than that (P1).
+func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
+	var said presence
+	since := later(ic.phases[vm.ID].since, ic.atOwner[vm.ID])
 	for _, host := range ic.hostIDs {
-		if vms, known := ic.unregistered(s, host); !known || slices.Contains(vms, vm.ID) {
-			said.silent, said.special = append(said.silent, host), true
+		if vms, known := ic.unregisteredVMs(s, host); !known || slices.Contains(vms, vm.ID) {
+			said.silent, said.vmSpecific = append(said.silent, host), true
 		}
 	}
-	for _, host := range ic.callRoll(s).hosts {
+	for _, host := range ic.surveyHosts(s).hosts {
 		boot, view := s.Hosts[host].Boot, ic.in.Hosts[host]
 		via, has, answered := "inventory", haven.Unknown, false
 		if view.Connected {
 			var inv haven.Inventory
-			if inv, answered = ic.ask(host, since); answered && inv.Boot == boot {
-				via, has = inventorySays(inv, vm)
-				said.special = said.special || has == haven.Unknown && (inv.Complete || inv.Dormant)
+			if inv, answered = ic.query(host, since); answered && inv.Boot == boot {
+				via, has = inventoryHas(inv, vm)
+				said.vmSpecific = said.vmSpecific || has == haven.Unknown && (inv.Complete || inv.Dormant)
 			}
-		} else if beatSaysAbsent(view.Beat, vm.ID, boot, since) && !vm.OnTheMove() {
+		} else if heartbeatOmits(view.Beat, vm.ID, boot, since) && !vm.OnTheMove() {
 			if via, has = "beat", haven.No; startForgotten(s, vm, view.Beat) {
-				has, said.special = haven.Unknown, true
+				has, said.vmSpecific = haven.Unknown, true
 			}
 		} else if slices.Contains(view.Beat.VMs, vm.ID) {
-			said.special = true
-		} else if shutWithout(view, boot) && !vm.OnTheMove() {
+			said.vmSpecific = true
+		} else if shutDownCleanly(view, boot) && !vm.OnTheMove() {
 			via, has = "farewell", haven.No
 		}
 		// A host that answered a moment ago may answer again in a moment.
 		patience := ic.now.Add(-2 * ic.cfg.AbsenceAge)
-		waiting := !answered && (since.After(patience) || ic.replies[host].asked.After(patience) || ic.healthySince[host].After(patience))
+		waiting := !answered && (since.After(patience) || ic.replies[host].queriedAt.After(patience) || ic.healthySince[host].After(patience))
 		switch {
 		case has == haven.No:
 			said.absent = append(said.absent, ledger.Absence{Host: host, Boot: boot, Via: via})
 		case has == haven.Yes:
 			said.present = append(said.present, host)
 		case waiting:
-			said.asked = append(said.asked, host)
+			said.pending = append(said.pending, host)
 		default:
 			said.silent = append(said.silent, host)
-			if !view.Connected && speaksByBeat(view.Verdict) {
+			if !view.Connected && reportsByHeartbeat(view.Verdict) {
 				ic.handOver(s)
 			}
 		}
@@ -377,10 +376,10 @@ func (ic *inventoryCache) words(s *ledger.State, vm *ledger.VM) words {
 	return said
 }
 
-// inventorySays is a host's word on a VM. One whose VM manager does not run can speak of a VM
-// of which it has no trace: nothing would start that there. That a VM is gone from its owner,
-// or where a migration left it, only the VM manager can say (P1).
-func inventorySays(inv haven.Inventory, vm *ledger.VM) (via string, has haven.Tri) {
+// inventoryHas reports whether a host has a VM. A host whose libvirt is not running can still rule
+// out a VM of which it has no files, because nothing would start it there. Only libvirt can confirm
+// that a VM is gone from its owner, or from where a migration left it (P1).
+func inventoryHas(inv haven.Inventory, vm *ledger.VM) (via string, has haven.Tri) {
 	has = inv.Has(vm.ID)
 	if has == haven.Unknown && inv.Dormant && !slices.Contains(inv.Known, vm.ID) && inv.Host != vm.Owner && !vm.OnTheMove() {
 		return "files", haven.No
@@ -388,10 +387,10 @@ func inventorySays(inv haven.Inventory, vm *ledger.VM) (via string, has haven.Tr
 	return "inventory", has
 }
 
-// speaksByBeat says whether a host that does not report lives, or shut down, so that its beats
-// may tell of its VMs whoever can read them. For one that may be dead a new master would only
-// count anew.
-func speaksByBeat(v haven.Verdict) bool {
+// reportsByHeartbeat reports whether a host that sends no reports is alive or shut down, so that
+// its heartbeats list its VMs for any master that can read them. If the host may be dead, a change
+// of master would only restart the timers.
+func reportsByHeartbeat(v haven.Verdict) bool {
 	switch v {
 	case haven.VerdictHealthy, haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictAgentDown, haven.VerdictShutdown:
 		return true
@@ -401,14 +400,14 @@ func speaksByBeat(v haven.Verdict) bool {
 	return false
 }
 
-// newcomer is how long a new master waits for the helpers of hosts that run without their
-// agents: it must see their beats move first.
-const newcomer = 30 * time.Second
+// helperGrace is how long a new master waits for the helpers of hosts that run without their
+// agents. It must first see their heartbeats advance.
+const helperGrace = 30 * time.Second
 
-// unregistered are the VMs of a host whose registered boot is over, and that runs in another
-// one without its agent: somebody started them by hand, and its helper told (P1). They are there
-// until the host is proved off (P2). It is not known while this master may not have heard yet.
-func (ic *inventoryCache) unregistered(s *ledger.State, host haven.HostID) (vms []haven.VMID, known bool) {
+// unregisteredVMs returns the VMs of a host that has rebooted and runs without its agent. Somebody
+// started them by hand, and the host's helper listed them (P1). They count as running until the
+// host is proved off (P2). known is false while this master may not have read the list yet.
+func (ic *inventoryCache) unregisteredVMs(s *ledger.State, host haven.HostID) (vms []haven.VMID, known bool) {
 	h, view := s.Hosts[host], ic.in.Hosts[host]
 	if !h.Over() || view.Connected {
 		delete(ic.helperLists, host)
@@ -422,7 +421,7 @@ func (ic *inventoryCache) unregistered(s *ledger.State, host haven.HostID) (vms 
 		ic.helperLists[host] = BeatList{}
 	}
 	_, known = ic.helperLists[host]
-	if known || h.Proof == nil || h.Proof.Kind != haven.ProofReboot || ic.now.Sub(ic.firstStep) >= newcomer {
+	if known || h.Proof == nil || h.Proof.Kind != haven.ProofReboot || ic.now.Sub(ic.firstStep) >= helperGrace {
 		return ic.startedByHand(s, h), true
 	}
 	ic.handOver(s)
@@ -430,8 +429,8 @@ func (ic *inventoryCache) unregistered(s *ledger.State, host haven.HostID) (vms 
 	return nil, false
 }
 
-// startedByHand are the VMs that a host was last known to have in boots that never registered:
-// by this master's memory, and by beats that may have stopped under an earlier one.
+// startedByHand returns the VMs that a host last had in boots that never registered, from this
+// master's memory and from heartbeats that may have stopped under an earlier master.
 func (ic *inventoryCache) startedByHand(s *ledger.State, h *ledger.Host) []haven.VMID {
 	vms, beats := ic.helperLists[h.ID].VMs, ic.in.Hosts[h.ID].Beat
 	for _, boot := range OpenBoots(s, h, beats) {
@@ -453,7 +452,7 @@ func OpenBoots(s *ledger.State, h *ledger.Host, beats BeatList) (open []haven.Bo
 	return open
 }
 
-// endOpenBoots records that a host is off that had VMs without its agent (P7).
+// endOpenBoots records that a host that ran VMs without its agent is off (P7).
 func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
 	if !h.Over() || !ih.in.Hosts[h.ID].Off || len(ih.inventories.startedByHand(s, h)) == 0 {
 		return
@@ -465,38 +464,38 @@ func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
 	}
 }
 
-// shutWithout says whether a host shut down in good order in a boot: it has no VM that its
-// last word does not name. Nobody else needs to wait for its return, which may never come.
-func shutWithout(view HostView, boot haven.BootID) bool {
+// shutDownCleanly reports whether a host shut down cleanly in a boot. It then has no VM that its
+// final heartbeat does not list, and nobody needs to wait for its return.
+func shutDownCleanly(view HostView, boot haven.BootID) bool {
 	return view.Verdict == haven.VerdictShutdown && view.Beat.Farewell && view.Beat.Boot == boot
 }
 
 // startForgotten says whether a host may be about to start a VM by an order that was lost
 // with the ledger before this one: its agent, which is silent now, had the VM in its list.
 func startForgotten(s *ledger.State, vm *ledger.VM, b BeatList) bool {
-	return copied(s, vm) && slices.Contains(b.AgentHad, vm.ID)
+	return fromRestore(s, vm) && slices.Contains(b.AgentHad, vm.ID)
 }
 
-// copied says whether all that the ledger knows of where a VM is comes from before a restore.
-func copied(s *ledger.State, vm *ledger.VM) bool {
+// fromRestore reports whether the ledger's record of where a VM runs predates a restore.
+func fromRestore(s *ledger.State, vm *ledger.VM) bool {
 	return s.Generation > 1 && vm.Epoch == ledger.FirstEpoch(s.Generation)
 }
 
-func beatSaysAbsent(b BeatList, id haven.VMID, boot haven.BootID, since time.Time) bool {
+func heartbeatOmits(b BeatList, id haven.VMID, boot haven.BootID, since time.Time) bool {
 	if !b.Complete || b.Boot != boot || b.Since.IsZero() || !b.Since.After(since) {
 		return false
 	}
 	return !slices.Contains(b.VMs, id)
 }
 
-// retellEvery is how old the words on what holds a VM may get, while the reason stays the
-// same: hosts come and go, and so does their memory.
-const retellEvery = 5 * time.Minute
+// refreshHoldEvery is how outdated the detail of a VM's hold may get while its reason stays the
+// same. Details change often, as hosts and free memory come and go.
+const refreshHoldEvery = 5 * time.Minute
 
-// holdVM records why a VM waits, once for each reason, and now and then how that stands.
+// holdVM records why a VM waits, once for each reason, and refreshes the detail now and then.
 func (sc *stepContext) holdVM(vm *ledger.VM, hold haven.Hold) {
 	if vm.Hold.Reason == hold.Reason {
-		sc.retell(vm, hold)
+		sc.refreshHold(vm, hold)
 		return
 	}
 	delete(sc.holdRefreshed, vm.ID)
@@ -507,13 +506,13 @@ func (sc *stepContext) holdVM(vm *ledger.VM, hold haven.Hold) {
 	sc.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
 }
 
-// retell brings the words on a hold up to date.
-func (sc *stepContext) retell(vm *ledger.VM, hold haven.Hold) {
+// refreshHold updates the detail of a hold whose reason is unchanged.
+func (sc *stepContext) refreshHold(vm *ledger.VM, hold haven.Hold) {
 	last, told := sc.holdRefreshed[vm.ID]
 	if !told {
 		sc.holdRefreshed[vm.ID] = sc.now
 	}
-	if !told || hold.Detail == vm.Hold.Detail || sc.now.Sub(last) < retellEvery {
+	if !told || hold.Detail == vm.Hold.Detail || sc.now.Sub(last) < refreshHoldEvery {
 		return
 	}
 	sc.holdRefreshed[vm.ID], hold.Since = sc.now, vm.Hold.Since

@@ -12,9 +12,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// turns says of the VMs that nobody may run in which order they are started, and
-// which wait for others. All it rests on is in the ledger or learnt again from
-// reports, so that a new master counts the same timeouts.
+// turns returns the order in which freed VMs start, and which of them wait for others. It uses only
+// the ledger and reports, so a new master counts the same timeouts.
 func (rs *restarter) turns(s *ledger.State) []vmrestart.Turn {
 	var queue, rest []vmrestart.WaveVM
 	after := false
@@ -41,7 +40,7 @@ func (rs *restarter) turns(s *ledger.State) []vmrestart.Turn {
 	return turns
 }
 
-// waveVM describes a VM to those that wait for it.
+// waveVM describes a VM for those that wait for it.
 func (rs *restarter) waveVM(s *ledger.State, vm *ledger.VM) vmrestart.WaveVM {
 	policy := s.PolicyOf(vm)
 	w := vmrestart.WaveVM{ID: vm.ID, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Queued: vm.Queued, Phase: vmrestart.WaveStarting}
@@ -52,15 +51,15 @@ func (rs *restarter) waveVM(s *ledger.State, vm *ledger.VM) vmrestart.WaveVM {
 		w.Phase = vmrestart.WaveAbsent
 	case vm.Phase == ledger.PhaseFreed:
 		w.Phase = vmrestart.WaveQueued
-	case vm.Phase == ledger.PhaseOwned && rs.executes(s, vm) && !rs.freedNow(vm.ID):
+	case vm.Phase == ledger.PhaseOwned && rs.isRunning(s, vm) && !rs.freedNow(vm.ID):
 		w.Phase = vmrestart.WaveRunning
 		rs.readiness(vm, &w)
 	}
 	return w
 }
 
-// freedNow says whether a VM was found to have ended in this very step: the ledger still has
-// it where it was, and nobody may take it for running.
+// freedNow reports whether this step found that a VM has ended. The ledger still shows it on its
+// owner, but it must not count as running.
 func (rs *restarter) freedNow(id haven.VMID) bool {
 	return slices.ContainsFunc(rs.out.Commands, func(c ledger.Command) bool {
 		free, is := c.(ledger.FreeVM)
@@ -68,9 +67,9 @@ func (rs *restarter) freedNow(id haven.VMID) bool {
 	})
 }
 
-// executes says whether a VM runs at its owner, as far as is known. A host that is
-// silent may have died with it; one that is only cut off runs it on (P4).
-func (rs *restarter) executes(s *ledger.State, vm *ledger.VM) bool {
+// isRunning reports whether a VM runs on its owner, as far as is known. A silent host may have died
+// with it; one that is only cut off still runs it (P4).
+func (rs *restarter) isRunning(s *ledger.State, vm *ledger.VM) bool {
 	h, view := s.Hosts[vm.Owner], rs.in.Hosts[vm.Owner]
 	if h == nil || h.ProvedDead() || h.Boot != vm.OwnerBoot {
 		return false
@@ -91,7 +90,7 @@ func (rs *restarter) executes(s *ledger.State, vm *ledger.VM) bool {
 	return !rs.inventories.lastAtOwner(vm.ID).After(rs.inventories.phaseSince(vm.ID))
 }
 
-// readiness fills in since when a VM that runs has met conditions.
+// readiness fills in since when a running VM has met each condition.
 func (rs *restarter) readiness(vm *ledger.VM, w *vmrestart.WaveVM) {
 	// One that Haven did not start has run for long, unless its host says otherwise.
 	w.Running = time.Unix(0, 0)
@@ -114,8 +113,9 @@ func (rs *restarter) readiness(vm *ledger.VM, w *vmrestart.WaveVM) {
 	}
 }
 
-// waits holds a VM that waits for others. That is as its policy says, and no alarm.
-func (rs *restarter) waits(vm *ledger.VM, turn vmrestart.Turn) {
+// holdForDependencies holds a VM that waits for others. Its policy asks for that, so there is no
+// alarm.
+func (rs *restarter) holdForDependencies(vm *ledger.VM, turn vmrestart.Turn) {
 	var whom []string
 	for _, w := range turn.Waits {
 		whom = append(whom, fmt.Sprintf("%s (%s), until %s at the latest", cmp.Or(w.Name, string(w.On)), w.Ready, w.Until.UTC().Format("15:04 UTC")))
@@ -131,8 +131,8 @@ func (rs *restarter) waits(vm *ledger.VM, turn vmrestart.Turn) {
 	rs.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
 }
 
-// unawaited tells which VMs a start did not wait for although the policy names them.
-func (rs *restarter) unawaited(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) {
+// reportSkipped reports the VMs that a start did not wait for although the policy names them.
+func (rs *restarter) reportSkipped(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) {
 	for _, skip := range turn.Skips {
 		text := fmt.Sprintf("%s is started without waiting for %s: %s", vm.Name, skip.VM, skip.Why)
 		rs.notice(Notice{Kind: "vm-not-awaited", Alarm: skip.Late, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprintf("%d/%s", vm.Epoch, skip.VM), Text: text})

@@ -14,7 +14,7 @@ func FenceHolds(s *ledger.State, cfg Config, now time.Time) map[haven.HostID]hav
 	m.now, armed.Disarm = now, nil
 	holds := map[haven.HostID]haven.Hold{}
 	for id, h := range s.Hosts {
-		if hold := m.fencing.brake(&armed, h, &ledger.Incident{Host: id}, HostView{}); hold.Reason != "" {
+		if hold := m.fencing.fenceHold(&armed, h, &ledger.Incident{Host: id}, HostView{}); hold.Reason != "" {
 			holds[id] = hold
 		}
 	}
@@ -25,5 +25,5 @@ func FenceHolds(s *ledger.State, cfg Config, now time.Time) map[haven.HostID]hav
 // its heartbeat, or the final heartbeat of an orderly shutdown.
 func ListsVMs(view HostView, boot haven.BootID) bool {
 	beats := view.Beat.Complete && view.Beat.Boot == boot && !view.Beat.Since.IsZero()
-	return view.Connected || beats && (speaksByBeat(view.Verdict) || view.Verdict == haven.VerdictStopped) || shutWithout(view, boot)
+	return view.Connected || beats && (reportsByHeartbeat(view.Verdict) || view.Verdict == haven.VerdictStopped) || shutDownCleanly(view, boot)
 }
