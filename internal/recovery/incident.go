@@ -1,13 +1,49 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/ledger"
 )
+
+// incidentHandler records verdicts, opens an incident for each host in trouble, and takes it
+// through confirmation and proof to its close.
+type incidentHandler struct {
+	*stepContext
+	inventories *inventoryCache
+	fencing     *fencer
+	responses   *responder
+	shutdowns   *shutdownHandler
+
+	verdicts map[haven.HostID]*verdictHistory
+	// troubledSince is since when a host's verdict has warranted an incident.
+	troubledSince map[haven.HostID]time.Time
+	// rebootedSince is since when a host's helper has run in a boot that has not registered.
+	rebootedSince map[haven.HostID]time.Time
+	// watchdogRefreshed is when the watchdog status in an incident's hold was last updated.
+	watchdogRefreshed map[haven.IncidentID]time.Time
+}
+
+func newIncidentHandler(
+	sc *stepContext, inventories *inventoryCache, fencing *fencer,
+	responses *responder, shutdowns *shutdownHandler,
+) *incidentHandler {
+	return &incidentHandler{
+		stepContext:       sc,
+		inventories:       inventories,
+		fencing:           fencing,
+		responses:         responses,
+		shutdowns:         shutdowns,
+		verdicts:          map[haven.HostID]*verdictHistory{},
+		troubledSince:     map[haven.HostID]time.Time{},
+		rebootedSince:     map[haven.HostID]time.Time{},
+		watchdogRefreshed: map[haven.IncidentID]time.Time{},
+	}
+}
 
 // step opens or advances the incident of one host.
 func (ih *incidentHandler) step(s *ledger.State, h *ledger.Host) {
@@ -168,67 +204,6 @@ func (ih *incidentHandler) applyVerdict(s *ledger.State, h *ledger.Host, in *led
 	}
 }
 
-// proveByPower records that the BMC's readings prove the host off.
-func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, view HostView) {
-	if in.Step == haven.StepSuspected {
-		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
-	}
-	ih.propose(ledger.ProveDead{
-		ID: in.ID,
-		Proof: haven.Proof{
-			Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now,
-			Detail: view.Explanation, Evidence: view.Evidence,
-		},
-		Entry: ih.entry(view.Evidence, "proved dead: %s", view.Explanation), Manual: ih.cfg.ManualRelease[h.ID],
-	})
-	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: view.Explanation})
-	ih.wake(time.Millisecond)
-}
-
-// proveByWatchdog records that the host's watchdog must have reset it, whatever its fence devices
-// report meanwhile: the first proof wins. The host must be silent on every path, because any
-// activity means that the countdown is wrong.
-func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, view HostView) bool {
-	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || view.Fired == nil || view.Fired.Boot != h.Boot || view.Fired.Host != h.ID || view.Verdict != haven.VerdictFailed {
-		return false
-	}
-	if in.Step == haven.StepSuspected {
-		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
-	}
-	proof := *view.Fired
-	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "proved dead: %s", proof.Detail), Manual: ih.cfg.ManualRelease[in.Host]})
-	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail})
-	ih.wake(time.Millisecond)
-	return true
-}
-
-// registerWithin is how long a rebooted host may take to register before its helper's heartbeat is
-// enough to prove that the previous boot ended.
-const registerWithin = time.Minute
-
-// proveByBoot records that a host has rebooted although its agent does not start: its helper sends
-// heartbeats from another boot. Otherwise every VM in the cluster would wait for a report that
-// never comes (P7). The VMs that the helper lists still wait.
-func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view HostView) bool {
-	b := view.Beat
-	if view.Connected || !b.Complete || !h.Unregistered(b.Boot) {
-		delete(ih.rebootedSince, h.ID)
-		return false
-	}
-	if ih.rebootedSince[h.ID].IsZero() {
-		ih.rebootedSince[h.ID] = ih.now
-	}
-	if left := registerWithin - ih.now.Sub(ih.rebootedSince[h.ID]); left > 0 {
-		ih.wake(left)
-		return false
-	}
-	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("it runs in boot %s, says its helper; its agent does not register", b.Boot), Evidence: view.Evidence}
-	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "proved: boot %s is over: %s", h.Boot, proof.Detail)})
-	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail + ": look at havend there"})
-	ih.wake(time.Millisecond)
-	return true
-}
-
 // closeIfHealthy closes the incident of a host that has been healthy for long enough.
 func (ih *incidentHandler) closeIfHealthy(h *ledger.Host, in *ledger.Incident) {
 	if left := ih.cfg.ReturnAfter - ih.now.Sub(ih.healthySince[h.ID]); left > 0 {
@@ -241,187 +216,6 @@ func (ih *incidentHandler) closeIfHealthy(h *ledger.Host, in *ledger.Incident) {
 	}
 	ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "closed: %s", outcome)})
 	ih.notice(Notice{Kind: "incident-closed", Host: h.ID, Incident: in.ID, Text: outcome})
-}
-
-// holdIncident records why an incident cannot advance, once for each reason.
-func (sc *stepContext) holdIncident(in *ledger.Incident, hold haven.Hold) {
-	if in.Hold.Reason == hold.Reason {
-		return
-	}
-	if hold.Reason != "" {
-		hold.Since = sc.now
-	}
-	note := ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: sc.entry(nil, "")}
-	if hold.Reason != "" {
-		note.Entry = sc.entry(nil, "held, %s: %s", hold.Reason, hold.Detail)
-		sc.notice(Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, About: hold.Reason, Text: hold.Reason + ": " + hold.Detail})
-	}
-	sc.propose(note)
-}
-
-// endAttempt records the end of a fence attempt.
-func (fc *fencer) endAttempt(e ledger.EndFence) {
-	fc.propose(e)
-	fc.wake(time.Millisecond)
-}
-
-// fence decides a power-off, unless something forbids it.
-func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
-	if hold := fc.fenceHold(s, h, in, view); hold.Reason != "" {
-		fc.holdIncident(in, hold)
-		if hold.Reason == haven.HoldActionNone && h.Role != haven.RoleWitness {
-			fc.blink(in)
-		}
-		return
-	}
-	if r, ok := fc.fenceBackoff[in.ID]; ok && fc.now.Before(r.after) {
-		fc.wake(r.after.Sub(fc.now))
-		return
-	}
-	fc.propose(ledger.BeginFence{ID: in.ID, Attempt: ledger.FenceAttempt{
-		N: in.NextAttempt(), Action: haven.ActionOff, Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now,
-	}, Manual: fc.cfg.ManualRelease[h.ID]})
-	fc.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprint(in.NextAttempt()), Text: "power-off decided: " + view.Explanation})
-	fc.wake(time.Millisecond)
-}
-
-// fenceHold returns what forbids a power command for this host now (P6).
-func (fc *fencer) fenceHold(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
-	if s.Disarm != nil {
-		return disarmed(s)
-	}
-	if h.Maintenance != nil {
-		return maintenance(h)
-	}
-	if len(fc.in.Brakes) > 0 {
-		return fc.in.Brakes[0]
-	}
-	if view.Hold.Reason != "" {
-		return view.Hold
-	}
-	if view.NoFence != "" {
-		return haven.Hold{Reason: haven.HoldObserver, Detail: view.NoFence}
-	}
-	if h.Role == haven.RoleWitness {
-		return haven.Hold{Reason: haven.HoldActionNone, Detail: "it is a witness: it runs no VMs, and nothing is won by powering it off"}
-	}
-	switch fc.cfg.action(h.ID) {
-	case haven.ActionOff, haven.ActionReboot:
-	case haven.ActionBlink:
-		return awaitingProof(haven.HoldActionNone, "fencing.action is blink for this host: its identify light is made to blink, and nothing else", h.ID, view)
-	case haven.ActionNone, haven.ActionOn, haven.ActionStatus, haven.ActionTest:
-		fallthrough
-	default:
-		return awaitingProof(haven.HoldActionNone, "fencing.action is none for this host", h.ID, view)
-	}
-	if hold := wrongDevice(h); hold.Reason != "" {
-		return hold
-	}
-	if !fc.cfg.Devices[h.ID] {
-		return awaitingProof(haven.HoldNoDevice, "no fence device is configured", h.ID, view)
-	}
-	return fc.limitHold(s, in, view)
-}
-
-// limitHold checks the limits on power-offs. A further attempt on a host that was already counted
-// is not another power-off.
-func (fc *fencer) limitHold(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
-	may, whose := fc.cfg.Cap.Allow(fc.now, fc.history(s, ""), in.ID, in.Host), ""
-	if limit := fc.cfg.hostCap(in.Host); may.Allowed && limit.Count > 0 {
-		may, whose = limit.Allow(fc.now, fc.history(s, in.Host), in.ID, in.Host), "of this host, "
-	}
-	if may.Allowed {
-		return haven.Hold{}
-	}
-	if !may.Until.IsZero() {
-		fc.wake(may.Until.Sub(fc.now))
-	}
-	return awaitingProof(haven.HoldCap, whose+may.Why+"; it goes on by itself when the limit allows", in.Host, view)
-}
-
-// hostCap is the limit on power-downs of one host.
-func (c *Config) hostCap(host haven.HostID) fencing.Limit {
-	if limit, ok := c.HostCaps[host]; ok {
-		return limit
-	}
-	return c.HostCap
-}
-
-// history returns the past power-offs of one host, or of all hosts.
-func (fc *fencer) history(s *ledger.State, of haven.HostID) []fencing.FenceRecord {
-	history := make([]fencing.FenceRecord, 0, len(s.Fences))
-	add := func(r fencing.FenceRecord) {
-		if of == "" || of == r.Host {
-			history = append(history, r)
-		}
-	}
-	for _, f := range s.Fences {
-		add(fencing.FenceRecord{Host: f.Host, Incident: f.Incident, At: f.At})
-	}
-	for _, c := range fc.out.Commands { // decided a moment ago
-		if b, ok := c.(ledger.BeginFence); ok {
-			add(fencing.FenceRecord{Host: s.Incidents[b.ID].Host, Incident: b.ID, At: b.Attempt.BegunAt})
-		}
-	}
-	return history
-}
-
-// provedFirst is how an attempt ends whose host was proved dead otherwise.
-const provedFirst = "another proof came first"
-
-// fenceDone handles the result of a fence attempt.
-func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
-	in := s.Incidents[act.Incident]
-	if in == nil || !in.Open() {
-		return
-	}
-	detail := d.Detail
-	if d.Err != nil {
-		detail = d.Err.Error()
-	}
-	if in.Proof != nil && !proves(in, d) {
-		detail = provedFirst
-	}
-	// An earlier master may have sent a command in an attempt that this one only resumed.
-	attempt, pending := in.Pending()
-	nothingSent := d.NothingSent && pending && attempt.N == act.N && attempt.Term == fc.in.Term
-	fc.attemptEnds[in.ID] = ledger.EndFence{ID: in.ID, N: act.N, Proved: proves(in, d), Detail: detail, At: fc.now, NothingSent: nothingSent}
-	if in.Proof != nil || fc.keepProof(s, act, d) {
-		return
-	}
-	r := fc.fenceBackoff[in.ID]
-	r.n++
-	r.after = fc.now.Add(fencePause(r.n))
-	fc.fenceBackoff[in.ID] = r
-	hold := awaitingProof(haven.HoldFenceBlocked, fmt.Sprintf("%s; next attempt in %s", detail, fencePause(r.n)), in.Host, fc.in.Hosts[in.Host])
-	hold.Since = fc.now
-	fc.propose(ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: fc.entry(nil, "held, %s: %s", hold.Reason, hold.Detail)})
-	fc.notice(Notice{Kind: "fence-blocked", Alarm: true, Host: in.Host, Incident: in.ID, Text: hold.Detail})
-}
-
-// proves says whether a fence brought a proof about the boot of an incident.
-func proves(in *ledger.Incident, d Done) bool {
-	return d.Proof != nil && d.Proof.Boot == in.Boot && d.Proof.Host == in.Host
-}
-
-// keepProof keeps the proof that a fence attempt produced, if any, until the ledger has it. A proof
-// is about a boot, so it counts whichever master began the attempt.
-func (fc *fencer) keepProof(s *ledger.State, act Fence, d Done) bool {
-	in := s.Incidents[act.Incident]
-	if in == nil || !in.Open() || in.Proof != nil || !proves(in, d) {
-		return false
-	}
-	fc.proofs[in.ID] = ledger.ProveDead{
-		ID: in.ID, Proof: *d.Proof, Entry: fc.entry(d.Proof.Evidence, "proved dead: %s", d.Proof.Detail), Manual: fc.cfg.ManualRelease[in.Host],
-	}
-	fc.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: in.Host, Incident: in.ID, Text: d.Proof.Detail})
-	return true
-}
-
-// fencePause grows from 10 s to 5 minutes: long enough for a BMC that restarts,
-// short enough for an operator who is watching.
-func fencePause(n int) time.Duration {
-	return min(5*time.Minute, 10*time.Second<<min(n-1, 5))
 }
 
 // settle follows the VMs of a proved incident until each runs again, and then closes it.
@@ -469,4 +263,31 @@ func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
 	}
 }
 
-func round(d time.Duration) time.Duration { return d.Round(10 * time.Millisecond) }
+// watchdogHoldEvery is the least time between two updates of a hold, because each is a log entry.
+const watchdogHoldEvery = 5 * time.Second
+
+// refreshWatchdogHold updates the watchdog status in a hold when it has changed, so that nobody
+// waits for a proof that cannot come, or confirms by hand what will soon be proved (P9).
+func (ih *incidentHandler) refreshWatchdogHold(in *ledger.Incident, view HostView) {
+	hold := in.Hold
+	was := cmp.Or(hold.Watchdog, legacyWatchdog(hold))
+	at := strings.LastIndex(hold.Detail, was)
+	if was == "" || at < 0 || view.Watchdog == "" || view.Watchdog == was || view.Fired != nil {
+		return
+	}
+	if last, ok := ih.watchdogRefreshed[in.ID]; ok && ih.now.Sub(last) < watchdogHoldEvery {
+		ih.wake(watchdogHoldEvery - ih.now.Sub(last))
+		return
+	}
+	ih.watchdogRefreshed[in.ID] = ih.now
+	hold.Detail, hold.Watchdog = hold.Detail[:at]+view.Watchdog+hold.Detail[at+len(was):], view.Watchdog
+	ih.propose(ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: ih.entry(nil, "")})
+}
+
+func (ih *incidentHandler) pruneIncidents(s *ledger.State) {
+	for id := range ih.watchdogRefreshed {
+		if in := s.Incidents[id]; in == nil || !in.Open() {
+			delete(ih.watchdogRefreshed, id)
+		}
+	}
+}

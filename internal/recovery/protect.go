@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +10,33 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 )
+
+// protector decides which VMs the ledger records, and keeps their definitions there up to date.
+type protector struct {
+	*stepContext
+	inventories *inventoryCache
+	locations   *vmLocator
+	migrations  *migrator
+
+	lastFetch map[string]time.Time // by the act's key and the definition's digest
+	// nextFetchHost is the first host that was skipped because too many fetches were in flight.
+	nextFetchHost haven.HostID
+	// managers caches the cloud manager of each freed VM's definition, by digest.
+	managers map[string]haven.Manager
+
+	idleSince    map[haven.VMID]time.Time // since when nothing has needed a passenger's record
+	nextReminder map[haven.VMID]time.Time // when to report that a passenger's autostart is still off
+}
+
+func newProtector(sc *stepContext, inventories *inventoryCache, locations *vmLocator, migrations *migrator) *protector {
+	return &protector{
+		stepContext: sc,
+		inventories: inventories,
+		locations:   locations,
+		migrations:  migrations,
+		lastFetch:   map[string]time.Time{},
+	}
+}
 
 // Unprotected is why a VM is not protected, in one word.
 type Unprotected string
@@ -220,4 +248,12 @@ func (a Fetch) Record(d Done, passenger bool) ledger.ProtectVM {
 		VM: a.VM, Name: d.Info.Name, Host: a.Host, Boot: d.Boot, Passenger: passenger,
 		MemoryMiB: d.Info.MemoryMiB, VCPUs: d.Info.VCPUs, Definition: d.Definition, Facts: d.Facts,
 	}
+}
+
+// doubtsNeeds reports whether some host does not meet a VM's needs. The list is then read
+// again now and then, because the operator's fix may be on the VM's own host.
+func (pr *protector) doubtsNeeds(vm *ledger.VM) bool { return len(unmetBy(vm, pr.lacking, pr.in)) > 0 }
+
+func (pr *protector) pruneFetches() {
+	maps.DeleteFunc(pr.lastFetch, func(_ string, at time.Time) bool { return pr.now.Sub(at) > time.Minute })
 }

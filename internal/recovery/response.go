@@ -3,13 +3,36 @@ package recovery
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/vmrestart"
 )
+
+// responder carries out the configured responses for live hosts that are isolated or have lost
+// their storage: their VMs are stopped, so that they can restart elsewhere.
+type responder struct {
+	*stepContext
+	inventories *inventoryCache
+	locations   *vmLocator
+	placement   *placer
+
+	storageLostSince map[haven.HostID]time.Time
+	lastStop         map[string]time.Time // when each Stop was last sent, by its key
+}
+
+func newResponder(sc *stepContext, inventories *inventoryCache, locations *vmLocator, placement *placer) *responder {
+	return &responder{
+		stepContext:      sc,
+		inventories:      inventories,
+		locations:        locations,
+		placement:        placement,
+		storageLostSince: map[haven.HostID]time.Time{},
+		lastStop:         map[string]time.Time{},
+	}
+}
 
 // The responses that an incident may carry. Each is off unless it is configured.
 const (
@@ -27,49 +50,6 @@ type Stop struct {
 
 // Key of a stop: one VM is stopped once at a time.
 func (a Stop) Key() string { return "stop/" + string(a.Host) + "/" + string(a.VM) }
-
-// HandOver has another host become the master. It is none that a majority did not elect:
-// that one has a vote, and as much of the log.
-type HandOver struct{ To haven.HostID }
-
-// Key of a hand-over: there is one at a time.
-func (a HandOver) Key() string { return "hand-over" }
-
-// handOverEvery is how long a hand-over that was refused is not tried again, with the next
-// host: not everybody has a vote.
-const handOverEvery = 5 * time.Second
-
-// handOver passes the master role from a witness to a hypervisor. Only a master that can read a
-// store learns from an isolated host's heartbeats which VMs it has, and which it has stopped.
-func (ic *inventoryCache) handOver(s *ledger.State) {
-	self := s.Hosts[ic.in.Self]
-	if self == nil || self.Role != haven.RoleWitness {
-		return
-	}
-	if left := handOverEvery - ic.now.Sub(ic.lastHandOver); !ic.lastHandOver.IsZero() && left > 0 {
-		ic.wake(left)
-		return
-	}
-	able := slices.DeleteFunc(slices.Clone(ic.hostIDs), func(id haven.HostID) bool {
-		h, view := s.Hosts[id], ic.in.Hosts[id]
-		return h.Role == haven.RoleWitness || !view.Connected || view.Verdict != haven.VerdictHealthy
-	})
-	if len(able) == 0 {
-		return
-	}
-	to := able[ic.handOvers%len(able)]
-	if ic.begin(HandOver{To: to}) {
-		ic.handOvers, ic.lastHandOver = ic.handOvers+1, ic.now
-	}
-}
-
-// handOverDone handles the result of a hand-over. If the host has no vote, the next one is tried at
-// once, until all have been tried.
-func (ic *inventoryCache) handOverDone(d Done) {
-	if d.Err != nil && ic.handOvers%len(ic.hostIDs) != 0 {
-		ic.lastHandOver = time.Time{}
-	}
-}
 
 // Bounds of stopping VMs on one host.
 const (
@@ -233,86 +213,6 @@ func (rp *responder) responseHold(s *ledger.State, h *ledger.Host, view HostView
 	return haven.Hold{}
 }
 
-// freeMemory is the memory left on each host that accepts VMs, in MiB.
-type freeMemory map[haven.HostID]uint64
-
-// take takes room for one VM where most is left, if there is enough.
-func (r freeMemory) take(mib uint64) bool {
-	best := haven.HostID("")
-	for id, free := range r {
-		if free >= mib && (best == "" || cmp.Or(cmp.Compare(free, r[best]), cmp.Compare(best, id)) > 0) {
-			best = id
-		}
-	}
-	if best == "" {
-		return false
-	}
-	r[best] -= mib
-	return true
-}
-
-// spareMemory returns the memory that other hosts have left for the VMs of one host, so that no VM
-// is stopped with nowhere to go. VMs that wait for a host, and those being stopped for a restart
-// elsewhere, come first.
-func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
-	left := freeMemory{}
-	for _, c := range Candidates(s, pl.in, pl.cfg) {
-		if c.ID != of && c.Refuses == "" {
-			left[c.ID] = c.FreeMiB
-		}
-	}
-	for _, id := range pl.vmIDs {
-		vm := s.VMs[id]
-		waits := vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && pl.startsElsewhere(s, vm)
-		r, treated := vm.Treated()
-		stops := vm.Owner != of && pl.pendingStops(vm) > 0 || treated && r.Do == ledger.TreatStop
-		if waits || vm.Phase == ledger.PhaseOwned && stops {
-			left.take(vm.MemoryMiB)
-		}
-	}
-	return left
-}
-
-// startsElsewhere reports whether a waiting VM will take memory on another host as soon as it can.
-func (pl *placer) startsElsewhere(s *ledger.State, vm *ledger.VM) bool {
-	return vm.GaveUp == nil && !s.Kept(vm) && len(vm.Obstacles()) == 0 && s.PolicyOf(vm).Priority != haven.PriorityOff
-}
-
-// others returns the hosts that could take the VMs of a host now.
-func (pl *placer) others(s *ledger.State, h *ledger.Host) []vmrestart.PlanHost {
-	all := slices.DeleteFunc(Candidates(s, pl.in, pl.cfg), func(c vmrestart.PlanHost) bool { return c.ID == h.ID })
-	for i := range all {
-		all[i].Starting = 0 // one that waits for its turn has a place all the same
-	}
-	return all
-}
-
-// othersFor returns the hosts that could take one VM while the rest stay on its host. A group that
-// must stay together keeps it there.
-func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost {
-	all := Candidates(s, pl.in, pl.cfg)
-	leaving(s, all, vm)
-	for i := range all {
-		all[i].Starting = 0
-		if all[i].ID == vm.Owner {
-			all[i].Refuses = "it is to leave that host"
-		}
-	}
-	return all
-}
-
-// whyNoHost returns why none of the hosts may run a VM, or nothing if one may. It leaves free
-// memory to spareMemory.
-func (pl *placer) whyNoHost(s *ledger.State, vm *ledger.VM, others []vmrestart.PlanHost) string {
-	vms := []vmrestart.PlanVM{Wanted(s, vm, pl.cfg)}
-	vms[0].Lacks = pl.lacks(s, vm)
-	p := vmrestart.Plan(vms, pl.withDisks(s, vms, others), pl.cfg.Limits)[0]
-	if p.Host != "" || p.Hold == haven.HoldCapacity {
-		return ""
-	}
-	return cmp.Or(p.Why, p.Hold)
-}
-
 // stopRequests returns 1 for a VM that is being stopped, else 0.
 func (rp *responder) stopRequests(vm *ledger.VM) int {
 	if _, asked := rp.lastStop[stopOf(vm).Key()]; asked {
@@ -362,10 +262,6 @@ func (rp *responder) stopDone(s *ledger.State, act Stop, d Done) {
 	rp.holdVM(vm, unproved(why))
 }
 
-func unproved(why string) haven.Hold {
-	return haven.Hold{Reason: haven.HoldStoppedRunning, Detail: fmt.Sprintf("it was to be stopped on its host, and is not proved gone: %s; it is asked again; when the host is off, say so: haven fence confirm", why)}
-}
-
 // stopping reports whether a VM's owner is being asked to stop it.
 func (rp *responder) stopping(s *ledger.State, vm *ledger.VM) bool {
 	h := s.Hosts[vm.Owner]
@@ -383,11 +279,11 @@ func (rp *responder) wasReleased(s *ledger.State, vm *ledger.VM, view HostView) 
 	return in != nil && (in.Response == ResponseIsolation && rp.stopsIsolated(s, vm) || in.Response == ResponseStorageLost && rp.stopsLost(s, vm))
 }
 
-// maintenance is the hold of a host that an operator has in maintenance.
-func maintenance(h *ledger.Host) haven.Hold {
-	detail := "host is in maintenance by " + h.Maintenance.By
-	if h.Maintenance.Reason != "" {
-		detail += " (" + h.Maintenance.Reason + ")"
-	}
-	return haven.Hold{Reason: haven.HoldMaintenance, Detail: fmt.Sprintf("%s; 'haven maintenance off %s' or 'haven fence confirm %s' releases its VMs", detail, h.ID, h.ID)}
+// trackStorageLoss records since when a host's verdict has been storage-lost.
+func (rp *responder) trackStorageLoss(host haven.HostID) {
+	trackSince(rp.storageLostSince, host, rp.in.Hosts[host].Verdict == haven.VerdictStorageLost, rp.now)
+}
+
+func (rp *responder) pruneStops() {
+	maps.DeleteFunc(rp.lastStop, func(_ string, at time.Time) bool { return rp.now.Sub(at) > time.Minute })
 }

@@ -11,6 +11,27 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
+// shutdownHandler shuts guests down for planned work on their host, and holds those that went
+// down with it.
+type shutdownHandler struct {
+	*stepContext
+	inventories *inventoryCache
+	migrations  *migrator
+
+	leavingSince map[haven.HostID]time.Time // since when a host has been shutting down
+	requests     map[haven.VMID]*shutdownRequest
+}
+
+func newShutdownHandler(sc *stepContext, inventories *inventoryCache, migrations *migrator) *shutdownHandler {
+	return &shutdownHandler{
+		stepContext:  sc,
+		inventories:  inventories,
+		migrations:   migrations,
+		leavingSince: map[haven.HostID]time.Time{},
+		requests:     map[haven.VMID]*shutdownRequest{},
+	}
+}
+
 // ShutdownPolicy says what becomes of the VMs of a host that shuts down.
 type ShutdownPolicy string
 
@@ -175,38 +196,6 @@ func (sh *shutdownHandler) goingDown(s *ledger.State, vm *ledger.VM, view HostVi
 	return yes && slices.Contains(view.Released, vm.ID)
 }
 
-// recordShutOff records that a host that shut down is off. Its VMs stay assigned to it, but other
-// VMs need not wait for its report. It is treated as a dead host only if it took down VMs that were
-// to restart elsewhere.
-func (ih *incidentHandler) recordShutOff(s *ledger.State, h *ledger.Host, view HostView) {
-	if view.Verdict != haven.VerdictShutdown || !view.Off || view.Connected || h.ProvedDead() {
-		return
-	}
-	if n := ih.countLeftBehind(s, h); n > 0 {
-		ih.proveShutOff(s, h, view, n)
-		return
-	}
-	if h.Over() {
-		return
-	}
-	ih.propose(ledger.ProveOff{Proof: haven.Proof{
-		Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now,
-		Detail: "it shut down, and its BMC says that it is off", Evidence: view.Evidence,
-	}})
-}
-
-// countLeftBehind counts the VMs of a shut-down host that were to restart elsewhere, and are not
-// confirmed stopped.
-func (ih *incidentHandler) countLeftBehind(s *ledger.State, h *ledger.Host) int {
-	n := 0
-	for _, vm := range s.VMs {
-		if vm.Owner == h.ID && ih.shutdowns.leftBehind(s, vm) {
-			n++
-		}
-	}
-	return n
-}
-
 // leftBehind reports whether a VM went down with a host that should have released it first.
 func (sh *shutdownHandler) leftBehind(s *ledger.State, vm *ledger.VM) bool {
 	h, view := s.Hosts[vm.Owner], sh.in.Hosts[vm.Owner]
@@ -220,23 +209,6 @@ func (sh *shutdownHandler) failsOver(s *ledger.State, h *ledger.Host) bool {
 	policy := sh.cfg.OnShutdown[h.ID]
 	stay := h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown
 	return s.Disarm == nil && !stay && (policy == ShutdownFailover || policy == ShutdownMigrate)
-}
-
-// proveShutOff frees the VMs of a host that shut down, on its BMC's proof that it is off.
-func (ih *incidentHandler) proveShutOff(s *ledger.State, h *ledger.Host, view HostView, vms int) {
-	in := s.Incidents[h.Incident]
-	why := fmt.Sprintf("it shut down with %d VMs that were to be started elsewhere, and its BMC says that it is off", vms)
-	if in == nil {
-		in = &ledger.Incident{ID: ih.incidentID(s, h), Host: h.ID, Boot: h.Boot}
-		ih.propose(ledger.OpenIncident{ID: in.ID, Host: h.ID, Boot: h.Boot, Verdict: view.Verdict, Entry: ih.entry(view.Evidence, "%s", why)})
-	}
-	ih.propose(ledger.ProveDead{
-		ID:    in.ID,
-		Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: why, Evidence: view.Evidence},
-		Entry: ih.entry(view.Evidence, "proved off: %s", why),
-	})
-	ih.notice(Notice{Kind: "host-proved-dead", Host: h.ID, Incident: in.ID, Text: why})
-	ih.wake(time.Millisecond)
 }
 
 // offPatience is how long a host may take to go off, and its BMC to say so, once its guests
@@ -278,31 +250,4 @@ func (sh *shutdownHandler) holdAway(s *ledger.State, vm *ledger.VM) {
 		what = fmt.Sprintf("; %[1]s is off: power it on, or have its VMs started elsewhere: haven fence confirm %[1]s --force --reason \"how you know\" --by NAME", h.ID)
 	}
 	sh.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "it went down with its host and waits for it, as response.shutdown says" + what})
-}
-
-// lastHostWait is how long VMs wait for the host with which they went down, when it has
-// booted and does not take VMs yet.
-const lastHostWait = 5 * time.Second
-
-// waitsForLastHost reports whether a VM waits for the host that it went down with. An agent accepts
-// VMs only once it knows that it is registered, a moment after its registration freed them.
-func (rs *restarter) waitsForLastHost(s *ledger.State, vm *ledger.VM) bool {
-	h, view := s.Hosts[vm.Freed.Host], rs.in.Hosts[vm.Freed.Host]
-	left := lastHostWait - rs.now.Sub(rs.inventories.phaseSince(vm.ID))
-	if vm.Freed.By != ledger.FreedByReboot || left <= 0 || refuses(s, h, view) == "" || h.Maintenance != nil || h.Fenced != nil || view.Quarantine != "" {
-		return false
-	}
-	rs.wake(left)
-	return true
-}
-
-// shutdownAdvice returns what an operator can do about the first silent host that shut down and
-// that no device proves off.
-func (ic *inventoryCache) shutdownAdvice(silent []haven.HostID) string {
-	for _, id := range silent {
-		if ic.in.Hosts[id].Verdict == haven.VerdictShutdown {
-			return fmt.Sprintf("; %s shut down, and no device proves that it is off; if it is, say so, and its own VMs start elsewhere too: haven fence confirm %s --force --reason \"how you know\" --by NAME", id, id)
-		}
-	}
-	return ""
 }

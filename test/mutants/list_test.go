@@ -28,11 +28,11 @@ func mutants() []mutant {
 			old: "b.closed, b.calm = true, moment{}", new: "b.calm = moment{}", tests: "detector",
 		},
 		{
-			name: "a disarmed cluster fences", promise: "P6", file: "internal/recovery/incident.go",
+			name: "a disarmed cluster fences", promise: "P6", file: "internal/recovery/fence.go",
 			old: "\tif s.Disarm != nil {\n\t\treturn disarmed(s)\n\t}\n\tif h.Maintenance != nil {", new: "\tif h.Maintenance != nil {", tests: "internal/recovery internal/testkit/sim",
 		},
 		{
-			name: "the limit on power-downs is ignored", promise: "P6", file: "internal/recovery/incident.go",
+			name: "the limit on power-downs is ignored", promise: "P6", file: "internal/recovery/fence.go",
 			old: "\tif may.Allowed {\n", new: "\tif true {\n", tests: "internal/recovery",
 		},
 		{
@@ -84,7 +84,7 @@ func mutants() []mutant {
 			old: "if len(running) == 0 {", new: "if true {", tests: "internal/agent", only: "TestUnfence",
 		},
 		{
-			name: "a resumed attempt is taken off the cap", promise: "P6", file: "internal/recovery/incident.go",
+			name: "a resumed attempt is taken off the cap", promise: "P6", file: "internal/recovery/fence.go",
 			old: " && attempt.Term == fc.in.Term", new: "", tests: "internal/recovery", only: "TestNothingSentOnlyInOwnAttempt",
 		},
 		{
@@ -132,7 +132,7 @@ func mutants() []mutant {
 			old: "MayOutlive: h.MayOutlive,", new: "", tests: "internal/agent",
 		},
 		{
-			name: "VMs do not wait for a beat that may outlive the proof", promise: "P1", file: "internal/recovery/place.go",
+			name: "VMs do not wait for a beat that may outlive the proof", promise: "P1", file: "internal/recovery/restart.go",
 			old: "case view.MayOutlive:", new: "case false:", tests: "internal/recovery",
 		},
 		{
@@ -199,7 +199,7 @@ func mutants() []mutant {
 			old: "margin, lookedAgain)", new: "margin, lastKnown)", tests: "detector",
 		},
 		{
-			name: "a VM that its user stopped is started again", promise: "P4", file: "internal/recovery/vm.go",
+			name: "a VM that its user stopped is started again", promise: "P4", file: "internal/recovery/monitor.go",
 			old: "case info.Standing() == haven.StandingStopped && !mon.responses.wasReleased(s, vm, view):", new: "case false:", tests: "internal/recovery",
 		},
 		{

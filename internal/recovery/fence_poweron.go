@@ -35,14 +35,6 @@ const (
 	blinkEvery = 4 * time.Minute
 )
 
-// action is what is configured to be done to a failed host.
-func (c *Config) action(host haven.HostID) haven.FenceAction {
-	if a, ok := c.Actions[host]; ok {
-		return a
-	}
-	return c.Action
-}
-
 // powerOn advances the power-on half of the action "reboot". It reports whether the incident must
 // stay open for it.
 func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered int) bool {
@@ -245,5 +237,12 @@ func (fc *fencer) prunePowerOns(s *ledger.State) {
 			delete(fc.lastBlink, id)
 			delete(fc.blinkReported, id)
 		}
+	}
+}
+
+// trackOff records since when each host's boot has been over.
+func (fc *fencer) trackOff(s *ledger.State) {
+	for id, h := range s.Hosts {
+		trackSince(fc.offSince, id, h.Over(), fc.now)
 	}
 }

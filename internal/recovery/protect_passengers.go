@@ -112,14 +112,6 @@ func (pr *protector) findPassenger(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// lostWithSource ends the migration of a VM that Haven will not start and that the target does not
-// have.
-func (mg *migrator) lostWithSource(s *ledger.State, vm *ledger.VM) {
-	mig := vm.Moving()
-	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, mg.inventories.phaseSince(vm.ID))
-	mg.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: mg.now, Detail: "its host died; it is not protected, and nobody starts it"})
-}
-
 // neverArrived says whether what a host has of a passenger is left of a migration whose source
 // died, and is back. No start elsewhere will make that definition stale.
 func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {

@@ -50,10 +50,6 @@ func mayListNeeds(vm *ledger.VM, info haven.VMInfo) bool {
 	return vm.NeedsEpoch == 0 || info.State.Present()
 }
 
-// doubtsNeeds reports whether some host does not meet a VM's needs. The list is then read
-// again now and then, because the operator's fix may be on the VM's own host.
-func (pr *protector) doubtsNeeds(vm *ledger.VM) bool { return len(unmetBy(vm, pr.lacking, pr.in)) > 0 }
-
 // hostsLacking lists the hosts that do not meet some need. Usually there are few.
 func hostsLacking(in Input) (hosts []haven.HostID) {
 	for id, view := range in.Hosts {
@@ -155,13 +151,4 @@ func FirmwareProblem(vm *ledger.VM) haven.NeedCheck {
 		c.Remedy = fmt.Sprintf("bring %s back, or start it with %s: haven vm retry %s --accept-firmware-loss", vm.LastHost, instead, vm.Name)
 	}
 	return c
-}
-
-// awaitsNotes reports whether the target is about to report a start that the inventory shows
-// already. Only that report says whether the VM had to be adapted to its new host.
-func (rs *restarter) awaitsNotes(vm *ledger.VM, target HostView) bool {
-	working := slices.ContainsFunc(target.Orders, func(r haven.OrderReport) bool {
-		return r.Order == vm.Order.ID && r.Status == haven.OrderAccepted
-	})
-	return working && len(vm.Facts.Needs.Host) > 0 && rs.now.Sub(rs.inventories.phaseSince(vm.ID)) < notesWithin
 }

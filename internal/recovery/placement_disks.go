@@ -222,3 +222,9 @@ func (pl *placer) disksAt(host haven.HostID) vmrestart.Offer {
 	}
 	return vmrestart.Offer{Known: true, Names: there}
 }
+
+// diskState returns a host's last answer about a disk, and whether there is one.
+func (pl *placer) diskState(host haven.HostID, disk string) (diskCheck, bool) {
+	check, known := pl.disks.byHost[host][disk]
+	return check, known
+}

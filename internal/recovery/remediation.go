@@ -10,6 +10,24 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
+// remediator resumes, resets or stops VMs that are paused or hung on their host.
+type remediator struct {
+	*stepContext
+	locations *vmLocator
+	placement *placer
+
+	attempts map[haven.VMID]remedyAttempts // of the remedies in progress
+}
+
+func newRemediator(sc *stepContext, locations *vmLocator, placement *placer) *remediator {
+	return &remediator{
+		stepContext: sc,
+		locations:   locations,
+		placement:   placement,
+		attempts:    map[haven.VMID]remedyAttempts{},
+	}
+}
+
 // Treat asks a host's agent to treat a VM that is there and does not go on.
 type Treat struct {
 	Host  haven.HostID
@@ -62,98 +80,6 @@ func (rm *remediator) diagnose(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	case haven.StandingPaused, haven.StandingMoved, haven.StandingStopped, haven.StandingFailed, haven.StandingUnknown:
 	}
 	return haven.Hold{}
-}
-
-// interruptedHold returns the hold of a VM that somebody migrated by hand, and that has neither
-// left nor resumed. A migration in progress has none.
-func (vl *vmLocator) interruptedHold(vm *ledger.VM, info haven.VMInfo) haven.Hold {
-	halved := info.Reason == "postcopy-failed"
-	if !halved && (info.State == haven.VMMigrating || vl.comesBack(vm) && !vl.seenAsStale(vm)) { // Nothing is migrated onto a rest.
-		delete(vl.pausedSince, vm.ID)
-		delete(vl.staleEpoch, vm.ID)
-		return haven.Hold{}
-	}
-	if vl.elsewhere(vm) != "" {
-		vl.staleEpoch[vm.ID] = vm.Epoch
-		delete(vl.ranOn, vm.ID)
-	}
-	if vl.pausedSince[vm.ID].IsZero() {
-		vl.pausedSince[vm.ID] = vl.now
-	}
-	misleads := vm.Hold.Reason == haven.HoldPaused && vl.seenAsStale(vm) // Its advice to resume must go at once (P1).
-	if left := vl.cfg.UnknownAfter - vl.now.Sub(vl.pausedSince[vm.ID]); left > 0 && !misleads {
-		vl.wake(left)
-		if vm.Hold.Reason == haven.HoldPaused || vm.Hold.Reason == haven.HoldRest {
-			return vm.Hold // an earlier master's
-		}
-		return haven.Hold{}
-	}
-	switch at := vl.elsewhere(vm); {
-	case halved:
-		return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration broke off half-way, and each end has a part of its memory: end neither; virsh migrate --postcopy-resume goes on with it"}
-	case at != "" || vl.hasStaleCopy(vm):
-		return staleCopyHold(vm, at)
-	}
-	return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration broke off and left it paused; when no other host has a copy of it: virsh resume " + vm.Name}
-}
-
-// staleCopyHold returns the hold of a VM that ran on at another host, and still runs there unless
-// at is empty.
-func staleCopyHold(vm *ledger.VM, at haven.HostID) haven.Hold {
-	where := "it went on on another host, and is not seen there any more"
-	if at != "" {
-		where = "it runs on " + string(at)
-	}
-	return haven.Hold{Reason: haven.HoldRest, Detail: fmt.Sprintf(
-		"%s; what %s has, paused, %s", where, vm.Owner, legacyRest)}
-}
-
-// stateUnknown reports whether a host may have a VM and does not know its state.
-func stateUnknown(inv haven.Inventory, id haven.VMID) bool {
-	info, _ := inv.Find(id)
-	return inv.Has(id) != haven.No && info.Standing() == haven.StandingUnknown
-}
-
-// trackRunElsewhere looks for a migrating VM whose owner cannot report its state. If the VM runs
-// elsewhere, whatever the owner has is a stale copy, and any advice to resume it must be withdrawn
-// at once (P1). That lasts until the VM migrates again, possibly back to its owner; see trackVisit.
-func (vl *vmLocator) trackRunElsewhere(vm *ledger.VM) {
-	if !vm.Migrating {
-		return
-	}
-	at := vl.elsewhere(vm)
-	if info, _ := vl.latest(at).Find(vm.ID); at == "" || strings.HasPrefix(info.Reason, "postcopy") {
-		return // In post-copy it runs there and needs the memory that its owner has.
-	}
-	if !vl.seenAsStale(vm) || vl.ranOn[vm.ID] != "" {
-		vl.staleEpoch[vm.ID], vl.ranOn[vm.ID] = vm.Epoch, at
-	}
-	if vm.Hold.Reason == haven.HoldPaused {
-		vl.holdVM(vm, staleCopyHold(vm, at))
-	}
-}
-
-// hasStaleCopy reports whether a VM ran on elsewhere and left a paused copy on its owner. That
-// stays true when the VM no longer runs anywhere: the copy would corrupt the disks (P1), and
-// destroying it does not mean that the user stopped the VM (P7). While a VM that left its owner is
-// being searched for, that hold replaces the stale copy's; see followMove.
-func (vl *vmLocator) hasStaleCopy(vm *ledger.VM) bool {
-	return vm.Migrating && (vl.seenAsStale(vm) || vm.Hold.Reason == haven.HoldMigrating)
-}
-
-// seenAsStale reports whether a master saw a VM run elsewhere while its owner had it paused. The
-// hold shows what an earlier master saw.
-func (vl *vmLocator) seenAsStale(vm *ledger.VM) bool {
-	epoch, seen := vl.staleEpoch[vm.ID]
-	return seen && epoch == vm.Epoch || vm.Hold.Reason == haven.HoldRest || isLegacyRest(vm.Hold)
-}
-
-// comesBack reports whether another host is migrating a VM to its owner.
-func (vl *vmLocator) comesBack(vm *ledger.VM) bool {
-	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
-		info, _ := vl.latest(id).Find(vm.ID)
-		return id != vm.Owner && info.State == haven.VMMigrating
-	})
 }
 
 // failedDisk describes which disk of a VM failed, as far as is known. libvirt reports only that one
@@ -376,3 +302,5 @@ func (rm *remediator) remedyDone(s *ledger.State, act Treat, d Done) {
 		rm.holdVM(vm, unproved(d.Detail))
 	}
 }
+
+func (rm *remediator) pruneRemedy(id haven.VMID) { delete(rm.attempts, id) }

@@ -286,3 +286,9 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 	mg.notice(Notice{Kind: "vm-moves", Host: p.Host, VM: vm.ID, About: fmt.Sprint(n), Text: fmt.Sprintf("%s moves from %s to %s: %s", vm.Name, vm.Owner, p.Host, p.Why)})
 	mg.wake(time.Millisecond)
 }
+
+// recentlyBlocked reports whether a VM was found unable to migrate a moment ago.
+func (mg *migrator) recentlyBlocked(id haven.VMID) bool {
+	at, found := mg.lastBlocked[id]
+	return found && mg.now.Sub(at) <= immobileFor
+}

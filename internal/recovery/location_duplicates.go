@@ -40,22 +40,6 @@ func (vl *vmLocator) findCopies(s *ledger.State) {
 	}
 }
 
-// trackVisit records that a VM is arriving on, or leaving, a host that is not its owner.
-func (vl *vmLocator) trackVisit(host haven.HostID, info haven.VMInfo) {
-	switch {
-	case info.State == haven.VMMigrating || info.Standing() == haven.StandingMoved:
-		if vl.visiting[info.ID] == host {
-			delete(vl.visiting, info.ID)
-		}
-		if vl.ranOn[info.ID] == host {
-			delete(vl.ranOn, info.ID)
-			delete(vl.staleEpoch, info.ID)
-		}
-	case info.State.Present() && info.State != haven.VMUnknown:
-		vl.visiting[info.ID] = host
-	}
-}
-
 // canWrite says whether a VM is one of its own, and not one end of a migration.
 func canWrite(info haven.VMInfo) bool {
 	standing := info.Standing()
@@ -144,3 +128,6 @@ func (vl *vmLocator) nameOf(id haven.VMID, at []haven.HostID) string {
 func (vl *vmLocator) allConnected(s *ledger.State) bool {
 	return !slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool { return !vl.in.Hosts[id].Connected })
 }
+
+// isDuplicate reports whether this step found that a VM runs, or may still run, on two hosts.
+func (vl *vmLocator) isDuplicate(id haven.VMID) bool { return vl.duplicates[id] }

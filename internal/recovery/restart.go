@@ -12,6 +12,33 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
+// restarter starts freed VMs: it chooses a host for each, commits an order, and follows the
+// order to its end. Only Machine calls it, and the other parts see its work in the ledger and in
+// the step's commands. Another way to restart VMs can therefore take its place.
+type restarter struct {
+	*stepContext
+	inventories *inventoryCache
+	locations   *vmLocator
+	placement   *placer
+	migrations  *migrator
+
+	lastSent map[haven.OrderID]time.Time
+}
+
+func newRestarter(
+	sc *stepContext, inventories *inventoryCache, locations *vmLocator,
+	placement *placer, migrations *migrator,
+) *restarter {
+	return &restarter{
+		stepContext: sc,
+		inventories: inventories,
+		locations:   locations,
+		placement:   placement,
+		migrations:  migrations,
+		lastSent:    map[haven.OrderID]time.Time{},
+	}
+}
+
 // queued is a VM that may be given to a host now, with the hosts' confirmations that they do not
 // have it.
 type queued struct {
@@ -200,17 +227,6 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 	return true
 }
 
-// mayBeOutside gives up a VM whose host died while somebody was migrating it by hand, if no host of
-// the cluster was the target. It may have arrived outside the cluster (P1).
-func (vl *vmLocator) mayBeOutside(vm *ledger.VM) bool {
-	died := vm.Freed.By == ledger.FreedByProof || vm.Freed.By == ledger.FreedByReboot
-	if !died || !vm.Migrating || vm.Forgiven >= vm.Epoch || vl.reachedCluster(vm) {
-		return false
-	}
-	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: fmt.Sprintf("it was being migrated away from %s when that host died, and was seen on no other host of the cluster; it may run outside", vm.Owner), At: vl.now, Restored: true})
-	return true
-}
-
 // ready reports whether a freed VM may be given to a host now, and returns the hosts'
 // confirmations.
 func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) ([]ledger.Absence, bool) {
@@ -242,47 +258,6 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	return said.absent, true
 }
 
-// someOf names the first few of some hosts: after a power cut each VM may wait for hundreds.
-func someOf(hosts []haven.HostID) string {
-	const few = 8
-	if len(hosts) > few {
-		return fmt.Sprintf("%v and %d more", hosts[:few], len(hosts)-few)
-	}
-	return fmt.Sprint(hosts)
-}
-
-// whyUnknown explains why a host that is alive cannot confirm that it lacks a VM, and what ends
-// that (P9).
-func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, silent []haven.HostID) string {
-	for _, host := range silent {
-		if slices.Contains(ic.startedByHand(s, s.Hosts[host]), id) {
-			return fmt.Sprintf("; it was started by hand on %[1]s, whose agent does not run: start havend there; if the host is off, say so: haven fence confirm %[1]s --reason \"how you know\" --by NAME", host)
-		}
-		if info, ok := ic.replies[host].inv.Find(id); ok && info.State == haven.VMUnknown && info.Reason != "" {
-			return fmt.Sprintf("; %s: %s", host, info.Reason)
-		}
-		if view := ic.in.Hosts[host]; view.Connected && !view.Inventory.Complete && view.Inventory.Why != "" {
-			return fmt.Sprintf("; %s cannot tell which VMs it has (%s): start or restart libvirtd there, or power the host off", host, view.Inventory.Why)
-		}
-	}
-	return ""
-}
-
-// followManualStart looks for a VM that Haven is not starting but that somebody started by hand.
-// From then on it is protected on that host.
-func (vl *vmLocator) followManualStart(s *ledger.State, vm *ledger.VM) {
-	at := vl.copies[vm.ID]
-	if len(at) != 1 {
-		return
-	}
-	if info, _ := vl.in.Hosts[at[0]].Inventory.Find(vm.ID); info.State != haven.VMRunning {
-		return // a copy that a migration left, for example
-	}
-	if said := vl.inventories.presenceOf(s, vm); said.complete() && slices.Equal(said.present, at) {
-		vl.adopt(s, vm, said, "already")
-	}
-}
-
 // contradictionHold returns the hold of a VM that a proof freed, while its host shows activity from
 // the boot that was proved dead (P1). An order that was already sent cannot be recalled.
 func (rs *restarter) contradictionHold(s *ledger.State, vm *ledger.VM) haven.Hold {
@@ -304,130 +279,18 @@ func (rs *restarter) contradictionHold(s *ledger.State, vm *ledger.VM) haven.Hol
 	return haven.Hold{}
 }
 
-// order commits the order that gives a VM to a host.
-func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement, absent []ledger.Absence) {
-	h := s.Hosts[p.Host]
-	epoch := vm.Epoch + 1
-	o := haven.Order{
-		ID: ledger.OrderID(vm.ID, epoch), VM: vm.ID, Name: vm.Name, Epoch: epoch, Incident: vm.Incident,
-		Target: h.ID, TargetBoot: h.Boot, TargetState: h.State, Term: rs.in.Term,
-		DefinitionSHA: vm.Definition.SHA, MemoryMiB: vm.MemoryMiB,
-	}
-	listed, roll := s.Fold(vm, absent)
-	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, At: rs.now})
-	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s goes to %s: %s", vm.Name, h.ID, p.Why)})
-	rs.wake(time.Millisecond)
-}
+// lastHostWait is how long VMs wait for the host with which they went down, when it has
+// booted and does not take VMs yet.
+const lastHostWait = 5 * time.Second
 
-// sendEvery is how often an order that is out is sent, which also asks how it
-// stands.
-const sendEvery = time.Second
-
-// followOrder follows an order until it ends. It stays with its target until the target reports the
-// result or is proved dead.
-func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
-	o := vm.Order
-	h := s.Hosts[o.Target]
-	if h == nil || h.ProvedDead() || h.Boot != o.TargetBoot || rs.reported(o.ID) {
-		return
-	}
-	view := rs.in.Hosts[o.Target]
-	for _, r := range view.Orders {
-		if r.Order == o.ID && view.Connected && rs.report(s, vm, r) {
-			return
-		}
-	}
-	if view.Connected && view.Inventory.Has(vm.ID) == haven.Yes && !rs.awaitsNotes(vm, view) {
-		rs.foundRunning(s, vm)
-	}
-	late := rs.now.Sub(rs.inventories.phaseSince(vm.ID)) > rs.cfg.UnknownAfter
-	switch why := whyOrderUnknown(h, o, view, s.Generation); {
-	case why != "" && (late || h.State != o.TargetState):
-		rs.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf("order %s is at %s, %s", o.ID, o.Target, why)})
-	case why == "" && vm.Hold.Reason == haven.HoldOrderUnknown:
-		rs.holdVM(vm, haven.Hold{})
-	}
-	if h.State != o.TargetState {
-		return // nobody is there who could take it
-	}
-	if last, ok := rs.lastSent[o.ID]; ok && rs.now.Sub(last) < sendEvery {
-		rs.wake(sendEvery - rs.now.Sub(last))
-		return
-	}
-	if rs.begin(Send{Order: o.ID, VM: vm.ID, Host: o.Target}) {
-		rs.lastSent[o.ID] = rs.now
-	}
-}
-
-// whyOrderUnknown returns why the status of an order is unknown, or nothing.
-func whyOrderUnknown(h *ledger.Host, o *ledger.OrderRecord, view HostView, generation uint64) string {
-	switch {
-	case h.State != o.TargetState:
-		// Nobody knows what the agent that had the order began, and a start that
-		// waits in the VM manager shows nowhere.
-		return "whose agent lost its data directory since; a start of the VM there by hand, or a reboot of the host, ends this"
-	case !view.Connected:
-		return "which does not answer; it stays there until the host answers or is proved dead"
-	case o.Status == haven.OrderNone && view.Refuses != "":
-		return "which answers, but has not taken it: " + view.Refuses
-	case o.Status == haven.OrderNone:
-		return "which answers, but has not taken it"
-	case o.Term.Generation < generation:
-		// It stands no more, so its target does not try again, which alone would tell.
-		return "which has not learnt what became of a start from before the ledger was restored; a reboot of the host ends this, or, when the VM runs nowhere, a start there by hand"
-	case o.Status == haven.OrderUnknown:
-		return "which does not know what became of it: " + o.Detail
-	}
-	return ""
-}
-
-// foundRunning ends an order whose report was lost, from an inventory of the target requested after
-// the order.
-func (rs *restarter) foundRunning(s *ledger.State, vm *ledger.VM) {
-	inv, ok := rs.inventories.query(vm.Order.Target, rs.inventories.phaseSince(vm.ID))
-	if !ok || inv.Boot != vm.Order.TargetBoot {
-		return
-	}
-	if info, listed := inv.Find(vm.ID); listed && info.State == haven.VMRunning {
-		rs.report(s, vm, haven.OrderReport{Boot: inv.Boot, State: vm.Order.TargetState, Order: vm.Order.ID, VM: vm.ID, Epoch: vm.Epoch, Status: haven.OrderStarted, Detail: "found running"})
-	}
-}
-
-// sendDone handles the target's answer to an order.
-func (rs *restarter) sendDone(s *ledger.State, act Send, d Done) {
-	vm := s.VMs[act.VM]
-	if d.Err != nil || d.Report == nil || vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != act.Order {
-		return
-	}
-	rs.report(s, vm, *d.Report)
-}
-
-// reported reports whether this step has already recorded an order's status.
-func (rs *restarter) reported(id haven.OrderID) bool {
-	return slices.ContainsFunc(rs.out.Commands, func(c ledger.Command) bool {
-		earlier, ok := c.(ledger.ReportOrder)
-		return ok && earlier.Report.Order == id
-	})
-}
-
-// report records an order's status, and reports whether that ends the order.
-func (rs *restarter) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport) bool {
-	o := vm.Order
-	mayFree := r.State == o.TargetState || (r.Status != haven.OrderRefused && r.Status != haven.OrderFailed)
-	if r.Order != o.ID || r.Boot != o.TargetBoot || !mayFree || r.Status == haven.OrderNone || (r.Status == o.Status && r.Detail == o.Detail) {
+// waitsForLastHost reports whether a VM waits for the host that it went down with. An agent accepts
+// VMs only once it knows that it is registered, a moment after its registration freed them.
+func (rs *restarter) waitsForLastHost(s *ledger.State, vm *ledger.VM) bool {
+	h, view := s.Hosts[vm.Freed.Host], rs.in.Hosts[vm.Freed.Host]
+	left := lastHostWait - rs.now.Sub(rs.inventories.phaseSince(vm.ID))
+	if vm.Freed.By != ledger.FreedByReboot || left <= 0 || refuses(s, h, view) == "" || h.Maintenance != nil || h.Fenced != nil || view.Quarantine != "" {
 		return false
 	}
-	if rs.reported(o.ID) {
-		return true
-	}
-	h := s.Hosts[o.Target]
-	rs.propose(ledger.ReportOrder{Report: r, Host: h.ID, At: rs.now})
-	if !r.Status.Final() {
-		return false
-	}
-	rs.wake(time.Millisecond)
-	if n := len(vm.Attempts); !r.Locked || n == 0 || !vm.Attempts[n-1].Locked { // each 2 s the same is no news
-		rs.notice(Notice{Kind: "vm-" + string(r.Status), Alarm: r.Status != haven.OrderStarted, Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(r.Epoch), Text: vm.Name + " on " + string(h.ID) + ": " + string(r.Status) + " " + r.Detail})
-	}
+	rs.wake(left)
 	return true
 }

@@ -1,0 +1,223 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// alerter notifies operators of holds, and of what waits for them. It changes nothing.
+type alerter struct {
+	*stepContext
+
+	holds          map[holdKey]*holdRecord
+	announced      map[Notice]announcement
+	disarmWaitsFor string // the work in progress that delays a disarm
+}
+
+func newAlerter(sc *stepContext) *alerter {
+	return &alerter{
+		stepContext: sc,
+		holds:       map[holdKey]*holdRecord{},
+	}
+}
+
+// holdKey names a hold across steps.
+type holdKey struct{ of, id, reason string }
+
+// holdRecord is what this master remembers of a hold.
+type holdRecord struct {
+	held    Held
+	since   time.Time
+	alarmed time.Time
+	// ended is set while the hold is gone and that is not announced yet.
+	ended time.Time
+}
+
+// namedHolds is how many VMs one alarm names.
+const namedHolds = 5
+
+// watchHolds notifies of holds that begin, end or last. Incident timelines also show the beginnings
+// and ends; this serves the log, and the holds that have no timeline.
+func (al *alerter) watchHolds(s *ledger.State) {
+	now := map[holdKey]bool{}
+	for _, h := range Holds(s, al.in.Brakes) {
+		key := holdKey{h.Of, h.ID, h.Hold.Reason}
+		now[key] = true
+		memo := al.holds[key]
+		if memo == nil || !memo.ended.IsZero() {
+			// The stamp is of whoever was master then; it only ever makes a hold older.
+			since := al.now
+			if at := h.Hold.Since; !at.IsZero() && at.Before(since) {
+				since = at
+			}
+			memo = &holdRecord{since: since}
+			al.holds[key] = memo
+			al.holdBegins(h, memo.since)
+		}
+		memo.held = h
+	}
+	for _, key := range slices.SortedFunc(maps.Keys(al.holds), compareKeys) {
+		if now[key] {
+			continue
+		}
+		memo := al.holds[key]
+		if memo.ended.IsZero() {
+			memo.ended = al.now
+		}
+		if !al.stillDown(s, memo.held) {
+			al.holdOver(memo)
+			delete(al.holds, key)
+		}
+	}
+	al.alarmHolds()
+}
+
+// stillDown reports whether the VMs that a hold kept from running still do not run. The end
+// of the hold is not announced before they do: it would read as an all-clear.
+func (al *alerter) stillDown(s *ledger.State, h Held) bool {
+	switch h.Of {
+	case HeldIncident:
+		in := s.Incidents[haven.IncidentID(h.ID)]
+		return in != nil && in.Open() && (in.Proof != nil || !al.in.Hosts[in.Host].Connected)
+	case HeldVM:
+		vm := s.VMs[haven.VMID(h.ID)]
+		return vm != nil && vm.Desired == ledger.DesiredRunning && vm.Phase != ledger.PhaseOwned
+	case HeldCluster: // It may give way to another hold, as the start-up grace does.
+		return slices.ContainsFunc(s.OpenIncidents(), func(in *ledger.Incident) bool {
+			return in.Proof != nil || hasFailed(s, in, al.in.Hosts[in.Host])
+		})
+	}
+	return false
+}
+
+// holdBegins notifies of a hold that has no timeline.
+func (al *alerter) holdBegins(h Held, since time.Time) {
+	switch {
+	case h.Of == HeldHost && h.Hold.Reason == haven.HoldIdentity:
+		al.notice(Notice{Kind: "fence-device-mismatch", Alarm: true, Host: h.Host, About: begun("", since), Text: h.Hold.Detail})
+	case h.Of == HeldHost:
+		al.notice(Notice{Kind: "awaits-release", Alarm: true, Host: h.Host, About: begun("", since), Text: h.Hold.Detail})
+	case h.Of == HeldCluster:
+		al.notice(Notice{Kind: "brake-holds", Alarm: h.Hold.Reason != haven.HoldGrace, About: begun(h.Hold.Reason, since), Text: h.Hold.Reason + ": " + h.Hold.Detail})
+	}
+}
+
+// holdOver notifies that a hold has ended.
+func (al *alerter) holdOver(memo *holdRecord) {
+	h := memo.held
+	al.notice(Notice{
+		Kind: "hold-over", Host: h.Host, VM: vmOf(h), Incident: incidentOf(h), About: begun(h.Hold.Reason, memo.since),
+		Text: fmt.Sprintf("%sno longer held, %s: after %s", called(h), h.Hold.Reason, memo.ended.Sub(memo.since).Round(time.Second)),
+	})
+}
+
+// alarmHolds repeats an alarm for every hold that lasts. VM holds with the same reason share one
+// alarm: a rack that waits for capacity is one problem.
+func (al *alerter) alarmHolds() {
+	if al.cfg.HoldAlarmAfter <= 0 {
+		return
+	}
+	vms := map[string][]*holdRecord{}
+	for _, key := range slices.SortedFunc(maps.Keys(al.holds), compareKeys) {
+		memo := al.holds[key]
+		switch {
+		case !memo.ended.IsZero():
+		case key.reason == haven.HoldGrace || key.reason == haven.HoldStartAfter || key.of == HeldVM && key.reason == haven.HoldActionNone || !al.alarmDue(memo):
+		case key.of == HeldVM:
+			vms[key.reason] = append(vms[key.reason], memo)
+		default:
+			memo.alarmed = al.now
+			h := memo.held
+			al.notice(Notice{
+				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h), About: begun(key.reason, memo.since),
+				Text: fmt.Sprintf("held for %s, %s: %s; released by %s", al.now.Sub(memo.since).Round(time.Second), key.reason, h.Hold.Detail, Releases(key.reason)),
+			})
+		}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(vms)) {
+		al.alarmVMs(reason, vms[reason])
+	}
+}
+
+func (al *alerter) alarmVMs(reason string, memos []*holdRecord) {
+	var names []string
+	longest := al.now
+	for _, memo := range memos {
+		memo.alarmed = al.now
+		if memo.since.Before(longest) {
+			longest = memo.since
+		}
+		if len(names) < namedHolds {
+			names = append(names, memo.held.Name)
+		}
+	}
+	more := ""
+	if len(memos) > len(names) {
+		more = fmt.Sprintf(" and %d more", len(memos)-len(names))
+	}
+	al.notice(Notice{
+		Kind: "hold-lasts", Alarm: true, About: "vms/" + reason,
+		Text: fmt.Sprintf("held VMs: %d, %s, the longest for %s: %s%s; released by %s",
+			len(memos), reason, al.now.Sub(longest).Round(time.Second), strings.Join(names, ", "), more, Releases(reason)),
+	})
+}
+
+func (al *alerter) alarmDue(memo *holdRecord) bool {
+	if memo.alarmed.IsZero() {
+		return al.now.Sub(memo.since) >= al.cfg.HoldAlarmAfter
+	}
+	return al.now.Sub(memo.alarmed) >= al.cfg.HoldAlarmEvery
+}
+
+// watchDisarm notifies when a disarm that waited for work in progress takes effect.
+func (al *alerter) watchDisarm(s *ledger.State) {
+	pending := ""
+	if s.Disarm != nil {
+		pending = Finishing(s.DisarmPending())
+	}
+	switch {
+	case pending != "" && al.disarmWaitsFor == "":
+		al.notice(Notice{Kind: "disarm-pending", About: begun("", s.Disarm.At), Text: "disarmed by " + s.Disarm.By + "; pending: " + pending})
+	case pending == "" && al.disarmWaitsFor != "" && s.Disarm != nil:
+		al.notice(Notice{Kind: "disarmed", About: begun("", s.Disarm.At), Text: "what was under way is finished: nothing is fenced or started until 'haven arm'"})
+	}
+	al.disarmWaitsFor = pending
+}
+
+func compareKeys(a, b holdKey) int {
+	return cmp.Or(strings.Compare(a.of, b.of), strings.Compare(a.id, b.id), strings.Compare(a.reason, b.reason))
+}
+
+// begun names a hold and the minute in which it began: when it comes again it is
+// another one.
+func begun(reason string, since time.Time) string {
+	return strings.TrimPrefix(reason+"/"+since.UTC().Format("20060102T1504Z"), "/")
+}
+
+func vmOf(h Held) haven.VMID {
+	if h.Of == HeldVM {
+		return haven.VMID(h.ID)
+	}
+	return ""
+}
+
+func incidentOf(h Held) haven.IncidentID {
+	if h.Of == HeldIncident {
+		return haven.IncidentID(h.ID)
+	}
+	return ""
+}
+
+func called(h Held) string {
+	if h.Name != "" {
+		return h.Name + " is "
+	}
+	return ""
+}

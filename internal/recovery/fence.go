@@ -1,0 +1,261 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// fencer powers failed hosts off and on again, within the safety limits (P6).
+type fencer struct {
+	*stepContext
+
+	// These keep the results of acts until the ledger has them.
+	attemptEnds map[haven.IncidentID]ledger.EndFence
+	proofs      map[haven.IncidentID]ledger.ProveDead
+	powerOnEnds map[haven.IncidentID]ledger.EndOn
+
+	fenceBackoff   map[haven.IncidentID]backoff
+	powerOnBackoff map[haven.IncidentID]backoff
+	offSince       map[haven.HostID]time.Time // since when this master has known that a boot ended
+	lastBlink      map[haven.IncidentID]time.Time
+	blinkReported  map[haven.IncidentID]bool
+}
+
+func newFencer(sc *stepContext) *fencer {
+	return &fencer{
+		stepContext:    sc,
+		attemptEnds:    map[haven.IncidentID]ledger.EndFence{},
+		proofs:         map[haven.IncidentID]ledger.ProveDead{},
+		powerOnEnds:    map[haven.IncidentID]ledger.EndOn{},
+		fenceBackoff:   map[haven.IncidentID]backoff{},
+		powerOnBackoff: map[haven.IncidentID]backoff{},
+		offSince:       map[haven.HostID]time.Time{},
+		lastBlink:      map[haven.IncidentID]time.Time{},
+		blinkReported:  map[haven.IncidentID]bool{},
+	}
+}
+
+// awaitingProof is the hold of a host that cannot be fenced. It adds what its watchdog may
+// still prove, and what an operator can do.
+func awaitingProof(reason, why string, host haven.HostID, view HostView) haven.Hold {
+	watchdog := cmp.Or(view.Watchdog, "its watchdog is not armed")
+	return haven.Hold{
+		Reason: reason, Watchdog: watchdog,
+		Detail: fmt.Sprintf("%s; %s; if it is off, say so: haven fence confirm %s --reason \"how you know\" --by NAME", why, watchdog, host),
+	}
+}
+
+// provedFirst is how an attempt ends whose host was proved dead otherwise.
+const provedFirst = "another proof came first"
+
+// backoff counts failed attempts, and holds the last error and the time of the next attempt.
+type backoff struct {
+	n     int
+	after time.Time
+	why   string
+}
+
+// fence decides a power-off, unless something forbids it.
+func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+	if hold := fc.fenceHold(s, h, in, view); hold.Reason != "" {
+		fc.holdIncident(in, hold)
+		if hold.Reason == haven.HoldActionNone && h.Role != haven.RoleWitness {
+			fc.blink(in)
+		}
+		return
+	}
+	if r, ok := fc.fenceBackoff[in.ID]; ok && fc.now.Before(r.after) {
+		fc.wake(r.after.Sub(fc.now))
+		return
+	}
+	fc.propose(ledger.BeginFence{ID: in.ID, Attempt: ledger.FenceAttempt{
+		N: in.NextAttempt(), Action: haven.ActionOff, Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now,
+	}, Manual: fc.cfg.ManualRelease[h.ID]})
+	fc.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprint(in.NextAttempt()), Text: "power-off decided: " + view.Explanation})
+	fc.wake(time.Millisecond)
+}
+
+// fenceHold returns what forbids a power command for this host now (P6).
+func (fc *fencer) fenceHold(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
+	if s.Disarm != nil {
+		return disarmed(s)
+	}
+	if h.Maintenance != nil {
+		return maintenance(h)
+	}
+	if len(fc.in.Brakes) > 0 {
+		return fc.in.Brakes[0]
+	}
+	if view.Hold.Reason != "" {
+		return view.Hold
+	}
+	if view.NoFence != "" {
+		return haven.Hold{Reason: haven.HoldObserver, Detail: view.NoFence}
+	}
+	if h.Role == haven.RoleWitness {
+		return haven.Hold{Reason: haven.HoldActionNone, Detail: "it is a witness: it runs no VMs, and nothing is won by powering it off"}
+	}
+	switch fc.cfg.action(h.ID) {
+	case haven.ActionOff, haven.ActionReboot:
+	case haven.ActionBlink:
+		return awaitingProof(haven.HoldActionNone, "fencing.action is blink for this host: its identify light is made to blink, and nothing else", h.ID, view)
+	case haven.ActionNone, haven.ActionOn, haven.ActionStatus, haven.ActionTest:
+		fallthrough
+	default:
+		return awaitingProof(haven.HoldActionNone, "fencing.action is none for this host", h.ID, view)
+	}
+	if hold := wrongDevice(h); hold.Reason != "" {
+		return hold
+	}
+	if !fc.cfg.Devices[h.ID] {
+		return awaitingProof(haven.HoldNoDevice, "no fence device is configured", h.ID, view)
+	}
+	return fc.limitHold(s, in, view)
+}
+
+// limitHold checks the limits on power-offs. A further attempt on a host that was already counted
+// is not another power-off.
+func (fc *fencer) limitHold(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
+	may, whose := fc.cfg.Cap.Allow(fc.now, fc.history(s, ""), in.ID, in.Host), ""
+	if limit := fc.cfg.hostCap(in.Host); may.Allowed && limit.Count > 0 {
+		may, whose = limit.Allow(fc.now, fc.history(s, in.Host), in.ID, in.Host), "of this host, "
+	}
+	if may.Allowed {
+		return haven.Hold{}
+	}
+	if !may.Until.IsZero() {
+		fc.wake(may.Until.Sub(fc.now))
+	}
+	return awaitingProof(haven.HoldCap, whose+may.Why+"; it goes on by itself when the limit allows", in.Host, view)
+}
+
+// history returns the past power-offs of one host, or of all hosts.
+func (fc *fencer) history(s *ledger.State, of haven.HostID) []fencing.FenceRecord {
+	history := make([]fencing.FenceRecord, 0, len(s.Fences))
+	add := func(r fencing.FenceRecord) {
+		if of == "" || of == r.Host {
+			history = append(history, r)
+		}
+	}
+	for _, f := range s.Fences {
+		add(fencing.FenceRecord{Host: f.Host, Incident: f.Incident, At: f.At})
+	}
+	for _, c := range fc.out.Commands { // decided a moment ago
+		if b, ok := c.(ledger.BeginFence); ok {
+			add(fencing.FenceRecord{Host: s.Incidents[b.ID].Host, Incident: b.ID, At: b.Attempt.BegunAt})
+		}
+	}
+	return history
+}
+
+// fenceDone handles the result of a fence attempt.
+func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
+	in := s.Incidents[act.Incident]
+	if in == nil || !in.Open() {
+		return
+	}
+	detail := d.Detail
+	if d.Err != nil {
+		detail = d.Err.Error()
+	}
+	if in.Proof != nil && !proves(in, d) {
+		detail = provedFirst
+	}
+	// An earlier master may have sent a command in an attempt that this one only resumed.
+	attempt, pending := in.Pending()
+	nothingSent := d.NothingSent && pending && attempt.N == act.N && attempt.Term == fc.in.Term
+	fc.attemptEnds[in.ID] = ledger.EndFence{ID: in.ID, N: act.N, Proved: proves(in, d), Detail: detail, At: fc.now, NothingSent: nothingSent}
+	if in.Proof != nil || fc.keepProof(s, act, d) {
+		return
+	}
+	r := fc.fenceBackoff[in.ID]
+	r.n++
+	r.after = fc.now.Add(fencePause(r.n))
+	fc.fenceBackoff[in.ID] = r
+	hold := awaitingProof(haven.HoldFenceBlocked, fmt.Sprintf("%s; next attempt in %s", detail, fencePause(r.n)), in.Host, fc.in.Hosts[in.Host])
+	hold.Since = fc.now
+	fc.propose(ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: fc.entry(nil, "held, %s: %s", hold.Reason, hold.Detail)})
+	fc.notice(Notice{Kind: "fence-blocked", Alarm: true, Host: in.Host, Incident: in.ID, Text: hold.Detail})
+}
+
+// keepProof keeps the proof that a fence attempt produced, if any, until the ledger has it. A proof
+// is about a boot, so it counts whichever master began the attempt.
+func (fc *fencer) keepProof(s *ledger.State, act Fence, d Done) bool {
+	in := s.Incidents[act.Incident]
+	if in == nil || !in.Open() || in.Proof != nil || !proves(in, d) {
+		return false
+	}
+	fc.proofs[in.ID] = ledger.ProveDead{
+		ID: in.ID, Proof: *d.Proof, Entry: fc.entry(d.Proof.Evidence, "proved dead: %s", d.Proof.Detail), Manual: fc.cfg.ManualRelease[in.Host],
+	}
+	fc.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: in.Host, Incident: in.ID, Text: d.Proof.Detail})
+	return true
+}
+
+// unrecordedProof returns the proof from a fence attempt that the ledger does not have yet.
+func (fc *fencer) unrecordedProof(id haven.IncidentID) (ledger.ProveDead, bool) {
+	proof, ok := fc.proofs[id]
+	return proof, ok
+}
+
+// endIfFinished records the end of an incident's attempt n if its result is in, and reports
+// whether it was.
+func (fc *fencer) endIfFinished(id haven.IncidentID, n int) bool {
+	result, ok := fc.attemptEnds[id]
+	if !ok || result.N != n {
+		return false
+	}
+	fc.endAttempt(result)
+	return true
+}
+
+// endAfterProof ends attempt n of an incident that has a proof, unless it is still in flight.
+func (fc *fencer) endAfterProof(in *ledger.Incident, n int) {
+	if _, inFlight := fc.inFlight[Fence{Host: in.Host}.Key()]; !inFlight && !fc.endIfFinished(in.ID, n) {
+		fc.endAttempt(ledger.EndFence{ID: in.ID, N: n, Detail: provedFirst, At: fc.now})
+	}
+}
+
+// endAttempt records the end of a fence attempt.
+func (fc *fencer) endAttempt(e ledger.EndFence) {
+	fc.propose(e)
+	fc.wake(time.Millisecond)
+}
+
+// pruneAttempts drops the results that the ledger has, and the state of closed incidents.
+func (fc *fencer) pruneAttempts(s *ledger.State) {
+	for id := range fc.fenceBackoff {
+		if in := s.Incidents[id]; in == nil || !in.Open() {
+			delete(fc.fenceBackoff, id)
+		}
+	}
+	for id := range fc.proofs {
+		if in := s.Incidents[id]; in == nil || !in.Open() || in.Proof != nil {
+			delete(fc.proofs, id)
+		}
+	}
+	for id, end := range fc.attemptEnds {
+		in := s.Incidents[id]
+		if in == nil {
+			delete(fc.attemptEnds, id)
+		} else if attempt, pending := in.Pending(); !pending || attempt.N != end.N {
+			delete(fc.attemptEnds, id)
+		}
+	}
+}
+
+// proves says whether a fence brought a proof about the boot of an incident.
+func proves(in *ledger.Incident, d Done) bool {
+	return d.Proof != nil && d.Proof.Boot == in.Boot && d.Proof.Host == in.Host
+}
+
+// fencePause grows from 10 s to 5 minutes: long enough for a BMC that restarts,
+// short enough for an operator who is watching.
+func fencePause(n int) time.Duration {
+	return min(5*time.Minute, 10*time.Second<<min(n-1, 5))
+}

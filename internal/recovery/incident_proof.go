@@ -1,0 +1,131 @@
+package recovery
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// registerWithin is how long a rebooted host may take to register before its helper's heartbeat is
+// enough to prove that the previous boot ended.
+const registerWithin = time.Minute
+
+// proveByPower records that the BMC's readings prove the host off.
+func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, view HostView) {
+	if in.Step == haven.StepSuspected {
+		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
+	}
+	ih.propose(ledger.ProveDead{
+		ID: in.ID,
+		Proof: haven.Proof{
+			Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now,
+			Detail: view.Explanation, Evidence: view.Evidence,
+		},
+		Entry: ih.entry(view.Evidence, "proved dead: %s", view.Explanation), Manual: ih.cfg.ManualRelease[h.ID],
+	})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: view.Explanation})
+	ih.wake(time.Millisecond)
+}
+
+// proveByWatchdog records that the host's watchdog must have reset it, whatever its fence devices
+// report meanwhile: the first proof wins. The host must be silent on every path, because any
+// activity means that the countdown is wrong.
+func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, view HostView) bool {
+	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || view.Fired == nil || view.Fired.Boot != h.Boot || view.Fired.Host != h.ID || view.Verdict != haven.VerdictFailed {
+		return false
+	}
+	if in.Step == haven.StepSuspected {
+		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
+	}
+	proof := *view.Fired
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "proved dead: %s", proof.Detail), Manual: ih.cfg.ManualRelease[in.Host]})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail})
+	ih.wake(time.Millisecond)
+	return true
+}
+
+// proveByBoot records that a host has rebooted although its agent does not start: its helper sends
+// heartbeats from another boot. Otherwise every VM in the cluster would wait for a report that
+// never comes (P7). The VMs that the helper lists still wait.
+func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view HostView) bool {
+	b := view.Beat
+	if view.Connected || !b.Complete || !h.Unregistered(b.Boot) {
+		delete(ih.rebootedSince, h.ID)
+		return false
+	}
+	if ih.rebootedSince[h.ID].IsZero() {
+		ih.rebootedSince[h.ID] = ih.now
+	}
+	if left := registerWithin - ih.now.Sub(ih.rebootedSince[h.ID]); left > 0 {
+		ih.wake(left)
+		return false
+	}
+	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("it runs in boot %s, says its helper; its agent does not register", b.Boot), Evidence: view.Evidence}
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "proved: boot %s is over: %s", h.Boot, proof.Detail)})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail + ": look at havend there"})
+	ih.wake(time.Millisecond)
+	return true
+}
+
+// endOpenBoots records that a host that ran VMs without its agent is off (P7).
+func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
+	if !h.Over() || !ih.in.Hosts[h.ID].Off || len(ih.inventories.startedByHand(s, h)) == 0 {
+		return
+	}
+	for _, boot := range OpenBoots(s, h, ih.in.Hosts[h.ID].Beat) {
+		ih.propose(ledger.ProveOff{Unregistered: true, Proof: haven.Proof{
+			Kind: haven.ProofPowerOff, Host: h.ID, Boot: boot, By: string(ih.in.Self), At: ih.now, Detail: "it had VMs without its agent, and is off",
+		}})
+	}
+}
+
+// recordShutOff records that a host that shut down is off. Its VMs stay assigned to it, but other
+// VMs need not wait for its report. It is treated as a dead host only if it took down VMs that were
+// to restart elsewhere.
+func (ih *incidentHandler) recordShutOff(s *ledger.State, h *ledger.Host, view HostView) {
+	if view.Verdict != haven.VerdictShutdown || !view.Off || view.Connected || h.ProvedDead() {
+		return
+	}
+	if n := ih.countLeftBehind(s, h); n > 0 {
+		ih.proveShutOff(s, h, view, n)
+		return
+	}
+	if h.Over() {
+		return
+	}
+	ih.propose(ledger.ProveOff{Proof: haven.Proof{
+		Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now,
+		Detail: "it shut down, and its BMC says that it is off", Evidence: view.Evidence,
+	}})
+}
+
+// countLeftBehind counts the VMs of a shut-down host that were to restart elsewhere, and are not
+// confirmed stopped.
+func (ih *incidentHandler) countLeftBehind(s *ledger.State, h *ledger.Host) int {
+	n := 0
+	for _, vm := range s.VMs {
+		if vm.Owner == h.ID && ih.shutdowns.leftBehind(s, vm) {
+			n++
+		}
+	}
+	return n
+}
+
+// proveShutOff frees the VMs of a host that shut down, on its BMC's proof that it is off.
+func (ih *incidentHandler) proveShutOff(s *ledger.State, h *ledger.Host, view HostView, vms int) {
+	in := s.Incidents[h.Incident]
+	why := fmt.Sprintf("it shut down with %d VMs that were to be started elsewhere, and its BMC says that it is off", vms)
+	if in == nil {
+		in = &ledger.Incident{ID: ih.incidentID(s, h), Host: h.ID, Boot: h.Boot}
+		ih.propose(ledger.OpenIncident{ID: in.ID, Host: h.ID, Boot: h.Boot, Verdict: view.Verdict, Entry: ih.entry(view.Evidence, "%s", why)})
+	}
+	ih.propose(ledger.ProveDead{
+		ID:    in.ID,
+		Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: why, Evidence: view.Evidence},
+		Entry: ih.entry(view.Evidence, "proved off: %s", why),
+	})
+	ih.notice(Notice{Kind: "host-proved-dead", Host: h.ID, Incident: in.ID, Text: why})
+	ih.wake(time.Millisecond)
+}

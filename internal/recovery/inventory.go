@@ -1,0 +1,143 @@
+package recovery
+
+import (
+	"cmp"
+	"maps"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// inventoryCache queries hosts for their inventories, and decides which answers are recent
+// enough to prove that a host does not have a VM (P1).
+type inventoryCache struct {
+	*stepContext
+
+	replies map[haven.HostID]inventoryReply // the latest from each host
+	queried map[haven.HostID]time.Time      // when each host was last queried
+	phases  map[haven.VMID]phaseRecord
+	atOwner map[haven.VMID]time.Time // when a VM was last seen on its owner
+	// helperLists has the last VM list from the helper of a host that runs without its agent.
+	helperLists map[haven.HostID]BeatList
+	survey      hostSurvey // of the current step
+
+	handOvers    int // how many were requested
+	lastHandOver time.Time
+}
+
+func newInventoryCache(sc *stepContext) *inventoryCache {
+	return &inventoryCache{
+		stepContext: sc,
+		replies:     map[haven.HostID]inventoryReply{},
+		queried:     map[haven.HostID]time.Time{},
+		phases:      map[haven.VMID]phaseRecord{},
+		atOwner:     map[haven.VMID]time.Time{},
+		helperLists: map[haven.HostID]BeatList{},
+	}
+}
+
+// inventoryReply is a host's answer to an inventory query.
+type inventoryReply struct {
+	inv       haven.Inventory
+	queriedAt time.Time
+}
+
+// phaseRecord records since when this master has seen a VM in one phase of one epoch. Only an
+// inventory requested after that is evidence about the phase.
+type phaseRecord struct {
+	epoch haven.Epoch
+	phase ledger.Phase
+	since time.Time
+	// dueSince is since when a freed VM has waited only for the hosts' inventories.
+	dueSince time.Time
+}
+
+// queryEvery is the least time between two inventory queries to one agent.
+const queryEvery = 200 * time.Millisecond
+
+// trackPhases records since when each VM has been in its phase.
+func (ic *inventoryCache) trackPhases(s *ledger.State) {
+	ic.survey = hostSurvey{}
+	for id, vm := range s.VMs {
+		if at := ic.phases[id]; at.epoch != vm.Epoch || at.phase != vm.Phase || at.since.IsZero() {
+			ic.phases[id] = phaseRecord{epoch: vm.Epoch, phase: vm.Phase, since: ic.now}
+		}
+	}
+}
+
+// phaseSince returns since when this master has seen a VM in its current phase and epoch.
+func (ic *inventoryCache) phaseSince(id haven.VMID) time.Time { return ic.phases[id].since }
+
+// markDue records whether a freed VM waits only for the hosts' inventories. It returns since
+// when it has, or the zero time.
+func (ic *inventoryCache) markDue(id haven.VMID, due bool) time.Time {
+	phase := ic.phases[id]
+	if !due {
+		phase.dueSince = time.Time{}
+	} else if phase.dueSince.IsZero() {
+		phase.dueSince = ic.now
+	}
+	ic.phases[id] = phase
+	return phase.dueSince
+}
+
+// lastAtOwner returns when a VM was last seen on its owner, or the zero time.
+func (ic *inventoryCache) lastAtOwner(id haven.VMID) time.Time { return ic.atOwner[id] }
+
+func (ic *inventoryCache) markAtOwner(id haven.VMID) { ic.atOwner[id] = ic.now }
+
+// excludeDormant keeps VMs away from hosts whose libvirt was not running when they were queried,
+// and has not listed its VMs since.
+func (ic *inventoryCache) excludeDormant() {
+	own := false
+	for id, a := range ic.replies {
+		if !a.inv.Dormant || ic.in.Hosts[id].Inventory.Complete {
+			continue
+		}
+		if !own {
+			ic.in.Hosts, own = maps.Clone(ic.in.Hosts), true
+		}
+		view := ic.in.Hosts[id]
+		view.Refuses = cmp.Or(view.Refuses, "its VM manager does not run")
+		ic.in.Hosts[id] = view
+	}
+}
+
+// query returns a host's inventory if it was requested after since and is recent enough. Otherwise
+// it requests one.
+func (ic *inventoryCache) query(host haven.HostID, since time.Time) (haven.Inventory, bool) {
+	if a, ok := ic.replies[host]; ok && a.queriedAt.After(since) && ic.now.Sub(a.queriedAt) <= ic.cfg.AbsenceAge {
+		return a.inv, true
+	}
+	if last, ok := ic.queried[host]; ok && last.After(since) && ic.now.Sub(last) < queryEvery {
+		ic.wake(queryEvery - ic.now.Sub(last))
+		return haven.Inventory{}, false
+	}
+	if ic.begin(Ask{host}) {
+		ic.queried[host] = ic.now
+	}
+	return haven.Inventory{}, false
+}
+
+// queryDone stores a host's inventory, unless a newer one is stored.
+func (ic *inventoryCache) queryDone(act Ask, d Done) {
+	if d.Err == nil && d.Inventory != nil && d.Inventory.Host == act.Host && !d.Begun.Before(ic.replies[act.Host].queriedAt) {
+		ic.replies[act.Host] = inventoryReply{*d.Inventory, d.Begun}
+	}
+}
+
+// lastAnswer returns a host's answer to the last query, however old.
+func (ic *inventoryCache) lastAnswer(host haven.HostID) haven.Inventory { return ic.replies[host].inv }
+
+// pruneRemovedVMs forgets the VMs that have left the ledger, and returns them.
+func (ic *inventoryCache) pruneRemovedVMs(s *ledger.State) (removed []haven.VMID) {
+	for id := range ic.phases {
+		if s.VMs[id] == nil {
+			delete(ic.phases, id)
+			delete(ic.atOwner, id)
+			removed = append(removed, id)
+		}
+	}
+	return removed
+}

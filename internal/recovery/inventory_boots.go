@@ -1,0 +1,61 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// helperGrace is how long a new master waits for the helpers of hosts that run without their
+// agents. It must first see their heartbeats advance.
+const helperGrace = 30 * time.Second
+
+// unregisteredVMs returns the VMs of a host that has rebooted and runs without its agent. Somebody
+// started them by hand, and the host's helper listed them (P1). They count as running until the
+// host is proved off (P2). known is false while this master may not have read the list yet.
+func (ic *inventoryCache) unregisteredVMs(s *ledger.State, host haven.HostID) (vms []haven.VMID, known bool) {
+	h, view := s.Hosts[host], ic.in.Hosts[host]
+	if !h.Over() || view.Connected {
+		delete(ic.helperLists, host)
+		return nil, true
+	}
+	if b := view.Beat; b.Complete && h.Unregistered(b.Boot) {
+		ic.helperLists[host] = b
+		return b.VMs, true
+	}
+	if slices.Contains(h.OffBoots, ic.helperLists[host].Boot) {
+		ic.helperLists[host] = BeatList{}
+	}
+	_, known = ic.helperLists[host]
+	if known || h.Proof == nil || h.Proof.Kind != haven.ProofReboot || ic.now.Sub(ic.firstStep) >= helperGrace {
+		return ic.startedByHand(s, h), true
+	}
+	ic.handOver(s)
+	ic.wake(time.Second)
+	return nil, false
+}
+
+// startedByHand returns the VMs that a host last had in boots that never registered, from this
+// master's memory and from heartbeats that may have stopped under an earlier master.
+func (ic *inventoryCache) startedByHand(s *ledger.State, h *ledger.Host) []haven.VMID {
+	vms, beats := ic.helperLists[h.ID].VMs, ic.in.Hosts[h.ID].Beat
+	for _, boot := range OpenBoots(s, h, beats) {
+		vms = slices.Concat(vms, beats.OtherBoots[boot])
+	}
+	return vms
+}
+
+// OpenBoots are the boots of a host that is over for the ledger which never registered, wrote
+// beats, and are not proved off; sorted. There are none while the ledger
+// could not record such a proof.
+func OpenBoots(s *ledger.State, h *ledger.Host, beats BeatList) (open []haven.BootID) {
+	for boot := range beats.OtherBoots {
+		if s.Level >= ledger.OffBootsLevel && h.Over() && h.Unregistered(boot) && !slices.Contains(h.OffBoots, boot) {
+			open = append(open, boot)
+		}
+	}
+	slices.Sort(open)
+	return open
+}

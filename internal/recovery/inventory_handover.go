@@ -1,0 +1,52 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// HandOver has another host become the master. It is none that a majority did not elect:
+// that one has a vote, and as much of the log.
+type HandOver struct{ To haven.HostID }
+
+// Key of a hand-over: there is one at a time.
+func (a HandOver) Key() string { return "hand-over" }
+
+// handOverEvery is how long a hand-over that was refused is not tried again, with the next
+// host: not everybody has a vote.
+const handOverEvery = 5 * time.Second
+
+// handOver passes the master role from a witness to a hypervisor. Only a master that can read a
+// store learns from an isolated host's heartbeats which VMs it has, and which it has stopped.
+func (ic *inventoryCache) handOver(s *ledger.State) {
+	self := s.Hosts[ic.in.Self]
+	if self == nil || self.Role != haven.RoleWitness {
+		return
+	}
+	if left := handOverEvery - ic.now.Sub(ic.lastHandOver); !ic.lastHandOver.IsZero() && left > 0 {
+		ic.wake(left)
+		return
+	}
+	able := slices.DeleteFunc(slices.Clone(ic.hostIDs), func(id haven.HostID) bool {
+		h, view := s.Hosts[id], ic.in.Hosts[id]
+		return h.Role == haven.RoleWitness || !view.Connected || view.Verdict != haven.VerdictHealthy
+	})
+	if len(able) == 0 {
+		return
+	}
+	to := able[ic.handOvers%len(able)]
+	if ic.begin(HandOver{To: to}) {
+		ic.handOvers, ic.lastHandOver = ic.handOvers+1, ic.now
+	}
+}
+
+// handOverDone handles the result of a hand-over. If the host has no vote, the next one is tried at
+// once, until all have been tried.
+func (ic *inventoryCache) handOverDone(d Done) {
+	if d.Err != nil && ic.handOvers%len(ic.hostIDs) != 0 {
+		ic.lastHandOver = time.Time{}
+	}
+}

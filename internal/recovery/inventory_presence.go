@@ -1,0 +1,230 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// hostSurvey summarises the inventories of all hosts for one step. Without it, each of a thousand
+// waiting VMs would be looked up on two hundred hosts.
+type hostSurvey struct {
+	done  bool
+	hosts []haven.HostID // that must answer
+	hold  haven.Hold     // on the whole cluster, after a restore
+	// absent has every host's confirmation, each requested after since, for every VM that is not
+	// in present. It is nil while an answer is missing.
+	absent  []ledger.Absence
+	since   time.Time
+	present map[haven.VMID]bool
+	// incomplete is the result for a VM that was freed at freedAt. It also applies to VMs that
+	// were freed later.
+	incomplete *presence
+	freedAt    time.Time
+}
+
+// surveyHosts summarises the inventories of all hosts, once per step.
+func (ic *inventoryCache) surveyHosts(s *ledger.State) *hostSurvey {
+	r := &ic.survey
+	if r.done {
+		return r
+	}
+	*r = hostSurvey{done: true, hosts: s.MayHave(), hold: generation(s), since: ic.now, present: map[haven.VMID]bool{}}
+	for _, host := range ic.hostIDs {
+		vms, known := ic.unregisteredVMs(s, host)
+		if !known {
+			return r
+		}
+		for _, id := range vms {
+			r.present[id] = true
+		}
+	}
+	all := make([]ledger.Absence, 0, len(r.hosts))
+	for _, host := range r.hosts {
+		a, boot := ic.replies[host], s.Hosts[host].Boot
+		if !ic.in.Hosts[host].Connected || a.queriedAt.IsZero() || ic.now.Sub(a.queriedAt) > ic.cfg.AbsenceAge || a.inv.Boot != boot || !a.inv.Complete {
+			return r
+		}
+		for _, info := range a.inv.VMs {
+			if info.State.Present() {
+				r.present[info.ID] = true
+			}
+		}
+		for _, id := range a.inv.Processes {
+			r.present[id] = true
+		}
+		if a.queriedAt.Before(r.since) {
+			r.since = a.queriedAt
+		}
+		all = append(all, ledger.Absence{Host: host, Boot: boot, Via: "inventory"})
+	}
+	r.absent = all
+	return r
+}
+
+// presenceOfFreed is presenceOf for a freed VM. It skips the query of each host when the survey
+// already gives the answer.
+func (ic *inventoryCache) presenceOfFreed(s *ledger.State, vm *ledger.VM) presence {
+	r, since := ic.surveyHosts(s), ic.phases[vm.ID].since
+	if r.absent != nil && r.since.After(since) && !r.present[vm.ID] {
+		return presence{absent: r.absent}
+	}
+	if r.incomplete != nil && !since.Before(r.freedAt) && !vm.OnTheMove() {
+		return *r.incomplete
+	}
+	said := ic.presenceOf(s, vm)
+	if !said.complete() && !said.vmSpecific && !vm.OnTheMove() && len(said.present) == 0 {
+		r.incomplete, r.freedAt = &said, since
+	}
+	return said
+}
+
+// presence is what the hosts that may have a VM report about it.
+type presence struct {
+	absent  []ledger.Absence
+	present []haven.HostID
+	// pending hosts may still answer. silent hosts do not answer, or do not know.
+	pending, silent []haven.HostID
+	// vmSpecific is set if an answer is missing for this VM that may not be missing for others.
+	vmSpecific bool
+}
+
+// complete reports whether every host has answered.
+func (w presence) complete() bool { return len(w.pending)+len(w.silent) == 0 }
+
+// presenceOf collects what every host that may have a VM reports about it, queried after the VM
+// entered its current phase. A host that does not answer counts as not having it only by a complete
+// heartbeat that is newer than that (P1).
+func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
+	var said presence
+	since := later(ic.phases[vm.ID].since, ic.atOwner[vm.ID])
+	for _, host := range ic.hostIDs {
+		if vms, known := ic.unregisteredVMs(s, host); !known || slices.Contains(vms, vm.ID) {
+			said.silent, said.vmSpecific = append(said.silent, host), true
+		}
+	}
+	for _, host := range ic.surveyHosts(s).hosts {
+		boot, view := s.Hosts[host].Boot, ic.in.Hosts[host]
+		via, has, answered := "inventory", haven.Unknown, false
+		if view.Connected {
+			var inv haven.Inventory
+			if inv, answered = ic.query(host, since); answered && inv.Boot == boot {
+				via, has = inventoryHas(inv, vm)
+				said.vmSpecific = said.vmSpecific || has == haven.Unknown && (inv.Complete || inv.Dormant)
+			}
+		} else if heartbeatOmits(view.Beat, vm.ID, boot, since) && !vm.OnTheMove() {
+			if via, has = "beat", haven.No; startForgotten(s, vm, view.Beat) {
+				has, said.vmSpecific = haven.Unknown, true
+			}
+		} else if slices.Contains(view.Beat.VMs, vm.ID) {
+			said.vmSpecific = true
+		} else if shutDownCleanly(view, boot) && !vm.OnTheMove() {
+			via, has = "farewell", haven.No
+		}
+		// A host that answered a moment ago may answer again in a moment.
+		patience := ic.now.Add(-2 * ic.cfg.AbsenceAge)
+		waiting := !answered && (since.After(patience) || ic.replies[host].queriedAt.After(patience) || ic.healthySince[host].After(patience))
+		switch {
+		case has == haven.No:
+			said.absent = append(said.absent, ledger.Absence{Host: host, Boot: boot, Via: via})
+		case has == haven.Yes:
+			said.present = append(said.present, host)
+		case waiting:
+			said.pending = append(said.pending, host)
+		default:
+			said.silent = append(said.silent, host)
+			if !view.Connected && reportsByHeartbeat(view.Verdict) {
+				ic.handOver(s)
+			}
+		}
+	}
+	return said
+}
+
+// whyUnknown explains why a host that is alive cannot confirm that it lacks a VM, and what ends
+// that (P9).
+func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, silent []haven.HostID) string {
+	for _, host := range silent {
+		if slices.Contains(ic.startedByHand(s, s.Hosts[host]), id) {
+			return fmt.Sprintf("; it was started by hand on %[1]s, whose agent does not run: start havend there; if the host is off, say so: haven fence confirm %[1]s --reason \"how you know\" --by NAME", host)
+		}
+		if info, ok := ic.replies[host].inv.Find(id); ok && info.State == haven.VMUnknown && info.Reason != "" {
+			return fmt.Sprintf("; %s: %s", host, info.Reason)
+		}
+		if view := ic.in.Hosts[host]; view.Connected && !view.Inventory.Complete && view.Inventory.Why != "" {
+			return fmt.Sprintf("; %s cannot tell which VMs it has (%s): start or restart libvirtd there, or power the host off", host, view.Inventory.Why)
+		}
+	}
+	return ""
+}
+
+// shutdownAdvice returns what an operator can do about the first silent host that shut down and
+// that no device proves off.
+func (ic *inventoryCache) shutdownAdvice(silent []haven.HostID) string {
+	for _, id := range silent {
+		if ic.in.Hosts[id].Verdict == haven.VerdictShutdown {
+			return fmt.Sprintf("; %s shut down, and no device proves that it is off; if it is, say so, and its own VMs start elsewhere too: haven fence confirm %s --force --reason \"how you know\" --by NAME", id, id)
+		}
+	}
+	return ""
+}
+
+// inventoryHas reports whether a host has a VM. A host whose libvirt is not running can still rule
+// out a VM of which it has no files, because nothing would start it there. Only libvirt can confirm
+// that a VM is gone from its owner, or from where a migration left it (P1).
+func inventoryHas(inv haven.Inventory, vm *ledger.VM) (via string, has haven.Tri) {
+	has = inv.Has(vm.ID)
+	if has == haven.Unknown && inv.Dormant && !slices.Contains(inv.Known, vm.ID) && inv.Host != vm.Owner && !vm.OnTheMove() {
+		return "files", haven.No
+	}
+	return "inventory", has
+}
+
+// reportsByHeartbeat reports whether a host that sends no reports is alive or shut down, so that
+// its heartbeats list its VMs for any master that can read them. If the host may be dead, a change
+// of master would only restart the timers.
+func reportsByHeartbeat(v haven.Verdict) bool {
+	switch v {
+	case haven.VerdictHealthy, haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictAgentDown, haven.VerdictShutdown:
+		return true
+	case haven.VerdictUnknown, haven.VerdictSuspect, haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnreachable,
+		haven.VerdictStorageLost, haven.VerdictStopped:
+	}
+	return false
+}
+
+// shutDownCleanly reports whether a host shut down cleanly in a boot. It then has no VM that its
+// final heartbeat does not list, and nobody needs to wait for its return.
+func shutDownCleanly(view HostView, boot haven.BootID) bool {
+	return view.Verdict == haven.VerdictShutdown && view.Beat.Farewell && view.Beat.Boot == boot
+}
+
+// startForgotten says whether a host may be about to start a VM by an order that was lost
+// with the ledger before this one: its agent, which is silent now, had the VM in its list.
+func startForgotten(s *ledger.State, vm *ledger.VM, b BeatList) bool {
+	return fromRestore(s, vm) && slices.Contains(b.AgentHad, vm.ID)
+}
+
+// fromRestore reports whether the ledger's record of where a VM runs predates a restore.
+func fromRestore(s *ledger.State, vm *ledger.VM) bool {
+	return s.Generation > 1 && vm.Epoch == ledger.FirstEpoch(s.Generation)
+}
+
+func heartbeatOmits(b BeatList, id haven.VMID, boot haven.BootID, since time.Time) bool {
+	if !b.Complete || b.Boot != boot || b.Since.IsZero() || !b.Since.After(since) {
+		return false
+	}
+	return !slices.Contains(b.VMs, id)
+}
+
+// someOf names the first few of some hosts: after a power cut each VM may wait for hundreds.
+func someOf(hosts []haven.HostID) string {
+	const few = 8
+	if len(hosts) > few {
+		return fmt.Sprintf("%v and %d more", hosts[:few], len(hosts)-few)
+	}
+	return fmt.Sprint(hosts)
+}

@@ -1,0 +1,230 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// vmLocator tracks VMs that appear on a host other than their owner: manual migrations and
+// starts, duplicates, and the stale copies that interrupted migrations leave.
+type vmLocator struct {
+	*stepContext
+	inventories *inventoryCache
+
+	// These describe the current step.
+	copies       copies
+	anyMigrating bool                // some running VM is missing from copies because it migrates
+	duplicates   map[haven.VMID]bool // VMs that run, or may still run, on two hosts
+
+	duplicateSince    map[haven.VMID]time.Time
+	duplicateReported map[haven.VMID]bool // for unprotected VMs
+	// visiting is the other host on which a VM was seen since its owner last had it alone.
+	visiting map[haven.VMID]haven.HostID
+	// visitEnded is since when that host has not had the VM, while the owner still migrates it.
+	visitEnded map[haven.VMID]time.Time
+	// pausedSince is since when a paused copy left by a migration is all there is of a VM.
+	pausedSince map[haven.VMID]time.Time
+	// staleEpoch is the epoch in which a VM ran elsewhere while its owner had it paused.
+	staleEpoch map[haven.VMID]haven.Epoch
+	// ranOn is where a VM ran while its owner could not report its state.
+	ranOn map[haven.VMID]haven.HostID
+	// departedAt is when the heartbeats of a VM's silent owner last listed it as leaving.
+	departedAt map[haven.VMID]time.Time
+}
+
+func newVMLocator(sc *stepContext, inventories *inventoryCache) *vmLocator {
+	return &vmLocator{
+		stepContext:       sc,
+		inventories:       inventories,
+		duplicateSince:    map[haven.VMID]time.Time{},
+		duplicateReported: map[haven.VMID]bool{},
+		visiting:          map[haven.VMID]haven.HostID{},
+		visitEnded:        map[haven.VMID]time.Time{},
+		pausedSince:       map[haven.VMID]time.Time{},
+		staleEpoch:        map[haven.VMID]haven.Epoch{},
+		ranOn:             map[haven.VMID]haven.HostID{},
+		departedAt:        map[haven.VMID]time.Time{},
+	}
+}
+
+// newMasterLookback is the age of the oldest heartbeats in which a new master looks for a VM.
+const newMasterLookback = time.Minute
+
+func (vl *vmLocator) pruneLocation(id haven.VMID) {
+	delete(vl.pausedSince, id)
+	delete(vl.visiting, id)
+	delete(vl.visitEnded, id)
+	delete(vl.staleEpoch, id)
+	delete(vl.ranOn, id)
+}
+
+// elsewhere returns a host other than the owner that reports the VM as running.
+func (vl *vmLocator) elsewhere(vm *ledger.VM) haven.HostID {
+	if len(vl.copies[vm.ID]) == 0 && !vl.anyMigrating {
+		return "" // All that run are among the copies, but for those that migrate.
+	}
+	for _, host := range vl.hostIDs {
+		view := vl.in.Hosts[host]
+		if host == vm.Owner && vm.Phase != ledger.PhaseFreed {
+			continue
+		}
+		if info, ok := view.Inventory.Find(vm.ID); ok && view.Connected && info.State == haven.VMRunning {
+			return host
+		}
+	}
+	return ""
+}
+
+// nowhere reports whether every host confirms that it does not have a VM that its owner no longer
+// lists. A migration may have taken the definition along.
+func (vl *vmLocator) nowhere(s *ledger.State, vm *ledger.VM) bool {
+	said := vl.inventories.presenceOf(s, vm)
+	if len(said.present) > 0 {
+		vl.followMove(s, vm)
+	}
+	return said.complete() && len(said.present) == 0
+}
+
+// followMove follows a VM to the host that runs it now, once every other host confirms that it does
+// not have it. A VM that no host has is freed.
+func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
+	said := vl.inventories.presenceOf(s, vm)
+	if !said.complete() {
+		if len(said.silent) > 0 {
+			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was on the move; no word from " + someOf(said.silent)})
+		}
+		return
+	}
+	switch len(said.present) {
+	case 0:
+		if vm.Desired != ledger.DesiredRunning {
+			return
+		}
+		if hung := vl.in.Hosts[vm.Owner].Hung; hung != "" {
+			vl.holdVM(vm, mayWrite(hung))
+			return
+		}
+		// Who ends a rest by hand may as well have ended the VM, or taken it out of the cluster (P1).
+		own, _ := vl.inventories.lastAnswer(vm.Owner).Find(vm.ID)
+		if !vl.reachedCluster(vm) || vl.hasStaleCopy(vm) && own.Standing() == haven.StandingStopped {
+			seen := "was seen on no host of the cluster since"
+			if vl.hasStaleCopy(vm) {
+				seen = "no host of the cluster has it now"
+			}
+			vl.giveUpOutside(vm, fmt.Sprintf("it was migrated away from %s, and %s; it may run outside", vm.Owner, seen))
+			return
+		}
+		vl.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: vl.now, Detail: "lost in migration: no host has it"})
+		vl.wake(time.Millisecond)
+	case 1:
+		vl.adopt(s, vm, said, "now")
+	}
+}
+
+// trackVisit records that a VM is arriving on, or leaving, a host that is not its owner.
+func (vl *vmLocator) trackVisit(host haven.HostID, info haven.VMInfo) {
+	switch {
+	case info.State == haven.VMMigrating || info.Standing() == haven.StandingMoved:
+		if vl.visiting[info.ID] == host {
+			delete(vl.visiting, info.ID)
+		}
+		if vl.ranOn[info.ID] == host {
+			delete(vl.ranOn, info.ID)
+			delete(vl.staleEpoch, info.ID)
+		}
+	case info.State.Present() && info.State != haven.VMUnknown:
+		vl.visiting[info.ID] = host
+	}
+}
+
+// trackStay forgets a VM's migration target when the VM did not go there after all. It waits first,
+// because the target may only have been the first to report the VM's end.
+func (vl *vmLocator) trackStay(vm *ledger.VM, migrating bool) {
+	at := vl.visiting[vm.ID]
+	switch {
+	case !migrating:
+		delete(vl.visiting, vm.ID)
+		delete(vl.visitEnded, vm.ID)
+	case at == "" || vl.latest(at).Has(vm.ID) != haven.No:
+		delete(vl.visitEnded, vm.ID)
+	case vl.visitEnded[vm.ID].IsZero():
+		vl.visitEnded[vm.ID] = vl.now
+	case vl.now.Sub(vl.visitEnded[vm.ID]) > vl.cfg.AbsenceAge:
+		delete(vl.visiting, vm.ID)
+	}
+}
+
+// reachedCluster reports whether a VM that left its owner was seen on another host of the cluster,
+// by this master or in the last heartbeat of a host that died. A VM is visible on its target for as
+// long as its memory takes to copy, so one that was never seen has left the cluster.
+func (vl *vmLocator) reachedCluster(vm *ledger.VM) bool {
+	if vl.visiting[vm.ID] != "" {
+		return true
+	}
+	// A master that has just been elected did not see where the VM was before.
+	since := later(vl.inventories.lastAtOwner(vm.ID), vl.firstStep.Add(-newMasterLookback))
+	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
+		b := vl.in.Hosts[id].Beat
+		return id != vm.Owner && b.Since.After(since) && slices.Contains(b.VMs, vm.ID)
+	})
+}
+
+// adopt gives a VM to the one host that has it, unless that host has only the paused copy left by a
+// migration whose source died. Such a copy may be older than the disks, and would corrupt them if
+// it were resumed (P1). An operator must decide.
+func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since string) {
+	to := said.present[0]
+	if info, _ := vl.inventories.lastAnswer(to).Find(vm.ID); info.State != haven.VMRunning && info.Standing() == haven.StandingMoving {
+		// The VM manager ends most of them by itself, when it notices.
+		if vl.pausedSince[vm.ID].IsZero() {
+			vl.pausedSince[vm.ID] = vl.now
+		}
+		if left := vl.cfg.UnknownAfter - vl.now.Sub(vl.pausedSince[vm.ID]); left > 0 {
+			vl.wake(min(left, time.Second))
+			return
+		}
+		vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("%s has a copy of it, paused, which a migration left; 'virsh destroy' there has it started anew, 'virsh resume' has the copy go on: only when it had arrived whole", to)})
+		vl.wake(time.Second)
+		return
+	}
+	delete(vl.pausedSince, vm.ID)
+	vl.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent})
+	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: fmt.Sprintf("%s runs on %s %s", vm.Name, to, since)})
+}
+
+// followManualStart looks for a VM that Haven is not starting but that somebody started by hand.
+// From then on it is protected on that host.
+func (vl *vmLocator) followManualStart(s *ledger.State, vm *ledger.VM) {
+	at := vl.copies[vm.ID]
+	if len(at) != 1 {
+		return
+	}
+	if info, _ := vl.in.Hosts[at[0]].Inventory.Find(vm.ID); info.State != haven.VMRunning {
+		return // a copy that a migration left, for example
+	}
+	if said := vl.inventories.presenceOf(s, vm); said.complete() && slices.Equal(said.present, at) {
+		vl.adopt(s, vm, said, "already")
+	}
+}
+
+// giveUpOutside gives up a VM that may run where Haven cannot see it. Nobody starts it until an
+// operator asks (P1). Both commands go into one log entry, so no master ever sees only the first.
+func (vl *vmLocator) giveUpOutside(vm *ledger.VM, why string) {
+	vl.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: ledger.FreedByStop, At: vl.now, Detail: why})
+	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: why, At: vl.now, Restored: true})
+}
+
+// mayBeOutside gives up a VM whose host died while somebody was migrating it by hand, if no host of
+// the cluster was the target. It may have arrived outside the cluster (P1).
+func (vl *vmLocator) mayBeOutside(vm *ledger.VM) bool {
+	died := vm.Freed.By == ledger.FreedByProof || vm.Freed.By == ledger.FreedByReboot
+	if !died || !vm.Migrating || vm.Forgiven >= vm.Epoch || vl.reachedCluster(vm) {
+		return false
+	}
+	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: fmt.Sprintf("it was being migrated away from %s when that host died, and was seen on no other host of the cluster; it may run outside", vm.Owner), At: vl.now, Restored: true})
+	return true
+}

@@ -1,0 +1,232 @@
+package recovery
+
+import (
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// migrator begins the live migrations that operators, maintenance and host shutdowns ask for,
+// and follows each to its end.
+type migrator struct {
+	*stepContext
+	inventories *inventoryCache
+	locations   *vmLocator
+	placement   *placer
+	responses   *responder
+	// shuttingDown reports whether a VM's guest was asked to shut down. It must not migrate then.
+	shuttingDown func(*ledger.VM) bool
+
+	progress     map[haven.VMID]*migrationProgress
+	lastBlocked  map[haven.VMID]time.Time // when a VM was last found unable to migrate
+	lastDeferred map[haven.VMID]time.Time // when the reason was last written to the ledger
+}
+
+func newMigrator(
+	sc *stepContext, inventories *inventoryCache, locations *vmLocator,
+	placement *placer, responses *responder, shuttingDown func(*ledger.VM) bool,
+) *migrator {
+	return &migrator{
+		stepContext:  sc,
+		inventories:  inventories,
+		locations:    locations,
+		placement:    placement,
+		responses:    responses,
+		shuttingDown: shuttingDown,
+		progress:     map[haven.VMID]*migrationProgress{},
+		lastBlocked:  map[haven.VMID]time.Time{},
+		lastDeferred: map[haven.VMID]time.Time{},
+	}
+}
+
+// Move has the source of a migration carry it out, give it up, or say how it stands.
+type Move struct {
+	VM       haven.VMID
+	Epoch    haven.Epoch
+	N        int
+	From, To haven.HostID
+	Cancel   string // why it is to be given up; empty: it goes on
+}
+
+// Key of a migration: each VM has one at a time.
+func (a Move) Key() string { return "move/" + string(a.VM) }
+
+// Land has the target of a migration let the VM run that arrived there, paused; or
+// end the copy that a migration left which failed.
+type Land struct {
+	VM      haven.VMID
+	N       int
+	Host    haven.HostID
+	Boot    haven.BootID
+	Discard bool
+}
+
+// Key of a landing: each VM has one at a time.
+func (a Land) Key() string { return "land/" + string(a.VM) }
+
+// Bounds of migrations.
+const (
+	moveTries     = 3 // of one errand
+	moveEvery     = time.Second
+	movePause     = 10 * time.Second // after one that failed, for each try
+	deferredEvery = 30 * time.Second // that a reason may be written anew
+	immobileFor   = 2 * time.Second  // after it was found: that is looked at each second
+)
+
+// migrationProgress is what this master knows of a VM's latest migration.
+type migrationProgress struct {
+	n     int
+	since time.Time // when this master first saw it
+
+	// The source.
+	askedAt    time.Time
+	answeredAt time.Time
+	overAt     time.Time // when it reported that the job is over; zero until then
+	arrived    bool      // it handed the VM over completely
+	detail     string
+
+	// Requests to resume or discard a paused copy.
+	landFirstAt time.Time
+	landAskedAt time.Time
+	landDoneAt  time.Time // inventories from before this are outdated
+	landError   string
+
+	ran          bool      // the target was seen running the VM, so the source's copy is older than the disks
+	unclearSince time.Time // since when one end has not reported whether it has the VM
+	endedAt      time.Time // when the ledger first showed the end
+}
+
+// progressOf returns the progress of a VM's latest migration.
+func (mg *migrator) progressOf(vm *ledger.VM) *migrationProgress {
+	seen := mg.progress[vm.ID]
+	if seen == nil || seen.n != vm.Migration.N {
+		seen = &migrationProgress{n: vm.Migration.N, since: mg.now}
+		mg.progress[vm.ID] = seen
+	}
+	return seen
+}
+
+// moveDone handles the source's report on a migration.
+func (mg *migrator) moveDone(s *ledger.State, act Move, d Done) {
+	vm := s.VMs[act.VM]
+	if vm == nil || vm.Moving() == nil || vm.Moving().N != act.N || d.Err != nil || d.Migration == nil || d.Migration.N != act.N {
+		return
+	}
+	seen := mg.progressOf(vm)
+	seen.answeredAt, seen.detail = mg.now, d.Migration.Detail
+	if d.Migration.State == haven.MigrationOver && seen.overAt.IsZero() {
+		seen.overAt, seen.arrived = mg.now, d.Migration.Arrived
+		mg.wake(time.Millisecond)
+	}
+}
+
+// landDone handles the result of resuming or discarding a paused copy.
+func (mg *migrator) landDone(s *ledger.State, act Land, d Done) {
+	vm := s.VMs[act.VM]
+	if vm == nil || vm.Moving() == nil || vm.Moving().N != act.N {
+		return
+	}
+	seen := mg.progressOf(vm)
+	if d.Err != nil {
+		seen.landError = d.Err.Error()
+		return
+	}
+	seen.landDoneAt, seen.landError = mg.now, ""
+	mg.wake(time.Millisecond)
+}
+
+// follow advances a migration that is in progress. Until both ends have reported who has the VM, it
+// is neither started nor declared lost (P1).
+func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
+	mig, seen := vm.Moving(), mg.progressOf(vm)
+	every := moveEvery
+	if info, _ := mg.latest(mig.To).Find(vm.ID); info.State == haven.VMRunning {
+		every, seen.ran = queryEvery, true // it has arrived: its source will say so in a moment
+	} else if stopped := info.Standing(); stopped == haven.StandingIOError || stopped == haven.StandingHung {
+		seen.ran = true
+	}
+	if seen.overAt.IsZero() && !s.Boots(mig.From, mig.FromBoot) {
+		seen.overAt = mg.now // It is proved off: it says nothing more, and has nothing.
+	}
+	if seen.overAt.IsZero() && (seen.askedAt.IsZero() || mg.now.Sub(seen.askedAt) >= every) {
+		if mg.begin(Move{VM: vm.ID, Epoch: vm.Epoch, N: mig.N, From: mig.From, To: mig.To, Cancel: mg.cancelReason(s, vm)}) {
+			seen.askedAt = mg.now
+		}
+	}
+	mg.wake(every)
+	if mg.in.Hosts[mig.From].Inventory.Has(vm.ID) == haven.Yes {
+		mg.inventories.markAtOwner(vm.ID)
+	}
+	if seen.overAt.IsZero() {
+		if silent := mg.now.Sub(later(seen.answeredAt, seen.since)); silent > mg.cfg.UnknownAfter {
+			mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it is on its way from %s to %s, and %s does not say how that stands", mig.From, mig.To, mig.From)})
+		} else if vm.Hold.Reason == haven.HoldMigrating {
+			mg.holdVM(vm, haven.Hold{})
+		}
+		return
+	}
+	mg.conclude(s, vm, seen)
+}
+
+func (mg *migrator) moveFailed(vm *ledger.VM, over ledger.EndMigration) {
+	mg.propose(over)
+	if vm.Move != nil && vm.Moving().Errand.Cause == ledger.MoveOperator && over.Result != ledger.MoveCancelled {
+		// Who asked for one VM sees that it failed, and decides.
+		mg.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Wish: ledger.MoveWish{By: string(mg.in.Self), At: mg.now}})
+	}
+	mg.wake(time.Millisecond)
+	if over.Result != ledger.MoveCancelled {
+		mig := vm.Moving()
+		mg.notice(Notice{Kind: "vm-move-failed", Alarm: true, Host: mig.From, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s did not move to %s: %s", vm.Name, mig.To, over.Detail)})
+	}
+}
+
+// cancelReason returns why a migration in progress is to be cancelled, or nothing.
+func (mg *migrator) cancelReason(s *ledger.State, vm *ledger.VM) string {
+	mig := vm.Moving()
+	target := s.Hosts[mig.To]
+	switch {
+	case !s.Boots(mig.To, mig.ToBoot):
+		return "its target is gone"
+	case mg.in.Hosts[mig.To].Leave != haven.LeaveNone:
+		return "its target is leaving"
+	case target.Maintenance != nil:
+		return "its target is in maintenance by " + target.Maintenance.By
+	case s.Disarm != nil && s.Disarm.Now:
+		return "recovery is disarmed by " + s.Disarm.By
+	case mg.withdrawn(s, vm, mig):
+		return "it is not wanted any more"
+	}
+	return ""
+}
+
+// withdrawn reports whether the cause of a migration has certainly ended.
+func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migration) bool {
+	source := s.Hosts[mig.From]
+	switch mig.Errand.Cause {
+	case ledger.MoveOperator:
+		return vm.Move == nil || !vm.Move.At.Equal(mig.Errand.Since)
+	case ledger.MoveMaintenance:
+		return source.Maintenance == nil || source.Maintenance.VMs != ledger.MaintenanceMigrate
+	case ledger.MoveShutdown:
+		view := mg.in.Hosts[mig.From]
+		return view.Connected && view.Leave == haven.LeaveNone
+	case ledger.MoveBack:
+		return vm.Left == nil
+	}
+	return false
+}
+
+// pruneMigrations drops the state of migrations that the ledger no longer has.
+func (mg *migrator) pruneMigrations(s *ledger.State) {
+	maps.DeleteFunc(mg.lastBlocked, func(_ haven.VMID, at time.Time) bool { return mg.now.Sub(at) > immobileFor })
+	for id := range mg.progress {
+		if vm := s.VMs[id]; vm == nil || vm.Migration == nil {
+			delete(mg.progress, id)
+			delete(mg.lastDeferred, id)
+		}
+	}
+}

@@ -1,0 +1,195 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// vmMonitor compares each owned VM with its owner's reports, and records when it has stopped,
+// crashed, moved or been undefined.
+type vmMonitor struct {
+	*stepContext
+	inventories *inventoryCache
+	locations   *vmLocator
+	responses   *responder
+	remedies    *remediator
+	shutdowns   *shutdownHandler
+
+	listedInBoot   map[haven.VMID]haven.BootID // the boot in which the owner last listed a VM
+	definedInEpoch map[haven.VMID]haven.Epoch  // the epoch in which the owner last had its definition
+}
+
+func newVMMonitor(
+	sc *stepContext, inventories *inventoryCache, locations *vmLocator,
+	responses *responder, remedies *remediator, shutdowns *shutdownHandler,
+) *vmMonitor {
+	return &vmMonitor{
+		stepContext:    sc,
+		inventories:    inventories,
+		locations:      locations,
+		responses:      responses,
+		remedies:       remedies,
+		shutdowns:      shutdowns,
+		listedInBoot:   map[haven.VMID]haven.BootID{},
+		definedInEpoch: map[haven.VMID]haven.Epoch{},
+	}
+}
+
+// step compares the owner's report of a VM with the ledger.
+func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
+	if !s.Boots(vm.Owner, vm.OwnerBoot) {
+		mon.locations.followManualStart(s, vm) // It was stopped before its host died, and somebody started it elsewhere.
+		if h := s.Hosts[vm.Owner]; h != nil && h.Boot == vm.OwnerBoot && !h.ProvedDead() {
+			mon.shutdowns.holdAway(s, vm)
+		}
+		return
+	}
+	view := mon.in.Hosts[vm.Owner]
+	if !view.Connected {
+		mon.locations.trackRunElsewhere(vm)
+		mon.shutdowns.holdLeftBehind(s, vm)
+		return
+	}
+	if mon.locations.departed(vm) {
+		return // That is newer than its last report.
+	}
+	if vm.Migrating && stateUnknown(view.Inventory, vm.ID) {
+		mon.locations.trackRunElsewhere(vm)
+	}
+	info, listed := view.Inventory.Find(vm.ID)
+	present := view.Inventory.Has(vm.ID)
+	if present == haven.Yes {
+		mon.inventories.markAtOwner(vm.ID)
+	}
+	if listed {
+		mon.listedInBoot[vm.ID] = vm.OwnerBoot
+		if info.Persistent {
+			mon.definedInEpoch[vm.ID] = vm.Epoch
+		}
+	}
+	switch {
+	case present == haven.Yes && listed:
+		migrating := info.Standing() == haven.StandingMoving || info.Standing() == haven.StandingUnknown && vm.Migrating
+		mon.locations.trackStay(vm, migrating)
+		if vm.Desired != ledger.DesiredRunning || vm.Migrating != migrating {
+			mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredRunning, Migrating: migrating})
+		} else if vm.Hold.Reason != haven.HoldRunsTwice && !mon.responses.stopping(s, vm) {
+			mon.remedies.step(s, vm, info) // what held it before is over
+		}
+	case present == haven.No && (vm.Desired == ledger.DesiredRunning || mon.locations.elsewhere(vm) != ""):
+		mon.checkVanished(s, vm, view)
+	case present == haven.No && !listed:
+		mon.checkUndefined(s, vm)
+	case present == haven.No && endsWithStop(vm.Hold):
+		mon.holdVM(vm, haven.Hold{}) // It is stopped, and where it ran for a while it does so no more.
+	}
+}
+
+// endsWithStop says whether a hold is about a process of the VM, of which a stopped one has none.
+func endsWithStop(h haven.Hold) bool {
+	return slices.Contains([]string{haven.HoldMigrating, haven.HoldPaused, haven.HoldIOError, haven.HoldGuestHung}, h.Reason)
+}
+
+// checkUndefined forgets a stopped VM that no host lists any more. Its owner must have listed it
+// earlier in this boot: a host whose disk was replaced has lost the definition, and the ledger has
+// the last copy.
+func (mon *vmMonitor) checkUndefined(s *ledger.State, vm *ledger.VM) {
+	if mon.listedInBoot[vm.ID] != vm.OwnerBoot || definedElsewhere(s, vm, mon.latest) {
+		return
+	}
+	inv, ok := mon.inventories.query(vm.Owner, mon.inventories.phaseSince(vm.ID))
+	if !ok || inv.Boot != vm.OwnerBoot || inv.Has(vm.ID) != haven.No {
+		return
+	}
+	if _, listed := inv.Find(vm.ID); !listed && mon.locations.nowhere(s, vm) {
+		mon.forgetVM(vm)
+	}
+}
+
+// forgetVM ends the protection of a VM that its user undefined.
+func (mon *vmMonitor) forgetVM(vm *ledger.VM) {
+	mon.propose(ledger.ForgetVM{VM: vm.ID, Epoch: vm.Epoch})
+	text := vm.Name + " was undefined by its user"
+	if !vm.Passenger {
+		text += " and is not protected any more"
+	}
+	mon.notice(Notice{Kind: "vm-undefined", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
+}
+
+// checkVanished handles a VM that its owner may no longer have. A report can be outdated, so only
+// the answer to a new query counts.
+func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostView) {
+	since := later(mon.inventories.phaseSince(vm.ID), mon.inventories.lastAtOwner(vm.ID)) // an answer of before says only what was known
+	inv, ok := mon.inventories.query(vm.Owner, since)
+	if !ok || inv.Boot != vm.OwnerBoot || inv.Has(vm.ID) != haven.No {
+		return
+	}
+	info, listed := inv.Find(vm.ID)
+	if info.Standing() == haven.StandingMoved && !vm.Migrating && vm.Desired == ledger.DesiredRunning {
+		// It was too quick to be seen moving. Should its host die now, that must be known.
+		mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
+	}
+	if vm.Migrating && info.Standing() != haven.StandingStopped || info.Standing() == haven.StandingMoved || mon.locations.elsewhere(vm) != "" || mon.locations.hasStaleCopy(vm) {
+		mon.locations.followMove(s, vm)
+		return
+	}
+	switch {
+	case mon.shutdowns.goingDown(s, vm, view): // see shutDownAll
+	case view.Leave == haven.LeaveShutdown:
+		// The host takes its VMs down with it. Their users did not stop them.
+	case !listed && !mon.locations.nowhere(s, vm):
+	case !listed && mon.unseenSinceRestore(s, vm):
+		mon.locations.giveUpOutside(vm, "after the restore of the ledger no host has it, or knows it")
+	case !listed && mon.definedInEpoch[vm.ID] != vm.Epoch && definedElsewhere(s, vm, mon.latest):
+		// It arrived without its definition a moment ago, so nobody undefined it.
+		mon.freeGone(vm, "it ended on a host that had no definition of it yet")
+	case !listed:
+		mon.forgetVM(vm)
+	case info.Standing() == haven.StandingStopped && !mon.responses.wasReleased(s, vm, view):
+		mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredStopped})
+		mon.notice(Notice{Kind: "vm-stopped", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its user (" + info.Reason + ")"})
+	case view.Hung != "":
+		// That its process is gone proves nothing on storage that hangs, whatever
+		// the verdict is at this moment (P1).
+		mon.holdVM(vm, mayWrite(view.Hung))
+	case info.Standing() == haven.StandingStopped:
+		// The process is gone by its host's own word; while the storage is lost the
+		// answer to a stop is waited for.
+		if view.Verdict == haven.VerdictStorageLost {
+			mon.holdVM(vm, unproved("its host's storage is lost"))
+			return
+		}
+		by := ledger.FreedByStop
+		if r, treated := vm.Treated(); treated && r.Do == ledger.TreatStop {
+			by = ledger.FreedByRemedy
+		}
+		mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: by, At: mon.now, Detail: "it was stopped by a response on its host"})
+		mon.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by a response on its host, as configured"})
+		mon.wake(time.Millisecond)
+	default:
+		mon.freeGone(vm, info.Reason)
+	}
+}
+
+// freeGone frees a VM that ended by itself.
+func (mon *vmMonitor) freeGone(vm *ledger.VM, why string) {
+	mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: mon.now, Detail: why})
+	mon.notice(Notice{Kind: "vm-ended", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " ended by itself (" + why + ")"})
+	mon.wake(time.Millisecond)
+}
+
+// unseenSinceRestore reports whether no host has had a VM since the ledger was restored. It may
+// have moved after the backup to a host that is dead now, so its absence from the old host does not
+// mean that its user undefined it.
+func (mon *vmMonitor) unseenSinceRestore(s *ledger.State, vm *ledger.VM) bool {
+	return fromRestore(s, vm) && mon.inventories.lastAtOwner(vm.ID).IsZero()
+}
+
+func (mon *vmMonitor) pruneListing(id haven.VMID) {
+	delete(mon.listedInBoot, id)
+	delete(mon.definedInEpoch, id)
+}

@@ -1,0 +1,107 @@
+package recovery
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// placer knows which hosts could take a VM: their spare memory, and the disks that they can read.
+type placer struct {
+	*stepContext
+	// pendingStops returns 1 for a VM that a response is stopping, which will need memory elsewhere.
+	pendingStops func(*ledger.VM) int
+
+	disks diskChecks
+}
+
+func newPlacer(sc *stepContext, pendingStops func(*ledger.VM) int) *placer {
+	return &placer{
+		stepContext:  sc,
+		pendingStops: pendingStops,
+		disks:        diskChecks{byHost: map[haven.HostID]map[string]diskCheck{}},
+	}
+}
+
+// freeMemory is the memory left on each host that accepts VMs, in MiB.
+type freeMemory map[haven.HostID]uint64
+
+// take takes room for one VM where most is left, if there is enough.
+func (r freeMemory) take(mib uint64) bool {
+	best := haven.HostID("")
+	for id, free := range r {
+		if free >= mib && (best == "" || cmp.Or(cmp.Compare(free, r[best]), cmp.Compare(best, id)) > 0) {
+			best = id
+		}
+	}
+	if best == "" {
+		return false
+	}
+	r[best] -= mib
+	return true
+}
+
+// spareMemory returns the memory that other hosts have left for the VMs of one host, so that no VM
+// is stopped with nowhere to go. VMs that wait for a host, and those being stopped for a restart
+// elsewhere, come first.
+func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
+	left := freeMemory{}
+	for _, c := range Candidates(s, pl.in, pl.cfg) {
+		if c.ID != of && c.Refuses == "" {
+			left[c.ID] = c.FreeMiB
+		}
+	}
+	for _, id := range pl.vmIDs {
+		vm := s.VMs[id]
+		waits := vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && pl.startsElsewhere(s, vm)
+		r, treated := vm.Treated()
+		stops := vm.Owner != of && pl.pendingStops(vm) > 0 || treated && r.Do == ledger.TreatStop
+		if waits || vm.Phase == ledger.PhaseOwned && stops {
+			left.take(vm.MemoryMiB)
+		}
+	}
+	return left
+}
+
+// startsElsewhere reports whether a waiting VM will take memory on another host as soon as it can.
+func (pl *placer) startsElsewhere(s *ledger.State, vm *ledger.VM) bool {
+	return vm.GaveUp == nil && !s.Kept(vm) && len(vm.Obstacles()) == 0 && s.PolicyOf(vm).Priority != haven.PriorityOff
+}
+
+// others returns the hosts that could take the VMs of a host now.
+func (pl *placer) others(s *ledger.State, h *ledger.Host) []vmrestart.PlanHost {
+	all := slices.DeleteFunc(Candidates(s, pl.in, pl.cfg), func(c vmrestart.PlanHost) bool { return c.ID == h.ID })
+	for i := range all {
+		all[i].Starting = 0 // one that waits for its turn has a place all the same
+	}
+	return all
+}
+
+// othersFor returns the hosts that could take one VM while the rest stay on its host. A group that
+// must stay together keeps it there.
+func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost {
+	all := Candidates(s, pl.in, pl.cfg)
+	leaving(s, all, vm)
+	for i := range all {
+		all[i].Starting = 0
+		if all[i].ID == vm.Owner {
+			all[i].Refuses = "it is to leave that host"
+		}
+	}
+	return all
+}
+
+// whyNoHost returns why none of the hosts may run a VM, or nothing if one may. It leaves free
+// memory to spareMemory.
+func (pl *placer) whyNoHost(s *ledger.State, vm *ledger.VM, others []vmrestart.PlanHost) string {
+	vms := []vmrestart.PlanVM{Wanted(s, vm, pl.cfg)}
+	vms[0].Lacks = pl.lacks(s, vm)
+	p := vmrestart.Plan(vms, pl.withDisks(s, vms, others), pl.cfg.Limits)[0]
+	if p.Host != "" || p.Hold == haven.HoldCapacity {
+		return ""
+	}
+	return cmp.Or(p.Why, p.Hold)
+}

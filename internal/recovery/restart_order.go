@@ -1,0 +1,153 @@
+package recovery
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// sendEvery is how often an order that is out is sent, which also asks how it
+// stands.
+const sendEvery = time.Second
+
+// order commits the order that gives a VM to a host.
+func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement, absent []ledger.Absence) {
+	h := s.Hosts[p.Host]
+	epoch := vm.Epoch + 1
+	o := haven.Order{
+		ID: ledger.OrderID(vm.ID, epoch), VM: vm.ID, Name: vm.Name, Epoch: epoch, Incident: vm.Incident,
+		Target: h.ID, TargetBoot: h.Boot, TargetState: h.State, Term: rs.in.Term,
+		DefinitionSHA: vm.Definition.SHA, MemoryMiB: vm.MemoryMiB,
+	}
+	listed, roll := s.Fold(vm, absent)
+	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, At: rs.now})
+	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s goes to %s: %s", vm.Name, h.ID, p.Why)})
+	rs.wake(time.Millisecond)
+}
+
+// followOrder follows an order until it ends. It stays with its target until the target reports the
+// result or is proved dead.
+func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
+	o := vm.Order
+	h := s.Hosts[o.Target]
+	if h == nil || h.ProvedDead() || h.Boot != o.TargetBoot || rs.reported(o.ID) {
+		return
+	}
+	view := rs.in.Hosts[o.Target]
+	for _, r := range view.Orders {
+		if r.Order == o.ID && view.Connected && rs.report(s, vm, r) {
+			return
+		}
+	}
+	if view.Connected && view.Inventory.Has(vm.ID) == haven.Yes && !rs.awaitsNotes(vm, view) {
+		rs.foundRunning(s, vm)
+	}
+	late := rs.now.Sub(rs.inventories.phaseSince(vm.ID)) > rs.cfg.UnknownAfter
+	switch why := whyOrderUnknown(h, o, view, s.Generation); {
+	case why != "" && (late || h.State != o.TargetState):
+		rs.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf("order %s is at %s, %s", o.ID, o.Target, why)})
+	case why == "" && vm.Hold.Reason == haven.HoldOrderUnknown:
+		rs.holdVM(vm, haven.Hold{})
+	}
+	if h.State != o.TargetState {
+		return // nobody is there who could take it
+	}
+	if last, ok := rs.lastSent[o.ID]; ok && rs.now.Sub(last) < sendEvery {
+		rs.wake(sendEvery - rs.now.Sub(last))
+		return
+	}
+	if rs.begin(Send{Order: o.ID, VM: vm.ID, Host: o.Target}) {
+		rs.lastSent[o.ID] = rs.now
+	}
+}
+
+// foundRunning ends an order whose report was lost, from an inventory of the target requested after
+// the order.
+func (rs *restarter) foundRunning(s *ledger.State, vm *ledger.VM) {
+	inv, ok := rs.inventories.query(vm.Order.Target, rs.inventories.phaseSince(vm.ID))
+	if !ok || inv.Boot != vm.Order.TargetBoot {
+		return
+	}
+	if info, listed := inv.Find(vm.ID); listed && info.State == haven.VMRunning {
+		rs.report(s, vm, haven.OrderReport{Boot: inv.Boot, State: vm.Order.TargetState, Order: vm.Order.ID, VM: vm.ID, Epoch: vm.Epoch, Status: haven.OrderStarted, Detail: "found running"})
+	}
+}
+
+// sendDone handles the target's answer to an order.
+func (rs *restarter) sendDone(s *ledger.State, act Send, d Done) {
+	vm := s.VMs[act.VM]
+	if d.Err != nil || d.Report == nil || vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != act.Order {
+		return
+	}
+	rs.report(s, vm, *d.Report)
+}
+
+// reported reports whether this step has already recorded an order's status.
+func (rs *restarter) reported(id haven.OrderID) bool {
+	return slices.ContainsFunc(rs.out.Commands, func(c ledger.Command) bool {
+		earlier, ok := c.(ledger.ReportOrder)
+		return ok && earlier.Report.Order == id
+	})
+}
+
+// report records an order's status, and reports whether that ends the order.
+func (rs *restarter) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport) bool {
+	o := vm.Order
+	mayFree := r.State == o.TargetState || (r.Status != haven.OrderRefused && r.Status != haven.OrderFailed)
+	if r.Order != o.ID || r.Boot != o.TargetBoot || !mayFree || r.Status == haven.OrderNone || (r.Status == o.Status && r.Detail == o.Detail) {
+		return false
+	}
+	if rs.reported(o.ID) {
+		return true
+	}
+	h := s.Hosts[o.Target]
+	rs.propose(ledger.ReportOrder{Report: r, Host: h.ID, At: rs.now})
+	if !r.Status.Final() {
+		return false
+	}
+	rs.wake(time.Millisecond)
+	if n := len(vm.Attempts); !r.Locked || n == 0 || !vm.Attempts[n-1].Locked { // each 2 s the same is no news
+		rs.notice(Notice{Kind: "vm-" + string(r.Status), Alarm: r.Status != haven.OrderStarted, Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(r.Epoch), Text: vm.Name + " on " + string(h.ID) + ": " + string(r.Status) + " " + r.Detail})
+	}
+	return true
+}
+
+// awaitsNotes reports whether the target is about to report a start that the inventory shows
+// already. Only that report says whether the VM had to be adapted to its new host.
+func (rs *restarter) awaitsNotes(vm *ledger.VM, target HostView) bool {
+	working := slices.ContainsFunc(target.Orders, func(r haven.OrderReport) bool {
+		return r.Order == vm.Order.ID && r.Status == haven.OrderAccepted
+	})
+	return working && len(vm.Facts.Needs.Host) > 0 && rs.now.Sub(rs.inventories.phaseSince(vm.ID)) < notesWithin
+}
+
+func (rs *restarter) pruneOrders() {
+	maps.DeleteFunc(rs.lastSent, func(_ haven.OrderID, at time.Time) bool { return rs.now.Sub(at) >= sendEvery })
+}
+
+// whyOrderUnknown returns why the status of an order is unknown, or nothing.
+func whyOrderUnknown(h *ledger.Host, o *ledger.OrderRecord, view HostView, generation uint64) string {
+	switch {
+	case h.State != o.TargetState:
+		// Nobody knows what the agent that had the order began, and a start that
+		// waits in the VM manager shows nowhere.
+		return "whose agent lost its data directory since; a start of the VM there by hand, or a reboot of the host, ends this"
+	case !view.Connected:
+		return "which does not answer; it stays there until the host answers or is proved dead"
+	case o.Status == haven.OrderNone && view.Refuses != "":
+		return "which answers, but has not taken it: " + view.Refuses
+	case o.Status == haven.OrderNone:
+		return "which answers, but has not taken it"
+	case o.Term.Generation < generation:
+		// It stands no more, so its target does not try again, which alone would tell.
+		return "which has not learnt what became of a start from before the ledger was restored; a reboot of the host ends this, or, when the VM runs nowhere, a start there by hand"
+	case o.Status == haven.OrderUnknown:
+		return "which does not know what became of it: " + o.Detail
+	}
+	return ""
+}
