@@ -11,9 +11,9 @@ const PathDisks = "/v1/agent/disks"
 // MaxDisksBytes is the limit of that question.
 const MaxDisksBytes = 4 << 20
 
-// DiskRequest asks a neighbour whether a suspect's VMs write to their disks. Only
-// the master may ask. It is asked again and again: the neighbour reads on its own
-// for a while, and tells what it knows by now.
+// DiskRequest asks a neighbour whether a suspect's VMs are writing to their disks. Only the master
+// may send it, and it polls: the neighbour keeps reading for a while and returns its results so
+// far.
 type DiskRequest struct {
 	Host  haven.HostID  `json:"host"`
 	Disks []WatchedDisk `json:"disks"`
@@ -22,20 +22,20 @@ type DiskRequest struct {
 	Term    haven.Term `json:"term"`
 }
 
-// WatchedDisk is one place that a VM of the suspect may write to.
+// WatchedDisk is one path that a VM of the suspect may write to.
 type WatchedDisk struct {
 	VM    haven.VMID `json:"vm"`
 	Path  string     `json:"path,omitempty"`
 	Layer bool       `json:"layer,omitempty"` // a lower layer of a chain
-	Blind string     `json:"blind,omitempty"` // why it is never idle
+	Blind string     `json:"blind,omitempty"` // why it can never count as idle
 }
 
-// DiskAnswer is what the neighbour knows.
+// DiskAnswer is the neighbour's result so far.
 type DiskAnswer struct {
 	Active haven.Tri     `json:"active"`
 	Age    client.Millis `json:"age_ms"`             // of its latest reading
 	Quiet  client.Millis `json:"quiet_ms,omitempty"` // from the last change that it found to that reading
-	Span   client.Millis `json:"span_ms,omitempty"`  // for how long all were found the same
-	Seen   int           `json:"seen"`               // files that it could read about
+	Span   client.Millis `json:"span_ms,omitempty"`  // how long all disks have been unchanged
+	Seen   int           `json:"seen"`               // number of files that could be examined
 	Why    string        `json:"why,omitempty"`
 }

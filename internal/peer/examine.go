@@ -10,15 +10,15 @@ const PathExamine = "/v1/agent/examine"
 // MaxExamineBytes is the limit of that question.
 const MaxExamineBytes = 1 << 20
 
-// ExamineRequest asks a host whether it can read disks of VMs that it may be
-// given. Only the master may ask.
+// ExamineRequest asks a host whether it can read the disks of VMs that may be placed on it. Only
+// the master may send it.
 type ExamineRequest struct {
 	Disks []string   `json:"disks"`
 	Term  haven.Term `json:"term"`
 }
 
-// ExamineAnswer says of each disk whether it can be read. No is the storage's own
-// word; a disk that did not answer in time is unknown.
+// ExamineAnswer reports for each disk whether it is readable. No means that the storage returned an
+// error; a timeout is unknown.
 type ExamineAnswer struct {
 	Readable []haven.Tri `json:"readable"`
 	Why      string      `json:"why,omitempty"` // about the first that cannot be read, or did not answer

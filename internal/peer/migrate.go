@@ -12,28 +12,28 @@ const (
 	PathShutDown = "/v1/agent/shut-down"      // master to host; see ShutDownRequest
 )
 
-// MigrateRequest has an agent carry out a migration of a VM away from its host, or
-// say how it stands. The answer is a haven.MigrationReport.
+// MigrateRequest asks the source host to run a VM's migration or report its progress. The answer is
+// a haven.MigrationReport.
 type MigrateRequest struct {
 	VM    haven.VMID   `json:"vm"`
 	Epoch haven.Epoch  `json:"epoch"`
-	N     int          `json:"n"` // counts the VM's migrations, anew when it is protected anew
+	N     int          `json:"n"` // counts the VM's migrations; restarts when it is protected again
 	Boot  haven.BootID `json:"boot"`
 	To    haven.HostID `json:"to"`
 	Term  haven.Term   `json:"term"`
-	// Cancel says why it is to be given up; empty: it goes on.
+	// Cancel is the reason to abort the migration. If empty, it continues.
 	Cancel string `json:"cancel,omitempty"`
 }
 
-// LandRequest has the target of a migration let the VM run that arrived, or end a
-// copy that is not the VM.
+// LandRequest asks the target of a migration to resume the VM that arrived, or to discard a stale
+// copy.
 type LandRequest struct {
 	VM      haven.VMID   `json:"vm"`
 	N       int          `json:"n"`
 	Boot    haven.BootID `json:"boot"` // of the target
 	Discard bool         `json:"discard,omitempty"`
-	// Term is the master's. Without it the source speaks, which has just given the VM
-	// away.
+	// Term is the master's term. It is zero if the sender is the source, which has just handed the VM
+	// over.
 	Term haven.Term `json:"term,omitzero"`
 }
 
@@ -43,7 +43,7 @@ type StandsRequest struct {
 	VM   haven.VMID   `json:"vm"`
 	N    int          `json:"n"`
 	Boot haven.BootID `json:"boot"`
-	// Peer is who wants to bring the VM to the host that asks; empty when nobody does.
+	// Peer is the host that wants to send the VM to the caller, if any.
 	Peer haven.HostID `json:"peer,omitempty"`
 }
 
@@ -53,6 +53,6 @@ type ShutDownRequest struct {
 	VM    haven.VMID   `json:"vm"`
 	Epoch haven.Epoch  `json:"epoch"`
 	Boot  haven.BootID `json:"boot"`
-	Force bool         `json:"force,omitempty"` // it had its time
+	Force bool         `json:"force,omitempty"` // the grace period has expired
 	Term  haven.Term   `json:"term"`
 }

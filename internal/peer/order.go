@@ -11,7 +11,7 @@ type OrderRequest struct {
 	Start *StartDetails `json:"start,omitempty" level:"3"`
 }
 
-// ConfirmRequest asks the master whether an order still stands.
+// ConfirmRequest asks the master whether an order is still valid.
 type ConfirmRequest struct {
 	Order haven.OrderID `json:"order"`
 	VM    haven.VMID    `json:"vm"`
@@ -32,21 +32,20 @@ type DefinitionAnswer struct {
 	Boot haven.BootID `json:"boot"`
 	Info haven.VMInfo `json:"info"`
 	XML  []byte       `json:"xml"`
-	// Facts are what the definition tells.
+	// Facts are derived from the definition.
 	Facts haven.VMFacts `json:"facts,omitzero"`
 }
 
-// TakeOverRequest asks an agent to take the start of a VM over from its VM manager,
-// because the VM is about to be protected.
+// TakeOverRequest asks an agent to take over a VM's autostart from libvirt, because the VM is about
+// to be protected.
 type TakeOverRequest struct {
 	VM   haven.VMID `json:"vm"`
 	Term haven.Term `json:"term"`
 }
 
-// TakeOverAnswer is given once nothing but an order starts the VM on that host any
-// more, and a crash of the host does not undo that.
+// TakeOverAnswer is sent once only an order can start the VM on that host, even after a host crash.
 type TakeOverAnswer struct {
-	// Autostart says that the VM manager was to start it with the host.
+	// Autostart reports whether libvirt was set to start the VM at boot.
 	Autostart bool `json:"autostart,omitempty"`
 }
 
@@ -62,7 +61,7 @@ type StopRequest struct {
 	Term  haven.Term   `json:"term"`
 }
 
-// StopAnswer says whether the VM is proved gone.
+// StopAnswer reports whether the VM is proved gone.
 type StopAnswer struct {
 	Gone   haven.Tri `json:"gone"`
 	Detail string    `json:"detail"`

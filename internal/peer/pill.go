@@ -24,25 +24,25 @@ type PillAnswer struct {
 	Term   haven.Term `json:"term"`
 }
 
-// LeavePillRequest has an agent leave a pill on its stores for a master that has
-// none, or reaches none.
+// LeavePillRequest asks an agent to write a pill to its stores, for a master that has or reaches
+// none.
 type LeavePillRequest struct {
 	Host     haven.HostID     `json:"host"`
 	Boot     haven.BootID     `json:"boot"`
 	Incident haven.IncidentID `json:"incident"`
 	Attempt  int              `json:"attempt"`
 	Term     haven.Term       `json:"term"`
-	// Withdrawn takes the pill back. Otherwise Permit names what is asked back at
-	// PathPermit right before the pill is written.
+	// Withdrawn retracts the pill. Otherwise the agent checks Permit at PathPermit just before it
+	// writes the pill.
 	Withdrawn bool   `json:"withdrawn,omitempty"`
 	Permit    string `json:"permit,omitempty"`
 }
 
-// LeavePillAnswer says where the pill lies now. A store on which the write failed
-// may have it all the same, or get it later.
+// LeavePillAnswer lists the stores that now hold the pill. A store whose write failed may still
+// have it, or get it later.
 type LeavePillAnswer struct {
 	Stores []string `json:"stores,omitempty"`
-	Failed []string `json:"failed,omitempty"` // one sentence for each store that has it not
-	// Open says that on some store it is not known what lies there.
+	Failed []string `json:"failed,omitempty"` // one message for each store without the pill
+	// Open means that the content of at least one store is unknown.
 	Open bool `json:"open,omitempty"`
 }

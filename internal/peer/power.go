@@ -13,13 +13,13 @@ type PowerRequest struct {
 	Identity bool              `json:"identity,omitempty"`
 	Action   haven.FenceAction `json:"action,omitempty"`  // off, on or blink
 	Light    *int              `json:"light_s,omitempty"` // of blink, as in Act
-	// Permit names what is asked back at PathPermit right before a command leaves.
+	// Permit is checked at PathPermit just before a command is sent.
 	Permit string        `json:"permit,omitempty"`
 	Limit  client.Millis `json:"limit_ms"`
 	Term   haven.Term    `json:"term"`
 }
 
-// PowerAnswer is what the device said, or why it said nothing.
+// PowerAnswer is the device's response, or the reason why there was none.
 type PowerAnswer struct {
 	State haven.PowerState `json:"state,omitempty"`
 	GUID  string           `json:"guid,omitempty"`
@@ -29,7 +29,7 @@ type PowerAnswer struct {
 	Detail  string `json:"detail,omitempty"`
 }
 
-// PermitRequest asks whether a power command may still leave.
+// PermitRequest asks whether a power command may still be sent.
 type PermitRequest struct {
 	Permit string `json:"permit"`
 }

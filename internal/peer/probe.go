@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// Hello is an agent's answer to a caller that wants to know who it is.
+// Hello is an agent's description of itself.
 type Hello struct {
 	Identity
 	Cluster    string       `json:"cluster"`
@@ -29,7 +29,7 @@ type RaftRole struct {
 	Ready  bool `json:"ready,omitempty"`
 }
 
-// ProbeRequest asks a neighbour to look for a suspect.
+// ProbeRequest asks a neighbour to probe a suspect.
 type ProbeRequest struct {
 	Host  haven.HostID         `json:"host"`
 	Kinds []haven.EvidenceKind `json:"kinds"`
@@ -40,7 +40,7 @@ type ProbeRequest struct {
 // ProbeAnswer is what the neighbour found.
 type ProbeAnswer struct {
 	Results []ProbeResult `json:"results"`
-	// Beats are the suspect's beats as the neighbour reads them.
+	// Beats are the suspect's heartbeats as the neighbour reads them.
 	Beats []BeatView `json:"beats,omitempty"`
 }
 

@@ -8,8 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// Identity is who an agent is: the same host may come back as another boot, or
-// with another data directory.
+// Identity identifies an agent. The same host may return with another boot ID or data directory.
 type Identity struct {
 	Host        haven.HostID      `json:"host"`
 	Boot        haven.BootID      `json:"boot"`
@@ -18,55 +17,53 @@ type Identity struct {
 	Role        haven.Role        `json:"role"`
 	Address     string            `json:"address"`
 	ServerID    string            `json:"server_id"` // of its Raft server
-	// UUID is the system's own, as its firmware tells it; empty when it cannot be read.
+	// UUID is the system UUID from the firmware, or empty if it cannot be read.
 	UUID string `json:"uuid,omitempty"`
-	// Version is the agent's, for people, and Level the newest level of the ledger that
-	// it understands.
+	// Version is the agent's version, for display. Level is the newest ledger level that it supports.
 	Version string `json:"version,omitempty"`
 	Level   int    `json:"level,omitempty"`
 }
 
-// Report is what an agent tells the master several times a second.
+// Report is the status that an agent sends to the master several times a second.
 type Report struct {
 	Identity
 	// Highest is the newest term that the agent has seen.
 	Highest haven.Term `json:"highest_term"`
-	// InventorySHA names the inventory; Inventory itself is sent when the master
-	// does not know that name.
+	// InventorySHA is the inventory's digest. Inventory is sent only when the master does not know
+	// that digest.
 	InventorySHA string           `json:"inventory_sha"`
 	Inventory    *haven.Inventory `json:"inventory,omitempty"`
 	Load         haven.HostLoad   `json:"load"`
-	// OffersSHA names what the host has for VMs; Offers itself is sent like the
-	// inventory. It is empty while nothing is known.
+	// OffersSHA is the digest of the host's capabilities, or empty while they are unknown. Offers is
+	// sent like Inventory.
 	OffersSHA string            `json:"offers_sha,omitempty"`
 	Offers    *haven.HostOffers `json:"offers,omitempty"`
-	// ProtectedSHA names the list of protected VMs that the agent has from an earlier answer.
+	// ProtectedSHA is the digest of the list of protected VMs from an earlier Ack.
 	ProtectedSHA string `json:"protected_sha,omitempty"`
-	// Ready is what the agent found out about the VMs that it was asked to watch.
+	// Ready holds the results of the readiness checks that the master requested.
 	Ready []VMReady `json:"ready,omitempty"`
 	// HungGuests are VMs that run here while their guests hang.
 	HungGuests []haven.VMID        `json:"hung_guests,omitempty"`
 	Orders     []haven.OrderReport `json:"orders,omitempty"`
-	// Refuses says why the agent takes no orders now; empty when it does.
+	// Refuses is the reason why the agent accepts no orders now, or empty.
 	Refuses string `json:"refuses,omitempty"`
 	// Released are the VMs that the agent stopped for a configured response.
 	Released []haven.VMID `json:"released,omitempty"`
 	// Leaving is set by an agent's last reports.
 	Leaving haven.LeaveReason `json:"leaving,omitempty"`
-	// Number counts the reports of one incarnation. Of two, the higher one says what
-	// the agent wants.
+	// Number counts the reports of one incarnation. A higher number supersedes a lower one.
 	Number uint64 `json:"number,omitempty"`
-	// Watchdog is what the agent wants the ledger to hold of its watchdog. It
-	// keeps what the ledger holds until an answer shows the new promise.
+	// Watchdog is the watchdog deadline that the agent wants recorded in the ledger. The agent honours
+	// the recorded one until an Ack shows the new one.
 	Watchdog haven.Watchdog `json:"watchdog,omitzero"`
-	// WatchdogSince is the number of the report that asked for this first; 0 when
-	// nothing else was ever asked for. An older report must not come after it.
+	// WatchdogSince is the number of the first report that requested this deadline, or 0 if no other
+	// was ever requested. An older report must not be applied after it.
 	WatchdogSince uint64 `json:"watchdog_since,omitempty"`
-	// Observer is what the agent says of its own paths, Beats what it reads of
-	// all hosts on the stores.
+	// Observer is the health of the agent's own paths. Beats are all hosts' heartbeats as it reads
+	// them from the stores.
 	Observer ObserverView `json:"observer"`
 	Beats    []BeatView   `json:"beats,omitempty"`
-	// CertificateEnds is when the agent's certificate does.
+	// CertificateEnds is when the agent's certificate expires.
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"`
 	// ConfigSHA is a fingerprint of the settings that must be the same on all hosts.
 	ConfigSHA string `json:"config_sha,omitempty"`
@@ -91,13 +88,13 @@ type VMReady struct {
 	For   client.Millis   `json:"for_ms"`
 }
 
-// ReadyWish asks an agent to find out whether a VM on its host meets a condition.
+// ReadyWish asks an agent to check whether a VM on its host meets a condition.
 type ReadyWish struct {
 	VM    haven.VMID      `json:"vm"`
 	Ready haven.Readiness `json:"ready"`
 }
 
-// ObserverView is what an agent says about its own paths.
+// ObserverView is the health of an agent's own paths.
 type ObserverView struct {
 	Majority haven.Tri   `json:"majority"`
 	LoopOK   haven.Tri   `json:"loop_ok"`
@@ -113,15 +110,15 @@ type StoreView struct {
 	Why     string    `json:"why,omitempty"`
 }
 
-// BeatView is one host's beat on one store as one agent reads it. Ages are by
-// that agent's clock at the moment of sending.
+// BeatView is one host's heartbeat on one store as one agent reads it. Ages are measured by that
+// agent's clock when it sends them.
 type BeatView struct {
 	Store   string `json:"store"`
 	StoreID string `json:"store_id,omitempty"` // the identity of what was read
-	// Vouched says that the record was read whole, in a read in which the reader
-	// found its own beat as well.
+	// Vouched means that the record was intact, and that the same read returned the reader's own
+	// heartbeat.
 	Vouched bool `json:"vouched,omitempty"`
-	// Watchdog is the bound of the armed watchdog that the record tells; 0: none.
+	// Watchdog is the bound of the armed watchdog in the record, or 0 for none.
 	Watchdog   client.Millis     `json:"watchdog_ms,omitempty"`
 	Host       haven.HostID      `json:"host"`
 	Helper     bool              `json:"helper,omitempty"` // written by the helper
@@ -137,8 +134,7 @@ type BeatView struct {
 	Isolated   haven.Tri         `json:"isolated"`
 	SeesOthers haven.Tri         `json:"sees_others"`
 	Left       haven.LeaveReason `json:"left,omitempty"`
-	// State, Incarnation and Sequence tell, with Boot, which record was read; an older
-	// agent leaves them out.
+	// State, Incarnation and Sequence, with Boot, identify the record. An older agent omits them.
 	State       haven.StateID     `json:"state,omitempty"`
 	Incarnation haven.Incarnation `json:"incarnation,omitempty"`
 	Sequence    uint64            `json:"sequence,omitempty"`
@@ -148,42 +144,39 @@ type BeatView struct {
 type Ack struct {
 	Master haven.HostID `json:"master"`
 	Term   haven.Term   `json:"term"`
-	// Registered says that the ledger has the agent as it described itself. Until
-	// then it takes no orders. Rejected says why it never will.
+	// Registered means that the ledger has the agent's current identity. Until then the agent accepts
+	// no orders. Rejected is the reason if it will never be registered.
 	Registered bool   `json:"registered"`
 	Rejected   string `json:"rejected,omitempty"`
-	// WantInventory asks to send the inventory with the next report, and what the host
-	// has for VMs.
+	// WantInventory requests the inventory and the host's capabilities in the next report.
 	WantInventory bool `json:"want_inventory,omitempty"`
 	// Protected are the protected VMs that the host has defined, SetAside those of
 	// them whose definitions it is to set aside, because they run elsewhere.
 	Protected []haven.VMStanding `json:"protected,omitempty"`
 	SetAside  []haven.VMID       `json:"set_aside,omitempty"`
-	// ProtectedSHA names Protected, which is left out when the report had that name.
+	// ProtectedSHA is the digest of Protected, which is omitted if the report had the same digest.
 	ProtectedSHA string `json:"protected_sha,omitempty"`
-	// LeaveRunning says why the agent is to stop no VMs should it be isolated: recovery
-	// is disarmed, or its host is in maintenance. Empty when it may, as configured.
+	// LeaveRunning is the reason why the agent must not stop VMs if it is isolated: recovery is
+	// disarmed, or its host is in maintenance. If empty, the configured response applies.
 	LeaveRunning string `json:"leave_running,omitempty"`
-	// Watch are the hosts whose beats the master wants to hear of whatever they
-	// do; of others it wants to hear only when their beats stand still.
+	// Watch lists the hosts whose heartbeats must always be reported. Other hosts are reported only
+	// when their heartbeats stop.
 	Watch []haven.HostID `json:"watch,omitempty"`
-	// Ready are the conditions of VMs that the master wants to hear of.
+	// Ready lists the readiness checks that the master requests.
 	Ready []ReadyWish `json:"ready,omitempty"`
-	// Slot is the agent's place on stores with numbered places; 0 when it has none.
+	// Slot is the agent's slot on stores with numbered slots, or 0 for none.
 	Slot uint16 `json:"slot,omitempty"`
-	// Watchdog is what the ledger holds of the agent's watchdog in this boot.
+	// Watchdog is the ledger's record of the agent's watchdog for this boot.
 	Watchdog haven.Watchdog `json:"watchdog,omitzero"`
-	// Verified is how long before this answer the master began the latest question
-	// to the majority that said that it leads; negative when there was none, and
-	// when the answer does not say.
+	// Verified is the time since the master began its latest successful leadership check with a
+	// majority. It is negative if there was none, or if the field is absent.
 	Verified client.Millis `json:"verified_ms"`
 	// Every is how long to wait before the next report.
 	Every client.Millis `json:"every_ms"`
 }
 
-// UnmarshalJSON takes an answer that does not say when the master was verified, as
-// one of another version may not, for that of one that never was: its answer is no
-// life (P2).
+// UnmarshalJSON treats an Ack without Verified, as another version may send, as coming from a
+// master that was never verified. Such an Ack does not count as liveness (P2).
 func (a *Ack) UnmarshalJSON(data []byte) error {
 	type plain Ack
 	p := plain{Verified: -1}

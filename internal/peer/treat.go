@@ -11,17 +11,17 @@ const (
 	PathTreatStands = "/v1/master/treat"
 )
 
-// TreatRequest asks an agent to treat a VM that is on its host and does not go on.
+// TreatRequest asks an agent to remediate a stuck VM on its host.
 type TreatRequest struct {
 	VM    haven.VMID   `json:"vm"`
 	Epoch haven.Epoch  `json:"epoch"`
 	Boot  haven.BootID `json:"boot"`
-	N     int          `json:"n"`  // of the remedy in the ledger
+	N     int          `json:"n"`  // the remediation's number in the ledger
 	Do    string       `json:"do"` // resume, reset or stop
 	Term  haven.Term   `json:"term"`
 }
 
-// TreatStands is the master's word on a treatment.
+// TreatStands is the master's answer on whether a remediation is still valid.
 type TreatStands struct {
 	Stands bool   `json:"stands"`
 	Why    string `json:"why,omitempty"`

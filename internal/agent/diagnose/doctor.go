@@ -17,16 +17,16 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// Bounds of an examination of all hosts.
+// Limits of an examination of all hosts.
 const (
 	examineAllTimeout = 11 * time.Second
 	askFactsTimeout   = 9 * time.Second
 	greetTimeout      = 4 * time.Second
-	askedHellos       = 3 // of which the quickest tells the time best
+	clockSamples      = 3 // the fastest gives the best clock estimate
 )
 
-// ServeDoctor answers an operator. One examination is made at a time: each host has
-// some work with it.
+// ServeDoctor examines the cluster for an operator. Only one examination runs at a time, because it
+// puts load on every host.
 func (dr *Doctor) ServeDoctor(ctx context.Context, c *api.Call) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, examineAllTimeout)
 	defer cancel()
@@ -46,11 +46,11 @@ func (dr *Doctor) ServeDoctor(ctx context.Context, c *api.Call) (any, error) {
 	case <-ctx.Done():
 		return nil, fmt.Errorf("another examination is under way: %w", haven.ErrUnavailable)
 	}
-	return doctor.Examine(dr.see(ctx, named)).Of(named), nil
+	return doctor.Examine(dr.gather(ctx, named)).Of(named), nil
 }
 
-// see asks the hosts, or only those that are named, and this one.
-func (dr *Doctor) see(ctx context.Context, named []haven.HostID) doctor.Seen {
+// gather collects facts from all hosts, or from the named ones and this one.
+func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Seen {
 	hosts := dr.d.Config.HostIDs()
 	if len(named) > 0 {
 		hosts = append(slices.Clone(named), dr.d.Host)
@@ -69,7 +69,7 @@ func (dr *Doctor) see(ctx context.Context, named []haven.HostID) doctor.Seen {
 				facts[i] = dr.Facts(ctx)
 				return
 			}
-			// A host that does not even say hello is not waited for any longer.
+			// Skip a host that does not even answer a hello.
 			if clocks[i], why[i] = dr.compareClock(ctx, id); why[i] != nil {
 				return
 			}
@@ -84,10 +84,10 @@ func (dr *Doctor) see(ctx context.Context, named []haven.HostID) doctor.Seen {
 			s.Clocks = append(s.Clocks, *clocks[i])
 		}
 		if why[i] != nil {
-			s.Silent = append(s.Silent, doctor.Silent{Host: id, Why: plainly(why[i])})
+			s.Silent = append(s.Silent, doctor.Silent{Host: id, Why: shortError(why[i])})
 			continue
 		}
-		facts[i].Host = id // who answered is known by its certificate
+		facts[i].Host = id // Trust the certificate, not the answer.
 		if !facts[i].ListsLocks {
 			facts[i].Locks = LockPlacesFromDisks(dr.d.Config, facts[i].Disks)
 		}
@@ -97,8 +97,8 @@ func (dr *Doctor) see(ctx context.Context, named []haven.HostID) doctor.Seen {
 	return s
 }
 
-// plainly says an error without its path through the layers, where it is a usual one.
-func plainly(err error) string {
+// shortError returns a short text for common errors, and the full text for others.
+func shortError(err error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "it did not answer in time"
@@ -108,7 +108,7 @@ func plainly(err error) string {
 	return err.Error()
 }
 
-// clusterFacts is what this agent's copy of the ledger and the election tell.
+// clusterFacts returns facts from the local ledger copy and the election.
 func (dr *Doctor) clusterFacts() doctor.Cluster {
 	c := doctor.Cluster{Voters: dr.d.Consensus.KnownVoters()}
 	if master, ok := dr.d.Consensus.Master(); ok {
@@ -127,7 +127,7 @@ func (dr *Doctor) clusterFacts() doctor.Cluster {
 	return c
 }
 
-// askCapacity asks the master, who alone knows it; nil when it does not tell.
+// askCapacity returns the master's capacity report, or nil if it is unavailable.
 func (dr *Doctor) askCapacity(ctx context.Context, master haven.HostID) *client.Capacity {
 	ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
 	defer cancel()
@@ -145,7 +145,7 @@ func (dr *Doctor) askCapacity(ctx context.Context, master haven.HostID) *client.
 	return &v
 }
 
-// askReadiness asks the master; nil when it does not answer.
+// askReadiness returns the master's readiness report, or nil if it is unavailable.
 func (dr *Doctor) askReadiness(ctx context.Context, master haven.HostID) *client.Readiness {
 	if dr.d.Consensus.IsMaster() {
 		r := dr.d.Planner.Readiness()
@@ -160,8 +160,8 @@ func (dr *Doctor) askReadiness(ctx context.Context, master haven.HostID) *client
 	return st.Readiness
 }
 
-// deviceFacts are the latest tests of the hosts' fence devices. Where there is none
-// yet, as before the cluster has formed, they are read now.
+// deviceFacts returns the latest test results of the hosts' fence devices. Devices that are
+// untested, for example before the cluster has formed, are read now.
 func (dr *Doctor) deviceFacts(ctx context.Context, hosts []haven.HostID) []doctor.Devices {
 	var all []doctor.Devices
 	for _, id := range hosts {
@@ -186,13 +186,12 @@ func (dr *Doctor) deviceFacts(ctx context.Context, hosts []haven.HostID) []docto
 	return all
 }
 
-// compareClock finds out how far another host's clock is ahead of this one: its time
-// was told at some moment between the question and the answer. The error is that it did
-// not answer at all.
+// compareClock estimates how far another host's clock is ahead of this one, given that the host
+// read it between request and response. It returns an error only if the host did not answer at all.
 func (dr *Doctor) compareClock(ctx context.Context, id haven.HostID) (best *doctor.Offset, err error) {
 	ctx, cancel := context.WithTimeout(ctx, greetTimeout)
 	defer cancel()
-	for range askedHellos {
+	for range clockSamples {
 		asked := time.Now()
 		hello, err := dr.d.Peers.Hello.Call(ctx, id, peer.None{})
 		took := time.Since(asked)

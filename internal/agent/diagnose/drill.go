@@ -26,12 +26,14 @@ import (
 )
 
 const (
+	// DrillTimeout bounds a whole drill.
 	DrillTimeout = 13 * time.Second
-	// guessedOff is how long a board takes to switch a host off, while none did yet.
+	// guessedOff is the assumed time for a BMC to power a host off, until one is measured.
 	guessedOff = 4 * time.Second
 )
 
-// RunDrill checks an operator's request for a drill and runs it. M is nil if this agent is not the master.
+// RunDrill validates an operator's request for a drill and runs it. The term m is nil if this agent
+// is not the master.
 func (dr *Doctor) RunDrill(ctx context.Context, m *master.Term, name string) (any, error) {
 	if m == nil || m.LastInput() == nil {
 		return nil, fmt.Errorf("there is no master that could play it: %w", haven.ErrUnavailable)
@@ -55,16 +57,16 @@ func (dr *Doctor) RunDrill(ctx context.Context, m *master.Term, name string) (an
 	return dr.drill(ctx, m, named[0])
 }
 
-// asking collects what is really asked.
-type asking struct {
+// probeLog collects the results of the real probes that a drill makes.
+type probeLog struct {
 	mu  sync.Mutex
 	all []client.DrillProbe
 }
 
-func (q *asking) note(what, of string, began time.Time, err error, answer string) {
+func (q *probeLog) note(what, of string, began time.Time, err error, answer string) {
 	p := client.DrillProbe{What: what, Of: of, OK: err == nil, Answer: answer, Took: client.MillisOf(time.Since(began))}
 	if err != nil {
-		p.Answer = plainly(err)
+		p.Answer = shortError(err)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -72,7 +74,7 @@ func (q *asking) note(what, of string, began time.Time, err error, answer string
 }
 
 func (dr *Doctor) drill(ctx context.Context, m *master.Term, host haven.HostID) (client.Drill, error) {
-	var q asking
+	var q probeLog
 	var waits []client.LockWait
 	var wg sync.WaitGroup
 	wg.Go(func() { waits = dr.LockWaits(ctx, []haven.HostID{host}) })
@@ -118,8 +120,8 @@ func (dr *Doctor) plannedVMs(m *master.Term, host haven.HostID) map[haven.VMID]c
 	return planned
 }
 
-// masterless is what is left of a play, which takes its master for granted, when there
-// would be none.
+// masterless replaces the result of a simulation, which assumes a master, with holds for the case
+// that the failure costs the quorum.
 func masterless(played drill.Result, why string) drill.Result {
 	hold := haven.Hold{Reason: haven.HoldNoQuorum, Detail: why}
 	r := drill.Result{Held: []string{hold.Reason + ": " + why}}
@@ -151,8 +153,8 @@ func walkOf(cause drill.Cause, r drill.Result, planned map[haven.VMID]client.Pla
 	return w
 }
 
-// scene asks everybody who would be needed, and takes down what is known now.
-func (dr *Doctor) scene(ctx context.Context, m *master.Term, host haven.HostID, q *asking) (drill.Scene, error) {
+// scene probes everything that a recovery would need, and captures the current state.
+func (dr *Doctor) scene(ctx context.Context, m *master.Term, host haven.HostID, q *probeLog) (drill.Scene, error) {
 	s := drill.Scene{
 		Host: host, Self: dr.d.Host, Term: m.Term, Judge: detectorcfg.Of(dr.d.Config), Recovery: dr.d.Master.RecoveryConfig(),
 		ProbeTimeout: dr.d.Config.Detection.ProbeTimeout, ProbeAfterOff: detect.ProbeAfterOff, GossipDead: dr.d.Config.GossipDead(),
@@ -170,7 +172,7 @@ func (dr *Doctor) scene(ctx context.Context, m *master.Term, host haven.HostID, 
 		q.note("master", string(dr.d.Host), began, dr.d.Consensus.VerifyLeadership(ctx, m.Leadership), "a majority confirms that it leads")
 	})
 	wg.Go(func() { s.Neighbours = dr.drillNeighbours(ctx, host, q) })
-	wg.Go(func() { s.Boards = dr.drillBoards(ctx, host, q) })
+	wg.Go(func() { s.Boards = dr.drillDevices(ctx, host, q) })
 	wg.Go(func() { s.Ask = dr.drillInventories(ctx, host, q) })
 	wg.Wait()
 	dr.drillStores(host, q)
@@ -188,11 +190,11 @@ func (dr *Doctor) scene(ctx context.Context, m *master.Term, host haven.HostID, 
 		q.note("disks", string(at), began, done.Err, fmt.Sprintf("%d of %d disks can be read", readable, len(disks)))
 		return done.Readable, time.Since(began), done.Err
 	}
-	judge, err := dr.d.Detector.TakeSnapshot(ctx)
+	snapshot, err := dr.d.Detector.TakeSnapshot(ctx)
 	if err != nil {
 		return s, err
 	}
-	s.At, s.Now, s.Memory, s.Evidence = judge.At, dr.d.Clock.TimeOf(judge.At), judge.Memory, judge.Evidence
+	s.At, s.Now, s.Memory, s.Evidence = snapshot.At, dr.d.Clock.TimeOf(snapshot.At), snapshot.Memory, snapshot.Evidence
 	s.View = *m.LastInput()
 	if s.Ledger, err = dr.d.Ledger.Snapshot(); err != nil {
 		return s, err
@@ -201,8 +203,8 @@ func (dr *Doctor) scene(ctx context.Context, m *master.Term, host haven.HostID, 
 	return s, nil
 }
 
-// drillNeighbours asks those who would be asked about the host, which answers now.
-func (dr *Doctor) drillNeighbours(ctx context.Context, host haven.HostID, q *asking) []drill.Neighbour {
+// drillNeighbours has the host's neighbours probe it, as they would if it were suspected.
+func (dr *Doctor) drillNeighbours(ctx context.Context, host haven.HostID, q *probeLog) []drill.Neighbour {
 	ids := dr.d.Prober.NeighboursFor(host, detectorcfg.Of(dr.d.Config).ProbeCount)
 	all := make([]drill.Neighbour, len(ids))
 	kinds := []haven.EvidenceKind{haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP}
@@ -225,8 +227,8 @@ func (dr *Doctor) drillNeighbours(ctx context.Context, host haven.HostID, q *ask
 	return all
 }
 
-// drillBoards tests the host's fence devices.
-func (dr *Doctor) drillBoards(ctx context.Context, host haven.HostID, q *asking) (all []drill.Board) {
+// drillDevices tests the host's fence devices.
+func (dr *Doctor) drillDevices(ctx context.Context, host haven.HostID, q *probeLog) (all []drill.Board) {
 	known := dr.d.Power.LedgerTrust(host)
 	for _, w := range dr.d.Power.ReadDevices(ctx, host) {
 		b := drill.Board{Device: w.Device, Level: w.Level, Answers: w.Failed == "", Took: w.Took.Duration(), Trusted: w.Trusted, Why: w.Why}
@@ -247,9 +249,9 @@ func (dr *Doctor) drillBoards(ctx context.Context, host haven.HostID, q *asking)
 	return all
 }
 
-// drillInventories asks the other hosts for their VMs, as before each start, and
-// returns the longest time that one took.
-func (dr *Doctor) drillInventories(ctx context.Context, host haven.HostID, q *asking) time.Duration {
+// drillInventories fetches the other hosts' inventories, as is done before each start, and returns
+// the longest response time.
+func (dr *Doctor) drillInventories(ctx context.Context, host haven.HostID, q *probeLog) time.Duration {
 	var mu sync.Mutex
 	longest := time.Millisecond
 	var wg sync.WaitGroup
@@ -275,8 +277,8 @@ func (dr *Doctor) drillInventories(ctx context.Context, host haven.HostID, q *as
 	return longest
 }
 
-// drillStores tells how the host's beats are seen. They are read all the time.
-func (dr *Doctor) drillStores(host haven.HostID, q *asking) {
+// drillStores logs the state of the host's heartbeats from the latest regular read of each store.
+func (dr *Doctor) drillStores(host haven.HostID, q *probeLog) {
 	for _, snap := range dr.d.Heartbeats.Snapshots() {
 		v := snap.Host(host).Agent
 		var err error
@@ -287,17 +289,17 @@ func (dr *Doctor) drillStores(host haven.HostID, q *asking) {
 	}
 }
 
-// drillTimes fills in how long a fence and a start take, as they were measured.
+// drillTimes fills in the durations of a fence and a start, from measurements where there are any.
 func (dr *Doctor) drillTimes(s *drill.Scene) {
-	board := time.Duration(0)
+	slowest := time.Duration(0)
 	for _, b := range s.Boards {
-		board = max(board, b.Took)
+		slowest = max(slowest, b.Took)
 	}
-	s.Fence = guessedOff + 3*board
+	s.Fence = guessedOff + 3*slowest
 	var fences []time.Duration
 	dr.d.Ledger.View(func(st *ledger.State, _ ledger.Position) {
 		if h := st.Hosts[s.Host]; h != nil && h.Watchdog.Armed() {
-			s.Fires = h.Watchdog.Bound + h.Watchdog.Bound/50 + 2*time.Second // as fencing.ByTime counts
+			s.Fires = h.Watchdog.Bound + h.Watchdog.Bound/50 + 2*time.Second // the same margin as in fencing.ByTime
 		}
 		if s.Start, _ = recovery.StartTook(st); s.Start == 0 {
 			s.Start = master.GuessedStart

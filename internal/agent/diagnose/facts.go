@@ -21,18 +21,20 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// Bounds of an examination of this host.
+// Limits of an examination of this host.
 const (
-	// factsTimeout is less than who asks waits, so that what was found out is told.
-	factsTimeout   = 7 * time.Second
-	ReachTimeout   = time.Second
+	// factsTimeout is shorter than the caller's timeout, so that partial results still arrive.
+	factsTimeout = 7 * time.Second
+	// ReachTimeout bounds the probe of one port.
+	ReachTimeout = time.Second
+	// ReachedAtOnce is how many hosts are probed in parallel.
 	ReachedAtOnce  = 16
-	vmsLookedAt    = 64 // definitions that are read, to see where disks are
+	maxDefinitions = 64 // definitions read to locate disks
 	vmListTimeout  = 3 * time.Second
 	vmNamesPerDisk = 5
 )
 
-// Facts tells of this host what the doctor wants to know. It changes nothing.
+// Facts returns this host's facts for the doctor. It changes nothing.
 func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 	ctx, cancel := context.WithTimeout(ctx, factsTimeout)
 	defer cancel()
@@ -68,7 +70,7 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 	return f
 }
 
-// storeFacts is what this agent's own beats and readings found out.
+// storeFacts returns the health of each store as seen by this agent's heartbeat I/O.
 func (dr *Doctor) storeFacts(mounts string) (all []doctor.Store) {
 	for _, snap := range dr.d.Heartbeats.Snapshots() {
 		h := snap.Health
@@ -87,6 +89,7 @@ func (dr *Doctor) storeFacts(mounts string) (all []doctor.Store) {
 	return all
 }
 
+// MountOfStore returns the mount that holds a directory store, or nil.
 func MountOfStore(s doctor.Store, mounts string) *doctor.Mount {
 	if m, ok := doctor.MountOf(mounts, s.Place); ok && (s.Type == "" || s.Type == "dir") {
 		return &m
@@ -94,7 +97,7 @@ func MountOfStore(s doctor.Store, mounts string) *doctor.Mount {
 	return nil
 }
 
-// VmFacts asks the VM manager.
+// VmFacts returns facts about libvirt and the mounts that hold the VMs' disks.
 func VmFacts(ctx context.Context, hyp vms.Hypervisor, protected func(haven.VMID) bool, m MachineFacts) (*doctor.VMManager, []doctor.DiskDir) {
 	v := &doctor.VMManager{Locks: m.Locks}
 	ctx, cancel := context.WithTimeout(ctx, vmListTimeout)
@@ -113,12 +116,12 @@ func VmFacts(ctx context.Context, hyp vms.Hypervisor, protected func(haven.VMID)
 		if vm.Autostart && protected(vm.ID) {
 			v.Autostart = append(v.Autostart, vm.Name)
 		}
-		if i >= vmsLookedAt || ctx.Err() != nil || v.Error != "" {
+		if i >= maxDefinitions || ctx.Err() != nil || v.Error != "" {
 			continue
 		}
 		xml, err := hyp.Definition(ctx, vm.ID)
 		if err != nil {
-			continue // It went away, or is told of by the inventory.
+			continue // The VM is gone, or the inventory reports the problem.
 		}
 		disks, _ := hyp.Disks(xml) // A definition that cannot be read has none.
 		for _, disk := range disks {
@@ -129,7 +132,7 @@ func VmFacts(ctx context.Context, hyp vms.Hypervisor, protected func(haven.VMID)
 			}
 		}
 	}
-	offers, _ := hyp.Offers(ctx) // What it does not tell is not compared.
+	offers, _ := hyp.Offers(ctx) // Missing versions are not compared.
 	v.QEMU, v.Libvirt = offers.QEMU, offers.Libvirt
 	return v, dirs
 }
@@ -151,7 +154,7 @@ func addDisk(dirs []doctor.DiskDir, mount doctor.Mount, vm string) []doctor.Disk
 	return append(dirs, doctor.DiskDir{Mount: mount, VMs: []string{vm}})
 }
 
-// reachAll tries the ports of all other hosts.
+// reachAll probes the ports of all other hosts.
 func (dr *Doctor) reachAll(ctx context.Context) []doctor.Reach {
 	return EachOther(dr.d.Config.HostIDs(), dr.d.Host, func(id haven.HostID) doctor.Reach {
 		r := doctor.Reach{To: id}
@@ -160,7 +163,7 @@ func (dr *Doctor) reachAll(ctx context.Context) []doctor.Reach {
 		conf, _ := dr.d.Config.Host(id)
 		var hello, stream error
 		var both sync.WaitGroup
-		both.Go(func() { r.Helper, r.HelperWhy = dr.helperWord(ctx, id) })
+		both.Go(func() { r.Helper, r.HelperWhy = dr.probeHelper(ctx, id) })
 		both.Go(func() { _, hello = dr.d.Peers.Hello.Call(ctx, id, peer.None{}) })
 		both.Go(func() { stream = Connect(ctx, dr.d.Net, members.HostPort(conf.Address, dr.d.Config.Gossip.Port)) })
 		_, packet := dr.d.Consensus.Gossip.Ping(id)
@@ -176,22 +179,22 @@ func (dr *Doctor) reachAll(ctx context.Context) []doctor.Reach {
 	})
 }
 
-// helperWord says how a host's helper answers.
-func (dr *Doctor) helperWord(ctx context.Context, id haven.HostID) (doctor.Answer, string) {
+// probeHelper returns the result of probing a host's helper, and the reason for a failure.
+func (dr *Doctor) probeHelper(ctx context.Context, id haven.HostID) (doctor.Answer, string) {
 	if conf, _ := dr.d.Config.Host(id); dr.d.Helper == nil || conf.Role == haven.RoleWitness {
 		return doctor.AnswerNone, ""
 	}
-	switch is, words := dr.d.Helper(ctx, id); {
-	case is == haven.Yes && words != detect.HelperWrongPassword:
+	switch is, detail := dr.d.Helper(ctx, id); {
+	case is == haven.Yes && detail != detect.HelperWrongPassword:
 		return doctor.AnswerOpen, ""
 	case is == haven.No:
-		return doctor.AnswerSilent, words
+		return doctor.AnswerSilent, detail
 	default:
-		return doctor.AnswerWrong, words
+		return doctor.AnswerWrong, detail
 	}
 }
 
-// EachOther asks about all hosts but one, some at once.
+// EachOther calls try for every host except self, at most ReachedAtOnce at a time.
 func EachOther(hosts []haven.HostID, self haven.HostID, try func(haven.HostID) doctor.Reach) []doctor.Reach {
 	others := slices.DeleteFunc(slices.Clone(hosts), func(id haven.HostID) bool { return id == self })
 	all := make([]doctor.Reach, len(others))
@@ -213,6 +216,7 @@ type Dialer interface {
 	DialContext(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
+// Connect opens and closes a TCP connection to addr.
 func Connect(ctx context.Context, d Dialer, addr string) error {
 	conn, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -221,7 +225,7 @@ func Connect(ctx context.Context, d Dialer, addr string) error {
 	return conn.Close()
 }
 
-// AnswerOf says what came of a try.
+// AnswerOf classifies the result of a connection attempt.
 func AnswerOf(err error) doctor.Answer {
 	if err == nil {
 		return doctor.AnswerOpen
@@ -241,7 +245,7 @@ func AnswerOf(err error) doctor.Answer {
 	return doctor.AnswerSilent
 }
 
-// ServeFacts answers another agent's doctor.
+// ServeFacts returns this host's facts to another agent.
 func (dr *Doctor) ServeFacts(ctx context.Context, _ haven.HostID, _ peer.None) (doctor.Facts, error) {
 	return dr.Facts(ctx), nil
 }

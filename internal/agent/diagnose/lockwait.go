@@ -48,7 +48,7 @@ func (dr *Doctor) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []c
 	if err != nil {
 		w := client.LockWait{
 			Host: host, End: client.LockEndUnknown, Advice: "Run 'haven doctor'.",
-			Sentence: fmt.Sprintf("unknown storage: no host reported its mounts (%s)", plainly(err)),
+			Sentence: fmt.Sprintf("unknown storage: no host reported its mounts (%s)", shortError(err)),
 		}
 		for _, vm := range vms {
 			w.VMs = append(w.VMs, vm.Id)

@@ -22,37 +22,36 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
-// Machine reads what the kernel and the files of this host tell of it, for the doctor.
-// It changes nothing.
+// Machine reads facts about this host from the kernel and from files. It changes nothing.
 type Machine struct {
 	// Locks runs the checks that must touch shared storage. Without it they are skipped.
 	Locks *LockProber
 
 	root    string
 	options []config.Option
-	// Turn holds a token while nobody reads: a disk that hangs costs one goroutine,
-	// however often it is asked.
+	// Turn holds a token while no read is running, so a hung disk blocks only one goroutine however
+	// many requests arrive.
 	Turn chan struct{}
 }
 
-// NewMachine reads the files below root; "/" is this host's own. The options are those
-// with which the agent reads its configuration.
+// NewMachine returns a Machine that reads below root, normally "/". The options are those with
+// which the agent loads its configuration.
 func NewMachine(root string, options ...config.Option) *Machine {
 	m := &Machine{root: root, options: options, Turn: make(chan struct{}, 1)}
 	m.Turn <- struct{}{}
 	return m
 }
 
-// MachineFacts are what a Machine found out.
+// MachineFacts are the results of [Machine.Examine].
 type MachineFacts struct {
 	doctor.Facts
-	// Next is the configuration as it is in the file now; nil when it cannot be used.
+	// Next is the configuration now in the file, or nil if it is invalid.
 	Next   *config.Config
 	Mounts string // the text of /proc/self/mountinfo
-	Locks  string // of qemu.conf
+	Locks  string // lock_manager in qemu.conf
 }
 
-// Examine reads everything that is in files. It comes back when the context ends.
+// Examine reads all facts. It returns when ctx ends, even if a read hangs.
 func (m *Machine) Examine(ctx context.Context, file string, running *config.Config, host haven.HostID) (MachineFacts, error) {
 	select {
 	case <-m.Turn:
@@ -102,7 +101,7 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 	return t
 }
 
-// readConfig checks the file as the agent and 'haven config check' do.
+// readConfig validates the file as the agent and 'haven config check' do.
 func (m *Machine) readConfig(c *doctor.Config, file string) *config.Config {
 	c.File = file
 	next, problems, warnings, err := config.Examine(file, m.options...)
@@ -125,7 +124,7 @@ func problemsOf(all []config.Problem) (out []doctor.Problem) {
 	return out
 }
 
-// shareConfig tells what must be the same on all hosts.
+// shareConfig fills in the settings that must be the same on all hosts.
 func shareConfig(c *doctor.Config, cfg *config.Config) {
 	c.Shared = cfg.Shared()
 	for _, id := range cfg.HostIDs() {
@@ -136,7 +135,7 @@ func shareConfig(c *doctor.Config, cfg *config.Config) {
 
 func (m *Machine) path(name string) string { return filepath.Join(m.root, name) }
 
-// text reads a file of the system; what is not there says nothing.
+// text returns the content of a system file, or "" if it cannot be read.
 func (m *Machine) text(name string) string {
 	data, err := os.ReadFile(m.path(name))
 	if err != nil {
@@ -145,7 +144,7 @@ func (m *Machine) text(name string) string {
 	return string(data)
 }
 
-// setting finds what a file of NAME=VALUE lines says last of a name, without quotes.
+// setting returns the last value of name in a file of NAME=VALUE lines, without quotes.
 func setting(text, name string) (value string) {
 	for line := range strings.Lines(text) {
 		if k, v, ok := strings.Cut(line, "="); ok && strings.TrimSpace(k) == name {
@@ -155,7 +154,7 @@ func setting(text, name string) (value string) {
 	return value
 }
 
-// Enabled says whether systemd starts a unit at boot; unknown without systemd.
+// Enabled reports whether systemd starts a unit at boot. It is unknown without systemd.
 func (m *Machine) Enabled(unit string) haven.Tri {
 	if _, err := os.Stat(m.path("run/systemd/system")); err != nil {
 		return haven.Unknown
@@ -163,7 +162,7 @@ func (m *Machine) Enabled(unit string) haven.Tri {
 	if to, err := os.Readlink(m.path("etc/systemd/system/" + unit)); err == nil && to == os.DevNull {
 		return haven.No // masked
 	}
-	// A package may bring the link with it.
+	// A package may ship the link.
 	for _, dir := range []string{"etc", "run", "usr/lib", "lib"} {
 		if links, err := filepath.Glob(m.path(dir + "/systemd/system/*.wants/" + unit)); err == nil && len(links) > 0 {
 			return haven.Yes
@@ -172,8 +171,8 @@ func (m *Machine) Enabled(unit string) haven.Tri {
 	return haven.No
 }
 
-// Unguarded returns the agent's data directory when the boot gate looks at another one, or
-// is left out for the want of one.
+// Unguarded returns the agent's data directory if the boot gate checks a different one, or is
+// skipped because a different one is missing. Otherwise it returns "".
 func (m *Machine) Unguarded(dataDir string) string {
 	const unit = "systemd/system/haven-gate.service"
 	text := cmp.Or(m.text("etc/"+unit), m.text("usr/lib/"+unit), m.text("lib/"+unit))
@@ -181,12 +180,12 @@ func (m *Machine) Unguarded(dataDir string) string {
 		return "" // There is no such unit, or it cannot be read.
 	}
 	for _, dir := range []string{"usr/lib/", "run/", "etc/"} {
-		more, _ := filepath.Glob(m.path(dir + unit + ".d/*.conf")) // the pattern is right
+		more, _ := filepath.Glob(m.path(dir + unit + ".d/*.conf")) // the pattern is valid
 		for _, path := range more {
 			text += "\n" + m.text(strings.TrimPrefix(path, m.path("")))
 		}
 	}
-	var starts, wants []string // an empty value takes back those before it
+	var starts, wants []string // An empty value resets the list.
 	for line := range strings.Lines(text) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		list := map[string]*[]string{"ExecStart": &starts, "ConditionPathExists": &wants}[name]
@@ -205,8 +204,8 @@ func (m *Machine) Unguarded(dataDir string) string {
 	return dataDir
 }
 
-// onShutdown is what libvirt-guests does with VMs, by the file that the distribution
-// reads; suspend is what it does when nothing is said.
+// onShutdown returns what libvirt-guests does with VMs at shutdown, from the distribution's
+// configuration file. The default is suspend.
 func (m *Machine) onShutdown() string {
 	for _, name := range []string{"etc/default/libvirt-guests", "etc/sysconfig/libvirt-guests"} {
 		if does := setting(m.text(name), "ON_SHUTDOWN"); does != "" {
@@ -216,9 +215,9 @@ func (m *Machine) onShutdown() string {
 	return "suspend"
 }
 
-// watchdogs lists the host's devices, and the other programs that have one open.
+// watchdogs returns the host's watchdog devices and the other processes that have one open.
 func (m *Machine) watchdogs() (devices, users []string) {
-	found, _ := filepath.Glob(m.path("dev/watchdog*")) // the pattern is a good one
+	found, _ := filepath.Glob(m.path("dev/watchdog*")) // the pattern is valid
 	for _, path := range found {
 		devices = append(devices, "/dev/"+filepath.Base(path))
 	}
@@ -242,9 +241,9 @@ func (m *Machine) watchdogs() (devices, users []string) {
 	return devices, users
 }
 
-// synchronised asks the kernel, which is told by whoever keeps the clock.
+// synchronised reports whether the kernel considers the clock synchronised by a time daemon.
 func synchronised() haven.Tri {
-	var t unix.Timex // Modes 0: nothing is set
+	var t unix.Timex // Modes is 0, so this only reads.
 	if _, err := unix.Adjtimex(&t); err != nil {
 		return haven.Unknown
 	}
@@ -265,7 +264,7 @@ func foreign(addr netip.Addr) string {
 	return addr.String()
 }
 
-// certificates tells when those end that the configuration names.
+// certificates returns the expiry times of the certificates that the configuration names.
 func certificates(cfg *config.Config) (all []doctor.Certificate) {
 	files := []string{cfg.API.CAFile, cfg.API.CertFile}
 	if !cfg.Helper.Plain {
@@ -278,7 +277,7 @@ func certificates(cfg *config.Config) (all []doctor.Certificate) {
 		}
 		data, err := os.ReadFile(file)
 		if errors.Is(err, os.ErrNotExist) {
-			continue // the check of the configuration says so
+			continue // The configuration check reports this.
 		}
 		if err != nil {
 			all = append(all, doctor.Certificate{File: file, Error: err.Error()})
@@ -309,7 +308,7 @@ func volume(path string) doctor.Volume {
 	v := doctor.Volume{Path: path}
 	var st unix.Statfs_t
 	if err := unix.Statfs(path, &st); err != nil {
-		if !errors.Is(err, unix.ENOENT) { // The agent makes it when it starts.
+		if !errors.Is(err, unix.ENOENT) { // The agent creates it at startup.
 			v.Error = err.Error()
 		}
 		return v
@@ -319,5 +318,5 @@ func volume(path string) doctor.Volume {
 	return v
 }
 
-// MachineTimeout bounds the look at this host's files.
+// MachineTimeout bounds the reading of this host's files.
 const MachineTimeout = 4 * time.Second

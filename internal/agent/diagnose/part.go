@@ -21,10 +21,10 @@ import (
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
 	Config     *config.Config
-	Helper     detect.HelperProbe
+	Helper     detect.HelperProbe // optional
 	Host       haven.HostID
-	Hypervisor vms.Hypervisor
-	Machine    *Machine
+	Hypervisor vms.Hypervisor // nil on a witness
+	Machine    *Machine       // nil on a simulated host
 	Net        netx.Stack
 	Version    string
 
@@ -46,7 +46,7 @@ type Deps struct {
 	SelfFence   *selffence.Guard
 }
 
-// Doctor examines hosts and the cluster, and plays failures through without causing them.
+// Doctor examines hosts and the cluster, and simulates failures.
 type Doctor struct {
 	d *Deps
 
@@ -55,7 +55,5 @@ type Doctor struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Doctor {
-	p := &Doctor{d: &d}
-	p.examining = make(chan struct{}, 1)
-	return p
+	return &Doctor{d: &d, examining: make(chan struct{}, 1)}
 }

@@ -18,22 +18,22 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// deed is an operator's write while it is carried out. Its record is committed together
-// with the first command that it leads to, so that neither is in the ledger without the
-// other; or at its end, if it led to none.
-type deed struct {
+// auditedWrite is an operator's write request in progress. Its audit entry is committed with the
+// first ledger command that it causes, so that the ledger has both or neither. A request that
+// causes no command is recorded when it ends.
+type auditedWrite struct {
 	call      *api.Call
-	agent     haven.HostID // that was asked
-	with      particulars  // those that are not in the call's Act
+	agent     haven.HostID // the agent that received the request
+	with      auditDetails // details that are not in the call's Act
 	entered   bool
-	begun     bool // it is recorded, and its end is to be
-	elsewhere bool // it was passed on, and is recorded there
-	none      bool // it only looked
+	begun     bool // the start is recorded; the end must be too
+	forwarded bool // forwarded to the master, which records it
+	readOnly  bool // the request only read something
 }
 
-// particulars are what a write's body says of it. Keys and backups have no place here:
-// every viewer reads the record.
-type particulars struct {
+// auditDetails are the fields of a request body that go into the audit log. Keys and backups must
+// never be added: every viewer can read the log.
+type auditDetails struct {
 	Name    string       `json:"name,omitempty"`
 	Role    string       `json:"role,omitempty"`
 	Days    int          `json:"days,omitempty"`
@@ -47,33 +47,33 @@ type particulars struct {
 	To      haven.HostID `json:"to,omitempty"`
 }
 
-type deedKey struct{}
+type auditKey struct{}
 
-// recordAgain is how often a record is offered that no master took yet.
-const recordAgain = 100 * time.Millisecond
+// recordRetry is the interval between attempts to hand an audit entry to a master.
+const recordRetry = 100 * time.Millisecond
 
-// deedOf returns the write that a context is about. For anything else it returns one that
-// nobody reads.
-func deedOf(ctx context.Context) *deed {
-	if d, ok := ctx.Value(deedKey{}).(*deed); ok {
+// auditOf returns the write request that ctx belongs to. For any other context it returns a
+// placeholder that is never recorded.
+func auditOf(ctx context.Context) *auditedWrite {
+	if d, ok := ctx.Value(auditKey{}).(*auditedWrite); ok {
 		return d
 	}
-	return &deed{entered: true}
+	return &auditedWrite{entered: true}
 }
 
-// recorded makes a route that lets operators write leave a record of each write.
+// recorded wraps a route that needs the operator or admin role so that each request is audited.
 func (au *Audit) recorded(r api.Route) api.Route {
 	if r.Need != api.NeedOperator && r.Need != api.NeedAdmin {
 		return r
 	}
 	serve := r.Serve
 	r.Serve = func(ctx context.Context, c *api.Call) (any, error) {
-		d := &deed{call: c, agent: au.d.Host}
+		d := &auditedWrite{call: c, agent: au.d.Host}
 		if c.From != "" {
 			d.agent = c.From
 		}
-		answer, err := serve(context.WithValue(ctx, deedKey{}, d), c)
-		if !d.entered && !d.elsewhere && !d.none {
+		answer, err := serve(context.WithValue(ctx, auditKey{}, d), c)
+		if !d.entered && !d.forwarded && !d.readOnly {
 			au.recordEnd(ctx, d, err)
 		}
 		return answer, err
@@ -81,8 +81,8 @@ func (au *Audit) recorded(r api.Route) api.Route {
 	return r
 }
 
-// what is the method and the path of a write, and behind them its particulars, if it has any.
-func (d *deed) what() string {
+// what returns the request's method and path, followed by its details as JSON if it has any.
+func (d *auditedWrite) what() string {
 	p, q := d.with, d.call.Act
 	p.Cancel, p.Now, p.Stopped, p.VMs, p.To = q.Cancel, q.Now, q.Stopped, q.VMs, q.To
 	with, err := json.Marshal(p)
@@ -92,8 +92,8 @@ func (d *deed) what() string {
 	return d.call.What() + " " + string(with)
 }
 
-// act is the record of a write.
-func (d *deed) act() ledger.Act {
+// act returns the request's audit entry.
+func (d *auditedWrite) act() ledger.Act {
 	c := d.call
 	act := ledger.Act{
 		By: c.Act.By, Reason: c.Act.Reason, Force: c.Act.Force, At: c.At,
@@ -102,25 +102,25 @@ func (d *deed) act() ledger.Act {
 	if act.By == "" {
 		act.By = c.By
 	}
-	if id, err := haven.ParseHostID(c.Path("host")); err == nil { // else it is in What
+	if id, err := haven.ParseHostID(c.Path("host")); err == nil { // otherwise it appears only in What
 		act.Host = id
 	}
 	return act
 }
 
-// begin records a write before it is carried out. What it does may take the ledger, or
-// this master's lead, away from under the record of its end.
+// begin records a request before it runs. It is for requests that may replace the ledger or end
+// this master's term, after which the result might not be recorded.
 func (au *Audit) begin(ctx context.Context) error {
-	d := deedOf(ctx)
+	d := auditOf(ctx)
 	act := d.act()
 	act.Outcome = ledger.OutcomeBegun
 	err := au.commitOne(ctx, ledger.RecordAct{Act: act})
-	d.entered, d.begun = false, true // its end is recorded, too: an error does not say that this was not
+	d.entered, d.begun = false, true // Record the end too: the commit may have succeeded despite an error.
 	return err
 }
 
-// enter puts the record before the commands that a write leads to, once.
-func (d *deed) enter(cmds []ledger.Command) []ledger.Command {
+// enter adds the audit entry to the first batch of commands that the request causes.
+func (d *auditedWrite) enter(cmds []ledger.Command) []ledger.Command {
 	if d.entered {
 		return cmds
 	}
@@ -137,9 +137,9 @@ func (d *deed) enter(cmds []ledger.Command) []ledger.Command {
 	return append([]ledger.Command{ledger.RecordAct{Act: act}}, cmds...)
 }
 
-// recordEnd records a write that came to its end without a command for the ledger. A
-// request that cannot be understood is none.
-func (au *Audit) recordEnd(ctx context.Context, d *deed, err error) {
+// recordEnd records the result of a request that has no audit entry for it yet. Malformed requests
+// are not recorded.
+func (au *Audit) recordEnd(ctx context.Context, d *auditedWrite, err error) {
 	d.entered = true
 	act := d.act()
 	act.Outcome = ledger.OutcomeDone
@@ -164,10 +164,10 @@ func (au *Audit) recordEnd(ctx context.Context, d *deed, err error) {
 	}
 }
 
-// recordLater has an act recorded by the next master, once there is one. It may be told
-// of it twice.
+// recordLater retries until a master records the entry or ctx ends. The entry may be recorded
+// twice.
 func (au *Audit) recordLater(ctx context.Context, act ledger.Act) error {
-	again := time.NewTicker(recordAgain)
+	again := time.NewTicker(recordRetry)
 	defer again.Stop()
 	for {
 		err := au.recordAct(ctx, act)
@@ -182,7 +182,7 @@ func (au *Audit) recordLater(ctx context.Context, act ledger.Act) error {
 	}
 }
 
-// recordAct has an act recorded by the master.
+// recordAct commits an audit entry, through the master if this agent is not the master.
 func (au *Audit) recordAct(ctx context.Context, act ledger.Act) error {
 	if au.d.Consensus.IsMaster() {
 		return au.commitOne(ctx, ledger.RecordAct{Act: act})
@@ -195,8 +195,7 @@ func (au *Audit) recordAct(ctx context.Context, act ledger.Act) error {
 	return err
 }
 
-// ServeAudit records what an operator did at another agent than the master, and that
-// was that agent's own matter.
+// ServeAudit records an action that another agent carried out itself for an operator.
 func (au *Audit) ServeAudit(ctx context.Context, from haven.HostID, q peer.RecordRequest) (client.Done, error) {
 	if !au.d.Consensus.IsMaster() {
 		return client.Done{}, haven.ErrNotMaster
@@ -211,7 +210,7 @@ func (au *Audit) ServeAudit(ctx context.Context, from haven.HostID, q peer.Recor
 	return client.Done{Status: "done"}, au.commitOne(ctx, ledger.RecordAct{Act: act})
 }
 
-// endAct records how something that went on after its record ended.
+// endAct records the result of an action that continued after its audit entry was committed.
 func (au *Audit) endAct(ctx context.Context, end ledger.EndAct) {
 	end.Detail = notices.Clip(end.Detail, maxReason)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), consensus.ApplyTimeout)
@@ -228,13 +227,13 @@ func viewAct(act ledger.Act) client.Audit {
 	}
 }
 
-// viewAudit lists what operators did, the latest first.
+// viewAudit returns the audit log, newest first.
 func (au *Audit) viewAudit(bool) (any, error) {
 	out := []client.Audit{}
 	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, act := range slices.Backward(s.Acts) {
 			v := viewAct(act)
-			if what, with, ok := strings.Cut(v.What, " {"); ok { // a path is escaped: it has neither
+			if what, with, ok := strings.Cut(v.What, " {"); ok { // An escaped path has no space or brace.
 				v.What, v.With = what, "{"+with
 			}
 			out = append(out, v)
@@ -243,7 +242,7 @@ func (au *Audit) viewAudit(bool) (any, error) {
 	return out, nil
 }
 
-// viewActs lists the part of it that is about power and fencing.
+// viewActs returns the audit entries about power and fencing, newest first.
 func (au *Audit) viewActs(bool) (any, error) {
 	out := []client.FenceAct{}
 	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -256,10 +255,10 @@ func (au *Audit) viewActs(bool) (any, error) {
 	return out, nil
 }
 
-// commitOne commits a command for an operator, who wants to know why when the
-// ledger does not take it.
+// commitOne commits commands for an operator. If the ledger rejects one, it returns a conflict
+// error with the reason.
 func (au *Audit) commitOne(ctx context.Context, cmds ...ledger.Command) error {
-	errs, err := au.d.Consensus.Commit(ctx, deedOf(ctx).enter(cmds)...)
+	errs, err := au.d.Consensus.Commit(ctx, auditOf(ctx).enter(cmds)...)
 	if err != nil {
 		return err
 	}

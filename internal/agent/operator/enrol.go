@@ -12,9 +12,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// board has a host hand over the start of a VM that the ledger does not have, and returns
-// what makes it a passenger. If that is never committed, the host takes the start back.
-func (cm *Commands) board(ctx context.Context, vm client.VM, q client.Act) (ledger.Command, error) {
+// enrol takes over the autostart of a VM that is not in the ledger, and returns the command that
+// tracks it as an unprotected VM. If that is never committed, the host restores the autostart.
+func (cm *Commands) enrol(ctx context.Context, vm client.VM, q client.Act) (ledger.Command, error) {
 	m := cm.d.Consensus.Leading()
 	if m == nil {
 		return nil, haven.ErrNotMaster

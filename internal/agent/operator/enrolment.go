@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// UntrackedVM tells of a VM on a host in maintenance that the ledger does not have. Without a
-// reason to stay it is about to be a passenger.
+// UntrackedVM describes a VM that is on a host in maintenance and not in the ledger. If the result
+// gives no reason why it stays, the VM is about to be enrolled.
 func (vw *Views) UntrackedVM(s *ledger.State, work *ledger.Maintenance, info haven.VMInfo) client.LeftVM {
 	why := recovery.WhyNoPassenger(s, info)
 	switch {
@@ -27,17 +27,17 @@ func (vw *Views) UntrackedVM(s *ledger.State, work *ledger.Maintenance, info hav
 	return client.LeftVM{VM: info.ID, Name: info.Name, Unprotected: why != "", Why: why}
 }
 
-// EnrolmentTimeout is how long it may take to make passengers of a host's VMs, before an
-// operator who waits is told.
+// EnrolmentTimeout is how long the enrolment of a host's VMs may take before it is reported to a
+// waiting operator.
 const EnrolmentTimeout = time.Minute
 
-// Enrolment is since when VMs have been shown as about to be passengers.
+// Enrolment records when each VM was first shown as about to be enrolled.
 type Enrolment struct {
 	mu    sync.Mutex
 	Since map[haven.VMID]time.Time
 }
 
-// waited says for how long that is so of a VM, in the maintenance that began at begun.
+// waited returns how long a VM has awaited enrolment in the maintenance that started at begun.
 func (b *Enrolment) waited(id haven.VMID, begun time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()

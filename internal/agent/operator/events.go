@@ -25,7 +25,7 @@ func (ap *API) eventRoutes() []api.Route {
 	}}
 }
 
-// streamEvents sends what the ledger's changes mean for people. No master is needed.
+// streamEvents streams the events derived from changes of the ledger. It needs no master.
 func (ap *API) streamEvents(ctx context.Context, c *api.Call, send func([]byte) error) error {
 	var from events.From
 	if last := cmp.Or(c.LastEvent(), c.Query("after")); last != "" {

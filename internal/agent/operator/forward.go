@@ -16,9 +16,8 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// atMaster answers from the master, who alone knows everything. An agent that
-// cannot reach it answers from its own copy of the ledger; /v1/status then says
-// stale.
+// atMaster forwards a read request to the master, which alone has the full state. If the master is
+// unreachable, the agent answers from its own ledger copy and /v1/status reports stale.
 func (au *Audit) atMaster(serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
 	return func(ctx context.Context, c *api.Call) (any, error) {
 		if au.d.Consensus.IsMaster() {
@@ -26,8 +25,7 @@ func (au *Audit) atMaster(serve func(stale bool) (any, error)) func(context.Cont
 		}
 		if master, ok := au.d.Consensus.Master(); ok && master != au.d.Host && c.From == "" {
 			var answer json.RawMessage
-			// The master may have died a moment ago: what is known here, and
-			// marked as old, is worth more than an answer that never comes.
+			// The master may have just died. A local answer marked as stale is better than none.
 			ask, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
 			err := au.d.Client.Get(ask, master, c.URI(), &answer)
 			cancel()
@@ -52,14 +50,15 @@ func (au *Audit) atMaster(serve func(stale bool) (any, error)) func(context.Cont
 	}
 }
 
-// Bounds of an operator's words: they are kept in the ledger.
+// Length limits of an operator's name and reason, which are stored in the ledger.
 const (
 	maxBy     = 200
 	maxReason = 1000
 )
 
-// Sign puts the name of who acts under an act. Only an admin may act in another
-// name, and is named too. What a host passes on was signed where it came in.
+// Sign sets the name under which an action is recorded, and validates the name and reason. Only an
+// admin may act under another name, and is then named too. A forwarded request was signed by the
+// agent that received it.
 func Sign(q *client.Act, c *api.Call) error {
 	switch {
 	case q.By == "" || c.From == "" && c.Role != pki.RoleAdmin:
@@ -80,17 +79,17 @@ func Sign(q *client.Act, c *api.Call) error {
 	return nil
 }
 
-// behalf is who a call is passed on for.
+// behalf returns the identity on whose behalf a call is forwarded.
 func behalf(c *api.Call) client.Behalf {
 	return client.Behalf{By: c.By, Role: string(c.Role), Via: string(c.Via), Address: c.Remote}
 }
 
-func (au *Audit) passOn(ctx context.Context, c *api.Call, q any) (any, error) {
+func (au *Audit) forward(ctx context.Context, c *api.Call, q any) (any, error) {
 	master, ok := au.d.Consensus.Master()
 	if !ok || c.From != "" || master == au.d.Host {
 		return nil, &client.Error{Problem: client.Problem{Title: haven.ErrNotMaster.Error(), Status: http.StatusMisdirectedRequest, Master: master}}
 	}
-	deedOf(ctx).elsewhere = true
+	auditOf(ctx).forwarded = true
 	var answer json.RawMessage
 	err := au.d.Client.PostFor(ctx, master, c.URI(), behalf(c), q, &answer)
 	return answer, err

@@ -21,7 +21,7 @@ func (cm *Commands) arm(armed bool) func(context.Context, *api.Call, client.Act)
 	}
 }
 
-// maintenance puts a host into maintenance, or ends that.
+// maintenance returns the handler that starts or ends a host's maintenance.
 func (cm *Commands) maintenance(on bool) func(context.Context, *api.Call, client.Act) error {
 	return func(ctx context.Context, c *api.Call, q client.Act) error {
 		id, err := cm.namedHost(c)
@@ -47,14 +47,14 @@ func (cm *Commands) namedHost(c *api.Call) (haven.HostID, error) {
 	return id, nil
 }
 
-// confirmDead takes an operator's word that a host is off (P2). While anything
-// shows life it is refused, unless it is forced.
+// confirmDead records an operator's confirmation that a host is off (P2). Unless forced, it is
+// refused while the host shows any sign of life.
 func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) error {
 	id, err := cm.namedHost(c)
 	if err != nil {
 		return err
 	}
-	if err := byName(q); err != nil {
+	if err := requireName(q); err != nil {
 		return err
 	}
 	j, _ := cm.d.Detector.Latest().Host(id)
@@ -69,8 +69,8 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		}
 	})
 	if kept {
-		// It is proved dead already; what is missing is the word that this was not on
-		// purpose, or that its VMs need not wait.
+		// The host is already proved dead. The operator only confirms that this was unplanned, or that
+		// its VMs need not wait.
 		return cm.audit.commitOne(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
 	}
 	if !q.Force {
@@ -102,9 +102,10 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 	return cm.audit.commitOne(ctx, cmds...)
 }
 
-// endOpenBoots is an operator's word about the boots of a host that never registered.
+// endOpenBoots returns the commands that apply an operator's confirmation to the host's boots that
+// never registered.
 func (cm *Commands) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
-	beats := cm.d.Detector.Latest().VmLists[id] // A master has judged.
+	beats := cm.d.Detector.Latest().VmLists[id] // A master always has a detector result.
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			for _, boot := range recovery.OpenBoots(s, h, beats) {
@@ -115,35 +116,35 @@ func (cm *Commands) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (c
 	return cmds
 }
 
-// byName refuses an operator's word about a host when nobody stands for it.
-func byName(q client.Act) error {
+// requireName refuses a confirmation that is not attributed to a named person.
+func requireName(q client.Act) error {
 	if q.By == api.ByLocal {
 		return api.BadRequest(errors.New("an operator's word is a proof by name, and root is nobody's name: use --by NAME"))
 	}
 	return nil
 }
 
-// takesWord says whether an operator's word is enough for a host, of which Haven then
-// believes that it runs nothing.
-func (cm *Commands) takesWord(id haven.HostID, q client.Act) error {
+// checkConfirmation returns an error unless an operator's confirmation is enough to assume that the
+// host runs no VMs.
+func (cm *Commands) checkConfirmation(id haven.HostID, q client.Act) error {
 	over := false
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			over = h.Boot != "" && h.Over()
 		}
 	})
-	if err := byName(q); err != nil || over || q.Force {
+	if err := requireName(q); err != nil || over || q.Force {
 		return err
 	}
 	return cm.MayCallDead(id)
 }
 
-// MayCallDead refuses while anything shows life of a host. The verdict alone is
-// not enough: it is unknown, too, when this master does not trust itself, and suspect
-// for the first seconds of the agent's silence, whatever else lives.
+// MayCallDead returns an error while the host shows any sign of life. The verdict alone is not
+// enough: it is also unknown when this master distrusts its own observations, and suspect for the
+// first seconds of the agent's silence even if the host is otherwise alive.
 func (cm *Commands) MayCallDead(id haven.HostID) error {
-	j, judgedBefore := cm.d.Detector.Latest().Host(id)
-	if judgedBefore {
+	j, evaluated := cm.d.Detector.Latest().Host(id)
+	if evaluated {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
 		if j.MayBeat || !slices.Contains(silent, j.Verdict) {
 			return api.Refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
@@ -163,7 +164,7 @@ func (cm *Commands) MayCallDead(id haven.HostID) error {
 	return nil
 }
 
-// SignOfLife finds evidence that shows life, whoever saw it lately.
+// SignOfLife returns evidence from any observer that shows liveness and is no older than fresh.
 func SignOfLife(all []haven.Evidence, fresh time.Duration) (haven.Evidence, bool) {
 	for _, e := range all {
 		if e.Age <= fresh && detect.ShowsLife(e) {
@@ -173,7 +174,7 @@ func SignOfLife(all []haven.Evidence, fresh time.Duration) (haven.Evidence, bool
 	return haven.Evidence{}, false
 }
 
-// releaseFenced lets a host that was fenced be given VMs again.
+// releaseFenced makes a fenced host eligible for VMs again.
 func (cm *Commands) releaseFenced(ctx context.Context, c *api.Call, q client.Act) error {
 	id, err := cm.namedHost(c)
 	if err != nil {
@@ -191,25 +192,25 @@ func (cm *Commands) releaseFenced(ctx context.Context, c *api.Call, q client.Act
 	return cm.audit.commitOne(ctx, ledger.ReleaseFenced{Host: id, Incident: fenced.Incident, By: q.By, Reason: q.Reason, At: c.At})
 }
 
-// releaseHost says that a host need not be waited for after a restore.
+// releaseHost stops waiting for a host after a restore.
 func (cm *Commands) releaseHost(ctx context.Context, c *api.Call, q client.Act) error {
 	id, err := cm.namedHost(c)
 	if err != nil {
 		return err
 	}
-	if err := cm.takesWord(id, q); err != nil {
+	if err := cm.checkConfirmation(id, q); err != nil {
 		return err
 	}
 	return cm.audit.commitOne(ctx, ledger.ReleaseHost{Host: id, By: q.By, At: time.Now()})
 }
 
-// removeHost has the ledger forget a host that is gone for good.
+// removeHost permanently removes a host from the ledger.
 func (cm *Commands) removeHost(ctx context.Context, c *api.Call, q client.Act) error {
 	id, err := cm.namedHost(c)
 	if err != nil {
 		return err
 	}
-	if err := cm.takesWord(id, q); err != nil {
+	if err := cm.checkConfirmation(id, q); err != nil {
 		return err
 	}
 	var boot haven.BootID

@@ -9,14 +9,14 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Limits on what a view lists of interventions.
+// Limits on the required actions that a view lists.
 const (
 	maxStatusActions = 50
 	maxActionVMs     = 100
 )
 
-// ActionsRequired lists what waits for an operator. An agent that is not the master goes by
-// its copy of the ledger alone.
+// ActionsRequired returns what needs an operator. An agent that is not the master uses only its
+// ledger copy.
 func (vw *Views) ActionsRequired(s *ledger.State) []client.ActionRequired {
 	var in recovery.Input
 	if m := vw.d.Master.CurrentTerm(); m != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// notifyActed tells what an operator did.
+// notifyActed sends a notification about an operator's action.
 func (cm *Commands) notifyActed(c *api.Call, q client.Act) {
 	what := strings.TrimPrefix(c.URI(), "/v1/")
 	text := fmt.Sprintf("%s did: %s", q.By, what)
@@ -27,8 +27,8 @@ func (cm *Commands) notifyActed(c *api.Call, q client.Act) {
 	})
 }
 
-// testNotify sends a test from this very agent: each has its own way to the
-// targets, and each may be master one day.
+// testNotify sends a test notification from this agent, not the master: each agent has its own
+// network path to the targets, and any may become master.
 func (cm *Commands) testNotify(ctx context.Context, c *api.Call) (any, error) {
 	var q client.NotifyTest
 	if err := c.Decode(&q); err != nil {

@@ -33,10 +33,10 @@ type Deps struct {
 	Config          *config.Config
 	Credentials     *pki.Credentials
 	Host            haven.HostID
-	Hypervisor      vms.Hypervisor
+	Hypervisor      vms.Hypervisor // nil on a witness
 	Log             *slog.Logger
 	Notifier        notices.Notifier
-	PendingActsFile string
+	PendingActsFile string // holds audit entries made without a quorum
 	Version         string
 
 	Client   *client.Client
@@ -44,7 +44,7 @@ type Deps struct {
 	Evidence *evidence.Store
 	Ledger   *ledger.Store
 	Peers    *peer.Calls
-	Tasks    *sync.WaitGroup
+	Tasks    *sync.WaitGroup // owns power commands that outlive their request
 
 	Actions    *master.Actions
 	Consensus  *consensus.Node
@@ -103,15 +103,8 @@ type Parts struct {
 
 // New returns the parts without starting them. It does no I/O.
 func New(d Deps) *Parts {
-	p := &Parts{
-		Audit:    &Audit{d: &d},
-		Views:    &Views{d: &d},
-		Commands: &Commands{d: &d},
-		API:      &API{d: &d},
-	}
-	p.Commands.audit, p.Commands.views = p.Audit, p.Views
-	p.API.audit, p.API.commands, p.API.views = p.Audit, p.Commands, p.Views
-
-	p.API.Sessions = api.NewSessions(p.API.commands)
-	return p
+	audit, views := &Audit{d: &d}, &Views{d: &d}
+	commands := &Commands{d: &d, audit: audit, views: views}
+	routes := &API{d: &d, audit: audit, commands: commands, views: views, Sessions: api.NewSessions(commands)}
+	return &Parts{Audit: audit, Views: views, Commands: commands, API: routes}
 }

@@ -55,9 +55,9 @@ func (au *Audit) RecordPending(ctx context.Context) {
 	}
 }
 
-// offerAct has the master record one entry. The history of power commands takes neither a host
-// that never registered nor an entry that is passed to an older master; then the entry goes
-// into the audit log alone.
+// offerAct asks the master to record one entry. The power command history accepts neither a host
+// that never registered nor an entry sent to an older master; such an entry goes only into the
+// audit log.
 func (au *Audit) offerAct(ctx context.Context, act ledger.Act) error {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
 	defer cancel()

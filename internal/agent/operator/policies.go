@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// setPolicy takes an operator's word on one VM, at the master, and answers with what
-// counts then.
+// setPolicy stores an operator's policy override for one VM at the master, and returns the
+// effective policy.
 func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	var q client.VMAct
 	if err := c.Decode(&q); err != nil {
@@ -23,9 +23,9 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 		return nil, api.BadRequest(err)
 	}
 	if !cm.d.Consensus.IsMaster() {
-		return cm.audit.passOn(ctx, c, q)
+		return cm.audit.forward(ctx, c, q)
 	}
-	deedOf(ctx).with = particulars{Protect: q.Protect, Clear: q.Clear, Set: q.Set}
+	auditOf(ctx).with = auditDetails{Protect: q.Protect, Clear: q.Clear, Set: q.Set}
 	vm, err := cm.views.findVM(c.Path("vm"))
 	if err != nil {
 		return nil, err

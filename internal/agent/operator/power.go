@@ -48,13 +48,13 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 	if err := power.CheckLight(answer.Action, q.Light); err != nil {
 		return nil, api.BadRequest(err)
 	}
-	ladder := cm.d.Fencer.Levels(id)
-	if len(ladder) == 0 {
+	levels := cm.d.Fencer.Levels(id)
+	if len(levels) == 0 {
 		return nil, api.Refused("host %s: %s", id, fence.ErrNoDevice)
 	}
 	switch answer.Action {
 	case haven.ActionStatus, haven.ActionTest:
-		deedOf(ctx).none = true
+		auditOf(ctx).readOnly = true
 		answer.Devices = cm.d.Power.ReadDevices(ctx, id)
 		cm.d.Notices.Notify(Looked(answer, q.By))
 		return answer, nil
@@ -62,7 +62,7 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 		if err := cm.MayOperate(id, answer.Action, q); err != nil {
 			return nil, err
 		}
-		return cm.command(ctx, m, c, answer, q, ladder)
+		return cm.command(ctx, m, c, answer, q, levels)
 	case haven.ActionNone, haven.ActionReboot:
 		fallthrough
 	default:
@@ -70,8 +70,8 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 	}
 }
 
-// Looked tells of an operator's look at a host's power, for those who want to know
-// of everything that is asked of a board.
+// Looked returns the notification for an operator's power status query or test, for targets that
+// follow every BMC access.
 func Looked(answer client.FenceAnswer, by string) notify.Event {
 	var words []string
 	for _, d := range answer.Devices {
@@ -84,8 +84,8 @@ func Looked(answer client.FenceAnswer, by string) notify.Event {
 	}
 }
 
-// command sends a power command in an operator's name. It is in the ledger before.
-func (cm *Commands) command(ctx context.Context, m *consensus.Leadership, c *api.Call, answer client.FenceAnswer, q client.Act, ladder [][]fencing.Rung) (any, error) {
+// command records an operator's power command in the ledger and then sends it.
+func (cm *Commands) command(ctx context.Context, m *consensus.Leadership, c *api.Call, answer client.FenceAnswer, q client.Act, levels [][]fencing.Rung) (any, error) {
 	leave, err := cm.d.Power.Readings.Acquire(answer.Host)
 	if err != nil {
 		return nil, api.Refused("host %s: %s", answer.Host, err)
@@ -104,15 +104,15 @@ func (cm *Commands) command(ctx context.Context, m *consensus.Leadership, c *api
 		return cm.MayOperate(answer.Host, answer.Action, q)
 	}
 	return cm.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
-		defer leave() // before the answer: who has that may send the next command
-		ended := cm.carryOut(ctx, answer, q, ladder, permit)
+		defer leave() // before replying, since the caller may then send the next command
+		ended := cm.runPowerCommand(ctx, answer, q, levels, permit)
 		cm.audit.endAct(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.Outcome(ended.Status), Detail: ended.Detail})
 		return ended
 	})
 }
 
-// awaitCommand runs a power command, and returns its result or that it goes on. The command
-// outlives the operator's request, and ends before the agent.
+// awaitCommand runs a power command and returns its result, or "begun" if it takes long. The
+// command outlives the operator's request, but ends before the agent does.
 func (cm *Commands) awaitCommand(ctx context.Context, answer client.FenceAnswer, run func(context.Context) client.FenceAnswer) (any, error) {
 	long, cancel := context.WithTimeout(context.WithoutCancel(ctx), operateLimit)
 	over := make(chan client.FenceAnswer, 1)
@@ -132,9 +132,8 @@ func (cm *Commands) awaitCommand(ctx context.Context, answer client.FenceAnswer,
 	return answer, nil
 }
 
-// reasonOf is what the ledger keeps for the reason. What was asked of a light is
-// told in it: an agent of an older version ends at an entry with an unknown field,
-// which a light is not worth.
+// reasonOf returns the reason to store in the ledger. The identify light's duration is put into the
+// text because an older agent exits on an entry with an unknown field.
 func reasonOf(q client.Act) string {
 	said := ""
 	switch {
@@ -151,20 +150,20 @@ func reasonOf(q client.Act) string {
 	return said
 }
 
-// carryOut does it, and tells people how it ended.
-func (cm *Commands) carryOut(ctx context.Context, answer client.FenceAnswer, q client.Act, ladder [][]fencing.Rung, permit fencing.Permit) client.FenceAnswer {
+// runPowerCommand sends the command, then logs and notifies its result.
+func (cm *Commands) runPowerCommand(ctx context.Context, answer client.FenceAnswer, q client.Act, levels [][]fencing.Rung, permit fencing.Permit) client.FenceAnswer {
 	var err error
 	switch answer.Action {
 	case haven.ActionOff:
 		var out fencing.ClimbOutcome
-		if out, err = fencing.ExecuteClimb(ctx, fencing.DefaultClimbPolicy(), ladder, permit); err == nil && !out.Proved {
+		if out, err = fencing.ExecuteClimb(ctx, fencing.DefaultClimbPolicy(), levels, permit); err == nil && !out.Proved {
 			err = &fence.Unproved{ClimbOutcome: out}
 		}
 		answer.Detail = out.Detail
 	case haven.ActionOn:
-		answer.Detail, err = fencing.TurnOn(ctx, ladder, permit)
+		answer.Detail, err = fencing.TurnOn(ctx, levels, permit)
 	case haven.ActionBlink:
-		answer.Detail, err = fencing.Blink(ctx, ladder, power.LightLength(q.Light), permit)
+		answer.Detail, err = fencing.Blink(ctx, levels, power.LightLength(q.Light), permit)
 	case haven.ActionNone, haven.ActionReboot, haven.ActionStatus, haven.ActionTest: // see operate
 	}
 	if err != nil {
@@ -180,8 +179,8 @@ func (cm *Commands) carryOut(ctx context.Context, answer client.FenceAnswer, q c
 	return answer
 }
 
-// MayOperate is asked before an operator's power command is recorded and right
-// before it leaves.
+// MayOperate returns an error if an operator's power command is not allowed now. It is called
+// before the command is recorded and again just before it is sent.
 func (cm *Commands) MayOperate(id haven.HostID, action haven.FenceAction, q client.Act) error {
 	pending, cut, wrong := false, false, cm.d.Power.WrongDevice(id)
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

@@ -19,11 +19,11 @@ import (
 // operateElsewhere handles a power request on an agent that is not the master.
 func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.Act) (any, error) {
 	_, known := cm.d.Consensus.Master()
-	if cm.d.Consensus.Election.Votes() { // Gossip names a master for as long as it holds its followers for alive.
+	if cm.d.Consensus.Election.Votes() { // Gossip still names a master while that master believes its followers are alive.
 		known = cm.d.Consensus.Election.Leader().Host != ""
 	}
 	if known || c.From != "" {
-		return cm.audit.passOn(ctx, c, q)
+		return cm.audit.forward(ctx, c, q)
 	}
 	id, err := cm.namedHost(c)
 	if err != nil {
@@ -37,7 +37,7 @@ func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.
 	case len(cm.d.Power.Levels[id]) == 0:
 		return nil, api.Refused("host %s: %s", id, fence.ErrNoDevice)
 	case answer.Action == haven.ActionStatus, answer.Action == haven.ActionTest:
-		deedOf(ctx).none = true
+		auditOf(ctx).readOnly = true
 		answer.Devices = cm.d.Power.ReadDevices(ctx, id)
 		cm.d.Notices.Notify(Looked(answer, q.By))
 		return answer, nil
@@ -53,7 +53,7 @@ func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.
 // powerOnWithoutQuorum switches a host on. Its audit entry is saved first, and reaches the
 // ledger when there is a master again.
 func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answer client.FenceAnswer, q client.Act) (any, error) {
-	id, d := answer.Host, deedOf(ctx)
+	id, d := answer.Host, auditOf(ctx)
 	d.entered = true
 	act := d.act()
 	record := func(outcome ledger.Outcome, detail string) {
@@ -62,7 +62,7 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 			cm.d.Log.Warn("an audit entry is kept in memory only", "by", act.By, "what", act.What, "error", err)
 		}
 	}
-	ladder, skipped := cm.powerSwitches(id)
+	levels, skipped := cm.powerSwitches(id)
 	permit := func(context.Context) error {
 		if wrong := cm.d.Power.WrongDevice(id); wrong != "" {
 			return api.Refused("a device of host %s seems to be another host's: %s", id, wrong)
@@ -70,7 +70,7 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 		return nil
 	}
 	err := permit(ctx)
-	if len(ladder) == 0 {
+	if len(levels) == 0 {
 		err = api.Refused("host %s has no device that switches its power; %s could undo a fence, and needs a quorum", id, strings.Join(skipped, ", "))
 	}
 	var leave func()
@@ -89,7 +89,7 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 	cm.notifyActed(c, q)
 	return cm.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
 		defer leave()
-		ended := cm.carryOut(ctx, answer, q, ladder, permit)
+		ended := cm.runPowerCommand(ctx, answer, q, levels, permit)
 		if len(skipped) > 0 {
 			ended.Detail += fmt.Sprintf("; not switched without a quorum: %s", strings.Join(skipped, ", "))
 		}
@@ -99,15 +99,15 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 }
 
 // powerSwitches returns a host's devices that only switch power, and the names of the others.
-func (cm *Commands) powerSwitches(id haven.HostID) (ladder [][]fencing.Rung, skipped []string) {
+func (cm *Commands) powerSwitches(id haven.HostID) (levels [][]fencing.Rung, skipped []string) {
 	for _, level := range cm.d.Power.Levels[id] {
 		for _, dev := range level {
 			if dev.Storage || dev.Completion > 0 || dev.OnAtBoot {
 				skipped = append(skipped, dev.Name)
 			} else {
-				ladder = append(ladder, []fencing.Rung{cm.d.Fencer.Rung(id, dev)})
+				levels = append(levels, []fencing.Rung{cm.d.Fencer.Rung(id, dev)})
 			}
 		}
 	}
-	return ladder, skipped
+	return levels, skipped
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger/backup"
 )
 
-// electionError tells an operator why the replicated log does not do what he wants.
+// electionError converts a Raft error into an API error for the operator.
 func electionError(err error) error {
 	if errors.Is(err, election.ErrRefused) {
 		return api.Refused("%s", err)
@@ -34,7 +34,7 @@ func (cm *Commands) removeServer(ctx context.Context, c *api.Call, _ client.Act)
 	return electionError(cm.d.Consensus.Election.Remove(ctx, haven.HostID(c.Path("host"))))
 }
 
-// saveLedger answers with a backup of the ledger as the master has it.
+// saveLedger returns a backup of the master's ledger.
 func (cm *Commands) saveLedger(ctx context.Context, c *api.Call) (any, error) {
 	if !cm.d.Consensus.IsMaster() {
 		master, ok := cm.d.Consensus.Master()

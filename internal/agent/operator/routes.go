@@ -15,7 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/doctor"
 )
 
-// Routes is the whole API.
+// Routes returns all routes of the API, including those between agents.
 func (ap *API) Routes() []api.Route {
 	all := slices.Concat(ap.d.Peers.Routes(), ap.operatorRoutes(), ap.operateRoutes(), ap.policyRoutes(), ap.keyRoutes(), ap.raftRoutes(), ap.accessRoutes(), ap.eventRoutes(), ap.doctorRoutes())
 	for i := range all {
@@ -24,32 +24,31 @@ func (ap *API) Routes() []api.Route {
 	return api.Described(ap.d.Version, all)
 }
 
-// operatorRoutes are for people and their programs.
+// operatorRoutes returns the routes for views, incidents and actions.
 func (ap *API) operatorRoutes() []api.Route {
 	return slices.Concat(ap.viewRoutes(), ap.incidentRoutes(), ap.actRoutes())
 }
 
-// The statuses of a route about one thing, which may not be there, and which may be
-// in no state for what is asked.
+// Error statuses of routes whose object may be missing, or in the wrong state for the request.
 var (
 	mayBeMissing = []int{http.StatusNotFound}
 	mayBeRefused = []int{http.StatusNotFound, http.StatusConflict}
 )
 
-// view makes a route that only tells. Answer is a zero value of what it tells.
+// view returns a read-only route. The answer argument is a zero value of the response type.
 func view(path, summary string, answer any, serve func(context.Context, *api.Call) (any, error)) api.Route {
 	return api.Route{Pattern: "GET " + path, Need: api.NeedViewer, Summary: summary, Answer: answer, Serve: serve}
 }
 
-// viewOf makes a route that tells of one thing in the path.
+// viewOf returns a read-only route for one object named in the path.
 func viewOf(path, summary string, answer any, serve func(context.Context, *api.Call) (any, error)) api.Route {
 	r := view(path, summary, answer, serve)
 	r.Errors = mayBeMissing
 	return r
 }
 
-// listBy makes a route one whose answer is a list, with the field that tells its entries
-// apart and what it can be asked for only.
+// listBy marks a route as returning a list. Key is the field that identifies an entry, and only
+// lists the filter parameters.
 func listBy(key string, r api.Route, only ...api.Param) api.Route {
 	r.Key, r.Query = key, only
 	return r
@@ -117,12 +116,12 @@ func (ap *API) incidentRoutes() []api.Route {
 	}
 }
 
-// vmsOf picks the VMs of one host, if one is named.
+// vmsOf filters VMs by host, if one is given.
 func vmsOf(all []client.VM, host haven.HostID) []client.VM {
 	return slices.DeleteFunc(all, func(v client.VM) bool { return host != "" && v.Owner != host })
 }
 
-// incidentsOf picks the incidents of one host, if one is named, and of one state.
+// incidentsOf filters incidents by host and state, if given.
 func incidentsOf(all []client.Incident, host haven.HostID, state string) (any, error) {
 	if state != "" && state != "open" && state != "closed" {
 		return nil, api.BadRequest(fmt.Errorf("state %.30q: want open or closed", state))
@@ -132,7 +131,7 @@ func incidentsOf(all []client.Incident, host haven.HostID, state string) (any, e
 	}), nil
 }
 
-// act makes a route of an operator's act, which the master carries out.
+// act returns the route of an operator action that the master carries out.
 func (ap *API) act(path string, need api.Need, summary string, serve func(context.Context, *api.Call, client.Act) error) api.Route {
 	return api.Route{
 		Pattern: "POST " + path, Need: need, MaxBytes: client.MaxSmallBytes, Serve: ap.acting(serve),
@@ -158,8 +157,8 @@ func (ap *API) actRoutes() []api.Route {
 	}
 }
 
-// acting makes a route of an operator's act. The master carries it out; any
-// other agent passes it on, in the operator's name.
+// acting wraps the handler of an operator action. The master runs it; any other agent forwards the
+// request on the operator's behalf.
 func (ap *API) acting(serve func(context.Context, *api.Call, client.Act) error) func(context.Context, *api.Call) (any, error) {
 	return func(ctx context.Context, c *api.Call) (any, error) {
 		var q client.Act
@@ -170,7 +169,7 @@ func (ap *API) acting(serve func(context.Context, *api.Call, client.Act) error) 
 			return nil, err
 		}
 		if !ap.d.Consensus.IsMaster() {
-			return ap.audit.passOn(ctx, c, q)
+			return ap.audit.forward(ctx, c, q)
 		}
 		if err := serve(ctx, c, q); err != nil {
 			return nil, err
@@ -181,7 +180,7 @@ func (ap *API) acting(serve func(context.Context, *api.Call, client.Act) error) 
 	}
 }
 
-// accessRoutes are about who may come in, and what he did.
+// accessRoutes returns the routes for access control and the audit log.
 func (ap *API) accessRoutes() []api.Route {
 	return append(ap.Sessions.Routes(), []api.Route{
 		api.WhoAmI(),
@@ -195,7 +194,7 @@ func (ap *API) accessRoutes() []api.Route {
 	}...)
 }
 
-// doctorRoutes are for those who want to know what is wrong.
+// doctorRoutes returns the diagnostic routes.
 func (ap *API) doctorRoutes() []api.Route {
 	return []api.Route{
 		{
@@ -207,8 +206,8 @@ func (ap *API) doctorRoutes() []api.Route {
 	}
 }
 
-// drillRoute plays a failure through, at the master. It asks boards and stores, which is
-// work for them: who only looks may not have them kept busy.
+// drillRoute returns the route that simulates a failure at the master. A drill puts load on BMCs
+// and stores, so viewers may not run it.
 func (ap *API) drillRoute() api.Route {
 	return api.Route{
 		Pattern: "GET /v1/drill", Need: api.NeedOperator, Summary: "How the failure of a host would go now: what is needed is really asked, read-only, and nothing is commanded or started.",
@@ -218,7 +217,7 @@ func (ap *API) drillRoute() api.Route {
 }
 
 func (ap *API) serveDrill(ctx context.Context, c *api.Call) (any, error) {
-	deedOf(ctx).none = true
+	auditOf(ctx).readOnly = true
 	ctx, cancel := context.WithTimeout(ctx, diagnose.DrillTimeout)
 	defer cancel()
 	m := ap.d.Master.CurrentTerm()
@@ -230,7 +229,7 @@ func (ap *API) serveDrill(ctx context.Context, c *api.Call) (any, error) {
 	return ap.d.Doctor.RunDrill(ctx, m, c.Query("fail"))
 }
 
-// keyRoutes are about the gossip keys.
+// keyRoutes returns the routes for gossip keys.
 func (ap *API) keyRoutes() []api.Route {
 	return []api.Route{
 		{
@@ -246,7 +245,7 @@ func (ap *API) keyRoutes() []api.Route {
 	}
 }
 
-// operateRoutes are what operators do about power.
+// operateRoutes returns the routes for power control.
 func (ap *API) operateRoutes() []api.Route {
 	return []api.Route{
 		{
@@ -259,7 +258,7 @@ func (ap *API) operateRoutes() []api.Route {
 	}
 }
 
-// policyRoutes are how operators see and say how VMs are treated.
+// policyRoutes returns the routes that read and set VM policies.
 func (ap *API) policyRoutes() []api.Route {
 	return []api.Route{
 		viewOf("/v1/vms/{vm}", "One VM, by its UUID or name, with its policy.", client.VMDetail{}, func(ctx context.Context, c *api.Call) (any, error) {
@@ -274,8 +273,7 @@ func (ap *API) policyRoutes() []api.Route {
 	}
 }
 
-// raftRoutes are what operators do about the replicated log. Looking at it is with the
-// other views.
+// raftRoutes returns the routes that administer Raft. Its status is in viewRoutes.
 func (ap *API) raftRoutes() []api.Route {
 	restore := ap.act(client.PathRestore, api.NeedAdmin, "Replaces the ledger by a backup, as the next generation.", ap.commands.restoreLedger)
 	restore.MaxBytes = client.MaxRestore

@@ -26,8 +26,8 @@ const (
 	maxTokenDays = 3650
 )
 
-// grantToken makes a token at the master. The ledger gets its hash only; who asked is
-// told the secret, this once.
+// grantToken creates a token at the master. The ledger stores only its hash; the secret is returned
+// to the caller once.
 func (cm *Commands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 	var q client.TokenAct
 	if err := c.Decode(&q); err != nil {
@@ -46,9 +46,9 @@ func (cm *Commands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 		return nil, api.BadRequest(err)
 	}
 	if !cm.d.Consensus.IsMaster() {
-		return cm.audit.passOn(ctx, c, q)
+		return cm.audit.forward(ctx, c, q)
 	}
-	deedOf(ctx).with = particulars{Name: q.Name, Role: q.Role, Days: q.Days}
+	auditOf(ctx).with = auditDetails{Name: q.Name, Role: q.Role, Days: q.Days}
 	secret, hash := newToken()
 	now := time.Now()
 	t := ledger.Token{Name: q.Name, Role: q.Role, Hash: hash, By: q.By, At: now, Until: now.AddDate(0, 0, q.Days)}
@@ -60,11 +60,11 @@ func (cm *Commands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 	return client.NewToken{Token: viewToken(&t), Secret: secret}, nil
 }
 
-// newToken draws a secret of 256 bits. Its prefix lets people and scanners see what it
-// is when it lies where it should not.
+// newToken returns a random 256-bit secret. Its prefix lets people and scanners recognise a leaked
+// token.
 func newToken() (secret, hash string) {
 	random := make([]byte, 32)
-	_, _ = rand.Read(random) // it never fails: without randomness the program ends
+	_, _ = rand.Read(random) // never returns an error; it crashes the program instead
 	secret = "haven_" + strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(random))
 	sum := api.HashToken(secret)
 	return secret, hex.EncodeToString(sum[:])
@@ -83,9 +83,9 @@ func (cm *Commands) revokeToken(ctx context.Context, c *api.Call, q client.Act) 
 	return cm.audit.commitOne(ctx, ledger.RevokeToken{Name: name, Hash: hash, By: q.By, At: time.Now()})
 }
 
-// Token finds a token. The copy of the ledger of an agent that votes no more is old: a
-// token that was revoked may still be in it. So it counts only while this agent follows
-// the master's log, or when no master can be asked.
+// Token looks up a token by its hash. The ledger copy of a former voter is stale and may still hold
+// a revoked token, so the local copy is used only while this agent follows the master's log, or
+// when no master is reachable.
 func (cm *Commands) Token(ctx context.Context, hash api.TokenHash) (api.Token, error) {
 	t, known := cm.ownToken(hex.EncodeToString(hash[:]))
 	follows := cm.d.Consensus.Election.Leader().Host != ""
@@ -105,7 +105,7 @@ func (cm *Commands) Token(ctx context.Context, hash api.TokenHash) (api.Token, e
 	return cm.tokenHere(t, known)
 }
 
-// tokenHere is the answer from this agent's own copy of the ledger.
+// tokenHere converts the result of a lookup in the local ledger copy.
 func (cm *Commands) tokenHere(t client.Token, known bool) (api.Token, error) {
 	switch {
 	case known:
@@ -116,8 +116,7 @@ func (cm *Commands) tokenHere(t client.Token, known bool) (api.Token, error) {
 	return api.Token{}, haven.ErrNotFound
 }
 
-// ownToken finds a token that is not over in this agent's copy of the ledger. How long
-// that takes tells nothing of the hashes that are there.
+// ownToken finds an unexpired token in the local ledger copy. It compares hashes in constant time.
 func (cm *Commands) ownToken(hash string) (found client.Token, ok bool) {
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, t := range s.Tokens {
@@ -129,7 +128,7 @@ func (cm *Commands) ownToken(hash string) (found client.Token, ok bool) {
 	return found, ok
 }
 
-// ServeLookUpToken answers an agent that has no ledger of its own, or an old one.
+// ServeLookUpToken looks up a token for an agent whose ledger copy is missing or stale.
 func (cm *Commands) ServeLookUpToken(_ context.Context, _ haven.HostID, q peer.TokenLookup) (client.Token, error) {
 	if !cm.d.Consensus.IsMaster() {
 		return client.Token{}, haven.ErrNotMaster

@@ -69,6 +69,7 @@ func (vw *Views) viewReady() (any, error) {
 	return client.Ready{Status: "ready", Master: master}, nil
 }
 
+// ViewStatus returns the cluster status as this agent sees it.
 func (vw *Views) ViewStatus() client.Status {
 	master, _ := vw.d.Consensus.Master()
 	st := client.Status{
@@ -85,7 +86,7 @@ func (vw *Views) ViewStatus() client.Status {
 				st.HostsUp++
 			}
 		}
-		if len(j.Output.Hosts) < st.Hosts { // See worthJudging.
+		if len(j.Output.Hosts) < st.Hosts { // The detector may evaluate only some hosts of a large cluster.
 			st.HostsUp = len(vw.d.Consensus.LiveHosts())
 		}
 	}
@@ -96,7 +97,7 @@ func (vw *Views) ViewStatus() client.Status {
 		}
 		st.Held = append(HeldViews(recovery.Holds(s, st.Holds), time.Now()), vw.HeldHosts(s, j)...)
 		st.Incidents = len(s.OpenIncidents())
-		st.Policies = policyTrouble(s)
+		st.Policies = policyProblems(s)
 		st.PowerDowns = vw.PowerDowns(s)
 		st.Level, st.Upgrade = s.Level, consensus.UpgradeStatus(s)
 		for _, vm := range s.VMs {
@@ -118,7 +119,7 @@ func (vw *Views) ViewStatus() client.Status {
 	}
 	ready := vw.d.Planner.Readiness()
 	st.Readiness = &ready
-	st.Sentence, st.Healthy = sentence(st)
+	st.Sentence, st.Healthy = statusSummary(st)
 	st.Local = vw.d.SelfCheck.ViewSelf()
 	if own := vw.d.SelfCheck.SelfSummary(st.Local); own != "" {
 		st.Sentence, st.Healthy = own, false
@@ -127,7 +128,7 @@ func (vw *Views) ViewStatus() client.Status {
 	return st
 }
 
-// HeldViews lists holds for people: VMs that are held for one reason are one.
+// HeldViews converts holds for display. VMs held for the same reason share one entry.
 func HeldViews(all []recovery.Held, now time.Time) []client.Held {
 	var out []client.Held
 	vms := map[string]int{}
@@ -158,8 +159,7 @@ func HeldViews(all []recovery.Held, now time.Time) []client.Held {
 	return out
 }
 
-// HeldHosts lists the hosts that are given no VMs by an operator's word, or because
-// they flap.
+// HeldHosts returns the hosts that get no VMs because they are in maintenance or flapping.
 func (vw *Views) HeldHosts(s *ledger.State, j *detect.Result) (out []client.Held) {
 	now := time.Now()
 	held := func(host haven.HostID, hold haven.Hold) {
@@ -178,9 +178,9 @@ func (vw *Views) HeldHosts(s *ledger.State, j *detect.Result) (out []client.Held
 	return out
 }
 
-// viewBrakes shows what the ledger has that holds a host back.
-func (vw *Views) viewBrakes(v *client.Host, s *ledger.State, h *ledger.Host) {
-	v.Maintenance = vw.planned(s, h)
+// addRestrictions adds the ledger's restrictions on a host to its view.
+func (vw *Views) addRestrictions(v *client.Host, s *ledger.State, h *ledger.Host) {
+	v.Maintenance = vw.maintenanceView(s, h)
 	if f := h.Fenced; f != nil {
 		v.Fenced = &client.Fenced{Incident: f.Incident, Proof: f.Proof, At: f.At}
 		v.Quarantine = fmt.Sprintf("it was fenced in incident %s; it is given no VMs until 'haven fence release %s'", f.Incident, h.ID)
@@ -191,7 +191,7 @@ func (vw *Views) viewBrakes(v *client.Host, s *ledger.State, h *ledger.Host) {
 	}
 }
 
-// viewHost is one of the configured hosts.
+// viewHost returns the view of one configured host.
 func (vw *Views) viewHost(id haven.HostID) (any, error) {
 	all := vw.viewHosts()
 	i := slices.IndexFunc(all, func(h client.Host) bool { return h.Host == id })
@@ -201,7 +201,7 @@ func (vw *Views) viewHost(id haven.HostID) (any, error) {
 	return all[i], nil
 }
 
-// viewDecisions lists the latest changes of a host's verdict, the latest first.
+// viewDecisions returns the recent changes of a host's verdict, newest first.
 func (vw *Views) viewDecisions(id haven.HostID) (any, error) {
 	if _, ok := vw.d.Config.Host(id); !ok {
 		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
@@ -219,8 +219,9 @@ func (vw *Views) viewDecisions(id haven.HostID) (any, error) {
 	return out, nil
 }
 
-// sentence says how the cluster is, the worst first.
-func sentence(st client.Status) (string, bool) {
+// statusSummary returns one sentence about the cluster's worst problem, and whether the cluster is
+// healthy.
+func statusSummary(st client.Status) (string, bool) {
 	switch {
 	case st.Stale && st.Readiness != nil && st.Readiness.State == client.ReadinessNotReady:
 		return st.Readiness.Summary + " What follows may be old.", false
@@ -242,7 +243,7 @@ func sentence(st client.Status) (string, bool) {
 	return fmt.Sprintf("All %d hosts are healthy and all %d protected VMs run.", st.Hosts, st.VMs), true
 }
 
-// InfoOf is what the owner's latest report says of a VM.
+// InfoOf returns a VM's state from its owner's latest report, or unknown if that report is stale.
 func (vw *Views) InfoOf(vm *ledger.VM) haven.VMInfo {
 	unknown := haven.VMInfo{State: haven.VMUnknown}
 	rep := vw.d.Evidence.ReportOf(vm.Owner)
@@ -286,7 +287,7 @@ func (vw *Views) viewHosts() []client.Host {
 			}
 			if h := s.Hosts[id]; h != nil {
 				v.Registered, v.Boot, v.Incident, distrust = true, h.Boot, h.Incident, h.Power.Doubted()
-				vw.viewBrakes(&v, s, h)
+				vw.addRestrictions(&v, s, h)
 				v.Devices = vw.d.Power.ViewDevices(id, h.Power, now)
 				v.PowerGUID = h.Power.GUID
 				v.Watchdog = vw.hostWatchdog(j, h)
@@ -308,7 +309,7 @@ func (vw *Views) viewHosts() []client.Host {
 	return out
 }
 
-// viewPaths shows each path of evidence of a host by itself.
+// viewPaths adds the state of each evidence path to a host's view.
 func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat.Snapshot, distrust string, now time.Time) {
 	v.Network = client.PathView{State: string(m.State), Age: client.MillisOf(m.Age), Why: "by gossip"}
 	if rep := vw.d.Evidence.ReportOf(v.Host); rep != nil {
@@ -324,8 +325,8 @@ func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat
 	v.Storage, v.Helper = client.PathView{State: "none"}, client.PathView{State: "none"}
 	for _, snap := range snaps {
 		hv := snap.Host(v.Host)
-		v.Storage = betterPath(v.Storage, beatPath(hv.Agent.Moving, hv.Agent.Age, hv.Agent.Why, snap.Store))
-		v.Helper = betterPath(v.Helper, beatPath(hv.Helper.Moving, hv.Helper.Age, hv.Helper.Why, snap.Store))
+		v.Storage = betterPath(v.Storage, heartbeatPath(hv.Agent.Moving, hv.Agent.Age, hv.Agent.Why, snap.Store))
+		v.Helper = betterPath(v.Helper, heartbeatPath(hv.Helper.Moving, hv.Helper.Age, hv.Helper.Why, snap.Store))
 	}
 	v.Power = client.PathView{State: "none", Why: "no fence device is configured"}
 	if len(vw.d.Power.Levels[v.Host]) > 0 {
@@ -343,7 +344,7 @@ func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat
 	}
 }
 
-// viewTrust shows whether an off of a host's devices would be a proof.
+// viewTrust adds whether an "off" reading from the host's devices would count as proof.
 func (vw *Views) viewTrust(v *client.Host, distrust string, now time.Time) {
 	v.PowerTrusted = true
 	for _, key := range vw.d.Power.DeviceKeys(v.Host) {
@@ -354,7 +355,7 @@ func (vw *Views) viewTrust(v *client.Host, distrust string, now time.Time) {
 	}
 }
 
-func beatPath(moving haven.Tri, age time.Duration, why, store string) client.PathView {
+func heartbeatPath(moving haven.Tri, age time.Duration, why, store string) client.PathView {
 	p := client.PathView{State: "unknown", Age: client.MillisOf(age), Why: store + ": " + why}
 	switch moving {
 	case haven.Yes:
@@ -366,7 +367,7 @@ func beatPath(moving haven.Tri, age time.Duration, why, store string) client.Pat
 	return p
 }
 
-// betterPath prefers the path that shows more life.
+// betterPath returns the path with the stronger sign of liveness.
 func betterPath(a, b client.PathView) client.PathView {
 	rank := []string{"none", "unknown", "stale", "alive"}
 	if slices.Index(rank, b.State) > slices.Index(rank, a.State) {
@@ -382,7 +383,7 @@ func (vw *Views) viewVMs() []client.VM {
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
 			if vm.Passenger {
-				out = append(out, vw.passengerView(s, vm))
+				out = append(out, vw.trackedVMView(s, vm))
 				continue
 			}
 			info := vw.InfoOf(vm)
@@ -393,7 +394,7 @@ func (vw *Views) viewVMs() []client.VM {
 				Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
 			}
 			assessed.Describe(&v)
-			v.Treated = treatments(vm)
+			v.Treated = remediations(vm)
 			if vm.Order != nil {
 				v.Order = vm.Order.Status
 				if vm.Order.Adapted && vm.Order.Epoch == vm.Epoch && vm.Runs() {
@@ -410,8 +411,8 @@ func (vw *Views) viewVMs() []client.VM {
 	return out
 }
 
-// treatments lists what was done to a VM in trouble, the latest first.
-func treatments(vm *ledger.VM) (all []client.Treatment) {
+// remediations returns a VM's remediation attempts, newest first.
+func remediations(vm *ledger.VM) (all []client.Treatment) {
 	for _, r := range slices.Backward(vm.Remedies) {
 		t := client.Treatment{At: r.BegunAt, Host: r.Host, Do: string(r.Do), For: r.For, Result: "done", Detail: r.Detail}
 		switch {
@@ -425,7 +426,7 @@ func treatments(vm *ledger.VM) (all []client.Treatment) {
 	return all
 }
 
-// unprotected lists the VMs that hosts report and the ledger does not have.
+// unprotected returns the VMs that hosts report and that are not in the ledger.
 func (vw *Views) unprotected(s *ledger.State) []client.VM {
 	var out []client.VM
 	for _, host := range s.HostIDs() {
@@ -517,8 +518,8 @@ func viewToken(t *ledger.Token) client.Token {
 	return client.Token{Name: t.Name, Role: t.Role, By: t.By, At: t.At, Until: t.Until}
 }
 
-// hostWatchdog shows what a host promises about its watchdog. The count is of
-// interest when the host is silent.
+// hostWatchdog returns the view of a host's armed watchdog, or nil. The countdown is shown only
+// while the host is suspected.
 func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatchdog {
 	if !h.Watchdog.Armed() {
 		return nil
@@ -535,7 +536,8 @@ func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatc
 	return v
 }
 
-// EndingCertificate says that a host's certificate ends soon; empty when it does not.
+// EndingCertificate returns a warning if a host's certificate has expired or expires soon, and ""
+// otherwise.
 func EndingCertificate(host haven.HostID, end, now time.Time) string {
 	left := end.Sub(now)
 	day := end.UTC().Format(time.DateOnly)
@@ -548,7 +550,7 @@ func EndingCertificate(host haven.HostID, end, now time.Time) string {
 	return fmt.Sprintf("the certificate of %s ends on %s, in %d days: 'haven pki renew'", host, day, left/(24*time.Hour))
 }
 
-// endingCertificates names the hosts whose certificates end soon, as their agents tell.
+// endingCertificates returns the expiry warnings for all hosts, based on their reports.
 func (vw *Views) endingCertificates(now time.Time) (all []string) {
 	for _, id := range vw.d.Hosts.All() {
 		end := time.Time{}
@@ -564,7 +566,7 @@ func (vw *Views) endingCertificates(now time.Time) (all []string) {
 	return all
 }
 
-// PowerDowns counts what fencing.limit counts.
+// PowerDowns returns how much of fencing.limit is used.
 func (vw *Views) PowerDowns(s *ledger.State) client.PowerDowns {
 	limit := fencing.Limit{Count: vw.d.Config.Fencing.Limit.Count, Window: vw.d.Config.Fencing.Limit.Window}
 	var history []fencing.FenceRecord
@@ -574,8 +576,8 @@ func (vw *Views) PowerDowns(s *ledger.State) client.PowerDowns {
 	return client.PowerDowns{Used: limit.Allow(time.Now(), history, "", "").Used, Limit: limit.Count, Window: client.MillisOf(limit.Window)}
 }
 
-// passengerView shows a passenger as the unprotected VM that it is, with its migration.
-func (vw *Views) passengerView(s *ledger.State, vm *ledger.VM) client.VM {
+// trackedVMView returns the view of a tracked unprotected VM, including its migration.
+func (vw *Views) trackedVMView(s *ledger.State, vm *ledger.VM) client.VM {
 	info := vw.InfoOf(vm)
 	v := client.VM{
 		VM: vm.ID, Name: vm.Name, Owner: vm.Owner, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs,
@@ -585,7 +587,7 @@ func (vw *Views) passengerView(s *ledger.State, vm *ledger.VM) client.VM {
 	return v
 }
 
-// migrationView is a VM's latest migration for people.
+// migrationView returns the view of a VM's latest migration, or nil.
 func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
 	m := vm.Migration
 	if m == nil {
@@ -601,8 +603,8 @@ func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
 	return v
 }
 
-// planned is how the planned work on a host stands.
-func (vw *Views) planned(s *ledger.State, h *ledger.Host) *client.Maintenance {
+// maintenanceView returns the progress of a host's maintenance, or nil.
+func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Maintenance {
 	m := h.Maintenance
 	if m == nil {
 		return nil
@@ -629,7 +631,7 @@ func (vw *Views) planned(s *ledger.State, h *ledger.Host) *client.Maintenance {
 			v.Left = append(v.Left, vw.UntrackedVM(s, m, info))
 		}
 	}
-	// Its host's own word, too: a VM may be there that the ledger has elsewhere.
+	// The host's inventory must be empty too: it may run a VM that the ledger places elsewhere.
 	v.Empty = len(v.Left) == 0 && rep.LastInventory.Complete && !slices.ContainsFunc(rep.LastInventory.VMs, func(i haven.VMInfo) bool { return i.State.Present() })
 	return v
 }
@@ -642,7 +644,7 @@ func (vw *Views) findVM(name string) (client.VM, error) {
 		if v.VM != id && v.Name != name {
 			continue
 		}
-		// Several hosts may have one VM defined: the one where it runs tells most.
+		// A VM may be defined on several hosts. Prefer the one where it runs.
 		if i := slices.IndexFunc(found, func(o client.VM) bool { return o.VM == v.VM }); i < 0 {
 			found = append(found, v)
 		} else if !found[i].Protected && v.State.Present() {
@@ -691,8 +693,8 @@ func (vw *Views) viewVM(name string) (any, error) {
 	return out, nil
 }
 
-// policyTrouble is what is wrong with policies, as far as it has room in a status.
-func policyTrouble(s *ledger.State) (all []string) {
+// policyProblems returns as many policy problems as fit in a status.
+func policyProblems(s *ledger.State) (all []string) {
 	const room = 20
 	for i, p := range recovery.PolicyProblems(s) {
 		if i == room {
@@ -703,7 +705,7 @@ func policyTrouble(s *ledger.State) (all []string) {
 	return all
 }
 
-// whyUnprotected says in words why a VM that a host reports is not protected.
+// whyUnprotected returns the reason code and explanation for a reported VM that is not protected.
 func (vw *Views) whyUnprotected(s *ledger.State, info haven.VMInfo) (reason, why string) {
 	r := recovery.WhyUnprotected(s, vw.d.Config.Restart.Protect == "all", info)
 	switch r {

@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// retryVM has a VM that waits for a start tried again now.
+// retryVM retries the start of a waiting VM now.
 func (cm *Commands) retryVM(ctx context.Context, c *api.Call, q client.Act) error {
 	vm, err := cm.views.findVM(c.Path("vm"))
 	if err != nil {
@@ -24,7 +24,7 @@ func (cm *Commands) retryVM(ctx context.Context, c *api.Call, q client.Act) erro
 	return cm.audit.commitOne(ctx, ledger.RetryVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now(), AcceptFirmwareLoss: q.AcceptFirmwareLoss, AcceptChangedDisks: q.AcceptChangedDisks})
 }
 
-// startVM has a VM started that its user had stopped before its host died.
+// startVM starts a VM that its user had stopped before its host died.
 func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) error {
 	vm, err := cm.views.findVM(c.Path("vm"))
 	if err != nil {
@@ -36,7 +36,7 @@ func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) erro
 	return cm.audit.commitOne(ctx, ledger.StartVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now()})
 }
 
-// askMove records that an operator wants a VM on another host, or no more.
+// askMove records or cancels an operator's request to migrate a VM.
 func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) error {
 	name := c.Path("vm")
 	var found []haven.VMID
@@ -66,13 +66,13 @@ func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) erro
 	return cm.audit.commitOne(ctx, ask)
 }
 
-// askMoveUnprotected records the wish together with the passenger that it makes of a VM.
+// askMoveUnprotected enrols an unprotected VM and records the migration request in the same commit.
 func (cm *Commands) askMoveUnprotected(ctx context.Context, name string, ask ledger.AskMove, q client.Act) error {
 	vm, err := cm.views.findVM(name)
-	if err != nil || ask.Cancel { // there is nothing to call back
+	if err != nil || ask.Cancel { // An untracked VM has no request to cancel.
 		return err
 	}
-	record, err := cm.board(ctx, vm, q)
+	record, err := cm.enrol(ctx, vm, q)
 	if err != nil {
 		return err
 	}

@@ -8,11 +8,11 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// certificateEvery is how often an agent looks when its certificate ends.
+// certificateEvery is the interval between checks of the certificate's expiry.
 const certificateEvery = time.Hour
 
-// RunCertificateWatch tells people in time that this host's certificate ends: with it the
-// host falls out of the cluster. Whoever is to be told is reminded once a day.
+// RunCertificateWatch warns before this host's certificate expires, which would drop the host from
+// the cluster. The notification is repeated once a day.
 func (mt *Metrics) RunCertificateWatch(ctx context.Context) {
 	tick := time.NewTicker(certificateEvery)
 	defer tick.Stop()

@@ -13,11 +13,11 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Emit takes one series: its value and the values of its labels.
+// Emit receives one series: its value and its label values.
 type emit = func(v float64, labelValues ...string)
 
-// Register registers all that is read when it is scraped. It is read from memory: a hung
-// disk, BMC or peer does not keep the one who scrapes waiting.
+// Register registers the metrics that are computed at scrape time. They are read from memory, so a
+// hung disk, BMC or peer cannot block a scrape.
 func (mt *Metrics) Register(m *prom.Metrics) {
 	mt.measureSelf(m)
 	mt.measureRaft(m)
@@ -31,7 +31,7 @@ func (mt *Metrics) Register(m *prom.Metrics) {
 	mt.measureReadiness(m)
 }
 
-// measureSelf is what each agent tells of itself.
+// measureSelf registers the metrics about this agent.
 func (mt *Metrics) measureSelf(m *prom.Metrics) {
 	m.GaugesFunc("build_info", "Always 1; the labels give the versions of the agent and of Go.", []string{"version", "goversion"}, func(emit emit) {
 		emit(1, mt.d.Version, runtime.Version())
@@ -69,7 +69,7 @@ func (mt *Metrics) measureSelf(m *prom.Metrics) {
 	}
 }
 
-// measureRaft is what each agent tells of the replicated log.
+// measureRaft registers the Raft metrics.
 func (mt *Metrics) measureRaft(m *prom.Metrics) {
 	raft := func(read func(election.Status, emit)) func(emit) {
 		return func(emit emit) { read(mt.d.Consensus.Election.Status(), emit) }
@@ -92,7 +92,7 @@ func (mt *Metrics) measureRaft(m *prom.Metrics) {
 	}))
 }
 
-// voterFresh is how old the latest answer of a voter may be that counts as answering.
+// voterFresh is the longest time since a voter's last contact for which it counts as answering.
 const voterFresh = 3 * time.Second
 
 func countVoters(st election.Status) (voters, answering int) {
@@ -108,7 +108,7 @@ func countVoters(st election.Status) (voters, answering int) {
 	return voters, answering
 }
 
-// measureStores is how this host's ways to the stores are.
+// measureStores registers the metrics about this host's access to the stores.
 func (mt *Metrics) measureStores(m *prom.Metrics) {
 	m.GaugesFunc("store_ok", "1 while this host can write its heartbeat to a store and read it back.", []string{"store"}, func(emit emit) {
 		for _, s := range mt.d.Heartbeats.Snapshots() {
@@ -134,7 +134,7 @@ func (mt *Metrics) measureStores(m *prom.Metrics) {
 	})
 }
 
-// measureHosts is what the master holds the hosts for.
+// measureHosts registers the metrics about the master's view of the hosts.
 func (mt *Metrics) measureHosts(m *prom.Metrics) {
 	m.GaugesFunc("host_verdict", "1 for a host's current verdict. Master only.", []string{"host", "verdict"}, func(emit emit) {
 		if j := mt.d.Detector.Latest(); j != nil && mt.d.Consensus.IsMaster() {
@@ -155,8 +155,8 @@ func (mt *Metrics) measureHosts(m *prom.Metrics) {
 	})
 }
 
-// asMaster makes a reader that looks at the ledger, and tells nothing while this agent
-// is not the master. What it found is emitted after the ledger is free again.
+// asMaster returns a collector that reads the ledger, and emits nothing unless this agent is the
+// master. It emits after releasing the ledger's lock.
 func (mt *Metrics) asMaster(read func(*ledger.State, emit)) func(emit) {
 	type series struct {
 		v      float64
@@ -176,7 +176,7 @@ func (mt *Metrics) asMaster(read func(*ledger.State, emit)) func(emit) {
 	}
 }
 
-// measureRecovery is what the master does, and what keeps it from doing.
+// measureRecovery registers the metrics about recoveries and their holds.
 func (mt *Metrics) measureRecovery(m *prom.Metrics) {
 	m.GaugesFunc("armed", "0 while recovery is disarmed. Master only.", nil, mt.asMaster(func(s *ledger.State, emit emit) {
 		emit(prom.Bool(s.Disarm == nil))
@@ -236,15 +236,15 @@ func (mt *Metrics) countHolds(s *ledger.State) map[holdKey]holdCount {
 	return all
 }
 
-// The states of VMs in the metrics. Each VM is in one.
+// Values of the state label of VMs. Each VM has exactly one.
 const (
 	VmRuns          = "running"
-	VmWaits         = "waiting"        // it is to be started, or being started
-	VmNeedsOperator = "needs-operator" // it waits, and does not go on by itself
-	VmTroubled      = "troubled"       // its host has it, and it does not run
-	VmUnknown       = "unknown"        // its host does not say
+	VmWaits         = "waiting"        // waiting for a start, or starting
+	VmNeedsOperator = "needs-operator" // cannot proceed without an operator
+	VmTroubled      = "troubled"       // on its host, but not running
+	VmUnknown       = "unknown"        // not reported by its host
 	VmStopped       = "stopped"        // its user stopped it
-	VmUnprotected   = "unprotected"    // it is on a host, and nobody would restart it
+	VmUnprotected   = "unprotected"    // on a host, but would not be restarted
 )
 
 func (mt *Metrics) countVMs(s *ledger.State) map[string]int {
@@ -266,8 +266,7 @@ func (mt *Metrics) countVMs(s *ledger.State) map[string]int {
 	return count
 }
 
-// VmState is the one state in which a VM of the ledger is counted; is what its host
-// says of it.
+// VmState returns the state label of a VM in the ledger, given the state that its host reports.
 func VmState(s *ledger.State, vm *ledger.VM, is haven.VMState) string {
 	switch {
 	case s.OptedOut(vm.ID) || vm.Passenger:
@@ -286,8 +285,8 @@ func VmState(s *ledger.State, vm *ledger.VM, is haven.VMState) string {
 	return VmTroubled
 }
 
-// countArmed shows, while this agent is the master, which hosts' watchdogs the ledger
-// holds armed: by them a host could be proved dead without its fence device.
+// countArmed emits, on the master, which hosts have an armed watchdog in the ledger. Such a host
+// can be proved dead without its fence device.
 func (mt *Metrics) countArmed(m *prom.Metrics) {
 	m.GaugesFunc("host_watchdog_armed", "1 while the ledger records a host's watchdog as armed in its current boot. Master only.", []string{"host"}, func(emit func(float64, ...string)) {
 		if !mt.d.Consensus.IsMaster() {

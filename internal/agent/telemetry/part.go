@@ -54,6 +54,5 @@ type Metrics struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Metrics {
-	p := &Metrics{d: &d}
-	return p
+	return &Metrics{d: &d}
 }
