@@ -5,9 +5,6 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// PathDisks is where a neighbour is asked whether a suspect's VMs write.
-const PathDisks = "/v1/agent/disks"
-
 // MaxDisksBytes is the limit of that question.
 const MaxDisksBytes = 4 << 20
 

@@ -5,16 +5,6 @@ import (
 	"github.com/haven-ha/haven/internal/doctor"
 )
 
-// PathFacts is where a host is asked what it finds out about itself.
-const PathFacts = "/v1/agent/facts"
-
-// The routes between agents for storage locks.
-const (
-	PathLockPlaces = "/v1/agent/locks"      // where a host's VMs hold locks
-	PathLockHold   = "/v1/agent/locks/hold" // hold a probe lock and have peers try it
-	PathLockTry    = "/v1/agent/locks/try"
-)
-
 // LockRequest asks a host to hold a lock for Peers to try, or to try the lock on File.
 type LockRequest struct {
 	Mount string         `json:"mount"`

@@ -4,9 +4,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// PathExamine is where a host is asked whether it can read disks.
-const PathExamine = "/v1/agent/examine"
-
 // MaxExamineBytes is the limit of that question.
 const MaxExamineBytes = 1 << 20
 

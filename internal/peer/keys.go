@@ -4,9 +4,6 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// PathHostKeys reads and changes one host's gossip keys.
-const PathHostKeys = "/v1/agent/keys"
-
 // KeyChange tells one agent to change its keys.
 type KeyChange struct {
 	Do          string           `json:"do"`

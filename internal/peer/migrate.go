@@ -4,14 +4,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// The paths of live migrations, between agents.
-const (
-	PathMigrate  = "/v1/agent/migrate"        // master to source; see MigrateRequest
-	PathLand     = "/v1/agent/migrate/land"   // master or source to target; see LandRequest
-	PathStands   = "/v1/agent/migrate/stands" // either end to master; see StandsRequest
-	PathShutDown = "/v1/agent/shut-down"      // master to host; see ShutDownRequest
-)
-
 // MigrateRequest asks the source host to run a VM's migration or report its progress. The answer is
 // a haven.MigrationReport.
 type MigrateRequest struct {

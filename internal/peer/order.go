@@ -49,9 +49,6 @@ type TakeOverAnswer struct {
 	Autostart bool `json:"autostart,omitempty"`
 }
 
-// PathStop is where the master asks an agent to stop a VM; see StopRequest.
-const PathStop = "/v1/agent/stop"
-
 // StopRequest asks an agent to end a VM and to prove that it is gone. Only the
 // configured response to lost storage sends it.
 type StopRequest struct {

@@ -1,19 +1,48 @@
 package peer
 
-// The paths between agents. Only certificates of hosts may use them.
+// Paths of calls between any two agents.
 const (
 	PathHello      = "/v1/agent/hello"
-	PathReport     = "/v1/agent/report"
-	PathInventory  = "/v1/agent/inventory"
-	PathDefinition = "/v1/agent/vms/{vm}/definition"
-	PathOrders     = "/v1/agent/orders"
-	PathProbe      = "/v1/agent/probe"
 	PathPromise    = "/v1/agent/promise"
-	PathConfirm    = "/v1/agent/confirm"
-	PathTakeOver   = "/v1/agent/take-over"
-	PathWithdrawn  = "/v1/agent/withdrawn"
-	PathPower      = "/v1/agent/power"
-	PathPermit     = "/v1/agent/power/permit"
+	PathFacts      = "/v1/agent/facts"
+	PathLockPlaces = "/v1/agent/locks"      // where a host's VMs hold locks
+	PathLockHold   = "/v1/agent/locks/hold" // hold a probe lock and have peers try it
+	PathLockTry    = "/v1/agent/locks/try"  // try a peer's probe lock
+	PathHostKeys   = "/v1/agent/keys"       // read or change one host's gossip keys
+)
+
+// Paths of calls from a host to the master.
+const (
+	PathReport      = "/v1/agent/report"
+	PathConfirm     = "/v1/agent/confirm"        // is this order still valid?
+	PathPermit      = "/v1/agent/power/permit"   // may this power command or pill still be sent?
+	PathPill        = "/v1/agent/pill"           // is this pill still valid?
+	PathStands      = "/v1/agent/migrate/stands" // is this migration still in progress?
+	PathTreatStands = "/v1/master/treat"         // is this remediation still valid?
+	PathFirmware    = "/v1/agent/firmware"       // store a VM's firmware state
+	PathTokenLookup = "/v1/master/token"         // look up a token by its hash
+	PathRecord      = "/v1/master/record"        // write an audit entry
+)
+
+// Paths of calls from the master to a host.
+const (
+	PathInventory    = "/v1/agent/inventory"
+	PathDefinition   = "/v1/agent/vms/{vm}/definition"
+	PathOrders       = "/v1/agent/orders"
+	PathProbe        = "/v1/agent/probe"
+	PathTakeOver     = "/v1/agent/take-over"
+	PathWithdrawn    = "/v1/agent/withdrawn"
+	PathPower        = "/v1/agent/power"
+	PathDisks        = "/v1/agent/disks"         // are a suspect's VMs writing?
+	PathExamine      = "/v1/agent/examine"       // can this host read these disks?
+	PathNeeds        = "/v1/agent/needs"         // which needs does this host meet?
+	PathFirmwareRead = "/v1/agent/firmware/read" // read a VM's firmware state
+	PathStop         = "/v1/agent/stop"          // stop a VM and prove that it is gone
+	PathTreat        = "/v1/agent/treat"         // remediate a VM
+	PathPillLeave    = "/v1/agent/pill/leave"    // write a pill to the stores
+	PathMigrate      = "/v1/agent/migrate"       // start or poll a migration at its source
+	PathLand         = "/v1/agent/migrate/land"  // finish it at its target; the source also calls this
+	PathShutDown     = "/v1/agent/shut-down"     // ask a guest to shut down
 )
 
 // Limits of the bodies of large requests and answers, in bytes.

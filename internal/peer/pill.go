@@ -2,14 +2,6 @@ package peer
 
 import "github.com/haven-ha/haven"
 
-// The paths of poison pills. Only certificates of hosts may use them.
-const (
-	// PathPill is where a host asks the master whether the pill that it found stands.
-	PathPill = "/v1/agent/pill"
-	// PathPillLeave is where the master has a host leave a pill on its stores.
-	PathPillLeave = "/v1/agent/pill/leave"
-)
-
 // PillRequest asks the master about a pill for the asking host.
 type PillRequest struct {
 	Boot     haven.BootID     `json:"boot"`

@@ -4,13 +4,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Routes between agents for the needs and the firmware state of VMs.
-const (
-	PathNeeds        = "/v1/agent/needs"         // takes a NeedsRequest from the master
-	PathFirmware     = "/v1/agent/firmware"      // the master takes a FirmwareUpdate
-	PathFirmwareRead = "/v1/agent/firmware/read" // takes a FirmwareRequest from the master
-)
-
 // NeedsRequest asks a host which needs it meets.
 type NeedsRequest struct {
 	Needs []haven.Need `json:"needs"`

@@ -4,13 +4,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// PathTreat is where the master asks an agent to treat a VM, and PathTreatStands where
-// the agent asks back right before it does.
-const (
-	PathTreat       = "/v1/agent/treat"
-	PathTreatStands = "/v1/master/treat"
-)
-
 // TreatRequest asks an agent to remediate a stuck VM on its host.
 type TreatRequest struct {
 	VM    haven.VMID   `json:"vm"`

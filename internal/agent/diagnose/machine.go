@@ -22,6 +22,9 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
+// MachineTimeout bounds the reading of this host's files.
+const MachineTimeout = 4 * time.Second
+
 // Machine reads facts about this host from the kernel and from files. It changes nothing.
 type Machine struct {
 	// Locks runs the checks that must touch shared storage. Without it they are skipped.
@@ -317,6 +320,3 @@ func volume(path string) doctor.Volume {
 	v.FreeMiB, v.TotalMiB = st.Bavail*block>>20, st.Blocks*block>>20
 	return v
 }
-
-// MachineTimeout bounds the reading of this host's files.
-const MachineTimeout = 4 * time.Second

@@ -2,11 +2,13 @@ package operator
 
 import (
 	"cmp"
+	"context"
 	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -49,4 +51,43 @@ func (b *Enrolment) waited(id haven.VMID, begun time.Time) time.Duration {
 	}
 	b.Since[id] = time.Now()
 	return 0
+}
+
+// enrol takes over the autostart of a VM that is not in the ledger, and returns the command that
+// tracks it as an unprotected VM. If that is never committed, the host restores the autostart.
+func (cm *Commands) enrol(ctx context.Context, vm client.VM, q client.Act) (ledger.Command, error) {
+	m := cm.d.Consensus.Leading()
+	if m == nil {
+		return nil, haven.ErrNotMaster
+	}
+	info, listed := cm.d.Evidence.InventoryOf(vm.Owner).Find(vm.VM)
+	why := "no host that reports has it"
+	if listed && vm.State == haven.VMUnknown {
+		why = string(vm.Owner) + " does not report its state"
+	} else if listed {
+		cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { why = recovery.WhyNoPassenger(s, info) })
+	}
+	if why != "" {
+		return nil, api.Refused("%s cannot move: %s", cmp.Or(vm.Name, string(vm.VM)), why)
+	}
+	ctx, cancel := context.WithTimeout(ctx, master.FetchTimeout)
+	defer cancel()
+	fetch, d := recovery.Fetch{Host: vm.Owner, VM: vm.VM}, recovery.Done{}
+	if cm.d.Actions.FetchDefinition(ctx, fetch, &d); d.Err != nil {
+		return nil, d.Err
+	}
+	if d.Info.DefinitionSHA != d.Definition.SHA {
+		return nil, api.Refused("the definition of %s is changing: ask again", vm.Name)
+	}
+	unlisted := &ledger.VM{
+		ID: vm.VM, Name: vm.Name, Owner: vm.Owner, OwnerBoot: d.Boot, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning,
+		MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Facts: d.Facts, Passenger: true,
+	}
+	if err := cm.checkMove(vm.Name, vm.VM, unlisted, q); err != nil {
+		return nil, err
+	}
+	record := fetch.Record(d, true)
+	var err error
+	record.Autostart, err = cm.d.Actions.TakeOver(ctx, m, recovery.TakeOver{Host: vm.Owner, VM: vm.VM})
+	return record, err
 }

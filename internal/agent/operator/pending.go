@@ -20,17 +20,6 @@ func (au *Audit) OpenPendingActs() {
 	}
 }
 
-// Without a quorum an operator can still read a host's power and switch it on, which is how a
-// quorum comes back. A majority may be at work elsewhere, and this agent's ledger may be old,
-// so the command must be safe whatever has been proved of the host (P1, P2):
-//
-//   - "On" goes only to a device that reads off and switches power. It begins a new boot. A proof
-//     is about the boot that ended, and the boot gate keeps the new one from starting protected VMs.
-//   - It never goes to a device that cuts storage access or waits for a poison pill to act.
-//     That would undo the fence of a boot that may still run.
-//
-// Nothing is switched off, proved or ordered (P3).
-
 // pendingEvery is how often audit entries that wait for a master are offered to one.
 const pendingEvery = 2 * time.Second
 

@@ -16,6 +16,17 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
+// Without a quorum an operator can still read a host's power and switch it on, which is how a
+// quorum comes back. A majority may be at work elsewhere, and this agent's ledger may be old,
+// so the command must be safe whatever has been proved of the host (P1, P2):
+//
+//   - "On" goes only to a device that reads off and switches power. It begins a new boot. A proof
+//     is about the boot that ended, and the boot gate keeps the new one from starting protected VMs.
+//   - It never goes to a device that cuts storage access or waits for a poison pill to act.
+//     That would undo the fence of a boot that may still run.
+//
+// Nothing is switched off, proved or ordered (P3).
+
 // operateElsewhere handles a power request on an agent that is not the master.
 func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.Act) (any, error) {
 	_, known := cm.d.Consensus.Master()

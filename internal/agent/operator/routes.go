@@ -3,7 +3,6 @@ package operator
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"slices"
 
@@ -114,21 +113,6 @@ func (ap *API) incidentRoutes() []api.Route {
 			}),
 		recording,
 	}
-}
-
-// vmsOf filters VMs by host, if one is given.
-func vmsOf(all []client.VM, host haven.HostID) []client.VM {
-	return slices.DeleteFunc(all, func(v client.VM) bool { return host != "" && v.Owner != host })
-}
-
-// incidentsOf filters incidents by host and state, if given.
-func incidentsOf(all []client.Incident, host haven.HostID, state string) (any, error) {
-	if state != "" && state != "open" && state != "closed" {
-		return nil, api.BadRequest(fmt.Errorf("state %.30q: want open or closed", state))
-	}
-	return slices.DeleteFunc(all, func(in client.Incident) bool {
-		return host != "" && in.Host != host || state != "" && (state == "closed") != (in.Step == haven.StepClosed)
-	}), nil
 }
 
 // act returns the route of an operator action that the master carries out.

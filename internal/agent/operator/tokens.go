@@ -139,3 +139,17 @@ func (cm *Commands) ServeLookUpToken(_ context.Context, _ haven.HostID, q peer.T
 	}
 	return t, nil
 }
+
+func (vw *Views) viewTokens(bool) (any, error) {
+	out := []client.Token{}
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, name := range s.TokenNames() {
+			out = append(out, viewToken(s.Tokens[name]))
+		}
+	})
+	return out, nil
+}
+
+func viewToken(t *ledger.Token) client.Token {
+	return client.Token{Name: t.Name, Role: t.Role, By: t.By, At: t.At, Until: t.Until}
+}

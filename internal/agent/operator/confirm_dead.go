@@ -1,0 +1,143 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// confirmDead records an operator's confirmation that a host is off (P2). Unless forced, it is
+// refused while the host shows any sign of life.
+func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) error {
+	id, err := cm.namedHost(c)
+	if err != nil {
+		return err
+	}
+	if err := requireName(q); err != nil {
+		return err
+	}
+	j, _ := cm.d.Detector.Latest().Host(id)
+	var incident haven.IncidentID
+	var boot haven.BootID
+	open, kept, dead := false, false, false
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			boot, incident = h.Boot, h.Incident
+			open, dead = incident != "", h.ProvedDead()
+			kept = h.ProvedDead() && h.Maintenance != nil && h.Maintenance.Keeps == h.Boot
+		}
+	})
+	if kept {
+		// The host is already proved dead. The operator only confirms that this was unplanned, or that
+		// its VMs need not wait.
+		return cm.audit.commitOne(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
+	}
+	if !q.Force {
+		if err := cm.MayCallDead(id); err != nil {
+			return err
+		}
+	}
+	if boot == "" {
+		return api.Refused("host %s never took part in the cluster", id)
+	}
+	m := cm.d.Consensus.Leading()
+	if m == nil {
+		return haven.ErrNotMaster
+	}
+	cmds := cm.endOpenBoots(id, q, c.At)
+	if dead && len(cmds) > 0 {
+		return cm.audit.commitOne(ctx, cmds...)
+	}
+	now := c.At
+	entry := ledger.Entry{At: now, Term: m.Term, By: cm.d.Host, What: fmt.Sprintf("%s says%s that the host is off: %s", q.By, map[bool]string{true: ", and forces it,"}[q.Force], q.Reason), Evidence: j.Evidence}
+	if !open {
+		incident = haven.IncidentID(fmt.Sprintf("%s-%s-confirm", now.UTC().Format("0102-150405"), id))
+		cmds = append(cmds, ledger.OpenIncident{ID: incident, Host: id, Boot: boot, Verdict: j.Verdict, Entry: entry})
+	}
+	cmds = append(cmds, ledger.ProveDead{
+		ID: incident, Entry: entry, Manual: cm.d.Master.ManualRelease(id), Force: q.Force,
+		Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: now, Detail: q.Reason, Evidence: j.Evidence},
+	})
+	return cm.audit.commitOne(ctx, cmds...)
+}
+
+// endOpenBoots returns the commands that apply an operator's confirmation to the host's boots that
+// never registered.
+func (cm *Commands) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
+	beats := cm.d.Detector.Latest().VmLists[id] // A master always has a detector result.
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			for _, boot := range recovery.OpenBoots(s, h, beats) {
+				cmds = append(cmds, ledger.ProveOff{Unregistered: true, Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: at, Detail: q.Reason}})
+			}
+		}
+	})
+	return cmds
+}
+
+// requireName refuses a confirmation that is not attributed to a named person.
+func requireName(q client.Act) error {
+	if q.By == api.ByLocal {
+		return api.BadRequest(errors.New("an operator's word is a proof by name, and root is nobody's name: use --by NAME"))
+	}
+	return nil
+}
+
+// checkConfirmation returns an error unless an operator's confirmation is enough to assume that the
+// host runs no VMs.
+func (cm *Commands) checkConfirmation(id haven.HostID, q client.Act) error {
+	over := false
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			over = h.Boot != "" && h.Over()
+		}
+	})
+	if err := requireName(q); err != nil || over || q.Force {
+		return err
+	}
+	return cm.MayCallDead(id)
+}
+
+// MayCallDead returns an error while the host shows any sign of life. The verdict alone is not
+// enough: it is also unknown when this master distrusts its own observations, and suspect for the
+// first seconds of the agent's silence even if the host is otherwise alive.
+func (cm *Commands) MayCallDead(id haven.HostID) error {
+	j, evaluated := cm.d.Detector.Latest().Host(id)
+	if evaluated {
+		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
+		if j.MayBeat || !slices.Contains(silent, j.Verdict) {
+			return api.Refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
+		}
+	}
+	if rep := cm.d.Evidence.ReportOf(id); rep != nil && time.Since(rep.At) <= cm.d.Hosts.ConnectedFor() {
+		return api.Refused("the agent of host %s reports; when you are certain that the host is off, use --force", id)
+	}
+	for _, snap := range cm.d.Heartbeats.Snapshots() {
+		if hv := snap.Host(id); hv.Agent.Moving == haven.Yes || hv.Helper.Moving == haven.Yes {
+			return api.Refused("host %s writes beats on store %s; when you are certain that it is off, use --force", id, snap.Store)
+		}
+	}
+	if sign, lives := SignOfLife(j.Evidence, cm.d.Detector.LivenessInterval()); lives {
+		return api.Refused("host %s shows life: %s; when you are certain that it is off, use --force", id, sign)
+	}
+	return nil
+}
+
+// SignOfLife returns evidence from any observer that shows liveness and is no older than fresh.
+func SignOfLife(all []haven.Evidence, fresh time.Duration) (haven.Evidence, bool) {
+	for _, e := range all {
+		if e.Age <= fresh && detect.ShowsLife(e) {
+			return e, true
+		}
+	}
+	return haven.Evidence{}, false
+}

@@ -1,0 +1,226 @@
+package operator
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+func (vw *Views) viewHosts() []client.Host {
+	out := []client.Host{}
+	now := time.Now()
+	j := vw.d.Detector.Latest()
+	snaps := vw.d.Heartbeats.Snapshots()
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		actions := vw.ActionsRequired(s)
+		owned := map[haven.HostID]int{}
+		for _, vm := range s.VMs {
+			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
+				owned[vm.Owner]++
+			}
+		}
+		for _, id := range vw.d.Hosts.All() {
+			conf, _ := vw.d.Config.Host(id)
+			distrust := ""
+			v := client.Host{Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown, VMs: owned[id]}
+			if jh, ok := j.Host(id); ok {
+				v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(vw.d.Clock.At(now)-jh.Since), jh.Why
+				v.Missing, v.Hold, v.Evidence, v.Left = jh.Missing, vw.d.Detector.HoldOf(jh.Hold), jh.Evidence, jh.Left
+				if jh.Flapping {
+					v.Quarantine = cmp.Or(jh.Quarantine.Detail, haven.HoldFlapping)
+				}
+			} else if j != nil {
+				v.Explanation = "only hosts that vote judge it; ask one of them"
+			}
+			if h := s.Hosts[id]; h != nil {
+				v.Registered, v.Boot, v.Incident, distrust = true, h.Boot, h.Incident, h.Power.Doubted()
+				vw.addRestrictions(&v, s, h)
+				v.Devices = vw.d.Power.ViewDevices(id, h.Power, now)
+				v.PowerGUID = h.Power.GUID
+				v.Watchdog = vw.hostWatchdog(j, h)
+				if h.ProvedDead() {
+					v.Proof = h.Proof
+				} else if h.Over() {
+					v.Explanation += "; it is proved off: no VM of another host waits for its word"
+				}
+				if rep := vw.d.Evidence.ReportOf(id); rep != nil {
+					v.Connected = now.Sub(rep.At) <= vw.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State)
+					v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.Capabilities.Networks, rep.CertificateEnds
+				}
+			}
+			v.ActionRequired = actionsAbout(actions, func(r client.ActionRequired) bool { return r.Host == id })
+			vw.viewPaths(&v, vw.d.Consensus.Gossip.Member(id), snaps, distrust, now)
+			out = append(out, v)
+		}
+	})
+	return out
+}
+
+// viewHost returns the view of one configured host.
+func (vw *Views) viewHost(id haven.HostID) (any, error) {
+	all := vw.viewHosts()
+	i := slices.IndexFunc(all, func(h client.Host) bool { return h.Host == id })
+	if i < 0 {
+		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
+	}
+	return all[i], nil
+}
+
+// addRestrictions adds the ledger's restrictions on a host to its view.
+func (vw *Views) addRestrictions(v *client.Host, s *ledger.State, h *ledger.Host) {
+	v.Maintenance = vw.maintenanceView(s, h)
+	if f := h.Fenced; f != nil {
+		v.Fenced = &client.Fenced{Incident: f.Incident, Proof: f.Proof, At: f.At}
+		v.Quarantine = fmt.Sprintf("it was fenced in incident %s; it is given no VMs until 'haven fence release %s'", f.Incident, h.ID)
+	}
+	v.UUID, v.WrongDevice = h.UUID, h.Power.Blocked()
+	if in := s.Incidents[h.Incident]; in != nil && v.Hold.Reason == "" {
+		v.Hold = recovery.IncidentHold(in)
+	}
+}
+
+// viewPaths adds the state of each evidence path to a host's view.
+func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat.Snapshot, distrust string, now time.Time) {
+	v.Network = client.PathView{State: string(m.State), Age: client.MillisOf(m.Age), Why: "by gossip"}
+	if rep := vw.d.Evidence.ReportOf(v.Host); rep != nil {
+		age := now.Sub(rep.At)
+		v.Network = client.PathView{State: "alive", Age: client.MillisOf(age), Why: "it reports"}
+		if age > vw.d.Config.Detection.SuspectAfter {
+			v.Network.State, v.Network.Why = "silent", "its reports stopped"
+		}
+	}
+	if v.Host == vw.d.Host {
+		v.Network = client.PathView{State: "alive", Why: "it is the one that answers"}
+	}
+	v.Storage, v.Helper = client.PathView{State: "none"}, client.PathView{State: "none"}
+	for _, snap := range snaps {
+		hv := snap.Host(v.Host)
+		v.Storage = betterPath(v.Storage, heartbeatPath(hv.Agent.Moving, hv.Agent.Age, hv.Agent.Why, snap.Store))
+		v.Helper = betterPath(v.Helper, heartbeatPath(hv.Helper.Moving, hv.Helper.Age, hv.Helper.Why, snap.Store))
+	}
+	v.Power = client.PathView{State: "none", Why: "no fence device is configured"}
+	if len(vw.d.Power.Levels[v.Host]) > 0 {
+		var silentSince time.Time
+		if jh, ok := vw.d.Detector.Latest().Host(v.Host); ok && jh.Suspected && v.Network.State != "alive" {
+			silentSince = vw.d.Clock.TimeOf(jh.SuspectedSince)
+		}
+		v.Power = vw.d.Power.Readings.Path(v.Host, now, silentSince)
+		for i := range v.Devices {
+			if v.Power.State == string(haven.PowerUnknown) && v.Devices[i].Tested.Before(silentSince) {
+				v.Devices[i].Power = haven.PowerUnknown
+			}
+		}
+		vw.viewTrust(v, distrust, now)
+	}
+}
+
+// viewTrust adds whether an "off" reading from the host's devices would count as proof.
+func (vw *Views) viewTrust(v *client.Host, distrust string, now time.Time) {
+	v.PowerTrusted = true
+	for _, key := range vw.d.Power.DeviceKeys(v.Host) {
+		if ok, why := vw.d.Power.Readings.Verifies(v.Host, key, distrust, now); !ok {
+			v.PowerTrusted = false
+			v.Power.Why += "; an off would be no proof now: " + why
+		}
+	}
+}
+
+func heartbeatPath(moving haven.Tri, age time.Duration, why, store string) client.PathView {
+	p := client.PathView{State: "unknown", Age: client.MillisOf(age), Why: store + ": " + why}
+	switch moving {
+	case haven.Yes:
+		p.State = "alive"
+	case haven.No:
+		p.State = "stale"
+	case haven.Unknown:
+	}
+	return p
+}
+
+// betterPath returns the path with the stronger sign of liveness.
+func betterPath(a, b client.PathView) client.PathView {
+	rank := []string{"none", "unknown", "stale", "alive"}
+	if slices.Index(rank, b.State) > slices.Index(rank, a.State) {
+		return b
+	}
+	return a
+}
+
+// hostWatchdog returns the view of a host's armed watchdog, or nil. The countdown is shown only
+// while the host is suspected.
+func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatchdog {
+	if !h.Watchdog.Armed() {
+		return nil
+	}
+	v := &client.HostWatchdog{Bound: client.MillisOf(h.Watchdog.Bound), State: "armed", Stores: vw.d.Heartbeats.StoreNames(h.Watchdog.Stores)}
+	jh, known := j.Host(h.ID)
+	c, counted := fencing.TimeCount{}, false
+	if j != nil {
+		c, counted = j.Watchdogs[h.ID]
+	}
+	if known && counted && jh.Suspected && c.Boot == h.Boot {
+		v.State, v.Why, v.Left = string(c.State), c.Why, client.MillisOf(c.Left)
+	}
+	return v
+}
+
+// maintenanceView returns the progress of a host's maintenance, or nil.
+func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Maintenance {
+	m := h.Maintenance
+	if m == nil {
+		return nil
+	}
+	v := &client.Maintenance{By: m.By, At: m.At, Reason: m.Reason, Keeps: m.Keeps != "", VMs: string(m.VMs)}
+	for _, id := range s.VMIDs() {
+		vm := s.VMs[id]
+		here := vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.OwnerBoot == h.Boot && !h.ProvedDead()
+		if here {
+			v.Left = append(v.Left, client.LeftVM{VM: id, Name: vm.Name, Migration: vw.migrationView(vm)})
+		}
+	}
+	rep := vw.d.Evidence.ReportOf(h.ID)
+	if rep == nil {
+		return v
+	}
+	if time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
+		// Its last report is no longer current, unless the host went off.
+		v.Empty = len(v.Left) == 0 && (h.Over() || rep.Leaving == haven.LeaveShutdown)
+		return v
+	}
+	for _, info := range rep.LastInventory.VMs {
+		if s.VMs[info.ID] == nil && info.State.Present() {
+			v.Left = append(v.Left, vw.UntrackedVM(s, m, info))
+		}
+	}
+	// The host's inventory must be empty too: it may run a VM that the ledger places elsewhere.
+	v.Empty = len(v.Left) == 0 && rep.LastInventory.Complete && !slices.ContainsFunc(rep.LastInventory.VMs, func(i haven.VMInfo) bool { return i.State.Present() })
+	return v
+}
+
+// viewDecisions returns the recent changes of a host's verdict, newest first.
+func (vw *Views) viewDecisions(id haven.HostID) (any, error) {
+	if _, ok := vw.d.Config.Host(id); !ok {
+		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
+	}
+	out := []client.Decision{}
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, d := range slices.Backward(s.Decisions) {
+			if d.Host == id {
+				out = append(out, client.Decision{
+					At: d.At, Term: d.Term, By: d.By, Host: d.Host, Boot: d.Boot, From: d.From, To: d.To, Why: d.Why, Evidence: d.Evidence, LeftOut: d.LeftOut,
+				})
+			}
+		}
+	})
+	return out, nil
+}

@@ -1,0 +1,211 @@
+package operator
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+func (vw *Views) viewReady() (any, error) {
+	master, ok := vw.d.Consensus.Master()
+	switch {
+	case !ok:
+		return nil, fmt.Errorf("no master is known: %w", haven.ErrUnavailable)
+	case vw.d.Hypervisor != nil && !vw.d.Reporter.Registered():
+		return nil, fmt.Errorf("the master has not taken this host yet: %w", haven.ErrUnavailable)
+	}
+	return client.Ready{Status: "ready", Master: master}, nil
+}
+
+// ViewStatus returns the cluster status as this agent sees it.
+func (vw *Views) ViewStatus() client.Status {
+	master, _ := vw.d.Consensus.Master()
+	st := client.Status{
+		Cluster: vw.d.Config.Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(), Version: vw.d.Version, Armed: true,
+		Hosts: len(vw.d.Config.Hosts), Stale: !vw.d.Consensus.IsMaster(),
+	}
+	j := vw.d.Detector.Latest()
+	if j != nil {
+		for _, h := range j.Output.Holds {
+			st.Holds = append(st.Holds, vw.d.Detector.HoldOf(h))
+		}
+		for _, h := range j.Output.Hosts {
+			if h.Verdict == haven.VerdictHealthy {
+				st.HostsUp++
+			}
+		}
+		if len(j.Output.Hosts) < st.Hosts { // The detector may evaluate only some hosts of a large cluster.
+			st.HostsUp = len(vw.d.Consensus.LiveHosts())
+		}
+	}
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if d := s.Disarm; d != nil {
+			st.Armed, st.DisarmedBy, st.DisarmedAt, st.DisarmReason = false, d.By, d.At, d.Reason
+			st.DisarmPending = recovery.Finishing(s.DisarmPending())
+		}
+		st.Held = append(HeldViews(recovery.Holds(s, st.Holds), time.Now()), vw.HeldHosts(s, j)...)
+		st.Incidents = len(s.OpenIncidents())
+		st.Policies = policyProblems(s)
+		st.PowerDowns = vw.PowerDowns(s)
+		st.Level, st.Upgrade = s.Level, consensus.UpgradeStatus(s)
+		for _, vm := range s.VMs {
+			if vm.Desired != ledger.DesiredRunning || s.OptedOut(vm.ID) || vm.Passenger {
+				continue
+			}
+			st.VMs++
+			if vm.Phase == ledger.PhaseOwned && vw.InfoOf(vm).State == haven.VMRunning {
+				st.VMsUp++
+			}
+		}
+	})
+	st.Certificates = vw.endingCertificates(time.Now())
+	if found := vw.d.Planner.CapacityCache.Latest(vw.d.Master.CurrentTerm()); found != nil {
+		st.Capacity = &client.CapacityBrief{Survives: found.View.Survives, Sentence: found.View.Sentence + vw.d.Planner.LastVote()}
+	}
+	if h, ok := vw.d.SelfCheck.SelfHold(); ok {
+		st.Holds = append([]haven.Hold{h}, st.Holds...)
+	}
+	ready := vw.d.Planner.Readiness()
+	st.Readiness = &ready
+	st.Sentence, st.Healthy = statusSummary(st)
+	st.Local = vw.d.SelfCheck.ViewSelf()
+	if own := vw.d.SelfCheck.SelfSummary(st.Local); own != "" {
+		st.Sentence, st.Healthy = own, false
+	}
+	vw.addActionsRequired(&st)
+	return st
+}
+
+// statusSummary returns one sentence about the cluster's worst problem, and whether the cluster is
+// healthy.
+func statusSummary(st client.Status) (string, bool) {
+	switch {
+	case st.Stale && st.Readiness != nil && st.Readiness.State == client.ReadinessNotReady:
+		return st.Readiness.Summary + " What follows may be old.", false
+	case st.Stale:
+		return "The master cannot be reached from here; what follows may be old.", false
+	case !st.Armed && st.DisarmPending != "":
+		return fmt.Sprintf("Recovery is disarmed by %s; pending: %s.", st.DisarmedBy, st.DisarmPending), false
+	case !st.Armed:
+		return fmt.Sprintf("Recovery is disarmed by %s: nothing will be fenced or started.", st.DisarmedBy), false
+	case len(st.Holds) > 0:
+		return fmt.Sprintf("Nothing will be fenced now: %s.", st.Holds[0].Detail), false
+	case st.VMsUp < st.VMs:
+		return fmt.Sprintf("%d of %d protected VMs run; %d of %d hosts are healthy.", st.VMsUp, st.VMs, st.HostsUp, st.Hosts), false
+	case st.HostsUp < st.Hosts:
+		return fmt.Sprintf("All %d protected VMs run; %d of %d hosts are healthy.", st.VMs, st.HostsUp, st.Hosts), false
+	case st.Readiness != nil && st.Readiness.State != client.ReadinessReady:
+		return st.Readiness.Summary, false
+	}
+	return fmt.Sprintf("All %d hosts are healthy and all %d protected VMs run.", st.Hosts, st.VMs), true
+}
+
+// HeldViews converts holds for display. VMs held for the same reason share one entry.
+func HeldViews(all []recovery.Held, now time.Time) []client.Held {
+	var out []client.Held
+	vms := map[string]int{}
+	for _, h := range all {
+		age := client.Millis(0)
+		if !h.Hold.Since.IsZero() {
+			age = client.MillisOf(max(0, now.Sub(h.Hold.Since)))
+		}
+		if i, seen := vms[h.Hold.Reason]; seen && h.Of == recovery.HeldVM {
+			v := &out[i]
+			v.Count++
+			v.Age = max(v.Age, age)
+			if len(v.VMs) < 5 {
+				v.VMs = append(v.VMs, h.Name)
+			}
+			continue
+		}
+		v := client.Held{Of: h.Of, Host: h.Host, Hold: h.Hold, Age: age, Release: recovery.Releases(h.Hold.Reason)}
+		switch h.Of {
+		case recovery.HeldVM:
+			vms[h.Hold.Reason] = len(out)
+			v.VMs, v.Count, v.Host = []string{h.Name}, 1, ""
+		case recovery.HeldIncident:
+			v.Incident = haven.IncidentID(h.ID)
+		}
+		out = append(out, v)
+	}
+	return out
+}
+
+// HeldHosts returns the hosts that get no VMs because they are in maintenance or flapping.
+func (vw *Views) HeldHosts(s *ledger.State, j *detect.Result) (out []client.Held) {
+	now := time.Now()
+	held := func(host haven.HostID, hold haven.Hold) {
+		out = append(out, client.Held{
+			Of: "host", Host: host, Hold: hold, Age: client.MillisOf(max(0, now.Sub(hold.Since))), Release: recovery.Releases(hold.Reason),
+		})
+	}
+	for _, id := range s.HostIDs() {
+		if m := s.Hosts[id].Maintenance; m != nil {
+			held(id, haven.Hold{Reason: haven.HoldMaintenance, Detail: "by " + m.By + " " + m.Reason, Since: m.At})
+		}
+		if h, ok := j.Host(id); ok && h.Flapping && h.Quarantine.Held() {
+			held(id, vw.d.Detector.HoldOf(h.Quarantine))
+		}
+	}
+	return out
+}
+
+// policyProblems returns as many policy problems as fit in a status.
+func policyProblems(s *ledger.State) (all []string) {
+	const room = 20
+	for i, p := range recovery.PolicyProblems(s) {
+		if i == room {
+			break
+		}
+		all = append(all, p.Name+": "+p.Why)
+	}
+	return all
+}
+
+// PowerDowns returns how much of fencing.limit is used.
+func (vw *Views) PowerDowns(s *ledger.State) client.PowerDowns {
+	limit := fencing.Limit{Count: vw.d.Config.Fencing.Limit.Count, Window: vw.d.Config.Fencing.Limit.Window}
+	var history []fencing.FenceRecord
+	for _, f := range s.Fences {
+		history = append(history, fencing.FenceRecord{Host: f.Host, Incident: f.Incident, At: f.At})
+	}
+	return client.PowerDowns{Used: limit.Allow(time.Now(), history, "", "").Used, Limit: limit.Count, Window: client.MillisOf(limit.Window)}
+}
+
+// endingCertificates returns the expiry warnings for all hosts, based on their reports.
+func (vw *Views) endingCertificates(now time.Time) (all []string) {
+	for _, id := range vw.d.Hosts.All() {
+		end := time.Time{}
+		if rep := vw.d.Evidence.ReportOf(id); rep != nil {
+			end = rep.CertificateEnds
+		} else if id == vw.d.Host {
+			end = vw.d.Credentials.NotAfter()
+		}
+		if text := EndingCertificate(id, end, now); text != "" {
+			all = append(all, text)
+		}
+	}
+	return all
+}
+
+// EndingCertificate returns a warning if a host's certificate has expired or expires soon, and ""
+// otherwise.
+func EndingCertificate(host haven.HostID, end, now time.Time) string {
+	left := end.Sub(now)
+	day := end.UTC().Format(time.DateOnly)
+	switch {
+	case end.IsZero() || left > pki.EndsSoon:
+		return ""
+	case left <= 0:
+		return fmt.Sprintf("the certificate of %s ended on %s: 'haven pki renew'", host, day)
+	}
+	return fmt.Sprintf("the certificate of %s ends on %s, in %d days: 'haven pki renew'", host, day, left/(24*time.Hour))
+}
