@@ -9,14 +9,14 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// RunBootstrap takes part in beginning the cluster, until there is a ledger.
+// RunBootstrap takes part in bootstrapping the cluster until a ledger exists.
 func (nd *Node) RunBootstrap(ctx context.Context) error {
 	return nd.Election.RunBootstrap(ctx, election.Bootstrap{
 		Members: nd.d.Config.HostIDs(), Expect: nd.d.Config.BootstrapExpect, Live: nd.LiveHosts, Peers: BootstrapPeers{nd},
 	})
 }
 
-// LiveHosts are the configured hosts that gossip holds for alive.
+// LiveHosts returns this host and the others that gossip considers alive.
 func (nd *Node) LiveHosts() []haven.HostID {
 	ids := []haven.HostID{nd.d.Host}
 	for _, id := range nd.Gossip.Live() {
@@ -27,9 +27,10 @@ func (nd *Node) LiveHosts() []haven.HostID {
 	return ids
 }
 
-// BootstrapPeers reaches the other hosts' promises.
+// BootstrapPeers sends bootstrap requests to other hosts.
 type BootstrapPeers struct{ Nd *Node }
 
+// RequestPromise asks a host for its bootstrap vote, but not before the stores were searched for a ledger.
 func (f BootstrapPeers) RequestPromise(ctx context.Context, host haven.HostID, req election.PromiseRequest) (election.PromiseReply, error) {
 	if err := f.Nd.d.Searched(); err != nil {
 		return election.PromiseReply{}, err
@@ -37,6 +38,7 @@ func (f BootstrapPeers) RequestPromise(ctx context.Context, host haven.HostID, r
 	return f.Nd.d.Peers.Promise.Call(ctx, host, req)
 }
 
+// ProposalWithdrawn asks a host whether it has withdrawn a bootstrap proposal.
 func (f BootstrapPeers) ProposalWithdrawn(ctx context.Context, host haven.HostID, p election.Promise) (bool, error) {
 	return f.Nd.d.Peers.Withdrawn.Call(ctx, host, p)
 }
@@ -54,8 +56,8 @@ func (nd *Node) ServeWithdrawn(_ context.Context, _ haven.HostID, p election.Pro
 	return nd.Election.Promises().Withdrawn(p), nil
 }
 
-// InitLedger names the cluster in a ledger that has just been begun. Where an older one was
-// lost, agents remember its terms, and obey only a newer generation.
+// InitLedger writes the cluster name and generation into a new ledger. If an older ledger was lost, agents
+// still remember its terms and obey only a higher generation.
 func (nd *Node) InitLedger(ctx context.Context) error {
 	if nd.d.Ledger.Generation() > 0 {
 		return nil

@@ -10,20 +10,20 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// LedgerIndex is that of the latest log entry in this agent's copy of the ledger.
+// LedgerIndex returns the index of the last log entry applied to this agent's ledger.
 func (nd *Node) LedgerIndex() (index uint64) {
 	nd.d.Ledger.View(func(_ *ledger.State, at ledger.Position) { index = at.Index })
 	return index
 }
 
-// Propose commits commands, in order. Commands that the ledger rejects are
-// logged and dropped: the machine looks at the ledger again and decides anew.
+// Propose commits commands in order. Rejected commands are logged and dropped: the caller reads the ledger
+// again and makes a new decision.
 func (nd *Node) Propose(ctx context.Context, cmds ...ledger.Command) error {
 	_, err := nd.Commit(ctx, cmds...)
 	return err
 }
 
-// Commit is propose with the ledger's word on each command.
+// Commit applies the commands through Raft and returns one error per command, nil if it was accepted.
 func (nd *Node) Commit(ctx context.Context, cmds ...ledger.Command) ([]error, error) {
 	var all []error
 	level := nd.d.Ledger.Level()
@@ -53,8 +53,8 @@ func (nd *Node) Commit(ctx context.Context, cmds ...ledger.Command) ([]error, er
 	return all, nil
 }
 
-// packEntry encodes as many of the commands as fit into one log entry, as every
-// agent understands them while a level is in force.
+// packEntry encodes as many commands as fit into one log entry, in the format of the given ledger level,
+// and returns their number.
 func packEntry(level int, cmds []ledger.Command) (int, []byte, error) {
 	n := len(cmds)
 	for {
@@ -72,12 +72,12 @@ func packEntry(level int, cmds []ledger.Command) (int, []byte, error) {
 // ApplyTimeout bounds one commit through Raft.
 const ApplyTimeout = 5 * time.Second
 
-// VerifyLeadership makes sure that this agent still leads, in the term that decided. When
-// it returns, the word of the majority is at most one lease old.
+// VerifyLeadership confirms that this agent still leads in the term of m. On success, the majority's
+// confirmation is at most one lease old.
 func (nd *Node) VerifyLeadership(ctx context.Context, m *Leadership) (err error) {
 	if nd.d.Asked != nil {
 		answered := nd.d.Asked(nil)
-		defer func() { nd.tellRead(answered, err) }()
+		defer func() { nd.reportRead(answered, err) }()
 	}
 	for {
 		if g := nd.d.Ledger.Generation(); g != m.Term.Generation {

@@ -10,29 +10,28 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// machine is the replicated state machine that the election drives.
-type machine struct{ nd *Node }
+// fsm is the replicated state machine that the election drives.
+type fsm struct{ nd *Node }
 
-// Apply carries out a log entry. An entry that cannot be read, or raises the level
-// too far, was written by a newer agent; this one must not go on with a ledger that is
-// not the others'.
-func (m machine) Apply(index, term uint64, at time.Time, data []byte) any {
-	var told []ledger.Event
-	answer := m.nd.d.Ledger.ApplyTelling(index, term, data, func(e ledger.Event) { told = append(told, e) })
-	m.nd.Events.Add(m.nd.d.Ledger.Generation(), index, at, told)
+// Apply applies a log entry. An entry that cannot be decoded, or raises the level too far, was written by
+// a newer agent. This agent then fails rather than continue with a ledger that differs from the others.
+func (m fsm) Apply(index, term uint64, at time.Time, data []byte) any {
+	var emitted []ledger.Event
+	answer := m.nd.d.Ledger.ApplyTelling(index, term, data, func(e ledger.Event) { emitted = append(emitted, e) })
+	m.nd.Events.Add(m.nd.d.Ledger.Generation(), index, at, emitted)
 	if err, broken := answer.(error); broken {
 		m.nd.d.Fail(fmt.Errorf("apply log entry %d: %w; this agent is too old for the cluster", index, err))
 	}
-	if words, applied := answer.([]error); applied && m.nd.d.Applied != nil {
-		m.nd.d.Applied(ledger.Position{Index: index, Term: term}, data, words)
+	if results, applied := answer.([]error); applied && m.nd.d.Applied != nil {
+		m.nd.d.Applied(ledger.Position{Index: index, Term: term}, data, results)
 	}
 	m.nd.d.Wake()
 	return answer
 }
 
-func (m machine) Snapshot() ([]byte, error) { return m.nd.d.Ledger.Snapshot() }
+func (m fsm) Snapshot() ([]byte, error) { return m.nd.d.Ledger.Snapshot() }
 
-func (m machine) Restore(state []byte) error {
+func (m fsm) Restore(state []byte) error {
 	defer m.nd.d.Wake()
 	if err := m.nd.d.Ledger.Restore(state); err != nil {
 		if errors.Is(err, ledger.ErrLevel) {
@@ -44,13 +43,13 @@ func (m machine) Restore(state []byte) error {
 	return nil
 }
 
-// Outcome is what came of a commit, or of a verified read of the ledger.
+// Outcome is the result of a commit or of a verified read of the ledger.
 type Outcome struct {
-	// Index is that of the entry that was committed, or of the last one that was read.
+	// Index is the index of the committed entry, or of the last entry read.
 	Index      uint64
 	Generation uint64  // of the ledger that was read
-	Words      []error // of the ledger, on each command
-	// Err is election.ErrAmbiguous when the entry may be committed all the same.
+	Words      []error // the result of each command
+	// Err is election.ErrAmbiguous if the entry may have been committed anyway.
 	Err error
 }
 
@@ -61,13 +60,13 @@ func (nd *Node) applyEntry(ctx context.Context, entry []byte) (election.Applied,
 	}
 	answered := nd.d.Asked(entry)
 	answer, err := nd.Election.Apply(ctx, entry)
-	words, _ := answer.Value.([]error)
-	answered(Outcome{Index: answer.Index, Words: words, Err: err})
+	results, _ := answer.Value.([]error)
+	answered(Outcome{Index: answer.Index, Words: results, Err: err})
 	return answer, err
 }
 
-// tellRead tells what the ledger has for those who read it after a verification.
-func (nd *Node) tellRead(answered func(Outcome), err error) {
+// reportRead passes the ledger position after a leadership check to the Asked hook.
+func (nd *Node) reportRead(answered func(Outcome), err error) {
 	o := Outcome{Err: err}
 	nd.d.Ledger.View(func(s *ledger.State, at ledger.Position) { o.Generation, o.Index = s.Generation, at.Index })
 	answered(o)

@@ -7,11 +7,11 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// A generation begins when an operator restores the ledger, or recovers it from one
-// survivor. Masters of an older one may be left, on a side that was given up: they have
-// to hear of it and stand still.
+// A new generation starts when an operator restores the ledger or recovers it from one survivor. A master
+// of an older generation may survive in an abandoned partition. It must learn of the new generation and
+// stop making decisions.
 
-// NoteGeneration notes a generation that another agent has seen.
+// NoteGeneration records a generation that another agent has seen.
 func (nd *Node) NoteGeneration(g uint64) {
 	for {
 		old := nd.newest.Load()
@@ -21,13 +21,13 @@ func (nd *Node) NoteGeneration(g uint64) {
 	}
 }
 
-// NewestGeneration is the highest that this agent knows of: by its own memory on the disk,
-// by reports, by gossip and by beats.
+// NewestGeneration returns the highest generation known from this host's disk, reports, gossip and
+// heartbeats.
 func (nd *Node) NewestGeneration() uint64 {
 	newest := max(nd.newest.Load(), nd.d.Executor.Highest().Generation)
 	for _, m := range nd.Gossip.Members() {
-		// One that follows this agent leads nobody astray, whatever a restore that was
-		// broken off left in its copy.
+		// Ignore this agent's own followers: a higher generation left in their copy by an interrupted restore
+		// misleads nobody.
 		if m.Trusted() && !m.Self && m.Meta.Master != "" && m.Meta.Master != nd.d.Host {
 			newest = max(newest, m.Meta.Generation)
 		}
@@ -45,19 +45,21 @@ func (nd *Node) NewestGeneration() uint64 {
 	return newest
 }
 
-// Superseded says whether this agent leads a ledger that was given up: hosts obey a newer
-// generation. Nothing is decided by it any more.
+// Superseded reports whether this agent's ledger is obsolete because hosts obey a newer generation. Such a
+// master must make no decisions.
 func (nd *Node) Superseded(ctx context.Context) bool {
 	own, newest := nd.d.Ledger.Generation(), nd.NewestGeneration()
 	if own == 0 || newest <= own {
 		return false
 	}
-	nd.d.Throttle.Warn(ctx, nd.d.Log, "superseded", "this agent leads a ledger that was given up: it decides nothing", "generation", own, "newest", newest,
+	nd.d.Throttle.Warn(ctx, nd.d.Log, "superseded", "this agent leads a ledger that was given up: it decides nothing",
+		"generation", own, "newest", newest,
 		"advice", "this host rejoins by itself once it reaches the master of the newer generation; see 'haven status'")
 	return true
 }
 
-// PendingOperations says what a restore of the ledger would lose sight of, or nothing.
+// PendingOperations describes the starts and migrations that a restore of the ledger would lose track of.
+// It returns an empty string if there are none.
 func (nd *Node) PendingOperations() (why string) {
 	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		starting, moving := 0, 0
@@ -70,12 +72,8 @@ func (nd *Node) PendingOperations() (why string) {
 			}
 		}
 		if starting+moving > 0 {
-			why = countVMs(starting, moving)
+			why = fmt.Sprintf("%d VMs are being started and %d moved", starting, moving)
 		}
 	})
 	return why
-}
-
-func countVMs(starting, moving int) string {
-	return fmt.Sprintf("%d VMs are being started and %d moved", starting, moving)
 }

@@ -8,30 +8,31 @@ import (
 	"github.com/haven-ha/haven/cluster"
 )
 
-// gossipEvery is how often what gossip tells of this agent is brought up to
-// date. The gossip layer announces changes only. A change of master is told at
-// once; the rest, such as who votes, is a hint that may wait.
+// gossipEvery is how often this agent's gossip metadata is refreshed; only changes are broadcast. A change
+// of master is published at once. The rest, such as who votes, is a hint that can wait.
 const gossipEvery = time.Second
 
+// RunGossipUpdates publishes this agent's metadata, and wakes other parts when the master or the
+// membership changes, until ctx ends.
 func (nd *Node) RunGossipUpdates(ctx context.Context) {
 	tick := time.NewTicker(gossipEvery)
 	defer tick.Stop()
-	tell := func() {
+	publish := func() {
 		if err := nd.Gossip.SetMeta(nd.meta()); err != nil && nd.d.Leaving() == haven.LeaveNone {
 			nd.d.Throttle.Warn(ctx, nd.d.Log, "meta", "gossip does not take what is to be told", "error", err)
 		}
 	}
-	tell()
+	publish()
 	events := nd.Gossip.Events()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			tell()
+			publish()
 		case l := <-nd.Election.Changes():
 			nd.d.Log.Info("leadership changed", "master", l.Host, "raft_term", l.Term)
-			tell()
+			publish()
 			nd.d.Redirect()
 			nd.d.ReportSoon()
 			nd.d.Wake()
@@ -47,7 +48,7 @@ func (nd *Node) RunGossipUpdates(ctx context.Context) {
 	}
 }
 
-// meta is what gossip tells of this agent.
+// meta returns this agent's gossip metadata.
 func (nd *Node) meta() cluster.Meta {
 	self, _ := nd.d.Config.Host(nd.d.Host)
 	m := cluster.Meta{Boot: nd.d.Boot, APIPort: uint16(nd.d.Config.API.Port), Role: self.Role, Version: nd.d.Version}

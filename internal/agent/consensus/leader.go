@@ -18,10 +18,10 @@ func (nd *Node) MasterTerm() (haven.Term, bool) {
 	return haven.Term{}, false
 }
 
-// IsMaster says whether this agent leads and knows all that was committed.
+// IsMaster reports whether this agent leads and has applied all committed entries.
 func (nd *Node) IsMaster() bool { return nd.Leading() != nil }
 
-// Term is that of this master, or the highest that was seen.
+// Term returns this agent's term if it is the master, otherwise the highest term seen.
 func (nd *Node) Term() haven.Term {
 	if m := nd.Leading(); m != nil {
 		return m.Term
@@ -29,6 +29,7 @@ func (nd *Node) Term() haven.Term {
 	return nd.d.Executor.Highest()
 }
 
+// MasterFor returns how long this agent has been the master, or false if it is not.
 func (nd *Node) MasterFor() (time.Duration, bool) {
 	if m := nd.Leading(); m != nil {
 		return time.Since(m.Since), true
@@ -36,28 +37,28 @@ func (nd *Node) MasterFor() (time.Duration, bool) {
 	return 0, false
 }
 
-// ColdStart says whether the first master that this agent ever knew was itself:
-// then nobody was there before who knew more.
+// ColdStart reports whether this agent was itself the first master it saw, and since when in the
+// detector's time. If so, no earlier master knew more.
 func (nd *Node) ColdStart() (bool, time.Duration) {
 	nd.leadMu.Lock()
 	defer nd.leadMu.Unlock()
-	if !nd.coldLed {
+	if !nd.coldStart {
 		return false, 0
 	}
-	return true, nd.d.Clock.At(nd.firstLed)
+	return true, nd.d.Clock.At(nd.firstMasterAt)
 }
 
-// NoteMaster remembers the first master that was seen.
+// NoteMaster records the first master that this agent sees. Later calls have no effect.
 func (nd *Node) NoteMaster(host haven.HostID) {
 	nd.leadMu.Lock()
 	defer nd.leadMu.Unlock()
-	if nd.firstLed.IsZero() {
-		nd.firstLed, nd.coldLed = time.Now(), host == nd.d.Host
+	if nd.firstMasterAt.IsZero() {
+		nd.firstMasterAt, nd.coldStart = time.Now(), host == nd.d.Host
 	}
 }
 
-// Master finds out who leads: from Raft when this agent takes part in it, else
-// from the newest hint in gossip.
+// Master returns the current master: from Raft if it knows a leader, otherwise from the newest hint in
+// gossip.
 func (nd *Node) Master() (haven.HostID, bool) {
 	if l := nd.Election.Leader(); l.Host != "" {
 		return l.Host, true
@@ -66,6 +67,7 @@ func (nd *Node) Master() (haven.HostID, bool) {
 	return hint, hint != ""
 }
 
+// BootOf returns a host's boot ID from the ledger, or else from gossip.
 func (nd *Node) BootOf(host haven.HostID) (boot haven.BootID) {
 	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[host]; h != nil {
@@ -94,8 +96,8 @@ func (nd *Node) Leading() *Leadership { return nd.Leadership.Load() }
 // SetLeading publishes the start of a term, or with nil its end. Only the reconcile loop calls it.
 func (nd *Node) SetLeading(l *Leadership) { nd.Leadership.Store(l) }
 
-// VerifiedAge is how long ago this agent, for certain, led in a term; negative when
-// that is not known. It is measured from the sending of what was answered.
+// VerifiedAge returns how long ago this agent's leadership in term was last confirmed, or a negative value
+// if unknown. It counts from when the confirmed request was sent.
 func (nd *Node) VerifiedAge(term haven.Term) client.Millis {
 	v, ok := nd.Election.VerifiedWithin(time.Hour)
 	if !ok || v.Term != term.Term {
@@ -104,7 +106,7 @@ func (nd *Node) VerifiedAge(term haven.Term) client.Millis {
 	return client.MillisOf(max(0, v.Age(time.Now())))
 }
 
-// LatestChecksum is what a report tells of this agent's copy.
+// LatestChecksum returns the latest checksum of this agent's ledger, for its report.
 func (nd *Node) LatestChecksum() peer.LedgerMark {
 	marks := nd.d.Ledger.Marks()
 	if len(marks) == 0 {
@@ -114,8 +116,8 @@ func (nd *Node) LatestChecksum() peer.LedgerMark {
 	return peer.LedgerMark{Index: m.Index, Sum: m.Sum}
 }
 
-// CheckMaster checks that who asks is the master that this agent knows, in a term that
-// is not over.
+// CheckMaster returns an error unless the caller is the master that this agent knows and its term is
+// current.
 func CheckMaster(from, master haven.HostID, term, highest haven.Term) error {
 	switch {
 	case from == "" || from != master:

@@ -8,8 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// RaiseLevel puts a newer level of the ledger in force once every host understands it.
-// One that is there and has not registered yet may be an old one.
+// RaiseLevel returns the command that raises the ledger level once every host supports it. It waits for
+// live hosts that have not registered yet, because they may run an older version.
 func (nd *Node) RaiseLevel(s *ledger.State) []ledger.Command {
 	level := s.CommonLevel()
 	if level == s.Level {
@@ -24,8 +24,7 @@ func (nd *Node) RaiseLevel(s *ledger.State) []ledger.Command {
 	return []ledger.Command{ledger.RaiseLevel{Level: level, At: time.Now()}}
 }
 
-// UpgradeStatus says what keeps the cluster from what its newer agents can do; empty when
-// all are alike.
+// UpgradeStatus describes which hosts hold back a rolling upgrade. It returns an empty string if none do.
 func UpgradeStatus(s *ledger.State) string {
 	newest := s.Level
 	for _, h := range s.Hosts {
@@ -43,5 +42,6 @@ func UpgradeStatus(s *ledger.State) string {
 	if len(old) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("under way: the ledger stays at level %d, and what is new waits, until these hosts have level %d: %s", s.Level, newest, strings.Join(old, ", "))
+	return fmt.Sprintf("under way: the ledger stays at level %d, and what is new waits, until these hosts have level %d: %s",
+		s.Level, newest, strings.Join(old, ", "))
 }

@@ -32,7 +32,8 @@ func (nd *Node) electionConfig(self config.Host) election.Config {
 		Cluster: nd.d.Config.Cluster, Host: nd.d.Host, Log: nd.d.Log,
 		Address:   netip.AddrPortFrom(self.Address, uint16(nd.d.Config.API.Port)).String(),
 		AddressOf: nd.d.Hosts.APIAddress, LedgerSeen: nd.LedgerSeen,
-		Heartbeat: nd.d.Config.Raft.Heartbeat, Election: nd.d.Config.Raft.Election, Lease: nd.d.Config.Raft.Lease, CommitTimeout: nd.d.Config.Raft.Commit,
+		Heartbeat: nd.d.Config.Raft.Heartbeat, Election: nd.d.Config.Raft.Election,
+		Lease: nd.d.Config.Raft.Lease, CommitTimeout: nd.d.Config.Raft.Commit,
 	}
 }
 
@@ -44,11 +45,11 @@ func (nd *Node) OpenGossip(self config.Host) (err error) {
 
 // OpenElection opens the Raft log and starts to apply it to the ledger. All parts must exist by then.
 func (nd *Node) OpenElection(self config.Host) (err error) {
-	nd.Election, err = election.Open(nd.electionConfig(self), machine{nd}, nd.d.Mux.Raft(), nd.d.Raft)
+	nd.Election, err = election.Open(nd.electionConfig(self), fsm{nd}, nd.d.Mux.Raft(), nd.d.Raft)
 	return err
 }
 
-// LedgerSeen tells of signs that a ledger exists somewhere.
+// LedgerSeen describes any sign that another host has a ledger, or returns an empty string.
 func (nd *Node) LedgerSeen() string {
 	if id := nd.Gossip.KnowsLedger(); id != "" {
 		return fmt.Sprintf("host %s knows one", id)

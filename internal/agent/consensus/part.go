@@ -27,7 +27,10 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Applied    func(at ledger.Position, entry []byte, words []error)
+	// Applied is a test hook that is called for each applied log entry. Optional.
+	Applied func(at ledger.Position, entry []byte, results []error)
+	// Asked is a test hook that is called before each commit, and with nil before each leadership check.
+	// Optional.
 	Asked      func(entry []byte) (answered func(Outcome))
 	Boot       haven.BootID
 	Config     *config.Config
@@ -47,16 +50,26 @@ type Deps struct {
 
 	Hosts *members.List
 
-	// These come from parts that are built later. They are called only once all parts exist.
+	// The functions below come from parts that are built later. They are called only once all parts exist.
+
+	// BorrowSnapshots returns the heartbeat snapshots, which are valid until done is called.
 	BorrowSnapshots func() (snaps []storagebeat.Snapshot, done func())
-	Fail            func(err error)
-	Leaving         func() haven.LeaveReason
-	Problem         func() *peer.DataDisk
-	Redirect        func()
-	ReportSoon      func()
-	Searched        func() error
-	Snapshots       func() []storagebeat.Snapshot
-	Wake            func()
+	// Fail stops the agent with an error.
+	Fail func(err error)
+	// Leaving returns why this agent is shutting down, if it is.
+	Leaving func() haven.LeaveReason
+	// Problem returns what is wrong with the data disk, or nil.
+	Problem func() *peer.DataDisk
+	// Redirect tells the reporter that the master may have changed.
+	Redirect func()
+	// ReportSoon triggers an early report to the master.
+	ReportSoon func()
+	// Searched returns an error until the stores were searched for an existing ledger.
+	Searched func() error
+	// Snapshots returns the latest heartbeats from each store.
+	Snapshots func() []storagebeat.Snapshot
+	// Wake triggers a detection pass.
+	Wake func()
 }
 
 // Node is this host's place in the cluster: gossip membership, Raft, and commits to the
@@ -64,20 +77,18 @@ type Deps struct {
 type Node struct {
 	d *Deps
 
-	Events       *events.Log
-	Gossip       *cluster.Cluster
-	Election     *election.Node
-	newest       atomic.Uint64 // generation that a host has told of
-	otherMasters atomic.Pointer[[]quorum.OtherMaster]
-	Leadership   atomic.Pointer[Leadership] // set while this agent is master and ready
-	leadMu       sync.Mutex                 // guards firstLed and coldLed
-	firstLed     time.Time                  // when this agent first knew a master
-	coldLed      bool                       // and that was itself
+	Events        *events.Log
+	Gossip        *cluster.Cluster
+	Election      *election.Node
+	newest        atomic.Uint64 // highest generation that a host has reported
+	otherMasters  atomic.Pointer[[]quorum.OtherMaster]
+	Leadership    atomic.Pointer[Leadership] // set while this agent is master and ready
+	leadMu        sync.Mutex                 // guards firstMasterAt and coldStart
+	firstMasterAt time.Time                  // when this agent first knew a master
+	coldStart     bool                       // that master was this agent
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Node {
-	p := &Node{d: &d}
-	p.Events = events.NewLog()
-	return p
+	return &Node{d: &d, Events: events.NewLog()}
 }

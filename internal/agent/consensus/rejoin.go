@@ -15,7 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// ErrRejoin is returned by Run after the agent has set its obsolete Raft log aside. The caller
+// ErrRejoin is returned by Agent.Run after the agent has set its obsolete Raft log aside. The caller
 // starts a new agent, which gets the ledger from the current master.
 var ErrRejoin = errors.New("the agent must start again to rejoin the cluster")
 
@@ -28,20 +28,20 @@ const (
 	maxOtherMasters = 4
 )
 
-// ObsoleteLedger ends an agent whose ledger a quorum recovery has replaced.
+// ObsoleteLedger is the error that stops an agent whose ledger was replaced by a quorum recovery.
 type ObsoleteLedger struct{ master peer.Hello }
 
 func (o *ObsoleteLedger) Error() string {
 	return fmt.Sprintf("this host's ledger is obsolete: %s leads generation %d", o.master.Host, o.master.Generation)
 }
 
-// RaftRole is this agent's part of a hello.
+// RaftRole returns this agent's Raft state for a peer.Hello.
 func (nd *Node) RaftRole() *peer.RaftRole {
 	history, _ := nd.Election.History()
 	return &peer.RaftRole{History: history, Leader: nd.Election.Leader().Self, Ready: nd.IsMaster()}
 }
 
-// WatchMasters looks for masters of other ledgers. It returns an *obsoleteLedger when this
+// WatchMasters looks for masters of other ledgers. It returns an *ObsoleteLedger when this
 // host has to join one of them.
 func (nd *Node) WatchMasters(ctx context.Context) error {
 	tick := time.NewTicker(mastersEvery)
@@ -57,14 +57,15 @@ func (nd *Node) WatchMasters(ctx context.Context) error {
 			return err
 		}
 		if len(others) > 0 {
-			nd.d.Throttle.Warn(ctx, nd.d.Log, "other-master", "another master leads another ledger", "master", others[0].Master, "generation", others[0].Generation, "hosts", others[0].Hosts)
+			nd.d.Throttle.Warn(ctx, nd.d.Log, "other-master", "another master leads another ledger",
+				"master", others[0].Master, "generation", others[0].Generation, "hosts", others[0].Hosts)
 		}
 		nd.otherMasters.Store(&others)
 	}
 }
 
-// findOtherMasters asks the hosts that others call their master. Gossip is only a hint: a log
-// is given up on the authenticated answer of the master itself.
+// findOtherMasters queries the hosts that others name as their master. Gossip is only a hint: a log is
+// abandoned only on an authenticated answer from that master itself.
 func (nd *Node) findOtherMasters(ctx context.Context) (others []quorum.OtherMaster, err error) {
 	history, bound := nd.Election.History()
 	if !bound {
@@ -79,7 +80,10 @@ func (nd *Node) findOtherMasters(ctx context.Context) (others []quorum.OtherMast
 	}
 	masters := slices.Sorted(maps.Keys(followers))
 	for _, h := range nd.askMasters(ctx, masters[:min(len(masters), maxOtherMasters)]) {
-		own := quorum.Own{Generation: nd.d.Ledger.Generation(), Newest: nd.NewestGeneration(), History: history, Bound: true, HasLeader: leader != ""}
+		own := quorum.Own{
+			Generation: nd.d.Ledger.Generation(), Newest: nd.NewestGeneration(),
+			History: history, Bound: true, HasLeader: leader != "",
+		}
 		switch {
 		case own.MustJoin(h):
 			return nil, &ObsoleteLedger{h}
@@ -108,7 +112,8 @@ func (nd *Node) askMasters(ctx context.Context, hosts []haven.HostID) []peer.Hel
 	return slices.DeleteFunc(answers, func(h peer.Hello) bool { return h.Host == "" })
 }
 
-// SetLedgerAside runs after the Raft server was closed.
+// SetLedgerAside moves the obsolete Raft log away and returns ErrRejoin on success. Raft must be closed
+// first.
 func (nd *Node) SetLedgerAside(o *ObsoleteLedger) error {
 	label := "replaced-" + time.Now().UTC().Format("20060102T150405Z")
 	kept, err := election.SetAside(nd.d.Raft, label, o.master.Raft.History, nd.d.Log)

@@ -12,7 +12,7 @@ func (nd *Node) RunVoterKeeper(ctx context.Context) {
 	nd.Election.RunKeeper(ctx, election.Keeper{Configured: nd.d.Config.HostIDs, Members: nd.raftServers, Places: nd.places})
 }
 
-// places says where the configured hosts stand, for the choice of voters.
+// places returns the zone and role of each configured host, for choosing voters.
 func (nd *Node) places() map[haven.HostID]election.Place {
 	all := map[haven.HostID]election.Place{}
 	for _, id := range nd.d.Hosts.All() {
@@ -22,7 +22,7 @@ func (nd *Node) places() map[haven.HostID]election.Place {
 	return all
 }
 
-// raftServers are the configured hosts' Raft servers, as gossip has them.
+// raftServers returns the Raft servers of the configured hosts, according to gossip.
 func (nd *Node) raftServers() []election.Member {
 	var all []election.Member
 	for _, m := range nd.Gossip.Members() {
@@ -37,8 +37,7 @@ func (nd *Node) raftServers() []election.Member {
 	return all
 }
 
-// KnownVoters are the hosts that vote: by the replicated log, or, where that is not
-// kept, by what they last told in gossip.
+// KnownVoters returns the voters from the Raft log or, if this agent has no log, from gossip.
 func (nd *Node) KnownVoters() (hosts []haven.HostID) {
 	if hosts = nd.Election.Voters(); len(hosts) > 0 {
 		return hosts
@@ -51,5 +50,5 @@ func (nd *Node) KnownVoters() (hosts []haven.HostID) {
 	return hosts
 }
 
-// Voters are the hosts that vote by this agent's log.
+// Voters returns the voters in this agent's Raft log.
 func (nd *Node) Voters() []haven.HostID { return nd.Election.Voters() }

@@ -11,11 +11,11 @@ import (
 	"github.com/haven-ha/haven/internal/sys/diskspace"
 )
 
-// dataDiskEvery is how often the data directory is checked.
-const dataDiskEvery = 5 * time.Second
+// checkInterval is how often the data directory is checked.
+const checkInterval = 5 * time.Second
 
-// dataDiskState is the result of one check of the data directory.
-type dataDiskState struct {
+// state is the result of one check of the data directory.
+type state struct {
 	usage     diskspace.Usage
 	low, full string // the cause; empty if all is well
 }
@@ -23,13 +23,13 @@ type dataDiskState struct {
 // Run reports a data directory that is nearly full or cannot be written. The master
 // must know before it sends an order: one that is not on disk cannot even be refused (P1).
 func (dd *Monitor) Run(ctx context.Context) {
-	tick := time.NewTicker(dataDiskEvery)
+	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
-	var was dataDiskState
+	var was state
 	for {
-		is := dd.checkDataDisk(ctx, was)
+		is := dd.check(ctx, was)
 		dd.state.Store(&is)
-		dd.announceDataDisk(is, was)
+		dd.announce(is, was)
 		was = is
 		select {
 		case <-ctx.Done():
@@ -39,7 +39,7 @@ func (dd *Monitor) Run(ctx context.Context) {
 	}
 }
 
-func (dd *Monitor) checkDataDisk(ctx context.Context, was dataDiskState) (is dataDiskState) {
+func (dd *Monitor) check(ctx context.Context, was state) (is state) {
 	if err := dd.d.Room(); err != nil {
 		is.full = err.Error()
 	}
@@ -56,11 +56,12 @@ func (dd *Monitor) checkDataDisk(ctx context.Context, was dataDiskState) (is dat
 	return is
 }
 
-// announceDataDisk logs a change and notifies people of it.
-func (dd *Monitor) announceDataDisk(is, was dataDiskState) {
+// announce logs a change and sends a notification.
+func (dd *Monitor) announce(is, was state) {
 	send := func(kind, text string) {
 		dd.d.ReportSoon()
-		dd.d.Notices.Notify(notify.Event{Kind: kind, Host: dd.d.Host, Text: text, ID: notify.NewID(kind, string(dd.d.Host), time.Now().UTC().Format(time.RFC3339))})
+		id := notify.NewID(kind, string(dd.d.Host), time.Now().UTC().Format(time.RFC3339))
+		dd.d.Notices.Notify(notify.Event{Kind: kind, Host: dd.d.Host, Text: text, ID: id})
 	}
 	switch {
 	case is.full != "" && was.full == "":
@@ -77,7 +78,7 @@ func (dd *Monitor) announceDataDisk(is, was dataDiskState) {
 	}
 }
 
-// Problem returns the trouble of this host's data disk, or nil.
+// Problem returns what is wrong with this host's data disk, or nil.
 func (dd *Monitor) Problem() *peer.DataDisk {
 	switch s := dd.state.Load(); {
 	case s != nil && s.full != "":

@@ -17,14 +17,16 @@ type Deps struct {
 	Config *config.Config
 	Host   haven.HostID
 	Log    *slog.Logger
-	Room   func() error
-	Space  func() (diskspace.Usage, error)
+	// Room returns an error if the order journal is not writable.
+	Room func() error
+	// Space measures the file system of the data directory. Optional.
+	Space func() (diskspace.Usage, error)
 
 	Throttle *obs.Throttle
 
 	Notices *notices.Sender
 
-	// These come from parts that are built later. They are called only once all parts exist.
+	// ReportSoon triggers an early report to the master. It is called only once all parts exist.
 	ReportSoon func()
 }
 
@@ -32,11 +34,10 @@ type Deps struct {
 type Monitor struct {
 	d *Deps
 
-	state atomic.Pointer[dataDiskState]
+	state atomic.Pointer[state]
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Monitor {
-	p := &Monitor{d: &d}
-	return p
+	return &Monitor{d: &d}
 }

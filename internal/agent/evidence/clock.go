@@ -13,5 +13,5 @@ func NewClock() Clock { return Clock{time.Now()} }
 // At returns t in the detector's time.
 func (c Clock) At(t time.Time) time.Duration { return t.Sub(c.origin) }
 
-// TimeOf is the inverse of at.
+// TimeOf is the inverse of At.
 func (c Clock) TimeOf(at time.Duration) time.Time { return c.origin.Add(at) }

@@ -16,22 +16,21 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// Store holds what others told this agent and what it found out by asking.
-// It is bounded by the number of hosts.
+// Store holds the reports that this agent received and the results of its probes. Its size is bounded by
+// the number of hosts. It is safe for concurrent use.
 type Store struct {
 	mu      sync.Mutex
 	reports map[haven.HostID]*HostReport
 	probes  map[haven.HostID][]detector.Probe
-	// beats are what neighbours that were asked about a suspect read of its beats.
+	// beats holds what neighbours read of a suspect's heartbeats, by suspect and observer.
 	beats map[haven.HostID]map[haven.HostID]NeighbourBeats
-	// rejections are what the ledger said of identities that it does not take.
+	// rejections holds the last identity of each host that the ledger rejected.
 	rejections map[haven.HostID]rejection
-	// disowned are the latest reports of hosts that the ledger does not take.
-	disowned map[haven.HostID]*HostReport
-	// protected is what each host was told last of its protected VMs.
+	// rejectedReports holds the latest reports of hosts that the ledger rejected.
+	rejectedReports map[haven.HostID]*HostReport
+	// protected holds the list of protected VMs that each host was sent last.
 	protected map[haven.HostID]ProtectedList
-	// acked is when the master last answered this agent, and who it was. earlier is
-	// the last answer of the master before that one.
+	// acked is the master's last answer to this agent; earlier is that of the previous master.
 	acked, earlier Ack
 }
 
@@ -39,22 +38,23 @@ type Store struct {
 type HostReport struct {
 	peer.Report
 	At time.Time
-	// LastInventory is the latest one, which not every report repeats.
-	LastInventory haven.Inventory
-	inventorySHA  string
-	Capabilities  haven.HostOffers // likewise
-	offersSHA     string
+	// LastInventory is the latest inventory. Not every report repeats it.
+	LastInventory   haven.Inventory
+	inventorySHA    string
+	Capabilities    haven.HostOffers // also not repeated in every report
+	capabilitiesSHA string
 }
 
+// Ack records a master's answer to this agent's report.
 type Ack struct {
 	From haven.HostID
 	Boot haven.BootID
 	At   time.Time
-	// LeaveRunning says why this host is to stop no VMs should it be isolated.
+	// LeaveRunning is why this host must not stop its VMs if it becomes isolated, or empty.
 	LeaveRunning string
 }
 
-// NeighbourBeats is what a neighbour read of a suspect's beats when it was asked.
+// NeighbourBeats is what a neighbour read of a suspect's heartbeats when it was asked.
 type NeighbourBeats struct {
 	Observer haven.HostID
 	Beats    []peer.BeatView
@@ -68,30 +68,31 @@ type rejection struct {
 	at  time.Time
 }
 
-// RejectionFor is how long the ledger is not asked again about an identity that
-// it rejected: each question is an entry in the log.
+// RejectionFor is how long a rejection is cached. Each attempt to register costs a Raft log entry.
 const RejectionFor = 5 * time.Second
 
-// maxProbes bounds the probes kept about one host: some rounds of the three
-// kinds by every neighbour that is asked.
+// maxProbes bounds the probes kept per host: a few rounds of all three kinds from each neighbour.
 const maxProbes = 64
 
+// NewStore returns an empty store.
 func NewStore() *Store {
 	return &Store{
-		reports: map[haven.HostID]*HostReport{}, probes: map[haven.HostID][]detector.Probe{}, rejections: map[haven.HostID]rejection{},
-		beats: map[haven.HostID]map[haven.HostID]NeighbourBeats{}, disowned: map[haven.HostID]*HostReport{}, protected: map[haven.HostID]ProtectedList{},
+		reports: map[haven.HostID]*HostReport{}, probes: map[haven.HostID][]detector.Probe{},
+		rejections:      map[haven.HostID]rejection{},
+		beats:           map[haven.HostID]map[haven.HostID]NeighbourBeats{},
+		rejectedReports: map[haven.HostID]*HostReport{}, protected: map[haven.HostID]ProtectedList{},
 	}
 }
 
-// AddReport takes in a host's report. It says whether the host's inventory is at
-// hand, and whether the report tells more than that the host still lives.
+// AddReport stores a host's report. Known reports whether the store has the inventory and capabilities
+// that the report refers to, and news whether the report shows more than that the host is alive.
 func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	h := &HostReport{Report: *r, At: at}
 	old := e.reports[r.Host]
 	if old != nil && old.Identity == r.Identity && r.Number < old.Number {
-		return old.inventorySHA == r.InventorySHA, false // see outdated
+		return old.inventorySHA == r.InventorySHA, false // see Outdated
 	}
 	news = old == nil || old.Identity != r.Identity || r.Inventory != nil || r.Offers != nil || old.Leaving != r.Leaving ||
 		old.Refuses != r.Refuses || !slices.Equal(old.Orders, r.Orders) || !slices.Equal(old.Released, r.Released) ||
@@ -103,25 +104,26 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	if r.Inventory != nil {
 		h.LastInventory, h.inventorySHA = *r.Inventory, r.InventorySHA
 	}
-	if old != nil && old.Boot == r.Boot && old.offersSHA == r.OffersSHA {
-		h.Capabilities, h.offersSHA = old.Capabilities, old.offersSHA
+	if old != nil && old.Boot == r.Boot && old.capabilitiesSHA == r.OffersSHA {
+		h.Capabilities, h.capabilitiesSHA = old.Capabilities, old.capabilitiesSHA
 	}
 	if r.Offers != nil {
-		h.Capabilities, h.offersSHA = *r.Offers, r.OffersSHA
+		h.Capabilities, h.capabilitiesSHA = *r.Offers, r.OffersSHA
 	}
 	h.Inventory, h.Offers = nil, nil
 	e.reports[r.Host] = h
-	known = h.inventorySHA == r.InventorySHA && h.offersSHA == r.OffersSHA
+	known = h.inventorySHA == r.InventorySHA && h.capabilitiesSHA == r.OffersSHA
 	return known, news || !known
 }
 
-// ProtectedList is how the protected VMs stand with one host, and a name for just that.
+// ProtectedList is the status of the protected VMs as one host sees it, and its fingerprint.
 type ProtectedList struct {
 	VMs []haven.VMStanding
 	SHA string
 }
 
-// ProtectedFingerprint returns the name of a host's list; it is worked out when that changed.
+// ProtectedFingerprint returns the fingerprint of a host's list. It is recomputed only when the list
+// changes.
 func (e *Store) ProtectedFingerprint(host haven.HostID, vms []haven.VMStanding) string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -131,37 +133,35 @@ func (e *Store) ProtectedFingerprint(host haven.HostID, vms []haven.VMStanding) 
 	return e.protected[host].SHA
 }
 
-// AddRejectedReport keeps what a host that the ledger does not take says of its VMs. It says
-// whether the host's inventory is at hand.
+// AddRejectedReport stores the inventory of a host that the ledger rejected. It reports whether the store
+// has the inventory that the report refers to.
 func (e *Store) AddRejectedReport(r *peer.Report, at time.Time) (known bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	h := &HostReport{At: at, inventorySHA: r.InventorySHA}
-	if old := e.disowned[r.Host]; r.Inventory != nil {
+	if old := e.rejectedReports[r.Host]; r.Inventory != nil {
 		h.LastInventory = *r.Inventory
 	} else if old != nil && old.inventorySHA == r.InventorySHA {
 		h.LastInventory = old.LastInventory
 	} else {
 		return false
 	}
-	e.disowned[r.Host] = h
+	e.rejectedReports[r.Host] = h
 	return true
 }
 
-// RejectedVMs are the VMs of a host that the ledger does not take, if it said so since the
-// given moment.
+// RejectedVMs returns the VMs of a host that the ledger rejected, if it reported them after since.
 func (e *Store) RejectedVMs(host haven.HostID, since time.Time) []haven.VMInfo {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if h := e.disowned[host]; h != nil && h.At.After(since) {
+	if h := e.rejectedReports[host]; h != nil && h.At.After(since) {
 		return h.LastInventory.VMs
 	}
 	return nil
 }
 
-// Outdated says whether a newer report of the same life of an agent came before.
-// One that was given up by its sender may still arrive, after what it says was
-// taken back.
+// Outdated reports whether a newer report of the same agent process has already arrived. A report that its
+// sender gave up on can still arrive after its content was superseded.
 func (e *Store) Outdated(r *peer.Report) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -169,14 +169,14 @@ func (e *Store) Outdated(r *peer.Report) bool {
 	return old != nil && old.Identity == r.Identity && r.Number < old.Number
 }
 
-// AddRejection notes that the ledger does not take a host as it describes itself.
+// AddRejection records that the ledger rejected an identity.
 func (e *Store) AddRejection(id peer.Identity, why error, at time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.rejections[id.Host] = rejection{id, why, at}
 }
 
-// LastRejection returns why the ledger rejected just this identity lately.
+// LastRejection returns why the ledger rejected exactly this identity within RejectionFor, or nil.
 func (e *Store) LastRejection(id peer.Identity, now time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -186,18 +186,18 @@ func (e *Store) LastRejection(id peer.Identity, now time.Time) error {
 	return nil
 }
 
-// ForgetReports drops all reports: they were sent to a master that this agent
-// is not any more.
+// ForgetReports drops everything that this agent collected as the master. Call it when the term ends.
 func (e *Store) ForgetReports() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.reports = map[haven.HostID]*HostReport{}
 	clear(e.rejections)
 	clear(e.beats)
-	clear(e.disowned)
+	clear(e.rejectedReports)
 	clear(e.protected)
 }
 
+// AddAck records a master's answer.
 func (e *Store) AddAck(heard Ack) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -207,6 +207,7 @@ func (e *Store) AddAck(heard Ack) {
 	e.acked = heard
 }
 
+// AddProbes records probe results for a host, and keeps the latest maxProbes.
 func (e *Store) AddProbes(host haven.HostID, ps ...detector.Probe) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -214,8 +215,8 @@ func (e *Store) AddProbes(host haven.HostID, ps ...detector.Probe) {
 	e.probes[host] = all[max(0, len(all)-maxProbes):]
 }
 
-// AddNeighbourBeats keeps what a neighbour read of a suspect's beats: the latest of each. Only
-// words about the suspect count.
+// AddNeighbourBeats stores a neighbour's latest view of a suspect's heartbeats. Views of other hosts are
+// dropped.
 func (e *Store) AddNeighbourBeats(suspect haven.HostID, t NeighbourBeats) {
 	t.Beats = slices.DeleteFunc(t.Beats, func(b peer.BeatView) bool { return b.Host != suspect })
 	e.mu.Lock()
@@ -226,8 +227,7 @@ func (e *Store) AddNeighbourBeats(suspect haven.HostID, t NeighbourBeats) {
 	e.beats[suspect][t.Observer] = t
 }
 
-// NeighbourBeats returns what neighbours said about beats since the given moment, and
-// forgets what is older.
+// NeighbourBeats returns the views received since the given time, oldest first, and deletes older ones.
 func (e *Store) NeighbourBeats(since time.Time) (all []NeighbourBeats) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -247,22 +247,22 @@ func (e *Store) NeighbourBeats(since time.Time) (all []NeighbourBeats) {
 	return all
 }
 
-// ReportOf is the latest report of a host, for reading only; nil when there is none.
+// ReportOf returns the latest report of a host, or nil. The caller must not modify it.
 func (e *Store) ReportOf(host haven.HostID) *HostReport {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.reports[host]
 }
 
-// ProbesOf are the latest probes of a host, for reading only: more are appended, and
-// none is ever changed.
+// ProbesOf returns the latest probes of a host. The store only appends to them, and the caller must not
+// modify them.
 func (e *Store) ProbesOf(host haven.HostID) []detector.Probe {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clip(e.probes[host])
 }
 
-// InventoryOf is what a host reported of its VMs last; nothing when it did not.
+// InventoryOf returns the inventory that a host reported last, or the zero value.
 func (e *Store) InventoryOf(host haven.HostID) haven.Inventory {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -272,13 +272,14 @@ func (e *Store) InventoryOf(host haven.HostID) haven.Inventory {
 	return haven.Inventory{}
 }
 
+// LastAck returns the latest answer from any master.
 func (e *Store) LastAck() Ack {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.acked
 }
 
-// AckOf is the last answer of this host, if it is the last master or the one before.
+// AckOf returns the last answer from host, if it is the latest master or the previous one.
 func (e *Store) AckOf(host haven.HostID) (Ack, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -290,8 +291,7 @@ func (e *Store) AckOf(host haven.HostID) (Ack, bool) {
 	return Ack{}, false
 }
 
-// Answered lists the hosts that answered a probe of one observer that ended
-// since the given instant.
+// Answered returns the hosts that answered a probe by observer that finished at or after since.
 func (e *Store) Answered(observer haven.HostID, since time.Duration) []haven.HostID {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -306,7 +306,7 @@ func (e *Store) Answered(observer haven.HostID, since time.Duration) []haven.Hos
 	return ids
 }
 
-// Connected lists the hosts that reported since the given moment.
+// Connected returns the hosts that reported after since and are not leaving, sorted.
 func (e *Store) Connected(since time.Time) []haven.HostID {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -320,7 +320,7 @@ func (e *Store) Connected(since time.Time) []haven.HostID {
 	return ids
 }
 
-// Fingerprint names plain data by its content.
+// Fingerprint returns a short hash of v's JSON encoding. It panics if v cannot be encoded.
 func Fingerprint(v any) string {
 	data, err := json.Marshal(v)
 	if err != nil {
@@ -330,6 +330,7 @@ func Fingerprint(v any) string {
 	return hex.EncodeToString(sum[:8])
 }
 
+// CompareConditions orders VM readiness results by VM, then by result.
 func CompareConditions(a, b peer.VMReady) int {
 	return cmp.Or(cmp.Compare(a.VM, b.VM), cmp.Compare(a.Ready, b.Ready))
 }

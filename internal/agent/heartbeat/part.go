@@ -27,8 +27,12 @@ type Deps struct {
 	Consensus *consensus.Node
 	Hosts     *members.List
 
-	// These come from parts that are built later. They are called only once all parts exist.
-	Isolated     func() bool
+	// The functions below come from parts that are built later. They are called only once all parts exist.
+
+	// Isolated reports whether this host considers itself isolated.
+	Isolated func() bool
+	// WatchedBeats returns, for one store, the source of heartbeat content and a callback for completed
+	// writes.
 	WatchedBeats func() (content func() storagebeat.Beat, wrote func(storagebeat.Beat))
 }
 
@@ -36,15 +40,14 @@ type Deps struct {
 type Stores struct {
 	d *Deps
 
-	Monitors []*storagebeat.Monitor
-	Searches []*Search      // one for each monitor
-	glances  sync.Pool      // see glance
-	watchMu  sync.Mutex     // guards troubled
-	troubled []haven.HostID // as the master said last
+	Monitors     []*storagebeat.Monitor
+	Searches     []*Search      // one for each monitor
+	snapshotPool sync.Pool      // buffers for BorrowSnapshots
+	watchMu      sync.Mutex     // guards watched
+	watched      []haven.HostID // hosts whose heartbeats the master last asked for
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Stores {
-	p := &Stores{d: &d}
-	return p
+	return &Stores{d: &d}
 }

@@ -9,18 +9,18 @@ import (
 	"github.com/haven-ha/haven/internal/agent/members"
 )
 
-// Who reads whose beats. If all read all, a thousand hosts would read two million records a
-// second; see docs/dev/decisions/0026-cost-per-host.md.
+// This file decides who reads whose heartbeats. If every host read all of them, a thousand hosts would
+// read two million records a second; see docs/dev/decisions/0026-cost-per-host.md.
 const (
-	// leastRead is how many other hosts' beats an agent reads at least, and nextRead how
-	// many of those that come after it by name.
-	leastRead = 2
-	NextRead  = 3
+	// minRead is the minimum number of other hosts whose heartbeats an agent reads. NextRead is how many of
+	// its successors by name it always reads.
+	minRead  = 2
+	NextRead = 3
 )
 
-// Bystander says whether this agent's judgement matters to nobody but itself: it has no
-// vote, so it is not the next master. In a small cluster it judges all the same while it
-// knows no master, for the people who ask it.
+// Bystander reports whether no other host depends on this agent's detector: it is not a voter, so it
+// cannot be the next master. In a small cluster an agent that knows no master is no bystander, so that it
+// can answer operators.
 func (hb *Stores) Bystander() bool {
 	if hb.d.Consensus.Election.Votes() {
 		return false
@@ -29,22 +29,22 @@ func (hb *Stores) Bystander() bool {
 	return known || hb.d.Hosts.Large()
 }
 
-// Search gives a host its turns to read all of one store for signs of a ledger. Hosts that boot
-// together do that manyReaders at a time.
+// Search schedules a host's full reads of one store, which look for signs of a ledger. Hosts that boot
+// together take turns, members.ManyReaders at a time.
 type Search struct {
 	wait, period int  // in reads
-	begun        bool // the read before was one of all
-	whole        bool // one of all has not failed
-	// Done says that there is nothing to wait for: all was read, or not even a part can be.
+	begun        bool // the previous read was a full read
+	whole        bool // a full read has succeeded
+	// Done is set when there is nothing to wait for: a full read succeeded, or even partial reads fail.
 	Done atomic.Bool
 }
 
-// NewSearch is that of the host at a place among so many.
+// NewSearch returns the schedule for the host at index place among the given number of hosts.
 func NewSearch(place, hosts int) *Search {
 	return &Search{wait: place / members.ManyReaders, period: hosts / members.ManyReaders}
 }
 
-// Due says whether the next read is one of all, and is told of the one before.
+// Due reports whether the next read is a full read. Failed is the result of the previous read.
 func (s *Search) Due(failed bool) bool {
 	if s.begun {
 		s.wait, s.whole = s.period, s.whole || !failed
@@ -57,8 +57,8 @@ func (s *Search) Due(failed bool) bool {
 	return s.begun
 }
 
-// Searched returns an error while this host has to keep out of the founding of a cluster,
-// because a beat that it has not read yet may tell of a ledger.
+// Searched returns an error while this host must not take part in a bootstrap, because a heartbeat that it
+// has not read yet may show that a ledger exists.
 func (hb *Stores) Searched() error {
 	waits := hb.d.Hosts.Large() && slices.ContainsFunc(hb.Searches, func(s *Search) bool { return !s.Done.Load() })
 	if waits && !hb.d.Consensus.Election.HasLedger() && hb.d.Consensus.LedgerSeen() == "" {
@@ -67,7 +67,8 @@ func (hb *Stores) Searched() error {
 	return nil
 }
 
-// newFocus has an agent that judges for nobody read only what it needs of one more store.
+// newFocus returns the function that selects the heartbeats to read from one store; nil selects all. Only
+// a bystander reads a subset.
 func (hb *Stores) newFocus() func(failed bool) []haven.HostID {
 	place, _ := slices.BinarySearch(hb.d.Hosts.Hypervisors(), hb.d.Host)
 	s := NewSearch(place, len(hb.d.Hosts.Hypervisors()))
@@ -76,19 +77,19 @@ func (hb *Stores) newFocus() func(failed bool) []haven.HostID {
 		if !hb.Bystander() {
 			return nil
 		}
-		return hb.worthReading(s, failed)
+		return hb.hostsToRead(s, failed)
 	}
 }
 
-// worthReading are the hosts that vote, the next few by name, and those that the master
-// wants to hear of; nil for all. So somebody without a vote knows each host's beats, too.
-func (hb *Stores) worthReading(s *Search, failed bool) []haven.HostID {
+// hostsToRead returns the hosts that a bystander reads, or nil for all: the voters, its successors by
+// name, and those that the master asked for. Every host is thus also read by a non-voter.
+func (hb *Stores) hostsToRead(s *Search, failed bool) []haven.HostID {
 	hosts := hb.d.Consensus.Gossip.Voters()
 	if _, known := hb.d.Consensus.Master(); !known {
 		var leaderless bool
-		// Before a cluster is founded, any beat may tell of a ledger. And an isolated host has
-		// to count how many of the others still have a master, unless it sees that there is none.
-		if hosts, leaderless = hb.ledgerKeepers(); len(hosts) == 0 && s.Due(failed) || !leaderless && hb.d.Isolated() {
+		// Before the bootstrap, any heartbeat may show that a ledger exists. An isolated host must count how many
+		// others still have a master, unless it sees that there is none.
+		if hosts, leaderless = hb.ledgerHolders(); len(hosts) == 0 && s.Due(failed) || !leaderless && hb.d.Isolated() {
 			return nil
 		}
 	}
@@ -102,15 +103,15 @@ func (hb *Stores) worthReading(s *Search, failed bool) []haven.HostID {
 		return !writes || id == hb.d.Host
 	})
 	slices.Sort(hosts)
-	if hosts = slices.Compact(hosts); len(hosts) < leastRead {
+	if hosts = slices.Compact(hosts); len(hosts) < minRead {
 		return nil
 	}
 	return hosts
 }
 
-// ledgerKeepers are the hosts whose beats say that they have the ledger, and whether some of
-// them live and none of those has a master.
-func (hb *Stores) ledgerKeepers() (hosts []haven.HostID, leaderless bool) {
+// ledgerHolders returns the hosts whose heartbeats show that they have the ledger. Leaderless is true if
+// some of them are alive and none of those has a master.
+func (hb *Stores) ledgerHolders() (hosts []haven.HostID, leaderless bool) {
 	live, led := false, false
 	for _, s := range hb.Snapshots() {
 		for i := range s.Hosts {
@@ -124,21 +125,21 @@ func (hb *Stores) ledgerKeepers() (hosts []haven.HostID, leaderless bool) {
 	return hosts, live && !led
 }
 
-// Watches says whether the reader is one of those without a vote that tell of a subject in
-// trouble; both are places among so many hypervisors, sorted by name. They are those that read
-// it all the time, and some that are spread evenly: neighbours by name share a rack.
+// Watches reports whether a non-voting reader reports on a suspect subject. Both are indexes into the
+// hypervisors sorted by name. The watchers are the hosts that always read the subject, plus some that are
+// spread evenly, because neighbours by name share a rack.
 func Watches(reader, subject, hosts int) bool {
 	ahead := (subject - reader + hosts) % hosts
 	return ahead <= NextRead || ahead%((hosts+members.ManyReaders-1)/members.ManyReaders) == 0
 }
 
-// Watchers says, for each reader, of which hosts in trouble the master wants to hear from it.
-func (hb *Stores) Watchers(troubled []haven.HostID) map[haven.HostID][]haven.HostID {
-	if len(troubled) == 0 {
+// Watchers returns, for each reader, the suspects whose heartbeats it must report to the master.
+func (hb *Stores) Watchers(suspects []haven.HostID) map[haven.HostID][]haven.HostID {
+	if len(suspects) == 0 {
 		return nil
 	}
 	all, by := hb.d.Hosts.Hypervisors(), map[haven.HostID][]haven.HostID{}
-	for _, id := range troubled {
+	for _, id := range suspects {
 		subject, writes := slices.BinarySearch(all, id)
 		for reader := 0; writes && reader < len(all); reader++ {
 			if Watches(reader, subject, len(all)) {
@@ -147,7 +148,7 @@ func (hb *Stores) Watchers(troubled []haven.HostID) map[haven.HostID][]haven.Hos
 		}
 	}
 	for _, voter := range hb.d.Consensus.Election.Voters() {
-		by[voter] = troubled
+		by[voter] = suspects
 	}
 	return by
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
+// Snapshots returns a copy of the latest state of each store.
 func (hb *Stores) Snapshots() []storagebeat.Snapshot {
 	all := make([]storagebeat.Snapshot, 0, len(hb.Monitors))
 	for _, m := range hb.Monitors {
@@ -17,9 +18,10 @@ func (hb *Stores) Snapshots() []storagebeat.Snapshot {
 	return all
 }
 
-// BorrowSnapshots is snapshots for who asks many times a second, and keeps no view after done.
+// BorrowSnapshots is like Snapshots but reuses buffers, for frequent callers. The result is valid until
+// done is called.
 func (hb *Stores) BorrowSnapshots() (snaps []storagebeat.Snapshot, done func()) {
-	kept, _ := hb.glances.Get().(*[]storagebeat.Snapshot)
+	kept, _ := hb.snapshotPool.Get().(*[]storagebeat.Snapshot)
 	if kept == nil {
 		kept = new(make([]storagebeat.Snapshot, len(hb.Monitors)))
 	}
@@ -27,9 +29,10 @@ func (hb *Stores) BorrowSnapshots() (snaps []storagebeat.Snapshot, done func()) 
 	for i, m := range hb.Monitors {
 		snaps[i] = m.SnapshotOver(snaps[i].Hosts)
 	}
-	return snaps, func() { hb.glances.Put(kept) }
+	return snaps, func() { hb.snapshotPool.Put(kept) }
 }
 
+// Open creates a monitor for each store. A witness has none.
 func (hb *Stores) Open() error {
 	if hb.d.Config.Hosts[hb.d.Host].Role == haven.RoleWitness {
 		return nil
@@ -51,8 +54,7 @@ func (hb *Stores) Open() error {
 	return nil
 }
 
-// StoreID is the identity of the store that a snapshot is of; empty when it is
-// not known.
+// StoreID returns the ID of a snapshot's store, or an empty string if it is unknown.
 func StoreID(s storagebeat.Snapshot) string {
 	if s.Health.ID.IsZero() {
 		return ""
@@ -60,7 +62,7 @@ func StoreID(s storagebeat.Snapshot) string {
 	return s.Health.ID.String()
 }
 
-// StoreNames names stores as people do, where this agent knows how.
+// StoreNames maps store IDs to configured names. Unknown IDs are returned unchanged.
 func (hb *Stores) StoreNames(ids []string) []string {
 	names := make([]string, len(ids))
 	for i, id := range ids {
@@ -74,21 +76,21 @@ func (hb *Stores) StoreNames(ids []string) []string {
 	return names
 }
 
-// Store is one place where beats are written.
+// Store is one shared storage location that holds heartbeats.
 type Store struct {
 	Name   string
 	Device storagebeat.Device
 }
 
-// ReadNow has the stores read at once, unless they were less than apart ago.
+// ReadNow triggers a read of each store, unless the last one was less than apart ago.
 func (hb *Stores) ReadNow(apart time.Duration) {
 	for _, m := range hb.Monitors {
 		m.ReadNow(apart)
 	}
 }
 
-// WriteFinal gives the stores a moment to take one more beat, which says what this
-// host does. It is for people: nobody concludes anything from it.
+// WriteFinal triggers a last heartbeat with this host's state, and waits briefly until each store has a
+// write after since. It only informs operators: no decision depends on it.
 func (hb *Stores) WriteFinal(since time.Time) {
 	end := time.NewTimer(finalWriteTimeout)
 	defer end.Stop()
@@ -117,8 +119,8 @@ func (hb *Stores) WriteFinal(since time.Time) {
 // finalWriteTimeout is how long a host that obeys a pill waits for its final heartbeat to be written.
 const finalWriteTimeout = time.Second
 
-// HungStore names a store of which an operation does not come back, or of which that is not
-// known: an agent that was just started has not read any (P1).
+// HungStore returns the name of a store that hangs or may hang, or an empty string. An agent that just
+// started has read no store and cannot rule it out (P1).
 func (hb *Stores) HungStore() string {
 	for _, snap := range hb.Snapshots() {
 		if snap.Health.HungFor > 0 || snap.Health.Readable == haven.Unknown {
@@ -128,8 +130,8 @@ func (hb *Stores) HungStore() string {
 	return ""
 }
 
-// WaitForWrite gives every store the time for one beat more. A store that hangs
-// is not waited for any longer.
+// WaitForWrite waits long enough for each store to take one more heartbeat. A hung store does not extend
+// the wait.
 func (hb *Stores) WaitForWrite(ctx context.Context) {
 	t := time.NewTimer(hb.d.Config.Heartbeat.Interval + hb.d.Config.Heartbeat.IOTimeout/2)
 	defer t.Stop()

@@ -10,27 +10,29 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Verified says whether a record was read whole, in a read in which this reader
-// found its own beat as well.
+// Verified reports whether a record was read intact, in a read that also returned this reader's own
+// heartbeat.
 func Verified(s storagebeat.Snapshot, v storagebeat.View) bool {
 	return v.Whole && s.Health.OwnReadBack == haven.Yes && !s.Health.ID.IsZero()
 }
 
-// selfTest is how long a host may take from its power to its first beat: those with much
-// memory test it for minutes.
+// selfTest is how long a host may take from power-on to its first heartbeat. A memory test can take
+// minutes.
 const selfTest = 15 * time.Minute
 
-// CountsAsStopped says whether a beat that this reader never saw move, and that should have moved,
-// counts as still. After a power cut of the whole room its host may be on its way up, which
-// the reader's own boot tells.
+// CountsAsStopped reports whether an overdue heartbeat that this reader never saw change counts as
+// stopped. After a site-wide power cut its host may still be booting, so the reader's own uptime must
+// reach selfTest first.
 func (hb *Stores) CountsAsStopped(still bool) bool { return still && hb.d.Boottime() >= selfTest }
 
+// SetWatched sets the hosts whose heartbeats the master asked for.
 func (hb *Stores) SetWatched(hosts []haven.HostID) {
 	hb.watchMu.Lock()
 	defer hb.watchMu.Unlock()
-	hb.troubled = hosts
+	hb.watched = hosts
 }
 
+// StoreView summarises a store's health for a report.
 func StoreView(s storagebeat.Snapshot) peer.StoreView {
 	h := s.Health
 	v := peer.StoreView{Store: s.Store, OwnBack: h.OwnReadBack, Hung: h.HungFor > 0, Why: h.Problem}
@@ -46,9 +48,8 @@ func StoreView(s storagebeat.Snapshot) peer.StoreView {
 	return v
 }
 
-// BeatViews is what this agent reads of other hosts' beats: whatever it is of
-// those that are watched, and of the others only that a beat stands still. In
-// quiet times there is nothing to tell, however many hosts there are.
+// BeatViews returns this agent's views of other hosts' heartbeats: all those of watched hosts, and only
+// stopped ones of the rest. In a healthy cluster of any size the result is empty.
 func (hb *Stores) BeatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) []peer.BeatView {
 	var all []peer.BeatView
 	for _, s := range snaps {
@@ -69,18 +70,19 @@ func (hb *Stores) BeatViews(snaps []storagebeat.Snapshot, watched []haven.HostID
 	return all
 }
 
-// Watched are the hosts of whose beats the master wants to hear.
+// Watched returns the hosts whose heartbeats the master asked for.
 func (hb *Stores) Watched() []haven.HostID {
 	hb.watchMu.Lock()
 	defer hb.watchMu.Unlock()
-	return hb.troubled
+	return hb.watched
 }
 
 func (hb *Stores) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) peer.BeatView {
 	b := peer.BeatView{
 		Store: s.Store, Host: host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: hb.CountsAsStopped(v.Still),
 		StoreID: StoreID(s), Vouched: Verified(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
-		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age), Undated: v.Undated, Late: client.MillisOf(v.Late), Left: v.Left,
+		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age),
+		Undated: v.Undated, Late: client.MillisOf(v.Late), Left: v.Left,
 	}
 	if v.Seen {
 		b.Boot, b.Interval = v.Beat.Boot, client.MillisOf(v.Beat.Interval)

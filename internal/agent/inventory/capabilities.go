@@ -9,25 +9,26 @@ import (
 	"github.com/haven-ha/haven/internal/agent/evidence"
 )
 
-// Bounds of finding out what this host has for VMs. It is cheap but for the first
-// time, when the VM manager tries every emulator.
+// Interval and timeout of reading the host's capabilities. Only the first read is slow, because libvirt
+// then probes every emulator.
 const (
 	OffersEvery   = 10 * time.Second
 	OffersTimeout = 30 * time.Second
 )
 
-// Offers keeps what this host has for VMs.
+// Offers caches this host's capabilities.
 type Offers struct {
-	again chan struct{} // asks for a look before it is due
+	again chan struct{} // requests an early read
 
 	mu     sync.Mutex
 	latest haven.HostOffers
-	sha    string // empty before the first look
+	sha    string // empty before the first read
 }
 
+// NewOffering returns an empty cache.
 func NewOffering() *Offers { return &Offers{again: make(chan struct{}, 1)} }
 
-// Refresh has another look made at once: somebody is about to rely on it.
+// Refresh requests an immediate read, because a caller is about to rely on the result. It does not block.
 func (o *Offers) Refresh() {
 	select {
 	case o.again <- struct{}{}:
@@ -35,31 +36,31 @@ func (o *Offers) Refresh() {
 	}
 }
 
-// set notes what was found, and says whether it is news.
+// set stores the capabilities and reports whether they changed.
 func (o *Offers) set(found haven.HostOffers) bool {
 	sha := evidence.Fingerprint(found)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	news := sha != o.sha
+	changed := sha != o.sha
 	o.latest, o.sha = found, sha
-	return news
+	return changed
 }
 
-// Get returns what the host offers, and its name.
+// Get returns the capabilities and their fingerprint.
 func (o *Offers) Get() (haven.HostOffers, string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.latest, o.sha
 }
 
-// Run finds out what this host has for VMs, apart from all that is urgent. What
-// a VM manager that hangs does not tell is taken back, and not called missing (P5).
+// Run reads the capabilities periodically, apart from urgent work, until ctx ends. If libvirt hangs, they
+// become unknown rather than missing (P5).
 func (cp *Capabilities) Run(ctx context.Context) {
 	tick := time.NewTicker(OffersEvery)
 	defer tick.Stop()
 	for {
-		look, cancel := context.WithTimeout(ctx, OffersTimeout)
-		found, err := cp.d.Hypervisor.Offers(look)
+		readCtx, cancel := context.WithTimeout(ctx, OffersTimeout)
+		found, err := cp.d.Hypervisor.Offers(readCtx)
 		cancel()
 		if ctx.Err() != nil {
 			return

@@ -14,7 +14,7 @@ type Deps struct {
 
 	Throttle *obs.Throttle
 
-	// These come from parts that are built later. They are called only once all parts exist.
+	// ReportSoon triggers an early report to the master. It is called only once all parts exist.
 	ReportSoon func()
 }
 
@@ -28,7 +28,5 @@ type Capabilities struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Capabilities {
-	p := &Capabilities{d: &d}
-	p.Offers = NewOffering()
-	return p
+	return &Capabilities{d: &d, Offers: NewOffering()}
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/haven-ha/haven/internal/agent/evidence"
 )
 
-// Bounds of looking at the host's own VMs.
+// Timings for reading this host's VMs.
 const (
-	inventoryEvery   = 500 * time.Millisecond // polling; events come on top as hints
-	inventoryTimeout = 2 * time.Second        // a hung VM manager costs one call
-	MaxAge           = 2 * time.Second        // older ones do not make a beat's list complete
+	inventoryEvery   = 500 * time.Millisecond // polling; libvirt events trigger extra reads
+	inventoryTimeout = 2 * time.Second        // bounds a call to a hung libvirt
+	MaxAge           = 2 * time.Second        // an older inventory makes a heartbeat's VM list incomplete
 )
 
 // Watcher keeps the latest inventory of this host.
@@ -30,22 +30,24 @@ type Watcher struct {
 	load    haven.HostLoad
 	loadWhy string
 	changed chan struct{}
-	runs    map[haven.VMID]time.Time // since when VMs have been seen to run
+	runs    map[haven.VMID]time.Time // when each VM was first seen running
 	left    haven.Departures
 }
 
+// NewWatcher returns a watcher whose inventory is incomplete until the first read. On a witness hyp is
+// nil.
 func NewWatcher(hyp Source, host haven.HostID, boot haven.BootID) *Watcher {
 	w := &Watcher{hyp: hyp, host: host, boot: boot, changed: make(chan struct{}), runs: map[haven.VMID]time.Time{}}
 	w.Set(haven.Inventory{Host: host, Boot: boot, Why: "not read yet"}, time.Time{})
 	return w
 }
 
-// Poller is a VM manager that has a cheaper way to find that nothing changed.
+// Poller is a Source that has a cheaper way to detect that nothing changed.
 type Poller interface {
 	Poll(ctx context.Context) (haven.Inventory, error)
 }
 
-// Run polls until the context ends. Hints make it look at once.
+// Run polls until ctx ends. A hint from the source triggers an immediate read.
 func (w *Watcher) Run(ctx context.Context) {
 	if w.hyp == nil {
 		w.Set(haven.Inventory{Host: w.host, Boot: w.boot, Complete: true}, time.Now())
@@ -58,7 +60,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		poll = p.Poll
 	}
 	for {
-		w.take(ctx, poll)
+		w.read(ctx, poll)
 		select {
 		case <-ctx.Done():
 			return
@@ -68,20 +70,20 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// Refresh takes an inventory now. It comes back within inventoryTimeout; when the
-// VM manager does not answer, the inventory is incomplete and says why.
+// Refresh reads the inventory now and returns within inventoryTimeout. If libvirt does not answer, the
+// inventory is incomplete and gives the reason.
 func (w *Watcher) Refresh(ctx context.Context) haven.Inventory {
 	if w.hyp == nil {
 		return haven.Inventory{Host: w.host, Boot: w.boot, Complete: true}
 	}
-	return w.take(ctx, w.hyp.Inventory)
+	return w.read(ctx, w.hyp.Inventory)
 }
 
-func (w *Watcher) take(ctx context.Context, read func(context.Context) (haven.Inventory, error)) haven.Inventory {
+func (w *Watcher) read(ctx context.Context, list func(context.Context) (haven.Inventory, error)) haven.Inventory {
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
 	defer cancel()
 	begun := time.Now()
-	inv, err := read(ctx)
+	inv, err := list(ctx)
 	if err != nil {
 		inv.Complete, inv.Why = false, err.Error()
 	}
@@ -92,12 +94,13 @@ func (w *Watcher) take(ctx context.Context, read func(context.Context) (haven.In
 	return inv
 }
 
+// Set stores an inventory whose read started at begun, unless a later read is already stored.
 func (w *Watcher) Set(inv haven.Inventory, begun time.Time) {
 	var err error
 	var load haven.HostLoad
 	why := ""
 	if w.hyp != nil && begun.IsZero() {
-		// Else a host that just booted would seem to have no room, and its own VMs would go elsewhere.
+		// Otherwise a host that just booted would seem full, and its own VMs would be placed elsewhere.
 		why = "what is free is not known yet"
 	} else if w.hyp != nil {
 		if load, err = w.hyp.Load(inv); err != nil {
@@ -107,11 +110,11 @@ func (w *Watcher) Set(inv haven.Inventory, begun time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if begun.Before(w.begun) {
-		return // a slower, older look
+		return // an older read that finished late
 	}
 	w.begun, w.load, w.loadWhy = begun, load, why
 	if !inv.Equal(w.Latest) {
-		w.follow(inv, begun)
+		w.trackRunning(inv, begun)
 		w.left = w.left.After(w.Latest, inv)
 		w.Latest, w.sha = inv, evidence.Fingerprint(inv)
 		close(w.changed)
@@ -119,8 +122,8 @@ func (w *Watcher) Set(inv haven.Inventory, begun time.Time) {
 	}
 }
 
-// follow notes since when VMs run. One of which nothing is said goes on as before.
-func (w *Watcher) follow(inv haven.Inventory, at time.Time) {
+// trackRunning records when each VM was first seen running. A VM whose state is unknown keeps its entry.
+func (w *Watcher) trackRunning(inv haven.Inventory, at time.Time) {
 	for _, info := range inv.VMs {
 		switch info.State {
 		case haven.VMRunning, haven.VMMigrating:
@@ -139,29 +142,29 @@ func (w *Watcher) follow(inv haven.Inventory, at time.Time) {
 	}
 }
 
-// RunningSince is since when a VM has been seen to run; zero when it does not.
+// RunningSince returns when a VM was first seen running, or zero if it is not running.
 func (w *Watcher) RunningSince(id haven.VMID) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.runs[id]
 }
 
-// Get returns the latest inventory, its name, when it was begun, and a channel
-// that is closed when another one comes.
+// Get returns the latest inventory, its fingerprint, when its read started, and a channel that is closed
+// when the inventory changes.
 func (w *Watcher) Get() (haven.Inventory, string, time.Time, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.Latest, w.sha, w.begun, w.changed
 }
 
+// CurrentLoad returns the host's load, and the reason if it is unknown.
 func (w *Watcher) CurrentLoad() (haven.HostLoad, string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.load, w.loadWhy
 }
 
-// Running lists the VMs that are on the host, for the beat, and says whether
-// the list is whole and fresh.
+// Running returns the VMs on this host, for the heartbeat, and whether the list is complete and fresh.
 func (w *Watcher) Running() ([]haven.VMID, bool) {
 	inv, _, begun, _ := w.Get()
 	var ids []haven.VMID
@@ -181,7 +184,7 @@ func (w *Watcher) Running() ([]haven.VMID, bool) {
 	return ids, inv.Complete && time.Since(begun) < MaxAge
 }
 
-// Departed are the VMs that were migrated away last, and whether another one may be leaving.
+// Departed returns the VMs that recently migrated away, and whether another one may be leaving.
 func (w *Watcher) Departed() (haven.Departures, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

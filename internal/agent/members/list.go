@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// roster has the configured hosts, sorted once: each turn of the judge loop goes through
-// them several times, and the configuration does not change while an agent runs.
+// roster caches the sorted host IDs. Each detection pass reads them several times, and the configuration
+// does not change while an agent runs.
 type roster struct {
 	once             sync.Once
 	all, hypervisors []haven.HostID
@@ -23,13 +23,13 @@ func (l *List) sortedHosts() *roster {
 	return &l.roster
 }
 
-// All are all configured hosts, for reading only.
+// All returns all configured hosts, sorted. The caller must not modify the slice.
 func (l *List) All() []haven.HostID { return l.sortedHosts().all }
 
-// Hypervisors are those of them that run VMs, for reading only.
+// Hypervisors returns the hosts that run VMs, sorted. The caller must not modify the slice.
 func (l *List) Hypervisors() []haven.HostID { return l.sortedHosts().hypervisors }
 
-// APIAddress finds the API of a host.
+// APIAddress returns the address and port of a host's API, or false if the host is not configured.
 func (l *List) APIAddress(host haven.HostID) (string, bool) {
 	h, ok := l.d.Config.Host(host)
 	if !ok {
@@ -44,14 +44,15 @@ func HostPort(addr netip.Addr, port int) string {
 }
 
 // ConfigFingerprint returns the fingerprint of the settings that all hosts must share.
-func (l *List) ConfigFingerprint() string { return l.configSHA }
+func (l *List) ConfigFingerprint() string { return l.fingerprint }
 
+// JoinHosts joins host names with "and", for messages.
 func JoinHosts(ids []haven.HostID) string {
-	words := make([]string, len(ids))
+	names := make([]string, len(ids))
 	for i, id := range ids {
-		words[i] = string(id)
+		names[i] = string(id)
 	}
-	return strings.Join(words, " and ")
+	return strings.Join(names, " and ")
 }
 
 // ConnectedFor is how long a host counts as connected after a report.
@@ -59,7 +60,7 @@ func (l *List) ConnectedFor() time.Duration {
 	return max(2*time.Second, 3*l.d.Config.Detection.ReportInterval)
 }
 
-// Roles are those of the configured hosts.
+// Roles returns the role of each configured host.
 func (l *List) Roles() map[haven.HostID]haven.Role {
 	all := map[haven.HostID]haven.Role{}
 	for id, h := range l.d.Config.Hosts {
@@ -68,6 +69,7 @@ func (l *List) Roles() map[haven.HostID]haven.Role {
 	return all
 }
 
+// Large reports whether the cluster has more than ManyReaders hypervisors.
 func (l *List) Large() bool { return len(l.Hypervisors()) > ManyReaders }
 
 // ManyReaders is how many hosts may all read the same heartbeats and report them to the master.

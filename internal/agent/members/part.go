@@ -14,14 +14,11 @@ type Deps struct {
 type List struct {
 	d *Deps
 
-	// configSHA is the fingerprint of the shared settings in cfg.
-	configSHA string
-	roster    roster
+	fingerprint string // of the settings that all hosts must share
+	roster      roster
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *List {
-	p := &List{d: &d}
-	p.configSHA = d.Config.Fingerprint()
-	return p
+	return &List{d: &d, fingerprint: d.Config.Fingerprint()}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/haven-ha/haven/internal/obs/prom"
 )
 
-// Meter counts what becomes of notifications, by target.
+// Meter counts sent, failed and dropped notifications, by target.
 type Meter struct {
 	sent, failed, dropped *prom.Counter
 	queued                *prom.Gauge

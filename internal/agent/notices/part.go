@@ -13,7 +13,7 @@ import (
 type Deps struct {
 	Log      *slog.Logger
 	Metrics  *prom.Metrics
-	Notifier Notifier
+	Notifier Notifier // optional
 
 	Consensus *consensus.Node
 }
@@ -28,7 +28,5 @@ type Sender struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Sender {
-	p := &Sender{d: &d}
-	p.Kinds, p.NoticeCount = notify.NewCatalogue(), NewNoticeCounter(d.Metrics)
-	return p
+	return &Sender{d: &d, Kinds: notify.NewCatalogue(), NoticeCount: NewNoticeCounter(d.Metrics)}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Notifier sends events to people. Notify must not wait for anything.
+// Notifier delivers events to operators. Notify must not block.
 type Notifier interface {
 	Notify(e notify.Event)
 	// Test sends a test to one target, or to all for an empty name.
@@ -22,19 +22,18 @@ type Notifier interface {
 	Run(ctx context.Context)
 }
 
-// Notify tells people of an event, if anybody is to be told.
+// Notify sends an event, if a notifier is configured.
 func (ns *Sender) Notify(e notify.Event) {
 	if ns.d.Notifier != nil {
 		ns.d.Notifier.Notify(e)
 	}
 }
 
-// newMasterFor is how long what a master finds held counts as told before: by the
-// master before it, which may not have had the time.
+// newMasterFor is how long after an election a hold is sent as a reminder. The previous master has
+// probably announced it, but may not have had the time.
 const newMasterFor = 10 * time.Second
 
-// noticeEvent makes an event of a notice. Its id is the same whichever master
-// gives the notice.
+// noticeEvent converts a notice to an event. The event's ID does not depend on which master raises it.
 func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	k := ns.Kinds.Lookup(n.Kind)
 	e := notify.Event{
@@ -44,7 +43,8 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	switch {
 	case !n.Alarm && e.Severity == notify.Critical:
 		e.Severity = notify.Info // such as the hold of a start-up grace
-	case n.Alarm && e.Severity == notify.Info, n.Alarm && (n.Kind == "held" && needsPerson(n.About) || n.Kind == "vm-held" && n.About == haven.HoldNeedsOperator):
+	case n.Alarm && e.Severity == notify.Info,
+		n.Alarm && (n.Kind == "held" && needsOperator(n.About) || n.Kind == "vm-held" && n.About == haven.HoldNeedsOperator):
 		e.Severity++
 	}
 	if reason, _, _ := strings.Cut(n.About, "/"); k.Class == notify.ClassHold && recovery.Releases(reason) != "" {
@@ -59,21 +59,23 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	return e
 }
 
-// needsPerson says whether a hold of an incident may never end by itself.
-func needsPerson(reason string) bool {
+// needsOperator reports whether an incident's hold may never end without an operator.
+func needsOperator(reason string) bool {
 	return slices.Contains([]string{
-		haven.HoldCap, haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldActionNone, haven.HoldContradiction, haven.HoldNeedsOperator, haven.HoldIdentity,
+		haven.HoldCap, haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldActionNone,
+		haven.HoldContradiction, haven.HoldNeedsOperator, haven.HoldIdentity,
 	}, reason)
 }
 
-// Clip bounds a text for the ledger.
+// Clip truncates s to at most n bytes of valid UTF-8.
 func Clip(s string, n int) string { return strings.ToValidUTF8(s[:min(len(s), n)], "") }
 
+// NewNoticeCounter registers the metric that counts notices.
 func NewNoticeCounter(m *prom.Metrics) *prom.Counter {
 	return m.Counter("notices_total", "Notices raised by the master, by kind.", "kind")
 }
 
-// Publish logs what operators should hear of, and notifies them.
+// Publish counts and logs a notice, and notifies operators of it.
 func (ns *Sender) Publish(n recovery.Notice) {
 	ns.NoticeCount.Inc(n.Kind)
 	level := slog.LevelInfo

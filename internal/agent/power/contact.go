@@ -13,13 +13,14 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// Contacts remembers how the latest exchange with each fence device ended, whether it was a
-// test, a reading or part of a fence. It is for people: no proof rests on it.
+// Contacts records the result of the latest exchange with each fence device, whether a test, a reading or
+// part of a fence. It is for display only: no proof depends on it.
 type Contacts struct {
 	mu   sync.Mutex
 	last map[string]Contact // by device key
 }
 
+// Contact is the result of one exchange with a device.
 type Contact struct {
 	At    time.Time // when it ended
 	State haven.PowerState
@@ -29,10 +30,10 @@ type Contact struct {
 	asked time.Time
 }
 
-// answerPatience is how long a device may leave a reading unanswered before it counts as silent.
-const answerPatience = 8 * time.Second
+// answerTimeout is how long a reading may stay unanswered before the device counts as unresponsive.
+const answerTimeout = 8 * time.Second
 
-func (c Contact) overdue() bool { return !c.asked.IsZero() && time.Since(c.asked) >= answerPatience }
+func (c Contact) overdue() bool { return !c.asked.IsZero() && time.Since(c.asked) >= answerTimeout }
 
 // ask records that a reading begins.
 func (c *Contacts) ask(key string) {
@@ -44,6 +45,7 @@ func (c *Contacts) ask(key string) {
 	}
 }
 
+// Set records an exchange, unless a later one is already recorded.
 func (c *Contacts) Set(key string, is Contact) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,7 +63,7 @@ func (c *Contacts) get(key string) Contact {
 	return c.last[key]
 }
 
-// failed records a failed exchange, unless this agent itself called it off.
+// failed records a failed exchange, unless this agent cancelled it.
 func (c *Contacts) failed(key string, err error) {
 	if !errors.Is(err, context.Canceled) && !errors.Is(err, fencing.ErrOursIsAtIt) {
 		is := Contact{At: time.Now(), State: haven.PowerUnknown, err: err}
@@ -82,8 +84,8 @@ func (p *Readings) AnswersSince(host haven.HostID, since time.Time) bool {
 	return slices.ContainsFunc(p.levels[host], func(level []Device) bool { return !slices.ContainsFunc(level, silent) })
 }
 
-// outdated returns why a device's reading no longer tells the host's power state, or an empty
-// string. SilentSince is when the host stopped responding; zero if it responds.
+// outdated returns why a reading no longer shows the host's power state, or an empty string. silentSince
+// is when the host stopped responding, or zero if it responds.
 func (p *Readings) outdated(key string, state haven.PowerState, read, silentSince time.Time) string {
 	c := p.Contacts.get(key)
 	if c.overdue() {
@@ -98,7 +100,7 @@ func (p *Readings) outdated(key string, state haven.PowerState, read, silentSinc
 	return ""
 }
 
-// Path shows a host's power state: the latest reading that is still valid.
+// Path returns a host's power state for display: the latest reading that is still valid.
 func (p *Readings) Path(host haven.HostID, now, silentSince time.Time) client.PathView {
 	p.mu.Lock()
 	all := p.readings[host] // More are appended, and none is ever changed.
@@ -120,7 +122,7 @@ func (p *Readings) Path(host haven.HostID, now, silentSince time.Time) client.Pa
 	return v
 }
 
-// updateDevice corrects the result of a device's last test by what has happened since.
+// updateDevice updates a device's last test result with any later exchange.
 func (p *Readings) updateDevice(w *client.DeviceWord, key string, now time.Time) {
 	c := p.Contacts.get(key)
 	if w.Tested.IsZero() || !c.At.After(w.Tested) {

@@ -13,39 +13,39 @@ import (
 	"github.com/haven-ha/haven/fencing"
 )
 
-// Outlets may be cabled to another machine. So a level that is off proves nothing until the
-// host's other devices were asked, and nothing while one of them says on (P1, P2).
+// Outlets may be cabled to the wrong machine. A level that is off therefore proves nothing until the
+// host's other devices were read, and nothing while one of them reports on (P1, P2).
 //
-//   - A device that fails to answer twice contradicts nothing: a BMC loses its power with the
-//     outlets. But once it has said on, only its own off ends the contradiction.
-//   - A BMC that says that it is busy has power, and is asked again for busyPatience first.
+//   - A device that fails twice is no contradiction: a BMC loses power with the outlets. But once
+//     it has reported on, only its own off ends the contradiction.
+//   - A BMC that reports busy has power, so it is first retried for busyTimeout.
 //   - An outlet that is on does not contradict a BMC: a host can be off while it is plugged in.
-//   - Storage devices, and those whose off must complete, say nothing about power.
-//   - An on counts unless its device is known to be wrong. One that was merely never
-//     verified, as after a change of master, is heard.
+//   - Storage devices, and those whose off must complete, are no evidence about power.
+//   - An on counts unless its device is known to be wrong. It also counts if the device was never
+//     verified, as after a change of master.
 
-// ErrSaysOn voids a proof.
+// ErrSaysOn means that a device reported on, which invalidates a proof.
 var ErrSaysOn = errors.New("has said on since")
 
 // errBusyForNow marks a reading that does not count as failed yet.
 var errBusyForNow = errors.New("it is asked again")
 
-// busyPatience is how long a BMC may answer without a power state before that counts as a
+// busyTimeout is how long a BMC may answer without a power state before that counts as a
 // failure, and busyPause the pause between two tries.
 const (
-	busyPatience = 5 * time.Second
-	busyPause    = 500 * time.Millisecond
+	busyTimeout = 5 * time.Second
+	busyPause   = 500 * time.Millisecond
 )
 
-// track sums up what one device said in the host's present boot. Each time is zero for never.
+// track summarises one device's readings during the host's current boot. A zero time means never.
 type track struct {
 	on, off time.Time    // when the latest reading of that state began
 	failed  [2]time.Time // when the last two readings that failed began, the latest first
 	offFrom time.Time    // when the first off after the latest on ended
-	busy    time.Time    // when the first reading began that it answered without a state, since the last with one
+	busy    time.Time    // when the current run of answers without a power state began
 }
 
-// add takes in a reading. They may arrive in any order.
+// add records a reading. Readings may arrive in any order.
 func (t *track) add(r fencing.Reading) {
 	if r.State != haven.PowerUnknown {
 		t.busy = time.Time{}
@@ -53,7 +53,7 @@ func (t *track) add(r fencing.Reading) {
 	switch r.State {
 	case haven.PowerOn:
 		t.on = latest(t.on, r.Start)
-		if !t.saysOff() {
+		if !t.reportsOff() {
 			t.offFrom = time.Time{}
 		} else if t.offFrom.Before(r.Finish) {
 			t.offFrom = latest(t.off, r.Finish)
@@ -71,33 +71,33 @@ func (t *track) add(r fencing.Reading) {
 	}
 }
 
-// askedSince reports whether it answered, or failed twice, at some time or later. The second
-// try goes through a delegate, in case only this agent cannot reach it.
+// askedSince reports whether the device answered, or failed twice, at or after since. The second attempt
+// goes through a delegate, in case only this agent cannot reach the device.
 func (t *track) askedSince(since time.Time) bool {
 	return !latest(latest(t.on, t.off), t.failed[1]).Before(since)
 }
 
-func (t *track) saysOff() bool { return t.off.After(t.on) }
+func (t *track) reportsOff() bool { return t.off.After(t.on) }
 
-// saysOnSince reports whether its last answer is an on that was asked for at some time or later.
-func (t *track) saysOnSince(since time.Time) bool {
-	return !t.on.IsZero() && !t.saysOff() && !t.on.Before(since)
+// reportsOnSince reports whether the device's last answer is on, from a reading that began at or after since.
+func (t *track) reportsOnSince(since time.Time) bool {
+	return !t.on.IsZero() && !t.reportsOff() && !t.on.Before(since)
 }
 
-// note adds a reading to its device's track. The mutex is held.
+// note adds a reading to its device's track. The caller holds p.mu.
 func (p *Readings) note(host haven.HostID, key string, r fencing.Reading) {
 	if p.tracks[host] == nil {
 		p.tracks[host] = map[string]track{}
 	}
 	t := p.tracks[host][key]
 	if p.completes[key] {
-		t = track{} // Each completed command stands for itself.
+		t = track{} // Each completed command counts on its own.
 	}
 	t.add(r)
 	p.tracks[host][key] = t
 }
 
-// NoteEvent records what is no reading for the detector: one that failed, or a completed command.
+// NoteEvent records a result that the detector does not get: a failed reading or a completed command.
 func (p *Readings) NoteEvent(host haven.HostID, key string, r fencing.Reading) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,8 +106,8 @@ func (p *Readings) NoteEvent(host haven.HostID, key string, r fencing.Reading) {
 	}
 }
 
-// staysPatient notes that a device answered without a power state, and reports whether it has
-// done so for less than busyPatience.
+// staysPatient records that a device answered without a power state, and reports whether it has done so
+// for less than busyTimeout.
 func (p *Readings) staysPatient(host haven.HostID, key string, start time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -119,7 +119,7 @@ func (p *Readings) staysPatient(host haven.HostID, key string, start time.Time) 
 		t.busy = start
 		p.tracks[host][key] = t
 	}
-	return start.Sub(t.busy) < busyPatience
+	return start.Sub(t.busy) < busyTimeout
 }
 
 // Others lists the devices outside a level whose on would contradict its off.
@@ -139,8 +139,8 @@ func (p *Readings) Others(host haven.HostID, level []Device) (others []Device) {
 	return others
 }
 
-// offFrom returns since when all power devices of a level have been off; false if one is not.
-// The mutex is held.
+// offFrom returns since when all power devices of a level have been off, or false if one is not. The
+// caller holds p.mu.
 func (p *Readings) offFrom(host haven.HostID, level []Device) (from time.Time, off bool) {
 	for _, d := range level {
 		if d.Storage {
@@ -155,8 +155,8 @@ func (p *Readings) offFrom(host haven.HostID, level []Device) (from time.Time, o
 	return from, true
 }
 
-// Contradiction returns an errSaysOn if a device contradicts the off of a level whose last
-// readings began at some time.
+// Contradiction returns ErrSaysOn if a device contradicts the off of a level whose last readings began at
+// read.
 func (p *Readings) Contradiction(host haven.HostID, level []Device, read time.Time) error {
 	if name, on := p.OnSince(host, level, read); on {
 		return fmt.Errorf("%s %w", name, ErrSaysOn)
@@ -168,7 +168,7 @@ func (p *Readings) Contradiction(host haven.HostID, level []Device, read time.Ti
 		read = from
 	}
 	for _, d := range others {
-		if t := p.tracks[host][d.Key]; t.saysOnSince(read) {
+		if t := p.tracks[host][d.Key]; t.reportsOnSince(read) {
 			return stillOn(d)
 		}
 	}
@@ -179,7 +179,7 @@ func stillOn(d Device) error {
 	return fmt.Errorf("%s %w, so the host still has power: check the cabling and the device settings", d.Name, ErrSaysOn)
 }
 
-// OnSince names a device of a level that said on in a reading that began at some time or later.
+// OnSince returns a device of the level that reported on in a reading that began at or after since.
 func (p *Readings) OnSince(host haven.HostID, level []Device, since time.Time) (name string, on bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -191,7 +191,7 @@ func (p *Readings) OnSince(host haven.HostID, level []Device, since time.Time) (
 	return "", false
 }
 
-// crossCheck returns why the detector must not take a device's off for a proof yet.
+// crossCheck returns why the detector must not yet accept a device's off as proof, or nil.
 func (p *Readings) crossCheck(host haven.HostID, key string) error {
 	for _, level := range p.levels[host] {
 		if !slices.ContainsFunc(level, func(d Device) bool { return d.Key == key }) {
@@ -213,7 +213,7 @@ func (p *Readings) crossCheckLevel(host haven.HostID, level []Device) error {
 		switch t := p.tracks[host][d.Key]; {
 		case !off:
 			return errors.New("a device of its level is not off any more")
-		case t.saysOnSince(from):
+		case t.reportsOnSince(from):
 			return stillOn(d)
 		case !t.askedSince(from):
 			return fmt.Errorf("%s has not been read since", d.Name)
@@ -228,12 +228,12 @@ func (pw *Devices) CrossCheck(ctx context.Context, host haven.HostID, level []De
 	errs := make([]error, len(others))
 	var wg sync.WaitGroup
 	for i, d := range others {
-		// The power state knows the devices without their way through a delegate.
+		// Readings holds the devices without their delegate route.
 		d = pw.withDelegates(host, d)
 		wg.Go(func() {
-			err := pw.readPatiently(ctx, host, d)
+			err := pw.readWhileBusy(ctx, host, d)
 			if err != nil { // See askedSince.
-				err = pw.readPatiently(ctx, host, d)
+				err = pw.readWhileBusy(ctx, host, d)
 			}
 			if err != nil && (ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt)) {
 				errs[i] = fmt.Errorf("%s could not be asked: %w", d.Name, err)
@@ -244,8 +244,8 @@ func (pw *Devices) CrossCheck(ctx context.Context, host haven.HostID, level []De
 	return cmp.Or(pw.Readings.Contradiction(host, level, read), errors.Join(errs...))
 }
 
-// readPatiently reads a device for a fence, and again while it is busy, for busyPatience at most.
-func (pw *Devices) readPatiently(ctx context.Context, host haven.HostID, d Device) error {
+// readWhileBusy reads a device for a fence, and retries for up to busyTimeout while it is busy.
+func (pw *Devices) readWhileBusy(ctx context.Context, host haven.HostID, d Device) error {
 	for {
 		err := pw.readOnce(ctx, host, d, pw.FenceDriver(d))
 		if !errors.Is(err, errBusyForNow) {
@@ -259,7 +259,7 @@ func (pw *Devices) readPatiently(ctx context.Context, host haven.HostID, d Devic
 	}
 }
 
-// withDelegates returns a device as this agent uses it; see throughOthers.
+// withDelegates returns the device with its delegate route; see ThroughOthers.
 func (pw *Devices) withDelegates(host haven.HostID, dev Device) Device {
 	all := slices.Concat(pw.Levels[host]...)
 	return all[slices.IndexFunc(all, func(d Device) bool { return d.Key == dev.Key })]

@@ -16,15 +16,15 @@ import (
 // reportsPower reports whether the device's status is evidence about the host's power.
 func (d Device) reportsPower() bool { return !d.Storage && d.Completion == 0 }
 
-// Device is one device of a host's ladder. Devices of one key are one
-// device: one session at a time goes there.
+// Device is one fence device of a host. Devices with the same key are the same device, which takes one
+// session at a time.
 type Device struct {
 	Name    string
 	Key     string
 	Address string
 	Driver  fencing.Driver
-	// Storage says that its off cuts the host off its storage, which is a proof of its
-	// own and no word about power.
+	// Storage means that off cuts the host off from its storage. That is a separate kind of proof, and no
+	// evidence about power.
 	Storage bool
 	// Session bounds one call of the driver; zero for the fence policy's bound.
 	Session time.Duration
@@ -43,24 +43,24 @@ func (d Device) SessionLimit() time.Duration {
 	return cmp.Or(d.Session, fencing.DefaultPolicy().Session)
 }
 
-// FenceDriver is a device's driver with precedence over background readings.
+// FenceDriver returns a device's driver with priority over background readings.
 func (pw *Devices) FenceDriver(dev Device) fencing.Driver {
-	return meeting{
-		Driver: pw.Readings.Gate.Fence(dev.Key, dev.Driver),
-		met:    func(g fencing.GUID) { pw.Readings.meet(dev.Key, g) },
-		asked:  func() { pw.Readings.Contacts.ask(dev.Key) },
-		failed: func(err error) { pw.Readings.Contacts.failed(dev.Key, err) },
+	return observedDriver{
+		Driver:   pw.Readings.Gate.Fence(dev.Key, dev.Driver),
+		answered: func(g fencing.GUID) { pw.Readings.meet(dev.Key, g) },
+		asked:    func() { pw.Readings.Contacts.ask(dev.Key) },
+		failed:   func(err error) { pw.Readings.Contacts.failed(dev.Key, err) },
 	}
 }
 
 // OperatorWait is how long an operator's request waits for a fence device.
 const OperatorWait = 8 * time.Second
 
-// errBusyHost is returned while something else is done to a host's power.
+// errBusyHost is returned while another power operation on the host is in progress.
 var errBusyHost = errors.New("something else is being done to its power")
 
-// Acquire begins something about a host's power. One thing is done at a time,
-// however many ask for it.
+// Acquire reserves a host for one power operation, or fails if another is in progress. Call leave to
+// release it.
 func (p *Readings) Acquire(host haven.HostID) (leave func(), err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,7 +75,7 @@ func (p *Readings) Acquire(host haven.HostID) (leave func(), err error) {
 	}, nil
 }
 
-// CheckLight refuses what cannot be asked of a light.
+// CheckLight validates the duration of an identify-light request.
 func CheckLight(action haven.FenceAction, seconds *int) error {
 	switch {
 	case seconds == nil:
@@ -88,7 +88,7 @@ func CheckLight(action haven.FenceAction, seconds *int) error {
 	return nil
 }
 
-// LightLength is as fencing.Blink wants it.
+// LightLength converts seconds to the duration that fencing.Blink takes.
 func LightLength(seconds *int) *time.Duration {
 	if seconds == nil {
 		return nil
@@ -99,23 +99,23 @@ func LightLength(seconds *int) *time.Duration {
 
 // ReadDevices reads each device of a host once.
 func (pw *Devices) ReadDevices(ctx context.Context, id haven.HostID) []client.DeviceWord {
-	var words []client.DeviceWord
+	var views []client.DeviceWord
 	for l, level := range pw.Levels[id] {
 		for _, dev := range level {
-			words = append(words, client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown})
+			views = append(views, client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown})
 		}
 	}
 	var wg sync.WaitGroup
 	i := 0
 	for _, level := range pw.Levels[id] {
 		for _, dev := range level {
-			w := &words[i]
+			w := &views[i]
 			i++
 			wg.Go(func() { pw.readDevice(ctx, id, dev, w) })
 		}
 	}
 	wg.Wait()
-	return words
+	return views
 }
 
 func (pw *Devices) readDevice(ctx context.Context, id haven.HostID, dev Device, w *client.DeviceWord) {
@@ -123,27 +123,28 @@ func (pw *Devices) readDevice(ctx context.Context, id haven.HostID, dev Device, 
 	defer cancel()
 	begun := time.Now()
 	r := fencing.TestDevice(ctx, fencing.Device{Host: id, Key: dev.Key, Driver: pw.Readings.Gate.Read(dev.Key, dev.Driver)}, true)
-	impatient := ctx.Err() != nil && time.Since(begun) < dev.SessionLimit()
-	if r.Err != nil && (impatient || errors.Is(r.Err, fencing.ErrOursIsAtIt)) {
-		// That the operator does not wait longer, or that a fence came first, says
-		// nothing about the device: nobody else is told.
+	cutShort := ctx.Err() != nil && time.Since(begun) < dev.SessionLimit()
+	if r.Err != nil && (cutShort || errors.Is(r.Err, fencing.ErrOursIsAtIt)) {
+		// An operator's timeout, or a fence that took priority, is no evidence about the device. The result goes
+		// only to the caller.
 		w.Failed, w.Detail = string(fencing.FailureOf(r.Err)), r.Err.Error()
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			w.Detail = fmt.Sprintf("no end in %s, after which nobody waits here; its background test gives it %s: 'haven hosts %s' shows that", OperatorWait, dev.SessionLimit(), id)
+			w.Detail = fmt.Sprintf("no end in %s, after which nobody waits here; its background test gives it %s: 'haven hosts %s' shows that",
+				OperatorWait, dev.SessionLimit(), id)
 		}
 		return
 	}
 	pw.Tested(ctx, r)
 	level := w.Level
-	for _, said := range pw.ViewDevices(id, pw.LedgerTrust(id), time.Now()) {
-		if said.Device == dev.Name && said.Level == level {
-			*w = said
+	for _, view := range pw.ViewDevices(id, pw.LedgerTrust(id), time.Now()) {
+		if view.Device == dev.Name && view.Level == level {
+			*w = view
 		}
 	}
 }
 
-// ExamineDriver passes a question on to a driver that is wrapped: what it can do beside
-// what all drivers can must not be lost on the way.
+// ExamineDriver calls Examine if the driver implements it. Wrappers use it so that they do not hide this
+// optional method.
 func ExamineDriver(ctx context.Context, d fencing.Driver) error {
 	if e, ok := d.(fencing.Examiner); ok {
 		return e.Examine(ctx)

@@ -23,20 +23,20 @@ type DeviceTests struct {
 	last map[string]DeviceTest // by key; as many as there are devices
 }
 
-// DeviceTest is how the latest test of a device ended.
+// DeviceTest is the result of a device's latest test.
 type DeviceTest struct {
 	host    haven.HostID
 	Reading fencing.Reading
 	Failure fencing.Failure
 	detail  string
 	at      time.Time // when it ended
-	since   time.Time // when it began to be so
+	since   time.Time // when this result first occurred
 }
 
-// MaxDetail bounds what is kept of an error, in bytes.
+// MaxDetail bounds the stored text of an error, in bytes.
 const MaxDetail = 600
 
-// note takes in a test. It returns the one before, and whether there was one.
+// note records a test. It returns the new result, the previous one, and whether there was a previous one.
 func (d *DeviceTests) note(r fencing.TestResult, now time.Time) (is, was DeviceTest, known bool) {
 	err := r.Err
 	if err == nil {
@@ -58,6 +58,7 @@ func (d *DeviceTests) note(r fencing.TestResult, now time.Time) (is, was DeviceT
 	return is, was, known
 }
 
+// Get returns a device's latest test, or false if it has had none.
 func (d *DeviceTests) Get(key string) (DeviceTest, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -65,9 +66,8 @@ func (d *DeviceTests) Get(key string) (DeviceTest, bool) {
 	return t, ok
 }
 
-// Tested takes in the test of a device. Every voter tests all of them; the master
-// tells of one that fails, that fails in another way, or that works again, and a
-// new master tells what it finds.
+// Tested records a device test. Every voter tests all devices, but only the master notifies: when a device
+// fails, fails differently, or recovers. A new master reports the failures that it finds.
 func (pw *Devices) Tested(ctx context.Context, r fencing.TestResult) {
 	is, was, known := pw.Devices.note(r, time.Now())
 	if r.Err == nil {
@@ -76,7 +76,8 @@ func (pw *Devices) Tested(ctx context.Context, r fencing.TestResult) {
 		pw.Readings.Contacts.failed(r.Key, r.Err)
 	}
 	if is.Failure != fencing.FailureNone {
-		pw.d.Throttle.Warn(ctx, pw.d.Log, "test/"+r.Key+"/"+string(is.Failure), "fence device failed its test", "host", r.Host, "device", r.Key, "kind", is.Failure, "error", is.detail)
+		pw.d.Throttle.Warn(ctx, pw.d.Log, "test/"+r.Key+"/"+string(is.Failure), "fence device failed its test",
+			"host", r.Host, "device", r.Key, "kind", is.Failure, "error", is.detail)
 	}
 	if !pw.d.Consensus.IsMaster() || is.Failure == fencing.FailureNone && (!known || was.Failure == fencing.FailureNone) {
 		return
@@ -96,29 +97,29 @@ func (pw *Devices) Tested(ctx context.Context, r fencing.TestResult) {
 	pw.d.Notices.Notify(e)
 }
 
-// ViewDevices shows the latest test of each of a host's fence devices.
+// ViewDevices returns the latest test of each of a host's fence devices.
 func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now time.Time) []client.DeviceWord {
-	var words []client.DeviceWord
+	var views []client.DeviceWord
 	for l, level := range pw.Levels[id] {
 		for _, dev := range level {
 			w := client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown}
 			if t, ok := pw.Devices.Get(dev.Key); ok {
-				w.Power, w.GUID, w.Via, w.Restore = cmp.Or(t.Reading.State, haven.PowerUnknown), string(t.Reading.GUID), t.Reading.Via, string(t.Reading.Restore)
+				w.Power = cmp.Or(t.Reading.State, haven.PowerUnknown)
+				w.GUID, w.Via, w.Restore = string(t.Reading.GUID), t.Reading.Via, string(t.Reading.Restore)
 				w.Failed, w.Detail = string(t.Failure), t.detail
 				w.Tested, w.Since, w.Age = t.at, t.since, client.MillisOf(now.Sub(t.at))
 				w.Took = client.MillisOf(t.Reading.Finish.Sub(t.Reading.Start))
 			}
 			pw.Readings.updateDevice(&w, dev.Key, now)
-			pw.wordTrust(&w, id, dev, known, now)
-			words = append(words, w)
+			pw.addTrust(&w, id, dev, known, now)
+			views = append(views, w)
 		}
 	}
-	return words
+	return views
 }
 
-// wordTrust says of a device whether its off would be a proof, and what to do when
-// something is wrong with it.
-func (pw *Devices) wordTrust(w *client.DeviceWord, id haven.HostID, dev Device, known ledger.PowerTrust, now time.Time) {
+// addTrust adds to a device's view whether its off would be a proof, and advice if it has a problem.
+func (pw *Devices) addTrust(w *client.DeviceWord, id haven.HostID, dev Device, known ledger.PowerTrust, now time.Time) {
 	w.Trusted, w.Why = pw.Readings.Verifies(id, dev.Key, known.Doubted(), now)
 	i := slices.IndexFunc(known.Doubts, func(d ledger.DeviceDoubt) bool { return d.Device == dev.Key })
 	if i >= 0 && w.Failed == "" {
@@ -127,7 +128,7 @@ func (pw *Devices) wordTrust(w *client.DeviceWord, id haven.HostID, dev Device, 
 	w.Advice = strings.ReplaceAll(fencing.Failure(w.Failed).Advice(), "{host}", string(id))
 }
 
-// LedgerTrust is what the ledger has about a host's devices.
+// LedgerTrust returns the ledger's record of a host's devices.
 func (pw *Devices) LedgerTrust(host haven.HostID) (known ledger.PowerTrust) {
 	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[host]; h != nil {
@@ -137,8 +138,7 @@ func (pw *Devices) LedgerTrust(host haven.HostID) (known ledger.PowerTrust) {
 	return known
 }
 
-// MeasureDevices shows the latest tests as metrics. The labels come from the
-// configuration.
+// MeasureDevices registers metrics for the latest tests. The labels come from the configuration.
 func (pw *Devices) MeasureDevices(m *prom.Metrics) {
 	each := func(emit func(host, device string, t DeviceTest)) {
 		for _, host := range pw.d.Config.HostIDs() {
@@ -152,22 +152,24 @@ func (pw *Devices) MeasureDevices(m *prom.Metrics) {
 			}
 		}
 	}
-	m.GaugesFunc("fence_device_ok", "1 when a fence device passed its latest test, 0 when it failed it.", []string{"host", "device"}, func(emit func(float64, ...string)) {
-		each(func(host, device string, t DeviceTest) {
-			ok := 0.0
-			if t.Failure == fencing.FailureNone {
-				ok = 1
-			}
-			emit(ok, host, device)
+	m.GaugesFunc("fence_device_ok", "1 when a fence device passed its latest test, 0 when it failed it.",
+		[]string{"host", "device"}, func(emit func(float64, ...string)) {
+			each(func(host, device string, t DeviceTest) {
+				ok := 0.0
+				if t.Failure == fencing.FailureNone {
+					ok = 1
+				}
+				emit(ok, host, device)
+			})
 		})
-	})
-	m.GaugesFunc("fence_device_test_age_seconds", "Time since a fence device was tested.", []string{"host", "device"}, func(emit func(float64, ...string)) {
-		each(func(host, device string, t DeviceTest) { emit(time.Since(t.at).Seconds(), host, device) })
-	})
+	m.GaugesFunc("fence_device_test_age_seconds", "Time since a fence device was tested.",
+		[]string{"host", "device"}, func(emit func(float64, ...string)) {
+			each(func(host, device string, t DeviceTest) { emit(time.Since(t.at).Seconds(), host, device) })
+		})
 }
 
-// Doubts finds the devices that seem to be another host's, by what they and the
-// hosts say of themselves. What an operator accepted is not doubted.
+// Doubts returns the devices that seem to belong to another host, by comparing device GUIDs with host
+// UUIDs and with each other. A GUID that an operator accepted is not doubted.
 func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt {
 	var stations []fencing.Station
 	guids := map[string]fencing.GUID{}
@@ -196,11 +198,11 @@ func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt
 			is, doubted := found[key]
 			switch {
 			case pw.Readings.shared[key] != "":
-				// No operator's word helps: what is meant for the one would hit the other.
+				// An operator cannot accept this: a command for one host would hit the other.
 				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, Why: pw.Readings.shared[key] + "; correct the configuration"})
 			case doubted:
 				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, GUID: string(guid), Why: is.Why, Twin: is.Twin})
-			case before >= 0 && (pw.Readings.unseen(key) || pw.stands(h.Power.Doubts[before], guid)):
+			case before >= 0 && (pw.Readings.unseen(key) || pw.doubtRemains(h.Power.Doubts[before], guid)):
 				out[id] = append(out[id], h.Power.Doubts[before])
 			}
 		}
@@ -208,16 +210,14 @@ func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt
 	return out
 }
 
-// stands says whether what an earlier master found stands, because this one has not
-// read yet what it rests on. What the ledger remembers of a device that was not met
-// yet says nothing against it (P7).
-func (pw *Devices) stands(before ledger.DeviceDoubt, guid fencing.GUID) bool {
+// doubtRemains reports whether an earlier master's doubt remains valid because this master has not yet read the
+// device that it depends on. The ledger's record of an unread device does not refute it (P7).
+func (pw *Devices) doubtRemains(before ledger.DeviceDoubt, guid fencing.GUID) bool {
 	return before.Twin != "" && before.GUID == string(guid) && pw.Readings.unseen(before.Twin)
 }
 
-// WrongDevice says why a host's devices are not told anything: what the ledger knows
-// of them, or what they said of themselves a moment ago and the ledger does not know
-// yet.
+// WrongDevice returns why no command may be sent to a host's devices, or an empty string. It checks the
+// ledger, and also recent readings that are not in the ledger yet.
 func (pw *Devices) WrongDevice(host haven.HostID) (why string) {
 	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[host]
@@ -231,31 +231,31 @@ func (pw *Devices) WrongDevice(host haven.HostID) (why string) {
 	return why
 }
 
-// meeting is the driver of a device whose identity is noted with each answer, also
-// during a fence: the command that follows may be meant for another board (P2).
-type meeting struct {
+// observedDriver wraps a driver and records the device's identity from each answer, also during a fence: the next
+// command might otherwise reach the wrong BMC (P2).
+type observedDriver struct {
 	fencing.Driver
-	met    func(fencing.GUID)
-	asked  func()
-	failed func(error)
+	answered func(fencing.GUID)
+	asked    func()
+	failed   func(error)
 }
 
-func (d meeting) Power(ctx context.Context) (fencing.Reading, error) {
+func (d observedDriver) Power(ctx context.Context) (fencing.Reading, error) {
 	d.asked()
 	r, err := d.Driver.Power(ctx)
 	if err == nil {
-		d.met(r.GUID)
+		d.answered(r.GUID)
 	} else {
 		d.failed(err)
 	}
 	return r, err
 }
 
-func (d meeting) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
+func (d observedDriver) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	return fencing.Light(ctx, d.Driver, length, permit)
 }
 
-// meet notes which device answered.
+// meet records the GUID that a device reported.
 func (p *Readings) meet(key string, guid fencing.GUID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -264,8 +264,7 @@ func (p *Readings) meet(key string, guid fencing.GUID) {
 	}
 }
 
-// DoubtCommands are what the ledger does not know yet of devices that seem to be
-// other hosts'.
+// DoubtCommands returns the commands that bring the ledger's doubts up to date.
 func (pw *Devices) DoubtCommands(s *ledger.State, doubts map[haven.HostID][]ledger.DeviceDoubt) []ledger.Command {
 	var cmds []ledger.Command
 	for _, id := range s.HostIDs() {
@@ -276,7 +275,7 @@ func (pw *Devices) DoubtCommands(s *ledger.State, doubts map[haven.HostID][]ledg
 	return cmds
 }
 
-// unseen says of a configured device that it was not read yet, or gave no GUID.
+// unseen reports whether a configured device has not been read yet or reported no GUID.
 func (p *Readings) unseen(key string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -284,7 +283,7 @@ func (p *Readings) unseen(key string) bool {
 	return t != nil && t.Seen() == ""
 }
 
-// guid is the identity that a device gave last, or is empty.
+// guid returns the GUID that a device reported last, or an empty string.
 func (p *Readings) guid(key string) fencing.GUID {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -16,11 +16,11 @@ import (
 // span is a time during which a device was off.
 type span struct{ from, to time.Time }
 
-// levelMates finds the other devices of each device's level.
-func levelMates(fences map[haven.HostID][][]Device) map[string][]string {
+// levelPeers returns, by device key, the other power devices of the same level.
+func levelPeers(fences map[haven.HostID][][]Device) map[string][]string {
 	mates := map[string][]string{}
-	for _, ladder := range fences {
-		for _, level := range ladder {
+	for _, levels := range fences {
+		for _, level := range levels {
 			for _, d := range level {
 				for _, o := range level {
 					if o.Key != d.Key && !o.Storage {
@@ -66,12 +66,12 @@ func intersect(as, bs []span) (both []span) {
 	return both
 }
 
-// withMates says whether an off counts for the host: right before or after it, all devices
-// of its level were off at the same time, and the others are trusted as well.
-func (p *Readings) withMates(all []Reading, off Reading, ledgerDistrust string) (bool, string) {
+// withLevelPeers reports whether an off counts for the host: right before or after it, all devices of its level
+// were off at the same time, and the others are trusted too.
+func (p *Readings) withLevelPeers(all []Reading, off Reading, ledgerDistrust string) (bool, string) {
 	common, _ := offSpans(all, off.Device)
 	common = slices.DeleteFunc(common, func(s span) bool { return !s.from.Equal(off.Finish) && !s.to.Equal(off.Start) })
-	for _, mate := range p.mates[off.Device] {
+	for _, mate := range p.levelPeers[off.Device] {
 		spans, last := offSpans(all, mate)
 		if common = intersect(common, spans); len(common) == 0 {
 			return false, "the other device of its level, " + mate + ", was not shown off at the same time"
@@ -83,10 +83,10 @@ func (p *Readings) withMates(all []Reading, off Reading, ledgerDistrust string) 
 	return true, "all devices of its level are off at the same time"
 }
 
-// MaybeOffTogether reports whether each other device of the level said off in a session
+// maybeOffTogether reports whether each other device of the level said off in a session
 // that overlaps this one. That is no proof, but enough to distrust them if the host lives on.
-func (p *Readings) MaybeOffTogether(all []Reading, off Reading) bool {
-	for _, mate := range p.mates[off.Device] {
+func (p *Readings) maybeOffTogether(all []Reading, off Reading) bool {
+	for _, mate := range p.levelPeers[off.Device] {
 		if !slices.ContainsFunc(all, func(r Reading) bool {
 			return r.Device == mate && r.State == haven.PowerOff && !r.Start.After(off.Finish) && !r.Finish.Before(off.Start)
 		}) {

@@ -37,10 +37,14 @@ type Deps struct {
 	Hosts     *members.List
 	Notices   *notices.Sender
 
-	// These come from parts that are built later. They are called only once all parts exist.
+	// The functions below come from parts that are built later. They are called only once all parts exist.
+
+	// Reliable reports whether this agent can trust its own observations.
 	Reliable func() bool
+	// Suspects reports whether the detector suspects a host.
 	Suspects func(host haven.HostID) bool
-	Wake     func()
+	// Wake triggers a detection pass.
+	Wake func()
 }
 
 // Devices reaches the fence devices of all hosts, directly or through another agent, and tests
@@ -50,17 +54,17 @@ type Devices struct {
 
 	Readings *Readings
 	Relays   *Relays
-	// ownFences are the devices as this host reaches them. Fences can also go through another agent.
+	// Levels holds each host's devices with drivers that fall back to a delegate. Direct holds the same
+	// devices with their own drivers.
 	Levels   map[haven.HostID][][]Device
 	Direct   map[haven.HostID][][]Device
 	Devices  DeviceTests
-	Reloaded chan struct{} // secrets may be others now
+	Reloaded chan struct{} // signals that passwords may have changed
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Devices {
-	p := &Devices{d: &d}
-	p.Readings, p.Relays, p.Reloaded = NewReadings(d.Fences), NewRelays(), make(chan struct{}, 1)
-	p.Direct, p.Levels = d.Fences, p.ThroughOthers(d.Fences)
+	p := &Devices{d: &d, Readings: NewReadings(d.Fences), Relays: NewRelays(), Direct: d.Fences, Reloaded: make(chan struct{}, 1)}
+	p.Levels = p.ThroughOthers(d.Fences)
 	return p
 }

@@ -15,38 +15,38 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Readings keeps what is known of all hosts' BMCs.
+// Readings holds the power readings of all hosts, and how far each device is trusted.
 type Readings struct {
 	Gate     *fencing.Gate
 	Contacts Contacts
 
-	mu        sync.Mutex
-	Trust     map[string]*fencing.Trust // by device key
-	readings  map[haven.HostID][]Reading
-	session   uint64
-	reading   map[hostDevice]bool   // a reading for suspicion is under way
-	boots     map[haven.HostID]boot // that readings are about
-	cleared   map[haven.HostID]uint64
-	lived     map[haven.HostID]time.Time        // its last sign of life that was told
-	mates     map[string][]string               // the other devices of a device's level, by key
-	busy      map[haven.HostID]bool             // something is being done to its power
-	storage   map[string]bool                   // devices whose status is no evidence about power, by key
-	completes map[string]bool                   // devices whose off must complete, by key
-	shared    map[string]string                 // why a device is configured for two hosts, by key
-	levels    map[haven.HostID][][]Device       // never changed after the beginning
-	tracks    map[haven.HostID]map[string]track // by key, for the present boot
-	keys      map[haven.HostID][]string         // the devices of each host; never changed after the beginning
+	mu         sync.Mutex
+	Trust      map[string]*fencing.Trust // by device key
+	readings   map[haven.HostID][]Reading
+	session    uint64
+	reading    map[hostDevice]bool   // a reading of a suspect is in progress
+	boots      map[haven.HostID]boot // the boot that the readings belong to
+	cleared    map[haven.HostID]uint64
+	lastAlive  map[haven.HostID]time.Time        // the latest sign of life
+	levelPeers map[string][]string               // the other devices of a device's level, by key
+	busy       map[haven.HostID]bool             // a power operation is in progress
+	storage    map[string]bool                   // devices whose status is no evidence about power, by key
+	completes  map[string]bool                   // devices whose off must complete, by key
+	shared     map[string]string                 // why a device is configured for two hosts, by key
+	levels     map[haven.HostID][][]Device       // read-only
+	tracks     map[haven.HostID]map[string]track // by key, for the present boot
+	keys       map[haven.HostID][]string         // the devices of each host; read-only
 }
 
-// boot is a host's present boot and since when this agent has known of it; the
-// zero time for the first one. Unread says that nothing was asked of its BMC
-// since.
+// boot is a host's current boot and when this agent learned of it, or zero for the first boot seen. unread
+// means that no reading has been requested since.
 type boot struct {
 	id     haven.BootID
 	since  time.Time
 	unread bool
 }
 
+// Reading is a successful power reading, with its device key and a unique session number.
 type Reading struct {
 	fencing.Reading
 	Device  string
@@ -57,17 +57,19 @@ type Reading struct {
 // shortest gap, for two devices.
 const MaxReadings = 64
 
+// NewReadings returns an empty record for the given fencing levels.
 func NewReadings(fences map[haven.HostID][][]Device) *Readings {
 	p := &Readings{
 		Gate: fencing.NewGate(), Trust: map[string]*fencing.Trust{},
 		readings: map[haven.HostID][]Reading{}, reading: map[hostDevice]bool{},
-		boots: map[haven.HostID]boot{}, cleared: map[haven.HostID]uint64{}, lived: map[haven.HostID]time.Time{}, mates: levelMates(fences),
-		busy: map[haven.HostID]bool{}, storage: map[string]bool{}, keys: map[haven.HostID][]string{},
+		boots: map[haven.HostID]boot{}, cleared: map[haven.HostID]uint64{}, lastAlive: map[haven.HostID]time.Time{},
+		levelPeers: levelPeers(fences),
+		busy:       map[haven.HostID]bool{}, storage: map[string]bool{}, keys: map[haven.HostID][]string{},
 		levels: fences, completes: map[string]bool{}, tracks: map[haven.HostID]map[string]track{},
 	}
 	var stations []fencing.Station
-	for host, ladder := range fences {
-		for _, d := range slices.Concat(ladder...) {
+	for host, levels := range fences {
+		for _, d := range slices.Concat(levels...) {
 			if p.Trust[d.Key] == nil {
 				p.Trust[d.Key] = new(fencing.Trust)
 			}
@@ -83,9 +85,8 @@ func NewReadings(fences map[haven.HostID][][]Device) *Readings {
 	return p
 }
 
-// Booted drops what was read before a new boot registered. It was about the old
-// one: an off proves nothing about the new boot, and its life is no sign that
-// the BMC lied.
+// Booted drops the readings of a host's previous boot when a new boot registers. An old off proves nothing
+// about the new boot, and the new boot's activity does not show that the BMC was wrong.
 func (p *Readings) Booted(host haven.HostID, id haven.BootID, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -101,9 +102,8 @@ func (p *Readings) Booted(host haven.HostID, id haven.BootID, now time.Time) {
 	}
 }
 
-// Unread says, once for each new boot, that the host's power is to be read: the
-// next background reading may be a minute away, and a BMC that said on while
-// the host lives is one to trust.
+// Unread returns true once per new boot, to request a power reading. The next background reading may be a
+// minute away, and a BMC becomes trusted by reporting on while the host is alive.
 func (p *Readings) Unread(host haven.HostID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -122,11 +122,11 @@ func (p *Readings) Add(host haven.HostID, key string, r fencing.Reading) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if r.Start.Before(p.boots[host].since) {
-		return // see booted
+		return // see Booted
 	}
 	if p.storage[key] {
-		// Its on shows that it is the host's; its off is no proof that the host is off,
-		// and no lie about one that lives on.
+		// On shows that the device belongs to the host. Off neither proves that the host is off, nor is it wrong
+		// if the host stays alive.
 		if t := p.Trust[key]; t != nil && r.State == haven.PowerOn {
 			t.Read(r)
 		}
@@ -139,36 +139,35 @@ func (p *Readings) Add(host haven.HostID, key string, r fencing.Reading) {
 	if over := len(p.readings[host]) - MaxReadings; over > 0 {
 		p.readings[host] = slices.Clone(p.readings[host][over:])
 	}
-	// One power supply of two that is off, while the host lives, is no lie.
-	if t := p.Trust[key]; t != nil && (r.State != haven.PowerOff || p.MaybeOffTogether(p.readings[host], own)) {
+	// One of two power supplies can correctly be off while the host is alive.
+	if t := p.Trust[key]; t != nil && (r.State != haven.PowerOff || p.maybeOffTogether(p.readings[host], own)) {
 		t.Read(r)
 	}
 }
 
-// Alive tells all devices of a host that it showed life. Signs come on several
-// paths; an older one than was told already is no news.
+// Alive records a sign of life for all devices of a host. Signs arrive on several paths; one that is older
+// than the latest is ignored.
 func (p *Readings) Alive(host haven.HostID, keys []string, boot haven.BootID, at time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(keys) == 0 || !at.After(p.lived[host]) {
+	if len(keys) == 0 || !at.After(p.lastAlive[host]) {
 		return
 	}
-	p.lived[host] = at
+	p.lastAlive[host] = at
 	for _, key := range keys {
 		p.Trust[key].Alive(boot, at)
 	}
 }
 
-// LastLife is when a host's own report or beat showed life last; zero for never.
+// LastLife returns when a report or heartbeat last showed the host alive, or zero.
 func (p *Readings) LastLife(host haven.HostID) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.lived[host]
+	return p.lastAlive[host]
 }
 
-// Record tells a host's first device what the ledger knows of it. When an
-// operator cleared a distrust since the last time, what this agent holds against
-// the host's devices is dropped.
+// Record passes the ledger's GUID to a host's first device. If an operator has cleared a distrust since
+// the last call, this agent's own distrust of the host's devices is dropped too.
 func (p *Readings) Record(host haven.HostID, keys []string, trust ledger.PowerTrust) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -183,8 +182,8 @@ func (p *Readings) Record(host haven.HostID, keys []string, trust ledger.PowerTr
 	}
 }
 
-// Learned returns what is worth recording about a host's BMC: the GUID of its
-// first device, and why any of its devices is distrusted.
+// Learned returns what the ledger should record about a host's devices: the GUID of the first, and why any
+// of them is distrusted.
 func (p *Readings) Learned(keys []string) (guid fencing.GUID, distrust string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -199,7 +198,8 @@ func (p *Readings) Learned(keys []string) (guid fencing.GUID, distrust string) {
 	return guid, distrust
 }
 
-// Trusted says whether an off of the device, first read then, may be a proof.
+// Trusted reports whether an off from the device, starting with the reading first, can be a proof, and
+// why.
 func (p *Readings) Trusted(key string, first fencing.Reading, ledgerDistrust string) (bool, string) {
 	if ledgerDistrust != "" {
 		return false, ledgerDistrust
@@ -211,13 +211,13 @@ func (p *Readings) Trusted(key string, first fencing.Reading, ledgerDistrust str
 		return false, "the device is not configured"
 	}
 	if p.completes[key] && p.shared[key] == "" {
-		return true, "its off command must run to its end" // Its status cannot vouch for it.
+		return true, "its off command must run to its end" // Its status cannot verify it.
 	}
 	return t.Judge(first.Start, first.GUID)
 }
 
-// Verifies says whether an off that a device of the host said now, as the board
-// that it was last, would be trusted.
+// Verifies reports whether an off from the device would be trusted now, assuming the GUID of its last
+// reading.
 func (p *Readings) Verifies(host haven.HostID, key, ledgerDistrust string, now time.Time) (bool, string) {
 	next := fencing.Reading{Start: now}
 	p.mu.Lock()
@@ -230,8 +230,10 @@ func (p *Readings) Verifies(host haven.HostID, key, ledgerDistrust string, now t
 	return p.Trusted(key, next, ledgerDistrust)
 }
 
-// AppendReadings renders the readings of one host, oldest first.
-func (p *Readings) AppendReadings(out []detector.PowerReading, host, by haven.HostID, since time.Time, ledger ledger.PowerTrust, at func(time.Time) time.Duration) []detector.PowerReading {
+// AppendReadings appends a host's readings to out in the detector's format, oldest first.
+func (p *Readings) AppendReadings(
+	out []detector.PowerReading, host, by haven.HostID, since time.Time, ledger ledger.PowerTrust, at func(time.Time) time.Duration,
+) []detector.PowerReading {
 	p.mu.Lock()
 	all := p.readings[host] // More are appended, and none is ever changed.
 	p.mu.Unlock()
@@ -257,8 +259,8 @@ func (p *Readings) AppendReadings(out []detector.PowerReading, host, by haven.Ho
 			first = &r.Reading
 		}
 		d.Trusted, d.Why = p.Trusted(r.Device, *first, ledger.Doubted())
-		if d.Trusted && off && len(p.mates[r.Device]) > 0 {
-			d.Trusted, d.Why = p.withMates(all, *r, ledger.Doubted())
+		if d.Trusted && off && len(p.levelPeers[r.Device]) > 0 {
+			d.Trusted, d.Why = p.withLevelPeers(all, *r, ledger.Doubted())
 		}
 		if d.Trusted && off {
 			if err := p.crossCheck(host, r.Device); err != nil {
@@ -276,8 +278,8 @@ func (p *Readings) AppendReadings(out []detector.PowerReading, host, by haven.Ho
 // allDevices lists the devices of all hosts.
 func (pw *Devices) allDevices() []Device {
 	var all []Device
-	for _, ladder := range pw.Levels {
-		all = append(all, slices.Concat(ladder...)...)
+	for _, levels := range pw.Levels {
+		all = append(all, slices.Concat(levels...)...)
 	}
 	return all
 }
@@ -303,7 +305,7 @@ func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
 	}
 }
 
-// readOnce reads one device and records the result, also that it gave none.
+// readOnce reads one device and records the result or the failure.
 func (pw *Devices) readOnce(ctx context.Context, host haven.HostID, d Device, driver fencing.Driver) error {
 	limited, cancel := context.WithTimeout(ctx, d.SessionLimit())
 	defer cancel()
@@ -313,7 +315,7 @@ func (pw *Devices) readOnce(ctx context.Context, host haven.HostID, d Device, dr
 	switch {
 	case err == nil:
 		pw.Readings.Add(host, d.Key, r)
-	case ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt): // It was not really asked.
+	case ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt): // Cancelled or preempted: not the device's fault.
 	case d.Chassis && (errors.Is(err, fencing.ErrBusy) || errors.Is(err, fencing.ErrNoState)) && pw.Readings.staysPatient(host, d.Key, start):
 		return fmt.Errorf("%w; %w", err, errBusyForNow)
 	default:
@@ -329,6 +331,7 @@ type hostDevice struct {
 	key  string
 }
 
+// Begin marks a reading of a device as in progress. It returns false if one already is.
 func (p *Readings) Begin(host haven.HostID, key string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -339,14 +342,15 @@ func (p *Readings) Begin(host haven.HostID, key string) bool {
 	return true
 }
 
+// End marks the reading as finished.
 func (p *Readings) End(host haven.HostID, key string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.reading, hostDevice{host, key})
 }
 
-// RunTests looks at every device now and then while this agent votes, so
-// that a new master knows already whom to trust.
+// RunTests tests every device periodically while this agent is a voter, so that a new master already knows
+// which devices to trust.
 func (pw *Devices) RunTests(ctx context.Context) {
 	policy := fencing.DefaultTestPolicy()
 	policy.Spread = 2 * time.Second
@@ -363,8 +367,8 @@ func (pw *Devices) RunTests(ctx context.Context) {
 				return nil
 			}
 			var all []fencing.Device
-			for host, ladder := range pw.Levels {
-				for _, d := range slices.Concat(ladder...) {
+			for host, levels := range pw.Levels {
+				for _, d := range slices.Concat(levels...) {
 					all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: pw.Readings.Gate.Read(d.Key, d.Driver)})
 				}
 			}
@@ -377,7 +381,7 @@ func (pw *Devices) RunTests(ctx context.Context) {
 	}
 }
 
-// SaysOff says whether the latest reading of any device of a host is off.
+// SaysOff reports whether the latest reading of any of a host's devices is off.
 func (p *Readings) SaysOff(host haven.HostID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -393,7 +397,7 @@ func (p *Readings) SaysOff(host haven.HostID) bool {
 	return false
 }
 
-// Retest has all fence devices tested again soon, because a password may have changed.
+// Retest triggers an early test of all fence devices, because a password may have changed.
 func (pw *Devices) Retest() {
 	select {
 	case pw.Reloaded <- struct{}{}:

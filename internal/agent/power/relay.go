@@ -15,54 +15,55 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// A master may have no way to the boards: a witness in another building, or a
-// host whose link to their network broke. Then another agent reads and commands
-// them for it. The delegate lends its network and nothing else: the readings are
-// judged here, and right before a power command leaves it asks back whether the
-// permit still holds.
+// A master may be unable to reach the BMCs: it may be a witness in another building, or its link to their
+// network may be down. Another agent, the delegate, then reads and commands them. The delegate only
+// provides network access. The master evaluates the readings, and the delegate checks the permit with the
+// master right before it sends a power command.
 
-// Relays is what this agent knows of ways to boards through others.
+// Relays holds the route to each device and the permits issued to delegates.
 type Relays struct {
 	mu      sync.Mutex
-	ways    map[string]*Route // by device key
-	permits map[string]lent   // by a name that nobody can guess
+	routes  map[string]*Route       // by device key
+	permits map[string]issuedPermit // by a random token
 }
 
-// Route is how a device was reached the last time.
+// Route is how a device is to be reached next.
 type Route struct {
-	Far  bool // through a delegate
-	Last haven.HostID
-	Turn int // counts delegates that could not
+	Far  bool         // through a delegate
+	Last haven.HostID // the delegate that last reached it
+	Turn int          // counts failed attempts through delegates
 }
 
-// lent is a permit that one delegate may ask for.
-type lent struct {
+// issuedPermit is a permit that only one delegate may check.
+type issuedPermit struct {
 	to     haven.HostID
 	permit fencing.Permit
 }
 
+// NewRelays returns relays that try each device directly first.
 func NewRelays() *Relays {
-	return &Relays{ways: map[string]*Route{}, permits: map[string]lent{}}
+	return &Relays{routes: map[string]*Route{}, permits: map[string]issuedPermit{}}
 }
 
+// Way returns the current route to a device.
 func (r *Relays) Way(key string) Route {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if w := r.ways[key]; w != nil {
+	if w := r.routes[key]; w != nil {
 		return *w
 	}
 	return Route{}
 }
 
-// Tried notes how a device was tried. A way that did not reach it makes room for
-// the other one; any answer, also a refusal, shows that the way is open.
+// Tried records an attempt; delegate is empty for a direct one. A failure switches to the other route. Any
+// answer, even a refusal, counts as reached.
 func (r *Relays) Tried(key string, delegate haven.HostID, reached bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := r.ways[key]
+	w := r.routes[key]
 	if w == nil {
 		w = &Route{}
-		r.ways[key] = w
+		r.routes[key] = w
 	}
 	far := delegate != ""
 	w.Far = far == reached
@@ -75,12 +76,12 @@ func (r *Relays) Tried(key string, delegate haven.HostID, reached bool) {
 	}
 }
 
-// Lend makes a permit that a delegate can ask for until it is taken back.
+// Lend registers a permit that one delegate can check under the returned name, until back is called.
 func (r *Relays) Lend(to haven.HostID, p fencing.Permit) (name string, back func()) {
 	name = rand.Text()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.permits[name] = lent{to, p}
+	r.permits[name] = issuedPermit{to, p}
 	return name, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -95,22 +96,21 @@ func (r *Relays) permit(name string, from haven.HostID) (fencing.Permit, bool) {
 	return l.permit, ok && l.to == from
 }
 
-// Relayed is a fence device with both ways to it: the agent's own and the one
-// through a delegate. Each call takes the way that worked last. When that is
-// closed at once the other one is tried in the same call, else in the next:
-// a slow board needs the whole time of a session.
+// Relayed is a driver that reaches a device directly or through a delegate. Each call uses the route that
+// worked last. If that fails quickly, the same call tries the other route. Otherwise the next call does,
+// because a slow BMC needs the whole session time.
 type Relayed struct {
 	Pw   *Devices
 	Host haven.HostID
 	Dev  Device
 }
 
-// ThroughOthers gives devices their second way. One whose off must complete gets none: a
-// delegate of an older version would report success too early.
+// ThroughOthers returns the devices with Relayed drivers. A device whose off must complete keeps its own
+// driver: a delegate of an older version would report success too early.
 func (pw *Devices) ThroughOthers(all map[haven.HostID][][]Device) map[haven.HostID][][]Device {
 	out := make(map[haven.HostID][][]Device, len(all))
-	for host, ladder := range all {
-		for _, level := range ladder {
+	for host, levels := range all {
+		for _, level := range levels {
 			level = slices.Clone(level)
 			for i, dev := range level {
 				if dev.Completion == 0 {
@@ -123,14 +123,15 @@ func (pw *Devices) ThroughOthers(all map[haven.HostID][][]Device) map[haven.Host
 	return out
 }
 
+// Power reads the power state.
 func (r Relayed) Power(ctx context.Context) (fencing.Reading, error) {
 	reading := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
 	err := r.do(ctx, func(ctx context.Context) (err error) {
 		reading, err = r.Dev.Driver.Power(ctx)
 		return err
 	}, func(ctx context.Context, delegate haven.HostID) error {
-		// The delegate's clock means nothing here. The state was true at some
-		// moment between the question and the answer.
+		// The delegate's clock is not comparable with ours. The state was true at some moment between the request
+		// and the answer.
 		reading = fencing.Reading{State: haven.PowerUnknown, Start: time.Now(), Via: delegate}
 		answer, err := r.Ask(ctx, delegate, peer.PowerRequest{})
 		reading.Finish = time.Now()
@@ -146,6 +147,7 @@ func (r Relayed) Power(ctx context.Context) (fencing.Reading, error) {
 	return reading, err
 }
 
+// Set sends a power command.
 func (r Relayed) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
 	return r.do(ctx, func(ctx context.Context) error {
 		return r.Dev.Driver.Set(ctx, action, permit)
@@ -154,7 +156,7 @@ func (r Relayed) Set(ctx context.Context, action haven.FenceAction, permit fenci
 	})
 }
 
-// Light times the device's light or puts it out.
+// Light turns the identify light on for length, or off if length is zero.
 func (r Relayed) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	return r.do(ctx, func(ctx context.Context) error {
 		return fencing.Light(ctx, r.Dev.Driver, length, permit)
@@ -164,7 +166,7 @@ func (r Relayed) Light(ctx context.Context, length time.Duration, permit fencing
 	})
 }
 
-// Order has a delegate send one command.
+// Order sends one command through a delegate.
 func (r Relayed) Order(ctx context.Context, delegate haven.HostID, q peer.PowerRequest, permit fencing.Permit) error {
 	if err := permit.Check(ctx); err != nil {
 		return err
@@ -176,6 +178,7 @@ func (r Relayed) Order(ctx context.Context, delegate haven.HostID, q peer.PowerR
 	return err
 }
 
+// Identity reads the device's GUID.
 func (r Relayed) Identity(ctx context.Context) (id fencing.GUID, err error) {
 	err = r.do(ctx, func(ctx context.Context) error {
 		id, err = r.Dev.Driver.Identity(ctx)
@@ -188,8 +191,7 @@ func (r Relayed) Identity(ctx context.Context) (id fencing.GUID, err error) {
 	return id, err
 }
 
-// Examine asks the driver, if it has an answer, on this agent's own way: through
-// another one nothing is known.
+// Examine runs the driver's extra checks, if it has any. They cannot run through a delegate.
 func (r Relayed) Examine(ctx context.Context) error {
 	if r.Pw.Relays.Way(r.Dev.Key).Far {
 		return fmt.Errorf("%w: it is out of this agent's own reach", fencing.ErrUnreachable)
@@ -197,12 +199,12 @@ func (r Relayed) Examine(ctx context.Context) error {
 	return ExamineDriver(ctx, r.Dev.Driver)
 }
 
-// do takes the way that worked last, and the other one if that is closed at once.
-func (r Relayed) do(ctx context.Context, near func(context.Context) error, far func(context.Context, haven.HostID) error) error {
+// do uses the route that worked last, and the other one if that fails quickly.
+func (r Relayed) do(ctx context.Context, direct func(context.Context) error, relayed func(context.Context, haven.HostID) error) error {
 	began := time.Now()
-	patience := time.Second
+	retryWithin := time.Second
 	if end, ok := ctx.Deadline(); ok {
-		patience = time.Until(end) / 4
+		retryWithin = time.Until(end) / 4
 	}
 	var err, first error
 	for range 2 {
@@ -212,20 +214,20 @@ func (r Relayed) do(ctx context.Context, near func(context.Context) error, far f
 			delegate = r.Pw.Delegate(r.Host, w)
 		}
 		if delegate != "" {
-			err = far(ctx, delegate)
+			err = relayed(ctx, delegate)
 		} else {
-			err = near(ctx)
+			err = direct(ctx)
 		}
 		if errors.Is(ctx.Err(), context.Canceled) {
-			return err // It was broken off, which tells nothing of the way.
+			return err // Cancellation is no evidence about the route.
 		}
 		if errors.Is(err, fencing.ErrNotPermitted) && first != nil {
-			// A refusal would say that nothing went out, and nobody knows.
+			// ErrNotPermitted would claim that nothing was sent, but the first attempt may have arrived.
 			return fmt.Errorf("%w; and no permission to send it on another way: %s", first, err.Error())
 		}
-		closed := errors.Is(err, fencing.ErrUnreachable)
-		r.Pw.Relays.Tried(r.Dev.Key, delegate, !closed)
-		if !closed || ctx.Err() != nil || time.Since(began) > patience || r.Pw.Delegate(r.Host, w) == "" {
+		unreachable := errors.Is(err, fencing.ErrUnreachable)
+		r.Pw.Relays.Tried(r.Dev.Key, delegate, !unreachable)
+		if !unreachable || ctx.Err() != nil || time.Since(began) > retryWithin || r.Pw.Delegate(r.Host, w) == "" {
 			return err
 		}
 		first = err
@@ -233,8 +235,8 @@ func (r Relayed) do(ctx context.Context, near func(context.Context) error, far f
 	return err
 }
 
-// Delegate chooses who may be asked to reach a host's device: the one that could
-// the last time, else the next in turn.
+// Delegate chooses the agent that relays to a host's device: the one that succeeded last, otherwise the
+// next in turn. It returns an empty ID if there is none.
 func (pw *Devices) Delegate(subject haven.HostID, w Route) haven.HostID {
 	live := pw.d.Consensus.LiveHosts()
 	if pw.d.Consensus.IsMaster() {
@@ -256,8 +258,8 @@ func (pw *Devices) Delegate(subject haven.HostID, w Route) haven.HostID {
 	return able[w.Turn%len(able)]
 }
 
-// Ask has a delegate do one thing with the device. What goes wrong on the way to
-// the delegate leaves open what became of it, as with the device itself.
+// Ask sends one request to a delegate. If the delegate cannot be reached, the outcome is unknown, as it is
+// with an unreachable device.
 func (r Relayed) Ask(ctx context.Context, delegate haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
 	q.Host, q.Device, q.Term = r.Host, r.Dev.Key, r.Pw.d.Consensus.Term()
 	q.Limit = client.MillisOf(r.Dev.SessionLimit())
@@ -274,9 +276,9 @@ func (r Relayed) Ask(ctx context.Context, delegate haven.HostID, q peer.PowerReq
 	return answer, nil
 }
 
-// relayError is a driver's error that came over the wire.
+// relayError is a driver error that a delegate returned.
 type relayError struct {
-	is   error // nil for one of no kind: the state is unknown
+	is   error // nil if unclassified: the state is unknown
 	text string
 }
 
@@ -284,9 +286,9 @@ func (e *relayError) Error() string { return e.text }
 
 func (e *relayError) Unwrap() error { return e.is }
 
-// ServePower reaches a fence device for another agent.
+// ServePower reads or commands a fence device on behalf of another agent.
 func (pw *Devices) ServePower(ctx context.Context, from haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
-	dev, ok := pw.ownDevice(q.Host, q.Device)
+	dev, ok := pw.directDevice(q.Host, q.Device)
 	switch {
 	case !ok:
 		return peer.PowerAnswer{}, fmt.Errorf("device %s of %s: %w", q.Device, q.Host, haven.ErrNotFound)
@@ -317,7 +319,7 @@ func (pw *Devices) ServePower(ctx context.Context, from haven.HostID, q peer.Pow
 	return answer, nil
 }
 
-// setFor sends a power command for the master, who is asked again right before.
+// setFor sends a power command for the master, and checks the permit with it right before.
 func (pw *Devices) setFor(ctx context.Context, from haven.HostID, dev Device, q peer.PowerRequest) error {
 	if q.Action != haven.ActionOff && q.Action != haven.ActionOn && q.Action != haven.ActionBlink {
 		return fmt.Errorf("%w: action %q", fencing.ErrUnsupported, q.Action)
@@ -345,9 +347,9 @@ func (pw *Devices) setFor(ctx context.Context, from haven.HostID, dev Device, q 
 	return driver.Set(ctx, q.Action, permit)
 }
 
-// PermitOf asks the master whether the command may leave. It verifies that it leads
-// while it answers: an answer that took longer than a lease is none any more, and is
-// asked for again (P3).
+// PermitOf returns a permit that asks the master whether the command may be sent. The master verifies its
+// leadership as it answers. An answer that took longer than a lease is stale, and the request is repeated
+// (P3).
 func (pw *Devices) PermitOf(master haven.HostID, name string) fencing.Permit {
 	return func(ctx context.Context) error {
 		for ctx.Err() == nil {
@@ -371,7 +373,7 @@ func failedPower(err error) peer.PowerAnswer {
 	return peer.PowerAnswer{Failed: string(fencing.FailureOf(err)), Detail: err.Error()}
 }
 
-// ServePermit tells a delegate whether a power command may still leave.
+// ServePermit answers a delegate that asks whether a power command may still be sent.
 func (pw *Devices) ServePermit(ctx context.Context, from haven.HostID, q peer.PermitRequest) (peer.PermitAnswer, error) {
 	permit, ok := pw.Relays.permit(q.Permit, from)
 	if !ok {
@@ -383,8 +385,8 @@ func (pw *Devices) ServePermit(ctx context.Context, from haven.HostID, q peer.Pe
 	return peer.PermitAnswer{Stands: true}, nil
 }
 
-// ownDevice finds a device with this agent's own way to it.
-func (pw *Devices) ownDevice(host haven.HostID, key string) (Device, bool) {
+// directDevice returns a device with its direct driver.
+func (pw *Devices) directDevice(host haven.HostID, key string) (Device, bool) {
 	for _, dev := range slices.Concat(pw.Direct[host]...) {
 		if dev.Key == key {
 			return dev, true

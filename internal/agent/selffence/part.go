@@ -29,8 +29,8 @@ type Deps struct {
 	Host       haven.HostID
 	Log        *slog.Logger
 	Metrics    *prom.Metrics
-	Reset      func() error
-	Watchdog   *Watchdog
+	Reset      func() error // resets the machine at once; optional
+	Watchdog   *Watchdog    // optional
 
 	Evidence *evidence.Store
 	Executor *vmrestart.Executor
@@ -42,7 +42,7 @@ type Deps struct {
 	Heartbeats *heartbeat.Stores
 	Notices    *notices.Sender
 
-	// These come from parts that are built later. They are called only once all parts exist.
+	// ReportSoon triggers an early report to the master. It is called only once all parts exist.
 	ReportSoon func()
 }
 
@@ -56,6 +56,5 @@ type Guard struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Guard {
-	p := &Guard{d: &d}
-	return p
+	return &Guard{d: &d}
 }

@@ -15,37 +15,39 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// The pace of a host that looks for pills, and its bounds.
+// Timings of poison pills.
 const (
 	PillInterval = 500 * time.Millisecond
-	// PillAskTimeout bounds one question to a master: several fit into the patience.
+	// PillAskTimeout bounds one request to the master. Several fit into the time that a host waits for an
+	// answer.
 	PillAskTimeout = time.Second
-	// PillAskedFor is how long a host has to ask, and not to be heard otherwise, before
-	// a master says yes: some reports, and less than the host's own patience.
+	// PillAskedFor is how long a host must ask about a pill, without being heard otherwise, before the master
+	// confirms it. It spans several reports, and is less than the host waits for an answer.
 	PillAskedFor = 3 * time.Second
-	// ResetAgain is after how long a reset that did not happen is tried again.
+	// ResetAgain is the delay before a failed reset is retried.
 	ResetAgain = 5 * time.Second
 )
 
-// Pills is what this host needs to obey poison pills.
+// Pills is the state that this host needs to obey poison pills.
 type Pills struct {
 	keys    pillKeys
 	resets  atomic.Bool // this host obeys a pill now
 	answers chan pill.Answer
 }
 
-// pillKeys make and know the seals of pills.
+// pillKeys holds the keys that seal and verify pills.
 type pillKeys struct {
 	mu   sync.Mutex
 	keys [][]byte // the first one seals
 }
 
+// NewPills derives the pill keys from the cluster's gossip keys.
 func NewPills(cluster string, secrets []cluster.Key) (*Pills, error) {
 	p := &Pills{answers: make(chan pill.Answer, 8)}
 	return p, p.keys.set(cluster, secrets)
 }
 
-// set takes the gossip keys: every agent has them, and nobody else.
+// set derives the keys from the gossip keys, which only agents have.
 func (k *pillKeys) set(cluster string, secrets []cluster.Key) error {
 	var keys [][]byte
 	for _, s := range secrets {
@@ -67,13 +69,13 @@ func (k *pillKeys) all() [][]byte {
 	return k.keys
 }
 
-// Resetting says whether this host obeys a pill now. It shows no life any more on
-// purpose: a watchdog is not petted.
+// Resetting reports whether this host is obeying a pill. It then deliberately stops petting its watchdog.
 func (gd *Guard) Resetting() bool { return gd.Pills.resets.Load() }
 
-// ErrResetting is why a watchdog is not petted by a host that obeys a pill.
+// ErrResetting is returned instead of petting the watchdog while the host obeys a pill.
 var ErrResetting = errors.New("this host obeys a poison pill and resets itself")
 
+// SetResetting records whether this host is obeying a pill.
 func (gd *Guard) SetResetting(now bool) {
 	gd.Pills.resets.Store(now)
 	if gd.Watchdog != nil {
@@ -81,17 +83,17 @@ func (gd *Guard) SetResetting(now bool) {
 	}
 }
 
-// ObeysPills says whether a host is configured to.
+// ObeysPills reports whether a host is configured to obey poison pills.
 func (gd *Guard) ObeysPills(id haven.HostID) bool {
 	h, ok := gd.d.Config.Host(id)
 	return ok && h.Fencing.PoisonPill
 }
 
-// RunPills looks into this host's mailboxes, until ctx ends.
+// RunPills polls this host's mailboxes until ctx ends.
 func (gd *Guard) RunPills(ctx context.Context) {
 	w := PillWatch{Gd: gd, machine: pill.New(pill.Config{
 		Boot: gd.d.Boot, Enabled: gd.ObeysPills(gd.d.Host),
-		// A slow store is read every so often only.
+		// A slow store is read less often.
 		Fresh: max(pill.DefaultFresh, 2*(gd.d.Config.Heartbeat.Interval+gd.d.Config.Heartbeat.IOTimeout)),
 		Gap:   2 * PillInterval,
 	})}
@@ -102,36 +104,36 @@ func (gd *Guard) RunPills(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			w.look(ctx, time.Now())
+			w.poll(ctx, time.Now())
 		}
 	}
 }
 
-// PillWatch is the loop's own memory.
+// PillWatch is the state of the RunPills loop.
 type PillWatch struct {
-	Gd      *Guard
-	machine *pill.Machine
-	asking  atomic.Bool
-	ending  atomic.Bool // a reset is under way
-	ended   time.Time   // when the last one was begun
-	told    map[pill.Ignored]bool
-	looked  time.Time     // when it last looked
-	boot    time.Duration // the same, by the clock that goes on in a suspension
+	Gd        *Guard
+	machine   *pill.Machine
+	asking    atomic.Bool
+	resetting atomic.Bool // a reset is under way
+	resetAt   time.Time   // when the last reset started
+	logged    map[pill.Ignored]bool
+	polledAt  time.Time     // time of the last poll
+	boot      time.Duration // the same on the boot-time clock, which runs during suspend
 }
 
-// Slept says whether this machine was suspended since the last look.
+// Slept reports whether this machine was suspended since the last poll.
 func (w *PillWatch) Slept(now time.Time) bool {
 	boot := w.Gd.d.Boottime()
-	asleep := boot - w.boot - now.Sub(w.looked)
-	first := w.looked.IsZero()
-	w.looked, w.boot = now, boot
+	asleep := boot - w.boot - now.Sub(w.polledAt)
+	first := w.polledAt.IsZero()
+	w.polledAt, w.boot = now, boot
 	return !first && asleep > PillInterval
 }
 
-// maxTold bounds what is remembered of what was logged.
-const maxTold = 256
+// maxLogged bounds the set of ignored pills that were already logged.
+const maxLogged = 256
 
-func (w *PillWatch) look(ctx context.Context, now time.Time) {
+func (w *PillWatch) poll(ctx context.Context, now time.Time) {
 	in := w.input()
 	in.Slept = w.Slept(now)
 	out := w.machine.Step(now, in)
@@ -147,16 +149,15 @@ func (w *PillWatch) look(ctx context.Context, now time.Time) {
 	}
 }
 
-// ignored tells once of each pill that is not obeyed. Most of them are what a master
-// left before this host was powered off.
+// ignored logs each ignored pill once. Most were left by a master before this host was powered off.
 func (w *PillWatch) ignored(i pill.Ignored) {
-	if w.told[i] {
+	if w.logged[i] {
 		return
 	}
-	if w.told == nil || len(w.told) >= maxTold {
-		w.told = map[pill.Ignored]bool{}
+	if w.logged == nil || len(w.logged) >= maxLogged {
+		w.logged = map[pill.Ignored]bool{}
 	}
-	w.told[i] = true
+	w.logged[i] = true
 	w.Gd.d.Log.Warn("a poison pill is not obeyed", "why", i.Why, "store", i.Store,
 		"incident", i.Pill.Incident, "attempt", i.Pill.Attempt, "term", i.Pill.Term.String(), "by", i.Pill.By)
 }
@@ -182,13 +183,14 @@ func (w *PillWatch) input() pill.Input {
 	}
 }
 
-// ask asks the master, one question at a time.
+// ask asks the master to confirm a pill. At most one request is in flight.
 func (w *PillWatch) ask(ctx context.Context, p storagebeat.Pill) {
 	if !w.asking.CompareAndSwap(false, true) {
 		return
 	}
 	gd := w.Gd
-	gd.d.Throttle.Warn(ctx, gd.d.Log, "pill/ask", "a poison pill for this host was found; a master is asked", "incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By)
+	gd.d.Throttle.Warn(ctx, gd.d.Log, "pill/ask", "a poison pill for this host was found; a master is asked",
+		"incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By)
 	gd.d.Tasks.Go(func() {
 		defer w.asking.Store(false)
 		ctx, cancel := context.WithTimeout(ctx, PillAskTimeout)
@@ -205,7 +207,7 @@ func (w *PillWatch) ask(ctx context.Context, p storagebeat.Pill) {
 		case gd.Pills.answers <- pill.Answer{
 			Name: pill.Name{Incident: p.Incident, Attempt: p.Attempt, Term: p.Term}, Stands: ans.Stands, Why: ans.Why,
 		}:
-		default: // The loop stands still; it asks again.
+		default: // The loop is stalled; it will ask again.
 		}
 	})
 }
@@ -223,18 +225,17 @@ func (gd *Guard) askAboutPill(ctx context.Context, p storagebeat.Pill) (ans peer
 	return ans, err
 }
 
-// obey says a last word and resets the machine. From here on nothing is waited for
-// that may hang.
+// obey writes a final heartbeat and resets the machine. It waits for nothing that can hang.
 func (w *PillWatch) obey(now time.Time, p storagebeat.Pill, why string) {
-	if !w.ended.IsZero() && now.Sub(w.ended) < ResetAgain || !w.ending.CompareAndSwap(false, true) {
+	if !w.resetAt.IsZero() && now.Sub(w.resetAt) < ResetAgain || !w.resetting.CompareAndSwap(false, true) {
 		return
 	}
-	w.ended = now
+	w.resetAt = now
 	gd := w.Gd
 	gd.d.Log.Error("a poison pill is obeyed: this machine is reset now", "why", why,
 		"incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By, "boot", p.Boot)
 	gd.d.Tasks.Go(func() {
-		defer w.ending.Store(false)
+		defer w.resetting.Store(false)
 		gd.d.Heartbeats.WriteFinal(now)
 		if gd.d.Reset == nil {
 			gd.d.Log.Error("this agent has no means to reset the machine; an armed watchdog does it")

@@ -16,18 +16,18 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Watchdog is this host's watchdog device, and on which terms it is armed.
+// Watchdog gives access to this host's watchdog device and its settings.
 type Watchdog struct {
-	// Terms are nil when none is configured. Then it is only disarmed, if an earlier
-	// process of this boot left it armed.
+	// Terms is nil if no watchdog is configured. The device is then only disarmed, if an earlier process of
+	// this boot left it armed.
 	Terms *watchdog.Terms
 	// Open opens a device, which starts or pets it.
 	Open func(device string, takeOver bool) (WatchdogDevice, error)
-	// Left is what an earlier process of this boot left, and Save keeps what this one
-	// leaves; it is called by one goroutine.
+	// Left is the record that an earlier process of this boot left. Save stores this process's record, and is
+	// called from one goroutine.
 	Left watchdog.Record
 	Save func(watchdog.Record) error
-	// Self names this process; Gone says whether another one has ended.
+	// Self identifies this process. Gone reports whether another process has exited.
 	Self watchdog.Record
 	Gone func(pid int, started uint64) bool
 }
@@ -37,29 +37,29 @@ type WatchdogDevice interface {
 	SetTimeout(t time.Duration) (time.Duration, error)
 	Timeout() (time.Duration, error)
 	Pet() error
-	// MagicClose stops it, Close leaves it running.
+	// MagicClose disarms the device; Close leaves it armed.
 	MagicClose() error
 	Close() error
 }
 
-// Keeper keeps the watchdog. One goroutine, which waits for nothing but its turn,
-// pets it; another one keeps the record and tells people. The methods of a nil dog
-// are those of a host without one.
+// Keeper runs the watchdog. One goroutine pets the device and does nothing else that can block. Another
+// saves the record and sends notifications. Heard, Declared, InHeartbeat, Disarm and Disarmed accept a nil
+// Keeper, which means that the host has no watchdog.
 type Keeper struct {
 	d        Watchdog
 	host     haven.HostID
 	boottime func() time.Duration
 	keeper   *watchdog.Keeper
 
-	wake   chan struct{} // something came in
-	news   chan struct{} // there is a new output
-	told   func()        // what reports say is new
-	Device WatchdogDevice
+	wake       chan struct{} // there is new input
+	output     chan struct{} // there is a new output
+	reportSoon func()        // called when the result of Declared changes
+	Device     WatchdogDevice
 
 	Out atomic.Pointer[watchdog.Output]
-	// stepped is when that was, by the boot-time clock.
+	// stepped is when Out was last set, on the boot-time clock.
 	stepped atomic.Int64
-	// held is set while this host resets itself: then it is to end, be it by the dog.
+	// held is set while this host resets itself. Petting stops, so that the watchdog fires if the reset fails.
 	held atomic.Bool
 
 	mu      sync.Mutex
@@ -67,25 +67,25 @@ type Keeper struct {
 	changed chan struct{} // closed at each new output
 }
 
-// maxWatchdogNews bounds what may wait for the petting goroutine: what is left out
-// is life that was not shown.
-const maxWatchdogNews = 256
+// maxQueuedInput bounds the input queued for the petting goroutine. Dropped entries only mean fewer signs
+// of life.
+const maxQueuedInput = 256
 
-func newWatchdog(d *Watchdog, host haven.HostID, boottime func() time.Duration, told func()) *Keeper {
+func newWatchdog(d *Watchdog, host haven.HostID, boottime func() time.Duration, reportSoon func()) *Keeper {
 	if d == nil {
 		return nil
 	}
 	k := &Keeper{
-		d: *d, host: host, boottime: boottime, told: told, keeper: watchdog.NewKeeper(boottime(), d.Terms, d.Self, d.Left),
-		wake: make(chan struct{}, 1), news: make(chan struct{}, 1), changed: make(chan struct{}),
+		d: *d, host: host, boottime: boottime, reportSoon: reportSoon, keeper: watchdog.NewKeeper(boottime(), d.Terms, d.Self, d.Left),
+		wake: make(chan struct{}, 1), output: make(chan struct{}, 1), changed: make(chan struct{}),
 	}
 	k.publish(k.keeper.Step(boottime(), watchdog.Input{}))
 	return k
 }
 
-// RunWatchdog keeps the watchdog until the returned function is called, which waits
-// for the end. An agent that takes its time to end is still petted, while the last
-// life is young enough: its host must not be reset for that (P4).
+// RunWatchdog runs the watchdog until end is called, which waits for it to stop. Petting continues during
+// a slow shutdown while the last sign of life is recent enough: a slow shutdown must not reset the host
+// (P4).
 func (gd *Guard) RunWatchdog(ctx context.Context) (end func()) {
 	if gd.Watchdog == nil {
 		return func() {}
@@ -93,19 +93,19 @@ func (gd *Guard) RunWatchdog(ctx context.Context) (end func()) {
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var both sync.WaitGroup
 	both.Go(func() { gd.Watchdog.pet(ctx) })
-	both.Go(func() { gd.attendWatchdog(ctx) })
+	both.Go(func() { gd.superviseWatchdog(ctx) })
 	return func() { stop(); both.Wait() }
 }
 
-// give puts something in for the petting goroutine.
-func (k *Keeper) give(put func(in *watchdog.Input)) {
+// update updates the input of the petting goroutine and wakes it.
+func (k *Keeper) update(put func(in *watchdog.Input)) {
 	k.mu.Lock()
 	put(&k.in)
-	if n := len(k.in.Heard); n > maxWatchdogNews {
-		k.in.Heard = k.in.Heard[n-maxWatchdogNews:]
+	if n := len(k.in.Heard); n > maxQueuedInput {
+		k.in.Heard = k.in.Heard[n-maxQueuedInput:]
 	}
-	if n := len(k.in.Wrote); n > maxWatchdogNews {
-		k.in.Wrote = k.in.Wrote[n-maxWatchdogNews:]
+	if n := len(k.in.Wrote); n > maxQueuedInput {
+		k.in.Wrote = k.in.Wrote[n-maxQueuedInput:]
 	}
 	k.mu.Unlock()
 	select {
@@ -130,28 +130,27 @@ func (k *Keeper) publish(out watchdog.Output) {
 	k.changed = make(chan struct{})
 	k.mu.Unlock()
 	select {
-	case k.news <- struct{}{}:
+	case k.output <- struct{}{}:
 	default:
 	}
 	if was != nil && !was.Declare.Equal(out.Declare) {
-		k.told()
+		k.reportSoon()
 	}
 }
 
-// dogStuckAfter is how long one action of the device may take before people are told:
-// the petting goroutine steps every second. A driver may wait for a board.
-const dogStuckAfter = 4 * time.Second
+// stuckAfter is how long a device operation may take before operators are notified. The petting
+// goroutine steps every second, but a driver may wait for a BMC.
+const stuckAfter = 4 * time.Second
 
-// stuck says for how long the device has not come back from what was asked of it; 0
-// while it does.
+// stuck returns how long the current device operation has been blocked, or 0 if it is not.
 func (k *Keeper) stuck() time.Duration {
-	if since := k.boottime() - time.Duration(k.stepped.Load()); since > dogStuckAfter {
+	if since := k.boottime() - time.Duration(k.stepped.Load()); since > stuckAfter {
 		return since
 	}
 	return 0
 }
 
-// pet is the goroutine that has the device.
+// pet is the goroutine that owns the device.
 func (k *Keeper) pet(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -160,7 +159,7 @@ func (k *Keeper) pet(ctx context.Context) {
 	for ctx.Err() == nil || done.Action != watchdog.Nothing {
 		in := k.take()
 		in.Done = done
-		// Before the clock is read: what is gone by then pets no more.
+		// Check before reading the clock: a process that has exited by then cannot pet later.
 		alone = alone || k.d.Left.PID == 0 || k.d.Gone(k.d.Left.PID, k.d.Left.Started)
 		in.Alone = alone
 		now := k.boottime()
@@ -180,18 +179,18 @@ func (k *Keeper) pet(ctx context.Context) {
 		}
 	}
 	if k.Device != nil {
-		_ = k.Device.Close() // it goes on, for the next process
+		_ = k.Device.Close() // stays armed for the next process
 	}
 }
 
-// Act does what a step asked for.
+// Act performs the device operation that a step requested.
 func (k *Keeper) Act(out watchdog.Output) (done watchdog.Done) {
 	done.Action = out.Do
 	switch out.Do {
 	case watchdog.Nothing:
 	case watchdog.Open:
 		if k.Device, done.Err = k.d.Open(out.Device, out.TakeOver); done.Err == nil {
-			done.Timeout, _ = k.Device.Timeout() // 0: what is known stays
+			done.Timeout, _ = k.Device.Timeout() // 0 keeps the known timeout
 		}
 	case watchdog.SetTimeout:
 		done.Timeout, done.Err = k.Device.SetTimeout(out.Timeout)
@@ -206,24 +205,24 @@ func (k *Keeper) Act(out watchdog.Output) (done watchdog.Done) {
 	return done
 }
 
-// Wrote notes a completed beat.
+// Wrote records a completed heartbeat write.
 func (k *Keeper) Wrote(start time.Duration, b storagebeat.Beat) {
-	k.give(func(in *watchdog.Input) {
+	k.update(func(in *watchdog.Input) {
 		in.Wrote = append(in.Wrote, watchdog.Wrote{Store: b.Store.String(), Start: start, Said: b.Watchdog})
 	})
 }
 
-// Heard notes a master's answer to a report. Sent is a time before it was made.
+// Heard records a master's answer to a report. Sent is a time before the report was built.
 func (k *Keeper) Heard(sent time.Duration, asked haven.Watchdog, ack peer.Ack) {
 	if k == nil {
 		return
 	}
-	k.give(func(in *watchdog.Input) {
+	k.update(func(in *watchdog.Input) {
 		in.Heard = append(in.Heard, watchdog.Heard{Sent: sent, Asked: asked, Verified: ack.Verified.Duration(), Holds: ack.Watchdog})
 	})
 }
 
-// Declared is what reports say.
+// Declared returns the watchdog deadline that reports declare.
 func (k *Keeper) Declared() haven.Watchdog {
 	if k == nil {
 		return haven.Watchdog{}
@@ -231,7 +230,7 @@ func (k *Keeper) Declared() haven.Watchdog {
 	return k.Out.Load().Declare
 }
 
-// InHeartbeat is what beats say.
+// InHeartbeat returns the watchdog deadline that heartbeats declare.
 func (k *Keeper) InHeartbeat() time.Duration {
 	if k == nil {
 		return 0
@@ -239,18 +238,19 @@ func (k *Keeper) InHeartbeat() time.Duration {
 	return k.Out.Load().Beat
 }
 
-// Disarm has the device stopped, or takes that back. It does not wait.
+// Disarm requests that the device be disarmed, or cancels the request. It does not block.
 func (k *Keeper) Disarm(wanted bool) {
 	if k != nil {
-		k.give(func(in *watchdog.Input) { in.Disarm = wanted })
+		k.update(func(in *watchdog.Input) { in.Disarm = wanted })
 	}
 }
 
-// disarmLimit is how long a leave waits for the device to be stopped: for a report
-// and its entry in the ledger, or for a beat.
+// disarmLimit is how long a shutdown waits for the disarm, which first needs a report and its ledger
+// entry, or a heartbeat.
 const disarmLimit = 3 * time.Second
 
-// Disarmed waits until the device is stopped. The error says when it fires.
+// Disarmed waits until the device is disarmed. On timeout the error gives the time until the host is
+// reset.
 func (k *Keeper) Disarmed(ctx context.Context) error {
 	if k == nil {
 		return nil
@@ -268,7 +268,7 @@ func (k *Keeper) Disarmed(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			left := out.Record.Timeout // the end of this process is its last pet
+			left := out.Record.Timeout // this process pets for the last time when it exits
 			if out.State == watchdog.Silent || out.State == watchdog.Orphan {
 				left = max(0, out.Resets-k.boottime())
 			}
@@ -278,8 +278,8 @@ func (k *Keeper) Disarmed(ctx context.Context) error {
 	}
 }
 
-// attendWatchdog keeps the record in its file, and tells what goes wrong.
-func (gd *Guard) attendWatchdog(ctx context.Context) {
+// superviseWatchdog saves the record and reports problems.
+func (gd *Guard) superviseWatchdog(ctx context.Context) {
 	k := gd.Watchdog
 	var saved watchdog.Record
 	var version uint64
@@ -287,7 +287,7 @@ func (gd *Guard) attendWatchdog(ctx context.Context) {
 	var failing error
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	hangs := 0 // looks at a device that did not come back; after one, this process may have stood still
+	hangs := 0 // consecutive checks that found the device blocked; one alone may be a stall of this process
 	for {
 		select {
 		case <-ctx.Done():
@@ -298,11 +298,11 @@ func (gd *Guard) attendWatchdog(ctx context.Context) {
 				hangs = 0
 			}
 			if hangs == 2 {
-				last.Trouble = stuckText(since) // The next output ends it.
+				last.Trouble = stuckText(since) // The next output clears it.
 				gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s: %s; its host is RESET when that lasts", gd.d.Host, last.Trouble))
 			}
 			continue
-		case <-k.news:
+		case <-k.output:
 		}
 		hangs = 0
 		out := *k.Out.Load()
@@ -310,13 +310,13 @@ func (gd *Guard) attendWatchdog(ctx context.Context) {
 			err := k.d.Save(out.Record)
 			if err == nil {
 				saved, version = out.Record, out.Version
-				k.give(func(in *watchdog.Input) { in.Saved = version })
+				k.update(func(in *watchdog.Input) { in.Saved = version })
 			} else if failing == nil {
 				gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s is not armed, or not as it should be: %v", gd.d.Host, err))
 			}
 			failing = err
 		}
-		gd.tellWatchdog(&last, out)
+		gd.announceWatchdog(&last, out)
 	}
 }
 
@@ -324,10 +324,11 @@ func stuckText(since time.Duration) string {
 	return fmt.Sprintf("its device has not come back for %s, and is not petted", since.Round(time.Second))
 }
 
-// tellWatchdog tells what changed.
-func (gd *Guard) tellWatchdog(last *watchdog.Output, out watchdog.Output) {
+// announceWatchdog logs changes of state and notifies operators of problems.
+func (gd *Guard) announceWatchdog(last *watchdog.Output, out watchdog.Output) {
 	if out.State != last.State {
-		gd.d.Log.Info("watchdog", "state", out.State, "device", out.Record.Device, "timeout", out.Record.Timeout, "silence", out.Record.Silence)
+		gd.d.Log.Info("watchdog", "state", out.State,
+			"device", out.Record.Device, "timeout", out.Record.Timeout, "silence", out.Record.Silence)
 	}
 	silent := func(s watchdog.State) bool { return s == watchdog.Silent || s == watchdog.Orphan }
 	left := max(0, out.Resets-gd.d.Boottime()).Round(time.Second)
@@ -357,7 +358,7 @@ func (gd *Guard) watchdogTrouble(text string) {
 	})
 }
 
-// ViewWatchdog is what people see of it; nil when none is configured or left.
+// ViewWatchdog returns the watchdog's status, or nil if none is configured or left armed.
 func (gd *Guard) ViewWatchdog() *client.WatchdogView {
 	if gd.Watchdog == nil {
 		return nil
@@ -377,22 +378,24 @@ func (gd *Guard) ViewWatchdog() *client.WatchdogView {
 	return v
 }
 
-// measureWatchdog puts it among the metrics.
+// measureWatchdog registers the watchdog's metrics.
 func (gd *Guard) measureWatchdog(m *prom.Metrics) {
 	if gd.Watchdog == nil {
 		return
 	}
-	m.GaugesFunc("watchdog_armed", "1 while this host's watchdog is armed and fed, 0 while it is configured but not.", nil, func(emit func(float64, ...string)) {
-		s := gd.Watchdog.Out.Load().State
-		if armed := gd.Watchdog.stuck() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || gd.Watchdog.d.Terms != nil {
-			emit(prom.Bool(armed))
-		}
-	})
-	m.GaugesFunc("watchdog_life_age_seconds", "Time since this host's last acknowledged report or written heartbeat, as counted for its watchdog.", nil, func(emit func(float64, ...string)) {
-		if out := gd.Watchdog.Out.Load(); out.Life != 0 {
-			emit((gd.d.Boottime() - out.Life).Seconds())
-		}
-	})
+	m.GaugesFunc("watchdog_armed", "1 while this host's watchdog is armed and fed, 0 while it is configured but not.",
+		nil, func(emit func(float64, ...string)) {
+			s := gd.Watchdog.Out.Load().State
+			if armed := gd.Watchdog.stuck() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || gd.Watchdog.d.Terms != nil {
+				emit(prom.Bool(armed))
+			}
+		})
+	m.GaugesFunc("watchdog_life_age_seconds", "Time since this host's last acknowledged report or written heartbeat, as counted for its watchdog.",
+		nil, func(emit func(float64, ...string)) {
+			if out := gd.Watchdog.Out.Load(); out.Life != 0 {
+				emit((gd.d.Boottime() - out.Life).Seconds())
+			}
+		})
 }
 
 // Open derives the keys of poison pills, and takes charge of the watchdog.
