@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -63,4 +64,19 @@ func (nd *Node) InitLedger(ctx context.Context) error {
 		return nil
 	}
 	return nd.Propose(ctx, ledger.Found{Cluster: nd.d.Config.Cluster, Generation: nd.NewestGeneration() + 1, By: string(nd.d.Host), At: time.Now()})
+}
+
+// LedgerSeen describes any sign that another host has a ledger, or returns an empty string.
+func (nd *Node) LedgerSeen() string {
+	if id := nd.Gossip.KnowsLedger(); id != "" {
+		return fmt.Sprintf("host %s knows one", id)
+	}
+	for _, s := range nd.d.Snapshots() {
+		for _, h := range s.Hosts {
+			if h.Host != nd.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
+				return fmt.Sprintf("the beat of host %s on store %s says so", h.Host, s.Store)
+			}
+		}
+	}
+	return ""
 }

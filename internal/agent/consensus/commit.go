@@ -8,12 +8,26 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 )
+
+// ApplyTimeout bounds one commit through Raft.
+const ApplyTimeout = 5 * time.Second
 
 // LedgerIndex returns the index of the last log entry applied to this agent's ledger.
 func (nd *Node) LedgerIndex() (index uint64) {
 	nd.d.Ledger.View(func(_ *ledger.State, at ledger.Position) { index = at.Index })
 	return index
+}
+
+// LatestChecksum returns the latest checksum of this agent's ledger, for its report.
+func (nd *Node) LatestChecksum() peer.LedgerMark {
+	marks := nd.d.Ledger.Marks()
+	if len(marks) == 0 {
+		return peer.LedgerMark{}
+	}
+	m := marks[len(marks)-1]
+	return peer.LedgerMark{Index: m.Index, Sum: m.Sum}
 }
 
 // Propose commits commands in order. Rejected commands are logged and dropped: the caller reads the ledger
@@ -69,9 +83,6 @@ func packEntry(level int, cmds []ledger.Command) (int, []byte, error) {
 	}
 }
 
-// ApplyTimeout bounds one commit through Raft.
-const ApplyTimeout = 5 * time.Second
-
 // VerifyLeadership confirms that this agent still leads in the term of m. On success, the majority's
 // confirmation is at most one lease old.
 func (nd *Node) VerifyLeadership(ctx context.Context, m *Leadership) (err error) {
@@ -97,4 +108,33 @@ func (nd *Node) VerifyLeadership(ctx context.Context, m *Leadership) (err error)
 			return fmt.Errorf("verify leadership in time: %w", err)
 		}
 	}
+}
+
+// Outcome is the result of a commit or of a verified read of the ledger.
+type Outcome struct {
+	// Index is the index of the committed entry, or of the last entry read.
+	Index      uint64
+	Generation uint64  // of the ledger that was read
+	Words      []error // the result of each command
+	// Err is election.ErrAmbiguous if the entry may have been committed anyway.
+	Err error
+}
+
+// applyEntry commits one log entry.
+func (nd *Node) applyEntry(ctx context.Context, entry []byte) (election.Applied, error) {
+	if nd.d.Asked == nil {
+		return nd.Election.Apply(ctx, entry)
+	}
+	answered := nd.d.Asked(entry)
+	answer, err := nd.Election.Apply(ctx, entry)
+	results, _ := answer.Value.([]error)
+	answered(Outcome{Index: answer.Index, Words: results, Err: err})
+	return answer, err
+}
+
+// reportRead passes the ledger position after a leadership check to the Asked hook.
+func (nd *Node) reportRead(answered func(Outcome), err error) {
+	o := Outcome{Err: err}
+	nd.d.Ledger.View(func(s *ledger.State, at ledger.Position) { o.Generation, o.Index = s.Generation, at.Index })
+	answered(o)
 }

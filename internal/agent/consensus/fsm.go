@@ -1,12 +1,10 @@
 package consensus
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
 
-	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -41,33 +39,4 @@ func (m fsm) Restore(state []byte) error {
 	}
 	m.nd.d.Ledger.View(func(s *ledger.State, at ledger.Position) { m.nd.Events.Jump(s.Generation, at.Index) })
 	return nil
-}
-
-// Outcome is the result of a commit or of a verified read of the ledger.
-type Outcome struct {
-	// Index is the index of the committed entry, or of the last entry read.
-	Index      uint64
-	Generation uint64  // of the ledger that was read
-	Words      []error // the result of each command
-	// Err is election.ErrAmbiguous if the entry may have been committed anyway.
-	Err error
-}
-
-// applyEntry commits one log entry.
-func (nd *Node) applyEntry(ctx context.Context, entry []byte) (election.Applied, error) {
-	if nd.d.Asked == nil {
-		return nd.Election.Apply(ctx, entry)
-	}
-	answered := nd.d.Asked(entry)
-	answer, err := nd.Election.Apply(ctx, entry)
-	results, _ := answer.Value.([]error)
-	answered(Outcome{Index: answer.Index, Words: results, Err: err})
-	return answer, err
-}
-
-// reportRead passes the ledger position after a leadership check to the Asked hook.
-func (nd *Node) reportRead(answered func(Outcome), err error) {
-	o := Outcome{Err: err}
-	nd.d.Ledger.View(func(s *ledger.State, at ledger.Position) { o.Generation, o.Index = s.Generation, at.Index })
-	answered(o)
 }

@@ -7,8 +7,23 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/peer"
 )
+
+// Leadership is one term in which this agent is the master. It is compared by pointer, and
+// does not change once it is published.
+type Leadership struct {
+	Term  haven.Term
+	Since time.Time
+	// ReadyAt is when all entries of earlier masters were applied here. Every answer of an
+	// earlier master was to a report sent before then.
+	ReadyAt time.Time
+}
+
+// Leading returns the current term if this agent is the master and ready, or nil.
+func (nd *Node) Leading() *Leadership { return nd.Leadership.Load() }
+
+// SetLeading publishes the start of a term, or with nil its end. Only the reconcile loop calls it.
+func (nd *Node) SetLeading(l *Leadership) { nd.Leadership.Store(l) }
 
 // MasterTerm returns the term in which this agent is master and ready.
 func (nd *Node) MasterTerm() (haven.Term, bool) {
@@ -80,22 +95,6 @@ func (nd *Node) BootOf(host haven.HostID) (boot haven.BootID) {
 	return boot
 }
 
-// Leadership is one term in which this agent is the master. It is compared by pointer, and
-// does not change once it is published.
-type Leadership struct {
-	Term  haven.Term
-	Since time.Time
-	// ReadyAt is when all entries of earlier masters were applied here. Every answer of an
-	// earlier master was to a report sent before then.
-	ReadyAt time.Time
-}
-
-// Leading returns the current term if this agent is the master and ready, or nil.
-func (nd *Node) Leading() *Leadership { return nd.Leadership.Load() }
-
-// SetLeading publishes the start of a term, or with nil its end. Only the reconcile loop calls it.
-func (nd *Node) SetLeading(l *Leadership) { nd.Leadership.Store(l) }
-
 // VerifiedAge returns how long ago this agent's leadership in term was last confirmed, or a negative value
 // if unknown. It counts from when the confirmed request was sent.
 func (nd *Node) VerifiedAge(term haven.Term) client.Millis {
@@ -104,16 +103,6 @@ func (nd *Node) VerifiedAge(term haven.Term) client.Millis {
 		return -1
 	}
 	return client.MillisOf(max(0, v.Age(time.Now())))
-}
-
-// LatestChecksum returns the latest checksum of this agent's ledger, for its report.
-func (nd *Node) LatestChecksum() peer.LedgerMark {
-	marks := nd.d.Ledger.Marks()
-	if len(marks) == 0 {
-		return peer.LedgerMark{}
-	}
-	m := marks[len(marks)-1]
-	return peer.LedgerMark{Index: m.Index, Sum: m.Sum}
 }
 
 // CheckMaster returns an error unless the caller is the master that this agent knows and its term is

@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"fmt"
 	"net/netip"
 
 	"github.com/haven-ha/haven"
@@ -47,19 +46,4 @@ func (nd *Node) OpenGossip(self config.Host) (err error) {
 func (nd *Node) OpenElection(self config.Host) (err error) {
 	nd.Election, err = election.Open(nd.electionConfig(self), fsm{nd}, nd.d.Mux.Raft(), nd.d.Raft)
 	return err
-}
-
-// LedgerSeen describes any sign that another host has a ledger, or returns an empty string.
-func (nd *Node) LedgerSeen() string {
-	if id := nd.Gossip.KnowsLedger(); id != "" {
-		return fmt.Sprintf("host %s knows one", id)
-	}
-	for _, s := range nd.d.Snapshots() {
-		for _, h := range s.Hosts {
-			if h.Host != nd.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
-				return fmt.Sprintf("the beat of host %s on store %s says so", h.Host, s.Store)
-			}
-		}
-	}
-	return ""
 }

@@ -1,9 +1,7 @@
 package heartbeat
 
 import (
-	"errors"
 	"slices"
-	"sync/atomic"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/members"
@@ -27,44 +25,6 @@ func (hb *Stores) Bystander() bool {
 	}
 	_, known := hb.d.Consensus.Master()
 	return known || hb.d.Hosts.Large()
-}
-
-// Search schedules a host's full reads of one store, which look for signs of a ledger. Hosts that boot
-// together take turns, members.ManyReaders at a time.
-type Search struct {
-	wait, period int  // in reads
-	begun        bool // the previous read was a full read
-	whole        bool // a full read has succeeded
-	// Done is set when there is nothing to wait for: a full read succeeded, or even partial reads fail.
-	Done atomic.Bool
-}
-
-// NewSearch returns the schedule for the host at index place among the given number of hosts.
-func NewSearch(place, hosts int) *Search {
-	return &Search{wait: place / members.ManyReaders, period: hosts / members.ManyReaders}
-}
-
-// Due reports whether the next read is a full read. Failed is the result of the previous read.
-func (s *Search) Due(failed bool) bool {
-	if s.begun {
-		s.wait, s.whole = s.period, s.whole || !failed
-	}
-	if s.whole || !s.begun {
-		s.Done.Store(s.whole || failed)
-	}
-	s.begun = s.wait == 0
-	s.wait = max(0, s.wait-1)
-	return s.begun
-}
-
-// Searched returns an error while this host must not take part in a bootstrap, because a heartbeat that it
-// has not read yet may show that a ledger exists.
-func (hb *Stores) Searched() error {
-	waits := hb.d.Hosts.Large() && slices.ContainsFunc(hb.Searches, func(s *Search) bool { return !s.Done.Load() })
-	if waits && !hb.d.Consensus.Election.HasLedger() && hb.d.Consensus.LedgerSeen() == "" {
-		return errors.New("it has not searched the stores for a ledger yet")
-	}
-	return nil
 }
 
 // newFocus returns the function that selects the heartbeats to read from one store; nil selects all. Only
@@ -151,4 +111,18 @@ func (hb *Stores) Watchers(suspects []haven.HostID) map[haven.HostID][]haven.Hos
 		by[voter] = suspects
 	}
 	return by
+}
+
+// SetWatched sets the hosts whose heartbeats the master asked for.
+func (hb *Stores) SetWatched(hosts []haven.HostID) {
+	hb.watchMu.Lock()
+	defer hb.watchMu.Unlock()
+	hb.watched = hosts
+}
+
+// Watched returns the hosts whose heartbeats the master asked for.
+func (hb *Stores) Watched() []haven.HostID {
+	hb.watchMu.Lock()
+	defer hb.watchMu.Unlock()
+	return hb.watched
 }

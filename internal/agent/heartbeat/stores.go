@@ -9,27 +9,10 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Snapshots returns a copy of the latest state of each store.
-func (hb *Stores) Snapshots() []storagebeat.Snapshot {
-	all := make([]storagebeat.Snapshot, 0, len(hb.Monitors))
-	for _, m := range hb.Monitors {
-		all = append(all, m.Snapshot())
-	}
-	return all
-}
-
-// BorrowSnapshots is like Snapshots but reuses buffers, for frequent callers. The result is valid until
-// done is called.
-func (hb *Stores) BorrowSnapshots() (snaps []storagebeat.Snapshot, done func()) {
-	kept, _ := hb.snapshotPool.Get().(*[]storagebeat.Snapshot)
-	if kept == nil {
-		kept = new(make([]storagebeat.Snapshot, len(hb.Monitors)))
-	}
-	snaps = *kept
-	for i, m := range hb.Monitors {
-		snaps[i] = m.SnapshotOver(snaps[i].Hosts)
-	}
-	return snaps, func() { hb.snapshotPool.Put(kept) }
+// Store is one shared storage location that holds heartbeats.
+type Store struct {
+	Name   string
+	Device storagebeat.Device
 }
 
 // Open creates a monitor for each store. A witness has none.
@@ -54,6 +37,29 @@ func (hb *Stores) Open() error {
 	return nil
 }
 
+// Snapshots returns a copy of the latest state of each store.
+func (hb *Stores) Snapshots() []storagebeat.Snapshot {
+	all := make([]storagebeat.Snapshot, 0, len(hb.Monitors))
+	for _, m := range hb.Monitors {
+		all = append(all, m.Snapshot())
+	}
+	return all
+}
+
+// BorrowSnapshots is like Snapshots but reuses buffers, for frequent callers. The result is valid until
+// done is called.
+func (hb *Stores) BorrowSnapshots() (snaps []storagebeat.Snapshot, done func()) {
+	kept, _ := hb.snapshotPool.Get().(*[]storagebeat.Snapshot)
+	if kept == nil {
+		kept = new(make([]storagebeat.Snapshot, len(hb.Monitors)))
+	}
+	snaps = *kept
+	for i, m := range hb.Monitors {
+		snaps[i] = m.SnapshotOver(snaps[i].Hosts)
+	}
+	return snaps, func() { hb.snapshotPool.Put(kept) }
+}
+
 // StoreID returns the ID of a snapshot's store, or an empty string if it is unknown.
 func StoreID(s storagebeat.Snapshot) string {
 	if s.Health.ID.IsZero() {
@@ -76,18 +82,15 @@ func (hb *Stores) StoreNames(ids []string) []string {
 	return names
 }
 
-// Store is one shared storage location that holds heartbeats.
-type Store struct {
-	Name   string
-	Device storagebeat.Device
-}
-
 // ReadNow triggers a read of each store, unless the last one was less than apart ago.
 func (hb *Stores) ReadNow(apart time.Duration) {
 	for _, m := range hb.Monitors {
 		m.ReadNow(apart)
 	}
 }
+
+// finalWriteTimeout is how long a host that obeys a pill waits for its final heartbeat to be written.
+const finalWriteTimeout = time.Second
 
 // WriteFinal triggers a last heartbeat with this host's state, and waits briefly until each store has a
 // write after since. It only informs operators: no decision depends on it.
@@ -115,9 +118,6 @@ func (hb *Stores) WriteFinal(since time.Time) {
 		}
 	}
 }
-
-// finalWriteTimeout is how long a host that obeys a pill waits for its final heartbeat to be written.
-const finalWriteTimeout = time.Second
 
 // HungStore returns the name of a store that hangs or may hang, or an empty string. An agent that just
 // started has read no store and cannot rule it out (P1).

@@ -25,13 +25,6 @@ const selfTest = 15 * time.Minute
 // reach selfTest first.
 func (hb *Stores) CountsAsStopped(still bool) bool { return still && hb.d.Boottime() >= selfTest }
 
-// SetWatched sets the hosts whose heartbeats the master asked for.
-func (hb *Stores) SetWatched(hosts []haven.HostID) {
-	hb.watchMu.Lock()
-	defer hb.watchMu.Unlock()
-	hb.watched = hosts
-}
-
 // StoreView summarises a store's health for a report.
 func StoreView(s storagebeat.Snapshot) peer.StoreView {
 	h := s.Health
@@ -68,13 +61,6 @@ func (hb *Stores) BeatViews(snaps []storagebeat.Snapshot, watched []haven.HostID
 		}
 	}
 	return all
-}
-
-// Watched returns the hosts whose heartbeats the master asked for.
-func (hb *Stores) Watched() []haven.HostID {
-	hb.watchMu.Lock()
-	defer hb.watchMu.Unlock()
-	return hb.watched
 }
 
 func (hb *Stores) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) peer.BeatView {

@@ -17,6 +17,19 @@ const (
 	MaxAge           = 2 * time.Second        // an older inventory makes a heartbeat's VM list incomplete
 )
 
+// Source is the part of libvirt that describes this host and its VMs.
+type Source interface {
+	Inventory(ctx context.Context) (haven.Inventory, error)
+	Load(inv haven.Inventory) (haven.HostLoad, error)
+	Offers(ctx context.Context) (haven.HostOffers, error)
+	Hints() <-chan struct{}
+}
+
+// Poller is a Source that has a cheaper way to detect that nothing changed.
+type Poller interface {
+	Poll(ctx context.Context) (haven.Inventory, error)
+}
+
 // Watcher keeps the latest inventory of this host.
 type Watcher struct {
 	hyp  Source
@@ -40,11 +53,6 @@ func NewWatcher(hyp Source, host haven.HostID, boot haven.BootID) *Watcher {
 	w := &Watcher{hyp: hyp, host: host, boot: boot, changed: make(chan struct{}), runs: map[haven.VMID]time.Time{}}
 	w.Set(haven.Inventory{Host: host, Boot: boot, Why: "not read yet"}, time.Time{})
 	return w
-}
-
-// Poller is a Source that has a cheaper way to detect that nothing changed.
-type Poller interface {
-	Poll(ctx context.Context) (haven.Inventory, error)
 }
 
 // Run polls until ctx ends. A hint from the source triggers an immediate read.
@@ -189,12 +197,4 @@ func (w *Watcher) Departed() (haven.Departures, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.left, w.left.Misses(w.Latest)
-}
-
-// Source is the part of libvirt that describes this host and its VMs.
-type Source interface {
-	Inventory(ctx context.Context) (haven.Inventory, error)
-	Load(inv haven.Inventory) (haven.HostLoad, error)
-	Offers(ctx context.Context) (haven.HostOffers, error)
-	Hints() <-chan struct{}
 }

@@ -1,15 +1,16 @@
 package members
 
 import (
-	"net"
 	"net/netip"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
 )
+
+// ManyReaders is how many hosts may all read the same heartbeats and report them to the master.
+// A cluster with more hypervisors is large.
+const ManyReaders = 16
 
 // roster caches the sorted host IDs. Each detection pass reads them several times, and the configuration
 // does not change while an agent runs.
@@ -38,22 +39,8 @@ func (l *List) APIAddress(host haven.HostID) (string, bool) {
 	return netip.AddrPortFrom(h.Address, uint16(l.d.Config.API.Port)).String(), true
 }
 
-// HostPort joins an address of the configuration with a port.
-func HostPort(addr netip.Addr, port int) string {
-	return net.JoinHostPort(addr.String(), strconv.Itoa(port))
-}
-
 // ConfigFingerprint returns the fingerprint of the settings that all hosts must share.
 func (l *List) ConfigFingerprint() string { return l.fingerprint }
-
-// JoinHosts joins host names with "and", for messages.
-func JoinHosts(ids []haven.HostID) string {
-	names := make([]string, len(ids))
-	for i, id := range ids {
-		names[i] = string(id)
-	}
-	return strings.Join(names, " and ")
-}
 
 // ConnectedFor is how long a host counts as connected after a report.
 func (l *List) ConnectedFor() time.Duration {
@@ -71,7 +58,3 @@ func (l *List) Roles() map[haven.HostID]haven.Role {
 
 // Large reports whether the cluster has more than ManyReaders hypervisors.
 func (l *List) Large() bool { return len(l.Hypervisors()) > ManyReaders }
-
-// ManyReaders is how many hosts may all read the same heartbeats and report them to the master.
-// A cluster with more hypervisors is large.
-const ManyReaders = 16

@@ -40,3 +40,8 @@ func (n *Meter) Queued(target string, waiting int, dropped uint64) {
 	n.dropped.Add(float64(dropped-n.lost[target]), target)
 	n.lost[target] = dropped
 }
+
+// NewNoticeCounter registers the metric that counts notices.
+func NewNoticeCounter(m *prom.Metrics) *prom.Counter {
+	return m.Counter("notices_total", "Notices raised by the master, by kind.", "kind")
+}

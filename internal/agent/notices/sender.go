@@ -9,7 +9,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -27,6 +26,17 @@ func (ns *Sender) Notify(e notify.Event) {
 	if ns.d.Notifier != nil {
 		ns.d.Notifier.Notify(e)
 	}
+}
+
+// Publish counts and logs a notice, and notifies operators of it.
+func (ns *Sender) Publish(n recovery.Notice) {
+	ns.NoticeCount.Inc(n.Kind)
+	level := slog.LevelInfo
+	if n.Alarm {
+		level = slog.LevelWarn
+	}
+	ns.d.Log.Log(context.Background(), level, "notice", "kind", n.Kind, "host", n.Host, "vm", n.VM, "incident", n.Incident, "text", n.Text)
+	ns.Notify(ns.noticeEvent(n))
 }
 
 // newMasterFor is how long after an election a hold is sent as a reminder. The previous master has
@@ -69,19 +79,3 @@ func needsOperator(reason string) bool {
 
 // Clip truncates s to at most n bytes of valid UTF-8.
 func Clip(s string, n int) string { return strings.ToValidUTF8(s[:min(len(s), n)], "") }
-
-// NewNoticeCounter registers the metric that counts notices.
-func NewNoticeCounter(m *prom.Metrics) *prom.Counter {
-	return m.Counter("notices_total", "Notices raised by the master, by kind.", "kind")
-}
-
-// Publish counts and logs a notice, and notifies operators of it.
-func (ns *Sender) Publish(n recovery.Notice) {
-	ns.NoticeCount.Inc(n.Kind)
-	level := slog.LevelInfo
-	if n.Alarm {
-		level = slog.LevelWarn
-	}
-	ns.d.Log.Log(context.Background(), level, "notice", "kind", n.Kind, "host", n.Host, "vm", n.VM, "incident", n.Incident, "text", n.Text)
-	ns.Notify(ns.noticeEvent(n))
-}

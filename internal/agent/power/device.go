@@ -3,18 +3,12 @@ package power
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/client"
 )
-
-// reportsPower reports whether the device's status is evidence about the host's power.
-func (d Device) reportsPower() bool { return !d.Storage && d.Completion == 0 }
 
 // Device is one fence device of a host. Devices with the same key are the same device, which takes one
 // session at a time.
@@ -38,10 +32,25 @@ type Device struct {
 	OnAtBoot bool
 }
 
+// reportsPower reports whether the device's status is evidence about the host's power.
+func (d Device) reportsPower() bool { return !d.Storage && d.Completion == 0 }
+
 // SessionLimit is how long one call of the device's driver may take.
 func (d Device) SessionLimit() time.Duration {
 	return cmp.Or(d.Session, fencing.DefaultPolicy().Session)
 }
+
+// allDevices lists the devices of all hosts.
+func (pw *Devices) allDevices() []Device {
+	var all []Device
+	for _, levels := range pw.Levels {
+		all = append(all, slices.Concat(levels...)...)
+	}
+	return all
+}
+
+// DeviceKeys lists the devices of a host.
+func (pw *Devices) DeviceKeys(host haven.HostID) []string { return pw.Readings.keys[host] }
 
 // FenceDriver returns a device's driver with priority over background readings.
 func (pw *Devices) FenceDriver(dev Device) fencing.Driver {
@@ -53,94 +62,28 @@ func (pw *Devices) FenceDriver(dev Device) fencing.Driver {
 	}
 }
 
-// OperatorWait is how long an operator's request waits for a fence device.
-const OperatorWait = 8 * time.Second
-
-// errBusyHost is returned while another power operation on the host is in progress.
-var errBusyHost = errors.New("something else is being done to its power")
-
-// Acquire reserves a host for one power operation, or fails if another is in progress. Call leave to
-// release it.
-func (p *Readings) Acquire(host haven.HostID) (leave func(), err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.busy[host] {
-		return nil, errBusyHost
-	}
-	p.busy[host] = true
-	return func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		delete(p.busy, host)
-	}, nil
+// observedDriver wraps a driver and records the device's identity from each answer, also during a fence: the next
+// command might otherwise reach the wrong BMC (P2).
+type observedDriver struct {
+	fencing.Driver
+	answered func(fencing.GUID)
+	asked    func()
+	failed   func(error)
 }
 
-// CheckLight validates the duration of an identify-light request.
-func CheckLight(action haven.FenceAction, seconds *int) error {
-	switch {
-	case seconds == nil:
-		return nil
-	case action != haven.ActionBlink:
-		return fmt.Errorf("action %q: light_s is for blink", action)
-	case *seconds < 0 || *seconds > client.LightMax:
-		return fmt.Errorf("a light for %d s: want 1 to %d, or 0 to put it out", *seconds, client.LightMax)
+func (d observedDriver) Power(ctx context.Context) (fencing.Reading, error) {
+	d.asked()
+	r, err := d.Driver.Power(ctx)
+	if err == nil {
+		d.answered(r.GUID)
+	} else {
+		d.failed(err)
 	}
-	return nil
+	return r, err
 }
 
-// LightLength converts seconds to the duration that fencing.Blink takes.
-func LightLength(seconds *int) *time.Duration {
-	if seconds == nil {
-		return nil
-	}
-	length := time.Duration(*seconds) * time.Second
-	return &length
-}
-
-// ReadDevices reads each device of a host once.
-func (pw *Devices) ReadDevices(ctx context.Context, id haven.HostID) []client.DeviceWord {
-	var views []client.DeviceWord
-	for l, level := range pw.Levels[id] {
-		for _, dev := range level {
-			views = append(views, client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown})
-		}
-	}
-	var wg sync.WaitGroup
-	i := 0
-	for _, level := range pw.Levels[id] {
-		for _, dev := range level {
-			w := &views[i]
-			i++
-			wg.Go(func() { pw.readDevice(ctx, id, dev, w) })
-		}
-	}
-	wg.Wait()
-	return views
-}
-
-func (pw *Devices) readDevice(ctx context.Context, id haven.HostID, dev Device, w *client.DeviceWord) {
-	ctx, cancel := context.WithTimeout(ctx, min(dev.SessionLimit(), OperatorWait))
-	defer cancel()
-	begun := time.Now()
-	r := fencing.TestDevice(ctx, fencing.Device{Host: id, Key: dev.Key, Driver: pw.Readings.Gate.Read(dev.Key, dev.Driver)}, true)
-	cutShort := ctx.Err() != nil && time.Since(begun) < dev.SessionLimit()
-	if r.Err != nil && (cutShort || errors.Is(r.Err, fencing.ErrOursIsAtIt)) {
-		// An operator's timeout, or a fence that took priority, is no evidence about the device. The result goes
-		// only to the caller.
-		w.Failed, w.Detail = string(fencing.FailureOf(r.Err)), r.Err.Error()
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			w.Detail = fmt.Sprintf("no end in %s, after which nobody waits here; its background test gives it %s: 'haven hosts %s' shows that",
-				OperatorWait, dev.SessionLimit(), id)
-		}
-		return
-	}
-	pw.Tested(ctx, r)
-	level := w.Level
-	for _, view := range pw.ViewDevices(id, pw.LedgerTrust(id), time.Now()) {
-		if view.Device == dev.Name && view.Level == level {
-			*w = view
-		}
-	}
+func (d observedDriver) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
+	return fencing.Light(ctx, d.Driver, length, permit)
 }
 
 // ExamineDriver calls Examine if the driver implements it. Wrappers use it so that they do not hide this

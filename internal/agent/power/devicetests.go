@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -64,6 +65,46 @@ func (d *DeviceTests) Get(key string) (DeviceTest, bool) {
 	defer d.mu.Unlock()
 	t, ok := d.last[key]
 	return t, ok
+}
+
+// RunTests tests every device periodically while this agent is a voter, so that a new master already knows
+// which devices to trust.
+func (pw *Devices) RunTests(ctx context.Context) {
+	policy := fencing.DefaultTestPolicy()
+	policy.Spread = 2 * time.Second
+	for _, d := range pw.allDevices() {
+		policy.Limit = max(policy.Limit, d.SessionLimit())
+	}
+	if pw.d.Config.Fencing.CheckInterval > 0 {
+		policy.Every = pw.d.Config.Fencing.CheckInterval
+	}
+	t := &fencing.Tester{
+		Policy: policy, Random: rand.Float64, Log: pw.d.Log, Again: pw.Reloaded,
+		Devices: func() []fencing.Device {
+			if !pw.d.Consensus.Election.Votes() {
+				return nil
+			}
+			var all []fencing.Device
+			for host, levels := range pw.Levels {
+				for _, d := range slices.Concat(levels...) {
+					all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: pw.Readings.Gate.Read(d.Key, d.Driver)})
+				}
+			}
+			return all
+		},
+		Report: func(r fencing.TestResult) { pw.Tested(ctx, r) },
+	}
+	if err := t.Run(ctx); err != nil && ctx.Err() == nil {
+		pw.d.Log.Error("tests of fence devices ended", "error", err)
+	}
+}
+
+// Retest triggers an early test of all fence devices, because a password may have changed.
+func (pw *Devices) Retest() {
+	select {
+	case pw.Reloaded <- struct{}{}:
+	default:
+	}
 }
 
 // Tested records a device test. Every voter tests all devices, but only the master notifies: when a device
@@ -128,16 +169,6 @@ func (pw *Devices) addTrust(w *client.DeviceWord, id haven.HostID, dev Device, k
 	w.Advice = strings.ReplaceAll(fencing.Failure(w.Failed).Advice(), "{host}", string(id))
 }
 
-// LedgerTrust returns the ledger's record of a host's devices.
-func (pw *Devices) LedgerTrust(host haven.HostID) (known ledger.PowerTrust) {
-	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if h := s.Hosts[host]; h != nil {
-			known = h.Power
-		}
-	})
-	return known
-}
-
 // MeasureDevices registers metrics for the latest tests. The labels come from the configuration.
 func (pw *Devices) MeasureDevices(m *prom.Metrics) {
 	each := func(emit func(host, device string, t DeviceTest)) {
@@ -166,129 +197,4 @@ func (pw *Devices) MeasureDevices(m *prom.Metrics) {
 		[]string{"host", "device"}, func(emit func(float64, ...string)) {
 			each(func(host, device string, t DeviceTest) { emit(time.Since(t.at).Seconds(), host, device) })
 		})
-}
-
-// Doubts returns the devices that seem to belong to another host, by comparing device GUIDs with host
-// UUIDs and with each other. A GUID that an operator accepted is not doubted.
-func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt {
-	var stations []fencing.Station
-	guids := map[string]fencing.GUID{}
-	for _, id := range s.HostIDs() {
-		h := s.Hosts[id]
-		for i, key := range pw.DeviceKeys(id) {
-			guid := pw.Readings.guid(key)
-			if guid == "" && i == 0 {
-				guid = fencing.GUID(h.Power.GUID)
-			}
-			guids[key] = guid
-			accepted := guid != "" && slices.Contains(h.Power.Accepted, string(guid))
-			stations = append(stations, fencing.Station{Host: id, Key: key, GUID: guid, UUID: h.UUID, Accepted: accepted})
-		}
-		if len(pw.DeviceKeys(id)) == 0 && h.UUID != "" {
-			stations = append(stations, fencing.Station{Host: id, UUID: h.UUID})
-		}
-	}
-	found := fencing.Identify(stations)
-	out := map[haven.HostID][]ledger.DeviceDoubt{}
-	for _, id := range s.HostIDs() {
-		h := s.Hosts[id]
-		for _, key := range pw.DeviceKeys(id) {
-			guid := guids[key]
-			before := slices.IndexFunc(h.Power.Doubts, func(d ledger.DeviceDoubt) bool { return d.Device == key })
-			is, doubted := found[key]
-			switch {
-			case pw.Readings.shared[key] != "":
-				// An operator cannot accept this: a command for one host would hit the other.
-				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, Why: pw.Readings.shared[key] + "; correct the configuration"})
-			case doubted:
-				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, GUID: string(guid), Why: is.Why, Twin: is.Twin})
-			case before >= 0 && (pw.Readings.unseen(key) || pw.doubtRemains(h.Power.Doubts[before], guid)):
-				out[id] = append(out[id], h.Power.Doubts[before])
-			}
-		}
-	}
-	return out
-}
-
-// doubtRemains reports whether an earlier master's doubt remains valid because this master has not yet read the
-// device that it depends on. The ledger's record of an unread device does not refute it (P7).
-func (pw *Devices) doubtRemains(before ledger.DeviceDoubt, guid fencing.GUID) bool {
-	return before.Twin != "" && before.GUID == string(guid) && pw.Readings.unseen(before.Twin)
-}
-
-// WrongDevice returns why no command may be sent to a host's devices, or an empty string. It checks the
-// ledger, and also recent readings that are not in the ledger yet.
-func (pw *Devices) WrongDevice(host haven.HostID) (why string) {
-	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		h := s.Hosts[host]
-		if h == nil {
-			return
-		}
-		if why = h.Power.Blocked(); why == "" {
-			why = ledger.PowerTrust{Doubts: pw.Doubts(s)[host]}.Blocked()
-		}
-	})
-	return why
-}
-
-// observedDriver wraps a driver and records the device's identity from each answer, also during a fence: the next
-// command might otherwise reach the wrong BMC (P2).
-type observedDriver struct {
-	fencing.Driver
-	answered func(fencing.GUID)
-	asked    func()
-	failed   func(error)
-}
-
-func (d observedDriver) Power(ctx context.Context) (fencing.Reading, error) {
-	d.asked()
-	r, err := d.Driver.Power(ctx)
-	if err == nil {
-		d.answered(r.GUID)
-	} else {
-		d.failed(err)
-	}
-	return r, err
-}
-
-func (d observedDriver) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
-	return fencing.Light(ctx, d.Driver, length, permit)
-}
-
-// meet records the GUID that a device reported.
-func (p *Readings) meet(key string, guid fencing.GUID) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if t := p.Trust[key]; t != nil {
-		t.Meet(guid)
-	}
-}
-
-// DoubtCommands returns the commands that bring the ledger's doubts up to date.
-func (pw *Devices) DoubtCommands(s *ledger.State, doubts map[haven.HostID][]ledger.DeviceDoubt) []ledger.Command {
-	var cmds []ledger.Command
-	for _, id := range s.HostIDs() {
-		if h := s.Hosts[id]; !slices.Equal(doubts[id], h.Power.Doubts) {
-			cmds = append(cmds, ledger.DoubtDevices{Host: id, Doubts: doubts[id], Cleared: h.Power.Cleared})
-		}
-	}
-	return cmds
-}
-
-// unseen reports whether a configured device has not been read yet or reported no GUID.
-func (p *Readings) unseen(key string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	t := p.Trust[key]
-	return t != nil && t.Seen() == ""
-}
-
-// guid returns the GUID that a device reported last, or an empty string.
-func (p *Readings) guid(key string) fencing.GUID {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if t := p.Trust[key]; t != nil {
-		return t.Seen()
-	}
-	return ""
 }

@@ -1,10 +1,7 @@
 package power
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -145,91 +142,6 @@ func (p *Readings) Add(host haven.HostID, key string, r fencing.Reading) {
 	}
 }
 
-// Alive records a sign of life for all devices of a host. Signs arrive on several paths; one that is older
-// than the latest is ignored.
-func (p *Readings) Alive(host haven.HostID, keys []string, boot haven.BootID, at time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(keys) == 0 || !at.After(p.lastAlive[host]) {
-		return
-	}
-	p.lastAlive[host] = at
-	for _, key := range keys {
-		p.Trust[key].Alive(boot, at)
-	}
-}
-
-// LastLife returns when a report or heartbeat last showed the host alive, or zero.
-func (p *Readings) LastLife(host haven.HostID) time.Time {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.lastAlive[host]
-}
-
-// Record passes the ledger's GUID to a host's first device. If an operator has cleared a distrust since
-// the last call, this agent's own distrust of the host's devices is dropped too.
-func (p *Readings) Record(host haven.HostID, keys []string, trust ledger.PowerTrust) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if trust.Cleared > p.cleared[host] {
-		for _, key := range keys {
-			p.Trust[key].Clear()
-		}
-		p.cleared[host] = trust.Cleared
-	}
-	if len(keys) > 0 {
-		p.Trust[keys[0]].Record(fencing.GUID(trust.GUID))
-	}
-}
-
-// Learned returns what the ledger should record about a host's devices: the GUID of the first, and why any
-// of them is distrusted.
-func (p *Readings) Learned(keys []string) (guid fencing.GUID, distrust string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for i, key := range keys {
-		if g, ok := p.Trust[key].Learned(); ok && i == 0 {
-			guid = g
-		}
-		if why := p.Trust[key].Distrusted(); why != "" {
-			distrust = why
-		}
-	}
-	return guid, distrust
-}
-
-// Trusted reports whether an off from the device, starting with the reading first, can be a proof, and
-// why.
-func (p *Readings) Trusted(key string, first fencing.Reading, ledgerDistrust string) (bool, string) {
-	if ledgerDistrust != "" {
-		return false, ledgerDistrust
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	t := p.Trust[key]
-	if t == nil {
-		return false, "the device is not configured"
-	}
-	if p.completes[key] && p.shared[key] == "" {
-		return true, "its off command must run to its end" // Its status cannot verify it.
-	}
-	return t.Judge(first.Start, first.GUID)
-}
-
-// Verifies reports whether an off from the device would be trusted now, assuming the GUID of its last
-// reading.
-func (p *Readings) Verifies(host haven.HostID, key, ledgerDistrust string, now time.Time) (bool, string) {
-	next := fencing.Reading{Start: now}
-	p.mu.Lock()
-	for _, r := range p.readings[host] {
-		if r.Device == key {
-			next.GUID = r.GUID
-		}
-	}
-	p.mu.Unlock()
-	return p.Trusted(key, next, ledgerDistrust)
-}
-
 // AppendReadings appends a host's readings to out in the detector's format, oldest first.
 func (p *Readings) AppendReadings(
 	out []detector.PowerReading, host, by haven.HostID, since time.Time, ledger ledger.PowerTrust, at func(time.Time) time.Duration,
@@ -275,112 +187,6 @@ func (p *Readings) AppendReadings(
 	return out
 }
 
-// allDevices lists the devices of all hosts.
-func (pw *Devices) allDevices() []Device {
-	var all []Device
-	for _, levels := range pw.Levels {
-		all = append(all, slices.Concat(levels...)...)
-	}
-	return all
-}
-
-// DeviceKeys lists the devices of a host.
-func (pw *Devices) DeviceKeys(host haven.HostID) []string { return pw.Readings.keys[host] }
-
-// ReadPower reads the power state of a suspect's devices once each, in sessions of their own.
-// A device that is slow to answer does not hold up the readings of the others.
-func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
-	for _, d := range slices.Concat(pw.Levels[host]...) {
-		// The status of a device whose off must complete proves nothing, and that off may occupy it for minutes.
-		if d.Completion > 0 || !pw.Readings.Begin(host, d.Key) {
-			continue
-		}
-		pw.d.Tasks.Go(func() {
-			defer pw.d.Wake()
-			defer pw.Readings.End(host, d.Key)
-			if err := pw.readOnce(ctx, host, d, pw.Readings.Gate.Read(d.Key, d.Driver)); err != nil {
-				pw.d.Throttle.Warn(ctx, pw.d.Log, "power/"+d.Key, "power state could not be read", "host", host, "device", d.Name, "error", err)
-			}
-		})
-	}
-}
-
-// readOnce reads one device and records the result or the failure.
-func (pw *Devices) readOnce(ctx context.Context, host haven.HostID, d Device, driver fencing.Driver) error {
-	limited, cancel := context.WithTimeout(ctx, d.SessionLimit())
-	defer cancel()
-	start := time.Now()
-	pw.Readings.Contacts.ask(d.Key)
-	r, err := driver.Power(limited)
-	switch {
-	case err == nil:
-		pw.Readings.Add(host, d.Key, r)
-	case ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt): // Cancelled or preempted: not the device's fault.
-	case d.Chassis && (errors.Is(err, fencing.ErrBusy) || errors.Is(err, fencing.ErrNoState)) && pw.Readings.staysPatient(host, d.Key, start):
-		return fmt.Errorf("%w; %w", err, errBusyForNow)
-	default:
-		pw.Readings.Contacts.failed(d.Key, err)
-		pw.Readings.NoteEvent(host, d.Key, fencing.Reading{State: haven.PowerUnknown, Start: start})
-	}
-	return err
-}
-
-// hostDevice is one fence device of one host.
-type hostDevice struct {
-	host haven.HostID
-	key  string
-}
-
-// Begin marks a reading of a device as in progress. It returns false if one already is.
-func (p *Readings) Begin(host haven.HostID, key string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.reading[hostDevice{host, key}] {
-		return false
-	}
-	p.reading[hostDevice{host, key}] = true
-	return true
-}
-
-// End marks the reading as finished.
-func (p *Readings) End(host haven.HostID, key string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.reading, hostDevice{host, key})
-}
-
-// RunTests tests every device periodically while this agent is a voter, so that a new master already knows
-// which devices to trust.
-func (pw *Devices) RunTests(ctx context.Context) {
-	policy := fencing.DefaultTestPolicy()
-	policy.Spread = 2 * time.Second
-	for _, d := range pw.allDevices() {
-		policy.Limit = max(policy.Limit, d.SessionLimit())
-	}
-	if pw.d.Config.Fencing.CheckInterval > 0 {
-		policy.Every = pw.d.Config.Fencing.CheckInterval
-	}
-	t := &fencing.Tester{
-		Policy: policy, Random: rand.Float64, Log: pw.d.Log, Again: pw.Reloaded,
-		Devices: func() []fencing.Device {
-			if !pw.d.Consensus.Election.Votes() {
-				return nil
-			}
-			var all []fencing.Device
-			for host, levels := range pw.Levels {
-				for _, d := range slices.Concat(levels...) {
-					all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: pw.Readings.Gate.Read(d.Key, d.Driver)})
-				}
-			}
-			return all
-		},
-		Report: func(r fencing.TestResult) { pw.Tested(ctx, r) },
-	}
-	if err := t.Run(ctx); err != nil && ctx.Err() == nil {
-		pw.d.Log.Error("tests of fence devices ended", "error", err)
-	}
-}
-
 // SaysOff reports whether the latest reading of any of a host's devices is off.
 func (p *Readings) SaysOff(host haven.HostID) bool {
 	p.mu.Lock()
@@ -397,10 +203,21 @@ func (p *Readings) SaysOff(host haven.HostID) bool {
 	return false
 }
 
-// Retest triggers an early test of all fence devices, because a password may have changed.
-func (pw *Devices) Retest() {
-	select {
-	case pw.Reloaded <- struct{}{}:
-	default:
+// errBusyHost is returned while another power operation on the host is in progress.
+var errBusyHost = errors.New("something else is being done to its power")
+
+// Acquire reserves a host for one power operation, or fails if another is in progress. Call leave to
+// release it.
+func (p *Readings) Acquire(host haven.HostID) (leave func(), err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.busy[host] {
+		return nil, errBusyHost
 	}
+	p.busy[host] = true
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.busy, host)
+	}, nil
 }

@@ -58,3 +58,13 @@ type Guard struct {
 func New(d Deps) *Guard {
 	return &Guard{d: &d}
 }
+
+// Open derives the keys of poison pills, and takes charge of the watchdog.
+func (gd *Guard) Open() (err error) {
+	if gd.Pills, err = NewPills(gd.d.Config.Cluster, gd.d.GossipKeys); err != nil {
+		return err
+	}
+	gd.Watchdog = newWatchdog(gd.d.Watchdog, gd.d.Host, gd.d.Boottime, gd.d.ReportSoon)
+	gd.measureWatchdog(gd.d.Metrics)
+	return nil
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -35,38 +34,10 @@ type Pills struct {
 	answers chan pill.Answer
 }
 
-// pillKeys holds the keys that seal and verify pills.
-type pillKeys struct {
-	mu   sync.Mutex
-	keys [][]byte // the first one seals
-}
-
 // NewPills derives the pill keys from the cluster's gossip keys.
 func NewPills(cluster string, secrets []cluster.Key) (*Pills, error) {
 	p := &Pills{answers: make(chan pill.Answer, 8)}
 	return p, p.keys.set(cluster, secrets)
-}
-
-// set derives the keys from the gossip keys, which only agents have.
-func (k *pillKeys) set(cluster string, secrets []cluster.Key) error {
-	var keys [][]byte
-	for _, s := range secrets {
-		key, err := storagebeat.PillKey(s, cluster)
-		if err != nil {
-			return err
-		}
-		keys = append(keys, key)
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.keys = keys
-	return nil
-}
-
-func (k *pillKeys) all() [][]byte {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.keys
 }
 
 // Resetting reports whether this host is obeying a pill. It then deliberately stops petting its watchdog.
@@ -245,12 +216,4 @@ func (w *PillWatch) obey(now time.Time, p storagebeat.Pill, why string) {
 			gd.d.Log.Error("the machine could not be reset; an armed watchdog does it, and it is tried again", "error", err)
 		}
 	})
-}
-
-// SealKeys returns the keys that authenticate poison pills. The first one seals new pills.
-func (gd *Guard) SealKeys() [][]byte { return gd.Pills.keys.all() }
-
-// SetSealKeys derives those keys from new gossip keys.
-func (gd *Guard) SetSealKeys(gossip []cluster.Key) error {
-	return gd.Pills.keys.set(gd.d.Config.Cluster, gossip)
 }

@@ -1,0 +1,108 @@
+package power
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// ServePower reads or commands a fence device on behalf of another agent.
+func (pw *Devices) ServePower(ctx context.Context, from haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
+	dev, ok := pw.directDevice(q.Host, q.Device)
+	switch {
+	case !ok:
+		return peer.PowerAnswer{}, fmt.Errorf("device %s of %s: %w", q.Device, q.Host, haven.ErrNotFound)
+	case q.Host == pw.d.Host:
+		return peer.PowerAnswer{}, fmt.Errorf("device of %s: a host does not fence itself: %w", q.Host, haven.ErrUnavailable)
+	case !pw.d.Reliable():
+		return peer.PowerAnswer{}, fmt.Errorf("this agent cannot vouch for its own paths: %w", haven.ErrUnavailable)
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(q.Limit.Duration(), dev.SessionLimit()))
+	defer cancel()
+	var answer peer.PowerAnswer
+	var err error
+	switch {
+	case q.Action != "":
+		err = pw.setFor(ctx, from, dev, q)
+	case q.Identity:
+		var id fencing.GUID
+		id, err = pw.Readings.Gate.Read(dev.Key, dev.Driver).Identity(ctx)
+		answer.GUID = string(id)
+	default:
+		var r fencing.Reading
+		r, err = pw.Readings.Gate.Read(dev.Key, dev.Driver).Power(ctx)
+		answer.State, answer.GUID, answer.Restore = r.State, string(r.GUID), string(r.Restore)
+	}
+	if err != nil {
+		answer = failedPower(err)
+	}
+	return answer, nil
+}
+
+// setFor sends a power command for the master, and checks the permit with it right before.
+func (pw *Devices) setFor(ctx context.Context, from haven.HostID, dev Device, q peer.PowerRequest) error {
+	if q.Action != haven.ActionOff && q.Action != haven.ActionOn && q.Action != haven.ActionBlink {
+		return fmt.Errorf("%w: action %q", fencing.ErrUnsupported, q.Action)
+	}
+	if q.Action == haven.ActionOn && dev.OnAtBoot {
+		return fencing.ErrOnAtBoot
+	}
+	if q.Action == haven.ActionOff && dev.Completion > 0 {
+		return fmt.Errorf("%w: an off command that must complete is not run for another agent", fencing.ErrUnsupported)
+	}
+	if err := CheckLight(q.Action, q.Light); err != nil {
+		return fmt.Errorf("%w: %w", fencing.ErrUnsupported, err)
+	}
+	if master, ok := pw.d.Consensus.Master(); !ok || master != from {
+		return fmt.Errorf("%w: %s is not the master", fencing.ErrNotPermitted, from)
+	}
+	if err := pw.d.Executor.See(q.Term); err != nil {
+		return fmt.Errorf("%w: %w", fencing.ErrNotPermitted, err)
+	}
+	pw.d.Log.WarnContext(ctx, "power command for another agent", "from", from, "host", q.Host, "device", dev.Name, "action", q.Action)
+	driver, permit := pw.Readings.Gate.Fence(dev.Key, dev.Driver), pw.PermitOf(from, q.Permit)
+	if length := LightLength(q.Light); length != nil {
+		return fencing.Light(ctx, driver, *length, permit)
+	}
+	return driver.Set(ctx, q.Action, permit)
+}
+
+// PermitOf returns a permit that asks the master whether the command may be sent. The master verifies its
+// leadership as it answers. An answer that took longer than a lease is stale, and the request is repeated
+// (P3).
+func (pw *Devices) PermitOf(master haven.HostID, name string) fencing.Permit {
+	return func(ctx context.Context) error {
+		for ctx.Err() == nil {
+			asked := pw.d.Boottime()
+			answer, err := pw.d.Peers.Permit.Call(ctx, master, peer.PermitRequest{Permit: name})
+			if err != nil {
+				return fmt.Errorf("ask %s for the permit: %w", master, err)
+			}
+			if !answer.Stands {
+				return fmt.Errorf("%s does not permit it: %s", master, answer.Why)
+			}
+			if pw.d.Boottime()-asked <= pw.d.Config.Raft.Lease {
+				return nil
+			}
+		}
+		return fmt.Errorf("ask %s for the permit: %w", master, ctx.Err())
+	}
+}
+
+func failedPower(err error) peer.PowerAnswer {
+	return peer.PowerAnswer{Failed: string(fencing.FailureOf(err)), Detail: err.Error()}
+}
+
+// directDevice returns a device with its direct driver.
+func (pw *Devices) directDevice(host haven.HostID, key string) (Device, bool) {
+	for _, dev := range slices.Concat(pw.Direct[host]...) {
+		if dev.Key == key {
+			return dev, true
+		}
+	}
+	return Device{}, false
+}

@@ -1,0 +1,74 @@
+package power
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+)
+
+// ReadPower reads the power state of a suspect's devices once each, in sessions of their own.
+// A device that is slow to answer does not hold up the readings of the others.
+func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
+	for _, d := range slices.Concat(pw.Levels[host]...) {
+		// The status of a device whose off must complete proves nothing, and that off may occupy it for minutes.
+		if d.Completion > 0 || !pw.Readings.Begin(host, d.Key) {
+			continue
+		}
+		pw.d.Tasks.Go(func() {
+			defer pw.d.Wake()
+			defer pw.Readings.End(host, d.Key)
+			if err := pw.readOnce(ctx, host, d, pw.Readings.Gate.Read(d.Key, d.Driver)); err != nil {
+				pw.d.Throttle.Warn(ctx, pw.d.Log, "power/"+d.Key, "power state could not be read", "host", host, "device", d.Name, "error", err)
+			}
+		})
+	}
+}
+
+// readOnce reads one device and records the result or the failure.
+func (pw *Devices) readOnce(ctx context.Context, host haven.HostID, d Device, driver fencing.Driver) error {
+	limited, cancel := context.WithTimeout(ctx, d.SessionLimit())
+	defer cancel()
+	start := time.Now()
+	pw.Readings.Contacts.ask(d.Key)
+	r, err := driver.Power(limited)
+	switch {
+	case err == nil:
+		pw.Readings.Add(host, d.Key, r)
+	case ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt): // Cancelled or preempted: not the device's fault.
+	case d.Chassis && (errors.Is(err, fencing.ErrBusy) || errors.Is(err, fencing.ErrNoState)) && pw.Readings.staysPatient(host, d.Key, start):
+		return fmt.Errorf("%w; %w", err, errBusyForNow)
+	default:
+		pw.Readings.Contacts.failed(d.Key, err)
+		pw.Readings.NoteEvent(host, d.Key, fencing.Reading{State: haven.PowerUnknown, Start: start})
+	}
+	return err
+}
+
+// hostDevice is one fence device of one host.
+type hostDevice struct {
+	host haven.HostID
+	key  string
+}
+
+// Begin marks a reading of a device as in progress. It returns false if one already is.
+func (p *Readings) Begin(host haven.HostID, key string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.reading[hostDevice{host, key}] {
+		return false
+	}
+	p.reading[hostDevice{host, key}] = true
+	return true
+}
+
+// End marks the reading as finished.
+func (p *Readings) End(host haven.HostID, key string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.reading, hostDevice{host, key})
+}

@@ -1,0 +1,104 @@
+package power
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Alive records a sign of life for all devices of a host. Signs arrive on several paths; one that is older
+// than the latest is ignored.
+func (p *Readings) Alive(host haven.HostID, keys []string, boot haven.BootID, at time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(keys) == 0 || !at.After(p.lastAlive[host]) {
+		return
+	}
+	p.lastAlive[host] = at
+	for _, key := range keys {
+		p.Trust[key].Alive(boot, at)
+	}
+}
+
+// LastLife returns when a report or heartbeat last showed the host alive, or zero.
+func (p *Readings) LastLife(host haven.HostID) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.lastAlive[host]
+}
+
+// Record passes the ledger's GUID to a host's first device. If an operator has cleared a distrust since
+// the last call, this agent's own distrust of the host's devices is dropped too.
+func (p *Readings) Record(host haven.HostID, keys []string, trust ledger.PowerTrust) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if trust.Cleared > p.cleared[host] {
+		for _, key := range keys {
+			p.Trust[key].Clear()
+		}
+		p.cleared[host] = trust.Cleared
+	}
+	if len(keys) > 0 {
+		p.Trust[keys[0]].Record(fencing.GUID(trust.GUID))
+	}
+}
+
+// Learned returns what the ledger should record about a host's devices: the GUID of the first, and why any
+// of them is distrusted.
+func (p *Readings) Learned(keys []string) (guid fencing.GUID, distrust string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i, key := range keys {
+		if g, ok := p.Trust[key].Learned(); ok && i == 0 {
+			guid = g
+		}
+		if why := p.Trust[key].Distrusted(); why != "" {
+			distrust = why
+		}
+	}
+	return guid, distrust
+}
+
+// Trusted reports whether an off from the device, starting with the reading first, can be a proof, and
+// why.
+func (p *Readings) Trusted(key string, first fencing.Reading, ledgerDistrust string) (bool, string) {
+	if ledgerDistrust != "" {
+		return false, ledgerDistrust
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t := p.Trust[key]
+	if t == nil {
+		return false, "the device is not configured"
+	}
+	if p.completes[key] && p.shared[key] == "" {
+		return true, "its off command must run to its end" // Its status cannot verify it.
+	}
+	return t.Judge(first.Start, first.GUID)
+}
+
+// Verifies reports whether an off from the device would be trusted now, assuming the GUID of its last
+// reading.
+func (p *Readings) Verifies(host haven.HostID, key, ledgerDistrust string, now time.Time) (bool, string) {
+	next := fencing.Reading{Start: now}
+	p.mu.Lock()
+	for _, r := range p.readings[host] {
+		if r.Device == key {
+			next.GUID = r.GUID
+		}
+	}
+	p.mu.Unlock()
+	return p.Trusted(key, next, ledgerDistrust)
+}
+
+// LedgerTrust returns the ledger's record of a host's devices.
+func (pw *Devices) LedgerTrust(host haven.HostID) (known ledger.PowerTrust) {
+	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[host]; h != nil {
+			known = h.Power
+		}
+	})
+	return known
+}
