@@ -3,6 +3,7 @@ package readiness
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven/internal/client"
@@ -58,22 +59,22 @@ func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery
 	if a.lostAt.IsZero() {
 		a.lostAt = now
 	}
-	text := "Failover would not work."
+	parts := []string{"Failover would not work."}
 	for i, p := range problems {
 		if !slices.Contains(a.notified, p.Cause) {
 			a.notified = append(a.notified, p.Cause)
 		}
 		if i < noticeProblems {
-			text += " Problem: " + p.Text() + "."
+			parts = append(parts, "Problem: "+p.Text()+".")
 			if p.Fix != "" {
-				text += " Fix: " + p.Fix + "."
+				parts = append(parts, "Fix: "+p.Fix+".")
 			}
 		}
 	}
 	if more := len(problems) - noticeProblems; more > 0 {
-		text += " And " + count(more, "more problem") + "."
+		parts = append(parts, "And "+count(more, "more problem")+".")
 	}
-	return recovery.Notice{Kind: notify.KindNotReady, Alarm: true, About: a.episode() + fmt.Sprint(a.notified), Text: text}
+	return recovery.Notice{Kind: notify.KindNotReady, Alarm: true, About: a.episode() + fmt.Sprint(a.notified), Text: strings.Join(parts, " ")}
 }
 
 // noticeProblems is how many problems a notice spells out.
