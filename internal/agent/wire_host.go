@@ -93,7 +93,7 @@ func (a *Agent) newPower() *power.Devices {
 func (a *Agent) newDetect() *detect.Parts {
 	return detect.New(detect.Deps{
 		Boot: a.d.Boot, Config: a.cfg, Disks: a.d.Disks, Echo: a.d.Echo, Helper: a.d.Helper, Host: a.d.Host,
-		Hypervisor: a.d.Hypervisor, Log: a.log, Metrics: a.d.Metrics, Net: a.d.Net, Recordings: a.d.Recordings,
+		Hypervisor: a.d.Hypervisor != nil, Log: a.log, Metrics: a.d.Metrics, Net: a.d.Net, Recordings: a.d.Recordings,
 		Version: a.d.Version,
 		Clock:   a.clock, Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned,
 		Throttle:  a.quiet,

@@ -15,22 +15,20 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// diskNeighbours is how many neighbours look at a suspect's disks, beside the
-// master itself. They stay the same as long as they see anything: what counts is
-// the change between two readings of one observer.
+// diskNeighbours is how many neighbours check a suspect's disks, besides the master. They are kept as
+// long as they see any disk, because only two readings of the same observer can be compared.
 const diskNeighbours = 2
 
 // DiskBlindAfter is how long a neighbour may see none of the disks before another
 // one is asked in its place.
 const DiskBlindAfter = 5 * time.Second
 
-// DiskEvidence is what this agent, as master, was told of suspects' disks. It is
-// bounded by the number of hosts, and what it knows of definitions by the VMs of
-// the suspects.
+// DiskEvidence holds, on the master, what observers reported about suspects' disks. Its size is
+// bounded by the number of hosts and by maxLists.
 type DiskEvidence struct {
 	mu    sync.Mutex
 	hosts map[haven.HostID]*diskSuspect
-	// lists are what VMs write to, by the digests of their definitions.
+	// lists caches the writable disks of VMs, by the digest of their definition.
 	lists map[string][]diskwatch.Disk
 }
 
@@ -43,7 +41,7 @@ type diskSuspect struct {
 
 type diskObserver struct {
 	chosen time.Time
-	saw    time.Time // when it last said that it sees a file
+	saw    time.Time // when it last reported seeing a file
 	disk   detector.Disk
 	told   bool
 }
@@ -52,7 +50,7 @@ func NewDiskEvidence() *DiskEvidence {
 	return &DiskEvidence{hosts: map[haven.HostID]*diskSuspect{}, lists: map[string][]diskwatch.Disk{}}
 }
 
-// Begin says whether a suspect may be asked about now: one question at a time.
+// Begin reserves a suspect for one round of requests. It returns false if one is in progress.
 func (e *DiskEvidence) Begin(host haven.HostID, now time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -76,14 +74,15 @@ func (e *DiskEvidence) Begin(host haven.HostID, now time.Time) bool {
 	return true
 }
 
+// End finishes the round that Begin started.
 func (e *DiskEvidence) End(host haven.HostID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.hosts[host].busy = false // One that is busy is not forgotten.
+	e.hosts[host].busy = false // Begin never deletes a busy entry.
 }
 
-// Observers picks who is asked: those that were asked before and see something,
-// and others of the candidates, which come best first.
+// Observers returns the neighbours to ask: those already chosen that still see a disk, filled up from
+// candidates, which are sorted best first.
 func (e *DiskEvidence) Observers(host haven.HostID, candidates []haven.HostID, now time.Time) []haven.HostID {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -114,7 +113,7 @@ func (e *DiskEvidence) Observers(host haven.HostID, candidates []haven.HostID, n
 	return chosen
 }
 
-// Told notes an observer's answer, dated by its age when it arrived.
+// Told records an observer's answer, dated by its age on arrival.
 func (e *DiskEvidence) Told(host, observer haven.HostID, a peer.DiskAnswer, at time.Time, arrived time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -133,7 +132,7 @@ func (e *DiskEvidence) Told(host, observer haven.HostID, a peer.DiskAnswer, at t
 	}
 }
 
-// View lists what was told about a host.
+// View returns each observer's last answer about a host.
 func (e *DiskEvidence) View(host haven.HostID) []detector.Disk {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -159,15 +158,15 @@ type ownedVM struct {
 	disks []diskwatch.Disk
 }
 
-// Census is what some hosts may run by the ledger, and which other host says that it has such a
-// VM: what is written then is no sign of life of its owner.
+// Census holds the VMs that some hosts may run according to the ledger, and any other host that
+// reports having one of them. Writes of such a VM are no sign of life of its owner.
 type Census struct {
 	owned     map[haven.HostID][]ownedVM
 	elsewhere map[haven.VMID]haven.HostID
 }
 
-// TakeCensus goes through all VMs once, for any number of hosts. One that its user stopped
-// writes nothing, and needs to show nothing.
+// TakeCensus scans all VMs once, for any number of hosts. It skips VMs that their user stopped, since
+// those write nothing.
 func (dp *DiskProbe) TakeCensus(hosts ...haven.HostID) Census {
 	c, owners := Census{map[haven.HostID][]ownedVM{}, map[haven.VMID]haven.HostID{}}, map[haven.VMID]haven.HostID{}
 	for _, id := range hosts {
@@ -206,11 +205,11 @@ func (dp *DiskProbe) TakeCensus(hosts ...haven.HostID) Census {
 	return c
 }
 
-// maxLists bounds the definitions whose disks are remembered.
+// maxLists bounds the cache of disk lists.
 const maxLists = 4096
 
-// written lists what a VM writes to. A definition that cannot be read makes the
-// VM one that nobody can see (P5).
+// written returns the disks that a VM writes to. If its definition is unreadable, the VM is marked as
+// not observable (P5).
 func (e *DiskEvidence) written(d Disks, vm ownedVM) []diskwatch.Disk {
 	if vm.disks != nil {
 		return vm.disks
@@ -240,8 +239,7 @@ func (e *DiskEvidence) written(d Disks, vm ownedVM) []diskwatch.Disk {
 	return list
 }
 
-// askDisks has this agent and some neighbours look at the disks of suspects. It
-// returns at once.
+// askDisks starts checks of the suspects' disks, here and on some neighbours. It does not wait.
 func (dp *DiskProbe) askDisks(ctx context.Context, suspects []haven.HostID) {
 	vms := sync.OnceValue(func() Census { return dp.TakeCensus(suspects...) })
 	for _, suspect := range suspects {
@@ -271,14 +269,13 @@ func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms C
 			dp.takeDisks(ctx, suspect, observer, answer, err)
 		})
 	}
-	if dp.d.Hypervisor != nil {
+	if dp.d.Hypervisor {
 		answer, err := dp.DiskActivity(q)
 		dp.takeDisks(ctx, suspect, dp.d.Host, answer, err)
 	}
 }
 
-// takeDisks records an observer's answer. Who did not answer leaves its last word
-// to grow old.
+// takeDisks records an observer's answer. After an error, its previous answer stays and ages.
 func (dp *DiskProbe) takeDisks(ctx context.Context, suspect, observer haven.HostID, answer peer.DiskAnswer, err error) {
 	if err != nil {
 		if ctx.Err() == nil {
@@ -304,7 +301,7 @@ func (dp *DiskProbe) neighbourOrder(suspect haven.HostID) []haven.HostID {
 		candidates = append(candidates, Neighbour{Id: id, Zone: conf.Zone, Sound: dp.prober.isSound(last, id)})
 	}
 	own, _ := dp.d.Config.Host(dp.d.Host)
-	best := ChooseNeighbours(candidates, own.Zone, members.ManyReaders) // Each one costs a look at all.
+	best := ChooseNeighbours(candidates, own.Zone, members.ManyReaders) // Each pick scans all candidates.
 	order := slices.Clone(best)
 	for _, c := range candidates {
 		if !slices.Contains(best, c.Id) {
@@ -314,7 +311,7 @@ func (dp *DiskProbe) neighbourOrder(suspect haven.HostID) []haven.HostID {
 	return order
 }
 
-// guestVM is a guest as the watch on a suspect's disks takes it.
+// guestVM converts a cloud manager's guest to an ownedVM.
 func guestVM(g ledger.Guest) ownedVM {
 	vm := ownedVM{id: g.VM, disks: []diskwatch.Disk{}}
 	for _, d := range g.Disks {

@@ -16,39 +16,39 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// Disks tells of the disks of VMs, as this host sees them.
+// Disks gives access to the disks of VMs, as this host sees them.
 type Disks interface {
 	// Written lists the places that a VM may write to, by its definition.
 	Written(xml []byte) ([]diskwatch.Disk, error)
-	// Stat looks at files without opening them. It ends with its context, whatever
-	// the storage does, and returns one answer for each path, in order.
+	// Stat returns the attributes of files without opening them, one result per path, in order. It
+	// returns when ctx ends, even if the storage hangs.
 	Stat(ctx context.Context, paths []string) []diskwatch.Found
 	// Read reads the first block of each file, with one error for each path, in order.
 	// Only fs.ErrNotExist and fs.ErrPermission say that it cannot be read from here.
 	Read(ctx context.Context, paths []string) []error
-	// Rest is called when no look is due for a while. It returns false to be called again
-	// soon.
+	// Rest releases resources when no read is due for a while. It returns false if it should be called
+	// again soon.
 	Rest() bool
 }
 
-// Bounds of the watch on the disks of suspects.
+// Limits for watching the disks of suspects.
 const (
-	diskPace   = time.Second      // from one turn of readings to the next
-	DiskTurn   = 8 * time.Second  // a turn may take this long; what was not read by then is unknown
+	diskPace   = time.Second      // between two rounds of readings
+	DiskTurn   = 8 * time.Second  // timeout of a round; what was not read by then is unknown
 	diskGap    = 10 * time.Second // readings further apart are not compared
 	DiskKept   = time.Minute      // a watch that no master asks about ends after this
 	MaxWatched = 8                // hosts at a time
 )
 
-// DiskReads are the suspects whose disks this agent looks at for a master. What
-// was read is kept between two questions, and when the master changes.
+// DiskReads holds the suspects whose disks this agent watches for a master. Readings are kept between
+// requests and across a change of master.
 type DiskReads struct {
 	cfg  diskwatch.Config
 	kick chan struct{}
 
-	mu    sync.Mutex
-	All   map[haven.HostID]*DiskWatch
-	tired bool // something was read since the last rest
+	mu   sync.Mutex
+	All  map[haven.HostID]*DiskWatch
+	used bool // something was read since the last call to Disks.Rest
 }
 
 type DiskWatch struct {
@@ -64,8 +64,8 @@ func NewDiskWatches(idle time.Duration, repeats int) *DiskReads {
 	}
 }
 
-// ask says what the disks of a suspect are, and returns what is known of them at
-// now, an instant that counts from the agent's origin.
+// ask sets the disks of a suspect and returns what is known about them at now, which is a time on the
+// agent's clock.
 func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool, at time.Time, now time.Duration) (diskwatch.Sight, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -86,8 +86,8 @@ func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool,
 	return watch.tracker.Look(now), nil
 }
 
-// due forgets what nobody asks about any more, and takes the watches whose next
-// turn is due. It says when the last one has just ended.
+// due drops expired watches and returns the paths of those whose next round is due. over is true if
+// the last watch has just ended.
 func (w *DiskReads) due(now time.Time) (turns map[haven.HostID][]string, over bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -102,31 +102,31 @@ func (w *DiskReads) due(now time.Time) (turns map[haven.HostID][]string, over bo
 			turns[host] = watch.tracker.Paths()
 		}
 	}
-	over = w.tired && len(w.All) == 0
-	w.tired = len(w.All) > 0
+	over = w.used && len(w.All) == 0
+	w.used = len(w.All) > 0
 	return turns, over
 }
 
-// Used notes that disks were read otherwise, so that there is a rest after it.
+// Used records that disks were read for another purpose, so that Disks.Rest is called afterwards.
 func (w *DiskReads) Used() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.tired = true
+	w.used = true
 }
 
-// take takes the readings of a turn in.
+// take records the readings of a round.
 func (w *DiskReads) take(host haven.HostID, readings []diskwatch.Reading) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	watch := w.All[host]
-	watch.busy = false // One that is busy is not forgotten.
+	watch.busy = false // due never deletes a busy entry.
 	for _, r := range readings {
 		watch.tracker.Read(r)
 	}
 }
 
-// RunReads reads the disks of suspects, one turn at a time for each. A turn that
-// hangs holds nobody else up.
+// RunReads reads the disks of suspects until ctx ends, one round at a time for each. A hung round does
+// not delay other suspects.
 func (dp *DiskProbe) RunReads(ctx context.Context) {
 	var turns sync.WaitGroup
 	defer turns.Wait()
@@ -164,14 +164,13 @@ func (dp *DiskProbe) readDisks(ctx context.Context, paths []string) []diskwatch.
 	return readings
 }
 
-// ServeDisks says whether a suspect's VMs write to their disks, as seen from
-// here. Only who leads is told: the paths are the caller's, and must not be a way
-// to look around on this host.
+// ServeDisks answers whether a suspect's VMs write to their disks, as seen from here. Only the master
+// may ask: the caller chooses the paths, which must not let others explore this host.
 func (dp *DiskProbe) ServeDisks(_ context.Context, from haven.HostID, q peer.DiskRequest) (peer.DiskAnswer, error) {
 	if _, configured := dp.d.Config.Host(q.Host); !configured || q.Host == dp.d.Host {
 		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: not another configured host: %w", q.Host, haven.ErrNotFound)
 	}
-	if dp.d.Disks == nil || dp.d.Hypervisor == nil {
+	if dp.d.Disks == nil || !dp.d.Hypervisor {
 		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: this host sees none: %w", q.Host, haven.ErrNotFound)
 	}
 	master, _ := dp.d.Consensus.Master()
@@ -181,7 +180,7 @@ func (dp *DiskProbe) ServeDisks(_ context.Context, from haven.HostID, q peer.Dis
 	return dp.DiskActivity(q)
 }
 
-// DiskActivity answers whoever may ask.
+// DiskActivity is ServeDisks after the caller has been authorised.
 func (dp *DiskProbe) DiskActivity(q peer.DiskRequest) (peer.DiskAnswer, error) {
 	disks := make([]diskwatch.Disk, 0, len(q.Disks))
 	for _, d := range q.Disks {
@@ -225,8 +224,7 @@ func (dp *DiskProbe) ListDisks(host haven.HostID, c Census) (disks []peer.Watche
 			add(peer.WatchedDisk(d))
 		}
 	}
-	// What ran there when it last reported and is not in the ledger writes, too,
-	// and nobody here knows where.
+	// VMs in the host's last report that the ledger does not list also write, to unknown disks.
 	if rep := dp.d.Evidence.ReportOf(host); rep != nil {
 		for _, info := range rep.LastInventory.VMs {
 			if info.State.Present() && !listed[info.ID] && elsewhere[info.ID] == "" {

@@ -14,19 +14,19 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// evaluate takes one look at everything and returns when to look again.
+// evaluate runs the detector once, publishes the result and returns the delay until the next run.
 func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	lp.expectBeats()
-	aside := lp.d.Heartbeats.Bystander()
+	bystander := lp.d.Heartbeats.Bystander()
 	index := lp.d.Consensus.LedgerIndex()
 	snaps, done := lp.d.Heartbeats.BorrowSnapshots()
 	defer done()
-	in := lp.detectorInput(now, lp.worthJudging(aside), snaps)
+	in := lp.detectorInput(now, lp.hostsToEvaluate(bystander), snaps)
 	out := lp.step(now, in)
-	lp.lend(lp.d.Clock.At(now), in)
-	j := &Result{At: now, aside: aside, Index: index, Output: out, Hosts: make(map[haven.HostID]int, len(out.Hosts)), Boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
+	lp.serveSnapshot(lp.d.Clock.At(now), in)
+	j := &Result{At: now, bystander: bystander, Index: index, Output: out, Hosts: make(map[haven.HostID]int, len(out.Hosts)), Boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
 	j.VmLists = lp.lists.Look(now, snaps)
-	j.Leadership, j.Watchdogs = lp.countDogs(now, snaps)
+	j.Leadership, j.Watchdogs = lp.countWatchdogs(now, snaps)
 	for i := range in.Hosts {
 		j.Boots[in.Hosts[i].ID] = in.Hosts[i].Boot
 	}
@@ -54,11 +54,11 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	if p.reads > 0 {
 		lp.d.Heartbeats.ReadNow(p.reads)
 	}
-	lp.tellHolds(lp.Latest(), &out)
+	lp.logHolds(lp.Latest(), &out)
 	lp.Result.Store(j)
-	if lp.roused || p.stirs || len(out.Ended) > 0 || slices.ContainsFunc(out.Hosts, func(h detector.Judgement) bool { return h.Changed }) {
-		lp.roused = false
-		lp.stirred.Store(true) // once the judgement is there that tells of it
+	if lp.woken || p.hasWork || len(out.Ended) > 0 || slices.ContainsFunc(out.Hosts, func(h detector.Judgement) bool { return h.Changed }) {
+		lp.woken = false
+		lp.hasNews.Store(true) // only after the result is published
 	}
 	select {
 	case lp.evaluations <- struct{}{}:
@@ -67,8 +67,8 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	return p.next
 }
 
-// expectBeats leaves hosts that are proved dead or off out of those whose beats show
-// that a store works: else the last pair could not judge each other.
+// expectBeats sets the hosts whose heartbeats show that a store works. It excludes hosts that are
+// proved dead or off; otherwise the last two hosts could not evaluate each other.
 func (lp *Loop) expectBeats() {
 	hosts := make([]haven.HostID, 0, len(lp.d.Hosts.Hypervisors()))
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -87,7 +87,7 @@ func (lp *Loop) expectBeats() {
 	}
 }
 
-// ago turns an age that counts to now into the detector's time.
+// ago converts an age at now to a time on the detector's clock.
 func ago(now, age time.Duration) time.Duration { return now - age }
 
 func (lp *Loop) detectorInput(now time.Time, hosts []haven.HostID, snaps []storagebeat.Snapshot) detector.Input {
@@ -113,9 +113,9 @@ func (lp *Loop) detectorInput(now time.Time, hosts []haven.HostID, snaps []stora
 	return in
 }
 
-// dueMaster is the host that owes this agent words as the master. While this agent is
-// elected and not ready yet, that is still the last one: its silence counts from its last
-// word, not from when the next master begins to listen. Only the judge loop calls it.
+// dueMaster returns the host from which this agent expects answers to its reports. While this agent is
+// elected but not ready, that is still the previous master, so its silence counts from its last answer
+// and not from when the new master starts listening. Only Run's goroutine calls it.
 func (lp *Loop) dueMaster() haven.HostID {
 	master, ok := lp.d.Consensus.Master()
 	switch {
@@ -137,9 +137,9 @@ func (lp *Loop) observer(host haven.HostID, v peer.ObserverView, at time.Duratio
 	return o
 }
 
-// learnPower tells what is known of each host's BMC what the ledger has, and
-// when the host itself last showed life. Every agent with a vote does this, so
-// that a new master knows which BMC said on while its host lived.
+// learnPower updates the trust in each host's fence devices from the ledger and from the host's last
+// sign of life. Every voter does this, so a new master knows which BMC reported on while its host was
+// alive.
 func (lp *Loop) learnPower(now time.Time, snaps []storagebeat.Snapshot) {
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range lp.d.Hosts.All() { // No other host has devices.
@@ -163,8 +163,7 @@ func (lp *Loop) learnPower(now time.Time, snaps []storagebeat.Snapshot) {
 	}
 }
 
-// detectorHost gathers what this agent itself knows of one host. Of what h was before, it
-// keeps the room of the lists.
+// detectorHost fills h with this agent's own evidence about one host, reusing h's slices.
 func (lp *Loop) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID, at time.Duration, snaps []storagebeat.Snapshot) {
 	conf, _ := lp.d.Config.Host(id)
 	*h = detector.Host{
@@ -189,8 +188,8 @@ func (lp *Loop) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID,
 	h.Power = lp.d.Power.Readings.AppendReadings(h.Power, id, lp.d.Host, since, trust, lp.d.Clock.At)
 }
 
-// hostReport is the direct word of a host: its reports to this master, or what
-// the master answered to this agent's own.
+// hostReport returns the last direct contact with a host: its report to this master or, if it is the
+// master, its answer to this agent's report.
 func (lp *Loop) hostReport(id haven.HostID, at time.Duration) detector.Report {
 	var out detector.Report
 	if id == lp.d.Host {
@@ -222,8 +221,9 @@ func gossipOf(m cluster.Member, at time.Duration) detector.Gossip {
 	return g
 }
 
-// standsStill reads what a reader tells of a beat that it may have never seen move: a host
-// that hung while the readers of its beats began anew would never be failed otherwise (P7).
+// standsStill treats a heartbeat as stopped if its reader has watched it long enough without ever
+// seeing it move. Otherwise a host that hung while its readers restarted would never be declared
+// failed (P7).
 func standsStill(moving haven.Tri, still bool) haven.Tri {
 	if moving == haven.Unknown && still {
 		return haven.No
@@ -243,8 +243,8 @@ func (lp *Loop) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *stor
 	return b
 }
 
-// addNeighbours adds what the reporting agents say of their own paths, and what
-// they read of the beats of hosts that are not healthy.
+// addNeighbours adds what the reporting agents say about their own connectivity, and their readings of
+// the heartbeats of hosts that are not healthy.
 func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storagebeat.Snapshot) {
 	for i := range in.Hosts {
 		in.Hosts[i].Disks = lp.diskProbe.DiskEvidence.View(in.Hosts[i].ID)
@@ -278,9 +278,8 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 	}
 }
 
-// ReadHere says how long ago this agent read the very record that a neighbour tells of. That
-// the neighbour came to read it later is no later sign of life; a proof would wait for the
-// slowest reader otherwise.
+// ReadHere returns how long ago this agent read the same record that a neighbour reports. A later read
+// by the neighbour is not a later sign of life; otherwise a proof would wait for the slowest reader.
 func ReadHere(snaps []storagebeat.Snapshot, b *peer.BeatView) (age time.Duration, same bool) {
 	i := slices.IndexFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Store == b.Store })
 	if i < 0 {

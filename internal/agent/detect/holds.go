@@ -10,10 +10,9 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// tellHolds logs what the detector holds, once when a hold begins, once when it
-// becomes an alarm, and once when it ends, with its numbers and what released it:
-// no hold ends silently. was is the conclusion before; it may be nil.
-func (lp *Loop) tellHolds(was *Result, out *detector.Output) {
+// logHolds logs each of the detector's holds when it begins, when it becomes an alarm and when it
+// ends, with the reason. was is the previous result and may be nil.
+func (lp *Loop) logHolds(was *Result, out *detector.Output) {
 	before := func(hold detector.Hold, told []detector.Hold) detector.Hold {
 		for _, h := range told {
 			if h.Reason == hold.Reason {
@@ -27,13 +26,13 @@ func (lp *Loop) tellHolds(was *Result, out *detector.Output) {
 		if was != nil {
 			told = was.Output.Holds
 		}
-		lp.tellHold("cluster", before(h, told), h)
+		lp.logHold("cluster", before(h, told), h)
 	}
 	for i := range out.Hosts {
 		j := &out.Hosts[i]
 		last, _ := was.Host(j.Host)
-		lp.tellHold(string(j.Host), last.Hold, j.Hold)
-		lp.tellHold(string(j.Host), last.Quarantine, j.Quarantine)
+		lp.logHold(string(j.Host), last.Hold, j.Hold)
+		lp.logHold(string(j.Host), last.Quarantine, j.Quarantine)
 	}
 	for _, e := range out.Ended {
 		host := string(e.Host)
@@ -44,7 +43,7 @@ func (lp *Loop) tellHolds(was *Result, out *detector.Output) {
 	}
 }
 
-func (lp *Loop) tellHold(of string, was, is detector.Hold) {
+func (lp *Loop) logHold(of string, was, is detector.Hold) {
 	if !is.Held() || is.Reason == was.Reason && is.Alarm == was.Alarm {
 		return
 	}
@@ -56,6 +55,7 @@ func (lp *Loop) tellHold(of string, was, is detector.Hold) {
 	lp.d.Log.Log(context.Background(), level, "hold", "of", of, "hold", is.Reason, "alarm", is.Alarm, "age_ms", is.Age.Milliseconds(), "detail", is.Detail)
 }
 
+// HoldOf converts a detector's hold to its public form.
 func (lp *Loop) HoldOf(h detector.Hold) haven.Hold {
 	if !h.Held() {
 		return haven.Hold{}
@@ -63,8 +63,8 @@ func (lp *Loop) HoldOf(h detector.Hold) haven.Hold {
 	return haven.Hold{Reason: h.Reason, Detail: h.Detail, Since: lp.d.Clock.TimeOf(h.Since)}
 }
 
-// notifyHold tells, as the master, of a detector's hold of one host that became an
-// alarm. Those of the whole cluster are told by the recovery.
+// notifyHold sends, on the master, a notification for a host's hold that became an alarm. Package
+// recovery notifies of cluster-wide holds.
 func (lp *Loop) notifyHold(of string, h detector.Hold) {
 	if of == "cluster" || !lp.d.Consensus.IsMaster() {
 		return

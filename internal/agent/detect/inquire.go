@@ -8,12 +8,12 @@ import (
 	"github.com/haven-ha/haven/detector"
 )
 
-// ProbeAfterOff bounds the probes of a host whose BMC said off. They only have to
-// find a live host that the BMC is wrong about, and such a host answers at once;
-// one that does not is looked at again before anything follows.
+// ProbeAfterOff bounds the probes of a host whose BMC reported off. They only have to find a live host
+// that the BMC is wrong about, and such a host answers at once. One that does not is checked again
+// before any action.
 const ProbeAfterOff = 300 * time.Millisecond
 
-// inquire asks for the evidence that judgements want.
+// inquire requests the evidence that the detector asks for.
 func (pr *Prober) inquire(ctx context.Context, now time.Time, hosts []detector.Judgement) {
 	var probed []haven.HostID
 	for i := range hosts {
@@ -36,20 +36,21 @@ func (pr *Prober) inquire(ctx context.Context, now time.Time, hosts []detector.J
 	pr.diskProbe.askDisks(ctx, probed)
 }
 
-// InquiriesPerSecond is at how many further hosts a master begins to look in a second: a rack.
-// One that was late for a moment suspects hundreds that are well. A dozen connections about
-// each would keep it late for good (P8).
+// InquiriesPerSecond is how many new suspects a master starts to investigate per second: about one
+// rack. A master that stalled briefly suspects hundreds of healthy hosts, and a dozen connections for
+// each would keep it overloaded (P8).
 const InquiriesPerSecond = 48
 
-// Inquiries are the hosts that are looked at. A suspect that is not among them yet stays one:
-// nothing is concluded without probes, and it counts for the brake (P5, P6).
+// Inquiries tracks the hosts under investigation. A suspect that is still waiting stays a suspect:
+// nothing is concluded without probes, and it counts towards the safety limit (P5, P6).
 type Inquiries struct {
 	Open   map[haven.HostID]bool
 	second time.Time // when the present one began
 	opened int       // in it
 }
 
-// Admit says whether a host is looked at. Once it is, it is until its trouble ends.
+// Admit reports whether to collect evidence about a host now. Once admitted, a host stays so until it
+// is neither suspected nor leaving.
 func (q *Inquiries) Admit(now time.Time, h *detector.Judgement) bool {
 	if len(h.WantProbes) == 0 && !h.WantPower {
 		if !h.Suspected && h.Left == haven.LeaveNone {

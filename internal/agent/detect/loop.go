@@ -15,32 +15,32 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// The pace of judgement. Time is worth more to the master while somebody is suspected.
+// Intervals of the detection loop. The master runs it faster while a host is suspected.
 const (
 	IdleInterval    = 200 * time.Millisecond
 	SuspectInterval = 50 * time.Millisecond
-	// judgeCalm is the pace while no verdict is near; see calm.
-	judgeCalm = 3 * IdleInterval
-	// judgeLeast is between two turns when many hosts fall silent one after the other.
-	judgeLeast = 10 * time.Millisecond
-	// judgePerHost, for each host, is the least time from one turn to the next. A turn looks at
-	// all of them, and the answers of a thousand hosts are not worth a thousand turns.
-	judgePerHost = 100 * time.Microsecond
-	// judgeAside is the pace of agents that cannot be the next master, and lookAside how
-	// often they look whether they still are none; see aside.
-	judgeAside = 10 * time.Second
-	lookAside  = time.Second
+	// calmInterval applies while no verdict is near; see calm.
+	calmInterval = 3 * IdleInterval
+	// minInterval applies when many hosts fall silent one after another.
+	minInterval = 10 * time.Millisecond
+	// intervalPerHost times the number of hosts is the least time between two runs. Each run evaluates
+	// all hosts, so a thousand answers must not cause a thousand runs.
+	intervalPerHost = 100 * time.Microsecond
+	// bystanderInterval applies to agents that cannot become the next master, and bystanderCheck is
+	// how often they check whether that has changed.
+	bystanderInterval = 10 * time.Second
+	bystanderCheck    = time.Second
 )
 
-// Run judges all hosts, again and again. It waits for nobody: an agent
-// whose loop is late is not trusted, and a slow disk or peer must not do that.
+// Run evaluates all hosts repeatedly until ctx ends. It never waits for a disk or a peer, because an
+// agent whose loop is late is not trusted.
 func (lp *Loop) Run(ctx context.Context) {
 	timer := time.NewTimer(IdleInterval)
 	defer timer.Stop()
 	for {
 		begun := time.Now()
-		next := IdleInterval // The loop turns all the same: that tells whether this agent stood still.
-		if !lp.rests(begun) {
+		next := IdleInterval // Tick even when idle, to detect a stall of this agent.
+		if !lp.canSkip(begun) {
 			next = max(lp.evaluate(ctx, begun), lp.leastBetweenTurns())
 		}
 		if lp.d.Consensus.IsMaster() && len(lp.d.Hosts.All()) <= readTwiceUpTo {
@@ -53,18 +53,18 @@ func (lp *Loop) Run(ctx context.Context) {
 			return
 		case <-timer.C:
 		case <-lp.Wakeups:
-			lp.roused = true
+			lp.woken = true
 			lp.gather(ctx, timer, begun)
 		}
 		lp.Loop.due(begun.Add(next))
 	}
 }
 
-// readTwiceUpTo is the most hosts whose master reads the stores between two beats, too. The last
-// beat of a host grows old from when it is read, and a proof by the BMC waits for that.
+// readTwiceUpTo is the largest cluster whose master also reads the stores between two heartbeats. A
+// host's last heartbeat ages from when it is read, and a proof by the BMC waits for that.
 const readTwiceUpTo = 64
 
-// gather lets news add up for a moment after the turn that was begun last.
+// gather waits out the least time between two runs, so that wakeups are batched.
 func (lp *Loop) gather(ctx context.Context, timer *time.Timer, begun time.Time) {
 	timer.Reset(lp.leastBetweenTurns() - time.Since(begun))
 	select {
@@ -78,27 +78,27 @@ func (lp *Loop) gather(ctx context.Context, timer *time.Timer, begun time.Time) 
 }
 
 func (lp *Loop) leastBetweenTurns() time.Duration {
-	return time.Duration(len(lp.d.Hosts.All())) * judgePerHost
+	return time.Duration(len(lp.d.Hosts.All())) * intervalPerHost
 }
 
-// rests says whether there is nothing to judge at this turn.
-func (lp *Loop) rests(now time.Time) bool {
+// canSkip reports whether this tick needs no evaluation.
+func (lp *Loop) canSkip(now time.Time) bool {
 	last := lp.Latest()
-	if last == nil || last.aside && lp.d.Consensus.IsMaster() {
+	if last == nil || last.bystander && lp.d.Consensus.IsMaster() {
 		return false
 	}
-	if !last.aside {
-		return !lp.roused && now.Sub(last.At) < judgeCalm && lp.calm(now, last)
+	if !last.bystander {
+		return !lp.woken && now.Sub(last.At) < calmInterval && lp.calm(now, last)
 	}
-	if now.Sub(lp.looked) < lookAside {
+	if now.Sub(lp.looked) < bystanderCheck {
 		return true
 	}
 	lp.looked = now
-	return lp.d.Heartbeats.Bystander() && now.Sub(last.At) < judgeAside
+	return lp.d.Heartbeats.Bystander() && now.Sub(last.At) < bystanderInterval
 }
 
-// calm says whether nothing waits for this agent's next judgement: the master found all
-// well and has all reports in time, and anybody else has the master's answers in time.
+// calm reports whether the next evaluation can wait. On the master, all hosts must be healthy and
+// reporting on time; on other agents, the master must be answering on time.
 func (lp *Loop) calm(now time.Time, last *Result) bool {
 	since := now.Add(-lp.lateAfter())
 	if !lp.d.Consensus.IsMaster() {
@@ -113,11 +113,11 @@ func (lp *Loop) lateAfter() time.Duration {
 	return d.ReportInterval + (d.SuspectAfter-d.ReportInterval)/8
 }
 
-// pace is how it goes on after a judgement.
+// pace is the schedule that follows an evaluation.
 type pace struct {
-	next  time.Duration // to the next one
-	reads time.Duration // between two reads of a store; 0 for the interval of beats
-	stirs bool          // the master has work to do, even if no verdict changed
+	next    time.Duration // to the next one
+	reads   time.Duration // between two reads of a store; 0 for the heartbeat interval
+	hasWork bool          // the master has work to do, even if no verdict changed
 }
 
 func (p *pace) readEvery(d time.Duration) {
@@ -126,16 +126,16 @@ func (p *pace) readEvery(d time.Duration) {
 	}
 }
 
-// paceAfter hurries as far as a verdict may be near.
+// paceAfter returns the schedule, which is faster the nearer a verdict may be.
 func (lp *Loop) paceAfter(j *Result, in *detector.Input) pace {
 	p := pace{next: IdleInterval}
-	if j.aside {
+	if j.bystander {
 		return p
 	}
 	lp.overdue(in, &p)
 	for i := range j.Output.Hosts {
 		h := &j.Output.Hosts[i]
-		if in.Hosts[i].Proved || !lp.worthHaste(j.At, h) {
+		if in.Hosts[i].Proved || !lp.verdictNear(j.At, h) {
 			continue
 		}
 		p.readEvery(lp.d.Config.Heartbeat.Interval / 4)
@@ -150,20 +150,20 @@ func (lp *Loop) paceAfter(j *Result, in *detector.Input) pace {
 		if off || ripe || h.Verdict == haven.VerdictSuspect {
 			p.next = min(p.next, SuspectInterval)
 		}
-		p.stirs = p.stirs || ripe || h.PowerOff
+		p.hasWork = p.hasWork || ripe || h.PowerOff
 	}
 	return p
 }
 
-// worthHaste says whether a verdict about a host may be near. One that has been isolated, or
-// without its agent, for longer than any verdict takes is looked at no more often than others.
-func (lp *Loop) worthHaste(now time.Time, h *detector.Judgement) bool {
+// verdictNear reports whether a verdict about a host may be near. A host that has been isolated or
+// without its agent for longer than any verdict takes gets no faster schedule.
+func (lp *Loop) verdictNear(now time.Time, h *detector.Judgement) bool {
 	return h.Suspected && lp.d.Clock.At(now)-max(h.Since, h.SuspectedSince) < lp.d.Config.Detection.Silence*3/2
 }
 
-// overdue has the next look come when a host will have been silent for long enough to be
-// suspected. While a report is late the stores are worth a look, for the last beat of a host
-// that has died grows old from when it was seen.
+// overdue schedules the next run for when a silent host becomes a suspect. While a report is late it
+// also reads the stores more often, because a dead host's last heartbeat ages from when it is first
+// seen.
 func (lp *Loop) overdue(in *detector.Input, p *pace) {
 	now, suspectAfter := lp.d.Clock.At(time.Now()), lp.d.Config.Detection.SuspectAfter
 	for i := range in.Hosts {
@@ -175,11 +175,11 @@ func (lp *Loop) overdue(in *detector.Input, p *pace) {
 		if silent > lp.lateAfter() {
 			p.readEvery(lp.d.Config.Heartbeat.Interval / 6)
 		}
-		p.next = min(p.next, max(suspectAfter-silent+time.Millisecond, judgeLeast))
+		p.next = min(p.next, max(suspectAfter-silent+time.Millisecond, minInterval))
 	}
 }
 
-// Wake makes the judge loop turn at once.
+// Wake triggers a run of the detection loop.
 func (lp *Loop) Wake() {
 	select {
 	case lp.Wakeups <- struct{}{}:
@@ -199,7 +199,7 @@ func (lp *Loop) Open() (err error) {
 func (lp *Loop) Evaluated() <-chan struct{} { return lp.evaluations }
 
 // TakeNews reports whether anything happened since the last call that the master should act on.
-func (lp *Loop) TakeNews() bool { return lp.stirred.Swap(false) }
+func (lp *Loop) TakeNews() bool { return lp.hasNews.Swap(false) }
 
 // Reliable reports whether this agent's loop runs on time and it reaches a majority of the hosts.
 func (lp *Loop) Reliable() bool {
@@ -220,7 +220,7 @@ func newLoopMetrics(m *prom.Metrics) loopMetrics {
 	}
 }
 
-// Verdict returns what this agent holds a host for.
+// Verdict returns this agent's latest verdict about a host.
 func (lp *Loop) Verdict(host haven.HostID) haven.Verdict {
 	if j, ok := lp.Latest().Host(host); ok {
 		return j.Verdict
@@ -228,7 +228,7 @@ func (lp *Loop) Verdict(host haven.HostID) haven.Verdict {
 	return haven.VerdictUnknown
 }
 
-// masterSince says whether and since when this agent is master.
+// masterSince returns whether and since when this agent is the master.
 func (lp *Loop) masterSince() (bool, time.Duration) {
 	if m := lp.d.Consensus.Leading(); m != nil {
 		return true, lp.d.Clock.At(m.Since)
@@ -236,16 +236,16 @@ func (lp *Loop) masterSince() (bool, time.Duration) {
 	return false, 0
 }
 
-// worthJudging are all hosts, but for an agent aside in a large cluster: it reads few beats and
-// gets no reports. When it gets a vote, the silence of the others counts from then.
-func (lp *Loop) worthJudging(aside bool) []haven.HostID {
-	if aside && lp.d.Hosts.Large() && !lp.d.Consensus.IsMaster() {
+// hostsToEvaluate returns all hosts, except on a bystander in a large cluster, which reads few
+// heartbeats and gets no reports. When it becomes a voter, the others' silence counts from then.
+func (lp *Loop) hostsToEvaluate(bystander bool) []haven.HostID {
+	if bystander && lp.d.Hosts.Large() && !lp.d.Consensus.IsMaster() {
 		return []haven.HostID{lp.d.Host}
 	}
 	return lp.d.Hosts.All()
 }
 
-// ObserverView is what this agent can say for its own paths.
+// ObserverView returns the state of this agent's own network, loop and stores.
 func (lp *Loop) ObserverView(snaps []storagebeat.Snapshot) peer.ObserverView {
 	o := peer.ObserverView{Majority: lp.selfCheck.majority(), LoopOK: lp.Loop.Ok()}
 	for _, s := range snaps {
@@ -254,16 +254,16 @@ func (lp *Loop) ObserverView(snaps []storagebeat.Snapshot) peer.ObserverView {
 	return o
 }
 
-// LoopWatch tells whether the judge loop keeps its own time: an agent that was
-// stopped for a while must not judge others by what it did not hear (P6).
+// LoopWatch tracks whether the detection loop runs on time. An agent that was stalled must not take
+// what it missed for the silence of others (P6).
 type LoopWatch struct {
 	mu     sync.Mutex
 	next   time.Time
 	lagged time.Time
 }
 
-// loopLag is how late a turn may be, and loopCalm for how long the loop must
-// have been in time to be trusted again.
+// loopLag is how late a run may be, and loopCalm how long the loop must then be on time to be trusted
+// again.
 const (
 	loopLag  = 500 * time.Millisecond
 	loopCalm = 2 * time.Second
@@ -275,7 +275,7 @@ func (l *LoopWatch) due(at time.Time) {
 	l.next = at
 }
 
-// turned returns by how much a turn was late, or how long it took if that is more.
+// turned records a run and returns its delay, or its duration if that is longer.
 func (l *LoopWatch) turned(begun, ended time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -289,6 +289,7 @@ func (l *LoopWatch) turned(begun, ended time.Time) time.Duration {
 	return lag
 }
 
+// Ok reports whether the loop has been on time for loopCalm.
 func (l *LoopWatch) Ok() haven.Tri {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,21 +14,21 @@ import (
 type Neighbour struct {
 	Id   haven.HostID
 	Zone string
-	// Sound says that it is healthy, not suspected itself, and vouches for its
-	// own paths: the words of others do not count for a verdict.
+	// Sound means that it is healthy, not suspected, and reports no trouble with its own network or
+	// loop. Evidence from other neighbours does not count for a verdict.
 	Sound bool
-	// Deaf says that it gave no answer when it was last asked.
+	// Deaf means that it did not answer the last request.
 	Deaf bool
-	// blind says that it does not read the suspect's beats, as most do not in a large cluster.
+	// blind means that it does not read the suspect's heartbeats, like most hosts of a large cluster.
 	blind bool
-	// Turn is when it was last asked, counted in questions; 0 for never.
+	// Turn is the number of the round in which it was last asked; 0 for never.
 	Turn uint64
 }
 
 func (n Neighbour) rank() int {
 	switch {
 	case n.Deaf:
-		return 3 // An answer that stays out keeps a verdict open for a whole window.
+		return 3 // A missing answer delays a verdict by a whole window.
 	case !n.Sound:
 		return 2
 	case n.blind:
@@ -37,9 +37,8 @@ func (n Neighbour) rank() int {
 	return 0
 }
 
-// ChooseNeighbours picks at most n of the candidates: sound ones first, spread
-// over zones, of which the asking agent's own has one observer already, and
-// those first that were not asked for longest.
+// ChooseNeighbours picks at most n candidates. It prefers sound ones, then zones with fewer observers
+// (the caller counts for ownZone), then those asked least recently.
 func ChooseNeighbours(candidates []Neighbour, ownZone string, n int) []haven.HostID {
 	left := slices.Clone(candidates)
 	taken := map[string]int{ownZone: 1}
@@ -57,8 +56,7 @@ func ChooseNeighbours(candidates []Neighbour, ownZone string, n int) []haven.Hos
 	return chosen
 }
 
-// DeafFor is for how long a neighbour that gave no answer is asked after all
-// others.
+// DeafFor is how long a neighbour that did not answer is ranked last.
 const DeafFor = time.Minute
 
 // Asked remembers who was asked about suspects, and who did not answer. It is
@@ -70,7 +68,7 @@ type Asked struct {
 	deaf  map[haven.HostID]time.Time
 }
 
-// Took notes who is asked now.
+// Took records the neighbours of a new round.
 func (q *Asked) Took(ids []haven.HostID) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -83,7 +81,7 @@ func (q *Asked) Took(ids []haven.HostID) {
 	}
 }
 
-// Answered notes whether a neighbour told anything.
+// Answered records whether a neighbour answered.
 func (q *Asked) Answered(id haven.HostID, ok bool, at time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -97,6 +95,7 @@ func (q *Asked) Answered(id haven.HostID, ok bool, at time.Time) {
 	q.deaf[id] = at
 }
 
+// Of returns when a neighbour was last asked, and whether it failed to answer within DeafFor.
 func (q *Asked) Of(id haven.HostID, now time.Time) (turn uint64, deaf bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -133,8 +132,8 @@ func (pr *Prober) isSound(last *Result, id haven.HostID) bool {
 		rep.Observer.Majority != haven.No && rep.Observer.LoopOK != haven.No
 }
 
-// goodNeighbour says whether a verdict speaks for a host's network. One that
-// lost a store still can probe.
+// goodNeighbour reports whether a verdict shows that a host's network works. A host that lost a store
+// can still probe.
 func goodNeighbour(j detector.Judgement) bool {
 	return j.Verdict == haven.VerdictHealthy || j.Verdict == haven.VerdictStorageLost
 }

@@ -31,16 +31,21 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Boot       haven.BootID
-	Config     *config.Config
-	Disks      Disks
-	Echo       Echo
-	Helper     HelperProbe
-	Host       haven.HostID
-	Hypervisor inventory.Source
+	Boot   haven.BootID
+	Config *config.Config
+	// nil if this host cannot read the disks of VMs
+	Disks Disks
+	// nil if this host cannot ping
+	Echo Echo
+	// nil if no helper is configured
+	Helper HelperProbe
+	Host   haven.HostID
+	// false on a witness
+	Hypervisor bool
 	Log        *slog.Logger
 	Metrics    *prom.Metrics
 	Net        netx.Stack
+	// nil disables the flight recorder
 	Recordings flight.Disk
 	Version    string
 
@@ -49,6 +54,7 @@ type Deps struct {
 	Executor *vmrestart.Executor
 	Ledger   *ledger.Store
 	Peers    *peer.Calls
+	// owns the goroutines that this package starts
 	Tasks    *sync.WaitGroup
 	Throttle *obs.Throttle
 
@@ -58,7 +64,8 @@ type Deps struct {
 	Notices    *notices.Sender
 	Power      *power.Devices
 
-	// These come from parts that are built later. They are called only once all parts exist.
+	// ViewWatchdog returns the state of this host's watchdog. It comes from a part that is built
+	// later, and is called only once all parts exist.
 	ViewWatchdog func() *client.WatchdogView
 }
 
@@ -66,7 +73,7 @@ type Deps struct {
 type SelfCheck struct {
 	d *Deps
 
-	selfTold isolation.State // the isolation loop's own: of what people were told
+	notified isolation.State // the state last notified; owned by RunSelfCheck
 	Self     atomic.Pointer[SelfView]
 }
 
@@ -77,7 +84,7 @@ type DiskProbe struct {
 	prober *Prober
 
 	Reads *DiskReads // suspects whose disks are read here
-	// DiskEvidence is what was told of suspects' disks to this agent as master.
+	// DiskEvidence holds the observers' answers, on the master.
 	DiskEvidence *DiskEvidence
 }
 
@@ -88,7 +95,7 @@ type Prober struct {
 	diskProbe *DiskProbe
 
 	asked     Asked
-	inquiries Inquiries // likewise
+	inquiries Inquiries // owned by Loop.Run
 }
 
 // Loop collects all evidence, runs the detector on it and publishes the result. It runs on
@@ -99,24 +106,24 @@ type Loop struct {
 	prober    *Prober
 	selfCheck *SelfCheck
 
-	metrics   loopMetrics
-	detector  *detector.Machine
-	recorder  *flight.Recorder // nil: nothing is recorded
-	Watchdogs *WatchdogAcks
-	Loop      LoopWatch
-	borrowers chan chan Snapshot // who wants the judge's memory
-	Result    atomic.Pointer[Result]
-	lists     *BeatLists      // the judge loop's own
-	dogCounts dogCounts       // the judge loop's own
-	inputs    []detector.Host // the judge loop's own: the last turn's, to be written over
-	expected  []haven.HostID  // the judge loop's own: whose beats are expected
-	// otherMaster is the judge loop's own: the last master that this agent was not itself.
+	metrics          loopMetrics
+	detector         *detector.Machine
+	recorder         *flight.Recorder // nil: nothing is recorded
+	Watchdogs        *WatchdogAcks
+	Loop             LoopWatch
+	snapshotRequests chan chan Snapshot // requests from TakeSnapshot
+	Result           atomic.Pointer[Result]
+	lists            *BeatLists      // owned by Run
+	countdowns       countdowns      // owned by Run
+	inputs           []detector.Host // owned by Run: the last input, for reuse
+	expected         []haven.HostID  // owned by Run: hosts whose heartbeats are expected
+	// otherMaster is the last master other than this agent. It is owned by Run.
 	otherMaster haven.HostID
 	Wakeups     chan struct{}
-	evaluations chan struct{} // there is a new judgement
-	stirred     atomic.Bool   // something happened since the master's work was done last
-	looked      time.Time     // the judge loop's own: see rests
-	roused      bool          // likewise: it was kicked since it judged last
+	evaluations chan struct{} // signals a new result
+	hasNews     atomic.Bool   // see TakeNews
+	looked      time.Time     // owned by Run: the last bystander check
+	woken       bool          // owned by Run: Wake was called since the last evaluation
 }
 
 // Parts holds the parts of this package.
@@ -142,9 +149,9 @@ func New(d Deps) *Parts {
 	p.DiskProbe.Reads = NewDiskWatches(d.Config.Detection.DiskIdle, d.Config.Detection.DiskRepeats)
 	p.DiskProbe.DiskEvidence = NewDiskEvidence()
 	p.Prober.inquiries.Open = map[haven.HostID]bool{}
-	p.Loop.Watchdogs, p.Loop.metrics = newDogs(), newLoopMetrics(d.Metrics)
+	p.Loop.Watchdogs, p.Loop.metrics = newWatchdogAcks(), newLoopMetrics(d.Metrics)
 	p.Loop.Wakeups, p.Loop.evaluations = make(chan struct{}, 1), make(chan struct{}, 1)
-	p.Loop.borrowers = make(chan chan Snapshot)
+	p.Loop.snapshotRequests = make(chan chan Snapshot)
 	// The VM list in a heartbeat may be two seconds old from an agent, and two intervals from a helper.
 	p.Loop.lists = NewBeatLists(max(inventory.MaxAge, 2*d.Config.Heartbeat.Interval))
 	return p

@@ -19,16 +19,16 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// look probes a host from here, all kinds at once. Every kind gets an answer
-// within the probe timeout; what could not be tried is unknown.
-func (pr *Prober) look(ctx context.Context, host haven.HostID, kinds []haven.EvidenceKind, limit time.Duration) []peer.ProbeResult {
+// probe runs all kinds of probe against a host in parallel. Each returns within limit; one that could
+// not be tried is Unknown.
+func (pr *Prober) probe(ctx context.Context, host haven.HostID, kinds []haven.EvidenceKind, limit time.Duration) []peer.ProbeResult {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	results := make([]peer.ProbeResult, len(kinds))
 	var wg sync.WaitGroup
 	for i, kind := range kinds {
 		wg.Go(func() {
-			value, detail := pr.lookOnce(ctx, host, kind)
+			value, detail := pr.probeOnce(ctx, host, kind)
 			results[i] = peer.ProbeResult{Kind: kind, Value: value, Detail: detail}
 		})
 	}
@@ -36,7 +36,7 @@ func (pr *Prober) look(ctx context.Context, host haven.HostID, kinds []haven.Evi
 	return results
 }
 
-func (pr *Prober) lookOnce(ctx context.Context, host haven.HostID, kind haven.EvidenceKind) (haven.Tri, string) {
+func (pr *Prober) probeOnce(ctx context.Context, host haven.HostID, kind haven.EvidenceKind) (haven.Tri, string) {
 	conf, ok := pr.d.Config.Host(host)
 	if !ok {
 		return haven.Unknown, "not a configured host"
@@ -60,8 +60,7 @@ func (pr *Prober) lookOnce(ctx context.Context, host haven.HostID, kind haven.Ev
 	}
 }
 
-// ProbeTCP opens a TCP connection. A refusal is an answer too: somebody is there
-// to refuse.
+// ProbeTCP opens a TCP connection. A refused connection also shows that the host is alive.
 func (pr *Prober) ProbeTCP(ctx context.Context, addr string) (haven.Tri, string) {
 	conn, err := pr.d.Net.DialContext(ctx, "tcp", addr)
 	switch {
@@ -74,18 +73,17 @@ func (pr *Prober) ProbeTCP(ctx context.Context, addr string) (haven.Tri, string)
 	return AnswerOf(err), err.Error()
 }
 
-// AnswerOf says what a question that failed tells of who was asked. Only silence
-// and refusal are an answer of no; what went wrong on this side of the wire tells
-// nothing (P5).
+// AnswerOf returns what a failed request shows about whether the peer is alive. Only silence and a
+// refused connection mean No; a local failure shows nothing (P5).
 func AnswerOf(err error) haven.Tri {
 	if _, answered := errors.AsType[*client.Error](err); answered {
 		return haven.Yes
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
-		return haven.Yes // It closed the door on this agent: its certificate has expired, perhaps.
+		return haven.Yes // The peer sent a TLS alert, so it is alive.
 	}
 	if _, another := errors.AsType[*tls.CertificateVerificationError](err); another {
-		return haven.Unknown // Somebody answers there, who did not prove to be that host.
+		return haven.Unknown // Something answers there, but did not prove to be that host.
 	}
 	if _, another := errors.AsType[tls.RecordHeaderError](err); another {
 		return haven.Unknown // Likewise.
@@ -121,16 +119,17 @@ func (pr *Prober) probeAround(ctx context.Context, suspect haven.HostID, kinds [
 	}
 }
 
+// AskNeighbour has an observer, which may be this agent, probe a suspect.
 func (pr *Prober) AskNeighbour(ctx context.Context, observer, suspect haven.HostID, kinds []haven.EvidenceKind, limit time.Duration) (peer.ProbeAnswer, error) {
 	if observer == pr.d.Host {
-		return peer.ProbeAnswer{Results: pr.look(ctx, suspect, kinds, limit)}, nil
+		return peer.ProbeAnswer{Results: pr.probe(ctx, suspect, kinds, limit)}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit+pr.d.Config.Detection.ProbeTimeout/2)
 	defer cancel()
 	return pr.d.Peers.Probe.Call(ctx, observer, peer.ProbeRequest{Host: suspect, Kinds: kinds, Limit: client.MillisOf(limit), Term: pr.d.Consensus.Term()})
 }
 
-// maxProbeDetail bounds the words of an answer that are kept.
+// maxProbeDetail bounds the stored detail of a probe, in bytes.
 const maxProbeDetail = 200
 
 // takeProbes records what an observer found. A kind without an answer is
@@ -152,19 +151,19 @@ func (pr *Prober) takeProbes(observer, suspect haven.HostID, kinds []haven.Evide
 	pr.loop.Wake()
 }
 
-// HelperWrongPassword are the words of a helper that lives and has another password.
+// HelperWrongPassword is the probe detail for a helper that is alive but rejects the password.
 const HelperWrongPassword = "it answers, and does not take this host's password"
 
 // HelperProbe asks a host's helper for its list: Yes when it answers, No when
 // it does not, Unknown when it could not be asked. It ends with its context.
 type HelperProbe func(ctx context.Context, host haven.HostID) (haven.Tri, string)
 
-// ServeProbe looks for a suspect from here.
+// ServeProbe probes a suspect for another agent, and adds its heartbeats as read here.
 func (pr *Prober) ServeProbe(ctx context.Context, _ haven.HostID, q peer.ProbeRequest) (peer.ProbeAnswer, error) {
 	if q.Host == pr.d.Host {
 		return peer.ProbeAnswer{}, fmt.Errorf("probe of %s: that is this host: %w", q.Host, haven.ErrNotFound)
 	}
-	answer := peer.ProbeAnswer{Results: pr.look(ctx, q.Host, q.Kinds, min(q.Limit.Duration(), pr.d.Config.Detection.ProbeTimeout))}
+	answer := peer.ProbeAnswer{Results: pr.probe(ctx, q.Host, q.Kinds, min(q.Limit.Duration(), pr.d.Config.Detection.ProbeTimeout))}
 	answer.Beats = pr.d.Heartbeats.BeatViews(pr.d.Heartbeats.Snapshots(), []haven.HostID{q.Host})
 	return answer, nil
 }

@@ -8,14 +8,15 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Reach is a set of hosts that an agent reaches. It is gossip's list with what is known
-// better, so that it costs an agent without a vote the same in a cluster of any size.
+// Reach is the set of hosts that an agent reaches. It is stored as gossip's member list plus
+// exceptions, so its cost on a non-voter does not grow with the cluster.
 type Reach struct {
 	live   []haven.HostID // sorted; for reading only
 	except map[haven.HostID]bool
 	count  int
 }
 
+// Has reports whether a host is in the set.
 func (s *Reach) Has(host haven.HostID) bool {
 	in, known := s.except[host]
 	if !known {
@@ -40,10 +41,9 @@ func (s *Reach) remove(host haven.HostID) {
 	}
 }
 
-// Reach is whom this agent reaches, and of how many hosts. Those that are proved
-// dead are on nobody's side. A host is reached when its agent reports or is
-// alive in gossip, or when it answered a probe from here: for the trust in one's
-// own network it is enough that some process on the host answers.
+// Reach returns the hosts that this agent reaches, and the total. Hosts that are proved dead count for
+// neither. A host is reached if its agent reports, is alive in gossip, or it answered a probe from
+// here: any answering process shows that the local network works.
 func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 	now := time.Now()
 	reached.except = map[haven.HostID]bool{}
@@ -55,8 +55,8 @@ func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 	}
 	reached.add(sc.d.Host)
 	reached.add(sc.d.Evidence.Connected(now.Add(-2 * sc.d.Config.Detection.SuspectAfter))...)
-	// An answer as old as the silence that condemns a suspect would vouch for a network
-	// that broke with it. Half of that holds two rounds of probes.
+	// An answer as old as Detection.Silence could predate the failure that also silenced the suspect.
+	// Half of that time covers two rounds of probes.
 	reached.add(sc.d.Evidence.Answered(sc.d.Host, sc.d.Clock.At(now)-sc.d.Config.Detection.Silence/2)...)
 	hosts = len(sc.d.Hosts.All())
 	sc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -70,8 +70,8 @@ func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 	return reached, hosts
 }
 
-// majority says whether this agent reaches more than half of the hosts, or one half and
-// most of the voters: no other half has those.
+// majority reports whether this agent reaches more than half of the hosts, or exactly half with most
+// of the voters, which only one half can have.
 func (sc *SelfCheck) majority() haven.Tri {
 	reached, hosts := sc.Reach()
 	if 2*reached.count != hosts {

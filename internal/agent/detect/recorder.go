@@ -35,15 +35,15 @@ func (lp *Loop) openRecorder() (err error) {
 	return nil
 }
 
-// RunRecorder is the recorder's life beside the judge.
+// RunRecorder runs the flight recorder, if there is one, until ctx ends.
 func (lp *Loop) RunRecorder(ctx context.Context) {
 	if lp.recorder != nil {
 		lp.recorder.Run(ctx)
 	}
 }
 
-// step judges once and takes it down. Every agent that judges does, so that a new
-// master has the minute before it became one.
+// step runs the detector once and records the step. Every agent records, so a new master has the
+// minute before its election.
 func (lp *Loop) step(now time.Time, in detector.Input) detector.Output {
 	if lp.recorder == nil {
 		return lp.detector.Step(lp.d.Clock.At(now), in)
@@ -90,7 +90,7 @@ func (lp *Loop) ReadRecording(ctx context.Context, id haven.IncidentID, offset s
 	return client.RecordingPiece{Host: lp.d.Host, Size: size, Data: data}, nil
 }
 
-// Recording says where this agent recorded an incident.
+// Recording returns where this agent recorded an incident, or nil.
 func (lp *Loop) Recording(id haven.IncidentID) *client.Recording {
 	if lp.recorder == nil {
 		return nil

@@ -13,13 +13,13 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// LivenessInterval is within how long a host that lives shows that again: probes are made each quarter
-// of the silence.
+// LivenessInterval returns the time within which a live host gives another sign of life. Probes run
+// four times per Detection.Silence.
 func (lp *Loop) LivenessInterval() time.Duration {
 	return max(lp.d.Config.Heartbeat.StaleAfter, lp.d.Config.Detection.Silence/2)
 }
 
-// ShowsLife says whether evidence is an answer to a probe, a beat that moves or a disk that changes.
+// ShowsLife reports whether evidence is an answered probe, a moving heartbeat or a changing disk.
 func ShowsLife(e haven.Evidence) bool {
 	lively := []haven.EvidenceKind{
 		haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP, haven.EvidenceAgentBeat, haven.EvidenceHelperBeat, haven.EvidenceDisk,
@@ -27,30 +27,31 @@ func ShowsLife(e haven.Evidence) bool {
 	return e.Value == haven.Yes && slices.Contains(lively, e.Kind)
 }
 
-// Result is one conclusion, for everybody else to read.
+// Result is the outcome of one evaluation. It is read-only once published.
 type Result struct {
-	At     time.Time
-	aside  bool // nobody else acts on it; see aside
-	Output detector.Output
-	Hosts  map[haven.HostID]int // index into out.Hosts
-	// Boots are those that the ledger knew when this was concluded. A verdict
-	// is about one boot; by the time that it is used the ledger may know the next.
+	At        time.Time
+	bystander bool // this agent is a bystander: nothing acts on the result
+	Output    detector.Output
+	Hosts     map[haven.HostID]int // index into Output.Hosts
+	// Boots holds each host's boot in the ledger at the time. A verdict is about one boot, and the
+	// ledger may have the next one by the time it is used.
 	Boots map[haven.HostID]haven.BootID
-	// VmLists are the VMs of each host as its beats tell them.
+	// VmLists holds the VMs that each host's heartbeats list.
 	VmLists map[haven.HostID]recovery.BeatList
-	// Departed is what the beats of troubled hosts tell of migrations away; on the master.
+	// Departed holds the outgoing migrations in the heartbeats of troubled hosts. Master only.
 	Departed map[haven.HostID][]recovery.Departed
-	// dogs are what follows from the hosts' watchdogs, for one mastery.
+	// Watchdogs holds each host's countdown for the master term in Leadership.
 	Leadership *consensus.Leadership
 	Watchdogs  map[haven.HostID]fencing.TimeCount
-	// Index is that of a log entry that the ledger had by then.
+	// Index is a log index that the ledger had applied at the time.
 	Index uint64
-	// troubled are the hosts about which every word counts, and watch those of them that each
-	// host is to tell of. It hears so with the answer to each report.
+	// troubled lists the hosts that are suspected or not healthy. Watch holds those whose heartbeats
+	// each host should report; it is sent in the answer to each report.
 	troubled []haven.HostID
 	Watch    map[haven.HostID][]haven.HostID
 }
 
+// Host returns the result for one host. The receiver may be nil.
 func (j *Result) Host(id haven.HostID) (detector.Judgement, bool) {
 	if j == nil {
 		return detector.Judgement{}, false
@@ -74,11 +75,10 @@ func (lp *Loop) Suspects(host haven.HostID) bool {
 // ErrCameBack is returned when a host that was to be fenced shows life again.
 var ErrCameBack = errors.New("the host shows life again")
 
-// MaxResultAge is how old the judgement may be that a power command rests on:
-// some turns of the judge loop.
+// MaxResultAge is the age limit of a result that justifies a power command: a few runs of the loop.
 const MaxResultAge = time.Second
 
-// StillDead says whether a judgement still is for powering the host off.
+// StillDead returns nil if the result still supports powering the host off.
 func (j *Result) StillDead(now time.Time, act recovery.Fence) error {
 	h, ok := j.Host(act.Host)
 	switch {
@@ -90,7 +90,7 @@ func (j *Result) StillDead(now time.Time, act recovery.Fence) error {
 		return errors.New("it was judged in another boot")
 	case h.Verdict == haven.VerdictFailed && !h.FenceAllowed:
 		return fmt.Errorf("%w: the detector withholds a power command: %s", fencing.ErrNotYet, h.NoFence)
-	case h.Verdict == haven.VerdictSuspect: // too few answers came in time to find it dead once more, or it did show life
+	case h.Verdict == haven.VerdictSuspect: // too few answers came in time to confirm the failure, or it showed life
 		return fmt.Errorf("%w: it is only suspected: %s", fencing.ErrNotYet, h.Why)
 	case !h.MayFence() && h.Verdict != haven.VerdictDead:
 		return fmt.Errorf("%w: it is %s", ErrCameBack, h.Verdict)
@@ -98,9 +98,9 @@ func (j *Result) StillDead(now time.Time, act recovery.Fence) error {
 	return nil
 }
 
-// AgainstPill says why a host's pill should not lie there any longer: it shows life,
-// or a brake is on. Doubt is no reason: a host that is only suspected, for a round
-// was not answered in time, is as silent as before.
+// AgainstPill returns why a host's poison pill should be withdrawn (it shows life, or a safety limit
+// applies), or "". Doubt is no reason: a host that is only suspected because a round of probes was
+// late is as silent as before.
 func (j *Result) AgainstPill(act recovery.Fence) string {
 	h, ok := j.Host(act.Host)
 	if !ok || j.Boots[act.Host] != act.Boot {

@@ -13,22 +13,22 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// Echo says whether anything on this host's own network answers.
+// Echo checks whether anything on this host's network answers.
 type Echo interface {
-	// Ping asks an address once, until the context ends: Yes when it answered, No
-	// when it did not, Unknown when it could not be asked. The words are for people.
+	// Ping sends one ping and waits until ctx ends. It returns Yes for an answer, No for none and
+	// Unknown if it could not be sent, with a detail for operators.
 	Ping(ctx context.Context, addr netip.Addr) (haven.Tri, string)
 	// Gateways are those of the default routes.
 	Gateways() ([]netip.Addr, error)
 }
 
-// The pace of self-knowledge.
+// Intervals and limits of the self-check.
 const (
 	SelfCheckInterval = 500 * time.Millisecond
 	pingEvery         = time.Second
 	pingTimeout       = time.Second
-	// gatewaysEvery is how often the routes are read. The last gateways are
-	// remembered: with a link its routes go too.
+	// gatewaysEvery is how often the routes are read. The last gateways are kept, because a link that
+	// goes down takes its routes with it.
 	gatewaysEvery = 30 * time.Second
 	maxAddresses  = 8
 	// QuorumPatience is how long an agent may know no master before the side that it
@@ -46,7 +46,7 @@ type SelfView struct {
 	Votes    string // how many voters it sees, for people
 }
 
-// RunSelfCheck keeps up what this agent knows about itself, until ctx ends.
+// RunSelfCheck updates this agent's SelfView until ctx ends.
 func (sc *SelfCheck) RunSelfCheck(ctx context.Context) {
 	w := SelfWatch{Sc: sc, pings: make(chan isolation.Ping, 2*maxAddresses), begun: map[string]time.Time{}, busy: map[string]bool{}}
 	tick := time.NewTicker(SelfCheckInterval)
@@ -61,7 +61,7 @@ func (sc *SelfCheck) RunSelfCheck(ctx context.Context) {
 	}
 }
 
-// SelfWatch is the loop's own memory.
+// SelfWatch is the state of RunSelfCheck.
 type SelfWatch struct {
 	Sc      *SelfCheck
 	machine isolation.Machine
@@ -82,7 +82,7 @@ func (w *SelfWatch) look(ctx context.Context, now time.Time) {
 	in := w.input(now, haven.TriOf(2*reached.count > hosts))
 	v := SelfView{Output: w.machine.Step(now, in), Reached: reached.count, Hosts: hosts}
 	w.Quorum(now, &v, reached)
-	w.tell(&v)
+	w.publish(&v)
 	w.last = v
 	w.Sc.Self.Store(&v)
 	if v.Ask {
@@ -184,8 +184,8 @@ func (w *SelfWatch) Quorum(now time.Time, v *SelfView, reached Reach) {
 	v.Votes = fmt.Sprintf("%d of %d voters", seen, len(voters))
 }
 
-// tell logs what changed, and notifies people of it.
-func (w *SelfWatch) tell(v *SelfView) {
+// publish logs what changed and sends notifications.
+func (w *SelfWatch) publish(v *SelfView) {
 	w.Sc.NotifySelf(time.Now(), v, &w.last)
 	if v.State == w.last.State && v.NoQuorum.IsZero() == w.last.NoQuorum.IsZero() {
 		return
@@ -211,13 +211,13 @@ func (w *SelfWatch) tell(v *SelfView) {
 	}
 }
 
-// Isolated says whether this agent holds itself for isolated.
+// Isolated reports whether this agent considers its host isolated.
 func (sc *SelfCheck) Isolated() bool {
 	v := sc.Self.Load()
 	return v != nil && v.State == isolation.Isolated
 }
 
-// ViewSelf is what this agent knows about itself, for people.
+// ViewSelf returns this agent's view of itself for the API.
 func (sc *SelfCheck) ViewSelf() client.SelfView {
 	v := sc.Self.Load()
 	if v == nil {
@@ -230,8 +230,8 @@ func (sc *SelfCheck) ViewSelf() client.SelfView {
 	}
 }
 
-// SelfHold is this agent's own alarm, which needs no master: the larger part of
-// the hosts may be on a side that cannot act.
+// SelfHold returns the no-quorum hold, if it applies. It needs no master, because most hosts may be on
+// a side that cannot act.
 func (sc *SelfCheck) SelfHold() (haven.Hold, bool) {
 	v := sc.Self.Load()
 	if v == nil || v.NoQuorum.IsZero() {
@@ -243,8 +243,7 @@ func (sc *SelfCheck) SelfHold() (haven.Hold, bool) {
 	}, true
 }
 
-// SelfSummary is the worst that this agent knows about itself; empty when there
-// is nothing to say.
+// SelfSummary describes this host's worst problem, or returns "".
 func (sc *SelfCheck) SelfSummary(v client.SelfView) string {
 	switch isolation.State(v.State) {
 	case isolation.Isolated:
@@ -256,27 +255,27 @@ func (sc *SelfCheck) SelfSummary(v client.SelfView) string {
 	return watchdogSentence(sc.d.Host, v.Watchdog)
 }
 
-// selfPatience is how long an agent must have seen nobody before it tells people:
-// at a cold start the others come a moment later.
+// selfPatience is how long an agent must see no other host before it notifies: at a cold start the
+// others come up a moment later.
 const selfPatience = 10 * time.Second
 
-// NotifySelf tells what this agent found out about its own host, which no master
-// can tell: there may be none on this side.
+// NotifySelf sends notifications about this host's isolation and quorum. It cannot leave that to a
+// master, since this side may have none.
 func (sc *SelfCheck) NotifySelf(now time.Time, v, was *SelfView) {
 	tell := func(kind, text string, since time.Time) {
 		sc.d.Notices.Notify(notify.Event{Kind: kind, Host: sc.d.Host, Text: text, ID: notify.NewID(kind, string(sc.d.Host), since.UTC().Format(time.RFC3339))})
 	}
 	lost := v.State == isolation.Isolated || v.State == isolation.Partitioned
 	switch {
-	case lost && v.State != sc.selfTold && now.Sub(v.Since) >= selfPatience:
-		sc.selfTold = v.State
+	case lost && v.State != sc.notified && now.Sub(v.Since) >= selfPatience:
+		sc.notified = v.State
 		if v.State == isolation.Isolated {
 			tell(notify.KindIsolated, fmt.Sprintf("%s is isolated; its VMs keep running: %s", sc.d.Host, v.Why), v.Since)
 		} else {
 			tell(notify.KindCutOff, fmt.Sprintf("%s is cut off from all others, or they are dead; its network works: %s", sc.d.Host, v.Why), v.Since)
 		}
-	case v.State == isolation.Connected && sc.selfTold != "":
-		sc.selfTold = ""
+	case v.State == isolation.Connected && sc.notified != "":
+		sc.notified = ""
 		tell(notify.KindRejoined, fmt.Sprintf("%s is not isolated any more: %s", sc.d.Host, v.Why), now)
 	}
 	switch {
@@ -287,7 +286,7 @@ func (sc *SelfCheck) NotifySelf(now time.Time, v, was *SelfView) {
 	}
 }
 
-// watchdogSentence is what is wrong with the watchdog; empty when nothing is.
+// watchdogSentence describes a problem with the watchdog, or returns "".
 func watchdogSentence(host haven.HostID, v *client.WatchdogView) string {
 	switch {
 	case v == nil:

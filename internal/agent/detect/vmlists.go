@@ -9,14 +9,12 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// BeatLists knows how old the lists of VMs in beats can be at most. It belongs
-// to the judge loop.
+// BeatLists bounds the age of the VM lists in heartbeats. It is owned by Loop.Run.
 //
-// A record does not tell when it was written, and one that hung in the storage
-// may land minutes later. But a writer makes the content of a record only after
-// its write before that one ended. So the content of the present record is newer
-// than the landing of the record that was seen before it, and that one landed
-// after the start of the last read that did not show it yet.
+// A record does not say when it was written, and a write that hung in the storage may complete minutes
+// later. But a writer builds a record only after its previous write has ended. So the current record's
+// content is newer than the arrival of the record seen before it, and that one arrived after the start
+// of the last read that did not show it yet.
 type BeatLists struct {
 	oldest  time.Duration // of a list when its record's write begins
 	Records map[RecordKey]*RecordSeen
@@ -28,9 +26,9 @@ type RecordKey struct {
 	Writer storagebeat.Writer
 }
 
-// RecordSeen is what was seen of one beat: the present record, the start of the
-// last read that showed it, and of the last reads that did not yet show it and
-// the one before it.
+// RecordSeen tracks one writer's heartbeat on one store. It holds the current record and the start
+// times of the last read that showed it, the last that did not show it yet, and the last that did not
+// show its predecessor yet.
 type RecordSeen struct {
 	beat              storagebeat.Beat
 	shown             time.Time
@@ -61,7 +59,7 @@ func (l *BeatLists) Look(now time.Time, snaps []storagebeat.Snapshot) map[haven.
 			case best.Complete && b.Boot == best.Boot:
 				best.AgentHad = joined(best.AgentHad, b.VMs)
 				lists[h.Host] = best
-			case h.Helper.Moving == haven.Yes && h.Helper.Beat.Boot != b.Boot: // It is up again, and may have VMs that its farewell does not name (P1).
+			case h.Helper.Moving == haven.Yes && h.Helper.Beat.Boot != b.Boot: // It is up again, and may have VMs not in its final heartbeat (P1).
 			case !best.Complete && h.Agent.Whole && h.Agent.Left == haven.LeaveShutdown && b.Complete:
 				lists[h.Host] = recovery.BeatList{Farewell: true, VMs: b.VMs, Boot: b.Boot}
 			}
@@ -70,7 +68,7 @@ func (l *BeatLists) Look(now time.Time, snaps []storagebeat.Snapshot) map[haven.
 	return lists
 }
 
-// addOtherBoots adds what the beats list that are not of a host's registered boot.
+// addOtherBoots adds the VMs listed in heartbeats of any boot but a host's registered one.
 func addOtherBoots(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat.Snapshot, registered map[haven.HostID]haven.BootID) {
 	for _, snap := range snaps {
 		for i := range snap.Hosts {
@@ -90,9 +88,9 @@ func addOtherBoots(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat
 	}
 }
 
-// Departures are those in the last beats of one boot of a host. A record that stopped well
-// before the others, with its writer or its store, may name a VM that has come back since.
-// Only one that lists the VM shows that, and none that was only read or written late (P1).
+// Departures returns the outgoing migrations in the last heartbeats of one boot of a host. A record
+// that stopped early, because its writer or store failed, may name a VM that has come back since. Only
+// a record that lists the VM shows that, and not one that was merely read or written late (P1).
 func (l *BeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.Departed) {
 	var lists []recovery.BeatList
 	for i := range snaps {
@@ -122,7 +120,7 @@ func (l *BeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host
 	return slices.DeleteFunc(all, func(d recovery.Departed) bool { return d.VMs == haven.Departures{} })
 }
 
-// joined has the VMs of two lists, and changes neither. As a rule there is nothing to copy.
+// joined returns the VMs of two lists without changing either. It usually needs no copy.
 func joined(a, b []haven.VMID) []haven.VMID {
 	if len(a) == 0 || slices.Equal(a, b) {
 		return b
@@ -144,8 +142,8 @@ func (l *BeatLists) better(best recovery.BeatList, key RecordKey, v *storagebeat
 	if !v.Beat.Complete || seen.Previous.IsZero() {
 		return best
 	}
-	// A list of a host that stops its VMs is worth more than a fresher one of its
-	// helper, which does not know of that.
+	// The list of an agent that is stopping its VMs outranks a fresher one from its helper, which does
+	// not know that.
 	releasing := v.Beat.Releasing && key.Writer == storagebeat.WriterAgent
 	if releasing == best.Releasing && !since.After(best.Since) || best.Releasing && !releasing {
 		return best

@@ -14,45 +14,46 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// WatchdogAcks is what a master keeps about the watchdogs of hosts: what it answered, and
-// what was asked of the ledger. It is bounded by the number of hosts.
+// WatchdogAcks tracks, on the master, when each host's report was answered and which watchdog
+// declarations were proposed to the ledger. It is bounded by the number of hosts.
 type WatchdogAcks struct {
 	mu     sync.Mutex
-	reign  *consensus.Leadership
-	acked  map[haven.HostID]dogAck
+	term   *consensus.Leadership
+	acked  map[haven.HostID]watchdogAck
 	doubts map[haven.HostID]bool
 	turns  map[haven.HostID]chan struct{}
-	// refused is what the ledger did not take, so that it is not asked again with every
-	// report: each question is an entry in the log.
-	refused map[haven.HostID]dogRefusal
+	// refused holds declarations that the ledger rejected, so that they are not proposed again with
+	// every report: each proposal is a log entry.
+	refused map[haven.HostID]watchdogRefusal
 }
 
-type dogRefusal struct {
+type watchdogRefusal struct {
 	boot  haven.BootID
 	asked haven.Watchdog
 	at    time.Time
 }
 
-// dogAck is when a host's report was answered last, or at least taken.
-type dogAck struct {
+// watchdogAck is when a host's report was last answered, or at least accepted.
+type watchdogAck struct {
 	boot haven.BootID
 	at   time.Time
 }
 
-func newDogs() *WatchdogAcks {
-	return &WatchdogAcks{acked: map[haven.HostID]dogAck{}, doubts: map[haven.HostID]bool{}, turns: map[haven.HostID]chan struct{}{}, refused: map[haven.HostID]dogRefusal{}}
+func newWatchdogAcks() *WatchdogAcks {
+	return &WatchdogAcks{acked: map[haven.HostID]watchdogAck{}, doubts: map[haven.HostID]bool{}, turns: map[haven.HostID]chan struct{}{}, refused: map[haven.HostID]watchdogRefusal{}}
 }
 
-// Answered notes that a host may have life from this moment: before the answer
-// that gives it leaves.
+// Answered records that a host may extend its watchdog from this moment. Call it before the answer is
+// sent.
 func (d *WatchdogAcks) Answered(host haven.HostID, boot haven.BootID, at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if old := d.acked[host]; old.boot != boot || at.After(old.at) {
-		d.acked[host] = dogAck{boot, at}
+		d.acked[host] = watchdogAck{boot, at}
 	}
 }
 
+// LastAnswer returns when a boot of a host was last answered, or the zero time.
 func (d *WatchdogAcks) LastAnswer(host haven.HostID, boot haven.BootID) time.Time {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -62,8 +63,7 @@ func (d *WatchdogAcks) LastAnswer(host haven.HostID, boot haven.BootID) time.Tim
 	return time.Time{}
 }
 
-// Turn is held by the one report of a host about whose watchdog the ledger is
-// being asked.
+// Turn returns the semaphore that a report holds while it proposes its host's watchdog declaration.
 func (d *WatchdogAcks) Turn(host haven.HostID) chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -73,25 +73,25 @@ func (d *WatchdogAcks) Turn(host haven.HostID) chan struct{} {
 	return d.turns[host]
 }
 
-// Doubt says whether a declaration of the host may be in the log of this reign
-// that is not in the ledger yet.
+// Doubt reports whether this term's log may hold a declaration of the host that is not applied yet.
 func (d *WatchdogAcks) Doubt(m *consensus.Leadership, host haven.HostID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.reign != m { // What earlier terms left in the log was applied before this reign.
-		d.reign = m
+	if d.term != m { // Entries of earlier terms were applied before this one began.
+		d.term = m
 		clear(d.doubts)
 	}
 	return d.doubts[host]
 }
 
+// Settle sets the value that Doubt returns.
 func (d *WatchdogAcks) Settle(host haven.HostID, doubt bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.doubts[host] = doubt
 }
 
-// Refuses says whether the ledger refused a host just this lately.
+// Refuses reports whether the ledger recently rejected the same declaration.
 func (d *WatchdogAcks) Refuses(r *peer.Report, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -99,25 +99,25 @@ func (d *WatchdogAcks) Refuses(r *peer.Report, now time.Time) bool {
 	return ok && no.boot == r.Boot && no.asked.Equal(r.Watchdog) && now.Sub(no.at) < evidence.RejectionFor
 }
 
+// Refuse records that the ledger rejected a report's declaration.
 func (d *WatchdogAcks) Refuse(r *peer.Report, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.refused[r.Host] = dogRefusal{r.Boot, r.Watchdog, now}
+	d.refused[r.Host] = watchdogRefusal{r.Boot, r.Watchdog, now}
 }
 
-// dogCounts counts the watchdogs of all hosts, for one mastery. It belongs to the
-// judge loop.
-type dogCounts struct {
-	reign  *consensus.Leadership
+// countdowns holds each host's watchdog countdown for one master term. It is owned by Loop.Run.
+type countdowns struct {
+	term   *consensus.Leadership
 	counts map[haven.HostID]*fencing.ByTime
 }
 
-// countDogs counts what follows from the watchdogs that are declared. Only a
-// master counts. The stores were looked at after the given moment.
-func (lp *Loop) countDogs(now time.Time, snaps []storagebeat.Snapshot) (*consensus.Leadership, map[haven.HostID]fencing.TimeCount) {
+// countWatchdogs advances the countdown of every armed watchdog, on the master only. The snapshots
+// must have been taken after now.
+func (lp *Loop) countWatchdogs(now time.Time, snaps []storagebeat.Snapshot) (*consensus.Leadership, map[haven.HostID]fencing.TimeCount) {
 	m := lp.d.Consensus.Leading()
-	if m != lp.dogCounts.reign {
-		lp.dogCounts = dogCounts{m, map[haven.HostID]*fencing.ByTime{}}
+	if m != lp.countdowns.term {
+		lp.countdowns = countdowns{m, map[haven.HostID]*fencing.ByTime{}}
 	}
 	if m == nil {
 		return nil, nil
@@ -141,21 +141,21 @@ func (lp *Loop) countDogs(now time.Time, snaps []storagebeat.Snapshot) (*consens
 			in.Acked = at
 		}
 		in.Sights = append(lp.ownSights(id, now, time.Now(), snaps), ToldSights(id, told)...)
-		if lp.dogCounts.counts[id] == nil {
-			lp.dogCounts.counts[id] = &fencing.ByTime{}
+		if lp.countdowns.counts[id] == nil {
+			lp.countdowns.counts[id] = &fencing.ByTime{}
 		}
-		out[id] = lp.dogCounts.counts[id].Step(in)
+		out[id] = lp.countdowns.counts[id].Step(in)
 	}
-	for id := range lp.dogCounts.counts {
+	for id := range lp.countdowns.counts {
 		if _, armed := ins[id]; !armed {
-			delete(lp.dogCounts.counts, id)
+			delete(lp.countdowns.counts, id)
 		}
 	}
 	return m, out
 }
 
-// ownSights are a host's records as this agent reads them. The snapshots were
-// taken between two moments.
+// ownSights returns a host's heartbeats as this agent read them. The snapshots were taken between
+// before and after.
 func (lp *Loop) ownSights(id haven.HostID, before, after time.Time, snaps []storagebeat.Snapshot) []fencing.BeatSight {
 	var all []fencing.BeatSight
 	for _, s := range snaps {
@@ -171,7 +171,7 @@ func (lp *Loop) ownSights(id haven.HostID, before, after time.Time, snaps []stor
 	return all
 }
 
-// ToldSights are a host's records as neighbours read them that were asked about it.
+// ToldSights returns a host's heartbeats as reported by the neighbours that were asked about it.
 func ToldSights(id haven.HostID, told []evidence.NeighbourBeats) []fencing.BeatSight {
 	var all []fencing.BeatSight
 	for _, t := range told {

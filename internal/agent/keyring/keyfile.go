@@ -17,14 +17,14 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-// MarkedKey is a gossip key with how it stands in a rotation.
+// MarkedKey is a gossip key with its state in a rotation.
 type MarkedKey struct {
 	cluster.Key
 	Mark client.KeyMark
 }
 
-// KeyFile is the file of the gossip keys: one on each line, the first encrypts. A mark is
-// a comment on the line before its key, so that it is copied along.
+// KeyFile is the path of the gossip key file. It has one key per line, and the first one encrypts. A
+// mark is a comment on the line before its key, so it survives copying.
 type KeyFile string
 
 const markPrefix = "# haven: "
@@ -34,6 +34,7 @@ const credentialsDir = "/run/credentials/"
 
 func (f KeyFile) fixed() bool { return strings.HasPrefix(string(f), credentialsDir) }
 
+// Load returns the keys with their marks.
 func (f KeyFile) Load() ([]MarkedKey, error) {
 	keys, err := LoadGossipKeys(string(f))
 	if err != nil {
@@ -59,8 +60,7 @@ func (f KeyFile) Load() ([]MarkedKey, error) {
 	return all, nil
 }
 
-// Save puts the keys into the place of those that are there, whole or not at all, readable
-// by the owner only. The owner stays who it was.
+// Save replaces the file atomically. The new file has mode 0600 and the same owner.
 func (f KeyFile) Save(keys []MarkedKey) (err error) {
 	var text bytes.Buffer
 	for _, k := range keys {
@@ -69,7 +69,7 @@ func (f KeyFile) Save(keys []MarkedKey) (err error) {
 		}
 		fmt.Fprintln(&text, base64.StdEncoding.EncodeToString(k.Key))
 	}
-	path, err := filepath.EvalSymlinks(string(f)) // a link stays one
+	path, err := filepath.EvalSymlinks(string(f)) // keep a symbolic link
 	if err != nil {
 		return fmt.Errorf("save gossip keys: %w", err)
 	}
@@ -93,12 +93,12 @@ func (f KeyFile) Save(keys []MarkedKey) (err error) {
 	if err = os.Rename(tmp.Name(), path); err != nil {
 		return err
 	}
-	_ = blockio.SyncDir(filepath.Dir(path)) // The new file is there; the rest is up to the kernel.
+	_ = blockio.SyncDir(filepath.Dir(path)) // Best effort: the new file is already in place.
 	return nil
 }
 
-// LoadGossipKeys reads the gossip keys: one on each line, base64 of 16, 24 or 32
-// octets. The first encrypts.
+// LoadGossipKeys reads a key file: one key per line, each 16, 24 or 32 bytes in base64. The first one
+// encrypts.
 func LoadGossipKeys(path string) ([]cluster.Key, error) {
 	read, _, err := config.LoadGossipKeys(path)
 	if err != nil {

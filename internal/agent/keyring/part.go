@@ -16,10 +16,11 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Config           *config.Config
-	GossipKeyFile    string
-	Host             haven.HostID
-	Log              *slog.Logger
+	Config        *config.Config
+	GossipKeyFile string
+	Host          haven.HostID
+	Log           *slog.Logger
+	// RereadGossipKeys reads the keys again, for Reload.
 	RereadGossipKeys func() ([]cluster.Key, error)
 
 	Ledger *ledger.Store
@@ -28,7 +29,8 @@ type Deps struct {
 	Consensus *consensus.Node
 	SelfFence *selffence.Guard
 
-	// These come from parts that are built later. They are called only once all parts exist.
+	// ResealFirmware encrypts the saved firmware state again so that a key can be removed. It comes
+	// from a part that is built later, and is called only once all parts exist.
 	ResealFirmware func(ctx context.Context, keyID string) error
 }
 
@@ -36,13 +38,11 @@ type Deps struct {
 type Ring struct {
 	d *Deps
 
-	keysTurn chan struct{} // held while the gossip keys of this host change
+	keysLock chan struct{} // held while the gossip keys of this host change
 	rotating chan struct{} // held while this master changes those of all hosts
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Ring {
-	p := &Ring{d: &d}
-	p.keysTurn, p.rotating = make(chan struct{}, 1), make(chan struct{}, 1)
-	return p
+	return &Ring{d: &d, keysLock: make(chan struct{}, 1), rotating: make(chan struct{}, 1)}
 }

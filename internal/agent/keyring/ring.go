@@ -18,14 +18,13 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// keysTimeout bounds the question for one host's gossip keys, and their change.
+// keysTimeout bounds a request to list or change one host's gossip keys.
 const keysTimeout = 4 * time.Second
 
-// newKeyOctets makes gossip use AES-256.
-const newKeyOctets = 32
+// newKeyBytes selects AES-256.
+const newKeyBytes = 32
 
-// useKeys makes these the keys of gossip and of the seals of poison pills, which are made
-// of them. The caller has the turn.
+// useKeys installs keys for gossip and for sealing poison pills. The caller holds keysLock.
 func (kr *Ring) useKeys(keys []cluster.Key) (changed bool, err error) {
 	if changed, err = kr.d.Consensus.Gossip.SetKeys(keys); err != nil {
 		return changed, err
@@ -33,20 +32,19 @@ func (kr *Ring) useKeys(keys []cluster.Key) (changed bool, err error) {
 	return changed, kr.d.SelfFence.SetSealKeys(keys)
 }
 
-// ServeKeys is hostKeys for others. One looks at a time: a file system that hangs holds up
-// one question, not all that ever come.
+// ServeKeys describes this host's keys to another agent. Only one request reads the file at a time, so
+// a hung file system blocks one goroutine, not one per request.
 func (kr *Ring) ServeKeys(ctx context.Context, _ haven.HostID, _ peer.None) (client.HostKeys, error) {
 	select {
-	case kr.keysTurn <- struct{}{}:
-		defer func() { <-kr.keysTurn }()
+	case kr.keysLock <- struct{}{}:
+		defer func() { <-kr.keysLock }()
 		return kr.hostKeys(), nil
 	case <-ctx.Done():
 		return client.HostKeys{}, fmt.Errorf("look at gossip keys: %w: %w", haven.ErrUnavailable, ctx.Err())
 	}
 }
 
-// hostKeys tells of this host's gossip keys, never the keys themselves. The caller has
-// the turn.
+// hostKeys describes this host's gossip keys without revealing them. The caller holds keysLock.
 func (kr *Ring) hostKeys() client.HostKeys {
 	file := KeyFile(kr.d.GossipKeyFile)
 	v := client.HostKeys{Host: kr.d.Host, File: string(file), Fixed: file.fixed()}
@@ -75,18 +73,17 @@ func (kr *Ring) hostKeys() client.HostKeys {
 	return v
 }
 
-// sameKeys compares two rings: the first one encrypts, the order of the others means
-// nothing.
+// sameKeys reports whether two rings have the same keys and the same first (encrypting) key.
 func sameKeys(a, b []string) bool {
 	return len(a) == len(b) && a[0] == b[0] && slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-// ServeChange carries out one step on this host: on the disk first, so that a restart in
-// between finds what the others count on.
+// ServeChange applies one rotation step on this host. It saves the file first, so that after a restart
+// the host has the keys that the others rely on.
 func (kr *Ring) ServeChange(ctx context.Context, _ haven.HostID, q peer.KeyChange) (client.HostKeys, error) {
 	select {
-	case kr.keysTurn <- struct{}{}:
-		defer func() { <-kr.keysTurn }()
+	case kr.keysLock <- struct{}{}:
+		defer func() { <-kr.keysLock }()
 	case <-ctx.Done():
 		return client.HostKeys{}, fmt.Errorf("change gossip keys: %w: %w", haven.ErrUnavailable, ctx.Err())
 	}
@@ -105,8 +102,8 @@ func (kr *Ring) ServeChange(ctx context.Context, _ haven.HostID, q peer.KeyChang
 	}
 	file := KeyFile(kr.d.GossipKeyFile)
 	if file.fixed() {
-		// What only decrypts must be there after a restart as well. The rest is said of
-		// the host until somebody has seen to it.
+		// A new key must survive a restart, so it cannot be added here. The other steps take effect in
+		// memory, and the host is reported until an operator updates the file.
 		if q.Do == client.KeyStepAdd && len(next) > len(ring) {
 			return was, api.Refused("%s", byHand(was))
 		}
@@ -124,7 +121,7 @@ func (kr *Ring) ServeChange(ctx context.Context, _ haven.HostID, q peer.KeyChang
 	return kr.hostKeys(), nil
 }
 
-// ChangeRing is a ring after one step. A step that was done before changes nothing.
+// ChangeRing returns the ring after one step. Repeating a step changes nothing.
 func ChangeRing(ring []MarkedKey, q peer.KeyChange) ([]MarkedKey, error) {
 	at := slices.IndexFunc(ring, func(k MarkedKey) bool { return k.ID() == q.Fingerprint })
 	next := slices.Clone(ring)
@@ -171,8 +168,8 @@ func (kr *Ring) eachHost(ctx context.Context, f func(ctx context.Context, i int,
 	all.Wait()
 }
 
-// All asks every host for its gossip keys. One that is proved dead, or never took
-// part, is not waited for.
+// All asks every host for its gossip keys. A host that does not answer is marked Out if it is proved
+// dead or never joined.
 func (kr *Ring) All(ctx context.Context) []client.HostKeys {
 	out := make([]client.HostKeys, len(kr.d.Config.HostIDs()))
 	kr.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
@@ -184,7 +181,7 @@ func (kr *Ring) All(ctx context.Context) []client.HostKeys {
 	return out
 }
 
-// notWaitedFor says why a host that does not answer need not be reached, or nothing.
+// notWaitedFor returns why a rotation may skip a host that does not answer, or "".
 func (kr *Ring) notWaitedFor(id haven.HostID) (why string) {
 	kr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		switch h := s.Hosts[id]; {
@@ -204,7 +201,7 @@ func (kr *Ring) notWaitedFor(id haven.HostID) (why string) {
 // errBusyKeys is returned while another operator changes the gossip keys.
 var errBusyKeys = errors.New("somebody else changes the gossip keys now")
 
-// Rotate carries out one step on every host, unless that would cut one off.
+// Rotate returns a handler that applies one step on every host, unless that would cut one off.
 func (kr *Ring) Rotate(do string) func(context.Context, *api.Call, client.Act) error {
 	return func(ctx context.Context, _ *api.Call, q client.Act) error {
 		select {
@@ -216,7 +213,7 @@ func (kr *Ring) Rotate(do string) func(context.Context, *api.Call, client.Act) e
 		change := peer.KeyChange{Do: do, Fingerprint: q.Fingerprint}
 		if do == client.KeyStepAdd {
 			if change.Key = q.Key; len(change.Key) == 0 {
-				change.Key = make([]byte, newKeyOctets)
+				change.Key = make([]byte, newKeyBytes)
 				if _, err := rand.Read(change.Key); err != nil {
 					return fmt.Errorf("make gossip key: %w", err)
 				}
@@ -235,12 +232,12 @@ func (kr *Ring) Rotate(do string) func(context.Context, *api.Call, client.Act) e
 				return err
 			}
 		}
-		return kr.tellKeys(ctx, change, hosts)
+		return kr.changeAll(ctx, change, hosts)
 	}
 }
 
-// tellKeys has every host that counts carry out a change.
-func (kr *Ring) tellKeys(ctx context.Context, change peer.KeyChange, hosts []client.HostKeys) error {
+// changeAll applies a change on every host that is not marked Out.
+func (kr *Ring) changeAll(ctx context.Context, change peer.KeyChange, hosts []client.HostKeys) error {
 	failed := make([]string, len(hosts))
 	kr.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
 		if hosts[i].Out != "" {
@@ -258,8 +255,8 @@ func (kr *Ring) tellKeys(ctx context.Context, change peer.KeyChange, hosts []cli
 
 // Reload reads the gossip key file again and uses its keys.
 func (kr *Ring) Reload() (changed bool, err error) {
-	kr.keysTurn <- struct{}{} // Like this read, a key change waits only for the file system.
-	defer func() { <-kr.keysTurn }()
+	kr.keysLock <- struct{}{} // Like this read, a key change waits only for the file system.
+	defer func() { <-kr.keysLock }()
 	keys, err := kr.d.RereadGossipKeys()
 	if err != nil {
 		return false, err

@@ -9,13 +9,12 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// A rotation of the gossip keys has three steps, each on every host before the next: the
-// new key is installed, which only decrypts; it is used, which encrypts; the old one is
-// removed. At no time does a host encrypt with a key that another one lacks. What follows
-// is pure: it looks at what the hosts have, and remembers nothing, so that whoever comes
-// after a rotation that was cut off goes on with it.
+// A key rotation has three steps, each completed on every host before the next: install the new key
+// (it only decrypts), use it (it encrypts), and remove the old one. No host ever encrypts with a key
+// that another lacks. The functions in this file are pure and look only at the keys that the hosts
+// have, so any master can resume an interrupted rotation.
 
-// counted are the hosts that a change has to reach.
+// counted returns the hosts that a change has to reach.
 func counted(hosts []client.HostKeys) []client.HostKeys {
 	return slices.DeleteFunc(slices.Clone(hosts), func(h client.HostKeys) bool { return h.Out != "" })
 }
@@ -38,7 +37,7 @@ func lacking(hosts []client.HostKeys, fingerprint string) (names []haven.HostID,
 	return names, fixed
 }
 
-// MayStep says why a step would cut hosts off from the others, or nothing.
+// MayStep returns why a step would cut hosts off from the others, or "" if it is safe.
 func MayStep(do, fingerprint string, hosts []client.HostKeys) string {
 	hosts = counted(hosts)
 	for _, h := range hosts {
@@ -70,12 +69,12 @@ func MayStep(do, fingerprint string, hosts []client.HostKeys) string {
 	return ""
 }
 
-// byHand says what to do with a key file that only a person can change.
+// byHand returns instructions for a key file that only an operator can change.
 func byHand(h client.HostKeys) string {
 	return fmt.Sprintf("its keys are in a credential of systemd (%s), which Haven cannot change; give it the key file of another host, and restart havend there", h.File)
 }
 
-// ringView is what all hosts have together.
+// ringView is the union of all hosts' rings.
 type ringView struct {
 	first []string // that encrypt somewhere
 	rest  []string // the others
@@ -106,7 +105,7 @@ func (v ringView) marked(fingerprint string, m client.KeyMark) bool {
 	return slices.Contains(v.marks[fingerprint], m)
 }
 
-// NextStep says what comes next in a rotation.
+// NextStep returns the next step of a rotation, or why there is none.
 func NextStep(all []client.HostKeys) client.KeyStep {
 	hosts := counted(all)
 	if why := MayStep(client.KeyStepAdd, "", all); why != "" {
@@ -114,7 +113,7 @@ func NextStep(all []client.HostKeys) client.KeyStep {
 	}
 	v := viewRings(hosts)
 	if len(v.first) > 1 {
-		// It was cut off while hosts changed over: what some have replaced is the old one.
+		// Interrupted while hosts were switching: the key that some have replaced is the old one.
 		v.first = slices.DeleteFunc(v.first, func(f string) bool { return v.marked(f, client.KeyReplaced) })
 		if len(v.first) != 1 {
 			return client.KeyStep{Why: "hosts encrypt with different keys, and none of them is marked as replaced: say which one with 'haven keys use'"}
@@ -142,7 +141,7 @@ func NextStep(all []client.HostKeys) client.KeyStep {
 		case fixed:
 			return client.KeyStep{Why: fmt.Sprintf("key %s is not on %s: keys in a credential of systemd are changed by hand; give it the key file of another host, and restart havend there", f, members.JoinHosts(without))}
 		}
-		// Nobody encrypts with it yet: another one is as good.
+		// No host encrypts with it yet, so remove it and start over with a new key.
 		return allowedStep(client.KeyStepRemove, f, all)
 	}
 	return client.KeyStep{Why: fmt.Sprintf("key %s was not put there by a rotation: 'haven keys use' or 'haven keys remove' it", v.rest[0])}

@@ -9,10 +9,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Announce tells everybody that this host is about to shut down, while the agent
-// goes on; with LeaveNone it takes that back, and the agent takes part as before.
-// It goes out on both paths: to the master and in gossip, and in the beats on
-// the stores, one of which is waited for. It ends with its context.
+// Announce tells the cluster that this host is about to shut down, while the agent keeps running.
+// LeaveNone cancels the announcement. It is sent over the network (to the master and in gossip) and in
+// the storage heartbeats, one write of which it waits for. It returns early if ctx ends.
 func (rp *Reporter) Announce(ctx context.Context, reason haven.LeaveReason) error {
 	if rp.Leaving() == reason {
 		return nil
@@ -27,7 +26,7 @@ func (rp *Reporter) Announce(ctx context.Context, reason haven.LeaveReason) erro
 	rp.d.Log.Info("what this agent is about to do is announced", "leaving", reason)
 	var errs []error
 	if master, ok := rp.d.Consensus.Master(); ok {
-		if err := rp.tellLeaving(ctx, master); err != nil {
+		if err := rp.reportLeaving(ctx, master); err != nil {
 			errs = append(errs, fmt.Errorf("tell the master: %w", err))
 		}
 	}
@@ -37,18 +36,18 @@ func (rp *Reporter) Announce(ctx context.Context, reason haven.LeaveReason) erro
 	return errors.Join(errs...)
 }
 
-// tellLeaving tells the master in a report of its own. The next regular one may
-// overtake it, again and again on a busy machine; what counts is that one was taken.
-func (rp *Reporter) tellLeaving(ctx context.Context, master haven.HostID) error {
+// reportLeaving sends the master an extra report with the leave reason. On a busy machine the regular
+// reports may keep overtaking it, so any accepted report with that reason is enough.
+func (rp *Reporter) reportLeaving(ctx context.Context, master haven.HostID) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	rp.mu.Lock()
-	rp.leaveTold = false // what an earlier master heard does not count
+	rp.leaveAccepted = false // what an earlier master heard does not count
 	rp.mu.Unlock()
 	for {
-		_, err := rp.tell(ctx, master, rp.makeReport(), rp.d.Peers.Report.Call)
+		_, err := rp.deliver(ctx, master, rp.makeReport(), rp.d.Peers.Report.Call)
 		rp.mu.Lock()
-		told := rp.leaveTold
+		told := rp.leaveAccepted
 		rp.mu.Unlock()
 		if told {
 			return nil
@@ -69,7 +68,7 @@ func (rp *Reporter) Leave(ctx context.Context, reason haven.LeaveReason) error {
 	rp.d.SelfFence.Watchdog.Disarm(true)
 	var errs []error
 	if master, ok := rp.d.Consensus.Master(); ok {
-		errs = append(errs, rp.tellLeaving(ctx, master))
+		errs = append(errs, rp.reportLeaving(ctx, master))
 	}
 	errs = append(errs, rp.d.SelfFence.Watchdog.Disarmed(ctx), rp.d.Consensus.Gossip.Leave(ctx, reason))
 	return errors.Join(errs...)

@@ -16,7 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// On a line a question is a report in JSON. An answer is one of these octets, and JSON.
+// On a line, a request is a report in JSON. A response is one of these bytes, followed by JSON.
 const (
 	LineAck     = 'A'
 	LineProblem = 'P'
@@ -25,16 +25,17 @@ const (
 // sendReport delivers a report to the master.
 type sendReport func(ctx context.Context, master haven.HostID, r peer.Report) (peer.Ack, error)
 
-// ReportLine is the report loop's way to the master.
+// ReportLine is the report loop's connection to the master.
 type ReportLine struct {
 	Rp   *Reporter
 	to   haven.HostID
 	line *line.Line // nil when to is empty
-	// older says that it knows no lines. A dial sets that, which may end when no report waits for it.
+	// older is set if the master does not support lines. The dial sets it, and may finish when no
+	// report is waiting.
 	older atomic.Bool
 }
 
-// Report is a sendReport. A master of the former version gets a request of the API.
+// Report implements sendReport. For a master of the former version it falls back to an API request.
 func (l *ReportLine) Report(ctx context.Context, master haven.HostID, r peer.Report) (peer.Ack, error) {
 	if master == l.Rp.d.Host {
 		return l.Rp.d.Peers.Report.Call(ctx, master, r)
@@ -82,6 +83,7 @@ func (l *ReportLine) ask(ctx context.Context, r *peer.Report) (peer.Ack, error) 
 	return ack, nil
 }
 
+// Close closes the connection. The next report opens a new one.
 func (l *ReportLine) Close() {
 	if l.line != nil {
 		l.line.Close()
@@ -89,13 +91,13 @@ func (l *ReportLine) Close() {
 	l.to, l.line = "", nil
 }
 
-// touchEvery is half the time after which a connection of the API is closed that is not used.
-const touchEvery = 45 * time.Second
+// keepAliveInterval is half the idle timeout of an API connection.
+const keepAliveInterval = 45 * time.Second
 
-// RunKeepAlive keeps the API's connection to the master open, which reports do not use. So the question
-// about an order needs no handshake, and operators still get through when certificates have ended.
+// RunKeepAlive keeps the API connection to the master open, which reports do not use. Confirming an
+// order then needs no handshake, and operators still get through after certificates expire.
 func (rp *Reporter) RunKeepAlive(ctx context.Context) {
-	tick := time.NewTicker(touchEvery)
+	tick := time.NewTicker(keepAliveInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -105,7 +107,7 @@ func (rp *Reporter) RunKeepAlive(ctx context.Context) {
 		}
 		if master, ok := rp.d.Consensus.Master(); ok && master != rp.d.Host {
 			ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
-			_, _ = rp.d.Peers.Hello.Call(ctx, master, peer.None{}) // Reports tell when it cannot be reached.
+			_, _ = rp.d.Peers.Hello.Call(ctx, master, peer.None{}) // The report loop logs an unreachable master.
 			cancel()
 		}
 	}

@@ -27,11 +27,13 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Boot        haven.BootID
+	Boot haven.BootID
+	// returns the time since boot, including suspension
 	Boottime    func() time.Duration
 	Config      *config.Config
 	Credentials *pki.Credentials
 	Host        haven.HostID
+	// nil on a witness
 	Hypervisor  vms.Hypervisor
 	Incarnation haven.Incarnation
 	Log         *slog.Logger
@@ -63,22 +65,20 @@ type Reporter struct {
 	d *Deps
 
 	Wakeups      chan struct{}
-	reporting    atomic.Pointer[underway] // the report that is being made, if any
+	reporting    atomic.Pointer[underway] // the report in flight, if any
 	mu           sync.Mutex
 	isRegistered bool
 	rejected     string
 	leaveReason  haven.LeaveReason
-	// leaveTold says that a master took a report with it since tellLeaving began.
-	leaveTold bool
-	made      uint64 // reports
-	// asks is what they want of the ledger for the watchdog, since the one so numbered.
-	asks      haven.Watchdog
-	asksSince uint64
+	// leaveAccepted is set once a master accepts a report with leaveReason; reportLeaving resets it.
+	leaveAccepted bool
+	made          uint64 // number of the last report
+	// watchdog is the declaration that reports have carried since report number watchdogSince.
+	watchdog      haven.Watchdog
+	watchdogSince uint64
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Reporter {
-	p := &Reporter{d: &d}
-	p.Wakeups = make(chan struct{}, 1)
-	return p
+	return &Reporter{d: &d, Wakeups: make(chan struct{}, 1)}
 }

@@ -12,15 +12,14 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// Timeout bounds one report. It is as long as a suspicion takes, so that
-// a report that is lost does not keep the next ones back for longer.
+// Timeout bounds one report. It equals the time after which a silent host is suspected, so a lost
+// report delays the next ones no longer than that.
 const Timeout = time.Second
 
-// notReadyPause lies between two tries to report while nobody takes reports. It doubles
-// each time that a master refuses.
+// notReadyPause is the retry interval while no master accepts reports. It doubles with each refusal.
 const notReadyPause = 100 * time.Millisecond
 
-// Run tells the master about this host, again and again.
+// Run sends reports to the master until ctx ends.
 func (rp *Reporter) Run(ctx context.Context) {
 	r := reporter{rp: rp, line: ReportLine{Rp: rp}}
 	defer r.line.Close()
@@ -28,7 +27,7 @@ func (rp *Reporter) Run(ctx context.Context) {
 	refused := notReadyPause
 	for {
 		every := rp.d.Config.Detection.ReportInterval
-		// What changes from here on is not in the report, and is told at once.
+		// A change from here on may miss this report, so it triggers the next one.
 		_, _, _, inventory := rp.d.Inventory.Get()
 		_, orders := rp.d.Orders.Reports()
 		master, ok := rp.d.Consensus.Master()
@@ -72,24 +71,22 @@ func (rp *Reporter) Run(ctx context.Context) {
 	}
 }
 
-// reporter makes reports. It sends the inventory, and what the host has for VMs, only
-// when they changed.
+// reporter holds the state of the report loop. It sends the inventory and the host's capabilities only
+// when they have changed.
 type reporter struct {
 	rp   *Reporter
 	line ReportLine
-	// sentTo has what sentSHA and sentOffers name; empty when that is not certain.
+	// sentTo is the master that has sentSHA and sentOffers; empty if that is not certain.
 	sentTo              haven.HostID
 	sentSHA, sentOffers string
 	protected           evidence.ProtectedList // of the last answer
-	// began is a time before the last report was made; asked is what it said of the
-	// watchdog.
+	// began is a time before the last report was built; asked is its watchdog declaration.
 	began time.Duration
 	asked haven.Watchdog
 }
 
-// waitToReport ends when it is time for the next report, or when something
-// happened that the master should hear at once. Two reports are at least 20 ms
-// apart.
+// waitToReport returns when the next report is due, or earlier if there is a change that the master
+// should learn of at once. Such early reports are at least 20 ms apart.
 func (rp *Reporter) waitToReport(ctx context.Context, every time.Duration, inventory, orders <-chan struct{}) {
 	begun, next := time.Now(), time.NewTimer(every)
 	defer next.Stop()
@@ -120,7 +117,7 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, err
 	r.asked = rep.Watchdog
 	inv, sha, _, _ := r.rp.d.Inventory.Get()
 	rep.InventorySHA = sha
-	// After the inventory: what it does not show any more is then known as stopped.
+	// Read after the inventory, so that a VM which is missing there is already known as stopped.
 	rep.Released = r.rp.d.Executor.Released()
 	if r.sentTo != master || r.sentSHA != sha {
 		rep.Inventory = &inv
@@ -131,7 +128,7 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, err
 		rep.Offers = &offers
 	}
 	rep.ProtectedSHA = r.protected.SHA
-	ack, err := r.rp.tell(ctx, master, rep, r.line.Report)
+	ack, err := r.rp.deliver(ctx, master, rep, r.line.Report)
 	if err != nil {
 		if context.Cause(ctx) == errRedirected { //nolint:errorlint // it is the very one
 			err = errRedirected
@@ -146,7 +143,7 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, err
 	return ack, nil
 }
 
-// underway is a report that is being made.
+// underway is a report in flight.
 type underway struct {
 	to     haven.HostID
 	giveUp context.CancelCauseFunc
@@ -154,9 +151,9 @@ type underway struct {
 
 var errRedirected = errors.New("there is another master")
 
-// Redirect gives up a report to a host that is not the master any more, and has the next
-// one made at once. The old master is dead, as a rule: its report would take all its time,
-// and the new one judges nobody before it was told how the others are.
+// Redirect cancels a report to a host that is no longer the master, and triggers the next one. The old
+// master is usually dead, so the report would run into its timeout, and the new master reaches no
+// verdict until it has reports from the others.
 func (rp *Reporter) Redirect() {
 	master, known := rp.d.Consensus.Master()
 	if r := rp.reporting.Load(); r != nil && known && r.to != master {
@@ -165,12 +162,12 @@ func (rp *Reporter) Redirect() {
 	}
 }
 
-// tell sends a report to the master, and notes whether the master now knows that this agent leaves.
-func (rp *Reporter) tell(ctx context.Context, master haven.HostID, rep *peer.Report, send sendReport) (peer.Ack, error) {
+// deliver sends a report and records whether the master now knows that this agent is leaving.
+func (rp *Reporter) deliver(ctx context.Context, master haven.HostID, rep *peer.Report, send sendReport) (peer.Ack, error) {
 	ack, err := send(ctx, master, *rep)
 	if err == nil {
 		rp.mu.Lock()
-		rp.leaveTold = rp.leaveTold || rep.Leaving == rp.leaveReason
+		rp.leaveAccepted = rp.leaveAccepted || rep.Leaving == rp.leaveReason
 		rp.mu.Unlock()
 	}
 	return ack, err
@@ -204,20 +201,20 @@ func (rp *Reporter) makeReport() *peer.Report {
 	return rep
 }
 
-// Number counts the reports that are made. What a report wants of the ledger, and
-// whether the agent leaves, is read under the same lock: of two reports the later one
-// says what is so.
+// Number gives a report its sequence number. The watchdog declaration and the leave reason are read
+// under the same lock, so the report with the higher number has the newer values.
 func (rp *Reporter) Number(rep *peer.Report) {
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
 	rp.made++
 	rep.Number, rep.Watchdog, rep.Leaving = rp.made, rp.d.SelfFence.Watchdog.Declared(), rp.leaveReason
-	if !rep.Watchdog.Equal(rp.asks) {
-		rp.asks, rp.asksSince = rep.Watchdog, rp.made
+	if !rep.Watchdog.Equal(rp.watchdog) {
+		rp.watchdog, rp.watchdogSince = rep.Watchdog, rp.made
 	}
-	rep.WatchdogSince = rp.asksSince
+	rep.WatchdogSince = rp.watchdogSince
 }
 
+// Identity returns how this agent identifies itself to others.
 func (rp *Reporter) Identity() peer.Identity {
 	host, _ := rp.d.Config.Host(rp.d.Host)
 	return peer.Identity{
@@ -227,8 +224,8 @@ func (rp *Reporter) Identity() peer.Identity {
 	}
 }
 
-// CleanVersion is an agent's version as gossip and the ledger take it: at most 64
-// printable octets without spaces.
+// CleanVersion returns a version in the form that gossip and the ledger accept: at most 64 printable
+// ASCII characters, without spaces.
 func CleanVersion(v string) string {
 	v = strings.Map(func(r rune) rune {
 		if r <= ' ' || r > '~' {
@@ -239,8 +236,8 @@ func CleanVersion(v string) string {
 	return v[:min(len(v), 64)]
 }
 
-// ApplyAck does what the master's answer to a report asks for. An answer from a
-// master that was superseded is worth nothing; obey says whether it counts.
+// ApplyAck applies the master's answer to a report. It returns false if that master has been
+// superseded or has not registered this host.
 func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 	if err := rp.d.Executor.See(ack.Term); err != nil {
 		rp.d.Log.Warn("answer to a report is not obeyed", "master", ack.Master, "error", err)
@@ -258,13 +255,13 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 	rp.d.Heartbeats.SetWatched(ack.Watch)
 	rp.d.Health.Conditions.Want(ack.Ready)
 	if ack.WantInventory {
-		return true // it does not know what is here
+		return true // The master lacks the inventory, so its lists of VMs mean nothing yet.
 	}
 	rp.d.Definitions.Follow(ack.Protected, ack.SetAside)
 	return true
 }
 
-// Soon has the next report made at once.
+// Soon triggers the next report.
 func (rp *Reporter) Soon() {
 	select {
 	case rp.Wakeups <- struct{}{}:
@@ -272,12 +269,14 @@ func (rp *Reporter) Soon() {
 	}
 }
 
+// Leaving returns the announced leave reason, or LeaveNone.
 func (rp *Reporter) Leaving() haven.LeaveReason {
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
 	return rp.leaveReason
 }
 
+// Registered reports whether a master has confirmed this host's registration.
 func (rp *Reporter) Registered() bool {
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
@@ -290,7 +289,7 @@ func (rp *Reporter) setRegistered() {
 	rp.isRegistered, rp.rejected = true, ""
 }
 
-// setRejected says whether the reason is news.
+// setRejected records a rejection and reports whether the reason is new.
 func (rp *Reporter) setRejected(why string) bool {
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
@@ -299,10 +298,7 @@ func (rp *Reporter) setRejected(why string) bool {
 	return news
 }
 
-// What follows answers other agents. The caller has proved who it is; a host
-// speaks for itself only.
-
-// ServeHello tells who this agent is.
+// ServeHello returns this agent's identity and its view of the cluster.
 func (rp *Reporter) ServeHello(context.Context, haven.HostID, peer.None) (peer.Hello, error) {
 	master, _ := rp.d.Consensus.Master()
 	return peer.Hello{

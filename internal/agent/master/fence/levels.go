@@ -20,13 +20,13 @@ import (
 // ErrNoDevice is returned for a host that has no fence device.
 var ErrNoDevice = errors.New("no fence device is configured")
 
-// takeLadder gives a host's fence devices to one act at a time, until it leaves.
-func (fc *Fencer) takeLadder(host haven.HostID) (ladder [][]fencing.Rung, leave func(), err error) {
-	if ladder = fc.Levels(host); len(ladder) == 0 {
+// acquireLevels reserves a host's fence devices for one action, until release is called.
+func (fc *Fencer) acquireLevels(host haven.HostID) (levels [][]fencing.Rung, release func(), err error) {
+	if levels = fc.Levels(host); len(levels) == 0 {
 		return nil, nil, ErrNoDevice
 	}
-	leave, err = fc.d.Power.Readings.Acquire(host)
-	return ladder, leave, err
+	release, err = fc.d.Power.Readings.Acquire(host)
+	return levels, release, err
 }
 
 // Fence tries a host's fencing levels once: all devices of one level must prove
@@ -37,18 +37,18 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	defer func() {
 		d.NothingSent = !permitted.Load() && !fc.d.SelfFence.ObeysPills(act.Host) && fc.begunBy(m, act)
 	}()
-	ladder, leave, err := fc.takeLadder(act.Host)
+	levels, release, err := fc.acquireLevels(act.Host)
 	if err != nil {
 		d.Err = err
 		return
 	}
-	defer leave()
+	defer release()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	fc.d.Tasks.Go(func() { fc.untilProved(ctx, act); cancel() })
 	var notSilent error
-	fc.awaitSilence(ladder, act, &notSilent)
-	out, err := fencing.ExecuteClimb(ctx, fencing.DefaultClimbPolicy(), ladder, func(ctx context.Context) error {
+	fc.awaitSilence(levels, act, &notSilent)
+	out, err := fencing.ExecuteClimb(ctx, fencing.DefaultClimbPolicy(), levels, func(ctx context.Context) error {
 		err := fc.mayFence(ctx, m, act)
 		if err == nil {
 			permitted.Store(true)
@@ -69,8 +69,8 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	}
 }
 
-// begunBy reports whether an attempt began in this master's term of office. In an older
-// one a command may have been sent that this master does not know of.
+// begunBy reports whether an attempt began in this master's term. In an older term, a command may have
+// been sent that this master does not know of.
 func (fc *Fencer) begunBy(m *consensus.Leadership, act recovery.Fence) (own bool) {
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := s.Incidents[act.Incident]; in != nil {
@@ -81,16 +81,16 @@ func (fc *Fencer) begunBy(m *consensus.Leadership, act recovery.Fence) (own bool
 	return own
 }
 
-// awaitSilence makes each level that proves power off also wait for the host's silence. A
-// device that says on meanwhile leads to the next level. Anything else that stands in the
-// way ends the attempt, and is stored in notSilent.
-func (fc *Fencer) awaitSilence(ladder [][]fencing.Rung, act recovery.Fence, notSilent *error) {
+// awaitSilence makes each level that proves power off also wait until the host is silent. If a device
+// reports on meanwhile, the next level is tried. Any other obstacle ends the attempt and is stored in
+// notSilent.
+func (fc *Fencer) awaitSilence(levels [][]fencing.Rung, act recovery.Fence, notSilent *error) {
 	for l, level := range fc.d.Power.Levels[act.Host] {
-		crossCheck := ladder[l][0].Confirm
+		crossCheck := levels[l][0].Confirm
 		if crossCheck == nil {
 			continue
 		}
-		ladder[l][0].Confirm = func(ctx context.Context, since time.Time) error {
+		levels[l][0].Confirm = func(ctx context.Context, since time.Time) error {
 			if err := crossCheck(ctx, since); err != nil {
 				return err
 			}
@@ -104,8 +104,8 @@ func (fc *Fencer) awaitSilence(ladder [][]fencing.Rung, act recovery.Fence, notS
 	}
 }
 
-// fallsSilent waits until the off that a level said at some time is a proof, or says why it is none;
-// see silence. What the host wrote last may be read two intervals later.
+// fallsSilent waits until the off that a level reported at read is a proof, or returns why it is not;
+// see silence. The host's last heartbeat may be read up to two intervals later.
 func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []power.Device, read time.Time) error {
 	s := NewSilence(time.Now(), act, fc.d.Detector.LivenessInterval())
 	end := time.After(fc.d.Detector.LivenessInterval() + 2*fc.d.Config.Heartbeat.Interval)
@@ -115,7 +115,7 @@ func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []p
 		if err := fc.d.Power.Readings.Contradiction(act.Host, level, read); err != nil {
 			return err
 		}
-		j := fc.d.Detector.Latest() // Before the ledger: it drops a distrust once that has it.
+		j := fc.d.Detector.Latest() // Read before the ledger: the detector drops a distrust once the ledger has it.
 		err := s.Look(time.Now(), j, fc.d.Power.Readings.LastLife(act.Host), fc.ledgerDistrust(act.Host))
 		if err == nil || errors.Is(err, ErrDistrusted) {
 			return err
@@ -130,8 +130,8 @@ func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []p
 	}
 }
 
-// ProofOf is what an off of all devices of a level proves: that the host is off, or
-// that it is cut off its storage, and may run on.
+// ProofOf returns what it proves if all devices of a level report off: that the host is powered off,
+// or that it is cut off from its storage and may still run.
 func ProofOf(level []power.Device) haven.ProofKind {
 	if slices.ContainsFunc(level, func(dev power.Device) bool { return !dev.Storage }) {
 		return haven.ProofPowerOff
@@ -139,16 +139,16 @@ func ProofOf(level []power.Device) haven.ProofKind {
 	return haven.ProofDevice
 }
 
-// Unproved is the end of a climb that proved nothing: what each device said.
+// Unproved is the error of an attempt that proved nothing. It holds each device's result.
 type Unproved struct{ fencing.ClimbOutcome }
 
 func (e *Unproved) Error() string { return e.Detail }
 
 func (e *Unproved) Unwrap() error { return e.Err }
 
-// Levels is the ladder of a host as it is climbed.
+// Levels returns a host's fencing levels in the order in which they are tried.
 func (fc *Fencer) Levels(host haven.HostID) [][]fencing.Rung {
-	var ladder [][]fencing.Rung
+	var levels [][]fencing.Rung
 	for _, level := range fc.d.Power.Levels[host] {
 		var rungs []fencing.Rung
 		for _, dev := range level {
@@ -159,11 +159,12 @@ func (fc *Fencer) Levels(host haven.HostID) [][]fencing.Rung {
 				return fc.d.Power.CrossCheck(ctx, host, level, since)
 			}
 		}
-		ladder = append(ladder, rungs)
+		levels = append(levels, rungs)
 	}
-	return ladder
+	return levels
 }
 
+// Rung returns one device of a fencing level, connected to the host's readings and trust.
 func (fc *Fencer) Rung(host haven.HostID, dev power.Device) fencing.Rung {
 	r := fencing.Rung{
 		Name: dev.Name, Policy: fc.fencePolicy(dev), Driver: fc.d.Power.FenceDriver(dev), Completion: dev.Completion, OnAtBoot: dev.OnAtBoot,
@@ -182,25 +183,24 @@ func (fc *Fencer) Rung(host haven.HostID, dev power.Device) fencing.Rung {
 	return r
 }
 
-// turnOnLimit bounds a power-on: a board behind a power strip needs a minute and
-// more to start.
+// turnOnLimit bounds a power-on: a BMC behind a PDU needs a minute or more to start.
 const turnOnLimit = 3 * time.Minute
 
-// PowerOn switches a host on whose boot is proved dead.
+// PowerOn powers on a host whose boot is proved dead.
 func (fc *Fencer) PowerOn(ctx context.Context, m *consensus.Leadership, act recovery.PowerOn, d *recovery.Done) {
-	ladder, leave, err := fc.takeLadder(act.Host)
+	levels, release, err := fc.acquireLevels(act.Host)
 	if err != nil {
 		d.Err = err
 		return
 	}
-	defer leave()
+	defer release()
 	ctx, cancel := context.WithTimeout(ctx, turnOnLimit)
 	defer cancel()
-	d.Detail, d.Err = fencing.TurnOn(ctx, ladder, func(ctx context.Context) error { return fc.mayTurnOn(ctx, m, act) })
+	d.Detail, d.Err = fencing.TurnOn(ctx, levels, func(ctx context.Context) error { return fc.mayTurnOn(ctx, m, act) })
 }
 
-// mayTurnOn is asked right before a power-on leaves: this agent must lead, the
-// ledger must still ask for it, and nobody may hold it back.
+// mayTurnOn is checked right before a power-on is sent: this agent must be the master, the ledger must
+// still ask for it, and neither maintenance nor a disarm may block it.
 func (fc *Fencer) mayTurnOn(ctx context.Context, m *consensus.Leadership, act recovery.PowerOn) error {
 	if err := fc.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 		return err
@@ -222,11 +222,11 @@ func (fc *Fencer) mayTurnOn(ctx context.Context, m *consensus.Leadership, act re
 
 // Blink makes a host's identify light blink.
 func (fc *Fencer) Blink(ctx context.Context, m *consensus.Leadership, act recovery.Blink, d *recovery.Done) {
-	ladder, leave, err := fc.takeLadder(act.Host)
+	levels, release, err := fc.acquireLevels(act.Host)
 	if err != nil {
 		d.Err = err
 		return
 	}
-	defer leave()
-	d.Detail, d.Err = fencing.Blink(ctx, ladder, nil, func(ctx context.Context) error { return fc.d.Consensus.VerifyLeadership(ctx, m) })
+	defer release()
+	d.Detail, d.Err = fencing.Blink(ctx, levels, nil, func(ctx context.Context) error { return fc.d.Consensus.VerifyLeadership(ctx, m) })
 }

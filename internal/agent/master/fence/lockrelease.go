@@ -34,8 +34,8 @@ const (
 	lockReleaseIdle = time.Second
 )
 
-// lockReleaser carries out the decisions of a lockrelease.Machine for one master
-// term. It runs beside the duty loop, so a slow storage server delays no order.
+// lockReleaser carries out the decisions of a lockrelease.Machine for one master term. It runs beside
+// the reconcile loop, so a slow storage server delays no order.
 type lockReleaser struct {
 	fc       *Fencer
 	term     *consensus.Leadership

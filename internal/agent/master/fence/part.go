@@ -24,15 +24,17 @@ import (
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
 	Config *config.Config
-	Echo   detect.Echo
-	Host   haven.HostID
-	Log    *slog.Logger
+	// nil if this host cannot ping
+	Echo detect.Echo
+	Host haven.HostID
+	Log  *slog.Logger
 
 	Evidence *evidence.Store
 	Executor *vmrestart.Executor
 	Ledger   *ledger.Store
 	Peers    *peer.Calls
-	Tasks    *sync.WaitGroup
+	// owns the goroutines that this package starts
+	Tasks *sync.WaitGroup
 
 	Consensus  *consensus.Node
 	Detector   *detect.Loop
@@ -54,7 +56,5 @@ type Fencer struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Fencer {
-	p := &Fencer{d: &d}
-	p.Sent = NewSentPills()
-	return p
+	return &Fencer{d: &d, Sent: NewSentPills()}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// untilProved returns when the context ends, or when there is nothing more to be
-// proved: another proof came first, such as an operator's word or a new boot.
+// untilProved returns when the context ends or nothing is left to prove, because another proof came
+// first, such as an operator's confirmation or a new boot.
 func (fc *Fencer) untilProved(ctx context.Context, act recovery.Fence) {
 	for {
 		changed := fc.d.Ledger.Changed()
@@ -34,7 +34,7 @@ func (fc *Fencer) untilProved(ctx context.Context, act recovery.Fence) {
 	}
 }
 
-// fencePolicy is the default one within the configured bound.
+// fencePolicy returns the default policy with the configured timeouts.
 func (fc *Fencer) fencePolicy(dev power.Device) fencing.Policy {
 	p := fencing.DefaultPolicy()
 	p.Total, p.Session = fc.d.Config.Fencing.VerifyTimeout, dev.SessionLimit()
@@ -45,9 +45,9 @@ func (fc *Fencer) ledgerDistrust(host haven.HostID) string {
 	return fc.d.Power.LedgerTrust(host).Doubted()
 }
 
-// mayFence is asked right before a power command leaves. This agent must lead,
-// the attempt must stand in the ledger, and the host must not have come back. The
-// question that takes time comes first: meanwhile the others may change.
+// mayFence is checked right before a power command is sent. This agent must be the master, the attempt
+// must be pending in the ledger, and the host must not have come back. The slow check comes first,
+// because the results of the others may change while it runs.
 func (fc *Fencer) mayFence(ctx context.Context, m *consensus.Leadership, act recovery.Fence) error {
 	if err := fc.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 		return err
@@ -55,7 +55,7 @@ func (fc *Fencer) mayFence(ctx context.Context, m *consensus.Leadership, act rec
 	return fc.CheckAttempt(act)
 }
 
-// CheckAttempt says why the ledger or the judgement is not for an attempt any more.
+// CheckAttempt returns an error if the ledger or the detector no longer supports an attempt.
 func (fc *Fencer) CheckAttempt(act recovery.Fence) error {
 	stands := false
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

@@ -21,31 +21,30 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Bounds of a master that leaves pills.
+// Limits for writing and withdrawing poison pills.
 const (
-	// pillDelegates is how many agents are asked one after the other.
+	// pillDelegates is how many other agents are asked in turn to write a pill.
 	pillDelegates = 3
-	// unwantedFor is how long the judgement must speak against a pill before it is
-	// taken back for that: what is taken back comes again with the next attempt only.
-	// What the ledger says counts at once.
+	// unwantedFor is how long the detector must object to a pill before it is withdrawn, since only
+	// the next attempt writes it again. An objection in the ledger counts at once.
 	unwantedFor = 2 * time.Second
-	// withdrawEvery is how often it is looked at, and withdrawAgain how long is waited
-	// after a store did not take it.
+	// withdrawEvery is how often pills are reviewed, and withdrawAgain the pause after a withdrawal
+	// that failed on a store.
 	withdrawEvery = time.Second
 	withdrawAgain = 10 * time.Second
 )
 
-// LeftPill is a pill that this agent left, or may have left, as master.
+// LeftPill is a pill that this master or an earlier one wrote, or may have written.
 type LeftPill struct {
 	M        *consensus.Leadership
 	Act      recovery.Fence
-	unwanted time.Time // since when the judgement has spoken against it
-	Tried    time.Time // when it was last taken back somewhere, and not everywhere
+	unwanted time.Time // since when the detector has objected to it
+	Tried    time.Time // of the last withdrawal, if that did not reach every store
 }
 
-// SendPill leaves a pill for the host of a fence attempt, beside the ladder. What it
-// returns waits for the end and tells it in a sentence, empty when the host obeys
-// no pills. That a pill lies there proves nothing (P2).
+// SendPill writes a pill for the host of a fence attempt while its devices are tried. The returned
+// function waits for the write and describes the outcome; it returns "" if the host does not obey
+// pills. A written pill proves nothing (P2).
 func (fc *Fencer) SendPill(ctx context.Context, m *consensus.Leadership, act recovery.Fence) (told func() string) {
 	if !fc.d.SelfFence.ObeysPills(act.Host) {
 		return func() string { return "" }
@@ -60,7 +59,7 @@ func (fc *Fencer) leavePill(ctx context.Context, m *consensus.Leadership, act re
 	if err := permit(ctx); err != nil {
 		return "no poison pill was left: " + err.Error()
 	}
-	// Before it is written: also one whose write seems to fail is to be taken back.
+	// Track it first: a write that seems to fail may still succeed, and must be withdrawn too.
 	fc.Sent.Keep(LeftPill{M: m, Act: act})
 	p := fc.post(ctx, pillOf(m, act, false), permit)
 	where := "no poison pill could be left"
@@ -74,11 +73,11 @@ func (fc *Fencer) leavePill(ctx context.Context, m *consensus.Leadership, act re
 	return where
 }
 
-// Posted is what became of one pill.
+// Posted is the outcome of writing one pill.
 type Posted struct {
 	Stores []string // that have it
-	Failed []string // a sentence for each of the others
-	Open   bool     // of some it is not known what lies there
+	Failed []string // an error message for each of the others
+	Open   bool     // the content of some store is unknown
 }
 
 func pillOf(m *consensus.Leadership, act recovery.Fence, withdrawn bool) storagebeat.Pill {
@@ -87,14 +86,13 @@ func pillOf(m *consensus.Leadership, act recovery.Fence, withdrawn bool) storage
 	}
 }
 
-// post writes a pill to every store of this agent, and has another agent do it when
-// that works nowhere.
+// post writes a pill to every store of this agent. If all writes fail, it asks other agents.
 func (fc *Fencer) post(ctx context.Context, p storagebeat.Pill, permit fencing.Permit) Posted {
 	all := fc.PostHere(ctx, p)
 	if len(all.Stores) > 0 {
 		return all
 	}
-	all.Open = true // What this agent has no way to others may have written.
+	all.Open = true // Others may have written to stores that this agent cannot reach.
 	for turn := range pillDelegates {
 		delegate := fc.d.Power.Delegate(p.Host, power.Route{Turn: turn})
 		if delegate == "" || ctx.Err() != nil {
@@ -153,8 +151,8 @@ func (fc *Fencer) postThrough(ctx context.Context, delegate haven.HostID, p stor
 	return fc.d.Peers.LeavePill.Call(ctx, delegate, q)
 }
 
-// ServeLeavePill leaves a pill on this agent's stores for the master, who is asked again
-// right before.
+// ServeLeavePill writes a pill to this agent's stores on behalf of the master, which confirms it right
+// before the write.
 func (fc *Fencer) ServeLeavePill(ctx context.Context, from haven.HostID, q peer.LeavePillRequest) (peer.LeavePillAnswer, error) {
 	if master, ok := fc.d.Consensus.Master(); !ok || master != from {
 		return peer.LeavePillAnswer{}, fmt.Errorf("leave a pill for %s: %s is not the master: %w", q.Host, from, haven.ErrNotMaster)
@@ -176,14 +174,14 @@ func (fc *Fencer) ServeLeavePill(ctx context.Context, from haven.HostID, q peer.
 	return peer.LeavePillAnswer{Stores: p.Stores, Failed: p.Failed, Open: p.Open}, nil
 }
 
+// Keep tracks a pill in place of any earlier one for the same host.
 func (p *SentPills) Keep(l LeftPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.left[l.Act.Host] = l
 }
 
-// Take returns the pills that were left; change notes what became of one, unless
-// another one took its place.
+// Take returns a copy of the tracked pills.
 func (p *SentPills) Take() (all []LeftPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -193,6 +191,7 @@ func (p *SentPills) Take() (all []LeftPill) {
 	return all
 }
 
+// Change updates a tracked pill, or forgets it if gone, unless a newer one has replaced it.
 func (p *SentPills) Change(l LeftPill, gone bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -206,9 +205,9 @@ func (p *SentPills) Change(l LeftPill, gone bool) {
 	}
 }
 
-// inherit takes over the pill that a master before this one left for a host, unless
-// this one left another one since. A host that comes back with its stores and without
-// its network hears of no new term: to it that pill stands until it is taken back.
+// inherit tracks the pill of an earlier master, unless this master has written one for the host since.
+// A host that regains its stores but not its network learns of no new term, so it treats that pill as
+// valid until it is withdrawn.
 func (p *SentPills) inherit(l LeftPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -217,8 +216,8 @@ func (p *SentPills) inherit(l LeftPill) {
 	}
 }
 
-// MayLie lists the pills that masters may have left, as the ledger tells: of each
-// host the one for the latest attempt to end its present boot.
+// MayLie returns the attempts whose pills may still be on a store, according to the ledger: for each
+// host, the latest attempt to end its current boot.
 func MayLie(s *ledger.State, obeys func(haven.HostID) bool) []recovery.Fence {
 	latest, begun := map[haven.HostID]recovery.Fence{}, map[haven.HostID]time.Time{}
 	for _, in := range s.Incidents {
@@ -234,8 +233,8 @@ func MayLie(s *ledger.State, obeys func(haven.HostID) bool) []recovery.Fence {
 	return slices.Collect(maps.Values(latest))
 }
 
-// RunPillWithdrawal takes pills back that are not wanted any more, until ctx ends: those
-// that this master left, and those of the masters before it (P7).
+// RunPillWithdrawal withdraws pills that are no longer wanted, until ctx ends. That includes those of
+// earlier masters (P7).
 func (fc *Fencer) RunPillWithdrawal(ctx context.Context) {
 	tick := time.NewTicker(withdrawEvery)
 	defer tick.Stop()
@@ -256,6 +255,7 @@ func (fc *Fencer) RunPillWithdrawal(ctx context.Context) {
 	}
 }
 
+// InheritPills tracks the pills that earlier masters may have written. It does nothing if m is nil.
 func (fc *Fencer) InheritPills(m *consensus.Leadership) {
 	if m == nil {
 		return
@@ -267,7 +267,7 @@ func (fc *Fencer) InheritPills(m *consensus.Leadership) {
 	})
 }
 
-// review takes one pill back when the time has come.
+// review withdraws a pill if that is due.
 func (fc *Fencer) review(ctx context.Context, l LeftPill, now time.Time) {
 	if fc.d.Consensus.Leading() != l.M {
 		fc.Sent.Change(l, true)
@@ -295,7 +295,7 @@ func (fc *Fencer) review(ctx context.Context, l LeftPill, now time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
 	defer cancel()
 	if err := fc.d.Consensus.VerifyLeadership(ctx, l.M); err != nil {
-		return // It is no business of this agent's then.
+		return // The next master takes care of it.
 	}
 	p := fc.post(ctx, pillOf(l.M, l.Act, true), nil)
 	fc.d.Log.Info("a poison pill is taken back", "host", l.Act.Host, "incident", l.Act.Incident, "attempt", l.Act.N, "why", why, "stores", p.Stores, "failed", p.Failed)
@@ -303,8 +303,8 @@ func (fc *Fencer) review(ctx context.Context, l LeftPill, now time.Time) {
 	fc.Sent.Change(l, !p.Open)
 }
 
-// Unwanted says why the ledger wants no pill for a fence attempt any more. While
-// the incident waits for its next attempt, or for its VMs to run, the pill stays.
+// Unwanted returns why the ledger no longer wants a pill for a fence attempt, or "". The pill stays
+// while the incident waits for its next attempt or for its VMs to run.
 func (fc *Fencer) Unwanted(act recovery.Fence) (why string) {
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
@@ -324,8 +324,8 @@ func (fc *Fencer) Unwanted(act recovery.Fence) (why string) {
 	return why
 }
 
-// WithPill adds to the end of a fence attempt what became of the pill. A proof does
-// not wait for that.
+// WithPill adds the pill's outcome to the error of a failed fence attempt. An attempt that succeeded
+// does not wait for the pill.
 func WithPill(d *recovery.Done, told func() string) {
 	if d.Err == nil {
 		return
@@ -335,7 +335,7 @@ func WithPill(d *recovery.Done, told func() string) {
 	}
 }
 
-// withNote is an error with something more to tell.
+// withNote is an error with a note appended.
 type withNote struct {
 	error
 	note string
@@ -352,12 +352,13 @@ type SentPills struct {
 	askers map[haven.HostID]asker // bounded by the number of hosts
 }
 
+// NewSentPills returns an empty set.
 func NewSentPills() *SentPills {
 	return &SentPills{left: map[haven.HostID]LeftPill{}, askers: map[haven.HostID]asker{}}
 }
 
-// ServeConfirmPill says whether a pill for the asking host stands, after this agent
-// verified that it leads. A host whose agent reports again is not to be fenced.
+// ServeConfirmPill verifies this agent's leadership and answers whether the calling host's pill is
+// still valid. A host whose agent reports again must not be fenced.
 func (fc *Fencer) ServeConfirmPill(ctx context.Context, from haven.HostID, q peer.PillRequest) (peer.PillAnswer, error) {
 	m := fc.d.Consensus.Leading()
 	if m == nil {
@@ -371,10 +372,10 @@ func (fc *Fencer) ServeConfirmPill(ctx context.Context, from haven.HostID, q pee
 	return ans, err
 }
 
-// ConfirmPill is PillStands of an agent that leads. An agent that was just started, or
-// that woke up, may ask before its first report is taken: it is not told to reset a
-// host that is back (P4). A yes is only for one that goes on asking while its reports
-// are not taken.
+// ConfirmPill is ServeConfirmPill after the leadership check. An agent that has just started or
+// resumed may ask before its first report is accepted, and must not be told to reset a host that is
+// back (P4). So a pill is confirmed only to a host that keeps asking while none of its reports is
+// accepted.
 func (fc *Fencer) ConfirmPill(from haven.HostID, q peer.PillRequest, now time.Time) (ans peer.PillAnswer, err error) {
 	asking := fc.Sent.asking(from, q.Boot, now)
 	rep := fc.d.Evidence.ReportOf(from)
@@ -390,14 +391,13 @@ func (fc *Fencer) ConfirmPill(from haven.HostID, q peer.PillRequest, now time.Ti
 	return ans, nil
 }
 
-// asker is a host that asks about its pill again and again.
+// asker is a host that keeps asking about its pill.
 type asker struct {
 	boot        haven.BootID
 	first, last time.Time
 }
 
-// asking notes a question, and says for how long the host has been asking without a
-// pause.
+// asking records a request and returns how long the host has been asking without a pause.
 func (p *SentPills) asking(host haven.HostID, boot haven.BootID, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -10,39 +10,41 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Why the off that the devices of a host said is no proof. The first two may pass.
+// Reasons why a reported off is not a proof. The first two may be temporary.
 var (
 	ErrLivesOn    = errors.New("the host shows life")
 	errUnwatched  = errors.New("the host was not watched")
 	ErrDistrusted = errors.New("its device is distrusted")
 )
 
-// Silence decides when the off that the devices of a host said is a proof; it is pure. A failed host
-// has been silent. But one may come back while its ladder is climbed, and then only time tells whether
-// the command hit it or the device lies (P1, P2): time in which somebody looked (P5).
+// Silence decides when a reported off is a proof. It is pure.
+//
+// A failed host has been silent already. But a host may come back while it is being fenced, and then
+// only time shows whether the command hit it or the device is wrong (P1, P2). Only time in which the
+// host was observed counts (P5).
 type Silence struct {
 	act   recovery.Fence
-	lasts time.Duration // see lifeLasts
+	lasts time.Duration // see detect.Loop.LivenessInterval
 
-	looked time.Time // last
-	blind  time.Time // until when life may have gone unseen
-	life   time.Time // its last sign; a judgement has only the last probe of each observer
+	looked time.Time // of the last call to Look
+	blind  time.Time // until when a sign of life may have been missed
+	life   time.Time // of the last sign of life; a result has only each observer's last probe
 	sign   string    // what that was
 }
 
-// NewSilence begins to watch a host that was just read off.
+// NewSilence starts to observe a host whose devices have just reported off.
 func NewSilence(now time.Time, act recovery.Fence, lasts time.Duration) *Silence {
 	return &Silence{act: act, lasts: lasts, looked: now, blind: now}
 }
 
-// Look takes the latest judgement, when the host's own word was heard last, and what the ledger
-// holds against its devices. It returns nil when the off is a proof.
+// Look takes the latest detector result, the time of the host's last report or heartbeat, and the
+// ledger's reason to distrust its devices. It returns nil when the off is a proof.
 func (s *Silence) Look(now time.Time, j *detect.Result, lived time.Time, doubted string) error {
 	h, ok := j.Host(s.act.Host)
 	switch {
 	case doubted != "":
 		return fmt.Errorf("%w: %s", ErrDistrusted, doubted)
-	case h.Distrust: // That the host hangs again afterwards does not make the lie true.
+	case h.Distrust: // The device was wrong even if the host hangs again afterwards.
 		return fmt.Errorf("%w: it said off while the host lived on", ErrDistrusted)
 	}
 	s.note(lived, "a report or beat")
@@ -51,7 +53,7 @@ func (s *Silence) Look(now time.Time, j *detect.Result, lived time.Time, doubted
 			s.note(j.At.Add(-e.Age), e.String())
 		}
 	}
-	if h.Verdict == haven.VerdictHealthy || h.Verdict == haven.VerdictStorageLost { // A judgement may keep no evidence of that.
+	if h.Verdict == haven.VerdictHealthy || h.Verdict == haven.VerdictStorageLost { // The result may keep no evidence for these.
 		s.note(j.At, "its agent lives on the network")
 	}
 	slept := now.Sub(s.looked) > detect.MaxResultAge
@@ -60,10 +62,10 @@ func (s *Silence) Look(now time.Time, j *detect.Result, lived time.Time, doubted
 		s.blind = now
 		return fmt.Errorf("%w: this master has no fresh judgement of that boot that it can trust", errUnwatched)
 	}
-	switch { // What came after the judgement is not known yet.
+	switch { // Nothing is known about the time after the result.
 	case j.At.Sub(s.life) <= s.lasts:
 		return fmt.Errorf("%w: %s", ErrLivesOn, s.sign)
-	case j.At.Sub(s.blind) <= s.lasts && !h.Verdict.Actionable(): // Else the detector has watched it.
+	case j.At.Sub(s.blind) <= s.lasts && !h.Verdict.Actionable(): // Otherwise the detector has observed it.
 		return fmt.Errorf("%w for %s without a break", errUnwatched, s.lasts)
 	}
 	return nil
