@@ -7,20 +7,15 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"reflect"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/detector"
-	"github.com/haven-ha/haven/internal/agent/detect"
-	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/peer"
@@ -119,28 +114,9 @@ var rights = map[string]string{
 	"POST /v1/agent/nobody-made-this-route": "",
 }
 
-// TestRoutesAreDescribed: whoever adds a route says what it does, takes and gives.
-func TestRoutesAreDescribed(t *testing.T) {
-	a := unopened(Deps{}, func(part *Agent) {
-		part.log = slog.New(slog.DiscardHandler)
-		part.peers = peer.New("", nil)
-	}, nil)
-	for _, r := range a.operator.API.Routes() {
-		if r.Need == api.NeedHost {
-			continue
-		}
-		if !strings.HasSuffix(r.Summary, ".") || r.Answer == nil || (r.Body != nil) != (r.MaxBytes > 0) {
-			t.Errorf("route %q: want Summary, a sentence, Answer, and Body if it takes one", r.Pattern)
-		}
-		if isList := reflect.TypeOf(r.Answer).Kind() == reflect.Slice; isList != (r.Key != "") {
-			t.Errorf("route %q: every list, and nothing else, has a Key: the field that tells its entries apart", r.Pattern)
-		}
-		for _, q := range r.Query {
-			if q.Name == "" || !strings.HasSuffix(q.About, ".") || q.Example == "" {
-				t.Errorf("route %q: parameter %+v: want Name, About, a sentence, and Example", r.Pattern, q)
-			}
-		}
-	}
+// apiRoutes returns the route table of an agent.
+func apiRoutes() []api.Route {
+	return operator.New(operator.Deps{Peers: peer.New("", nil)}).API.Routes()
 }
 
 // dialsFrom connects from an address of its own in 127.0.0.0/24: each may ask so much only.
@@ -167,11 +143,8 @@ func (roleTokens) Token(_ context.Context, hash api.TokenHash) (api.Token, error
 
 // TestRights asks every route, over real TLS, as everybody.
 func TestRights(t *testing.T) {
-	a := unopened(Deps{}, func(part *Agent) {
-		part.log = slog.New(slog.DiscardHandler)
-		part.peers = peer.New("", nil)
-	}, nil)
-	routes := a.operator.API.Routes()
+	log := slog.New(slog.DiscardHandler)
+	routes := apiRoutes()
 	for i, r := range routes {
 		if _, listed := rights[r.Pattern]; !listed {
 			t.Errorf("route %q is not in the table of rights", r.Pattern)
@@ -204,7 +177,7 @@ func TestRights(t *testing.T) {
 		pair, err := ca.IssueOperator("alice", role, time.Hour)
 		issue(string(role), pair, err)
 	}
-	mux, err := tlsmux.Listen(tlsmux.Config{Stack: netx.Real{}, Addr: "127.0.0.1:0", Credentials: creds["self"], Log: a.log})
+	mux, err := tlsmux.Listen(tlsmux.Config{Stack: netx.Real{}, Addr: "127.0.0.1:0", Credentials: creds["self"], Log: log})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -214,13 +187,13 @@ func TestRights(t *testing.T) {
 	}
 	metrics := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	h := api.Handler(api.Config{
-		Cluster: "prod-a", Routes: routes, Guarded: map[string]http.Handler{"GET /metrics": metrics}, Sessions: api.NewSessions(roleTokens{}), Log: a.log,
+		Cluster: "prod-a", Routes: routes, Guarded: map[string]http.Handler{"GET /metrics": metrics}, Sessions: api.NewSessions(roleTokens{}), Log: log,
 	})
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = mux.Run(ctx) })
-	wg.Go(func() { _ = api.Serve(ctx, mux.HTTP(), h, false, a.log) })
-	wg.Go(func() { _ = api.Serve(ctx, local, h, true, a.log) })
+	wg.Go(func() { _ = api.Serve(ctx, mux.HTTP(), h, false, log) })
+	wg.Go(func() { _ = api.Serve(ctx, local, h, true, log) })
 	defer wg.Wait()
 	defer stop()
 
@@ -273,83 +246,5 @@ func TestRights(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// TestHostsSpeakForThemselves: a host cannot report about another.
-func TestHostsSpeakForThemselves(t *testing.T) {
-	a := unopened(Deps{}, func(part *Agent) {
-		part.log = slog.New(slog.DiscardHandler)
-		part.peers = peer.New("", nil)
-	}, nil)
-	_, err := a.master.Server.ServeReport(t.Context(), "kvm-02", peer.Report{Identity: peer.Identity{Host: "kvm-03"}})
-	if err == nil {
-		t.Fatal("kvm-02 reported about kvm-03")
-	}
-}
-
-// TestSign guards who an act is recorded to be by (P2: "an operator said so by
-// name"), also when it comes through an agent that is not the master.
-func TestSign(t *testing.T) {
-	tests := []struct {
-		name   string
-		call   api.Call
-		by     string
-		reason string
-		want   string // empty: refused
-	}{
-		{name: "an operator", call: api.Call{By: "operator alice", Role: pki.RoleOperator}, want: "operator alice"},
-		{name: "an operator in another name", call: api.Call{By: "operator alice", Role: pki.RoleOperator}, by: "bob", want: "operator alice"},
-		{name: "an admin", call: api.Call{By: "admin alice", Role: pki.RoleAdmin}, want: "admin alice"},
-		{name: "an admin in another name", call: api.Call{By: "admin alice", Role: pki.RoleAdmin}, by: "bob", want: "bob as admin alice"},
-		{name: "root without a name", call: api.Call{By: api.ByLocal, Role: pki.RoleAdmin}, want: api.ByLocal},
-		{name: "root with a name", call: api.Call{By: api.ByLocal, Role: pki.RoleAdmin}, by: "bob", want: "bob as " + api.ByLocal},
-		{name: "root without a name, passed on", call: api.Call{From: "kvm-02", By: api.ByLocal, Role: pki.RoleAdmin}, by: api.ByLocal, want: api.ByLocal},
-		{name: "root with a name, passed on", call: api.Call{From: "kvm-02", By: api.ByLocal, Role: pki.RoleAdmin}, by: "bob as " + api.ByLocal, want: "bob as " + api.ByLocal},
-		{name: "passed on without a name", call: api.Call{From: "kvm-02", By: "operator alice", Role: pki.RoleOperator}, want: "operator alice"},
-		{name: "a name with a terminal's escape", call: api.Call{By: "admin alice", Role: pki.RoleAdmin}, by: "bob\x1b[2J"},
-		{name: "a very long name", call: api.Call{By: "admin alice", Role: pki.RoleAdmin}, by: strings.Repeat("x", 1000)},
-		{name: "a very long reason", call: api.Call{By: "admin alice", Role: pki.RoleAdmin}, reason: strings.Repeat("x", 60000)},
-		{name: "a reason of two lines", call: api.Call{By: "admin alice", Role: pki.RoleAdmin}, reason: "a\nb"},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			q := client.Act{By: tt.by, Reason: tt.reason}
-			err := operator.Sign(&q, &tt.call)
-			if (err == nil) != (tt.want != "") || err == nil && q.By != tt.want {
-				t.Errorf("by %q, error %v, want %q", q.By, err, tt.want)
-			}
-		})
-	}
-}
-
-// TestConfirmDeadOfTheLiving guards P1 against a slip of an operator: a host that
-// shows life is only called dead by force, also while the verdict is unknown
-// because the master does not trust its own paths.
-func TestConfirmDeadOfTheLiving(t *testing.T) {
-	for _, verdict := range []haven.Verdict{
-		haven.VerdictHealthy, haven.VerdictSuspect, haven.VerdictStorageLost, haven.VerdictStopped, haven.VerdictShutdown,
-		haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictAgentDown, haven.VerdictUnreachable,
-		haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown,
-	} {
-		for _, reports := range []bool{false, true} {
-			a := unopened(Deps{}, func(part *Agent) {
-				part.cfg = &config.Config{}
-				part.ev = evidence.NewStore()
-			}, nil)
-			if reports {
-				a.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: "kvm-02"}}, time.Now())
-			}
-			a.detect.Loop.Result.Store(&detect.Result{
-				Output: detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: verdict}}},
-				Hosts:  map[haven.HostID]int{"kvm-02": 0},
-			})
-			silent := map[haven.Verdict]bool{
-				haven.VerdictFailed: true, haven.VerdictDead: true, haven.VerdictUnknown: true, haven.VerdictSuspect: true,
-			}
-			if got, want := a.operator.Commands.MayCallDead("kvm-02") == nil, silent[verdict] && !reports; got != want {
-				t.Errorf("%s, reports %t: may be called dead: %t, want %t", verdict, reports, got, want)
-			}
-		}
 	}
 }

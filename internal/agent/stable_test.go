@@ -3,7 +3,6 @@ package agent
 import (
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"maps"
 	"os"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/internal/api"
-	"github.com/haven-ha/haven/internal/peer"
 )
 
 // TestAPIStaysAsItIs guards the promise of v1: what a program reads or sends today is
@@ -19,11 +17,7 @@ import (
 // new to it, and never takes anything away.
 func TestAPIStaysAsItIs(t *testing.T) {
 	const path = "testdata/api.txt"
-	a := unopened(Deps{}, func(part *Agent) {
-		part.log = slog.New(slog.DiscardHandler)
-		part.peers = peer.New("", nil)
-	}, nil)
-	now := surface(t, a.operator.API.Routes())
+	now := surface(t, apiRoutes())
 	data, err := os.ReadFile(path)
 	if err != nil && !*update {
 		t.Fatal(err)

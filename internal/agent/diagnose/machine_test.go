@@ -1,4 +1,4 @@
-package agent
+package diagnose
 
 import (
 	"context"
@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/doctor"
 )
 
@@ -51,7 +50,7 @@ func machineFiles(t *testing.T) string {
 // TestMachine: what files tell of a host is read as it stands there.
 func TestMachine(t *testing.T) {
 	root := machineFiles(t)
-	f, err := diagnose.NewMachine(root).Examine(t.Context(), filepath.Join(root, "etc/haven/haven.yaml"), nil, "kvm-01")
+	f, err := NewMachine(root).Examine(t.Context(), filepath.Join(root, "etc/haven/haven.yaml"), nil, "kvm-01")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +61,7 @@ func TestMachine(t *testing.T) {
 	if err := os.WriteFile(gate, []byte("[Unit]\nConditionPathExists=/var/lib/haven/taken-over.json\n[Service]\nExecStart=/usr/sbin/havend --boot-gate /var/lib/haven\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if m := diagnose.NewMachine(root); m.Unguarded("/var/lib/haven") != "" || m.Unguarded("/srv/haven") != "/srv/haven" {
+	if m := NewMachine(root); m.Unguarded("/var/lib/haven") != "" || m.Unguarded("/srv/haven") != "/srv/haven" {
 		t.Error("the boot gate's directory is not read as it is")
 	}
 	drop := filepath.Join(gate+".d", "override.conf")
@@ -74,14 +73,14 @@ func TestMachine(t *testing.T) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(drop), 0o755), os.WriteFile(drop, []byte(text), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		if got := diagnose.NewMachine(root).Unguarded("/srv/haven"); got != want {
+		if got := NewMachine(root).Unguarded("/srv/haven"); got != want {
 			t.Errorf("%q: unguarded is %q, want %q", text, got, want)
 		}
 	}
 	if err := errors.Join(os.MkdirAll(filepath.Join(root, "etc/systemd/system"), 0o755), os.Symlink("/dev/null", filepath.Join(root, "etc/systemd/system/haven-gate.service"))); err != nil {
 		t.Fatal(err)
 	}
-	if got := diagnose.NewMachine(root).Enabled("haven-gate.service"); got != haven.No {
+	if got := NewMachine(root).Enabled("haven-gate.service"); got != haven.No {
 		t.Errorf("a unit that is masked is enabled: %s", got)
 	}
 	if f.Locks != "lockd" || !strings.Contains(f.Mounts, "ext4") {
@@ -103,7 +102,7 @@ func TestMachineHangs(t *testing.T) {
 	if err := unix.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m := diagnose.NewMachine(root)
+	m := NewMachine(root)
 	for range 3 {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		if _, err := m.Examine(ctx, path, nil, "kvm-01"); err == nil || !strings.Contains(err.Error(), "a disk hangs") {

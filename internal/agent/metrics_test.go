@@ -7,19 +7,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
-	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/notices"
-	"github.com/haven-ha/haven/internal/agent/telemetry"
-	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
 )
@@ -193,63 +188,6 @@ func checkDashboard(t *testing.T, text string, defs map[string]prom.Definition) 
 				t.Errorf("panel %q asks %+v", p.Title, q)
 			}
 			checkExpressions(t, "panel "+p.Title, q.Expr, defs)
-		}
-	}
-}
-
-// TestRecoveryPhases: the phases of a recovery follow one another without a gap, and
-// an incident that ended without a proof was none.
-func TestRecoveryPhases(t *testing.T) {
-	at := func(s int) time.Time { return time.Unix(int64(1000+s), 0) }
-	order := func(incident haven.IncidentID, status haven.OrderStatus) *ledger.OrderRecord {
-		return &ledger.OrderRecord{Order: haven.Order{Incident: incident}, Status: status, CommittedAt: at(10), ReportedAt: at(15)}
-	}
-	s := ledger.New("prod-a")
-	s.VMs["a"] = &ledger.VM{Order: order("i1", haven.OrderStarted)}
-	s.VMs["moved on"] = &ledger.VM{Order: order("i2", haven.OrderStarted)}
-	s.VMs["failed"] = &ledger.VM{Order: order("i1", haven.OrderFailed)}
-	whole := ledger.Incident{
-		ID: "i1", Step: haven.StepClosed, SuspectedAt: at(0), OpenedAt: at(2), Proof: &haven.Proof{At: at(7)}, VMs: []haven.VMID{"a", "moved on", "failed", "gone"},
-	}
-	want := []master.Phase{
-		{Name: master.PhaseVerdict, Took: 2 * time.Second}, {Name: master.PhaseProof, Took: 5 * time.Second}, {Name: master.PhaseOrder, Took: 3 * time.Second}, {Name: master.PhaseRunning, Took: 5 * time.Second}, {Name: master.PhaseTotal, Took: 15 * time.Second},
-	}
-	if got := master.RecoveryPhases(s, &whole); !reflect.DeepEqual(got, want) {
-		t.Errorf("got %v, want %v", got, want)
-	}
-	open, harmless, jump := whole, whole, whole
-	open.Step, harmless.Proof, jump.OpenedAt, jump.VMs = haven.StepRestarting, nil, at(-5), nil
-	if got := append(master.RecoveryPhases(s, &open), master.RecoveryPhases(s, &harmless)...); got != nil {
-		t.Errorf("no recovery, and %v", got)
-	}
-	if got := master.RecoveryPhases(s, &jump); !reflect.DeepEqual(got, []master.Phase{{Name: master.PhaseVerdict, Took: 0}, {Name: master.PhaseProof, Took: 12 * time.Second}}) {
-		t.Errorf("after a jump of the clock: %v", got)
-	}
-}
-
-// TestStatesOfVMs: each VM is counted in one state.
-func TestStatesOfVMs(t *testing.T) {
-	no := false
-	s := ledger.New("prod-a")
-	s.Wishes = map[haven.VMID]*ledger.Wish{"out": {Protect: &no}}
-	tests := []struct {
-		vm   ledger.VM
-		is   haven.VMState
-		want string
-	}{
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMRunning, telemetry.VmRuns},
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMMigrating, telemetry.VmRuns},
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMPaused, telemetry.VmTroubled},
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMUnknown, telemetry.VmUnknown},
-		{ledger.VM{Phase: ledger.PhaseFreed}, haven.VMUnknown, telemetry.VmWaits},
-		{ledger.VM{Phase: ledger.PhaseOrdered}, haven.VMShutOff, telemetry.VmWaits},
-		{ledger.VM{Phase: ledger.PhaseFreed, Hold: haven.Hold{Reason: haven.HoldNeedsOperator}}, haven.VMUnknown, telemetry.VmNeedsOperator},
-		{ledger.VM{Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped}, haven.VMShutOff, telemetry.VmStopped},
-		{ledger.VM{ID: "out", Phase: ledger.PhaseOwned}, haven.VMRunning, telemetry.VmUnprotected},
-	}
-	for _, tt := range tests {
-		if got := telemetry.VmState(s, &tt.vm, tt.is); got != tt.want {
-			t.Errorf("%+v that is %s: %s, want %s", tt.vm, tt.is, got, tt.want)
 		}
 	}
 }

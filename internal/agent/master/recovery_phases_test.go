@@ -1,0 +1,40 @@
+package master
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// TestRecoveryPhases: the phases of a recovery follow one another without a gap, and
+// an incident that ended without a proof was none.
+func TestRecoveryPhases(t *testing.T) {
+	at := func(s int) time.Time { return time.Unix(int64(1000+s), 0) }
+	order := func(incident haven.IncidentID, status haven.OrderStatus) *ledger.OrderRecord {
+		return &ledger.OrderRecord{Order: haven.Order{Incident: incident}, Status: status, CommittedAt: at(10), ReportedAt: at(15)}
+	}
+	s := ledger.New("prod-a")
+	s.VMs["a"] = &ledger.VM{Order: order("i1", haven.OrderStarted)}
+	s.VMs["moved on"] = &ledger.VM{Order: order("i2", haven.OrderStarted)}
+	s.VMs["failed"] = &ledger.VM{Order: order("i1", haven.OrderFailed)}
+	whole := ledger.Incident{
+		ID: "i1", Step: haven.StepClosed, SuspectedAt: at(0), OpenedAt: at(2), Proof: &haven.Proof{At: at(7)}, VMs: []haven.VMID{"a", "moved on", "failed", "gone"},
+	}
+	want := []Phase{
+		{Name: PhaseVerdict, Took: 2 * time.Second}, {Name: PhaseProof, Took: 5 * time.Second}, {Name: PhaseOrder, Took: 3 * time.Second}, {Name: PhaseRunning, Took: 5 * time.Second}, {Name: PhaseTotal, Took: 15 * time.Second},
+	}
+	if got := RecoveryPhases(s, &whole); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	open, harmless, jump := whole, whole, whole
+	open.Step, harmless.Proof, jump.OpenedAt, jump.VMs = haven.StepRestarting, nil, at(-5), nil
+	if got := append(RecoveryPhases(s, &open), RecoveryPhases(s, &harmless)...); got != nil {
+		t.Errorf("no recovery, and %v", got)
+	}
+	if got := RecoveryPhases(s, &jump); !reflect.DeepEqual(got, []Phase{{Name: PhaseVerdict, Took: 0}, {Name: PhaseProof, Took: 12 * time.Second}}) {
+		t.Errorf("after a jump of the clock: %v", got)
+	}
+}

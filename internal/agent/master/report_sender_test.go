@@ -1,0 +1,17 @@
+package master
+
+import (
+	"testing"
+
+	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// TestHostsSpeakForThemselves: a host cannot report about another.
+func TestHostsSpeakForThemselves(t *testing.T) {
+	server := New(Deps{Metrics: prom.NewMetrics()}).Server
+	_, err := server.ServeReport(t.Context(), "kvm-02", peer.Report{Identity: peer.Identity{Host: "kvm-03"}})
+	if err == nil {
+		t.Fatal("kvm-02 reported about kvm-03")
+	}
+}

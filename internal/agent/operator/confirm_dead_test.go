@@ -1,0 +1,92 @@
+package operator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// newCommands returns the commands of an agent that has no stores and has seen no evidence.
+func newCommands(cfg *config.Config) *Commands {
+	return New(Deps{
+		Config: cfg, Evidence: evidence.NewStore(),
+		Detector:   detect.New(detect.Deps{Config: cfg, Metrics: prom.NewMetrics()}).Loop,
+		Heartbeats: heartbeat.New(heartbeat.Deps{Config: cfg}),
+		Hosts:      members.New(members.Deps{Config: cfg}),
+	}).Commands
+}
+
+// TestSignOfLife guards P1 and P7: fresh evidence of liveness blocks an operator's confirmation.
+// Old, lagging or unrelated evidence does not, or confirming a hung host would need --force.
+func TestSignOfLife(t *testing.T) {
+	const fresh = 4 * time.Second
+	for kind, lively := range map[haven.EvidenceKind]bool{
+		haven.EvidenceProbeAgent: true, haven.EvidenceProbeHelper: true, haven.EvidenceProbeTCP: true,
+		haven.EvidenceAgentBeat: true, haven.EvidenceHelperBeat: true, haven.EvidenceDisk: true,
+		haven.EvidenceReport: false, haven.EvidenceGossip: false, haven.EvidencePower: false,
+		haven.EvidenceLeft: false, haven.EvidenceIsolated: false, haven.EvidenceObserver: false,
+	} {
+		others := []haven.Evidence{{Kind: kind, Value: haven.No}, {Kind: kind}, {Kind: kind, Value: haven.Yes, Age: fresh + 1}}
+		if e, lives := SignOfLife(others, fresh); lives {
+			t.Errorf("%s is a sign of life", e)
+		}
+		if _, lives := SignOfLife(append(others, haven.Evidence{Kind: kind, Value: haven.Yes, Age: fresh}), fresh); lives != lively {
+			t.Errorf("a fresh yes of %s is a sign of life: %t", kind, lives)
+		}
+	}
+}
+
+// TestConfirmDeadOfTheLiving guards P1 against a slip of an operator: a host that
+// shows life is only called dead by force, also while the verdict is unknown
+// because the master does not trust its own paths.
+func TestConfirmDeadOfTheLiving(t *testing.T) {
+	for _, verdict := range []haven.Verdict{
+		haven.VerdictHealthy, haven.VerdictSuspect, haven.VerdictStorageLost, haven.VerdictStopped, haven.VerdictShutdown,
+		haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictAgentDown, haven.VerdictUnreachable,
+		haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown,
+	} {
+		for _, reports := range []bool{false, true} {
+			cm := newCommands(&config.Config{})
+			if reports {
+				cm.d.Evidence.AddReport(&peer.Report{Identity: peer.Identity{Host: "kvm-02"}}, time.Now())
+			}
+			cm.d.Detector.Result.Store(&detect.Result{
+				Output: detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: verdict}}},
+				Hosts:  map[haven.HostID]int{"kvm-02": 0},
+			})
+			silent := map[haven.Verdict]bool{
+				haven.VerdictFailed: true, haven.VerdictDead: true, haven.VerdictUnknown: true, haven.VerdictSuspect: true,
+			}
+			if got, want := cm.MayCallDead("kvm-02") == nil, silent[verdict] && !reports; got != want {
+				t.Errorf("%s, reports %t: may be called dead: %t, want %t", verdict, reports, got, want)
+			}
+		}
+	}
+}
+
+// TestMayBeatHoldsBack guards P2 and P4: a heartbeat that may be advancing withdraws a pill and
+// blocks an operator's confirmation, like one that is known to advance.
+func TestMayBeatHoldsBack(t *testing.T) {
+	j := &detect.Result{
+		Hosts:  map[haven.HostID]int{"a": 0},
+		Output: detector.Output{Hosts: []detector.Judgement{{Host: "a", Verdict: haven.VerdictUnknown, MayBeat: true}}},
+	}
+	if j.AgainstPill(recovery.Fence{Host: "a"}) == "" {
+		t.Error("its pill stays")
+	}
+	cm := newCommands(config.Default(config.ProfileNormal))
+	cm.d.Detector.Result.Store(j)
+	if cm.MayCallDead("a") == nil {
+		t.Error("it may be called dead")
+	}
+}

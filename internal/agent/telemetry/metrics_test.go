@@ -1,0 +1,35 @@
+package telemetry
+
+import (
+	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// TestStatesOfVMs: each VM is counted in one state.
+func TestStatesOfVMs(t *testing.T) {
+	no := false
+	s := ledger.New("prod-a")
+	s.Wishes = map[haven.VMID]*ledger.Wish{"out": {Protect: &no}}
+	tests := []struct {
+		vm   ledger.VM
+		is   haven.VMState
+		want string
+	}{
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMRunning, VmRuns},
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMMigrating, VmRuns},
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMPaused, VmTroubled},
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMUnknown, VmUnknown},
+		{ledger.VM{Phase: ledger.PhaseFreed}, haven.VMUnknown, VmWaits},
+		{ledger.VM{Phase: ledger.PhaseOrdered}, haven.VMShutOff, VmWaits},
+		{ledger.VM{Phase: ledger.PhaseFreed, Hold: haven.Hold{Reason: haven.HoldNeedsOperator}}, haven.VMUnknown, VmNeedsOperator},
+		{ledger.VM{Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped}, haven.VMShutOff, VmStopped},
+		{ledger.VM{ID: "out", Phase: ledger.PhaseOwned}, haven.VMRunning, VmUnprotected},
+	}
+	for _, tt := range tests {
+		if got := VmState(s, &tt.vm, tt.is); got != tt.want {
+			t.Errorf("%+v that is %s: %s, want %s", tt.vm, tt.is, got, tt.want)
+		}
+	}
+}
