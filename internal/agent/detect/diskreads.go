@@ -1,10 +1,8 @@
 package detect
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -199,39 +197,4 @@ func (dp *DiskProbe) DiskActivity(q peer.DiskRequest) (peer.DiskAnswer, error) {
 		Active: s.Active, Age: client.MillisOf(now - s.At), Quiet: client.Millis(s.Quiet / time.Millisecond),
 		Span: client.Millis(s.Span / time.Millisecond), Seen: s.Seen, Why: s.Why,
 	}, nil
-}
-
-// ListDisks lists the disks of the VMs that a host owns by the ledger and that no
-// other host has. It unpacks and reads definitions, and belongs in a goroutine of
-// its own.
-func (dp *DiskProbe) ListDisks(host haven.HostID, c Census) (disks []peer.WatchedDisk, partial bool) {
-	vms, elsewhere := c.owned[host], c.elsewhere
-	listed := map[haven.VMID]bool{}
-	add := func(d peer.WatchedDisk) {
-		if len(disks) < diskwatch.MaxDisks {
-			disks = append(disks, d)
-		} else {
-			partial = true
-		}
-	}
-	for _, vm := range vms {
-		listed[vm.id] = true
-		if at := elsewhere[vm.id]; at != "" {
-			add(peer.WatchedDisk{VM: vm.id, Blind: fmt.Sprintf("host %s says that it has this VM", at)})
-			continue
-		}
-		for _, d := range dp.DiskEvidence.written(dp.d.Disks, vm) {
-			add(peer.WatchedDisk(d))
-		}
-	}
-	// VMs in the host's last report that the ledger does not list also write, to unknown disks.
-	if rep := dp.d.Evidence.ReportOf(host); rep != nil {
-		for _, info := range rep.LastInventory.VMs {
-			if info.State.Present() && !listed[info.ID] && elsewhere[info.ID] == "" {
-				add(peer.WatchedDisk{VM: info.ID, Blind: "it ran there, and by the ledger it is not that host's to run"})
-			}
-		}
-	}
-	slices.SortStableFunc(disks, func(x, y peer.WatchedDisk) int { return cmp.Compare(x.VM, y.VM) })
-	return disks, partial
 }

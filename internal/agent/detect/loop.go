@@ -3,7 +3,6 @@ package detect
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -74,108 +73,6 @@ func (lp *Loop) gather(ctx context.Context, timer *time.Timer, begun time.Time) 
 	select {
 	case <-lp.Wakeups:
 	default:
-	}
-}
-
-func (lp *Loop) leastBetweenTurns() time.Duration {
-	return time.Duration(len(lp.d.Hosts.All())) * intervalPerHost
-}
-
-// canSkip reports whether this tick needs no evaluation.
-func (lp *Loop) canSkip(now time.Time) bool {
-	last := lp.Latest()
-	if last == nil || last.bystander && lp.d.Consensus.IsMaster() {
-		return false
-	}
-	if !last.bystander {
-		return !lp.woken && now.Sub(last.At) < calmInterval && lp.calm(now, last)
-	}
-	if now.Sub(lp.looked) < bystanderCheck {
-		return true
-	}
-	lp.looked = now
-	return lp.d.Heartbeats.Bystander() && now.Sub(last.At) < bystanderInterval
-}
-
-// calm reports whether the next evaluation can wait. On the master, all hosts must be healthy and
-// reporting on time; on other agents, the master must be answering on time.
-func (lp *Loop) calm(now time.Time, last *Result) bool {
-	since := now.Add(-lp.lateAfter())
-	if !lp.d.Consensus.IsMaster() {
-		return lp.d.Evidence.LastAck().At.After(since)
-	}
-	return len(last.troubled) == 0 && len(last.Output.Holds) == 0 && len(lp.d.Evidence.Connected(since)) == len(lp.d.Hosts.All())
-}
-
-// lateAfter is how long after a report the next one is late.
-func (lp *Loop) lateAfter() time.Duration {
-	d := &lp.d.Config.Detection
-	return d.ReportInterval + (d.SuspectAfter-d.ReportInterval)/8
-}
-
-// pace is the schedule that follows an evaluation.
-type pace struct {
-	next    time.Duration // to the next one
-	reads   time.Duration // between two reads of a store; 0 for the heartbeat interval
-	hasWork bool          // the master has work to do, even if no verdict changed
-}
-
-func (p *pace) readEvery(d time.Duration) {
-	if p.reads == 0 || d < p.reads {
-		p.reads = d
-	}
-}
-
-// paceAfter returns the schedule, which is faster the nearer a verdict may be.
-func (lp *Loop) paceAfter(j *Result, in *detector.Input) pace {
-	p := pace{next: IdleInterval}
-	if j.bystander {
-		return p
-	}
-	lp.overdue(in, &p)
-	for i := range j.Output.Hosts {
-		h := &j.Output.Hosts[i]
-		if in.Hosts[i].Proved || !lp.verdictNear(j.At, h) {
-			continue
-		}
-		p.readEvery(lp.d.Config.Heartbeat.Interval / 4)
-		if !in.Self.Master {
-			continue
-		}
-		off := lp.d.Power.Readings.SaysOff(h.Host)
-		if off && !h.PowerOff { // The proof waits for a read that shows no further beat.
-			p.readEvery(lp.d.Config.Heartbeat.Interval / 12)
-		}
-		ripe := h.Verdict == haven.VerdictFailed || h.Verdict == haven.VerdictDead
-		if off || ripe || h.Verdict == haven.VerdictSuspect {
-			p.next = min(p.next, SuspectInterval)
-		}
-		p.hasWork = p.hasWork || ripe || h.PowerOff
-	}
-	return p
-}
-
-// verdictNear reports whether a verdict about a host may be near. A host that has been isolated or
-// without its agent for longer than any verdict takes gets no faster schedule.
-func (lp *Loop) verdictNear(now time.Time, h *detector.Judgement) bool {
-	return h.Suspected && lp.d.Clock.At(now)-max(h.Since, h.SuspectedSince) < lp.d.Config.Detection.Silence*3/2
-}
-
-// overdue schedules the next run for when a silent host becomes a suspect. While a report is late it
-// also reads the stores more often, because a dead host's last heartbeat ages from when it is first
-// seen.
-func (lp *Loop) overdue(in *detector.Input, p *pace) {
-	now, suspectAfter := lp.d.Clock.At(time.Now()), lp.d.Config.Detection.SuspectAfter
-	for i := range in.Hosts {
-		h := &in.Hosts[i]
-		silent := now - h.Report.At
-		if h.ID == lp.d.Host || !h.Report.Expected || !h.Report.Heard || silent > suspectAfter {
-			continue
-		}
-		if silent > lp.lateAfter() {
-			p.readEvery(lp.d.Config.Heartbeat.Interval / 6)
-		}
-		p.next = min(p.next, max(suspectAfter-silent+time.Millisecond, minInterval))
 	}
 }
 
@@ -252,46 +149,4 @@ func (lp *Loop) ObserverView(snaps []storagebeat.Snapshot) peer.ObserverView {
 		o.Stores = append(o.Stores, heartbeat.StoreView(s))
 	}
 	return o
-}
-
-// LoopWatch tracks whether the detection loop runs on time. An agent that was stalled must not take
-// what it missed for the silence of others (P6).
-type LoopWatch struct {
-	mu     sync.Mutex
-	next   time.Time
-	lagged time.Time
-}
-
-// loopLag is how late a run may be, and loopCalm how long the loop must then be on time to be trusted
-// again.
-const (
-	loopLag  = 500 * time.Millisecond
-	loopCalm = 2 * time.Second
-)
-
-func (l *LoopWatch) due(at time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.next = at
-}
-
-// turned records a run and returns its delay, or its duration if that is longer.
-func (l *LoopWatch) turned(begun, ended time.Time) time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	lag := ended.Sub(begun)
-	if !l.next.IsZero() {
-		lag = max(lag, begun.Sub(l.next))
-	}
-	if lag > loopLag {
-		l.lagged = ended
-	}
-	return lag
-}
-
-// Ok reports whether the loop has been on time for loopCalm.
-func (l *LoopWatch) Ok() haven.Tri {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return haven.TriOf(l.lagged.IsZero() || time.Since(l.lagged) > loopCalm)
 }

@@ -9,8 +9,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/detect/isolation"
-	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/notify"
 )
 
 // Echo checks whether anything on this host's network answers.
@@ -209,92 +207,4 @@ func (w *SelfWatch) publish(v *SelfView) {
 	case v.NoQuorum.IsZero() && !w.last.NoQuorum.IsZero():
 		log.Info("there is a quorum again, or less than half of the hosts are on this side")
 	}
-}
-
-// Isolated reports whether this agent considers its host isolated.
-func (sc *SelfCheck) Isolated() bool {
-	v := sc.Self.Load()
-	return v != nil && v.State == isolation.Isolated
-}
-
-// ViewSelf returns this agent's view of itself for the API.
-func (sc *SelfCheck) ViewSelf() client.SelfView {
-	v := sc.Self.Load()
-	if v == nil {
-		return client.SelfView{Watchdog: sc.d.ViewWatchdog()}
-	}
-	return client.SelfView{
-		State: string(v.State), Since: v.Since.UTC().Round(time.Second), Why: v.Why,
-		Reached: v.Reached, Hosts: v.Hosts, Majority: haven.TriOf(2*v.Reached > v.Hosts),
-		Watchdog: sc.d.ViewWatchdog(),
-	}
-}
-
-// SelfHold returns the no-quorum hold, if it applies. It needs no master, because most hosts may be on
-// a side that cannot act.
-func (sc *SelfCheck) SelfHold() (haven.Hold, bool) {
-	v := sc.Self.Load()
-	if v == nil || v.NoQuorum.IsZero() {
-		return haven.Hold{}, false
-	}
-	return haven.Hold{
-		Reason: haven.HoldNoQuorum, Since: v.NoQuorum.UTC().Round(time.Second),
-		Detail: fmt.Sprintf("no quorum: %s sees %d of %d hosts and %s, and no master", sc.d.Host, v.Reached, v.Hosts, v.Votes),
-	}, true
-}
-
-// SelfSummary describes this host's worst problem, or returns "".
-func (sc *SelfCheck) SelfSummary(v client.SelfView) string {
-	switch isolation.State(v.State) {
-	case isolation.Isolated:
-		return fmt.Sprintf("This host, %s, has been isolated since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), v.Why)
-	case isolation.Partitioned:
-		return fmt.Sprintf("This host, %s, has been cut off from all others since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), v.Why)
-	case isolation.Connected, isolation.Alone:
-	}
-	return watchdogSentence(sc.d.Host, v.Watchdog)
-}
-
-// selfPatience is how long an agent must see no other host before it notifies: at a cold start the
-// others come up a moment later.
-const selfPatience = 10 * time.Second
-
-// NotifySelf sends notifications about this host's isolation and quorum. It cannot leave that to a
-// master, since this side may have none.
-func (sc *SelfCheck) NotifySelf(now time.Time, v, was *SelfView) {
-	tell := func(kind, text string, since time.Time) {
-		sc.d.Notices.Notify(notify.Event{Kind: kind, Host: sc.d.Host, Text: text, ID: notify.NewID(kind, string(sc.d.Host), since.UTC().Format(time.RFC3339))})
-	}
-	lost := v.State == isolation.Isolated || v.State == isolation.Partitioned
-	switch {
-	case lost && v.State != sc.notified && now.Sub(v.Since) >= selfPatience:
-		sc.notified = v.State
-		if v.State == isolation.Isolated {
-			tell(notify.KindIsolated, fmt.Sprintf("%s is isolated; its VMs keep running: %s", sc.d.Host, v.Why), v.Since)
-		} else {
-			tell(notify.KindCutOff, fmt.Sprintf("%s is cut off from all others, or they are dead; its network works: %s", sc.d.Host, v.Why), v.Since)
-		}
-	case v.State == isolation.Connected && sc.notified != "":
-		sc.notified = ""
-		tell(notify.KindRejoined, fmt.Sprintf("%s is not isolated any more: %s", sc.d.Host, v.Why), now)
-	}
-	switch {
-	case !v.NoQuorum.IsZero() && was.NoQuorum.IsZero():
-		tell(notify.KindNoQuorum, fmt.Sprintf("no quorum on the side of %s: it sees %d of %d hosts, %s and no master; nothing is fenced or restarted here", sc.d.Host, v.Reached, v.Hosts, v.Votes), v.NoQuorum)
-	case v.NoQuorum.IsZero() && !was.NoQuorum.IsZero():
-		tell(notify.KindQuorum, fmt.Sprintf("there is a master again, or less than half of the hosts are on the side of %s", sc.d.Host), now)
-	}
-}
-
-// watchdogSentence describes a problem with the watchdog, or returns "".
-func watchdogSentence(host haven.HostID, v *client.WatchdogView) string {
-	switch {
-	case v == nil:
-		return ""
-	case v.ResetsIn > 0:
-		return fmt.Sprintf("This host, %s, shows the cluster no life: its watchdog RESETS it in %s.", host, v.ResetsIn.Duration().Round(time.Second))
-	case v.Why != "":
-		return fmt.Sprintf("The watchdog of this host, %s, is %s: %s.", host, v.State, v.Why)
-	}
-	return ""
 }

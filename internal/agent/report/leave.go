@@ -73,3 +73,10 @@ func (rp *Reporter) Leave(ctx context.Context, reason haven.LeaveReason) error {
 	errs = append(errs, rp.d.SelfFence.Watchdog.Disarmed(ctx), rp.d.Consensus.Gossip.Leave(ctx, reason))
 	return errors.Join(errs...)
 }
+
+// Leaving returns the announced leave reason, or LeaveNone.
+func (rp *Reporter) Leaving() haven.LeaveReason {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return rp.leaveReason
+}

@@ -3,12 +3,10 @@ package report
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/evidence"
-	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -214,95 +212,10 @@ func (rp *Reporter) Number(rep *peer.Report) {
 	rep.WatchdogSince = rp.watchdogSince
 }
 
-// Identity returns how this agent identifies itself to others.
-func (rp *Reporter) Identity() peer.Identity {
-	host, _ := rp.d.Config.Host(rp.d.Host)
-	return peer.Identity{
-		Host: rp.d.Host, Boot: rp.d.Boot, State: rp.d.State, Incarnation: rp.d.Incarnation,
-		Role: host.Role, Address: host.Address.String(), ServerID: string(rp.d.Consensus.Election.ServerID()),
-		UUID: rp.d.UUID, Version: rp.d.Version, Level: ledger.Newest,
-	}
-}
-
-// CleanVersion returns a version in the form that gossip and the ledger accept: at most 64 printable
-// ASCII characters, without spaces.
-func CleanVersion(v string) string {
-	v = strings.Map(func(r rune) rune {
-		if r <= ' ' || r > '~' {
-			return '-'
-		}
-		return r
-	}, v)
-	return v[:min(len(v), 64)]
-}
-
-// ApplyAck applies the master's answer to a report. It returns false if that master has been
-// superseded or has not registered this host.
-func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
-	if err := rp.d.Executor.See(ack.Term); err != nil {
-		rp.d.Log.Warn("answer to a report is not obeyed", "master", ack.Master, "error", err)
-		return false
-	}
-	if ack.Rejected != "" && rp.setRejected(ack.Rejected) {
-		rp.d.Log.Error("the ledger does not take this host", "reason", ack.Rejected)
-	}
-	if !ack.Registered {
-		return false
-	}
-	rp.d.Evidence.AddAck(evidence.Ack{From: ack.Master, Boot: rp.d.Consensus.BootOf(ack.Master), At: time.Now(), LeaveRunning: ack.LeaveRunning})
-	rp.d.Heartbeats.UseSlot(ack.Slot)
-	rp.setRegistered()
-	rp.d.Heartbeats.SetWatched(ack.Watch)
-	rp.d.Health.Conditions.Want(ack.Ready)
-	if ack.WantInventory {
-		return true // The master lacks the inventory, so its lists of VMs mean nothing yet.
-	}
-	rp.d.Definitions.Follow(ack.Protected, ack.SetAside)
-	return true
-}
-
 // Soon triggers the next report.
 func (rp *Reporter) Soon() {
 	select {
 	case rp.Wakeups <- struct{}{}:
 	default:
 	}
-}
-
-// Leaving returns the announced leave reason, or LeaveNone.
-func (rp *Reporter) Leaving() haven.LeaveReason {
-	rp.mu.Lock()
-	defer rp.mu.Unlock()
-	return rp.leaveReason
-}
-
-// Registered reports whether a master has confirmed this host's registration.
-func (rp *Reporter) Registered() bool {
-	rp.mu.Lock()
-	defer rp.mu.Unlock()
-	return rp.isRegistered
-}
-
-func (rp *Reporter) setRegistered() {
-	rp.mu.Lock()
-	defer rp.mu.Unlock()
-	rp.isRegistered, rp.rejected = true, ""
-}
-
-// setRejected records a rejection and reports whether the reason is new.
-func (rp *Reporter) setRejected(why string) bool {
-	rp.mu.Lock()
-	defer rp.mu.Unlock()
-	news := rp.rejected != why
-	rp.rejected, rp.isRegistered = why, false
-	return news
-}
-
-// ServeHello returns this agent's identity and its view of the cluster.
-func (rp *Reporter) ServeHello(context.Context, haven.HostID, peer.None) (peer.Hello, error) {
-	master, _ := rp.d.Consensus.Master()
-	return peer.Hello{
-		Identity: rp.Identity(), Cluster: rp.d.Config.Cluster, Generation: rp.d.Ledger.Generation(), Term: rp.d.Executor.Highest(), Master: master, At: time.Now(),
-		Raft: rp.d.Consensus.RaftRole(),
-	}, nil
 }

@@ -1,0 +1,50 @@
+package detect
+
+import (
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// LoopWatch tracks whether the detection loop runs on time. An agent that was stalled must not take
+// what it missed for the silence of others (P6).
+type LoopWatch struct {
+	mu     sync.Mutex
+	next   time.Time
+	lagged time.Time
+}
+
+func (l *LoopWatch) due(at time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.next = at
+}
+
+// turned records a run and returns its delay, or its duration if that is longer.
+func (l *LoopWatch) turned(begun, ended time.Time) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	lag := ended.Sub(begun)
+	if !l.next.IsZero() {
+		lag = max(lag, begun.Sub(l.next))
+	}
+	if lag > loopLag {
+		l.lagged = ended
+	}
+	return lag
+}
+
+// Ok reports whether the loop has been on time for loopCalm.
+func (l *LoopWatch) Ok() haven.Tri {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return haven.TriOf(l.lagged.IsZero() || time.Since(l.lagged) > loopCalm)
+}
+
+// loopLag is how late a run may be, and loopCalm how long the loop must then be on time to be trusted
+// again.
+const (
+	loopLag  = 500 * time.Millisecond
+	loopCalm = 2 * time.Second
+)

@@ -1,0 +1,184 @@
+package fence
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// LeftPill is a pill that this master or an earlier one wrote, or may have written.
+type LeftPill struct {
+	M        *consensus.Leadership
+	Act      recovery.Fence
+	unwanted time.Time // since when the detector has objected to it
+	Tried    time.Time // of the last withdrawal, if that did not reach every store
+}
+
+// Keep tracks a pill in place of any earlier one for the same host.
+func (p *SentPills) Keep(l LeftPill) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.left[l.Act.Host] = l
+}
+
+// Take returns a copy of the tracked pills.
+func (p *SentPills) Take() (all []LeftPill) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, l := range p.left {
+		all = append(all, l)
+	}
+	return all
+}
+
+// Change updates a tracked pill, or forgets it if gone, unless a newer one has replaced it.
+func (p *SentPills) Change(l LeftPill, gone bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now, ok := p.left[l.Act.Host]
+	switch {
+	case !ok || now.M != l.M || now.Act != l.Act:
+	case gone:
+		delete(p.left, l.Act.Host)
+	default:
+		p.left[l.Act.Host] = l
+	}
+}
+
+// inherit tracks the pill of an earlier master, unless this master has written one for the host since.
+// A host that regains its stores but not its network learns of no new term, so it treats that pill as
+// valid until it is withdrawn.
+func (p *SentPills) inherit(l LeftPill) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if now, ok := p.left[l.Act.Host]; !ok || now.M != l.M {
+		p.left[l.Act.Host] = l
+	}
+}
+
+// SentPills tracks, on the master, the pills that it wrote and the hosts that ask about them.
+type SentPills struct {
+	mu     sync.Mutex
+	left   map[haven.HostID]LeftPill
+	askers map[haven.HostID]asker // bounded by the number of hosts
+}
+
+// NewSentPills returns an empty set.
+func NewSentPills() *SentPills {
+	return &SentPills{left: map[haven.HostID]LeftPill{}, askers: map[haven.HostID]asker{}}
+}
+
+// MayLie returns the attempts whose pills may still be on a store, according to the ledger: for each
+// host, the latest attempt to end its current boot.
+func MayLie(s *ledger.State, obeys func(haven.HostID) bool) []recovery.Fence {
+	latest, begun := map[haven.HostID]recovery.Fence{}, map[haven.HostID]time.Time{}
+	for _, in := range s.Incidents {
+		h := s.Hosts[in.Host]
+		if len(in.Attempts) == 0 || h == nil || h.Boot != in.Boot || h.ProvedDead() || !obeys(in.Host) {
+			continue
+		}
+		last := in.Attempts[len(in.Attempts)-1]
+		if at, found := begun[in.Host]; !found || last.BegunAt.After(at) {
+			latest[in.Host], begun[in.Host] = recovery.Fence{Incident: in.ID, N: last.N, Host: in.Host, Boot: in.Boot}, last.BegunAt
+		}
+	}
+	return slices.Collect(maps.Values(latest))
+}
+
+// RunPillWithdrawal withdraws pills that are no longer wanted, until ctx ends. That includes those of
+// earlier masters (P7).
+func (fc *Fencer) RunPillWithdrawal(ctx context.Context) {
+	tick := time.NewTicker(withdrawEvery)
+	defer tick.Stop()
+	var heir *consensus.Leadership
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if m := fc.d.Consensus.Leading(); m != heir {
+			heir = m
+			fc.InheritPills(m)
+		}
+		for _, l := range fc.Sent.Take() {
+			fc.review(ctx, l, time.Now())
+		}
+	}
+}
+
+// InheritPills tracks the pills that earlier masters may have written. It does nothing if m is nil.
+func (fc *Fencer) InheritPills(m *consensus.Leadership) {
+	if m == nil {
+		return
+	}
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, act := range MayLie(s, fc.d.SelfFence.ObeysPills) {
+			fc.Sent.inherit(LeftPill{M: m, Act: act})
+		}
+	})
+}
+
+// review withdraws a pill if that is due.
+func (fc *Fencer) review(ctx context.Context, l LeftPill, now time.Time) {
+	if fc.d.Consensus.Leading() != l.M {
+		fc.Sent.Change(l, true)
+		return
+	}
+	why := fc.Unwanted(l.Act)
+	if why == "" {
+		against := fc.d.Detector.Latest().AgainstPill(l.Act)
+		switch {
+		case against == "":
+			l.unwanted = time.Time{}
+		case l.unwanted.IsZero():
+			l.unwanted = now
+		case now.Sub(l.unwanted) >= unwantedFor:
+			why = against
+		}
+		if why == "" {
+			fc.Sent.Change(l, false)
+			return
+		}
+	}
+	if !l.Tried.IsZero() && now.Sub(l.Tried) < withdrawAgain {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
+	defer cancel()
+	if err := fc.d.Consensus.VerifyLeadership(ctx, l.M); err != nil {
+		return // The next master takes care of it.
+	}
+	p := fc.post(ctx, pillOf(l.M, l.Act, true), nil)
+	fc.d.Log.Info("a poison pill is taken back", "host", l.Act.Host, "incident", l.Act.Incident, "attempt", l.Act.N, "why", why, "stores", p.Stores, "failed", p.Failed)
+	l.Tried = now
+	fc.Sent.Change(l, !p.Open)
+}
+
+// Unwanted returns why the ledger no longer wants a pill for a fence attempt, or "". The pill stays
+// while the incident waits for its next attempt or for its VMs to run.
+func (fc *Fencer) Unwanted(act recovery.Fence) (why string) {
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
+		switch {
+		case in == nil || !in.Open():
+			why = "the incident is closed"
+		case h == nil || h.Boot != act.Boot:
+			why = "the host has another boot"
+		case s.Stopped(act.Incident):
+			why = "recovery was disarmed"
+		case h.Maintenance != nil:
+			why = "the host is in maintenance"
+		case !slices.ContainsFunc(in.Attempts, func(f ledger.FenceAttempt) bool { return f.N == act.N }):
+			why = "the ledger knows no such attempt"
+		}
+	})
+	return why
+}

@@ -1,0 +1,60 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// turnOnLimit bounds a power-on: a BMC behind a PDU needs a minute or more to start.
+const turnOnLimit = 3 * time.Minute
+
+// PowerOn powers on a host whose boot is proved dead.
+func (fc *Fencer) PowerOn(ctx context.Context, m *consensus.Leadership, act recovery.PowerOn, d *recovery.Done) {
+	levels, release, err := fc.acquireLevels(act.Host)
+	if err != nil {
+		d.Err = err
+		return
+	}
+	defer release()
+	ctx, cancel := context.WithTimeout(ctx, turnOnLimit)
+	defer cancel()
+	d.Detail, d.Err = fencing.TurnOn(ctx, levels, func(ctx context.Context) error { return fc.mayTurnOn(ctx, m, act) })
+}
+
+// mayTurnOn is checked right before a power-on is sent: this agent must be the master, the ledger must
+// still ask for it, and neither maintenance nor a disarm may block it.
+func (fc *Fencer) mayTurnOn(ctx context.Context, m *consensus.Leadership, act recovery.PowerOn) error {
+	if err := fc.d.Consensus.VerifyLeadership(ctx, m); err != nil {
+		return err
+	}
+	stands := false
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
+		stands = in != nil && in.Open() && in.SwitchingOn() && h != nil && h.Boot == act.Boot && h.ProvedDead() &&
+			h.Maintenance == nil && s.Disarm == nil
+	})
+	if !stands {
+		return errors.New("the ledger does not ask for it any more")
+	}
+	if why := fc.d.Power.WrongDevice(act.Host); why != "" {
+		return errors.New("a device seems to be another host's: " + why)
+	}
+	return nil
+}
+
+// Blink makes a host's identify light blink.
+func (fc *Fencer) Blink(ctx context.Context, m *consensus.Leadership, act recovery.Blink, d *recovery.Done) {
+	levels, release, err := fc.acquireLevels(act.Host)
+	if err != nil {
+		d.Err = err
+		return
+	}
+	defer release()
+	d.Detail, d.Err = fencing.Blink(ctx, levels, nil, func(ctx context.Context) error { return fc.d.Consensus.VerifyLeadership(ctx, m) })
+}
