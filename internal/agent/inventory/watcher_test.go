@@ -1,9 +1,8 @@
-package agent
+package inventory
 
 import (
 	"testing"
 
-	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
@@ -13,7 +12,7 @@ func TestRoomIsNotKnownAtFirst(t *testing.T) {
 	machine := world.New(func(string) {}).Add("kvm-01", 4096)
 	machine.PowerOn()
 	_, boot := machine.On()
-	w := inventory.NewWatcher(machine.Hypervisor(), "kvm-01", boot)
+	w := NewWatcher(machine.Hypervisor(), "kvm-01", boot)
 	if load, why := w.CurrentLoad(); why == "" {
 		t.Errorf("before the first look it has %+v, without a reason", load)
 	}

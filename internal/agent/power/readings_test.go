@@ -1,11 +1,10 @@
-package agent
+package power
 
 import (
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/power"
 )
 
 // A host that comes back with a new boot has its power read once, at once: what
@@ -23,7 +22,7 @@ func TestPowerIsReadOnceAfterANewBoot(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			p := power.NewReadings(nil)
+			p := NewReadings(nil)
 			for i, boot := range tt.boots {
 				p.Booted("kvm-01", boot, time.Now())
 				if got := p.Unread("kvm-01"); got != tt.want[i] {

@@ -1,4 +1,4 @@
-package agent
+package heartbeat
 
 import (
 	"slices"
@@ -6,30 +6,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/members"
 )
-
-// TestWatches: a host in trouble is told of by enough others, also when its whole rack is
-// gone (P7), and by no more because the cluster is larger (P8).
-func TestWatches(t *testing.T) {
-	for _, hosts := range []int{2, 5, 16, 17, 33, 50, 400, 1000} {
-		for subject := range hosts {
-			all, far := 0, 0
-			for reader := range hosts {
-				if heartbeat.Watches(reader, subject, hosts) {
-					all++
-					if (reader < hosts/2) != (subject < hosts/2) {
-						far++
-					}
-				}
-			}
-			if hosts <= members.ManyReaders && all != hosts || all > members.ManyReaders+heartbeat.NextRead || far < min(4, hosts/2) {
-				t.Fatalf("host %d of %d has %d readers, %d of them in the other half", subject, hosts, all, far)
-			}
-		}
-	}
-}
 
 // TestSearch: each host has its turns to read all beats, few have theirs at once (P8), and
 // none says that it has searched before it did (P3).
@@ -37,7 +15,7 @@ func TestSearch(t *testing.T) {
 	const hosts, reads = 1000, 2 * (1000/members.ManyReaders + 1)
 	var together [reads]int
 	for place := range hosts {
-		s, turns := heartbeat.NewSearch(place, hosts), 0
+		s, turns := NewSearch(place, hosts), 0
 		for n := range reads {
 			due := s.Due(false)
 			if s.Done.Load() != (turns > 0) {
@@ -54,7 +32,7 @@ func TestSearch(t *testing.T) {
 	if most := slices.Max(together[:]); most != members.ManyReaders {
 		t.Errorf("%d hosts read all at once", most)
 	}
-	s := heartbeat.NewSearch(0, hosts)
+	s := NewSearch(0, hosts)
 	for n, read := range []struct{ failed, done bool }{{false, false}, {true, false}, {true, true}, {false, false}} {
 		if due := s.Due(read.failed); due != (n == 0) || s.Done.Load() != read.done {
 			t.Errorf("read %d of a store that fails twice: due %v, done %v", n, due, s.Done.Load())
@@ -72,7 +50,7 @@ func TestSearchTwin(t *testing.T) {
 		fails := rapid.SliceOfN(rapid.Bool(), 1, 40).Draw(t, "whether each read fails")
 		// The hosts stand in rows, which take turns.
 		turn := func(read int) bool { return read%(hosts/members.ManyReaders+1) == place/members.ManyReaders }
-		s := heartbeat.NewSearch(place, hosts)
+		s := NewSearch(place, hosts)
 		for n := range fails {
 			whole, hopeless := false, false
 			for read, failed := range fails[:n] {

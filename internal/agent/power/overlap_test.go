@@ -1,4 +1,4 @@
-package agent
+package power
 
 import (
 	"testing"
@@ -6,7 +6,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -43,7 +42,7 @@ func TestOneSupplyIsNoProof(t *testing.T) {
 		{"the other one is on", []word{{"a", haven.PowerOff, 0, 60 * ms}, {"b", haven.PowerOn, 0, 60 * ms}}, []bool{false, true}, true, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			p := power.NewReadings(map[haven.HostID][][]power.Device{"h": {{{Key: "a", Address: "a"}, {Key: "b", Address: "b"}}}})
+			p := NewReadings(map[haven.HostID][][]Device{"h": {{{Key: "a", Address: "a"}, {Key: "b", Address: "b"}}}})
 			keys := []string{"a", "b"}
 			at := begin.Add(-time.Minute)
 			p.Alive("h", keys, "boot", at)

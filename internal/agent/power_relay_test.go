@@ -14,33 +14,6 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// TestWays: a way that is closed makes room for the other one, and a delegate
-// that could is asked again.
-func TestWays(t *testing.T) {
-	steps := []struct {
-		name     string
-		delegate haven.HostID
-		reached  bool
-		want     power.Route
-	}{
-		{"the own way is open", "", true, power.Route{}},
-		{"it closes", "", false, power.Route{Far: true}},
-		{"a delegate can", "kvm-2", true, power.Route{Far: true, Last: "kvm-2"}},
-		{"and again", "kvm-2", true, power.Route{Far: true, Last: "kvm-2"}},
-		{"it cannot any more", "kvm-2", false, power.Route{Turn: 1}},
-		{"nor is the own way open", "", false, power.Route{Far: true, Turn: 1}},
-		{"another delegate cannot either", "kvm-3", false, power.Route{Turn: 2}},
-		{"the own way is open again", "", true, power.Route{Turn: 2}},
-	}
-	r := power.NewRelays()
-	for _, s := range steps {
-		r.Tried("bmc", s.delegate, s.reached)
-		if got := r.Way("bmc"); got != s.want {
-			t.Fatalf("%s: %+v, want %+v", s.name, got, s.want)
-		}
-	}
-}
-
 // board is a fence device that can be out of reach.
 type board struct {
 	closed error

@@ -1,0 +1,57 @@
+package inventory
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/testkit/world"
+)
+
+// hungOffers is a VM manager that does not say what it has.
+type hungOffers struct {
+	*world.Hypervisor
+	hung chan struct{}
+}
+
+func (h hungOffers) Offers(ctx context.Context) (haven.HostOffers, error) {
+	select {
+	case <-h.hung:
+		<-ctx.Done()
+		return haven.HostOffers{}, errors.New("no answer")
+	default:
+		return h.Hypervisor.Offers(ctx)
+	}
+}
+
+// TestOffersOfHungManager guards P5: what a VM manager does not tell any more is not
+// known, and not missing.
+func TestOffersOfHungManager(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		machine := world.New(nil).Add("kvm-01", 1)
+		machine.PowerOn()
+		machine.Offer(haven.HostOffers{Networks: []string{"network:lan"}})
+		h := hungOffers{machine.Hypervisor(), make(chan struct{})}
+		var reports atomic.Int32
+		a := New(Deps{Hypervisor: h, Log: slog.New(slog.DiscardHandler), Throttle: obs.NewThrottle(), ReportSoon: func() { reports.Add(1) }})
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		go a.Run(ctx)
+		synctest.Wait()
+		if got, name := a.Offers.Get(); !slices.Equal(got.Networks, []string{"network:lan"}) || name == "" || reports.Load() != 1 {
+			t.Errorf("told %+v", got)
+		}
+		close(h.hung)
+		time.Sleep(OffersEvery + OffersTimeout + time.Second)
+		if got, _ := a.Offers.Get(); got.Networks != nil {
+			t.Errorf("of a manager that hangs: %+v", got)
+		}
+	})
+}

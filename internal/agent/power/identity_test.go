@@ -1,0 +1,150 @@
+package power
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// A board that says another identity than its host, or the same as another host's
+// board, is recorded as doubted; a master that has not read the boards yet keeps
+// what the one before it found; and what an operator accepted is not doubted again.
+func TestWrongBoardIsDoubted(t *testing.T) {
+	const uuidA, uuidB = "a1234567-89ab-cdef-a123-456789abcd01", "b1234567-89ab-cdef-a123-456789abcd02"
+	const guidA, guidB = "a123456789abcdefa123456789abcd01", "02cdab89674523a1efcdab89674523b1"
+	fences := map[haven.HostID][][]Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
+	master := func() *Devices {
+		a, _ := newDevices(fences)
+		return a
+	}
+	read := func(a *Devices, host haven.HostID, key, guid string) {
+		a.Readings.Add(host, key, fencing.Reading{State: haven.PowerOn, GUID: fencing.GUID(guid), Start: time.Now(), Finish: time.Now()})
+	}
+	s := ledger.New("c")
+	learn := func(a *Devices) string {
+		t.Helper()
+		for _, c := range a.DoubtCommands(s, a.Doubts(s)) {
+			if err := s.Apply(c, ledger.Position{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if more := a.DoubtCommands(s, a.Doubts(s)); len(more) > 0 {
+			t.Fatalf("it never ends: %+v", more)
+		}
+		return s.Hosts["a"].Power.Blocked() + " | " + s.Hosts["b"].Power.Blocked()
+	}
+	register := func(host haven.HostID, uuid string) {
+		if err := s.Apply(ledger.RegisterHost{Host: host, Boot: haven.BootID(host) + "1", State: "s", Incarnation: 1, UUID: uuid}, ledger.Position{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := func(got string, parts ...string) {
+		t.Helper()
+		if len(parts) == 0 && got != " | " {
+			t.Errorf("doubts: %s", got)
+		}
+		for _, part := range parts {
+			if !strings.Contains(got, part) {
+				t.Errorf("doubts: %s, want %q", got, part)
+			}
+		}
+	}
+	register("a", "")
+	register("b", "")
+	m1 := master()
+	want(learn(m1)) // nothing was read, nothing is known
+	read(m1, "a", "ka", guidB)
+	want(learn(m1)) // a's firmware says nothing
+	read(m1, "b", "kb", guidB)
+	want(learn(m1), "also that of device kb of b", "also that of device ka of a")
+	want(learn(master()), "also that of device kb of b", "also that of device ka of a") // it read nothing yet
+	register("a", uuidA)
+	register("b", uuidB)
+	want(learn(m1), "is the UUID "+uuidB+" of b |") // b's is b's own, in another order of bytes
+	if s.Hosts["b"].Power.Blocked() != "" {
+		t.Errorf("b is doubted: %s", s.Hosts["b"].Power.Blocked())
+	}
+	read(m1, "a", "ka", guidA) // the address was corrected
+	want(learn(m1))
+	const odd = "00112233445566778899aabbccddeeff"
+	read(m1, "a", "ka", odd)
+	want(learn(m1), "its GUID "+odd+" is not the UUID "+uuidA+" of a")
+	if err := s.Apply(ledger.LearnPower{Host: "a", By: "maria", Clears: 1, At: time.Now()}, ledger.Position{}); err != nil {
+		t.Fatal(err)
+	}
+	want(learn(m1))
+	m2 := master()
+	read(m2, "a", "ka", odd)
+	want(learn(m2)) // accepted, whoever is master
+	read(m2, "a", "ka", guidB)
+	want(learn(m2), "is the UUID "+uuidB)
+	// The ledger remembers what a's board was when it was the right one. A master
+	// that has not met the one that answers now takes nothing back (P7).
+	if err := s.Apply(ledger.LearnPower{Host: "a", GUID: guidA}, ledger.Position{}); err != nil {
+		t.Fatal(err)
+	}
+	want(learn(master()), "is the UUID "+uuidB)
+}
+
+// Two hosts' devices give one GUID, and nothing is known of the hosts. When an
+// operator says that a's is a's own, b's is not b's: what is meant for b would power
+// a off (P2). It may be that both are right, when he says so of both.
+func TestAcceptedTwin(t *testing.T) {
+	fences := map[haven.HostID][][]Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
+	a, _ := newDevices(fences)
+	s := ledger.New("c")
+	apply := func(c ledger.Command) {
+		t.Helper()
+		if err := s.Apply(c, ledger.Position{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, id := range []haven.HostID{"a", "b"} {
+		apply(ledger.RegisterHost{Host: id, Boot: haven.BootID(id) + "1", State: "s", Incarnation: 1})
+		a.Readings.Add(id, "k"+string(id), fencing.Reading{State: haven.PowerOn, GUID: "00112233445566778899aabbccddeeff", Start: time.Now(), Finish: time.Now()})
+	}
+	for _, tt := range []struct {
+		accept haven.HostID
+		a, b   bool // doubted
+	}{{"", true, true}, {"a", false, true}, {"b", false, false}} {
+		if tt.accept != "" {
+			apply(ledger.LearnPower{Host: tt.accept, By: "maria", Clears: 1, At: time.Now()})
+		}
+		for _, c := range a.DoubtCommands(s, a.Doubts(s)) {
+			apply(c)
+		}
+		if got := s.Hosts["a"].Power.Blocked(); (got != "") != tt.a {
+			t.Errorf("accepted %q: a: %q", tt.accept, got)
+		}
+		if got := s.Hosts["b"].Power.Blocked(); (got != "") != tt.b {
+			t.Errorf("accepted %q: b: %q", tt.accept, got)
+		}
+	}
+}
+
+// A device that is configured for two hosts is nobody's: what is meant for the one
+// would hit the other.
+func TestSharedAddressBlocksFencing(t *testing.T) {
+	fences := map[haven.HostID][][]Device{"a": {{{Key: "ka", Address: "x"}}}, "b": {{{Key: "kb", Address: "x"}}}, "c": {{{Key: "kc", Address: "y"}}}}
+	a, _ := newDevices(fences)
+	s := ledger.New("c")
+	for _, host := range []haven.HostID{"a", "b", "c"} {
+		if err := s.Apply(ledger.RegisterHost{Host: host, Boot: "b", State: "s", Incarnation: 1}, ledger.Position{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range a.DoubtCommands(s, a.Doubts(s)) {
+		if err := s.Apply(c, ledger.Position{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for host, want := range map[haven.HostID]string{"a": "also configured for b", "b": "also configured for a", "c": ""} {
+		if got := s.Hosts[host].Power.Blocked(); !strings.Contains(got, want) || (want == "") != (got == "") {
+			t.Errorf("%s: %q", host, got)
+		}
+	}
+}

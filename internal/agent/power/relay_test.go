@@ -1,0 +1,34 @@
+package power
+
+import (
+	"testing"
+
+	"github.com/haven-ha/haven"
+)
+
+// TestWays: a way that is closed makes room for the other one, and a delegate
+// that could is asked again.
+func TestWays(t *testing.T) {
+	steps := []struct {
+		name     string
+		delegate haven.HostID
+		reached  bool
+		want     Route
+	}{
+		{"the own way is open", "", true, Route{}},
+		{"it closes", "", false, Route{Far: true}},
+		{"a delegate can", "kvm-2", true, Route{Far: true, Last: "kvm-2"}},
+		{"and again", "kvm-2", true, Route{Far: true, Last: "kvm-2"}},
+		{"it cannot any more", "kvm-2", false, Route{Turn: 1}},
+		{"nor is the own way open", "", false, Route{Far: true, Turn: 1}},
+		{"another delegate cannot either", "kvm-3", false, Route{Turn: 2}},
+		{"the own way is open again", "", true, Route{Turn: 2}},
+	}
+	r := NewRelays()
+	for _, s := range steps {
+		r.Tried("bmc", s.delegate, s.reached)
+		if got := r.Way("bmc"); got != s.want {
+			t.Fatalf("%s: %+v, want %+v", s.name, got, s.want)
+		}
+	}
+}
