@@ -69,7 +69,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "readings that overlap count as off at the same time", promise: "P2", file: "internal/agent/power/readings.go",
-			old: "d.Trusted, d.Why = p.withLevelPeers(all, *r, ledger.Doubted())", new: "d.Trusted = p.maybeOffTogether(all, *r)", tests: "internal/agent/power", only: "TestOneSupplyIsNoProof",
+			old: "d.Trusted, d.Why = p.withLevelPeers(all, *r, ledger.Doubted())", new: "d.Trusted = p.MaybeOffTogether(all, *r)", tests: "internal/agent/power", only: "TestOneSupplyIsNoProof",
 		},
 		{
 			name: "the status of fence_sbd is a proof", promise: "P2", file: "fencing/climb.go",

@@ -83,9 +83,9 @@ func (p *Readings) withLevelPeers(all []Reading, off Reading, ledgerDistrust str
 	return true, "all devices of its level are off at the same time"
 }
 
-// maybeOffTogether reports whether each other device of the level said off in a session
+// MaybeOffTogether reports whether each other device of the level said off in a session
 // that overlaps this one. That is no proof, but enough to distrust them if the host lives on.
-func (p *Readings) maybeOffTogether(all []Reading, off Reading) bool {
+func (p *Readings) MaybeOffTogether(all []Reading, off Reading) bool {
 	for _, mate := range p.levelPeers[off.Device] {
 		if !slices.ContainsFunc(all, func(r Reading) bool {
 			return r.Device == mate && r.State == haven.PowerOff && !r.Start.After(off.Finish) && !r.Finish.Before(off.Start)

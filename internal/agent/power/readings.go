@@ -137,7 +137,7 @@ func (p *Readings) Add(host haven.HostID, key string, r fencing.Reading) {
 		p.readings[host] = slices.Clone(p.readings[host][over:])
 	}
 	// One of two power supplies can correctly be off while the host is alive.
-	if t := p.Trust[key]; t != nil && (r.State != haven.PowerOff || p.maybeOffTogether(p.readings[host], own)) {
+	if t := p.Trust[key]; t != nil && (r.State != haven.PowerOff || p.MaybeOffTogether(p.readings[host], own)) {
 		t.Read(r)
 	}
 }
