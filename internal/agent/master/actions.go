@@ -12,14 +12,14 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// perform carries out one act and tells how it ended.
+// perform carries out one action, and passes its result to the reconciler.
 func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 	d := recovery.Done{Act: act, Begun: time.Now()}
 	switch act := act.(type) {
 	case recovery.Fence:
-		told := ac.d.Fencer.SendPill(ctx, m.Leadership, act)
+		pill := ac.d.Fencer.SendPill(ctx, m.Leadership, act)
 		ac.d.Fencer.Fence(ctx, m.Leadership, act, &d)
-		fence.WithPill(&d, told)
+		fence.WithPill(&d, pill)
 	case recovery.PowerOn:
 		ac.d.Fencer.PowerOn(ctx, m.Leadership, act, &d)
 	case recovery.Blink:
@@ -55,7 +55,7 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 	case recovery.Land:
 		ctx, cancel := context.WithTimeout(ctx, vms.FinishTimeout+peer.Timeout)
 		defer cancel()
-		ac.performLand(ctx, m.Leadership, act, &d)
+		ac.finishMigration(ctx, m.Leadership, act, &d)
 	case recovery.ShutDown:
 		ctx, cancel := context.WithTimeout(ctx, vms.StopTimeout+peer.Timeout)
 		defer cancel()
@@ -67,7 +67,7 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 	case recovery.Treat:
 		ctx, cancel := context.WithTimeout(ctx, vms.RemediateTimeout)
 		defer cancel()
-		ac.performTreat(ctx, m.Leadership, act, &d)
+		ac.remediate(ctx, m.Leadership, act, &d)
 	case recovery.Examine:
 		ctx, cancel := context.WithTimeout(ctx, vms.ExamineTimeout)
 		defer cancel()
@@ -79,10 +79,12 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 	ac.reconciler.TellDone(ctx, m, d)
 }
 
+// Inventory asks a host for a fresh inventory.
 func (ac *Actions) Inventory(ctx context.Context, host haven.HostID) (haven.Inventory, error) {
 	return ac.d.Peers.Inventory.Call(ctx, host, ac.d.Ledger.Generation())
 }
 
+// FetchDefinition reads a VM's definition and facts from its host into d.
 func (ac *Actions) FetchDefinition(ctx context.Context, act recovery.Fetch, d *recovery.Done) {
 	answer, err := ac.d.Peers.Definition.Call(ctx, act.Host, act.VM)
 	if err != nil {

@@ -20,25 +20,24 @@ import (
 )
 
 const (
-	// capacityEvery is how often the master looks whether failures would be survived.
-	capacityEvery = 10 * time.Second
-	// capacityRest is how many times longer than a look the pause after it is at least,
-	// so that looking takes at most a twentieth of one processor.
-	capacityRest = 20
-	// capacityLasts is how long capacity must be lost, or be there again, before people
-	// are told. A restart of a few VMs is over by then.
-	capacityLasts = 30 * time.Second
-	// lossVMs is how many VMs are named of each lost case.
-	lossVMs = 20
+	// capacityInterval is how often the master checks whether host failures would be survived.
+	capacityInterval = 10 * time.Second
+	// idleFactor is the minimum ratio of the pause after a check to the check's duration, so that
+	// checking uses at most a twentieth of one CPU.
+	idleFactor = 20
+	// capacityAlarmDelay is how long capacity must stay lost, or restored, before a notification is
+	// sent. Restarting a few VMs takes less.
+	capacityAlarmDelay = 30 * time.Second
+	// maxLostVMs is how many VMs are listed for each failure that is not survived.
+	maxLostVMs = 20
 )
 
-// CapacityCache is what the master found out about failures that would be survived. It
-// holds nothing back: it is for people.
+// CapacityCache holds the latest capacity check. It is informational, and never blocks a recovery.
 type CapacityCache struct {
 	found atomic.Pointer[CapacityResult]
 }
 
-// CapacityResult is one answer.
+// CapacityResult is the result of one capacity check.
 type CapacityResult struct {
 	by      *Term
 	outlook recovery.Outlook
@@ -46,7 +45,7 @@ type CapacityResult struct {
 	at      time.Time
 }
 
-// Latest returns the answer of this mastery; nil for none.
+// Latest returns the latest result of the given term, or nil.
 func (c *CapacityCache) Latest(m *Term) *CapacityResult {
 	if found := c.found.Load(); found != nil && m != nil && found.by == m {
 		return found
@@ -54,7 +53,8 @@ func (c *CapacityCache) Latest(m *Term) *CapacityResult {
 	return nil
 }
 
-// MeasureCapacity shows capacity as metrics. They are there on the master only.
+// MeasureCapacity registers the capacity metrics. Those that need a check have values on the master
+// only.
 func (pl *Planner) MeasureCapacity(m *prom.Metrics) {
 	read := func(value func(client.Capacity) float64) func(emit func(v float64, labels ...string)) {
 		return func(emit func(v float64, labels ...string)) {
@@ -63,9 +63,11 @@ func (pl *Planner) MeasureCapacity(m *prom.Metrics) {
 			}
 		}
 	}
-	m.GaugesFunc("survived_host_failures", "Number of simultaneous host failures after which all VMs would still fit, up to restart.host_failures.", nil,
+	m.GaugesFunc("survived_host_failures",
+		"Number of simultaneous host failures after which all VMs would still fit, up to restart.host_failures.", nil,
 		read(func(c client.Capacity) float64 { return float64(c.Survived) }))
-	m.GaugeFunc("planned_host_failures", "The value of restart.host_failures.", func() float64 { return float64(pl.d.Config.Restart.HostFailures) })
+	m.GaugeFunc("planned_host_failures",
+		"The value of restart.host_failures.", func() float64 { return float64(pl.d.Config.Restart.HostFailures) })
 	m.GaugesFunc("capacity_missing_bytes", "Memory that would be missing in the worst failure of restart.host_failures hosts.", nil,
 		read(func(c client.Capacity) float64 {
 			if len(c.Worst) == 0 {
@@ -75,10 +77,10 @@ func (pl *Planner) MeasureCapacity(m *prom.Metrics) {
 		}))
 }
 
-// RunCapacity keeps up, on the master, what failures would be survived.
+// RunCapacity checks the capacity periodically while this agent is the master, until ctx ends.
 func (pl *Planner) RunCapacity(ctx context.Context) {
 	var alarm CapacityAlarm
-	timer := time.NewTimer(capacityEvery)
+	timer := time.NewTimer(capacityInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -89,16 +91,17 @@ func (pl *Planner) RunCapacity(ctx context.Context) {
 		begun := time.Now()
 		if m := pl.reconciler.CurrentTerm(); m == nil {
 			alarm = CapacityAlarm{}
-		} else if found := pl.lookAtCapacity(m); found != nil {
+		} else if found := pl.checkCapacity(m); found != nil {
 			if n := alarm.Step(begun, found.View); n != nil {
 				pl.d.Notices.Publish(*n)
 			}
 		}
-		timer.Reset(max(capacityEvery, capacityRest*time.Since(begun)))
+		timer.Reset(max(capacityInterval, idleFactor*time.Since(begun)))
 	}
 }
 
-// Outlook is what the planner would be told now, by this master.
+// Outlook returns the current input for placement. It returns false before the term's first
+// reconcile pass.
 func (pl *Planner) Outlook(m *Term) (recovery.Outlook, bool) {
 	o, _, ok := pl.assessedOutlook(m)
 	return o, ok
@@ -117,14 +120,14 @@ func (pl *Planner) assessedOutlook(m *Term) (o recovery.Outlook, all Assessments
 	return o, all, true
 }
 
-// lookAtCapacity plans for failures, unless nothing changed since it did.
-func (pl *Planner) lookAtCapacity(m *Term) *CapacityResult {
+// checkCapacity updates the cached result. It plans again only if the input has changed.
+func (pl *Planner) checkCapacity(m *Term) *CapacityResult {
 	o, assessed, ok := pl.assessedOutlook(m)
 	if !ok {
 		return nil
 	}
 	for i := range o.Hosts {
-		o.Hosts[i].LoadPercent = 0 // it always changes, and only sorts
+		o.Hosts[i].LoadPercent = 0 // It changes constantly, and affects only the order of hosts.
 	}
 	found := &CapacityResult{by: m, outlook: o, at: time.Now()}
 	if last := pl.CapacityCache.Latest(m); last != nil && reflect.DeepEqual(last.outlook, o) {
@@ -136,7 +139,8 @@ func (pl *Planner) lookAtCapacity(m *Term) *CapacityResult {
 	return found
 }
 
-// CapacityOf asks the planner. VMs that are not checked yet make the answer unknown, not no.
+// CapacityOf computes whether that many host failures would be survived. VMs that are not checked
+// yet make the answer unknown, not no.
 func CapacityOf(o recovery.Outlook, assessed Assessments, failures int) client.Capacity {
 	o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed)
 	s := o.Survives(failures)
@@ -157,7 +161,7 @@ func CapacityOf(o recovery.Outlook, assessed Assessments, failures int) client.C
 	}
 	for _, l := range s.Worst {
 		loss := client.CapacityLoss{Hosts: l.Hosts, MissingMiB: l.MissingMiB, Proof: string(l.Proof), Count: len(l.Left)}
-		for _, p := range l.Left[:min(len(l.Left), lossVMs)] {
+		for _, p := range l.Left[:min(len(l.Left), maxLostVMs)] {
 			loss.VMs = append(loss.VMs, plannedVM(vms[p.VM], p))
 		}
 		v.Worst = append(v.Worst, loss)
@@ -167,46 +171,50 @@ func CapacityOf(o recovery.Outlook, assessed Assessments, failures int) client.C
 }
 
 func plannedVM(vm *vmrestart.PlanVM, p vmrestart.Placement) client.PlannedVM {
-	return client.PlannedVM{VM: vm.ID, Name: vm.Name, Priority: vm.Priority, MemoryMiB: vm.MemoryMiB, From: vm.Last, To: p.Host, Hold: p.Hold, Why: p.Why, Notes: vm.Notes}
+	return client.PlannedVM{
+		VM: vm.ID, Name: vm.Name, Priority: vm.Priority, MemoryMiB: vm.MemoryMiB,
+		From: vm.Last, To: p.Host, Hold: p.Hold, Why: p.Why, Notes: vm.Notes,
+	}
 }
 
-// capacitySentence says what would be survived.
+// capacitySentence summarizes a capacity result for operators.
 func capacitySentence(v client.Capacity, pinned int) string {
-	var say string
+	var text string
 	switch v.Survives {
 	case haven.Yes:
-		say = fmt.Sprintf("All VMs would find a host if any %s failed.", hostsAtOnce(v.Failures))
+		text = fmt.Sprintf("All VMs would find a host if any %s failed.", hostsAtOnce(v.Failures))
 	case haven.Unknown:
 		if v.Unchecked > 0 {
-			say = fmt.Sprintf("It is not known yet whether other hosts can start %s.", numberOfVMs(v.Unchecked))
+			text = fmt.Sprintf("It is not known yet whether other hosts can start %s.", numberOfVMs(v.Unchecked))
 			break
 		}
-		say = fmt.Sprintf("No failure of %s was found that leaves a VM without a host, but only %d of %d cases were tried.", hostsAtOnce(v.Failures), v.Tried, v.Cases)
+		text = fmt.Sprintf("No failure of %s was found that leaves a VM without a host, but only %d of %d cases were tried.",
+			hostsAtOnce(v.Failures), v.Tried, v.Cases)
 	case haven.No:
 		worst := v.Worst[0]
-		say = fmt.Sprintf("If %s failed, %s would find no host", members.JoinHosts(worst.Hosts), numberOfVMs(worst.Count))
+		text = fmt.Sprintf("If %s failed, %s would find no host", members.JoinHosts(worst.Hosts), numberOfVMs(worst.Count))
 		if worst.MissingMiB > 0 {
-			say += fmt.Sprintf("; %.1f GiB are missing", float64(worst.MissingMiB)/1024)
+			text += fmt.Sprintf("; %.1f GiB are missing", float64(worst.MissingMiB)/1024)
 		}
-		say += "."
+		text += "."
 		if v.Survived > 0 {
-			say += fmt.Sprintf(" Any %s may fail.", hostsAtOnce(v.Survived))
+			text += fmt.Sprintf(" Any %s may fail.", hostsAtOnce(v.Survived))
 		}
 	}
 	if v.Stuck > 0 {
-		say += fmt.Sprintf(" No other host can start %s: see 'haven capacity'.", numberOfVMs(v.Stuck))
+		text += fmt.Sprintf(" No other host can start %s: see 'haven capacity'.", numberOfVMs(v.Stuck))
 	}
 	if pinned > 0 {
-		say += fmt.Sprintf(" Not counted: %s that a policy allows on one host only.", numberOfVMs(pinned))
+		text += fmt.Sprintf(" Not counted: %s that a policy allows on one host only.", numberOfVMs(pinned))
 	}
 	if v.Waits > 0 {
-		say += fmt.Sprintf(" %d VMs have no host already.", v.Waits)
+		text += fmt.Sprintf(" %d VMs have no host already.", v.Waits)
 	}
-	return say
+	return text
 }
 
-// LastVote says that there are no more voters than a majority needs, if that is so: then
-// nothing would be restarted if one of them failed, whatever room there is.
+// LastVote returns a warning if the loss of one more voter would lose the quorum, or "". No VM
+// would be restarted then, whatever the capacity.
 func (pl *Planner) LastVote() string {
 	live, all := pl.votesWithout()
 	if all == 0 || 2*(live-1) > all {
@@ -215,7 +223,7 @@ func (pl *Planner) LastVote() string {
 	return fmt.Sprintf(" But only %d of %d voters are there: if one more of them failed, nothing would be restarted.", live, all)
 }
 
-// NoMajority says that there could be no master if these hosts failed, if that is so.
+// NoMajority returns an explanation if the failure of these hosts would lose the quorum, or "".
 func (pl *Planner) NoMajority(failed ...haven.HostID) string {
 	live, all := pl.votesWithout(failed...)
 	if all == 0 || 2*live > all {
@@ -224,13 +232,13 @@ func (pl *Planner) NoMajority(failed ...haven.HostID) string {
 	return fmt.Sprintf("%d of %d voters would be left, which is no majority", live, all)
 }
 
-// votesWithout counts the voters that are reached and not among these hosts, and all.
+// votesWithout returns the number of reachable voters outside failed, and the number of all voters.
 func (pl *Planner) votesWithout(failed ...haven.HostID) (live, all int) {
 	voters := pl.d.Consensus.KnownVoters()
 	reached, _ := pl.d.SelfCheck.Reach()
 	for _, id := range voters {
 		j, _ := pl.d.Detector.Latest().Host(id)
-		agentless := j.Verdict == haven.VerdictAgentDown || j.Verdict == haven.VerdictStopped // its host answers all the same
+		agentless := j.Verdict == haven.VerdictAgentDown || j.Verdict == haven.VerdictStopped // the host is still reachable
 		if reached.Has(id) && !agentless && !slices.Contains(failed, id) {
 			live++
 		}
@@ -252,14 +260,15 @@ func hostsAtOnce(n int) string {
 	return fmt.Sprintf("%d hosts at once", n)
 }
 
-// CapacityAlarm says when people are told that capacity was lost or is there again.
-// What passes by soon is told to nobody.
+// CapacityAlarm decides when to notify that capacity was lost or restored. It ignores brief
+// changes.
 type CapacityAlarm struct {
-	state haven.Tri
-	since time.Time // of the state
-	told  haven.Tri // the state that people know of, if any
+	state    haven.Tri
+	since    time.Time // when state last changed
+	notified haven.Tri // the last state that lasted for capacityAlarmDelay, if any
 }
 
+// Step takes the latest result, and returns the notice to send, or nil.
 func (c *CapacityAlarm) Step(now time.Time, v client.Capacity) *recovery.Notice {
 	if v.Survives == haven.Unknown {
 		return nil
@@ -267,11 +276,11 @@ func (c *CapacityAlarm) Step(now time.Time, v client.Capacity) *recovery.Notice 
 	if v.Survives != c.state {
 		c.state, c.since = v.Survives, now
 	}
-	if now.Sub(c.since) < capacityLasts || c.state == c.told {
+	if now.Sub(c.since) < capacityAlarmDelay || c.state == c.notified {
 		return nil
 	}
-	was := c.told
-	c.told = c.state
+	was := c.notified
+	c.notified = c.state
 	n := recovery.Notice{About: fmt.Sprint(v.Failures), Text: v.Sentence}
 	switch {
 	case c.state == haven.No:
@@ -279,12 +288,12 @@ func (c *CapacityAlarm) Step(now time.Time, v client.Capacity) *recovery.Notice 
 	case was == haven.No:
 		n.Kind = notify.KindCapacityBack
 	default:
-		return nil // it was never missed
+		return nil // no loss was notified
 	}
 	return &n
 }
 
-// ViewCapacity answers an operator's question for the latest answer.
+// ViewCapacity returns the latest result for the API.
 func (pl *Planner) ViewCapacity() (any, error) {
 	m := pl.reconciler.CurrentTerm()
 	if m == nil {

@@ -10,34 +10,36 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// copies compares the hosts' copies of the ledger with this one. All are made of the
-// same log: two that differ mean that two versions of the agent do not apply it alike,
-// or that a disk or memory lied.
-type copies struct {
+// checksums compares the hosts' copies of the ledger with the master's. All come from the same log,
+// so a mismatch means that two agent versions apply it differently, or that a disk or memory is
+// corrupt.
+type checksums struct {
 	mu sync.Mutex
-	// differ has, for each host, the latest mark at which it differed.
+	// differ is the log index of each host's latest mismatch.
 	differ map[haven.HostID]uint64
 }
 
-// Compare holds what a host reports against this agent's own marks, and tells people
-// once for each mark at which they differ. Which of the two is right is not known.
-func (sv *Server) Compare(host haven.HostID, told peer.LedgerMark) {
-	if !sv.copies.news(host, told, sv.d.Ledger.Marks()) {
+// Compare checks a host's ledger checksum against this agent's own, and notifies once for each
+// mismatch. It cannot tell which copy is right.
+func (sv *Server) Compare(host haven.HostID, theirs peer.LedgerMark) {
+	if !sv.checksums.newMismatch(host, theirs, sv.d.Ledger.Marks()) {
 		return
 	}
-	sv.d.Log.Error("two copies of the ledger differ", "host", host, "index", told.Index)
+	sv.d.Log.Error("two copies of the ledger differ", "host", host, "index", theirs.Index)
 	sv.d.Notices.Notify(notify.Event{
-		Kind: notify.KindLedgerDiffers, Host: host, ID: notify.NewID(notify.KindLedgerDiffers, string(host), fmt.Sprint(told.Index)),
-		Text: fmt.Sprintf("the ledgers of %s and of the master, %s, differ at log entry %d, though both applied the same log", host, sv.d.Host, told.Index),
+		Kind: notify.KindLedgerDiffers, Host: host, ID: notify.NewID(notify.KindLedgerDiffers, string(host), fmt.Sprint(theirs.Index)),
+		Text: fmt.Sprintf("the ledgers of %s and of the master, %s, differ at log entry %d, though both applied the same log",
+			host, sv.d.Host, theirs.Index),
 	})
 }
 
-// news says whether a mark is the first one at which a host differs so.
-func (c *copies) news(host haven.HostID, told peer.LedgerMark, own []ledger.Mark) bool {
+// newMismatch reports whether a host's checksum differs from this agent's at an index that was not
+// reported before.
+func (c *checksums) newMismatch(host haven.HostID, theirs peer.LedgerMark, own []ledger.Mark) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range own {
-		if m.Index != told.Index || m.Sum == told.Sum || c.differ[host] == m.Index {
+		if m.Index != theirs.Index || m.Sum == theirs.Sum || c.differ[host] == m.Index {
 			continue
 		}
 		if c.differ == nil {

@@ -21,29 +21,39 @@ func managerOf(d ledger.Definition) haven.Manager {
 	return libvirt.ManagerOf(xml, true)
 }
 
-// Times of the recovery machine that nobody needs to configure.
+// Timings of the recovery machine that are not configurable.
 const (
-	reportTroubleAfter = 3 * time.Second  // shorter ones are blips
+	reportTroubleAfter = 3 * time.Second  // shorter problems are not reported
 	returnAfter        = 5 * time.Second  // of health, before an incident ends
-	absenceAge         = 2 * time.Second  // of a host's word that it does not have a VM
-	orderUnknownAfter  = 10 * time.Second // at a host that does not answer
+	absenceAge         = 2 * time.Second  // maximum age of a host's report that it lacks a VM
+	orderUnknownAfter  = 10 * time.Second // for an order whose target does not respond
 )
 
+// RecoveryConfig derives the recovery machine's configuration from the agent's.
 func (rn *Reconciler) RecoveryConfig() recovery.Config {
+	cfg := rn.d.Config
 	rc := recovery.Config{
-		Action: rn.d.Config.Fencing.Action, Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{},
-		Cap:         fencing.Limit{Count: rn.d.Config.Fencing.Limit.Count, Window: rn.d.Config.Fencing.Limit.Window},
-		HostCap:     fencing.Limit{Count: rn.d.Config.Fencing.Limit.PerHost.Count, Window: rn.d.Config.Fencing.Limit.PerHost.Window},
+		Action:  cfg.Fencing.Action,
+		Cap:     fencing.Limit{Count: cfg.Fencing.Limit.Count, Window: cfg.Fencing.Limit.Window},
+		HostCap: fencing.Limit{Count: cfg.Fencing.Limit.PerHost.Count, Window: cfg.Fencing.Limit.PerHost.Window},
+
 		ReportAfter: reportTroubleAfter, ReturnAfter: returnAfter, AbsenceAge: absenceAge, UnknownAfter: orderUnknownAfter,
-		Limits:     vmrestart.PlanLimits{StartsPerHost: rn.d.Config.Restart.MaxStartsInFlight, VCPURatio: float64(rn.d.Config.Restart.VCPURatio)},
-		ReserveMiB: uint64(rn.d.Config.Restart.MemoryReserveMiB), OverheadMiB: uint64(rn.d.Config.Restart.MemoryOverheadMiB), MemoryPercent: uint64(rn.d.Config.Restart.MemoryPercent),
-		Zones: map[haven.HostID]string{}, StartsTotal: rn.d.Config.Restart.MaxStartsTotal, ProtectAll: rn.d.Config.Restart.Protect == "all",
-		HoldAlarmAfter: rn.d.Config.Holds.AlarmAfter, HoldAlarmEvery: rn.d.Config.Holds.RepeatEvery,
+		HoldAlarmAfter: cfg.Holds.AlarmAfter, HoldAlarmEvery: cfg.Holds.RepeatEvery,
+		StorageLostDelay: cfg.Response.StorageLost.Delay, ShutdownTimeout: cfg.Response.Shutdown.Timeout / 2,
+
+		Limits:     vmrestart.PlanLimits{StartsPerHost: cfg.Restart.MaxStartsInFlight, VCPURatio: float64(cfg.Restart.VCPURatio)},
+		ReserveMiB: uint64(cfg.Restart.MemoryReserveMiB), OverheadMiB: uint64(cfg.Restart.MemoryOverheadMiB),
+		MemoryPercent: uint64(cfg.Restart.MemoryPercent), StartsTotal: cfg.Restart.MaxStartsTotal,
+		ProtectAll: cfg.Restart.Protect == "all", ManagerOf: managerOf,
+
+		// More would wait for a libvirt connection on the source, and use up their timeout there.
+		MovesPerHost: min(cfg.Migration.PerHost, libvirt.MostMigrations),
+		MovesTotal:   cfg.Migration.Total, Failback: cfg.Migration.Failback,
+
+		Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{}, Zones: map[haven.HostID]string{},
 		HostCaps: map[haven.HostID]fencing.Limit{}, ManualRelease: map[haven.HostID]bool{},
-		StopsIsolated: map[haven.HostID]bool{}, StopsStorageLost: map[haven.HostID]bool{}, StorageLostDelay: rn.d.Config.Response.StorageLost.Delay,
-		// One that waits for a connection at its source would use up its time there.
-		MovesPerHost: min(rn.d.Config.Migration.PerHost, libvirt.MostMigrations), MovesTotal: rn.d.Config.Migration.Total, Failback: rn.d.Config.Migration.Failback,
-		ManagerOf: managerOf, OnShutdown: map[haven.HostID]recovery.ShutdownPolicy{}, ShutdownTimeout: rn.d.Config.Response.Shutdown.Timeout / 2,
+		StopsIsolated: map[haven.HostID]bool{}, StopsStorageLost: map[haven.HostID]bool{},
+		OnShutdown: map[haven.HostID]recovery.ShutdownPolicy{},
 	}
 	for _, id := range rn.d.Hosts.All() {
 		h, _ := rn.d.Config.Host(id)
@@ -59,7 +69,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 	return rc
 }
 
-// ManualRelease says whether a host, once it was fenced, waits for an operator.
+// ManualRelease reports whether a fenced host must be released by an operator.
 func (rn *Reconciler) ManualRelease(id haven.HostID) bool {
 	h, _ := rn.d.Config.Host(id)
 	return h.Fencing.Release == config.ReleaseManual

@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// ServeConfirmMigration says whether a migration is under way from or to the host that
-// asks, after this agent verified that it leads.
+// ServeConfirmMigration verifies this agent's leadership, and reports whether a migration from or
+// to the calling host is still valid.
 func (sv *Server) ServeConfirmMigration(ctx context.Context, from haven.HostID, q peer.StandsRequest) (peer.ConfirmAnswer, error) {
 	m := sv.d.Consensus.Leading()
 	if m == nil {
@@ -30,7 +30,7 @@ func (sv *Server) ServeConfirmMigration(ctx context.Context, from haven.HostID, 
 	return ans, nil
 }
 
-// ServeConfirmOrder says whether an order stands, after this agent verified that it leads.
+// ServeConfirmOrder verifies this agent's leadership, and reports whether an order is still valid.
 func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q peer.ConfirmRequest) (peer.ConfirmAnswer, error) {
 	m := sv.d.Consensus.Leading()
 	if m == nil {
@@ -52,8 +52,7 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 		case h == nil || h.ProvedDead():
 			ans.Why = "this boot is proved dead"
 		case s.Disarm != nil && s.Disarm.Now:
-			// Without "now" an order that is out is carried out; a new one is not
-			// committed.
+			// A disarm without "now" only prevents new orders.
 			ans.Why = "recovery is disarmed by " + s.Disarm.By
 		case elsewhere != "":
 			ans.Why = fmt.Sprintf("it runs on %s: somebody started it there", elsewhere)
@@ -64,12 +63,12 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 	return ans, nil
 }
 
-// SeenRunning names a host, other than one, that reports now that it runs a VM. When
-// the order for it was committed, nobody did; a person may have started it since.
-func (sv *Server) SeenRunning(s *ledger.State, id haven.VMID, but haven.HostID) haven.HostID {
+// SeenRunning returns a connected host, other than except, that reports the VM as running, or "".
+// None did when the order was committed, but an operator may have started it since.
+func (sv *Server) SeenRunning(s *ledger.State, id haven.VMID, except haven.HostID) haven.HostID {
 	for _, host := range sv.d.Evidence.Connected(time.Now().Add(-sv.d.Hosts.ConnectedFor())) {
 		rep := sv.d.Evidence.ReportOf(host)
-		if host == but || rep == nil || !s.Knows(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() {
+		if host == except || rep == nil || !s.Knows(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() {
 			continue
 		}
 		if info, _ := rep.LastInventory.Find(id); info.State == haven.VMRunning {
@@ -79,7 +78,8 @@ func (sv *Server) SeenRunning(s *ledger.State, id haven.VMID, but haven.HostID) 
 	return ""
 }
 
-// ServeConfirmRemediation says whether a treatment stands, after this agent verified that it leads.
+// ServeConfirmRemediation verifies this agent's leadership, and reports whether a remediation is
+// still valid.
 func (sv *Server) ServeConfirmRemediation(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.TreatStands, error) {
 	m := sv.d.Consensus.Leading()
 	if m == nil {
@@ -88,20 +88,20 @@ func (sv *Server) ServeConfirmRemediation(ctx context.Context, from haven.HostID
 	if err := sv.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 		return peer.TreatStands{}, err
 	}
-	word := peer.TreatStands{}
+	ans := peer.TreatStands{}
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		vm, h := s.VMs[q.VM], s.Hosts[from]
 		switch {
 		case vm == nil || h == nil || vm.Epoch != q.Epoch || vm.Owner != from || vm.OwnerBoot != q.Boot || h.Boot != q.Boot || h.ProvedDead():
-			word.Why = "the ledger has the VM elsewhere"
+			ans.Why = "the ledger has the VM elsewhere"
 		case s.Disarm != nil:
-			word.Why = "recovery is disarmed by " + s.Disarm.By
+			ans.Why = "recovery is disarmed by " + s.Disarm.By
 		default:
 			r, under := vm.Treated()
-			if word.Stands = under && r.N == q.N && string(r.Do) == q.Do; !word.Stands {
-				word.Why = "the ledger does not ask for it any more"
+			if ans.Stands = under && r.N == q.N && string(r.Do) == q.Do; !ans.Stands {
+				ans.Why = "the ledger does not ask for it any more"
 			}
 		}
 	})
-	return word, nil
+	return ans, nil
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// ServeSaveFirmware stores the firmware state that a host sends. Only the master does.
+// ServeSaveFirmware stores the firmware state that a host sends. It fails unless this agent is the
+// master.
 func (ac *Actions) ServeSaveFirmware(ctx context.Context, from haven.HostID, u peer.FirmwareUpdate) (client.Done, error) {
 	return client.Done{Status: "done"}, ac.saveFirmware(ctx, from, u)
 }
@@ -37,8 +38,8 @@ func (ac *Actions) saveFirmware(ctx context.Context, from haven.HostID, u peer.F
 	return nil
 }
 
-// ResealFirmware encrypts with the primary key the copies that a key about to be removed has
-// sealed. Running hosts do that by themselves; a host that is down cannot.
+// ResealFirmware re-encrypts, with the primary key, the copies that use a key about to be removed.
+// Running hosts do that by themselves; a host that is down cannot.
 func (ac *Actions) ResealFirmware(ctx context.Context, keyID string) error {
 	var old []ledger.VM
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -54,7 +55,7 @@ func (ac *Actions) ResealFirmware(ctx context.Context, keyID string) error {
 		state, err := keys.Open(vm.ID, vm.Firmware.Data)
 		if err != nil {
 			ac.d.Log.Warn("cannot open the copy of a VM's firmware state", "vm", vm.Name, "error", err)
-			continue // the key does not help it
+			continue // keeping the old key would not make it readable
 		}
 		sealed, err := keys.Seal(vm.ID, state)
 		if err != nil {

@@ -57,7 +57,7 @@ func (rn *Reconciler) listGuests(ctx context.Context, inv haven.Inventory, known
 			}
 		}
 		if size += g.Size(); size > ledger.MaxGuestsBytes {
-			break // those listed are evidence enough
+			break // the guests listed so far are enough evidence
 		}
 		guests = append(guests, g)
 	}

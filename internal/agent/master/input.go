@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// addWatchdog tells the machine what follows from a host's watchdog. A proof
-// stands on the boot that was judged.
+// addWatchdog adds the state of a host's watchdog countdown to its view. An expired countdown is a
+// proof only for the boot that the detector evaluated.
 func (rn *Reconciler) addWatchdog(v *recovery.HostView, host haven.HostID, now time.Time, c fencing.TimeCount) {
 	v.Watchdog, v.WatchdogStuck = c.Why, c.State != fencing.TimeWaiting && c.State != fencing.TimeProved
 	if c.State == fencing.TimeProved && c.Boot == v.Boot {
@@ -23,15 +23,15 @@ func (rn *Reconciler) addWatchdog(v *recovery.HostView, host haven.HostID, now t
 	}
 }
 
-// RecoveryInput gathers what the machine may know, but for what only the ledger
-// tells, and the reports that it is made of.
+// RecoveryInput returns the input of the recovery machine, and the reports that it was built from.
+// It consumes the results of finished actions. FillLedgerViews adds the rest.
 func (rn *Reconciler) RecoveryInput(m *Term) (recovery.Input, map[haven.HostID]*evidence.HostReport) {
 	in, reports := rn.CurrentInput(m)
 	in.Done = rn.TakeDone(m)
 	return in, reports
 }
 
-// CurrentInput is recoveryInput without the acts that ended. It has no side effects.
+// CurrentInput is RecoveryInput without the results of finished actions. It has no side effects.
 func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*evidence.HostReport) {
 	in := recovery.Input{Now: time.Now(), Self: rn.d.Host, Term: m.Term, Hosts: map[haven.HostID]recovery.HostView{}}
 	j := rn.d.Detector.Latest()
@@ -55,10 +55,12 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	return in, reports
 }
 
-// HostView turns a judgement and a report into the machine's view of a host.
+// HostView builds the recovery machine's view of a host from the detector's result and the host's
+// report, which may be nil.
 func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidence.HostReport) recovery.HostView {
 	v := recovery.HostView{
-		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: rn.d.Detector.HoldOf(h.Hold), Leave: h.Left, Off: h.PowerOff, MayOutlive: h.MayOutlive,
+		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: rn.d.Detector.HoldOf(h.Hold), Leave: h.Left,
+		Off: h.PowerOff, MayOutlive: h.MayOutlive,
 	}
 	if !h.MayFence() {
 		v.NoFence = "the detector withholds a power command: " + h.NoFence
@@ -70,7 +72,7 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 		v.SuspectedFor = rn.d.Clock.At(now) - h.SuspectedSince
 	}
 	if rep != nil {
-		v.Reported, v.Offers, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readyViews(rep), rep.HungGuests
+		v.Reported, v.Offers, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
 		v.Inventory, v.Load, v.Refuses, v.Orders, v.Released = rep.LastInventory, rep.Load, rep.Refuses, rep.Orders, rep.Released
 		for _, store := range rep.Observer.Stores {
 			if store.Hung || store.OwnBack == haven.Unknown { // An agent that was just started does not know yet (P1).
@@ -84,8 +86,8 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 	return v
 }
 
-// FillLedgerViews says which hosts are connected as the ledger knows them: by the
-// very reports that the views are made of.
+// FillLedgerViews marks the hosts that are connected under the identity that the ledger has, and
+// adds the VMs of rejected reports. reports must be those that the views were built from.
 func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, reports map[haven.HostID]*evidence.HostReport) {
 	for id, v := range in.Hosts {
 		rep := reports[id]
@@ -100,8 +102,9 @@ func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, repor
 	}
 }
 
-// lessons are what was learnt about BMCs and agents, and the ledger does not know yet.
-func (rn *Reconciler) lessons() []ledger.Command {
+// pendingUpdates returns commands that record what was learned about BMCs and agent versions, and
+// is not in the ledger yet.
+func (rn *Reconciler) pendingUpdates() []ledger.Command {
 	var cmds []ledger.Command
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		doubts := rn.d.Power.Doubts(s)
@@ -114,7 +117,7 @@ func (rn *Reconciler) lessons() []ledger.Command {
 			known := s.Hosts[id].Power
 			guid, distrust := rn.d.Power.Readings.Learned(keys)
 			if len(doubts[id]) > 0 {
-				guid = "" // it is not this host's
+				guid = "" // the device may belong to another host
 			}
 			if j, ok := rn.d.Detector.Latest().Host(id); ok && j.Distrust && distrust == "" {
 				distrust = "it said off while the host lived on"
@@ -131,8 +134,8 @@ func (rn *Reconciler) lessons() []ledger.Command {
 	return cmds
 }
 
-// readyViews is since when VMs have met conditions, by the master's clock.
-func readyViews(rep *evidence.HostReport) map[haven.VMID]map[haven.Readiness]time.Time {
+// readySince returns since when each VM has met each condition, by the master's clock.
+func readySince(rep *evidence.HostReport) map[haven.VMID]map[haven.Readiness]time.Time {
 	if len(rep.Ready) == 0 {
 		return nil
 	}

@@ -14,29 +14,30 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// RunReportLines answers the lines of other hosts, until the port is closed.
+// RunReportLines serves the persistent report connections of other hosts until the listener is
+// closed.
 func (sv *Server) RunReportLines(ctx context.Context) error {
 	s := line.Server{Accept: sv.d.Mux.Reports().Accept, Limit: peer.MaxReportBytes, Answer: sv.answerReport, Ended: sv.lineEnded}
 	return s.Run(ctx)
 }
 
-// answerReport does what the API does for a report, and is counted as that. The next one
-// waits for it, so it takes no longer than its sender waits.
+// answerReport handles a report as the HTTP API would, including its metrics. The next report on
+// the connection waits for it, so it gives up when the sender does.
 func (sv *Server) answerReport(ctx context.Context, from line.Peer, question []byte) []byte {
 	ctx, cancel := context.WithTimeout(ctx, report.Timeout)
 	defer cancel()
 	var r peer.Report
-	var said any
+	var reply any
 	err := json.Unmarshal(question, &r)
 	if err != nil {
 		err = api.BadRequest(err)
 	} else {
-		said, err = sv.d.Peers.Report.Serve(ctx, from.Host, r)
+		reply, err = sv.d.Peers.Report.Serve(ctx, from.Host, r)
 	}
 	kind, status := byte(report.LineAck), http.StatusOK
 	if err != nil {
 		refusal := api.ErrorOf(err)
-		kind, status, said = report.LineProblem, refusal.Status, refusal.Problem
+		kind, status, reply = report.LineProblem, refusal.Status, refusal.Problem
 	}
 	switch status {
 	case http.StatusForbidden:
@@ -45,7 +46,7 @@ func (sv *Server) answerReport(ctx context.Context, from line.Peer, question []b
 		sv.d.Log.Warn("request failed", "path", peer.PathReport, "error", err)
 	}
 	sv.d.Requests.Inc(http.MethodPost+" "+peer.PathReport, strconv.Itoa(status))
-	data, err := json.Marshal(said)
+	data, err := json.Marshal(reply)
 	if err != nil {
 		sv.d.Log.Error("answer could not be encoded", "path", peer.PathReport, "error", err)
 		return nil

@@ -17,7 +17,7 @@ const (
 	PhaseTotal   = "total"   // from the first suspicion until a VM runs
 )
 
-// measureRecoveries tells, as the master, how long it took, when an incident was closed.
+// measureRecoveries records the phase durations of the incidents that cmds closed.
 func (rn *Reconciler) measureRecoveries(cmds []ledger.Command) {
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, c := range cmds {
@@ -30,14 +30,15 @@ func (rn *Reconciler) measureRecoveries(cmds []ledger.Command) {
 	})
 }
 
+// Phase is the duration of one phase of a recovery.
 type Phase struct {
 	Name string
 	Took time.Duration
 }
 
-// RecoveryPhases is how long each phase of a closed incident took. One that ended
-// without a proof was no recovery. The stamps are of masters' wall clocks: a change of
-// master may make one negative, which then counts as none.
+// RecoveryPhases returns the phase durations of a closed incident, or nil if it ended without a
+// proof. The timestamps come from masters' wall clocks, so a change of master can make a duration
+// negative; it then counts as zero.
 func RecoveryPhases(s *ledger.State, in *ledger.Incident) (all []Phase) {
 	if in.Open() || in.Proof == nil || in.SuspectedAt.IsZero() {
 		return nil
@@ -58,6 +59,7 @@ func RecoveryPhases(s *ledger.State, in *ledger.Incident) (all []Phase) {
 }
 
 func newPhaseHistogram(m *prom.Metrics) *prom.Histogram {
-	return m.Histogram("recovery_phase_seconds", "Duration of the phases of finished recoveries: verdict and proof for each incident; order, running and the total for each VM. Master only.",
+	return m.Histogram("recovery_phase_seconds",
+		"Duration of the phases of finished recoveries: verdict and proof for each incident; order, running and the total for each VM. Master only.",
 		[]float64{.5, 1, 2, 3, 5, 8, 13, 20, 30, 60, 120, 300, 900, 3600}, "phase")
 }

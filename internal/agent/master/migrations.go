@@ -15,7 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// performMove has the source of a migration carry it out.
+// performMove asks the source to run or cancel a migration, and records its progress.
 func (ac *Actions) performMove(ctx context.Context, m *consensus.Leadership, act recovery.Move, d *recovery.Done) {
 	var boot haven.BootID
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -38,13 +38,13 @@ func (ac *Actions) performMove(ctx context.Context, m *consensus.Leadership, act
 	}
 }
 
-// performLand has the target of a migration do something about what arrived.
-func (ac *Actions) performLand(ctx context.Context, m *consensus.Leadership, act recovery.Land, d *recovery.Done) {
+// finishMigration asks a host to resume or discard the copy that a migration left there.
+func (ac *Actions) finishMigration(ctx context.Context, m *consensus.Leadership, act recovery.Land, d *recovery.Done) {
 	q := peer.LandRequest{VM: act.VM, N: act.N, Boot: act.Boot, Discard: act.Discard, Term: m.Term}
 	_, d.Err = ac.d.Peers.FinishMigration.Call(ctx, act.Host, q)
 }
 
-// MigrationPercent is how far a migration is, as its source told this master.
+// MigrationPercent returns the progress of a migration, as its source last reported it.
 func (ac *Actions) MigrationPercent(vm haven.VMID, n int) int {
 	ac.progressMu.Lock()
 	defer ac.progressMu.Unlock()
@@ -54,7 +54,7 @@ func (ac *Actions) MigrationPercent(vm haven.VMID, n int) int {
 	return 0
 }
 
-// performShutDown has a host's agent ask a guest to shut down.
+// performShutDown asks a host to shut a guest down.
 func (ac *Actions) performShutDown(ctx context.Context, m *consensus.Leadership, act recovery.ShutDown, d *recovery.Done) {
 	if d.Err = ac.d.Consensus.VerifyLeadership(ctx, m); d.Err != nil {
 		return
@@ -65,23 +65,23 @@ func (ac *Actions) performShutDown(ctx context.Context, m *consensus.Leadership,
 	d.Gone, d.Detail = ans.Gone, ans.Detail
 }
 
-// performStop asks a host to stop a VM.
+// performStop asks a host that lost its storage to stop a VM, if the ledger still calls for that.
 func (ac *Actions) performStop(ctx context.Context, m *consensus.Leadership, act recovery.Stop, d *recovery.Done) {
 	if err := ac.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 		d.Err = fmt.Errorf("stop VM %s: %w", act.VM, err)
 		return
 	}
-	stands := false
+	valid := false
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		vm, h := s.VMs[act.VM], s.Hosts[act.Host]
 		if vm == nil || h == nil || s.Disarm != nil {
 			return
 		}
 		in := s.Incidents[h.Incident]
-		stands = vm.Phase == ledger.PhaseOwned && vm.Epoch == act.Epoch && vm.Owner == act.Host && h.Boot == act.Boot &&
+		valid = vm.Phase == ledger.PhaseOwned && vm.Epoch == act.Epoch && vm.Owner == act.Host && h.Boot == act.Boot &&
 			in != nil && in.Response == recovery.ResponseStorageLost
 	})
-	if !stands {
+	if !valid {
 		d.Err = errors.New("the ledger does not ask for it any more")
 		return
 	}
@@ -91,12 +91,12 @@ func (ac *Actions) performStop(ctx context.Context, m *consensus.Leadership, act
 	d.Gone, d.Detail = ans.Gone, ans.Detail
 }
 
-// performTreat asks a host to treat a VM.
-func (ac *Actions) performTreat(ctx context.Context, m *consensus.Leadership, act recovery.Treat, d *recovery.Done) {
+// remediate asks a host to resume, reset or stop a VM.
+func (ac *Actions) remediate(ctx context.Context, m *consensus.Leadership, act recovery.Treat, d *recovery.Done) {
 	q := peer.TreatRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, N: act.N, Do: string(act.Do), Term: m.Term}
 	ans, err := ac.d.Peers.Remediate.Call(ctx, act.Host, q)
 	d.Err = err
-	if e, said := errors.AsType[*client.Error](d.Err); said {
+	if e, ok := errors.AsType[*client.Error](d.Err); ok {
 		d.Refused = e.Status == http.StatusConflict
 	}
 	d.Gone, d.Detail = ans.Gone, ans.Detail

@@ -24,7 +24,7 @@ func (ac *Actions) Examine(ctx context.Context, m *consensus.Leadership, act rec
 	}
 }
 
-// TakeOver asks a host to take over the start of a VM.
+// TakeOver asks a host to disable a VM's autostart, and returns the previous setting.
 func (ac *Actions) TakeOver(ctx context.Context, m *consensus.Leadership, act recovery.TakeOver) (autostart bool, err error) {
 	q := peer.TakeOverRequest{VM: act.VM, Term: m.Term}
 	ans, err := ac.d.Peers.TakeOver.Call(ctx, act.Host, q)
@@ -38,7 +38,7 @@ const (
 	collectFor = 10 * time.Second
 )
 
-// orderedVM returns a copy of the record of a VM whose order is out.
+// orderedVM returns copies of a VM's record and of its pending order.
 func (ac *Actions) orderedVM(act recovery.Send) (vm ledger.VM, order ledger.OrderRecord, err error) {
 	err = fmt.Errorf("send order %s: %w", act.Order, haven.ErrNotFound)
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -49,8 +49,8 @@ func (ac *Actions) orderedVM(act recovery.Send) (vm ledger.VM, order ledger.Orde
 	return vm, order, err
 }
 
-// sendOrder gives an order that is in the ledger to its target. The target asks back right
-// before it starts anything.
+// sendOrder sends a committed order to its target. The target confirms it with the master right
+// before it starts the VM.
 func (ac *Actions) sendOrder(ctx context.Context, m *Term, act recovery.Send) (haven.OrderReport, error) {
 	vm, order, err := ac.orderedVM(act)
 	if err != nil {
@@ -89,7 +89,8 @@ func (ac *Actions) collectFirmware(ctx context.Context, m *Term, vm *ledger.VM, 
 	case err != nil:
 		return fmt.Errorf("fetch firmware state from %s: %w", vm.LastHost, err)
 	case u.Problem != "":
-		ac.d.Log.Warn("the VM's last host has no usable firmware state; the ledger's copy counts", "vm", vm.Name, "host", vm.LastHost, "error", u.Problem)
+		ac.d.Log.Warn("the VM's last host has no usable firmware state; the ledger's copy counts",
+			"vm", vm.Name, "host", vm.LastHost, "error", u.Problem)
 		return nil
 	case u.Digest == vm.Firmware.Digest:
 		return nil
@@ -111,13 +112,13 @@ func startDetails(vm *ledger.VM, target haven.HostID) *peer.StartDetails {
 	}
 }
 
-// ProtectErrors is why VMs could not be protected lately, as this master found.
+// ProtectErrors holds the latest reason why each VM could not be protected.
 type ProtectErrors struct {
 	mu  sync.Mutex
 	why map[haven.VMID]string
 }
 
-// MaxProtectErrors bounds what is remembered for people only.
+// MaxProtectErrors limits the number of reasons kept. They are informational only.
 const MaxProtectErrors = 1000
 
 func (u *ProtectErrors) note(id haven.VMID, err error) {
@@ -133,6 +134,7 @@ func (u *ProtectErrors) note(id haven.VMID, err error) {
 	u.why[id] = err.Error()
 }
 
+// Of returns why a VM could not be protected, or "".
 func (u *ProtectErrors) Of(id haven.VMID) string {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -59,7 +59,8 @@ type Deps struct {
 	Power     *power.Devices
 	SelfCheck *detect.SelfCheck
 
-	// These come from parts that are built later. They are called only once all parts exist.
+	// LockWaits returns how long the disk locks of these hosts would outlive them. It comes from a
+	// part that is built later, and is called only once all parts exist.
 	LockWaits func(ctx context.Context, failed []haven.HostID) []client.LockWait
 }
 
@@ -82,11 +83,11 @@ type Reconciler struct {
 
 	phases  *prom.Histogram
 	awaited atomic.Pointer[map[haven.HostID][]recovery.Condition]
-	turn    chan struct{} // held by the duty loop at work, and by a restore of the ledger
-	term    *Term         // the duty loop's own
-	decided atomic.Uint64 // the ledger's index after the duty loop's last decisions
+	turn    chan struct{} // held during a reconcile pass, and during a restore of the ledger
+	term    *Term         // guarded by turn
+	decided atomic.Uint64 // the ledger's index after the latest decisions
 	Done    chan *Ended
-	Current atomic.Pointer[Term] // the state of the latest term; see masterState
+	Current atomic.Pointer[Term] // the latest term that became ready; see CurrentTerm
 }
 
 // Server answers what hosts send to the master: reports, and requests to confirm an action.
@@ -94,7 +95,7 @@ type Server struct {
 	d          *Deps
 	reconciler *Reconciler
 
-	copies copies
+	checksums checksums
 }
 
 // Planner works out whether the VMs would come back if hosts failed now.
@@ -104,7 +105,7 @@ type Planner struct {
 	reconciler *Reconciler
 
 	CapacityCache CapacityCache
-	planning      chan struct{} // held while an operator's "what if" is answered: each is work
+	planning      chan struct{} // held while a failure plan is computed, which is expensive
 }
 
 // Parts holds the parts of this package.
@@ -117,20 +118,16 @@ type Parts struct {
 
 // New returns the parts without starting them. It does no I/O.
 func New(d Deps) *Parts {
-	p := &Parts{
-		Actions:    &Actions{d: &d},
-		Reconciler: &Reconciler{d: &d},
-		Server:     &Server{d: &d},
-		Planner:    &Planner{d: &d},
+	actions := &Actions{d: &d, progress: map[haven.VMID]haven.MigrationReport{}}
+	reconciler := &Reconciler{
+		d: &d, actions: actions, phases: newPhaseHistogram(d.Metrics),
+		turn: make(chan struct{}, 1), Done: make(chan *Ended, doneQueueLimit),
 	}
-	p.Actions.reconciler = p.Reconciler
-	p.Reconciler.actions = p.Actions
-	p.Server.reconciler = p.Reconciler
-	p.Planner.actions, p.Planner.reconciler = p.Actions, p.Reconciler
-
-	p.Actions.progress = map[haven.VMID]haven.MigrationReport{}
-	p.Reconciler.Done, p.Reconciler.turn = make(chan *Ended, doneQueueLimit), make(chan struct{}, 1)
-	p.Reconciler.phases = newPhaseHistogram(d.Metrics)
-	p.Planner.planning = make(chan struct{}, 1)
-	return p
+	actions.reconciler = reconciler
+	return &Parts{
+		Actions:    actions,
+		Reconciler: reconciler,
+		Server:     &Server{d: &d, reconciler: reconciler},
+		Planner:    &Planner{d: &d, actions: actions, reconciler: reconciler, planning: make(chan struct{}, 1)},
+	}
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// GuessedStart is how long a start takes while none was measured.
+// GuessedStart is the assumed duration of a VM start until one has been measured.
 const GuessedStart = 5 * time.Second
 
-// planFailure tells what would happen if the named hosts failed now.
+// planFailure returns what would happen if the named hosts failed now.
 func (pl *Planner) planFailure(ctx context.Context, names string) (any, error) {
 	m := pl.reconciler.CurrentTerm()
 	if m == nil {
@@ -57,7 +57,7 @@ func (pl *Planner) planFailure(ctx context.Context, names string) (any, error) {
 	return p, nil
 }
 
-// HypervisorsNamed reads a list of hosts, with commas between them.
+// HypervisorsNamed parses a comma-separated list of hypervisors, and drops duplicates.
 func (pl *Planner) HypervisorsNamed(names string) ([]haven.HostID, error) {
 	var all []haven.HostID
 	for name := range strings.SplitSeq(names, ",") {
@@ -72,7 +72,7 @@ func (pl *Planner) HypervisorsNamed(names string) ([]haven.HostID, error) {
 	return all, nil
 }
 
-// estimateProof says how long it takes until the hosts are proved dead.
+// estimateProof adds to a plan how long it would take to prove the hosts dead.
 func (pl *Planner) estimateProof(p *client.FailurePlan) {
 	d := detectorcfg.Of(pl.d.Config)
 	read := time.Duration(d.OffReadings-1) * d.OffGap
@@ -86,6 +86,7 @@ func (pl *Planner) estimateProof(p *client.FailurePlan) {
 	}
 }
 
+// FillPlan adds each VM's forecast placement and start time to a plan.
 func FillPlan(p *client.FailurePlan, o recovery.Outlook, f recovery.Forecast) {
 	vms := map[haven.VMID]*vmrestart.PlanVM{}
 	for i := range o.VMs {
@@ -151,8 +152,8 @@ func nextStartAfter(wait time.Duration) (next time.Duration, tried bool) {
 	return next, next >= wait
 }
 
-// SurveyAndPlan checks the VMs of the named hosts again, and then plans for their failure.
-// While another plan is being made it uses what is known.
+// SurveyAndPlan rechecks the needs of the named hosts' VMs, and then plans for the failure of those
+// hosts. While another plan is being computed, it skips the recheck.
 func (pl *Planner) SurveyAndPlan(ctx context.Context, names string) (any, error) {
 	if failed, err := pl.HypervisorsNamed(names); err == nil {
 		pl.surveyUrgently(ctx, failed)

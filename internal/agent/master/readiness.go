@@ -15,10 +15,10 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/readiness"
 )
 
-// readinessEvery is the shortest pause between two rounds of planning for each host's failure.
-const readinessEvery = 2 * time.Second
+// readinessInterval is the shortest pause between two rounds of planning for each host's failure.
+const readinessInterval = 2 * time.Second
 
-// placements is what the planner said about the failure of each host. It is never modified.
+// placements holds the planned outcome of each host's failure. It is immutable.
 type placements struct {
 	outlook   recovery.Outlook
 	stranded  map[haven.HostID][]readiness.VM
@@ -27,10 +27,11 @@ type placements struct {
 	locked    map[haven.HostID][]readiness.VM
 }
 
-// RunReadiness keeps the expensive facts fresh on the master, and notifies people of changes.
+// RunReadiness refreshes the expensive readiness facts while this agent is the master, and sends
+// notifications when readiness changes. It returns when ctx ends.
 func (pl *Planner) RunReadiness(ctx context.Context) {
 	var alarm readiness.Alarm
-	timer := time.NewTimer(readinessEvery)
+	timer := time.NewTimer(readinessInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -47,11 +48,12 @@ func (pl *Planner) RunReadiness(ctx context.Context) {
 				pl.d.Notices.Publish(n)
 			}
 		}
-		timer.Reset(max(readinessEvery, capacityRest*worked))
+		timer.Reset(max(readinessInterval, idleFactor*worked))
 	}
 }
 
-// planEachFailure returns how long it computed, without the wait for other hosts.
+// planEachFailure plans for the failure of each host. It returns the time spent computing, without
+// the wait for other hosts.
 func (pl *Planner) planEachFailure(ctx context.Context, m *Term) time.Duration {
 	begun := time.Now()
 	o, assessed, ok := pl.assessedOutlook(m)
@@ -65,7 +67,7 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *Term) time.Duration {
 		}
 	}
 	for i := range o.Hosts {
-		o.Hosts[i].LoadPercent = 0 // It always changes, and only sorts.
+		o.Hosts[i].LoadPercent = 0 // It changes constantly, and affects only the order of hosts.
 	}
 	o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed)
 	last := m.placements.Load()
@@ -78,7 +80,7 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *Term) time.Duration {
 		p.outlook, p.stranded = o, readiness.Stranded(o)
 	}
 	if pl.CapacityCache.Latest(m) != nil && !reflect.DeepEqual(last.stranded, p.stranded) {
-		pl.lookAtCapacity(m) // The status shows both, and they must agree.
+		pl.checkCapacity(m) // The status shows both, and they must agree.
 	}
 	worked := time.Since(begun)
 	p.locks = pl.refreshLocks(ctx, o, last.locks)
@@ -87,7 +89,7 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *Term) time.Duration {
 	return worked
 }
 
-// Readiness is the one answer that the status, the metrics and the notifications show.
+// Readiness returns the cluster's readiness. The status, metrics and notifications all use it.
 func (pl *Planner) Readiness() client.Readiness {
 	m, j := pl.reconciler.CurrentTerm(), pl.d.Detector.Latest()
 	if m == nil || j == nil {
@@ -97,16 +99,16 @@ func (pl *Planner) Readiness() client.Readiness {
 		Now: time.Now(), Master: pl.d.Host, AtFailureLimit: j.Output.Bad >= j.Output.Allowed,
 		Stores: len(pl.d.Config.Heartbeat.Stores), FenceWithoutStore: pl.d.Config.FenceWithoutStore,
 	}
-	var brakes []haven.Hold
+	var holds []haven.Hold
 	for _, h := range j.Output.Holds {
-		brakes = append(brakes, pl.d.Detector.HoldOf(h))
+		holds = append(holds, pl.d.Detector.HoldOf(h))
 	}
 	var views map[haven.HostID]recovery.HostView
 	if in := m.LastInput(); in != nil {
 		views = in.Hosts
 	}
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, held := range recovery.Holds(s, brakes) {
+		for _, held := range recovery.Holds(s, holds) {
 			if held.Of == recovery.HeldCluster {
 				f.Holds = append(f.Holds, held.Hold)
 			}
@@ -130,7 +132,8 @@ func (pl *Planner) Readiness() client.Readiness {
 	return readiness.Assess(f)
 }
 
-// ledgerFacts describes each configured host by the ledger and the recovery's latest view of it.
+// ledgerFacts describes each configured host from the ledger and the recovery machine's latest
+// view.
 func (pl *Planner) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.HostView, now time.Time) (all []readiness.Host) {
 	holds, awaited := recovery.FenceHolds(s, pl.reconciler.RecoveryConfig(), now), s.MayHave()
 	owned := map[haven.HostID]int{}
@@ -173,7 +176,7 @@ func (pl *Planner) fenceLevels(id haven.HostID, trust ledger.PowerTrust, now tim
 	return levels
 }
 
-// addReportedFacts adds what a host says about itself.
+// addReportedFacts adds the facts from a host's latest report.
 func (pl *Planner) addReportedFacts(h *readiness.Host, now time.Time) {
 	pl.addDataDisk(h, now)
 	rep := pl.d.Evidence.ReportOf(h.ID)
@@ -187,6 +190,7 @@ func (pl *Planner) addReportedFacts(h *readiness.Host, now time.Time) {
 		return
 	}
 	// Another version has other keys and defaults, so its fingerprint says nothing.
-	h.ConfigDiffers = rep.ConfigSHA != "" && rep.ConfigSHA != pl.d.Hosts.ConfigFingerprint() && pl.d.Consensus.Gossip.Member(h.ID).Meta.Version == pl.d.Version
+	h.ConfigDiffers = rep.ConfigSHA != "" && rep.ConfigSHA != pl.d.Hosts.ConfigFingerprint() &&
+		pl.d.Consensus.Gossip.Member(h.ID).Meta.Version == pl.d.Version
 	h.StoreWorks, h.StoreWhy = readiness.StoreWorks(rep.Observer.Stores)
 }

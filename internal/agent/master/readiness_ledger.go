@@ -26,7 +26,7 @@ func (pl *Planner) MasterProblems() (all []client.ReadinessProblem) {
 	return all
 }
 
-// readinessWithoutMaster is the answer of an agent that is not the master.
+// readinessWithoutMaster returns the readiness as seen by an agent that is not the master.
 func (pl *Planner) readinessWithoutMaster() client.Readiness {
 	self := readiness.Host{ID: pl.d.Host, CertificateEnds: pl.d.Credentials.NotAfter()}
 	pl.addDataDisk(&self, time.Now())
@@ -45,8 +45,8 @@ func (pl *Planner) addOtherMasters(hosts []readiness.Host) {
 	}
 }
 
-// addDataDisk adds the state of a host's data disk. A master that cannot write its log ends
-// at once, and the next one has no report of it; gossip still has the earlier warning.
+// addDataDisk adds the state of a host's data disk. A master that cannot write its log exits at
+// once, and the next master has no report from it; gossip still has the earlier warning.
 func (pl *Planner) addDataDisk(h *readiness.Host, now time.Time) {
 	var disk *peer.DataDisk
 	switch rep, m := pl.d.Evidence.ReportOf(h.ID), pl.d.Consensus.Gossip.Member(h.ID); {

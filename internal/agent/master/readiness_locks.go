@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// locksEvery is how often a host whose VMs have not changed is asked about its mounts.
-	locksEvery = time.Minute
+	// locksInterval is how often a host whose VMs have not changed is asked about its mounts.
+	locksInterval = time.Minute
 	// locksAtOnce is how many hosts are asked in one round.
 	locksAtOnce = 8
 )
@@ -25,7 +25,7 @@ type HostLocks struct {
 	asked time.Time
 }
 
-// refreshLocks asks the hosts whose answers are oldest or are about other VMs.
+// refreshLocks queries the hosts whose answers are stale or whose VMs have changed, oldest first.
 func (pl *Planner) refreshLocks(ctx context.Context, o recovery.Outlook, last map[haven.HostID]HostLocks) map[haven.HostID]HostLocks {
 	now, vms := time.Now(), map[haven.HostID][]haven.VMID{}
 	for _, vm := range o.VMs {
@@ -35,7 +35,7 @@ func (pl *Planner) refreshLocks(ctx context.Context, o recovery.Outlook, last ma
 	var due []haven.HostID
 	for _, h := range o.Hosts {
 		known := last[h.ID]
-		if all[h.ID] = known; !slices.Equal(known.vms, vms[h.ID]) || len(known.vms) > 0 && now.Sub(known.asked) >= locksEvery {
+		if all[h.ID] = known; !slices.Equal(known.vms, vms[h.ID]) || len(known.vms) > 0 && now.Sub(known.asked) >= locksInterval {
 			due = append(due, h.ID)
 		}
 	}

@@ -11,12 +11,12 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// dutyIdle is the pace of the master's work while nothing happens. With 20 000 VMs one
-// turn takes a tenth of a second.
-const dutyIdle = time.Second
+// idleInterval is the period of the reconcile loop while nothing happens. With 20 000 VMs one pass
+// takes a tenth of a second.
+const idleInterval = time.Second
 
-// Run does the master's work after each judgement that shows something new, and
-// once a second. It may wait for the ledger to commit, which the judgements must not.
+// Run reconciles after each detector result that has changes, and otherwise once a second, until
+// ctx ends. It is separate from the detector loop, which must never wait for a commit.
 func (rn *Reconciler) Run(ctx context.Context) {
 	timer := time.NewTimer(detect.IdleInterval)
 	defer timer.Stop()
@@ -26,16 +26,16 @@ func (rn *Reconciler) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			rn.d.Detector.Wake() // It comes back with a judgement.
+			rn.d.Detector.Wake() // The detector signals Evaluated in turn.
 			continue
 		case <-rn.d.Detector.Evaluated():
 		}
 		if rn.d.Detector.Latest().Index < rn.decided.Load() {
-			rn.d.Detector.Wake() // That was judged before the last decisions.
+			rn.d.Detector.Wake() // The result predates the latest decisions.
 			continue
 		}
 		now := time.Now()
-		if !rn.d.Detector.TakeNews() && now.Sub(last) < dutyIdle {
+		if !rn.d.Detector.TakeNews() && now.Sub(last) < idleInterval {
 			continue
 		}
 		last = now
@@ -45,8 +45,8 @@ func (rn *Reconciler) Run(ctx context.Context) {
 	}
 }
 
-// reconcile does the master's work once, and returns when it wants to be called
-// again. On an agent that is not the master it does nothing.
+// reconcile runs one pass, and returns the delay until the next one if it needs a timer. It does
+// nothing unless this agent is the master.
 func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	select {
 	case rn.turn <- struct{}{}:
@@ -59,12 +59,12 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		return 0, false
 	}
 	var out recovery.Output
-	in, heard := rn.RecoveryInput(m)
+	in, reports := rn.RecoveryInput(m)
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if s.Generation == 0 {
 			return
 		}
-		rn.FillLedgerViews(s, &in, heard)
+		rn.FillLedgerViews(s, &in, reports)
 		out = m.machine.Step(s, in)
 		awaited := recovery.Awaited(s)
 		rn.awaited.Store(&awaited)
@@ -73,7 +73,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	for _, n := range out.Notices {
 		rn.d.Notices.Publish(n)
 	}
-	commands := append(out.Commands, rn.lessons()...)
+	commands := append(out.Commands, rn.pendingUpdates()...)
 	if len(commands) > 0 {
 		err := rn.d.Consensus.Propose(ctx, commands...)
 		rn.decided.Store(rn.d.Consensus.LedgerIndex())
@@ -106,19 +106,20 @@ func (rn *Reconciler) logDecisions(cmds []ledger.Command) {
 			for _, e := range d.Evidence {
 				evidence = append(evidence, e.String())
 			}
-			rn.d.Log.Info("decision", "host", d.Host, "boot", d.Boot, "verdict", d.To, "was", d.From, "why", d.Why, "term", d.Term.String(), "left_out", d.LeftOut, "evidence", evidence)
+			rn.d.Log.Info("decision", "host", d.Host, "boot", d.Boot, "verdict", d.To, "was", d.From, "why", d.Why,
+				"term", d.Term.String(), "left_out", d.LeftOut, "evidence", evidence)
 		}
 	}
 }
 
-// Ended is the end of an act, and in which mastery it was begun.
+// Ended is the result of an action, with the term that began it.
 type Ended struct {
 	by *Term
 	recovery.Done
 }
 
-// TakeDone returns the acts that ended. What an earlier mastery began means
-// nothing to this one: its machine begins what is needed itself.
+// TakeDone drains the results of finished actions. It drops those of earlier terms, because each
+// term's machine begins the actions that it needs itself.
 func (rn *Reconciler) TakeDone(m *Term) (all []recovery.Done) {
 	for {
 		select {
@@ -133,7 +134,7 @@ func (rn *Reconciler) TakeDone(m *Term) (all []recovery.Done) {
 	}
 }
 
-// TellDone tells the machine that an act ended, unless that machine is no more.
+// TellDone queues the result of an action for the recovery machine, unless the term has ended.
 func (rn *Reconciler) TellDone(ctx context.Context, m *Term, d recovery.Done) {
 	if rn.CurrentTerm() != m {
 		return
@@ -145,7 +146,7 @@ func (rn *Reconciler) TellDone(ctx context.Context, m *Term, d recovery.Done) {
 	}
 }
 
-// GiveUp ends acts that were not begun. The machine counts on an end of each.
+// GiveUp fails actions that were never begun. The recovery machine expects a result for each.
 func (rn *Reconciler) GiveUp(ctx context.Context, m *Term, acts []recovery.Act, why error) {
 	for _, act := range acts {
 		rn.d.Tasks.Go(func() { rn.TellDone(ctx, m, recovery.Done{Act: act, Begun: time.Now(), Err: why}) })
@@ -155,8 +156,8 @@ func (rn *Reconciler) GiveUp(ctx context.Context, m *Term, acts []recovery.Act, 
 // doneQueueLimit bounds the results of actions that wait for the reconcile loop.
 const doneQueueLimit = 4096
 
-// readyWishes is what a host is to find out for this master.
-func (rn *Reconciler) readyWishes(host haven.HostID) (list []peer.ReadyWish) {
+// awaitedOn returns the readiness conditions that a host should probe.
+func (rn *Reconciler) awaitedOn(host haven.HostID) (list []peer.ReadyWish) {
 	if awaited := rn.awaited.Load(); awaited != nil {
 		for _, c := range (*awaited)[host] {
 			list = append(list, peer.ReadyWish(c))

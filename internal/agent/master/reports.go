@@ -18,11 +18,14 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// ServeReport takes in a host's report. Only the master does.
+// ServeReport handles a host's periodic report. It fails unless this agent is the master.
 func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report peer.Report) (peer.Ack, error) {
 	r := &report
 	if r.Host != from {
-		return peer.Ack{}, &client.Error{Problem: client.Problem{Title: "not allowed", Status: http.StatusForbidden, Detail: fmt.Sprintf("a report about %s by %s", r.Host, from)}}
+		return peer.Ack{}, &client.Error{Problem: client.Problem{
+			Title: "not allowed", Status: http.StatusForbidden,
+			Detail: fmt.Sprintf("a report about %s by %s", r.Host, from),
+		}}
 	}
 	if _, ok := sv.d.Config.Host(r.Host); !ok {
 		return peer.Ack{}, fmt.Errorf("report by %s: not a configured host: %w", r.Host, haven.ErrNotFound)
@@ -52,10 +55,10 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	if j := sv.d.Detector.Latest(); j != nil {
 		ack.Watch = j.Watch[r.Host]
 	}
-	ack.Ready = sv.reconciler.readyWishes(r.Host)
+	ack.Ready = sv.reconciler.awaitedOn(r.Host)
 	sv.d.Power.Readings.Alive(r.Host, sv.d.Power.DeviceKeys(r.Host), r.Boot, time.Now())
 	rep := sv.d.Evidence.ReportOf(r.Host)
-	if rep == nil { // This agent lost its mastery a moment ago, and forgot all reports.
+	if rep == nil { // This agent has just lost leadership, and dropped all reports.
 		return peer.Ack{}, haven.ErrNotMaster
 	}
 	if err := sv.Declare(ctx, m, r); err != nil {
@@ -79,11 +82,11 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		sv.d.Detector.Wake()
 	}
 	ack.Verified = sv.d.Consensus.VerifiedAge(term)
-	sv.d.Detector.Watchdogs.Answered(r.Host, r.Boot, time.Now()) // before it leaves
+	sv.d.Detector.Watchdogs.Answered(r.Host, r.Boot, time.Now()) // must precede sending the response
 	return ack, nil
 }
 
-// register makes sure that the ledger has a host as it describes itself.
+// register records a host's identity in the ledger, unless it is there already.
 func (sv *Server) register(ctx context.Context, id peer.Identity) error {
 	known := false
 	id.UUID, id.Version = fencing.CleanUUID(id.UUID), report.CleanVersion(id.Version)
@@ -115,12 +118,11 @@ func (sv *Server) register(ctx context.Context, id peer.Identity) error {
 	return errs[0]
 }
 
-// ErrOutdated is returned for a report that a newer one overtook.
+// ErrOutdated is returned for a report that arrives after a newer one.
 var ErrOutdated = fmt.Errorf("a newer report came before this one: %w", haven.ErrUnavailable)
 
-// Declare brings what a report says of its host's watchdog into the ledger. When
-// it returns without an error, the ledger has it, or something newer, and
-// nothing older can follow: the host may act on the ledger's word (P2).
+// Declare commits the watchdog state of a report to the ledger. After it returns nil, no older
+// state can be committed, so the host may rely on what the ledger then has (P2).
 func (sv *Server) Declare(ctx context.Context, m *consensus.Leadership, r *peer.Report) error {
 	turn := sv.d.Detector.Watchdogs.Turn(r.Host)
 	select {
@@ -129,7 +131,7 @@ func (sv *Server) Declare(ctx context.Context, m *consensus.Leadership, r *peer.
 	case <-ctx.Done():
 		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, ctx.Err())
 	}
-	if sv.d.Evidence.Outdated(r) { // It waited too long.
+	if sv.d.Evidence.Outdated(r) { // A newer report arrived during the wait.
 		return ErrOutdated
 	}
 	if sv.d.Consensus.Leading() != m {
@@ -139,27 +141,28 @@ func (sv *Server) Declare(ctx context.Context, m *consensus.Leadership, r *peer.
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[r.Host]
 		equal = h != nil && h.Boot == r.Boot && h.Watchdog.Equal(r.Watchdog)
-		// What the host asked for in between may be on its way yet: then the ledger must
-		// know that this is later.
+		// A different declaration from in between may still be in flight. The ledger must then
+		// learn that this one is newer.
 		same = equal && h.WatchdogAsked >= r.WatchdogSince
 	})
 	if same && !sv.d.Detector.Watchdogs.Doubt(m, r.Host) {
 		return nil
 	}
 	if !equal && sv.d.Detector.Watchdogs.Refuses(r, time.Now()) {
-		return nil // The answer shows that the ledger has something else.
+		return nil // The host sees from the response that the ledger differs.
 	}
 	sv.d.Detector.Watchdogs.Settle(r.Host, true)
-	words, err := sv.d.Consensus.Commit(ctx, ledger.DeclareWatchdog{
+	errs, err := sv.d.Consensus.Commit(ctx, ledger.DeclareWatchdog{
 		Host: r.Host, Boot: r.Boot, State: r.State, Incarnation: r.Incarnation, Number: r.Number, Watchdog: r.Watchdog,
 	})
 	if err != nil {
 		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, err)
 	}
 	sv.d.Detector.Watchdogs.Settle(r.Host, false)
-	if words[0] != nil {
+	if errs[0] != nil {
 		sv.d.Detector.Watchdogs.Refuse(r, time.Now())
-		sv.d.Throttle.Warn(ctx, sv.d.Log, "watchdog/"+string(r.Host), "the ledger does not take what a host promises about its watchdog", "host", r.Host, "why", words[0])
+		sv.d.Throttle.Warn(ctx, sv.d.Log, "watchdog/"+string(r.Host),
+			"the ledger does not take what a host promises about its watchdog", "host", r.Host, "why", errs[0])
 	} else {
 		sv.d.Log.Info("watchdog declared", "host", r.Host, "boot", r.Boot, "bound", r.Watchdog.Bound, "stores", r.Watchdog.Stores)
 	}

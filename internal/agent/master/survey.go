@@ -19,9 +19,10 @@ import (
 // operators learn of a problem before a host fails.
 
 const (
-	// surveyEvery is the pause between two rounds, and surveyPerVM what it grows to for each VM.
-	surveyEvery = 2 * time.Second
-	surveyPerVM = 2 * time.Millisecond
+	// surveyInterval is the minimum pause between two rounds. With many VMs it is surveyPerVM for
+	// each.
+	surveyInterval = 2 * time.Second
+	surveyPerVM    = 2 * time.Millisecond
 	// surveyAtOnce is how many hosts are asked concurrently.
 	surveyAtOnce = 8
 	// planSurveyTimeout is how long a plan waits for fresh answers. A forwarded request has peer.OperatorTimeout.
@@ -30,8 +31,9 @@ const (
 	maxProblems = 200
 )
 
+// RunSurvey runs survey rounds while this agent is the master, until ctx ends.
 func (pl *Planner) RunSurvey(ctx context.Context) {
-	timer := time.NewTimer(surveyEvery)
+	timer := time.NewTimer(surveyInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -44,11 +46,11 @@ func (pl *Planner) RunSurvey(ctx context.Context) {
 			pl.survey(ctx, m, nil)
 			pl.reconciler.recordGuests(ctx, m)
 		}
-		timer.Reset(max(surveyEvery, surveyPerVM*time.Duration(len(m.Assessed()))))
+		timer.Reset(max(surveyInterval, surveyPerVM*time.Duration(len(m.Assessed()))))
 	}
 }
 
-// survey asks the hosts what is due, and assesses all VMs.
+// survey sends the checks that are due, and then assesses all VMs.
 func (pl *Planner) survey(ctx context.Context, m *Term, urgent []haven.HostID) {
 	in := m.LastInput()
 	if in == nil {
@@ -71,12 +73,12 @@ func (pl *Planner) survey(ctx context.Context, m *Term, urgent []haven.HostID) {
 	var all Assessments
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { all = m.survey.Assess(s, m.LastInput().Hosts) })
 	if old := m.assessments.Swap(&all); pl.CapacityCache.Latest(m) != nil && old != nil && !reflect.DeepEqual(*old, all) {
-		pl.lookAtCapacity(m)
+		pl.checkCapacity(m)
 	}
 }
 
-// askHost puts a question to its host in parts. A host that does not answer is left alone
-// until the next round.
+// askHost sends a host its checks in batches. After an error it skips the host until the next
+// round.
 func (pl *Planner) askHost(ctx context.Context, m *Term, q hostcheck.Question) {
 	var paths, listed []haven.Need
 	for _, need := range q.Needs {
@@ -112,7 +114,7 @@ func (pl *Planner) askNeeds(ctx context.Context, m *Term, q hostcheck.Question) 
 	return answer.Checks, err
 }
 
-// askReadable uses the question that older agents understand as well.
+// askReadable checks disks with the Examine call, which older agents support too.
 func (pl *Planner) askReadable(ctx context.Context, m *Term, q hostcheck.Question) ([]haven.NeedCheck, error) {
 	act := recovery.Examine{Host: q.Host}
 	for _, need := range q.Needs {

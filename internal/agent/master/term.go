@@ -19,21 +19,22 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Term is the work of one term as master.
+// Term is the state of one term as master.
 type Term struct {
 	*consensus.Leadership
 	machine *recovery.Machine
 	ready   bool // everything that earlier masters committed is applied here
-	// input is what the machine was told last.
+	// input is the recovery machine's latest input.
 	input atomic.Pointer[recovery.Input]
-	// survey holds what the hosts have for VMs, and assessments what follows from it.
+	// survey holds which needs each host meets, and assessments the resulting state of each VM.
 	survey      hostcheck.Survey
 	assessments atomic.Pointer[Assessments]
 	// placements holds where the VMs of each host would go if it failed.
 	placements atomic.Pointer[placements]
 }
 
-// updateTerm begins, keeps or ends this agent's work as master.
+// updateTerm begins or ends a term to match the election. It returns the term once that is ready
+// for decisions, and otherwise nil.
 func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 	lead := rn.d.Consensus.Election.Leader()
 	if lead.Host != "" {
@@ -49,7 +50,8 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 	raftTerm := lead.Term
 	if rn.term == nil || rn.term.Term.Term != raftTerm || rn.d.Consensus.Superseded(ctx) {
 		rn.endTerm()
-		rn.term = &Term{machine: recovery.New(rn.RecoveryConfig()), Leadership: &consensus.Leadership{Term: haven.Term{Term: raftTerm}, Since: time.Now()}}
+		rn.term = &Term{machine: recovery.New(rn.RecoveryConfig()),
+			Leadership: &consensus.Leadership{Term: haven.Term{Term: raftTerm}, Since: time.Now()}}
 	}
 	m := rn.term
 	if !m.ready {
@@ -72,7 +74,7 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 		rn.d.Consensus.SetLeading(m.Leadership)
 		rn.d.Tasks.Go(func() { rn.d.Consensus.Gossip.Proclaim(m.Term) })
 		rn.d.Log.Info("this agent is the master", "term", m.Term.String())
-		// What was judged so far was judged by an older ledger.
+		// Earlier detector results are based on an older ledger.
 		rn.decided.Store(rn.d.Consensus.LedgerIndex())
 		rn.d.Detector.Wake()
 		return nil
@@ -100,9 +102,9 @@ func (rn *Reconciler) CurrentTerm() *Term {
 func (m *Term) LastInput() *recovery.Input { return m.input.Load() }
 
 // ReplaceLedger ends this master's term and installs a backup as the next generation. It calls
-// audit once nothing can refuse the restore but the backup's content.
+// audit at the point where only the backup's content can still fail the restore.
 func (rn *Reconciler) ReplaceLedger(ctx context.Context, h backup.Header, state []byte, q client.Act, audit func(context.Context) error) error {
-	select { // From here on this master decides nothing.
+	select { // This blocks the reconcile loop.
 	case rn.turn <- struct{}{}:
 		defer func() { <-rn.turn; rn.d.Detector.Wake() }()
 	case <-ctx.Done():
@@ -123,8 +125,8 @@ func (rn *Reconciler) ReplaceLedger(ctx context.Context, h backup.Header, state 
 	if err != nil {
 		return err
 	}
-	// The log goes on where it is, not where the backup's was: a master that is lost now can be
-	// fetched back only when the others' log is longer than its own (P7).
+	// The log continues at its current index, not the backup's. A master that is lost now can catch
+	// up later only if the others' log is longer than its own (P7).
 	index := rn.d.Consensus.LedgerIndex()
 	next, s, err := ledger.Renew(state, ledger.Renewal{
 		By: q.By, At: time.Now(), Seen: rn.d.Consensus.NewestGeneration(), Index: index, Present: present, Configured: rn.d.Hosts.Roles(),
@@ -136,11 +138,13 @@ func (rn *Reconciler) ReplaceLedger(ctx context.Context, h backup.Header, state 
 		return err
 	}
 	rn.decided.Store(0)
-	rn.d.Log.Warn("the ledger was restored", "by", q.By, "reason", q.Reason, "generation", s.Generation, "from_generation", h.Generation, "from_index", h.Index, "taken_at", h.TakenAt)
+	rn.d.Log.Warn("the ledger was restored",
+		"by", q.By, "reason", q.Reason, "generation", s.Generation, "from_generation", h.Generation, "from_index", h.Index,
+		"taken_at", h.TakenAt)
 	return nil
 }
 
-// Assessments says for each VM whether it could fail over. It is never modified.
+// Assessments holds whether each VM could fail over. It is immutable.
 type Assessments map[haven.VMID]hostcheck.Assessment
 
 // Assessed returns the result of the latest round; nil before the first, and without a master term.
@@ -166,7 +170,7 @@ func (all Assessments) Describe(v *client.VM) {
 	}
 }
 
-// summarize adds the problems of all VMs to the answer about capacity, the worst first.
+// summarize adds the problems of all VMs to a capacity result, the worst first.
 func (all Assessments) summarize(c *client.Capacity) {
 	c.Problems, c.Stuck, c.Unchecked = nil, 0, 0
 	for _, found := range all {
@@ -181,7 +185,8 @@ func (all Assessments) summarize(c *client.Capacity) {
 	}
 	rank := map[bool]int{true: 0, false: 1}
 	slices.SortFunc(c.Problems, func(p, q client.FailoverProblem) int {
-		return cmp.Or(rank[p.Stuck]-rank[q.Stuck], strings.Compare(p.Name, q.Name), cmp.Compare(p.VM, q.VM), strings.Compare(p.Problem, q.Problem))
+		return cmp.Or(rank[p.Stuck]-rank[q.Stuck], strings.Compare(p.Name, q.Name), cmp.Compare(p.VM, q.VM),
+			strings.Compare(p.Problem, q.Problem))
 	})
 	c.Problems = c.Problems[:min(len(c.Problems), maxProblems)]
 }

@@ -16,37 +16,36 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-// Taken is a VM whose start Haven took over from its host's VM manager, and what
-// that is to be given back.
+// Taken records a VM whose autostart Haven took over from libvirt, so that it can be restored.
 type Taken struct {
 	Name string `json:"name"`
-	// Autostart says that the VM manager was to start it with the host.
+	// Autostart is whether libvirt was set to start the VM at boot.
 	Autostart bool `json:"autostart,omitempty"`
-	// Here says that the VM was this host's when the master last told of it. The VM
-	// manager must never start one of another host.
+	// Here is whether this host owned the VM in the master's last instructions. libvirt must never
+	// start a VM that another host owns.
 	Here bool `json:"here,omitempty"`
-	// Boot is the one in which the master told that. While the host was down, another
-	// one may have got the VM.
+	// Boot is the boot in which those instructions arrived. Another host may have taken the VM
+	// while this one was down.
 	Boot haven.BootID `json:"boot,omitempty"`
 }
 
-// Ours says whether the VM is this host's, in the boot that it is in now.
+// Ours reports whether this host is known to own the VM in the given boot.
 func (t Taken) Ours(boot haven.BootID) bool { return t.Here && t.Boot == boot }
 
-// TakenStore keeps what an agent took over. Save has it on disk when it returns.
+// TakenStore persists the Taken records. They are on disk when Save returns.
 type TakenStore interface {
 	Load() (map[haven.VMID]Taken, error)
 	Save(all map[haven.VMID]Taken) error
 }
 
-// TakenFile keeps it in one file, which is replaced as a whole. The boot gate reads
-// it before any VM manager runs.
+// TakenFile is a TakenStore in one file, which is replaced atomically. The boot gate reads it
+// before libvirt starts.
 type TakenFile string
 
 // TakenName is the file's name in the data directory.
 const TakenName = "taken-over.json"
 
-// takenVersion is that of the file.
+// takenVersion is the version of the file's format.
 const takenVersion = 1
 
 type takenRecord struct {
@@ -54,7 +53,7 @@ type takenRecord struct {
 	VMs     map[haven.VMID]Taken `json:"vms"`
 }
 
-// Load reads the file. One that does not exist holds nothing.
+// Load reads the file. A missing file counts as empty.
 func (f TakenFile) Load() (map[haven.VMID]Taken, error) {
 	data, err := os.ReadFile(string(f))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -82,27 +81,26 @@ func (f TakenFile) Save(all map[haven.VMID]Taken) error {
 	return blockio.ReplaceFile(string(f), data)
 }
 
-// UnprotectedFor is for how long masters must not tell of a VM, answer after answer,
-// before its autostart is given back: one that was taken over is protected a moment
-// later.
+// UnprotectedFor is how long a VM must be missing from consecutive instructions before its
+// autostart is restored. A VM is taken over shortly before it becomes protected.
 const UnprotectedFor = 10 * time.Second
 
-// Takings is what this agent took over.
+// Takings tracks the VMs whose autostart this agent took over.
 type Takings struct {
 	store TakenStore
 	boot  haven.BootID
-	turn  chan struct{} // holds one token: on a disk that hangs, callers end with their contexts
+	lock  chan struct{} // a lock with one token, so that callers can give up when the disk hangs
 	all   map[haven.VMID]Taken
-	// untold is since when masters have not told of a VM, and heard when one told
-	// anything.
-	untold map[haven.VMID]time.Time
-	heard  time.Time
+	// missingSince is when each VM was first missing from the instructions, and lastHeard when the
+	// latest instructions arrived.
+	missingSince map[haven.VMID]time.Time
+	lastHeard    time.Time
 }
 
-// NewTakings reads what earlier lives of the agent took over. What cannot be read is
-// told again by the master.
+// NewTakings loads the records of earlier runs of the agent. If they are unreadable, the master's
+// instructions rebuild them.
 func NewTakings(store TakenStore, boot haven.BootID, log *slog.Logger) *Takings {
-	t := &Takings{store: store, boot: boot, turn: make(chan struct{}, 1), all: map[haven.VMID]Taken{}, untold: map[haven.VMID]time.Time{}}
+	t := &Takings{store: store, boot: boot, lock: make(chan struct{}, 1), all: map[haven.VMID]Taken{}, missingSince: map[haven.VMID]time.Time{}}
 	if store != nil {
 		all, err := store.Load()
 		if err != nil {
@@ -110,28 +108,28 @@ func NewTakings(store TakenStore, boot haven.BootID, log *slog.Logger) *Takings 
 		}
 		maps.Copy(t.all, all)
 	}
-	t.turn <- struct{}{}
+	t.lock <- struct{}{}
 	return t
 }
 
-// locked runs do alone, unless the context ends first.
+// locked runs do under the lock, unless ctx ends first.
 func (t *Takings) locked(ctx context.Context, do func() error) error {
 	select {
-	case <-t.turn:
+	case <-t.lock:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	defer func() { t.turn <- struct{}{} }()
+	defer func() { t.lock <- struct{}{} }()
 	return do()
 }
 
-// Take remembers a VM, and then has its autostart switched off. Whoever wanted that
-// wants it still: Haven itself has switched it off.
-func (t *Takings) Take(ctx context.Context, info haven.VMInfo, told haven.VMStanding, off func() error) (was Taken, err error) {
+// Take records a VM, and then calls off to disable its autostart. A recorded autostart flag stays
+// set, because it was Haven that disabled it in libvirt.
+func (t *Takings) Take(ctx context.Context, info haven.VMInfo, vm haven.VMStanding, off func() error) (was Taken, err error) {
 	err = t.locked(ctx, func() error {
 		old, known := t.all[info.ID]
-		was = Taken{Name: info.Name, Autostart: info.Autostart || told.Autostart || old.Autostart, Here: told.Here, Boot: t.boot}
-		delete(t.untold, info.ID)
+		was = Taken{Name: info.Name, Autostart: info.Autostart || vm.Autostart || old.Autostart, Here: vm.Here, Boot: t.boot}
+		delete(t.missingSince, info.ID)
 		if !known || old != was {
 			if err := t.save(func(all map[haven.VMID]Taken) { all[info.ID] = was }); err != nil {
 				return err
@@ -145,28 +143,27 @@ func (t *Takings) Take(ctx context.Context, info haven.VMInfo, told haven.VMStan
 	return was, err
 }
 
-// Unprotected lists the VMs that are not protected any more, by what a master told
-// and by those before it. Of a VM that the host's inventory may leave out nothing is
-// told, and nothing follows.
+// Unprotected returns the VMs that have been missing from the instructions for UnprotectedFor. A VM
+// that an incomplete inventory omits is skipped, because the master could not have listed it.
 func (t *Takings) Unprotected(ctx context.Context, w Instructions, inv haven.Inventory) (free map[haven.VMID]Taken, err error) {
 	free = map[haven.VMID]Taken{}
 	err = t.locked(ctx, func() error {
-		if w.At.Sub(t.heard) > UnprotectedFor {
-			clear(t.untold)
+		if w.At.Sub(t.lastHeard) > UnprotectedFor {
+			clear(t.missingSince)
 		}
-		t.heard = w.At
-		for _, told := range w.Protected {
-			delete(t.untold, told.VM)
+		t.lastHeard = w.At
+		for _, vm := range w.Protected {
+			delete(t.missingSince, vm.VM)
 		}
 		for id, was := range t.all {
 			_, listed := inv.Find(id)
-			since, untold := t.untold[id]
+			since, missing := t.missingSince[id]
 			switch {
-			case slices.ContainsFunc(w.Protected, func(told haven.VMStanding) bool { return told.VM == id }):
+			case slices.ContainsFunc(w.Protected, func(vm haven.VMStanding) bool { return vm.VM == id }):
 			case !listed && !inv.Complete:
-				delete(t.untold, id)
-			case !untold:
-				t.untold[id] = w.At
+				delete(t.missingSince, id)
+			case !missing:
+				t.missingSince[id] = w.At
 			case w.At.Sub(since) >= UnprotectedFor:
 				free[id] = was
 			}
@@ -176,22 +173,22 @@ func (t *Takings) Unprotected(ctx context.Context, w Instructions, inv haven.Inv
 	return free, err
 }
 
-// giveBack forgets a VM after its start was given back, unless it was taken over
-// anew meanwhile.
+// giveBack calls on to restore a VM's autostart and drops its record, unless the VM was taken over
+// again in the meantime.
 func (t *Takings) giveBack(ctx context.Context, id haven.VMID, on func() error) error {
 	return t.locked(ctx, func() error {
-		if t.untold[id].IsZero() {
+		if t.missingSince[id].IsZero() {
 			return nil
 		}
 		if err := on(); err != nil {
 			return err
 		}
-		delete(t.untold, id)
+		delete(t.missingSince, id)
 		return t.save(func(all map[haven.VMID]Taken) { delete(all, id) })
 	})
 }
 
-// save changes what is remembered, first on disk.
+// save applies a change on disk first, and then in memory.
 func (t *Takings) save(change func(all map[haven.VMID]Taken)) error {
 	next := maps.Clone(t.all)
 	change(next)

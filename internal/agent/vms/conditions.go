@@ -14,63 +14,64 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// Guests tells what answers in the VMs of this host, and what they do. All methods end
-// with their context, whatever the guest does.
+// Guests probes the guests of this host's VMs. All methods return when their context ends, whatever
+// the guest does.
 type Guests interface {
-	// AskAgent asks a VM's guest agent, and returns nil when it answers.
+	// AskAgent pings a VM's guest agent, and returns nil if it responds.
 	AskAgent(ctx context.Context, id haven.VMID) error
-	// TryPort connects to a TCP port of a VM, and returns nil when that is taken.
+	// TryPort connects to a TCP port of a VM, and returns nil if the connection is accepted.
 	TryPort(ctx context.Context, id haven.VMID, port int) error
-	// Heartbeat says whether a VM's guest agent answers: No is one that is there and
-	// does not. One that is not there is Unknown, as is all that cannot be told.
+	// Heartbeat reports whether a VM's guest agent responds. No means that it is connected but
+	// silent. A missing agent, or any doubt, is Unknown.
 	Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error)
-	// Activity counts what the guest has asked of its disks and sent to its networks.
-	// It grows or not; the number itself means nothing.
+	// Activity returns a counter of the guest's disk requests and network transmissions. Only
+	// changes of the value are meaningful.
 	Activity(ctx context.Context, id haven.VMID) (uint64, error)
 }
 
-// Bounds of finding out whether VMs are ready.
+// Limits of readiness probes.
 const (
-	readyTry     = 3 * time.Second // one question to a guest
-	readyEvery   = time.Second     // from one to the next
-	ReadyAtOnce  = 4               // questions under way
-	maxReadyAsks = 1024            // conditions that are watched
+	probeTimeout  = 3 * time.Second // for one probe
+	probeInterval = time.Second     // between probes of one condition
+	ReadyAtOnce   = 4               // concurrent probes
+	maxConditions = 1024            // conditions that are watched
 )
 
-// Conditions are what the master wants to hear of VMs on this host, because others
-// wait for it.
+// Conditions tracks the readiness conditions that the master asked this host to probe, because
+// other VMs wait for them.
 type Conditions struct {
 	mu     sync.Mutex
 	all    map[peer.ReadyWish]*condition
-	tries  int           // under way
-	wanted chan struct{} // holds a token when there may be something to try
+	probes int           // in flight
+	wanted chan struct{} // signals that a probe may be due
 }
 
 type condition struct {
-	met   time.Time // since when; zero: it is not met, or not known to be
+	met   time.Time // since when it is met; zero if it is not, or unknown
 	tried time.Time
 	busy  bool
 }
 
+// NewConditions returns an empty set of conditions.
 func NewConditions() *Conditions {
 	return &Conditions{all: map[peer.ReadyWish]*condition{}, wanted: make(chan struct{}, 1)}
 }
 
-// Want replaces what is wanted, and keeps what is known of it.
+// Want replaces the set of conditions, and keeps the results of those that remain.
 func (c *Conditions) Want(list []peer.ReadyWish) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.all, func(w peer.ReadyWish, _ *condition) bool { return !slices.Contains(list, w) })
-	for _, w := range list[:min(len(list), maxReadyAsks)] {
+	for _, w := range list[:min(len(list), maxConditions)] {
 		if c.all[w] == nil {
 			c.all[w] = &condition{}
 		}
 	}
-	c.rouse()
+	c.wake()
 }
 
-// rouse has the loop turn once more if anything is wanted. The caller holds the lock.
-func (c *Conditions) rouse() {
+// wake schedules another pass of the loop if there are any conditions. The caller holds the lock.
+func (c *Conditions) wake() {
 	if len(c.all) == 0 {
 		return
 	}
@@ -80,12 +81,12 @@ func (c *Conditions) rouse() {
 	}
 }
 
-// due takes the conditions to be tried now, those first that were tried longest ago.
-// Of one VM one is tried at a time.
+// due claims the conditions to probe now, least recently probed first. Each VM has at most one
+// probe in flight.
 func (c *Conditions) due(now time.Time, running func(haven.VMID) time.Time) (due []peer.ReadyWish) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.rouse()
+	c.wake()
 	busy := map[haven.VMID]bool{}
 	for w, is := range c.all {
 		busy[w.VM] = busy[w.VM] || is.busy
@@ -93,26 +94,26 @@ func (c *Conditions) due(now time.Time, running func(haven.VMID) time.Time) (due
 	order := slices.SortedFunc(maps.Keys(c.all), func(a, b peer.ReadyWish) int { return c.all[a].tried.Compare(c.all[b].tried) })
 	for _, w := range order {
 		is := c.all[w]
-		if c.tries >= ReadyAtOnce {
+		if c.probes >= ReadyAtOnce {
 			break
 		}
-		if w.Ready == haven.ReadyRunning || busy[w.VM] || now.Sub(is.tried) < readyEvery || running(w.VM).IsZero() {
+		if w.Ready == haven.ReadyRunning || busy[w.VM] || now.Sub(is.tried) < probeInterval || running(w.VM).IsZero() {
 			continue
 		}
 		is.busy, is.tried, busy[w.VM] = true, now, true
-		c.tries++
+		c.probes++
 		due = append(due, w)
 	}
 	return due
 }
 
-// end takes in how a try ended, and says whether that is news.
+// end records the result of a probe, and reports whether the condition changed.
 func (c *Conditions) end(w peer.ReadyWish, met bool, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.tries--
+	c.probes--
 	is := c.all[w]
-	if is == nil { // Nobody wants to know any more.
+	if is == nil { // The condition was dropped meanwhile.
 		return false
 	}
 	is.busy = false
@@ -126,8 +127,7 @@ func (c *Conditions) end(w peer.ReadyWish, met bool, now time.Time) bool {
 	return met != was
 }
 
-// Report lists the conditions that are met. What a VM met before it was started anew
-// is lost.
+// Report returns the conditions that are met. Results from before a VM's latest start do not count.
 func (c *Conditions) Report(now time.Time, running func(haven.VMID) time.Time) []peer.VMReady {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,13 +145,12 @@ func (c *Conditions) Report(now time.Time, running func(haven.VMID) time.Time) [
 	return all
 }
 
-// RunConditions tries the conditions that others wait for. A guest that hangs holds up
-// nobody but itself (P8).
+// RunConditions probes the conditions until ctx ends. A hung guest delays only its own probes (P8).
 func (hl *Health) RunConditions(ctx context.Context) {
-	tick := time.NewTicker(readyEvery / 4)
+	tick := time.NewTicker(probeInterval / 4)
 	defer tick.Stop()
 	for {
-		select { // As a rule nobody waits for anything, and then this does not wake.
+		select { // Usually there are no conditions, and the loop sleeps here.
 		case <-ctx.Done():
 			return
 		case <-hl.Conditions.wanted:
@@ -163,7 +162,7 @@ func (hl *Health) RunConditions(ctx context.Context) {
 		}
 		for _, w := range hl.Conditions.due(time.Now(), hl.d.Inventory.RunningSince) {
 			hl.d.Tasks.Go(func() {
-				err := hl.tryCondition(ctx, w)
+				err := hl.probe(ctx, w)
 				if hl.Conditions.end(w, err == nil, time.Now()) {
 					hl.d.Log.Info("a VM that others wait for changed", "vm", w.VM, "condition", w.Ready, "met", err == nil, "error", err)
 					hl.d.ReportSoon()
@@ -173,8 +172,8 @@ func (hl *Health) RunConditions(ctx context.Context) {
 	}
 }
 
-func (hl *Health) tryCondition(ctx context.Context, w peer.ReadyWish) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTry)
+func (hl *Health) probe(ctx context.Context, w peer.ReadyWish) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	kind, port, err := w.Ready.Parse()
 	switch {

@@ -16,23 +16,23 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Instructions is what a master wants of this host's definitions.
+// Instructions are the master's instructions for the definitions on this host.
 type Instructions struct {
 	At        time.Time
 	Protected []haven.VMStanding
 	setAside  []haven.VMID
 }
 
-// KeepTimeout bounds one change of a definition's standing, and keepFor how long
-// what the master wanted counts: the next report brings it anew.
+// Limits of changes to definitions.
 const (
+	// KeepTimeout bounds one change to a definition.
 	KeepTimeout = 5 * time.Second
-	keepFor     = 2 * time.Second
+	// instructionsTTL is how long instructions stay valid. The next report brings new ones.
+	instructionsTTL = 2 * time.Second
 )
 
-// Run carries out what masters want of this host's definitions. It is not
-// done between two reports: a VM manager that hangs must not make the host look
-// silent (P8).
+// Run applies the master's instructions until ctx ends. It is separate from the report loop, so
+// that a hung libvirt does not make the host look silent (P8).
 func (df *Definitions) Run(ctx context.Context) {
 	for {
 		select {
@@ -40,7 +40,7 @@ func (df *Definitions) Run(ctx context.Context) {
 			return
 		case w := <-df.instructions:
 			if df.d.Hypervisor != nil {
-				df.keepStarts(ctx, w)
+				df.disableAutostarts(ctx, w)
 				df.GiveBack(ctx, w)
 				df.setAside(ctx, w)
 			}
@@ -48,8 +48,8 @@ func (df *Definitions) Run(ctx context.Context) {
 	}
 }
 
-// ServeTakeOver takes the start of a VM over from the VM manager. What it was is on disk
-// before it is changed. Only who leads may ask.
+// ServeTakeOver disables a VM's autostart in libvirt, after saving the previous setting on disk.
+// Only the master may ask.
 func (df *Definitions) ServeTakeOver(ctx context.Context, from haven.HostID, q peer.TakeOverRequest) (peer.TakeOverAnswer, error) {
 	var ans peer.TakeOverAnswer
 	if df.d.Hypervisor == nil {
@@ -70,13 +70,13 @@ func (df *Definitions) ServeTakeOver(ctx context.Context, from haven.HostID, q p
 	if err := df.refuseManaged(q.VM); err != nil {
 		return ans, err
 	}
-	was, err := df.takeStart(ctx, info, haven.VMStanding{VM: q.VM, Here: true})
+	was, err := df.takeAutostart(ctx, info, haven.VMStanding{VM: q.VM, Here: true})
 	return peer.TakeOverAnswer{Autostart: was.Autostart}, err
 }
 
-// takeStart remembers a VM whose start is Haven's, and switches its autostart off.
-func (df *Definitions) takeStart(ctx context.Context, info haven.VMInfo, told haven.VMStanding) (Taken, error) {
-	was, err := df.Taken.Take(ctx, info, told, func() error {
+// takeAutostart records that Haven starts a VM, and disables its autostart.
+func (df *Definitions) takeAutostart(ctx context.Context, info haven.VMInfo, vm haven.VMStanding) (Taken, error) {
+	was, err := df.Taken.Take(ctx, info, vm, func() error {
 		err := df.d.Hypervisor.SetAutostart(ctx, info.ID, false)
 		if err == nil {
 			df.d.Log.Info("autostart was switched off, Haven starts this VM now", "vm", info.Name)
@@ -89,49 +89,50 @@ func (df *Definitions) takeStart(ctx context.Context, info haven.VMInfo, told ha
 	return was, nil
 }
 
-// keepStarts takes the start of protected VMs out of the VM manager's hands, again
-// and again: a user may have put it back.
-func (df *Definitions) keepStarts(ctx context.Context, w Instructions) {
+// disableAutostarts disables the autostart of all protected VMs. It runs on every instruction,
+// because a user may have enabled it again.
+func (df *Definitions) disableAutostarts(ctx context.Context, w Instructions) {
 	inv, _, _, _ := df.d.Inventory.Get()
-	for _, told := range w.Protected {
-		info, ok := inv.Find(told.VM)
-		if !ok || time.Since(w.At) > keepFor {
+	for _, vm := range w.Protected {
+		info, ok := inv.Find(vm.VM)
+		if !ok || time.Since(w.At) > instructionsTTL {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
-		_, err := df.takeStart(ctx, info, told)
+		_, err := df.takeAutostart(ctx, info, vm)
 		if err != nil {
-			df.d.Throttle.Warn(ctx, df.d.Log, "take-over/"+string(told.VM), "autostart of a protected VM could not be switched off", "vm", info.Name, "error", err)
+			df.d.Throttle.Warn(ctx, df.d.Log, "take-over/"+string(vm.VM),
+				"autostart of a protected VM could not be switched off", "vm", info.Name, "error", err)
 		}
-		if told.Define && !info.Persistent {
+		if vm.Define && !info.Persistent {
 			df.define(ctx, info)
 		}
 		cancel()
 	}
 }
 
-// define makes a definition of a VM that arrived without one.
+// define makes a transient VM that migrated here persistent.
 func (df *Definitions) define(ctx context.Context, info haven.VMInfo) {
 	if err := df.d.Hypervisor.Keep(ctx, info.ID); err != nil {
-		df.d.Throttle.Warn(ctx, df.d.Log, "define/"+string(info.ID), "VM arrived without its definition, and none could be made here: it stays defined where it came from", "vm", info.Name, "error", err)
+		df.d.Throttle.Warn(ctx, df.d.Log, "define/"+string(info.ID),
+			"VM arrived without its definition, and none could be made here: it stays defined where it came from", "vm", info.Name, "error", err)
 		return
 	}
 	df.d.Log.Info("VM arrived without its definition, and was defined here", "vm", info.Name, "uuid", info.ID)
 }
 
-// GiveBack lets the VM manager start VMs again that are not protected any more, as
-// it was before.
+// GiveBack restores the autostart of VMs that are no longer protected.
 func (df *Definitions) GiveBack(ctx context.Context, w Instructions) {
 	inv, _, _, _ := df.d.Inventory.Get()
 	asking, cancel := context.WithTimeout(ctx, KeepTimeout)
 	free, err := df.Taken.Unprotected(asking, w, inv)
 	cancel()
 	if err != nil {
-		return // what it waits for is told of when it is done
+		return // The lock's holder is stuck on the disk, and reports its own error.
 	}
 	for id, was := range free {
 		info, listed := inv.Find(id)
-		if time.Since(w.At) > keepFor {
+		if time.Since(w.At) > instructionsTTL {
 			return
 		}
 		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
@@ -151,20 +152,21 @@ func (df *Definitions) GiveBack(ctx context.Context, w Instructions) {
 		})
 		cancel()
 		if err != nil {
-			df.d.Throttle.Warn(ctx, df.d.Log, "give-back/"+string(id), "autostart of a VM that is not protected any more could not be given back", "vm", was.Name, "error", err)
+			df.d.Throttle.Warn(ctx, df.d.Log, "give-back/"+string(id),
+				"autostart of a VM that is not protected any more could not be given back", "vm", was.Name, "error", err)
 		}
 	}
 }
 
-// AsideDir keeps definitions that were taken off this host.
+// AsideDir returns the directory that keeps the definitions removed from this host.
 func AsideDir(cfg *config.Config) string { return filepath.Join(cfg.DataDir, "set-aside") }
 
-// setAside takes stale definitions of VMs that run elsewhere off this host.
+// setAside removes stale definitions of VMs that run elsewhere.
 func (df *Definitions) setAside(ctx context.Context, w Instructions) {
 	for _, id := range w.setAside {
 		inv, _, _, _ := df.d.Inventory.Get()
 		info, listed := inv.Find(id)
-		if !listed || info.Manager != "" || inv.Has(id) != haven.No || df.ordered(id) || time.Since(w.At) > keepFor {
+		if !listed || info.Manager != "" || inv.Has(id) != haven.No || df.orderPending(id) || time.Since(w.At) > instructionsTTL {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
@@ -174,13 +176,14 @@ func (df *Definitions) setAside(ctx context.Context, w Instructions) {
 			df.d.Throttle.Warn(ctx, df.d.Log, "set-aside/"+string(id), "stale definition could not be set aside", "vm", id, "error", err)
 			continue
 		}
-		df.d.Log.Info("stale definition of a VM that runs elsewhere was set aside", "vm", info.Name, "uuid", id, "kept_in", AsideDir(df.d.Config))
+		df.d.Log.Info("stale definition of a VM that runs elsewhere was set aside",
+			"vm", info.Name, "uuid", id, "kept_in", AsideDir(df.d.Config))
 	}
 }
 
-// ordered says whether an order for the VM is at work here.
-func (df *Definitions) ordered(id haven.VMID) bool {
-	all, _ := df.orders.Reports()
+// orderPending reports whether this host has an unfinished order for the VM.
+func (df *Definitions) orderPending(id haven.VMID) bool {
+	all, _ := df.d.Executor.Reports()
 	for _, r := range all {
 		if r.VM == id && !r.Status.Final() {
 			return true
@@ -204,22 +207,22 @@ func (df *Definitions) Follow(protected []haven.VMStanding, setAside []haven.VMI
 // protectedVMs returns the VMs that the master last reported as protected here, or nil if it has not yet.
 func (df *Definitions) protectedVMs() *[]haven.VMStanding { return df.Protects.Load() }
 
-// ProtectedHere says which VMs the master told last to be protected.
+// ProtectedHere returns a function that reports whether a VM is in the master's latest list of
+// protected VMs.
 func (df *Definitions) ProtectedHere() func(haven.VMID) bool {
-	told := df.protectedVMs()
+	protected := df.protectedVMs()
 	return func(id haven.VMID) bool {
-		return told != nil && slices.ContainsFunc(*told, func(s haven.VMStanding) bool { return s.VM == id })
+		return protected != nil && slices.ContainsFunc(*protected, func(s haven.VMStanding) bool { return s.VM == id })
 	}
 }
 
-// Keeper changes the standing of definitions on this host.
+// Keeper changes VM definitions on this host.
 type Keeper interface {
-	// SetAutostart says whether the VM manager starts the VM by itself.
+	// SetAutostart sets whether libvirt starts the VM at boot.
 	SetAutostart(ctx context.Context, id haven.VMID, on bool) error
-	// Keep makes a definition of an active VM that has none, as it is now.
+	// Keep makes a transient VM persistent, with its current configuration.
 	Keep(ctx context.Context, id haven.VMID) error
-	// SetAside takes the definition of a VM that moved away off this host. It
-	// must fail when the VM is active.
+	// SetAside removes the definition of a VM that moved away. It must fail if the VM is active.
 	SetAside(ctx context.Context, id haven.VMID) error
 }
 
@@ -245,17 +248,17 @@ func (df *Definitions) withoutManaged(protected []haven.VMStanding) []haven.VMSt
 	})
 }
 
-// standings is how the protected VMs on this host stand, as the master told last. Of
-// VMs that it did not tell of, an agent with a ledger knows from there.
-func (df *Definitions) standings(inv haven.Inventory) map[haven.VMID]haven.VMStanding {
+// statuses returns the status of the protected VMs on this host. The master's latest instructions
+// take precedence over the local copy of the ledger, if there is one.
+func (df *Definitions) statuses(inv haven.Inventory) map[haven.VMID]haven.VMStanding {
 	all := map[haven.VMID]haven.VMStanding{}
 	df.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range recovery.Instruct(s, df.d.Host, inv, df.d.Evidence.InventoryOf).Protected {
 			all[vm.VM] = vm
 		}
 	})
-	if told := df.protectedVMs(); told != nil {
-		for _, vm := range *told {
+	if protected := df.protectedVMs(); protected != nil {
+		for _, vm := range *protected {
 			all[vm.VM] = vm
 		}
 	}

@@ -16,10 +16,11 @@ import (
 // Firmware reads the UEFI variables and TPM state of this host's VMs.
 type Firmware interface {
 	firmwaresync.Store
-	// Locate returns where the VM of a definition has them on this host.
+	// Locate returns where this host keeps the firmware state of the VM that xml defines.
 	Locate(ctx context.Context, xml []byte) (firmware.Location, error)
 }
 
+// FirmwareKeys returns the keys that encrypt firmware state: those of the gossip keyring.
 func (od *Orders) FirmwareKeys() (keys firmware.Keys) {
 	for _, k := range od.d.Consensus.Gossip.Ring() {
 		keys = append(keys, k)

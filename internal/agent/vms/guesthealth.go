@@ -11,47 +11,47 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Bounds of looking after guests.
+// Limits of guest health checks.
 const (
-	pulseTry    = 8 * time.Second // one look; libvirtd is told to wait 5 s for an agent
-	pulseLooks  = 6               // at each guest, in the time for which it must be silent
-	pulseMisses = 3               // an agent was silent that often, or it does not count
-	// pulseGap is how far apart two looks may be, or more when the silence is longer.
-	// Each guest that hangs holds up the others by seconds.
-	pulseGap = time.Minute
+	checkTimeout     = 8 * time.Second // for one check; libvirtd waits 5 s for the guest agent
+	checksPerSilence = 6               // checks of each guest in one silence period
+	minMisses        = 3               // consecutive misses before a guest agent counts as silent
+	// maxCheckGap is the longest gap between two checks that keeps the history valid, unless the
+	// silence period is longer. Each hung guest delays the other checks by seconds.
+	maxCheckGap = time.Minute
 )
 
-// GuestState is what is known of one guest.
+// GuestState is the history of one guest's health checks.
 type GuestState struct {
-	Since    time.Time // the VM runs
-	looked   time.Time // when the latest look began
-	heard    time.Time // when it ended
-	answered bool      // the guest agent has, since then
-	misses   int       // looks without a break to which it was there and silent
-	silent   time.Time // since the first of them
-	activity uint64
-	still    time.Time // since when it has not grown; zero: it has, or nobody can tell
+	Since       time.Time // when the VM started
+	checkBegan  time.Time // when the latest check began
+	checkEnded  time.Time // when it ended
+	answered    bool      // the guest agent has responded since the VM started
+	misses      int       // consecutive checks in which it was connected but silent
+	silentSince time.Time // when the first of those ended
+	activity    uint64
+	idleSince   time.Time // since when activity is unchanged; zero if unknown
 }
 
-// Look is what one look at a guest showed.
+// Look is the result of one health check.
 type Look struct {
 	Answers  haven.Tri
 	Activity uint64
-	Known    bool // activity could be read
+	Known    bool // Activity is valid
 }
 
-// Take takes in a look. What cannot be told is no silence, and what nobody looked at
-// for long was not silent (P5).
+// Take records a check. Neither an unknown result nor a long gap between checks counts as silence
+// (P5).
 func (p *GuestState) Take(l Look, at time.Time, silence time.Duration) {
-	if at.Sub(p.heard) > max(silence, pulseGap) {
-		p.misses, p.still = 0, time.Time{}
+	if at.Sub(p.checkEnded) > max(silence, maxCheckGap) {
+		p.misses, p.idleSince = 0, time.Time{}
 	}
-	p.heard = at
+	p.checkEnded = at
 	switch {
 	case !l.Known:
-		p.still = time.Time{}
-	case p.still.IsZero() || l.Activity != p.activity:
-		p.still, p.activity = at, l.Activity
+		p.idleSince = time.Time{}
+	case p.idleSince.IsZero() || l.Activity != p.activity:
+		p.idleSince, p.activity = at, l.Activity
 	}
 	switch {
 	case l.Answers == haven.Yes:
@@ -60,20 +60,20 @@ func (p *GuestState) Take(l Look, at time.Time, silence time.Duration) {
 		p.misses = 0
 	default:
 		if p.misses == 0 {
-			p.silent = at
+			p.silentSince = at
 		}
 		p.misses++
 	}
 }
 
-// Hangs says whether the guest does: its agent answered and went silent, and for
-// twice that time nothing was asked of its disks and networks (P4).
+// Hangs reports whether the guest is hung: its agent responded once and has been silent for the
+// silence period, and it had no disk or network activity for twice that time (P4).
 func (p *GuestState) Hangs(now time.Time, silence time.Duration) bool {
-	return p.misses >= pulseMisses && !p.still.IsZero() && now.Sub(p.heard) <= max(silence, pulseGap) &&
-		p.heard.Sub(p.silent) >= silence && p.heard.Sub(p.still) >= 2*silence && p.heard.Sub(p.Since) >= 2*silence
+	return p.misses >= minMisses && !p.idleSince.IsZero() && now.Sub(p.checkEnded) <= max(silence, maxCheckGap) &&
+		p.checkEnded.Sub(p.silentSince) >= silence && p.checkEnded.Sub(p.idleSince) >= 2*silence && p.checkEnded.Sub(p.Since) >= 2*silence
 }
 
-// GuestChecks are those of the guests that this host looks after.
+// GuestChecks tracks the health of the guests that this host monitors.
 type GuestChecks struct {
 	silence time.Duration
 
@@ -81,12 +81,13 @@ type GuestChecks struct {
 	all map[haven.VMID]*GuestState
 }
 
+// NewGuestChecks returns a tracker with the given silence period; see GuestState.Hangs.
 func NewGuestChecks(silence time.Duration) *GuestChecks {
 	return &GuestChecks{silence: silence, all: map[haven.VMID]*GuestState{}}
 }
 
-// due lists the guests to be looked at now, those first that were longest ago. What
-// was known of a VM before it was started anew is lost.
+// due returns the guests to check now, least recently checked first. It resets the history of VMs
+// that were restarted.
 func (p *GuestChecks) due(now time.Time, wanted []haven.VMID, running func(haven.VMID) time.Time) (due []haven.VMID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,19 +99,19 @@ func (p *GuestChecks) due(now time.Time, wanted []haven.VMID, running func(haven
 	}
 	maps.DeleteFunc(p.all, func(id haven.VMID, is *GuestState) bool { return is.Since.IsZero() || !slices.Contains(wanted, id) })
 	for id, is := range p.all {
-		if now.Sub(is.looked) >= p.silence/pulseLooks {
+		if now.Sub(is.checkBegan) >= p.silence/checksPerSilence {
 			due = append(due, id)
 		}
 	}
 	slices.SortFunc(due, func(a, b haven.VMID) int {
-		return cmp.Or(p.all[a].looked.Compare(p.all[b].looked), cmp.Compare(a, b))
+		return cmp.Or(p.all[a].checkBegan.Compare(p.all[b].checkBegan), cmp.Compare(a, b))
 	})
 	return due
 }
 
-// take takes in a look at a guest, unless it was forgotten since. It says whether its
-// agent answered for the first time.
-func (p *GuestChecks) take(id haven.VMID, l Look, begun, ended time.Time) (first bool) {
+// record stores the result of a check, unless the guest was forgotten meanwhile. It reports whether
+// the guest agent responded for the first time.
+func (p *GuestChecks) record(id haven.VMID, l Look, begun, ended time.Time) (first bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	is := p.all[id]
@@ -118,12 +119,12 @@ func (p *GuestChecks) take(id haven.VMID, l Look, begun, ended time.Time) (first
 		return false
 	}
 	first = !is.answered && l.Answers == haven.Yes
-	is.looked = begun
+	is.checkBegan = begun
 	is.Take(l, ended, p.silence)
 	return first
 }
 
-// Hung lists the VMs that still run since they were looked at, and whose guests hang.
+// Hung returns the VMs whose guests are hung, except those restarted since their last check.
 func (p *GuestChecks) Hung(now time.Time, running func(haven.VMID) time.Time) (all []haven.VMID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -136,20 +137,21 @@ func (p *GuestChecks) Hung(now time.Time, running func(haven.VMID) time.Time) (a
 	return all
 }
 
-// Forget makes a guest prove anew that it has an agent, as after a reset.
+// Forget drops a guest's history, as after a reset. Its agent must respond again before it can
+// count as hung.
 func (p *GuestChecks) Forget(id haven.VMID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.all, id)
 }
 
-// guestHangs says whether this host takes a VM's guest for hung now.
+// guestHangs reports whether a VM's guest counts as hung now.
 func (hl *Health) guestHangs(id haven.VMID) bool {
 	return slices.Contains(hl.Guests.Hung(time.Now(), hl.d.Inventory.RunningSince), id)
 }
 
-// RunGuestChecks looks after the guests for which the master asks. One is asked at a time:
-// a hung one keeps a connection to the VM manager for seconds (P8).
+// RunGuestChecks checks the guests that the master names, until ctx ends. It checks one at a time,
+// because a hung guest occupies a libvirt connection for seconds (P8).
 func (hl *Health) RunGuestChecks(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -159,13 +161,13 @@ func (hl *Health) RunGuestChecks(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		for _, id := range hl.Guests.due(time.Now(), hl.lookedAfter(), hl.d.Inventory.RunningSince) {
+		for _, id := range hl.Guests.due(time.Now(), hl.monitoredVMs(), hl.d.Inventory.RunningSince) {
 			before, begun := hl.guestHangs(id), time.Now()
-			l, err := hl.lookAt(ctx, id)
+			l, err := hl.checkGuest(ctx, id)
 			if ctx.Err() != nil {
 				return
 			}
-			if hl.Guests.take(id, l, begun, time.Now()) {
+			if hl.Guests.record(id, l, begun, time.Now()) {
 				hl.d.Log.Info("a guest agent answers: should its guest hang, that will be seen", "vm", id)
 			}
 			if hangs := hl.guestHangs(id); hangs != before {
@@ -176,10 +178,10 @@ func (hl *Health) RunGuestChecks(ctx context.Context) {
 	}
 }
 
-// lookedAfter are the VMs of this host whose policies say what to do when they hang.
-func (hl *Health) lookedAfter() (all []haven.VMID) {
-	if told := hl.definitions.protectedVMs(); told != nil {
-		for _, vm := range *told {
+// monitoredVMs returns this host's VMs whose policy has an action for a hung guest.
+func (hl *Health) monitoredVMs() (all []haven.VMID) {
+	if protected := hl.definitions.protectedVMs(); protected != nil {
+		for _, vm := range *protected {
 			if vm.Here && vm.Heartbeat {
 				all = append(all, vm.VM)
 			}
@@ -188,8 +190,8 @@ func (hl *Health) lookedAfter() (all []haven.VMID) {
 	return all
 }
 
-func (hl *Health) lookAt(ctx context.Context, id haven.VMID) (l Look, err error) {
-	ctx, cancel := context.WithTimeout(ctx, pulseTry)
+func (hl *Health) checkGuest(ctx context.Context, id haven.VMID) (l Look, err error) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	if l.Activity, err = hl.d.Guests.Activity(ctx, id); err != nil {
 		return l, err

@@ -14,39 +14,39 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// Mover moves running VMs between this host's VM manager and others.
+// Mover live-migrates VMs between this host's libvirt and that of other hosts.
 type Mover interface {
-	// Migrate brings a running VM to the VM manager of another host, live, over
-	// connections that dial opens to it. It tells of its progress and returns when it is
-	// over. After success the VM is gone from here, and waits there, paused. When
-	// its context ends the migration is called back.
+	// Migrate live-migrates a VM over connections that dial opens to the target's libvirt. It
+	// reports progress, and blocks until the migration ends. On success the VM is gone from this
+	// host and paused on the target. The migration is aborted when ctx ends.
 	Migrate(ctx context.Context, id haven.VMID, to haven.HostID, dial func(context.Context) (net.Conn, error), progress func(percent int)) error
-	// Receive connects to this host's VM manager for a VM that comes in.
+	// Receive connects to this host's libvirt for an incoming migration.
 	Receive(ctx context.Context) (net.Conn, error)
-	// Resume lets a paused VM run, and Discard ends one that does not run.
+	// Resume resumes a paused VM. Discard destroys a VM that is not running.
 	Resume(ctx context.Context, id haven.VMID) error
 	Discard(ctx context.Context, id haven.VMID) error
 }
 
-// Bounds of migrations on one host.
+// Limits of migrations on one host.
 const (
-	moveQueue     = 16 // that were asked for and have not begun
+	maxQueuedMigrations = 16 // migrations that wait to begin
+	// FinishTimeout bounds resuming or discarding a VM on the target.
 	FinishTimeout = 10 * time.Second
-	// keepMoves is for how long it is remembered how a migration ended.
-	keepMoves = time.Hour
+	// keepResults is how long the result of a migration is remembered.
+	keepResults = time.Hour
 )
 
-// Moves are the migrations that this agent carries out as their source.
+// Moves tracks the migrations of which this host is the source.
 type Moves struct {
 	asked chan *Leaving
 
 	mu  sync.Mutex
 	all map[haven.VMID]*Leaving
-	// down is until when guests may be on their way down because they were asked.
-	down map[haven.VMID]time.Time
+	// shuttingDown is until when each guest may still be acting on a shutdown request.
+	shuttingDown map[haven.VMID]time.Time
 }
 
-// Leaving is one migration at its source.
+// Leaving is one outgoing migration.
 type Leaving struct {
 	Q      peer.MigrateRequest
 	Report haven.MigrationReport
@@ -54,14 +54,15 @@ type Leaving struct {
 	Cancel context.CancelCauseFunc
 }
 
+// NewMoves returns an empty tracker.
 func NewMoves() *Moves {
 	return &Moves{
-		asked: make(chan *Leaving, moveQueue), all: map[haven.VMID]*Leaving{}, down: map[haven.VMID]time.Time{},
+		asked: make(chan *Leaving, maxQueuedMigrations), all: map[haven.VMID]*Leaving{}, shuttingDown: map[haven.VMID]time.Time{},
 	}
 }
 
-// Find returns how a migration stands that was asked for before, and gives it up when
-// the master wants that.
+// Find returns the status of a migration that was requested before, and cancels it if q says so.
+// While an earlier migration of the VM is in progress, it reports that q has to wait.
 func (m *Moves) Find(q peer.MigrateRequest) (haven.MigrationReport, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -80,12 +81,12 @@ func (m *Moves) Find(q peer.MigrateRequest) (haven.MigrationReport, bool) {
 	return haven.MigrationReport{}, false
 }
 
-// Add takes a migration in.
+// Add queues a migration. It returns false if the queue is full.
 func (m *Moves) Add(l *Leaving) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id, old := range m.all {
-		if !old.Over.IsZero() && time.Since(old.Over) > keepMoves {
+		if !old.Over.IsZero() && time.Since(old.Over) > keepResults {
 			delete(m.all, id)
 		}
 	}
@@ -104,8 +105,7 @@ func (m *Moves) change(l *Leaving, change func(*Leaving)) {
 	change(l)
 }
 
-// RunSource carries out migrations away from this host, each in a goroutine of its own
-// that ends with the agent.
+// RunSource runs outgoing migrations until ctx ends, each in its own goroutine.
 func (mg *Migrations) RunSource(ctx context.Context) {
 	for {
 		select {
@@ -117,9 +117,9 @@ func (mg *Migrations) RunSource(ctx context.Context) {
 	}
 }
 
-// fromMaster checks that who speaks is the master that this agent knows, about the
-// boot that it is in.
-func (mg *Migrations) fromMaster(from haven.HostID, boot haven.BootID, term haven.Term) error {
+// checkRequest returns an error unless a request comes from the master that this agent knows, if
+// any, and is for the current boot and a current term.
+func (mg *Migrations) checkRequest(from haven.HostID, boot haven.BootID, term haven.Term) error {
 	switch master, known := mg.d.Consensus.Master(); {
 	case mg.d.Mover == nil || mg.d.Hypervisor == nil:
 		return api.Refused("this host cannot move VMs")
@@ -131,9 +131,9 @@ func (mg *Migrations) fromMaster(from haven.HostID, boot haven.BootID, term have
 	return mg.d.Executor.See(term)
 }
 
-// ServeMigrate carries out a migration for the master, or says how it stands.
+// ServeMigrate begins a migration for the master, or returns its status.
 func (mg *Migrations) ServeMigrate(_ context.Context, from haven.HostID, q peer.MigrateRequest) (haven.MigrationReport, error) {
-	if err := mg.fromMaster(from, q.Boot, q.Term); err != nil {
+	if err := mg.checkRequest(from, q.Boot, q.Term); err != nil {
 		return haven.MigrationReport{}, err
 	}
 	if r, known := mg.moves.Find(q); known {
@@ -146,7 +146,7 @@ func (mg *Migrations) ServeMigrate(_ context.Context, from haven.HostID, q peer.
 	case q.Cancel != "":
 		return report, nil
 	case info.State == haven.VMMigrating || !inv.Complete:
-		// An earlier life of this agent began it, or somebody by hand.
+		// An earlier run of this agent or an operator began it.
 		report.State, report.Detail = haven.MigrationWaits, "it is in a migration that this agent did not begin"
 		return report, nil
 	case info.Manager != "":
@@ -164,34 +164,35 @@ func (mg *Migrations) ServeMigrate(_ context.Context, from haven.HostID, q peer.
 	return report, nil
 }
 
-// ErrNotStanding is returned by whoever is asked to move a VM that the master does
-// not want moved any more.
+// ErrNotStanding means that the master no longer wants a migration.
 var ErrNotStanding = errors.New("the master says that the migration does not stand")
 
-// migrate carries out one migration.
+// migrate runs one outgoing migration.
 func (mg *Migrations) migrate(ctx context.Context, l *Leaving) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	ctx, timeout := context.WithTimeoutCause(ctx, mg.d.Config.Migration.Timeout, fmt.Errorf("it took longer than migration.timeout, %s", mg.d.Config.Migration.Timeout))
+	ctx, timeout := context.WithTimeoutCause(ctx, mg.d.Config.Migration.Timeout,
+		fmt.Errorf("it took longer than migration.timeout, %s", mg.d.Config.Migration.Timeout))
 	defer timeout()
 	mg.moves.change(l, func(l *Leaving) { l.Cancel = cancel })
 	q := l.Q
-	// Right before it begins: whoever asked may have been superseded since.
-	err := mg.moveStands(ctx, q.VM, q.N, "")
+	// Confirm at the last moment: the master that asked may have been replaced.
+	err := mg.confirm(ctx, q.VM, q.N, "")
 	if err == nil {
 		mg.d.Log.Info("a VM begins to move", "vm", q.VM, "to", q.To, "migration", q.N)
 		mg.moves.change(l, func(l *Leaving) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
-		err = mg.d.Mover.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) }, func(percent int) {
-			mg.moves.change(l, func(l *Leaving) { l.Report.Percent = percent })
-		})
+		err = mg.d.Mover.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) },
+			func(percent int) {
+				mg.moves.change(l, func(l *Leaving) { l.Report.Percent = percent })
+			})
 	}
 	if err != nil && ctx.Err() != nil {
 		err = errors.Join(context.Cause(ctx), err)
 	}
 	if err == nil {
-		mg.land(context.WithoutCancel(ctx), q)
+		mg.resumeOnTarget(context.WithoutCancel(ctx), q)
 	}
-	mg.d.Inventory.Refresh(context.WithoutCancel(ctx)) // what is told next is what is so now
+	mg.d.Inventory.Refresh(context.WithoutCancel(ctx)) // so that the next report is current
 	mg.moves.change(l, func(l *Leaving) {
 		l.Over, l.Report.State, l.Report.Arrived = time.Now(), haven.MigrationOver, err == nil
 		if err != nil {
@@ -201,9 +202,9 @@ func (mg *Migrations) migrate(ctx context.Context, l *Leaving) {
 	mg.d.Log.Info("a migration is over", "vm", q.VM, "to", q.To, "migration", q.N, "error", err)
 }
 
-// land tells the target that it may let the VM run, which is gone from here. When that
-// is lost, the master sees that the VM waits, and says the same.
-func (mg *Migrations) land(ctx context.Context, q peer.MigrateRequest) {
+// resumeOnTarget asks the target to resume the migrated VM. If the request is lost, the master sees
+// the paused VM and sends its own.
+func (mg *Migrations) resumeOnTarget(ctx context.Context, q peer.MigrateRequest) {
 	ctx, cancel := context.WithTimeout(ctx, FinishTimeout)
 	defer cancel()
 	_, err := mg.d.Peers.FinishMigration.Call(ctx, q.To, peer.LandRequest{VM: q.VM, N: q.N})
@@ -212,7 +213,7 @@ func (mg *Migrations) land(ctx context.Context, q peer.MigrateRequest) {
 	}
 }
 
-// ServeFinishMigration lets a VM run that arrived here, or ends a copy that is not the VM.
+// ServeFinishMigration resumes a VM that migrated here, or destroys a leftover copy.
 func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostID, q peer.LandRequest) (bool, error) {
 	if mg.d.Mover == nil {
 		return false, api.Refused("this host cannot move VMs")
@@ -221,16 +222,16 @@ func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostI
 	defer cancel()
 	defer mg.d.Inventory.Refresh(context.WithoutCancel(ctx))
 	if q.Term.IsZero() {
-		// The source has just given it away. Only who brought it here may say so.
+		// A request without a term comes from the source, which may resume only what it sent.
 		if q.Discard || !mg.arrivals.from(q.VM, q.N, from) {
 			return false, api.Refused("VM %s did not come from %s by migration %d", q.VM, from, q.N)
 		}
 		return true, mg.d.Mover.Resume(ctx, q.VM)
 	}
-	if err := mg.fromMaster(from, q.Boot, q.Term); err != nil {
+	if err := mg.checkRequest(from, q.Boot, q.Term); err != nil {
 		return false, err
 	}
-	if err := mg.moveStands(ctx, q.VM, q.N, ""); err != nil {
+	if err := mg.confirm(ctx, q.VM, q.N, ""); err != nil {
 		return false, err
 	}
 	if q.Discard {
@@ -240,9 +241,9 @@ func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostI
 	return true, mg.d.Mover.Resume(ctx, q.VM)
 }
 
-// moveStands asks the master of the moment whether a migration from or to this host is
-// under way. Peer is who wants to bring the VM here, or empty.
-func (mg *Migrations) moveStands(ctx context.Context, vm haven.VMID, n int, other haven.HostID) error {
+// confirm asks the current master whether a migration from or to this host is still valid. other is
+// the host that wants to send the VM here, or empty.
+func (mg *Migrations) confirm(ctx context.Context, vm haven.VMID, n int, other haven.HostID) error {
 	master, ok := mg.d.Consensus.Master()
 	if !ok {
 		return haven.ErrNotMaster
@@ -263,8 +264,7 @@ func (mg *Migrations) moveStands(ctx context.Context, vm haven.VMID, n int, othe
 	return nil
 }
 
-// NotMoving says why a migration that a host asks about is not under way there, or
-// nothing when it is.
+// NotMoving returns why the ledger has no such migration for the asking host, or "" if it has.
 func NotMoving(s *ledger.State, asks haven.HostID, q peer.StandsRequest) string {
 	vm := s.VMs[q.VM]
 	if vm == nil || vm.Moving() == nil || vm.Moving().N != q.N {
@@ -275,7 +275,7 @@ func NotMoving(s *ledger.State, asks haven.HostID, q peer.StandsRequest) string 
 	case !s.Boots(asks, q.Boot):
 		return "this boot is over"
 	case q.Peer != "" && q.Peer != mig.From:
-		// A host's certificate opens no other host's VM manager but for its own VMs.
+		// A host may reach another host's libvirt only to migrate its own VMs.
 		return fmt.Sprintf("it is from %s, not from %s", mig.From, q.Peer)
 	case q.Peer == "" && asks == mig.From && q.Boot == mig.FromBoot && vm.Phase == ledger.PhaseOwned, asks == mig.To && q.Boot == mig.ToBoot:
 		return ""

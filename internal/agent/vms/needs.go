@@ -17,15 +17,15 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Bounds of an examination. The host ends before its master gives up, so that what
-// it could read is told.
+// Time limits of disk checks. The host stops reading before the master gives up, so that partial
+// results are returned.
 const (
 	ExamineTimeout = 5 * time.Second
-	readingTimeout = 4 * time.Second
+	readTimeout    = 4 * time.Second
 )
 
-// ServeExamine says which disks can be read from here. Only who leads is told: the paths
-// are the caller's, and must not be a way to look around on this host.
+// ServeExamine reports which disks this host can read. Only the master or this host may ask: the
+// caller chooses the paths, and could otherwise probe for files.
 func (od *Orders) ServeExamine(ctx context.Context, from haven.HostID, q peer.ExamineRequest) (peer.ExamineAnswer, error) {
 	master, _ := od.d.Consensus.Master()
 	if err := consensus.CheckMaster(from, master, q.Term, od.d.Executor.Highest()); err != nil && from != od.d.Host {
@@ -34,8 +34,8 @@ func (od *Orders) ServeExamine(ctx context.Context, from haven.HostID, q peer.Ex
 	return od.Examine(ctx, q)
 }
 
-// Examine answers whoever may ask. It reads with the processes that watch disks of
-// suspects, not with the one that a start waits for.
+// Examine checks the disks for an authorized caller. It uses the reader processes of the disk
+// probe, not the one that VM starts depend on.
 func (od *Orders) Examine(ctx context.Context, q peer.ExamineRequest) (peer.ExamineAnswer, error) {
 	if od.d.Disks == nil || od.d.Hypervisor == nil {
 		return peer.ExamineAnswer{}, fmt.Errorf("examine disks: this host runs no VMs: %w", haven.ErrNotFound)
@@ -44,19 +44,19 @@ func (od *Orders) Examine(ctx context.Context, q peer.ExamineRequest) (peer.Exam
 		return peer.ExamineAnswer{}, api.BadRequest(fmt.Errorf("%d disks, want at most %d", len(q.Disks), recovery.MaxExamined))
 	}
 	disks := make([]string, len(q.Disks))
-	for i, disk := range q.Disks { // as definitions write them
+	for i, disk := range q.Disks { // Paths in definitions need not be clean.
 		if disks[i] = path.Clean(disk); !path.IsAbs(disk) || strings.Contains(disk+"/", "/../") {
 			return peer.ExamineAnswer{}, api.BadRequest(fmt.Errorf("disk %q: want an absolute path that goes up nowhere", disk))
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, readingTimeout)
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	answer := peer.ExamineAnswer{Readable: make([]haven.Tri, len(q.Disks))}
 	for i, err := range od.d.Disks.Read(ctx, disks) {
 		switch {
 		case err == nil, errors.Is(err, fs.ErrPermission):
-			// With root_squash the VM manager's user may have a right that root lacks. The
-			// storage answers, and that is what is asked.
+			// With root_squash, libvirt's user may have access that root lacks. The storage
+			// responds, which is all that matters here.
 			answer.Readable[i] = haven.Yes
 			continue
 		case errors.Is(err, fs.ErrNotExist):
@@ -82,8 +82,8 @@ type Needs interface {
 // listNeedsTimeout leaves time to answer a master that waits for a definition.
 const listNeedsTimeout = 3 * time.Second
 
-// listNeeds adds a VM's needs to its facts. When that fails the VM is protected all the same,
-// and the master asks again.
+// listNeeds adds a VM's needs to its facts. If that fails, the VM is still protected, and the
+// master asks again.
 func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, needs *haven.VMNeeds) {
 	if od.d.Needs == nil {
 		needs.Listed = true
@@ -119,13 +119,13 @@ func (od *Orders) ServeNeeds(ctx context.Context, from haven.HostID, q peer.Need
 	if len(q.Needs) > hostcheck.MaxNeeds {
 		return peer.NeedsAnswer{}, api.BadRequest(fmt.Errorf("%d needs, want at most %d", len(q.Needs), hostcheck.MaxNeeds))
 	}
-	ctx, cancel := context.WithTimeout(ctx, readingTimeout)
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	defer od.d.DiskProbe.Reads.Used()
 	return peer.NeedsAnswer{Checks: od.d.Needs.Check(ctx, q.Needs, false)}, nil
 }
 
-// Unreadable is the result for a path that a host says it does not have.
+// Unreadable returns the check result for a disk that does not exist on a host.
 func Unreadable(disk string) haven.NeedCheck {
 	return haven.NeedCheck{
 		Met: haven.No, Problem: fmt.Sprintf("the disk %s does not exist", disk),

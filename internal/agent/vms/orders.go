@@ -49,31 +49,31 @@ func (od *Orders) ConfirmOrder(ctx context.Context, o haven.Order, boot haven.Bo
 	return nil
 }
 
-// Hypervisor is the host's VM manager.
+// Hypervisor is the driver for this host's libvirt.
 type Hypervisor interface {
 	vmrestart.Hypervisor
 	Keeper
 	// Definition returns a VM's definition as its next start will use it.
 	Definition(ctx context.Context, id haven.VMID) ([]byte, error)
-	// Facts reads what the definition of a VM on this host tells. A policy that is wrong is
-	// told in them.
+	// Facts parses the definition of a VM on this host. An invalid policy is reported in the facts,
+	// not as an error.
 	Facts(ctx context.Context, xml []byte) (haven.VMFacts, error)
-	// Load says what the host has and what is left beside the VMs of inv.
+	// Load returns the host's resources, and what the VMs of inv leave free.
 	Load(inv haven.Inventory) (haven.HostLoad, error)
-	// Offers says what the host has for VMs. What cannot be told is nil; the error says
+	// Offers returns the host's capabilities. Those that cannot be read are nil, and the error says
 	// why.
 	Offers(ctx context.Context) (haven.HostOffers, error)
-	// Hints gets a value when something about VMs has changed, or may have.
+	// Hints receives a value when a VM may have changed.
 	Hints() <-chan struct{}
-	// Run does what must be done all the time, until the context ends.
+	// Run does the driver's background work until ctx ends.
 	Run(ctx context.Context)
 }
 
-// ServeInventory takes an inventory now, for a master whose ledger is of the given generation.
-// Of a VM that is being started nothing can be said: that ledger may have taken the place
-// of the one that ordered it (P1).
+// ServeInventory takes a fresh inventory for a master whose ledger has the given generation. A VM
+// that is being started is reported as unknown, because that ledger may have replaced the one that
+// ordered the start (P1).
 func (od *Orders) ServeInventory(ctx context.Context, _ haven.HostID, generation uint64) (haven.Inventory, error) {
-	starting := od.Starting(generation) // before: what ends meanwhile is in the inventory
+	starting := od.Starting(generation) // first, so that a start that ends meanwhile is in the inventory
 	inv := od.d.Inventory.Refresh(ctx)
 	if !inv.Complete && od.d.Dormant != nil {
 		if known, err := od.d.Dormant(ctx); err == nil {
@@ -83,7 +83,10 @@ func (od *Orders) ServeInventory(ctx context.Context, _ haven.HostID, generation
 	for _, id := range starting {
 		if inv.Has(id) == haven.No {
 			inv.VMs = slices.DeleteFunc(slices.Clone(inv.VMs), func(i haven.VMInfo) bool { return i.ID == id })
-			inv.VMs = append(inv.VMs, haven.VMInfo{ID: id, State: haven.VMUnknown, Reason: "a start of it is not known to be over; that is settled when it runs there, or the host boots anew"})
+			inv.VMs = append(inv.VMs, haven.VMInfo{
+				ID: id, State: haven.VMUnknown,
+				Reason: "a start of it is not known to be over; that is settled when it runs there, or the host boots anew",
+			})
 		}
 	}
 	return inv, nil
@@ -105,7 +108,7 @@ func (od *Orders) ServeDefinition(ctx context.Context, _ haven.HostID, id haven.
 	}
 	facts, err := od.d.Hypervisor.Facts(ctx, xml)
 	if err != nil {
-		// It can be started all the same: the definition goes to the VM manager as it is.
+		// The VM can still be started: libvirt gets the definition unchanged.
 		facts = haven.VMFacts{Version: haven.FactsVersion, PolicyError: "the definition cannot be read: " + err.Error()}
 	}
 	if info.Manager == "" {
@@ -114,19 +117,20 @@ func (od *Orders) ServeDefinition(ctx context.Context, _ haven.HostID, id haven.
 	return peer.DefinitionAnswer{Boot: od.d.Boot, Info: info, XML: xml, Facts: facts}, nil
 }
 
-// Starting lists the VMs whose start may take effect at any time, though the ledger may
-// know nothing of it. This agent's own copy of the ledger may be behind, or none.
+// Starting returns the VMs whose start may take effect at any time without the ledger knowing of
+// it. This agent's copy of the ledger may be stale or absent.
 func (od *Orders) Starting(generation uint64) []haven.VMID {
 	return od.d.Executor.Starting(max(generation, od.d.Ledger.Generation(), od.d.Executor.Highest().Generation))
 }
 
-// findEvery is how often VMs are looked for whose start was not answered, though nothing
-// seems to have changed: the journal could not be written before, for example.
-const findEvery = 10 * time.Second
+// startWatchInterval is how often unanswered starts are rechecked when nothing has changed, for
+// example because the journal was not writable before.
+const startWatchInterval = 10 * time.Second
 
-// RunStartWatch has the executor hear of VMs that run, until the context ends.
+// RunStartWatch passes each new inventory to the executor until ctx ends, so that it can settle
+// starts with an unknown outcome.
 func (od *Orders) RunStartWatch(ctx context.Context) {
-	tick := time.NewTicker(findEvery)
+	tick := time.NewTicker(startWatchInterval)
 	defer tick.Stop()
 	for {
 		inv, _, _, changed := od.d.Inventory.Get()
@@ -142,16 +146,17 @@ func (od *Orders) RunStartWatch(ctx context.Context) {
 	}
 }
 
-// ServeOrder takes an order from the master.
+// ServeOrder accepts a start order from the master.
 func (od *Orders) ServeOrder(_ context.Context, from haven.HostID, q peer.OrderRequest) (haven.OrderReport, error) {
 	if od.d.Hypervisor == nil {
 		return haven.OrderReport{}, fmt.Errorf("this is a witness: %w", haven.ErrNotFound)
 	}
 	if from != od.d.Host && !od.d.Registered() { // A master knows from its own ledger that it is registered.
-		return haven.OrderReport{}, fmt.Errorf("order from %s: this agent was not told yet that it is registered: %w", from, haven.ErrUnavailable)
+		return haven.OrderReport{}, fmt.Errorf("order from %s: this agent was not told yet that it is registered: %w", from,
+			haven.ErrUnavailable)
 	}
 	return od.acceptOrder(q)
 }
 
-// Reports returns how orders stand, and a channel that is closed at a change.
+// Reports returns the status of all orders, and a channel that is closed on the next change.
 func (od *Orders) Reports() ([]haven.OrderReport, <-chan struct{}) { return od.d.Executor.Reports() }

@@ -27,10 +27,12 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Boot        haven.BootID
-	Boottime    func() time.Duration
-	Config      *config.Config
-	Disks       detect.Disks
+	Boot haven.BootID
+	// Boottime reads a monotonic clock that keeps running while the host is suspended.
+	Boottime func() time.Duration
+	Config   *config.Config
+	Disks    detect.Disks
+	// Dormant lists the VMs that may exist here while libvirt is not running. Optional.
 	Dormant     func(context.Context) ([]haven.VMID, error)
 	Firmware    Firmware
 	Guests      Guests
@@ -64,10 +66,10 @@ type Deps struct {
 	Notices      *notices.Sender
 	SelfCheck    *detect.SelfCheck
 
-	// These come from parts that are built later. They are called only once all parts exist.
-	Leaving    func() haven.LeaveReason
-	Registered func() bool
-	ReportSoon func()
+	// These come from parts that are built later, and are called only once all parts exist.
+	Leaving    func() haven.LeaveReason // why this agent is stopping, if it is
+	Registered func() bool              // whether the master has registered this run of the agent
+	ReportSoon func()                   // triggers an early report to the master
 }
 
 // Orders starts VMs on the master's orders and answers its questions about this host.
@@ -78,12 +80,11 @@ type Orders struct {
 
 // Definitions keeps libvirt's definitions and autostart flags in line with the ledger.
 type Definitions struct {
-	d      *Deps
-	orders *Orders
+	d *Deps
 
 	Taken        *Takings
-	Protects     atomic.Pointer[[]haven.VMStanding] // what the master told last to be protected here
-	instructions chan Instructions                  // the latest that a master wants of this host's definitions
+	Protects     atomic.Pointer[[]haven.VMStanding] // the master's latest list of VMs protected here
+	instructions chan Instructions                  // holds the latest instructions only
 }
 
 // Migrations runs both ends of live migrations.
@@ -99,8 +100,7 @@ type Health struct {
 	d           *Deps
 	definitions *Definitions
 
-	// Conditions are what VMs elsewhere wait for of VMs here, awaited what this agent, as
-	// master, wants others to find out.
+	// Conditions are the readiness conditions of local VMs that other VMs wait for.
 	Conditions *Conditions
 	Guests     *GuestChecks
 }
@@ -111,7 +111,7 @@ type Responses struct {
 	definitions *Definitions
 	migrations  *Migrations
 
-	releasing atomic.Bool // this isolated host stops its VMs, as configured
+	releasing atomic.Bool // set while the isolation response is stopping VMs
 }
 
 // Parts holds the parts of this package.
@@ -125,20 +125,16 @@ type Parts struct {
 
 // New returns the parts without starting them. It does no I/O.
 func New(d Deps) *Parts {
-	p := &Parts{
-		Orders:      &Orders{d: &d},
-		Definitions: &Definitions{d: &d},
-		Migrations:  &Migrations{d: &d},
-		Health:      &Health{d: &d},
-		Responses:   &Responses{d: &d},
+	definitions := &Definitions{d: &d, instructions: make(chan Instructions, 1)}
+	migrations := &Migrations{d: &d, moves: NewMoves(), arrivals: newArrivals()}
+	return &Parts{
+		Orders:      &Orders{d: &d, definitions: definitions},
+		Definitions: definitions,
+		Migrations:  migrations,
+		Health: &Health{
+			d: &d, definitions: definitions,
+			Conditions: NewConditions(), Guests: NewGuestChecks(d.Config.Response.GuestHung.Silence),
+		},
+		Responses: &Responses{d: &d, definitions: definitions, migrations: migrations},
 	}
-	p.Orders.definitions = p.Definitions
-	p.Definitions.orders = p.Orders
-	p.Health.definitions = p.Definitions
-	p.Responses.definitions, p.Responses.migrations = p.Definitions, p.Migrations
-
-	p.Definitions.instructions = make(chan Instructions, 1)
-	p.Migrations.moves, p.Migrations.arrivals = NewMoves(), newArrivals()
-	p.Health.Conditions, p.Health.Guests = NewConditions(), NewGuestChecks(d.Config.Response.GuestHung.Silence)
-	return p
 }

@@ -11,22 +11,22 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// Remediator lets VMs on this host go on.
+// Remediator resumes and resets VMs on this host.
 type Remediator interface {
-	// Resume lets a paused VM execute. One that executes is success.
+	// Resume resumes a paused VM. It succeeds if the VM is already running.
 	Resume(ctx context.Context, id haven.VMID) error
-	// Reset resets a VM as its reset button would, and lets it execute.
+	// Reset hard-resets a VM and lets it run.
 	Reset(ctx context.Context, id haven.VMID) error
 }
 
-// ServeRemediate treats a VM for the master, as its policy says. What this host sees of it
-// must agree, and the master is asked once more right before: a VM that was started
-// elsewhere since must not go on here (P1).
+// ServeRemediate resumes, resets or stops a VM for the master, as its policy says. This host must
+// see the problem too, and confirms with the master at the last moment: a VM that was restarted
+// elsewhere must not continue here (P1).
 func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.StopAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, StopTimeout)
 	defer cancel()
 	do := ledger.Treatment(q.Do)
-	gone, err := hl.needsTreatment(ctx, from, q)
+	gone, err := hl.checkRemediation(ctx, from, q)
 	if err != nil {
 		return peer.StopAnswer{}, err
 	}
@@ -37,14 +37,14 @@ func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.
 	}
 	if !gone {
 		asked := hl.d.Boottime()
-		if err := hl.treatStands(ctx, from, q); err != nil {
+		if err := hl.confirmRemediation(ctx, from, q); err != nil {
 			return peer.StopAnswer{}, err
 		}
 		if hl.d.Boottime()-asked > hl.d.Config.Raft.Lease {
 			return peer.StopAnswer{}, fmt.Errorf("treat VM %s: the master's word came too late: %w", q.VM, haven.ErrUnavailable)
 		}
 		hl.d.Log.Warn("treating a VM for the master, as its policy says", "vm", q.VM, "treatment", do, "master", from)
-		if err = hl.treat(ctx, q.VM, do); err != nil && do != ledger.TreatStop {
+		if err = hl.remediate(ctx, q.VM, do); err != nil && do != ledger.TreatStop {
 			return peer.StopAnswer{}, api.Refused("%v", err)
 		}
 	}
@@ -60,12 +60,12 @@ func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.
 	return ans, nil
 }
 
-func (hl *Health) treat(ctx context.Context, id haven.VMID, do ledger.Treatment) error {
+func (hl *Health) remediate(ctx context.Context, id haven.VMID, do ledger.Treatment) error {
 	switch do {
 	case ledger.TreatResume:
 		return hl.d.Treater.Resume(ctx, id)
 	case ledger.TreatReset:
-		hl.Guests.Forget(id) // What boots now may take its time.
+		hl.Guests.Forget(id) // The guest may take a while to boot.
 		return hl.d.Treater.Reset(ctx, id)
 	case ledger.TreatStop:
 		return hl.d.Stopper.Stop(ctx, id, false)
@@ -73,9 +73,9 @@ func (hl *Health) treat(ctx context.Context, id haven.VMID, do ledger.Treatment)
 	return fmt.Errorf("%q is no treatment", do)
 }
 
-// needsTreatment holds the master's wish against what this host itself sees. A VM that
-// is to be stopped may be gone already: an answer was lost.
-func (hl *Health) needsTreatment(ctx context.Context, from haven.HostID, q peer.TreatRequest) (gone bool, err error) {
+// checkRemediation checks the master's request against this host's own view. A VM that is to be
+// stopped may be gone already, if an earlier response was lost.
+func (hl *Health) checkRemediation(ctx context.Context, from haven.HostID, q peer.TreatRequest) (gone bool, err error) {
 	switch master, known := hl.d.Consensus.Master(); {
 	case hl.d.Treater == nil || hl.d.Stopper == nil || hl.d.Hypervisor == nil:
 		return false, api.Refused("this host cannot treat VMs")
@@ -83,7 +83,7 @@ func (hl *Health) needsTreatment(ctx context.Context, from haven.HostID, q peer.
 		return false, api.Refused("this is boot %s, not %s", hl.d.Boot, q.Boot)
 	case known && master != from:
 		return false, fmt.Errorf("treatment of VM %s by %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
-	case hl.definitions.ordered(q.VM):
+	case hl.definitions.orderPending(q.VM):
 		return false, api.Refused("an order for the VM is at work")
 	}
 	if err := hl.d.Executor.See(q.Term); err != nil {
@@ -102,14 +102,16 @@ func (hl *Health) needsTreatment(ctx context.Context, from haven.HostID, q peer.
 	return false, api.Refused("it is not in trouble any more: %s", info.State)
 }
 
-// treatStands asks the master, who verifies that it leads.
-func (hl *Health) treatStands(ctx context.Context, master haven.HostID, q peer.TreatRequest) (err error) {
-	word, err := hl.d.Peers.ConfirmRemediation.Call(ctx, master, q)
-	if err == nil && !word.Stands {
-		err = api.Refused("%s", word.Why)
+// confirmRemediation asks the master, which verifies its leadership, whether the request is still
+// valid.
+func (hl *Health) confirmRemediation(ctx context.Context, master haven.HostID, q peer.TreatRequest) (err error) {
+	ans, err := hl.d.Peers.ConfirmRemediation.Call(ctx, master, q)
+	if err == nil && !ans.Stands {
+		err = api.Refused("%s", ans.Why)
 	}
 	return err
 }
 
-// RemediateTimeout leaves the host time to answer after its VM manager did not.
+// RemediateTimeout is the master's timeout for a remediation. It leaves the host time to respond
+// after libvirt timed out.
 const RemediateTimeout = StopTimeout + 2*time.Second

@@ -20,36 +20,36 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Stopper ends VMs on this host.
+// Stopper stops VMs on this host.
 type Stopper interface {
-	// Stop asks a VM's guest to shut down, when graceful, or ends it at once. That
-	// it returns nil proves nothing: only the inventory tells what is gone.
+	// Stop asks the guest to shut down if graceful is set, and otherwise destroys the VM. A nil
+	// error proves nothing: only the inventory shows that a VM is gone.
 	Stop(ctx context.Context, id haven.VMID, graceful bool) error
 }
 
-// IsolationInput is all that the response to isolation may know.
+// IsolationInput is the input of one step of the isolation response.
 type IsolationInput struct {
-	// Isolated says that this host reaches nobody, Backed that the others, by
-	// their beats, see a master that can start its VMs.
+	// Isolated is set if this host reaches no other host. Backed is set if the others' heartbeats
+	// show a master that can restart its VMs.
 	Isolated, Backed bool
-	// Landed says that this host's word was read back from a store.
+	// Landed is set once this host has read back, from a store, its heartbeat announcing that it
+	// stops its VMs.
 	Landed bool
-	// LeaveRunning says why an operator wants no VM to be stopped, as far as this
-	// host knows: recovery was disarmed, or the host is in maintenance. It holds back
-	// a response that has not begun.
+	// LeaveRunning is why no VM may be stopped, as far as this host knows: recovery is disarmed, or
+	// the host is in maintenance. It only blocks a response that has not begun.
 	LeaveRunning string
-	// VMs are the protected VMs that are on this host, and this host's to run.
+	// VMs are the protected VMs that this host owns and runs.
 	VMs []haven.VMID
-	// Policies are what VMs want instead of what the host is configured to do.
+	// Policies are per-VM overrides of the host's action.
 	Policies map[haven.VMID]config.IsolationAction
-	// Stopped says that a response stopped VMs here, maybe in an earlier life of the
-	// agent. That is to be said until somebody has heard it.
+	// Stopped is set if a response stopped VMs here, possibly in an earlier run of the agent. The
+	// heartbeat must announce that until a master has seen it.
 	Stopped bool
 }
 
-// IsolationOutput is what the response wants.
+// IsolationOutput is the result of one step.
 type IsolationOutput struct {
-	Releasing bool // to be said in the beat
+	Releasing bool // announce in the heartbeat that this host stops its VMs
 	Stop      []VmStop
 }
 
@@ -59,25 +59,25 @@ type VmStop struct {
 	Graceful bool
 }
 
-// IsolationResponse decides when an isolated host stops its own VMs. It is pure.
-// An action of leave never stops anything (P4), nor does no action at all.
+// IsolationResponse decides when an isolated host stops its own VMs. It does no I/O. The action
+// "leave", or an empty one, never stops anything (P4).
 type IsolationResponse struct {
 	Action          config.IsolationAction
 	Delay, Shutdown time.Duration
 
-	since time.Duration // since when it is isolated and backed, without a break
+	since time.Duration // since when the host has been both isolated and backed
 	both  bool
 	begun bool
-	first map[haven.VMID]time.Duration // when a VM was first asked to end
+	first map[haven.VMID]time.Duration // when each VM was first asked to stop
 	last  map[haven.VMID]time.Duration
 }
 
-// stopAgain is how often a VM that does not go is asked again.
-const stopAgain = 5 * time.Second
+// stopRetryInterval is how often a VM that has not stopped is asked again.
+const stopRetryInterval = 5 * time.Second
 
-// Step looks at one moment.
+// Step advances the response to now, and returns what to do.
 func (r *IsolationResponse) Step(now time.Duration, in IsolationInput) IsolationOutput {
-	if !in.Isolated || !r.begun && (in.LeaveRunning != "" || !r.acts(in)) {
+	if !in.Isolated || !r.begun && (in.LeaveRunning != "" || !r.hasWork(in)) {
 		r.both, r.begun, r.first, r.last = false, false, nil, nil
 		return IsolationOutput{}
 	}
@@ -93,18 +93,17 @@ func (r *IsolationResponse) Step(now time.Duration, in IsolationInput) Isolation
 		}
 		r.begun, r.first, r.last = true, map[haven.VMID]time.Duration{}, map[haven.VMID]time.Duration{}
 	}
-	// What was stopped stays stopped, and the beat goes on saying so; no more is
-	// stopped while nobody could start it.
+	// Keep announcing the response, but stop no more VMs while nobody could restart them.
 	out := IsolationOutput{Releasing: true}
 	if !in.Landed || !in.Backed {
 		return out
 	}
 	for _, id := range in.VMs {
 		action := r.actionFor(in, id)
-		if !ends(action) {
+		if !stopsVM(action) {
 			continue
 		}
-		if last, asked := r.last[id]; asked && now-last < stopAgain {
+		if last, asked := r.last[id]; asked && now-last < stopRetryInterval {
 			continue
 		}
 		if _, asked := r.first[id]; !asked {
@@ -116,35 +115,35 @@ func (r *IsolationResponse) Step(now time.Duration, in IsolationInput) Isolation
 	return out
 }
 
-func ends(action config.IsolationAction) bool {
+func stopsVM(action config.IsolationAction) bool {
 	return action == config.IsolationShutdown || action == config.IsolationPowerOff
 }
 
-// actionFor is what is done with one VM: its own policy counts before the host's.
+// actionFor returns the action for a VM. Its own policy overrides the host's.
 func (r *IsolationResponse) actionFor(in IsolationInput, id haven.VMID) config.IsolationAction {
 	return cmp.Or(in.Policies[id], r.Action)
 }
 
-// acts says whether there is anything that the response might do.
-func (r *IsolationResponse) acts(in IsolationInput) bool {
-	return ends(r.Action) || in.Stopped || slices.ContainsFunc(in.VMs, func(id haven.VMID) bool { return ends(in.Policies[id]) })
+// hasWork reports whether the response could stop a VM, or has earlier stops to announce.
+func (r *IsolationResponse) hasWork(in IsolationInput) bool {
+	return stopsVM(r.Action) || in.Stopped || slices.ContainsFunc(in.VMs, func(id haven.VMID) bool { return stopsVM(in.Policies[id]) })
 }
 
-// Bounds of responses on this host.
+// Limits of responses on this host.
 const (
-	respondEvery  = 250 * time.Millisecond
-	StopTimeout   = 10 * time.Second
-	stopsAtOnce   = 8
-	unreleaseCalm = 30 * time.Second // a VM runs on after a response for so long: it was not stopped
+	isolatedInterval = 250 * time.Millisecond
+	StopTimeout      = 10 * time.Second
+	stopsAtOnce      = 8
+	unreleaseAfter   = 30 * time.Second // a VM that still runs this long after a response was not stopped
 )
 
-// Run carries out the response to isolation. It never waits for the VM
-// manager: a stop that hangs costs one goroutine for each VM, for stopTimeout.
+// Run carries out the isolation response until ctx ends. It never waits for libvirt: a hung stop
+// occupies one goroutine for at most StopTimeout.
 func (rs *Responses) Run(ctx context.Context) {
 	conf := rs.d.Config.Response.Isolation
 	r := &IsolationResponse{Action: rs.d.Config.Hosts[rs.d.Host].Response.Isolation, Delay: conf.Delay, Shutdown: conf.ShutdownTimeout}
 	isolated := false
-	tick := time.NewTicker(respondPace(isolated))
+	tick := time.NewTicker(responseInterval(isolated))
 	defer tick.Stop()
 	slots := make(chan struct{}, stopsAtOnce)
 	runs := map[haven.VMID]time.Time{}
@@ -157,7 +156,7 @@ func (rs *Responses) Run(ctx context.Context) {
 		in := rs.isolationInput()
 		if in.Isolated != isolated {
 			isolated = in.Isolated
-			tick.Reset(respondPace(isolated))
+			tick.Reset(responseInterval(isolated))
 		}
 		out := r.Step(rs.d.Clock.At(time.Now()), in)
 		if was := rs.releasing.Swap(out.Releasing); was != out.Releasing {
@@ -168,7 +167,7 @@ func (rs *Responses) Run(ctx context.Context) {
 			select {
 			case slots <- struct{}{}:
 				rs.d.Tasks.Go(func() { defer func() { <-slots }(); rs.StopVM(ctx, s.VM, s.Graceful) })
-			default: // The next turn asks again.
+			default: // The next step retries.
 				delete(r.last, s.VM)
 			}
 		}
@@ -180,33 +179,37 @@ func (rs *Responses) Run(ctx context.Context) {
 	}
 }
 
-// respondPace is no quicker than an agent can find itself isolated, until it has.
-func respondPace(isolated bool) time.Duration {
+// responseInterval returns the loop's period. Until the host is isolated, there is no point in
+// running more often than the self-check.
+func responseInterval(isolated bool) time.Duration {
 	if isolated {
-		return respondEvery
+		return isolatedInterval
 	}
 	return detect.SelfCheckInterval
 }
 
-// isolationInput gathers what the response may know.
+// isolationInput collects the input for the next step.
 func (rs *Responses) isolationInput() IsolationInput {
 	if rs.d.Stopper == nil || !rs.d.SelfCheck.Isolated() {
 		return IsolationInput{}
 	}
 	snaps := rs.d.Heartbeats.Snapshots()
-	in := IsolationInput{Isolated: true, Backed: rs.backed(snaps), Landed: rs.wordLanded(snaps), Policies: map[haven.VMID]config.IsolationAction{}, Stopped: len(rs.d.Executor.Released()) > 0}
+	in := IsolationInput{
+		Isolated: true, Backed: rs.backed(snaps), Landed: rs.announcementStored(snaps),
+		Policies: map[haven.VMID]config.IsolationAction{}, Stopped: len(rs.d.Executor.Released()) > 0,
+	}
 	inv, _, _, _ := rs.d.Inventory.Get()
-	told := rs.definitions.standings(inv)
+	protected := rs.definitions.statuses(inv)
 	rs.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in.LeaveRunning = cmp.Or(LeaveRunning(s, rs.d.Host), rs.d.Evidence.LastAck().LeaveRunning)
 	})
 	if rs.d.Evidence.LastAck().From == "" && !in.Stopped && in.LeaveRunning == "" {
-		// Its ledger may be of an hour ago, before an operator held this back.
+		// The local ledger may be stale, and miss that an operator has blocked the response.
 		in.LeaveRunning = "no master has answered since this agent was started"
 	}
 	for _, info := range inv.VMs {
 		there := info.State == haven.VMRunning || info.State == haven.VMStopping || info.State == haven.VMPaused && info.Reason != "migration"
-		if vm := told[info.ID]; there && vm.Here && !rs.definitions.ordered(info.ID) {
+		if vm := protected[info.ID]; there && vm.Here && !rs.definitions.orderPending(info.ID) {
 			in.VMs = append(in.VMs, info.ID)
 			in.Policies[info.ID] = config.IsolationAction(vm.Isolation)
 		}
@@ -214,9 +217,8 @@ func (rs *Responses) isolationInput() IsolationInput {
 	return in
 }
 
-// LeaveRunning says why an operator wants no VM of an isolated host to be stopped.
-// An agent without a vote has no ledger: it knows this from the last answer of the
-// master.
+// LeaveRunning returns why an isolated host must not stop its VMs, or "". A non-voter has no
+// ledger, and gets this from the master's last response.
 func LeaveRunning(s *ledger.State, host haven.HostID) string {
 	if s.Disarm != nil {
 		return "recovery was disarmed by " + s.Disarm.By
@@ -227,15 +229,15 @@ func LeaveRunning(s *ledger.State, host haven.HostID) string {
 	return ""
 }
 
-// backed says whether more than half of the other hosts that write beats say, in
-// beats that move, that they see one and the same master, which is not this host,
-// in a term that is not older than the newest known here.
+// backed reports whether a majority of the other hypervisors name the same master in live
+// heartbeats. That master must be another host, in a term no older than the newest known here.
 func (rs *Responses) backed(snaps []storagebeat.Snapshot) bool {
 	sees := map[haven.HostID]map[haven.HostID]bool{}
 	for _, snap := range snaps {
 		for _, h := range snap.Hosts {
 			b := h.Agent.Beat
-			if h.Host == rs.d.Host || h.Agent.Moving != haven.Yes || b.Isolated || b.Left != haven.LeaveNone || b.Master == "" || b.Master == rs.d.Host || b.Term.Older(rs.d.Consensus.Term()) {
+			if h.Host == rs.d.Host || h.Agent.Moving != haven.Yes || b.Isolated || b.Left != haven.LeaveNone || b.Master == "" ||
+				b.Master == rs.d.Host || b.Term.Older(rs.d.Consensus.Term()) {
 				continue
 			}
 			if sees[b.Master] == nil {
@@ -248,16 +250,17 @@ func (rs *Responses) backed(snaps []storagebeat.Snapshot) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(sees)), func(by map[haven.HostID]bool) bool { return 2*len(by) > others })
 }
 
-// wordLanded says whether this host reads, on a store, its own beat of this life
-// that says that it stops its VMs.
-func (rs *Responses) wordLanded(snaps []storagebeat.Snapshot) bool {
+// announcementStored reports whether some store returns a heartbeat of this run of the agent that
+// announces that it stops its VMs.
+func (rs *Responses) announcementStored(snaps []storagebeat.Snapshot) bool {
 	return slices.ContainsFunc(snaps, func(snap storagebeat.Snapshot) bool {
 		own := snap.Host(rs.d.Host).Agent
-		return own.Moving == haven.Yes && own.Beat.Releasing && own.Beat.Boot == rs.d.Boot && own.Beat.State == rs.d.State && own.Beat.Incarnation == rs.d.Incarnation
+		return own.Moving == haven.Yes && own.Beat.Releasing && own.Beat.Boot == rs.d.Boot && own.Beat.State == rs.d.State &&
+			own.Beat.Incarnation == rs.d.Incarnation
 	})
 }
 
-// StopVM ends a VM for a response. That is on disk before it is done (P7).
+// StopVM stops a VM for the isolation response. The stop is journaled first (P7).
 func (rs *Responses) StopVM(ctx context.Context, id haven.VMID, graceful bool) {
 	ctx, cancel := context.WithTimeout(ctx, StopTimeout)
 	defer cancel()
@@ -269,39 +272,41 @@ func (rs *Responses) StopVM(ctx context.Context, id haven.VMID, graceful bool) {
 		err = rs.d.Stopper.Stop(ctx, id, graceful)
 	}
 	if err != nil {
-		rs.d.Throttle.Warn(ctx, rs.d.Log, "stop/"+string(id), "VM could not be stopped for a response", "vm", id, "graceful", graceful, "error", err)
+		rs.d.Throttle.Warn(ctx, rs.d.Log, "stop/"+string(id),
+			"VM could not be stopped for a response", "vm", id, "graceful", graceful, "error", err)
 		return
 	}
 	rs.d.Log.Warn("VM was told to stop, as configured", "vm", id, "graceful", graceful)
 }
 
-// unrelease forgets VMs that run on although a response was to stop them: it ended
-// before. Their users may stop them again.
+// unrelease clears the journal's mark on VMs that kept running because the response ended early. A
+// later stop then counts as the user's again.
 func (rs *Responses) unrelease(runs map[haven.VMID]time.Time) {
 	released := rs.d.Executor.Released()
 	if len(released) == 0 {
 		clear(runs)
 		return
 	}
-	calm := unreleaseCalm + rs.d.Config.Response.Isolation.ShutdownTimeout // a guest may still be on its way down
+	grace := unreleaseAfter + rs.d.Config.Response.Isolation.ShutdownTimeout // a guest may still be shutting down
 	inv, _, _, _ := rs.d.Inventory.Get()
 	for _, id := range released {
 		info, _ := inv.Find(id)
 		switch since, seen := runs[id]; {
-		case info.State != haven.VMRunning, rs.migrations.moves.goesDown(id):
+		case info.State != haven.VMRunning, rs.migrations.moves.isShuttingDown(id):
 			delete(runs, id)
 		case !seen:
 			runs[id] = time.Now()
-		case time.Since(since) > calm:
+		case time.Since(since) > grace:
 			if err := rs.d.Executor.Unrelease(id); err != nil {
-				rs.d.Throttle.Warn(context.Background(), rs.d.Log, "unrelease", "a VM that runs on is still noted as stopped by a response", "vm", id, "error", err)
+				rs.d.Throttle.Warn(context.Background(), rs.d.Log, "unrelease",
+					"a VM that runs on is still noted as stopped by a response", "vm", id, "error", err)
 			}
 		}
 	}
 }
 
-// ServeStop ends a VM for the master, because this host lost its storage and the
-// configuration says so, and says whether the VM is proved gone.
+// ServeStop destroys a VM for the master because this host lost its storage, if the configuration
+// allows it. It reports whether the VM is proved gone.
 func (rs *Responses) ServeStop(ctx context.Context, from haven.HostID, q peer.StopRequest) (peer.StopAnswer, error) {
 	if err := cmp.Or(rs.mayStop(from, q), rs.definitions.refuseManaged(q.VM)); err != nil {
 		return peer.StopAnswer{}, err
@@ -313,8 +318,7 @@ func (rs *Responses) ServeStop(ctx context.Context, from haven.HostID, q peer.St
 	}
 	var stopErr error
 	if rs.d.Inventory.Refresh(ctx).Has(q.VM) != haven.No {
-		// That took time: the storage may have come back meanwhile, and the VM been
-		// started anew.
+		// Check again: the storage may have come back meanwhile, and the VM been restarted.
 		if err := rs.mayStop(from, q); err != nil {
 			return peer.StopAnswer{}, err
 		}
@@ -329,13 +333,16 @@ func (rs *Responses) ServeStop(ctx context.Context, from haven.HostID, q peer.St
 	return ans, nil
 }
 
-// GoneAnswer says whether a VM is gone: shut off, with no process, and with no
-// write that may still be under way to storage that hangs (P1).
+// GoneAnswer reports whether a VM is gone: shut off, with no process, and with no write that may
+// still be in flight to a hung store (P1). hung names such a store, if any.
 func GoneAnswer(inv haven.Inventory, id haven.VMID, hung string) peer.StopAnswer {
 	switch inv.Has(id) {
 	case haven.Yes:
 		info, _ := inv.Find(id)
-		return peer.StopAnswer{Gone: haven.No, Detail: fmt.Sprintf("it is still there: %s, process: %t", info.State, slices.Contains(inv.Processes, id))}
+		return peer.StopAnswer{
+			Gone: haven.No, Detail: fmt.Sprintf("it is still there: %s, process: %t", info.State,
+				slices.Contains(inv.Processes, id)),
+		}
 	case haven.Unknown:
 		return peer.StopAnswer{Detail: "whether it is gone cannot be told: " + inv.Why}
 	case haven.No:
@@ -346,7 +353,7 @@ func GoneAnswer(inv haven.Inventory, id haven.VMID, hung string) peer.StopAnswer
 	return peer.StopAnswer{Gone: haven.Yes, Detail: "it is shut off, and no process of it is left"}
 }
 
-// mayStop holds the master's wish against what this host itself knows.
+// mayStop checks the master's request against this host's own view.
 func (rs *Responses) mayStop(from haven.HostID, q peer.StopRequest) error {
 	no := func(format string, args ...any) error {
 		return &client.Error{Problem: client.Problem{Title: "refused", Status: http.StatusConflict, Detail: fmt.Sprintf(format, args...)}}
@@ -360,7 +367,7 @@ func (rs *Responses) mayStop(from haven.HostID, q peer.StopRequest) error {
 		return no("this is boot %s, not %s", rs.d.Boot, q.Boot)
 	case known && master != from:
 		return fmt.Errorf("stop of VM %s by %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
-	case rs.definitions.ordered(q.VM):
+	case rs.definitions.orderPending(q.VM):
 		return no("an order for the VM is at work")
 	}
 	if why := StorageNotLost(rs.d.Heartbeats.Snapshots()); why != "" {
@@ -369,14 +376,14 @@ func (rs *Responses) mayStop(from haven.HostID, q peer.StopRequest) error {
 	return rs.d.Executor.See(q.Term)
 }
 
-// storageLostAction is what is done with a VM when this host lost its storage.
+// storageLostAction returns the action for a VM when this host loses its storage.
 func (rs *Responses) storageLostAction(id haven.VMID) config.StorageLostAction {
 	inv, _, _, _ := rs.d.Inventory.Get()
-	return cmp.Or(config.StorageLostAction(rs.definitions.standings(inv)[id].StorageLost), rs.d.Config.Hosts[rs.d.Host].Response.StorageLost)
+	return cmp.Or(config.StorageLostAction(rs.definitions.statuses(inv)[id].StorageLost), rs.d.Config.Hosts[rs.d.Host].Response.StorageLost)
 }
 
-// StorageNotLost says why this host does not hold its storage for lost; nothing
-// when it knows of every store that no beat of it arrives there (P5).
+// StorageNotLost returns why this host does not consider its storage lost. It returns "" only if
+// every store is known to be hung or not to receive its heartbeats (P5).
 func StorageNotLost(snaps []storagebeat.Snapshot) string {
 	if len(snaps) == 0 {
 		return "no store is configured here"
@@ -392,13 +399,15 @@ func StorageNotLost(snaps []storagebeat.Snapshot) string {
 // StoppingVMs reports whether this isolated host is stopping its VMs, as configured.
 func (rs *Responses) StoppingVMs() bool { return rs.releasing.Load() }
 
-// notifyReleasing tells that this isolated host begins to stop its VMs, or leaves
-// the rest of them running.
+// notifyReleasing sends a notification that this host began or ceased to stop its VMs.
 func (rs *Responses) notifyReleasing(begun bool, action string) {
 	now := time.Now()
 	kind, text := notify.KindReleases, fmt.Sprintf("%s is isolated and stops its VMs, as configured (%s)", rs.d.Host, action)
 	if !begun {
 		kind, text = notify.KindReleased, fmt.Sprintf("%s does not stop VMs any more", rs.d.Host)
 	}
-	rs.d.Notices.Notify(notify.Event{Kind: kind, Host: rs.d.Host, Text: text, ID: notify.NewID(kind, string(rs.d.Host), now.UTC().Format(time.RFC3339))})
+	rs.d.Notices.Notify(notify.Event{
+		Kind: kind, Host: rs.d.Host, Text: text, ID: notify.NewID(kind, string(rs.d.Host),
+			now.UTC().Format(time.RFC3339)),
+	})
 }

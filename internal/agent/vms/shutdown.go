@@ -12,36 +12,36 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// downFor is for how long after it was asked a guest may be on its way down. The
-// master asks again before.
-const downFor = 30 * time.Second
+// shutdownGrace is how long after a request a guest counts as shutting down. The master repeats the
+// request sooner.
+const shutdownGrace = 30 * time.Second
 
-// goesDown says whether a VM's guest was asked to shut down a moment ago.
-func (m *Moves) goesDown(id haven.VMID) bool {
+// isShuttingDown reports whether a VM's guest was asked to shut down within shutdownGrace.
+func (m *Moves) isShuttingDown(id haven.VMID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return time.Now().Before(m.down[id])
+	return time.Now().Before(m.shuttingDown[id])
 }
 
-func (m *Moves) asksDown(id haven.VMID) {
+func (m *Moves) noteShutdown(id haven.VMID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for old, until := range m.down {
+	for old, until := range m.shuttingDown {
 		if time.Now().After(until) {
-			delete(m.down, old)
+			delete(m.shuttingDown, old)
 		}
 	}
-	m.down[id] = time.Now().Add(downFor)
+	m.shuttingDown[id] = time.Now().Add(shutdownGrace)
 }
 
-// ServeShutDown asks a VM's guest to shut down, for planned work on this host, and says
-// whether the VM is gone. That it was asked is on disk before, so that nobody takes
-// its end for its user's wish.
+// ServeShutDown asks a guest to shut down for planned work on this host, and reports whether the VM
+// is gone. The request is journaled first, so that the stop is not mistaken for one by the VM's
+// user.
 func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q peer.ShutDownRequest) (peer.StopAnswer, error) {
 	if rs.d.Stopper == nil {
 		return peer.StopAnswer{}, api.Refused("this host cannot stop VMs")
 	}
-	if err := rs.migrations.fromMaster(from, q.Boot, q.Term); err != nil {
+	if err := rs.migrations.checkRequest(from, q.Boot, q.Term); err != nil {
 		return peer.StopAnswer{}, err
 	}
 	if err := rs.definitions.refuseManaged(q.VM); err != nil {
@@ -56,7 +56,7 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 		}
 		return GoneAnswer(inv, q.VM, rs.d.Heartbeats.HungStore()), nil
 	}
-	rs.migrations.moves.asksDown(q.VM)
+	rs.migrations.moves.noteShutdown(q.VM)
 	if err := rs.d.Executor.Release(q.VM); err != nil {
 		return peer.StopAnswer{}, err
 	}
@@ -68,10 +68,10 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 
 var errNotEmpty = errors.New("VMs are still on their way")
 
-// LeaveVMs waits until the VMs of a host that shuts down are where the configuration
-// wants them, for as long as it allows. The shutdown waits for that. Call it after
-// Announce, and before the agent leaves. It tells again and again that it is at work.
-func (rs *Responses) LeaveVMs(ctx context.Context, atWork func(time.Duration)) error {
+// LeaveVMs delays a host shutdown until its protected VMs have left, at most for
+// response.shutdown.timeout. Call it after the shutdown is announced and before the agent leaves
+// the cluster. It calls extend repeatedly to ask the service manager for more time.
+func (rs *Responses) LeaveVMs(ctx context.Context, extend func(time.Duration)) error {
 	if rs.d.Config.Hosts[rs.d.Host].Response.Shutdown == config.ShutdownFreeze || rs.d.Leaving() != haven.LeaveShutdown || rs.d.Mover == nil {
 		return nil
 	}
@@ -80,7 +80,7 @@ func (rs *Responses) LeaveVMs(ctx context.Context, atWork func(time.Duration)) e
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
-		atWork(10 * time.Second)
+		extend(10 * time.Second)
 		if !rs.HasMovable(rs.d.Inventory.Refresh(ctx)) {
 			return nil
 		}
@@ -92,7 +92,7 @@ func (rs *Responses) LeaveVMs(ctx context.Context, atWork func(time.Duration)) e
 	}
 }
 
-// HasMovable says whether a protected VM is still here that is to leave.
+// HasMovable reports whether a protected VM that should leave this host is still here.
 func (rs *Responses) HasMovable(inv haven.Inventory) bool {
 	protected := rs.definitions.protectedVMs()
 	return protected != nil && slices.ContainsFunc(*protected, func(vm haven.VMStanding) bool { return !vm.Stays && inv.Has(vm.VM) != haven.No })

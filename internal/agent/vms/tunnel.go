@@ -15,29 +15,28 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// What VM managers say to each other in a migration goes through the agents: from the
-// source's to its agent on a private socket, from there over mutual TLS to the
-// target's agent, and on to the target's VM manager. So no VM manager listens to the
-// network, and nobody reaches one but for a migration that the ledger has.
+// Migration traffic is tunneled through the agents: from the source's libvirt to its agent on a
+// private socket, over mutual TLS to the target's agent, and on to the target's libvirt. So libvirt
+// never listens on the network, and is reachable only for a migration that is in the ledger.
 
-// Bounds of the ways between VM managers.
+// Limits of tunnels.
 const (
 	arrivalsAtOnce = 16
 	helloTimeout   = 10 * time.Second
 	MaxHello       = 1 << 10
-	// standsEvery is how often the target asks whether a migration still stands: a
-	// source that lost its power closes no connection.
-	standsEvery = 5 * time.Second
+	// confirmInterval is how often the target confirms that a migration is still valid. A source
+	// that loses power does not close its connections.
+	confirmInterval = 5 * time.Second
 )
 
-// Hello is the first line on the way to a VM manager. It is answered with a line that
-// is empty, or says why not.
+// Hello is the first line sent through a tunnel. The reply is an empty line, or the reason for a
+// refusal.
 type Hello struct {
 	VM haven.VMID `json:"vm"`
 	N  int        `json:"n"`
 }
 
-// arrivals are the VMs that came here by migrations, or are on their way.
+// arrivals tracks recent and ongoing incoming migrations.
 type arrivals struct {
 	mu  sync.Mutex
 	all map[haven.VMID]arrival
@@ -55,14 +54,14 @@ func (r *arrivals) note(vm haven.VMID, n int, from haven.HostID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, old := range r.all {
-		if time.Since(old.at) > keepMoves {
+		if time.Since(old.at) > keepResults {
 			delete(r.all, id)
 		}
 	}
 	r.all[vm] = arrival{n, from, time.Now()}
 }
 
-// from says whether a VM came from a host by a migration.
+// from reports whether migration n of a VM came from host.
 func (r *arrivals) from(vm haven.VMID, n int, host haven.HostID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -70,7 +69,7 @@ func (r *arrivals) from(vm haven.VMID, n int, host haven.HostID) bool {
 	return ok && known.n == n && known.from == host
 }
 
-// dialTarget opens a way to the target's VM manager.
+// dialTarget opens a tunnel to the target's libvirt.
 func (mg *Migrations) dialTarget(ctx context.Context, q peer.MigrateRequest) (net.Conn, error) {
 	addr, ok := mg.d.Hosts.APIAddress(q.To)
 	if !ok {
@@ -86,7 +85,7 @@ func (mg *Migrations) dialTarget(ctx context.Context, q peer.MigrateRequest) (ne
 	return conn, nil
 }
 
-// Greet says what the way is for, and hears whether it is open.
+// Greet sends the hello, and returns an error if the target refuses the tunnel.
 func Greet(conn net.Conn, h Hello) error {
 	if err := conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err
@@ -104,7 +103,7 @@ func Greet(conn net.Conn, h Hello) error {
 	return conn.SetDeadline(time.Time{})
 }
 
-// ReadLine reads up to the end of a line and nothing behind it.
+// ReadLine reads one line, without consuming anything after it.
 func ReadLine(r io.Reader) (string, error) {
 	var line []byte
 	var b [1]byte
@@ -120,7 +119,7 @@ func ReadLine(r io.Reader) (string, error) {
 	return "", fmt.Errorf("a line of more than %d octets", MaxHello)
 }
 
-// RunTarget lets migrations in.
+// RunTarget accepts tunnels for incoming migrations until the listener is closed.
 func (mg *Migrations) RunTarget(ctx context.Context) error {
 	stream := mg.d.Mux.Migrations()
 	slots := make(chan struct{}, arrivalsAtOnce)
@@ -144,8 +143,7 @@ func (mg *Migrations) RunTarget(ctx context.Context) error {
 	}
 }
 
-// Receive connects a source with this host's VM manager, for as long as the ledger has
-// the migration.
+// Receive connects a source to this host's libvirt for as long as the migration is in the ledger.
 func (mg *Migrations) Receive(ctx context.Context, conn net.Conn, from haven.HostID) error {
 	if err := conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err
@@ -158,7 +156,7 @@ func (mg *Migrations) Receive(ctx context.Context, conn net.Conn, from haven.Hos
 	if err := json.Unmarshal([]byte(line), &h); err != nil {
 		return fmt.Errorf("read what it is for: %w", err)
 	}
-	manager, err := mg.openManager(ctx, h, from)
+	manager, err := mg.dialLibvirt(ctx, h, from)
 	answer := ""
 	if err != nil {
 		answer = err.Error()
@@ -173,17 +171,17 @@ func (mg *Migrations) Receive(ctx context.Context, conn net.Conn, from haven.Hos
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	mg.d.Tasks.Go(func() { mg.whileStanding(ctx, cancel, h, from) })
+	mg.d.Tasks.Go(func() { mg.watchMigration(ctx, cancel, h, from) })
 	Carry(ctx, conn, manager)
 	return nil
 }
 
-// openManager connects to this host's VM manager when the master says so.
-func (mg *Migrations) openManager(ctx context.Context, h Hello, from haven.HostID) (net.Conn, error) {
+// dialLibvirt connects to this host's libvirt if the master confirms the migration.
+func (mg *Migrations) dialLibvirt(ctx context.Context, h Hello, from haven.HostID) (net.Conn, error) {
 	if mg.d.Mover == nil {
 		return nil, errors.New("this host cannot take VMs by migration")
 	}
-	if err := mg.moveStands(ctx, h.VM, h.N, from); err != nil {
+	if err := mg.confirm(ctx, h.VM, h.N, from); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
@@ -191,10 +189,10 @@ func (mg *Migrations) openManager(ctx context.Context, h Hello, from haven.HostI
 	return mg.d.Mover.Receive(ctx)
 }
 
-// whileStanding ends a way when the master says that its migration is over. That
-// nobody answers ends nothing.
-func (mg *Migrations) whileStanding(ctx context.Context, end func(), h Hello, from haven.HostID) {
-	tick := time.NewTicker(standsEvery)
+// watchMigration calls end once the master says that the migration is over. An unreachable master
+// does not end it.
+func (mg *Migrations) watchMigration(ctx context.Context, end func(), h Hello, from haven.HostID) {
+	tick := time.NewTicker(confirmInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -202,24 +200,24 @@ func (mg *Migrations) whileStanding(ctx context.Context, end func(), h Hello, fr
 			return
 		case <-tick.C:
 		}
-		if err := mg.moveStands(ctx, h.VM, h.N, from); errors.Is(err, ErrNotStanding) {
+		if err := mg.confirm(ctx, h.VM, h.N, from); errors.Is(err, ErrNotStanding) {
 			end()
 			return
 		}
 	}
 }
 
-// Carry copies both ways until one side ends, or the context.
+// Carry copies in both directions until either side closes or ctx ends.
 func Carry(ctx context.Context, a, b net.Conn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _, _ = a.Close(), b.Close() })
 	defer stop()
 	var both sync.WaitGroup
-	for _, way := range [][2]net.Conn{{a, b}, {b, a}} {
+	for _, pair := range [][2]net.Conn{{a, b}, {b, a}} {
 		both.Go(func() {
 			defer cancel()
-			_, _ = io.Copy(way[0], way[1]) // Its end is all that is to be known.
+			_, _ = io.Copy(pair[0], pair[1]) // Only the end of the stream matters.
 		})
 	}
 	both.Wait()

@@ -23,9 +23,9 @@ import (
 // A host that was cut off may still run VMs that were started elsewhere (P1). So this is
 // done once in each boot, and only while no VM runs here.
 type Unfencer struct {
-	Devices []power.Device // of this host; those without OnAtBoot are left alone
+	Devices []power.Device // this host's devices; those without OnAtBoot are skipped
 	Boot    haven.BootID
-	// DoneFile names the boot in which it was done.
+	// DoneFile holds the ID of the boot in which access was last restored.
 	DoneFile string
 	// DomainDir has a pid file for each running VM. libvirt itself need not be up yet.
 	DomainDir string
@@ -68,7 +68,7 @@ func (u Unfencer) unfence(ctx context.Context, d power.Device) error {
 		return err
 	}
 	if len(running) == 0 {
-		// Whatever the status is: a key of the previous boot belongs to a connection that is gone.
+		// Ignore the status: a key from the previous boot belongs to a dead connection.
 		if err := d.Driver.Set(ctx, haven.ActionOn, nil); err != nil {
 			return err
 		}
@@ -77,12 +77,13 @@ func (u Unfencer) unfence(ctx context.Context, d power.Device) error {
 	}
 	r, err := d.Driver.Power(ctx)
 	if err == nil && r.State != haven.PowerOn {
-		err = fmt.Errorf("this host has no access, and runs VMs that may have been started elsewhere (%s); reboot it", strings.Join(running, ", "))
+		err = fmt.Errorf("this host has no access, and runs VMs that may have been started elsewhere (%s); reboot it",
+			strings.Join(running, ", "))
 	}
 	return err
 }
 
-// running names the VMs that run on this host.
+// running returns the names of the VMs that run on this host.
 func (u Unfencer) running() (names []string, err error) {
 	entries, err := os.ReadDir(u.DomainDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -98,8 +99,8 @@ func (u Unfencer) running() (names []string, err error) {
 	return names, nil
 }
 
-// AfterUnfencing delays a part of the agent until this host has its storage access. If that
-// fails the part runs all the same: VMs that do not start here are tried on other hosts.
+// AfterUnfencing wraps run so that it begins after this host's storage access is restored. If that
+// fails, run begins anyway: VMs that cannot start here are tried on other hosts.
 func (od *Orders) AfterUnfencing(u Unfencer, run func(context.Context)) func(context.Context) {
 	return func(ctx context.Context) {
 		if err := u.Run(ctx); err != nil && ctx.Err() == nil {
