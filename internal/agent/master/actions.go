@@ -5,11 +5,17 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/vms"
-	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Time limits of the master's calls.
+const (
+	sendTimeout  = 3 * time.Second
+	FetchTimeout = 5 * time.Second
 )
 
 // perform carries out one action, and passes its result to the reconciler.
@@ -84,21 +90,13 @@ func (ac *Actions) Inventory(ctx context.Context, host haven.HostID) (haven.Inve
 	return ac.d.Peers.Inventory.Call(ctx, host, ac.d.Ledger.Generation())
 }
 
-// FetchDefinition reads a VM's definition and facts from its host into d.
-func (ac *Actions) FetchDefinition(ctx context.Context, act recovery.Fetch, d *recovery.Done) {
-	answer, err := ac.d.Peers.Definition.Call(ctx, act.Host, act.VM)
-	if err != nil {
-		d.Err = err
-		return
-	}
-	d.Info, d.Boot, d.Facts = answer.Info, answer.Boot, answer.Facts
-	if d.Err = ledger.CheckFacts(answer.Facts); d.Err == nil {
-		d.Definition, d.Err = ac.packer.Pack(answer.XML)
+// Examine asks a host which disks it can read.
+func (ac *Actions) Examine(ctx context.Context, m *consensus.Leadership, act recovery.Examine, d *recovery.Done) {
+	q := peer.ExamineRequest{Disks: act.Disks, Term: m.Term}
+	answer, err := ac.d.Peers.Examine.Call(ctx, act.Host, q)
+	d.Err = err
+	d.Readable = answer.Readable
+	if answer.Why != "" {
+		ac.d.Log.Info("a host cannot read all disks of VMs that it may be given", "host", act.Host, "disks", len(act.Disks), "why", answer.Why)
 	}
 }
-
-// Time limits of the master's calls.
-const (
-	sendTimeout  = 3 * time.Second
-	FetchTimeout = 5 * time.Second
-)

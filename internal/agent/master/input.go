@@ -102,38 +102,6 @@ func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, repor
 	}
 }
 
-// pendingUpdates returns commands that record what was learned about BMCs and agent versions, and
-// is not in the ledger yet.
-func (rn *Reconciler) pendingUpdates() []ledger.Command {
-	var cmds []ledger.Command
-	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		doubts := rn.d.Power.Doubts(s)
-		cmds = append(rn.d.Power.DoubtCommands(s, doubts), rn.d.Consensus.RaiseLevel(s)...)
-		for _, id := range s.HostIDs() {
-			keys := rn.d.Power.DeviceKeys(id)
-			if len(keys) == 0 {
-				continue
-			}
-			known := s.Hosts[id].Power
-			guid, distrust := rn.d.Power.Readings.Learned(keys)
-			if len(doubts[id]) > 0 {
-				guid = "" // the device may belong to another host
-			}
-			if j, ok := rn.d.Detector.Latest().Host(id); ok && j.Distrust && distrust == "" {
-				distrust = "it said off while the host lived on"
-			}
-			c := ledger.LearnPower{Host: id, GUID: string(guid), Distrust: distrust}
-			if known.Distrust != "" {
-				c.Distrust = known.Distrust
-			}
-			if (guid != "" && known.GUID == "") || c.Distrust != known.Distrust {
-				cmds = append(cmds, c)
-			}
-		}
-	})
-	return cmds
-}
-
 // readySince returns since when each VM has met each condition, by the master's clock.
 func readySince(rep *evidence.HostReport) map[haven.VMID]map[haven.Readiness]time.Time {
 	if len(rep.Ready) == 0 {

@@ -2,14 +2,10 @@ package master
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"net/http"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/vms"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -52,52 +48,4 @@ func (ac *Actions) MigrationPercent(vm haven.VMID, n int) int {
 		return r.Percent
 	}
 	return 0
-}
-
-// performShutDown asks a host to shut a guest down.
-func (ac *Actions) performShutDown(ctx context.Context, m *consensus.Leadership, act recovery.ShutDown, d *recovery.Done) {
-	if d.Err = ac.d.Consensus.VerifyLeadership(ctx, m); d.Err != nil {
-		return
-	}
-	q := peer.ShutDownRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, Force: act.Force, Term: m.Term}
-	ans, err := ac.d.Peers.ShutDown.Call(ctx, act.Host, q)
-	d.Err = err
-	d.Gone, d.Detail = ans.Gone, ans.Detail
-}
-
-// performStop asks a host that lost its storage to stop a VM, if the ledger still calls for that.
-func (ac *Actions) performStop(ctx context.Context, m *consensus.Leadership, act recovery.Stop, d *recovery.Done) {
-	if err := ac.d.Consensus.VerifyLeadership(ctx, m); err != nil {
-		d.Err = fmt.Errorf("stop VM %s: %w", act.VM, err)
-		return
-	}
-	valid := false
-	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		vm, h := s.VMs[act.VM], s.Hosts[act.Host]
-		if vm == nil || h == nil || s.Disarm != nil {
-			return
-		}
-		in := s.Incidents[h.Incident]
-		valid = vm.Phase == ledger.PhaseOwned && vm.Epoch == act.Epoch && vm.Owner == act.Host && h.Boot == act.Boot &&
-			in != nil && in.Response == recovery.ResponseStorageLost
-	})
-	if !valid {
-		d.Err = errors.New("the ledger does not ask for it any more")
-		return
-	}
-	q := peer.StopRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, Term: m.Term}
-	ans, err := ac.d.Peers.Stop.Call(ctx, act.Host, q)
-	d.Err = err
-	d.Gone, d.Detail = ans.Gone, ans.Detail
-}
-
-// remediate asks a host to resume, reset or stop a VM.
-func (ac *Actions) remediate(ctx context.Context, m *consensus.Leadership, act recovery.Treat, d *recovery.Done) {
-	q := peer.TreatRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, N: act.N, Do: string(act.Do), Term: m.Term}
-	ans, err := ac.d.Peers.Remediate.Call(ctx, act.Host, q)
-	d.Err = err
-	if e, ok := errors.AsType[*client.Error](d.Err); ok {
-		d.Refused = e.Status == http.StatusConflict
-	}
-	d.Gone, d.Detail = ans.Gone, ans.Detail
 }

@@ -3,33 +3,13 @@ package master
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
-
-// Examine asks a host which disks it can read.
-func (ac *Actions) Examine(ctx context.Context, m *consensus.Leadership, act recovery.Examine, d *recovery.Done) {
-	q := peer.ExamineRequest{Disks: act.Disks, Term: m.Term}
-	answer, err := ac.d.Peers.Examine.Call(ctx, act.Host, q)
-	d.Err = err
-	d.Readable = answer.Readable
-	if answer.Why != "" {
-		ac.d.Log.Info("a host cannot read all disks of VMs that it may be given", "host", act.Host, "disks", len(act.Disks), "why", answer.Why)
-	}
-}
-
-// TakeOver asks a host to disable a VM's autostart, and returns the previous setting.
-func (ac *Actions) TakeOver(ctx context.Context, m *consensus.Leadership, act recovery.TakeOver) (autostart bool, err error) {
-	q := peer.TakeOverRequest{VM: act.VM, Term: m.Term}
-	ans, err := ac.d.Peers.TakeOver.Call(ctx, act.Host, q)
-	return ans.Autostart, err
-}
 
 const (
 	// collectTimeout bounds one request for the firmware state that a VM left on its last host.
@@ -110,33 +90,4 @@ func startDetails(vm *ledger.VM, target haven.HostID) *peer.StartDetails {
 		Needs: needs.Host, Listed: needs.Listed, Home: vm.LastHost == target, AcceptDisks: vm.ChangedDisksAccepted,
 		HasFirmware: needs.FirmwareState, Firmware: vm.Firmware.Data, Outdated: !vm.Firmware.Current(), AcceptLoss: vm.FirmwareLossAccepted,
 	}
-}
-
-// ProtectErrors holds the latest reason why each VM could not be protected.
-type ProtectErrors struct {
-	mu  sync.Mutex
-	why map[haven.VMID]string
-}
-
-// MaxProtectErrors limits the number of reasons kept. They are informational only.
-const MaxProtectErrors = 1000
-
-func (u *ProtectErrors) note(id haven.VMID, err error) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if err == nil {
-		delete(u.why, id)
-		return
-	}
-	if u.why == nil || len(u.why) >= MaxProtectErrors {
-		u.why = map[haven.VMID]string{}
-	}
-	u.why[id] = err.Error()
-}
-
-// Of returns why a VM could not be protected, or "".
-func (u *ProtectErrors) Of(id haven.VMID) string {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.why[id]
 }

@@ -94,6 +94,38 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	return out.Wake, out.Wake > 0
 }
 
+// pendingUpdates returns commands that record what was learned about BMCs and agent versions, and
+// is not in the ledger yet.
+func (rn *Reconciler) pendingUpdates() []ledger.Command {
+	var cmds []ledger.Command
+	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		doubts := rn.d.Power.Doubts(s)
+		cmds = append(rn.d.Power.DoubtCommands(s, doubts), rn.d.Consensus.RaiseLevel(s)...)
+		for _, id := range s.HostIDs() {
+			keys := rn.d.Power.DeviceKeys(id)
+			if len(keys) == 0 {
+				continue
+			}
+			known := s.Hosts[id].Power
+			guid, distrust := rn.d.Power.Readings.Learned(keys)
+			if len(doubts[id]) > 0 {
+				guid = "" // the device may belong to another host
+			}
+			if j, ok := rn.d.Detector.Latest().Host(id); ok && j.Distrust && distrust == "" {
+				distrust = "it said off while the host lived on"
+			}
+			c := ledger.LearnPower{Host: id, GUID: string(guid), Distrust: distrust}
+			if known.Distrust != "" {
+				c.Distrust = known.Distrust
+			}
+			if (guid != "" && known.GUID == "") || c.Distrust != known.Distrust {
+				cmds = append(cmds, c)
+			}
+		}
+	})
+	return cmds
+}
+
 // logDecisions writes one line for each change of a verdict that was recorded (P9).
 func (rn *Reconciler) logDecisions(cmds []ledger.Command) {
 	for _, c := range cmds {
@@ -111,50 +143,6 @@ func (rn *Reconciler) logDecisions(cmds []ledger.Command) {
 		}
 	}
 }
-
-// Ended is the result of an action, with the term that began it.
-type Ended struct {
-	by *Term
-	recovery.Done
-}
-
-// TakeDone drains the results of finished actions. It drops those of earlier terms, because each
-// term's machine begins the actions that it needs itself.
-func (rn *Reconciler) TakeDone(m *Term) (all []recovery.Done) {
-	for {
-		select {
-		case d := <-rn.Done:
-			if d.by == m {
-				all = append(all, d.Done)
-			}
-			continue
-		default:
-		}
-		return all
-	}
-}
-
-// TellDone queues the result of an action for the recovery machine, unless the term has ended.
-func (rn *Reconciler) TellDone(ctx context.Context, m *Term, d recovery.Done) {
-	if rn.CurrentTerm() != m {
-		return
-	}
-	select {
-	case rn.Done <- &Ended{m, d}:
-		rn.d.Detector.Wake()
-	case <-ctx.Done():
-	}
-}
-
-// GiveUp fails actions that were never begun. The recovery machine expects a result for each.
-func (rn *Reconciler) GiveUp(ctx context.Context, m *Term, acts []recovery.Act, why error) {
-	for _, act := range acts {
-		rn.d.Tasks.Go(func() { rn.TellDone(ctx, m, recovery.Done{Act: act, Begun: time.Now(), Err: why}) })
-	}
-}
-
-// doneQueueLimit bounds the results of actions that wait for the reconcile loop.
-const doneQueueLimit = 4096
 
 // awaitedOn returns the readiness conditions that a host should probe.
 func (rn *Reconciler) awaitedOn(host haven.HostID) (list []peer.ReadyWish) {

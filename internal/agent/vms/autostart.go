@@ -2,204 +2,114 @@ package vms
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"log/slog"
-	"maps"
-	"os"
-	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
 )
-
-// Taken records a VM whose autostart Haven took over from libvirt, so that it can be restored.
-type Taken struct {
-	Name string `json:"name"`
-	// Autostart is whether libvirt was set to start the VM at boot.
-	Autostart bool `json:"autostart,omitempty"`
-	// Here is whether this host owned the VM in the master's last instructions. libvirt must never
-	// start a VM that another host owns.
-	Here bool `json:"here,omitempty"`
-	// Boot is the boot in which those instructions arrived. Another host may have taken the VM
-	// while this one was down.
-	Boot haven.BootID `json:"boot,omitempty"`
-}
-
-// Ours reports whether this host is known to own the VM in the given boot.
-func (t Taken) Ours(boot haven.BootID) bool { return t.Here && t.Boot == boot }
-
-// TakenStore persists the Taken records. They are on disk when Save returns.
-type TakenStore interface {
-	Load() (map[haven.VMID]Taken, error)
-	Save(all map[haven.VMID]Taken) error
-}
-
-// TakenFile is a TakenStore in one file, which is replaced atomically. The boot gate reads it
-// before libvirt starts.
-type TakenFile string
-
-// TakenName is the file's name in the data directory.
-const TakenName = "taken-over.json"
-
-// takenVersion is the version of the file's format.
-const takenVersion = 1
-
-type takenRecord struct {
-	Version int                  `json:"version"`
-	VMs     map[haven.VMID]Taken `json:"vms"`
-}
-
-// Load reads the file. A missing file counts as empty.
-func (f TakenFile) Load() (map[haven.VMID]Taken, error) {
-	data, err := os.ReadFile(string(f))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	var r takenRecord
-	if err := json.Unmarshal(data, &r); err != nil {
-		return nil, fmt.Errorf("%s is damaged: %w", f, err)
-	}
-	if r.Version != takenVersion {
-		return nil, fmt.Errorf("%s has version %d, this agent reads %d", f, r.Version, takenVersion)
-	}
-	return r.VMs, nil
-}
-
-// Save replaces the file.
-func (f TakenFile) Save(all map[haven.VMID]Taken) error {
-	data, err := json.Marshal(takenRecord{takenVersion, all})
-	if err != nil {
-		return err
-	}
-	return blockio.ReplaceFile(string(f), data)
-}
-
-// UnprotectedFor is how long a VM must be missing from consecutive instructions before its
-// autostart is restored. A VM is taken over shortly before it becomes protected.
-const UnprotectedFor = 10 * time.Second
-
-// Takings tracks the VMs whose autostart this agent took over.
-type Takings struct {
-	store TakenStore
-	boot  haven.BootID
-	lock  chan struct{} // a lock with one token, so that callers can give up when the disk hangs
-	all   map[haven.VMID]Taken
-	// missingSince is when each VM was first missing from the instructions, and lastHeard when the
-	// latest instructions arrived.
-	missingSince map[haven.VMID]time.Time
-	lastHeard    time.Time
-}
-
-// NewTakings loads the records of earlier runs of the agent. If they are unreadable, the master's
-// instructions rebuild them.
-func NewTakings(store TakenStore, boot haven.BootID, log *slog.Logger) *Takings {
-	t := &Takings{store: store, boot: boot, lock: make(chan struct{}, 1), all: map[haven.VMID]Taken{}, missingSince: map[haven.VMID]time.Time{}}
-	if store != nil {
-		all, err := store.Load()
-		if err != nil {
-			log.Error("what this host's VM manager started cannot be read; the master tells it again", "error", err)
-		}
-		maps.Copy(t.all, all)
-	}
-	t.lock <- struct{}{}
-	return t
-}
-
-// locked runs do under the lock, unless ctx ends first.
-func (t *Takings) locked(ctx context.Context, do func() error) error {
-	select {
-	case <-t.lock:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	defer func() { t.lock <- struct{}{} }()
-	return do()
-}
-
-// Take records a VM, and then calls off to disable its autostart. A recorded autostart flag stays
-// set, because it was Haven that disabled it in libvirt.
-func (t *Takings) Take(ctx context.Context, info haven.VMInfo, vm haven.VMStanding, off func() error) (was Taken, err error) {
-	err = t.locked(ctx, func() error {
-		old, known := t.all[info.ID]
-		was = Taken{Name: info.Name, Autostart: info.Autostart || vm.Autostart || old.Autostart, Here: vm.Here, Boot: t.boot}
-		delete(t.missingSince, info.ID)
-		if !known || old != was {
-			if err := t.save(func(all map[haven.VMID]Taken) { all[info.ID] = was }); err != nil {
-				return err
-			}
-		}
-		if !info.Autostart {
-			return nil
-		}
-		return off()
-	})
-	return was, err
-}
-
-// Unprotected returns the VMs that have been missing from the instructions for UnprotectedFor. A VM
-// that an incomplete inventory omits is skipped, because the master could not have listed it.
-func (t *Takings) Unprotected(ctx context.Context, w Instructions, inv haven.Inventory) (free map[haven.VMID]Taken, err error) {
-	free = map[haven.VMID]Taken{}
-	err = t.locked(ctx, func() error {
-		if w.At.Sub(t.lastHeard) > UnprotectedFor {
-			clear(t.missingSince)
-		}
-		t.lastHeard = w.At
-		for _, vm := range w.Protected {
-			delete(t.missingSince, vm.VM)
-		}
-		for id, was := range t.all {
-			_, listed := inv.Find(id)
-			since, missing := t.missingSince[id]
-			switch {
-			case slices.ContainsFunc(w.Protected, func(vm haven.VMStanding) bool { return vm.VM == id }):
-			case !listed && !inv.Complete:
-				delete(t.missingSince, id)
-			case !missing:
-				t.missingSince[id] = w.At
-			case w.At.Sub(since) >= UnprotectedFor:
-				free[id] = was
-			}
-		}
-		return nil
-	})
-	return free, err
-}
-
-// giveBack calls on to restore a VM's autostart and drops its record, unless the VM was taken over
-// again in the meantime.
-func (t *Takings) giveBack(ctx context.Context, id haven.VMID, on func() error) error {
-	return t.locked(ctx, func() error {
-		if t.missingSince[id].IsZero() {
-			return nil
-		}
-		if err := on(); err != nil {
-			return err
-		}
-		delete(t.missingSince, id)
-		return t.save(func(all map[haven.VMID]Taken) { delete(all, id) })
-	})
-}
-
-// save applies a change on disk first, and then in memory.
-func (t *Takings) save(change func(all map[haven.VMID]Taken)) error {
-	next := maps.Clone(t.all)
-	change(next)
-	if t.store != nil {
-		if err := t.store.Save(next); err != nil {
-			return err
-		}
-	}
-	t.all = next
-	return nil
-}
 
 // Load reads which autostart flags earlier runs of this agent switched off.
 func (df *Definitions) Load() { df.Taken = NewTakings(df.d.Taken, df.d.Boot, df.d.Log) }
+
+// ServeTakeOver disables a VM's autostart in libvirt, after saving the previous setting on disk.
+// Only the master may ask.
+func (df *Definitions) ServeTakeOver(ctx context.Context, from haven.HostID, q peer.TakeOverRequest) (peer.TakeOverAnswer, error) {
+	var ans peer.TakeOverAnswer
+	if df.d.Hypervisor == nil {
+		return ans, haven.ErrNotFound
+	}
+	if master, known := df.d.Consensus.Master(); known && from != master {
+		return ans, fmt.Errorf("take over the start of VM %s for %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
+	}
+	if err := df.d.Executor.See(q.Term); err != nil {
+		return ans, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
+	defer cancel()
+	info, ok := df.d.Inventory.Refresh(ctx).Find(q.VM)
+	if !ok {
+		return ans, fmt.Errorf("take over the start of VM %s: %w", q.VM, haven.ErrNotFound)
+	}
+	if err := df.refuseManaged(q.VM); err != nil {
+		return ans, err
+	}
+	was, err := df.takeAutostart(ctx, info, haven.VMStanding{VM: q.VM, Here: true})
+	return peer.TakeOverAnswer{Autostart: was.Autostart}, err
+}
+
+// takeAutostart records that Haven starts a VM, and disables its autostart.
+func (df *Definitions) takeAutostart(ctx context.Context, info haven.VMInfo, vm haven.VMStanding) (Taken, error) {
+	was, err := df.Taken.Take(ctx, info, vm, func() error {
+		err := df.d.Hypervisor.SetAutostart(ctx, info.ID, false)
+		if err == nil {
+			df.d.Log.Info("autostart was switched off, Haven starts this VM now", "vm", info.Name)
+		}
+		return err
+	})
+	if err != nil {
+		return was, fmt.Errorf("take over the start of VM %s: %w", info.Name, err)
+	}
+	return was, nil
+}
+
+// disableAutostarts disables the autostart of all protected VMs. It runs on every instruction,
+// because a user may have enabled it again.
+func (df *Definitions) disableAutostarts(ctx context.Context, w Instructions) {
+	inv, _, _, _ := df.d.Inventory.Get()
+	for _, vm := range w.Protected {
+		info, ok := inv.Find(vm.VM)
+		if !ok || time.Since(w.At) > instructionsTTL {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
+		_, err := df.takeAutostart(ctx, info, vm)
+		if err != nil {
+			df.d.Throttle.Warn(ctx, df.d.Log, "take-over/"+string(vm.VM),
+				"autostart of a protected VM could not be switched off", "vm", info.Name, "error", err)
+		}
+		if vm.Define && !info.Persistent {
+			df.define(ctx, info)
+		}
+		cancel()
+	}
+}
+
+// GiveBack restores the autostart of VMs that are no longer protected.
+func (df *Definitions) GiveBack(ctx context.Context, w Instructions) {
+	inv, _, _, _ := df.d.Inventory.Get()
+	asking, cancel := context.WithTimeout(ctx, KeepTimeout)
+	free, err := df.Taken.Unprotected(asking, w, inv)
+	cancel()
+	if err != nil {
+		return // The lock's holder is stuck on the disk, and reports its own error.
+	}
+	for id, was := range free {
+		info, listed := inv.Find(id)
+		if time.Since(w.At) > instructionsTTL {
+			return
+		}
+		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
+		err := df.Taken.giveBack(ctx, id, func() error {
+			if !listed || !was.Here || !was.Autostart || info.Autostart {
+				return nil
+			}
+			if !was.Ours(df.d.Boot) {
+				df.d.Notices.Publish(recovery.Notice{
+					Kind: notify.KindAutostartLost, Alarm: true, Host: df.d.Host, VM: id, About: string(df.d.Boot),
+					Text: fmt.Sprintf("%s is not protected, and may have been started elsewhere while %s was down: its autostart stays off", was.Name, df.d.Host),
+				})
+				return nil
+			}
+			df.d.Log.Info("VM is not protected any more, its autostart is switched on as it was", "vm", was.Name)
+			return df.d.Hypervisor.SetAutostart(ctx, id, true)
+		})
+		cancel()
+		if err != nil {
+			df.d.Throttle.Warn(ctx, df.d.Log, "give-back/"+string(id),
+				"autostart of a VM that is not protected any more could not be given back", "vm", was.Name, "error", err)
+		}
+	}
+}

@@ -2,7 +2,6 @@ package vms
 
 import (
 	"context"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"time"
@@ -11,10 +10,18 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
+
+// Keeper changes VM definitions on this host.
+type Keeper interface {
+	// SetAutostart sets whether libvirt starts the VM at boot.
+	SetAutostart(ctx context.Context, id haven.VMID, on bool) error
+	// Keep makes a transient VM persistent, with its current configuration.
+	Keep(ctx context.Context, id haven.VMID) error
+	// SetAside removes the definition of a VM that moved away. It must fail if the VM is active.
+	SetAside(ctx context.Context, id haven.VMID) error
+}
 
 // Instructions are the master's instructions for the definitions on this host.
 type Instructions struct {
@@ -30,6 +37,18 @@ const (
 	// instructionsTTL is how long instructions stay valid. The next report brings new ones.
 	instructionsTTL = 2 * time.Second
 )
+
+// Follow takes the master's latest instructions for the definitions on this host. Only the
+// report loop calls it.
+func (df *Definitions) Follow(protected []haven.VMStanding, setAside []haven.VMID) {
+	protected = df.withoutManaged(protected)
+	df.Protects.Store(&protected)
+	select { // There is no other sender, so the channel has room after this.
+	case <-df.instructions:
+	default:
+	}
+	df.instructions <- Instructions{time.Now(), protected, setAside}
+}
 
 // Run applies the master's instructions until ctx ends. It is separate from the report loop, so
 // that a hung libvirt does not make the host look silent (P8).
@@ -48,69 +67,6 @@ func (df *Definitions) Run(ctx context.Context) {
 	}
 }
 
-// ServeTakeOver disables a VM's autostart in libvirt, after saving the previous setting on disk.
-// Only the master may ask.
-func (df *Definitions) ServeTakeOver(ctx context.Context, from haven.HostID, q peer.TakeOverRequest) (peer.TakeOverAnswer, error) {
-	var ans peer.TakeOverAnswer
-	if df.d.Hypervisor == nil {
-		return ans, haven.ErrNotFound
-	}
-	if master, known := df.d.Consensus.Master(); known && from != master {
-		return ans, fmt.Errorf("take over the start of VM %s for %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
-	}
-	if err := df.d.Executor.See(q.Term); err != nil {
-		return ans, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
-	defer cancel()
-	info, ok := df.d.Inventory.Refresh(ctx).Find(q.VM)
-	if !ok {
-		return ans, fmt.Errorf("take over the start of VM %s: %w", q.VM, haven.ErrNotFound)
-	}
-	if err := df.refuseManaged(q.VM); err != nil {
-		return ans, err
-	}
-	was, err := df.takeAutostart(ctx, info, haven.VMStanding{VM: q.VM, Here: true})
-	return peer.TakeOverAnswer{Autostart: was.Autostart}, err
-}
-
-// takeAutostart records that Haven starts a VM, and disables its autostart.
-func (df *Definitions) takeAutostart(ctx context.Context, info haven.VMInfo, vm haven.VMStanding) (Taken, error) {
-	was, err := df.Taken.Take(ctx, info, vm, func() error {
-		err := df.d.Hypervisor.SetAutostart(ctx, info.ID, false)
-		if err == nil {
-			df.d.Log.Info("autostart was switched off, Haven starts this VM now", "vm", info.Name)
-		}
-		return err
-	})
-	if err != nil {
-		return was, fmt.Errorf("take over the start of VM %s: %w", info.Name, err)
-	}
-	return was, nil
-}
-
-// disableAutostarts disables the autostart of all protected VMs. It runs on every instruction,
-// because a user may have enabled it again.
-func (df *Definitions) disableAutostarts(ctx context.Context, w Instructions) {
-	inv, _, _, _ := df.d.Inventory.Get()
-	for _, vm := range w.Protected {
-		info, ok := inv.Find(vm.VM)
-		if !ok || time.Since(w.At) > instructionsTTL {
-			continue
-		}
-		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
-		_, err := df.takeAutostart(ctx, info, vm)
-		if err != nil {
-			df.d.Throttle.Warn(ctx, df.d.Log, "take-over/"+string(vm.VM),
-				"autostart of a protected VM could not be switched off", "vm", info.Name, "error", err)
-		}
-		if vm.Define && !info.Persistent {
-			df.define(ctx, info)
-		}
-		cancel()
-	}
-}
-
 // define makes a transient VM that migrated here persistent.
 func (df *Definitions) define(ctx context.Context, info haven.VMInfo) {
 	if err := df.d.Hypervisor.Keep(ctx, info.ID); err != nil {
@@ -119,43 +75,6 @@ func (df *Definitions) define(ctx context.Context, info haven.VMInfo) {
 		return
 	}
 	df.d.Log.Info("VM arrived without its definition, and was defined here", "vm", info.Name, "uuid", info.ID)
-}
-
-// GiveBack restores the autostart of VMs that are no longer protected.
-func (df *Definitions) GiveBack(ctx context.Context, w Instructions) {
-	inv, _, _, _ := df.d.Inventory.Get()
-	asking, cancel := context.WithTimeout(ctx, KeepTimeout)
-	free, err := df.Taken.Unprotected(asking, w, inv)
-	cancel()
-	if err != nil {
-		return // The lock's holder is stuck on the disk, and reports its own error.
-	}
-	for id, was := range free {
-		info, listed := inv.Find(id)
-		if time.Since(w.At) > instructionsTTL {
-			return
-		}
-		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
-		err := df.Taken.giveBack(ctx, id, func() error {
-			if !listed || !was.Here || !was.Autostart || info.Autostart {
-				return nil
-			}
-			if !was.Ours(df.d.Boot) {
-				df.d.Notices.Publish(recovery.Notice{
-					Kind: notify.KindAutostartLost, Alarm: true, Host: df.d.Host, VM: id, About: string(df.d.Boot),
-					Text: fmt.Sprintf("%s is not protected, and may have been started elsewhere while %s was down: its autostart stays off", was.Name, df.d.Host),
-				})
-				return nil
-			}
-			df.d.Log.Info("VM is not protected any more, its autostart is switched on as it was", "vm", was.Name)
-			return df.d.Hypervisor.SetAutostart(ctx, id, true)
-		})
-		cancel()
-		if err != nil {
-			df.d.Throttle.Warn(ctx, df.d.Log, "give-back/"+string(id),
-				"autostart of a VM that is not protected any more could not be given back", "vm", was.Name, "error", err)
-		}
-	}
 }
 
 // AsideDir returns the directory that keeps the definitions removed from this host.
@@ -192,18 +111,6 @@ func (df *Definitions) orderPending(id haven.VMID) bool {
 	return false
 }
 
-// Follow takes the master's latest instructions for the definitions on this host. Only the
-// report loop calls it.
-func (df *Definitions) Follow(protected []haven.VMStanding, setAside []haven.VMID) {
-	protected = df.withoutManaged(protected)
-	df.Protects.Store(&protected)
-	select { // There is no other sender, so the channel has room after this.
-	case <-df.instructions:
-	default:
-	}
-	df.instructions <- Instructions{time.Now(), protected, setAside}
-}
-
 // protectedVMs returns the VMs that the master last reported as protected here, or nil if it has not yet.
 func (df *Definitions) protectedVMs() *[]haven.VMStanding { return df.Protects.Load() }
 
@@ -214,16 +121,6 @@ func (df *Definitions) ProtectedHere() func(haven.VMID) bool {
 	return func(id haven.VMID) bool {
 		return protected != nil && slices.ContainsFunc(*protected, func(s haven.VMStanding) bool { return s.VM == id })
 	}
-}
-
-// Keeper changes VM definitions on this host.
-type Keeper interface {
-	// SetAutostart sets whether libvirt starts the VM at boot.
-	SetAutostart(ctx context.Context, id haven.VMID, on bool) error
-	// Keep makes a transient VM persistent, with its current configuration.
-	Keep(ctx context.Context, id haven.VMID) error
-	// SetAside removes the definition of a VM that moved away. It must fail if the VM is active.
-	SetAside(ctx context.Context, id haven.VMID) error
 }
 
 // refuseManaged returns an error if a VM on this host belongs to a cloud manager. A master of an

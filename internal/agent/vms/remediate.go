@@ -19,6 +19,10 @@ type Remediator interface {
 	Reset(ctx context.Context, id haven.VMID) error
 }
 
+// RemediateTimeout is the master's timeout for a remediation. It leaves the host time to respond
+// after libvirt timed out.
+const RemediateTimeout = StopTimeout + 2*time.Second
+
 // ServeRemediate resumes, resets or stops a VM for the master, as its policy says. This host must
 // see the problem too, and confirms with the master at the last moment: a VM that was restarted
 // elsewhere must not continue here (P1).
@@ -111,7 +115,3 @@ func (hl *Health) confirmRemediation(ctx context.Context, master haven.HostID, q
 	}
 	return err
 }
-
-// RemediateTimeout is the master's timeout for a remediation. It leaves the host time to respond
-// after libvirt timed out.
-const RemediateTimeout = StopTimeout + 2*time.Second

@@ -1,0 +1,61 @@
+package master
+
+import (
+	"context"
+	"sync"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// FetchDefinition reads a VM's definition and facts from its host into d.
+func (ac *Actions) FetchDefinition(ctx context.Context, act recovery.Fetch, d *recovery.Done) {
+	answer, err := ac.d.Peers.Definition.Call(ctx, act.Host, act.VM)
+	if err != nil {
+		d.Err = err
+		return
+	}
+	d.Info, d.Boot, d.Facts = answer.Info, answer.Boot, answer.Facts
+	if d.Err = ledger.CheckFacts(answer.Facts); d.Err == nil {
+		d.Definition, d.Err = ac.packer.Pack(answer.XML)
+	}
+}
+
+// TakeOver asks a host to disable a VM's autostart, and returns the previous setting.
+func (ac *Actions) TakeOver(ctx context.Context, m *consensus.Leadership, act recovery.TakeOver) (autostart bool, err error) {
+	q := peer.TakeOverRequest{VM: act.VM, Term: m.Term}
+	ans, err := ac.d.Peers.TakeOver.Call(ctx, act.Host, q)
+	return ans.Autostart, err
+}
+
+// ProtectErrors holds the latest reason why each VM could not be protected.
+type ProtectErrors struct {
+	mu  sync.Mutex
+	why map[haven.VMID]string
+}
+
+// MaxProtectErrors limits the number of reasons kept. They are informational only.
+const MaxProtectErrors = 1000
+
+func (u *ProtectErrors) note(id haven.VMID, err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if err == nil {
+		delete(u.why, id)
+		return
+	}
+	if u.why == nil || len(u.why) >= MaxProtectErrors {
+		u.why = map[haven.VMID]string{}
+	}
+	u.why[id] = err.Error()
+}
+
+// Of returns why a VM could not be protected, or "".
+func (u *ProtectErrors) Of(id haven.VMID) string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.why[id]
+}

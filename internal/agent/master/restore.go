@@ -1,0 +1,56 @@
+package master
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/ledger/backup"
+)
+
+// ReplaceLedger ends this master's term and installs a backup as the next generation. It calls
+// audit at the point where only the backup's content can still fail the restore.
+func (rn *Reconciler) ReplaceLedger(ctx context.Context, h backup.Header, state []byte, q client.Act, audit func(context.Context) error) error {
+	select { // This blocks the reconcile loop.
+	case rn.turn <- struct{}{}:
+		defer func() { <-rn.turn; rn.d.Detector.Wake() }()
+	case <-ctx.Done():
+		return fmt.Errorf("restore ledger: %w: %w", haven.ErrUnavailable, ctx.Err())
+	}
+	m := rn.d.Consensus.Leading()
+	if m == nil {
+		return haven.ErrNotMaster
+	}
+	if err := rn.d.Consensus.VerifyLeadership(ctx, m); err != nil {
+		return err
+	}
+	if err := audit(ctx); err != nil {
+		return err
+	}
+	rn.endTerm()
+	present, err := rn.d.Ledger.Clone()
+	if err != nil {
+		return err
+	}
+	// The log continues at its current index, not the backup's. A master that is lost now can catch
+	// up later only if the others' log is longer than its own (P7).
+	index := rn.d.Consensus.LedgerIndex()
+	next, s, err := ledger.Renew(state, ledger.Renewal{
+		By: q.By, At: time.Now(), Seen: rn.d.Consensus.NewestGeneration(), Index: index, Present: present, Configured: rn.d.Hosts.Roles(),
+	})
+	if err != nil {
+		return api.Refused("%s", err)
+	}
+	if err := rn.d.Consensus.Election.RestoreState(ctx, 0, next, q.By); err != nil {
+		return err
+	}
+	rn.decided.Store(0)
+	rn.d.Log.Warn("the ledger was restored",
+		"by", q.By, "reason", q.Reason, "generation", s.Generation, "from_generation", h.Generation, "from_index", h.Index,
+		"taken_at", h.TakenAt)
+	return nil
+}

@@ -1,0 +1,202 @@
+package vms
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/blockio"
+)
+
+// Taken records a VM whose autostart Haven took over from libvirt, so that it can be restored.
+type Taken struct {
+	Name string `json:"name"`
+	// Autostart is whether libvirt was set to start the VM at boot.
+	Autostart bool `json:"autostart,omitempty"`
+	// Here is whether this host owned the VM in the master's last instructions. libvirt must never
+	// start a VM that another host owns.
+	Here bool `json:"here,omitempty"`
+	// Boot is the boot in which those instructions arrived. Another host may have taken the VM
+	// while this one was down.
+	Boot haven.BootID `json:"boot,omitempty"`
+}
+
+// Ours reports whether this host is known to own the VM in the given boot.
+func (t Taken) Ours(boot haven.BootID) bool { return t.Here && t.Boot == boot }
+
+// TakenStore persists the Taken records. They are on disk when Save returns.
+type TakenStore interface {
+	Load() (map[haven.VMID]Taken, error)
+	Save(all map[haven.VMID]Taken) error
+}
+
+// TakenFile is a TakenStore in one file, which is replaced atomically. The boot gate reads it
+// before libvirt starts.
+type TakenFile string
+
+// TakenName is the file's name in the data directory.
+const TakenName = "taken-over.json"
+
+// takenVersion is the version of the file's format.
+const takenVersion = 1
+
+type takenRecord struct {
+	Version int                  `json:"version"`
+	VMs     map[haven.VMID]Taken `json:"vms"`
+}
+
+// Load reads the file. A missing file counts as empty.
+func (f TakenFile) Load() (map[haven.VMID]Taken, error) {
+	data, err := os.ReadFile(string(f))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var r takenRecord
+	if err := json.Unmarshal(data, &r); err != nil {
+		return nil, fmt.Errorf("%s is damaged: %w", f, err)
+	}
+	if r.Version != takenVersion {
+		return nil, fmt.Errorf("%s has version %d, this agent reads %d", f, r.Version, takenVersion)
+	}
+	return r.VMs, nil
+}
+
+// Save replaces the file.
+func (f TakenFile) Save(all map[haven.VMID]Taken) error {
+	data, err := json.Marshal(takenRecord{takenVersion, all})
+	if err != nil {
+		return err
+	}
+	return blockio.ReplaceFile(string(f), data)
+}
+
+// UnprotectedFor is how long a VM must be missing from consecutive instructions before its
+// autostart is restored. A VM is taken over shortly before it becomes protected.
+const UnprotectedFor = 10 * time.Second
+
+// Takings tracks the VMs whose autostart this agent took over.
+type Takings struct {
+	store TakenStore
+	boot  haven.BootID
+	lock  chan struct{} // a lock with one token, so that callers can give up when the disk hangs
+	all   map[haven.VMID]Taken
+	// missingSince is when each VM was first missing from the instructions, and lastHeard when the
+	// latest instructions arrived.
+	missingSince map[haven.VMID]time.Time
+	lastHeard    time.Time
+}
+
+// NewTakings loads the records of earlier runs of the agent. If they are unreadable, the master's
+// instructions rebuild them.
+func NewTakings(store TakenStore, boot haven.BootID, log *slog.Logger) *Takings {
+	t := &Takings{store: store, boot: boot, lock: make(chan struct{}, 1), all: map[haven.VMID]Taken{}, missingSince: map[haven.VMID]time.Time{}}
+	if store != nil {
+		all, err := store.Load()
+		if err != nil {
+			log.Error("what this host's VM manager started cannot be read; the master tells it again", "error", err)
+		}
+		maps.Copy(t.all, all)
+	}
+	t.lock <- struct{}{}
+	return t
+}
+
+// locked runs do under the lock, unless ctx ends first.
+func (t *Takings) locked(ctx context.Context, do func() error) error {
+	select {
+	case <-t.lock:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { t.lock <- struct{}{} }()
+	return do()
+}
+
+// Take records a VM, and then calls off to disable its autostart. A recorded autostart flag stays
+// set, because it was Haven that disabled it in libvirt.
+func (t *Takings) Take(ctx context.Context, info haven.VMInfo, vm haven.VMStanding, off func() error) (was Taken, err error) {
+	err = t.locked(ctx, func() error {
+		old, known := t.all[info.ID]
+		was = Taken{Name: info.Name, Autostart: info.Autostart || vm.Autostart || old.Autostart, Here: vm.Here, Boot: t.boot}
+		delete(t.missingSince, info.ID)
+		if !known || old != was {
+			if err := t.save(func(all map[haven.VMID]Taken) { all[info.ID] = was }); err != nil {
+				return err
+			}
+		}
+		if !info.Autostart {
+			return nil
+		}
+		return off()
+	})
+	return was, err
+}
+
+// Unprotected returns the VMs that have been missing from the instructions for UnprotectedFor. A VM
+// that an incomplete inventory omits is skipped, because the master could not have listed it.
+func (t *Takings) Unprotected(ctx context.Context, w Instructions, inv haven.Inventory) (free map[haven.VMID]Taken, err error) {
+	free = map[haven.VMID]Taken{}
+	err = t.locked(ctx, func() error {
+		if w.At.Sub(t.lastHeard) > UnprotectedFor {
+			clear(t.missingSince)
+		}
+		t.lastHeard = w.At
+		for _, vm := range w.Protected {
+			delete(t.missingSince, vm.VM)
+		}
+		for id, was := range t.all {
+			_, listed := inv.Find(id)
+			since, missing := t.missingSince[id]
+			switch {
+			case slices.ContainsFunc(w.Protected, func(vm haven.VMStanding) bool { return vm.VM == id }):
+			case !listed && !inv.Complete:
+				delete(t.missingSince, id)
+			case !missing:
+				t.missingSince[id] = w.At
+			case w.At.Sub(since) >= UnprotectedFor:
+				free[id] = was
+			}
+		}
+		return nil
+	})
+	return free, err
+}
+
+// giveBack calls on to restore a VM's autostart and drops its record, unless the VM was taken over
+// again in the meantime.
+func (t *Takings) giveBack(ctx context.Context, id haven.VMID, on func() error) error {
+	return t.locked(ctx, func() error {
+		if t.missingSince[id].IsZero() {
+			return nil
+		}
+		if err := on(); err != nil {
+			return err
+		}
+		delete(t.missingSince, id)
+		return t.save(func(all map[haven.VMID]Taken) { delete(all, id) })
+	})
+}
+
+// save applies a change on disk first, and then in memory.
+func (t *Takings) save(change func(all map[haven.VMID]Taken)) error {
+	next := maps.Clone(t.all)
+	change(next)
+	if t.store != nil {
+		if err := t.store.Save(next); err != nil {
+			return err
+		}
+	}
+	t.all = next
+	return nil
+}
