@@ -10,10 +10,10 @@ import (
 // This file decides who reads whose heartbeats. If every host read all of them, a thousand hosts would
 // read two million records a second; see docs/dev/decisions/0026-cost-per-host.md.
 const (
-	// minRead is the minimum number of other hosts whose heartbeats an agent reads. NextRead is how many of
+	// minRead is the minimum number of other hosts whose heartbeats an agent reads. successorsRead is how many of
 	// its successors by name it always reads.
-	minRead  = 2
-	NextRead = 3
+	minRead        = 2
+	successorsRead = 3
 )
 
 // Bystander reports whether no other host depends on this agent's detector: it is not a voter, so it
@@ -31,7 +31,7 @@ func (hb *Stores) Bystander() bool {
 // a bystander reads a subset.
 func (hb *Stores) newFocus() func(failed bool) []haven.HostID {
 	place, _ := slices.BinarySearch(hb.d.Hosts.Hypervisors(), hb.d.Host)
-	s := NewSearch(place, len(hb.d.Hosts.Hypervisors()))
+	s := newSearch(place, len(hb.d.Hosts.Hypervisors()))
 	hb.Searches = append(hb.Searches, s)
 	return func(failed bool) []haven.HostID {
 		if !hb.Bystander() {
@@ -55,7 +55,7 @@ func (hb *Stores) hostsToRead(s *Search, failed bool) []haven.HostID {
 	}
 	all := hb.d.Hosts.Hypervisors()
 	self, _ := slices.BinarySearch(all, hb.d.Host)
-	for i := range min(NextRead, len(all)-1) {
+	for i := range min(successorsRead, len(all)-1) {
 		hosts = append(hosts, all[(self+1+i)%len(all)])
 	}
 	hosts = slices.DeleteFunc(append(hosts, hb.Watched()...), func(id haven.HostID) bool {
@@ -85,12 +85,12 @@ func (hb *Stores) ledgerHolders() (hosts []haven.HostID, leaderless bool) {
 	return hosts, live && !led
 }
 
-// Watches reports whether a non-voting reader reports on a suspect subject. Both are indexes into the
+// watches reports whether a non-voting reader reports on a suspect subject. Both are indexes into the
 // hypervisors sorted by name. The watchers are the hosts that always read the subject, plus some that are
 // spread evenly, because neighbours by name share a rack.
-func Watches(reader, subject, hosts int) bool {
+func watches(reader, subject, hosts int) bool {
 	ahead := (subject - reader + hosts) % hosts
-	return ahead <= NextRead || ahead%((hosts+members.ManyReaders-1)/members.ManyReaders) == 0
+	return ahead <= successorsRead || ahead%((hosts+members.ManyReaders-1)/members.ManyReaders) == 0
 }
 
 // Watchers returns, for each reader, the suspects whose heartbeats it must report to the master.
@@ -102,7 +102,7 @@ func (hb *Stores) Watchers(suspects []haven.HostID) map[haven.HostID][]haven.Hos
 	for _, id := range suspects {
 		subject, writes := slices.BinarySearch(all, id)
 		for reader := 0; writes && reader < len(all); reader++ {
-			if Watches(reader, subject, len(all)) {
+			if watches(reader, subject, len(all)) {
 				by[all[reader]] = append(by[all[reader]], id)
 			}
 		}

@@ -13,14 +13,14 @@ func TestWatches(t *testing.T) {
 		for subject := range hosts {
 			all, far := 0, 0
 			for reader := range hosts {
-				if Watches(reader, subject, hosts) {
+				if watches(reader, subject, hosts) {
 					all++
 					if (reader < hosts/2) != (subject < hosts/2) {
 						far++
 					}
 				}
 			}
-			if hosts <= members.ManyReaders && all != hosts || all > members.ManyReaders+NextRead || far < min(4, hosts/2) {
+			if hosts <= members.ManyReaders && all != hosts || all > members.ManyReaders+successorsRead || far < min(4, hosts/2) {
 				t.Fatalf("host %d of %d has %d readers, %d of them in the other half", subject, hosts, all, far)
 			}
 		}

@@ -18,8 +18,8 @@ type Search struct {
 	Done atomic.Bool
 }
 
-// NewSearch returns the schedule for the host at index place among the given number of hosts.
-func NewSearch(place, hosts int) *Search {
+// newSearch returns the schedule for the host at index place among the given number of hosts.
+func newSearch(place, hosts int) *Search {
 	return &Search{wait: place / members.ManyReaders, period: hosts / members.ManyReaders}
 }
 

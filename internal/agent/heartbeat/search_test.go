@@ -15,7 +15,7 @@ func TestSearch(t *testing.T) {
 	const hosts, reads = 1000, 2 * (1000/members.ManyReaders + 1)
 	var together [reads]int
 	for place := range hosts {
-		s, turns := NewSearch(place, hosts), 0
+		s, turns := newSearch(place, hosts), 0
 		for n := range reads {
 			due := s.Due(false)
 			if s.Done.Load() != (turns > 0) {
@@ -32,7 +32,7 @@ func TestSearch(t *testing.T) {
 	if most := slices.Max(together[:]); most != members.ManyReaders {
 		t.Errorf("%d hosts read all at once", most)
 	}
-	s := NewSearch(0, hosts)
+	s := newSearch(0, hosts)
 	for n, read := range []struct{ failed, done bool }{{false, false}, {true, false}, {true, true}, {false, false}} {
 		if due := s.Due(read.failed); due != (n == 0) || s.Done.Load() != read.done {
 			t.Errorf("read %d of a store that fails twice: due %v, done %v", n, due, s.Done.Load())
@@ -50,7 +50,7 @@ func TestSearchTwin(t *testing.T) {
 		fails := rapid.SliceOfN(rapid.Bool(), 1, 40).Draw(t, "whether each read fails")
 		// The hosts stand in rows, which take turns.
 		turn := func(read int) bool { return read%(hosts/members.ManyReaders+1) == place/members.ManyReaders }
-		s := NewSearch(place, hosts)
+		s := newSearch(place, hosts)
 		for n := range fails {
 			whole, hopeless := false, false
 			for read, failed := range fails[:n] {

@@ -12,8 +12,8 @@ import (
 // Interval and timeout of reading the host's capabilities. Only the first read is slow, because libvirt
 // then probes every emulator.
 const (
-	OffersEvery   = 10 * time.Second
-	OffersTimeout = 30 * time.Second
+	capabilitiesInterval = 10 * time.Second
+	capabilitiesTimeout  = 30 * time.Second
 )
 
 // Offers caches this host's capabilities.
@@ -56,10 +56,10 @@ func (o *Offers) Get() (haven.HostOffers, string) {
 // Run reads the capabilities periodically, apart from urgent work, until ctx ends. If libvirt hangs, they
 // become unknown rather than missing (P5).
 func (cp *Capabilities) Run(ctx context.Context) {
-	tick := time.NewTicker(OffersEvery)
+	tick := time.NewTicker(capabilitiesInterval)
 	defer tick.Stop()
 	for {
-		readCtx, cancel := context.WithTimeout(ctx, OffersTimeout)
+		readCtx, cancel := context.WithTimeout(ctx, capabilitiesTimeout)
 		found, err := cp.d.Hypervisor.Offers(readCtx)
 		cancel()
 		if ctx.Err() != nil {

@@ -49,7 +49,7 @@ func TestOffersOfHungManager(t *testing.T) {
 			t.Errorf("told %+v", got)
 		}
 		close(h.hung)
-		time.Sleep(OffersEvery + OffersTimeout + time.Second)
+		time.Sleep(capabilitiesInterval + capabilitiesTimeout + time.Second)
 		if got, _ := a.Offers.Get(); got.Networks != nil {
 			t.Errorf("of a manager that hangs: %+v", got)
 		}

@@ -259,7 +259,7 @@ func (pw *Devices) readWhileBusy(ctx context.Context, host haven.HostID, d Devic
 	}
 }
 
-// withDelegates returns the device with its delegate route; see ThroughOthers.
+// withDelegates returns the device with its delegate route; see withRelays.
 func (pw *Devices) withDelegates(host haven.HostID, dev Device) Device {
 	all := slices.Concat(pw.Levels[host]...)
 	return all[slices.IndexFunc(all, func(d Device) bool { return d.Key == dev.Key })]

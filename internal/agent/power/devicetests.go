@@ -18,14 +18,14 @@ import (
 	"github.com/haven-ha/haven/internal/obs/prom"
 )
 
-// DeviceTests keeps the latest test of each fence device.
-type DeviceTests struct {
+// deviceTests keeps the latest test of each fence device.
+type deviceTests struct {
 	mu   sync.Mutex
-	last map[string]DeviceTest // by key; as many as there are devices
+	last map[string]deviceTest // by key; as many as there are devices
 }
 
-// DeviceTest is the result of a device's latest test.
-type DeviceTest struct {
+// deviceTest is the result of a device's latest test.
+type deviceTest struct {
 	host    haven.HostID
 	Reading fencing.Reading
 	Failure fencing.Failure
@@ -38,12 +38,12 @@ type DeviceTest struct {
 const MaxDetail = 600
 
 // note records a test. It returns the new result, the previous one, and whether there was a previous one.
-func (d *DeviceTests) note(r fencing.TestResult, now time.Time) (is, was DeviceTest, known bool) {
+func (d *deviceTests) note(r fencing.TestResult, now time.Time) (is, was deviceTest, known bool) {
 	err := r.Err
 	if err == nil {
 		err = r.Weak
 	}
-	is = DeviceTest{host: r.Host, Reading: r.Reading, Failure: fencing.FailureOf(err), at: now, since: now}
+	is = deviceTest{host: r.Host, Reading: r.Reading, Failure: fencing.FailureOf(err), at: now, since: now}
 	if err != nil {
 		is.detail = strings.ToValidUTF8(err.Error()[:min(len(err.Error()), MaxDetail)], "")
 	}
@@ -53,14 +53,14 @@ func (d *DeviceTests) note(r fencing.TestResult, now time.Time) (is, was DeviceT
 		is.since = was.since
 	}
 	if d.last == nil {
-		d.last = map[string]DeviceTest{}
+		d.last = map[string]deviceTest{}
 	}
 	d.last[r.Key] = is
 	return is, was, known
 }
 
 // Get returns a device's latest test, or false if it has had none.
-func (d *DeviceTests) Get(key string) (DeviceTest, bool) {
+func (d *deviceTests) Get(key string) (deviceTest, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t, ok := d.last[key]
@@ -171,7 +171,7 @@ func (pw *Devices) addTrust(w *client.DeviceWord, id haven.HostID, dev Device, k
 
 // MeasureDevices registers metrics for the latest tests. The labels come from the configuration.
 func (pw *Devices) MeasureDevices(m *prom.Metrics) {
-	each := func(emit func(host, device string, t DeviceTest)) {
+	each := func(emit func(host, device string, t deviceTest)) {
 		for _, host := range pw.d.Config.HostIDs() {
 			for _, dev := range slices.Concat(pw.Levels[host]...) {
 				if t, ok := pw.Devices.Get(dev.Key); ok {
@@ -185,7 +185,7 @@ func (pw *Devices) MeasureDevices(m *prom.Metrics) {
 	}
 	m.GaugesFunc("fence_device_ok", "1 when a fence device passed its latest test, 0 when it failed it.",
 		[]string{"host", "device"}, func(emit func(float64, ...string)) {
-			each(func(host, device string, t DeviceTest) {
+			each(func(host, device string, t deviceTest) {
 				ok := 0.0
 				if t.Failure == fencing.FailureNone {
 					ok = 1
@@ -195,6 +195,6 @@ func (pw *Devices) MeasureDevices(m *prom.Metrics) {
 		})
 	m.GaugesFunc("fence_device_test_age_seconds", "Time since a fence device was tested.",
 		[]string{"host", "device"}, func(emit func(float64, ...string)) {
-			each(func(host, device string, t DeviceTest) { emit(time.Since(t.at).Seconds(), host, device) })
+			each(func(host, device string, t deviceTest) { emit(time.Since(t.at).Seconds(), host, device) })
 		})
 }

@@ -58,13 +58,13 @@ type Devices struct {
 	// devices with their own drivers.
 	Levels   map[haven.HostID][][]Device
 	Direct   map[haven.HostID][][]Device
-	Devices  DeviceTests
+	Devices  deviceTests
 	Reloaded chan struct{} // signals that passwords may have changed
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Devices {
-	p := &Devices{d: &d, Readings: NewReadings(d.Fences), Relays: NewRelays(), Direct: d.Fences, Reloaded: make(chan struct{}, 1)}
-	p.Levels = p.ThroughOthers(d.Fences)
+	p := &Devices{d: &d, Readings: NewReadings(d.Fences), Relays: newRelays(), Direct: d.Fences, Reloaded: make(chan struct{}, 1)}
+	p.Levels = p.withRelays(d.Fences)
 	return p
 }

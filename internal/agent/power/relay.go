@@ -29,9 +29,9 @@ type Relays struct {
 
 // Route is how a device is to be reached next.
 type Route struct {
-	Far  bool         // through a delegate
-	Last haven.HostID // the delegate that last reached it
-	Turn int          // counts failed attempts through delegates
+	relayed bool         // through a delegate
+	Last    haven.HostID // the delegate that last reached it
+	Turn    int          // counts failed attempts through delegates
 }
 
 // issuedPermit is a permit that only one delegate may check.
@@ -40,13 +40,13 @@ type issuedPermit struct {
 	permit fencing.Permit
 }
 
-// NewRelays returns relays that try each device directly first.
-func NewRelays() *Relays {
+// newRelays returns relays that try each device directly first.
+func newRelays() *Relays {
 	return &Relays{routes: map[string]*Route{}, permits: map[string]issuedPermit{}}
 }
 
-// Way returns the current route to a device.
-func (r *Relays) Way(key string) Route {
+// route returns the current route to a device.
+func (r *Relays) route(key string) Route {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if w := r.routes[key]; w != nil {
@@ -55,9 +55,9 @@ func (r *Relays) Way(key string) Route {
 	return Route{}
 }
 
-// Tried records an attempt; delegate is empty for a direct one. A failure switches to the other route. Any
+// tried records an attempt; delegate is empty for a direct one. A failure switches to the other route. Any
 // answer, even a refusal, counts as reached.
-func (r *Relays) Tried(key string, delegate haven.HostID, reached bool) {
+func (r *Relays) tried(key string, delegate haven.HostID, reached bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	w := r.routes[key]
@@ -66,7 +66,7 @@ func (r *Relays) Tried(key string, delegate haven.HostID, reached bool) {
 		r.routes[key] = w
 	}
 	far := delegate != ""
-	w.Far = far == reached
+	w.relayed = far == reached
 	switch {
 	case far && reached:
 		w.Last = delegate
@@ -105,9 +105,9 @@ type Relayed struct {
 	Dev  Device
 }
 
-// ThroughOthers returns the devices with Relayed drivers. A device whose off must complete keeps its own
+// withRelays returns the devices with Relayed drivers. A device whose off must complete keeps its own
 // driver: a delegate of an older version would report success too early.
-func (pw *Devices) ThroughOthers(all map[haven.HostID][][]Device) map[haven.HostID][][]Device {
+func (pw *Devices) withRelays(all map[haven.HostID][][]Device) map[haven.HostID][][]Device {
 	out := make(map[haven.HostID][][]Device, len(all))
 	for host, levels := range all {
 		for _, level := range levels {
@@ -193,7 +193,7 @@ func (r Relayed) Identity(ctx context.Context) (id fencing.GUID, err error) {
 
 // Examine runs the driver's extra checks, if it has any. They cannot run through a delegate.
 func (r Relayed) Examine(ctx context.Context) error {
-	if r.Pw.Relays.Way(r.Dev.Key).Far {
+	if r.Pw.Relays.route(r.Dev.Key).relayed {
 		return fmt.Errorf("%w: it is out of this agent's own reach", fencing.ErrUnreachable)
 	}
 	return ExamineDriver(ctx, r.Dev.Driver)
@@ -208,9 +208,9 @@ func (r Relayed) do(ctx context.Context, direct func(context.Context) error, rel
 	}
 	var err, first error
 	for range 2 {
-		w := r.Pw.Relays.Way(r.Dev.Key)
+		w := r.Pw.Relays.route(r.Dev.Key)
 		delegate := haven.HostID("")
-		if w.Far {
+		if w.relayed {
 			delegate = r.Pw.Delegate(r.Host, w)
 		}
 		if delegate != "" {
@@ -226,7 +226,7 @@ func (r Relayed) do(ctx context.Context, direct func(context.Context) error, rel
 			return fmt.Errorf("%w; and no permission to send it on another way: %s", first, err.Error())
 		}
 		unreachable := errors.Is(err, fencing.ErrUnreachable)
-		r.Pw.Relays.Tried(r.Dev.Key, delegate, !unreachable)
+		r.Pw.Relays.tried(r.Dev.Key, delegate, !unreachable)
 		if !unreachable || ctx.Err() != nil || time.Since(began) > retryWithin || r.Pw.Delegate(r.Host, w) == "" {
 			return err
 		}

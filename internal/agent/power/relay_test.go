@@ -16,18 +16,18 @@ func TestWays(t *testing.T) {
 		want     Route
 	}{
 		{"the own way is open", "", true, Route{}},
-		{"it closes", "", false, Route{Far: true}},
-		{"a delegate can", "kvm-2", true, Route{Far: true, Last: "kvm-2"}},
-		{"and again", "kvm-2", true, Route{Far: true, Last: "kvm-2"}},
+		{"it closes", "", false, Route{relayed: true}},
+		{"a delegate can", "kvm-2", true, Route{relayed: true, Last: "kvm-2"}},
+		{"and again", "kvm-2", true, Route{relayed: true, Last: "kvm-2"}},
 		{"it cannot any more", "kvm-2", false, Route{Turn: 1}},
-		{"nor is the own way open", "", false, Route{Far: true, Turn: 1}},
+		{"nor is the own way open", "", false, Route{relayed: true, Turn: 1}},
 		{"another delegate cannot either", "kvm-3", false, Route{Turn: 2}},
 		{"the own way is open again", "", true, Route{Turn: 2}},
 	}
-	r := NewRelays()
+	r := newRelays()
 	for _, s := range steps {
-		r.Tried("bmc", s.delegate, s.reached)
-		if got := r.Way("bmc"); got != s.want {
+		r.tried("bmc", s.delegate, s.reached)
+		if got := r.route("bmc"); got != s.want {
 			t.Fatalf("%s: %+v, want %+v", s.name, got, s.want)
 		}
 	}
