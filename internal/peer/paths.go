@@ -4,6 +4,8 @@ package peer
 const (
 	PathHello      = "/v1/agent/hello"
 	PathPromise    = "/v1/agent/promise"
+	PathWithdrawn  = "/v1/agent/withdrawn"
+	PathPower      = "/v1/agent/power"
 	PathFacts      = "/v1/agent/facts"
 	PathLockPlaces = "/v1/agent/locks"      // where a host's VMs hold locks
 	PathLockHold   = "/v1/agent/locks/hold" // hold a probe lock and have peers try it
@@ -31,8 +33,6 @@ const (
 	PathOrders       = "/v1/agent/orders"
 	PathProbe        = "/v1/agent/probe"
 	PathTakeOver     = "/v1/agent/take-over"
-	PathWithdrawn    = "/v1/agent/withdrawn"
-	PathPower        = "/v1/agent/power"
 	PathDisks        = "/v1/agent/disks"         // are a suspect's VMs writing?
 	PathExamine      = "/v1/agent/examine"       // can this host read these disks?
 	PathNeeds        = "/v1/agent/needs"         // which needs does this host meet?

@@ -132,7 +132,9 @@ func masterless(played drill.Result, why string) drill.Result {
 }
 
 func walkOf(cause drill.Cause, r drill.Result, planned map[haven.VMID]client.PlannedVM) client.DrillWalk {
-	w := client.DrillWalk{Cause: string(cause), Held: r.Held, Total: client.MillisOf(r.Took), Steps: []client.DrillStep{}, VMs: []client.DrillVM{}}
+	w := client.DrillWalk{
+		Cause: string(cause), Held: r.Held, Total: client.MillisOf(r.Took), Steps: []client.DrillStep{}, VMs: []client.DrillVM{},
+	}
 	slowest := time.Duration(0)
 	for _, s := range r.Steps {
 		w.Steps = append(w.Steps, client.DrillStep{After: client.MillisOf(s.After), Took: client.MillisOf(s.Took), What: s.What})
@@ -220,7 +222,8 @@ func (dr *Doctor) drillNeighbours(ctx context.Context, host haven.HostID, q *pro
 				}
 			}
 			all[i] = drill.Neighbour{Host: id, Took: time.Since(began)}
-			q.note("neighbour", string(id), began, err, fmt.Sprintf("it looks for %s, and finds it by %s", host, cmp.Or(strings.Join(seen, ", "), "nothing")))
+			q.note("neighbour", string(id), began, err,
+				fmt.Sprintf("it looks for %s, and finds it by %s", host, cmp.Or(strings.Join(seen, ", "), "nothing")))
 		})
 	}
 	wg.Wait()

@@ -68,7 +68,8 @@ func (dr *Doctor) storeFacts(mounts string) (all []doctor.Store) {
 	for _, snap := range dr.d.Heartbeats.Snapshots() {
 		h := snap.Health
 		s := doctor.Store{
-			Name: snap.Store, Error: h.Problem, Hung: client.MillisOf(h.HungFor), Read: client.MillisOf(h.ReadLatency), Write: client.MillisOf(h.WriteLatency),
+			Name: snap.Store, Error: h.Problem, Hung: client.MillisOf(h.HungFor), Read: client.MillisOf(h.ReadLatency),
+			Write: client.MillisOf(h.WriteLatency),
 			Limit: client.MillisOf(dr.d.Config.Heartbeat.IOTimeout),
 		}
 		for _, c := range dr.d.Config.Heartbeat.Stores {
@@ -91,7 +92,9 @@ func MountOfStore(s doctor.Store, mounts string) *doctor.Mount {
 }
 
 // VmFacts returns facts about libvirt and the mounts that hold the VMs' disks.
-func VmFacts(ctx context.Context, hyp vms.Hypervisor, protected func(haven.VMID) bool, m MachineFacts) (*doctor.VMManager, []doctor.DiskDir) {
+func VmFacts(
+	ctx context.Context, hyp vms.Hypervisor, protected func(haven.VMID) bool, m MachineFacts,
+) (*doctor.VMManager, []doctor.DiskDir) {
 	v := &doctor.VMManager{Locks: m.Locks}
 	ctx, cancel := context.WithTimeout(ctx, vmListTimeout)
 	defer cancel()

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// LockProbePrefix starts the name of every probe file.
-	LockProbePrefix = ".haven-lock-test-"
+	// lockProbePrefix starts the name of every probe file.
+	lockProbePrefix = ".haven-lock-test-"
 	// lockProbeLife is the longest time for which a child holds its lock.
 	lockProbeLife = 15 * time.Second
 	// QEMU takes shared locks on single bytes from 100 and 200 on, and tests for those of
@@ -29,8 +29,8 @@ const (
 	freeByte   = 300
 )
 
-// LockJob is what a lock child is asked to do. One of Resolve, Hold and Try is set.
-type LockJob struct {
+// lockJob is what a lock child is asked to do. One of Resolve, Hold and Try is set.
+type lockJob struct {
 	// Resolve lists paths whose symbolic links are to be followed.
 	Resolve []string `json:"resolve,omitempty"`
 	// Hold lists directories. A probe file is made and locked in the first that allows it,
@@ -45,7 +45,7 @@ type LockJob struct {
 // LockChildMain is the child process of a [LockProber]. It reads one job and writes one
 // answer. It blocks for as long as the storage hangs.
 func LockChildMain(in io.Reader, out io.Writer) error {
-	var job LockJob
+	var job lockJob
 	if err := json.NewDecoder(in).Decode(&job); err != nil {
 		return fmt.Errorf("read lock job: %w", err)
 	}
@@ -64,7 +64,7 @@ func LockChildMain(in io.Reader, out io.Writer) error {
 		_ = f.Close() // first, or NFS would keep the file under another name
 		_ = os.Remove(f.Name())
 	}()
-	if _, err := lockBytes(f, unix.F_OFD_SETLK, unix.F_RDLCK, lockedByte, LockTestPeers); err != nil {
+	if _, err := lockBytes(f, unix.F_OFD_SETLK, unix.F_RDLCK, lockedByte, lockTestPeers); err != nil {
 		return answer.Encode(peer.LockAnswer{Outcome: doctor.LockBroken, Detail: err.Error()})
 	}
 	if err := answer.Encode(peer.LockAnswer{File: f.Name()}); err != nil {
@@ -96,7 +96,7 @@ func resolvePaths(paths []string) peer.LockAnswer {
 // createProbeFile makes an empty file. Its name is new each time, so that no other host
 // has cached that it does not exist.
 func createProbeFile(dirs []string, owner string) (*os.File, error) {
-	prefix := LockProbePrefix + owner + "@"
+	prefix := lockProbePrefix + owner + "@"
 	var failures []string
 	for _, dir := range dirs {
 		// A host that died during a test left its file behind.
@@ -112,7 +112,8 @@ func createProbeFile(dirs []string, owner string) (*os.File, error) {
 		}
 		failures = append(failures, fmt.Sprintf("%s: %v", dir, errors.Unwrap(err)))
 	}
-	return nil, fmt.Errorf("no probe file can be written (%s); with root_squash, put a heartbeat store on this mount", strings.Join(failures, "; "))
+	return nil, fmt.Errorf("no probe file can be written (%s); with root_squash, put a heartbeat store on this mount",
+		strings.Join(failures, "; "))
 }
 
 // tryProbeFile asks for the holder's lock in both ways.
@@ -134,11 +135,11 @@ func tryProbeFile(path string, slot int64) peer.LockAnswer {
 		return peer.LockAnswer{Outcome: doctor.LockBroken, Detail: err.Error()}
 	}
 	_, err = lockBytes(f, unix.F_OFD_SETLK, unix.F_WRLCK, lockedByte+slot, 1)
-	return LockOutcome(found != unix.F_UNLCK, err)
+	return lockOutcome(found != unix.F_UNLCK, err)
 }
 
-// LockOutcome combines the results of F_OFD_GETLK and F_OFD_SETLK.
-func LockOutcome(reported bool, set error) peer.LockAnswer {
+// lockOutcome combines the results of F_OFD_GETLK and F_OFD_SETLK.
+func lockOutcome(reported bool, set error) peer.LockAnswer {
 	switch {
 	case set == nil:
 		return peer.LockAnswer{Outcome: doctor.LockIgnored}

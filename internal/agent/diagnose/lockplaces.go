@@ -17,9 +17,9 @@ import (
 // resolveTimeout bounds the resolution of symbolic links in disk paths.
 const resolveTimeout = time.Second
 
-// LockingVM is a VM and the paths on which it holds locks.
-type LockingVM struct {
-	Id    haven.VMID
+// lockingVM is a VM and the paths on which it holds locks.
+type lockingVM struct {
+	id    haven.VMID
 	Paths []string
 }
 
@@ -31,7 +31,7 @@ type LockPlace struct {
 
 // lockingVMs returns the protected VMs of a host, or of all hosts if it is empty. CD and
 // floppy images are left out: hosts can share them.
-func (dr *Doctor) lockingVMs(host haven.HostID) (vms []LockingVM) {
+func (dr *Doctor) lockingVMs(host haven.HostID) (vms []lockingVM) {
 	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
@@ -42,14 +42,14 @@ func (dr *Doctor) lockingVMs(host haven.HostID) (vms []LockingVM) {
 			paths := slices.DeleteFunc(slices.Clone(needs.Disks), func(path string) bool {
 				return slices.ContainsFunc(needs.Host, func(n haven.Need) bool { return n.Kind == haven.NeedMedium && n.Name == path })
 			})
-			vms = append(vms, LockingVM{id, paths})
+			vms = append(vms, lockingVM{id, paths})
 		}
 	})
 	return vms
 }
 
-// LockPlaces groups VMs by the mounts of this host on which they hold locks.
-func (m *Machine) LockPlaces(ctx context.Context, cfg *config.Config, vms []LockingVM) []LockPlace {
+// lockPlaces groups VMs by the mounts of this host on which they hold locks.
+func (m *Machine) lockPlaces(ctx context.Context, cfg *config.Config, vms []lockingVM) []LockPlace {
 	mountinfo, stats := m.text("proc/self/mountinfo"), m.text("proc/self/mountstats")
 	manager := setting(m.text("etc/libvirt/qemu.conf"), "lock_manager")
 	vms = m.lockedFiles(manager, vms)
@@ -99,7 +99,7 @@ func isDevice(path string) bool { return strings.HasPrefix(path, "/dev/") }
 
 // lockedFiles replaces the VMs' disks by the files that are locked for them. QEMU's lock
 // on a block device stays on its host. virtlockd may lock files in directories of its own.
-func (m *Machine) lockedFiles(manager string, vms []LockingVM) []LockingVM {
+func (m *Machine) lockedFiles(manager string, vms []lockingVM) []lockingVM {
 	lockd := ""
 	if manager == "lockd" {
 		lockd = m.text("etc/libvirt/qemu-lockd.conf")
@@ -122,8 +122,8 @@ func (m *Machine) lockedFiles(manager string, vms []LockingVM) []LockingVM {
 
 // resolveLocal follows symbolic links in the paths that seem to be on local file systems:
 // /var/lib/libvirt/images is often a link to shared storage. It returns what it could resolve.
-func (m *Machine) resolveLocal(ctx context.Context, mountOf func(string) doctor.Mount, vms []LockingVM) (resolved map[string]string) {
-	var job LockJob
+func (m *Machine) resolveLocal(ctx context.Context, mountOf func(string) doctor.Mount, vms []lockingVM) (resolved map[string]string) {
+	var job lockJob
 	for _, vm := range vms {
 		for _, path := range vm.Paths {
 			if mountOf(path).Local() {
@@ -136,7 +136,7 @@ func (m *Machine) resolveLocal(ctx context.Context, mountOf func(string) doctor.
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	_ = m.Locks.Run(ctx, "resolve", job, func(a peer.LockAnswer) { resolved = a.Resolved }) // After an error they count as unresolved.
+	_ = m.Locks.run(ctx, "resolve", job, func(a peer.LockAnswer) { resolved = a.Resolved }) // After an error they count as unresolved.
 	for path, target := range resolved {
 		if strings.HasSuffix(path, "/.") {
 			resolved[path] = target + "/."
@@ -145,15 +145,15 @@ func (m *Machine) resolveLocal(ctx context.Context, mountOf func(string) doctor.
 	return resolved
 }
 
-func addLocker(places []LockPlace, p LockPlace, vm LockingVM) []LockPlace {
+func addLocker(places []LockPlace, p LockPlace, vm lockingVM) []LockPlace {
 	i := slices.IndexFunc(places, func(q LockPlace) bool {
 		return q.Mount.Point == p.Mount.Point && q.Release == p.Release && q.Unresolved == p.Unresolved
 	})
 	if i < 0 {
 		i, places = len(places), append(places, p)
 	}
-	if at := &places[i]; !slices.Contains(at.VMs, vm.Id) {
-		at.VMs = append(at.VMs, vm.Id)
+	if at := &places[i]; !slices.Contains(at.VMs, vm.id) {
+		at.VMs = append(at.VMs, vm.id)
 	}
 	return places
 }
@@ -162,7 +162,7 @@ func addLocker(places []LockPlace, p LockPlace, vm LockingVM) []LockPlace {
 func (dr *Doctor) lockPlacesOf(ctx context.Context, host haven.HostID) []doctor.LockPlace {
 	all := []doctor.LockPlace{}
 	if dr.d.Machine != nil {
-		for _, p := range dr.d.Machine.LockPlaces(ctx, dr.d.Config, dr.lockingVMs(host)) {
+		for _, p := range dr.d.Machine.lockPlaces(ctx, dr.d.Config, dr.lockingVMs(host)) {
 			all = append(all, p.LockPlace)
 		}
 	}

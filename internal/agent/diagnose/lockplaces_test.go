@@ -46,7 +46,7 @@ func TestLockPlaces(t *testing.T) {
 	} {
 		write("etc/libvirt/qemu.conf", fmt.Sprintf("lock_manager = %q\n", tt.manager))
 		got := ""
-		for _, p := range m.LockPlaces(t.Context(), cfg, []LockingVM{{Id: "a", Paths: []string{tt.disk}}}) {
+		for _, p := range m.lockPlaces(t.Context(), cfg, []lockingVM{{id: "a", Paths: []string{tt.disk}}}) {
 			w := p.Wait("h1")
 			got += fmt.Sprintf("%s %d;", w.End, w.Wait)
 		}

@@ -26,7 +26,7 @@ func NewLockProber(command ...string) *LockProber {
 	return &LockProber{command: command, turns: map[string]chan struct{}{}}
 }
 
-func (p *LockProber) Turn(key string) chan struct{} {
+func (p *LockProber) turn(key string) chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.turns[key] == nil {
@@ -35,17 +35,17 @@ func (p *LockProber) Turn(key string) chan struct{} {
 	return p.turns[key]
 }
 
-var ErrStorageHangs = errors.New("the storage did not answer in time")
+var errStorageHangs = errors.New("the storage did not answer in time")
 
-// Run starts a child and passes its answer to use. The child's input ends when use
+// run starts a child and passes its answer to use. The child's input ends when use
 // returns. Run returns when the child has exited, or when the context ends. A child that
 // is stuck is not killed: it removes its probe file once the storage answers.
-func (p *LockProber) Run(ctx context.Context, key string, job LockJob, use func(peer.LockAnswer)) error {
-	turn := p.Turn(key)
+func (p *LockProber) run(ctx context.Context, key string, job lockJob, use func(peer.LockAnswer)) error {
+	turn := p.turn(key)
 	select {
 	case turn <- struct{}{}:
 	case <-ctx.Done():
-		return ErrStorageHangs
+		return errStorageHangs
 	}
 	cmd := exec.Command(p.command[0], p.command[1:]...)
 	cmd.Dir, cmd.Env = "/", []string{"GOMAXPROCS=1"}
@@ -75,7 +75,7 @@ func (p *LockProber) Run(ctx context.Context, key string, job LockJob, use func(
 	case err = <-answered:
 	case <-ctx.Done():
 		_ = in.Close()
-		return ErrStorageHangs
+		return errStorageHangs
 	}
 	if err != nil {
 		_ = in.Close()

@@ -33,22 +33,22 @@ func testProber() *LockProber {
 
 func TestLockProbe(t *testing.T) {
 	p, dir := testProber(), t.TempDir()
-	left, others := filepath.Join(dir, LockProbePrefix+"h1@OLD"), filepath.Join(dir, LockProbePrefix+"h10@OLD")
+	left, others := filepath.Join(dir, lockProbePrefix+"h1@OLD"), filepath.Join(dir, lockProbePrefix+"h10@OLD")
 	if err := errors.Join(os.WriteFile(left, nil, 0o600), os.WriteFile(others, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	try := func(file string, slot int, want doctor.LockOutcome) {
 		t.Helper()
 		var got peer.LockAnswer
-		if err := p.Run(t.Context(), "try", LockJob{Try: file, Slot: slot}, func(a peer.LockAnswer) { got = a }); err != nil || got.Outcome != want {
+		if err := p.run(t.Context(), "try", lockJob{Try: file, Slot: slot}, func(a peer.LockAnswer) { got = a }); err != nil || got.Outcome != want {
 			t.Errorf("%s: %+v, %v; want %s", file, got, err, want)
 		}
 	}
 	var file string
-	err := p.Run(t.Context(), "hold", LockJob{Hold: []string{dir + "/missing", dir}, Owner: "h1"}, func(a peer.LockAnswer) {
+	err := p.run(t.Context(), "hold", lockJob{Hold: []string{dir + "/missing", dir}, Owner: "h1"}, func(a peer.LockAnswer) {
 		file = a.File
 		try(file, 0, doctor.LockSeen)
-		try(file, LockTestPeers-1, doctor.LockSeen)
+		try(file, lockTestPeers-1, doctor.LockSeen)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -59,17 +59,17 @@ func TestLockProbe(t *testing.T) {
 		t.Errorf("files afterwards: %v, want only the other host's", files)
 	}
 	var refused peer.LockAnswer
-	err = p.Run(t.Context(), "hold", LockJob{Hold: []string{dir + "/missing"}, Owner: "h1"}, func(a peer.LockAnswer) { refused = a })
+	err = p.run(t.Context(), "hold", lockJob{Hold: []string{dir + "/missing"}, Owner: "h1"}, func(a peer.LockAnswer) { refused = a })
 	if err != nil || refused.Outcome != doctor.LockUntested || !strings.Contains(refused.Detail, "/missing") {
 		t.Errorf("without a writable directory: %+v, %v", refused, err)
 	}
 }
 
 func TestLockOutcome(t *testing.T) {
-	if got := LockOutcome(false, unix.EAGAIN); got.Outcome != doctor.LockHidden {
+	if got := lockOutcome(false, unix.EAGAIN); got.Outcome != doctor.LockHidden {
 		t.Errorf("refused but not reported: %+v", got)
 	}
-	if got := LockOutcome(false, unix.ENOLCK); got.Outcome != doctor.LockBroken {
+	if got := lockOutcome(false, unix.ENOLCK); got.Outcome != doctor.LockBroken {
 		t.Errorf("no lock service: %+v", got)
 	}
 }
@@ -84,16 +84,16 @@ func TestLockProberWithHungChild(t *testing.T) {
 	p := NewLockProber("/bin/sh", "-c", `echo >>"$1"; read -r line <"$0"`, fifo, starts)
 	for range 3 {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		err := p.Run(ctx, "hold", LockJob{}, func(peer.LockAnswer) { t.Error("a hung child answered") })
+		err := p.run(ctx, "hold", lockJob{}, func(peer.LockAnswer) { t.Error("a hung child answered") })
 		cancel()
-		if !errors.Is(err, ErrStorageHangs) {
+		if !errors.Is(err, errStorageHangs) {
 			t.Errorf("got %v", err)
 		}
 	}
 	if err := os.WriteFile(fifo, []byte("\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p.Turn("hold") <- struct{}{} // The child has exited.
+	p.turn("hold") <- struct{}{} // The child has exited.
 	if lines, err := os.ReadFile(starts); err != nil || len(lines) != 1 {
 		t.Errorf("%d children were started: %v", len(lines), err)
 	}

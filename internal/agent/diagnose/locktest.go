@@ -22,7 +22,7 @@ const (
 	lockTryTimeout  = 2 * time.Second
 	lockHoldTimeout = 4 * time.Second
 	lockTestTimeout = 5 * time.Second
-	LockTestPeers   = 32 // hosts that try one lock
+	lockTestPeers   = 32 // hosts that try one lock
 )
 
 // testLocks tests each shared mount on which the examined hosts' VMs hold locks. A result is
@@ -66,7 +66,7 @@ func testable(p doctor.LockPlace) bool { return !p.Unresolved && p.Mount.Type !=
 
 func (dr *Doctor) testMount(ctx context.Context, mount string, holder haven.HostID, hypervisors []haven.HostID) (tests []doctor.LockTest) {
 	peers := slices.DeleteFunc(slices.Clone(hypervisors), func(id haven.HostID) bool { return id == holder })
-	q := peer.LockRequest{Mount: mount, Peers: peers[:min(len(peers), LockTestPeers)]}
+	q := peer.LockRequest{Mount: mount, Peers: peers[:min(len(peers), lockTestPeers)]}
 	err := errors.New("no second hypervisor was examined")
 	if len(peers) > 0 {
 		tests, err = dr.d.Peers.HoldLock.Call(ctx, holder, q)
@@ -86,8 +86,8 @@ func whyUntested(err error) string {
 
 // ServeHoldLock locks a new probe file, has the peers try it, and removes it.
 func (dr *Doctor) ServeHoldLock(ctx context.Context, _ haven.HostID, q peer.LockRequest) (tests []doctor.LockTest, err error) {
-	if len(q.Peers) > LockTestPeers {
-		return nil, api.BadRequest(fmt.Errorf("%d peers: at most %d can try a lock", len(q.Peers), LockTestPeers))
+	if len(q.Peers) > lockTestPeers {
+		return nil, api.BadRequest(fmt.Errorf("%d peers: at most %d can try a lock", len(q.Peers), lockTestPeers))
 	}
 	for _, id := range q.Peers {
 		if !slices.Contains(dr.d.Config.Hypervisors(), id) || id == dr.d.Host {
@@ -99,7 +99,7 @@ func (dr *Doctor) ServeHoldLock(ctx context.Context, _ haven.HostID, q peer.Lock
 	own := doctor.LockTest{Mount: q.Mount, Holder: dr.d.Host, Outcome: doctor.LockUntested}
 	dirs, err := dr.probeDirs(ctx, q.Mount)
 	if err == nil {
-		err = dr.d.Machine.Locks.Run(ctx, "hold "+q.Mount, LockJob{Hold: dirs, Owner: string(dr.d.Host)}, func(held peer.LockAnswer) {
+		err = dr.d.Machine.Locks.run(ctx, "hold "+q.Mount, lockJob{Hold: dirs, Owner: string(dr.d.Host)}, func(held peer.LockAnswer) {
 			if held.File == "" {
 				own.Outcome, own.Detail = held.Outcome, held.Detail
 				tests = []doctor.LockTest{own}
@@ -137,11 +137,11 @@ func (dr *Doctor) askPeersToTry(ctx context.Context, q peer.LockRequest, peers [
 
 // ServeTryLock tries the lock on a probe file of the host that asks.
 func (dr *Doctor) ServeTryLock(ctx context.Context, from haven.HostID, q peer.LockRequest) (tried peer.LockAnswer, err error) {
-	if !strings.HasPrefix(filepath.Base(q.File), LockProbePrefix+string(from)+"@") || filepath.Clean(q.File) != q.File {
+	if !strings.HasPrefix(filepath.Base(q.File), lockProbePrefix+string(from)+"@") || filepath.Clean(q.File) != q.File {
 		return tried, api.BadRequest(fmt.Errorf("%q is not a probe file of %s", q.File, from))
 	}
-	if q.Slot < 0 || q.Slot >= LockTestPeers {
-		return tried, api.BadRequest(fmt.Errorf("slot %d: want 0 to %d", q.Slot, LockTestPeers-1))
+	if q.Slot < 0 || q.Slot >= lockTestPeers {
+		return tried, api.BadRequest(fmt.Errorf("slot %d: want 0 to %d", q.Slot, lockTestPeers-1))
 	}
 	ctx, cancel := context.WithTimeout(ctx, lockTryTimeout)
 	defer cancel()
@@ -150,7 +150,7 @@ func (dr *Doctor) ServeTryLock(ctx context.Context, from haven.HostID, q peer.Lo
 		err = fmt.Errorf("%s holds neither a store nor disks of VMs on this host", dir)
 	}
 	if err == nil {
-		err = dr.d.Machine.Locks.Run(ctx, "try "+q.Mount, LockJob{Try: q.File, Slot: q.Slot}, func(answer peer.LockAnswer) { tried = answer })
+		err = dr.d.Machine.Locks.run(ctx, "try "+q.Mount, lockJob{Try: q.File, Slot: q.Slot}, func(answer peer.LockAnswer) { tried = answer })
 	}
 	if err != nil {
 		return peer.LockAnswer{Outcome: doctor.LockUntested, Detail: err.Error()}, nil
@@ -165,7 +165,7 @@ func (dr *Doctor) probeDirs(ctx context.Context, mount string) ([]string, error)
 	if m == nil || m.Locks == nil {
 		return nil, errors.New("its agent cannot run the test")
 	}
-	places := m.LockPlaces(ctx, dr.d.Config, dr.lockingVMs(""))
+	places := m.lockPlaces(ctx, dr.d.Config, dr.lockingVMs(""))
 	i := slices.IndexFunc(places, func(p LockPlace) bool { return p.Mount.Point == mount && testable(p.LockPlace) })
 	if i < 0 {
 		return nil, errors.New("on this host it is not a shared mount with disks of protected VMs")

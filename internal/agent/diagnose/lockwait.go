@@ -51,7 +51,7 @@ func (dr *Doctor) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []c
 			Sentence: fmt.Sprintf("unknown storage: no host reported its mounts (%s)", shortError(err)),
 		}
 		for _, vm := range vms {
-			w.VMs = append(w.VMs, vm.Id)
+			w.VMs = append(w.VMs, vm.id)
 		}
 		return []client.LockWait{w}
 	}

@@ -32,16 +32,16 @@ type Machine struct {
 
 	root    string
 	options []config.Option
-	// Turn holds a token while no read is running, so a hung disk blocks only one goroutine however
+	// turn holds a token while no read is running, so a hung disk blocks only one goroutine however
 	// many requests arrive.
-	Turn chan struct{}
+	turn chan struct{}
 }
 
 // NewMachine returns a Machine that reads below root, normally "/". The options are those with
 // which the agent loads its configuration.
 func NewMachine(root string, options ...config.Option) *Machine {
-	m := &Machine{root: root, options: options, Turn: make(chan struct{}, 1)}
-	m.Turn <- struct{}{}
+	m := &Machine{root: root, options: options, turn: make(chan struct{}, 1)}
+	m.turn <- struct{}{}
 	return m
 }
 
@@ -57,13 +57,13 @@ type MachineFacts struct {
 // Examine reads all facts. It returns when ctx ends, even if a read hangs.
 func (m *Machine) Examine(ctx context.Context, file string, running *config.Config, host haven.HostID) (MachineFacts, error) {
 	select {
-	case <-m.Turn:
+	case <-m.turn:
 	case <-ctx.Done():
 		return MachineFacts{}, errors.New("an earlier look at this host's files has not ended: a disk hangs")
 	}
 	done := make(chan MachineFacts, 1)
 	go func() {
-		defer func() { m.Turn <- struct{}{} }()
+		defer func() { m.turn <- struct{}{} }()
 		done <- m.read(file, running, host)
 	}()
 	select {
@@ -89,12 +89,14 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 		t.Locks = "" // libvirt's name for no lock manager
 	}
 	t.Clock.Synchronised = synchronised()
-	t.Boot = doctor.Boot{Gate: m.Enabled("haven-gate.service"), Guests: m.Enabled("libvirt-guests.service"), OnShutdown: m.onShutdown()}
+	t.Boot = doctor.Boot{
+		Gate: m.unitEnabled("haven-gate.service"), Guests: m.unitEnabled("libvirt-guests.service"), OnShutdown: m.onShutdown(),
+	}
 	t.Watchdog.Present, t.Watchdog.Users = m.watchdogs()
 	if cfg == nil {
 		return t
 	}
-	t.Boot.Unguarded = m.Unguarded(cfg.DataDir)
+	t.Boot.Unguarded = m.unguardedDir(cfg.DataDir)
 	shareConfig(&t.Config, cfg)
 	self, _ := cfg.Host(host)
 	t.Config.Foreign = foreign(self.Address)
@@ -157,8 +159,8 @@ func setting(text, name string) (value string) {
 	return value
 }
 
-// Enabled reports whether systemd starts a unit at boot. It is unknown without systemd.
-func (m *Machine) Enabled(unit string) haven.Tri {
+// unitEnabled reports whether systemd starts a unit at boot. It is unknown without systemd.
+func (m *Machine) unitEnabled(unit string) haven.Tri {
 	if _, err := os.Stat(m.path("run/systemd/system")); err != nil {
 		return haven.Unknown
 	}
@@ -174,9 +176,9 @@ func (m *Machine) Enabled(unit string) haven.Tri {
 	return haven.No
 }
 
-// Unguarded returns the agent's data directory if the boot gate checks a different one, or is
+// unguardedDir returns the agent's data directory if the boot gate checks a different one, or is
 // skipped because a different one is missing. Otherwise it returns "".
-func (m *Machine) Unguarded(dataDir string) string {
+func (m *Machine) unguardedDir(dataDir string) string {
 	const unit = "systemd/system/haven-gate.service"
 	text := cmp.Or(m.text("etc/"+unit), m.text("usr/lib/"+unit), m.text("lib/"+unit))
 	if text == "" {
@@ -201,7 +203,8 @@ func (m *Machine) Unguarded(dataDir string) string {
 		}
 	}
 	elsewhere := func(path string) bool { return filepath.Dir(path) != dataDir }
-	if slices.ContainsFunc(starts, func(cmd string) bool { return strings.HasSuffix(cmd, " --boot-gate "+dataDir) }) && !slices.ContainsFunc(wants, elsewhere) {
+	if slices.ContainsFunc(starts, func(cmd string) bool { return strings.HasSuffix(cmd, " --boot-gate "+dataDir) }) &&
+		!slices.ContainsFunc(wants, elsewhere) {
 		return ""
 	}
 	return dataDir

@@ -61,7 +61,7 @@ func TestMachine(t *testing.T) {
 	if err := os.WriteFile(gate, []byte("[Unit]\nConditionPathExists=/var/lib/haven/taken-over.json\n[Service]\nExecStart=/usr/sbin/havend --boot-gate /var/lib/haven\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if m := NewMachine(root); m.Unguarded("/var/lib/haven") != "" || m.Unguarded("/srv/haven") != "/srv/haven" {
+	if m := NewMachine(root); m.unguardedDir("/var/lib/haven") != "" || m.unguardedDir("/srv/haven") != "/srv/haven" {
 		t.Error("the boot gate's directory is not read as it is")
 	}
 	drop := filepath.Join(gate+".d", "override.conf")
@@ -73,14 +73,14 @@ func TestMachine(t *testing.T) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(drop), 0o755), os.WriteFile(drop, []byte(text), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		if got := NewMachine(root).Unguarded("/srv/haven"); got != want {
+		if got := NewMachine(root).unguardedDir("/srv/haven"); got != want {
 			t.Errorf("%q: unguarded is %q, want %q", text, got, want)
 		}
 	}
 	if err := errors.Join(os.MkdirAll(filepath.Join(root, "etc/systemd/system"), 0o755), os.Symlink("/dev/null", filepath.Join(root, "etc/systemd/system/haven-gate.service"))); err != nil {
 		t.Fatal(err)
 	}
-	if got := NewMachine(root).Enabled("haven-gate.service"); got != haven.No {
+	if got := NewMachine(root).unitEnabled("haven-gate.service"); got != haven.No {
 		t.Errorf("a unit that is masked is enabled: %s", got)
 	}
 	if f.Locks != "lockd" || !strings.Contains(f.Mounts, "ext4") {
@@ -110,7 +110,7 @@ func TestMachineHangs(t *testing.T) {
 		}
 		cancel()
 	}
-	if len(m.Turn) != 0 {
+	if len(m.turn) != 0 {
 		t.Error("the look that hangs gave its turn back")
 	}
 	// The one reader ends when the file answers.
@@ -121,5 +121,5 @@ func TestMachineHangs(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	m.Turn <- <-m.Turn
+	m.turn <- <-m.turn
 }

@@ -201,7 +201,8 @@ func (au *Audit) ServeAudit(ctx context.Context, from haven.HostID, q peer.Recor
 		return client.Done{}, haven.ErrNotMaster
 	}
 	act := ledger.Act{
-		Host: q.Host, By: notices.Clip(q.By, maxBy), Reason: notices.Clip(q.Reason, maxReason), Force: q.Force, At: q.At, What: notices.Clip(q.What, maxReason),
+		Host: q.Host, By: notices.Clip(q.By, maxBy), Reason: notices.Clip(q.Reason, maxReason), Force: q.Force, At: q.At,
+		What: notices.Clip(q.What, maxReason),
 		Role: q.Role, Via: q.Via, From: q.From, Agent: from, Outcome: ledger.Outcome(q.Outcome), Detail: notices.Clip(q.Detail, maxReason),
 	}
 	if q.PowerOn {

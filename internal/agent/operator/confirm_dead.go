@@ -42,7 +42,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		return cm.audit.commitOne(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
 	}
 	if !q.Force {
-		if err := cm.MayCallDead(id); err != nil {
+		if err := cm.checkSilent(id); err != nil {
 			return err
 		}
 	}
@@ -58,7 +58,11 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		return cm.audit.commitOne(ctx, cmds...)
 	}
 	now := c.At
-	entry := ledger.Entry{At: now, Term: m.Term, By: cm.d.Host, What: fmt.Sprintf("%s says%s that the host is off: %s", q.By, map[bool]string{true: ", and forces it,"}[q.Force], q.Reason), Evidence: j.Evidence}
+	entry := ledger.Entry{
+		At: now, Term: m.Term, By: cm.d.Host,
+		What:     fmt.Sprintf("%s says%s that the host is off: %s", q.By, map[bool]string{true: ", and forces it,"}[q.Force], q.Reason),
+		Evidence: j.Evidence,
+	}
 	if !open {
 		incident = haven.IncidentID(fmt.Sprintf("%s-%s-confirm", now.UTC().Format("0102-150405"), id))
 		cmds = append(cmds, ledger.OpenIncident{ID: incident, Host: id, Boot: boot, Verdict: j.Verdict, Entry: entry})
@@ -77,7 +81,9 @@ func (cm *Commands) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (c
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			for _, boot := range recovery.OpenBoots(s, h, beats) {
-				cmds = append(cmds, ledger.ProveOff{Unregistered: true, Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: at, Detail: q.Reason}})
+				cmds = append(cmds, ledger.ProveOff{
+					Unregistered: true, Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: at, Detail: q.Reason},
+				})
 			}
 		}
 	})
@@ -104,13 +110,13 @@ func (cm *Commands) checkConfirmation(id haven.HostID, q client.Act) error {
 	if err := requireName(q); err != nil || over || q.Force {
 		return err
 	}
-	return cm.MayCallDead(id)
+	return cm.checkSilent(id)
 }
 
-// MayCallDead returns an error while the host shows any sign of life. The verdict alone is not
+// checkSilent returns an error while the host shows any sign of life. The verdict alone is not
 // enough: it is also unknown when this master distrusts its own observations, and suspect for the
 // first seconds of the agent's silence even if the host is otherwise alive.
-func (cm *Commands) MayCallDead(id haven.HostID) error {
+func (cm *Commands) checkSilent(id haven.HostID) error {
 	j, evaluated := cm.d.Detector.Latest().Host(id)
 	if evaluated {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
@@ -126,14 +132,14 @@ func (cm *Commands) MayCallDead(id haven.HostID) error {
 			return api.Refused("host %s writes beats on store %s; when you are certain that it is off, use --force", id, snap.Store)
 		}
 	}
-	if sign, lives := SignOfLife(j.Evidence, cm.d.Detector.LivenessInterval()); lives {
+	if sign, lives := signOfLife(j.Evidence, cm.d.Detector.LivenessInterval()); lives {
 		return api.Refused("host %s shows life: %s; when you are certain that it is off, use --force", id, sign)
 	}
 	return nil
 }
 
-// SignOfLife returns evidence from any observer that shows liveness and is no older than fresh.
-func SignOfLife(all []haven.Evidence, fresh time.Duration) (haven.Evidence, bool) {
+// signOfLife returns evidence from any observer that shows liveness and is no older than fresh.
+func signOfLife(all []haven.Evidence, fresh time.Duration) (haven.Evidence, bool) {
 	for _, e := range all {
 		if e.Age <= fresh && detect.ShowsLife(e) {
 			return e, true

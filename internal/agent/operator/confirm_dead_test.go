@@ -37,10 +37,10 @@ func TestSignOfLife(t *testing.T) {
 		haven.EvidenceLeft: false, haven.EvidenceIsolated: false, haven.EvidenceObserver: false,
 	} {
 		others := []haven.Evidence{{Kind: kind, Value: haven.No}, {Kind: kind}, {Kind: kind, Value: haven.Yes, Age: fresh + 1}}
-		if e, lives := SignOfLife(others, fresh); lives {
+		if e, lives := signOfLife(others, fresh); lives {
 			t.Errorf("%s is a sign of life", e)
 		}
-		if _, lives := SignOfLife(append(others, haven.Evidence{Kind: kind, Value: haven.Yes, Age: fresh}), fresh); lives != lively {
+		if _, lives := signOfLife(append(others, haven.Evidence{Kind: kind, Value: haven.Yes, Age: fresh}), fresh); lives != lively {
 			t.Errorf("a fresh yes of %s is a sign of life: %t", kind, lives)
 		}
 	}
@@ -67,7 +67,7 @@ func TestConfirmDeadOfTheLiving(t *testing.T) {
 			silent := map[haven.Verdict]bool{
 				haven.VerdictFailed: true, haven.VerdictDead: true, haven.VerdictUnknown: true, haven.VerdictSuspect: true,
 			}
-			if got, want := cm.MayCallDead("kvm-02") == nil, silent[verdict] && !reports; got != want {
+			if got, want := cm.checkSilent("kvm-02") == nil, silent[verdict] && !reports; got != want {
 				t.Errorf("%s, reports %t: may be called dead: %t, want %t", verdict, reports, got, want)
 			}
 		}
@@ -86,7 +86,7 @@ func TestMayBeatHoldsBack(t *testing.T) {
 	}
 	cm := newCommands(config.Default(config.ProfileNormal))
 	cm.d.Detector.Result.Store(j)
-	if cm.MayCallDead("a") == nil {
+	if cm.checkSilent("a") == nil {
 		t.Error("it may be called dead")
 	}
 }

@@ -18,7 +18,10 @@ func (ap *API) eventRoutes() []api.Route {
 		Pattern: "GET " + client.PathEvents, Need: api.NeedViewer, Stream: ap.streamEvents, Answer: client.Event{},
 		Summary: "Streams what happens, as server-sent events, from the copy of the ledger of the agent that answers.",
 		Query: []api.Param{
-			{Name: "after", About: "The id of the last event that is known. The header Last-Event-ID says the same, and counts more.", Example: "1.2048.1"},
+			{
+				Name: "after", About: "The id of the last event that is known. The header Last-Event-ID says the same, and counts more.",
+				Example: "1.2048.1",
+			},
 			{Name: "latest", About: "How many of the latest events come first, when none is known.", Example: "20"},
 			{Name: "follow", About: "With false the stream ends when there is nothing more.", Example: "false"},
 		},

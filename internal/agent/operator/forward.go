@@ -56,10 +56,10 @@ const (
 	maxReason = 1000
 )
 
-// Sign sets the name under which an action is recorded, and validates the name and reason. Only an
+// signAct sets the name under which an action is recorded, and validates the name and reason. Only an
 // admin may act under another name, and is then named too. A forwarded request was signed by the
 // agent that received it.
-func Sign(q *client.Act, c *api.Call) error {
+func signAct(q *client.Act, c *api.Call) error {
 	switch {
 	case q.By == "" || c.From == "" && c.Role != pki.RoleAdmin:
 		q.By = c.By
@@ -87,7 +87,9 @@ func behalf(c *api.Call) client.Behalf {
 func (au *Audit) forward(ctx context.Context, c *api.Call, q any) (any, error) {
 	master, ok := au.d.Consensus.Master()
 	if !ok || c.From != "" || master == au.d.Host {
-		return nil, &client.Error{Problem: client.Problem{Title: haven.ErrNotMaster.Error(), Status: http.StatusMisdirectedRequest, Master: master}}
+		return nil, &client.Error{Problem: client.Problem{
+			Title: haven.ErrNotMaster.Error(), Status: http.StatusMisdirectedRequest, Master: master,
+		}}
 	}
 	auditOf(ctx).forwarded = true
 	var answer json.RawMessage

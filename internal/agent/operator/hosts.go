@@ -29,7 +29,9 @@ func (cm *Commands) maintenance(on bool) func(context.Context, *api.Call, client
 				return err
 			}
 		}
-		return cm.audit.commitOne(ctx, ledger.SetMaintenance{Host: id, On: on, VMs: ledger.MaintenanceVMs(q.VMs), By: q.By, Reason: q.Reason, At: time.Now()})
+		return cm.audit.commitOne(ctx, ledger.SetMaintenance{
+			Host: id, On: on, VMs: ledger.MaintenanceVMs(q.VMs), By: q.By, Reason: q.Reason, At: time.Now(),
+		})
 	}
 }
 

@@ -50,7 +50,9 @@ func (cm *Commands) testNotify(ctx context.Context, c *api.Call) (any, error) {
 	cm.d.Log.Info("notifications were tested", "by", c.By, "target", q.Target)
 	answer := client.NotifyTested{By: cm.d.Host}
 	for _, o := range out {
-		answer.Targets = append(answer.Targets, client.NotifyOutcome{Target: o.Target, Type: o.Type, Took: client.MillisOf(o.Took), Error: o.Error})
+		answer.Targets = append(answer.Targets, client.NotifyOutcome{
+			Target: o.Target, Type: o.Type, Took: client.MillisOf(o.Took), Error: o.Error,
+		})
 	}
 	return answer, nil
 }

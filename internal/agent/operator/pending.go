@@ -51,7 +51,8 @@ func (au *Audit) offerAct(ctx context.Context, act ledger.Act) error {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
 	defer cancel()
 	err := au.recordAct(ctx, act)
-	if answer, ok := errors.AsType[*client.Error](err); ok && act.Action != "" && (answer.Status == http.StatusConflict || answer.Status == http.StatusBadRequest) {
+	if answer, ok := errors.AsType[*client.Error](err); ok && act.Action != "" &&
+		(answer.Status == http.StatusConflict || answer.Status == http.StatusBadRequest) {
 		act.Action = ""
 		return au.recordAct(ctx, act)
 	}

@@ -16,7 +16,7 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if err := c.Decode(&q); err != nil {
 		return nil, err
 	}
-	if err := Sign(&q.Act, c); err != nil {
+	if err := signAct(&q.Act, c); err != nil {
 		return nil, err
 	}
 	if err := q.Set.Validate(); err != nil {

@@ -33,7 +33,7 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 	if err := c.Decode(&q); err != nil {
 		return nil, err
 	}
-	if err := Sign(&q, c); err != nil {
+	if err := signAct(&q, c); err != nil {
 		return nil, err
 	}
 	m := cm.d.Consensus.Leading()
@@ -85,12 +85,16 @@ func Looked(answer client.FenceAnswer, by string) notify.Event {
 }
 
 // command records an operator's power command in the ledger and then sends it.
-func (cm *Commands) command(ctx context.Context, m *consensus.Leadership, c *api.Call, answer client.FenceAnswer, q client.Act, levels [][]fencing.Rung) (any, error) {
+func (cm *Commands) command(
+	ctx context.Context, m *consensus.Leadership, c *api.Call, answer client.FenceAnswer, q client.Act, levels [][]fencing.Rung,
+) (any, error) {
 	leave, err := cm.d.Power.Readings.Acquire(answer.Host)
 	if err != nil {
 		return nil, api.Refused("host %s: %s", answer.Host, err)
 	}
-	act := ledger.Act{Action: answer.Action, Host: answer.Host, By: q.By, Reason: reasonOf(q), Force: q.Force, At: c.At, Outcome: ledger.OutcomeBegun}
+	act := ledger.Act{
+		Action: answer.Action, Host: answer.Host, By: q.By, Reason: reasonOf(q), Force: q.Force, At: c.At, Outcome: ledger.OutcomeBegun,
+	}
 	if err := cm.audit.commitOne(ctx, ledger.RecordAct{Act: act}); err != nil {
 		leave()
 		return nil, err
@@ -113,7 +117,9 @@ func (cm *Commands) command(ctx context.Context, m *consensus.Leadership, c *api
 
 // awaitCommand runs a power command and returns its result, or "begun" if it takes long. The
 // command outlives the operator's request, but ends before the agent does.
-func (cm *Commands) awaitCommand(ctx context.Context, answer client.FenceAnswer, run func(context.Context) client.FenceAnswer) (any, error) {
+func (cm *Commands) awaitCommand(
+	ctx context.Context, answer client.FenceAnswer, run func(context.Context) client.FenceAnswer,
+) (any, error) {
 	long, cancel := context.WithTimeout(context.WithoutCancel(ctx), operateLimit)
 	over := make(chan client.FenceAnswer, 1)
 	cm.d.Tasks.Go(func() {
@@ -151,7 +157,9 @@ func reasonOf(q client.Act) string {
 }
 
 // runPowerCommand sends the command, then logs and notifies its result.
-func (cm *Commands) runPowerCommand(ctx context.Context, answer client.FenceAnswer, q client.Act, levels [][]fencing.Rung, permit fencing.Permit) client.FenceAnswer {
+func (cm *Commands) runPowerCommand(
+	ctx context.Context, answer client.FenceAnswer, q client.Act, levels [][]fencing.Rung, permit fencing.Permit,
+) client.FenceAnswer {
 	var err error
 	switch answer.Action {
 	case haven.ActionOff:
@@ -169,11 +177,13 @@ func (cm *Commands) runPowerCommand(ctx context.Context, answer client.FenceAnsw
 	if err != nil {
 		answer.Status, answer.Detail = "failed", err.Error()
 	}
-	cm.d.Log.Warn("power command of an operator is over", "by", q.By, "host", answer.Host, "action", answer.Action, "status", answer.Status, "detail", answer.Detail)
+	cm.d.Log.Warn("power command of an operator is over", "by", q.By, "host", answer.Host, "action", answer.Action, "status",
+		answer.Status, "detail", answer.Detail)
 	cm.d.Notices.Notify(notify.Event{
 		Kind: notify.KindOperator, Host: answer.Host,
 		Text: fmt.Sprintf("%s of %s, for %s: %s: %s", answer.Action, answer.Host, q.By, answer.Status, answer.Detail),
-		ID:   notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), answer.Status, time.Now().UTC().Format(time.RFC3339Nano)),
+		ID: notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), answer.Status,
+			time.Now().UTC().Format(time.RFC3339Nano)),
 	})
 	cm.d.Detector.Wake()
 	return answer
@@ -211,5 +221,5 @@ func (cm *Commands) MayOperate(id haven.HostID, action haven.FenceAction, q clie
 	case q.Force:
 		return nil
 	}
-	return cm.MayCallDead(id)
+	return cm.checkSilent(id)
 }

@@ -82,7 +82,8 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 	}
 	err := permit(ctx)
 	if len(levels) == 0 {
-		err = api.Refused("host %s has no device that switches its power; %s could undo a fence, and needs a quorum", id, strings.Join(skipped, ", "))
+		err = api.Refused("host %s has no device that switches its power; %s could undo a fence, and needs a quorum", id,
+			strings.Join(skipped, ", "))
 	}
 	var leave func()
 	if err == nil {

@@ -16,7 +16,8 @@ import (
 
 // Routes returns all routes of the API, including those between agents.
 func (ap *API) Routes() []api.Route {
-	all := slices.Concat(ap.d.Peers.Routes(), ap.operatorRoutes(), ap.operateRoutes(), ap.policyRoutes(), ap.keyRoutes(), ap.raftRoutes(), ap.accessRoutes(), ap.eventRoutes(), ap.doctorRoutes())
+	all := slices.Concat(ap.d.Peers.Routes(), ap.operatorRoutes(), ap.operateRoutes(), ap.policyRoutes(), ap.keyRoutes(),
+		ap.raftRoutes(), ap.accessRoutes(), ap.eventRoutes(), ap.doctorRoutes())
 	for i := range all {
 		all[i] = ap.audit.recorded(all[i])
 	}
@@ -56,11 +57,14 @@ func listBy(key string, r api.Route, only ...api.Param) api.Route {
 var ofHost = api.Param{Name: "host", About: "Only those of this host.", Example: "kvm-01"}
 
 func (ap *API) viewRoutes() []api.Route {
-	plan := view("/v1/plan", "What would happen if hosts failed now: where each of their VMs would go, and how long it would take.", client.FailurePlan{},
+	plan := view("/v1/plan", "What would happen if hosts failed now: where each of their VMs would go, and how long it would take.",
+		client.FailurePlan{},
 		func(ctx context.Context, c *api.Call) (any, error) {
 			return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.SurveyAndPlan(ctx, c.Query("fail")) })(ctx, c)
 		})
-	plan.Query = []api.Param{{Name: "fail", About: "The hosts that fail at once, with commas between them.", Example: "kvm-01,kvm-02", Required: true}}
+	plan.Query = []api.Param{{
+		Name: "fail", About: "The hosts that fail at once, with commas between them.", Example: "kvm-01,kvm-02", Required: true,
+	}}
 	return []api.Route{
 		view("/v1/members", "The hosts as gossip shows them to the agent that answers.", client.Members{},
 			func(context.Context, *api.Call) (any, error) { return ap.views.viewMembers(), nil }),
@@ -93,7 +97,8 @@ func (ap *API) viewRoutes() []api.Route {
 }
 
 func (ap *API) incidentRoutes() []api.Route {
-	recording := viewOf("/v1/incidents/{id}/recording", "A piece of what the flight recorder of the master, or else of the agent that answers, has of an incident.", client.RecordingPiece{},
+	recording := viewOf("/v1/incidents/{id}/recording",
+		"A piece of what the flight recorder of the master, or else of the agent that answers, has of an incident.", client.RecordingPiece{},
 		func(ctx context.Context, c *api.Call) (any, error) {
 			return ap.audit.atMaster(func(bool) (any, error) {
 				return ap.d.Detector.ReadRecording(ctx, haven.IncidentID(c.Path("id")), c.Query("offset"))
@@ -127,14 +132,16 @@ func (ap *API) actRoutes() []api.Route {
 	return []api.Route{
 		{
 			Pattern: "POST " + client.PathNotifyTest, Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.testNotify,
-			Summary: "Has the agent that answers send a test notification.", Body: client.NotifyTest{}, Answer: client.NotifyTested{}, Errors: mayBeMissing,
+			Summary: "Has the agent that answers send a test notification.", Body: client.NotifyTest{}, Answer: client.NotifyTested{},
+			Errors: mayBeMissing,
 		},
 		ap.act("/v1/arm", api.NeedOperator, "Lets recovery fence hosts and start VMs again.", ap.commands.arm(true)),
 		ap.act("/v1/disarm", api.NeedOperator, "Keeps recovery from fencing hosts and starting VMs.", ap.commands.arm(false)),
 		ap.act("/v1/hosts/{host}/maintenance", api.NeedOperator, "Puts a host into maintenance.", ap.commands.maintenance(true)),
 		ap.act("/v1/hosts/{host}/maintenance/end", api.NeedOperator, "Ends a host's maintenance.", ap.commands.maintenance(false)),
 		ap.act("/v1/vms/{vm}/migrate", api.NeedOperator, "Has a VM migrated, or takes that back.", ap.commands.askMove),
-		ap.act("/v1/hosts/{host}/confirm-dead", api.NeedOperator, "Takes an operator's word that a host is off, as the proof that it is dead.", ap.commands.confirmDead),
+		ap.act("/v1/hosts/{host}/confirm-dead", api.NeedOperator,
+			"Takes an operator's word that a host is off, as the proof that it is dead.", ap.commands.confirmDead),
 		ap.act("/v1/hosts/{host}/release", api.NeedAdmin, "Says that a host need not be waited for.", ap.commands.releaseHost),
 		ap.act("/v1/hosts/{host}/remove", api.NeedAdmin, "Has the ledger forget a host that is gone for good.", ap.commands.removeHost),
 		ap.act("/v1/hosts/{host}/trust-bmc", api.NeedAdmin, "Clears the distrust of a host's fence devices.", ap.commands.trustPower),
@@ -149,7 +156,7 @@ func (ap *API) acting(serve func(context.Context, *api.Call, client.Act) error) 
 		if err := c.Decode(&q); err != nil {
 			return nil, err
 		}
-		if err := Sign(&q, c); err != nil {
+		if err := signAct(&q, c); err != nil {
 			return nil, err
 		}
 		if !ap.d.Consensus.IsMaster() {
@@ -168,13 +175,17 @@ func (ap *API) acting(serve func(context.Context, *api.Call, client.Act) error) 
 func (ap *API) accessRoutes() []api.Route {
 	return append(ap.Sessions.Routes(), []api.Route{
 		api.WhoAmI(),
-		listBy("name", view(client.PathTokens, "The bearer tokens, without their secrets.", []client.Token{}, ap.audit.atMaster(ap.views.viewTokens))),
+		listBy("name", view(client.PathTokens, "The bearer tokens, without their secrets.", []client.Token{},
+			ap.audit.atMaster(ap.views.viewTokens))),
 		{
 			Pattern: "POST " + client.PathTokens, Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.grantToken,
-			Summary: "Makes a bearer token, and tells its secret this once.", Body: client.TokenAct{}, Answer: client.NewToken{}, Errors: []int{http.StatusConflict},
+			Summary: "Makes a bearer token, and tells its secret this once.", Body: client.TokenAct{}, Answer: client.NewToken{},
+			Errors: []int{http.StatusConflict},
 		},
-		ap.act(client.PathTokens+"/{name}/revoke", api.NeedAdmin, "Ends a bearer token, and the sessions that were begun with it.", ap.commands.revokeToken),
-		listBy("at", view(client.PathAudit, "What operators did and tried, the latest first.", []client.Audit{}, ap.audit.atMaster(ap.audit.viewAudit))),
+		ap.act(client.PathTokens+"/{name}/revoke", api.NeedAdmin, "Ends a bearer token, and the sessions that were begun with it.",
+			ap.commands.revokeToken),
+		listBy("at", view(client.PathAudit, "What operators did and tried, the latest first.", []client.Audit{},
+			ap.audit.atMaster(ap.audit.viewAudit))),
 	}...)
 }
 
@@ -182,9 +193,10 @@ func (ap *API) accessRoutes() []api.Route {
 func (ap *API) doctorRoutes() []api.Route {
 	return []api.Route{
 		{
-			Pattern: "GET /v1/doctor", Need: api.NeedViewer, Summary: "What is wrong or doubtful on each host and in the cluster, and what to do about it. Nothing is changed, but a lock test briefly creates an empty file on shared storage.",
-			Query:  []api.Param{{Name: "host", About: "Only these hosts, with commas between them; without it all.", Example: "kvm-03"}},
-			Answer: doctor.Report{}, Errors: mayBeMissing, Serve: ap.d.Doctor.ServeDoctor,
+			Pattern: "GET /v1/doctor", Need: api.NeedViewer,
+			Summary: "What is wrong or doubtful on each host and in the cluster, and what to do about it. Nothing is changed, but a lock test briefly creates an empty file on shared storage.",
+			Query:   []api.Param{{Name: "host", About: "Only these hosts, with commas between them; without it all.", Example: "kvm-03"}},
+			Answer:  doctor.Report{}, Errors: mayBeMissing, Serve: ap.d.Doctor.ServeDoctor,
 		},
 		ap.drillRoute(),
 	}
@@ -194,9 +206,10 @@ func (ap *API) doctorRoutes() []api.Route {
 // and stores, so viewers may not run it.
 func (ap *API) drillRoute() api.Route {
 	return api.Route{
-		Pattern: "GET /v1/drill", Need: api.NeedOperator, Summary: "How the failure of a host would go now: what is needed is really asked, read-only, and nothing is commanded or started.",
-		Query:  []api.Param{{Name: "fail", About: "The hypervisor that fails.", Example: "kvm-03", Required: true}},
-		Answer: client.Drill{}, Errors: mayBeRefused, Serve: ap.serveDrill,
+		Pattern: "GET /v1/drill", Need: api.NeedOperator,
+		Summary: "How the failure of a host would go now: what is needed is really asked, read-only, and nothing is commanded or started.",
+		Query:   []api.Param{{Name: "fail", About: "The hypervisor that fails.", Example: "kvm-03", Required: true}},
+		Answer:  client.Drill{}, Errors: mayBeRefused, Serve: ap.serveDrill,
 	}
 }
 
@@ -217,15 +230,19 @@ func (ap *API) serveDrill(ctx context.Context, c *api.Call) (any, error) {
 func (ap *API) keyRoutes() []api.Route {
 	return []api.Route{
 		{
-			Pattern: "GET " + client.PathKeys, Need: api.NeedViewer, Summary: "The gossip keys of all hosts, by fingerprint, and what comes next in a rotation.", Answer: client.Keys{},
+			Pattern: "GET " + client.PathKeys, Need: api.NeedViewer,
+			Summary: "The gossip keys of all hosts, by fingerprint, and what comes next in a rotation.", Answer: client.Keys{},
 			Serve: func(ctx context.Context, _ *api.Call) (any, error) {
 				hosts := ap.d.Keyring.All(ctx)
 				return client.Keys{Hosts: hosts, Next: keyring.NextStep(hosts)}, nil
 			},
 		},
-		ap.act(client.PathKeys+"/"+client.KeyStepAdd, api.NeedAdmin, "Installs a gossip key on every host, a new one unless it is given.", ap.d.Keyring.Rotate(client.KeyStepAdd)),
-		ap.act(client.PathKeys+"/"+client.KeyStepUse, api.NeedAdmin, "Has every host encrypt gossip with an installed key.", ap.d.Keyring.Rotate(client.KeyStepUse)),
-		ap.act(client.PathKeys+"/"+client.KeyStepRemove, api.NeedAdmin, "Removes a gossip key from every host.", ap.d.Keyring.Rotate(client.KeyStepRemove)),
+		ap.act(client.PathKeys+"/"+client.KeyStepAdd, api.NeedAdmin, "Installs a gossip key on every host, a new one unless it is given.",
+			ap.d.Keyring.Rotate(client.KeyStepAdd)),
+		ap.act(client.PathKeys+"/"+client.KeyStepUse, api.NeedAdmin, "Has every host encrypt gossip with an installed key.",
+			ap.d.Keyring.Rotate(client.KeyStepUse)),
+		ap.act(client.PathKeys+"/"+client.KeyStepRemove, api.NeedAdmin, "Removes a gossip key from every host.",
+			ap.d.Keyring.Rotate(client.KeyStepRemove)),
 	}
 }
 
@@ -234,10 +251,12 @@ func (ap *API) operateRoutes() []api.Route {
 	return []api.Route{
 		{
 			Pattern: "POST /v1/hosts/{host}/fence/{action}", Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.operate,
-			Summary: "Reads or switches a host's power: status, test, on, off or blink.", Body: client.Act{}, Answer: client.FenceAnswer{}, Errors: mayBeRefused,
+			Summary: "Reads or switches a host's power: status, test, on, off or blink.", Body: client.Act{}, Answer: client.FenceAnswer{},
+			Errors: mayBeRefused,
 		},
 		ap.act("/v1/hosts/{host}/fence/release", api.NeedOperator, "Gives a host that was fenced VMs again.", ap.commands.releaseFenced),
-		listBy("at", view(client.PathActs, "What operators did about power, the latest first.", []client.FenceAct{}, ap.audit.atMaster(ap.audit.viewActs))),
+		listBy("at", view(client.PathActs, "What operators did about power, the latest first.", []client.FenceAct{},
+			ap.audit.atMaster(ap.audit.viewActs))),
 		ap.act(client.PathCapReset, api.NeedOperator, "Lets the power-downs so far count no more against the limit.", ap.commands.resetCap),
 	}
 }
@@ -245,12 +264,14 @@ func (ap *API) operateRoutes() []api.Route {
 // policyRoutes returns the routes that read and set VM policies.
 func (ap *API) policyRoutes() []api.Route {
 	return []api.Route{
-		viewOf("/v1/vms/{vm}", "One VM, by its UUID or name, with its policy.", client.VMDetail{}, func(ctx context.Context, c *api.Call) (any, error) {
-			return ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewVM(c.Path("vm")) })(ctx, c)
-		}),
+		viewOf("/v1/vms/{vm}", "One VM, by its UUID or name, with its policy.", client.VMDetail{},
+			func(ctx context.Context, c *api.Call) (any, error) {
+				return ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewVM(c.Path("vm")) })(ctx, c)
+			}),
 		{
 			Pattern: "POST /v1/vms/{vm}/policy", Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.setPolicy,
-			Summary: "Says how a VM is treated. What the body does not name stays as it is.", Body: client.VMAct{}, Answer: client.VMDetail{}, Errors: mayBeRefused,
+			Summary: "Says how a VM is treated. What the body does not name stays as it is.", Body: client.VMAct{}, Answer: client.VMDetail{},
+			Errors: mayBeRefused,
 		},
 		ap.act("/v1/vms/{vm}/retry", api.NeedOperator, "Tries a VM that waits for a start again now.", ap.commands.retryVM),
 		ap.act("/v1/vms/{vm}/start", api.NeedOperator, "Starts a VM that its user had stopped on a host that is gone.", ap.commands.startVM),

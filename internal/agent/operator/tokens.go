@@ -33,7 +33,7 @@ func (cm *Commands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 	if err := c.Decode(&q); err != nil {
 		return nil, err
 	}
-	if err := Sign(&q.Act, c); err != nil {
+	if err := signAct(&q.Act, c); err != nil {
 		return nil, err
 	}
 	if q.Days == 0 {

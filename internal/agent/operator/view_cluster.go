@@ -7,7 +7,10 @@ import (
 
 func (vw *Views) viewMembers() client.Members {
 	master, _ := vw.d.Consensus.Master()
-	out := client.Members{Cluster: vw.d.Config.Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(), HealthScore: vw.d.Consensus.Gossip.Health().Score}
+	out := client.Members{
+		Cluster: vw.d.Config.Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(),
+		HealthScore: vw.d.Consensus.Gossip.Health().Score,
+	}
 	for _, m := range vw.d.Consensus.Gossip.Members() {
 		conf, _ := vw.d.Config.Host(m.Host)
 		v := client.Member{

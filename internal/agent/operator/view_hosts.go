@@ -32,7 +32,9 @@ func (vw *Views) viewHosts() []client.Host {
 		for _, id := range vw.d.Hosts.All() {
 			conf, _ := vw.d.Config.Host(id)
 			distrust := ""
-			v := client.Host{Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown, VMs: owned[id]}
+			v := client.Host{
+				Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown, VMs: owned[id],
+			}
 			if jh, ok := j.Host(id); ok {
 				v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(vw.d.Clock.At(now)-jh.Since), jh.Why
 				v.Missing, v.Hold, v.Evidence, v.Left = jh.Missing, vw.d.Detector.HoldOf(jh.Hold), jh.Evidence, jh.Left
@@ -183,7 +185,8 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 	v := &client.Maintenance{By: m.By, At: m.At, Reason: m.Reason, Keeps: m.Keeps != "", VMs: string(m.VMs)}
 	for _, id := range s.VMIDs() {
 		vm := s.VMs[id]
-		here := vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.OwnerBoot == h.Boot && !h.ProvedDead()
+		here := vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.OwnerBoot == h.Boot &&
+			!h.ProvedDead()
 		if here {
 			v.Left = append(v.Left, client.LeftVM{VM: id, Name: vm.Name, Migration: vw.migrationView(vm)})
 		}
@@ -203,7 +206,8 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 		}
 	}
 	// The host's inventory must be empty too: it may run a VM that the ledger places elsewhere.
-	v.Empty = len(v.Left) == 0 && rep.LastInventory.Complete && !slices.ContainsFunc(rep.LastInventory.VMs, func(i haven.VMInfo) bool { return i.State.Present() })
+	v.Empty = len(v.Left) == 0 && rep.LastInventory.Complete &&
+		!slices.ContainsFunc(rep.LastInventory.VMs, func(i haven.VMInfo) bool { return i.State.Present() })
 	return v
 }
 
@@ -217,7 +221,8 @@ func (vw *Views) viewDecisions(id haven.HostID) (any, error) {
 		for _, d := range slices.Backward(s.Decisions) {
 			if d.Host == id {
 				out = append(out, client.Decision{
-					At: d.At, Term: d.Term, By: d.By, Host: d.Host, Boot: d.Boot, From: d.From, To: d.To, Why: d.Why, Evidence: d.Evidence, LeftOut: d.LeftOut,
+					At: d.At, Term: d.Term, By: d.By, Host: d.Host, Boot: d.Boot, From: d.From, To: d.To, Why: d.Why, Evidence: d.Evidence,
+					LeftOut: d.LeftOut,
 				})
 			}
 		}

@@ -46,7 +46,8 @@ func incidentView(s *ledger.State, in *ledger.Incident) client.Incident {
 	}
 	for _, f := range in.Attempts {
 		v.Attempts = append(v.Attempts, client.FenceAttempt{
-			N: f.N, Action: f.Action, By: f.By, BegunAt: f.BegunAt, EndedAt: f.EndedAt, Proved: f.Proved, Detail: f.Detail, NothingSent: f.NothingSent,
+			N: f.N, Action: f.Action, By: f.By, BegunAt: f.BegunAt, EndedAt: f.EndedAt, Proved: f.Proved, Detail: f.Detail,
+			NothingSent: f.NothingSent,
 		})
 	}
 	for _, e := range in.Timeline {

@@ -133,7 +133,10 @@ func (vw *Views) unprotected(s *ledger.State) []client.VM {
 			if s.VMs[info.ID] != nil {
 				continue
 			}
-			v := client.VM{VM: info.ID, Name: info.Name, Manager: info.Manager, Owner: host, State: info.State, Reason: info.Reason, MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs}
+			v := client.VM{
+				VM: info.ID, Name: info.Name, Manager: info.Manager, Owner: host, State: info.State, Reason: info.Reason,
+				MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs,
+			}
 			v.NotProtected, v.Why = vw.whyUnprotected(s, info)
 			if time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
 				v.State, v.Reason = haven.VMUnknown, fmt.Sprintf("%s when %s last reported", info.State, host)
@@ -151,7 +154,9 @@ func (vw *Views) trackedVMView(s *ledger.State, vm *ledger.VM) client.VM {
 		VM: vm.ID, Name: vm.Name, Owner: vm.Owner, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs,
 		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
 	}
-	v.NotProtected, v.Why = vw.whyUnprotected(s, haven.VMInfo{ID: vm.ID, Name: vm.Name, State: info.State, Persistent: true, HasPolicy: vm.Facts.HasPolicy})
+	v.NotProtected, v.Why = vw.whyUnprotected(s, haven.VMInfo{
+		ID: vm.ID, Name: vm.Name, State: info.State, Persistent: true, HasPolicy: vm.Facts.HasPolicy,
+	})
 	return v
 }
 

@@ -21,7 +21,9 @@ func (cm *Commands) retryVM(ctx context.Context, c *api.Call, q client.Act) erro
 	if err := cm.checkRetry(vm); err != nil {
 		return err
 	}
-	return cm.audit.commitOne(ctx, ledger.RetryVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now(), AcceptFirmwareLoss: q.AcceptFirmwareLoss, AcceptChangedDisks: q.AcceptChangedDisks})
+	return cm.audit.commitOne(ctx, ledger.RetryVM{
+		VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now(), AcceptFirmwareLoss: q.AcceptFirmwareLoss, AcceptChangedDisks: q.AcceptChangedDisks,
+	})
 }
 
 // startVM starts a VM that its user had stopped before its host died.

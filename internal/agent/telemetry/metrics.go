@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Emit receives one series: its value and its label values.
+// emit receives one series: its value and its label values.
 type emit = func(v float64, labelValues ...string)
 
 // Register registers the metrics that are computed at scrape time. They are read from memory, so a
@@ -33,9 +33,10 @@ func (mt *Metrics) Register(m *prom.Metrics) {
 
 // measureSelf registers the metrics about this agent.
 func (mt *Metrics) measureSelf(m *prom.Metrics) {
-	m.GaugesFunc("build_info", "Always 1; the labels give the versions of the agent and of Go.", []string{"version", "goversion"}, func(emit emit) {
-		emit(1, mt.d.Version, runtime.Version())
-	})
+	m.GaugesFunc("build_info", "Always 1; the labels give the versions of the agent and of Go.", []string{"version", "goversion"},
+		func(emit emit) {
+			emit(1, mt.d.Version, runtime.Version())
+		})
 	m.GaugeFunc("master", "1 on the master, 0 on all others.", func() float64 { return prom.Bool(mt.d.Consensus.IsMaster()) })
 	m.GaugeFunc("master_known", "1 while this agent knows a master.", func() float64 {
 		_, known := mt.d.Consensus.Master()
@@ -45,11 +46,13 @@ func (mt *Metrics) measureSelf(m *prom.Metrics) {
 		_, held := mt.d.SelfCheck.SelfHold()
 		return prom.Bool(held)
 	})
-	m.GaugeFunc("isolated", "1 while this host finds that it is itself cut off from the network.", func() float64 { return prom.Bool(mt.d.SelfCheck.Isolated()) })
-	m.GaugesFunc("certificate_not_after_timestamp_seconds", "When this agent's certificate and that of its CA expire.", []string{"certificate"}, func(emit emit) {
-		emit(float64(mt.d.Credentials.NotAfter().Unix()), "host")
-		emit(float64(mt.d.Credentials.CANotAfter().Unix()), "ca")
-	})
+	m.GaugeFunc("isolated", "1 while this host finds that it is itself cut off from the network.",
+		func() float64 { return prom.Bool(mt.d.SelfCheck.Isolated()) })
+	m.GaugesFunc("certificate_not_after_timestamp_seconds", "When this agent's certificate and that of its CA expire.",
+		[]string{"certificate"}, func(emit emit) {
+			emit(float64(mt.d.Credentials.NotAfter().Unix()), "host")
+			emit(float64(mt.d.Credentials.CANotAfter().Unix()), "ca")
+		})
 	m.GaugesFunc("gossip_members", "Configured hosts as this agent's gossip sees them, by state.", []string{"state"}, func(emit emit) {
 		count := map[cluster.State]int{cluster.StateAlive: 0}
 		for _, member := range mt.d.Consensus.Gossip.Members() {
@@ -74,22 +77,25 @@ func (mt *Metrics) measureRaft(m *prom.Metrics) {
 	raft := func(read func(election.Status, emit)) func(emit) {
 		return func(emit emit) { read(mt.d.Consensus.Election.Status(), emit) }
 	}
-	m.GaugesFunc("raft_term", "Raft's term, as this agent knows it. Each election begins a new one.", nil, raft(func(st election.Status, emit emit) {
-		emit(float64(st.Term))
-	}))
-	m.GaugesFunc("raft_log_pending_seconds", "Age of the oldest unfinished operation on the disk that holds this agent's Raft log.", nil, raft(func(st election.Status, emit emit) {
-		emit(float64(st.Disk.RunningMS) / 1000)
-	}))
+	m.GaugesFunc("raft_term", "Raft's term, as this agent knows it. Each election begins a new one.", nil,
+		raft(func(st election.Status, emit emit) {
+			emit(float64(st.Term))
+		}))
+	m.GaugesFunc("raft_log_pending_seconds", "Age of the oldest unfinished operation on the disk that holds this agent's Raft log.", nil,
+		raft(func(st election.Status, emit emit) {
+			emit(float64(st.Disk.RunningMS) / 1000)
+		}))
 	m.GaugesFunc("raft_voters", "Number of Raft voters. Master only.", nil, raft(func(st election.Status, emit emit) {
 		if voters, _ := countVoters(st); mt.d.Consensus.IsMaster() {
 			emit(float64(voters))
 		}
 	}))
-	m.GaugesFunc("raft_voters_answering", "Voters that answered the master within the last 3 s, itself included.", nil, raft(func(st election.Status, emit emit) {
-		if _, answering := countVoters(st); mt.d.Consensus.IsMaster() {
-			emit(float64(answering))
-		}
-	}))
+	m.GaugesFunc("raft_voters_answering", "Voters that answered the master within the last 3 s, itself included.", nil,
+		raft(func(st election.Status, emit emit) {
+			if _, answering := countVoters(st); mt.d.Consensus.IsMaster() {
+				emit(float64(answering))
+			}
+		}))
 }
 
 // voterFresh is the longest time since a voter's last contact for which it counts as answering.
@@ -115,23 +121,25 @@ func (mt *Metrics) measureStores(m *prom.Metrics) {
 			emit(prom.Bool(s.Health.Readable == haven.Yes && s.Health.OwnReadBack == haven.Yes && s.Health.HungFor == 0), s.Store)
 		}
 	})
-	m.GaugesFunc("store_latency_seconds", "Duration of the latest successful read and write on a store.", []string{"store", "op"}, func(emit emit) {
-		for _, s := range mt.d.Heartbeats.Snapshots() {
-			emit(s.Health.ReadLatency.Seconds(), s.Store, "read")
-			emit(s.Health.WriteLatency.Seconds(), s.Store, "write")
-		}
-	})
-	m.GaugesFunc("beat_age_seconds", "Time since a new heartbeat of this host's agent or helper was read on a store.", []string{"store", "writer"}, func(emit emit) {
-		for _, s := range mt.d.Heartbeats.Snapshots() {
-			own := s.Host(mt.d.Host)
-			if own.Agent.Seen {
-				emit(own.Agent.Age.Seconds(), s.Store, "agent")
+	m.GaugesFunc("store_latency_seconds", "Duration of the latest successful read and write on a store.", []string{"store", "op"},
+		func(emit emit) {
+			for _, s := range mt.d.Heartbeats.Snapshots() {
+				emit(s.Health.ReadLatency.Seconds(), s.Store, "read")
+				emit(s.Health.WriteLatency.Seconds(), s.Store, "write")
 			}
-			if own.Helper.Seen {
-				emit(own.Helper.Age.Seconds(), s.Store, "helper")
+		})
+	m.GaugesFunc("beat_age_seconds", "Time since a new heartbeat of this host's agent or helper was read on a store.",
+		[]string{"store", "writer"}, func(emit emit) {
+			for _, s := range mt.d.Heartbeats.Snapshots() {
+				own := s.Host(mt.d.Host)
+				if own.Agent.Seen {
+					emit(own.Agent.Age.Seconds(), s.Store, "agent")
+				}
+				if own.Helper.Seen {
+					emit(own.Helper.Age.Seconds(), s.Store, "helper")
+				}
 			}
-		}
-	})
+		})
 }
 
 // measureHosts registers the metrics about the master's view of the hosts.
@@ -184,32 +192,38 @@ func (mt *Metrics) measureRecovery(m *prom.Metrics) {
 	m.GaugesFunc("incidents_open", "Number of open incidents. Master only.", nil, mt.asMaster(func(s *ledger.State, emit emit) {
 		emit(float64(len(s.OpenIncidents())))
 	}))
-	m.GaugesFunc("vms_awaiting_operator", "Number of protected VMs that wait for an operator. Master only.", nil, mt.asMaster(func(s *ledger.State, emit emit) {
-		n := 0
-		for _, v := range mt.d.Views.ActionsRequired(s) {
-			n += v.Count
-		}
-		emit(float64(n))
-	}))
-	m.GaugesFunc("holds", "Number of holds, by scope and reason. Master only.", []string{"of", "reason"}, mt.asMaster(func(s *ledger.State, emit emit) {
-		for k, h := range mt.countHolds(s) {
-			emit(float64(h.count), k.of, k.reason)
-		}
-	}))
-	m.GaugesFunc("hold_age_seconds", "Age of the oldest hold for each scope and reason. Master only.", []string{"of", "reason"}, mt.asMaster(func(s *ledger.State, emit emit) {
-		for k, h := range mt.countHolds(s) {
-			emit(h.oldest.Seconds(), k.of, k.reason)
-		}
-	}))
-	m.GaugesFunc("power_downs_counted", "Power-offs that currently count towards fencing.limit. Master only.", nil, mt.asMaster(func(s *ledger.State, emit emit) {
-		emit(float64(mt.d.Views.PowerDowns(s).Used))
-	}))
-	m.GaugeFunc("power_downs_limit", "Power-offs that fencing.limit allows in its window.", func() float64 { return float64(mt.d.Config.Fencing.Limit.Count) })
-	m.GaugesFunc("vms", "Number of VMs in the cluster, by state. Master only.", []string{"state"}, mt.asMaster(func(s *ledger.State, emit emit) {
-		for state, n := range mt.countVMs(s) {
-			emit(float64(n), state)
-		}
-	}))
+	m.GaugesFunc("vms_awaiting_operator", "Number of protected VMs that wait for an operator. Master only.", nil,
+		mt.asMaster(func(s *ledger.State, emit emit) {
+			n := 0
+			for _, v := range mt.d.Views.ActionsRequired(s) {
+				n += v.Count
+			}
+			emit(float64(n))
+		}))
+	m.GaugesFunc("holds", "Number of holds, by scope and reason. Master only.", []string{"of", "reason"},
+		mt.asMaster(func(s *ledger.State, emit emit) {
+			for k, h := range mt.countHolds(s) {
+				emit(float64(h.count), k.of, k.reason)
+			}
+		}))
+	m.GaugesFunc("hold_age_seconds", "Age of the oldest hold for each scope and reason. Master only.", []string{"of", "reason"},
+		mt.asMaster(func(s *ledger.State, emit emit) {
+			for k, h := range mt.countHolds(s) {
+				emit(h.oldest.Seconds(), k.of, k.reason)
+			}
+		}))
+	m.GaugesFunc("power_downs_counted", "Power-offs that currently count towards fencing.limit. Master only.", nil,
+		mt.asMaster(func(s *ledger.State, emit emit) {
+			emit(float64(mt.d.Views.PowerDowns(s).Used))
+		}))
+	m.GaugeFunc("power_downs_limit", "Power-offs that fencing.limit allows in its window.",
+		func() float64 { return float64(mt.d.Config.Fencing.Limit.Count) })
+	m.GaugesFunc("vms", "Number of VMs in the cluster, by state. Master only.", []string{"state"},
+		mt.asMaster(func(s *ledger.State, emit emit) {
+			for state, n := range mt.countVMs(s) {
+				emit(float64(n), state)
+			}
+		}))
 }
 
 type holdKey struct{ of, reason string }
@@ -238,19 +252,19 @@ func (mt *Metrics) countHolds(s *ledger.State) map[holdKey]holdCount {
 
 // Values of the state label of VMs. Each VM has exactly one.
 const (
-	VmRuns          = "running"
-	VmWaits         = "waiting"        // waiting for a start, or starting
-	VmNeedsOperator = "needs-operator" // cannot proceed without an operator
-	VmTroubled      = "troubled"       // on its host, but not running
-	VmUnknown       = "unknown"        // not reported by its host
-	VmStopped       = "stopped"        // its user stopped it
-	VmUnprotected   = "unprotected"    // on a host, but would not be restarted
+	vmRunning       = "running"
+	vmWaiting       = "waiting"        // waiting for a start, or starting
+	vmNeedsOperator = "needs-operator" // cannot proceed without an operator
+	vmTroubled      = "troubled"       // on its host, but not running
+	vmUnknown       = "unknown"        // not reported by its host
+	vmStopped       = "stopped"        // its user stopped it
+	vmUnprotected   = "unprotected"    // on a host, but would not be restarted
 )
 
 func (mt *Metrics) countVMs(s *ledger.State) map[string]int {
-	count := map[string]int{VmRuns: 0, VmWaits: 0, VmNeedsOperator: 0, VmTroubled: 0, VmUnknown: 0, VmStopped: 0, VmUnprotected: 0}
+	count := map[string]int{vmRunning: 0, vmWaiting: 0, vmNeedsOperator: 0, vmTroubled: 0, vmUnknown: 0, vmStopped: 0, vmUnprotected: 0}
 	for _, vm := range s.VMs {
-		count[VmState(s, vm, mt.d.Views.InfoOf(vm).State)]++
+		count[vmState(s, vm, mt.d.Views.InfoOf(vm).State)]++
 	}
 	for _, host := range s.HostIDs() {
 		rep := mt.d.Evidence.ReportOf(host)
@@ -259,47 +273,48 @@ func (mt *Metrics) countVMs(s *ledger.State) map[string]int {
 		}
 		for _, info := range rep.LastInventory.VMs {
 			if s.VMs[info.ID] == nil && info.State.Present() {
-				count[VmUnprotected]++
+				count[vmUnprotected]++
 			}
 		}
 	}
 	return count
 }
 
-// VmState returns the state label of a VM in the ledger, given the state that its host reports.
-func VmState(s *ledger.State, vm *ledger.VM, is haven.VMState) string {
+// vmState returns the state label of a VM in the ledger, given the state that its host reports.
+func vmState(s *ledger.State, vm *ledger.VM, is haven.VMState) string {
 	switch {
 	case s.OptedOut(vm.ID) || vm.Passenger:
-		return VmUnprotected
+		return vmUnprotected
 	case vm.Desired == ledger.DesiredStopped:
-		return VmStopped
+		return vmStopped
 	case vm.Hold.Reason == haven.HoldNeedsOperator:
-		return VmNeedsOperator
+		return vmNeedsOperator
 	case vm.Phase != ledger.PhaseOwned:
-		return VmWaits
+		return vmWaiting
 	case is == haven.VMRunning, is == haven.VMMigrating:
-		return VmRuns
+		return vmRunning
 	case is == haven.VMUnknown:
-		return VmUnknown
+		return vmUnknown
 	}
-	return VmTroubled
+	return vmTroubled
 }
 
 // countArmed emits, on the master, which hosts have an armed watchdog in the ledger. Such a host
 // can be proved dead without its fence device.
 func (mt *Metrics) countArmed(m *prom.Metrics) {
-	m.GaugesFunc("host_watchdog_armed", "1 while the ledger records a host's watchdog as armed in its current boot. Master only.", []string{"host"}, func(emit func(float64, ...string)) {
-		if !mt.d.Consensus.IsMaster() {
-			return
-		}
-		mt.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-			for _, id := range mt.d.Config.Hypervisors() {
-				armed := 0.0
-				if h := s.Hosts[id]; h != nil && h.Watchdog.Armed() && !h.ProvedDead() {
-					armed = 1
-				}
-				emit(armed, string(id))
+	m.GaugesFunc("host_watchdog_armed", "1 while the ledger records a host's watchdog as armed in its current boot. Master only.",
+		[]string{"host"}, func(emit func(float64, ...string)) {
+			if !mt.d.Consensus.IsMaster() {
+				return
 			}
+			mt.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+				for _, id := range mt.d.Config.Hypervisors() {
+					armed := 0.0
+					if h := s.Hosts[id]; h != nil && h.Watchdog.Armed() && !h.ProvedDead() {
+						armed = 1
+					}
+					emit(armed, string(id))
+				}
+			})
 		})
-	})
 }

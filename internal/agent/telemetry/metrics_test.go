@@ -17,18 +17,18 @@ func TestStatesOfVMs(t *testing.T) {
 		is   haven.VMState
 		want string
 	}{
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMRunning, VmRuns},
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMMigrating, VmRuns},
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMPaused, VmTroubled},
-		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMUnknown, VmUnknown},
-		{ledger.VM{Phase: ledger.PhaseFreed}, haven.VMUnknown, VmWaits},
-		{ledger.VM{Phase: ledger.PhaseOrdered}, haven.VMShutOff, VmWaits},
-		{ledger.VM{Phase: ledger.PhaseFreed, Hold: haven.Hold{Reason: haven.HoldNeedsOperator}}, haven.VMUnknown, VmNeedsOperator},
-		{ledger.VM{Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped}, haven.VMShutOff, VmStopped},
-		{ledger.VM{ID: "out", Phase: ledger.PhaseOwned}, haven.VMRunning, VmUnprotected},
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMRunning, vmRunning},
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMMigrating, vmRunning},
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMPaused, vmTroubled},
+		{ledger.VM{Phase: ledger.PhaseOwned}, haven.VMUnknown, vmUnknown},
+		{ledger.VM{Phase: ledger.PhaseFreed}, haven.VMUnknown, vmWaiting},
+		{ledger.VM{Phase: ledger.PhaseOrdered}, haven.VMShutOff, vmWaiting},
+		{ledger.VM{Phase: ledger.PhaseFreed, Hold: haven.Hold{Reason: haven.HoldNeedsOperator}}, haven.VMUnknown, vmNeedsOperator},
+		{ledger.VM{Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped}, haven.VMShutOff, vmStopped},
+		{ledger.VM{ID: "out", Phase: ledger.PhaseOwned}, haven.VMRunning, vmUnprotected},
 	}
 	for _, tt := range tests {
-		if got := VmState(s, &tt.vm, tt.is); got != tt.want {
+		if got := vmState(s, &tt.vm, tt.is); got != tt.want {
 			t.Errorf("%+v that is %s: %s, want %s", tt.vm, tt.is, got, tt.want)
 		}
 	}
