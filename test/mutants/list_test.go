@@ -49,23 +49,23 @@ func mutants() []mutant {
 		},
 		{
 			name: "an off is a proof while the host shows life", promise: "P2", file: "internal/agent/master/fence/silence.go",
-			old: "case j.At.Sub(s.life) <= s.lasts:", new: "case false:", tests: "internal/agent",
+			old: "case j.At.Sub(s.life) <= s.lasts:", new: "case false:", tests: "internal/agent/master/fence",
 		},
 		{
 			name: "an on that came after the off is overlooked", promise: "P2", file: "internal/agent/power/crosscheck.go",
-			old: "dev.reportsPower() && !t.on.IsZero() && !t.on.Before(since)", new: "dev.reportsPower() && t.on.After(since)", tests: "internal/agent", only: "TestOnCancelsOffTwin",
+			old: "dev.reportsPower() && !t.on.IsZero() && !t.on.Before(since)", new: "dev.reportsPower() && t.on.After(since)", tests: "internal/agent/power", only: "TestOnCancelsOffTwin",
 		},
 		{
 			name: "a fence does not ask the devices of other levels", promise: "P1", file: "internal/agent/master/fence/levels.go",
-			old: "if err := crossCheck(ctx, since); err != nil {", new: "if err := error(nil); err != nil {", tests: "internal/agent", only: "TestContraryEvidence",
+			old: "if err := crossCheck(ctx, since); err != nil {", new: "if err := error(nil); err != nil {", tests: "internal/agent/master/fence", only: "TestContraryEvidence",
 		},
 		{
 			name: "the detector believes outlets that a BMC contradicts", promise: "P1", file: "internal/agent/power/readings.go",
-			old: "if err := p.crossCheck(host, r.Device); err != nil {", new: "if err := error(nil); err != nil {", tests: "internal/agent", only: "TestDetectorOffTwin",
+			old: "if err := p.crossCheck(host, r.Device); err != nil {", new: "if err := error(nil); err != nil {", tests: "internal/agent/power", only: "TestDetectorOffTwin",
 		},
 		{
 			name: "a BMC's on is forgotten when it stops answering", promise: "P2", file: "internal/agent/power/crosscheck.go",
-			old: "off && from.Before(read) {", new: "off && from.IsZero() {", tests: "internal/agent", only: "TestContraryEvidence",
+			old: "off && from.Before(read) {", new: "off && from.IsZero() {", tests: "internal/agent/master/fence", only: "TestContraryEvidence",
 		},
 		{
 			name: "readings that overlap count as off at the same time", promise: "P2", file: "internal/agent/power/readings.go",
@@ -73,7 +73,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "the status of fence_sbd is a proof", promise: "P2", file: "fencing/climb.go",
-			old: "\tif r.Completion > 0 {\n\t\treturn r.complete(", new: "\tif false {\n\t\treturn r.complete(", tests: "internal/agent", only: "TestOnlyACompletedOffProves",
+			old: "\tif r.Completion > 0 {\n\t\treturn r.complete(", new: "\tif false {\n\t\treturn r.complete(", tests: "internal/agent/master/fence", only: "TestOnlyACompletedOffProves",
 		},
 		{
 			name: "an off that an earlier master began counts as completed", promise: "P2", file: "fencing/command/complete.go",
@@ -81,7 +81,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a host that runs VMs restores its own storage access", promise: "P1", file: "internal/agent/vms/unfence.go",
-			old: "if len(running) == 0 {", new: "if true {", tests: "internal/agent", only: "TestUnfence",
+			old: "if len(running) == 0 {", new: "if true {", tests: "internal/agent/vms", only: "TestUnfence",
 		},
 		{
 			name: "a resumed attempt is taken off the cap", promise: "P6", file: "internal/recovery/fence.go",
@@ -89,15 +89,15 @@ func mutants() []mutant {
 		},
 		{
 			name: "a host counts as silent while nobody judges it", promise: "P5", file: "internal/agent/master/fence/silence.go",
-			old: "\t\ts.blind = now\n", new: "", tests: "internal/agent",
+			old: "\t\ts.blind = now\n", new: "", tests: "internal/agent/master/fence",
 		},
 		{
 			name: "an off that a host outlived is a proof when it hangs again", promise: "P2", file: "internal/agent/master/fence/silence.go",
-			old: "case h.Distrust:", new: "case false:", tests: "internal/agent",
+			old: "case h.Distrust:", new: "case false:", tests: "internal/agent/master/fence",
 		},
 		{
 			name: "a fence does not wait for the silence of its host", promise: "P1", file: "internal/agent/master/fence/levels.go",
-			old: "case notSilent != nil:", new: "case false:", tests: "internal/agent", only: "TestOffNeedsSilence",
+			old: "case notSilent != nil:", new: "case false:", tests: "internal/agent/master/fence", only: "TestOffNeedsSilence",
 		},
 		{
 			name: "a device that was caught lying is believed", promise: "P2", file: "fencing/trust.go",

@@ -1,4 +1,4 @@
-package agent
+package detect
 
 import (
 	"errors"
@@ -7,7 +7,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
-	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -33,13 +32,13 @@ func TestBrakesBeforeEachPowerCommand(t *testing.T) {
 		{"dead already: reading on sends nothing", haven.VerdictDead, "it is dead", "b1", 0, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			j := &detect.Result{At: now.Add(-tt.age), Hosts: map[haven.HostID]int{"h": 0}, Boots: map[haven.HostID]haven.BootID{"h": tt.boot}}
+			j := &Result{At: now.Add(-tt.age), Hosts: map[haven.HostID]int{"h": 0}, Boots: map[haven.HostID]haven.BootID{"h": tt.boot}}
 			j.Output.Hosts = []detector.Judgement{{Host: "h", Verdict: tt.verdict, FenceAllowed: tt.noFence == "", NoFence: tt.noFence}}
 			err := j.StillDead(now, act)
 			if (err == nil) != tt.ok {
 				t.Error(err)
 			}
-			if lives := tt.verdict == haven.VerdictHealthy; lives != errors.Is(err, detect.ErrCameBack) {
+			if lives := tt.verdict == haven.VerdictHealthy; lives != errors.Is(err, ErrCameBack) {
 				t.Errorf("%v; that it came back is %v", err, lives)
 			}
 		})

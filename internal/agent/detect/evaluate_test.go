@@ -1,10 +1,9 @@
-package agent
+package detect
 
 import (
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -16,7 +15,7 @@ func TestReadHere(t *testing.T) {
 		Seen: true, Age: time.Second, Beat: storagebeat.Beat{Boot: "boot", State: "state", Incarnation: 2, Sequence: 7},
 	}}}}}
 	same := peer.BeatView{Store: "nfs", Host: "a", Boot: "boot", State: "state", Incarnation: 2, Sequence: 7}
-	if age, ok := detect.ReadHere(snaps, &same); !ok || age != time.Second {
+	if age, ok := ReadHere(snaps, &same); !ok || age != time.Second {
 		t.Errorf("the same record: %s, %t", age, ok)
 	}
 	for name, change := range map[string]func(*peer.BeatView){
@@ -31,7 +30,7 @@ func TestReadHere(t *testing.T) {
 	} {
 		other := same
 		change(&other)
-		if _, ok := detect.ReadHere(snaps, &other); ok {
+		if _, ok := ReadHere(snaps, &other); ok {
 			t.Errorf("%s is taken for the same", name)
 		}
 	}

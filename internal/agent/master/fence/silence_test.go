@@ -1,9 +1,8 @@
-package agent
+package fence
 
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -14,78 +13,12 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/detect"
-	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/power"
-	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/test/property"
 )
-
-// fenceScene is a master that fences host a, whose trusted board says off.
-type fenceScene struct {
-	t     *testing.T
-	a     *Agent
-	index uint64
-}
-
-const sceneGUID = "a123456789abcdefa123456789abcd01"
-
-func newFenceScene(t *testing.T) *fenceScene {
-	fences := map[haven.HostID][][]power.Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: &supply{guid: sceneGUID, off: true}}}}}
-	s := &fenceScene{t: t, a: unopened(Deps{Fences: fences}, func(part *Agent) {
-		part.cfg = config.Default(config.ProfileNormal)
-		part.ledger = ledger.NewStore()
-		part.log = slog.New(slog.DiscardHandler)
-	}, func(part *Agent) {
-		part.power.Readings = power.NewReadings(fences)
-	})}
-	s.a.power.Readings.Record("a", s.a.power.DeviceKeys("a"), ledger.PowerTrust{GUID: sceneGUID})
-	s.apply(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: time.Now()},
-		ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
-		ledger.OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictFailed, Entry: ledger.Entry{At: time.Now(), By: "m"}})
-	return s
-}
-
-func (s *fenceScene) apply(cmds ...ledger.Command) {
-	data, err := ledger.Encode(cmds...)
-	s.index++
-	errs, ok := s.a.ledger.Apply(s.index, 1, data).([]error)
-	if err := errors.Join(append(errs, err)...); err != nil || !ok {
-		s.t.Errorf("apply: %v", err)
-	}
-}
-
-// judge is one turn of the judge loop.
-func (s *fenceScene) judge(trusted bool, h detector.Judgement) {
-	s.a.detect.Loop.Result.Store(&detect.Result{
-		At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"},
-		Output: detector.Output{Trusted: trusted, Hosts: []detector.Judgement{h}},
-	})
-}
-
-// fence takes the ladder, while turn is called in the place of the judge loop.
-func (s *fenceScene) fence(turn func(*fenceScene, time.Duration)) (d recovery.Done, took time.Duration) {
-	ctx, cancel := context.WithCancel(s.t.Context())
-	defer s.a.owned.Wait()
-	defer cancel()
-	begun := time.Now()
-	turn(s, 0)
-	s.a.owned.Go(func() {
-		for tick := time.Tick(detect.SuspectInterval); ; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick:
-				turn(s, time.Since(begun))
-			}
-		}
-	})
-	s.a.fence.Fence(ctx, &consensus.Leadership{}, recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, &d)
-	return d, time.Since(begun)
-}
 
 // P1, P2, P5: an off is a proof when the host was seen to be silent, and not when nobody looked.
 // P7, P9: a failed host waits for nothing, and what is no proof says why.
@@ -283,7 +216,7 @@ func TestSilenceTwin(t *testing.T) {
 	at := func(tick int) time.Time { return time.Unix(0, 0).Add(time.Duration(tick) * glanceTick) }
 	seen := map[string]bool{}
 	check := func(t *rapid.T) {
-		s := fence.NewSilence(at(glanceBegin), recovery.Fence{Host: "a", Boot: "a1"}, glanceLasts*glanceTick)
+		s := NewSilence(at(glanceBegin), recovery.Fence{Host: "a", Boot: "a1"}, glanceLasts*glanceTick)
 		var all []glance
 		for now := glanceBegin; len(all) < 60; {
 			g := drawGlance(t, now)
@@ -299,7 +232,7 @@ func TestSilenceTwin(t *testing.T) {
 			}
 			err := s.Look(at(now), j, at(g.lived), map[bool]string{true: "it lies"}[g.doubted])
 			lies := g.doubted || g.judged && g.accused
-			if want := !lies && dumbSilent(all); (err == nil) != want || errors.Is(err, fence.ErrDistrusted) != lies {
+			if want := !lies && dumbSilent(all); (err == nil) != want || errors.Is(err, ErrDistrusted) != lies {
 				t.Fatalf("look %d: %v; the twin says proof %t, distrusted %t", len(all), err, want, lies)
 			}
 			if lies {
@@ -307,7 +240,7 @@ func TestSilenceTwin(t *testing.T) {
 			}
 			seen["a proof by the verdict"] = seen["a proof by the verdict"] || err == nil && g.verdict.Actionable()
 			seen["a proof by silence"] = seen["a proof by silence"] || err == nil && !g.verdict.Actionable()
-			seen["life"] = seen["life"] || errors.Is(err, fence.ErrLivesOn)
+			seen["life"] = seen["life"] || errors.Is(err, ErrLivesOn)
 		}
 	}
 	for range 9 { // The 20 cases of one short check miss a wrong clock more often than not.
@@ -320,39 +253,4 @@ func TestSilenceTwin(t *testing.T) {
 			}
 		}
 	})
-}
-
-// P1, P2: an on cancels the off of its own level and host (crosscheck_test.go has the other levels), when it was asked for after that off, and
-// whatever the device says later. P7: nothing else does. The twin keeps one mark for each device.
-func TestOnCancelsOffTwin(t *testing.T) {
-	at := func(tick int) time.Time { return time.Unix(int64(tick), 0) }
-	device := func(key string) power.Device { return power.Device{Name: "the " + key, Key: key, Driver: &supply{}} }
-	fences := map[haven.HostID][][]power.Device{"a": {{device("left"), device("right")}, {device("bmc")}}, "b": {{device("other")}}}
-	hostOf := map[string]haven.HostID{"left": "a", "right": "a", "bmc": "a", "other": "b"}
-	rapid.Check(t, func(t *rapid.T) {
-		p, lastOn := power.NewReadings(fences), map[string]int{}
-		for range rapid.IntRange(1, power.MaxReadings).Draw(t, "readings") {
-			key := rapid.SampledFrom([]string{"left", "right", "bmc", "other"}).Draw(t, "device")
-			state := rapid.SampledFrom([]haven.PowerState{haven.PowerOn, haven.PowerOff, haven.PowerUnknown}).Draw(t, "state")
-			asked := rapid.IntRange(1, 9).Draw(t, "asked") // Answers overtake each other.
-			p.Add(hostOf[key], key, fencing.Reading{State: state, Start: at(asked), Finish: at(10)})
-			if state == haven.PowerOn {
-				lastOn["the "+key] = max(lastOn["the "+key], asked)
-			}
-			for off := 1; off <= 10; off++ {
-				for n, latest := range []int{max(lastOn["the left"], lastOn["the right"]), lastOn["the bmc"]} {
-					if name, on := p.OnSince("a", fences["a"][n], at(off)); on != (latest >= off) || on && lastOn[name] < off {
-						t.Fatalf("level %d, off at %d: %q cancels it: %t; the twin has %v", n, off, name, on, lastOn)
-					}
-				}
-			}
-		}
-	})
-}
-
-// P1: what the detector holds against a proof reaches those who place VMs.
-func TestMayOutliveIsTold(t *testing.T) {
-	if v := newFenceScene(t).a.master.Reconciler.HostView(time.Now(), detector.Judgement{Host: "a", MayOutlive: true}, nil); !v.MayOutlive {
-		t.Error("the recovery does not hear of a beat that may be younger than the proof")
-	}
 }

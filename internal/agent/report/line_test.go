@@ -1,4 +1,4 @@
-package agent
+package report
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/report"
+	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
@@ -27,13 +27,13 @@ func TestReportsReachAnOlderMaster(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n := simnet.New(1, simnet.Link{Latency: latency})
 			defer n.Close()
-			a, end := reporterToOlder(t, n)
+			rp, end := reporterToOlder(t, n)
 			defer end()
-			l := report.ReportLine{Rp: a.report}
+			l := ReportLine{Rp: rp}
 			defer l.Close()
 			var err error
 			for range within {
-				ctx, cancel := context.WithTimeout(t.Context(), report.Timeout)
+				ctx, cancel := context.WithTimeout(t.Context(), Timeout)
 				_, err = l.Report(ctx, "old", peer.Report{})
 				cancel()
 				time.Sleep(500 * time.Millisecond)
@@ -46,7 +46,7 @@ func TestReportsReachAnOlderMaster(t *testing.T) {
 }
 
 // reporterToOlder is an agent beside a host "old" that knows nothing but HTTP/2, and takes every report.
-func reporterToOlder(t *testing.T, n *simnet.Net) (a *Agent, end func()) {
+func reporterToOlder(t *testing.T, n *simnet.Net) (rp *Reporter, end func()) {
 	must := func(err error) {
 		if err != nil {
 			t.Fatal(err)
@@ -54,19 +54,17 @@ func reporterToOlder(t *testing.T, n *simnet.Net) (a *Agent, end func()) {
 	}
 	ca, err := pki.NewCA("c", time.Hour)
 	must(err)
-	a = unopened(Deps{}, func(part *Agent) {
-		part.cfg = config.Default(config.ProfileNormal)
-	}, nil)
-	a.cfg.Hosts = map[haven.HostID]config.Host{}
+	cfg := config.Default(config.ProfileNormal)
+	cfg.Hosts = map[haven.HostID]config.Host{}
 	host := func(id haven.HostID, addr string) (*simnet.Process, *pki.Credentials, string) {
-		a.cfg.Hosts[id] = config.Host{Address: netip.MustParseAddr(addr)}
-		m := n.Add(a.cfg.Hosts[id].Address)
+		cfg.Hosts[id] = config.Host{Address: netip.MustParseAddr(addr)}
+		m := n.Add(cfg.Hosts[id].Address)
 		m.PowerOn()
 		pair, err := ca.IssueHost(id, nil, time.Hour)
 		must(err)
 		creds, err := pki.NewCredentials("c", ca.Pair().Cert, pair)
 		must(err)
-		port, _ := a.members.APIAddress(id)
+		port, _ := members.New(members.Deps{Config: cfg}).APIAddress(id)
 		return m.Process(), creds, port
 	}
 	old, creds, port := host("old", "10.0.0.1")
@@ -77,9 +75,9 @@ func reporterToOlder(t *testing.T, n *simnet.Net) (a *Agent, end func()) {
 	go func() { _ = server.Serve(l) }()
 
 	own, creds, port := host("new", "10.0.0.2")
-	a.mux, err = tlsmux.Listen(tlsmux.Config{Stack: own, Addr: port, Credentials: creds, Log: slog.New(slog.DiscardHandler)})
+	mux, err := tlsmux.Listen(tlsmux.Config{Stack: own, Addr: port, Credentials: creds, Log: slog.New(slog.DiscardHandler)})
 	must(err)
-	a.peers = peer.New("new", client.New(tlsmux.NewTransport(own, creds, a.members.APIAddress)))
-	a.assemble()
-	return a, func() { own.Kill(); old.Kill(); time.Sleep(time.Minute) }
+	hosts := members.New(members.Deps{Config: cfg})
+	peers := peer.New("new", client.New(tlsmux.NewTransport(own, creds, hosts.APIAddress)))
+	return New(Deps{Config: cfg, Host: "new", Hosts: hosts, Mux: mux, Peers: peers}), func() { own.Kill(); old.Kill(); time.Sleep(time.Minute) }
 }

@@ -1,18 +1,69 @@
-package agent
+package vms_test
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/vms"
 )
+
+// tooBusy stands for an answer without a power state.
+const tooBusy haven.PowerState = "busy"
+
+// scripted is a device that gives its answers in turn and then repeats the last one.
+// Unknown stands for no answer. Its off command needs no permit.
+type scripted struct {
+	mu       sync.Mutex
+	answers  []haven.PowerState
+	offTakes time.Duration
+	offErr   error
+	commands []haven.FenceAction
+}
+
+func (d *scripted) Power(context.Context) (fencing.Reading, error) {
+	start := time.Now()
+	time.Sleep(50 * time.Millisecond)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	r := fencing.Reading{State: d.answers[0], GUID: sceneGUID, Start: start, Finish: time.Now()}
+	if len(d.answers) > 1 {
+		d.answers = d.answers[1:]
+	}
+	switch r.State {
+	case haven.PowerUnknown:
+		return r, fencing.ErrUnreachable
+	case tooBusy:
+		return r, fencing.ErrBusy
+	default:
+	}
+	return r, nil
+}
+
+func (d *scripted) Set(ctx context.Context, action haven.FenceAction, _ fencing.Permit) error {
+	d.mu.Lock()
+	d.commands = append(d.commands, action)
+	d.mu.Unlock()
+	select {
+	case <-time.After(d.offTakes):
+		return d.offErr
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (d *scripted) Identity(context.Context) (fencing.GUID, error) { return "", nil }
+
+const sceneGUID = "a123456789abcdefa123456789abcd01"
 
 // P1: a host restores its storage access once in a boot, and never under VMs that run.
 func TestUnfence(t *testing.T) {
@@ -46,21 +97,4 @@ func TestUnfence(t *testing.T) {
 	run("3", 3, "started elsewhere (db); reboot it")
 	scsi.answers = []haven.PowerState{haven.PowerOn}
 	run("3", 3, "")
-}
-
-// The master would register the host's key for its own connection.
-func TestMasterDoesNotUnfence(t *testing.T) {
-	scsi := answering("scsi", haven.PowerOff)
-	scsi.OnAtBoot = true
-	s := sceneWith(t, []power.Device{scsi})
-	if _, err := fencing.TurnOn(t.Context(), s.a.fence.Levels("a"), nil); !errors.Is(err, fencing.ErrOnAtBoot) {
-		t.Errorf("on, with no other device: %v", err)
-	}
-	s = sceneWith(t, []power.Device{scsi}, []power.Device{answering("bmc", haven.PowerOn)})
-	if detail, err := fencing.TurnOn(t.Context(), s.a.fence.Levels("a"), nil); err != nil || detail != "bmc: on" {
-		t.Errorf("on, with a BMC: %s, %v", detail, err)
-	}
-	if d, _ := scsi.Driver.(*scripted); len(d.commands) > 0 {
-		t.Errorf("the master sent %v", d.commands)
-	}
 }

@@ -1,29 +1,23 @@
-package agent
+package keyring
 
 import (
 	"bytes"
-	"encoding/base64"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
-	"github.com/haven-ha/haven/internal/agent/keyring"
-	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
 // ringHost is a host in a rotation, with its keys on disk and in use.
 type ringHost struct {
-	ring []keyring.MarkedKey
+	ring []MarkedKey
 	down bool
 }
 
@@ -47,7 +41,7 @@ func TestRotation(t *testing.T) {
 		first := cluster.Key(bytes.Repeat([]byte{1}, 32))
 		hosts, made := make([]*ringHost, n), 1
 		for i := range hosts {
-			hosts[i] = &ringHost{ring: []keyring.MarkedKey{{Key: first}}}
+			hosts[i] = &ringHost{ring: []MarkedKey{{Key: first}}}
 		}
 		look := func() (all []client.HostKeys) {
 			for i, h := range hosts {
@@ -64,7 +58,7 @@ func TestRotation(t *testing.T) {
 			for _, h := range hosts {
 				h.down = !calm && rapid.IntRange(0, 9).Draw(t, "down") == 0
 			}
-			step := keyring.NextStep(look())
+			step := NextStep(look())
 			if step.Do == "" {
 				if !slices.ContainsFunc(hosts, func(h *ringHost) bool { return h.down }) {
 					t.Fatalf("%s: %+v", step.Why, look())
@@ -83,7 +77,7 @@ func TestRotation(t *testing.T) {
 					whole = false
 					continue
 				}
-				next, err := keyring.ChangeRing(h.ring, q)
+				next, err := ChangeRing(h.ring, q)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -92,7 +86,7 @@ func TestRotation(t *testing.T) {
 			ended = step.Ends && whole
 			for _, speaker := range hosts {
 				for _, listener := range hosts {
-					if !slices.ContainsFunc(listener.ring, func(k keyring.MarkedKey) bool { return k.ID() == speaker.ring[0].ID() }) {
+					if !slices.ContainsFunc(listener.ring, func(k MarkedKey) bool { return k.ID() == speaker.ring[0].ID() }) {
 						t.Fatalf("after %+v a host does not hear another: %+v", step, look())
 					}
 				}
@@ -109,13 +103,13 @@ func TestRotation(t *testing.T) {
 // TestKeySteps: what would cut a host off is refused, with the reason.
 func TestKeySteps(t *testing.T) {
 	one, two := cluster.Key(bytes.Repeat([]byte{1}, 32)), cluster.Key(bytes.Repeat([]byte{2}, 32))
-	host := func(id haven.HostID, keys ...keyring.MarkedKey) client.HostKeys {
+	host := func(id haven.HostID, keys ...MarkedKey) client.HostKeys {
 		return ringOf(id, &ringHost{ring: keys})
 	}
-	a, b, c := host("a", keyring.MarkedKey{Key: one}, keyring.MarkedKey{Key: two, Mark: client.KeyNew}), host("b", keyring.MarkedKey{Key: one}), host("c", keyring.MarkedKey{Key: two}, keyring.MarkedKey{Key: one})
+	a, b, c := host("a", MarkedKey{Key: one}, MarkedKey{Key: two, Mark: client.KeyNew}), host("b", MarkedKey{Key: one}), host("c", MarkedKey{Key: two}, MarkedKey{Key: one})
 	silent := client.HostKeys{Host: "d", Trouble: "it does not answer"}
 	dead := client.HostKeys{Host: "d", Trouble: "it does not answer", Out: "it is proved dead"}
-	fixed := host("e", keyring.MarkedKey{Key: two}, keyring.MarkedKey{Key: one})
+	fixed := host("e", MarkedKey{Key: two}, MarkedKey{Key: one})
 	fixed.Fixed, fixed.Begins, fixed.File = true, one.ID(), "/run/credentials/x"
 	for _, tt := range []struct {
 		name  string
@@ -133,66 +127,11 @@ func TestKeySteps(t *testing.T) {
 		{"with a silent host", client.KeyStepAdd, two, []client.HostKeys{a, silent}, "does not answer"},
 		{"with a dead host", client.KeyStepUse, two, []client.HostKeys{a, dead}, ""},
 	} {
-		if got := keyring.MayStep(tt.do, tt.key.ID(), tt.hosts); tt.want == "" && got != "" || !strings.Contains(got, tt.want) {
+		if got := MayStep(tt.do, tt.key.ID(), tt.hosts); tt.want == "" && got != "" || !strings.Contains(got, tt.want) {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
 	}
-	if step := keyring.NextStep([]client.HostKeys{c, c}); step.Do != "" || !strings.Contains(step.Why, "was not put there by a rotation") {
+	if step := NextStep([]client.HostKeys{c, c}); step.Do != "" || !strings.Contains(step.Why, "was not put there by a rotation") {
 		t.Errorf("a key that a person put there: %+v", step)
-	}
-}
-
-// TestKeyFile: keys and marks are read as they were written, the file is for its owner
-// only, a link stays one, and an agent that starts with it has the same keys.
-func TestKeyFile(t *testing.T) {
-	dir := t.TempDir()
-	target, link := filepath.Join(dir, "real"), filepath.Join(dir, "gossip.key")
-	one, two := cluster.Key(bytes.Repeat([]byte{1}, 32)), cluster.Key(bytes.Repeat([]byte{2}, 16))
-	if err := os.WriteFile(target, []byte("# a remark\n"+base64.StdEncoding.EncodeToString(one)+"\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Symlink(target, link); err != nil {
-		t.Fatal(err)
-	}
-	f := keyring.KeyFile(link)
-	got, err := f.Load()
-	if err != nil || len(got) != 1 || got[0].Mark != "" {
-		t.Fatalf("%v, %v", got, err)
-	}
-	if err := f.Save([]keyring.MarkedKey{{Key: two}, {Key: one, Mark: client.KeyReplaced}}); err != nil {
-		t.Fatal(err)
-	}
-	if got, err = f.Load(); err != nil || len(got) != 2 || got[0].ID() != two.ID() || got[0].Mark != "" || got[1].Mark != client.KeyReplaced {
-		t.Errorf("%v, %v", got, err)
-	}
-	keys, err := keyring.LoadGossipKeys(link)
-	if err != nil || len(keys) != 2 {
-		t.Errorf("%v, %v", keys, err)
-	}
-	if info, err := os.Stat(target); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info, err)
-	}
-	if info, err := os.Lstat(link); err != nil || info.Mode().Type() != os.ModeSymlink {
-		t.Errorf("%v, %v", info, err)
-	}
-	if left, err := filepath.Glob(filepath.Join(dir, ".haven-*")); err != nil || len(left) > 0 {
-		t.Errorf("%v, %v", left, err)
-	}
-	if err := keyring.KeyFile(filepath.Join(dir, "nowhere", "key")).Save(nil); err == nil {
-		t.Error("saved nowhere")
-	}
-}
-
-// TestEndingCertificate: people are told in time, with the host and what to do.
-func TestEndingCertificate(t *testing.T) {
-	now := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
-	for days, want := range map[int]string{-2: "ended on 2026-11-29", 0: "ended on", 12: "ends on 2026-12-13, in 12 days: 'haven pki renew'", 31: ""} {
-		got := operator.EndingCertificate("kvm-01", now.Add(time.Duration(days)*24*time.Hour), now)
-		if want == "" && got != "" || !strings.Contains(got, want) {
-			t.Errorf("%d days: %q, want %q", days, got, want)
-		}
-	}
-	if got := operator.EndingCertificate("kvm-01", time.Time{}, now); got != "" {
-		t.Errorf("of a host that did not tell: %q", got)
 	}
 }

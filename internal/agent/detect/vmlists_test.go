@@ -1,4 +1,4 @@
-package agent
+package detect
 
 import (
 	"testing"
@@ -7,7 +7,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -19,7 +18,7 @@ import (
 func TestBeatListIsNeverYoungerThanItIs(t *testing.T) {
 	start := time.Now()
 	rapid.Check(t, func(t *rapid.T) {
-		lists := detect.NewBeatLists(0)
+		lists := NewBeatLists(0)
 		now := start
 		made := map[uint64]time.Time{} // when the content of each record was made
 		var seq, onDisk, hanging, shown uint64
@@ -68,7 +67,7 @@ func TestAgentHad(t *testing.T) {
 		boot haven.BootID
 		want int
 	}{{"b1", 1}, {"b0", 0}} {
-		lists, now := detect.NewBeatLists(0), time.Now()
+		lists, now := NewBeatLists(0), time.Now()
 		var got recovery.BeatList
 		for seq := range uint64(4) {
 			now = now.Add(time.Second)
@@ -85,7 +84,7 @@ func TestAgentHad(t *testing.T) {
 // TestBeatListOfAHealthyHost: with a beat and a read each second a list is
 // trusted from the third record on, and is at most some seconds old.
 func TestBeatListOfAHealthyHost(t *testing.T) {
-	lists := detect.NewBeatLists(2 * time.Second)
+	lists := NewBeatLists(2 * time.Second)
 	now := time.Now()
 	var got recovery.BeatList
 	for seq := range uint64(5) {
@@ -110,7 +109,7 @@ func TestFarewell(t *testing.T) {
 	}}
 	look := func() recovery.BeatList {
 		snap := storagebeat.Snapshot{Store: "s", Hosts: []storagebeat.HostView{host}}
-		return detect.NewBeatLists(0).Look(time.Now(), []storagebeat.Snapshot{snap})["kvm-02"]
+		return NewBeatLists(0).Look(time.Now(), []storagebeat.Snapshot{snap})["kvm-02"]
 	}
 	if b := look(); !b.Farewell || b.Complete || b.Boot != "b1" || len(b.VMs) != 1 {
 		t.Errorf("it shut down: %+v", b)
@@ -137,9 +136,9 @@ func TestDepartureOutlastsLateRead(t *testing.T) {
 		"is not sure":      {Beat: storagebeat.Beat{VMs: web, MayDepart: true}},
 		"does not list it": {},
 	} {
-		l := detect.NewBeatLists(2 * time.Second)
+		l := NewBeatLists(2 * time.Second)
 		if name == "was written late" {
-			l.Records[detect.RecordKey{Store: "san", Host: "kvm-02", Writer: storagebeat.WriterAgent}] = &detect.RecordSeen{Previous: now.Add(-time.Minute)}
+			l.Records[RecordKey{Store: "san", Host: "kvm-02", Writer: storagebeat.WriterAgent}] = &RecordSeen{Previous: now.Add(-time.Minute)}
 		}
 		got := l.Departures(now, []storagebeat.Snapshot{
 			on("nfs", storagebeat.View{Age: 20 * time.Second, Beat: storagebeat.Beat{Departed: left}}), on("san", other),

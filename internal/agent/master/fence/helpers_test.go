@@ -1,0 +1,205 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// testMaster is a Fencer with the real parts below it, none of which is running.
+type testMaster struct {
+	fence     *Fencer
+	consensus *consensus.Node
+	detect    *detect.Parts
+	ev        *evidence.Store
+	ledger    *ledger.Store
+	power     *power.Devices
+	owned     sync.WaitGroup
+}
+
+func newTestMaster(cfg *config.Config, fences map[haven.HostID][][]power.Device) *testMaster {
+	m := &testMaster{ev: evidence.NewStore(), ledger: ledger.NewStore()}
+	log, hosts, peers := slog.New(slog.DiscardHandler), members.New(members.Deps{Config: cfg}), peer.New("", nil)
+	m.consensus = consensus.New(consensus.Deps{Config: cfg, Log: log, Ledger: m.ledger})
+	sender := notices.New(notices.Deps{Log: log, Consensus: m.consensus})
+	m.detect = detect.New(detect.Deps{Config: cfg, Log: log})
+	m.power = power.New(power.Deps{
+		Config: cfg, Fences: fences, Log: log, Evidence: m.ev, Ledger: m.ledger, Peers: peers, Tasks: &m.owned,
+		Throttle: obs.NewThrottle(), Consensus: m.consensus, Hosts: hosts, Notices: sender,
+		Reliable: m.detect.Loop.Reliable, Suspects: m.detect.Loop.Suspects, Wake: m.detect.Loop.Wake,
+	})
+	m.fence = New(Deps{
+		Config: cfg, Log: log, Evidence: m.ev, Ledger: m.ledger, Peers: peers, Tasks: &m.owned,
+		Consensus: m.consensus, Detector: m.detect.Loop, Hosts: hosts, Notices: sender, Power: m.power,
+		SelfFence: selffence.New(selffence.Deps{Config: cfg, Log: log}),
+	})
+	return m
+}
+
+// tooBusy stands for an answer without a power state.
+const tooBusy haven.PowerState = "busy"
+
+// scripted is a device that gives its answers in turn and then repeats the last one.
+// Unknown stands for no answer. Its off command needs no permit.
+type scripted struct {
+	mu       sync.Mutex
+	answers  []haven.PowerState
+	offTakes time.Duration
+	offErr   error
+	commands []haven.FenceAction
+}
+
+func (d *scripted) Power(context.Context) (fencing.Reading, error) {
+	start := time.Now()
+	time.Sleep(50 * time.Millisecond)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	r := fencing.Reading{State: d.answers[0], GUID: sceneGUID, Start: start, Finish: time.Now()}
+	if len(d.answers) > 1 {
+		d.answers = d.answers[1:]
+	}
+	switch r.State {
+	case haven.PowerUnknown:
+		return r, fencing.ErrUnreachable
+	case tooBusy:
+		return r, fencing.ErrBusy
+	default:
+	}
+	return r, nil
+}
+
+func (d *scripted) Set(ctx context.Context, action haven.FenceAction, _ fencing.Permit) error {
+	d.mu.Lock()
+	d.commands = append(d.commands, action)
+	d.mu.Unlock()
+	select {
+	case <-time.After(d.offTakes):
+		return d.offErr
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (d *scripted) Identity(context.Context) (fencing.GUID, error) { return "", nil }
+
+func answering(name string, answers ...haven.PowerState) power.Device {
+	return power.Device{Name: name, Key: name, Address: name, Driver: &scripted{answers: answers}, Chassis: strings.HasPrefix(name, "bmc"), Storage: name == "scsi"}
+}
+
+// supply is a device that is on, until it is told to be off.
+type supply struct {
+	guid fencing.GUID
+	off  bool
+	sent int
+}
+
+func (b *supply) Power(context.Context) (fencing.Reading, error) {
+	state := haven.PowerOn
+	if b.off {
+		state = haven.PowerOff
+	}
+	return fencing.Reading{State: state, GUID: b.guid, Start: time.Now(), Finish: time.Now()}, nil
+}
+
+func (b *supply) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Permit) error {
+	if err := permit.Check(ctx); err != nil {
+		return err
+	}
+	b.sent++
+	b.off = true
+	return nil
+}
+
+func (b *supply) Identity(context.Context) (fencing.GUID, error) { return b.guid, nil }
+
+const sceneGUID = "a123456789abcdefa123456789abcd01"
+
+// fenceScene is a master that fences host a, whose trusted board says off.
+type fenceScene struct {
+	t     *testing.T
+	a     *testMaster
+	index uint64
+}
+
+func (s *fenceScene) apply(cmds ...ledger.Command) {
+	data, err := ledger.Encode(cmds...)
+	s.index++
+	errs, ok := s.a.ledger.Apply(s.index, 1, data).([]error)
+	if err := errors.Join(append(errs, err)...); err != nil || !ok {
+		s.t.Errorf("apply: %v", err)
+	}
+}
+
+// judge is one turn of the judge loop.
+func (s *fenceScene) judge(trusted bool, h detector.Judgement) {
+	s.a.detect.Loop.Result.Store(&detect.Result{
+		At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"},
+		Output: detector.Output{Trusted: trusted, Hosts: []detector.Judgement{h}},
+	})
+}
+
+// fence takes the ladder, while turn is called in the place of the judge loop.
+func (s *fenceScene) fence(turn func(*fenceScene, time.Duration)) (d recovery.Done, took time.Duration) {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	defer s.a.owned.Wait()
+	defer cancel()
+	begun := time.Now()
+	turn(s, 0)
+	s.a.owned.Go(func() {
+		for tick := time.Tick(detect.SuspectInterval); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-tick:
+				turn(s, time.Since(begun))
+			}
+		}
+	})
+	s.a.fence.Fence(ctx, &consensus.Leadership{}, recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, &d)
+	return d, time.Since(begun)
+}
+
+func newFenceScene(t *testing.T) *fenceScene {
+	fences := map[haven.HostID][][]power.Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: &supply{guid: sceneGUID, off: true}}}}}
+	s := &fenceScene{t: t, a: newTestMaster(config.Default(config.ProfileNormal), fences)}
+	s.a.power.Readings.Record("a", s.a.power.DeviceKeys("a"), ledger.PowerTrust{GUID: sceneGUID})
+	s.apply(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: time.Now()},
+		ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
+		ledger.OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictFailed, Entry: ledger.Entry{At: time.Now(), By: "m"}})
+	return s
+}
+
+func sceneWith(t *testing.T, levels ...[]power.Device) *fenceScene {
+	s := newFenceScene(t)
+	s.a.power.Levels["a"] = levels
+	s.a.power.Readings = power.NewReadings(s.a.power.Levels)
+	for _, d := range slices.Concat(levels...) {
+		s.a.power.Readings.Trust[d.Key].Record(sceneGUID)
+	}
+	return s
+}
+
+func (s *fenceScene) fenceFailed() (recovery.Done, time.Duration) {
+	return s.fence(func(s *fenceScene, _ time.Duration) { s.judge(true, detector.Judgement{Verdict: haven.VerdictFailed}) })
+}

@@ -1,0 +1,194 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// What happened to a pill is told with the end of a fence attempt that proved
+// nothing, and never makes one that did wait (P2).
+func TestPillIsTold(t *testing.T) {
+	why := errors.New("no answer")
+	d := recovery.Done{Err: why}
+	WithPill(&d, func() string { return "a poison pill lies on nfs1" })
+	if !errors.Is(d.Err, why) || d.Err.Error() != "no answer; a poison pill lies on nfs1" || d.Proof != nil {
+		t.Errorf("%v", d.Err)
+	}
+	proved := recovery.Done{Proof: &haven.Proof{Kind: haven.ProofPowerOff}}
+	WithPill(&proved, func() string { t.Error("waited for"); return "" })
+	none := recovery.Done{Err: why}
+	if WithPill(&none, func() string { return "" }); none.Err != why { //nolint:errorlint // the very same one
+		t.Errorf("%v", none.Err)
+	}
+}
+
+// The pills that a master keeps in mind are those that it left last.
+func TestLeftPills(t *testing.T) {
+	p := NewSentPills()
+	m := &consensus.Leadership{}
+	old := LeftPill{M: m, Act: recovery.Fence{Host: "a", N: 1}}
+	p.Keep(old)
+	next := LeftPill{M: m, Act: recovery.Fence{Host: "a", N: 2}}
+	p.Keep(next)
+	p.Change(old, true) // Its end comes late, and is not that of the next one.
+	if all := p.Take(); len(all) != 1 || all[0].Act.N != 2 {
+		t.Errorf("%+v", all)
+	}
+	next.Tried = time.Now()
+	p.Change(next, false)
+	if all := p.Take(); len(all) != 1 || all[0].Tried.IsZero() {
+		t.Errorf("%+v", all)
+	}
+	p.Change(next, true)
+	if all := p.Take(); len(all) != 0 {
+		t.Errorf("%+v", all)
+	}
+}
+
+// TestPillsOfFormerMasters (P4, P7): a pill that a master left before it fell is the
+// next one's to take back, when an operator disarms recovery, say. The host may come
+// back with its stores and without its network: it hears of no new term, and would
+// obey.
+func TestPillsOfFormerMasters(t *testing.T) { synctest.Test(t, testPillsOfFormerMasters) }
+
+func testPillsOfFormerMasters(t *testing.T) {
+	cfg := config.Default(config.ProfileNormal)
+	other := config.Host{}
+	other.Fencing.PoisonPill = true
+	cfg.Hosts = map[haven.HostID]config.Host{"kvm-02": other}
+	a := newTestMaster(cfg, nil)
+	apply := func(cmds ...ledger.Command) {
+		t.Helper()
+		data, err := ledger.Encode(cmds...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		errs, ok := a.ledger.Apply(1, 1, data).([]error)
+		if err := errors.Join(errs...); !ok || err != nil {
+			t.Fatal(ok, err)
+		}
+	}
+	term := haven.Term{Generation: 1, Term: 1}
+	entry := ledger.Entry{At: time.Now(), Term: term, By: "kvm-09", What: "test"}
+	apply(
+		ledger.Found{Cluster: "prod", Generation: 1, By: "kvm-09", At: time.Now()},
+		ledger.RegisterHost{Host: "kvm-02", Role: haven.RoleHypervisor, Address: "127.0.0.98", Boot: "b1", State: "s", Incarnation: 1, At: time.Now()},
+		ledger.OpenIncident{ID: "i1", Host: "kvm-02", Boot: "b1", Verdict: haven.VerdictFailed, Entry: entry},
+		ledger.NoteIncident{ID: "i1", Step: haven.StepConfirmed, Verdict: haven.VerdictFailed, Entry: entry},
+		ledger.BeginFence{ID: "i1", Attempt: ledger.FenceAttempt{N: 1, Action: haven.ActionOff, Term: term, By: "kvm-09", BegunAt: time.Now()}},
+	)
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan struct{})
+	go func() { defer close(ended); a.fence.RunPillWithdrawal(ctx) }()
+	defer func() { cancel(); <-ended }()
+	next := &consensus.Leadership{Term: haven.Term{Generation: 1, Term: 2}}
+	a.consensus.Leadership.Store(next)
+	time.Sleep(withdrawEvery)
+	synctest.Wait()
+	if all := a.fence.Sent.Take(); len(all) != 1 {
+		t.Fatalf("tracked pills: %+v, want the inherited one", all)
+	}
+	l := a.fence.Sent.Take()[0]
+	if want := (recovery.Fence{Incident: "i1", N: 1, Host: "kvm-02", Boot: "b1"}); l.M != next || l.Act != want {
+		t.Errorf("%+v, want %+v", l, want)
+	}
+	if why := a.fence.Unwanted(l.Act); why != "" {
+		t.Errorf("taken back while the incident is open: %s", why)
+	}
+	own := LeftPill{M: next, Act: recovery.Fence{Incident: "i1", N: 2, Host: "kvm-02", Boot: "b1"}}
+	a.fence.Sent.Keep(own)
+	a.fence.InheritPills(next)
+	if all := a.fence.Sent.Take(); len(all) != 1 || all[0].Act.N != 2 {
+		t.Errorf("%+v, want the newer one to stay", all)
+	}
+	cancel()
+	<-ended
+	apply(ledger.SetArmed{Armed: false, Now: true, By: "ann", At: time.Now()})
+	if why := a.fence.Unwanted(l.Act); why == "" {
+		t.Error("it stays although an operator disarmed recovery")
+	}
+}
+
+// Whose pills may lie somewhere: of the latest attempt to end a boot that is not over.
+func TestPillsThatMayLie(t *testing.T) {
+	at := func(n int) time.Time { return time.Date(2026, 1, 1, 0, 0, n, 0, time.UTC) }
+	incident := func(id haven.IncidentID, host haven.HostID, boot haven.BootID, attempts ...ledger.FenceAttempt) *ledger.Incident {
+		return &ledger.Incident{ID: id, Host: host, Boot: boot, Step: haven.StepClosed, Attempts: attempts}
+	}
+	s := &ledger.State{
+		Hosts: map[haven.HostID]*ledger.Host{
+			"a": {ID: "a", Boot: "b2"}, "dead": {ID: "dead", Boot: "b1", Proof: &haven.Proof{Boot: "b1"}}, "none": {ID: "none", Boot: "b1"}, "free": {ID: "free", Boot: "b1"},
+		},
+		Incidents: map[haven.IncidentID]*ledger.Incident{
+			"1": incident("1", "a", "b1", ledger.FenceAttempt{N: 7, BegunAt: at(9)}),
+			"2": incident("2", "a", "b2", ledger.FenceAttempt{N: 1, BegunAt: at(1)}, ledger.FenceAttempt{N: 2, BegunAt: at(2)}),
+			"3": incident("3", "a", "b2", ledger.FenceAttempt{N: 1, BegunAt: at(3)}),
+			"4": incident("4", "a", "b2"),
+			"5": incident("5", "dead", "b1", ledger.FenceAttempt{N: 1, BegunAt: at(3)}),
+			"6": incident("6", "gone", "b1", ledger.FenceAttempt{N: 1, BegunAt: at(3)}),
+			"7": incident("7", "none", "b1"),
+			"8": incident("8", "free", "b1", ledger.FenceAttempt{N: 1, BegunAt: at(3)}),
+		},
+	}
+	got := MayLie(s, func(h haven.HostID) bool { return h != "free" })
+	if want := []recovery.Fence{{Incident: "3", N: 1, Host: "a", Boot: "b2"}}; !slices.Equal(got, want) {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+}
+
+// TestPillOfHostThatIsBack (P4): an agent that was just started may ask about a pill
+// before its first report is taken. The master does not tell it to reset a host that
+// is back: it says yes only to one that asks on and is not heard otherwise.
+func TestPillOfHostThatIsBack(t *testing.T) {
+	a := newTestMaster(config.Default(config.ProfileNormal), nil)
+	now := time.Now()
+	entry := ledger.Entry{At: now, Term: haven.Term{Generation: 1, Term: 1}, By: "m"}
+	data, err := ledger.Encode(
+		ledger.Found{Cluster: "c", Generation: 1, By: "m", At: now},
+		ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
+		ledger.OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictFailed, Entry: entry},
+		ledger.NoteIncident{ID: "i", Step: haven.StepConfirmed, Verdict: haven.VerdictFailed, Entry: entry},
+		ledger.BeginFence{ID: "i", Attempt: ledger.FenceAttempt{N: 1, Action: haven.ActionOff, Term: entry.Term, By: "m", BegunAt: now}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	errs, _ := a.ledger.Apply(1, 1, data).([]error)
+	if err := errors.Join(errs...); err != nil || len(errs) != 5 {
+		t.Fatal(err)
+	}
+	ask := func(after time.Duration) (peer.PillAnswer, error) {
+		j := &detect.Result{At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"}}
+		j.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
+		a.detect.Loop.Result.Store(j)
+		return a.fence.ConfirmPill("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
+	}
+	for _, after := range []time.Duration{0, time.Second, 2 * time.Second, 20 * time.Second, 21 * time.Second} { // it paused in between
+		if ans, err := ask(after); ans.Stands || !errors.Is(err, haven.ErrUnavailable) {
+			t.Errorf("after %s: %+v, %v", after, ans, err)
+		}
+	}
+	for after := 22 * time.Second; after < 23*time.Second; after += selffence.PillInterval {
+		_, _ = ask(after)
+	}
+	if ans, err := ask(20*time.Second + selffence.PillAskedFor); err != nil || !ans.Stands {
+		t.Errorf("of one that is not heard otherwise: %+v, %v", ans, err)
+	}
+	a.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+selffence.PillAskedFor))
+	if ans, err := ask(20*time.Second + selffence.PillAskedFor); err != nil || ans.Stands || ans.Why == "" {
+		t.Errorf("of one that reports: %+v, %v", ans, err)
+	}
+}

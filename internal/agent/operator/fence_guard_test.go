@@ -1,0 +1,46 @@
+package operator
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/notify"
+)
+
+// P1: an operator cannot give a host its disks back before it has rebooted.
+func TestNoPowerOnAfterStorageFence(t *testing.T) {
+	at := time.Now().Add(-time.Minute)
+	fences := map[haven.HostID][][]power.Device{"a": {{{Name: "scsi", Key: "ks", Address: "ks", Storage: true}, {Name: "bmc", Key: "kb", Address: "kb"}}}}
+	for _, kind := range []haven.ProofKind{haven.ProofDevice, haven.ProofPowerOff} {
+		cfg, store := config.Default(config.ProfileNormal), ledger.NewStore()
+		devices := power.New(power.Deps{Config: cfg, Fences: fences, Host: "m", Ledger: store})
+		commands := New(Deps{Config: cfg, Host: "m", Ledger: store, Power: devices}).Commands
+		entry := ledger.Entry{At: at, Term: haven.Term{Generation: 1, Term: 1}, By: "m"}
+		data, err := ledger.Encode(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: at}, ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
+			ledger.OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictFailed, Entry: entry},
+			ledger.ProveDead{ID: "i", Entry: entry, Proof: haven.Proof{Kind: kind, Host: "a", Boot: "a1", By: "m", At: at}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if errs, ok := store.Apply(1, 1, data).([]error); !ok || errors.Join(errs...) != nil {
+			t.Fatal(errs)
+		}
+		if err := commands.MayOperate("a", haven.ActionOn, client.Act{By: "maria"}); (err != nil) != (kind == haven.ProofDevice) {
+			t.Errorf("on after a proof of kind %s: %v", kind, err)
+		}
+	}
+}
+
+// What an operator only looks at is told as well, to those who want to know.
+func TestLooksAreTold(t *testing.T) {
+	e := Looked(client.FenceAnswer{Host: "a", Action: haven.ActionTest, Devices: []client.DeviceWord{{Device: "bmc", Power: haven.PowerOn}, {Device: "strip", Failed: "auth"}}}, "maria")
+	if e.Severity != notify.Info || e.Kind != notify.KindOperator || e.Host != "a" || e.Text != "test of a, for maria: bmc: on, strip: auth" {
+		t.Errorf("%+v", e)
+	}
+}

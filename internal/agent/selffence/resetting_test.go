@@ -1,0 +1,62 @@
+package selffence
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/fencing/watchdog"
+)
+
+// A host that resets itself pets its watchdog no more: a reset that hangs is ended
+// by that. When the pill is taken back before, it is petted again.
+func TestResettingHostPetsNoWatchdog(t *testing.T) {
+	bench := &petCounter{}
+	gd := New(Deps{})
+	gd.Pills, gd.Watchdog = &Pills{}, &Keeper{Device: bench}
+	for _, tc := range []struct {
+		resets bool
+		pets   int
+	}{{false, 1}, {true, 1}, {true, 1}, {false, 2}} {
+		gd.SetResetting(tc.resets)
+		done := gd.Watchdog.Act(watchdog.Output{Do: watchdog.Pet})
+		if bench.pets != tc.pets || errors.Is(done.Err, ErrResetting) != tc.resets || gd.Resetting() != tc.resets {
+			t.Errorf("resetting %t: %d pets, want %d; %v", tc.resets, bench.pets, tc.pets, done.Err)
+		}
+	}
+	none := New(Deps{})
+	none.Pills = &Pills{}
+	if none.SetResetting(true); !none.Resetting() {
+		t.Error("a host without a watchdog does not reset itself")
+	}
+}
+
+// A machine that was suspended has not tried to reach a master meanwhile.
+func TestPillWatchNoticesSuspension(t *testing.T) {
+	now, boot := time.Now(), time.Hour
+	w := &PillWatch{Gd: New(Deps{Boottime: func() time.Duration { return boot }})}
+	for _, tc := range []struct {
+		name         string
+		awake, sleep time.Duration
+		slept        bool
+	}{
+		{"the first look", 0, 0, false},
+		{"the next one", 500 * time.Millisecond, 0, false},
+		{"a late one", 3 * time.Second, 0, false},
+		{"after a night", 500 * time.Millisecond, 8 * time.Hour, true},
+		{"the one after that", 500 * time.Millisecond, 0, false},
+	} {
+		now, boot = now.Add(tc.awake), boot+tc.awake+tc.sleep
+		if got := w.Slept(now); got != tc.slept {
+			t.Errorf("%s: %t", tc.name, got)
+		}
+	}
+}
+
+// petCounter is a watchdog device that only counts its keepalives.
+type petCounter struct {
+	WatchdogDevice
+	pets int
+}
+
+func (d *petCounter) Pet() error { d.pets++; return nil }
