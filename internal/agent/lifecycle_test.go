@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -21,10 +20,8 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/election"
-	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
-	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -260,33 +257,6 @@ func TestJudgementDoesNotWaitForCommits(t *testing.T) {
 	}
 	if ok := a.detect.Loop.Loop.Ok(); ok != haven.Yes {
 		t.Errorf("the loop is in time: %s", ok)
-	}
-}
-
-// TestActsOfAnEarlierMastery: what was begun in one term does not end in the
-// next, and an act that could not be begun has an end all the same.
-
-func TestActsOfAnEarlierMastery(t *testing.T) {
-	a := unopened(Deps{}, nil, func(part *Agent) {
-		part.master.Reconciler.Done = make(chan *master.Ended, 8)
-		part.detect.Loop.Wakeups = make(chan struct{}, 1)
-	})
-	first, second := &master.Term{Leadership: new(consensus.Leadership)}, &master.Term{Leadership: new(consensus.Leadership)}
-	fence := recovery.Fence{Host: "kvm-02", N: 1}
-	a.master.Reconciler.Current.Store(first)
-	a.consensus.SetLeading(first.Leadership)
-	a.master.Reconciler.TellDone(t.Context(), first, recovery.Done{Act: fence})
-	a.master.Reconciler.Current.Store(second)
-	a.consensus.SetLeading(second.Leadership)
-	a.master.Reconciler.TellDone(t.Context(), first, recovery.Done{Act: fence})
-	if got := a.master.Reconciler.TakeDone(second); len(got) != 0 {
-		t.Errorf("the second mastery was told of %v", got)
-	}
-	a.master.Reconciler.GiveUp(t.Context(), second, []recovery.Act{fence, recovery.Ask{Host: "kvm-03"}}, errors.New("not committed"))
-	a.owned.Wait()
-	got := a.master.Reconciler.TakeDone(second)
-	if len(got) != 2 || got[0].Err == nil || got[1].Err == nil {
-		t.Errorf("of two acts that were given up the machine is told %v", got)
 	}
 }
 

@@ -1,29 +1,13 @@
-package agent
+package vms
 
 import (
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms"
-	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
-
-// No more migrations are begun than the source's libvirtd is given at once: the others
-// would wait there while their time runs.
-func TestMovesPerHost(t *testing.T) {
-	for chosen, want := range map[int]int{1: 1, libvirt.MostMigrations: libvirt.MostMigrations, 16: libvirt.MostMigrations} {
-		a := unopened(Deps{}, func(part *Agent) {
-			part.cfg = &config.Config{Migration: config.Migration{PerHost: chosen}}
-		}, nil)
-		if got := a.master.Reconciler.RecoveryConfig().MovesPerHost; got != want {
-			t.Errorf("max_per_host %d: %d at once, want %d", chosen, got, want)
-		}
-	}
-}
 
 // The way to a host's VM manager is open to the source of a migration to it, and to
 // nobody else, whatever certificate he has.
@@ -56,7 +40,7 @@ func TestMigrationStands(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.q.VM = vm
-			if why := vms.NotMoving(s, tt.asks, tt.q); (why == "") != tt.stands {
+			if why := NotMoving(s, tt.asks, tt.q); (why == "") != tt.stands {
 				t.Errorf("it stands: %v (%s), want %v", why == "", why, tt.stands)
 			}
 		})
@@ -66,9 +50,9 @@ func TestMigrationStands(t *testing.T) {
 // A VM that is protected anew counts its migrations anew: what became of an earlier one
 // is no answer for it.
 func TestMigrationOfAnEarlierProtection(t *testing.T) {
-	m := vms.NewMoves()
+	m := NewMoves()
 	first := peer.MigrateRequest{VM: "vm", Epoch: 3, N: 1, Boot: "a1"}
-	l := &vms.Leaving{Q: first, Report: haven.MigrationReport{State: haven.MigrationOver, Arrived: true}, Cancel: func(error) {}}
+	l := &Leaving{Q: first, Report: haven.MigrationReport{State: haven.MigrationOver, Arrived: true}, Cancel: func(error) {}}
 	if !m.Add(l) {
 		t.Fatal("it is not taken")
 	}

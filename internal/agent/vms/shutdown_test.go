@@ -1,4 +1,4 @@
-package agent
+package vms
 
 import (
 	"testing"
@@ -17,9 +17,9 @@ func TestShutdownWaitsForWhatLeaves(t *testing.T) {
 		{[]haven.VMStanding{{VM: "x", Here: true}}, true},
 		{[]haven.VMStanding{{VM: "x", Here: true, Stays: true}, {VM: "y", Here: true}}, false},
 	} {
-		a := unopened(Deps{}, nil, nil)
-		a.vms.Definitions.Protects.Store(&tt.told)
-		if got := a.vms.Responses.HasMovable(inv); got != tt.want {
+		p := newParts(Deps{})
+		p.Definitions.Protects.Store(&tt.told)
+		if got := p.Responses.HasMovable(inv); got != tt.want {
 			t.Errorf("%+v: waits %t", tt.told, got)
 		}
 	}

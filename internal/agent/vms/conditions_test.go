@@ -1,18 +1,17 @@
-package agent
+package vms
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/inventory"
-	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -29,7 +28,8 @@ type guests struct {
 func (g *guests) AskAgent(ctx context.Context, id haven.VMID) error { return g.TryPort(ctx, id, 0) }
 
 func (g *guests) Heartbeat(context.Context, haven.VMID) (haven.Tri, error) { return haven.Yes, nil }
-func (g *guests) Activity(context.Context, haven.VMID) (uint64, error)     { return 0, nil }
+
+func (g *guests) Activity(context.Context, haven.VMID) (uint64, error) { return 0, nil }
 
 func (g *guests) TryPort(ctx context.Context, id haven.VMID, _ int) error {
 	g.mu.Lock()
@@ -62,31 +62,31 @@ func TestReadiness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		vm := func(n int) haven.VMID { return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n)) }
 		g := &guests{silent: map[haven.VMID]bool{}, hang: map[haven.VMID]bool{}, asked: map[haven.VMID]int{}}
-		a := unopened(Deps{Guests: g}, func(part *Agent) {
-			part.log = slog.New(slog.DiscardHandler)
-			part.watch = inventory.NewWatcher(nil, "kvm-01", "b1")
-		}, func(part *Agent) {
-			part.vms.Health.Conditions = vms.NewConditions()
-			part.report.Wakeups = make(chan struct{}, 1)
-		})
+		var reported atomic.Bool
+		var tasks sync.WaitGroup
+
+		watch := inventory.NewWatcher(nil, "kvm-01", "b1")
+
+		p := newParts(Deps{Guests: g, Inventory: watch, Tasks: &tasks, ReportSoon: func() { reported.Store(true) }})
+
 		inventory := func(states ...haven.VMState) {
 			inv := haven.Inventory{Complete: true}
 			for i, s := range states {
 				inv.VMs = append(inv.VMs, haven.VMInfo{ID: vm(i), State: s})
 			}
-			a.watch.Set(inv, time.Now())
+			watch.Set(inv, time.Now())
 		}
 		told := func() map[string]time.Duration {
 			all := map[string]time.Duration{}
-			for _, r := range a.vms.Health.Conditions.Report(time.Now(), a.watch.RunningSince) {
+			for _, r := range p.Health.Conditions.Report(time.Now(), watch.RunningSince) {
 				all[fmt.Sprintf("%s %s", r.VM[len(r.VM)-1:], r.Ready)] = r.For.Duration()
 			}
 			return all
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan struct{})
-		defer func() { stop(); <-ended; a.owned.Wait() }()
-		go func() { defer close(ended); a.vms.Health.RunConditions(ctx) }()
+		defer func() { stop(); <-ended; tasks.Wait() }()
+		go func() { defer close(ended); p.Health.RunConditions(ctx) }()
 
 		run := haven.VMRunning
 		inventory(run, run, run, run, run, run, run)
@@ -105,18 +105,18 @@ func TestReadiness(t *testing.T) {
 			wishes = append(wishes, peer.ReadyWish{VM: vm(i), Ready: "guest-agent"})
 		}
 		g.set(true, vm(0))
-		a.vms.Health.Conditions.Want(wishes)
+		p.Health.Conditions.Want(wishes)
 		time.Sleep(10 * time.Second)
 		if got := told(); len(got) != 1 || got["0 running"] != 20*time.Second {
 			t.Errorf("before its port opens: %v", got)
 		}
 		g.set(false, vm(0))
 		time.Sleep(20 * time.Second)
-		a.vms.Health.Conditions.Want(wishes) // again and again, with every answer to a report
+		p.Health.Conditions.Want(wishes) // again and again, with every answer to a report
 		g.mu.Lock()
 		most := g.most
 		g.mu.Unlock()
-		if got := told(); len(got) != 2 || got["0 tcp:80"] < 10*time.Second || most != vms.ReadyAtOnce || len(a.report.Wakeups) != 1 {
+		if got := told(); len(got) != 2 || got["0 tcp:80"] < 10*time.Second || most != ReadyAtOnce || !reported.Load() {
 			t.Errorf("with its port open: %v, at most %d questions at once", got, most)
 		}
 		g.set(true, vm(0))

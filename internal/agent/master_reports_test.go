@@ -11,17 +11,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/detector"
-	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/fencing/watchdog"
-	"github.com/haven-ha/haven/internal/agent/consensus"
-	"github.com/haven-ha/haven/internal/agent/detect"
-	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/master"
-	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // TestAnswersAboutWatchdogs (P2): an answer shows what the ledger holds, after what
@@ -131,10 +123,6 @@ func TestReportThatComesAfterAChangeOfMaster(t *testing.T) {
 	if now := declared.Load(); now != before {
 		t.Errorf("%d entries for nothing", now-before)
 	}
-	// Nor does a report of an earlier reign decide anything.
-	if err := a.master.Server.Declare(t.Context(), new(consensus.Leadership), &peer.Report{Identity: a.report.Identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: haven.Watchdog{Bound: time.Minute, Stores: []string{"s1"}}}); !errors.Is(err, haven.ErrNotMaster) {
-		t.Errorf("in another reign: %v", err)
-	}
 }
 
 // TestRefusedPromiseIsNotAskedAgain: a promise that the ledger does not take, such as
@@ -159,25 +147,6 @@ func TestRefusedPromiseIsNotAskedAgain(t *testing.T) {
 	w := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
 	if ack, err := a.master.Server.ServeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.Identity(), Number: many + 20, WatchdogSince: many + 20, Watchdog: w}); err != nil || !ack.Watchdog.Equal(w) {
 		t.Errorf("%+v, %v", ack, err)
-	}
-}
-
-// TestAskedSince: a report says with which one its host began to ask for what it asks.
-func TestAskedSince(t *testing.T) {
-	k := &selffence.Keeper{}
-	a := unopened(Deps{}, nil, func(part *Agent) {
-		part.selffence.Watchdog = k
-	})
-	armed := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
-	for i, tc := range []struct {
-		asks  haven.Watchdog
-		since uint64
-	}{{haven.Watchdog{}, 0}, {haven.Watchdog{}, 0}, {armed, 3}, {armed, 3}, {haven.Watchdog{}, 5}, {haven.Watchdog{}, 5}, {armed, 7}} {
-		k.Out.Store(&watchdog.Output{Declare: tc.asks})
-		var rep peer.Report
-		if a.report.Number(&rep); rep.Number != uint64(i+1) || rep.WatchdogSince != tc.since || !rep.Watchdog.Equal(tc.asks) {
-			t.Errorf("report %d: %d, since %d of %+v; want since %d", i+1, rep.Number, rep.WatchdogSince, rep.Watchdog, tc.since)
-		}
 	}
 }
 
@@ -211,56 +180,39 @@ func TestArmedWatchdogsAreMeasured(t *testing.T) {
 	a.consensus.Leadership.Store(m)
 }
 
-// TestCountOfAnotherReign (P2): what was counted in one reign is no proof in the next:
-// somebody else may have answered the host meanwhile.
-func TestCountOfAnotherReign(t *testing.T) {
-	a := unopened(Deps{}, func(part *Agent) {
-		part.ev = evidence.NewStore()
-	}, func(part *Agent) {
-		part.master.Reconciler.Done = make(chan *master.Ended)
-	})
-	a.d.Host = "kvm-01"
-	first, second := new(consensus.Leadership), new(consensus.Leadership)
-	a.detect.Loop.Result.Store(&detect.Result{
-		At: time.Now(), Hosts: map[haven.HostID]int{"kvm-02": 0}, Boots: map[haven.HostID]haven.BootID{"kvm-02": "b1"}, Leadership: first,
-		Watchdogs: map[haven.HostID]fencing.TimeCount{"kvm-02": {State: fencing.TimeProved, Boot: "b1", Why: "it must have fired"}},
-		Output:    detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: haven.VerdictFailed, FenceAllowed: true}}},
-	})
-	view := func(m *consensus.Leadership) recovery.HostView {
-		in, _ := a.master.Reconciler.RecoveryInput(&master.Term{Leadership: m})
-		return in.Hosts["kvm-02"]
+// TestRejectedHostDoesNotFillTheLog: a host that the ledger does not take, such as
+// one whose boot is proved dead, reports twice a second for as long as it lives.
+func TestRejectedHostDoesNotFillTheLog(t *testing.T) {
+	entries := 0
+	var mu sync.Mutex
+	d := partsWith(t, 70, 1)
+	d.Applied = func(_ ledger.Position, entry []byte, _ []error) {
+		cmds, err := ledger.Decode(entry)
+		if err != nil {
+			t.Error(err)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, c := range cmds {
+			if r, ok := c.(ledger.RegisterHost); ok && r.State == "" {
+				entries++
+			}
+		}
 	}
-	if v := view(first); v.Fired == nil || v.Fired.Kind != haven.ProofWatchdog || v.Fired.Boot != "b1" {
-		t.Errorf("in the reign that counted: %+v", v.Fired)
+	a := run(t, d)
+	awaitReign(t, a)
+	for range 20 {
+		ack, err := a.master.Server.ServeReport(t.Context(), "kvm-01", peer.Report{Identity: peer.Identity{Host: "kvm-01", Boot: "x"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if ack.Rejected == "" || ack.Registered {
+			t.Fatalf("a host without an agent state was taken: %+v", ack)
+		}
 	}
-	if v := view(second); v.Fired != nil || v.Watchdog != "" {
-		t.Errorf("in the next reign: %+v, %q", v.Fired, v.Watchdog)
-	}
-	a.detect.Loop.Result.Load().Boots["kvm-02"] = "b2"
-	if v := view(first); v.Fired != nil {
-		t.Errorf("about another boot: %+v", v.Fired)
-	}
-}
-
-// TestToldSights (P2, P5): of what others tell only the agent's own records count,
-// and nobody speaks for himself.
-func TestToldSights(t *testing.T) {
-	now := time.Now()
-	view := peer.BeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Vouched: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000}
-	helper, other, none := view, view, view
-	helper.Helper, other.Host, none.Boot = true, "kvm-03", ""
-	got := detect.ToldSights("kvm-02", []evidence.NeighbourBeats{
-		{Observer: "kvm-01", Beats: []peer.BeatView{view, helper, other, none}, Asked: now.Add(-time.Second), At: now},
-		{Observer: "kvm-02", Beats: []peer.BeatView{view}, Asked: now, At: now},
-	})
-	if len(got) != 1 {
-		t.Fatalf("%+v", got)
-	}
-	s := got[0]
-	if s.Store != "s1" || !s.Vouched || s.Watchdog != 30*time.Second || s.Reader != "kvm-01" {
-		t.Errorf("%+v", s)
-	}
-	if s.ReadAt.After(now.Add(-1500*time.Millisecond)) || s.ChangedAt.Before(now.Add(-40*time.Second)) {
-		t.Errorf("read %s ago, after it was; changed %s ago, before it did", now.Sub(s.ReadAt), now.Sub(s.ChangedAt))
+	mu.Lock()
+	defer mu.Unlock()
+	if entries != 1 {
+		t.Errorf("20 reports of a rejected host made %d entries in the log", entries)
 	}
 }

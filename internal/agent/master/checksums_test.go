@@ -1,16 +1,18 @@
-package agent
+package master
 
 import (
 	"log/slog"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// Two agents that applied the same log and have another state are an alarm, once for
-// each mark; one that is behind is none.
+// A ledger checksum that differs raises one alarm for each checksum. A host that is merely behind
+// raises none.
 func TestCopiesThatDifferAreTold(t *testing.T) {
 	store := ledger.NewStore()
 	for _, index := range []uint64{1, 5000, 9000} {
@@ -26,12 +28,12 @@ func TestCopiesThatDifferAreTold(t *testing.T) {
 	if len(marks) != 2 {
 		t.Fatalf("marks are %+v, want two", marks)
 	}
-	people := &noted{}
-	a := unopened(Deps{Host: "m", Notifier: people}, func(part *Agent) {
-		part.ledger = store
-		part.log = slog.New(slog.DiscardHandler)
-	}, nil)
-	if last := a.consensus.LatestChecksum(); last.Index != marks[1].Index || last.Sum != marks[1].Sum {
+	people := &recorder{}
+	log, node := slog.New(slog.DiscardHandler), consensus.New(consensus.Deps{Ledger: store})
+
+	server := New(Deps{Host: "m", Log: log, Ledger: store, Notices: notices.New(notices.Deps{Log: log, Notifier: people})}).Server
+
+	if last := node.LatestChecksum(); last.Index != marks[1].Index || last.Sum != marks[1].Sum {
 		t.Errorf("it reports %+v, its last mark is %+v", last, marks[1])
 	}
 	for _, tt := range []struct {
@@ -46,7 +48,7 @@ func TestCopiesThatDifferAreTold(t *testing.T) {
 		{"again", peer.LedgerMark{Index: marks[0].Index, Sum: "x"}, 1},
 		{"still at the next mark", peer.LedgerMark{Index: marks[1].Index, Sum: "y"}, 2},
 	} {
-		a.master.Server.Compare("h", tt.told)
+		server.Compare("h", tt.told)
 		if len(people.events) != tt.want {
 			t.Fatalf("%s: %d events, want %d: %+v", tt.name, len(people.events), tt.want, people.events)
 		}
@@ -55,3 +57,11 @@ func TestCopiesThatDifferAreTold(t *testing.T) {
 		t.Errorf("told is %+v", e)
 	}
 }
+
+// recorder is a notifier that keeps its events.
+type recorder struct {
+	notices.Notifier
+	events []notify.Event
+}
+
+func (r *recorder) Notify(e notify.Event) { r.events = append(r.events, e) }

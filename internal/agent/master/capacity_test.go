@@ -1,11 +1,10 @@
-package agent
+package master
 
 import (
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/vmrestart"
@@ -50,7 +49,7 @@ func TestCapacitySays(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if v := master.CapacityOf(tt.outlook, nil, tt.failures); v.Sentence != tt.want || v.Survived != tt.survived {
+			if v := CapacityOf(tt.outlook, nil, tt.failures); v.Sentence != tt.want || v.Survived != tt.survived {
 				t.Errorf("%d: %s\nwant %d: %s", v.Survived, v.Sentence, tt.survived, tt.want)
 			}
 		})
@@ -74,7 +73,7 @@ func TestCapacityAlarm(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			var c master.CapacityAlarm
+			var c CapacityAlarm
 			got := ""
 			for i, state := range tt.state {
 				notice := c.Step(time.Unix(int64(10*i), 0), client.Capacity{Survives: state})

@@ -1,11 +1,10 @@
-package agent
+package master
 
 import (
 	"slices"
 	"testing"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/readiness"
@@ -19,7 +18,7 @@ func TestOnlyLocksThatNeverEndBlockReadiness(t *testing.T) {
 		{ID: "3", Name: "not-restarted", Last: "a", Priority: haven.PriorityOff},
 		{ID: "4", Name: "elsewhere", Last: "b"},
 	}}
-	got := master.LockedOut(o, map[haven.HostID]master.HostLocks{"a": {Waits: []client.LockWait{
+	got := LockedOut(o, map[haven.HostID]HostLocks{"a": {Waits: []client.LockWait{
 		{End: client.LockEndNever, VMs: []haven.VMID{"1", "3"}},
 		{End: client.LockEndLease, Wait: 90000, VMs: []haven.VMID{"2"}},
 	}}})

@@ -1,7 +1,6 @@
-package agent
+package vms
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -10,22 +9,15 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/test/property"
-)
-
-const (
-	respVM1 haven.VMID = "00000000-0000-4000-8000-000000000001"
-	respVM2 haven.VMID = "00000000-0000-4000-8000-000000000002"
 )
 
 // moment is one look of the response, and what was made of it.
 type moment struct {
 	at  time.Duration
-	in  vms.IsolationInput
-	out vms.IsolationOutput
+	in  IsolationInput
+	out IsolationOutput
 }
 
 // allowed is the dumb check: it reads the whole history backwards and knows no
@@ -88,7 +80,7 @@ func allowed(action config.IsolationAction, delay, shutdown time.Duration, histo
 		}
 		asked := false
 		for _, m := range history[from:] {
-			asked = asked || now.at-m.at >= shutdown && slices.Contains(m.out.Stop, vms.VmStop{VM: s.VM, Graceful: true})
+			asked = asked || now.at-m.at >= shutdown && slices.Contains(m.out.Stop, VmStop{VM: s.VM, Graceful: true})
 		}
 		if !asked {
 			return fmt.Errorf("it ends %s at once, which was not given %s to shut down", s.VM, shutdown)
@@ -103,21 +95,21 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 	stops := 0
 	property.Check(t, func(t *rapid.T) {
 		action := rapid.SampledFrom([]config.IsolationAction{config.IsolationLeave, config.IsolationShutdown, config.IsolationPowerOff}).Draw(t, "action")
-		r := &vms.IsolationResponse{Action: action, Delay: 10 * time.Second, Shutdown: 20 * time.Second}
+		r := &IsolationResponse{Action: action, Delay: 10 * time.Second, Shutdown: 20 * time.Second}
 		// Small numbers are drawn more often than large ones.
 		mostly := func(what string) bool { return rapid.IntRange(0, 79).Draw(t, what) < 79 }
 		var history []moment
 		policies := map[haven.VMID]config.IsolationAction{
-			respVM2: rapid.SampledFrom([]config.IsolationAction{"", config.IsolationLeave, config.IsolationShutdown, config.IsolationPowerOff}).Draw(t, "policy"),
+			vm2: rapid.SampledFrom([]config.IsolationAction{"", config.IsolationLeave, config.IsolationShutdown, config.IsolationPowerOff}).Draw(t, "policy"),
 		}
 		at := time.Duration(0)
 		for range rapid.IntRange(20, 80).Draw(t, "moments") {
 			at += time.Duration(rapid.IntRange(100, 6000).Draw(t, "pause")) * time.Millisecond
-			in := vms.IsolationInput{Isolated: mostly("isolated"), Backed: mostly("backed"), Landed: mostly("landed"), Policies: policies, Stopped: !mostly("stopped")}
+			in := IsolationInput{Isolated: mostly("isolated"), Backed: mostly("backed"), Landed: mostly("landed"), Policies: policies, Stopped: !mostly("stopped")}
 			if !mostly("armed") {
 				in.LeaveRunning = "an operator says so"
 			}
-			for _, id := range []haven.VMID{respVM1, respVM2} {
+			for _, id := range []haven.VMID{vm1, vm2} {
 				if rapid.Bool().Draw(t, "there") {
 					in.VMs = append(in.VMs, id)
 				}
@@ -140,8 +132,8 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 // saying it: the VM would stay down until the host is back.
 func TestStoppedBeforeTheAgentRestarted(t *testing.T) {
 	for _, stopped := range []bool{true, false} {
-		r := &vms.IsolationResponse{Action: config.IsolationLeave, Delay: 10 * time.Second}
-		in := vms.IsolationInput{Isolated: true, Backed: true, Landed: true, Stopped: stopped}
+		r := &IsolationResponse{Action: config.IsolationLeave, Delay: 10 * time.Second}
+		in := IsolationInput{Isolated: true, Backed: true, Landed: true, Stopped: stopped}
 		r.Step(0, in)
 		if out := r.Step(10*time.Second, in); out.Releasing != stopped || len(out.Stop) > 0 {
 			t.Errorf("stopped %t: %+v", stopped, out)
@@ -150,23 +142,23 @@ func TestStoppedBeforeTheAgentRestarted(t *testing.T) {
 }
 
 func TestIsolationResponse(t *testing.T) {
-	all := vms.IsolationInput{Isolated: true, Backed: true, Landed: true, VMs: []haven.VMID{respVM1}}
-	with := func(change func(in *vms.IsolationInput)) vms.IsolationInput {
+	all := IsolationInput{Isolated: true, Backed: true, Landed: true, VMs: []haven.VMID{vm1}}
+	with := func(change func(in *IsolationInput)) IsolationInput {
 		in := all
 		change(&in)
 		return in
 	}
-	isolated := with(func(in *vms.IsolationInput) { in.Landed = false })
-	alone := with(func(in *vms.IsolationInput) {
-		in.VMs, in.Policies = []haven.VMID{respVM1, respVM2}, map[haven.VMID]config.IsolationAction{respVM1: config.IsolationPowerOff}
+	isolated := with(func(in *IsolationInput) { in.Landed = false })
+	alone := with(func(in *IsolationInput) {
+		in.VMs, in.Policies = []haven.VMID{vm1, vm2}, map[haven.VMID]config.IsolationAction{vm1: config.IsolationPowerOff}
 	})
 	type look struct {
 		at        time.Duration
-		in        vms.IsolationInput
+		in        IsolationInput
 		releasing bool
-		stop      []vms.VmStop
+		stop      []VmStop
 	}
-	hard, soft := []vms.VmStop{{VM: respVM1, Graceful: false}}, []vms.VmStop{{VM: respVM1, Graceful: true}}
+	hard, soft := []VmStop{{VM: vm1, Graceful: false}}, []VmStop{{VM: vm1, Graceful: true}}
 	tests := []struct {
 		name   string
 		action config.IsolationAction
@@ -181,7 +173,7 @@ func TestIsolationResponse(t *testing.T) {
 			{31 * time.Second, all, true, hard},
 			{32 * time.Second, all, true, nil},
 			{37 * time.Second, all, true, hard},
-			{38 * time.Second, with(func(in *vms.IsolationInput) { in.VMs = nil }), true, nil},
+			{38 * time.Second, with(func(in *IsolationInput) { in.VMs = nil }), true, nil},
 		}},
 		{"shutdown: asked, and ended when that does not help", config.IsolationShutdown, []look{
 			{0, isolated, false, nil},
@@ -192,7 +184,7 @@ func TestIsolationResponse(t *testing.T) {
 		}},
 		{"the network comes back before the delay", config.IsolationPowerOff, []look{
 			{0, isolated, false, nil},
-			{29 * time.Second, vms.IsolationInput{Backed: true}, false, nil},
+			{29 * time.Second, IsolationInput{Backed: true}, false, nil},
 			{30 * time.Second, all, false, nil},
 			{59 * time.Second, all, false, nil},
 			{60 * time.Second, all, true, hard},
@@ -200,35 +192,35 @@ func TestIsolationResponse(t *testing.T) {
 		{"it comes back when the word is out, and nothing was stopped", config.IsolationPowerOff, []look{
 			{0, isolated, false, nil},
 			{30 * time.Second, isolated, true, nil},
-			{31 * time.Second, vms.IsolationInput{VMs: all.VMs}, false, nil},
+			{31 * time.Second, IsolationInput{VMs: all.VMs}, false, nil},
 		}},
 		{"nobody could start them", config.IsolationPowerOff, []look{
-			{0, with(func(in *vms.IsolationInput) { in.Backed = false }), false, nil}, {time.Hour, with(func(in *vms.IsolationInput) { in.Backed = false }), false, nil},
+			{0, with(func(in *IsolationInput) { in.Backed = false }), false, nil}, {time.Hour, with(func(in *IsolationInput) { in.Backed = false }), false, nil},
 		}},
 		{"the master goes away in the middle", config.IsolationPowerOff, []look{
 			{0, all, false, nil},
 			{30 * time.Second, all, true, hard},
-			{40 * time.Second, with(func(in *vms.IsolationInput) { in.Backed = false }), true, nil},
+			{40 * time.Second, with(func(in *IsolationInput) { in.Backed = false }), true, nil},
 			{41 * time.Second, all, true, hard},
 		}},
 		{"a VM that is to be left running, where others are not", config.IsolationPowerOff, []look{
 			{0, isolated, false, nil},
-			{30 * time.Second, with(func(in *vms.IsolationInput) {
-				in.VMs, in.Policies = []haven.VMID{respVM1, respVM2}, map[haven.VMID]config.IsolationAction{respVM2: config.IsolationLeave}
+			{30 * time.Second, with(func(in *IsolationInput) {
+				in.VMs, in.Policies = []haven.VMID{vm1, vm2}, map[haven.VMID]config.IsolationAction{vm2: config.IsolationLeave}
 			}), true, hard},
 		}},
 		{"a VM that is to be stopped, where others are not", config.IsolationLeave, []look{
 			{0, alone, false, nil},
 			{30 * time.Second, alone, true, hard},
-			{31 * time.Second, with(func(in *vms.IsolationInput) { in.VMs = []haven.VMID{respVM2} }), true, nil},
+			{31 * time.Second, with(func(in *IsolationInput) { in.VMs = []haven.VMID{vm2} }), true, nil},
 		}},
 		{"disarmed, or in maintenance, before", config.IsolationPowerOff, []look{
-			{0, with(func(in *vms.IsolationInput) { in.LeaveRunning = "an operator says so" }), false, nil}, {time.Hour, with(func(in *vms.IsolationInput) { in.LeaveRunning = "an operator says so" }), false, nil},
+			{0, with(func(in *IsolationInput) { in.LeaveRunning = "an operator says so" }), false, nil}, {time.Hour, with(func(in *IsolationInput) { in.LeaveRunning = "an operator says so" }), false, nil},
 		}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			r := &vms.IsolationResponse{Action: tt.action, Delay: 30 * time.Second, Shutdown: 2 * time.Minute}
+			r := &IsolationResponse{Action: tt.action, Delay: 30 * time.Second, Shutdown: 2 * time.Minute}
 			for _, l := range tt.looks {
 				out := r.Step(l.at, l.in)
 				if out.Releasing != l.releasing || !slices.Equal(out.Stop, l.stop) {
@@ -236,86 +228,5 @@ func TestIsolationResponse(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// P1: gone means shut off, no process, and no storage that hangs.
-func TestGoneAnswer(t *testing.T) {
-	inv := func(complete bool, state haven.VMState, processes ...haven.VMID) haven.Inventory {
-		return haven.Inventory{Complete: complete, VMs: []haven.VMInfo{{ID: respVM1, State: state}}, Processes: processes, Why: "because"}
-	}
-	tests := []struct {
-		name string
-		inv  haven.Inventory
-		hung string
-		want haven.Tri
-	}{
-		{"gone", inv(true, haven.VMShutOff), "", haven.Yes},
-		{"gone, and another VM's process", inv(true, haven.VMShutOff, respVM2), "", haven.Yes},
-		{"its process is left", inv(true, haven.VMShutOff, respVM1), "", haven.No},
-		{"it runs on", inv(true, haven.VMRunning, respVM1), "", haven.No},
-		{"the VM manager does not say", inv(true, haven.VMUnknown), "", haven.Unknown},
-		{"not read whole", inv(false, haven.VMShutOff), "", haven.Unknown},
-		{"storage hangs", inv(true, haven.VMShutOff), "nfs1", haven.Unknown},
-		{"storage hangs, and its process is left", inv(true, haven.VMShutOff, respVM1), "nfs1", haven.No},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			if got := vms.GoneAnswer(tt.inv, respVM1, tt.hung); got.Gone != tt.want || got.Detail == "" {
-				t.Errorf("%+v, want %s", got, tt.want)
-			}
-		})
-	}
-}
-
-// P4, P5: a host stops VMs for lost storage only if it knows itself that every
-// store is lost. Not knowing is not enough.
-func TestStorageNotLost(t *testing.T) {
-	store := func(back, readable haven.Tri, hung time.Duration) storagebeat.Snapshot {
-		return storagebeat.Snapshot{Store: "nfs", Health: storagebeat.Health{OwnReadBack: back, Readable: readable, HungFor: hung}}
-	}
-	works, fails, hangs := store(haven.Yes, haven.Yes, 0), store(haven.Unknown, haven.No, 0), store(haven.Unknown, haven.Unknown, time.Minute)
-	still, unread := store(haven.No, haven.Yes, 0), store(haven.Unknown, haven.Unknown, 0)
-	tests := []struct {
-		name  string
-		snaps []storagebeat.Snapshot
-		lost  bool
-	}{
-		{"no store", nil, false},
-		{"it works", []storagebeat.Snapshot{works}, false},
-		{"it fails", []storagebeat.Snapshot{fails}, true},
-		{"it hangs", []storagebeat.Snapshot{hangs}, true},
-		{"own beat is not there", []storagebeat.Snapshot{still}, true},
-		{"not read yet", []storagebeat.Snapshot{unread}, false},
-		{"one fails, one works", []storagebeat.Snapshot{fails, works}, false},
-		{"one fails, of the other nothing is known", []storagebeat.Snapshot{fails, unread}, false},
-		{"one fails, one hangs", []storagebeat.Snapshot{fails, hangs}, true},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			if why := vms.StorageNotLost(tt.snaps); (why == "") != tt.lost {
-				t.Errorf("%q, want lost %t", why, tt.lost)
-			}
-		})
-	}
-}
-
-// stops counts what is asked of it.
-type stops struct{ asked int }
-
-func (s *stops) Stop(context.Context, haven.VMID, bool) error {
-	s.asked++
-	return nil
-}
-
-// P4: a stop that waited for the journal while the isolation ended is not made.
-func TestStopAfterIsolation(t *testing.T) {
-	d := partsWith(t, 73, 1)
-	s := &stops{}
-	d.Stopper = s
-	a := run(t, d)
-	a.vms.Responses.StopVM(t.Context(), respVM1, false)
-	if s.asked != 0 {
-		t.Error("a VM of a host that is not isolated was told to stop")
 	}
 }

@@ -1,64 +1,63 @@
-package agent
+package vms
 
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/inventory"
-	"github.com/haven-ha/haven/internal/agent/vms"
 )
 
 // A guest hangs when its agent went silent and it does nothing (P4). Whatever cannot
 // be told is no silence (P5).
 func TestPulse(t *testing.T) {
 	const s = time.Minute
-	yes, no, dark := vms.Look{Answers: haven.Yes, Activity: 0, Known: true}, vms.Look{Answers: haven.No, Activity: 0, Known: true}, vms.Look{}
+	yes, no, dark := Look{Answers: haven.Yes, Activity: 0, Known: true}, Look{Answers: haven.No, Activity: 0, Known: true}, Look{}
 	for _, tt := range []struct {
 		name string
 		// looks are ten seconds apart; activity is added to, with busy.
-		looks func(n int) (l vms.Look, busy bool)
+		looks func(n int) (l Look, busy bool)
 		after int // looks until it hangs; 0: it never does
 	}{
-		{"answers", func(int) (vms.Look, bool) { return yes, false }, 0},
-		{"has no agent", func(int) (vms.Look, bool) { return no, false }, 0},
-		{"hangs at its start", func(n int) (vms.Look, bool) {
+		{"answers", func(int) (Look, bool) { return yes, false }, 0},
+		{"has no agent", func(int) (Look, bool) { return no, false }, 0},
+		{"hangs at its start", func(n int) (Look, bool) {
 			if n == 0 {
 				return yes, true
 			}
 			return no, false
 		}, 13},
-		{"was idle, and hangs", func(n int) (vms.Look, bool) {
+		{"was idle, and hangs", func(n int) (Look, bool) {
 			if n < 30 {
 				return yes, false
 			}
 			return no, false
 		}, 37},
-		{"was busy, and hangs", func(n int) (vms.Look, bool) {
+		{"was busy, and hangs", func(n int) (Look, bool) {
 			if n < 30 {
 				return yes, true
 			}
 			return no, false
 		}, 42},
-		{"has lost its agent, and works once a minute", func(n int) (vms.Look, bool) {
+		{"has lost its agent, and works once a minute", func(n int) (Look, bool) {
 			if n < 30 {
 				return yes, true
 			}
 			return no, n%6 == 0
 		}, 0},
-		{"answers now and then", func(n int) (vms.Look, bool) {
+		{"answers now and then", func(n int) (Look, bool) {
 			if n%6 == 0 {
 				return yes, false
 			}
 			return no, false
 		}, 0},
-		{"cannot be asked now and then", func(n int) (vms.Look, bool) {
+		{"cannot be asked now and then", func(n int) (Look, bool) {
 			switch {
 			case n == 0:
 				return yes, false
@@ -67,18 +66,18 @@ func TestPulse(t *testing.T) {
 			}
 			return no, false
 		}, 0},
-		{"does what cannot be read now and then", func(n int) (vms.Look, bool) {
+		{"does what cannot be read now and then", func(n int) (Look, bool) {
 			switch {
 			case n == 0:
 				return yes, false
 			case n%10 == 0:
-				return vms.Look{Answers: haven.No}, false
+				return Look{Answers: haven.No}, false
 			}
 			return no, false
 		}, 0},
 	} {
 		begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-		p := &vms.GuestState{Since: begin}
+		p := &GuestState{Since: begin}
 		activity, after := uint64(0), 0
 		for n := range 200 {
 			l, busy := tt.looks(n)
@@ -103,12 +102,12 @@ func TestPulse(t *testing.T) {
 func TestPulseGap(t *testing.T) {
 	const s = time.Minute
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	p := &vms.GuestState{Since: begin}
-	p.Take(vms.Look{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
-	p.Take(vms.Look{Answers: haven.No, Activity: 1, Known: true}, begin.Add(10*time.Second), s)
+	p := &GuestState{Since: begin}
+	p.Take(Look{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
+	p.Take(Look{Answers: haven.No, Activity: 1, Known: true}, begin.Add(10*time.Second), s)
 	for i := range 3 {
 		at := begin.Add(time.Hour + time.Duration(i)*10*time.Second)
-		p.Take(vms.Look{Answers: haven.No, Activity: 1, Known: true}, at, s)
+		p.Take(Look{Answers: haven.No, Activity: 1, Known: true}, at, s)
 		if p.Hangs(at, s) {
 			t.Fatalf("it hangs %d looks after an hour in which nobody looked", i+1)
 		}
@@ -120,12 +119,12 @@ func TestPulseGap(t *testing.T) {
 func TestPulseOfMany(t *testing.T) {
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, s := range []time.Duration{10 * time.Second, time.Minute} {
-		p := &vms.GuestState{Since: begin}
-		p.Take(vms.Look{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
+		p := &GuestState{Since: begin}
+		p.Take(Look{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
 		at := begin
 		for range 20 {
 			at = at.Add(6 * 5 * time.Second)
-			p.Take(vms.Look{Answers: haven.No, Activity: 1, Known: true}, at, s)
+			p.Take(Look{Answers: haven.No, Activity: 1, Known: true}, at, s)
 		}
 		if !p.Hangs(at, s) {
 			t.Errorf("one of six guests that hang does not, with a silence of %s", s)
@@ -135,7 +134,7 @@ func TestPulseOfMany(t *testing.T) {
 
 // hearts are guests that stop.
 type hearts struct {
-	vms.Guests
+	Guests
 	mu     sync.Mutex
 	silent bool
 	asked  map[haven.VMID]int
@@ -158,28 +157,28 @@ func (h *hearts) Activity(context.Context, haven.VMID) (uint64, error) { return 
 func TestPulseLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &hearts{asked: map[haven.VMID]int{}}
-		a := unopened(Deps{Guests: h}, func(part *Agent) {
-			part.log = slog.New(slog.DiscardHandler)
-			part.watch = inventory.NewWatcher(nil, "kvm-01", "b1")
-		}, func(part *Agent) {
-			part.vms.Health.Guests = vms.NewGuestChecks(time.Minute)
-			part.report.Wakeups = make(chan struct{}, 1)
-		})
+		var reported atomic.Bool
+		watch := inventory.NewWatcher(nil, "kvm-01", "b1")
+
+		p := newParts(Deps{Guests: h, Inventory: watch, ReportSoon: func() { reported.Store(true) }})
+
+		p.Health.Guests = NewGuestChecks(time.Minute)
+
 		runs := func(ids ...haven.VMID) {
 			inv := haven.Inventory{Complete: true}
 			for _, id := range ids {
 				inv.VMs = append(inv.VMs, haven.VMInfo{ID: id, State: haven.VMRunning})
 			}
-			a.watch.Set(inv, time.Now())
+			watch.Set(inv, time.Now())
 		}
-		told := func() []haven.VMID { return a.vms.Health.Guests.Hung(time.Now(), a.watch.RunningSince) }
+		told := func() []haven.VMID { return p.Health.Guests.Hung(time.Now(), watch.RunningSince) }
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan struct{})
 		defer func() { stop(); <-ended }()
-		go func() { defer close(ended); a.vms.Health.RunGuestChecks(ctx) }()
+		go func() { defer close(ended); p.Health.RunGuestChecks(ctx) }()
 
 		runs("wants", "not", "left")
-		a.vms.Definitions.Protects.Store(&[]haven.VMStanding{{VM: "wants", Here: true, Heartbeat: true}, {VM: "not", Here: true}, {VM: "left", Heartbeat: true}})
+		p.Definitions.Protects.Store(&[]haven.VMStanding{{VM: "wants", Here: true, Heartbeat: true}, {VM: "not", Here: true}, {VM: "left", Heartbeat: true}})
 		time.Sleep(10 * time.Minute)
 		h.mu.Lock()
 		if len(h.asked) != 1 || h.asked["wants"] < 50 || h.asked["wants"] > 61 {
@@ -191,10 +190,10 @@ func TestPulseLoop(t *testing.T) {
 			t.Errorf("guests that answer hang: %v", all)
 		}
 		time.Sleep(80 * time.Second)
-		if all := told(); !slices.Equal(all, []haven.VMID{"wants"}) || len(a.report.Wakeups) != 1 {
+		if all := told(); !slices.Equal(all, []haven.VMID{"wants"}) || !reported.Load() {
 			t.Errorf("hung after 80 s: %v", all)
 		}
-		a.vms.Health.Guests.Forget("wants")
+		p.Health.Guests.Forget("wants")
 		time.Sleep(10 * time.Minute)
 		if all := told(); len(all) > 0 {
 			t.Errorf("a guest whose agent did not answer since its reset hangs: %v", all)

@@ -1,0 +1,22 @@
+package master
+
+import (
+	"testing"
+
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
+)
+
+// No more migrations are begun than the source's libvirtd is given at once: the others
+// would wait there while their time runs.
+func TestMovesPerHost(t *testing.T) {
+	for chosen, want := range map[int]int{1: 1, libvirt.MostMigrations: libvirt.MostMigrations, 16: libvirt.MostMigrations} {
+		cfg := &config.Config{Migration: config.Migration{PerHost: chosen}}
+		rn := New(Deps{Config: cfg, Hosts: members.New(members.Deps{Config: cfg})}).Reconciler
+
+		if got := rn.RecoveryConfig().MovesPerHost; got != want {
+			t.Errorf("max_per_host %d: %d at once, want %d", chosen, got, want)
+		}
+	}
+}

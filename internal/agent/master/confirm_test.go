@@ -1,0 +1,52 @@
+package master
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+// A VM that somebody started by hand while an order for it was on its way is seen at
+// the last question before the start.
+func TestStartedByHandIsSeen(t *testing.T) {
+	const vm1 haven.VMID = "00000000-0000-4000-8000-000000000001"
+	hosts := members.New(members.Deps{Config: config.Default(config.ProfileNormal)})
+
+	s := ledger.New("")
+	for i, c := range []ledger.Command{
+		ledger.Found{Cluster: "prod-a", Generation: 1, By: "op", At: time.Now()},
+		ledger.RegisterHost{Host: "kvm-02", Role: haven.RoleHypervisor, Boot: "b1", State: "s2", Incarnation: 1, At: time.Now()},
+	} {
+		if err := s.Apply(c, ledger.Position{Index: uint64(i + 1), Term: 1}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, tt := range []struct {
+		state haven.VMState
+		boot  haven.BootID
+		but   haven.HostID
+		want  haven.HostID
+	}{
+		{haven.VMShutOff, "b1", "kvm-01", ""},
+		{haven.VMRunning, "b1", "kvm-01", "kvm-02"},
+		{haven.VMRunning, "b1", "kvm-02", ""}, // the one that asks
+		{haven.VMRunning, "b0", "kvm-01", ""}, // what an earlier boot ran is over
+	} {
+		ev := evidence.NewStore()
+		server := New(Deps{Evidence: ev, Hosts: hosts}).Server
+
+		ev.AddReport(&peer.Report{
+			Identity:  peer.Identity{Host: "kvm-02", Boot: tt.boot, State: "s2", Incarnation: 1},
+			Inventory: &haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: vm1, State: tt.state}}},
+		}, time.Now())
+		if got := server.SeenRunning(s, vm1, tt.but); got != tt.want {
+			t.Errorf("%+v: seen on %q", tt, got)
+		}
+	}
+}

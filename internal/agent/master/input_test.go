@@ -1,0 +1,43 @@
+package master
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// TestCountOfAnotherReign (P2): a watchdog countdown of one term is no proof in the next:
+// another master may have answered the host meanwhile.
+func TestCountOfAnotherReign(t *testing.T) {
+	loop := detect.New(detect.Deps{Config: config.Default(config.ProfileNormal)}).Loop
+	rn := New(Deps{Host: "kvm-01", Detector: loop, Evidence: evidence.NewStore()}).Reconciler
+
+	first, second := new(consensus.Leadership), new(consensus.Leadership)
+	loop.Result.Store(&detect.Result{
+		At: time.Now(), Hosts: map[haven.HostID]int{"kvm-02": 0}, Boots: map[haven.HostID]haven.BootID{"kvm-02": "b1"}, Leadership: first,
+		Watchdogs: map[haven.HostID]fencing.TimeCount{"kvm-02": {State: fencing.TimeProved, Boot: "b1", Why: "it must have fired"}},
+		Output:    detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: haven.VerdictFailed, FenceAllowed: true}}},
+	})
+	view := func(m *consensus.Leadership) recovery.HostView {
+		in, _ := rn.RecoveryInput(&Term{Leadership: m})
+		return in.Hosts["kvm-02"]
+	}
+	if v := view(first); v.Fired == nil || v.Fired.Kind != haven.ProofWatchdog || v.Fired.Boot != "b1" {
+		t.Errorf("in the term that counted: %+v", v.Fired)
+	}
+	if v := view(second); v.Fired != nil || v.Watchdog != "" {
+		t.Errorf("in the next term: %+v, %q", v.Fired, v.Watchdog)
+	}
+	loop.Result.Load().Boots["kvm-02"] = "b2"
+	if v := view(first); v.Fired != nil {
+		t.Errorf("about another boot: %+v", v.Fired)
+	}
+}

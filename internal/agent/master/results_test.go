@@ -1,0 +1,41 @@
+package master
+
+import (
+	"errors"
+	"sync"
+	"testing"
+
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// TestActsOfAnEarlierMastery: what was begun in one term does not end in the
+// next, and an act that could not be begun has an end all the same.
+func TestActsOfAnEarlierMastery(t *testing.T) {
+	var tasks sync.WaitGroup
+	node := consensus.New(consensus.Deps{})
+
+	loop := detect.New(detect.Deps{Config: config.Default(config.ProfileNormal)}).Loop
+
+	rn := New(Deps{Consensus: node, Detector: loop, Tasks: &tasks}).Reconciler
+
+	first, second := &Term{Leadership: new(consensus.Leadership)}, &Term{Leadership: new(consensus.Leadership)}
+	fence := recovery.Fence{Host: "kvm-02", N: 1}
+	rn.Current.Store(first)
+	node.SetLeading(first.Leadership)
+	rn.TellDone(t.Context(), first, recovery.Done{Act: fence})
+	rn.Current.Store(second)
+	node.SetLeading(second.Leadership)
+	rn.TellDone(t.Context(), first, recovery.Done{Act: fence})
+	if got := rn.TakeDone(second); len(got) != 0 {
+		t.Errorf("the second term was told of %v", got)
+	}
+	rn.GiveUp(t.Context(), second, []recovery.Act{fence, recovery.Ask{Host: "kvm-03"}}, errors.New("not committed"))
+	tasks.Wait()
+	got := rn.TakeDone(second)
+	if len(got) != 2 || got[0].Err == nil || got[1].Err == nil {
+		t.Errorf("of two acts that were given up the machine is told %v", got)
+	}
+}
