@@ -82,7 +82,7 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 	if d.Err != nil && ctx.Err() == nil {
 		ac.d.Log.Debug("act did not succeed", "act", act.Key(), "error", d.Err)
 	}
-	ac.reconciler.TellDone(ctx, m, d)
+	ac.reconciler.queueResult(ctx, m, d)
 }
 
 // Inventory asks a host for a fresh inventory.

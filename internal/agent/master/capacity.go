@@ -78,7 +78,7 @@ func (pl *Planner) MeasureCapacity(m *prom.Metrics) {
 
 // RunCapacity checks the capacity periodically while this agent is the master, until ctx ends.
 func (pl *Planner) RunCapacity(ctx context.Context) {
-	var alarm CapacityAlarm
+	var alarm capacityAlarm
 	timer := time.NewTimer(capacityInterval)
 	defer timer.Stop()
 	for {
@@ -89,7 +89,7 @@ func (pl *Planner) RunCapacity(ctx context.Context) {
 		}
 		begun := time.Now()
 		if m := pl.reconciler.CurrentTerm(); m == nil {
-			alarm = CapacityAlarm{}
+			alarm = capacityAlarm{}
 		} else if found := pl.checkCapacity(m); found != nil {
 			if n := alarm.Step(begun, found.View); n != nil {
 				pl.d.Notices.Publish(*n)
@@ -132,15 +132,15 @@ func (pl *Planner) checkCapacity(m *Term) *CapacityResult {
 	if last := pl.CapacityCache.Latest(m); last != nil && reflect.DeepEqual(last.outlook, o) {
 		found.View = last.View
 	} else {
-		found.View = CapacityOf(o, assessed, pl.d.Config.Restart.HostFailures)
+		found.View = capacityOf(o, assessed, pl.d.Config.Restart.HostFailures)
 	}
 	pl.CapacityCache.found.Store(found)
 	return found
 }
 
-// CapacityOf computes whether that many host failures would be survived. VMs that are not checked
+// capacityOf computes whether that many host failures would be survived. VMs that are not checked
 // yet make the answer unknown, not no.
-func CapacityOf(o recovery.Outlook, assessed Assessments, failures int) client.Capacity {
+func capacityOf(o recovery.Outlook, assessed Assessments, failures int) client.Capacity {
 	o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed)
 	s := o.Survives(failures)
 	v := client.Capacity{Failures: failures, Survives: s.Holds(), Cases: s.Cases, Tried: s.Tried, Lost: s.Lost, Waits: o.Waits, Tied: o.Tied()}
@@ -226,16 +226,16 @@ func hostsAtOnce(n int) string {
 	return fmt.Sprintf("%d hosts at once", n)
 }
 
-// CapacityAlarm decides when to notify that capacity was lost or restored. It ignores brief
+// capacityAlarm decides when to notify that capacity was lost or restored. It ignores brief
 // changes.
-type CapacityAlarm struct {
+type capacityAlarm struct {
 	state    haven.Tri
 	since    time.Time // when state last changed
 	notified haven.Tri // the last state that lasted for capacityAlarmDelay, if any
 }
 
 // Step takes the latest result, and returns the notice to send, or nil.
-func (c *CapacityAlarm) Step(now time.Time, v client.Capacity) *recovery.Notice {
+func (c *capacityAlarm) Step(now time.Time, v client.Capacity) *recovery.Notice {
 	if v.Survives == haven.Unknown {
 		return nil
 	}

@@ -19,9 +19,9 @@ type checksums struct {
 	differ map[haven.HostID]uint64
 }
 
-// Compare checks a host's ledger checksum against this agent's own, and notifies once for each
+// compareChecksum checks a host's ledger checksum against this agent's own, and notifies once for each
 // mismatch. It cannot tell which copy is right.
-func (sv *Server) Compare(host haven.HostID, theirs peer.LedgerMark) {
+func (sv *Server) compareChecksum(host haven.HostID, theirs peer.LedgerMark) {
 	if !sv.checksums.newMismatch(host, theirs, sv.d.Ledger.Marks()) {
 		return
 	}

@@ -48,7 +48,7 @@ func TestCopiesThatDifferAreTold(t *testing.T) {
 		{"again", peer.LedgerMark{Index: marks[0].Index, Sum: "x"}, 1},
 		{"still at the next mark", peer.LedgerMark{Index: marks[1].Index, Sum: "y"}, 2},
 	} {
-		server.Compare("h", tt.told)
+		server.compareChecksum("h", tt.told)
 		if len(people.events) != tt.want {
 			t.Fatalf("%s: %d events, want %d: %+v", tt.name, len(people.events), tt.want, people.events)
 		}

@@ -41,7 +41,7 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 	}
 	var ans peer.ConfirmAnswer
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		elsewhere := sv.SeenRunning(s, q.VM, from)
+		elsewhere := sv.seenRunning(s, q.VM, from)
 		ans.Term = haven.Term{Generation: s.Generation, Term: m.Term.Term}
 		vm, h := s.VMs[q.VM], s.Hosts[from]
 		switch {
@@ -63,9 +63,9 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 	return ans, nil
 }
 
-// SeenRunning returns a connected host, other than except, that reports the VM as running, or "".
+// seenRunning returns a connected host, other than except, that reports the VM as running, or "".
 // None did when the order was committed, but an operator may have started it since.
-func (sv *Server) SeenRunning(s *ledger.State, id haven.VMID, except haven.HostID) haven.HostID {
+func (sv *Server) seenRunning(s *ledger.State, id haven.VMID, except haven.HostID) haven.HostID {
 	for _, host := range sv.d.Evidence.Connected(time.Now().Add(-sv.d.Hosts.ConnectedFor())) {
 		rep := sv.d.Evidence.ReportOf(host)
 		if host == except || rep == nil || !s.Knows(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() {

@@ -45,7 +45,7 @@ func TestStartedByHandIsSeen(t *testing.T) {
 			Identity:  peer.Identity{Host: "kvm-02", Boot: tt.boot, State: "s2", Incarnation: 1},
 			Inventory: &haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: vm1, State: tt.state}}},
 		}, time.Now())
-		if got := server.SeenRunning(s, vm1, tt.but); got != tt.want {
+		if got := server.seenRunning(s, vm1, tt.but); got != tt.want {
 			t.Errorf("%+v: seen on %q", tt, got)
 		}
 	}

@@ -23,15 +23,15 @@ func (rn *Reconciler) addWatchdog(v *recovery.HostView, host haven.HostID, now t
 	}
 }
 
-// RecoveryInput returns the input of the recovery machine, and the reports that it was built from.
+// recoveryInput returns the input of the recovery machine, and the reports that it was built from.
 // It consumes the results of finished actions. FillLedgerViews adds the rest.
-func (rn *Reconciler) RecoveryInput(m *Term) (recovery.Input, map[haven.HostID]*evidence.HostReport) {
+func (rn *Reconciler) recoveryInput(m *Term) (recovery.Input, map[haven.HostID]*evidence.HostReport) {
 	in, reports := rn.CurrentInput(m)
-	in.Done = rn.TakeDone(m)
+	in.Done = rn.takeResults(m)
 	return in, reports
 }
 
-// CurrentInput is RecoveryInput without the results of finished actions. It has no side effects.
+// CurrentInput is recoveryInput without the results of finished actions. It has no side effects.
 func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*evidence.HostReport) {
 	in := recovery.Input{Now: time.Now(), Self: rn.d.Host, Term: m.Term, Hosts: map[haven.HostID]recovery.HostView{}}
 	j := rn.d.Detector.Latest()

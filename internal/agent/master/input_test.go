@@ -27,7 +27,7 @@ func TestCountOfAnotherReign(t *testing.T) {
 		Output:    detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: haven.VerdictFailed, FenceAllowed: true}}},
 	})
 	view := func(m *consensus.Leadership) recovery.HostView {
-		in, _ := rn.RecoveryInput(&Term{Leadership: m})
+		in, _ := rn.recoveryInput(&Term{Leadership: m})
 		return in.Hosts["kvm-02"]
 	}
 	if v := view(first); v.Fired == nil || v.Fired.Kind != haven.ProofWatchdog || v.Fired.Boot != "b1" {

@@ -10,11 +10,11 @@ import (
 
 // The phases of a recovery, each from the end of the one before.
 const (
-	PhaseVerdict = "verdict" // from the first suspicion to the incident
-	PhaseProof   = "proof"   // until the host is proved dead
-	PhaseOrder   = "order"   // until a VM has a new host
-	PhaseRunning = "running" // until it runs there
-	PhaseTotal   = "total"   // from the first suspicion until a VM runs
+	phaseVerdict = "verdict" // from the first suspicion to the incident
+	phaseProof   = "proof"   // until the host is proved dead
+	phaseOrder   = "order"   // until a VM has a new host
+	phaseRunning = "running" // until it runs there
+	phaseTotal   = "total"   // from the first suspicion until a VM runs
 )
 
 // measureRecoveries records the phase durations of the incidents that cmds closed.
@@ -22,7 +22,7 @@ func (rn *Reconciler) measureRecoveries(cmds []ledger.Command) {
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, c := range cmds {
 			if done, ok := c.(ledger.CloseIncident); ok && s.Incidents[done.ID] != nil {
-				for _, p := range RecoveryPhases(s, s.Incidents[done.ID]) {
+				for _, p := range recoveryPhases(s, s.Incidents[done.ID]) {
 					rn.phases.Observe(p.Took.Seconds(), p.Name)
 				}
 			}
@@ -30,30 +30,30 @@ func (rn *Reconciler) measureRecoveries(cmds []ledger.Command) {
 	})
 }
 
-// Phase is the duration of one phase of a recovery.
-type Phase struct {
+// phase is the duration of one phase of a recovery.
+type phase struct {
 	Name string
 	Took time.Duration
 }
 
-// RecoveryPhases returns the phase durations of a closed incident, or nil if it ended without a
+// recoveryPhases returns the phase durations of a closed incident, or nil if it ended without a
 // proof. The timestamps come from masters' wall clocks, so a change of master can make a duration
 // negative; it then counts as zero.
-func RecoveryPhases(s *ledger.State, in *ledger.Incident) (all []Phase) {
+func recoveryPhases(s *ledger.State, in *ledger.Incident) (all []phase) {
 	if in.Open() || in.Proof == nil || in.SuspectedAt.IsZero() {
 		return nil
 	}
-	add := func(name string, from, to time.Time) { all = append(all, Phase{name, max(0, to.Sub(from))}) }
-	add(PhaseVerdict, in.SuspectedAt, in.OpenedAt)
-	add(PhaseProof, in.OpenedAt, in.Proof.At)
+	add := func(name string, from, to time.Time) { all = append(all, phase{name, max(0, to.Sub(from))}) }
+	add(phaseVerdict, in.SuspectedAt, in.OpenedAt)
+	add(phaseProof, in.OpenedAt, in.Proof.At)
 	for _, id := range in.VMs {
 		vm := s.VMs[id]
 		if vm == nil || vm.Order == nil || vm.Order.Incident != in.ID || vm.Order.Status != haven.OrderStarted {
 			continue
 		}
-		add(PhaseOrder, in.Proof.At, vm.Order.CommittedAt)
-		add(PhaseRunning, vm.Order.CommittedAt, vm.Order.ReportedAt)
-		add(PhaseTotal, in.SuspectedAt, vm.Order.ReportedAt)
+		add(phaseOrder, in.Proof.At, vm.Order.CommittedAt)
+		add(phaseRunning, vm.Order.CommittedAt, vm.Order.ReportedAt)
+		add(phaseTotal, in.SuspectedAt, vm.Order.ReportedAt)
 	}
 	return all
 }

@@ -86,8 +86,8 @@ type Reconciler struct {
 	turn    chan struct{} // held during a reconcile pass, and during a restore of the ledger
 	term    *Term         // guarded by turn
 	decided atomic.Uint64 // the ledger's index after the latest decisions
-	Done    chan *Ended
-	Current atomic.Pointer[Term] // the latest term that became ready; see CurrentTerm
+	results chan *actionResult
+	current atomic.Pointer[Term] // the latest term that became ready; see CurrentTerm
 }
 
 // Server answers what hosts send to the master: reports, and requests to confirm an action.
@@ -121,7 +121,7 @@ func New(d Deps) *Parts {
 	actions := &Actions{d: &d, progress: map[haven.VMID]haven.MigrationReport{}}
 	reconciler := &Reconciler{
 		d: &d, actions: actions, phases: newPhaseHistogram(d.Metrics),
-		turn: make(chan struct{}, 1), Done: make(chan *Ended, doneQueueLimit),
+		turn: make(chan struct{}, 1), results: make(chan *actionResult, doneQueueLimit),
 	}
 	actions.reconciler = reconciler
 	return &Parts{

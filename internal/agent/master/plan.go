@@ -53,7 +53,7 @@ func (pl *Planner) planFailure(ctx context.Context, names string) (any, error) {
 	})
 	pl.estimateProof(&p)
 	FillPlan(&p, o, f)
-	AddLockWaits(&p, waits)
+	addLockWaits(&p, waits)
 	return p, nil
 }
 
@@ -108,9 +108,9 @@ func FillPlan(p *client.FailurePlan, o recovery.Outlook, f recovery.Forecast) {
 	}
 }
 
-// AddLockWaits adds the waits to a plan. They count from the proof, because a host may
+// addLockWaits adds the waits to a plan. They count from the proof, because a host may
 // renew its leases until it is powered off.
-func AddLockWaits(p *client.FailurePlan, waits []client.LockWait) {
+func addLockWaits(p *client.FailurePlan, waits []client.LockWait) {
 	p.Locks, p.All = waits, 0
 	for i := range p.VMs {
 		vm := &p.VMs[i]

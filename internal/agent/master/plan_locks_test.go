@@ -13,7 +13,7 @@ func TestPlanIncludesLockWaits(t *testing.T) {
 		runs := client.Millis(5000)
 		p.VMs = append(p.VMs, client.PlannedVM{VM: id, From: "h1", To: "h2", Runs: &runs})
 	}
-	AddLockWaits(&p, []client.LockWait{
+	addLockWaits(&p, []client.LockWait{
 		{Place: "/v3", End: client.LockEndNever, VMs: []haven.VMID{"v3"}},
 		{Place: "/v4", End: client.LockEndLease, Wait: 90000, VMs: []haven.VMID{"v4", "v3"}},
 		{Place: "/fast", End: client.LockEndRelease, Wait: 3000, VMs: []haven.VMID{"v4"}},

@@ -23,7 +23,7 @@ type placements struct {
 	outlook   recovery.Outlook
 	stranded  map[haven.HostID][]readiness.VM
 	unchecked map[haven.HostID]int
-	locks     map[haven.HostID]HostLocks
+	locks     map[haven.HostID]hostLocks
 	locked    map[haven.HostID][]readiness.VM
 }
 
@@ -84,7 +84,7 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *Term) time.Duration {
 	}
 	worked := time.Since(begun)
 	p.locks = pl.refreshLocks(ctx, o, last.locks)
-	p.locked = LockedOut(o, p.locks)
+	p.locked = lockedOut(o, p.locks)
 	m.placements.Store(p)
 	return worked
 }

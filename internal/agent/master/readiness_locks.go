@@ -18,20 +18,20 @@ const (
 	locksAtOnce = 8
 )
 
-// HostLocks is how long the locks of a host's VMs would outlive it.
-type HostLocks struct {
+// hostLocks is how long the locks of a host's VMs would outlive it.
+type hostLocks struct {
 	vms   []haven.VMID
 	Waits []client.LockWait
 	asked time.Time
 }
 
 // refreshLocks queries the hosts whose answers are stale or whose VMs have changed, oldest first.
-func (pl *Planner) refreshLocks(ctx context.Context, o recovery.Outlook, last map[haven.HostID]HostLocks) map[haven.HostID]HostLocks {
+func (pl *Planner) refreshLocks(ctx context.Context, o recovery.Outlook, last map[haven.HostID]hostLocks) map[haven.HostID]hostLocks {
 	now, vms := time.Now(), map[haven.HostID][]haven.VMID{}
 	for _, vm := range o.VMs {
 		vms[vm.Last] = append(vms[vm.Last], vm.ID)
 	}
-	all := map[haven.HostID]HostLocks{}
+	all := map[haven.HostID]hostLocks{}
 	var due []haven.HostID
 	for _, h := range o.Hosts {
 		known := last[h.ID]
@@ -44,20 +44,20 @@ func (pl *Planner) refreshLocks(ctx context.Context, o recovery.Outlook, last ma
 	waits := pl.d.LockWaits(ctx, due)
 	for _, id := range due {
 		own := slices.DeleteFunc(slices.Clone(waits), func(w client.LockWait) bool { return w.Host != id })
-		all[id] = HostLocks{vms: vms[id], Waits: own, asked: now}
+		all[id] = hostLocks{vms: vms[id], Waits: own, asked: now}
 	}
 	return all
 }
 
-// LockedOut returns, by host, the VMs that its locks would keep from starting, as a plan shows them.
-func LockedOut(o recovery.Outlook, locks map[haven.HostID]HostLocks) map[haven.HostID][]readiness.VM {
+// lockedOut returns, by host, the VMs that its locks would keep from starting, as a plan shows them.
+func lockedOut(o recovery.Outlook, locks map[haven.HostID]hostLocks) map[haven.HostID][]readiness.VM {
 	locked := map[haven.HostID][]readiness.VM{}
 	for _, vm := range o.VMs {
 		if len(locks[vm.Last].Waits) == 0 || vm.Priority == haven.PriorityOff || recovery.Pinned(vm) {
 			continue
 		}
 		plan := client.FailurePlan{VMs: []client.PlannedVM{{VM: vm.ID, From: vm.Last, To: "another host"}}}
-		if AddLockWaits(&plan, locks[vm.Last].Waits); plan.Locked > 0 {
+		if addLockWaits(&plan, locks[vm.Last].Waits); plan.Locked > 0 {
 			locked[vm.Last] = append(locked[vm.Last], readiness.VM{Name: vm.Name, Hold: haven.HoldLocked})
 		}
 	}

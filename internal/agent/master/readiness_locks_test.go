@@ -18,7 +18,7 @@ func TestOnlyLocksThatNeverEndBlockReadiness(t *testing.T) {
 		{ID: "3", Name: "not-restarted", Last: "a", Priority: haven.PriorityOff},
 		{ID: "4", Name: "elsewhere", Last: "b"},
 	}}
-	got := LockedOut(o, map[haven.HostID]HostLocks{"a": {Waits: []client.LockWait{
+	got := lockedOut(o, map[haven.HostID]hostLocks{"a": {Waits: []client.LockWait{
 		{End: client.LockEndNever, VMs: []haven.VMID{"1", "3"}},
 		{End: client.LockEndLease, Wait: 90000, VMs: []haven.VMID{"2"}},
 	}}})

@@ -59,7 +59,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		return 0, false
 	}
 	var out recovery.Output
-	in, reports := rn.RecoveryInput(m)
+	in, reports := rn.recoveryInput(m)
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if s.Generation == 0 {
 			return
@@ -79,7 +79,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		rn.decided.Store(rn.d.Consensus.LedgerIndex())
 		if err != nil {
 			rn.d.Log.Warn("decisions were not committed", "error", err)
-			rn.GiveUp(ctx, m, out.Acts, err)
+			rn.failActions(ctx, m, out.Acts, err)
 			return detect.IdleInterval, true
 		}
 	}

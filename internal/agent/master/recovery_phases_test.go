@@ -23,18 +23,18 @@ func TestRecoveryPhases(t *testing.T) {
 	whole := ledger.Incident{
 		ID: "i1", Step: haven.StepClosed, SuspectedAt: at(0), OpenedAt: at(2), Proof: &haven.Proof{At: at(7)}, VMs: []haven.VMID{"a", "moved on", "failed", "gone"},
 	}
-	want := []Phase{
-		{Name: PhaseVerdict, Took: 2 * time.Second}, {Name: PhaseProof, Took: 5 * time.Second}, {Name: PhaseOrder, Took: 3 * time.Second}, {Name: PhaseRunning, Took: 5 * time.Second}, {Name: PhaseTotal, Took: 15 * time.Second},
+	want := []phase{
+		{Name: phaseVerdict, Took: 2 * time.Second}, {Name: phaseProof, Took: 5 * time.Second}, {Name: phaseOrder, Took: 3 * time.Second}, {Name: phaseRunning, Took: 5 * time.Second}, {Name: phaseTotal, Took: 15 * time.Second},
 	}
-	if got := RecoveryPhases(s, &whole); !reflect.DeepEqual(got, want) {
+	if got := recoveryPhases(s, &whole); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	open, harmless, jump := whole, whole, whole
 	open.Step, harmless.Proof, jump.OpenedAt, jump.VMs = haven.StepRestarting, nil, at(-5), nil
-	if got := append(RecoveryPhases(s, &open), RecoveryPhases(s, &harmless)...); got != nil {
+	if got := append(recoveryPhases(s, &open), recoveryPhases(s, &harmless)...); got != nil {
 		t.Errorf("no recovery, and %v", got)
 	}
-	if got := RecoveryPhases(s, &jump); !reflect.DeepEqual(got, []Phase{{Name: PhaseVerdict, Took: 0}, {Name: PhaseProof, Took: 12 * time.Second}}) {
+	if got := recoveryPhases(s, &jump); !reflect.DeepEqual(got, []phase{{Name: phaseVerdict, Took: 0}, {Name: phaseProof, Took: 12 * time.Second}}) {
 		t.Errorf("after a jump of the clock: %v", got)
 	}
 }

@@ -45,7 +45,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		return peer.Ack{}, why
 	}
 	ack.Registered = true
-	sv.Compare(r.Host, r.Ledger)
+	sv.compareChecksum(r.Host, r.Ledger)
 	known, news := sv.d.Evidence.AddReport(r, time.Now())
 	if sv.d.Evidence.Outdated(r) {
 		return peer.Ack{}, ErrOutdated
@@ -61,7 +61,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	if rep == nil { // This agent has just lost leadership, and dropped all reports.
 		return peer.Ack{}, haven.ErrNotMaster
 	}
-	if err := sv.Declare(ctx, m, r); err != nil {
+	if err := sv.declareWatchdog(ctx, m, r); err != nil {
 		return peer.Ack{}, err
 	}
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -121,9 +121,9 @@ func (sv *Server) register(ctx context.Context, id peer.Identity) error {
 // ErrOutdated is returned for a report that arrives after a newer one.
 var ErrOutdated = fmt.Errorf("a newer report came before this one: %w", haven.ErrUnavailable)
 
-// Declare commits the watchdog state of a report to the ledger. After it returns nil, no older
+// declareWatchdog commits the watchdog state of a report to the ledger. After it returns nil, no older
 // state can be committed, so the host may rely on what the ledger then has (P2).
-func (sv *Server) Declare(ctx context.Context, m *consensus.Leadership, r *peer.Report) error {
+func (sv *Server) declareWatchdog(ctx context.Context, m *consensus.Leadership, r *peer.Report) error {
 	turn := sv.d.Detector.Watchdogs.Turn(r.Host)
 	select {
 	case turn <- struct{}{}:

@@ -23,7 +23,7 @@ func TestDeclarationOfAnotherTerm(t *testing.T) {
 		Identity: peer.Identity{Host: "kvm-01", Boot: "b1"}, Number: 20, WatchdogSince: 20,
 		Watchdog: haven.Watchdog{Bound: time.Minute, Stores: []string{"s1"}},
 	}
-	if err := server.Declare(t.Context(), new(consensus.Leadership), r); !errors.Is(err, haven.ErrNotMaster) {
+	if err := server.declareWatchdog(t.Context(), new(consensus.Leadership), r); !errors.Is(err, haven.ErrNotMaster) {
 		t.Errorf("in another term: %v", err)
 	}
 }

@@ -10,18 +10,18 @@ import (
 // doneQueueLimit bounds the results of actions that wait for the reconcile loop.
 const doneQueueLimit = 4096
 
-// Ended is the result of an action, with the term that began it.
-type Ended struct {
+// actionResult is the result of an action, with the term that began it.
+type actionResult struct {
 	by *Term
 	recovery.Done
 }
 
-// TakeDone drains the results of finished actions. It drops those of earlier terms, because each
+// takeResults drains the results of finished actions. It drops those of earlier terms, because each
 // term's machine begins the actions that it needs itself.
-func (rn *Reconciler) TakeDone(m *Term) (all []recovery.Done) {
+func (rn *Reconciler) takeResults(m *Term) (all []recovery.Done) {
 	for {
 		select {
-		case d := <-rn.Done:
+		case d := <-rn.results:
 			if d.by == m {
 				all = append(all, d.Done)
 			}
@@ -32,21 +32,21 @@ func (rn *Reconciler) TakeDone(m *Term) (all []recovery.Done) {
 	}
 }
 
-// TellDone queues the result of an action for the recovery machine, unless the term has ended.
-func (rn *Reconciler) TellDone(ctx context.Context, m *Term, d recovery.Done) {
+// queueResult queues the result of an action for the recovery machine, unless the term has ended.
+func (rn *Reconciler) queueResult(ctx context.Context, m *Term, d recovery.Done) {
 	if rn.CurrentTerm() != m {
 		return
 	}
 	select {
-	case rn.Done <- &Ended{m, d}:
+	case rn.results <- &actionResult{m, d}:
 		rn.d.Detector.Wake()
 	case <-ctx.Done():
 	}
 }
 
-// GiveUp fails actions that were never begun. The recovery machine expects a result for each.
-func (rn *Reconciler) GiveUp(ctx context.Context, m *Term, acts []recovery.Act, why error) {
+// failActions fails actions that were never begun. The recovery machine expects a result for each.
+func (rn *Reconciler) failActions(ctx context.Context, m *Term, acts []recovery.Act, why error) {
 	for _, act := range acts {
-		rn.d.Tasks.Go(func() { rn.TellDone(ctx, m, recovery.Done{Act: act, Begun: time.Now(), Err: why}) })
+		rn.d.Tasks.Go(func() { rn.queueResult(ctx, m, recovery.Done{Act: act, Begun: time.Now(), Err: why}) })
 	}
 }

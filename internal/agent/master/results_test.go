@@ -23,18 +23,18 @@ func TestActsOfAnEarlierMastery(t *testing.T) {
 
 	first, second := &Term{Leadership: new(consensus.Leadership)}, &Term{Leadership: new(consensus.Leadership)}
 	fence := recovery.Fence{Host: "kvm-02", N: 1}
-	rn.Current.Store(first)
+	rn.current.Store(first)
 	node.SetLeading(first.Leadership)
-	rn.TellDone(t.Context(), first, recovery.Done{Act: fence})
-	rn.Current.Store(second)
+	rn.queueResult(t.Context(), first, recovery.Done{Act: fence})
+	rn.current.Store(second)
 	node.SetLeading(second.Leadership)
-	rn.TellDone(t.Context(), first, recovery.Done{Act: fence})
-	if got := rn.TakeDone(second); len(got) != 0 {
+	rn.queueResult(t.Context(), first, recovery.Done{Act: fence})
+	if got := rn.takeResults(second); len(got) != 0 {
 		t.Errorf("the second term was told of %v", got)
 	}
-	rn.GiveUp(t.Context(), second, []recovery.Act{fence, recovery.Ask{Host: "kvm-03"}}, errors.New("not committed"))
+	rn.failActions(t.Context(), second, []recovery.Act{fence, recovery.Ask{Host: "kvm-03"}}, errors.New("not committed"))
 	tasks.Wait()
-	got := rn.TakeDone(second)
+	got := rn.takeResults(second)
 	if len(got) != 2 || got[0].Err == nil || got[1].Err == nil {
 		t.Errorf("of two acts that were given up the machine is told %v", got)
 	}

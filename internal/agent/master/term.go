@@ -62,7 +62,7 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 		}
 		m.ready, m.ReadyAt = true, time.Now()
 		m.Term.Generation = rn.d.Ledger.Generation()
-		rn.Current.Store(m)
+		rn.current.Store(m)
 		rn.d.Consensus.SetLeading(m.Leadership)
 		rn.d.Tasks.Go(func() { rn.d.Consensus.Gossip.Proclaim(m.Term) })
 		rn.d.Log.Info("this agent is the master", "term", m.Term.String())
@@ -77,14 +77,14 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 func (rn *Reconciler) endTerm() {
 	rn.term = nil
 	rn.d.Consensus.SetLeading(nil)
-	rn.Current.Store(nil)
+	rn.current.Store(nil)
 	rn.d.Evidence.ForgetReports()
 }
 
 // CurrentTerm returns the state of the current term if this agent is the master and ready, or nil.
 func (rn *Reconciler) CurrentTerm() *Term {
 	l := rn.d.Consensus.Leading()
-	if m := rn.Current.Load(); m != nil && m.Leadership == l {
+	if m := rn.current.Load(); m != nil && m.Leadership == l {
 		return m
 	}
 	return nil

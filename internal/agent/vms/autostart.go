@@ -12,7 +12,7 @@ import (
 )
 
 // Load reads which autostart flags earlier runs of this agent switched off.
-func (df *Definitions) Load() { df.Taken = NewTakings(df.d.Taken, df.d.Boot, df.d.Log) }
+func (df *Definitions) Load() { df.takeovers = newTakeovers(df.d.Taken, df.d.Boot, df.d.Log) }
 
 // ServeTakeOver disables a VM's autostart in libvirt, after saving the previous setting on disk.
 // Only the master may ask.
@@ -42,7 +42,7 @@ func (df *Definitions) ServeTakeOver(ctx context.Context, from haven.HostID, q p
 
 // takeAutostart records that Haven starts a VM, and disables its autostart.
 func (df *Definitions) takeAutostart(ctx context.Context, info haven.VMInfo, vm haven.VMStanding) (Taken, error) {
-	was, err := df.Taken.Take(ctx, info, vm, func() error {
+	was, err := df.takeovers.Take(ctx, info, vm, func() error {
 		err := df.d.Hypervisor.SetAutostart(ctx, info.ID, false)
 		if err == nil {
 			df.d.Log.Info("autostart was switched off, Haven starts this VM now", "vm", info.Name)
@@ -57,7 +57,7 @@ func (df *Definitions) takeAutostart(ctx context.Context, info haven.VMInfo, vm 
 
 // disableAutostarts disables the autostart of all protected VMs. It runs on every instruction,
 // because a user may have enabled it again.
-func (df *Definitions) disableAutostarts(ctx context.Context, w Instructions) {
+func (df *Definitions) disableAutostarts(ctx context.Context, w instructions) {
 	inv, _, _, _ := df.d.Inventory.Get()
 	for _, vm := range w.Protected {
 		info, ok := inv.Find(vm.VM)
@@ -77,11 +77,11 @@ func (df *Definitions) disableAutostarts(ctx context.Context, w Instructions) {
 	}
 }
 
-// GiveBack restores the autostart of VMs that are no longer protected.
-func (df *Definitions) GiveBack(ctx context.Context, w Instructions) {
+// restoreAutostarts restores the autostart of VMs that are no longer protected.
+func (df *Definitions) restoreAutostarts(ctx context.Context, w instructions) {
 	inv, _, _, _ := df.d.Inventory.Get()
 	asking, cancel := context.WithTimeout(ctx, KeepTimeout)
-	free, err := df.Taken.Unprotected(asking, w, inv)
+	free, err := df.takeovers.unprotected(asking, w, inv)
 	cancel()
 	if err != nil {
 		return // The lock's holder is stuck on the disk, and reports its own error.
@@ -92,7 +92,7 @@ func (df *Definitions) GiveBack(ctx context.Context, w Instructions) {
 			return
 		}
 		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
-		err := df.Taken.giveBack(ctx, id, func() error {
+		err := df.takeovers.giveBack(ctx, id, func() error {
 			if !listed || !was.Here || !was.Autostart || info.Autostart {
 				return nil
 			}

@@ -37,8 +37,8 @@ func TestOnlyOwnVMsAreGivenBack(t *testing.T) {
 		df.Load()
 
 		d.Inventory.Refresh(t.Context())
-		for _, ago := range []time.Duration{UnprotectedFor + time.Second, UnprotectedFor / 2, 0} {
-			df.GiveBack(t.Context(), Instructions{At: time.Now().Add(-ago)})
+		for _, ago := range []time.Duration{unprotectedFor + time.Second, unprotectedFor / 2, 0} {
+			df.restoreAutostarts(t.Context(), instructions{At: time.Now().Add(-ago)})
 		}
 		inv := d.Inventory.Refresh(t.Context())
 		if info, _ := inv.Find(vm1); info.Autostart != tt.want || len(m.all) != 0 {
@@ -63,7 +63,7 @@ func TestLostAutostartIsTold(t *testing.T) {
 
 	now := time.Now()
 	for i := range 4 {
-		df.GiveBack(t.Context(), Instructions{At: now.Add(time.Duration(i) * UnprotectedFor)})
+		df.restoreAutostarts(t.Context(), instructions{At: now.Add(time.Duration(i) * unprotectedFor)})
 	}
 	if len(told.events) != 1 || told.events[0].Kind != "vm-autostart-lost" || told.events[0].VM != vm1 {
 		t.Errorf("told: %+v", told.events)

@@ -33,7 +33,7 @@ type Guests interface {
 const (
 	probeTimeout  = 3 * time.Second // for one probe
 	probeInterval = time.Second     // between probes of one condition
-	ReadyAtOnce   = 4               // concurrent probes
+	maxProbes     = 4               // concurrent probes
 	maxConditions = 1024            // conditions that are watched
 )
 
@@ -52,8 +52,8 @@ type condition struct {
 	busy  bool
 }
 
-// NewConditions returns an empty set of conditions.
-func NewConditions() *Conditions {
+// newConditions returns an empty set of conditions.
+func newConditions() *Conditions {
 	return &Conditions{all: map[peer.ReadyWish]*condition{}, wanted: make(chan struct{}, 1)}
 }
 
@@ -94,7 +94,7 @@ func (c *Conditions) due(now time.Time, running func(haven.VMID) time.Time) (due
 	order := slices.SortedFunc(maps.Keys(c.all), func(a, b peer.ReadyWish) int { return c.all[a].tried.Compare(c.all[b].tried) })
 	for _, w := range order {
 		is := c.all[w]
-		if c.probes >= ReadyAtOnce {
+		if c.probes >= maxProbes {
 			break
 		}
 		if w.Ready == haven.ReadyRunning || busy[w.VM] || now.Sub(is.tried) < probeInterval || running(w.VM).IsZero() {

@@ -116,7 +116,7 @@ func TestReadiness(t *testing.T) {
 		g.mu.Lock()
 		most := g.most
 		g.mu.Unlock()
-		if got := told(); len(got) != 2 || got["0 tcp:80"] < 10*time.Second || most != ReadyAtOnce || !reported.Load() {
+		if got := told(); len(got) != 2 || got["0 tcp:80"] < 10*time.Second || most != maxProbes || !reported.Load() {
 			t.Errorf("with its port open: %v, at most %d questions at once", got, most)
 		}
 		g.set(true, vm(0))

@@ -23,8 +23,8 @@ type Keeper interface {
 	SetAside(ctx context.Context, id haven.VMID) error
 }
 
-// Instructions are the master's instructions for the definitions on this host.
-type Instructions struct {
+// instructions are the master's instructions for the definitions on this host.
+type instructions struct {
 	At        time.Time
 	Protected []haven.VMStanding
 	setAside  []haven.VMID
@@ -42,12 +42,12 @@ const (
 // report loop calls it.
 func (df *Definitions) Follow(protected []haven.VMStanding, setAside []haven.VMID) {
 	protected = df.withoutManaged(protected)
-	df.Protects.Store(&protected)
+	df.protected.Store(&protected)
 	select { // There is no other sender, so the channel has room after this.
 	case <-df.instructions:
 	default:
 	}
-	df.instructions <- Instructions{time.Now(), protected, setAside}
+	df.instructions <- instructions{time.Now(), protected, setAside}
 }
 
 // Run applies the master's instructions until ctx ends. It is separate from the report loop, so
@@ -60,7 +60,7 @@ func (df *Definitions) Run(ctx context.Context) {
 		case w := <-df.instructions:
 			if df.d.Hypervisor != nil {
 				df.disableAutostarts(ctx, w)
-				df.GiveBack(ctx, w)
+				df.restoreAutostarts(ctx, w)
 				df.setAside(ctx, w)
 			}
 		}
@@ -81,7 +81,7 @@ func (df *Definitions) define(ctx context.Context, info haven.VMInfo) {
 func AsideDir(cfg *config.Config) string { return filepath.Join(cfg.DataDir, "set-aside") }
 
 // setAside removes stale definitions of VMs that run elsewhere.
-func (df *Definitions) setAside(ctx context.Context, w Instructions) {
+func (df *Definitions) setAside(ctx context.Context, w instructions) {
 	for _, id := range w.setAside {
 		inv, _, _, _ := df.d.Inventory.Get()
 		info, listed := inv.Find(id)
@@ -112,7 +112,7 @@ func (df *Definitions) orderPending(id haven.VMID) bool {
 }
 
 // protectedVMs returns the VMs that the master last reported as protected here, or nil if it has not yet.
-func (df *Definitions) protectedVMs() *[]haven.VMStanding { return df.Protects.Load() }
+func (df *Definitions) protectedVMs() *[]haven.VMStanding { return df.protected.Load() }
 
 // ProtectedHere returns a function that reports whether a VM is in the master's latest list of
 // protected VMs.

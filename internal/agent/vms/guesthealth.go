@@ -21,8 +21,8 @@ const (
 	maxCheckGap = time.Minute
 )
 
-// GuestState is the history of one guest's health checks.
-type GuestState struct {
+// guestState is the history of one guest's health checks.
+type guestState struct {
 	Since       time.Time // when the VM started
 	checkBegan  time.Time // when the latest check began
 	checkEnded  time.Time // when it ended
@@ -33,8 +33,8 @@ type GuestState struct {
 	idleSince   time.Time // since when activity is unchanged; zero if unknown
 }
 
-// Look is the result of one health check.
-type Look struct {
+// checkResult is the result of one health check.
+type checkResult struct {
 	Answers  haven.Tri
 	Activity uint64
 	Known    bool // Activity is valid
@@ -42,7 +42,7 @@ type Look struct {
 
 // Take records a check. Neither an unknown result nor a long gap between checks counts as silence
 // (P5).
-func (p *GuestState) Take(l Look, at time.Time, silence time.Duration) {
+func (p *guestState) Take(l checkResult, at time.Time, silence time.Duration) {
 	if at.Sub(p.checkEnded) > max(silence, maxCheckGap) {
 		p.misses, p.idleSince = 0, time.Time{}
 	}
@@ -66,9 +66,9 @@ func (p *GuestState) Take(l Look, at time.Time, silence time.Duration) {
 	}
 }
 
-// Hangs reports whether the guest is hung: its agent responded once and has been silent for the
+// isHung reports whether the guest is hung: its agent responded once and has been silent for the
 // silence period, and it had no disk or network activity for twice that time (P4).
-func (p *GuestState) Hangs(now time.Time, silence time.Duration) bool {
+func (p *guestState) isHung(now time.Time, silence time.Duration) bool {
 	return p.misses >= minMisses && !p.idleSince.IsZero() && now.Sub(p.checkEnded) <= max(silence, maxCheckGap) &&
 		p.checkEnded.Sub(p.silentSince) >= silence && p.checkEnded.Sub(p.idleSince) >= 2*silence && p.checkEnded.Sub(p.Since) >= 2*silence
 }
@@ -78,12 +78,12 @@ type GuestChecks struct {
 	silence time.Duration
 
 	mu  sync.Mutex
-	all map[haven.VMID]*GuestState
+	all map[haven.VMID]*guestState
 }
 
-// NewGuestChecks returns a tracker with the given silence period; see GuestState.Hangs.
-func NewGuestChecks(silence time.Duration) *GuestChecks {
-	return &GuestChecks{silence: silence, all: map[haven.VMID]*GuestState{}}
+// newGuestChecks returns a tracker with the given silence period; see guestState.isHung.
+func newGuestChecks(silence time.Duration) *GuestChecks {
+	return &GuestChecks{silence: silence, all: map[haven.VMID]*guestState{}}
 }
 
 // due returns the guests to check now, least recently checked first. It resets the history of VMs
@@ -94,10 +94,10 @@ func (p *GuestChecks) due(now time.Time, wanted []haven.VMID, running func(haven
 	for _, id := range wanted {
 		since, is := running(id), p.all[id]
 		if is == nil || !is.Since.Equal(since) {
-			p.all[id] = &GuestState{Since: since}
+			p.all[id] = &guestState{Since: since}
 		}
 	}
-	maps.DeleteFunc(p.all, func(id haven.VMID, is *GuestState) bool { return is.Since.IsZero() || !slices.Contains(wanted, id) })
+	maps.DeleteFunc(p.all, func(id haven.VMID, is *guestState) bool { return is.Since.IsZero() || !slices.Contains(wanted, id) })
 	for id, is := range p.all {
 		if now.Sub(is.checkBegan) >= p.silence/checksPerSilence {
 			due = append(due, id)
@@ -111,7 +111,7 @@ func (p *GuestChecks) due(now time.Time, wanted []haven.VMID, running func(haven
 
 // record stores the result of a check, unless the guest was forgotten meanwhile. It reports whether
 // the guest agent responded for the first time.
-func (p *GuestChecks) record(id haven.VMID, l Look, begun, ended time.Time) (first bool) {
+func (p *GuestChecks) record(id haven.VMID, l checkResult, begun, ended time.Time) (first bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	is := p.all[id]
@@ -129,7 +129,7 @@ func (p *GuestChecks) Hung(now time.Time, running func(haven.VMID) time.Time) (a
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, is := range p.all {
-		if is.Hangs(now, p.silence) && is.Since.Equal(running(id)) {
+		if is.isHung(now, p.silence) && is.Since.Equal(running(id)) {
 			all = append(all, id)
 		}
 	}
@@ -137,9 +137,9 @@ func (p *GuestChecks) Hung(now time.Time, running func(haven.VMID) time.Time) (a
 	return all
 }
 
-// Forget drops a guest's history, as after a reset. Its agent must respond again before it can
+// forget drops a guest's history, as after a reset. Its agent must respond again before it can
 // count as hung.
-func (p *GuestChecks) Forget(id haven.VMID) {
+func (p *GuestChecks) forget(id haven.VMID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.all, id)
@@ -190,7 +190,7 @@ func (hl *Health) monitoredVMs() (all []haven.VMID) {
 	return all
 }
 
-func (hl *Health) checkGuest(ctx context.Context, id haven.VMID) (l Look, err error) {
+func (hl *Health) checkGuest(ctx context.Context, id haven.VMID) (l checkResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	if l.Activity, err = hl.d.Guests.Activity(ctx, id); err != nil {

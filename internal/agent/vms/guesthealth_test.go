@@ -18,46 +18,46 @@ import (
 // be told is no silence (P5).
 func TestPulse(t *testing.T) {
 	const s = time.Minute
-	yes, no, dark := Look{Answers: haven.Yes, Activity: 0, Known: true}, Look{Answers: haven.No, Activity: 0, Known: true}, Look{}
+	yes, no, dark := checkResult{Answers: haven.Yes, Activity: 0, Known: true}, checkResult{Answers: haven.No, Activity: 0, Known: true}, checkResult{}
 	for _, tt := range []struct {
 		name string
 		// looks are ten seconds apart; activity is added to, with busy.
-		looks func(n int) (l Look, busy bool)
+		looks func(n int) (l checkResult, busy bool)
 		after int // looks until it hangs; 0: it never does
 	}{
-		{"answers", func(int) (Look, bool) { return yes, false }, 0},
-		{"has no agent", func(int) (Look, bool) { return no, false }, 0},
-		{"hangs at its start", func(n int) (Look, bool) {
+		{"answers", func(int) (checkResult, bool) { return yes, false }, 0},
+		{"has no agent", func(int) (checkResult, bool) { return no, false }, 0},
+		{"hangs at its start", func(n int) (checkResult, bool) {
 			if n == 0 {
 				return yes, true
 			}
 			return no, false
 		}, 13},
-		{"was idle, and hangs", func(n int) (Look, bool) {
+		{"was idle, and hangs", func(n int) (checkResult, bool) {
 			if n < 30 {
 				return yes, false
 			}
 			return no, false
 		}, 37},
-		{"was busy, and hangs", func(n int) (Look, bool) {
+		{"was busy, and hangs", func(n int) (checkResult, bool) {
 			if n < 30 {
 				return yes, true
 			}
 			return no, false
 		}, 42},
-		{"has lost its agent, and works once a minute", func(n int) (Look, bool) {
+		{"has lost its agent, and works once a minute", func(n int) (checkResult, bool) {
 			if n < 30 {
 				return yes, true
 			}
 			return no, n%6 == 0
 		}, 0},
-		{"answers now and then", func(n int) (Look, bool) {
+		{"answers now and then", func(n int) (checkResult, bool) {
 			if n%6 == 0 {
 				return yes, false
 			}
 			return no, false
 		}, 0},
-		{"cannot be asked now and then", func(n int) (Look, bool) {
+		{"cannot be asked now and then", func(n int) (checkResult, bool) {
 			switch {
 			case n == 0:
 				return yes, false
@@ -66,18 +66,18 @@ func TestPulse(t *testing.T) {
 			}
 			return no, false
 		}, 0},
-		{"does what cannot be read now and then", func(n int) (Look, bool) {
+		{"does what cannot be read now and then", func(n int) (checkResult, bool) {
 			switch {
 			case n == 0:
 				return yes, false
 			case n%10 == 0:
-				return Look{Answers: haven.No}, false
+				return checkResult{Answers: haven.No}, false
 			}
 			return no, false
 		}, 0},
 	} {
 		begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-		p := &GuestState{Since: begin}
+		p := &guestState{Since: begin}
 		activity, after := uint64(0), 0
 		for n := range 200 {
 			l, busy := tt.looks(n)
@@ -87,7 +87,7 @@ func TestPulse(t *testing.T) {
 			l.Activity = activity
 			at := begin.Add(time.Duration(n) * s / 6)
 			p.Take(l, at, s)
-			if p.Hangs(at, s) {
+			if p.isHung(at, s) {
 				after = n + 1
 				break
 			}
@@ -102,13 +102,13 @@ func TestPulse(t *testing.T) {
 func TestPulseGap(t *testing.T) {
 	const s = time.Minute
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	p := &GuestState{Since: begin}
-	p.Take(Look{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
-	p.Take(Look{Answers: haven.No, Activity: 1, Known: true}, begin.Add(10*time.Second), s)
+	p := &guestState{Since: begin}
+	p.Take(checkResult{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
+	p.Take(checkResult{Answers: haven.No, Activity: 1, Known: true}, begin.Add(10*time.Second), s)
 	for i := range 3 {
 		at := begin.Add(time.Hour + time.Duration(i)*10*time.Second)
-		p.Take(Look{Answers: haven.No, Activity: 1, Known: true}, at, s)
-		if p.Hangs(at, s) {
+		p.Take(checkResult{Answers: haven.No, Activity: 1, Known: true}, at, s)
+		if p.isHung(at, s) {
 			t.Fatalf("it hangs %d looks after an hour in which nobody looked", i+1)
 		}
 	}
@@ -119,14 +119,14 @@ func TestPulseGap(t *testing.T) {
 func TestPulseOfMany(t *testing.T) {
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, s := range []time.Duration{10 * time.Second, time.Minute} {
-		p := &GuestState{Since: begin}
-		p.Take(Look{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
+		p := &guestState{Since: begin}
+		p.Take(checkResult{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
 		at := begin
 		for range 20 {
 			at = at.Add(6 * 5 * time.Second)
-			p.Take(Look{Answers: haven.No, Activity: 1, Known: true}, at, s)
+			p.Take(checkResult{Answers: haven.No, Activity: 1, Known: true}, at, s)
 		}
-		if !p.Hangs(at, s) {
+		if !p.isHung(at, s) {
 			t.Errorf("one of six guests that hang does not, with a silence of %s", s)
 		}
 	}
@@ -162,7 +162,7 @@ func TestPulseLoop(t *testing.T) {
 
 		p := newParts(Deps{Guests: h, Inventory: watch, ReportSoon: func() { reported.Store(true) }})
 
-		p.Health.Guests = NewGuestChecks(time.Minute)
+		p.Health.Guests = newGuestChecks(time.Minute)
 
 		runs := func(ids ...haven.VMID) {
 			inv := haven.Inventory{Complete: true}
@@ -178,7 +178,7 @@ func TestPulseLoop(t *testing.T) {
 		go func() { defer close(ended); p.Health.RunGuestChecks(ctx) }()
 
 		runs("wants", "not", "left")
-		p.Definitions.Protects.Store(&[]haven.VMStanding{{VM: "wants", Here: true, Heartbeat: true}, {VM: "not", Here: true}, {VM: "left", Heartbeat: true}})
+		p.Definitions.protected.Store(&[]haven.VMStanding{{VM: "wants", Here: true, Heartbeat: true}, {VM: "not", Here: true}, {VM: "left", Heartbeat: true}})
 		time.Sleep(10 * time.Minute)
 		h.mu.Lock()
 		if len(h.asked) != 1 || h.asked["wants"] < 50 || h.asked["wants"] > 61 {
@@ -193,7 +193,7 @@ func TestPulseLoop(t *testing.T) {
 		if all := told(); !slices.Equal(all, []haven.VMID{"wants"}) || !reported.Load() {
 			t.Errorf("hung after 80 s: %v", all)
 		}
-		p.Health.Guests.Forget("wants")
+		p.Health.Guests.forget("wants")
 		time.Sleep(10 * time.Minute)
 		if all := told(); len(all) > 0 {
 			t.Errorf("a guest whose agent did not answer since its reset hangs: %v", all)

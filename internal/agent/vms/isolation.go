@@ -9,14 +9,14 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// IsolationInput is the input of one step of the isolation response.
-type IsolationInput struct {
+// isolationInput is the input of one step of the isolation response.
+type isolationInput struct {
 	// Isolated is set if this host reaches no other host. Backed is set if the others' heartbeats
 	// show a master that can restart its VMs.
 	Isolated, Backed bool
-	// Landed is set once this host has read back, from a store, its heartbeat announcing that it
+	// Announced is set once this host has read back, from a store, its heartbeat announcing that it
 	// stops its VMs.
-	Landed bool
+	Announced bool
 	// LeaveRunning is why no VM may be stopped, as far as this host knows: recovery is disarmed, or
 	// the host is in maintenance. It only blocks a response that has not begun.
 	LeaveRunning string
@@ -29,21 +29,21 @@ type IsolationInput struct {
 	Stopped bool
 }
 
-// IsolationOutput is the result of one step.
-type IsolationOutput struct {
+// isolationOutput is the result of one step.
+type isolationOutput struct {
 	Releasing bool // announce in the heartbeat that this host stops its VMs
-	Stop      []VmStop
+	Stop      []vmStop
 }
 
-// VmStop is one VM to be stopped.
-type VmStop struct {
+// vmStop is one VM to be stopped.
+type vmStop struct {
 	VM       haven.VMID
 	Graceful bool
 }
 
-// IsolationResponse decides when an isolated host stops its own VMs. It does no I/O. The action
+// isolationResponse decides when an isolated host stops its own VMs. It does no I/O. The action
 // "leave", or an empty one, never stops anything (P4).
-type IsolationResponse struct {
+type isolationResponse struct {
 	Action          config.IsolationAction
 	Delay, Shutdown time.Duration
 
@@ -58,10 +58,10 @@ type IsolationResponse struct {
 const stopRetryInterval = 5 * time.Second
 
 // Step advances the response to now, and returns what to do.
-func (r *IsolationResponse) Step(now time.Duration, in IsolationInput) IsolationOutput {
+func (r *isolationResponse) Step(now time.Duration, in isolationInput) isolationOutput {
 	if !in.Isolated || !r.begun && (in.LeaveRunning != "" || !r.hasWork(in)) {
 		r.both, r.begun, r.first, r.last = false, false, nil, nil
-		return IsolationOutput{}
+		return isolationOutput{}
 	}
 	switch {
 	case !in.Backed:
@@ -71,13 +71,13 @@ func (r *IsolationResponse) Step(now time.Duration, in IsolationInput) Isolation
 	}
 	if !r.begun {
 		if !r.both || now-r.since < r.Delay {
-			return IsolationOutput{}
+			return isolationOutput{}
 		}
 		r.begun, r.first, r.last = true, map[haven.VMID]time.Duration{}, map[haven.VMID]time.Duration{}
 	}
 	// Keep announcing the response, but stop no more VMs while nobody could restart them.
-	out := IsolationOutput{Releasing: true}
-	if !in.Landed || !in.Backed {
+	out := isolationOutput{Releasing: true}
+	if !in.Announced || !in.Backed {
 		return out
 	}
 	for _, id := range in.VMs {
@@ -92,7 +92,7 @@ func (r *IsolationResponse) Step(now time.Duration, in IsolationInput) Isolation
 			r.first[id] = now
 		}
 		r.last[id] = now
-		out.Stop = append(out.Stop, VmStop{id, action == config.IsolationShutdown && now-r.first[id] < r.Shutdown})
+		out.Stop = append(out.Stop, vmStop{id, action == config.IsolationShutdown && now-r.first[id] < r.Shutdown})
 	}
 	return out
 }
@@ -102,11 +102,11 @@ func stopsVM(action config.IsolationAction) bool {
 }
 
 // actionFor returns the action for a VM. Its own policy overrides the host's.
-func (r *IsolationResponse) actionFor(in IsolationInput, id haven.VMID) config.IsolationAction {
+func (r *isolationResponse) actionFor(in isolationInput, id haven.VMID) config.IsolationAction {
 	return cmp.Or(in.Policies[id], r.Action)
 }
 
 // hasWork reports whether the response could stop a VM, or has earlier stops to announce.
-func (r *IsolationResponse) hasWork(in IsolationInput) bool {
+func (r *isolationResponse) hasWork(in isolationInput) bool {
 	return stopsVM(r.Action) || in.Stopped || slices.ContainsFunc(in.VMs, func(id haven.VMID) bool { return stopsVM(in.Policies[id]) })
 }

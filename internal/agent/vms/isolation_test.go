@@ -16,8 +16,8 @@ import (
 // moment is one look of the response, and what was made of it.
 type moment struct {
 	at  time.Duration
-	in  IsolationInput
-	out IsolationOutput
+	in  isolationInput
+	out isolationOutput
 }
 
 // allowed is the dumb check: it reads the whole history backwards and knows no
@@ -63,7 +63,7 @@ func allowed(action config.IsolationAction, delay, shutdown time.Duration, histo
 	if !long {
 		return fmt.Errorf("it acts, and was not isolated and backed for %s", delay)
 	}
-	if len(now.out.Stop) > 0 && (!now.in.Landed || !now.in.Backed) {
+	if len(now.out.Stop) > 0 && (!now.in.Announced || !now.in.Backed) {
 		return fmt.Errorf("it stops VMs, and its word has not landed, or nobody could start them")
 	}
 	for _, s := range now.out.Stop {
@@ -80,7 +80,7 @@ func allowed(action config.IsolationAction, delay, shutdown time.Duration, histo
 		}
 		asked := false
 		for _, m := range history[from:] {
-			asked = asked || now.at-m.at >= shutdown && slices.Contains(m.out.Stop, VmStop{VM: s.VM, Graceful: true})
+			asked = asked || now.at-m.at >= shutdown && slices.Contains(m.out.Stop, vmStop{VM: s.VM, Graceful: true})
 		}
 		if !asked {
 			return fmt.Errorf("it ends %s at once, which was not given %s to shut down", s.VM, shutdown)
@@ -95,7 +95,7 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 	stops := 0
 	property.Check(t, func(t *rapid.T) {
 		action := rapid.SampledFrom([]config.IsolationAction{config.IsolationLeave, config.IsolationShutdown, config.IsolationPowerOff}).Draw(t, "action")
-		r := &IsolationResponse{Action: action, Delay: 10 * time.Second, Shutdown: 20 * time.Second}
+		r := &isolationResponse{Action: action, Delay: 10 * time.Second, Shutdown: 20 * time.Second}
 		// Small numbers are drawn more often than large ones.
 		mostly := func(what string) bool { return rapid.IntRange(0, 79).Draw(t, what) < 79 }
 		var history []moment
@@ -105,7 +105,7 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 		at := time.Duration(0)
 		for range rapid.IntRange(20, 80).Draw(t, "moments") {
 			at += time.Duration(rapid.IntRange(100, 6000).Draw(t, "pause")) * time.Millisecond
-			in := IsolationInput{Isolated: mostly("isolated"), Backed: mostly("backed"), Landed: mostly("landed"), Policies: policies, Stopped: !mostly("stopped")}
+			in := isolationInput{Isolated: mostly("isolated"), Backed: mostly("backed"), Announced: mostly("landed"), Policies: policies, Stopped: !mostly("stopped")}
 			if !mostly("armed") {
 				in.LeaveRunning = "an operator says so"
 			}
@@ -132,8 +132,8 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 // saying it: the VM would stay down until the host is back.
 func TestStoppedBeforeTheAgentRestarted(t *testing.T) {
 	for _, stopped := range []bool{true, false} {
-		r := &IsolationResponse{Action: config.IsolationLeave, Delay: 10 * time.Second}
-		in := IsolationInput{Isolated: true, Backed: true, Landed: true, Stopped: stopped}
+		r := &isolationResponse{Action: config.IsolationLeave, Delay: 10 * time.Second}
+		in := isolationInput{Isolated: true, Backed: true, Announced: true, Stopped: stopped}
 		r.Step(0, in)
 		if out := r.Step(10*time.Second, in); out.Releasing != stopped || len(out.Stop) > 0 {
 			t.Errorf("stopped %t: %+v", stopped, out)
@@ -142,23 +142,23 @@ func TestStoppedBeforeTheAgentRestarted(t *testing.T) {
 }
 
 func TestIsolationResponse(t *testing.T) {
-	all := IsolationInput{Isolated: true, Backed: true, Landed: true, VMs: []haven.VMID{vm1}}
-	with := func(change func(in *IsolationInput)) IsolationInput {
+	all := isolationInput{Isolated: true, Backed: true, Announced: true, VMs: []haven.VMID{vm1}}
+	with := func(change func(in *isolationInput)) isolationInput {
 		in := all
 		change(&in)
 		return in
 	}
-	isolated := with(func(in *IsolationInput) { in.Landed = false })
-	alone := with(func(in *IsolationInput) {
+	isolated := with(func(in *isolationInput) { in.Announced = false })
+	alone := with(func(in *isolationInput) {
 		in.VMs, in.Policies = []haven.VMID{vm1, vm2}, map[haven.VMID]config.IsolationAction{vm1: config.IsolationPowerOff}
 	})
 	type look struct {
 		at        time.Duration
-		in        IsolationInput
+		in        isolationInput
 		releasing bool
-		stop      []VmStop
+		stop      []vmStop
 	}
-	hard, soft := []VmStop{{VM: vm1, Graceful: false}}, []VmStop{{VM: vm1, Graceful: true}}
+	hard, soft := []vmStop{{VM: vm1, Graceful: false}}, []vmStop{{VM: vm1, Graceful: true}}
 	tests := []struct {
 		name   string
 		action config.IsolationAction
@@ -173,7 +173,7 @@ func TestIsolationResponse(t *testing.T) {
 			{31 * time.Second, all, true, hard},
 			{32 * time.Second, all, true, nil},
 			{37 * time.Second, all, true, hard},
-			{38 * time.Second, with(func(in *IsolationInput) { in.VMs = nil }), true, nil},
+			{38 * time.Second, with(func(in *isolationInput) { in.VMs = nil }), true, nil},
 		}},
 		{"shutdown: asked, and ended when that does not help", config.IsolationShutdown, []look{
 			{0, isolated, false, nil},
@@ -184,7 +184,7 @@ func TestIsolationResponse(t *testing.T) {
 		}},
 		{"the network comes back before the delay", config.IsolationPowerOff, []look{
 			{0, isolated, false, nil},
-			{29 * time.Second, IsolationInput{Backed: true}, false, nil},
+			{29 * time.Second, isolationInput{Backed: true}, false, nil},
 			{30 * time.Second, all, false, nil},
 			{59 * time.Second, all, false, nil},
 			{60 * time.Second, all, true, hard},
@@ -192,35 +192,35 @@ func TestIsolationResponse(t *testing.T) {
 		{"it comes back when the word is out, and nothing was stopped", config.IsolationPowerOff, []look{
 			{0, isolated, false, nil},
 			{30 * time.Second, isolated, true, nil},
-			{31 * time.Second, IsolationInput{VMs: all.VMs}, false, nil},
+			{31 * time.Second, isolationInput{VMs: all.VMs}, false, nil},
 		}},
 		{"nobody could start them", config.IsolationPowerOff, []look{
-			{0, with(func(in *IsolationInput) { in.Backed = false }), false, nil}, {time.Hour, with(func(in *IsolationInput) { in.Backed = false }), false, nil},
+			{0, with(func(in *isolationInput) { in.Backed = false }), false, nil}, {time.Hour, with(func(in *isolationInput) { in.Backed = false }), false, nil},
 		}},
 		{"the master goes away in the middle", config.IsolationPowerOff, []look{
 			{0, all, false, nil},
 			{30 * time.Second, all, true, hard},
-			{40 * time.Second, with(func(in *IsolationInput) { in.Backed = false }), true, nil},
+			{40 * time.Second, with(func(in *isolationInput) { in.Backed = false }), true, nil},
 			{41 * time.Second, all, true, hard},
 		}},
 		{"a VM that is to be left running, where others are not", config.IsolationPowerOff, []look{
 			{0, isolated, false, nil},
-			{30 * time.Second, with(func(in *IsolationInput) {
+			{30 * time.Second, with(func(in *isolationInput) {
 				in.VMs, in.Policies = []haven.VMID{vm1, vm2}, map[haven.VMID]config.IsolationAction{vm2: config.IsolationLeave}
 			}), true, hard},
 		}},
 		{"a VM that is to be stopped, where others are not", config.IsolationLeave, []look{
 			{0, alone, false, nil},
 			{30 * time.Second, alone, true, hard},
-			{31 * time.Second, with(func(in *IsolationInput) { in.VMs = []haven.VMID{vm2} }), true, nil},
+			{31 * time.Second, with(func(in *isolationInput) { in.VMs = []haven.VMID{vm2} }), true, nil},
 		}},
 		{"disarmed, or in maintenance, before", config.IsolationPowerOff, []look{
-			{0, with(func(in *IsolationInput) { in.LeaveRunning = "an operator says so" }), false, nil}, {time.Hour, with(func(in *IsolationInput) { in.LeaveRunning = "an operator says so" }), false, nil},
+			{0, with(func(in *isolationInput) { in.LeaveRunning = "an operator says so" }), false, nil}, {time.Hour, with(func(in *isolationInput) { in.LeaveRunning = "an operator says so" }), false, nil},
 		}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			r := &IsolationResponse{Action: tt.action, Delay: 30 * time.Second, Shutdown: 2 * time.Minute}
+			r := &isolationResponse{Action: tt.action, Delay: 30 * time.Second, Shutdown: 2 * time.Minute}
 			for _, l := range tt.looks {
 				out := r.Step(l.at, l.in)
 				if out.Releasing != l.releasing || !slices.Equal(out.Stop, l.stop) {

@@ -36,41 +36,41 @@ const (
 	keepResults = time.Hour
 )
 
-// Moves tracks the migrations of which this host is the source.
-type Moves struct {
-	asked chan *Leaving
+// outgoing tracks the migrations of which this host is the source.
+type outgoing struct {
+	asked chan *migration
 
 	mu  sync.Mutex
-	all map[haven.VMID]*Leaving
+	all map[haven.VMID]*migration
 	// shuttingDown is until when each guest may still be acting on a shutdown request.
 	shuttingDown map[haven.VMID]time.Time
 }
 
-// Leaving is one outgoing migration.
-type Leaving struct {
-	Q      peer.MigrateRequest
-	Report haven.MigrationReport
-	Over   time.Time
-	Cancel context.CancelCauseFunc
+// migration is one outgoing migration.
+type migration struct {
+	request peer.MigrateRequest
+	Report  haven.MigrationReport
+	Over    time.Time
+	Cancel  context.CancelCauseFunc
 }
 
-// NewMoves returns an empty tracker.
-func NewMoves() *Moves {
-	return &Moves{
-		asked: make(chan *Leaving, maxQueuedMigrations), all: map[haven.VMID]*Leaving{}, shuttingDown: map[haven.VMID]time.Time{},
+// newOutgoing returns an empty tracker.
+func newOutgoing() *outgoing {
+	return &outgoing{
+		asked: make(chan *migration, maxQueuedMigrations), all: map[haven.VMID]*migration{}, shuttingDown: map[haven.VMID]time.Time{},
 	}
 }
 
 // Find returns the status of a migration that was requested before, and cancels it if q says so.
 // While an earlier migration of the VM is in progress, it reports that q has to wait.
-func (m *Moves) Find(q peer.MigrateRequest) (haven.MigrationReport, bool) {
+func (m *outgoing) Find(q peer.MigrateRequest) (haven.MigrationReport, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := m.all[q.VM]
 	switch {
 	case l == nil:
 		return haven.MigrationReport{}, false
-	case l.Q.N == q.N && l.Q.Epoch == q.Epoch && l.Q.Boot == q.Boot:
+	case l.request.N == q.N && l.request.Epoch == q.Epoch && l.request.Boot == q.Boot:
 		if q.Cancel != "" && l.Over.IsZero() {
 			l.Cancel(errors.New(q.Cancel))
 		}
@@ -82,7 +82,7 @@ func (m *Moves) Find(q peer.MigrateRequest) (haven.MigrationReport, bool) {
 }
 
 // Add queues a migration. It returns false if the queue is full.
-func (m *Moves) Add(l *Leaving) bool {
+func (m *outgoing) Add(l *migration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id, old := range m.all {
@@ -92,14 +92,14 @@ func (m *Moves) Add(l *Leaving) bool {
 	}
 	select {
 	case m.asked <- l:
-		m.all[l.Q.VM] = l
+		m.all[l.request.VM] = l
 		return true
 	default:
 		return false
 	}
 }
 
-func (m *Moves) change(l *Leaving, change func(*Leaving)) {
+func (m *outgoing) change(l *migration, change func(*migration)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	change(l)
@@ -157,7 +157,7 @@ func (mg *Migrations) ServeMigrate(_ context.Context, from haven.HostID, q peer.
 		return report, nil
 	}
 	report.State, report.Detail = haven.MigrationWaits, "it is about to begin"
-	l := &Leaving{Q: q, Report: report, Cancel: func(error) {}}
+	l := &migration{request: q, Report: report, Cancel: func(error) {}}
 	if !mg.moves.Add(l) {
 		report.Detail = "too many others wait to begin"
 	}
@@ -168,22 +168,22 @@ func (mg *Migrations) ServeMigrate(_ context.Context, from haven.HostID, q peer.
 var ErrNotStanding = errors.New("the master says that the migration does not stand")
 
 // migrate runs one outgoing migration.
-func (mg *Migrations) migrate(ctx context.Context, l *Leaving) {
+func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	ctx, timeout := context.WithTimeoutCause(ctx, mg.d.Config.Migration.Timeout,
 		fmt.Errorf("it took longer than migration.timeout, %s", mg.d.Config.Migration.Timeout))
 	defer timeout()
-	mg.moves.change(l, func(l *Leaving) { l.Cancel = cancel })
-	q := l.Q
+	mg.moves.change(l, func(l *migration) { l.Cancel = cancel })
+	q := l.request
 	// Confirm at the last moment: the master that asked may have been replaced.
 	err := mg.confirm(ctx, q.VM, q.N, "")
 	if err == nil {
 		mg.d.Log.Info("a VM begins to move", "vm", q.VM, "to", q.To, "migration", q.N)
-		mg.moves.change(l, func(l *Leaving) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
+		mg.moves.change(l, func(l *migration) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
 		err = mg.d.Mover.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) },
 			func(percent int) {
-				mg.moves.change(l, func(l *Leaving) { l.Report.Percent = percent })
+				mg.moves.change(l, func(l *migration) { l.Report.Percent = percent })
 			})
 	}
 	if err != nil && ctx.Err() != nil {
@@ -193,7 +193,7 @@ func (mg *Migrations) migrate(ctx context.Context, l *Leaving) {
 		mg.resumeOnTarget(context.WithoutCancel(ctx), q)
 	}
 	mg.d.Inventory.Refresh(context.WithoutCancel(ctx)) // so that the next report is current
-	mg.moves.change(l, func(l *Leaving) {
+	mg.moves.change(l, func(l *migration) {
 		l.Over, l.Report.State, l.Report.Arrived = time.Now(), haven.MigrationOver, err == nil
 		if err != nil {
 			l.Report.Detail = err.Error()

@@ -50,9 +50,9 @@ func TestMigrationStands(t *testing.T) {
 // A VM that is protected anew counts its migrations anew: what became of an earlier one
 // is no answer for it.
 func TestMigrationOfAnEarlierProtection(t *testing.T) {
-	m := NewMoves()
+	m := newOutgoing()
 	first := peer.MigrateRequest{VM: "vm", Epoch: 3, N: 1, Boot: "a1"}
-	l := &Leaving{Q: first, Report: haven.MigrationReport{State: haven.MigrationOver, Arrived: true}, Cancel: func(error) {}}
+	l := &migration{request: first, Report: haven.MigrationReport{State: haven.MigrationOver, Arrived: true}, Cancel: func(error) {}}
 	if !m.Add(l) {
 		t.Fatal("it is not taken")
 	}

@@ -31,12 +31,12 @@ func (od *Orders) ServeExamine(ctx context.Context, from haven.HostID, q peer.Ex
 	if err := consensus.CheckMaster(from, master, q.Term, od.d.Executor.Highest()); err != nil && from != od.d.Host {
 		return peer.ExamineAnswer{}, fmt.Errorf("examine disks: %w", err)
 	}
-	return od.Examine(ctx, q)
+	return od.examine(ctx, q)
 }
 
-// Examine checks the disks for an authorized caller. It uses the reader processes of the disk
+// examine checks the disks for an authorized caller. It uses the reader processes of the disk
 // probe, not the one that VM starts depend on.
-func (od *Orders) Examine(ctx context.Context, q peer.ExamineRequest) (peer.ExamineAnswer, error) {
+func (od *Orders) examine(ctx context.Context, q peer.ExamineRequest) (peer.ExamineAnswer, error) {
 	if od.d.Disks == nil || od.d.Hypervisor == nil {
 		return peer.ExamineAnswer{}, fmt.Errorf("examine disks: this host runs no VMs: %w", haven.ErrNotFound)
 	}

@@ -28,18 +28,18 @@ func TestExamine(t *testing.T) {
 		}).Orders
 
 		q := peer.ExamineRequest{Disks: []string{"/pool/a", "/pool/b"}}
-		got, err := orders.Examine(t.Context(), q)
+		got, err := orders.examine(t.Context(), q)
 		if err != nil || !slices.Equal(got.Readable, []haven.Tri{haven.Yes, haven.No}) || got.Why == "" {
 			t.Errorf("got %+v, %v", got, err)
 		}
 		p.hung = true
 		begun := time.Now()
-		got, err = orders.Examine(t.Context(), q)
+		got, err = orders.examine(t.Context(), q)
 		if err != nil || !slices.Equal(got.Readable, []haven.Tri{haven.Unknown, haven.Unknown}) || time.Since(begun) > ExamineTimeout {
 			t.Errorf("of hung storage: %+v, %v after %s", got, err, time.Since(begun))
 		}
 		for _, disks := range [][]string{{"pool/a"}, {"/pool/../etc/shadow"}, make([]string, recovery.MaxExamined+1)} {
-			if _, err := orders.Examine(t.Context(), peer.ExamineRequest{Disks: disks}); err == nil {
+			if _, err := orders.examine(t.Context(), peer.ExamineRequest{Disks: disks}); err == nil {
 				t.Errorf("%.40q is taken", disks)
 			}
 		}

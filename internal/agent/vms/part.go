@@ -82,16 +82,16 @@ type Orders struct {
 type Definitions struct {
 	d *Deps
 
-	Taken        *Takings
-	Protects     atomic.Pointer[[]haven.VMStanding] // the master's latest list of VMs protected here
-	instructions chan Instructions                  // holds the latest instructions only
+	takeovers    *takeovers
+	protected    atomic.Pointer[[]haven.VMStanding] // the master's latest list of VMs protected here
+	instructions chan instructions                  // holds the latest instructions only
 }
 
 // Migrations runs both ends of live migrations.
 type Migrations struct {
 	d *Deps
 
-	moves    *Moves
+	moves    *outgoing
 	arrivals *arrivals
 }
 
@@ -125,15 +125,15 @@ type Parts struct {
 
 // New returns the parts without starting them. It does no I/O.
 func New(d Deps) *Parts {
-	definitions := &Definitions{d: &d, instructions: make(chan Instructions, 1)}
-	migrations := &Migrations{d: &d, moves: NewMoves(), arrivals: newArrivals()}
+	definitions := &Definitions{d: &d, instructions: make(chan instructions, 1)}
+	migrations := &Migrations{d: &d, moves: newOutgoing(), arrivals: newArrivals()}
 	return &Parts{
 		Orders:      &Orders{d: &d, definitions: definitions},
 		Definitions: definitions,
 		Migrations:  migrations,
 		Health: &Health{
 			d: &d, definitions: definitions,
-			Conditions: NewConditions(), Guests: NewGuestChecks(d.Config.Response.GuestHung.Silence),
+			Conditions: newConditions(), Guests: newGuestChecks(d.Config.Response.GuestHung.Silence),
 		},
 		Responses: &Responses{d: &d, definitions: definitions, migrations: migrations},
 	}

@@ -57,7 +57,7 @@ func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.
 		info, _ := inv.Find(q.VM)
 		return peer.StopAnswer{Detail: "it is " + string(info.State)}, nil
 	}
-	ans := GoneAnswer(inv, q.VM, hl.d.Heartbeats.HungStore())
+	ans := goneAnswer(inv, q.VM, hl.d.Heartbeats.HungStore())
 	if err != nil && ans.Gone != haven.Yes {
 		ans.Detail += "; " + err.Error()
 	}
@@ -69,7 +69,7 @@ func (hl *Health) remediate(ctx context.Context, id haven.VMID, do ledger.Treatm
 	case ledger.TreatResume:
 		return hl.d.Treater.Resume(ctx, id)
 	case ledger.TreatReset:
-		hl.Guests.Forget(id) // The guest may take a while to boot.
+		hl.Guests.forget(id) // The guest may take a while to boot.
 		return hl.d.Treater.Reset(ctx, id)
 	case ledger.TreatStop:
 		return hl.d.Stopper.Stop(ctx, id, false)

@@ -35,7 +35,7 @@ const (
 // occupies one goroutine for at most StopTimeout.
 func (rs *Responses) Run(ctx context.Context) {
 	conf := rs.d.Config.Response.Isolation
-	r := &IsolationResponse{Action: rs.d.Config.Hosts[rs.d.Host].Response.Isolation, Delay: conf.Delay, Shutdown: conf.ShutdownTimeout}
+	r := &isolationResponse{Action: rs.d.Config.Hosts[rs.d.Host].Response.Isolation, Delay: conf.Delay, Shutdown: conf.ShutdownTimeout}
 	isolated := false
 	tick := time.NewTicker(responseInterval(isolated))
 	defer tick.Stop()
@@ -60,7 +60,7 @@ func (rs *Responses) Run(ctx context.Context) {
 		for _, s := range out.Stop {
 			select {
 			case slots <- struct{}{}:
-				rs.d.Tasks.Go(func() { defer func() { <-slots }(); rs.StopVM(ctx, s.VM, s.Graceful) })
+				rs.d.Tasks.Go(func() { defer func() { <-slots }(); rs.stopVM(ctx, s.VM, s.Graceful) })
 			default: // The next step retries.
 				delete(r.last, s.VM)
 			}
@@ -83,13 +83,13 @@ func responseInterval(isolated bool) time.Duration {
 }
 
 // isolationInput collects the input for the next step.
-func (rs *Responses) isolationInput() IsolationInput {
+func (rs *Responses) isolationInput() isolationInput {
 	if rs.d.Stopper == nil || !rs.d.SelfCheck.Isolated() {
-		return IsolationInput{}
+		return isolationInput{}
 	}
 	snaps := rs.d.Heartbeats.Snapshots()
-	in := IsolationInput{
-		Isolated: true, Backed: rs.backed(snaps), Landed: rs.announcementStored(snaps),
+	in := isolationInput{
+		Isolated: true, Backed: rs.backed(snaps), Announced: rs.announcementStored(snaps),
 		Policies: map[haven.VMID]config.IsolationAction{}, Stopped: len(rs.d.Executor.Released()) > 0,
 	}
 	inv, _, _, _ := rs.d.Inventory.Get()
@@ -154,8 +154,8 @@ func (rs *Responses) announcementStored(snaps []storagebeat.Snapshot) bool {
 	})
 }
 
-// StopVM stops a VM for the isolation response. The stop is journaled first (P7).
-func (rs *Responses) StopVM(ctx context.Context, id haven.VMID, graceful bool) {
+// stopVM stops a VM for the isolation response. The stop is journaled first (P7).
+func (rs *Responses) stopVM(ctx context.Context, id haven.VMID, graceful bool) {
 	ctx, cancel := context.WithTimeout(ctx, StopTimeout)
 	defer cancel()
 	err := rs.d.Executor.Release(id)

@@ -34,14 +34,14 @@ func TestStopAfterIsolation(t *testing.T) {
 
 	rs := newParts(Deps{Executor: executor, Stopper: s}).Responses
 
-	rs.StopVM(t.Context(), vm1, false)
+	rs.stopVM(t.Context(), vm1, false)
 
 	if s.asked != 0 {
 		t.Error("a VM of a host that is not isolated was told to stop")
 	}
 	rs.releasing.Store(true)
 
-	if rs.StopVM(t.Context(), vm1, false); s.asked != 1 {
+	if rs.stopVM(t.Context(), vm1, false); s.asked != 1 {
 		t.Errorf("an isolated host stopped its VM %d times, want once", s.asked)
 
 	}

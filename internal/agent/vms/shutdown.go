@@ -17,13 +17,13 @@ import (
 const shutdownGrace = 30 * time.Second
 
 // isShuttingDown reports whether a VM's guest was asked to shut down within shutdownGrace.
-func (m *Moves) isShuttingDown(id haven.VMID) bool {
+func (m *outgoing) isShuttingDown(id haven.VMID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return time.Now().Before(m.shuttingDown[id])
 }
 
-func (m *Moves) noteShutdown(id haven.VMID) {
+func (m *outgoing) noteShutdown(id haven.VMID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for old, until := range m.shuttingDown {
@@ -54,7 +54,7 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 		if !slices.Contains(rs.d.Executor.Released(), q.VM) {
 			return peer.StopAnswer{Detail: "it ended before it was asked to"}, nil
 		}
-		return GoneAnswer(inv, q.VM, rs.d.Heartbeats.HungStore()), nil
+		return goneAnswer(inv, q.VM, rs.d.Heartbeats.HungStore()), nil
 	}
 	rs.migrations.moves.noteShutdown(q.VM)
 	if err := rs.d.Executor.Release(q.VM); err != nil {
@@ -81,7 +81,7 @@ func (rs *Responses) LeaveVMs(ctx context.Context, extend func(time.Duration)) e
 	defer tick.Stop()
 	for {
 		extend(10 * time.Second)
-		if !rs.HasMovable(rs.d.Inventory.Refresh(ctx)) {
+		if !rs.hasMovable(rs.d.Inventory.Refresh(ctx)) {
 			return nil
 		}
 		select {
@@ -92,8 +92,8 @@ func (rs *Responses) LeaveVMs(ctx context.Context, extend func(time.Duration)) e
 	}
 }
 
-// HasMovable reports whether a protected VM that should leave this host is still here.
-func (rs *Responses) HasMovable(inv haven.Inventory) bool {
+// hasMovable reports whether a protected VM that should leave this host is still here.
+func (rs *Responses) hasMovable(inv haven.Inventory) bool {
 	protected := rs.definitions.protectedVMs()
 	return protected != nil && slices.ContainsFunc(*protected, func(vm haven.VMStanding) bool { return !vm.Stays && inv.Has(vm.VM) != haven.No })
 }

@@ -18,8 +18,8 @@ func TestShutdownWaitsForWhatLeaves(t *testing.T) {
 		{[]haven.VMStanding{{VM: "x", Here: true, Stays: true}, {VM: "y", Here: true}}, false},
 	} {
 		p := newParts(Deps{})
-		p.Definitions.Protects.Store(&tt.told)
-		if got := p.Responses.HasMovable(inv); got != tt.want {
+		p.Definitions.protected.Store(&tt.told)
+		if got := p.Responses.hasMovable(inv); got != tt.want {
 			t.Errorf("%+v: waits %t", tt.told, got)
 		}
 	}

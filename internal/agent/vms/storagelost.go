@@ -36,7 +36,7 @@ func (rs *Responses) ServeStop(ctx context.Context, from haven.HostID, q peer.St
 		stopErr = rs.d.Stopper.Stop(ctx, q.VM, false)
 	}
 	inv := rs.d.Inventory.Refresh(ctx)
-	ans := GoneAnswer(inv, q.VM, rs.d.Heartbeats.HungStore())
+	ans := goneAnswer(inv, q.VM, rs.d.Heartbeats.HungStore())
 	if stopErr != nil && ans.Gone != haven.Yes {
 		ans.Detail += "; " + stopErr.Error()
 	}
@@ -60,7 +60,7 @@ func (rs *Responses) mayStop(from haven.HostID, q peer.StopRequest) error {
 	case rs.definitions.orderPending(q.VM):
 		return no("an order for the VM is at work")
 	}
-	if why := StorageNotLost(rs.d.Heartbeats.Snapshots()); why != "" {
+	if why := storageNotLost(rs.d.Heartbeats.Snapshots()); why != "" {
 		return no("%s", why)
 	}
 	return rs.d.Executor.See(q.Term)
@@ -72,9 +72,9 @@ func (rs *Responses) storageLostAction(id haven.VMID) config.StorageLostAction {
 	return cmp.Or(config.StorageLostAction(rs.definitions.statuses(inv)[id].StorageLost), rs.d.Config.Hosts[rs.d.Host].Response.StorageLost)
 }
 
-// StorageNotLost returns why this host does not consider its storage lost. It returns "" only if
+// storageNotLost returns why this host does not consider its storage lost. It returns "" only if
 // every store is known to be hung or not to receive its heartbeats (P5).
-func StorageNotLost(snaps []storagebeat.Snapshot) string {
+func storageNotLost(snaps []storagebeat.Snapshot) string {
 	if len(snaps) == 0 {
 		return "no store is configured here"
 	}
@@ -86,9 +86,9 @@ func StorageNotLost(snaps []storagebeat.Snapshot) string {
 	return ""
 }
 
-// GoneAnswer reports whether a VM is gone: shut off, with no process, and with no write that may
+// goneAnswer reports whether a VM is gone: shut off, with no process, and with no write that may
 // still be in flight to a hung store (P1). hung names such a store, if any.
-func GoneAnswer(inv haven.Inventory, id haven.VMID, hung string) peer.StopAnswer {
+func goneAnswer(inv haven.Inventory, id haven.VMID, hung string) peer.StopAnswer {
 	switch inv.Has(id) {
 	case haven.Yes:
 		info, _ := inv.Find(id)

@@ -30,7 +30,7 @@ func TestGoneAnswer(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := GoneAnswer(tt.inv, vm1, tt.hung); got.Gone != tt.want || got.Detail == "" {
+			if got := goneAnswer(tt.inv, vm1, tt.hung); got.Gone != tt.want || got.Detail == "" {
 				t.Errorf("%+v, want %s", got, tt.want)
 			}
 		})
@@ -62,7 +62,7 @@ func TestStorageNotLost(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if why := StorageNotLost(tt.snaps); (why == "") != tt.lost {
+			if why := storageNotLost(tt.snaps); (why == "") != tt.lost {
 				t.Errorf("%q, want lost %t", why, tt.lost)
 			}
 		})

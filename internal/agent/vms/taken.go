@@ -81,12 +81,12 @@ func (f TakenFile) Save(all map[haven.VMID]Taken) error {
 	return blockio.ReplaceFile(string(f), data)
 }
 
-// UnprotectedFor is how long a VM must be missing from consecutive instructions before its
+// unprotectedFor is how long a VM must be missing from consecutive instructions before its
 // autostart is restored. A VM is taken over shortly before it becomes protected.
-const UnprotectedFor = 10 * time.Second
+const unprotectedFor = 10 * time.Second
 
-// Takings tracks the VMs whose autostart this agent took over.
-type Takings struct {
+// takeovers tracks the VMs whose autostart this agent took over.
+type takeovers struct {
 	store TakenStore
 	boot  haven.BootID
 	lock  chan struct{} // a lock with one token, so that callers can give up when the disk hangs
@@ -97,10 +97,10 @@ type Takings struct {
 	lastHeard    time.Time
 }
 
-// NewTakings loads the records of earlier runs of the agent. If they are unreadable, the master's
+// newTakeovers loads the records of earlier runs of the agent. If they are unreadable, the master's
 // instructions rebuild them.
-func NewTakings(store TakenStore, boot haven.BootID, log *slog.Logger) *Takings {
-	t := &Takings{store: store, boot: boot, lock: make(chan struct{}, 1), all: map[haven.VMID]Taken{}, missingSince: map[haven.VMID]time.Time{}}
+func newTakeovers(store TakenStore, boot haven.BootID, log *slog.Logger) *takeovers {
+	t := &takeovers{store: store, boot: boot, lock: make(chan struct{}, 1), all: map[haven.VMID]Taken{}, missingSince: map[haven.VMID]time.Time{}}
 	if store != nil {
 		all, err := store.Load()
 		if err != nil {
@@ -113,7 +113,7 @@ func NewTakings(store TakenStore, boot haven.BootID, log *slog.Logger) *Takings 
 }
 
 // locked runs do under the lock, unless ctx ends first.
-func (t *Takings) locked(ctx context.Context, do func() error) error {
+func (t *takeovers) locked(ctx context.Context, do func() error) error {
 	select {
 	case <-t.lock:
 	case <-ctx.Done():
@@ -125,7 +125,7 @@ func (t *Takings) locked(ctx context.Context, do func() error) error {
 
 // Take records a VM, and then calls off to disable its autostart. A recorded autostart flag stays
 // set, because it was Haven that disabled it in libvirt.
-func (t *Takings) Take(ctx context.Context, info haven.VMInfo, vm haven.VMStanding, off func() error) (was Taken, err error) {
+func (t *takeovers) Take(ctx context.Context, info haven.VMInfo, vm haven.VMStanding, off func() error) (was Taken, err error) {
 	err = t.locked(ctx, func() error {
 		old, known := t.all[info.ID]
 		was = Taken{Name: info.Name, Autostart: info.Autostart || vm.Autostart || old.Autostart, Here: vm.Here, Boot: t.boot}
@@ -143,12 +143,12 @@ func (t *Takings) Take(ctx context.Context, info haven.VMInfo, vm haven.VMStandi
 	return was, err
 }
 
-// Unprotected returns the VMs that have been missing from the instructions for UnprotectedFor. A VM
+// unprotected returns the VMs that have been missing from the instructions for unprotectedFor. A VM
 // that an incomplete inventory omits is skipped, because the master could not have listed it.
-func (t *Takings) Unprotected(ctx context.Context, w Instructions, inv haven.Inventory) (free map[haven.VMID]Taken, err error) {
+func (t *takeovers) unprotected(ctx context.Context, w instructions, inv haven.Inventory) (free map[haven.VMID]Taken, err error) {
 	free = map[haven.VMID]Taken{}
 	err = t.locked(ctx, func() error {
-		if w.At.Sub(t.lastHeard) > UnprotectedFor {
+		if w.At.Sub(t.lastHeard) > unprotectedFor {
 			clear(t.missingSince)
 		}
 		t.lastHeard = w.At
@@ -164,7 +164,7 @@ func (t *Takings) Unprotected(ctx context.Context, w Instructions, inv haven.Inv
 				delete(t.missingSince, id)
 			case !missing:
 				t.missingSince[id] = w.At
-			case w.At.Sub(since) >= UnprotectedFor:
+			case w.At.Sub(since) >= unprotectedFor:
 				free[id] = was
 			}
 		}
@@ -175,7 +175,7 @@ func (t *Takings) Unprotected(ctx context.Context, w Instructions, inv haven.Inv
 
 // giveBack calls on to restore a VM's autostart and drops its record, unless the VM was taken over
 // again in the meantime.
-func (t *Takings) giveBack(ctx context.Context, id haven.VMID, on func() error) error {
+func (t *takeovers) giveBack(ctx context.Context, id haven.VMID, on func() error) error {
 	return t.locked(ctx, func() error {
 		if t.missingSince[id].IsZero() {
 			return nil
@@ -189,7 +189,7 @@ func (t *Takings) giveBack(ctx context.Context, id haven.VMID, on func() error) 
 }
 
 // save applies a change on disk first, and then in memory.
-func (t *Takings) save(change func(all map[haven.VMID]Taken)) error {
+func (t *takeovers) save(change func(all map[haven.VMID]Taken)) error {
 	next := maps.Clone(t.all)
 	change(next)
 	if t.store != nil {

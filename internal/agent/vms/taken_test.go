@@ -41,7 +41,7 @@ func TestTakenIsRemembered(t *testing.T) {
 		return nil
 	}
 	m.err = errors.New("disk full")
-	k := NewTakings(m, "boot-1", slog.New(slog.DiscardHandler))
+	k := newTakeovers(m, "boot-1", slog.New(slog.DiscardHandler))
 	if _, err := k.Take(t.Context(), info, haven.VMStanding{VM: vm1, Here: true}, off); err == nil || asked != 0 {
 		t.Errorf("on a disk that is full: %v, asked %d times", err, asked)
 	}
@@ -50,7 +50,7 @@ func TestTakenIsRemembered(t *testing.T) {
 		t.Errorf("%v, asked %d times", err, asked)
 	}
 	info.Autostart = false
-	k = NewTakings(m, "boot-1", slog.New(slog.DiscardHandler)) // the agent's next life
+	k = newTakeovers(m, "boot-1", slog.New(slog.DiscardHandler)) // the agent's next life
 	if was, err := k.Take(t.Context(), info, haven.VMStanding{VM: vm1, Here: true}, off); err != nil || !was.Autostart || asked != 1 {
 		t.Errorf("%+v, %v, asked %d times", was, err, asked)
 	}
@@ -82,9 +82,9 @@ func TestGivenBackWhenUnprotected(t *testing.T) {
 		"undefined, and known as such ": {{0, nil, haven.Inventory{Complete: true}, false}, {9 * time.Second, nil, haven.Inventory{Complete: true}, false}, {11 * time.Second, nil, haven.Inventory{Complete: true}, true}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			k := NewTakings(&memory{all: map[haven.VMID]Taken{vm1: {Autostart: true}}}, "boot-1", slog.New(slog.DiscardHandler))
+			k := newTakeovers(&memory{all: map[haven.VMID]Taken{vm1: {Autostart: true}}}, "boot-1", slog.New(slog.DiscardHandler))
 			for _, ans := range answers {
-				free, err := k.Unprotected(t.Context(), Instructions{At: begin.Add(ans.after), Protected: ans.told}, ans.inv)
+				free, err := k.unprotected(t.Context(), instructions{At: begin.Add(ans.after), Protected: ans.told}, ans.inv)
 				if _, is := free[vm1]; err != nil || is != ans.free {
 					t.Errorf("after %s: %v, %v, want %t", ans.after, free, err, ans.free)
 				}

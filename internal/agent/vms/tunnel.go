@@ -23,15 +23,15 @@ import (
 const (
 	arrivalsAtOnce = 16
 	helloTimeout   = 10 * time.Second
-	MaxHello       = 1 << 10
+	maxHello       = 1 << 10
 	// confirmInterval is how often the target confirms that a migration is still valid. A source
 	// that loses power does not close its connections.
 	confirmInterval = 5 * time.Second
 )
 
-// Hello is the first line sent through a tunnel. The reply is an empty line, or the reason for a
+// hello is the first line sent through a tunnel. The reply is an empty line, or the reason for a
 // refusal.
-type Hello struct {
+type hello struct {
 	VM haven.VMID `json:"vm"`
 	N  int        `json:"n"`
 }
@@ -79,21 +79,21 @@ func (mg *Migrations) dialTarget(ctx context.Context, q peer.MigrateRequest) (ne
 	if err != nil {
 		return nil, err
 	}
-	if err := Greet(conn, Hello{q.VM, q.N}); err != nil {
+	if err := sendHello(conn, hello{q.VM, q.N}); err != nil {
 		return nil, errors.Join(fmt.Errorf("reach the VM manager of %s: %w", q.To, err), conn.Close())
 	}
 	return conn, nil
 }
 
-// Greet sends the hello, and returns an error if the target refuses the tunnel.
-func Greet(conn net.Conn, h Hello) error {
+// sendHello sends the hello, and returns an error if the target refuses the tunnel.
+func sendHello(conn net.Conn, h hello) error {
 	if err := conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err
 	}
 	if err := json.NewEncoder(conn).Encode(h); err != nil {
 		return err
 	}
-	answer, err := ReadLine(conn)
+	answer, err := readLine(conn)
 	if err != nil {
 		return err
 	}
@@ -103,11 +103,11 @@ func Greet(conn net.Conn, h Hello) error {
 	return conn.SetDeadline(time.Time{})
 }
 
-// ReadLine reads one line, without consuming anything after it.
-func ReadLine(r io.Reader) (string, error) {
+// readLine reads one line, without consuming anything after it.
+func readLine(r io.Reader) (string, error) {
 	var line []byte
 	var b [1]byte
-	for len(line) < MaxHello {
+	for len(line) < maxHello {
 		if _, err := io.ReadFull(r, b[:]); err != nil {
 			return "", err
 		}
@@ -116,7 +116,7 @@ func ReadLine(r io.Reader) (string, error) {
 		}
 		line = append(line, b[0])
 	}
-	return "", fmt.Errorf("a line of more than %d octets", MaxHello)
+	return "", fmt.Errorf("a line of more than %d octets", maxHello)
 }
 
 // RunTarget accepts tunnels for incoming migrations until the listener is closed.
@@ -133,7 +133,7 @@ func (mg *Migrations) RunTarget(ctx context.Context) error {
 			mg.d.Tasks.Go(func() {
 				defer func() { <-slots }()
 				defer func() { _ = conn.Close() }()
-				if err := mg.Receive(ctx, conn, from); err != nil && ctx.Err() == nil {
+				if err := mg.receive(ctx, conn, from); err != nil && ctx.Err() == nil {
 					mg.d.Log.Info("a way for a migration is closed", "from", from, "error", err)
 				}
 			})
@@ -143,16 +143,16 @@ func (mg *Migrations) RunTarget(ctx context.Context) error {
 	}
 }
 
-// Receive connects a source to this host's libvirt for as long as the migration is in the ledger.
-func (mg *Migrations) Receive(ctx context.Context, conn net.Conn, from haven.HostID) error {
+// receive connects a source to this host's libvirt for as long as the migration is in the ledger.
+func (mg *Migrations) receive(ctx context.Context, conn net.Conn, from haven.HostID) error {
 	if err := conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err
 	}
-	line, err := ReadLine(conn)
+	line, err := readLine(conn)
 	if err != nil {
 		return err
 	}
-	var h Hello
+	var h hello
 	if err := json.Unmarshal([]byte(line), &h); err != nil {
 		return fmt.Errorf("read what it is for: %w", err)
 	}
@@ -165,7 +165,7 @@ func (mg *Migrations) Receive(ctx context.Context, conn net.Conn, from haven.Hos
 		mg.arrivals.note(h.VM, h.N, from)
 	}
 	w := bufio.NewWriter(conn)
-	fmt.Fprintln(w, answer[:min(len(answer), MaxHello/2)])
+	fmt.Fprintln(w, answer[:min(len(answer), maxHello/2)])
 	if err := errors.Join(err, w.Flush(), conn.SetDeadline(time.Time{})); err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (mg *Migrations) Receive(ctx context.Context, conn net.Conn, from haven.Hos
 }
 
 // dialLibvirt connects to this host's libvirt if the master confirms the migration.
-func (mg *Migrations) dialLibvirt(ctx context.Context, h Hello, from haven.HostID) (net.Conn, error) {
+func (mg *Migrations) dialLibvirt(ctx context.Context, h hello, from haven.HostID) (net.Conn, error) {
 	if mg.d.Mover == nil {
 		return nil, errors.New("this host cannot take VMs by migration")
 	}
@@ -191,7 +191,7 @@ func (mg *Migrations) dialLibvirt(ctx context.Context, h Hello, from haven.HostI
 
 // watchMigration calls end once the master says that the migration is over. An unreachable master
 // does not end it.
-func (mg *Migrations) watchMigration(ctx context.Context, end func(), h Hello, from haven.HostID) {
+func (mg *Migrations) watchMigration(ctx context.Context, end func(), h hello, from haven.HostID) {
 	tick := time.NewTicker(confirmInterval)
 	defer tick.Stop()
 	for {

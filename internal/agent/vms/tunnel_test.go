@@ -17,19 +17,19 @@ func FuzzMigrationHello(f *testing.F) {
 	f.Add(`{"vm":"00000000-0000-4000-8000-000000000001","n":3}` + "\n")
 	f.Add("\nrest")
 	f.Add("{}\n")
-	f.Add(strings.Repeat("x", MaxHello+1))
+	f.Add(strings.Repeat("x", maxHello+1))
 	f.Fuzz(func(t *testing.T, said string) {
 		received := make(chan error, 1)
 		ours, theirs := net.Pipe()
 		go func() {
-			err := newParts(Deps{}).Migrations.Receive(t.Context(), theirs, "kvm-2")
+			err := newParts(Deps{}).Migrations.receive(t.Context(), theirs, "kvm-2")
 			_ = theirs.Close()
 			received <- err
 		}()
 		go func() { _, _ = io.WriteString(ours, said+"\n") }()
 		_ = ours.SetReadDeadline(time.Now().Add(time.Minute))
 		answer, _ := io.ReadAll(ours) // that it is closed is no error here
-		if line, rest, _ := strings.Cut(string(answer), "\n"); rest != "" || len(line) > MaxHello {
+		if line, rest, _ := strings.Cut(string(answer), "\n"); rest != "" || len(line) > maxHello {
 			t.Errorf("the answer to %q is %q", said, answer)
 		}
 		if err := <-received; err == nil {
@@ -39,11 +39,11 @@ func FuzzMigrationHello(f *testing.F) {
 
 		ours, theirs = net.Pipe()
 		go func() {
-			_, _ = ReadLine(theirs)
+			_, _ = readLine(theirs)
 			_, _ = io.WriteString(theirs, said)
 			_ = theirs.Close()
 		}()
-		if err := Greet(ours, Hello{VM: haven.VMID("a"), N: 1}); err == nil && !strings.HasPrefix(said, "\n") {
+		if err := sendHello(ours, hello{VM: haven.VMID("a"), N: 1}); err == nil && !strings.HasPrefix(said, "\n") {
 			t.Errorf("the answer %q opened the way: %v", said, err)
 		}
 		_ = ours.Close()
