@@ -18,9 +18,9 @@ import (
 // long as they see any disk, because only two readings of the same observer can be compared.
 const diskNeighbours = 2
 
-// DiskBlindAfter is how long a neighbour may see none of the disks before another
+// diskBlindAfter is how long a neighbour may see none of the disks before another
 // one is asked in its place.
-const DiskBlindAfter = 5 * time.Second
+const diskBlindAfter = 5 * time.Second
 
 // DiskEvidence holds, on the master, what observers reported about suspects' disks. Its size is
 // bounded by the number of hosts and by maxLists.
@@ -45,7 +45,7 @@ type diskObserver struct {
 	told   bool
 }
 
-func NewDiskEvidence() *DiskEvidence {
+func newDiskEvidence() *DiskEvidence {
 	return &DiskEvidence{hosts: map[haven.HostID]*diskSuspect{}, lists: map[string][]diskwatch.Disk{}}
 }
 
@@ -54,7 +54,7 @@ func (e *DiskEvidence) Begin(host haven.HostID, now time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for id, s := range e.hosts {
-		if !s.busy && now.Sub(s.asked) > DiskKept {
+		if !s.busy && now.Sub(s.asked) > diskWatchTTL {
 			delete(e.hosts, id)
 		}
 	}
@@ -91,7 +91,7 @@ func (e *DiskEvidence) Observers(host haven.HostID, candidates []haven.HostID, n
 		if !slices.Contains(candidates, id) {
 			continue
 		}
-		if now.Sub(o.chosen) < DiskBlindAfter || now.Sub(o.saw) < DiskBlindAfter {
+		if now.Sub(o.chosen) < diskBlindAfter || now.Sub(o.saw) < diskBlindAfter {
 			chosen = append(chosen, id)
 		} else {
 			blind = append(blind, id)
@@ -151,7 +151,7 @@ func (e *DiskEvidence) View(host haven.HostID) []detector.Disk {
 
 // askDisks starts checks of the suspects' disks, here and on some neighbours. It does not wait.
 func (dp *DiskProbe) askDisks(ctx context.Context, suspects []haven.HostID) {
-	vms := sync.OnceValue(func() Census { return dp.TakeCensus(suspects...) })
+	vms := sync.OnceValue(func() census { return dp.takeCensus(suspects...) })
 	for _, suspect := range suspects {
 		if dp.d.Disks != nil && dp.DiskEvidence.Begin(suspect, time.Now()) {
 			dp.d.Tasks.Go(func() {
@@ -162,9 +162,9 @@ func (dp *DiskProbe) askDisks(ctx context.Context, suspects []haven.HostID) {
 	}
 }
 
-func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms Census) {
+func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms census) {
 	q := peer.DiskRequest{Host: suspect, Term: dp.d.Consensus.Term()}
-	q.Disks, q.Partial = dp.ListDisks(suspect, vms)
+	q.Disks, q.Partial = dp.listDisks(suspect, vms)
 	candidates := slices.DeleteFunc(dp.neighbourOrder(suspect), func(id haven.HostID) bool {
 		conf, _ := dp.d.Config.Host(id)
 		return conf.Role == haven.RoleWitness
@@ -202,20 +202,20 @@ func (dp *DiskProbe) takeDisks(ctx context.Context, suspect, observer haven.Host
 // spread over zones.
 func (dp *DiskProbe) neighbourOrder(suspect haven.HostID) []haven.HostID {
 	last := dp.loop.Latest()
-	var candidates []Neighbour
+	var candidates []neighbour
 	for _, id := range dp.d.Evidence.Connected(time.Now().Add(-2 * dp.d.Config.Detection.SuspectAfter)) {
 		conf, ok := dp.d.Config.Host(id)
 		if id == suspect || id == dp.d.Host || !ok {
 			continue
 		}
-		candidates = append(candidates, Neighbour{Id: id, Zone: conf.Zone, Sound: dp.prober.isSound(last, id)})
+		candidates = append(candidates, neighbour{ID: id, Zone: conf.Zone, Sound: dp.prober.isSound(last, id)})
 	}
 	own, _ := dp.d.Config.Host(dp.d.Host)
-	best := ChooseNeighbours(candidates, own.Zone, members.ManyReaders) // Each pick scans all candidates.
+	best := chooseNeighbours(candidates, own.Zone, members.ManyReaders) // Each pick scans all candidates.
 	order := slices.Clone(best)
 	for _, c := range candidates {
-		if !slices.Contains(best, c.Id) {
-			order = append(order, c.Id)
+		if !slices.Contains(best, c.ID) {
+			order = append(order, c.ID)
 		}
 	}
 	return order

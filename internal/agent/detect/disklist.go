@@ -12,10 +12,10 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// ListDisks lists the disks of the VMs that a host owns by the ledger and that no
+// listDisks lists the disks of the VMs that a host owns by the ledger and that no
 // other host has. It unpacks and reads definitions, and belongs in a goroutine of
 // its own.
-func (dp *DiskProbe) ListDisks(host haven.HostID, c Census) (disks []peer.WatchedDisk, partial bool) {
+func (dp *DiskProbe) listDisks(host haven.HostID, c census) (disks []peer.WatchedDisk, partial bool) {
 	vms, elsewhere := c.owned[host], c.elsewhere
 	listed := map[haven.VMID]bool{}
 	add := func(d peer.WatchedDisk) {
@@ -64,17 +64,17 @@ func guestVM(g ledger.Guest) ownedVM {
 	return vm
 }
 
-// Census holds the VMs that some hosts may run according to the ledger, and any other host that
+// census holds the VMs that some hosts may run according to the ledger, and any other host that
 // reports having one of them. Writes of such a VM are no sign of life of its owner.
-type Census struct {
+type census struct {
 	owned     map[haven.HostID][]ownedVM
 	elsewhere map[haven.VMID]haven.HostID
 }
 
-// TakeCensus scans all VMs once, for any number of hosts. It skips VMs that their user stopped, since
+// takeCensus scans all VMs once, for any number of hosts. It skips VMs that their user stopped, since
 // those write nothing.
-func (dp *DiskProbe) TakeCensus(hosts ...haven.HostID) Census {
-	c, owners := Census{map[haven.HostID][]ownedVM{}, map[haven.VMID]haven.HostID{}}, map[haven.VMID]haven.HostID{}
+func (dp *DiskProbe) takeCensus(hosts ...haven.HostID) census {
+	c, owners := census{map[haven.HostID][]ownedVM{}, map[haven.VMID]haven.HostID{}}, map[haven.VMID]haven.HostID{}
 	for _, id := range hosts {
 		c.owned[id] = nil
 	}

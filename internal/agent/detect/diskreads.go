@@ -31,11 +31,11 @@ type Disks interface {
 
 // Limits for watching the disks of suspects.
 const (
-	diskPace   = time.Second      // between two rounds of readings
-	DiskTurn   = 8 * time.Second  // timeout of a round; what was not read by then is unknown
-	diskGap    = 10 * time.Second // readings further apart are not compared
-	DiskKept   = time.Minute      // a watch that no master asks about ends after this
-	MaxWatched = 8                // hosts at a time
+	diskPace         = time.Second      // between two rounds of readings
+	diskRoundTimeout = 8 * time.Second  // timeout of a round; what was not read by then is unknown
+	diskGap          = 10 * time.Second // readings further apart are not compared
+	diskWatchTTL     = time.Minute      // a watch that no master asks about ends after this
+	maxWatched       = 8                // hosts at a time
 )
 
 // DiskReads holds the suspects whose disks this agent watches for a master. Readings are kept between
@@ -45,20 +45,21 @@ type DiskReads struct {
 	kick chan struct{}
 
 	mu   sync.Mutex
-	All  map[haven.HostID]*DiskWatch
+	All  map[haven.HostID]*diskWatch
 	used bool // something was read since the last call to Disks.Rest
 }
 
-type DiskWatch struct {
+type diskWatch struct {
 	tracker *diskwatch.Tracker
 	asked   time.Time
 	begun   time.Time // of the last turn
 	busy    bool      // a turn is under way
 }
 
+// NewDiskWatches returns a DiskReads without watches. See diskwatch.Config for the parameters.
 func NewDiskWatches(idle time.Duration, repeats int) *DiskReads {
 	return &DiskReads{
-		cfg: diskwatch.Config{Idle: idle, Repeats: repeats, Gap: diskGap}, kick: make(chan struct{}, 1), All: map[haven.HostID]*DiskWatch{},
+		cfg: diskwatch.Config{Idle: idle, Repeats: repeats, Gap: diskGap}, kick: make(chan struct{}, 1), All: map[haven.HostID]*diskWatch{},
 	}
 }
 
@@ -69,10 +70,10 @@ func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool,
 	defer w.mu.Unlock()
 	watch := w.All[host]
 	if watch == nil {
-		if len(w.All) >= MaxWatched {
+		if len(w.All) >= maxWatched {
 			return diskwatch.Sight{}, fmt.Errorf("watch disks of %s: %d hosts are watched already: %w", host, len(w.All), haven.ErrUnavailable)
 		}
-		watch = &DiskWatch{tracker: diskwatch.NewTracker(w.cfg)}
+		watch = &diskWatch{tracker: diskwatch.NewTracker(w.cfg)}
 		w.All[host] = watch
 		select {
 		case w.kick <- struct{}{}:
@@ -93,7 +94,7 @@ func (w *DiskReads) due(now time.Time) (turns map[haven.HostID][]string, over bo
 	for host, watch := range w.All {
 		switch {
 		case watch.busy:
-		case now.Sub(watch.asked) > DiskKept:
+		case now.Sub(watch.asked) > diskWatchTTL:
 			delete(w.All, host)
 		case watch.begun.IsZero() || now.Sub(watch.begun) >= diskPace:
 			watch.begun, watch.busy = now, true
@@ -149,7 +150,7 @@ func (dp *DiskProbe) RunReads(ctx context.Context) {
 }
 
 func (dp *DiskProbe) readDisks(ctx context.Context, paths []string) []diskwatch.Reading {
-	ctx, cancel := context.WithTimeout(ctx, DiskTurn)
+	ctx, cancel := context.WithTimeout(ctx, diskRoundTimeout)
 	defer cancel()
 	readings := make([]diskwatch.Reading, 0, len(paths))
 	for _, f := range dp.d.Disks.Stat(ctx, paths) {

@@ -160,7 +160,7 @@ func TestDiskWatch(t *testing.T) {
 		p.mu.Lock()
 		p.hung = false
 		p.mu.Unlock()
-		time.Sleep(2 * DiskKept)
+		time.Sleep(2 * diskWatchTTL)
 		p.mu.Lock()
 		reads := p.reads
 		p.mu.Unlock()
@@ -179,17 +179,17 @@ func TestDiskWatchBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pool{times: map[string]int64{}, hung: true}
 		a := watching(t, p)
-		for i := range MaxWatched {
+		for i := range maxWatched {
 			askedDisks(t, a, haven.HostID(fmt.Sprintf("kvm-%02d", i)), "/pool/a")
 		}
 		if _, err := a.DiskActivity(peer.DiskRequest{Host: "kvm-99"}); !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("one host too many: %v", err)
 		}
-		time.Sleep(DiskTurn / 2)
+		time.Sleep(diskRoundTimeout / 2)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.reads != MaxWatched {
-			t.Errorf("%d turns are under way, want one for each of %d hosts", p.reads, MaxWatched)
+		if p.reads != maxWatched {
+			t.Errorf("%d turns are under way, want one for each of %d hosts", p.reads, maxWatched)
 		}
 	})
 }
@@ -206,7 +206,7 @@ func TestDiskListBad(t *testing.T) {
 // TestDiskObservers guards the comparison of readings: the same neighbours are
 // asked again as long as they see something, and others in place of the blind.
 func TestDiskObservers(t *testing.T) {
-	e := NewDiskEvidence()
+	e := newDiskEvidence()
 	now := time.Now()
 	if !e.Begin("kvm-05", now) || e.Begin("kvm-05", now) {
 		t.Fatal("one question at a time is begun")
@@ -221,7 +221,7 @@ func TestDiskObservers(t *testing.T) {
 	}
 	is("at first", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02", "kvm-03")
 	is("in another order", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-03", "kvm-02", "kvm-01")
-	now = now.Add(DiskBlindAfter - time.Second)
+	now = now.Add(diskBlindAfter - time.Second)
 	e.Told("kvm-05", "kvm-01", peer.DiskAnswer{Seen: 1, Age: 100, Active: haven.Yes, Quiet: 50, Why: "it writes"}, now, time.Minute)
 	e.Told("kvm-05", "kvm-02", peer.DiskAnswer{}, now, time.Minute)
 	now = now.Add(2 * time.Second)
@@ -234,7 +234,7 @@ func TestDiskObservers(t *testing.T) {
 		t.Errorf("what was told: %+v", d)
 	}
 	e.End("kvm-05")
-	if !e.Begin("kvm-06", now.Add(2*DiskKept)) || e.View("kvm-05") != nil {
+	if !e.Begin("kvm-06", now.Add(2*diskWatchTTL)) || e.View("kvm-05") != nil {
 		t.Error("what is long over is not forgotten")
 	}
 }
@@ -266,7 +266,7 @@ func TestListDisks(t *testing.T) {
 	report("kvm-02", haven.VMInfo{ID: id(1), State: haven.VMRunning}, haven.VMInfo{ID: id(2), State: haven.VMShutOff}, haven.VMInfo{ID: id(8), State: haven.VMRunning})
 	report("kvm-03", haven.VMInfo{ID: id(7), State: haven.VMRunning})
 
-	got, partial := a.ListDisks("kvm-02", a.TakeCensus("kvm-02"))
+	got, partial := a.listDisks("kvm-02", a.takeCensus("kvm-02"))
 	want := []peer.WatchedDisk{
 		{VM: id(1), Path: "/pool/1"},
 		{VM: id(3), Path: "/pool/3"},
@@ -280,7 +280,7 @@ func TestListDisks(t *testing.T) {
 	for n := 100; n < 100+diskwatch.MaxDisks; n++ {
 		add(n, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, fmt.Sprintf("/pool/%d", n))
 	}
-	if got, partial := a.ListDisks("kvm-02", a.TakeCensus("kvm-02")); len(got) != diskwatch.MaxDisks || !partial {
+	if got, partial := a.listDisks("kvm-02", a.takeCensus("kvm-02")); len(got) != diskwatch.MaxDisks || !partial {
 		t.Errorf("%d of too many disks, partial %t", len(got), partial)
 	}
 }

@@ -257,7 +257,7 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 				continue
 			}
 			beat := neighbourBeat(reader, b, lp.d.Clock.At(arrived))
-			if age, ok := ReadHere(snaps, b); ok {
+			if age, ok := readHere(snaps, b); ok {
 				beat.ChangedAt = min(beat.ChangedAt, ago(lp.d.Clock.At(time.Now()), age))
 			}
 			if i, ok := slices.BinarySearch(lp.d.Hosts.All(), b.Host); ok {
@@ -278,9 +278,9 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 	}
 }
 
-// ReadHere returns how long ago this agent read the same record that a neighbour reports. A later read
+// readHere returns how long ago this agent read the same record that a neighbour reports. A later read
 // by the neighbour is not a later sign of life; otherwise a proof would wait for the slowest reader.
-func ReadHere(snaps []storagebeat.Snapshot, b *peer.BeatView) (age time.Duration, same bool) {
+func readHere(snaps []storagebeat.Snapshot, b *peer.BeatView) (age time.Duration, same bool) {
 	i := slices.IndexFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Store == b.Store })
 	if i < 0 {
 		return 0, false

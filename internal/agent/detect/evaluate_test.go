@@ -15,7 +15,7 @@ func TestReadHere(t *testing.T) {
 		Seen: true, Age: time.Second, Beat: storagebeat.Beat{Boot: "boot", State: "state", Incarnation: 2, Sequence: 7},
 	}}}}}
 	same := peer.BeatView{Store: "nfs", Host: "a", Boot: "boot", State: "state", Incarnation: 2, Sequence: 7}
-	if age, ok := ReadHere(snaps, &same); !ok || age != time.Second {
+	if age, ok := readHere(snaps, &same); !ok || age != time.Second {
 		t.Errorf("the same record: %s, %t", age, ok)
 	}
 	for name, change := range map[string]func(*peer.BeatView){
@@ -30,7 +30,7 @@ func TestReadHere(t *testing.T) {
 	} {
 		other := same
 		change(&other)
-		if _, ok := ReadHere(snaps, &other); ok {
+		if _, ok := readHere(snaps, &other); ok {
 			t.Errorf("%s is taken for the same", name)
 		}
 	}

@@ -36,14 +36,14 @@ func (pr *Prober) inquire(ctx context.Context, now time.Time, hosts []detector.J
 	pr.diskProbe.askDisks(ctx, probed)
 }
 
-// InquiriesPerSecond is how many new suspects a master starts to investigate per second: about one
+// inquiriesPerSecond is how many new suspects a master starts to investigate per second: about one
 // rack. A master that stalled briefly suspects hundreds of healthy hosts, and a dozen connections for
 // each would keep it overloaded (P8).
-const InquiriesPerSecond = 48
+const inquiriesPerSecond = 48
 
-// Inquiries tracks the hosts under investigation. A suspect that is still waiting stays a suspect:
+// inquiries tracks the hosts under investigation. A suspect that is still waiting stays a suspect:
 // nothing is concluded without probes, and it counts towards the safety limit (P5, P6).
-type Inquiries struct {
+type inquiries struct {
 	Open   map[haven.HostID]bool
 	second time.Time // when the present one began
 	opened int       // in it
@@ -51,7 +51,7 @@ type Inquiries struct {
 
 // Admit reports whether to collect evidence about a host now. Once admitted, a host stays so until it
 // is neither suspected nor leaving.
-func (q *Inquiries) Admit(now time.Time, h *detector.Judgement) bool {
+func (q *inquiries) Admit(now time.Time, h *detector.Judgement) bool {
 	if len(h.WantProbes) == 0 && !h.WantPower {
 		if !h.Suspected && h.Left == haven.LeaveNone {
 			delete(q.Open, h.Host)
@@ -61,7 +61,7 @@ func (q *Inquiries) Admit(now time.Time, h *detector.Judgement) bool {
 	if now.Sub(q.second) >= time.Second {
 		q.second, q.opened = now, 0
 	}
-	if !q.Open[h.Host] && q.opened < InquiriesPerSecond {
+	if !q.Open[h.Host] && q.opened < inquiriesPerSecond {
 		q.Open[h.Host] = true
 		q.opened++
 	}

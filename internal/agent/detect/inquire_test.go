@@ -16,8 +16,8 @@ import (
 // TestInquiries: of many new suspects few are looked at at once (P8), all in the end, and
 // none is dropped while its trouble lasts (P7).
 func TestInquiries(t *testing.T) {
-	const hosts, few = 3*InquiriesPerSecond - 1, InquiriesPerSecond
-	q, now := Inquiries{Open: map[haven.HostID]bool{}}, time.Now()
+	const hosts, few = 3*inquiriesPerSecond - 1, inquiriesPerSecond
+	q, now := inquiries{Open: map[haven.HostID]bool{}}, time.Now()
 	wants, waits := detector.Judgement{Suspected: true, WantPower: true}, detector.Judgement{Suspected: true}
 	for n, turn := range []struct {
 		all  detector.Judgement
@@ -66,7 +66,7 @@ func (l *inquiryLog) admit(now time.Time, h detector.Judgement) bool {
 	switch {
 	case !wants && open >= 0:
 		l.all[open].ended = !h.Suspected && h.Left == haven.LeaveNone
-	case wants && open < 0 && l.since(l.seconds[len(l.seconds)-1]) < InquiriesPerSecond:
+	case wants && open < 0 && l.since(l.seconds[len(l.seconds)-1]) < inquiriesPerSecond:
 		l.all = append(l.all, loggedInquiry{host: h.Host, at: now})
 		return true
 	}
@@ -87,7 +87,7 @@ func TestInquiriesTwin(t *testing.T) {
 	const rack, racks = 25, 5
 	waited := 0
 	property.Check(t, func(t *rapid.T) {
-		q, twin, now := Inquiries{Open: map[haven.HostID]bool{}}, inquiryLog{}, time.Unix(1000, 0)
+		q, twin, now := inquiries{Open: map[haven.HostID]bool{}}, inquiryLog{}, time.Unix(1000, 0)
 		for range rapid.IntRange(1, 12).Draw(t, "turns") {
 			now = now.Add(rapid.SampledFrom([]time.Duration{1, 50, 500, 950, 1000, 3000}).Draw(t, "ms later") * time.Millisecond)
 			for r, h := range rapid.SliceOfN(rapid.SampledFrom(states), racks, racks).Draw(t, "racks") {
@@ -102,7 +102,7 @@ func TestInquiriesTwin(t *testing.T) {
 					}
 				}
 			}
-			if n := twin.since(now.Add(-time.Second + 1)); n > 2*InquiriesPerSecond {
+			if n := twin.since(now.Add(-time.Second + 1)); n > 2*inquiriesPerSecond {
 				t.Fatalf("%d inquiries were opened in a second", n)
 			}
 		}

@@ -10,9 +10,9 @@ import (
 	"github.com/haven-ha/haven/detector"
 )
 
-// Neighbour is an agent that could be asked about a suspect.
-type Neighbour struct {
-	Id   haven.HostID
+// neighbour is an agent that could be asked about a suspect.
+type neighbour struct {
+	ID   haven.HostID
 	Zone string
 	// Sound means that it is healthy, not suspected, and reports no trouble with its own network or
 	// loop. Evidence from other neighbours does not count for a verdict.
@@ -25,7 +25,7 @@ type Neighbour struct {
 	Turn uint64
 }
 
-func (n Neighbour) rank() int {
+func (n neighbour) rank() int {
 	switch {
 	case n.Deaf:
 		return 3 // A missing answer delays a verdict by a whole window.
@@ -37,27 +37,27 @@ func (n Neighbour) rank() int {
 	return 0
 }
 
-// ChooseNeighbours picks at most n candidates. It prefers sound ones, then zones with fewer observers
+// chooseNeighbours picks at most n candidates. It prefers sound ones, then zones with fewer observers
 // (the caller counts for ownZone), then those asked least recently.
-func ChooseNeighbours(candidates []Neighbour, ownZone string, n int) []haven.HostID {
+func chooseNeighbours(candidates []neighbour, ownZone string, n int) []haven.HostID {
 	left := slices.Clone(candidates)
 	taken := map[string]int{ownZone: 1}
 	var chosen []haven.HostID
 	for len(chosen) < n && len(left) > 0 {
-		best := slices.MinFunc(left, func(a, b Neighbour) int {
+		best := slices.MinFunc(left, func(a, b neighbour) int {
 			return cmp.Or(
 				cmp.Compare(a.rank(), b.rank()), cmp.Compare(taken[a.Zone], taken[b.Zone]),
-				cmp.Compare(a.Turn, b.Turn), cmp.Compare(a.Id, b.Id))
+				cmp.Compare(a.Turn, b.Turn), cmp.Compare(a.ID, b.ID))
 		})
-		chosen = append(chosen, best.Id)
+		chosen = append(chosen, best.ID)
 		taken[best.Zone]++
-		left = slices.DeleteFunc(left, func(c Neighbour) bool { return c.Id == best.Id })
+		left = slices.DeleteFunc(left, func(c neighbour) bool { return c.ID == best.ID })
 	}
 	return chosen
 }
 
-// DeafFor is how long a neighbour that did not answer is ranked last.
-const DeafFor = time.Minute
+// deafFor is how long a neighbour that did not answer is ranked last.
+const deafFor = time.Minute
 
 // Asked remembers who was asked about suspects, and who did not answer. It is
 // bounded by the number of hosts.
@@ -95,12 +95,12 @@ func (q *Asked) Answered(id haven.HostID, ok bool, at time.Time) {
 	q.deaf[id] = at
 }
 
-// Of returns when a neighbour was last asked, and whether it failed to answer within DeafFor.
+// Of returns when a neighbour was last asked, and whether it failed to answer within deafFor.
 func (q *Asked) Of(id haven.HostID, now time.Time) (turn uint64, deaf bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	at, was := q.deaf[id]
-	return q.turns[id], was && now.Sub(at) < DeafFor
+	return q.turns[id], was && now.Sub(at) < deafFor
 }
 
 // NeighboursFor chooses whom to ask about a suspect. Only agents that report to
@@ -108,19 +108,19 @@ func (q *Asked) Of(id haven.HostID, now time.Time) (turn uint64, deaf bool) {
 func (pr *Prober) NeighboursFor(suspect haven.HostID, n int) []haven.HostID {
 	now := time.Now()
 	last := pr.loop.Latest()
-	var candidates []Neighbour
+	var candidates []neighbour
 	for _, id := range pr.d.Evidence.Connected(now.Add(-2 * pr.d.Config.Detection.SuspectAfter)) {
 		conf, ok := pr.d.Config.Host(id)
 		if id == suspect || id == pr.d.Host || !ok {
 			continue
 		}
-		c := Neighbour{Id: id, Zone: conf.Zone, Sound: pr.isSound(last, id)}
+		c := neighbour{ID: id, Zone: conf.Zone, Sound: pr.isSound(last, id)}
 		c.blind = pr.d.Hosts.Large() && last != nil && !slices.Contains(last.Watch[id], suspect)
 		c.Turn, c.Deaf = pr.asked.Of(id, now)
 		candidates = append(candidates, c)
 	}
 	own, _ := pr.d.Config.Host(pr.d.Host)
-	chosen := ChooseNeighbours(candidates, own.Zone, n)
+	chosen := chooseNeighbours(candidates, own.Zone, n)
 	pr.asked.Took(chosen)
 	return chosen
 }

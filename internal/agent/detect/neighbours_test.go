@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-func good(id haven.HostID, zone string, turn uint64) Neighbour {
-	return Neighbour{Id: id, Zone: zone, Sound: true, Turn: turn}
+func good(id haven.HostID, zone string, turn uint64) neighbour {
+	return neighbour{ID: id, Zone: zone, Sound: true, Turn: turn}
 }
 
 // TestChooseNeighbours guards the evidence that a verdict rests on: it comes
@@ -20,24 +20,24 @@ func good(id haven.HostID, zone string, turn uint64) Neighbour {
 func TestChooseNeighbours(t *testing.T) {
 	tests := []struct {
 		name string
-		in   []Neighbour
+		in   []neighbour
 		own  string
 		n    int
 		want []haven.HostID
 	}{
 		{"nobody", nil, "a", 3, nil},
-		{"none wanted", []Neighbour{good("k1", "a", 0)}, "b", 0, nil},
-		{"fewer than wanted", []Neighbour{good("k2", "", 0), good("k1", "", 0)}, "", 3, []haven.HostID{"k1", "k2"}},
-		{"another zone first, the own one last", []Neighbour{good("k1", "a", 0), good("k2", "a", 0), good("k3", "b", 0), good("k4", "c", 0)}, "a", 3, []haven.HostID{"k3", "k4", "k1"}},
-		{"one of each zone before a second", []Neighbour{good("k1", "b", 0), good("k2", "b", 0), good("k3", "c", 5)}, "a", 2, []haven.HostID{"k1", "k3"}},
-		{"not asked for longest", []Neighbour{good("k1", "", 3), good("k2", "", 1), good("k3", "", 2)}, "", 2, []haven.HostID{"k2", "k3"}},
-		{"sound ones first, whatever the zone", []Neighbour{{Id: "k1", Zone: "b"}, good("k2", "a", 9)}, "a", 1, []haven.HostID{"k2"}},
-		{"who cannot vouch is better than nobody", []Neighbour{{Id: "k1", Zone: "b"}, good("k2", "a", 9)}, "a", 2, []haven.HostID{"k2", "k1"}},
-		{"the deaf one last", []Neighbour{{Id: "k1", Sound: true, Deaf: true}, {Id: "k2"}, good("k3", "", 9)}, "", 2, []haven.HostID{"k3", "k2"}},
+		{"none wanted", []neighbour{good("k1", "a", 0)}, "b", 0, nil},
+		{"fewer than wanted", []neighbour{good("k2", "", 0), good("k1", "", 0)}, "", 3, []haven.HostID{"k1", "k2"}},
+		{"another zone first, the own one last", []neighbour{good("k1", "a", 0), good("k2", "a", 0), good("k3", "b", 0), good("k4", "c", 0)}, "a", 3, []haven.HostID{"k3", "k4", "k1"}},
+		{"one of each zone before a second", []neighbour{good("k1", "b", 0), good("k2", "b", 0), good("k3", "c", 5)}, "a", 2, []haven.HostID{"k1", "k3"}},
+		{"not asked for longest", []neighbour{good("k1", "", 3), good("k2", "", 1), good("k3", "", 2)}, "", 2, []haven.HostID{"k2", "k3"}},
+		{"sound ones first, whatever the zone", []neighbour{{ID: "k1", Zone: "b"}, good("k2", "a", 9)}, "a", 1, []haven.HostID{"k2"}},
+		{"who cannot vouch is better than nobody", []neighbour{{ID: "k1", Zone: "b"}, good("k2", "a", 9)}, "a", 2, []haven.HostID{"k2", "k1"}},
+		{"the deaf one last", []neighbour{{ID: "k1", Sound: true, Deaf: true}, {ID: "k2"}, good("k3", "", 9)}, "", 2, []haven.HostID{"k3", "k2"}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := ChooseNeighbours(tt.in, tt.own, tt.n); !slices.Equal(got, tt.want) {
+			if got := chooseNeighbours(tt.in, tt.own, tt.n); !slices.Equal(got, tt.want) {
 				t.Errorf("got %v, want %v", got, tt.want)
 			}
 		})
@@ -51,26 +51,26 @@ func TestChooseNeighboursProperty(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ids := rapid.SliceOfNDistinct(rapid.StringMatching(`k[0-9]{1,2}`), 0, 20, rapid.ID).Draw(t, "hosts")
 		n := rapid.IntRange(0, 6).Draw(t, "n")
-		var in []Neighbour
+		var in []neighbour
 		for _, id := range ids {
-			in = append(in, Neighbour{
-				Id: haven.HostID(id), Zone: rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "zone"),
+			in = append(in, neighbour{
+				ID: haven.HostID(id), Zone: rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "zone"),
 				Sound: rapid.Bool().Draw(t, "sound"), Deaf: rapid.Bool().Draw(t, "deaf"), Turn: rapid.Uint64Range(0, 4).Draw(t, "turn"),
 			})
 		}
-		got := ChooseNeighbours(in, "a", n)
+		got := chooseNeighbours(in, "a", n)
 		if len(got) != min(n, len(in)) {
 			t.Fatalf("%d of %d were chosen, of %d", len(got), n, len(in))
 		}
 		if distinct := slices.Compact(slices.Sorted(slices.Values(got))); len(distinct) != len(got) {
 			t.Fatalf("chosen twice: %v", got)
 		}
-		if again := ChooseNeighbours(rapid.Permutation(in).Draw(t, "order"), "a", n); !slices.Equal(again, got) {
+		if again := chooseNeighbours(rapid.Permutation(in).Draw(t, "order"), "a", n); !slices.Equal(again, got) {
 			t.Fatalf("%v, in another order %v", got, again)
 		}
 		for _, c := range in { // No better one was left out.
 			for _, d := range in {
-				if !slices.Contains(got, c.Id) && slices.Contains(got, d.Id) && c.Sound && !c.Deaf && (d.Deaf || !d.Sound) {
+				if !slices.Contains(got, c.ID) && slices.Contains(got, d.ID) && c.Sound && !c.Deaf && (d.Deaf || !d.Sound) {
 					t.Fatalf("%+v was chosen before %+v", d, c)
 				}
 			}
@@ -86,13 +86,13 @@ func TestEveryNeighbourHasATurn(t *testing.T) {
 		ids := []haven.HostID{"k1", "k2", "k3", "k4", "k5", "k6", "k7"}
 		count := map[haven.HostID]int{}
 		round := func() {
-			var in []Neighbour
+			var in []neighbour
 			for _, id := range ids {
-				c := Neighbour{Id: id, Sound: true}
+				c := neighbour{ID: id, Sound: true}
 				c.Turn, c.Deaf = q.Of(id, time.Now())
 				in = append(in, c)
 			}
-			chosen := ChooseNeighbours(in, "", 3)
+			chosen := chooseNeighbours(in, "", 3)
 			q.Took(chosen)
 			for _, id := range chosen {
 				count[id]++
@@ -107,7 +107,7 @@ func TestEveryNeighbourHasATurn(t *testing.T) {
 				t.Errorf("%s was asked %d times", id, count[id])
 			}
 		}
-		time.Sleep(DeafFor)
+		time.Sleep(deafFor)
 		for range 3 {
 			round()
 		}

@@ -95,7 +95,7 @@ type Prober struct {
 	diskProbe *DiskProbe
 
 	asked     Asked
-	inquiries Inquiries // owned by Loop.Run
+	inquiries inquiries // owned by Loop.Run
 }
 
 // Loop collects all evidence, runs the detector on it and publishes the result. It runs on
@@ -113,7 +113,7 @@ type Loop struct {
 	Loop             LoopWatch
 	snapshotRequests chan chan Snapshot // requests from TakeSnapshot
 	Result           atomic.Pointer[Result]
-	lists            *BeatLists      // owned by Run
+	lists            *beatLists      // owned by Run
 	countdowns       countdowns      // owned by Run
 	inputs           []detector.Host // owned by Run: the last input, for reuse
 	expected         []haven.HostID  // owned by Run: hosts whose heartbeats are expected
@@ -147,12 +147,12 @@ func New(d Deps) *Parts {
 	p.Loop.diskProbe, p.Loop.prober, p.Loop.selfCheck = p.DiskProbe, p.Prober, p.SelfCheck
 
 	p.DiskProbe.Reads = NewDiskWatches(d.Config.Detection.DiskIdle, d.Config.Detection.DiskRepeats)
-	p.DiskProbe.DiskEvidence = NewDiskEvidence()
+	p.DiskProbe.DiskEvidence = newDiskEvidence()
 	p.Prober.inquiries.Open = map[haven.HostID]bool{}
 	p.Loop.Watchdogs, p.Loop.metrics = newWatchdogAcks(), newLoopMetrics(d.Metrics)
 	p.Loop.Wakeups, p.Loop.evaluations = make(chan struct{}, 1), make(chan struct{}, 1)
 	p.Loop.snapshotRequests = make(chan chan Snapshot)
 	// The VM list in a heartbeat may be two seconds old from an agent, and two intervals from a helper.
-	p.Loop.lists = NewBeatLists(max(inventory.MaxAge, 2*d.Config.Heartbeat.Interval))
+	p.Loop.lists = newBeatLists(max(inventory.MaxAge, 2*d.Config.Heartbeat.Interval))
 	return p
 }

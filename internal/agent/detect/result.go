@@ -72,8 +72,8 @@ func (lp *Loop) Suspects(host haven.HostID) bool {
 	return h.Suspected
 }
 
-// ErrCameBack is returned when a host that was to be fenced shows life again.
-var ErrCameBack = errors.New("the host shows life again")
+// errCameBack is returned when a host that was to be fenced shows life again.
+var errCameBack = errors.New("the host shows life again")
 
 // MaxResultAge is the age limit of a result that justifies a power command: a few runs of the loop.
 const MaxResultAge = time.Second
@@ -93,7 +93,7 @@ func (j *Result) StillDead(now time.Time, act recovery.Fence) error {
 	case h.Verdict == haven.VerdictSuspect: // too few answers came in time to confirm the failure, or it showed life
 		return fmt.Errorf("%w: it is only suspected: %s", fencing.ErrNotYet, h.Why)
 	case !h.MayFence() && h.Verdict != haven.VerdictDead:
-		return fmt.Errorf("%w: it is %s", ErrCameBack, h.Verdict)
+		return fmt.Errorf("%w: it is %s", errCameBack, h.Verdict)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func TestBrakesBeforeEachPowerCommand(t *testing.T) {
 			if (err == nil) != tt.ok {
 				t.Error(err)
 			}
-			if lives := tt.verdict == haven.VerdictHealthy; lives != errors.Is(err, ErrCameBack) {
+			if lives := tt.verdict == haven.VerdictHealthy; lives != errors.Is(err, errCameBack) {
 				t.Errorf("%v; that it came back is %v", err, lives)
 			}
 		})

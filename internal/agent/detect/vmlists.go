@@ -9,46 +9,46 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// BeatLists bounds the age of the VM lists in heartbeats. It is owned by Loop.Run.
+// beatLists bounds the age of the VM lists in heartbeats. It is owned by Loop.Run.
 //
 // A record does not say when it was written, and a write that hung in the storage may complete minutes
 // later. But a writer builds a record only after its previous write has ended. So the current record's
 // content is newer than the arrival of the record seen before it, and that one arrived after the start
 // of the last read that did not show it yet.
-type BeatLists struct {
+type beatLists struct {
 	oldest  time.Duration // of a list when its record's write begins
-	Records map[RecordKey]*RecordSeen
+	records map[recordKey]*recordSeen
 }
 
-type RecordKey struct {
+type recordKey struct {
 	Store  string
 	Host   haven.HostID
 	Writer storagebeat.Writer
 }
 
-// RecordSeen tracks one writer's heartbeat on one store. It holds the current record and the start
+// recordSeen tracks one writer's heartbeat on one store. It holds the current record and the start
 // times of the last read that showed it, the last that did not show it yet, and the last that did not
 // show its predecessor yet.
-type RecordSeen struct {
+type recordSeen struct {
 	beat              storagebeat.Beat
 	shown             time.Time
-	without, Previous time.Time
+	without, previous time.Time
 }
 
-func NewBeatLists(oldest time.Duration) *BeatLists {
-	return &BeatLists{oldest: oldest, Records: map[RecordKey]*RecordSeen{}}
+func newBeatLists(oldest time.Duration) *beatLists {
+	return &beatLists{oldest: oldest, records: map[recordKey]*recordSeen{}}
 }
 
 // Look takes in what the stores show and returns each host's freshest list.
-func (l *BeatLists) Look(now time.Time, snaps []storagebeat.Snapshot) map[haven.HostID]recovery.BeatList {
+func (l *beatLists) Look(now time.Time, snaps []storagebeat.Snapshot) map[haven.HostID]recovery.BeatList {
 	lists := map[haven.HostID]recovery.BeatList{}
 	for _, snap := range snaps {
 		read := now.Add(-snap.Health.ReadAge)
 		for i := range snap.Hosts {
 			h := &snap.Hosts[i]
 			best := lists[h.Host]
-			best = l.better(best, RecordKey{snap.Store, h.Host, storagebeat.WriterAgent}, &h.Agent, read)
-			best = l.better(best, RecordKey{snap.Store, h.Host, storagebeat.WriterHelper}, &h.Helper, read)
+			best = l.better(best, recordKey{snap.Store, h.Host, storagebeat.WriterAgent}, &h.Agent, read)
+			best = l.better(best, recordKey{snap.Store, h.Host, storagebeat.WriterHelper}, &h.Helper, read)
 			lists[h.Host] = best
 		}
 	}
@@ -91,7 +91,7 @@ func addOtherBoots(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat
 // Departures returns the outgoing migrations in the last heartbeats of one boot of a host. A record
 // that stopped early, because its writer or store failed, may name a VM that has come back since. Only
 // a record that lists the VM shows that, and not one that was merely read or written late (P1).
-func (l *BeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.Departed) {
+func (l *beatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.Departed) {
 	var lists []recovery.BeatList
 	for i := range snaps {
 		h := snaps[i].Host(host)
@@ -102,8 +102,8 @@ func (l *BeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host
 			read, writer := now.Add(-v.Age), [...]storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper}[n]
 			all = append(all, recovery.Departed{VMs: v.Beat.Departed, Read: read})
 			since := read.Add(-2 * l.oldest)
-			if seen := l.Records[RecordKey{snaps[i].Store, host, writer}]; seen != nil && seen.Previous.Add(-l.oldest).Before(since) {
-				since = seen.Previous.Add(-l.oldest)
+			if seen := l.records[recordKey{snaps[i].Store, host, writer}]; seen != nil && seen.previous.Add(-l.oldest).Before(since) {
+				since = seen.previous.Add(-l.oldest)
 			}
 			if v.Beat.Complete && !v.Undated && !v.Beat.MayDepart {
 				lists = append(lists, recovery.BeatList{VMs: v.Beat.VMs, Since: since})
@@ -128,18 +128,18 @@ func joined(a, b []haven.VMID) []haven.VMID {
 	return slices.Concat(a, b)
 }
 
-func (l *BeatLists) better(best recovery.BeatList, key RecordKey, v *storagebeat.View, read time.Time) recovery.BeatList {
+func (l *beatLists) better(best recovery.BeatList, key recordKey, v *storagebeat.View, read time.Time) recovery.BeatList {
 	if v.Moving != haven.Yes {
 		return best
 	}
-	seen := l.Records[key]
+	seen := l.records[key]
 	if seen == nil {
-		seen = new(RecordSeen)
-		l.Records[key] = seen
+		seen = new(recordSeen)
+		l.records[key] = seen
 	}
 	seen.take(&v.Beat, read)
-	since := seen.Previous.Add(-l.oldest)
-	if !v.Beat.Complete || seen.Previous.IsZero() {
+	since := seen.previous.Add(-l.oldest)
+	if !v.Beat.Complete || seen.previous.IsZero() {
 		return best
 	}
 	// The list of an agent that is stopping its VMs outranks a fresher one from its helper, which does
@@ -151,14 +151,14 @@ func (l *BeatLists) better(best recovery.BeatList, key RecordKey, v *storagebeat
 	return recovery.BeatList{Complete: true, VMs: v.Beat.VMs, Since: since, Boot: v.Beat.Boot, Releasing: releasing, MayDepart: v.Beat.MayDepart}
 }
 
-func (r *RecordSeen) take(b *storagebeat.Beat, read time.Time) {
+func (r *recordSeen) take(b *storagebeat.Beat, read time.Time) {
 	sameLife := b.Boot == r.beat.Boot && b.State == r.beat.State && b.Incarnation == r.beat.Incarnation
 	switch {
 	case r.shown.IsZero() || !sameLife || b.Sequence < r.beat.Sequence:
-		*r = RecordSeen{beat: *b, shown: read}
+		*r = recordSeen{beat: *b, shown: read}
 	case b.Sequence == r.beat.Sequence:
 		r.shown = read
 	default:
-		*r = RecordSeen{beat: *b, shown: read, without: r.shown, Previous: r.without}
+		*r = recordSeen{beat: *b, shown: read, without: r.shown, previous: r.without}
 	}
 }

@@ -18,7 +18,7 @@ import (
 func TestBeatListIsNeverYoungerThanItIs(t *testing.T) {
 	start := time.Now()
 	rapid.Check(t, func(t *rapid.T) {
-		lists := NewBeatLists(0)
+		lists := newBeatLists(0)
 		now := start
 		made := map[uint64]time.Time{} // when the content of each record was made
 		var seq, onDisk, hanging, shown uint64
@@ -67,7 +67,7 @@ func TestAgentHad(t *testing.T) {
 		boot haven.BootID
 		want int
 	}{{"b1", 1}, {"b0", 0}} {
-		lists, now := NewBeatLists(0), time.Now()
+		lists, now := newBeatLists(0), time.Now()
 		var got recovery.BeatList
 		for seq := range uint64(4) {
 			now = now.Add(time.Second)
@@ -84,7 +84,7 @@ func TestAgentHad(t *testing.T) {
 // TestBeatListOfAHealthyHost: with a beat and a read each second a list is
 // trusted from the third record on, and is at most some seconds old.
 func TestBeatListOfAHealthyHost(t *testing.T) {
-	lists := NewBeatLists(2 * time.Second)
+	lists := newBeatLists(2 * time.Second)
 	now := time.Now()
 	var got recovery.BeatList
 	for seq := range uint64(5) {
@@ -109,7 +109,7 @@ func TestFarewell(t *testing.T) {
 	}}
 	look := func() recovery.BeatList {
 		snap := storagebeat.Snapshot{Store: "s", Hosts: []storagebeat.HostView{host}}
-		return NewBeatLists(0).Look(time.Now(), []storagebeat.Snapshot{snap})["kvm-02"]
+		return newBeatLists(0).Look(time.Now(), []storagebeat.Snapshot{snap})["kvm-02"]
 	}
 	if b := look(); !b.Farewell || b.Complete || b.Boot != "b1" || len(b.VMs) != 1 {
 		t.Errorf("it shut down: %+v", b)
@@ -136,9 +136,9 @@ func TestDepartureOutlastsLateRead(t *testing.T) {
 		"is not sure":      {Beat: storagebeat.Beat{VMs: web, MayDepart: true}},
 		"does not list it": {},
 	} {
-		l := NewBeatLists(2 * time.Second)
+		l := newBeatLists(2 * time.Second)
 		if name == "was written late" {
-			l.Records[RecordKey{Store: "san", Host: "kvm-02", Writer: storagebeat.WriterAgent}] = &RecordSeen{Previous: now.Add(-time.Minute)}
+			l.records[recordKey{Store: "san", Host: "kvm-02", Writer: storagebeat.WriterAgent}] = &recordSeen{previous: now.Add(-time.Minute)}
 		}
 		got := l.Departures(now, []storagebeat.Snapshot{
 			on("nfs", storagebeat.View{Age: 20 * time.Second, Beat: storagebeat.Beat{Departed: left}}), on("san", other),

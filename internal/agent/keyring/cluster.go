@@ -91,7 +91,7 @@ func (kr *Ring) Rotate(do string) func(context.Context, *api.Call, client.Act) e
 			change.Fingerprint = cluster.Key(change.Key).ID()
 		}
 		hosts := kr.All(ctx)
-		if why := MayStep(do, change.Fingerprint, hosts); why != "" {
+		if why := mayStep(do, change.Fingerprint, hosts); why != "" {
 			return api.Refused("%s", why)
 		}
 		if do == client.KeyStepRemove {

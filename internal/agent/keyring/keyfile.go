@@ -17,25 +17,25 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-// MarkedKey is a gossip key with its state in a rotation.
-type MarkedKey struct {
+// markedKey is a gossip key with its state in a rotation.
+type markedKey struct {
 	cluster.Key
 	Mark client.KeyMark
 }
 
-// KeyFile is the path of the gossip key file. It has one key per line, and the first one encrypts. A
+// keyFile is the path of the gossip key file. It has one key per line, and the first one encrypts. A
 // mark is a comment on the line before its key, so it survives copying.
-type KeyFile string
+type keyFile string
 
 const markPrefix = "# haven: "
 
 // credentialsDir is where systemd shows a service its credentials. They are read-only.
 const credentialsDir = "/run/credentials/"
 
-func (f KeyFile) fixed() bool { return strings.HasPrefix(string(f), credentialsDir) }
+func (f keyFile) fixed() bool { return strings.HasPrefix(string(f), credentialsDir) }
 
 // Load returns the keys with their marks.
-func (f KeyFile) Load() ([]MarkedKey, error) {
+func (f keyFile) Load() ([]markedKey, error) {
 	keys, err := LoadGossipKeys(string(f))
 	if err != nil {
 		return nil, err
@@ -53,15 +53,15 @@ func (f KeyFile) Load() ([]MarkedKey, error) {
 			marks[line], mark = mark, ""
 		}
 	}
-	var all []MarkedKey
+	var all []markedKey
 	for _, k := range keys {
-		all = append(all, MarkedKey{k, marks[base64.StdEncoding.EncodeToString(k)]})
+		all = append(all, markedKey{k, marks[base64.StdEncoding.EncodeToString(k)]})
 	}
 	return all, nil
 }
 
 // Save replaces the file atomically. The new file has mode 0600 and the same owner.
-func (f KeyFile) Save(keys []MarkedKey) (err error) {
+func (f keyFile) Save(keys []markedKey) (err error) {
 	var text bytes.Buffer
 	for _, k := range keys {
 		if k.Mark != "" {

@@ -24,12 +24,12 @@ func TestKeyFile(t *testing.T) {
 	if err := os.Symlink(target, link); err != nil {
 		t.Fatal(err)
 	}
-	f := KeyFile(link)
+	f := keyFile(link)
 	got, err := f.Load()
 	if err != nil || len(got) != 1 || got[0].Mark != "" {
 		t.Fatalf("%v, %v", got, err)
 	}
-	if err := f.Save([]MarkedKey{{Key: two}, {Key: one, Mark: client.KeyReplaced}}); err != nil {
+	if err := f.Save([]markedKey{{Key: two}, {Key: one, Mark: client.KeyReplaced}}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err = f.Load(); err != nil || len(got) != 2 || got[0].ID() != two.ID() || got[0].Mark != "" || got[1].Mark != client.KeyReplaced {
@@ -48,7 +48,7 @@ func TestKeyFile(t *testing.T) {
 	if left, err := filepath.Glob(filepath.Join(dir, ".haven-*")); err != nil || len(left) > 0 {
 		t.Errorf("%v, %v", left, err)
 	}
-	if err := KeyFile(filepath.Join(dir, "nowhere", "key")).Save(nil); err == nil {
+	if err := keyFile(filepath.Join(dir, "nowhere", "key")).Save(nil); err == nil {
 		t.Error("saved nowhere")
 	}
 }

@@ -35,7 +35,7 @@ func (kr *Ring) ServeKeys(ctx context.Context, _ haven.HostID, _ peer.None) (cli
 
 // hostKeys describes this host's gossip keys without revealing them. The caller holds keysLock.
 func (kr *Ring) hostKeys() client.HostKeys {
-	file := KeyFile(kr.d.GossipKeyFile)
+	file := keyFile(kr.d.GossipKeyFile)
 	v := client.HostKeys{Host: kr.d.Host, File: string(file), Fixed: file.fixed()}
 	marks := map[string]client.KeyMark{}
 	var saved []string
@@ -80,16 +80,16 @@ func (kr *Ring) ServeChange(ctx context.Context, _ haven.HostID, q peer.KeyChang
 	if was.Trouble != "" {
 		return was, api.Refused("%s", was.Trouble)
 	}
-	var ring []MarkedKey
+	var ring []markedKey
 	for _, k := range kr.d.Consensus.Gossip.Ring() {
 		known, _ := keyOf(was, k.ID())
-		ring = append(ring, MarkedKey{k, known.Mark})
+		ring = append(ring, markedKey{k, known.Mark})
 	}
-	next, err := ChangeRing(ring, q)
+	next, err := changeRing(ring, q)
 	if err != nil {
 		return was, err
 	}
-	file := KeyFile(kr.d.GossipKeyFile)
+	file := keyFile(kr.d.GossipKeyFile)
 	if file.fixed() {
 		// A new key must survive a restart, so it cannot be added here. The other steps take effect in
 		// memory, and the host is reported until an operator updates the file.
@@ -110,9 +110,9 @@ func (kr *Ring) ServeChange(ctx context.Context, _ haven.HostID, q peer.KeyChang
 	return kr.hostKeys(), nil
 }
 
-// ChangeRing returns the ring after one step. Repeating a step changes nothing.
-func ChangeRing(ring []MarkedKey, q peer.KeyChange) ([]MarkedKey, error) {
-	at := slices.IndexFunc(ring, func(k MarkedKey) bool { return k.ID() == q.Fingerprint })
+// changeRing returns the ring after one step. Repeating a step changes nothing.
+func changeRing(ring []markedKey, q peer.KeyChange) ([]markedKey, error) {
+	at := slices.IndexFunc(ring, func(k markedKey) bool { return k.ID() == q.Fingerprint })
 	next := slices.Clone(ring)
 	switch q.Do {
 	case client.KeyStepAdd:
@@ -125,7 +125,7 @@ func ChangeRing(ring []MarkedKey, q peer.KeyChange) ([]MarkedKey, error) {
 		case len(ring) >= cluster.MaxKeys:
 			return nil, api.Refused("%d gossip keys are installed, the limit: remove one", len(ring))
 		}
-		return append(next, MarkedKey{k, client.KeyNew}), nil
+		return append(next, markedKey{k, client.KeyNew}), nil
 	case client.KeyStepUse:
 		if at < 0 {
 			return nil, api.Refused("key %s is not installed", q.Fingerprint)
@@ -141,7 +141,7 @@ func ChangeRing(ring []MarkedKey, q peer.KeyChange) ([]MarkedKey, error) {
 		if at == 0 {
 			return nil, api.Refused("key %s encrypts", q.Fingerprint)
 		}
-		return slices.DeleteFunc(next, func(k MarkedKey) bool { return k.ID() == q.Fingerprint }), nil
+		return slices.DeleteFunc(next, func(k markedKey) bool { return k.ID() == q.Fingerprint }), nil
 	}
 	return nil, api.BadRequest(fmt.Errorf("%q is nothing that is done with a key", q.Do))
 }

@@ -17,7 +17,7 @@ import (
 
 // ringHost is a host in a rotation, with its keys on disk and in use.
 type ringHost struct {
-	ring []MarkedKey
+	ring []markedKey
 	down bool
 }
 
@@ -41,7 +41,7 @@ func TestRotation(t *testing.T) {
 		first := cluster.Key(bytes.Repeat([]byte{1}, 32))
 		hosts, made := make([]*ringHost, n), 1
 		for i := range hosts {
-			hosts[i] = &ringHost{ring: []MarkedKey{{Key: first}}}
+			hosts[i] = &ringHost{ring: []markedKey{{Key: first}}}
 		}
 		look := func() (all []client.HostKeys) {
 			for i, h := range hosts {
@@ -77,7 +77,7 @@ func TestRotation(t *testing.T) {
 					whole = false
 					continue
 				}
-				next, err := ChangeRing(h.ring, q)
+				next, err := changeRing(h.ring, q)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -86,7 +86,7 @@ func TestRotation(t *testing.T) {
 			ended = step.Ends && whole
 			for _, speaker := range hosts {
 				for _, listener := range hosts {
-					if !slices.ContainsFunc(listener.ring, func(k MarkedKey) bool { return k.ID() == speaker.ring[0].ID() }) {
+					if !slices.ContainsFunc(listener.ring, func(k markedKey) bool { return k.ID() == speaker.ring[0].ID() }) {
 						t.Fatalf("after %+v a host does not hear another: %+v", step, look())
 					}
 				}
@@ -103,13 +103,13 @@ func TestRotation(t *testing.T) {
 // TestKeySteps: what would cut a host off is refused, with the reason.
 func TestKeySteps(t *testing.T) {
 	one, two := cluster.Key(bytes.Repeat([]byte{1}, 32)), cluster.Key(bytes.Repeat([]byte{2}, 32))
-	host := func(id haven.HostID, keys ...MarkedKey) client.HostKeys {
+	host := func(id haven.HostID, keys ...markedKey) client.HostKeys {
 		return ringOf(id, &ringHost{ring: keys})
 	}
-	a, b, c := host("a", MarkedKey{Key: one}, MarkedKey{Key: two, Mark: client.KeyNew}), host("b", MarkedKey{Key: one}), host("c", MarkedKey{Key: two}, MarkedKey{Key: one})
+	a, b, c := host("a", markedKey{Key: one}, markedKey{Key: two, Mark: client.KeyNew}), host("b", markedKey{Key: one}), host("c", markedKey{Key: two}, markedKey{Key: one})
 	silent := client.HostKeys{Host: "d", Trouble: "it does not answer"}
 	dead := client.HostKeys{Host: "d", Trouble: "it does not answer", Out: "it is proved dead"}
-	fixed := host("e", MarkedKey{Key: two}, MarkedKey{Key: one})
+	fixed := host("e", markedKey{Key: two}, markedKey{Key: one})
 	fixed.Fixed, fixed.Begins, fixed.File = true, one.ID(), "/run/credentials/x"
 	for _, tt := range []struct {
 		name  string
@@ -127,7 +127,7 @@ func TestKeySteps(t *testing.T) {
 		{"with a silent host", client.KeyStepAdd, two, []client.HostKeys{a, silent}, "does not answer"},
 		{"with a dead host", client.KeyStepUse, two, []client.HostKeys{a, dead}, ""},
 	} {
-		if got := MayStep(tt.do, tt.key.ID(), tt.hosts); tt.want == "" && got != "" || !strings.Contains(got, tt.want) {
+		if got := mayStep(tt.do, tt.key.ID(), tt.hosts); tt.want == "" && got != "" || !strings.Contains(got, tt.want) {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
 	}

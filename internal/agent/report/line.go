@@ -25,9 +25,9 @@ const (
 // sendReport delivers a report to the master.
 type sendReport func(ctx context.Context, master haven.HostID, r peer.Report) (peer.Ack, error)
 
-// ReportLine is the report loop's connection to the master.
-type ReportLine struct {
-	Rp   *Reporter
+// masterLine is the report loop's connection to the master.
+type masterLine struct {
+	rp   *Reporter
 	to   haven.HostID
 	line *line.Line // nil when to is empty
 	// older is set if the master does not support lines. The dial sets it, and may finish when no
@@ -36,9 +36,9 @@ type ReportLine struct {
 }
 
 // Report implements sendReport. For a master of the former version it falls back to an API request.
-func (l *ReportLine) Report(ctx context.Context, master haven.HostID, r peer.Report) (peer.Ack, error) {
-	if master == l.Rp.d.Host {
-		return l.Rp.d.Peers.Report.Call(ctx, master, r)
+func (l *masterLine) Report(ctx context.Context, master haven.HostID, r peer.Report) (peer.Ack, error) {
+	if master == l.rp.d.Host {
+		return l.rp.d.Peers.Report.Call(ctx, master, r)
 	}
 	if l.to != master {
 		l.Close()
@@ -50,16 +50,16 @@ func (l *ReportLine) Report(ctx context.Context, master haven.HostID, r peer.Rep
 			return ack, err
 		}
 	}
-	return l.Rp.d.Peers.Report.Call(ctx, master, r)
+	return l.rp.d.Peers.Report.Call(ctx, master, r)
 }
 
-func (l *ReportLine) dialer(master haven.HostID) func(context.Context) (net.Conn, error) {
+func (l *masterLine) dialer(master haven.HostID) func(context.Context) (net.Conn, error) {
 	return func(ctx context.Context) (net.Conn, error) {
-		addr, ok := l.Rp.d.Hosts.APIAddress(master)
+		addr, ok := l.rp.d.Hosts.APIAddress(master)
 		if !ok {
 			return nil, fmt.Errorf("address of host %s: %w", master, haven.ErrNotFound)
 		}
-		conn, err := l.Rp.d.Mux.Reports().Dial(ctx, master, addr)
+		conn, err := l.rp.d.Mux.Reports().Dial(ctx, master, addr)
 		if errors.Is(err, tlsmux.ErrUnspoken) {
 			l.older.Store(true)
 		}
@@ -67,7 +67,7 @@ func (l *ReportLine) dialer(master haven.HostID) func(context.Context) (net.Conn
 	}
 }
 
-func (l *ReportLine) ask(ctx context.Context, r *peer.Report) (peer.Ack, error) {
+func (l *masterLine) ask(ctx context.Context, r *peer.Report) (peer.Ack, error) {
 	question, err := json.Marshal(r)
 	if err != nil {
 		return peer.Ack{}, fmt.Errorf("encode report: %w", err)
@@ -84,7 +84,7 @@ func (l *ReportLine) ask(ctx context.Context, r *peer.Report) (peer.Ack, error) 
 }
 
 // Close closes the connection. The next report opens a new one.
-func (l *ReportLine) Close() {
+func (l *masterLine) Close() {
 	if l.line != nil {
 		l.line.Close()
 	}

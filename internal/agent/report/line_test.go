@@ -29,7 +29,7 @@ func TestReportsReachAnOlderMaster(t *testing.T) {
 			defer n.Close()
 			rp, end := reporterToOlder(t, n)
 			defer end()
-			l := ReportLine{Rp: rp}
+			l := masterLine{rp: rp}
 			defer l.Close()
 			var err error
 			for range within {

@@ -19,7 +19,7 @@ const notReadyPause = 100 * time.Millisecond
 
 // Run sends reports to the master until ctx ends.
 func (rp *Reporter) Run(ctx context.Context) {
-	r := reporter{rp: rp, line: ReportLine{Rp: rp}}
+	r := reporter{rp: rp, line: masterLine{rp: rp}}
 	defer r.line.Close()
 	var failing string
 	refused := notReadyPause
@@ -73,7 +73,7 @@ func (rp *Reporter) Run(ctx context.Context) {
 // when they have changed.
 type reporter struct {
 	rp   *Reporter
-	line ReportLine
+	line masterLine
 	// sentTo is the master that has sentSHA and sentOffers; empty if that is not certain.
 	sentTo              haven.HostID
 	sentSHA, sentOffers string

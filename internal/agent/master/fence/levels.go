@@ -64,7 +64,7 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	case notSilent != nil:
 		d.Err = fmt.Errorf("%s; that is no proof: %w", out.Detail, notSilent)
 	default:
-		kind := ProofOf(fc.d.Power.Levels[act.Host][out.Level])
+		kind := proofOf(fc.d.Power.Levels[act.Host][out.Level])
 		d.Proof = &haven.Proof{Kind: kind, Host: act.Host, Boot: act.Boot, By: string(fc.d.Host), At: time.Now(), Detail: out.Detail}
 	}
 }
@@ -107,7 +107,7 @@ func (fc *Fencer) awaitSilence(levels [][]fencing.Rung, act recovery.Fence, notS
 // fallsSilent waits until the off that a level reported at read is a proof, or returns why it is not;
 // see silence. The host's last heartbeat may be read up to two intervals later.
 func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []power.Device, read time.Time) error {
-	s := NewSilence(time.Now(), act, fc.d.Detector.LivenessInterval())
+	s := newSilence(time.Now(), act, fc.d.Detector.LivenessInterval())
 	end := time.After(fc.d.Detector.LivenessInterval() + 2*fc.d.Config.Heartbeat.Interval)
 	look := time.NewTicker(detect.IdleInterval)
 	defer look.Stop()
@@ -116,8 +116,8 @@ func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []p
 			return err
 		}
 		j := fc.d.Detector.Latest() // Read before the ledger: the detector drops a distrust once the ledger has it.
-		err := s.Look(time.Now(), j, fc.d.Power.Readings.LastLife(act.Host), fc.ledgerDistrust(act.Host))
-		if err == nil || errors.Is(err, ErrDistrusted) {
+		err := s.observe(time.Now(), j, fc.d.Power.Readings.LastLife(act.Host), fc.ledgerDistrust(act.Host))
+		if err == nil || errors.Is(err, errDistrusted) {
 			return err
 		}
 		select {
@@ -130,9 +130,9 @@ func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []p
 	}
 }
 
-// ProofOf returns what it proves if all devices of a level report off: that the host is powered off,
+// proofOf returns what it proves if all devices of a level report off: that the host is powered off,
 // or that it is cut off from its storage and may still run.
-func ProofOf(level []power.Device) haven.ProofKind {
+func proofOf(level []power.Device) haven.ProofKind {
 	if slices.ContainsFunc(level, func(dev power.Device) bool { return !dev.Storage }) {
 		return haven.ProofPowerOff
 	}
@@ -154,7 +154,7 @@ func (fc *Fencer) Levels(host haven.HostID) [][]fencing.Rung {
 		for _, dev := range level {
 			rungs = append(rungs, fc.Rung(host, dev))
 		}
-		if ProofOf(level) == haven.ProofPowerOff { // A host that is cut off its storage may well be on.
+		if proofOf(level) == haven.ProofPowerOff { // A host that is cut off its storage may well be on.
 			rungs[0].Confirm = func(ctx context.Context, since time.Time) error {
 				return fc.d.Power.CrossCheck(ctx, host, level, since)
 			}

@@ -115,7 +115,7 @@ func TestMasterDoesNotUnfence(t *testing.T) {
 func TestProofOfLevel(t *testing.T) {
 	scsi, pow := power.Device{Storage: true}, power.Device{}
 	for want, level := range map[haven.ProofKind][]power.Device{haven.ProofDevice: {scsi, scsi}, haven.ProofPowerOff: {scsi, pow}} {
-		if got := ProofOf(level); got != want {
+		if got := proofOf(level); got != want {
 			t.Errorf("%d devices prove %s, want %s", len(level), got, want)
 		}
 	}

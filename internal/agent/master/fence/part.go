@@ -51,10 +51,10 @@ type Deps struct {
 type Fencer struct {
 	d *Deps
 
-	Sent *SentPills
+	sent *sentPills
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Fencer {
-	return &Fencer{d: &d, Sent: NewSentPills()}
+	return &Fencer{d: &d, sent: newSentPills()}
 }

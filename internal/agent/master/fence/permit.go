@@ -52,11 +52,11 @@ func (fc *Fencer) mayFence(ctx context.Context, m *consensus.Leadership, act rec
 	if err := fc.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 		return err
 	}
-	return fc.CheckAttempt(act)
+	return fc.checkAttempt(act)
 }
 
-// CheckAttempt returns an error if the ledger or the detector no longer supports an attempt.
-func (fc *Fencer) CheckAttempt(act recovery.Fence) error {
+// checkAttempt returns an error if the ledger or the detector no longer supports an attempt.
+func (fc *Fencer) checkAttempt(act recovery.Fence) error {
 	stands := false
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in := s.Incidents[act.Incident]

@@ -65,7 +65,7 @@ func TestFenceIsAskedOnceMore(t *testing.T) {
 			j.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
 			a.detect.Loop.Result.Store(j)
 			act := recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}
-			out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), a.fence.Levels("a"), func(context.Context) error { return a.fence.CheckAttempt(act) })
+			out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), a.fence.Levels("a"), func(context.Context) error { return a.fence.checkAttempt(act) })
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -47,7 +47,7 @@ func (fc *Fencer) leavePill(ctx context.Context, m *consensus.Leadership, act re
 		return "no poison pill was left: " + err.Error()
 	}
 	// Track it first: a write that seems to fail may still succeed, and must be withdrawn too.
-	fc.Sent.Keep(LeftPill{M: m, Act: act})
+	fc.sent.track(sentPill{term: m, Act: act})
 	p := fc.post(ctx, pillOf(m, act, false), permit)
 	where := "no poison pill could be left"
 	if len(p.Stores) > 0 {

@@ -31,11 +31,11 @@ func (fc *Fencer) ServeConfirmPill(ctx context.Context, from haven.HostID, q pee
 // back (P4). So a pill is confirmed only to a host that keeps asking while none of its reports is
 // accepted.
 func (fc *Fencer) ConfirmPill(from haven.HostID, q peer.PillRequest, now time.Time) (ans peer.PillAnswer, err error) {
-	asking := fc.Sent.asking(from, q.Boot, now)
+	asking := fc.sent.asking(from, q.Boot, now)
 	rep := fc.d.Evidence.ReportOf(from)
 	if rep != nil && rep.Boot == q.Boot && now.Sub(rep.At) <= fc.d.Hosts.ConnectedFor() {
 		ans.Why = "the host's agent reports to the master"
-	} else if err := fc.CheckAttempt(recovery.Fence{Incident: q.Incident, N: q.Attempt, Host: from, Boot: q.Boot}); err != nil {
+	} else if err := fc.checkAttempt(recovery.Fence{Incident: q.Incident, N: q.Attempt, Host: from, Boot: q.Boot}); err != nil {
 		ans.Why = err.Error()
 	} else if asking < selffence.PillAskedFor {
 		return ans, fmt.Errorf("%s reaches its master, so its report is waited for: %w", from, haven.ErrUnavailable)
@@ -52,7 +52,7 @@ type asker struct {
 }
 
 // asking records a request and returns how long the host has been asking without a pause.
-func (p *SentPills) asking(host haven.HostID, boot haven.BootID, now time.Time) time.Duration {
+func (p *sentPills) asking(host haven.HostID, boot haven.BootID, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	k, known := p.askers[host]

@@ -38,23 +38,23 @@ func TestPillIsTold(t *testing.T) {
 
 // The pills that a master keeps in mind are those that it left last.
 func TestLeftPills(t *testing.T) {
-	p := NewSentPills()
+	p := newSentPills()
 	m := &consensus.Leadership{}
-	old := LeftPill{M: m, Act: recovery.Fence{Host: "a", N: 1}}
-	p.Keep(old)
-	next := LeftPill{M: m, Act: recovery.Fence{Host: "a", N: 2}}
-	p.Keep(next)
-	p.Change(old, true) // Its end comes late, and is not that of the next one.
-	if all := p.Take(); len(all) != 1 || all[0].Act.N != 2 {
+	old := sentPill{term: m, Act: recovery.Fence{Host: "a", N: 1}}
+	p.track(old)
+	next := sentPill{term: m, Act: recovery.Fence{Host: "a", N: 2}}
+	p.track(next)
+	p.update(old, true) // Its end comes late, and is not that of the next one.
+	if all := p.list(); len(all) != 1 || all[0].Act.N != 2 {
 		t.Errorf("%+v", all)
 	}
-	next.Tried = time.Now()
-	p.Change(next, false)
-	if all := p.Take(); len(all) != 1 || all[0].Tried.IsZero() {
+	next.tried = time.Now()
+	p.update(next, false)
+	if all := p.list(); len(all) != 1 || all[0].tried.IsZero() {
 		t.Errorf("%+v", all)
 	}
-	p.Change(next, true)
-	if all := p.Take(); len(all) != 0 {
+	p.update(next, true)
+	if all := p.list(); len(all) != 0 {
 		t.Errorf("%+v", all)
 	}
 }
@@ -99,26 +99,26 @@ func testPillsOfFormerMasters(t *testing.T) {
 	a.consensus.Leadership.Store(next)
 	time.Sleep(withdrawEvery)
 	synctest.Wait()
-	if all := a.fence.Sent.Take(); len(all) != 1 {
+	if all := a.fence.sent.list(); len(all) != 1 {
 		t.Fatalf("tracked pills: %+v, want the inherited one", all)
 	}
-	l := a.fence.Sent.Take()[0]
-	if want := (recovery.Fence{Incident: "i1", N: 1, Host: "kvm-02", Boot: "b1"}); l.M != next || l.Act != want {
+	l := a.fence.sent.list()[0]
+	if want := (recovery.Fence{Incident: "i1", N: 1, Host: "kvm-02", Boot: "b1"}); l.term != next || l.Act != want {
 		t.Errorf("%+v, want %+v", l, want)
 	}
-	if why := a.fence.Unwanted(l.Act); why != "" {
+	if why := a.fence.whyUnwanted(l.Act); why != "" {
 		t.Errorf("taken back while the incident is open: %s", why)
 	}
-	own := LeftPill{M: next, Act: recovery.Fence{Incident: "i1", N: 2, Host: "kvm-02", Boot: "b1"}}
-	a.fence.Sent.Keep(own)
-	a.fence.InheritPills(next)
-	if all := a.fence.Sent.Take(); len(all) != 1 || all[0].Act.N != 2 {
+	own := sentPill{term: next, Act: recovery.Fence{Incident: "i1", N: 2, Host: "kvm-02", Boot: "b1"}}
+	a.fence.sent.track(own)
+	a.fence.inheritPills(next)
+	if all := a.fence.sent.list(); len(all) != 1 || all[0].Act.N != 2 {
 		t.Errorf("%+v, want the newer one to stay", all)
 	}
 	cancel()
 	<-ended
 	apply(ledger.SetArmed{Armed: false, Now: true, By: "ann", At: time.Now()})
-	if why := a.fence.Unwanted(l.Act); why == "" {
+	if why := a.fence.whyUnwanted(l.Act); why == "" {
 		t.Error("it stays although an operator disarmed recovery")
 	}
 }
@@ -144,7 +144,7 @@ func TestPillsThatMayLie(t *testing.T) {
 			"8": incident("8", "free", "b1", ledger.FenceAttempt{N: 1, BegunAt: at(3)}),
 		},
 	}
-	got := MayLie(s, func(h haven.HostID) bool { return h != "free" })
+	got := attemptsWithPills(s, func(h haven.HostID) bool { return h != "free" })
 	if want := []recovery.Fence{{Incident: "3", N: 1, Host: "a", Boot: "b2"}}; !slices.Equal(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}

@@ -13,23 +13,23 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// LeftPill is a pill that this master or an earlier one wrote, or may have written.
-type LeftPill struct {
-	M        *consensus.Leadership
+// sentPill is a pill that this master or an earlier one wrote, or may have written.
+type sentPill struct {
+	term     *consensus.Leadership
 	Act      recovery.Fence
 	unwanted time.Time // since when the detector has objected to it
-	Tried    time.Time // of the last withdrawal, if that did not reach every store
+	tried    time.Time // of the last withdrawal, if that did not reach every store
 }
 
-// Keep tracks a pill in place of any earlier one for the same host.
-func (p *SentPills) Keep(l LeftPill) {
+// track tracks a pill in place of any earlier one for the same host.
+func (p *sentPills) track(l sentPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.left[l.Act.Host] = l
 }
 
-// Take returns a copy of the tracked pills.
-func (p *SentPills) Take() (all []LeftPill) {
+// list returns a copy of the tracked pills.
+func (p *sentPills) list() (all []sentPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, l := range p.left {
@@ -38,13 +38,13 @@ func (p *SentPills) Take() (all []LeftPill) {
 	return all
 }
 
-// Change updates a tracked pill, or forgets it if gone, unless a newer one has replaced it.
-func (p *SentPills) Change(l LeftPill, gone bool) {
+// update updates a tracked pill, or forgets it if gone, unless a newer one has replaced it.
+func (p *sentPills) update(l sentPill, gone bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now, ok := p.left[l.Act.Host]
 	switch {
-	case !ok || now.M != l.M || now.Act != l.Act:
+	case !ok || now.term != l.term || now.Act != l.Act:
 	case gone:
 		delete(p.left, l.Act.Host)
 	default:
@@ -55,29 +55,29 @@ func (p *SentPills) Change(l LeftPill, gone bool) {
 // inherit tracks the pill of an earlier master, unless this master has written one for the host since.
 // A host that regains its stores but not its network learns of no new term, so it treats that pill as
 // valid until it is withdrawn.
-func (p *SentPills) inherit(l LeftPill) {
+func (p *sentPills) inherit(l sentPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now, ok := p.left[l.Act.Host]; !ok || now.M != l.M {
+	if now, ok := p.left[l.Act.Host]; !ok || now.term != l.term {
 		p.left[l.Act.Host] = l
 	}
 }
 
-// SentPills tracks, on the master, the pills that it wrote and the hosts that ask about them.
-type SentPills struct {
+// sentPills tracks, on the master, the pills that it wrote and the hosts that ask about them.
+type sentPills struct {
 	mu     sync.Mutex
-	left   map[haven.HostID]LeftPill
+	left   map[haven.HostID]sentPill
 	askers map[haven.HostID]asker // bounded by the number of hosts
 }
 
-// NewSentPills returns an empty set.
-func NewSentPills() *SentPills {
-	return &SentPills{left: map[haven.HostID]LeftPill{}, askers: map[haven.HostID]asker{}}
+// newSentPills returns an empty set.
+func newSentPills() *sentPills {
+	return &sentPills{left: map[haven.HostID]sentPill{}, askers: map[haven.HostID]asker{}}
 }
 
-// MayLie returns the attempts whose pills may still be on a store, according to the ledger: for each
+// attemptsWithPills returns the attempts whose pills may still be on a store, according to the ledger: for each
 // host, the latest attempt to end its current boot.
-func MayLie(s *ledger.State, obeys func(haven.HostID) bool) []recovery.Fence {
+func attemptsWithPills(s *ledger.State, obeys func(haven.HostID) bool) []recovery.Fence {
 	latest, begun := map[haven.HostID]recovery.Fence{}, map[haven.HostID]time.Time{}
 	for _, in := range s.Incidents {
 		h := s.Hosts[in.Host]
@@ -106,33 +106,33 @@ func (fc *Fencer) RunPillWithdrawal(ctx context.Context) {
 		}
 		if m := fc.d.Consensus.Leading(); m != heir {
 			heir = m
-			fc.InheritPills(m)
+			fc.inheritPills(m)
 		}
-		for _, l := range fc.Sent.Take() {
+		for _, l := range fc.sent.list() {
 			fc.review(ctx, l, time.Now())
 		}
 	}
 }
 
-// InheritPills tracks the pills that earlier masters may have written. It does nothing if m is nil.
-func (fc *Fencer) InheritPills(m *consensus.Leadership) {
+// inheritPills tracks the pills that earlier masters may have written. It does nothing if m is nil.
+func (fc *Fencer) inheritPills(m *consensus.Leadership) {
 	if m == nil {
 		return
 	}
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, act := range MayLie(s, fc.d.SelfFence.ObeysPills) {
-			fc.Sent.inherit(LeftPill{M: m, Act: act})
+		for _, act := range attemptsWithPills(s, fc.d.SelfFence.ObeysPills) {
+			fc.sent.inherit(sentPill{term: m, Act: act})
 		}
 	})
 }
 
 // review withdraws a pill if that is due.
-func (fc *Fencer) review(ctx context.Context, l LeftPill, now time.Time) {
-	if fc.d.Consensus.Leading() != l.M {
-		fc.Sent.Change(l, true)
+func (fc *Fencer) review(ctx context.Context, l sentPill, now time.Time) {
+	if fc.d.Consensus.Leading() != l.term {
+		fc.sent.update(l, true)
 		return
 	}
-	why := fc.Unwanted(l.Act)
+	why := fc.whyUnwanted(l.Act)
 	if why == "" {
 		against := fc.d.Detector.Latest().AgainstPill(l.Act)
 		switch {
@@ -144,27 +144,27 @@ func (fc *Fencer) review(ctx context.Context, l LeftPill, now time.Time) {
 			why = against
 		}
 		if why == "" {
-			fc.Sent.Change(l, false)
+			fc.sent.update(l, false)
 			return
 		}
 	}
-	if !l.Tried.IsZero() && now.Sub(l.Tried) < withdrawAgain {
+	if !l.tried.IsZero() && now.Sub(l.tried) < withdrawAgain {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
 	defer cancel()
-	if err := fc.d.Consensus.VerifyLeadership(ctx, l.M); err != nil {
+	if err := fc.d.Consensus.VerifyLeadership(ctx, l.term); err != nil {
 		return // The next master takes care of it.
 	}
-	p := fc.post(ctx, pillOf(l.M, l.Act, true), nil)
+	p := fc.post(ctx, pillOf(l.term, l.Act, true), nil)
 	fc.d.Log.Info("a poison pill is taken back", "host", l.Act.Host, "incident", l.Act.Incident, "attempt", l.Act.N, "why", why, "stores", p.Stores, "failed", p.Failed)
-	l.Tried = now
-	fc.Sent.Change(l, !p.Open)
+	l.tried = now
+	fc.sent.update(l, !p.Open)
 }
 
-// Unwanted returns why the ledger no longer wants a pill for a fence attempt, or "". The pill stays
+// whyUnwanted returns why the ledger no longer wants a pill for a fence attempt, or "". The pill stays
 // while the incident waits for its next attempt or for its VMs to run.
-func (fc *Fencer) Unwanted(act recovery.Fence) (why string) {
+func (fc *Fencer) whyUnwanted(act recovery.Fence) (why string) {
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
 		switch {

@@ -12,40 +12,40 @@ import (
 
 // Reasons why a reported off is not a proof. The first two may be temporary.
 var (
-	ErrLivesOn    = errors.New("the host shows life")
+	errShowsLife  = errors.New("the host shows life")
 	errUnwatched  = errors.New("the host was not watched")
-	ErrDistrusted = errors.New("its device is distrusted")
+	errDistrusted = errors.New("its device is distrusted")
 )
 
-// Silence decides when a reported off is a proof. It is pure.
+// silence decides when a reported off is a proof. It is pure.
 //
 // A failed host has been silent already. But a host may come back while it is being fenced, and then
 // only time shows whether the command hit it or the device is wrong (P1, P2). Only time in which the
 // host was observed counts (P5).
-type Silence struct {
+type silence struct {
 	act   recovery.Fence
 	lasts time.Duration // see detect.Loop.LivenessInterval
 
-	looked time.Time // of the last call to Look
+	looked time.Time // of the last call to observe
 	blind  time.Time // until when a sign of life may have been missed
 	life   time.Time // of the last sign of life; a result has only each observer's last probe
 	sign   string    // what that was
 }
 
-// NewSilence starts to observe a host whose devices have just reported off.
-func NewSilence(now time.Time, act recovery.Fence, lasts time.Duration) *Silence {
-	return &Silence{act: act, lasts: lasts, looked: now, blind: now}
+// newSilence starts to observe a host whose devices have just reported off.
+func newSilence(now time.Time, act recovery.Fence, lasts time.Duration) *silence {
+	return &silence{act: act, lasts: lasts, looked: now, blind: now}
 }
 
-// Look takes the latest detector result, the time of the host's last report or heartbeat, and the
+// observe takes the latest detector result, the time of the host's last report or heartbeat, and the
 // ledger's reason to distrust its devices. It returns nil when the off is a proof.
-func (s *Silence) Look(now time.Time, j *detect.Result, lived time.Time, doubted string) error {
+func (s *silence) observe(now time.Time, j *detect.Result, lived time.Time, doubted string) error {
 	h, ok := j.Host(s.act.Host)
 	switch {
 	case doubted != "":
-		return fmt.Errorf("%w: %s", ErrDistrusted, doubted)
+		return fmt.Errorf("%w: %s", errDistrusted, doubted)
 	case h.Distrust: // The device was wrong even if the host hangs again afterwards.
-		return fmt.Errorf("%w: it said off while the host lived on", ErrDistrusted)
+		return fmt.Errorf("%w: it said off while the host lived on", errDistrusted)
 	}
 	s.note(lived, "a report or beat")
 	for _, e := range h.Evidence {
@@ -64,14 +64,14 @@ func (s *Silence) Look(now time.Time, j *detect.Result, lived time.Time, doubted
 	}
 	switch { // Nothing is known about the time after the result.
 	case j.At.Sub(s.life) <= s.lasts:
-		return fmt.Errorf("%w: %s", ErrLivesOn, s.sign)
+		return fmt.Errorf("%w: %s", errShowsLife, s.sign)
 	case j.At.Sub(s.blind) <= s.lasts && !h.Verdict.Actionable(): // Otherwise the detector has observed it.
 		return fmt.Errorf("%w for %s without a break", errUnwatched, s.lasts)
 	}
 	return nil
 }
 
-func (s *Silence) note(life time.Time, sign string) {
+func (s *silence) note(life time.Time, sign string) {
 	if life.After(s.life) {
 		s.life, s.sign = life, sign
 	}

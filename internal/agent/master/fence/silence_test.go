@@ -216,7 +216,7 @@ func TestSilenceTwin(t *testing.T) {
 	at := func(tick int) time.Time { return time.Unix(0, 0).Add(time.Duration(tick) * glanceTick) }
 	seen := map[string]bool{}
 	check := func(t *rapid.T) {
-		s := NewSilence(at(glanceBegin), recovery.Fence{Host: "a", Boot: "a1"}, glanceLasts*glanceTick)
+		s := newSilence(at(glanceBegin), recovery.Fence{Host: "a", Boot: "a1"}, glanceLasts*glanceTick)
 		var all []glance
 		for now := glanceBegin; len(all) < 60; {
 			g := drawGlance(t, now)
@@ -230,9 +230,9 @@ func TestSilenceTwin(t *testing.T) {
 			if g.ownBoot {
 				j.Boots["a"] = "a1"
 			}
-			err := s.Look(at(now), j, at(g.lived), map[bool]string{true: "it lies"}[g.doubted])
+			err := s.observe(at(now), j, at(g.lived), map[bool]string{true: "it lies"}[g.doubted])
 			lies := g.doubted || g.judged && g.accused
-			if want := !lies && dumbSilent(all); (err == nil) != want || errors.Is(err, ErrDistrusted) != lies {
+			if want := !lies && dumbSilent(all); (err == nil) != want || errors.Is(err, errDistrusted) != lies {
 				t.Fatalf("look %d: %v; the twin says proof %t, distrusted %t", len(all), err, want, lies)
 			}
 			if lies {
@@ -240,7 +240,7 @@ func TestSilenceTwin(t *testing.T) {
 			}
 			seen["a proof by the verdict"] = seen["a proof by the verdict"] || err == nil && g.verdict.Actionable()
 			seen["a proof by silence"] = seen["a proof by silence"] || err == nil && !g.verdict.Actionable()
-			seen["life"] = seen["life"] || errors.Is(err, ErrLivesOn)
+			seen["life"] = seen["life"] || errors.Is(err, errShowsLife)
 		}
 	}
 	for range 9 { // The 20 cases of one short check miss a wrong clock more often than not.
