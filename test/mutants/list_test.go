@@ -129,7 +129,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "the recovery is not told of a beat that may outlive the proof", promise: "P1", file: "internal/agent/master/input.go",
-			old: "MayOutlive: h.MayOutlive,", new: "", tests: "internal/agent",
+			old: "MayOutlive: h.MayOutlive,", new: "", tests: "internal/agent/master",
 		},
 		{
 			name: "VMs do not wait for a beat that may outlive the proof", promise: "P1", file: "internal/recovery/restart.go",

@@ -42,8 +42,10 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 	raftTerm := lead.Term
 	if rn.term == nil || rn.term.Term.Term != raftTerm || rn.d.Consensus.Superseded(ctx) {
 		rn.endTerm()
-		rn.term = &Term{machine: recovery.New(rn.RecoveryConfig()),
-			Leadership: &consensus.Leadership{Term: haven.Term{Term: raftTerm}, Since: time.Now()}}
+		rn.term = &Term{
+			machine:    recovery.New(rn.RecoveryConfig()),
+			Leadership: &consensus.Leadership{Term: haven.Term{Term: raftTerm}, Since: time.Now()},
+		}
 	}
 	m := rn.term
 	if !m.ready {

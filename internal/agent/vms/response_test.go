@@ -24,10 +24,8 @@ func TestStopAfterIsolation(t *testing.T) {
 		Host: "kvm-01", Boot: "b1", Journal: vmrestart.FileJournal{Path: filepath.Join(t.TempDir(), "orders.json")},
 		Log: slog.New(slog.DiscardHandler),
 	})
-
 	if err != nil {
 		t.Fatal(err)
-
 	}
 
 	s := &stops{}
@@ -43,7 +41,5 @@ func TestStopAfterIsolation(t *testing.T) {
 
 	if rs.stopVM(t.Context(), vm1, false); s.asked != 1 {
 		t.Errorf("an isolated host stopped its VM %d times, want once", s.asked)
-
 	}
-
 }
