@@ -57,7 +57,7 @@ func TestNoPromiseBeforeTheSearch(t *testing.T) {
 			if _, held := a.consensus.Election.Promises().Held(); reply.Granted || held || !strings.Contains(reply.Reason, "not searched") {
 				t.Fatalf("before read %d: %+v, held %t", n, reply, held)
 			}
-			if _, err := (consensus.BootstrapPeers{Nd: a.consensus}).RequestPromise(t.Context(), "kvm-02", req); err == nil || !strings.Contains(err.Error(), "not searched") {
+			if _, err := (consensus.BootstrapPeers{Node: a.consensus}).RequestPromise(t.Context(), "kvm-02", req); err == nil || !strings.Contains(err.Error(), "not searched") {
 				t.Fatalf("before read %d it asks for a promise: %v", n, err)
 			}
 			if due := s.Due(false); due != all {

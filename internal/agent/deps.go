@@ -67,7 +67,7 @@ type Deps struct {
 	// Treater remediates VMs as their policies say. Optional.
 	Treater vms.Remediator
 	// Mover migrates running VMs. Optional.
-	Mover vms.Mover
+	Mover vms.Migrator
 	// Probe reads VM disks in a way that cannot hang the agent; nil on a witness.
 	Probe vmrestart.Prober
 	// Needs lists and checks what VMs require of a host. Optional.

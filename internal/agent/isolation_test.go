@@ -68,7 +68,7 @@ func TestAgentKnowsThatItIsIsolated(t *testing.T) {
 
 	// The last of three may well be the only one that is left. Of many it is not.
 	for hosts, want := range map[int]bool{3: true, 5: false} {
-		w := &detect.SelfWatch{Sc: a.detect.SelfCheck, Founded: true}
+		w := &detect.SelfWatch{Check: a.detect.SelfCheck, Founded: true}
 		v := detect.SelfView{Output: isolation.Output{State: isolation.Partitioned}, Reached: 1, Hosts: hosts}
 		now := time.Now()
 		w.Quorum(now, &v, detect.Reach{})

@@ -255,7 +255,7 @@ func TestJudgementDoesNotWaitForCommits(t *testing.T) {
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
-	if ok := a.detect.Loop.Loop.Ok(); ok != haven.Yes {
+	if ok := a.detect.Loop.Lag.OK(); ok != haven.Yes {
 		t.Errorf("the loop is in time: %s", ok)
 	}
 }

@@ -57,7 +57,7 @@ func TestLight(t *testing.T) {
 	}
 	d.Local = local
 	a := run(t, d)
-	for registered := false; !registered || a.detect.Loop.Loop.Ok() != haven.Yes; {
+	for registered := false; !registered || a.detect.Loop.Lag.OK() != haven.Yes; {
 		a.ledger.View(func(s *ledger.State, _ ledger.Position) { registered = s.Hosts["kvm-01"] != nil })
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -111,7 +111,7 @@ func TestLight(t *testing.T) {
 	}
 
 	// Through another agent. One plays both sides, over real sockets.
-	r := power.Relayed{Pw: a.power, Host: "kvm-02", Dev: a.power.Direct["kvm-02"][0][0]}
+	r := power.Relayed{Devices: a.power, Host: "kvm-02", Dev: a.power.Direct["kvm-02"][0][0]}
 	var permit error
 	order := func(action haven.FenceAction, seconds int) error {
 		return r.Order(t.Context(), "kvm-01", peer.PowerRequest{Action: action, Light: &seconds}, func(context.Context) error { return permit })

@@ -48,10 +48,10 @@ func TestPowerThroughAnother(t *testing.T) {
 	boottime := d.Boottime
 	d.Boottime = func() time.Duration { return boottime() + time.Duration(slept.Load()) }
 	a := run(t, d)
-	for !a.consensus.IsMaster() || a.detect.Loop.Loop.Ok() != haven.Yes {
+	for !a.consensus.IsMaster() || a.detect.Loop.Lag.OK() != haven.Yes {
 		time.Sleep(10 * time.Millisecond)
 	}
-	r := power.Relayed{Pw: a.power, Host: "kvm-02", Dev: a.power.Direct["kvm-02"][0][0]}
+	r := power.Relayed{Devices: a.power, Host: "kvm-02", Dev: a.power.Direct["kvm-02"][0][0]}
 	ask := func(q peer.PowerRequest) (peer.PowerAnswer, error) { return r.Ask(t.Context(), "kvm-01", q) }
 
 	asked := time.Now()

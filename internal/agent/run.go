@@ -90,7 +90,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		err = errors.Join(err, ErrStuck)
 	}
 	a.transport.CloseIdleConnections()
-	if obsolete, ok := errors.AsType[*consensus.ObsoleteLedger](err); ok && !errors.Is(err, ErrStuck) && a.consensus.Election.Close() == nil {
+	if obsolete, ok := errors.AsType[*consensus.ObsoleteLedgerError](err); ok && !errors.Is(err, ErrStuck) && a.consensus.Election.Close() == nil {
 		return a.consensus.SetLedgerAside(obsolete)
 	}
 	return err

@@ -29,19 +29,19 @@ func (nd *Node) LiveHosts() []haven.HostID {
 }
 
 // BootstrapPeers sends bootstrap requests to other hosts.
-type BootstrapPeers struct{ Nd *Node }
+type BootstrapPeers struct{ Node *Node }
 
 // RequestPromise asks a host for its bootstrap vote, but not before the stores were searched for a ledger.
 func (f BootstrapPeers) RequestPromise(ctx context.Context, host haven.HostID, req election.PromiseRequest) (election.PromiseReply, error) {
-	if err := f.Nd.d.Searched(); err != nil {
+	if err := f.Node.d.Searched(); err != nil {
 		return election.PromiseReply{}, err
 	}
-	return f.Nd.d.Peers.Promise.Call(ctx, host, req)
+	return f.Node.d.Peers.Promise.Call(ctx, host, req)
 }
 
 // ProposalWithdrawn asks a host whether it has withdrawn a bootstrap proposal.
 func (f BootstrapPeers) ProposalWithdrawn(ctx context.Context, host haven.HostID, p election.Promise) (bool, error) {
-	return f.Nd.d.Peers.Withdrawn.Call(ctx, host, p)
+	return f.Node.d.Peers.Withdrawn.Call(ctx, host, p)
 }
 
 // ServePromise answers a host that asks for this host's vote to bootstrap the cluster.

@@ -115,7 +115,7 @@ type Outcome struct {
 	// Index is the index of the committed entry, or of the last entry read.
 	Index      uint64
 	Generation uint64  // of the ledger that was read
-	Words      []error // the result of each command
+	Results    []error // the result of each command
 	// Err is election.ErrAmbiguous if the entry may have been committed anyway.
 	Err error
 }
@@ -128,7 +128,7 @@ func (nd *Node) applyEntry(ctx context.Context, entry []byte) (election.Applied,
 	answered := nd.d.Asked(entry)
 	answer, err := nd.Election.Apply(ctx, entry)
 	results, _ := answer.Value.([]error)
-	answered(Outcome{Index: answer.Index, Words: results, Err: err})
+	answered(Outcome{Index: answer.Index, Results: results, Err: err})
 	return answer, err
 }
 

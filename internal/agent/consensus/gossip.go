@@ -56,7 +56,7 @@ func (nd *Node) meta() cluster.Meta {
 		return m // not open yet
 	}
 	m.Server, m.Voter = string(nd.Election.ServerID()), nd.Election.Votes()
-	m.Generation, m.DataDiskLow = nd.d.Ledger.Generation(), nd.d.Problem() != nil
+	m.Generation, m.DataDiskLow = nd.d.Ledger.Generation(), nd.d.DataDiskProblem() != nil
 	m.Ledger = m.Generation > 0 || nd.Election.HasLedger()
 	if lead := nd.Election.Leader(); lead.Host != "" {
 		m.Master, m.MasterTerm = lead.Host, haven.Term{Generation: m.Generation, Term: lead.Term}

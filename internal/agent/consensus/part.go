@@ -58,8 +58,8 @@ type Deps struct {
 	Fail func(err error)
 	// Leaving returns why this agent is shutting down, if it is.
 	Leaving func() haven.LeaveReason
-	// Problem returns what is wrong with the data disk, or nil.
-	Problem func() *peer.DataDisk
+	// DataDiskProblem returns what is wrong with the data disk, or nil.
+	DataDiskProblem func() *peer.DataDisk
 	// Redirect tells the reporter that the master may have changed.
 	Redirect func()
 	// ReportSoon triggers an early report to the master.

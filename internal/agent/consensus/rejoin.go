@@ -28,10 +28,10 @@ const (
 	maxOtherMasters = 4
 )
 
-// ObsoleteLedger is the error that stops an agent whose ledger was replaced by a quorum recovery.
-type ObsoleteLedger struct{ master peer.Hello }
+// ObsoleteLedgerError is the error that stops an agent whose ledger was replaced by a quorum recovery.
+type ObsoleteLedgerError struct{ master peer.Hello }
 
-func (o *ObsoleteLedger) Error() string {
+func (o *ObsoleteLedgerError) Error() string {
 	return fmt.Sprintf("this host's ledger is obsolete: %s leads generation %d", o.master.Host, o.master.Generation)
 }
 
@@ -86,7 +86,7 @@ func (nd *Node) findOtherMasters(ctx context.Context) (others []quorum.OtherMast
 		}
 		switch {
 		case own.MustJoin(h):
-			return nil, &ObsoleteLedger{h}
+			return nil, &ObsoleteLedgerError{h}
 		case own.IsOtherMaster(h):
 			hosts := slices.Compact(slices.Sorted(slices.Values(append(followers[h.Host], h.Host))))
 			others = append(others, quorum.OtherMaster{Master: h.Host, Generation: h.Generation, Hosts: hosts})
@@ -114,7 +114,7 @@ func (nd *Node) askMasters(ctx context.Context, hosts []haven.HostID) []peer.Hel
 
 // SetLedgerAside moves the obsolete Raft log away and returns ErrRejoin on success. Raft must be closed
 // first.
-func (nd *Node) SetLedgerAside(o *ObsoleteLedger) error {
+func (nd *Node) SetLedgerAside(o *ObsoleteLedgerError) error {
 	label := "replaced-" + time.Now().UTC().Format("20060102T150405Z")
 	kept, err := election.SetAside(nd.d.Raft, label, o.master.Raft.History, nd.d.Log)
 	if err != nil {

@@ -22,9 +22,9 @@ const diskNeighbours = 2
 // one is asked in its place.
 const diskBlindAfter = 5 * time.Second
 
-// DiskEvidence holds, on the master, what observers reported about suspects' disks. Its size is
+// diskEvidence holds, on the master, what observers reported about suspects' disks. Its size is
 // bounded by the number of hosts and by maxLists.
-type DiskEvidence struct {
+type diskEvidence struct {
 	mu    sync.Mutex
 	hosts map[haven.HostID]*diskSuspect
 	// lists caches the writable disks of VMs, by the digest of their definition.
@@ -45,12 +45,12 @@ type diskObserver struct {
 	told   bool
 }
 
-func newDiskEvidence() *DiskEvidence {
-	return &DiskEvidence{hosts: map[haven.HostID]*diskSuspect{}, lists: map[string][]diskwatch.Disk{}}
+func newDiskEvidence() *diskEvidence {
+	return &diskEvidence{hosts: map[haven.HostID]*diskSuspect{}, lists: map[string][]diskwatch.Disk{}}
 }
 
-// Begin reserves a suspect for one round of requests. It returns false if one is in progress.
-func (e *DiskEvidence) Begin(host haven.HostID, now time.Time) bool {
+// begin reserves a suspect for one round of requests. It returns false if one is in progress.
+func (e *diskEvidence) begin(host haven.HostID, now time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for id, s := range e.hosts {
@@ -74,15 +74,15 @@ func (e *DiskEvidence) Begin(host haven.HostID, now time.Time) bool {
 }
 
 // End finishes the round that Begin started.
-func (e *DiskEvidence) End(host haven.HostID) {
+func (e *diskEvidence) End(host haven.HostID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.hosts[host].busy = false // Begin never deletes a busy entry.
 }
 
-// Observers returns the neighbours to ask: those already chosen that still see a disk, filled up from
+// observers returns the neighbours to ask: those already chosen that still see a disk, filled up from
 // candidates, which are sorted best first.
-func (e *DiskEvidence) Observers(host haven.HostID, candidates []haven.HostID, now time.Time) []haven.HostID {
+func (e *diskEvidence) observers(host haven.HostID, candidates []haven.HostID, now time.Time) []haven.HostID {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	known := e.hosts[host].observers
@@ -112,8 +112,8 @@ func (e *DiskEvidence) Observers(host haven.HostID, candidates []haven.HostID, n
 	return chosen
 }
 
-// Told records an observer's answer, dated by its age on arrival.
-func (e *DiskEvidence) Told(host, observer haven.HostID, a peer.DiskAnswer, at time.Time, arrived time.Duration) {
+// record records an observer's answer, dated by its age on arrival.
+func (e *diskEvidence) record(host, observer haven.HostID, a peer.DiskAnswer, at time.Time, arrived time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	o := e.hosts[host].observers[observer]
@@ -131,8 +131,8 @@ func (e *DiskEvidence) Told(host, observer haven.HostID, a peer.DiskAnswer, at t
 	}
 }
 
-// View returns each observer's last answer about a host.
-func (e *DiskEvidence) View(host haven.HostID) []detector.Disk {
+// view returns each observer's last answer about a host.
+func (e *diskEvidence) view(host haven.HostID) []detector.Disk {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	s := e.hosts[host]
@@ -153,9 +153,9 @@ func (e *DiskEvidence) View(host haven.HostID) []detector.Disk {
 func (dp *DiskProbe) askDisks(ctx context.Context, suspects []haven.HostID) {
 	vms := sync.OnceValue(func() census { return dp.takeCensus(suspects...) })
 	for _, suspect := range suspects {
-		if dp.d.Disks != nil && dp.DiskEvidence.Begin(suspect, time.Now()) {
+		if dp.d.Disks != nil && dp.evidence.begin(suspect, time.Now()) {
 			dp.d.Tasks.Go(func() {
-				defer dp.DiskEvidence.End(suspect)
+				defer dp.evidence.End(suspect)
 				dp.askDisksOf(ctx, suspect, vms())
 			})
 		}
@@ -171,7 +171,7 @@ func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms c
 	})
 	var asks sync.WaitGroup
 	defer asks.Wait()
-	for _, observer := range dp.DiskEvidence.Observers(suspect, candidates, time.Now()) {
+	for _, observer := range dp.evidence.observers(suspect, candidates, time.Now()) {
 		asks.Go(func() {
 			ask, cancel := context.WithTimeout(ctx, dp.d.Config.Detection.ProbeTimeout)
 			defer cancel()
@@ -180,7 +180,7 @@ func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms c
 		})
 	}
 	if dp.d.Hypervisor {
-		answer, err := dp.DiskActivity(q)
+		answer, err := dp.activity(q)
 		dp.takeDisks(ctx, suspect, dp.d.Host, answer, err)
 	}
 }
@@ -194,7 +194,7 @@ func (dp *DiskProbe) takeDisks(ctx context.Context, suspect, observer haven.Host
 		return
 	}
 	at := time.Now()
-	dp.DiskEvidence.Told(suspect, observer, answer, at, dp.d.Clock.At(at))
+	dp.evidence.record(suspect, observer, answer, at, dp.d.Clock.At(at))
 	dp.loop.Wake()
 }
 

@@ -31,7 +31,7 @@ func (dp *DiskProbe) listDisks(host haven.HostID, c census) (disks []peer.Watche
 			add(peer.WatchedDisk{VM: vm.id, Blind: fmt.Sprintf("host %s says that it has this VM", at)})
 			continue
 		}
-		for _, d := range dp.DiskEvidence.written(dp.d.Disks, vm) {
+		for _, d := range dp.evidence.written(dp.d.Disks, vm) {
 			add(peer.WatchedDisk(d))
 		}
 	}
@@ -116,7 +116,7 @@ const maxLists = 4096
 
 // written returns the disks that a VM writes to. If its definition is unreadable, the VM is marked as
 // not observable (P5).
-func (e *DiskEvidence) written(d Disks, vm ownedVM) []diskwatch.Disk {
+func (e *diskEvidence) written(d Disks, vm ownedVM) []diskwatch.Disk {
 	if vm.disks != nil {
 		return vm.disks
 	}

@@ -56,8 +56,8 @@ type diskWatch struct {
 	busy    bool      // a turn is under way
 }
 
-// NewDiskWatches returns a DiskReads without watches. See diskwatch.Config for the parameters.
-func NewDiskWatches(idle time.Duration, repeats int) *DiskReads {
+// newDiskReads returns a DiskReads without watches. See diskwatch.Config for the parameters.
+func newDiskReads(idle time.Duration, repeats int) *DiskReads {
 	return &DiskReads{
 		cfg: diskwatch.Config{Idle: idle, Repeats: repeats, Gap: diskGap}, kick: make(chan struct{}, 1), All: map[haven.HostID]*diskWatch{},
 	}
@@ -176,11 +176,11 @@ func (dp *DiskProbe) ServeDisks(_ context.Context, from haven.HostID, q peer.Dis
 	if err := consensus.CheckMaster(from, master, q.Term, dp.d.Executor.Highest()); err != nil {
 		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: %w", q.Host, err)
 	}
-	return dp.DiskActivity(q)
+	return dp.activity(q)
 }
 
-// DiskActivity is ServeDisks after the caller has been authorised.
-func (dp *DiskProbe) DiskActivity(q peer.DiskRequest) (peer.DiskAnswer, error) {
+// activity is ServeDisks after the caller has been authorised.
+func (dp *DiskProbe) activity(q peer.DiskRequest) (peer.DiskAnswer, error) {
 	disks := make([]diskwatch.Disk, 0, len(q.Disks))
 	for _, d := range q.Disks {
 		disks = append(disks, diskwatch.Disk(d))

@@ -104,7 +104,7 @@ func newDiskProbe(disks Disks) *DiskProbe {
 func watching(t *testing.T, p *pool) *DiskProbe {
 	t.Helper()
 	a := newDiskProbe(p)
-	a.Reads = NewDiskWatches(35*time.Second, 3)
+	a.Reads = newDiskReads(35*time.Second, 3)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { defer close(ended); a.RunReads(ctx) }()
@@ -118,7 +118,7 @@ func askedDisks(t *testing.T, a *DiskProbe, host haven.HostID, paths ...string) 
 	for _, p := range paths {
 		q.Disks = append(q.Disks, peer.WatchedDisk{VM: diskVM, Path: p})
 	}
-	answer, err := a.DiskActivity(q)
+	answer, err := a.activity(q)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +182,7 @@ func TestDiskWatchBounded(t *testing.T) {
 		for i := range maxWatched {
 			askedDisks(t, a, haven.HostID(fmt.Sprintf("kvm-%02d", i)), "/pool/a")
 		}
-		if _, err := a.DiskActivity(peer.DiskRequest{Host: "kvm-99"}); !errors.Is(err, haven.ErrUnavailable) {
+		if _, err := a.activity(peer.DiskRequest{Host: "kvm-99"}); !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("one host too many: %v", err)
 		}
 		time.Sleep(diskRoundTimeout / 2)
@@ -197,7 +197,7 @@ func TestDiskWatchBounded(t *testing.T) {
 // TestDiskListBad: what is not a list of disks is refused as a whole.
 func TestDiskListBad(t *testing.T) {
 	a := newDiskProbe(nil)
-	_, err := a.DiskActivity(peer.DiskRequest{Host: "kvm-02", Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
+	_, err := a.activity(peer.DiskRequest{Host: "kvm-02", Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 400 || len(a.Reads.All) != 0 {
 		t.Errorf("got %v, and %d watches", err, len(a.Reads.All))
 	}
@@ -208,12 +208,12 @@ func TestDiskListBad(t *testing.T) {
 func TestDiskObservers(t *testing.T) {
 	e := newDiskEvidence()
 	now := time.Now()
-	if !e.Begin("kvm-05", now) || e.Begin("kvm-05", now) {
+	if !e.begin("kvm-05", now) || e.begin("kvm-05", now) {
 		t.Fatal("one question at a time is begun")
 	}
 	is := func(what string, want []haven.HostID, candidates ...haven.HostID) {
 		t.Helper()
-		got := e.Observers("kvm-05", candidates, now)
+		got := e.observers("kvm-05", candidates, now)
 		slices.Sort(got)
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", what, got, want)
@@ -222,19 +222,19 @@ func TestDiskObservers(t *testing.T) {
 	is("at first", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02", "kvm-03")
 	is("in another order", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-03", "kvm-02", "kvm-01")
 	now = now.Add(diskBlindAfter - time.Second)
-	e.Told("kvm-05", "kvm-01", peer.DiskAnswer{Seen: 1, Age: 100, Active: haven.Yes, Quiet: 50, Why: "it writes"}, now, time.Minute)
-	e.Told("kvm-05", "kvm-02", peer.DiskAnswer{}, now, time.Minute)
+	e.record("kvm-05", "kvm-01", peer.DiskAnswer{Seen: 1, Age: 100, Active: haven.Yes, Quiet: 50, Why: "it writes"}, now, time.Minute)
+	e.record("kvm-05", "kvm-02", peer.DiskAnswer{}, now, time.Minute)
 	now = now.Add(2 * time.Second)
 	is("one is blind", []haven.HostID{"kvm-01", "kvm-03"}, "kvm-01", "kvm-02", "kvm-03")
 	is("nobody is better than the blind one", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02")
 	is("one is gone", []haven.HostID{"kvm-02", "kvm-03"}, "kvm-02", "kvm-03")
 
-	d := e.View("kvm-05")
+	d := e.view("kvm-05")
 	if len(d) != 2 || d[0].Observer != "kvm-01" || d[0].Active != haven.Yes || d[0].At != time.Minute-100*time.Millisecond || d[0].Quiet != 50*time.Millisecond || d[0].Why != "it writes" {
 		t.Errorf("what was told: %+v", d)
 	}
 	e.End("kvm-05")
-	if !e.Begin("kvm-06", now.Add(2*diskWatchTTL)) || e.View("kvm-05") != nil {
+	if !e.begin("kvm-06", now.Add(2*diskWatchTTL)) || e.view("kvm-05") != nil {
 		t.Error("what is long over is not forgotten")
 	}
 }

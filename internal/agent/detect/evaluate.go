@@ -25,12 +25,12 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	out := lp.step(now, in)
 	lp.serveSnapshot(lp.d.Clock.At(now), in)
 	j := &Result{At: now, bystander: bystander, Index: index, Output: out, Hosts: make(map[haven.HostID]int, len(out.Hosts)), Boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
-	j.VmLists = lp.lists.Look(now, snaps)
+	j.VMLists = lp.lists.Look(now, snaps)
 	j.Leadership, j.Watchdogs = lp.countWatchdogs(now, snaps)
 	for i := range in.Hosts {
 		j.Boots[in.Hosts[i].ID] = in.Hosts[i].Boot
 	}
-	addOtherBoots(j.VmLists, snaps, j.Boots)
+	addOtherBoots(j.VMLists, snaps, j.Boots)
 	master := lp.d.Consensus.IsMaster()
 	for i := range out.Hosts {
 		h := &out.Hosts[i]
@@ -247,7 +247,7 @@ func (lp *Loop) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *stor
 // the heartbeats of hosts that are not healthy.
 func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storagebeat.Snapshot) {
 	for i := range in.Hosts {
-		in.Hosts[i].Disks = lp.diskProbe.DiskEvidence.View(in.Hosts[i].ID)
+		in.Hosts[i].Disks = lp.diskProbe.evidence.view(in.Hosts[i].ID)
 	}
 	last := lp.Latest()
 	add := func(reader haven.HostID, beats []peer.BeatView, arrived time.Time) {

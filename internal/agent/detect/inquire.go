@@ -21,7 +21,7 @@ func (pr *Prober) inquire(ctx context.Context, now time.Time, hosts []detector.J
 		open := pr.inquiries.Admit(now, h)
 		if open && len(h.WantProbes) > 0 {
 			limit := pr.d.Config.Detection.ProbeTimeout
-			if pr.d.Power.Readings.SaysOff(h.Host) {
+			if pr.d.Power.Readings.ReportsOff(h.Host) {
 				limit = min(limit, ProbeAfterOff)
 			}
 			pr.probeAround(ctx, h.Host, h.WantProbes, h.WantNeighbours, limit)

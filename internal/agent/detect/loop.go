@@ -45,17 +45,17 @@ func (lp *Loop) Run(ctx context.Context) {
 		if lp.d.Consensus.IsMaster() && len(lp.d.Hosts.All()) <= readTwiceUpTo {
 			lp.d.Heartbeats.ReadNow(lp.d.Config.Heartbeat.Interval * 2 / 5)
 		}
-		lp.metrics.lag.Observe(lp.Loop.turned(begun, time.Now()).Seconds())
+		lp.metrics.lag.Observe(lp.Lag.turned(begun, time.Now()).Seconds())
 		timer.Reset(next)
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-		case <-lp.Wakeups:
+		case <-lp.wakeups:
 			lp.woken = true
 			lp.gather(ctx, timer, begun)
 		}
-		lp.Loop.due(begun.Add(next))
+		lp.Lag.due(begun.Add(next))
 	}
 }
 
@@ -71,7 +71,7 @@ func (lp *Loop) gather(ctx context.Context, timer *time.Timer, begun time.Time) 
 	case <-timer.C:
 	}
 	select {
-	case <-lp.Wakeups:
+	case <-lp.wakeups:
 	default:
 	}
 }
@@ -79,7 +79,7 @@ func (lp *Loop) gather(ctx context.Context, timer *time.Timer, begun time.Time) 
 // Wake triggers a run of the detection loop.
 func (lp *Loop) Wake() {
 	select {
-	case lp.Wakeups <- struct{}{}:
+	case lp.wakeups <- struct{}{}:
 	default:
 	}
 }
@@ -100,7 +100,7 @@ func (lp *Loop) TakeNews() bool { return lp.hasNews.Swap(false) }
 
 // Reliable reports whether this agent's loop runs on time and it reaches a majority of the hosts.
 func (lp *Loop) Reliable() bool {
-	return lp.Loop.Ok() == haven.Yes && lp.selfCheck.majority() == haven.Yes
+	return lp.Lag.OK() == haven.Yes && lp.selfCheck.majority() == haven.Yes
 }
 
 // loopMetrics are the counters of the detection loop.
@@ -144,7 +144,7 @@ func (lp *Loop) hostsToEvaluate(bystander bool) []haven.HostID {
 
 // ObserverView returns the state of this agent's own network, loop and stores.
 func (lp *Loop) ObserverView(snaps []storagebeat.Snapshot) peer.ObserverView {
-	o := peer.ObserverView{Majority: lp.selfCheck.majority(), LoopOK: lp.Loop.Ok()}
+	o := peer.ObserverView{Majority: lp.selfCheck.majority(), LoopOK: lp.Lag.OK()}
 	for _, s := range snaps {
 		o.Stores = append(o.Stores, heartbeat.StoreView(s))
 	}

@@ -35,8 +35,8 @@ func (l *LoopWatch) turned(begun, ended time.Time) time.Duration {
 	return lag
 }
 
-// Ok reports whether the loop has been on time for loopCalm.
-func (l *LoopWatch) Ok() haven.Tri {
+// OK reports whether the loop has been on time for loopCalm.
+func (l *LoopWatch) OK() haven.Tri {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return haven.TriOf(l.lagged.IsZero() || time.Since(l.lagged) > loopCalm)

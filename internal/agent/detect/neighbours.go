@@ -59,17 +59,17 @@ func chooseNeighbours(candidates []neighbour, ownZone string, n int) []haven.Hos
 // deafFor is how long a neighbour that did not answer is ranked last.
 const deafFor = time.Minute
 
-// Asked remembers who was asked about suspects, and who did not answer. It is
+// askedNeighbours remembers who was asked about suspects, and who did not answer. It is
 // bounded by the number of hosts.
-type Asked struct {
+type askedNeighbours struct {
 	mu    sync.Mutex
 	count uint64
 	turns map[haven.HostID]uint64
 	deaf  map[haven.HostID]time.Time
 }
 
-// Took records the neighbours of a new round.
-func (q *Asked) Took(ids []haven.HostID) {
+// took records the neighbours of a new round.
+func (q *askedNeighbours) took(ids []haven.HostID) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.count++
@@ -81,8 +81,8 @@ func (q *Asked) Took(ids []haven.HostID) {
 	}
 }
 
-// Answered records whether a neighbour answered.
-func (q *Asked) Answered(id haven.HostID, ok bool, at time.Time) {
+// answered records whether a neighbour answered.
+func (q *askedNeighbours) answered(id haven.HostID, ok bool, at time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if ok {
@@ -96,7 +96,7 @@ func (q *Asked) Answered(id haven.HostID, ok bool, at time.Time) {
 }
 
 // Of returns when a neighbour was last asked, and whether it failed to answer within deafFor.
-func (q *Asked) Of(id haven.HostID, now time.Time) (turn uint64, deaf bool) {
+func (q *askedNeighbours) Of(id haven.HostID, now time.Time) (turn uint64, deaf bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	at, was := q.deaf[id]
@@ -121,7 +121,7 @@ func (pr *Prober) NeighboursFor(suspect haven.HostID, n int) []haven.HostID {
 	}
 	own, _ := pr.d.Config.Host(pr.d.Host)
 	chosen := chooseNeighbours(candidates, own.Zone, n)
-	pr.asked.Took(chosen)
+	pr.asked.took(chosen)
 	return chosen
 }
 

@@ -82,7 +82,7 @@ func TestChooseNeighboursProperty(t *testing.T) {
 // while others could be, and gets another chance later.
 func TestEveryNeighbourHasATurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var q Asked
+		var q askedNeighbours
 		ids := []haven.HostID{"k1", "k2", "k3", "k4", "k5", "k6", "k7"}
 		count := map[haven.HostID]int{}
 		round := func() {
@@ -93,10 +93,10 @@ func TestEveryNeighbourHasATurn(t *testing.T) {
 				in = append(in, c)
 			}
 			chosen := chooseNeighbours(in, "", 3)
-			q.Took(chosen)
+			q.took(chosen)
 			for _, id := range chosen {
 				count[id]++
-				q.Answered(id, id != "k2", time.Now())
+				q.answered(id, id != "k2", time.Now())
 			}
 		}
 		for range 12 {

@@ -47,9 +47,9 @@ func TestAgentTellsOfItself(t *testing.T) {
 		now := start.Add(time.Duration(i) * time.Hour)
 		v := &SelfView{Output: isolation.Output{State: tt.state, Since: now.Add(-tt.since), Why: "no answer"}}
 		if tt.noQuorum {
-			v.NoQuorum, v.Votes = start, "1 of 3 voters"
+			v.NoQuorum, v.votes = start, "1 of 3 voters"
 		}
-		a.SelfCheck.NotifySelf(now, v, last)
+		a.SelfCheck.notifySelf(now, v, last)
 		last = v
 		var kinds []string
 		for _, e := range n.events {

@@ -15,7 +15,7 @@ func TestToldSights(t *testing.T) {
 	view := peer.BeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Vouched: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000}
 	helper, other, none := view, view, view
 	helper.Helper, other.Host, none.Boot = true, "kvm-03", ""
-	got := ToldSights("kvm-02", []evidence.NeighbourBeats{
+	got := reportedHeartbeats("kvm-02", []evidence.NeighbourBeats{
 		{Observer: "kvm-01", Beats: []peer.BeatView{view, helper, other, none}, Asked: now.Add(-time.Second), At: now},
 		{Observer: "kvm-02", Beats: []peer.BeatView{view}, Asked: now, At: now},
 	})

@@ -72,7 +72,7 @@ func (lp *Loop) paceAfter(j *Result, in *detector.Input) pace {
 		if !in.Self.Master {
 			continue
 		}
-		off := lp.d.Power.Readings.SaysOff(h.Host)
+		off := lp.d.Power.Readings.ReportsOff(h.Host)
 		if off && !h.PowerOff { // The proof waits for a read that shows no further beat.
 			p.readEvery(lp.d.Config.Heartbeat.Interval / 12)
 		}

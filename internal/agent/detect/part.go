@@ -84,8 +84,8 @@ type DiskProbe struct {
 	prober *Prober
 
 	Reads *DiskReads // suspects whose disks are read here
-	// DiskEvidence holds the observers' answers, on the master.
-	DiskEvidence *DiskEvidence
+	// evidence holds the observers' answers, on the master.
+	evidence *diskEvidence
 }
 
 // Prober probes suspect hosts, from here and through neighbours.
@@ -94,7 +94,7 @@ type Prober struct {
 	loop      *Loop
 	diskProbe *DiskProbe
 
-	asked     Asked
+	asked     askedNeighbours
 	inquiries inquiries // owned by Loop.Run
 }
 
@@ -110,7 +110,7 @@ type Loop struct {
 	detector         *detector.Machine
 	recorder         *flight.Recorder // nil: nothing is recorded
 	Watchdogs        *WatchdogAcks
-	Loop             LoopWatch
+	Lag              LoopWatch
 	snapshotRequests chan chan Snapshot // requests from TakeSnapshot
 	Result           atomic.Pointer[Result]
 	lists            *beatLists      // owned by Run
@@ -119,7 +119,7 @@ type Loop struct {
 	expected         []haven.HostID  // owned by Run: hosts whose heartbeats are expected
 	// otherMaster is the last master other than this agent. It is owned by Run.
 	otherMaster haven.HostID
-	Wakeups     chan struct{}
+	wakeups     chan struct{}
 	evaluations chan struct{} // signals a new result
 	hasNews     atomic.Bool   // see TakeNews
 	looked      time.Time     // owned by Run: the last bystander check
@@ -146,11 +146,11 @@ func New(d Deps) *Parts {
 	p.Prober.loop, p.Prober.diskProbe = p.Loop, p.DiskProbe
 	p.Loop.diskProbe, p.Loop.prober, p.Loop.selfCheck = p.DiskProbe, p.Prober, p.SelfCheck
 
-	p.DiskProbe.Reads = NewDiskWatches(d.Config.Detection.DiskIdle, d.Config.Detection.DiskRepeats)
-	p.DiskProbe.DiskEvidence = newDiskEvidence()
+	p.DiskProbe.Reads = newDiskReads(d.Config.Detection.DiskIdle, d.Config.Detection.DiskRepeats)
+	p.DiskProbe.evidence = newDiskEvidence()
 	p.Prober.inquiries.Open = map[haven.HostID]bool{}
 	p.Loop.Watchdogs, p.Loop.metrics = newWatchdogAcks(), newLoopMetrics(d.Metrics)
-	p.Loop.Wakeups, p.Loop.evaluations = make(chan struct{}, 1), make(chan struct{}, 1)
+	p.Loop.wakeups, p.Loop.evaluations = make(chan struct{}, 1), make(chan struct{}, 1)
 	p.Loop.snapshotRequests = make(chan chan Snapshot)
 	// The VM list in a heartbeat may be two seconds old from an agent, and two intervals from a helper.
 	p.Loop.lists = newBeatLists(max(inventory.MaxAge, 2*d.Config.Heartbeat.Interval))

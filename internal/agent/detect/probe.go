@@ -109,7 +109,7 @@ func (pr *Prober) probeAround(ctx context.Context, suspect haven.HostID, kinds [
 				pr.d.Log.Debug("neighbour did not answer about a suspect", "observer", observer, "host", suspect, "error", err)
 			}
 			if ctx.Err() == nil {
-				pr.asked.Answered(observer, err == nil, time.Now())
+				pr.asked.answered(observer, err == nil, time.Now())
 			}
 			if len(answer.Beats) > 0 {
 				pr.d.Evidence.AddNeighbourBeats(suspect, evidence.NeighbourBeats{Observer: observer, Beats: answer.Beats, Asked: begun, At: time.Now()})

@@ -36,8 +36,8 @@ type Result struct {
 	// Boots holds each host's boot in the ledger at the time. A verdict is about one boot, and the
 	// ledger may have the next one by the time it is used.
 	Boots map[haven.HostID]haven.BootID
-	// VmLists holds the VMs that each host's heartbeats list.
-	VmLists map[haven.HostID]recovery.BeatList
+	// VMLists holds the VMs that each host's heartbeats list.
+	VMLists map[haven.HostID]recovery.BeatList
 	// Departed holds the outgoing migrations in the heartbeats of troubled hosts. Master only.
 	Departed map[haven.HostID][]recovery.Departed
 	// Watchdogs holds each host's countdown for the master term in Leadership.

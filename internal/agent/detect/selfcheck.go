@@ -41,12 +41,12 @@ type SelfView struct {
 	// NoQuorum is since when this agent has known no master although it sees half
 	// of the hosts or more; zero when that is not so.
 	NoQuorum time.Time
-	Votes    string // how many voters it sees, for people
+	votes    string // how many voters it sees, for people
 }
 
 // RunSelfCheck updates this agent's SelfView until ctx ends.
 func (sc *SelfCheck) RunSelfCheck(ctx context.Context) {
-	w := SelfWatch{Sc: sc, pings: make(chan isolation.Ping, 2*maxAddresses), begun: map[string]time.Time{}, busy: map[string]bool{}}
+	w := SelfWatch{Check: sc, pings: make(chan isolation.Ping, 2*maxAddresses), begun: map[string]time.Time{}, busy: map[string]bool{}}
 	tick := time.NewTicker(SelfCheckInterval)
 	defer tick.Stop()
 	for {
@@ -61,7 +61,7 @@ func (sc *SelfCheck) RunSelfCheck(ctx context.Context) {
 
 // SelfWatch is the state of RunSelfCheck.
 type SelfWatch struct {
-	Sc      *SelfCheck
+	Check   *SelfCheck
 	machine isolation.Machine
 	pings   chan isolation.Ping // room for more than can be under way
 
@@ -76,20 +76,20 @@ type SelfWatch struct {
 }
 
 func (w *SelfWatch) look(ctx context.Context, now time.Time) {
-	reached, hosts := w.Sc.Reach()
+	reached, hosts := w.Check.Reach()
 	in := w.input(now, haven.TriOf(2*reached.count > hosts))
 	v := SelfView{Output: w.machine.Step(now, in), Reached: reached.count, Hosts: hosts}
 	w.Quorum(now, &v, reached)
 	w.publish(&v)
 	w.last = v
-	w.Sc.Self.Store(&v)
+	w.Check.Self.Store(&v)
 	if v.Ask {
 		w.ask(ctx, now, in.Addresses)
 	}
 }
 
 func (w *SelfWatch) input(now time.Time, majority haven.Tri) isolation.Input {
-	sc := w.Sc
+	sc := w.Check
 	since := now.Add(-sc.d.Hosts.ConnectedFor())
 	in := isolation.Input{Majority: majority, Gossip: !sc.d.Consensus.Gossip.Alone()}
 	ack := sc.d.Evidence.LastAck()
@@ -116,14 +116,14 @@ func (w *SelfWatch) input(now time.Time, majority haven.Tri) isolation.Input {
 
 // addresses are those of the configuration, or the gateways.
 func (w *SelfWatch) addresses(now time.Time) []netip.Addr {
-	if given := w.Sc.d.Config.Detection.IsolationAddresses; len(given) > 0 || w.Sc.d.Echo == nil {
+	if given := w.Check.d.Config.Detection.IsolationAddresses; len(given) > 0 || w.Check.d.Echo == nil {
 		return given
 	}
 	if w.readAt.IsZero() || now.Sub(w.readAt) >= gatewaysEvery {
 		w.readAt = now
-		found, err := w.Sc.d.Echo.Gateways()
+		found, err := w.Check.d.Echo.Gateways()
 		if err != nil {
-			w.Sc.d.Throttle.Warn(context.Background(), w.Sc.d.Log, "gateways", "gateways could not be found", "error", err)
+			w.Check.d.Throttle.Warn(context.Background(), w.Check.d.Log, "gateways", "gateways could not be found", "error", err)
 		}
 		if len(found) > 0 {
 			w.gateways = found[:min(len(found), maxAddresses)]
@@ -140,11 +140,11 @@ func (w *SelfWatch) ask(ctx context.Context, now time.Time, addresses []string) 
 			continue
 		}
 		w.busy[text], w.begun[text] = true, now
-		w.Sc.d.Tasks.Go(func() {
+		w.Check.d.Tasks.Go(func() {
 			limited, cancel := context.WithTimeout(ctx, pingTimeout)
 			defer cancel()
 			p := isolation.Ping{Address: text, Started: time.Now()}
-			p.Result, p.Why = w.Sc.d.Echo.Ping(limited, addr)
+			p.Result, p.Why = w.Check.d.Echo.Ping(limited, addr)
 			p.Ended = time.Now()
 			select {
 			case w.pings <- p:
@@ -157,8 +157,8 @@ func (w *SelfWatch) ask(ctx context.Context, now time.Time, addresses []string) 
 // Quorum notes how long a side with half of the hosts has been without a master.
 // A host that does not vote has no ledger of its own, and alarms all the same.
 func (w *SelfWatch) Quorum(now time.Time, v *SelfView, reached Reach) {
-	_, known := w.Sc.d.Consensus.Master()
-	w.Founded = w.Founded || known || w.Sc.d.Ledger.Generation() > 0
+	_, known := w.Check.d.Consensus.Master()
+	w.Founded = w.Founded || known || w.Check.d.Ledger.Generation() > 0
 	if known || !w.Founded {
 		w.masterless = time.Time{}
 		return
@@ -172,23 +172,23 @@ func (w *SelfWatch) Quorum(now time.Time, v *SelfView, reached Reach) {
 		return
 	}
 	v.NoQuorum = w.masterless
-	voters := w.Sc.d.Consensus.KnownVoters()
+	voters := w.Check.d.Consensus.KnownVoters()
 	seen := 0
 	for _, host := range voters {
 		if reached.Has(host) {
 			seen++
 		}
 	}
-	v.Votes = fmt.Sprintf("%d of %d voters", seen, len(voters))
+	v.votes = fmt.Sprintf("%d of %d voters", seen, len(voters))
 }
 
 // publish logs what changed and sends notifications.
 func (w *SelfWatch) publish(v *SelfView) {
-	w.Sc.NotifySelf(time.Now(), v, &w.last)
+	w.Check.notifySelf(time.Now(), v, &w.last)
 	if v.State == w.last.State && v.NoQuorum.IsZero() == w.last.NoQuorum.IsZero() {
 		return
 	}
-	log := w.Sc.d.Log.With("reached", v.Reached, "hosts", v.Hosts)
+	log := w.Check.d.Log.With("reached", v.Reached, "hosts", v.Hosts)
 	if v.State != w.last.State && (w.last.State != "" || v.State != isolation.Connected) {
 		switch v.State {
 		case isolation.Connected:
@@ -203,7 +203,7 @@ func (w *SelfWatch) publish(v *SelfView) {
 	}
 	switch {
 	case !v.NoQuorum.IsZero() && w.last.NoQuorum.IsZero():
-		log.Warn("no quorum on this side: nothing is fenced or restarted here", "voters", v.Votes)
+		log.Warn("no quorum on this side: nothing is fenced or restarted here", "voters", v.votes)
 	case v.NoQuorum.IsZero() && !w.last.NoQuorum.IsZero():
 		log.Info("there is a quorum again, or less than half of the hosts are on this side")
 	}

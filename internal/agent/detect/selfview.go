@@ -38,7 +38,7 @@ func (sc *SelfCheck) SelfHold() (haven.Hold, bool) {
 	}
 	return haven.Hold{
 		Reason: haven.HoldNoQuorum, Since: v.NoQuorum.UTC().Round(time.Second),
-		Detail: fmt.Sprintf("no quorum: %s sees %d of %d hosts and %s, and no master", sc.d.Host, v.Reached, v.Hosts, v.Votes),
+		Detail: fmt.Sprintf("no quorum: %s sees %d of %d hosts and %s, and no master", sc.d.Host, v.Reached, v.Hosts, v.votes),
 	}, true
 }
 
@@ -71,9 +71,9 @@ func watchdogSentence(host haven.HostID, v *client.WatchdogView) string {
 // others come up a moment later.
 const selfPatience = 10 * time.Second
 
-// NotifySelf sends notifications about this host's isolation and quorum. It cannot leave that to a
+// notifySelf sends notifications about this host's isolation and quorum. It cannot leave that to a
 // master, since this side may have none.
-func (sc *SelfCheck) NotifySelf(now time.Time, v, was *SelfView) {
+func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
 	tell := func(kind, text string, since time.Time) {
 		sc.d.Notices.Notify(notify.Event{Kind: kind, Host: sc.d.Host, Text: text, ID: notify.NewID(kind, string(sc.d.Host), since.UTC().Format(time.RFC3339))})
 	}
@@ -92,7 +92,7 @@ func (sc *SelfCheck) NotifySelf(now time.Time, v, was *SelfView) {
 	}
 	switch {
 	case !v.NoQuorum.IsZero() && was.NoQuorum.IsZero():
-		tell(notify.KindNoQuorum, fmt.Sprintf("no quorum on the side of %s: it sees %d of %d hosts, %s and no master; nothing is fenced or restarted here", sc.d.Host, v.Reached, v.Hosts, v.Votes), v.NoQuorum)
+		tell(notify.KindNoQuorum, fmt.Sprintf("no quorum on the side of %s: it sees %d of %d hosts, %s and no master; nothing is fenced or restarted here", sc.d.Host, v.Reached, v.Hosts, v.votes), v.NoQuorum)
 	case v.NoQuorum.IsZero() && !was.NoQuorum.IsZero():
 		tell(notify.KindQuorum, fmt.Sprintf("there is a master again, or less than half of the hosts are on the side of %s", sc.d.Host), now)
 	}

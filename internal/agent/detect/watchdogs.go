@@ -84,8 +84,8 @@ func (d *WatchdogAcks) Doubt(m *consensus.Leadership, host haven.HostID) bool {
 	return d.doubts[host]
 }
 
-// Settle sets the value that Doubt returns.
-func (d *WatchdogAcks) Settle(host haven.HostID, doubt bool) {
+// SetDoubt sets the value that Doubt returns.
+func (d *WatchdogAcks) SetDoubt(host haven.HostID, doubt bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.doubts[host] = doubt
@@ -140,7 +140,7 @@ func (lp *Loop) countWatchdogs(now time.Time, snaps []storagebeat.Snapshot) (*co
 		if at := lp.Watchdogs.LastAnswer(id, in.Boot); at.After(in.Acked) {
 			in.Acked = at
 		}
-		in.Sights = append(lp.ownSights(id, now, time.Now(), snaps), ToldSights(id, told)...)
+		in.Sights = append(lp.ownSights(id, now, time.Now(), snaps), reportedHeartbeats(id, told)...)
 		if lp.countdowns.counts[id] == nil {
 			lp.countdowns.counts[id] = &fencing.ByTime{}
 		}
@@ -171,8 +171,8 @@ func (lp *Loop) ownSights(id haven.HostID, before, after time.Time, snaps []stor
 	return all
 }
 
-// ToldSights returns a host's heartbeats as reported by the neighbours that were asked about it.
-func ToldSights(id haven.HostID, told []evidence.NeighbourBeats) []fencing.BeatSight {
+// reportedHeartbeats returns a host's heartbeats as reported by the neighbours that were asked about it.
+func reportedHeartbeats(id haven.HostID, told []evidence.NeighbourBeats) []fencing.BeatSight {
 	var all []fencing.BeatSight
 	for _, t := range told {
 		for _, b := range t.Beats {

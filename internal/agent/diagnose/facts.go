@@ -56,7 +56,7 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 	}
 	f.Stores = dr.storeFacts(m.Mounts)
 	if dr.d.Hypervisor != nil {
-		f.VMs, f.Disks = VmFacts(ctx, dr.d.Hypervisor, dr.d.Definitions.ProtectedHere(), m)
+		f.VMs, f.Disks = VMFacts(ctx, dr.d.Hypervisor, dr.d.Definitions.ProtectedHere(), m)
 	}
 	around.Wait()
 	f.Reach, f.Locks, f.ListsLocks = reach, locks, true
@@ -91,11 +91,11 @@ func MountOfStore(s doctor.Store, mounts string) *doctor.Mount {
 	return nil
 }
 
-// VmFacts returns facts about libvirt and the mounts that hold the VMs' disks.
-func VmFacts(
+// VMFacts returns facts about libvirt and the mounts that hold the VMs' disks.
+func VMFacts(
 	ctx context.Context, hyp vms.Hypervisor, protected func(haven.VMID) bool, m MachineFacts,
 ) (*doctor.VMManager, []doctor.DiskDir) {
-	v := &doctor.VMManager{Locks: m.Locks}
+	v := &doctor.VMManager{Locks: m.locks}
 	ctx, cancel := context.WithTimeout(ctx, vmListTimeout)
 	defer cancel()
 	begun := time.Now()

@@ -51,7 +51,7 @@ type MachineFacts struct {
 	// Next is the configuration now in the file, or nil if it is invalid.
 	Next   *config.Config
 	Mounts string // the text of /proc/self/mountinfo
-	Locks  string // lock_manager in qemu.conf
+	locks  string // lock_manager in qemu.conf
 }
 
 // Examine reads all facts. It returns when ctx ends, even if a read hangs.
@@ -85,8 +85,8 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 		}
 	}
 	t.Mounts = m.text("proc/self/mountinfo")
-	if t.Locks = setting(m.text("etc/libvirt/qemu.conf"), "lock_manager"); t.Locks == "nop" {
-		t.Locks = "" // libvirt's name for no lock manager
+	if t.locks = setting(m.text("etc/libvirt/qemu.conf"), "lock_manager"); t.locks == "nop" {
+		t.locks = "" // libvirt's name for no lock manager
 	}
 	t.Clock.Synchronised = synchronised()
 	t.Boot = doctor.Boot{

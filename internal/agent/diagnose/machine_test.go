@@ -83,8 +83,8 @@ func TestMachine(t *testing.T) {
 	if got := NewMachine(root).unitEnabled("haven-gate.service"); got != haven.No {
 		t.Errorf("a unit that is masked is enabled: %s", got)
 	}
-	if f.Locks != "lockd" || !strings.Contains(f.Mounts, "ext4") {
-		t.Errorf("locks %q, mounts %q", f.Locks, f.Mounts)
+	if f.locks != "lockd" || !strings.Contains(f.Mounts, "ext4") {
+		t.Errorf("locks %q, mounts %q", f.locks, f.Mounts)
 	}
 	if !slices.Equal(f.Watchdog.Present, []string{"/dev/watchdog0"}) || !slices.Equal(f.Watchdog.Users, []string{"sbd (process 77)"}) {
 		t.Errorf("watchdog %+v", f.Watchdog)

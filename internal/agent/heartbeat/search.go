@@ -14,8 +14,8 @@ type Search struct {
 	wait, period int  // in reads
 	begun        bool // the previous read was a full read
 	whole        bool // a full read has succeeded
-	// Done is set when there is nothing to wait for: a full read succeeded, or even partial reads fail.
-	Done atomic.Bool
+	// done is set when there is nothing to wait for: a full read succeeded, or even partial reads fail.
+	done atomic.Bool
 }
 
 // newSearch returns the schedule for the host at index place among the given number of hosts.
@@ -29,7 +29,7 @@ func (s *Search) Due(failed bool) bool {
 		s.wait, s.whole = s.period, s.whole || !failed
 	}
 	if s.whole || !s.begun {
-		s.Done.Store(s.whole || failed)
+		s.done.Store(s.whole || failed)
 	}
 	s.begun = s.wait == 0
 	s.wait = max(0, s.wait-1)
@@ -39,7 +39,7 @@ func (s *Search) Due(failed bool) bool {
 // Searched returns an error while this host must not take part in a bootstrap, because a heartbeat that it
 // has not read yet may show that a ledger exists.
 func (hb *Stores) Searched() error {
-	waits := hb.d.Hosts.Large() && slices.ContainsFunc(hb.Searches, func(s *Search) bool { return !s.Done.Load() })
+	waits := hb.d.Hosts.Large() && slices.ContainsFunc(hb.Searches, func(s *Search) bool { return !s.done.Load() })
 	if waits && !hb.d.Consensus.Election.HasLedger() && hb.d.Consensus.LedgerSeen() == "" {
 		return errors.New("it has not searched the stores for a ledger yet")
 	}

@@ -18,8 +18,8 @@ func TestSearch(t *testing.T) {
 		s, turns := newSearch(place, hosts), 0
 		for n := range reads {
 			due := s.Due(false)
-			if s.Done.Load() != (turns > 0) {
-				t.Fatalf("host %d has read all %d times, and says %v", place, turns, s.Done.Load())
+			if s.done.Load() != (turns > 0) {
+				t.Fatalf("host %d has read all %d times, and says %v", place, turns, s.done.Load())
 			}
 			if due {
 				turns, together[n] = turns+1, together[n]+1
@@ -34,8 +34,8 @@ func TestSearch(t *testing.T) {
 	}
 	s := newSearch(0, hosts)
 	for n, read := range []struct{ failed, done bool }{{false, false}, {true, false}, {true, true}, {false, false}} {
-		if due := s.Due(read.failed); due != (n == 0) || s.Done.Load() != read.done {
-			t.Errorf("read %d of a store that fails twice: due %v, done %v", n, due, s.Done.Load())
+		if due := s.Due(read.failed); due != (n == 0) || s.done.Load() != read.done {
+			t.Errorf("read %d of a store that fails twice: due %v, done %v", n, due, s.done.Load())
 		}
 	}
 }
@@ -60,8 +60,8 @@ func TestSearchTwin(t *testing.T) {
 					hopeless = failed
 				}
 			}
-			if due := s.Due(n > 0 && fails[n-1]); due != turn(n) || s.Done.Load() != (whole || hopeless) {
-				t.Fatalf("before read %d: due %t, done %t; the twin says %t, %t", n, due, s.Done.Load(), turn(n), whole || hopeless)
+			if due := s.Due(n > 0 && fails[n-1]); due != turn(n) || s.done.Load() != (whole || hopeless) {
+				t.Fatalf("before read %d: due %t, done %t; the twin says %t, %t", n, due, s.done.Load(), turn(n), whole || hopeless)
 			}
 		}
 	})

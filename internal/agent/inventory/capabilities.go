@@ -25,8 +25,8 @@ type Offers struct {
 	sha    string // empty before the first read
 }
 
-// NewOffering returns an empty cache.
-func NewOffering() *Offers { return &Offers{again: make(chan struct{}, 1)} }
+// newOffers returns an empty cache.
+func newOffers() *Offers { return &Offers{again: make(chan struct{}, 1)} }
 
 // Refresh requests an immediate read, because a caller is about to rely on the result. It does not block.
 func (o *Offers) Refresh() {

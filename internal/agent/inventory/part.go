@@ -28,5 +28,5 @@ type Capabilities struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Capabilities {
-	return &Capabilities{d: &d, Offers: NewOffering()}
+	return &Capabilities{d: &d, Offers: newOffers()}
 }

@@ -37,7 +37,7 @@ type Watcher struct {
 	boot haven.BootID
 
 	mu      sync.Mutex
-	Latest  haven.Inventory
+	latest  haven.Inventory
 	sha     string
 	begun   time.Time
 	load    haven.HostLoad
@@ -121,10 +121,10 @@ func (w *Watcher) Set(inv haven.Inventory, begun time.Time) {
 		return // an older read that finished late
 	}
 	w.begun, w.load, w.loadWhy = begun, load, why
-	if !inv.Equal(w.Latest) {
+	if !inv.Equal(w.latest) {
 		w.trackRunning(inv, begun)
-		w.left = w.left.After(w.Latest, inv)
-		w.Latest, w.sha = inv, evidence.Fingerprint(inv)
+		w.left = w.left.After(w.latest, inv)
+		w.latest, w.sha = inv, evidence.Fingerprint(inv)
 		close(w.changed)
 		w.changed = make(chan struct{})
 	}
@@ -162,7 +162,7 @@ func (w *Watcher) RunningSince(id haven.VMID) time.Time {
 func (w *Watcher) Get() (haven.Inventory, string, time.Time, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.Latest, w.sha, w.begun, w.changed
+	return w.latest, w.sha, w.begun, w.changed
 }
 
 // CurrentLoad returns the host's load, and the reason if it is unknown.
@@ -196,5 +196,5 @@ func (w *Watcher) Running() ([]haven.VMID, bool) {
 func (w *Watcher) Departed() (haven.Departures, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.left, w.left.Misses(w.Latest)
+	return w.left, w.left.Misses(w.latest)
 }

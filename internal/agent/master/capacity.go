@@ -52,9 +52,9 @@ func (c *CapacityCache) Latest(m *Term) *CapacityResult {
 	return nil
 }
 
-// MeasureCapacity registers the capacity metrics. Those that need a check have values on the master
+// RegisterCapacityMetrics registers the capacity metrics. Those that need a check have values on the master
 // only.
-func (pl *Planner) MeasureCapacity(m *prom.Metrics) {
+func (pl *Planner) RegisterCapacityMetrics(m *prom.Metrics) {
 	read := func(value func(client.Capacity) float64) func(emit func(v float64, labels ...string)) {
 		return func(emit func(v float64, labels ...string)) {
 			if found := pl.CapacityCache.Latest(pl.reconciler.CurrentTerm()); found != nil {
@@ -269,7 +269,7 @@ func (pl *Planner) ViewCapacity() (any, error) {
 	if found := pl.CapacityCache.Latest(m); found != nil {
 		v = found.View
 		v.Age = client.MillisOf(time.Since(found.at))
-		v.Sentence += pl.LastVote()
+		v.Sentence += pl.QuorumWarning()
 	} else if v.Failures == 0 {
 		v.Sentence = "It is not watched: restart.host_failures is 0."
 	}

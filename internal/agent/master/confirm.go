@@ -24,7 +24,7 @@ func (sv *Server) ServeConfirmMigration(ctx context.Context, from haven.HostID, 
 	var ans peer.ConfirmAnswer
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		ans.Term = haven.Term{Generation: s.Generation, Term: m.Term.Term}
-		ans.Why = vms.NotMoving(s, from, q)
+		ans.Why = vms.MigrationRefusal(s, from, q)
 		ans.Stands = ans.Why == ""
 	})
 	return ans, nil

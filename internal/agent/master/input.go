@@ -42,7 +42,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	for _, h := range j.Output.Hosts {
 		reports[h.Host] = rn.d.Evidence.ReportOf(h.Host)
 		v := rn.HostView(in.Now, h, reports[h.Host])
-		v.Boot, v.Beat, v.Departed = j.Boots[h.Host], j.VmLists[h.Host], j.Departed[h.Host]
+		v.Boot, v.Beat, v.Departed = j.Boots[h.Host], j.VMLists[h.Host], j.Departed[h.Host]
 		v.Unmet = m.survey.Unmet(h.Host)
 		if j.Leadership == m.Leadership {
 			rn.addWatchdog(&v, h.Host, in.Now, j.Watchdogs[h.Host])

@@ -20,7 +20,7 @@ func (ac *Actions) performMove(ctx context.Context, m *consensus.Leadership, act
 		}
 	})
 	if boot == "" {
-		d.Err = vms.ErrNotStanding
+		d.Err = vms.ErrMigrationInvalid
 		return
 	}
 	q := peer.MigrateRequest{VM: act.VM, Epoch: act.Epoch, N: act.N, Boot: boot, To: act.To, Term: m.Term, Cancel: act.Cancel}

@@ -7,9 +7,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// LastVote returns a warning if the loss of one more voter would lose the quorum, or "". No VM
+// QuorumWarning returns a warning if the loss of one more voter would lose the quorum, or "". No VM
 // would be restarted then, whatever the capacity.
-func (pl *Planner) LastVote() string {
+func (pl *Planner) QuorumWarning() string {
 	live, all := pl.votesWithout()
 	if all == 0 || 2*(live-1) > all {
 		return ""

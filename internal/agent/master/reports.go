@@ -151,14 +151,14 @@ func (sv *Server) declareWatchdog(ctx context.Context, m *consensus.Leadership, 
 	if !equal && sv.d.Detector.Watchdogs.Refuses(r, time.Now()) {
 		return nil // The host sees from the response that the ledger differs.
 	}
-	sv.d.Detector.Watchdogs.Settle(r.Host, true)
+	sv.d.Detector.Watchdogs.SetDoubt(r.Host, true)
 	errs, err := sv.d.Consensus.Commit(ctx, ledger.DeclareWatchdog{
 		Host: r.Host, Boot: r.Boot, State: r.State, Incarnation: r.Incarnation, Number: r.Number, Watchdog: r.Watchdog,
 	})
 	if err != nil {
 		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, err)
 	}
-	sv.d.Detector.Watchdogs.Settle(r.Host, false)
+	sv.d.Detector.Watchdogs.SetDoubt(r.Host, false)
 	if errs[0] != nil {
 		sv.d.Detector.Watchdogs.Refuse(r, time.Now())
 		sv.d.Throttle.Warn(ctx, sv.d.Log, "watchdog/"+string(r.Host),

@@ -41,7 +41,7 @@ func (n *Meter) Queued(target string, waiting int, dropped uint64) {
 	n.lost[target] = dropped
 }
 
-// NewNoticeCounter registers the metric that counts notices.
-func NewNoticeCounter(m *prom.Metrics) *prom.Counter {
+// newNoticeCounter registers the metric that counts notices.
+func newNoticeCounter(m *prom.Metrics) *prom.Counter {
 	return m.Counter("notices_total", "Notices raised by the master, by kind.", "kind")
 }

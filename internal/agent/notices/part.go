@@ -22,11 +22,11 @@ type Deps struct {
 type Sender struct {
 	d *Deps
 
-	NoticeCount *prom.Counter
-	Kinds       notify.Catalogue
+	noticeCount *prom.Counter
+	kinds       notify.Catalogue
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Sender {
-	return &Sender{d: &d, Kinds: notify.NewCatalogue(), NoticeCount: NewNoticeCounter(d.Metrics)}
+	return &Sender{d: &d, kinds: notify.NewCatalogue(), noticeCount: newNoticeCounter(d.Metrics)}
 }

@@ -30,7 +30,7 @@ func (ns *Sender) Notify(e notify.Event) {
 
 // Publish counts and logs a notice, and notifies operators of it.
 func (ns *Sender) Publish(n recovery.Notice) {
-	ns.NoticeCount.Inc(n.Kind)
+	ns.noticeCount.Inc(n.Kind)
 	level := slog.LevelInfo
 	if n.Alarm {
 		level = slog.LevelWarn
@@ -45,7 +45,7 @@ const newMasterFor = 10 * time.Second
 
 // noticeEvent converts a notice to an event. The event's ID does not depend on which master raises it.
 func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
-	k := ns.Kinds.Lookup(n.Kind)
+	k := ns.kinds.Lookup(n.Kind)
 	e := notify.Event{
 		ID:   notify.NewID(n.Kind, string(n.Incident), string(n.Host), string(n.VM), n.About),
 		Kind: n.Kind, Severity: k.Severity, Host: n.Host, VM: n.VM, Incident: n.Incident, Text: n.Text,

@@ -77,7 +77,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 // endOpenBoots returns the commands that apply an operator's confirmation to the host's boots that
 // never registered.
 func (cm *Commands) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
-	beats := cm.d.Detector.Latest().VmLists[id] // A master always has a detector result.
+	beats := cm.d.Detector.Latest().VMLists[id] // A master always has a detector result.
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			for _, boot := range recovery.OpenBoots(s, h, beats) {

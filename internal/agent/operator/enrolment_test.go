@@ -14,17 +14,17 @@ func TestLateOutsiderIsAwaited(t *testing.T) {
 	views, s := New(Deps{Actions: master.New(master.Deps{}).Actions}).Views, &ledger.State{Level: 2}
 	work := &ledger.Maintenance{At: time.Now().Add(-time.Hour), VMs: ledger.MaintenanceMigrate, Passengers: true}
 	info := haven.VMInfo{ID: "00000000-0000-4000-8000-000000000001", State: haven.VMRunning, Persistent: true}
-	if left := views.UntrackedVM(s, work, info); left.Unprotected {
+	if left := views.untrackedVM(s, work, info); left.Unprotected {
 		t.Errorf("given up at once: %s", left.Why)
 	}
-	views.Enrolment.Since[info.ID] = time.Now().Add(-2 * EnrolmentTimeout)
-	if !views.UntrackedVM(s, work, info).Unprotected {
+	views.enrolment.since[info.ID] = time.Now().Add(-2 * enrolmentTimeout)
+	if !views.untrackedVM(s, work, info).Unprotected {
 		t.Error("it is awaited for ever")
 	}
-	if work.At = time.Now(); views.UntrackedVM(s, work, info).Unprotected {
+	if work.At = time.Now(); views.untrackedVM(s, work, info).Unprotected {
 		t.Error("given up at once in the next maintenance")
 	}
-	if work.Passengers = false; !views.UntrackedVM(s, work, info).Unprotected {
+	if work.Passengers = false; !views.untrackedVM(s, work, info).Unprotected {
 		t.Error("it is awaited by a maintenance that takes no passengers")
 	}
 }

@@ -31,7 +31,7 @@ func TestNoPowerOnAfterStorageFence(t *testing.T) {
 		if errs, ok := store.Apply(1, 1, data).([]error); !ok || errors.Join(errs...) != nil {
 			t.Fatal(errs)
 		}
-		if err := commands.MayOperate("a", haven.ActionOn, client.Act{By: "maria"}); (err != nil) != (kind == haven.ProofDevice) {
+		if err := commands.mayOperate("a", haven.ActionOn, client.Act{By: "maria"}); (err != nil) != (kind == haven.ProofDevice) {
 			t.Errorf("on after a proof of kind %s: %v", kind, err)
 		}
 	}
@@ -39,7 +39,7 @@ func TestNoPowerOnAfterStorageFence(t *testing.T) {
 
 // What an operator only looks at is told as well, to those who want to know.
 func TestLooksAreTold(t *testing.T) {
-	e := Looked(client.FenceAnswer{Host: "a", Action: haven.ActionTest, Devices: []client.DeviceWord{{Device: "bmc", Power: haven.PowerOn}, {Device: "strip", Failed: "auth"}}}, "maria")
+	e := deviceReadEvent(client.FenceAnswer{Host: "a", Action: haven.ActionTest, Devices: []client.DeviceWord{{Device: "bmc", Power: haven.PowerOn}, {Device: "strip", Failed: "auth"}}}, "maria")
 	if e.Severity != notify.Info || e.Kind != notify.KindOperator || e.Host != "a" || e.Text != "test of a, for maria: bmc: on, strip: auth" {
 		t.Errorf("%+v", e)
 	}

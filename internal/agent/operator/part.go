@@ -73,7 +73,7 @@ type Audit struct {
 type Views struct {
 	d *Deps
 
-	Enrolment Enrolment
+	enrolment enrolment
 }
 
 // Commands carries out the operator's write requests.

@@ -56,10 +56,10 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 	case haven.ActionStatus, haven.ActionTest:
 		auditOf(ctx).readOnly = true
 		answer.Devices = cm.d.Power.ReadDevices(ctx, id)
-		cm.d.Notices.Notify(Looked(answer, q.By))
+		cm.d.Notices.Notify(deviceReadEvent(answer, q.By))
 		return answer, nil
 	case haven.ActionOff, haven.ActionOn, haven.ActionBlink:
-		if err := cm.MayOperate(id, answer.Action, q); err != nil {
+		if err := cm.mayOperate(id, answer.Action, q); err != nil {
 			return nil, err
 		}
 		return cm.command(ctx, m, c, answer, q, levels)
@@ -70,9 +70,9 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 	}
 }
 
-// Looked returns the notification for an operator's power status query or test, for targets that
+// deviceReadEvent returns the notification for an operator's power status query or test, for targets that
 // follow every BMC access.
-func Looked(answer client.FenceAnswer, by string) notify.Event {
+func deviceReadEvent(answer client.FenceAnswer, by string) notify.Event {
 	var words []string
 	for _, d := range answer.Devices {
 		words = append(words, d.Device+": "+cmp.Or(d.Failed, string(d.Power)))
@@ -105,7 +105,7 @@ func (cm *Commands) command(
 		if err := cm.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 			return err
 		}
-		return cm.MayOperate(answer.Host, answer.Action, q)
+		return cm.mayOperate(answer.Host, answer.Action, q)
 	}
 	return cm.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
 		defer leave() // before replying, since the caller may then send the next command
@@ -189,9 +189,9 @@ func (cm *Commands) runPowerCommand(
 	return answer
 }
 
-// MayOperate returns an error if an operator's power command is not allowed now. It is called
+// mayOperate returns an error if an operator's power command is not allowed now. It is called
 // before the command is recorded and again just before it is sent.
-func (cm *Commands) MayOperate(id haven.HostID, action haven.FenceAction, q client.Act) error {
+func (cm *Commands) mayOperate(id haven.HostID, action haven.FenceAction, q client.Act) error {
 	pending, cut, wrong := false, false, cm.d.Power.WrongDevice(id)
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {

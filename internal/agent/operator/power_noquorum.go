@@ -50,7 +50,7 @@ func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.
 	case answer.Action == haven.ActionStatus, answer.Action == haven.ActionTest:
 		auditOf(ctx).readOnly = true
 		answer.Devices = cm.d.Power.ReadDevices(ctx, id)
-		cm.d.Notices.Notify(Looked(answer, q.By))
+		cm.d.Notices.Notify(deviceReadEvent(answer, q.By))
 		return answer, nil
 	case answer.Action == haven.ActionOn:
 		return cm.powerOnWithoutQuorum(ctx, c, answer, q)

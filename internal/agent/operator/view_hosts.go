@@ -130,7 +130,7 @@ func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat
 func (vw *Views) viewTrust(v *client.Host, distrust string, now time.Time) {
 	v.PowerTrusted = true
 	for _, key := range vw.d.Power.DeviceKeys(v.Host) {
-		if ok, why := vw.d.Power.Readings.Verifies(v.Host, key, distrust, now); !ok {
+		if ok, why := vw.d.Power.Readings.WouldTrust(v.Host, key, distrust, now); !ok {
 			v.PowerTrusted = false
 			v.Power.Why += "; an off would be no proof now: " + why
 		}
@@ -202,7 +202,7 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 	}
 	for _, info := range rep.LastInventory.VMs {
 		if s.VMs[info.ID] == nil && info.State.Present() {
-			v.Left = append(v.Left, vw.UntrackedVM(s, m, info))
+			v.Left = append(v.Left, vw.untrackedVM(s, m, info))
 		}
 	}
 	// The host's inventory must be empty too: it may run a VM that the ledger places elsewhere.

@@ -68,7 +68,7 @@ func (vw *Views) ViewStatus() client.Status {
 	})
 	st.Certificates = vw.endingCertificates(time.Now())
 	if found := vw.d.Planner.CapacityCache.Latest(vw.d.Master.CurrentTerm()); found != nil {
-		st.Capacity = &client.CapacityBrief{Survives: found.View.Survives, Sentence: found.View.Sentence + vw.d.Planner.LastVote()}
+		st.Capacity = &client.CapacityBrief{Survives: found.View.Survives, Sentence: found.View.Sentence + vw.d.Planner.QuorumWarning()}
 	}
 	if h, ok := vw.d.SelfCheck.SelfHold(); ok {
 		st.Holds = append([]haven.Hold{h}, st.Holds...)

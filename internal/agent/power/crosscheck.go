@@ -24,8 +24,8 @@ import (
 //   - An on counts unless its device is known to be wrong. It also counts if the device was never
 //     verified, as after a change of master.
 
-// ErrSaysOn means that a device reported on, which invalidates a proof.
-var ErrSaysOn = errors.New("has said on since")
+// ErrReportsOn means that a device reported on, which invalidates a proof.
+var ErrReportsOn = errors.New("has said on since")
 
 // errBusyForNow marks a reading that does not count as failed yet.
 var errBusyForNow = errors.New("it is asked again")
@@ -159,7 +159,7 @@ func (p *Readings) offFrom(host haven.HostID, level []Device) (from time.Time, o
 // read.
 func (p *Readings) Contradiction(host haven.HostID, level []Device, read time.Time) error {
 	if name, on := p.OnSince(host, level, read); on {
-		return fmt.Errorf("%s %w", name, ErrSaysOn)
+		return fmt.Errorf("%s %w", name, ErrReportsOn)
 	}
 	others := p.Others(host, level)
 	p.mu.Lock()
@@ -176,7 +176,7 @@ func (p *Readings) Contradiction(host haven.HostID, level []Device, read time.Ti
 }
 
 func stillOn(d Device) error {
-	return fmt.Errorf("%s %w, so the host still has power: check the cabling and the device settings", d.Name, ErrSaysOn)
+	return fmt.Errorf("%s %w, so the host still has power: check the cabling and the device settings", d.Name, ErrReportsOn)
 }
 
 // OnSince returns a device of the level that reported on in a reading that began at or after since.

@@ -92,7 +92,7 @@ func (pw *Devices) RunTests(ctx context.Context) {
 			}
 			return all
 		},
-		Report: func(r fencing.TestResult) { pw.Tested(ctx, r) },
+		Report: func(r fencing.TestResult) { pw.recordTest(ctx, r) },
 	}
 	if err := t.Run(ctx); err != nil && ctx.Err() == nil {
 		pw.d.Log.Error("tests of fence devices ended", "error", err)
@@ -107,10 +107,10 @@ func (pw *Devices) Retest() {
 	}
 }
 
-// Tested records a device test. Every voter tests all devices, but only the master notifies: when a device
+// recordTest records a device test. Every voter tests all devices, but only the master notifies: when a device
 // fails, fails differently, or recovers. A new master reports the failures that it finds.
-func (pw *Devices) Tested(ctx context.Context, r fencing.TestResult) {
-	is, was, known := pw.Devices.note(r, time.Now())
+func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
+	is, was, known := pw.tests.note(r, time.Now())
 	if r.Err == nil {
 		pw.Readings.Add(r.Host, r.Key, r.Reading)
 	} else {
@@ -144,7 +144,7 @@ func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now tim
 	for l, level := range pw.Levels[id] {
 		for _, dev := range level {
 			w := client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown}
-			if t, ok := pw.Devices.Get(dev.Key); ok {
+			if t, ok := pw.tests.Get(dev.Key); ok {
 				w.Power = cmp.Or(t.Reading.State, haven.PowerUnknown)
 				w.GUID, w.Via, w.Restore = string(t.Reading.GUID), t.Reading.Via, string(t.Reading.Restore)
 				w.Failed, w.Detail = string(t.Failure), t.detail
@@ -161,7 +161,7 @@ func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now tim
 
 // addTrust adds to a device's view whether its off would be a proof, and advice if it has a problem.
 func (pw *Devices) addTrust(w *client.DeviceWord, id haven.HostID, dev Device, known ledger.PowerTrust, now time.Time) {
-	w.Trusted, w.Why = pw.Readings.Verifies(id, dev.Key, known.Doubted(), now)
+	w.Trusted, w.Why = pw.Readings.WouldTrust(id, dev.Key, known.Doubted(), now)
 	i := slices.IndexFunc(known.Doubts, func(d ledger.DeviceDoubt) bool { return d.Device == dev.Key })
 	if i >= 0 && w.Failed == "" {
 		w.Failed, w.Detail = string(fencing.FailureIdentity), known.Doubts[i].Why
@@ -174,7 +174,7 @@ func (pw *Devices) MeasureDevices(m *prom.Metrics) {
 	each := func(emit func(host, device string, t deviceTest)) {
 		for _, host := range pw.d.Config.HostIDs() {
 			for _, dev := range slices.Concat(pw.Levels[host]...) {
-				if t, ok := pw.Devices.Get(dev.Key); ok {
+				if t, ok := pw.tests.Get(dev.Key); ok {
 					if c := pw.Readings.Contacts.get(dev.Key); c.err != nil && c.At.After(t.at) {
 						t.Failure = fencing.FailureOf(c.err)
 					}

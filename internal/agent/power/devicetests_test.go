@@ -63,7 +63,7 @@ func TestWeakAccountIsFound(t *testing.T) {
 			if tt.faults != nil {
 				b.SetFaults(func(f *ipmitest.Faults) { *f = ipmitest.Faults{}; tt.faults(f) })
 			}
-			a.Tested(t.Context(), fencing.TestDevice(t.Context(), fencing.Device{Host: "kvm-03", Key: "k", Driver: driver()}, true))
+			a.recordTest(t.Context(), fencing.TestDevice(t.Context(), fencing.Device{Host: "kvm-03", Key: "k", Driver: driver()}, true))
 			w := a.ViewDevices("kvm-03", ledger.PowerTrust{}, time.Now())[0]
 			if w.Failed != string(tt.want) || w.Tested.IsZero() || (tt.want == "") != (w.Power == haven.PowerOn) || (tt.want == "") != (w.Advice == "") {
 				t.Errorf("%+v", w)
@@ -97,11 +97,11 @@ func TestWeakButReadable(t *testing.T) {
 	a, n := newDevices(map[haven.HostID][][]Device{"h": {{{Name: "bmc", Key: "k", Address: "k"}}}})
 	a.d.Consensus.SetLeading(&consensus.Leadership{})
 	now := time.Now()
-	a.Tested(t.Context(), fencing.TestResult{
+	a.recordTest(t.Context(), fencing.TestResult{
 		Host: "h", Key: "k", Reading: fencing.Reading{State: haven.PowerOn, Start: now, Finish: now},
 		Weak: fmt.Errorf("%w: role ReadOnly", fencing.ErrPrivilege),
 	})
-	if is, _ := a.Devices.Get("k"); is.Failure != fencing.FailurePrivilege || is.Reading.State != haven.PowerOn {
+	if is, _ := a.tests.Get("k"); is.Failure != fencing.FailurePrivilege || is.Reading.State != haven.PowerOn {
 		t.Errorf("%+v", is)
 	}
 	if len(n.events) != 1 || !strings.Contains(n.events[0].Text, "privilege") || a.Readings.Path("h", now, time.Time{}).State != "on" {
@@ -118,7 +118,7 @@ func TestFenceDevicesAreTold(t *testing.T) {
 	a, n := newDevices(nil)
 	bad := errors.New("wrong password")
 	tested := func(host haven.HostID, key string, err error) {
-		a.Tested(t.Context(), fencing.TestResult{Host: host, Key: key, Err: err})
+		a.recordTest(t.Context(), fencing.TestResult{Host: host, Key: key, Err: err})
 	}
 	tested("kvm-03", "10.1.0.13:623", bad)
 	if len(n.events) != 0 {

@@ -74,7 +74,7 @@ func (pw *Devices) readDevice(ctx context.Context, id haven.HostID, dev Device, 
 		}
 		return
 	}
-	pw.Tested(ctx, r)
+	pw.recordTest(ctx, r)
 	level := w.Level
 	for _, view := range pw.ViewDevices(id, pw.LedgerTrust(id), time.Now()) {
 		if view.Device == dev.Name && view.Level == level {

@@ -58,7 +58,7 @@ type Devices struct {
 	// devices with their own drivers.
 	Levels   map[haven.HostID][][]Device
 	Direct   map[haven.HostID][][]Device
-	Devices  deviceTests
+	tests    deviceTests
 	Reloaded chan struct{} // signals that passwords may have changed
 }
 

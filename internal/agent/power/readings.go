@@ -187,8 +187,8 @@ func (p *Readings) AppendReadings(
 	return out
 }
 
-// SaysOff reports whether the latest reading of any of a host's devices is off.
-func (p *Readings) SaysOff(host haven.HostID) bool {
+// ReportsOff reports whether the latest reading of any of a host's devices is off.
+func (p *Readings) ReportsOff(host haven.HostID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	last := map[string]haven.PowerState{}

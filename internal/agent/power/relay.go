@@ -30,7 +30,7 @@ type Relays struct {
 // Route is how a device is to be reached next.
 type Route struct {
 	relayed bool         // through a delegate
-	Last    haven.HostID // the delegate that last reached it
+	last    haven.HostID // the delegate that last reached it
 	Turn    int          // counts failed attempts through delegates
 }
 
@@ -69,9 +69,9 @@ func (r *Relays) tried(key string, delegate haven.HostID, reached bool) {
 	w.relayed = far == reached
 	switch {
 	case far && reached:
-		w.Last = delegate
+		w.last = delegate
 	case far:
-		w.Last = ""
+		w.last = ""
 		w.Turn++
 	}
 }
@@ -100,9 +100,9 @@ func (r *Relays) permit(name string, from haven.HostID) (fencing.Permit, bool) {
 // worked last. If that fails quickly, the same call tries the other route. Otherwise the next call does,
 // because a slow BMC needs the whole session time.
 type Relayed struct {
-	Pw   *Devices
-	Host haven.HostID
-	Dev  Device
+	Devices *Devices
+	Host    haven.HostID
+	Dev     Device
 }
 
 // withRelays returns the devices with Relayed drivers. A device whose off must complete keeps its own
@@ -171,7 +171,7 @@ func (r Relayed) Order(ctx context.Context, delegate haven.HostID, q peer.PowerR
 	if err := permit.Check(ctx); err != nil {
 		return err
 	}
-	name, back := r.Pw.Relays.Lend(delegate, permit)
+	name, back := r.Devices.Relays.Lend(delegate, permit)
 	defer back()
 	q.Permit = name
 	_, err := r.Ask(ctx, delegate, q)
@@ -193,7 +193,7 @@ func (r Relayed) Identity(ctx context.Context) (id fencing.GUID, err error) {
 
 // Examine runs the driver's extra checks, if it has any. They cannot run through a delegate.
 func (r Relayed) Examine(ctx context.Context) error {
-	if r.Pw.Relays.route(r.Dev.Key).relayed {
+	if r.Devices.Relays.route(r.Dev.Key).relayed {
 		return fmt.Errorf("%w: it is out of this agent's own reach", fencing.ErrUnreachable)
 	}
 	return ExamineDriver(ctx, r.Dev.Driver)
@@ -208,10 +208,10 @@ func (r Relayed) do(ctx context.Context, direct func(context.Context) error, rel
 	}
 	var err, first error
 	for range 2 {
-		w := r.Pw.Relays.route(r.Dev.Key)
+		w := r.Devices.Relays.route(r.Dev.Key)
 		delegate := haven.HostID("")
 		if w.relayed {
-			delegate = r.Pw.Delegate(r.Host, w)
+			delegate = r.Devices.Delegate(r.Host, w)
 		}
 		if delegate != "" {
 			err = relayed(ctx, delegate)
@@ -226,8 +226,8 @@ func (r Relayed) do(ctx context.Context, direct func(context.Context) error, rel
 			return fmt.Errorf("%w; and no permission to send it on another way: %s", first, err.Error())
 		}
 		unreachable := errors.Is(err, fencing.ErrUnreachable)
-		r.Pw.Relays.tried(r.Dev.Key, delegate, !unreachable)
-		if !unreachable || ctx.Err() != nil || time.Since(began) > retryWithin || r.Pw.Delegate(r.Host, w) == "" {
+		r.Devices.Relays.tried(r.Dev.Key, delegate, !unreachable)
+		if !unreachable || ctx.Err() != nil || time.Since(began) > retryWithin || r.Devices.Delegate(r.Host, w) == "" {
 			return err
 		}
 		first = err
@@ -252,8 +252,8 @@ func (pw *Devices) Delegate(subject haven.HostID, w Route) haven.HostID {
 	switch {
 	case len(able) == 0:
 		return ""
-	case slices.Contains(able, w.Last):
-		return w.Last
+	case slices.Contains(able, w.last):
+		return w.last
 	}
 	return able[w.Turn%len(able)]
 }
@@ -261,12 +261,12 @@ func (pw *Devices) Delegate(subject haven.HostID, w Route) haven.HostID {
 // Ask sends one request to a delegate. If the delegate cannot be reached, the outcome is unknown, as it is
 // with an unreachable device.
 func (r Relayed) Ask(ctx context.Context, delegate haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
-	q.Host, q.Device, q.Term = r.Host, r.Dev.Key, r.Pw.d.Consensus.Term()
+	q.Host, q.Device, q.Term = r.Host, r.Dev.Key, r.Devices.d.Consensus.Term()
 	q.Limit = client.MillisOf(r.Dev.SessionLimit())
 	if end, ok := ctx.Deadline(); ok {
 		q.Limit = min(q.Limit, client.MillisOf(time.Until(end)))
 	}
-	answer, err := r.Pw.d.Peers.Power.Call(ctx, delegate, q)
+	answer, err := r.Devices.d.Peers.Power.Call(ctx, delegate, q)
 	if err != nil {
 		return answer, fmt.Errorf("%w: through %s: %w", fencing.ErrUnreachable, delegate, err)
 	}

@@ -17,8 +17,8 @@ func TestWays(t *testing.T) {
 	}{
 		{"the own way is open", "", true, Route{}},
 		{"it closes", "", false, Route{relayed: true}},
-		{"a delegate can", "kvm-2", true, Route{relayed: true, Last: "kvm-2"}},
-		{"and again", "kvm-2", true, Route{relayed: true, Last: "kvm-2"}},
+		{"a delegate can", "kvm-2", true, Route{relayed: true, last: "kvm-2"}},
+		{"and again", "kvm-2", true, Route{relayed: true, last: "kvm-2"}},
 		{"it cannot any more", "kvm-2", false, Route{Turn: 1}},
 		{"nor is the own way open", "", false, Route{relayed: true, Turn: 1}},
 		{"another delegate cannot either", "kvm-3", false, Route{Turn: 2}},

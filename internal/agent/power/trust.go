@@ -22,8 +22,8 @@ func (p *Readings) Alive(host haven.HostID, keys []string, boot haven.BootID, at
 	}
 }
 
-// LastLife returns when a report or heartbeat last showed the host alive, or zero.
-func (p *Readings) LastLife(host haven.HostID) time.Time {
+// LastAlive returns when a report or heartbeat last showed the host alive, or zero.
+func (p *Readings) LastAlive(host haven.HostID) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.lastAlive[host]
@@ -79,9 +79,9 @@ func (p *Readings) Trusted(key string, first fencing.Reading, ledgerDistrust str
 	return t.Judge(first.Start, first.GUID)
 }
 
-// Verifies reports whether an off from the device would be trusted now, assuming the GUID of its last
+// WouldTrust reports whether an off from the device would be trusted now, assuming the GUID of its last
 // reading.
-func (p *Readings) Verifies(host haven.HostID, key, ledgerDistrust string, now time.Time) (bool, string) {
+func (p *Readings) WouldTrust(host haven.HostID, key, ledgerDistrust string, now time.Time) (bool, string) {
 	next := fencing.Reading{Start: now}
 	p.mu.Lock()
 	for _, r := range p.readings[host] {

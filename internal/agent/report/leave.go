@@ -70,7 +70,7 @@ func (rp *Reporter) Leave(ctx context.Context, reason haven.LeaveReason) error {
 	if master, ok := rp.d.Consensus.Master(); ok {
 		errs = append(errs, rp.reportLeaving(ctx, master))
 	}
-	errs = append(errs, rp.d.SelfFence.Watchdog.Disarmed(ctx), rp.d.Consensus.Gossip.Leave(ctx, reason))
+	errs = append(errs, rp.d.SelfFence.Watchdog.WaitDisarmed(ctx), rp.d.Consensus.Gossip.Leave(ctx, reason))
 	return errors.Join(errs...)
 }
 

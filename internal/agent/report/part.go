@@ -64,7 +64,7 @@ type Deps struct {
 type Reporter struct {
 	d *Deps
 
-	Wakeups      chan struct{}
+	wakeups      chan struct{}
 	reporting    atomic.Pointer[underway] // the report in flight, if any
 	mu           sync.Mutex
 	isRegistered bool
@@ -80,5 +80,5 @@ type Reporter struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Reporter {
-	return &Reporter{d: &d, Wakeups: make(chan struct{}, 1)}
+	return &Reporter{d: &d, wakeups: make(chan struct{}, 1)}
 }

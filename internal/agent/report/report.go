@@ -94,7 +94,7 @@ func (rp *Reporter) waitToReport(ctx context.Context, every time.Duration, inven
 		return
 	case <-inventory:
 	case <-orders:
-	case <-rp.Wakeups:
+	case <-rp.wakeups:
 	}
 	next.Reset(min(every, 20*time.Millisecond) - time.Since(begun))
 	select {
@@ -184,7 +184,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.ConfigSHA = rp.d.Hosts.ConfigFingerprint()
 	rep.Ready = rp.d.Health.Conditions.Report(time.Now(), rp.d.Inventory.RunningSince)
 	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)
-	rp.Number(rep)
+	rp.number(rep)
 	rep.DataDisk = rp.d.DataDisk.Problem()
 	switch {
 	case rp.d.Hypervisor == nil:
@@ -199,9 +199,9 @@ func (rp *Reporter) makeReport() *peer.Report {
 	return rep
 }
 
-// Number gives a report its sequence number. The watchdog declaration and the leave reason are read
+// number gives a report its sequence number. The watchdog declaration and the leave reason are read
 // under the same lock, so the report with the higher number has the newer values.
-func (rp *Reporter) Number(rep *peer.Report) {
+func (rp *Reporter) number(rep *peer.Report) {
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
 	rp.made++
@@ -215,7 +215,7 @@ func (rp *Reporter) Number(rep *peer.Report) {
 // Soon triggers the next report.
 func (rp *Reporter) Soon() {
 	select {
-	case rp.Wakeups <- struct{}{}:
+	case rp.wakeups <- struct{}{}:
 	default:
 	}
 }

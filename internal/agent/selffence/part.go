@@ -50,7 +50,7 @@ type Deps struct {
 type Guard struct {
 	d *Deps
 
-	Pills    *Pills
+	pills    *pillState
 	Watchdog *Keeper // nil: there is no watchdog
 }
 
@@ -61,7 +61,7 @@ func New(d Deps) *Guard {
 
 // Open derives the keys of poison pills, and takes charge of the watchdog.
 func (gd *Guard) Open() (err error) {
-	if gd.Pills, err = NewPills(gd.d.Config.Cluster, gd.d.GossipKeys); err != nil {
+	if gd.pills, err = newPills(gd.d.Config.Cluster, gd.d.GossipKeys); err != nil {
 		return err
 	}
 	gd.Watchdog = newWatchdog(gd.d.Watchdog, gd.d.Host, gd.d.Boottime, gd.d.ReportSoon)

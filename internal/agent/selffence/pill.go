@@ -27,28 +27,28 @@ const (
 	ResetAgain = 5 * time.Second
 )
 
-// Pills is the state that this host needs to obey poison pills.
-type Pills struct {
+// pillState is the state that this host needs to obey poison pills.
+type pillState struct {
 	keys    pillKeys
 	resets  atomic.Bool // this host obeys a pill now
 	answers chan pill.Answer
 }
 
-// NewPills derives the pill keys from the cluster's gossip keys.
-func NewPills(cluster string, secrets []cluster.Key) (*Pills, error) {
-	p := &Pills{answers: make(chan pill.Answer, 8)}
+// newPills derives the pill keys from the cluster's gossip keys.
+func newPills(cluster string, secrets []cluster.Key) (*pillState, error) {
+	p := &pillState{answers: make(chan pill.Answer, 8)}
 	return p, p.keys.set(cluster, secrets)
 }
 
 // Resetting reports whether this host is obeying a pill. It then deliberately stops petting its watchdog.
-func (gd *Guard) Resetting() bool { return gd.Pills.resets.Load() }
+func (gd *Guard) Resetting() bool { return gd.pills.resets.Load() }
 
-// ErrResetting is returned instead of petting the watchdog while the host obeys a pill.
-var ErrResetting = errors.New("this host obeys a poison pill and resets itself")
+// errResetting is returned instead of petting the watchdog while the host obeys a pill.
+var errResetting = errors.New("this host obeys a poison pill and resets itself")
 
-// SetResetting records whether this host is obeying a pill.
-func (gd *Guard) SetResetting(now bool) {
-	gd.Pills.resets.Store(now)
+// setResetting records whether this host is obeying a pill.
+func (gd *Guard) setResetting(now bool) {
+	gd.pills.resets.Store(now)
 	if gd.Watchdog != nil {
 		gd.Watchdog.held.Store(now)
 	}
@@ -62,7 +62,7 @@ func (gd *Guard) ObeysPills(id haven.HostID) bool {
 
 // RunPills polls this host's mailboxes until ctx ends.
 func (gd *Guard) RunPills(ctx context.Context) {
-	w := PillWatch{Gd: gd, machine: pill.New(pill.Config{
+	w := pillWatch{guard: gd, machine: pill.New(pill.Config{
 		Boot: gd.d.Boot, Enabled: gd.ObeysPills(gd.d.Host),
 		// A slow store is read less often.
 		Fresh: max(pill.DefaultFresh, 2*(gd.d.Config.Heartbeat.Interval+gd.d.Config.Heartbeat.IOTimeout)),
@@ -80,9 +80,9 @@ func (gd *Guard) RunPills(ctx context.Context) {
 	}
 }
 
-// PillWatch is the state of the RunPills loop.
-type PillWatch struct {
-	Gd        *Guard
+// pillWatch is the state of the RunPills loop.
+type pillWatch struct {
+	guard     *Guard
 	machine   *pill.Machine
 	asking    atomic.Bool
 	resetting atomic.Bool // a reset is under way
@@ -92,9 +92,9 @@ type PillWatch struct {
 	boot      time.Duration // the same on the boot-time clock, which runs during suspend
 }
 
-// Slept reports whether this machine was suspended since the last poll.
-func (w *PillWatch) Slept(now time.Time) bool {
-	boot := w.Gd.d.Boottime()
+// slept reports whether this machine was suspended since the last poll.
+func (w *pillWatch) slept(now time.Time) bool {
+	boot := w.guard.d.Boottime()
 	asleep := boot - w.boot - now.Sub(w.polledAt)
 	first := w.polledAt.IsZero()
 	w.polledAt, w.boot = now, boot
@@ -104,14 +104,14 @@ func (w *PillWatch) Slept(now time.Time) bool {
 // maxLogged bounds the set of ignored pills that were already logged.
 const maxLogged = 256
 
-func (w *PillWatch) poll(ctx context.Context, now time.Time) {
+func (w *pillWatch) poll(ctx context.Context, now time.Time) {
 	in := w.input()
-	in.Slept = w.Slept(now)
+	in.Slept = w.slept(now)
 	out := w.machine.Step(now, in)
 	for _, i := range out.Ignored {
 		w.ignored(i)
 	}
-	w.Gd.SetResetting(out.Obey != nil)
+	w.guard.setResetting(out.Obey != nil)
 	switch {
 	case out.Obey != nil:
 		w.obey(now, *out.Obey, out.Why)
@@ -121,7 +121,7 @@ func (w *PillWatch) poll(ctx context.Context, now time.Time) {
 }
 
 // ignored logs each ignored pill once. Most were left by a master before this host was powered off.
-func (w *PillWatch) ignored(i pill.Ignored) {
+func (w *pillWatch) ignored(i pill.Ignored) {
 	if w.logged[i] {
 		return
 	}
@@ -129,12 +129,12 @@ func (w *PillWatch) ignored(i pill.Ignored) {
 		w.logged = map[pill.Ignored]bool{}
 	}
 	w.logged[i] = true
-	w.Gd.d.Log.Warn("a poison pill is not obeyed", "why", i.Why, "store", i.Store,
+	w.guard.d.Log.Warn("a poison pill is not obeyed", "why", i.Why, "store", i.Store,
 		"incident", i.Pill.Incident, "attempt", i.Pill.Attempt, "term", i.Pill.Term.String(), "by", i.Pill.By)
 }
 
-func (w *PillWatch) input() pill.Input {
-	gd := w.Gd
+func (w *pillWatch) input() pill.Input {
+	gd := w.guard
 	in := pill.Input{Highest: gd.d.Executor.Highest(), Heard: gd.d.Evidence.LastAck().At}
 	keys := gd.SealKeys()
 	for _, m := range gd.d.Heartbeats.Monitors {
@@ -145,7 +145,7 @@ func (w *PillWatch) input() pill.Input {
 	}
 	for {
 		select {
-		case ans := <-gd.Pills.answers:
+		case ans := <-gd.pills.answers:
 			in.Answers = append(in.Answers, ans)
 			continue
 		default:
@@ -155,11 +155,11 @@ func (w *PillWatch) input() pill.Input {
 }
 
 // ask asks the master to confirm a pill. At most one request is in flight.
-func (w *PillWatch) ask(ctx context.Context, p storagebeat.Pill) {
+func (w *pillWatch) ask(ctx context.Context, p storagebeat.Pill) {
 	if !w.asking.CompareAndSwap(false, true) {
 		return
 	}
-	gd := w.Gd
+	gd := w.guard
 	gd.d.Throttle.Warn(ctx, gd.d.Log, "pill/ask", "a poison pill for this host was found; a master is asked",
 		"incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By)
 	gd.d.Tasks.Go(func() {
@@ -175,7 +175,7 @@ func (w *PillWatch) ask(ctx context.Context, p storagebeat.Pill) {
 			gd.d.Log.Info("the master says that the poison pill does not stand", "why", ans.Why, "incident", p.Incident, "attempt", p.Attempt)
 		}
 		select {
-		case gd.Pills.answers <- pill.Answer{
+		case gd.pills.answers <- pill.Answer{
 			Name: pill.Name{Incident: p.Incident, Attempt: p.Attempt, Term: p.Term}, Stands: ans.Stands, Why: ans.Why,
 		}:
 		default: // The loop is stalled; it will ask again.
@@ -197,12 +197,12 @@ func (gd *Guard) askAboutPill(ctx context.Context, p storagebeat.Pill) (ans peer
 }
 
 // obey writes a final heartbeat and resets the machine. It waits for nothing that can hang.
-func (w *PillWatch) obey(now time.Time, p storagebeat.Pill, why string) {
+func (w *pillWatch) obey(now time.Time, p storagebeat.Pill, why string) {
 	if !w.resetAt.IsZero() && now.Sub(w.resetAt) < ResetAgain || !w.resetting.CompareAndSwap(false, true) {
 		return
 	}
 	w.resetAt = now
-	gd := w.Gd
+	gd := w.guard
 	gd.d.Log.Error("a poison pill is obeyed: this machine is reset now", "why", why,
 		"incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By, "boot", p.Boot)
 	gd.d.Tasks.Go(func() {

@@ -36,9 +36,9 @@ func (k *pillKeys) all() [][]byte {
 }
 
 // SealKeys returns the keys that authenticate poison pills. The first one seals new pills.
-func (gd *Guard) SealKeys() [][]byte { return gd.Pills.keys.all() }
+func (gd *Guard) SealKeys() [][]byte { return gd.pills.keys.all() }
 
 // SetSealKeys derives those keys from new gossip keys.
 func (gd *Guard) SetSealKeys(gossip []cluster.Key) error {
-	return gd.Pills.keys.set(gd.d.Config.Cluster, gossip)
+	return gd.pills.keys.set(gd.d.Config.Cluster, gossip)
 }

@@ -13,20 +13,20 @@ import (
 func TestResettingHostPetsNoWatchdog(t *testing.T) {
 	bench := &petCounter{}
 	gd := New(Deps{})
-	gd.Pills, gd.Watchdog = &Pills{}, &Keeper{Device: bench}
+	gd.pills, gd.Watchdog = &pillState{}, &Keeper{device: bench}
 	for _, tc := range []struct {
 		resets bool
 		pets   int
 	}{{false, 1}, {true, 1}, {true, 1}, {false, 2}} {
-		gd.SetResetting(tc.resets)
-		done := gd.Watchdog.Act(watchdog.Output{Do: watchdog.Pet})
-		if bench.pets != tc.pets || errors.Is(done.Err, ErrResetting) != tc.resets || gd.Resetting() != tc.resets {
+		gd.setResetting(tc.resets)
+		done := gd.Watchdog.act(watchdog.Output{Do: watchdog.Pet})
+		if bench.pets != tc.pets || errors.Is(done.Err, errResetting) != tc.resets || gd.Resetting() != tc.resets {
 			t.Errorf("resetting %t: %d pets, want %d; %v", tc.resets, bench.pets, tc.pets, done.Err)
 		}
 	}
 	none := New(Deps{})
-	none.Pills = &Pills{}
-	if none.SetResetting(true); !none.Resetting() {
+	none.pills = &pillState{}
+	if none.setResetting(true); !none.Resetting() {
 		t.Error("a host without a watchdog does not reset itself")
 	}
 }
@@ -34,7 +34,7 @@ func TestResettingHostPetsNoWatchdog(t *testing.T) {
 // A machine that was suspended has not tried to reach a master meanwhile.
 func TestPillWatchNoticesSuspension(t *testing.T) {
 	now, boot := time.Now(), time.Hour
-	w := &PillWatch{Gd: New(Deps{Boottime: func() time.Duration { return boot }})}
+	w := &pillWatch{guard: New(Deps{Boottime: func() time.Duration { return boot }})}
 	for _, tc := range []struct {
 		name         string
 		awake, sleep time.Duration
@@ -47,7 +47,7 @@ func TestPillWatchNoticesSuspension(t *testing.T) {
 		{"the one after that", 500 * time.Millisecond, 0, false},
 	} {
 		now, boot = now.Add(tc.awake), boot+tc.awake+tc.sleep
-		if got := w.Slept(now); got != tc.slept {
+		if got := w.slept(now); got != tc.slept {
 			t.Errorf("%s: %t", tc.name, got)
 		}
 	}

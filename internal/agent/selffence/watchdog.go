@@ -51,7 +51,7 @@ type Keeper struct {
 	wake       chan struct{} // there is new input
 	output     chan struct{} // there is a new output
 	reportSoon func()        // called when the result of Declared changes
-	Device     WatchdogDevice
+	device     WatchdogDevice
 
 	Out atomic.Pointer[watchdog.Output]
 	// stepped is when Out was last set, on the boot-time clock.
@@ -163,7 +163,7 @@ func (k *Keeper) pet(ctx context.Context) {
 		out := k.keeper.Step(now, in)
 		k.publish(out)
 		if done = (watchdog.Done{}); ctx.Err() == nil {
-			done = k.Act(out)
+			done = k.act(out)
 		}
 		if done.Action != watchdog.Nothing {
 			continue
@@ -175,29 +175,29 @@ func (k *Keeper) pet(ctx context.Context) {
 		case <-k.wake:
 		}
 	}
-	if k.Device != nil {
-		_ = k.Device.Close() // stays armed for the next process
+	if k.device != nil {
+		_ = k.device.Close() // stays armed for the next process
 	}
 }
 
-// Act performs the device operation that a step requested.
-func (k *Keeper) Act(out watchdog.Output) (done watchdog.Done) {
+// act performs the device operation that a step requested.
+func (k *Keeper) act(out watchdog.Output) (done watchdog.Done) {
 	done.Action = out.Do
 	switch out.Do {
 	case watchdog.Nothing:
 	case watchdog.Open:
-		if k.Device, done.Err = k.d.Open(out.Device, out.TakeOver); done.Err == nil {
-			done.Timeout, _ = k.Device.Timeout() // 0 keeps the known timeout
+		if k.device, done.Err = k.d.Open(out.Device, out.TakeOver); done.Err == nil {
+			done.Timeout, _ = k.device.Timeout() // 0 keeps the known timeout
 		}
 	case watchdog.SetTimeout:
-		done.Timeout, done.Err = k.Device.SetTimeout(out.Timeout)
+		done.Timeout, done.Err = k.device.SetTimeout(out.Timeout)
 	case watchdog.Pet:
-		if done.Err = ErrResetting; !k.held.Load() {
-			done.Err = k.Device.Pet()
+		if done.Err = errResetting; !k.held.Load() {
+			done.Err = k.device.Pet()
 		}
 	case watchdog.Stop:
-		done.Err = k.Device.MagicClose()
-		k.Device = nil
+		done.Err = k.device.MagicClose()
+		k.device = nil
 	}
 	return done
 }
@@ -246,9 +246,9 @@ func (k *Keeper) Disarm(wanted bool) {
 // entry, or a heartbeat.
 const disarmLimit = 3 * time.Second
 
-// Disarmed waits until the device is disarmed. On timeout the error gives the time until the host is
+// WaitDisarmed waits until the device is disarmed. On timeout the error gives the time until the host is
 // reset.
-func (k *Keeper) Disarmed(ctx context.Context) error {
+func (k *Keeper) WaitDisarmed(ctx context.Context) error {
 	if k == nil {
 		return nil
 	}

@@ -1,9 +1,8 @@
 package system
 
 import (
-	"fmt"
-
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"

@@ -83,7 +83,7 @@ func (r Real) askLibvirt(ctx context.Context, m diagnose.MachineFacts) (*doctor.
 		return &doctor.VMManager{Error: "which VMs Haven starts cannot be read: " + err.Error()}, nil
 	}
 	protected := func(id haven.VMID) bool { _, is := taken[id]; return is }
-	return diagnose.VmFacts(ctx, libvirt.Hypervisor{Client: virt}, protected, m)
+	return diagnose.VMFacts(ctx, libvirt.Hypervisor{Client: virt}, protected, m)
 }
 
 // readStores reads each store once.

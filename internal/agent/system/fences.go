@@ -1,14 +1,13 @@
 package system
 
 import (
+	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
 	"time"
-
-	"crypto/x509"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/command"

@@ -101,7 +101,7 @@ func TestFenceTargets(t *testing.T) {
 			}
 			p := power.NewReadings(fences)
 			for host := range fences {
-				_, why := p.Verifies(host, string(host)+"/strip", "", time.Now())
+				_, why := p.WouldTrust(host, string(host)+"/strip", "", time.Now())
 				if got := strings.Contains(why, "kvm-0"); got != tt.conflict {
 					t.Errorf("%s: %q", host, why)
 				}

@@ -181,7 +181,7 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	cfg := r.Config
 	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Host: r.Host, Boot: d.Boot, Starts: min(cfg.Restart.MaxStartsInFlight, libvirt.MostStarts), Net: netx.Real{}, Log: r.Log})
 	*closers = append(*closers, func() error { virt.Close(); return nil })
-	hyp := libvirt.Hypervisor{Client: virt, AsideDir: vms.AsideDir(cfg)}
+	hyp := libvirt.Hypervisor{Client: virt, AsideDir: vms.SetAsideDir(cfg)}
 	var _ inventory.Poller = hyp
 	d.Hypervisor, d.Stopper, d.Guests, d.Treater = hyp, hyp, hyp, hyp
 	d.Dormant = virt.Dormant

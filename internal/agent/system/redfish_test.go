@@ -66,7 +66,7 @@ func TestRedfishDevices(t *testing.T) {
 	}
 
 	p := power.NewReadings(all)
-	if _, why := p.Verifies("kvm-01", all["kvm-01"][0][0].Key, "", time.Now()); strings.Contains(why, "kvm-02") {
+	if _, why := p.WouldTrust("kvm-01", all["kvm-01"][0][0].Key, "", time.Now()); strings.Contains(why, "kvm-02") {
 		t.Errorf("two boards are taken for one: %s", why)
 	}
 	one := fencing.CrossCheck([]fencing.Station{

@@ -27,7 +27,7 @@ func (mt *Metrics) Register(m *prom.Metrics) {
 	mt.measureRecovery(m)
 	mt.d.Power.MeasureDevices(m)
 	mt.countArmed(m)
-	mt.d.Planner.MeasureCapacity(m)
+	mt.d.Planner.RegisterCapacityMetrics(m)
 	mt.measureReadiness(m)
 }
 

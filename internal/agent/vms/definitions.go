@@ -13,8 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Keeper changes VM definitions on this host.
-type Keeper interface {
+// DefinitionEditor changes VM definitions on this host.
+type DefinitionEditor interface {
 	// SetAutostart sets whether libvirt starts the VM at boot.
 	SetAutostart(ctx context.Context, id haven.VMID, on bool) error
 	// Keep makes a transient VM persistent, with its current configuration.
@@ -77,8 +77,8 @@ func (df *Definitions) define(ctx context.Context, info haven.VMInfo) {
 	df.d.Log.Info("VM arrived without its definition, and was defined here", "vm", info.Name, "uuid", info.ID)
 }
 
-// AsideDir returns the directory that keeps the definitions removed from this host.
-func AsideDir(cfg *config.Config) string { return filepath.Join(cfg.DataDir, "set-aside") }
+// SetAsideDir returns the directory that keeps the definitions removed from this host.
+func SetAsideDir(cfg *config.Config) string { return filepath.Join(cfg.DataDir, "set-aside") }
 
 // setAside removes stale definitions of VMs that run elsewhere.
 func (df *Definitions) setAside(ctx context.Context, w instructions) {
@@ -96,7 +96,7 @@ func (df *Definitions) setAside(ctx context.Context, w instructions) {
 			continue
 		}
 		df.d.Log.Info("stale definition of a VM that runs elsewhere was set aside",
-			"vm", info.Name, "uuid", id, "kept_in", AsideDir(df.d.Config))
+			"vm", info.Name, "uuid", id, "kept_in", SetAsideDir(df.d.Config))
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // Hypervisor is the driver for this host's libvirt.
 type Hypervisor interface {
 	vmrestart.Hypervisor
-	Keeper
+	DefinitionEditor
 	// Definition returns a VM's definition as its next start will use it.
 	Definition(ctx context.Context, id haven.VMID) ([]byte, error)
 	// Facts parses the definition of a VM on this host. An invalid policy is reported in the facts,

@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// Mover live-migrates VMs between this host's libvirt and that of other hosts.
-type Mover interface {
+// Migrator live-migrates VMs between this host's libvirt and that of other hosts.
+type Migrator interface {
 	// Migrate live-migrates a VM over connections that dial opens to the target's libvirt. It
 	// reports progress, and blocks until the migration ends. On success the VM is gone from this
 	// host and paused on the target. The migration is aborted when ctx ends.
@@ -121,7 +121,7 @@ func (mg *Migrations) RunSource(ctx context.Context) {
 // any, and is for the current boot and a current term.
 func (mg *Migrations) checkRequest(from haven.HostID, boot haven.BootID, term haven.Term) error {
 	switch master, known := mg.d.Consensus.Master(); {
-	case mg.d.Mover == nil || mg.d.Hypervisor == nil:
+	case mg.d.Migrator == nil || mg.d.Hypervisor == nil:
 		return api.Refused("this host cannot move VMs")
 	case boot != mg.d.Boot:
 		return api.Refused("this is boot %s, not %s", mg.d.Boot, boot)
@@ -164,8 +164,8 @@ func (mg *Migrations) ServeMigrate(_ context.Context, from haven.HostID, q peer.
 	return report, nil
 }
 
-// ErrNotStanding means that the master no longer wants a migration.
-var ErrNotStanding = errors.New("the master says that the migration does not stand")
+// ErrMigrationInvalid means that the master no longer wants a migration.
+var ErrMigrationInvalid = errors.New("the master says that the migration does not stand")
 
 // migrate runs one outgoing migration.
 func (mg *Migrations) migrate(ctx context.Context, l *migration) {
@@ -181,7 +181,7 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	if err == nil {
 		mg.d.Log.Info("a VM begins to move", "vm", q.VM, "to", q.To, "migration", q.N)
 		mg.moves.change(l, func(l *migration) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
-		err = mg.d.Mover.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) },
+		err = mg.d.Migrator.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) },
 			func(percent int) {
 				mg.moves.change(l, func(l *migration) { l.Report.Percent = percent })
 			})
@@ -215,7 +215,7 @@ func (mg *Migrations) resumeOnTarget(ctx context.Context, q peer.MigrateRequest)
 
 // ServeFinishMigration resumes a VM that migrated here, or destroys a leftover copy.
 func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostID, q peer.LandRequest) (bool, error) {
-	if mg.d.Mover == nil {
+	if mg.d.Migrator == nil {
 		return false, api.Refused("this host cannot move VMs")
 	}
 	ctx, cancel := context.WithTimeout(ctx, FinishTimeout)
@@ -226,7 +226,7 @@ func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostI
 		if q.Discard || !mg.arrivals.from(q.VM, q.N, from) {
 			return false, api.Refused("VM %s did not come from %s by migration %d", q.VM, from, q.N)
 		}
-		return true, mg.d.Mover.Resume(ctx, q.VM)
+		return true, mg.d.Migrator.Resume(ctx, q.VM)
 	}
 	if err := mg.checkRequest(from, q.Boot, q.Term); err != nil {
 		return false, err
@@ -236,9 +236,9 @@ func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostI
 	}
 	if q.Discard {
 		mg.d.Log.Warn("a copy that a migration left is ended", "vm", q.VM, "migration", q.N)
-		return true, mg.d.Mover.Discard(ctx, q.VM)
+		return true, mg.d.Migrator.Discard(ctx, q.VM)
 	}
-	return true, mg.d.Mover.Resume(ctx, q.VM)
+	return true, mg.d.Migrator.Resume(ctx, q.VM)
 }
 
 // confirm asks the current master whether a migration from or to this host is still valid. other is
@@ -259,13 +259,13 @@ func (mg *Migrations) confirm(ctx context.Context, vm haven.VMID, n int, other h
 		return err
 	}
 	if !ans.Stands {
-		return fmt.Errorf("%w: %s", ErrNotStanding, ans.Why)
+		return fmt.Errorf("%w: %s", ErrMigrationInvalid, ans.Why)
 	}
 	return nil
 }
 
-// NotMoving returns why the ledger has no such migration for the asking host, or "" if it has.
-func NotMoving(s *ledger.State, asks haven.HostID, q peer.StandsRequest) string {
+// MigrationRefusal returns why the ledger has no such migration for the asking host, or "" if it has.
+func MigrationRefusal(s *ledger.State, asks haven.HostID, q peer.StandsRequest) string {
 	vm := s.VMs[q.VM]
 	if vm == nil || vm.Moving() == nil || vm.Moving().N != q.N {
 		return "the ledger has no such migration under way"

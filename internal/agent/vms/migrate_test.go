@@ -40,7 +40,7 @@ func TestMigrationStands(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.q.VM = vm
-			if why := NotMoving(s, tt.asks, tt.q); (why == "") != tt.stands {
+			if why := MigrationRefusal(s, tt.asks, tt.q); (why == "") != tt.stands {
 				t.Errorf("it stands: %v (%s), want %v", why == "", why, tt.stands)
 			}
 		})

@@ -40,13 +40,13 @@ type Deps struct {
 	Hypervisor  Hypervisor
 	Incarnation haven.Incarnation
 	Log         *slog.Logger
-	Mover       Mover
+	Migrator    Migrator
 	Needs       Needs
 	Starts      Starts
 	State       haven.StateID
 	Stopper     Stopper
 	Taken       TakenStore
-	Treater     Remediator
+	Remediator  Remediator
 
 	Clock     evidence.Clock
 	Evidence  *evidence.Store

@@ -67,10 +67,10 @@ func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.
 func (hl *Health) remediate(ctx context.Context, id haven.VMID, do ledger.Treatment) error {
 	switch do {
 	case ledger.TreatResume:
-		return hl.d.Treater.Resume(ctx, id)
+		return hl.d.Remediator.Resume(ctx, id)
 	case ledger.TreatReset:
 		hl.Guests.forget(id) // The guest may take a while to boot.
-		return hl.d.Treater.Reset(ctx, id)
+		return hl.d.Remediator.Reset(ctx, id)
 	case ledger.TreatStop:
 		return hl.d.Stopper.Stop(ctx, id, false)
 	}
@@ -81,7 +81,7 @@ func (hl *Health) remediate(ctx context.Context, id haven.VMID, do ledger.Treatm
 // stopped may be gone already, if an earlier response was lost.
 func (hl *Health) checkRemediation(ctx context.Context, from haven.HostID, q peer.TreatRequest) (gone bool, err error) {
 	switch master, known := hl.d.Consensus.Master(); {
-	case hl.d.Treater == nil || hl.d.Stopper == nil || hl.d.Hypervisor == nil:
+	case hl.d.Remediator == nil || hl.d.Stopper == nil || hl.d.Hypervisor == nil:
 		return false, api.Refused("this host cannot treat VMs")
 	case q.Boot != hl.d.Boot:
 		return false, api.Refused("this is boot %s, not %s", hl.d.Boot, q.Boot)

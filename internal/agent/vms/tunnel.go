@@ -178,7 +178,7 @@ func (mg *Migrations) receive(ctx context.Context, conn net.Conn, from haven.Hos
 
 // dialLibvirt connects to this host's libvirt if the master confirms the migration.
 func (mg *Migrations) dialLibvirt(ctx context.Context, h hello, from haven.HostID) (net.Conn, error) {
-	if mg.d.Mover == nil {
+	if mg.d.Migrator == nil {
 		return nil, errors.New("this host cannot take VMs by migration")
 	}
 	if err := mg.confirm(ctx, h.VM, h.N, from); err != nil {
@@ -186,7 +186,7 @@ func (mg *Migrations) dialLibvirt(ctx context.Context, h hello, from haven.HostI
 	}
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	return mg.d.Mover.Receive(ctx)
+	return mg.d.Migrator.Receive(ctx)
 }
 
 // watchMigration calls end once the master says that the migration is over. An unreachable master
@@ -200,7 +200,7 @@ func (mg *Migrations) watchMigration(ctx context.Context, end func(), h hello, f
 			return
 		case <-tick.C:
 		}
-		if err := mg.confirm(ctx, h.VM, h.N, from); errors.Is(err, ErrNotStanding) {
+		if err := mg.confirm(ctx, h.VM, h.N, from); errors.Is(err, ErrMigrationInvalid) {
 			end()
 			return
 		}

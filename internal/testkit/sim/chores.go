@@ -129,5 +129,7 @@ func unprotectedDeed(c *Cluster, r *rand.Rand) func() {
 		c.Sleep(time.Second)
 	}
 	_ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/policy", n), client.VMAct{Act: client.Act{By: "sim"}, Protect: "no"})
-	return func() { _ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/migrate", n), client.Act{By: "sim", WhenPossible: true}) }
+	return func() {
+		_ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/migrate", n), client.Act{By: "sim", WhenPossible: true})
+	}
 }

@@ -164,7 +164,7 @@ func (y *history) model(order []place, words []string) porcupine.Model {
 			case n == len(order):
 				return op.ret == never, n // It never happened.
 			}
-			told := op.ret == never || op.outcome.Index == order[n].index && fmt.Sprint(op.outcome.Words) == words[n]
+			told := op.ret == never || op.outcome.Index == order[n].index && fmt.Sprint(op.outcome.Results) == words[n]
 			return told && bytes.Equal(op.entry, y.log[order[n]]), n + 1
 		},
 	}

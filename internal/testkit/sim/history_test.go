@@ -28,7 +28,7 @@ func TestPlantedHistories(t *testing.T) {
 		{"a read sees what nobody has asked for yet", illegal, misled("", func(o *consensus.Outcome) { o.Index += 100 })},
 		{"a write is acknowledged where the log does not have it", illegal, misled("commit-order", func(o *consensus.Outcome) { o.Index++ })},
 		{"a write failed for certain, and happened", illegal, misled("commit-order", func(o *consensus.Outcome) { o.Err = haven.ErrNotMaster })},
-		{"a write was rejected, and happened", illegal, misled("commit-order", func(o *consensus.Outcome) { o.Words = []error{haven.ErrNotFound} })},
+		{"a write was rejected, and happened", illegal, misled("commit-order", func(o *consensus.Outcome) { o.Results = []error{haven.ErrNotFound} })},
 		{"a write may have happened, and did", "", misled("commit-order", func(o *consensus.Outcome) { *o = consensus.Outcome{Err: election.ErrAmbiguous} })},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

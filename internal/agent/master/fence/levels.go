@@ -95,7 +95,7 @@ func (fc *Fencer) awaitSilence(levels [][]fencing.Rung, act recovery.Fence, notS
 				return err
 			}
 			err := fc.fallsSilent(ctx, act, level, since)
-			if errors.Is(err, power.ErrSaysOn) {
+			if errors.Is(err, power.ErrReportsOn) {
 				return err
 			}
 			*notSilent = err
@@ -116,7 +116,7 @@ func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []p
 			return err
 		}
 		j := fc.d.Detector.Latest() // Read before the ledger: the detector drops a distrust once the ledger has it.
-		err := s.observe(time.Now(), j, fc.d.Power.Readings.LastLife(act.Host), fc.ledgerDistrust(act.Host))
+		err := s.observe(time.Now(), j, fc.d.Power.Readings.LastAlive(act.Host), fc.ledgerDistrust(act.Host))
 		if err == nil || errors.Is(err, errDistrusted) {
 			return err
 		}

@@ -21,16 +21,16 @@ func (fc *Fencer) ServeConfirmPill(ctx context.Context, from haven.HostID, q pee
 	if err := fc.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 		return peer.PillAnswer{}, err
 	}
-	ans, err := fc.ConfirmPill(from, q, time.Now())
+	ans, err := fc.confirmPill(from, q, time.Now())
 	ans.Term = m.Term
 	return ans, err
 }
 
-// ConfirmPill is ServeConfirmPill after the leadership check. An agent that has just started or
+// confirmPill is ServeConfirmPill after the leadership check. An agent that has just started or
 // resumed may ask before its first report is accepted, and must not be told to reset a host that is
 // back (P4). So a pill is confirmed only to a host that keeps asking while none of its reports is
 // accepted.
-func (fc *Fencer) ConfirmPill(from haven.HostID, q peer.PillRequest, now time.Time) (ans peer.PillAnswer, err error) {
+func (fc *Fencer) confirmPill(from haven.HostID, q peer.PillRequest, now time.Time) (ans peer.PillAnswer, err error) {
 	asking := fc.sent.asking(from, q.Boot, now)
 	rep := fc.d.Evidence.ReportOf(from)
 	if rep != nil && rep.Boot == q.Boot && now.Sub(rep.At) <= fc.d.Hosts.ConnectedFor() {

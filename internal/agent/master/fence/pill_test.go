@@ -174,7 +174,7 @@ func TestPillOfHostThatIsBack(t *testing.T) {
 		j := &detect.Result{At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"}}
 		j.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
 		a.detect.Loop.Result.Store(j)
-		return a.fence.ConfirmPill("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
+		return a.fence.confirmPill("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
 	}
 	for _, after := range []time.Duration{0, time.Second, 2 * time.Second, 20 * time.Second, 21 * time.Second} { // it paused in between
 		if ans, err := ask(after); ans.Stands || !errors.Is(err, haven.ErrUnavailable) {
