@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -62,10 +63,20 @@ func (vw *Views) viewHosts() []client.Host {
 			}
 			v.ActionRequired = actionsAbout(actions, func(r client.ActionRequired) bool { return r.Host == id })
 			vw.viewPaths(&v, vw.d.Consensus.Gossip.Member(id), snaps, distrust, now)
+			v.Explanation = withCurrentPower(v.Explanation, v.Power)
 			out = append(out, v)
 		}
 	})
 	return out
+}
+
+// withCurrentPower corrects a verdict's explanation that quotes an "on" from before the BMC fell
+// silent. The detector's own text must stay as it is, or older recordings would not replay.
+func withCurrentPower(explanation string, power client.PathView) string {
+	if text, ok := strings.CutSuffix(explanation, "; power on"); ok && power.State == string(haven.PowerUnknown) {
+		return text + "; power unknown: proof missing"
+	}
+	return explanation
 }
 
 // viewHost returns the view of one configured host.
