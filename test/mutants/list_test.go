@@ -113,7 +113,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "the proof by time trusts another host's clock", promise: "P2", file: "fencing/bytime.go",
-			old: "s.ChangedAt = received.Add(-changedAge + changedAge/clockTold + whole)", new: "s.ChangedAt = asked.Add(-changedAge)", tests: "fencing internal/agent/power internal/agent/master/fence",
+			old: "s.ChangedAt = received.Add(-changedAge + changedAge/clockTold + whole)", new: "s.ChangedAt = asked.Add(-changedAge)", tests: "fencing internal/agent/detect",
 		},
 		{
 			name: "the proof by time does not wait for the stores", promise: "P2", file: "fencing/bytime.go",
