@@ -179,7 +179,7 @@ func TestLogMessages(t *testing.T) {
 	}
 	for cell := range rows {
 		for _, m := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cell, -1) {
-			if !strings.Contains(code, `"`+m[1]+`", "`) {
+			if !regexp.MustCompile(`"` + regexp.QuoteMeta(m[1]) + `",\s+"`).MatchString(code) {
 				t.Errorf("no program logs %q", m[1])
 			}
 		}
