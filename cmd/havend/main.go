@@ -215,7 +215,10 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 		}
 		stop()
 	}
-	return <-ended
+	if err := <-ended; !errors.Is(err, consensus.ErrRejoin) {
+		return err
+	}
+	return nil // It was asked to stop, so it rejoins at its next start.
 }
 
 // recoverQuorum goes on with this host's copy of the ledger alone. The log would stand

@@ -39,10 +39,19 @@ func (r Real) openWatchdog(boot haven.BootID) (*selffence.Watchdog, error) {
 			}
 			return dev, nil
 		},
-		Left: left, Save: file.Save, Self: watchdog.Record{Boot: boot, PID: pid, Started: started}, Gone: watchdog.Gone,
+		Left: left, Save: file.Save, Self: watchdog.Record{Boot: boot, PID: pid, Started: started}, Gone: goneBefore(pid, started),
 	}
 	if w.Device != "" {
 		d.Terms = &watchdog.Terms{Device: w.Device, Timeout: w.Timeout, Silence: w.Silence}
 	}
 	return d, nil
+}
+
+// goneBefore returns the test by which this process learns that an earlier agent can no longer pet
+// the watchdog. An agent that executed itself again, to rejoin the cluster, has the same PID and
+// start time as its predecessor. The exec ended that one's threads and closed its device.
+func goneBefore(pid int, started uint64) func(int, uint64) bool {
+	return func(earlier int, earlierStarted uint64) bool {
+		return earlier == pid && earlierStarted == started || watchdog.Gone(earlier, earlierStarted)
+	}
 }
