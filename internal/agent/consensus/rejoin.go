@@ -41,7 +41,7 @@ func (nd *Node) RaftRole() *peer.RaftRole {
 	return &peer.RaftRole{History: history, Leader: nd.Election.Leader().Self, Ready: nd.IsMaster()}
 }
 
-// WatchMasters looks for masters of other ledgers. It returns an *ObsoleteLedger when this
+// WatchMasters looks for masters of other ledgers. It returns an *ObsoleteLedgerError when this
 // host has to join one of them.
 func (nd *Node) WatchMasters(ctx context.Context) error {
 	tick := time.NewTicker(mastersEvery)
@@ -79,15 +79,19 @@ func (nd *Node) findOtherMasters(ctx context.Context) (others []quorum.OtherMast
 		}
 	}
 	masters := slices.Sorted(maps.Keys(followers))
-	for _, h := range nd.askMasters(ctx, masters[:min(len(masters), maxOtherMasters)]) {
-		own := quorum.Own{
-			Generation: nd.d.Ledger.Generation(), Newest: nd.NewestGeneration(),
-			History: history, Bound: true, HasLeader: leader != "",
-		}
-		switch {
-		case own.MustJoin(h):
-			return nil, &ObsoleteLedgerError{h}
-		case own.IsOtherMaster(h):
+	answers := nd.askMasters(ctx, masters[:min(len(masters), maxOtherMasters)])
+	if len(answers) == 0 {
+		return nil, nil
+	}
+	own := quorum.Own{
+		Generation: nd.d.Ledger.Generation(), Newest: nd.NewestGeneration(),
+		History: history, Bound: true, HasLeader: leader != "",
+	}
+	if h, found := own.ToJoin(answers); found {
+		return nil, &ObsoleteLedgerError{h}
+	}
+	for _, h := range answers {
+		if own.IsOtherMaster(h) {
 			hosts := slices.Compact(slices.Sorted(slices.Values(append(followers[h.Host], h.Host))))
 			others = append(others, quorum.OtherMaster{Master: h.Host, Generation: h.Generation, Hosts: hosts})
 		}

@@ -63,6 +63,26 @@ func (o Own) MustJoin(h peer.Hello) bool {
 	return o.IsOtherMaster(h) && h.Raft != nil && h.Raft.Ready && h.Generation > o.Generation && h.Generation >= o.Newest
 }
 
+// ToJoin returns the master, among those that answered, for which one's own log is to be given up.
+// An agent that still waits for its ledger stays with the master that it waits for, unless another
+// one is newer. Otherwise it would switch for ever between two masters of one generation.
+func (o Own) ToJoin(masters []peer.Hello) (master peer.Hello, found bool) {
+	if o.Generation == 0 {
+		if o.HasLeader {
+			return master, false
+		}
+		for _, h := range masters {
+			if h.Raft != nil && h.Raft.Leader && h.Raft.History == o.History {
+				o.Generation = h.Generation
+			}
+		}
+	}
+	if i := slices.IndexFunc(masters, o.MustJoin); i >= 0 {
+		return masters[i], true
+	}
+	return master, false
+}
+
 // OtherMaster is a second master. It leads another ledger, as after a quorum recovery.
 type OtherMaster struct {
 	Master     haven.HostID

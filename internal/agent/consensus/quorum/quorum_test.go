@@ -60,3 +60,28 @@ func TestOtherMaster(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitingHostDoesNotSwitchBetweenEqualMasters(t *testing.T) {
+	master := func(host haven.HostID, generation uint64) peer.Hello {
+		return peer.Hello{
+			Identity: peer.Identity{Host: host}, Generation: generation,
+			Raft: &peer.RaftRole{History: string(host), Leader: true, Ready: true},
+		}
+	}
+	for _, tt := range []struct {
+		name      string
+		hasLeader bool
+		masters   []peer.Hello
+		want      haven.HostID
+	}{
+		{"both answer", false, []peer.Hello{master("b", 2), master("a", 2)}, ""},
+		{"its ledger is on the way", true, []peer.Hello{master("b", 2)}, ""},
+		{"the other one is newer", false, []peer.Hello{master("a", 2), master("b", 3)}, "b"},
+		{"its own is gone", false, []peer.Hello{master("b", 2)}, "b"},
+	} {
+		own := quorum.Own{Newest: 2, History: "a", Bound: true, HasLeader: tt.hasLeader}
+		if got, found := own.ToJoin(tt.masters); got.Host != tt.want || found != (tt.want != "") {
+			t.Errorf("%s: joins %q (%t), want %q", tt.name, got.Host, found, tt.want)
+		}
+	}
+}
