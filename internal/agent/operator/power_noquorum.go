@@ -29,11 +29,7 @@ import (
 
 // operateElsewhere handles a power request on an agent that is not the master.
 func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.Act) (any, error) {
-	_, known := cm.d.Consensus.Master()
-	if cm.d.Consensus.Election.Votes() { // Gossip still names a master while that master believes its followers are alive.
-		known = cm.d.Consensus.Election.Leader().Host != ""
-	}
-	if known || c.From != "" {
+	if cm.masterKnown() || c.From != "" {
 		return cm.audit.forward(ctx, c, q)
 	}
 	id, err := cm.namedHost(c)
@@ -61,6 +57,15 @@ func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.
 	}}
 }
 
+// masterKnown reports whether there is a master to forward a request to.
+func (cm *Commands) masterKnown() bool {
+	if cm.d.Consensus.Election.Votes() { // Gossip still names a master while that master believes its followers are alive.
+		return cm.d.Consensus.Election.Leader().Host != ""
+	}
+	_, known := cm.d.Consensus.Master()
+	return known
+}
+
 // powerOnWithoutQuorum switches a host on. Its audit entry is saved first, and reaches the
 // ledger when there is a master again.
 func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answer client.FenceAnswer, q client.Act) (any, error) {
@@ -75,6 +80,9 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 	}
 	levels, skipped := cm.powerSwitches(id)
 	permit := func(context.Context) error {
+		if cm.masterKnown() { // A repeated "on" could undo what the new master does.
+			return api.Refused("there is a master again; run 'haven fence on %s' again if the host is still off", id)
+		}
 		if wrong := cm.d.Power.WrongDevice(id); wrong != "" {
 			return api.Refused("a device of host %s seems to be another host's: %s", id, wrong)
 		}
