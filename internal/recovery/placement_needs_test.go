@@ -210,3 +210,17 @@ func TestTransientVMIsProtectedOnRequest(t *testing.T) {
 		t.Errorf("it does not run again: %+v", w.state.VMs[kept].Hold)
 	}
 }
+
+// "haven vm start" is refused only where the restart itself would wait.
+func TestCheckStartAgreesWithTheRestart(t *testing.T) {
+	for kind, starts := range map[haven.NeedKind]bool{"secret": true, haven.NeedDisk: false} {
+		need := haven.Need{Kind: kind, Name: "x"}
+		w, vm := needsWorld(t, haven.VMNeeds{Host: []haven.Need{need}})
+		w.lacking(need, "b", "c")
+		w.run(time.Second)
+		delete(w.m.in.Hosts, "a") // The VM's own host is gone.
+		if err := CheckStart(w.state, w.m.in, w.m.cfg, vm); (err == nil) != starts {
+			t.Errorf("all other hosts lack a %s: %v", kind, err)
+		}
+	}
+}
