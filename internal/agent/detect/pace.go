@@ -73,7 +73,7 @@ func (lp *Loop) paceAfter(j *Result, in *detector.Input) pace {
 			continue
 		}
 		off := lp.d.Power.Readings.ReportsOff(h.Host)
-		if off && !h.PowerOff { // The proof waits for a read that shows no further beat.
+		if off && !h.PowerOff { // The proof waits for a read that shows no further heartbeat.
 			p.readEvery(lp.d.Config.Heartbeat.Interval / 12)
 		}
 		ripe := h.Verdict == haven.VerdictFailed || h.Verdict == haven.VerdictDead
