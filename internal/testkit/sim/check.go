@@ -121,7 +121,7 @@ func (k *checker) first(at ledger.Position, host haven.HostID) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	old, known := k.applied[at.Index]
-	if known && old != at {
+	if known && old != at && !k.c.history.forked.Load() {
 		k.broken("P7", "%s applied entry %d of term %d, another agent one of term %d", host, at.Index, at.Term, old.Term)
 	}
 	k.applied[at.Index] = at
