@@ -10,11 +10,10 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/anishathalye/porcupine"
-
-	"sync/atomic"
 
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent/consensus"
