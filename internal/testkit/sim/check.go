@@ -23,18 +23,19 @@ type checker struct {
 	boots map[haven.HostID]haven.BootID // of machines with power
 
 	// What was committed.
-	applied map[uint64]ledger.Position
-	terms   map[uint64]time.Duration // when the first entry of a Raft term was applied
-	ordered map[haven.VMID]haven.Order
-	joined  map[haven.HostID]haven.BootID // that registered last
-	starts  map[haven.OrderID]int         // how often an order made a VM run
-	runs    map[haven.VMID]haven.OrderID  // by which order a VM runs
-	holders map[haven.VMID]holder
-	downs   []powerDown
-	about   map[haven.IncidentID]haven.HostID
-	ons     map[haven.HostID]bool // a power-on is in the ledger
-	asked   map[haven.HostID]askedOff
-	askedOn askedOn
+	applied       map[uint64]ledger.Position
+	appliedInFork map[uint64]ledger.Position // see fork
+	terms         map[uint64]time.Duration   // when the first entry of a Raft term was applied
+	ordered       map[haven.VMID]haven.Order
+	joined        map[haven.HostID]haven.BootID // that registered last
+	starts        map[haven.OrderID]int         // how often an order made a VM run
+	runs          map[haven.VMID]haven.OrderID  // by which order a VM runs
+	holders       map[haven.VMID]holder
+	downs         []powerDown
+	about         map[haven.IncidentID]haven.HostID
+	ons           map[haven.HostID]bool // a power-on is in the ledger
+	asked         map[haven.HostID]askedOff
+	askedOn       askedOn
 
 	// What the world was like, by samples.
 	quorate  map[haven.HostID]time.Duration // when it last reached a majority of the hosts with power
@@ -117,18 +118,22 @@ func (k *checker) found() []string {
 
 // first says whether a log entry is applied for the first time anywhere. An
 // entry that differs from what another agent applied there is the end of P7.
-func (k *checker) first(at ledger.Position, host haven.HostID) bool {
+func (k *checker) first(at ledger.Position, host haven.HostID, forked bool) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	old, known := k.applied[at.Index]
-	if known && old != at && !k.c.history.forked.Load() {
+	own, other := k.applied, k.appliedInFork
+	if forked {
+		own, other = other, own
+	}
+	old, known := own[at.Index]
+	if known && old != at {
 		k.broken("P7", "%s applied entry %d of term %d, another agent one of term %d", host, at.Index, at.Term, old.Term)
 	}
-	k.applied[at.Index] = at
+	own[at.Index] = at
 	if _, ok := k.terms[at.Term]; !ok {
 		k.terms[at.Term] = k.c.Now()
 	}
-	return !known
+	return !known && other[at.Index] != at
 }
 
 // see checks one event and returns what it breaks.

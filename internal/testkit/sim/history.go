@@ -10,7 +10,6 @@ import (
 	"math"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -35,7 +34,6 @@ type history struct {
 	end     place
 	state   []byte // of the ledger that had come furthest, at the end
 	over    bool
-	forked  atomic.Bool // see ExpectTwoLedgers
 }
 
 // place is that of an entry among all that there ever were.
@@ -114,10 +112,6 @@ func (c *Cluster) endHistory() {
 		y.end, y.state, y.over = end, state, true
 	}
 }
-
-// ExpectTwoLedgers is for a script that recovers the quorum while a majority still has its master.
-// Both sides then write their own log, so the checks that there is only one are switched off.
-func (c *Cluster) ExpectTwoLedgers() { c.history.forked.Store(true) }
 
 // whole is all that a ledger has, and how far it has come.
 func whole(st *ledger.Store) (p place, state []byte) {
@@ -208,9 +202,6 @@ func (y *history) operations(order []place) (all []porcupine.Operation) {
 
 // check says what is wrong with a history that has ended. It needs the real clock.
 func (y *history) check() (violations []string) {
-	if y.forked.Load() {
-		return nil
-	}
 	order := slices.SortedFunc(maps.Keys(y.log), place.compare)
 	words, err := y.replay(order)
 	if err != nil {

@@ -377,11 +377,11 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
 		Applied: func(at ledger.Position, entry []byte, words []error) {
 			if !l.dead() {
-				c.must(c.history.applied(p.agent.Ledger(), at, entry, words))
+				c.must(c.historyOf(h).applied(p.agent.Ledger(), at, entry, words))
 				c.applied(h, at, entry, words)
 			}
 		},
-		Asked: func(entry []byte) func(consensus.Outcome) { return c.history.asked(l, entry) },
+		Asked: func(entry []byte) func(consensus.Outcome) { return c.historyOf(h).asked(l, entry) },
 	}
 	for _, s := range c.beatStores() {
 		d.Stores = append(d.Stores, heartbeat.Store{Name: s.name, Device: device{s, l}})

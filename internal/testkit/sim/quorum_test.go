@@ -203,8 +203,7 @@ func TestTwoMastersAreReported(t *testing.T) {
 		left, lost := fiveVoters(c)
 		c.Partition(left, true)
 		c.Sleep(20 * time.Second)
-		c.ExpectTwoLedgers()
-		c.RecoverQuorum(left[0])
+		c.RecoverQuorumBeside(left[0], lost)
 		for _, h := range lost {
 			failsWith(c, h, client.CauseSecondMaster, left, "The ledger here is obsolete")
 		}

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -116,6 +117,7 @@ type Cluster struct {
 	trace       *transcript
 	check       *checker
 	history     *history
+	fork        atomic.Pointer[fork]
 	rng         *rand.Rand
 	rules       map[haven.VMID]rule // never changed after the beginning
 	vms         vmDeeds
@@ -185,7 +187,7 @@ func Play(t *testing.T, s Scenario) (r *Result) {
 			c.settle()
 		}
 	})
-	r.Violations = append(r.Violations, c.history.check()...)
+	r.Violations = append(r.Violations, c.checkHistories()...)
 	return r
 }
 
@@ -382,7 +384,7 @@ func (c *Cluster) worldEvent(e world.Event) {
 
 // applied passes on what agents apply; each log entry counts once.
 func (c *Cluster) applied(h *Host, at ledger.Position, entry []byte, words []error) {
-	if !c.check.first(at, h.ID) {
+	if !c.check.first(at, h.ID, c.forked(h)) {
 		return
 	}
 	cmds, err := ledger.Decode(entry)
