@@ -78,6 +78,16 @@ const (
 	ProofReboot   ProofKind = "reboot"    // a newer boot of the host registered: the old one is over
 )
 
+// ProofStorageCut is the kind of proof that a host is cut off from all writable disks of some VMs.
+// It frees those VMs, and says nothing about the host or its other VMs.
+const ProofStorageCut ProofKind = "storage-cut"
+
+// The reasons of holds after a host was cut off from its storage.
+const (
+	HoldStorageCut = "storage-cut" // the host is cut off, or may have stale copies: it gets no VMs
+	HoldNotCovered = "not-covered" // the cut of the VM's host is no proof for this VM
+)
+
 // Proof says that one boot of one host is over.
 type Proof struct {
 	Kind     ProofKind  `json:"kind"`

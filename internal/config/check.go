@@ -92,6 +92,7 @@ func (k *checker) relations() {
 	k.loopback()
 	k.lockRelease()
 	k.fencing()
+	k.storageFencing()
 	k.watchdogs()
 	k.pills()
 	k.massFailure()
@@ -380,10 +381,10 @@ func (k *checker) fencing() {
 				k.wrong("a witness is never fenced", "remove it", section)
 			}
 			continue
-		case len(h.Fencing.Levels) == 0:
+		case len(h.Fencing.InUse()) == 0:
 			bare = append(bare, string(id))
 		}
-		for _, n := range slices.Concat(h.Fencing.Levels...) {
+		for _, n := range h.Fencing.InUse() {
 			used[n] = true
 			for _, what := range k.lacking(id, n) {
 				lacks[what] = append(lacks[what], id)
@@ -460,6 +461,9 @@ func (k *checker) lack(what string, ids []haven.HostID) {
 		levels := []string{"fencing.levels"}
 		if own := fmt.Sprintf("hosts.%s.fencing.levels", ids[0]); k.given(own) {
 			levels[0] = own
+		}
+		if slices.Contains(k.c.Hosts[ids[0]].Fencing.Storage, n) {
+			levels = k.nearest(fmt.Sprintf("hosts.%s.fencing.", ids[0]), "storage")
 		}
 		k.wrong(fmt.Sprintf("there is no device %q (%s)", n, hosts), "describe it in "+common+" and in hosts.NAME.fencing.devices", levels...)
 		return

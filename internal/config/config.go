@@ -139,6 +139,9 @@ type Fencing struct {
 	PoisonPill    bool
 	Devices       map[string]Device // the defaults that hosts build upon
 	Watchdog      Watchdog          // of each host that has none of its own
+	// Storage names the devices that cut a failed host off from its storage. While it is empty,
+	// the section's fingerprint is the one that older agents compute.
+	Storage []string `json:",omitempty"`
 }
 
 // Release says what must come before a host that was fenced is given VMs again,
@@ -180,6 +183,8 @@ type Device struct {
 	// Hostname is a DNS name in place of Address, with driver command only. While it is
 	// empty, the section's fingerprint is the one that older agents compute.
 	Hostname string `json:",omitempty"`
+	// Covers is the storage that a device in fencing.storage cuts off.
+	Covers haven.Coverage `json:",omitzero"`
 
 	form addressForm
 }
@@ -283,6 +288,8 @@ type HostFencing struct {
 	PoisonPill bool
 	// Watchdog is the host's own; none for a witness.
 	Watchdog Watchdog
+	// Storage is as in Fencing; none for a witness.
+	Storage []string `json:",omitempty"`
 }
 
 // Host returns the effective view of one host, and whether it is configured.

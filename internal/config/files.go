@@ -166,7 +166,7 @@ func (c *Config) files() []fileUse {
 	for _, id := range c.Hypervisors() {
 		h := c.Hosts[id].Fencing
 		for _, n := range sorted(h.Devices) {
-			h.Devices[n].files(slices.Contains(slices.Concat(h.Levels...), n), func(path string, kind fileKind, key string) {
+			h.Devices[n].files(slices.Contains(h.InUse(), n), func(path string, kind fileKind, key string) {
 				add(path, kind, deviceKey(id, n)+"."+key, "fencing.devices."+n+"."+key)
 			})
 		}

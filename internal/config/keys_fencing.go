@@ -19,6 +19,7 @@ func (f *Fencing) keys() []field {
 			}),
 		}),
 		levels("levels", &f.Levels, "Fencing levels, each a list of device names. Levels are tried in order, and all devices of a level must succeed. Put the outlets of two power supplies in one level."),
+		storageKey(&f.Storage, "Devices that cut a failed host off from its storage. They run side by side with the levels, the watchdog and each other. VMs whose writable disks are all covered restart without a power-off. See docs/storage-fencing.md."),
 		duration("check_interval", &f.CheckInterval, 10*time.Second, 4*time.Minute, "How often each device is tested in the background. The tests find faults such as a wrong password early. A device without a GUID is trusted only if it reported \"on\" for the live host in the last ten minutes."),
 		duration("verify_timeout", &f.VerifyTimeout, 40*time.Second, 10*time.Minute, "How long to wait for a device to report \"off\", including repeated power commands, before trying the next level. Slow BMCs need 10 s to switch and report it 20 s later."),
 		poisonPill(&f.PoisonPill, "Let a host reset itself when it finds a reset request from the master (a poison pill) on a store. If the host can reach a master, it asks for confirmation first. A pill is not a proof: VMs wait for the watchdog deadline or the host's next boot. Needs a store and fencing.watchdog."),
@@ -50,6 +51,7 @@ func (v *Device) keys() []field {
 		secretFile("kg_file", &v.KGFile, "For ipmi: file with the BMC key (K_g), if the BMC has one. It holds at most 20 characters, or 0x followed by their hexadecimal digits."),
 		duration("timeout", &v.Timeout, 200*time.Millisecond, 30*time.Second, "Timeout of one reading or command, including the login. With ipmi, a BMC that timed out gets longer on the next calls, up to 25 s, until it is fast again. The default for redfish is 15s, because slow BMCs need 3 s for each of four or five requests."),
 		word("cipher_suite", &v.CipherSuite, []CipherSuite{"auto", "17", "3"}, nil, "IPMI cipher suite. auto tries 17, then 3. If failed logins lock the account, set the one that works."),
+		coversKey(&v.Covers),
 		section("redfish", "Settings for driver redfish. The BMC's certificate is always verified, by ca_file or pin, so that no other machine at its address can report \"off\".", v.Redfish.keys()),
 		section("command", "Settings for driver command. The program runs as root, without a shell, in a process group that is killed on timeout.", v.Command.keys()),
 	}

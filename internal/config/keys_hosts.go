@@ -20,6 +20,7 @@ func (c *Config) hostKeys(n string) ([]field, func()) {
 		Fencing: HostFencing{
 			Action: c.Fencing.Action, Release: c.Fencing.Release, Limit: c.Fencing.Limit.PerHost, Levels: c.Fencing.Levels,
 			Devices: maps.Clone(c.Fencing.Devices), Watchdog: c.Fencing.Watchdog, PoisonPill: c.Fencing.PoisonPill,
+			Storage: c.Fencing.Storage,
 		},
 		Response: HostResponse{Isolation: c.Response.Isolation.Action, StorageLost: c.Response.StorageLost.Action, Shutdown: c.Response.Shutdown.Action},
 	}
@@ -36,6 +37,7 @@ func (c *Config) hostKeys(n string) ([]field, func()) {
 				duration("window", &h.Fencing.Limit.Window, time.Minute, 7*24*time.Hour, "Length of the sliding window."),
 			}),
 			levels("levels", &h.Fencing.Levels, "Overrides fencing.levels."),
+			storageKey(&h.Fencing.Storage, "Overrides fencing.storage."),
 			poisonPill(&h.Fencing.PoisonPill, "Overrides fencing.poison_pill."),
 			section("watchdog", "Overrides for this host's watchdog. Keys that are not set come from fencing.watchdog.", h.Fencing.Watchdog.keys()),
 			deviceTable(h.Fencing.Devices, c.Fencing.Devices, "This host's fence devices. Keys that are not set come from the cluster's device of the same name."),

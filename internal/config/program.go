@@ -66,7 +66,7 @@ func (k *checker) programs() {
 	targets := map[string][]program{}
 	for _, id := range k.c.HostIDs() {
 		h := k.c.Hosts[id]
-		for _, n := range slices.Concat(h.Fencing.Levels...) {
+		for _, n := range h.Fencing.InUse() {
 			p := program{id, n, h.Fencing.Devices[n]}
 			if p.Driver != "command" {
 				continue

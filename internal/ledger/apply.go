@@ -55,6 +55,7 @@ func (c Found) apply(s *State, _ Position) error {
 // report, or be proved dead again (P1).
 func (s *State) doubt(h *Host) {
 	h.Off = nil
+	h.doubtCut()
 	if h.Proof == nil {
 		return
 	}
@@ -131,6 +132,7 @@ func (s *State) keepStopped(host haven.HostID, boot haven.BootID) {
 // and with it every VM that ran in it.
 func (s *State) endBoot(h *Host, c RegisterHost) {
 	h.PastBoots = keepLast(append(h.PastBoots, h.Boot), MaxPastBoots)
+	h.StaleCopies = nil
 	proved := h.ProvedDead()
 	proof := haven.Proof{
 		Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(h.ID), At: c.At,
@@ -146,7 +148,7 @@ func (s *State) endBoot(h *Host, c RegisterHost) {
 	if len(in.Attempts) > 0 {
 		h.fenced(in, proof) // that it was not read off makes it no better
 	}
-	in.VMs = freed
+	in.addVMs(freed)
 	s.setHold(in, haven.Hold{}, Entry{At: c.At, By: h.ID})
 	in.Step = haven.StepProved
 	s.note(in, Entry{At: c.At, By: h.ID, What: "host came back with a new boot: the old one is over"})

@@ -248,7 +248,10 @@ func (c ProveDead) apply(s *State, _ Position) error {
 	}
 	s.setHold(in, haven.Hold{}, c.Entry)
 	in.Step = haven.StepProved
-	in.VMs = s.freeOwned(h.ID, p.Boot, Freed{By: FreedByProof, Host: h.ID, Boot: p.Boot, At: p.At, Detail: string(p.Kind)}, in.ID)
+	in.addVMs(s.freeOwned(h.ID, p.Boot, Freed{By: FreedByProof, Host: h.ID, Boot: p.Boot, At: p.At, Detail: string(p.Kind)}, in.ID))
+	if p.Kind != haven.ProofDevice { // After that one the host may still run.
+		h.StaleCopies = nil
+	}
 	s.note(in, c.Entry)
 	return nil
 }

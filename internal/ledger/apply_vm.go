@@ -21,6 +21,9 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 	if err := CheckFacts(c.Facts); err != nil {
 		return reject("VM %s: %s", c.VM, err)
 	}
+	if s.Hosts[c.Host].HasStaleCopy(c.VM) {
+		return reject("host %s has only a stale copy of VM %s", c.Host, c.VM)
+	}
 	vm := s.VMs[c.VM]
 	if vm == nil {
 		if len(s.VMs) >= MaxVMs {
@@ -108,6 +111,8 @@ func (c MoveVM) apply(s *State, _ Position) error {
 		return reject("VM %s is not protected", c.VM)
 	case vm.Phase == PhaseOwned && vm.Owner == c.Host && vm.OwnerBoot == c.Boot && vm.Epoch == c.Epoch+1:
 		return nil
+	case s.Hosts[c.Host].HasStaleCopy(c.VM):
+		return reject("host %s has only a stale copy of VM %s", c.Host, c.VM)
 	case vm.Epoch != c.Epoch || vm.Phase == PhaseOrdered:
 		return reject("VM %s is %s, epoch %d", c.VM, vm.Phase, vm.Epoch)
 	}
@@ -159,7 +164,7 @@ func (c FreeVM) apply(s *State, _ Position) error {
 	case FreedByShutdown:
 	case FreedByBeat, FreedByStop:
 		vm.Incident = s.Hosts[c.Host].Incident
-	case FreedByProof, FreedByReboot, FreedByOperator, FreedByRefusal, FreedByFailure:
+	case FreedByProof, FreedByFence, FreedByReboot, FreedByOperator, FreedByRefusal, FreedByFailure:
 		fallthrough
 	default:
 		return reject("VM %s is not freed by %q with this command", c.VM, by)

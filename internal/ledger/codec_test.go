@@ -81,6 +81,12 @@ func everyCommand() []Command {
 		DoubtDevices{Host: "a", Doubts: []DeviceDoubt{{Device: "d", GUID: "g", Why: "why"}}},
 		ReleaseFenced{Host: "a", Incident: "i1", By: "op", Reason: "why", At: stamp},
 		CloseIncident{ID: "i1", Outcome: "done", Entry: full},
+		BeginCut{ID: "i1", N: 1, Devices: []string{"ceph"}, Entry: full},
+		NoteCut{Host: "a", N: 1, Device: "ceph", Verified: true, Problem: "why", Entry: full},
+		FreeFenced{ID: "i1", Proof: proved("i1", "a", "a1").Proof, VMs: []FencedVM{{vm1, 1}}, Cut: 1, Manual: true, Entry: full},
+		ClearStaleCopies{Host: "a", Boot: "a1", Copies: []FencedVM{{vm1, 1}}, Entry: full},
+		BeginReadmit{Host: "a", Boot: "a1", N: 1, Devices: []string{"ceph"}, Entry: full},
+		EndCut{Host: "a", N: 1, By: "op", Entry: full},
 	}
 }
 

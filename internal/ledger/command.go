@@ -359,6 +359,25 @@ func decodeOne(e envelope) (Command, error) {
 	case "close-incident":
 		return body[CloseIncident](e)
 	}
+	return decodeAboutCut(e)
+}
+
+// decodeAboutCut decodes the commands about storage cuts and stale copies.
+func decodeAboutCut(e envelope) (Command, error) {
+	switch e.Kind {
+	case "begin-cut":
+		return body[BeginCut](e)
+	case "note-cut":
+		return body[NoteCut](e)
+	case "free-fenced":
+		return body[FreeFenced](e)
+	case "clear-stale-copies":
+		return body[ClearStaleCopies](e)
+	case "begin-readmit":
+		return body[BeginReadmit](e)
+	case "end-cut":
+		return body[EndCut](e)
+	}
 	return decodeAboutVM(e)
 }
 

@@ -187,6 +187,8 @@ func (s *State) takesVMs(host haven.HostID, boot haven.BootID) error {
 		return reject("target %s is in maintenance by %s", host, h.Maintenance.By)
 	case h.Fenced != nil:
 		return reject("target %s was fenced in incident %s, and no operator has released it", host, h.Fenced.Incident)
+	case h.Excluded():
+		return reject("target %s is cut off from its storage, or may have stale copies of VMs", host)
 	case h.Role == haven.RoleWitness:
 		return reject("target %s is a witness", host)
 	}

@@ -119,6 +119,12 @@ type Host struct {
 	Unswept bool `json:"unswept,omitempty" level:"3"`
 	// Guests are the cloud managers' guests that it ran when it last reported.
 	Guests []Guest `json:"guests,omitempty" level:"3"`
+	// Cut is set while it may be cut off from its storage. Cuts counts how often it was.
+	Cut  *Cut `json:"cut,omitempty" level:"3"`
+	Cuts int  `json:"cuts,omitempty" level:"3"`
+	// StaleCopies are VMs that were freed from this boot while it may still run them. They cannot
+	// write, so no start waits for the host to confirm that they are gone.
+	StaleCopies []FencedVM `json:"stale_copies,omitempty" level:"3"`
 }
 
 // ProvedDead says whether the boot that the ledger knows of is proved over.
@@ -245,6 +251,8 @@ const (
 	FreedByOperator FreedBy = "wanted-by-an-operator"
 	FreedByRefusal  FreedBy = "order-refused"
 	FreedByFailure  FreedBy = "start-failed"
+	// FreedByFence is for a VM that can no longer write on a host that may be alive; see FreeFenced.
+	FreedByFence FreedBy = "fenced-on-its-owner"
 )
 
 // Freed says why, by what word and when a VM lost its owner.
@@ -291,6 +299,8 @@ type Incident struct {
 	ClosedAt    time.Time    `json:"closed_at,omitzero"`
 	Outcome     string       `json:"outcome,omitempty"`
 	Proof       *haven.Proof `json:"proof,omitempty"`
+	// Partial is the latest proof that freed some VMs without proving the host dead.
+	Partial *haven.Proof `json:"partial,omitempty" level:"3"`
 	// Attempts are the latest power commands that were decided for this incident.
 	Attempts []FenceAttempt `json:"attempts,omitempty"`
 	// Manual says that the host, once it is fenced, waits for an operator's release.
