@@ -44,6 +44,7 @@ var ranks = map[string]int{
 	// The kinds of stores that a program is built with.
 	"internal/sys/stores": 5,
 
+	"internal/sys/fdhold":  1,
 	"internal/sys/service": 6, // what the two services have in common
 
 	"internal/agent/selffence/pill": 4, // decides over what storagebeat read

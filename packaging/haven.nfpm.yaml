@@ -26,6 +26,8 @@ contents:
   - {src: packaging/haven-helper.service, dst: /usr/lib/systemd/system/haven-helper.service, file_info: {mode: 0644}}
   - {src: packaging/haven-gate.service, dst: /usr/lib/systemd/system/haven-gate.service, file_info: {mode: 0644}}
   - {src: packaging/haven-unfence.service, dst: /usr/lib/systemd/system/haven-unfence.service, file_info: {mode: 0644}}
+  - {src: packaging/haven-watchdog.service, dst: /usr/lib/systemd/system/haven-watchdog.service, file_info: {mode: 0644}}
+  - {src: packaging/haven-watchdog.socket, dst: /usr/lib/systemd/system/haven-watchdog.socket, file_info: {mode: 0644}}
   - {src: packaging/85-haven.preset, dst: /usr/lib/systemd/system-preset/85-haven.preset, file_info: {mode: 0644}}
   # The gate is on wherever the agent is installed, and nobody can forget it. It does
   # nothing until the agent has taken over the start of a VM.

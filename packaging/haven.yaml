@@ -76,7 +76,7 @@ fencing:
 
   # The hosts' watchdogs, for when a host and its BMC lose power together. A host
   # that loses every path is then RESET. Read docs/watchdog.md first.
-  # watchdog: {device: "", timeout: 10s, silence: 10s}   # such as /dev/watchdog
+  # watchdog: {device: "", timeout: 10s, silence: 10s, keep_open: false}   # auto, or a path
 
 restart:
   protect: all                        # every persistent VM that runs

@@ -24,6 +24,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/sys/fdhold"
 	"github.com/haven-ha/haven/internal/sys/logind"
 	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/internal/sys/stores"
@@ -43,6 +44,9 @@ const fenceLauncher = "fence-program"
 // lockChild is the hidden argument of the child process that tests locks on shared storage.
 const lockChild = "lock-child"
 
+// holdWatchdog is the hidden argument of haven-watchdog.service.
+const holdWatchdog = "hold-watchdog"
+
 // Exit codes, beside those of config.Check.
 const (
 	exitOK     = 0
@@ -61,6 +65,11 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	if len(args) > 0 && args[0] == lockChild {
 		return exitCode(diagnose.LockChildMain(os.Stdin, stdout), stderr)
+	}
+	if len(args) > 0 && args[0] == holdWatchdog {
+		stop := make(chan os.Signal, 1)
+		signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
+		return exitCode(fdhold.RunService(stop, stderr), stderr)
 	}
 	flags := flag.NewFlagSet("havend", flag.ContinueOnError)
 	flags.SetOutput(stderr)

@@ -22,6 +22,8 @@ var (
 	ErrSoft = errors.New("it is a timer of the kernel itself, which dies with it; fencing.watchdog.allow_softdog allows it")
 	// ErrUnable is returned when the device cannot do what is needed.
 	ErrUnable = errors.New("the watchdog cannot be used")
+	// ErrNotHeld is returned when the holder should have the device open and does not.
+	ErrNotHeld = errors.New("the watchdog is no longer kept open by haven-watchdog.service; it is disarmed and armed again")
 )
 
 // softIdentity is what Linux' software watchdog calls itself.
@@ -33,6 +35,8 @@ type Finder struct {
 	AllowSoft bool
 	// Sys is where sysfs is; empty means /sys.
 	Sys string
+	// Dev is where Choose looks for devices; empty means /dev.
+	Dev string
 }
 
 // Check says what of a device is known without opening it, which would start it:
@@ -57,6 +61,9 @@ func (f Finder) attribute(path, name string) (string, bool) {
 		path = target
 	}
 	base := filepath.Base(path)
+	if f.isIPMI(path) {
+		return "", false // watchdog0 is another device.
+	}
 	if base == "watchdog" {
 		base = "watchdog0"
 	}
@@ -87,6 +94,20 @@ func (f Finder) Open(path string, takeOver bool) (*Device, error) {
 	return d, nil
 }
 
+// Adopt returns the device for a descriptor that another process passed on. It does not pet it.
+// The descriptor is closed if it is not that of path.
+func Adopt(path string, fd int) (*Device, error) {
+	var have, want unix.Stat_t
+	err := errors.Join(unix.Fstat(fd, &have), unix.Stat(path, &want))
+	if err == nil && (have.Dev != want.Dev || have.Ino != want.Ino) {
+		err = errors.New("another device is kept open")
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("take over watchdog %s: %w", path, err), unix.Close(fd))
+	}
+	return &Device{path: path, fd: fd}, nil
+}
+
 // Device is an open watchdog device. Its methods must not be called at the same
 // time. None of them waits for anything but the device's driver.
 type Device struct {
@@ -103,18 +124,33 @@ func (d *Device) look(f Finder) error {
 		return fmt.Errorf("%w: it does not say what it can do: %w", ErrUnable, err)
 	}
 	d.Identity = strings.TrimRight(string(info.Identity[:]), "\x00")
-	switch {
-	case d.Identity == ipmiIdentity:
+	if d.Identity == ipmiIdentity {
 		return errors.Join(d.clearPretimeout(), d.Pet(), f.checkIPMI())
-	case info.Options&unix.WDIOF_MAGICCLOSE == 0:
-		return fmt.Errorf("%w: %q stops at every close, also when the agent is killed", ErrUnable, d.Identity)
-	case info.Options&unix.WDIOF_SETTIMEOUT == 0:
-		return fmt.Errorf("%w: %q has a timeout that cannot be set", ErrUnable, d.Identity)
-	case d.Identity == softIdentity && !f.AllowSoft:
+	}
+	if err := capable(d.Identity, info.Options); err != nil {
+		return err
+	}
+	if d.Identity == softIdentity && !f.AllowSoft {
 		return ErrSoft
 	}
 	return d.clearPretimeout()
 }
+
+// capable checks the capability flags of a device.
+func capable(identity string, options uint32) error {
+	switch {
+	case options&unix.WDIOF_ALARMONLY != 0:
+		return fmt.Errorf("%w: %q only raises an alarm and does not reset the host", ErrUnable, identity)
+	case options&unix.WDIOF_MAGICCLOSE == 0:
+		return fmt.Errorf("%w: %q stops at every close, also when the agent is killed", ErrUnable, identity)
+	case options&unix.WDIOF_SETTIMEOUT == 0:
+		return fmt.Errorf("%w: %q has a timeout that cannot be set", ErrUnable, identity)
+	}
+	return nil
+}
+
+// Fd returns the descriptor, to pass it to a holder. The device still owns it.
+func (d *Device) Fd() int { return d.fd }
 
 // SetTimeout sets the device's own timeout, in whole seconds, and returns what it
 // is then: devices round. It is a pet.
@@ -149,7 +185,7 @@ func (d *Device) MagicClose() error {
 	return errors.Join(d.write("stop", 'V'), unix.Close(d.fd))
 }
 
-// Close leaves the device running. The kernel takes it for a pet.
+// Close leaves the device running. The kernel takes the last close for a pet.
 func (d *Device) Close() error { return unix.Close(d.fd) }
 
 func (d *Device) write(what string, b byte) error {

@@ -16,6 +16,14 @@ import (
 // listed in sysfs, and starts with the first pet instead of the opening.
 const ipmiIdentity = "IPMI"
 
+// amtIdentity is what mei_wdt calls itself. It alerts Intel AMT and resets nothing.
+const amtIdentity = "iamt_wdt"
+
+// isIPMI reports whether ipmi_watchdog is loaded and owns the device.
+func (f Finder) isIPMI(path string) bool {
+	return f.mayBeIPMI(path) && exists(filepath.Join(f.sys(), "module/ipmi_watchdog"))
+}
+
 // mayBeIPMI reports whether a device that was not opened yet may belong to ipmi_watchdog.
 func (f Finder) mayBeIPMI(path string) bool {
 	if target, err := filepath.EvalSymlinks(path); err == nil {

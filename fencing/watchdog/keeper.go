@@ -8,6 +8,8 @@
 package watchdog
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -21,16 +23,21 @@ type Terms struct {
 	// Timeout is the device's own (D). Silence is how long after the last life it
 	// is still petted (T).
 	Timeout, Silence time.Duration
+	// KeepOpen has a holder keep the device open, so that the agent's exit does not pet it.
+	KeepOpen bool
 }
 
 // Bound is what a host may promise on these terms: from its last life to its reset.
 //
-// The last look that allows a pet comes within Silence of the last life. The pet
-// itself can be late by a stall that the device survives, of less than Timeout. The
-// kernel takes the close of a device for a pet, so a process that is ended, as late
-// again, gives one more. Then the device counts its own Timeout.
+// A pet is allowed only if the previous one was within Silence of the last life. However
+// long it is delayed, it arrives within Timeout of that one or the host is reset first. The
+// device then counts Timeout again. Without a holder the agent's exit closes the device,
+// which is one more pet and adds a third Timeout.
 func Bound(t Terms) time.Duration {
-	b := t.Silence + 3*t.Timeout
+	b := t.Silence + 2*t.Timeout
+	if !t.KeepOpen {
+		b += t.Timeout
+	}
 	return (b + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
@@ -43,6 +50,9 @@ const (
 	// one while it counts down.
 	retryOpen = 10 * time.Second
 	retrySoon = 100 * time.Millisecond
+	// heldPause is the time between pets with KeepOpen, where the agent's exit does not restart
+	// the count. A stall or a restart may last for the timeout less this.
+	heldPause = 250 * time.Millisecond
 	// MinTimeout is the least timeout of a device that leaves room for the pets.
 	MinTimeout = 2 * time.Second
 )
@@ -56,7 +66,9 @@ const (
 	Open       Action = "open"
 	SetTimeout Action = "set-timeout"
 	Pet        Action = "pet"
-	Stop       Action = "stop" // close by magic
+	Stop       Action = "stop"    // close by magic
+	Hold       Action = "hold"    // give the open device to the holder
+	Release    Action = "release" // make the holder close it
 )
 
 // Heard is the answer of a master to one of this host's reports.
@@ -84,6 +96,8 @@ type Done struct {
 	Action  Action
 	Timeout time.Duration // the device's own after Open and SetTimeout; 0 when it is unknown
 	Err     error
+	// Held is set if Open got the device from the holder.
+	Held bool
 }
 
 // Input is what happened since the last step.
@@ -117,7 +131,10 @@ type Output struct {
 	Device string // of Open
 	// TakeOver says that the device runs already.
 	TakeOver bool
-	Timeout  time.Duration // of SetTimeout
+	// Held means that Open must get the device from the holder, and fail with ErrNotHeld if the
+	// holder does not have it.
+	Held    bool
+	Timeout time.Duration // of SetTimeout
 	// Declare is for the next reports, Beat for the next beats.
 	Declare haven.Watchdog
 	Beat    time.Duration
@@ -161,6 +178,9 @@ type Keeper struct {
 	open    bool          // it is open here
 	asked   time.Duration // the timeout that was asked of it here
 	lastPet time.Duration
+	touched time.Duration // the end of the last action that may have petted, even if it failed
+
+	holding holding
 
 	// record.Standing is all that the ledger may hold. resolved says that the last
 	// answer showed exactly what is asked for, which is asked since declaredAt.
@@ -224,6 +244,11 @@ func (k *Keeper) finish(now time.Duration, d Done) {
 	if d.Action == Nothing {
 		return
 	}
+	if d.Action == Hold || d.Action == Release {
+		k.finishHolding(now, d)
+		return
+	}
+	k.touched = now
 	if d.Action == Stop { // the device is closed, well or not
 		k.open = false
 	}
@@ -235,6 +260,9 @@ func (k *Keeper) finish(now time.Duration, d Done) {
 	switch d.Action {
 	case Open, SetTimeout:
 		k.opening, k.open = 0, true
+		if d.Held {
+			k.held()
+		}
 		if d.Action == SetTimeout {
 			k.record.Asked = k.asked
 			k.changed()
@@ -247,9 +275,9 @@ func (k *Keeper) finish(now time.Duration, d Done) {
 	case Pet:
 		k.lastPet = now
 	case Stop:
-		k.record.Armed = false
+		k.record.Armed, k.record.Held, k.holding = false, false, holding{}
 		k.changed()
-	case Nothing:
+	case Nothing, Hold, Release:
 	}
 	if w := k.want; d.Action == SetTimeout && w != nil && (d.Timeout < MinTimeout || d.Timeout > 2*w.Timeout) {
 		k.refused = fmt.Sprintf("%s has a timeout of %s where %s was asked for", w.Device, d.Timeout, w.Timeout)
@@ -259,6 +287,8 @@ func (k *Keeper) finish(now time.Duration, d Done) {
 func (k *Keeper) failed(now time.Duration, d Done) {
 	k.failure, k.retryAt = d.Err.Error(), now+retrySoon
 	switch {
+	case d.Action == Open && k.record.Held && errors.Is(d.Err, ErrNotHeld):
+		k.holding.ended = true
 	case d.Action == Open && k.opening > 0: // it was off before
 		k.retryAt = now + retryOpen
 		k.opening, k.record.Armed = 0, false
@@ -272,7 +302,7 @@ func (k *Keeper) failed(now time.Duration, d Done) {
 // device makes of it is known only afterwards.
 func (k *Keeper) leave(now time.Duration, wanted bool) {
 	r := &k.record
-	wanted = wanted || k.want == nil || k.refused != "" || r.Armed && (r.Device != k.want.Device || r.Asked < k.want.Timeout)
+	wanted = wanted || k.want == nil || k.refused != "" || k.holding.ended || r.Armed && (r.Device != k.want.Device || r.Asked < k.want.Timeout)
 	if wanted && !k.disarming {
 		k.disarmedAt, k.told = now, false
 	}
@@ -348,12 +378,22 @@ func (k *Keeper) lived(at time.Duration) {
 func (k *Keeper) silence() time.Duration {
 	t := k.record.Silence
 	for _, s := range k.record.Standing {
-		t = min(t, s.Bound-Bound(Terms{Timeout: k.record.Timeout}))
+		t = min(t, s.Bound-k.record.bound(0))
 	}
 	return t
 }
 
-func (k *Keeper) fresh(now time.Duration) bool { return k.alive && now-k.life < k.silence() }
+// fresh reports whether the device may be petted. The time of the previous pet counts, not the
+// present, so a host that wakes from a stall pets at once. See Bound.
+func (k *Keeper) fresh(now time.Duration) bool {
+	if k.open {
+		now = k.touched
+	}
+	return k.alive && now-k.life < k.silence()
+}
+
+// mayStop reports whether the cluster no longer relies on the device.
+func (k *Keeper) mayStop() bool { return k.disarming && (len(k.record.Standing) == 0 || k.told) }
 
 // declare decides what to ask the ledger for. What binds is on the record before
 // it is asked for.
@@ -384,7 +424,7 @@ func (k *Keeper) promise(now time.Duration) haven.Watchdog {
 	switch {
 	case k.disarming || !r.Armed || k.opening > 0:
 		return haven.Watchdog{}
-	case !k.open || !k.settled():
+	case !k.open || !k.settled() || k.want.KeepOpen && !r.Held && !k.holding.shared:
 		return r.Declared
 	}
 	var stores []string
@@ -402,7 +442,7 @@ func (k *Keeper) promise(now time.Duration) haven.Watchdog {
 	if len(stores) == 0 {
 		return haven.Watchdog{}
 	}
-	return haven.Watchdog{Bound: Bound(Terms{Timeout: r.Timeout, Silence: r.Silence}), Stores: stores}
+	return haven.Watchdog{Bound: r.bound(r.Silence), Stores: stores}
 }
 
 // settled says whether the device has the timeout that is wanted, or what it makes
@@ -422,12 +462,15 @@ func (k *Keeper) act(now time.Duration, out *Output) {
 			k.arm(now, out)
 		}
 	case !k.open: // it counts down
-		if k.ready() && k.fresh(now) {
-			out.Do, out.Device, out.TakeOver = Open, r.Device, true
+		// Without the holder the declared bound cannot be kept, so it is withdrawn first.
+		if k.ready() && k.fresh(now) && (!k.holding.ended || k.mayStop()) {
+			out.Do, out.Device, out.TakeOver, out.Held = Open, r.Device, true, r.Held && !k.holding.ended
 		}
 		out.Next = now + retrySoon
-	case k.disarming && (len(r.Standing) == 0 || k.told):
+	case k.mayStop() && !k.holding.shared:
 		out.Do = Stop
+	case k.mayStop() && now >= k.holding.releaseAt:
+		out.Do = Release
 	case !k.fresh(now):
 		out.Next = now + retrySoon
 	case !k.disarming && !k.settled():
@@ -435,8 +478,14 @@ func (k *Keeper) act(now time.Duration, out *Output) {
 		k.asked = k.want.Timeout
 	default:
 		pause := min(r.Timeout/4, time.Second)
-		if now-k.lastPet >= pause {
+		if r.Held || k.want != nil && k.want.KeepOpen {
+			pause = heldPause
+		}
+		switch {
+		case now-k.lastPet >= pause:
 			out.Do = Pet
+		case k.wantsHolder(now):
+			out.Do = Hold
 		}
 		out.Next = max(now+pause/4, k.lastPet+pause)
 	}
@@ -468,11 +517,8 @@ func (k *Keeper) describe(now time.Duration, out *Output) {
 	r := &k.record
 	r.Life = k.life
 	out.Record, out.Version, out.Declare, out.Agreed, out.Life = *r, k.version, r.Declared, k.resolved, k.life
-	out.Trouble = k.refused
-	if out.Trouble == "" {
-		out.Trouble = k.failure
-	}
-	bound := Bound(Terms{Timeout: r.Timeout, Silence: r.Silence})
+	out.Trouble = cmp.Or(k.refused, k.failure, k.holding.trouble)
+	bound := r.bound(r.Silence)
 	if r.Armed && k.opening == 0 && !k.disarming {
 		out.Beat = bound
 	}

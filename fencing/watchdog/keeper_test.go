@@ -29,6 +29,8 @@ type world struct {
 	fired   bool
 	held    bool // a process has it open
 	round   time.Duration
+	holder  bool // the holder has it open
+	kept    int  // times that it took it
 
 	// The agent's process.
 	terms   *Terms
@@ -78,7 +80,7 @@ type write struct {
 func newWorld(t *rapid.T) *world {
 	return &world{
 		t: t, timeout: 30 * time.Second, landed: map[string]time.Duration{},
-		terms: &Terms{Device: "/dev/watchdog", Timeout: 4 * time.Second, Silence: 6 * time.Second},
+		terms: &Terms{Device: "/dev/watchdog", Timeout: 4 * time.Second, Silence: 6 * time.Second, KeepOpen: rapid.Bool().Draw(t, "keep open")},
 		round: rapid.SampledFrom([]time.Duration{time.Second, time.Second, 3 * time.Second}).Draw(t, "round"),
 	}
 }
@@ -128,7 +130,7 @@ func (w *world) kill() {
 // closed is the kernel's close of what a dead process had open.
 func (w *world) closed() {
 	w.closing, w.held = false, false
-	if w.running && !w.fired {
+	if w.running && !w.fired && !w.holder {
 		w.pet()
 	}
 }
@@ -150,7 +152,11 @@ func (w *world) act() {
 			d.Err = ErrBusy
 			break
 		}
-		w.held, d.Timeout = true, w.timeout
+		if w.out.Held && !w.holder {
+			d.Err = ErrNotHeld
+			break
+		}
+		w.held, d.Timeout, d.Held = true, w.timeout, w.holder
 		w.pet()
 	case SetTimeout:
 		w.timeout = (w.out.Timeout + w.round - 1) / w.round * w.round
@@ -159,8 +165,20 @@ func (w *world) act() {
 	case Pet:
 		w.pet()
 	case Stop:
+		if w.holder {
+			w.t.Fatal("P4: the device is closed while the holder has it, so it does not stop")
+		}
 		w.stops++
 		w.held, w.running = false, false
+	case Hold, Release:
+		outcome := rapid.SampledFrom([]string{"done", "done", "done", "refused", "reply lost"}).Draw(w.t, "holder")
+		if outcome != "refused" {
+			w.holder = d.Action == Hold
+			w.kept++
+		}
+		if outcome != "done" {
+			d.Err = ErrUnable
+		}
 	case Nothing:
 	}
 	w.done = d
@@ -214,7 +232,7 @@ func (w *world) save() { w.file, w.saved = w.out.Record, w.out.Version }
 // disarmings and changed terms: who trusts the ledger's word finds the host reset
 // in time (P1, P2).
 func TestResetByTheBound(t *testing.T) {
-	var armed, fired, stopped, killed int
+	var armed, fired, stopped, killed, kept int
 	property.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		w.paths("good", "A", "B")
@@ -241,13 +259,14 @@ func TestResetByTheBound(t *testing.T) {
 		}
 		w.pass(time.Hour)
 		armed += min(1, w.armed)
+		kept += min(1, w.kept)
 		stopped += min(1, w.stops)
 		if w.fired {
 			fired++
 		}
 	}, func(lacks property.Lacks) {
-		if armed == 0 || fired == 0 || stopped == 0 || killed == 0 {
-			lacks("the draws never saw all: armed %d, fired %d, stopped %d, killed %d", armed, fired, stopped, killed)
+		if armed == 0 || fired == 0 || stopped == 0 || killed == 0 || kept == 0 {
+			lacks("the draws never saw all: armed %d, fired %d, stopped %d, killed %d, kept open %d", armed, fired, stopped, killed, kept)
 		}
 	})
 	t.Logf("armed %d, fired %d, stopped %d, killed %d", armed, fired, stopped, killed)
@@ -318,6 +337,7 @@ func (w *world) turn() {
 			{Device: "/dev/watchdog", Timeout: 4 * time.Second, Silence: 6 * time.Second},
 			{Device: "/dev/watchdog", Timeout: 4 * time.Second, Silence: 20 * time.Second},
 			{Device: "/dev/watchdog", Timeout: 9 * time.Second, Silence: 3 * time.Second},
+			{Device: "/dev/watchdog", Timeout: 4 * time.Second, Silence: 2 * time.Second, KeepOpen: true},
 			nil,
 		}).Draw(w.t, "terms")
 	}

@@ -24,6 +24,8 @@ type Record struct {
 	Started uint64 `json:"started"`
 	Armed   bool   `json:"armed"`
 	Device  string `json:"device,omitempty"`
+	// Held is set once a holder has the device open, and until the device is stopped.
+	Held bool `json:"held,omitempty"`
 	// Silence and Timeout are in use; Asked is the timeout that the device was asked
 	// for. Life is the last one, by the boot-time clock.
 	Silence time.Duration `json:"silence_ns,omitempty"`
@@ -34,6 +36,11 @@ type Record struct {
 	// hold.
 	Declared haven.Watchdog   `json:"declared,omitzero"`
 	Standing []haven.Watchdog `json:"standing,omitempty"`
+}
+
+// bound returns the deadline that the host keeps with the given silence.
+func (r *Record) bound(silence time.Duration) time.Duration {
+	return Bound(Terms{Timeout: r.Timeout, Silence: silence, KeepOpen: r.Held})
 }
 
 // File keeps the record. It belongs on a file system in memory, which is empty

@@ -9,11 +9,13 @@ import (
 
 // Watchdog says on which terms a host arms its watchdog device.
 type Watchdog struct {
-	Device  string        // empty: none
+	Device  string        // empty: none; "auto": chosen when the agent starts
 	Timeout time.Duration // the device's own
 	Silence time.Duration // since the last life, after which it is not petted any more
 	// AllowSoftdog takes a timer of the kernel itself too.
 	AllowSoftdog bool
+	// KeepOpen has systemd keep the device open while the agent is down.
+	KeepOpen bool `json:",omitempty"`
 }
 
 func defaultWatchdog() Watchdog {
@@ -22,21 +24,26 @@ func defaultWatchdog() Watchdog {
 
 func (w *Watchdog) keys() []field {
 	return []field{
-		lineDevice("device", &w.Device, "The device, such as /dev/watchdog; empty turns the watchdog off. An armed watchdog resets the host when no report is acknowledged and no heartbeat is written for the silence time. Nothing else may use the device, including systemd (RuntimeWatchdogSec). Haven clears its pretimeout, and refuses a device that keeps one."),
+		lineDevice("device", &w.Device, "The device, such as /dev/watchdog, or auto to choose a usable hardware watchdog when the agent starts; empty turns the watchdog off. An armed watchdog resets the host when no report is acknowledged and no heartbeat is written for the silence time. Nothing else may use the device, including systemd (RuntimeWatchdogSec). Haven clears its pretimeout, and refuses a device that keeps one."),
 		duration("timeout", &w.Timeout, 2*time.Second, time.Minute, "The device's timeout, in whole seconds. The agent feeds it at least four times per timeout."),
-		duration("silence", &w.Silence, 2*time.Second, 10*time.Minute, "How long the agent keeps feeding the device after its last acknowledged report or written heartbeat. The host is reset within silence + 3 × timeout. At least 2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval, so that a change of master resets no host, and at least 3 × heartbeat.interval + 2 × heartbeat.io_timeout."),
+		duration("silence", &w.Silence, 2*time.Second, 10*time.Minute, "How long the agent keeps feeding the device after its last acknowledged report or written heartbeat. The host is reset within silence + 3 × timeout, or silence + 2 × timeout with keep_open. At least 2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval, so that a change of master resets no host, and at least 3 × heartbeat.interval + 2 × heartbeat.io_timeout. With keep_open, the timeout less 2s counts towards both, and the minimum is 3 × heartbeat.interval."),
+		boolean("keep_open", &w.KeepOpen, "Have systemd keep the device open through haven-watchdog.service, so that the agent's exit does not feed it. Recovery is then one timeout faster. A host on which that fails keeps the longer deadline and reports it."),
 		boolean("allow_softdog", &w.AllowSoftdog, "Also accept the Linux software watchdog. It is unsafe: it does not reset a kernel that hangs completely, but the cluster assumes that it did."),
 	}
 }
 
-// lineDevice is the path of a device, or "" for none.
+// lineDevice is the path of a device, "auto", or "" for none.
 func lineDevice(key string, dst *string, doc string) field {
 	f := file(key, dst, doc)
 	some := f.set
-	f.kind, f.limits, f.preset = "path", `absolute, at most 4095 bytes, or ""`, ""
+	f.kind, f.limits, f.preset = "path", `absolute, at most 4095 bytes, auto or ""`, ""
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		if n.Kind == yaml.ScalarNode && n.Value == "" && quoted(n) && n.Style&yaml.TaggedStyle == 0 {
 			*dst = ""
+			return
+		}
+		if n.Kind == yaml.ScalarNode && n.Value == "auto" && n.Style&yaml.TaggedStyle == 0 {
+			*dst = n.Value
 			return
 		}
 		some(d, path, n)
@@ -73,10 +80,17 @@ func (k *checker) watchdog(w Watchdog, keys func(name string) []string) {
 		k.wrong(short(w.Timeout)+" is not a whole number of seconds: devices count in those", "write "+short(w.Timeout.Round(time.Second)), keys("timeout")...)
 	}
 	r, d, b := k.c.Raft, k.c.Detection, k.c.Heartbeat
-	k.silence(w, keys("silence"), 2*(r.Heartbeat+r.Election)+4*d.ReportInterval,
-		"2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval: a change of master must reset nobody")
-	k.silence(w, keys("silence"), 3*b.Interval+2*b.IOTimeout,
-		"3 × heartbeat.interval + 2 × heartbeat.io_timeout: a slow store must reset nobody")
+	var credit time.Duration
+	less := ""
+	if w.KeepOpen {
+		// The host is reset only a timeout after the last pet, and petting resumes if life returns by then.
+		credit, less = w.Timeout-2*time.Second, " - (timeout - 2s)"
+		k.silence(w, keys("silence"), 3*b.Interval, "3 × heartbeat.interval: one late heartbeat must not stop the feeding")
+	}
+	k.silence(w, keys("silence"), 2*(r.Heartbeat+r.Election)+4*d.ReportInterval-credit,
+		"2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval"+less+": a change of master must reset nobody")
+	k.silence(w, keys("silence"), 3*b.Interval+2*b.IOTimeout-credit,
+		"3 × heartbeat.interval + 2 × heartbeat.io_timeout"+less+": a slow store must reset nobody")
 	if w.AllowSoftdog {
 		k.warn("a software watchdog does not reset a kernel that hangs hard: its hosts' VMs may then be started twice", "use a hardware watchdog", keys("allow_softdog")...)
 	}

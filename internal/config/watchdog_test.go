@@ -31,13 +31,18 @@ func TestWatchdogs(t *testing.T) {
 		host       haven.HostID
 		want       Watchdog
 	}{
-		{"default", hosts(""), "a", Watchdog{"", 10 * s, 10 * s, false}},
-		{"calm", "detection: {profile: calm}\n" + hosts(""), "a", Watchdog{"", 10 * s, 20 * s, false}},
-		{"the cluster's", on + hosts(""), "b", Watchdog{"/dev/watchdog", 5 * s, 10 * s, false}},
-		{"the host's own", on + hosts(", fencing: {watchdog: {device: /dev/watchdog1, silence: 20s}}"), "a", Watchdog{"/dev/watchdog1", 5 * s, 20 * s, false}},
-		{"another host's own", on + hosts(", fencing: {watchdog: {device: /dev/watchdog1}}"), "b", Watchdog{"/dev/watchdog", 5 * s, 10 * s, false}},
-		{"not on this host", on + hosts(`, fencing: {watchdog: {device: ""}}`), "a", Watchdog{"", 5 * s, 10 * s, false}},
-		{"only on this host", hosts(", fencing: {watchdog: {device: /dev/watchdog}}"), "b", Watchdog{"", 10 * s, 10 * s, false}},
+		{"default", hosts(""), "a", Watchdog{"", 10 * s, 10 * s, false, false}},
+		{"calm", "detection: {profile: calm}\n" + hosts(""), "a", Watchdog{"", 10 * s, 20 * s, false, false}},
+		{"the cluster's", on + hosts(""), "b", Watchdog{"/dev/watchdog", 5 * s, 10 * s, false, false}},
+		{"the host's own", on + hosts(", fencing: {watchdog: {device: /dev/watchdog1, silence: 20s}}"), "a", Watchdog{"/dev/watchdog1", 5 * s, 20 * s, false, false}},
+		{"another host's own", on + hosts(", fencing: {watchdog: {device: /dev/watchdog1}}"), "b", Watchdog{"/dev/watchdog", 5 * s, 10 * s, false, false}},
+		{"not on this host", on + hosts(`, fencing: {watchdog: {device: ""}}`), "a", Watchdog{"", 5 * s, 10 * s, false, false}},
+		{"only on this host", hosts(", fencing: {watchdog: {device: /dev/watchdog}}"), "b", Watchdog{"", 10 * s, 10 * s, false, false}},
+		{"the fast setting", "fencing: {watchdog: {device: auto, keep_open: true, timeout: 8s, silence: 3s}}\n" + hosts(""), "a", Watchdog{"auto", 8 * s, 3 * s, false, true}},
+		{
+			"the fast setting, calm", "detection: {profile: calm}\nfencing: {watchdog: {device: auto, keep_open: true, timeout: 8s, silence: 10s}}\n" + hosts(""),
+			"a", Watchdog{"auto", 8 * s, 10 * s, false, true},
+		},
 		{"a witness", on + hosts(""), "w", Watchdog{}},
 	}
 	for _, tt := range tests {
@@ -76,6 +81,8 @@ func TestWatchdogRelations(t *testing.T) {
 		{"silence of the cluster", store + "fencing: {watchdog: {device: /dev/watchdog, silence: 3s}}\n" + one, "x.yaml:7:54", "a change of master must reset nobody"},
 		{"silence of a host", store + "hosts: {a: {address: 10.0.0.1, fencing: {watchdog: {device: /dev/watchdog, silence: 3s}}}}\n", "x.yaml:7:85", "a change of master must reset nobody"},
 		{"slow store", store + "hosts: {a: {address: 10.0.0.1, fencing: {watchdog: {device: /dev/watchdog, silence: 6500ms}}}}\n", "x.yaml:7:85", "a slow store must reset nobody"},
+		{"kept open, short silence", store + "fencing: {watchdog: {device: /dev/watchdog, silence: 2s, keep_open: true}}\n" + one, "x.yaml:7:54", "one late heartbeat"},
+		{"kept open, short timeout", store + "fencing: {watchdog: {device: /dev/watchdog, silence: 3s, timeout: 4s, keep_open: true}}\n" + one, "x.yaml:7:54", "at least 4s"},
 		{"part of a second", store + "fencing: {watchdog: {device: /dev/watchdog, timeout: 2500ms}}\n" + one, "x.yaml:7:54", "not a whole number of seconds"},
 		{"too short for the pets", store + "fencing: {watchdog: {device: /dev/watchdog, timeout: 1s}}\n" + one, "x.yaml:7:54", "out of range"},
 		{"no path", store + "fencing: {watchdog: {device: watchdog}}\n" + one, "x.yaml:7:30", "not an absolute path"},

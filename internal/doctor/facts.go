@@ -172,6 +172,8 @@ type Watchdog struct {
 	Configured string `json:"configured,omitempty"`
 	// Present are the host's devices.
 	Present []string `json:"present,omitempty"`
+	// Unusable is why "device: auto" finds no device; empty if it finds one.
+	Unusable string `json:"unusable,omitempty"`
 	// View is how the agent has it; nil without an agent.
 	View *client.WatchdogView `json:"view,omitempty"`
 	// Users are other programs that have one open.

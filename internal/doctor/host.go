@@ -210,10 +210,14 @@ func checkWatchdog(b *book, f *Facts) {
 	case w.Configured == "" && len(w.Present) > 0 && len(w.Users) == 0:
 		b.ok(f.Host, "there is a watchdog, "+w.Present[0]+", which Haven is not told to use (fencing.watchdog)")
 	case w.Configured == "":
+	case w.Configured == "auto" && w.View != nil && w.View.State == "armed" && w.View.Why == "":
+		b.ok(f.Host, "the watchdog is armed; "+w.View.Device+" was chosen")
+	case w.Configured == "auto" && w.Unusable != "" && (w.View == nil || w.View.State == "off"):
+		b.fail(f.Host, w.Unusable, why, "docs/watchdog.md says what to do. Then restart the agent.")
 	case len(w.Users) > 0:
 		b.fail(f.Host, "another program uses the watchdog: "+list(w.Users, 3), why+" One program alone can have it.",
 			"Take it from that program, or name a second device; docs/watchdog.md says how.")
-	case len(w.Present) > 0 && !slices.Contains(w.Present, w.Configured), len(w.Present) == 0:
+	case w.Configured != "auto" && !slices.Contains(w.Present, w.Configured), len(w.Present) == 0:
 		b.fail(f.Host, "there is no watchdog "+w.Configured, why, "Load its driver, or correct fencing.watchdog.device.")
 	case w.View == nil:
 	case w.View.Why != "":

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/haven-ha/haven/internal/sys/fdhold"
 	"github.com/haven-ha/haven/test/lab/labdog"
 )
 
@@ -131,6 +133,20 @@ func (s *spec) bindDog(host string) error {
 		return err
 	}
 	return bind(s.dogMount(host), filepath.Dir(HostWatchdog))
+}
+
+// holdWatchdog does what haven-watchdog.service and systemd do on a real host: process 1 keeps
+// the device open for the agent, until the host goes off.
+func (s *spec) holdWatchdog() error {
+	if !s.Watchdogs {
+		return nil
+	}
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: fdhold.WatchdogSocket})
+	if err != nil {
+		return fmt.Errorf("listen for the watchdog: %w", err)
+	}
+	go func() { fmt.Fprintln(os.Stderr, "watchdog holder:", fdhold.NewServer(nil).Serve(l)) }()
+	return nil
 }
 
 func (h *Host) dog() labdog.Control { return labdog.Control(h.lab.spec.dogControl(h.Name)) }

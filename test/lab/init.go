@@ -176,6 +176,9 @@ func runInit(dir, host string) error {
 	if err != nil {
 		return err
 	}
+	if err := s.holdWatchdog(); err != nil {
+		return err
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	if err := supervise(ctx, h.LogDir, programs); err != nil {

@@ -116,6 +116,18 @@ func mutants() []mutant {
 			old: "s.ChangedAt = received.Add(-changedAge + changedAge/clockTold + whole)", new: "s.ChangedAt = asked.Add(-changedAge)", tests: "fencing internal/agent/detect",
 		},
 		{
+			name: "the short watchdog deadline is declared although the holder refused", promise: "P2", file: "fencing/watchdog/holding.go",
+			old: "case d.Action == Hold && d.Err == nil:", new: "case d.Action == Hold:", tests: "fencing/watchdog",
+		},
+		{
+			name: "a watchdog that the holder lost is opened under the short deadline", promise: "P2", file: "fencing/watchdog/keeper.go",
+			old: " && (!k.holding.ended || k.mayStop()) {", new: " {", tests: "fencing/watchdog",
+		},
+		{
+			name: "a failed pet is assumed not to have arrived", promise: "P2", file: "fencing/watchdog/keeper.go",
+			old: "now = k.touched", new: "now = k.lastPet", tests: "fencing/watchdog",
+		},
+		{
 			name: "the proof by time does not wait for the stores", promise: "P2", file: "fencing/bytime.go",
 			old: "case ever && !read.Before(over):", new: "case ever:", tests: "fencing",
 		},

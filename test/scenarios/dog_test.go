@@ -4,6 +4,7 @@ package scenarios
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -27,14 +28,20 @@ func TestWatchdog(t *testing.T) {
 	// Beats have a store of their own, so that a host can be cut off from it while its
 	// guests write on.
 	s := newSite(t, options{
-		watchdog: "timeout: 10s", twoStores: true, stores: "{name: beats, type: dir, path: " + lab.HostSecondStorePath + "/.haven}",
+		watchdog: "keep_open: true, timeout: 8s, silence: 3s", twoStores: true, stores: "{name: beats, type: dir, path: " + lab.HostSecondStorePath + "/.haven}",
 		fencing: shortClimb,
 	})
 	for i, tc := range []struct {
 		name string
 		run  func(*site, int)
 	}{
-		{"host and BMC lose their power together", (*site).mainsCutWithDog},
+		{"host and BMC lose their power together", func(s *site, _ int) {
+			var all []time.Duration
+			for i := range runs(s.t) {
+				all = append(all, s.mainsCutWithDog(i))
+			}
+			s.t.Logf("mains lost, watchdog: first write after %s ms", spread(all, func(d time.Duration) time.Duration { return d }))
+		}},
 		{"a host is cut off from everything and runs on", (*site).cutOffWithDog},
 	} {
 		if !t.Run(tc.name, func(t *testing.T) {
@@ -47,12 +54,13 @@ func TestWatchdog(t *testing.T) {
 	}
 }
 
-func (s *site) mainsCutWithDog(i int) {
+// mainsCutWithDog returns the time from the cut to the first write elsewhere.
+func (s *site) mainsCutWithDog(i int) time.Duration {
 	s.t.Helper()
 	s.trusted()
 	s.armed()
 	victim := s.slaves()[i%2]
-	guests := s.guests(victim, "w"+victim.Name, "x"+victim.Name)
+	guests := s.guests(victim, fmt.Sprint("w", i), fmt.Sprint("x", i))
 	s.neverTwice(guests...)
 	before := s.noncesOf(guests...)
 	cut := time.Now()
@@ -76,6 +84,7 @@ func (s *site) mainsCutWithDog(i int) {
 	for _, g := range guests {
 		s.remove(g)
 	}
+	return first.Sub(cut)
 }
 
 // byTime checks that an incident was proved by the watchdog's time.

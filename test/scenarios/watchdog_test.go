@@ -16,8 +16,13 @@ import (
 // other host is reset (P4).
 func TestWatchdogOfAnAgent(t *testing.T) {
 	t.Parallel()
-	const bound = 42 * time.Second // silence and three timeouts
-	s := newSite(t, options{watchdog: "timeout: 10s, silence: 12s"})
+	t.Run("closed with the agent", func(t *testing.T) { watchdogOfAnAgent(t, "timeout: 10s, silence: 12s", 42*time.Second) })
+	t.Run("kept open", func(t *testing.T) { watchdogOfAnAgent(t, "keep_open: true, timeout: 8s, silence: 3s", 19*time.Second) })
+}
+
+func watchdogOfAnAgent(t *testing.T, terms string, bound time.Duration) {
+	t.Helper()
+	s := newSite(t, options{watchdog: terms})
 	s.whole()
 	for _, h := range s.lab.Hosts() {
 		s.waitArmed(h)

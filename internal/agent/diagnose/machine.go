@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/sys/fileform"
@@ -101,6 +102,9 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 	self, _ := cfg.Host(host)
 	t.Config.Foreign = foreign(self.Address)
 	t.Watchdog.Configured = self.Fencing.Watchdog.Device
+	if _, err := (watchdog.Finder{AllowSoft: self.Fencing.Watchdog.AllowSoftdog, Sys: m.path("sys"), Dev: m.path("dev")}).Choose(); err != nil {
+		t.Watchdog.Unusable = err.Error()
+	}
 	t.Certificates = certificates(cfg)
 	t.Data = volume(cfg.DataDir)
 	return t
@@ -232,6 +236,8 @@ func (m *Machine) watchdogs() (devices, users []string) {
 	}
 	own := fmt.Sprint(os.Getpid())
 	open, _ := filepath.Glob(m.path("proc/[0-9]*/fd/*")) // likewise
+	ours := map[string]bool{}                            // A device opens only once, so whoever else has one of these keeps it open for Haven.
+	others := map[string][]string{}
 	for _, fd := range open {
 		to, err := os.Readlink(fd)
 		if err != nil || !strings.HasPrefix(to, "/dev/watchdog") {
@@ -240,11 +246,19 @@ func (m *Machine) watchdogs() (devices, users []string) {
 		dir := filepath.Dir(filepath.Dir(fd))
 		name, err := os.ReadFile(filepath.Join(dir, "comm"))
 		who := strings.TrimSpace(string(name)) + " (process " + filepath.Base(dir) + ")"
-		if err == nil && filepath.Base(dir) != own && !slices.Contains(users, who) && strings.TrimSpace(string(name)) != "havend" {
-			users = append(users, who)
+		if filepath.Base(dir) == own || strings.TrimSpace(string(name)) == "havend" {
+			ours[to] = true
+		} else if err == nil {
+			others[to] = append(others[to], who)
 		}
 	}
-	return devices, users
+	for device, who := range others {
+		if !ours[device] {
+			users = append(users, who...)
+		}
+	}
+	slices.Sort(users)
+	return devices, slices.Compact(users)
 }
 
 // synchronised reports whether the kernel considers the clock synchronised by a time daemon.

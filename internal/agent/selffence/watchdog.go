@@ -1,7 +1,9 @@
 package selffence
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -20,6 +22,8 @@ type Watchdog struct {
 	Terms *watchdog.Terms
 	// Open opens a device, which starts or pets it.
 	Open func(device string, takeOver bool) (WatchdogDevice, error)
+	// Holder keeps the device open while no agent runs. It is needed only with Terms.KeepOpen or Left.Held.
+	Holder WatchdogHolder
 	// Left is the record that an earlier process of this boot left. Save stores this process's record, and is
 	// called from one goroutine.
 	Left watchdog.Record
@@ -37,6 +41,14 @@ type WatchdogDevice interface {
 	// MagicClose disarms the device; Close leaves it armed.
 	MagicClose() error
 	Close() error
+}
+
+// WatchdogHolder keeps a device open beyond the agent's exit. None of its methods pets the device.
+type WatchdogHolder interface {
+	Hold(WatchdogDevice) error
+	// Take returns the held device, which stays held, or [watchdog.ErrNotHeld].
+	Take(device string) (WatchdogDevice, error)
+	Release() error
 }
 
 // Keeper runs the watchdog. One goroutine pets the device and does nothing else that can block. Another
@@ -186,7 +198,7 @@ func (k *Keeper) act(out watchdog.Output) (done watchdog.Done) {
 	switch out.Do {
 	case watchdog.Nothing:
 	case watchdog.Open:
-		if k.device, done.Err = k.d.Open(out.Device, out.TakeOver); done.Err == nil {
+		if done.Held, done.Err = k.open(out); done.Err == nil {
 			done.Timeout, _ = k.device.Timeout() // 0 keeps the known timeout
 		}
 	case watchdog.SetTimeout:
@@ -198,8 +210,31 @@ func (k *Keeper) act(out watchdog.Output) (done watchdog.Done) {
 	case watchdog.Stop:
 		done.Err = k.device.MagicClose()
 		k.device = nil
+	case watchdog.Hold:
+		done.Err = k.d.Holder.Hold(k.device)
+	case watchdog.Release:
+		done.Err = k.d.Holder.Release()
 	}
 	return done
+}
+
+// open opens the device or gets it from the holder, and pets it once either way.
+func (k *Keeper) open(out watchdog.Output) (held bool, err error) {
+	if !out.Held {
+		// An earlier process may have given the device to the holder without recording it.
+		if k.device, err = k.d.Open(out.Device, out.TakeOver); !errors.Is(err, watchdog.ErrBusy) || k.d.Holder == nil {
+			return false, err
+		}
+	}
+	device, takeErr := k.d.Holder.Take(out.Device)
+	if takeErr != nil {
+		return false, cmp.Or(err, takeErr)
+	}
+	if err := device.Pet(); err != nil {
+		return false, errors.Join(err, device.Close())
+	}
+	k.device = device
+	return true, nil
 }
 
 // Wrote records a completed heartbeat write.

@@ -61,7 +61,7 @@ func stuckText(since time.Duration) string {
 func (gd *Guard) announceWatchdog(last *watchdog.Output, out watchdog.Output) {
 	if out.State != last.State {
 		gd.d.Log.Info("watchdog", "state", out.State,
-			"device", out.Record.Device, "timeout", out.Record.Timeout, "silence", out.Record.Silence)
+			"device", out.Record.Device, "timeout", out.Record.Timeout, "silence", out.Record.Silence, "kept_open", out.Record.Held)
 	}
 	silent := func(s watchdog.State) bool { return s == watchdog.Silent || s == watchdog.Orphan }
 	left := max(0, out.Resets-gd.d.Boottime()).Round(time.Second)

@@ -13,9 +13,11 @@ import (
 
 // Terms of the simulated watchdogs.
 const (
-	dogTimeout = 4 * time.Second
-	dogSilence = 12 * time.Second
-	dogDefault = 60 * time.Second // of a device that nobody set
+	dogTimeout  = 4 * time.Second
+	dogSilence  = 12 * time.Second
+	fastTimeout = 8 * time.Second
+	fastSilence = 3 * time.Second
+	dogDefault  = 60 * time.Second // of a device that nobody set
 )
 
 // dog is a machine's watchdog device. When it is not petted in time it resets the
@@ -24,14 +26,17 @@ const (
 type dog struct {
 	h *Host
 
-	mu      sync.Mutex
-	armed   bool
-	timeout time.Duration
-	petted  time.Time
-	by      *life // that has it open
-	gen     int   // counts armings
-	record  keeping.Record
-	lives   []*life // of agents, by process number, from 1
+	mu         sync.Mutex
+	armed      bool
+	timeout    time.Duration
+	petted     time.Time
+	by         *life // that has it open
+	held       bool  // the holder has it open too, so that an agent's close is not the last
+	holderDown bool
+	worst      bool // see Host.WorstLastPet
+	gen        int  // counts armings
+	record     keeping.Record
+	lives      []*life // of agents, by process number, from 1
 }
 
 var (
@@ -49,10 +54,14 @@ func (d *dog) deps(l *life) *selffence.Watchdog {
 		left = keeping.Record{}
 	}
 	pid := len(d.lives)
+	terms := keeping.Terms{Device: "dog", Timeout: dogTimeout, Silence: dogSilence}
+	if d.h.c.s.FastDogs {
+		terms = keeping.Terms{Device: "dog", Timeout: fastTimeout, Silence: fastSilence, KeepOpen: true}
+	}
 	return &selffence.Watchdog{
-		Terms: &keeping.Terms{Device: "dog", Timeout: dogTimeout, Silence: dogSilence},
-		Open:  func(string, bool) (selffence.WatchdogDevice, error) { return d.open(l) },
-		Left:  left,
+		Terms: &terms, Holder: dogHolder{d, l},
+		Open: func(string, bool) (selffence.WatchdogDevice, error) { return d.open(l) },
+		Left: left,
 		Save: func(r keeping.Record) error {
 			return d.do(l, false, func() { d.record = r })
 		},
@@ -86,7 +95,7 @@ func (d *dog) do(l *life, open bool, f func()) error {
 func (d *dog) open(l *life) (selffence.WatchdogDevice, error) {
 	busy := false
 	err := d.do(l, false, func() {
-		if busy = d.by != nil && !d.by.dead(); busy {
+		if busy = d.held || d.by != nil && !d.by.dead(); busy {
 			return
 		}
 		d.by, d.petted = l, time.Now()
@@ -157,7 +166,7 @@ func (d *dog) fire() {
 func (d *dog) powerLost() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.armed, d.timeout, d.by, d.record = false, 0, nil, keeping.Record{}
+	d.armed, d.held, d.timeout, d.by, d.record = false, false, 0, nil, keeping.Record{}
 	d.gen++
 }
 
@@ -167,7 +176,14 @@ func (d *dog) left(l *life) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.by == l {
-		d.by, d.petted = nil, time.Now()
+		d.closed()
+	}
+}
+
+// closed ends the agent's use of the device. Only the last close pets. The lock is held.
+func (d *dog) closed() {
+	if d.by = nil; !d.held {
+		d.petted = time.Now()
 	}
 }
 
@@ -187,15 +203,21 @@ func (o openDog) Timeout() (t time.Duration, err error) {
 }
 
 func (o openDog) Pet() error {
+	o.d.delayPet(o.l)
 	return o.d.do(o.l, true, func() { o.d.petted = time.Now() })
 }
 
 func (o openDog) MagicClose() error {
-	return o.d.do(o.l, true, func() { o.d.armed, o.d.by = false, nil; o.d.gen++ })
+	return o.d.do(o.l, true, func() {
+		if o.d.by = nil; !o.d.held { // Only the last close stops it.
+			o.d.armed = false
+			o.d.gen++
+		}
+	})
 }
 
 func (o openDog) Close() error {
-	return o.d.do(o.l, true, func() { o.d.by, o.d.petted = nil, time.Now() })
+	return o.d.do(o.l, true, o.d.closed)
 }
 
 // declared says whether the ledger holds the armed watchdogs of all machines.

@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -196,9 +197,20 @@ func TestDogSeeds(t *testing.T) {
 		t.Run("", func(t *testing.T) {
 			t.Parallel()
 			s := chaos(seed, nil)
-			s.Dogs = true
+			s.Dogs, s.FastDogs = true, seed%2 == 0
 			script := s.Script
 			s.Script = func(c *sim.Cluster) {
+				r := rand.New(rand.NewPCG(seed, 19)) // Its own stream: the other draws stay as they are.
+				for _, h := range c.Hosts() {
+					if r.IntN(2) == 0 {
+						h.WorstLastPet()
+					}
+					if r.IntN(4) == 0 {
+						from := time.Duration(r.IntN(60)) * time.Second
+						c.After(from, func() { h.HolderDown(true) })
+						c.After(from+time.Duration(1+r.IntN(60))*time.Second, func() { h.HolderDown(false) })
+					}
+				}
 				script(c)
 				t.Logf("%d hosts of seed %d were reset by their watchdogs", c.Count(sim.DogFired), seed)
 			}

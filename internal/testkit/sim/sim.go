@@ -55,6 +55,8 @@ type Scenario struct {
 	PoolApart bool
 	// Dogs says that every host has an armed watchdog.
 	Dogs bool
+	// FastDogs gives those watchdogs the recommended terms, with keep_open.
+	FastDogs bool
 	// PlainHelpers has helpers answer without TLS, which spares a handshake for each probe.
 	PlainHelpers bool
 	// Rules gives the VMs policies: priorities, strict groups, allowed hosts.

@@ -1,0 +1,50 @@
+package watchdog
+
+import (
+	"fmt"
+	"time"
+)
+
+// holding is a Keeper's state about the holder, which keeps the device open while no agent runs.
+type holding struct {
+	// shared is set while the holder may have the device: a request that failed may still have
+	// arrived. The device cannot be stopped then, because only the last close stops it.
+	shared bool
+	// ended is set when the holder gave the device up or lost it. The disarm is then completed,
+	// even if it is no longer wanted.
+	ended bool
+
+	holdAt, releaseAt time.Duration // the earliest next tries
+	trouble           string
+}
+
+// retryRelease is the pause after a failed Release. The device is petted in between.
+const retryRelease = 500 * time.Millisecond
+
+func (k *Keeper) wantsHolder(now time.Duration) bool {
+	return !k.disarming && k.want.KeepOpen && !k.record.Held && now >= k.holding.holdAt
+}
+
+// held records that the holder has the device.
+func (k *Keeper) held() {
+	k.holding, k.record.Held = holding{shared: true}, true
+	k.changed()
+}
+
+// finishHolding takes the result of Hold or Release.
+func (k *Keeper) finishHolding(now time.Duration, d Done) {
+	h := &k.holding
+	switch {
+	case d.Action == Hold && d.Err == nil:
+		k.held()
+	case d.Action == Hold:
+		h.shared, h.holdAt = true, now+retryOpen
+		h.trouble = fmt.Sprintf("keep_open has no effect, so recovery takes %s longer: %v", k.record.Timeout, d.Err)
+	default:
+		// Even a failed request may have taken effect.
+		*h = holding{ended: true, shared: d.Err != nil, releaseAt: now + retryRelease}
+		if d.Err != nil {
+			h.trouble = fmt.Sprintf("it cannot be disarmed while it is kept open: %v", d.Err)
+		}
+	}
+}

@@ -1,0 +1,99 @@
+package sim
+
+import (
+	"errors"
+	"time"
+
+	keeping "github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/agent/selffence"
+)
+
+var errHolderDown = errors.New("connection refused")
+
+// dogHolder is haven-watchdog.service as one agent process reaches it.
+type dogHolder struct {
+	d *dog
+	l *life
+}
+
+func (o dogHolder) request(f func() error) (err error) {
+	gone := o.d.do(o.l, false, func() {
+		if err = errHolderDown; !o.d.holderDown {
+			err = f()
+		}
+	})
+	return errors.Join(gone, err)
+}
+
+func (o dogHolder) Hold(selffence.WatchdogDevice) error {
+	return o.request(func() error { o.d.held = true; return nil })
+}
+
+func (o dogHolder) Take(string) (selffence.WatchdogDevice, error) {
+	return openDog(o), o.request(func() error {
+		if !o.d.held {
+			return keeping.ErrNotHeld
+		}
+		o.d.by = o.l
+		return nil
+	})
+}
+
+func (o dogHolder) Release() error {
+	o.d.mu.Lock()
+	held := o.d.held
+	o.d.mu.Unlock()
+	if !held {
+		return nil
+	}
+	return o.request(func() error { o.d.held = false; return nil })
+}
+
+// HolderDown makes the watchdog's holder refuse requests, or answer again. What it holds stays open.
+func (h *Host) HolderDown(down bool) {
+	h.dog.mu.Lock()
+	defer h.dog.mu.Unlock()
+	h.dog.holderDown = down
+}
+
+// WorstLastPet makes the reset as late as it can be when the host next loses every path: the last pet
+// stalls until the device almost fires, and the agent is killed just before it would fire again.
+func (h *Host) WorstLastPet() {
+	h.dog.mu.Lock()
+	defer h.dog.mu.Unlock()
+	h.dog.worst = true
+}
+
+// delayPet carries out WorstLastPet, between the agent's check and its pet.
+func (d *dog) delayPet(l *life) {
+	const brink = 20 * time.Millisecond
+	d.mu.Lock()
+	r, timeout, left := d.record, d.timeout, d.timeout-time.Since(d.petted)
+	worst := d.worst
+	d.mu.Unlock()
+	if !worst {
+		return
+	}
+	h := d.h
+	h.mu.Lock()
+	uptime := time.Since(h.onAt)
+	h.mu.Unlock()
+	if uptime-r.Life < r.Silence {
+		return
+	}
+	d.mu.Lock()
+	d.worst = false
+	d.mu.Unlock()
+	h.c.After(left-brink+timeout-brink, func() {
+		if !l.dead() {
+			h.KillAgent()
+			h.c.After(timeout, h.StartAgent)
+		}
+	})
+	timer := time.NewTimer(left - brink)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-l.gone:
+	}
+}
