@@ -15,7 +15,7 @@ import (
 )
 
 func (a *app) nfs() *cobra.Command {
-	return group("nfs", "Commands to run on a Linux NFS server", "  haven nfs release-locks 10.0.1.12", a.nfsReleaseLocks())
+	return group("nfs", "Commands to run on a Linux NFS server", "  haven nfs release-locks 10.0.1.12", a.nfsReleaseLocks(), a.nfsFence())
 }
 
 // lockRequest is one call of "haven nfs release-locks".
@@ -97,7 +97,13 @@ func (q *lockRequest) addresses(args []string, getenv func(string) string) ([]ne
 	case q.timeout <= 0:
 		return nil, usagef("--timeout %s: it must be positive", q.timeout)
 	}
-	allowed, err := parseNetworks(q.allow)
+	return clientAddresses(args, q.allow, getenv, q.dryRun, "no locks were released")
+}
+
+// clientAddresses parses addresses and checks them against --allow. Unless the
+// request is harmless, it refuses the address of the SSH client. outcome ends each error.
+func clientAddresses(args, allow []string, getenv func(string) string, harmless bool, outcome string) ([]netip.Addr, error) {
+	allowed, err := parseNetworks(allow)
 	if err != nil {
 		return nil, err
 	}
@@ -109,11 +115,11 @@ func (q *lockRequest) addresses(args []string, getenv func(string) string) ([]ne
 		addr = addr.Unmap()
 		switch {
 		case err != nil || addr.Zone() != "":
-			return nil, usagef("%q is not an IP address; no locks were released", arg)
+			return nil, usagef("%q is not an IP address; %s", arg, outcome)
 		case len(allowed) > 0 && !slices.ContainsFunc(allowed, func(p netip.Prefix) bool { return p.Contains(addr) }):
-			return nil, exitError{ExitRefused, fmt.Errorf("%s is not covered by --allow %s; no locks were released", addr, strings.Join(q.allow, ","))}
-		case addr == caller.Unmap() && !q.dryRun:
-			return nil, exitError{ExitRefused, fmt.Errorf("this SSH connection comes from %s, so that client is running; no locks were released", addr)}
+			return nil, exitError{ExitRefused, fmt.Errorf("%s is not covered by --allow %s; %s", addr, strings.Join(allow, ","), outcome)}
+		case addr == caller.Unmap() && !harmless:
+			return nil, exitError{ExitRefused, fmt.Errorf("this SSH connection comes from %s, so that client is running; %s", addr, outcome)}
 		case !slices.Contains(addrs, addr):
 			addrs = append(addrs, addr)
 		}

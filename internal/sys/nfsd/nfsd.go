@@ -1,6 +1,6 @@
-// Package nfsd makes the Linux kernel's NFS server drop the locks of one client.
-// It runs on the server, as root. It does not know whether the client is dead:
-// that is the caller's responsibility.
+// Package nfsd makes the Linux kernel's NFS server drop the locks of one client, or
+// refuse its writes. It runs on the server, as root. It does not know whether
+// the client is dead: that is the caller's responsibility.
 package nfsd
 
 import (
@@ -21,6 +21,13 @@ type Server struct {
 	StatdDir string // rpc.statd's state directory, which contains sm/
 	Rpcbind  netip.AddrPort
 	Net      netx.Stack
+
+	// The rest is needed only to deny a client.
+	Etab       string // the table of active exports
+	ExportsDir string // exportfs reads its *.exports files
+	Exportfs   func(ctx context.Context, args ...string) error
+	// Only limits a denial to these exported paths. If it is empty, all are covered.
+	Only []string
 }
 
 // DefaultStatdDir is where rpc.statd keeps its state on Debian and SUSE. Red Hat
@@ -29,7 +36,10 @@ const DefaultStatdDir = "/var/lib/nfs"
 
 // Local returns the NFS server of this machine.
 func Local(statdDir string) Server {
-	return Server{Proc: "/proc", StatdDir: statdDir, Rpcbind: netip.AddrPortFrom(loopback(), 111), Net: netx.Real{}}
+	return Server{
+		Proc: "/proc", StatdDir: statdDir, Rpcbind: netip.AddrPortFrom(loopback(), 111), Net: netx.Real{},
+		Etab: "/var/lib/nfs/etab", ExportsDir: "/etc/exports.d", Exportfs: runExportfs,
+	}
 }
 
 func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }
@@ -46,18 +56,26 @@ type Client struct {
 	Released bool `json:"released"`
 
 	dir     string  // of an NFSv4 client
+	minor   string  // its minor version
 	monitor monitor // of an NFSv3 client
 }
 
 // Find returns the clients at the given addresses. It may return clients and an
 // error: then some of the server's state could not be read.
 func (s Server) Find(addrs []netip.Addr) ([]Client, error) {
-	if _, err := os.Stat(filepath.Join(s.Proc, "fs/nfsd/versions")); err != nil {
-		return nil, fmt.Errorf("this machine does not run the kernel's NFS server; run the command on the server: %w", err)
+	if err := s.present(); err != nil {
+		return nil, err
 	}
 	v3, err3 := s.findV3(addrs)
 	v4, err4 := s.findV4(addrs)
 	return append(v3, v4...), errors.Join(err3, err4)
+}
+
+func (s Server) present() error {
+	if _, err := os.Stat(filepath.Join(s.Proc, "fs/nfsd/versions")); err != nil {
+		return fmt.Errorf("this machine does not run the kernel's NFS server; run the command on the server: %w", err)
+	}
+	return nil
 }
 
 // Release drops all locks of the clients that Find returned, and sets Released on

@@ -64,7 +64,10 @@ func readV4(dir string, addrs []netip.Addr) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{Address: addr, Version: 4, Name: infoField(string(info), "name"), Locks: strings.Count(string(states), "{ type: lock,"), dir: dir}, nil
+	return &Client{
+		Address: addr, Version: 4, Name: infoField(string(info), "name"), Locks: strings.Count(string(states), "{ type: lock,"),
+		dir: dir, minor: infoField(string(info), "minor version"),
+	}, nil
 }
 
 func infoField(info, name string) string {
