@@ -23,6 +23,7 @@ const (
 	childOutlet  = childMark + "outlet"  // what hosts run to switch an outlet of it
 
 	childDropLocks = childMark + "drop-locks" // what hosts run to free a dead host's locks
+	childNFSFence  = childMark + "nfs-fence"  // what hosts run in place of "haven nfs fence"
 )
 
 // RunChild runs the lab's helper that this process was started as and does not
@@ -42,7 +43,7 @@ func RunChild() {
 func isChild() bool { return len(os.Args) > 1 && strings.HasPrefix(os.Args[1], childMark) }
 
 func runChild(word string, args []string) error {
-	need := map[string]int{childInit: 2, childStorage: 3, childBMC: 2, childChassis: 4, childGuard: 2, childDog: 2, childStrip: 2, childOutlet: 3, childDropLocks: 2}
+	need := map[string]int{childInit: 2, childStorage: 3, childBMC: 2, childChassis: 4, childGuard: 2, childDog: 2, childStrip: 2, childOutlet: 3, childDropLocks: 2, childNFSFence: 3}
 	if n, ok := need[word]; !ok || len(args) < n {
 		return errors.New("started with wrong arguments")
 	}
@@ -53,6 +54,8 @@ func runChild(word string, args []string) error {
 		return runStorage(args[0], args[1], args[2])
 	case childDropLocks:
 		return runDropLocks(args[0], args[1])
+	case childNFSFence:
+		return runNFSFence(args[0], args[1], args[2:])
 	case childDog:
 		return runDog(args[0], args[1])
 	case childBMC:

@@ -96,6 +96,9 @@ type HostInfo struct {
 	// DropLocksProgram does [Lab.DropLocks] from inside any host. Its one argument is the
 	// name or an address of the dead host. It is the same path for all hosts.
 	DropLocksProgram string
+	// NFSFenceProgram is the command for a fence device with driver nfs. It acts on the
+	// first storage as "haven nfs fence" does on a server. It is the same path for all hosts.
+	NFSFenceProgram string
 
 	ConfigDir string // seen from outside; the host sees it as [HostConfigDir]
 	DataDir   string // seen from outside; the host sees it as [HostDataDir]
@@ -251,6 +254,7 @@ func (s *spec) newHost(i int, zones []string) HostInfo {
 		LogDir:          filepath.Join(s.hostDir(name), "log"),
 	}
 	h.DropLocksProgram = s.dropLocksProgram()
+	h.NFSFenceProgram = s.nfsFenceProgram()
 	if s.BMC == BMCGo {
 		h.BMCCipherSuites = []int{3, 17}
 	}

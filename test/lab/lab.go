@@ -151,7 +151,7 @@ func (l *Lab) makeFiles(persist bool) error {
 			return err
 		}
 	}
-	if err := errors.Join(s.installBinary(), s.installDropLocks()); err != nil {
+	if err := errors.Join(s.installBinary(), s.installDropLocks(), s.installNFSFence()); err != nil {
 		return err
 	}
 	for _, h := range s.Hosts {

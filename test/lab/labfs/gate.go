@@ -49,6 +49,9 @@ type gate struct {
 	mu   sync.Mutex
 	now  *fault
 	held int // requests that wait
+
+	access sync.RWMutex // held for reading during each write
+	denied bool         // the export is read-only for this host, in every mode
 }
 
 func newGate() *gate {
@@ -109,9 +112,28 @@ func (g *gate) state() (Mode, int) {
 	return g.now.mode, g.held
 }
 
-// pass blocks or fails a request as the mode wants. It ignores interrupts, as a
-// dead disk does.
+// deny takes write access away or gives it back. It waits for writes in progress.
+func (g *gate) deny(denied bool) {
+	g.access.Lock()
+	defer g.access.Unlock()
+	g.denied = denied
+}
+
+// pass applies the mode to a request, and then the denial: a request that hung
+// meets the access that the host has when it arrives.
 func (g *gate) pass(op operation) syscall.Errno {
+	errno := g.applyMode(op)
+	g.access.RLock()
+	defer g.access.RUnlock()
+	if errno == 0 && g.denied && op != reading {
+		return syscall.EROFS
+	}
+	return errno
+}
+
+// applyMode blocks or fails a request as the mode wants. It ignores interrupts, as a
+// dead disk does.
+func (g *gate) applyMode(op operation) syscall.Errno {
 	for {
 		g.mu.Lock()
 		f := g.now

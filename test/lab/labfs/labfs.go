@@ -162,6 +162,11 @@ func command(g *gate, locks *leases, line string) string {
 		}
 	case "drop-locks":
 		locks.drop()
+	case "deny":
+		g.deny(true)
+		locks.expire()
+	case "admit":
+		g.deny(false)
 	case "status":
 	default:
 		return fmt.Sprintf("error unknown command %q\n", verb)
@@ -201,6 +206,18 @@ func (c Control) StartLease(ctx context.Context) error {
 // DropLocks frees the locks that [Control.StartLease] kept.
 func (c Control) DropLocks(ctx context.Context) error {
 	_, err := c.do(ctx, "drop-locks")
+	return err
+}
+
+// Deny makes the storage read-only for the host and frees all its locks.
+func (c Control) Deny(ctx context.Context) error {
+	_, err := c.do(ctx, "deny")
+	return err
+}
+
+// Admit undoes [Control.Deny].
+func (c Control) Admit(ctx context.Context) error {
+	_, err := c.do(ctx, "admit")
 	return err
 }
 

@@ -79,12 +79,29 @@ func (l *leases) drop() {
 	}
 }
 
+// expire frees all locks of the host, dead or alive. Its open files get no new ones.
+func (l *leases) expire() {
+	l.drop()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for f := range l.lockers {
+		l.lockers[f] = true
+		if fd, ok := f.LoopbackFile.PassthroughFd(); ok {
+			unlock(fd)
+		}
+	}
+}
+
 // end frees the locks of one kept descriptor. It unlocks before it closes, because the
 // kernel may not have released the dead host's own descriptor yet.
 func (l *leases) end(fd int) {
 	l.kept[fd].Stop()
 	delete(l.kept, fd)
+	unlock(fd)
+	_ = unix.Close(fd)
+}
+
+func unlock(fd int) {
 	_ = unix.FcntlFlock(uintptr(fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_UNLCK})
 	_ = unix.Flock(fd, unix.LOCK_UN)
-	_ = unix.Close(fd)
 }

@@ -345,6 +345,11 @@ func (f *file) Release(ctx context.Context) syscall.Errno {
 
 // Write fails on a full file system where the file has no space yet.
 func (f *file) Write(ctx context.Context, data []byte, off int64) (uint32, syscall.Errno) {
+	f.gate.access.RLock()
+	defer f.gate.access.RUnlock()
+	if f.gate.denied {
+		return 0, syscall.EROFS
+	}
 	if f.gate.full() && !f.allocated(off, int64(len(data))) {
 		return 0, syscall.ENOSPC
 	}
