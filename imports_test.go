@@ -55,6 +55,7 @@ var ranks = map[string]int{
 
 	"internal/agent/master/lockrelease": 4, // decides when a dead host's locks are released
 	"internal/sys/nfsd":                 4, // releases them on a Linux NFS server
+	"fencing/nfs":                       4, // has that server deny a host
 
 	"internal/ledger/events": 4, // of the ledger, for listeners
 

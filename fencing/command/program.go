@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,11 +29,19 @@ func NewProgram(launcher, argv []string, timeout time.Duration) (*Program, error
 		return nil, fmt.Errorf("command: timeout %s: want more than 0 and at most %s", timeout, timeoutMax)
 	}
 	cfg := Config{Style: StyleArguments, Launcher: launcher, Program: argv[0], Timeout: timeout}
+	p := &Program{&Driver{cfg: cfg, parts: realParts(), slot: make(chan struct{}, 1)}}
+	return p.With(argv[1:]...), nil
+}
+
+// With returns the program with more arguments. The two never run at the same time.
+func (p *Program) With(args ...string) *Program {
+	cfg := p.d.cfg
+	cfg.Arguments = slices.Clone(cfg.Arguments)
 	literal := strings.NewReplacer("{", "{{", "}", "}}")
-	for _, arg := range argv[1:] {
+	for _, arg := range args {
 		cfg.Arguments = append(cfg.Arguments, literal.Replace(arg))
 	}
-	return &Program{&Driver{cfg: cfg, parts: realParts(), slot: make(chan struct{}, 1)}}, nil
+	return &Program{&Driver{cfg: cfg, parts: p.d.parts, slot: p.d.slot}}
 }
 
 // Run runs the program once and returns the end of its output as one printable

@@ -424,6 +424,9 @@ func (k *checker) lacking(id haven.HostID, n string) []string {
 		need("command.program", v.Command.Program == "")
 		return lacks
 	}
+	if v.Driver == "nfs" {
+		return lacks // nfsFault checks the rest.
+	}
 	need("address", v.Target() == "")
 	need("username", v.Username == "")
 	need("password_file", v.PasswordFile == "")

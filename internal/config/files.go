@@ -185,6 +185,8 @@ func (v Device) files(used bool, add func(path string, kind fileKind, key string
 	case v.Driver == "redfish":
 		password = redfishPassword
 		add(v.Redfish.CAFile, authorities, "redfish.ca_file")
+	case v.Driver == "nfs" && len(v.NFS.Command) > 0:
+		add(v.NFS.Command[0], executable, "nfs.command")
 	case v.Driver == "command":
 		add(v.Command.Program, executable, "command.program")
 	}

@@ -101,6 +101,9 @@ func storageFault(n string, v Device) fault {
 	case v.Covers.Empty():
 		return fault{"covers", fmt.Sprintf("device %s does not say which storage it cuts off", n), "add covers: {paths: [/var/lib/libvirt/images]} or covers: {rbd_pools: [vms]}"}
 	}
+	if bad := nfsFault(n, v); bad.message != "" {
+		return bad
+	}
 	for _, pool := range v.Covers.RBDPools {
 		if pool == "" || strings.ContainsAny(pool, "/@") {
 			return fault{"covers.rbd_pools", fmt.Sprintf("%q is not the name of a pool (device %s)", pool, n), "write the pool alone, without a namespace or an image"}

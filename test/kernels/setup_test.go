@@ -52,10 +52,12 @@ const (
 const bmcPassword = "lab-bmc"
 
 // newCluster boots the NFS server and three hosts. Haven does not run yet.
-func newCluster(t *testing.T) *cluster {
+func newCluster(t *testing.T) *cluster { return newClusterOf(t, 3) }
+
+func newClusterOf(t *testing.T, hosts int) *cluster {
 	dir := t.TempDir()
 	c := &cluster{etc: dir + "/share/etc", server: &machine{name: "nfs", number: 5, dir: dir}}
-	for i := 1; i <= 3; i++ {
+	for i := 1; i <= hosts; i++ {
 		c.hosts = append(c.hosts, &machine{name: fmt.Sprint("h", i), number: 10 + i, dir: dir})
 	}
 	all := append([]*machine{c.server}, c.hosts...)

@@ -28,6 +28,18 @@ func mutants() []mutant {
 			old: "b.closed, b.calm = true, moment{}", new: "b.calm = moment{}", tests: "detector",
 		},
 		{
+			name: "an NFS denial does not wait for requests in progress", promise: "P1", file: "internal/sys/nfsd/drain.go",
+			old: "return len(dirs) == 0, errors.Join(errs...)", new: "return true, errors.Join(errs...)", tests: "internal/sys/nfsd",
+		},
+		{
+			name: "a delayed admit undoes a later NFS denial", promise: "P1", file: "internal/sys/nfsd/deny.go",
+			old: "if id != \"\" && len(ids) > 0 &&", new: "if false && len(ids) > 0 &&", tests: "internal/sys/nfsd",
+		},
+		{
+			name: "a host on NFSv3 is let back in without a reboot", promise: "P1", file: "fencing/nfs/drain.go",
+			old: "if m.version != \"\" &&", new: "if false &&", tests: "fencing/nfs",
+		},
+		{
 			name: "a disarmed cluster fences", promise: "P6", file: "internal/recovery/fence.go",
 			old: "\tif s.Disarm != nil {\n\t\treturn disarmed(s)\n\t}\n\tif h.Maintenance != nil {", new: "\tif h.Maintenance != nil {", tests: "internal/recovery internal/testkit/sim",
 		},

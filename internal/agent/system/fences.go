@@ -51,6 +51,8 @@ func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secre
 			dev.Driver = rereadingCommand{dev.Driver, password}
 		}
 		return dev, err
+	case "nfs":
+		return r.nfsDevice(host, name, d)
 	case "redfish":
 		dev, err = redfishDevice(name, d, password.Text)
 	default:

@@ -1,0 +1,82 @@
+package nfs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Drain returns when no write that this machine has queued can succeed after it is
+// let back in. Call it on the denied host itself, after its stale VMs have ended.
+//
+// Killing QEMU is not enough: the kernel keeps sending its writes. But the denial has
+// expired the client, and with NFSv4.1 and later the client must open its files again
+// before the server answers anything else. That fails while it is denied, and the
+// kernel then fails all I/O on those files for good. Older versions have no such
+// point, so Drain refuses them.
+func (d *Driver) Drain(ctx context.Context) error {
+	if d.cfg.MountInfo == nil || d.cfg.Probe == nil {
+		return errors.New("nfs: the driver has no access to this host's mounts")
+	}
+	text, err := d.cfg.MountInfo()
+	if err != nil {
+		return fmt.Errorf("read the mount table: %w", err)
+	}
+	mounts := parseMounts(string(text))
+	for _, path := range d.cfg.Paths {
+		found := mountsOf(mounts, path)
+		if len(found) == 0 {
+			return fmt.Errorf("%s is not mounted, so its queued writes cannot be checked; reboot the host", path)
+		}
+		for _, m := range found {
+			if m.version != "" && m.version != "4.1" && m.version != "4.2" {
+				return fmt.Errorf("%s uses NFS version %s, where queued writes could arrive after the host is let back in; reboot the host", m.point, m.version)
+			}
+			if err := d.cfg.Probe(ctx, m.point); err != nil {
+				return fmt.Errorf("wait for the server of %s: %w", m.point, err)
+			}
+		}
+	}
+	return nil
+}
+
+// mount is a network file system. version is empty for FUSE, where a process cannot
+// end before its writes have been answered.
+type mount struct{ point, version string }
+
+// parseMounts returns the NFS and FUSE mounts.
+func parseMounts(mountinfo string) []mount {
+	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+	var all []mount
+	for line := range strings.Lines(mountinfo) {
+		before, after, _ := strings.Cut(line, " - ")
+		head, tail := strings.Fields(before), strings.Fields(after)
+		if len(head) < 5 || len(tail) < 3 {
+			continue
+		}
+		m := mount{point: unescape.Replace(head[4])}
+		switch {
+		case tail[0] == "nfs" || tail[0] == "nfs4":
+			m.version = "unknown"
+			for option := range strings.SplitSeq(tail[2], ",") {
+				if v, ok := strings.CutPrefix(option, "vers="); ok {
+					m.version = v
+				}
+			}
+		case !strings.HasPrefix(tail[0], "fuse."):
+			continue
+		}
+		all = append(all, m)
+	}
+	return all
+}
+
+// mountsOf returns the mounts that contain path or are below it.
+func mountsOf(mounts []mount, path string) []mount {
+	within := func(inner, outer string) bool {
+		return strings.HasPrefix(inner+"/", strings.TrimSuffix(outer, "/")+"/")
+	}
+	return slices.DeleteFunc(slices.Clone(mounts), func(m mount) bool { return !within(path, m.point) && !within(m.point, path) })
+}
