@@ -37,7 +37,7 @@ func TestWatchdog(t *testing.T) {
 	}{
 		{"host and BMC lose their power together", func(s *site, _ int) {
 			var all []time.Duration
-			for i := range runs(s.t) {
+			for i := range runs(t) {
 				all = append(all, s.mainsCutWithDog(i))
 			}
 			s.t.Logf("mains lost, watchdog: first write after %s ms", spread(all, func(d time.Duration) time.Duration { return d }))
