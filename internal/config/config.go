@@ -254,6 +254,8 @@ type Restart struct {
 	// SharedPaths are files and directories that the operator declares to be the same on all
 	// hosts. While it is empty, the section's fingerprint is the one that older agents compute.
 	SharedPaths []string `json:",omitempty"`
+	// WaitForDarkHosts makes every start wait for hosts that show no sign of life.
+	WaitForDarkHosts bool `json:",omitempty"`
 }
 
 // Recorder bounds the recordings of incidents.

@@ -10,6 +10,7 @@ func (r *Restart) keys() []field {
 		integer("memory_percent", &r.MemoryPercent, 50, 400, "Percentage of a host's memory that its VMs may be given in total. Set more than 100 if you overcommit memory (KSM, balloons); otherwise not all VMs fit on their host again after a reboot."),
 		integer("vcpu_ratio", &r.VCPURatio, 0, 256, "Maximum number of vCPUs per hardware thread of a host. A VM that would exceed it waits for another host. 0 means no limit."),
 		integer("host_failures", &r.HostFailures, 0, 4, "Number of simultaneous host failures to keep spare capacity for. The master checks this continuously and sends a notification if VMs would not fit, but blocks nothing. 0 turns the check off."),
+		boolean("wait_for_dark_hosts", &r.WaitForDarkHosts, "Whether every start waits for a host that shows no sign of life and is not proved dead. false: only the VMs that this host may have wait. true also covers a VM that was started by hand on a host that Haven cannot see, but one host without power then blocks all restarts."),
 		paths("shared_paths", &r.SharedPaths, maxSharedPaths, "Disks, or directories of disks, that you declare to hold the same data on every host. Haven does not check these paths before it starts a VM. List disks that appear only when a libvirt hook activates them, such as /dev/vg0 for shared LVM, and replicated storage such as DRBD. A local directory in this list lets VMs start from outdated copies."),
 	}
 }

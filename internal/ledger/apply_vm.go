@@ -116,11 +116,14 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	case vm.Epoch != c.Epoch || vm.Phase == PhaseOrdered:
 		return reject("VM %s is %s, epoch %d", c.VM, vm.Phase, vm.Epoch)
 	}
-	var err error
+	absent, err := s.excuseDark(vm, c.Host, c.Absent, c.Dark)
+	if err != nil {
+		return err
+	}
 	if vm.arrives(c) {
 		err = s.sourceLeft(vm, c.Absent)
 	} else {
-		err = s.covered(c.Absent, Roll{}, c.Host)
+		err = s.covered(absent, Roll{}, c.Host)
 	}
 	if err != nil {
 		return err
@@ -197,7 +200,14 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	if err := s.orderFits(vm, o, at); err != nil {
 		return err
 	}
-	if err := s.covered(c.Absent, c.Roll, ""); err != nil {
+	if len(c.Dark) > 0 && vm.MigratesByHand() {
+		return reject("VM %s was being migrated by hand, so every host must confirm that it does not have it", vm.ID)
+	}
+	absent, err := s.excuseDark(vm, o.Target, c.Absent, c.Dark)
+	if err != nil {
+		return err
+	}
+	if err := s.covered(absent, c.Roll, ""); err != nil {
 		return err
 	}
 	if err := s.notAtTarget(vm, c.Absent); err != nil {
@@ -213,7 +223,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	if vm.Migrating = false; !betweenTries(vm.Hold) {
 		vm.Hold = haven.Hold{}
 	}
-	vm.Order = &OrderRecord{Order: o, CommittedAt: c.At, Absent: c.Absent, Roll: c.Roll}
+	vm.Order = &OrderRecord{Order: o, CommittedAt: c.At, Absent: c.Absent, Roll: c.Roll, Dark: darkNames(c.Dark)}
 	return nil
 }
 

@@ -136,6 +136,8 @@ type MoveVM struct {
 	// arrives where its migration was to bring it, that of the source is enough.
 	Absent []Absence `json:"absent"`
 	At     time.Time `json:"at,omitzero"`
+	// Dark lists the hosts that were not waited for.
+	Dark []DarkHost `json:"dark,omitempty" level:"3"`
 }
 
 // FreeVM records that the owner's agent says that a VM is gone though its user
@@ -165,6 +167,8 @@ type CommitOrder struct {
 	// Roll stands for the word of all hosts that Absent does not name; see [State.Fold].
 	Roll Roll      `json:"roll,omitzero" level:"2"`
 	At   time.Time `json:"at"`
+	// Dark lists the hosts that were not waited for.
+	Dark []DarkHost `json:"dark,omitempty" level:"3"`
 }
 
 // ReportOrder records what became of an order.

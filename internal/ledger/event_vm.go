@@ -182,7 +182,7 @@ func (c CommitOrder) tell(s *State) []Event {
 	if vm == nil || vm.Epoch >= o.Epoch {
 		return nil
 	}
-	return one(Event{Kind: "vm-ordered", At: c.At, Host: o.Target, VM: o.VM, Incident: vm.Incident, Text: fmt.Sprintf("%s goes to %s", s.nameOf(o.VM), o.Target)})
+	return one(Event{Kind: "vm-ordered", At: c.At, Host: o.Target, VM: o.VM, Incident: vm.Incident, Text: fmt.Sprintf("%s goes to %s", s.nameOf(o.VM), o.Target) + ExplainDark(c.Dark)})
 }
 
 func (c ReportOrder) tell(s *State) []Event {

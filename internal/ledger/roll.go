@@ -43,7 +43,7 @@ func rollOf(words []Absence) Roll {
 
 // Fold makes the words for an order of a VM short, where they are many and the level in force
 // allows it. What is out of the ordinary stays listed: a word by a beat, and that of the host
-// to which the VM was migrating. The words must be those of [State.MayHave], each once.
+// to which the VM was migrating. The words must be those of [State.MayHave] that are not dark, each once.
 func (s *State) Fold(vm *VM, words []Absence) (listed []Absence, roll Roll) {
 	if s.Level < rollLevel || len(words) <= maxListed {
 		return words, Roll{}

@@ -276,6 +276,8 @@ type OrderRecord struct {
 	Absent []Absence `json:"absent,omitempty"`
 	// Roll stands for those of them that are not listed.
 	Roll Roll `json:"roll,omitzero" level:"2"`
+	// Dark names the first few hosts that were not waited for.
+	Dark []haven.HostID `json:"dark,omitempty" level:"3"`
 }
 
 // Absence is one host's word that it does not have a VM.
@@ -412,7 +414,7 @@ func (s *State) OpenIncidents() []*Incident {
 
 // MayHave returns the hosts whose word is needed before a VM is started: every
 // registered hypervisor whose boot is not proved dead or off, and which was not released
-// by name after a restore (P1).
+// by name after a restore (P1). An order may leave out a [DarkHost].
 func (s *State) MayHave() []haven.HostID { return s.hostsThat(s.mayHave) }
 
 func (s *State) mayHave(h *Host) bool {

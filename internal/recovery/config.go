@@ -31,6 +31,12 @@ type Config struct {
 	// AbsenceAge is the most that a host's word "I do not have it" may be old
 	// when an order is committed.
 	AbsenceAge time.Duration
+	// DarkAfter is how long a host must show no sign of life to count as dark; 0 means never.
+	// WaitForDark makes every start wait for dark hosts too.
+	DarkAfter   time.Duration
+	WaitForDark bool
+	// HasStores is set if hosts write heartbeats.
+	HasStores bool
 	// UnknownAfter is how long an order may be out, at a host that does not
 	// answer, before it is called a hold.
 	UnknownAfter time.Duration

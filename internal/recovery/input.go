@@ -82,6 +82,10 @@ type HostView struct {
 	// Beat is what the host's own beats tell of its VMs, for a host that does
 	// not answer.
 	Beat BeatList
+	// Outdated is set if the detector has not evaluated the host lately.
+	Outdated bool
+	// Stored has the last heartbeats of a host that is suspected or not healthy.
+	Stored StoredBeats
 	// Departed is what the last beats of that boot, however old, tell of migrations away.
 	Departed []Departed
 }

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -128,7 +129,20 @@ func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Interventi
 // silentHost returns a hypervisor that might run VMs and does not report which, preferring one
 // that has failed. It is empty if there is none, or if the input knows no host.
 func (al *alerter) silentHost(s *ledger.State, failed map[haven.HostID]int) (silent haven.HostID) {
+	// A dark host holds few VMs, so any other host comes first.
+	var lit, dark []haven.HostID
 	for _, id := range s.HostIDs() {
+		if IsDark(s, al.cfg, s.Hosts[id], al.in.Hosts[id]) {
+			dark = append(dark, id)
+		} else {
+			lit = append(lit, id)
+		}
+	}
+	return cmp.Or(al.firstSilent(s, lit, failed), al.firstSilent(s, dark, failed))
+}
+
+func (al *alerter) firstSilent(s *ledger.State, hosts []haven.HostID, failed map[haven.HostID]int) (silent haven.HostID) {
+	for _, id := range hosts {
 		h := s.Hosts[id]
 		if _, ok := failed[id]; ok {
 			return id

@@ -20,7 +20,8 @@ type inventoryCache struct {
 	atOwner map[haven.VMID]time.Time // when a VM was last seen on its owner
 	// helperLists has the last VM list from the helper of a host that runs without its agent.
 	helperLists map[haven.HostID]BeatList
-	survey      hostSurvey // of the current step
+	survey      hostSurvey                  // of the current step
+	darkHosts   map[haven.HostID]darkResult // of the current step
 
 	handOvers    int // how many were requested
 	lastHandOver time.Time
@@ -34,6 +35,7 @@ func newInventoryCache(sc *stepContext) *inventoryCache {
 		phases:      map[haven.VMID]phaseRecord{},
 		atOwner:     map[haven.VMID]time.Time{},
 		helperLists: map[haven.HostID]BeatList{},
+		darkHosts:   map[haven.HostID]darkResult{},
 	}
 }
 
@@ -59,6 +61,7 @@ const queryEvery = 200 * time.Millisecond
 // trackPhases records since when each VM has been in its phase.
 func (ic *inventoryCache) trackPhases(s *ledger.State) {
 	ic.survey = hostSurvey{}
+	clear(ic.darkHosts)
 	for id, vm := range s.VMs {
 		if at := ic.phases[id]; at.epoch != vm.Epoch || at.phase != vm.Phase || at.since.IsZero() {
 			ic.phases[id] = phaseRecord{epoch: vm.Epoch, phase: vm.Phase, since: ic.now}

@@ -22,8 +22,7 @@ const handOverEvery = 5 * time.Second
 // handOver passes the master role from a witness to a hypervisor. Only a master that can read a
 // store learns from an isolated host's heartbeats which VMs it has, and which it has stopped.
 func (ic *inventoryCache) handOver(s *ledger.State) {
-	self := s.Hosts[ic.in.Self]
-	if self == nil || self.Role != haven.RoleWitness {
+	if !ic.isWitness(s) {
 		return
 	}
 	if left := handOverEvery - ic.now.Sub(ic.lastHandOver); !ic.lastHandOver.IsZero() && left > 0 {
@@ -41,6 +40,12 @@ func (ic *inventoryCache) handOver(s *ledger.State) {
 	if ic.begin(HandOver{To: to}) {
 		ic.handOvers, ic.lastHandOver = ic.handOvers+1, ic.now
 	}
+}
+
+// isWitness reports whether this master is a witness, which reads no store.
+func (ic *inventoryCache) isWitness(s *ledger.State) bool {
+	self := s.Hosts[ic.in.Self]
+	return self != nil && self.Role == haven.RoleWitness
 }
 
 // handOverDone handles the result of a hand-over. If the host has no vote, the next one is tried at

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,6 +21,7 @@ type hostSurvey struct {
 	absent  []ledger.Absence
 	since   time.Time
 	present map[haven.VMID]bool
+	dark    []ledger.DarkHost // are not in absent; their VMs are in present
 	// incomplete is the result for a VM that was freed at freedAt. It also applies to VMs that
 	// were freed later.
 	incomplete *presence
@@ -45,6 +47,13 @@ func (ic *inventoryCache) surveyHosts(s *ledger.State) *hostSurvey {
 	all := make([]ledger.Absence, 0, len(r.hosts))
 	for _, host := range r.hosts {
 		a, boot := ic.replies[host], s.Hosts[host].Boot
+		if view := ic.in.Hosts[host]; !view.Connected && !shutDownCleanly(view, boot) {
+			if d := ic.dark(s, host).host; d != nil {
+				maps.Copy(r.present, d.listed)
+				r.dark = append(r.dark, ledger.DarkHost{Host: host, Boot: boot})
+				continue
+			}
+		}
 		if !ic.in.Hosts[host].Connected || a.queriedAt.IsZero() || ic.now.Sub(a.queriedAt) > ic.cfg.AbsenceAge || a.inv.Boot != boot || !a.inv.Complete {
 			return r
 		}
@@ -69,8 +78,9 @@ func (ic *inventoryCache) surveyHosts(s *ledger.State) *hostSurvey {
 // already gives the answer.
 func (ic *inventoryCache) presenceOfFreed(s *ledger.State, vm *ledger.VM) presence {
 	r, since := ic.surveyHosts(s), ic.phases[vm.ID].since
-	if r.absent != nil && r.since.After(since) && !r.present[vm.ID] {
-		return presence{absent: r.absent}
+	awaitsDark := len(r.dark) > 0 && (vm.OnTheMove() || fromRestore(s, vm) || ic.darkHosts[vm.Owner].host != nil)
+	if r.absent != nil && r.since.After(since) && !r.present[vm.ID] && !awaitsDark {
+		return presence{absent: r.absent, dark: r.dark}
 	}
 	if r.incomplete != nil && !since.Before(r.freedAt) && !vm.OnTheMove() {
 		return *r.incomplete
@@ -86,18 +96,20 @@ func (ic *inventoryCache) presenceOfFreed(s *ledger.State, vm *ledger.VM) presen
 type presence struct {
 	absent  []ledger.Absence
 	present []haven.HostID
+	// dark hosts show no sign of life, and nothing suggests that they have the VM.
+	dark []ledger.DarkHost
 	// pending hosts may still answer. silent hosts do not answer, or do not know.
 	pending, silent []haven.HostID
 	// vmSpecific is set if an answer is missing for this VM that may not be missing for others.
 	vmSpecific bool
 }
 
-// complete reports whether every host has answered.
+// complete reports whether every host has answered, except the dark ones.
 func (w presence) complete() bool { return len(w.pending)+len(w.silent) == 0 }
 
 // presenceOf collects what every host that may have a VM reports about it, queried after the VM
 // entered its current phase. A host that does not answer counts as not having it only by a complete
-// heartbeat that is newer than that (P1).
+// heartbeat that is newer than that, or if it is dark (P1).
 func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 	var said presence
 	since := later(ic.phases[vm.ID].since, ic.atOwner[vm.ID])
@@ -123,6 +135,12 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 			said.vmSpecific = true
 		} else if shutDownCleanly(view, boot) && !vm.OnTheMove() {
 			via, has = "farewell", haven.No
+		} else if d := ic.dark(s, host).host; d != nil {
+			if d.mayHave(s, vm, s.Hosts[host]) == "" {
+				said.dark = append(said.dark, ledger.DarkHost{Host: host, Boot: boot})
+				continue
+			}
+			said.vmSpecific = true
 		}
 		// A host that answered a moment ago may answer again in a moment.
 		patience := ic.now.Add(-2 * ic.cfg.AbsenceAge)
@@ -132,6 +150,12 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 			said.absent = append(said.absent, ledger.Absence{Host: host, Boot: boot, Via: via})
 		case has == haven.Yes:
 			said.present = append(said.present, host)
+		case !view.Connected && ic.needsStoreReader(s, host) && ic.isWitness(s):
+			said.silent = append(said.silent, host)
+			ic.handOver(s)
+		case ic.turningDark(s, host):
+			said.pending = append(said.pending, host)
+			ic.wake(queryEvery)
 		case waiting:
 			said.pending = append(said.pending, host)
 		default:
@@ -141,7 +165,7 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 			}
 		}
 	}
-	return said
+	return ic.settleDark(vm, said)
 }
 
 // whyUnknown explains why a host that is alive cannot confirm that it lacks a VM, and what ends

@@ -82,7 +82,7 @@ func (vl *vmLocator) elsewhere(vm *ledger.VM) haven.HostID {
 // nowhere reports whether every host confirms that it does not have a VM that its owner no longer
 // lists. A migration may have taken the definition along.
 func (vl *vmLocator) nowhere(s *ledger.State, vm *ledger.VM) bool {
-	said := vl.inventories.presenceOf(s, vm)
+	said := vl.inventories.presenceOf(s, vm).awaitingDark()
 	if len(said.present) > 0 {
 		vl.followMove(s, vm)
 	}
@@ -93,6 +93,9 @@ func (vl *vmLocator) nowhere(s *ledger.State, vm *ledger.VM) bool {
 // not have it. A VM that no host has is freed.
 func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 	said := vl.inventories.presenceOf(s, vm)
+	if len(said.present) == 0 {
+		said = said.awaitingDark() // It may have migrated to a dark host.
+	}
 	if !said.complete() {
 		if len(said.silent) > 0 {
 			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was on the move; no word from " + someOf(said.silent)})
@@ -192,8 +195,8 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since 
 		return
 	}
 	delete(vl.pausedSince, vm.ID)
-	vl.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent})
-	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: fmt.Sprintf("%s runs on %s %s", vm.Name, to, since)})
+	vl.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent, Dark: said.dark})
+	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: fmt.Sprintf("%s runs on %s %s", vm.Name, to, since) + ledger.ExplainDark(said.dark)})
 }
 
 // followManualStart looks for a VM that Haven is not starting but that somebody started by hand.

@@ -42,9 +42,9 @@ func newRestarter(
 // queued is a VM that may be given to a host now, with the hosts' confirmations that they do not
 // have it.
 type queued struct {
-	vm     *ledger.VM
-	turn   vmrestart.Turn
-	absent []ledger.Absence
+	vm   *ledger.VM
+	turn vmrestart.Turn
+	said presence
 }
 
 // planAtOnce is how many VMs are planned together: those of dozens of hosts. After a power
@@ -56,8 +56,8 @@ func (rs *restarter) step(s *ledger.State) {
 	var queue []queued
 	for _, turn := range rs.turns(s) {
 		vm := s.VMs[turn.VM]
-		if absent, ok := rs.ready(s, vm, turn); ok && !rs.groupIsMigrating(s, vm) {
-			queue = append(queue, queued{vm, turn, absent})
+		if said, ok := rs.ready(s, vm, turn); ok && !rs.groupIsMigrating(s, vm) {
+			queue = append(queue, queued{vm, turn, said})
 		}
 	}
 	if len(queue) > planAtOnce && rs.startsLeft(s) == 0 {
@@ -125,7 +125,7 @@ func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool,
 		if p.Host != "" && left > 0 {
 			left--
 			rs.reportSkipped(s, q.vm, q.turn)
-			rs.order(s, q.vm, p, q.absent)
+			rs.order(s, q.vm, p, q.said)
 			continue
 		}
 		if p.Host == "" && p.Hold != "" {
@@ -229,33 +229,34 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 
 // ready reports whether a freed VM may be given to a host now, and returns the hosts'
 // confirmations.
-func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) ([]ledger.Absence, bool) {
+func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) (presence, bool) {
 	dueSince := rs.inventories.markDue(vm.ID, rs.due(s, vm, turn))
 	if dueSince.IsZero() {
 		rs.locations.followManualStart(s, vm)
-		return nil, false
+		return presence{}, false
 	}
 	said := rs.inventories.presenceOfFreed(s, vm)
 	if rs.migrations.checkTarget(s, vm) {
-		return nil, false
+		return presence{}, false
 	}
 	switch {
 	case vm.Moving() != nil && s.NeverOrdered(vm):
 		rs.migrations.lostWithSource(s, vm)
-		return nil, false
+		return presence{}, false
 	case len(said.silent) > 0 && rs.now.Sub(dueSince) > 2*rs.cfg.AbsenceAge:
 		// A host that goes silent for a moment is not worth a hold.
-		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "no word that it is not there from " + someOf(said.silent) + rs.inventories.whyUnknown(s, vm.ID, said.silent) + rs.inventories.shutdownAdvice(said.silent)})
-		return nil, false
+		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "no word that it is not there from " + someOf(said.silent) + rs.inventories.whyUnknown(s, vm.ID, said.silent) +
+			rs.inventories.whyAwaited(s, vm, said.silent) + rs.inventories.shutdownAdvice(said.silent)})
+		return presence{}, false
 	case !said.complete():
-		return nil, false
+		return presence{}, false
 	case len(said.present) == 1:
 		rs.locations.adopt(s, vm, said, "already")
-		return nil, false
+		return presence{}, false
 	case len(said.present) > 1, rs.locations.mayBeOutside(vm):
-		return nil, false
+		return presence{}, false
 	}
-	return said.absent, true
+	return said, true
 }
 
 // contradictionHold returns the hold of a VM that a proof freed, while its host shows activity from

@@ -173,7 +173,35 @@ func mutants() []mutant {
 		},
 		{
 			name: "a VM is ordered without the word of the other hosts", promise: "P1", file: "internal/ledger/apply_vm.go",
-			old: "if err := s.covered(c.Absent, c.Roll, \"\"); err != nil {", new: "if err := s.covered(c.Absent, c.Roll, \"\"); err != nil && false {", tests: "internal/ledger",
+			old: "if err := s.covered(absent, c.Roll, \"\"); err != nil {", new: "if err := s.covered(absent, c.Roll, \"\"); err != nil && false {", tests: "internal/ledger",
+		},
+		{
+			name: "a start does not wait for the VM's dark owner", promise: "P1", file: "internal/ledger/dark.go",
+			old: "case vm.Owner == h.ID && vm.OwnerBoot == h.Boot:", new: "case false:", tests: "internal/ledger",
+		},
+		{
+			name: "a start does not wait for the dark end of a migration", promise: "P1", file: "internal/ledger/dark.go",
+			old: "case m != nil && (m.From == h.ID || m.To == h.ID):", new: "case m != nil && false:", tests: "internal/ledger",
+		},
+		{
+			name: "a VM that left by hand starts without a dark host's answer", promise: "P1", file: "internal/ledger/apply_vm.go",
+			old: "if len(c.Dark) > 0 && vm.MigratesByHand() {", new: "if false {", tests: "internal/ledger",
+		},
+		{
+			name: "a dark host's last lists are ignored", promise: "P1", file: "internal/recovery/inventory_dark.go",
+			old: "case d.listed[vm.ID]:", new: "case false:", tests: "internal/recovery",
+		},
+		{
+			name: "a host is dark although no store can be read", promise: "P5", file: "internal/recovery/inventory_dark.go",
+			old: "case cfg.HasStores && !view.Stored.Stopped:", new: "case false:", tests: "internal/recovery",
+		},
+		{
+			name: "a truncated list of VMs counts as complete", promise: "P5", file: "internal/recovery/inventory_dark.go",
+			old: "(!complete || truncated)", new: "!complete", tests: "internal/recovery",
+		},
+		{
+			name: "a host that shows life is dark", promise: "P1", file: "internal/recovery/inventory_dark.go",
+			old: "if alive {", new: "if alive && false {", tests: "internal/recovery",
 		},
 		{
 			name: "an order of an earlier term is committed", promise: "P3", file: "internal/ledger/apply_vm.go",

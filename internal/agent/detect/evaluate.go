@@ -46,7 +46,9 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	if master {
 		lp.prober.inquire(ctx, now, out.Hosts)
 		j.Watch, j.Departed = lp.d.Heartbeats.Watchers(j.troubled), map[haven.HostID][]recovery.Departed{}
+		j.Stored = make(map[haven.HostID]recovery.StoredBeats, len(j.troubled))
 		for _, id := range j.troubled {
+			j.Stored[id] = storedBeats(now, snaps, id, lp.d.Config.Heartbeat.StaleAfter)
 			j.Departed[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
 		}
 	}

@@ -10,14 +10,18 @@ import (
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // LivenessInterval returns the time within which a live host gives another sign of life. Probes run
 // four times per Detection.Silence.
-func (lp *Loop) LivenessInterval() time.Duration {
-	return max(lp.d.Config.Heartbeat.StaleAfter, lp.d.Config.Detection.Silence/2)
+func LivenessInterval(cfg *config.Config) time.Duration {
+	return max(cfg.Heartbeat.StaleAfter, cfg.Detection.Silence/2)
 }
+
+// LivenessInterval returns the [LivenessInterval] of this agent's configuration.
+func (lp *Loop) LivenessInterval() time.Duration { return LivenessInterval(lp.d.Config) }
 
 // ShowsLife reports whether evidence is an answered probe, a moving heartbeat or a changing disk.
 func ShowsLife(e haven.Evidence) bool {
@@ -40,6 +44,8 @@ type Result struct {
 	VMLists map[haven.HostID]recovery.BeatList
 	// Departed holds the outgoing migrations in the heartbeats of troubled hosts. Master only.
 	Departed map[haven.HostID][]recovery.Departed
+	// Stored holds the last heartbeats of troubled hosts. Master only.
+	Stored map[haven.HostID]recovery.StoredBeats
 	// Watchdogs holds each host's countdown for the master term in Leadership.
 	Leadership *consensus.Leadership
 	Watchdogs  map[haven.HostID]fencing.TimeCount

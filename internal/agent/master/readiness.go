@@ -135,7 +135,8 @@ func (pl *Planner) Readiness() client.Readiness {
 // ledgerFacts describes each configured host from the ledger and the recovery machine's latest
 // view.
 func (pl *Planner) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.HostView, now time.Time) (all []readiness.Host) {
-	holds, awaited := recovery.FenceHolds(s, pl.reconciler.RecoveryConfig(), now), s.MayHave()
+	cfg := pl.reconciler.RecoveryConfig()
+	holds, awaited := recovery.FenceHolds(s, cfg, now), s.MayHave()
 	owned := map[haven.HostID]int{}
 	for _, vm := range s.VMs {
 		if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
@@ -149,6 +150,7 @@ func (pl *Planner) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.
 			view, seen := views[id]
 			h.InService = slices.Contains(awaited, id) && (view.Verdict != haven.VerdictShutdown || !recovery.ListsVMs(view, known.Boot))
 			h.Silent = seen && !recovery.ListsVMs(view, known.Boot)
+			h.Dark = h.Silent && recovery.IsDark(s, cfg, known, view)
 			h.Down = seen && !view.Connected
 			h.Watchdog, h.Levels = known.Watchdog.Armed(), pl.fenceLevels(id, known.Power, now)
 			if inv := view.Inventory; view.Connected && !inv.Complete {

@@ -86,6 +86,10 @@ func unlisted(h Host) (x finding, found bool) {
 	switch {
 	case h.Witness || !h.InService:
 		return x, false
+	case h.Dark:
+		x = blocking(client.CauseHostSilent, h.ID, "no sign of life, and not proved off; only its own VMs wait for it",
+			"Power {host} on. If it is off: haven fence confirm {host}")
+		return x.at(client.LevelWarning), true
 	case h.Silent:
 		x = blocking(client.CauseHostSilent, h.ID, "not reporting its VMs, so every restart would wait for it",
 			"Start havend on {host}. If it is off: haven fence confirm {host}")

@@ -43,7 +43,9 @@ type Host struct {
 	Down bool
 	// Silent means that nothing tells which VMs it runs, so that every restart would wait for it.
 	Silent bool
-	VMs    int
+	// Dark means that it is silent and shows no sign of life, so that only its own VMs wait.
+	Dark bool
+	VMs  int
 
 	// Libvirt is why its VMs cannot be listed; empty when they can. LibvirtDormant means that
 	// its files still show which VMs it cannot have.

@@ -135,6 +135,7 @@ func TestLesserProblems(t *testing.T) {
 		problems        []string
 	}{
 		{"BMCs only", func(*readiness.Facts) {}, client.ReadinessReady, "yyy", "nnn", []string{manual}},
+		{"a dark host", onB(func(h *readiness.Host) { h.Silent, h.Dark = true, true }), client.ReadinessReady, "yyy", "nnn", []string{"warning host-silent", manual}},
 		{"watchdogs", onAll(func(h *readiness.Host) { h.Watchdog = true }), client.ReadinessReady, "yyy", "yyy", nil},
 		{"a watchdog stands in for the BMC", onB(func(h *readiness.Host) { h.Watchdog, h.Levels[0][0].Failure = true, fencing.FailureAuth }), client.ReadinessReady, "yyy", "nyn", []string{manual, "warning fence-device-fails"}},
 		{"outlets", levels([]readiness.Device{bmc()}, []readiness.Device{outlet, outlet}), client.ReadinessReady, "yyy", "yyy", nil},

@@ -31,6 +31,7 @@ type checker struct {
 	starts        map[haven.OrderID]int         // how often an order made a VM run
 	runs          map[haven.VMID]haven.OrderID  // by which order a VM runs
 	holders       map[haven.VMID]holder
+	dark          *darkRule
 	downs         []powerDown
 	about         map[haven.IncidentID]haven.HostID
 	ons           map[haven.HostID]bool // a power-on is in the ledger
@@ -91,7 +92,7 @@ const (
 func newChecker(c *Cluster) *checker {
 	return &checker{
 		c: c, boots: map[haven.HostID]haven.BootID{}, applied: map[uint64]ledger.Position{}, terms: map[uint64]time.Duration{},
-		joined: map[haven.HostID]haven.BootID{}, holders: map[haven.VMID]holder{},
+		joined: map[haven.HostID]haven.BootID{}, holders: map[haven.VMID]holder{}, dark: newDarkRule(),
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{},
 		beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{},
@@ -141,6 +142,7 @@ func (k *checker) see(e Event) []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	before := len(k.bad)
+	k.followDark(e)
 	switch e.What {
 	case What(world.PowerOn):
 		if e.Host != outside {

@@ -45,16 +45,24 @@ func helperFault(c *Cluster, r *rand.Rand) func() {
 // stopAgentDeed is an operator who stops an agent in good order.
 func stopAgentDeed(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHost(r)
-	a := h.Agent()
-	if a == nil || h.frozen() {
+	if !h.StopAgent() {
 		return nil
 	}
-	c.tell(true, h, "its agent is stopped by an operator")
+	return h.StartAgent
+}
+
+// StopAgent stops the agent in good order, and reports whether it was running.
+func (h *Host) StopAgent() bool {
+	a := h.Agent()
+	if a == nil || h.frozen() {
+		return false
+	}
+	h.c.tell(true, h, "its agent is stopped by an operator")
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	_ = a.Leave(ctx, haven.LeaveStopped) // It ends, whoever has heard of it.
 	h.KillAgent()
-	return h.StartAgent
+	return true
 }
 
 func fullFault(c *Cluster, r *rand.Rand) func() {

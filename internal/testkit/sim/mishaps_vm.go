@@ -60,6 +60,9 @@ func (c *Cluster) crash(n int) {
 	}
 }
 
+// Crash makes the n-th VM end by itself.
+func (c *Cluster) Crash(n int) { c.crash(n) }
+
 // brokenMoveFault is an operator who has a VM moved, whose migrations break off.
 func brokenMoveFault(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)

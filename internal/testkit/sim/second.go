@@ -13,12 +13,13 @@ const StoreSecond StoreFault = "is another one of this cluster"
 type shelf struct {
 	identity storagebeat.Identity
 	records  map[beatKey][]byte
+	last     map[haven.HostID][]byte // of either writer
 	pills    map[haven.HostID][]byte
 }
 
 // newShelf is the n-th store's own, or the second one at its path.
 func newShelf(n int, second bool) *shelf {
-	s := &shelf{records: map[beatKey][]byte{}, pills: map[haven.HostID][]byte{}}
+	s := &shelf{records: map[beatKey][]byte{}, last: map[haven.HostID][]byte{}, pills: map[haven.HostID][]byte{}}
 	s.identity.ID[0], s.identity.ID[15], s.identity.Cluster = 1, byte(n+1), clusterName
 	if second {
 		s.identity.ID[0] = 2

@@ -66,6 +66,9 @@ func chaos(seed uint64, without map[int]bool) sim.Scenario {
 	action := []string{"freeze", "failover", "migrate"}[seed/2%3]
 	starts := 1 + 3*int(seed/6%2) // at once on a host: a queue, or none
 	s.Config = func(yaml string) string {
+		if seed%11 < 3 {
+			yaml = strictRule(yaml)
+		}
 		yaml = strings.Replace(yaml, "restart: {", fmt.Sprintf("restart: {max_starts_in_flight: %d, ", starts), 1)
 		return strings.Replace(yaml, "\nhosts:", fmt.Sprintf("\nresponse: {shutdown: {action: %s}}\nmigration: {failback: %t}\nhosts:", action, seed%5 > 2), 1)
 	}

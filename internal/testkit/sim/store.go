@@ -210,7 +210,7 @@ func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
 	if foreign := d.s.misplaced(at, b); foreign != nil {
 		return cmp.Or(err, foreign)
 	}
-	land := func() { at.records[beatKey{b.Host, b.Writer}] = b.Data }
+	land := func() { at.records[beatKey{b.Host, b.Writer}], at.last[b.Host] = b.Data, b.Data }
 	switch {
 	case err == nil:
 		d.s.mu.Lock()

@@ -1,0 +1,39 @@
+package detect
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// storedBeats returns the last heartbeats of a host on all stores. A store that cannot be read
+// contributes the records that it showed last, but cannot show that the heartbeats stopped (P5).
+func storedBeats(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, staleAfter time.Duration) (all recovery.StoredBeats) {
+	moving := false
+	for i := range snaps {
+		health, h := &snaps[i].Health, snaps[i].Host(host)
+		works := health.Readable == haven.Yes && health.OwnReadBack == haven.Yes
+		all.Stopped = all.Stopped || works && hasStopped(&h.Agent, staleAfter) && hasStopped(&h.Helper, staleAfter)
+		for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
+			if !v.Seen {
+				continue
+			}
+			moving = moving || v.Moving == haven.Yes
+			all.Records = append(all.Records, recovery.StoredBeat{
+				Boot: v.Beat.Boot, Agent: v == &h.Agent, VMs: v.Beat.VMs,
+				Complete: v.Beat.Complete, Truncated: !v.Beat.Complete && len(v.Beat.VMs) >= storagebeat.MaxVMs,
+				Read: now.Add(-v.Age), Dated: v.Moving != haven.Unknown && !v.Undated,
+			})
+		}
+	}
+	all.Stopped = all.Stopped && !moving
+	return all
+}
+
+// hasStopped reports whether a writer's record on a working store is missing or does not change. If
+// no other host writes either, as for the first hypervisor after an outage, that takes longer.
+func hasStopped(v *storagebeat.View, staleAfter time.Duration) bool {
+	return v.Missing || v.Whole && (v.Moving == haven.No || v.Still || !v.Lively && v.Age >= 3*staleAfter)
+}

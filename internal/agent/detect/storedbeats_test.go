@@ -1,0 +1,45 @@
+package detect
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// TestStoredBeats guards P5: only a store that works shows that a host's heartbeats stopped.
+func TestStoredBeats(t *testing.T) {
+	const stale = 4 * time.Second
+	works := storagebeat.Health{Readable: haven.Yes, OwnReadBack: haven.Yes}
+	store := func(health storagebeat.Health, agent storagebeat.View) storagebeat.Snapshot {
+		agent.Seen = true
+		return storagebeat.Snapshot{Health: health, Hosts: []storagebeat.HostView{{Host: "d", Agent: agent, Helper: storagebeat.View{Missing: true}}}}
+	}
+	stopped := storagebeat.View{Whole: true, Lively: true, Moving: haven.No, Age: stale}
+	unreadable := store(storagebeat.Health{Readable: haven.No}, storagebeat.View{Age: time.Hour})
+	type stores = []storagebeat.Snapshot
+	for name, tc := range map[string]struct {
+		stores stores
+		want   bool
+	}{
+		"stopped":                     {stores{store(works, stopped)}, true},
+		"never seen to move":          {stores{store(works, storagebeat.View{Whole: true, Lively: true, Still: true})}, true},
+		"only just read":              {stores{store(works, storagebeat.View{Whole: true, Lively: true})}, false},
+		"no other writer":             {stores{store(works, storagebeat.View{Whole: true, Age: stale})}, false},
+		"no other writer for long":    {stores{store(works, storagebeat.View{Whole: true, Age: 3 * stale})}, true},
+		"torn":                        {stores{store(works, storagebeat.View{Age: time.Hour})}, false},
+		"own heartbeat not read back": {stores{store(storagebeat.Health{Readable: haven.Yes}, stopped)}, false},
+		"unreadable":                  {stores{unreadable}, false},
+		"one of two unreadable":       {stores{unreadable, store(works, stopped)}, true},
+		"moves on another store":      {stores{store(works, stopped), store(works, storagebeat.View{Whole: true, Moving: haven.Yes})}, false},
+	} {
+		if got := storedBeats(time.Now(), tc.stores, "d", stale); got.Stopped != tc.want || len(got.Records) != len(tc.stores) {
+			t.Errorf("%s: got %+v, want stopped %t and a record for each store", name, got, tc.want)
+		}
+	}
+	full := storagebeat.View{Beat: storagebeat.Beat{VMs: make([]haven.VMID, storagebeat.MaxVMs)}}
+	if got := storedBeats(time.Now(), stores{store(works, full)}, "d", stale); !got.Records[0].Truncated {
+		t.Error("a full, incomplete list is not marked as truncated")
+	}
+}

@@ -1,0 +1,80 @@
+package ledger
+
+import (
+	"fmt"
+
+	"github.com/haven-ha/haven"
+)
+
+// DarkLevel is the level from which an order or a move may go ahead without an answer from a
+// dark host.
+const DarkLevel = 3
+
+// DarkHost is a host that shows no sign of life, and that the master did not wait for. The master
+// checks the silence and the host's last VM lists. The ledger checks [State.MustAnswer].
+type DarkHost struct {
+	Host haven.HostID `json:"host"`
+	Boot haven.BootID `json:"boot"`
+}
+
+// MustAnswer returns why a host must confirm that it does not have a VM, even if it is dark (P1).
+// It returns "" if the ledger has no such reason.
+//
+// Earlier owners need no record: a VM gets a new owner only after the previous one has confirmed
+// that it is gone, or after that boot has ended.
+func (s *State) MustAnswer(vm *VM, h *Host) string {
+	m := vm.Moving()
+	switch {
+	case vm.Owner == h.ID && vm.OwnerBoot == h.Boot:
+		return "it is the VM's last owner"
+	case m != nil && (m.From == h.ID || m.To == h.ID):
+		return "it is one end of an open migration of the VM"
+	case s.Level < DarkLevel:
+		return "not all hosts are upgraded yet"
+	}
+	return ""
+}
+
+// MigratesByHand reports whether a VM was last seen in a migration whose target the ledger does
+// not know. Any host may have received it.
+func (vm *VM) MigratesByHand() bool { return vm.Migrating && vm.Moving() == nil }
+
+// excuseDark checks the dark hosts of a command that gives a VM to target. It returns absent with
+// an entry for each of them, for [State.covered].
+func (s *State) excuseDark(vm *VM, target haven.HostID, absent []Absence, dark []DarkHost) ([]Absence, error) {
+	all := absent[:len(absent):len(absent)]
+	for _, d := range dark {
+		if err := s.present(d.Host, d.Boot); err != nil {
+			return nil, err
+		}
+		if d.Host == target {
+			return nil, reject("target %s is listed as dark", target)
+		}
+		if why := s.MustAnswer(vm, s.Hosts[d.Host]); why != "" {
+			return nil, reject("host %s must confirm that it does not have the VM: %s", d.Host, why)
+		}
+		all = append(all, Absence{Host: d.Host, Boot: d.Boot})
+	}
+	return all, nil
+}
+
+// darkNames returns the names of the first few dark hosts, for the order's record.
+func darkNames(dark []DarkHost) (names []haven.HostID) {
+	for _, d := range dark[:min(len(dark), maxListed)] {
+		names = append(names, d.Host)
+	}
+	return names
+}
+
+// ExplainDark returns the end of a sentence about an order or a move, which names the hosts that
+// were not waited for (P9). It returns "" if there are none.
+func ExplainDark(dark []DarkHost) string {
+	if len(dark) == 0 {
+		return ""
+	}
+	names := fmt.Sprint(darkNames(dark))
+	if more := len(dark) - maxListed; more > 0 {
+		names += fmt.Sprintf(" and %d more", more)
+	}
+	return "; did not wait for " + names + ": no sign of life, and no record of the VM there"
+}
