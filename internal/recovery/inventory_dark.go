@@ -200,10 +200,10 @@ func (ic *inventoryCache) turningDark(s *ledger.State, id haven.HostID) bool {
 }
 
 // needsStoreReader reports whether only a master that reads the stores can tell that a host is
-// dark. A change of master restarts the timers, so the first fencing attempt may finish.
+// dark. A change of master restarts the timers, so fencing that is making progress goes first.
 func (ic *inventoryCache) needsStoreReader(s *ledger.State, id haven.HostID) bool {
 	if in := s.Incidents[s.Hosts[id].Incident]; in != nil {
-		if a, fencing := in.Pending(); fencing && a.N == 1 {
+		if _, fencing := in.Pending(); fencing && ic.in.Hosts[id].DevicesAnswer {
 			return false
 		}
 	}
