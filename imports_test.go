@@ -90,6 +90,7 @@ var ranks = map[string]int{
 	"internal/agent/selffence":    19,
 	"internal/agent/vms":          20,
 	"internal/agent/keyring":      21,
+	"internal/agent/readmit":      21,
 	"internal/agent/report":       22,
 	"internal/agent/master/fence": 23,
 	"internal/agent/master":       24,

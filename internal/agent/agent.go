@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/readmit"
 	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/telemetry"
@@ -50,6 +51,7 @@ type Agent struct {
 	detect    *detect.Parts
 	selffence *selffence.Guard
 	vms       *vms.Parts
+	readmit   *readmit.Server
 	keyring   *keyring.Ring
 	report    *report.Reporter
 

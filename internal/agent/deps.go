@@ -81,6 +81,8 @@ type Deps struct {
 	Stores []heartbeat.Store
 	// Fences holds each host's fence devices, by level.
 	Fences map[haven.HostID][][]power.Device
+	// StorageFences holds each host's devices of fencing.storage.
+	StorageFences map[haven.HostID][]power.Device
 	// Unfencer restores this host's storage access before it starts VMs. Optional.
 	Unfencer vms.Unfencer
 	// LockReleases are the commands of the lock_release steps; empty if none is configured.

@@ -90,6 +90,7 @@ func (a *Agent) assemble() {
 	a.detect = a.newDetect()
 	a.selffence = a.newSelfFence()
 	a.vms = a.newVMs()
+	a.readmit = a.newReadmit()
 	a.keyring = a.newKeyring()
 	a.report = a.newReport()
 	a.fence = a.newFence()

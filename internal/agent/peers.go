@@ -32,6 +32,8 @@ func (a *Agent) servePeers() {
 	p.FinishMigration.Serve = a.vms.Migrations.ServeFinishMigration
 	p.ShutDown.Serve = a.vms.Responses.ServeShutDown
 	p.Stop.Serve = a.vms.Responses.ServeStop
+	p.StopStale.Serve = a.readmit.ServeStopStale
+	p.Unfence.Serve = a.readmit.ServeUnfence
 	p.Remediate.Serve = a.vms.Health.ServeRemediate
 	p.Probe.Serve = a.detect.Prober.ServeProbe
 	p.Disks.Serve = a.detect.DiskProbe.ServeDisks

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/readmit"
 	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/vms"
@@ -81,7 +82,7 @@ func (a *Agent) newHeartbeat() *heartbeat.Stores {
 
 func (a *Agent) newPower() *power.Devices {
 	return power.New(power.Deps{
-		Boottime: a.d.Boottime, Config: a.cfg, Fences: a.d.Fences, Host: a.d.Host, Log: a.log,
+		Boottime: a.d.Boottime, Config: a.cfg, Fences: a.d.Fences, Host: a.d.Host, Log: a.log, Storage: a.d.StorageFences,
 		Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
 		Consensus: a.consensus, Hosts: a.members, Notices: a.notices,
 		Reliable: func() bool { return a.detect.Loop.Reliable() },
@@ -125,6 +126,14 @@ func (a *Agent) newVMs() *vms.Parts {
 		Leaving:    func() haven.LeaveReason { return a.report.Leaving() },
 		Registered: func() bool { return a.report.Registered() },
 		ReportSoon: func() { a.report.Soon() },
+	})
+}
+
+func (a *Agent) newReadmit() *readmit.Server {
+	return readmit.New(readmit.Deps{
+		Boot: a.d.Boot, Devices: a.d.StorageFences[a.d.Host], Log: a.log, Stopper: a.d.Stopper,
+		Executor: a.executor, Inventory: a.watch,
+		Consensus: a.consensus, Power: a.power,
 	})
 }
 

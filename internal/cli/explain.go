@@ -165,10 +165,16 @@ func begin(in client.Incident) time.Time {
 
 func (a *app) showFencing(in client.Incident, zero time.Time) {
 	a.printf("\nProof\n")
-	if in.Proof == nil {
-		a.wrapped("  ", "none yet: the host is not proved dead, so nothing of it is started elsewhere")
-	} else {
+	if in.PartialProof != nil {
+		a.showProof(*in.PartialProof)
+	}
+	switch {
+	case in.Proof != nil:
 		a.showProof(*in.Proof)
+	case in.PartialProof != nil:
+		a.wrapped("  ", "the host is not proved dead: only the VMs that this proof covers are started elsewhere")
+	default:
+		a.wrapped("  ", "none yet: the host is not proved dead, so nothing of it is started elsewhere")
 	}
 	if len(in.Attempts) == 0 {
 		return

@@ -11,7 +11,7 @@ import (
 )
 
 func (a *app) fence() *cobra.Command {
-	verbs := []*cobra.Command{a.fenceConfirm(), a.fenceRelease(), a.fenceCap(), a.fenceLog()}
+	verbs := []*cobra.Command{a.fenceConfirm(), a.fenceRelease(), a.fenceReadmit(), a.fenceCap(), a.fenceLog()}
 	for _, v := range powerVerbs() {
 		verbs = append(verbs, a.fencePower(v))
 	}

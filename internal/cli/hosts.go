@@ -122,7 +122,8 @@ func deviceText(d client.DeviceWord) string {
 	case d.Tested.IsZero():
 		return text + " was not tested yet"
 	default:
-		text += ": power " + string(d.Power)
+		_, state := devicePlace(d)
+		text += ": " + state
 	}
 	if !d.Tested.IsZero() {
 		text += fmt.Sprintf(" (%s ago, in %s", age(d.Age), precise(d.Took.Duration()))
@@ -215,10 +216,15 @@ func (a *app) showHost(h client.Host) {
 		a.printf("\nProved dead\n")
 		a.showProof(*h.Proof)
 	}
+	if h.StorageCut != nil && h.Hold.Reason != haven.HoldStorageCut {
+		a.printf("\nStorage cut\n")
+		a.wrapped("  ", oneLine(h.StorageCut.Detail))
+	}
 	if len(h.Devices) > 0 {
 		a.printf("\nFence devices\n")
 		for _, d := range h.Devices {
-			a.wrapped("  ", fmt.Sprintf("level %d, %s%s", d.Level, deviceText(d), proofText(d)))
+			place, _ := devicePlace(d)
+			a.wrapped("  ", fmt.Sprintf("%s, %s%s", place, deviceText(d), proofText(d)))
 			if d.Advice != "" {
 				a.wrapped("    ", d.Advice)
 			}

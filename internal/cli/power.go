@@ -182,11 +182,12 @@ func (a *app) showPower(answer client.FenceAnswer) {
 		return
 	}
 	for _, d := range answer.Devices {
-		text := fmt.Sprintf("%s, level %d, %s: ", answer.Host, d.Level, d.Device)
+		place, state := devicePlace(d)
+		text := fmt.Sprintf("%s, %s, %s: ", answer.Host, place, d.Device)
 		if d.Failed != "" {
 			text += fmt.Sprintf("%s: %s", d.Failed, d.Detail)
 		} else {
-			text += "power " + string(d.Power)
+			text += state
 		}
 		if d.Took > 0 {
 			text += fmt.Sprintf(" (in %s)", precise(d.Took.Duration()))

@@ -52,6 +52,8 @@ type DeviceWord struct {
 	Level  int              `json:"level"` // from 1
 	Power  haven.PowerState `json:"power"`
 	GUID   string           `json:"guid,omitempty"`
+	// Storage means that it is in fencing.storage. Level is 0 then, and Power is the host's access.
+	Storage bool `json:"storage,omitempty"`
 	// Restore is what the device does with the host when power returns after a loss:
 	// stay-off, previous or on; empty when it does not tell.
 	Restore string `json:"restore,omitempty"`

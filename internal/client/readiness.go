@@ -115,6 +115,8 @@ const (
 	CauseFenceUntrusted  Cause = "fence-device-untrusted"
 	CauseFenceUntested   Cause = "fence-device-untested"
 	CausePowerDownLimit  Cause = "power-down-limit"
+	CauseNotCovered      Cause = "not-covered-by-storage-cut"
+	CauseStorageCutOff   Cause = "storage-cut-awaits-upgrade"
 	CauseNoCapacity      Cause = "no-capacity"
 	CauseNoSuitableHost  Cause = "no-suitable-host"
 	CauseDisksStayLocked Cause = "disks-stay-locked"

@@ -89,6 +89,8 @@ type Host struct {
 	Watchdog *HostWatchdog `json:"watchdog,omitempty"`
 	// UUID is the system's own, as its firmware tells it; empty when it is not known.
 	UUID string `json:"uuid,omitempty"`
+	// StorageCut is set while it may be cut off from its storage, or may run stale copies of VMs.
+	StorageCut *haven.Hold `json:"storage_cut,omitempty"`
 	// Fenced says that it was fenced and waits for an operator's release.
 	Fenced *Fenced `json:"fenced,omitempty"`
 	// WrongDevice says why it is not fenced: a device seems to be another host's.
@@ -176,14 +178,16 @@ type Incident struct {
 	Hold    haven.Hold       `json:"hold,omitzero"`
 	// SuspectedAt is when the first path fell silent, OpenedAt when that
 	// became an incident; both by the master's clock.
-	SuspectedAt time.Time       `json:"suspected_at,omitzero"`
-	OpenedAt    time.Time       `json:"opened_at"`
-	ClosedAt    time.Time       `json:"closed_at,omitzero"`
-	Outcome     string          `json:"outcome,omitempty"`
-	Proof       *haven.Proof    `json:"proof,omitempty"`
-	Attempts    []FenceAttempt  `json:"attempts,omitempty"`
-	VMs         []IncidentVM    `json:"vms,omitempty"`
-	Timeline    []TimelineEntry `json:"timeline,omitempty"`
+	SuspectedAt time.Time    `json:"suspected_at,omitzero"`
+	OpenedAt    time.Time    `json:"opened_at"`
+	ClosedAt    time.Time    `json:"closed_at,omitzero"`
+	Outcome     string       `json:"outcome,omitempty"`
+	Proof       *haven.Proof `json:"proof,omitempty"`
+	// PartialProof is the latest proof that freed some VMs without proving the host dead.
+	PartialProof *haven.Proof    `json:"partial_proof,omitempty"`
+	Attempts     []FenceAttempt  `json:"attempts,omitempty"`
+	VMs          []IncidentVM    `json:"vms,omitempty"`
+	Timeline     []TimelineEntry `json:"timeline,omitempty"`
 	// ActionRequired is what an operator must do for it to go on.
 	ActionRequired []ActionRequired `json:"action_required,omitempty"`
 	// Dropped counts the lines that were dropped from the middle of the time line.

@@ -26,6 +26,8 @@ type Cut struct {
 type CutDevice struct {
 	Name     string `json:"name"`
 	Verified bool   `json:"verified,omitempty"`
+	// Needed is set once it was verified: stale copies may depend on it from then on.
+	Needed bool `json:"needed,omitempty"`
 	// Problem is why the latest attempt verified nothing.
 	Problem string `json:"problem,omitempty"`
 }
@@ -163,7 +165,7 @@ func (c NoteCut) apply(s *State, _ Position) error {
 	case d == nil || h.Cut.Readmitting:
 		return reject("cut %d of host %s has no device %s, or is being lifted", c.N, c.Host, c.Device)
 	default:
-		d.Verified, d.Problem = c.Verified, c.Problem
+		d.Verified, d.Needed, d.Problem = c.Verified, d.Needed || c.Verified, c.Problem
 	}
 	s.noteHost(h, c.Entry)
 	return nil

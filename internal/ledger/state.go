@@ -284,7 +284,7 @@ type OrderRecord struct {
 type Absence struct {
 	Host haven.HostID `json:"host"`
 	Boot haven.BootID `json:"boot"`
-	Via  string       `json:"via"` // "inventory", "files", "beat" or "farewell"
+	Via  string       `json:"via"` // "inventory", "files", "beat", "farewell" or "fenced"
 }
 
 // Incident is the durable record of one host's trouble.

@@ -94,6 +94,12 @@ func catalogue() []Kind {
 		{"fencing", ClassFence, Critical, false, lookIncident},
 		{"fence-blocked", ClassFence, Critical, true, confirmOff},
 
+		{"storage-cut", ClassFence, Critical, false, lookIncident},
+		{"storage-cut-failed", ClassFence, Critical, true, "It is tried again by itself. Test the device: haven fence test {host}"},
+		{"vms-fenced", ClassFence, Critical, true, "Nothing: they are started elsewhere. Look: haven explain {incident}"},
+		{"readmit-failed", ClassFence, Warning, true, "It is tried again by itself. See what it waits for: haven hosts {host}"},
+		{"host-readmitted", ClassFence, Info, false, ""},
+
 		{"awaits-release", ClassFence, Warning, true, "Look at {host}, then: haven fence release {host}"},
 		{"fence-device-mismatch", ClassFence, Critical, true, "{host} is not fenced while this lasts. Look at the device's address; haven fence blink {host} shows whose light it is. If the device is its own: haven host trust-bmc {host}"},
 

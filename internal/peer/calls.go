@@ -48,6 +48,8 @@ type Calls struct {
 	FinishMigration *Endpoint[LandRequest, bool]
 	ShutDown        *Endpoint[ShutDownRequest, StopAnswer]
 	Stop            *Endpoint[StopRequest, StopAnswer]
+	StopStale       *Endpoint[StopStaleRequest, StopAnswer]
+	Unfence         *Endpoint[UnfenceRequest, None]
 	Remediate       *Endpoint[TreatRequest, StopAnswer]
 	Probe           *Endpoint[ProbeRequest, ProbeAnswer]
 	Disks           *Endpoint[DiskRequest, DiskAnswer]
@@ -96,6 +98,8 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.FinishMigration = add[LandRequest, bool](c, "POST "+PathLand, small, large, strict)
 	c.ShutDown = add[ShutDownRequest, StopAnswer](c, "POST "+PathShutDown, small, large, strict)
 	c.Stop = add[StopRequest, StopAnswer](c, "POST "+PathStop, small, large, strict)
+	c.StopStale = add[StopStaleRequest, StopAnswer](c, "POST "+PathStopStale, MaxOrderBytes, small, strict)
+	c.Unfence = add[UnfenceRequest, None](c, "POST "+PathUnfence, small, small, strict)
 	c.Remediate = add[TreatRequest, StopAnswer](c, "POST "+PathTreat, small, small, strict)
 	c.Probe = add[ProbeRequest, ProbeAnswer](c, "POST "+PathProbe, small, small, lenient)
 	c.Disks = add[DiskRequest, DiskAnswer](c, "POST "+PathDisks, MaxDisksBytes, small, lenient)

@@ -38,6 +38,8 @@ const (
 	PathNeeds        = "/v1/agent/needs"         // which needs does this host meet?
 	PathFirmwareRead = "/v1/agent/firmware/read" // read a VM's firmware state
 	PathStop         = "/v1/agent/stop"          // stop a VM and prove that it is gone
+	PathStopStale    = "/v1/agent/stop-stale"    // destroy stale copies after a storage cut
+	PathUnfence      = "/v1/agent/unfence"       // run the on command of an on_at_boot device
 	PathTreat        = "/v1/agent/treat"         // remediate a VM
 	PathPillLeave    = "/v1/agent/pill/leave"    // write a pill to the stores
 	PathMigrate      = "/v1/agent/migrate"       // start or poll a migration at its source

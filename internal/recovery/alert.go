@@ -102,6 +102,7 @@ func (al *alerter) holdBegins(h Held, since time.Time) {
 	switch {
 	case h.Of == HeldHost && h.Hold.Reason == haven.HoldIdentity:
 		al.notice(Notice{Kind: "fence-device-mismatch", Alarm: true, Host: h.Host, About: begun("", since), Text: h.Hold.Detail})
+	case h.Hold.Reason == haven.HoldStorageCut: // Each of its steps has a notice.
 	case h.Of == HeldHost:
 		al.notice(Notice{Kind: "awaits-release", Alarm: true, Host: h.Host, About: begun("", since), Text: h.Hold.Detail})
 	case h.Of == HeldCluster:
@@ -128,7 +129,7 @@ func (al *alerter) alarmHolds() {
 	for _, key := range slices.SortedFunc(maps.Keys(al.holds), compareKeys) {
 		memo := al.holds[key]
 		switch {
-		case !memo.ended.IsZero():
+		case !memo.ended.IsZero(), key.reason == haven.HoldStorageCut:
 		case key.reason == haven.HoldGrace || key.reason == haven.HoldStartAfter || key.of == HeldVM && key.reason == haven.HoldActionNone || !al.alarmDue(memo):
 		case key.of == HeldVM:
 			vms[key.reason] = append(vms[key.reason], memo)

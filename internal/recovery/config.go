@@ -70,6 +70,10 @@ type Config struct {
 	// ShutdownTimeout how long a guest is given then.
 	OnShutdown      map[haven.HostID]ShutdownPolicy
 	ShutdownTimeout time.Duration
+	// Storage are the devices that cut each host off from its storage. If there are any,
+	// WriteTargets must list what a VM writes to.
+	Storage      map[haven.HostID][]StorageDevice
+	WriteTargets func(*ledger.VM) []haven.WriteTarget
 	// ManagerOf reads the cloud manager out of a stored definition. Optional.
 	ManagerOf func(ledger.Definition) haven.Manager
 }

@@ -62,7 +62,11 @@ type backoff struct {
 
 // fence decides a power-off, unless something forbids it.
 func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
-	if hold := fc.fenceHold(s, h, in, view); hold.Reason != "" {
+	hold := fc.fenceHold(s, h, in, view)
+	if fc.leftToCut(s, h, in, view, hold) {
+		return
+	}
+	if hold.Reason != "" {
 		fc.holdIncident(in, hold)
 		if hold.Reason == haven.HoldActionNone && h.Role != haven.RoleWitness {
 			fc.blink(in)
@@ -82,6 +86,20 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 
 // fenceHold returns what forbids a power command for this host now (P6).
 func (fc *fencer) fenceHold(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
+	if hold := fc.policyHold(s, h, view); hold.Reason != "" {
+		return hold
+	}
+	if hold := wrongDevice(h); hold.Reason != "" {
+		return hold
+	}
+	if !fc.cfg.Devices[h.ID] {
+		return awaitingProof(haven.HoldNoDevice, "no fence device is configured", h.ID, view)
+	}
+	return fc.limitHold(s, in, view)
+}
+
+// policyHold returns what forbids fencing a host now, with any device.
+func (fc *fencer) policyHold(s *ledger.State, h *ledger.Host, view HostView) haven.Hold {
 	if s.Disarm != nil {
 		return disarmed(s)
 	}
@@ -109,13 +127,7 @@ func (fc *fencer) fenceHold(s *ledger.State, h *ledger.Host, in *ledger.Incident
 	default:
 		return awaitingProof(haven.HoldActionNone, "fencing.action is none for this host", h.ID, view)
 	}
-	if hold := wrongDevice(h); hold.Reason != "" {
-		return hold
-	}
-	if !fc.cfg.Devices[h.ID] {
-		return awaitingProof(haven.HoldNoDevice, "no fence device is configured", h.ID, view)
-	}
-	return fc.limitHold(s, in, view)
+	return haven.Hold{}
 }
 
 // limitHold checks the limits on power-offs. A further attempt on a host that was already counted
@@ -149,6 +161,9 @@ func (fc *fencer) history(s *ledger.State, of haven.HostID) []fencing.FenceRecor
 		if b, ok := c.(ledger.BeginFence); ok {
 			add(fencing.FenceRecord{Host: s.Incidents[b.ID].Host, Incident: b.ID, At: b.Attempt.BegunAt})
 		}
+		if b, ok := c.(ledger.BeginCut); ok {
+			add(fencing.FenceRecord{Host: s.Incidents[b.ID].Host, Incident: b.ID, At: b.Entry.At})
+		}
 	}
 	return history
 }
@@ -177,6 +192,9 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 	r.n++
 	r.after = fc.now.Add(fencePause(r.n))
 	fc.fenceBackoff[in.ID] = r
+	if h := s.Hosts[in.Host]; h != nil && fc.cutSuffices(s, h) {
+		return // No VM waits for the power-off.
+	}
 	hold := awaitingProof(haven.HoldFenceBlocked, fmt.Sprintf("%s; next attempt in %s", detail, fencePause(r.n)), in.Host, fc.in.Hosts[in.Host])
 	hold.Since = fc.now
 	fc.propose(ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: fc.entry(nil, "held, %s: %s", hold.Reason, hold.Detail)})

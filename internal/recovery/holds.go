@@ -46,7 +46,7 @@ func Holds(s *ledger.State, brakes []haven.Hold) []Held {
 		}
 	}
 	for _, id := range s.HostIDs() {
-		for _, hold := range []haven.Hold{AwaitsRelease(s.Hosts[id]), wrongDevice(s.Hosts[id])} {
+		for _, hold := range []haven.Hold{CutHold(s.Hosts[id]), AwaitsRelease(s.Hosts[id]), wrongDevice(s.Hosts[id])} {
 			if hold.Reason != "" {
 				all = append(all, Held{Of: HeldHost, ID: string(id), Host: id, Hold: hold})
 			}
@@ -68,7 +68,7 @@ func Holds(s *ledger.State, brakes []haven.Hold) []Held {
 // AwaitsRelease is the hold of a host that was fenced and not released. While it
 // is away there is nothing to be released.
 func AwaitsRelease(h *ledger.Host) haven.Hold {
-	if h.Fenced == nil || h.ProvedDead() {
+	if h.Fenced == nil || h.ProvedDead() || h.Excluded() {
 		return haven.Hold{}
 	}
 	return haven.Hold{
@@ -185,6 +185,10 @@ func Releases(reason string) string {
 		return "the host's calm"
 	case haven.HoldIdentity:
 		return "a device that says who it is and fits, or 'haven host trust-bmc'; 'haven fence confirm' when the host is off"
+	case haven.HoldStorageCut:
+		return "the host's return: Haven stops its stale copies and restores its access"
+	case haven.HoldNotCovered:
+		return "a proof that the host is off: by a device, its watchdog or 'haven fence confirm'; or the host's return"
 	case haven.HoldRelease:
 		return "'haven fence release'"
 	case haven.HoldStoppedRunning:

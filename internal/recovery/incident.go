@@ -206,12 +206,18 @@ func (ih *incidentHandler) applyVerdict(s *ledger.State, h *ledger.Host, in *led
 
 // closeIfHealthy closes the incident of a host that has been healthy for long enough.
 func (ih *incidentHandler) closeIfHealthy(h *ledger.Host, in *ledger.Incident) {
+	if h.Excluded() { // Its readmission is part of the incident, and has a hold of its own.
+		ih.holdIncident(in, haven.Hold{})
+		return
+	}
 	if left := ih.cfg.ReturnAfter - ih.now.Sub(ih.healthySince[h.ID]); left > 0 {
 		ih.wake(left)
 		return
 	}
 	outcome := "host is healthy again"
-	if len(in.Attempts) > 0 {
+	if in.Partial != nil {
+		outcome = fmt.Sprintf("host is healthy again and has no stale copies; %d VMs were fenced on it", len(in.VMs))
+	} else if len(in.Attempts) > 0 {
 		outcome = "host is healthy again; fencing was given up"
 	}
 	ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "closed: %s", outcome)})

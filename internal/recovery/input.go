@@ -88,6 +88,8 @@ type HostView struct {
 	Stored StoredBeats
 	// Departed is what the last beats of that boot, however old, tell of migrations away.
 	Departed []Departed
+
+	staleReported bool // its report lists a stale copy as present; see maskStaleCopies
 }
 
 // Departed are the departures in one beat, and when this observer first read it.

@@ -40,6 +40,8 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 		return iv, true
 	case h.Watchdog.Armed() && (!view.WatchdogStuck || al.now.Sub(iv.Since) < h.Watchdog.Bound):
 		// Its watchdog will give the proof.
+	case al.cutSuffices(s, h) && (h.Cut.InForce(h.Boot) || in.Hold.Reason == ""):
+		// Its storage cut will.
 	default:
 		iv.Down = true
 		iv.Reason, cause = al.fenceObstacle(h, in, view, iv.Since)

@@ -26,6 +26,7 @@ type hostSurvey struct {
 	// were freed later.
 	incomplete *presence
 	freedAt    time.Time
+	stale      map[haven.VMID]bool // see staleAnywhere
 }
 
 // surveyHosts summarises the inventories of all hosts, once per step.
@@ -78,6 +79,9 @@ func (ic *inventoryCache) surveyHosts(s *ledger.State) *hostSurvey {
 // already gives the answer.
 func (ic *inventoryCache) presenceOfFreed(s *ledger.State, vm *ledger.VM) presence {
 	r, since := ic.surveyHosts(s), ic.phases[vm.ID].since
+	if ic.staleAnywhere(s, vm.ID) {
+		return ic.presenceOf(s, vm)
+	}
 	awaitsDark := len(r.dark) > 0 && (vm.OnTheMove() || fromRestore(s, vm) || ic.darkHosts[vm.Owner].host != nil)
 	if r.absent != nil && r.since.After(since) && !r.present[vm.ID] && !awaitsDark {
 		return presence{absent: r.absent, dark: r.dark}
@@ -121,7 +125,9 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 	for _, host := range ic.surveyHosts(s).hosts {
 		boot, view := s.Hosts[host].Boot, ic.in.Hosts[host]
 		via, has, answered := "inventory", haven.Unknown, false
-		if view.Connected {
+		if ic.fencedOn(s.Hosts[host], vm.ID) {
+			via, has = "fenced", haven.No
+		} else if view.Connected {
 			var inv haven.Inventory
 			if inv, answered = ic.query(host, since); answered && inv.Boot == boot {
 				via, has = inventoryHas(inv, vm)

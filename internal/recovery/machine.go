@@ -32,6 +32,7 @@ type Machine struct {
 	// Hosts.
 	incidents *incidentHandler
 	fencing   *fencer
+	cuts      *cutter
 	responses *responder
 
 	// VMs.
@@ -49,6 +50,7 @@ type Machine struct {
 func New(cfg Config) *Machine {
 	sc := newStepContext(cfg)
 	m := &Machine{stepContext: sc, inventories: newInventoryCache(sc), fencing: newFencer(sc), alerts: newAlerter(sc)}
+	m.cuts = newCutter(sc, m.fencing)
 	m.locations = newVMLocator(sc, m.inventories)
 	m.placement = newPlacer(sc, func(vm *ledger.VM) int { return m.responses.stopRequests(vm) })
 	m.responses = newResponder(sc, m.inventories, m.locations, m.placement)
@@ -72,6 +74,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	}
 	m.hostIDs, m.vmIDs = sortedKeys(m.hostIDs, s.Hosts), sortedKeys(m.vmIDs, s.VMs)
 	m.lacking = hostsLacking(in)
+	m.cuts.maskStaleCopies(s)
 	for _, d := range in.Done {
 		m.handleDone(s, d)
 	}
@@ -132,6 +135,12 @@ func (m *Machine) handleDone(s *ledger.State, d Done) {
 		if mine {
 			m.fencing.powerOnDone(s, act, d)
 		}
+	case Cut:
+		m.cuts.cutDone(s, act, d)
+	case StopStale:
+		m.cuts.stopStaleDone(s, act, d)
+	case Readmit:
+		m.cuts.readmitDone(s, act, d)
 	case HandOver:
 		m.inventories.handOverDone(d)
 	case Blink:
@@ -164,6 +173,7 @@ func (m *Machine) stepHost(s *ledger.State, h *ledger.Host) {
 	trackSince(m.healthySince, h.ID, m.in.Hosts[h.ID].Verdict == haven.VerdictHealthy, m.now)
 	m.responses.trackStorageLoss(h.ID)
 	m.incidents.step(s, h)
+	m.cuts.step(s, h)
 	m.incidents.endOpenBoots(s, h)
 	m.protection.sweep(s, h)
 }
@@ -180,6 +190,7 @@ func (m *Machine) prune(s *ledger.State) {
 	m.incidents.pruneIncidents(s)
 	m.fencing.pruneAttempts(s)
 	m.fencing.prunePowerOns(s)
+	m.cuts.pruneHosts(s)
 	m.responses.pruneStops()
 	m.protection.pruneFetches()
 	m.migrations.pruneMigrations(s)

@@ -91,7 +91,7 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 
 // endsWithStop says whether a hold is about a process of the VM, of which a stopped one has none.
 func endsWithStop(h haven.Hold) bool {
-	return slices.Contains([]string{haven.HoldMigrating, haven.HoldPaused, haven.HoldIOError, haven.HoldGuestHung}, h.Reason)
+	return slices.Contains([]string{haven.HoldMigrating, haven.HoldPaused, haven.HoldIOError, haven.HoldGuestHung, haven.HoldNotCovered}, h.Reason)
 }
 
 // checkUndefined forgets a stopped VM that no host lists any more. Its owner must have listed it

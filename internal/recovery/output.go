@@ -58,6 +58,8 @@ type Done struct {
 	Detail string
 	// NothingSent is set by a Fence in which no power command can have left.
 	NothingSent bool
+	// Unconfirmed is set by a Cut or Readmit whose command may still take effect.
+	Unconfirmed bool
 	// Inventory is set by an Ask.
 	Inventory *haven.Inventory
 	// Report is set by a Send.

@@ -236,6 +236,8 @@ func refuses(s *ledger.State, h *ledger.Host, view HostView) string {
 	switch {
 	case h.ProvedDead():
 		return "it is proved dead"
+	case h.Excluded():
+		return "it was cut off from its storage, and is not readmitted yet"
 	case in != nil && in.Step != haven.StepSuspected && in.Boot == h.Boot:
 		return "it is in incident " + string(in.ID)
 	case !view.Connected:

@@ -89,7 +89,7 @@ const ACTIONS = {
       says: ["Each device is asked for its power state, and whether its “off” would be a proof. No power command is sent."],
       send: async () => {
         const answer = await act(onHost(host, "fence/test"), {});
-        return el("ul", { role: "status" }, (answer.devices || []).map((d) => el("li", null, `${d.device}, level ${d.level}: `,
+        return el("ul", { role: "status" }, (answer.devices || []).map((d) => el("li", null, `${d.device}, ${d.storage ? "storage" : `level ${d.level}`}: `,
           d.failed ? [word(d.failed, "bad"), ` ${d.detail || ""} ${d.advice || ""}`] : [word("passed", "good"), ` power ${d.power}, in ${age(d.took_ms || 0)}. `],
           d.trusted ? "Its off would be a proof." : `Its off would be no proof now: ${d.why || ""}`)));
       },

@@ -129,7 +129,7 @@ export function deviceTable(list) {
   return table("Fence devices and their latest tests", ["Host", "Device", "Power", "Test", "Proof", "Tested"], list.flatMap((host) => (host.devices || []).map((d) => ({
     key: `${host.host} ${d.level} ${d.device}`,
     cells: [
-      link("hosts/" + host.host, host.host), `${d.device}, level ${d.level}`, word(d.power),
+      link("hosts/" + host.host, host.host), `${d.device}, ${d.storage ? "storage" : `level ${d.level}`}`, word(d.power),
       d.failed ? [word(d.failed, "bad"), " ", d.detail, d.advice && el("div", { class: "dim" }, d.advice)] : d.tested ? word("passed", "good") : dim("not yet"),
       d.trusted ? "its off would prove" : ["no: ", d.why], d.tested ? `${age(d.age_ms || 0)} ago, took ${age(d.took_ms || 0)}${d.via ? ", via " + d.via : ""}` : "",
     ],

@@ -174,7 +174,7 @@ func (dr *Doctor) scene(ctx context.Context, m *master.Term, host haven.HostID, 
 		q.note("master", string(dr.d.Host), began, dr.d.Consensus.VerifyLeadership(ctx, m.Leadership), "a majority confirms that it leads")
 	})
 	wg.Go(func() { s.Neighbours = dr.drillNeighbours(ctx, host, q) })
-	wg.Go(func() { s.Boards = dr.drillDevices(ctx, host, q) })
+	wg.Go(func() { s.Boards, s.Storage = dr.drillDevices(ctx, host, q) })
 	wg.Go(func() { s.Ask = dr.drillInventories(ctx, host, q) })
 	wg.Wait()
 	dr.drillStores(host, q)
@@ -231,16 +231,20 @@ func (dr *Doctor) drillNeighbours(ctx context.Context, host haven.HostID, q *pro
 }
 
 // drillDevices tests the host's fence devices.
-func (dr *Doctor) drillDevices(ctx context.Context, host haven.HostID, q *probeLog) (all []drill.Board) {
+func (dr *Doctor) drillDevices(ctx context.Context, host haven.HostID, q *probeLog) (all, storage []drill.Board) {
 	known := dr.d.Power.LedgerTrust(host)
 	for _, w := range dr.d.Power.ReadDevices(ctx, host) {
 		b := drill.Board{Device: w.Device, Level: w.Level, Answers: w.Failed == "", Took: w.Took.Duration(), Trusted: w.Trusted, Why: w.Why}
 		if known.GUID != "" && w.GUID != "" {
 			b.GUID = haven.TriOf(known.GUID == w.GUID)
 		}
-		all = append(all, b)
 		var err error
 		answer := fmt.Sprintf("power %s, and its \"off\" would be a proof", w.Power)
+		if w.Storage {
+			storage, answer = append(storage, b), fmt.Sprintf("storage access %s, and a cut would be a proof for the VMs that it covers", w.Power)
+		} else {
+			all = append(all, b)
+		}
 		switch {
 		case w.Failed != "":
 			err = errors.New(w.Failed + ": " + w.Detail)
@@ -249,7 +253,7 @@ func (dr *Doctor) drillDevices(ctx context.Context, host haven.HostID, q *probeL
 		}
 		q.note("power", w.Device, time.Now().Add(-b.Took), err, answer)
 	}
-	return all
+	return all, storage
 }
 
 // drillInventories fetches the other hosts' inventories, as is done before each start, and returns

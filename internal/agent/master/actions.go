@@ -30,6 +30,12 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 		ac.d.Fencer.PowerOn(ctx, m.Leadership, act, &d)
 	case recovery.Blink:
 		ac.d.Fencer.Blink(ctx, m.Leadership, act, &d)
+	case recovery.Cut:
+		ac.d.Fencer.Cut(ctx, m.Leadership, act, &d)
+	case recovery.StopStale:
+		ac.d.Fencer.StopStale(ctx, m.Leadership, act, &d)
+	case recovery.Readmit:
+		ac.d.Fencer.Readmit(ctx, m.Leadership, act, &d)
 	case recovery.HandOver:
 		if d.Err = ac.d.Consensus.Election.Transfer(ctx, act.To); d.Err == nil {
 			ac.d.Log.Info("this witness handed over to a host that reads beats: another host speaks by them only", "to", act.To)

@@ -48,6 +48,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		ReserveMiB: uint64(cfg.Restart.MemoryReserveMiB), OverheadMiB: uint64(cfg.Restart.MemoryOverheadMiB),
 		MemoryPercent: uint64(cfg.Restart.MemoryPercent), StartsTotal: cfg.Restart.MaxStartsTotal,
 		ProtectAll: cfg.Restart.Protect == "all", ManagerOf: managerOf,
+		Storage: rn.storageDevices(), WriteTargets: rn.writes.targets,
 
 		// More would wait for a libvirt connection on the source, and use up their timeout there.
 		MovesPerHost: min(cfg.Migration.PerHost, libvirt.MostMigrations),

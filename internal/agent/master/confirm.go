@@ -68,7 +68,7 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 func (sv *Server) seenRunning(s *ledger.State, id haven.VMID, except haven.HostID) haven.HostID {
 	for _, host := range sv.d.Evidence.Connected(time.Now().Add(-sv.d.Hosts.ConnectedFor())) {
 		rep := sv.d.Evidence.ReportOf(host)
-		if host == except || rep == nil || !s.Knows(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() {
+		if host == except || rep == nil || !s.Knows(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() || s.Hosts[host].HasStaleCopy(id) {
 			continue
 		}
 		if info, _ := rep.LastInventory.Find(id); info.State == haven.VMRunning {

@@ -82,6 +82,7 @@ type Reconciler struct {
 	actions *Actions
 
 	phases  *prom.Histogram
+	writes  writesCache
 	awaited atomic.Pointer[map[haven.HostID][]recovery.Condition]
 	turn    chan struct{} // held during a reconcile pass, and during a restore of the ledger
 	term    *Term         // guarded by turn

@@ -137,6 +137,7 @@ func (pl *Planner) Readiness() client.Readiness {
 func (pl *Planner) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.HostView, now time.Time) (all []readiness.Host) {
 	cfg := pl.reconciler.RecoveryConfig()
 	holds, awaited := recovery.FenceHolds(s, cfg, now), s.MayHave()
+	cuts := recovery.CutOutlooks(s, cfg, now)
 	owned := map[haven.HostID]int{}
 	for _, vm := range s.VMs {
 		if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
@@ -153,6 +154,7 @@ func (pl *Planner) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.
 			h.Dark = h.Silent && recovery.IsDark(s, cfg, known, view)
 			h.Down = seen && !view.Connected
 			h.Watchdog, h.Levels = known.Watchdog.Armed(), pl.fenceLevels(id, known.Power, now)
+			h.Storage = pl.storageCut(s, id, cuts[id], now)
 			if inv := view.Inventory; view.Connected && !inv.Complete {
 				h.Libvirt, h.LibvirtDormant = inv.Why, inv.Dormant
 			}

@@ -49,7 +49,8 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 		return nil, api.BadRequest(err)
 	}
 	levels := cm.d.Fencer.Levels(id)
-	if len(levels) == 0 {
+	reads := answer.Action == haven.ActionStatus || answer.Action == haven.ActionTest
+	if len(levels) == 0 && (!reads || len(cm.d.Power.Storage[id]) == 0) {
 		return nil, api.Refused("host %s: %s", id, fence.ErrNoDevice)
 	}
 	switch answer.Action {

@@ -41,7 +41,7 @@ func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.
 		return nil, api.BadRequest(err)
 	}
 	switch {
-	case len(cm.d.Power.Levels[id]) == 0:
+	case len(cm.d.Power.Levels[id]) == 0 && (answer.Action == haven.ActionOn || len(cm.d.Power.Storage[id]) == 0):
 		return nil, api.Refused("host %s: %s", id, fence.ErrNoDevice)
 	case answer.Action == haven.ActionStatus, answer.Action == haven.ActionTest:
 		auditOf(ctx).readOnly = true

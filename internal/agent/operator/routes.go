@@ -254,6 +254,7 @@ func (ap *API) operateRoutes() []api.Route {
 			Summary: "Reads or switches a host's power: status, test, on, off or blink.", Body: client.Act{}, Answer: client.FenceAnswer{},
 			Errors: mayBeRefused,
 		},
+		ap.act("/v1/hosts/{host}/fence/readmit", api.NeedOperator, "Restores a host's access to its storage.", ap.commands.readmit),
 		ap.act("/v1/hosts/{host}/fence/release", api.NeedOperator, "Gives a host that was fenced VMs again.", ap.commands.releaseFenced),
 		listBy("at", view(client.PathActs, "What operators did about power, the latest first.", []client.FenceAct{},
 			ap.audit.atMaster(ap.audit.viewActs))),

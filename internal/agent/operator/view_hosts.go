@@ -96,9 +96,15 @@ func (vw *Views) addRestrictions(v *client.Host, s *ledger.State, h *ledger.Host
 		v.Fenced = &client.Fenced{Incident: f.Incident, Proof: f.Proof, At: f.At}
 		v.Quarantine = fmt.Sprintf("it was fenced in incident %s; it is given no VMs until 'haven fence release %s'", f.Incident, h.ID)
 	}
+	if hold := recovery.CutHold(h); hold.Reason != "" {
+		v.StorageCut = &hold
+	}
 	v.UUID, v.WrongDevice = h.UUID, h.Power.Blocked()
 	if in := s.Incidents[h.Incident]; in != nil && v.Hold.Reason == "" {
 		v.Hold = recovery.IncidentHold(in)
+	}
+	if v.StorageCut != nil && v.Hold.Reason == "" {
+		v.Hold = *v.StorageCut
 	}
 }
 

@@ -42,7 +42,7 @@ func incidentView(s *ledger.State, in *ledger.Incident) client.Incident {
 	v := client.Incident{
 		ID: in.ID, Host: in.Host, Boot: in.Boot, Step: in.Step, Verdict: in.Verdict, Hold: recovery.IncidentHold(in),
 		SuspectedAt: in.SuspectedAt, OpenedAt: in.OpenedAt, ClosedAt: in.ClosedAt, Outcome: in.Outcome, Proof: in.Proof,
-		Dropped: in.Dropped, Response: in.Response,
+		Dropped: in.Dropped, Response: in.Response, PartialProof: in.Partial,
 	}
 	for _, f := range in.Attempts {
 		v.Attempts = append(v.Attempts, client.FenceAttempt{

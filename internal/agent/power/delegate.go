@@ -99,7 +99,7 @@ func failedPower(err error) peer.PowerAnswer {
 
 // directDevice returns a device with its direct driver.
 func (pw *Devices) directDevice(host haven.HostID, key string) (Device, bool) {
-	for _, dev := range slices.Concat(pw.Direct[host]...) {
+	for _, dev := range append(slices.Concat(pw.Direct[host]...), pw.d.Storage[host]...) {
 		if dev.Key == key {
 			return dev, true
 		}

@@ -30,6 +30,8 @@ type Device struct {
 	Completion time.Duration
 	// OnAtBoot means that only the host itself may switch it on, when it boots.
 	OnAtBoot bool
+	// Verifies means that a command succeeds only when the driver has verified its effect.
+	Verifies bool
 }
 
 // reportsPower reports whether the device's status is evidence about the host's power.
@@ -46,7 +48,15 @@ func (pw *Devices) allDevices() []Device {
 	for _, levels := range pw.Levels {
 		all = append(all, slices.Concat(levels...)...)
 	}
+	for _, devices := range pw.Storage {
+		all = append(all, devices...)
+	}
 	return all
+}
+
+// devicesOf lists the devices of a host: those of its levels, then those of fencing.storage.
+func (pw *Devices) devicesOf(host haven.HostID) []Device {
+	return append(slices.Concat(pw.Levels[host]...), pw.Storage[host]...)
 }
 
 // DeviceKeys lists the devices of a host.

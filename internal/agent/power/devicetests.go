@@ -85,8 +85,8 @@ func (pw *Devices) RunTests(ctx context.Context) {
 				return nil
 			}
 			var all []fencing.Device
-			for host, levels := range pw.Levels {
-				for _, d := range slices.Concat(levels...) {
+			for _, host := range pw.d.Config.HostIDs() {
+				for _, d := range pw.devicesOf(host) {
 					all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: pw.Readings.Gate.Read(d.Key, d.Driver)})
 				}
 			}
@@ -110,10 +110,16 @@ func (pw *Devices) Retest() {
 // recordTest records a device test. Every voter tests all devices, but only the master notifies: when a device
 // fails, fails differently, or recovers. A new master reports the failures that it finds.
 func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
+	storage := pw.isStorage(r.Host, r.Key)
+	if storage {
+		pw.checkStorage(&r)
+	}
 	is, was, known := pw.tests.note(r, time.Now())
-	if r.Err == nil {
+	switch {
+	case storage:
+	case r.Err == nil:
 		pw.Readings.Add(r.Host, r.Key, r.Reading)
-	} else {
+	default:
 		pw.Readings.Contacts.failed(r.Key, r.Err)
 	}
 	if is.Failure != fencing.FailureNone {
@@ -127,7 +133,11 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 	about := is
 	if is.Failure != fencing.FailureNone {
 		e.Text = fmt.Sprintf("fence device %s of %s fails its test, %s: %s", r.Key, r.Host, is.Failure, is.detail)
-		if advice := is.Failure.Advice(); advice != "" {
+		advice := is.Failure.Advice()
+		if storage {
+			advice = storageAdvice(is.Failure)
+		}
+		if advice != "" {
 			e.Do = strings.ReplaceAll(advice, "{host}", string(r.Host)) + ". Then: haven fence test " + string(r.Host)
 		}
 	} else {
@@ -156,6 +166,9 @@ func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now tim
 			views = append(views, w)
 		}
 	}
+	for _, dev := range pw.Storage[id] {
+		views = append(views, pw.viewStorage(dev, now))
+	}
 	return views
 }
 
@@ -173,7 +186,7 @@ func (pw *Devices) addTrust(w *client.DeviceWord, id haven.HostID, dev Device, k
 func (pw *Devices) MeasureDevices(m *prom.Metrics) {
 	each := func(emit func(host, device string, t deviceTest)) {
 		for _, host := range pw.d.Config.HostIDs() {
-			for _, dev := range slices.Concat(pw.Levels[host]...) {
+			for _, dev := range pw.devicesOf(host) {
 				if t, ok := pw.tests.Get(dev.Key); ok {
 					if c := pw.Readings.Contacts.get(dev.Key); c.err != nil && c.At.After(t.at) {
 						t.Failure = fencing.FailureOf(c.err)

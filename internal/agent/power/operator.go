@@ -45,14 +45,12 @@ func (pw *Devices) ReadDevices(ctx context.Context, id haven.HostID) []client.De
 			views = append(views, client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown})
 		}
 	}
+	for _, dev := range pw.Storage[id] {
+		views = append(views, client.DeviceWord{Device: dev.Name, Storage: true, Power: haven.PowerUnknown})
+	}
 	var wg sync.WaitGroup
-	i := 0
-	for _, level := range pw.Levels[id] {
-		for _, dev := range level {
-			w := &views[i]
-			i++
-			wg.Go(func() { pw.readDevice(ctx, id, dev, w) })
-		}
+	for i, dev := range pw.devicesOf(id) {
+		wg.Go(func() { pw.readDevice(ctx, id, dev, &views[i]) })
 	}
 	wg.Wait()
 	return views

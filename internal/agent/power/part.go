@@ -25,6 +25,7 @@ type Deps struct {
 	Fences   map[haven.HostID][][]Device
 	Host     haven.HostID
 	Log      *slog.Logger
+	Storage  map[haven.HostID][]Device
 
 	Evidence *evidence.Store
 	Executor *vmrestart.Executor
@@ -56,15 +57,19 @@ type Devices struct {
 	Relays   *Relays
 	// Levels holds each host's devices with drivers that fall back to a delegate. Direct holds the same
 	// devices with their own drivers.
-	Levels   map[haven.HostID][][]Device
-	Direct   map[haven.HostID][][]Device
-	tests    deviceTests
-	Reloaded chan struct{} // signals that passwords may have changed
+	Levels map[haven.HostID][][]Device
+	Direct map[haven.HostID][][]Device
+	tests  deviceTests
+	// Storage holds each host's devices of fencing.storage, with drivers as in Levels.
+	Storage      map[haven.HostID][]Device
+	storageTrust storageTrust
+	Reloaded     chan struct{} // signals that passwords may have changed
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Devices {
 	p := &Devices{d: &d, Readings: NewReadings(d.Fences), Relays: newRelays(), Direct: d.Fences, Reloaded: make(chan struct{}, 1)}
 	p.Levels = p.withRelays(d.Fences)
+	p.Storage = p.storageWithRelays(d.Storage)
 	return p
 }

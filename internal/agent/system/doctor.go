@@ -141,6 +141,10 @@ func (r Real) testFences(ctx context.Context) []doctor.Devices {
 	if err != nil {
 		return nil // the check of the configuration says so
 	}
+	storage, err := r.StorageFences(config.NewSecrets(r.Log))
+	if err != nil {
+		return nil
+	}
 	hosts := r.Config.Hypervisors()
 	all := make([]doctor.Devices, len(hosts))
 	slots := make(chan struct{}, diagnose.ReachedAtOnce)
@@ -152,7 +156,10 @@ func (r Real) testFences(ctx context.Context) []doctor.Devices {
 				all[i].Devices = append(all[i].Devices, client.DeviceWord{Device: dev.Name, Level: l + 1})
 			}
 		}
-		for k, dev := range slices.Concat(ladders[id]...) {
+		for _, dev := range storage[id] {
+			all[i].Devices = append(all[i].Devices, client.DeviceWord{Device: dev.Name, Storage: true})
+		}
+		for k, dev := range append(slices.Concat(ladders[id]...), storage[id]...) {
 			slots <- struct{}{}
 			wg.Go(func() {
 				testFence(ctx, id, dev, &all[i].Devices[k])

@@ -41,6 +41,23 @@ func (r Real) Fences(secrets *config.Secrets) (map[haven.HostID][][]power.Device
 	return all, nil
 }
 
+// StorageFences makes the drivers of all hosts' devices in fencing.storage.
+func (r Real) StorageFences(secrets *config.Secrets) (map[haven.HostID][]power.Device, error) {
+	all := map[haven.HostID][]power.Device{}
+	for _, id := range r.Config.HostIDs() {
+		f := r.Config.Hosts[id].Fencing
+		for _, name := range f.Storage {
+			dev, err := r.fenceDevice(id, name, f.Devices[name], secrets)
+			if err != nil {
+				return nil, fmt.Errorf("fence device %s of host %s: %w", name, id, err)
+			}
+			dev.Verifies = f.Devices[name].StorageOnly()
+			all[id] = append(all[id], dev)
+		}
+	}
+	return all, nil
+}
+
 func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secrets *config.Secrets) (power.Device, error) {
 	password, kg := secrets.File(d.PasswordFile), secrets.File(d.KGFile)
 	var dev power.Device

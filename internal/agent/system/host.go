@@ -112,10 +112,13 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if d.Fences, err = r.Fences(d.Secrets); err != nil {
 		return d, nil, err
 	}
+	if d.StorageFences, err = r.StorageFences(d.Secrets); err != nil {
+		return d, nil, err
+	}
 	if d.LockReleases, err = r.lockReleases(); err != nil {
 		return d, nil, err
 	}
-	d.Unfencer = r.Unfencer(d.Fences, d.Boot)
+	d.Unfencer = r.Unfencer(d.Fences, d.StorageFences, d.Boot)
 	disks, err := r.openDisks(&closers)
 	if err != nil {
 		return d, nil, err

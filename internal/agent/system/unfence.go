@@ -14,9 +14,9 @@ import (
 )
 
 // Unfencer returns this host's unfencer.
-func (r Real) Unfencer(fences map[haven.HostID][][]power.Device, boot haven.BootID) vms.Unfencer {
+func (r Real) Unfencer(fences map[haven.HostID][][]power.Device, storage map[haven.HostID][]power.Device, boot haven.BootID) vms.Unfencer {
 	return vms.Unfencer{
-		Devices: slices.Concat(fences[r.Host]...), Boot: boot, Log: r.Log,
+		Devices: append(slices.Concat(fences[r.Host]...), storage[r.Host]...), Boot: boot, Log: r.Log,
 		DoneFile: filepath.Join(filepath.Dir(handoverFile), "unfenced"), DomainDir: "/run/libvirt/qemu",
 	}
 }
@@ -30,9 +30,14 @@ func (r Real) Unfence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fences, err := r.Fences(config.NewSecrets(r.Log))
+	secrets := config.NewSecrets(r.Log)
+	fences, err := r.Fences(secrets)
 	if err != nil {
 		return err
 	}
-	return r.Unfencer(fences, boot).Run(ctx)
+	storage, err := r.StorageFences(secrets)
+	if err != nil {
+		return err
+	}
+	return r.Unfencer(fences, storage, boot).Run(ctx)
 }

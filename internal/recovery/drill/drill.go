@@ -45,6 +45,7 @@ type Scene struct {
 
 	Neighbours []Neighbour // in the order in which they are asked
 	Boards     []Board
+	Storage    []Board // the devices of fencing.storage
 	// ProbeTimeout is how long a question to a silent host takes, ProbeAfterOff the same
 	// once a board said off, and GossipDead how long gossip needs to call a host dead.
 	ProbeTimeout, ProbeAfterOff, GossipDead time.Duration
@@ -303,6 +304,13 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 			d.Err, d.Detail = nil, "off, as its devices would say"
 			d.Proof = &haven.Proof{Kind: haven.ProofPowerOff, Host: act.Host, Boot: act.Boot, By: string(p.s.Self), At: p.s.Now.Add(after + takes), Detail: d.Detail}
 		}
+	case recovery.Cut:
+		d.Err = errors.New("it does not answer, or is not trusted")
+		for _, b := range p.s.Storage {
+			if b.Device == act.Device && b.Answers && b.Trusted {
+				d.Err, d.Detail, d.NothingSent, takes = nil, "no access, as the device would report", act.Again, 3*b.Took
+			}
+		}
 	case recovery.Ask:
 		if v, lives := p.hosts[act.Host]; lives && v.Connected {
 			inv := v.Inventory
@@ -370,6 +378,10 @@ func (p *play) over(after time.Duration) bool {
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := p.incident(s); in != nil && in.OpenedAt.After(p.s.Now) {
 			closed, blocked = !in.Open() || p.onlyLockedForever(s, in), in.Hold.Reason == haven.HoldFenceBlocked
+			if in.Proof == nil && in.Partial != nil { // A storage cut leaves the incident open.
+				starting := slices.ContainsFunc(in.VMs, func(id haven.VMID) bool { return s.VMs[id] != nil && s.VMs[id].Phase != ledger.PhaseOwned })
+				closed, blocked = closed || !starting && len(recovery.AwaitingProof(s, in)) == 0, blocked && !starting
+			}
 		}
 	})
 	return closed || after > p.s.Fires+time.Second && (blocked || len(p.due) == 0 && after-p.changed > quiet+p.s.longestLock())

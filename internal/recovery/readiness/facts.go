@@ -73,6 +73,8 @@ type Host struct {
 	Levels [][]Device
 	// Watchdog means that its watchdog is armed, which proves its end without any device.
 	Watchdog bool
+	// Storage is nil without fencing.storage.
+	Storage *StorageCut
 
 	// Stranded are its VMs that would not start elsewhere.
 	Stranded []VM

@@ -41,7 +41,7 @@ func Assess(f Facts) client.Readiness {
 		}
 		common := slices.DeleteFunc(slices.Clone(shared), func(x finding) bool { return x.spares == h.ID })
 		own := hostFindings(h)
-		hang, powerLoss, fenceProblems := fenceFindings(f, h)
+		hang, powerLoss, fenceProblems := proofFindings(f, h)
 		r.Hosts = append(r.Hosts, client.HostReadiness{
 			Host: h.ID, VMs: h.VMs, Hang: outcome(common, own, hang), PowerLoss: outcome(common, own, powerLoss),
 		})
@@ -76,6 +76,7 @@ func WithoutMaster(now time.Time, self Host) client.Readiness {
 func CannotFence(r client.Readiness, host haven.HostID) bool {
 	causes := []client.Cause{
 		client.CauseFencingOff, client.CauseNoFenceDevice, client.CauseFenceDevice, client.CauseFenceUntrusted, client.CausePowerDownLimit,
+		client.CauseNotCovered, client.CauseStorageCutOff,
 	}
 	return slices.ContainsFunc(r.Problems, func(p client.ReadinessProblem) bool {
 		return p.Level == client.LevelBlocking && slices.Contains(causes, p.Cause) && slices.Contains(p.Hosts, host)

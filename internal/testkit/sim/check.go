@@ -160,11 +160,13 @@ func (k *checker) see(e Event) []string {
 		k.startCall(e)
 	case BMCOff:
 		k.powerDown(e)
+	case CutSent:
+		k.cutSent(e)
 	case BMCOn:
 		k.powerUp(e)
 	case Commit:
 		k.commit(e)
-	case DogFired, PillObeyed, BMCBlinks, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated: // they break nothing by themselves
+	case ReadmitSent, Access, DogFired, PillObeyed, BMCBlinks, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated: // they break nothing by themselves
 	}
 	return slices.Clone(k.bad[before:])
 }

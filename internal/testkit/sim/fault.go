@@ -188,6 +188,9 @@ func (c *Cluster) tell(on bool, h *Host, text string) {
 // start.
 func (c *Cluster) HealAll() {
 	c.mendLasting()
+	if c.s.Cuts {
+		c.BreakCuts("")
+	}
 	c.tell(false, nil, "everything")
 	c.mu.Lock()
 	clear(c.cuts)

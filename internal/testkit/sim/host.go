@@ -197,6 +197,9 @@ func (h *Host) PowerOn() {
 	h.thaw()
 	h.net.PowerOn()
 	h.bootGate()
+	if h.c.s.Cuts {
+		h.SetAccess(LUN, true) // as haven-unfence does
+	}
 	boot := h.Machine.PowerOn()
 	h.BMC.noted(true)
 	h.mu.Lock()
@@ -386,6 +389,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 	for _, s := range c.beatStores() {
 		d.Stores = append(d.Stores, heartbeat.Store{Name: s.name, Device: device{s, l}})
 	}
+	d.StorageFences = c.storageFences(l)
 	d.Disks = vmDisks{c.pool, l}
 	if !h.Witness {
 		vms := hypervisor{l, h.Machine.Hypervisor()}
@@ -401,7 +405,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		}
 	}
 	for _, o := range c.hosts {
-		if !o.Witness {
+		if len(c.config.Hosts[o.ID].Fencing.Levels) > 0 {
 			key := "bmc-" + string(o.ID)
 			d.Fences[o.ID] = [][]power.Device{{{Name: "bmc", Key: key, Address: key, Driver: driver{o.BMC, l}, Chassis: true}}}
 			var level []power.Device

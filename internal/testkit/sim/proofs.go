@@ -34,6 +34,10 @@ func (k *checker) followProofs(c ledger.Command) {
 		k.holders[c.VM] = holder{c.Host, c.Boot}
 	case ledger.FreeVM:
 		says(c.VM, holder{c.Host, c.Boot})
+	case ledger.FreeFenced:
+		for _, f := range c.VMs {
+			says(f.VM, holder{c.Proof.Host, c.Proof.Boot})
+		}
 	case ledger.ForgetVM: // Only a restore brings these back, and only an operator has them started then.
 		delete(k.holders, c.VM)
 	case ledger.UnprotectVM:

@@ -81,6 +81,9 @@ func (x Chaos) Script(c *Cluster) {
 	for _, f := range all {
 		total += f.weight
 	}
+	if until := c.Now() + x.For; c.s.Cuts {
+		c.wg.Go(func() { c.cutChaos(until) })
+	}
 	for end := c.Now() + x.For; c.Now() < end; {
 		c.faults++
 		r := rand.New(rand.NewPCG(c.s.Seed, uint64(c.faults))) // one for each, so that it can be left out

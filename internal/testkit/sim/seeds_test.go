@@ -59,6 +59,9 @@ func chaos(seed uint64, without map[int]bool) sim.Scenario {
 	if seed%5 == 0 {
 		s.Link = simnet.Link{Latency: 2 * time.Millisecond, Jitter: 20 * time.Millisecond, Loss: 0.01}
 	}
+	if s.Cuts = seed > 20 && seed%2 == 1; s.Cuts { // The first seeds keep what they have always drawn.
+		s.PoolApart = seed%4 == 1
+	}
 	if seed%3 == 1 {
 		s.Leases = 45 * time.Second
 	}

@@ -176,7 +176,7 @@ func (c *Cluster) missing(mayMove bool) string {
 			return fmt.Sprintf("the agent of %s is down", h.ID)
 		}
 	}
-	why := ""
+	why := c.stillCut()
 	say := func(format string, args ...any) {
 		if why == "" {
 			why = fmt.Sprintf(format, args...)

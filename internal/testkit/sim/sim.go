@@ -53,6 +53,9 @@ type Scenario struct {
 	// PoolApart puts the VMs' disks on a pool of their own, which shares no fault
 	// with the stores; else they are on the first store.
 	PoolApart bool
+	// Cuts gives every hypervisor the storage devices pool and lun. Unless PoolApart is set, a cut
+	// of the pool takes the first store along.
+	Cuts bool
 	// Dogs says that every host has an armed watchdog.
 	Dogs bool
 	// FastDogs gives those watchdogs the recommended terms, with keep_open.
@@ -111,6 +114,7 @@ type Cluster struct {
 	hypervisors []haven.HostID // sorted
 	stores      []*store
 	pool        *diskPool
+	cutDevices  cutDevices
 	config      *config.Config
 	key         cluster.Key
 	api         *client.Client
@@ -251,6 +255,9 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 		c.drawRules()
 	}
 	yaml := c.yaml()
+	if s.Cuts {
+		yaml = withCutYAML(yaml)
+	}
 	if s.Config != nil {
 		yaml = s.Config(yaml)
 	}
@@ -365,6 +372,9 @@ func (c *Cluster) emit(e Event) {
 	for _, v := range c.check.see(e) {
 		c.trace.add(Event{At: e.At, What: Violated, Host: e.Host, Text: v})
 	}
+	if cmd, is := e.Command.(ledger.FreeFenced); is && e.Refused == nil {
+		c.checkFenced(cmd)
+	}
 	c.mu.Lock()
 	if e.What == Fault || e.What == Heal {
 		c.stirred = e.At
@@ -436,7 +446,7 @@ func (c *Cluster) ready() {
 				}
 			}
 		})
-		return c.declared() && vms == c.s.VMs && (boards == c.s.Hosts || c.s.Supplies > 0) // outlets have no GUID
+		return c.declared() && vms == c.s.VMs && (boards == c.s.Hosts || c.s.Supplies > 0 || len(c.config.Fencing.Levels) == 0) // outlets have no GUID
 	})
 	if c.s.Supplies > 0 {
 		c.Sleep(30 * time.Second) // each was read on by now

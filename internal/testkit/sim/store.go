@@ -55,15 +55,16 @@ type store struct {
 	first   *shelf
 	second  *shelf // see StoreSecond
 	faults  map[haven.HostID]StoreFault
-	changed chan struct{} // closed when the faults change
-	late    []func()      // writes that wait in a hung store
+	denied  map[haven.HostID]bool // by a storage cut, whatever their faults
+	changed chan struct{}         // closed when the faults change
+	late    []func()              // writes that wait in a hung store
 	reads   int
 }
 
 func newStore(c *Cluster, n int) *store {
 	return &store{
 		c: c, name: fmt.Sprintf("store%d", n+1), first: newShelf(n, false), second: newShelf(n, true), faults: map[haven.HostID]StoreFault{},
-		changed: make(chan struct{}),
+		changed: make(chan struct{}), denied: map[haven.HostID]bool{},
 	}
 }
 
@@ -99,7 +100,22 @@ func (s *store) set(host haven.HostID, f StoreFault) {
 func (s *store) fault(host haven.HostID) StoreFault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.faultOf(host)
+}
+
+// faultOf is fault with the lock held.
+func (s *store) faultOf(host haven.HostID) StoreFault {
+	if s.denied[host] {
+		return StoreFails
+	}
 	return s.faults[host]
+}
+
+// deny cuts a machine off from the store, or lets it back in.
+func (s *store) deny(host haven.HostID, denied bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.denied[host] = denied
 }
 
 // works says whether beats of the host land where the cluster's are, and are read by it.
@@ -124,7 +140,7 @@ func (d device) enter(ctx context.Context) (StoreFault, error) {
 			return "", err
 		}
 		d.s.mu.Lock()
-		f, changed := d.s.faults[d.l.h.ID], d.s.changed
+		f, changed := d.s.faultOf(d.l.h.ID), d.s.changed
 		d.s.mu.Unlock()
 		switch f {
 		case StoreHangs:

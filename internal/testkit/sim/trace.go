@@ -18,23 +18,26 @@ type What string
 
 // The events beside those of the world, which keep their own words.
 const (
-	Fault      What = "fault"       // something was broken
-	Heal       What = "heal"        // and mended again
-	User       What = "user"        // somebody did something to a VM
-	AgentUp    What = "agent-up"    // an agent's process begins
-	AgentDown  What = "agent-down"  // and ends, however that came
-	BMCOff     What = "bmc-off"     // a BMC took a power-off command
-	BMCOn      What = "bmc-on"      // a power-on command
-	BMCBlinks  What = "bmc-blinks"  // a command to blink
-	DogFired   What = "watchdog"    // a machine's watchdog resets it
-	PillObeyed What = "pill"        // a machine resets itself because of a pill
-	BMCReadOff What = "bmc-reads"   // a BMC answered that power is off
-	OrderSaved What = "order-saved" // an agent has an order on its disk
-	StartCall  What = "start-call"  // an agent asks its VM manager for a start
-	Call       What = "call"        // an agent is about to ask it for another change, or has the answer
-	Commit     What = "commit"      // a command was applied by the first agent that did
-	Said       What = "log"         // an agent's log
-	Violated   What = "VIOLATION"   // the checker found a broken promise
+	Fault       What = "fault"       // something was broken
+	Heal        What = "heal"        // and mended again
+	User        What = "user"        // somebody did something to a VM
+	AgentUp     What = "agent-up"    // an agent's process begins
+	AgentDown   What = "agent-down"  // and ends, however that came
+	BMCOff      What = "bmc-off"     // a BMC took a power-off command
+	BMCOn       What = "bmc-on"      // a power-on command
+	BMCBlinks   What = "bmc-blinks"  // a command to blink
+	DogFired    What = "watchdog"    // a machine's watchdog resets it
+	PillObeyed  What = "pill"        // a machine resets itself because of a pill
+	BMCReadOff  What = "bmc-reads"   // a BMC answered that power is off
+	OrderSaved  What = "order-saved" // an agent has an order on its disk
+	StartCall   What = "start-call"  // an agent asks its VM manager for a start
+	Call        What = "call"        // an agent is about to ask it for another change, or has the answer
+	Commit      What = "commit"      // a command was applied by the first agent that did
+	CutSent     What = "cut-sent"    // a storage device took an off command
+	ReadmitSent What = "on-sent"     // a storage device took an on command
+	Access      What = "access"      // a host lost or got access to a storage
+	Said        What = "log"         // an agent's log
+	Violated    What = "VIOLATION"   // the checker found a broken promise
 )
 
 // Event is one line of the transcript.
@@ -167,6 +170,18 @@ func describe(cmd ledger.Command) string {
 		text += fmt.Sprintf(" %s failed=%t %s", c.ID, c.Failed, c.Detail)
 	case ledger.ProveDead:
 		text += fmt.Sprintf(" %s: %s %s %s: %s", c.ID, c.Proof.Kind, c.Proof.Host, c.Proof.Boot, c.Proof.Detail)
+	case ledger.BeginCut:
+		text += fmt.Sprintf(" %s #%d %v", c.ID, c.N, c.Devices)
+	case ledger.NoteCut:
+		text += fmt.Sprintf(" %s #%d %s verified=%t %s", c.Host, c.N, c.Device, c.Verified, c.Problem)
+	case ledger.FreeFenced:
+		text += fmt.Sprintf(" %s: %v", c.ID, c.VMs)
+	case ledger.ClearStaleCopies:
+		text += fmt.Sprintf(" %s: %v", c.Host, c.Copies)
+	case ledger.BeginReadmit:
+		text += fmt.Sprintf(" %s #%d", c.Host, c.N)
+	case ledger.EndCut:
+		text += fmt.Sprintf(" %s #%d", c.Host, c.N)
 	case ledger.ProveOff:
 		text += fmt.Sprintf(" %s %s", c.Proof.Host, c.Proof.Boot)
 	case ledger.CloseIncident:

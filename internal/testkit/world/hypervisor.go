@@ -170,7 +170,7 @@ func (h *Hypervisor) start(v *vm, takes time.Duration) error {
 		return err
 	}
 	defer h.m.w.mu.Unlock()
-	if err := cmp.Or(h.m.refuses, h.m.unfit(v)); err != nil {
+	if err := cmp.Or(h.m.refuses, h.m.unfit(v), h.m.denied(v.disks...)); err != nil {
 		return err
 	}
 	if time.Now().Before(h.m.w.locked[v.info.ID]) {

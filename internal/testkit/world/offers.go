@@ -34,7 +34,7 @@ func (m *Machine) ReadDisk(path string) error {
 	if slices.Contains(m.lacks, path) {
 		return fmt.Errorf("open %s: %w", path, fs.ErrNotExist)
 	}
-	return nil
+	return m.denied(path)
 }
 
 // Offers tells what the machine has for VMs.

@@ -114,15 +114,17 @@ type Machine struct {
 	offers      haven.HostOffers             // see Offer
 	aside       []haven.VMID
 	hints       chan struct{}
-	strands     bool // see Strand
+	strands     bool     // see Strand
+	cut         []string // see CutOff
 }
 
 type vm struct {
-	info     haven.VMInfo
-	xml      []byte
-	disks    []string
-	activity uint64 // see Hypervisor.Activity
-	stranded bool   // paused by a migration that is no more
+	info      haven.VMInfo
+	xml       []byte
+	disks     []string
+	activity  uint64 // see Hypervisor.Activity
+	overtaken bool   // the VM has run elsewhere since this copy was started
+	stranded  bool   // paused by a migration that is no more
 }
 
 // define puts a VM on a machine. The world is locked.
@@ -279,20 +281,30 @@ func (m *Machine) Autostart(id haven.VMID, on bool) {
 
 // run starts a VM and checks the truth. The world is locked.
 func (m *Machine) run(v *vm, how How) {
-	v.info.State, v.info.Reason, v.info.ManagedSave = haven.VMRunning, "booted", false
+	v.info.State, v.info.Reason, v.info.ManagedSave, v.overtaken = haven.VMRunning, "booted", false, false
 	m.w.starts[v.info.ID]++
 	m.tell(VMRuns, v, how, "%s runs on %s, %s", v.info.Name, m.id, how)
 	m.checkTwice(v)
 	m.hint()
 }
 
-// checkTwice records it when a VM executes on two machines.
+// checkTwice records it when a VM executes on two machines. A copy that is cut off from all its
+// disks does not count, and must never get them back.
 func (m *Machine) checkTwice(v *vm) {
-	if at := m.w.where(v.info.ID, executes); len(at) > 1 {
-		text := fmt.Sprintf("P1 broken: %s runs on %v", v.info.Name, at)
-		m.w.violations = append(m.w.violations, text)
-		m.tell(Broken, v, "", "%s", text)
+	at := slices.DeleteFunc(m.w.where(v.info.ID, executes), func(id haven.HostID) bool {
+		other := m.w.machines[id]
+		old := other.vms[v.info.ID]
+		old.overtaken = other != m
+		return other != m && !other.writes(old)
+	})
+	if len(at) > 1 {
+		m.broken(v, fmt.Sprintf("P1 broken: %s runs on %v", v.info.Name, at))
 	}
+}
+
+func (m *Machine) broken(v *vm, text string) {
+	m.w.violations = append(m.w.violations, text)
+	m.tell(Broken, v, "", "%s", text)
 }
 
 // executes says whether a VM can write to its disks. One that arrives, or has just
@@ -354,7 +366,7 @@ func (w *World) Writers(path string) (hosts []haven.HostID) {
 			if v.info.State != haven.VMRunning && v.info.State != haven.VMMigrating {
 				continue
 			}
-			if slices.Contains(v.disks, path) {
+			if slices.Contains(v.disks, path) && m.reaches(path) {
 				hosts = append(hosts, m.id)
 			}
 		}
@@ -418,6 +430,8 @@ func (w *World) beginMove(id haven.VMID, from, to *Machine, bare bool) (src, dst
 		return nil, nil, errors.New("a machine does not answer")
 	case src == nil || src.info.State != haven.VMRunning:
 		return nil, nil, errors.New("it does not run there")
+	case from.denied(src.disks...) != nil || to.denied(src.disks...) != nil:
+		return nil, nil, errors.New("a machine is cut off from its disks")
 	case old != nil && old.info.State.Present():
 		return nil, nil, errors.New("it is at the target already")
 	}

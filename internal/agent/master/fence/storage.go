@@ -1,0 +1,207 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/readmit"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+var errNeverOn = errors.New(`it reports "off", but has never reported "on" for this host, so its key or address may be wrong`)
+
+// storageRun talks to one device of fencing.storage, with priority over its tests.
+type storageRun struct {
+	fc     *Fencer
+	host   haven.HostID
+	dev    power.Device
+	driver fencing.Driver
+}
+
+func (fc *Fencer) storageRun(host haven.HostID, name string) (storageRun, error) {
+	dev, err := fc.d.Power.StorageDevice(host, name)
+	return storageRun{fc, host, dev, fc.d.Power.Readings.Gate.Fence(dev.Key, dev.Driver)}, err
+}
+
+// reads returns nil if the device reports a state.
+func (r storageRun) reads(ctx context.Context, want haven.PowerState) error {
+	ctx, cancel := context.WithTimeout(ctx, r.dev.SessionLimit())
+	defer cancel()
+	reading, err := r.driver.Power(ctx)
+	if err != nil {
+		return err
+	}
+	if r.fc.d.Power.NoteStorage(r.host, r.dev, reading); reading.State != want {
+		return fmt.Errorf("it reports %q, not %q", reading.State, want)
+	}
+	return nil
+}
+
+// verifyOff reads the device. A program's status is read twice, like a BMC's; the built-in drivers
+// have verified their command already.
+func (r storageRun) verifyOff(ctx context.Context) error {
+	if err := r.reads(ctx, haven.PowerOff); err != nil || r.dev.Verifies {
+		return err
+	}
+	select {
+	case <-time.After(fencing.DefaultPolicy().Gap):
+	case <-ctx.Done():
+	}
+	return r.reads(ctx, haven.PowerOff)
+}
+
+func (r storageRun) set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
+	ctx, cancel := context.WithTimeout(ctx, r.dev.SessionLimit())
+	defer cancel()
+	err := r.driver.Set(ctx, action, permit)
+	r.fc.d.Log.WarnContext(ctx, "storage command", "host", r.host, "device", r.dev.Name, "action", action, "error", err)
+	return err
+}
+
+// Cut cuts a host off through one device, and verifies that.
+func (fc *Fencer) Cut(ctx context.Context, m *consensus.Leadership, act recovery.Cut, d *recovery.Done) {
+	d.NothingSent, d.Detail = true, "it reports that the host has no access"
+	r, err := fc.storageRun(act.Host, act.Device)
+	if d.Err = err; err != nil {
+		return
+	}
+	lapsed := false
+	if act.Again {
+		if d.Err = r.verifyOff(ctx); d.Err == nil {
+			return
+		}
+		lapsed = true
+	}
+	if !lapsed && !fc.d.Power.StorageTrusted(r.dev.Key) {
+		_ = r.reads(ctx, haven.PowerOn) // An "on" makes it trusted.
+	}
+	d.Err = r.set(ctx, haven.ActionOff, func(ctx context.Context) error { return fc.mayCut(ctx, m, act, r.dev) })
+	if d.NothingSent = errors.Is(d.Err, fencing.ErrNotPermitted); d.Err == nil {
+		d.Err = r.verifyOff(ctx)
+	}
+	d.Unconfirmed = d.Err != nil && !d.NothingSent
+	if d.Err == nil && !lapsed && !fc.d.Power.StorageTrusted(r.dev.Key) {
+		d.Err = errNeverOn
+	}
+}
+
+// permitted verifies this agent's leadership, and then asks the ledger about a host's boot.
+func (fc *Fencer) permitted(ctx context.Context, m *consensus.Leadership, host haven.HostID, boot haven.BootID, stands func(*ledger.State, *ledger.Host) bool) error {
+	if err := fc.d.Consensus.VerifyLeadership(ctx, m); err != nil {
+		return err
+	}
+	err := recovery.ErrWithdrawn
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[host]; h != nil && h.Boot == boot && stands(s, h) {
+			err = nil
+		}
+	})
+	return err
+}
+
+// mayCut is checked right before an off command is sent. The conditions are those of a power-off,
+// unless stale copies depend on the device: then the cut must be kept up (P1). That does not apply
+// to an on_at_boot device, whose "on" means that the host has booted.
+func (fc *Fencer) mayCut(ctx context.Context, m *consensus.Leadership, act recovery.Cut, dev power.Device) error {
+	keepUp := false
+	err := fc.permitted(ctx, m, act.Host, act.Boot, func(s *ledger.State, h *ledger.Host) bool {
+		if !h.Cut.InForce(act.Boot) || h.Cut.N != act.N || h.Over() {
+			return false
+		}
+		record := h.Cut.Device(act.Device)
+		keepUp = record != nil && record.Needed && len(h.StaleCopies) > 0 && !dev.OnAtBoot
+		return keepUp || s.Disarm == nil && h.Maintenance == nil
+	})
+	if err != nil || keepUp {
+		return err
+	}
+	return fc.d.Detector.Latest().StillDead(time.Now(), recovery.Fence{Host: act.Host, Boot: act.Boot})
+}
+
+// StopStale asks a host to destroy its stale copies. It succeeds only if they are confirmed gone.
+func (fc *Fencer) StopStale(ctx context.Context, m *consensus.Leadership, act recovery.StopStale, d *recovery.Done) {
+	name, back := fc.d.Power.Relays.Lend(act.Host, func(ctx context.Context) error {
+		return fc.permitted(ctx, m, act.Host, act.Boot, func(s *ledger.State, h *ledger.Host) bool {
+			return s.Disarm == nil && !slices.ContainsFunc(act.Copies, func(c ledger.FencedVM) bool { return !slices.Contains(h.StaleCopies, c) })
+		})
+	})
+	defer back()
+	q := peer.StopStaleRequest{ReadmitRequest: peer.ReadmitRequest{Boot: act.Boot, Term: m.Term, Permit: name}}
+	for _, c := range act.Copies {
+		q.VMs = append(q.VMs, c.VM)
+	}
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[act.Host]; h != nil && h.Cut != nil {
+			q.Drain = h.Cut.Names()
+		}
+	})
+	ctx, cancel := context.WithTimeout(ctx, readmit.StopTimeout+peer.Timeout)
+	defer cancel()
+	answer, err := fc.d.Peers.StopStale.Call(ctx, act.Host, q)
+	if d.Err = err; err == nil && answer.Gone != haven.Yes {
+		d.Err = errors.New(answer.Detail)
+	}
+}
+
+// Readmit restores a host's access through all devices of its cut, and verifies that.
+func (fc *Fencer) Readmit(ctx context.Context, m *consensus.Leadership, act recovery.Readmit, d *recovery.Done) {
+	errs := make([]error, len(act.Devices))
+	unconfirmed := make([]bool, len(act.Devices))
+	var wg sync.WaitGroup
+	for i, name := range act.Devices {
+		wg.Go(func() {
+			r, err := fc.storageRun(act.Host, name)
+			if err == nil {
+				err = r.restore(ctx, m, act)
+				unconfirmed[i] = err != nil && !errors.Is(err, fencing.ErrNotPermitted)
+			}
+			if err != nil {
+				errs[i] = fmt.Errorf("%s: %w", name, err)
+			}
+		})
+	}
+	wg.Wait()
+	d.Err, d.Unconfirmed = errors.Join(errs...), slices.Contains(unconfirmed, true)
+}
+
+// restore switches one device on. A driver may report "on" for a cut that is only partly made, so
+// the command is sent whatever it reports.
+func (r storageRun) restore(ctx context.Context, m *consensus.Leadership, act recovery.Readmit) (err error) {
+	permit := func(ctx context.Context) error {
+		return r.fc.permitted(ctx, m, act.Host, act.Boot, func(_ *ledger.State, h *ledger.Host) bool {
+			return h.Cut != nil && h.Cut.N == act.N && h.Cut.Readmitting
+		})
+	}
+	switch {
+	case !r.dev.OnAtBoot:
+		err = r.set(ctx, haven.ActionOn, permit)
+	case act.Dead || r.reads(ctx, haven.PowerOn) == nil:
+		return nil
+	default:
+		name, back := r.fc.d.Power.Relays.Lend(act.Host, permit)
+		defer back()
+		ask, cancel := context.WithTimeout(ctx, r.dev.SessionLimit()+peer.Timeout)
+		defer cancel()
+		_, err = r.fc.d.Peers.Unfence.Call(ask, act.Host, peer.UnfenceRequest{
+			ReadmitRequest: peer.ReadmitRequest{Boot: act.Boot, Term: m.Term, Permit: name}, Device: r.dev.Name,
+		})
+	}
+	if err != nil {
+		return err
+	}
+	// A server may be unable to say "on" for a host that it does not see. The command has verified itself.
+	if err = r.reads(ctx, haven.PowerOn); errors.Is(err, fencing.ErrNoState) && r.dev.Verifies {
+		return nil
+	}
+	return err
+}

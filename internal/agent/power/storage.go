@@ -1,0 +1,119 @@
+package power
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// The devices of fencing.storage say nothing about power, so they are in no level and give the
+// detector no readings.
+
+// storageTrust holds the devices that have reported "on" for their host. A device with a wrong key
+// or address may report "off" for ever, and that must not be a proof (P2).
+type storageTrust struct {
+	mu     sync.Mutex
+	seenOn map[string]bool // by device key
+}
+
+func (t *storageTrust) set(key string, trusted bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.seenOn == nil {
+		t.seenOn = map[string]bool{}
+	}
+	t.seenOn[key] = trusted
+}
+
+// StorageTrusted reports whether the "off" of a device of fencing.storage would be a proof.
+func (pw *Devices) StorageTrusted(key string) bool {
+	pw.storageTrust.mu.Lock()
+	defer pw.storageTrust.mu.Unlock()
+	return pw.storageTrust.seenOn[key]
+}
+
+// storageWithRelays returns the devices with drivers that fall back to a delegate.
+func (pw *Devices) storageWithRelays(all map[haven.HostID][]Device) map[haven.HostID][]Device {
+	out := make(map[haven.HostID][]Device, len(all))
+	for host, devices := range all {
+		for _, dev := range devices {
+			dev.Driver = Relayed{pw, host, dev}
+			out[host] = append(out[host], dev)
+		}
+	}
+	return out
+}
+
+// StorageDevice returns a device of a host's fencing.storage.
+func (pw *Devices) StorageDevice(host haven.HostID, name string) (Device, error) {
+	i := slices.IndexFunc(pw.Storage[host], func(d Device) bool { return d.Name == name })
+	if i < 0 {
+		return Device{}, fmt.Errorf("device %s is not in fencing.storage of %s on %s", name, host, pw.d.Host)
+	}
+	return pw.Storage[host][i], nil
+}
+
+func (pw *Devices) isStorage(host haven.HostID, key string) bool {
+	return slices.ContainsFunc(pw.Storage[host], func(d Device) bool { return d.Key == key })
+}
+
+// NoteStorage records a reading that a cut or a readmission has made.
+func (pw *Devices) NoteStorage(host haven.HostID, dev Device, r fencing.Reading) {
+	pw.tests.note(fencing.TestResult{Host: host, Key: dev.Key, Reading: r}, time.Now())
+	if r.State == haven.PowerOn {
+		pw.storageTrust.set(dev.Key, true)
+	}
+}
+
+// checkStorage evaluates the test of a storage device. It fails if a live host is cut off without
+// a record: somebody did that by hand, a command took effect very late, or the device is wrong.
+func (pw *Devices) checkStorage(r *fencing.TestResult) {
+	switch {
+	case r.Err != nil:
+	case r.Reading.State == haven.PowerOn:
+		pw.storageTrust.set(r.Key, true)
+	case r.Reading.State == haven.PowerOff && !pw.mayBeCut(r.Host):
+		pw.storageTrust.set(r.Key, false)
+		r.Weak = fmt.Errorf("%w: it reports that %[2]s is cut off, and Haven has not cut it off; check the device's settings, or run: haven fence readmit %[2]s",
+			fencing.ErrUnfit, r.Host)
+	}
+}
+
+// mayBeCut reports whether an "off" for a host is no surprise.
+func (pw *Devices) mayBeCut(host haven.HostID) (may bool) {
+	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		h := s.Hosts[host]
+		may = h == nil || h.Cut != nil || h.Over()
+	})
+	return may || pw.d.Suspects(host)
+}
+
+// viewStorage returns the latest test of a storage device.
+func (pw *Devices) viewStorage(dev Device, now time.Time) client.DeviceWord {
+	w := client.DeviceWord{Device: dev.Name, Storage: true, Power: haven.PowerUnknown, Why: "it has not reported that the host has access"}
+	if t, ok := pw.tests.Get(dev.Key); ok {
+		w.Power, w.Via = cmp.Or(t.Reading.State, haven.PowerUnknown), t.Reading.Via
+		w.Failed, w.Detail = string(t.Failure), t.detail
+		w.Tested, w.Since, w.Age = t.at, t.since, client.MillisOf(now.Sub(t.at))
+		w.Took = client.MillisOf(t.Reading.Finish.Sub(t.Reading.Start))
+	}
+	if w.Trusted = pw.StorageTrusted(dev.Key); w.Trusted {
+		w.Why = "for the VMs that it covers"
+	}
+	w.Advice = storageAdvice(fencing.Failure(w.Failed))
+	return w
+}
+
+func storageAdvice(f fencing.Failure) string {
+	if f == fencing.FailureNone {
+		return ""
+	}
+	return "Check the device's settings, and that this host reaches the storage server; see docs/storage-fencing.md"
+}

@@ -1,0 +1,171 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// StorageDevice is a device of a host's fencing.storage.
+type StorageDevice struct {
+	Name   string
+	Covers haven.Coverage
+	// Timeout is how long one of its commands may take.
+	Timeout time.Duration
+}
+
+func (c *Config) storageNames(host haven.HostID) (names []string) {
+	for _, d := range c.Storage[host] {
+		names = append(names, d.Name)
+	}
+	return names
+}
+
+// cutTimeout is how long after its caller gave up a command to a host's devices is expected.
+func (c *Config) cutTimeout(host haven.HostID) (longest time.Duration) {
+	for _, d := range c.Storage[host] {
+		longest = max(longest, d.Timeout)
+	}
+	return longest
+}
+
+// covering returns the devices that must cut a VM's host off for the VM to be fenced, or why none
+// can. If several devices cover a disk, all are needed: each may close only one of its paths.
+func (c *Config) covering(vm *ledger.VM) (devices []string, why string) {
+	targets := c.WriteTargets(vm)
+	if len(targets) == 0 {
+		return nil, "it has no writable disk, so a storage cut would not stop it"
+	}
+	for _, t := range targets {
+		before := len(devices)
+		for _, d := range c.Storage[vm.Owner] {
+			if d.Covers.Includes(t) {
+				devices = append(devices, d.Name)
+			}
+		}
+		if len(devices) == before {
+			return nil, fmt.Sprintf("it writes to %s, which no device of fencing.storage covers", t)
+		}
+	}
+	slices.Sort(devices)
+	return slices.Compact(devices), ""
+}
+
+// fenceable returns the devices on which a proof for a VM would rest, or why there is none if the
+// devices for which off is true have cut its host off.
+func (sc *stepContext) fenceable(vm *ledger.VM, off func(device string) bool) (devices []string, why string) {
+	if why := vm.NotFenceable(); why != "" {
+		return nil, why
+	}
+	view := sc.in.Hosts[vm.Owner]
+	info, listed := view.Inventory.Find(vm.ID)
+	switch {
+	case view.Connected && view.Inventory.Has(vm.ID) == haven.No:
+		return nil, "it has ended on its host"
+	case listed && info.State.Present() && info.DefinitionSHA != "" && info.DefinitionSHA != vm.Definition.SHA:
+		return nil, "its definition changed, and its present disks are not recorded yet"
+	}
+	if devices, why = sc.cfg.covering(vm); why != "" {
+		return nil, why
+	}
+	if i := slices.IndexFunc(devices, func(name string) bool { return !off(name) }); i >= 0 {
+		return nil, fmt.Sprintf("the cut through %s is not verified", devices[i])
+	}
+	return devices, ""
+}
+
+// protectedOn lists the protected VMs that a host runs or was told to start.
+func protectedOn(s *ledger.State, h *ledger.Host) (all []*ledger.VM) {
+	for _, vm := range s.VMs {
+		if vm.Owner == h.ID && vm.OwnerBoot == h.Boot && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
+			all = append(all, vm)
+		}
+	}
+	slices.SortFunc(all, func(a, b *ledger.VM) int { return strings.Compare(string(a.ID), string(b.ID)) })
+	return all
+}
+
+// cutMayWork reports whether a device has not failed in a host's current cut.
+func cutMayWork(h *ledger.Host, device string) bool {
+	if !h.Cut.InForce(h.Boot) {
+		return true
+	}
+	d := h.Cut.Device(device)
+	return d != nil && d.Problem == ""
+}
+
+// cutSuffices reports whether a storage cut has freed all VMs of a host, or can be expected to.
+func (sc *stepContext) cutSuffices(s *ledger.State, h *ledger.Host) bool {
+	if s.Level < ledger.CutLevel || len(sc.cfg.Storage[h.ID]) == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(protectedOn(s, h), func(vm *ledger.VM) bool {
+		_, why := sc.fenceable(vm, func(name string) bool { return cutMayWork(h, name) })
+		return why != ""
+	})
+}
+
+// cutFinished reports whether a storage cut has left no protected VM on a host.
+func cutFinished(s *ledger.State, h *ledger.Host) bool {
+	return h.Cut.InForce(h.Boot) && slices.ContainsFunc(h.Cut.Devices, func(d ledger.CutDevice) bool { return d.Verified }) && len(protectedOn(s, h)) == 0
+}
+
+// cutHold returns what forbids a storage cut now. The limits are those of a power-off (P6).
+func (fc *fencer) cutHold(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
+	if hold := fc.policyHold(s, h, view); hold.Reason != "" {
+		return hold
+	}
+	return fc.limitHold(s, in, view)
+}
+
+// leftToCut reports whether a host needs no further power-off because of a storage cut, and then
+// records what holds the cut, if anything. hold is what forbids a power-off.
+func (fc *fencer) leftToCut(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView, hold haven.Hold) bool {
+	switch {
+	case cutFinished(s, h) && (len(in.Attempts) > 0 || hold.Reason != ""):
+		fc.holdIncident(in, haven.Hold{})
+	case (hold.Reason == haven.HoldNoDevice || hold.Reason == haven.HoldIdentity) && fc.cutSuffices(s, h):
+		fc.holdIncident(in, fc.cutHold(s, h, in, view))
+	default:
+		return false
+	}
+	return true
+}
+
+// CutOutlook is what a storage cut would do if a host failed now.
+type CutOutlook struct {
+	// Hold is what would forbid it, apart from what holds the whole cluster.
+	Hold haven.Hold
+	// Needed are the devices that its VMs depend on, and Uncovered the names of VMs that would wait.
+	Needed, Uncovered []string
+}
+
+// CutOutlooks returns the outlook of each host that has fencing.storage.
+func CutOutlooks(s *ledger.State, cfg Config, now time.Time) map[haven.HostID]*CutOutlook {
+	m, armed := New(cfg), *s
+	m.now, armed.Disarm = now, nil
+	all := map[haven.HostID]*CutOutlook{}
+	for id, h := range s.Hosts {
+		if len(cfg.Storage[id]) > 0 {
+			all[id] = &CutOutlook{Hold: m.fencing.cutHold(&armed, h, &ledger.Incident{Host: id}, HostView{})}
+		}
+	}
+	for _, vm := range s.VMs {
+		o := all[vm.Owner]
+		if o == nil || vm.Phase == ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || s.PolicyOf(vm).Priority == haven.PriorityOff {
+			continue
+		}
+		devices, why := cfg.covering(vm)
+		if o.Needed = append(o.Needed, devices...); why != "" {
+			o.Uncovered = append(o.Uncovered, vm.Name)
+		}
+	}
+	for _, o := range all {
+		slices.Sort(o.Uncovered)
+	}
+	return all
+}

@@ -1,0 +1,170 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Readmit restores a host's access to its storage, and verifies that.
+type Readmit struct {
+	Host    haven.HostID
+	Boot    haven.BootID
+	N       int
+	Devices []string
+	// Dead means that the host is proved off. It will run the on command of on_at_boot devices
+	// when it boots.
+	Dead bool
+}
+
+// Key of a readmission.
+func (a Readmit) Key() string { return "readmit/" + string(a.Host) }
+
+// readmitDeadAfter is how long a host that is proved off stays cut off. A wrong proof shows within
+// that time, and a server boots more slowly.
+const readmitDeadAfter = 10 * time.Second
+
+// readmission is this master's progress in letting a host back in.
+type readmission struct {
+	retry    backoff
+	verified time.Time // when the latest act that succeeded began
+}
+
+// readmit lets a host back in that has no stale copies. It needs no heartbeat, because the store
+// may be on the storage that is cut.
+func (ct *cutter) readmit(s *ledger.State, h *ledger.Host, p *cutProgress) {
+	if h.Cut == nil || len(h.StaleCopies) > 0 || ct.cutInFlight(h) || !ct.mayReturn(h) {
+		return
+	}
+	if vm := ct.foreignVM(s, h); vm != nil {
+		ct.readmitFailed(h, fmt.Sprintf("it runs %s, which belongs to %s; run on %s: virsh destroy %s", vm.Name, vm.Owner, h.ID, shellWord(vm.Name)))
+		return
+	}
+	if !h.Cut.Readmitting {
+		ct.propose(ledger.BeginReadmit{Host: h.ID, Boot: h.Boot, N: h.Cut.N, Entry: ct.entry(nil, "no stale copy is left: its storage access is restored")})
+		ct.wake(time.Millisecond)
+		return
+	}
+	// Access is restored at once, and verified again when no earlier command can take effect any more.
+	r, quiet := &p.readmission, later(p.offLands, p.onLands)
+	switch {
+	case !r.verified.IsZero() && !r.verified.Before(quiet):
+		what := "verified through " + strings.Join(h.Cut.Names(), ", ")
+		ct.propose(ledger.EndCut{Host: h.ID, N: h.Cut.N, Entry: ct.entry(nil, "readmitted: %s", what)})
+		ct.notice(Notice{Kind: "host-readmitted", Host: h.ID, Incident: h.Cut.Incident, About: fmt.Sprint(h.Cut.N), Text: "its storage access is restored, " + what})
+		ct.wake(time.Millisecond)
+	case !r.verified.IsZero() && ct.waitUntil(quiet), ct.waitUntil(r.retry.after):
+	default:
+		ct.begin(Readmit{Host: h.ID, Boot: h.Boot, N: h.Cut.N, Devices: h.Cut.Names(), Dead: h.Over()})
+	}
+}
+
+func (ct *cutter) cutInFlight(h *ledger.Host) bool {
+	return slices.ContainsFunc(h.Cut.Devices, func(d ledger.CutDevice) bool {
+		_, busy := ct.inFlight[Cut{Host: h.ID, Device: d.Name}.Key()]
+		return busy
+	})
+}
+
+// mayReturn reports whether a host is back, or is proved off and should find its storage when it
+// boots. One that a level has cut off may still run all its VMs.
+func (ct *cutter) mayReturn(h *ledger.Host) bool {
+	view := ct.in.Hosts[h.ID]
+	if !h.Over() {
+		return view.Connected && !view.Verdict.Actionable()
+	}
+	if h.ProvedDead() && h.Proof.Kind == haven.ProofDevice || view.Hold.Reason == haven.HoldContradiction || view.MayOutlive || len(view.Disowned) > 0 {
+		return false
+	}
+	return !ct.waitUntil(ct.fencing.offSince[h.ID].Add(readmitDeadAfter))
+}
+
+// foreignVM returns a VM that a host runs although another host may run it too. Somebody started
+// it by hand, or it is a stale copy that a restored ledger does not know of.
+func (ct *cutter) foreignVM(s *ledger.State, h *ledger.Host) *ledger.VM {
+	if view := ct.in.Hosts[h.ID]; view.Connected {
+		for _, info := range view.Inventory.VMs {
+			vm := s.VMs[info.ID]
+			if vm != nil && canWrite(info) && vm.Owner != h.ID && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.OnTheMove() {
+				return vm
+			}
+		}
+	}
+	return nil
+}
+
+// readmitDone handles the result of a readmission.
+func (ct *cutter) readmitDone(s *ledger.State, act Readmit, d Done) {
+	h := s.Hosts[act.Host]
+	if h == nil {
+		return
+	}
+	p := ct.progress(h)
+	if d.Unconfirmed {
+		p.onLands = ct.now.Add(ct.cfg.cutTimeout(h.ID))
+	}
+	r := &p.readmission
+	switch {
+	case h.Cut == nil || h.Cut.N != act.N:
+	case d.Err == nil:
+		*r = readmission{verified: d.Begun}
+		if h.Cut.Problem != "" {
+			ct.propose(ledger.NoteCut{Host: h.ID, N: act.N})
+		}
+	default:
+		r.verified = time.Time{}
+		if r.retry.fail(ct.now, d.Err); !errors.Is(d.Err, ErrWithdrawn) {
+			ct.readmitFailed(h, "its storage access could not be restored: "+r.retry.why)
+		}
+	}
+}
+
+// ErrWithdrawn is wrapped by the error of an act that the ledger no longer asks for.
+var ErrWithdrawn = errors.New("the ledger no longer asks for it")
+
+// readmitFailed records and reports why a host is not let back in, once for each cause.
+func (ct *cutter) readmitFailed(h *ledger.Host, why string) {
+	n := Notice{Kind: "readmit-failed", Alarm: true, Host: h.ID, Incident: h.Incident, About: fmt.Sprint(h.Cuts), Text: why}
+	switch {
+	case h.Cut == nil:
+		ct.notice(n)
+	case h.Cut.Problem != why:
+		ct.notice(n)
+		ct.propose(ledger.NoteCut{Host: h.ID, N: h.Cut.N, Problem: why, Entry: ct.entry(nil, "not readmitted: %s", why)})
+	}
+}
+
+// CutHold is the hold of a host that is cut off from its storage, or may have stale copies.
+func CutHold(h *ledger.Host) haven.Hold {
+	if !h.Excluded() {
+		return haven.Hold{}
+	}
+	hold := haven.Hold{Reason: haven.HoldStorageCut}
+	var parts []string
+	if c := h.Cut; c != nil {
+		hold.Since = c.At
+		for _, d := range c.Devices {
+			switch {
+			case c.Readmitting:
+				parts = append(parts, "its access through "+d.Name+" is being restored")
+			case d.Verified:
+				parts = append(parts, "it is cut off through "+d.Name)
+			default:
+				parts = append(parts, strings.TrimSuffix("the cut through "+d.Name+" is not verified: "+d.Problem, ": "))
+			}
+		}
+	}
+	if n := len(h.StaleCopies); n > 0 {
+		parts = append(parts, fmt.Sprintf("it may still run stale copies of %d VMs", n))
+	}
+	if h.Cut != nil && h.Cut.Problem != "" {
+		parts = append(parts, h.Cut.Problem)
+	}
+	hold.Detail = strings.Join(parts, "; ") + "; it gets no VMs until it is back and readmitted"
+	return hold
+}

@@ -1,0 +1,174 @@
+package libvirt
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/haven-ha/haven"
+)
+
+// Writes is what a definition says about the storage to which a VM writes. It decides whether a
+// storage cut is a proof, so whatever is unclear counts as a target that nothing covers.
+type Writes struct {
+	targets []haven.WriteTarget
+	volumes []Volume // writable; only the VM's host knows where they are
+	// named holds the paths of disks that the definition names, and readOnly those, and the
+	// names of volumes, to which the VM does not write.
+	named, readOnly []string
+}
+
+// ParseWrites reads a definition.
+func ParseWrites(xml []byte) Writes {
+	var w Writes
+	var d libvirtxml.Domain
+	if err := d.Unmarshal(string(xml)); err != nil {
+		w.other("a definition that cannot be read")
+		return w
+	}
+	devices := cmp.Or(d.Devices, &libvirtxml.DomainDeviceList{})
+	for i := range devices.Disks {
+		w.disk(&devices.Disks[i])
+	}
+	for _, f := range devices.Filesystems {
+		switch s := f.Source; {
+		case f.ReadOnly != nil:
+		case s != nil && s.Mount != nil && s.Mount.Dir != "":
+			w.path(s.Mount.Dir)
+		default:
+			w.other("a file system of its host")
+		}
+	}
+	for _, m := range devices.Memorydevs {
+		if m.Source != nil && m.Source.Path != "" {
+			w.path(m.Source.Path)
+		}
+	}
+	if len(devices.Hostdevs) > 0 {
+		w.other("a passed-through device")
+	}
+	if d.OS != nil && d.OS.NVRam != nil && d.OS.NVRam.Source != nil && d.OS.NVRam.Source.File == nil {
+		w.source(d.OS.NVRam.Source)
+	}
+	if c := d.QEMUCommandline; c != nil && slices.ContainsFunc(c.Args, addsStorage) {
+		w.other("a drive on QEMU's command line")
+	}
+	return w
+}
+
+func addsStorage(arg libvirtxml.DomainQEMUCommandlineArg) bool {
+	options := []string{"drive", "blockdev", "hda", "hdb", "hdc", "hdd", "fda", "fdb", "sd", "mtdblock", "pflash", "fsdev", "virtfs", "set", "readconfig"}
+	return strings.HasPrefix(arg.Value, "-") && slices.Contains(options, strings.TrimLeft(arg.Value, "-")) ||
+		strings.Contains(arg.Value, "mem-path") || strings.Contains(arg.Value, "vhost-")
+}
+
+func (w *Writes) path(p string)     { w.targets = append(w.targets, haven.WriteTarget{Path: p}) }
+func (w *Writes) other(what string) { w.targets = append(w.targets, haven.WriteTarget{Other: what}) }
+
+func (w *Writes) disk(d *libvirtxml.DomainDisk) {
+	s := d.Source
+	if s == nil || layerName(s) == "" && (s.File != nil || s.Block != nil || d.Device == "cdrom") {
+		return // An empty drive.
+	}
+	w.named = append(w.named, layerName(s))
+	layers, _, _ := namedLayers(d)
+	if d.ReadOnly == nil && d.Device != "cdrom" {
+		layers = layers[1:]
+		w.source(s)
+	}
+	if d.Mirror != nil && d.Mirror.Source != nil {
+		w.source(d.Mirror.Source)
+	}
+	for _, layer := range layers {
+		if layer.Volume != nil {
+			w.readOnly = append(w.readOnly, layer.Volume.Volume)
+		} else {
+			w.readOnly = append(w.readOnly, layerName(layer))
+		}
+	}
+}
+
+// source adds one writable image, and its data file.
+func (w *Writes) source(s *libvirtxml.DomainDiskSource) {
+	switch {
+	case s.File != nil && s.File.FDGroup == "", s.Block != nil, s.Dir != nil:
+		w.path(layerName(s))
+	case s.Volume != nil:
+		w.volumes = append(w.volumes, Volume{s.Volume.Pool, s.Volume.Volume})
+	case s.Network != nil && s.Network.Protocol == "rbd" && strings.Index(s.Network.Name, "/") > 0:
+		pool, _, _ := strings.Cut(s.Network.Name, "/")
+		w.targets = append(w.targets, haven.WriteTarget{RBDPool: pool})
+	default:
+		w.other("the disk " + cmp.Or(layerName(s), "of an unknown type"))
+	}
+	if s.DataStore != nil && s.DataStore.Source != nil {
+		w.source(s.DataStore.Source)
+	}
+}
+
+// Targets lists everything to which the VM writes. The needs, which its host listed, say where its
+// volumes are, and whether its UEFI variables and TPM state are on shared storage.
+func (w Writes) Targets(needs haven.VMNeeds) []haven.WriteTarget {
+	all := slices.Concat(w.targets, w.volumeTargets(needs))
+	if !needs.FirmwareState {
+		return all
+	}
+	if !needs.Listed {
+		return append(all, haven.WriteTarget{Other: "UEFI or TPM state whose location is not known yet"})
+	}
+	for _, need := range needs.Host {
+		if need.Kind == haven.NeedDisk && !slices.Contains(w.readOnly, need.Name) {
+			all = append(all, haven.WriteTarget{Path: need.Name})
+		}
+	}
+	return all
+}
+
+// volumeTargets locates the writable volumes. needs.Disks has the paths of all volumes without
+// their names, so a path is left out only if it is certainly that of a read-only one.
+func (w Writes) volumeTargets(needs haven.VMNeeds) (all []haven.WriteTarget) {
+	var files []Volume
+	for _, v := range w.volumes {
+		if pool := rbdPoolOf(v, needs); pool != "" {
+			all = append(all, haven.WriteTarget{RBDPool: pool})
+		} else {
+			files = append(files, v)
+		}
+	}
+	if len(files) == 0 {
+		return all
+	}
+	paths := slices.DeleteFunc(slices.Clone(needs.Disks), func(p string) bool { return slices.Contains(w.named, p) })
+	for _, p := range paths {
+		name := path.Base(p)
+		if !slices.Contains(w.readOnly, name) || slices.ContainsFunc(files, func(v Volume) bool { return v.Name == name }) {
+			all = append(all, haven.WriteTarget{Path: p})
+		}
+	}
+	for _, v := range files {
+		if !slices.ContainsFunc(paths, func(p string) bool { return path.Base(p) == v.Name }) {
+			all = append(all, haven.WriteTarget{Other: fmt.Sprintf("the volume %s of pool %s, whose path is not known", v.Name, v.Pool)})
+		}
+	}
+	return all
+}
+
+// rbdPoolOf returns the Ceph pool behind a volume of one of libvirt's RBD pools, or "".
+func rbdPoolOf(v Volume, needs haven.VMNeeds) string {
+	for _, need := range needs.Host {
+		if need.Kind != NeedVolume || need.Name != v.Pool+"/"+v.Name {
+			continue
+		}
+		value, _ := url.ParseQuery(need.Value) // What is unreadable names no pool.
+		if name, ok := strings.CutPrefix(value.Get("source"), "rbd:"); ok {
+			pool, _, _ := strings.Cut(name, "/")
+			return pool
+		}
+	}
+	return ""
+}
