@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os/exec"
 	"slices"
@@ -50,10 +51,16 @@ func (d *Driver) runInto(ctx context.Context, a Action, out *tail) (int, error) 
 	if err != nil {
 		return -1, err
 	}
+	return d.execute(ctx, args, input, out, out, func() string { return out.told(secrets) })
+}
+
+// execute runs the program until it ends or ctx does. detail returns what to append to
+// the error of a run that failed.
+func (d *Driver) execute(ctx context.Context, args []string, input string, stdout, stderr io.Writer, detail func() string) (int, error) {
 	launcher := d.cfg.Launcher
 	cmd := exec.Command(launcher[0], slices.Concat(launcher[1:], []string{d.cfg.Program}, args)...)
 	cmd.Dir, cmd.Env = "/", []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), out, out
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), stdout, stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	// What the program left running in the background may hold its output open.
 	cmd.WaitDelay = reapFor
@@ -69,6 +76,7 @@ func (d *Driver) runInto(ctx context.Context, a Action, out *tail) (int, error) 
 		<-d.slot
 		ended <- err
 	}()
+	var err error
 	select {
 	case err = <-ended:
 	case <-ctx.Done():
@@ -90,9 +98,9 @@ func (d *Driver) runInto(ctx context.Context, a Action, out *tail) (int, error) 
 	case err == nil || errors.Is(err, exec.ErrWaitDelay):
 		return 0, nil
 	case !errors.As(err, &exit):
-		return -1, fmt.Errorf("%w%s", err, out.told(secrets))
+		return -1, fmt.Errorf("%w%s", err, detail())
 	}
-	return exit.ExitCode(), fmt.Errorf("%w%s", exit, out.told(secrets))
+	return exit.ExitCode(), fmt.Errorf("%w%s", exit, detail())
 }
 
 // prepare makes the arguments and the standard input of one run, and lists what
