@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [lab, kernels]
+  build-tags: [lab, kernels, scsi]
   timeout: 15m
   allow-parallel-runners: true
 

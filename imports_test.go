@@ -37,6 +37,7 @@ var ranks = map[string]int{
 
 	// Adapters are named after what they adapt.
 	"fencing/ipmi": 4, "fencing/ipmi/ipmitest": 3, "fencing/redfish": 4, "fencing/redfish/redfishtest": 3, "fencing/command": 4, "fencing/watchdog": 4,
+	"fencing/ceph": 4, "fencing/scsi": 4,
 	"vmrestart/libvirt": 4, "storagebeat/storetest": 4, "storagebeat/block": 4,
 	"storagebeat/rados": 4, "storagebeat/rados/cephtest": 3,
 	"internal/agent/detect/diskwatch": 4, // it reads through storagebeat's child processes

@@ -12,7 +12,7 @@ description: |-
   The agent runs on every host of a cluster. When a host dies, its virtual
   machines are started on others, each once.
 recommends: [haven-cli]
-suggests: [fence-agents]
+suggests: [fence-agents, ceph-common]
 scripts:
   postinstall: packaging/scripts/postinst
   preremove: packaging/scripts/prerm

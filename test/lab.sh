@@ -28,7 +28,7 @@ tagged() {
 
 ceph_lab() {
 	.ci/install test/lab/packages-ceph.txt
-	CGO_ENABLED=1 "$GO" test -count=1 -tags lab,ceph -timeout 15m -v -run '^TestCeph$' ./test/scenarios
+	CGO_ENABLED=1 "$GO" test -count=1 -tags lab,ceph -timeout 15m -v -run 'Ceph$' ./test/scenarios
 }
 
 case ${1:-} in
@@ -51,7 +51,7 @@ kernels) # Failovers between real kernels on kernel NFS.
 	.ci/install test/kernels/packages.txt
 	"$GO" test -count=1 -tags kernels -timeout 90m -v ./test/kernels
 	;;
-ceph) # Stores in Ceph pools, on a one-node Ceph; then "cephlab", unless CEPHLAB=no.
+ceph) # Stores and the blocklist, on a one-node Ceph; then "cephlab", unless CEPHLAB=no.
 	CEPH_TESTS=${CEPH_TESTS-$(tagged ' ceph$')}
 	.ci/install test/lab/packages-ceph.txt
 	CGO_ENABLED=1 "$GO" vet -tags ceph $CEPH_TESTS ./internal/sys/stores ./cmd/...
@@ -64,6 +64,11 @@ ceph) # Stores in Ceph pools, on a one-node Ceph; then "cephlab", unless CEPHLAB
 		echo "the test of agents with a store in Ceph needs root: sudo make cephlab"
 	fi
 	;;
-cephlab) ceph_lab ;; # Agents whose only store is in Ceph.
+cephlab) ceph_lab ;; # Agents with a store or VM disks in Ceph.
+scsi) # SCSI-3 reservations with the real fence agents, in a VM with the Linux SCSI target.
+	.ci/install test/scsi/packages.txt
+	CGO_ENABLED=0 "$GO" test -tags scsi -c -o build/scsi.test ./test/scsi
+	test/scsi/run.sh "$GUEST" build/scsi.test -test.v
+	;;
 *) unknown_target "${1:-}" ;;
 esac

@@ -93,6 +93,7 @@ func (k *checker) relations() {
 	k.lockRelease()
 	k.fencing()
 	k.storageFencing()
+	k.cephDevices()
 	k.watchdogs()
 	k.pills()
 	k.massFailure()
@@ -424,8 +425,8 @@ func (k *checker) lacking(id haven.HostID, n string) []string {
 		need("command.program", v.Command.Program == "")
 		return lacks
 	}
-	if v.Driver == "nfs" {
-		return lacks // nfsFault checks the rest.
+	if v.StorageOnly() {
+		return lacks // storageFault checks the rest.
 	}
 	need("address", v.Target() == "")
 	need("username", v.Username == "")

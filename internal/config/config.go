@@ -181,6 +181,7 @@ type Device struct {
 	Redfish      Redfish // of driver redfish
 	Command      Command // of driver command
 	NFS          NFS     `json:",omitzero"` // of driver nfs
+	Ceph         Ceph    `json:",omitzero"` // of driver ceph
 	// Hostname is a DNS name in place of Address, with driver command only. While it is
 	// empty, the section's fingerprint is the one that older agents compute.
 	Hostname string `json:",omitempty"`

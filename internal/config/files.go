@@ -187,6 +187,10 @@ func (v Device) files(used bool, add func(path string, kind fileKind, key string
 		add(v.Redfish.CAFile, authorities, "redfish.ca_file")
 	case v.Driver == "nfs" && len(v.NFS.Command) > 0:
 		add(v.NFS.Command[0], executable, "nfs.command")
+	case v.Driver == "ceph":
+		add(v.Ceph.ProgramPath(), executable, "ceph.program")
+		add(v.Ceph.Conf, public, "ceph.conf")
+		add(v.Ceph.Keyring, public, "ceph.keyring")
 	case v.Driver == "command":
 		add(v.Command.Program, executable, "command.program")
 	}

@@ -40,18 +40,19 @@ func releaseKey(dst *Release, doc string) field {
 
 func (v *Device) keys() []field {
 	return []field{
-		word("driver", &v.Driver, []string{"ipmi", "redfish", "command", "nfs"}, map[string]string{
+		word("driver", &v.Driver, []string{"ipmi", "redfish", "command", "ceph", "nfs"}, map[string]string{
 			"watchdog": "is no device of a ladder: fencing.watchdog.device arms the host's own, and its proof by time needs no level",
 			"manual":   "is no device of a ladder: an operator's word, haven fence confirm, counts at any time",
-		}, "ipmi: IPMI over the network (RMCP+). redfish: Redfish over HTTPS. command: an external program, such as a fence agent. nfs: a Linux NFS server denies the host write access. Required, in the cluster's device or the host's."),
+		}, "ipmi: IPMI over the network (RMCP+). redfish: Redfish over HTTPS. command: an external program, such as a fence agent. ceph: the Ceph blocklist. nfs: a Linux NFS server denies the host write access. Required, in the cluster's device or the host's."),
 		deviceAddress(v, "Address of the BMC; set it for each host. With driver command it is optional and is passed to the program."),
 		port(&v.Port, "Port of the BMC: UDP for ipmi, TCP for redfish. The default for redfish is 443."),
 		username(&v.Username, "User name on the BMC, at most 16 characters for ipmi. Required for ipmi and redfish."),
 		secretFile("password_file", &v.PasswordFile, "File with that user's password. Required for ipmi and redfish."),
 		secretFile("kg_file", &v.KGFile, "For ipmi: file with the BMC key (K_g), if the BMC has one. It holds at most 20 characters, or 0x followed by their hexadecimal digits."),
-		duration("timeout", &v.Timeout, 200*time.Millisecond, 30*time.Second, "Timeout of one reading or command, including the login. With ipmi, a BMC that timed out gets longer on the next calls, up to 25 s, until it is fast again. The default for redfish is 15s, because slow BMCs need 3 s for each of four or five requests."),
+		duration("timeout", &v.Timeout, 200*time.Millisecond, 30*time.Second, "Timeout of one reading or command, including the login. With ipmi, a BMC that timed out gets longer on the next calls, up to 25 s, until it is fast again. The default for redfish is 15s, because slow BMCs need 3 s for each of four or five requests. The default for ceph is 20s."),
 		word("cipher_suite", &v.CipherSuite, []CipherSuite{"auto", "17", "3"}, nil, "IPMI cipher suite. auto tries 17, then 3. If failed logins lock the account, set the one that works."),
 		coversKey(&v.Covers),
+		v.Ceph.section(),
 		section("redfish", "Settings for driver redfish. The BMC's certificate is always verified, by ca_file or pin, so that no other machine at its address can report \"off\".", v.Redfish.keys()),
 		section("command", "Settings for driver command. The program runs as root, without a shell, in a process group that is killed on timeout.", v.Command.keys()),
 		section("nfs", "Settings for driver nfs, which is valid only in fencing.storage. See docs/nfs.md.", v.NFS.keys()),

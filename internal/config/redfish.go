@@ -27,6 +27,10 @@ func (k *checker) driverDefaults() {
 				port = port || k.given(key+".port")
 				timeout = timeout || k.given(key+".timeout")
 			}
+			if v.Driver == "ceph" && !timeout {
+				v.Timeout = cephTimeout
+				devices[n] = v
+			}
 			if v.Driver != "redfish" {
 				continue
 			}

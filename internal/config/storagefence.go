@@ -109,5 +109,5 @@ func storageFault(n string, v Device) fault {
 			return fault{"covers.rbd_pools", fmt.Sprintf("%q is not the name of a pool (device %s)", pool, n), "write the pool alone, without a namespace or an image"}
 		}
 	}
-	return fault{}
+	return reservationFault(n, c)
 }

@@ -92,6 +92,26 @@ func mutants() []mutant {
 			old: "r.State != haven.PowerOff {", new: "r.State != haven.PowerOff || true {", tests: "fencing/command", only: "TestOffThatMustComplete",
 		},
 		{
+			name: "a blocklist entry that expires is a cut", promise: "P1", file: "fencing/ceph/state.go",
+			old: "time.Now().Add(lifetimeMin)", new: "time.Now()", tests: "fencing/ceph",
+		},
+		{
+			name: "a blocklist entry for one client is a cut", promise: "P1", file: "fencing/ceph/state.go",
+			old: " || a.Port() != 0", new: "", tests: "fencing/ceph",
+		},
+		{
+			name: "a host blocklists itself", promise: "P4", file: "fencing/ceph/driver.go",
+			old: "off && i >= 0 {", new: "off && i >= 9 {", tests: "fencing/ceph",
+		},
+		{
+			name: "the blocklist counts although hosts reach Ceph from other addresses", promise: "P2", file: "fencing/ceph/driver.go",
+			old: "if d.cfg.Source == nil {", new: "if true {", tests: "fencing/ceph",
+		},
+		{
+			name: "a missing key is a cut on a LUN without a reservation", promise: "P2", file: "fencing/scsi/scsi.go",
+			old: "if !reservation.MatchString(out) {", new: "if out == \"\" {", tests: "fencing/scsi",
+		},
+		{
 			name: "a host that runs VMs restores its own storage access", promise: "P1", file: "internal/agent/vms/unfence.go",
 			old: "if len(running) == 0 {", new: "if true {", tests: "internal/agent/vms", only: "TestUnfence",
 		},

@@ -70,6 +70,8 @@ func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secre
 		return dev, err
 	case "nfs":
 		return r.nfsDevice(host, name, d)
+	case "ceph":
+		return r.cephDevice(host, name, d)
 	case "redfish":
 		dev, err = redfishDevice(name, d, password.Text)
 	default:
@@ -145,8 +147,12 @@ func (r Real) programDevice(host haven.HostID, name string, d config.Device, pas
 	if err != nil {
 		return power.Device{}, err
 	}
+	verified, err := r.verifyReservations(c, driver)
+	if err != nil {
+		return power.Device{}, err
+	}
 	return power.Device{
-		Name: name, Key: string(host) + "/" + name, Address: driver.Target(), Driver: driver, Storage: cfg.Storage, Session: c.RunTimeout + 5*time.Second,
+		Name: name, Key: string(host) + "/" + name, Address: driver.Target(), Driver: verified, Storage: cfg.Storage, Session: c.RunTimeout + 5*time.Second,
 		Chassis: c.Chassis(), Completion: driver.Completion(), OnAtBoot: c.Unfences(),
 	}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -38,7 +39,7 @@ const (
 // Config says where a cluster is reached.
 type Config struct {
 	// Netns is the path of the network namespace that it runs in, and Address its
-	// IPv4 address there. Both empty: here, on the loopback address.
+	// IP address there. Both empty: here, on the loopback address.
 	Netns, Address string
 }
 
@@ -100,7 +101,7 @@ func (c *Cluster) MakeUser(ctx context.Context, name string, caps ...string) err
 }
 
 func (c *Cluster) startMonitor(ctx context.Context) error {
-	fsid, address := newUUID(), "v2:"+c.cfg.Address+":3300"
+	fsid, address := newUUID(), "v2:"+net.JoinHostPort(c.cfg.Address, "3300")
 	if c.cfg.Netns == "" {
 		c.cfg.Address = "127.0.0.1"
 		free, err := freeAddress()
@@ -169,9 +170,15 @@ func (c *Cluster) MakePool(ctx context.Context, name string) error {
 	return err
 }
 
+// RBD runs the rbd program as the administrator.
+func (c *Cluster) RBD(ctx context.Context, args ...string) (string, error) {
+	return c.run(ctx, append([]string{"rbd", "-c", c.Conf(), "--no-progress"}, args...)...)
+}
+
 // config is for the daemons and for clients. Nothing in it is good for data that
 // somebody needs.
 func (c *Cluster) config(fsid, monitor string) string {
+	ipv6 := strings.Contains(c.cfg.Address, ":")
 	return fmt.Sprintf(`[global]
 fsid = %[2]s
 mon_host = [%[3]s]
@@ -183,7 +190,8 @@ osd_pool_default_min_size = 1
 mon_allow_pool_size_one = true
 mon_warn_on_pool_no_redundancy = false
 osd_crush_chooseleaf_type = 0
-ms_bind_ipv6 = false
+ms_bind_ipv4 = %[5]t
+ms_bind_ipv6 = %[6]t
 public_addr = %[4]s
 run_dir = %[1]s/run
 admin_socket = %[1]s/run/$name.$pid.asok
@@ -201,7 +209,7 @@ osd_data = %[1]s/osd
 osd_objectstore = memstore
 memstore_device_bytes = 268435456
 osd_memory_target = 939524096
-`, c.Dir, fsid, monitor, c.cfg.Address)
+`, c.Dir, fsid, monitor, c.cfg.Address, !ipv6, ipv6)
 }
 
 // Ceph runs one of the administrator's commands.
