@@ -1,0 +1,113 @@
+//go:build scsi
+
+// Package scsi tests SCSI-3 reservations with the real fence agents, sg_persist and mpathpersist
+// on the Linux SCSI target. "make scsi" runs it in a VM, where each host is an initiator of its own.
+package scsi
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/fencing/command"
+)
+
+func TestMain(m *testing.M) {
+	if len(os.Args) > 2 && os.Args[1] == "launch" {
+		os.Exit(command.Launch(os.Args[2:], os.Environ(), os.Stderr))
+	}
+	if os.Getenv("HAVEN_SCSI_GUEST") == "" {
+		fmt.Fprintln(os.Stderr, `these tests change /dev and /var/run: run them with "make scsi"`)
+		os.Exit(1)
+	}
+	os.Exit(m.Run())
+}
+
+func ok(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func run(t *testing.T, args ...string) {
+	t.Helper()
+	if out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %v\n%s", args, err, out)
+	}
+}
+
+const (
+	targetDir = "/sys/kernel/config/target"
+	sectors   = 8192
+)
+
+// newLUN creates a LUN, and returns one block device for each of n paths to it. The number must
+// be unique, and below 10.
+func newLUN(t *testing.T, number, n int) (paths []string) {
+	t.Helper()
+	set := func(file, value string) { ok(t, os.WriteFile(file, []byte(value), 0o600)) }
+	lun := fmt.Sprintf("%s/core/fileio_%d/lun", targetDir, number)
+	ok(t, os.MkdirAll(lun, 0o700))
+	ok(t, os.MkdirAll("/var/target/pr", 0o700))
+	set(lun+"/control", fmt.Sprintf("fd_dev_name=%s/lun,fd_dev_size=%d", t.TempDir(), sectors*512))
+	set(lun+"/wwn/vpd_unit_serial", fmt.Sprintf("a%d", number))
+	set(lun+"/enable", "1")
+	for i := range n {
+		port := fmt.Sprintf("%s/loopback/naa.50014050000000%d%d/tpgt_1", targetDir, number, i)
+		ok(t, os.MkdirAll(port+"/lun/lun_0", 0o700))
+		set(port+"/nexus", fmt.Sprintf("naa.50014050000001%d%d", number, i))
+		ok(t, os.Symlink(lun, port+"/lun/lun_0/lun"))
+		address, err := os.ReadFile(port + "/address")
+		ok(t, err)
+		paths = append(paths, blockDevice(t, strings.TrimSpace(string(address))+":0"))
+	}
+	return paths
+}
+
+// blockDevice waits until the kernel has attached the disk at a SCSI address.
+func blockDevice(t *testing.T, address string) string {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		if found, _ := filepath.Glob("/sys/class/scsi_device/" + address + "/device/block/*"); len(found) == 1 {
+			if device := "/dev/" + filepath.Base(found[0]); write(device) == nil {
+				return device
+			}
+		}
+	}
+	t.Fatalf("no disk at %s", address)
+	return ""
+}
+
+// newMultipath joins paths as multipathd would, and configures the reservation key.
+func newMultipath(t *testing.T, key string, paths ...string) string {
+	t.Helper()
+	id, err := os.ReadFile("/sys/block/" + filepath.Base(paths[0]) + "/device/wwid")
+	ok(t, err)
+	wwid := "3" + strings.TrimPrefix(strings.TrimSpace(string(id)), "naa.")
+	ok(t, os.WriteFile("/etc/multipath.conf", []byte("defaults {\nreservation_key 0x"+key+"\n}\n"), 0o600))
+	table := fmt.Sprintf("0 %d multipath 0 0 1 1 round-robin 0 %d 1 %s 1", sectors, len(paths), strings.Join(paths, " 1 "))
+	run(t, "dmsetup", "--noudevsync", "create", wwid, "--uuid", "mpath-"+wwid, "--table", table)
+	run(t, "dmsetup", "mknodes")
+	return "/dev/mapper/" + wwid
+}
+
+// write writes one block past the page cache.
+func write(device string) error {
+	f, err := os.OpenFile(device, os.O_WRONLY|syscall.O_DIRECT, 0)
+	if err != nil {
+		return err
+	}
+	block, err := syscall.Mmap(-1, 0, 4096, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE) // aligned
+	if err != nil {
+		return errors.Join(err, f.Close())
+	}
+	_, err = f.Write(block)
+	return errors.Join(err, syscall.Munmap(block), f.Close())
+}
