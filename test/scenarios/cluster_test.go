@@ -113,6 +113,8 @@ type options struct {
 	// silence: 8s"; empty: there is none.
 	watchdog string
 	stores   string // the stores instead of those that the lab mounts, as in heartbeat.stores
+	// storageDevice is the keys of a device called san, which is then in fencing.storage.
+	storageDevice string
 	// programs is where other builds of the programs are; empty is as shipped.
 	programs string
 	// env is the environment of a host's programs.
@@ -194,6 +196,9 @@ func (s *site) writeConfigs(infos []lab.HostInfo, o options, gossip string) erro
 	if o.watchdog != "" {
 		o.fencing += fmt.Sprintf("\nwatchdog: {device: %s, %s}", lab.HostWatchdog, o.watchdog)
 	}
+	if o.storageDevice != "" {
+		o.fencing += "\nstorage: [san]"
+	}
 	if o.moreFor != nil {
 		o.more += "\n" + o.moreFor(infos)
 	}
@@ -260,6 +265,9 @@ func (o options) climbs(device string) bool {
 func (o options) devices(one lab.HostInfo) (all []string) {
 	if o.climbs("bmc") {
 		all = append(all, "bmc: {"+strings.TrimSuffix("driver: ipmi, "+o.bmc, ", ")+"}")
+	}
+	if o.storageDevice != "" {
+		all = append(all, "san: {"+o.storageDevice+"}")
 	}
 	for _, f := range one.Feeds {
 		all = append(all, fmt.Sprintf(
