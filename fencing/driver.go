@@ -162,14 +162,9 @@ func (r Reading) String() string {
 // wire. The order has no meaning beyond being stable; see MatchesUUID.
 type GUID string
 
-// NewGUID turns the bytes of the wire into a GUID. All zeros and all ones say
-// "none", as in SMBIOS.
-func NewGUID(b [16]byte) GUID {
-	if b == ([16]byte{}) || strings.Count(string(b[:]), "\xff") == len(b) {
-		return ""
-	}
-	return GUID(hex.EncodeToString(b[:]))
-}
+// NewGUID turns the bytes of the wire into a GUID. It is empty for a placeholder,
+// such as all zeros or all ones.
+func NewGUID(b [16]byte) GUID { return GUID(hex.EncodeToString(b[:])).Clean() }
 
 // MatchesUUID compares the GUID with a host's DMI product UUID. Firmware
 // writes a GUID in one of three byte orders, so all three are tried: as is,

@@ -19,11 +19,6 @@ func CleanUUID(text string) string {
 	if err != nil || len(b) != 16 || NewGUID([16]byte(b)) == "" {
 		return ""
 	}
-	switch digits {
-	case "03000200040005000006000700080009", "00020003000400050006000700080009", // AMI's example, in both orders
-		"12345678123456781234567812345678", "12345678123456789abccddeeff00000":
-		return ""
-	}
 	return strings.Join([]string{digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]}, "-")
 }
 

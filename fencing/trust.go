@@ -56,9 +56,9 @@ type Trust struct {
 	distrust string // sticky
 }
 
-// Record sets the GUID that the ledger holds for the host. Empty means none.
+// Record sets the GUID that the ledger holds for the host. Empty, or a placeholder, means none.
 func (t *Trust) Record(g GUID) {
-	t.recorded = g
+	t.recorded = g.Clean()
 	t.compare()
 }
 
@@ -123,7 +123,7 @@ func (t *Trust) vouch(on Reading) {
 
 // Meet tells which device answered.
 func (t *Trust) Meet(g GUID) {
-	if g != "" {
+	if g = g.Clean(); g != "" {
 		t.guid = g
 		t.compare()
 	}
@@ -131,6 +131,7 @@ func (t *Trust) Meet(g GUID) {
 
 // Read tells of a reading that succeeded.
 func (t *Trust) Read(r Reading) {
+	r.GUID = r.GUID.Clean()
 	t.Meet(r.GUID)
 	switch r.State {
 	case haven.PowerOn:
@@ -153,6 +154,7 @@ func (t *Trust) compare() {
 // Judge says whether an "off" that was first read at the given moment, by a
 // device that gave this GUID, may be a proof, and why.
 func (t *Trust) Judge(firstOff time.Time, guid GUID) (bool, string) {
+	guid = guid.Clean()
 	switch {
 	case t.conflict != "":
 		return false, t.conflict

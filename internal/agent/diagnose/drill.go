@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/vms"
@@ -235,7 +236,7 @@ func (dr *Doctor) drillDevices(ctx context.Context, host haven.HostID, q *probeL
 	known := dr.d.Power.LedgerTrust(host)
 	for _, w := range dr.d.Power.ReadDevices(ctx, host) {
 		b := drill.Board{Device: w.Device, Level: w.Level, Answers: w.Failed == "", Took: w.Took.Duration(), Trusted: w.Trusted, Why: w.Why}
-		if known.GUID != "" && w.GUID != "" {
+		if fencing.GUID(known.GUID).Clean() != "" && w.GUID != "" {
 			b.GUID = haven.TriOf(known.GUID == w.GUID)
 		}
 		var err error

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
@@ -118,7 +119,7 @@ func (rn *Reconciler) pendingUpdates() []ledger.Command {
 			if known.Distrust != "" {
 				c.Distrust = known.Distrust
 			}
-			if (guid != "" && known.GUID == "") || c.Distrust != known.Distrust {
+			if (guid != "" && fencing.GUID(known.GUID).Clean() == "") || c.Distrust != known.Distrust {
 				cmds = append(cmds, c)
 			}
 		}

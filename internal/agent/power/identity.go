@@ -18,7 +18,7 @@ func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt
 		for i, key := range pw.DeviceKeys(id) {
 			guid := pw.Readings.guid(key)
 			if guid == "" && i == 0 {
-				guid = fencing.GUID(h.Power.GUID)
+				guid = fencing.GUID(h.Power.GUID).Clean()
 			}
 			guids[key] = guid
 			accepted := guid != "" && slices.Contains(h.Power.Accepted, string(guid))
@@ -34,7 +34,7 @@ func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt
 		h := s.Hosts[id]
 		for _, key := range pw.DeviceKeys(id) {
 			guid := guids[key]
-			before := slices.IndexFunc(h.Power.Doubts, func(d ledger.DeviceDoubt) bool { return d.Device == key })
+			before := slices.IndexFunc(h.Power.Doubts, func(d ledger.DeviceDoubt) bool { return d.Device == key && !aboutPlaceholder(d) })
 			is, doubted := found[key]
 			switch {
 			case pw.Readings.shared[key] != "":
@@ -48,6 +48,11 @@ func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt
 		}
 	}
 	return out
+}
+
+// aboutPlaceholder reports whether an older master doubted a device because it took a placeholder for its GUID.
+func aboutPlaceholder(d ledger.DeviceDoubt) bool {
+	return d.GUID != "" && fencing.GUID(d.GUID).Clean() == ""
 }
 
 // doubtRemains reports whether an earlier master's doubt remains valid because this master has not yet read the

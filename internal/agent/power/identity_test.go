@@ -148,3 +148,35 @@ func TestSharedAddressBlocksFencing(t *testing.T) {
 		}
 	}
 }
+
+// An older master may have recorded a placeholder as a BMC's GUID, and doubted two BMCs for sharing it.
+func TestRecordedPlaceholderIsIgnored(t *testing.T) {
+	const placeholder, uuid, guid = "0102030405060708090a0b0c0d0e0f10", "a1234567-89ab-cdef-a123-456789abcd01", "a123456789abcdefa123456789abcd01"
+	pw, _ := newDevices(map[haven.HostID][][]Device{"a": {{{Key: "ka", Address: "ka"}}}, "b": {{{Key: "kb", Address: "kb"}}}})
+	s := ledger.New("c")
+	for _, c := range []ledger.Command{
+		ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1, UUID: uuid},
+		ledger.RegisterHost{Host: "b", Boot: "b1", State: "s", Incarnation: 1},
+		ledger.LearnPower{Host: "a", GUID: placeholder},
+		ledger.LearnPower{Host: "b", GUID: placeholder},
+		ledger.DoubtDevices{Host: "b", Doubts: []ledger.DeviceDoubt{{Device: "kb", GUID: placeholder, Why: "shared", Twin: "ka"}}},
+	} {
+		if err := s.Apply(c, ledger.Position{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if doubts := pw.Doubts(s); len(doubts) > 0 {
+		t.Errorf("doubts: %+v", doubts)
+	}
+	now, known := time.Now(), s.Hosts["a"].Power
+	pw.Readings.Record("a", []string{"ka"}, known)
+	pw.Readings.Alive("a", []string{"ka"}, "a1", now)
+	pw.Readings.Add("a", "ka", fencing.Reading{State: haven.PowerOn, GUID: guid, Start: now, Finish: now})
+	if learned, distrust := pw.Readings.Learned([]string{"ka"}); learned != guid || distrust != "" {
+		t.Errorf("learned %q, distrust %q", learned, distrust)
+	}
+	got := pw.Readings.AppendReadings(nil, "a", "m", now, known, func(at time.Time) time.Duration { return at.Sub(now) })
+	if len(got) != 1 || !got[0].Trusted || got[0].GUID == haven.No {
+		t.Errorf("the detector gets %+v", got)
+	}
+}

@@ -179,7 +179,7 @@ func (p *Readings) AppendReadings(
 				d.Trusted, d.Why = false, err.Error()
 			}
 		}
-		if ledger.GUID != "" && r.GUID != "" {
+		if fencing.GUID(ledger.GUID).Clean() != "" && r.GUID != "" {
 			d.GUID = haven.TriOf(string(r.GUID) == ledger.GUID)
 		}
 		out = append(out, d)

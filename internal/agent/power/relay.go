@@ -138,7 +138,7 @@ func (r Relayed) Power(ctx context.Context) (fencing.Reading, error) {
 		if err != nil {
 			return err
 		}
-		reading.State, reading.GUID, reading.Restore = answer.State, fencing.GUID(answer.GUID), fencing.Restore(answer.Restore)
+		reading.State, reading.GUID, reading.Restore = answer.State, fencing.GUID(answer.GUID).Clean(), fencing.Restore(answer.Restore)
 		return nil
 	})
 	if reading.Finish.IsZero() {
@@ -185,7 +185,7 @@ func (r Relayed) Identity(ctx context.Context) (id fencing.GUID, err error) {
 		return err
 	}, func(ctx context.Context, delegate haven.HostID) error {
 		answer, err := r.Ask(ctx, delegate, peer.PowerRequest{Identity: true})
-		id = fencing.GUID(answer.GUID)
+		id = fencing.GUID(answer.GUID).Clean()
 		return err
 	})
 	return id, err
