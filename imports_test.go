@@ -35,6 +35,8 @@ var ranks = map[string]int{
 	"cluster": 3, "detector": 3, "election": 3, "fencing": 3, "storagebeat": 3, "vmrestart": 3,
 	"internal/client": 3,
 
+	"fencing/internal/slot": 0, // the session that a BMC driver keeps between calls
+
 	// Adapters are named after what they adapt.
 	"fencing/ipmi": 4, "fencing/ipmi/ipmitest": 3, "fencing/redfish": 4, "fencing/redfish/redfishtest": 3, "fencing/command": 4, "fencing/watchdog": 4,
 	"fencing/ceph": 4, "fencing/scsi": 4,

@@ -28,7 +28,7 @@ type Config struct {
 	// StaleAfter is how long a beat may stand still before it is stale, and
 	// how old another observer's words may be before they are unknown.
 	StaleAfter time.Duration `json:"stale_after"`
-	// OffReadings is how many power-off readings, each in a session of its
+	// OffReadings is how many power-off readings, each with a request of its
 	// own, make a proof. At least 2.
 	OffReadings int `json:"off_readings"`
 	// OffGap is the least time from the end of one such reading to the start

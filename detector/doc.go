@@ -30,7 +30,7 @@
 //	         who vouches saw all of them idle, and nobody saw one change. A
 //	         host that was unreachable counts as active until it is idle:
 //	         guests write in bursts, and a pause that nobody measured is no end.
-//	power    off: OffReadings trusted readings of one device, each in a session
+//	power    off: OffReadings trusted readings of one device, each a request
 //	         of its own begun OffGap after the one before ended, all begun after
 //	         the last sign of life on any path and after the last on, none older
 //	         than OffFresh. A reading with another host's GUID is not trusted.

@@ -255,7 +255,7 @@ type Disk struct {
 // PowerReading is one answer of a host's BMC, or the lack of one.
 type PowerReading struct {
 	Device   string           `json:"device,omitzero"`
-	Session  uint64           `json:"session,omitzero"` // differs between sessions
+	Session  uint64           `json:"session,omitzero"` // differs between requests
 	By       haven.HostID     `json:"by,omitzero"`
 	State    haven.PowerState `json:"state,omitzero"`
 	Started  time.Duration    `json:"started,omitzero"`

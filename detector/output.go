@@ -102,7 +102,7 @@ type Judgement struct {
 
 	// WantProbes are the questions neighbours should now be asked, and
 	// WantNeighbours how many neighbours. WantPower asks for a BMC reading in
-	// a new session. A want is given once and again when it is due again.
+	// a new request. A want is given once and again when it is due again.
 	WantProbes     []haven.EvidenceKind `json:"want_probes,omitzero"`
 	WantNeighbours int                  `json:"want_neighbours,omitzero"`
 	WantPower      bool                 `json:"want_power,omitzero"`

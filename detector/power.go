@@ -65,7 +65,7 @@ func (s *sight) counts(r *PowerReading, since moment) bool {
 		(!since.ok || r.Started > since.at)
 }
 
-// row is a row of offs of one device, each in another session than the one
+// row is a row of offs of one device, each from another request than the one
 // before and begun a gap after that one ended.
 type row struct {
 	first moment // end of the first

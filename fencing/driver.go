@@ -69,9 +69,9 @@ var (
 	ErrNotYet = errors.New("not at this moment")
 )
 
-// Driver talks to one fence device. Every call is one fresh session that is
-// closed before the call returns. Calls must return soon after their context
-// ends, and must not be made at the same time: see Gate.
+// Driver talks to one fence device. Every result is the answer to a request that
+// was sent during the call, even if the driver reuses a session. Calls must return
+// soon after their context ends, and must not be made at the same time: see Gate.
 type Driver interface {
 	// Power reads the chassis power state. On an error the reading still tells
 	// when it was tried, and its state is unknown.
@@ -121,13 +121,13 @@ func (p Permit) Check(ctx context.Context) error {
 	return nil
 }
 
-// Reading is what one session with a device brought back.
+// Reading is what one call to a device brought back.
 type Reading struct {
 	State haven.PowerState `json:"state"`
 	// GUID is the system GUID that the device gave in the same session, or
 	// empty when it gave none.
 	GUID GUID `json:"guid,omitempty"`
-	// Start is when the session was begun, Finish when the answer was in, both
+	// Start is when the call began, Finish when the answer was in, both
 	// by the reader's own clock with its monotonic part. The state was true at
 	// some moment between them.
 	Start  time.Time `json:"start"`

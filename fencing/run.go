@@ -75,7 +75,7 @@ type Do string
 
 // The effects of a run.
 const (
-	DoRead Do = "read" // read the power state in a fresh session; answer with EventReading
+	DoRead Do = "read" // read the power state; answer with EventReading
 	DoOff  Do = "off"  // send the power command; answer with EventCommand
 	DoWait Do = "wait" // do nothing until Effect.Until; answer with EventTime
 	DoStop Do = "stop" // it is over; Effect.Outcome says how

@@ -10,7 +10,7 @@ import (
 // that says what "fresh and repeated" means (P2):
 //
 //   - each reading that counts began at least gap after the one before it was
-//     finished, in a session of its own;
+//     finished, with a request of its own;
 //   - no two neighbours are further apart than window;
 //   - an "on" starts the count again, and so does another GUID: then it was
 //     not one device that spoke;

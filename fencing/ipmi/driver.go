@@ -1,20 +1,19 @@
 // Package ipmi is the fence driver for boards that speak IPMI 2.0 over the
 // network (RMCP+).
 //
-// Each call is one session on one fresh socket. The cipher suite is 17, or 3
-// where the device refuses 17; what worked is kept per device. The privilege
-// is Operator. A call tells a silent device (ErrUnreachable) from one that
-// refuses the credentials (ErrAuth), from one without a free session
-// (ErrBusy), and takes nothing for an answer that is not authentic.
+// Each call is one session on one fresh socket, unless Config.KeepSession keeps
+// that of a slow device. The cipher suite is 17, or 3 where the device refuses
+// 17; what worked is kept per device. The privilege is Operator by default. A
+// call tells a silent device (ErrUnreachable) from one that refuses the
+// credentials (ErrAuth), from one without a free session (ErrBusy), and takes
+// nothing for an answer that is not authentic.
 package ipmi
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
@@ -23,12 +22,11 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/fencing/internal/slot"
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// SessionMax bounds every call, without the goodbye (300 ms). It is well below
-// the 60 s after which devices drop silent sessions, so that none needs to be
-// kept alive.
+// SessionMax bounds every call, without closing the session (300 ms).
 const SessionMax = 25 * time.Second
 
 const (
@@ -71,11 +69,21 @@ type Config struct {
 	// Attempts is how many fresh sessions a call may use when answers do not
 	// come, by default 3.
 	Attempts int
-	// Timeout bounds one call, without the goodbye (300 ms); by default 10 s,
-	// at most SessionMax. After a call that met with silence the next one is more
-	// patient, up to 4 s for an answer and SessionMax in all, until the device
-	// has shown that it is quick.
+	// Timeout bounds a call in which the device does not answer at all; by default
+	// 10 s. Once it has answered, the call may take SessionMax. After a call that
+	// timed out the next one is more patient, up to 4 s for an answer and SessionMax
+	// in all, until the device has shown that it is quick.
 	Timeout time.Duration
+	// Administrator requests that privilege instead of Operator, for devices that
+	// accept no other.
+	Administrator bool
+	// Intel20 logs in as early Intel devices expect: with a padded user name, and
+	// another input for the code in RAKP message 3. Every code is still verified.
+	Intel20 bool
+	// KeepSession keeps the session of a device whose login takes a second or more
+	// for 3 s after each call, so that the next call needs no login. The caller
+	// must call Close.
+	KeepSession bool
 }
 
 // Driver is a fencing.Driver for one device. It is safe for use by several
@@ -83,11 +91,16 @@ type Config struct {
 type Driver struct {
 	cfg    Config
 	addr   netip.AddrPort
-	suites []suite
+	suites []suite // in the order in which they are proposed
+	slot   *slot.Slot[session]
 
-	mu       sync.Mutex
-	pinned   int           // index of the suite that worked, or -1
-	patience time.Duration // for one answer at the first attempt
+	mu        sync.Mutex
+	first     suite         // is proposed before the others
+	known     bool          // first has worked
+	patience  time.Duration // for one answer at the first attempt
+	slow      bool          // the last call left its session open
+	heldUntil time.Time
+	renewAt   time.Time // sessions that were opened before this are not reused
 }
 
 var (
@@ -122,7 +135,7 @@ func New(cfg Config) (*Driver, error) {
 	if cfg.PacketTimeout < 0 || cfg.Attempts < 0 || cfg.Timeout < cfg.PacketTimeout || cfg.Timeout > SessionMax {
 		return nil, fmt.Errorf("ipmi: want packet timeout <= timeout <= %s and at least 1 attempt", SessionMax)
 	}
-	d := &Driver{cfg: cfg, addr: addr, pinned: -1, patience: cfg.PacketTimeout}
+	d := &Driver{cfg: cfg, addr: addr, patience: cfg.PacketTimeout, slot: slot.New(logout)}
 	for _, id := range cfg.Suites {
 		s, ok := knownSuite(id)
 		if !ok {
@@ -130,6 +143,11 @@ func New(cfg Config) (*Driver, error) {
 		}
 		d.suites = append(d.suites, s)
 	}
+	for _, s := range d.suites {
+		s.anyPrivilege = true
+		d.suites = append(d.suites, s)
+	}
+	d.first = d.suites[0]
 	return d, nil
 }
 
@@ -146,7 +164,7 @@ func (d *Driver) String() string { return "ipmi " + d.Address() }
 func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
 	err := d.do(ctx, "read power", func(ctx context.Context, s *session) error {
-		data, err := s.command(ctx, &chassis.GetChassisStatusRequest{})
+		data, err := s.query(ctx, &chassis.GetChassisStatusRequest{}, min(patienceMax, 5*d.cfg.PacketTimeout))
 		switch {
 		case errors.Is(err, fencing.ErrBusy): // it let us in, and might still take a command
 			return fmt.Errorf("%w: %s", fencing.ErrNoState, err.Error())
@@ -251,143 +269,4 @@ func (d *Driver) Identity(ctx context.Context) (fencing.GUID, error) {
 		return nil
 	})
 	return id, err
-}
-
-// do runs f in a fresh session. Only silence is tried again, each time with a
-// fresh socket and more patience.
-func (d *Driver) do(ctx context.Context, what string, f func(context.Context, *session) error) error {
-	cred, err := d.credentials()
-	if err != nil {
-		return fmt.Errorf("%s: %w", d, err)
-	}
-	parent := ctx
-	order, known, timeout, limit := d.habits()
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for next, silences, refusals := 0, 0, 0; ; {
-		s := order[next%len(order)]
-		var slowest time.Duration
-		slowest, err = d.once(ctx, s, cred, timeout, f)
-		switch {
-		case err == nil:
-			d.learn(s, min(timeout, 2*slowest))
-			return nil
-		case errors.Is(err, fencing.ErrNotPermitted):
-			return fmt.Errorf("%s: %s: %w", d, what, err)
-		case parent.Err() != nil:
-			return fmt.Errorf("%s: %s: %w", d, what, parent.Err())
-		case ctx.Err() != nil:
-			d.wait()
-			return fmt.Errorf("%s: %s: %w: %w", d, what, fencing.ErrUnreachable, ctx.Err())
-		case errors.Is(err, errSuite) && refusals+1 < len(order):
-			refusals++ // it answered, and speaks another one
-			next++
-		case errors.Is(err, errSilent) && silences+1 < d.cfg.Attempts:
-			silences++
-			timeout *= 2
-			if !known {
-				next++ // perhaps it is silent because it does not know this one
-			}
-		default:
-			if errors.Is(err, errSilent) {
-				d.wait()
-			}
-			return fmt.Errorf("%s: %s: %w", d, what, err)
-		}
-	}
-}
-
-// once runs f in one session on one socket, and ends both whatever happens. It
-// tells how long the slowest answer took.
-func (d *Driver) once(ctx context.Context, s suite, cred credentials, timeout time.Duration, f func(context.Context, *session) error) (time.Duration, error) {
-	conn, err := d.cfg.Net.DialContext(ctx, "udp", d.addr.String())
-	if err != nil {
-		return 0, fmt.Errorf("%w: %w", fencing.ErrUnreachable, err)
-	}
-	defer func() { _ = conn.Close() }()
-	stop := bind(ctx, conn)
-	ses, err := open(ctx, conn, s, cred, timeout)
-	if err == nil {
-		err = f(ctx, ses)
-	}
-	stop()
-	if ses == nil {
-		return 0, err
-	}
-	slowest := ses.slowest
-	ses.close(ctx)
-	return slowest, err
-}
-
-// bind makes a read on the socket end when the context does. The function it
-// returns unbinds, after which no more deadlines are set behind one's back.
-func bind(ctx context.Context, conn net.Conn) func() {
-	done := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		defer close(done)
-		_ = conn.SetReadDeadline(time.Unix(1, 0))
-	})
-	return func() {
-		if !stop() {
-			<-done
-		}
-	}
-}
-
-func (d *Driver) credentials() (credentials, error) {
-	c := credentials{username: d.cfg.Username}
-	var err error
-	if c.password, err = d.cfg.Password(); err != nil {
-		return c, fmt.Errorf("get password: %w", err)
-	}
-	if len(c.password) > passwordMax {
-		return c, fmt.Errorf("%w: password of %d bytes, want at most %d", fencing.ErrAuth, len(c.password), passwordMax)
-	}
-	if d.cfg.KG != nil {
-		if c.kg, err = d.cfg.KG(); err != nil {
-			return c, fmt.Errorf("get BMC key: %w", err)
-		}
-		if len(c.kg) > kgMax {
-			return c, fmt.Errorf("%w: BMC key of %d bytes, want at most %d", fencing.ErrAuth, len(c.kg), kgMax)
-		}
-	}
-	return c, nil
-}
-
-// habits returns the suites to try, and whether the first of them is known to
-// work; how long an answer is waited for, and how long a call may take. A device
-// whose suite is known and that is silent is not asked to negotiate again; one
-// that refuses it is, for its board may have been replaced.
-func (d *Driver) habits() (order []suite, known bool, timeout, limit time.Duration) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	timeout, limit = d.patience, d.cfg.Timeout
-	if timeout > d.cfg.PacketTimeout {
-		limit = min(SessionMax, max(limit, answers*timeout))
-	}
-	if d.pinned < 0 {
-		return d.suites, false, timeout, limit
-	}
-	order = []suite{d.suites[d.pinned]}
-	for i, s := range d.suites {
-		if i != d.pinned {
-			order = append(order, s)
-		}
-	}
-	return order, true, timeout, limit
-}
-
-// learn keeps the suite that worked, and the patience that a device needs.
-func (d *Driver) learn(s suite, patience time.Duration) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.pinned = slices.Index(d.suites, s)
-	d.patience = max(d.cfg.PacketTimeout, min(patience, patienceMax))
-}
-
-// wait makes the next call more patient than the one that met with silence.
-func (d *Driver) wait() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.patience = max(d.patience, min(2*d.patience, patienceMax))
 }

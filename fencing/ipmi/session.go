@@ -3,11 +3,14 @@ package ipmi
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/bougou/go-ipmi/pkg/command/app"
@@ -44,25 +47,43 @@ type suite struct {
 	auth  types.AuthAlg
 	integ types.IntegrityAlg
 	crypt types.CryptAlg
+	// anyPrivilege leaves the privilege out of the Open Session request. It is the second choice: some
+	// devices derive their keys from the privilege in that request, but others tie a suite to one privilege.
+	anyPrivilege bool
 }
+
+// refusedProposal is a refused Open Session request. No user has been named yet, so another proposal cannot
+// lock an account. Devices refuse a suite with all kinds of status codes.
+type refusedProposal struct{ error }
+
+func (r refusedProposal) Unwrap() error { return r.error }
 
 // The suites that are spoken: SHA-256 first, SHA-1 for older boards. Both
 // authenticate and encrypt. Suite 0, which does neither, cannot be expressed.
 func knownSuite(id int) (suite, bool) {
 	switch id {
 	case 17:
-		return suite{17, types.AuthAlg_HMAC_SHA256, types.IntegrityAlg_HMAC_SHA256_128, types.CryptAlg_AES_CBC_128}, true
+		return suite{17, types.AuthAlg_HMAC_SHA256, types.IntegrityAlg_HMAC_SHA256_128, types.CryptAlg_AES_CBC_128, false}, true
 	case 3:
-		return suite{3, types.AuthAlg_HMAC_SHA1, types.IntegrityAlg_HMAC_SHA1_96, types.CryptAlg_AES_CBC_128}, true
+		return suite{3, types.AuthAlg_HMAC_SHA1, types.IntegrityAlg_HMAC_SHA1_96, types.CryptAlg_AES_CBC_128, false}, true
 	}
 	return suite{}, false
 }
 
-// credentials are what a session is opened with. They live as long as it does.
+// credentials are what a session is opened with. The session does not keep them.
 type credentials struct {
 	username string
 	password string
 	kg       []byte // BMC key for two-key logins, or nil
+
+	administrator, intel20 bool // see Config
+}
+
+func (c credentials) privilege() types.PrivilegeLevel {
+	if c.administrator {
+		return types.PrivilegeLevelAdministrator
+	}
+	return types.PrivilegeLevelOperator
 }
 
 // session is one RMCP+ session over one socket of its own, used by one
@@ -82,6 +103,10 @@ type session struct {
 	requests         uint8
 	slowest          time.Duration // answer so far
 	buf              [packetMax]byte
+
+	opened    time.Time
+	loginTook time.Duration
+	login     [sha256.Size]byte // digest of the credentials
 }
 
 // open runs the RMCP+ handshake. None of its messages is sent twice: a second
@@ -95,12 +120,17 @@ func open(ctx context.Context, conn net.Conn, s suite, cred credentials, timeout
 	}
 	ses.consoleID = binary.LittleEndian.Uint32(random[:4]) | 1
 	consoleRand := [16]byte(random[4:])
-	if err := ses.openSession(ctx); err != nil {
+	if err := ses.openSession(ctx, cred.privilege()); err != nil {
 		return nil, err
 	}
 	kuid := crypto.PadPassword20([]byte(cred.password))
-	role := uint8(nameOnlyLookup) | uint8(types.PrivilegeLevelOperator)
-	bmcRand, err := ses.rakp12(ctx, consoleRand, role, cred.username, kuid)
+	role := uint8(nameOnlyLookup) | uint8(cred.privilege())
+	name, role3 := cred.username, role
+	if cred.intel20 { // RAKP 3 alone has the name without padding, and the role without the lookup bit.
+		name += strings.Repeat("\x00", usernameMax-len(name))
+		role3 &^= nameOnlyLookup
+	}
+	bmcRand, err := ses.rakp12(ctx, consoleRand, role, name, kuid)
 	if err != nil {
 		return nil, err
 	}
@@ -108,41 +138,41 @@ func open(ctx context.Context, conn net.Conn, s suite, cred credentials, timeout
 	if len(cred.kg) > 0 {
 		sikKey = cred.kg
 	}
-	sik, k1, k2, err := crypto.DeriveSessionKeys(s.auth, consoleRand[:], bmcRand[:], role, cred.username, sikKey)
+	sik, k1, k2, err := crypto.DeriveSessionKeys(s.auth, consoleRand[:], bmcRand[:], role, name, sikKey)
 	if err != nil {
 		return nil, fmt.Errorf("derive session keys: %w", err)
 	}
 	ses.k1, ses.k2 = k1, k2
-	if err := ses.rakp34(ctx, consoleRand, bmcRand, role, cred.username, kuid, sik); err != nil {
+	if err := ses.rakp34(ctx, consoleRand, bmcRand, role3, cred.username, kuid, sik); err != nil {
 		ses.farewell() // its answer may be lost and the session be open
 		return nil, err
 	}
 	// A session may start as User; control needs Operator. Asking for it in each
 	// session finds an account without the privilege before the outage.
-	if err := ses.raisePrivilege(ctx); err != nil {
+	if err := ses.raisePrivilege(ctx, cred.privilege()); err != nil {
 		ses.close(ctx)
 		return nil, err
 	}
 	return ses, nil
 }
 
-func (s *session) raisePrivilege(ctx context.Context) error {
-	data, err := s.command(ctx, &app.SetSessionPrivilegeLevelRequest{PrivilegeLevel: types.PrivilegeLevelOperator})
+func (s *session) raisePrivilege(ctx context.Context, level types.PrivilegeLevel) error {
+	data, err := s.command(ctx, &app.SetSessionPrivilegeLevelRequest{PrivilegeLevel: level})
 	switch {
 	case err == nil && len(data) > 0 && data[0]&0x0f >= byte(types.PrivilegeLevelOperator):
 		return nil
 	case err == nil:
-		return fmt.Errorf("set privilege operator: %w: a lower one was granted", fencing.ErrPrivilege)
+		return fmt.Errorf("set privilege: %w: a lower one was granted", fencing.ErrPrivilege)
 	case errors.Is(err, fencing.ErrUnreachable), errors.Is(err, fencing.ErrBusy), ctx.Err() != nil:
 		return err
 	}
 	if errors.Is(err, fencing.ErrPrivilege) {
-		return fmt.Errorf("set privilege operator: %w", err)
+		return fmt.Errorf("set privilege: %w", err)
 	}
-	return fmt.Errorf("set privilege operator: %w: %w", fencing.ErrPrivilege, err)
+	return fmt.Errorf("set privilege: %w: %w", fencing.ErrPrivilege, err)
 }
 
-func (s *session) openSession(ctx context.Context) error {
+func (s *session) openSession(ctx context.Context, level types.PrivilegeLevel) error {
 	const tag = 1
 	auth, integ, crypt := rmcpplus.NewAlgorithmPayloads(s.suite.auth, s.suite.integ, s.suite.crypt)
 	req := rmcpplus.OpenSessionRequest{
@@ -152,8 +182,14 @@ func (s *session) openSession(ctx context.Context) error {
 		IntegrityPayload:       integ,
 		ConfidentialityPayload: crypt,
 	}
+	if !s.suite.anyPrivilege {
+		req.RequestedMaximumPrivilegeLevel = level
+	}
 	var res rmcpplus.OpenSessionResponse
 	if err := s.setup(ctx, types.PayloadTypeRmcpOpenSessionRequest, tag, req.Pack(), res.Unpack); err != nil {
+		if errors.Is(err, fencing.ErrUnsupported) || errors.Is(err, fencing.ErrAuth) {
+			err = refusedProposal{err}
+		}
 		return fmt.Errorf("open session with suite %d: %w", s.suite.id, err)
 	}
 	// A device, or somebody in between, that answers with weaker algorithms
@@ -173,7 +209,7 @@ func (s *session) rakp12(ctx context.Context, consoleRand [16]byte, role uint8, 
 		ManagedSystemSessionID:         s.bmcID,
 		RemoteConsoleRandomNumber:      consoleRand,
 		NameOnlyLookup:                 true,
-		RequestedMaximumPrivilegeLevel: types.PrivilegeLevelOperator,
+		RequestedMaximumPrivilegeLevel: types.PrivilegeLevel(role &^ nameOnlyLookup),
 		UsernameLength:                 uint8(len(username)),
 		Username:                       []byte(username),
 	}
@@ -235,23 +271,29 @@ func (s *session) abort(code types.RmcpStatusCode) {
 
 // setup sends one handshake message and waits for the answer of the matching
 // type and tag that unpack takes, or for a refusal. Late answers to earlier
-// messages are passed over. Some devices cut a refusal off after its status.
+// messages are passed over. Some devices cut a refusal off after its status, and
+// OpenBMC refuses an unknown user with tag 0.
 func (s *session) setup(ctx context.Context, t types.PayloadType, tag uint8, payload []byte, unpack func([]byte) error) error {
 	packet := protocol.BuildRMCPPlusPacket(uint8(t), 0, 0, 0, payload)
 	status := types.RmcpStatusCodeNoErrors
-	err := s.exchange(ctx, packet, func(p []byte) bool {
+	err := s.exchange(ctx, packet, s.timeout, func(p []byte) bool {
 		if !isRMCPPlus(p) {
 			return false
 		}
+		if len(p)+1 == rmcpHeader+sessionHeader+int(binary.LittleEndian.Uint16(p[14:])) {
+			// Some Supermicro devices count one byte too many. A code that is cut short still fails.
+			p = slices.Clone(p)
+			binary.LittleEndian.PutUint16(p[14:], uint16(len(p)-rmcpHeader-sessionHeader))
+		}
 		id, _, kind, flags, body, ok := protocol.ParseRMCPPlusHeader(p)
-		if !ok || id != 0 || flags&^0x3f != 0 || kind != uint8(t)+1 || len(body) < 2 || body[0] != tag {
+		if !ok || id != 0 || flags&^0x3f != 0 || kind != uint8(t)+1 || len(body) < 2 {
 			return false
 		}
 		status = types.RmcpStatusCode(body[1])
 		if status != types.RmcpStatusCodeNoErrors {
-			return len(body) < 8 || s.mine(body)
+			return (body[0] == tag || body[0] == 0) && (len(body) < 8 || s.mine(body))
 		}
-		return len(body) >= 8 && s.mine(body) && unpack(body) == nil
+		return body[0] == tag && len(body) >= 8 && s.mine(body) && unpack(body) == nil
 	})
 	if err == nil && status != types.RmcpStatusCodeNoErrors {
 		return statusError(status)
@@ -264,39 +306,6 @@ func (s *session) setup(ctx context.Context, t types.PayloadType, tag uint8, pay
 func (s *session) mine(body []byte) bool {
 	id := binary.LittleEndian.Uint32(body[4:8])
 	return id == s.consoleID || (id == 0 && body[1] != 0)
-}
-
-// request is a command of go-ipmi's.
-type request interface {
-	Pack() []byte
-	Command() types.Command
-}
-
-// command sends one command and returns the data of its answer. Only an answer
-// that is encrypted, authentic, of this session and to this very request is
-// taken; everything else is as if it had not come.
-func (s *session) command(ctx context.Context, req request) ([]byte, error) {
-	packet, err := s.next(req)
-	if err != nil {
-		return nil, err
-	}
-	var res types.IPMIResponse
-	err = s.exchange(ctx, packet, func(p []byte) bool {
-		plain, ok := s.unseal(p)
-		if !ok {
-			return false
-		}
-		res = types.IPMIResponse{}
-		return res.Unpack(plain) == nil && res.RequesterSequence == s.requests &&
-			res.Command == req.Command().ID && res.NetFn == req.Command().NetFn|1
-	})
-	if err != nil {
-		return nil, err
-	}
-	if res.CompletionCode != uint8(types.CodeOK) {
-		return nil, completionError(types.CompletionCode(res.CompletionCode))
-	}
-	return res.Data, nil
 }
 
 // next builds the packet of the session's next command.
@@ -376,11 +385,11 @@ func isRMCPPlus(p []byte) bool {
 // exchange sends a packet once and reads until one is accepted, the timeout is
 // over or the context ends. The reader's context must be bound to the socket
 // by the caller, so that a cancelled one ends the read.
-func (s *session) exchange(ctx context.Context, packet []byte, accept func([]byte) bool) error {
+func (s *session) exchange(ctx context.Context, packet []byte, timeout time.Duration, accept func([]byte) bool) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := s.conn.SetReadDeadline(time.Now().Add(s.timeout)); err != nil {
+	if err := s.conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return fmt.Errorf("set deadline: %w", err)
 	}
 	if err := ctx.Err(); err != nil {
@@ -421,7 +430,7 @@ func (s *session) close(ctx context.Context) {
 func statusError(c types.RmcpStatusCode) error {
 	var kind error
 	switch c {
-	case types.RmcpStatusCodeNoErrors, types.RmcpStatusCodeInvalidPayloadType, types.RmcpStatusCodeIllegalParameter:
+	case types.RmcpStatusCodeNoErrors, types.RmcpStatusCodeInvalidPayloadType:
 		kind = fencing.ErrUnsupported
 	case types.RmcpStatusCodeNoResToCreateSess, types.RmcpStatusCodeNoResToCreateSessAtRole:
 		kind = fencing.ErrBusy
@@ -434,7 +443,7 @@ func statusError(c types.RmcpStatusCode) error {
 		kind = fencing.ErrAuth
 	case types.RmcpStatusCodeInvalidAuthAlg, types.RmcpStatusCodeInvalidIntegrityAlg,
 		types.RmcpStatusCodeNoMatchingAuthPayload, types.RmcpStatusCodeNoMatchingIntegrityPayload,
-		types.RmcpStatusCodeInvalidConfidentAlg, types.RmcpStatusCodeNoCipherSuiteMatch:
+		types.RmcpStatusCodeInvalidConfidentAlg, types.RmcpStatusCodeNoCipherSuiteMatch, types.RmcpStatusCodeIllegalParameter:
 		kind = errSuite
 	default: // a code of the vendor's own
 		kind = fencing.ErrUnsupported

@@ -1,9 +1,9 @@
 // Package redfish is the fence driver for boards that speak Redfish: JSON over
 // HTTPS, as the DMTF wrote it down (DSP0266).
 //
-// Each call is one fresh connection, and on it one session that is deleted
-// before the call returns, whatever happened: boards have few, and keep a
-// forgotten one for half an hour. The board's certificate is always verified,
+// Each call has a fresh connection. A driver has one session at a time, and
+// deletes it whatever happened: boards have few, and keep a forgotten one for
+// half an hour. A slow login or logout goes on after its call. The board's certificate is always verified,
 // against an authority or against the pin of its key. Off is ForceOff; nothing
 // here can express a graceful shutdown or a push of the button. Only the states
 // On and Off are states: one in between, or none, is an error (P2).
@@ -28,6 +28,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/fencing/internal/slot"
 	"github.com/haven-ha/haven/internal/netx"
 )
 
@@ -51,8 +52,8 @@ const (
 	passwordMax    = 256
 )
 
-// Goodbye is how much longer than its timeout a call may take, because a session
-// that is being opened is waited for and then deleted.
+// Goodbye is how much longer than its timeout a call may take at most, because
+// it waits for the logout.
 const Goodbye = 2 * goodbyePart
 
 // ErrCertificate is returned when the board did not show the certificate that is
@@ -83,7 +84,9 @@ type Config struct {
 	// Pin is the SHA-256 of the certificate's public key (its
 	// SubjectPublicKeyInfo), as 64 hexadecimal digits. Alone it accepts a
 	// certificate that is self-signed, expired or for another name. With Roots
-	// both must be right.
+	// both must be right. A pin also allows RSA key exchange. A certificate with a
+	// negative serial number needs GODEBUG x509negativeserial=1, which Haven's
+	// go.mod sets.
 	Pin string
 	// Login is by default LoginSession.
 	Login Login
@@ -93,6 +96,10 @@ type Config struct {
 	// Plain speaks HTTP without TLS. It is for tests: the address must be a
 	// loopback one.
 	Plain bool
+	// KeepSession keeps the session of a BMC whose login or logout takes a second
+	// or more for 3 s after each call, so that the next call reuses it. The caller
+	// must call Close.
+	KeepSession bool
 }
 
 // Driver is a fencing.Driver for one device. It is safe for use by several
@@ -102,8 +109,12 @@ type Driver struct {
 	addr netip.AddrPort
 	pin  []byte
 
-	mu    sync.Mutex
-	found string // path of the only system, once it is known
+	slot *slot.Slot[session]
+
+	mu         sync.Mutex
+	found      string // path of the only system, once it is known
+	sessions   string // path of the session collection
+	slowLogout bool   // the last one was
 }
 
 var (
@@ -123,7 +134,8 @@ func New(cfg Config) (*Driver, error) {
 	if cfg.Timeout == 0 {
 		cfg.Timeout = defaultTimeout
 	}
-	d := &Driver{cfg: cfg, addr: addr}
+	d := &Driver{cfg: cfg, addr: addr, sessions: sessionsPath}
+	d.slot = slot.New(d.logout)
 	switch {
 	case cfg.Net == nil || cfg.Password == nil:
 		return nil, errors.New("redfish: a network and a password are needed")
@@ -243,7 +255,7 @@ func (d *Driver) reset(ctx context.Context, s *session, goal haven.PowerState, p
 	if err != nil {
 		return err
 	}
-	target, err := localPath(sys.Actions.Reset.Target)
+	target, err := localPath(sys.Actions.reset().Target)
 	if err != nil {
 		return fmt.Errorf("%w: the system has no reset action", fencing.ErrUnsupported)
 	}
@@ -272,21 +284,15 @@ func (d *Driver) reset(ctx context.Context, s *session, goal haven.PowerState, p
 // allowed lists the reset types that the system takes, or nothing where it does
 // not say.
 func (d *Driver) allowed(ctx context.Context, s *session, sys *system) ([]string, error) {
-	a := sys.Actions.Reset
+	a := sys.Actions.reset()
 	if len(a.Allowable) > 0 || a.ActionInfo == "" {
 		return a.Allowable, nil
 	}
-	path, err := localPath(a.ActionInfo)
-	if err != nil {
-		return nil, fmt.Errorf("%w: action info: %w", fencing.ErrUnsupported, err)
-	}
-	res, err := s.request(ctx, request{method: "GET", path: path})
-	if err != nil {
-		return nil, fmt.Errorf("read the action's values: %w", err)
-	}
 	var info actionInfo
-	if err := res.decode(&info); err != nil {
+	if shown, err := s.show(ctx, a.ActionInfo, &info); err != nil {
 		return nil, fmt.Errorf("read the action's values: %w", err)
+	} else if !shown {
+		return nil, nil
 	}
 	return info.resetTypes(), nil
 }
@@ -382,34 +388,4 @@ func (d *Driver) forget() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.found = ""
-}
-
-// do runs f in a fresh session on a fresh connection, and ends both.
-func (d *Driver) do(ctx context.Context, what string, f func(context.Context, *session) error) error {
-	password, err := d.cfg.Password()
-	if err != nil {
-		return fmt.Errorf("%s: get password: %w", d, err)
-	}
-	if len(password) > passwordMax {
-		return fmt.Errorf("%s: %w: password of %d bytes, want at most %d", d, fencing.ErrAuth, len(password), passwordMax)
-	}
-	parent := ctx
-	ctx, cancel := context.WithTimeout(ctx, d.cfg.Timeout)
-	defer cancel()
-	s := &session{d: d, password: password}
-	defer s.close()
-	if err = s.open(ctx); err == nil {
-		err = f(ctx, s)
-	}
-	s.logout(ctx)
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, fencing.ErrNotPermitted):
-	case parent.Err() != nil:
-		err = parent.Err()
-	case ctx.Err() != nil:
-		err = fmt.Errorf("%w: no answer in %s", fencing.ErrUnreachable, d.cfg.Timeout)
-	}
-	return fmt.Errorf("%s: %s: %w", d, what, err)
 }

@@ -54,33 +54,44 @@ func (d *Driver) Examine(ctx context.Context) error {
 
 // ownRole finds our account, and its role.
 func (d *Driver) ownRole(ctx context.Context, s *session) (r role, ok bool, err error) {
-	var all collection
-	if shown, err := s.show(ctx, accountsPath, &all); err != nil || !shown {
+	all, err := s.accounts(ctx)
+	if err != nil {
 		return r, false, err
 	}
 	for _, m := range all.Members[:min(len(all.Members), accountsMax)] {
-		path, err := localPath(m.ID)
-		if err != nil {
-			continue
-		}
 		var a account
-		if shown, err := s.show(ctx, path, &a); err != nil {
+		if shown, err := s.show(ctx, m.ID, &a); err != nil {
 			return r, false, err
 		} else if !shown || a.UserName != d.cfg.Username {
 			continue
 		}
-		if path, err = localPath(a.Links.Role.ID); err != nil {
-			return r, false, nil
-		}
-		ok, err = s.show(ctx, path, &r)
+		ok, err = s.show(ctx, a.Links.Role.ID, &r)
 		return r, ok, err
 	}
 	return r, false, nil
 }
 
+// accounts lists the accounts that the BMC shows to us.
+func (s *session) accounts(ctx context.Context) (all collection, err error) {
+	if shown, err := s.show(ctx, accountsPath, &all); err != nil || shown {
+		return all, err
+	}
+	var service struct {
+		Accounts link `json:"Accounts"`
+	}
+	if _, err = s.show(ctx, s.serviceRoot(ctx).AccountService.ID, &service); err == nil {
+		_, err = s.show(ctx, service.Accounts.ID, &all)
+	}
+	return all, err
+}
+
 // show reads a resource, if the board shows it to us. Most boards show an account
 // to its own user only, and some have no accounts.
 func (s *session) show(ctx context.Context, path string, into any) (bool, error) {
+	path, err := localPath(path)
+	if err != nil {
+		return false, nil
+	}
 	res, err := s.request(ctx, request{method: "GET", path: path})
 	switch {
 	case err == nil:

@@ -18,25 +18,14 @@ const (
 	root    = "/redfish/v1"
 )
 
-// link is a reference to another resource.
-type link struct {
-	ID string `json:"@odata.id"`
-}
-
 // system is what is needed of a ComputerSystem.
 type system struct {
 	Type       string  `json:"@odata.type"`
 	UUID       string  `json:"UUID"`
 	PowerState *string `json:"-"`
 	Restore    any     `json:"PowerRestorePolicy"` // of any type: a reading must not fail by it
-	Actions    struct {
-		Reset struct {
-			Target     string   `json:"target"`
-			Allowable  []string `json:"ResetType@Redfish.AllowableValues"`
-			ActionInfo string   `json:"@Redfish.ActionInfo"`
-		} `json:"#ComputerSystem.Reset"`
-	} `json:"Actions"`
-	Links struct {
+	Actions    actions `json:"Actions"`
+	Links      struct {
 		Chassis []link `json:"Chassis"`
 	} `json:"Links"`
 
@@ -44,15 +33,36 @@ type system struct {
 	path  string
 }
 
+// actions are those of a system.
+type actions struct {
+	Reset      resetAction `json:"#ComputerSystem.Reset"`
+	CiscoReset resetAction `json:"#System.Reset"` // Cisco IMC 3
+}
+
+type resetAction struct {
+	Target     string   `json:"target"`
+	Allowable  []string `json:"ResetType@Redfish.AllowableValues"`
+	ActionInfo string   `json:"@Redfish.ActionInfo"`
+}
+
+func (a actions) reset() resetAction {
+	if a.Reset.Target == "" {
+		return a.CiscoReset
+	}
+	return a.Reset
+}
+
 // UnmarshalJSON reads the system, and the light that stands among its properties.
 // The power state is taken from the property of exactly that name: by itself the
-// standard library takes one in other letters too, and the last of them.
+// standard library takes one in other letters too, and the last of them. Any other
+// property of the wrong type counts as missing, so that it cannot prevent fencing.
 func (s *system) UnmarshalJSON(data []byte) error {
 	type plain system // without this method
 	var exact map[string]json.RawMessage
-	if err := errors.Join(json.Unmarshal(data, (*plain)(s)), json.Unmarshal(data, &s.light), json.Unmarshal(data, &exact)); err != nil {
+	if err := json.Unmarshal(data, &exact); err != nil {
 		return err
 	}
+	_, _ = json.Unmarshal(data, (*plain)(s)), json.Unmarshal(data, &s.light)
 	s.PowerState = nil
 	if state, ok := exact["PowerState"]; ok {
 		return json.Unmarshal(state, &s.PowerState)
@@ -63,7 +73,8 @@ func (s *system) UnmarshalJSON(data []byte) error {
 // check refuses what is not a computer system: a chassis and a manager have a
 // power state too, and it says nothing about the host.
 func (s *system) check() error {
-	if !strings.HasPrefix(strings.TrimPrefix(s.Type, "#"), "ComputerSystem.") {
+	name, _, _ := strings.Cut(strings.TrimPrefix(s.Type, "#"), ".")
+	if name != "ComputerSystem" && !strings.HasSuffix(name, "_ComputerSystem") { // Cisco IMC 3 adds a prefix.
 		return fmt.Errorf("%w: what is at %s is no computer system", fencing.ErrUnsupported, s.path)
 	}
 	return nil

@@ -4,10 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"crypto/subtle"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,7 +14,6 @@ import (
 	"net/netip"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven/fencing"
@@ -26,8 +22,7 @@ import (
 const (
 	bodyMax   = 1 << 20
 	headerMax = 64 << 10
-	// goodbyePart is how long, after the end of a call, the answer to a login that
-	// is under way is waited for, and then as long again the deletion may take.
+	// goodbyePart is how long a call waits for its logout.
 	goodbyePart = 1500 * time.Millisecond
 	// redirectsMax and busyMax bound how often one request is sent again.
 	redirectsMax = 3
@@ -41,14 +36,18 @@ const (
 	retryAfterName = "Retry-After"
 )
 
-// session is one connection to the board and, on it, one session. It is used by
-// one goroutine, and starts none that outlives a request.
+// session is a session at the board, and its present connection. One goroutine
+// uses it at a time.
 type session struct {
 	d        *Driver
 	password string
 
 	token    string // of the session, or empty
 	location string // of the session, for its deletion
+
+	slowLogin bool
+	status    int  // of the last answer
+	commanded bool // a command may have been sent in this call
 
 	conn   net.Conn
 	wire   *io.LimitedReader
@@ -61,7 +60,7 @@ type request struct {
 	method, path string
 	body         any
 	ifMatch      string
-	login        bool // its body is the credentials: no other authentication
+	anonymous    bool // without authentication: the login and the service root
 	command      bool // the permit is asked right before it leaves, each time
 	reset        bool // a power command
 	permit       fencing.Permit
@@ -75,58 +74,11 @@ type answer struct {
 	body   []byte
 }
 
-// open logs in. With basic authentication there is nothing to do.
-func (s *session) open(ctx context.Context) error {
-	if s.d.cfg.Login == LoginBasic {
-		return nil
-	}
-	res, err := s.request(ctx, request{
-		method: http.MethodPost, path: sessionsPath, login: true,
-		body: map[string]string{"UserName": s.d.cfg.Username, "Password": s.password},
-	})
-	if err != nil {
-		return fmt.Errorf("log in: %w", err)
-	}
-	s.token = res.header.Get("X-Auth-Token")
-	if s.location, err = localPath(res.header.Get("Location")); err != nil {
-		var l link
-		_ = json.Unmarshal(res.body, &l)
-		s.location, err = localPath(l.ID)
-	}
-	if s.token == "" || len(s.token) > tokenMax || err != nil {
-		return fmt.Errorf("log in: %w: it gave no session; basic authentication may work", fencing.ErrUnsupported)
-	}
-	return ctx.Err()
-}
-
-// logout deletes the session. It has its own time, for it comes after errors and
-// timeouts too; what it cannot do the board's own timeout does.
-func (s *session) logout(ctx context.Context) {
-	if s.token == "" || s.location == "" {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), goodbyePart)
-	defer cancel()
-	_, _ = s.request(ctx, request{method: http.MethodDelete, path: s.location})
-}
-
-// onlySystem finds the path of the board's only system.
-func (s *session) onlySystem(ctx context.Context) (string, error) {
-	res, err := s.request(ctx, request{method: http.MethodGet, path: root + "/Systems"})
-	if err != nil {
-		return "", fmt.Errorf("list the systems: %w", err)
-	}
-	var c collection
-	if err := res.decode(&c); err != nil {
-		return "", fmt.Errorf("list the systems: %w", err)
-	}
-	return c.only()
-}
-
 // request sends a request and takes its answer. A request is sent again when the
 // board closed an idle connection, names another path on itself, or asks for a
 // short pause; the permit is asked anew each time.
 func (s *session) request(ctx context.Context, q request) (*answer, error) {
+	s.status = 0
 	var body []byte
 	if q.body != nil {
 		var err error
@@ -147,6 +99,7 @@ func (s *session) request(ctx context.Context, q request) (*answer, error) {
 		if err != nil {
 			return nil, err
 		}
+		s.status = res.status
 		switch {
 		case res.status >= 200 && res.status < 300:
 			return res, nil
@@ -159,7 +112,7 @@ func (s *session) request(ctx context.Context, q request) (*answer, error) {
 			}
 			continue
 		}
-		err = failure(res.status, messageIDs(res.body, s.password, s.token), q.reset, s.token != "" && !q.login)
+		err = failure(res.status, messageIDs(res.body, s.password, s.token), q.reset, s.token != "" && !q.anonymous)
 		if pause, ok := retryAfter(res.header); ok && errors.Is(err, fencing.ErrBusy) && busies < busyMax && sleep(ctx, pause) {
 			busies++
 			continue
@@ -245,14 +198,9 @@ func (s *session) exchange(ctx context.Context, q request, body []byte) (*answer
 		if err := q.permit.Check(ctx); err != nil {
 			return nil, err
 		}
+		s.commanded = true
 	}
-	// A login that is abandoned may still become a session at the board, whose
-	// token nobody has. So its answer is waited for a little, to delete it.
-	wait := time.Duration(0)
-	if q.login {
-		wait = goodbyePart
-	}
-	stop := bind(ctx, s.conn, wait)
+	stop := bind(ctx, s.conn)
 	res, keep, err := s.speak(q, body)
 	stop()
 	if err != nil || !keep {
@@ -349,7 +297,7 @@ func (s *session) head(q request, body []byte) (*http.Request, error) {
 		h.Set("If-Match", q.ifMatch)
 	}
 	switch {
-	case q.login:
+	case q.anonymous:
 	case s.token != "":
 		h.Set("X-Auth-Token", s.token)
 	default:
@@ -401,67 +349,13 @@ func (s *session) close() {
 	s.conn = nil
 }
 
-// tls is how the board is verified: before anything is sent to it.
-func (d *Driver) tls() (*tls.Config, error) {
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}}
-	if d.pin != nil {
-		cfg.VerifyConnection = d.verifyPin
-	}
-	if d.cfg.Roots == nil {
-		cfg.InsecureSkipVerify = true // VerifyConnection is instead of it.
-		return cfg, nil
-	}
-	pool, err := d.cfg.Roots()
-	if err != nil {
-		return nil, fmt.Errorf("get authorities: %w", err)
-	}
-	if pool == nil {
-		return nil, errors.New("get authorities: there are none")
-	}
-	cfg.RootCAs = pool // Nil would mean those of this machine.
-	cfg.ServerName = d.addr.Addr().Unmap().WithZone("").String()
-	if d.cfg.Name != "" {
-		cfg.ServerName = d.cfg.Name
-	}
-	return cfg, nil
-}
-
-var errPin = errors.New("its key is not the pinned one")
-
-func (d *Driver) verifyPin(state tls.ConnectionState) error {
-	if len(state.PeerCertificates) == 0 {
-		return errPin
-	}
-	sum := sha256.Sum256(state.PeerCertificates[0].RawSubjectPublicKeyInfo)
-	if subtle.ConstantTimeCompare(sum[:], d.pin) != 1 {
-		return fmt.Errorf("%w but %x", errPin, sum)
-	}
-	return nil
-}
-
-// handshakeError tells a wrong certificate from a broken connection.
-func handshakeError(err error) error {
-	var verify *tls.CertificateVerificationError
-	var invalid x509.CertificateInvalidError
-	switch {
-	case errors.Is(err, errPin), errors.As(err, &verify), errors.As(err, &invalid):
-		return fmt.Errorf("%w: %w", ErrCertificate, err)
-	}
-	var alert *net.OpError // as the library tells alerts, which have no other type
-	var record tls.RecordHeaderError
-	if errors.As(err, &alert) && strings.HasSuffix(alert.Op, " error") || errors.As(err, &record) {
-		return fmt.Errorf("%w: no TLS with it: %w", fencing.ErrUnsupported, err)
-	}
-	return fmt.Errorf("%w: %w", fencing.ErrUnreachable, err)
-}
-
-// bind makes reads and writes on the socket end with the context, or so much
-// later. The function it returns unbinds, after which no more deadlines are set.
-func bind(ctx context.Context, conn net.Conn, later time.Duration) func() {
+// bind makes reads and writes on the socket end with the context. The function it
+// returns unbinds, after which no more deadlines are set.
+func bind(ctx context.Context, conn net.Conn) func() {
 	done := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(done)
-		_ = conn.SetDeadline(time.Now().Add(later))
+		_ = conn.SetDeadline(time.Now())
 	})
 	return func() {
 		if !stop() {

@@ -74,6 +74,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("definitions", infallible(a.vms.Definitions.Run))
 	part("gossip meta", infallible(a.consensus.RunGossipUpdates))
 	part("fence devices", infallible(a.power.RunTests))
+	part("BMC sessions", infallible(a.power.RunSessions))
 
 	endWatchdog := a.selffence.RunWatchdog(ctx)
 	var err error

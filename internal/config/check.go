@@ -453,6 +453,13 @@ func (k *checker) boardKeys(used map[string]bool) {
 				k.warn(fmt.Sprintf("device %s of host %s has driver %s, which knows no kg_file", n, id, v.Driver), "leave it out, or name driver ipmi",
 					deviceKey(id, n)+".kg_file", "fencing.devices."+n+".kg_file")
 			}
+			v := k.c.Hosts[id].Fencing.Devices[n]
+			for _, set := range [][2]string{{"privilege", v.Privilege}, {"workaround", v.Workaround}} {
+				if key := set[0]; used[n] && set[1] != "" && v.Driver != "" && v.Driver != "ipmi" {
+					k.warn(fmt.Sprintf("has no effect: device %s of host %s has driver %s", n, id, v.Driver), "remove it, or use driver ipmi",
+						deviceKey(id, n)+"."+key, "fencing.devices."+n+"."+key)
+				}
+			}
 		}
 	}
 }

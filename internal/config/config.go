@@ -187,6 +187,8 @@ type Device struct {
 	Hostname string `json:",omitempty"`
 	// Covers is the storage that a device in fencing.storage cuts off.
 	Covers haven.Coverage `json:",omitzero"`
+	// Privilege and Workaround are for driver ipmi. They are empty unless set, which keeps the fingerprint too.
+	Privilege, Workaround string `json:",omitempty"`
 
 	form addressForm
 }

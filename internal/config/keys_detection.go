@@ -36,7 +36,7 @@ func (d *Detection) keys() []field {
 		duration("round_interval", &d.RoundInterval, 100*time.Millisecond, 30*time.Second, "Length of a probe round. At least probe_timeout, so that each round gets its own answers."),
 		duration("probe_timeout", &d.ProbeTimeout, 100*time.Millisecond, 30*time.Second, "Timeout of one probe of a suspect host."),
 		integer("probe_count", &d.ProbeCount, 1, 16, "Number of other hosts that are asked to probe a suspect host, if the cluster has that many."),
-		integer("off_readings", &d.OffReadings, 2, 10, "Number of consecutive \"off\" readings, each in a separate BMC session, that prove dead a host that Haven did not power off. After Haven's own power-off, 2 readings 300ms apart are enough."),
+		integer("off_readings", &d.OffReadings, 2, 10, "Number of consecutive \"off\" readings, each with its own request to the BMC, that prove dead a host that Haven did not power off. After Haven's own power-off, 2 readings 300ms apart are enough."),
 		duration("off_reading_gap", &d.OffReadingGap, 300*time.Millisecond, 5*time.Second, "Minimum time between those readings."),
 		duration("start_up_grace", &d.StartUpGrace, 0, time.Hour, "How long after its start an agent, as master, declares no host failed or dead, so that hosts that boot together are not fenced. A change of master does not restart this period."),
 		addresses("isolation_addresses", &d.IsolationAddresses, maxIsolationAddresses, "Addresses that an agent pings when it sees no other host. If none answers, the agent reports itself as isolated in its heartbeat. The default is the gateways of the default routes. Choose machines outside the cluster that always answer pings."),

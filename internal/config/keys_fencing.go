@@ -49,8 +49,10 @@ func (v *Device) keys() []field {
 		username(&v.Username, "User name on the BMC, at most 16 characters for ipmi. Required for ipmi and redfish."),
 		secretFile("password_file", &v.PasswordFile, "File with that user's password. Required for ipmi and redfish."),
 		secretFile("kg_file", &v.KGFile, "For ipmi: file with the BMC key (K_g), if the BMC has one. It holds at most 20 characters, or 0x followed by their hexadecimal digits."),
-		duration("timeout", &v.Timeout, 200*time.Millisecond, 30*time.Second, "Timeout of one reading or command, including the login. With ipmi, a BMC that timed out gets longer on the next calls, up to 25 s, until it is fast again. The default for redfish is 15s, because slow BMCs need 3 s for each of four or five requests. The default for ceph is 20s."),
+		duration("timeout", &v.Timeout, 200*time.Millisecond, 30*time.Second, "Timeout of one reading or command, including the login. With ipmi, it applies until the BMC first answers, and the call may then take 25 s. A BMC that timed out gets longer on the next calls, until it is fast again. The default for redfish is 15s, because slow BMCs need 3 s for each of four or five requests."),
 		word("cipher_suite", &v.CipherSuite, []CipherSuite{"auto", "17", "3"}, nil, "IPMI cipher suite. auto tries 17, then 3. If failed logins lock the account, set the one that works."),
+		word("privilege", &v.Privilege, []string{"operator", "administrator"}, nil, "For ipmi: privilege level of the session. Unset means operator. Use administrator only if the BMC accepts no lower level."),
+		word("workaround", &v.Workaround, []string{"none", "intel20"}, nil, "For ipmi: intel20 logs in as early Intel BMCs expect, like FreeIPMI's workaround of that name. Other BMCs then refuse the login. See docs/bmcs.md for the workarounds that need no setting."),
 		coversKey(&v.Covers),
 		v.Ceph.section(),
 		section("redfish", "Settings for driver redfish. The BMC's certificate is always verified, by ca_file or pin, so that no other machine at its address can report \"off\".", v.Redfish.keys()),
@@ -65,7 +67,7 @@ func (r *Redfish) keys() []field {
 		file("ca_file", &r.CAFile, "CA certificates that the BMC's certificate is verified against. The file is read for each session."),
 		line("certificate_name", &r.CertificateName, "With ca_file: the name in the BMC's certificate, if it is not the BMC's address."),
 		fingerprint("pin", &r.Pin, "SHA-256 of the public key in the BMC's certificate. Without ca_file, the certificate may be self-signed, expired or issued for another name. With ca_file, both checks must pass."),
-		word("session", &r.Session, []string{"session", "basic"}, nil, "session: log in, and delete the session afterwards. basic: send the user name and password with each request, for BMCs whose sessions do not work."),
+		word("session", &r.Session, []string{"session", "basic"}, nil, "session: log in, and delete the session afterwards; a slow BMC's session is reused for 3 s. basic: send the user name and password with each request, for BMCs whose sessions do not work."),
 	}
 }
 

@@ -140,6 +140,10 @@ func mutants() []mutant {
 			old: "case a.Address == b.Address:", new: "case false:", tests: "fencing",
 		},
 		{
+			name: "a kept session takes the answer to an earlier call", promise: "P2", file: "fencing/ipmi/command.go",
+			old: "asked, ok := waiting[res.RequesterSequence]", new: "asked, ok := waiting[s.requests]", tests: "fencing/ipmi", only: "TestKeptSessionIgnoresReplays",
+		},
+		{
 			name: "a power command leaves without a last question", promise: "P3", file: "fencing/ipmi/driver.go",
 			old: "if err := permit.Check(ctx); err != nil && sent {", new: "if err := error(nil); err != nil && sent {", tests: "fencing/ipmi",
 		},

@@ -3,6 +3,7 @@ package power
 import (
 	"cmp"
 	"context"
+	"io"
 	"slices"
 	"time"
 
@@ -32,6 +33,8 @@ type Device struct {
 	OnAtBoot bool
 	// Verifies means that a command succeeds only when the driver has verified its effect.
 	Verifies bool
+	// Sessions closes the session that the driver keeps between calls; nil if it keeps none.
+	Sessions io.Closer
 }
 
 // reportsPower reports whether the device's status is evidence about the host's power.

@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 )
 
-// ReadPower reads the power state of a suspect's devices once each, in sessions of their own.
+// ReadPower reads the power state of a suspect's devices once each.
 // A device that is slow to answer does not hold up the readings of the others.
 func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
 	for _, d := range slices.Concat(pw.Levels[host]...) {
@@ -22,11 +22,44 @@ func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
 		pw.d.Tasks.Go(func() {
 			defer pw.d.Wake()
 			defer pw.Readings.End(host, d.Key)
+			if !pw.awaitGap(ctx, host, d.Key) {
+				return
+			}
 			if err := pw.readOnce(ctx, host, d, pw.Readings.Gate.Read(d.Key, d.Driver)); err != nil {
 				pw.d.Throttle.Warn(ctx, pw.d.Log, "power/"+d.Key, "power state could not be read", "host", host, "device", d.Name, "error", err)
 			}
 		})
 	}
+}
+
+// awaitGap waits until a reading could confirm the device's last "off". One that begins earlier does not count,
+// and keeps a slow BMC from the one that does. It returns false if ctx ends first.
+func (pw *Devices) awaitGap(ctx context.Context, host haven.HostID, key string) bool {
+	last := pw.Readings.last(host, key)
+	wait := time.Until(last.Finish.Add(pw.d.Config.Detection.OffReadingGap))
+	if last.State != haven.PowerOff || wait <= 0 {
+		return true
+	}
+	t := time.NewTimer(wait)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// last returns a device's latest successful reading, or a zero one.
+func (p *Readings) last(host haven.HostID, key string) fencing.Reading {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, r := range slices.Backward(p.readings[host]) {
+		if r.Device == key {
+			return r.Reading
+		}
+	}
+	return fencing.Reading{}
 }
 
 // readOnce reads one device and records the result or the failure.

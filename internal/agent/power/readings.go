@@ -43,7 +43,7 @@ type boot struct {
 	unread bool
 }
 
-// Reading is a successful power reading, with its device key and a unique session number.
+// Reading is a successful power reading, with its device key and a number that is unique to the call.
 type Reading struct {
 	fencing.Reading
 	Device  string

@@ -138,6 +138,7 @@ func (r Real) probePorts(ctx context.Context) []doctor.Reach {
 // testFences tests the fence devices of all hosts, because this host may have to use them.
 func (r Real) testFences(ctx context.Context) []doctor.Devices {
 	ladders, err := r.Fences(config.NewSecrets(r.Log))
+	defer power.CloseSessions(ladders)
 	if err != nil {
 		return nil // the check of the configuration says so
 	}

@@ -96,6 +96,7 @@ func ipmiDevice(name string, d config.Device, password func() (string, error), k
 	addr := netip.AddrPortFrom(d.Address, uint16(d.Port)).String()
 	cfg := ipmi.Config{
 		Net: netx.Real{}, Address: addr, Username: d.Username, Suites: suites, Timeout: min(d.Timeout, ipmi.SessionMax), Password: password,
+		Administrator: d.Privilege == "administrator", Intel20: d.Workaround == "intel20", KeepSession: true,
 	}
 	if d.KGFile != "" {
 		cfg.KG = func() ([]byte, error) { return bmcKey(kg) }
@@ -105,7 +106,7 @@ func ipmiDevice(name string, d config.Device, password func() (string, error), k
 		return power.Device{}, err
 	}
 	// A slow BMC is given more time than its timeout.
-	return power.Device{Name: name, Key: addr, Address: addr, Driver: driver, Session: ipmi.SessionMax + time.Second}, nil
+	return power.Device{Name: name, Key: addr, Address: addr, Driver: driver, Sessions: driver, Session: ipmi.SessionMax + time.Second}, nil
 }
 
 // bmcKey reads a BMC's Kg key. Like BMCs and ipmitool, it accepts text, or hexadecimal digits after
@@ -163,7 +164,7 @@ func redfishDevice(name string, d config.Device, password func() (string, error)
 	cfg := redfish.Config{
 		Net: netx.Real{}, Address: netip.AddrPortFrom(d.Address, uint16(d.Port)).String(), Username: d.Username, Password: password,
 		System: d.Redfish.System, Name: d.Redfish.CertificateName, Pin: d.Redfish.Pin,
-		Login: redfish.Login(d.Redfish.Session), Timeout: d.Timeout,
+		Login: redfish.Login(d.Redfish.Session), Timeout: d.Timeout, KeepSession: true,
 	}
 	if file := d.Redfish.CAFile; file != "" {
 		cfg.Roots = func() (*x509.CertPool, error) { return pki.Roots(file) }
@@ -172,5 +173,7 @@ func redfishDevice(name string, d config.Device, password func() (string, error)
 	if err != nil {
 		return power.Device{}, err
 	}
-	return power.Device{Name: name, Key: driver.Target(), Address: driver.Target(), Driver: driver, Session: d.Timeout + redfish.Goodbye + time.Second}, nil
+	return power.Device{
+		Name: name, Key: driver.Target(), Address: driver.Target(), Driver: driver, Sessions: driver, Session: d.Timeout + redfish.Goodbye + time.Second,
+	}, nil
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/flight"
@@ -115,6 +116,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if d.StorageFences, err = r.StorageFences(d.Secrets); err != nil {
 		return d, nil, err
 	}
+	closers = append(closers, func() error { power.CloseSessions(d.Fences); return nil })
 	if d.LockReleases, err = r.lockReleases(); err != nil {
 		return d, nil, err
 	}

@@ -165,7 +165,7 @@ func (c *Cluster) addHost(i int) error {
 	password, kg := c.boardSecrets()
 	h.BMC, err = ipmitest.Start(c.bmcAddr(h), ipmitest.Config{
 		Accounts: []ipmitest.Account{{Name: "haven", Password: password, Privilege: ipmitest.Operator}}, KG: kg,
-		GUID: [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14 + byte(i/100), c.opts.Net[1], byte(i + 1)}, Off: true,
+		GUID: [16]byte{0xa1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14 + byte(i/100), c.opts.Net[1], byte(i + 1)}, Off: true,
 		OnPower: func(on bool) error {
 			if on {
 				return h.boot()

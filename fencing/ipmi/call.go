@@ -1,0 +1,207 @@
+package ipmi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven/fencing"
+)
+
+// work is what a call does in its session.
+type work func(context.Context, *session) error
+
+// do runs f in the kept session, or in a new one if there is none or it no longer works.
+func (d *Driver) do(ctx context.Context, what string, f work) error {
+	cred, err := d.credentials()
+	if err != nil {
+		return fmt.Errorf("%s: %w", d, err)
+	}
+	limited, cancel := context.WithTimeout(ctx, SessionMax)
+	defer cancel()
+	ses := d.kept(limited, cred)
+	if ses != nil {
+		err = d.use(limited, ses, f)
+	}
+	if ses == nil || lostSession(err) {
+		err = d.connect(limited, cred, f)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, fencing.ErrNotPermitted):
+	case ctx.Err() != nil:
+		err = ctx.Err()
+	case errors.Is(err, errSilent):
+		d.bePatient()
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		d.bePatient()
+		err = fmt.Errorf("%w: %w", fencing.ErrUnreachable, context.DeadlineExceeded)
+	}
+	return fmt.Errorf("%s: %s: %w", d, what, err)
+}
+
+// connect runs f in a new session. It proposes the next suite after a refusal, and tries again with a fresh
+// socket and more patience after silence.
+func (d *Driver) connect(ctx context.Context, cred credentials, f work) error {
+	order, known, timeout, limit := d.habits()
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	unanswered := time.AfterFunc(limit, giveUp)
+	defer unanswered.Stop()
+	for silences := 0; ; {
+		ses, err := d.login(ctx, order[0], cred, timeout, func() { unanswered.Stop() })
+		if err == nil {
+			err = d.use(ctx, ses, f)
+		} else {
+			d.stopHolding()
+		}
+		_, refused := errors.AsType[refusedProposal](err)
+		switch {
+		case err == nil, errors.Is(err, fencing.ErrNotPermitted):
+			return err
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case (refused || errors.Is(err, errSuite)) && len(order) > 1:
+			order, known = order[1:], false
+		case errors.Is(err, errSilent) && silences+1 < d.cfg.Attempts:
+			silences++
+			timeout *= 2
+			// Some devices ignore a suite that they do not know.
+			if !known && len(order) > 1 && order[0].anyPrivilege == order[1].anyPrivilege {
+				order[0], order[1] = order[1], order[0]
+			}
+		default:
+			if ses == nil && !refused {
+				d.loginFailed(order[0], err)
+			}
+			return err
+		}
+	}
+}
+
+// login opens a session on a fresh socket. It calls heard for each datagram from the device.
+func (d *Driver) login(ctx context.Context, s suite, cred credentials, timeout time.Duration, heard func()) (*session, error) {
+	conn, err := d.cfg.Net.DialContext(ctx, "udp", d.addr.String())
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", fencing.ErrUnreachable, err)
+	}
+	begun := time.Now()
+	stop := bind(ctx, conn)
+	ses, err := open(ctx, watchedConn{conn, heard}, s, cred, timeout)
+	stop()
+	if err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	ses.conn, ses.opened, ses.loginTook, ses.login = conn, begun, time.Since(begun), cred.digest()
+	return ses, nil
+}
+
+// use runs f in an open session, and then keeps or closes the session.
+func (d *Driver) use(ctx context.Context, ses *session, f work) error {
+	stop := bind(ctx, ses.conn)
+	err := f(ctx, ses)
+	stop()
+	if err == nil {
+		d.learn(ses)
+	}
+	d.release(ctx, ses, err)
+	return err
+}
+
+// watchedConn reports each datagram that it reads.
+type watchedConn struct {
+	net.Conn
+	heard func()
+}
+
+func (c watchedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if err == nil {
+		c.heard()
+	}
+	return n, err
+}
+
+// bind makes a read on the socket end when the context does. The function it
+// returns unbinds, after which no more deadlines are set behind one's back.
+func bind(ctx context.Context, conn net.Conn) func() {
+	done := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(done)
+		_ = conn.SetReadDeadline(time.Unix(1, 0))
+	})
+	return func() {
+		if !stop() {
+			<-done
+		}
+	}
+}
+
+func (d *Driver) credentials() (credentials, error) {
+	c := credentials{username: d.cfg.Username, administrator: d.cfg.Administrator, intel20: d.cfg.Intel20}
+	var err error
+	if c.password, err = d.cfg.Password(); err != nil {
+		return c, fmt.Errorf("get password: %w", err)
+	}
+	if len(c.password) > passwordMax {
+		return c, fmt.Errorf("%w: password of %d bytes, want at most %d", fencing.ErrAuth, len(c.password), passwordMax)
+	}
+	if d.cfg.KG != nil {
+		if c.kg, err = d.cfg.KG(); err != nil {
+			return c, fmt.Errorf("get BMC key: %w", err)
+		}
+		if len(c.kg) > kgMax {
+			return c, fmt.Errorf("%w: BMC key of %d bytes, want at most %d", fencing.ErrAuth, len(c.kg), kgMax)
+		}
+	}
+	return c, nil
+}
+
+// habits returns the suites to propose, and whether the first of them is known to
+// work; how long an answer is waited for, and how long a silent device. A device
+// whose suite is known and that is silent is not asked to negotiate again; one
+// that refuses it is, for it may have been replaced.
+func (d *Driver) habits() (order []suite, known bool, timeout, limit time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	timeout, limit = d.patience, d.cfg.Timeout
+	if timeout > d.cfg.PacketTimeout {
+		limit = min(SessionMax, max(limit, answers*timeout))
+	}
+	others := slices.DeleteFunc(slices.Clone(d.suites), func(s suite) bool { return s == d.first })
+	return append([]suite{d.first}, others...), d.known, timeout, limit
+}
+
+// learn keeps the suite that worked, and the patience that the device needs.
+func (d *Driver) learn(ses *session) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.first, d.known = ses.suite, true
+	d.patience = max(d.cfg.PacketTimeout, min(2*ses.slowest, patienceMax))
+	ses.timeout = d.patience
+}
+
+// loginFailed makes the next call start with another proposal if this one may be why the user was refused. The
+// same call does not try it, because failed logins lock accounts.
+func (d *Driver) loginFailed(s suite, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case errors.Is(err, fencing.ErrAuth) && s.anyPrivilege:
+		d.first, d.known = d.suites[0], false
+	case errors.Is(err, fencing.ErrPrivilege): // Each suite has a privilege limit of its own.
+		d.first, d.known = d.suites[(slices.Index(d.suites, s)+1)%len(d.cfg.Suites)], false
+	}
+}
+
+// bePatient makes the next call more patient than the one that timed out.
+func (d *Driver) bePatient() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.patience = max(d.patience, min(2*d.patience, patienceMax))
+}

@@ -1,0 +1,165 @@
+package redfish
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/fencing/internal/slot"
+)
+
+// Close deletes the session that is kept, if any, and waits up to 5 s for a logout that is under way. Later
+// calls work, and keep no session.
+func (d *Driver) Close() error {
+	d.slot.Close()
+	return nil
+}
+
+// do runs f in a session, on a fresh connection.
+func (d *Driver) do(ctx context.Context, what string, f func(context.Context, *session) error) error {
+	password, err := d.cfg.Password()
+	if err != nil {
+		return fmt.Errorf("%s: get password: %w", d, err)
+	}
+	if len(password) > passwordMax {
+		return fmt.Errorf("%s: %w: password of %d bytes, want at most %d", d, fencing.ErrAuth, len(password), passwordMax)
+	}
+	limited, cancel := context.WithTimeout(ctx, d.cfg.Timeout)
+	defer cancel()
+	s, err := d.run(limited, password, f)
+	timedOut := limited.Err() != nil
+	if s != nil {
+		d.release(s)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, fencing.ErrNotPermitted):
+	case ctx.Err() != nil:
+		err = ctx.Err()
+	case timedOut:
+		err = fmt.Errorf("%w: no answer in %s", fencing.ErrUnreachable, d.cfg.Timeout)
+	}
+	return fmt.Errorf("%s: %s: %w", d, what, err)
+}
+
+// run runs f in the session of an earlier call, or in a new one if there is none or the BMC has dropped it. It
+// returns the session that is left to release, if any.
+func (d *Driver) run(ctx context.Context, password string, f func(context.Context, *session) error) (*session, error) {
+	if s := d.slot.Take(ctx); s != nil {
+		s.close()
+		s.commanded = false
+		err := f(ctx, s)
+		if err == nil || s.commanded || s.status != http.StatusUnauthorized && s.status != http.StatusForbidden {
+			return s, err
+		}
+		if s.status == http.StatusForbidden { // That may also be about the resource, with the session intact.
+			d.logout(ctx, s)
+		}
+		s.close()
+	}
+	s, err := d.login(ctx, password)
+	if err != nil {
+		return s, err
+	}
+	return s, f(ctx, s)
+}
+
+// login opens a session. With basic authentication there is nothing to send.
+func (d *Driver) login(ctx context.Context, password string) (*session, error) {
+	s := &session{d: d, password: password}
+	if d.cfg.Login == LoginBasic {
+		return s, nil
+	}
+	if err := s.connect(ctx); err != nil {
+		return nil, err
+	}
+	if err := ctx.Err(); err != nil {
+		return s, err
+	}
+	return d.slot.Open(ctx, func(ctx context.Context) (*session, error) {
+		begun := time.Now()
+		if err := s.open(ctx); err != nil {
+			s.close()
+			return nil, fmt.Errorf("log in: %w", err)
+		}
+		s.slowLogin = time.Since(begun) >= slot.Slow
+		return s, nil
+	})
+}
+
+// open creates the session at the BMC.
+func (s *session) open(ctx context.Context) error {
+	d := s.d
+	d.mu.Lock()
+	path := d.sessions
+	d.mu.Unlock()
+	res, path, err := s.follow(ctx, serviceRoot.sessions, request{
+		method: http.MethodPost, path: path, anonymous: true,
+		body: map[string]string{"UserName": d.cfg.Username, "Password": s.password},
+	})
+	d.mu.Lock()
+	d.sessions = path
+	d.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	s.token, s.location = res.header.Get("X-Auth-Token"), sessionPath(res, path)
+	if s.token == "" || len(s.token) > tokenMax || s.location == "" {
+		return fmt.Errorf("%w: it gave no session; basic authentication may work", fencing.ErrUnsupported)
+	}
+	return nil
+}
+
+// sessionPath finds the path of a new session in the answer to a login, or returns an empty string.
+func sessionPath(res *answer, collection string) string {
+	var body struct {
+		Path string `json:"@odata.id"`
+		ID   string `json:"Id"`
+	}
+	_ = json.Unmarshal(res.body, &body)
+	refs := []string{res.header.Get("Location"), body.Path}
+	if body.ID != "" {
+		refs = append(refs, strings.TrimSuffix(collection, "/")+"/"+url.PathEscape(body.ID))
+	}
+	for _, ref := range refs {
+		if path, err := localPath(ref); err == nil {
+			return path
+		}
+	}
+	return ""
+}
+
+// release keeps or deletes a session after a call. The connection is never kept, so that an answer can only
+// belong to a request of its own call (P2).
+func (d *Driver) release(s *session) {
+	d.mu.Lock()
+	slow := s.slowLogin || d.slowLogout
+	d.mu.Unlock()
+	switch {
+	case s.token == "":
+		s.close()
+	case d.cfg.KeepSession && slow:
+		s.close()
+		d.slot.Keep(s, slot.Linger)
+	default:
+		d.slot.End(s, goodbyePart)
+	}
+}
+
+// logout deletes a session. It returns false if the BMC did not answer or was busy.
+func (d *Driver) logout(ctx context.Context, s *session) bool {
+	defer s.close()
+	begun := time.Now()
+	_, err := s.request(ctx, request{method: http.MethodDelete, path: s.location})
+	d.mu.Lock()
+	d.slowLogout = time.Since(begun) >= slot.Slow
+	d.mu.Unlock()
+	return s.status == http.StatusUnauthorized || s.status != 0 && !errors.Is(err, fencing.ErrBusy)
+}

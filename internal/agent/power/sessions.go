@@ -1,0 +1,95 @@
+package power
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+const (
+	// keepAliveEvery is well below the time after which BMCs drop an idle session: 60 s by the standard, 30 s in
+	// some firmware.
+	keepAliveEvery = 15 * time.Second
+	// holdFor is how long a session stays open after its last keep-alive, as on an agent that is no longer the master.
+	// It allows for one that is skipped because a new login is under way.
+	holdFor = 2*keepAliveEvery + 5*time.Second
+)
+
+// holder is a driver that can hold a session open; see ipmi.Driver.Hold.
+type holder interface {
+	Hold(length time.Duration) bool
+}
+
+// heldDevice is a device whose session the master may hold.
+type heldDevice struct {
+	Device
+	holder
+	host haven.HostID
+	busy atomic.Bool
+}
+
+// RunSessions holds a session open to each BMC whose login is slow, so that the readings of a failed host need
+// none. Only the master does, because a BMC may have fewer sessions than the cluster has voters.
+func (pw *Devices) RunSessions(ctx context.Context) {
+	pw.holdSessions(ctx, func(host haven.HostID) bool { return pw.d.Consensus.IsMaster() && !pw.d.Suspects(host) })
+}
+
+// holdSessions sends keep-alives to the devices of the hosts that are wanted, until ctx ends. A suspect needs
+// none: it is read anyway, and a keep-alive would delay those readings.
+func (pw *Devices) holdSessions(ctx context.Context, wanted func(haven.HostID) bool) {
+	var devices []*heldDevice
+	for host, levels := range pw.Direct {
+		for _, d := range slices.Concat(levels...) {
+			if h, ok := d.Sessions.(holder); ok && host != pw.d.Host {
+				devices = append(devices, &heldDevice{Device: d, holder: h, host: host})
+			}
+		}
+	}
+	if len(devices) == 0 {
+		return
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	tick := time.NewTicker(keepAliveEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		for _, d := range devices {
+			if !d.busy.Load() && wanted(d.host) && d.Hold(holdFor) {
+				d.busy.Store(true)
+				wg.Go(func() { pw.keepAlive(ctx, d) })
+			}
+		}
+	}
+}
+
+// keepAlive reads a device to keep its session open. Failures are left to the device's next test to report.
+func (pw *Devices) keepAlive(ctx context.Context, d *heldDevice) {
+	defer d.busy.Store(false)
+	limited, cancel := context.WithTimeout(ctx, d.SessionLimit())
+	defer cancel()
+	if _, err := pw.Readings.Gate.Read(d.Key, d.Driver).Power(limited); err != nil {
+		pw.d.Log.DebugContext(ctx, "BMC keep-alive failed", "host", d.host, "device", d.Name, "error", err)
+	}
+}
+
+// CloseSessions closes the sessions that the devices' drivers keep, side by side.
+func CloseSessions(fences map[haven.HostID][][]Device) {
+	var wg sync.WaitGroup
+	for _, levels := range fences {
+		for _, d := range slices.Concat(levels...) {
+			if d.Sessions != nil {
+				wg.Go(func() { _ = d.Sessions.Close() })
+			}
+		}
+	}
+	wg.Wait()
+}
