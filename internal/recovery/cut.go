@@ -35,9 +35,11 @@ const (
 // hosts back in; see docs/dev/fencing.md.
 type cutter struct {
 	*stepContext
-	fencing *fencer
+	fencing     *fencer
+	inventories *inventoryCache
 
 	hosts map[haven.HostID]*cutProgress
+	stale map[haven.HostID]int // how many stale copies a host had in the last step
 }
 
 // cutProgress is what this master knows about a host's cut beyond the ledger.
@@ -59,8 +61,8 @@ type deviceProgress struct {
 	retry    backoff
 }
 
-func newCutter(sc *stepContext, fencing *fencer) *cutter {
-	return &cutter{stepContext: sc, fencing: fencing, hosts: map[haven.HostID]*cutProgress{}}
+func newCutter(sc *stepContext, fencing *fencer, inventories *inventoryCache) *cutter {
+	return &cutter{stepContext: sc, fencing: fencing, inventories: inventories, hosts: map[haven.HostID]*cutProgress{}, stale: map[haven.HostID]int{}}
 }
 
 // progress returns the record of a host. A cut that is found in the first step is an earlier

@@ -29,6 +29,12 @@ func (ct *cutter) maskStaleCopies(s *ledger.State) {
 	own := false
 	for _, id := range ct.hostIDs {
 		h := s.Hosts[id]
+		if n := len(h.StaleCopies); n != ct.stale[id] {
+			if n < ct.stale[id] {
+				ct.inventories.discard(id) // It may list a copy that is gone, and nothing marks that as stale now.
+			}
+			ct.stale[id] = n
+		}
 		view, known := ct.in.Hosts[id]
 		if len(h.StaleCopies) == 0 || !known {
 			continue

@@ -43,6 +43,8 @@ func newInventoryCache(sc *stepContext) *inventoryCache {
 type inventoryReply struct {
 	inv       haven.Inventory
 	queriedAt time.Time
+	// notBefore is set by discard: an answer to an earlier query is out of date.
+	notBefore time.Time
 }
 
 // phaseRecord records since when this master has seen a VM in one phase of one epoch. Only an
@@ -125,9 +127,15 @@ func (ic *inventoryCache) query(host haven.HostID, since time.Time) (haven.Inven
 
 // queryDone stores a host's inventory, unless a newer one is stored.
 func (ic *inventoryCache) queryDone(act Ask, d Done) {
-	if d.Err == nil && d.Inventory != nil && d.Inventory.Host == act.Host && !d.Begun.Before(ic.replies[act.Host].queriedAt) {
-		ic.replies[act.Host] = inventoryReply{*d.Inventory, d.Begun}
+	last := ic.replies[act.Host]
+	if d.Err == nil && d.Inventory != nil && d.Inventory.Host == act.Host && !d.Begun.Before(later(last.queriedAt, last.notBefore)) {
+		ic.replies[act.Host] = inventoryReply{inv: *d.Inventory, queriedAt: d.Begun}
 	}
+}
+
+// discard forgets a host's answer, and ignores those that are on their way.
+func (ic *inventoryCache) discard(host haven.HostID) {
+	ic.replies[host] = inventoryReply{notBefore: ic.now}
 }
 
 // lastAnswer returns a host's answer to the last query, however old.

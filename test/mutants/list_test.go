@@ -2,7 +2,7 @@ package mutants
 
 // mutants are the mistakes, in the order in which a recovery goes.
 func mutants() []mutant {
-	return []mutant{
+	return append(cutMutants(), []mutant{
 		{
 			name: "a master without a majority judges", promise: "P3", file: "detector/observer.go",
 			old: "case own.Majority != haven.Yes:", new: "case false:", tests: "detector",
@@ -286,5 +286,5 @@ func mutants() []mutant {
 			name: "a host is given more VMs than its memory holds", promise: "rules", file: "vmrestart/planner.go",
 			old: "case host.FreeMiB < p.need[v] || !p.cpusFor(h, p.vms[v].VCPUs):", new: "case !p.cpusFor(h, p.vms[v].VCPUs):", tests: "vmrestart",
 		},
-	}
+	}...)
 }

@@ -228,6 +228,7 @@ func (c *Cluster) stillCut() (why string) {
 // cutChaos adds the faults around storage cuts to a chaos, from a random stream of its own.
 func (c *Cluster) cutChaos(until time.Duration) {
 	r := rand.New(rand.NewPCG(c.s.Seed, 0xc07))
+	c.After(time.Minute, c.destroyForgotten)
 	for {
 		if c.Sleep(time.Duration(5+r.IntN(40)) * time.Second); c.Now() >= until {
 			return
@@ -237,6 +238,23 @@ func (c *Cluster) cutChaos(until time.Duration) {
 			c.After(time.Duration(10+r.IntN(50))*time.Second, c.lasting(mend))
 		}
 	}
+}
+
+// destroyForgotten is an operator who destroys stale copies when Haven asks for that. It may ask
+// only after a restore of the ledger, which drops their list.
+func (c *Cluster) destroyForgotten() {
+	var asked []haven.HostID
+	c.Ledger(func(s *ledger.State) {
+		for _, h := range s.Hosts {
+			if s.Generation > 1 && h.Cut != nil && strings.Contains(h.Cut.Problem, "virsh destroy") {
+				asked = append(asked, h.ID)
+			}
+		}
+	})
+	for _, id := range asked {
+		c.Host(id).Machine.UserDestroyStale()
+	}
+	c.After(time.Minute, c.destroyForgotten)
 }
 
 func cutDeviceFault(c *Cluster, r *rand.Rand) func() {

@@ -153,6 +153,20 @@ func TestStorageCut(t *testing.T) {
 				c.Broken("it runs %v; vm1 was started %d times", left, c.World.Starts(sim.VMID(1)))
 			}
 		}},
+		{"it returns while its VM has nowhere to go", nil, func(c *sim.Cluster) {
+			h := notMaster(c, 1)
+			for _, other := range []string{"kvm-2", "kvm-3"} {
+				c.Until("maintenance", time.Minute, func() bool {
+					return c.Operate("/v1/hosts/"+other+"/maintenance", client.Act{Reason: "new fans"}) == nil
+				})
+			}
+			stall(h)
+			c.Until("a stale copy", 15*time.Second, func() bool { _, stale := cutOf(c, h); return stale == 1 })
+			c.Sleep(10 * time.Second)
+			h.Freeze(false)
+			readmitted(c, h, 15*time.Second)
+			c.Until("a new start", time.Minute, func() bool { return c.World.Starts(sim.VMID(1)) == 2 }) // The power level tries its dead BMC first.
+		}},
 		{"it returns without libvirt", nil, func(c *sim.Cluster) {
 			h := notMaster(c, 3)
 			stall(h)

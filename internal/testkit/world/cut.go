@@ -26,6 +26,17 @@ func (m *Machine) CutOff(dir string, cut bool) {
 	}
 }
 
+// UserDestroyStale is a user who destroys the copies of VMs that have run elsewhere since.
+func (m *Machine) UserDestroyStale() {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	for _, v := range m.vms {
+		if m.on && m.hung == nil && !m.down && v.overtaken && executes(v.info) {
+			m.end(v, "destroyed")
+		}
+	}
+}
+
 // IsCutOff reports whether the machine is denied a directory.
 func (m *Machine) IsCutOff(dir string) bool {
 	m.w.mu.Lock()

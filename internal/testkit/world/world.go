@@ -291,6 +291,9 @@ func (m *Machine) run(v *vm, how How) {
 // checkTwice records it when a VM executes on two machines. A copy that is cut off from all its
 // disks does not count, and must never get them back.
 func (m *Machine) checkTwice(v *vm) {
+	if v.overtaken && !m.writes(v) {
+		return // a stale copy that was paused, and goes on
+	}
 	at := slices.DeleteFunc(m.w.where(v.info.ID, executes), func(id haven.HostID) bool {
 		other := m.w.machines[id]
 		old := other.vms[v.info.ID]
