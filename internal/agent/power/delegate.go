@@ -30,17 +30,27 @@ func (pw *Devices) ServePower(ctx context.Context, from haven.HostID, q peer.Pow
 		err = pw.setFor(ctx, from, dev, q)
 	case q.Identity:
 		var id fencing.GUID
-		id, err = pw.Readings.Gate.Read(dev.Key, dev.Driver).Identity(ctx)
+		id, err = pw.Readings.Gate.Read(pw.delegateLane(dev), dev.Driver).Identity(ctx)
 		answer.GUID = string(id)
 	default:
 		var r fencing.Reading
-		r, err = pw.Readings.Gate.Read(dev.Key, dev.Driver).Power(ctx)
+		pw.holdForMaster(from, q.Host, dev)
+		r, err = pw.Readings.Gate.Read(pw.delegateLane(dev), dev.Driver).Power(ctx)
 		answer.State, answer.GUID, answer.Restore = r.State, string(r.GUID), string(r.Restore)
 	}
 	if err != nil {
 		answer = failedPower(err)
 	}
 	return answer, nil
+}
+
+// delegateLane returns the gate's key for a call on behalf of another agent. While this agent relays its own
+// calls, they do not use the device, and waiting for them would make two agents wait for each other.
+func (pw *Devices) delegateLane(dev Device) string {
+	if pw.Relays.route(dev.Key).relayed {
+		return dev.Key + " as a delegate"
+	}
+	return dev.Key
 }
 
 // setFor sends a power command for the master, and checks the permit with it right before.
@@ -64,7 +74,7 @@ func (pw *Devices) setFor(ctx context.Context, from haven.HostID, dev Device, q 
 		return fmt.Errorf("%w: %w", fencing.ErrNotPermitted, err)
 	}
 	pw.d.Log.WarnContext(ctx, "power command for another agent", "from", from, "host", q.Host, "device", dev.Name, "action", q.Action)
-	driver, permit := pw.Readings.Gate.Fence(dev.Key, dev.Driver), pw.PermitOf(from, q.Permit)
+	driver, permit := pw.Readings.Gate.Fence(pw.delegateLane(dev), dev.Driver), pw.PermitOf(from, q.Permit)
 	if length := LightLength(q.Light); length != nil {
 		return fencing.Light(ctx, driver, *length, permit)
 	}

@@ -31,6 +31,7 @@ type Relays struct {
 type Route struct {
 	relayed bool         // through a delegate
 	last    haven.HostID // the delegate that last reached it
+	slow    bool         // the last reading through a delegate succeeded, and took a second or more
 	Turn    int          // counts failed attempts through delegates
 }
 
@@ -73,6 +74,15 @@ func (r *Relays) tried(key string, delegate haven.HostID, reached bool) {
 	case far:
 		w.last = ""
 		w.Turn++
+	}
+}
+
+// timed records whether a reading through a delegate was slow.
+func (r *Relays) timed(key string, slow bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if w := r.routes[key]; w != nil {
+		w.slow = slow
 	}
 }
 
@@ -135,6 +145,7 @@ func (r Relayed) Power(ctx context.Context) (fencing.Reading, error) {
 		reading = fencing.Reading{State: haven.PowerUnknown, Start: time.Now(), Via: delegate}
 		answer, err := r.Ask(ctx, delegate, peer.PowerRequest{})
 		reading.Finish = time.Now()
+		r.Devices.Relays.timed(r.Dev.Key, err == nil && reading.Finish.Sub(reading.Start) >= time.Second)
 		if err != nil {
 			return err
 		}

@@ -42,7 +42,7 @@ func (pw *Devices) RunSessions(ctx context.Context) {
 // none: it is read anyway, and a keep-alive would delay those readings.
 func (pw *Devices) holdSessions(ctx context.Context, wanted func(haven.HostID) bool) {
 	var devices []*heldDevice
-	for host, levels := range pw.Direct {
+	for host, levels := range pw.Levels {
 		for _, d := range slices.Concat(levels...) {
 			if h, ok := d.Sessions.(holder); ok && host != pw.d.Host {
 				devices = append(devices, &heldDevice{Device: d, holder: h, host: host})
@@ -63,10 +63,29 @@ func (pw *Devices) holdSessions(ctx context.Context, wanted func(haven.HostID) b
 		case <-tick.C:
 		}
 		for _, d := range devices {
-			if !d.busy.Load() && wanted(d.host) && d.Hold(holdFor) {
+			if !d.busy.Load() && wanted(d.host) && pw.needsKeepAlive(d) {
 				d.busy.Store(true)
 				wg.Go(func() { pw.keepAlive(ctx, d) })
 			}
+		}
+	}
+}
+
+// needsKeepAlive extends the hold on a device's session, and reports whether there is one. If the device is
+// reached through a delegate, the delegate holds the session.
+func (pw *Devices) needsKeepAlive(d *heldDevice) bool {
+	if route := pw.Relays.route(d.Key); route.relayed {
+		return route.slow
+	}
+	return d.Hold(holdFor)
+}
+
+// holdForMaster holds the session of a slow device that the master reads through this agent. A suspect's is left
+// alone, because a hold may start a new login.
+func (pw *Devices) holdForMaster(from, host haven.HostID, dev Device) {
+	if h, ok := dev.Sessions.(holder); ok && !pw.d.Suspects(host) {
+		if master, known := pw.d.Consensus.Master(); known && master == from {
+			h.Hold(holdFor)
 		}
 	}
 }

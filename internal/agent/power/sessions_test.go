@@ -11,6 +11,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // slowDriver reads "off" in 2 s.
@@ -64,4 +66,35 @@ func TestSecondReadingWaitsForTheGap(t *testing.T) {
 			t.Errorf("readings: %+v", got)
 		}
 	})
+}
+
+// Two agents that read a device through each other at the same time both get an answer.
+func TestDelegateDoesNotWaitForItsOwnRelayedCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pw, _ := newDevices(map[haven.HostID][][]Device{"a": {{{Key: "ka", Driver: &slowDriver{}}}}})
+		pw.d.Reliable = func() bool { return true }
+		for relayed, want := range map[bool]time.Duration{true: 2 * time.Second, false: 4 * time.Second} {
+			pw.Relays.tried("ka", "", !relayed)
+			go func() { _, _ = pw.Readings.Gate.Read("ka", &slowDriver{}).Power(t.Context()) }()
+			synctest.Wait()
+			begun := time.Now()
+			answer, err := pw.ServePower(t.Context(), "b", peer.PowerRequest{Host: "a", Device: "ka", Limit: client.MillisOf(time.Minute)})
+			if took := time.Since(begun); err != nil || answer.State != haven.PowerOff || took != want {
+				t.Errorf("own calls relayed: %t: %+v, %v after %s, want %s", relayed, answer, err, took, want)
+			}
+			synctest.Wait()
+		}
+	})
+}
+
+func TestKeepAlivesFollowTheRoute(t *testing.T) {
+	pw, _ := newDevices(nil)
+	d := &heldDevice{Device: Device{Key: "ka"}, holder: &slowDriver{slowLogin: true}}
+	pw.Relays.tried("ka", "b", true)
+	for _, slow := range []bool{true, false} {
+		pw.Relays.timed("ka", slow)
+		if got := pw.needsKeepAlive(d); got != slow {
+			t.Errorf("slow through the delegate: %t, keep-alive: %t", slow, got)
+		}
+	}
 }
