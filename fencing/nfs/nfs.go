@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net/netip"
 	"regexp"
-	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -38,9 +37,6 @@ type Config struct {
 type Driver struct {
 	cfg    Config
 	answer *regexp.Regexp
-	// wasDenied is true from a denial until the server sees the host again. A host that
-	// is let back in may still be off.
-	wasDenied atomic.Bool
 }
 
 // New returns a driver. It does not contact the server.
@@ -68,15 +64,12 @@ func (d *Driver) ask(ctx context.Context, args ...string) (answer, error) {
 		return answer{}, fmt.Errorf("run %s on the NFS server: the output %q is not that of \"haven nfs fence\"", args[0], text)
 	}
 	last := all[len(all)-1]
-	if last[1] != "unseen" {
-		d.wasDenied.Store(last[2] != "")
-	}
 	return answer{last[1], last[2], text}, nil
 }
 
 // Power reads "off" while the host is denied, and "on" while it is an admitted client.
-// A host that the server does not see is neither: it may be using another address,
-// where a denial would miss it.
+// For a host that is not denied and that the server does not see, it returns ErrNoState:
+// the host may be using another address, where a denial would miss it.
 func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
 	a, err := d.ask(ctx, "status")
@@ -85,12 +78,12 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	case err != nil:
 	case a.access == "denied":
 		r.State = haven.PowerOff
-	case a.access == "admitted", a.access == "unseen" && d.wasDenied.Load():
+	case a.access == "admitted":
 		r.State = haven.PowerOn
 	case a.access == "unseen":
 		err = fmt.Errorf("%w: the NFS server has no client at %v; if the host is running, check its mounts and storage_addresses", fencing.ErrNoState, d.cfg.Addresses)
 	default:
-		err = fmt.Errorf("%w: %s", fencing.ErrNoState, a.text)
+		err = fmt.Errorf("the NFS server has neither denied nor admitted the host: %s", a.text)
 	}
 	return r, err
 }

@@ -69,11 +69,12 @@ func TestAdmitNamesTheDenial(t *testing.T) {
 	}
 }
 
-func TestAHostThatIsOffCanBeAdmitted(t *testing.T) {
-	d, _ := scripted(t, "access=denied denial=AB2", "access=unseen", "access=admitted", "access=unseen")
-	for i, want := range []haven.PowerState{haven.PowerOff, haven.PowerOn, haven.PowerOn, haven.PowerUnknown} {
-		if r, err := d.Power(t.Context()); r.State != want {
-			t.Errorf("reading %d is %s, %v; want %s", i, r.State, err, want)
+// The agent takes ErrNoState after Set(on) to mean that the host is admitted.
+func TestNoStateIsNeverDenied(t *testing.T) {
+	d, _ := scripted(t, "access=unseen", "access=partial denial=AB2")
+	for _, want := range []bool{true, false} {
+		if _, err := d.Power(t.Context()); errors.Is(err, fencing.ErrNoState) != want {
+			t.Errorf("got %v, want ErrNoState: %t", err, want)
 		}
 	}
 }

@@ -4,7 +4,6 @@ package kernels
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/nfs"
 )
 
@@ -94,7 +92,7 @@ func (d denial) set(t *testing.T, action haven.FenceAction) {
 func (d denial) reads(t *testing.T, want haven.PowerState) {
 	t.Helper()
 	r, err := d.driver(t, "/mnt").Power(t.Context())
-	if r.State != want || errors.Is(err, fencing.ErrNoState) != (want == haven.PowerUnknown) {
+	if r.State != want || want == haven.PowerUnknown && !strings.Contains(err.Error(), "access=partial") {
 		t.Fatalf("the device reads %s, %v; want %s", r.State, err, want)
 	}
 }
@@ -319,29 +317,33 @@ func (d denial) testEntryForTheHost(t *testing.T) {
 	d.reads(t, haven.PowerUnknown)
 }
 
-// The denial holds from the first request after a power loss of the server.
+// The denial holds from the first request after a crash of the server.
 func (d denial) testServerReboot(t *testing.T) {
 	var images []*openImage
 	for _, v := range versions() {
 		images = append(images, d.open(t, d.victim, v+"/reboot.img", "none"))
 	}
+	const bootID = "/proc/sys/kernel/random/boot_id"
+	boot := d.server.run(t, "sync; cat "+bootID)
 	d.set(t, haven.ActionOff)
-	d.rebootServer(t, func() {
-		for _, i := range images {
-			i.send(t, 2)
+	// The reset follows when the test hangs up. It writes nothing to disk.
+	d.server.run(t, "(cat; echo b >/proc/sysrq-trigger) <&0 >/dev/null 2>&1 &")
+	eventually(t, "the server to go down", func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if out, _, _ := d.server.exec(ctx, "cat "+bootID); out == boot {
+			return fmt.Errorf("boot %s still runs", boot)
 		}
+		return nil
 	})
+	for _, i := range images {
+		i.send(t, 2)
+	}
+	d.server.await(t, "! grep "+boot+" "+bootID+" && systemctl is-active nfs-server ssh rpc-statd")
 	d.reads(t, haven.PowerOff)
 	for _, i := range images {
 		if i.write(t, 3) || i.stored(t) != "1" {
 			t.Errorf("the denied host wrote to %s", i.file)
 		}
 	}
-}
-
-func (d denial) rebootServer(t *testing.T, whileOff func()) {
-	check(t, d.server.switchPower(false))
-	whileOff()
-	check(t, d.server.switchPower(true))
-	d.server.awaitBoot(t)
 }

@@ -115,6 +115,8 @@ type options struct {
 	stores   string // the stores instead of those that the lab mounts, as in heartbeat.stores
 	// storageDevice is the keys of a device called san, which is then in fencing.storage.
 	storageDevice string
+	// storageDeviceFor returns storageDevice when it depends on the lab's paths.
+	storageDeviceFor func(lab.HostInfo) string
 	// programs is where other builds of the programs are; empty is as shipped.
 	programs string
 	// env is the environment of a host's programs.
@@ -195,6 +197,9 @@ func (s *site) writeConfigs(infos []lab.HostInfo, o options, gossip string) erro
 	}
 	if o.watchdog != "" {
 		o.fencing += fmt.Sprintf("\nwatchdog: {device: %s, %s}", lab.HostWatchdog, o.watchdog)
+	}
+	if o.storageDeviceFor != nil {
+		o.storageDevice = o.storageDeviceFor(infos[0])
 	}
 	if o.storageDevice != "" {
 		o.fencing += "\nstorage: [san]"
