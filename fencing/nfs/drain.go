@@ -17,14 +17,10 @@ import (
 // kernel then fails all I/O on those files for good. Older versions have no such
 // point, so Drain refuses them.
 func (d *Driver) Drain(ctx context.Context) error {
-	if d.cfg.MountInfo == nil || d.cfg.Probe == nil {
-		return errors.New("nfs: the driver has no access to this host's mounts")
-	}
-	text, err := d.cfg.MountInfo()
+	mounts, err := d.mounts()
 	if err != nil {
-		return fmt.Errorf("read the mount table: %w", err)
+		return err
 	}
-	mounts := parseMounts(string(text))
 	for _, path := range d.cfg.Paths {
 		found := mountsOf(mounts, path)
 		if len(found) == 0 {
@@ -40,6 +36,32 @@ func (d *Driver) Drain(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// Refresh must be called on a host after it was let back in. The kernel remembers that
+// it could not write to a file until that file changes, and NFSv3 opens files by that answer.
+func (d *Driver) Refresh(ctx context.Context) error {
+	mounts, err := d.mounts()
+	if err != nil {
+		return err
+	}
+	for _, path := range d.cfg.Paths {
+		if slices.ContainsFunc(mountsOf(mounts, path), func(m mount) bool { return m.version != "" }) {
+			return d.cfg.DropCaches(ctx)
+		}
+	}
+	return nil
+}
+
+func (d *Driver) mounts() ([]mount, error) {
+	if d.cfg.MountInfo == nil || d.cfg.Probe == nil || d.cfg.DropCaches == nil {
+		return nil, errors.New("nfs: the driver has no access to this host's mounts")
+	}
+	text, err := d.cfg.MountInfo()
+	if err != nil {
+		return nil, fmt.Errorf("read the mount table: %w", err)
+	}
+	return parseMounts(string(text)), nil
 }
 
 // mount is a network file system. version is empty for FUSE, where a process cannot

@@ -23,7 +23,7 @@ type Config struct {
 	// output. It must fail unless the command exits with 0, and must have a timeout.
 	Server func(ctx context.Context, args ...string) (string, error)
 
-	// The rest is needed only by Drain.
+	// The rest is needed only by Drain and Refresh.
 
 	// Paths are where the host has mounted the server's exports.
 	Paths []string
@@ -31,6 +31,8 @@ type Config struct {
 	MountInfo func() ([]byte, error)
 	// Probe calls statfs on a mount, which always asks the server. It must have a timeout.
 	Probe func(ctx context.Context, mountPoint string) error
+	// DropCaches makes this machine's kernel forget its cached access rights. It must have a timeout.
+	DropCaches func(ctx context.Context) error
 }
 
 // Driver is a [fencing.Driver] for one host at one server.

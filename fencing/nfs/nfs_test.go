@@ -3,6 +3,7 @@ package nfs
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"net/netip"
 	"slices"
 	"strings"
@@ -108,6 +109,7 @@ func TestDrain(t *testing.T) {
 		got := ""
 		d := Driver{cfg: Config{
 			Paths: []string{path}, MountInfo: func() ([]byte, error) { return []byte(mountinfo), nil },
+			DropCaches: func(context.Context) error { return fs.ErrPermission },
 			Probe: func(_ context.Context, point string) error {
 				if got += point + ";"; point == "/mnt/hung" {
 					return context.DeadlineExceeded
@@ -121,6 +123,9 @@ func TestDrain(t *testing.T) {
 		}
 		if !strings.HasPrefix(got, want) || (err == nil) != strings.HasSuffix(want, ";") {
 			t.Errorf("%s: got %q, want %q", path, got, want)
+		}
+		if err := d.Refresh(t.Context()); errors.Is(err, fs.ErrPermission) == (path == "/mnt/new") {
+			t.Errorf("%s: Refresh must drop the caches only for an NFS mount: %v", path, err)
 		}
 	}
 }

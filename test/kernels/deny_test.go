@@ -77,6 +77,10 @@ func (d denial) driver(t *testing.T, path string) *nfs.Driver {
 			_, err := run(ctx, d.victim, "timeout -s KILL 5 stat --file-system "+mountPoint)
 			return err
 		},
+		DropCaches: func(ctx context.Context) error {
+			_, err := run(ctx, d.victim, "echo 2 >/proc/sys/vm/drop_caches")
+			return err
+		},
 	})
 	check(t, err)
 	return driver
@@ -185,13 +189,20 @@ func (d denial) testWritesFail(t *testing.T) {
 		}
 	}
 	// A host that boots while it is denied can mount, and must be able to write later on that mount.
-	write := asQEMU + "dd if=/dev/zero of=/mnt/%s/own.img bs=4k count=1 conv=notrunc,fsync"
+	write := asQEMU + "dd if=/dev/zero of=/mnt/%s/boot.img bs=4k count=1 conv=notrunc,fsync"
 	for _, v := range versions() {
 		d.victim.run(t, "mkdir -p /mnt/again; mount -o vers=%s,nosharecache nfs:/srv/%s /mnt/again; umount /mnt/again", v[1:], v)
+		d.server.run(t, "install -o libvirt-qemu /dev/null /srv/%s/boot.img", v)
+		d.victim.run(t, "setsid "+asQEMU+"sleep infinity </mnt/%s/boot.img >/dev/null 2>&1 &", v) // keeps its inode cached
 		mustFail(t, d.victim, fmt.Sprintf(write, v), "dd: ")
 	}
 	d.set(t, haven.ActionOn)
 	d.reads(t, haven.PowerOn)
+	for _, v := range versions() {
+		_, _, err := d.victim.exec(t.Context(), fmt.Sprintf(write, v))
+		t.Logf("%s: a write before Refresh: %v", v, err)
+	}
+	check(t, d.driver(t, "/mnt").Refresh(t.Context()))
 	for _, v := range versions() {
 		d.victim.run(t, write, v)
 	}

@@ -53,6 +53,11 @@ type drainer interface {
 	Drain(ctx context.Context) error
 }
 
+// Refresher is a driver that must run on a host after the master has let it back in.
+type Refresher interface {
+	Refresh(ctx context.Context) error
+}
+
 // permitOf checks that a request is the master's and for this boot, and returns its permit.
 func (sv *Server) permitOf(from haven.HostID, q peer.ReadmitRequest) (fencing.Permit, error) {
 	switch master, known := sv.d.Consensus.Master(); {
@@ -130,20 +135,29 @@ func (sv *Server) stop(ctx context.Context, id haven.VMID, permit fencing.Permit
 	return sv.d.Stopper.Stop(ctx, id, false)
 }
 
-// ServeUnfence runs the on command of one of this host's on_at_boot devices.
+// ServeUnfence runs the on command of one of this host's on_at_boot devices, or refreshes
+// a device that the master has switched on.
 func (sv *Server) ServeUnfence(ctx context.Context, from haven.HostID, q peer.UnfenceRequest) (peer.None, error) {
 	permit, err := sv.permitOf(from, q.ReadmitRequest)
 	if err != nil {
 		return peer.None{}, err
 	}
-	i := slices.IndexFunc(sv.d.Devices, func(d power.Device) bool { return d.Name == q.Device && d.OnAtBoot })
+	i := slices.IndexFunc(sv.d.Devices, func(d power.Device) bool {
+		_, refreshes := d.Driver.(Refresher)
+		return d.Name == q.Device && (d.OnAtBoot || refreshes)
+	})
 	if i < 0 {
 		return peer.None{}, api.Refused("this host has no on_at_boot device %q in fencing.storage", q.Device)
 	}
 	dev := sv.d.Devices[i]
 	ctx, cancel := context.WithTimeout(ctx, dev.SessionLimit())
 	defer cancel()
-	if err := sv.d.Power.Readings.Gate.Fence(dev.Key, dev.Driver).Set(ctx, haven.ActionOn, permit); err != nil {
+	if r, ok := dev.Driver.(Refresher); ok {
+		err = r.Refresh(ctx)
+	} else {
+		err = sv.d.Power.Readings.Gate.Fence(dev.Key, dev.Driver).Set(ctx, haven.ActionOn, permit)
+	}
+	if err != nil {
 		return peer.None{}, api.Refused("%v", err)
 	}
 	return peer.None{}, nil

@@ -26,6 +26,11 @@ func (r Real) nfsDevice(id haven.HostID, name string, d config.Device) (power.De
 	if err != nil {
 		return power.Device{}, err
 	}
+	// Dropping an inode can block on its server, so a child process does it.
+	dropCaches, err := command.NewProgram(r.FenceLauncher, []string{"/bin/sh", "-c", "echo 2 >/proc/sys/vm/drop_caches"}, timeout)
+	if err != nil {
+		return power.Device{}, err
+	}
 	host := r.Config.Hosts[id]
 	addresses := append([]netip.Addr{host.Address}, host.StorageAddresses...)
 	slices.SortFunc(addresses, netip.Addr.Compare)
@@ -35,6 +40,10 @@ func (r Real) nfsDevice(id haven.HostID, name string, d config.Device) (power.De
 		MountInfo: func() ([]byte, error) { return os.ReadFile("/proc/self/mountinfo") },
 		Probe: func(ctx context.Context, mountPoint string) error {
 			_, err := statfs.With(mountPoint).Run(ctx)
+			return err
+		},
+		DropCaches: func(ctx context.Context) error {
+			_, err := dropCaches.Run(ctx)
 			return err
 		},
 	})

@@ -185,16 +185,13 @@ func (r storageRun) restore(ctx context.Context, m *consensus.Leadership, act re
 	switch {
 	case !r.dev.OnAtBoot:
 		err = r.set(ctx, haven.ActionOn, permit)
+		if _, refreshes := r.dev.Driver.(readmit.Refresher); refreshes && err == nil && !act.Dead {
+			err = r.unfenceOnHost(ctx, m, act, permit)
+		}
 	case act.Dead || r.reads(ctx, haven.PowerOn) == nil:
 		return nil
 	default:
-		name, back := r.fc.d.Power.Relays.Lend(act.Host, permit)
-		defer back()
-		ask, cancel := context.WithTimeout(ctx, r.dev.SessionLimit()+peer.Timeout)
-		defer cancel()
-		_, err = r.fc.d.Peers.Unfence.Call(ask, act.Host, peer.UnfenceRequest{
-			ReadmitRequest: peer.ReadmitRequest{Boot: act.Boot, Term: m.Term, Permit: name}, Device: r.dev.Name,
-		})
+		err = r.unfenceOnHost(ctx, m, act, permit)
 	}
 	if err != nil {
 		return err
@@ -203,5 +200,17 @@ func (r storageRun) restore(ctx context.Context, m *consensus.Leadership, act re
 	if err = r.reads(ctx, haven.PowerOn); errors.Is(err, fencing.ErrNoState) && r.dev.Verifies {
 		return nil
 	}
+	return err
+}
+
+// unfenceOnHost has the host do its own part of the readmission.
+func (r storageRun) unfenceOnHost(ctx context.Context, m *consensus.Leadership, act recovery.Readmit, permit func(context.Context) error) error {
+	name, back := r.fc.d.Power.Relays.Lend(act.Host, permit)
+	defer back()
+	ask, cancel := context.WithTimeout(ctx, r.dev.SessionLimit()+peer.Timeout)
+	defer cancel()
+	_, err := r.fc.d.Peers.Unfence.Call(ask, act.Host, peer.UnfenceRequest{
+		ReadmitRequest: peer.ReadmitRequest{Boot: act.Boot, Term: m.Term, Permit: name}, Device: r.dev.Name,
+	})
 	return err
 }
