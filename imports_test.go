@@ -91,6 +91,7 @@ var ranks = map[string]int{
 	"internal/agent/power":        17,
 	"internal/agent/detect":       18,
 	"internal/agent/selffence":    19,
+	"internal/agent/kdump":        20,
 	"internal/agent/vms":          20,
 	"internal/agent/keyring":      21,
 	"internal/agent/readmit":      21,

@@ -63,6 +63,8 @@ const (
 	HoldGuestHung      = "guest-hung"      // the VM's guest does not go on
 	HoldPaused         = "vm-paused"       // the VM is paused, and nobody wanted that
 	HoldRest           = "migration-rest"  // the VM went on elsewhere, and left a paused copy at its owner
+	HoldDumpWait       = "crash-dump-wait" // the power-off waits for a crash kernel to report
+	HoldDump           = "crash-dump"      // the host reports a crash dump, without a proof
 	HoldRelease        = "awaits-release"  // the host was fenced: it is given no VMs until it is released
 )
 
@@ -75,6 +77,7 @@ const (
 	ProofWatchdog ProofKind = "watchdog"  // the host's armed watchdog must have fired
 	ProofDevice   ProofKind = "device"    // an external fence device verified it by its own status
 	ProofOperator ProofKind = "operator"  // a named operator said so
+	ProofKdump    ProofKind = "kdump"     // the host runs its crash kernel; needs ledger level 3
 	ProofReboot   ProofKind = "reboot"    // a newer boot of the host registered: the old one is over
 )
 

@@ -22,6 +22,7 @@ rpm: {buildhost: localhost, group: System Environment/Daemons}
 contents:
   - {src: bin/havend, dst: /usr/sbin/havend, file_info: {mode: 0755}}
   - {src: bin/haven-helper, dst: /usr/sbin/haven-helper, file_info: {mode: 0755}}
+  - {src: packaging/haven-kdump-send, dst: /usr/sbin/haven-kdump-send, file_info: {mode: 0755}}
   - {src: packaging/havend.service, dst: /usr/lib/systemd/system/havend.service, file_info: {mode: 0644}}
   - {src: packaging/haven-helper.service, dst: /usr/lib/systemd/system/haven-helper.service, file_info: {mode: 0644}}
   - {src: packaging/haven-gate.service, dst: /usr/lib/systemd/system/haven-gate.service, file_info: {mode: 0644}}

@@ -77,6 +77,8 @@ fencing:
   # The hosts' watchdogs, for when a host and its BMC lose power together. A host
   # that loses every path is then RESET. Read docs/watchdog.md first.
   # watchdog: {device: "", timeout: 10s, silence: 10s, keep_open: false}   # auto, or a path
+  # Leave a crashed host on until it has written its dump. Read docs/kdump.md first.
+  # kdump: {enabled: false, wait: 1m, max: 15m, trust_network: false}
 
 restart:
   protect: all                        # every persistent VM that runs

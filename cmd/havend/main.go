@@ -80,6 +80,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	asJSON := flags.Bool("json", false, "with --check: print the result as JSON, for 'haven config check'")
 	gate := flags.String("boot-gate", "", "keep VMs that Haven protects from being started by this host itself, as the agent's data `directory` tells, and exit; for the time before libvirt starts")
 	unfence := flags.Bool("unfence", false, "restore this host's storage access through fence devices such as fence_scsi, and exit; once in each boot, before VMs start")
+	kdumpToken := flags.Bool("kdump-token", false, "print the kernel parameter with which a crash kernel proves that this boot crashed, and exit")
 	giveBack := flags.Bool("give-back", false, "let this host's VM manager start VMs again as it did before Haven, and exit; for a host that leaves Haven for good")
 	recoverBy := flags.String("recover-quorum", "", "after most voters were lost for good, and with the agent stopped: make this host the only voter, in the `name` of an operator; it shows what it will do, and asks")
 	removable := flags.Bool("removable", false, "find out whether Haven may be removed from this host, and exit; with 1 while the cluster protects VMs of this host")
@@ -114,6 +115,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	if *giveBack {
 		return exitCode(system.GiveBack(context.Background(), cfg, stdout), stderr)
+	}
+	if *kdumpToken {
+		return exitCode(printKdumpToken(cfg, *name, *bootID, stdout), stderr)
 	}
 	if *unfence {
 		return exitCode(unfenceHost(cfg, *name, *bootID, stderr), stderr)
@@ -252,6 +256,20 @@ func unfenceHost(cfg *config.Config, name, bootID string, stderr io.Writer) erro
 	}
 	parts := system.Real{Config: cfg, Host: host, BootIDFile: bootID, Log: service.NewLog(cfg.Log, stderr), FenceLauncher: []string{"/proc/self/exe", fenceLauncher}}
 	return parts.Unfence(context.Background())
+}
+
+// printKdumpToken prints the parameter for the crash kernel's command line; see docs/kdump.md.
+func printKdumpToken(cfg *config.Config, name, bootID string, stdout io.Writer) error {
+	host, err := service.Self(cfg, name)
+	if err != nil {
+		return err
+	}
+	token, err := system.Real{Config: cfg, Host: host, BootIDFile: bootID}.KdumpToken()
+	if err != nil {
+		return fmt.Errorf("make the kdump token: %w", err)
+	}
+	_, err = fmt.Fprintln(stdout, token)
+	return err
 }
 
 // examineTimeout bounds the look at a host without an agent.

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/kdump"
 	"github.com/haven-ha/haven/internal/agent/keyring"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
@@ -50,6 +51,7 @@ type Agent struct {
 	power     *power.Devices
 	detect    *detect.Parts
 	selffence *selffence.Guard
+	kdump     *kdump.Listener
 	vms       *vms.Parts
 	readmit   *readmit.Server
 	keyring   *keyring.Ring

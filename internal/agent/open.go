@@ -89,6 +89,7 @@ func (a *Agent) assemble() {
 	a.power = a.newPower()
 	a.detect = a.newDetect()
 	a.selffence = a.newSelfFence()
+	a.kdump = a.newKdump()
 	a.vms = a.newVMs()
 	a.readmit = a.newReadmit()
 	a.keyring = a.newKeyring()

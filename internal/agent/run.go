@@ -43,6 +43,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	if slices.ContainsFunc(a.cfg.HostIDs(), a.selffence.ObeysPills) {
 		part("poison pills of others", infallible(a.fence.RunPillWithdrawal))
 	}
+	if a.cfg.Fencing.Kdump.Enabled {
+		part("crash dumps", infallible(a.kdump.Run))
+	}
 	part("inventory", infallible(a.watch.Run))
 	if a.d.Notifier != nil {
 		part("notifications", infallible(a.d.Notifier.Run))

@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/kdump"
 	"github.com/haven-ha/haven/internal/agent/keyring"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
@@ -18,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -110,6 +112,21 @@ func (a *Agent) newSelfFence() *selffence.Guard {
 		Evidence: a.ev, Executor: a.executor, Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
 		Consensus: a.consensus, Heartbeats: a.heartbeat, Notices: a.notices,
 		ReportSoon: func() { a.report.Soon() },
+	})
+}
+
+func (a *Agent) newKdump() *kdump.Listener {
+	return kdump.New(kdump.Deps{
+		Config: a.cfg, Host: a.d.Host, Log: a.log, Net: a.d.Net, Throttle: a.quiet,
+		Keys: a.selffence.SealKeys,
+		BootOf: func(host haven.HostID) (boot haven.BootID) {
+			a.ledger.View(func(s *ledger.State, _ ledger.Position) {
+				if h := s.Hosts[host]; h != nil {
+					boot = h.Boot
+				}
+			})
+			return boot
+		},
 	})
 }
 

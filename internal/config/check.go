@@ -96,6 +96,7 @@ func (k *checker) relations() {
 	k.cephDevices()
 	k.watchdogs()
 	k.pills()
+	k.kdump()
 	k.massFailure()
 }
 

@@ -139,6 +139,7 @@ type Fencing struct {
 	PoisonPill    bool
 	Devices       map[string]Device // the defaults that hosts build upon
 	Watchdog      Watchdog          // of each host that has none of its own
+	Kdump         Kdump             `json:",omitzero"`
 	// Storage names the devices that cut a failed host off from its storage. While it is empty,
 	// the section's fingerprint is the one that older agents compute.
 	Storage []string `json:",omitempty"`

@@ -25,6 +25,7 @@ func (f *Fencing) keys() []field {
 		poisonPill(&f.PoisonPill, "Let a host reset itself when it finds a reset request from the master (a poison pill) on a store. If the host can reach a master, it asks for confirmation first. A pill is not a proof: VMs wait for the watchdog deadline or the host's next boot. Needs a store and fencing.watchdog."),
 		deviceTable(f.Devices, nil, "Fence devices by name, with the settings that all hosts have in common."),
 		section("watchdog", "The host's watchdog device. It proves a host dead when no fence device answers. It is off by default and needs a store. Read docs/watchdog.md before you enable it.", f.Watchdog.keys()),
+		section("kdump", "Hosts that write a crash dump; see docs/kdump.md. It is off by default.", f.Kdump.keys()),
 	}
 }
 

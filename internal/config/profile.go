@@ -43,6 +43,7 @@ func Default(p Profile) *Config {
 			VerifyTimeout: time.Minute,
 			Devices:       map[string]Device{},
 			Watchdog:      defaultWatchdog(),
+			Kdump:         defaultKdump(),
 		},
 		Restart: Restart{Protect: "all", MaxStartsInFlight: 4, MaxStartsTotal: 64, MemoryReserveMiB: 512, MemoryOverheadMiB: 64, MemoryPercent: 100, HostFailures: 1},
 

@@ -217,6 +217,9 @@ func (s *State) settleAttempt(c EndFence) {
 	}
 }
 
+// KdumpLevel is the level from which a crash kernel's message can be a proof.
+const KdumpLevel = 3
+
 func (c ProveDead) apply(s *State, _ Position) error {
 	in, err := s.open(c.ID)
 	if err != nil {
@@ -229,6 +232,8 @@ func (c ProveDead) apply(s *State, _ Position) error {
 		return reject("proof is about boot %s of %s, incident about boot %s of %s", p.Boot, p.Host, in.Boot, in.Host)
 	case p.Kind == "" || p.By == "":
 		return reject("a proof without kind or author")
+	case p.Kind == haven.ProofKdump && s.Level < KdumpLevel:
+		return reject("a proof by crash dump needs ledger level %d", KdumpLevel)
 	case p.Kind == haven.ProofWatchdog && !h.Watchdog.Armed() && !h.ProvedDead():
 		return reject("host %s has declared no armed watchdog in boot %s", in.Host, in.Boot)
 	case h.ProvedDead():

@@ -23,6 +23,8 @@ type Config struct {
 	// ManualRelease are the hosts that, once they were fenced, are given no VMs
 	// until an operator releases them.
 	ManualRelease map[haven.HostID]bool
+	// DumpWait and DumpMax postpone a power-off for a crash dump; see dumpHold. 0: no postponement.
+	DumpWait, DumpMax time.Duration
 	// ReportAfter is how long a trouble that leads to no action must last
 	// before it becomes an incident. It keeps blips out of the ledger.
 	ReportAfter time.Duration

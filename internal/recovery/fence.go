@@ -63,6 +63,9 @@ type backoff struct {
 // fence decides a power-off, unless something forbids it.
 func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	hold := fc.fenceHold(s, h, in, view)
+	if hold.Reason == "" {
+		hold = fc.dumpHold(h, in, view)
+	}
 	if fc.leftToCut(s, h, in, view, hold) {
 		return
 	}

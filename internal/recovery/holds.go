@@ -189,6 +189,10 @@ func Releases(reason string) string {
 		return "the host's return: Haven stops its stale copies and restores its access"
 	case haven.HoldNotCovered:
 		return "a proof that the host is off: by a device, its watchdog or 'haven fence confirm'; or the host's return"
+	case haven.HoldDumpWait:
+		return "the end of fencing.kdump.wait, or a message from the host's crash kernel"
+	case haven.HoldDump:
+		return "the host's reboot after its dump, or 'haven fence off'"
 	case haven.HoldRelease:
 		return "'haven fence release'"
 	case haven.HoldStoppedRunning:

@@ -140,7 +140,7 @@ func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.I
 			ih.proveByPower(h, in, view)
 			return
 		}
-		if ih.proveByWatchdog(h, in, view) {
+		if ih.proveByWatchdog(h, in, view) || ih.proveByDump(s, h, in, view) {
 			return
 		}
 		// An attempt that this master did not begin was its predecessor's. Fencing
@@ -162,8 +162,11 @@ func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.I
 		})
 		ih.notice(Notice{Kind: "verdict-changed", Host: h.ID, Incident: in.ID, About: string(view.Verdict), Text: fmt.Sprintf("%s: %s", view.Verdict, view.Explanation)})
 	}
-	if ih.proveByWatchdog(h, in, view) || ih.proveByBoot(h, in, view) {
+	if ih.proveByWatchdog(h, in, view) || ih.proveByDump(s, h, in, view) || ih.proveByBoot(h, in, view) {
 		return
+	}
+	if view.Verdict == haven.VerdictAgentDown && view.Dump.Writing && view.Hold.Reason == "" {
+		view.Hold = writingDump(h) // A crash kernel answers on the network.
 	}
 	if view.Verdict == haven.VerdictAgentDown && len(vmsOn(s, h)) > 0 {
 		ih.inventories.handOver(s)

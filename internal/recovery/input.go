@@ -73,6 +73,8 @@ type HostView struct {
 	Fired    *haven.Proof
 	// WatchdogStuck is set while the countdown of an armed watchdog cannot advance.
 	WatchdogStuck bool
+	// Dump is what its crash kernel has reported.
+	Dump Dump
 	// DevicesAnswer is set if the fence devices of one level have answered since the host was
 	// first suspected, and have not failed since.
 	DevicesAnswer bool

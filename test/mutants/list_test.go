@@ -164,6 +164,18 @@ func mutants() []mutant {
 			old: "now = k.touched", new: "now = k.lastPet", tests: "fencing/watchdog",
 		},
 		{
+			name: "an unauthenticated kdump message is a proof", promise: "P2", file: "internal/agent/kdump/proof.go",
+			old: "l.d.Config.Fencing.Kdump.TrustNetwork && proves(m.stock)", new: "proves(m.stock)", tests: "internal/agent/kdump",
+		},
+		{
+			name: "a kdump message is a proof while the host shows life", promise: "P2", file: "internal/agent/kdump/proof.go",
+			old: " && silent(v, age, l.d.Config.Detection.Silence)", new: "", tests: "internal/agent/kdump",
+		},
+		{
+			name: "a kdump token holds for every boot", promise: "P2", file: "internal/agent/kdump/message.go",
+			old: `%q %q", host, boot)`, new: `%q", host)`, tests: "internal/agent/kdump",
+		},
+		{
 			name: "the proof by time does not wait for the stores", promise: "P2", file: "fencing/bytime.go",
 			old: "case ever && !read.Before(over):", new: "case ever:", tests: "fencing",
 		},

@@ -59,6 +59,9 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		StopsIsolated: map[haven.HostID]bool{}, StopsStorageLost: map[haven.HostID]bool{},
 		OnShutdown: map[haven.HostID]recovery.ShutdownPolicy{},
 	}
+	if k := cfg.Fencing.Kdump; k.Enabled {
+		rc.DumpWait, rc.DumpMax = k.Wait, k.Max
+	}
 	for _, id := range rn.d.Hosts.All() {
 		h, _ := rn.d.Config.Host(id)
 		rc.Actions[id] = h.Fencing.Action

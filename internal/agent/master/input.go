@@ -50,6 +50,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 			rn.addWatchdog(&v, h.Host, in.Now, j.Watchdogs[h.Host])
 		}
 		if h.Suspected {
+			v.Dump = rn.d.Dumps.Dump(in.Now, h.Host, &v)
 			v.DevicesAnswer = rn.d.Power.Readings.AnswersSince(h.Host, rn.d.Clock.TimeOf(h.SuspectedSince))
 		}
 		in.Hosts[h.Host] = v

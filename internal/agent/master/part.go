@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/datadisk"
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/kdump"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
@@ -52,6 +53,7 @@ type Deps struct {
 	Consensus *consensus.Node
 	DataDisk  *datadisk.Monitor
 	Detector  *detect.Loop
+	Dumps     *kdump.Listener
 	Fencer    *fence.Fencer
 	Hosts     *members.List
 	Notices   *notices.Sender

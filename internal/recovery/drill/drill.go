@@ -164,7 +164,7 @@ func Play(ctx context.Context, s Scene, cause Cause) (Result, error) {
 			p.hosts[id] = v
 		}
 	}
-	for after := pace; after <= longest+s.Fires+s.longestLock(); after += pace {
+	for after := pace; after <= longest+s.Fires+s.Recovery.DumpWait+s.longestLock(); after += pace {
 		if err := ctx.Err(); err != nil {
 			return Result{}, fmt.Errorf("play the failure of %s through: %w", s.Host, err)
 		}
@@ -384,7 +384,7 @@ func (p *play) over(after time.Duration) bool {
 			}
 		}
 	})
-	return closed || after > p.s.Fires+time.Second && (blocked || len(p.due) == 0 && after-p.changed > quiet+p.s.longestLock())
+	return closed || after > p.s.Fires+time.Second && (blocked || len(p.due) == 0 && after-p.changed > quiet+p.s.Recovery.DumpWait+p.s.longestLock())
 }
 
 func (p *play) result() (r Result) {

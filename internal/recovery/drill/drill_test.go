@@ -139,6 +139,7 @@ func TestPlay(t *testing.T) {
 	}{
 		{name: "power lost", cause: PowerLost, runs: true, from: 3 * time.Second, to: 7 * time.Second},
 		{name: "hung", cause: Hung, runs: true, from: 14 * time.Second, to: 25 * time.Second},
+		{name: "hung, kdump", cause: Hung, change: func(s *Scene) { s.Recovery.DumpWait = 4 * time.Minute }, runs: true, from: 4 * time.Minute, to: 5 * time.Minute},
 		{name: "hung, slow board", cause: Hung, change: func(s *Scene) { s.Fence = 20 * time.Second }, runs: true, from: 30 * time.Second, to: 41 * time.Second},
 		{name: "power lost, board lost too", cause: PowerLost, change: func(s *Scene) { s.Boards[0].Answers = false }, held: haven.HoldFenceBlocked},
 		{

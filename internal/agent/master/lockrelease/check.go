@@ -85,6 +85,10 @@ func mayRun(now time.Time, h *ledger.Host, in *ledger.Incident, seen Observation
 		if now.Sub(in.Proof.At) > BootWindow {
 			return "the host was reset by its watchdog and may have booted since"
 		}
+	case haven.ProofKdump:
+		if now.Sub(in.Proof.At) > BootWindow {
+			return "the host was writing a crash dump and may have booted since"
+		}
 	case haven.ProofReboot:
 		return booted
 	default:

@@ -47,6 +47,9 @@ func (b *bench) boot(boot haven.BootID, n haven.Incarnation) {
 }
 
 func (b *bench) prove(kind haven.ProofKind) {
+	if kind == haven.ProofKdump {
+		b.s.Level = ledger.KdumpLevel
+	}
 	b.s.Hosts["h2"].Watchdog = haven.Watchdog{Bound: 20 * time.Second}
 	b.apply(ledger.ProveDead{ID: "i1", Proof: haven.Proof{Kind: kind, Host: "h2", Boot: "b1", By: "h1", At: b.now}})
 	b.s.Incidents["i1"].VMs = []haven.VMID{"vm"}
@@ -78,7 +81,7 @@ func (b *bench) result(err error) lockrelease.Result {
 }
 
 func TestRunsOnceAfterTheProof(t *testing.T) {
-	for _, kind := range []haven.ProofKind{haven.ProofPowerOff, haven.ProofWatchdog, haven.ProofOperator} {
+	for _, kind := range []haven.ProofKind{haven.ProofPowerOff, haven.ProofWatchdog, haven.ProofKdump, haven.ProofOperator} {
 		t.Run(string(kind), func(t *testing.T) {
 			b := newBench(t)
 			b.expect(b.step(0)) // the detector says dead, but the ledger has no proof
@@ -113,6 +116,9 @@ func TestNeverForAHostThatMayRun(t *testing.T) {
 		},
 		"reset long ago": {
 			haven.ProofWatchdog, func(b *bench) { b.now = b.now.Add(lockrelease.BootWindow + 1) }, []string{"not-run:may have booted"},
+		},
+		"crashed long ago": {
+			haven.ProofKdump, func(b *bench) { b.now = b.now.Add(lockrelease.BootWindow + 1) }, []string{"not-run:may have booted"},
 		},
 		"switched on long ago": {
 			haven.ProofPowerOff, func(b *bench) {

@@ -1,0 +1,83 @@
+package kdump
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"time"
+)
+
+// listenAgain is the pause after the socket failed. The agent runs on without it: a dump is worth
+// less than the protection of the VMs.
+const listenAgain = 10 * time.Second
+
+// Run receives messages until the context ends.
+func (l *Listener) Run(ctx context.Context) {
+	address := netip.AddrPortFrom(l.d.Config.Hosts[l.d.Host].Address, uint16(l.d.Config.Fencing.Kdump.Port)).String()
+	for {
+		err := l.listen(ctx, address)
+		if ctx.Err() != nil {
+			return
+		}
+		l.d.Throttle.Warn(ctx, l.d.Log, "kdump socket", "cannot receive crash dump messages; free the port or change fencing.kdump.port", "address", address, "error", err)
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(listenAgain):
+		}
+	}
+}
+
+func (l *Listener) listen(ctx context.Context, address string) error {
+	conn, err := l.d.Net.ListenPacket("udp", address)
+	if err != nil {
+		return err
+	}
+	defer conn.Close() //nolint:errcheck // It is only read.
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	data := make([]byte, 512)
+	for {
+		n, from, err := conn.ReadFrom(data)
+		if err != nil {
+			return err
+		}
+		if udp, ok := from.(*net.UDPAddr); ok {
+			l.receive(ctx, time.Now(), udp.AddrPort().Addr().Unmap(), data[:n])
+		}
+	}
+}
+
+// receive records one datagram. A valid token counts from any address. Anything else counts only
+// from the address of the host that it is about.
+func (l *Listener) receive(ctx context.Context, now time.Time, from netip.Addr, data []byte) {
+	host, hasToken := tokenHost(data)
+	if !hasToken {
+		host = l.senders[from]
+	}
+	boot := l.d.BootOf(host)
+	valid := hasToken && boot != "" && validToken(data, l.d.Keys(), host, boot)
+	if !valid && (boot == "" || l.senders[from] != host || !hasToken && !isStock(data)) {
+		l.d.Throttle.Warn(ctx, l.d.Log, "kdump ignored", "ignored a datagram on the kdump port: it is no crash dump message of a registered host", "from", from)
+		return
+	}
+	l.mu.Lock()
+	m := l.heard[host]
+	if m.boot != boot {
+		m = messages{boot: boot}
+	}
+	first := now.Sub(m.any) > dumpingFor
+	m.any = now
+	if valid {
+		m.token = now
+	} else if !hasToken {
+		m.stock = now
+	}
+	l.heard[host] = m
+	l.mu.Unlock()
+	if first {
+		l.d.Log.Info("crash dump message received", "host", host, "from", from, "valid_token", valid)
+	}
+	if hasToken && !valid {
+		l.d.Throttle.Warn(ctx, l.d.Log, "kdump token", "a crash dump token is no proof: it is for another boot, or its gossip key was removed", "host", host)
+	}
+}

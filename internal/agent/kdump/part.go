@@ -1,0 +1,53 @@
+// Package kdump receives the messages of hosts that are writing a crash dump, and decides which of
+// them prove a crash. Every agent listens, so that a new master has the messages already.
+package kdump
+
+import (
+	"log/slog"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/obs"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Config   *config.Config
+	Host     haven.HostID
+	Log      *slog.Logger
+	Net      netx.Stack
+	Throttle *obs.Throttle
+
+	// BootOf returns a host's boot in the ledger, or "".
+	BootOf func(haven.HostID) haven.BootID
+	// Keys returns the keys that verify tokens.
+	Keys func() [][]byte
+}
+
+// Listener remembers the latest messages about each host.
+type Listener struct {
+	d       *Deps
+	senders map[netip.Addr]haven.HostID
+
+	mu    sync.Mutex
+	heard map[haven.HostID]messages
+}
+
+// messages are the arrival times of a host's latest messages while the ledger had one boot of it.
+type messages struct {
+	boot              haven.BootID
+	any, stock, token time.Time
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Listener {
+	l := &Listener{d: &d, senders: map[netip.Addr]haven.HostID{}, heard: map[haven.HostID]messages{}}
+	for _, id := range d.Config.Hypervisors() {
+		l.senders[d.Config.Hosts[id].Address.Unmap()] = id
+	}
+	return l
+}

@@ -1,0 +1,57 @@
+package kdump
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+const (
+	// dumpingFor is how long a message shows a dump in progress. Senders repeat it at least every 10 s.
+	dumpingFor = 30 * time.Second
+	// provesFor is the age limit for a proof. It keeps the proof, and the release of the host's locks,
+	// ahead of its next boot.
+	provesFor = 15 * time.Second
+)
+
+// Dump returns what the messages say about the boot in a host's view.
+func (l *Listener) Dump(now time.Time, host haven.HostID, v *recovery.HostView) recovery.Dump {
+	l.mu.Lock()
+	m := l.heard[host]
+	l.mu.Unlock()
+	// A message from before the host fell silent was not sent by a crash kernel.
+	if m.boot != v.Boot || now.Sub(m.any) > min(dumpingFor, v.SuspectedFor) {
+		return recovery.Dump{}
+	}
+	proves := func(at time.Time) bool {
+		age := now.Sub(at)
+		return age <= min(provesFor, v.SuspectedFor) && silent(v, age, l.d.Config.Detection.Silence)
+	}
+	d := recovery.Dump{Writing: true}
+	switch {
+	case proves(m.token):
+		d.Proof = "its crash kernel sent the token of this boot"
+	case l.d.Config.Fencing.Kdump.TrustNetwork && proves(m.stock):
+		d.Proof = "fence_kdump_send reported a crash dump from its address, and fencing.kdump.trust_network is set"
+	}
+	return d
+}
+
+// silent reports whether nothing of the host's old kernel has been seen for the window, nor since
+// a message of the given age. A crash kernel refuses TCP connections, which the detector reports as
+// agent-down, so that answer alone is no objection.
+func silent(v *recovery.HostView, age, window time.Duration) bool {
+	if v.Verdict != haven.VerdictFailed && v.Verdict != haven.VerdictAgentDown {
+		return false
+	}
+	return !slices.ContainsFunc(v.Evidence, func(e haven.Evidence) bool {
+		heartbeat := e.Kind == haven.EvidenceAgentBeat || e.Kind == haven.EvidenceHelperBeat
+		if heartbeat && e.Value != haven.Unknown && e.Age <= age {
+			return true // It changed after the message.
+		}
+		life := heartbeat || e.Kind == haven.EvidenceProbeAgent || e.Kind == haven.EvidenceProbeHelper || e.Kind == haven.EvidenceDisk
+		return life && e.Value == haven.Yes && e.Age <= max(age, window)
+	})
+}

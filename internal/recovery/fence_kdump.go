@@ -1,0 +1,54 @@
+package recovery
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Dump is what a host's crash kernel has reported.
+type Dump struct {
+	// Writing is set while messages arrive, whether or not they are authentic.
+	Writing bool
+	// Proof says why they prove that the boot crashed; empty if they do not.
+	Proof string
+}
+
+// dumpHold postpones a power-off: first for a crash kernel to start, then while it writes. Both
+// limits count from when the host fell silent, so no message can extend them.
+func (fc *fencer) dumpHold(h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
+	if left := fc.cfg.DumpMax - view.SuspectedFor; view.Dump.Writing && left > 0 {
+		fc.wake(left)
+		return writingDump(h)
+	}
+	if left := fc.cfg.DumpWait - view.SuspectedFor; left > 0 && fc.cfg.DumpWait > 0 && len(in.Attempts) == 0 {
+		fc.wake(left)
+		return haven.Hold{
+			Reason: haven.HoldDumpWait,
+			Detail: fmt.Sprintf("its power-off waits up to %s for a crash kernel to report (fencing.kdump.wait)", fc.cfg.DumpWait),
+		}
+	}
+	return haven.Hold{}
+}
+
+func writingDump(h *ledger.Host) haven.Hold {
+	return haven.Hold{
+		Reason: haven.HoldDump,
+		Detail: fmt.Sprintf("it reports a crash dump, but the message is no proof, so its VMs wait until it has rebooted or is off; to give up the dump, run: haven fence off %s", h.ID),
+	}
+}
+
+// proveByDump records that a host runs its crash kernel. It then gets no power command and no
+// storage cut, and reboots by itself.
+func (ih *incidentHandler) proveByDump(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
+	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || view.Dump.Proof == "" || s.Level < ledger.KdumpLevel {
+		return false
+	}
+	proof := haven.Proof{Kind: haven.ProofKdump, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: view.Dump.Proof, Evidence: view.Evidence}
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "proved dead: %s", proof.Detail), Manual: ih.cfg.ManualRelease[h.ID]})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail + "; it is left on to write its dump"})
+	ih.wake(time.Millisecond)
+	return true
+}
