@@ -44,6 +44,7 @@ const (
 	HoldContradiction  = "contradiction"   // a power-off reading and a moving beat
 	HoldActionNone     = "action-none"     // the configured action is to do nothing
 	HoldMigrating      = "migrating"       // the VM was last seen in migration
+	HoldHostShutDown   = "host-shut-down"  // the VM went down with a host that shut down cleanly
 	HoldMaybeElsewhere = "maybe-elsewhere" // a live host has not said that it does not have the VM
 	HoldCapacity       = "capacity"        // no host has room
 	HoldNoHost         = "no-host"         // no host may run it

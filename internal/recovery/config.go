@@ -72,6 +72,9 @@ type Config struct {
 	// ShutdownTimeout how long a guest is given then.
 	OnShutdown      map[haven.HostID]ShutdownPolicy
 	ShutdownTimeout time.Duration
+	// RestartAfterShutdown is how long VMs wait for a host that shut down and is proved off,
+	// before they start elsewhere. 0: for ever.
+	RestartAfterShutdown time.Duration
 	// Storage are the devices that cut each host off from its storage. If there are any,
 	// WriteTargets must list what a VM writes to.
 	Storage      map[haven.HostID][]StorageDevice

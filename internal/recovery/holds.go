@@ -155,6 +155,8 @@ func Releases(reason string) string {
 		return "word from both ends of the migration"
 	case haven.HoldMaybeElsewhere:
 		return "word from every host named, or the proof that it is dead"
+	case haven.HoldHostShutDown:
+		return "the host's return, or 'haven fence confirm' when it is off"
 	case haven.HoldCapacity:
 		return "memory that becomes free on a host"
 	case haven.HoldNoHost:

@@ -85,7 +85,7 @@ func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
 // VMs need not wait for its report. It is treated as a dead host only if it took down VMs that were
 // to restart elsewhere.
 func (ih *incidentHandler) recordShutOff(s *ledger.State, h *ledger.Host, view HostView) {
-	if view.Verdict != haven.VerdictShutdown || !view.Off || view.Connected || h.ProvedDead() {
+	if view.Verdict != haven.VerdictShutdown || view.Connected || h.ProvedDead() || !view.Off && !h.Over() {
 		return
 	}
 	if n := ih.countLeftBehind(s, h); n > 0 {
@@ -106,7 +106,7 @@ func (ih *incidentHandler) recordShutOff(s *ledger.State, h *ledger.Host, view H
 func (ih *incidentHandler) countLeftBehind(s *ledger.State, h *ledger.Host) int {
 	n := 0
 	for _, vm := range s.VMs {
-		if vm.Owner == h.ID && ih.shutdowns.leftBehind(s, vm) {
+		if vm.Owner == h.ID && ih.shutdowns.restartsElsewhere(s, vm) {
 			n++
 		}
 	}
@@ -117,14 +117,22 @@ func (ih *incidentHandler) countLeftBehind(s *ledger.State, h *ledger.Host) int 
 func (ih *incidentHandler) proveShutOff(s *ledger.State, h *ledger.Host, view HostView, vms int) {
 	in := s.Incidents[h.Incident]
 	why := fmt.Sprintf("it shut down with %d VMs that were to be started elsewhere, and its BMC says that it is off", vms)
+	evidence := view.Evidence
+	if !view.Off { // The ledger has the proof. The BMC may have been unplugged since.
+		why = fmt.Sprintf("it shut down with %d VMs that were to be started elsewhere, and its BMC proved it off at %s UTC", vms, h.Off.At.UTC().Format(time.DateTime))
+		evidence = h.Off.Evidence
+	}
+	if !ih.shutdowns.failsOver(s, h) {
+		why += fmt.Sprintf("; it did not return within %s (response.shutdown.restart_after)", ih.cfg.RestartAfterShutdown)
+	}
 	if in == nil {
 		in = &ledger.Incident{ID: ih.incidentID(s, h), Host: h.ID, Boot: h.Boot}
 		ih.propose(ledger.OpenIncident{ID: in.ID, Host: h.ID, Boot: h.Boot, Verdict: view.Verdict, Entry: ih.entry(view.Evidence, "%s", why)})
 	}
 	ih.propose(ledger.ProveDead{
 		ID:    in.ID,
-		Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: why, Evidence: view.Evidence},
-		Entry: ih.entry(view.Evidence, "proved off: %s", why),
+		Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: why, Evidence: evidence},
+		Entry: ih.entry(evidence, "proved off: %s", why),
 	})
 	ih.notice(Notice{Kind: "host-proved-dead", Host: h.ID, Incident: in.ID, Text: why})
 	ih.wake(time.Millisecond)

@@ -23,7 +23,7 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 	if view.Boot != h.Boot {
 		view = HostView{}
 	}
-	iv := confirmOff(h.ID, false)
+	iv := confirmOff(h.ID)
 	iv.Incident, iv.Since = in.ID, in.SuspectedAt
 	if iv.Since.IsZero() {
 		iv.Since = in.OpenedAt
@@ -51,14 +51,10 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 }
 
 // confirmOff is the intervention that ends with the confirmation that a host is off.
-func confirmOff(host haven.HostID, force bool) Intervention {
-	flag := ""
-	if force {
-		flag = " --force"
-	}
+func confirmOff(host haven.HostID) Intervention {
 	return Intervention{
 		Host: host, Step: StepConfirmOff, Advice: fmt.Sprintf("Make sure that %s is off, then run", host),
-		Command: fmt.Sprintf(`haven fence confirm %s%s --reason "how you know" --by NAME`, host, flag),
+		Command: fmt.Sprintf(`haven fence confirm %s --reason "how you know" --by NAME`, host),
 	}
 }
 
@@ -139,7 +135,7 @@ func IncidentHold(in *ledger.Incident) haven.Hold {
 		return in.Hold
 	}
 	return haven.Hold{Reason: haven.HoldFenceBlocked, Since: last.EndedAt, Detail: fmt.Sprintf(
-		"%s; attempt %d is running; if %s is off, run: %s", last.Detail, attempt.N, in.Host, confirmOff(in.Host, false).Command)}
+		"%s; attempt %d is running; if %s is off, run: %s", last.Detail, attempt.N, in.Host, confirmOff(in.Host).Command)}
 }
 
 // AwaitingProof lists the protected VMs that an open incident's host has not given up yet.

@@ -87,9 +87,12 @@ func (al *alerter) placementIntervention(s *ledger.State, vm *ledger.VM) Interve
 	return iv
 }
 
+// bootPatience is how long a host may take to boot. A server with much memory takes minutes.
+const bootPatience = 15 * time.Minute
+
 // mayBeBooting reports whether Haven has power-cycled a host that may still be booting.
 func (al *alerter) mayBeBooting(h *ledger.Host) bool {
-	return h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff && al.cfg.action(h.ID) == haven.ActionReboot && al.now.Sub(h.Proof.At) < awayPatience
+	return h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff && al.cfg.action(h.ID) == haven.ActionReboot && al.now.Sub(h.Proof.At) < bootPatience
 }
 
 // ownedIntervention is for a VM that is still on its host.
@@ -98,10 +101,8 @@ func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Interventi
 	untreated := remedyFor(s, vm, vm.Hold.Reason) == ""
 	lasts := al.now.Sub(vm.Hold.Since) >= holdPatience
 	switch vm.Hold.Reason {
-	case haven.HoldMaybeElsewhere:
-		iv = shutDownUnproved(vm.Owner)
-		iv.Down = true
-		return iv, !al.in.Hosts[vm.Owner].Connected
+	case haven.HoldHostShutDown, haven.HoldMaybeElsewhere: // An older master sets the latter.
+		return al.strandedIntervention(s, vm), !al.in.Hosts[vm.Owner].Connected
 	case haven.HoldIOError:
 		iv.Why, iv.Advice = "It is paused after a disk I/O error.", fmt.Sprintf("Repair the storage, then run on %s", vm.Owner)
 		return iv, untreated
@@ -156,7 +157,7 @@ func (al *alerter) firstSilent(s *ledger.State, hosts []haven.HostID, failed map
 }
 
 func shutDownUnproved(host haven.HostID) Intervention {
-	iv := confirmOff(host, true)
+	iv := confirmOff(host)
 	iv.Why = fmt.Sprintf("%s shut down and has not come back.", host)
 	iv.Advice = fmt.Sprintf("Power %s on, or make sure that it is off and run", host)
 	return iv

@@ -196,7 +196,7 @@ func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, silent []ha
 func (ic *inventoryCache) shutdownAdvice(silent []haven.HostID) string {
 	for _, id := range silent {
 		if ic.in.Hosts[id].Verdict == haven.VerdictShutdown {
-			return fmt.Sprintf("; %s shut down, and no device proves that it is off; if it is, say so, and its own VMs start elsewhere too: haven fence confirm %s --force --reason \"how you know\" --by NAME", id, id)
+			return fmt.Sprintf("; %s shut down, and no device proves that it is off; if it is, say so, and its own VMs start elsewhere too: haven fence confirm %s --reason \"how you know\" --by NAME", id, id)
 		}
 	}
 	return ""

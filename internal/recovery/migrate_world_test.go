@@ -200,6 +200,14 @@ func journeyDeeds() map[string]deed {
 			w.m = New(w.cfg)
 			return nil
 		}),
+		// restart-after DURATION is response.shutdown.restart_after.
+		"restart-after": clusterDeed(func(w *world, f []string) (err error) {
+			w.cfg.RestartAfterShutdown, err = time.ParseDuration(f[1])
+			w.m = New(w.cfg)
+			return err
+		}),
+		// unplug HOST: its BMC stops answering.
+		"unplug": hostDeed(func(_ *world, h *host, _ []string) { h.readOff = false }),
 		// level N puts a level of the ledger in force.
 		"level": clusterDeed(func(w *world, f []string) error {
 			n, _ := strconv.Atoi(f[1])

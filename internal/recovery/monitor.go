@@ -44,14 +44,14 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 	if !s.Boots(vm.Owner, vm.OwnerBoot) {
 		mon.locations.followManualStart(s, vm) // It was stopped before its host died, and somebody started it elsewhere.
 		if h := s.Hosts[vm.Owner]; h != nil && h.Boot == vm.OwnerBoot && !h.ProvedDead() {
-			mon.shutdowns.holdAway(s, vm)
+			mon.shutdowns.holdStranded(s, vm)
 		}
 		return
 	}
 	view := mon.in.Hosts[vm.Owner]
 	if !view.Connected {
 		mon.locations.trackRunElsewhere(vm)
-		mon.shutdowns.holdLeftBehind(s, vm)
+		mon.shutdowns.holdStranded(s, vm)
 		return
 	}
 	if mon.locations.departed(vm) {
@@ -91,7 +91,7 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 
 // endsWithStop says whether a hold is about a process of the VM, of which a stopped one has none.
 func endsWithStop(h haven.Hold) bool {
-	return slices.Contains([]string{haven.HoldMigrating, haven.HoldPaused, haven.HoldIOError, haven.HoldGuestHung, haven.HoldNotCovered}, h.Reason)
+	return slices.Contains([]string{haven.HoldMigrating, haven.HoldPaused, haven.HoldIOError, haven.HoldGuestHung, haven.HoldNotCovered, haven.HoldHostShutDown}, h.Reason)
 }
 
 // checkUndefined forgets a stopped VM that no host lists any more. Its owner must have listed it

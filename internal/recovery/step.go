@@ -93,6 +93,8 @@ func (sc *stepContext) holdVM(vm *ledger.VM, hold haven.Hold) {
 	delete(sc.holdRefreshed, vm.ID)
 	if hold.Reason != "" {
 		hold.Since = sc.now
+	}
+	if hold.Reason != "" && hold.Reason != haven.HoldHostShutDown { // That is announced once for the whole host.
 		sc.notice(Notice{Kind: "vm-held", Alarm: hold.Reason != haven.HoldActionNone, VM: vm.ID, Host: vm.Owner, About: hold.Reason, Text: vm.Name + ": " + hold.Reason + ": " + hold.Detail})
 	}
 	sc.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})

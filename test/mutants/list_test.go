@@ -44,6 +44,14 @@ func mutants() []mutant {
 			old: "\tif s.Disarm != nil {\n\t\treturn disarmed(s)\n\t}\n\tif h.Maintenance != nil {", new: "\tif h.Maintenance != nil {", tests: "internal/recovery internal/testkit/sim",
 		},
 		{
+			name: "the delay after a shutdown replaces the proof", promise: "P2", file: "internal/recovery/incident_proof.go",
+			old: " || !view.Off && !h.Over() {", new: " {", tests: "internal/recovery",
+		},
+		{
+			name: "the delay after a shutdown ignores a disarm", promise: "P6", file: "internal/recovery/shutdown_stranded.go",
+			old: "s.Disarm != nil || s.Hosts[vm.Owner].Maintenance != nil {", new: "s.Hosts[vm.Owner].Maintenance != nil {", tests: "internal/recovery",
+		},
+		{
 			name: "the limit on power-downs is ignored", promise: "P6", file: "internal/recovery/fence.go",
 			old: "\tif may.Allowed {\n", new: "\tif true {\n", tests: "internal/recovery",
 		},

@@ -41,8 +41,8 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		// its VMs need not wait.
 		return cm.audit.commitOne(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
 	}
-	if !q.Force {
-		if err := cm.checkSilent(id); err != nil {
+	if !q.Force && (j.Verdict != haven.VerdictShutdown || !j.PowerOff) {
+		if err := cm.checkSilent(id, haven.VerdictShutdown); err != nil {
 			return err
 		}
 	}
@@ -115,12 +115,13 @@ func (cm *Commands) checkConfirmation(id haven.HostID, q client.Act) error {
 
 // checkSilent returns an error while the host shows any sign of life. The verdict alone is not
 // enough: it is also unknown when this master distrusts its own observations, and suspect for the
-// first seconds of the agent's silence even if the host is otherwise alive.
-func (cm *Commands) checkSilent(id haven.HostID) error {
+// first seconds of the agent's silence even if the host is otherwise alive. Further verdicts
+// that the caller accepts for a silent host are in also.
+func (cm *Commands) checkSilent(id haven.HostID, also ...haven.Verdict) error {
 	j, evaluated := cm.d.Detector.Latest().Host(id)
 	if evaluated {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
-		if j.MayBeat || !slices.Contains(silent, j.Verdict) {
+		if j.MayBeat || !slices.Contains(append(silent, also...), j.Verdict) {
 			return api.Refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
 		}
 	}

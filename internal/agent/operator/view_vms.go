@@ -24,6 +24,9 @@ func (vw *Views) viewVMs() []client.VM {
 				continue
 			}
 			info := vw.InfoOf(vm)
+			if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.Over() && !h.ProvedDead() {
+				info = haven.VMInfo{State: haven.VMShutOff, Reason: "host is off"}
+			}
 			v := client.VM{
 				VM: id, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
 				Priority: s.PolicyOf(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,

@@ -70,7 +70,7 @@ func agentless(c *sim.Cluster) *sim.Host {
 	h.KillAgent()
 	h.PowerOn()
 	c.UserStart(h, h.N())
-	vmHeld(c, h.N(), string(h.ID))
+	vmHeld(c, h.N(), "started by hand on "+string(h.ID))
 	return h
 }
 

@@ -1,0 +1,104 @@
+package recovery
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// A stranded VM went down with a host that shut down cleanly, and still belongs to it. Its hold is
+// the record of that: the hold's start is in the ledger, so every master counts the same delay.
+
+// offPatience is how long a host may take to go off, and its BMC to report that, once its guests
+// had their time.
+const offPatience = time.Minute
+
+// stranded reports whether a VM that should run went down with its host.
+func (sh *shutdownHandler) stranded(s *ledger.State, vm *ledger.VM) bool {
+	view := sh.in.Hosts[vm.Owner]
+	return view.Verdict == haven.VerdictShutdown && !view.Connected && vm.Phase != ledger.PhaseFreed &&
+		vm.OwnerBoot == s.Hosts[vm.Owner].Boot && vm.Desired == ledger.DesiredRunning && s.PolicyOf(vm).Priority != haven.PriorityOff
+}
+
+// leftBehind reports whether a VM went down with a host that should have released it first.
+func (sh *shutdownHandler) leftBehind(s *ledger.State, vm *ledger.VM) bool {
+	return sh.stranded(s, vm) && sh.failsOver(s, s.Hosts[vm.Owner]) && len(vm.Obstacles()) == 0
+}
+
+// failsOver reports whether a host's VMs are to restart elsewhere when it shuts down; see
+// mustShutDown.
+func (sh *shutdownHandler) failsOver(s *ledger.State, h *ledger.Host) bool {
+	policy := sh.cfg.OnShutdown[h.ID]
+	stay := h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown
+	return s.Disarm == nil && !stay && (policy == ShutdownFailover || policy == ShutdownMigrate)
+}
+
+// holdStranded holds a VM whose owner does not report, if that host shut down. The hold stays under
+// a master that has no verdict yet, and ends with the host's return or a proof.
+func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
+	h, held := s.Hosts[vm.Owner], vm.Hold.Reason == haven.HoldHostShutDown
+	switch {
+	case h.Maintenance != nil && !sh.leftBehind(s, vm), held && s.PolicyOf(vm).Priority == haven.PriorityOff:
+		if held { // It is down on purpose. The delay begins again when the maintenance ends.
+			sh.holdVM(vm, haven.Hold{})
+		}
+		return
+	case !sh.stranded(s, vm):
+		return
+	case !held && sh.leftBehind(s, vm) && sh.cfg.Devices[h.ID]:
+		// The BMC's proof is about to restart it, so nobody has to be called yet.
+		since := sh.leavingSince[h.ID]
+		if left := sh.cfg.ShutdownTimeout + offPatience - sh.now.Sub(since); since.IsZero() || left > 0 {
+			return
+		}
+	}
+	sh.holdVM(vm, haven.Hold{Reason: haven.HoldHostShutDown, Detail: fmt.Sprintf(
+		"%[1]s was shut down. Power it on or, to start its VMs on other hosts, make sure that it is off and run: %[2]s", h.ID, confirmOff(h.ID).Command)})
+}
+
+// restartsElsewhere reports whether a stranded VM is to start on another host as soon as its own is
+// proved off.
+func (sh *shutdownHandler) restartsElsewhere(s *ledger.State, vm *ledger.VM) bool {
+	return sh.leftBehind(s, vm) || sh.stranded(s, vm) && sh.delayOver(s, vm)
+}
+
+// delayOver reports whether a stranded VM has waited for its host for as long as configured.
+func (sh *shutdownHandler) delayOver(s *ledger.State, vm *ledger.VM) bool {
+	if sh.cfg.RestartAfterShutdown <= 0 || vm.Hold.Reason != haven.HoldHostShutDown || len(vm.Obstacles()) > 0 ||
+		s.Disarm != nil || s.Hosts[vm.Owner].Maintenance != nil {
+		return false
+	}
+	for _, brake := range sh.in.Brakes {
+		if brake.Reason == haven.HoldGrace { // The whole cluster is booting, and this host may be next.
+			return false
+		}
+	}
+	// A new master first gives the host time to report.
+	return sh.now.Sub(vm.Hold.Since) >= sh.cfg.RestartAfterShutdown && sh.now.Sub(sh.firstStep) >= settleAfter
+}
+
+// strandedIntervention is for a VM that went down with its host.
+func (al *alerter) strandedIntervention(s *ledger.State, vm *ledger.VM) Intervention {
+	h := s.Hosts[vm.Owner]
+	iv := confirmOff(h.ID)
+	iv.Down, iv.Why = true, fmt.Sprintf("%s was shut down.", h.ID)
+	iv.Advice = fmt.Sprintf("Power %s on or, to start its VMs on other hosts, make sure that it is off and run", h.ID)
+	if h.Over() {
+		iv.Why = fmt.Sprintf("%s was shut down and is off.", h.ID)
+	}
+	at := vm.Hold.Since.Add(al.cfg.RestartAfterShutdown).UTC().Format(time.DateTime)
+	switch {
+	case s.Disarm != nil:
+		iv.Why += " Recovery is disarmed, so nothing starts before 'haven arm'."
+	case al.cfg.RestartAfterShutdown <= 0 || h.Maintenance != nil:
+	case h.Over():
+		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven starts its VMs on other hosts.", at)
+	case al.cfg.Devices[h.ID]:
+		iv.Why += fmt.Sprintf(" From %s UTC on, Haven starts its VMs on other hosts if its BMC reports that it is off.", at)
+	default:
+		iv.Why += " It has no BMC to prove that it is off, so response.shutdown.restart_after does not apply."
+	}
+	return iv
+}
