@@ -31,6 +31,7 @@ type Policy struct {
 	Isolation       IsolationPolicy   `json:"isolation,omitempty"`
 	IOError         IOErrorPolicy     `json:"io_error,omitempty"`
 	Heartbeat       HeartbeatPolicy   `json:"heartbeat,omitempty"`
+	Failback        FailbackPolicy    `json:"failback,omitempty" level:"3"`
 }
 
 // Priority orders VMs that wait for a start.
@@ -171,6 +172,15 @@ const (
 	HeartbeatRestart HeartbeatPolicy = "restart" // after the old one is proved gone
 )
 
+// FailbackPolicy says whether a VM that a host failure displaced migrates back.
+type FailbackPolicy string
+
+// The failback policies. Without one, the cluster's configuration decides.
+const (
+	FailbackOn  FailbackPolicy = "on"
+	FailbackOff FailbackPolicy = "off"
+)
+
 // What holds when no source says anything.
 const (
 	DefaultPriority        = PriorityMedium
@@ -207,6 +217,7 @@ func (p Policy) Validate() error {
 	word(wrong, "isolation", p.Isolation, IsolationLeave, IsolationShutdown, IsolationPowerOff)
 	word(wrong, "io_error", p.IOError, IOErrorReport, IOErrorResume, IOErrorRestart)
 	word(wrong, "heartbeat", p.Heartbeat, HeartbeatOff, HeartbeatReset, HeartbeatRestart)
+	word(wrong, "failback", p.Failback, FailbackOn, FailbackOff)
 	if n := p.RestartsInPlace; n != nil && (*n < 0 || *n > maxRestartsInPlace) {
 		wrong("restarts_in_place", "%d is not from 0 to %d", *n, maxRestartsInPlace)
 	}
@@ -242,6 +253,7 @@ func (p *Policy) fields() []policyField {
 		{"isolation", p.Isolation != "", func(o Policy) { p.Isolation = o.Isolation }},
 		{"io_error", p.IOError != "", func(o Policy) { p.IOError = o.IOError }},
 		{"heartbeat", p.Heartbeat != "", func(o Policy) { p.Heartbeat = o.Heartbeat }},
+		{"failback", p.Failback != "", func(o Policy) { p.Failback = o.Failback }},
 	}
 }
 
@@ -387,7 +399,7 @@ type EffectivePolicy struct {
 // it, else from the metadata, else the default. Lists are taken whole. A
 // preferred host that the other source does not allow is left out: a preference
 // is no reason to refuse a policy. The result shares no memory with either. For
-// Isolation and StorageLost the default is no word: the host's configuration counts.
+// Isolation, StorageLost and Failback the default is empty: the configuration counts.
 func MergePolicies(metadata, ledger Policy) EffectivePolicy {
 	from := make(map[string]PolicySource, 10)
 	return EffectivePolicy{merge(metadata, ledger, func(field string, src PolicySource) { from[field] = src }), from}
@@ -427,6 +439,7 @@ func merge(metadata, ledger Policy, note func(field string, src PolicySource)) (
 	e.Isolation = from("isolation", l.Isolation != "", m.Isolation != "").Isolation
 	e.IOError = cmp.Or(from("io_error", l.IOError != "", m.IOError != "").IOError, DefaultIOError)
 	e.Heartbeat = cmp.Or(from("heartbeat", l.Heartbeat != "", m.Heartbeat != "").Heartbeat, DefaultHeartbeat)
+	e.Failback = from("failback", l.Failback != "", m.Failback != "").Failback
 	if len(e.AllowedHosts) > 0 {
 		e.PreferredHosts = slices.DeleteFunc(e.PreferredHosts, func(h HostID) bool { return !slices.Contains(e.AllowedHosts, h) })
 	}

@@ -44,7 +44,7 @@ they are. docs/vm-policies.md explains the fields.
   groups=NAME/keep-together|keep-apart[/strict|preferred],…
   start_after=VM[/running|guest-agent|tcp:PORT|delay:SECONDS[/TIMEOUT]],…
   restarts_in_place=0…100       storage_lost=report|restart-elsewhere
-  isolation=leave|shutdown|power-off
+  isolation=leave|shutdown|power-off  failback=on|off
   io_error=report|resume|restart      heartbeat=off|reset|restart
 
 An empty list, as in groups=, says "none", whatever the definition says. A list
@@ -193,6 +193,7 @@ func policyWords(p haven.Policy) [][2]string {
 		{"isolation", string(p.Isolation)},
 		{"io_error", string(p.IOError)},
 		{"heartbeat", string(p.Heartbeat)},
+		{"failback", string(p.Failback)},
 	}
 }
 

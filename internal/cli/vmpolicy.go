@@ -69,6 +69,8 @@ func parseField(p *haven.Policy, name, value string) (err error) {
 		p.IOError = haven.IOErrorPolicy(value)
 	case "heartbeat":
 		p.Heartbeat = haven.HeartbeatPolicy(value)
+	case "failback":
+		p.Failback = haven.FailbackPolicy(value)
 	default:
 		return fmt.Errorf("want one of %s", strings.Join(haven.PolicyFields(), ", "))
 	}

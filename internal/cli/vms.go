@@ -101,7 +101,7 @@ func failoverNote(v client.VM, p client.FailoverProblem) string {
 }
 
 func (a *app) vmNotes(v client.VM) []string {
-	notes := []string{v.Why, labelled("held", a.hold(v.Hold)), v.Adapted}
+	notes := []string{v.Why, labelled("held", a.hold(v.Hold)), v.Adapted, labelled("failback", v.Failback)}
 	if len(v.FailoverProblems) == 0 {
 		notes = append(notes, labelled("only on its host", obstacles(v)))
 	}
@@ -145,6 +145,9 @@ func (a *app) showVM(v client.VM) {
 	}
 	if v.Hold.Reason != "" {
 		a.field("Held", a.hold(v.Hold))
+	}
+	if v.Failback != "" {
+		a.field("Failback", v.Failback)
 	}
 	if v.Migration != nil {
 		a.field("Migration", migrationText(v.Migration))

@@ -153,6 +153,8 @@ type VM struct {
 	FirmwareSaved time.Time `json:"firmware_saved,omitzero"`
 	// Adapted says how the running VM differs from its definition, since Haven started it.
 	Adapted string `json:"adapted,omitempty"`
+	// Failback explains the return that it waits for, after a failure displaced it.
+	Failback string `json:"failback,omitempty"`
 	// Treated is what was done to it while it was on its host and did not go on, the
 	// latest first.
 	Treated []Treatment `json:"treated,omitempty"`

@@ -5,11 +5,33 @@ import (
 	"time"
 )
 
-// Migration is about VMs that are moved while they run, for planned work.
+// Migration is about VMs that are moved while they run, for planned work or a failback.
 type Migration struct {
 	PerHost, Total int
 	Timeout        time.Duration
 	Failback       bool
+
+	FailbackAfterFailure bool          `json:",omitzero"`
+	FailbackDelay        time.Duration `json:",omitzero"`
+	FailbackMax          int           `json:",omitzero"`
+}
+
+const (
+	defaultFailbackDelay = 10 * time.Minute
+	defaultFailbackMax   = 1
+)
+
+// fingerprinted leaves out the defaults of keys that older versions lack, so that the same file has
+// the same fingerprint during an upgrade.
+func (m *Migration) fingerprinted() Migration {
+	out := *m
+	if out.FailbackDelay == defaultFailbackDelay {
+		out.FailbackDelay = 0
+	}
+	if out.FailbackMax == defaultFailbackMax {
+		out.FailbackMax = 0
+	}
+	return out
 }
 
 func (m *Migration) keys() []field {
@@ -18,6 +40,9 @@ func (m *Migration) keys() []field {
 		integer("max_total", &m.Total, 1, 256, "Number of simultaneous migrations in the whole cluster."),
 		duration("timeout", &m.Timeout, time.Minute, 24*time.Hour, "How long a migration may take before it is cancelled. A guest that changes memory faster than the network can copy it never finishes."),
 		boolean("failback", &m.Failback, "Migrate VMs back to their host after planned work, once it accepts VMs again."),
+		boolean("failback_after_failure", &m.FailbackAfterFailure, "Migrate VMs that a host failure displaced back to their preferred hosts, or to their previous host if they have none. A VM's failback policy overrides this."),
+		duration("failback_delay", &m.FailbackDelay, 10*time.Second, 7*24*time.Hour, "How long a host must be healthy and accept VMs before VMs that a failure displaced migrate to it."),
+		integer("failback_max", &m.FailbackMax, 1, 256, "Number of VMs in the whole cluster that migrate back after a failure at the same time. They also count towards max_per_host and max_total."),
 	}
 }
 

@@ -128,6 +128,7 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	if err != nil {
 		return err
 	}
+	s.auditFailback(vm, OutcomeDone, "")
 	vm.movedTo(c.Host, c.At)
 	s.runsOn(vm, c.Host)
 	s.markStale(vm, vm.Owner, c.Host)
@@ -213,6 +214,10 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	if err := s.notAtTarget(vm, c.Absent); err != nil {
 		return err
 	}
+	if c.Displaced && s.Level >= FailbackLevel {
+		vm.displace(c.At)
+	}
+	s.auditFailback(vm, OutcomeFailed, "its host failed during the migration")
 	vm.endMove(MoveLost, "its host died, and it did not arrive", c.At)
 	vm.Move = nil // who wanted it elsewhere sees where it is now
 	if vm.Left != nil && vm.Left.Host == o.Target {
@@ -294,6 +299,7 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 	switch r.Status {
 	case haven.OrderStarted:
 		s.runsOn(vm, c.Host)
+		s.restartedOn(vm, c.Host)
 		vm.Phase, vm.Freed, vm.Hold, vm.Incident, vm.Queued = PhaseOwned, nil, haven.Hold{}, "", time.Time{}
 	case haven.OrderRefused, haven.OrderFailed:
 		a, hold := Attempt{Epoch: vm.Epoch, Host: c.Host, Status: r.Status, At: c.At, Detail: r.Detail, Locked: r.Locked}, vm.Hold

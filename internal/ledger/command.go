@@ -169,6 +169,8 @@ type CommitOrder struct {
 	At   time.Time `json:"at"`
 	// Dark lists the hosts that were not waited for.
 	Dark []DarkHost `json:"dark,omitempty" level:"3"`
+	// Displaced is set if the VM is restarted because its host failed; see [VM.Displaced].
+	Displaced bool `json:"displaced,omitempty" level:"3"`
 }
 
 // ReportOrder records what became of an order.

@@ -78,7 +78,11 @@ func (c BeginMigration) tell(s *State) []Event {
 	if vm := s.VMs[c.VM]; vm != nil && vm.Migration != nil && vm.Migration.N >= m.N {
 		return nil
 	}
-	return one(Event{Kind: "vm-moves", At: m.BegunAt, Host: m.To, VM: c.VM, Text: fmt.Sprintf("%s moves from %s to %s", s.nameOf(c.VM), m.From, m.To)})
+	text := fmt.Sprintf("%s moves from %s to %s", s.nameOf(c.VM), m.From, m.To)
+	if m.Errand.Cause == MoveFailback {
+		text = because(text, m.Errand.Reason)
+	}
+	return one(Event{Kind: "vm-moves", At: m.BegunAt, Host: m.To, VM: c.VM, Text: text})
 }
 
 func (c EndMigration) tell(s *State) []Event {

@@ -16,6 +16,8 @@ const (
 	MoveMaintenance MoveCause = "maintenance" // its host is in maintenance
 	MoveShutdown    MoveCause = "shutdown"    // its host shuts down
 	MoveBack        MoveCause = "failback"    // the host that it left is there again
+	// MoveFailback returns a VM that a failure displaced. It is used from FailbackLevel on.
+	MoveFailback MoveCause = "failback-after-failure"
 )
 
 // Errand is what a migration is for. Attempts of one errand are counted together.
@@ -72,7 +74,7 @@ type MoveWish struct {
 	At     time.Time    `json:"at"`
 }
 
-// Departure is the host that a VM left for planned work, and to which it returns.
+// Departure is the host that a VM left, for planned work or after a failure, and may return to.
 type Departure struct {
 	Host haven.HostID `json:"host"`
 	At   time.Time    `json:"at"`
@@ -212,6 +214,7 @@ func (c EndMigration) apply(s *State, _ Position) error {
 	if err := s.notAtTarget(vm, c.Absent); err != nil {
 		return err
 	}
+	s.auditFailback(vm, OutcomeFailed, c.Detail)
 	vm.endMove(c.Result, c.Detail, c.At)
 	return nil
 }
@@ -269,6 +272,7 @@ func (s *State) sourceLeft(vm *VM, absent []Absence) error {
 // movedTo notes where a VM runs from now on, and to where it goes back.
 func (vm *VM) movedTo(host haven.HostID, at time.Time) {
 	m := vm.Moving()
+	vm.Displaced = nil
 	switch {
 	case m == nil || m.To != host || m.Errand.Cause == MoveOperator || m.Errand.Cause == MoveBack:
 		vm.Left = nil
@@ -308,7 +312,7 @@ func (c AskMove) apply(s *State, _ Position) error {
 	case c.Wish.By == "":
 		return reject("no operator is named")
 	case c.Cancel:
-		vm.Move = nil
+		vm.Move, vm.Displaced = nil, nil
 		return nil
 	case c.carriedOut(vm):
 		return nil // it is in the log twice
@@ -320,7 +324,7 @@ func (c AskMove) apply(s *State, _ Position) error {
 		return reject("VM %s is on %s already", c.VM, vm.Owner)
 	}
 	wish := c.Wish
-	vm.Move = &wish
+	vm.Move, vm.Displaced = &wish, nil // The operator decides where it runs from now on.
 	return nil
 }
 

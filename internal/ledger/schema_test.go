@@ -116,7 +116,7 @@ func TestPolicyWords(t *testing.T) {
 func valuesOfPolicy() string {
 	one := -1
 	wrong := haven.Policy{
-		Priority: "?", StorageLost: "?", Isolation: "?", IOError: "?", Heartbeat: "?", RestartsInPlace: &one,
+		Priority: "?", StorageLost: "?", Isolation: "?", IOError: "?", Heartbeat: "?", Failback: "?", RestartsInPlace: &one,
 		Groups:     []haven.Group{{Name: "g", Rule: "?", Strength: "?"}},
 		StartAfter: []haven.StartAfter{{VM: "a", Ready: "?", TimeoutS: -1}},
 	}

@@ -80,6 +80,9 @@ func (c SetWish) apply(s *State, _ Position) error {
 	default:
 		return reject("protect: %q is not one of yes, no, default", c.Protect)
 	}
+	if err := s.checkPolicyFields(c.Clear); err != nil {
+		return err
+	}
 	kept, err := w.Policy.Without(c.Clear...)
 	if err != nil {
 		return reject("%s", err)

@@ -76,10 +76,11 @@ func TestWishesOfTwo(t *testing.T) {
 	whole := haven.Policy{
 		Priority: haven.PriorityHigh, AllowedHosts: []haven.HostID{"a", "b"}, PreferredHosts: []haven.HostID{"a"},
 		Groups: []haven.Group{{Name: "g", Rule: haven.KeepApart}}, StartAfter: []haven.StartAfter{{VM: "db"}}, RestartsInPlace: &five,
-		StorageLost: haven.StorageLostReport, Isolation: haven.IsolationLeave, IOError: haven.IOErrorResume,
+		StorageLost: haven.StorageLostReport, Isolation: haven.IsolationLeave, IOError: haven.IOErrorResume, Failback: haven.FailbackOn,
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		s := New("c")
+		s.Level = Newest
 		mine := whole
 		for _, f := range haven.PolicyFields() {
 			if f == "allowed_hosts" || f == "preferred_hosts" {

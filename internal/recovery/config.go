@@ -68,6 +68,11 @@ type Config struct {
 	// that VMs return to the host that they left for planned work.
 	MovesPerHost, MovesTotal int
 	Failback                 bool
+	// FailbackAfterFailure is the default of the policy field failback. FailbackDelay is how long a
+	// host must be healthy before VMs fail back to it, and FailbackMax how many do so at once.
+	FailbackAfterFailure bool
+	FailbackDelay        time.Duration
+	FailbackMax          int
 	// OnShutdown is what becomes of the VMs of a host that shuts down, and
 	// ShutdownTimeout how long a guest is given then.
 	OnShutdown      map[haven.HostID]ShutdownPolicy

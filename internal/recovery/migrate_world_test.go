@@ -200,6 +200,20 @@ func journeyDeeds() map[string]deed {
 			w.m = New(w.cfg)
 			return nil
 		}),
+		// failback-after-failure on|off DELAY MAX are the settings of that name.
+		"failback-after-failure": clusterDeed(func(w *world, f []string) error {
+			delay, badDelay := time.ParseDuration(f[2])
+			most, badMost := strconv.Atoi(f[3])
+			w.cfg.FailbackAfterFailure, w.cfg.FailbackDelay, w.cfg.FailbackMax = f[1] == "on", delay, most
+			w.m = New(w.cfg)
+			return errors.Join(badDelay, badMost)
+		}),
+		// skip DURATION lets time pass without a step.
+		"skip": clusterDeed(func(w *world, f []string) error {
+			d, err := time.ParseDuration(f[1])
+			w.now = w.now.Add(d)
+			return err
+		}),
 		// restart-after DURATION is response.shutdown.restart_after.
 		"restart-after": clusterDeed(func(w *world, f []string) (err error) {
 			w.cfg.RestartAfterShutdown, err = time.ParseDuration(f[1])

@@ -3,20 +3,22 @@ package recovery
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// migrator begins the live migrations that operators, maintenance and host shutdowns ask for,
-// and follows each to its end.
+// migrator begins the live migrations that operators, maintenance, host shutdowns and failback
+// ask for, and follows each to its end.
 type migrator struct {
 	*stepContext
 	inventories *inventoryCache
 	locations   *vmLocator
 	placement   *placer
 	responses   *responder
+	failbacks   *failbackPlanner
 	// shuttingDown reports whether a VM's guest was asked to shut down. It must not migrate then.
 	shuttingDown func(*ledger.VM) bool
 
@@ -35,6 +37,7 @@ func newMigrator(
 		locations:    locations,
 		placement:    placement,
 		responses:    responses,
+		failbacks:    newFailbackPlanner(sc),
 		shuttingDown: shuttingDown,
 		progress:     map[haven.VMID]*migrationProgress{},
 		lastBlocked:  map[haven.VMID]time.Time{},
@@ -216,6 +219,8 @@ func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migrat
 		return view.Connected && view.Leave == haven.LeaveNone
 	case ledger.MoveBack:
 		return vm.Left == nil
+	case ledger.MoveFailback:
+		return !slices.Contains(failbackHosts(s, vm, mg.cfg), mig.To)
 	}
 	return false
 }

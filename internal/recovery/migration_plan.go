@@ -18,21 +18,35 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 	empties := w.Covers(vm) && w.VMs == ledger.MaintenanceMigrate
 	switch {
 	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Passenger:
-		return moveRequest{ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}, ""}, true
+		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}}, true
 	case vm.Move != nil && (!empties || vm.Move.At.After(w.At)): // An older wish, maybe one that cannot be met, does not keep it here.
-		return moveRequest{ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, vm.Move.To}, true
+		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, to: vm.Move.To}, true
 	case empties:
-		return moveRequest{ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}, ""}, true
+		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}}, true
 	case vm.Left != nil && mg.takesBack(s, vm.Left.Host):
-		return moveRequest{ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At}, vm.Left.Host}, true
+		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At}, to: vm.Left.Host}, true
 	}
-	return moveRequest{}, false
+	return mg.failbacks.request(s, vm)
 }
 
 // moveRequest is why a VM is to migrate, and to which host; none means any.
 type moveRequest struct {
 	ledger.Errand
-	to haven.HostID
+	to    haven.HostID
+	among []haven.HostID // if set, the only hosts that will do
+}
+
+// accepts reports whether a host is one that the request asks for.
+func (r moveRequest) accepts(host haven.HostID) bool {
+	return (r.to == "" || r.to == host) && (r.among == nil || slices.Contains(r.among, host))
+}
+
+// rank sorts failbacks after the migrations that are needed.
+func (r moveRequest) rank() int {
+	if r.Cause == ledger.MoveFailback {
+		return 1
+	}
+	return 0
 }
 
 // takesBack reports whether a host that VMs left for planned work accepts VMs again.
@@ -51,7 +65,8 @@ type pendingMove struct {
 // beginAll begins as many migrations as the limits allow, highest priority first.
 func (mg *migrator) beginAll(s *ledger.State) {
 	flying := map[haven.HostID]int{}
-	total := 0
+	total, failbacks := 0, 0
+	mg.failbacks.track(s)
 	var all []pendingMove
 	for _, id := range mg.vmIDs {
 		vm := s.VMs[id]
@@ -59,6 +74,9 @@ func (mg *migrator) beginAll(s *ledger.State) {
 			flying[mig.From]++
 			flying[mig.To]++
 			total++
+			if mig.Errand.Cause == ledger.MoveFailback {
+				failbacks++
+			}
 		} else if want, ok := mg.requestFor(s, vm); !ok {
 			continue
 		} else if kind, why := mg.busy(vm); kind != "" {
@@ -67,11 +85,14 @@ func (mg *migrator) beginAll(s *ledger.State) {
 			all = append(all, pendingMove{vm, want})
 		}
 	}
+	if failbacks >= mg.cfg.FailbackMax { // Their turn comes later, and the plan may differ then.
+		all = slices.DeleteFunc(all, func(l pendingMove) bool { return l.want.Cause == ledger.MoveFailback })
+	}
 	if len(all) == 0 || s.Disarm != nil || len(s.AwaitedHosts()) > 0 || mg.ordersNow() {
 		return
 	}
 	slices.SortStableFunc(all, func(a, b pendingMove) int {
-		return cmp.Compare(s.PolicyOf(a.vm).Priority.Rank(), s.PolicyOf(b.vm).Priority.Rank())
+		return cmp.Or(cmp.Compare(a.want.rank(), b.want.rank()), cmp.Compare(s.PolicyOf(a.vm).Priority.Rank(), s.PolicyOf(b.vm).Priority.Rank()))
 	})
 	for i, p := range mg.planMoves(s, all, flying) {
 		l := all[i]
@@ -80,7 +101,11 @@ func (mg *migrator) beginAll(s *ledger.State) {
 			mg.deferMove(l, p.Hold, p.Why)
 		case p.Host == "" || total >= mg.cfg.MovesTotal || flying[l.vm.Owner] >= mg.cfg.MovesPerHost || flying[p.Host] >= mg.cfg.MovesPerHost:
 			mg.wake(time.Second) // in its turn
+		case l.want.Cause == ledger.MoveFailback && failbacks >= mg.cfg.FailbackMax:
 		default:
+			if l.want.Cause == ledger.MoveFailback {
+				failbacks++
+			}
 			flying[l.vm.Owner]++
 			flying[p.Host]++
 			total++
@@ -196,7 +221,9 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 			fixed[i] = vmrestart.Placement{VM: l.vm.ID, Hold: haven.HoldNoHost, Why: cmp.Or(vms[i].AllowedWhy, bound(l, vms[i].Allowed))}
 			continue
 		}
-		vms[i].AllowedWhy = ""
+		if vms[i].AllowedWhy = ""; l.want.Cause == ledger.MoveFailback {
+			vms[i].AllowedWhy = "it is not a failback target"
+		}
 		if vms[i].Allowed = targets; vms[i].Priority == haven.PriorityOff {
 			vms[i].Priority = haven.PriorityLowest // Haven does not start it, and may move it
 		}
@@ -241,7 +268,7 @@ func stayTogether(vms []vmrestart.PlanVM, placed []vmrestart.Placement) {
 func (mg *migrator) targets(hosts []vmrestart.PlanHost, l pendingMove, allowed []haven.HostID) []haven.HostID {
 	var all []haven.HostID
 	for _, h := range hosts {
-		if h.ID != l.vm.Owner && (l.want.to == "" || l.want.to == h.ID) && (len(allowed) == 0 || slices.Contains(allowed, h.ID)) {
+		if h.ID != l.vm.Owner && l.want.accepts(h.ID) && (len(allowed) == 0 || slices.Contains(allowed, h.ID)) {
 			all = append(all, h.ID)
 		}
 	}
@@ -283,6 +310,9 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: mg.in.Term,
 		Errand: l.want.Errand, Returns: returns, BegunAt: mg.now,
 	}})
+	if l.want.Cause == ledger.MoveFailback {
+		p.Why = l.want.Reason
+	}
 	mg.notice(Notice{Kind: "vm-moves", Host: p.Host, VM: vm.ID, About: fmt.Sprint(n), Text: fmt.Sprintf("%s moves from %s to %s: %s", vm.Name, vm.Owner, p.Host, p.Why)})
 	mg.wake(time.Millisecond)
 }

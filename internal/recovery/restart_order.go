@@ -25,7 +25,7 @@ func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement
 		DefinitionSHA: vm.Definition.SHA, MemoryMiB: vm.MemoryMiB,
 	}
 	listed, roll := s.Fold(vm, said.absent)
-	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, Dark: said.dark, At: rs.now})
+	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, Dark: said.dark, At: rs.now, Displaced: displacedByFailure(vm)})
 	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s goes to %s: %s", vm.Name, h.ID, p.Why) + ledger.ExplainDark(said.dark)})
 	rs.wake(time.Millisecond)
 }

@@ -477,6 +477,9 @@ var deeds = map[string]deed{
 	"show": clusterDeed(func(w *world, _ []string) error {
 		for _, id := range slices.SortedFunc(maps.Keys(w.state.VMs), func(a, b haven.VMID) int { return strings.Compare(w.names[a], w.names[b]) }) {
 			vm := w.state.VMs[id]
+			if status := FailbackStatus(w.state, vm, w.cfg, w.now); status != "" {
+				w.log("       failback of %s: %s", w.names[id], status)
+			}
 			hold := ""
 			if vm.Hold.Reason != "" {
 				hold = ", held: " + vm.Hold.Reason + ": " + vm.Hold.Detail

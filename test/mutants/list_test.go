@@ -52,6 +52,14 @@ func mutants() []mutant {
 			old: "s.Disarm != nil || s.Hosts[vm.Owner].Maintenance != nil {", new: "s.Hosts[vm.Owner].Maintenance != nil {", tests: "internal/recovery",
 		},
 		{
+			name: "VMs fail back during an incident", promise: "P4", file: "internal/recovery/failback.go",
+			old: "if !fp.calm {", new: "if false {", tests: "internal/recovery",
+		},
+		{
+			name: "a VM that an operator keeps in place fails back", promise: "P4", file: "internal/ledger/migration.go",
+			old: "vm.Move, vm.Displaced = nil, nil", new: "vm.Move = nil", tests: "internal/recovery",
+		},
+		{
 			name: "the limit on power-downs is ignored", promise: "P6", file: "internal/recovery/fence.go",
 			old: "\tif may.Allowed {\n", new: "\tif true {\n", tests: "internal/recovery",
 		},

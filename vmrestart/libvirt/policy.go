@@ -162,6 +162,9 @@ func (r *policyReader) setting(name, value string) (one haven.Policy, err error)
 	case "heartbeat":
 		one.Heartbeat = haven.HeartbeatPolicy(value)
 		r.p.Heartbeat = one.Heartbeat
+	case "failback":
+		one.Failback = haven.FailbackPolicy(value)
+		r.p.Failback = one.Failback
 	default:
 		return one, errUnknownAttribute
 	}

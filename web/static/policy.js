@@ -12,6 +12,7 @@ const CHOICES = {
   isolation: ["When its host is isolated", ["leave", "shutdown", "power-off"]],
   io_error: ["When a disk fails it", ["report", "resume", "restart"]],
   heartbeat: ["When its guest hangs", ["off", "reset", "restart"]],
+  failback: ["Migrates back after a failure", ["on", "off"]],
 };
 const LISTS = {
   allowed_hosts: ["Allowed hosts", "kvm-01, kvm-02", (s) => s, (s) => s],
@@ -27,7 +28,7 @@ const LISTS = {
 };
 
 // unsaid tells what counts for a field that has no value.
-export const unsaid = (name) => (["storage_lost", "isolation"].includes(name) ? "as its host's configuration says" : "nothing");
+export const unsaid = (name) => (["storage_lost", "isolation", "failback"].includes(name) ? "as its host's configuration says" : "nothing");
 
 // policyWords tells a policy's fields in words: name, value.
 export function policyWords(policy) {

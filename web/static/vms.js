@@ -19,6 +19,7 @@ function remarks(vm) {
     vm.hold && `held, ${vm.hold.reason}: ${vm.hold.detail}`,
     vm.protected && vm.why,
     vm.adapted,
+    vm.failback && `failback: ${vm.failback}`,
     ...(vm.failover_problems || []).map(failoverText),
     move && !move.result && `moves to ${move.to}, ${move.percent || 0} %`,
     vm.reason && vm.state !== "running" && `${vm.state}: ${vm.reason}`,

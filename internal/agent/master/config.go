@@ -55,6 +55,8 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		MovesPerHost: min(cfg.Migration.PerHost, libvirt.MostMigrations),
 		MovesTotal:   cfg.Migration.Total, Failback: cfg.Migration.Failback,
 
+		FailbackAfterFailure: cfg.Migration.FailbackAfterFailure, FailbackDelay: cfg.Migration.FailbackDelay, FailbackMax: cfg.Migration.FailbackMax,
+
 		Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{}, Zones: map[haven.HostID]string{},
 		HostCaps: map[haven.HostID]fencing.Limit{}, ManualRelease: map[haven.HostID]bool{},
 		StopsIsolated: map[haven.HostID]bool{}, StopsStorageLost: map[haven.HostID]bool{},

@@ -34,6 +34,10 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 		return nil, api.Refused("%s belongs to %s: if Haven restarted it too, it could run twice", vm.Name, vm.Manager.Title())
 	}
 	wish := ledger.SetWish{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { err = wish.CheckLevel(s) })
+	if err != nil {
+		return nil, api.Refused("%s", err)
+	}
 	if err := cm.audit.commitOne(ctx, wish); err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 
 func (vw *Views) viewVMs() []client.VM {
 	out := []client.VM{}
-	assessed := vw.d.Master.CurrentTerm().Assessed()
+	assessed, cfg := vw.d.Master.CurrentTerm().Assessed(), vw.d.Master.RecoveryConfig()
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
@@ -34,7 +34,7 @@ func (vw *Views) viewVMs() []client.VM {
 				Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
 			}
 			assessed.Describe(&v)
-			v.Treated = remediations(vm)
+			v.Treated, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, cfg, time.Now())
 			if vm.Order != nil {
 				v.Order = vm.Order.Status
 				if vm.Order.Adapted && vm.Order.Epoch == vm.Epoch && vm.Runs() {

@@ -51,6 +51,8 @@ func TestConfiguredSeeds(t *testing.T) {
 		{"no store, and fenced all the same", sim.Scenario{NoBeats: true, Config: fenceWithoutStore}},
 		{"blink", sim.Scenario{Config: fencingOf("action: blink")}},
 		{"none", sim.Scenario{Config: fencingOf("action: none")}},
+		{"failback", sim.Scenario{Config: strings.NewReplacer(
+			"migration: {", "migration: {failback_after_failure: true, failback_delay: 10s, ", "{shutdown: {", "{shutdown: {restart_after: 20s, ").Replace}},
 	} {
 		for _, seed := range seeds(1) {
 			t.Run(fmt.Sprintf("%s/%d", tt.name, seed), func(t *testing.T) {

@@ -1,0 +1,68 @@
+package ledger
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// FailbackLevel is the level from which the ledger records the VMs that a failure displaced, and
+// policies have the field failback.
+const FailbackLevel = 3
+
+const failbackField = "failback"
+
+// displace records that a VM is being restarted because its host failed. After a second failure it
+// still belongs on the first host.
+func (vm *VM) displace(at time.Time) {
+	from := cmp.Or(vm.LastHost, vm.Owner)
+	if vm.Displaced != nil {
+		from = vm.Displaced.Host
+	}
+	vm.Displaced = &Departure{Host: from, At: at}
+}
+
+// restartedOn ends the displacement of a VM that started where it belongs.
+func (s *State) restartedOn(vm *VM, host haven.HostID) {
+	if d := vm.Displaced; d != nil && (d.Host == host || slices.Contains(s.PolicyOf(vm).PreferredHosts, host)) {
+		vm.Displaced = nil
+	}
+}
+
+// auditFailback adds the VM's migration, which is ending, to the audit log if it is a failback.
+// No operator's request is there to explain it.
+func (s *State) auditFailback(vm *VM, outcome Outcome, detail string) {
+	if m := vm.Moving(); m != nil && m.Errand.Cause == MoveFailback {
+		s.act(Act{
+			By: "failback of " + vm.Name, Via: "policy", At: m.BegunAt, Host: m.To, Reason: m.Errand.Reason,
+			What: fmt.Sprintf("migrate from %s to %s", m.From, m.To), Outcome: outcome, Detail: detail,
+		})
+	}
+}
+
+// checkPolicyFields rejects the names that are no policy fields below FailbackLevel. The text goes
+// into the audit log, so it must be what an older agent writes.
+func (s *State) checkPolicyFields(names []string) error {
+	if s.Level >= FailbackLevel {
+		return nil
+	}
+	known := slices.DeleteFunc(haven.PolicyFields(), func(name string) bool { return name == failbackField })
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return reject("%q is not one of %s", name, strings.Join(known, ", "))
+		}
+	}
+	return nil
+}
+
+// CheckLevel returns an error if a part of the request would be left out at the ledger's level.
+func (c SetWish) CheckLevel(s *State) error {
+	if s.Level < FailbackLevel && (c.Set.Failback != "" || slices.Contains(c.Clear, failbackField)) {
+		return fmt.Errorf("the policy field failback needs ledger level %d, and %d is in force: upgrade all hosts first", FailbackLevel, s.Level)
+	}
+	return nil
+}

@@ -1,0 +1,43 @@
+package ledger
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven"
+)
+
+// Below its level the field is refused, in the very text of an agent that does not know it.
+func TestFailbackPolicyWaitsForItsLevel(t *testing.T) {
+	const older = "is not one of priority, allowed_hosts, preferred_hosts, groups, start_after, restarts_in_place, storage_lost, isolation, io_error, heartbeat"
+	s := New("c")
+	set := SetWish{VM: vm1, Set: haven.Policy{Failback: haven.FailbackOn}, By: "op"}
+	if err := set.CheckLevel(s); err == nil || !strings.Contains(err.Error(), "upgrade all hosts") {
+		t.Errorf("at level %d: %v", s.Level, err)
+	}
+	for _, name := range []string{"failback", "colour"} {
+		if err := s.Apply(SetWish{VM: vm1, Clear: []string{name}, By: "op"}, Position{}); err == nil || !strings.HasSuffix(err.Error(), older) {
+			t.Errorf("clearing %s: %v", name, err)
+		}
+	}
+	s.Level = FailbackLevel
+	for _, c := range []SetWish{set, {VM: vm1, Clear: []string{"failback"}, By: "op"}} {
+		if err := c.CheckLevel(s); err != nil {
+			t.Error(err)
+		}
+		if err := s.Apply(c, Position{}); err != nil || s.wished(vm1).Failback != c.Set.Failback {
+			t.Errorf("after %+v: %v, policy %+v", c, err, s.wished(vm1))
+		}
+	}
+}
+
+func TestSecondFailureKeepsTheFirstHost(t *testing.T) {
+	vm := &VM{Owner: "x", LastHost: "a"} // A start on x failed.
+	vm.displace(stamp)
+	vm.Owner, vm.LastHost = "b", "b"
+	later := stamp.AddDate(0, 0, 1)
+	vm.displace(later)
+	if want := (Departure{Host: "a", At: later}); *vm.Displaced != want {
+		t.Errorf("displaced is %+v, want %+v", vm.Displaced, want)
+	}
+}

@@ -1,0 +1,161 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// failbackPlanner decides which VMs that a failure displaced are to migrate back now. The migrator
+// places and moves them.
+type failbackPlanner struct {
+	*stepContext
+
+	// stableSince is since when this master has seen a host healthy and accepting VMs. A new master
+	// counts from its own start, because it cannot vouch for the time before.
+	stableSince map[haven.HostID]time.Time
+	calm        bool // no incident is open
+}
+
+func newFailbackPlanner(sc *stepContext) *failbackPlanner {
+	return &failbackPlanner{stepContext: sc, stableSince: map[haven.HostID]time.Time{}}
+}
+
+// failbackCooldown is the least time between two failbacks of a VM. A host that fails whenever it
+// is under load would otherwise take the VM down again and again.
+const failbackCooldown = 24 * time.Hour
+
+// displacedByFailure reports whether a VM waits for a start because its host failed, and not because
+// of planned work, an operator or a fault of its own.
+func displacedByFailure(vm *ledger.VM) bool {
+	by := []ledger.FreedBy{ledger.FreedByProof, ledger.FreedByReboot, ledger.FreedByBeat, ledger.FreedByFence}
+	return vm.Incident != "" || vm.Freed != nil && slices.Contains(by, vm.Freed.By)
+}
+
+// track notes which hosts are stable, once per step.
+func (fp *failbackPlanner) track(s *ledger.State) {
+	for id, h := range s.Hosts {
+		view := fp.in.Hosts[id]
+		trackSince(fp.stableSince, id, view.Verdict == haven.VerdictHealthy && refuses(s, h, view) == "", fp.now)
+	}
+	fp.calm = true
+	for _, in := range s.Incidents {
+		fp.calm = fp.calm && !in.Open()
+	}
+}
+
+// failbackHosts returns the hosts to which a displaced VM is to return: its preferred hosts, or else
+// the one that it ran on. There are none if it is to stay.
+func failbackHosts(s *ledger.State, vm *ledger.VM, cfg Config) []haven.HostID {
+	if vm.Displaced == nil || vm.Left != nil || vm.Passenger || vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning {
+		return nil
+	}
+	policy := s.PolicyOfMove(vm)
+	if policy.Failback == haven.FailbackOff || policy.Failback == "" && !cfg.FailbackAfterFailure || s.OptedOut(vm.ID) {
+		return nil
+	}
+	hosts := policy.PreferredHosts
+	if len(hosts) == 0 {
+		hosts = []haven.HostID{vm.Displaced.Host}
+	}
+	if slices.Contains(hosts, vm.Owner) {
+		return nil
+	}
+	return slices.DeleteFunc(hosts, func(id haven.HostID) bool {
+		return s.Hosts[id] == nil || len(policy.AllowedHosts) > 0 && !slices.Contains(policy.AllowedHosts, id)
+	})
+}
+
+// failbackHistory returns what a VM's last failback means for the next: it is given up, or not
+// allowed before a time.
+func failbackHistory(vm *ledger.VM) (givenUp bool, notBefore time.Time) {
+	last := vm.Migration
+	switch {
+	case last == nil || last.Errand.Cause != ledger.MoveFailback || last.Result == "":
+	case last.Errand.Since.Equal(vm.Displaced.At):
+		return last.Tries >= moveTries, time.Time{} // Cancelled tries count too: each may have cost the target.
+	case last.Result == ledger.MoveDone || last.Result == ledger.MoveLost:
+		return false, last.BegunAt.Add(failbackCooldown)
+	}
+	return false, time.Time{}
+}
+
+// request returns the failback that is due for a VM, if any.
+func (fp *failbackPlanner) request(s *ledger.State, vm *ledger.VM) (moveRequest, bool) {
+	if !fp.calm {
+		return moveRequest{}, false
+	}
+	hosts := fp.dueHosts(s, vm)
+	if hosts = fp.keepingGroups(s, vm, hosts); len(hosts) == 0 {
+		return moveRequest{}, false
+	}
+	reason := fmt.Sprintf("failback: a host failure displaced it from %s at %s UTC, and the target has been healthy for %s",
+		vm.Displaced.Host, vm.Displaced.At.UTC().Format(time.DateTime), fp.cfg.FailbackDelay)
+	return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveFailback, Since: vm.Displaced.At, Reason: reason}, among: hosts}, true
+}
+
+// dueHosts returns the hosts to which a VM could fail back now, apart from placement.
+func (fp *failbackPlanner) dueHosts(s *ledger.State, vm *ledger.VM) []haven.HostID {
+	hosts := failbackHosts(s, vm, fp.cfg)
+	if len(hosts) == 0 || vm.Hold.Reason != "" || fp.stableSince[vm.Owner].IsZero() {
+		return nil
+	}
+	if givenUp, notBefore := failbackHistory(vm); givenUp || fp.now.Before(notBefore) {
+		return nil
+	}
+	return slices.DeleteFunc(hosts, func(id haven.HostID) bool {
+		since := fp.stableSince[id]
+		return since.IsZero() || fp.now.Sub(since) < fp.cfg.FailbackDelay
+	})
+}
+
+// keepingGroups drops the hosts on which a VM would break a preferred group rule. A restart may
+// break one, but a failback is not needed that badly. The planner enforces strict rules.
+func (fp *failbackPlanner) keepingGroups(s *ledger.State, vm *ledger.VM, hosts []haven.HostID) []haven.HostID {
+	if len(hosts) == 0 {
+		return nil
+	}
+	for _, g := range groupsOf(s, vm) {
+		for _, mate := range s.VMs {
+			if g.Strict || mate == vm || mate.Phase == ledger.PhaseFreed || mate.Desired != ledger.DesiredRunning || !slices.Contains(groupsOf(s, mate), g) {
+				continue
+			}
+			at := mate.Owner
+			if mig := mate.Moving(); mig != nil {
+				at = mig.To
+			}
+			if g.Apart {
+				hosts = slices.DeleteFunc(hosts, func(id haven.HostID) bool { return id == at })
+			} else if at == vm.Owner {
+				follows := fp.dueHosts(s, mate)
+				hosts = slices.DeleteFunc(hosts, func(id haven.HostID) bool { return !slices.Contains(follows, id) })
+			}
+		}
+	}
+	return hosts
+}
+
+// FailbackStatus explains the failback that a VM waits for. It is empty if there is none.
+func FailbackStatus(s *ledger.State, vm *ledger.VM, cfg Config, now time.Time) string {
+	hosts := failbackHosts(s, vm, cfg)
+	if len(hosts) == 0 || vm.Moving() != nil {
+		return ""
+	}
+	to := joined(hosts)
+	if len(hosts) > 1 {
+		to = "one of " + to
+	}
+	givenUp, notBefore := failbackHistory(vm)
+	switch last := vm.Migration; {
+	case givenUp:
+		return fmt.Sprintf("gave up after %d attempts (%s); to try again, run 'haven vm migrate %s %s'", last.Tries, last.Detail, shellWord(vm.Name), hosts[0])
+	case now.Before(notBefore):
+		return fmt.Sprintf("a failure displaced it again after its last failback, so it does not return to %s before %s UTC", to, notBefore.UTC().Format(time.DateTime))
+	case last != nil && last.Errand.Cause == ledger.MoveFailback && last.Errand.Since.Equal(vm.Displaced.At) && last.Result == ledger.MoveWaits:
+		return fmt.Sprintf("cannot return to %s yet: %s", to, last.Detail)
+	}
+	return fmt.Sprintf("returns to %s once that host has been healthy for %s, no incident is open and its group rules allow it", to, cfg.FailbackDelay)
+}
