@@ -109,7 +109,7 @@ const ACTIONS = {
   },
   "power-on": {
     role: "operator", label: "Power on", run: ({ host }) => ask({
-      title: `Power ${host} on?`, submit: "Power on", says: ["It boots, joins the cluster and is given VMs again. VMs that were started elsewhere stay there."],
+      title: `Power ${host} on?`, submit: "Power on", says: ["It boots, joins the cluster and is given VMs again. VMs that were started elsewhere stay there, unless failback is on."],
       fields: [REASON], send: (v) => power(host, "on", { reason: v.reason }),
     }),
   },
