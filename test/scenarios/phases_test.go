@@ -78,6 +78,7 @@ func TestPhaseTable(t *testing.T) {
 		})
 	})
 	t.Run("in place", restartsInPlace)
+	t.Run("first failover", firstFailovers)
 }
 
 // restartsInPlace measures from the kill of a QEMU to its guest's next first write.
@@ -101,6 +102,37 @@ func restartsInPlace(t *testing.T) {
 	t.Logf("RESTART IN PLACE, ms from the kill to the first write: %s n=%d", spread(took, func(d time.Duration) time.Duration { return d }), n)
 }
 
+// firstFailovers measures a power cut in a new cluster each time, so that the target has never
+// started a VM. The start without Haven is the first on its host too.
+func firstFailovers(t *testing.T) {
+	n := runs(t)
+	if wanted, err := regexp.MatchString(os.Getenv("HAVEN_LAB_ROWS"), "first failover"); err != nil || !wanted || n == 1 {
+		t.Skip("measured by make phases only")
+	}
+	var all []measured
+	var alone []time.Duration
+	for i := range n {
+		t.Run(strconv.Itoa(i), func(t *testing.T) {
+			s := newSite(t, options{})
+			victim := s.slave()
+			alone = append(alone, s.startsAlone("alone", 1, []*lab.Host{victim}))
+			all = append(all, s.recovery("first", row{
+				victim: func(*site) *lab.Host { return victim },
+				strike: func(ctx context.Context, h *lab.Host) error { return h.CutPower(ctx) },
+				guests: 1,
+			}))
+		})
+	}
+	if t.Failed() {
+		return
+	}
+	var line strings.Builder
+	for p, name := range phaseNames {
+		fmt.Fprintf(&line, "%s %s; ", name, spread(all, func(m measured) time.Duration { return m[p] }))
+	}
+	t.Logf("FIRST FAILOVER, ms after the fault: %slibvirt and QEMU alone %s n=%d", line.String(), spread(alone, func(d time.Duration) time.Duration { return d }), n)
+}
+
 func phaseTable(t *testing.T, profile string, rows []row) {
 	n := runs(t)
 	wanted, err := regexp.Compile(os.Getenv("HAVEN_LAB_ROWS"))
@@ -119,7 +151,7 @@ func phaseTable(t *testing.T, profile string, rows []row) {
 		var alone []time.Duration
 		for i := range n {
 			name := fmt.Sprintf("%s-%d", strings.Map(letters, f.name), i)
-			alone = append(alone, s.startsAlone("alone-"+name, f.guests, f.victim(s)))
+			alone = append(alone, s.startsAlone("alone-"+name, f.guests, s.but(f.victim(s))))
 			all = append(all, s.recovery(name, f))
 		}
 		fmt.Fprintf(&table, "%-20s", f.name)
@@ -211,13 +243,12 @@ func (s *site) lastWrite(guests []*lab.Guest, before map[*lab.Guest]uint32) time
 	return slices.MaxFunc(at, time.Time.Compare)
 }
 
-// startsAlone measures how long libvirt and QEMU need to start as many guests on all
-// hosts but one, with nothing of Haven between: as many at a time as Haven would
+// startsAlone measures how long libvirt and QEMU need to start as many guests on some
+// hosts, with nothing of Haven between: as many at a time as Haven would
 // start. It returns the time to the last guest's first write.
-func (s *site) startsAlone(name string, n int, not *lab.Host) time.Duration {
+func (s *site) startsAlone(name string, n int, others []*lab.Host) time.Duration {
 	s.t.Helper()
 	const atOnce = 4 // restart.max_starts_in_flight
-	others := s.but(not)
 	var guests []*lab.Guest
 	lines := make([]string, len(others)*atOnce) // what each virsh does
 	for i := range n {
