@@ -34,6 +34,7 @@ func checks() []check {
 		{"boot", each(checkBoot)},
 		{"fencing", checkFencing},
 		{"watchdog", each(checkWatchdog)},
+		{"power-loss", checkPowerLoss},
 		{"capacity", checkCapacity},
 		{"failover", checkFailover},
 		{"versions", checkVersions},

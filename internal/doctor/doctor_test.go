@@ -39,7 +39,7 @@ func healthy() *Seen {
 			f.Stores = []Store{{Name: "nfs1", Type: "dir", Place: "/srv/.haven", Read: 3, Write: 4, Limit: 2000, Mount: &nfs}}
 			f.Disks = []DiskDir{{Mount: nfs, VMs: []string{"web"}}}
 			f.Locks = []LockPlace{{Mount: nfs, Release: "filer"}}
-			f.VMs = &VMManager{Took: 20, QEMU: "7.2." + h.Zone, Libvirt: "9.0.0"}
+			f.VMs = &VMManager{Took: 20, QEMU: "7.2." + h.Zone, Libvirt: "9.0.0", Writes: []WritePlace{{Kind: StorageNFS, Name: "/srv"}}}
 			f.Boot = Boot{Gate: haven.Yes, Guests: haven.Yes, OnShutdown: "shutdown"}
 			f.Watchdog = Watchdog{Configured: "/dev/watchdog", Present: []string{"/dev/watchdog"}, View: &client.WatchdogView{State: "armed"}}
 			s.Devices = append(s.Devices, Devices{Host: h.Host, Devices: []client.DeviceWord{{Device: "bmc", Level: 1, Tested: now, Trusted: true, Restore: "previous"}}})
@@ -100,6 +100,7 @@ func TestEachFactCounts(t *testing.T) {
 		change func(*Seen)
 		want   string // weight, check, hosts and a part of what was found
 	}{
+		{"no proof without the BMC", func(s *Seen) { s.Facts[1].Watchdog = Watchdog{} }, "warn power-loss [kvm-02] would wait for an operator"},
 		{"host silent", func(s *Seen) {
 			s.Facts = slices.Delete(s.Facts, 1, 2)
 			s.Silent = []Silent{{"kvm-02", "it did not answer in time"}}

@@ -149,6 +149,8 @@ type VMManager struct {
 	Locks string `json:"locks,omitempty"`
 	// Devices are VMs with disks that are block devices.
 	Devices []string `json:"devices,omitempty"`
+	// Writes is the storage that protected VMs write to.
+	Writes []WritePlace `json:"writes,omitempty"`
 	// QEMU and Libvirt are their versions.
 	QEMU    string `json:"qemu,omitempty"`
 	Libvirt string `json:"libvirt,omitempty"`

@@ -57,6 +57,9 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 	f.Stores = dr.storeFacts(m.Mounts)
 	if dr.d.Hypervisor != nil {
 		f.VMs, f.Disks = VMFacts(ctx, dr.d.Hypervisor, dr.d.Definitions.ProtectedHere(), m)
+		if f.VMs.Error == "" {
+			f.VMs.Writes = dr.writePlaces(ctx, m.Mounts)
+		}
 	}
 	around.Wait()
 	f.Reach, f.Locks, f.ListsLocks = reach, locks, true

@@ -1,0 +1,107 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+)
+
+func TestPowerLossAdvice(t *testing.T) {
+	nfs, rbd := WritePlace{Kind: StorageNFS, Name: "/srv"}, WritePlace{Kind: StorageRBD, Name: "vms"}
+	covered := WritePlace{Kind: StorageNFS, Name: "/srv", Covered: true}
+	free := Watchdog{Present: []string{"/dev/watchdog"}}
+	for name, c := range map[string]struct {
+		writes   []WritePlace
+		watchdog Watchdog
+		weight   Weight
+		want     []string // in this order
+		not      string
+	}{
+		"NFS":  {[]WritePlace{nfs}, free, Warn, []string{"VMs on /srv would wait", "driver: nfs", `paths: ["/srv"]`, "Cost:", "Otherwise", "device: auto"}, "First"},
+		"Ceph": {[]WritePlace{rbd, covered}, free, Warn, []string{"driver: ceph", `rbd_pools: ["vms"]`, "Cost:"}, "/srv"},
+		"LUNs": {
+			[]WritePlace{{Kind: StorageDevice, Name: "/dev/b"}, {Kind: StorageDevice, Name: "/dev/a"}}, free, Warn,
+			[]string{"fence_scsi", `paths: ["/dev/a", "/dev/b"]`, `devices: "/dev/a,/dev/b"`}, "First",
+		},
+		"other storage":     {[]WritePlace{{Kind: StorageOther, Name: "/gluster"}}, free, Warn, []string{"/gluster", "device: auto", "Cost:"}, "storage: ["},
+		"no watchdog":       {[]WritePlace{nfs}, Watchdog{}, Warn, []string{"First load the driver of a hardware watchdog on kvm-01, kvm-02, kvm-03."}, "First stop"},
+		"only softdog":      {[]WritePlace{nfs}, Watchdog{Present: free.Present, Unusable: "software"}, Warn, []string{"First load"}, "First stop"},
+		"watchdog in use":   {[]WritePlace{nfs}, Watchdog{Present: free.Present, Users: []string{"sbd"}}, Warn, []string{"First stop"}, "First load"},
+		"watchdog is armed": {[]WritePlace{rbd}, Watchdog{Configured: "auto"}, OK, []string{"restart by the watchdog", "faster", "driver: ceph"}, "operator"},
+		"all covered":       {[]WritePlace{covered}, free, OK, []string{"cut off from their storage"}, "Merge"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := healthy()
+			for i := range s.Facts[:3] {
+				s.Facts[i].VMs.Writes, s.Facts[i].Watchdog = c.writes, c.watchdog
+			}
+			found := slices.DeleteFunc(Examine(*s).Findings, func(f Finding) bool { return f.Check != "power-loss" })
+			if len(found) != 1 || found[0].Weight != c.weight || len(found[0].Hosts) != 3 {
+				t.Fatalf("want one finding of weight %s for three hosts, got %+v", c.weight, found)
+			}
+			text := found[0].Found + " " + found[0].Do
+			rest := text
+			for _, want := range c.want {
+				var ok bool
+				if _, rest, ok = strings.Cut(rest, want); !ok {
+					t.Fatalf("%q is missing or out of order in: %s", want, text)
+				}
+			}
+			if strings.Contains(text, c.not) {
+				t.Errorf("%q in: %s", c.not, text)
+			}
+		})
+	}
+}
+
+func TestAdvisedSettingsAreValid(t *testing.T) {
+	const base = `cluster: c
+gossip: {key_file: /etc/haven/key}
+api: {ca_file: /etc/haven/ca, cert_file: /etc/haven/crt, key_file: /etc/haven/tls}
+helper: {plain: true}
+heartbeat: {stores: [{name: s, type: dir, path: /srv/.haven}]}
+hosts:
+`
+	for _, p := range []proof{
+		watchdogProof(), storageProof(StorageRBD, []string{"vms", "true"}),
+		storageProof(StorageNFS, []string{"/srv/my vms, #1"}), storageProof(StorageDevice, []string{"/dev/a", "/dev/b"}),
+	} {
+		var hosts strings.Builder
+		for _, n := range []string{"1", "2", "3"} {
+			fmt.Fprintf(&hosts, "  h%s: {address: 10.0.0.%s, fencing: {%s}}\n", n, n, strings.ReplaceAll(p.perHost, "N", n))
+		}
+		if _, err := config.Parse("haven.yaml", []byte(base+hosts.String()+"fencing: {"+p.setting+"}\n")); err != nil {
+			t.Errorf("%s: %v", p.setting, err)
+		}
+	}
+}
+
+func TestWritePlaces(t *testing.T) {
+	const mounts = "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 0:40 / /srv rw - nfs4 s:/vms rw,vers=4.2\n3 1 0:41 / /gl rw - fuse.glusterfs s:/v rw\n"
+	var got []WritePlace
+	for _, target := range []haven.WriteTarget{
+		{Path: "/srv/a.img"}, {Path: "/srv/x/b.img"}, {RBDPool: "vms"}, {Path: "/dev/sdb"}, {Path: "/gl/c.img"}, {Path: "/var/d.img"}, {Other: "a PCI device"},
+	} {
+		got = AddWritePlace(got, target, false, mounts)
+	}
+	want := []WritePlace{
+		{Kind: StorageNFS, Name: "/srv"}, {Kind: StorageRBD, Name: "vms"}, {Kind: StorageDevice, Name: "/dev/sdb"},
+		{Kind: StorageOther, Name: "/gl"}, {Kind: StorageOther, Name: "/var/d.img"}, {Kind: StorageOther, Name: "a PCI device"},
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %+v", got)
+	}
+
+	// A full list still shows that something is not covered.
+	got = nil
+	for i := range 100 {
+		got = AddWritePlace(got, haven.WriteTarget{Path: fmt.Sprint("/dev/lun", i)}, i < 99, mounts)
+	}
+	if len(got) > maxWritePlaces+2 || got[len(got)-1].Covered {
+		t.Errorf("got %+v", got)
+	}
+}
