@@ -63,6 +63,9 @@ type BeatSight struct {
 	// start of the read that saw the record's last change; both by the caller's
 	// clock. Zero when there was none.
 	ReadAt, ChangedAt time.Time
+	// ChangeTook is the duration of the read that saw the last change. If it is 0, the read
+	// timeout is assumed.
+	ChangeTook time.Duration
 }
 
 // TimeInput is what a count rests on at one moment.
@@ -111,7 +114,7 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 			continue
 		}
 		// Its last write began before the read that saw it ended.
-		b.base = later(b.base, s.ChangedAt.Add(in.ReadTimeout))
+		b.base = later(b.base, s.ChangedAt.Add(cmp.Or(s.ChangeTook, in.ReadTimeout)))
 		if !s.Vouched {
 			continue // It may be what a reader that lost the store remembers.
 		}
@@ -218,5 +221,6 @@ func (s BeatSight) Told(asked, received time.Time, readAge, changedAge time.Dura
 	const whole = time.Millisecond // of which ages are told
 	s.ReadAt = asked.Add(-readAge - readAge/clockTold)
 	s.ChangedAt = received.Add(-changedAge + changedAge/clockTold + whole)
+	s.ChangeTook += s.ChangeTook / clockTold
 	return s
 }

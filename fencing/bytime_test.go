@@ -143,7 +143,11 @@ func (w *timeTwin) nothingSince(t time.Time) bool {
 			return false
 		}
 		for _, s := range i.Sights {
-			if s.ChangedAt.Add(i.ReadTimeout).After(t) {
+			took := i.ReadTimeout
+			if s.ChangeTook > 0 {
+				took = s.ChangeTook
+			}
+			if s.ChangedAt.Add(took).After(t) {
 				return false
 			}
 		}

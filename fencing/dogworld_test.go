@@ -78,6 +78,7 @@ type dogSees struct {
 	seq             int
 	vouched         bool
 	read, changed   time.Duration // starts, by the reader's clock
+	lasted          time.Duration // the read that saw the change, likewise
 	ever, underWay  bool
 	value           int
 	valueIsStale    bool
@@ -86,6 +87,7 @@ type dogSees struct {
 
 type dogAges struct {
 	read, changed time.Duration
+	lasted        time.Duration
 	vouched, ever bool
 }
 
@@ -408,18 +410,18 @@ func (w *dogWorld) read() {
 			case w.now-s.begun > dogTimeout:
 				s.underWay = false // What was read last still stands; it only gets older.
 			case s.value >= 0 && w.now >= s.ends:
-				s.took(time.Duration(float64(s.begun) * r.rate))
+				s.took(time.Duration(float64(s.begun)*r.rate), time.Duration(float64(w.now-s.begun)*r.rate))
 			}
 		}
 	}
 }
 
 // took ends a read.
-func (s *dogSees) took(begun time.Duration) {
+func (s *dogSees) took(begun, lasted time.Duration) {
 	s.underWay = false
 	s.vouched = !s.valueIsStale && s.value > 0 && s.value >= s.seq
 	if s.value > s.seq {
-		s.seq, s.changed, s.ever = s.value, begun, true
+		s.seq, s.changed, s.lasted, s.ever = s.value, begun, lasted, true
 	}
 	s.read = begun
 }
@@ -455,7 +457,7 @@ func millis(d time.Duration) time.Duration {
 func (r *dogReader) ages(now time.Duration) (all []dogAges) {
 	mine := time.Duration(float64(now) * r.rate)
 	for _, s := range r.sees {
-		all = append(all, dogAges{mine - s.read, mine - s.changed, s.vouched, s.ever})
+		all = append(all, dogAges{mine - s.read, mine - s.changed, s.lasted, s.vouched, s.ever})
 	}
 	return all
 }
@@ -464,7 +466,7 @@ func (w *dogWorld) sight(r *dogReader, store int, a dogAges) fencing.BeatSight {
 	name := fmt.Sprintf("s%d", store+1)
 	return fencing.BeatSight{
 		Reader: "r", Store: name, Name: name, Vouched: a.vouched, Boot: boot1, Watchdog: w.t + 2*w.d,
-		Moving: a.vouched && a.changed < 4*time.Second,
+		Moving: a.vouched && a.changed < 4*time.Second, ChangeTook: a.lasted,
 	}
 }
 

@@ -68,7 +68,7 @@ func (t *Tracker) view(now time.Time, blind string, k key, v *View) {
 		}
 		return
 	}
-	v.Seen, v.Beat, v.Undated, v.Late = tr.seen, tr.beat, tr.undated, tr.late
+	v.Seen, v.Beat, v.Undated, v.Late, v.Took = tr.seen, tr.beat, tr.undated, tr.late, tr.took
 	if tr.seen {
 		v.Age = now.Sub(tr.start)
 	}

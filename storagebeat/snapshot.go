@@ -50,6 +50,8 @@ type View struct {
 	// Late is by how much Age may be less than for a reader that sees the record each interval:
 	// Beat was not there yet an interval before Age and Late together. It is 0 while reads are in time.
 	Late time.Duration `json:"late_ns,omitempty"`
+	// Took is the duration of the read that first showed Beat. Beat was written before that read ended.
+	Took time.Duration `json:"-"`
 	// Why explains Moving to people.
 	Why string `json:"why"`
 	// Age is the time since the start of the read that last saw a new

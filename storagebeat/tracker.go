@@ -81,6 +81,7 @@ type track struct {
 	shown   time.Time     // start of the last read that showed beat
 	undated bool          // see View.Undated
 	late    time.Duration // see View.Late
+	took    time.Duration // see View.Took
 	quiet   time.Time     // from when on silence counts
 	problem error         // why the last good reading showed no valid record; nil when it did
 	past    []life        // lives that ended
@@ -244,7 +245,7 @@ func (t *Tracker) take(r Reading) map[key]bool {
 		}
 		if tr.take(b, r.Start) {
 			changed[k], tr.undated = true, tr.shown.IsZero() || r.Start.Sub(tr.shown) > t.cfg.StaleAfter
-			tr.late = t.cfg.lateBy(tr.shown, r.Start)
+			tr.late, tr.took = t.cfg.lateBy(tr.shown, r.Start), r.End.Sub(r.Start)
 		}
 		if tr.problem == nil {
 			tr.shown = r.Start

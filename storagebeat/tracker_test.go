@@ -485,3 +485,18 @@ func TestUndated(t *testing.T) {
 		want("at the next beat", haven.Yes, false)
 	}
 }
+
+// The watchdog's countdown starts at the end of the read that first showed a record (P2).
+func TestTookIsThatOfTheFirstRead(t *testing.T) {
+	s := newShelf(t)
+	s.rounds(2, "a", "b", "c")
+	s.write("b")
+	slow := s.reading()
+	s.now = s.now.Add(1500 * time.Millisecond)
+	slow.End = s.now
+	s.tr.Step(slow)
+	s.rounds(2, "a", "c")
+	if v := s.of("b"); !s.now.Add(v.Took - v.Age).Equal(slow.End) {
+		t.Errorf("age %s, took %s; the read ended %s ago", v.Age, v.Took, s.now.Sub(slow.End))
+	}
+}

@@ -127,6 +127,7 @@ type BeatView struct {
 	Still      bool              `json:"still,omitempty"`   // see storagebeat.View
 	Undated    bool              `json:"undated,omitempty"` // likewise
 	Late       client.Millis     `json:"late_ms,omitempty"` // likewise
+	Took       client.Millis     `json:"took_ms,omitempty"` // likewise; 0 from an older agent
 	ReadAge    client.Millis     `json:"read_age_ms"`
 	ChangedAge client.Millis     `json:"changed_age_ms"`
 	Boot       haven.BootID      `json:"boot,omitempty"`

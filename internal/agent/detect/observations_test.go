@@ -12,7 +12,7 @@ import (
 // and nobody speaks for himself.
 func TestToldSights(t *testing.T) {
 	now := time.Now()
-	view := peer.BeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Vouched: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000}
+	view := peer.BeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Vouched: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000, Took: 700}
 	helper, other, none := view, view, view
 	helper.Helper, other.Host, none.Boot = true, "kvm-03", ""
 	got := reportedHeartbeats("kvm-02", []evidence.NeighbourBeats{
@@ -23,7 +23,7 @@ func TestToldSights(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	s := got[0]
-	if s.Store != "s1" || !s.Vouched || s.Watchdog != 30*time.Second || s.Reader != "kvm-01" {
+	if s.Store != "s1" || !s.Vouched || s.Watchdog != 30*time.Second || s.Reader != "kvm-01" || s.ChangeTook < 700*time.Millisecond {
 		t.Errorf("%+v", s)
 	}
 	if s.ReadAt.After(now.Add(-1500*time.Millisecond)) || s.ChangedAt.Before(now.Add(-40*time.Second)) {

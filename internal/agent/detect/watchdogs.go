@@ -165,7 +165,7 @@ func (lp *Loop) ownSights(id haven.HostID, before, after time.Time, snaps []stor
 		}
 		all = append(all, fencing.BeatSight{
 			Reader: lp.d.Host, Store: heartbeat.StoreID(s), Name: s.Store, Vouched: heartbeat.Verified(s, v), Moving: v.Moving == haven.Yes, Changed: v.Moving != haven.Unknown,
-			Boot: v.Beat.Boot, Watchdog: v.Beat.Watchdog, ReadAt: before.Add(-s.Health.ReadAge), ChangedAt: after.Add(-v.Age),
+			Boot: v.Beat.Boot, Watchdog: v.Beat.Watchdog, ReadAt: before.Add(-s.Health.ReadAge), ChangedAt: after.Add(-v.Age), ChangeTook: v.Took,
 		})
 	}
 	return all
@@ -181,7 +181,7 @@ func reportedHeartbeats(id haven.HostID, told []evidence.NeighbourBeats) []fenci
 			}
 			s := fencing.BeatSight{
 				Reader: t.Observer, Store: b.StoreID, Name: b.Store, Vouched: b.Vouched, Moving: b.Moving == haven.Yes, Changed: b.Moving != haven.Unknown,
-				Boot: b.Boot, Watchdog: b.Watchdog.Duration(),
+				Boot: b.Boot, Watchdog: b.Watchdog.Duration(), ChangeTook: b.Took.Duration(),
 			}
 			all = append(all, s.Told(t.Asked, t.At, b.ReadAge.Duration(), b.ChangedAge.Duration()))
 		}

@@ -68,7 +68,7 @@ func (hb *Stores) beatView(s storagebeat.Snapshot, host haven.HostID, helper boo
 		Store: s.Store, Host: host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: hb.CountsAsStopped(v.Still),
 		StoreID: StoreID(s), Vouched: Verified(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
 		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age),
-		Undated: v.Undated, Late: client.MillisOf(v.Late), Left: v.Left,
+		Undated: v.Undated, Late: client.MillisOf(v.Late), Took: client.MillisOf(v.Took), Left: v.Left,
 	}
 	if v.Seen {
 		b.Boot, b.Interval = v.Beat.Boot, client.MillisOf(v.Beat.Interval)

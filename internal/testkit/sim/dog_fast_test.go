@@ -47,7 +47,7 @@ func TestFastWatchdog(t *testing.T) {
 			h.PowerOff(true)
 			c.Recovered(2*time.Minute, h.N())
 			byTime(c, h)
-			if took := c.Now() - cut; took > 26*time.Second {
+			if took := c.Now() - cut; took > 24*time.Second {
 				c.Broken("recovered after %s", took)
 			}
 		},
