@@ -215,7 +215,9 @@ func (d denial) testRequestInProgress(t *testing.T) {
 	t.Cleanup(func() {
 		_, _, _ = d.server.exec(context.Background(), d.command("admit")+"; exportfs -u 10.79.0.0/24:/srv/slow; umount -l /srv/slow; rm /slow.img")
 	})
-	for _, version := range []string{"3", "4.0", "4.2"} {
+	// NFSv4.0 comes last: while the host has such a client, the server waits for all its threads.
+	for _, tt := range [][2]string{{"3", "wait for nfsd"}, {"4.2", "has not finished expiring"}, {"4.0", "wait for nfsd"}} {
+		version, waitsAt := tt[0], tt[1]
 		t.Run(version, func(t *testing.T) {
 			d.victim.run(t, "mkdir -p /mnt/slow; mount -o vers=%s nfs:/srv/slow /mnt/slow", version)
 			t.Cleanup(func() { _, _, _ = d.victim.exec(context.Background(), "umount -l /mnt/slow") })
@@ -228,7 +230,9 @@ func (d denial) testRequestInProgress(t *testing.T) {
 			// It runs in the background, because the kernel may keep it from exiting.
 			d.server.run(t, "(%s >/tmp/deny.out 2>&1 || true) </dev/null >/dev/null 2>&1 &", d.command("deny --timeout 5s"))
 			d.server.await(t, "grep -E 'deadline exceeded|access=' /tmp/deny.out")
-			t.Log(d.server.run(t, "cat /tmp/deny.out; rm /tmp/deny.out"))
+			if out := d.server.run(t, "cat /tmp/deny.out; rm /tmp/deny.out"); !strings.Contains(out, waitsAt) {
+				t.Errorf("deny printed %q, want %q", out, waitsAt)
+			}
 			d.reads(t, haven.PowerUnknown)
 
 			d.server.run(t, "fsfreeze -u /srv/slow")
@@ -295,7 +299,7 @@ func (d denial) testQueuedWrites(t *testing.T) {
 			d.awaitQueue(t)
 			direct, cached := images[0].stored(t), images[1].stored(t)
 			t.Logf("late writes arrived: direct %t, cached %t", direct == "2", cached == "2")
-			if v == "v3" && direct != "2" {
+			if direct != "2" {
 				t.Error("no late write arrived, so this test does not queue any")
 			}
 		})
@@ -350,7 +354,7 @@ func (d denial) testServerReboot(t *testing.T) {
 	for _, i := range images {
 		i.send(t, 2)
 	}
-	d.server.await(t, "! grep "+boot+" "+bootID+" && systemctl is-active nfs-server ssh rpc-statd")
+	d.server.await(t, "! grep "+boot+" "+bootID+" && systemctl is-system-running --wait | grep -E 'running|degraded'")
 	d.reads(t, haven.PowerOff)
 	for _, i := range images {
 		if i.write(t, 3) || i.stored(t) != "1" {
