@@ -279,6 +279,7 @@ func (ct *cutter) pruneHosts(s *ledger.State) {
 	for id := range ct.hosts {
 		if s.Hosts[id] == nil {
 			delete(ct.hosts, id)
+			delete(ct.stale, id)
 		}
 	}
 }

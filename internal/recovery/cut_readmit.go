@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -41,8 +42,8 @@ func (ct *cutter) readmit(s *ledger.State, h *ledger.Host, p *cutProgress) {
 	if h.Cut == nil || len(h.StaleCopies) > 0 || ct.cutInFlight(h) || !ct.mayReturn(h) {
 		return
 	}
-	if vm := ct.foreignVM(s, h); vm != nil {
-		ct.readmitFailed(h, fmt.Sprintf("it runs %s, which belongs to %s; run on %s: virsh destroy %s", vm.Name, vm.Owner, h.ID, shellWord(vm.Name)))
+	if why := cmp.Or(ct.foreignVM(s, h), ct.forgottenCopy(s, h)); why != "" {
+		ct.readmitFailed(h, why)
 		return
 	}
 	if !h.Cut.Readmitting {
@@ -84,18 +85,61 @@ func (ct *cutter) mayReturn(h *ledger.Host) bool {
 	return !ct.waitUntil(ct.fencing.offSince[h.ID].Add(readmitDeadAfter))
 }
 
-// foreignVM returns a VM that a host runs although another host may run it too. Somebody started
-// it by hand, or it is a stale copy that a restored ledger does not know of.
-func (ct *cutter) foreignVM(s *ledger.State, h *ledger.Host) *ledger.VM {
+// foreignVM describes a VM that a host runs although it belongs to another host, or returns "".
+func (ct *cutter) foreignVM(s *ledger.State, h *ledger.Host) string {
 	if view := ct.in.Hosts[h.ID]; view.Connected {
 		for _, info := range view.Inventory.VMs {
 			vm := s.VMs[info.ID]
 			if vm != nil && canWrite(info) && vm.Owner != h.ID && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.OnTheMove() {
-				return vm
+				return fmt.Sprintf("it runs %s, which belongs to %s; %s", vm.Name, vm.Owner, removeCopy(h, vm))
 			}
 		}
 	}
-	return nil
+	return ""
+}
+
+// forgottenCopy returns why a host may have a stale copy that a restored ledger does not know of,
+// or "". Every VM on it must be known to be its own, and to run nowhere else (P1).
+func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
+	rebooted := h.Cut.Boot != "" && h.Cut.Boot != h.Boot // A restore clears the boot.
+	if s.Generation <= 1 || h.Over() || rebooted {
+		return ""
+	}
+	const restored = "the ledger was restored, and "
+	inv := ct.in.Hosts[h.ID].Inventory
+	if awaited := s.AwaitedHosts(); len(awaited) > 0 {
+		return restored + "there is no word yet from " + someOf(awaited)
+	}
+	if !inv.Complete {
+		return restored + "the host cannot tell which VMs it has; start libvirtd there, or reboot it"
+	}
+	for _, id := range ct.vmIDs {
+		if vm := s.VMs[id]; inv.Has(id) != haven.No && (vm.Owner != h.ID || vm.Phase == ledger.PhaseFreed || ct.mayRunElsewhere(s, h, id)) {
+			return fmt.Sprintf("%sits copy of %s may be stale; if that VM has run elsewhere since, %s", restored, vm.Name, removeCopy(h, vm))
+		}
+	}
+	return ""
+}
+
+// mayRunElsewhere reports whether another host lists a VM, or reports that it cannot tell.
+func (ct *cutter) mayRunElsewhere(s *ledger.State, h *ledger.Host, id haven.VMID) bool {
+	return slices.ContainsFunc(s.MayHave(), func(other haven.HostID) bool {
+		view := ct.in.Hosts[other]
+		switch {
+		case other == h.ID:
+			return false
+		case !view.Connected:
+			return slices.Contains(view.Beat.VMs, id)
+		}
+		has := view.Inventory.Has(id)
+		return has == haven.Yes || has == haven.Unknown && !view.Inventory.Dormant
+	})
+}
+
+// removeCopy tells an operator how to remove a copy. An NFS client may still send the writes of a
+// process that was killed.
+func removeCopy(h *ledger.Host, vm *ledger.VM) string {
+	return fmt.Sprintf("reboot %s, or, if no disk is on NFS, run there: virsh destroy %s", h.ID, shellWord(vm.Name))
 }
 
 // readmitDone handles the result of a readmission.

@@ -21,6 +21,10 @@ func cutMutants() []mutant {
 			old: "if n < ct.stale[id] {", new: "if false {", tests: sim, only: scripts,
 		},
 		{
+			name: "a restored ledger lets a host back in that may have stale copies", promise: "P1", file: "internal/recovery/cut_readmit.go",
+			old: "if s.Generation <= 1 || h.Over() || rebooted {", new: "if true || rebooted {", tests: sim, only: scripts,
+		},
+		{
 			name: "a cut ignores the safety limits", promise: "P6", file: "internal/recovery/cut.go",
 			old: "ct.fencing.cutHold(s, h, in, view).Reason == \"\"", new: "true", tests: sim, only: scripts,
 		},

@@ -167,6 +167,30 @@ func TestStorageCut(t *testing.T) {
 			readmitted(c, h, 15*time.Second)
 			c.Until("a new start", time.Minute, func() bool { return c.World.Starts(sim.VMID(1)) == 2 }) // The power level tries its dead BMC first.
 		}},
+		{"it returns to a restored ledger", nil, func(c *sim.Cluster) {
+			h := notMaster(c, 3)
+			stall(h)
+			movedOff(c, h, 12*time.Second, 3, 6)
+			c.Sleep(2 * time.Second)
+			var b client.Backup
+			if err := c.Ask(c.Master(), client.PathBackup, &b); err != nil {
+				c.Broken("backup: %v", err)
+			}
+			if err := c.Operate(client.PathRestore, client.Act{By: "sim", Reason: "as it was", File: b.File, Force: true}); err != nil {
+				c.Broken("restore: %v", err)
+			}
+			h.HangLibvirt(true)
+			c.Sleep(5 * time.Second)
+			h.Freeze(false)
+			c.Sleep(time.Minute)
+			if cut, _ := cutOf(c, h); cut == nil || !strings.Contains(cut.Problem, "reboot") {
+				c.Broken("cut: %+v", cut)
+			}
+			h.HangLibvirt(false)
+			h.PowerOff(true)
+			h.PowerOn()
+			readmitted(c, h, time.Minute)
+		}},
 		{"it returns without libvirt", nil, func(c *sim.Cluster) {
 			h := notMaster(c, 3)
 			stall(h)
