@@ -18,7 +18,7 @@ func cutMutants() []mutant {
 		},
 		{
 			name: "an old answer that lists a stale copy is taken for the VM", promise: "P7", file: "internal/recovery/cut_stale.go",
-			old: "if n < ct.stale[id] {", new: "if false {", tests: sim, only: scripts,
+			old: "if n < ct.stale[id] {", new: "if false {", tests: "internal/recovery", only: "TestAnswersFromBeforeTheStopAreDropped",
 		},
 		{
 			name: "a restored ledger lets a host back in that may have stale copies", promise: "P1", file: "internal/recovery/cut_readmit.go",

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
@@ -228,7 +229,7 @@ func (c *Cluster) stillCut() (why string) {
 // cutChaos adds the faults around storage cuts to a chaos, from a random stream of its own.
 func (c *Cluster) cutChaos(until time.Duration) {
 	r := rand.New(rand.NewPCG(c.s.Seed, 0xc07))
-	c.After(time.Minute, c.destroyForgotten)
+	c.After(time.Minute, c.TendForgottenCuts)
 	for {
 		if c.Sleep(time.Duration(5+r.IntN(40)) * time.Second); c.Now() >= until {
 			return
@@ -240,21 +241,30 @@ func (c *Cluster) cutChaos(until time.Duration) {
 	}
 }
 
-// destroyForgotten is an operator who destroys stale copies when Haven asks for that. It may ask
-// only after a restore of the ledger, which drops their list.
-func (c *Cluster) destroyForgotten() {
-	var asked []haven.HostID
+// TendForgottenCuts is an operator who looks every minute at what a restore of the ledger has
+// forgotten: who asks for the readmission of a host, and destroys stale copies when Haven names them.
+func (c *Cluster) TendForgottenCuts() {
+	var unknown, named []*Host
 	c.Ledger(func(s *ledger.State) {
-		for _, h := range s.Hosts {
-			if s.Generation > 1 && h.Cut != nil && strings.Contains(h.Cut.Problem, "virsh destroy") {
-				asked = append(asked, h.ID)
+		for _, h := range c.hosts {
+			switch known := s.Hosts[h.ID]; {
+			case s.Generation <= 1 || known == nil:
+			case known.Cut == nil:
+				unknown = append(unknown, h)
+			case strings.Contains(known.Cut.Problem, "virsh destroy"):
+				named = append(named, h)
 			}
 		}
 	})
-	for _, id := range asked {
-		c.Host(id).Machine.UserDestroyStale()
+	for _, h := range unknown {
+		if h.Machine.IsCutOff(Pool) || h.Machine.IsCutOff(LUN) {
+			_ = c.Operate("/v1/hosts/"+string(h.ID)+"/fence/readmit", client.Act{Reason: "the ledger was restored"}) // Asked again next time.
+		}
 	}
-	c.After(time.Minute, c.destroyForgotten)
+	for _, h := range named {
+		h.Machine.UserDestroyStale()
+	}
+	c.After(time.Minute, c.TendForgottenCuts)
 }
 
 func cutDeviceFault(c *Cluster, r *rand.Rand) func() {

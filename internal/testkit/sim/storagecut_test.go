@@ -72,6 +72,19 @@ func hostView(c *sim.Cluster, h *sim.Host) (v client.Host) {
 	return v
 }
 
+// backUpLedger takes a backup, and returns a function that restores it.
+func backUpLedger(c *sim.Cluster) (restore func()) {
+	var b client.Backup
+	if err := c.Ask(c.Master(), client.PathBackup, &b); err != nil {
+		c.Broken("backup: %v", err)
+	}
+	return func() {
+		if err := c.Operate(client.PathRestore, client.Act{By: "sim", Reason: "as it was", File: b.File, Force: true}); err != nil {
+			c.Broken("restore: %v", err)
+		}
+	}
+}
+
 // noDuplicateAlarm fails the run if a VM is ever held as running twice.
 func noDuplicateAlarm(c *sim.Cluster) {
 	c.On(func(e sim.Event) {
@@ -172,13 +185,7 @@ func TestStorageCut(t *testing.T) {
 			stall(h)
 			movedOff(c, h, 12*time.Second, 3, 6)
 			c.Sleep(2 * time.Second)
-			var b client.Backup
-			if err := c.Ask(c.Master(), client.PathBackup, &b); err != nil {
-				c.Broken("backup: %v", err)
-			}
-			if err := c.Operate(client.PathRestore, client.Act{By: "sim", Reason: "as it was", File: b.File, Force: true}); err != nil {
-				c.Broken("restore: %v", err)
-			}
+			backUpLedger(c)()
 			h.HangLibvirt(true)
 			c.Sleep(5 * time.Second)
 			h.Freeze(false)
@@ -343,4 +350,23 @@ func TestStorageCutMasterChanges(t *testing.T) {
 			}})
 		})
 	}
+}
+
+// The restored ledger takes the stale copy for the VM, and knows nothing of the cut.
+func TestStorageCutForgotten(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, sim.Scenario{VMs: 3, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		h := notMaster(c, 3)
+		restore := backUpLedger(c)
+		stall(h)
+		movedOff(c, h, 12*time.Second, 3)
+		restore()
+		h.Freeze(false)
+		c.Sleep(10 * time.Second)
+		c.TendForgottenCuts()
+		readmitted(c, h, 3*time.Minute)
+		if at := c.World.RunsOn(sim.VMID(3)); len(at) != 1 || at[0] == h.ID {
+			c.Broken("vm3 runs on %v", at)
+		}
+	}})
 }
