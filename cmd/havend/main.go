@@ -69,7 +69,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if len(args) > 0 && args[0] == holdWatchdog {
 		stop := make(chan os.Signal, 1)
 		signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
-		return exitCode(fdhold.RunService(stop, stderr), stderr)
+		return exitCode(fdhold.RunService(os.Getenv, stop, stderr), stderr)
 	}
 	flags := flag.NewFlagSet("havend", flag.ContinueOnError)
 	flags.SetOutput(stderr)

@@ -41,7 +41,8 @@ func TestWatchdogs(t *testing.T) {
 		{"the fast setting", "fencing: {watchdog: {device: auto, keep_open: true, timeout: 8s, silence: 3s}}\n" + hosts(""), "a", Watchdog{"auto", 8 * s, 3 * s, false, true}},
 		{
 			"the fast setting, calm", "detection: {profile: calm}\nfencing: {watchdog: {device: auto, keep_open: true, timeout: 8s, silence: 10s}}\n" + hosts(""),
-			"a", Watchdog{"auto", 8 * s, 10 * s, false, true},
+			"a",
+			Watchdog{"auto", 8 * s, 10 * s, false, true},
 		},
 		{"a witness", on + hosts(""), "w", Watchdog{}},
 	}

@@ -61,7 +61,7 @@ func (c Client) exchangeOnly(request byte, fd int) error {
 }
 
 func (c Client) exchange(request byte, fd int) (int, error) {
-	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Net: "unix", Name: string(c)})
+	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Net: "unix", Name: string(c)}) //nolint:forbidigo // A local socket that passes files; the simulator has its own holder.
 	if err != nil {
 		return noFile, err
 	}

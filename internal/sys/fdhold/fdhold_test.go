@@ -89,7 +89,7 @@ func TestNoServer(t *testing.T) {
 	if err := Client(filepath.Join(t.TempDir(), "s")).Release(); !Unreachable(err) {
 		t.Error(err)
 	}
-	if err := RunService(make(chan os.Signal), io.Discard); err == nil {
+	if err := RunService(func(string) string { return "" }, make(chan os.Signal), io.Discard); err == nil {
 		t.Error("it runs without a socket")
 	}
 }

@@ -19,14 +19,14 @@ const storedName = "held"
 // RunService is a socket-activated systemd service that keeps its file in the unit's file
 // descriptor store. It returns at a signal from stop, but only while it holds nothing: systemd
 // empties the store when the unit stops.
-func RunService(stop <-chan os.Signal, log io.Writer) error {
+func RunService(getenv func(string) string, stop <-chan os.Signal, log io.Writer) error {
 	const firstPassed = 3
-	if os.Getenv("LISTEN_PID") != strconv.Itoa(os.Getpid()) {
+	if getenv("LISTEN_PID") != strconv.Itoa(os.Getpid()) {
 		return errors.New("no socket was passed; run 'systemctl start haven-watchdog.socket' instead")
 	}
-	s := NewServer(systemdStore{socket: os.Getenv("NOTIFY_SOCKET"), manager: os.Getppid()})
+	s := NewServer(systemdStore{socket: getenv("NOTIFY_SOCKET"), manager: os.Getppid()})
 	var listener *net.UnixListener
-	for i, name := range strings.Split(os.Getenv("LISTEN_FDNAMES"), ":") {
+	for i, name := range strings.Split(getenv("LISTEN_FDNAMES"), ":") {
 		if name == storedName {
 			s.held = firstPassed + i
 			continue
