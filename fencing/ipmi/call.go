@@ -69,7 +69,9 @@ func (d *Driver) connect(ctx context.Context, cred credentials, f work) error {
 			order, known = order[1:], false
 		case errors.Is(err, errSilent) && silences+1 < d.cfg.Attempts:
 			silences++
-			timeout *= 2
+			if timeout *= 2; !known {
+				timeout = max(timeout, d.slowAnswer())
+			}
 			// Some devices ignore a suite that they do not know.
 			if !known && len(order) > 1 && order[0].anyPrivilege == order[1].anyPrivilege {
 				order[0], order[1] = order[1], order[0]
@@ -173,9 +175,16 @@ func (d *Driver) habits() (order []suite, known bool, timeout, limit time.Durati
 	if timeout > d.cfg.PacketTimeout {
 		limit = min(SessionMax, max(limit, answers*timeout))
 	}
+	if !d.known {
+		// A slow device must not look unreachable at first contact: leave time for a patient second attempt.
+		limit = min(SessionMax, max(limit, 7*d.cfg.PacketTimeout))
+	}
 	others := slices.DeleteFunc(slices.Clone(d.suites), func(s suite) bool { return s == d.first })
 	return append([]suite{d.first}, others...), d.known, timeout, limit
 }
+
+// slowAnswer is how long an answer is waited for once the usual timeout has passed.
+func (d *Driver) slowAnswer() time.Duration { return min(patienceMax, 5*d.cfg.PacketTimeout) }
 
 // learn keeps the suite that worked, and the patience that the device needs.
 func (d *Driver) learn(ses *session) {

@@ -64,7 +64,7 @@ type Config struct {
 	// default 17, then 3.
 	Suites []int
 	// PacketTimeout is how long one answer may take at the first attempt, by
-	// default 800 ms. It doubles with each further attempt.
+	// default 800 ms. It at least doubles with each further attempt.
 	PacketTimeout time.Duration
 	// Attempts is how many fresh sessions a call may use when answers do not
 	// come, by default 3.
@@ -72,7 +72,8 @@ type Config struct {
 	// Timeout bounds a call in which the device does not answer at all; by default
 	// 10 s. Once it has answered, the call may take SessionMax. After a call that
 	// timed out the next one is more patient, up to 4 s for an answer and SessionMax
-	// in all, until the device has shown that it is quick.
+	// in all, until the device has shown that it is quick. Until a call has
+	// succeeded, the bound is at least 7 times PacketTimeout.
 	Timeout time.Duration
 	// Administrator requests that privilege instead of Operator, for devices that
 	// accept no other.
@@ -164,7 +165,7 @@ func (d *Driver) String() string { return "ipmi " + d.Address() }
 func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
 	err := d.do(ctx, "read power", func(ctx context.Context, s *session) error {
-		data, err := s.query(ctx, &chassis.GetChassisStatusRequest{}, min(patienceMax, 5*d.cfg.PacketTimeout))
+		data, err := s.query(ctx, &chassis.GetChassisStatusRequest{}, d.slowAnswer())
 		switch {
 		case errors.Is(err, fencing.ErrBusy): // it let us in, and might still take a command
 			return fmt.Errorf("%w: %s", fencing.ErrNoState, err.Error())

@@ -27,6 +27,8 @@ func TestVendorQuirks(t *testing.T) {
 		config func(*Config)
 	}
 	tests := map[string]test{
+		"every answer takes 2 s, 3":    {quirks: quirks{refuse17: 0x11, delay: 2 * time.Second}},
+		"every answer takes 2 s, 17":   {quirks: quirks{delay: 2 * time.Second}},
 		"standard":                     {},
 		"keys from Open Session":       {quirks: quirks{keysFromOpen: true}},
 		"keys from Open Session, 3":    {quirks: quirks{keysFromOpen: true, refuse17: 0x0a}},
