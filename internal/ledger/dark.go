@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/haven-ha/haven"
 )
@@ -42,7 +43,7 @@ func (vm *VM) MigratesByHand() bool { return vm.Migrating && vm.Moving() == nil 
 // excuseDark checks the dark hosts of a command that gives a VM to target. It returns absent with
 // an entry for each of them, for [State.covered].
 func (s *State) excuseDark(vm *VM, target haven.HostID, absent []Absence, dark []DarkHost) ([]Absence, error) {
-	all := absent[:len(absent):len(absent)]
+	all := slices.Clip(absent)
 	for _, d := range dark {
 		if err := s.present(d.Host, d.Boot); err != nil {
 			return nil, err

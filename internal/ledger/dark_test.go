@@ -30,16 +30,20 @@ func TestOrderWithDarkHost(t *testing.T) {
 		refusal string
 	}{
 		{"never had the VM", dead(), DarkLevel, without(toB, "c", "c1"), ""},
-		{"had the VM, and confirmed that it left", with(three(), MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1", Absent: []Absence{not("a", "a1"), not("c", "c1")}}, gone("b", "b1", 2)),
-			DarkLevel, without(order(vm1, 3, "b", "b1", not("b", "b1"), not("c", "c1")), "a", "a1"), ""},
+		{
+			"had the VM, and confirmed that it left", with(three(), MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1", Absent: []Absence{not("a", "a1"), not("c", "c1")}}, gone("b", "b1", 2)),
+			DarkLevel, without(order(vm1, 3, "b", "b1", not("b", "b1"), not("c", "c1")), "a", "a1"), "",
+		},
 		{"had the VM in an earlier boot", with(three(), register("a", "a2", "sa", 2)), DarkLevel, without(order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), "a", "a2"), ""},
 		{"below the level", dead(), DarkLevel - 1, without(toB, "c", "c1"), "upgraded"},
 		{"in another boot", dead(), DarkLevel, without(toB, "c", "c0"), "registered with boot"},
 		{"is the target", dead(), DarkLevel, without(order(vm1, 2, "b", "b1", not("c", "c1")), "b", "b1"), "listed as dark"},
 		{"is the last owner", with(three(), gone("a", "a1", 1)), DarkLevel, without(order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), "a", "a1"), "last owner"},
 		{"is a migration's target", with(with(three(), moving("a", "a1", "c", "c1", 1)), aDies...), DarkLevel, without(toB, "c", "c1"), "open migration"},
-		{"may be a manual migration's target", with(with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredRunning, Migrating: true}), aDies...),
-			DarkLevel, without(toB, "c", "c1"), "by hand"},
+		{
+			"may be a manual migration's target", with(with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredRunning, Migrating: true}), aDies...),
+			DarkLevel, without(toB, "c", "c1"), "by hand",
+		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			s := build(t, tc.before...)

@@ -126,7 +126,7 @@ func isSilent(host haven.HostID, view *HostView, within time.Duration) bool {
 	case haven.VerdictHealthy, haven.VerdictStorageLost, haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictAgentDown, haven.VerdictUnreachable:
 		return false
 	}
-	var master haven.HostID // the observer of gossip
+	var master haven.HostID       // the observer of gossip
 	var agent, tcp []haven.HostID // who got no answer
 	for _, e := range view.Evidence {
 		yes, recent := e.Value == haven.Yes, e.Age <= within
