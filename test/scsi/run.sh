@@ -15,7 +15,7 @@ cp "$(dirname "$0")/init.sh" "$tree/init"
 cp "$program" "$tree/extra/scsi.test"
 printf '%s\n' "$@" >"$tree/arguments"
 n=10
-for module in virtio virtio_ring virtio_pci_legacy_dev virtio_pci_modern_dev virtio_pci fuse virtiofs overlay configfs \
+for module in virtio_ring virtio virtio_pci_legacy_dev virtio_pci_modern_dev virtio_pci fuse virtiofs overlay configfs \
 	scsi_common scsi_mod sd_mod sg target_core_mod target_core_file tcm_loop dm-mod dm-multipath dm-round-robin; do
 	cp "$(find "$guest/lib/modules" -name "$module.ko")" "$tree/modules/$((n += 1))-$module.ko"
 done
