@@ -6,7 +6,8 @@ export PATH=/bin:/sbin:/usr/bin:/usr/sbin
 for module in /modules/*; do
 	insmod "$module"
 done
-mkdir /host /changes /new
+ip link set lo up
+mkdir -p /host /changes /new /var/target/pr
 mount -t virtiofs -o ro root /host
 mount -t tmpfs changes /changes
 mkdir /changes/upper /changes/work
@@ -18,7 +19,7 @@ mount -t devtmpfs dev /new/dev
 mount -t tmpfs run /new/run
 mount -t tmpfs tmp /new/tmp
 cp -a /extra/sbin/. /new/usr/sbin/
-cp -a /extra/lib/. /new/usr/lib/
+cp -a /extra/lib/. /extra/usr/lib/. /new/usr/lib/
 mv /extra/scsi.test /new/tmp/
 HAVEN_SCSI_GUEST=1 xargs chroot /new /tmp/scsi.test </arguments
 echo "exit status $?"

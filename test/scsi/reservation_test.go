@@ -29,10 +29,10 @@ fencing:
     scsi:
       driver: command
       covers: {paths: [%[2]s]}
-      command: {program: /usr/sbin/%[1]s, style: fence-agents, proves: storage, run_timeout: 2m, options: {devices: %[2]s, power_timeout: "100"}}
+      command: {program: /usr/sbin/%[1]s, style: fence-agents, proves: storage, run_timeout: 2m}
 hosts:
-  a: {address: 10.0.0.1, fencing: {devices: {scsi: {command: {options: {key: a1}}}}}}
-  b: {address: 10.0.0.2, fencing: {devices: {scsi: {command: {options: {key: b2}}}}}}
+  a: {address: 10.0.0.1, fencing: {devices: {scsi: {command: {options: {key: a1, devices: %[2]s, power_timeout: "100"}}}}}}
+  b: {address: 10.0.0.2, fencing: {devices: {scsi: {command: {options: {key: b2, devices: %[2]s, power_timeout: "100"}}}}}}
 `
 
 // host is one initiator with its own agent's view of the fence devices.

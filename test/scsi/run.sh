@@ -16,11 +16,15 @@ cp "$program" "$tree/extra/scsi.test"
 printf '%s\n' "$@" >"$tree/arguments"
 n=10
 for module in virtio_ring virtio virtio_pci_legacy_dev virtio_pci_modern_dev virtio_pci fuse virtiofs overlay configfs \
-	scsi_common scsi_mod sd_mod sg target_core_mod target_core_file tcm_loop dm-mod dm-multipath dm-round-robin; do
+	scsi_common scsi_mod sd_mod sg target_core_mod target_core_file iscsi_target_mod \
+	scsi_transport_iscsi libiscsi libiscsi_tcp iscsi_tcp dm-mod dm-multipath dm-round-robin; do
 	cp "$(find "$guest/lib/modules" -name "$module.ko")" "$tree/modules/$((n += 1))-$module.ko"
 done
-# Installing this package would start multipathd on this machine's disks.
-(cd "$work" && apt-get download -qq multipath-tools 2>/dev/null && dpkg-deb -x multipath-tools_*.deb "$tree/extra")
+# Installing these packages would start their daemons on this machine.
+(cd "$work" && apt-get download -qq -o APT::Sandbox::User=root multipath-tools open-iscsi libopeniscsiusr)
+for package in "$work"/*.deb; do
+	dpkg-deb -x "$package" "$tree/extra"
+done
 (cd "$tree" && find . | bin/busybox cpio -o -H newc) >"$work/initrd" 2>/dev/null
 
 # shellcheck disable=SC2016 # The inner shell expands $0.

@@ -49,39 +49,45 @@ const (
 )
 
 // newLUN creates a LUN, and returns one block device for each of n paths to it. The number must
-// be unique, and below 10.
+// be unique.
 func newLUN(t *testing.T, number, n int) (paths []string) {
 	t.Helper()
 	set := func(file, value string) { ok(t, os.WriteFile(file, []byte(value), 0o600)) }
 	lun := fmt.Sprintf("%s/core/fileio_%d/lun", targetDir, number)
 	ok(t, os.MkdirAll(lun, 0o700))
-	ok(t, os.MkdirAll("/var/target/pr", 0o700))
 	set(lun+"/control", fmt.Sprintf("fd_dev_name=%s/lun,fd_dev_size=%d", t.TempDir(), sectors*512))
 	set(lun+"/wwn/vpd_unit_serial", fmt.Sprintf("a%d", number))
 	set(lun+"/enable", "1")
 	for i := range n {
-		port := fmt.Sprintf("%s/loopback/naa.50014050000000%d%d/tpgt_1", targetDir, number, i)
-		ok(t, os.MkdirAll(port+"/lun/lun_0", 0o700))
-		set(port+"/nexus", fmt.Sprintf("naa.50014050000001%d%d", number, i))
-		ok(t, os.Symlink(lun, port+"/lun/lun_0/lun"))
-		address, err := os.ReadFile(port + "/address")
-		ok(t, err)
-		paths = append(paths, blockDevice(t, strings.TrimSpace(string(address))+":0"))
+		// The loopback fabric would be simpler, but it deadlocks on PREEMPT AND ABORT in Linux 6.1.
+		name := fmt.Sprintf("iqn.2003-01.test.haven:lun%d-path%d", number, i)
+		port := targetDir + "/iscsi/" + name + "/tpgt_1"
+		ok(t, errors.Join(os.MkdirAll(port+"/lun/lun_0", 0o700), os.Symlink(lun, port+"/lun/lun_0/lun"), os.Mkdir(port+"/np/127.0.0.1:3260", 0o700)))
+		for _, setting := range [][2]string{{"authentication", "0"}, {"generate_node_acls", "1"}, {"cache_dynamic_acls", "1"}, {"demo_mode_write_protect", "0"}} {
+			set(port+"/attrib/"+setting[0], setting[1])
+		}
+		set(port+"/enable", "1")
+		// No iscsid runs that could recover a session after a late ping.
+		run(t, "iscsistart", "-i", name+"-initiator", "-t", name, "-g", "1", "-a", "127.0.0.1", "-P", "node.conn[0].timeo.noop_out_interval=0")
+		paths = append(paths, blockDevice(t, name))
 	}
 	return paths
 }
 
-// blockDevice waits until the kernel has attached the disk at a SCSI address.
-func blockDevice(t *testing.T, address string) string {
+// blockDevice waits until the kernel has attached the disk of an iSCSI target.
+func blockDevice(t *testing.T, target string) string {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		if found, _ := filepath.Glob("/sys/class/scsi_device/" + address + "/device/block/*"); len(found) == 1 {
-			if device := "/dev/" + filepath.Base(found[0]); write(device) == nil {
+		disks, _ := filepath.Glob("/sys/class/iscsi_session/*/device/target*/*/block/*")
+		for _, disk := range disks {
+			session, _, _ := strings.Cut(disk, "/device/")
+			name, _ := os.ReadFile(session + "/targetname")
+			if device := "/dev/" + filepath.Base(disk); strings.TrimSpace(string(name)) == target && write(device) == nil {
 				return device
 			}
 		}
 	}
-	t.Fatalf("no disk at %s", address)
+	t.Fatalf("no disk of %s", target)
 	return ""
 }
 
