@@ -30,9 +30,9 @@ import (
 const (
 	// lifetime is how long an entry lasts. Ceph has none without an end, and its default is an hour.
 	lifetime = 10 * 365 * 24 * time.Hour
-	// lifetimeMin is the least that must be left of an entry. One with less was made by
+	// leastLifetime is the least that must be left of an entry. One with less was made by
 	// somebody else, and would let the host back in by itself.
-	lifetimeMin = 365 * 24 * time.Hour
+	leastLifetime = 365 * 24 * time.Hour
 )
 
 // Config describes one host's access to one Ceph cluster.

@@ -19,7 +19,7 @@ type clusterState struct {
 
 // lasting reports whether an address has an entry that will not expire during a cut.
 func (s clusterState) lasting(a netip.Addr) bool {
-	return s.blocked[a].After(time.Now().Add(lifetimeMin))
+	return s.blocked[a].After(time.Now().Add(leastLifetime))
 }
 
 // parseState parses the output of "mon dump" and "osd blocklist ls". The latter prints the

@@ -109,7 +109,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a blocklist entry that expires is a cut", promise: "P1", file: "fencing/ceph/state.go",
-			old: "time.Now().Add(lifetimeMin)", new: "time.Now()", tests: "fencing/ceph",
+			old: "time.Now().Add(leastLifetime)", new: "time.Now()", tests: "fencing/ceph",
 		},
 		{
 			name: "a blocklist entry for one client is a cut", promise: "P1", file: "fencing/ceph/state.go",
