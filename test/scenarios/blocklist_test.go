@@ -13,13 +13,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/storagebeat/rados/cephtest"
 	"github.com/haven-ha/haven/test/lab"
 	"github.com/haven-ha/haven/test/lab/guestos"
@@ -43,7 +40,7 @@ func TestMainsLostCeph(t *testing.T) {
 		written := g.waitForWriter(before)
 		took = append(took, written.Sub(struck))
 		s.wantBlocked(victim)
-		s.logPhases(victim, struck, written)
+		s.wantStorageProof(victim, struck)
 
 		s.ok(victim.RestoreMains(t.Context()))
 		s.ok(victim.PowerOn(t.Context()))
@@ -102,6 +99,7 @@ func newCephSite(t *testing.T) cephSite {
 	for _, h := range s.lab.Hosts() {
 		s.ok(h.Start(t.Context(), "havend"))
 	}
+	s.storageFencingReady()
 	return s
 }
 
@@ -123,21 +121,13 @@ func (s cephSite) wantBlocked(victim *lab.Host) {
 // readmitted waits until the cluster is whole, and checks that the host can use Ceph again.
 func (s cephSite) readmitted(h *lab.Host) {
 	s.t.Helper()
+	begun := time.Now()
+	s.storageFencingReady()
+	s.t.Logf("%s was let back in after %s", h.Name, time.Since(begun).Round(time.Millisecond))
 	s.whole()
 	s.settled(2 * time.Minute)
 	_, err := h.Exec(s.t.Context(), "rbd", "-c", lab.HostConfigDir+"/ceph.conf", "list", "vms")
 	s.ok(err)
-}
-
-func (s cephSite) logPhases(victim *lab.Host, struck, written time.Time) {
-	s.t.Helper()
-	in := s.incident(victim, victim)
-	if i := slices.IndexFunc(in.VMs, func(vm client.IncidentVM) bool { return !vm.OrderedAt.IsZero() }); i >= 0 {
-		s.t.Logf("PHASES verdict %s, order %s, first write %s", in.OpenedAt.Sub(struck), in.VMs[i].OrderedAt.Sub(struck), written.Sub(struck))
-	}
-	if in.Proof != nil && in.Proof.Kind != haven.ProofStorageCut {
-		s.t.Errorf("P2: the proof is %+v", in.Proof)
-	}
 }
 
 // rbdGuest is a guest whose disk is an RBD image, which the test reads through qemu-io.

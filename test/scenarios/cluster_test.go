@@ -117,6 +117,8 @@ type options struct {
 	storageDevice string
 	// storageDeviceFor returns storageDevice when it depends on the lab's paths.
 	storageDeviceFor func(lab.HostInfo) string
+	// ownStorageDevice returns the keys of that device that differ between hosts.
+	ownStorageDevice func(lab.HostInfo) string
 	// programs is where other builds of the programs are; empty is as shipped.
 	programs string
 	// env is the environment of a host's programs.
@@ -286,6 +288,9 @@ func (o options) devices(one lab.HostInfo) (all []string) {
 func (o options) ownDevices(h lab.HostInfo) (all []string) {
 	if o.climbs("bmc") {
 		all = append(all, fmt.Sprintf("bmc: {address: %s, username: %s, password_file: /etc/haven/bmc-%s.password}", h.BMCAddress, h.BMCUser, h.Name))
+	}
+	if o.ownStorageDevice != nil {
+		all = append(all, "san: {"+o.ownStorageDevice(h)+"}")
 	}
 	for _, f := range h.Feeds {
 		all = append(all, fmt.Sprintf("psu-%s: {address: %s}", f.Name, f.Strip))
