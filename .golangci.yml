@@ -78,6 +78,7 @@ linters:
       disable: [fieldalignment, shadow]
     misspell:
       mode: default
+      ignore-rules: [exportfs] # a program of nfs-utils
     nolintlint:
       require-explanation: true
       require-specific: true

@@ -32,8 +32,12 @@ func (d denial) runAll(t *testing.T) {
 		name string
 		run  func(*testing.T)
 	}{
-		{"Keys", d.testKeys}, {"WritesFail", d.testWritesFail}, {"RequestInProgress", d.testRequestInProgress},
-		{"QueuedWrites", d.testQueuedWrites}, {"EntryForTheHost", d.testEntryForTheHost}, {"ServerReboot", d.testServerReboot},
+		{"Keys", d.testKeys},
+		{"WritesFail", d.testWritesFail},
+		{"RequestInProgress", d.testRequestInProgress},
+		{"QueuedWrites", d.testQueuedWrites},
+		{"EntryForTheHost", d.testEntryForTheHost},
+		{"ServerReboot", d.testServerReboot},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Cleanup(func() { _, _, _ = d.server.exec(context.Background(), d.command("admit")) })
