@@ -61,7 +61,7 @@ clean: ## remove what was built
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants
 SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds sweeps pairs steps minimise days
 LAB_TARGETS     := packages adapters scenarios chaos kernels ceph cephlab scsi
-MEASURE_TARGETS := bench detection stalls scale sockets footprint phases
+MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages
 PACKAGE_TARGETS := packagehosts packagetest installtest
 
 .PHONY: $(UNIT_TARGETS) $(SIM_TARGETS) $(LAB_TARGETS) $(MEASURE_TARGETS) $(PACKAGE_TARGETS)
@@ -75,7 +75,7 @@ $(PACKAGE_TARGETS): ; @test/packages/run.sh $@
 race clusters sweeps: compiler
 sim simtest-scripts simtest-others simtest-seeds: build/sim.test
 adapters scenarios: packages build
-chaos cephlab scsi footprint phases: packages
+chaos cephlab scsi footprint phases outages: packages
 packagehosts: package
 packagetest installtest: packagehosts
 

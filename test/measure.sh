@@ -27,6 +27,15 @@ phases() {
 	go_test -tags lab -timeout 90m -v -run '^TestPhaseTable$' ./test/scenarios
 }
 
+outages() {
+	export HAVEN_LAB_RUNS="${HAVEN_LAB_RUNS:-5}"
+	.ci/install gcc libc6-dev test/lab/packages-ceph.txt
+	for test in '^TestRoomOutage$' '^TestMainsLost(NFS|SCSI)$' '^TestWatchdog$/together'; do
+		go_test -tags lab -timeout 30m -v -run "$test" ./test/scenarios
+	done
+	CGO_ENABLED=1 "$GO" test -count=1 -tags lab,ceph -timeout 30m -v -run '^TestMainsLostCeph$' ./test/scenarios
+}
+
 case ${1:-} in
 bench) # The Go benchmarks, then "detection" and "phases".
 	CGO_ENABLED=0 "$GO" test -run '^$' -bench . -benchmem -timeout 30m ./...
@@ -40,6 +49,7 @@ bench) # The Go benchmarks, then "detection" and "phases".
 	;;
 detection) detection ;; # Detection time and false alarms on a noisy network.
 phases) phases ;;       # The duration of each phase of a recovery in the lab. ROWS=REGEXP selects some.
+outages) outages ;;     # A loss of mains power with each proof, and a room-wide outage, in the lab.
 stalls) # How long a healthy host may stall with each profile, and what a hang costs.
 	sim_rows TestStallTolerance stall_test.go -table "${LIVES:-1}"
 	;;
