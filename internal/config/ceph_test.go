@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -36,6 +37,21 @@ func TestCephDevice(t *testing.T) {
 	} {
 		if _, err := withStorageDevice(tt.device, tt.a, ""); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s, %s: got %v, want %q", tt.device, tt.a, err, tt.want)
+		}
+	}
+}
+
+// A witness has the same configuration, and no Ceph.
+func TestMissingCephFilesAreWarnings(t *testing.T) {
+	dir := t.TempDir()
+	c, err := withStorageDevice("driver: ceph, covers: {rbd_pools: [vms]}, ceph: {program: "+dir+"/program, conf: "+dir+"/conf, keyring: "+dir+"/keyring}", "", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	problems, warnings := c.CheckFiles()
+	for _, name := range []string{"/program", "/conf", "/keyring"} {
+		if strings.Contains(fmt.Sprint(problems), dir+name) || !strings.Contains(fmt.Sprint(warnings), dir+name) {
+			t.Errorf("%s: problems %v, warnings %v", name, problems, warnings)
 		}
 	}
 }

@@ -32,6 +32,8 @@ func (c *Config) CheckFiles() (problems, warnings []Problem) {
 		case f.kind == executable && err != nil:
 			// It may come later, with a package; the other devices are there.
 			k.warn("cannot be run on this machine: "+err.Error(), "install it before this host has to fence", f.keys...)
+		case f.kind == programFile && err != nil:
+			k.warn("cannot be used on this machine: "+err.Error(), "provide it before this host has to fence; a witness without the program does not need it", f.keys...)
 		case errors.Is(err, fs.ErrNotExist):
 			k.wrong("there is no such file on this machine: "+f.path, "make the file, or correct its name", f.keys...)
 		case err != nil:
@@ -59,6 +61,7 @@ const (
 	gossipKeys                      // one on each line
 	mailBody                        // a template
 	executable                      // a program
+	programFile                     // read by a fence program, not by the agent
 )
 
 // fileUse is one named file.
@@ -86,7 +89,7 @@ func (f fileUse) check() ([]doubt, error) {
 	case mailBody:
 		_, err := LoadMailBody(f.path)
 		return nil, err
-	case public, privateKey:
+	case public, privateKey, programFile:
 	}
 	file, mode, err := openRegular(f.path)
 	if err != nil {
@@ -189,8 +192,8 @@ func (v Device) files(used bool, add func(path string, kind fileKind, key string
 		add(v.NFS.Command[0], executable, "nfs.command")
 	case v.Driver == "ceph":
 		add(v.Ceph.ProgramPath(), executable, "ceph.program")
-		add(v.Ceph.Conf, public, "ceph.conf")
-		add(v.Ceph.Keyring, public, "ceph.keyring")
+		add(v.Ceph.Conf, programFile, "ceph.conf")
+		add(v.Ceph.Keyring, programFile, "ceph.keyring")
 	case v.Driver == "command":
 		add(v.Command.Program, executable, "command.program")
 	}
