@@ -33,6 +33,8 @@ type Device struct {
 	OnAtBoot bool
 	// Verifies means that a command succeeds only when the driver has verified its effect.
 	Verifies bool
+	// Refreshes means that the host must run its driver's Refresh after the master has switched it on.
+	Refreshes bool
 	// Sessions closes the session that the driver keeps between calls; nil if it keeps none.
 	Sessions io.Closer
 }
@@ -104,6 +106,15 @@ func (d observedDriver) Light(ctx context.Context, length time.Duration, permit 
 func ExamineDriver(ctx context.Context, d fencing.Driver) error {
 	if e, ok := d.(fencing.Examiner); ok {
 		return e.Examine(ctx)
+	}
+	return nil
+}
+
+// DrainDriver waits until this host's kernel has no write left for a driver's storage, if the driver
+// can tell. Wrappers use it so that they do not hide this optional method.
+func DrainDriver(ctx context.Context, d fencing.Driver) error {
+	if drainer, ok := d.(interface{ Drain(context.Context) error }); ok {
+		return drainer.Drain(ctx)
 	}
 	return nil
 }

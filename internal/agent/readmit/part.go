@@ -48,13 +48,8 @@ type Server struct{ d *Deps }
 // New returns the part. It does no I/O.
 func New(d Deps) *Server { return &Server{&d} }
 
-// drainer is a driver that can wait until this host's kernel has no write left for its storage.
-type drainer interface {
-	Drain(ctx context.Context) error
-}
-
-// Refresher is a driver that must run on a host after the master has let it back in.
-type Refresher interface {
+// refresher is the driver of a device with Refreshes.
+type refresher interface {
 	Refresh(ctx context.Context) error
 }
 
@@ -84,8 +79,8 @@ func (sv *Server) ServeStopStale(ctx context.Context, from haven.HostID, q peer.
 		return peer.StopAnswer{Detail: err.Error()}, nil //nolint:nilerr // the answer says what is left
 	}
 	for _, dev := range sv.d.Devices {
-		if d, ok := dev.Driver.(drainer); ok && slices.Contains(q.Drain, dev.Name) {
-			if err := d.Drain(ctx); err != nil {
+		if slices.Contains(q.Drain, dev.Name) {
+			if err := power.DrainDriver(ctx, dev.Driver); err != nil {
 				return peer.StopAnswer{Detail: fmt.Sprintf("their writes to %s may still be queued: %v", dev.Name, err)}, nil
 			}
 		}
@@ -143,8 +138,7 @@ func (sv *Server) ServeUnfence(ctx context.Context, from haven.HostID, q peer.Un
 		return peer.None{}, err
 	}
 	i := slices.IndexFunc(sv.d.Devices, func(d power.Device) bool {
-		_, refreshes := d.Driver.(Refresher)
-		return d.Name == q.Device && (d.OnAtBoot || refreshes)
+		return d.Name == q.Device && (d.OnAtBoot || d.Refreshes)
 	})
 	if i < 0 {
 		return peer.None{}, api.Refused("this host has no on_at_boot device %q in fencing.storage", q.Device)
@@ -152,7 +146,7 @@ func (sv *Server) ServeUnfence(ctx context.Context, from haven.HostID, q peer.Un
 	dev := sv.d.Devices[i]
 	ctx, cancel := context.WithTimeout(ctx, dev.SessionLimit())
 	defer cancel()
-	if r, ok := dev.Driver.(Refresher); ok {
+	if r, ok := dev.Driver.(refresher); ok {
 		err = r.Refresh(ctx)
 	} else {
 		err = sv.d.Power.Readings.Gate.Fence(dev.Key, dev.Driver).Set(ctx, haven.ActionOn, permit)

@@ -53,6 +53,6 @@ func (r Real) nfsDevice(id haven.HostID, name string, d config.Device) (power.De
 	// The address must differ between hosts, or the device counts as shared. Letting a host back in takes two runs.
 	return power.Device{
 		Name: name, Key: string(id) + "/" + name, Address: strings.Join(d.NFS.Command, " ") + " " + host.Address.String(),
-		Driver: driver, Storage: true, Session: 2*timeout + 5*time.Second,
+		Driver: driver, Storage: true, Refreshes: true, Session: 2*timeout + 5*time.Second,
 	}, nil
 }

@@ -96,6 +96,9 @@ func (d rereadingCommand) Set(ctx context.Context, action haven.FenceAction, per
 	return err
 }
 
+// Drain waits for the writes that this host still has queued for the device's storage.
+func (d rereadingCommand) Drain(ctx context.Context) error { return power.DrainDriver(ctx, d.Driver) }
+
 // Examine runs the program's own test.
 func (d rereadingCommand) Examine(ctx context.Context) error {
 	err := power.ExamineDriver(ctx, d.Driver)

@@ -94,9 +94,13 @@ func (c *Cluster) storageFences(l *life) map[haven.HostID][]power.Device {
 		for _, name := range c.config.Hosts[h.ID].Fencing.Storage {
 			conf := c.config.Hosts[h.ID].Fencing.Devices[name]
 			key, atBoot := string(h.ID)+"/"+name, conf.Command.Unfences()
+			var driver fencing.Driver = cutDriver{h, l, conf.Covers.Paths[0], atBoot}
+			if !atBoot {
+				driver = poolDriver{cutDriver{h, l, conf.Covers.Paths[0], false}}
+			}
 			all[h.ID] = append(all[h.ID], power.Device{
 				Name: name, Key: key, Address: key, Storage: true, Session: cutTimeout, OnAtBoot: atBoot, Verifies: !atBoot,
-				Driver: cutDriver{h, l, conf.Covers.Paths[0], atBoot},
+				Driver: driver, Refreshes: !atBoot,
 			})
 		}
 	}
@@ -171,6 +175,18 @@ func (d cutDriver) Set(ctx context.Context, action haven.FenceAction, permit fen
 	default:
 		d.h.SetAccess(d.dir, on)
 	}
+	return nil
+}
+
+// Refreshed is the event of a host that drops what it has cached of the pool.
+const Refreshed What = "refreshed"
+
+// poolDriver is a cutDriver with the traits of driver nfs.
+type poolDriver struct{ cutDriver }
+
+// Refresh drops the caches of the agent's own host.
+func (d poolDriver) Refresh(context.Context) error {
+	d.h.c.emit(Event{What: Refreshed, Host: d.l.h.ID, Text: d.dir})
 	return nil
 }
 

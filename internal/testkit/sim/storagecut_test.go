@@ -290,6 +290,20 @@ func TestStorageCut(t *testing.T) {
 			h.SetAccess(sim.Pool, true)
 			c.Until("the cut", 70*time.Second, func() bool { return h.Machine.IsCutOff(sim.Pool) })
 		}},
+		{"a readmitted host drops its caches", nil, func(c *sim.Cluster) {
+			h := notMaster(c, 2)
+			c.Once(sim.Is(sim.Refreshed), func(e sim.Event) {
+				if e.Host != h.ID || h.Machine.IsCutOff(sim.Pool) {
+					c.Broken("%s dropped its caches, and %s may still be cut off", e.Host, h.ID)
+				}
+			})
+			stall(h)
+			movedOff(c, h, 12*time.Second, 2, 5)
+			h.Freeze(false)
+			if readmitted(c, h, time.Minute); c.Count(sim.Refreshed) == 0 {
+				c.Broken("it was readmitted with its caches")
+			}
+		}},
 		{"disarmed", nil, func(c *sim.Cluster) {
 			h := notMaster(c, 2)
 			if err := c.Operate("/v1/disarm", client.Act{Reason: "work"}); err != nil {

@@ -185,7 +185,7 @@ func (r storageRun) restore(ctx context.Context, m *consensus.Leadership, act re
 	switch {
 	case !r.dev.OnAtBoot:
 		err = r.set(ctx, haven.ActionOn, permit)
-		if _, refreshes := r.dev.Driver.(readmit.Refresher); refreshes && err == nil && !act.Dead {
+		if r.dev.Refreshes && err == nil && !act.Dead {
 			err = r.unfenceOnHost(ctx, m, act, permit)
 		}
 	case act.Dead || r.reads(ctx, haven.PowerOn) == nil:

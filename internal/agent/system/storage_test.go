@@ -1,0 +1,32 @@
+package system
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/config"
+)
+
+type undrained struct{ fencing.Driver }
+
+func (undrained) Drain(context.Context) error { return fencing.ErrBusy }
+
+// A fence_scsi device with a password_file is wrapped.
+func TestPasswordFileDoesNotHideDrain(t *testing.T) {
+	if err := power.DrainDriver(t.Context(), rereadingCommand{Driver: undrained{}}); !errors.Is(err, fencing.ErrBusy) {
+		t.Errorf("got %v, want the driver's error", err)
+	}
+}
+
+func TestNFSDeviceRefreshes(t *testing.T) {
+	r := Real{FenceLauncher: []string{"sh"}, Config: &config.Config{Hosts: map[haven.HostID]config.Host{"a": {Address: netip.MustParseAddr("127.0.0.1")}}}}
+	dev, err := r.nfsDevice("a", "nfs1", config.Device{NFS: config.NFS{Command: []string{"/bin/false"}}, Covers: haven.Coverage{Paths: []string{"/mnt/nfs1"}}})
+	if _, can := dev.Driver.(interface{ Refresh(context.Context) error }); err != nil || !can || !dev.Refreshes {
+		t.Errorf("got %+v, %v", dev, err)
+	}
+}
