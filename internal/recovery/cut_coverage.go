@@ -55,6 +55,12 @@ func (c *Config) covering(vm *ledger.VM) (devices []string, why string) {
 	return slices.Compact(devices), ""
 }
 
+// mayCover reports whether a host's device covers a disk of a VM, or is no longer configured.
+func (c *Config) mayCover(host haven.HostID, device string, vm *ledger.VM) bool {
+	i := slices.IndexFunc(c.Storage[host], func(d StorageDevice) bool { return d.Name == device })
+	return i < 0 || slices.ContainsFunc(c.WriteTargets(vm), c.Storage[host][i].Covers.Includes)
+}
+
 // fenceable returns the devices on which a proof for a VM would rest, or why there is none if the
 // devices for which off is true have cut its host off.
 func (sc *stepContext) fenceable(vm *ledger.VM, off func(device string) bool) (devices []string, why string) {

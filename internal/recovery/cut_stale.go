@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -101,6 +102,27 @@ func (ic *inventoryCache) fencedOn(h *ledger.Host, id haven.VMID) bool {
 		}
 	}
 	return !h.Unregistered(b.Boot) || !slices.Contains(b.VMs, id)
+}
+
+// lapsedCutHold returns the hold of a VM whose stale copy may be able to write again, because a cut
+// that it depends on is no longer verified (P1).
+func (ic *inventoryCache) lapsedCutHold(s *ledger.State, vm *ledger.VM) haven.Hold {
+	if !ic.staleAnywhere(s, vm.ID) {
+		return haven.Hold{}
+	}
+	for _, id := range ic.hostIDs {
+		h := s.Hosts[id]
+		if h.Cut == nil || !h.HasStaleCopy(vm.ID) {
+			continue
+		}
+		for _, d := range h.Cut.Devices {
+			if d.Needed && !d.Verified && ic.cfg.mayCover(id, d.Name, vm) {
+				return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
+					"the cut of %[1]s through %[2]s is no longer verified, so its stale copy there may write; repair the device, or power the host off and run: haven fence confirm %[1]s --reason \"how you know\" --by NAME", id, d.Name)}
+			}
+		}
+	}
+	return haven.Hold{}
 }
 
 // staleAnywhere reports whether some host may have a stale copy of a VM.

@@ -199,7 +199,9 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 		// be started elsewhere; he says so when he does.
 		hold = maintenance(s.Hosts[vm.Freed.Host])
 	default:
-		hold = rs.contradictionHold(s, vm)
+		if hold = rs.contradictionHold(s, vm); hold.Reason == "" {
+			hold = rs.inventories.lapsedCutHold(s, vm)
+		}
 	}
 	if hold.Reason != "" {
 		rs.holdVM(vm, hold)

@@ -56,5 +56,9 @@ func cutMutants() []mutant {
 			name: "a readmitted host keeps its cached denial", promise: "P9", file: "internal/agent/master/fence/storage.go",
 			old: "if r.dev.Refreshes &&", new: "if false &&", tests: sim, only: scripts,
 		},
+		{
+			name: "a VM starts although its cut has lapsed", promise: "P1", file: "internal/recovery/cut_stale.go",
+			old: "if d.Needed && !d.Verified &&", new: "if false &&", tests: sim, only: "TestStorageCutLapses",
+		},
 	}
 }

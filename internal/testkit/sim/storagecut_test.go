@@ -384,3 +384,41 @@ func TestStorageCutForgotten(t *testing.T) {
 		}
 	}})
 }
+
+// A freed VM that has not started yet waits while its cut is not verified (P1).
+func TestStorageCutLapses(t *testing.T) {
+	for name, end := range map[string]func(*sim.Cluster, *sim.Host){
+		"verified again":  func(c *sim.Cluster, _ *sim.Host) { c.BreakCuts("") },
+		"stale copy gone": func(_ *sim.Cluster, h *sim.Host) { h.Freeze(false) },
+		"proved dead":     func(c *sim.Cluster, h *sim.Host) { h.PowerOff(true); c.ConfirmDead(h) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			sim.Run(t, sim.Scenario{VMs: 1, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+				noDuplicateAlarm(c)
+				h := notMaster(c, 1)
+				maintenance := func(suffix string) {
+					for _, other := range []string{"kvm-2", "kvm-3"} {
+						c.Until("maintenance"+suffix, time.Minute, func() bool {
+							return c.Operate("/v1/hosts/"+other+"/maintenance"+suffix, client.Act{Reason: "new fans"}) == nil
+						})
+					}
+				}
+				maintenance("")
+				stall(h)
+				c.Until("a stale copy", 15*time.Second, func() bool { _, stale := cutOf(c, h); return stale == 1 })
+				c.BreakCuts(sim.CutFails)
+				c.Until("the lapse", 2*time.Minute, func() bool { cut, _ := cutOf(c, h); return !cut.Device("pool").Verified })
+				maintenance("/end")
+				c.Calm(time.Minute)
+				c.Ledger(func(s *ledger.State) {
+					if hold := s.VMs[sim.VMID(1)].Hold; !strings.Contains(hold.Detail, "through pool is no longer verified") {
+						c.Broken("vm1 is held by %+v", hold)
+					}
+				})
+				end(c, h)
+				movedOff(c, h, 2*time.Minute, 1)
+			}})
+		})
+	}
+}
