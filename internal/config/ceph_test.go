@@ -41,6 +41,25 @@ func TestCephDevice(t *testing.T) {
 	}
 }
 
+func TestStorageFingerprint(t *testing.T) {
+	of := func(key, host string) string {
+		c, err := withStorageDevice("driver: command, covers: {paths: [/dev/a]}, command: {program: /usr/sbin/fence_scsi, style: fence-agents, proves: storage, options: {devices: /dev/a, key: ff}}",
+			"fencing: {devices: {san: {"+key+"}}}"+host, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c.Hosts["a"].StorageFingerprint("san")
+	}
+	const key = "command: {options: {devices: /dev/a, key: a1}}"
+	base := of(key, "")
+	if of(key+", timeout: 7s", "") != base {
+		t.Error("a timeout changes the fingerprint")
+	}
+	if of(strings.Replace(key, "a1", "a2", 1), "") == base || of(key, ", storage_addresses: [10.2.0.1]") == base {
+		t.Error("another key or address keeps the fingerprint")
+	}
+}
+
 // A witness has the same configuration, and no Ceph.
 func TestMissingCephFilesAreWarnings(t *testing.T) {
 	dir := t.TempDir()

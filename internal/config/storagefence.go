@@ -1,7 +1,11 @@
 package config
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -18,6 +22,16 @@ func (f HostFencing) InUse() []string { return append(slices.Concat(f.Levels...)
 // StorageOnly reports whether the device's driver is built in and cuts storage. Such a device is
 // valid only in fencing.storage.
 func (v Device) StorageOnly() bool { return v.Driver == "ceph" || v.Driver == "nfs" }
+
+// StorageFingerprint identifies what one of the host's devices cuts off: it covers the device's
+// settings, except timeouts, and the host's addresses.
+func (h Host) StorageFingerprint(device string) string {
+	v := h.Fencing.Devices[device]
+	v.Timeout, v.Command.RunTimeout, v.NFS.Timeout = 0, 0, 0
+	data, _ := json.Marshal([]any{v, h.Address, slices.SortedFunc(slices.Values(h.StorageAddresses), netip.Addr.Compare)}) //nolint:errchkjson // plain data
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:16])
+}
 
 // storageKey is the list of devices that cut a failed host off from its storage.
 func storageKey(dst *[]string, doc string) field {

@@ -87,6 +87,7 @@ func everyCommand() []Command {
 		ClearStaleCopies{Host: "a", Boot: "a1", Copies: []FencedVM{{vm1, 1}}, Entry: full},
 		BeginReadmit{Host: "a", Boot: "a1", N: 1, Devices: []string{"ceph"}, Entry: full},
 		EndCut{Host: "a", N: 1, By: "op", Entry: full},
+		TrustStorage{Host: "a", Device: "ceph", Fingerprint: "f"},
 	}
 }
 

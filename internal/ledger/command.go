@@ -381,6 +381,8 @@ func decodeAboutCut(e envelope) (Command, error) {
 		return body[ClearStaleCopies](e)
 	case "begin-readmit":
 		return body[BeginReadmit](e)
+	case "trust-storage":
+		return body[TrustStorage](e)
 	case "end-cut":
 		return body[EndCut](e)
 	}

@@ -166,7 +166,8 @@ func scriptedHistory() (all []happened) {
 		SetGuests{Host: "b", Boot: "b1", Guests: []Guest{{VM: "guest", SHA: "sha", Disks: []GuestDisk{{Path: "/srv/a"}}}}},
 		opened("i2", "b", "b1"), note("i2", haven.StepConfirmed), BeginCut{ID: "i2", N: 1, Devices: []string{"ceph"}, Entry: line("cut")},
 		NoteCut{Host: "b", N: 1, Device: "ceph", Verified: true}, freeFenced("i2", "b", "b1", FencedVM{vm1, 2}),
-		ClearStaleCopies{Host: "b", Boot: "b1", Copies: []FencedVM{{vm1, 2}}}, BeginReadmit{Host: "b", Boot: "b1", N: 1}, EndCut{Host: "b", N: 1}) {
+		ClearStaleCopies{Host: "b", Boot: "b1", Copies: []FencedVM{{vm1, 2}}}, BeginReadmit{Host: "b", Boot: "b1", N: 1}, EndCut{Host: "b", N: 1},
+		TrustStorage{Host: "b", Device: "ceph", Fingerprint: "f"}) {
 		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
 	}
 	return all

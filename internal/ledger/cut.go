@@ -221,9 +221,10 @@ func (c EndCut) apply(s *State, _ Position) error {
 }
 
 // doubtCut drops what a cut of an earlier generation proved. It may have been lifted after the
-// copy of the ledger was made, and VMs may have returned to the host (P1).
+// copy of the ledger was made, and VMs may have returned to the host (P1). The trust in a device
+// may have been withdrawn too.
 func (h *Host) doubtCut() {
-	h.StaleCopies = nil
+	h.StaleCopies, h.Power.Storage = nil, nil
 	if h.Cut != nil {
 		h.Cut.Boot = ""
 	}

@@ -90,5 +90,5 @@ func (p PowerTrust) accept(guid string) PowerTrust {
 			accepted = append(accepted, d.GUID)
 		}
 	}
-	return PowerTrust{GUID: guid, Cleared: p.Cleared + 1, Accepted: keepLast(accepted, maxAccepted)}
+	return PowerTrust{GUID: guid, Cleared: p.Cleared + 1, Accepted: keepLast(accepted, maxAccepted), Storage: p.Storage}
 }

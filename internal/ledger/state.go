@@ -146,6 +146,8 @@ type PowerTrust struct {
 	// Accepted are GUIDs that an operator took for this host's, whatever they are
 	// compared with.
 	Accepted []string `json:"accepted,omitempty"`
+	// Storage holds the fingerprint of each trusted device of fencing.storage, by name; see [TrustStorage].
+	Storage map[string]string `json:"storage,omitempty" level:"3"`
 }
 
 // Desired is what a VM's user wants of it.

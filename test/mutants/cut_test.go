@@ -60,5 +60,17 @@ func cutMutants() []mutant {
 			name: "a VM starts although its cut has lapsed", promise: "P1", file: "internal/recovery/cut_stale.go",
 			old: "if d.Needed && !d.Verified &&", new: "if false &&", tests: sim, only: "TestStorageCutLapses",
 		},
+		{
+			name: "a storage device is switched off before it could say on", promise: "P9", file: "internal/agent/master/fence/storage.go",
+			old: "case err != nil && !errors.Is(err, fencing.ErrNoState):", new: "case false:", tests: sim, only: "TestStorageTrust",
+		},
+		{
+			name: "a storage device stays trusted after off for a live host", promise: "P2", file: "internal/agent/power/storage_trust.go",
+			old: "if slices.Contains(pw.d.Consensus.LiveHosts(), host) {", new: "if false {", tests: sim, only: "TestStorageTrust",
+		},
+		{
+			name: "a storage device stays trusted with other settings", promise: "P2", file: "internal/agent/power/storage_trust.go",
+			old: "== d.fingerprint", new: "!= \"\"", tests: "internal/agent/power", only: "TestStorageTrust",
+		},
 	}
 }

@@ -103,6 +103,7 @@ func (rn *Reconciler) pendingUpdates() []ledger.Command {
 		doubts := rn.d.Power.Doubts(s)
 		cmds = append(rn.d.Power.DoubtCommands(s, doubts), rn.d.Consensus.RaiseLevel(s)...)
 		for _, id := range s.HostIDs() {
+			cmds = append(cmds, rn.d.Power.StorageTrustCommands(s, id)...)
 			keys := rn.d.Power.DeviceKeys(id)
 			if len(keys) == 0 {
 				continue

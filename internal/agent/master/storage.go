@@ -57,7 +57,7 @@ func (pl *Planner) storageCut(s *ledger.State, id haven.HostID, o *recovery.CutO
 	for _, name := range o.Uncovered {
 		cut.Uncovered = append(cut.Uncovered, readiness.VM{Name: name})
 	}
-	for _, t := range pl.d.Power.ViewDevices(id, ledger.PowerTrust{}, now) {
+	for _, t := range pl.d.Power.ViewDevices(id, s.Hosts[id].Power, now) {
 		if t.Storage && (len(o.Needed) == 0 || slices.Contains(o.Needed, t.Device)) {
 			cut.Devices = append(cut.Devices, readiness.Device{
 				Name: t.Device, Tested: !t.Tested.IsZero(), Failure: fencing.Failure(t.Failed), Trusted: t.Trusted, Why: t.Why,

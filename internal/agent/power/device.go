@@ -37,6 +37,8 @@ type Device struct {
 	Refreshes bool
 	// Sessions closes the session that the driver keeps between calls; nil if it keeps none.
 	Sessions io.Closer
+
+	fingerprint string // of a device in Devices.Storage; see ledger.TrustStorage
 }
 
 // reportsPower reports whether the device's status is evidence about the host's power.

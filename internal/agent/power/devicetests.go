@@ -110,9 +110,9 @@ func (pw *Devices) Retest() {
 // recordTest records a device test. Every voter tests all devices, but only the master notifies: when a device
 // fails, fails differently, or recovers. A new master reports the failures that it finds.
 func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
-	storage := pw.isStorage(r.Host, r.Key)
+	dev, storage := pw.storageByKey(r.Host, r.Key)
 	if storage {
-		pw.checkStorage(&r)
+		pw.checkStorage(dev, &r)
 	}
 	is, was, known := pw.tests.note(r, time.Now())
 	switch {
@@ -167,7 +167,7 @@ func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now tim
 		}
 	}
 	for _, dev := range pw.Storage[id] {
-		views = append(views, pw.viewStorage(dev, now))
+		views = append(views, pw.viewStorage(dev, known, now))
 	}
 	return views
 }

@@ -2,9 +2,9 @@ package power
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -16,34 +16,12 @@ import (
 // The devices of fencing.storage say nothing about power, so they are in no level and give the
 // detector no readings.
 
-// storageTrust holds the devices that have reported "on" for their host. A device with a wrong key
-// or address may report "off" for ever, and that must not be a proof (P2).
-type storageTrust struct {
-	mu     sync.Mutex
-	seenOn map[string]bool // by device key
-}
-
-func (t *storageTrust) set(key string, trusted bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.seenOn == nil {
-		t.seenOn = map[string]bool{}
-	}
-	t.seenOn[key] = trusted
-}
-
-// StorageTrusted reports whether the "off" of a device of fencing.storage would be a proof.
-func (pw *Devices) StorageTrusted(key string) bool {
-	pw.storageTrust.mu.Lock()
-	defer pw.storageTrust.mu.Unlock()
-	return pw.storageTrust.seenOn[key]
-}
-
 // storageWithRelays returns the devices with drivers that fall back to a delegate.
 func (pw *Devices) storageWithRelays(all map[haven.HostID][]Device) map[haven.HostID][]Device {
 	out := make(map[haven.HostID][]Device, len(all))
 	for host, devices := range all {
 		for _, dev := range devices {
+			dev.fingerprint = pw.d.Config.Hosts[host].StorageFingerprint(dev.Name)
 			dev.Driver = Relayed{pw, host, dev}
 			out[host] = append(out[host], dev)
 		}
@@ -60,27 +38,32 @@ func (pw *Devices) StorageDevice(host haven.HostID, name string) (Device, error)
 	return pw.Storage[host][i], nil
 }
 
-func (pw *Devices) isStorage(host haven.HostID, key string) bool {
-	return slices.ContainsFunc(pw.Storage[host], func(d Device) bool { return d.Key == key })
+func (pw *Devices) storageByKey(host haven.HostID, key string) (Device, bool) {
+	if i := slices.IndexFunc(pw.Storage[host], func(d Device) bool { return d.Key == key }); i >= 0 {
+		return pw.Storage[host][i], true
+	}
+	return Device{}, false
 }
 
 // NoteStorage records a reading that a cut or a readmission has made.
 func (pw *Devices) NoteStorage(host haven.HostID, dev Device, r fencing.Reading) {
 	pw.tests.note(fencing.TestResult{Host: host, Key: dev.Key, Reading: r}, time.Now())
 	if r.State == haven.PowerOn {
-		pw.storageTrust.set(dev.Key, true)
+		pw.storageTrust.set(dev, pw.LedgerTrust(host), true)
 	}
 }
 
 // checkStorage evaluates the test of a storage device. It fails if a live host is cut off without
 // a record: somebody did that by hand, a command took effect very late, or the device is wrong.
-func (pw *Devices) checkStorage(r *fencing.TestResult) {
+func (pw *Devices) checkStorage(dev Device, r *fencing.TestResult) {
 	switch {
+	case errors.Is(r.Err, fencing.ErrNoState) && !pw.mayBeCut(r.Host):
+		pw.distrustIfAlive(r.Host, dev) // The host may reach the storage from another address.
 	case r.Err != nil:
 	case r.Reading.State == haven.PowerOn:
-		pw.storageTrust.set(r.Key, true)
+		pw.storageTrust.set(dev, pw.LedgerTrust(r.Host), true)
 	case r.Reading.State == haven.PowerOff && !pw.mayBeCut(r.Host):
-		pw.storageTrust.set(r.Key, false)
+		pw.distrustIfAlive(r.Host, dev)
 		r.Weak = fmt.Errorf("%w: it reports that %[2]s is cut off, and Haven has not cut it off; check the device's settings, or run: haven fence readmit %[2]s",
 			fencing.ErrUnfit, r.Host)
 	}
@@ -96,7 +79,7 @@ func (pw *Devices) mayBeCut(host haven.HostID) (may bool) {
 }
 
 // viewStorage returns the latest test of a storage device.
-func (pw *Devices) viewStorage(dev Device, now time.Time) client.DeviceWord {
+func (pw *Devices) viewStorage(dev Device, known ledger.PowerTrust, now time.Time) client.DeviceWord {
 	w := client.DeviceWord{Device: dev.Name, Storage: true, Power: haven.PowerUnknown, Why: "it has not reported that the host has access"}
 	if t, ok := pw.tests.Get(dev.Key); ok {
 		w.Power, w.Via = cmp.Or(t.Reading.State, haven.PowerUnknown), t.Reading.Via
@@ -104,7 +87,7 @@ func (pw *Devices) viewStorage(dev Device, now time.Time) client.DeviceWord {
 		w.Tested, w.Since, w.Age = t.at, t.since, client.MillisOf(now.Sub(t.at))
 		w.Took = client.MillisOf(t.Reading.Finish.Sub(t.Reading.Start))
 	}
-	if w.Trusted = pw.StorageTrusted(dev.Key); w.Trusted {
+	if w.Trusted = pw.storageTrust.get(dev, known); w.Trusted {
 		w.Why = "for the VMs that it covers"
 	}
 	w.Advice = storageAdvice(fencing.Failure(w.Failed))

@@ -36,10 +36,12 @@ type CutFault string
 
 // The faults of storage devices.
 const (
-	CutFails   CutFault = "fail"                       // every call is refused
-	CutLate    CutFault = "answer late"                // a command times out, and takes effect afterwards
-	CutSlow    CutFault = "are slow"                   // a call takes 4 s
-	CutForgets CutFault = "accept and forget commands" // a command succeeds without effect
+	CutFails    CutFault = "fail"                       // every call is refused
+	CutLate     CutFault = "answer late"                // a command times out, and takes effect afterwards
+	CutSlow     CutFault = "are slow"                   // a call takes 4 s
+	CutForgets  CutFault = "accept and forget commands" // a command succeeds without effect
+	CutNoStatus CutFault = "fail readings"              // commands work
+	CutUnseen   CutFault = "see no client"              // a host that is not cut off has no state
 )
 
 // cutDevices is the state of all storage devices.
@@ -132,9 +134,14 @@ func (d cutDriver) session(ctx context.Context) (CutFault, error) {
 // Power reads whether the host has access.
 func (d cutDriver) Power(ctx context.Context) (fencing.Reading, error) {
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
-	_, err := d.session(ctx)
-	if r.Finish = time.Now(); err != nil {
+	f, err := d.session(ctx)
+	switch r.Finish = time.Now(); {
+	case err != nil:
 		return r, err
+	case f == CutNoStatus:
+		return r, errors.New("the storage server gives no status")
+	case f == CutUnseen && !d.h.Machine.IsCutOff(d.dir):
+		return r, fencing.ErrNoState
 	}
 	if r.State = haven.PowerOn; d.h.Machine.IsCutOff(d.dir) {
 		r.State = haven.PowerOff

@@ -180,6 +180,8 @@ func describe(cmd ledger.Command) string {
 		text += fmt.Sprintf(" %s: %v", c.Host, c.Copies)
 	case ledger.BeginReadmit:
 		text += fmt.Sprintf(" %s #%d", c.Host, c.N)
+	case ledger.TrustStorage:
+		text += fmt.Sprintf(" %s %s %q", c.Host, c.Device, c.Fingerprint)
 	case ledger.EndCut:
 		text += fmt.Sprintf(" %s #%d", c.Host, c.N)
 	case ledger.ProveOff:

@@ -33,18 +33,48 @@ func (fc *Fencer) storageRun(host haven.HostID, name string) (storageRun, error)
 	return storageRun{fc, host, dev, fc.d.Power.Readings.Gate.Fence(dev.Key, dev.Driver)}, err
 }
 
-// reads returns nil if the device reports a state.
-func (r storageRun) reads(ctx context.Context, want haven.PowerState) error {
+func (r storageRun) read(ctx context.Context) (haven.PowerState, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.dev.SessionLimit())
 	defer cancel()
 	reading, err := r.driver.Power(ctx)
-	if err != nil {
-		return err
+	if err == nil {
+		r.fc.d.Power.NoteStorage(r.host, r.dev, reading)
 	}
-	if r.fc.d.Power.NoteStorage(r.host, r.dev, reading); reading.State != want {
-		return fmt.Errorf("it reports %q, not %q", reading.State, want)
+	return reading.State, err
+}
+
+// reads returns nil if the device reports a state.
+func (r storageRun) reads(ctx context.Context, want haven.PowerState) error {
+	state, err := r.read(ctx)
+	if err == nil && state != want {
+		return fmt.Errorf("it reports %q, not %q", state, want)
 	}
-	return nil
+	return err
+}
+
+// establishTrust reads an untrusted device, and commits an "on". After the off command the device
+// can no longer become trusted, so an error means that the command must wait. It never holds up a cut
+// that stale copies depend on (P1).
+func (r storageRun) establishTrust(ctx context.Context) (err error) {
+	if !r.fc.d.Power.StorageTrusted(r.host, r.dev) {
+		_, err = r.read(ctx)
+	}
+	var cmds []ledger.Command
+	needed := false
+	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		cmds = r.fc.d.Power.StorageTrustCommands(s, r.host)
+		if h := s.Hosts[r.host]; h != nil && h.Cut != nil && len(h.StaleCopies) > 0 {
+			record := h.Cut.Device(r.dev.Name)
+			needed = record != nil && record.Needed
+		}
+	})
+	switch {
+	case needed:
+		return nil
+	case err != nil && !errors.Is(err, fencing.ErrNoState):
+		return fmt.Errorf(`nothing was sent, because it must first report "on" for this host: %w`, err)
+	}
+	return r.fc.d.Consensus.Propose(ctx, cmds...)
 }
 
 // verifyOff reads the device. A program's status is read twice, like a BMC's; the built-in drivers
@@ -82,15 +112,17 @@ func (fc *Fencer) Cut(ctx context.Context, m *consensus.Leadership, act recovery
 		}
 		lapsed = true
 	}
-	if !lapsed && !fc.d.Power.StorageTrusted(r.dev.Key) {
-		_ = r.reads(ctx, haven.PowerOn) // An "on" makes it trusted.
+	if !lapsed {
+		if d.Err = r.establishTrust(ctx); d.Err != nil {
+			return
+		}
 	}
 	d.Err = r.set(ctx, haven.ActionOff, func(ctx context.Context) error { return fc.mayCut(ctx, m, act, r.dev) })
 	if d.NothingSent = errors.Is(d.Err, fencing.ErrNotPermitted); d.Err == nil {
 		d.Err = r.verifyOff(ctx)
 	}
 	d.Unconfirmed = d.Err != nil && !d.NothingSent
-	if d.Err == nil && !lapsed && !fc.d.Power.StorageTrusted(r.dev.Key) {
+	if d.Err == nil && !lapsed && !fc.d.Power.StorageTrusted(r.host, r.dev) {
 		d.Err = errNeverOn
 	}
 }
