@@ -37,15 +37,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		part("store", m.Run)
 	}
 	a.runVMParts(part)
-	if len(a.heartbeat.Monitors) > 0 {
-		part("poison pills", infallible(a.selffence.RunPills))
-	}
-	if slices.ContainsFunc(a.cfg.HostIDs(), a.selffence.ObeysPills) {
-		part("poison pills of others", infallible(a.fence.RunPillWithdrawal))
-	}
-	if a.cfg.Fencing.Kdump.Enabled {
-		part("crash dumps", infallible(a.kdump.Run))
-	}
+	a.runFencingParts(part)
 	part("inventory", infallible(a.watch.Run))
 	if a.d.Notifier != nil {
 		part("notifications", infallible(a.d.Notifier.Run))
@@ -69,15 +61,10 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	part("readiness", infallible(a.master.Planner.RunReadiness))
 	part("needs of VMs", infallible(a.master.Planner.RunSurvey))
-	if len(a.d.LockReleases) > 0 {
-		part("lock release", infallible(func(ctx context.Context) { a.fence.RunLockRelease(ctx, a.d.LockReleases) }))
-	}
 	part("reports", infallible(a.report.Run))
 	part("touch with the master", infallible(a.report.RunKeepAlive))
 	part("definitions", infallible(a.vms.Definitions.Run))
 	part("gossip meta", infallible(a.consensus.RunGossipUpdates))
-	part("fence devices", infallible(a.power.RunTests))
-	part("BMC sessions", infallible(a.power.RunSessions))
 
 	endWatchdog := a.selffence.RunWatchdog(ctx)
 	var err error
@@ -112,6 +99,24 @@ func (a *Agent) fail(err error) {
 	select {
 	case a.fatal <- err:
 	default:
+	}
+}
+
+// runFencingParts starts the parts that test fence devices, gather proofs and act on them.
+func (a *Agent) runFencingParts(part func(name string, run func(context.Context) error)) {
+	part("fence devices", infallible(a.power.RunTests))
+	part("BMC sessions", infallible(a.power.RunSessions))
+	if len(a.heartbeat.Monitors) > 0 {
+		part("poison pills", infallible(a.selffence.RunPills))
+	}
+	if slices.ContainsFunc(a.cfg.HostIDs(), a.selffence.ObeysPills) {
+		part("poison pills of others", infallible(a.fence.RunPillWithdrawal))
+	}
+	if a.cfg.Fencing.Kdump.Enabled {
+		part("crash dumps", infallible(a.kdump.Run))
+	}
+	if len(a.d.LockReleases) > 0 {
+		part("lock release", infallible(func(ctx context.Context) { a.fence.RunLockRelease(ctx, a.d.LockReleases) }))
 	}
 }
 

@@ -24,8 +24,10 @@ func TestPowerLossAdvice(t *testing.T) {
 		"NFS":  {[]WritePlace{nfs}, free, Warn, []string{"VMs on /srv would wait", "driver: nfs", `paths: ["/srv"]`, "Cost:", "Otherwise", "device: auto"}, "First"},
 		"Ceph": {[]WritePlace{rbd, covered}, free, Warn, []string{"driver: ceph", `rbd_pools: ["vms"]`, "Cost:"}, "/srv"},
 		"LUNs": {
-			[]WritePlace{{Kind: StorageDevice, Name: "/dev/b"}, {Kind: StorageDevice, Name: "/dev/a"}}, free, Warn,
-			[]string{"fence_scsi", `paths: ["/dev/a", "/dev/b"]`, `devices: "/dev/a,/dev/b"`}, "First",
+			[]WritePlace{{Kind: StorageDevice, Name: "/dev/b"}, {Kind: StorageDevice, Name: "/dev/a"}},
+			free, Warn,
+			[]string{"fence_scsi", `paths: ["/dev/a", "/dev/b"]`, `devices: "/dev/a,/dev/b"`},
+			"First",
 		},
 		"other storage":     {[]WritePlace{{Kind: StorageOther, Name: "/gluster"}}, free, Warn, []string{"/gluster", "device: auto", "Cost:"}, "storage: ["},
 		"no watchdog":       {[]WritePlace{nfs}, Watchdog{}, Warn, []string{"First load the driver of a hardware watchdog on kvm-01, kvm-02, kvm-03."}, "First stop"},
@@ -89,8 +91,12 @@ func TestWritePlaces(t *testing.T) {
 		got = AddWritePlace(got, target, false, mounts)
 	}
 	want := []WritePlace{
-		{Kind: StorageNFS, Name: "/srv"}, {Kind: StorageRBD, Name: "vms"}, {Kind: StorageDevice, Name: "/dev/sdb"},
-		{Kind: StorageOther, Name: "/gl"}, {Kind: StorageOther, Name: "/var/d.img"}, {Kind: StorageOther, Name: "a PCI device"},
+		{Kind: StorageNFS, Name: "/srv"},
+		{Kind: StorageRBD, Name: "vms"},
+		{Kind: StorageDevice, Name: "/dev/sdb"},
+		{Kind: StorageOther, Name: "/gl"},
+		{Kind: StorageOther, Name: "/var/d.img"},
+		{Kind: StorageOther, Name: "a PCI device"},
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %+v", got)
