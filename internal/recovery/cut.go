@@ -39,7 +39,7 @@ type cutter struct {
 	inventories *inventoryCache
 
 	hosts map[haven.HostID]*cutProgress
-	stale map[haven.HostID]int // how many stale copies a host had in the last step
+	stale map[haven.HostID]int // how many stale copies a host may have had in the last step
 }
 
 // cutProgress is what this master knows about a host's cut beyond the ledger.

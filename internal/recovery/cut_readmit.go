@@ -101,8 +101,7 @@ func (ct *cutter) foreignVM(s *ledger.State, h *ledger.Host) string {
 // forgottenCopy returns why a host may have a stale copy that a restored ledger does not know of,
 // or "". Every VM on it must be known to be its own, and to run nowhere else (P1).
 func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
-	rebooted := h.Cut.Boot != "" && h.Cut.Boot != h.Boot // A restore clears the boot.
-	if s.Generation <= 1 || h.Over() || rebooted {
+	if !mayHaveForgottenCopies(s, h) {
 		return ""
 	}
 	const restored = "the ledger was restored, and "
@@ -119,6 +118,15 @@ func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
 		}
 	}
 	return ""
+}
+
+// mayHaveForgottenCopies reports whether a host is cut off, and a restore of the ledger may have
+// dropped the list of its stale copies.
+func mayHaveForgottenCopies(s *ledger.State, h *ledger.Host) bool {
+	if h.Cut == nil || s.Generation <= 1 || h.Over() {
+		return false
+	}
+	return h.Cut.Boot == "" || h.Cut.Boot == h.Boot // A restore clears the boot.
 }
 
 // mayRunElsewhere reports whether another host lists a VM, or reports that it cannot tell.

@@ -30,7 +30,11 @@ func (ct *cutter) maskStaleCopies(s *ledger.State) {
 	own := false
 	for _, id := range ct.hostIDs {
 		h := s.Hosts[id]
-		if n := len(h.StaleCopies); n != ct.stale[id] {
+		n := len(h.StaleCopies)
+		if h.Cut != nil {
+			n++ // stands for copies that a restored ledger has forgotten
+		}
+		if n != ct.stale[id] {
 			if n < ct.stale[id] {
 				ct.inventories.discard(id) // It may list a copy that is gone, and nothing marks that as stale now.
 			}

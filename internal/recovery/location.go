@@ -177,10 +177,16 @@ func (vl *vmLocator) reachedCluster(vm *ledger.VM) bool {
 }
 
 // adopt gives a VM to the one host that has it, unless that host has only the paused copy left by a
-// migration whose source died. Such a copy may be older than the disks, and would corrupt them if
-// it were resumed (P1). An operator must decide.
+// migration whose source died, or one that a storage cut may have left. Such a copy may be older
+// than the disks, and would corrupt them if it were resumed (P1). An operator must decide.
 func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since string) {
 	to := said.present[0]
+	if h := s.Hosts[to]; to != vm.Owner && mayHaveForgottenCopies(s, h) {
+		vl.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
+			"%s is cut off from its storage, and its copy of the VM may be stale; %s", to, removeCopy(h, vm))})
+		vl.wake(time.Second)
+		return
+	}
 	if info, _ := vl.inventories.lastAnswer(to).Find(vm.ID); info.State != haven.VMRunning && info.Standing() == haven.StandingMoving {
 		// The VM manager ends most of them by itself, when it notices.
 		if vl.pausedSince[vm.ID].IsZero() {

@@ -31,6 +31,7 @@ type BMC struct {
 	refuses error            // what each session ends with
 	instead *BMC             // the board that has taken its address
 	history []powerMark
+	liedOff time.Time // when it last reported a false "off"
 	// miscabled counts the faults that have an outlet feed something else than its machine,
 	// or that keep a BMC working meanwhile; see Miscable.
 	miscabled int
@@ -117,6 +118,13 @@ func (b *BMC) mend() {
 	})
 }
 
+// justLiedOff reports whether a false "off" of the BMC may still be waiting to be contradicted.
+func (b *BMC) justLiedOff() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Since(b.liedOff) < 10*time.Second
+}
+
 // says is the board's word on the chassis.
 func (b *BMC) says(now time.Time) haven.PowerState {
 	if b.truthful() {
@@ -187,6 +195,9 @@ func (d driver) Power(ctx context.Context) (fencing.Reading, error) {
 	d.b.mu.Lock()
 	defer d.b.mu.Unlock()
 	r.State, r.GUID = d.b.says(r.Finish), d.b.guid
+	if d.b.lies == haven.PowerOff {
+		d.b.liedOff = r.Finish
+	}
 	if r.State == haven.PowerOff {
 		d.l.h.c.trace.add(Event{At: d.l.h.c.Now(), What: BMCReadOff, Host: d.b.h.ID, By: d.l.h.ID, Text: "its BMC says off"})
 	}

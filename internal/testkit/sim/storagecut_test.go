@@ -385,6 +385,35 @@ func TestStorageCutForgotten(t *testing.T) {
 	}})
 }
 
+// A stale copy that a restored ledger has forgotten does not become the VM when the real one dies (P1).
+func TestStorageCutForgottenCopyIsNotAdopted(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, sim.Scenario{Hosts: 5, VMs: 3, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		h := notMaster(c, 2)
+		stall(h)
+		movedOff(c, h, 12*time.Second, 2)
+		c.Sleep(2 * time.Second)
+		backUpLedger(c)()
+		h.Freeze(false)
+		c.Sleep(20 * time.Second)
+		c.On(func(e sim.Event) {
+			if move, is := e.Command.(ledger.MoveVM); is && move.Host == h.ID {
+				c.Broken("the stale copy on %s was taken for the VM", h.ID)
+			}
+		})
+		var owner haven.HostID
+		c.Ledger(func(s *ledger.State) { owner = s.VMs[sim.VMID(2)].Owner })
+		c.Host(owner).PowerOff(false)
+		c.Until("a hold that names the copy", time.Minute, func() (held bool) {
+			c.Ledger(func(s *ledger.State) { held = strings.Contains(s.VMs[sim.VMID(2)].Hold.Detail, "virsh destroy vm2") })
+			return held
+		})
+		h.Machine.UserDestroyStale()
+		c.Recovered(time.Minute, 2)
+		readmitted(c, h, 3*time.Minute)
+	}})
+}
+
 // A freed VM that has not started yet waits while its cut is not verified (P1).
 func TestStorageCutLapses(t *testing.T) {
 	for name, end := range map[string]func(*sim.Cluster, *sim.Host){
