@@ -42,9 +42,7 @@ func TestMainsLostCeph(t *testing.T) {
 		s.wantBlocked(victim)
 		s.wantStorageProof(victim, struck)
 
-		s.ok(victim.RestoreMains(t.Context()))
-		s.ok(victim.PowerOn(t.Context()))
-		s.ok(victim.WaitReady(t.Context()))
+		s.bootAfterMainsLoss(victim)
 		s.readmitted(victim)
 		g.ranOnce(2)
 		s.remove(g.Guest)

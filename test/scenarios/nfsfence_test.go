@@ -43,9 +43,7 @@ func TestMainsLostNFS(t *testing.T) {
 		took = append(took, first.Sub(lost))
 		s.deniedBetween(victim, lost, first)
 
-		s.ok(victim.RestoreMains(t.Context()))
-		s.ok(victim.PowerOn(t.Context()))
-		s.ok(victim.WaitReady(t.Context()))
+		s.bootAfterMainsLoss(victim)
 		s.readmittedByNFS(victim)
 		s.once(2, g)
 		s.remove(g)
@@ -134,4 +132,14 @@ func (s *site) readmittedByNFS(h *lab.Host) {
 		s.t.Errorf("the last access change of %s is %v", h.Name, last)
 	}
 	s.whole()
+}
+
+// bootAfterMainsLoss gives a host its mains back and boots it. It first lets the BMC prove the host
+// off: until then a power-off may be pending, which would hit the new boot.
+func (s *site) bootAfterMainsLoss(h *lab.Host) {
+	s.t.Helper()
+	s.ok(h.RestoreMains(s.t.Context()))
+	ask(s, 2*time.Minute, "/v1/hosts/"+h.Name, "the proof that "+h.Name+" is off", func(v client.Host) bool { return v.Proof != nil }, h)
+	s.ok(h.PowerOn(s.t.Context()))
+	s.ok(h.WaitReady(s.t.Context()))
 }

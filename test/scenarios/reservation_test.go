@@ -60,9 +60,7 @@ func TestMainsLostSCSI(t *testing.T) {
 		}
 		s.wantStorageProof(victim, lost)
 
-		s.ok(victim.RestoreMains(t.Context()))
-		s.ok(victim.PowerOn(t.Context()))
-		s.ok(victim.WaitReady(t.Context()))
+		s.bootAfterMainsLoss(victim)
 		s.storageFencingReady()
 		if !registered(victim) {
 			t.Errorf("%s was let back in without a key", victim.Name)
