@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -156,6 +157,9 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 		mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, Absent: from.absent, At: mg.now})
 		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s runs on %s now", vm.Name, mig.To)})
 		mg.wake(time.Millisecond)
+	case stays && mg.thirdHost(vm) != "": // Somebody migrated it by hand meanwhile; resuming the source would run it twice (P1).
+		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf(
+			"it is paused on %s, and %s has a copy too; destroy the one that did not run last", mig.From, mg.thirdHost(vm))})
 	case stays && to.has == haven.No && s.Boots(mig.To, mig.ToBoot) && to.info.Reason != "shutdown" && to.info.Reason != "crashed": // It never ran there.
 		mg.requestLand(vm, seen, Land{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot})
 	case from.has == haven.Yes && to.has == haven.No && !from.stranded() && (from.runs() || mg.now.Sub(seen.overAt) > mg.cfg.UnknownAfter):
@@ -171,6 +175,19 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 	case from.info.State != haven.VMMigrating && mg.now.Sub(since) > mg.cfg.UnknownAfter:
 		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration is over, and both ends have something of it: %s: %s, %s: %s; when one is gone, Haven goes on", mig.From, from, mig.To, to)})
 	}
+}
+
+// thirdHost returns a host that lists a VM and is no end of its migration, or "".
+func (mg *migrator) thirdHost(vm *ledger.VM) haven.HostID {
+	mig := vm.Moving()
+	for _, id := range mg.hostIDs {
+		view := mg.in.Hosts[id]
+		has := view.Connected && view.Inventory.Has(vm.ID) == haven.Yes || !view.Connected && slices.Contains(view.Beat.VMs, vm.ID)
+		if has && id != mig.From && id != mig.To {
+			return id
+		}
+	}
+	return ""
 }
 
 // lostInTransit handles a VM that neither end of its migration has: one end died with it, or its
