@@ -35,6 +35,11 @@ func newDarkRule() *darkRule {
 func (k *checker) followDark(e Event) {
 	d, at := k.dark, placed{holder{e.Host, e.Boot}, e.VM}
 	if e.What == What(world.VMRuns) {
+		for other, ran := range d.ran { // The source of a migration has no event for its end.
+			if other.vm == e.VM && ran.to == 0 && e.Order.Name == string(world.ByMigration) {
+				d.ran[other] = span{ran.from, e.At}
+			}
+		}
 		d.ran[at] = span{from: e.At}
 	}
 	if e.What == What(world.VMEnds) {
