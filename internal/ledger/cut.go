@@ -20,6 +20,9 @@ type Cut struct {
 	Readmitting bool `json:"readmitting,omitempty"`
 	// Problem is why the host could not be let back in so far.
 	Problem string `json:"problem,omitempty"`
+	// MayHideCopies is set if this boot may have been cut off in a part of the history that a
+	// restore dropped. The host may then have stale copies that are not on record.
+	MayHideCopies bool `json:"may_hide_copies,omitempty"`
 }
 
 // CutDevice is one device of a cut. One that is not verified may have cut the host off all the same.
@@ -103,15 +106,31 @@ func (EndCut) kind() string       { return "end-cut" }
 func (EndCut) since() int         { return CutLevel }
 
 // nextCut replaces a host's cut. It keeps the devices of the previous one, which may still be off.
-func (h *Host) nextCut(incident haven.IncidentID, names []string, at time.Time) {
+// unknownPast says that the host may be cut off already, by a cut that is not on record.
+func (h *Host) nextCut(incident haven.IncidentID, names []string, at time.Time, unknownPast bool) {
+	hides := unknownPast || h.MayHaveForgottenCopies()
 	if h.Cut != nil {
 		names = slices.Concat(names, h.Cut.Names())
 	}
 	h.Cuts++
-	h.Cut = &Cut{N: h.Cuts, Incident: incident, Boot: h.Boot, At: at}
+	h.Cut = &Cut{N: h.Cuts, Incident: incident, Boot: h.Boot, At: at, MayHideCopies: hides}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		h.Cut.Devices = append(h.Cut.Devices, CutDevice{Name: name})
 	}
+}
+
+// MayHaveForgottenCopies reports whether a host is cut off, and a restore of the ledger may have
+// dropped the list of its stale copies.
+func (h *Host) MayHaveForgottenCopies() bool {
+	if h.Cut == nil || h.Over() {
+		return false
+	}
+	return h.Cut.Boot == "" || h.Cut.Boot == h.Boot && h.Cut.MayHideCopies // A restore clears the boot.
+}
+
+// seenConnected reports whether each device has reported "on" for the host in this generation.
+func (h *Host) seenConnected(devices []string) bool {
+	return !slices.ContainsFunc(devices, func(name string) bool { return h.Power.Storage[name] == "" })
 }
 
 func (c BeginCut) apply(s *State, at Position) error {
@@ -137,7 +156,7 @@ func (c BeginCut) apply(s *State, at Position) error {
 	case in.Step != haven.StepConfirmed && in.Step != haven.StepFencing:
 		return reject("incident %s is %s", c.ID, in.Step)
 	}
-	h.nextCut(in.ID, c.Devices, c.Entry.At)
+	h.nextCut(in.ID, c.Devices, c.Entry.At, s.Generation > 1 && !h.seenConnected(c.Devices))
 	in.Step = haven.StepFencing
 	if !slices.ContainsFunc(s.Fences, func(f Fence) bool { return f.Incident == in.ID && !f.Provisional }) {
 		s.Fences = keepLast(append(s.Fences, Fence{Incident: in.ID, Host: h.ID, At: c.Entry.At}), MaxFences)
@@ -188,7 +207,7 @@ func (c BeginReadmit) apply(s *State, _ Position) error {
 		return err
 	}
 	if len(c.Devices) > 0 && c.N == h.Cuts+1 {
-		h.nextCut("", c.Devices, c.Entry.At)
+		h.nextCut("", c.Devices, c.Entry.At, s.Generation > 1)
 	}
 	if _, err := s.cutOf(c.Host, c.N); err != nil {
 		return err

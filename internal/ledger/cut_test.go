@@ -120,3 +120,29 @@ func TestCutCountsOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyCutsThatARestoreTouchedMayHideCopies(t *testing.T) {
+	restore := Found{Cluster: "c", Generation: 2, By: "op", At: stamp}
+	trust := TrustStorage{Host: "a", Device: "ceph", Fingerprint: "f"}
+	cut := func(n int) BeginCut {
+		c := beginCut(n)
+		c.Entry.Term.Generation = 2
+		return c
+	}
+	for _, c := range []struct {
+		name     string
+		commands []Command
+		want     bool
+	}{
+		{"no restore", cutFreed(), false},
+		{"cut before the restore", with(cutFreed(), restore), true},
+		{"cut before the restore, and again after it", with(cutFreed(), restore, trust, cut(2)), true},
+		{"not seen connected since the restore", with(failing(), trust, restore, cut(1)), true},
+		{"seen connected since the restore", with(failing(), restore, trust, cut(1)), false},
+		{"readmitted with no cut on record", with(failing(), restore, BeginReadmit{Host: "a", Boot: "a1", N: 1, Devices: []string{"ceph"}}), true},
+	} {
+		if got := build(t, c.commands...).Hosts["a"].MayHaveForgottenCopies(); got != c.want {
+			t.Errorf("%s: got %t, want %t", c.name, got, c.want)
+		}
+	}
+}

@@ -101,13 +101,13 @@ func (ct *cutter) foreignVM(s *ledger.State, h *ledger.Host) string {
 // forgottenCopy returns why a host may have a stale copy that a restored ledger does not know of,
 // or "". Every VM on it must be known to be its own, and to run nowhere else (P1).
 func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
-	if !mayHaveForgottenCopies(s, h) {
+	if !h.MayHaveForgottenCopies() {
 		return ""
 	}
 	const restored = "the ledger was restored, and "
 	inv := ct.in.Hosts[h.ID].Inventory
 	if awaited := s.AwaitedHosts(); len(awaited) > 0 {
-		return restored + "there is no word yet from " + someOf(awaited)
+		return restored + "no report has come yet from " + someOf(awaited)
 	}
 	if !inv.Complete {
 		return restored + "the host cannot tell which VMs it has; start libvirtd there, or reboot it"
@@ -118,15 +118,6 @@ func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
 		}
 	}
 	return ""
-}
-
-// mayHaveForgottenCopies reports whether a host is cut off, and a restore of the ledger may have
-// dropped the list of its stale copies.
-func mayHaveForgottenCopies(s *ledger.State, h *ledger.Host) bool {
-	if h.Cut == nil || s.Generation <= 1 || h.Over() {
-		return false
-	}
-	return h.Cut.Boot == "" || h.Cut.Boot == h.Boot // A restore clears the boot.
 }
 
 // mayRunElsewhere reports whether another host lists a VM, or reports that it cannot tell.

@@ -181,7 +181,7 @@ func (vl *vmLocator) reachedCluster(vm *ledger.VM) bool {
 // than the disks, and would corrupt them if it were resumed (P1). An operator must decide.
 func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since string) {
 	to := said.present[0]
-	if h := s.Hosts[to]; to != vm.Owner && mayHaveForgottenCopies(s, h) {
+	if h := s.Hosts[to]; to != vm.Owner && h.MayHaveForgottenCopies() {
 		vl.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
 			"%s is cut off from its storage, and its copy of the VM may be stale; %s", to, removeCopy(h, vm))})
 		vl.wake(time.Second)

@@ -22,11 +22,11 @@ func cutMutants() []mutant {
 		},
 		{
 			name: "a restored ledger lets a host back in that may have stale copies", promise: "P1", file: "internal/recovery/cut_readmit.go",
-			old: "if !mayHaveForgottenCopies(s, h) {", new: "if true {", tests: sim, only: scripts,
+			old: "if !h.MayHaveForgottenCopies() {", new: "if true {", tests: sim, only: scripts,
 		},
 		{
 			name: "a stale copy that a restored ledger has forgotten is taken for the VM", promise: "P1", file: "internal/recovery/location.go",
-			old: "to != vm.Owner && mayHaveForgottenCopies(s, h) {", new: "false {", tests: sim, only: "^TestStorageCutForgottenCopyIsNotAdopted$",
+			old: "to != vm.Owner && h.MayHaveForgottenCopies() {", new: "false {", tests: sim, only: "^TestStorageCutForgottenCopyIsNotAdopted$",
 		},
 		{
 			name: "a cut ignores the safety limits", promise: "P6", file: "internal/recovery/cut.go",
