@@ -69,7 +69,7 @@ type Agent struct {
 
 // shared holds the objects that several parts use. Each is immutable or safe for concurrent use.
 type shared struct {
-	cfg   *config.Config
+	cfg   *config.Live
 	log   *slog.Logger
 	quiet *obs.Throttle
 	clock evidence.Clock

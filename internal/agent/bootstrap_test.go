@@ -41,7 +41,7 @@ func TestNoPromiseBeforeTheSearch(t *testing.T) {
 	}()
 	routes := a.operator.API.Routes()
 	route := routes[slices.IndexFunc(routes, func(r api.Route) bool { return r.Pattern == "POST "+peer.PathPromise })]
-	req := election.PromiseRequest{Cluster: a.cfg.Cluster, Members: a.cfg.HostIDs(), Proposer: "first-00/0123456789abcdef", Round: 1}
+	req := election.PromiseRequest{Cluster: a.cfg.Current().Cluster, Members: a.cfg.Current().HostIDs(), Proposer: "first-00/0123456789abcdef", Round: 1}
 	ask := func() election.PromiseReply {
 		body, _ := json.Marshal(req)
 		answer, err := route.Serve(t.Context(), &api.Call{From: "first-00", Body: body})

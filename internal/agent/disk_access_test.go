@@ -49,7 +49,7 @@ func TestDiskActivityRights(t *testing.T) {
 			}
 		})
 	}
-	if got := a.cfg.Detection.DiskIdle; got != config.Default(config.ProfileNormal).Detection.DiskIdle {
+	if got := a.cfg.Current().Detection.DiskIdle; got != config.Default(config.ProfileNormal).Detection.DiskIdle {
 		t.Errorf("disk_idle is %s", got)
 	}
 }

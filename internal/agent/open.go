@@ -71,7 +71,7 @@ func New(d Deps) (_ *Agent, err error) {
 // newAgent makes the shared objects that need no I/O.
 func newAgent(d Deps) *Agent {
 	a := &Agent{d: d, fatal: make(chan error, 1)}
-	a.cfg, a.log, a.quiet, a.clock = d.Config, d.Log, obs.NewThrottle(), evidence.NewClock()
+	a.cfg, a.log, a.quiet, a.clock = config.NewLive(d.Config), d.Log, obs.NewThrottle(), evidence.NewClock()
 	a.members = a.newMembers()
 	a.ledger, a.ev, a.watch = ledger.NewStore(), evidence.NewStore(), inventory.NewWatcher(d.Hypervisor, d.Host, d.Boot)
 	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")
@@ -129,9 +129,9 @@ func (a *Agent) closePort() error {
 // openExecutor opens the journal of start orders.
 func (a *Agent) openExecutor() (err error) {
 	a.executor, err = vmrestart.NewExecutor(vmrestart.ExecutorConfig{
-		Host: a.d.Host, Boot: a.d.Boot, State: a.d.State, Lease: a.cfg.Raft.Lease, Boottime: a.d.Boottime,
+		Host: a.d.Host, Boot: a.d.Boot, State: a.d.State, Lease: a.cfg.Current().Raft.Lease, Boottime: a.d.Boottime,
 		ProbeTimeout: 5 * time.Second, ConfirmTimeout: 15 * time.Second, StartTimeout: vms.StartTimeout,
-		Parallel:   min(a.cfg.Restart.MaxStartsInFlight, libvirt.MostStarts), // A waiting start has not been confirmed yet.
+		Parallel:   min(a.cfg.Current().Restart.MaxStartsInFlight, libvirt.MostStarts), // A waiting start has not been confirmed yet.
 		Hypervisor: a.d.Hypervisor, Prober: a.d.Probe, Master: confirmer{a}, Journal: a.d.Journal, Log: a.d.Log,
 	})
 	return err

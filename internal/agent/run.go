@@ -56,7 +56,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("judgement", infallible(a.detect.Loop.Run))
 	part("flight recorder", infallible(a.detect.Loop.RunRecorder))
 	part("duty", infallible(a.master.Reconciler.Run))
-	if a.cfg.Restart.HostFailures > 0 {
+	if a.cfg.Current().Restart.HostFailures > 0 {
 		part("capacity", infallible(a.master.Planner.RunCapacity))
 	}
 	part("readiness", infallible(a.master.Planner.RunReadiness))
@@ -109,10 +109,10 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 	if len(a.heartbeat.Monitors) > 0 {
 		part("poison pills", infallible(a.selffence.RunPills))
 	}
-	if slices.ContainsFunc(a.cfg.HostIDs(), a.selffence.ObeysPills) {
+	if slices.ContainsFunc(a.cfg.Current().HostIDs(), a.selffence.ObeysPills) {
 		part("poison pills of others", infallible(a.fence.RunPillWithdrawal))
 	}
-	if a.cfg.Fencing.Kdump.Enabled {
+	if a.cfg.Current().Fencing.Kdump.Enabled {
 		part("crash dumps", infallible(a.kdump.Run))
 	}
 	if len(a.d.LockReleases) > 0 {

@@ -74,7 +74,7 @@ func (a *Agent) newDataDisk() *datadisk.Monitor {
 
 func (a *Agent) newHeartbeat() *heartbeat.Stores {
 	return heartbeat.New(heartbeat.Deps{
-		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.d.Config, Host: a.d.Host, Incarnation: a.d.Incarnation,
+		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Host: a.d.Host, Incarnation: a.d.Incarnation,
 		Log: a.d.Log, State: a.d.State, Stores: a.d.Stores,
 		Consensus: a.consensus, Hosts: a.members,
 		Isolated:     func() bool { return a.detect.SelfCheck.Isolated() },

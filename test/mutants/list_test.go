@@ -181,11 +181,11 @@ func mutants() []mutant {
 		},
 		{
 			name: "an unauthenticated kdump message is a proof", promise: "P2", file: "internal/agent/kdump/proof.go",
-			old: "l.d.Config.Fencing.Kdump.TrustNetwork && proves(m.stock)", new: "proves(m.stock)", tests: "internal/agent/kdump",
+			old: "l.d.Config.Current().Fencing.Kdump.TrustNetwork && proves(m.stock)", new: "proves(m.stock)", tests: "internal/agent/kdump",
 		},
 		{
 			name: "a kdump message is a proof while the host shows life", promise: "P2", file: "internal/agent/kdump/proof.go",
-			old: " && silent(v, age, l.d.Config.Detection.Silence)", new: "", tests: "internal/agent/kdump",
+			old: " && silent(v, age, l.d.Config.Current().Detection.Silence)", new: "", tests: "internal/agent/kdump",
 		},
 		{
 			name: "a kdump token holds for every boot", promise: "P2", file: "internal/agent/kdump/message.go",

@@ -13,7 +13,7 @@ import (
 // RunBootstrap takes part in bootstrapping the cluster until a ledger exists.
 func (nd *Node) RunBootstrap(ctx context.Context) error {
 	return nd.Election.RunBootstrap(ctx, election.Bootstrap{
-		Members: nd.d.Config.HostIDs(), Expect: nd.d.Config.BootstrapExpect, Live: nd.LiveHosts, Peers: BootstrapPeers{nd},
+		Members: nd.d.Config.Current().HostIDs(), Expect: nd.d.Config.Current().BootstrapExpect, Live: nd.LiveHosts, Peers: BootstrapPeers{nd},
 	})
 }
 
@@ -49,7 +49,7 @@ func (nd *Node) ServePromise(ctx context.Context, from haven.HostID, q election.
 	if err := nd.d.Searched(); err != nil {
 		return election.PromiseReply{Reason: err.Error()}, nil
 	}
-	return nd.Election.Promises().Request(ctx, from, nd.d.Config.HostIDs(), q)
+	return nd.Election.Promises().Request(ctx, from, nd.d.Config.Current().HostIDs(), q)
 }
 
 // ServeWithdrawn reports whether this host has withdrawn a bootstrap proposal.
@@ -63,7 +63,7 @@ func (nd *Node) InitLedger(ctx context.Context) error {
 	if nd.d.Ledger.Generation() > 0 {
 		return nil
 	}
-	return nd.Propose(ctx, ledger.Found{Cluster: nd.d.Config.Cluster, Generation: nd.NewestGeneration() + 1, By: string(nd.d.Host), At: time.Now()})
+	return nd.Propose(ctx, ledger.Found{Cluster: nd.d.Config.Current().Cluster, Generation: nd.NewestGeneration() + 1, By: string(nd.d.Host), At: time.Now()})
 }
 
 // LedgerSeen describes any sign that another host has a ledger, or returns an empty string.

@@ -101,7 +101,7 @@ func (nd *Node) VerifyLeadership(ctx context.Context, m *Leadership) (err error)
 		if v.Term != m.Term.Term {
 			return fmt.Errorf("%w: term is %d, decided in %d", haven.ErrNotMaster, v.Term, m.Term.Term)
 		}
-		if v.Age(time.Now()) <= nd.d.Config.Raft.Lease {
+		if v.Age(time.Now()) <= nd.d.Config.Current().Raft.Lease {
 			return nil
 		}
 		if err := ctx.Err(); err != nil {

@@ -37,7 +37,7 @@ func (nd *Node) NewestGeneration() uint64 {
 	for _, s := range snaps {
 		for i := range s.Hosts {
 			h := &s.Hosts[i]
-			if _, ours := nd.d.Config.Host(h.Host); ours && h.Agent.Seen {
+			if _, ours := nd.d.Config.Current().Host(h.Host); ours && h.Agent.Seen {
 				newest = max(newest, h.Agent.Beat.Term.Generation)
 			}
 		}

@@ -50,8 +50,8 @@ func (nd *Node) RunGossipUpdates(ctx context.Context) {
 
 // meta returns this agent's gossip metadata.
 func (nd *Node) meta() cluster.Meta {
-	self, _ := nd.d.Config.Host(nd.d.Host)
-	m := cluster.Meta{Boot: nd.d.Boot, APIPort: uint16(nd.d.Config.API.Port), Role: self.Role, Version: nd.d.Version}
+	self, _ := nd.d.Config.Current().Host(nd.d.Host)
+	m := cluster.Meta{Boot: nd.d.Boot, APIPort: uint16(nd.d.Config.Current().API.Port), Role: self.Role, Version: nd.d.Version}
 	if nd.Election == nil {
 		return m // not open yet
 	}

@@ -11,28 +11,28 @@ import (
 
 func (nd *Node) openCluster(self config.Host) (*cluster.Cluster, error) {
 	peers := map[haven.HostID]netip.AddrPort{}
-	for _, id := range nd.d.Config.HostIDs() {
-		h, _ := nd.d.Config.Host(id)
-		peers[id] = netip.AddrPortFrom(h.Address, uint16(nd.d.Config.Gossip.Port))
+	for _, id := range nd.d.Config.Current().HostIDs() {
+		h, _ := nd.d.Config.Current().Host(id)
+		peers[id] = netip.AddrPortFrom(h.Address, uint16(nd.d.Config.Current().Gossip.Port))
 	}
-	g := nd.d.Config.Gossip
+	g := nd.d.Config.Current().Gossip
 	timing := cluster.DefaultTiming()
 	timing.ProbeInterval, timing.ProbeTimeout, timing.SuspicionMult = g.ProbeInterval, g.ProbeTimeout, g.SuspicionMultiplier
 	timing.GossipInterval, timing.PushPullInterval = g.Interval, g.PushPullInterval
 	timing.RejoinMin, timing.RejoinMax = g.RejoinInterval, 2*g.RejoinInterval
 	return cluster.New(cluster.Config{
-		Cluster: nd.d.Config.Cluster, Host: nd.d.Host, Bind: netip.AddrPortFrom(self.Address, uint16(g.Port)),
+		Cluster: nd.d.Config.Current().Cluster, Host: nd.d.Host, Bind: netip.AddrPortFrom(self.Address, uint16(g.Port)),
 		Keys: nd.d.GossipKeys, Peers: peers, Meta: nd.meta(), Timing: timing, Net: nd.d.Net, Log: nd.d.Log,
 	})
 }
 
 func (nd *Node) electionConfig(self config.Host) election.Config {
 	return election.Config{
-		Cluster: nd.d.Config.Cluster, Host: nd.d.Host, Log: nd.d.Log,
-		Address:   netip.AddrPortFrom(self.Address, uint16(nd.d.Config.API.Port)).String(),
+		Cluster: nd.d.Config.Current().Cluster, Host: nd.d.Host, Log: nd.d.Log,
+		Address:   netip.AddrPortFrom(self.Address, uint16(nd.d.Config.Current().API.Port)).String(),
 		AddressOf: nd.d.Hosts.APIAddress, LedgerSeen: nd.LedgerSeen,
-		Heartbeat: nd.d.Config.Raft.Heartbeat, Election: nd.d.Config.Raft.Election,
-		Lease: nd.d.Config.Raft.Lease, CommitTimeout: nd.d.Config.Raft.Commit,
+		Heartbeat: nd.d.Config.Current().Raft.Heartbeat, Election: nd.d.Config.Current().Raft.Election,
+		Lease: nd.d.Config.Current().Raft.Lease, CommitTimeout: nd.d.Config.Current().Raft.Commit,
 	}
 }
 

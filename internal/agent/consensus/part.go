@@ -33,7 +33,7 @@ type Deps struct {
 	// Optional.
 	Asked      func(entry []byte) (answered func(Outcome))
 	Boot       haven.BootID
-	Config     *config.Config
+	Config     *config.Live
 	GossipKeys []cluster.Key
 	Host       haven.HostID
 	Log        *slog.Logger

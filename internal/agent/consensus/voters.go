@@ -9,14 +9,14 @@ import (
 
 // RunVoterKeeper replaces dead voters while this agent leads.
 func (nd *Node) RunVoterKeeper(ctx context.Context) {
-	nd.Election.RunKeeper(ctx, election.Keeper{Configured: nd.d.Config.HostIDs, Members: nd.raftServers, Places: nd.places})
+	nd.Election.RunKeeper(ctx, election.Keeper{Configured: nd.d.Config.Current().HostIDs, Members: nd.raftServers, Places: nd.places})
 }
 
 // places returns the zone and role of each configured host, for choosing voters.
 func (nd *Node) places() map[haven.HostID]election.Place {
 	all := map[haven.HostID]election.Place{}
 	for _, id := range nd.d.Hosts.All() {
-		host, _ := nd.d.Config.Host(id)
+		host, _ := nd.d.Config.Current().Host(id)
 		all[id] = election.Place{Zone: host.Zone, Witness: host.Role == haven.RoleWitness}
 	}
 	return all

@@ -68,8 +68,8 @@ func (dd *Monitor) announce(is, was state) {
 		dd.d.Log.Error("the data directory takes no writes: this host is given no VMs", "error", is.full)
 		send(notify.KindDataDir, fmt.Sprintf("The data disk of %s is full or cannot be written: %s", dd.d.Host, is.full))
 	case is.full == "" && is.low != "" && was.low == "":
-		dd.d.Log.Warn("the data disk is nearly full", "dir", dd.d.Config.DataDir, "space", is.low)
-		send(notify.KindDataDirLow, fmt.Sprintf("The data disk of %s is nearly full: %s in %s", dd.d.Host, is.low, dd.d.Config.DataDir))
+		dd.d.Log.Warn("the data disk is nearly full", "dir", dd.d.Config.Current().DataDir, "space", is.low)
+		send(notify.KindDataDirLow, fmt.Sprintf("The data disk of %s is nearly full: %s in %s", dd.d.Host, is.low, dd.d.Config.Current().DataDir))
 	case is.full == "" && is.low == "" && was.full+was.low != "":
 		dd.d.Log.Info("the data disk has enough space again")
 		send(notify.KindDataDirOK, fmt.Sprintf("The data disk of %s has enough space again", dd.d.Host))
@@ -84,7 +84,7 @@ func (dd *Monitor) Problem() *peer.DataDisk {
 	case s != nil && s.full != "":
 		return &peer.DataDisk{Full: true, Detail: s.full}
 	case s != nil && s.low != "":
-		return &peer.DataDisk{Detail: s.low + " in " + dd.d.Config.DataDir}
+		return &peer.DataDisk{Detail: s.low + " in " + dd.d.Config.Current().DataDir}
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Config *config.Config
+	Config *config.Live
 	Host   haven.HostID
 	Log    *slog.Logger
 	// Room returns an error if the order journal is not writable.

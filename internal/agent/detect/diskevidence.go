@@ -166,14 +166,14 @@ func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms c
 	q := peer.DiskRequest{Host: suspect, Term: dp.d.Consensus.Term()}
 	q.Disks, q.Partial = dp.listDisks(suspect, vms)
 	candidates := slices.DeleteFunc(dp.neighbourOrder(suspect), func(id haven.HostID) bool {
-		conf, _ := dp.d.Config.Host(id)
+		conf, _ := dp.d.Config.Current().Host(id)
 		return conf.Role == haven.RoleWitness
 	})
 	var asks sync.WaitGroup
 	defer asks.Wait()
 	for _, observer := range dp.evidence.observers(suspect, candidates, time.Now()) {
 		asks.Go(func() {
-			ask, cancel := context.WithTimeout(ctx, dp.d.Config.Detection.ProbeTimeout)
+			ask, cancel := context.WithTimeout(ctx, dp.d.Config.Current().Detection.ProbeTimeout)
 			defer cancel()
 			answer, err := dp.d.Peers.Disks.Call(ask, observer, q)
 			dp.takeDisks(ctx, suspect, observer, answer, err)
@@ -203,14 +203,14 @@ func (dp *DiskProbe) takeDisks(ctx context.Context, suspect, observer haven.Host
 func (dp *DiskProbe) neighbourOrder(suspect haven.HostID) []haven.HostID {
 	last := dp.loop.Latest()
 	var candidates []neighbour
-	for _, id := range dp.d.Evidence.Connected(time.Now().Add(-2 * dp.d.Config.Detection.SuspectAfter)) {
-		conf, ok := dp.d.Config.Host(id)
+	for _, id := range dp.d.Evidence.Connected(time.Now().Add(-2 * dp.d.Config.Current().Detection.SuspectAfter)) {
+		conf, ok := dp.d.Config.Current().Host(id)
 		if id == suspect || id == dp.d.Host || !ok {
 			continue
 		}
 		candidates = append(candidates, neighbour{ID: id, Zone: conf.Zone, Sound: dp.prober.isSound(last, id)})
 	}
-	own, _ := dp.d.Config.Host(dp.d.Host)
+	own, _ := dp.d.Config.Current().Host(dp.d.Host)
 	best := chooseNeighbours(candidates, own.Zone, members.ManyReaders) // Each pick scans all candidates.
 	order := slices.Clone(best)
 	for _, c := range candidates {

@@ -97,7 +97,7 @@ func (dp *DiskProbe) takeCensus(hosts ...haven.HostID) census {
 	for _, vms := range c.owned {
 		slices.SortFunc(vms, func(x, y ownedVM) int { return cmp.Compare(x.id, y.id) })
 	}
-	for _, id := range dp.d.Evidence.Connected(time.Now().Add(-2 * dp.d.Config.Detection.SuspectAfter)) {
+	for _, id := range dp.d.Evidence.Connected(time.Now().Add(-2 * dp.d.Config.Current().Detection.SuspectAfter)) {
 		rep := dp.d.Evidence.ReportOf(id)
 		if rep == nil {
 			continue

@@ -166,7 +166,7 @@ func (dp *DiskProbe) readDisks(ctx context.Context, paths []string) []diskwatch.
 // ServeDisks answers whether a suspect's VMs write to their disks, as seen from here. Only the master
 // may ask: the caller chooses the paths, which must not let others explore this host.
 func (dp *DiskProbe) ServeDisks(_ context.Context, from haven.HostID, q peer.DiskRequest) (peer.DiskAnswer, error) {
-	if _, configured := dp.d.Config.Host(q.Host); !configured || q.Host == dp.d.Host {
+	if _, configured := dp.d.Config.Current().Host(q.Host); !configured || q.Host == dp.d.Host {
 		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: not another configured host: %w", q.Host, haven.ErrNotFound)
 	}
 	if dp.d.Disks == nil || !dp.d.Hypervisor {

@@ -95,7 +95,7 @@ func (p *pool) write(path string) {
 // newDiskProbe returns a DiskProbe with an empty ledger that reads from disks.
 func newDiskProbe(disks Disks) *DiskProbe {
 	return New(Deps{
-		Config: config.Default(config.ProfileNormal), Disks: disks, Log: slog.New(slog.DiscardHandler),
+		Config: config.NewLive(config.Default(config.ProfileNormal)), Disks: disks, Log: slog.New(slog.DiscardHandler),
 		Clock: evidence.NewClock(), Evidence: evidence.NewStore(), Ledger: ledger.NewStore(),
 	}).DiskProbe
 }

@@ -48,7 +48,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 		j.Watch, j.Departed = lp.d.Heartbeats.Watchers(j.troubled), map[haven.HostID][]recovery.Departed{}
 		j.Stored = make(map[haven.HostID]recovery.StoredBeats, len(j.troubled))
 		for _, id := range j.troubled {
-			j.Stored[id] = storedBeats(now, snaps, id, lp.d.Config.Heartbeat.StaleAfter)
+			j.Stored[id] = storedBeats(now, snaps, id, lp.d.Config.Current().Heartbeat.StaleAfter)
 			j.Departed[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
 		}
 	}
@@ -167,10 +167,10 @@ func (lp *Loop) learnPower(now time.Time, snaps []storagebeat.Snapshot) {
 
 // detectorHost fills h with this agent's own evidence about one host, reusing h's slices.
 func (lp *Loop) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID, at time.Duration, snaps []storagebeat.Snapshot) {
-	conf, _ := lp.d.Config.Host(id)
+	conf, _ := lp.d.Config.Current().Host(id)
 	*h = detector.Host{
 		ID: id, Configured: true, Role: conf.Role, Beats: h.Beats[:0], Power: h.Power[:0],
-		Storeless: len(lp.d.Config.Heartbeat.Stores) == 0 || conf.Role == haven.RoleWitness,
+		Storeless: len(lp.d.Config.Current().Heartbeat.Stores) == 0 || conf.Role == haven.RoleWitness,
 	}
 	var trust ledger.PowerTrust
 	if reg := s.Hosts[id]; reg != nil {
@@ -267,7 +267,7 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 			}
 		}
 	}
-	for _, id := range lp.d.Evidence.Connected(now.Add(-lp.d.Config.Detection.Silence)) {
+	for _, id := range lp.d.Evidence.Connected(now.Add(-lp.d.Config.Current().Detection.Silence)) {
 		rep := lp.d.Evidence.ReportOf(id)
 		if id == lp.d.Host || rep == nil {
 			continue
@@ -275,7 +275,7 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 		in.Observers = append(in.Observers, lp.observer(id, rep.Observer, lp.d.Clock.At(rep.At)))
 		add(id, rep.Beats, rep.At)
 	}
-	for _, w := range lp.d.Evidence.NeighbourBeats(now.Add(-lp.d.Config.Detection.Silence)) {
+	for _, w := range lp.d.Evidence.NeighbourBeats(now.Add(-lp.d.Config.Current().Detection.Silence)) {
 		add(w.Observer, w.Beats, w.At)
 	}
 }

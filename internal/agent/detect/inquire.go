@@ -20,7 +20,7 @@ func (pr *Prober) inquire(ctx context.Context, now time.Time, hosts []detector.J
 		h := &hosts[i]
 		open := pr.inquiries.Admit(now, h)
 		if open && len(h.WantProbes) > 0 {
-			limit := pr.d.Config.Detection.ProbeTimeout
+			limit := pr.d.Config.Current().Detection.ProbeTimeout
 			if pr.d.Power.Readings.ReportsOff(h.Host) {
 				limit = min(limit, ProbeAfterOff)
 			}

@@ -43,7 +43,7 @@ func (lp *Loop) Run(ctx context.Context) {
 			next = max(lp.evaluate(ctx, begun), lp.leastBetweenTurns())
 		}
 		if lp.d.Consensus.IsMaster() && len(lp.d.Hosts.All()) <= readTwiceUpTo {
-			lp.d.Heartbeats.ReadNow(lp.d.Config.Heartbeat.Interval * 2 / 5)
+			lp.d.Heartbeats.ReadNow(lp.d.Config.Current().Heartbeat.Interval * 2 / 5)
 		}
 		lp.metrics.lag.Observe(lp.Lag.turned(begun, time.Now()).Seconds())
 		timer.Reset(next)
@@ -86,7 +86,7 @@ func (lp *Loop) Wake() {
 
 // Open sets up the detector and its flight recorder.
 func (lp *Loop) Open() (err error) {
-	if lp.detector, err = detector.New(detectorcfg.Of(lp.d.Config)); err != nil {
+	if lp.detector, err = detector.New(detectorcfg.Of(lp.d.Config.Current())); err != nil {
 		return fmt.Errorf("set up judgement: %w", err)
 	}
 	return lp.openRecorder()

@@ -109,8 +109,8 @@ func (pr *Prober) NeighboursFor(suspect haven.HostID, n int) []haven.HostID {
 	now := time.Now()
 	last := pr.loop.Latest()
 	var candidates []neighbour
-	for _, id := range pr.d.Evidence.Connected(now.Add(-2 * pr.d.Config.Detection.SuspectAfter)) {
-		conf, ok := pr.d.Config.Host(id)
+	for _, id := range pr.d.Evidence.Connected(now.Add(-2 * pr.d.Config.Current().Detection.SuspectAfter)) {
+		conf, ok := pr.d.Config.Current().Host(id)
 		if id == suspect || id == pr.d.Host || !ok {
 			continue
 		}
@@ -119,7 +119,7 @@ func (pr *Prober) NeighboursFor(suspect haven.HostID, n int) []haven.HostID {
 		c.Turn, c.Deaf = pr.asked.Of(id, now)
 		candidates = append(candidates, c)
 	}
-	own, _ := pr.d.Config.Host(pr.d.Host)
+	own, _ := pr.d.Config.Current().Host(pr.d.Host)
 	chosen := chooseNeighbours(candidates, own.Zone, n)
 	pr.asked.took(chosen)
 	return chosen

@@ -18,7 +18,7 @@ import (
 func TestAgentTellsOfItself(t *testing.T) {
 	n, log := &selfEvents{}, slog.New(slog.DiscardHandler)
 	a := New(Deps{
-		Config: config.Default(config.ProfileNormal), Host: "kvm-01", Log: log, Throttle: obs.NewThrottle(),
+		Config: config.NewLive(config.Default(config.ProfileNormal)), Host: "kvm-01", Log: log, Throttle: obs.NewThrottle(),
 		Notices: notices.New(notices.Deps{Log: log, Notifier: n}),
 	})
 	start := time.Date(2026, 11, 22, 5, 0, 0, 0, time.UTC)

@@ -39,7 +39,7 @@ func (lp *Loop) calm(now time.Time, last *Result) bool {
 
 // lateAfter is how long after a report the next one is late.
 func (lp *Loop) lateAfter() time.Duration {
-	d := &lp.d.Config.Detection
+	d := &lp.d.Config.Current().Detection
 	return d.ReportInterval + (d.SuspectAfter-d.ReportInterval)/8
 }
 
@@ -68,13 +68,13 @@ func (lp *Loop) paceAfter(j *Result, in *detector.Input) pace {
 		if in.Hosts[i].Proved || !lp.verdictNear(j.At, h) {
 			continue
 		}
-		p.readEvery(lp.d.Config.Heartbeat.Interval / 4)
+		p.readEvery(lp.d.Config.Current().Heartbeat.Interval / 4)
 		if !in.Self.Master {
 			continue
 		}
 		off := lp.d.Power.Readings.ReportsOff(h.Host)
 		if off && !h.PowerOff { // The proof waits for a read that shows no further heartbeat.
-			p.readEvery(lp.d.Config.Heartbeat.Interval / 12)
+			p.readEvery(lp.d.Config.Current().Heartbeat.Interval / 12)
 		}
 		ripe := h.Verdict == haven.VerdictFailed || h.Verdict == haven.VerdictDead
 		if off || ripe || h.Verdict == haven.VerdictSuspect {
@@ -88,14 +88,14 @@ func (lp *Loop) paceAfter(j *Result, in *detector.Input) pace {
 // verdictNear reports whether a verdict about a host may be near. A host that has been isolated or
 // without its agent for longer than any verdict takes gets no faster schedule.
 func (lp *Loop) verdictNear(now time.Time, h *detector.Judgement) bool {
-	return h.Suspected && lp.d.Clock.At(now)-max(h.Since, h.SuspectedSince) < lp.d.Config.Detection.Silence*3/2
+	return h.Suspected && lp.d.Clock.At(now)-max(h.Since, h.SuspectedSince) < lp.d.Config.Current().Detection.Silence*3/2
 }
 
 // overdue schedules the next run for when a silent host becomes a suspect. While a report is late it
 // also reads the stores more often, because a dead host's last heartbeat ages from when it is first
 // seen.
 func (lp *Loop) overdue(in *detector.Input, p *pace) {
-	now, suspectAfter := lp.d.Clock.At(time.Now()), lp.d.Config.Detection.SuspectAfter
+	now, suspectAfter := lp.d.Clock.At(time.Now()), lp.d.Config.Current().Detection.SuspectAfter
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
 		silent := now - h.Report.At
@@ -103,7 +103,7 @@ func (lp *Loop) overdue(in *detector.Input, p *pace) {
 			continue
 		}
 		if silent > lp.lateAfter() {
-			p.readEvery(lp.d.Config.Heartbeat.Interval / 6)
+			p.readEvery(lp.d.Config.Current().Heartbeat.Interval / 6)
 		}
 		p.next = min(p.next, max(suspectAfter-silent+time.Millisecond, minInterval))
 	}

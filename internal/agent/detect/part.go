@@ -32,7 +32,7 @@ import (
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
 	Boot   haven.BootID
-	Config *config.Config
+	Config *config.Live
 	// nil if this host cannot read the disks of VMs
 	Disks Disks
 	// nil if this host cannot ping
@@ -146,13 +146,13 @@ func New(d Deps) *Parts {
 	p.Prober.loop, p.Prober.diskProbe = p.Loop, p.DiskProbe
 	p.Loop.diskProbe, p.Loop.prober, p.Loop.selfCheck = p.DiskProbe, p.Prober, p.SelfCheck
 
-	p.DiskProbe.Reads = newDiskReads(d.Config.Detection.DiskIdle, d.Config.Detection.DiskRepeats)
+	p.DiskProbe.Reads = newDiskReads(d.Config.Current().Detection.DiskIdle, d.Config.Current().Detection.DiskRepeats)
 	p.DiskProbe.evidence = newDiskEvidence()
 	p.Prober.inquiries.Open = map[haven.HostID]bool{}
 	p.Loop.Watchdogs, p.Loop.metrics = newWatchdogAcks(), newLoopMetrics(d.Metrics)
 	p.Loop.wakeups, p.Loop.evaluations = make(chan struct{}, 1), make(chan struct{}, 1)
 	p.Loop.snapshotRequests = make(chan chan Snapshot)
 	// The VM list in a heartbeat may be two seconds old from an agent, and two intervals from a helper.
-	p.Loop.lists = newBeatLists(max(inventory.MaxAge, 2*d.Config.Heartbeat.Interval))
+	p.Loop.lists = newBeatLists(max(inventory.MaxAge, 2*d.Config.Current().Heartbeat.Interval))
 	return p
 }

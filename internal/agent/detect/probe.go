@@ -37,7 +37,7 @@ func (pr *Prober) probe(ctx context.Context, host haven.HostID, kinds []haven.Ev
 }
 
 func (pr *Prober) probeOnce(ctx context.Context, host haven.HostID, kind haven.EvidenceKind) (haven.Tri, string) {
-	conf, ok := pr.d.Config.Host(host)
+	conf, ok := pr.d.Config.Current().Host(host)
 	if !ok {
 		return haven.Unknown, "not a configured host"
 	}
@@ -54,7 +54,7 @@ func (pr *Prober) probeOnce(ctx context.Context, host haven.HostID, kind haven.E
 		}
 		return pr.d.Helper(ctx, host)
 	case haven.EvidenceProbeTCP:
-		return pr.ProbeTCP(ctx, members.HostPort(conf.Address, pr.d.Config.API.Port))
+		return pr.ProbeTCP(ctx, members.HostPort(conf.Address, pr.d.Config.Current().API.Port))
 	default:
 		return haven.Unknown, "cannot be probed"
 	}
@@ -124,7 +124,7 @@ func (pr *Prober) AskNeighbour(ctx context.Context, observer, suspect haven.Host
 	if observer == pr.d.Host {
 		return peer.ProbeAnswer{Results: pr.probe(ctx, suspect, kinds, limit)}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit+pr.d.Config.Detection.ProbeTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, limit+pr.d.Config.Current().Detection.ProbeTimeout/2)
 	defer cancel()
 	return pr.d.Peers.Probe.Call(ctx, observer, peer.ProbeRequest{Host: suspect, Kinds: kinds, Limit: client.MillisOf(limit), Term: pr.d.Consensus.Term()})
 }
@@ -163,7 +163,7 @@ func (pr *Prober) ServeProbe(ctx context.Context, _ haven.HostID, q peer.ProbeRe
 	if q.Host == pr.d.Host {
 		return peer.ProbeAnswer{}, fmt.Errorf("probe of %s: that is this host: %w", q.Host, haven.ErrNotFound)
 	}
-	answer := peer.ProbeAnswer{Results: pr.probe(ctx, q.Host, q.Kinds, min(q.Limit.Duration(), pr.d.Config.Detection.ProbeTimeout))}
+	answer := peer.ProbeAnswer{Results: pr.probe(ctx, q.Host, q.Kinds, min(q.Limit.Duration(), pr.d.Config.Current().Detection.ProbeTimeout))}
 	answer.Beats = pr.d.Heartbeats.BeatViews(pr.d.Heartbeats.Snapshots(), []haven.HostID{q.Host})
 	return answer, nil
 }

@@ -49,19 +49,19 @@ func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 	reached.except = map[haven.HostID]bool{}
 	// A master gets reports; a member that gossip still holds for alive, and
 	// that stopped reporting, is not reached.
-	if since, master := sc.d.Consensus.MasterFor(); !master || since <= 2*sc.d.Config.Detection.SuspectAfter {
+	if since, master := sc.d.Consensus.MasterFor(); !master || since <= 2*sc.d.Config.Current().Detection.SuspectAfter {
 		reached.live = sc.d.Consensus.Gossip.Live()
 		reached.count = len(reached.live)
 	}
 	reached.add(sc.d.Host)
-	reached.add(sc.d.Evidence.Connected(now.Add(-2 * sc.d.Config.Detection.SuspectAfter))...)
+	reached.add(sc.d.Evidence.Connected(now.Add(-2 * sc.d.Config.Current().Detection.SuspectAfter))...)
 	// An answer as old as Detection.Silence could predate the failure that also silenced the suspect.
 	// Half of that time covers two rounds of probes.
-	reached.add(sc.d.Evidence.Answered(sc.d.Host, sc.d.Clock.At(now)-sc.d.Config.Detection.Silence/2)...)
+	reached.add(sc.d.Evidence.Answered(sc.d.Host, sc.d.Clock.At(now)-sc.d.Config.Current().Detection.Silence/2)...)
 	hosts = len(sc.d.Hosts.All())
 	sc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {
-			if _, configured := sc.d.Config.Hosts[id]; configured && h.Over() {
+			if _, configured := sc.d.Config.Current().Hosts[id]; configured && h.Over() {
 				reached.remove(id)
 				hosts--
 			}

@@ -21,13 +21,13 @@ import (
 // openRecorder makes the flight recorder, if there is to be one. Nothing is read
 // or written yet.
 func (lp *Loop) openRecorder() (err error) {
-	rc := lp.d.Config.Recorder
+	rc := lp.d.Config.Current().Recorder
 	if lp.d.Recordings == nil || rc.Keep == 0 {
 		return nil
 	}
 	lp.recorder, err = flight.NewRecorder(flight.Config{
 		Disk: lp.d.Recordings, Keep: rc.Keep, MaxBytes: int64(rc.MaxMiB) << 20,
-		Cluster: lp.d.Config.Cluster, Host: lp.d.Host, Version: lp.d.Version, Judge: detectorcfg.Of(lp.d.Config), Log: lp.d.Log,
+		Cluster: lp.d.Config.Current().Cluster, Host: lp.d.Host, Version: lp.d.Version, Judge: detectorcfg.Of(lp.d.Config.Current()), Log: lp.d.Log,
 	})
 	if err != nil {
 		return fmt.Errorf("set up flight recorder: %w", err)

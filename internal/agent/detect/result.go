@@ -21,7 +21,7 @@ func LivenessInterval(cfg *config.Config) time.Duration {
 }
 
 // LivenessInterval returns the [LivenessInterval] of this agent's configuration.
-func (lp *Loop) LivenessInterval() time.Duration { return LivenessInterval(lp.d.Config) }
+func (lp *Loop) LivenessInterval() time.Duration { return LivenessInterval(lp.d.Config.Current()) }
 
 // ShowsLife reports whether evidence is an answered probe, a moving heartbeat or a changing disk.
 func ShowsLife(e haven.Evidence) bool {

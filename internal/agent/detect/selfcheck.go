@@ -116,7 +116,7 @@ func (w *SelfWatch) input(now time.Time, majority haven.Tri) isolation.Input {
 
 // addresses are those of the configuration, or the gateways.
 func (w *SelfWatch) addresses(now time.Time) []netip.Addr {
-	if given := w.Check.d.Config.Detection.IsolationAddresses; len(given) > 0 || w.Check.d.Echo == nil {
+	if given := w.Check.d.Config.Current().Detection.IsolationAddresses; len(given) > 0 || w.Check.d.Echo == nil {
 		return given
 	}
 	if w.readAt.IsZero() || now.Sub(w.readAt) >= gatewaysEvery {

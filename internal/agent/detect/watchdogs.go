@@ -126,13 +126,13 @@ func (lp *Loop) countWatchdogs(now time.Time, snaps []storagebeat.Snapshot) (*co
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {
 			if h.Watchdog.Armed() && !h.ProvedDead() && id != lp.d.Host {
-				ins[id] = fencing.TimeInput{Now: now, Boot: h.Boot, Promised: h.Watchdog, ReadTimeout: lp.d.Config.Heartbeat.IOTimeout}
+				ins[id] = fencing.TimeInput{Now: now, Boot: h.Boot, Promised: h.Watchdog, ReadTimeout: lp.d.Config.Current().Heartbeat.IOTimeout}
 			}
 		}
 	})
 	var told []evidence.NeighbourBeats
 	if len(ins) > 0 {
-		told = lp.d.Evidence.NeighbourBeats(now.Add(-lp.d.Config.Detection.Silence))
+		told = lp.d.Evidence.NeighbourBeats(now.Add(-lp.d.Config.Current().Detection.Silence))
 	}
 	out := make(map[haven.HostID]fencing.TimeCount, len(ins))
 	for id, in := range ins {

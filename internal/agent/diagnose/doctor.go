@@ -35,7 +35,7 @@ func (dr *Doctor) ServeDoctor(ctx context.Context, c *api.Call) (any, error) {
 		if name == "" {
 			continue
 		}
-		if _, ok := dr.d.Config.Host(haven.HostID(name)); !ok {
+		if _, ok := dr.d.Config.Current().Host(haven.HostID(name)); !ok {
 			return nil, fmt.Errorf("host %q: %w", name, haven.ErrNotFound)
 		}
 		named = append(named, haven.HostID(name))
@@ -51,7 +51,7 @@ func (dr *Doctor) ServeDoctor(ctx context.Context, c *api.Call) (any, error) {
 
 // gather collects facts from all hosts, or from the named ones and this one.
 func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Seen {
-	hosts := dr.d.Config.HostIDs()
+	hosts := dr.d.Config.Current().HostIDs()
 	if len(named) > 0 {
 		hosts = append(slices.Clone(named), dr.d.Host)
 		slices.Sort(hosts)
@@ -89,7 +89,7 @@ func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Seen 
 		}
 		facts[i].Host = id // Trust the certificate, not the answer.
 		if !facts[i].ListsLocks {
-			facts[i].Locks = LockPlacesFromDisks(dr.d.Config, facts[i].Disks)
+			facts[i].Locks = LockPlacesFromDisks(dr.d.Config.Current(), facts[i].Disks)
 		}
 		s.Facts = append(s.Facts, facts[i])
 	}
@@ -165,7 +165,7 @@ func (dr *Doctor) askReadiness(ctx context.Context, master haven.HostID) *client
 func (dr *Doctor) deviceFacts(ctx context.Context, hosts []haven.HostID) []doctor.Devices {
 	var all []doctor.Devices
 	for _, id := range hosts {
-		if h, _ := dr.d.Config.Host(id); h.Role != haven.RoleWitness {
+		if h, _ := dr.d.Config.Current().Host(id); h.Role != haven.RoleWitness {
 			all = append(all, doctor.Devices{Host: id})
 		}
 	}

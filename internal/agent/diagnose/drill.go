@@ -159,8 +159,8 @@ func walkOf(cause drill.Cause, r drill.Result, planned map[haven.VMID]client.Pla
 // scene probes everything that a recovery would need, and captures the current state.
 func (dr *Doctor) scene(ctx context.Context, m *master.Term, host haven.HostID, q *probeLog) (drill.Scene, error) {
 	s := drill.Scene{
-		Host: host, Self: dr.d.Host, Term: m.Term, Judge: detectorcfg.Of(dr.d.Config), Recovery: dr.d.Master.RecoveryConfig(),
-		ProbeTimeout: dr.d.Config.Detection.ProbeTimeout, ProbeAfterOff: detect.ProbeAfterOff, GossipDead: dr.d.Config.GossipDead(),
+		Host: host, Self: dr.d.Host, Term: m.Term, Judge: detectorcfg.Of(dr.d.Config.Current()), Recovery: dr.d.Master.RecoveryConfig(),
+		ProbeTimeout: dr.d.Config.Current().Detection.ProbeTimeout, ProbeAfterOff: detect.ProbeAfterOff, GossipDead: dr.d.Config.Current().GossipDead(),
 		Picture: func(now time.Time, j detector.Judgement) recovery.HostView { return dr.d.Master.HostView(now, j, nil) },
 		Brakes: func(_ time.Time, out detector.Output) (all []haven.Hold) {
 			for _, h := range out.Holds {
@@ -208,14 +208,14 @@ func (dr *Doctor) scene(ctx context.Context, m *master.Term, host haven.HostID, 
 
 // drillNeighbours has the host's neighbours probe it, as they would if it were suspected.
 func (dr *Doctor) drillNeighbours(ctx context.Context, host haven.HostID, q *probeLog) []drill.Neighbour {
-	ids := dr.d.Prober.NeighboursFor(host, detectorcfg.Of(dr.d.Config).ProbeCount)
+	ids := dr.d.Prober.NeighboursFor(host, detectorcfg.Of(dr.d.Config.Current()).ProbeCount)
 	all := make([]drill.Neighbour, len(ids))
 	kinds := []haven.EvidenceKind{haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP}
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		wg.Go(func() {
 			began := time.Now()
-			answer, err := dr.d.Prober.AskNeighbour(ctx, id, host, kinds, dr.d.Config.Detection.ProbeTimeout)
+			answer, err := dr.d.Prober.AskNeighbour(ctx, id, host, kinds, dr.d.Config.Current().Detection.ProbeTimeout)
 			var seen []string
 			for _, r := range answer.Results {
 				if r.Value == haven.Yes {
@@ -263,7 +263,7 @@ func (dr *Doctor) drillInventories(ctx context.Context, host haven.HostID, q *pr
 	var mu sync.Mutex
 	longest := time.Millisecond
 	var wg sync.WaitGroup
-	for _, id := range dr.d.Config.Hypervisors() {
+	for _, id := range dr.d.Config.Current().Hypervisors() {
 		if id == host {
 			continue
 		}

@@ -41,14 +41,14 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 	if dr.d.Machine != nil {
 		reading, end := context.WithTimeout(ctx, MachineTimeout)
 		var err error
-		if m, err = dr.d.Machine.Examine(reading, dr.d.Config.File(), dr.d.Config, dr.d.Host); err != nil {
-			m.Data = doctor.Volume{Path: dr.d.Config.DataDir, Error: err.Error()}
+		if m, err = dr.d.Machine.Examine(reading, dr.d.Config.Current().File(), dr.d.Config.Current(), dr.d.Host); err != nil {
+			m.Data = doctor.Volume{Path: dr.d.Config.Current().DataDir, Error: err.Error()}
 		}
 		end()
 		f.Config, f.Clock, f.Certificates, f.Data, f.Watchdog, f.Boot = m.Config, m.Clock, m.Certificates, m.Data, m.Watchdog, m.Boot
 	}
 	if f.Config.Shared == nil {
-		shareConfig(&f.Config, dr.d.Config)
+		shareConfig(&f.Config, dr.d.Config.Current())
 	}
 	f.Watchdog.View = dr.d.SelfFence.ViewWatchdog()
 	if keys := dr.d.Consensus.Gossip.Keys(); len(keys) > 0 {
@@ -73,9 +73,9 @@ func (dr *Doctor) storeFacts(mounts string) (all []doctor.Store) {
 		s := doctor.Store{
 			Name: snap.Store, Error: h.Problem, Hung: client.MillisOf(h.HungFor), Read: client.MillisOf(h.ReadLatency),
 			Write: client.MillisOf(h.WriteLatency),
-			Limit: client.MillisOf(dr.d.Config.Heartbeat.IOTimeout),
+			Limit: client.MillisOf(dr.d.Config.Current().Heartbeat.IOTimeout),
 		}
-		for _, c := range dr.d.Config.Heartbeat.Stores {
+		for _, c := range dr.d.Config.Current().Heartbeat.Stores {
 			if c.Name == snap.Store {
 				s.Type, s.Place = c.Type, c.Place()
 			}

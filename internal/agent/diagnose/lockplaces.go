@@ -162,7 +162,7 @@ func addLocker(places []LockPlace, p LockPlace, vm lockingVM) []LockPlace {
 func (dr *Doctor) lockPlacesOf(ctx context.Context, host haven.HostID) []doctor.LockPlace {
 	all := []doctor.LockPlace{}
 	if dr.d.Machine != nil {
-		for _, p := range dr.d.Machine.lockPlaces(ctx, dr.d.Config, dr.lockingVMs(host)) {
+		for _, p := range dr.d.Machine.lockPlaces(ctx, dr.d.Config.Current(), dr.lockingVMs(host)) {
 			all = append(all, p.LockPlace)
 		}
 	}

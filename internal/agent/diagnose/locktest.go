@@ -48,7 +48,7 @@ func (dr *Doctor) testLocks(ctx context.Context, facts []doctor.Facts, named []h
 			}
 		}
 	}
-	others := slices.DeleteFunc(slices.Clone(dr.d.Config.Hypervisors()), func(id haven.HostID) bool { return slices.Contains(named, id) })
+	others := slices.DeleteFunc(slices.Clone(dr.d.Config.Current().Hypervisors()), func(id haven.HostID) bool { return slices.Contains(named, id) })
 	tests := make([][]doctor.LockTest, len(mounts))
 	var wg sync.WaitGroup
 	for i, mount := range mounts {
@@ -90,7 +90,7 @@ func (dr *Doctor) ServeHoldLock(ctx context.Context, _ haven.HostID, q peer.Lock
 		return nil, api.BadRequest(fmt.Errorf("%d peers: at most %d can try a lock", len(q.Peers), lockTestPeers))
 	}
 	for _, id := range q.Peers {
-		if !slices.Contains(dr.d.Config.Hypervisors(), id) || id == dr.d.Host {
+		if !slices.Contains(dr.d.Config.Current().Hypervisors(), id) || id == dr.d.Host {
 			return nil, api.BadRequest(fmt.Errorf("%q is not another hypervisor of this cluster", id))
 		}
 	}
@@ -165,14 +165,14 @@ func (dr *Doctor) probeDirs(ctx context.Context, mount string) ([]string, error)
 	if m == nil || m.Locks == nil {
 		return nil, errors.New("its agent cannot run the test")
 	}
-	places := m.lockPlaces(ctx, dr.d.Config, dr.lockingVMs(""))
+	places := m.lockPlaces(ctx, dr.d.Config.Current(), dr.lockingVMs(""))
 	i := slices.IndexFunc(places, func(p LockPlace) bool { return p.Mount.Point == mount && testable(p.LockPlace) })
 	if i < 0 {
 		return nil, errors.New("on this host it is not a shared mount with disks of protected VMs")
 	}
 	dirs := []string{mount}
 	mountinfo := m.text("proc/self/mountinfo")
-	for _, s := range dr.d.Config.Heartbeat.Stores {
+	for _, s := range dr.d.Config.Current().Heartbeat.Stores {
 		if at := MountOfStore(doctor.Store{Type: s.Type, Place: s.Place()}, mountinfo); at != nil && at.Point == mount {
 			dirs = append(dirs, filepath.Clean(s.Place()))
 		}

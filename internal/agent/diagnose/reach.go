@@ -20,16 +20,18 @@ import (
 
 // reachAll probes the ports of all other hosts.
 func (dr *Doctor) reachAll(ctx context.Context) []doctor.Reach {
-	return EachOther(dr.d.Config.HostIDs(), dr.d.Host, func(id haven.HostID) doctor.Reach {
+	return EachOther(dr.d.Config.Current().HostIDs(), dr.d.Host, func(id haven.HostID) doctor.Reach {
 		r := doctor.Reach{To: id}
 		ctx, cancel := context.WithTimeout(ctx, 2*ReachTimeout)
 		defer cancel()
-		conf, _ := dr.d.Config.Host(id)
+		conf, _ := dr.d.Config.Current().Host(id)
 		var hello, stream error
 		var both sync.WaitGroup
 		both.Go(func() { r.Helper, r.HelperWhy = dr.probeHelper(ctx, id) })
 		both.Go(func() { _, hello = dr.d.Peers.Hello.Call(ctx, id, peer.None{}) })
-		both.Go(func() { stream = Connect(ctx, dr.d.Net, members.HostPort(conf.Address, dr.d.Config.Gossip.Port)) })
+		both.Go(func() {
+			stream = Connect(ctx, dr.d.Net, members.HostPort(conf.Address, dr.d.Config.Current().Gossip.Port))
+		})
 		_, packet := dr.d.Consensus.Gossip.Ping(id)
 		both.Wait()
 		r.API, r.GossipTCP, r.GossipUDP = AnswerOf(hello), AnswerOf(stream), doctor.AnswerOpen
@@ -45,7 +47,7 @@ func (dr *Doctor) reachAll(ctx context.Context) []doctor.Reach {
 
 // probeHelper returns the result of probing a host's helper, and the reason for a failure.
 func (dr *Doctor) probeHelper(ctx context.Context, id haven.HostID) (doctor.Answer, string) {
-	if conf, _ := dr.d.Config.Host(id); dr.d.Helper == nil || conf.Role == haven.RoleWitness {
+	if conf, _ := dr.d.Config.Current().Host(id); dr.d.Helper == nil || conf.Role == haven.RoleWitness {
 		return doctor.AnswerNone, ""
 	}
 	switch is, detail := dr.d.Helper(ctx, id); {

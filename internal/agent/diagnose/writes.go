@@ -15,7 +15,7 @@ import (
 func (dr *Doctor) writePlaces(ctx context.Context, mountinfo string) (places []doctor.WritePlace) {
 	ctx, cancel := context.WithTimeout(ctx, vmListTimeout)
 	defer cancel()
-	self, _ := dr.d.Config.Host(dr.d.Host)
+	self, _ := dr.d.Config.Current().Host(dr.d.Host)
 	inv, _ := dr.d.Hypervisor.Inventory(ctx) // The libvirt check reports a failure.
 	protected := dr.d.Definitions.ProtectedHere()
 	all := slices.DeleteFunc(slices.Clone(inv.VMs), func(vm haven.VMInfo) bool { return !protected(vm.ID) })

@@ -17,7 +17,7 @@ import (
 type Deps struct {
 	Boot        haven.BootID
 	Boottime    func() time.Duration
-	Config      *config.Config
+	Config      *config.Live
 	Host        haven.HostID
 	Incarnation haven.Incarnation
 	Log         *slog.Logger

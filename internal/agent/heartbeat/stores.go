@@ -17,16 +17,16 @@ type Store struct {
 
 // Open creates a monitor for each store. A witness has none.
 func (hb *Stores) Open() error {
-	if hb.d.Config.Hosts[hb.d.Host].Role == haven.RoleWitness {
+	if hb.d.Config.Current().Hosts[hb.d.Host].Role == haven.RoleWitness {
 		return nil
 	}
-	hosts := hb.d.Config.Hypervisors()
+	hosts := hb.d.Config.Current().Hypervisors()
 	for _, s := range hb.d.Stores {
 		content, wrote := hb.d.WatchedBeats()
 		m, err := storagebeat.NewMonitor(storagebeat.MonitorConfig{
-			Store: s.Name, Cluster: hb.d.Config.Cluster, Self: hb.d.Host, Writer: storagebeat.WriterAgent,
+			Store: s.Name, Cluster: hb.d.Config.Current().Cluster, Self: hb.d.Host, Writer: storagebeat.WriterAgent,
 			Boot: hb.d.Boot, State: hb.d.State, Incarnation: hb.d.Incarnation, Hosts: hosts,
-			Interval: hb.d.Config.Heartbeat.Interval, StaleAfter: hb.d.Config.Heartbeat.StaleAfter, Timeout: hb.d.Config.Heartbeat.IOTimeout,
+			Interval: hb.d.Config.Current().Heartbeat.Interval, StaleAfter: hb.d.Config.Current().Heartbeat.StaleAfter, Timeout: hb.d.Config.Current().Heartbeat.IOTimeout,
 			Focus: hb.newFocus(), Wrote: wrote, Boottime: hb.d.Boottime,
 		}, s.Device, content, hb.d.Log)
 		if err != nil {
@@ -133,7 +133,7 @@ func (hb *Stores) HungStore() string {
 // WaitForWrite waits long enough for each store to take one more heartbeat. A hung store does not extend
 // the wait.
 func (hb *Stores) WaitForWrite(ctx context.Context) {
-	t := time.NewTimer(hb.d.Config.Heartbeat.Interval + hb.d.Config.Heartbeat.IOTimeout/2)
+	t := time.NewTimer(hb.d.Config.Current().Heartbeat.Interval + hb.d.Config.Current().Heartbeat.IOTimeout/2)
 	defer t.Stop()
 	select {
 	case <-ctx.Done():

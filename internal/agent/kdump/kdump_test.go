@@ -24,7 +24,7 @@ func newListener(trust bool) *Listener {
 		cfg.Hosts[id] = config.Host{ID: id, Address: netip.MustParseAddr(address), Role: haven.RoleHypervisor}
 	}
 	return New(Deps{
-		Config: cfg, Host: "b", Log: slog.New(slog.DiscardHandler), Throttle: obs.NewThrottle(),
+		Config: config.NewLive(cfg), Host: "b", Log: slog.New(slog.DiscardHandler), Throttle: obs.NewThrottle(),
 		BootOf: func(id haven.HostID) haven.BootID { return boots[id] }, Keys: func() [][]byte { return [][]byte{[]byte("first key"), key} },
 	})
 }

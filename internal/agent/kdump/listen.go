@@ -13,7 +13,7 @@ const listenAgain = 10 * time.Second
 
 // Run receives messages until the context ends.
 func (l *Listener) Run(ctx context.Context) {
-	address := netip.AddrPortFrom(l.d.Config.Hosts[l.d.Host].Address, uint16(l.d.Config.Fencing.Kdump.Port)).String()
+	address := netip.AddrPortFrom(l.d.Config.Current().Hosts[l.d.Host].Address, uint16(l.d.Config.Current().Fencing.Kdump.Port)).String()
 	for {
 		err := l.listen(ctx, address)
 		if ctx.Err() != nil {

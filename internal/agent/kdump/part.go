@@ -16,7 +16,7 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Config   *config.Config
+	Config   *config.Live
 	Host     haven.HostID
 	Log      *slog.Logger
 	Net      netx.Stack
@@ -46,8 +46,8 @@ type messages struct {
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Listener {
 	l := &Listener{d: &d, senders: map[netip.Addr]haven.HostID{}, heard: map[haven.HostID]messages{}}
-	for _, id := range d.Config.Hypervisors() {
-		l.senders[d.Config.Hosts[id].Address.Unmap()] = id
+	for _, id := range d.Config.Current().Hypervisors() {
+		l.senders[d.Config.Current().Hosts[id].Address.Unmap()] = id
 	}
 	return l
 }

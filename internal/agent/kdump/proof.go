@@ -27,13 +27,13 @@ func (l *Listener) Dump(now time.Time, host haven.HostID, v *recovery.HostView) 
 	}
 	proves := func(at time.Time) bool {
 		age := now.Sub(at)
-		return age <= min(provesFor, v.SuspectedFor) && silent(v, age, l.d.Config.Detection.Silence)
+		return age <= min(provesFor, v.SuspectedFor) && silent(v, age, l.d.Config.Current().Detection.Silence)
 	}
 	d := recovery.Dump{Writing: true}
 	switch {
 	case proves(m.token):
 		d.Proof = "its crash kernel sent the token of this boot"
-	case l.d.Config.Fencing.Kdump.TrustNetwork && proves(m.stock):
+	case l.d.Config.Current().Fencing.Kdump.TrustNetwork && proves(m.stock):
 		d.Proof = "fence_kdump_send reported a crash dump from its address, and fencing.kdump.trust_network is set"
 	}
 	return d

@@ -29,7 +29,7 @@ func (kr *Ring) eachHost(ctx context.Context, f func(ctx context.Context, i int,
 	ctx, cancel := context.WithTimeout(ctx, keysTimeout)
 	defer cancel()
 	var all sync.WaitGroup
-	for i, id := range kr.d.Config.HostIDs() {
+	for i, id := range kr.d.Config.Current().HostIDs() {
 		all.Go(func() { f(ctx, i, id) })
 	}
 	all.Wait()
@@ -38,7 +38,7 @@ func (kr *Ring) eachHost(ctx context.Context, f func(ctx context.Context, i int,
 // All asks every host for its gossip keys. A host that does not answer is marked Out if it is proved
 // dead or never joined.
 func (kr *Ring) All(ctx context.Context) []client.HostKeys {
-	out := make([]client.HostKeys, len(kr.d.Config.HostIDs()))
+	out := make([]client.HostKeys, len(kr.d.Config.Current().HostIDs()))
 	kr.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
 		var err error
 		if out[i], err = kr.d.Peers.Keys.Call(ctx, id, peer.None{}); err != nil {

@@ -16,7 +16,7 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Config        *config.Config
+	Config        *config.Live
 	GossipKeyFile string
 	Host          haven.HostID
 	Log           *slog.Logger

@@ -66,7 +66,7 @@ func (pl *Planner) RegisterCapacityMetrics(m *prom.Metrics) {
 		"Number of simultaneous host failures after which all VMs would still fit, up to restart.host_failures.", nil,
 		read(func(c client.Capacity) float64 { return float64(c.Survived) }))
 	m.GaugeFunc("planned_host_failures",
-		"The value of restart.host_failures.", func() float64 { return float64(pl.d.Config.Restart.HostFailures) })
+		"The value of restart.host_failures.", func() float64 { return float64(pl.d.Config.Current().Restart.HostFailures) })
 	m.GaugesFunc("capacity_missing_bytes", "Memory that would be missing in the worst failure of restart.host_failures hosts.", nil,
 		read(func(c client.Capacity) float64 {
 			if len(c.Worst) == 0 {
@@ -132,7 +132,7 @@ func (pl *Planner) checkCapacity(m *Term) *CapacityResult {
 	if last := pl.CapacityCache.Latest(m); last != nil && reflect.DeepEqual(last.outlook, o) {
 		found.View = last.View
 	} else {
-		found.View = capacityOf(o, assessed, pl.d.Config.Restart.HostFailures)
+		found.View = capacityOf(o, assessed, pl.d.Config.Current().Restart.HostFailures)
 	}
 	pl.CapacityCache.found.Store(found)
 	return found
@@ -265,7 +265,7 @@ func (pl *Planner) ViewCapacity() (any, error) {
 	if m == nil {
 		return nil, fmt.Errorf("only a master knows the capacity: %w", haven.ErrUnavailable)
 	}
-	v := client.Capacity{Failures: pl.d.Config.Restart.HostFailures, Sentence: "It was not looked at yet."}
+	v := client.Capacity{Failures: pl.d.Config.Current().Restart.HostFailures, Sentence: "It was not looked at yet."}
 	if found := pl.CapacityCache.Latest(m); found != nil {
 		v = found.View
 		v.Age = client.MillisOf(time.Since(found.at))

@@ -32,7 +32,7 @@ const (
 
 // RecoveryConfig derives the recovery machine's configuration from the agent's.
 func (rn *Reconciler) RecoveryConfig() recovery.Config {
-	cfg := rn.d.Config
+	cfg := rn.d.Config.Current()
 	rc := recovery.Config{
 		Action:  cfg.Fencing.Action,
 		Cap:     fencing.Limit{Count: cfg.Fencing.Limit.Count, Window: cfg.Fencing.Limit.Window},
@@ -66,7 +66,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		rc.DumpWait, rc.DumpMax = k.Wait, k.Max
 	}
 	for _, id := range rn.d.Hosts.All() {
-		h, _ := rn.d.Config.Host(id)
+		h, _ := rn.d.Config.Current().Host(id)
 		rc.Actions[id] = h.Fencing.Action
 		rc.Zones[id] = h.Zone
 		rc.Devices[id] = len(rn.d.Power.Levels[id]) > 0 || h.Fencing.PoisonPill
@@ -81,6 +81,6 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 
 // ManualRelease reports whether a fenced host must be released by an operator.
 func (rn *Reconciler) ManualRelease(id haven.HostID) bool {
-	h, _ := rn.d.Config.Host(id)
+	h, _ := rn.d.Config.Current().Host(id)
 	return h.Fencing.Release == config.ReleaseManual
 }

@@ -14,7 +14,7 @@ import (
 func TestMovesPerHost(t *testing.T) {
 	for chosen, want := range map[int]int{1: 1, libvirt.MostMigrations: libvirt.MostMigrations, 16: libvirt.MostMigrations} {
 		cfg := &config.Config{Migration: config.Migration{PerHost: chosen}}
-		rn := New(Deps{Config: cfg, Hosts: members.New(members.Deps{Config: cfg}), Power: &power.Devices{}}).Reconciler
+		rn := New(Deps{Config: config.NewLive(cfg), Hosts: members.New(members.Deps{Config: config.NewLive(cfg)}), Power: &power.Devices{}}).Reconciler
 
 		if got := rn.RecoveryConfig().MovesPerHost; got != want {
 			t.Errorf("max_per_host %d: %d at once, want %d", chosen, got, want)

@@ -16,7 +16,7 @@ import (
 // the last question before the start.
 func TestStartedByHandIsSeen(t *testing.T) {
 	const vm1 haven.VMID = "00000000-0000-4000-8000-000000000001"
-	hosts := members.New(members.Deps{Config: config.Default(config.ProfileNormal)})
+	hosts := members.New(members.Deps{Config: config.NewLive(config.Default(config.ProfileNormal))})
 
 	s := ledger.New("")
 	for i, c := range []ledger.Command{

@@ -19,7 +19,7 @@ func TestPillIsAMeansToFence(t *testing.T) {
 	other := config.Host{ID: "kvm-02"}
 	other.Fencing.PoisonPill = true
 	cfg.Hosts = map[haven.HostID]config.Host{"kvm-01": {ID: "kvm-01"}, "kvm-02": other}
-	rn := New(Deps{Config: cfg, Hosts: members.New(members.Deps{Config: cfg}), Power: power.New(power.Deps{Config: cfg})}).Reconciler
+	rn := New(Deps{Config: config.NewLive(cfg), Hosts: members.New(members.Deps{Config: config.NewLive(cfg)}), Power: power.New(power.Deps{Config: config.NewLive(cfg)})}).Reconciler
 	if rc := rn.RecoveryConfig(); !rc.Devices["kvm-02"] || rc.Devices["kvm-01"] {
 		t.Errorf("means to fence: %v", rc.Devices)
 	}
@@ -28,7 +28,7 @@ func TestPillIsAMeansToFence(t *testing.T) {
 // P1: what the detector holds against a proof reaches those who place VMs.
 func TestMayOutliveIsTold(t *testing.T) {
 	cfg := config.Default(config.ProfileNormal)
-	rn := New(Deps{Config: cfg, Detector: detect.New(detect.Deps{Config: cfg}).Loop}).Reconciler
+	rn := New(Deps{Config: config.NewLive(cfg), Detector: detect.New(detect.Deps{Config: config.NewLive(cfg)}).Loop}).Reconciler
 	if v := rn.HostView(time.Now(), detector.Judgement{Host: "a", MayOutlive: true}, nil); !v.MayOutlive {
 		t.Error("the recovery does not hear of a beat that may be younger than the proof")
 	}

@@ -17,7 +17,7 @@ import (
 // TestCountOfAnotherReign (P2): a watchdog countdown of one term is no proof in the next:
 // another master may have answered the host meanwhile.
 func TestCountOfAnotherReign(t *testing.T) {
-	loop := detect.New(detect.Deps{Config: config.Default(config.ProfileNormal)}).Loop
+	loop := detect.New(detect.Deps{Config: config.NewLive(config.Default(config.ProfileNormal))}).Loop
 	rn := New(Deps{Host: "kvm-01", Detector: loop, Evidence: evidence.NewStore()}).Reconciler
 
 	first, second := new(consensus.Leadership), new(consensus.Leadership)

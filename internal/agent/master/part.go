@@ -32,7 +32,7 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Config      *config.Config
+	Config      *config.Live
 	Credentials *pki.Credentials
 	Disks       detect.Disks
 	Host        haven.HostID

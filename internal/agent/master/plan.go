@@ -62,7 +62,7 @@ func (pl *Planner) HypervisorsNamed(names string) ([]haven.HostID, error) {
 	var all []haven.HostID
 	for name := range strings.SplitSeq(names, ",") {
 		id := haven.HostID(name)
-		if h, ok := pl.d.Config.Host(id); !ok || h.Role == haven.RoleWitness {
+		if h, ok := pl.d.Config.Current().Host(id); !ok || h.Role == haven.RoleWitness {
 			return nil, fmt.Errorf("fail: %q is not a hypervisor of this cluster", name)
 		}
 		if !slices.Contains(all, id) {
@@ -74,7 +74,7 @@ func (pl *Planner) HypervisorsNamed(names string) ([]haven.HostID, error) {
 
 // estimateProof adds to a plan how long it would take to prove the hosts dead.
 func (pl *Planner) estimateProof(p *client.FailurePlan) {
-	d := detectorcfg.Of(pl.d.Config)
+	d := detectorcfg.Of(pl.d.Config.Current())
 	read := time.Duration(d.OffReadings-1) * d.OffGap
 	p.OffProved = client.MillisOf(max(d.SuspectAfter, time.Duration(d.OffBeatAge*float64(d.BeatInterval))) + read)
 	p.Fenced = client.MillisOf(max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round) + read)

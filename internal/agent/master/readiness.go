@@ -97,7 +97,7 @@ func (pl *Planner) Readiness() client.Readiness {
 	}
 	f := readiness.Facts{
 		Now: time.Now(), Master: pl.d.Host, AtFailureLimit: j.Output.Bad >= j.Output.Allowed,
-		Stores: len(pl.d.Config.Heartbeat.Stores), FenceWithoutStore: pl.d.Config.FenceWithoutStore,
+		Stores: len(pl.d.Config.Current().Heartbeat.Stores), FenceWithoutStore: pl.d.Config.Current().FenceWithoutStore,
 	}
 	var holds []haven.Hold
 	for _, h := range j.Output.Holds {
@@ -114,7 +114,7 @@ func (pl *Planner) Readiness() client.Readiness {
 			}
 		}
 		f.Hosts = pl.ledgerFacts(s, views, f.Now)
-		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := pl.d.Config.Host(id); return listed })
+		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
 	})
 	p, voters := m.placements.Load(), pl.d.Consensus.KnownVoters()
 	f.Planned = p != nil
@@ -145,7 +145,7 @@ func (pl *Planner) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.
 		}
 	}
 	for _, id := range pl.d.Hosts.All() {
-		conf, _ := pl.d.Config.Host(id)
+		conf, _ := pl.d.Config.Current().Host(id)
 		h := readiness.Host{ID: id, Witness: conf.Role == haven.RoleWitness, VMs: owned[id], FenceHold: holds[id]}
 		if known := s.Hosts[id]; known != nil {
 			view, seen := views[id]

@@ -27,7 +27,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 			Detail: fmt.Sprintf("a report about %s by %s", r.Host, from),
 		}}
 	}
-	if _, ok := sv.d.Config.Host(r.Host); !ok {
+	if _, ok := sv.d.Config.Current().Host(r.Host); !ok {
 		return peer.Ack{}, fmt.Errorf("report by %s: not a configured host: %w", r.Host, haven.ErrNotFound)
 	}
 	sv.d.Consensus.NoteGeneration(r.Highest.Generation)
@@ -36,7 +36,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		return peer.Ack{}, haven.ErrNotMaster
 	}
 	term := m.Term
-	ack := peer.Ack{Master: sv.d.Host, Term: term, Every: client.MillisOf(sv.d.Config.Detection.ReportInterval), Verified: -1}
+	ack := peer.Ack{Master: sv.d.Host, Term: term, Every: client.MillisOf(sv.d.Config.Current().Detection.ReportInterval), Verified: -1}
 	if why := sv.register(ctx, r.Identity); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {
 			ack.Rejected, ack.WantInventory = why.Error(), !sv.d.Evidence.AddRejectedReport(r, time.Now())

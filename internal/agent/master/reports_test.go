@@ -17,7 +17,7 @@ import (
 func TestDeclarationOfAnotherTerm(t *testing.T) {
 	node := consensus.New(consensus.Deps{})
 	node.SetLeading(new(consensus.Leadership))
-	loop := detect.New(detect.Deps{Config: config.Default(config.ProfileNormal)}).Loop
+	loop := detect.New(detect.Deps{Config: config.NewLive(config.Default(config.ProfileNormal))}).Loop
 	server := New(Deps{Consensus: node, Detector: loop, Evidence: evidence.NewStore()}).Server
 	r := &peer.Report{
 		Identity: peer.Identity{Host: "kvm-01", Boot: "b1"}, Number: 20, WatchdogSince: 20,

@@ -17,7 +17,7 @@ func TestActsOfAnEarlierMastery(t *testing.T) {
 	var tasks sync.WaitGroup
 	node := consensus.New(consensus.Deps{})
 
-	loop := detect.New(detect.Deps{Config: config.Default(config.ProfileNormal)}).Loop
+	loop := detect.New(detect.Deps{Config: config.NewLive(config.Default(config.ProfileNormal))}).Loop
 
 	rn := New(Deps{Consensus: node, Detector: loop, Tasks: &tasks}).Reconciler
 

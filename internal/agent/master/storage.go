@@ -41,7 +41,7 @@ func (rn *Reconciler) storageDevices() map[haven.HostID][]recovery.StorageDevice
 	for id, devices := range rn.d.Power.Storage {
 		for _, dev := range devices {
 			all[id] = append(all[id], recovery.StorageDevice{
-				Name: dev.Name, Covers: rn.d.Config.Hosts[id].Fencing.Devices[dev.Name].Covers, Timeout: dev.SessionLimit(),
+				Name: dev.Name, Covers: rn.d.Config.Current().Hosts[id].Fencing.Devices[dev.Name].Covers, Timeout: dev.SessionLimit(),
 			})
 		}
 	}

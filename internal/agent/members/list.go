@@ -20,7 +20,9 @@ type roster struct {
 }
 
 func (l *List) sortedHosts() *roster {
-	l.roster.once.Do(func() { l.roster.all, l.roster.hypervisors = l.d.Config.HostIDs(), l.d.Config.Hypervisors() })
+	l.roster.once.Do(func() {
+		l.roster.all, l.roster.hypervisors = l.d.Config.Current().HostIDs(), l.d.Config.Current().Hypervisors()
+	})
 	return &l.roster
 }
 
@@ -32,11 +34,11 @@ func (l *List) Hypervisors() []haven.HostID { return l.sortedHosts().hypervisors
 
 // APIAddress returns the address and port of a host's API, or false if the host is not configured.
 func (l *List) APIAddress(host haven.HostID) (string, bool) {
-	h, ok := l.d.Config.Host(host)
+	h, ok := l.d.Config.Current().Host(host)
 	if !ok {
 		return "", false
 	}
-	return netip.AddrPortFrom(h.Address, uint16(l.d.Config.API.Port)).String(), true
+	return netip.AddrPortFrom(h.Address, uint16(l.d.Config.Current().API.Port)).String(), true
 }
 
 // ConfigFingerprint returns the fingerprint of the settings that all hosts must share.
@@ -44,13 +46,13 @@ func (l *List) ConfigFingerprint() string { return l.fingerprint }
 
 // ConnectedFor is how long a host counts as connected after a report.
 func (l *List) ConnectedFor() time.Duration {
-	return max(2*time.Second, 3*l.d.Config.Detection.ReportInterval)
+	return max(2*time.Second, 3*l.d.Config.Current().Detection.ReportInterval)
 }
 
 // Roles returns the role of each configured host.
 func (l *List) Roles() map[haven.HostID]haven.Role {
 	all := map[haven.HostID]haven.Role{}
-	for id, h := range l.d.Config.Hosts {
+	for id, h := range l.d.Config.Current().Hosts {
 		all[id] = h.Role
 	}
 	return all

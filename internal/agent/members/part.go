@@ -7,7 +7,7 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Config *config.Config
+	Config *config.Live
 }
 
 // List is the list of configured hosts, with their roles and addresses.
@@ -20,5 +20,5 @@ type List struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *List {
-	return &List{d: &d, fingerprint: d.Config.Fingerprint()}
+	return &List{d: &d, fingerprint: d.Config.Current().Fingerprint()}
 }

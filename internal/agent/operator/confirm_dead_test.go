@@ -19,10 +19,10 @@ import (
 // newCommands returns the commands of an agent that has no stores and has seen no evidence.
 func newCommands(cfg *config.Config) *Commands {
 	return New(Deps{
-		Config: cfg, Evidence: evidence.NewStore(),
-		Detector:   detect.New(detect.Deps{Config: cfg, Metrics: prom.NewMetrics()}).Loop,
-		Heartbeats: heartbeat.New(heartbeat.Deps{Config: cfg}),
-		Hosts:      members.New(members.Deps{Config: cfg}),
+		Config: config.NewLive(cfg), Evidence: evidence.NewStore(),
+		Detector:   detect.New(detect.Deps{Config: config.NewLive(cfg), Metrics: prom.NewMetrics()}).Loop,
+		Heartbeats: heartbeat.New(heartbeat.Deps{Config: config.NewLive(cfg)}),
+		Hosts:      members.New(members.Deps{Config: config.NewLive(cfg)}),
 	}).Commands
 }
 

@@ -19,8 +19,8 @@ func TestNoPowerOnAfterStorageFence(t *testing.T) {
 	fences := map[haven.HostID][][]power.Device{"a": {{{Name: "scsi", Key: "ks", Address: "ks", Storage: true}, {Name: "bmc", Key: "kb", Address: "kb"}}}}
 	for _, kind := range []haven.ProofKind{haven.ProofDevice, haven.ProofPowerOff} {
 		cfg, store := config.Default(config.ProfileNormal), ledger.NewStore()
-		devices := power.New(power.Deps{Config: cfg, Fences: fences, Host: "m", Ledger: store})
-		commands := New(Deps{Config: cfg, Host: "m", Ledger: store, Power: devices}).Commands
+		devices := power.New(power.Deps{Config: config.NewLive(cfg), Fences: fences, Host: "m", Ledger: store})
+		commands := New(Deps{Config: config.NewLive(cfg), Host: "m", Ledger: store, Power: devices}).Commands
 		entry := ledger.Entry{At: at, Term: haven.Term{Generation: 1, Term: 1}, By: "m"}
 		data, err := ledger.Encode(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: at}, ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
 			ledger.OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictFailed, Entry: entry},

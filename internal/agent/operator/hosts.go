@@ -39,7 +39,7 @@ func (cm *Commands) namedHost(c *api.Call) (haven.HostID, error) {
 	id := haven.HostID(c.Path("host"))
 	known := false
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { known = s.Hosts[id] != nil })
-	if _, ok := cm.d.Config.Host(id); !ok && !known {
+	if _, ok := cm.d.Config.Current().Host(id); !ok && !known {
 		return "", fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
 	}
 	return id, nil

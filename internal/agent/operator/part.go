@@ -30,7 +30,7 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Config          *config.Config
+	Config          *config.Live
 	Credentials     *pki.Credentials
 	Host            haven.HostID
 	Hypervisor      vms.Hypervisor // nil on a witness

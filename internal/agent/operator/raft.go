@@ -57,7 +57,7 @@ func (cm *Commands) saveLedger(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	file, err := backup.Write(backup.Header{
-		Cluster: cm.d.Config.Cluster, Generation: s.Generation, Index: at.Index, Term: at.Term, Hosts: len(s.Hosts), VMs: s.CountProtected(),
+		Cluster: cm.d.Config.Current().Cluster, Generation: s.Generation, Index: at.Index, Term: at.Term, Hosts: len(s.Hosts), VMs: s.CountProtected(),
 		TakenAt: time.Now(), TakenBy: cm.d.Host,
 	}, state)
 	if err != nil {
@@ -76,8 +76,8 @@ func (cm *Commands) restoreLedger(ctx context.Context, _ *api.Call, q client.Act
 	if err != nil {
 		return api.BadRequest(err)
 	}
-	if h.Cluster != cm.d.Config.Cluster {
-		return api.Refused("the backup is of cluster %q, this is %q", h.Cluster, cm.d.Config.Cluster)
+	if h.Cluster != cm.d.Config.Current().Cluster {
+		return api.Refused("the backup is of cluster %q, this is %q", h.Cluster, cm.d.Config.Current().Cluster)
 	}
 	if why := cm.d.Consensus.PendingOperations(); why != "" && !q.Force {
 		return api.Refused("%s: the restored ledger would know nothing of it; wait for the end, or force it", why)

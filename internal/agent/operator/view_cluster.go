@@ -8,11 +8,11 @@ import (
 func (vw *Views) viewMembers() client.Members {
 	master, _ := vw.d.Consensus.Master()
 	out := client.Members{
-		Cluster: vw.d.Config.Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(),
+		Cluster: vw.d.Config.Current().Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(),
 		HealthScore: vw.d.Consensus.Gossip.Health().Score,
 	}
 	for _, m := range vw.d.Consensus.Gossip.Members() {
-		conf, _ := vw.d.Config.Host(m.Host)
+		conf, _ := vw.d.Config.Current().Host(m.Host)
 		v := client.Member{
 			Host: m.Host, State: string(m.State), Since: client.MillisOf(m.Age), Left: m.Leave, Role: conf.Role, Zone: conf.Zone,
 			Master: m.Host == master, Voter: m.Meta.Voter, Boot: m.Meta.Boot, Stranger: string(m.Stranger), Version: m.Meta.Version,
@@ -20,7 +20,7 @@ func (vw *Views) viewMembers() client.Members {
 		if m.Addr.IsValid() {
 			v.Address = m.Addr.String()
 		} else if conf.Address.IsValid() {
-			v.Address = members.HostPort(conf.Address, vw.d.Config.Gossip.Port)
+			v.Address = members.HostPort(conf.Address, vw.d.Config.Current().Gossip.Port)
 		}
 		out.Members = append(out.Members, v)
 	}

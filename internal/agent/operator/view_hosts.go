@@ -31,7 +31,7 @@ func (vw *Views) viewHosts() []client.Host {
 			}
 		}
 		for _, id := range vw.d.Hosts.All() {
-			conf, _ := vw.d.Config.Host(id)
+			conf, _ := vw.d.Config.Current().Host(id)
 			distrust := ""
 			v := client.Host{
 				Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown, VMs: owned[id],
@@ -114,7 +114,7 @@ func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat
 	if rep := vw.d.Evidence.ReportOf(v.Host); rep != nil {
 		age := now.Sub(rep.At)
 		v.Network = client.PathView{State: "alive", Age: client.MillisOf(age), Why: "it reports"}
-		if age > vw.d.Config.Detection.SuspectAfter {
+		if age > vw.d.Config.Current().Detection.SuspectAfter {
 			v.Network.State, v.Network.Why = "silent", "its reports stopped"
 		}
 	}
@@ -230,7 +230,7 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 
 // viewDecisions returns the recent changes of a host's verdict, newest first.
 func (vw *Views) viewDecisions(id haven.HostID) (any, error) {
-	if _, ok := vw.d.Config.Host(id); !ok {
+	if _, ok := vw.d.Config.Current().Host(id); !ok {
 		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
 	}
 	out := []client.Decision{}

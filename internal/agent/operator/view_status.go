@@ -29,8 +29,8 @@ func (vw *Views) viewReady() (any, error) {
 func (vw *Views) ViewStatus() client.Status {
 	master, _ := vw.d.Consensus.Master()
 	st := client.Status{
-		Cluster: vw.d.Config.Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(), Version: vw.d.Version, Armed: true,
-		Hosts: len(vw.d.Config.Hosts), Stale: !vw.d.Consensus.IsMaster(),
+		Cluster: vw.d.Config.Current().Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(), Version: vw.d.Version, Armed: true,
+		Hosts: len(vw.d.Config.Current().Hosts), Stale: !vw.d.Consensus.IsMaster(),
 	}
 	j := vw.d.Detector.Latest()
 	if j != nil {
@@ -172,7 +172,7 @@ func policyProblems(s *ledger.State) (all []string) {
 
 // PowerDowns returns how much of fencing.limit is used.
 func (vw *Views) PowerDowns(s *ledger.State) client.PowerDowns {
-	limit := fencing.Limit{Count: vw.d.Config.Fencing.Limit.Count, Window: vw.d.Config.Fencing.Limit.Window}
+	limit := fencing.Limit{Count: vw.d.Config.Current().Fencing.Limit.Count, Window: vw.d.Config.Current().Fencing.Limit.Window}
 	var history []fencing.FenceRecord
 	for _, f := range s.Fences {
 		history = append(history, fencing.FenceRecord{Host: f.Host, Incident: f.Incident, At: f.At})

@@ -165,7 +165,7 @@ func (vw *Views) trackedVMView(s *ledger.State, vm *ledger.VM) client.VM {
 
 // whyUnprotected returns the reason code and explanation for a reported VM that is not protected.
 func (vw *Views) whyUnprotected(s *ledger.State, info haven.VMInfo) (reason, why string) {
-	r := recovery.WhyUnprotected(s, vw.d.Config.Restart.Protect == "all", info)
+	r := recovery.WhyUnprotected(s, vw.d.Config.Current().Restart.Protect == "all", info)
 	switch r {
 	case recovery.UnprotectedManaged:
 		why = "it belongs to " + info.Manager.Title() + ", and Haven leaves it alone"

@@ -52,7 +52,7 @@ func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) erro
 	if len(found) > 1 {
 		return api.BadRequest(fmt.Errorf("%d VMs are called %q: give the UUID", len(found), name))
 	}
-	if _, known := cm.d.Config.Host(q.To); q.To != "" && !known {
+	if _, known := cm.d.Config.Current().Host(q.To); q.To != "" && !known {
 		return fmt.Errorf("host %q: %w", q.To, haven.ErrNotFound)
 	}
 	ask := ledger.AskMove{Cancel: q.Cancel, Wish: ledger.MoveWish{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}

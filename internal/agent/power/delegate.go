@@ -95,7 +95,7 @@ func (pw *Devices) PermitOf(master haven.HostID, name string) fencing.Permit {
 			if !answer.Stands {
 				return fmt.Errorf("%s does not permit it: %s", master, answer.Why)
 			}
-			if pw.d.Boottime()-asked <= pw.d.Config.Raft.Lease {
+			if pw.d.Boottime()-asked <= pw.d.Config.Current().Raft.Lease {
 				return nil
 			}
 		}

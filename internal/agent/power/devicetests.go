@@ -75,8 +75,8 @@ func (pw *Devices) RunTests(ctx context.Context) {
 	for _, d := range pw.allDevices() {
 		policy.Limit = max(policy.Limit, d.SessionLimit())
 	}
-	if pw.d.Config.Fencing.CheckInterval > 0 {
-		policy.Every = pw.d.Config.Fencing.CheckInterval
+	if pw.d.Config.Current().Fencing.CheckInterval > 0 {
+		policy.Every = pw.d.Config.Current().Fencing.CheckInterval
 	}
 	t := &fencing.Tester{
 		Policy: policy, Random: rand.Float64, Log: pw.d.Log, Again: pw.Reloaded,
@@ -85,7 +85,7 @@ func (pw *Devices) RunTests(ctx context.Context) {
 				return nil
 			}
 			var all []fencing.Device
-			for _, host := range pw.d.Config.HostIDs() {
+			for _, host := range pw.d.Config.Current().HostIDs() {
 				for _, d := range pw.devicesOf(host) {
 					all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: pw.Readings.Gate.Read(d.Key, d.Driver)})
 				}
@@ -185,7 +185,7 @@ func (pw *Devices) addTrust(w *client.DeviceWord, id haven.HostID, dev Device, k
 // MeasureDevices registers metrics for the latest tests. The labels come from the configuration.
 func (pw *Devices) MeasureDevices(m *prom.Metrics) {
 	each := func(emit func(host, device string, t deviceTest)) {
-		for _, host := range pw.d.Config.HostIDs() {
+		for _, host := range pw.d.Config.Current().HostIDs() {
 			for _, dev := range pw.devicesOf(host) {
 				if t, ok := pw.tests.Get(dev.Key); ok {
 					if c := pw.Readings.Contacts.get(dev.Key); c.err != nil && c.At.After(t.at) {

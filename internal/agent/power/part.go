@@ -21,7 +21,7 @@ import (
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
 	Boottime func() time.Duration
-	Config   *config.Config
+	Config   *config.Live
 	Fences   map[haven.HostID][][]Device
 	Host     haven.HostID
 	Log      *slog.Logger

@@ -27,7 +27,7 @@ func newDevices(fences map[haven.HostID][][]Device) (*Devices, *recorder) {
 	}
 	r, log, node := &recorder{}, slog.New(slog.DiscardHandler), consensus.New(consensus.Deps{})
 	return New(Deps{
-		Config: cfg, Fences: fences, Host: "kvm-01", Log: log, Throttle: obs.NewThrottle(),
+		Config: config.NewLive(cfg), Fences: fences, Host: "kvm-01", Log: log, Throttle: obs.NewThrottle(),
 		Consensus: node, Notices: notices.New(notices.Deps{Log: log, Notifier: r, Consensus: node}),
 	}), r
 }

@@ -36,7 +36,7 @@ func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
 // and keeps a slow BMC from the one that does. It returns false if ctx ends first.
 func (pw *Devices) awaitGap(ctx context.Context, host haven.HostID, key string) bool {
 	last := pw.Readings.last(host, key)
-	wait := time.Until(last.Finish.Add(pw.d.Config.Detection.OffReadingGap))
+	wait := time.Until(last.Finish.Add(pw.d.Config.Current().Detection.OffReadingGap))
 	if last.State != haven.PowerOff || wait <= 0 {
 		return true
 	}

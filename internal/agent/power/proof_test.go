@@ -295,11 +295,11 @@ func TestWhatSaysNothingAboutADevice(t *testing.T) {
 				dev := power.Device{Name: "bmc", Key: "ka", Address: "ka", Driver: slow{&supply{}, tt.takes}, Session: 25 * time.Second}
 				n, log, store := &sentEvents{}, slog.New(slog.DiscardHandler), ledger.NewStore()
 				cfg := &config.Config{Hosts: map[haven.HostID]config.Host{"a": {ID: "a"}}}
-				node := consensus.New(consensus.Deps{Config: cfg, Log: log, Ledger: store})
+				node := consensus.New(consensus.Deps{Config: config.NewLive(cfg), Log: log, Ledger: store})
 				node.Leadership.Store(&consensus.Leadership{})
 				fences := map[haven.HostID][][]power.Device{"a": {{dev}}}
 				devices := power.New(power.Deps{
-					Config: cfg, Fences: fences, Host: "kvm-01", Log: log, Ledger: store, Tasks: new(sync.WaitGroup), Throttle: obs.NewThrottle(),
+					Config: config.NewLive(cfg), Fences: fences, Host: "kvm-01", Log: log, Ledger: store, Tasks: new(sync.WaitGroup), Throttle: obs.NewThrottle(),
 					Consensus: node, Notices: notices.New(notices.Deps{Log: log, Notifier: n, Consensus: node}),
 				})
 				devices.Levels = fences

@@ -56,7 +56,7 @@ func TestOnlySlowBMCsOfWantedHostsGetKeepAlives(t *testing.T) {
 func TestSecondReadingWaitsForTheGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pw, _ := newDevices(map[haven.HostID][][]Device{"a": {{{Key: "ka", Driver: &slowDriver{}}}}})
-		pw.d.Config.Detection.OffReadingGap, pw.d.Tasks, pw.d.Wake = 300*time.Millisecond, &sync.WaitGroup{}, func() {}
+		pw.d.Config.Current().Detection.OffReadingGap, pw.d.Tasks, pw.d.Wake = 300*time.Millisecond, &sync.WaitGroup{}, func() {}
 		for range 2 {
 			pw.ReadPower(t.Context(), "a")
 			pw.d.Tasks.Wait()

@@ -21,7 +21,7 @@ func (pw *Devices) storageWithRelays(all map[haven.HostID][]Device) map[haven.Ho
 	out := make(map[haven.HostID][]Device, len(all))
 	for host, devices := range all {
 		for _, dev := range devices {
-			dev.fingerprint = pw.d.Config.Hosts[host].StorageFingerprint(dev.Name)
+			dev.fingerprint = pw.d.Config.Current().Hosts[host].StorageFingerprint(dev.Name)
 			dev.Driver = Relayed{pw, host, dev}
 			out[host] = append(out[host], dev)
 		}

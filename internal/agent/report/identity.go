@@ -12,7 +12,7 @@ import (
 
 // Identity returns how this agent identifies itself to others.
 func (rp *Reporter) Identity() peer.Identity {
-	host, _ := rp.d.Config.Host(rp.d.Host)
+	host, _ := rp.d.Config.Current().Host(rp.d.Host)
 	return peer.Identity{
 		Host: rp.d.Host, Boot: rp.d.Boot, State: rp.d.State, Incarnation: rp.d.Incarnation,
 		Role: host.Role, Address: host.Address.String(), ServerID: string(rp.d.Consensus.Election.ServerID()),
@@ -36,7 +36,7 @@ func CleanVersion(v string) string {
 func (rp *Reporter) ServeHello(context.Context, haven.HostID, peer.None) (peer.Hello, error) {
 	master, _ := rp.d.Consensus.Master()
 	return peer.Hello{
-		Identity: rp.Identity(), Cluster: rp.d.Config.Cluster, Generation: rp.d.Ledger.Generation(), Term: rp.d.Executor.Highest(), Master: master, At: time.Now(),
+		Identity: rp.Identity(), Cluster: rp.d.Config.Current().Cluster, Generation: rp.d.Ledger.Generation(), Term: rp.d.Executor.Highest(), Master: master, At: time.Now(),
 		Raft: rp.d.Consensus.RaftRole(),
 	}, nil
 }

@@ -64,7 +64,7 @@ func reporterToOlder(t *testing.T, n *simnet.Net) (rp *Reporter, end func()) {
 		must(err)
 		creds, err := pki.NewCredentials("c", ca.Pair().Cert, pair)
 		must(err)
-		port, _ := members.New(members.Deps{Config: cfg}).APIAddress(id)
+		port, _ := members.New(members.Deps{Config: config.NewLive(cfg)}).APIAddress(id)
 		return m.Process(), creds, port
 	}
 	old, creds, port := host("old", "10.0.0.1")
@@ -77,7 +77,7 @@ func reporterToOlder(t *testing.T, n *simnet.Net) (rp *Reporter, end func()) {
 	own, creds, port := host("new", "10.0.0.2")
 	mux, err := tlsmux.Listen(tlsmux.Config{Stack: own, Addr: port, Credentials: creds, Log: slog.New(slog.DiscardHandler)})
 	must(err)
-	hosts := members.New(members.Deps{Config: cfg})
+	hosts := members.New(members.Deps{Config: config.NewLive(cfg)})
 	peers := peer.New("new", client.New(tlsmux.NewTransport(own, creds, hosts.APIAddress)))
-	return New(Deps{Config: cfg, Host: "new", Hosts: hosts, Mux: mux, Peers: peers}), func() { own.Kill(); old.Kill(); time.Sleep(time.Minute) }
+	return New(Deps{Config: config.NewLive(cfg), Host: "new", Hosts: hosts, Mux: mux, Peers: peers}), func() { own.Kill(); old.Kill(); time.Sleep(time.Minute) }
 }

@@ -30,7 +30,7 @@ type Deps struct {
 	Boot haven.BootID
 	// returns the time since boot, including suspension
 	Boottime    func() time.Duration
-	Config      *config.Config
+	Config      *config.Live
 	Credentials *pki.Credentials
 	Host        haven.HostID
 	// nil on a witness

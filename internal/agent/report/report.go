@@ -24,7 +24,7 @@ func (rp *Reporter) Run(ctx context.Context) {
 	var failing string
 	refused := notReadyPause
 	for {
-		every := rp.d.Config.Detection.ReportInterval
+		every := rp.d.Config.Current().Detection.ReportInterval
 		// A change from here on may miss this report, so it triggers the next one.
 		_, _, _, inventory := rp.d.Inventory.Get()
 		_, orders := rp.d.Orders.Reports()
@@ -56,7 +56,7 @@ func (rp *Reporter) Run(ctx context.Context) {
 				r.sentTo = ""
 				if errors.Is(err, haven.ErrNotMaster) { // It was just elected, and is about to be ready.
 					every = min(every, refused)
-					refused = min(2*refused, rp.d.Config.Detection.ReportInterval)
+					refused = min(2*refused, rp.d.Config.Current().Detection.ReportInterval)
 				}
 			}
 		} else {

@@ -24,7 +24,7 @@ import (
 type Deps struct {
 	Boot       haven.BootID
 	Boottime   func() time.Duration
-	Config     *config.Config
+	Config     *config.Live
 	GossipKeys []cluster.Key
 	Host       haven.HostID
 	Log        *slog.Logger
@@ -61,7 +61,7 @@ func New(d Deps) *Guard {
 
 // Open derives the keys of poison pills, and takes charge of the watchdog.
 func (gd *Guard) Open() (err error) {
-	if gd.pills, err = newPills(gd.d.Config.Cluster, gd.d.GossipKeys); err != nil {
+	if gd.pills, err = newPills(gd.d.Config.Current().Cluster, gd.d.GossipKeys); err != nil {
 		return err
 	}
 	gd.Watchdog = newWatchdog(gd.d.Watchdog, gd.d.Host, gd.d.Boottime, gd.d.ReportSoon)

@@ -56,7 +56,7 @@ func (gd *Guard) setResetting(now bool) {
 
 // ObeysPills reports whether a host is configured to obey poison pills.
 func (gd *Guard) ObeysPills(id haven.HostID) bool {
-	h, ok := gd.d.Config.Host(id)
+	h, ok := gd.d.Config.Current().Host(id)
 	return ok && h.Fencing.PoisonPill
 }
 
@@ -65,7 +65,7 @@ func (gd *Guard) RunPills(ctx context.Context) {
 	w := pillWatch{guard: gd, machine: pill.New(pill.Config{
 		Boot: gd.d.Boot, Enabled: gd.ObeysPills(gd.d.Host),
 		// A slow store is read less often.
-		Fresh: max(pill.DefaultFresh, 2*(gd.d.Config.Heartbeat.Interval+gd.d.Config.Heartbeat.IOTimeout)),
+		Fresh: max(pill.DefaultFresh, 2*(gd.d.Config.Current().Heartbeat.Interval+gd.d.Config.Current().Heartbeat.IOTimeout)),
 		Gap:   2 * PillInterval,
 	})}
 	tick := time.NewTicker(PillInterval)

@@ -40,5 +40,5 @@ func (gd *Guard) SealKeys() [][]byte { return gd.pills.keys.all() }
 
 // SetSealKeys derives those keys from new gossip keys.
 func (gd *Guard) SetSealKeys(gossip []cluster.Key) error {
-	return gd.pills.keys.set(gd.d.Config.Cluster, gossip)
+	return gd.pills.keys.set(gd.d.Config.Current().Cluster, gossip)
 }

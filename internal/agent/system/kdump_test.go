@@ -20,7 +20,7 @@ func TestKdumpToken(t *testing.T) {
 	cfg := config.Default(config.ProfileNormal)
 	cfg.Cluster, cfg.Gossip.KeyFile = "c", filepath.Join(dir, "key")
 	r := Real{Config: cfg, Host: "a", BootIDFile: filepath.Join(dir, "boot")}
-	agent := selffence.New(selffence.Deps{Config: cfg, GossipKeys: []cluster.Key{key}})
+	agent := selffence.New(selffence.Deps{Config: config.NewLive(cfg), GossipKeys: []cluster.Key{key}})
 	if err := errors.Join(agent.Open(), os.WriteFile(r.BootIDFile, []byte("b1\n"), 0o600),
 		os.WriteFile(cfg.Gossip.KeyFile, []byte(base64.StdEncoding.EncodeToString(key)+"\n"), 0o600)); err != nil {
 		t.Fatal(err)

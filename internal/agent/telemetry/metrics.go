@@ -217,7 +217,7 @@ func (mt *Metrics) measureRecovery(m *prom.Metrics) {
 			emit(float64(mt.d.Views.PowerDowns(s).Used))
 		}))
 	m.GaugeFunc("power_downs_limit", "Power-offs that fencing.limit allows in its window.",
-		func() float64 { return float64(mt.d.Config.Fencing.Limit.Count) })
+		func() float64 { return float64(mt.d.Config.Current().Fencing.Limit.Count) })
 	m.GaugesFunc("vms", "Number of VMs in the cluster, by state. Master only.", []string{"state"},
 		mt.asMaster(func(s *ledger.State, emit emit) {
 			for state, n := range mt.countVMs(s) {
@@ -308,7 +308,7 @@ func (mt *Metrics) countArmed(m *prom.Metrics) {
 				return
 			}
 			mt.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-				for _, id := range mt.d.Config.Hypervisors() {
+				for _, id := range mt.d.Config.Current().Hypervisors() {
 					armed := 0.0
 					if h := s.Hosts[id]; h != nil && h.Watchdog.Armed() && !h.ProvedDead() {
 						armed = 1

@@ -96,7 +96,7 @@ func (df *Definitions) setAside(ctx context.Context, w instructions) {
 			continue
 		}
 		df.d.Log.Info("stale definition of a VM that runs elsewhere was set aside",
-			"vm", info.Name, "uuid", id, "kept_in", SetAsideDir(df.d.Config))
+			"vm", info.Name, "uuid", id, "kept_in", SetAsideDir(df.d.Config.Current()))
 	}
 }
 

@@ -171,8 +171,8 @@ var ErrMigrationInvalid = errors.New("the master says that the migration does no
 func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	ctx, timeout := context.WithTimeoutCause(ctx, mg.d.Config.Migration.Timeout,
-		fmt.Errorf("it took longer than migration.timeout, %s", mg.d.Config.Migration.Timeout))
+	ctx, timeout := context.WithTimeoutCause(ctx, mg.d.Config.Current().Migration.Timeout,
+		fmt.Errorf("it took longer than migration.timeout, %s", mg.d.Config.Current().Migration.Timeout))
 	defer timeout()
 	mg.moves.change(l, func(l *migration) { l.Cancel = cancel })
 	q := l.request

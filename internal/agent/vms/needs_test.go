@@ -24,7 +24,7 @@ func TestExamine(t *testing.T) {
 		p := &pool{file: "/pool/a"}
 		orders := newParts(Deps{
 			Disks: p, Hypervisor: world.New(nil).Add("kvm-01", 1).Hypervisor(), Capabilities: inventory.New(inventory.Deps{}),
-			DiskProbe: detect.New(detect.Deps{Config: config.Default(config.ProfileNormal)}).DiskProbe,
+			DiskProbe: detect.New(detect.Deps{Config: config.NewLive(config.Default(config.ProfileNormal))}).DiskProbe,
 		}).Orders
 
 		q := peer.ExamineRequest{Disks: []string{"/pool/a", "/pool/b"}}

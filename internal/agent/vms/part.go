@@ -30,7 +30,7 @@ type Deps struct {
 	Boot haven.BootID
 	// Boottime reads a monotonic clock that keeps running while the host is suspended.
 	Boottime func() time.Duration
-	Config   *config.Config
+	Config   *config.Live
 	Disks    detect.Disks
 	// Dormant lists the VMs that may exist here while libvirt is not running. Optional.
 	Dormant     func(context.Context) ([]haven.VMID, error)
@@ -133,7 +133,7 @@ func New(d Deps) *Parts {
 		Migrations:  migrations,
 		Health: &Health{
 			d: &d, definitions: definitions,
-			Conditions: newConditions(), Guests: newGuestChecks(d.Config.Response.GuestHung.Silence),
+			Conditions: newConditions(), Guests: newGuestChecks(d.Config.Current().Response.GuestHung.Silence),
 		},
 		Responses: &Responses{d: &d, definitions: definitions, migrations: migrations},
 	}

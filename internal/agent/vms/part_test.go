@@ -15,6 +15,6 @@ const (
 
 // newParts returns the parts with the default configuration and no log.
 func newParts(d Deps) *Parts {
-	d.Config, d.Log, d.Throttle = config.Default(config.ProfileNormal), slog.New(slog.DiscardHandler), obs.NewThrottle()
+	d.Config, d.Log, d.Throttle = config.NewLive(config.Default(config.ProfileNormal)), slog.New(slog.DiscardHandler), obs.NewThrottle()
 	return New(d)
 }

@@ -44,7 +44,7 @@ func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.
 		if err := hl.confirmRemediation(ctx, from, q); err != nil {
 			return peer.StopAnswer{}, err
 		}
-		if hl.d.Boottime()-asked > hl.d.Config.Raft.Lease {
+		if hl.d.Boottime()-asked > hl.d.Config.Current().Raft.Lease {
 			return peer.StopAnswer{}, fmt.Errorf("treat VM %s: the master's word came too late: %w", q.VM, haven.ErrUnavailable)
 		}
 		hl.d.Log.Warn("treating a VM for the master, as its policy says", "vm", q.VM, "treatment", do, "master", from)

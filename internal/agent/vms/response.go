@@ -34,8 +34,8 @@ const (
 // Run carries out the isolation response until ctx ends. It never waits for libvirt: a hung stop
 // occupies one goroutine for at most StopTimeout.
 func (rs *Responses) Run(ctx context.Context) {
-	conf := rs.d.Config.Response.Isolation
-	r := &isolationResponse{Action: rs.d.Config.Hosts[rs.d.Host].Response.Isolation, Delay: conf.Delay, Shutdown: conf.ShutdownTimeout}
+	conf := rs.d.Config.Current().Response.Isolation
+	r := &isolationResponse{Action: rs.d.Config.Current().Hosts[rs.d.Host].Response.Isolation, Delay: conf.Delay, Shutdown: conf.ShutdownTimeout}
 	isolated := false
 	tick := time.NewTicker(responseInterval(isolated))
 	defer tick.Stop()
@@ -181,7 +181,7 @@ func (rs *Responses) unrelease(runs map[haven.VMID]time.Time) {
 		clear(runs)
 		return
 	}
-	grace := unreleaseAfter + rs.d.Config.Response.Isolation.ShutdownTimeout // a guest may still be shutting down
+	grace := unreleaseAfter + rs.d.Config.Current().Response.Isolation.ShutdownTimeout // a guest may still be shutting down
 	inv, _, _, _ := rs.d.Inventory.Get()
 	for _, id := range released {
 		info, _ := inv.Find(id)

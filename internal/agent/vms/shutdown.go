@@ -72,10 +72,10 @@ var errNotEmpty = errors.New("VMs are still on their way")
 // response.shutdown.timeout. Call it after the shutdown is announced and before the agent leaves
 // the cluster. It calls extend repeatedly to ask the service manager for more time.
 func (rs *Responses) LeaveVMs(ctx context.Context, extend func(time.Duration)) error {
-	if rs.d.Config.Hosts[rs.d.Host].Response.Shutdown == config.ShutdownFreeze || rs.d.Leaving() != haven.LeaveShutdown || rs.d.Migrator == nil {
+	if rs.d.Config.Current().Hosts[rs.d.Host].Response.Shutdown == config.ShutdownFreeze || rs.d.Leaving() != haven.LeaveShutdown || rs.d.Migrator == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, rs.d.Config.Response.Shutdown.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, rs.d.Config.Current().Response.Shutdown.Timeout)
 	defer cancel()
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()

@@ -69,7 +69,7 @@ func (rs *Responses) mayStop(from haven.HostID, q peer.StopRequest) error {
 // storageLostAction returns the action for a VM when this host loses its storage.
 func (rs *Responses) storageLostAction(id haven.VMID) config.StorageLostAction {
 	inv, _, _, _ := rs.d.Inventory.Get()
-	return cmp.Or(config.StorageLostAction(rs.definitions.statuses(inv)[id].StorageLost), rs.d.Config.Hosts[rs.d.Host].Response.StorageLost)
+	return cmp.Or(config.StorageLostAction(rs.definitions.statuses(inv)[id].StorageLost), rs.d.Config.Current().Hosts[rs.d.Host].Response.StorageLost)
 }
 
 // storageNotLost returns why this host does not consider its storage lost. It returns "" only if

@@ -40,19 +40,19 @@ type testMaster struct {
 
 func newTestMaster(cfg *config.Config, fences map[haven.HostID][][]power.Device) *testMaster {
 	m := &testMaster{ev: evidence.NewStore(), ledger: ledger.NewStore()}
-	log, hosts, peers := slog.New(slog.DiscardHandler), members.New(members.Deps{Config: cfg}), peer.New("", nil)
-	m.consensus = consensus.New(consensus.Deps{Config: cfg, Log: log, Ledger: m.ledger})
+	log, hosts, peers := slog.New(slog.DiscardHandler), members.New(members.Deps{Config: config.NewLive(cfg)}), peer.New("", nil)
+	m.consensus = consensus.New(consensus.Deps{Config: config.NewLive(cfg), Log: log, Ledger: m.ledger})
 	sender := notices.New(notices.Deps{Log: log, Consensus: m.consensus})
-	m.detect = detect.New(detect.Deps{Config: cfg, Log: log})
+	m.detect = detect.New(detect.Deps{Config: config.NewLive(cfg), Log: log})
 	m.power = power.New(power.Deps{
-		Config: cfg, Fences: fences, Log: log, Evidence: m.ev, Ledger: m.ledger, Peers: peers, Tasks: &m.owned,
+		Config: config.NewLive(cfg), Fences: fences, Log: log, Evidence: m.ev, Ledger: m.ledger, Peers: peers, Tasks: &m.owned,
 		Throttle: obs.NewThrottle(), Consensus: m.consensus, Hosts: hosts, Notices: sender,
 		Reliable: m.detect.Loop.Reliable, Suspects: m.detect.Loop.Suspects, Wake: m.detect.Loop.Wake,
 	})
 	m.fence = New(Deps{
-		Config: cfg, Log: log, Evidence: m.ev, Ledger: m.ledger, Peers: peers, Tasks: &m.owned,
+		Config: config.NewLive(cfg), Log: log, Evidence: m.ev, Ledger: m.ledger, Peers: peers, Tasks: &m.owned,
 		Consensus: m.consensus, Detector: m.detect.Loop, Hosts: hosts, Notices: sender, Power: m.power,
-		SelfFence: selffence.New(selffence.Deps{Config: cfg, Log: log}),
+		SelfFence: selffence.New(selffence.Deps{Config: config.NewLive(cfg), Log: log}),
 	})
 	return m
 }

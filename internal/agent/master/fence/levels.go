@@ -108,7 +108,7 @@ func (fc *Fencer) awaitSilence(levels [][]fencing.Rung, act recovery.Fence, notS
 // see silence. The host's last heartbeat may be read up to two intervals later.
 func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []power.Device, read time.Time) error {
 	s := newSilence(time.Now(), act, fc.d.Detector.LivenessInterval())
-	end := time.After(fc.d.Detector.LivenessInterval() + 2*fc.d.Config.Heartbeat.Interval)
+	end := time.After(fc.d.Detector.LivenessInterval() + 2*fc.d.Config.Current().Heartbeat.Interval)
 	look := time.NewTicker(detect.IdleInterval)
 	defer look.Stop()
 	for {

@@ -49,7 +49,7 @@ type lockReleaser struct {
 // RunLockRelease runs the lock_release steps whenever this agent is the master.
 func (fc *Fencer) RunLockRelease(ctx context.Context, commands LockReleases) {
 	var steps []string
-	for _, s := range fc.d.Config.LockRelease {
+	for _, s := range fc.d.Config.Current().LockRelease {
 		steps = append(steps, s.Name)
 	}
 	for ctx.Err() == nil {

@@ -24,7 +24,7 @@ const silenceProbe = 300 * time.Millisecond
 func (fc *Fencer) checkSilent(ctx context.Context, host haven.HostID) error {
 	ctx, cancel := context.WithTimeout(ctx, silenceProbe)
 	defer cancel()
-	conf := fc.d.Config.Hosts[host]
+	conf := fc.d.Config.Current().Hosts[host]
 	addrs := []netip.Addr{conf.Address}
 	for _, addr := range conf.StorageAddrs() {
 		if !slices.Contains(addrs, addr) {
@@ -35,7 +35,7 @@ func (fc *Fencer) checkSilent(ctx context.Context, host haven.HostID) error {
 	connects, pings, details := make([]haven.Tri, len(addrs)), make([]haven.Tri, len(addrs)), make([]string, len(addrs))
 	for i, addr := range addrs {
 		probes.Go(func() {
-			connects[i], details[i] = fc.d.Prober.ProbeTCP(ctx, members.HostPort(addr, fc.d.Config.API.Port))
+			connects[i], details[i] = fc.d.Prober.ProbeTCP(ctx, members.HostPort(addr, fc.d.Config.Current().API.Port))
 		})
 		if fc.d.Echo != nil {
 			probes.Go(func() { pings[i], _ = fc.d.Echo.Ping(ctx, addr) })

@@ -23,7 +23,7 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Config *config.Config
+	Config *config.Live
 	// nil if this host cannot ping
 	Echo detect.Echo
 	Host haven.HostID

@@ -37,7 +37,7 @@ func (fc *Fencer) untilProved(ctx context.Context, act recovery.Fence) {
 // fencePolicy returns the default policy with the configured timeouts.
 func (fc *Fencer) fencePolicy(dev power.Device) fencing.Policy {
 	p := fencing.DefaultPolicy()
-	p.Total, p.Session = fc.d.Config.Fencing.VerifyTimeout, dev.SessionLimit()
+	p.Total, p.Session = fc.d.Config.Current().Fencing.VerifyTimeout, dev.SessionLimit()
 	return p
 }
 

@@ -133,7 +133,7 @@ func (fc *Fencer) postThrough(ctx context.Context, delegate haven.HostID, p stor
 		defer back()
 		q.Permit = name
 	}
-	ctx, cancel := context.WithTimeout(ctx, peer.Timeout+fc.d.Config.Heartbeat.IOTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout+fc.d.Config.Current().Heartbeat.IOTimeout)
 	defer cancel()
 	return fc.d.Peers.LeavePill.Call(ctx, delegate, q)
 }
@@ -147,7 +147,7 @@ func (fc *Fencer) ServeLeavePill(ctx context.Context, from haven.HostID, q peer.
 	if err := fc.d.Executor.See(q.Term); err != nil {
 		return peer.LeavePillAnswer{}, err
 	}
-	if _, ok := fc.d.Config.Host(q.Host); !ok || q.Host == fc.d.Host || q.Attempt < 0 {
+	if _, ok := fc.d.Config.Current().Host(q.Host); !ok || q.Host == fc.d.Host || q.Attempt < 0 {
 		return peer.LeavePillAnswer{}, fmt.Errorf("leave a pill for %s, attempt %d: %w", q.Host, q.Attempt, haven.ErrNotFound)
 	}
 	if !q.Withdrawn {
