@@ -74,6 +74,8 @@ var ranks = map[string]int{
 	"internal/agent/vms/vmstart":      8, // prepares a host for a VM
 	"internal/agent/master/hostcheck": 6, // which hosts meet the needs of which VMs
 
+	"internal/enroll": 4, // join tokens, and the client of a host that joins
+
 	"internal/peer": 7, // the protocol between agents
 
 	"internal/sys/diskspace":          1,

@@ -62,7 +62,7 @@ func NewCA(cluster string, lifetime time.Duration) (*CA, error) {
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		BasicConstraintsValid: true,
 		IsCA:                  true,
-		MaxPathLenZero:        true,
+		MaxPathLen:            1, // for the signer
 	}
 	pair, err := sign(template, template, key, key)
 	if err != nil {
@@ -96,19 +96,27 @@ func (ca *CA) Pair() Pair { return ca.pair }
 // IssueHost makes the certificate of a host: both ends of a connection, its
 // name as DNS name, and its addresses.
 func (ca *CA) IssueHost(host haven.HostID, addrs []netip.Addr, lifetime time.Duration) (Pair, error) {
-	if _, err := haven.ParseHostID(string(host)); err != nil {
+	template, err := hostTemplate(ca.cluster, host, addrs)
+	if err != nil {
 		return Pair{}, err
 	}
+	return ca.issue(template, lifetime)
+}
+
+func hostTemplate(cluster string, host haven.HostID, addrs []netip.Addr) (*x509.Certificate, error) {
+	if _, err := haven.ParseHostID(string(host)); err != nil {
+		return nil, err
+	}
 	template := &x509.Certificate{
-		Subject:     pkix.Name{CommonName: string(host), Organization: []string{ca.cluster}},
+		Subject:     pkix.Name{CommonName: string(host), Organization: []string{cluster}},
 		DNSNames:    []string{string(host)},
-		URIs:        []*url.URL{Identity{Cluster: ca.cluster, Host: host}.uri()},
+		URIs:        []*url.URL{Identity{Cluster: cluster, Host: host}.uri()},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	for _, a := range addrs {
 		template.IPAddresses = append(template.IPAddresses, net.IP(a.AsSlice()))
 	}
-	return ca.issue(template, lifetime)
+	return template, nil
 }
 
 // IssueOperator makes the certificate of an operator: the client end only.
@@ -163,11 +171,23 @@ func sign(template, parent *x509.Certificate, key *ecdsa.PrivateKey, parentKey c
 	if err != nil {
 		return Pair{}, err
 	}
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	keyPEM, err := encodeKey(key)
+	return Pair{Cert: cert, Key: keyPEM}, err
+}
+
+func encodeKey(key crypto.Signer) ([]byte, error) {
+	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		return Pair{}, err
+		return nil, fmt.Errorf("encode key: %w", err)
 	}
-	return Pair{Cert: cert, Key: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})}, nil
+	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
+}
+
+func encodeCertificates(certs ...*x509.Certificate) (out []byte) {
+	for _, c := range certs {
+		out = append(out, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
+	}
+	return out
 }
 
 func signPublic(template, parent *x509.Certificate, key crypto.PublicKey, parentKey crypto.Signer) ([]byte, error) {

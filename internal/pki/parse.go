@@ -58,7 +58,10 @@ func keyBlock(data []byte) *pem.Block {
 
 // parseKey reads a private key in PKCS #8, PKCS #1 or SEC 1 form, whatever its label says.
 func parseKey(data []byte) (crypto.Signer, error) {
-	block := keyBlock(data)
+	return parseKeyBlock(keyBlock(data))
+}
+
+func parseKeyBlock(block *pem.Block) (crypto.Signer, error) {
 	switch {
 	case block == nil:
 		return nil, errors.New("no private key (PEM or DER) found in the key file")
@@ -92,14 +95,27 @@ func parsePair(pair Pair) ([]*x509.Certificate, crypto.Signer, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	i := slices.IndexFunc(certs, func(c *x509.Certificate) bool {
-		public, ok := c.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
-		return ok && public.Equal(key.Public())
-	})
-	if i < 0 {
-		return nil, nil, errors.New("private key does not belong to the certificate")
+	for _, key := range append([]crypto.Signer{key}, allKeys(pair.Key)...) {
+		if i := slices.IndexFunc(certs, func(c *x509.Certificate) bool { return sameKey(c.PublicKey, key.Public()) }); i >= 0 {
+			return moveFirst(certs, i), key, nil
+		}
 	}
-	return moveFirst(certs, i), key, nil
+	return nil, nil, errors.New("private key does not belong to the certificate")
+}
+
+// allKeys returns the usable keys of a file. After a renewal there are two; see Credentials.Replace.
+func allKeys(data []byte) (keys []crypto.Signer) {
+	for _, block := range fileform.Blocks(data) {
+		if key, err := parseKeyBlock(block); err == nil {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+func sameKey(a, b crypto.PublicKey) bool {
+	public, ok := a.(interface{ Equal(crypto.PublicKey) bool })
+	return ok && public.Equal(b)
 }
 
 // checkStrength refuses keys that are too weak, or that TLS 1.3 cannot sign with.

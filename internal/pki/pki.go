@@ -170,5 +170,12 @@ func PeerIdentity(state tls.ConnectionState) (Identity, error) {
 	if len(state.VerifiedChains) == 0 || len(state.PeerCertificates) == 0 {
 		return Identity{}, fmt.Errorf("%w: no verified certificate", ErrNoIdentity)
 	}
-	return CertificateIdentity(state.PeerCertificates[0])
+	id, err := CertificateIdentity(state.PeerCertificates[0])
+	if err != nil {
+		return Identity{}, err
+	}
+	if err := checkIssuers(id, state.VerifiedChains); err != nil {
+		return Identity{}, err
+	}
+	return id, nil
 }

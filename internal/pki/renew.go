@@ -37,7 +37,11 @@ func (ca *CA) Renew(old []byte, lifetime time.Duration, newKey bool) (Pair, erro
 	if err != nil {
 		return Pair{}, err
 	}
-	if err := ca.signed(was); err != nil {
+	issued := was
+	if len(certs) > 1 && isSigner(certs[1]) && id.IsHost() && was.CheckSignatureFrom(certs[1]) == nil {
+		issued, certs = certs[1], slices.Delete(certs, 1, 2) // The CA vouches for what its signer issued.
+	}
+	if err := ca.signed(issued); err != nil {
 		return Pair{}, fmt.Errorf("renew certificate of %s: %w", id, err)
 	}
 	template := &x509.Certificate{

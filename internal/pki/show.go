@@ -132,7 +132,11 @@ func Check(cluster string, caCerts []byte, pair Pair, now time.Time) error {
 	}
 	for _, u := range usages {
 		opts := x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{u}}
-		if _, err := cert.Verify(opts); err != nil {
+		chains, err := cert.Verify(opts)
+		if err == nil && id.Role != "" {
+			err = checkIssuers(id, chains)
+		}
+		if err != nil {
 			problems = append(problems, fmt.Errorf("verify certificate: %w%s", err, verifyAdvice(err)))
 			break
 		}
