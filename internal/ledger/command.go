@@ -320,6 +320,8 @@ func decodeOne(e envelope) (Command, error) {
 		return body[RaiseLevel](e)
 	case "register-host":
 		return body[RegisterHost](e)
+	case "change-settings":
+		return body[ChangeSettings](e)
 	case "release-host":
 		return body[ReleaseHost](e)
 	case "remove-host":

@@ -59,6 +59,8 @@ type State struct {
 	// revoked last.
 	Tokens  map[string]*Token `json:"tokens,omitempty"`
 	Revoked []string          `json:"revoked,omitempty"`
+	// Settings is nil while the cluster is configured by the hosts' files.
+	Settings *Settings `json:"settings,omitempty" level:"3"`
 }
 
 // Host is what the ledger knows of one host.

@@ -83,9 +83,10 @@ func (st *Store) ApplyTelling(index, term uint64, data []byte, tell func(Event))
 	st.mark(index)
 	st.at = Position{index, term}
 	errs := make([]error, len(cmds))
+	linked := st.state.link(cmds)
 	for i, c := range cmds {
 		events := st.state.Tell(c)
-		if errs[i] = st.state.Apply(c, st.at); errs[i] != nil {
+		if errs[i] = linked.apply(st.state, c, st.at); errs[i] != nil {
 			continue
 		}
 		for _, e := range events {

@@ -45,6 +45,7 @@ type auditDetails struct {
 	Stopped bool         `json:"stopped,omitempty"`
 	VMs     string       `json:"vms,omitempty"`
 	To      haven.HostID `json:"to,omitempty"`
+	Change  string       `json:"change,omitempty"`
 }
 
 type auditKey struct{}

@@ -89,6 +89,7 @@ type API struct {
 	audit    *Audit
 	commands *Commands
 	views    *Views
+	added    []api.Route // of other packages
 
 	Sessions *api.Sessions
 }

@@ -17,7 +17,7 @@ import (
 // Routes returns all routes of the API, including those between agents.
 func (ap *API) Routes() []api.Route {
 	all := slices.Concat(ap.d.Peers.Routes(), ap.operatorRoutes(), ap.operateRoutes(), ap.policyRoutes(), ap.keyRoutes(),
-		ap.raftRoutes(), ap.accessRoutes(), ap.eventRoutes(), ap.doctorRoutes())
+		ap.raftRoutes(), ap.accessRoutes(), ap.eventRoutes(), ap.doctorRoutes(), ap.added)
 	for i := range all {
 		all[i] = ap.audit.recorded(all[i])
 	}

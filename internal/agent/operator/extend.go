@@ -1,0 +1,45 @@
+package operator
+
+import (
+	"context"
+
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// This file lets other packages serve operator routes.
+
+// Add adds routes to the API. Those that need the operator or admin role are audited. It must be
+// called before the agent runs.
+func (ap *API) Add(routes ...api.Route) { ap.added = append(ap.added, routes...) }
+
+// Sign sets the name under which a request is recorded, and validates the name and reason.
+func (*Audit) Sign(q *client.Act, c *api.Call) error { return signAct(q, c) }
+
+// Forward passes a signed request to the master, on the operator's behalf.
+func (au *Audit) Forward(ctx context.Context, c *api.Call, q any) (any, error) {
+	return au.forward(ctx, c, q)
+}
+
+// AtMaster returns a handler that answers at the master, or here with stale set if no master answers.
+func (au *Audit) AtMaster(serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
+	return au.atMaster(serve)
+}
+
+// Commit commits commands, with the audit entry of the request that ctx belongs to, if any.
+func (au *Audit) Commit(ctx context.Context, cmds ...ledger.Command) error {
+	return au.commitOne(ctx, cmds...)
+}
+
+// Describe adds a text to the request's audit entry. Every viewer can read it.
+func (*Audit) Describe(ctx context.Context, text string) { auditOf(ctx).with.Change = text }
+
+// Skip keeps a request that changes nothing, such as a dry run, out of the audit log.
+func (*Audit) Skip(ctx context.Context) { auditOf(ctx).readOnly = true }
+
+// Acted logs a request that succeeded, and sends its notification.
+func (au *Audit) Acted(c *api.Call, q client.Act) {
+	au.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
+	(&Commands{d: au.d}).notifyActed(c, q)
+}
