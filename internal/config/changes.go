@@ -24,6 +24,9 @@ func (c *Config) Changes(other *Config) []string {
 			keys = append(keys, k)
 		}
 	}
+	if other.Managed() { // The other keys of its file are ignored.
+		keys = slices.DeleteFunc(keys, func(key string) bool { return !IsLocal(key) })
+	}
 	slices.Sort(keys)
 	return keys
 }

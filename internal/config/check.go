@@ -98,6 +98,8 @@ func (k *checker) relations() {
 	k.pills()
 	k.kdump()
 	k.massFailure()
+	k.allowedPrograms()
+	k.ignoredKeys()
 }
 
 // atLeast checks one value against a sum of others.

@@ -37,6 +37,10 @@ type Config struct {
 	Recorder          Recorder
 	Notify            Notify
 	Hosts             map[haven.HostID]Host
+	// AllowedPrograms are what the cluster's settings may make this host run; see AllowsDevice.
+	AllowedPrograms []string
+	// Peers are agents from which a host without a cache fetches the settings.
+	Peers []netip.Addr
 
 	// Warnings are what is allowed and yet worth a second thought.
 	Warnings []Problem

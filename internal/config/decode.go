@@ -20,6 +20,10 @@ type decoder struct {
 	credentials string
 	// ports are the values of the keys named "port", by path.
 	ports map[string]*yaml.Node
+	// skip, if set, tells the keys and sections that are not read.
+	skip func(key string) bool
+	// namedSecrets allows secret:NAME in place of a file.
+	namedSecrets bool
 }
 
 func (d *decoder) bad(n *yaml.Node, key, message, advice string) {
@@ -50,6 +54,7 @@ func (d *decoder) section(path string, n *yaml.Node, fields []field) {
 		key := join(path, f.name)
 		v, there := values[f.name]
 		switch {
+		case d.skip != nil && d.skip(key):
 		case there && empty(v) && f.inner == nil && !f.mayBeEmpty:
 			d.bad(v, key, "has no value", "give it one, or remove the key to get the default")
 		case there:

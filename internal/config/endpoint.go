@@ -41,7 +41,11 @@ func (d *decoder) cutPort(path string, n *yaml.Node, text string, dst *int) (str
 	if other, given := d.ports[key]; !given {
 		d.src.at[key] = pos{n.Line, n.Column}
 	} else if v, _ := parseInt(other.Value); v != int(number) {
-		d.bad(n, path, fmt.Sprintf("names port %d, but line %d names another", number, other.Line), "keep one of the two")
+		place := fmt.Sprintf("line %d", other.Line)
+		if other.Line >= settingsLine {
+			place = key
+		}
+		d.bad(n, path, fmt.Sprintf("names port %d, but %s names another", number, place), "keep one of the two")
 		return "", false
 	}
 	*dst = int(number)

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -18,6 +19,13 @@ func (c *Config) CheckFiles() (problems, warnings []Problem) {
 	k := newChecker(c, nil)
 	told := map[string]bool{} // A file that has to fit in two ways is missing once.
 	for _, f := range c.files() {
+		if _, named := SecretName(f.path); named {
+			continue
+		}
+		wrong := k.wrong
+		if c.Managed() && !IsLocal(f.keys[0]) {
+			wrong = k.warn // Only a running agent receives corrected settings.
+		}
 		if IsCredential(f.path) {
 			k.warn("is a credential that systemd gives to the service; it cannot be looked at from here", "look at the service's log when it starts: it begins only with what it can use", f.keys...)
 			continue
@@ -35,9 +43,9 @@ func (c *Config) CheckFiles() (problems, warnings []Problem) {
 		case f.kind == programFile && err != nil:
 			k.warn("cannot be used on this machine: "+err.Error(), "provide it before this host has to fence; a witness without the program does not need it", f.keys...)
 		case errors.Is(err, fs.ErrNotExist):
-			k.wrong("there is no such file on this machine: "+f.path, "make the file, or correct its name", f.keys...)
+			wrong("there is no such file on this machine: "+f.path, "make the file, or correct its name", f.keys...)
 		case err != nil:
-			k.wrong("cannot be used on this machine: "+err.Error(), "mend the file (secrets and keys want mode 0600), or name another", f.keys...)
+			wrong("cannot be used on this machine: "+err.Error(), "mend the file (secrets and keys want mode 0600), or name another", f.keys...)
 		}
 		for _, d := range doubts {
 			k.warn(d.message, d.advice, f.keys...)
@@ -64,6 +72,11 @@ const (
 	programFile                     // read by a fence program, not by the agent
 )
 
+// room returns how many bytes a password of this kind may have.
+func (k fileKind) room() int {
+	return cmp.Or(map[fileKind]int{ipmiPassword: 20, redfishPassword: 256}[k], maxSecret)
+}
+
 // fileUse is one named file.
 type fileUse struct {
 	path string
@@ -73,12 +86,8 @@ type fileUse struct {
 
 func (f fileUse) check() ([]doubt, error) {
 	switch f.kind {
-	case secretLine:
-		return checkPassword(f.path, maxSecret)
-	case ipmiPassword:
-		return checkPassword(f.path, 20) // the room in IPMI 2.0
-	case redfishPassword:
-		return checkPassword(f.path, 256)
+	case secretLine, ipmiPassword, redfishPassword:
+		return checkPassword(f.path, f.kind.room())
 	case gossipKeys:
 		_, loose, err := LoadGossipKeys(f.path)
 		return modeDoubt(f.path, loose), err

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -21,8 +22,9 @@ const maxFile = 1 << 20
 type Option func(*options)
 
 type options struct {
-	storeTypes  []string
-	credentials string
+	storeTypes   []string
+	credentials  string
+	withoutCache bool
 }
 
 // WithCredentials names the directory in which systemd put the credentials of this
@@ -31,9 +33,79 @@ func WithCredentials(dir string) Option {
 	return func(o *options) { o.credentials = dir }
 }
 
-// Load reads and checks the file at path. The error is an *Error when the file
-// was read and something in it is wrong.
+// WithoutCache makes Load read the file alone, even if the host has the cluster's settings.
+func WithoutCache() Option {
+	return func(o *options) { o.withoutCache = true }
+}
+
+func newOptions(opts []Option) (o options) {
+	for _, opt := range opts {
+		opt(&o)
+	}
+	return o
+}
+
+// ErrNoSettings is returned for a file that has only local keys, on a host without a cache.
+var ErrNoSettings = errors.New("this host has no copy of the cluster's settings")
+
+// Load reads and checks the file at path. If its data directory has a Cache, only the local keys of
+// the file count, and the rest comes from the cache. The error is an *Error when the file
+// was read and something in it, or in the cache, is wrong.
 func Load(path string, opts ...Option) (*Config, error) {
+	data, err := readFile(path)
+	if err != nil {
+		return nil, err
+	}
+	o := newOptions(opts)
+	src, root, err := readYAML(path, data)
+	if err != nil {
+		return nil, err
+	}
+	dir := Default(ProfileNormal).DataDir
+	if n := child(root, "data_dir"); n != nil {
+		dir = strings.TrimRight(n.Value, "\n")
+	}
+	if o.withoutCache || !filepath.IsAbs(dir) {
+		return parse(src, root, o)
+	}
+	cache, err := ReadCache(dir)
+	complete := child(root, "hosts") != nil
+	switch {
+	case err == nil:
+		local, err := parseLocal(path, data, o)
+		if err != nil {
+			return nil, err
+		}
+		return local.WithSettings(cache.Settings, cache.Version)
+	case errors.Is(err, ErrCacheDamaged):
+		return nil, cacheError(dir, err, "remove it and start the agent, which fetches the settings from the other hosts; or copy the file from another host")
+	case errors.Is(err, fs.ErrPermission) && complete && os.Geteuid() != 0: // Anybody may check a file.
+	case !errors.Is(err, fs.ErrNotExist):
+		return nil, err
+	case !complete && onlyLocal(path, data, o):
+		return nil, cacheError(dir, fmt.Errorf("%w: %s has no hosts, and %s does not exist", ErrNoSettings, path, CachePath(dir)),
+			"run 'haven init' or 'haven join'; on a host that has joined before, list other hosts in peers and start the agent")
+	}
+	return parse(src, root, o)
+}
+
+func cacheError(dataDir string, cause error, advice string) error {
+	return &Error{Problems: []Problem{{File: CachePath(dataDir), Message: cause.Error(), Advice: advice}}, cause: cause}
+}
+
+// onlyLocal reports whether a file without hosts is meant to get them from the cluster.
+func onlyLocal(path string, data []byte, o options) bool {
+	c, err := parseLocal(path, data, o, "cluster", "api.port")
+	if err != nil {
+		return false
+	}
+	s := c.Settings()
+	delete(s, "cluster")
+	delete(s, "api.port")
+	return len(s) == 0 || len(c.Peers) > 0
+}
+
+func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("open configuration: %w", err)
@@ -43,7 +115,7 @@ func Load(path string, opts ...Option) (*Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}
-	return Parse(path, data, opts...)
+	return data, nil
 }
 
 // DataDir finds the agent's data directory in a file that need not be right otherwise, nor
@@ -67,37 +139,61 @@ func DataDir(path string) (string, error) {
 	return Default(ProfileNormal).DataDir, nil
 }
 
-// Parse checks a configuration that is in memory. The name stands in messages
+// Parse checks a configuration that is in memory, without a cache. The name stands in messages
 // for the file. The error is always an *Error.
 func Parse(name string, data []byte, opts ...Option) (*Config, error) {
-	o := options{}
-	for _, opt := range opts {
-		opt(&o)
+	src, root, err := readYAML(name, data)
+	if err != nil {
+		return nil, err
 	}
+	return parse(src, root, newOptions(opts))
+}
+
+func readYAML(name string, data []byte) (*source, *yaml.Node, error) {
 	src := newSource(name, data)
 	if len(data) > maxFile {
 		p := src.problem(pos{}, "", "is larger than 1 MiB", "this is hardly a configuration file")
 		p.Excerpt = ""
-		return nil, &Error{Problems: []Problem{p}}
+		return nil, nil, &Error{Problems: []Problem{p}}
 	}
 	root, problem := parseYAML(src)
 	if problem != nil {
-		return nil, &Error{Problems: []Problem{*problem}}
+		return nil, nil, &Error{Problems: []Problem{*problem}}
 	}
+	return src, root, nil
+}
+
+func parse(src *source, root *yaml.Node, o options) (*Config, error) {
+	src.options = o
+	c := defaultsFor(root)
+	d := c.decoder(src)
+	d.section("", root, d.root)
+	if c.BootstrapExpect == 0 {
+		c.BootstrapExpect = c.Majority()
+	}
+	return c.checked(d.problems)
+}
+
+// defaultsFor returns the defaults that apply to a document.
+func defaultsFor(root *yaml.Node) *Config {
 	profile, plain := peek(root)
 	c := Default(profile)
 	if plain {
 		c.Helper.Port = helperPortPlain
 	}
+	return c
+}
+
+// decoder makes src the source of c, and returns a decoder that writes to c.
+func (c *Config) decoder(src *source) *decoder {
 	c.src = src
-	d := &decoder{src: src, credentials: o.credentials, ports: map[string]*yaml.Node{}}
-	d.root = c.keys()
-	d.section("", root, d.root)
-	if c.BootstrapExpect == 0 {
-		c.BootstrapExpect = c.Majority()
-	}
-	k := newChecker(c, d.problems)
-	k.storeTypes = o.storeTypes
+	return &decoder{src: src, root: c.keys(), credentials: src.options.credentials, ports: map[string]*yaml.Node{}}
+}
+
+// checked completes a decoded configuration and checks it as a whole.
+func (c *Config) checked(found []Problem) (*Config, error) {
+	k := newChecker(c, found)
+	k.storeTypes = c.src.options.storeTypes
 	k.driverDefaults()
 	k.relations()
 	sortProblems(k.problems)

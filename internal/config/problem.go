@@ -17,7 +17,7 @@ import (
 // Problem is one thing that is wrong with a file, or worth a warning.
 type Problem struct {
 	File    string
-	Line    int    // counted from 1; 0 for a problem of the host rather than of the file
+	Line    int    // counted from 1; 0 for a problem of the host or of Settings
 	Column  int    // counted from 1, in characters
 	Key     string // dotted path of the key, e.g. "heartbeat.interval"; empty for the file as a whole
 	Message string // what is wrong
@@ -73,7 +73,12 @@ func blank(s string) string {
 type Error struct {
 	Problems []Problem
 	Warnings []Problem
+
+	cause error
 }
+
+// Unwrap returns ErrNoSettings or ErrCacheDamaged if that is the problem, and otherwise nil.
+func (e *Error) Unwrap() error { return e.cause }
 
 // Error has a line for each problem.
 func (e *Error) Error() string {
@@ -119,6 +124,9 @@ type source struct {
 	lines []string
 	at    map[string]pos
 
+	options options
+	managed *managed // nil if the file is all there is
+
 	mu       sync.Mutex
 	excerpts map[int]string // by line: one line may have thousands of problems
 }
@@ -129,6 +137,18 @@ func newSource(name string, data []byte) *source {
 	text := string(fileform.Text(data))
 	return &source{name: name, lines: strings.Split(text, "\n"), at: map[string]pos{}, excerpts: map[int]string{}}
 }
+
+// blank returns a source of the same file in which no key was found yet.
+func (s *source) blank() *source {
+	return &source{name: s.name, lines: s.lines, options: s.options, at: map[string]pos{}, excerpts: map[int]string{}}
+}
+
+const (
+	// settingsLine and the lines after it are places in Settings, which no file has.
+	settingsLine = 1 << 24
+	// settingsFile is the File of a problem in Settings.
+	settingsFile = "cluster settings"
+)
 
 // where finds the best place to show for something about the given keys: the
 // first of them that is in the file, else the nearest section around the first,
@@ -152,6 +172,13 @@ func (s *source) where(keys ...string) pos {
 
 // problem makes a Problem. Without a place it is about the file as a whole.
 func (s *source) problem(at pos, key, message, advice string) Problem {
+	if at.line >= settingsLine || at.line == 0 && s.managed != nil {
+		p := Problem{File: settingsFile, Key: key, Message: message, Advice: advice}
+		if IsLocal(key) && s.name != "" {
+			p.File = s.name
+		}
+		return p
+	}
 	p := Problem{File: s.name, Line: 1, Column: 1, Key: key, Message: message, Advice: advice}
 	if at.line > 0 {
 		p.Line, p.Column = min(at.line, len(s.lines)), max(at.column, 1)

@@ -24,18 +24,20 @@ type field struct {
 	kind     string // the type, for people
 	limits   string // the range or the words allowed, for people
 	preset   string // the default, for people; empty when there is none
+	held     string // what a required key's destination held when the field was made
 	doc      string
 	required bool
 	// mayBeEmpty says that the key without a value means an empty list.
 	mayBeEmpty bool
-	inner      func() []field // of a section, a table or a list of sections
+	inner      func() []field     // of a section, a table or a list of sections
+	checkName  func(string) error // of a table's entries
 	set        func(d *decoder, path string, n *yaml.Node)
 }
 
 // must marks a key as one that has to be there.
 func must(f field) field {
 	f.required = true
-	f.preset = ""
+	f.held, f.preset = f.preset, ""
 	return f
 }
 
@@ -51,7 +53,7 @@ func section(name, doc string, inner []field) field {
 // function gives the fields of one named entry, and what to do when they were read.
 func table(name, kind, doc string, check func(string) error, entry func(name string) ([]field, func())) field {
 	return field{
-		name: name, kind: kind, doc: doc,
+		name: name, kind: kind, doc: doc, checkName: check,
 		inner: func() []field { fields, _ := entry(""); return fields },
 		set: func(d *decoder, path string, n *yaml.Node) {
 			d.mapping(path, n, strings.ToLower, func(k, v *yaml.Node) {
@@ -355,8 +357,11 @@ func socket(key string, dst *string, doc string) field {
 func secretFile(key string, dst *string, doc string) field {
 	f := file(key, dst, doc)
 	plain := f.set
-	f.kind, f.limits = "path or credential", "absolute, at most 4095 bytes; or "+credentialPrefix+"NAME"
+	f.kind, f.limits = kindSecretFile, "absolute, at most 4095 bytes; or "+credentialPrefix+"NAME"
 	f.set = func(d *decoder, path string, n *yaml.Node) {
+		if d.namedSecret(path, n, dst) {
+			return
+		}
 		name, ok := strings.CutPrefix(n.Value, credentialPrefix)
 		if n.Kind != yaml.ScalarNode || !ok {
 			plain(d, path, n)

@@ -26,7 +26,8 @@ func NewSecrets(log *slog.Logger) *Secrets {
 	return &Secrets{log: log, files: map[string]*SecretFile{}}
 }
 
-// File returns the secret of a file, which is read when it is asked for first.
+// File returns the secret of a file, which is read when it is asked for first, or that of a
+// reference secret:NAME, which Replace provides.
 func (s *Secrets) File(path string) *SecretFile {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,7 +55,9 @@ func (s *Secrets) Reload() []Reloaded {
 	s.mu.Lock()
 	var files []*SecretFile
 	for _, f := range s.files {
-		files = append(files, f)
+		if !f.named() {
+			files = append(files, f)
+		}
 	}
 	s.mu.Unlock()
 	slices.SortFunc(files, func(a, b *SecretFile) int { return strings.Compare(a.path, b.path) })
@@ -137,6 +140,9 @@ func (f *SecretFile) Refused() {
 // Reload reads the file again, and says whether the secret is another one now.
 // After an error the one of before stays.
 func (f *SecretFile) Reload() (changed bool, err error) {
+	if f.named() {
+		return false, f.missing()
+	}
 	for joined := true; joined; {
 		f.mu.Lock()
 		r := f.reading

@@ -1,0 +1,154 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+const maxAllowedPrograms = 64
+
+// ErrProgramNotAllowed is returned for a program of the cluster's settings that the host's own
+// file does not allow.
+var ErrProgramNotAllowed = errors.New("not in allowed_programs")
+
+// Program is something that the settings make a host execute as root.
+type Program struct {
+	// Key is where it is named. For a fence device, that is the key of a host that uses it.
+	Key string
+	// Argv is the program and its arguments, with placeholders. For an option by which a fence
+	// agent runs or writes something else, it is the one text NAME=VALUE.
+	Argv []string
+}
+
+// String returns the command line, as allowed_programs takes it.
+func (p Program) String() string { return strings.Join(p.Argv, " ") }
+
+// Programs returns every program that the settings make a host run, each command line once.
+func (c *Config) Programs() []Program {
+	var all []Program
+	seen := map[string]bool{}
+	add := func(programs []Program) {
+		for _, p := range programs {
+			if line := strings.Join(p.Argv, "\x00"); !seen[line] {
+				seen[line] = true
+				all = append(all, p)
+			}
+		}
+	}
+	for _, id := range c.Hypervisors() {
+		f := c.Hosts[id].Fencing
+		for _, name := range f.InUse() {
+			add(f.Devices[name].programs(HostKey(id, subKey("fencing.devices", name))))
+		}
+	}
+	for i, step := range c.LockRelease {
+		add(programAt(fmt.Sprintf("lock_release.%d.command", i), step.Command))
+	}
+	return all
+}
+
+func programAt(key string, argv []string) []Program {
+	if len(argv) == 0 || argv[0] == "" {
+		return nil
+	}
+	return []Program{{key, argv}}
+}
+
+// programs returns what the device at key runs, other than Ceph's own program in its usual place.
+func (v Device) programs(key string) []Program {
+	switch {
+	case v.Driver == "nfs":
+		return programAt(key+".nfs.command", v.NFS.Command)
+	case v.Driver == "ceph" && v.Ceph.ProgramPath() != (Ceph{}).ProgramPath():
+		return programAt(key+".ceph.program", []string{v.Ceph.Program})
+	case v.Driver != "command":
+		return nil
+	}
+	all := programAt(key+".command.program", append([]string{v.Command.Program}, v.Command.Arguments...))
+	for _, name := range sorted(v.Command.Options) {
+		if executes(name) {
+			all = append(all, Program{subKey(key+".command.options", name), []string{name + "=" + v.Command.Options[name]}})
+		}
+	}
+	return all
+}
+
+// executes reports whether an option makes a fence agent run another program or write a file.
+func executes(option string) bool {
+	option = foldKey(strings.TrimSpace(option))
+	return slices.Contains([]string{"ssh_options", "exec", "debug", "debug_file", "logfile", "runonfail", "runonwarn"}, option) ||
+		strings.HasSuffix(option, "_script") || strings.HasSuffix(option, "_path")
+}
+
+// allows reports whether the host's own file allows a program: by its path alone, with any
+// arguments; by its whole command line; or by naming that command line in settings of its own.
+func (c *Config) allows(p Program) bool {
+	if !c.Managed() {
+		return true
+	}
+	return slices.ContainsFunc(c.AllowedPrograms, func(entry string) bool { return entry == p.Argv[0] || slices.Equal(strings.Fields(entry), p.Argv) }) ||
+		slices.ContainsFunc(c.src.managed.file.programs, func(own Program) bool { return slices.Equal(own.Argv, p.Argv) })
+}
+
+// Refused returns the programs of the settings that this host does not allow.
+func (c *Config) Refused() []Program { return slices.DeleteFunc(c.Programs(), c.allows) }
+
+// AllowsDevice returns ErrProgramNotAllowed if this host must not use the fence device.
+func (c *Config) AllowsDevice(v Device) error { return c.allowsAll(v.programs("")) }
+
+// AllowsLockRelease returns ErrProgramNotAllowed if this host must not run the step.
+func (c *Config) AllowsLockRelease(s LockRelease) error { return c.allowsAll(programAt("", s.Command)) }
+
+func (c *Config) allowsAll(programs []Program) error {
+	for _, p := range programs {
+		if !c.allows(p) {
+			return fmt.Errorf("%q is %w of this host's haven.yaml", p, ErrProgramNotAllowed)
+		}
+	}
+	return nil
+}
+
+// allowedPrograms checks the list, and warns of programs that this host will not run.
+func (k *checker) allowedPrograms() {
+	for i, entry := range k.c.AllowedPrograms {
+		key := fmt.Sprintf("allowed_programs.%d", i)
+		switch option, _, isOption := strings.Cut(entry, "="); {
+		case entry == "" || isOption && executes(option):
+		case !filepath.IsAbs(entry):
+			k.wrong("does not begin with the absolute path of a program", "write the path as in the settings, such as /usr/sbin/fence_apc", key)
+		case slices.Contains([]string{"sh", "bash", "dash", "env", "ssh", "sudo", "perl", "python3"}, filepath.Base(entry)) && !strings.Contains(entry, " "):
+			k.warn("can run any other program, and is allowed with any arguments", "write the whole command line, so that only that is allowed", key)
+		}
+	}
+	reported := map[string]bool{}
+	for _, p := range k.c.Refused() {
+		if !reported[p.Argv[0]] {
+			reported[p.Argv[0]] = true
+			k.warn(fmt.Sprintf("this host will not run %q, because its own file does not allow that", p), "add it to allowed_programs in this host's haven.yaml", p.Key)
+		}
+	}
+}
+
+// NeedsAdmin reports whether a change of a canonical key can give control over a host or access
+// to a secret: by a program or its arguments, by a file that is read or written, by an address
+// that is sent a password, or by the host list. Only keys that are known to be harmless do not.
+func NeedsAdmin(key string) bool {
+	if _, rest, ok := SplitHostKey(key); ok {
+		key = rest
+	}
+	if parts := splitKey(key); len(parts) == 4 && parts[0] == "notify" {
+		return parts[3] != "min_severity"
+	}
+	return !slices.ContainsFunc([]string{
+		"zone", "raft", "detection", "response", "holds", "migration",
+		"gossip.probe_interval", "gossip.probe_timeout", "gossip.suspicion_multiplier", "gossip.gossip_interval", "gossip.push_pull_interval", "gossip.rejoin_interval",
+		"heartbeat.interval", "heartbeat.stale_after", "heartbeat.io_timeout",
+		"fencing.action", "fencing.release", "fencing.limit", "fencing.check_interval", "fencing.verify_timeout",
+		"restart.protect", "restart.max_starts_in_flight", "restart.max_starts_total", "restart.memory_reserve_mib", "restart.memory_overhead_mib",
+		"restart.memory_percent", "restart.vcpu_ratio", "restart.host_failures", "restart.wait_for_dark_hosts",
+		"notify.min_severity", "notify.messages_per_minute", "notify.remind_every", "notify.queue",
+	}, func(harmless string) bool { return Within(key, harmless) })
+}

@@ -1,0 +1,209 @@
+package config
+
+import (
+	"fmt"
+	"net/mail"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// baseVersionKey is the key by which a settings document names the version that it was made from.
+const baseVersionKey = "base_version"
+
+// Document is settings as an operator edits them in a file.
+type Document struct {
+	Settings Settings
+	// Base is the version that the document was made from; 0 if it names none.
+	Base uint64
+}
+
+// ParseSettings reads the settings of a haven.yaml, whose local keys it drops, or of the output of
+// Settings.YAML. It checks each value, but not the whole. The error is an *Error.
+func ParseSettings(name string, data []byte) (Settings, error) {
+	doc, err := ParseDocument(name, data)
+	return doc.Settings, err
+}
+
+// ParseDocument is ParseSettings for a file that may name its base version.
+func ParseDocument(name string, data []byte) (Document, error) {
+	src, root, err := readYAML(name, data)
+	if err != nil {
+		return Document{}, err
+	}
+	d, tree := settingsDecoder(src)
+	doc := Document{Settings: Settings{}}
+	for i := 0; i+1 < len(root.Content); i += 2 {
+		if foldKey(root.Content[i].Value) == baseVersionKey {
+			var base int
+			integer(baseVersionKey, &base, 0, 1<<31-1, "").set(d, baseVersionKey, root.Content[i+1])
+			doc.Base, root.Content = uint64(base), append(root.Content[:i], root.Content[i+2:]...) //nolint:gosec // not negative
+			break
+		}
+	}
+	flattener{decoder: d, out: doc.Settings}.flatten(tree, "", root)
+	if err := d.err(); err != nil {
+		return Document{}, err
+	}
+	return doc, nil
+}
+
+// settingsDecoder returns a decoder for values of settings, and the schema.
+func settingsDecoder(src *source) (*decoder, *keyNode) {
+	root := keyTree()
+	return &decoder{src: src, root: root.fields, ports: map[string]*yaml.Node{}, namedSecrets: true}, root
+}
+
+// err returns the problems found so far as an *Error, or nil.
+func (d *decoder) err() error {
+	if len(d.problems) == 0 {
+		return nil
+	}
+	sortProblems(d.problems)
+	return &Error{Problems: capProblems(d.problems, "error")}
+}
+
+// flattener turns YAML into Settings. It leaves out values that are wrong, and reports them.
+type flattener struct {
+	*decoder
+	out    Settings
+	refuse bool // local keys, which are otherwise dropped
+}
+
+func (f flattener) flatten(n *keyNode, key string, v *yaml.Node) {
+	if IsLocal(key) {
+		if f.refuse {
+			f.refuseLocal(key)
+		}
+		return
+	}
+	before := len(f.out)
+	switch n.shape {
+	case shapeValue:
+		f.value(n, key, v)
+	case shapeSection:
+		f.mapping(key, v, foldKey, func(k, v *yaml.Node) {
+			if inner := n.child(k.Value); inner != nil {
+				f.flatten(inner, subKey(key, k.Value), v)
+			} else {
+				f.unknown(key, k, n.fields)
+			}
+		})
+	case shapeTexts:
+		f.mapping(key, v, strings.Clone, func(k, v *yaml.Node) { f.value(n.entry, subKey(key, k.Value), v) })
+	case shapeTable:
+		f.mapping(key, v, strings.ToLower, func(k, v *yaml.Node) {
+			if err := n.checkName(k.Value); err != nil {
+				f.bad(k, key, err.Error(), "choose another name")
+				return
+			}
+			f.flatten(n.entry, subKey(key, k.Value), v)
+		})
+	case shapeList:
+		for i, item := range oneOrList(v).Content {
+			f.flatten(n.entry, subKey(key, strconv.Itoa(i)), item)
+		}
+	}
+	// An entry exists even without keys, and a host's empty options replace the cluster's.
+	if isEntry := n.shape == shapeSection && n.name == "" && key != ""; len(f.out) == before && (isEntry || n.shape == shapeTexts) {
+		f.out[key] = emptySection
+	}
+}
+
+func (f flattener) value(n *keyNode, key string, v *yaml.Node) {
+	before := len(f.problems)
+	if empty(v) && !n.mayBeEmpty {
+		f.bad(v, key, "has no value", "give it one, or remove the key to get the default")
+		return
+	}
+	if n.set(f.decoder, key, v); len(f.problems) > before {
+		return
+	}
+	switch {
+	case n.isList():
+		f.out[key] = normalList(n.kind, v)
+	case v.Value == "":
+		f.out[key] = emptyText
+	default:
+		f.out[key] = normalScalar(n.kind, n.limits, strings.TrimRight(v.Value, "\n"))
+	}
+}
+
+// normalScalar returns the one spelling of a value that was checked.
+func normalScalar(kind, limits, text string) string {
+	switch kind {
+	case "duration":
+		if v, ok := parseDuration(text); ok {
+			return short(v)
+		}
+	case "integer":
+		if v, ok := parseInt(text); ok {
+			return strconv.Itoa(v)
+		}
+	case "number":
+		if v, ok := parseFraction(text); ok {
+			return fmt.Sprint(v)
+		}
+	case "boolean":
+		if v, ok := parseBool(text); ok {
+			return strconv.FormatBool(v)
+		}
+	case "word":
+		if v, ok := matchWord(text, strings.Split(limits, ", ")); ok {
+			return v
+		}
+	case "name", "list of names":
+		return strings.ToLower(text)
+	case "SHA-256":
+		return strings.ToLower(strings.ReplaceAll(text, ":", ""))
+	case "path", kindSecretFile, "list of paths":
+		if filepath.IsAbs(text) {
+			return filepath.Clean(text)
+		}
+	case "IP address", "list of IP addresses":
+		if v, err := parseAddress(text); err == nil {
+			return v.Unmap().String()
+		}
+	}
+	return text
+}
+
+// normalList returns a list that was checked in flow style.
+func normalList(kind string, v *yaml.Node) string {
+	var items []string
+	for _, item := range listItems(kind, v) {
+		if kind == "list of lists of names" {
+			items = append(items, normalList("list of texts", item))
+		} else {
+			items = append(items, yamlScalar(normalScalar(kind, "", strings.TrimRight(item.Value, "\n"))))
+		}
+	}
+	return "[" + strings.Join(items, ", ") + "]"
+}
+
+// listItems also takes apart the lists that may be written as one text.
+func listItems(kind string, v *yaml.Node) []*yaml.Node {
+	if all := strings.Fields(strings.ReplaceAll(v.Value, ",", " ")); kind == "list of IP addresses" && len(all) > 1 {
+		v = asList(v, len(all), func(i int) string { return all[i] })
+	}
+	if kind == "list of mail addresses" {
+		if all, err := mail.ParseAddressList(strings.ReplaceAll(v.Value, ";", ",")); err == nil {
+			v = asList(v, len(all), func(i int) string { return all[i].Address })
+		}
+	}
+	return oneOrList(v).Content
+}
+
+var plainScalar = regexp.MustCompile(`^[A-Za-z0-9/_]([A-Za-z0-9/_.@=+:-]*[A-Za-z0-9/_])?$`)
+
+// yamlScalar quotes a text unless YAML, also of version 1.1, reads it back as it is.
+func yamlScalar(text string) string {
+	_, isBool := parseBool(text)
+	if !plainScalar.MatchString(text) || strings.EqualFold(text, "null") || isBool && text != "0" && text != "1" {
+		return strconv.Quote(text)
+	}
+	return text
+}

@@ -1,0 +1,117 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+)
+
+// managed is the origin of a Config that was built from Settings.
+type managed struct {
+	settings Settings
+	version  uint64
+	file     *fileSettings
+}
+
+// fileSettings is what a host's own file has besides local keys, as far as it can be read.
+type fileSettings struct {
+	settings Settings
+	programs []Program
+}
+
+// Managed reports whether the configuration was built from the cluster's Settings, and not from
+// the file alone.
+func (c *Config) Managed() bool { return c.src != nil && c.src.managed != nil }
+
+// Version returns the version of the Settings that the configuration was built from, or 0.
+func (c *Config) Version() uint64 {
+	if !c.Managed() {
+		return 0
+	}
+	return c.src.managed.version
+}
+
+// Settings returns the settings that the configuration was built from, or those of its file.
+func (c *Config) Settings() Settings {
+	if c.Managed() {
+		return c.src.managed.settings.clone()
+	}
+	return c.fileSettings().settings
+}
+
+func (c *Config) fileSettings() *fileSettings {
+	if c.Managed() {
+		return c.src.managed.file
+	}
+	own := &fileSettings{settings: Settings{}}
+	if c.src == nil {
+		return own
+	}
+	root, problem := parseYAML(c.src)
+	if problem != nil {
+		return own
+	}
+	d, tree := settingsDecoder(c.src.blank())
+	flattener{decoder: d, out: own.settings}.flatten(tree, "", root)
+	named := defaultsFor(root)
+	d = named.decoder(c.src.blank())
+	d.section("", root, d.root)
+	own.programs = named.Programs()
+	for name, v := range named.Fencing.Devices { // The hosts section may be gone.
+		own.programs = append(own.programs, v.programs(subKey("fencing.devices", name))...)
+	}
+	return own
+}
+
+// WithSettings returns the configuration that has the local keys of c and these settings, checked
+// as a whole. It reads no file. The error is an *Error, whose problems name keys and no lines.
+func (c *Config) WithSettings(s Settings, version uint64) (*Config, error) {
+	src := newSource("", nil)
+	if c.src != nil {
+		src = c.src.blank()
+		for key, at := range c.src.at {
+			if IsLocal(key) {
+				src.at[key] = at
+			}
+		}
+	}
+	src.managed = &managed{settings: s.clone(), version: version, file: c.fileSettings()}
+
+	keys, tree := settingsDecoder(src)
+	line := settingsLine
+	root := s.branches(keys, tree).yamlNode(keys, &line)
+	next := defaultsFor(root)
+	next.copyLocal(c)
+	d := next.decoder(src)
+	d.skip, d.namedSecrets, d.problems = IsLocal, true, keys.problems
+	d.section("", root, d.root)
+	// It counts only before the cluster exists, so it must not keep the host list from changing.
+	next.BootstrapExpect = max(min(next.BootstrapExpect, len(next.Hosts)), next.Majority())
+	return next.checked(d.problems)
+}
+
+// ignoredKeys warns, once, of settings in the file that differ from those in force.
+func (k *checker) ignoredKeys() {
+	if !k.c.Managed() {
+		return
+	}
+	const shown = 3
+	var keys []string
+	m := k.src.managed
+	for _, key := range sorted(m.file.settings) {
+		if m.file.settings[key] != m.settings[key] {
+			keys = append(keys, key)
+		}
+	}
+	if len(keys) == 0 {
+		return
+	}
+	list := strings.Join(keys[:min(len(keys), shown)], ", ")
+	if len(keys) > shown {
+		list += fmt.Sprintf(" and %d more", len(keys)-shown)
+	}
+	k.warnings = append(k.warnings, Problem{
+		File:    k.src.name,
+		Message: fmt.Sprintf("the cluster's settings are in force, so other values in %s are ignored: %s", k.src.name, list),
+		Advice:  "change settings with 'haven config set', and keep only local keys in the file",
+	})
+}
