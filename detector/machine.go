@@ -42,6 +42,19 @@ func New(cfg Config) (*Machine, error) {
 	}, nil
 }
 
+// Config returns the numbers that m uses.
+func (m *Machine) Config() Config { return m.cfg }
+
+// SetConfig makes m use cfg from the next Step on, and keeps what it remembers. If cfg is invalid,
+// nothing changes. Shorter times apply to suspicions that are open, so the caller holds them back.
+func (m *Machine) SetConfig(cfg Config) error {
+	if err := cfg.Validate(); err != nil {
+		return err
+	}
+	m.cfg = cfg
+	return nil
+}
+
 // hostState is what is remembered of one host.
 type hostState struct {
 	seenAt uint64 // the Step it was last part of; others are forgotten

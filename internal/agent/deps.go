@@ -31,7 +31,9 @@ import (
 // Deps is everything that an agent needs from its host. Package system supplies the real things; the
 // simulator and the demo supply their own.
 type Deps struct {
-	Config  *config.Config
+	Config *config.Config
+	// Live holds Config and later changes, for adapters that follow them. If nil, the agent makes its own.
+	Live    *config.Live
 	Host    haven.HostID
 	Boot    haven.BootID
 	Version string

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,7 +72,7 @@ func New(d Deps) (_ *Agent, err error) {
 // newAgent makes the shared objects that need no I/O.
 func newAgent(d Deps) *Agent {
 	a := &Agent{d: d, fatal: make(chan error, 1)}
-	a.cfg, a.log, a.quiet, a.clock = config.NewLive(d.Config), d.Log, obs.NewThrottle(), evidence.NewClock()
+	a.cfg, a.log, a.quiet, a.clock = cmp.Or(d.Live, config.NewLive(d.Config)), d.Log, obs.NewThrottle(), evidence.NewClock()
 	a.members = a.newMembers()
 	a.ledger, a.ev, a.watch = ledger.NewStore(), evidence.NewStore(), inventory.NewWatcher(d.Hypervisor, d.Host, d.Boot)
 	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")

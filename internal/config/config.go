@@ -46,6 +46,11 @@ type Config struct {
 	Warnings []Problem
 
 	src *source // for problems that are found later, by CheckFiles
+
+	// Live sets these where the values in force differ from the configured ones.
+	configured *Config
+	transition *Transition
+	waiting    []string
 }
 
 // Log says how the agent writes its log.

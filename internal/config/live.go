@@ -1,11 +1,21 @@
 package config
 
-import "sync/atomic"
+import (
+	"context"
+	"reflect"
+	"sync"
+	"sync/atomic"
+)
 
 // Live holds the configuration that is in force. A change replaces the whole Config, so code that
 // needs several values that belong together calls Current once. It is safe for concurrent use.
+//
+// What is in force differs from what was set in two ways: during a [Transition], and for the keys
+// that need a restart. [Config.Configured] returns what was set.
 type Live struct {
-	now atomic.Pointer[revision]
+	now     atomic.Pointer[revision]
+	started *Config
+	mu      sync.Mutex // serialises changes
 }
 
 type revision struct {
@@ -15,7 +25,7 @@ type revision struct {
 
 // NewLive returns a Live that starts with c.
 func NewLive(c *Config) *Live {
-	l := &Live{}
+	l := &Live{started: c}
 	l.now.Store(&revision{config: c, replaced: make(chan struct{})})
 	return l
 }
@@ -29,7 +39,82 @@ func (l *Live) Watch() (*Config, <-chan struct{}) {
 	return r.config, r.replaced
 }
 
-// Set puts c in force and wakes all watchers.
+// Set puts c in force and wakes all watchers. If its timing or stores differ, a transition begins.
 func (l *Live) Set(c *Config) {
-	close(l.now.Swap(&revision{config: c, replaced: make(chan struct{})}).replaced)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	was, c := l.Current(), c.Configured()
+	t := was.transition
+	if t == nil && was.PaceID() != c.PaceID() {
+		t = transitionFrom(was)
+	}
+	l.publish(c, t)
+}
+
+// Settle ends the transition, if the configuration still has the given [Config.PaceID].
+func (l *Live) Settle(paceID string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c := l.Current(); c.transition != nil && c.PaceID() == paceID {
+		l.publish(c.Configured(), nil)
+	}
+}
+
+// Join adds another agent's transition to this one's. An agent that restarted has forgotten its own.
+func (l *Live) Join(other Transition) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c := l.Current()
+	if t := joined(c, other); !reflect.DeepEqual(t, c.transition) {
+		l.publish(c.Configured(), t)
+	}
+}
+
+func (l *Live) publish(configured *Config, t *Transition) {
+	c := *configured
+	c.configured, c.waiting = configured, NeedsRestart(l.started, configured)
+	c.keepStarted(l.started)
+	if t != nil {
+		c.applyTransition(*t)
+	}
+	next := &revision{config: &c, replaced: make(chan struct{})}
+	if t == nil && len(c.waiting) == 0 {
+		next.config = configured
+	}
+	close(l.now.Swap(next).replaced)
+}
+
+// Configured returns the configuration as it was set, without what [Live] holds back.
+func (c *Config) Configured() *Config {
+	if c.configured != nil {
+		return c.configured
+	}
+	return c
+}
+
+// Select returns a function for [Follow] that picks a value from the configuration in force.
+func Select[V any](l *Live, pick func(*Config) V) func() (V, <-chan struct{}) {
+	return func() (V, <-chan struct{}) {
+		c, replaced := l.Watch()
+		return pick(c), replaced
+	}
+}
+
+// Follow calls run with the watched value, until ctx ends. When the value changes, it cancels run,
+// waits for it, and calls it again. A run that has nothing to do may return at once.
+func Follow[V any](ctx context.Context, watch func() (V, <-chan struct{}), run func(context.Context, V)) {
+	for ctx.Err() == nil {
+		value, changed := watch()
+		runCtx, cancel := context.WithCancel(ctx)
+		var running sync.WaitGroup
+		running.Go(func() { run(runCtx, value) })
+		for next := value; ctx.Err() == nil && reflect.DeepEqual(next, value); next, changed = watch() {
+			select {
+			case <-ctx.Done():
+			case <-changed:
+			}
+		}
+		cancel()
+		running.Wait()
+	}
 }

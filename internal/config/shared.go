@@ -11,6 +11,7 @@ import (
 // name in the file. Defaults count as if they were written. Where a host keeps its
 // files, its socket, its data and its log is its own business.
 func (c *Config) Shared() map[string]string {
+	c = c.Configured()
 	gossip, api, helper := c.Gossip, c.API, c.Helper
 	gossip.KeyFile = ""
 	api.CAFile, api.CertFile, api.KeyFile, api.Socket = "", "", "", ""

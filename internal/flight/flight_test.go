@@ -91,6 +91,27 @@ func TestAnyHistoryReplays(t *testing.T) {
 	})
 }
 
+func TestARecordingReplaysAcrossAChangeOfSettings(t *testing.T) {
+	s, d := newStage(t, 1, 3), newMemDisk()
+	s.dies["kvm-02"] = s.now + time.Second
+	r := newRecorder(t, s, d)
+	w := &writer{r: r, disk: d, log: r.cfg.Log, files: map[string]*openFile{}}
+	for _, cfg := range []detector.Config{s.cfg, detector.Calm(), s.cfg, detector.Fast()} {
+		if err := s.m.SetConfig(cfg); err != nil {
+			t.Fatal(err)
+		}
+		for range 15 {
+			s.step(r.tape, []Subject{subject})
+			drain(r, w)
+		}
+	}
+	r.tape.finish()
+	end(r, w)
+	if sum, _ := replayed(t, d.read(t, file1), &s.cfg); sum.Differ != 0 || sum.Steps != 60 || !sum.Checked || sum.Stopped != nil {
+		t.Errorf("summary %+v", sum)
+	}
+}
+
 // text unpacks a recording.
 func text(t testing.TB, data []byte) string {
 	t.Helper()

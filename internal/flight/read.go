@@ -2,6 +2,7 @@ package flight
 
 import (
 	"bufio"
+	"cmp"
 	"compress/gzip"
 	"encoding/json"
 	"errors"
@@ -81,6 +82,7 @@ type Event struct {
 type Start struct {
 	First uint64
 	State detector.Snapshot
+	Judge detector.Config // in force during the block
 }
 
 // Step is one step of the judge.
@@ -183,7 +185,7 @@ func (r *Reader) Next() (Event, error) {
 	ev := Event{Line: r.line, Gap: e.Gap, Lost: e.Lost, End: e.End}
 	switch {
 	case e.Block != nil:
-		ev.Block = &Start{e.Block.First, e.Block.State}
+		ev.Block = &Start{e.Block.First, e.Block.State, *cmp.Or(e.Block.Judge, &r.Header.Judge)}
 		r.next, r.wall, r.begun, r.inBlock = e.Block.First, e.Block.Wall, false, true
 		r.prev, r.table, r.text, r.marks = nil, nil, 0, map[string]mark{}
 	case e.Gap != nil, e.Lost != nil, e.End != nil:

@@ -252,6 +252,9 @@ func (r *Recorder) finishAll() {
 // pack makes a block a part of a file.
 func (r *Recorder) pack(b *block) []byte {
 	head := line{Block: &blockLine{First: b.first, Wall: b.wall, State: b.state}}
+	if b.judge != r.cfg.Judge {
+		head.Block.Judge = &b.judge
+	}
 	return r.compress(append(append(quoted(head), '\n'), b.body...))
 }
 
@@ -449,6 +452,8 @@ type blockLine struct {
 	First uint64            `json:"first"`
 	Wall  time.Time         `json:"wall"`
 	State detector.Snapshot `json:"state"`
+	// Judge replaces the header's for this block, after a change of settings.
+	Judge *detector.Config `json:"judge,omitempty"`
 }
 
 // Gap is a stretch that was not recorded.

@@ -102,13 +102,16 @@ func appendGap(all []GapAt, g GapAt) []GapAt {
 func (p *player) start(ev Event) error {
 	p.sum.Blocks++
 	if p.m == nil || ev.Block.First != p.next {
-		m, err := detector.Restore(p.r.Header.Judge, ev.Block.State)
+		m, err := detector.Restore(ev.Block.Judge, ev.Block.State)
 		if err != nil {
 			return &LineError{1, fmt.Errorf("the recorded settings cannot be used: %w", err)}
 		}
 		p.m = m
 	} else if p.sum.Checked && !reflect.DeepEqual(p.m.Snapshot(), normal(ev.Block.State)) {
 		p.differs(fmt.Sprintf("line %d: what the judge remembered before step %d", ev.Line, ev.Block.First))
+	}
+	if err := p.m.SetConfig(ev.Block.Judge); err != nil {
+		return &LineError{ev.Line, fmt.Errorf("the recorded settings cannot be used: %w", err)}
 	}
 	if p.other != nil && p.what == nil {
 		m, err := detector.Restore(*p.other, ev.Block.State)

@@ -29,6 +29,7 @@ type block struct {
 	begin, end time.Duration
 	wall       time.Time // of begin
 	state      detector.Snapshot
+	judge      detector.Config
 	body       []byte                       // a line for each step
 	stirred    bool                         // something changed in it that people are told of
 	open       map[haven.IncidentID]Subject // open at any of its steps
@@ -81,10 +82,13 @@ func newTape(emit func(*block)) (*Tape, error) {
 
 // Before is called right before a step. A nil Tape does nothing.
 func (t *Tape) Before(m *detector.Machine) {
-	if t == nil || t.cur != nil {
+	if t == nil || t.cur != nil && t.cur.judge == m.Config() {
 		return
 	}
-	t.cur = &block{first: t.steps, state: m.Snapshot(), open: map[haven.IncidentID]Subject{}}
+	if t.cur != nil { // A block has one configuration.
+		t.emit(t.cur)
+	}
+	t.cur = &block{first: t.steps, state: m.Snapshot(), judge: m.Config(), open: map[haven.IncidentID]Subject{}}
 	t.old, t.table, t.marks = node{}, map[string]int64{}, nil
 }
 

@@ -14,6 +14,8 @@ type Config struct {
 	Action  haven.FenceAction                  // cluster-wide default
 	Actions map[haven.HostID]haven.FenceAction // overrides
 	Devices map[haven.HostID]bool              // hosts that have a fence device
+	// DeviceRevisions changes for a host when its fence devices or their passwords do.
+	DeviceRevisions map[haven.HostID]uint64
 	// Cap is the limit on power-downs in the whole cluster (P6).
 	Cap fencing.Limit
 	// HostCap is the limit on power-downs of one host, and HostCaps what differs for

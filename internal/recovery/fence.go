@@ -58,6 +58,8 @@ type backoff struct {
 	n     int
 	after time.Time
 	why   string
+	// devices is the host's entry in Config.DeviceRevisions when the last attempt began.
+	devices uint64
 }
 
 // fence decides a power-off, unless something forbids it.
@@ -75,6 +77,9 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 			fc.blink(in)
 		}
 		return
+	}
+	if devices := fc.cfg.DeviceRevisions[h.ID]; devices != fc.fenceBackoff[in.ID].devices {
+		fc.fenceBackoff[in.ID] = backoff{devices: devices} // Corrected settings are tried at once.
 	}
 	if r, ok := fc.fenceBackoff[in.ID]; ok && fc.now.Before(r.after) {
 		fc.wake(r.after.Sub(fc.now))

@@ -65,6 +65,9 @@ func New(cfg Config) *Machine {
 	return m
 }
 
+// SetConfig replaces the configuration from the next step on. Acts in flight go on.
+func (m *Machine) SetConfig(cfg Config) { m.cfg = cfg }
+
 // Step runs one round of decisions. It only reads the state. The caller commits the commands,
 // starts the acts, and calls Step again when something has changed.
 func (m *Machine) Step(s *ledger.State, in Input) Output {

@@ -63,6 +63,13 @@ func newDiskReads(idle time.Duration, repeats int) *DiskReads {
 	}
 }
 
+// configure sets the parameters of later watches. A watch that is under way keeps its own.
+func (w *DiskReads) configure(idle time.Duration, repeats int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.cfg.Idle, w.cfg.Repeats = idle, repeats
+}
+
 // ask sets the disks of a suspect and returns what is known about them at now, which is a time on the
 // agent's clock.
 func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool, at time.Time, now time.Duration) (diskwatch.Sight, error) {

@@ -16,6 +16,7 @@ import (
 
 // evaluate runs the detector once, publishes the result and returns the delay until the next run.
 func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
+	lp.followConfig()
 	lp.expectBeats()
 	bystander := lp.d.Heartbeats.Bystander()
 	index := lp.d.Consensus.LedgerIndex()
@@ -48,7 +49,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 		j.Watch, j.Departed = lp.d.Heartbeats.Watchers(j.troubled), map[haven.HostID][]recovery.Departed{}
 		j.Stored = make(map[haven.HostID]recovery.StoredBeats, len(j.troubled))
 		for _, id := range j.troubled {
-			j.Stored[id] = storedBeats(now, snaps, id, lp.d.Config.Current().Heartbeat.StaleAfter)
+			j.Stored[id] = storedBeats(now, snaps, id, lp.config)
 			j.Departed[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
 		}
 	}
@@ -134,7 +135,9 @@ func (lp *Loop) dueMaster() haven.HostID {
 func (lp *Loop) observer(host haven.HostID, v peer.ObserverView, at time.Duration) detector.Observer {
 	o := detector.Observer{Host: host, At: at, Majority: v.Majority, LoopOK: v.LoopOK}
 	for _, s := range v.Stores {
-		o.Stores = append(o.Stores, detector.StoreView{Store: s.Store, OwnBack: s.OwnBack, Others: s.Others, Hung: s.Hung})
+		if !lp.d.Config.Current().StoreIsNew(s.Store) {
+			o.Stores = append(o.Stores, detector.StoreView{Store: s.Store, OwnBack: s.OwnBack, Others: s.Others, Hung: s.Hung})
+		}
 	}
 	return o
 }
@@ -170,7 +173,7 @@ func (lp *Loop) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID,
 	conf, _ := lp.d.Config.Current().Host(id)
 	*h = detector.Host{
 		ID: id, Configured: true, Role: conf.Role, Beats: h.Beats[:0], Power: h.Power[:0],
-		Storeless: len(lp.d.Config.Current().Heartbeat.Stores) == 0 || conf.Role == haven.RoleWitness,
+		Storeless: lp.d.Config.Current().ExpectedStores() == 0 || conf.Role == haven.RoleWitness,
 	}
 	var trust ledger.PowerTrust
 	if reg := s.Hosts[id]; reg != nil {

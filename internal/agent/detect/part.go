@@ -113,6 +113,7 @@ type Loop struct {
 	Lag              LoopWatch
 	snapshotRequests chan chan Snapshot // requests from TakeSnapshot
 	Result           atomic.Pointer[Result]
+	config           *config.Config  // owned by Run: what the detector was last given
 	lists            *beatLists      // owned by Run
 	countdowns       countdowns      // owned by Run
 	inputs           []detector.Host // owned by Run: the last input, for reuse

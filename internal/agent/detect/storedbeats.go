@@ -4,17 +4,18 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
 // storedBeats returns the last heartbeats of a host on all stores. A store that cannot be read
 // contributes the records that it showed last, but cannot show that the heartbeats stopped (P5).
-func storedBeats(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, staleAfter time.Duration) (all recovery.StoredBeats) {
-	moving := false
+func storedBeats(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, cfg *config.Config) (all recovery.StoredBeats) {
+	moving, staleAfter := false, cfg.Heartbeat.StaleAfter
 	for i := range snaps {
 		health, h := &snaps[i].Health, snaps[i].Host(host)
-		works := health.Readable == haven.Yes && health.OwnReadBack == haven.Yes
+		works := health.Readable == haven.Yes && health.OwnReadBack == haven.Yes && !cfg.StoreIsNew(snaps[i].Store)
 		all.Stopped = all.Stopped || works && hasStopped(&h.Agent, staleAfter) && hasStopped(&h.Helper, staleAfter)
 		for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
 			if !v.Seen {

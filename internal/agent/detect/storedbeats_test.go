@@ -5,12 +5,15 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
 // TestStoredBeats guards P5: only a store that works shows that a host's heartbeats stopped.
 func TestStoredBeats(t *testing.T) {
 	const stale = 4 * time.Second
+	cfg := config.Default(config.ProfileNormal)
+	cfg.Heartbeat.StaleAfter = stale
 	works := storagebeat.Health{Readable: haven.Yes, OwnReadBack: haven.Yes}
 	store := func(health storagebeat.Health, agent storagebeat.View) storagebeat.Snapshot {
 		agent.Seen = true
@@ -34,12 +37,12 @@ func TestStoredBeats(t *testing.T) {
 		"one of two unreadable":       {stores{unreadable, store(works, stopped)}, true},
 		"moves on another store":      {stores{store(works, stopped), store(works, storagebeat.View{Whole: true, Moving: haven.Yes})}, false},
 	} {
-		if got := storedBeats(time.Now(), tc.stores, "d", stale); got.Stopped != tc.want || len(got.Records) != len(tc.stores) {
+		if got := storedBeats(time.Now(), tc.stores, "d", cfg); got.Stopped != tc.want || len(got.Records) != len(tc.stores) {
 			t.Errorf("%s: got %+v, want stopped %t and a record for each store", name, got, tc.want)
 		}
 	}
 	full := storagebeat.View{Beat: storagebeat.Beat{VMs: make([]haven.VMID, storagebeat.MaxVMs)}}
-	if got := storedBeats(time.Now(), stores{store(works, full)}, "d", stale); !got.Records[0].Truncated {
+	if got := storedBeats(time.Now(), stores{store(works, full)}, "d", cfg); !got.Records[0].Truncated {
 		t.Error("a full, incomplete list is not marked as truncated")
 	}
 }

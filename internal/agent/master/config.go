@@ -43,7 +43,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		StorageLostDelay: cfg.Response.StorageLost.Delay, ShutdownTimeout: cfg.Response.Shutdown.Timeout / 2,
 		RestartAfterShutdown: cfg.Response.Shutdown.RestartAfter,
 
-		DarkAfter: detect.LivenessInterval(cfg), WaitForDark: cfg.Restart.WaitForDarkHosts, HasStores: len(cfg.Heartbeat.Stores) > 0,
+		DarkAfter: detect.LivenessInterval(cfg), WaitForDark: cfg.Restart.WaitForDarkHosts, HasStores: cfg.ExpectedStores() > 0,
 
 		Limits:     vmrestart.PlanLimits{StartsPerHost: cfg.Restart.MaxStartsInFlight, VCPURatio: float64(cfg.Restart.VCPURatio)},
 		ReserveMiB: uint64(cfg.Restart.MemoryReserveMiB), OverheadMiB: uint64(cfg.Restart.MemoryOverheadMiB),

@@ -59,6 +59,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	if m == nil {
 		return 0, false
 	}
+	rn.followConfig(m)
 	var out recovery.Output
 	in, reports := rn.recoveryInput(m)
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -15,7 +16,8 @@ import (
 type Term struct {
 	*consensus.Leadership
 	machine *recovery.Machine
-	ready   bool // everything that earlier masters committed is applied here
+	config  *config.Config // from which the machine's configuration was derived
+	ready   bool           // everything that earlier masters committed is applied here
 	// input is the recovery machine's latest input.
 	input atomic.Pointer[recovery.Input]
 	// survey holds which needs each host meets, and assessments the resulting state of each VM.
@@ -74,6 +76,14 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 		return nil
 	}
 	return m
+}
+
+// followConfig passes a changed configuration to the recovery machine.
+func (rn *Reconciler) followConfig(m *Term) {
+	if cfg := rn.d.Config.Current(); cfg != m.config {
+		m.config = cfg
+		m.machine.SetConfig(rn.RecoveryConfig())
+	}
 }
 
 func (rn *Reconciler) endTerm() {

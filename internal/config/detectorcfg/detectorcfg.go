@@ -47,7 +47,7 @@ func Of(c *config.Config) detector.Config {
 	for _, n := range all() {
 		put(n.to(&d), n.in(c))
 	}
-	d.Stores = len(c.Heartbeat.Stores)
+	d.Stores = c.ExpectedStores()
 	d.GossipLag = max(d.GossipLag, c.GossipDead()) // Before that, its word is only late.
 	Fit(&d)
 	return d

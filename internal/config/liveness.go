@@ -1,0 +1,117 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// class says what a change of a key does to a running cluster.
+type class int
+
+const (
+	live    class = iota + 1 // running agents follow it
+	restart                  // each agent applies it at its next start
+	fixed                    // it cannot change
+	local                    // it is in each host's own file, and no setting
+)
+
+// keyClass is one row of the table of classes.
+type keyClass struct {
+	class class
+	// keys are separated by spaces. A key covers everything below it, and * stands for any name.
+	keys string
+	// value reads a restart or fixed key. It returns something comparable.
+	value func(*Config) any
+	// instead is the way forward for a fixed key.
+	instead string
+}
+
+const newCluster = "set up a new cluster with 'haven init' and move the hosts to it"
+
+// keyClasses gives every key its class. List a new key as live only if running agents follow it.
+func keyClasses() []keyClass {
+	return []keyClass{
+		{fixed, "cluster", func(c *Config) any { return c.Cluster }, "certificates and stores carry the name; " + newCluster},
+		{fixed, "api.port", func(c *Config) any { return c.API.Port }, "hosts on different ports cannot reach each other; " + newCluster},
+		{fixed, "gossip.port", func(c *Config) any { return c.Gossip.Port }, "hosts on different ports cannot reach each other; " + newCluster},
+		{fixed, "helper.port", func(c *Config) any { return c.Helper.Port }, "a helper on another port looks dead; " + newCluster},
+		{fixed, "helper.plain", func(c *Config) any { return c.Helper.Plain }, "a helper with another protocol cannot be probed; " + newCluster},
+		// CheckChange compares the stores by name. The guard of the host list refuses the rest.
+		{class: fixed, keys: "heartbeat.stores.type heartbeat.stores.path heartbeat.stores.pool heartbeat.stores.namespace"},
+		{class: fixed, keys: "heartbeat.stores.ceph_conf heartbeat.stores.ceph_user hosts.*.address hosts.*.role"},
+
+		// The Raft and gossip libraries take their timing when they start.
+		{class: restart, keys: "raft.heartbeat_timeout", value: func(c *Config) any { return c.Raft.Heartbeat }},
+		{class: restart, keys: "raft.election_timeout", value: func(c *Config) any { return c.Raft.Election }},
+		{class: restart, keys: "raft.lease_timeout", value: func(c *Config) any { return c.Raft.Lease }},
+		{class: restart, keys: "raft.commit_timeout", value: func(c *Config) any { return c.Raft.Commit }},
+		{class: restart, keys: "gossip.probe_interval", value: func(c *Config) any { return c.Gossip.ProbeInterval }},
+		{class: restart, keys: "gossip.probe_timeout", value: func(c *Config) any { return c.Gossip.ProbeTimeout }},
+		{class: restart, keys: "gossip.suspicion_multiplier", value: func(c *Config) any { return c.Gossip.SuspicionMultiplier }},
+		{class: restart, keys: "gossip.gossip_interval", value: func(c *Config) any { return c.Gossip.Interval }},
+		{class: restart, keys: "gossip.push_pull_interval", value: func(c *Config) any { return c.Gossip.PushPullInterval }},
+		{class: restart, keys: "gossip.rejoin_interval", value: func(c *Config) any { return c.Gossip.RejoinInterval }},
+		{class: restart, keys: "helper.username", value: func(c *Config) any { return c.Helper.Username }},
+		{class: restart, keys: "platform hosts.*.platform_name"},
+
+		{class: local, keys: "data_dir log libvirt recorder allowed_programs peers gossip.key_file"},
+		{class: local, keys: "api.ca_file api.cert_file api.key_file api.socket helper.cert_file helper.key_file helper.password_file"},
+
+		{class: live, keys: "bootstrap_expect fence_without_store lock_release holds.alarm_after holds.repeat_every notify"},
+		{class: live, keys: "heartbeat.interval heartbeat.stale_after heartbeat.io_timeout heartbeat.stores.name"},
+		{class: live, keys: below("detection", `profile report_interval suspect_after silence rounds round_interval probe_timeout probe_count
+			off_readings off_reading_gap start_up_grace isolation_addresses mass_failure_share mass_failure_calm
+			flap_count flap_window flap_calm disk_idle disk_repeats`)},
+		{class: live, keys: below("fencing", "action release limit levels storage check_interval verify_timeout poison_pill devices watchdog kdump")},
+		{class: live, keys: below("restart", `protect max_starts_in_flight max_starts_total memory_reserve_mib memory_overhead_mib memory_percent
+			vcpu_ratio host_failures wait_for_dark_hosts shared_paths`)},
+		{class: live, keys: below("migration", "max_per_host max_total timeout failback failback_after_failure failback_delay failback_max")},
+		{class: live, keys: below("response", "isolation storage_lost shutdown guest_hung")},
+		{class: live, keys: below("hosts.*", "storage_addresses zone fencing response")},
+	}
+}
+
+func below(section, names string) string {
+	return section + "." + strings.Join(strings.Fields(names), " "+section+".")
+}
+
+// differing returns the rows of a class whose values differ between two configurations.
+func differing(of class, a, b *Config) []keyClass {
+	a, b = a.Configured(), b.Configured()
+	return slices.DeleteFunc(keyClasses(), func(k keyClass) bool { return k.class != of || k.value == nil || k.value(a) == k.value(b) })
+}
+
+// CheckChange returns an error if next changes what cannot change in a running cluster.
+func CheckChange(current, next *Config) error {
+	var errs []error
+	for _, k := range differing(fixed, current, next) {
+		errs = append(errs, fmt.Errorf("%s cannot change in a running cluster: %s", k.keys, k.instead))
+	}
+	for _, s := range next.Configured().Heartbeat.Stores {
+		if slices.ContainsFunc(current.Heartbeat.Stores, func(o Store) bool { return o.Name == s.Name && o != s }) {
+			errs = append(errs, fmt.Errorf("store %s is in use and cannot be changed: give the new one another name, and remove this one", s.Name))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// NeedsRestart returns the keys that differ in next and that an agent applies only when it starts.
+func NeedsRestart(current, next *Config) (keys []string) {
+	for _, k := range differing(restart, current, next) {
+		keys = append(keys, strings.Fields(k.keys)[0])
+	}
+	return keys
+}
+
+// WaitsForRestart returns the keys that this agent has not applied. Call it on [Live.Current].
+func (c *Config) WaitsForRestart() []string { return c.waiting }
+
+// keepStarted restores the values that the process still runs with. A shorter lease applies at once:
+// voters that have restarted elect a new master sooner (P3).
+func (c *Config) keepStarted(started *Config) {
+	lease := min(c.Raft.Lease, started.Raft.Lease)
+	c.Raft, c.Gossip, c.Helper.Username = started.Raft, started.Gossip, started.Helper.Username
+	c.Raft.Lease = lease
+}
