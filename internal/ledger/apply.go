@@ -36,6 +36,7 @@ func (c Found) apply(s *State, _ Position) error {
 		return reject("this is the ledger of cluster %q, not of %q", s.Cluster, c.Cluster)
 	}
 	s.Cluster, s.Generation = c.Cluster, c.Generation
+	s.Invitations = nil // A restored copy may be older than their use.
 	for _, h := range s.Hosts {
 		h.Released = ""
 		// A restored copy may be older than a disarm.

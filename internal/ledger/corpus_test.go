@@ -167,6 +167,8 @@ func scriptedHistory() (all []happened) {
 		opened("i2", "b", "b1"), note("i2", haven.StepConfirmed), BeginCut{ID: "i2", N: 1, Devices: []string{"ceph"}, Entry: line("cut")},
 		NoteCut{Host: "b", N: 1, Device: "ceph", Verified: true}, freeFenced("i2", "b", "b1", FencedVM{vm1, 2}),
 		ClearStaleCopies{Host: "b", Boot: "b1", Copies: []FencedVM{{vm1, 2}}}, BeginReadmit{Host: "b", Boot: "b1", N: 1}, EndCut{Host: "b", N: 1},
+		invite("n", 1), use("n", 1, "k"), WithdrawJoin(use("n", 1, "k")), RevokeInvitation{Host: "n", Hash: inviteHash(1), By: "op", At: stamp},
+		SetSigner{Signer{Chain: "chain", Sealed: []byte("sealed"), By: "op", At: stamp}},
 		TrustStorage{Host: "b", Device: "ceph", Fingerprint: "f"}) {
 		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
 	}

@@ -78,6 +78,7 @@ func (s *State) Renew(r Renewal) error {
 		s.learnVMs(p, newer, r.At)
 		s.learnHosts(p, newer, r.At)
 		s.learnBrakes(p)
+		s.learnSigner(p)
 		s.learnSettings(p)
 	}
 	for id, role := range r.Configured {

@@ -59,6 +59,9 @@ type State struct {
 	// revoked last.
 	Tokens  map[string]*Token `json:"tokens,omitempty"`
 	Revoked []string          `json:"revoked,omitempty"`
+	// Invitations are those of hosts that may join, or have joined lately.
+	Invitations map[haven.HostID]Invited `json:"invitations,omitempty" level:"3"`
+	Signer      *Signer                  `json:"signer,omitempty" level:"3"`
 	// Settings is nil while the cluster is configured by the hosts' files.
 	Settings *Settings `json:"settings,omitempty" level:"3"`
 }
