@@ -75,6 +75,7 @@ var ranks = map[string]int{
 	"internal/agent/master/hostcheck": 6, // which hosts meet the needs of which VMs
 
 	"internal/enroll": 4, // join tokens, and the client of a host that joins
+	"internal/setup":  8, // haven init and haven join
 
 	"internal/peer": 7, // the protocol between agents
 
@@ -145,6 +146,7 @@ var owners = map[string][]string{
 	"github.com/godbus/dbus/v5":                     {"internal/sys/logind"},
 	"github.com/gosnmp/gosnmp":                      {"internal/notify/snmp"},
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog"},
+	"golang.org/x/term":                             {"internal/cli"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
 	"golang.org/x/sys/unix":                         {"internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.

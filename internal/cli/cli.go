@@ -46,6 +46,8 @@ type Env struct {
 	ConfigOptions []config.Option
 	// Agent is the program havend, which looks at this host when it does not run.
 	Agent string
+	// Terminal is nil unless the standard input is one.
+	Terminal Terminal
 }
 
 // app is one run of the tool.

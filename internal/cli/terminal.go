@@ -1,0 +1,81 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"golang.org/x/term"
+)
+
+// Terminal asks a person.
+type Terminal interface {
+	// Line shows a prompt and returns the answer without its line break.
+	Line(ctx context.Context, prompt string) (string, error)
+	// Password is Line without echo.
+	Password(ctx context.Context, prompt string) (string, error)
+}
+
+// NewTerminal returns nil unless in is a terminal. Prompts go to out.
+func NewTerminal(in *os.File, out io.Writer) Terminal {
+	if !term.IsTerminal(int(in.Fd())) {
+		return nil
+	}
+	return tty{in, out}
+}
+
+type tty struct {
+	in  *os.File
+	out io.Writer
+}
+
+// maxAnswer is the longest line that a Linux terminal delivers.
+const maxAnswer = 4096
+
+func (t tty) Line(ctx context.Context, prompt string) (string, error) {
+	return t.ask(ctx, prompt, func() ([]byte, error) {
+		line := make([]byte, maxAnswer) // A terminal returns one line for each read.
+		n, err := t.in.Read(line)
+		return line[:n], err
+	})
+}
+
+func (t tty) Password(ctx context.Context, prompt string) (string, error) {
+	fd := int(t.in.Fd())
+	state, err := term.GetState(fd)
+	if err != nil {
+		return "", fmt.Errorf("read from the terminal: %w", err)
+	}
+	defer term.Restore(fd, state) //nolint:errcheck // After an interrupt the echo must come back, if it can.
+	answer, err := t.ask(ctx, prompt, func() ([]byte, error) { return term.ReadPassword(fd) })
+	if err == nil {
+		fmt.Fprintln(t.out)
+	}
+	return answer, err
+}
+
+// ask gives a read up at an interrupt. Its goroutine then ends with the process.
+func (t tty) ask(ctx context.Context, prompt string, read func() ([]byte, error)) (string, error) {
+	type answer struct {
+		line []byte
+		err  error
+	}
+	done := make(chan answer, 1)
+	fmt.Fprint(t.out, clean(prompt))
+	go func() {
+		line, err := read()
+		done <- answer{line, err}
+	}()
+	select {
+	case got := <-done:
+		if got.err == nil {
+			return strings.TrimRight(string(got.line), "\r\n"), nil
+		}
+	case <-ctx.Done():
+	}
+	fmt.Fprintln(t.out)
+	return "", errors.New("the question was not answered")
+}
