@@ -42,7 +42,7 @@ func decodeProclamation(b []byte) (p proclamation, err error) {
 // in a term. It is a hint for [Cluster.Master], and waits for no answer.
 func (c *Cluster) Proclaim(term haven.Term) {
 	msg := proclamation{c.cfg.Host, term}.encode()
-	for id, addr := range c.cfg.Peers { // After a cold start gossip does not know all yet.
+	for id, addr := range c.peers() { // After a cold start gossip does not know all yet.
 		if m := c.Member(id); !m.Self && !m.Meta.Voter {
 			// Who does not get it hears by gossip.
 			_ = c.list.SendBestEffort(&memberlist.Node{Name: string(id), Addr: net.IP(addr.Addr().AsSlice()), Port: addr.Port()}, msg)

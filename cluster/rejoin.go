@@ -73,7 +73,7 @@ func (c *Cluster) missingAfter(id haven.HostID, wait time.Duration) bool {
 	open := sleep(c.transport.ctx, wait)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if open && !c.leaving && !c.table.atHome(id) {
+	if open && !c.leaving && c.table.peers[id].IsValid() && !c.table.atHome(id) {
 		return true
 	}
 	delete(c.joining, id)

@@ -52,6 +52,7 @@ type entry struct {
 	said       notice
 	conflicts  uint64
 	conflictAt time.Time
+	removed    bool // it was configured, and is no more
 }
 
 // leave is the reason that the present session gave for leaving.
@@ -152,6 +153,7 @@ func (t *table) gone(now time.Time, name string) []Event {
 		e.state = StateLeft
 	}
 	t.file(now, haven.HostID(name))
+	defer t.forgetRemoved(haven.HostID(name))
 	return t.tellGone(now, haven.HostID(name))
 }
 
@@ -314,5 +316,5 @@ func (t *table) alone() bool {
 // atHome says whether a configured host is alive at its address.
 func (t *table) atHome(id haven.HostID) bool {
 	e := t.members[id]
-	return e.state == StateAlive && e.addr == t.peers[id]
+	return e != nil && e.state == StateAlive && e.addr == t.peers[id]
 }

@@ -200,6 +200,8 @@ type Bootstrap struct {
 	Expect  int                   // see CheckExpect
 	Live    func() []haven.HostID // hosts that are seen to be alive; it must not block
 	Peers   BootstrapPeers
+	// Current, if set, returns Members, sorted, and Expect before each step. It must not block.
+	Current func() (members []haven.HostID, expect int)
 }
 
 const (
@@ -222,6 +224,9 @@ func (n *Node) RunBootstrap(ctx context.Context, b Bootstrap) error {
 	var refused time.Time // since when a reply tells of a ledger
 	last := ""
 	for {
+		if b.Current != nil {
+			b.Members, b.Expect = b.Current()
+		}
 		plan := n.bootstrapStep(ctx, b, replies)
 		switch told := hasLedger(replies); {
 		case !told:

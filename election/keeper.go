@@ -26,6 +26,8 @@ type Keeper struct {
 	// Places says where configured hosts stand; nil for nowhere in particular.
 	Places func() map[haven.HostID]Place
 	Policy VoterPolicy // the zero value is DefaultVoterPolicy
+	// Leaving returns [Health.Leaving]. It is optional, and must not block.
+	Leaving func() haven.HostID
 }
 
 const (
@@ -61,6 +63,9 @@ func (n *Node) RunKeeper(ctx context.Context, k Keeper) {
 		health := t.health(k.Configured(), n.contactsOf(lead.Term))
 		if k.Places != nil {
 			health.Places = k.Places()
+		}
+		if k.Leaving != nil {
+			health.Leaving = k.Leaving()
 		}
 		change, ok := PlanVoters(now, k.Policy, conf, health)
 		if !ok {

@@ -73,6 +73,8 @@ type Health struct {
 	// MemberSince is since when this leader has had a server in its
 	// configuration.
 	MemberSince map[ServerID]time.Time
+	// Leaving is a configured host that is about to be removed, if any.
+	Leaving haven.HostID
 }
 
 // ChangeKind is a kind of change of the configuration.
@@ -107,6 +109,8 @@ type Change struct {
 //   - The number of voters is odd when all is well, at most Max, and never
 //     grows to an even number to stay there. It is one more than Max between
 //     two changes that replace a voter.
+//   - A host that is leaving counts as not configured. If it leads, it keeps the
+//     other voters, and gives a vote to a successor if there are none.
 //   - Witnesses come first, then hosts of zones with few voters. A voter that
 //     is well gives way only to a witness, or to end a zone's majority.
 func PlanVoters(now time.Time, p VoterPolicy, c VoterConfig, h Health) (Change, bool) {
@@ -133,12 +137,17 @@ type voterMap struct {
 	staged []Server // non-voters
 	fresh  []Server // healthy hosts outside; best first
 	target int      // number of voters to reach
+	leaves bool     // the leader is Health.Leaving
 	// votesIn counts the living voters of each zone.
 	votesIn map[string]int
 }
 
 func newVoterMap(now time.Time, p VoterPolicy, c VoterConfig, h Health) *voterMap {
+	if h.Leaving != "" {
+		h.Configured = slices.DeleteFunc(slices.Clone(h.Configured), func(id haven.HostID) bool { return id == h.Leaving })
+	}
 	m := &voterMap{now: now, policy: p, c: c, h: h, target: oddFloor(min(p.Max, max(1, len(h.Configured))))}
+	m.leaves = h.Leaving != "" && h.Leaving == c.Self.Host()
 	taken := map[haven.HostID]bool{}
 	for _, s := range c.Servers {
 		taken[s.ID.Host()] = true
@@ -323,7 +332,7 @@ func (m *voterMap) twoForNothing() bool {
 // behind.
 func (m *voterMap) room(candidates int) bool {
 	n := len(m.voters)
-	return n <= m.target && len(m.dead) > 0 || n < m.target && (n%2 == 0 || candidates >= 2)
+	return m.leaves && n == 1 || n <= m.target && len(m.dead) > 0 || n < m.target && (n%2 == 0 || candidates >= 2)
 }
 
 // safeWith says whether the voters and one more, who has the whole log, have a
@@ -365,7 +374,7 @@ func (m *voterMap) shrink() (Change, bool) {
 	n := len(m.voters)
 	tooMany := n > m.target
 	lonely := n%2 == 0 && len(m.fresh) == 0 && len(m.staged) == 0
-	if len(m.dead) > 0 || !tooMany && !lonely || m.now.Sub(m.h.LeaderSince) < m.policy.ShrinkAfter {
+	if m.leaves || len(m.dead) > 0 || !tooMany && !lonely || m.now.Sub(m.h.LeaderSince) < m.policy.ShrinkAfter {
 		return Change{}, false
 	}
 	last, ok := m.leastMissed(m.voters)

@@ -73,8 +73,8 @@ func New(d Deps) (_ *Agent, err error) {
 func newAgent(d Deps) *Agent {
 	a := &Agent{d: d, fatal: make(chan error, 1)}
 	a.cfg, a.log, a.quiet, a.clock = cmp.Or(d.Live, config.NewLive(d.Config)), d.Log, obs.NewThrottle(), evidence.NewClock()
-	a.members = a.newMembers()
 	a.ledger, a.ev, a.watch = ledger.NewStore(), evidence.NewStore(), inventory.NewWatcher(d.Hypervisor, d.Host, d.Boot)
+	a.members = a.newMembers()
 	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")
 	a.requests, a.refusals = newRequestCounter(d.Metrics), obs.NewRefusals(d.Log, func(kind string) { refused.Inc(kind) })
 	return a
@@ -109,7 +109,7 @@ func (a *Agent) openPort(self config.Host) (err error) {
 	a.mux, err = tlsmux.Listen(tlsmux.Config{
 		Stack: d.Net, Addr: netip.AddrPortFrom(self.Address, uint16(d.Config.API.Port)).String(),
 		Credentials: d.Credentials, Log: d.Log, Refusals: a.refusals,
-		Known: func(id haven.HostID) bool { _, ok := d.Config.Host(id); return ok }, Hosts: len(d.Config.Hosts),
+		Known: a.members.Has, Hosts: len(d.Config.Hosts),
 	})
 	if err != nil {
 		return err

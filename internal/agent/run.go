@@ -26,6 +26,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		})
 	}
 	part("gossip", a.consensus.Gossip.Run)
+	part("host list", a.followHostList)
 	part("election", a.consensus.Election.Run)
 	part("API port", a.mux.Run)
 	part("API", a.serve)

@@ -26,7 +26,7 @@ import (
 
 func (a *Agent) newMembers() *members.List {
 	return members.New(members.Deps{
-		Config: a.cfg,
+		Config: a.cfg, Host: a.d.Host, Ledger: a.ledger,
 	})
 }
 

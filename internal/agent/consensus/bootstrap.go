@@ -12,9 +12,18 @@ import (
 
 // RunBootstrap takes part in bootstrapping the cluster until a ledger exists.
 func (nd *Node) RunBootstrap(ctx context.Context) error {
-	return nd.Election.RunBootstrap(ctx, election.Bootstrap{
-		Members: nd.d.Config.Current().HostIDs(), Expect: nd.d.Config.Current().BootstrapExpect, Live: nd.LiveHosts, Peers: BootstrapPeers{nd},
-	})
+	return nd.Election.RunBootstrap(ctx, election.Bootstrap{Current: nd.founders, Live: nd.LiveHosts, Peers: BootstrapPeers{nd}})
+}
+
+// founders returns the configured hosts, and how many of them must agree to bootstrap the cluster.
+// A cluster with settings began with one host and grew by joins. Most of its hosts may have no
+// ledger, so a majority could found a second cluster while the others are away: all must agree.
+func (nd *Node) founders() (hosts []haven.HostID, expect int) {
+	hosts, cfg := nd.d.Hosts.All(), nd.d.Config.Current()
+	if cfg.Managed() {
+		return hosts, len(hosts)
+	}
+	return hosts, cfg.BootstrapExpect
 }
 
 // LiveHosts returns this host and the others that gossip considers alive.

@@ -9,12 +9,19 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-func (nd *Node) openCluster(self config.Host) (*cluster.Cluster, error) {
-	peers := map[haven.HostID]netip.AddrPort{}
-	for _, id := range nd.d.Config.Current().HostIDs() {
-		h, _ := nd.d.Config.Current().Host(id)
-		peers[id] = netip.AddrPortFrom(h.Address, uint16(nd.d.Config.Current().Gossip.Port))
+func gossipPeers(cfg *config.Config) map[haven.HostID]netip.AddrPort {
+	peers := make(map[haven.HostID]netip.AddrPort, len(cfg.Hosts))
+	for id, h := range cfg.Hosts {
+		peers[id] = netip.AddrPortFrom(h.Address, uint16(cfg.Gossip.Port))
 	}
+	return peers
+}
+
+// SetGossipPeers gives gossip the hosts of a new configuration.
+func (nd *Node) SetGossipPeers(cfg *config.Config) error { return nd.Gossip.SetPeers(gossipPeers(cfg)) }
+
+func (nd *Node) openCluster(self config.Host) (*cluster.Cluster, error) {
+	peers := gossipPeers(nd.d.Config.Current())
 	g := nd.d.Config.Current().Gossip
 	timing := cluster.DefaultTiming()
 	timing.ProbeInterval, timing.ProbeTimeout, timing.SuspicionMult = g.ProbeInterval, g.ProbeTimeout, g.SuspicionMultiplier

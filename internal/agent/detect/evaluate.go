@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -71,11 +72,12 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 }
 
 // expectBeats sets the hosts whose heartbeats show that a store works. It excludes hosts that are
-// proved dead or off; otherwise the last two hosts could not evaluate each other.
+// proved dead or off, or have never started; otherwise the last two hosts could not evaluate each other.
 func (lp *Loop) expectBeats() {
-	hosts := make([]haven.HostID, 0, len(lp.d.Hosts.Hypervisors()))
+	started := lp.d.Hosts.Started(lp.d.Hosts.Hypervisors())
+	hosts := make([]haven.HostID, 0, len(started))
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, id := range lp.d.Hosts.Hypervisors() {
+		for _, id := range started {
 			if h := s.Hosts[id]; h == nil || !h.Over() {
 				hosts = append(hosts, id)
 			}
@@ -265,7 +267,7 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 			if age, ok := readHere(snaps, b); ok {
 				beat.ChangedAt = min(beat.ChangedAt, ago(lp.d.Clock.At(time.Now()), age))
 			}
-			if i, ok := slices.BinarySearch(lp.d.Hosts.All(), b.Host); ok {
+			if i, ok := slices.BinarySearchFunc(in.Hosts, b.Host, byID); ok {
 				in.Hosts[i].Beats = append(in.Hosts[i].Beats, beat)
 			}
 		}
@@ -282,6 +284,8 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 		add(w.Observer, w.Beats, w.At)
 	}
 }
+
+func byID(h detector.Host, id haven.HostID) int { return cmp.Compare(h.ID, id) }
 
 // readHere returns how long ago this agent read the same record that a neighbour reports. A later read
 // by the neighbour is not a later sign of life; otherwise a proof would wait for the slowest reader.

@@ -133,13 +133,13 @@ func (lp *Loop) masterSince() (bool, time.Duration) {
 	return false, 0
 }
 
-// hostsToEvaluate returns all hosts, except on a bystander in a large cluster, which reads few
+// hostsToEvaluate returns all started hosts, except on a bystander in a large cluster, which reads few
 // heartbeats and gets no reports. When it becomes a voter, the others' silence counts from then.
 func (lp *Loop) hostsToEvaluate(bystander bool) []haven.HostID {
 	if bystander && lp.d.Hosts.Large() && !lp.d.Consensus.IsMaster() {
 		return []haven.HostID{lp.d.Host}
 	}
-	return lp.d.Hosts.All()
+	return lp.d.Hosts.Started(lp.d.Hosts.All())
 }
 
 // ObserverView returns the state of this agent's own network, loop and stores.

@@ -41,8 +41,8 @@ func (s *Reach) remove(host haven.HostID) {
 	}
 }
 
-// Reach returns the hosts that this agent reaches, and the total. Hosts that are proved dead count for
-// neither. A host is reached if its agent reports, is alive in gossip, or it answered a probe from
+// Reach returns the hosts that this agent reaches, and the total. Hosts that are proved dead or have
+// never started count for neither. A host is reached if its agent reports, is alive in gossip, or it answered a probe from
 // here: any answering process shows that the local network works.
 func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 	now := time.Now()
@@ -59,6 +59,9 @@ func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 	// Half of that time covers two rounds of probes.
 	reached.add(sc.d.Evidence.Answered(sc.d.Host, sc.d.Clock.At(now)-sc.d.Config.Current().Detection.Silence/2)...)
 	hosts = len(sc.d.Hosts.All())
+	if id := sc.d.Hosts.Unstarted(); id != "" && !reached.Has(id) {
+		hosts--
+	}
 	sc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {
 			if _, configured := sc.d.Config.Current().Hosts[id]; configured && h.Over() {

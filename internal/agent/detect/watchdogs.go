@@ -53,6 +53,15 @@ func (d *WatchdogAcks) Answered(host haven.HostID, boot haven.BootID, at time.Ti
 	}
 }
 
+// Forget drops what is kept about a removed host.
+func (d *WatchdogAcks) Forget(host haven.HostID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.acked, host)
+	delete(d.turns, host)
+	delete(d.refused, host)
+}
+
 // LastAnswer returns when a boot of a host was last answered, or the zero time.
 func (d *WatchdogAcks) LastAnswer(host haven.HostID, boot haven.BootID) time.Time {
 	d.mu.Lock()

@@ -47,3 +47,18 @@ func (e *Store) ForgetReports() {
 	clear(e.rejectedReports)
 	clear(e.protected)
 }
+
+// Forget drops everything about a host that was removed from the cluster.
+func (e *Store) Forget(host haven.HostID) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.reports, host)
+	delete(e.probes, host)
+	delete(e.beats, host)
+	delete(e.rejections, host)
+	delete(e.rejectedReports, host)
+	delete(e.protected, host)
+	for _, byObserver := range e.beats {
+		delete(byObserver, host)
+	}
+}

@@ -42,6 +42,8 @@ func (vw *Views) viewHosts() []client.Host {
 				if jh.Flapping {
 					v.Quarantine = cmp.Or(jh.Quarantine.Detail, haven.HoldFlapping)
 				}
+			} else if s.Generation > 0 && s.Hosts[id] == nil {
+				v.Explanation = "its agent has not started yet"
 			} else if j != nil {
 				v.Explanation = "only hosts that vote judge it; ask one of them"
 			}

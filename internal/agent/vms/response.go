@@ -131,7 +131,7 @@ func (rs *Responses) backed(snaps []storagebeat.Snapshot) bool {
 		for _, h := range snap.Hosts {
 			b := h.Agent.Beat
 			if h.Host == rs.d.Host || h.Agent.Moving != haven.Yes || b.Isolated || b.Left != haven.LeaveNone || b.Master == "" ||
-				b.Master == rs.d.Host || b.Term.Older(rs.d.Consensus.Term()) {
+				b.Master == rs.d.Host || b.Term.Older(rs.d.Consensus.Term()) || !rs.d.Hosts.Has(h.Host) {
 				continue
 			}
 			if sees[b.Master] == nil {

@@ -13,6 +13,7 @@
 package tlsmux
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -89,9 +90,6 @@ func (c Config) withDefaults() Config {
 	if c.MaxHandshakesPerIP == 0 {
 		c.MaxHandshakesPerIP = 8
 	}
-	if c.MaxConns == 0 {
-		c.MaxConns = 1024 + hostConns*c.Hosts
-	}
 	if c.MaxGuests == 0 {
 		c.MaxGuests = 512
 	}
@@ -115,6 +113,7 @@ type Mux struct {
 	http *queue
 
 	mu      sync.Mutex
+	hosts   int            // see SetHosts
 	conns   int            // open connections
 	shaking []net.Conn     // handshakes under way, the oldest first
 	perIP   map[string]int // the same by address
@@ -134,6 +133,7 @@ func Listen(cfg Config) (*Mux, error) {
 	m := &Mux{
 		cfg:   cfg,
 		ln:    ln,
+		hosts: cfg.Hosts,
 		raft:  newQueue(ln.Addr()),
 		move:  newQueue(ln.Addr()),
 		tell:  newQueue(ln.Addr()),
@@ -219,6 +219,15 @@ func (m *Mux) Run(ctx context.Context) error {
 	}
 }
 
+// SetHosts is called after the answers of Config.Known have changed, with the new number of hosts.
+// It ends the connections of hosts that are no longer known.
+func (m *Mux) SetHosts(hosts int) {
+	m.mu.Lock()
+	m.hosts = hosts
+	m.mu.Unlock()
+	m.cutLapsed()
+}
+
 // cutLapsed ends the connections whose certificate counts no more. Else whoever has a
 // lost key would keep its rights for as long as he keeps a connection open.
 func (m *Mux) cutLapsed() {
@@ -228,6 +237,8 @@ func (m *Mux) cutLapsed() {
 	for conn, chains := range proved {
 		if err := m.cfg.Credentials.Lapsed(chains, time.Now()); err != nil {
 			m.cfg.Refusals.Refuse(remoteIP(conn), "credential", "why", err.Error())
+			_ = conn.Close()
+		} else if conn.host != "" && m.cfg.Known != nil && !m.cfg.Known(conn.host) {
 			_ = conn.Close()
 		}
 	}
@@ -252,7 +263,7 @@ func (m *Mux) admit(conn net.Conn) bool {
 	ip := remoteIP(conn)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.perIP[ip] >= m.cfg.MaxHandshakesPerIP || m.conns >= m.cfg.MaxConns {
+	if m.perIP[ip] >= m.cfg.MaxHandshakesPerIP || m.conns >= cmp.Or(m.cfg.MaxConns, 1024+hostConns*m.hosts) {
 		return false
 	}
 	if len(m.shaking) >= m.cfg.MaxHandshakes {
@@ -344,7 +355,9 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 		_ = conn.NetConn().Close()
 		return
 	}
-	if peer, err := pki.PeerIdentity(conn.ConnectionState()); (err != nil || !peer.IsHost()) && !m.welcome(counted) {
+	if peer, err := pki.PeerIdentity(conn.ConnectionState()); err == nil && peer.IsHost() {
+		counted.host = peer.Host
+	} else if !m.welcome(counted) {
 		m.cfg.Refusals.Refuse(remoteIP(raw), "connection", "why", "too many connections that are no hosts'")
 		_ = conn.NetConn().Close()
 		return
@@ -377,7 +390,8 @@ func vanished(err error) bool {
 // countedConn tells once when it is closed.
 type countedConn struct {
 	net.Conn
-	guest bool // set before anybody else has it
+	guest bool         // set before anybody else has it
+	host  haven.HostID // likewise; empty for a guest
 	once  sync.Once
 	gone  func(*countedConn)
 }
