@@ -44,6 +44,9 @@ var ranks = map[string]int{
 	"storagebeat/rados": 4, "storagebeat/rados/cephtest": 3,
 	"internal/agent/detect/diskwatch": 4, // it reads through storagebeat's child processes
 
+	// The cloud managers, and the HTTP client that they share.
+	"vmrestart/internal/rest": 4, "vmrestart/nova": 5, "vmrestart/cloudstack": 5,
+
 	// The kinds of stores that a program is built with.
 	"internal/sys/stores": 5,
 
@@ -138,6 +141,8 @@ var owners = map[string][]string{
 	"github.com/DataDog/datadog-agent/pkg/template": {"internal/config", "internal/notify/email"}, // checks mails; writes them
 	"github.com/digitalocean/go-libvirt":            {"vmrestart/libvirt"},
 	"libvirt.org/go/libvirtxml":                     {"vmrestart/libvirt"},
+	"github.com/gophercloud/gophercloud/v2":         {"vmrestart/nova"},
+	"gopkg.in/yaml.v2":                              {"vmrestart/nova"},                                          // gophercloud's parser
 	"github.com/bougou/go-ipmi":                     {"fencing/ipmi", "fencing/ipmi/ipmitest", "test/lab/gobmc"}, // driver; boards to try it on
 	"go.yaml.in/yaml/v4":                            {"internal/config"},
 	"github.com/spf13":                              {"internal/cli"},      // cobra and its flags

@@ -1,0 +1,72 @@
+package cloudstack
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+type host struct {
+	ID, Name, IPAddress string
+	State               string // of the agent's connection: Up, Disconnected, Alert, Down...
+	ResourceState       string // the operator's: Enabled, Disabled, Maintenance, Degraded...
+	HostHA              struct{ HAEnable bool }
+}
+
+func (c *Client) hosts(ctx context.Context) ([]host, error) {
+	return list[host](ctx, c, "listHosts", "host", params{"type": "Routing"})
+}
+
+func (c *Client) host(ctx context.Context, name string) (host, error) {
+	all, err := c.hosts(ctx)
+	if err != nil {
+		return host{}, err
+	}
+	return hostNamed(all, name)
+}
+
+// hostNamed finds a host by its name or IP address.
+func hostNamed(all []host, name string) (host, error) {
+	found := slices.DeleteFunc(slices.Clone(all), func(h host) bool { return h.Name != name && h.IPAddress != name })
+	switch len(found) {
+	case 0:
+		return host{}, fmt.Errorf("%w: CloudStack has no host with the name or address %q", vmrestart.ErrUnknownHost, name)
+	case 1:
+		return found[0], nil
+	}
+	return host{}, fmt.Errorf("%w: CloudStack has %d hosts named %q; use the IP address", vmrestart.ErrUnknownHost, len(found), name)
+}
+
+// disconnected reports whether CloudStack has given up the agent's connection. Until then,
+// a forced stop waits for the agent's answer.
+func (h host) disconnected() bool {
+	return h.State == "Disconnected" || h.State == "Alert" || h.State == "Down"
+}
+
+// Host reads a host. Only an enabled host is declared degraded, because cancelling that
+// enables a host whatever it was before. The VMs of other hosts are stopped one by one.
+func (c *Client) Host(ctx context.Context, name string) (vmrestart.PlatformHost, error) {
+	h, err := c.host(ctx, name)
+	if err != nil {
+		return vmrestart.PlatformHost{}, err
+	}
+	p := vmrestart.PlatformHost{Marked: h.ResourceState == "Degraded"}
+	switch {
+	case h.State == "Up":
+		p.DownStep = stepReconnect
+	case !h.disconnected():
+		p.Detail = fmt.Sprintf("CloudStack has %s in state %s", name, h.State)
+	case h.State != "Down" && h.ResourceState == "Enabled":
+		p.DownStep = stepDegrade
+	default:
+		p.Down = true
+	}
+	if p.Marked && h.State == "Up" {
+		p.UpStep = stepCancelDegraded
+	} else if p.Marked {
+		p.Detail = "the CloudStack agent on " + name + " has not connected yet"
+	}
+	return p, nil
+}

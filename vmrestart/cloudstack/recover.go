@@ -1,0 +1,139 @@
+package cloudstack
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/haven-ha/haven/vmrestart"
+	"github.com/haven-ha/haven/vmrestart/internal/rest"
+)
+
+// The ledger stores these names.
+const (
+	stepReconnect      vmrestart.Step = "reconnect" // drops the agent's connection without an investigation
+	stepDegrade        vmrestart.Step = "declare-degraded"
+	stepCancelDegraded vmrestart.Step = "cancel-degraded"
+	stepStop           vmrestart.Step = "stop"
+	stepStart          vmrestart.Step = "start"
+)
+
+// Progress reads the jobs and then the VM, so that the VM's state is not older than the
+// end of a job.
+func (c *Client) Progress(ctx context.Context, g vmrestart.Guest, from, known string) (vmrestart.Progress, error) {
+	h, err := c.host(ctx, from)
+	if err != nil {
+		return vmrestart.Progress{}, err
+	}
+	jobs, err := c.jobs(ctx)
+	if err != nil {
+		return vmrestart.Progress{}, err
+	}
+	hostJob, err := c.lastJob(ctx, jobs, h.ID, "")
+	if err != nil {
+		return vmrestart.Progress{}, err
+	}
+	last, err := c.lastJob(ctx, jobs, g.ID, known)
+	if err != nil {
+		return vmrestart.Progress{}, err
+	}
+	v, exists, err := c.vm(ctx, g)
+	if err != nil {
+		return vmrestart.Progress{}, err
+	}
+	p := vmrestart.Progress{Phase: vmrestart.PhaseWorking, Attempt: last.JobID, Host: v.HostName, Stopped: v.State == "Stopped"}
+	stranded := v.HostID == h.ID && !p.Stopped
+	if stranded {
+		p.Host = from // which may be its address
+	}
+	switch {
+	case !exists:
+		p.Phase = vmrestart.PhaseGone
+	case last.is(jobPending):
+		p.Detail = "job " + last.JobID + " is in progress"
+	case p.Stopped && g.Stopped, v.State == "Running" && !stranded:
+		p.Phase = vmrestart.PhaseDone
+	case p.Stopped:
+		p.Phase, p.Next = vmrestart.PhaseStranded, stepStart
+	case v.State == "Error":
+		p.Phase, p.Detail = vmrestart.PhaseFailed, "it is in state Error"
+	case v.State == "Migrating":
+		p.Detail = "it was being migrated and may run on the destination; if it does not, stop it by force"
+	case !stranded:
+		p.Detail = "it is in state " + rest.Text(v.State)
+	case hostJob.is(jobPending): // a forced stop could hit the copy that this job restarts
+		p.Detail = "CloudStack is stopping the VMs of " + from
+	case !h.disconnected():
+		p.Detail = "CloudStack is connected to " + from
+	default:
+		p.Phase, p.Next = vmrestart.PhaseStranded, stepStop
+	}
+	if p.Next != "" && last.is(jobFailed) {
+		p.Phase, p.Detail = vmrestart.PhaseFailed, last.JobResult.ErrorText
+	}
+	return p, nil
+}
+
+// Send starts one job. A forced stop acts on the VM wherever it runs by then, so Send reads
+// the state once more and refuses a step that is not the next.
+func (c *Client) Send(ctx context.Context, call vmrestart.Call) (string, error) {
+	var started job
+	command, p, err := c.prepare(ctx, call)
+	if err != nil {
+		err = rest.Refused(err)
+	} else if err = c.call(ctx, command, p, &started); err == nil && started.JobID == "" {
+		err = errors.New("the reply names no job")
+	}
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w", call.Step, cmp.Or(call.Guest.Name, call.Guest.ID, call.Host), err)
+	}
+	return started.JobID, nil
+}
+
+// prepare returns the command for a call, and changes nothing.
+func (c *Client) prepare(ctx context.Context, call vmrestart.Call) (string, params, error) {
+	hostCommands := map[vmrestart.Step]string{
+		stepReconnect: "reconnectHost", stepDegrade: "declareHostAsDegraded", stepCancelDegraded: "cancelHostAsDegraded",
+	}
+	if command, ok := hostCommands[call.Step]; ok {
+		h, err := c.host(ctx, call.Host)
+		return command, params{"id": h.ID}, err
+	}
+	k, err := kindOf(call.Guest)
+	if err != nil {
+		return "", nil, err
+	}
+	switch call.Step {
+	case stepStop:
+		return k.stop, params{"id": call.Guest.ID, "forced": "true"}, c.checkNext(ctx, call)
+	case stepStart:
+		return k.start, params{"id": call.Guest.ID}, c.checkNext(ctx, call)
+	case vmrestart.StepRestart:
+		return k.start, params{"id": call.Guest.ID}, c.checkRestart(ctx, call.Guest)
+	default:
+		return "", nil, fmt.Errorf("unknown step %q", call.Step)
+	}
+}
+
+func (c *Client) checkNext(ctx context.Context, call vmrestart.Call) error {
+	p, err := c.Progress(ctx, call.Guest, call.Host, "")
+	if err == nil && p.Next != call.Step {
+		return fmt.Errorf("not sent, because the VM has changed: its recovery is %s", p.Phase)
+	}
+	return err
+}
+
+// checkRestart waits for CloudStack to notice a crash, which it does at the agent's next report.
+func (c *Client) checkRestart(ctx context.Context, g vmrestart.Guest) error {
+	v, exists, err := c.vm(ctx, g)
+	switch {
+	case err != nil:
+		return err
+	case !exists:
+		return errors.New("not sent, because the VM was destroyed")
+	case v.State != "Stopped":
+		return fmt.Errorf("not sent, because CloudStack has the VM in state %s", rest.Text(v.State))
+	}
+	return nil
+}

@@ -1,0 +1,125 @@
+package nova
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/haven-ha/haven/vmrestart/internal/rest"
+)
+
+// The types of services in Keystone's catalog.
+const (
+	computeService  = "compute"
+	masakariService = "instance-ha"
+)
+
+// session is the result of a login. It is never changed.
+type session struct {
+	token     string
+	admin     bool
+	endpoints map[string]string // versioned URLs without a final slash, by service type
+}
+
+// session returns the current session. It logs in if there is none or it is the rejected
+// one, so concurrent callers whose token has expired share one login.
+func (c *Client) session(ctx context.Context, rejected *session) (s *session, err error) {
+	select {
+	case s = <-c.cached:
+	case <-ctx.Done():
+		return nil, fmt.Errorf("wait for the login to Keystone: %w", ctx.Err())
+	}
+	defer func() { c.cached <- s }()
+	if s == nil || s == rejected {
+		if s, err = c.login(ctx); err != nil {
+			return nil, fmt.Errorf("log in to Keystone: %w", err)
+		}
+	}
+	return s, nil
+}
+
+// adopt replaces the current session.
+func (c *Client) adopt(ctx context.Context, s *session) {
+	select {
+	case <-c.cached:
+		c.cached <- s
+	case <-ctx.Done():
+	}
+}
+
+type tokenReply struct {
+	Token struct {
+		Roles   []struct{ Name string }
+		Catalog []struct {
+			Type      string
+			Endpoints []struct{ Interface, Region, URL string }
+		}
+	}
+}
+
+func (c *Client) login(ctx context.Context) (*session, error) {
+	req, err := newRequest(ctx, http.MethodPost, c.account.tokensURL, c.account.login)
+	if err != nil {
+		return nil, err
+	}
+	reply, err := c.rest.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	message := c.fault(reply, "")
+	if reply.Status == http.StatusUnauthorized {
+		message = "the credentials in clouds.yaml are wrong or expired, or have no role in the project"
+	}
+	if err := reply.Err(message); err != nil {
+		// The status is hidden from callers, who would take a 404 for a deleted server.
+		if reply.Status == http.StatusTooManyRequests {
+			return nil, err
+		}
+		return nil, errors.New(err.Error())
+	}
+	var body tokenReply
+	if err := decode(reply, &body); err != nil {
+		return nil, err
+	}
+	s := &session{token: reply.Header.Get("X-Subject-Token"), endpoints: map[string]string{}}
+	for _, role := range body.Token.Roles {
+		s.admin = s.admin || strings.EqualFold(role.Name, "admin")
+	}
+	if s.endpoints[computeService], err = c.endpoint(body, computeService, "/v2.1"); err != nil {
+		return nil, err
+	}
+	if url, err := c.endpoint(body, masakariService, "/v1"); err == nil {
+		s.endpoints[masakariService] = url
+	}
+	return s, nil
+}
+
+// endpoint finds a service in the catalog, and adds the version to a URL that has none.
+func (c *Client) endpoint(reply tokenReply, service, version string) (string, error) {
+	want := c.account.endpoint
+	var url, region string
+	for _, entry := range reply.Token.Catalog {
+		for _, e := range entry.Endpoints {
+			if entry.Type != service || e.Interface != string(want.Availability) || want.Region != "" && e.Region != want.Region {
+				continue
+			}
+			if url != "" && e.Region != region {
+				return "", fmt.Errorf("the catalog has a %s service in several regions: set region_name in clouds.yaml", service)
+			}
+			url, region = strings.TrimRight(e.URL, "/"), e.Region
+		}
+	}
+	if url == "" {
+		return "", fmt.Errorf("the catalog has no %s service for interface %q and region_name %q", service, want.Availability, want.Region)
+	}
+	if err := rest.CheckURL(url); err != nil {
+		return "", fmt.Errorf("the catalog's %s endpoint: %w", service, err)
+	}
+	if !regexp.MustCompile(`[^/]/v\d[\d.]*(/|$)`).MatchString(url) {
+		url += version
+	}
+	return url, nil
+}
