@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"sync"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/datadisk"
 	"github.com/haven-ha/haven/internal/agent/detect"
@@ -74,6 +75,10 @@ type shared struct {
 	quiet *obs.Throttle
 	clock evidence.Clock
 	owned sync.WaitGroup // goroutines that parts start for one task; Run waits for them
+
+	// The fence devices that the agent starts with.
+	fences        map[haven.HostID][][]power.Device
+	storageFences map[haven.HostID][]power.Device
 
 	ledger   *ledger.Store
 	ev       *evidence.Store

@@ -81,10 +81,8 @@ type Deps struct {
 	// Disks reads the disks of other hosts' VMs. Optional.
 	Disks  detect.Disks
 	Stores []heartbeat.Store
-	// Fences holds each host's fence devices, by level.
-	Fences map[haven.HostID][][]power.Device
-	// StorageFences holds each host's devices of fencing.storage.
-	StorageFences map[haven.HostID][]power.Device
+	// Fences builds a host's fence devices, at the start and when their settings change. Optional.
+	Fences power.Builder
 	// Unfencer restores this host's storage access before it starts VMs. Optional.
 	Unfencer vms.Unfencer
 	// LockReleases are the commands of the lock_release steps; empty if none is configured.

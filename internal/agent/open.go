@@ -32,6 +32,9 @@ func New(d Deps) (_ *Agent, err error) {
 		return nil, fmt.Errorf("host %q is not in the hosts section of the configuration", d.Host)
 	}
 	a := newAgent(d)
+	if a.fences, a.storageFences, err = d.Fences.All(d.Config, d.Secrets); err != nil {
+		return nil, err
+	}
 	var opened []func() error
 	defer func() {
 		for i := len(opened) - 1; err != nil && i >= 0; i-- {

@@ -47,10 +47,10 @@ func (l *lamp) take(ctx context.Context, what string, permit fencing.Permit) err
 func TestLight(t *testing.T) {
 	d := partsWith(t, 75, 1)
 	near, far := &lamp{}, &lamp{}
-	d.Fences = map[haven.HostID][][]power.Device{
+	d.Fences = power.Fixed(map[haven.HostID][][]power.Device{
 		"kvm-01": {{{Name: "bmc", Key: "bmc-1", Driver: near}, {Name: "strip", Key: "strip-1", Driver: &board{closed: fencing.ErrUnsupported}}}},
 		"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: far}}},
-	}
+	})
 	local, err := netx.Real{}.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -111,7 +111,7 @@ func TestLight(t *testing.T) {
 	}
 
 	// Through another agent. One plays both sides, over real sockets.
-	r := power.Relayed{Devices: a.power, Host: "kvm-02", Dev: a.power.Direct["kvm-02"][0][0]}
+	r := power.Relayed{Devices: a.power, Host: "kvm-02", Dev: a.power.Direct("kvm-02").Levels[0][0]}
 	var permit error
 	order := func(action haven.FenceAction, seconds int) error {
 		return r.Order(t.Context(), "kvm-01", peer.PowerRequest{Action: action, Light: &seconds}, func(context.Context) error { return permit })

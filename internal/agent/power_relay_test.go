@@ -43,7 +43,7 @@ func (b *board) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Per
 func TestPowerThroughAnother(t *testing.T) {
 	d := partsWith(t, 72, 1)
 	b := &board{}
-	d.Fences = map[haven.HostID][][]power.Device{"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: b}}}}
+	d.Fences = power.Fixed(map[haven.HostID][][]power.Device{"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: b}}}})
 	var slept atomic.Int64
 	boottime := d.Boottime
 	d.Boottime = func() time.Duration { return boottime() + time.Duration(slept.Load()) }
@@ -51,7 +51,7 @@ func TestPowerThroughAnother(t *testing.T) {
 	for !a.consensus.IsMaster() || a.detect.Loop.Lag.OK() != haven.Yes {
 		time.Sleep(10 * time.Millisecond)
 	}
-	r := power.Relayed{Devices: a.power, Host: "kvm-02", Dev: a.power.Direct["kvm-02"][0][0]}
+	r := power.Relayed{Devices: a.power, Host: "kvm-02", Dev: a.power.Direct("kvm-02").Levels[0][0]}
 	ask := func(q peer.PowerRequest) (peer.PowerAnswer, error) { return r.Ask(t.Context(), "kvm-01", q) }
 
 	asked := time.Now()

@@ -81,6 +81,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if !within(time.Second, endWatchdog) {
 		err = errors.Join(err, ErrStuck)
 	}
+	a.power.Close()
 	a.transport.CloseIdleConnections()
 	if obsolete, ok := errors.AsType[*consensus.ObsoleteLedgerError](err); ok && !errors.Is(err, ErrStuck) && a.consensus.Election.Close() == nil {
 		return a.consensus.SetLedgerAside(obsolete)
@@ -105,6 +106,7 @@ func (a *Agent) fail(err error) {
 
 // runFencingParts starts the parts that test fence devices, gather proofs and act on them.
 func (a *Agent) runFencingParts(part func(name string, run func(context.Context) error)) {
+	part("fence settings", infallible(a.power.RunFollow))
 	part("fence devices", infallible(a.power.RunTests))
 	part("BMC sessions", infallible(a.power.RunSessions))
 	if len(a.heartbeat.Monitors) > 0 {

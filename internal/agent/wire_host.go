@@ -84,7 +84,8 @@ func (a *Agent) newHeartbeat() *heartbeat.Stores {
 
 func (a *Agent) newPower() *power.Devices {
 	return power.New(power.Deps{
-		Boottime: a.d.Boottime, Config: a.cfg, Fences: a.d.Fences, Host: a.d.Host, Log: a.log, Storage: a.d.StorageFences,
+		Boottime: a.d.Boottime, Config: a.cfg, Host: a.d.Host, Log: a.log,
+		Fences: a.fences, Storage: a.storageFences, Build: a.d.Fences, Secrets: a.d.Secrets,
 		Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
 		Consensus: a.consensus, Hosts: a.members, Notices: a.notices,
 		Reliable: func() bool { return a.detect.Loop.Reliable() },
@@ -148,7 +149,7 @@ func (a *Agent) newVMs() *vms.Parts {
 
 func (a *Agent) newReadmit() *readmit.Server {
 	return readmit.New(readmit.Deps{
-		Boot: a.d.Boot, Devices: a.d.StorageFences[a.d.Host], Log: a.log, Stopper: a.d.Stopper,
+		Boot: a.d.Boot, Host: a.d.Host, Log: a.log, Stopper: a.d.Stopper,
 		Executor: a.executor, Inventory: a.watch,
 		Consensus: a.consensus, Power: a.power,
 	})

@@ -8,8 +8,10 @@ import (
 // PowerRequest asks an agent to reach a host's fence device for the caller, who
 // cannot. It asks for the power state unless Identity or Action is set.
 type PowerRequest struct {
-	Host     haven.HostID      `json:"host"`
-	Device   string            `json:"device"` // its key
+	Host   haven.HostID `json:"host"`
+	Device string       `json:"device"` // its key
+	// Target is a digest of what the device acts on. An agent whose settings differ refuses.
+	Target   string            `json:"target,omitempty"`
 	Identity bool              `json:"identity,omitempty"`
 	Action   haven.FenceAction `json:"action,omitempty"`  // off, on or blink
 	Light    *int              `json:"light_s,omitempty"` // of blink, as in Act

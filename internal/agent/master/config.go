@@ -49,7 +49,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		ReserveMiB: uint64(cfg.Restart.MemoryReserveMiB), OverheadMiB: uint64(cfg.Restart.MemoryOverheadMiB),
 		MemoryPercent: uint64(cfg.Restart.MemoryPercent), StartsTotal: cfg.Restart.MaxStartsTotal,
 		ProtectAll: cfg.Restart.Protect == "all", ManagerOf: managerOf,
-		Storage: rn.storageDevices(), WriteTargets: rn.writes.targets,
+		Storage: rn.storageDevices(), WriteTargets: rn.writes.targets, DeviceRevisions: rn.d.Power.Revisions(),
 
 		// More would wait for a libvirt connection on the source, and use up their timeout there.
 		MovesPerHost: min(cfg.Migration.PerHost, libvirt.MostMigrations),
@@ -69,7 +69,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		h, _ := rn.d.Config.Current().Host(id)
 		rc.Actions[id] = h.Fencing.Action
 		rc.Zones[id] = h.Zone
-		rc.Devices[id] = len(rn.d.Power.Levels[id]) > 0 || h.Fencing.PoisonPill
+		rc.Devices[id] = len(rn.d.Power.Levels(id)) > 0 || h.Fencing.PoisonPill
 		rc.HostCaps[id] = fencing.Limit{Count: h.Fencing.Limit.Count, Window: h.Fencing.Limit.Window}
 		rc.ManualRelease[id] = rn.ManualRelease(id)
 		rc.OnShutdown[id] = recovery.ShutdownPolicy(h.Response.Shutdown)

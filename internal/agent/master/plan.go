@@ -80,10 +80,10 @@ func (pl *Planner) estimateProof(p *client.FailurePlan) {
 	p.Fenced = client.MillisOf(max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round) + read)
 	ready := pl.Readiness()
 	for _, id := range p.Hosts {
-		if len(pl.d.Power.Levels[id]) == 0 && len(pl.d.Power.Storage[id]) > 0 {
+		if len(pl.d.Power.Levels(id)) == 0 && len(pl.d.Power.Storage(id)) > 0 {
 			p.OffProved = p.Fenced // No BMC finds it off.
 		}
-		if len(pl.d.Power.Levels[id])+len(pl.d.Power.Storage[id]) == 0 || readiness.CannotFence(ready, id) {
+		if len(pl.d.Power.Levels(id))+len(pl.d.Power.Storage(id)) == 0 || readiness.CannotFence(ready, id) {
 			p.Unproved = append(p.Unproved, id)
 		}
 	}

@@ -166,7 +166,7 @@ func (pl *Planner) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.
 
 func (pl *Planner) fenceLevels(id haven.HostID, trust ledger.PowerTrust, now time.Time) (levels [][]readiness.Device) {
 	tests := pl.d.Power.ViewDevices(id, trust, now)
-	for _, level := range pl.d.Power.Levels[id] {
+	for _, level := range pl.d.Power.Levels(id) {
 		var devices []readiness.Device
 		for _, dev := range level {
 			t := tests[0]

@@ -38,8 +38,8 @@ func (c *writesCache) targets(vm *ledger.VM) []haven.WriteTarget {
 // storageDevices describes the fencing.storage of all hosts for the recovery machine.
 func (rn *Reconciler) storageDevices() map[haven.HostID][]recovery.StorageDevice {
 	all := map[haven.HostID][]recovery.StorageDevice{}
-	for id, devices := range rn.d.Power.Storage {
-		for _, dev := range devices {
+	for _, id := range rn.d.Hosts.All() {
+		for _, dev := range rn.d.Power.Storage(id) {
 			all[id] = append(all[id], recovery.StorageDevice{
 				Name: dev.Name, Covers: rn.d.Config.Current().Hosts[id].Fencing.Devices[dev.Name].Covers, Timeout: dev.SessionLimit(),
 			})

@@ -16,8 +16,10 @@ import (
 type Term struct {
 	*consensus.Leadership
 	machine *recovery.Machine
-	config  *config.Config // from which the machine's configuration was derived
-	ready   bool           // everything that earlier masters committed is applied here
+	// config and devices identify what the machine's configuration was derived from.
+	config  *config.Config
+	devices <-chan struct{}
+	ready   bool // everything that earlier masters committed is applied here
 	// input is the recovery machine's latest input.
 	input atomic.Pointer[recovery.Input]
 	// survey holds which needs each host meets, and assessments the resulting state of each VM.
@@ -80,8 +82,8 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 
 // followConfig passes a changed configuration to the recovery machine.
 func (rn *Reconciler) followConfig(m *Term) {
-	if cfg := rn.d.Config.Current(); cfg != m.config {
-		m.config = cfg
+	if cfg, devices := rn.d.Config.Current(), rn.d.Power.Changed(); cfg != m.config || devices != m.devices {
+		m.config, m.devices = cfg, devices
 		m.machine.SetConfig(rn.RecoveryConfig())
 	}
 }

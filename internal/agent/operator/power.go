@@ -50,7 +50,7 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 	}
 	levels := cm.d.Fencer.Levels(id)
 	reads := answer.Action == haven.ActionStatus || answer.Action == haven.ActionTest
-	if len(levels) == 0 && (!reads || len(cm.d.Power.Storage[id]) == 0) {
+	if len(levels) == 0 && (!reads || len(cm.d.Power.Storage(id)) == 0) {
 		return nil, api.Refused("host %s: %s", id, fence.ErrNoDevice)
 	}
 	switch answer.Action {

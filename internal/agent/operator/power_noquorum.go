@@ -41,7 +41,7 @@ func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.
 		return nil, api.BadRequest(err)
 	}
 	switch {
-	case len(cm.d.Power.Levels[id]) == 0 && (answer.Action == haven.ActionOn || len(cm.d.Power.Storage[id]) == 0):
+	case len(cm.d.Power.Levels(id)) == 0 && (answer.Action == haven.ActionOn || len(cm.d.Power.Storage(id)) == 0):
 		return nil, api.Refused("host %s: %s", id, fence.ErrNoDevice)
 	case answer.Action == haven.ActionStatus, answer.Action == haven.ActionTest:
 		auditOf(ctx).readOnly = true
@@ -120,7 +120,7 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 
 // powerSwitches returns a host's devices that only switch power, and the names of the others.
 func (cm *Commands) powerSwitches(id haven.HostID) (levels [][]fencing.Rung, skipped []string) {
-	for _, level := range cm.d.Power.Levels[id] {
+	for _, level := range cm.d.Power.Levels(id) {
 		for _, dev := range level {
 			if dev.Storage || dev.Completion > 0 || dev.OnAtBoot {
 				skipped = append(skipped, dev.Name)

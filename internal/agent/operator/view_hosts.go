@@ -130,7 +130,7 @@ func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat
 		v.Helper = betterPath(v.Helper, heartbeatPath(hv.Helper.Moving, hv.Helper.Age, hv.Helper.Why, snap.Store))
 	}
 	v.Power = client.PathView{State: "none", Why: "no fence device is configured"}
-	if len(vw.d.Power.Levels[v.Host]) > 0 {
+	if len(vw.d.Power.Levels(v.Host)) > 0 {
 		var silentSince time.Time
 		if jh, ok := vw.d.Detector.Latest().Host(v.Host); ok && jh.Suspected && v.Network.State != "alive" {
 			silentSince = vw.d.Clock.TimeOf(jh.SuspectedSince)

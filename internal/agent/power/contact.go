@@ -57,6 +57,12 @@ func (c *Contacts) Set(key string, is Contact) {
 	}
 }
 
+func (c *Contacts) forget(key string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.last, key)
+}
+
 func (c *Contacts) get(key string) Contact {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,7 +71,7 @@ func (c *Contacts) get(key string) Contact {
 
 // failed records a failed exchange, unless this agent cancelled it.
 func (c *Contacts) failed(key string, err error) {
-	if !errors.Is(err, context.Canceled) && !errors.Is(err, fencing.ErrOursIsAtIt) {
+	if !errors.Is(err, context.Canceled) && !errors.Is(err, fencing.ErrOursIsAtIt) && !errors.Is(err, ErrReplaced) {
 		is := Contact{At: time.Now(), State: haven.PowerUnknown, err: err}
 		if asked := c.get(key).asked; !asked.IsZero() {
 			is.took = is.At.Sub(asked)
@@ -81,7 +87,7 @@ func (p *Readings) AnswersSince(host haven.HostID, since time.Time) bool {
 		c := p.Contacts.get(d.Key)
 		return c.err != nil || d.Completion == 0 && (c.overdue() || c.At.IsZero() || c.At.Before(since))
 	}
-	return slices.ContainsFunc(p.levels[host], func(level []Device) bool { return !slices.ContainsFunc(level, silent) })
+	return slices.ContainsFunc(p.layout.Load().levels[host], func(level []Device) bool { return !slices.ContainsFunc(level, silent) })
 }
 
 // outdated returns why a reading no longer shows the host's power state, or an empty string. silentSince

@@ -90,7 +90,7 @@ func (p *Readings) note(host haven.HostID, key string, r fencing.Reading) {
 		p.tracks[host] = map[string]track{}
 	}
 	t := p.tracks[host][key]
-	if p.completes[key] {
+	if p.layout.Load().completes[key] {
 		t = track{} // Each completed command counts on its own.
 	}
 	t.add(r)
@@ -101,7 +101,7 @@ func (p *Readings) note(host haven.HostID, key string, r fencing.Reading) {
 func (p *Readings) NoteEvent(host haven.HostID, key string, r fencing.Reading) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !r.Start.Before(p.boots[host].since) {
+	if p.isCurrent(host, key, r) {
 		p.note(host, key, r)
 	}
 }
@@ -127,10 +127,10 @@ func (p *Readings) Others(host haven.HostID, level []Device) (others []Device) {
 	chassis := slices.ContainsFunc(level, func(d Device) bool { return !d.Storage && (d.Chassis || d.Completion > 0) })
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, devices := range p.levels[host] {
+	for _, devices := range p.layout.Load().levels[host] {
 		for _, d := range devices {
 			same := func(o Device) bool { return o.Key == d.Key }
-			wrong := p.shared[d.Key] != "" || p.Trust[d.Key].Distrusted() != ""
+			wrong := p.layout.Load().shared[d.Key] != "" || p.Trust[d.Key].Distrusted() != ""
 			if d.reportsPower() && (d.Chassis || !chassis) && !wrong && !slices.ContainsFunc(level, same) && !slices.ContainsFunc(others, same) {
 				others = append(others, d)
 			}
@@ -193,7 +193,7 @@ func (p *Readings) OnSince(host haven.HostID, level []Device, since time.Time) (
 
 // crossCheck returns why the detector must not yet accept a device's off as proof, or nil.
 func (p *Readings) crossCheck(host haven.HostID, key string) error {
-	for _, level := range p.levels[host] {
+	for _, level := range p.layout.Load().levels[host] {
 		if !slices.ContainsFunc(level, func(d Device) bool { return d.Key == key }) {
 			continue
 		}
@@ -235,7 +235,7 @@ func (pw *Devices) CrossCheck(ctx context.Context, host haven.HostID, level []De
 			if err != nil { // See askedSince.
 				err = pw.readWhileBusy(ctx, host, d)
 			}
-			if err != nil && (ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt)) {
+			if err != nil && (ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt) || d.Replaced()) {
 				errs[i] = fmt.Errorf("%s could not be asked: %w", d.Name, err)
 			}
 		})
@@ -259,8 +259,11 @@ func (pw *Devices) readWhileBusy(ctx context.Context, host haven.HostID, d Devic
 	}
 }
 
-// withDelegates returns the device with its delegate route; see withRelays.
+// withDelegates returns the device with its delegate route.
 func (pw *Devices) withDelegates(host haven.HostID, dev Device) Device {
-	all := slices.Concat(pw.Levels[host]...)
-	return all[slices.IndexFunc(all, func(d Device) bool { return d.Key == dev.Key })]
+	all := slices.Concat(pw.Levels(host)...)
+	if i := slices.IndexFunc(all, func(d Device) bool { return d.Key == dev.Key }); i >= 0 {
+		return all[i]
+	}
+	return Device{Name: dev.Name, Key: dev.Key, Driver: Relayed{pw, host, dev}, retired: dev.retired}
 }

@@ -3,7 +3,6 @@ package power
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
@@ -16,6 +15,8 @@ func (pw *Devices) ServePower(ctx context.Context, from haven.HostID, q peer.Pow
 	switch {
 	case !ok:
 		return peer.PowerAnswer{}, fmt.Errorf("device %s of %s: %w", q.Device, q.Host, haven.ErrNotFound)
+	case q.Target != "" && q.Target != dev.target:
+		return peer.PowerAnswer{}, fmt.Errorf("device %s of %s has other settings on %s: %w", q.Device, q.Host, pw.d.Host, haven.ErrUnavailable)
 	case q.Host == pw.d.Host:
 		return peer.PowerAnswer{}, fmt.Errorf("device of %s: a host does not fence itself: %w", q.Host, haven.ErrUnavailable)
 	case !pw.d.Reliable():
@@ -109,7 +110,7 @@ func failedPower(err error) peer.PowerAnswer {
 
 // directDevice returns a device with its direct driver.
 func (pw *Devices) directDevice(host haven.HostID, key string) (Device, bool) {
-	for _, dev := range append(slices.Concat(pw.Direct[host]...), pw.d.Storage[host]...) {
+	for _, dev := range pw.Direct(host).All() {
 		if dev.Key == key {
 			return dev, true
 		}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
-	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -38,7 +38,10 @@ type Device struct {
 	// Sessions closes the session that the driver keeps between calls; nil if it keeps none.
 	Sessions io.Closer
 
-	fingerprint string // of a device in Devices.Storage; see ledger.TrustStorage
+	fingerprint string       // of a device of fencing.storage; see ledger.TrustStorage
+	target      string       // see targetOf
+	retired     *atomic.Bool // shared by all drivers that were built for one target
+	build       *byte        // its address identifies the driver
 }
 
 // reportsPower reports whether the device's status is evidence about the host's power.
@@ -52,26 +55,26 @@ func (d Device) SessionLimit() time.Duration {
 // allDevices lists the devices of all hosts.
 func (pw *Devices) allDevices() []Device {
 	var all []Device
-	for _, levels := range pw.Levels {
-		all = append(all, slices.Concat(levels...)...)
-	}
-	for _, devices := range pw.Storage {
-		all = append(all, devices...)
+	for _, h := range pw.current().hosts {
+		all = append(all, h.relayed.All()...)
 	}
 	return all
 }
 
 // devicesOf lists the devices of a host: those of its levels, then those of fencing.storage.
 func (pw *Devices) devicesOf(host haven.HostID) []Device {
-	return append(slices.Concat(pw.Levels[host]...), pw.Storage[host]...)
+	return pw.current().hosts[host].relayed.All()
 }
 
 // DeviceKeys lists the devices of a host.
-func (pw *Devices) DeviceKeys(host haven.HostID) []string { return pw.Readings.keys[host] }
+func (pw *Devices) DeviceKeys(host haven.HostID) []string {
+	return pw.Readings.layout.Load().keys[host]
+}
 
 // FenceDriver returns a device's driver with priority over background readings.
 func (pw *Devices) FenceDriver(dev Device) fencing.Driver {
 	return observedDriver{
+		dev:      dev,
 		Driver:   pw.Readings.Gate.Fence(dev.Key, dev.Driver),
 		answered: func(g fencing.GUID) { pw.Readings.meet(dev.Key, g) },
 		asked:    func() { pw.Readings.Contacts.ask(dev.Key) },
@@ -83,6 +86,7 @@ func (pw *Devices) FenceDriver(dev Device) fencing.Driver {
 // command might otherwise reach the wrong BMC (P2).
 type observedDriver struct {
 	fencing.Driver
+	dev      Device
 	answered func(fencing.GUID)
 	asked    func()
 	failed   func(error)
@@ -91,12 +95,19 @@ type observedDriver struct {
 func (d observedDriver) Power(ctx context.Context) (fencing.Reading, error) {
 	d.asked()
 	r, err := d.Driver.Power(ctx)
+	if d.dev.Replaced() {
+		return fencing.Reading{State: haven.PowerUnknown, Start: r.Start, Finish: r.Finish}, ErrReplaced
+	}
 	if err == nil {
 		d.answered(r.GUID)
 	} else {
 		d.failed(err)
 	}
 	return r, err
+}
+
+func (d observedDriver) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
+	return d.Driver.Set(ctx, action, d.dev.unlessReplaced(permit))
 }
 
 func (d observedDriver) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {

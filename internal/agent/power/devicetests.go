@@ -3,6 +3,7 @@ package power
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/prom"
@@ -59,6 +61,12 @@ func (d *deviceTests) note(r fencing.TestResult, now time.Time) (is, was deviceT
 	return is, was, known
 }
 
+func (d *deviceTests) forget(key string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.last, key)
+}
+
 // Get returns a device's latest test, or false if it has had none.
 func (d *deviceTests) Get(key string) (deviceTest, bool) {
 	d.mu.Lock()
@@ -69,15 +77,20 @@ func (d *deviceTests) Get(key string) (deviceTest, bool) {
 
 // RunTests tests every device periodically while this agent is a voter, so that a new master already knows
 // which devices to trust.
-func (pw *Devices) RunTests(ctx context.Context) {
-	policy := fencing.DefaultTestPolicy()
+func (pw *Devices) RunTests(ctx context.Context) { config.Follow(ctx, pw.testPolicy, pw.runTester) }
+
+func (pw *Devices) testPolicy() (fencing.TestPolicy, <-chan struct{}) {
+	policy, set := fencing.DefaultTestPolicy(), pw.current()
 	policy.Spread = 2 * time.Second
 	for _, d := range pw.allDevices() {
 		policy.Limit = max(policy.Limit, d.SessionLimit())
 	}
-	if pw.d.Config.Current().Fencing.CheckInterval > 0 {
-		policy.Every = pw.d.Config.Current().Fencing.CheckInterval
-	}
+	policy.Every = cmp.Or(set.config.Fencing.CheckInterval, policy.Every)
+	policy.AfterRefusal = max(policy.AfterRefusal, policy.Every)
+	return policy, set.replaced
+}
+
+func (pw *Devices) runTester(ctx context.Context, policy fencing.TestPolicy) {
 	t := &fencing.Tester{
 		Policy: policy, Random: rand.Float64, Log: pw.d.Log, Again: pw.Reloaded,
 		Devices: func() []fencing.Device {
@@ -110,6 +123,9 @@ func (pw *Devices) Retest() {
 // recordTest records a device test. Every voter tests all devices, but only the master notifies: when a device
 // fails, fails differently, or recovers. A new master reports the failures that it finds.
 func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
+	if errors.Is(r.Err, ErrReplaced) {
+		return
+	}
 	dev, storage := pw.storageByKey(r.Host, r.Key)
 	if storage {
 		pw.checkStorage(dev, &r)
@@ -151,7 +167,7 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 // ViewDevices returns the latest test of each of a host's fence devices.
 func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now time.Time) []client.DeviceWord {
 	var views []client.DeviceWord
-	for l, level := range pw.Levels[id] {
+	for l, level := range pw.Levels(id) {
 		for _, dev := range level {
 			w := client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown}
 			if t, ok := pw.tests.Get(dev.Key); ok {
@@ -166,7 +182,7 @@ func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now tim
 			views = append(views, w)
 		}
 	}
-	for _, dev := range pw.Storage[id] {
+	for _, dev := range pw.Storage(id) {
 		views = append(views, pw.viewStorage(dev, known, now))
 	}
 	return views

@@ -37,9 +37,9 @@ func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt
 			before := slices.IndexFunc(h.Power.Doubts, func(d ledger.DeviceDoubt) bool { return d.Device == key && !aboutPlaceholder(d) })
 			is, doubted := found[key]
 			switch {
-			case pw.Readings.shared[key] != "":
+			case pw.Readings.layout.Load().shared[key] != "":
 				// An operator cannot accept this: a command for one host would hit the other.
-				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, Why: pw.Readings.shared[key] + "; correct the configuration"})
+				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, Why: pw.Readings.layout.Load().shared[key] + "; correct the configuration"})
 			case doubted:
 				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, GUID: string(guid), Why: is.Why, Twin: is.Twin})
 			case before >= 0 && (pw.Readings.unseen(key) || pw.doubtRemains(h.Power.Doubts[before], guid)):

@@ -40,16 +40,17 @@ func LightLength(seconds *int) *time.Duration {
 // ReadDevices reads each device of a host once.
 func (pw *Devices) ReadDevices(ctx context.Context, id haven.HostID) []client.DeviceWord {
 	var views []client.DeviceWord
-	for l, level := range pw.Levels[id] {
+	devices := pw.current().hosts[id].relayed
+	for l, level := range devices.Levels {
 		for _, dev := range level {
 			views = append(views, client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown})
 		}
 	}
-	for _, dev := range pw.Storage[id] {
+	for _, dev := range devices.Storage {
 		views = append(views, client.DeviceWord{Device: dev.Name, Storage: true, Power: haven.PowerUnknown})
 	}
 	var wg sync.WaitGroup
-	for i, dev := range pw.devicesOf(id) {
+	for i, dev := range devices.All() {
 		wg.Go(func() { pw.readDevice(ctx, id, dev, &views[i]) })
 	}
 	wg.Wait()

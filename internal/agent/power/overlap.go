@@ -71,7 +71,7 @@ func intersect(as, bs []span) (both []span) {
 func (p *Readings) withLevelPeers(all []Reading, off Reading, ledgerDistrust string) (bool, string) {
 	common, _ := offSpans(all, off.Device)
 	common = slices.DeleteFunc(common, func(s span) bool { return !s.from.Equal(off.Finish) && !s.to.Equal(off.Start) })
-	for _, mate := range p.levelPeers[off.Device] {
+	for _, mate := range p.layout.Load().levelPeers[off.Device] {
 		spans, last := offSpans(all, mate)
 		if common = intersect(common, spans); len(common) == 0 {
 			return false, "the other device of its level, " + mate + ", was not shown off at the same time"
@@ -86,7 +86,7 @@ func (p *Readings) withLevelPeers(all []Reading, off Reading, ledgerDistrust str
 // MaybeOffTogether reports whether each other device of the level said off in a session
 // that overlaps this one. That is no proof, but enough to distrust them if the host lives on.
 func (p *Readings) MaybeOffTogether(all []Reading, off Reading) bool {
-	for _, mate := range p.levelPeers[off.Device] {
+	for _, mate := range p.layout.Load().levelPeers[off.Device] {
 		if !slices.ContainsFunc(all, func(r Reading) bool {
 			return r.Device == mate && r.State == haven.PowerOff && !r.Start.After(off.Finish) && !r.Finish.Before(off.Start)
 		}) {

@@ -3,7 +3,10 @@ package power
 
 import (
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -22,10 +25,15 @@ import (
 type Deps struct {
 	Boottime func() time.Duration
 	Config   *config.Live
-	Fences   map[haven.HostID][][]Device
 	Host     haven.HostID
 	Log      *slog.Logger
-	Storage  map[haven.HostID][]Device
+
+	// Fences and Storage are the devices to start with. Build makes them again when settings change;
+	// without it they stay.
+	Fences  map[haven.HostID][][]Device
+	Storage map[haven.HostID][]Device
+	Build   Builder
+	Secrets *config.Secrets
 
 	Evidence *evidence.Store
 	Executor *vmrestart.Executor
@@ -53,23 +61,24 @@ type Deps struct {
 type Devices struct {
 	d *Deps
 
-	Readings *Readings
-	Relays   *Relays
-	// Levels holds each host's devices with drivers that fall back to a delegate. Direct holds the same
-	// devices with their own drivers.
-	Levels map[haven.HostID][][]Device
-	Direct map[haven.HostID][][]Device
-	tests  deviceTests
-	// Storage holds each host's devices of fencing.storage, with drivers as in Levels.
-	Storage      map[haven.HostID][]Device
+	Readings     *Readings
+	Relays       *Relays
+	set          atomic.Pointer[deviceSet]
+	tests        deviceTests
 	storageTrust storageTrust
 	Reloaded     chan struct{} // signals that passwords may have changed
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Devices {
-	p := &Devices{d: &d, Readings: NewReadings(d.Fences), Relays: newRelays(), Direct: d.Fences, Reloaded: make(chan struct{}, 1)}
-	p.Levels = p.withRelays(d.Fences)
-	p.Storage = p.storageWithRelays(d.Storage)
+	p := &Devices{d: &d, Relays: newRelays(), Reloaded: make(chan struct{}, 1)}
+	set := &deviceSet{config: d.Config.Current(), hosts: map[haven.HostID]hostSet{}, replaced: make(chan struct{})}
+	for _, id := range slices.AppendSeq(set.config.HostIDs(), maps.Keys(d.Fences)) {
+		if _, done := set.hosts[id]; !done {
+			set.hosts[id] = p.prepare(&deviceSet{}, set.config, id, HostDevices{d.Fences[id], d.Storage[id]})
+		}
+	}
+	p.set.Store(set)
+	p.Readings = NewReadings(set.levels())
 	return p
 }

@@ -14,7 +14,7 @@ import (
 // ReadPower reads the power state of a suspect's devices once each.
 // A device that is slow to answer does not hold up the readings of the others.
 func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
-	for _, d := range slices.Concat(pw.Levels[host]...) {
+	for _, d := range slices.Concat(pw.Levels(host)...) {
 		// The status of a device whose off must complete proves nothing, and that off may occupy it for minutes.
 		if d.Completion > 0 || !pw.Readings.Begin(host, d.Key) {
 			continue
@@ -72,7 +72,7 @@ func (pw *Devices) readOnce(ctx context.Context, host haven.HostID, d Device, dr
 	switch {
 	case err == nil:
 		pw.Readings.Add(host, d.Key, r)
-	case ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt): // Cancelled or preempted: not the device's fault.
+	case ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt) || d.Replaced(): // Cancelled or preempted: not the device's fault.
 	case d.Chassis && (errors.Is(err, fencing.ErrBusy) || errors.Is(err, fencing.ErrNoState)) && pw.Readings.staysPatient(host, d.Key, start):
 		return fmt.Errorf("%w; %w", err, errBusyForNow)
 	default:

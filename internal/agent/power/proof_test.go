@@ -302,7 +302,7 @@ func TestWhatSaysNothingAboutADevice(t *testing.T) {
 					Config: config.NewLive(cfg), Fences: fences, Host: "kvm-01", Log: log, Ledger: store, Tasks: new(sync.WaitGroup), Throttle: obs.NewThrottle(),
 					Consensus: node, Notices: notices.New(notices.Deps{Log: log, Notifier: n, Consensus: node}),
 				})
-				devices.Levels = fences
+				devices.Levels("a")[0][0] = dev // There is no delegate here.
 				if tt.fence {
 					go func() {
 						time.Sleep(time.Second)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -25,14 +26,21 @@ type Readings struct {
 	boots      map[haven.HostID]boot // the boot that the readings belong to
 	cleared    map[haven.HostID]uint64
 	lastAlive  map[haven.HostID]time.Time        // the latest sign of life
-	levelPeers map[string][]string               // the other devices of a device's level, by key
 	busy       map[haven.HostID]bool             // a power operation is in progress
-	storage    map[string]bool                   // devices whose status is no evidence about power, by key
-	completes  map[string]bool                   // devices whose off must complete, by key
-	shared     map[string]string                 // why a device is configured for two hosts, by key
-	levels     map[haven.HostID][][]Device       // read-only
 	tracks     map[haven.HostID]map[string]track // by key, for the present boot
-	keys       map[haven.HostID][]string         // the devices of each host; read-only
+	replacedAt map[hostDevice]time.Time          // when a key last stood for another device
+
+	layout atomic.Pointer[layout] // written under mu
+}
+
+// layout is what follows from the configured devices. It is read-only.
+type layout struct {
+	levels     map[haven.HostID][][]Device
+	keys       map[haven.HostID][]string // the devices of each host
+	levelPeers map[string][]string       // the other devices of a device's level, by key
+	storage    map[string]bool           // devices whose status is no evidence about power, by key
+	completes  map[string]bool           // devices whose off must complete, by key
+	shared     map[string]string         // why a device is configured for two hosts, by key
 }
 
 // boot is a host's current boot and when this agent learned of it, or zero for the first boot seen. unread
@@ -60,9 +68,26 @@ func NewReadings(fences map[haven.HostID][][]Device) *Readings {
 		Gate: fencing.NewGate(), Trust: map[string]*fencing.Trust{},
 		readings: map[haven.HostID][]Reading{}, reading: map[hostDevice]bool{},
 		boots: map[haven.HostID]boot{}, cleared: map[haven.HostID]uint64{}, lastAlive: map[haven.HostID]time.Time{},
-		levelPeers: levelPeers(fences),
-		busy:       map[haven.HostID]bool{}, storage: map[string]bool{}, keys: map[haven.HostID][]string{},
-		levels: fences, completes: map[string]bool{}, tracks: map[haven.HostID]map[string]track{},
+		busy: map[haven.HostID]bool{}, tracks: map[haven.HostID]map[string]track{}, replacedAt: map[hostDevice]time.Time{},
+	}
+	p.setDevices(fences, nil)
+	return p
+}
+
+// setDevices replaces the fencing levels. It forgets all about retired devices: a new one with the
+// same key must earn its own trust, and their readings must not add up to a proof (P2).
+func (p *Readings) setDevices(fences map[haven.HostID][][]Device, retired []hostDevice) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, d := range retired {
+		p.Contacts.forget(d.key)
+		delete(p.Trust, d.key)
+		delete(p.tracks[d.host], d.key)
+		p.readings[d.host] = slices.DeleteFunc(slices.Clone(p.readings[d.host]), func(r Reading) bool { return r.Device == d.key })
+		p.replacedAt[d] = time.Now()
+	}
+	l := &layout{
+		levels: fences, levelPeers: levelPeers(fences), keys: map[haven.HostID][]string{}, storage: map[string]bool{}, completes: map[string]bool{},
 	}
 	var stations []fencing.Station
 	for host, levels := range fences {
@@ -70,16 +95,22 @@ func NewReadings(fences map[haven.HostID][][]Device) *Readings {
 			if p.Trust[d.Key] == nil {
 				p.Trust[d.Key] = new(fencing.Trust)
 			}
-			p.storage[d.Key], p.completes[d.Key] = !d.reportsPower(), d.Completion > 0
-			p.keys[host] = append(p.keys[host], d.Key)
+			l.storage[d.Key], l.completes[d.Key] = !d.reportsPower(), d.Completion > 0
+			l.keys[host] = append(l.keys[host], d.Key)
 			stations = append(stations, fencing.Station{Host: host, Key: d.Key, Address: d.Address})
 		}
 	}
-	p.shared = fencing.CrossCheck(stations)
-	for key, why := range p.shared {
-		p.Trust[key].Conflict(why)
+	l.shared = fencing.CrossCheck(stations)
+	for key, t := range p.Trust {
+		t.Conflict(l.shared[key])
 	}
-	return p
+	p.layout.Store(l)
+}
+
+// isCurrent reports whether a reading is about the host's present boot and device. The caller holds p.mu.
+func (p *Readings) isCurrent(host haven.HostID, key string, r fencing.Reading) bool {
+	at, replaced := p.replacedAt[hostDevice{host, key}]
+	return !r.Start.Before(p.boots[host].since) && (!replaced || !r.Start.Before(at))
 }
 
 // Booted drops the readings of a host's previous boot when a new boot registers. An old off proves nothing
@@ -118,10 +149,10 @@ func (p *Readings) Add(host haven.HostID, key string, r fencing.Reading) {
 	p.Contacts.Set(key, Contact{At: r.Finish, State: r.State})
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if r.Start.Before(p.boots[host].since) {
-		return // see Booted
+	if !p.isCurrent(host, key, r) {
+		return // see Booted and setDevices
 	}
-	if p.storage[key] {
+	if p.layout.Load().storage[key] {
 		// On shows that the device belongs to the host. Off neither proves that the host is off, nor is it wrong
 		// if the host stays alive.
 		if t := p.Trust[key]; t != nil && r.State == haven.PowerOn {
@@ -171,7 +202,7 @@ func (p *Readings) AppendReadings(
 			first = &r.Reading
 		}
 		d.Trusted, d.Why = p.Trusted(r.Device, *first, ledger.Doubted())
-		if d.Trusted && off && len(p.levelPeers[r.Device]) > 0 {
+		if d.Trusted && off && len(p.layout.Load().levelPeers[r.Device]) > 0 {
 			d.Trusted, d.Why = p.withLevelPeers(all, *r, ledger.Doubted())
 		}
 		if d.Trusted && off {

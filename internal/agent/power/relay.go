@@ -77,6 +77,13 @@ func (r *Relays) tried(key string, delegate haven.HostID, reached bool) {
 	}
 }
 
+// forget drops the route to a device that was replaced.
+func (r *Relays) forget(key string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.routes, key)
+}
+
 // timed records whether a reading through a delegate was slow.
 func (r *Relays) timed(key string, slow bool) {
 	r.mu.Lock()
@@ -115,24 +122,6 @@ type Relayed struct {
 	Dev     Device
 }
 
-// withRelays returns the devices with Relayed drivers. A device whose off must complete keeps its own
-// driver: a delegate of an older version would report success too early.
-func (pw *Devices) withRelays(all map[haven.HostID][][]Device) map[haven.HostID][][]Device {
-	out := make(map[haven.HostID][][]Device, len(all))
-	for host, levels := range all {
-		for _, level := range levels {
-			level = slices.Clone(level)
-			for i, dev := range level {
-				if dev.Completion == 0 {
-					level[i].Driver = Relayed{pw, host, dev}
-				}
-			}
-			out[host] = append(out[host], level)
-		}
-	}
-	return out
-}
-
 // Power reads the power state.
 func (r Relayed) Power(ctx context.Context) (fencing.Reading, error) {
 	reading := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
@@ -155,11 +144,15 @@ func (r Relayed) Power(ctx context.Context) (fencing.Reading, error) {
 	if reading.Finish.IsZero() {
 		reading.Finish = time.Now()
 	}
+	if r.Dev.Replaced() {
+		return fencing.Reading{State: haven.PowerUnknown, Start: reading.Start, Finish: reading.Finish}, ErrReplaced
+	}
 	return reading, err
 }
 
 // Set sends a power command.
 func (r Relayed) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
+	permit = r.Dev.unlessReplaced(permit)
 	return r.do(ctx, func(ctx context.Context) error {
 		return r.Dev.Driver.Set(ctx, action, permit)
 	}, func(ctx context.Context, delegate haven.HostID) error {
@@ -274,6 +267,9 @@ func (pw *Devices) Delegate(subject haven.HostID, w Route) haven.HostID {
 func (r Relayed) Ask(ctx context.Context, delegate haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
 	q.Host, q.Device, q.Term = r.Host, r.Dev.Key, r.Devices.d.Consensus.Term()
 	q.Limit = client.MillisOf(r.Dev.SessionLimit())
+	if r.Devices.d.Config.Current().Managed() {
+		q.Target = r.Dev.target
+	}
 	if end, ok := ctx.Deadline(); ok {
 		q.Limit = min(q.Limit, client.MillisOf(time.Until(end)))
 	}

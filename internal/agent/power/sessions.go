@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
 )
 
 const (
@@ -35,15 +36,20 @@ type heldDevice struct {
 // RunSessions holds a session open to each BMC whose login is slow, so that the readings of a failed host need
 // none. Only the master does, because a BMC may have fewer sessions than the cluster has voters.
 func (pw *Devices) RunSessions(ctx context.Context) {
-	pw.holdSessions(ctx, func(host haven.HostID) bool { return pw.d.Consensus.IsMaster() && !pw.d.Suspects(host) })
+	wanted := func(host haven.HostID) bool { return pw.d.Consensus.IsMaster() && !pw.d.Suspects(host) }
+	watch := func() (map[haven.HostID]uint64, <-chan struct{}) {
+		changed := pw.Changed()
+		return pw.Revisions(), changed
+	}
+	config.Follow(ctx, watch, func(ctx context.Context, _ map[haven.HostID]uint64) { pw.holdSessions(ctx, wanted) })
 }
 
 // holdSessions sends keep-alives to the devices of the hosts that are wanted, until ctx ends. A suspect needs
 // none: it is read anyway, and a keep-alive would delay those readings.
 func (pw *Devices) holdSessions(ctx context.Context, wanted func(haven.HostID) bool) {
 	var devices []*heldDevice
-	for host, levels := range pw.Levels {
-		for _, d := range slices.Concat(levels...) {
+	for host, set := range pw.current().hosts {
+		for _, d := range slices.Concat(set.relayed.Levels...) {
 			if h, ok := d.Sessions.(holder); ok && host != pw.d.Host {
 				devices = append(devices, &heldDevice{Device: d, holder: h, host: host})
 			}
@@ -102,12 +108,21 @@ func (pw *Devices) keepAlive(ctx context.Context, d *heldDevice) {
 
 // CloseSessions closes the sessions that the devices' drivers keep, side by side.
 func CloseSessions(fences map[haven.HostID][][]Device) {
-	var wg sync.WaitGroup
+	var all []Device
 	for _, levels := range fences {
-		for _, d := range slices.Concat(levels...) {
-			if d.Sessions != nil {
-				wg.Go(func() { _ = d.Sessions.Close() })
-			}
+		all = append(all, slices.Concat(levels...)...)
+	}
+	closeSessions(all)
+}
+
+// Close closes the sessions of all devices, once nothing uses them any more.
+func (pw *Devices) Close() { closeSessions(pw.allDevices()) }
+
+func closeSessions(devices []Device) {
+	var wg sync.WaitGroup
+	for _, d := range devices {
+		if d.Sessions != nil {
+			wg.Go(func() { _ = d.Sessions.Close() })
 		}
 	}
 	wg.Wait()

@@ -16,31 +16,20 @@ import (
 // The devices of fencing.storage say nothing about power, so they are in no level and give the
 // detector no readings.
 
-// storageWithRelays returns the devices with drivers that fall back to a delegate.
-func (pw *Devices) storageWithRelays(all map[haven.HostID][]Device) map[haven.HostID][]Device {
-	out := make(map[haven.HostID][]Device, len(all))
-	for host, devices := range all {
-		for _, dev := range devices {
-			dev.fingerprint = pw.d.Config.Current().Hosts[host].StorageFingerprint(dev.Name)
-			dev.Driver = Relayed{pw, host, dev}
-			out[host] = append(out[host], dev)
-		}
-	}
-	return out
-}
-
 // StorageDevice returns a device of a host's fencing.storage.
 func (pw *Devices) StorageDevice(host haven.HostID, name string) (Device, error) {
-	i := slices.IndexFunc(pw.Storage[host], func(d Device) bool { return d.Name == name })
+	all := pw.Storage(host)
+	i := slices.IndexFunc(all, func(d Device) bool { return d.Name == name })
 	if i < 0 {
 		return Device{}, fmt.Errorf("device %s is not in fencing.storage of %s on %s", name, host, pw.d.Host)
 	}
-	return pw.Storage[host][i], nil
+	return all[i], nil
 }
 
 func (pw *Devices) storageByKey(host haven.HostID, key string) (Device, bool) {
-	if i := slices.IndexFunc(pw.Storage[host], func(d Device) bool { return d.Key == key }); i >= 0 {
-		return pw.Storage[host][i], true
+	all := pw.Storage(host)
+	if i := slices.IndexFunc(all, func(d Device) bool { return d.Key == key }); i >= 0 {
+		return all[i], true
 	}
 	return Device{}, false
 }

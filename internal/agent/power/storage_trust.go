@@ -26,6 +26,9 @@ func (d Device) trustedIn(known ledger.PowerTrust) bool {
 func (t *storageTrust) set(dev Device, known ledger.PowerTrust, trusted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if dev.Replaced() {
+		return
+	}
 	// A finding to the contrary may be on its way into the ledger.
 	if was, found := t.found[dev.Key]; dev.trustedIn(known) == trusted && (!found || was == trusted) {
 		delete(t.found, dev.Key)
@@ -35,6 +38,12 @@ func (t *storageTrust) set(dev Device, known ledger.PowerTrust, trusted bool) {
 		t.found = map[string]bool{}
 	}
 	t.found[dev.Key] = trusted
+}
+
+func (t *storageTrust) forget(key string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.found, key)
 }
 
 func (t *storageTrust) get(dev Device, known ledger.PowerTrust) bool {
@@ -63,14 +72,14 @@ func (pw *Devices) distrustIfAlive(host haven.HostID, dev Device) {
 // up to date.
 func (pw *Devices) StorageTrustCommands(s *ledger.State, host haven.HostID) (cmds []ledger.Command) {
 	h := s.Hosts[host]
-	if h == nil || s.Level < ledger.CutLevel || len(pw.Storage[host])+len(h.Power.Storage) == 0 {
+	if h == nil || s.Level < ledger.CutLevel || len(pw.Storage(host))+len(h.Power.Storage) == 0 {
 		return nil
 	}
 	want := map[string]string{}
 	for name := range h.Power.Storage {
 		want[name] = ""
 	}
-	for _, dev := range pw.Storage[host] {
+	for _, dev := range pw.Storage(host) {
 		if pw.storageTrust.get(dev, h.Power) {
 			want[dev.Name] = dev.fingerprint
 		}

@@ -29,7 +29,8 @@ func TestStorageTrustCommands(t *testing.T) {
 		{"changed settings", 3, map[string]string{"san": "old"}, nil, false, trust("san", "")},
 		{"a removed device", 3, map[string]string{"gone": "old"}, nil, false, trust("gone", "")},
 	} {
-		pw := &Devices{Storage: map[haven.HostID][]Device{"a": {dev}}}
+		pw := &Devices{}
+		pw.set.Store(&deviceSet{hosts: map[haven.HostID]hostSet{"a": {relayed: HostDevices{Storage: []Device{dev}}}}})
 		h := &ledger.Host{Power: ledger.PowerTrust{Storage: tt.recorded}}
 		for _, on := range tt.found {
 			pw.storageTrust.set(dev, h.Power, on)

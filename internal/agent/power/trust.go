@@ -8,6 +8,14 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
+// trustOf returns the trust in a device, or a blank one if it has just been removed. The caller holds p.mu.
+func (p *Readings) trustOf(key string) *fencing.Trust {
+	if t := p.Trust[key]; t != nil {
+		return t
+	}
+	return new(fencing.Trust)
+}
+
 // Alive records a sign of life for all devices of a host. Signs arrive on several paths; one that is older
 // than the latest is ignored.
 func (p *Readings) Alive(host haven.HostID, keys []string, boot haven.BootID, at time.Time) {
@@ -18,7 +26,7 @@ func (p *Readings) Alive(host haven.HostID, keys []string, boot haven.BootID, at
 	}
 	p.lastAlive[host] = at
 	for _, key := range keys {
-		p.Trust[key].Alive(boot, at)
+		p.trustOf(key).Alive(boot, at)
 	}
 }
 
@@ -36,12 +44,12 @@ func (p *Readings) Record(host haven.HostID, keys []string, trust ledger.PowerTr
 	defer p.mu.Unlock()
 	if trust.Cleared > p.cleared[host] {
 		for _, key := range keys {
-			p.Trust[key].Clear()
+			p.trustOf(key).Clear()
 		}
 		p.cleared[host] = trust.Cleared
 	}
 	if len(keys) > 0 {
-		p.Trust[keys[0]].Record(fencing.GUID(trust.GUID))
+		p.trustOf(keys[0]).Record(fencing.GUID(trust.GUID))
 	}
 }
 
@@ -51,10 +59,10 @@ func (p *Readings) Learned(keys []string) (guid fencing.GUID, distrust string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, key := range keys {
-		if g, ok := p.Trust[key].Learned(); ok && i == 0 {
+		if g, ok := p.trustOf(key).Learned(); ok && i == 0 {
 			guid = g
 		}
-		if why := p.Trust[key].Distrusted(); why != "" {
+		if why := p.trustOf(key).Distrusted(); why != "" {
 			distrust = why
 		}
 	}
@@ -73,7 +81,7 @@ func (p *Readings) Trusted(key string, first fencing.Reading, ledgerDistrust str
 	if t == nil {
 		return false, "the device is not configured"
 	}
-	if p.completes[key] && p.shared[key] == "" {
+	if p.layout.Load().completes[key] && p.layout.Load().shared[key] == "" {
 		return true, "its off command must run to its end" // Its status cannot verify it.
 	}
 	return t.Judge(first.Start, first.GUID)

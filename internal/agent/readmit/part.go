@@ -29,9 +29,8 @@ const stopsAtOnce = 8
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Boot haven.BootID
-	// Devices are this host's own devices of fencing.storage.
-	Devices []power.Device
+	Boot    haven.BootID
+	Host    haven.HostID
 	Log     *slog.Logger
 	Stopper vms.Stopper
 
@@ -78,7 +77,7 @@ func (sv *Server) ServeStopStale(ctx context.Context, from haven.HostID, q peer.
 	if err := sv.stopAll(ctx, q.VMs, permit); err != nil {
 		return peer.StopAnswer{Detail: err.Error()}, nil //nolint:nilerr // the answer says what is left
 	}
-	for _, dev := range sv.d.Devices {
+	for _, dev := range sv.d.Power.Direct(sv.d.Host).Storage {
 		if slices.Contains(q.Drain, dev.Name) {
 			if err := power.DrainDriver(ctx, dev.Driver); err != nil {
 				return peer.StopAnswer{Detail: fmt.Sprintf("their writes to %s may still be queued: %v", dev.Name, err)}, nil
@@ -137,13 +136,14 @@ func (sv *Server) ServeUnfence(ctx context.Context, from haven.HostID, q peer.Un
 	if err != nil {
 		return peer.None{}, err
 	}
-	i := slices.IndexFunc(sv.d.Devices, func(d power.Device) bool {
+	devices := sv.d.Power.Direct(sv.d.Host).Storage
+	i := slices.IndexFunc(devices, func(d power.Device) bool {
 		return d.Name == q.Device && (d.OnAtBoot || d.Refreshes)
 	})
 	if i < 0 {
 		return peer.None{}, api.Refused("this host has no on_at_boot device %q in fencing.storage", q.Device)
 	}
-	dev := sv.d.Devices[i]
+	dev := devices[i]
 	ctx, cancel := context.WithTimeout(ctx, dev.SessionLimit())
 	defer cancel()
 	if r, ok := dev.Driver.(refresher); ok {

@@ -19,43 +19,42 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// Fences makes the drivers of all hosts' fence devices.
-func (r Real) Fences(secrets *config.Secrets) (map[haven.HostID][][]power.Device, error) {
-	all := map[haven.HostID][][]power.Device{}
-	for _, id := range r.Config.HostIDs() {
-		host, _ := r.Config.Host(id)
-		for _, names := range host.Fencing.Levels {
-			var level []power.Device
-			for _, name := range names {
-				dev, err := r.fenceDevice(id, name, host.Fencing.Devices[name], secrets)
-				if err != nil {
-					return nil, fmt.Errorf("fence device %s of host %s: %w", name, id, err)
-				}
-				level = append(level, dev)
+// BuildFences makes the drivers of one host's devices; see power.Builder.
+func (r Real) BuildFences(cfg *config.Config, secrets *config.Secrets, id haven.HostID) (all power.HostDevices, err error) {
+	r.Config = cfg
+	f := cfg.Hosts[id].Fencing
+	build := func(names []string) (devices []power.Device) {
+		for _, name := range names {
+			dev, cause := r.fenceDevice(id, name, f.Devices[name], secrets)
+			if cause != nil && err == nil {
+				err = fmt.Errorf("fence device %s of host %s: %w", name, id, cause)
 			}
-			if len(level) > 0 {
-				all[id] = append(all[id], level)
-			}
+			devices = append(devices, dev)
+		}
+		return devices
+	}
+	for _, names := range f.Levels {
+		if len(names) > 0 {
+			all.Levels = append(all.Levels, build(names))
 		}
 	}
-	return all, nil
+	all.Storage = build(f.Storage)
+	for i, name := range f.Storage {
+		all.Storage[i].Verifies = f.Devices[name].StorageOnly()
+	}
+	return all, err
+}
+
+// Fences makes the drivers of all hosts' fencing levels.
+func (r Real) Fences(secrets *config.Secrets) (map[haven.HostID][][]power.Device, error) {
+	levels, _, err := power.Builder(r.BuildFences).All(r.Config, secrets)
+	return levels, err
 }
 
 // StorageFences makes the drivers of all hosts' devices in fencing.storage.
 func (r Real) StorageFences(secrets *config.Secrets) (map[haven.HostID][]power.Device, error) {
-	all := map[haven.HostID][]power.Device{}
-	for _, id := range r.Config.HostIDs() {
-		f := r.Config.Hosts[id].Fencing
-		for _, name := range f.Storage {
-			dev, err := r.fenceDevice(id, name, f.Devices[name], secrets)
-			if err != nil {
-				return nil, fmt.Errorf("fence device %s of host %s: %w", name, id, err)
-			}
-			dev.Verifies = f.Devices[name].StorageOnly()
-			all[id] = append(all[id], dev)
-		}
-	}
-	return all, nil
+	_, storage, err := power.Builder(r.BuildFences).All(r.Config, secrets)
+	return storage, err
 }
 
 func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secrets *config.Secrets) (power.Device, error) {

@@ -22,7 +22,6 @@ import (
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/agent/keyring"
-	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/flight"
@@ -110,17 +109,16 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	d.Secrets = config.NewSecrets(r.Log)
 	d.GossipKeyFile = cfg.Gossip.KeyFile
 	d.RereadGossipKeys = func() ([]cluster.Key, error) { return keyring.LoadGossipKeys(cfg.Gossip.KeyFile) }
-	if d.Fences, err = r.Fences(d.Secrets); err != nil {
+	d.Fences = r.BuildFences
+	// This also names the devices' secrets, which are read below.
+	fences, storage, err := d.Fences.All(cfg, d.Secrets)
+	if err != nil {
 		return d, nil, err
 	}
-	if d.StorageFences, err = r.StorageFences(d.Secrets); err != nil {
-		return d, nil, err
-	}
-	closers = append(closers, func() error { power.CloseSessions(d.Fences); return nil })
 	if d.LockReleases, err = r.lockReleases(); err != nil {
 		return d, nil, err
 	}
-	d.Unfencer = r.Unfencer(d.Fences, d.StorageFences, d.Boot)
+	d.Unfencer = r.Unfencer(fences, storage, d.Boot)
 	disks, err := r.openDisks(&closers)
 	if err != nil {
 		return d, nil, err

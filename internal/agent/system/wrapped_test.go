@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/fencing/redfish/redfishtest"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/config"
 )
 
 // What a driver can do beside what all can is not lost in what is wrapped around it
@@ -35,7 +36,7 @@ func TestWrappedDrivers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return power.New(power.Deps{Fences: all}).Levels["kvm-01"][0][0]
+		return power.New(power.Deps{Config: config.NewLive(config.Default(config.ProfileNormal)), Fences: all}).Levels("kvm-01")[0][0]
 	}
 	test := func(dev power.Device) fencing.TestResult {
 		return fencing.TestDevice(t.Context(), fencing.Device{Host: "kvm-01", Key: dev.Key, Driver: fencing.NewGate().Read(dev.Key, dev.Driver)}, true)

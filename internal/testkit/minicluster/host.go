@@ -270,9 +270,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	if d.Notifier, err = system.NewNotifier(c.config, h.ID, d.Incarnation, d.Net, d.Secrets, d.Metrics, log); err != nil {
 		return d, nil, err
 	}
-	if d.Fences, err = c.fences(d.Secrets); err != nil {
-		return d, nil, err
-	}
+	d.Fences = c.fences
 	child, err := c.openStore()
 	if err != nil {
 		return d, nil, err

@@ -290,19 +290,17 @@ func (c *Cluster) Close() {
 	c.wg.Wait()
 }
 
-func (c *Cluster) fences(secrets *config.Secrets) (map[haven.HostID][][]power.Device, error) {
+// fences builds a host's fence devices from the configuration; see power.Builder.
+func (c *Cluster) fences(cfg *config.Config, secrets *config.Secrets, id haven.HostID) (power.HostDevices, error) {
 	if s := c.opts.Secrets; s != nil {
-		return system.Real{Config: c.config, FenceLauncher: s.Launcher}.Fences(secrets)
+		return system.Real{FenceLauncher: s.Launcher}.BuildFences(cfg, secrets, id)
 	}
-	all := map[haven.HostID][][]power.Device{}
-	for _, h := range c.hosts {
-		driver, err := ipmi.New(ipmi.Config{
-			Net: netx.Real{}, Address: h.BMC.Addr(), Username: "haven", Password: func() (string, error) { return bmcPassword, nil },
-		})
-		if err != nil {
-			return nil, err
-		}
-		all[h.ID] = [][]power.Device{{{Name: "bmc", Key: h.BMC.Addr(), Address: h.BMC.Addr(), Driver: driver, Chassis: true}}}
+	h := c.Host(id)
+	if h == nil {
+		return power.HostDevices{}, nil
 	}
-	return all, nil
+	driver, err := ipmi.New(ipmi.Config{
+		Net: netx.Real{}, Address: h.BMC.Addr(), Username: "haven", Password: func() (string, error) { return bmcPassword, nil },
+	})
+	return power.HostDevices{Levels: [][]power.Device{{{Name: "bmc", Key: h.BMC.Addr(), Address: h.BMC.Addr(), Driver: driver, Chassis: true}}}}, err
 }

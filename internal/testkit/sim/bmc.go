@@ -10,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/config"
 )
 
 // BMC is one machine's board. It has power of its own, unless the mains go. One
@@ -20,18 +21,19 @@ type BMC struct {
 	guid   fencing.GUID
 	outlet bool
 
-	mu      sync.Mutex
-	dark    bool             // without any power
-	dead    bool             // does not answer
-	lies    haven.PowerState // what it says whatever is true; empty: the truth
-	lag     time.Duration    // its word is this old
-	takes   time.Duration    // of one session
-	acts    time.Duration    // from a command to its effect
-	ignores int              // commands that it accepts and forgets
-	refuses error            // what each session ends with
-	instead *BMC             // the board that has taken its address
-	history []powerMark
-	liedOff time.Time // when it last reported a false "off"
+	mu       sync.Mutex
+	dark     bool             // without any power
+	dead     bool             // does not answer
+	lies     haven.PowerState // what it says whatever is true; empty: the truth
+	lag      time.Duration    // its word is this old
+	takes    time.Duration    // of one session
+	acts     time.Duration    // from a command to its effect
+	ignores  int              // commands that it accepts and forgets
+	refuses  error            // what each session ends with
+	instead  *BMC             // the board that has taken its address
+	history  []powerMark
+	password string    // that it demands; empty for any
+	liedOff  time.Time // when it last reported a false "off"
 	// miscabled counts the faults that have an outlet feed something else than its machine,
 	// or that keep a BMC working meanwhile; see Miscable.
 	miscabled int
@@ -147,8 +149,9 @@ func (b *BMC) says(now time.Time) haven.PowerState {
 
 // driver is a board as one agent reaches it.
 type driver struct {
-	b *BMC
-	l *life
+	b        *BMC
+	l        *life
+	password *config.SecretFile // nil unless it is a named secret
 }
 
 var _ fencing.Driver = driver{}
@@ -160,7 +163,7 @@ func (d driver) reached() driver {
 	if d.b.truthful() {
 		return d
 	}
-	return driver{cmp.Or(d.b.instead, d.b), d.l}
+	return driver{cmp.Or(d.b.instead, d.b), d.l, d.password}
 }
 
 // session opens one, which a board that is dead or dark never answers.
@@ -173,7 +176,11 @@ func (d driver) session(ctx context.Context) error {
 	if d.b.truthful() {
 		takes, silent, refuses = bmcTakes, d.b.dark, nil
 	}
+	demanded := d.b.password
 	d.b.mu.Unlock()
+	if demanded != "" && !d.knows(demanded) {
+		refuses = fencing.ErrAuth
+	}
 	if silent || d.l.h.c.boardsCut(d.l.h) {
 		takes = time.Hour
 	}
@@ -181,6 +188,14 @@ func (d driver) session(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", fencing.ErrUnreachable, err)
 	}
 	return refuses
+}
+
+func (d driver) knows(password string) bool {
+	if d.password == nil {
+		return false
+	}
+	text, _ := d.password.Text()
+	return text == password
 }
 
 // Power reads the chassis' power.

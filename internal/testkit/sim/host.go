@@ -19,7 +19,6 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
-	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
@@ -375,7 +374,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		Config: c.config, Host: h.ID, Boot: l.boot, Version: "sim", State: state, Incarnation: incarnation,
 		Net: p.net, Credentials: h.creds, GossipKeys: []cluster.Key{c.key},
 		Raft:    election.WithFaults(h.raft, func(op election.Op) error { return h.diskWaits(l, op) }),
-		Journal: journal{l}, Taken: taken{l}, Room: h.room, Helper: h.askHelper(p), Fences: map[haven.HostID][][]power.Device{},
+		Journal: journal{l}, Taken: taken{l}, Room: h.room, Helper: h.askHelper(p), Fences: l.fences,
 		Boottime: func() time.Duration { return time.Since(origin) }, Metrics: prom.NewMetrics(),
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
 		Applied: func(at ledger.Position, entry []byte, words []error) {
@@ -389,7 +388,6 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 	for _, s := range c.beatStores() {
 		d.Stores = append(d.Stores, heartbeat.Store{Name: s.name, Device: device{s, l}})
 	}
-	d.StorageFences = c.storageFences(l)
 	d.Disks = vmDisks{c.pool, l}
 	if !h.Witness {
 		vms := hypervisor{l, h.Machine.Hypervisor()}
@@ -402,20 +400,6 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		}
 		if c.s.Dogs {
 			d.Watchdog = h.dog.deps(l)
-		}
-	}
-	for _, o := range c.hosts {
-		if len(c.config.Hosts[o.ID].Fencing.Levels) > 0 {
-			key := "bmc-" + string(o.ID)
-			d.Fences[o.ID] = [][]power.Device{{{Name: "bmc", Key: key, Address: key, Driver: driver{o.BMC, l}, Chassis: true}}}
-			var level []power.Device
-			for i, b := range o.Outlets {
-				key := fmt.Sprintf("outlet-%d-%s", i+1, o.ID)
-				level = append(level, power.Device{Name: fmt.Sprintf("psu-%d", i+1), Key: key, Address: key, Driver: driver{b, l}})
-			}
-			if len(level) > 0 {
-				d.Fences[o.ID] = append([][]power.Device{level}, d.Fences[o.ID]...)
-			}
 		}
 	}
 	if c.s.Wrap != nil {

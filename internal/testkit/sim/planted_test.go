@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -194,11 +195,5 @@ func (s trigger) Power(ctx context.Context) (fencing.Reading, error) {
 }
 
 func eachDriver(d *agent.Deps, wrap func(fencing.Driver) fencing.Driver) {
-	for _, ladder := range d.Fences {
-		for _, level := range ladder {
-			for i := range level {
-				level[i].Driver = wrap(level[i].Driver)
-			}
-		}
-	}
+	sim.ChangeDevices(d, func(dev *power.Device) { dev.Driver = wrap(dev.Driver) })
 }

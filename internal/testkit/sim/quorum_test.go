@@ -133,9 +133,7 @@ func TestNoUnfencingWithoutQuorum(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, VMs: 3, Wrap: func(_ *sim.Host, d *agent.Deps) {
-				for _, ladder := range d.Fences {
-					change(&ladder[0][0])
-				}
+				sim.ChangeDevices(d, change)
 			}, Script: func(c *sim.Cluster) {
 				c.At(2).PowerOff(false)
 				c.At(3).PowerOff(false)

@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
@@ -89,22 +90,19 @@ func withCutYAML(yaml string) string {
 	return strings.Replace(yaml, "  devices: {", devices, 1)
 }
 
-// storageFences returns all hosts' storage devices as one agent reaches them.
-func (c *Cluster) storageFences(l *life) map[haven.HostID][]power.Device {
-	all := map[haven.HostID][]power.Device{}
-	for _, h := range c.hosts {
-		for _, name := range c.config.Hosts[h.ID].Fencing.Storage {
-			conf := c.config.Hosts[h.ID].Fencing.Devices[name]
-			key, atBoot := string(h.ID)+"/"+name, conf.Command.Unfences()
-			var driver fencing.Driver = cutDriver{h, l, conf.Covers.Paths[0], atBoot}
-			if !atBoot {
-				driver = poolDriver{cutDriver{h, l, conf.Covers.Paths[0], false}}
-			}
-			all[h.ID] = append(all[h.ID], power.Device{
-				Name: name, Key: key, Address: key, Storage: true, Session: cutTimeout, OnAtBoot: atBoot, Verifies: !atBoot,
-				Driver: driver, Refreshes: !atBoot,
-			})
+// storageFences returns a host's storage devices as one agent reaches them.
+func (h *Host) storageFences(l *life, f config.HostFencing) (all []power.Device) {
+	for _, name := range f.Storage {
+		conf := f.Devices[name]
+		key, atBoot := string(h.ID)+"/"+name, conf.Command.Unfences()
+		var driver fencing.Driver = cutDriver{h, l, conf.Covers.Paths[0], atBoot}
+		if !atBoot {
+			driver = poolDriver{cutDriver{h, l, conf.Covers.Paths[0], false}}
 		}
+		all = append(all, power.Device{
+			Name: name, Key: key, Address: key, Storage: true, Session: cutTimeout, OnAtBoot: atBoot, Verifies: !atBoot,
+			Driver: driver, Refreshes: !atBoot,
+		})
 	}
 	return all
 }

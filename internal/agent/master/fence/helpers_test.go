@@ -49,6 +49,11 @@ func newTestMaster(cfg *config.Config, fences map[haven.HostID][][]power.Device)
 		Throttle: obs.NewThrottle(), Consensus: m.consensus, Hosts: hosts, Notices: sender,
 		Reliable: m.detect.Loop.Reliable, Suspects: m.detect.Loop.Suspects, Wake: m.detect.Loop.Wake,
 	})
+	for host, levels := range fences { // There is no delegate here.
+		for l, level := range levels {
+			copy(m.power.Levels(host)[l], level)
+		}
+	}
 	m.fence = New(Deps{
 		Config: config.NewLive(cfg), Log: log, Evidence: m.ev, Ledger: m.ledger, Peers: peers, Tasks: &m.owned,
 		Consensus: m.consensus, Detector: m.detect.Loop, Hosts: hosts, Notices: sender, Power: m.power,
@@ -180,23 +185,21 @@ func (s *fenceScene) fence(turn func(*fenceScene, time.Duration)) (d recovery.Do
 	return d, time.Since(begun)
 }
 
-func newFenceScene(t *testing.T) *fenceScene {
-	fences := map[haven.HostID][][]power.Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: &supply{guid: sceneGUID, off: true}}}}}
-	s := &fenceScene{t: t, a: newTestMaster(config.Default(config.ProfileNormal), fences)}
-	s.a.power.Readings.Record("a", s.a.power.DeviceKeys("a"), ledger.PowerTrust{GUID: sceneGUID})
-	s.apply(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: time.Now()},
-		ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
-		ledger.OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictFailed, Entry: ledger.Entry{At: time.Now(), By: "m"}})
-	return s
+func sceneBMC() power.Device {
+	return power.Device{Name: "bmc", Key: "ka", Address: "ka", Driver: &supply{guid: sceneGUID, off: true}}
 }
 
+func newFenceScene(t *testing.T) *fenceScene { return sceneWith(t, []power.Device{sceneBMC()}) }
+
 func sceneWith(t *testing.T, levels ...[]power.Device) *fenceScene {
-	s := newFenceScene(t)
-	s.a.power.Levels["a"] = levels
-	s.a.power.Readings = power.NewReadings(s.a.power.Levels)
+	fences := map[haven.HostID][][]power.Device{"a": levels}
+	s := &fenceScene{t: t, a: newTestMaster(config.Default(config.ProfileNormal), fences)}
 	for _, d := range slices.Concat(levels...) {
 		s.a.power.Readings.Trust[d.Key].Record(sceneGUID)
 	}
+	s.apply(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: time.Now()},
+		ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
+		ledger.OpenIncident{ID: "i", Host: "a", Boot: "a1", Verdict: haven.VerdictFailed, Entry: ledger.Entry{At: time.Now(), By: "m"}})
 	return s
 }
 

@@ -21,12 +21,12 @@ import (
 var ErrNoDevice = errors.New("no fence device is configured")
 
 // acquireLevels reserves a host's fence devices for one action, until release is called.
-func (fc *Fencer) acquireLevels(host haven.HostID) (levels [][]fencing.Rung, release func(), err error) {
-	if levels = fc.Levels(host); len(levels) == 0 {
+func (fc *Fencer) acquireLevels(host haven.HostID) (devices [][]power.Device, release func(), err error) {
+	if devices = fc.d.Power.Levels(host); len(devices) == 0 {
 		return nil, nil, ErrNoDevice
 	}
 	release, err = fc.d.Power.Readings.Acquire(host)
-	return levels, release, err
+	return devices, release, err
 }
 
 // Fence tries a host's fencing levels once: all devices of one level must prove
@@ -37,7 +37,7 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	defer func() {
 		d.NothingSent = !permitted.Load() && !fc.d.SelfFence.ObeysPills(act.Host) && fc.begunBy(m, act)
 	}()
-	levels, release, err := fc.acquireLevels(act.Host)
+	devices, release, err := fc.acquireLevels(act.Host)
 	if err != nil {
 		d.Err = err
 		return
@@ -45,9 +45,10 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	defer release()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	fc.d.Tasks.Go(func() { fc.untilProved(ctx, act); cancel() })
+	fc.d.Tasks.Go(func() { fc.untilProved(ctx, act, devices); cancel() })
 	var notSilent error
-	fc.awaitSilence(levels, act, &notSilent)
+	levels := fc.rungs(act.Host, devices)
+	fc.awaitSilence(levels, devices, act, &notSilent)
 	out, err := fencing.ExecuteClimb(ctx, fencing.DefaultClimbPolicy(), levels, func(ctx context.Context) error {
 		err := fc.mayFence(ctx, m, act)
 		if err == nil {
@@ -57,6 +58,8 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	})
 	d.Detail = out.Detail
 	switch {
+	case anyReplaced(devices):
+		d.Err = power.ErrReplaced
 	case err != nil:
 		d.Err = err
 	case !out.Proved:
@@ -64,9 +67,15 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	case notSilent != nil:
 		d.Err = fmt.Errorf("%s; that is no proof: %w", out.Detail, notSilent)
 	default:
-		kind := proofOf(fc.d.Power.Levels[act.Host][out.Level])
+		kind := proofOf(devices[out.Level])
 		d.Proof = &haven.Proof{Kind: kind, Host: act.Host, Boot: act.Boot, By: string(fc.d.Host), At: time.Now(), Detail: out.Detail}
 	}
+}
+
+// anyReplaced reports whether one of an attempt's devices is no longer the host's. The attempt never
+// switches to the new one: it ends, and the next one begins at once.
+func anyReplaced(devices [][]power.Device) bool {
+	return slices.ContainsFunc(slices.Concat(devices...), power.Device.Replaced)
 }
 
 // begunBy reports whether an attempt began in this master's term. In an older term, a command may have
@@ -84,8 +93,8 @@ func (fc *Fencer) begunBy(m *consensus.Leadership, act recovery.Fence) (own bool
 // awaitSilence makes each level that proves power off also wait until the host is silent. If a device
 // reports on meanwhile, the next level is tried. Any other obstacle ends the attempt and is stored in
 // notSilent.
-func (fc *Fencer) awaitSilence(levels [][]fencing.Rung, act recovery.Fence, notSilent *error) {
-	for l, level := range fc.d.Power.Levels[act.Host] {
+func (fc *Fencer) awaitSilence(levels [][]fencing.Rung, devices [][]power.Device, act recovery.Fence, notSilent *error) {
+	for l, level := range devices {
 		crossCheck := levels[l][0].Confirm
 		if crossCheck == nil {
 			continue
@@ -116,6 +125,7 @@ func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []p
 			return err
 		}
 		j := fc.d.Detector.Latest() // Read before the ledger: the detector drops a distrust once the ledger has it.
+		s.lasts = max(s.lasts, fc.d.Detector.LivenessInterval())
 		err := s.observe(time.Now(), j, fc.d.Power.Readings.LastAlive(act.Host), fc.ledgerDistrust(act.Host))
 		if err == nil || errors.Is(err, errDistrusted) {
 			return err
@@ -148,8 +158,11 @@ func (e *Unproved) Unwrap() error { return e.Err }
 
 // Levels returns a host's fencing levels in the order in which they are tried.
 func (fc *Fencer) Levels(host haven.HostID) [][]fencing.Rung {
-	var levels [][]fencing.Rung
-	for _, level := range fc.d.Power.Levels[host] {
+	return fc.rungs(host, fc.d.Power.Levels(host))
+}
+
+func (fc *Fencer) rungs(host haven.HostID, devices [][]power.Device) (levels [][]fencing.Rung) {
+	for _, level := range devices {
 		var rungs []fencing.Rung
 		for _, dev := range level {
 			rungs = append(rungs, fc.Rung(host, dev))

@@ -3,6 +3,7 @@ package fence
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -14,22 +15,24 @@ import (
 )
 
 // untilProved returns when the context ends or nothing is left to prove, because another proof came
-// first, such as an operator's confirmation or a new boot.
-func (fc *Fencer) untilProved(ctx context.Context, act recovery.Fence) {
+// first, such as an operator's confirmation or a new boot. It also returns
+// when one of the devices is replaced.
+func (fc *Fencer) untilProved(ctx context.Context, act recovery.Fence, devices [][]power.Device) {
 	for {
-		changed := fc.d.Ledger.Changed()
+		changed, rebuilt := fc.d.Ledger.Changed(), fc.d.Power.Changed()
 		open := false
 		fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 			in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
 			open = in != nil && in.Open() && in.Proof == nil && h != nil && h.Boot == act.Boot && !h.ProvedDead()
 		})
-		if !open {
+		if !open || anyReplaced(devices) {
 			return
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
+		case <-rebuilt:
 		}
 	}
 }
@@ -70,8 +73,19 @@ func (fc *Fencer) checkAttempt(act recovery.Fence) error {
 	if !stands {
 		return errors.New("the ledger does not ask for it any more")
 	}
+	if err := fc.actionAllows(act.Host); err != nil {
+		return err
+	}
 	if why := fc.d.Power.WrongDevice(act.Host); why != "" {
 		return errors.New("a device seems to be another host's: " + why)
 	}
 	return fc.d.Detector.Latest().StillDead(time.Now(), act)
+}
+
+// actionAllows returns an error if fencing was switched off for a host after an attempt was decided.
+func (fc *Fencer) actionAllows(host haven.HostID) error {
+	if action := fc.d.Config.Current().Hosts[host].Fencing.Action; action == haven.ActionNone || action == haven.ActionBlink {
+		return fmt.Errorf("fencing.action is %s for this host now", action)
+	}
+	return nil
 }

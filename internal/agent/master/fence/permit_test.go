@@ -36,7 +36,6 @@ func TestFenceIsAskedOnceMore(t *testing.T) {
 			b := &supply{guid: tt.guid}
 			fences := map[haven.HostID][][]power.Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: b}}}}
 			a := newTestMaster(config.Default(config.ProfileNormal), fences)
-			a.power.Levels = fences
 			index := uint64(0)
 			apply := func(cmds ...ledger.Command) {
 				t.Helper()

@@ -16,7 +16,7 @@ const turnOnLimit = 3 * time.Minute
 
 // PowerOn powers on a host whose boot is proved dead.
 func (fc *Fencer) PowerOn(ctx context.Context, m *consensus.Leadership, act recovery.PowerOn, d *recovery.Done) {
-	levels, release, err := fc.acquireLevels(act.Host)
+	devices, release, err := fc.acquireLevels(act.Host)
 	if err != nil {
 		d.Err = err
 		return
@@ -24,7 +24,7 @@ func (fc *Fencer) PowerOn(ctx context.Context, m *consensus.Leadership, act reco
 	defer release()
 	ctx, cancel := context.WithTimeout(ctx, turnOnLimit)
 	defer cancel()
-	d.Detail, d.Err = fencing.TurnOn(ctx, levels, func(ctx context.Context) error { return fc.mayTurnOn(ctx, m, act) })
+	d.Detail, d.Err = fencing.TurnOn(ctx, fc.rungs(act.Host, devices), func(ctx context.Context) error { return fc.mayTurnOn(ctx, m, act) })
 }
 
 // mayTurnOn is checked right before a power-on is sent: this agent must be the master, the ledger must
@@ -50,11 +50,11 @@ func (fc *Fencer) mayTurnOn(ctx context.Context, m *consensus.Leadership, act re
 
 // Blink makes a host's identify light blink.
 func (fc *Fencer) Blink(ctx context.Context, m *consensus.Leadership, act recovery.Blink, d *recovery.Done) {
-	levels, release, err := fc.acquireLevels(act.Host)
+	devices, release, err := fc.acquireLevels(act.Host)
 	if err != nil {
 		d.Err = err
 		return
 	}
 	defer release()
-	d.Detail, d.Err = fencing.Blink(ctx, levels, nil, func(ctx context.Context) error { return fc.d.Consensus.VerifyLeadership(ctx, m) })
+	d.Detail, d.Err = fencing.Blink(ctx, fc.rungs(act.Host, devices), nil, func(ctx context.Context) error { return fc.d.Consensus.VerifyLeadership(ctx, m) })
 }

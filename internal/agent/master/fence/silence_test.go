@@ -114,13 +114,9 @@ func (b *slowSupply) Power(ctx context.Context) (fencing.Reading, error) {
 func TestOnDuringTheLastLook(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		play := func(onAt time.Duration) (recovery.Done, time.Duration) {
-			s := newFenceScene(t)
-			quick := s.a.power.Levels["a"][0][0]
+			quick := sceneBMC()
 			slow := power.Device{Name: "slow", Key: "kb", Address: "kb", Driver: &slowSupply{supply{guid: sceneGUID, off: true}, 3 * time.Second}}
-			s.a.power.Levels["a"][0] = []power.Device{quick, slow}
-			s.a.power.Readings = power.NewReadings(s.a.power.Levels)
-			s.a.power.Readings.Trust[quick.Key].Record(sceneGUID)
-			s.a.power.Readings.Trust[slow.Key].Record(sceneGUID)
+			s := sceneWith(t, []power.Device{quick, slow})
 			return s.fence(func(s *fenceScene, at time.Duration) {
 				if at == onAt {
 					s.a.power.Readings.Add("a", quick.Key, fencing.Reading{State: haven.PowerOn, GUID: sceneGUID, Start: time.Now(), Finish: time.Now()})

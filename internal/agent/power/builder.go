@@ -1,0 +1,100 @@
+package power
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"net/netip"
+	"reflect"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+)
+
+// HostDevices are the fence devices of one host.
+type HostDevices struct {
+	Levels  [][]Device
+	Storage []Device // of fencing.storage
+}
+
+// All lists the devices: those of the levels, then those of fencing.storage.
+func (h HostDevices) All() []Device { return append(slices.Concat(h.Levels...), h.Storage...) }
+
+// mapped returns a copy in which each device is replaced by f's result.
+func (h HostDevices) mapped(f func(dev Device, storage bool) Device) (out HostDevices) {
+	for _, level := range h.Levels {
+		level = slices.Clone(level)
+		for i, dev := range level {
+			level[i] = f(dev, false)
+		}
+		out.Levels = append(out.Levels, level)
+	}
+	for _, dev := range h.Storage {
+		out.Storage = append(out.Storage, f(dev, true))
+	}
+	return out
+}
+
+// Builder makes the drivers of one host's devices. It contacts none of them.
+type Builder func(cfg *config.Config, secrets *config.Secrets, host haven.HostID) (HostDevices, error)
+
+// Fixed returns a Builder that gives the same levels for every configuration.
+func Fixed(fences map[haven.HostID][][]Device) Builder {
+	return func(_ *config.Config, _ *config.Secrets, host haven.HostID) (HostDevices, error) {
+		return HostDevices{Levels: fences[host]}, nil
+	}
+}
+
+// All builds the devices of all hosts. A nil Builder builds none.
+func (b Builder) All(cfg *config.Config, secrets *config.Secrets) (levels map[haven.HostID][][]Device, storage map[haven.HostID][]Device, err error) {
+	if b == nil {
+		return nil, nil, nil
+	}
+	levels, storage = map[haven.HostID][][]Device{}, map[haven.HostID][]Device{}
+	for _, id := range cfg.HostIDs() {
+		h, err := b(cfg, secrets, id)
+		if err != nil {
+			return nil, nil, err
+		}
+		if len(h.Levels) > 0 {
+			levels[id] = h.Levels
+		}
+		if len(h.Storage) > 0 {
+			storage[id] = h.Storage
+		}
+	}
+	return levels, storage, nil
+}
+
+// targetOf returns a digest of what a device acts on, without how to log in to it or how long to wait.
+// The readings of two targets never count together (P2).
+func targetOf(h config.Host, name string) string {
+	d := h.Fencing.Devices[name]
+	what := []any{d.Driver, d.Address, d.Hostname, d.Port, d.Redfish.System}
+	if d.Driver != "ipmi" && d.Driver != "redfish" {
+		c := d.Command
+		c.RunTimeout, c.OffTimeout, d.NFS.Timeout = 0, 0, 0
+		what = append(what, c, d.NFS, d.Ceph, d.Covers, h.Address, slices.SortedFunc(slices.Values(h.StorageAddresses), netip.Addr.Compare))
+	}
+	data, _ := json.Marshal(what) //nolint:errchkjson // plain data
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:8])
+}
+
+// sameDevice reports whether a device of a host would be built in the same way from a and b.
+func sameDevice(a, b *config.Config, self, host haven.HostID, name string) bool {
+	ha, hb := a.Hosts[host], b.Hosts[host]
+	da, db := ha.Fencing.Devices[name], hb.Fencing.Devices[name]
+	return reflect.DeepEqual(da, db) && slices.Equal(ha.StorageAddrs(), hb.StorageAddrs()) &&
+		slices.Contains(ha.Fencing.Storage, name) == slices.Contains(hb.Fencing.Storage, name) &&
+		(da.Driver != "ceph" || slices.Equal(a.Hosts[self].StorageAddrs(), b.Hosts[self].StorageAddrs()))
+}
+
+// sameDevices reports whether that holds for all devices of a host, and for their order.
+func sameDevices(a, b *config.Config, self, host haven.HostID) bool {
+	fa, fb := a.Hosts[host].Fencing, b.Hosts[host].Fencing
+	differs := func(name string) bool { return !sameDevice(a, b, self, host, name) }
+	return slices.EqualFunc(fa.Levels, fb.Levels, slices.Equal) && slices.Equal(fa.Storage, fb.Storage) &&
+		!slices.ContainsFunc(append(slices.Concat(fa.Levels...), fa.Storage...), differs)
+}

@@ -1,0 +1,134 @@
+package power
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// maxProblems bounds the devices that one refusal lists.
+const maxProblems = 5
+
+// CheckCuts returns an error if next removes or redirects a device through which a host is cut off
+// from its storage. That cut could then neither be kept up (P1) nor be undone.
+func (pw *Devices) CheckCuts(next *config.Config) (err error) {
+	cfg := pw.d.Config.Current()
+	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, id := range s.HostIDs() {
+			was, now, cut := cfg.Hosts[id], next.Hosts[id], s.Hosts[id].Cut
+			if _, listed := next.Host(id); cut == nil || !listed {
+				continue
+			}
+			for _, name := range cut.Names() {
+				if slices.Contains(was.Fencing.Storage, name) && (!slices.Contains(now.Fencing.Storage, name) || targetOf(was, name) != targetOf(now, name)) {
+					err = fmt.Errorf("%[1]s is cut off through device %[2]s, so only its login and timeouts can change; first run: haven fence readmit %[1]s", id, name)
+				}
+			}
+		}
+	})
+	return err
+}
+
+// TestCandidate reads every device that next adds or changes, or that uses one of the changed secrets.
+// It returns an error if one does not work and would replace one that is not known to fail. Secrets
+// must hold the values that go with next. It takes OperatorWait at most.
+func (pw *Devices) TestCandidate(ctx context.Context, next *config.Config, secrets *config.Secrets, changedSecrets []string) error {
+	if pw.d.Build == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, OperatorWait)
+	defer cancel()
+	cfg := pw.d.Config.Current()
+	var mu sync.Mutex
+	var problems []string
+	eachHost(next.HostIDs(), func(host haven.HostID) {
+		found := pw.testHost(ctx, next, secrets, host, func(name string) bool {
+			d, f := next.Hosts[host].Fencing.Devices[name], cfg.Hosts[host].Fencing
+			inUse := slices.Contains(slices.Concat(f.Levels...), name) || slices.Contains(f.Storage, name)
+			return !inUse || !sameDevice(cfg, next, pw.d.Host, host, name) ||
+				slices.Contains(changedSecrets, d.PasswordFile) || slices.Contains(changedSecrets, d.KGFile)
+		})
+		mu.Lock()
+		defer mu.Unlock()
+		problems = append(problems, found...)
+	})
+	slices.Sort(problems)
+	var errs []error
+	for _, p := range problems[:min(len(problems), maxProblems)] {
+		errs = append(errs, errors.New(p))
+	}
+	if more := len(problems) - maxProblems; more > 0 {
+		errs = append(errs, fmt.Errorf("and %d more", more))
+	}
+	return errors.Join(errs...)
+}
+
+// testHost builds a host's devices from next, and returns the problems of those that changed.
+func (pw *Devices) testHost(ctx context.Context, next *config.Config, secrets *config.Secrets, host haven.HostID, changed func(name string) bool) []string {
+	f := next.Hosts[host].Fencing
+	if !slices.ContainsFunc(append(slices.Concat(f.Levels...), f.Storage...), changed) {
+		return nil
+	}
+	built, err := pw.d.Build(next, secrets, host)
+	if err != nil {
+		return []string{err.Error()}
+	}
+	devices := built.All()
+	defer pw.d.Tasks.Go(func() { closeSessions(devices) })
+	problems := make([]string, len(devices))
+	var wg sync.WaitGroup
+	for i, dev := range devices {
+		if !changed(dev.Name) {
+			continue
+		}
+		wg.Go(func() {
+			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.Readings.Gate.Read(dev.Key, dev.Driver)}, true)
+			if err := pw.candidateProblem(dev, r); err != nil {
+				problems[i] = fmt.Sprintf("fence device %s of %s, tested from %s: %v", dev.Name, host, pw.d.Host, err)
+			}
+		})
+	}
+	wg.Wait()
+	return slices.DeleteFunc(problems, func(p string) bool { return p == "" })
+}
+
+// candidateProblem evaluates the test of a new device. One that seems to be another host's is always
+// refused. One that fails is accepted if the present one fails too: nothing is lost then.
+func (pw *Devices) candidateProblem(dev Device, r fencing.TestResult) error {
+	if err := errors.Join(r.Err, r.Weak); err != nil {
+		if pw.failsNow(r.Host, dev.Name) {
+			return nil
+		}
+		return err
+	}
+	var owner haven.HostID
+	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for id, h := range s.Hosts {
+			if guid := r.Reading.GUID.Clean(); id != r.Host && guid != "" && guid == fencing.GUID(h.Power.GUID).Clean() {
+				owner = id
+			}
+		}
+	})
+	switch {
+	case owner != "" && r.Reading.GUID.Clean() != fencing.GUID(pw.LedgerTrust(r.Host).GUID).Clean():
+		return fmt.Errorf("it has the GUID of the BMC of %s; check its address", owner)
+	case dev.Chassis && r.Reading.State == haven.PowerOff && !pw.mayBeCut(r.Host) && slices.Contains(pw.d.Consensus.LiveHosts(), r.Host):
+		return errors.New("it reports that the host is off, but the host is running; check its address")
+	}
+	return nil
+}
+
+// failsNow reports whether the latest exchange with a host's present device of that name failed.
+func (pw *Devices) failsNow(host haven.HostID, name string) bool {
+	return slices.ContainsFunc(pw.devicesOf(host), func(d Device) bool {
+		t, _ := pw.tests.Get(d.Key)
+		return d.Name == name && (t.Failure != fencing.FailureNone || pw.Readings.Contacts.get(d.Key).err != nil)
+	})
+}
