@@ -118,6 +118,9 @@ func (p program) fault() fault {
 		if err != nil {
 			return fault{fmt.Sprintf("arguments.%d", i), "has a brace that begins no known place", "possible are {action}, {address}, {host}, {username} and {password_file}; write a brace that is meant twice"}
 		}
+		if _, named := SecretName(p.PasswordFile); named && strings.Contains(strings.ReplaceAll(arg, "{{", ""), "{password_file}") {
+			return fault{fmt.Sprintf("arguments.%d", i), fmt.Sprintf("needs a file, but the password of device %s is a secret of the cluster", p.name), "name a file in password_file, or use style: fence-agents"}
+		}
 		with, _ := fill(arg, p.places("off"))
 		acts = acts || with != without
 	}

@@ -307,6 +307,10 @@ func mutants() []mutant {
 			old: "case info.Standing() == haven.StandingStopped && !mon.responses.wasReleased(s, vm, view):", new: "case false:", tests: "internal/recovery",
 		},
 		{
+			name: "a host runs a fence program that its own file does not allow", promise: "rules", file: "internal/config/allowed.go",
+			old: "if !c.allows(p) {", new: "if false {", tests: "internal/config", only: "TestOnlyAllowedProgramsRun",
+		},
+		{
 			name: "VMs that must be kept apart are put together", promise: "rules", file: "vmrestart/planner.go",
 			old: "case len(p.member[v]) > 0 && p.rule(v, h) >= 0:", new: "case false:", tests: "vmrestart",
 		},

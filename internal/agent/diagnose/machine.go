@@ -124,7 +124,10 @@ func (m *Machine) readConfig(c *doctor.Config, file string) *config.Config {
 
 func problemsOf(all []config.Problem) (out []doctor.Problem) {
 	for _, p := range all {
-		at := fmt.Sprintf("%s:%d", p.File, p.Line)
+		at := p.File
+		if p.Line > 0 {
+			at = fmt.Sprintf("%s:%d", p.File, p.Line)
+		}
 		if p.Key != "" {
 			at += ": " + p.Key
 		}

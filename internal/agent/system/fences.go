@@ -58,6 +58,9 @@ func (r Real) StorageFences(secrets *config.Secrets) (map[haven.HostID][]power.D
 }
 
 func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secrets *config.Secrets) (power.Device, error) {
+	if err := r.Config.AllowsDevice(d); err != nil {
+		return refusedDevice(host, name, d, err), nil
+	}
 	password, kg := secrets.File(d.PasswordFile), secrets.File(d.KGFile)
 	var dev power.Device
 	var err error

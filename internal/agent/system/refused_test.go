@@ -1,0 +1,57 @@
+package system
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/config"
+)
+
+func TestProgramsOfTheSettingsRunOnlyIfAllowed(t *testing.T) {
+	program := filepath.Join(t.TempDir(), "program")
+	if err := os.WriteFile(program, []byte("#!/bin/sh\necho \"$1\" >>\"$0.ran\"\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	elsewhere, err := devicesOf(fmt.Sprintf(`{driver: command, command: {program: %s, arguments: ["{action}", "{host}"], exit_off: 11}}`, program), "{}", "{}",
+		fmt.Sprintf(`lock_release: [{name: nfs, paths: [/mnt], command: [%s, "{host}"]}]`, program))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, allowed := range []bool{false, true} {
+		local := config.Default(config.ProfileNormal)
+		if local.Helper = elsewhere.Helper; allowed {
+			local.AllowedPrograms = []string{program}
+		}
+		cfg, err := local.WithSettings(elsewhere.Settings(), 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := Real{Config: cfg, FenceLauncher: []string{"/bin/sh", "-c", `printf . >&4; exec "$@" 3<&- 4>&-`, "sh"}}
+		devices, err := r.Fences(config.NewSecrets(slog.New(slog.DiscardHandler)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		steps, err := r.lockReleases()
+		if err != nil {
+			t.Fatal(err)
+		}
+		driver := devices["kvm-01"][0][0].Driver
+		_, read := driver.Power(t.Context())
+		off := driver.Set(t.Context(), haven.ActionOff, nil)
+		_, release := steps[fence.LockReleaseKey{Host: "kvm-01", Step: "nfs"}](t.Context())
+		for _, err := range []error{read, off, release} {
+			if allowed && err != nil || !allowed && !errors.Is(err, config.ErrProgramNotAllowed) {
+				t.Errorf("allowed %v: %v", allowed, err)
+			}
+		}
+		if ran, _ := os.ReadFile(program + ".ran"); string(ran) != map[bool]string{true: "status\noff\nkvm-01\n"}[allowed] {
+			t.Errorf("allowed %v: it ran with %q", allowed, ran)
+		}
+	}
+}
