@@ -75,6 +75,8 @@ type Config struct {
 	Arguments []string
 	// Options are further name=value pairs of StyleAgent, such as plug=3.
 	Options map[string]string
+	// SecretOptions are asked for each run, and replace the Options of the same names.
+	SecretOptions map[string]func() (string, error)
 	// Words says how the program calls each action. One that is missing cannot
 	// be done. By default, fence agents are told off, on and status (and monitor
 	// for test), other programs off, on and status.

@@ -113,13 +113,23 @@ func (d *Driver) prepare(a Action) (args []string, input string, secrets []strin
 		}
 		secrets = append(secrets, password)
 	}
-	for name, value := range d.cfg.Options {
-		if secretOption(name) {
+	options := map[string]string{}
+	maps.Copy(options, d.cfg.Options)
+	for name, get := range d.cfg.SecretOptions {
+		if options[name], err = get(); err != nil {
+			return nil, "", nil, fmt.Errorf("get option %s: %w", name, err)
+		}
+		if strings.ContainsAny(options[name], "\n\x00") {
+			return nil, "", nil, fmt.Errorf("the value of %s has more than one line", name)
+		}
+	}
+	for name, value := range options {
+		if secretOption(name) || d.cfg.SecretOptions[name] != nil {
 			secrets = append(secrets, value)
 		}
 	}
 	if d.cfg.Style == StyleAgent {
-		input, err = d.lines(a, password)
+		input, err = d.lines(a, password, options)
 		return nil, input, secrets, err
 	}
 	for _, arg := range d.cfg.Arguments {
@@ -135,11 +145,7 @@ func (d *Driver) prepare(a Action) (args []string, input string, secrets []strin
 // lines is what a fence agent reads: name=value lines, in the names that all
 // agents have understood since the first ones, beside which newer agents have
 // others for the same things.
-func (d *Driver) lines(a Action, password string) (string, error) {
-	pairs := maps.Clone(d.cfg.Options)
-	if pairs == nil {
-		pairs = map[string]string{}
-	}
+func (d *Driver) lines(a Action, password string, pairs map[string]string) (string, error) {
 	pairs["action"] = d.cfg.Words[a]
 	if d.cfg.SBD {
 		d.liftAgentTimeout(pairs)

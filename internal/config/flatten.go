@@ -70,7 +70,8 @@ func (d *decoder) err() error {
 type flattener struct {
 	*decoder
 	out    Settings
-	refuse bool // local keys, which are otherwise dropped
+	inline map[string]Secret // if not nil, takes the secrets that options have in clear
+	refuse bool              // local keys, which are otherwise dropped
 }
 
 func (f flattener) flatten(n *keyNode, key string, v *yaml.Node) {
@@ -119,7 +120,7 @@ func (f flattener) value(n *keyNode, key string, v *yaml.Node) {
 		f.bad(v, key, "has no value", "give it one, or remove the key to get the default")
 		return
 	}
-	if n.set(f.decoder, key, v); len(f.problems) > before {
+	if n.set(f.decoder, key, v); len(f.problems) > before || f.hideOption(key, v) {
 		return
 	}
 	switch {

@@ -16,6 +16,7 @@ type managed struct {
 type fileSettings struct {
 	settings Settings
 	programs []Program
+	inline   map[string]Secret
 }
 
 // Managed reports whether the configuration was built from the cluster's Settings, and not from
@@ -42,7 +43,7 @@ func (c *Config) fileSettings() *fileSettings {
 	if c.Managed() {
 		return c.src.managed.file
 	}
-	own := &fileSettings{settings: Settings{}}
+	own := &fileSettings{settings: Settings{}, inline: map[string]Secret{}}
 	if c.src == nil {
 		return own
 	}
@@ -51,7 +52,7 @@ func (c *Config) fileSettings() *fileSettings {
 		return own
 	}
 	d, tree := settingsDecoder(c.src.blank())
-	flattener{decoder: d, out: own.settings}.flatten(tree, "", root)
+	flattener{decoder: d, out: own.settings, inline: own.inline}.flatten(tree, "", root)
 	named := defaultsFor(root)
 	d = named.decoder(c.src.blank())
 	d.section("", root, d.root)
@@ -98,7 +99,8 @@ func (k *checker) ignoredKeys() {
 	var keys []string
 	m := k.src.managed
 	for _, key := range sorted(m.file.settings) {
-		if m.file.settings[key] != m.settings[key] {
+		// Adoption turns the files of secrets into secrets of the cluster.
+		if _, imported := SecretName(m.settings[key]); m.file.settings[key] != m.settings[key] && !imported {
 			keys = append(keys, key)
 		}
 	}

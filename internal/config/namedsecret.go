@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/haven-ha/haven"
 )
 
 // SecretPrefix begins the name of a secret that the cluster stores, in place of a file's path.
@@ -51,7 +53,7 @@ func HoldsSecret(key string) bool { return keyTree().holdsSecret(key) }
 
 func (n *keyNode) holdsSecret(key string) bool {
 	n, _ = n.find(key)
-	return n != nil && n.kind == kindSecretFile && !IsLocal(key)
+	return n != nil && (n.kind == kindSecretFile && !IsLocal(key) || isSecretOption(key))
 }
 
 // SecretKeys returns the keys that refer to each secret, by the secret's name.
@@ -70,7 +72,39 @@ func (s Settings) SecretNames() []string { return sorted(s.SecretKeys()) }
 
 // SecretNameFor derives the name of a secret from the canonical key that refers to it.
 func SecretNameFor(key string) string {
-	return strings.TrimSuffix(strings.Join(splitKey(key), "."), "_file")
+	name := strings.Map(func(r rune) rune {
+		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '.' || r == '_' {
+			return r
+		}
+		return '-'
+	}, strings.TrimSuffix(strings.Join(splitKey(key), "."), "_file"))
+	return name[:min(len(name), maxSecretName-len("-1000"))]
+}
+
+func unusedName(key string, used func(name string) bool) string {
+	name := SecretNameFor(key)
+	for i := 2; used(name); i++ {
+		name = fmt.Sprintf("%s-%d", SecretNameFor(key), i)
+	}
+	return name
+}
+
+// PasswordKeys returns the password key of each fence device that takes one, by the device's name.
+// With a host, they are that host's devices, and the keys are relative to its section.
+func (s Settings) PasswordKeys(host haven.HostID) map[string]string {
+	keys := map[string]string{}
+	for key, driver := range s {
+		if id, rest, ok := SplitHostKey(key); ok && (host == "" || id == host) {
+			key = rest
+		}
+		if !Within(key, "fencing.devices") || (Device{Driver: driver}).StorageOnly() {
+			continue
+		}
+		if parts := splitKey(key); len(parts) == 4 && parts[3] == "driver" {
+			keys[parts[2]] = strings.TrimSuffix(key, "driver") + "password_file"
+		}
+	}
+	return keys
 }
 
 // OwnSecretName returns a name under which a new secret for this key changes no other key: the
@@ -80,11 +114,7 @@ func (s Settings) OwnSecretName(key string) string {
 	if name, ok := SecretName(s[key]); ok && slices.Equal(users[name], []string{key}) {
 		return name
 	}
-	name := SecretNameFor(key)
-	for i := 2; len(users[name]) > 0; i++ {
-		name = fmt.Sprintf("%s-%d", SecretNameFor(key), i)
-	}
-	return name
+	return unusedName(key, func(name string) bool { return len(users[name]) > 0 })
 }
 
 // CheckSecret returns an error if the value cannot be used as the named secret. The error does not
@@ -140,7 +170,7 @@ func (f *SecretFile) missing() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.kept.IsZero() {
-		return fmt.Errorf("%w: this host has no value for %s; set it with 'haven config set --secret'", ErrSecret, f.path)
+		return fmt.Errorf("%w: this host has no value for %s; set it with 'haven config set-password %[2]s'", ErrSecret, f.path)
 	}
 	return nil
 }

@@ -191,7 +191,7 @@ func (p program) target() string {
 	if p.Command.Style != "arguments" {
 		parts = append(parts, p.places("")["address"])
 		for _, name := range sorted(p.Command.Options) {
-			if secret := strings.Contains(name, "passw") && !strings.HasSuffix(name, "_script") || strings.Contains(name, "community"); !secret {
+			if !secretOption(name) {
 				parts = append(parts, name+"="+p.Command.Options[name])
 			}
 		}

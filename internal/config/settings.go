@@ -114,35 +114,44 @@ func (s Settings) dropFilledSections() {
 	}
 }
 
-// Unset returns the settings without a key, or without a whole section. The entries of a list
-// after a removed one move up. It is no error if nothing was set there. The error is an *Error.
-func (s Settings) Unset(key string) (Settings, error) {
+// Unset returns the settings without some keys, or whole sections. The entries of a list after a
+// removed one move up. It is no error if nothing was set there. The error is an *Error.
+func (s Settings) Unset(keys ...string) (Settings, error) {
 	d, root := settingsDecoder(newSource("", nil))
-	r, ok := s.resolve(d, root, key)
-	if !ok || d.refuseLocal(r.key) {
-		return nil, d.err()
-	}
-	list, index := "", 0
-	if at := strings.LastIndexByte(r.key, '.'); at > 0 {
-		if parent, _ := root.find(r.key[:at]); parent != nil && parent.shape == shapeList {
-			list = r.key[:at+1]
-			index, _ = strconv.Atoi(r.key[at+1:]) // resolve wrote it.
+	next := s.clone()
+	for _, key := range keys {
+		r, ok := s.resolve(d, root, key)
+		if !ok || d.refuseLocal(r.key) {
+			return nil, d.err()
 		}
+		maps.DeleteFunc(next, func(k, _ string) bool { return Within(k, r.key) })
 	}
-	next := Settings{}
-	for k, v := range s {
-		if Within(k, r.key) {
-			continue
-		}
-		if rest, in := strings.CutPrefix(k, list); in && list != "" {
-			number, _, _ := strings.Cut(rest, ".")
-			if i, _ := strconv.Atoi(number); i > index {
-				k = list + strconv.Itoa(i-1) + rest[len(number):]
+	next.closeGaps(root, "")
+	return next, nil
+}
+
+// closeGaps modifies s: it renumbers the entries of each list at or below key.
+func (s Settings) closeGaps(n *keyNode, key string) {
+	for _, inner := range n.below {
+		s.closeGaps(inner, subKey(key, inner.name))
+	}
+	if n.shape != shapeList {
+		return
+	}
+	keys, count := slices.DeleteFunc(slices.Collect(maps.Keys(s)), func(k string) bool { return !Within(k, key) }), 0
+	for i := range maxListIndex + 1 {
+		from, to, exists := subKey(key, strconv.Itoa(i)), subKey(key, strconv.Itoa(count)), false
+		for _, k := range keys {
+			if Within(k, from) {
+				value := s[k]
+				delete(s, k)
+				s[to+k[len(from):]], exists = value, true
 			}
 		}
-		next[k] = v
+		if exists {
+			count++
+		}
 	}
-	return next, nil
 }
 
 // Diff returns the changes that turn s into to, sorted by key.

@@ -146,6 +146,7 @@ func TestSetRefuses(t *testing.T) {
 		{"detection.silence", "8", "has no unit"},
 		{"detection.silence", "", "has no value"},
 		{"fencing.levels", "[[bmc]", "not a well-formed list"},
+		{"fencing.devices.pdu.a.command.options.community", "hunter2", "cannot hold in clear"},
 		{"log.level", "debug", "is a local key"},
 		{"api", "{socket: /run/x}", "is a local key"},
 		{"notify.email.5.port", "25", "has no entry 5"},
@@ -166,6 +167,9 @@ func TestUnset(t *testing.T) {
 	next, err := s.Unset("notify.email.ops.mail")
 	if err != nil || next["notify.email.0.name"] != "night" || next.has("notify.email.1") || next.has("notify.email.0.subject") {
 		t.Errorf("the second entry did not move up: %v, %v", s.Diff(next), err)
+	}
+	if next, err = s.Unset("notify.email.0", "notify.email.1"); err != nil || next.has("notify.email") {
+		t.Errorf("numbers do not refer to the entries as they were: %v, %v", s.Diff(next), err)
 	}
 	next, err = s.Unset("hosts.h1")
 	if want := []haven.HostID{"h1.zone", "w.example.com"}; err != nil || !slices.Equal(next.Hosts(), want) || len(s.Hosts()) != 3 {
@@ -303,6 +307,23 @@ func TestNamedSecrets(t *testing.T) {
 		if got, err := f.Text(); err != nil || got != value || len(changed) != 1 || f.Changes() != uint64(i+1) || len(secrets.Reload()) != 0 {
 			t.Errorf("got %q, %v; changed %v", got, err, changed)
 		}
+	}
+}
+
+func TestSecretsInOptionsStayOutOfSettings(t *testing.T) {
+	text := strings.Replace(varied, "plug: 1,", "plug: 1, snmp_priv_passwd: hunter2,", 1)
+	file := load(t, text)
+	s := file.Settings()
+	names := s.SecretNames()
+	if strings.Contains(fmt.Sprint(s, file.Values("h1")), "hunter2") || len(names) != 1 || file.InlineSecrets()[names[0]].Reveal() != "hunter2" {
+		t.Fatalf("secrets %v in %v", names, s)
+	}
+	c := build(t, text, set(t, s, "fencing.devices.bmc.password_file", "secret:bmc"))
+	if refs := c.SecretOptions(c.Fencing.Devices["pdu.a"].Command); !maps.Equal(refs, map[string]string{"snmp_priv_passwd": SecretPrefix + names[0]}) {
+		t.Errorf("options %v", refs)
+	}
+	if len(c.Warnings) != len(file.Warnings) {
+		t.Errorf("imported secrets count as differences from the file: %v", c.Warnings)
 	}
 }
 

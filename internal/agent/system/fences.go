@@ -66,7 +66,11 @@ func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secre
 	var err error
 	switch d.Driver {
 	case "command":
-		if dev, err = r.programDevice(host, name, d, password.Text); err == nil && d.PasswordFile != "" {
+		options := map[string]secretText{}
+		for option, ref := range r.Config.SecretOptions(d.Command) {
+			options[option] = secrets.File(ref).Text
+		}
+		if dev, err = r.programDevice(host, name, d, password.Text, options); err == nil && d.PasswordFile != "" {
 			dev.Driver = rereadingCommand{dev.Driver, password}
 		}
 		return dev, err
@@ -129,12 +133,15 @@ func bmcKey(f *config.SecretFile) ([]byte, error) {
 	return key, nil
 }
 
+// secretText returns the current value of a secret.
+type secretText = func() (string, error)
+
 // programDevice returns a device that is driven by a fence agent or another command.
-func (r Real) programDevice(host haven.HostID, name string, d config.Device, password func() (string, error)) (power.Device, error) {
+func (r Real) programDevice(host haven.HostID, name string, d config.Device, password secretText, options map[string]secretText) (power.Device, error) {
 	c := d.Command
 	cfg := command.Config{
 		Launcher: r.FenceLauncher,
-		Style:    command.Style(c.Style), Program: c.Program, Arguments: c.Arguments, Options: c.Options,
+		Style:    command.Style(c.Style), Program: c.Program, Arguments: c.Arguments, Options: c.Options, SecretOptions: options,
 		Words: map[command.Action]string{
 			command.Off: c.Words.Off, command.On: c.Words.On, command.Blink: c.Words.Blink, command.BlinkOff: c.Words.BlinkOff,
 			command.Status: c.Words.Status, command.Test: c.Words.Test,

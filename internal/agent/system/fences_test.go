@@ -147,7 +147,7 @@ func TestFenceProgramsAccepted(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := good
 			tt.change(&c)
-			_, refused := Real{FenceLauncher: []string{"sh"}}.programDevice("kvm-01", "strip", config.Device{Command: c}, nil)
+			_, refused := Real{FenceLauncher: []string{"sh"}}.programDevice("kvm-01", "strip", config.Device{Command: c}, nil, nil)
 			if (refused == nil) != tt.good {
 				t.Errorf("the driver: %v", refused)
 			}
