@@ -1,6 +1,8 @@
 package config
 
 import (
+	"maps"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -52,4 +54,10 @@ func (c *Config) SecretOptions(of Command) map[string]string {
 		}
 	}
 	return refs
+}
+
+// SecretRefs returns the files and references of all secrets that a device uses.
+func (c *Config) SecretRefs(v Device) []string {
+	refs := slices.AppendSeq([]string{v.PasswordFile, v.KGFile}, maps.Values(c.SecretOptions(v.Command)))
+	return slices.DeleteFunc(refs, func(ref string) bool { return ref == "" })
 }

@@ -87,6 +87,7 @@ func sameDevice(a, b *config.Config, self, host haven.HostID, name string) bool 
 	ha, hb := a.Hosts[host], b.Hosts[host]
 	da, db := ha.Fencing.Devices[name], hb.Fencing.Devices[name]
 	return reflect.DeepEqual(da, db) && slices.Equal(ha.StorageAddrs(), hb.StorageAddrs()) &&
+		(a.AllowsDevice(da) == nil) == (b.AllowsDevice(db) == nil) &&
 		slices.Contains(ha.Fencing.Storage, name) == slices.Contains(hb.Fencing.Storage, name) &&
 		(da.Driver != "ceph" || slices.Equal(a.Hosts[self].StorageAddrs(), b.Hosts[self].StorageAddrs()))
 }

@@ -53,7 +53,7 @@ func (pw *Devices) TestCandidate(ctx context.Context, next *config.Config, secre
 			d, f := next.Hosts[host].Fencing.Devices[name], cfg.Hosts[host].Fencing
 			inUse := slices.Contains(slices.Concat(f.Levels...), name) || slices.Contains(f.Storage, name)
 			return !inUse || !sameDevice(cfg, next, pw.d.Host, host, name) ||
-				slices.Contains(changedSecrets, d.PasswordFile) || slices.Contains(changedSecrets, d.KGFile)
+				slices.ContainsFunc(next.SecretRefs(d), func(ref string) bool { return slices.Contains(changedSecrets, ref) })
 		})
 		mu.Lock()
 		defer mu.Unlock()

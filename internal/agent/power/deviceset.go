@@ -94,7 +94,7 @@ func (pw *Devices) prepare(was *deviceSet, cfg *config.Config, host haven.HostID
 // secretChanges counts how often the secrets of a host's devices have changed.
 func (pw *Devices) secretChanges(cfg *config.Config, host haven.HostID) (n uint64) {
 	for _, d := range cfg.Hosts[host].Fencing.Devices {
-		for _, ref := range []string{d.PasswordFile, d.KGFile} {
+		for _, ref := range cfg.SecretRefs(d) {
 			if _, named := config.SecretName(ref); named && pw.d.Secrets != nil {
 				n += pw.d.Secrets.File(ref).Changes()
 			}
