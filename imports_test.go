@@ -91,6 +91,7 @@ var ranks = map[string]int{
 	"internal/agent/evidence":     11,
 	"internal/agent/inventory":    12,
 	"internal/agent/consensus":    13,
+	"internal/agent/settings":     14,
 	"internal/agent/notices":      14,
 	"internal/agent/datadisk":     15,
 	"internal/agent/heartbeat":    16,

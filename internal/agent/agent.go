@@ -24,6 +24,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/readmit"
 	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/agent/telemetry"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
@@ -46,6 +47,7 @@ type Agent struct {
 	members   *members.List
 	inventory *inventory.Capabilities
 	consensus *consensus.Node
+	settings  *settings.Store
 	notices   *notices.Sender
 	datadisk  *datadisk.Monitor
 	heartbeat *heartbeat.Stores

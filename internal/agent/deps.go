@@ -113,6 +113,13 @@ type Deps struct {
 	// Secrets and RereadGossipKeys are what Reload reads again. Optional.
 	Secrets          *config.Secrets
 	RereadGossipKeys func() ([]cluster.Key, error)
+	// Settings is the cache that Config was built from; nil if that was a file. SaveSettings replaces
+	// the cache; without it, settings are kept in memory only.
+	Settings     *config.Cache
+	SaveSettings func(config.Cache) error
+	// ReadFile reads the configuration file again, without the cache, and ReadLocal only its local
+	// keys. Optional.
+	ReadFile, ReadLocal func() (*config.Config, error)
 	// GossipKeyFile is where rotated gossip keys are saved. If empty, they cannot be rotated.
 	GossipKeyFile string
 	// Notifier sends notifications. Optional.

@@ -87,6 +87,7 @@ func newAgent(d Deps) *Agent {
 func (a *Agent) assemble() {
 	a.inventory = a.newInventory()
 	a.consensus = a.newConsensus()
+	a.settings = a.newSettings()
 	a.notices = a.newNotices()
 	a.datadisk = a.newDataDisk()
 	a.heartbeat = a.newHeartbeat()
@@ -102,6 +103,7 @@ func (a *Agent) assemble() {
 	a.master = a.newMaster()
 	a.diagnose = a.newDiagnose()
 	a.operator = a.newOperator()
+	a.operator.API.Add(a.settings.Routes()...)
 	a.telemetry = a.newTelemetry()
 }
 

@@ -14,6 +14,10 @@ func (a *Agent) servePeers() {
 	p.Keys.Serve = a.keyring.ServeKeys
 	p.ChangeKeys.Serve = a.keyring.ServeChange
 
+	p.FetchSettings.Serve = a.settings.ServeFetch
+	p.CheckSettings.Serve = a.settings.ServeCheck
+	p.SettingsFiles.Serve = a.settings.ServeFiles
+
 	p.Report.Serve = a.master.Server.ServeReport
 	p.ConfirmOrder.Serve = a.master.Server.ServeConfirmOrder
 	p.ConfirmMigration.Serve = a.master.Server.ServeConfirmMigration

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -39,6 +40,9 @@ func (a *Agent) Reload(configuration error) (problems []error) {
 		if err != nil {
 			problems = append(problems, fmt.Errorf("gossip keys: %w", err))
 		}
+	}
+	if err := a.settings.RereadAllowed(context.Background()); err != nil && configuration == nil {
+		problems = append(problems, fmt.Errorf("allowed_programs: %w", err))
 	}
 	if err := a.d.Credentials.Reload(); err != nil {
 		problems = append(problems, fmt.Errorf("certificates: %w", err))

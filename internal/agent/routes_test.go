@@ -14,6 +14,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/netx"
@@ -47,6 +48,15 @@ var rights = map[string]string{
 	"POST /v1/agent/pill/leave":             "host",
 	"POST /v1/agent/promise":                "host",
 	"POST /v1/agent/withdrawn":              "host",
+	"POST /v1/agent/settings":               "host",
+	"POST /v1/agent/settings/check":         "host",
+	"POST /v1/agent/settings/files":         "host",
+	"GET /v1/config":                        "host viewer operator admin local",
+	"GET /v1/config/keys":                   "host viewer operator admin local",
+	"GET /v1/config/history":                "host viewer operator admin local",
+	"POST /v1/config":                       "operator admin local",
+	"POST /v1/config/rollback":              "operator admin local",
+	"POST /v1/config/adopt":                 "admin local",
 	"GET /v1/members":                       "host viewer operator admin local",
 	"GET /v1/raft":                          "host viewer operator admin local",
 	"GET /v1/status":                        "host viewer operator admin local",
@@ -119,7 +129,9 @@ var rights = map[string]string{
 
 // apiRoutes returns the route table of an agent.
 func apiRoutes() []api.Route {
-	return operator.New(operator.Deps{Peers: peer.New("", nil)}).API.Routes()
+	routes := operator.New(operator.Deps{Peers: peer.New("", nil)}).API
+	routes.Add(settings.New(settings.Deps{}).Routes()...)
+	return routes.Routes()
 }
 
 // dialsFrom connects from an address of its own in 127.0.0.0/24: each may ask so much only.

@@ -162,6 +162,7 @@ func (a *Agent) newKeyring() *keyring.Ring {
 		Ledger:           a.ledger, Peers: a.peers,
 		Consensus: a.consensus, SelfFence: a.selffence,
 		ResealFirmware: func(ctx context.Context, keyID string) error { return a.master.Actions.ResealFirmware(ctx, keyID) },
+		ResealSecrets:  a.settings.Reseal,
 	})
 }
 
@@ -173,6 +174,6 @@ func (a *Agent) newReport() *report.Reporter {
 		Evidence: a.ev, Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
 		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.Definitions,
 		Detector: a.detect.Loop, Health: a.vms.Health, Heartbeats: a.heartbeat, Hosts: a.members,
-		Orders: a.vms.Orders, SelfFence: a.selffence,
+		Orders: a.vms.Orders, SelfFence: a.selffence, Settings: a.settings,
 	})
 }

@@ -55,8 +55,6 @@ type Setting struct {
 	Origin string `json:"origin"` // default, profile, cluster, host or file
 	// Inherited is the value that a host would have without its override.
 	Inherited string `json:"inherited,omitempty"`
-	// Override is the key that sets this value for the host alone, if there is one.
-	Override string `json:"override,omitempty"`
 }
 
 // StoredSecret describes a secret. Its value cannot be read through the API.
@@ -75,6 +73,8 @@ type HostSettings struct {
 	Silent bool `json:"silent,omitempty"`
 	// Problem is why the host cannot use or save the latest version.
 	Problem string `json:"problem,omitempty"`
+	// Restart lists keys that take effect only when the host's agent restarts.
+	Restart []string `json:"restart,omitempty"`
 }
 
 // SettingKey describes a key that can be set. A * in it stands for a name.
@@ -84,6 +84,7 @@ type SettingKey struct {
 	About   string   `json:"about,omitempty"`
 	Default string   `json:"default,omitempty"`
 	Allowed []string `json:"allowed,omitempty"`
+	Range   string   `json:"range,omitempty"`
 	Secret  bool     `json:"secret,omitempty"`   // the value is secret:NAME, or a file
 	PerHost bool     `json:"per_host,omitempty"` // a host may override it
 	Admin   bool     `json:"admin,omitempty"`    // changing it needs the admin role
@@ -139,8 +140,6 @@ type SettingsResult struct {
 	Changes   []SettingChange `json:"changes"`
 	Secrets   []string        `json:"secrets,omitempty"` // the names of those set or removed
 	Warnings  []string        `json:"warnings,omitempty"`
-	// Tested lists the hosts whose changed fence devices passed a test.
-	Tested []haven.HostID `json:"tested,omitempty"`
 	// Pending lists the hosts that did not run the new version within a few seconds.
 	Pending []HostSettings `json:"pending,omitempty"`
 }

@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hkdf"
@@ -9,6 +10,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 )
 
@@ -105,4 +107,38 @@ func OpenSecrets(gossipKeys [][]byte, sealed map[string][]byte) (map[string]Secr
 		}
 	}
 	return values, first
+}
+
+// CachedSecrets returns a collection that has the secrets of this host's cache, opened with its
+// gossip key file. After an error it has those that could be opened. It is for programs that run
+// beside the agent, or before it.
+func (c *Config) CachedSecrets(log *slog.Logger) (*Secrets, error) {
+	secrets := NewSecrets(log)
+	if !c.Managed() {
+		return secrets, nil
+	}
+	cache, err := ReadCache(c.DataDir)
+	if err != nil || len(cache.Secrets) == 0 {
+		return secrets, err
+	}
+	keys, _, err := LoadGossipKeys(c.Gossip.KeyFile)
+	if err != nil {
+		return secrets, fmt.Errorf("load the gossip keys, which open the cluster's secrets: %w", err)
+	}
+	values, err := OpenSecrets(keys, cache.Secrets)
+	secrets.Replace(values)
+	return secrets, err
+}
+
+// ReadSecret returns the secret that a key's value refers to: a file, or secret:NAME.
+func (c *Config) ReadSecret(ref string) (s Secret, warning string, err error) {
+	if _, named := SecretName(ref); !named {
+		return LoadSecret(ref)
+	}
+	secrets, unreadable := c.CachedSecrets(slog.New(slog.DiscardHandler))
+	text, err := secrets.File(ref).Text()
+	if err != nil {
+		return Secret{}, "", cmp.Or(unreadable, err)
+	}
+	return NewSecret(text), "", nil
 }

@@ -28,6 +28,11 @@ type Calls struct {
 	Keys       *Endpoint[None, client.HostKeys]
 	ChangeKeys *Endpoint[KeyChange, client.HostKeys]
 
+	// About the cluster's settings.
+	FetchSettings *Endpoint[SettingsID, Settings]
+	CheckSettings *Endpoint[SettingsCheck, SettingsVerdict]
+	SettingsFiles *Endpoint[FilesRequest, Files]
+
 	// A host to the master.
 	Report             *Endpoint[Report, Ack]
 	ConfirmOrder       *Endpoint[ConfirmRequest, ConfirmAnswer]
@@ -79,6 +84,10 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.TryLock = add[LockRequest, LockAnswer](c, "POST "+PathLockTry, small, large, lenient)
 	c.Keys = add[None, client.HostKeys](c, "GET "+PathHostKeys, 0, large, noRequest)
 	c.ChangeKeys = add[KeyChange, client.HostKeys](c, "POST "+PathHostKeys, small, large, strict)
+
+	c.FetchSettings = add[SettingsID, Settings](c, "POST "+PathSettingsFetch, small, client.MaxSettingsBytes, lenient)
+	c.CheckSettings = add[SettingsCheck, SettingsVerdict](c, "POST "+PathSettingsCheck, client.MaxSettingsBytes, small, lenient)
+	c.SettingsFiles = add[FilesRequest, Files](c, "POST "+PathSettingsFiles, small, large, lenient)
 
 	c.Report = add[Report, Ack](c, "POST "+PathReport, MaxReportBytes, MaxReportBytes, lenient)
 	c.ConfirmOrder = add[ConfirmRequest, ConfirmAnswer](c, "POST "+PathConfirm, small, small, strict)

@@ -67,6 +67,8 @@ type Report struct {
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"`
 	// ConfigSHA is a fingerprint of the settings that must be the same on all hosts.
 	ConfigSHA string `json:"config_sha,omitempty"`
+	// Settings is the version of the cluster's settings that the agent runs.
+	Settings SettingsState `json:"settings,omitzero"`
 	// DataDisk is set while the host's data disk is nearly full or full.
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest mark of the agent's own copy of the ledger.
@@ -165,6 +167,8 @@ type Ack struct {
 	Watch []haven.HostID `json:"watch,omitempty"`
 	// Ready lists the readiness checks that the master requests.
 	Ready []ReadyWish `json:"ready,omitempty"`
+	// Settings names the ledger's settings. An agent that has others fetches them.
+	Settings SettingsID `json:"settings,omitzero"`
 	// Slot is the agent's slot on stores with numbered slots, or 0 for none.
 	Slot uint16 `json:"slot,omitempty"`
 	// Watchdog is the ledger's record of the agent's watchdog for this boot.

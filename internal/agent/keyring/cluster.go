@@ -95,6 +95,9 @@ func (kr *Ring) Rotate(do string) func(context.Context, *api.Call, client.Act) e
 			return api.Refused("%s", why)
 		}
 		if do == client.KeyStepRemove {
+			if err := kr.d.ResealSecrets(ctx, change.Fingerprint); err != nil {
+				return err
+			}
 			if err := kr.d.ResealFirmware(ctx, change.Fingerprint); err != nil {
 				return err
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
@@ -60,6 +61,7 @@ type Deps struct {
 	Orders    *vms.Orders
 	Power     *power.Devices
 	SelfCheck *detect.SelfCheck
+	Settings  *settings.Store
 
 	// LockWaits returns how long the disk locks of these hosts would outlive them. It comes from a
 	// part that is built later, and is called only once all parts exist.

@@ -193,8 +193,10 @@ func (pl *Planner) addReportedFacts(h *readiness.Host, now time.Time) {
 	if now.Sub(rep.At) > pl.d.Hosts.ConnectedFor() {
 		return
 	}
+	var managed bool
+	h.SettingsProblem, managed = pl.d.Settings.Lag(h.ID, rep.Settings, now)
 	// Another version has other keys and defaults, so its fingerprint says nothing.
-	h.ConfigDiffers = rep.ConfigSHA != "" && rep.ConfigSHA != pl.d.Hosts.ConfigFingerprint() &&
+	h.ConfigDiffers = !managed && rep.ConfigSHA != "" && rep.ConfigSHA != pl.d.Hosts.ConfigFingerprint() &&
 		pl.d.Consensus.Gossip.Member(h.ID).Meta.Version == pl.d.Version
 	h.StoreWorks, h.StoreWhy = readiness.StoreWorks(rep.Observer.Stores)
 }

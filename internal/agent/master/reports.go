@@ -37,6 +37,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	}
 	term := m.Term
 	ack := peer.Ack{Master: sv.d.Host, Term: term, Every: client.MillisOf(sv.d.Config.Current().Detection.ReportInterval), Verified: -1}
+	ack.Settings = sv.d.Settings.Heard(r.Host, r.Settings)
 	if why := sv.register(ctx, r.Identity); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {
 			ack.Rejected, ack.WantInventory = why.Error(), !sv.d.Evidence.AddRejectedReport(r, time.Now())

@@ -14,6 +14,7 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 		rp.d.Log.Warn("answer to a report is not obeyed", "master", ack.Master, "error", err)
 		return false
 	}
+	rp.d.Settings.Named(ack.Master, ack.Settings)
 	if ack.Rejected != "" && rp.setRejected(ack.Rejected) {
 		rp.d.Log.Error("the ledger does not take this host", "reason", ack.Rejected)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -58,6 +59,7 @@ type Deps struct {
 	Hosts        *members.List
 	Orders       *vms.Orders
 	SelfFence    *selffence.Guard
+	Settings     *settings.Store
 }
 
 // Reporter sends this host's state to the master and applies the master's answer.

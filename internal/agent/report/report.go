@@ -182,6 +182,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	}
 	rep.Ledger = rp.d.Consensus.LatestChecksum()
 	rep.ConfigSHA = rp.d.Hosts.ConfigFingerprint()
+	rep.Settings = rp.d.Settings.State()
 	rep.Ready = rp.d.Health.Conditions.Report(time.Now(), rp.d.Inventory.RunningSince)
 	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)
 	rp.number(rep)

@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
 )
 
@@ -82,7 +83,7 @@ func (r Real) Check() error {
 // copyState copies the files that a start reads. The Raft log of an agent that runs is left
 // out: a copy would be inconsistent, and that agent has loaded it.
 func copyState(from, to string) error {
-	for _, name := range []string{identityName, ordersName, vms.TakenName} {
+	for _, name := range []string{identityName, ordersName, vms.TakenName, config.CachePath("")} {
 		data, err := os.ReadFile(filepath.Join(from, name))
 		if err == nil {
 			err = os.WriteFile(filepath.Join(to, name), data, 0o600)

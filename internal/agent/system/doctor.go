@@ -137,12 +137,13 @@ func (r Real) probePorts(ctx context.Context) []doctor.Reach {
 
 // testFences tests the fence devices of all hosts, because this host may have to use them.
 func (r Real) testFences(ctx context.Context) []doctor.Devices {
-	ladders, err := r.Fences(config.NewSecrets(r.Log))
+	secrets := r.cachedSecrets()
+	ladders, err := r.Fences(secrets)
 	defer power.CloseSessions(ladders)
 	if err != nil {
 		return nil // the check of the configuration says so
 	}
-	storage, err := r.StorageFences(config.NewSecrets(r.Log))
+	storage, err := r.StorageFences(secrets)
 	if err != nil {
 		return nil
 	}

@@ -97,6 +97,9 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if err = openDataDir(cfg.DataDir, &d, &closers); err != nil {
 		return d, nil, err
 	}
+	if err = OpenSettings(&d, cfg.DataDir, r.ConfigOptions...); err != nil {
+		return d, nil, err
+	}
 	if d.Credentials, err = pki.LoadCredentials(cfg.Cluster, pki.Files{CA: cfg.API.CAFile, Cert: cfg.API.CertFile, Key: cfg.API.KeyFile}, r.Log); err != nil {
 		return d, nil, fmt.Errorf("load certificates: %w", err)
 	}
@@ -106,7 +109,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if d.GossipKeys, err = keyring.LoadGossipKeys(cfg.Gossip.KeyFile); err != nil {
 		return d, nil, err
 	}
-	d.Secrets = config.NewSecrets(r.Log)
+	d.Secrets = r.cachedSecrets()
 	d.GossipKeyFile = cfg.Gossip.KeyFile
 	d.RereadGossipKeys = func() ([]cluster.Key, error) { return keyring.LoadGossipKeys(cfg.Gossip.KeyFile) }
 	d.Fences = r.BuildFences

@@ -9,7 +9,6 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/vms"
-	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/service"
 )
 
@@ -30,7 +29,7 @@ func (r Real) Unfence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	secrets := config.NewSecrets(r.Log)
+	secrets := r.cachedSecrets()
 	fences, err := r.Fences(secrets)
 	if err != nil {
 		return err

@@ -76,6 +76,10 @@ func dataDisk(_ Facts, h Host) (finding, bool) {
 }
 
 func configuration(f Facts, h Host) (finding, bool) {
+	if h.SettingsProblem != "" {
+		return blocking(client.CauseConfigDiffers, h.ID, "the cluster's settings are not fully in force: "+h.SettingsProblem,
+			"See the log of havend on {host}. It tries again by itself; haven config rollback undoes a change"), true
+	}
 	return blocking(client.CauseConfigDiffers, h.ID, "the configuration differs from that of the master, "+string(f.Master),
 		"Make haven.yaml the same on all hosts, then restart the agents one at a time. haven doctor names the sections that differ"), h.ConfigDiffers
 }

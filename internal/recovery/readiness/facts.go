@@ -55,7 +55,9 @@ type Host struct {
 	StoreWorks haven.Tri
 	StoreWhy   string
 	// ConfigDiffers means that its shared settings are not the master's.
-	ConfigDiffers   bool
+	ConfigDiffers bool
+	// SettingsProblem is why it does not run, or has not saved, the ledger's settings.
+	SettingsProblem string
 	CertificateEnds time.Time
 	// DataDisk is the state of the disk with its data directory, and DataDiskWhy the detail.
 	DataDisk    DiskState

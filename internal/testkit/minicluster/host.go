@@ -264,6 +264,10 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 		d.Reset = h.reset
 	}
 	d.Secrets = config.NewSecrets(log)
+	if err := system.OpenSettings(&d, dir); err != nil {
+		return d, nil, err
+	}
+	d.ReadFile, d.ReadLocal = nil, nil // The configuration was never a file.
 	if d.State, d.Incarnation, err = system.OpenIdentity(dir); err != nil {
 		return d, nil, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -224,6 +225,7 @@ type disk struct {
 	taken       map[haven.VMID]vms.Taken
 	state       haven.StateID
 	incarnation haven.Incarnation
+	settings    *config.Cache
 	wiped       int
 }
 

@@ -402,6 +402,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 			d.Watchdog = h.dog.deps(l)
 		}
 	}
+	h.openSettings(l, &d)
 	if c.s.Wrap != nil {
 		c.s.Wrap(h, &d)
 	}

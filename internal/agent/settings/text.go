@@ -1,0 +1,57 @@
+package settings
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/haven-ha/haven/internal/config"
+)
+
+// maxNamed bounds the hosts, keys or problems that one message names.
+const maxNamed = 10
+
+// some joins the first names of a list, and counts the rest.
+func some[T ~string](names []T) string {
+	var first []string
+	for _, n := range names[:min(len(names), maxNamed)] {
+		first = append(first, string(n))
+	}
+	text := strings.Join(first, ", ")
+	if more := len(names) - maxNamed; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
+
+// brief puts the problems of a configuration on one line.
+func brief(err error) string {
+	e, ok := errors.AsType[*config.Error](err)
+	if !ok {
+		return strings.ReplaceAll(err.Error(), "\n", "; ")
+	}
+	var all []string
+	for _, p := range e.Problems[:min(len(e.Problems), maxNamed)] {
+		all = append(all, problemText(p))
+	}
+	if more := len(e.Problems) - maxNamed; more > 0 {
+		all = append(all, fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(all, "; ")
+}
+
+func problemText(p config.Problem) string {
+	text := p.Message
+	if p.Key != "" {
+		text = p.Key + ": " + text
+	}
+	if p.Advice != "" {
+		text += " (" + p.Advice + ")"
+	}
+	return text
+}
+
+// clip shortens a text to one line of at most limit bytes.
+func clip(text string, limit int) string {
+	return strings.ToValidUTF8(strings.ReplaceAll(text[:min(len(text), limit)], "\n", " "), "")
+}
