@@ -60,7 +60,7 @@ clean: ## remove what was built
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants
 SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds sweeps pairs steps minimise days
-LAB_TARGETS     := packages adapters scenarios chaos kernels ceph cephlab scsi
+LAB_TARGETS     := packages adapters scenarios chaos kernels ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages
 PACKAGE_TARGETS := packagehosts packagetest installtest
 
@@ -75,7 +75,7 @@ $(PACKAGE_TARGETS): ; @test/packages/run.sh $@
 race clusters sweeps: compiler
 sim simtest-scripts simtest-others simtest-seeds: build/sim.test
 adapters scenarios: packages build
-chaos cephlab scsi footprint phases outages: packages
+chaos cephlab scsi openstack footprint phases outages: packages
 packagehosts: package
 packagetest installtest: packagehosts
 

@@ -126,3 +126,23 @@ func dialIn(ctx context.Context, ns, network, address string) (net.Conn, error) 
 	})
 	return conn, err
 }
+
+// Netns is the path of a network namespace. Addresses in it must be numeric.
+type Netns string
+
+// Netns is the host's network, which outlasts power cuts.
+func (h *Host) Netns() Netns { return Netns(h.netns()) }
+
+// Dial connects from inside the namespace.
+func (ns Netns) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	return dialIn(ctx, string(ns), network, address)
+}
+
+// Listen opens a listener inside the namespace.
+func (ns Netns) Listen(network, address string) (listener net.Listener, err error) {
+	err = inNetns(string(ns), func() error {
+		listener, err = net.Listen(network, address)
+		return err
+	})
+	return listener, err
+}

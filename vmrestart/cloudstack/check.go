@@ -22,7 +22,7 @@ func (c *Client) Check(ctx context.Context, names []string) ([]vmrestart.Platfor
 		text := "the CloudStack account cannot use " + strings.Join(lacking, ", ")
 		return []vmrestart.PlatformProblem{{Kind: "role", Text: text, Fix: roleFix, Blocking: true}}, nil
 	}
-	all, err := c.hosts(ctx)
+	all, err := c.hosts(ctx, "")
 	if err != nil {
 		return nil, err
 	}

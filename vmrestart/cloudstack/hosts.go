@@ -3,6 +3,7 @@ package cloudstack
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/haven-ha/haven/vmrestart"
@@ -15,12 +16,17 @@ type host struct {
 	HostHA              struct{ HAEnable bool }
 }
 
-func (c *Client) hosts(ctx context.Context) ([]host, error) {
-	return list[host](ctx, c, "listHosts", "host", params{"type": "Routing"})
+// hosts lists the hypervisors. A name narrows the list to similar names; addresses have no filter.
+func (c *Client) hosts(ctx context.Context, name string) ([]host, error) {
+	filter := params{"type": "Routing"}
+	if _, err := netip.ParseAddr(name); err != nil && name != "" {
+		filter["name"] = name
+	}
+	return list[host](ctx, c, "listHosts", "host", filter)
 }
 
 func (c *Client) host(ctx context.Context, name string) (host, error) {
-	all, err := c.hosts(ctx)
+	all, err := c.hosts(ctx, name)
 	if err != nil {
 		return host{}, err
 	}
