@@ -69,6 +69,7 @@ var ranks = map[string]int{
 	"internal/recovery/drill": 6, // failures played through, by detector and recovery
 	"internal/api":            6,
 
+	"internal/recovery/takeover":  7, // what a cloud manager is asked to do
 	"internal/recovery/readiness": 8, // would a failover work?
 
 	"internal/sys/fileid":             1, // do two hosts see the same file?
@@ -103,6 +104,7 @@ var ranks = map[string]int{
 	"internal/agent/keyring":      21,
 	"internal/agent/readmit":      21,
 	"internal/agent/report":       22,
+	"internal/agent/platform":     23,
 	"internal/agent/master/fence": 23,
 	"internal/agent/master":       24,
 	"internal/agent/diagnose":     25,

@@ -69,6 +69,9 @@ const (
 	HoldRelease        = "awaits-release"  // the host was fenced: it is given no VMs until it is released
 )
 
+// HoldPlatform is the reason of a hold while a cloud manager does not take over a dead host's guests.
+const HoldPlatform = "cloud-manager"
+
 // ProofKind says what a proof of death rests on (P2).
 type ProofKind string
 

@@ -57,7 +57,7 @@ pairs) # Every kind of fault, alone and with every other kind.
 	;;
 steps) # A crash at every ledger entry and every call; SEEDS seeds with each other configuration.
 	export GOGC=300
-	go_test -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestDogSeeds|TestConfiguredSeeds)$' \
+	go_test -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestDogSeeds|TestConfiguredSeeds|TestCloudSeeds)$' \
 		"$sim" -args -first "$FIRST" -seeds "$SEEDS"
 	;;
 minimise) # Reduces the failing seed SEED to the faults that matter.

@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/readmit"
 	"github.com/haven-ha/haven/internal/agent/report"
@@ -61,8 +62,9 @@ type Agent struct {
 	report    *report.Reporter
 
 	// These work only while this agent is the master.
-	fence  *fence.Fencer
-	master *master.Parts
+	fence    *fence.Fencer
+	master   *master.Parts
+	platform *platform.Manager
 
 	// These serve operators.
 	diagnose  *diagnose.Doctor

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/vms"
@@ -87,6 +88,8 @@ type Deps struct {
 	Unfencer vms.Unfencer
 	// LockReleases are the commands of the lock_release steps; empty if none is configured.
 	LockReleases fence.LockReleases
+	// Platform makes the client of the configured cloud manager. Optional.
+	Platform platform.Opener
 	// Recordings stores the recordings of incidents. Optional.
 	Recordings flight.Disk
 	// Helper probes a host's haven-helper. Optional.

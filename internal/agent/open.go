@@ -100,6 +100,7 @@ func (a *Agent) assemble() {
 	a.keyring = a.newKeyring()
 	a.report = a.newReport()
 	a.fence = a.newFence()
+	a.platform = a.newPlatform()
 	a.master = a.newMaster()
 	a.diagnose = a.newDiagnose()
 	a.operator = a.newOperator()

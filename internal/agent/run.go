@@ -61,6 +61,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.cfg.Current().Restart.HostFailures > 0 {
 		part("capacity", infallible(a.master.Planner.RunCapacity))
 	}
+	part("cloud manager", infallible(a.platform.RunSurvey))
+	part("takeovers", infallible(a.platform.RunTakeovers))
 	part("readiness", infallible(a.master.Planner.RunReadiness))
 	part("needs of VMs", infallible(a.master.Planner.RunSurvey))
 	part("reports", infallible(a.report.Run))

@@ -13,7 +13,7 @@ func (a *Agent) newDiagnose() *diagnose.Doctor {
 		Client: a.client, Clock: a.clock, Ledger: a.ledger, Peers: a.peers,
 		Actions: a.master.Actions, Consensus: a.consensus, Definitions: a.vms.Definitions, Detector: a.detect.Loop,
 		Heartbeats: a.heartbeat, Master: a.master.Reconciler, Planner: a.master.Planner, Power: a.power,
-		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, SelfFence: a.selffence,
+		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, SelfFence: a.selffence, Platform: a.platform,
 	})
 }
 
@@ -25,7 +25,7 @@ func (a *Agent) newOperator() *operator.Parts {
 		Actions: a.master.Actions, Consensus: a.consensus, Detector: a.detect.Loop, Doctor: a.diagnose,
 		Fencer: a.fence, Heartbeats: a.heartbeat, Hosts: a.members, Keyring: a.keyring, Master: a.master.Reconciler,
 		Notices: a.notices, Planner: a.master.Planner, Power: a.power, Reporter: a.report,
-		SelfCheck: a.detect.SelfCheck,
+		SelfCheck: a.detect.SelfCheck, Platform: a.platform,
 	})
 }
 

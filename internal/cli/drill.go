@@ -61,15 +61,20 @@ func (a *app) showDrill(d client.Drill) {
 
 func (a *app) showWalk(d client.Drill, w client.DrillWalk) {
 	cause := map[string]string{"power-lost": "loses its power", "hung": "hangs, with its power on"}[w.Cause]
-	runs := 0
+	runs, managed := 0, 0
 	for _, vm := range w.VMs {
 		if vm.To != "" {
 			runs++
+		} else if vm.RecoveredBy != "" {
+			managed++
 		}
 	}
-	say := fmt.Sprintf("If %s %s: %d of %s run again", d.Host, orDash(cause), runs, count(len(w.VMs), "VM"))
+	say := fmt.Sprintf("If %s %s: %d of %s run again", d.Host, orDash(cause), runs+managed, count(len(w.VMs), "VM"))
 	if runs > 0 {
 		say += fmt.Sprintf(", the last after about %s%s", roughly(w.Total), plusUnknownWait(d.Locks))
+	}
+	if managed > 0 {
+		say += fmt.Sprintf("; the cloud manager recovers %d of them, in its own time", managed)
 	}
 	a.wrapped("", say+".")
 	if w.Slowest != "" {
@@ -83,9 +88,12 @@ func (a *app) showWalk(d client.Drill, w client.DrillWalk) {
 		a.hanging(fmt.Sprintf("  %7.1fs  ", s.After.Duration().Seconds()), s.What)
 	}
 	for _, vm := range w.VMs {
-		if vm.To != "" {
+		switch {
+		case vm.To != "":
 			a.hanging(fmt.Sprintf("  %7.1fs  ", vm.Runs.Duration().Seconds()), fmt.Sprintf("%s runs on %s", vm.Name, vm.To))
-		} else {
+		case vm.RecoveredBy != "":
+			a.hanging("        -   ", fmt.Sprintf("%s is recovered by %s", vm.Name, vm.RecoveredBy.Title()))
+		default:
 			a.hanging("        -   ", fmt.Sprintf("%s waits: %s", vm.Name, orDash(vm.Hold)))
 		}
 		for _, note := range append([]string{vm.Why}, vm.Notes...) {

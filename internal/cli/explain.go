@@ -218,6 +218,9 @@ func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {
 		if a.wide {
 			cells = append(cells, string(v.VM))
 		}
+		if v.Manager != "" {
+			cells[3] = ""
+		}
 		if v.AwaitsProof {
 			cells[1] = "awaits proof"
 		}

@@ -24,7 +24,9 @@ waits, is not protected or could not fail over. Give a name or UUID for one VM.
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var is func(client.VM) bool
 		if len(args) > 0 {
-			is = func(v client.VM) bool { return v.Name == args[0] || strings.EqualFold(string(v.VM), args[0]) }
+			is = func(v client.VM) bool {
+				return v.Name == args[0] || v.Domain != "" && v.Domain == args[0] || strings.EqualFold(string(v.VM), args[0])
+			}
 		}
 		return listed(a, cmd, to, "/v1/vms", "VM", is, a.showVMs, a.showVM)
 	}
@@ -42,13 +44,21 @@ func (a *app) showVMs(vms []client.VM) {
 		if v.Protected {
 			epoch = fmt.Sprint(v.Epoch)
 		}
-		cells := []string{v.Name, vmState(v), string(v.Owner), phase(v), yesNo(v.Protected), string(v.Priority), memory(v.MemoryMiB)}
+		cells := []string{v.Name, vmState(v), string(v.Owner), phase(v), protectedBy(v), string(v.Priority), memory(v.MemoryMiB)}
 		if a.wide {
 			cells = append(cells, epoch, fmt.Sprint(v.VCPUs), string(v.VM))
 		}
 		t.row(cells, a.vmNotes(v)...)
 	}
 	a.show(t)
+}
+
+// protectedBy is yes, no, or the cloud manager that Haven would ask to recover the VM.
+func protectedBy(v client.VM) string {
+	if v.RecoveredBy != "" {
+		return "by " + string(v.RecoveredBy)
+	}
+	return yesNo(v.Protected)
 }
 
 // vmState is a VM's state, with the reason where that says more.
@@ -118,7 +128,10 @@ func (a *app) showVM(v client.VM) {
 	a.wrapped("", fmt.Sprintf("%s is %s on %s", v.Name, vmState(v), orDash(string(v.Owner))))
 	a.printf("\n")
 	a.field("UUID", string(v.VM))
-	a.field("Protected", yesNo(v.Protected))
+	if v.Domain != "" {
+		a.field("Domain", v.Domain)
+	}
+	a.field("Protected", protectedBy(v))
 	if v.Protected {
 		a.field("Wanted", v.Desired)
 		a.field("Phase", phase(v))

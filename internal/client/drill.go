@@ -17,7 +17,7 @@ type Drill struct {
 
 // DrillProbe is one question that a failure leads to, as it is answered now.
 type DrillProbe struct {
-	What   string `json:"what"`         // master, neighbour, store, power, inventory or disks
+	What   string `json:"what"`         // master, neighbour, store, power, inventory, disks or platform
 	Of     string `json:"of,omitempty"` // who or what was asked
 	OK     bool   `json:"ok"`           // it would do what it is needed for
 	Answer string `json:"answer"`
@@ -51,6 +51,8 @@ type DrillVM struct {
 	To   haven.HostID `json:"to,omitempty"` // empty: it waits, and Hold says why
 	Runs Millis       `json:"runs_ms,omitempty"`
 	Hold string       `json:"hold,omitempty"`
+	// RecoveredBy is the cloud manager that would recover it, on a host of its own choice.
+	RecoveredBy haven.Manager `json:"recovered_by,omitempty"`
 	// Why and Notes are as in the plan for the same failure.
 	Why   string   `json:"why,omitempty"`
 	Notes []string `json:"notes,omitempty"`

@@ -105,6 +105,16 @@ const (
 	CauseNoStore            Cause = "no-store"
 )
 
+// Causes that concern a cloud manager.
+const (
+	CausePlatformLogin      Cause = "platform-login"
+	CausePlatformHost       Cause = "platform-host-name"
+	CausePlatformCompetes   Cause = "platform-competing-ha"
+	CausePlatformImageDisks Cause = "platform-image-disks"
+	CausePlatformMarked     Cause = "platform-marked-down"
+	CausePlatformUpgrade    Cause = "platform-awaits-upgrade"
+)
+
 // Causes that concern the failure of one host.
 const (
 	CauseQuorum          Cause = "quorum-at-risk"

@@ -140,6 +140,10 @@ type VM struct {
 	Why    string `json:"why,omitempty"` // why it is not protected, or why it waits
 	// Manager is the cloud manager that owns it, if any.
 	Manager haven.Manager `json:"manager,omitempty"`
+	// RecoveredBy is that manager, if Haven would ask it to recover the guest. Name is then the
+	// manager's name for it, and Domain libvirt's.
+	RecoveredBy haven.Manager `json:"recovered_by,omitempty"`
+	Domain      string        `json:"domain,omitempty"`
 	// NotProtected is why it is not protected, in one word.
 	NotProtected string         `json:"not_protected,omitempty"`
 	Priority     haven.Priority `json:"priority,omitempty"`
@@ -232,6 +236,8 @@ type IncidentVM struct {
 	ReportedAt  time.Time         `json:"reported_at,omitzero"`
 	Hold        haven.Hold        `json:"hold,omitzero"`
 	Explanation string            `json:"explanation,omitempty"`
+	// Manager is set for a cloud manager's guest. Phase is then its result, or waiting or recovering.
+	Manager haven.Manager `json:"manager,omitempty"`
 	// AwaitsProof is set while it stays with the host because that is not confirmed off.
 	AwaitsProof bool `json:"awaits_proof,omitempty"`
 }

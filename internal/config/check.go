@@ -91,6 +91,7 @@ func (k *checker) relations() {
 	k.deviceAddresses()
 	k.loopback()
 	k.lockRelease()
+	k.platform()
 	k.fencing()
 	k.storageFencing()
 	k.cephDevices()

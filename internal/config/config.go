@@ -31,6 +31,7 @@ type Config struct {
 	FenceWithoutStore bool
 	Restart           Restart
 	LockRelease       []LockRelease
+	Platform          Platform
 	Migration         Migration
 	Response          Response
 	Holds             Holds
@@ -290,6 +291,8 @@ type Host struct {
 	// StorageAddresses is empty unless configured; use StorageAddrs. While it is empty, the
 	// section's fingerprint is the one that older agents compute.
 	StorageAddresses []netip.Addr `json:",omitempty"`
+	// PlatformName is empty unless configured; use Config.PlatformName.
+	PlatformName string `json:",omitempty"`
 }
 
 // HostFencing says how one host is fenced.

@@ -172,6 +172,7 @@ func (c *Config) files() []fileUse {
 	}
 	add(c.Helper.PasswordFile, secretLine, "helper.password_file")
 	c.Notify.files(add)
+	c.Platform.files(add)
 	for i, s := range c.LockRelease {
 		add(s.Command[0], executable, fmt.Sprintf("lock_release.%d.command.0", i))
 	}

@@ -28,6 +28,7 @@ func (c *Config) keys() []field {
 		boolean("fence_without_store", &c.FenceWithoutStore, "If no store is configured, fence a host whose agent and helper are unreachable, even though nothing shows that its VMs stopped writing. When false, such a host is fenced only after its VMs' disks are seen to be idle."),
 		section("restart", "How VMs are restarted.", c.Restart.keys()),
 		c.lockReleaseKey(),
+		c.platformKey(),
 		section("migration", "Live migration of VMs for planned work and failback.", c.Migration.keys()),
 		section("response", "What to do about a host that is alive but in trouble. By default its VMs keep running.", c.Response.keys()),
 		section("holds", "When a hold raises an alarm.", c.Holds.keys()),

@@ -53,6 +53,7 @@ func Default(p Profile) *Config {
 
 		Recorder: Recorder{Keep: 50, MaxMiB: 64},
 		Notify:   defaultNotify(),
+		Platform: defaultPlatform(),
 		Hosts:    map[haven.HostID]Host{},
 	}
 	c.setTimes(p)

@@ -21,7 +21,11 @@ func (c *Config) Shared() map[string]string {
 		"cluster": []any{c.Cluster, c.BootstrapExpect, c.FenceWithoutStore}, "gossip": gossip, "api": api, "raft": c.Raft, "helper": helper,
 		"heartbeat": c.Heartbeat, "detection": c.Detection, "fencing": c.Fencing, "restart": c.Restart, "migration": c.Migration.fingerprinted(),
 		"response": c.Response, "holds": c.Holds, "notify": c.Notify, "hosts": c.Hosts, "lock_release": c.LockRelease,
+		"platform": c.Platform,
 	} {
+		if name == "platform" && c.Platform.Type == "" {
+			continue // Older agents lack the section.
+		}
 		data, err := json.Marshal(part)
 		if err != nil {
 			panic(err) // plain structs of numbers, words and addresses

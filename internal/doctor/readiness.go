@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/haven-ha/haven/internal/client"
 )
@@ -16,6 +17,8 @@ func checkReadiness(b *book, s *Seen) {
 	for _, p := range r.Problems {
 		if p.Level == client.LevelBlocking {
 			b.note(Fail, p.Hosts, "failover would not work: "+p.Detail, "VMs would stay down after a host failure.", cmp.Or(p.Fix, "See 'haven status'")+".")
+		} else if p.Level == client.LevelWarning && strings.HasPrefix(string(p.Cause), "platform-") {
+			b.note(Warn, p.Hosts, "cloud manager: "+p.Detail, "Its guests may not be recovered as expected.", cmp.Or(p.Fix, "See 'haven status'")+".")
 		}
 	}
 	if r.State == client.ReadinessReady {

@@ -96,6 +96,12 @@ func everyCommand() []Command {
 		BeginReadmit{Host: "a", Boot: "a1", N: 1, Devices: []string{"ceph"}, Entry: full},
 		EndCut{Host: "a", N: 1, By: "op", Entry: full},
 		TrustStorage{Host: "a", Device: "ceph", Fingerprint: "f"},
+		ListGuests{ID: "i1", Manager: haven.ManagerNova, Name: "c1", Guests: []ManagedGuest{{ID: "g1", Name: "web", Groups: []string{"x"}}}, Down: true, Entry: full},
+		BeginPlatformCall{Host: "a", Boot: "a1", Purpose: PurposeRecover, Guest: "g1", After: 1, VM: vm1, Call: PlatformCall{N: 2, Step: "evacuate", At: stamp}, Entry: full},
+		EndPlatformCall{Host: "a", N: 2, State: CallAccepted, Job: "j", Detail: "why", Entry: full},
+		SettleGuest{Host: "a", ID: "i1", Guest: "g1", Result: GuestRecovered, To: "c2", Detail: "why", Entry: full},
+		EndTakeover{ID: "i1", Outcome: "done", Entry: full},
+		ClearMark{Host: "a", After: 1, Entry: full},
 	}
 }
 

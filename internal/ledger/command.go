@@ -388,7 +388,7 @@ func decodeAboutCut(e envelope) (Command, error) {
 	case "end-cut":
 		return body[EndCut](e)
 	}
-	return decodeAboutJoining(e)
+	return decodeAboutPlatform(e)
 }
 
 // decodeAboutVM decodes the commands that are about one VM.

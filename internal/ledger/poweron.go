@@ -61,6 +61,8 @@ func (c BeginOn) apply(s *State, at Position) error {
 		return reject("host %s was not powered off by an attempt of incident %s", in.Host, c.ID)
 	case pending:
 		return reject("a fence attempt of incident %s is not over", c.ID)
+	case s.TakingOver(in):
+		return reject("the guests of host %s have not been taken over yet", in.Host)
 	case in.On != nil:
 		return reject("host %s was switched on in incident %s already", in.Host, c.ID)
 	case c.On.Term != haven.Term{Generation: s.Generation, Term: at.Term}:

@@ -130,6 +130,8 @@ type Host struct {
 	// StaleCopies are VMs that were freed from this boot while it may still run them. They cannot
 	// write, so no start waits for the host to confirm that they are gone.
 	StaleCopies []FencedVM `json:"stale_copies,omitempty" level:"3"`
+	// Platform is what a cloud manager was asked to do about it.
+	Platform *Platform `json:"platform,omitempty" level:"3"`
 }
 
 // ProvedDead says whether the boot that the ledger knows of is proved over.
@@ -312,6 +314,8 @@ type Incident struct {
 	Proof       *haven.Proof `json:"proof,omitempty"`
 	// Partial is the latest proof that freed some VMs without proving the host dead.
 	Partial *haven.Proof `json:"partial,omitempty" level:"3"`
+	// Guests is the outcome of the takeover by a cloud manager; empty until that is over.
+	Guests string `json:"guests,omitempty" level:"3"`
 	// Attempts are the latest power commands that were decided for this incident.
 	Attempts []FenceAttempt `json:"attempts,omitempty"`
 	// Manual says that the host, once it is fenced, waits for an operator's release.

@@ -106,7 +106,7 @@ func cutMayWork(h *ledger.Host, device string) bool {
 
 // cutSuffices reports whether a storage cut has freed all VMs of a host, or can be expected to.
 func (sc *stepContext) cutSuffices(s *ledger.State, h *ledger.Host) bool {
-	if s.Level < ledger.CutLevel || len(sc.cfg.Storage[h.ID]) == 0 {
+	if s.Level < ledger.CutLevel || len(sc.cfg.Storage[h.ID]) == 0 || sc.hasGuests(h) {
 		return false
 	}
 	return !slices.ContainsFunc(protectedOn(s, h), func(vm *ledger.VM) bool {
@@ -132,7 +132,7 @@ func (fc *fencer) cutHold(s *ledger.State, h *ledger.Host, in *ledger.Incident, 
 // records what holds the cut, if anything. hold is what forbids a power-off.
 func (fc *fencer) leftToCut(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView, hold haven.Hold) bool {
 	switch {
-	case cutFinished(s, h) && (len(in.Attempts) > 0 || hold.Reason != ""):
+	case cutFinished(s, h) && !fc.hasGuests(h) && (len(in.Attempts) > 0 || hold.Reason != ""):
 		fc.holdIncident(in, haven.Hold{})
 	case (hold.Reason == haven.HoldNoDevice || hold.Reason == haven.HoldIdentity) && fc.cutSuffices(s, h):
 		fc.holdIncident(in, fc.cutHold(s, h, in, view))

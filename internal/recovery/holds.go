@@ -191,6 +191,8 @@ func Releases(reason string) string {
 		return "the host's return: Haven stops its stale copies and restores its access"
 	case haven.HoldNotCovered:
 		return "a proof that the host is off: by a device, its watchdog or 'haven fence confirm'; or the host's return"
+	case haven.HoldPlatform:
+		return "a cloud manager that answers and accepts Haven's calls; they are retried"
 	case haven.HoldDumpWait:
 		return "the end of fencing.kdump.wait, or a message from the host's crash kernel"
 	case haven.HoldDump:

@@ -251,9 +251,10 @@ func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
 			ordered++
 		}
 	}
-	switchesOn := ih.fencing.powerOn(s, in, waiting, ordered)
+	// A host that boots too early races with the evacuation of its guests.
+	staysOpen := ih.awaitsTakeover(s, in) || ih.fencing.powerOn(s, in, waiting, ordered)
 	switch {
-	case waiting+ordered == 0 && switchesOn:
+	case waiting+ordered == 0 && staysOpen:
 	case waiting+ordered == 0:
 		outcome := fmt.Sprintf("all %d VMs run again", len(in.VMs))
 		switch {
@@ -262,6 +263,7 @@ func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
 		case running < len(in.VMs):
 			outcome = fmt.Sprintf("%d of %d VMs run again; the others were lost once more, given up by their users, may run outside the cluster, or are not to be started", running, len(in.VMs))
 		}
+		outcome = withGuests(in, outcome)
 		ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "closed: %s", outcome)})
 		ih.notice(Notice{Kind: "incident-closed", Host: in.Host, Incident: in.ID, Text: outcome})
 	case waiting > 0 && waiting == locked && in.Step == haven.StepRestarting: // two lines for each retry would flood the timeline

@@ -84,6 +84,8 @@ type HostView struct {
 	// Beat is what the host's own beats tell of its VMs, for a host that does
 	// not answer.
 	Beat BeatList
+	// Managed is set if a cloud manager recovers its own guests from the host; see package takeover.
+	Managed bool
 	// Outdated is set if the detector has not evaluated the host lately.
 	Outdated bool
 	// Stored has the last heartbeats of a host that is suspected or not healthy.

@@ -88,7 +88,7 @@ function one(id) {
     host.maintenance && leaving(host.maintenance),
     (host.devices || []).length > 0 && section("Fence devices", deviceTable([host])),
     part("VMs", `VMs (${its.length})`, its.length > 0 ? table("VMs on " + id, ["VM", "State", "Protection", "#Memory"], its.slice(0, 50).map((vm) => ({
-      key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), word(vm.state), vm.protected ? "protected" : "not protected: " + (vm.why || vm.not_protected || ""), memory(vm.memory_mib)],
+      key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), word(vm.state), vm.protected ? "protected" : vm.recovered_by ? "protected by " + vm.recovered_by : "not protected: " + (vm.why || vm.not_protected || ""), memory(vm.memory_mib)],
     }))) : el("p", { class: "dim" }, "None."), its.length > 50 && el("p", null, link("vms?q=" + encodeURIComponent(id), `All ${its.length} VMs`))),
     changes(value(decisions(id)) || []),
   ];

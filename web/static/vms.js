@@ -29,7 +29,7 @@ function remarks(vm) {
 /** @param {{hold?: object, failover?: string}} vm */
 const troubled = (vm) => Boolean(vm.hold) || vm.failover === "blocked";
 
-const protection = (vm) => (vm.protected ? word("yes") : [word("no", "none"), " ", el("span", { class: "dim long" }, vm.why || vm.not_protected)]);
+const protection = (vm) => (vm.protected ? word("yes") : vm.recovered_by ? [word("yes"), " by " + vm.recovered_by] : [word("no", "none"), " ", el("span", { class: "dim long" }, vm.why || vm.not_protected)]);
 
 export const vms = {
   title: "VMs",
@@ -41,7 +41,7 @@ function all(query) {
   const list = value("/v1/vms");
   if (!list) return el("p", { class: "dim" }, "Asking …");
   const q = query.get("q") || "";
-  const found = list.filter((vm) => matches(q, vm.name, vm.vm, vm.owner, state(vm), vm.priority, vm.protected ? "protected" : "unprotected", vm.hold && "held " + vm.hold.reason));
+  const found = list.filter((vm) => matches(q, vm.name, vm.vm, vm.owner, state(vm), vm.priority, vm.protected || vm.recovered_by ? "protected" : "unprotected", vm.domain, vm.hold && "held " + vm.hold.reason));
   const pages = Math.max(1, Math.ceil(found.length / PAGE));
   const page = Math.min(Math.max(1, Number(query.get("page")) || 1), pages);
   const here = (n) => "#/vms?" + new URLSearchParams({ ...(q ? { q } : {}), page: n });
@@ -63,7 +63,7 @@ function one(id) {
   const move = vm.migration;
   const policy = vm.policy || {};
   return [
-    el("p", { class: "lead" }, word(state(vm)), vm.owner && [" on ", link("hosts/" + vm.owner, vm.owner)], vm.protected ? ", protected" : `, not protected: ${vm.why || vm.not_protected || ""}`),
+    el("p", { class: "lead" }, word(state(vm)), vm.owner && [" on ", link("hosts/" + vm.owner, vm.owner)], vm.protected ? ", protected" : vm.recovered_by ? `, protected by ${vm.recovered_by}` : `, not protected: ${vm.why || vm.not_protected || ""}`),
     el("div", { class: "buttons", role: "group", "aria-label": "What can be done with " + vm.name },
       vm.state === "running" && (move && !move.result ? button("migrate-cancel", { vm: vm.vm }) : button("migrate", { vm: vm.vm })),
       vm.hold && vm.hold.reason === "needs-operator" && button("retry", { vm: vm.vm }), button("policy", { vm: vm.vm }), button("protection", { vm: vm.vm })),

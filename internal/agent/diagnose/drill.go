@@ -79,6 +79,9 @@ func (dr *Doctor) drill(ctx context.Context, m *master.Term, host haven.HostID) 
 	var waits []client.LockWait
 	var wg sync.WaitGroup
 	wg.Go(func() { waits = dr.LockWaits(ctx, []haven.HostID{host}) })
+	var asked []client.DrillProbe
+	var guests []client.DrillVM
+	wg.Go(func() { asked, guests = dr.d.Platform.Drill(ctx, host) })
 	s, err := dr.scene(ctx, m, host, &q)
 	wg.Wait()
 	if err != nil {
@@ -96,14 +99,25 @@ func (dr *Doctor) drill(ctx context.Context, m *master.Term, host haven.HostID) 
 		if lost != "" {
 			r = masterless(r, lost)
 		}
-		d.Walks = append(d.Walks, walkOf(cause, r, planned))
+		d.Walks = append(d.Walks, withGuests(walkOf(cause, r, planned), guests))
 	}
 	order := []string{"master", "neighbour", "store", "power", "inventory", "disks"}
 	slices.SortFunc(q.all, func(x, y client.DrillProbe) int {
 		return cmp.Or(cmp.Compare(slices.Index(order, x.What), slices.Index(order, y.What)), strings.Compare(x.Of, y.Of))
 	})
-	d.Asked = q.all
+	d.Asked = slices.Concat(q.all, asked)
 	return d, nil
+}
+
+// withGuests adds a cloud manager's guests to a walk. What holds the proof holds them too.
+func withGuests(w client.DrillWalk, guests []client.DrillVM) client.DrillWalk {
+	for _, g := range guests {
+		if g.RecoveredBy != "" && len(w.Held) > 0 {
+			g.RecoveredBy, g.Hold = "", w.Held[0]
+		}
+		w.VMs = append(w.VMs, g)
+	}
+	return w
 }
 
 // plannedVMs returns what the plan for the failure of a host says about each of its VMs.

@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/vms"
@@ -40,6 +41,7 @@ type Deps struct {
 	Heartbeats  *heartbeat.Stores
 	Master      *master.Reconciler
 	Planner     *master.Planner
+	Platform    *platform.Manager
 	Power       *power.Devices
 	Prober      *detect.Prober
 	SelfCheck   *detect.SelfCheck

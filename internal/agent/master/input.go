@@ -45,7 +45,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		v := rn.HostView(in.Now, h, reports[h.Host])
 		v.Boot, v.Beat, v.Departed = j.Boots[h.Host], j.VMLists[h.Host], j.Departed[h.Host]
 		v.Stored, v.Outdated = j.Stored[h.Host], in.Now.Sub(j.At) > detect.MaxResultAge
-		v.Unmet = m.survey.Unmet(h.Host)
+		v.Unmet, v.Managed = m.survey.Unmet(h.Host), rn.d.Config.Current().PlatformName(h.Host) != ""
 		if j.Leadership == m.Leadership {
 			rn.addWatchdog(&v, h.Host, in.Now, j.Watchdogs[h.Host])
 		}

@@ -63,6 +63,8 @@ type Deps struct {
 	SelfCheck *detect.SelfCheck
 	Settings  *settings.Store
 
+	// PlatformProblems returns what would keep a cloud manager from recovering its guests.
+	PlatformProblems func() []client.ReadinessProblem
 	// LockWaits returns how long the disk locks of these hosts would outlive them. It comes from a
 	// part that is built later, and is called only once all parts exist.
 	LockWaits func(ctx context.Context, failed []haven.HostID) []client.LockWait

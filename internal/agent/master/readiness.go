@@ -117,7 +117,7 @@ func (pl *Planner) Readiness() client.Readiness {
 		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
 	})
 	p, voters := m.placements.Load(), pl.d.Consensus.KnownVoters()
-	f.Planned = p != nil
+	f.Planned, f.Platform = p != nil, pl.d.PlatformProblems()
 	for i := range f.Hosts {
 		h := &f.Hosts[i]
 		pl.addReportedFacts(h, f.Now)
@@ -154,7 +154,9 @@ func (pl *Planner) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.
 			h.Dark = h.Silent && recovery.IsDark(s, cfg, known, view)
 			h.Down = seen && !view.Connected
 			h.Watchdog, h.Levels = known.Watchdog.Armed(), pl.fenceLevels(id, known.Power, now)
-			h.Storage = pl.storageCut(s, id, cuts[id], now)
+			if h.Storage = pl.storageCut(s, id, cuts[id], now); h.Storage != nil && view.Managed && len(known.Guests) > 0 {
+				h.Storage.Uncovered = append(h.Storage.Uncovered, readiness.VM{Name: "the cloud manager's guests"})
+			}
 			if inv := view.Inventory; view.Connected && !inv.Complete {
 				h.Libvirt, h.LibvirtDormant = inv.Why, inv.Dormant
 			}

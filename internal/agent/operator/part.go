@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/operator/pending"
+	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/vms"
@@ -57,6 +58,7 @@ type Deps struct {
 	Master     *master.Reconciler
 	Notices    *notices.Sender
 	Planner    *master.Planner
+	Platform   *platform.Manager
 	Power      *power.Devices
 	Reporter   *report.Reporter
 	SelfCheck  *detect.SelfCheck

@@ -193,7 +193,7 @@ func (cm *Commands) runPowerCommand(
 // mayOperate returns an error if an operator's power command is not allowed now. It is called
 // before the command is recorded and again just before it is sent.
 func (cm *Commands) mayOperate(id haven.HostID, action haven.FenceAction, q client.Act) error {
-	pending, cut, wrong := false, false, cm.d.Power.WrongDevice(id)
+	pending, cut, guests, wrong := false, false, false, cm.d.Power.WrongDevice(id)
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			cut = h.ProvedDead() && h.Proof.Kind == haven.ProofDevice
@@ -202,6 +202,7 @@ func (cm *Commands) mayOperate(id haven.HostID, action haven.FenceAction, q clie
 			if _, p := in.Pending(); p && in.Host == id {
 				pending = true
 			}
+			guests = guests || in.Host == id && s.AllowsTakeover(in.ID) && s.TakingOver(in) && in.Hold.Reason == ""
 		}
 	})
 	switch {
@@ -213,6 +214,8 @@ func (cm *Commands) mayOperate(id haven.HostID, action haven.FenceAction, q clie
 		return api.Refused("host %s is being fenced: its power is not touched before that is over", id)
 	case action == haven.ActionOn && cut:
 		return api.Refused("host %s was cut off its storage and has not booted since: it may still run VMs that were started elsewhere, and would write to their disks; power-cycle it first", id)
+	case action == haven.ActionOn && guests: // During a hold, the host may be what the manager needs.
+		return api.Refused("the guests of host %s are being recovered, and its boot would race with that; try again when that is over", id)
 	case action == haven.ActionOn:
 		return nil
 	case id == cm.d.Host:

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -17,6 +18,7 @@ func (vw *Views) viewIncidents() []client.Incident {
 		actions := vw.ActionsRequired(s)
 		for _, in := range s.Incidents {
 			v := incidentView(s, in)
+			v.VMs = append(v.VMs, platform.IncidentGuests(s, vw.d.Config.Current(), in)...)
 			addWaiting(&v, s, actions)
 			v.Timeline, v.Recording = nil, vw.d.Detector.Recording(in.ID)
 			out = append(out, v)
@@ -31,6 +33,7 @@ func (vw *Views) viewIncident(id haven.IncidentID) (v client.Incident, err error
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := s.Incidents[id]; in != nil {
 			v, err = incidentView(s, in), nil
+			v.VMs = append(v.VMs, platform.IncidentGuests(s, vw.d.Config.Current(), in)...)
 			addWaiting(&v, s, vw.ActionsRequired(s))
 			v.Recording = vw.d.Detector.Recording(id)
 		}

@@ -46,7 +46,7 @@ func (vw *Views) viewVMs() []client.VM {
 			}
 			out = append(out, v)
 		}
-		out = append(out, vw.unprotected(s)...)
+		out = vw.d.Platform.DescribeVMs(s, append(out, vw.unprotected(s)...))
 	})
 	return out
 }
@@ -80,7 +80,7 @@ func (vw *Views) findVM(name string) (client.VM, error) {
 	var found []client.VM
 	id, notID := haven.ParseVMID(name)
 	for _, v := range vw.viewVMs() {
-		if v.VM != id && v.Name != name {
+		if v.VM != id && v.Name != name && (v.Domain == "" || v.Domain != name) {
 			continue
 		}
 		// A VM may be defined on several hosts. Prefer the one where it runs.

@@ -122,6 +122,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 		return d, nil, err
 	}
 	d.Unfencer = r.Unfencer(fences, storage, d.Boot)
+	d.Platform = platformOpener(d.Net, d.Secrets)
 	disks, err := r.openDisks(&closers)
 	if err != nil {
 		return d, nil, err

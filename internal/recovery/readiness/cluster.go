@@ -34,6 +34,7 @@ func clusterFindings(f Facts) (all []finding) {
 			all = append(all, x)
 		}
 	}
+	all = append(all, platformFindings(f, "")...)
 	if !f.Planned {
 		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "the master has not checked capacity yet"})
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -29,6 +30,8 @@ type Facts struct {
 	// Stores is how many heartbeat stores are configured.
 	Stores            int
 	FenceWithoutStore bool
+	// Platform has the problems of the cloud manager, each about one host or about all.
+	Platform []client.ReadinessProblem
 	// Planned is false until the planner has run once.
 	Planned bool
 }

@@ -40,7 +40,7 @@ func Assess(f Facts) client.Readiness {
 			continue
 		}
 		common := slices.DeleteFunc(slices.Clone(shared), func(x finding) bool { return x.spares == h.ID })
-		own := hostFindings(h)
+		own := append(hostFindings(h), platformFindings(f, h.ID)...)
 		hang, powerLoss, fenceProblems := proofFindings(f, h)
 		r.Hosts = append(r.Hosts, client.HostReadiness{
 			Host: h.ID, VMs: h.VMs, Hang: outcome(common, own, hang), PowerLoss: outcome(common, own, powerLoss),

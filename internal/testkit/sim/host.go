@@ -388,6 +388,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 	for _, s := range c.beatStores() {
 		d.Stores = append(d.Stores, heartbeat.Store{Name: s.name, Device: device{s, l}})
 	}
+	d.Platform = c.cloud.opener(l)
 	d.Disks = vmDisks{c.pool, l}
 	if !h.Witness {
 		vms := hypervisor{l, h.Machine.Hypervisor()}

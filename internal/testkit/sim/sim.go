@@ -115,6 +115,7 @@ type Cluster struct {
 	stores      []*store
 	pool        *diskPool
 	cutDevices  cutDevices
+	cloud       *Cloud
 	config      *config.Config
 	key         cluster.Key
 	api         *client.Client
@@ -242,6 +243,7 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	sum := sha256.Sum256([]byte("a key that guards nothing"))
 	c.key = sum[:]
 	c.pool = newDiskPool(c)
+	c.cloud = &Cloud{c: c, down: map[haven.HostID]bool{}, left: map[haven.HostID][]haven.VMID{}}
 	for i := range s.Stores {
 		c.stores = append(c.stores, newStore(c, i))
 	}

@@ -160,6 +160,12 @@ func describe(cmd ledger.Command) string {
 			hold = " hold=" + c.Hold.Reason
 		}
 		text += fmt.Sprintf(" %s step=%s verdict=%s%s: %s", c.ID, c.Step, c.Verdict, hold, c.Entry.What)
+	case ledger.BeginPlatformCall:
+		text += fmt.Sprintf(" %s #%d %s %s", c.Host, c.Call.N, c.Call.Step, c.Guest)
+	case ledger.EndPlatformCall:
+		text += fmt.Sprintf(" %s #%d %s %s", c.Host, c.N, c.State, c.Detail)
+	case ledger.SettleGuest:
+		text += " " + c.Entry.What
 	case ledger.BeginFence:
 		text += fmt.Sprintf(" %s #%d of term %s", c.ID, c.Attempt.N, c.Attempt.Term)
 	case ledger.EndFence:

@@ -54,7 +54,7 @@ func parse(data []byte) (*vm, error) {
 	sum := sha256.Sum256(data)
 	return &vm{xml: slices.Clone(data), disks: d.paths(), info: haven.VMInfo{
 		ID: id, Name: d.Name, State: haven.VMShutOff, Persistent: true, MemoryMiB: d.Memory, VCPUs: max(1, d.VCPU),
-		DefinitionSHA: hex.EncodeToString(sum[:]), HasPolicy: facts.HasPolicy,
+		DefinitionSHA: hex.EncodeToString(sum[:]), HasPolicy: facts.HasPolicy, Manager: libvirt.ManagerOf(data, true),
 	}}, nil
 }
 

@@ -1,0 +1,33 @@
+package recovery
+
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// awaitsTakeover reports whether a cloud manager has yet to take over the guests of an incident.
+func (sc *stepContext) awaitsTakeover(s *ledger.State, in *ledger.Incident) bool {
+	return in.Guests == "" && s.Level >= ledger.PlatformLevel && (sc.in.Hosts[in.Host].Managed || s.TakingOver(in))
+}
+
+// withGuests adds the outcome of an incident's takeover to that of its protected VMs.
+func withGuests(in *ledger.Incident, outcome string) string {
+	switch {
+	case in.Guests == "":
+		return outcome
+	case len(in.VMs) == 0:
+		return in.Guests
+	}
+	return outcome + "; " + in.Guests
+}
+
+// hasGuests reports whether a cloud manager is to recover guests from a host. They need a proof that
+// the host is dead: a storage cut is not known to cover their disks.
+func (sc *stepContext) hasGuests(h *ledger.Host) bool {
+	view := sc.in.Hosts[h.ID]
+	return view.Managed && (len(h.Guests) > 0 || slices.ContainsFunc(view.Inventory.VMs, func(info haven.VMInfo) bool {
+		return info.Manager != "" && info.State.Present()
+	}))
+}

@@ -1,0 +1,257 @@
+package takeover
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+const (
+	// maxFailures is how many recovery calls for one guest may be refused or fail. The pause after
+	// each doubles, from failurePause.
+	maxFailures  = 4
+	failurePause = 10 * time.Second
+	// A recovery that the manager does not finish is a hold after stuckAfter, and is abandoned after
+	// abandonAfter. It is never sent again.
+	stuckAfter   = 5 * time.Minute
+	abandonAfter = 30 * time.Minute
+	// After quickFor, a guest is read only every slowPoll.
+	quickFor = 30 * time.Second
+	slowPoll = 3 * time.Second
+)
+
+// guest is a guest of a takeover, in one step.
+type guest struct {
+	*ledger.ManagedGuest
+	host *ledger.Host
+	of   *ledger.Takeover
+	key  Key
+	tr   *track
+}
+
+// recoverGuests follows the guests that the manager works on, and admits others by priority while
+// there is room. Members of a server group go in turn, or the scheduler's checks would race.
+func (m *Machine) recoverGuests(s *ledger.State) {
+	var queue []guest
+	active, groups := 0, map[string]bool{}
+	run := func(g guest) {
+		active, g.tr.admitted = active+1, true
+		for _, id := range g.Groups {
+			groups[id] = true
+		}
+		m.stepGuest(s, g)
+	}
+	for _, g := range m.pendingGuests(s) {
+		hold := Objection(s, g.of.Incident, m.in.Hosts[g.host.ID])
+		switch {
+		case !g.tr.idle() || g.Call.InEffect() && m.serves(g.host):
+			run(g)
+		case !m.serves(g.host):
+			m.abandon(g, "the cloud manager was taken out of the configuration")
+		case !s.AllowsTakeover(g.of.Incident):
+			m.leave(g)
+		case !g.of.Down:
+		case hold.Reason != "":
+			m.wait(g.of.Incident, hold.Reason, "%s", hold.Detail)
+		case g.tr.admitted:
+			run(g)
+		case g.Failures == 0 || m.reached(g.tr.notBefore):
+			queue = append(queue, g)
+		default:
+			m.wait(g.of.Incident, haven.HoldPlatform, "%s of %s failed: %s; Haven retries", g.Call.Step, g.Name, g.Call.Detail)
+		}
+	}
+	slices.SortStableFunc(queue, func(a, b guest) int { return Compare(a.ManagedGuest, b.ManagedGuest) })
+	for _, g := range queue {
+		if active < m.cfg().Parallel && !slices.ContainsFunc(g.Groups, func(id string) bool { return groups[id] }) {
+			g.tr.since = m.in.Now
+			run(g)
+		}
+	}
+}
+
+// pendingGuests returns the guests without a result. One that has just failed gives up its slot
+// and pauses.
+func (m *Machine) pendingGuests(s *ledger.State) (all []guest) {
+	for _, id := range s.HostIDs() {
+		h := s.Hosts[id]
+		t := h.Takeover()
+		for i := 0; t != nil && i < len(t.Guests); i++ {
+			if t.Guests[i].Result != ledger.GuestPending {
+				continue
+			}
+			g := guest{ManagedGuest: &t.Guests[i], host: h, of: t, key: Key{Host: id, Guest: t.Guests[i].ID}}
+			g.tr = m.track(g.key)
+			m.see(g.tr, g.Call)
+			if g.tr.failures != g.Failures && !g.Call.InEffect() && g.Failures < maxFailures {
+				g.tr.failures, g.tr.admitted = g.Failures, false
+				m.pause(g.tr, failurePause<<max(g.Failures-1, 0))
+			}
+			all = append(all, g)
+		}
+	}
+	return all
+}
+
+// stepGuest reads a guest's state, and acts on the answer.
+func (m *Machine) stepGuest(s *ledger.State, g guest) {
+	switch {
+	case g.tr.answer == nil:
+		m.read(g.tr, Read{Key: g.key, Name: g.of.Name, OfGuest: asListed(g.ManagedGuest), Job: g.Call.Job})
+	case g.Call.Open():
+		m.resolve(g, g.tr.answer.Progress)
+	default:
+		g.tr.waitsFor = ""
+		m.advance(s, g, g.tr.answer.Progress)
+	}
+	switch why := m.trouble(g.tr); {
+	case g.Call.Open() && g.tr.sending == nil && g.tr.outcome == nil && (why != "" || m.reached(g.tr.callSeen.Add(slowAfter))):
+		m.wait(g.of.Incident, haven.HoldPlatform, "%s of %s got no reply, and is repeated only once it can no longer arrive%s", g.Call.Step, g.Name, suffix(why))
+	case why != "":
+		m.wait(g.of.Incident, haven.HoldPlatform, "%s", why)
+	case g.tr.waitsFor != "":
+		m.wait(g.of.Incident, haven.HoldMaybeElsewhere, "%s", g.tr.waitsFor)
+	case m.reached(g.tr.since.Add(stuckAfter)):
+		m.wait(g.of.Incident, haven.HoldPlatform, "%s has worked on %s for more than %s", g.of.Manager.Title(), g.Name, stuckAfter)
+	}
+}
+
+func suffix(why string) string {
+	if why == "" {
+		return ""
+	}
+	return ": " + why
+}
+
+// resolve finds out whether a call without a reply has arrived. Only a read that began after the
+// call's last moment can show that it has not.
+func (m *Machine) resolve(g guest, p vmrestart.Progress) {
+	end := ledger.EndPlatformCall{Host: g.host.ID, N: g.Call.N}
+	switch {
+	case clip(p.Attempt) != g.Call.Before, p.Phase == vmrestart.PhaseDone, p.Phase == vmrestart.PhaseGone, p.Next != "" && string(p.Next) != g.Call.Step:
+		end.State, end.Entry = ledger.CallAccepted, m.entry("%s of %s has arrived, without a reply", g.Call.Step, g.Name)
+	case g.tr.began.Before(g.tr.arrivedBy(g.Call)):
+		m.pause(g.tr, 2*poll)
+		return
+	default:
+		end.State, end.Entry = ledger.CallDropped, m.entry("%s of %s never arrived", g.Call.Step, g.Name)
+	}
+	g.tr.tookEffect()
+	m.propose(end)
+}
+
+// advance acts on the state of a guest that has no call on its way.
+func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
+	accepted := g.Call.State == ledger.CallAccepted
+	failed, repeats := p.Phase == vmrestart.PhaseFailed, string(p.Next) == g.Call.Step
+	// A read may lag behind the call, and still show the attempt before it.
+	current := clip(p.Attempt) != g.Call.Before || failed && g.Call.Job != ""
+	switch {
+	case m.settleIfMoved(g, p):
+	case p.Phase == vmrestart.PhaseWorking, !failed && p.Next == "", accepted && (failed || repeats) && !current:
+		m.follow(g)
+	case accepted && (failed || repeats):
+		detail := cmp.Or(clip(p.Detail), "it is still on the failed host")
+		m.propose(ledger.EndPlatformCall{
+			Host: g.host.ID, N: g.Call.N, State: ledger.CallFailed, Detail: detail, Entry: m.entry("%s of %s failed: %s", g.Call.Step, g.Name, detail),
+		})
+	case p.Next == "" || g.Failures >= maxFailures:
+		result := ledger.GuestFailed
+		if g.Stopped {
+			result = ledger.GuestAbandoned
+		}
+		m.settle(g, result, "", cmp.Or(clip(p.Detail), g.Call.Detail))
+	case !s.AllowsTakeover(g.of.Incident):
+		m.leave(g)
+	default:
+		m.recover(s, g, p)
+	}
+}
+
+func (m *Machine) recover(s *ledger.State, g guest, p vmrestart.Progress) {
+	if hold := Objection(s, g.of.Incident, m.in.Hosts[g.host.ID]); hold.Reason != "" {
+		m.wait(g.of.Incident, hold.Reason, "%s", hold.Detail)
+		m.pause(g.tr, 2*poll)
+		return
+	}
+	if other := m.presentElsewhere(g.VM, g.host.ID); other != "" && (p.Host == "" || p.Host == g.of.Name) {
+		g.tr.waitsFor = fmt.Sprintf("%s is present on host %s, although %s has it on %s", g.Name, other, g.of.Manager.Title(), g.of.Name)
+		m.follow(g)
+		return
+	}
+	record := ledger.BeginPlatformCall{
+		Purpose: ledger.PurposeRecover, Guest: g.ID, After: g.Call.N, Call: ledger.PlatformCall{Before: clip(p.Attempt)},
+	}
+	if g.Call.State != ledger.CallDropped || g.Call.Detail == "" { // Calls that are rate-limited would flood the timeline.
+		record.Entry = m.entry("asking %s to recover %s: %s", g.of.Manager.Title(), g.Name, p.Next)
+	}
+	g.tr.since = m.in.Now
+	m.send(g.tr, g.host, Send{Key: g.key, Record: record, Call: vmrestart.Call{Step: p.Next, Host: g.of.Name, Guest: *asListed(g.ManagedGuest)}})
+}
+
+// follow waits for the manager to finish with a guest.
+func (m *Machine) follow(g guest) {
+	g.tr.tookEffect()
+	switch age := m.in.Now.Sub(g.tr.since); {
+	case age >= abandonAfter:
+		m.abandon(g, fmt.Sprintf("%s has not finished its recovery in %s", g.of.Manager.Title(), abandonAfter))
+	case age >= quickFor:
+		m.pause(g.tr, slowPoll)
+	default:
+		m.pause(g.tr, poll)
+	}
+}
+
+// settleIfMoved records the result of a guest that has left its host, and reports whether it has.
+func (m *Machine) settleIfMoved(g guest, p vmrestart.Progress) bool {
+	switch {
+	case p.Phase == vmrestart.PhaseGone:
+		m.settle(g, ledger.GuestDeleted, "", "it no longer exists")
+	case p.Phase == vmrestart.PhaseDone && p.Stopped:
+		m.settle(g, ledger.GuestRecovered, clip(p.Host), "it is stopped on "+cmp.Or(clip(p.Host), "another host"))
+	case p.Phase == vmrestart.PhaseDone:
+		m.settle(g, ledger.GuestRecovered, clip(p.Host), "it runs on "+cmp.Or(clip(p.Host), "another host"))
+	default:
+		return false
+	}
+	return true
+}
+
+func (m *Machine) leave(g guest) {
+	m.settle(g, staysResult(g.ManagedGuest), "", "its host has booted again, or is no longer proved dead")
+}
+
+func (m *Machine) abandon(g guest, why string) {
+	if g.Call.Open() {
+		m.propose(ledger.EndPlatformCall{Host: g.host.ID, N: g.Call.N, State: ledger.CallAccepted, Detail: "not followed"})
+	}
+	m.settle(g, ledger.GuestAbandoned, "", why)
+}
+
+// settle records and announces the result of a guest.
+func (m *Machine) settle(g guest, result ledger.GuestResult, to, detail string) {
+	m.propose(ledger.SettleGuest{
+		Host: g.host.ID, ID: g.of.Incident, Guest: g.ID, Result: result, To: to, Detail: detail, Entry: m.entry("guest %s: %s%s", g.Name, result, suffix(detail)),
+	})
+	m.announce(g.host.ID, g.of.Incident, g.ManagedGuest, result, detail)
+}
+
+func (m *Machine) announce(host haven.HostID, id haven.IncidentID, g *ledger.ManagedGuest, result ledger.GuestResult, detail string) {
+	n := recovery.Notice{Kind: "vm-started", Host: host, VM: g.VM, Incident: id, About: string(result), Text: fmt.Sprintf("%s: %s%s", g.Name, result, suffix(detail))}
+	switch result {
+	case ledger.GuestRecovered, ledger.GuestResumed:
+	case ledger.GuestLeft, ledger.GuestFailed:
+		n.Kind, n.Alarm, n.Do = "vm-failed", true, "It is started again when its host is back. To move it, use "+m.cfg().Type.Title()
+	case ledger.GuestAbandoned:
+		n.Kind, n.Alarm, n.Do = "vm-failed", true, "Haven does nothing more for it. Check its state in the cloud manager"
+	case ledger.GuestPending, ledger.GuestDeleted, ledger.GuestExcluded:
+		return
+	}
+	m.notice(n)
+}

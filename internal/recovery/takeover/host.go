@@ -1,0 +1,232 @@
+package takeover
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+const (
+	// poll is the pause between reads while the manager works.
+	poll = 500 * time.Millisecond
+	// repeatAfter is how long an accepted call about a host may show no effect. Unlike recovery
+	// calls, these are safe to repeat.
+	repeatAfter = 10 * time.Second
+	// returnPoll is the pause between reads of a host that is back and still marked down.
+	returnPoll = 3 * time.Second
+	// guestsAtOnce is how many guests one command lists, so that it fits into a log entry.
+	guestsAtOnce = 100
+)
+
+// dueIncidents returns the incidents that wait for a takeover, by host, oldest first.
+func (m *Machine) dueIncidents(s *ledger.State) map[haven.HostID][]*ledger.Incident {
+	due := map[haven.HostID][]*ledger.Incident{}
+	for _, in := range s.OpenIncidents() {
+		if in.Proof != nil && in.Guests == "" && (m.in.Config.PlatformName(in.Host) != "" || s.TakingOver(in)) {
+			due[in.Host] = append(due[in.Host], in)
+		}
+	}
+	for _, list := range due {
+		slices.SortStableFunc(list, func(a, b *ledger.Incident) int { return a.OpenedAt.Compare(b.OpenedAt) })
+	}
+	return due
+}
+
+// stepIncidents advances the takeovers of a host, one at a time.
+func (m *Machine) stepIncidents(s *ledger.State, h *ledger.Host, due []*ledger.Incident) {
+	t := h.Takeover()
+	in := due[len(due)-1]
+	if i := slices.IndexFunc(due, s.TakingOver); i >= 0 {
+		in = due[i]
+	} else if len(due) > 1 {
+		m.end(due[0], "its guests are left to incident "+string(in.ID))
+		return
+	} else if t.Pending() {
+		m.wait(in.ID, haven.HoldPlatform, "guests of incident %s are still being recovered", t.Incident)
+		return
+	}
+	switch {
+	case !s.TakingOver(in), !t.Down && s.AllowsTakeover(in.ID) && m.serves(h):
+		m.markDown(s, h, in)
+	case !t.Pending():
+		m.end(in, Outcome(t))
+	}
+}
+
+func (m *Machine) end(in *ledger.Incident, outcome string) {
+	m.propose(ledger.EndTakeover{ID: in.ID, Outcome: outcome, Entry: m.entry("takeover over: %s", outcome)})
+}
+
+// Outcome sums up the results of a takeover.
+func Outcome(t *ledger.Takeover) string {
+	if len(t.Guests) == 0 {
+		return "it had no guests of " + t.Manager.Title()
+	}
+	count := map[ledger.GuestResult]int{}
+	for i := range t.Guests {
+		count[t.Guests[i].Result]++
+	}
+	parts := []string{fmt.Sprintf("%s recovered %d of %d guests", t.Manager.Title(), count[ledger.GuestRecovered], len(t.Guests))}
+	for _, r := range []ledger.GuestResult{
+		ledger.GuestFailed, ledger.GuestLeft, ledger.GuestResumed, ledger.GuestExcluded, ledger.GuestDeleted, ledger.GuestAbandoned,
+	} {
+		if count[r] > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", count[r], r))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// markDown lists a host's guests and has the manager mark it down. Each round lists them first,
+// because a manager may forget where a guest was as soon as it stops it.
+func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident) {
+	key := Key{Host: h.ID}
+	tr, name, listed := m.track(key), m.in.Config.PlatformName(h.ID), s.TakingOver(in)
+	var last ledger.PlatformCall
+	if listed {
+		name, last = h.Takeover().Name, h.Platform.Call
+	}
+	m.seeHostCall(tr, last)
+	hold := Objection(s, in.ID, m.in.Hosts[h.ID])
+	if listed && hold.Reason != "" {
+		m.waits[in.ID] = hold
+		return
+	}
+	defer m.waitForTrouble(in.ID, tr)
+	if tr.answer == nil {
+		m.read(tr, Read{Key: key, Name: name, OfHost: true, OfGuests: true})
+		return
+	}
+	state, allowed := tr.answer.State, s.AllowsTakeover(in.ID)
+	if other := m.mistakenFor(tr.answer.Guests, h.ID); other != "" && !allowed {
+		tr.answer.Guests = nil
+	} else if other != "" && !listed {
+		tr.problem = fmt.Sprintf("the guests that it has on %s run on host %s, so check hosts.%s.platform_name", name, other, h.ID)
+		m.pause(tr, returnPoll)
+		return
+	}
+	m.list(s, h, in, name, tr.answer.Guests, allowed && state.Down)
+	switch {
+	case !allowed || hold.Reason != "":
+	case state.Down:
+		m.hostCallArrived(tr, h, last)
+	case state.DownStep != "" && m.mayRepeat(tr, last, state.DownStep):
+		record := ledger.BeginPlatformCall{Purpose: ledger.PurposeDown, Call: ledger.PlatformCall{Marks: !state.Marked}}
+		if last.Step != string(state.DownStep) {
+			record.Entry = m.entry("asking %s to mark %s down: %s", m.cfg().Type.Title(), name, state.DownStep)
+		}
+		m.send(tr, h, Send{Key: key, Record: record, Call: vmrestart.Call{Step: state.DownStep, Host: name}})
+	default:
+		tr.waitsFor = cmp.Or(clip(state.Detail), "it has not carried out the call yet")
+		m.pause(tr, poll)
+	}
+}
+
+// waitForTrouble holds an incident whose host the manager does not mark down.
+func (m *Machine) waitForTrouble(id haven.IncidentID, tr *track) {
+	if why := m.trouble(tr); why != "" {
+		m.wait(id, haven.HoldPlatform, "%s", why)
+	} else if tr.waitsFor != "" && m.reached(tr.since.Add(slowAfter)) {
+		m.wait(id, haven.HoldPlatform, "%s does not have the host as down yet: %s", m.cfg().Type.Title(), tr.waitsFor)
+	}
+}
+
+// seeHostCall notes the latest call about a host, and until when one without a reply may arrive.
+func (m *Machine) seeHostCall(tr *track, call ledger.PlatformCall) {
+	if m.see(tr, call); call.Open() && tr.idle() {
+		tr.quietAt = tr.arrivedBy(call)
+	}
+}
+
+func (m *Machine) hostCallArrived(tr *track, h *ledger.Host, call ledger.PlatformCall) {
+	if tr.tookEffect(); call.Open() {
+		m.propose(ledger.EndPlatformCall{Host: h.ID, N: call.N, State: ledger.CallAccepted})
+	}
+}
+
+// mayRepeat reports whether a step about a host may be sent, after the call that was sent last.
+func (m *Machine) mayRepeat(tr *track, last ledger.PlatformCall, step vmrestart.Step) bool {
+	return last.Step != string(step) || last.State != ledger.CallAccepted || m.reached(tr.callSeen.Add(repeatAfter))
+}
+
+// list records the guests that the takeover does not have yet.
+func (m *Machine) list(s *ledger.State, h *ledger.Host, in *ledger.Incident, name string, listed []vmrestart.Guest, down bool) {
+	t := &ledger.Takeover{}
+	if s.TakingOver(in) {
+		t = h.Takeover()
+	}
+	var added []ledger.ManagedGuest
+	for _, g := range listed {
+		if t.Guest(g.ID) == nil {
+			added = append(added, Plan(m.cfg(), g, in.Proof.Kind))
+		}
+	}
+	if t.Incident != "" && len(added) == 0 && !down {
+		return
+	}
+	slices.SortStableFunc(added, func(a, b ledger.ManagedGuest) int { return Compare(&a, &b) })
+	if room := ledger.MaxTakeoverGuests - len(t.Guests); len(added) > room {
+		m.propose(ledger.NoteIncident{ID: in.ID, Entry: m.entry("%d guests are beyond the limit; recover them by hand", len(added)-room)})
+		added = added[:room]
+	}
+	for i := range added {
+		m.announce(h.ID, in.ID, &added[i], added[i].Result, added[i].Detail)
+	}
+	c := ledger.ListGuests{ID: in.ID, Manager: m.cfg().Type, Name: name}
+	for len(added) > guestsAtOnce {
+		c.Guests, added = added[:guestsAtOnce], added[guestsAtOnce:]
+		m.propose(c)
+	}
+	if c.Guests, c.Down = added, down; down {
+		c.Entry = m.entry("%s has %s as down", c.Manager.Title(), name)
+	}
+	m.propose(c)
+}
+
+// clearMark takes back the mark that Haven set, once the host is back and has cleaned up.
+func (m *Machine) clearMark(s *ledger.State, h *ledger.Host) {
+	if h.Platform == nil || h.Platform.Marked == "" || !m.serves(h) {
+		return
+	}
+	key, name, last := Key{Host: h.ID}, h.Platform.Marked, h.Platform.Call
+	tr := m.track(key)
+	m.seeHostCall(tr, last)
+	if KeepsMark(s, h, m.in.Hosts[h.ID]) != "" || !m.reached(tr.quietAt) {
+		return
+	}
+	if tr.answer == nil {
+		m.read(tr, Read{Key: key, Name: name, OfHost: true})
+		return
+	}
+	switch state := tr.answer.State; {
+	case !state.Marked:
+		m.hostCallArrived(tr, h, last)
+		m.propose(ledger.ClearMark{Host: h.ID, After: last.N, Entry: m.entry("%s is in service again in %s", name, m.cfg().Type.Title())})
+	case state.UpStep != "" && m.mayRepeat(tr, last, state.UpStep):
+		m.send(tr, h, Send{Key: key, Record: ledger.BeginPlatformCall{Purpose: ledger.PurposeUp}, Call: vmrestart.Call{Step: state.UpStep, Host: name}})
+	default:
+		m.pause(tr, returnPoll)
+	}
+}
+
+// KeepsMark returns why Haven does not try to clear its mark on a host, or "".
+func KeepsMark(s *ledger.State, h *ledger.Host, view recovery.HostView) string {
+	switch t := h.Takeover(); {
+	case h.Boot == t.Boot || h.Over() || !view.Connected || view.Boot != h.Boot || view.Verdict != haven.VerdictHealthy:
+		return "the host is not back and healthy"
+	case h.Fenced != nil || h.Excluded():
+		return "the host is not released yet"
+	case t.Pending():
+		return "its guests are still being recovered"
+	case s.Disarm != nil:
+		return "recovery is disarmed"
+	}
+	return ""
+}

@@ -1,0 +1,141 @@
+package takeover
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+const (
+	// A guest is restarted at most maxRestarts times in restartWindow, and restartGap apart.
+	maxRestarts   = 3
+	restartWindow = time.Hour
+	restartGap    = time.Minute
+	// resumeWithin is how long after its host's return a guest is still started. Later, its owner
+	// may have decided otherwise.
+	resumeWithin = 30 * time.Minute
+)
+
+// restartGuests has the manager restart guests on a healthy host: those that crashed, and those
+// that stayed with the host through its failure. The guest does not change hosts, so this cannot
+// make a second copy.
+func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
+	view := m.in.Hosts[h.ID]
+	if m.in.Config.PlatformName(h.ID) == "" || h.Over() || !view.Connected || !view.Inventory.Complete || view.Inventory.Boot != h.Boot {
+		return
+	}
+	allowed := s.Disarm == nil && h.Maintenance == nil && h.Fenced == nil && !h.Excluded() && view.Verdict == haven.VerdictHealthy &&
+		(h.Platform == nil || h.Platform.Marked == "")
+	room, t := m.cfg().Parallel, h.Takeover()
+	resuming := map[haven.VMID]bool{}
+	for i := 0; t != nil && t.Boot != h.Boot && m.serves(h) && i < len(t.Guests); i++ {
+		if g := &t.Guests[i]; g.Result.AwaitsHost() {
+			key := Key{Host: h.ID, VM: g.VM}
+			resuming[g.VM] = true
+			m.resume(guest{ManagedGuest: g, host: h, of: t, key: key, tr: m.track(key)}, view.Inventory, allowed && room > 0)
+			room--
+		}
+	}
+	ran := map[haven.VMID]bool{}
+	for _, info := range view.Inventory.VMs {
+		switch {
+		case info.Manager != m.cfg().Type || resuming[info.ID]:
+		case info.State == haven.VMRunning:
+			ran[info.ID] = true
+		case crashed(info) && m.cfg().RestartCrashed:
+			ran[info.ID] = m.running[h.ID][info.ID] && allowed
+			if allowed && view.Inventory.Has(info.ID) == haven.No && m.presentElsewhere(info.ID, h.ID) == "" {
+				m.restartCrashed(h, info.ID, ran[info.ID])
+			}
+		}
+	}
+	m.running[h.ID] = ran
+}
+
+func crashed(info haven.VMInfo) bool {
+	return info.State == haven.VMCrashed || info.State == haven.VMShutOff && info.Reason == "crashed"
+}
+
+// restartCrashed restarts a guest whose process has died. If this master did not see that happen,
+// the crash may be old, and the manager's state decides whether the guest is meant to run.
+func (m *Machine) restartCrashed(h *ledger.Host, vm haven.VMID, sawRunning bool) {
+	key, name := Key{Host: h.ID, VM: vm}, m.in.Config.PlatformName(h.ID)
+	tr := m.track(key)
+	count, due := m.restartsOf(h, vm)
+	if tr.ignored || !due {
+		return
+	}
+	if tr.answer == nil {
+		m.read(tr, Read{Key: key, Name: name, OfGuests: true})
+		return
+	}
+	i := slices.IndexFunc(tr.answer.Guests, func(g vmrestart.Guest) bool { return g.VM == vm })
+	if tr.ignored = i < 0; tr.ignored {
+		return
+	}
+	listed := tr.answer.Guests[i]
+	running := listed
+	running.Stopped = false
+	g := Plan(m.cfg(), running, "")
+	n := recovery.Notice{Kind: "vm-treated", Alarm: true, Host: h.ID, VM: vm, About: m.in.Now.UTC().Format(time.RFC3339)}
+	switch {
+	case g.Result == ledger.GuestExcluded || listed.Stopped && !sawRunning:
+		tr.ignored = true
+		return
+	case count >= maxRestarts:
+		tr.ignored = true
+		n.Kind, n.Do = "vm-failed", "Find the cause, then start it in "+m.cfg().Type.Title()
+		n.Text = fmt.Sprintf("%s is down after %d restarts within %s, and is not restarted again", g.Name, count, restartWindow)
+	default:
+		m.restart(tr, h, key, name, listed)
+		n.Text = fmt.Sprintf("%s crashed; %s is asked to restart it", g.Name, m.cfg().Type.Title())
+	}
+	m.notice(n)
+}
+
+// resume starts a guest that stayed with its host, now that the host is back.
+func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
+	count, due := m.restartsOf(g.host, g.VM)
+	info, _ := inv.Find(g.VM)
+	switch {
+	case !g.tr.idle():
+	case info.State == haven.VMRunning:
+		m.settle(g, ledger.GuestResumed, "", "it runs on "+g.of.Name+" again")
+	case m.reached(g.tr.since.Add(resumeWithin)):
+		m.abandon(g, fmt.Sprintf("it was not started within %s of its host's return", resumeWithin))
+	case !allowed || !due || inv.Has(g.VM) != haven.No:
+	case g.tr.answer == nil:
+		m.read(g.tr, Read{Key: g.key, Name: g.of.Name, OfGuest: asListed(g.ManagedGuest)})
+	case m.settleIfMoved(g, g.tr.answer.Progress):
+	case g.tr.answer.Progress.Phase == vmrestart.PhaseWorking, m.presentElsewhere(g.VM, g.host.ID) != "":
+		m.pause(g.tr, slowPoll)
+	case g.tr.answer.Progress.Next == "": // It failed on another host.
+		m.abandon(g, "it cannot be started on its own host"+suffix(clip(g.tr.answer.Progress.Detail)))
+	case count >= maxRestarts:
+		m.abandon(g, fmt.Sprintf("it does not run after %d restarts", count))
+	default:
+		m.restart(g.tr, g.host, g.key, g.of.Name, *asListed(g.ManagedGuest))
+	}
+}
+
+func (m *Machine) restart(tr *track, h *ledger.Host, key Key, name string, g vmrestart.Guest) {
+	record := ledger.BeginPlatformCall{Purpose: ledger.PurposeRestart, VM: key.VM}
+	m.send(tr, h, Send{Key: key, Record: record, Call: vmrestart.Call{Step: vmrestart.StepRestart, Host: name, Guest: g}})
+}
+
+// restartsOf counts the recent restarts of a guest, and reports whether another may follow now.
+func (m *Machine) restartsOf(h *ledger.Host, vm haven.VMID) (count int, due bool) {
+	due = true
+	for i := 0; h.Platform != nil && i < len(h.Platform.Restarts); i++ {
+		r := h.Platform.Restarts[i]
+		if r.VM == vm && r.Call.State != ledger.CallDropped && m.in.Now.Sub(r.Call.At) < restartWindow {
+			count, due = count+1, m.reached(r.Call.At.Add(restartGap))
+		}
+	}
+	return count, due
+}

@@ -1,0 +1,217 @@
+package takeover
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// Pauses after errors of the manager.
+const (
+	firstPause    = time.Second
+	longestPause  = 15 * time.Second
+	maxRetryAfter = 5 * time.Minute
+	// slowAfter is how long a job may run before that is a hold.
+	slowAfter = 10 * time.Second
+)
+
+// maxText limits each text of the manager in the ledger.
+const maxText = 255
+
+// track is what this master remembers about one key.
+type track struct {
+	used  bool      // in this step
+	since time.Time // when this master began to work on the key
+	// busy is set from the start of a job, at began, until its result.
+	busy  bool
+	began time.Time
+	// sending is the call of the running job, and outcome its result until the ledger has it.
+	sending *Send
+	outcome *ledger.EndPlatformCall
+	// answer is a successful read. It is valid only in the step in which it arrives.
+	answer *Result
+
+	notBefore time.Time
+	errors    int
+	problem   string // the latest error, until a job succeeds
+	// sendFailed keeps the pause growing while reads succeed and calls do not.
+	sendFailed bool
+
+	// call is the latest call that this master has seen in the ledger, and callSeen since when.
+	call     uint64
+	callSeen time.Time
+
+	waitsFor string    // why the latest answer allowed no call
+	admitted bool      // the guest holds one of the parallel slots
+	failures int       // those of the guest that a pause was made for
+	ignored  bool      // the crashed guest is not to be restarted
+	quietAt  time.Time // from then on, no call about the host can still arrive
+}
+
+func (m *Machine) track(k Key) *track {
+	tr := m.tracks[k]
+	if tr == nil {
+		tr = &track{since: m.in.Now}
+		m.tracks[k] = tr
+	}
+	tr.used = true
+	return tr
+}
+
+// see notes the ledger's latest call for the key. Ages count on this master's clock, from when it
+// first saw the call, because the stamp may be another host's.
+func (m *Machine) see(tr *track, call ledger.PlatformCall) {
+	if tr.call != call.N || tr.callSeen.IsZero() {
+		tr.call, tr.callSeen = call.N, m.in.Now
+	}
+}
+
+// arrivedBy returns when a call without a reply can no longer take effect. Its sender gives up
+// after the timeout, and the manager gets as long again for what it has received.
+func (tr *track) arrivedBy(call ledger.PlatformCall) time.Time {
+	return tr.callSeen.Add(2 * call.Timeout)
+}
+
+// tookEffect forgets the error of a call that the manager has carried out all the same.
+func (tr *track) tookEffect() { tr.sendFailed, tr.errors, tr.problem = false, 0, "" }
+
+// idle reports whether no job runs for the key, and the ledger has the result of the last one.
+func (tr *track) idle() bool { return !tr.busy && tr.outcome == nil }
+
+// read starts a read, unless the key is busy or has to pause.
+func (m *Machine) read(tr *track, r Read) {
+	if tr.idle() && m.reached(tr.notBefore) && m.reached(m.pausedUntil) {
+		tr.busy, tr.began = true, m.in.Now
+		m.out.Reads = append(m.out.Reads, r)
+	}
+}
+
+// pause delays the key's next read.
+func (m *Machine) pause(tr *track, d time.Duration) {
+	tr.notBefore = m.in.Now.Add(d)
+	m.reached(tr.notBefore)
+}
+
+// send numbers a call and starts it.
+func (m *Machine) send(tr *track, h *ledger.Host, s Send) {
+	if !m.reached(m.pausedUntil) {
+		return
+	}
+	if h.Platform != nil {
+		m.calls[h.ID] = max(m.calls[h.ID], h.Platform.Calls)
+	}
+	m.calls[h.ID]++
+	r, c := &s.Record, &s.Record.Call
+	r.Host, r.Boot = h.ID, h.Boot
+	c.N, c.Step, c.Term, c.By, c.At, c.Timeout = m.calls[h.ID], string(s.Call.Step), m.in.Term, m.in.Self, m.in.Now, m.cfg().Timeout
+	tr.busy, tr.began, tr.sending = true, m.in.Now, &s
+	m.out.Sends = append(m.out.Sends, s)
+}
+
+func (m *Machine) takeResult(r Result) {
+	tr := m.track(r.Key)
+	sent := tr.sending
+	tr.busy, tr.sending = false, nil
+	limit, limited := errors.AsType[vmrestart.RateLimited](r.Err)
+	switch {
+	case r.Err != nil:
+		tr.errors++
+		tr.problem = clip(r.Err.Error())
+		m.pause(tr, min(longestPause, firstPause<<min(tr.errors-1, 8)))
+		if limited {
+			m.pausedUntil = m.in.Now.Add(min(max(limit.After, tr.notBefore.Sub(m.in.Now)), maxRetryAfter))
+		}
+	case sent == nil:
+		if tr.answer = &r; !tr.sendFailed {
+			tr.errors, tr.problem = 0, ""
+		}
+	default:
+		tr.errors, tr.problem = 0, ""
+	}
+	if sent == nil {
+		return
+	}
+	tr.sendFailed = r.Err != nil
+	end := ledger.EndPlatformCall{Host: r.Host, N: sent.Record.Call.N, Job: clip(r.Job), Detail: tr.problem}
+	switch {
+	case r.Err == nil:
+		end.State = ledger.CallAccepted
+	case limited || errors.Is(r.Err, ErrNotSent):
+		end.State = ledger.CallDropped
+	case errors.Is(r.Err, vmrestart.ErrRefused):
+		end.State = ledger.CallRefused
+		if sent.Record.Purpose == ledger.PurposeRecover {
+			end.Entry = m.entry("%s of %s was refused: %s", sent.Call.Step, sent.Call.Guest.Name, tr.problem)
+		}
+	default:
+		return // Only the manager's state can tell.
+	}
+	tr.outcome = &end
+}
+
+// recordOutcomes proposes the results of calls until the ledger has them.
+func (m *Machine) recordOutcomes(s *ledger.State) {
+	var ends []ledger.EndPlatformCall
+	for k, tr := range m.tracks {
+		if tr.outcome == nil {
+			continue
+		}
+		var call *ledger.PlatformCall
+		if h := s.Hosts[k.Host]; h != nil {
+			call, _ = h.Platform.FindCall(tr.outcome.N)
+		}
+		if call == nil || !call.Open() {
+			tr.outcome = nil
+			continue
+		}
+		ends = append(ends, *tr.outcome)
+	}
+	slices.SortFunc(ends, func(a, b ledger.EndPlatformCall) int {
+		return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.N, b.N))
+	})
+	for _, end := range ends {
+		m.propose(end)
+	}
+}
+
+// trouble returns what keeps the key's jobs from succeeding, or "".
+func (m *Machine) trouble(tr *track) string {
+	manager := m.cfg().Type.Title()
+	switch {
+	case tr.problem != "":
+		return fmt.Sprintf("%s: %s; Haven retries", manager, tr.problem)
+	case tr.busy && m.reached(tr.began.Add(slowAfter)):
+		return fmt.Sprintf("%s has not answered for more than %s", manager, slowAfter)
+	case !tr.busy && m.in.Now.Before(m.pausedUntil):
+		return manager + " limits the rate of requests; Haven retries"
+	}
+	return ""
+}
+
+// prune drops unused answers, and the keys that nothing is about any more.
+func (m *Machine) prune() {
+	for k, tr := range m.tracks {
+		if !tr.used && tr.idle() {
+			delete(m.tracks, k)
+		}
+		tr.used, tr.answer = false, nil
+	}
+}
+
+// clip makes a text of the manager one bounded line.
+func clip(s string) string {
+	s = strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, s)
+	return strings.ToValidUTF8(s[:min(len(s), maxText)], "")
+}
