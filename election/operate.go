@@ -44,6 +44,12 @@ func (n *Node) Transfer(ctx context.Context, to haven.HostID) error {
 	return nil
 }
 
+// HasServer reports whether a host's server is in the newest configuration, with or without a vote.
+func (n *Node) HasServer(host haven.HostID) bool {
+	_, ok := n.serverOf(host)
+	return ok
+}
+
 func (n *Node) serverOf(host haven.HostID) (Server, bool) {
 	all := n.servers()
 	i := slices.IndexFunc(all, func(s Server) bool { return s.ID.Host() == host })

@@ -24,6 +24,7 @@ type voterWorld struct {
 	added      map[ServerID]time.Time // since when it gets the log
 	stuck      map[ServerID]bool      // its disk hangs: it answers and stays behind
 	places     map[haven.HostID]Place
+	leaving    haven.HostID
 
 	leader   ServerID
 	since    time.Time
@@ -111,7 +112,7 @@ func (w *voterWorld) plan() {
 	w.members.observe(w.now, Leadership{Self: true, Term: w.term}, members, w.servers)
 	conf := VoterConfig{Self: w.leader, Index: w.index, Settled: true, Servers: slices.Clone(w.servers)}
 	health := w.members.health(w.configured, w.heard)
-	health.Places = w.places
+	health.Places, health.Leaving = w.places, w.leaving
 	policy := DefaultVoterPolicy()
 	policy.ImproveAfter = 2 * time.Minute
 	change, ok := PlanVoters(w.now, policy, conf, health)
@@ -186,7 +187,7 @@ func (w *voterWorld) checkOrder(s Server) {
 		return
 	}
 	host := s.ID.Host()
-	mayReturn := slices.Contains(w.configured, host) && w.current(host) == s.ID
+	mayReturn := slices.Contains(w.configured, host) && w.leaving == "" && w.current(host) == s.ID
 	if s.Voter && mayReturn && len(all)%2 == 1 && len(all) <= oddFloor(min(MaxVoters, len(w.configured))) {
 		w.fail("a voter was removed before its successor was in")
 	}

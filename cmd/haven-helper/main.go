@@ -80,9 +80,15 @@ func run(args []string, stdout, stderr io.Writer) int {
 	defer signal.Stop(reloads)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+	ctx, unwatch := service.UntilRemoved(ctx, cfg.DataDir)
+	defer unwatch()
 	if err := serve(ctx, cfg, place{name: *name, bootFile: *bootID, uri: *uri}, reloads, log); err != nil {
 		log.Error("haven-helper failed", "error", err)
 		return exitFailed
+	}
+	if err := service.CheckMember(cfg.DataDir); err != nil {
+		log.Warn("haven-helper stops", "why", err)
+		return service.ExitRemoved
 	}
 	return exitOK
 }

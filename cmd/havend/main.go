@@ -22,6 +22,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/membership"
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/fdhold"
@@ -125,12 +126,28 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if *recoverBy != "" {
 		return exitCode(recoverQuorum(cfg, *name, *recoverBy, stdout, stderr), stderr)
 	}
+	return runAgent(cfg, *path, *name, *bootID, stderr)
+}
+
+// runAgent runs the agent, and returns what the process ends with.
+func runAgent(cfg *config.Config, path, name, bootID string, stderr io.Writer) int {
+	if err := service.CheckMember(cfg.DataDir); err != nil {
+		fmt.Fprintln(stderr, "havend:", err)
+		return service.ExitRemoved
+	}
 	service.Economize(4) // A plan for thousands of VMs, or a flood of handshakes, must not keep the judge waiting.
 	log := service.NewLog(cfg.Log, stderr)
 	for _, w := range cfg.Warnings {
 		log.Warn("configuration", "warning", w.String())
 	}
-	if err = serve(cfg, *path, *name, *bootID, log); errors.Is(err, consensus.ErrRejoin) {
+	err := serve(cfg, path, name, bootID, log)
+	switch {
+	case errors.Is(err, membership.ErrRemoved):
+		if err := service.MarkRemoved(cfg.DataDir, cfg.Cluster); err != nil {
+			log.Warn("the removal could not be recorded; stop haven-helper yourself", "error", err)
+		}
+		return service.ExitRemoved
+	case errors.Is(err, consensus.ErrRejoin):
 		err = startAgain()
 	}
 	if err != nil {

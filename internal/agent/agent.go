@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/membership"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/agent/platform"
@@ -70,6 +71,8 @@ type Agent struct {
 	diagnose  *diagnose.Doctor
 	operator  *operator.Parts
 	telemetry *telemetry.Metrics
+
+	membership *membership.Keeper
 }
 
 // shared holds the objects that several parts use. Each is immutable or safe for concurrent use.

@@ -104,6 +104,7 @@ func (a *Agent) assemble() {
 	a.master = a.newMaster()
 	a.diagnose = a.newDiagnose()
 	a.operator = a.newOperator()
+	a.membership = a.newMembership()
 	a.operator.API.Add(a.settings.Routes()...)
 	a.telemetry = a.newTelemetry()
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/membership"
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/api"
@@ -97,6 +98,7 @@ var rights = map[string]string{
 	"GET /v1/fence/log":                     "host viewer operator admin local",
 	"POST /v1/fence/cap/reset":              "operator admin local",
 	"POST /v1/hosts/{host}/release":         "admin local",
+	"GET /v1/hosts/{host}/removal":          "host viewer operator admin local",
 	"POST /v1/hosts/{host}/remove":          "admin local",
 	"GET /v1/agent/keys":                    "host",
 	"POST /v1/agent/keys":                   "host",
@@ -131,6 +133,7 @@ var rights = map[string]string{
 func apiRoutes() []api.Route {
 	routes := operator.New(operator.Deps{Peers: peer.New("", nil)}).API
 	routes.Add(settings.New(settings.Deps{}).Routes()...)
+	routes.Add(membership.New(membership.Deps{}).Routes()...)
 	return routes.Routes()
 }
 

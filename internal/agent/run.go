@@ -26,7 +26,6 @@ func (a *Agent) Run(ctx context.Context) error {
 		})
 	}
 	part("gossip", a.consensus.Gossip.Run)
-	part("host list", a.followHostList)
 	part("election", a.consensus.Election.Run)
 	part("API port", a.mux.Run)
 	part("API", a.serve)
@@ -37,6 +36,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	for _, m := range a.heartbeat.Monitors {
 		part("store", m.Run)
 	}
+	a.runMembershipParts(part)
 	a.runVMParts(part)
 	a.runFencingParts(part)
 	part("inventory", infallible(a.watch.Run))
@@ -124,6 +124,14 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 	if len(a.d.LockReleases) > 0 {
 		part("lock release", infallible(func(ctx context.Context) { a.fence.RunLockRelease(ctx, a.d.LockReleases) }))
 	}
+}
+
+// runMembershipParts starts the parts that change and follow the host list.
+func (a *Agent) runMembershipParts(part func(name string, run func(context.Context) error)) {
+	part("host list", a.followHostList)
+	part("removal of hosts", infallible(a.membership.RunRemovals))
+	part("membership questions", infallible(a.membership.ServeStandings))
+	part("membership", a.membership.WatchStanding)
 }
 
 // runVMParts starts the loops that only a hypervisor has.

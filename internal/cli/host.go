@@ -9,7 +9,7 @@ import (
 )
 
 func (a *app) host() *cobra.Command {
-	return group("host", "Release or remove a host, or trust its BMC", "  haven host release kvm-03\n  haven host remove kvm-03 --reason \"scrapped\"\n  haven host trust-bmc kvm-03", a.hostRelease(), a.hostRemove(), a.hostTrustBMC())
+	return group("host", "Release or remove a host, or trust its BMC", "  haven host release kvm-03\n  haven host remove kvm-03 --reason \"scrapped\"\n  haven host trust-bmc kvm-03", a.hostList(), a.hostRelease(), a.hostRemove(), a.hostTrustBMC())
 }
 
 func (a *app) hostRelease() *cobra.Command {

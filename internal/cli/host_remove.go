@@ -1,8 +1,12 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"net/url"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -11,30 +15,131 @@ import (
 
 func (a *app) hostRemove() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove HOST --reason WHY", Short: "Remove a host from the ledger permanently", Args: cobra.ExactArgs(1),
-		Long: `Remove a host from the ledger, so that recoveries no longer wait for it. It must
-be proved dead ('haven fence confirm'), and its VMs must have other hosts. VMs
-that were shut off there are dropped, with their definitions, only with
---forget.
+		Use: "remove HOST", Short: "Remove a host from the cluster", Args: cobra.ExactArgs(1),
+		Long: `Remove a host from the cluster, with its vote, its settings and its secrets. No
+other agent restarts. Needs the admin role.
 
-Also delete the host from the configuration on every host. Otherwise it joins as
-a new host if it boots again. Needs the admin role.`,
-		Example: "  haven host remove kvm-03 --reason \"scrapped\"",
+A host that is alive must have no protected VMs: --drain migrates them first.
+The command waits until the host is gone. If it is interrupted, the master
+continues; repeat it to follow again, or use --cancel. The host's agent then
+stops for good, and VMs that are still there keep running.
+
+A host that is down must be proved dead ('haven fence confirm'), and its VMs
+must have other hosts. VMs that were shut off on a host are dropped from the
+cluster, with their definitions, only with --forget.
+
+If the host list is in the hosts' files, only a dead host can be removed, and
+you must also delete it from each file.`,
+		Example: "  haven host remove kvm-03 --drain\n  haven host remove kvm-03 --reason \"scrapped\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log (required)")
-	must(cmd.MarkFlagRequired("reason"))
-	force := cmd.Flags().Bool("force", false, "proceed even though the host shows signs of life")
-	stopped := cmd.Flags().Bool("forget", false, "also forget the VMs that were shut off on it")
+	f := a.act(cmd, "the reason, for the audit log")
+	var act client.Act
+	cmd.Flags().BoolVar(&act.Force, "force", false, "proceed even though the host shows signs of life")
+	cmd.Flags().BoolVar(&act.Stopped, "forget", false, "also forget the VMs that were shut off on it")
+	cmd.Flags().BoolVar(&act.Drain, "drain", false, "migrate its VMs to other hosts first")
+	cmd.Flags().BoolVar(&act.Cancel, "cancel", false, "stop a removal that has not ended")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "remove")
-		if err != nil {
+		switch {
+		case err != nil:
 			return err
-		}
-		if strings.TrimSpace(f.reason) == "" {
+		case cmd.Flags().Changed("reason") && strings.TrimSpace(f.reason) == "":
 			return usagef("--reason is empty: others will want to know why %s is gone", args[0])
+		case act.Cancel && (act.Drain || act.Stopped || act.Force):
+			return usagef("--cancel cannot be combined with --drain, --forget or --force")
+		case act.Cancel:
+			return f.do(cmd.Context(), path, act, fmt.Sprintf("%s stays in the cluster.", args[0]))
 		}
-		return f.do(cmd.Context(), path, client.Act{Stopped: *stopped, Force: *force}, fmt.Sprintf("%s is forgotten. Take it out of the configuration of all hosts.", args[0]))
+		return a.removeHost(cmd.Context(), f, args[0], path, act)
 	}
 	return cmd
+}
+
+// removeHost asks for a removal, and follows it to its end.
+func (a *app) removeHost(ctx context.Context, f *actFlags, host, path string, act client.Act) error {
+	s, err := f.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	doc, err := s.post(path, f.signed(act))
+	if err != nil {
+		return err
+	}
+	answer, err := decode[client.Done](doc)
+	if err != nil {
+		return err
+	}
+	text := host + " is removed."
+	if answer.Status == client.StatusBegun {
+		if err := a.followRemoval(ctx, f.target, host); err != nil {
+			return err
+		}
+		doc, text = []byte(`{"status":"done"}`), host+" is removed. Its agent stops by itself."
+	} else if !hasSettings(s) {
+		text = host + " is forgotten. Take it out of the configuration of all hosts."
+	}
+	if a.json() {
+		a.printRaw(doc)
+		return nil
+	}
+	a.wrapped("", text)
+	return nil
+}
+
+// hasSettings reports whether the cluster is known to keep its host list in the ledger.
+func hasSettings(s *session) bool {
+	doc, err := s.get(client.PathConfig)
+	if err != nil {
+		return false
+	}
+	settings, err := decode[client.Settings](doc)
+	return err == nil && settings.Source == client.SourceLedger
+}
+
+// removalGaps is how many questions in a row may go unanswered while a removal is followed. The
+// master changes if it is the one removed.
+const removalGaps = 30
+
+// followRemoval shows what a removal waits for, line by line, until it has ended.
+func (a *app) followRemoval(ctx context.Context, to *target, host string) error {
+	for told, gaps := "", 0; ; {
+		r, err := to.removal(ctx, host)
+		exit, _ := errors.AsType[exitError](err)
+		switch {
+		case err != nil && exit.code == ExitUnreachable && gaps < removalGaps:
+			gaps++
+		case err != nil:
+			return fmt.Errorf("the master goes on removing %s; check with 'haven host list' on another host: %w", host, err)
+		case r.State == client.RemovalDone:
+			return nil
+		case r.State == client.RemovalNone:
+			return fmt.Errorf("the removal of %s was cancelled", host)
+		case r.Waiting != told:
+			a.progress(host + ": " + r.Waiting)
+			told, gaps = r.Waiting, 0
+		default:
+			gaps = 0
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("the master goes on removing %s; to stop it, run 'haven host remove %[1]s --cancel': %w", host, ctx.Err())
+		case <-time.After(waitEvery):
+		}
+	}
+}
+
+// removal asks for the state of a removal, in a conversation of its own.
+func (t *target) removal(ctx context.Context, host string) (client.Removal, error) {
+	s, err := t.dial(ctx)
+	if err != nil {
+		return client.Removal{}, err
+	}
+	defer s.close()
+	doc, err := s.get("/v1/hosts/" + url.PathEscape(host) + "/removal")
+	if err != nil {
+		return client.Removal{}, err
+	}
+	return decode[client.Removal](doc)
 }

@@ -83,6 +83,9 @@ func (a *app) hostNotes(h client.Host) []string {
 	if h.Verdict != haven.VerdictHealthy {
 		notes = append(notes, h.Explanation)
 	}
+	if h.Removing {
+		notes = append(notes, fmt.Sprintf("it is being removed; 'haven host remove %s' shows the progress", h.Host))
+	}
 	if m := h.Maintenance; m != nil {
 		notes = append(notes, a.maintenanceText(*m))
 	}

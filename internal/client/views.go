@@ -83,6 +83,10 @@ type Host struct {
 	Networks    []string     `json:"networks,omitzero"`
 	Refuses     string       `json:"refuses,omitempty"`
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
+	// Removing is set while it is being removed.
+	Removing bool `json:"removing,omitempty"`
+	// Vote is "master" or "voter", and empty for other hosts.
+	Vote string `json:"vote,omitempty"`
 	// Quarantine says why it is given no VMs although it is healthy.
 	Quarantine string `json:"quarantine,omitempty"`
 	// Watchdog is what it promises about its watchdog; nil when that is nothing.
@@ -385,6 +389,8 @@ type Act struct {
 	// puts it out. Without it, it blinks for LightMax, or as long as a device that cannot
 	// be told does by itself.
 	Light *int `json:"light_s,omitempty"`
+	// Drain, of the removal of a host, migrates its VMs first. Cancel stops a removal.
+	Drain bool `json:"drain,omitempty"`
 	// Stopped, of the removal of a host, forgets the VMs that were stopped on it as well.
 	Stopped bool `json:"stopped,omitempty"`
 	// Key and Fingerprint are of a gossip key. To install none means a new one.

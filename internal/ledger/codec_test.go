@@ -31,6 +31,7 @@ func everyCommand() []Command {
 		RaiseLevel{Level: 1, At: stamp},
 		ReleaseHost{Host: "a", By: "op", At: stamp},
 		RemoveHost{Host: "a", Boot: "a1", Stopped: true, By: "op", At: stamp},
+		SetRemoval{Host: "a", On: true, Drain: true, Stopped: true, By: "op", Reason: "why", At: stamp},
 		LearnPower{Host: "a", GUID: "g", Distrust: "why", By: "op", Clears: 1},
 		DeclareWatchdog{Host: "a", Boot: "a1", State: "sa", Incarnation: 1, Number: 7, Watchdog: haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}},
 		SetArmed{Armed: true, By: "op", Reason: "why", At: stamp},

@@ -326,6 +326,8 @@ func decodeOne(e envelope) (Command, error) {
 		return body[ReleaseHost](e)
 	case "remove-host":
 		return body[RemoveHost](e)
+	case SetRemoval{}.kind():
+		return body[SetRemoval](e)
 	case "learn-power":
 		return body[LearnPower](e)
 	case "declare-watchdog":

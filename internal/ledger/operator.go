@@ -187,6 +187,8 @@ func (c SetMaintenance) apply(s *State, _ Position) error {
 			gone.LetGo = true
 			h.Maintenance = &gone
 		}
+	case !c.On && h.Removal != nil:
+		return reject("host %s is being removed: run 'haven host remove %[1]s --cancel' to keep it", c.Host)
 	case !c.On:
 		if h.Maintenance != nil {
 			h.Maintenance = nil

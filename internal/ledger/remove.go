@@ -29,17 +29,22 @@ type RemoveHost struct {
 	Boot haven.BootID `json:"boot,omitempty"`
 	// Stopped says that the VMs which their users had stopped on the host are forgotten
 	// with it, definitions and all.
-	Stopped bool      `json:"stopped,omitempty"`
-	By      string    `json:"by"`
-	At      time.Time `json:"at"`
+	Stopped bool `json:"stopped,omitempty"`
+	// Listed says that the host leaves the settings in the same log entry, so that it cannot
+	// register again. It may then be alive, if it is drained, and its slot becomes free.
+	Listed bool      `json:"listed,omitempty" level:"3"`
+	By     string    `json:"by"`
+	At     time.Time `json:"at"`
 }
 
 func (RemoveHost) kind() string { return "remove-host" }
 
 func (c RemoveHost) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
+	listed := c.Listed && s.Level >= RemovalLevel
+	alive := listed && s.Drained(h) && !h.Over()
 	switch {
-	case h == nil && s.removed(c.Host, c.Boot):
+	case h == nil && (listed || s.removed(c.Host, c.Boot)):
 		return nil
 	case h == nil:
 		return reject("host %s is not registered", c.Host)
@@ -49,18 +54,15 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 		return reject("host %s is registered with boot %q, not %q", c.Host, h.Boot, c.Boot)
 	case h.Boot == "" && s.Generation > 1 && !s.released(h):
 		return reject("host %s has not spoken since the ledger was restored, and may run VMs: 'haven host release %s' when it runs none", c.Host, c.Host)
-	case h.Boot != "" && !h.Over() && !s.released(h): // of one that never took part, the name is the word
+	case alive && h.Watchdog.Armed():
+		return reject("the watchdog of host %s is still armed", c.Host)
+	case h.Boot != "" && !h.Over() && !s.released(h) && !alive: // of one that never took part, the name is the word
 		return reject("host %s is not proved dead: 'haven fence confirm %s' when it is off for good", c.Host, c.Host)
-	case h.Incident != "":
-		return reject("incident %s about host %s is not over: its VMs go first", h.Incident, c.Host)
 	}
-	stopped, err := s.leftAt(c.Host)
-	if err != nil {
+	if err := s.CheckEmpty(h, c.Stopped); err != nil {
 		return err
 	}
-	if len(stopped) > 0 && !c.Stopped {
-		return reject("VMs that their users stopped are on host %s, and would be forgotten with their definitions: %s", c.Host, s.namesOf(stopped))
-	}
+	stopped, _ := s.leftAt(c.Host)
 	for _, id := range stopped {
 		s.Forgotten = max(s.Forgotten, s.VMs[id].Epoch)
 		delete(s.VMs, id)
@@ -71,7 +73,12 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 		}
 	}
 	delete(s.Hosts, c.Host)
-	s.Removed = keepLast(append(s.Removed, Removed{Host: c.Host, Boot: c.Boot, By: c.By, At: c.At}), MaxRemoved)
+	if listed && h.Slot != 0 {
+		s.FreeSlots = keepLast(append(s.FreeSlots, FreeSlot{Host: c.Host, Slot: h.Slot}), MaxHosts)
+	}
+	if !alive { // A boot that lives may join again.
+		s.Removed = keepLast(append(s.Removed, Removed{Host: c.Host, Boot: c.Boot, By: c.By, At: c.At}), MaxRemoved)
+	}
 	return nil
 }
 

@@ -189,7 +189,7 @@ func (s *State) learnProtection(p *State) {
 // learnHosts takes over what the present ledger knows of hosts: those that joined since,
 // and the boots that came since. A VM of a boot that is over is free.
 func (s *State) learnHosts(p *State, newer map[haven.HostID]bool, at time.Time) {
-	s.LastSlot = max(s.LastSlot, p.LastSlot)
+	s.LastSlot, s.FreeSlots = max(s.LastSlot, p.LastSlot), p.FreeSlots
 	taken := map[uint16]bool{}
 	for _, id := range p.HostIDs() {
 		now, was := p.Hosts[id], s.Hosts[id]

@@ -6,16 +6,17 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// giveSlot gives a host that may beat on shared storage its number, once and for
-// all: 1 for the first that registered, and so on. Raw devices have a numbered
-// place for each host. A number is never given again, so it never means two hosts
-// while this ledger lives; and there are never more than MaxHosts of them.
+// giveSlot numbers a host that may write heartbeats: 1 for the first that registered, and so on.
+// Raw devices have a numbered place for each host. A number is given again only after its host has
+// left the settings, so it never means two members.
 func (s *State) giveSlot(h *Host) {
 	if h.Slot != 0 || h.Role == haven.RoleWitness {
 		return
 	}
-	s.LastSlot++
-	h.Slot = s.LastSlot
+	if h.Slot = s.reuseSlot(h.ID); h.Slot == 0 {
+		s.LastSlot++
+		h.Slot = s.LastSlot
+	}
 }
 
 // checkSlots refuses a state in which one number means two hosts, or will.

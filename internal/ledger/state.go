@@ -51,6 +51,8 @@ type State struct {
 	Forgotten haven.Epoch `json:"forgotten,omitempty"`
 	// LastSlot is the highest slot that was given to a host.
 	LastSlot uint16 `json:"last_slot,omitempty"`
+	// FreeSlots may be given again, the first first.
+	FreeSlots []FreeSlot `json:"free_slots,omitempty" level:"3"`
 	// Removed are the hosts that operators removed last, the latest at the end.
 	Removed []Removed `json:"removed,omitempty"`
 	// Decisions are the latest changes of verdicts, the latest at the end.
@@ -107,6 +109,8 @@ type Host struct {
 	Slot uint16 `json:"slot,omitempty"`
 	// Maintenance is set while an operator has the host in maintenance.
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
+	// Removal is set while the host is being removed.
+	Removal *Removal `json:"removal,omitempty" level:"3"`
 	// Watchdog is what the host promises about its watchdog in this boot, and
 	// WatchdogAsked the number of the report of this incarnation that asked for it.
 	Watchdog      haven.Watchdog `json:"watchdog,omitzero"`

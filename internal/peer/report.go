@@ -27,6 +27,8 @@ type Identity struct {
 // Report is the status that an agent sends to the master several times a second.
 type Report struct {
 	Identity
+	// Removable says that the agent knows of its host's removal, and that its watchdog is disarmed.
+	Removable bool `json:"removable,omitempty"`
 	// Highest is the newest term that the agent has seen.
 	Highest haven.Term `json:"highest_term"`
 	// InventorySHA is the inventory's digest. Inventory is sent only when the master does not know
@@ -169,6 +171,8 @@ type Ack struct {
 	Ready []ReadyWish `json:"ready,omitempty"`
 	// Settings names the ledger's settings. An agent that has others fetches them.
 	Settings SettingsID `json:"settings,omitzero"`
+	// Drained says that the host is about to be removed, and must disarm its watchdog.
+	Drained bool `json:"drained,omitempty"`
 	// Slot is the agent's slot on stores with numbered slots, or 0 for none.
 	Slot uint16 `json:"slot,omitempty"`
 	// Watchdog is the ledger's record of the agent's watchdog for this boot.

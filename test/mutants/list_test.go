@@ -2,7 +2,7 @@ package mutants
 
 // mutants are the mistakes, in the order in which a recovery goes.
 func mutants() []mutant {
-	return append(cutMutants(), []mutant{
+	return append(append(cutMutants(), membershipMutants()...), []mutant{
 		{
 			name: "a master without a majority judges", promise: "P3", file: "detector/observer.go",
 			old: "case own.Majority != haven.Yes:", new: "case false:", tests: "detector",

@@ -5,11 +5,23 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // RunVoterKeeper replaces dead voters while this agent leads.
 func (nd *Node) RunVoterKeeper(ctx context.Context) {
-	nd.Election.RunKeeper(ctx, election.Keeper{Configured: nd.d.Config.Current().HostIDs, Members: nd.raftServers, Places: nd.places})
+	nd.Election.RunKeeper(ctx, election.Keeper{Configured: nd.d.Hosts.All, Leaving: nd.leaving, Members: nd.raftServers, Places: nd.places})
+}
+
+// leaving returns the host that is about to be removed, or "". It loses its vote before it leaves
+// the list: afterwards it is refused, and two voters would be left without a majority.
+func (nd *Node) leaving() (host haven.HostID) {
+	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Removing(); s.Drained(h) {
+			host = h.ID
+		}
+	})
+	return host
 }
 
 // places returns the zone and role of each configured host, for choosing voters.

@@ -27,7 +27,9 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 			Detail: fmt.Sprintf("a report about %s by %s", r.Host, from),
 		}}
 	}
-	if _, ok := sv.d.Config.Current().Host(r.Host); !ok {
+	cfg := sv.d.Config.Current()
+	// A removed host still has its certificate, and a new host may have its name.
+	if h, ok := cfg.Host(r.Host); !ok || cfg.Managed() && h.Address.String() != r.Address {
 		return peer.Ack{}, fmt.Errorf("report by %s: not a configured host: %w", r.Host, haven.ErrNotFound)
 	}
 	sv.d.Consensus.NoteGeneration(r.Highest.Generation)
@@ -69,7 +71,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		to := recovery.Instruct(s, r.Host, rep.LastInventory, sv.d.Evidence.InventoryOf)
 		ack.Protected, ack.SetAside = to.Protected, to.SetAside
 		if h := s.Hosts[r.Host]; h != nil {
-			ack.Slot = h.Slot
+			ack.Slot, ack.Drained = h.Slot, s.Drained(h)
 			if h.Boot == r.Boot {
 				ack.Watchdog = h.Watchdog
 			}

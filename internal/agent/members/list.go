@@ -54,7 +54,8 @@ func (l *List) Unstarted() (host haven.HostID) {
 		return ""
 	}
 	l.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if len(s.Hosts) == 0 || len(s.Hosts) != len(r.all)-1 {
+		// A former voter keeps an old copy of the ledger.
+		if len(s.Hosts) != len(r.all)-1 || s.Settings.Stamp().Version < r.config.Version() {
 			return
 		}
 		if missing := Unregistered(r.all, s); len(missing) == 1 && missing[0] != l.d.Host {

@@ -41,6 +41,7 @@ type auditDetails struct {
 	Clear   []string     `json:"clear,omitempty"`
 	Set     haven.Policy `json:"set,omitzero"`
 	Cancel  bool         `json:"cancel,omitempty"`
+	Drain   bool         `json:"drain,omitempty"`
 	Now     bool         `json:"now,omitempty"`
 	Stopped bool         `json:"stopped,omitempty"`
 	VMs     string       `json:"vms,omitempty"`
@@ -85,7 +86,7 @@ func (au *Audit) recorded(r api.Route) api.Route {
 // what returns the request's method and path, followed by its details as JSON if it has any.
 func (d *auditedWrite) what() string {
 	p, q := d.with, d.call.Act
-	p.Cancel, p.Now, p.Stopped, p.VMs, p.To = q.Cancel, q.Now, q.Stopped, q.VMs, q.To
+	p.Cancel, p.Drain, p.Now, p.Stopped, p.VMs, p.To = q.Cancel, q.Drain, q.Now, q.Stopped, q.VMs, q.To
 	with, err := json.Marshal(p)
 	if err != nil || string(with) == "{}" {
 		return d.call.What()

@@ -98,9 +98,9 @@ func requireName(q client.Act) error {
 	return nil
 }
 
-// checkConfirmation returns an error unless an operator's confirmation is enough to assume that the
+// CheckConfirmation returns an error unless an operator's confirmation is enough to assume that the
 // host runs no VMs.
-func (cm *Commands) checkConfirmation(id haven.HostID, q client.Act) error {
+func (cm *Commands) CheckConfirmation(id haven.HostID, q client.Act) error {
 	over := false
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {

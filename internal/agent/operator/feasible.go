@@ -58,6 +58,16 @@ func (cm *Commands) checkMaintenance(host haven.HostID, q client.Act) error {
 	})
 }
 
+// CheckDrain refuses the removal of a host whose VMs cannot be migrated now.
+func (cm *Commands) CheckDrain(host haven.HostID) error {
+	return cm.feasible("cannot drain "+string(host), false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+		if err := recovery.CheckEvacuation(s, in, cfg, host); err != nil {
+			return errors.New(err.Error()) // A removal has no --when-possible.
+		}
+		return nil
+	})
+}
+
 // checkMove refuses a migration that cannot be carried out. Unlisted describes a VM that the
 // ledger does not have. What the ledger itself rejects is left to it.
 func (cm *Commands) checkMove(name string, id haven.VMID, unlisted *ledger.VM, q client.Act) error {

@@ -69,28 +69,10 @@ func (cm *Commands) releaseHost(ctx context.Context, c *api.Call, q client.Act) 
 	if err != nil {
 		return err
 	}
-	if err := cm.checkConfirmation(id, q); err != nil {
+	if err := cm.CheckConfirmation(id, q); err != nil {
 		return err
 	}
 	return cm.audit.commitOne(ctx, ledger.ReleaseHost{Host: id, By: q.By, At: time.Now()})
-}
-
-// removeHost permanently removes a host from the ledger.
-func (cm *Commands) removeHost(ctx context.Context, c *api.Call, q client.Act) error {
-	id, err := cm.namedHost(c)
-	if err != nil {
-		return err
-	}
-	if err := cm.checkConfirmation(id, q); err != nil {
-		return err
-	}
-	var boot haven.BootID
-	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if h := s.Hosts[id]; h != nil {
-			boot = h.Boot
-		}
-	})
-	return cm.audit.commitOne(ctx, ledger.RemoveHost{Host: id, Boot: boot, Stopped: q.Stopped, By: q.By, At: time.Now()})
 }
 
 // trustPower clears the distrust of a host's BMC.

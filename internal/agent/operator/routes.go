@@ -143,7 +143,6 @@ func (ap *API) actRoutes() []api.Route {
 		ap.act("/v1/hosts/{host}/confirm-dead", api.NeedOperator,
 			"Takes an operator's word that a host is off, as the proof that it is dead.", ap.commands.confirmDead),
 		ap.act("/v1/hosts/{host}/release", api.NeedAdmin, "Says that a host need not be waited for.", ap.commands.releaseHost),
-		ap.act("/v1/hosts/{host}/remove", api.NeedAdmin, "Has the ledger forget a host that is gone for good.", ap.commands.removeHost),
 		ap.act("/v1/hosts/{host}/trust-bmc", api.NeedAdmin, "Clears the distrust of a host's fence devices.", ap.commands.trustPower),
 	}
 }

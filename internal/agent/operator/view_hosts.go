@@ -21,7 +21,13 @@ func (vw *Views) viewHosts() []client.Host {
 	out := []client.Host{}
 	now := time.Now()
 	j := vw.d.Detector.Latest()
-	snaps := vw.d.Heartbeats.Snapshots()
+	snaps, votes := vw.d.Heartbeats.Snapshots(), map[haven.HostID]string{}
+	for _, id := range vw.d.Consensus.KnownVoters() {
+		votes[id] = "voter"
+	}
+	if master, ok := vw.d.Consensus.Master(); ok {
+		votes[master] = "master"
+	}
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		actions := vw.ActionsRequired(s)
 		owned := map[haven.HostID]int{}
@@ -34,7 +40,7 @@ func (vw *Views) viewHosts() []client.Host {
 			conf, _ := vw.d.Config.Current().Host(id)
 			distrust := ""
 			v := client.Host{
-				Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown, VMs: owned[id],
+				Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown, VMs: owned[id], Vote: votes[id],
 			}
 			if jh, ok := j.Host(id); ok {
 				v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(vw.d.Clock.At(now)-jh.Since), jh.Why
@@ -93,7 +99,7 @@ func (vw *Views) viewHost(id haven.HostID) (any, error) {
 
 // addRestrictions adds the ledger's restrictions on a host to its view.
 func (vw *Views) addRestrictions(v *client.Host, s *ledger.State, h *ledger.Host) {
-	v.Maintenance = vw.maintenanceView(s, h)
+	v.Maintenance, v.Removing = vw.maintenanceView(s, h), h.Removal != nil
 	if f := h.Fenced; f != nil {
 		v.Fenced = &client.Fenced{Incident: f.Incident, Proof: f.Proof, At: f.At}
 		v.Quarantine = fmt.Sprintf("it was fenced in incident %s; it is given no VMs until 'haven fence release %s'", f.Incident, h.ID)

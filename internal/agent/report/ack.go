@@ -30,6 +30,7 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 		return true // The master lacks the inventory, so its lists of VMs mean nothing yet.
 	}
 	rp.d.Definitions.Follow(ack.Protected, ack.SetAside)
+	rp.setDrained(ack.Drained)
 	return true
 }
 

@@ -22,7 +22,7 @@ func (rp *Reporter) Announce(ctx context.Context, reason haven.LeaveReason) erro
 	rp.mu.Lock()
 	rp.leaveReason = reason
 	rp.mu.Unlock()
-	rp.d.SelfFence.Watchdog.Disarm(reason == haven.LeaveShutdown)
+	rp.d.SelfFence.Watchdog.Disarm(reason == haven.LeaveShutdown || rp.Drained())
 	rp.d.Log.Info("what this agent is about to do is announced", "leaving", reason)
 	var errs []error
 	if master, ok := rp.d.Consensus.Master(); ok {

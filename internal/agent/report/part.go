@@ -66,6 +66,7 @@ type Deps struct {
 type Reporter struct {
 	d *Deps
 
+	drained      atomic.Bool // see Drained
 	wakeups      chan struct{}
 	reporting    atomic.Pointer[underway] // the report in flight, if any
 	mu           sync.Mutex

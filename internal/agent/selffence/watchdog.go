@@ -277,6 +277,9 @@ func (k *Keeper) Disarm(wanted bool) {
 	}
 }
 
+// Disarmed reports whether the device is off.
+func (k *Keeper) Disarmed() bool { return k == nil || k.Out.Load().State == watchdog.Off }
+
 // disarmLimit is how long a shutdown waits for the disarm, which first needs a report and its ledger
 // entry, or a heartbeat.
 const disarmLimit = 3 * time.Second

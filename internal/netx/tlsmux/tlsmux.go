@@ -4,6 +4,8 @@
 //	haven-raft/1        to the Raft stream; certificates of hosts only
 //	haven-migration/1   to the stream of live migrations; likewise
 //	haven-report/1      to the stream of reports; likewise
+//	haven-standing/1    to the stream on which a host asks whether it is a member;
+//	                    certificates of hosts, also of removed ones
 //	h2, http/1.1        to the HTTP server; anybody, who has to prove there who
 //	                    he is if he showed no certificate
 //
@@ -39,6 +41,7 @@ const (
 	ProtoRaft      = "haven-raft/1"
 	ProtoMigration = "haven-migration/1"
 	ProtoReport    = "haven-report/1"
+	ProtoStanding  = "haven-standing/1"
 	protoH2        = "h2"
 	protoHTTP1     = "http/1.1"
 )
@@ -110,6 +113,7 @@ type Mux struct {
 	raft *queue
 	move *queue
 	tell *queue
+	asks *queue
 	http *queue
 
 	mu      sync.Mutex
@@ -137,20 +141,21 @@ func Listen(cfg Config) (*Mux, error) {
 		raft:  newQueue(ln.Addr()),
 		move:  newQueue(ln.Addr()),
 		tell:  newQueue(ln.Addr()),
+		asks:  newQueue(ln.Addr()),
 		http:  newQueue(ln.Addr()),
 		perIP: map[string]int{}, guestIP: map[string]int{}, proved: map[*countedConn][][]*x509.Certificate{},
 	}
-	m.tls = cfg.Credentials.ServerConfig([]string{ProtoRaft, ProtoMigration, ProtoReport, protoH2, protoHTTP1}, m.allow, protoH2, protoHTTP1, "")
+	m.tls = cfg.Credentials.ServerConfig([]string{ProtoRaft, ProtoMigration, ProtoReport, ProtoStanding, protoH2, protoHTTP1}, m.allow, protoH2, protoHTTP1, "")
 	return m, nil
 }
 
 // allow keeps everybody but hosts off the streams, and hosts that are none of the
 // cluster's off the port. It is part of the handshake, so that the peer learns of it.
 func (m *Mux) allow(proto string, peer pki.Identity) error {
-	if peer.IsHost() && m.cfg.Known != nil && !m.cfg.Known(peer.Host) {
+	if peer.IsHost() && proto != ProtoStanding && m.cfg.Known != nil && !m.cfg.Known(peer.Host) {
 		return fmt.Errorf("%w: %s is not in this host's configuration", pki.ErrWrongIdentity, peer)
 	}
-	if (proto == ProtoRaft || proto == ProtoMigration || proto == ProtoReport) && !peer.IsHost() {
+	if (proto == ProtoRaft || proto == ProtoMigration || proto == ProtoReport || proto == ProtoStanding) && !peer.IsHost() {
 		return fmt.Errorf("%w: only hosts may use %s, not %s", pki.ErrWrongIdentity, proto, peer)
 	}
 	return nil
@@ -173,6 +178,9 @@ func (m *Mux) Migrations() *Stream { return &Stream{mux: m, proto: ProtoMigratio
 // Reports is the stream on which hosts report to the master.
 func (m *Mux) Reports() *Stream { return &Stream{mux: m, proto: ProtoReport, queue: m.tell} }
 
+// Standings is the stream on which hosts ask whether they are members.
+func (m *Mux) Standings() *Stream { return &Stream{mux: m, proto: ProtoStanding, queue: m.asks} }
+
 // Run accepts connections until ctx ends or the listener fails for good. It
 // returns when all its goroutines have ended; connections that were handed
 // over live on and belong to whom they were given to.
@@ -189,6 +197,7 @@ func (m *Mux) Run(ctx context.Context) error {
 		_ = m.raft.Close()
 		_ = m.move.Close()
 		_ = m.tell.Close()
+		_ = m.asks.Close()
 		_ = m.http.Close()
 	})
 	delay := time.Duration(0)
@@ -375,6 +384,8 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 		target = m.move
 	case ProtoReport:
 		target = m.tell
+	case ProtoStanding:
+		target = m.asks
 	}
 	if !target.put(ctx, conn) {
 		m.cfg.Log.Warn("connection dropped, nobody takes it", "remote", raw.RemoteAddr().String())

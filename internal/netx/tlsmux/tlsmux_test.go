@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -325,6 +326,39 @@ func TestHostThatWasTakenOut(t *testing.T) {
 			t.Errorf("one who belongs to the cluster: %v", err)
 		}
 	}
+}
+
+// A host that is removed loses the connection that it has, and can only ask whether it is a member.
+func TestHostThatIsRemoved(t *testing.T) {
+	ca := newCA(t)
+	var removed atomic.Bool
+	m := start(t, Config{Credentials: credentials(t, ca, "kvm-01", ""), Known: func(haven.HostID) bool { return !removed.Load() }})
+	other := start(t, Config{Credentials: credentials(t, ca, "kvm-02", "")})
+	conn, err := other.Reports().Dial(t.Context(), "kvm-01", m.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	accepted, _, err := m.Reports().Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer accepted.Close()
+	removed.Store(true)
+	m.SetHosts(1)
+	if _, err := accepted.Write([]byte("x")); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("a write to the removed host: %v, want a closed connection", err)
+	}
+	asking, err := other.Standings().Dial(t.Context(), "kvm-01", m.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer asking.Close()
+	asked, from, err := m.Standings().Accept()
+	if err != nil || from != "kvm-02" {
+		t.Fatalf("asked by %q: %v", from, err)
+	}
+	_ = asked.Close()
 }
 
 func TestMaxConns(t *testing.T) {

@@ -423,7 +423,7 @@ func (k *checker) brakes(e Event, now time.Duration) {
 	}
 	bad, all := 0, 0
 	for _, h := range k.c.hosts {
-		if h.Witness {
+		if h.Witness || h.spare.Load() {
 			continue
 		}
 		all++

@@ -233,7 +233,7 @@ func (c *Cluster) declared() bool {
 			}
 		}
 	})
-	return n == c.s.Hosts
+	return n == len(c.memberHypervisors())
 }
 
 // Silence cuts all paths of a machine but its board, and lets it run on.

@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/membership"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
@@ -46,6 +47,7 @@ type Host struct {
 	ice   atomic.Pointer[chan struct{}] // closed when the machine thaws; nil while it is not frozen
 	stuck atomic.Pointer[chan struct{}] // closed when the Raft disk goes on
 
+	spare   atomic.Bool   // it is no member; see Scenario.Founders
 	full    atomic.Bool   // its data directory is
 	records atomic.Uint64 // read from stores
 
@@ -189,7 +191,7 @@ func (h *Host) keepOff(keep bool) {
 // PowerOn gives the machine its power back. It boots, and its programs start.
 func (h *Host) PowerOn() {
 	h.BMC.change(func(b *BMC) { b.dark = false })
-	if on, _ := h.Machine.On(); on {
+	if on, _ := h.Machine.On(); on || h.spare.Load() {
 		return
 	}
 	h.plugIn()
@@ -355,6 +357,9 @@ func (h *Host) runAgent(boot haven.BootID) {
 		if own { // It ended by itself; systemd starts it again.
 			p.kill()
 			h.c.emit(Event{What: AgentDown, Host: h.ID, Text: fmt.Sprintf("ended by itself: %v", err)})
+			if errors.Is(err, membership.ErrRemoved) {
+				h.endRemoved()
+			}
 			h.again(boot)
 		}
 		answerLeft(a, 30*time.Second)

@@ -23,6 +23,8 @@ type Chaos struct {
 	// Without are faults that are left out, by the numbers that the transcript gives them.
 	// The others stay as they are.
 	Without map[int]bool
+	// Only, if set, names the kinds of faults that are drawn.
+	Only []string
 }
 
 // misfortune is one kind of fault.
@@ -76,7 +78,7 @@ func misfortunes() []misfortune {
 
 // Script turns the chaos into a script.
 func (x Chaos) Script(c *Cluster) {
-	all := misfortunes()
+	all := slices.DeleteFunc(misfortunes(), func(f misfortune) bool { return x.Only != nil && !slices.Contains(x.Only, f.name) })
 	total := 0
 	for _, f := range all {
 		total += f.weight
@@ -146,7 +148,7 @@ func Together(names ...string) func(*Cluster) {
 func (c *Cluster) repair() {
 	for _, h := range c.hosts {
 		h.mu.Lock()
-		off := h.boot == "" && !h.keptOff && time.Since(h.offAt) > 30*time.Second
+		off := h.boot == "" && !h.keptOff && !h.spare.Load() && time.Since(h.offAt) > 30*time.Second
 		h.mu.Unlock()
 		if off {
 			c.tell(false, h, "gets its power back from an operator")

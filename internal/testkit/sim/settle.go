@@ -171,7 +171,7 @@ func (c *Cluster) missing(mayMove bool) string {
 	if c.Master() == nil {
 		return "no master"
 	}
-	for _, h := range c.hosts {
+	for _, h := range c.Members() {
 		if !h.Up() {
 			return fmt.Sprintf("the agent of %s is down", h.ID)
 		}
@@ -190,7 +190,7 @@ func (c *Cluster) missing(mayMove bool) string {
 	var claims []claim
 	moving, where := map[haven.VMID]bool{}, c.whereabouts()
 	c.Ledger(func(s *ledger.State) {
-		for _, h := range c.hosts {
+		for _, h := range c.Members() {
 			reg := s.Hosts[h.ID]
 			if reg == nil || reg.Boot != h.Boot() {
 				say("%s is not registered in its present boot", h.ID)

@@ -40,6 +40,9 @@ type Scenario struct {
 	Seed uint64
 	// Hosts is the number of hypervisors, 3 by default; Witnesses come on top.
 	Hosts, Witnesses int
+	// Founders, if set, makes only the first hosts members, with settings in the ledger. The others
+	// can join.
+	Founders int
 	// VMs are started by their user before the scenario begins, spread over the
 	// hosts: the first on the first host, and so on.
 	VMs int
@@ -266,6 +269,7 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	c.config, err = config.Parse("sim.yaml", []byte(yaml))
 	c.must(err)
 	c.hypervisors = c.config.Hypervisors()
+	c.found()
 	c.openAPI(ca)
 	c.wg.Go(c.sampling)
 	for _, h := range c.hosts {
@@ -430,13 +434,14 @@ func (c *Cluster) ready() {
 	up := c.Until("a master that knows all hosts", time.Minute, func() bool {
 		registered := 0
 		c.Ledger(func(s *ledger.State) { registered = len(s.Hosts) })
-		return c.Master() != nil && registered == len(c.hosts)
+		return c.Master() != nil && registered == len(c.Members())
 	})
 	if !up {
 		return
 	}
+	hosts := c.memberHypervisors()
 	for i := range c.s.VMs {
-		c.UserStart(c.hosts[i%c.s.Hosts], i+1)
+		c.UserStart(hosts[i%len(hosts)], i+1)
 	}
 	c.Until("VMs that are protected, and boards that are known", time.Minute, func() bool {
 		vms, boards := 0, 0
@@ -448,7 +453,7 @@ func (c *Cluster) ready() {
 				}
 			}
 		})
-		return c.declared() && vms == c.s.VMs && (boards == c.s.Hosts || c.s.Supplies > 0 || len(c.config.Fencing.Levels) == 0) // outlets have no GUID
+		return c.declared() && vms == c.s.VMs && (boards == len(hosts) || c.s.Supplies > 0 || len(c.config.Fencing.Levels) == 0) // outlets have no GUID
 	})
 	if c.s.Supplies > 0 {
 		c.Sleep(30 * time.Second) // each was read on by now

@@ -1,0 +1,123 @@
+package members
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+)
+
+func name(i int) haven.HostID { return haven.HostID(fmt.Sprintf("kvm-%d", i)) }
+
+func address(i int) netip.Addr {
+	return netip.AddrFrom4([4]byte{10, 0, byte(i / 200), byte(1 + i%200)})
+}
+
+func listOf(n int) *config.Config {
+	c := &config.Config{Hosts: map[haven.HostID]config.Host{}}
+	for i := 1; i <= n; i++ {
+		c.Hosts[name(i)] = config.Host{ID: name(i), Address: address(i), Role: haven.RoleHypervisor}
+	}
+	return c
+}
+
+func TestCheckChange(t *testing.T) {
+	edited := func(edit func(*config.Host)) *config.Config {
+		c := &config.Config{Hosts: maps.Clone(listOf(3).Hosts)}
+		h := c.Hosts[name(2)]
+		edit(&h)
+		c.Hosts[name(2)] = h
+		return c
+	}
+	for _, c := range []struct {
+		to      *config.Config
+		origin  string
+		want    Change
+		refusal string
+	}{
+		{listOf(3), "", Change{}, ""},
+		{listOf(4), OriginJoin, Change{Added: name(4)}, ""},
+		{listOf(2), OriginRemove, Change{Removed: name(3)}, ""},
+		{listOf(4), "", Change{}, "'haven host add kvm-4'"},
+		{listOf(4), OriginRemove, Change{}, "'haven host add kvm-4'"},
+		{listOf(2), "", Change{}, "'haven host remove kvm-3'"},
+		{listOf(5), OriginJoin, Change{}, "one host at a time"},
+		{listOf(1), OriginRemove, Change{}, "one host at a time"},
+		{edited(func(h *config.Host) { h.Zone = "b" }), "", Change{}, ""},
+		{edited(func(h *config.Host) { h.Address = address(9) }), OriginJoin, Change{}, "'haven host add kvm-2' with the new address"},
+		{edited(func(h *config.Host) { h.Role = haven.RoleWitness }), "", Change{}, "with the new role"},
+	} {
+		got, err := CheckChange(listOf(3), c.to, c.origin)
+		if got != c.want || (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+			t.Errorf("to %v by %q: %+v, %v; want %+v, %q", c.to.HostIDs(), c.origin, got, err, c.want, c.refusal)
+		}
+	}
+}
+
+func TestCheckSettled(t *testing.T) {
+	well := Standing{Host: "well", Registered: true, Connected: true, Current: true}
+	behind := Standing{Host: "behind", Registered: true, Connected: true}
+	away, dead, joined := Standing{Host: "away", Registered: true}, Standing{Host: "dead", Registered: true, Over: true}, Standing{Host: "joined"}
+	add := Change{Added: "new"}
+	for _, c := range []struct {
+		hosts   []Standing
+		change  Change
+		refusal string
+	}{
+		{[]Standing{well}, add, ""},
+		{[]Standing{well, away}, add, ""},
+		{[]Standing{well, dead, dead}, add, ""},
+		{[]Standing{well, away, away}, add, "only 1 of 3"},
+		{[]Standing{well, well, behind}, add, "behind does not run"},
+		{[]Standing{well, well, behind}, Change{Removed: "well"}, "behind does not run"},
+		{[]Standing{well, joined}, add, "joined has joined"},
+		{[]Standing{behind, joined}, Change{Removed: "joined"}, ""},
+		{[]Standing{well, dead, joined}, Change{Removed: "dead"}, ""},
+	} {
+		if err := CheckSettled(c.hosts, c.change); (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+			t.Errorf("%+v for %+v: %v, want %q", c.hosts, c.change, err, c.refusal)
+		}
+	}
+}
+
+// The list follows each step from one host to 1 000 and back, and the next step needs half of them.
+func TestListGrowsAndShrinks(t *testing.T) {
+	live := config.NewLive(listOf(1))
+	l := New(Deps{Config: live})
+	step := func(n int, origin string) {
+		next := listOf(n)
+		change, err := CheckChange(live.Current(), next, origin)
+		if err != nil {
+			t.Fatalf("to %d hosts: %v", n, err)
+		}
+		hosts := make([]Standing, len(l.All()))
+		for i, id := range l.All() {
+			enough := i < (len(hosts)+1)/2
+			hosts[i] = Standing{Host: id, Registered: true, Connected: enough, Current: enough}
+		}
+		if err := CheckSettled(hosts, change); err != nil {
+			t.Fatalf("to %d hosts: %v", n, err)
+		}
+		if hosts[0].Connected = false; CheckSettled(hosts, change) == nil {
+			t.Fatalf("fewer than half of %d hosts may change the list", len(hosts))
+		}
+		live.Set(next)
+		if len(l.All()) != n || !l.Has(name(n)) || l.Has(name(n+1)) || l.Large() != (n > ManyReaders) {
+			t.Fatalf("the list has %d hosts, want %d; large: %v", len(l.All()), n, l.Large())
+		}
+	}
+	first := l.ConfigFingerprint()
+	for n := 2; n <= 1000; n++ {
+		step(n, OriginJoin)
+	}
+	if l.ConfigFingerprint() == first {
+		t.Error("the fingerprint did not follow")
+	}
+	for n := 999; n >= 1; n-- {
+		step(n, OriginRemove)
+	}
+}

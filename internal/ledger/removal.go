@@ -1,0 +1,137 @@
+package ledger
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// RemovalLevel is the level from which a host that is alive can be removed.
+const RemovalLevel = 3
+
+// Removal is an operator's request to remove a host that is alive. The master carries it out once
+// the host has no VMs, and [RemoveHost] ends it.
+type Removal struct {
+	By     string    `json:"by"`
+	Reason string    `json:"reason,omitempty"`
+	At     time.Time `json:"at"`
+	// Stopped allows it to forget the VMs that are shut off on the host.
+	Stopped bool `json:"stopped,omitempty"`
+	// WasInMaintenance says that the host's maintenance began before the removal.
+	WasInMaintenance bool `json:"was_in_maintenance,omitempty"`
+}
+
+// SetRemoval begins, changes or cancels the removal of a host. The host is in maintenance
+// meanwhile, so that it gets no VMs.
+type SetRemoval struct {
+	Host haven.HostID `json:"host"`
+	On   bool         `json:"on,omitempty"`
+	// Drain has the host's VMs migrated to other hosts.
+	Drain   bool      `json:"drain,omitempty"`
+	Stopped bool      `json:"stopped,omitempty"`
+	By      string    `json:"by"`
+	Reason  string    `json:"reason,omitempty"`
+	At      time.Time `json:"at"`
+}
+
+func (SetRemoval) kind() string { return "set-removal" }
+func (SetRemoval) since() int   { return RemovalLevel }
+
+func (c SetRemoval) apply(s *State, at Position) error {
+	h := s.Hosts[c.Host]
+	maintenance := SetMaintenance{Host: c.Host, On: c.On, By: c.By, Reason: c.Reason, At: c.At}
+	switch other := s.Removing(); {
+	case h == nil:
+		return reject("host %s is not registered", c.Host)
+	case c.By == "":
+		return reject("no operator is named")
+	case !c.On:
+		was := h.Removal
+		if h.Removal = nil; was == nil || was.WasInMaintenance {
+			return nil
+		}
+		return maintenance.apply(s, at)
+	case other != nil && other != h:
+		return reject("host %s is being removed: wait for that, or run 'haven host remove %[1]s --cancel'", other.ID)
+	}
+	next := Removal{By: c.By, Reason: c.Reason, At: c.At, WasInMaintenance: h.Maintenance != nil}
+	if h.Removal != nil {
+		next = *h.Removal
+	}
+	next.Stopped = next.Stopped || c.Stopped
+	h.Removal = &next
+	if c.Drain {
+		maintenance.VMs = MaintenanceMigrate
+	} else if h.Maintenance != nil {
+		return nil
+	}
+	return maintenance.apply(s, at)
+}
+
+func (c SetRemoval) tell(s *State) []Event {
+	switch h := s.Hosts[c.Host]; {
+	case h == nil || c.On == (h.Removal != nil):
+		return nil
+	case c.On:
+		return acted(c.At, c.Host, "", c.Reason, "%s began to remove %s", c.By, c.Host)
+	}
+	return acted(c.At, c.Host, "", c.Reason, "%s cancelled the removal of %s", c.By, c.Host)
+}
+
+// Removing returns the host that is being removed, or nil.
+func (s *State) Removing() (first *Host) {
+	for _, h := range s.Hosts {
+		if h.Removal != nil && (first == nil || h.ID < first.ID) { // A restore can bring a second one.
+			first = h
+		}
+	}
+	return first
+}
+
+// CheckEmpty returns an error while a host has VMs that its removal would lose. With stopped, those
+// that their users shut off do not count.
+func (s *State) CheckEmpty(h *Host, stopped bool) error {
+	if h.Incident != "" {
+		return reject("incident %s about host %s is not over: its VMs go first", h.Incident, h.ID)
+	}
+	left, err := s.leftAt(h.ID)
+	if err == nil && len(left) > 0 && !stopped {
+		return reject("VMs that their users stopped are on host %s, and would be forgotten with their definitions: %s", h.ID, s.namesOf(left))
+	}
+	return err
+}
+
+// Drained reports whether a host is being removed and has no VMs left. It then gives up its vote and
+// disarms its watchdog. The host may be nil.
+func (s *State) Drained(h *Host) bool {
+	return h != nil && h.Removal != nil && !h.Excluded() && s.CheckEmpty(h, h.Removal.Stopped) == nil
+}
+
+// FreeSlot is the slot of a removed host.
+type FreeSlot struct {
+	Host haven.HostID `json:"host"`
+	Slot uint16       `json:"slot"`
+}
+
+// reuseSlot returns a slot that a removed host had, or 0. A host that returns gets its own, because
+// a store keeps it where its old records are.
+func (s *State) reuseSlot(host haven.HostID) uint16 {
+	if len(s.FreeSlots) == 0 {
+		return 0
+	}
+	held := map[uint16]bool{}
+	for _, h := range s.Hosts { // A restore can bring a removed host back.
+		held[h.Slot] = true
+	}
+	free := slices.DeleteFunc(slices.Clone(s.FreeSlots), func(f FreeSlot) bool { return held[f.Slot] })
+	if len(free) == 0 {
+		return 0
+	}
+	i := max(0, slices.IndexFunc(free, func(f FreeSlot) bool { return f.Host == host }))
+	slot := free[i].Slot
+	if s.FreeSlots = slices.Delete(free, i, i+1); len(s.FreeSlots) == 0 {
+		s.FreeSlots = nil
+	}
+	return slot
+}
