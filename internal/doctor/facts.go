@@ -40,6 +40,8 @@ type Config struct {
 	File     string    `json:"file,omitempty"`
 	Problems []Problem `json:"problems,omitempty"` // the agent cannot start with these
 	Warnings []Problem `json:"warnings,omitempty"`
+	// Managed is set if the settings come from the ledger.
+	Managed bool `json:"managed,omitempty"`
 	// Waiting are the keys that were changed in the file since the agent started.
 	Waiting []string `json:"waiting,omitempty"`
 	// Shared has a fingerprint of each part that must be the same on all hosts.

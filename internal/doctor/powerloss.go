@@ -59,14 +59,71 @@ type proof struct {
 	name, cost, page string
 	setting          string // keys of the section fencing, as YAML
 	perHost          string // the same for each host's entry, with N for a number of its own
+	program          string // what the hosts must allow to run
 }
 
-func (p proof) advice() string {
-	own := ""
+// advice says how to turn the proof on: by a command if the settings are in the ledger, else in the file.
+func (p proof) advice(managed bool) string {
+	how := "Merge into haven.yaml on every host: fencing: {" + p.setting + "}"
 	if p.perHost != "" {
-		own = ", and into each host's entry, with a different number N and the LUNs that hold these disks: fencing: {" + p.perHost + "}"
+		how += ", and into each host's entry, with a different number N and the LUNs that hold these disks: fencing: {" + p.perHost + "}"
 	}
-	return fmt.Sprintf("%s. Merge into haven.yaml on every host: fencing: {%s}%s. Cost: %s. See docs/%s.", p.name, p.setting, own, p.cost, p.page)
+	if managed {
+		how = p.command()
+	}
+	return fmt.Sprintf("%s. %s. Cost: %s. See docs/%s.", p.name, how, p.cost, p.page)
+}
+
+func (p proof) command() string {
+	text := "Run: "
+	if p.program != "" {
+		text = fmt.Sprintf("Add %q to allowed_programs in haven.yaml on every host, then run: ", p.program)
+	}
+	text += "haven config set " + shellWord("fencing={"+p.setting+"}")
+	if p.perHost != "" {
+		text += ", with one more argument for each host, with a different number N and the LUNs that hold these disks: " + shellWord("hosts.HOST.fencing={"+p.perHost+"}")
+	}
+	return text
+}
+
+func shellWord(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
+
+// managed reports whether the cluster's settings are in the ledger.
+func (s *Seen) managed() bool {
+	return slices.ContainsFunc(s.Facts, func(f Facts) bool { return f.Config.Managed })
+}
+
+// WatchdogProof returns what the recommended watchdog gains and costs, and the section
+// fencing that arms it, as YAML.
+func WatchdogProof() (benefit, cost, setting string) {
+	p := watchdogProof()
+	return p.name, p.cost, "{" + p.setting + "}"
+}
+
+// ProposePowerLossProof returns the strongest proof that a host of a new cluster could have for
+// the loss of its power together with its BMC, or "" if it has that one. No VM is protected
+// yet, so it goes by the mounts of the VMs' disks and of the stores.
+func ProposePowerLossProof(f Facts) string {
+	s := &Seen{Facts: []Facts{f}}
+	var nfs exposure
+	for _, d := range f.Disks {
+		if isNFS(d.Mount) {
+			nfs.add(f.Host, d.Mount.Point)
+		}
+	}
+	for _, store := range f.Stores {
+		if store.Mount != nil && isNFS(*store.Mount) {
+			nfs.add(f.Host, store.Mount.Point)
+		}
+	}
+	var ways []string
+	if len(nfs.names) > 0 {
+		ways = append(ways, storageProof(StorageNFS, nfs.names).advice(s.managed()))
+	}
+	if f.Watchdog.Configured == "" {
+		ways = append(ways, watchdogAdvice(s, []haven.HostID{f.Host}))
+	}
+	return strings.Join(ways, " Otherwise: ")
 }
 
 func watchdogProof() proof {
@@ -92,11 +149,13 @@ func storageProof(kind StorageKind, names []string) proof {
 	case StorageNFS:
 		p.name = "If the NFS server runs Linux, have it deny a failed host" + soon
 		p.setting = device("nfs", "driver: nfs, nfs: {command: [/usr/bin/ssh, -F, /etc/haven/ssh_config, nfs1-fence]}", "paths")
+		p.program = "/usr/bin/ssh -F /etc/haven/ssh_config nfs1-fence"
 		p.cost = "the server needs haven-cli and a restricted SSH key, with which any host can take write access from any other"
 	default:
 		p.name = "If the LUNs support SCSI-3 reservations, revoke a failed host's key" + soon
 		p.setting = device("scsi", "driver: command, command: {program: /usr/sbin/fence_scsi, style: fence-agents, proves: storage}", "paths")
 		p.perHost = fmt.Sprintf(`devices: {scsi: {command: {options: {key: "N", devices: %q}}}}`, strings.Join(names, ","))
+		p.program = "/usr/sbin/fence_scsi"
 		p.cost = "every machine that writes to the LUNs needs a key, and haven-unfence must be enabled"
 	}
 	return p
@@ -151,7 +210,7 @@ func checkPowerLoss(b *book, s *Seen) {
 		if len(slow.hosts) > 0 {
 			found := "after a power loss, VMs on " + list(slow.names, 3) + " restart by the watchdog"
 			if kind != StorageOther {
-				found += "; a faster way: " + storageProof(kind, slow.names).advice()
+				found += "; a faster way: " + storageProof(kind, slow.names).advice(s.managed())
 			}
 			b.note(OK, slow.hosts, found, "", "")
 		}
@@ -171,7 +230,7 @@ func adviseWaiting(b *book, s *Seen, kind StorageKind, e exposure) {
 	}
 	do := watchdogAdvice(s, e.hosts)
 	if kind != StorageOther {
-		do = storageProof(kind, e.names).advice() + " Otherwise: " + do
+		do = storageProof(kind, e.names).advice(s.managed()) + " Otherwise: " + do
 	}
 	b.note(Warn, e.hosts, "VMs on "+list(e.names, 3)+" would wait for an operator if their host lost power together with its BMC",
 		"A failed power supply, a tripped breaker or a pulled plug also takes the BMC, so nothing can confirm that the host is off.", do)
@@ -192,7 +251,7 @@ func watchdogAdvice(s *Seen, hosts []haven.HostID) string {
 			inUse = append(inUse, f.Host)
 		}
 	}
-	advice := watchdogProof().advice()
+	advice := watchdogProof().advice(s.managed())
 	if len(noDevice) > 0 {
 		advice += " First load the driver of a hardware watchdog on " + list(noDevice, 5) + "."
 	}

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -109,5 +110,42 @@ func TestWritePlaces(t *testing.T) {
 	}
 	if len(got) > maxWritePlaces+2 || got[len(got)-1].Covered {
 		t.Errorf("got %+v", got)
+	}
+}
+
+// The command in the advice for a cluster with settings in the ledger works as it stands.
+func TestAdvisedCommandsAreValid(t *testing.T) {
+	local, err := config.ParseLocal("haven.yaml", []byte(`cluster: c
+gossip: {key_file: /etc/haven/key}
+api: {ca_file: /etc/haven/ca, cert_file: /etc/haven/crt, key_file: /etc/haven/tls}
+allowed_programs: [/usr/sbin/fence_scsi, "/usr/bin/ssh -F /etc/haven/ssh_config nfs1-fence"]`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range []proof{
+		watchdogProof(), storageProof(StorageRBD, []string{"vms"}), storageProof(StorageNFS, []string{"/srv/my vms, #1"}), storageProof(StorageDevice, []string{"/dev/a"}),
+	} {
+		advice := p.advice(true)
+		settings, err := config.ParseSettings("s", []byte("cluster: c\nhelper: {plain: true}\nheartbeat: {stores: [{name: s, type: dir, path: /srv/.haven}]}\nhosts: {h1: {address: 10.0.0.1}}"))
+		for _, m := range regexp.MustCompile(`'([^' ]+)=([^']+)'`).FindAllStringSubmatch(advice, -1) {
+			if err == nil {
+				settings, err = settings.Set(strings.Replace(m[1], "HOST", "h1", 1), strings.Replace(m[2], `"N"`, `"1"`, 1))
+			}
+		}
+		if err != nil {
+			t.Fatalf("%s: %v", advice, err)
+		}
+		c, err := local.WithSettings(settings, 1)
+		if err != nil || len(c.Refused()) > 0 || c.Fencing.Watchdog.Device == "" && len(c.Fencing.Storage) == 0 || !strings.Contains(advice, "haven config set '") {
+			t.Errorf("%s: %v", advice, err)
+		}
+	}
+}
+
+func TestProposalForANewCluster(t *testing.T) {
+	f := Facts{Host: "h1", Config: Config{Managed: true}, Stores: []Store{{Mount: &Mount{Point: "/mnt/nfs1", Type: "nfs4"}}}}
+	nfs, watchdog, _ := strings.Cut(ProposePowerLossProof(f), "Otherwise:")
+	if !strings.Contains(nfs, `paths: ["/mnt/nfs1"]`) || !strings.Contains(watchdog, "First load the driver") || strings.Contains(nfs+watchdog, "Merge") {
+		t.Errorf("%s Otherwise: %s", nfs, watchdog)
 	}
 }
