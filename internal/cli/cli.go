@@ -131,7 +131,7 @@ func (a *app) tree() *cobra.Command {
 	root.AddGroup(&cobra.Group{ID: "look", Title: "Look:"}, &cobra.Group{ID: "act", Title: "Act:"}, &cobra.Group{ID: "prepare", Title: "Prepare:"})
 	addTo(root, "look", a.status(), a.members(), a.hosts(), a.vms(), a.incidents(), a.events(), a.explain(), a.capacity(), a.plan(), a.drill(), a.doctor(), a.replay(), a.raft(), a.audit())
 	addTo(root, "act", a.fence(), a.arm(), a.disarm(), a.maintenance(), a.host(), a.vm(), a.notify(), a.token(), a.nfs())
-	addTo(root, "prepare", a.config(), a.pki(), a.keys(), a.store())
+	addTo(root, "prepare", a.initCluster(), a.join(), a.config(), a.pki(), a.keys(), a.store())
 	root.AddCommand(a.version())
 	a.guard(root)
 	return root

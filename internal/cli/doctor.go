@@ -9,9 +9,11 @@ import (
 	"io/fs"
 	"net/url"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -86,7 +88,7 @@ func (a *app) examine(ctx context.Context, to *target, hosts []haven.HostID) (do
 	if answered || s.local == "" || len(hosts) > 0 || errors.Is(err, fs.ErrPermission) {
 		return doctor.Report{}, err
 	}
-	seen, alone := a.examineAlone(ctx, to.timeout)
+	seen, alone := a.examineAlone(ctx, a.configPath, to.timeout)
 	if alone != nil {
 		return doctor.Report{}, fmt.Errorf("%w; and this host could not be looked at without it: %w", err, alone)
 	}
@@ -97,11 +99,11 @@ func (a *app) examine(ctx context.Context, to *target, hosts []haven.HostID) (do
 }
 
 // examineAlone has the agent's program look at this host.
-func (a *app) examineAlone(ctx context.Context, limit time.Duration) (seen doctor.Seen, err error) {
+func (a *app) examineAlone(ctx context.Context, configPath string, limit time.Duration) (seen doctor.Seen, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var out, problems bytes.Buffer
-	cmd := exec.CommandContext(ctx, a.Agent, "--examine", "--config", a.configPath)
+	cmd := exec.CommandContext(ctx, a.Agent, "--examine", "--config", configPath)
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &problems, time.Second
 	if err := cmd.Run(); err != nil {
 		return seen, fmt.Errorf("run %s: %w %s", a.Agent, err, strings.TrimSpace(problems.String()))
@@ -124,7 +126,7 @@ func (a *app) showReport(r doctor.Report) {
 			a.wrapped("      ", f.Why)
 		}
 		if f.Do != "" {
-			a.hanging("      → ", f.Do)
+			a.advice("      → ", f.Do)
 		}
 		if f.Weight != doctor.OK {
 			a.printf("\n")
@@ -142,4 +144,17 @@ func found(f doctor.Finding) string {
 		return f.Found
 	}
 	return hostList(f.Hosts) + ": " + f.Found
+}
+
+// advice is hanging for a text with commands that change settings. Each quoted argument gets
+// a line of its own, because it could not be pasted if it were wrapped.
+func (a *app) advice(prefix, text string) {
+	indent := strings.Repeat(" ", utf8.RuneCountInString(prefix))
+	for _, command := range regexp.MustCompile(`(haven config set )?'(fencing|hosts\.HOST\.fencing)=\{.*?\}'`).FindAllString(text, -1) {
+		before, after, _ := strings.Cut(text, command)
+		a.hanging(prefix, before)
+		a.printf("%s  %s\n", indent, clean(command))
+		prefix, text = indent, strings.TrimLeft(after, ".,; ")
+	}
+	a.hanging(prefix, text)
 }

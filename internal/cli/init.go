@@ -1,0 +1,179 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/setup"
+)
+
+// none is the answer for a store or a BMC that the cluster does not have.
+const none = "none"
+
+type initFlags struct {
+	*setupFlags
+	plan         setup.Plan
+	passwordFile string
+	noInput      bool
+}
+
+func (a *app) initCluster() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "init", Short: "Create a cluster with this host as its first member", Args: cobra.NoArgs,
+		Long: `Check this host, create the keys, certificates and heartbeat store, and start
+the services. Then add each further host with 'haven host add'.
+
+On a terminal, init asks for what is missing. With --cluster, --store and the
+three --bmc flags it asks nothing. The BMC account is the default for all hosts.
+The cluster powers a failed host off through its BMC, unless --fence-action
+says otherwise.
+
+It is safe to repeat: it finishes an interrupted run, starts services that are
+stopped, and says whether it changed anything. It refuses values that differ
+from the cluster's; 'haven config set' changes those.`,
+		Example: `  haven init
+  haven init --cluster prod --store /mnt/nfs1
+  haven init --cluster prod --store /mnt/nfs1 --bmc none -o json
+  haven init --bmc 10.1.0.11 --bmc-user haven --bmc-password-file bmc.password`,
+	}
+	in := &initFlags{setupFlags: a.setupFlags(cmd)}
+	f, p := cmd.Flags(), &in.plan
+	f.StringVar(&p.Cluster, "cluster", "", "`name` of the cluster")
+	f.StringVar(&p.Name, "name", "", "this host's fully qualified `name` (default: its short name)")
+	f.StringVar(&p.Store, "store", "", "shared `directory` or empty block device for heartbeats, or none")
+	f.StringVar(&p.BMC, "bmc", "", "`address` of this host's BMC, or none")
+	f.StringVar(&p.BMCUser, "bmc-user", "", "user `name` on the BMCs")
+	f.StringVar(&in.passwordFile, "bmc-password-file", "", "`file` with that user's password")
+	f.StringVar(&p.Action, "fence-action", "", "`action` for a failed host: off (default), reboot, blink or none")
+	f.BoolVar(&p.Watchdog, "watchdog", false, "arm each host's watchdog, which can reset a running host")
+	f.StringArrayVar(&p.Set, "set", nil, "another setting, as `KEY=VALUE`; may be repeated")
+	f.BoolVar(&in.noInput, "no-input", false, "ask nothing, even on a terminal")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		h, err := in.complete(cmd)
+		if err != nil {
+			return err
+		}
+		r, err := h.Init(cmd.Context(), in.plan)
+		if err != nil {
+			return a.setupFailed(err)
+		}
+		if a.json() {
+			return a.printJSON(r)
+		}
+		a.showInit(r)
+		return nil
+	}
+	return cmd
+}
+
+// complete fills in the plan from the flags, this machine and the operator's answers.
+func (in *initFlags) complete(cmd *cobra.Command) (h *setup.Host, err error) {
+	p := &in.plan
+	if h, p.Address, err = in.machine(cmd.Context()); err != nil {
+		return nil, err
+	}
+	if in.passwordFile != "" {
+		var warning string
+		if p.BMCPassword, warning, err = config.LoadSecret(in.passwordFile); err != nil {
+			return nil, fmt.Errorf("read the BMC password: %w", err)
+		} else if warning != "" {
+			in.a.warnf("%s", warning)
+		}
+	}
+	if !h.Installed() {
+		q := &questions{ctx: cmd.Context(), a: in.a, allowed: !in.noInput && in.a.Terminal != nil}
+		if err := in.ask(q); err != nil {
+			return nil, err
+		}
+		if q.asked && !cmd.Flags().Changed("watchdog") {
+			p.OfferWatchdog = q.offerWatchdog
+		}
+	}
+	for _, value := range []*string{&p.Store, &p.BMC} {
+		if *value == none {
+			*value = ""
+		}
+	}
+	return h, nil
+}
+
+// ask gets the values that a new cluster needs.
+func (in *initFlags) ask(q *questions) error {
+	p := &in.plan
+	q.need(&p.Cluster, "Name of the cluster", "--cluster is required")
+	if !p.Address.IsValid() {
+		in.findAddress(q)
+	}
+	q.need(&p.Store, "Directory that all hosts share, for heartbeats (or none)", "--store is required: a directory that all hosts share, or none")
+	if p.BMC == "" && p.BMCUser == "" && in.passwordFile == "" && !q.allowed {
+		p.BMC = none
+	}
+	q.need(&p.BMC, "IP address of this host's BMC (or none)", "--bmc is required with a BMC account")
+	if p.BMC == none {
+		if q.err == nil && (p.BMCUser != "" || in.passwordFile != "") {
+			return usagef("a BMC account needs the address of this host's BMC (--bmc)")
+		}
+		return q.err
+	}
+	q.need(&p.BMCUser, "User name on the BMCs", "--bmc needs --bmc-user")
+	if in.passwordFile == "" {
+		p.BMCPassword = q.password("Password of "+p.BMCUser, "--bmc needs --bmc-password-file, or a terminal to ask on")
+	}
+	return q.err
+}
+
+func (in *initFlags) findAddress(q *questions) {
+	interfaces, err := setup.Interfaces()
+	if err == nil {
+		routes, _ := os.ReadFile("/proc/net/route") // Without routes, only a single address is found.
+		if in.plan.Address, err = setup.FindAddress(interfaces, string(routes)); err == nil {
+			return
+		}
+	}
+	q.need(&in.address, "IP address on the management network ("+err.Error()+")", err.Error()+"; name the one on the management network with --address")
+	if q.err == nil {
+		in.plan.Address, q.err = in.validate()
+	}
+}
+
+// fencingText says what the cluster does when this host fails.
+func fencingText(r setup.Result) string {
+	switch {
+	case r.Role == haven.RoleWitness:
+		return ""
+	case r.Action == haven.ActionNone || r.Action == haven.ActionBlink:
+		return fmt.Sprintf("action %s: this host is never powered off, so its VMs may wait for an operator", r.Action)
+	case r.BMC == "":
+		return fmt.Sprintf("action %s, but no BMC is set for this host; see docs/fencing.md", r.Action)
+	}
+	return fmt.Sprintf("action %s: if this host fails, it is POWERED OFF through its BMC at %s, and its VMs restart elsewhere", r.Action, r.BMC)
+}
+
+func (a *app) showInit(r setup.Result) {
+	headline := fmt.Sprintf("Cluster %s is set up on this host.", r.Cluster)
+	if !r.Changed {
+		headline = fmt.Sprintf("Cluster %s is set up already. Nothing was changed.", r.Cluster)
+	}
+	a.showSetup(headline, r)
+	if r.PowerLoss != "" {
+		a.wrapped("", "A BMC cannot prove anything about a host that loses all power. The strongest proof for this site:")
+		a.advice("  ", r.PowerLoss)
+		a.printf("\n")
+	}
+	if r.CAKey != "" {
+		a.wrapped("", "Move "+r.CAKey+" to a safe place off this host. No host needs it; it signs operators' certificates and a new signer.")
+		a.printf("\n")
+	}
+	switch {
+	case r.Status == nil:
+		a.printf("Next, start haven-helper and havend, and add hosts with 'haven host add'.\n")
+	case r.Status.Hosts < 3 && r.BMC != "":
+		a.printf("A failover needs three hosts. Next, for each further host:\n\n  haven host add NAME --bmc ADDRESS\n")
+	case r.Status.Hosts < 3:
+		a.printf("A failover needs three hosts. Next, for each further host:\n\n  haven host add NAME\n")
+	}
+}

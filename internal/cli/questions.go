@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven/internal/config"
+)
+
+// questions asks for missing values, if that is allowed. After the first error it does nothing.
+type questions struct {
+	ctx     context.Context
+	a       *app
+	allowed bool
+	asked   bool
+	err     error
+}
+
+// maxAttempts is how often a question is asked before the command gives up.
+const maxAttempts = 3
+
+// need asks for a value that is empty. missing is the usage error if there is no answer.
+func (q *questions) need(value *string, question, missing string) {
+	for range maxAttempts {
+		if *value != "" || q.err != nil || !q.allowed {
+			break
+		}
+		*value, q.err = q.a.Terminal.Line(q.ctx, question+": ")
+		*value, q.asked = strings.TrimSpace(*value), true
+	}
+	if *value == "" && q.err == nil {
+		q.err = usagef("%s", missing)
+	}
+}
+
+// password asks once: the BMC test finds a typing error before anything is written.
+func (q *questions) password(question, missing string) config.Secret {
+	var text string
+	switch {
+	case q.err != nil:
+	case !q.allowed:
+		q.err = usagef("%s", missing)
+	default:
+		q.asked = true
+		if text, q.err = q.a.Terminal.Password(q.ctx, question+": "); q.err == nil && text == "" {
+			q.err = errors.New("the password is empty")
+		}
+	}
+	return config.NewSecret(text)
+}
+
+func (q *questions) offerWatchdog(benefit, cost string) (bool, error) {
+	writeWrapped(q.a.Stderr, "", "If a host loses power together with its BMC, its VMs wait for an operator. "+benefit+". Cost: "+cost+".", lineWidth)
+	answer, err := q.a.Terminal.Line(q.ctx, "Arm the watchdog on every host? [y/N] ")
+	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer))), err
+}

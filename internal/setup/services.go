@@ -1,0 +1,92 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+const (
+	agentUnit  = "havend.service"
+	helperUnit = "haven-helper.service"
+)
+
+// startServices starts the units that a host of this role needs, unless they run.
+func (h *Host) startServices(ctx context.Context, role haven.Role) (started bool, err error) {
+	units := []string{helperUnit, agentUnit}
+	if role == haven.RoleWitness {
+		units = []string{agentUnit}
+	}
+	for _, unit := range units {
+		if h.Services.Running(ctx, unit) {
+			continue
+		}
+		h.Progress("Starting " + unit + ".")
+		if err := h.Services.Start(ctx, unit); err != nil {
+			return true, fmt.Errorf("start %s: %w; see 'journalctl -u %s'", unit, err, unit)
+		}
+		started = true
+	}
+	return started, nil
+}
+
+// stopServices stops the agent first, so that the helper answers while it leaves.
+func (h *Host) stopServices(ctx context.Context) (err error) {
+	if h.Services == nil {
+		return nil
+	}
+	for _, unit := range []string{agentUnit, helperUnit} {
+		if failed := h.Services.Stop(ctx, unit); failed != nil {
+			err = errors.Join(err, fmt.Errorf("stop %s: %w", unit, failed))
+		}
+	}
+	return err
+}
+
+// Systemd manages the services with systemctl.
+type Systemd struct{}
+
+// systemctlTimeout is longer than the units' own start and stop timeouts.
+const systemctlTimeout = 90 * time.Second
+
+// Usable returns an error unless systemd runs and knows the agent's unit.
+func (Systemd) Usable(ctx context.Context) error {
+	if !exists("/run/systemd/system") {
+		return errors.New("systemd is not running on this host; with --no-start you can start the services yourself")
+	}
+	if systemctl(ctx, "cat", agentUnit) != nil {
+		return errors.New("there is no " + agentUnit + " on this host: install the package haven")
+	}
+	return nil
+}
+
+// Running implements Services.
+func (Systemd) Running(ctx context.Context, unit string) bool {
+	return systemctl(ctx, "is-enabled", unit) == nil && systemctl(ctx, "is-active", unit) == nil
+}
+
+// Start implements Services.
+func (Systemd) Start(ctx context.Context, unit string) error {
+	return systemctl(ctx, "enable", "--now", unit)
+}
+
+// Stop implements Services.
+func (Systemd) Stop(ctx context.Context, unit string) error {
+	return errors.Join(systemctl(ctx, "stop", unit), systemctl(ctx, "disable", unit))
+}
+
+func systemctl(ctx context.Context, args ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, systemctlTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "systemctl", append([]string{"--quiet"}, args...)...)
+	cmd.WaitDelay = time.Second
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("systemctl %s: %w: %s", args[0], err, strings.Join(strings.Fields(string(out)), " "))
+	}
+	return nil
+}

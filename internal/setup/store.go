@@ -1,0 +1,130 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+const (
+	// storeTimeout is generous: a slow NFS server needs seconds for a first mount.
+	storeTimeout = 15 * time.Second
+	// storeDir is the store's directory on shared storage. It is below the mount point, so
+	// that agents notice when nothing is mounted.
+	storeDir = ".haven"
+)
+
+// storeAt describes the store for a mount point or a block device.
+func storeAt(path string) (config.Store, error) {
+	if !filepath.IsAbs(path) {
+		return config.Store{}, fmt.Errorf("store %s: want the absolute path of a shared directory or block device", path)
+	}
+	s := config.Store{Type: storagebeat.TypeBlock, Path: filepath.Clean(path)}
+	named := s.Path
+	if !strings.HasPrefix(s.Path, "/dev/") {
+		named = strings.TrimSuffix(s.Path, "/"+storeDir)
+		s.Type, s.Path = storagebeat.TypeDir, filepath.Join("/", named, storeDir)
+	}
+	if s.Name = strings.ToLower(filepath.Base(named)); !regexp.MustCompile(`^[a-z][a-z0-9-]{0,18}[a-z0-9]$`).MatchString(s.Name) {
+		s.Name = "store1"
+	}
+	return s, nil
+}
+
+// withStore does a store's I/O in a child process, which can be given up if it hangs.
+func (h *Host) withStore(s config.Store, cluster string, do func(*storagebeat.Child) error) error {
+	child, err := storagebeat.NewChild(storagebeat.ChildConfig{
+		Command: h.StoreChild, Type: s.Type, Path: s.Place(), Options: s.Options(), Cluster: cluster, Timeout: storeTimeout,
+	})
+	if err != nil {
+		return err
+	}
+	return errors.Join(do(child), child.Close())
+}
+
+// checkNewStore checks that a store can be created. It reports whether the interrupted run
+// that is resumed has created it already.
+func (h *Host) checkNewStore(ctx context.Context, f *findings, s config.Store, cluster string, resumed bool) (created bool) {
+	var found storagebeat.Contents
+	err := h.withStore(s, "", func(c *storagebeat.Child) (err error) {
+		found, err = c.ReadAll(ctx)
+		return err
+	})
+	switch {
+	case err == nil && resumed && found.Identity.Cluster == cluster && len(found.Beats) == 0:
+		return true
+	case err == nil:
+		f.failures = append(f.failures, Failure{checkStore, fmt.Sprintf(
+			"%s is the store of an existing cluster %s. To join it, run 'haven host add' on one of its hosts. If it is gone for good, delete the store",
+			s.Place(), found.Identity.Cluster)})
+	case !errors.Is(err, storagebeat.ErrNoIdentity):
+		f.failures = append(f.failures, Failure{checkStore, fmt.Sprintf("%s: %v", s.Place(), err)})
+	case s.Type == storagebeat.TypeDir:
+		if info, err := os.Stat(filepath.Dir(s.Path)); err != nil || !info.IsDir() {
+			f.failures = append(f.failures, Failure{checkStore, filepath.Dir(s.Path) + " is not a directory; mount the shared storage there"})
+		}
+	}
+	return false
+}
+
+// createStore never replaces data.
+func (h *Host) createStore(ctx context.Context, f *findings, s config.Store, cluster string) error {
+	err := h.withStore(s, "", func(c *storagebeat.Child) error {
+		if _, err := c.Init(ctx, storagebeat.InitOptions{Cluster: cluster}); err != nil {
+			return err
+		}
+		report, err := c.Check(ctx)
+		if report.Local {
+			f.warn("%s is on a local file system (%s). Other hosts can join only if this host exports it to them.", s.Place(), report.FileSystem)
+		}
+		return err
+	})
+	if errors.Is(err, storagebeat.ErrNotEmpty) {
+		return fmt.Errorf("create the store: %s holds other data, which is not overwritten; empty it or choose another place: %w", s.Place(), err)
+	} else if err != nil {
+		return fmt.Errorf("create the store %s: %w", s.Place(), err)
+	}
+	return nil
+}
+
+// checkSharedStore checks that this host can write to the store that the members use. Only a
+// changing heartbeat shows that: a copy of the store has the same identity.
+func (h *Host) checkSharedStore(ctx context.Context, f *findings, cfg *config.Config, s config.Store) {
+	err := h.withStore(s, cfg.Cluster, func(c *storagebeat.Child) error {
+		if _, err := c.Check(ctx); err != nil {
+			return err
+		}
+		first := map[string]uint64{}
+		return poll(ctx, min(2*cfg.Heartbeat.StaleAfter, h.Timeout), func(ctx context.Context) error {
+			contents, err := c.ReadAll(ctx)
+			if err != nil {
+				return err
+			}
+			for _, e := range storagebeat.Dump(contents) {
+				if _, member := cfg.Host(haven.HostID(e.Host)); !member || e.Beat == nil {
+					continue
+				}
+				if was, seen := first[e.Host+"/"+e.Writer]; seen && was != e.Beat.Sequence {
+					return nil
+				}
+				first[e.Host+"/"+e.Writer] = e.Beat.Sequence
+			}
+			return errors.New("no member's heartbeat changes there, so it is not the storage that the cluster uses")
+		})
+	})
+	switch {
+	case errors.Is(err, storagebeat.ErrNoIdentity):
+		f.fail(checkStore, "the cluster's store is not at %s; mount the shared storage at the same path as on the other hosts", s.Place())
+	case err != nil:
+		f.fail(checkStore, "%s: %v", s.Place(), err)
+	}
+}

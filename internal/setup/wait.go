@@ -1,0 +1,98 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+const (
+	pollInterval = 250 * time.Millisecond
+	// settleTimeout bounds the wait for the master's first readiness checks.
+	settleTimeout = 5 * time.Second
+)
+
+// poll calls try until it succeeds. After the limit it returns the last error.
+func poll(ctx context.Context, limit time.Duration, try func(context.Context) error) error {
+	bounded, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	var last error
+	for {
+		err := try(bounded)
+		if err == nil {
+			return nil
+		}
+		if last == nil || bounded.Err() == nil {
+			last = err
+		}
+		select {
+		case <-time.After(pollInterval):
+		case <-bounded.Done():
+			if ctx.Err() != nil {
+				return errors.New("interrupted")
+			}
+			return last
+		}
+	}
+}
+
+// run starts the services that do not run, and waits until this host is a healthy member.
+func (h *Host) run(ctx context.Context, r *Result) error {
+	if h.Services == nil {
+		return nil
+	}
+	started, err := h.startServices(ctx, r.Role)
+	r.Changed = r.Changed || started
+	if err != nil {
+		return err
+	}
+	if err := poll(ctx, h.Timeout, func(ctx context.Context) error { return h.member(ctx, r.Host) }); err != nil {
+		return fmt.Errorf("%s did not become a healthy member within %s: %w; see 'journalctl -u havend'", r.Host, h.Timeout, err)
+	}
+	// The host is a member, whatever its readiness is.
+	_ = poll(ctx, min(settleTimeout, h.Timeout), func(ctx context.Context) error {
+		var st client.Status
+		if err := h.Get(ctx, "/v1/status", &st); err != nil {
+			return err
+		}
+		if r.Status = &st; st.Readiness != nil && st.Readiness.State == client.ReadinessUnknown && r.Changed {
+			return errors.New("readiness is not known yet")
+		}
+		return nil
+	})
+	return nil
+}
+
+// member returns nil if the master counts the host as healthy and has the settings.
+func (h *Host) member(ctx context.Context, id haven.HostID) error {
+	var st client.Status
+	if err := h.Get(ctx, "/v1/status", &st); err != nil {
+		return err
+	}
+	if st.Master == "" || st.Stale {
+		return errors.New("its agent reaches no master")
+	}
+	var hosts []client.Host
+	if err := h.Get(ctx, "/v1/hosts", &hosts); err != nil {
+		return err
+	}
+	switch i := slices.IndexFunc(hosts, func(v client.Host) bool { return v.Host == id }); {
+	case i < 0 || !hosts[i].Registered:
+		return errors.New("it is not registered with the master")
+	case hosts[i].Verdict != haven.VerdictHealthy:
+		return fmt.Errorf("its verdict is %s: %s", hosts[i].Verdict, hosts[i].Explanation)
+	}
+	var settings client.Settings
+	if err := h.Get(ctx, "/v1/config", &settings); err != nil {
+		return err
+	}
+	if settings.Source != client.SourceLedger {
+		return errors.New("the settings are not in the ledger")
+	}
+	return nil
+}
