@@ -84,6 +84,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	kdumpToken := flags.Bool("kdump-token", false, "print the kernel parameter with which a crash kernel proves that this boot crashed, and exit")
 	giveBack := flags.Bool("give-back", false, "let this host's VM manager start VMs again as it did before Haven, and exit; for a host that leaves Haven for good")
 	recoverBy := flags.String("recover-quorum", "", "after most voters were lost for good, and with the agent stopped: make this host the only voter, in the `name` of an operator; it shows what it will do, and asks")
+	drop := flags.String("drop-hosts", "", "after all voters were lost, and with the agent stopped: take these `hosts`, with commas between them, out of this host's copy of the cluster's settings")
 	removable := flags.Bool("removable", false, "find out whether Haven may be removed from this host, and exit; with 1 while the cluster protects VMs of this host")
 	examine := flags.Bool("examine", false, "look at this host without an agent, print what was found as JSON, and exit; 'haven doctor' does this and says what it means")
 	showVersion := flags.Bool("version", false, "print the version and exit")
@@ -109,7 +110,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	case *examine:
 		return exitCode(printFacts(*path, *name, stdout), stderr)
 	}
-	cfg, err := config.Load(*path, service.ConfigOptions()...)
+	cfg, err := system.LoadConfig(context.Background(), *path, service.ConfigOptions()...)
 	if err != nil {
 		fmt.Fprintln(stderr, err)
 		return exitFailed
@@ -122,6 +123,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	if *unfence {
 		return exitCode(unfenceHost(cfg, *name, *bootID, stderr), stderr)
+	}
+	if *drop != "" {
+		return exitCode(dropHosts(cfg, *name, *drop, stdout), stderr)
 	}
 	if *recoverBy != "" {
 		return exitCode(recoverQuorum(cfg, *name, *recoverBy, stdout, stderr), stderr)
@@ -263,6 +267,15 @@ func recoverQuorum(cfg *config.Config, name, by string, stdout, stderr io.Writer
 	}
 	cfg.Log.Level = "error"
 	return system.RecoverQuorum(context.Background(), cfg, host, by, os.Stdin, stdout, service.NewLog(cfg.Log, stderr))
+}
+
+// dropHosts lets a cluster form again without hosts that will not return.
+func dropHosts(cfg *config.Config, name, hosts string, stdout io.Writer) error {
+	host, err := service.Self(cfg, name)
+	if err != nil {
+		return err
+	}
+	return system.DropHosts(cfg, host, strings.Split(hosts, ","), stdout)
 }
 
 // unfenceHost restores this host's storage access; see haven-unfence.service.

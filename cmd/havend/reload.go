@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/haven-ha/haven/internal/config"
@@ -49,7 +50,8 @@ func (r reloader) compare() error {
 	for _, w := range next.Warnings {
 		r.log.Warn("configuration", "warning", w.String())
 	}
-	if keys := r.running.Changes(next); len(keys) > 0 {
+	keys := slices.DeleteFunc(r.running.Changes(next), func(key string) bool { return next.Managed() && config.Within(key, "allowed_programs") })
+	if len(keys) > 0 {
 		r.log.Warn("the configuration has changed; restart this agent for these keys to take effect", "count", len(keys), "keys", some(keys))
 	}
 	return nil

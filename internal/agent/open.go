@@ -63,6 +63,7 @@ func New(d Deps) (_ *Agent, err error) {
 		return nil, fmt.Errorf("open gossip: %w", err)
 	}
 	opened = append(opened, a.consensus.Gossip.Close)
+	a.settings.Open()
 	if err = a.heartbeat.Open(); err != nil {
 		return nil, fmt.Errorf("open stores: %w", err)
 	}

@@ -137,6 +137,9 @@ func apiRoutes() []api.Route {
 	return routes.Routes()
 }
 
+// perAddress is well below the number of refusals after which an address is throttled.
+const perAddress = 50
+
 // dialsFrom connects from an address of its own in 127.0.0.0/24: each may ask so much only.
 type dialsFrom struct {
 	netx.Real
@@ -226,12 +229,15 @@ func TestRights(t *testing.T) {
 				who = "nobody"
 			}
 			c, base := http.DefaultClient, "http://"+local.Addr().String()
-			if who != "local" {
-				tr := tlsmux.NewTransport(dialsFrom{last: byte(10 + i)}, creds[who], func(haven.HostID) (string, bool) { return mux.Addr().String(), true })
-				defer tr.CloseIdleConnections()
-				c, base = &http.Client{Transport: tr}, "https://kvm-01"
-			}
+			asked := 0
 			for pattern, allowed := range rights {
+				if who != "local" && asked%perAddress == 0 {
+					from := dialsFrom{last: byte(10*(i+1) + asked/perAddress)}
+					tr := tlsmux.NewTransport(from, creds[who], func(haven.HostID) (string, bool) { return mux.Addr().String(), true })
+					t.Cleanup(tr.CloseIdleConnections)
+					c, base = &http.Client{Transport: tr}, "https://kvm-01"
+				}
+				asked++
 				method, path, _ := strings.Cut(pattern, " ")
 				path = strings.NewReplacer("{vm}", "x", "{id}", "x", "{host}", "x", "{name}", "x").Replace(path)
 				req, err := http.NewRequestWithContext(t.Context(), method, base+path, nil)

@@ -13,7 +13,7 @@ func (a *Agent) newDiagnose() *diagnose.Doctor {
 		Client: a.client, Clock: a.clock, Ledger: a.ledger, Peers: a.peers,
 		Actions: a.master.Actions, Consensus: a.consensus, Definitions: a.vms.Definitions, Detector: a.detect.Loop,
 		Heartbeats: a.heartbeat, Master: a.master.Reconciler, Planner: a.master.Planner, Power: a.power,
-		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, SelfFence: a.selffence, Platform: a.platform,
+		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, SelfFence: a.selffence, Platform: a.platform, Settings: a.settings,
 	})
 }
 

@@ -143,7 +143,10 @@ func checkAgreement(b *book, s *Seen) {
 			parts[part] = true
 		}
 	}
-	differs := false
+	managed, differs := checkSettings(b, s)
+	if managed {
+		clear(parts) // The versions tell all, and the files do not count.
+	}
 	for _, part := range slices.Sorted(maps.Keys(parts)) {
 		differs = disagree(b, s, func(f *Facts) string { return f.Config.Shared[part] },
 			"the section "+part+" of its configuration is not that of the others",

@@ -44,6 +44,8 @@ type Config struct {
 	Managed bool `json:"managed,omitempty"`
 	// Waiting are the keys that were changed in the file since the agent started.
 	Waiting []string `json:"waiting,omitempty"`
+	// Settings is zero on a host that is configured by its file.
+	Settings Settings `json:"settings,omitzero"`
 	// Shared has a fingerprint of each part that must be the same on all hosts.
 	Shared map[string]string `json:"shared,omitempty"`
 	Hosts  []Member          `json:"hosts,omitempty"`

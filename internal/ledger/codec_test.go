@@ -96,6 +96,10 @@ func everyCommand() []Command {
 		ClearStaleCopies{Host: "a", Boot: "a1", Copies: []FencedVM{{vm1, 1}}, Entry: full},
 		BeginReadmit{Host: "a", Boot: "a1", N: 1, Devices: []string{"ceph"}, Entry: full},
 		EndCut{Host: "a", N: 1, By: "op", Entry: full},
+		ChangeSettings{
+			Base: Stamp{1, 2}, As: Stamp{2, 3}, Kind: RevisionRecover, By: "op", Reason: "why", At: stamp, Packed: []byte("gz"),
+			SettingsEdit: SettingsEdit{Values: []NewValue{{"a", "1"}}, Secrets: []NewSecret{{"bmc", []byte("sealed")}}},
+		},
 		TrustStorage{Host: "a", Device: "ceph", Fingerprint: "f"},
 		ListGuests{ID: "i1", Manager: haven.ManagerNova, Name: "c1", Guests: []ManagedGuest{{ID: "g1", Name: "web", Groups: []string{"x"}}}, Down: true, Entry: full},
 		BeginPlatformCall{Host: "a", Boot: "a1", Purpose: PurposeRecover, Guest: "g1", After: 1, VM: vm1, Call: PlatformCall{N: 2, Step: "evacuate", At: stamp}, Entry: full},

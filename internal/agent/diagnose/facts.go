@@ -50,6 +50,7 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 	if f.Config.Shared == nil {
 		shareConfig(&f.Config, dr.d.Config.Current())
 	}
+	f.Config.Settings = dr.d.Settings.Facts()
 	f.Watchdog.View = dr.d.SelfFence.ViewWatchdog()
 	if keys := dr.d.Consensus.Gossip.Keys(); len(keys) > 0 {
 		f.GossipKey = keys[0].ID

@@ -82,7 +82,9 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 		if running == nil {
 			cfg = t.Next
 		} else if t.Next != nil {
-			t.Config.Waiting = running.Changes(t.Next)
+			t.Config.Waiting = slices.DeleteFunc(running.Changes(t.Next), func(key string) bool {
+				return t.Next.Managed() && config.Within(key, "allowed_programs") // A reload is enough.
+			})
 		}
 	}
 	t.Mounts = m.text("proc/self/mountinfo")
@@ -138,7 +140,7 @@ func problemsOf(all []config.Problem) (out []doctor.Problem) {
 
 // shareConfig fills in the settings that must be the same on all hosts.
 func shareConfig(c *doctor.Config, cfg *config.Config) {
-	c.Shared, c.Managed = cfg.Shared(), cfg.Managed()
+	c.Shared, c.Managed, c.Settings.Version = cfg.Shared(), cfg.Managed(), cfg.Version()
 	for _, id := range cfg.HostIDs() {
 		h, _ := cfg.Host(id)
 		c.Hosts = append(c.Hosts, doctor.Member{Host: id, Role: h.Role, Zone: h.Zone})

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
@@ -46,6 +47,7 @@ type Deps struct {
 	Prober      *detect.Prober
 	SelfCheck   *detect.SelfCheck
 	SelfFence   *selffence.Guard
+	Settings    *settings.Store
 }
 
 // Doctor examines hosts and the cluster, and simulates failures.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -26,6 +27,15 @@ func (st *Store) State() peer.SettingsState {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return peer.SettingsState{Runs: st.running.Load().identity(), Problem: cmp.Or(st.refusal, st.flaw), Restart: st.d.Config.Current().WaitsForRestart()}
+}
+
+// Facts returns the same for the doctor.
+func (st *Store) Facts() doctor.Settings {
+	s := st.State()
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	recent := !st.takenAt.IsZero() && time.Since(st.takenAt) < lagAfter
+	return doctor.Settings{Version: s.Runs.Version, Recent: recent, Problem: s.Problem, Restart: s.Restart}
 }
 
 // Named notes the version that a master's ack names.
@@ -48,7 +58,6 @@ func (st *Store) wake() {
 // Run keeps this host on the latest version. At the master, it also commits a newer version than
 // the ledger's if a host has one.
 func (st *Store) Run(ctx context.Context) {
-	st.repair(ctx, true)
 	retry := time.NewTicker(retryEvery)
 	defer retry.Stop()
 	for {
@@ -64,7 +73,7 @@ func (st *Store) Run(ctx context.Context) {
 		case <-changed:
 		case <-st.wakeups:
 		case <-retry.C:
-			st.repair(ctx, false)
+			st.repair(ctx)
 		}
 	}
 }
@@ -160,8 +169,10 @@ func (st *Store) take(ctx context.Context, d *document, fromMaster bool) error {
 	_, unreadable := st.openSecrets(d)
 	st.d.Config.Set(next)
 	st.setProblem(&st.flaw, errors.Join(flaw, unreadable))
+	st.mu.Lock()
 	st.previous.Store(st.running.Swap(d))
-	st.setProblem(&st.refusal, nil)
+	st.refusal, st.takenAt = "", time.Now()
+	st.mu.Unlock()
 	st.d.Log.Info("new settings are in force", "version", d.Version)
 	st.d.ReportSoon()
 	return nil
@@ -203,9 +214,16 @@ func (st *Store) openSecrets(d *document) (changed bool, err error) {
 	return len(st.d.Secrets.Replace(values)) > 0, err
 }
 
-// repair opens the secrets of the version in force, at the start or if that has a flaw. In the
-// second case it also saves the version again.
-func (st *Store) repair(ctx context.Context, start bool) {
+// Open decrypts the secrets of the cache that the agent starts with. Gossip must be open.
+func (st *Store) Open() {
+	if d := st.running.Load(); d != nil {
+		_, err := st.openSecrets(d)
+		st.setProblem(&st.flaw, err)
+	}
+}
+
+// repair saves the version in force and opens its secrets again, if either has failed.
+func (st *Store) repair(ctx context.Context) {
 	release, err := acquire(ctx, st.taking)
 	if err != nil {
 		return
@@ -214,20 +232,17 @@ func (st *Store) repair(ctx context.Context, start bool) {
 	st.mu.Lock()
 	flawed := st.flaw != ""
 	st.mu.Unlock()
-	d := st.running.Load()
-	if d == nil || !flawed && !start {
+	if !flawed {
 		return
 	}
-	changed, err := st.openSecrets(d)
-	if flawed {
-		err = errors.Join(st.save(d), err)
-	}
-	if changed && !start {
-		if next, unusable := st.build(d); unusable == nil {
+	d := st.running.Load()
+	changed, unreadable := st.openSecrets(d)
+	if changed {
+		if next, err := st.build(d); err == nil {
 			st.d.Config.Set(next)
 		}
 	}
-	st.setProblem(&st.flaw, err)
+	st.setProblem(&st.flaw, errors.Join(st.save(d), unreadable))
 }
 
 // setProblem stores an error in a field that mu guards, and logs it if it is new.

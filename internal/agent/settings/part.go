@@ -86,7 +86,8 @@ type Store struct {
 	newer   named  // the newest version that a host runs and the ledger lacks
 	refusal string // why the latest version is not in force
 	flaw    string // what is wrong with the version in force: it is not saved, or a secret is unreadable
-	behind  map[haven.HostID]time.Time
+	takenAt time.Time
+	behind  map[haven.HostID]time.Time // since when each host has reported another version than the ledger's
 }
 
 // named is a version of the settings, and a host that has it.

@@ -85,10 +85,8 @@ func (q Request) edit(s config.Settings) (_ config.Settings, err error) {
 	case err != nil:
 		return nil, invalid(err)
 	}
-	for _, key := range q.Unset {
-		if s, err = s.Unset(key); err != nil {
-			return nil, invalid(err)
-		}
+	if s, err = s.Unset(q.Unset...); err != nil {
+		return nil, invalid(err)
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(q.Set), compareKeys) {
 		if s, err = s.Set(key, q.Set[key]); err != nil {

@@ -1,12 +1,24 @@
 package system
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/pki"
 )
 
 // OpenSettings gives an agent the cache in its data directory, and the means to read its
@@ -41,4 +53,71 @@ func (r Real) cachedSecrets() *config.Secrets {
 		r.Log.Error("a secret of the cluster cannot be read", "error", err)
 	}
 	return secrets
+}
+
+// LoadConfig loads the configuration. A host that has lost its cache first fetches the cluster's
+// settings from the peers that its file names.
+func LoadConfig(ctx context.Context, path string, opts ...config.Option) (*config.Config, error) {
+	cfg, missing := config.Load(path, opts...)
+	if !errors.Is(missing, config.ErrNoSettings) {
+		return cfg, missing
+	}
+	local, err := config.LoadLocal(path, opts...)
+	if err != nil || len(local.Peers) == 0 {
+		return nil, missing
+	}
+	files := pki.Files{CA: local.API.CAFile, Cert: local.API.CertFile, Key: local.API.KeyFile}
+	creds, err := pki.LoadCredentials(local.Cluster, files, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, fmt.Errorf("%w\nload certificates: %w", missing, err)
+	}
+	cache, err := settings.FetchFromPeers(ctx, local, netx.Real{}, creds)
+	if err == nil {
+		_, err = local.WithSettings(cache.Settings, cache.Version)
+	}
+	if err == nil {
+		err = config.WriteCache(local.DataDir, cache)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w\n%w", missing, err)
+	}
+	return config.Load(path, opts...)
+}
+
+// DropHosts removes hosts from this host's cache. It refuses while the agent runs or has a ledger,
+// because the host list then changes through the master.
+func DropHosts(cfg *config.Config, self haven.HostID, names []string, out io.Writer) error {
+	if !cfg.Managed() {
+		return errors.New("this host is configured by its file: delete the hosts there")
+	}
+	var hosts []haven.HostID
+	for _, name := range names {
+		id, err := cfg.FindHost(strings.TrimSpace(name))
+		if err != nil {
+			return err
+		}
+		hosts = append(hosts, id)
+	}
+	unlock, err := lockDir(cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = unlock() }() // The process ends.
+	raft := filepath.Join(cfg.DataDir, raftName)
+	if _, err := os.Stat(raft); !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s exists, and this is only for a cluster that has lost all its voters: use 'haven host remove', or see docs/disaster-recovery.md", raft)
+	}
+	cache, err := config.ReadCache(cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	if cache, err = settings.DropHosts(cfg, cache, self, hosts); err != nil {
+		return err
+	}
+	if err := config.WriteCache(cfg.DataDir, cache); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(out, "Version %d of the settings lists %s. Do the same on each of these hosts, then start their agents.\n",
+		cache.Version, members.JoinHosts(cache.Settings.Hosts()))
+	return err
 }

@@ -104,6 +104,9 @@ var asked = map[string]string{
 	"POST /v1/vms/{vm}/start":             ``,
 	"POST /v1/vms/{vm}/migrate":           `{"by":"alice","to":"nowhere"}`,
 	"POST /v1/session":                    `{"token":"x"}`,
+	"POST /v1/config":                     `{"by":"alice","set":{"fencing.limit.count":"3"}}`,
+	"POST /v1/config/rollback":            `{"by":"alice","version":1}`,
+	"POST /v1/config/adopt":               ``,
 	// These would take away what the test stands on. They have tests of their own.
 	"POST /v1/hosts/{host}/remove":        skipped,
 	"POST /v1/keys/install":               skipped,
