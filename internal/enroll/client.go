@@ -6,9 +6,11 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -18,7 +20,8 @@ import (
 
 const (
 	connectTimeout = 5 * time.Second
-	callTimeout    = 30 * time.Second
+	patience       = time.Minute // of one call, with its repetitions
+	retryAfter     = time.Second
 	maxCABytes     = 2 << 20
 )
 
@@ -161,7 +164,7 @@ func (c *Client) Redeem(ctx context.Context, a Applicant) (g Grant, err error) {
 }
 
 // Withdraw takes back the join of a host whose agent has never registered. It needs the key that
-// redeemed the token, and makes the token usable again.
+// redeemed the token, and makes the token usable again with that key only.
 func (c *Client) Withdraw(ctx context.Context, a Applicant) error {
 	return c.apply(ctx, PathWithdraw, a, nil)
 }
@@ -176,7 +179,30 @@ func (c *Client) apply(ctx context.Context, path string, a Applicant, out any) (
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return c.do(ctx, c.verifyAgent, http.MethodPost, path, q, out, client.MaxAnswerBytes)
+	for {
+		err = c.do(ctx, c.verifyAgent, http.MethodPost, path, q, out, client.MaxAnswerBytes)
+		if !transient(err) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(retryAfter):
+		}
+		if _, lost := errors.AsType[*net.OpError](err); lost { // Another agent may answer.
+			c.agent = c.token.Addresses[(slices.Index(c.token.Addresses, c.agent)+1)%len(c.token.Addresses)]
+		}
+	}
+}
+
+// transient reports whether a request may succeed if it is repeated: the cluster is electing a master
+// or admitting another host, or the answer was lost. Every request can safely be repeated.
+func transient(err error) bool {
+	if answer, ok := errors.AsType[*client.Error](err); ok {
+		return errors.Is(err, haven.ErrUnavailable) || errors.Is(err, haven.ErrNotMaster) || answer.Status == http.StatusTooManyRequests
+	}
+	_, network := errors.AsType[*net.OpError](err)
+	return network || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }

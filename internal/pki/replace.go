@@ -1,24 +1,50 @@
 package pki
 
 import (
+	"encoding/pem"
 	"fmt"
 	"io/fs"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"time"
 )
 
-// RenewAt is when the certificate should be renewed: when two thirds of SignedLifetime are left, or
-// two thirds of its own lifetime if that is shorter.
-func (c *Credentials) RenewAt() time.Time {
-	leaf := c.now.Load().cert.Leaf
-	return leaf.NotAfter.Add(-min(leaf.NotAfter.Sub(leaf.NotBefore), SignedLifetime) / 3 * 2)
+// NeedsRenewal reports whether to get a new certificate from the signer with the given chain: if
+// another authority issued this one, or if a third of its lifetime has passed and a new one would
+// last longer.
+func (c *Credentials) NeedsRenewal(signerChain []byte, now time.Time) bool {
+	certs, err := parseCertificates(signerChain)
+	if err != nil || !now.Before(certs[0].NotAfter) {
+		return false
+	}
+	leaf, signer := c.now.Load().cert.Leaf, certs[0]
+	if leaf.CheckSignatureFrom(signer) != nil {
+		return true
+	}
+	return now.Sub(leaf.NotBefore) >= leaf.NotAfter.Sub(leaf.NotBefore)/3 && signer.NotAfter.After(leaf.NotAfter)
 }
 
-// IssuedBy reports whether the certificate was issued by the signer with the given chain.
-func (c *Credentials) IssuedBy(signerChain []byte) bool {
-	certs, err := parseCertificates(signerChain)
-	return err == nil && c.now.Load().cert.Leaf.CheckSignatureFrom(certs[0]) == nil
+// Certificate returns the certificate in use and its intermediates, in PEM.
+func (c *Credentials) Certificate() (chain []byte) {
+	for _, der := range c.now.Load().cert.Certificate {
+		chain = append(chain, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
+	}
+	return chain
+}
+
+// Addresses returns the IP addresses in a host's certificate.
+func Addresses(certPEM []byte) (addrs []netip.Addr) {
+	certs, err := parseCertificates(certPEM)
+	if err != nil {
+		return nil
+	}
+	for _, ip := range leafFirst(certs)[0].IPAddresses {
+		if addr, ok := netip.AddrFromSlice(ip); ok {
+			addrs = append(addrs, addr.Unmap())
+		}
+	}
+	return addrs
 }
 
 // Replace checks a renewed certificate and its new key, saves them and puts them into use.

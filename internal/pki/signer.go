@@ -117,6 +117,9 @@ func ParseSigner(cluster string, pair Pair) (*Signer, error) {
 // Chain returns the signer's certificate and the intermediates above it.
 func (s *Signer) Chain() []byte { return s.chain }
 
+// Key returns the private key in PEM.
+func (s *Signer) Key() ([]byte, error) { return encodeKey(s.ca.key) }
+
 // NotAfter is when the signer expires. No certificate that it issues lasts longer.
 func (s *Signer) NotAfter() time.Time { return s.ca.cert.NotAfter }
 
