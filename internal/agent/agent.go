@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/join"
 	"github.com/haven-ha/haven/internal/agent/kdump"
 	"github.com/haven-ha/haven/internal/agent/keyring"
 	"github.com/haven-ha/haven/internal/agent/master"
@@ -70,6 +71,7 @@ type Agent struct {
 	// These serve operators.
 	diagnose  *diagnose.Doctor
 	operator  *operator.Parts
+	join      *join.Server
 	telemetry *telemetry.Metrics
 
 	membership *membership.Keeper

@@ -125,6 +125,8 @@ type Deps struct {
 	ReadFile, ReadLocal func() (*config.Config, error)
 	// GossipKeyFile is where rotated gossip keys are saved. If empty, they cannot be rotated.
 	GossipKeyFile string
+	// SignerFile is where 'haven init' leaves the signer for the first master. Optional.
+	SignerFile string
 	// Notifier sends notifications. Optional.
 	Notifier notices.Notifier
 	Metrics  *prom.Metrics

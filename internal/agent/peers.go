@@ -18,6 +18,10 @@ func (a *Agent) servePeers() {
 	p.CheckSettings.Serve = a.settings.ServeCheck
 	p.SettingsFiles.Serve = a.settings.ServeFiles
 
+	p.TrustsSigner.Serve = a.join.ServeTrustsSigner
+	p.SignerChain.Serve = a.join.ServeSignerChain
+	p.RenewCertificate.Serve = a.join.ServeRenew
+
 	p.Report.Serve = a.master.Server.ServeReport
 	p.ConfirmOrder.Serve = a.master.Server.ServeConfirmOrder
 	p.ConfirmMigration.Serve = a.master.Server.ServeConfirmMigration

@@ -47,6 +47,7 @@ func (a *Agent) Reload(configuration error) (problems []error) {
 	if err := a.d.Credentials.Reload(); err != nil {
 		problems = append(problems, fmt.Errorf("certificates: %w", err))
 	}
+	a.join.Wake()
 	for _, p := range problems {
 		a.log.Error("reload: what was read before stays in use", "error", p)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/join"
 	"github.com/haven-ha/haven/internal/agent/membership"
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/agent/settings"
@@ -120,6 +121,18 @@ var rights = map[string]string{
 	"GET /v1/whoami":                        "host viewer operator admin local",
 	"POST /v1/session":                      "nobody host viewer operator admin local",
 	"DELETE /v1/session":                    "nobody host viewer operator admin local",
+	"GET /v1/invitations":                   "host viewer operator admin local",
+	"POST /v1/invitations":                  "admin local",
+	"POST /v1/invitations/{host}/revoke":    "admin local",
+	"GET /v1/signer":                        "host viewer operator admin local",
+	"POST /v1/signer":                       "admin local",
+	"GET /v1/join/ca":                       "nobody host viewer operator admin local",
+	"POST /v1/join/preview":                 "nobody host viewer operator admin local",
+	"POST /v1/join/redeem":                  "nobody host viewer operator admin local",
+	"POST /v1/join/withdraw":                "nobody host viewer operator admin local",
+	"GET /v1/agent/signer":                  "host",
+	"POST /v1/agent/signer/trusted":         "host",
+	"POST /v1/agent/certificate":            "host",
 	"GET /v1/tokens":                        "host viewer operator admin local",
 	"POST /v1/tokens":                       "admin local",
 	"POST /v1/tokens/{name}/revoke":         "admin local",
@@ -134,6 +147,7 @@ func apiRoutes() []api.Route {
 	routes := operator.New(operator.Deps{Peers: peer.New("", nil)}).API
 	routes.Add(settings.New(settings.Deps{}).Routes()...)
 	routes.Add(membership.New(membership.Deps{}).Routes()...)
+	routes.Add(join.New(join.Deps{}).Routes()...)
 	return routes.Routes()
 }
 

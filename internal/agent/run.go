@@ -32,6 +32,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("reports of others", a.master.Server.RunReportLines)
 	part("migrations", a.vms.Migrations.RunTarget)
 	part("credentials", infallible(a.d.Credentials.Run))
+	part("certificate renewal", infallible(a.join.RunRenewal))
+	part("signer import", infallible(a.join.RunImport))
 	part("end of the certificate", infallible(a.telemetry.RunCertificateWatch))
 	for _, m := range a.heartbeat.Monitors {
 		part("store", m.Run)

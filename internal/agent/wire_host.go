@@ -162,7 +162,12 @@ func (a *Agent) newKeyring() *keyring.Ring {
 		Ledger:           a.ledger, Peers: a.peers,
 		Consensus: a.consensus, SelfFence: a.selffence,
 		ResealFirmware: func(ctx context.Context, keyID string) error { return a.master.Actions.ResealFirmware(ctx, keyID) },
-		ResealSecrets:  a.settings.Reseal,
+		ResealSecrets: func(ctx context.Context, keyID string) error {
+			if err := a.settings.Reseal(ctx, keyID); err != nil {
+				return err
+			}
+			return a.join.Reseal(ctx, keyID)
+		},
 	})
 }
 

@@ -23,7 +23,7 @@ func (a *app) pki() *cobra.Command {
   haven pki host kvm-01=10.0.0.11 kvm-02=10.0.0.12
   haven pki client maria --role operator
   haven pki renew kvm-01.pem
-  haven pki show maria.pem`, a.pkiInit(), a.pkiHost(), a.pkiClient(), a.pkiRenew(), a.pkiShow())
+  haven pki show maria.pem`, a.pkiInit(), a.pkiHost(), a.pkiClient(), a.pkiRenew(), a.pkiShow(), a.pkiSigner())
 }
 
 // pkiFlags say where certificates are and how they are made.

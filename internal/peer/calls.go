@@ -17,16 +17,17 @@ import (
 // Calls holds every call that an agent can make and must answer.
 type Calls struct {
 	// Any agent to any other.
-	Hello      *Endpoint[None, Hello]
-	Promise    *Endpoint[election.PromiseRequest, election.PromiseReply]
-	Withdrawn  *Endpoint[election.Promise, bool]
-	Power      *Endpoint[PowerRequest, PowerAnswer]
-	Facts      *Endpoint[None, doctor.Facts]
-	LockPlaces *Endpoint[haven.HostID, []doctor.LockPlace]
-	HoldLock   *Endpoint[LockRequest, []doctor.LockTest]
-	TryLock    *Endpoint[LockRequest, LockAnswer]
-	Keys       *Endpoint[None, client.HostKeys]
-	ChangeKeys *Endpoint[KeyChange, client.HostKeys]
+	Hello        *Endpoint[None, Hello]
+	Promise      *Endpoint[election.PromiseRequest, election.PromiseReply]
+	Withdrawn    *Endpoint[election.Promise, bool]
+	Power        *Endpoint[PowerRequest, PowerAnswer]
+	Facts        *Endpoint[None, doctor.Facts]
+	LockPlaces   *Endpoint[haven.HostID, []doctor.LockPlace]
+	HoldLock     *Endpoint[LockRequest, []doctor.LockTest]
+	TryLock      *Endpoint[LockRequest, LockAnswer]
+	Keys         *Endpoint[None, client.HostKeys]
+	ChangeKeys   *Endpoint[KeyChange, client.HostKeys]
+	TrustsSigner *Endpoint[Chain, None]
 
 	// About the cluster's settings.
 	FetchSettings *Endpoint[SettingsID, Settings]
@@ -34,6 +35,8 @@ type Calls struct {
 	SettingsFiles *Endpoint[FilesRequest, Files]
 
 	// A host to the master.
+	SignerChain        *Endpoint[None, Chain]
+	RenewCertificate   *Endpoint[RenewRequest, Chain]
 	Report             *Endpoint[Report, Ack]
 	ConfirmOrder       *Endpoint[ConfirmRequest, ConfirmAnswer]
 	ConfirmMigration   *Endpoint[StandsRequest, ConfirmAnswer]
@@ -84,11 +87,14 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.TryLock = add[LockRequest, LockAnswer](c, "POST "+PathLockTry, small, large, lenient)
 	c.Keys = add[None, client.HostKeys](c, "GET "+PathHostKeys, 0, large, noRequest)
 	c.ChangeKeys = add[KeyChange, client.HostKeys](c, "POST "+PathHostKeys, small, large, strict)
+	c.TrustsSigner = add[Chain, None](c, "POST "+PathTrustsSigner, small, small, lenient)
 
 	c.FetchSettings = add[SettingsID, Settings](c, "POST "+PathSettingsFetch, small, client.MaxSettingsBytes, lenient)
 	c.CheckSettings = add[SettingsCheck, SettingsVerdict](c, "POST "+PathSettingsCheck, client.MaxSettingsBytes, small, lenient)
 	c.SettingsFiles = add[FilesRequest, Files](c, "POST "+PathSettingsFiles, small, large, lenient)
 
+	c.SignerChain = add[None, Chain](c, "GET "+PathSignerChain, 0, large, noRequest)
+	c.RenewCertificate = add[RenewRequest, Chain](c, "POST "+PathRenewCertificate, small, large, strict)
 	c.Report = add[Report, Ack](c, "POST "+PathReport, MaxReportBytes, MaxReportBytes, lenient)
 	c.ConfirmOrder = add[ConfirmRequest, ConfirmAnswer](c, "POST "+PathConfirm, small, small, strict)
 	c.ConfirmMigration = add[StandsRequest, ConfirmAnswer](c, "POST "+PathStands, small, large, strict)

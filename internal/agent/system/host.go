@@ -106,6 +106,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if id := d.Credentials.Identity(); id.Host != r.Host {
 		return d, nil, fmt.Errorf("load certificates: %s is the certificate of %s, not of host %s; install this host's own certificate and key", cfg.API.CertFile, id, r.Host)
 	}
+	d.SignerFile = pki.SignerFile(cfg.DataDir)
 	if d.GossipKeys, err = keyring.LoadGossipKeys(cfg.Gossip.KeyFile); err != nil {
 		return d, nil, err
 	}

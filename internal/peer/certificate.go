@@ -1,0 +1,20 @@
+package peer
+
+// The routes for host certificates.
+const (
+	PathSignerChain      = "/v1/agent/signer"
+	PathRenewCertificate = "/v1/agent/certificate"
+	PathTrustsSigner     = "/v1/agent/signer/trusted"
+)
+
+// RenewRequest asks the master for a new certificate for the calling host.
+type RenewRequest struct {
+	Request []byte `json:"request"` // a certificate signing request
+	// Present is the certificate in use. Its addresses carry over.
+	Present []byte `json:"present"`
+}
+
+// Chain is a certificate followed by its intermediates, in PEM.
+type Chain struct {
+	PEM []byte `json:"pem,omitempty"`
+}
