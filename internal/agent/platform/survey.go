@@ -44,6 +44,8 @@ type listing struct {
 	guests  []vmrestart.Guest
 	// mismatched is set if the manager had none of the same domains there twice in a row.
 	mismatched bool
+	// changed is set if the domains differ from those of the listing before.
+	changed bool
 }
 
 func (s *survey) troubled() bool { return s != nil && (s.err != nil || len(s.problems) > 0) }
@@ -136,7 +138,8 @@ func (p *Manager) list(
 		if err != nil {
 			return all, err
 		}
-		l.mismatched = len(l.domains) > 0 && len(l.unlisted()) == len(l.domains) && slices.Equal(l.domains, all[id].domains)
+		l.changed = !slices.Equal(l.domains, all[id].domains)
+		l.mismatched = len(l.domains) > 0 && len(l.unlisted()) == len(l.domains) && !l.changed
 		if all[id], room = l, room-1; room == 0 {
 			break
 		}
@@ -145,10 +148,11 @@ func (p *Manager) list(
 }
 
 // due reports whether a listing is to be replaced. The manager's record may follow a domain only
-// later, so a listing that lacks one is repeated sooner.
+// later, so a listing that lacks one is repeated sooner, and so is the first after a change: a
+// new domain runs while the manager still has its guest as being built.
 func (l listing) due(now listing) bool {
 	age := now.at.Sub(l.at)
-	return age >= listEvery || !slices.Equal(l.domains, now.domains) || age >= recheckAfter && len(l.unlisted()) > 0
+	return age >= listEvery || !slices.Equal(l.domains, now.domains) || age >= recheckAfter && (l.changed || len(l.unlisted()) > 0)
 }
 
 // unlisted returns the domains that run on the host although the manager does not have them there.

@@ -1,0 +1,48 @@
+package platform
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// builder has one guest, which is still being built when it is first listed.
+type builder struct {
+	vmrestart.Platform
+	lists int
+}
+
+func (b *builder) Guests(context.Context, string) ([]vmrestart.Guest, error) {
+	if b.lists++; b.lists == 1 {
+		return []vmrestart.Guest{{VM: "web", Skip: "it was still being built"}}, nil
+	}
+	return []vmrestart.Guest{{VM: "web"}}, nil
+}
+
+func TestNewGuestIsListedOnceMore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := &config.Config{Platform: config.Platform{Type: haven.ManagerNova, Timeout: time.Second}, Hosts: map[haven.HostID]config.Host{"h1": {}}}
+		manager := &builder{}
+		p := New(Deps{Config: config.NewLive(cfg)})
+		p.opened.Store(&opened{cfg: cfg.Platform, client: manager})
+		inventory := haven.Inventory{VMs: []haven.VMInfo{{ID: "web", Manager: haven.ManagerNova, State: haven.VMRunning}}}
+		views := map[haven.HostID]recovery.HostView{"h1": {Connected: true, Inventory: inventory}}
+		var all map[haven.HostID]listing
+		for range 4 {
+			var err error
+			if all, err = p.list(t.Context(), cfg, views, all); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(recheckAfter)
+		}
+		if g := all["h1"].guests[0]; g.Skip != "" || manager.lists != 2 {
+			t.Errorf("after %d listings the guest is %+v", manager.lists, g)
+		}
+	})
+}
