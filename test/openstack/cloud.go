@@ -131,6 +131,7 @@ func start(t testing.TB, program string, args ...string) *process {
 	t.Helper()
 	p := &process{cmd: exec.Command(program, args...)}
 	p.cmd.Stderr = os.Stderr
+	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // an interrupt must not end the script before its services
 	stdout, err := p.cmd.StdoutPipe()
 	must(t, err)
 	p.stdout = bufio.NewScanner(stdout)
