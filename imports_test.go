@@ -55,6 +55,7 @@ var ranks = map[string]int{
 
 	"internal/agent/selffence/pill": 4, // decides over what storagebeat read
 
+	"internal/storeset":           4, // heartbeat monitors that follow the settings
 	"internal/flight":             4, // recordings of the judge
 	"internal/config/detectorcfg": 4, // the judge's, from the configuration
 	"internal/doctor":             4, // facts → findings
@@ -99,6 +100,7 @@ var ranks = map[string]int{
 	"internal/agent/power":        17,
 	"internal/agent/detect":       18,
 	"internal/agent/selffence":    19,
+	"internal/agent/transition":   20,
 	"internal/agent/kdump":        20,
 	"internal/agent/vms":          20,
 	"internal/agent/keyring":      21,

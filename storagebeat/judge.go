@@ -97,7 +97,7 @@ func (t *Tracker) judge(v *View, tr *track) (haven.Tri, string) {
 	switch {
 	case !tr.moved:
 		return haven.Unknown, "not seen to move since this reader first read it"
-	case v.Age < t.stale(v):
+	case v.Age < t.stale(v) && !tr.lapsed:
 		return haven.Yes, tr.moving
 	case t.silentFor(v):
 		return haven.No, whyStill(v.Silent)

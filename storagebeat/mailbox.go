@@ -73,7 +73,7 @@ func (m *Monitor) Post(ctx context.Context, p Pill, key []byte) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.cfg.Timeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.timing.Load().Timeout)
 	defer cancel()
 	if err := mailer.WritePill(ctx, RawPill{Host: p.Host, Data: data}); err != nil {
 		return fmt.Errorf("store %s: %w", m.cfg.Store, err)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	haven "github.com/haven-ha/haven"
@@ -24,6 +25,8 @@ type MonitorConfig struct {
 	State       haven.StateID
 	Incarnation haven.Incarnation
 
+	// Sequence is the last one that an earlier monitor of this incarnation may have used on the store.
+	Sequence uint64
 	// Hosts are the hosts that are expected to write to this store, with or
 	// without Self.
 	Hosts []haven.HostID
@@ -81,9 +84,11 @@ type Monitor struct {
 	log     *slog.Logger
 	nudge   chan time.Duration
 	early   chan struct{}
+	timing  atomic.Pointer[Timing] // replaces the times in cfg
 
 	// Those below belong to Run.
-	store      StoreID // zero until the first read
+	every      time.Duration // the interval that beats declare
+	store      StoreID       // zero until the first read
 	own        Own
 	lastRead   time.Time
 	readTook   time.Duration
@@ -112,14 +117,16 @@ func NewMonitor(cfg MonitorConfig, dev Device, content func() Beat, log *slog.Lo
 	if err := cfg.check(); err != nil {
 		return nil, fmt.Errorf("store %s: %w", cfg.Store, err)
 	}
-	return &Monitor{
-		cfg: cfg, dev: dev, content: content, log: log.With("store", cfg.Store),
+	m := &Monitor{
+		cfg: cfg, every: cfg.Interval, dev: dev, content: content, log: log.With("store", cfg.Store),
 		nudge: make(chan time.Duration, 1), early: make(chan struct{}, 1), mail: Mailbox{Store: cfg.Store},
-		own: Own{Boot: cfg.Boot, State: cfg.State, Incarnation: cfg.Incarnation},
+		own: Own{Boot: cfg.Boot, State: cfg.State, Incarnation: cfg.Incarnation, Attempted: cfg.Sequence},
 		tracker: NewTracker(TrackerConfig{
 			Self: cfg.Self, Writer: cfg.Writer, Hosts: cfg.Hosts, Interval: cfg.Interval, StaleAfter: cfg.StaleAfter,
 		}),
-	}, nil
+	}
+	m.timing.Store(&Timing{Interval: cfg.Interval, StaleAfter: cfg.StaleAfter, Timeout: cfg.Timeout})
+	return m, nil
 }
 
 // Run keeps the store until ctx ends. Then, if the content says that this is a
@@ -129,10 +136,14 @@ func (m *Monitor) Run(ctx context.Context) error {
 	// What is under way when ctx ends is finished: to break it off would cost
 	// a child, and the farewell with it.
 	work := context.WithoutCancel(ctx)
-	ticker := time.NewTicker(m.cfg.Interval)
+	ticker := time.NewTicker(m.every)
 	defer ticker.Stop()
 	for ctx.Err() == nil {
-		due := time.Now().Add(m.cfg.Interval)
+		if every := m.timing.Load().Interval; every != m.every {
+			m.every = every
+			ticker.Reset(every)
+		}
+		due := time.Now().Add(m.every)
 		m.beat(work)
 		if !m.cfg.WriteOnly && ctx.Err() == nil {
 			m.read(work)
@@ -231,7 +242,7 @@ func (m *Monitor) SnapshotOver(earlier []HostView) Snapshot {
 	switch {
 	case !m.io.hung.IsZero():
 		h.HungFor = now.Sub(m.io.hung)
-	case !m.io.asked.IsZero() && now.Sub(m.io.asked) > m.cfg.Interval:
+	case !m.io.asked.IsZero() && now.Sub(m.io.asked) > m.tracker.cfg.Interval:
 		h.HungFor = now.Sub(m.io.asked)
 	}
 	return s
@@ -253,7 +264,7 @@ func (m *Monitor) write(ctx context.Context, b Beat) {
 	m.own.Attempted++
 	b.Store, b.Host, b.Writer = m.store, m.cfg.Self, m.cfg.Writer
 	b.Boot, b.State, b.Incarnation = m.cfg.Boot, m.cfg.State, m.cfg.Incarnation
-	b.Sequence, b.Interval = m.own.Attempted, m.cfg.Interval
+	b.Sequence, b.Interval = m.own.Attempted, m.every
 	data, err := Encode(b)
 	var start time.Time
 	if err == nil {
@@ -300,7 +311,7 @@ func (m *Monitor) read(ctx context.Context) {
 		return err
 	})
 	end := time.Now()
-	if took := end.Sub(start); err == nil && took > m.cfg.Timeout {
+	if took := end.Sub(start); err == nil && took > m.timing.Load().Timeout {
 		// This process stood still. When the store was looked at is not known well enough.
 		err = fmt.Errorf("read took %s: %w", took.Round(time.Millisecond), ErrTimeout)
 	}
@@ -329,7 +340,7 @@ func (m *Monitor) read(ctx context.Context) {
 
 // operate runs one operation and notes whether the store answers at all.
 func (m *Monitor) operate(ctx context.Context, f func(context.Context) error) (start time.Time, err error) {
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, m.timing.Load().Timeout)
 	defer cancel()
 	start = time.Now()
 	m.mu.Lock()

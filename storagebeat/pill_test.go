@@ -271,6 +271,7 @@ func TestPostSealsForTheStore(t *testing.T) {
 		a := join(t, d, "a", nil)
 		defer a.wait()
 		m := &Monitor{cfg: a.cfg, dev: box, tracker: NewTracker(TrackerConfig{})}
+		m.timing.Store(&Timing{Timeout: a.cfg.Timeout})
 		key, p := []byte("key"), onePill()
 		if err := m.Post(t.Context(), p, key); !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("of a store that was not read: %v", err)

@@ -79,6 +79,7 @@ type track struct {
 	moved   bool          // its sequence was seen to change in this life
 	start   time.Time     // of the read that last saw a new sequence, or the first record of a life
 	shown   time.Time     // start of the last read that showed beat
+	lapsed  bool          // it was stale when the timing changed, and has not changed since
 	undated bool          // see View.Undated
 	late    time.Duration // see View.Late
 	took    time.Duration // see View.Took
@@ -245,6 +246,7 @@ func (t *Tracker) take(r Reading) map[key]bool {
 		}
 		if tr.take(b, r.Start) {
 			changed[k], tr.undated = true, tr.shown.IsZero() || r.Start.Sub(tr.shown) > t.cfg.StaleAfter
+			tr.lapsed = false
 			tr.late, tr.took = t.cfg.lateBy(tr.shown, r.Start), r.End.Sub(r.Start)
 		}
 		if tr.problem == nil {

@@ -71,7 +71,10 @@ type ExecutorConfig struct {
 	// manager with what is asked of it after that.
 	ProbeTimeout, ConfirmTimeout, StartTimeout time.Duration
 	// Parallel bounds the starts at one time.
-	Parallel   int
+	Parallel int
+	// Limits, if set, is asked before each start for a lease and a number of starts. They count
+	// where they are less than Lease and Parallel.
+	Limits     func() (lease time.Duration, parallel int)
 	Hypervisor Hypervisor
 	Prober     Prober
 	Master     Master
@@ -121,6 +124,15 @@ func NewExecutor(cfg ExecutorConfig) (*Executor, error) {
 		slots: make(chan struct{}, max(1, cfg.Parallel)), kick: make(chan struct{}, 1), writing: make(chan struct{}, 1),
 		starts: map[haven.OrderID]Starter{}, working: map[haven.OrderID]bool{}, changed: make(chan struct{}),
 	}, nil
+}
+
+// limits returns the lease and the number of parallel starts that apply now.
+func (e *Executor) limits() (lease time.Duration, parallel int) {
+	if e.cfg.Limits == nil {
+		return e.cfg.Lease, max(1, e.cfg.Parallel)
+	}
+	lease, parallel = e.cfg.Limits()
+	return min(lease, e.cfg.Lease), max(1, min(parallel, e.cfg.Parallel))
 }
 
 // Highest returns the highest term that was seen and written to disk.

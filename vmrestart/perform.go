@@ -21,9 +21,7 @@ func (e *Executor) Run(ctx context.Context) {
 	defer wg.Wait()
 	for {
 		for _, w := range e.due() {
-			select {
-			case e.slots <- struct{}{}:
-			case <-ctx.Done():
+			if !e.takeSlot(ctx) {
 				return
 			}
 			wg.Go(func() {
@@ -35,6 +33,24 @@ func (e *Executor) Run(ctx context.Context) {
 		case <-e.kick:
 		case <-ctx.Done():
 			return
+		}
+	}
+}
+
+// takeSlot waits until another start may begin, and reports false if ctx ends first.
+func (e *Executor) takeSlot(ctx context.Context) bool {
+	for waited := false; ; waited = true {
+		if _, parallel := e.limits(); len(e.slots) < parallel {
+			e.slots <- struct{}{} // Only Run adds to it.
+			if waited {
+				e.poke() // The wait may have used up the signal of a new order.
+			}
+			return true
+		}
+		select {
+		case <-e.kick:
+		case <-ctx.Done():
+			return false
 		}
 	}
 }
@@ -142,7 +158,7 @@ func (e *Executor) permitted(ctx context.Context, r OrderRecord, log *slog.Logge
 			}
 		}
 		age := e.cfg.Boottime() - asked
-		if age <= e.cfg.Lease {
+		if lease, _ := e.limits(); age <= lease {
 			return r, true
 		}
 		log.Warn("confirmation is too old, asking again", "age", age)

@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/helper"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/internal/sys/stores"
 	"github.com/haven-ha/haven/storagebeat"
@@ -137,12 +138,8 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	if err != nil {
 		return err
 	}
-	devices, closeStores, err := openStores(cfg)
-	if err != nil {
-		return err
-	}
-	defer closeStores()
-	beats, err := helper.NewBeats(cfg, host, boot, virt, devices, log)
+	live := config.NewLive(cfg)
+	beats, err := helper.NewBeats(live, host, boot, virt, storeset.ChildOpener([]string{"/proc/self/exe", storeChild}, cfg.Cluster), log)
 	if err != nil || at.checkOnly {
 		return err
 	}
@@ -155,6 +152,7 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	running.Go(func() { certs.renew(parts) })
 	running.Go(func() { beats.Run(parts) })
 	go reloadAt(parts, reloads, web, password, certs, log) // It is not waited for: the file system may hang.
+	go followCache(parts, live, web, log)                  // Likewise.
 	ended := make(chan error, 1)
 	running.Go(func() {
 		ended <- web.Run(parts, func(addr string) {
@@ -199,10 +197,7 @@ func newWeb(cfg *config.Config, certs *certificates, vms helper.Lister, password
 			return nil, fmt.Errorf("load password: %w", err)
 		}
 	}
-	for _, id := range cfg.Hypervisors() {
-		h, _ := cfg.Host(id)
-		o.Neighbours = append(o.Neighbours, addrPort(h.Address, cfg.Helper.Port))
-	}
+	o.Neighbours = neighbours(cfg)
 	o.TLS = certs.server()
 	o.Client = helper.NewClient(netx.Real{}, certs.authorities(), o.Username, o.Password)
 	return helper.New(o)

@@ -109,6 +109,8 @@ type Input struct {
 	Disarm bool
 	// Saved is the newest version of the record that is in the file.
 	Saved uint64
+	// Retired are stores that are going out of use. They are declared only if there is no other.
+	Retired []string
 	// Alone says that the process that left the record is gone with all its files.
 	Alone bool
 }
@@ -165,10 +167,11 @@ type Keeper struct {
 	saved   uint64 // what is in the file
 	begun   time.Duration
 
-	life   time.Duration
-	alive  bool                     // there was life
-	stores map[string]time.Duration // the last completed write to each
-	says   map[string]bool          // whether that beat said that the watchdog is armed
+	life    time.Duration
+	alive   bool                     // there was life
+	stores  map[string]time.Duration // the last completed write to each
+	retired []string
+	says    map[string]bool // whether that beat said that the watchdog is armed
 
 	// The record names the process before this one until that is known to be gone.
 	self    Record
@@ -213,9 +216,23 @@ func NewKeeper(now time.Duration, want *Terms, self, left Record) *Keeper {
 	return k
 }
 
+// SetTerms changes the terms; nil disarms. Call it only while no action is under way. A declared
+// deadline stays true: the silence never exceeds what the ledger may hold, a shorter timeout is declared
+// only after the device has it, and a longer one or another device is disarmed first.
+func (k *Keeper) SetTerms(want *Terms) {
+	if want == nil || k.want == nil || want.Timeout != k.want.Timeout || want.Device != k.want.Device {
+		k.asked, k.refused = 0, ""
+	}
+	k.want = want
+	if r := &k.record; r.Armed && want != nil && want.Device == r.Device && want.Silence != r.Silence {
+		r.Silence = want.Silence
+		k.changed()
+	}
+}
+
 // Step takes in what happened and says what is to be done now.
 func (k *Keeper) Step(now time.Duration, in Input) Output {
-	k.saved = max(k.saved, in.Saved)
+	k.saved, k.retired = max(k.saved, in.Saved), in.Retired
 	k.finish(now, in.Done)
 	k.leave(now, in.Disarm)
 	for _, h := range in.Heard {
@@ -436,6 +453,9 @@ func (k *Keeper) promise(now time.Duration) haven.Watchdog {
 	}
 	if now-k.begun <= forgetStore || len(stores) == 0 {
 		stores = append(stores, r.Declared.Stores...)
+	}
+	if rest := slices.DeleteFunc(slices.Clone(stores), func(id string) bool { return slices.Contains(k.retired, id) }); len(rest) > 0 {
+		stores = rest
 	}
 	slices.Sort(stores)
 	stores = slices.Compact(stores)

@@ -29,6 +29,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/agent/telemetry"
+	"github.com/haven-ha/haven/internal/agent/transition"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
@@ -47,21 +48,22 @@ type Agent struct {
 	shared
 
 	// These run on every host.
-	members   *members.List
-	inventory *inventory.Capabilities
-	consensus *consensus.Node
-	settings  *settings.Store
-	notices   *notices.Sender
-	datadisk  *datadisk.Monitor
-	heartbeat *heartbeat.Stores
-	power     *power.Devices
-	detect    *detect.Parts
-	selffence *selffence.Guard
-	kdump     *kdump.Listener
-	vms       *vms.Parts
-	readmit   *readmit.Server
-	keyring   *keyring.Ring
-	report    *report.Reporter
+	members    *members.List
+	inventory  *inventory.Capabilities
+	consensus  *consensus.Node
+	settings   *settings.Store
+	notices    *notices.Sender
+	datadisk   *datadisk.Monitor
+	heartbeat  *heartbeat.Stores
+	power      *power.Devices
+	detect     *detect.Parts
+	selffence  *selffence.Guard
+	kdump      *kdump.Listener
+	transition *transition.Tracker
+	vms        *vms.Parts
+	readmit    *readmit.Server
+	keyring    *keyring.Ring
+	report     *report.Reporter
 
 	// These work only while this agent is the master.
 	fence    *fence.Fencer

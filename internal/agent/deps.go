@@ -25,6 +25,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -80,14 +81,16 @@ type Deps struct {
 	// Starts carries out orders; without it, a VM is started if its disks are readable.
 	Starts vms.Starts
 	// Disks reads the disks of other hosts' VMs. Optional.
-	Disks  detect.Disks
-	Stores []heartbeat.Store
+	Disks detect.Disks
+	// Stores are those to start with. OpenStore opens one that is added later; it is optional.
+	Stores    []heartbeat.Store
+	OpenStore storeset.Opener
 	// Fences builds a host's fence devices, at the start and when their settings change. Optional.
 	Fences power.Builder
 	// Unfencer restores this host's storage access before it starts VMs. Optional.
 	Unfencer vms.Unfencer
-	// LockReleases are the commands of the lock_release steps; empty if none is configured.
-	LockReleases fence.LockReleases
+	// LockRelease prepares the command of a lock_release step. Optional.
+	LockRelease fence.LockRelease
 	// Platform makes the client of the configured cloud manager. Optional.
 	Platform platform.Opener
 	// Recordings stores the recordings of incidents. Optional.

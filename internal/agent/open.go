@@ -96,6 +96,7 @@ func (a *Agent) assemble() {
 	a.detect = a.newDetect()
 	a.selffence = a.newSelfFence()
 	a.kdump = a.newKdump()
+	a.transition = a.newTransition()
 	a.vms = a.newVMs()
 	a.readmit = a.newReadmit()
 	a.keyring = a.newKeyring()
@@ -141,7 +142,8 @@ func (a *Agent) openExecutor() (err error) {
 	a.executor, err = vmrestart.NewExecutor(vmrestart.ExecutorConfig{
 		Host: a.d.Host, Boot: a.d.Boot, State: a.d.State, Lease: a.cfg.Current().Raft.Lease, Boottime: a.d.Boottime,
 		ProbeTimeout: 5 * time.Second, ConfirmTimeout: 15 * time.Second, StartTimeout: vms.StartTimeout,
-		Parallel:   min(a.cfg.Current().Restart.MaxStartsInFlight, libvirt.MostStarts), // A waiting start has not been confirmed yet.
+		Parallel:   libvirt.MostStarts, // A waiting start has not been confirmed yet.
+		Limits:     func() (time.Duration, int) { c := a.cfg.Current(); return c.Raft.Lease, c.Restart.MaxStartsInFlight },
 		Hypervisor: a.d.Hypervisor, Prober: a.d.Probe, Master: confirmer{a}, Journal: a.d.Journal, Log: a.d.Log,
 	})
 	return err

@@ -224,7 +224,7 @@ func TestDelegateLeavesPillsForTheMasterOnly(t *testing.T) {
 		t.Errorf("wrote %+v", box.wrote)
 	}
 	// What it writes for a master is sealed, and in its own name.
-	eventually(t, "the store to be read", func() bool { return !a.heartbeat.Monitors[0].Mailbox().Read.IsZero() })
+	eventually(t, "the store to be read", func() bool { return !a.heartbeat.Monitors()[0].Mailbox().Read.IsZero() })
 	p := a.fence.PostHere(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
 	if len(p.Stores) != 1 || p.Open || len(box.wrote) != 1 {
 		t.Fatalf("%+v, %+v", p, box.wrote)

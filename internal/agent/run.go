@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/config"
 )
 
 // Run runs all parts until the context ends, or until one fails in a way that only a restart can
@@ -35,16 +36,12 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("certificate renewal", infallible(a.join.RunRenewal))
 	part("signer import", infallible(a.join.RunImport))
 	part("end of the certificate", infallible(a.telemetry.RunCertificateWatch))
-	for _, m := range a.heartbeat.Monitors {
-		part("store", m.Run)
-	}
+	part("stores", infallible(a.heartbeat.Run))
 	a.runMembershipParts(part)
 	a.runVMParts(part)
 	a.runFencingParts(part)
 	part("inventory", infallible(a.watch.Run))
-	if a.d.Notifier != nil {
-		part("notifications", infallible(a.d.Notifier.Run))
-	}
+	part("notifications", infallible(func(ctx context.Context) { a.notices.Run(ctx, a.cfg) }))
 	if a.d.Disks != nil {
 		part("disks of suspects", infallible(a.detect.DiskProbe.RunReads))
 	}
@@ -60,9 +57,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("judgement", infallible(a.detect.Loop.Run))
 	part("flight recorder", infallible(a.detect.Loop.RunRecorder))
 	part("duty", infallible(a.master.Reconciler.Run))
-	if a.cfg.Current().Restart.HostFailures > 0 {
-		part("capacity", infallible(a.master.Planner.RunCapacity))
-	}
+	part("capacity", a.while(func(c *config.Config) bool { return c.Restart.HostFailures > 0 }, a.master.Planner.RunCapacity))
 	part("cloud manager", infallible(a.platform.RunSurvey))
 	part("takeovers", infallible(a.platform.RunTakeovers))
 	part("readiness", infallible(a.master.Planner.RunReadiness))
@@ -114,17 +109,13 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 	part("fence settings", infallible(a.power.RunFollow))
 	part("fence devices", infallible(a.power.RunTests))
 	part("BMC sessions", infallible(a.power.RunSessions))
-	if len(a.heartbeat.Monitors) > 0 {
-		part("poison pills", infallible(a.selffence.RunPills))
-	}
-	if slices.ContainsFunc(a.cfg.Current().HostIDs(), a.selffence.ObeysPills) {
-		part("poison pills of others", infallible(a.fence.RunPillWithdrawal))
-	}
-	if a.cfg.Current().Fencing.Kdump.Enabled {
-		part("crash dumps", infallible(a.kdump.Run))
-	}
-	if len(a.d.LockReleases) > 0 {
-		part("lock release", infallible(func(ctx context.Context) { a.fence.RunLockRelease(ctx, a.d.LockReleases) }))
+	part("poison pills", a.while(func(c *config.Config) bool {
+		return len(c.Heartbeat.Stores)+len(a.d.Stores) > 0 && c.Hosts[a.d.Host].Role != haven.RoleWitness
+	}, a.selffence.RunPills))
+	part("poison pills of others", infallible(a.fence.RunPillWithdrawal))
+	part("crash dumps", infallible(a.kdump.Run))
+	if a.d.LockRelease != nil {
+		part("lock release", infallible(func(ctx context.Context) { a.fence.RunLockRelease(ctx, a.d.LockRelease) }))
 	}
 }
 
@@ -153,6 +144,17 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 		part("guests", infallible(a.vms.Health.RunConditions))
 		part("pulses of guests", infallible(a.vms.Health.RunGuestChecks))
 	}
+}
+
+// while adapts a loop that runs only while the settings ask for it.
+func (a *Agent) while(wanted func(*config.Config) bool, run func(context.Context)) func(context.Context) error {
+	return infallible(func(ctx context.Context) {
+		config.Follow(ctx, config.Select(a.cfg, wanted), func(ctx context.Context, on bool) {
+			if on {
+				run(ctx)
+			}
+		})
+	})
 }
 
 // infallible adapts a loop that cannot fail.

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/readmit"
 	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/transition"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -75,7 +76,7 @@ func (a *Agent) newDataDisk() *datadisk.Monitor {
 func (a *Agent) newHeartbeat() *heartbeat.Stores {
 	return heartbeat.New(heartbeat.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Host: a.d.Host, Incarnation: a.d.Incarnation,
-		Log: a.d.Log, State: a.d.State, Stores: a.d.Stores,
+		Log: a.d.Log, State: a.d.State, Stores: a.d.Stores, OpenStore: a.d.OpenStore,
 		Consensus: a.consensus, Hosts: a.members,
 		Isolated:     func() bool { return a.detect.SelfCheck.Isolated() },
 		WatchedBeats: a.watchedBeats,
@@ -113,6 +114,13 @@ func (a *Agent) newSelfFence() *selffence.Guard {
 		Evidence: a.ev, Executor: a.executor, Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
 		Consensus: a.consensus, Heartbeats: a.heartbeat, Notices: a.notices,
 		ReportSoon: func() { a.report.Soon() },
+	})
+}
+
+func (a *Agent) newTransition() *transition.Tracker {
+	return transition.New(transition.Deps{
+		Config: a.cfg, Host: a.d.Host, Log: a.log, Ledger: a.ledger,
+		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members, SelfFence: a.selffence,
 	})
 }
 
@@ -179,6 +187,6 @@ func (a *Agent) newReport() *report.Reporter {
 		Evidence: a.ev, Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
 		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.Definitions,
 		Detector: a.detect.Loop, Health: a.vms.Health, Heartbeats: a.heartbeat, Hosts: a.members,
-		Orders: a.vms.Orders, SelfFence: a.selffence, Settings: a.settings,
+		Orders: a.vms.Orders, SelfFence: a.selffence, Transition: a.transition, Settings: a.settings,
 	})
 }

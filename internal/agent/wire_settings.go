@@ -16,6 +16,7 @@ func (a *Agent) newSettings() *settings.Store {
 		Consensus: a.consensus, Hosts: a.members,
 		Audit:      func() settings.Audit { return a.operator.Audit },
 		ReportSoon: func() { a.report.Soon() },
+		Waiting:    func() string { return a.transition.Waiting() },
 		CheckCuts:  func(next *config.Config) error { return a.power.CheckCuts(next) },
 		TestDevices: func(ctx context.Context, p *settings.Proposal) error {
 			return a.power.TestCandidate(ctx, p.New, p.Secrets, p.ChangedSecrets)

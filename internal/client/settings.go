@@ -40,6 +40,8 @@ type Settings struct {
 	Host    haven.HostID `json:"host,omitempty"`
 	// Stale means that no master answered, and that these are the settings of the agent that did.
 	Stale bool `json:"stale,omitempty"`
+	// Waiting is why the previous timing or a removed store still applies, if it does.
+	Waiting string `json:"waiting,omitempty"`
 	// Values holds every key that is set, for the cluster or for any host. Changes refer to these keys.
 	Values map[string]string `json:"values"`
 	// Effective lists the values in force, including defaults, by key.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -22,9 +23,9 @@ type Inventories interface {
 
 // Beats are the helper's own beats, one writer for each store.
 type Beats struct {
-	interval time.Duration
-	vms      Inventories
-	monitors []*storagebeat.Monitor
+	config *config.Live
+	vms    Inventories
+	stores *storeset.Set
 
 	leaving atomic.Bool
 	last    atomic.Pointer[seen]
@@ -39,38 +40,52 @@ type seen struct {
 	departed haven.Departures
 }
 
-// NewBeats prepares the writers, with a device for each store of the configuration.
+// NewBeats prepares the writers, which follow the configuration.
 // Each start of a helper has a State of its own:
 // so it needs nothing on a disk, and its beats are never taken for those of a
 // helper before.
-func NewBeats(cfg *config.Config, host haven.HostID, boot haven.BootID, vms Inventories, devices []storagebeat.Device, log *slog.Logger) (*Beats, error) {
-	hb := cfg.Heartbeat
-	b := &Beats{interval: hb.Interval, vms: vms}
+func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, open storeset.Opener, log *slog.Logger) (*Beats, error) {
+	b := &Beats{config: live, vms: vms}
 	state := haven.StateID(rand.Text())
-	for i, s := range hb.Stores {
-		m, err := storagebeat.NewMonitor(storagebeat.MonitorConfig{
-			Store: s.Name, Cluster: cfg.Cluster,
-			Self: host, Writer: storagebeat.WriterHelper, Boot: boot, State: state, Incarnation: 1, Hosts: cfg.Hypervisors(),
-			Interval: hb.Interval, StaleAfter: hb.StaleAfter, Timeout: hb.IOTimeout, WriteOnly: true,
-		}, devices[i], b.content, log)
-		if err != nil {
-			return nil, err
-		}
-		b.monitors = append(b.monitors, m)
+	stores, err := open.All(live.Current())
+	if err != nil {
+		return nil, err
 	}
-	return b, nil
+	b.stores, err = storeset.New(storeset.Options{
+		Config: live, Stores: stores, Open: open, Log: log,
+		Monitor: func(c storagebeat.MonitorConfig, dev storagebeat.Device) (*storagebeat.Monitor, error) {
+			c.Self, c.Writer, c.Boot, c.State, c.Incarnation, c.WriteOnly = host, storagebeat.WriterHelper, boot, state, 1, true
+			return storagebeat.NewMonitor(c, dev, b.content, log)
+		},
+	})
+	return b, err
 }
 
 // Run writes beats until ctx ends, and returns when all writers have ended.
 func (b *Beats) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	if len(b.monitors) == 0 {
+	running.Go(func() { b.stores.Run(ctx) })
+	config.Follow(ctx, config.Select(b.config, func(c *config.Config) time.Duration { return c.Timing().WriteInterval }), b.watch)
+}
+
+func (b *Beats) interval() time.Duration { return b.config.Current().Timing().WriteInterval }
+
+// settle ends a transition once every new store has taken a heartbeat. No master talks to the helper,
+// and it evaluates nobody, so it waits for nothing else.
+func (b *Beats) settle() {
+	cfg := b.config.Current()
+	if cfg.Transition() == nil {
 		return
 	}
-	running.Go(func() { b.watch(ctx) })
-	for _, m := range b.monitors {
-		running.Go(func() { _ = m.Run(ctx) }) // It always returns nil.
+	written := 0
+	for _, m := range b.stores.Monitors() {
+		if s := m.Snapshot(); cfg.StoreIsNew(s.Store) && s.Health.WriteAge > 0 {
+			written++
+		}
+	}
+	if written == len(cfg.Transition().Added) {
+		b.config.Settle(cfg.PaceID())
 	}
 }
 
@@ -79,11 +94,14 @@ func (b *Beats) Farewell() { b.leaving.Store(true) }
 
 // watch keeps the list of VMs for the beats, one question at a time. Writing a
 // beat never waits for it.
-func (b *Beats) watch(ctx context.Context) {
-	tick := time.NewTicker(b.interval)
+func (b *Beats) watch(ctx context.Context, interval time.Duration) {
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
-		b.look(ctx)
+		if len(b.stores.Monitors()) > 0 {
+			b.look(ctx)
+		}
+		b.settle()
 		select {
 		case <-ctx.Done():
 			return
@@ -93,7 +111,7 @@ func (b *Beats) watch(ctx context.Context) {
 }
 
 func (b *Beats) look(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, max(b.interval, time.Second))
+	ctx, cancel := context.WithTimeout(ctx, max(b.interval(), time.Second))
 	defer cancel()
 	s := &seen{at: time.Now()}
 	inv, err := b.vms.Poll(ctx)
@@ -133,7 +151,7 @@ func (b *Beats) content() storagebeat.Beat {
 	var beat storagebeat.Beat
 	if s := b.last.Load(); s != nil {
 		beat.Departed, beat.MayDepart = s.departed, s.departed.Misses(s.inv)
-		if time.Since(s.at) <= 2*b.interval {
+		if time.Since(s.at) <= 2*b.interval() {
 			beat.VMs, beat.Complete = s.vms, s.complete
 		}
 	}

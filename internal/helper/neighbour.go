@@ -109,7 +109,7 @@ func reason(body []byte) string {
 // neighbours answers for other hosts, and for no others than are configured.
 type neighbours struct {
 	client  *Client
-	allowed map[netip.AddrPort]bool
+	allowed atomic.Pointer[map[netip.AddrPort]bool]
 	slots   chan struct{}
 }
 
@@ -131,7 +131,7 @@ const (
 // check says whether the helper at HOST:PORT gives its list.
 func (n *neighbours) check(ctx context.Context, hostPort string) (up bool, why, err error) {
 	addr, err := parseAddr(hostPort)
-	if err != nil || !n.allowed[addr] {
+	if err != nil || !(*n.allowed.Load())[addr] {
 		return false, nil, errStranger
 	}
 	select {

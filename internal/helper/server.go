@@ -69,14 +69,21 @@ func New(o Options) (*Server, error) {
 	}
 	s := &Server{
 		opts: o, lists: lists{from: o.VMs, log: o.Log}, units: units{read: o.Unit}, wrong: ratelimit.New(wrongEvery, wrongAtOnce, maxGuessers),
-		neighbours: neighbours{client: o.Client, allowed: map[netip.AddrPort]bool{}, slots: make(chan struct{}, maxChecks)},
+		neighbours: neighbours{client: o.Client, slots: make(chan struct{}, maxChecks)},
 	}
-	for _, n := range o.Neighbours {
-		s.neighbours.allowed[netip.AddrPortFrom(n.Addr().Unmap(), n.Port())] = true
-	}
+	s.SetNeighbours(o.Neighbours)
 	want := digest(o.Username, o.Password)
 	s.want.Store(&want)
 	return s, nil
+}
+
+// SetNeighbours replaces the helpers that may be checked on request.
+func (s *Server) SetNeighbours(all []netip.AddrPort) {
+	allowed := map[netip.AddrPort]bool{}
+	for _, n := range all {
+		allowed[netip.AddrPortFrom(n.Addr().Unmap(), n.Port())] = true
+	}
+	s.neighbours.allowed.Store(&allowed)
 }
 
 // Protected says whether clients must give a password.

@@ -533,7 +533,8 @@ func TestGuesses(t *testing.T) {
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTooManyRequests) }))
 	defer web.Close()
 	addr := netip.MustParseAddrPort(web.Listener.Addr().String())
-	n := neighbours{client: NewClient(netx.Real{}, nil, "", ""), allowed: map[netip.AddrPort]bool{addr: true}, slots: make(chan struct{}, 1)}
+	n := neighbours{client: NewClient(netx.Real{}, nil, "", ""), slots: make(chan struct{}, 1)}
+	n.allowed.Store(&map[netip.AddrPort]bool{addr: true})
 	if up, why, err := n.check(t.Context(), addr.String()); !up || err != nil {
 		t.Errorf("a neighbour that refuses for wrong passwords: up %t, %v, %v", up, why, err)
 	}

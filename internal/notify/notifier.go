@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -71,13 +72,13 @@ const testTimeout = 10 * time.Second
 type Notifier struct {
 	cfg     Config
 	kinds   Catalogue
-	targets []*target
+	targets atomic.Pointer[[]*target]
 }
 
 type target struct {
 	Target
 	cfg   *Config
-	mu    sync.Mutex
+	mu    *sync.Mutex // guards queue
 	queue *Queue
 	news  chan struct{}
 	down  bool // of the loop: the last sending failed
@@ -89,11 +90,28 @@ func New(cfg Config) *Notifier {
 	if cfg.Meter == nil {
 		n.cfg.Meter = noMeter{}
 	}
-	standing := func(kind string) bool { return n.kinds.Lookup(kind).Standing }
-	for _, t := range cfg.Targets {
-		n.targets = append(n.targets, &target{Target: t, cfg: &n.cfg, queue: NewQueue(cfg.Limits, standing), news: make(chan struct{}, 1)})
-	}
+	n.targets.Store(new([]*target))
+	n.SetTargets(cfg.Targets, cfg.Limits)
 	return n
+}
+
+// SetTargets replaces the targets and limits. A target that keeps its name keeps the events that wait
+// for it, and tries them at once. It must not be called while Run runs.
+func (n *Notifier) SetTargets(targets []Target, limits Limits) {
+	standing := func(kind string) bool { return n.kinds.Lookup(kind).Standing }
+	old := *n.targets.Load()
+	var all []*target
+	for _, t := range targets {
+		next := &target{Target: t, cfg: &n.cfg, mu: new(sync.Mutex), queue: NewQueue(limits, standing), news: make(chan struct{}, 1)}
+		if i := slices.IndexFunc(old, func(o *target) bool { return o.Name == t.Name }); i >= 0 {
+			next.mu, next.queue, next.news = old[i].mu, old[i].queue, old[i].news
+			next.mu.Lock()
+			next.queue.limits, next.queue.notUntil = limits, time.Time{}
+			next.mu.Unlock()
+		}
+		all = append(all, next)
+	}
+	n.targets.Store(&all)
 }
 
 type noMeter struct{}
@@ -106,7 +124,7 @@ func (noMeter) Queued(string, int, uint64) {}
 // severity, class, time and what to do comes from the event's kind.
 func (n *Notifier) Notify(e Event) {
 	e = n.fill(e)
-	for _, t := range n.targets {
+	for _, t := range *n.targets.Load() {
 		if e.Severity >= t.Least {
 			t.add(e)
 		}
@@ -147,7 +165,7 @@ func (t *target) meter() { t.cfg.Meter.Queued(t.Name, t.queue.Len(), t.queue.Los
 // Run sends until the context ends. What still waits then is not sent.
 func (n *Notifier) Run(ctx context.Context) {
 	var all sync.WaitGroup
-	for _, t := range n.targets {
+	for _, t := range *n.targets.Load() {
 		all.Go(func() { t.run(ctx) })
 	}
 	all.Wait()
@@ -231,10 +249,10 @@ type Outcome struct {
 // Test sends a test event to the target of that name, or to all for an empty
 // one, past their queues, and waits for the outcome: ten seconds at most.
 func (n *Notifier) Test(ctx context.Context, name, by string) ([]Outcome, error) {
-	chosen := slices.DeleteFunc(slices.Clone(n.targets), func(t *target) bool { return name != "" && t.Name != name })
+	chosen := slices.DeleteFunc(slices.Clone(*n.targets.Load()), func(t *target) bool { return name != "" && t.Name != name })
 	if len(chosen) == 0 {
 		var names []string
-		for _, t := range n.targets {
+		for _, t := range *n.targets.Load() {
 			names = append(names, t.Name)
 		}
 		if len(names) == 0 {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
 )
 
 // Identity identifies an agent. The same host may return with another boot ID or data directory.
@@ -47,6 +48,8 @@ type Report struct {
 	// HungGuests are VMs that run here while their guests hang.
 	HungGuests []haven.VMID        `json:"hung_guests,omitempty"`
 	Orders     []haven.OrderReport `json:"orders,omitempty"`
+	// Pace is nil while the settings come from a file.
+	Pace *Pace `json:"pace,omitempty"`
 	// Refuses is the reason why the agent accepts no orders now, or empty.
 	Refuses string `json:"refuses,omitempty"`
 	// Released are the VMs that the agent stopped for a configured response.
@@ -149,6 +152,10 @@ type BeatView struct {
 type Ack struct {
 	Master haven.HostID `json:"master"`
 	Term   haven.Term   `json:"term"`
+	// Settled is the ID of a Pace that all live hosts run.
+	Settled string `json:"settled,omitempty"`
+	// Transition is the master's, for an agent that has none and may be the next master.
+	Transition *config.Transition `json:"transition,omitempty"`
 	// Registered means that the ledger has the agent's current identity. Until then the agent accepts
 	// no orders. Rejected is the reason if it will never be registered.
 	Registered bool   `json:"registered"`

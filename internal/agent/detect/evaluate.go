@@ -83,11 +83,12 @@ func (lp *Loop) expectBeats() {
 			}
 		}
 	})
-	if slices.Equal(hosts, lp.expected) {
+	monitors := lp.d.Heartbeats.Monitors()
+	if slices.Equal(hosts, lp.expected) && slices.Equal(monitors, lp.monitors) {
 		return
 	}
-	lp.expected = hosts
-	for _, m := range lp.d.Heartbeats.Monitors {
+	lp.expected, lp.monitors = hosts, monitors
+	for _, m := range monitors {
 		m.SetHosts(hosts)
 	}
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -113,11 +114,12 @@ type Loop struct {
 	Lag              LoopWatch
 	snapshotRequests chan chan Snapshot // requests from TakeSnapshot
 	Result           atomic.Pointer[Result]
-	config           *config.Config  // owned by Run: what the detector was last given
-	lists            *beatLists      // owned by Run
-	countdowns       countdowns      // owned by Run
-	inputs           []detector.Host // owned by Run: the last input, for reuse
-	expected         []haven.HostID  // owned by Run: hosts whose heartbeats are expected
+	config           *config.Config         // owned by Run: what the detector was last given
+	lists            *beatLists             // owned by Run
+	countdowns       countdowns             // owned by Run
+	inputs           []detector.Host        // owned by Run: the last input, for reuse
+	expected         []haven.HostID         // owned by Run: hosts whose heartbeats are expected
+	monitors         []*storagebeat.Monitor // owned by Run: those that were given these hosts
 	// otherMaster is the last master other than this agent. It is owned by Run.
 	otherMaster haven.HostID
 	wakeups     chan struct{}

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -23,6 +24,7 @@ type Deps struct {
 	Log         *slog.Logger
 	State       haven.StateID
 	Stores      []Store
+	OpenStore   storeset.Opener // optional
 
 	Consensus *consensus.Node
 	Hosts     *members.List
@@ -40,8 +42,8 @@ type Deps struct {
 type Stores struct {
 	d *Deps
 
-	Monitors     []*storagebeat.Monitor
-	Searches     []*Search      // one for each monitor
+	set          *storeset.Set  // nil on a witness
+	Searches     []*Search      // one for each store that the agent started with
 	snapshotPool sync.Pool      // buffers for BorrowSnapshots
 	watchMu      sync.Mutex     // guards watched
 	watched      []haven.HostID // hosts whose heartbeats the master last asked for

@@ -32,7 +32,9 @@ func (hb *Stores) Bystander() bool {
 func (hb *Stores) newFocus() func(failed bool) []haven.HostID {
 	place, _ := slices.BinarySearch(hb.d.Hosts.Hypervisors(), hb.d.Host)
 	s := newSearch(place, len(hb.d.Hosts.Hypervisors()))
-	hb.Searches = append(hb.Searches, s)
+	if hb.set == nil { // A store is added only to a cluster that has a ledger.
+		hb.Searches = append(hb.Searches, s)
+	}
 	return func(failed bool) []haven.HostID {
 		if !hb.Bystander() {
 			return nil

@@ -12,7 +12,7 @@ func (hb *Stores) UseSlot(slot uint16) {
 	if slot == 0 {
 		return // a witness, or a master that does not assign slots
 	}
-	for _, s := range hb.d.Stores {
+	for _, s := range hb.set.Stores() {
 		if d, ok := s.Device.(slotted); ok {
 			d.SetSlot(slot)
 		}

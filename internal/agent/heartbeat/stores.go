@@ -2,45 +2,41 @@ package heartbeat
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
 // Store is one shared storage location that holds heartbeats.
-type Store struct {
-	Name   string
-	Device storagebeat.Device
-}
+type Store = storeset.Store
 
 // Open creates a monitor for each store. A witness has none.
-func (hb *Stores) Open() error {
-	if hb.d.Config.Current().Hosts[hb.d.Host].Role == haven.RoleWitness {
-		return nil
+func (hb *Stores) Open() (err error) {
+	if hb.d.Config.Current().Hosts[hb.d.Host].Role != haven.RoleWitness {
+		hb.set, err = storeset.New(storeset.Options{Config: hb.d.Config, Stores: hb.d.Stores, Open: hb.d.OpenStore, Monitor: hb.newMonitor, Log: hb.d.Log})
 	}
-	hosts := hb.d.Config.Current().Hypervisors()
-	for _, s := range hb.d.Stores {
-		content, wrote := hb.d.WatchedBeats()
-		m, err := storagebeat.NewMonitor(storagebeat.MonitorConfig{
-			Store: s.Name, Cluster: hb.d.Config.Current().Cluster, Self: hb.d.Host, Writer: storagebeat.WriterAgent,
-			Boot: hb.d.Boot, State: hb.d.State, Incarnation: hb.d.Incarnation, Hosts: hosts,
-			Interval: hb.d.Config.Current().Heartbeat.Interval, StaleAfter: hb.d.Config.Current().Heartbeat.StaleAfter, Timeout: hb.d.Config.Current().Heartbeat.IOTimeout,
-			Focus: hb.newFocus(), Wrote: wrote, Boottime: hb.d.Boottime,
-		}, s.Device, content, hb.d.Log)
-		if err != nil {
-			return fmt.Errorf("store %s: %w", s.Name, err)
-		}
-		hb.Monitors = append(hb.Monitors, m)
-	}
-	return nil
+	return err
 }
+
+func (hb *Stores) newMonitor(c storagebeat.MonitorConfig, dev storagebeat.Device) (*storagebeat.Monitor, error) {
+	content, wrote := hb.d.WatchedBeats()
+	c.Self, c.Writer, c.Boot, c.State, c.Incarnation = hb.d.Host, storagebeat.WriterAgent, hb.d.Boot, hb.d.State, hb.d.Incarnation
+	c.Focus, c.Wrote, c.Boottime = hb.newFocus(), wrote, hb.d.Boottime
+	return storagebeat.NewMonitor(c, dev, content, hb.d.Log)
+}
+
+// Run writes and reads heartbeats until ctx ends, and follows changes of the stores and their timing.
+func (hb *Stores) Run(ctx context.Context) { hb.set.Run(ctx) }
+
+// Monitors returns the monitor of each store that is in use. The caller must not modify the slice.
+func (hb *Stores) Monitors() []*storagebeat.Monitor { return hb.set.Monitors() }
 
 // Snapshots returns a copy of the latest state of each store.
 func (hb *Stores) Snapshots() []storagebeat.Snapshot {
-	all := make([]storagebeat.Snapshot, 0, len(hb.Monitors))
-	for _, m := range hb.Monitors {
+	all := make([]storagebeat.Snapshot, 0, len(hb.Monitors()))
+	for _, m := range hb.Monitors() {
 		all = append(all, m.Snapshot())
 	}
 	return all
@@ -50,11 +46,12 @@ func (hb *Stores) Snapshots() []storagebeat.Snapshot {
 // done is called.
 func (hb *Stores) BorrowSnapshots() (snaps []storagebeat.Snapshot, done func()) {
 	kept, _ := hb.snapshotPool.Get().(*[]storagebeat.Snapshot)
-	if kept == nil {
-		kept = new(make([]storagebeat.Snapshot, len(hb.Monitors)))
+	monitors := hb.Monitors()
+	if kept == nil || len(*kept) != len(monitors) {
+		kept = new(make([]storagebeat.Snapshot, len(monitors)))
 	}
 	snaps = *kept
-	for i, m := range hb.Monitors {
+	for i, m := range monitors {
 		snaps[i] = m.SnapshotOver(snaps[i].Hosts)
 	}
 	return snaps, func() { hb.snapshotPool.Put(kept) }
@@ -84,7 +81,7 @@ func (hb *Stores) StoreNames(ids []string) []string {
 
 // ReadNow triggers a read of each store, unless the last one was less than apart ago.
 func (hb *Stores) ReadNow(apart time.Duration) {
-	for _, m := range hb.Monitors {
+	for _, m := range hb.Monitors() {
 		m.ReadNow(apart)
 	}
 }
@@ -99,12 +96,12 @@ func (hb *Stores) WriteFinal(since time.Time) {
 	defer end.Stop()
 	tick := time.NewTicker(finalWriteTimeout / 20)
 	defer tick.Stop()
-	for _, m := range hb.Monitors {
+	for _, m := range hb.Monitors() {
 		m.BeatNow()
 	}
 	for {
 		missing := false
-		for _, m := range hb.Monitors {
+		for _, m := range hb.Monitors() {
 			h := m.Snapshot().Health
 			missing = missing || h.WriteAge == 0 || time.Now().Add(-h.WriteAge).Before(since)
 		}

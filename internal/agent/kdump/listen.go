@@ -5,6 +5,9 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
 )
 
 // listenAgain is the pause after the socket failed. The agent runs on without it: a dump is worth
@@ -13,8 +16,17 @@ const listenAgain = 10 * time.Second
 
 // Run receives messages until the context ends.
 func (l *Listener) Run(ctx context.Context) {
-	address := netip.AddrPortFrom(l.d.Config.Current().Hosts[l.d.Host].Address, uint16(l.d.Config.Current().Fencing.Kdump.Port)).String()
-	for {
+	config.Follow(ctx, config.Select(l.d.Config, func(c *config.Config) string {
+		if !c.Fencing.Kdump.Enabled {
+			return ""
+		}
+		return netip.AddrPortFrom(c.Hosts[l.d.Host].Address, uint16(c.Fencing.Kdump.Port)).String()
+	}), l.serve)
+}
+
+// serve listens at an address, unless it is empty.
+func (l *Listener) serve(ctx context.Context, address string) {
+	for address != "" {
 		err := l.listen(ctx, address)
 		if ctx.Err() != nil {
 			return
@@ -52,11 +64,11 @@ func (l *Listener) listen(ctx context.Context, address string) error {
 func (l *Listener) receive(ctx context.Context, now time.Time, from netip.Addr, data []byte) {
 	host, hasToken := tokenHost(data)
 	if !hasToken {
-		host = l.senders[from]
+		host = l.sender(from)
 	}
 	boot := l.d.BootOf(host)
 	valid := hasToken && boot != "" && validToken(data, l.d.Keys(), host, boot)
-	if !valid && (boot == "" || l.senders[from] != host || !hasToken && !isStock(data)) {
+	if !valid && (boot == "" || l.sender(from) != host || !hasToken && !isStock(data)) {
 		l.d.Throttle.Warn(ctx, l.d.Log, "kdump ignored", "ignored a datagram on the kdump port: it is no crash dump message of a registered host", "from", from)
 		return
 	}
@@ -80,4 +92,15 @@ func (l *Listener) receive(ctx context.Context, now time.Time, from netip.Addr, 
 	if hasToken && !valid {
 		l.d.Throttle.Warn(ctx, l.d.Log, "kdump token", "a crash dump token is no proof: it is for another boot, or its gossip key was removed", "host", host)
 	}
+}
+
+// sender returns the hypervisor that has an address, or "". Only Run's goroutine calls it.
+func (l *Listener) sender(from netip.Addr) haven.HostID {
+	if cfg := l.d.Config.Current(); cfg != l.config {
+		l.config, l.senders = cfg, map[netip.Addr]haven.HostID{}
+		for _, id := range cfg.Hypervisors() {
+			l.senders[cfg.Hosts[id].Address.Unmap()] = id
+		}
+	}
+	return l.senders[from]
 }

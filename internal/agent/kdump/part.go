@@ -31,6 +31,7 @@ type Deps struct {
 // Listener remembers the latest messages about each host.
 type Listener struct {
 	d       *Deps
+	config  *config.Config // that senders was made from
 	senders map[netip.Addr]haven.HostID
 
 	mu    sync.Mutex
@@ -45,9 +46,5 @@ type messages struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Listener {
-	l := &Listener{d: &d, senders: map[netip.Addr]haven.HostID{}, heard: map[haven.HostID]messages{}}
-	for _, id := range d.Config.Current().Hypervisors() {
-		l.senders[d.Config.Current().Hosts[id].Address.Unmap()] = id
-	}
-	return l
+	return &Listener{d: &d, heard: map[haven.HostID]messages{}}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/settings"
+	"github.com/haven-ha/haven/internal/agent/transition"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
@@ -51,17 +52,18 @@ type Deps struct {
 	Tasks    *sync.WaitGroup
 	Throttle *obs.Throttle
 
-	Consensus *consensus.Node
-	DataDisk  *datadisk.Monitor
-	Detector  *detect.Loop
-	Dumps     *kdump.Listener
-	Fencer    *fence.Fencer
-	Hosts     *members.List
-	Notices   *notices.Sender
-	Orders    *vms.Orders
-	Power     *power.Devices
-	SelfCheck *detect.SelfCheck
-	Settings  *settings.Store
+	Consensus  *consensus.Node
+	DataDisk   *datadisk.Monitor
+	Detector   *detect.Loop
+	Dumps      *kdump.Listener
+	Fencer     *fence.Fencer
+	Hosts      *members.List
+	Notices    *notices.Sender
+	Orders     *vms.Orders
+	Power      *power.Devices
+	SelfCheck  *detect.SelfCheck
+	Transition *transition.Tracker
+	Settings   *settings.Store
 
 	// PlatformProblems returns what would keep a cloud manager from recovering its guests.
 	PlatformProblems func() []client.ReadinessProblem

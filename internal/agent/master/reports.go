@@ -58,6 +58,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	if j := sv.d.Detector.Latest(); j != nil {
 		ack.Watch = j.Watch[r.Host]
 	}
+	sv.d.Transition.Observe(r.Host, r.Pace, &ack)
 	ack.Ready = sv.reconciler.awaitedOn(r.Host)
 	sv.d.Power.Readings.Alive(r.Host, sv.d.Power.DeviceKeys(r.Host), r.Boot, time.Now())
 	rep := sv.d.Evidence.ReportOf(r.Host)

@@ -37,7 +37,7 @@ func (n *Meter) Queued(target string, waiting int, dropped uint64) {
 	n.queued.Set(float64(waiting), target)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.dropped.Add(float64(dropped-n.lost[target]), target)
+	n.dropped.Add(float64(dropped-min(dropped, n.lost[target])), target) // A target that is added again counts from 0.
 	n.lost[target] = dropped
 }
 

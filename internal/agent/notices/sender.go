@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/recovery"
 )
@@ -19,6 +20,26 @@ type Notifier interface {
 	Test(ctx context.Context, target, by string) ([]notify.Outcome, error)
 	// Run sends until the context ends.
 	Run(ctx context.Context)
+}
+
+// configurable is a Notifier whose targets can be replaced while it does not run.
+type configurable interface {
+	Configure(config.Notify) error
+}
+
+// Run sends notifications until ctx ends, and follows changes of their settings.
+func (ns *Sender) Run(ctx context.Context, live *config.Live) {
+	if ns.d.Notifier == nil {
+		return
+	}
+	config.Follow(ctx, config.Select(live, func(c *config.Config) config.Notify { return c.Notify }), func(ctx context.Context, n config.Notify) {
+		if c, ok := ns.d.Notifier.(configurable); ok {
+			if err := c.Configure(n); err != nil {
+				ns.d.Log.Error("a notification target cannot be used; correct its settings", "error", err)
+			}
+		}
+		ns.d.Notifier.Run(ctx)
+	})
 }
 
 // Notify sends an event, if a notifier is configured.

@@ -89,7 +89,11 @@ func (pw *Devices) testHost(ctx context.Context, next *config.Config, secrets *c
 			continue
 		}
 		wg.Go(func() {
-			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.Readings.Gate.Read(dev.Key, dev.Driver)}, true)
+			lane := dev.Key
+			if old, ok := pw.directDevice(host, dev.Key); ok && old.target != targetOf(next.Hosts[host], dev.Name) {
+				lane += " as a candidate" // It need not wait for a fence at the old address.
+			}
+			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.Readings.Gate.Read(lane, dev.Driver)}, true)
 			if err := pw.candidateProblem(dev, r); err != nil {
 				problems[i] = fmt.Sprintf("fence device %s of %s, tested from %s: %v", dev.Name, host, pw.d.Host, err)
 			}

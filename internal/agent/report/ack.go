@@ -22,6 +22,10 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 		return false
 	}
 	rp.d.Evidence.AddAck(evidence.Ack{From: ack.Master, Boot: rp.d.Consensus.BootOf(ack.Master), At: time.Now(), LeaveRunning: ack.LeaveRunning})
+	if ack.Transition != nil {
+		rp.d.Config.Join(*ack.Transition)
+	}
+	rp.d.Config.Settle(ack.Settled)
 	rp.d.Heartbeats.UseSlot(ack.Slot)
 	rp.setRegistered()
 	rp.d.Heartbeats.SetWatched(ack.Watch)

@@ -30,7 +30,7 @@ func (rp *Reporter) Announce(ctx context.Context, reason haven.LeaveReason) erro
 			errs = append(errs, fmt.Errorf("tell the master: %w", err))
 		}
 	}
-	if len(rp.d.Heartbeats.Monitors) > 0 {
+	if len(rp.d.Heartbeats.Monitors()) > 0 {
 		rp.d.Heartbeats.WaitForWrite(ctx)
 	}
 	return errors.Join(errs...)

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/settings"
+	"github.com/haven-ha/haven/internal/agent/transition"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -59,6 +60,7 @@ type Deps struct {
 	Hosts        *members.List
 	Orders       *vms.Orders
 	SelfFence    *selffence.Guard
+	Transition   *transition.Tracker
 	Settings     *settings.Store
 }
 

@@ -181,6 +181,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 		Observer: rp.d.Detector.ObserverView(snaps), Beats: rp.d.Heartbeats.BeatViews(snaps, rp.d.Heartbeats.Watched()), CertificateEnds: rp.d.Credentials.NotAfter().UTC(),
 	}
 	rep.Removable = rp.Drained() && rp.d.SelfFence.Watchdog.Disarmed()
+	rep.Pace = rp.d.Transition.Pace()
 	rep.Ledger = rp.d.Consensus.LatestChecksum()
 	rep.ConfigSHA = rp.d.Hosts.ConfigFingerprint()
 	rep.Settings = rp.d.Settings.State()

@@ -52,6 +52,8 @@ type Guard struct {
 
 	pills    *pillState
 	Watchdog *Keeper // nil: there is no watchdog
+	// watchdogConfig is what the watchdog's terms were made from; followWatchdog owns it.
+	watchdogConfig config.Watchdog
 }
 
 // New returns the part without starting it. It does no I/O.
@@ -65,6 +67,7 @@ func (gd *Guard) Open() (err error) {
 		return err
 	}
 	gd.Watchdog = newWatchdog(gd.d.Watchdog, gd.d.Host, gd.d.Boottime, gd.d.ReportSoon)
+	gd.watchdogConfig = gd.d.Config.Current().Hosts[gd.d.Host].Fencing.Watchdog
 	gd.measureWatchdog(gd.d.Metrics)
 	return nil
 }

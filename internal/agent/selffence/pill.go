@@ -62,12 +62,7 @@ func (gd *Guard) ObeysPills(id haven.HostID) bool {
 
 // RunPills polls this host's mailboxes until ctx ends.
 func (gd *Guard) RunPills(ctx context.Context) {
-	w := pillWatch{guard: gd, machine: pill.New(pill.Config{
-		Boot: gd.d.Boot, Enabled: gd.ObeysPills(gd.d.Host),
-		// A slow store is read less often.
-		Fresh: max(pill.DefaultFresh, 2*(gd.d.Config.Current().Heartbeat.Interval+gd.d.Config.Current().Heartbeat.IOTimeout)),
-		Gap:   2 * PillInterval,
-	})}
+	w := pillWatch{guard: gd, machine: pill.New(pill.Config{Boot: gd.d.Boot, Gap: 2 * PillInterval})}
 	tick := time.NewTicker(PillInterval)
 	defer tick.Stop()
 	for {
@@ -105,6 +100,9 @@ func (w *pillWatch) slept(now time.Time) bool {
 const maxLogged = 256
 
 func (w *pillWatch) poll(ctx context.Context, now time.Time) {
+	hb := w.guard.d.Config.Current().Heartbeat
+	// A slow store is read less often.
+	w.machine.Configure(w.guard.ObeysPills(w.guard.d.Host), max(pill.DefaultFresh, 2*(hb.Interval+hb.IOTimeout)))
 	in := w.input()
 	in.Slept = w.slept(now)
 	out := w.machine.Step(now, in)
@@ -137,7 +135,7 @@ func (w *pillWatch) input() pill.Input {
 	gd := w.guard
 	in := pill.Input{Highest: gd.d.Executor.Highest(), Heard: gd.d.Evidence.LastAck().At}
 	keys := gd.SealKeys()
-	for _, m := range gd.d.Heartbeats.Monitors {
+	for _, m := range gd.d.Heartbeats.Monitors() {
 		box := m.Mailbox()
 		if box.Pill != nil {
 			in.Letters = append(in.Letters, pill.Letter{Store: box.Store, Read: box.Read, Pill: *box.Pill, Sealed: box.Pill.SealedBy(keys...)})

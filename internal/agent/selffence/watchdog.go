@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -20,6 +22,9 @@ type Watchdog struct {
 	// Terms is nil if no watchdog is configured. The device is then only disarmed, if an earlier process of
 	// this boot left it armed.
 	Terms *watchdog.Terms
+	// TermsOf returns the terms for changed settings, or nil for no watchdog. It gets the present record.
+	// Without it, Terms stay.
+	TermsOf func(config.Watchdog, watchdog.Record) *watchdog.Terms
 	// Open opens a device, which starts or pets it.
 	Open func(device string, takeOver bool) (WatchdogDevice, error)
 	// Holder keeps the device open while no agent runs. It is needed only with Terms.KeepOpen or Left.Held.
@@ -68,6 +73,9 @@ type Keeper struct {
 	Out atomic.Pointer[watchdog.Output]
 	// stepped is when Out was last set, on the boot-time clock.
 	stepped atomic.Int64
+	// terms are the wanted ones. idle is set until a watchdog is configured or was left armed: nothing runs then.
+	terms atomic.Pointer[watchdog.Terms]
+	idle  atomic.Bool
 	// held is set while this host resets itself. Petting stops, so that the watchdog fires if the reset fails.
 	held atomic.Bool
 
@@ -88,6 +96,8 @@ func newWatchdog(d *Watchdog, host haven.HostID, boottime func() time.Duration, 
 		d: *d, host: host, boottime: boottime, reportSoon: reportSoon, keeper: watchdog.NewKeeper(boottime(), d.Terms, d.Self, d.Left),
 		wake: make(chan struct{}, 1), output: make(chan struct{}, 1), changed: make(chan struct{}),
 	}
+	k.terms.Store(d.Terms)
+	k.idle.Store(d.Terms == nil && !d.Left.Armed && d.TermsOf != nil)
 	k.publish(k.keeper.Step(boottime(), watchdog.Input{}))
 	return k
 }
@@ -101,9 +111,48 @@ func (gd *Guard) RunWatchdog(ctx context.Context) (end func()) {
 	}
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var both sync.WaitGroup
-	both.Go(func() { gd.Watchdog.pet(ctx) })
-	both.Go(func() { gd.superviseWatchdog(ctx) })
+	start := sync.OnceFunc(func() {
+		gd.Watchdog.stepped.Store(int64(gd.d.Boottime()))
+		gd.Watchdog.idle.Store(false)
+		both.Go(func() { gd.Watchdog.pet(ctx) })
+		both.Go(func() { gd.superviseWatchdog(ctx) })
+	})
+	if !gd.Watchdog.idle.Load() {
+		start()
+	}
+	if gd.Watchdog.d.TermsOf != nil {
+		both.Go(func() { gd.followWatchdog(ctx, start) })
+	}
 	return func() { stop(); both.Wait() }
+}
+
+// followWatchdog passes changed settings to the petting goroutine, and starts it if need be.
+func (gd *Guard) followWatchdog(ctx context.Context, start func()) {
+	k := gd.Watchdog
+	own := config.Select(gd.d.Config, func(c *config.Config) config.Watchdog { return c.Hosts[gd.d.Host].Fencing.Watchdog })
+	config.Follow(ctx, own, func(_ context.Context, w config.Watchdog) {
+		if w == gd.watchdogConfig {
+			return
+		}
+		gd.watchdogConfig = w
+		terms := k.d.TermsOf(w, k.Out.Load().Record)
+		k.update(func(*watchdog.Input) { k.terms.Store(terms) })
+		if terms != nil {
+			start()
+		}
+	})
+}
+
+// Retire has stores left out of the declared deadline, and reports whether the ledger can no longer
+// hold one that names them. A proof by time needs a read of every declared store.
+func (k *Keeper) Retire(stores []string) bool {
+	if k == nil {
+		return true
+	}
+	k.update(func(in *watchdog.Input) { in.Retired = stores })
+	return !slices.ContainsFunc(k.Out.Load().Record.Standing, func(w haven.Watchdog) bool {
+		return slices.ContainsFunc(w.Stores, func(id string) bool { return slices.Contains(stores, id) })
+	})
 }
 
 // update updates the input of the petting goroutine and wakes it.
@@ -164,10 +213,14 @@ func (k *Keeper) pet(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var done watchdog.Done
-	alone := false
+	alone, terms := false, k.d.Terms
 	for ctx.Err() == nil || done.Action != watchdog.Nothing {
 		in := k.take()
 		in.Done = done
+		if next := k.terms.Load(); next != terms && done.Action == watchdog.Nothing {
+			terms = next
+			k.keeper.SetTerms(terms)
+		}
 		// Check before reading the clock: a process that has exited by then cannot pet later.
 		alone = alone || k.d.Left.PID == 0 || k.d.Gone(k.d.Left.PID, k.d.Left.Started)
 		in.Alone = alone

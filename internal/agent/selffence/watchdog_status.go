@@ -93,7 +93,7 @@ func (gd *Guard) watchdogTrouble(text string) {
 
 // ViewWatchdog returns the watchdog's status, or nil if none is configured or left armed.
 func (gd *Guard) ViewWatchdog() *client.WatchdogView {
-	if gd.Watchdog == nil {
+	if gd.Watchdog == nil || gd.Watchdog.idle.Load() {
 		return nil
 	}
 	out := gd.Watchdog.Out.Load()
@@ -119,7 +119,7 @@ func (gd *Guard) measureWatchdog(m *prom.Metrics) {
 	m.GaugesFunc("watchdog_armed", "1 while this host's watchdog is armed and fed, 0 while it is configured but not.",
 		nil, func(emit func(float64, ...string)) {
 			s := gd.Watchdog.Out.Load().State
-			if armed := gd.Watchdog.stuck() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || gd.Watchdog.d.Terms != nil {
+			if armed := gd.Watchdog.stuck() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || gd.Watchdog.terms.Load() != nil {
 				emit(prom.Bool(armed))
 			}
 		})

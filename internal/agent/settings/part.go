@@ -53,6 +53,8 @@ type Deps struct {
 	CheckCuts func(next *config.Config) error
 	// ReportSoon triggers an early report to the master.
 	ReportSoon func()
+	// Waiting returns why the previous timing or a removed store still applies, or "".
+	Waiting func() string
 	// TestDevices tests the fence devices that a proposal changes.
 	TestDevices func(ctx context.Context, p *Proposal) error
 }

@@ -3,9 +3,13 @@ package system
 import (
 	"context"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/vms/firmware"
 	"github.com/haven-ha/haven/internal/agent/vms/vmstart"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -22,8 +26,33 @@ func (f realFirmware) Locate(ctx context.Context, xml []byte) (firmware.Location
 
 // openVMParts sets up what follows a VM to another host. d.Probe must be set.
 func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.Identifier) {
-	shared := r.Config.Restart.SharedPaths
-	needs, store := libvirt.Needs{Client: hyp.Client, Files: files, SharedPaths: shared}, &firmware.Store{Files: files}
-	d.Needs, d.Firmware = needs, realFirmware{store, hyp.Client}
-	d.Starts = vmstart.Host{Hypervisor: hyp, Needs: needs, Firmware: store, Files: files, Prober: d.Probe, SharedPaths: shared, Log: r.Log}
+	store := &firmware.Store{Files: files}
+	h := liveHost{d.Live, libvirt.Needs{Client: hyp.Client, Files: files}, vmstart.Host{Hypervisor: hyp, Firmware: store, Files: files, Prober: d.Probe, Log: r.Log}}
+	d.Needs, d.Firmware, d.Starts = h, realFirmware{store, hyp.Client}, h
+}
+
+// liveHost checks and starts VMs with the restart.shared_paths that are in force.
+type liveHost struct {
+	config *config.Live
+	needs  libvirt.Needs
+	host   vmstart.Host
+}
+
+func (h liveHost) currentNeeds() libvirt.Needs {
+	h.needs.SharedPaths = h.config.Current().Restart.SharedPaths
+	return h.needs
+}
+
+func (h liveHost) Of(ctx context.Context, xml []byte) ([]haven.Need, error) {
+	return h.currentNeeds().Of(ctx, xml)
+}
+
+func (h liveHost) Check(ctx context.Context, needs []haven.Need, home bool) []haven.NeedCheck {
+	return h.currentNeeds().Check(ctx, needs, home)
+}
+
+func (h liveHost) Starter(o haven.Order, xml []byte, details peer.StartDetails, keys firmware.Keys) vmrestart.Starter {
+	needs := h.currentNeeds()
+	h.host.Needs, h.host.SharedPaths = needs, needs.SharedPaths
+	return h.host.Starter(o, xml, details, keys)
 }

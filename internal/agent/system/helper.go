@@ -21,8 +21,8 @@ import (
 const maxHelperAnswer = 1 << 20
 
 // NewHelperProbe returns a probe that asks helpers over HTTP, or nil if none are configured.
-func NewHelperProbe(cfg *config.Config, stack netx.Stack, secrets *config.Secrets, credentials *pki.Credentials) detect.HelperProbe {
-	h := cfg.Helper
+func NewHelperProbe(live *config.Live, stack netx.Stack, secrets *config.Secrets, credentials *pki.Credentials) detect.HelperProbe {
+	h := live.Current().Helper
 	if h.Port == 0 {
 		return nil
 	}
@@ -33,7 +33,7 @@ func NewHelperProbe(cfg *config.Config, stack netx.Stack, secrets *config.Secret
 	c := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	password := secrets.File(h.PasswordFile)
 	return func(ctx context.Context, id haven.HostID) (haven.Tri, string) {
-		return askHelper(ctx, c, cfg, password, id)
+		return askHelper(ctx, c, live.Current(), password, id)
 	}
 }
 

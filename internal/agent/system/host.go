@@ -19,7 +19,6 @@ import (
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/diagnose"
-	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/agent/keyring"
 	"github.com/haven-ha/haven/internal/agent/vms"
@@ -29,6 +28,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/icmp"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
 	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/storagebeat"
@@ -85,7 +85,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 		return d, nil, fmt.Errorf("host %q is not in the hosts section of the configuration; --host gives another name", r.Host)
 	}
 	d = agent.Deps{
-		Config: cfg, Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: boottime,
+		Config: cfg, Live: config.NewLive(cfg), Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: boottime,
 		Echo: icmp.Pinger{}, UUID: systemUUID(kernelUUID), Machine: diagnose.NewMachine("/", r.ConfigOptions...),
 	}
 	if len(r.LockChild) > 0 {
@@ -119,9 +119,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if err != nil {
 		return d, nil, err
 	}
-	if d.LockReleases, err = r.lockReleases(); err != nil {
-		return d, nil, err
-	}
+	d.LockRelease = r.lockRelease
 	d.Unfencer = r.Unfencer(fences, storage, d.Boot)
 	d.Platform = platformOpener(d.Net, d.Secrets)
 	disks, err := r.openDisks(&closers)
@@ -141,7 +139,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if d.Notifier, err = NewNotifier(cfg, r.Host, d.Incarnation, d.Net, d.Secrets, d.Metrics, r.Log); err != nil {
 		return d, nil, err
 	}
-	d.Helper = NewHelperProbe(r.Config, netx.Real{}, d.Secrets, d.Credentials)
+	d.Helper = NewHelperProbe(d.Live, netx.Real{}, d.Secrets, d.Credentials)
 	// Read all secrets now, so that a later disk failure cannot prevent fencing. A missing one
 	// must not leave the other hosts unprotected.
 	for _, f := range d.Secrets.Reload() {
@@ -187,7 +185,7 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 // openHost opens what only a hypervisor has.
 func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) error {
 	cfg := r.Config
-	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Host: r.Host, Boot: d.Boot, Starts: min(cfg.Restart.MaxStartsInFlight, libvirt.MostStarts), Net: netx.Real{}, Log: r.Log})
+	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Host: r.Host, Boot: d.Boot, Starts: libvirt.MostStarts, Net: netx.Real{}, Log: r.Log})
 	*closers = append(*closers, func() error { virt.Close(); return nil })
 	hyp := libvirt.Hypervisor{Client: virt, AsideDir: vms.SetAsideDir(cfg)}
 	var _ inventory.Poller = hyp
@@ -202,9 +200,7 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 		return err
 	}
 	d.Mover = mover
-	if self, _ := cfg.Host(r.Host); self.Fencing.PoisonPill {
-		d.Reset = resetMachine
-	}
+	d.Reset = resetMachine // used only while fencing.poison_pill is set
 	probe, err := storagebeat.NewChild(storagebeat.ChildConfig{Command: r.StoreChild, Timeout: probeChildTimeout})
 	if err != nil {
 		return fmt.Errorf("set up disk probes: %w", err)
@@ -212,17 +208,9 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	*closers = append(*closers, probe.Close)
 	d.Probe = childProber{probe}
 	r.openVMParts(d, hyp, disks)
-	for _, s := range cfg.Heartbeat.Stores {
-		child, err := storagebeat.NewChild(storagebeat.ChildConfig{
-			Command: r.StoreChild, Type: s.Type, Path: s.Place(), Options: s.Options(), Cluster: cfg.Cluster, Timeout: cfg.Heartbeat.IOTimeout,
-		})
-		if err != nil {
-			return fmt.Errorf("store %s: %w", s.Name, err)
-		}
-		*closers = append(*closers, child.Close)
-		d.Stores = append(d.Stores, heartbeat.Store{Name: s.Name, Device: child})
-	}
-	return nil
+	d.OpenStore = storeset.ChildOpener(r.StoreChild, cfg.Cluster)
+	d.Stores, err = d.OpenStore.All(cfg) // A child starts with its first operation, and ends with the agent's Run.
+	return err
 }
 
 // boottime reads a monotonic clock that also counts while the machine is suspended.

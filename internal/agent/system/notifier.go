@@ -3,6 +3,7 @@ package system
 import (
 	"cmp"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -22,48 +23,56 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// NewNotifier returns the configured notifier, or nil if there is no target. It uses the agent's
-// network stack, except for SNMP, which uses the machine's.
+// NewNotifier returns a notifier for the configured targets, if any. It uses the agent's network
+// stack, except for SNMP, which uses the machine's.
 func NewNotifier(cfg *config.Config, host haven.HostID, inc haven.Incarnation, stack netx.Stack, secrets *config.Secrets, m *prom.Metrics, log *slog.Logger) (notices.Notifier, error) {
-	n := cfg.Notify
+	n := notifier{
+		notify.New(notify.Config{Cluster: cfg.Cluster, Self: host, Meter: notices.NewMeter(m), Log: log}),
+		targetBuilder{host: host, inc: inc, stack: stack, secrets: secrets, log: log, started: time.Now()},
+	}
+	// Settings may name a file that only other hosts have. That must not keep this agent from starting.
+	if err := n.Configure(cfg.Notify); err != nil && !cfg.Managed() {
+		return nil, err
+	}
+	return n, nil
+}
+
+type notifier struct {
+	*notify.Notifier
+	build targetBuilder
+}
+
+// Configure replaces the targets. Those that cannot be built are left out, and returned as an error.
+func (n notifier) Configure(c config.Notify) error {
 	limits := notify.DefaultLimits()
-	limits.PerMinute, limits.Pending, limits.Remind = n.PerMinute, n.Queue, n.RemindEvery
-	b := targetBuilder{cfg: cfg, host: host, inc: inc, stack: stack, secrets: secrets, log: log, started: time.Now()}
+	limits.PerMinute, limits.Pending, limits.Remind = c.PerMinute, c.Queue, c.RemindEvery
 	var targets []notify.Target
-	add := func(name, kind, least string, s notify.Sender, err error) error {
+	var errs []error
+	add := func(name, kind, least string, s notify.Sender, err error) {
 		if err != nil {
-			return fmt.Errorf("notification target %s: %w", name, err)
+			errs = append(errs, fmt.Errorf("notification target %s: %w", name, err))
+			return
 		}
-		severity, _ := notify.ParseSeverity(cmp.Or(least, n.MinSeverity))
+		severity, _ := notify.ParseSeverity(cmp.Or(least, c.MinSeverity))
 		targets = append(targets, notify.Target{Name: name, Type: kind, Least: severity, Sender: s})
-		return nil
 	}
-	for _, e := range n.Email {
-		s, err := b.email(e)
-		if err := add(e.Name, "email", e.MinSeverity, s, err); err != nil {
-			return nil, err
-		}
+	for _, e := range c.Email {
+		s, err := n.build.email(e)
+		add(e.Name, "email", e.MinSeverity, s, err)
 	}
-	for _, p := range n.SNMP {
-		s, err := b.snmp(p)
-		if err := add(p.Name, "snmp", p.MinSeverity, s, err); err != nil {
-			return nil, err
-		}
+	for _, p := range c.SNMP {
+		s, err := n.build.snmp(p)
+		add(p.Name, "snmp", p.MinSeverity, s, err)
 	}
-	for _, w := range n.Webhook {
-		s, err := b.webhook(w)
-		if err := add(w.Name, "webhook", w.MinSeverity, s, err); err != nil {
-			return nil, err
-		}
+	for _, w := range c.Webhook {
+		s, err := n.build.webhook(w)
+		add(w.Name, "webhook", w.MinSeverity, s, err)
 	}
-	if len(targets) == 0 {
-		return nil, nil
-	}
-	return notify.New(notify.Config{Cluster: cfg.Cluster, Self: host, Targets: targets, Limits: limits, Meter: notices.NewMeter(m), Log: log}), nil
+	n.SetTargets(targets, limits)
+	return errors.Join(errs...)
 }
 
 type targetBuilder struct {
-	cfg     *config.Config
 	host    haven.HostID
 	inc     haven.Incarnation
 	stack   netx.Stack

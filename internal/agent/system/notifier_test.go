@@ -1,6 +1,7 @@
 package system
 
 import (
+	"errors"
 	"log/slog"
 	"net/http/httptest"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/prom"
 )
 
@@ -35,14 +37,18 @@ func TestNotificationsAreCounted(t *testing.T) {
 	}
 }
 
-// A configuration makes a target for each entry, and none makes no notifier.
+// A configuration makes a target for each entry, and may have none.
 func TestNewNotifier(t *testing.T) {
 	cfg := config.Default(config.ProfileNormal)
 	made := func() (notices.Notifier, error) {
 		return NewNotifier(cfg, "kvm-01", 7, netx.Real{}, config.NewSecrets(slog.New(slog.DiscardHandler)), prom.NewMetrics(), slog.New(slog.DiscardHandler))
 	}
-	if n, err := made(); n != nil || err != nil {
-		t.Errorf("%v, %v", n, err)
+	empty, err := made()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := empty.Test(t.Context(), "", "maria"); !errors.Is(err, notify.ErrNoTarget) {
+		t.Errorf("without targets: %v", err)
 	}
 	dir := t.TempDir()
 	secret := filepath.Join(dir, "secret")

@@ -1,13 +1,17 @@
 package system
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/fdhold"
 )
 
@@ -15,11 +19,10 @@ import (
 // RuntimeDirectoryPreserve in the unit keeps its directory.
 const handoverFile = "/run/haven/watchdog"
 
-// openWatchdog returns this host's watchdog, or nil if none is configured or left armed. It does not
-// open the device, because that starts it.
+// openWatchdog returns this host's watchdog, also if none is configured yet. It does not open the
+// device, because that starts it.
 func (r Real) openWatchdog(boot haven.BootID) (*selffence.Watchdog, error) {
 	host, _ := r.Config.Host(r.Host)
-	w := host.Fencing.Watchdog
 	file := watchdog.File(handoverFile)
 	left, err := file.Load(boot)
 	left.Armed = left.Armed && left.Device != watchdog.Auto // No device was found, so none was opened.
@@ -27,36 +30,54 @@ func (r Real) openWatchdog(boot haven.BootID) (*selffence.Watchdog, error) {
 		// The device then stays closed until the ledger holds no watchdog deadline for this boot.
 		r.Log.Error("what an earlier process may have left of the watchdog is not known", "error", err)
 	}
-	if w.Device == "" && !left.Armed {
-		return nil, nil
-	}
 	pid, started, err := watchdog.Process()
 	if err != nil {
 		return nil, fmt.Errorf("find out when this process started: %w", err)
 	}
+	devices := &watchdogDevices{log: r.Log}
+	return &selffence.Watchdog{
+		Terms: devices.termsOf(host.Fencing.Watchdog, left), TermsOf: devices.termsOf, Open: devices.open,
+		Holder: &watchdogHolder{client: fdhold.WatchdogSocket},
+		Left:   left, Save: file.Save, Self: watchdog.Record{Boot: boot, PID: pid, Started: started}, Gone: goneBefore(pid, started),
+	}, nil
+}
+
+// watchdogDevices chooses and opens devices as the latest settings say.
+type watchdogDevices struct {
+	log *slog.Logger
+
+	mu       sync.Mutex
+	finder   watchdog.Finder
+	noDevice error // why "auto" found none
+}
+
+func (d *watchdogDevices) termsOf(w config.Watchdog, now watchdog.Record) *watchdog.Terms {
 	finder := watchdog.Finder{AllowSoft: w.AllowSoftdog}
 	var noDevice error
-	if w.Device == watchdog.Auto {
-		w.Device, noDevice = chooseWatchdog(finder, left, r.Log)
+	if now.Armed = now.Armed && now.Device != watchdog.Auto; w.Device == watchdog.Auto {
+		w.Device, noDevice = chooseWatchdog(finder, now, d.log)
 	}
-	d := &selffence.Watchdog{
-		Holder: &watchdogHolder{client: fdhold.WatchdogSocket},
-		Open: func(device string, takeOver bool) (selffence.WatchdogDevice, error) {
-			if device == watchdog.Auto {
-				return nil, noDevice
-			}
-			dev, err := finder.Open(device, takeOver)
-			if err != nil {
-				return nil, err
-			}
-			return dev, nil
-		},
-		Left: left, Save: file.Save, Self: watchdog.Record{Boot: boot, PID: pid, Started: started}, Gone: goneBefore(pid, started),
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.finder, d.noDevice = finder, noDevice
+	if w.Device == "" {
+		return nil
 	}
-	if w.Device != "" {
-		d.Terms = &watchdog.Terms{Device: w.Device, Timeout: w.Timeout, Silence: w.Silence, KeepOpen: w.KeepOpen}
+	return &watchdog.Terms{Device: w.Device, Timeout: w.Timeout, Silence: w.Silence, KeepOpen: w.KeepOpen}
+}
+
+func (d *watchdogDevices) open(device string, takeOver bool) (selffence.WatchdogDevice, error) {
+	d.mu.Lock()
+	finder, noDevice := d.finder, d.noDevice
+	d.mu.Unlock()
+	if device == watchdog.Auto {
+		return nil, cmp.Or(noDevice, errors.New("no watchdog device was chosen"))
 	}
-	return d, nil
+	dev, err := finder.Open(device, takeOver)
+	if err != nil {
+		return nil, err
+	}
+	return dev, nil
 }
 
 // chooseWatchdog resolves "device: auto", and keeps a device that is armed already. If there is

@@ -161,6 +161,7 @@ func (hl *Health) RunGuestChecks(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
+		hl.Guests.setSilence(hl.d.Config.Current().Response.GuestHung.Silence)
 		for _, id := range hl.Guests.due(time.Now(), hl.monitoredVMs(), hl.d.Inventory.RunningSince) {
 			before, begun := hl.guestHangs(id), time.Now()
 			l, err := hl.checkGuest(ctx, id)
@@ -199,4 +200,10 @@ func (hl *Health) checkGuest(ctx context.Context, id haven.VMID) (l checkResult,
 	l.Known = true
 	l.Answers, err = hl.d.Guests.Heartbeat(ctx, id)
 	return l, err
+}
+
+func (p *GuestChecks) setSilence(silence time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.silence = silence
 }

@@ -34,8 +34,7 @@ const (
 // Run carries out the isolation response until ctx ends. It never waits for libvirt: a hung stop
 // occupies one goroutine for at most StopTimeout.
 func (rs *Responses) Run(ctx context.Context) {
-	conf := rs.d.Config.Current().Response.Isolation
-	r := &isolationResponse{Action: rs.d.Config.Current().Hosts[rs.d.Host].Response.Isolation, Delay: conf.Delay, Shutdown: conf.ShutdownTimeout}
+	r := &isolationResponse{}
 	isolated := false
 	tick := time.NewTicker(responseInterval(isolated))
 	defer tick.Stop()
@@ -46,6 +45,10 @@ func (rs *Responses) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+		}
+		if cfg := rs.d.Config.Current(); !r.begun { // A response that has begun keeps its terms.
+			r.Action = cfg.Hosts[rs.d.Host].Response.Isolation
+			r.Delay, r.Shutdown = cfg.Response.Isolation.Delay, cfg.Response.Isolation.ShutdownTimeout
 		}
 		in := rs.isolationInput()
 		if in.Isolated != isolated {

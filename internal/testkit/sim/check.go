@@ -316,7 +316,7 @@ func (k *checker) powerDown(e Event) {
 
 // configured checks that a host whose action is to leave it on goes off for an operator only (P4).
 func (k *checker) configured(e Event) {
-	if h, _ := k.c.config.Host(e.Host); h.Fencing.Action == haven.ActionNone || h.Fencing.Action == haven.ActionBlink {
+	if h, _ := k.c.Host(e.By).Config().Host(e.Host); h.Fencing.Action == haven.ActionNone || h.Fencing.Action == haven.ActionBlink {
 		k.broken("P4", "%s sent a power-off to %s, whose action is %s", e.By, e.Host, h.Fencing.Action)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	keeping "github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -59,7 +60,7 @@ func (d *dog) deps(l *life) *selffence.Watchdog {
 		terms = keeping.Terms{Device: "dog", Timeout: fastTimeout, Silence: fastSilence, KeepOpen: true}
 	}
 	return &selffence.Watchdog{
-		Terms: &terms, Holder: dogHolder{d, l},
+		Terms: &terms, TermsOf: dogTerms, Holder: dogHolder{d, l},
 		Open: func(string, bool) (selffence.WatchdogDevice, error) { return d.open(l) },
 		Left: left,
 		Save: func(r keeping.Record) error {
@@ -72,6 +73,14 @@ func (d *dog) deps(l *life) *selffence.Watchdog {
 			return pid < 1 || pid > len(d.lives) || d.lives[pid-1].dead()
 		},
 	}
+}
+
+// dogTerms returns the terms of a watchdog that the settings name.
+func dogTerms(w config.Watchdog, _ keeping.Record) *keeping.Terms {
+	if w.Device == "" {
+		return nil
+	}
+	return &keeping.Terms{Device: "dog", Timeout: w.Timeout, Silence: w.Silence, KeepOpen: w.KeepOpen}
 }
 
 // do does something that a live process asks for; with open one that has the

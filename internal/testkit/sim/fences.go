@@ -10,10 +10,11 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// A BMC answers at an address in each of these networks. Nothing answers in others.
+// A BMC answers at an address in each of the first two networks.
 const (
 	bmcNetwork      = 1
 	bmcOtherNetwork = 2
+	bmcNoNetwork    = 3
 )
 
 // fences builds a host's devices as one agent reaches them; see power.Builder.

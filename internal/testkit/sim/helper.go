@@ -15,7 +15,6 @@ import (
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/helper"
-	"github.com/haven-ha/haven/storagebeat"
 )
 
 const (
@@ -43,7 +42,7 @@ func (h *Host) startHelper(boot haven.BootID) {
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	l := &life{h: h, boot: boot, gone: make(chan struct{}), began: time.Now()}
-	p := &process{life: l, net: h.net.Process(), stop: stop}
+	p := &process{life: l, net: h.net.Process(), stop: stop, config: config.NewLive(h.c.configOf(h.disk.settings))}
 	h.helper = p
 	h.mu.Unlock()
 	h.runHelper(ctx, p)
@@ -63,11 +62,7 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	}
 	web, err := helper.New(o)
 	c.must(err)
-	var devices []storagebeat.Device
-	for _, s := range c.beatStores() {
-		devices = append(devices, device{s, l})
-	}
-	beats, err := helper.NewBeats(c.config, h.ID, l.boot, vms, devices, log)
+	beats, err := helper.NewBeats(p.config, h.ID, l.boot, vms, l.openStore, log)
 	c.must(err)
 	c.wg.Go(func() { beats.Run(ctx) })
 	c.wg.Go(func() {
@@ -87,7 +82,7 @@ func (h *Host) unit(context.Context) (helper.Unit, error) {
 
 // askHelper asks other machines' helpers, over the network that a process has.
 func (h *Host) askHelper(p *process) detect.HelperProbe {
-	return system.NewHelperProbe(h.c.config, p.net, config.NewSecrets(slog.New(slog.DiscardHandler)), h.creds)
+	return system.NewHelperProbe(p.config, p.net, config.NewSecrets(slog.New(slog.DiscardHandler)), h.creds)
 }
 
 // Poll is the helper's inventory. It has the processes, also when the VM manager does not answer.

@@ -18,8 +18,8 @@ import (
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/consensus"
-	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/membership"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
@@ -65,12 +65,13 @@ type Host struct {
 
 // process is a running program.
 type process struct {
-	life  *life
-	net   *simnet.Process
-	agent *agent.Agent // nil: a helper
-	stop  context.CancelFunc
-	ended chan struct{}
-	once  sync.Once
+	life   *life
+	net    *simnet.Process
+	config *config.Live
+	agent  *agent.Agent // nil: a helper
+	stop   context.CancelFunc
+	ended  chan struct{}
+	once   sync.Once
 }
 
 // lingers is how long the goroutines of a killed process run on.
@@ -376,10 +377,11 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 	origin := h.onAt
 	h.mu.Unlock()
 	d := agent.Deps{
-		Config: c.config, Host: h.ID, Boot: l.boot, Version: "sim", State: state, Incarnation: incarnation,
+		OpenStore: l.openStore,
+		Config:    c.config, Host: h.ID, Boot: l.boot, Version: "sim", State: state, Incarnation: incarnation,
 		Net: p.net, Credentials: h.creds, GossipKeys: []cluster.Key{c.key},
 		Raft:    election.WithFaults(h.raft, func(op election.Op) error { return h.diskWaits(l, op) }),
-		Journal: journal{l}, Taken: taken{l}, Room: h.room, Helper: h.askHelper(p), Fences: l.fences,
+		Journal: journal{l}, Taken: taken{l}, Room: h.room, Fences: l.fences,
 		Boottime: func() time.Duration { return time.Since(origin) }, Metrics: prom.NewMetrics(),
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
 		Applied: func(at ledger.Position, entry []byte, words []error) {
@@ -390,9 +392,6 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		},
 		Asked: func(entry []byte) func(consensus.Outcome) { return c.historyOf(h).asked(l, entry) },
 	}
-	for _, s := range c.beatStores() {
-		d.Stores = append(d.Stores, heartbeat.Store{Name: s.name, Device: device{s, l}})
-	}
 	d.Platform = c.cloud.opener(l)
 	d.Disks = vmDisks{c.pool, l}
 	if !h.Witness {
@@ -401,14 +400,18 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		d.Mover = vms
 		d.Dormant = func(context.Context) ([]haven.VMID, error) { return h.Machine.Dormant() }
 		d.Probe = diskProbe{device{c.stores[0], l}}
-		if self, _ := c.config.Host(h.ID); self.Fencing.PoisonPill {
-			d.Reset = func() error { return h.resetItself(l) }
-		}
+		d.Reset = func() error { return h.resetItself(l) }
 		if c.s.Dogs {
 			d.Watchdog = h.dog.deps(l)
 		}
 	}
 	h.openSettings(l, &d)
+	p.config = config.NewLive(d.Config)
+	d.Live, d.Helper = p.config, h.askHelper(p)
+	if w := d.Config.Hosts[h.ID].Fencing.Watchdog; d.Watchdog != nil && d.Config.Managed() && w.Device != "" {
+		d.Watchdog.Terms = dogTerms(w, d.Watchdog.Left)
+	}
+	d.Stores, _ = d.OpenStore.All(d.Config) // Opening a simulated store cannot fail.
 	if c.s.Wrap != nil {
 		c.s.Wrap(h, &d)
 	}

@@ -41,6 +41,9 @@ func (h *Host) SetCache(c *config.Cache) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.disk.settings = c
+	if p := h.helper; p != nil {
+		p.config.Set(h.c.configOf(c))
+	}
 }
 
 // Adopt moves the cluster's settings into the ledger, and waits until every host runs them.

@@ -116,6 +116,7 @@ type Cluster struct {
 	hosts       []*Host
 	hypervisors []haven.HostID // sorted
 	stores      []*store
+	storesInUse atomic.Pointer[[]*store] // see followStores
 	pool        *diskPool
 	cutDevices  cutDevices
 	cloud       *Cloud

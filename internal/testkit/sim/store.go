@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -73,7 +74,22 @@ func (c *Cluster) beatStores() []*store {
 	if c.s.NoBeats {
 		return nil
 	}
+	if inUse := c.storesInUse.Load(); inUse != nil {
+		return *inUse
+	}
 	return c.stores
+}
+
+// openStore returns the store at a configured path. Elsewhere there is an empty directory.
+func (l *life) openStore(conf config.Store) (storagebeat.Device, error) {
+	for _, s := range l.h.c.stores {
+		if conf.Path == "/"+s.name {
+			return device{s, l}, nil
+		}
+	}
+	none := newStore(l.h.c, len(l.h.c.stores))
+	none.faults[l.h.ID] = StoreUnmounted
+	return device{none, l}, nil
 }
 
 // set changes a machine's way to the store; no fault mends it.

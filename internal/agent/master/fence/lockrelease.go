@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/master/lockrelease"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/peer"
@@ -18,15 +19,9 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// LockReleases holds the command of each lock_release step for each host. A
-// command returns its output, and ends with its context.
-type LockReleases map[LockReleaseKey]func(context.Context) (string, error)
-
-// LockReleaseKey names one lock_release step for one host.
-type LockReleaseKey struct {
-	Host haven.HostID
-	Step string
-}
+// LockRelease prepares the command of a lock_release step for a host. The command returns its output,
+// and ends with its context.
+type LockRelease func(cfg *config.Config, step config.LockRelease, host haven.HostID) (func(context.Context) (string, error), error)
 
 // How often the lock release loop runs when the ledger does not change.
 const (
@@ -37,25 +32,31 @@ const (
 // lockReleaser carries out the decisions of a lockrelease.Machine for one master term. It runs beside
 // the reconcile loop, so a slow storage server delays no order.
 type lockReleaser struct {
-	fc       *Fencer
-	term     *consensus.Leadership
-	commands LockReleases
-	machine  *lockrelease.Machine
-	cancels  map[lockrelease.Job]context.CancelFunc
-	results  chan lockrelease.Result // has room for every run
-	runs     sync.WaitGroup
+	fc      *Fencer
+	term    *consensus.Leadership
+	prepare LockRelease
+	machine *lockrelease.Machine
+	cancels map[lockrelease.Job]context.CancelFunc
+	results chan lockrelease.Result // has room for every run
+	runs    sync.WaitGroup
 }
 
-// RunLockRelease runs the lock_release steps whenever this agent is the master.
-func (fc *Fencer) RunLockRelease(ctx context.Context, commands LockReleases) {
+// RunLockRelease runs the lock_release steps whenever this agent is the master. After a change of the
+// steps it begins again, as a new master does.
+func (fc *Fencer) RunLockRelease(ctx context.Context, prepare LockRelease) {
+	steps := config.Select(fc.d.Config, func(c *config.Config) []config.LockRelease { return c.LockRelease })
+	config.Follow(ctx, steps, func(ctx context.Context, steps []config.LockRelease) { fc.releaseLocks(ctx, steps, prepare) })
+}
+
+func (fc *Fencer) releaseLocks(ctx context.Context, configured []config.LockRelease, prepare LockRelease) {
 	var steps []string
-	for _, s := range fc.d.Config.Current().LockRelease {
+	for _, s := range configured {
 		steps = append(steps, s.Name)
 	}
-	for ctx.Err() == nil {
+	for len(steps) > 0 && ctx.Err() == nil {
 		if term := fc.d.Consensus.Leading(); term != nil {
 			r := &lockReleaser{
-				fc: fc, term: term, commands: commands, machine: lockrelease.New(steps),
+				fc: fc, term: term, prepare: prepare, machine: lockrelease.New(steps),
 				cancels: map[lockrelease.Job]context.CancelFunc{}, results: make(chan lockrelease.Result, lockrelease.MaxRunning),
 			}
 			r.run(ctx)
@@ -174,9 +175,14 @@ func (fc *Fencer) observeDead(now time.Time, host haven.HostID, boot haven.BootI
 // release runs one step once. The checks that take time come first, so that the
 // ledger and the heartbeats are checked last, right before the command starts.
 func (r *lockReleaser) release(ctx context.Context, job lockrelease.Job) (string, error) {
-	command := r.commands[LockReleaseKey{Host: job.Host, Step: job.Step}]
-	if command == nil {
-		return "", fmt.Errorf("%s is not a hypervisor in the configuration of %s", job.Host, r.fc.d.Host)
+	cfg := r.fc.d.Config.Current()
+	i := slices.IndexFunc(cfg.LockRelease, func(s config.LockRelease) bool { return s.Name == job.Step })
+	if h, listed := cfg.Host(job.Host); i < 0 || !listed || h.Role == haven.RoleWitness {
+		return "", fmt.Errorf("the configuration of %s has no such step for %s", r.fc.d.Host, job.Host)
+	}
+	command, err := r.prepare(cfg, cfg.LockRelease[i], job.Host)
+	if err != nil {
+		return "", err
 	}
 	if err := r.fc.checkSilent(ctx, job.Host); err != nil {
 		return "", err

@@ -107,12 +107,13 @@ func (fc *Fencer) PostHere(ctx context.Context, p storagebeat.Pill) (all Posted)
 		return Posted{Failed: []string{"there is no gossip key to seal a pill with"}}
 	}
 	p.By = fc.d.Host
-	errs := make([]chan error, len(fc.d.Heartbeats.Monitors))
-	for i, m := range fc.d.Heartbeats.Monitors {
+	monitors := fc.d.Heartbeats.Monitors()
+	errs := make([]chan error, len(monitors))
+	for i, m := range monitors {
 		errs[i] = make(chan error, 1)
 		fc.d.Tasks.Go(func() { errs[i] <- m.Post(ctx, p, keys[0]) })
 	}
-	for i, m := range fc.d.Heartbeats.Monitors {
+	for i, m := range monitors {
 		err := <-errs[i]
 		if err == nil {
 			all.Stores = append(all.Stores, m.Mailbox().Store)

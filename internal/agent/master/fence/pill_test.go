@@ -111,7 +111,7 @@ func testPillsOfFormerMasters(t *testing.T) {
 	}
 	own := sentPill{term: next, Act: recovery.Fence{Incident: "i1", N: 2, Host: "kvm-02", Boot: "b1"}}
 	a.fence.sent.track(own)
-	a.fence.inheritPills(next)
+	a.fence.inheritPills(next, a.fence.d.SelfFence.ObeysPills)
 	if all := a.fence.sent.list(); len(all) != 1 || all[0].Act.N != 2 {
 		t.Errorf("%+v, want the newer one to stay", all)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 )
@@ -95,6 +96,22 @@ func attemptsWithPills(s *ledger.State, obeys func(haven.HostID) bool) []recover
 // RunPillWithdrawal withdraws pills that are no longer wanted, until ctx ends. That includes those of
 // earlier masters (P7).
 func (fc *Fencer) RunPillWithdrawal(ctx context.Context) {
+	// A host may go on obeying pills after the settings say otherwise, until it has taken them.
+	obeyed := map[haven.HostID]bool{}
+	config.Follow(ctx, config.Select(fc.d.Config, func(c *config.Config) map[haven.HostID]bool {
+		for id, h := range c.Hosts {
+			if h.Fencing.PoisonPill {
+				obeyed[id] = true
+			}
+		}
+		return maps.Clone(obeyed)
+	}), fc.withdrawPills)
+}
+
+func (fc *Fencer) withdrawPills(ctx context.Context, obeyed map[haven.HostID]bool) {
+	if len(obeyed) == 0 {
+		return
+	}
 	tick := time.NewTicker(withdrawEvery)
 	defer tick.Stop()
 	var heir *consensus.Leadership
@@ -106,7 +123,7 @@ func (fc *Fencer) RunPillWithdrawal(ctx context.Context) {
 		}
 		if m := fc.d.Consensus.Leading(); m != heir {
 			heir = m
-			fc.inheritPills(m)
+			fc.inheritPills(m, func(id haven.HostID) bool { return obeyed[id] })
 		}
 		for _, l := range fc.sent.list() {
 			fc.review(ctx, l, time.Now())
@@ -115,12 +132,12 @@ func (fc *Fencer) RunPillWithdrawal(ctx context.Context) {
 }
 
 // inheritPills tracks the pills that earlier masters may have written. It does nothing if m is nil.
-func (fc *Fencer) inheritPills(m *consensus.Leadership) {
+func (fc *Fencer) inheritPills(m *consensus.Leadership, obeys func(haven.HostID) bool) {
 	if m == nil {
 		return
 	}
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, act := range attemptsWithPills(s, fc.d.SelfFence.ObeysPills) {
+		for _, act := range attemptsWithPills(s, obeys) {
 			fc.sent.inherit(sentPill{term: m, Act: act})
 		}
 	})

@@ -117,6 +117,11 @@ func New(cfg Config) *Machine {
 	return &Machine{cfg: cfg}
 }
 
+// Configure changes whether pills are obeyed, and how old a read may be. Void pills stay void.
+func (m *Machine) Configure(enabled bool, fresh time.Duration) {
+	m.cfg.Enabled, m.cfg.Fresh = enabled, fresh
+}
+
 // Step takes what is known at the moment now, which never goes back.
 func (m *Machine) Step(now time.Time, in Input) (out Output) {
 	stood := in.Slept || !m.last.IsZero() && now.Sub(m.last) > m.cfg.Gap

@@ -1,0 +1,52 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"os"
+	"time"
+
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/helper"
+	"github.com/haven-ha/haven/internal/sys/service"
+)
+
+// cacheCheck is how often the helper looks for new settings.
+const cacheCheck = time.Second
+
+// followCache applies each version of the settings that the agent saves, until ctx ends.
+func followCache(ctx context.Context, live *config.Live, web *helper.Server, log *slog.Logger) {
+	tick := time.NewTicker(cacheCheck)
+	defer tick.Stop()
+	var seen os.FileInfo
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		cfg := live.Current()
+		info, err := os.Stat(config.CachePath(cfg.DataDir))
+		if err != nil || seen != nil && os.SameFile(seen, info) && seen.ModTime().Equal(info.ModTime()) {
+			continue
+		}
+		seen = info
+		next, err := config.Load(cfg.File(), service.ConfigOptions()...)
+		if err != nil {
+			log.Error("new settings cannot be used; the previous ones stay", "error", err)
+			continue
+		}
+		live.Set(next)
+		web.SetNeighbours(neighbours(next))
+		log.Info("settings applied", "version", next.Version())
+	}
+}
+
+// neighbours returns the addresses of all helpers.
+func neighbours(cfg *config.Config) (all []netip.AddrPort) {
+	for _, id := range cfg.Hypervisors() {
+		all = append(all, addrPort(cfg.Hosts[id].Address, cfg.Helper.Port))
+	}
+	return all
+}

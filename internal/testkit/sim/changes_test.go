@@ -1,0 +1,311 @@
+package sim_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+)
+
+// TestChangesDuringFaults changes timing, stores, actions, devices and passwords during random faults.
+func TestChangesDuringFaults(t *testing.T) {
+	for seed := *flagFirst; seed < *flagFirst+*flagChanges; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			s := sim.Scenario{Seed: uint64(seed), Hosts: 3 + seed%3, VMs: 5, Stores: 2, Dogs: seed%2 == 0, PlainHelpers: true}
+			s.Script = func(c *sim.Cluster) {
+				c.Adopt()
+				mustChange(c, sim.UseStores(1))
+				t.Logf("%d changes", c.ChangeAtRandom(8*time.Second, sim.Chaos{For: 3 * time.Minute, Every: 20 * time.Second}.Script))
+				c.HealAll()
+				// What an operator would correct in the end.
+				act := set("fencing.action", "off")
+				for _, h := range c.Hosts() {
+					act.Set["hosts."+string(h.ID)+".fencing.devices.bmc.address"] = h.BMCAddress(1).String()
+				}
+				c.Until("working settings", 5*time.Minute, func() bool { return c.Change(forced(act)) == nil })
+			}
+			run(t, s)
+		})
+	}
+}
+
+func set(key, value string) client.SettingsAct {
+	return client.SettingsAct{Set: map[string]string{key: value}}
+}
+
+func forced(act client.SettingsAct) client.SettingsAct {
+	act.Force = true
+	return act
+}
+
+func mustChange(c *sim.Cluster, act client.SettingsAct) {
+	if err := c.Change(act); err != nil {
+		c.Broken("the change was refused: %v", err)
+	}
+}
+
+func mustRefuse(c *sim.Cluster, act client.SettingsAct, want string) {
+	if err := c.Change(act); err == nil || !strings.Contains(err.Error(), want) {
+		c.Broken("got %v, want a refusal with %q", err, want)
+	}
+}
+
+func untilSettled(c *sim.Cluster) {
+	c.Until("the end of the transition", 30*time.Second, func() bool {
+		return !slices.ContainsFunc(c.Hosts(), func(h *sim.Host) bool { return h.Config().Transition() != nil })
+	})
+}
+
+func wantWaiting(c *sim.Cluster, want string) {
+	var s client.Settings
+	if err := c.Ask(c.Master(), client.PathConfig, &s); err != nil || !strings.Contains(s.Waiting, want) {
+		c.Broken("waiting for %q (%v), want %q", s.Waiting, err, want)
+	}
+}
+
+func incidentOf(c *sim.Cluster, h *sim.Host) (in ledger.Incident) {
+	c.Ledger(func(s *ledger.State) {
+		if open := s.Incidents[s.Hosts[h.ID].Incident]; open != nil {
+			in = *open
+		}
+	})
+	return in
+}
+
+func declaredBy(c *sim.Cluster, h *sim.Host) (w haven.Watchdog) {
+	c.Ledger(func(s *ledger.State) { w = s.Hosts[h.ID].Watchdog })
+	return w
+}
+
+// untilPowerOff hangs a host, does something meanwhile, and returns how long the power-off took.
+func untilPowerOff(c *sim.Cluster, h *sim.Host, meanwhile func()) time.Duration {
+	began, offs := c.Now(), c.Count(sim.BMCOff)
+	h.Freeze(true)
+	meanwhile()
+	c.Until("a power-off", 2*time.Minute, func() bool { return c.Count(sim.BMCOff) > offs })
+	return c.Now() - began
+}
+
+func playChanges(t *testing.T, base sim.Scenario, scripts map[string]func(*sim.Cluster)) {
+	t.Helper()
+	for name, script := range scripts {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := base
+			s.Seed, s.VMs, s.PlainHelpers = 1, 3, true
+			s.Script = func(c *sim.Cluster) { c.Adopt(); script(c) }
+			run(t, s)
+		})
+	}
+}
+
+// TestChangeOfTiming guards P2 and P4: a change of timing never shortens a proof that is under way.
+func TestChangeOfTiming(t *testing.T) {
+	const slow, quick = 5 * time.Second, 500 * time.Millisecond // silences of 35 s and 5.5 s
+	playChanges(t, sim.Scenario{}, map[string]func(*sim.Cluster){
+		"an earlier suspicion keeps the old silence, and a later one gets the new": func(c *sim.Cluster) {
+			mustChange(c, sim.UseTiming(slow))
+			untilSettled(c)
+			h := c.Slave()
+			if took := untilPowerOff(c, h, func() { mustChange(c, sim.UseTiming(quick)) }); took < 34*time.Second {
+				c.Broken("powered off after %s", took)
+			}
+			c.Recovered(time.Minute, h.N())
+			untilSettled(c)
+			h.PowerOn()
+			c.Sleep(30 * time.Second)
+			if took := untilPowerOff(c, h, func() {}); took > 15*time.Second {
+				c.Broken("powered off after %s", took)
+			}
+		},
+		"a longer silence applies to an open suspicion": func(c *sim.Cluster) {
+			if took := untilPowerOff(c, c.Slave(), func() { mustChange(c, sim.UseTiming(slow)) }); took < 34*time.Second {
+				c.Broken("powered off after %s", took)
+			}
+		},
+		"an isolated host writes at the old interval, also under a master that restarted": func(c *sim.Cluster) {
+			mustChange(c, sim.UseTiming(slow))
+			untilSettled(c)
+			h := c.Slave()
+			c.Isolate(h, true)
+			mustChange(c, sim.UseTiming(quick))
+			wantWaiting(c, string(h.ID))
+			for range 2 {
+				m := c.Master()
+				m.KillAgent()
+				m.StartAgent()
+				c.Calm(40 * time.Second)
+				if got := c.Master().Config().Detection.Silence; got != 35*time.Second {
+					c.Broken("the master's silence is %s", got)
+				}
+			}
+			c.Isolate(h, false)
+			c.Calm(20 * time.Second)
+			untilSettled(c)
+		},
+	})
+}
+
+// TestChangeOfStores guards P1 and P5: silence on a store counts only once every live host has it.
+func TestChangeOfStores(t *testing.T) {
+	playChanges(t, sim.Scenario{Stores: 2, PoolApart: true}, map[string]func(*sim.Cluster){
+		"a host that hung before a store was added is fenced": func(c *sim.Cluster) {
+			mustChange(c, sim.UseStores(1))
+			untilSettled(c)
+			h := c.Slave()
+			h.Freeze(true)
+			mustChange(c, sim.UseStores(1, 2))
+			c.Until("a power-off", 20*time.Second, func() bool { return c.Count(sim.BMCOff) > 0 })
+		},
+		"an isolated host goes on with a removed store": func(c *sim.Cluster) {
+			mustChange(c, sim.UseStores(1))
+			untilSettled(c)
+			h := c.Slave()
+			c.Isolate(h, true)
+			mustChange(c, sim.UseStores(2))
+			c.Calm(time.Minute)
+			if v := c.Verdict(h); v != haven.VerdictIsolated {
+				c.Broken("it is %s", v)
+			}
+			c.Isolate(h, false)
+			c.Calm(20 * time.Second)
+			untilSettled(c)
+		},
+		"a store that is not mounted does not replace one that works": func(c *sim.Cluster) {
+			mustChange(c, sim.UseStores(9))
+			c.Calm(10 * time.Second)
+			wantWaiting(c, "cannot write to store store9")
+			h := c.Slave()
+			untilPowerOff(c, h, func() {})
+			c.Recovered(time.Minute, h.N())
+			mustChange(c, sim.UseStores(1))
+			untilSettled(c)
+		},
+		"a store cannot be moved": func(c *sim.Cluster) {
+			mustRefuse(c, set("heartbeat.stores.0.path", "/elsewhere"), "give the new one another name")
+		},
+	})
+	playChanges(t, sim.Scenario{Stores: 2, Dogs: true, PoolApart: true}, map[string]func(*sim.Cluster){
+		"the watchdog proves right after a store was removed and added again": func(c *sim.Cluster) {
+			for _, stores := range [][]int{{1}, {2}, {1}} {
+				mustChange(c, sim.UseStores(stores...))
+				untilSettled(c)
+			}
+			h := c.Slave()
+			h.PowerOff(true)
+			c.Recovered(time.Minute, h.N())
+		},
+	})
+}
+
+// TestChangeOfWatchdog guards P2: whatever the terms become, the host is reset within what it declared.
+func TestChangeOfWatchdog(t *testing.T) {
+	playChanges(t, sim.Scenario{Dogs: true}, map[string]func(*sim.Cluster){
+		"longer, shorter, off and on": func(c *sim.Cluster) {
+			h := c.Slave()
+			for _, step := range []struct {
+				terms string
+				bound time.Duration
+			}{
+				{"{device: /dev/watchdog, timeout: 10s, silence: 20s}", 50 * time.Second},
+				{"{timeout: 4s, silence: 8s}", 20 * time.Second},
+				{`{device: ""}`, 0},
+				{"{device: /dev/watchdog, keep_open: true}", 16 * time.Second},
+			} {
+				mustChange(c, set("fencing.watchdog", step.terms))
+				c.Until("the deadline of "+step.terms, 10*time.Second, func() bool { return declaredBy(c, h).Bound == step.bound })
+			}
+			if n := c.Count(sim.DogFired); n > 0 {
+				c.Broken("%d hosts were reset", n)
+			}
+			c.Boards(c.Master(), true)
+			h.BMC.SetPassword("unknown")
+			c.Silence(h, true)
+			c.Recovered(time.Minute, h.N())
+		},
+	})
+}
+
+// TestChangeOfFencing changes a BMC's settings, also during an incident.
+func TestChangeOfFencing(t *testing.T) {
+	playChanges(t, sim.Scenario{}, map[string]func(*sim.Cluster){
+		"settings that do not work are refused": func(c *sim.Cluster) {
+			h, other := c.At(2), c.At(3)
+			h.BMC.SetPassword("right")
+			mustChange(c, sim.UsePassword(h, "right"))
+			c.Sleep(time.Second)
+			mustRefuse(c, sim.UsePassword(h, "wrong"), "fence device bmc of kvm-2")
+			mustRefuse(c, sim.UseBMC(h, h.BMCAddress(3)), "fence device bmc of kvm-2")
+			mustRefuse(c, sim.UseBMC(h, other.BMCAddress(2)), "the BMC of kvm-3")
+			mustRefuse(c, set("api.port", "7000"), "cannot change in a running cluster")
+			mustChange(c, sim.UseBMC(h, h.BMCAddress(2)))
+		},
+		"a corrected password is tried at once": func(c *sim.Cluster) {
+			h := c.Slave()
+			mustChange(c, sim.UsePassword(h, "old"))
+			h.BMC.SetPassword("new")
+			h.Freeze(true)
+			c.Until("three failed attempts", 5*time.Minute, func() bool {
+				in := incidentOf(c, h)
+				_, pending := in.Pending()
+				return len(in.Attempts) == 3 && !pending
+			})
+			mustChange(c, sim.UsePassword(h, "new"))
+			c.Recovered(15*time.Second, h.N())
+		},
+		"a corrected address ends the attempt at the old one": func(c *sim.Cluster) {
+			h := c.Slave()
+			mustChange(c, forced(sim.UseBMC(h, h.BMCAddress(3))))
+			h.Freeze(true)
+			c.Until("an attempt", time.Minute, func() bool { return len(incidentOf(c, h).Attempts) == 1 })
+			mustChange(c, sim.UseBMC(h, h.BMCAddress(2)))
+			c.Recovered(15*time.Second, h.N())
+		},
+		"the off of another machine's BMC proves nothing": func(c *sim.Cluster) {
+			h := c.Slave()
+			other := c.At(6 - h.N() - c.Master().N())
+			c.Lie(other, haven.PowerOff)
+			mustChange(c, set("fencing.action", "none"))
+			h.Freeze(true)
+			mustChange(c, forced(sim.UseBMC(h, other.BMCAddress(2))))
+			c.Calm(time.Minute)
+			mustChange(c, forced(sim.UseBMC(h, h.BMCAddress(1))))
+		},
+		"the action applies to an open incident": func(c *sim.Cluster) {
+			h := c.Slave()
+			c.SlowBoard(h, 2*time.Second, 0, 0, 0)
+			h.Freeze(true)
+			c.Until("an attempt", time.Minute, func() bool { return len(incidentOf(c, h).Attempts) == 1 })
+			mustChange(c, set("fencing.action", "none"))
+			c.Calm(time.Minute)
+			mustChange(c, set("fencing.action", "off"))
+			c.Recovered(time.Minute, h.N())
+		},
+	})
+	playChanges(t, sim.Scenario{Cuts: true, PoolApart: true}, map[string]func(*sim.Cluster){
+		"a device that cuts a host off stays": func(c *sim.Cluster) {
+			h := c.Slave()
+			h.PowerOff(true)
+			c.Recovered(2*time.Minute, h.N())
+			mustRefuse(c, forced(client.SettingsAct{Unset: []string{"fencing.storage"}}), "haven fence readmit "+string(h.ID))
+		},
+	})
+	playChanges(t, sim.Scenario{Dogs: true}, map[string]func(*sim.Cluster){
+		"poison pills are switched on": func(c *sim.Cluster) {
+			mustChange(c, set("fencing", "{poison_pill: true, watchdog: {device: /dev/watchdog, timeout: 4s, silence: 1m}}"))
+			c.Sleep(5 * time.Second)
+			h := c.Slave()
+			h.BMC.SetPassword("unknown")
+			c.Isolate(h, true)
+			c.Store(h, sim.StoreReadOnly)
+			c.Until("the host resets itself", time.Minute, func() bool { return c.Count(sim.PillObeyed) > 0 })
+		},
+	})
+}

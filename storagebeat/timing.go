@@ -1,0 +1,42 @@
+package storagebeat
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+)
+
+// Timing holds the times of a [Monitor]; see [MonitorConfig].
+type Timing struct {
+	Interval, StaleAfter, Timeout time.Duration
+	// Slowest is the longest interval at which other hosts may write. Zero means Interval.
+	Slowest time.Duration
+}
+
+// SetTiming changes the times of a monitor, which may be running. What it has read is kept.
+func (m *Monitor) SetTiming(t Timing) error {
+	cfg := m.cfg
+	t.Slowest = cmp.Or(t.Slowest, t.Interval)
+	cfg.Interval, cfg.StaleAfter, cfg.Timeout = t.Interval, t.StaleAfter, t.Timeout
+	if err := cfg.check(); err != nil {
+		return fmt.Errorf("store %s: %w", cfg.Store, err)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tracker.setTiming(time.Now(), t.Slowest, t.StaleAfter)
+	if was := m.timing.Swap(&t); was.Interval != t.Interval {
+		m.BeatNow() // Readers learn the new interval from it.
+	}
+	return nil
+}
+
+// Sequence returns the highest sequence that was used. Call it only after Run has returned.
+func (m *Monitor) Sequence() uint64 { return m.own.Attempted }
+
+// setTiming changes the times. A heartbeat that is stale does not move again because of a longer limit.
+func (t *Tracker) setTiming(now time.Time, interval, staleAfter time.Duration) {
+	for _, tr := range t.tracks {
+		tr.lapsed = tr.lapsed || tr.seen && now.Sub(tr.start) >= t.stale(&View{Beat: tr.beat})
+	}
+	t.cfg.Interval, t.cfg.StaleAfter = interval, staleAfter
+}
