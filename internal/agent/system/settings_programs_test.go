@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/config"
 )
 
@@ -38,14 +37,13 @@ func TestProgramsOfTheSettingsRunOnlyIfAllowed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		steps, err := r.lockReleases()
-		if err != nil {
-			t.Fatal(err)
-		}
 		driver := devices["kvm-01"][0][0].Driver
 		_, read := driver.Power(t.Context())
 		off := driver.Set(t.Context(), haven.ActionOff, nil)
-		_, release := steps[fence.LockReleaseKey{Host: "kvm-01", Step: "nfs"}](t.Context())
+		step, release := r.lockRelease(cfg, cfg.LockRelease[0], "kvm-01")
+		if release == nil {
+			_, release = step(t.Context())
+		}
 		for _, err := range []error{read, off, release} {
 			if allowed && err != nil || !allowed && !errors.Is(err, config.ErrProgramNotAllowed) {
 				t.Errorf("allowed %v: %v", allowed, err)
