@@ -66,11 +66,9 @@ const (
 	HoldRest           = "migration-rest"  // the VM went on elsewhere, and left a paused copy at its owner
 	HoldDumpWait       = "crash-dump-wait" // the power-off waits for a crash kernel to report
 	HoldDump           = "crash-dump"      // the host reports a crash dump, without a proof
+	HoldPlatform       = "cloud-manager"   // a cloud manager has not taken over the dead host's guests
 	HoldRelease        = "awaits-release"  // the host was fenced: it is given no VMs until it is released
 )
-
-// HoldPlatform is the reason of a hold while a cloud manager does not take over a dead host's guests.
-const HoldPlatform = "cloud-manager"
 
 // ProofKind says what a proof of death rests on (P2).
 type ProofKind string

@@ -54,7 +54,6 @@ func keyClasses() []keyClass {
 		{class: restart, keys: "gossip.push_pull_interval", value: func(c *Config) any { return c.Gossip.PushPullInterval }},
 		{class: restart, keys: "gossip.rejoin_interval", value: func(c *Config) any { return c.Gossip.RejoinInterval }},
 		{class: restart, keys: "helper.username", value: func(c *Config) any { return c.Helper.Username }},
-		{class: restart, keys: "platform hosts.*.platform_name"},
 
 		{class: local, keys: "data_dir log libvirt recorder allowed_programs peers gossip.key_file"},
 		{class: local, keys: "api.ca_file api.cert_file api.key_file api.socket helper.cert_file helper.key_file helper.password_file"},
@@ -69,6 +68,7 @@ func keyClasses() []keyClass {
 			vcpu_ratio host_failures wait_for_dark_hosts shared_paths`)},
 		{class: live, keys: below("migration", "max_per_host max_total timeout failback failback_after_failure failback_delay failback_max")},
 		{class: live, keys: below("response", "isolation storage_lost shutdown guest_hung")},
+		{class: live, keys: "platform hosts.*.platform_name"},
 		{class: live, keys: below("hosts.*", "storage_addresses zone fencing response")},
 	}
 }

@@ -58,7 +58,7 @@ func (c *Config) platformKey() field {
 	const doc = "A cloud manager that owns guests on these hosts. Once a host is proved dead, the master asks it to recover them. See docs/openstack.md and docs/cloudstack.md."
 	return section("platform", doc, []field{
 		word("type", &p.Type, []haven.Manager{haven.ManagerNova, haven.ManagerCloudStack}, nil, "The cloud manager. Without it, Haven leaves the guests of cloud managers alone."),
-		secretFile("clouds_file", &p.CloudsFile, "For nova: the clouds.yaml with the credentials of an administrator. A secure.yaml beside it is read too."),
+		secretFile("clouds_file", &p.CloudsFile, "For nova: the clouds.yaml with the credentials of an administrator. A secure.yaml beside it is read too. Every host needs the file, unless it is written as one line of JSON and kept as secret:NAME."),
 		line("cloud", &p.Cloud, "For nova: the entry in clouds_file. It may be left out if there is only one."),
 		link("url", &p.URL, "For cloudstack: the API's URL, which usually ends in /client/api."),
 		secretFile("api_key_file", &p.APIKeyFile, "For cloudstack: file with the API key of a root administrator."),

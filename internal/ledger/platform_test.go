@@ -34,6 +34,8 @@ func TestPlatformGuards(t *testing.T) {
 	all := takeoverOf(back)
 	after := func(n int, more ...Command) []Command { return with(with(deadAtLevel3(), all[:n]...), more...) }
 	again, disarm := platformCall(PurposeRecover, "a1", 3, 2, "evacuate"), SetArmed{By: "op", Now: true, At: stamp}
+	rebooted := proved("i1", "a", "a1")
+	rebooted.Proof.Kind = haven.ProofReboot
 	oldTerm := platformCall(PurposeDown, "a1", 1, 0, "force-down")
 	oldTerm.Call.Term.Term--
 	for _, tc := range []struct {
@@ -44,6 +46,7 @@ func TestPlatformGuards(t *testing.T) {
 	}{
 		{"listing without a proof", with(withFirmware(), opened("i1", "a", "a1")), all[0], false},
 		{"marking down after a reboot", with(withFirmware(), opened("i1", "a", "a1"), back, all[0]), platformCall(PurposeDown, "a2", 1, 0, "force-down"), false},
+		{"marking down after an unregistered reboot", with(withFirmware(), opened("i1", "a", "a1"), rebooted, all[0]), all[1], false},
 		{"marking down while disarmed", after(1, disarm), all[1], false},
 		{"a call of an old term", after(1), oldTerm, false},
 		{"recovery before the host is down", after(2), all[3], false},

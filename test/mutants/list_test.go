@@ -1,8 +1,10 @@
 package mutants
 
+import "slices"
+
 // mutants are the mistakes, in the order in which a recovery goes.
 func mutants() []mutant {
-	return append(append(cutMutants(), membershipMutants()...), []mutant{
+	return append(slices.Concat(cutMutants(), membershipMutants(), takeoverMutants()), []mutant{
 		{
 			name: "a master without a majority judges", promise: "P3", file: "detector/observer.go",
 			old: "case own.Majority != haven.Yes:", new: "case false:", tests: "detector",

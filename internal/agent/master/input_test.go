@@ -18,7 +18,7 @@ import (
 // another master may have answered the host meanwhile.
 func TestCountOfAnotherReign(t *testing.T) {
 	loop := detect.New(detect.Deps{Config: config.NewLive(config.Default(config.ProfileNormal))}).Loop
-	rn := New(Deps{Host: "kvm-01", Detector: loop, Evidence: evidence.NewStore()}).Reconciler
+	rn := New(Deps{Config: config.NewLive(config.Default(config.ProfileNormal)), Host: "kvm-01", Detector: loop, Evidence: evidence.NewStore()}).Reconciler
 
 	first, second := new(consensus.Leadership), new(consensus.Leadership)
 	loop.Result.Store(&detect.Result{

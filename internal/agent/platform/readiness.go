@@ -87,7 +87,8 @@ func (p *Manager) marks(cfg *config.Config) (all []client.ReadinessProblem) {
 	views := p.d.Hosts(p.d.Consensus.Leading())
 	p.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.HostIDs() {
-			if h := s.Hosts[id]; h.Platform != nil && h.Platform.Marked != "" && h.Boot != h.Takeover().Boot {
+			h := s.Hosts[id]
+			if t := h.Takeover(); t != nil && h.Platform.Marked != "" && h.Boot != t.Boot && t.Manager == cfg.Platform.Type && cfg.PlatformName(id) != "" {
 				why := cmp.Or(takeover.KeepsMark(s, h, views[id]), "its compute service has not cleaned up yet")
 				all = append(all, problem(client.CausePlatformMarked, client.LevelWarning, id,
 					fmt.Sprintf("still marked down in %s: %s", cfg.Platform.Type.Title(), why), "Haven clears the mark by itself. Check that the manager's agent runs on {host}"))

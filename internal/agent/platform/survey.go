@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// checkEvery is the pause between checks of the manager, and recheckAfter that after a problem.
+	// checkEvery is the pause between checks of the manager, and recheckAfter that after an error.
 	checkEvery   = time.Minute
 	recheckAfter = 15 * time.Second
 	// listEvery is how often a host whose guests are the same is listed again, for their metadata.
@@ -48,20 +48,21 @@ type listing struct {
 	changed bool
 }
 
-func (s *survey) troubled() bool { return s != nil && (s.err != nil || len(s.problems) > 0) }
+func (s *survey) troubled() bool { return s != nil && s.err != nil }
 
 // RunSurvey keeps the client current on every host, so that a new master needs no disk. On the
 // master it also checks the manager and lists the guests.
 func (p *Manager) RunSurvey(ctx context.Context) {
 	var openedAt time.Time
+	var openedFor *config.Config // Any change may have brought new secrets.
 	for ctx.Err() == nil {
 		cfg, replaced := p.d.Config.Watch()
 		var tick <-chan time.Time
 		if cfg.Platform.Type != "" {
 			o, age := p.opened.Load(), time.Since(openedAt)
-			if o == nil || o.cfg != cfg.Platform || age >= reopenEvery || age >= recheckAfter && (o.err != nil || p.current().troubled()) {
+			if cfg != openedFor || age >= reopenEvery || age >= recheckAfter && (o.err != nil || p.current().troubled()) {
 				p.open(cfg.Platform)
-				openedAt = time.Now()
+				openedAt, openedFor = time.Now(), cfg
 			}
 			if term := p.d.Consensus.Leading(); term != nil {
 				p.refresh(ctx, term, cfg)

@@ -151,6 +151,10 @@ func (p *Proposal) importSecrets(s config.Settings, files secretFiles) config.Se
 	names := map[string]string{}
 	p.Request.Secrets = map[string]config.Secret{}
 	for _, path := range slices.Sorted(maps.Keys(files)) {
+		if files[path].IsZero() && path == s["platform.clouds_file"] {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("%s is not one line, so it stays a file that every host needs", path))
+			continue
+		}
 		if files[path].IsZero() {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("no host can read %s, so the settings still name that file", path))
 			continue

@@ -17,6 +17,8 @@ const (
 	// each doubles, from failurePause.
 	maxFailures  = 4
 	failurePause = 10 * time.Second
+	// maxAccepted ends a sequence of steps that goes round in circles.
+	maxAccepted = 12
 	// A recovery that the manager does not finish is a hold after stuckAfter, and is abandoned after
 	// abandonAfter. It is never sent again.
 	stuckAfter   = 5 * time.Minute
@@ -134,13 +136,13 @@ func suffix(why string) string {
 func (m *Machine) resolve(g guest, p vmrestart.Progress) {
 	end := ledger.EndPlatformCall{Host: g.host.ID, N: g.Call.N}
 	switch {
-	case clip(p.Attempt) != g.Call.Before, p.Phase == vmrestart.PhaseDone, p.Phase == vmrestart.PhaseGone, p.Next != "" && string(p.Next) != g.Call.Step:
+	case clip(p.Attempt) != g.Call.Before, p.Phase == vmrestart.PhaseDone, p.Phase == vmrestart.PhaseGone:
 		end.State, end.Entry = ledger.CallAccepted, m.entry("%s of %s has arrived, without a reply", g.Call.Step, g.Name)
 	case g.tr.began.Before(g.tr.arrivedBy(g.Call)):
 		m.pause(g.tr, 2*poll)
 		return
 	default:
-		end.State, end.Entry = ledger.CallDropped, m.entry("%s of %s never arrived", g.Call.Step, g.Name)
+		end.State, end.Entry = ledger.CallDropped, m.entry("%s of %s has left no trace", g.Call.Step, g.Name)
 	}
 	g.tr.tookEffect()
 	m.propose(end)
@@ -161,12 +163,14 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 		m.propose(ledger.EndPlatformCall{
 			Host: g.host.ID, N: g.Call.N, State: ledger.CallFailed, Detail: detail, Entry: m.entry("%s of %s failed: %s", g.Call.Step, g.Name, detail),
 		})
-	case p.Next == "" || g.Failures >= maxFailures:
+	case p.Next == "" || g.Failures >= maxFailures || g.tr.accepted >= maxAccepted:
 		result := ledger.GuestFailed
 		if g.Stopped {
 			result = ledger.GuestAbandoned
 		}
-		m.settle(g, result, "", cmp.Or(clip(p.Detail), g.Call.Detail))
+		m.settle(g, result, "", cmp.Or(clip(p.Detail), g.Call.Detail, "the calls had no effect"))
+	case !s.AllowsTakeover(g.of.Incident) && p.Host != "" && p.Host != g.of.Name:
+		m.abandon(g, fmt.Sprintf("it is on %s, and still needs the step %s", clip(p.Host), p.Next))
 	case !s.AllowsTakeover(g.of.Incident):
 		m.leave(g)
 	default:

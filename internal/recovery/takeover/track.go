@@ -50,6 +50,7 @@ type track struct {
 
 	waitsFor string    // why the latest answer allowed no call
 	admitted bool      // the guest holds one of the parallel slots
+	accepted int       // calls of this master that the manager accepted
 	failures int       // those of the guest that a pause was made for
 	ignored  bool      // the crashed guest is not to be restarted
 	quietAt  time.Time // from then on, no call about the host can still arrive
@@ -143,6 +144,7 @@ func (m *Machine) takeResult(r Result) {
 	switch {
 	case r.Err == nil:
 		end.State = ledger.CallAccepted
+		tr.accepted++
 	case limited || errors.Is(r.Err, ErrNotSent):
 		end.State = ledger.CallDropped
 	case errors.Is(r.Err, vmrestart.ErrRefused):

@@ -110,6 +110,12 @@ func TestCloudRecoversGuests(t *testing.T) {
 		if err := c.Ask(c.Master(), "/v1/vms/db", &vm); err != nil || vm.RecoveredBy != haven.ManagerNova || vm.Domain != servers[3].Domain {
 			c.Broken("db is %+v: %v", vm, err)
 		}
+		var drill client.Drill
+		if err := c.Ask(c.Master(), "/v1/drill?fail="+string(victim.ID), &drill); err != nil {
+			c.Broken("drill: %v", err)
+		} else if vms := drill.Walks[0].VMs; len(vms) != 8 || vms[1].Name != "router" || vms[1].RecoveredBy != haven.ManagerNova || vms[0].To == "" {
+			c.Broken("the drill has %+v", vms)
+		}
 		victim.Freeze(true)
 		takenOver(c, victim)
 		c.Recovered(time.Second, victim.N())
@@ -191,6 +197,21 @@ func TestCloud(t *testing.T) {
 			called(c, sim.ForceDown)
 			_ = c.Operate("/v1/arm", client.Act{By: "op", Reason: "test"})
 			running(c, web...)
+		},
+		"competing HA": func(c *sim.Cluster, victim *sim.Host) {
+			c.Cloud().Break(sim.CloudFaults{Problems: []vmrestart.PlatformProblem{{Kind: "competing-ha", Host: string(victim.ID), Text: "on", Blocking: true}}})
+			r := untilBlocked(c, client.CausePlatformCompetes)
+			if forecastOf(r, victim).Hang.Recovers != haven.No || forecastOf(r, c.Master()).Hang.Recovers != haven.Yes {
+				c.Broken("%+v", r.Hosts)
+			}
+		},
+		"no power-on by hand during the takeover": func(c *sim.Cluster, victim *sim.Host) {
+			boot(c, victim, "web")
+			victim.PowerOff(false)
+			c.Until("an evacuation", time.Minute, func() bool { return len(c.Cloud().Calls(sim.Evacuate)) > 0 })
+			if _, err := c.FenceOn(c.Master(), victim, client.Act{By: "op", Reason: "test"}); err == nil || !strings.Contains(err.Error(), "being recovered") {
+				c.Broken("fence on: %v", err)
+			}
 		},
 		"no proof": func(c *sim.Cluster, victim *sim.Host) {
 			web := boot(c, victim, "web")

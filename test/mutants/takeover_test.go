@@ -1,0 +1,48 @@
+package mutants
+
+// takeoverMutants are the mistakes around cloud managers.
+func takeoverMutants() []mutant {
+	const sim, dir, ledger = "internal/testkit/sim", "internal/recovery/takeover/", "internal/ledger"
+	return []mutant{
+		{
+			name: "a cloud manager's call without a reply is repeated at once", promise: "P1", file: dir + "guest.go",
+			old: "case g.tr.began.Before(g.tr.arrivedBy(g.Call)):", new: "case false:", tests: sim, only: "^TestCloudCallWithoutReply$",
+		},
+		{
+			name: "a cloud manager's lagging read is taken for a failure", promise: "P1", file: dir + "guest.go",
+			old: "(failed || repeats) && !current:", new: "!current && false:", tests: dir,
+		},
+		{
+			name: "the ledger takes a second call to a cloud manager for one guest", promise: "P1", file: ledger + "/platform_call.go",
+			old: "case g.Call.Open() || g.Call.State == CallAccepted && g.Call.Step == c.Call.Step:", new: "case false:", tests: ledger, only: "TestPlatformGuards",
+		},
+		{
+			name: "a cloud manager is called about a host that has rebooted", promise: "P2", file: ledger + "/platform.go",
+			old: " || in.Proof.Kind == haven.ProofReboot", new: "", tests: ledger, only: "TestPlatformGuards",
+		},
+		{
+			name: "a cloud manager is called while disarmed", promise: "P6", file: ledger + "/platform_call.go",
+			old: "if !s.ArmedFor(t.Incident) {", new: "if false {", tests: ledger, only: "TestPlatformGuards",
+		},
+		{
+			name: "a cloud manager is called about a host that runs without its agent", promise: "P1", file: dir + "hold.go",
+			old: "view.Beat.Complete && h.Unregistered(view.Beat.Boot):", new: "false:", tests: sim, only: "^TestCloud$/without_its_agent",
+		},
+		{
+			name: "a cloud manager evacuates a guest that is on another host", promise: "P1", file: dir + "elsewhere.go",
+			old: "view.Inventory.Has(vm) == haven.Yes {", new: "false {", tests: sim, only: "^TestCloud$/present",
+		},
+		{
+			name: "a host is powered on before its cloud manager has listed its guests", promise: "P1", file: "internal/recovery/incident_takeover.go",
+			old: "(sc.in.Hosts[in.Host].Managed || s.TakingOver(in))", new: "s.TakingOver(in)", tests: sim, only: "^TestCloudHostIsPoweredOnLast$",
+		},
+		{
+			name: "a storage cut ends the fencing of a cloud manager's host", promise: "P7", file: "internal/recovery/incident_takeover.go",
+			old: "return view.Managed && (", new: "return false && (", tests: sim, only: "^TestCloudStorageCutIsNoProof$",
+		},
+		{
+			name: "an operator's mark in a cloud manager is cleared", promise: "P4", file: dir + "host.go",
+			old: "Marks: !state.Marked}", new: "Marks: true}", tests: dir,
+		},
+	}
+}
