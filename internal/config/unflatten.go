@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -85,6 +86,9 @@ func (d *decoder) storedKey(root *keyNode, key, value string) (*keyNode, []strin
 func (d *decoder) valueNode(n *keyNode, key, value string, line int) (*yaml.Node, bool) {
 	v := unplaced(value)
 	switch {
+	case !utf8.ValidString(key + value):
+		d.bad(unplaced(""), strings.ToValidUTF8(key, "?"), "has a character that is not UTF-8", "use UTF-8 text")
+		return nil, false
 	case n.shape == shapeValue && !n.isList():
 		if value == emptyText {
 			v = unplaced("")

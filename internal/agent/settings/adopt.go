@@ -150,6 +150,7 @@ func differing(a, b map[string]string) []string {
 func (p *Proposal) importSecrets(s config.Settings, files secretFiles) config.Settings {
 	names := map[string]string{}
 	p.Request.Secrets = map[string]config.Secret{}
+	maps.Copy(p.Request.Secrets, p.Old.InlineSecrets())
 	for _, path := range slices.Sorted(maps.Keys(files)) {
 		if files[path].IsZero() && path == s["platform.clouds_file"] {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("%s is not one line, so it stays a file that every host needs", path))
