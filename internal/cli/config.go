@@ -19,7 +19,9 @@ import (
 )
 
 func (a *app) config() *cobra.Command {
-	return group("config", "Check the configuration", "  haven config check", a.configCheck())
+	return group("config", "Show, change and check the configuration", "  haven config show\n  haven config set fencing.action=reboot\n  haven config set-password\n  haven config check",
+		a.configShow(), a.configSet(), a.configSetPassword(), a.configUnset(), a.configApply(), a.configDiff(), a.configHistory(), a.configRollback(),
+		a.configAdopt(), a.configCheck())
 }
 
 // configProblem is a problem for programs.

@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
@@ -27,11 +28,17 @@ import (
 // is protected ("cluster start"), or cuts kvm-03's power and waits until the VM
 // runs elsewhere ("cluster cut"). The local socket leads to the agents' API.
 // "cluster unplug" cuts the power of kvm-03 and its BMC, and waits for the call for an operator.
-// "cluster recovered" waits until the incident is closed.
+// "cluster recovered" waits until the incident is closed, and "cluster settings" until the ledger can
+// hold settings. "cluster password NEW" changes the password on all BMCs. With "cluster start secrets"
+// the agents log in to them as the configuration says.
 func wholeCluster(ts *testscript.TestScript, _ bool, args []string) {
 	switch args[0] {
 	case "start":
-		ts.Check(startCluster(ts))
+		var secrets *minicluster.Secrets
+		if len(args) > 1 {
+			secrets = &minicluster.Secrets{BMC: "first-password", Gossip: []byte("0123456789abcdef0123456789abcdef")}
+		}
+		ts.Check(startCluster(ts, secrets))
 	case "unplug":
 		c := ts.Value(clusterKey{}).(*slot).running
 		c.Hosts()[2].BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = true })
@@ -40,6 +47,12 @@ func wholeCluster(ts *testscript.TestScript, _ bool, args []string) {
 			var st client.Status
 			return json.Unmarshal(data, &st) == nil && !st.Stale && len(st.ActionRequired) > 0
 		}))
+	case "settings":
+		ts.Check(ts.Value(clusterKey{}).(*slot).running.untilAdoptable())
+	case "password":
+		for _, h := range ts.Value(clusterKey{}).(*slot).running.Hosts() {
+			ts.Check(h.BMC.SetPassword("haven", args[1]))
+		}
 	case "cut", "recovered":
 		c := ts.Value(clusterKey{}).(*slot).running
 		if args[0] == "cut" {
@@ -65,9 +78,9 @@ type running struct {
 	api *client.Client
 }
 
-func startCluster(ts *testscript.TestScript) error {
+func startCluster(ts *testscript.TestScript, secrets *minicluster.Secrets) error {
 	c, err := minicluster.New(minicluster.Options{
-		Hosts: 3, Dir: ts.MkAbs("."), Files: true, StoreChild: []string{"/proc/self/exe", storeChild}, MemoryMiB: 8192,
+		Hosts: 3, Dir: ts.MkAbs("."), Files: true, Secrets: secrets, StoreChild: []string{"/proc/self/exe", storeChild}, MemoryMiB: 8192,
 		Net:     [2]byte{byte(os.Getpid()>>8) + byte(crc32.ChecksumIEEE([]byte(ts.Name()))), byte(os.Getpid())}, // Scripts run in parallel.
 		OnEvent: func(world.Event) {},
 		Log:     func(haven.HostID) *slog.Logger { return slog.New(slog.DiscardHandler) },
@@ -186,4 +199,12 @@ func (r *running) door(ts *testscript.TestScript) error {
 		}
 	})
 	return nil
+}
+
+// untilAdoptable waits until the ledger has reached the level that settings need.
+func (r *running) untilAdoptable() error {
+	return r.until("/v1/status", func(data []byte) bool {
+		var st client.Status
+		return json.Unmarshal(data, &st) == nil && st.Level >= ledger.SettingsLevel
+	})
 }
