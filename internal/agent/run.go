@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/membership"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 )
@@ -72,7 +73,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case err = <-a.fatal:
-		a.log.Error("the agent ends", "error", err)
+		if !errors.Is(err, membership.ErrRemoved) {
+			a.log.Error("the agent ends", "error", err)
+		}
 	}
 	stop()
 	if !within(endLimit, func() { parts.Wait(); a.owned.Wait() }) {

@@ -25,6 +25,10 @@ func membershipMutants() []mutant {
 			old: `id != "" && !reached.Has(id) {`, new: `id == "?" {`, tests: sim, only: "^TestJoinedHostThatHasNotStarted$",
 		},
 		{
+			name: "the last host that an absent one knows is removed", promise: "P7", file: "internal/agent/members/change.go",
+			old: "if away.Connected || !away.Registered", new: "if away.Host != \"?\" || !away.Registered", tests: "internal/agent/members",
+		},
+		{
 			name: "the host list changes while hosts run an older one", promise: "P3", file: "internal/agent/members/change.go",
 			old: "case h.Connected && !h.Current:", new: "case false:", tests: "internal/agent/members",
 		},

@@ -63,6 +63,9 @@ type Standing struct {
 	Over       bool // it is proved dead or off
 	Connected  bool // it reports
 	Current    bool // it runs the present list
+	// Joined is the version of the settings that added it, or 0 if that is too long ago. Runs is the
+	// version that it last reported, or 0.
+	Joined, Runs uint64
 }
 
 // CheckSettled returns why the host list cannot change yet, or nil.
@@ -93,6 +96,26 @@ func CheckSettled(hosts []Standing, c Change) error {
 	}
 	if 2*current < counted {
 		return fmt.Errorf("only %d of %d hosts report to the master: bring more back, or confirm those that are off with 'haven fence confirm'", current, counted)
+	}
+	return nil
+}
+
+// CheckStranded returns an error if a removal takes the last host that an absent one knows. That one
+// could never fetch the present list. Hosts that are proved dead do not hold up each other's removal.
+func CheckStranded(hosts []Standing, c Change) error {
+	i := slices.IndexFunc(hosts, func(h Standing) bool { return h.Host == c.Removed })
+	if i < 0 {
+		return nil
+	}
+	leaves := hosts[i]
+	for _, away := range hosts {
+		knows := func(h Standing) bool { return h.Host != away.Host && h.Joined <= max(away.Joined, away.Runs) }
+		if away.Connected || !away.Registered || away.Over && leaves.Over || !knows(leaves) {
+			continue
+		}
+		if others := func(h Standing) bool { return h.Host != leaves.Host && knows(h) }; !slices.ContainsFunc(hosts, others) {
+			return fmt.Errorf("host %s is away, and may know no other member than %s: bring it back or remove it first", away.Host, leaves.Host)
+		}
 	}
 	return nil
 }

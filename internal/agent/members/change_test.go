@@ -84,6 +84,26 @@ func TestCheckSettled(t *testing.T) {
 	}
 }
 
+func TestCheckStranded(t *testing.T) {
+	old := Standing{Host: "old", Registered: true, Connected: true}
+	young := Standing{Host: "young", Registered: true, Connected: true, Joined: 5}
+	dead := Standing{Host: "old", Registered: true, Over: true}
+	for name, c := range map[string]struct {
+		hosts   []Standing
+		refused bool
+	}{
+		"it knows only the one that leaves": {[]Standing{old, young, {Host: "a", Registered: true, Runs: 4}}, true},
+		"it has seen the join":              {[]Standing{old, young, {Host: "a", Registered: true, Runs: 5}}, false},
+		"it joined later":                   {[]Standing{old, young, {Host: "a", Registered: true, Joined: 6}}, false},
+		"it reports":                        {[]Standing{old, young, {Host: "a", Registered: true, Connected: true}}, false},
+		"both are dead":                     {[]Standing{dead, young, {Host: "a", Registered: true, Over: true}}, false},
+	} {
+		if err := CheckStranded(c.hosts, Change{Removed: "old"}); (err != nil) != c.refused {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 // The list follows each step from one host to 1 000 and back, and the next step needs half of them.
 func TestListGrowsAndShrinks(t *testing.T) {
 	live := config.NewLive(listOf(1))

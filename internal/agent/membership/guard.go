@@ -25,10 +25,14 @@ func (k *Keeper) Guard(_ context.Context, p *settings.Proposal) error {
 		return nil
 	}
 	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { err = checkLedger(s, change, p) })
-	if err != nil || p.DryRun {
+	if err != nil {
 		return err
 	}
-	if err := members.CheckSettled(k.standings(p.Old.HostIDs()), change); err != nil {
+	hosts := k.standings(p.Old.HostIDs())
+	if err := members.CheckStranded(hosts, change); err != nil {
+		return api.Refused("%s", err)
+	}
+	if err := members.CheckSettled(hosts, change); err != nil && !p.DryRun {
 		return fmt.Errorf("the host list cannot change yet: %w: %w", err, haven.ErrUnavailable)
 	}
 	return nil
@@ -58,11 +62,14 @@ func (k *Keeper) standings(hosts []haven.HostID) []members.Standing {
 	connected := k.d.Evidence.Connected(time.Now().Add(-k.d.Hosts.ConnectedFor()))
 	all := make([]members.Standing, len(hosts))
 	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		since := listedSince(s.Settings)
+		since, joined := listedSince(s.Settings), joinedIn(s.Settings)
 		for i, id := range hosts {
 			h := s.Hosts[id]
 			_, reports := slices.BinarySearch(connected, id)
-			all[i] = members.Standing{Host: id, Registered: h != nil, Over: h != nil && h.Over(), Connected: reports, Current: runs[id] >= since}
+			all[i] = members.Standing{
+				Host: id, Registered: h != nil, Over: h != nil && h.Over(), Connected: reports,
+				Current: runs[id] >= since, Joined: joined[id], Runs: runs[id],
+			}
 		}
 	})
 	return all
@@ -81,6 +88,22 @@ func listedSince(s *ledger.Settings) uint64 {
 		}
 	}
 	return since
+}
+
+// joinedIn returns the version that last added or removed each host, as far as the history goes.
+func joinedIn(s *ledger.Settings) map[haven.HostID]uint64 {
+	joined := map[haven.HostID]uint64{}
+	if s == nil {
+		return joined
+	}
+	for _, r := range s.History {
+		for _, c := range r.Changes {
+			if id, _, _ := config.SplitHostKey(c.Key); changesList(c) {
+				joined[id] = r.Version
+			}
+		}
+	}
+	return joined
 }
 
 // changesList reports whether a change adds or removes a host. Every host has an address.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
@@ -53,25 +54,34 @@ func (k *Keeper) serveRemove(ctx context.Context, c *api.Call) (any, error) {
 // remove removes a host that is dead or never started, and begins to remove one that is alive.
 func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *api.Call) (begun bool, err error) {
 	var h ledger.Host
+	gone := false
 	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if known := s.Hosts[id]; known != nil {
 			h = *known
 		}
+		gone = joinedIn(s.Settings)[id] != 0
 	})
 	listed := k.d.Hosts.Has(id)
 	managed := listed && k.d.Settings.Managed()
 	alive := h.ID != "" && !h.Over() && k.freshReport(id) != nil
 	switch {
+	case h.ID == "" && !listed && gone && !q.Cancel:
+		return false, nil // The command is repeated.
 	case h.ID == "" && !listed:
 		return false, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
 	case q.Cancel && h.Removal == nil:
 		return false, api.Refused("host %s is not being removed", id)
 	case q.Cancel:
 		return false, k.d.Audit.Commit(ctx, ledger.SetRemoval{Host: id, By: q.By, Reason: q.Reason, At: c.At})
+	case managed && slices.Equal(k.d.Hosts.Hypervisors(), []haven.HostID{id}):
+		return false, api.Refused("%s is the only hypervisor: add another first, or give up the cluster with 'havend --give-back'", id)
 	case managed && h.ID == "":
 		return false, k.unlist(ctx, id, q.By, q.Reason, false)
 	case managed && (alive || h.Removal != nil):
 		return true, k.begin(ctx, id, q, c, alive)
+	case managed && h.Boot != "" && !h.Over() && h.Released == "":
+		return false, api.Refused("the agent of %s does not report, and the host is not proved dead: "+
+			"start its agent, or run 'haven fence confirm %[1]s' if it is off for good", id)
 	case q.Drain && alive:
 		return false, api.Refused("the host list is in each host's file, so a host that is alive cannot be removed: "+
 			"run 'haven config adopt' first, or empty %s with 'haven maintenance on --migrate' and power it off", id)

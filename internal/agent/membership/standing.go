@@ -30,6 +30,9 @@ const (
 	// linger is how long a removed agent still answers, for a command that waits on this host.
 	linger       = 5 * time.Second
 	leaveTimeout = 10 * time.Second
+	// drainedFor is how long the master's last list of this host's VMs is relied on. A host that was cut
+	// off for longer may have been declared dead, and its VMs started elsewhere (P1).
+	drainedFor = 20 * time.Second
 )
 
 // standing tells a host whether it is in the newest settings that another host has.
@@ -130,7 +133,7 @@ func (k *Keeper) leave(ctx context.Context, from haven.HostID, settings ledger.S
 	k.d.Log.Warn("this host was removed from the cluster", "told_by", from, "settings_version", settings.Version)
 	limited, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	if k.d.Reporter.Drained() {
+	if k.d.Reporter.Drained() && time.Since(k.d.Evidence.LastAck().At) < drainedFor {
 		k.d.GiveBack(limited)
 	}
 	if err := k.d.Reporter.LeaveForGood(limited); err != nil {

@@ -157,6 +157,17 @@ func (c *Cluster) removing() (h *Host) {
 	return h
 }
 
+func (c *Cluster) provedDead() (n int) {
+	c.Ledger(func(s *ledger.State) {
+		for _, h := range s.Hosts {
+			if h.Over() {
+				n++
+			}
+		}
+	})
+	return n
+}
+
 // changeMembers makes one request, which may be refused or stay without an answer.
 func (c *Cluster) changeMembers(r *rand.Rand) {
 	h, n := c.anyHost(r), len(c.memberHypervisors())
@@ -168,7 +179,7 @@ func (c *Cluster) changeMembers(r *rand.Rand) {
 		_ = c.Enlist(h)
 	case leaving != nil && r.IntN(8) == 0:
 		_ = c.Operate(PathRemove(leaving), client.Act{Cancel: true})
-	case leaving == nil && n > 3:
+	case leaving == nil && n > 3 && c.provedDead() < 2: // Of two, one could be the last host that the other knows.
 		_ = c.Operate(PathRemove(h), client.Act{Drain: true})
 	}
 }

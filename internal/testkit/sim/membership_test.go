@@ -138,6 +138,21 @@ func TestJoinedHostThatHasNotStarted(t *testing.T) {
 	}})
 }
 
+func TestWitnessJoinsAndLeaves(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 2, Witnesses: 1, Founders: 1, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		wantRefusal(c, c.Operate(sim.PathRemove(c.At(1)), client.Act{Drain: true}), http.StatusConflict, "only hypervisor")
+		c.Join(c.At(2))
+		c.Join(c.At(3))
+		wantMembers(c)
+		failOver(c, c.At(1), 1)
+		c.At(1).PowerOn()
+		wantMembers(c)
+		drain(c, c.At(3), client.Act{})
+		c.At(3).Scrap()
+		wantMembers(c)
+	}})
+}
+
 // Two of three hosts have no ledger and no store that tells of one, while the only voter is away.
 func TestJoinedHostsFoundNoSecondCluster(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, Hosts: 3, Founders: 1, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
@@ -175,6 +190,20 @@ func TestHostThatWasAwayCatchesUp(t *testing.T) {
 		if away.Boot() != boot {
 			c.Broken("%s was reset", away.ID)
 		}
+	}})
+}
+
+func TestLastHostThatAnAbsentOneKnowsStays(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 4, Founders: 2, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		known, away := c.At(1), c.At(2)
+		away.KillAgent()
+		c.Join(c.At(3))
+		c.Join(c.At(4))
+		wantRefusal(c, c.Operate(sim.PathRemove(known), client.Act{}), http.StatusConflict, "kvm-2 is away")
+		away.StartAgent()
+		wantMembers(c)
+		drain(c, known, client.Act{})
+		known.Scrap()
 	}})
 }
 
@@ -229,7 +258,16 @@ func TestRemovalRefusalsAndCancel(t *testing.T) {
 		if err := c.Operate(client.PathConfigRollback, client.RollbackAct{To: 1}); err != nil || c.Listed(c.At(3)) {
 			c.Broken("a rollback failed, or brought the host back: %v", err)
 		}
+		if err := c.Operate(sim.PathRemove(c.At(3)), client.Act{Drain: true}); err != nil {
+			c.Broken("the repeated command: %v", err)
+		}
+		wantRefusal(c, c.Operate("/v1/hosts/kvm-33/remove", client.Act{}), http.StatusNotFound, "kvm-33")
 		c.At(3).Scrap()
+		quiet := c.Members()[slices.IndexFunc(c.Members(), func(h *sim.Host) bool { return h != c.Master() })]
+		wantMembers(c)
+		quiet.KillAgent()
+		c.Sleep(5 * time.Second)
+		refused(sim.PathRemove(quiet), client.Act{Force: true}, "not proved dead")
 	}})
 }
 
