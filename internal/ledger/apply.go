@@ -57,6 +57,7 @@ func (c Found) apply(s *State, _ Position) error {
 func (s *State) doubt(h *Host) {
 	h.Off = nil
 	h.doubtCut()
+	h.Takeover().doubt()
 	if h.Proof == nil {
 		return
 	}

@@ -151,6 +151,16 @@ func (t *Takeover) Pending() bool {
 	return t != nil && slices.ContainsFunc(t.Guests, func(g ManagedGuest) bool { return g.Result == GuestPending })
 }
 
+// doubt gives up the guests of an earlier generation that have no call in effect. Their owners may
+// have stopped them since. If the host is proved dead again, they are listed again.
+func (t *Takeover) doubt() {
+	for i := 0; t != nil && i < len(t.Guests); i++ {
+		if g := &t.Guests[i]; g.Result.AwaitsHost() || g.Result == GuestPending && !g.Call.InEffect() {
+			g.Result, g.Detail = GuestAbandoned, "the ledger was restored"
+		}
+	}
+}
+
 // AllowsTakeover reports whether a manager may be told that an incident's host is dead. The end of
 // a boot is not enough: in a newer one, the manager's own agent may start guests there.
 func (s *State) AllowsTakeover(id haven.IncidentID) bool {

@@ -84,3 +84,13 @@ func TestPlatformCommandsTwice(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreGivesUpWaitingGuests(t *testing.T) {
+	all := takeoverOf(nil)
+	for n, want := range map[int]GuestResult{3: GuestAbandoned, 4: GuestPending, 6: GuestRecovered} {
+		s := build(t, with(with(deadAtLevel3(), all[:n]...), Found{Cluster: "c", Generation: 2})...)
+		if got := s.Hosts["a"].Takeover().Guest("g1").Result; got != want || s.AllowsTakeover("i1") {
+			t.Errorf("after %d commands: %q, want %q and no further call", n, got, want)
+		}
+	}
+}

@@ -14,9 +14,9 @@ export function phases(incident) {
   const line = (...steps) => (incident.timeline || []).find((entry) => steps.includes(entry.step));
   const judged = line("confirmed") || line("proved") || line("suspected");
   const acted = ["confirmed", "fencing", "proved", "placing", "restarting"].includes(incident.step) || Boolean(incident.proof);
-  const vms = incident.vms || [];
-  const ordered = vms.filter((vm) => vm.ordered_at);
-  const running = vms.filter((vm) => vm.status === "started");
+  const vms = (incident.vms || []).filter((vm) => !["excluded", "deleted"].includes(vm.phase));
+  const ordered = vms.filter((vm) => vm.ordered_at || vm.phase === "recovered");
+  const running = vms.filter((vm) => vm.status === "started" || ["recovered", "resumed"].includes(vm.phase));
   const last = (list, field) => Math.max(0, ...list.map((vm) => at(vm[field])));
   const fenced = (incident.attempts || []).at(-1);
   const steps = [
@@ -28,7 +28,7 @@ export function phases(incident) {
         : fenced && !fenced.ended_at ? `${fenced.by} is trying to power it off` : "that its boot is over",
     },
     {
-      name: "Order", at: last(ordered, "ordered_at"), done: Boolean(incident.proof) && ordered.length === vms.length,
+      name: "Order", at: last(ordered.filter((vm) => vm.ordered_at), "ordered_at"), done: Boolean(incident.proof) && ordered.length === vms.length,
       text: vms.length === 0 ? "it had no protected VM" : `${ordered.length} of ${plural(vms.length, "VM")} ordered to other hosts`,
     },
     {

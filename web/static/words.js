@@ -35,10 +35,10 @@ export const term = (t) => (t ? `${t.generation}.${t.term}` : "unknown");
 
 // TONES say how good a word is. Each tone has a shape of its own besides its colour.
 const TONES = {
-  good: "healthy alive on running owned yes started done moved plan armed",
-  busy: "suspect suspected confirmed fencing proved placing restarting ordered migrating incoming stopping freed placed begun",
-  warn: "silent stale storage-lost isolated partitioned agent-down unreachable paused held failed-test disarmed waits",
-  bad: "dead failed off crashed shutoff no lost refused no-plan",
+  good: "healthy alive on running owned yes started done moved plan armed recovered resumed",
+  busy: "suspect suspected confirmed fencing proved placing restarting ordered migrating incoming stopping freed placed begun recovering waiting",
+  warn: "silent stale storage-lost isolated partitioned agent-down unreachable paused held failed-test disarmed waits left",
+  bad: "dead failed off crashed shutoff no lost refused no-plan abandoned",
 };
 const toneOf = new Map(Object.entries(TONES).flatMap(([tone, words]) => words.split(" ").map((word) => [word, tone])));
 

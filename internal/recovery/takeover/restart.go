@@ -49,8 +49,10 @@ func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
 			ran[info.ID] = true
 		case crashed(info) && m.cfg().RestartCrashed:
 			ran[info.ID] = m.running[h.ID][info.ID] && allowed
-			if allowed && view.Inventory.Has(info.ID) == haven.No && m.presentElsewhere(info.ID, h.ID) == "" {
+			tr := m.track(Key{Host: h.ID, VM: info.ID})
+			if _, due := m.restartsOf(h, info.ID); allowed && due && room > 0 && !tr.ignored && view.Inventory.Has(info.ID) == haven.No {
 				m.restartCrashed(h, info.ID, ran[info.ID])
+				room--
 			}
 		}
 	}
@@ -66,16 +68,13 @@ func crashed(info haven.VMInfo) bool {
 func (m *Machine) restartCrashed(h *ledger.Host, vm haven.VMID, sawRunning bool) {
 	key, name := Key{Host: h.ID, VM: vm}, m.in.Config.PlatformName(h.ID)
 	tr := m.track(key)
-	count, due := m.restartsOf(h, vm)
-	if tr.ignored || !due {
-		return
-	}
+	count, _ := m.restartsOf(h, vm)
 	if tr.answer == nil {
 		m.read(tr, Read{Key: key, Name: name, OfGuests: true})
 		return
 	}
 	i := slices.IndexFunc(tr.answer.Guests, func(g vmrestart.Guest) bool { return g.VM == vm })
-	if tr.ignored = i < 0; tr.ignored {
+	if tr.ignored = i < 0 || m.presentElsewhere(vm, h.ID) != ""; tr.ignored {
 		return
 	}
 	listed := tr.answer.Guests[i]

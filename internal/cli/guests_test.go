@@ -1,0 +1,31 @@
+package cli
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+func TestGuestsOfACloudManager(t *testing.T) {
+	var out bytes.Buffer
+	a := &app{Env: Env{Stdout: &out, Getenv: func(string) string { return "" }, Now: time.Now}}
+	web := client.VM{Name: "web", Domain: "instance-00000001", Owner: "kvm-1", State: haven.VMRunning, RecoveredBy: haven.ManagerNova}
+	a.showVMs([]client.VM{web})
+	a.showVM(web)
+	a.showWalk(client.Drill{Host: "kvm-1"}, client.DrillWalk{Cause: "power-lost", VMs: []client.DrillVM{
+		{Name: "web", RecoveredBy: haven.ManagerNova}, {Name: "scratch", Hold: "excluded: its priority is off"},
+	}})
+	text := strings.Join(strings.Fields(out.String()), " ")
+	for _, want := range []string{
+		"web running kvm-1 - by nova", "instance-00000001", "1 of 2 VMs run again; the cloud manager recovers 1",
+		"web is recovered by OpenStack Nova", "scratch waits: excluded",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("no %q in:\n%s", want, &out)
+		}
+	}
+}
