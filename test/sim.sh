@@ -57,7 +57,7 @@ pairs) # Every kind of fault, alone and with every other kind.
 	;;
 steps) # A crash at every ledger entry and every call; SEEDS seeds with each other configuration.
 	export GOGC=300
-	go_test -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestDogSeeds|TestConfiguredSeeds|TestCloudSeeds)$' \
+	go_test -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestDogSeeds|TestConfiguredSeeds|TestCloudSeeds|TestChangesDuringFaults)$' \
 		"$sim" -args -first "$FIRST" -seeds "$SEEDS"
 	go_test -timeout 6h -run '^(TestMembershipChangesDuringFaults|TestLargeClusterGrowsAndShrinks)$' \
 		"$sim" -args -first "$FIRST" -seeds "$((SEEDS / 10 + 1))"

@@ -141,6 +141,9 @@ func (a *app) warnSettings(view client.Settings) {
 	if view.Source == client.SourceLedger {
 		a.warnBehind(slices.DeleteFunc(view.Hosts, func(h client.HostSettings) bool { return h.Current && h.Problem == "" }))
 	}
+	if view.Waiting != "" {
+		a.warnf("%s", view.Waiting)
+	}
 }
 
 func (a *app) warnBehind(hosts []client.HostSettings) {

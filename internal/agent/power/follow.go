@@ -25,8 +25,12 @@ func (pw *Devices) RunFollow(ctx context.Context) {
 	for retry := false; ; {
 		cfg, changed := pw.d.Config.Watch()
 		if pw.d.Build != nil && (retry || cfg != pw.current().config) {
-			if again = nil; !pw.rebuild(ctx, cfg) {
+			hosts, complete := pw.rebuild(ctx, cfg)
+			if again = nil; !complete {
 				again = time.After(rebuildPause)
+			}
+			if len(hosts) > 0 && pw.d.Consensus.Election.Votes() {
+				pw.d.Tasks.Go(func() { pw.testChanged(ctx, hosts) })
 			}
 		}
 		select {
@@ -40,12 +44,11 @@ func (pw *Devices) RunFollow(ctx context.Context) {
 	}
 }
 
-// rebuild replaces the devices whose settings changed, and reports whether all could be built. A host
-// whose new devices cannot be built has none: the old ones may belong to another machine by now.
-func (pw *Devices) rebuild(ctx context.Context, cfg *config.Config) (complete bool) {
+// rebuild replaces the devices whose settings changed, and returns their hosts and whether all could be
+// built. A host whose new devices cannot be built has none: the old ones may be another machine's by now.
+func (pw *Devices) rebuild(ctx context.Context, cfg *config.Config) (changed []haven.HostID, complete bool) {
 	was, complete := pw.current(), true
 	next := &deviceSet{config: cfg, hosts: make(map[haven.HostID]hostSet, len(cfg.Hosts)), replaced: make(chan struct{})}
-	var changed []haven.HostID
 	for id := range cfg.Hosts {
 		old, known := was.hosts[id]
 		if known && !old.broken && sameDevices(was.config, cfg, pw.d.Host, id) && old.secretChanges == pw.secretChanges(cfg, id) {
@@ -62,10 +65,7 @@ func (pw *Devices) rebuild(ctx context.Context, cfg *config.Config) (complete bo
 		next.hosts[id], changed = h, append(changed, id)
 	}
 	pw.install(was, next)
-	if len(changed) > 0 && pw.d.Consensus.Election.Votes() {
-		pw.d.Tasks.Go(func() { pw.testChanged(ctx, changed) })
-	}
-	return complete
+	return changed, complete
 }
 
 // install puts a new set in use. It retires old devices first, so that none of their readings can
@@ -79,7 +79,11 @@ func (pw *Devices) install(was, next *deviceSet) {
 			if !slices.ContainsFunc(now, func(d Device) bool { return d.build == dev.build }) {
 				unused = append(unused, dev)
 			}
-			if !slices.ContainsFunc(now, func(d Device) bool { return d.retired == dev.retired }) {
+			if i := slices.IndexFunc(now, func(d Device) bool { return d.retired == dev.retired }); i >= 0 {
+				if now[i].fingerprint != dev.fingerprint && pw.StorageTrusted(id, dev) { // Only its login differs.
+					pw.storageTrust.set(now[i], pw.LedgerTrust(id), true)
+				}
+			} else {
 				dev.retired.Store(true)
 				retired = append(retired, hostDevice{id, dev.Key})
 				pw.tests.forget(dev.Key)

@@ -5,9 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -152,10 +150,6 @@ func (r Real) programDevice(host haven.HostID, name string, d config.Device, pas
 		Storage: c.Proves == config.ProvesStorage, OffTimeout: c.OffLimit(), SBD: c.SBD(),
 	}
 	cfg.Address = d.Target()
-	takesPath := func(text string) bool { return strings.Contains(text, "{password_file}") }
-	if _, named := config.SecretName(d.PasswordFile); named && slices.ContainsFunc(slices.AppendSeq(slices.Clone(c.Arguments), maps.Values(c.Options)), takesPath) {
-		return power.Device{}, fmt.Errorf("{password_file} needs a file, and %s is none; name a file that all hosts have, or use style fence-agents", d.PasswordFile)
-	}
 	if d.PasswordFile != "" {
 		cfg.Password = password
 	}

@@ -59,7 +59,7 @@ func fenceHolds(f Facts, h Host) (all []finding) {
 	case haven.HoldMaintenance:
 		add(client.CauseMaintenance, "in maintenance with VMs on it, so it would not be fenced", "Move them with haven maintenance on {host} --migrate, or run: haven maintenance off {host}")
 	case haven.HoldActionNone:
-		add(client.CauseFencingOff, "fencing.action is none or blink, so a hung host is not powered off", "Set fencing.action to off or reboot, then restart the agents one at a time")
+		add(client.CauseFencingOff, "fencing.action is none or blink, so a hung host is not powered off", "Set fencing.action to off or reboot, with haven config set or in every haven.yaml")
 	case haven.HoldNoDevice:
 		add(client.CauseNoFenceDevice, "no fence device is configured", "Configure its BMC under fencing.devices, or enable fencing.watchdog")
 	case haven.HoldIdentity:

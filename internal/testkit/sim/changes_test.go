@@ -15,7 +15,7 @@ import (
 
 // TestChangesDuringFaults changes timing, stores, actions, devices and passwords during random faults.
 func TestChangesDuringFaults(t *testing.T) {
-	for seed := *flagFirst; seed < *flagFirst+*flagChanges; seed++ {
+	for seed := *flagFirst; seed < *flagFirst+max(*flagSeeds/4, 2); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := sim.Scenario{Seed: uint64(seed), Hosts: 3 + seed%3, VMs: 5, Stores: 2, Dogs: seed%2 == 0, PlainHelpers: true}
@@ -294,6 +294,14 @@ func TestChangeOfFencing(t *testing.T) {
 			h := c.Slave()
 			h.PowerOff(true)
 			c.Recovered(2*time.Minute, h.N())
+			mustChange(c, forced(set("fencing.devices.pool.username", "other")))
+			c.Sleep(5 * time.Second)
+			want := c.Master().Config().Hosts[h.ID].StorageFingerprint("pool")
+			c.Ledger(func(s *ledger.State) {
+				if s.Hosts[h.ID].Power.Storage["pool"] != want {
+					c.Broken("a new login cost the device its trust")
+				}
+			})
 			mustRefuse(c, forced(client.SettingsAct{Unset: []string{"fencing.storage"}}), "haven fence readmit "+string(h.ID))
 		},
 	})
