@@ -47,7 +47,7 @@ func (l *lamp) take(ctx context.Context, what string, permit fencing.Permit) err
 func TestLight(t *testing.T) {
 	d := partsWith(t, 75, 1)
 	near, far := &lamp{}, &lamp{}
-	d.Fences = power.Fixed(map[haven.HostID][][]power.Device{
+	withFences(&d, map[haven.HostID][][]power.Device{
 		"kvm-01": {{{Name: "bmc", Key: "bmc-1", Driver: near}, {Name: "strip", Key: "strip-1", Driver: &board{closed: fencing.ErrUnsupported}}}},
 		"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: far}}},
 	})

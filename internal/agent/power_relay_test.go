@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -43,7 +44,7 @@ func (b *board) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Per
 func TestPowerThroughAnother(t *testing.T) {
 	d := partsWith(t, 72, 1)
 	b := &board{}
-	d.Fences = power.Fixed(map[haven.HostID][][]power.Device{"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: b}}}})
+	withFences(&d, map[haven.HostID][][]power.Device{"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: b}}}})
 	var slept atomic.Int64
 	boottime := d.Boottime
 	d.Boottime = func() time.Duration { return boottime() + time.Duration(slept.Load()) }
@@ -119,4 +120,12 @@ func TestPowerThroughAnother(t *testing.T) {
 	if _, err := a.power.ServePower(t.Context(), "kvm-01", q); !errors.Is(err, haven.ErrNotFound) {
 		t.Errorf("a device that is not configured: %v", err)
 	}
+}
+
+// withFences gives an agent that is alone in its cluster the devices of kvm-02 too, so that it can
+// be its own delegate.
+func withFences(d *Deps, fences map[haven.HostID][][]power.Device) {
+	listed := *d.Config
+	listed.Hosts = map[haven.HostID]config.Host{d.Host: d.Config.Hosts[d.Host], "kvm-02": {}}
+	d.Live, d.Config, d.Fences = config.NewLive(d.Config), &listed, power.Fixed(fences)
 }

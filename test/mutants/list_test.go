@@ -286,7 +286,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a confirmation counts however old it is", promise: "P1", file: "vmrestart/perform.go",
-			old: "if age <= e.cfg.Lease {", new: "if age <= time.Hour {", tests: "vmrestart",
+			old: "age <= lease {", new: "age <= lease+time.Hour {", tests: "vmrestart",
 		},
 		{
 			name: "a start is not written down before it is made", promise: "P7", file: "vmrestart/perform.go",
