@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
@@ -31,6 +32,7 @@ import (
 // "cluster recovered" waits until the incident is closed, and "cluster settings" until the ledger can
 // hold settings. "cluster password NEW" changes the password on all BMCs. With "cluster start secrets"
 // the agents log in to them as the configuration says.
+// "cluster ca DIR" saves the files of its CA.
 func wholeCluster(ts *testscript.TestScript, _ bool, args []string) {
 	switch args[0] {
 	case "start":
@@ -39,6 +41,9 @@ func wholeCluster(ts *testscript.TestScript, _ bool, args []string) {
 			secrets = &minicluster.Secrets{BMC: "first-password", Gossip: []byte("0123456789abcdef0123456789abcdef")}
 		}
 		ts.Check(startCluster(ts, secrets))
+	case "ca":
+		ca := ts.Value(clusterKey{}).(*slot).running.CA()
+		ts.Check(pki.SavePair(ca.Pair(), ts.MkAbs(args[1]+"/ca.pem"), ts.MkAbs(args[1]+"/ca.key"), false))
 	case "unplug":
 		c := ts.Value(clusterKey{}).(*slot).running
 		c.Hosts()[2].BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = true })

@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/enroll"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
 func (s *site) listed(id haven.HostID) bool {
@@ -49,9 +50,8 @@ func TestJoinOutlivesTheFirstHost(t *testing.T) {
 		old := config.SealedWith(s.state(h1).Signer.Sealed)
 		s.until("all hosts vote", func() bool {
 			var raft json.RawMessage
-			return s.admin(h1, "/v1/raft", nil, &raft) == nil && s.state(h2).Signer != nil && s.state(h3).Signer != nil
+			return s.admin(h1, "/v1/raft", nil, &raft) == nil && bytes.Count(raft, []byte(`"voter":true`)) == 3
 		})
-		time.Sleep(20 * time.Second)
 		key := bytes.Repeat([]byte{9}, 32)
 		next := config.SealedWith(got(config.SealSecret([][]byte{key}, "x", config.NewSecret("x"))))
 		s.must(s.admin(h1, "/v1/keys/install", client.Act{Key: key}, nil))
@@ -230,5 +230,21 @@ func TestCompanyCAThenSigner(t *testing.T) {
 			return time.Until(h1.creds.NotAfter()) > 364*24*time.Hour && time.Until(h2.creds.NotAfter()) > 364*24*time.Hour
 		})
 		s.must(s.as(h2.creds, h1, "/v1/status", nil, nil))
+	})
+}
+
+func TestReplacedHostJoinsAgain(t *testing.T) {
+	onSite(t, true, func(s *site) {
+		old, replacement := s.host(2, ""), s.host(3, "")
+		token := s.invite(old, client.InviteAct{Witness: true})
+		s.join(old, token)
+		s.must(s.admin(s.hosts[1], "/v1/hosts/h2/remove", client.Act{Reason: "replaced"}, nil))
+		s.until("h2 is removed", func() bool { return !s.listed("h2") })
+		old.stop()
+		_, err := s.redeem(old, token, enroll.Applicant{})
+		s.refused("the token of a removed host", err, enroll.ErrUsed, "has since been removed")
+		replacement.id = old.id
+		s.world = world.New(func(string) {})
+		s.join(replacement, s.invite(replacement, client.InviteAct{Witness: true}))
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"net/netip"
 	"os"
 	"slices"
@@ -36,7 +37,10 @@ func (sv *Server) storedSigner() (stored *ledger.Signer) {
 func (sv *Server) signer() (*pki.Signer, error) {
 	stored := sv.storedSigner()
 	if stored == nil {
-		return nil, fmt.Errorf("this cluster has no signer, so certificates do not renew themselves ('haven pki signer install' adds one): %w", haven.ErrNotFound)
+		return nil, &client.Error{Problem: client.Problem{
+			Title: "this cluster has no signer", Status: http.StatusNotFound,
+			Detail: "host certificates do not renew themselves; 'haven pki signer create' and 'install' add one",
+		}}
 	}
 	key, err := config.OpenSecret(sv.gossipKeys(), signerSecret, stored.Sealed)
 	if err != nil {
