@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/vmrestart/nova"
 )
 
 // TestConfigurationExamples checks that each YAML example is valid. Its sections replace
@@ -28,6 +30,12 @@ func TestConfigurationExamples(t *testing.T) {
 		for _, m := range block.FindAllStringSubmatch(read(t, page), -1) {
 			n++
 			example := strings.ReplaceAll("\n"+m[2], "\n"+m[1], "\n")
+			if strings.HasPrefix(example, "\nclouds:") { // OpenStack's file
+				if _, err := nova.New(nova.Config{Clouds: []byte(example), Dial: netx.Offline{}.DialContext}); err != nil {
+					t.Errorf("%s: %v", page, err)
+				}
+				continue
+			}
 			example = strings.ReplaceAll(example, "…", strings.Repeat("0", 60)) // completes a pin
 			sections := maps.Clone(minimal)
 			found := section.FindAllStringSubmatch(example, -1)
