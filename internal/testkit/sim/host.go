@@ -412,8 +412,11 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		d.Watchdog.Terms = dogTerms(w, d.Watchdog.Left)
 	}
 	d.Stores, _ = d.OpenStore.All(d.Config) // Opening a simulated store cannot fail.
-	if c.s.Wrap != nil {
-		c.s.Wrap(h, &d)
+	if before := d.Config; c.s.Wrap != nil {
+		if c.s.Wrap(h, &d); d.Config != before {
+			p.config = config.NewLive(d.Config)
+			d.Live = p.config
+		}
 	}
 	return d
 }
