@@ -85,7 +85,10 @@ func (h *Host) localConfig(l layout, m material) []byte {
 	if len(m.peers) > 0 && int(m.peers[0].Port()) != config.Default(config.ProfileNormal).API.Port {
 		line("  port: %d", m.peers[0].Port())
 	}
-	line("helper:\n  cert_file: %q\n  key_file: %q\n  password_file: %q", l.file(hostCertFile), l.file(hostKeyFile), l.file(passwordFile))
+	line("helper:\n  cert_file: %q\n  key_file: %q", l.file(hostCertFile), l.file(hostKeyFile))
+	if len(m.helperPassword) > 0 {
+		line("  password_file: %q", l.file(passwordFile))
+	}
 	if h.LibvirtSocket != "" {
 		line("libvirt:\n  socket: %q", h.LibvirtSocket)
 	}

@@ -9,7 +9,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/enroll"
 	"github.com/haven-ha/haven/internal/pki"
@@ -34,7 +33,7 @@ type Invitation struct {
 }
 
 // undoTimeout bounds the undoing of a failed join, which also follows an interrupt.
-const undoTimeout = 2 * time.Minute
+const undoTimeout = 3 * time.Minute
 
 // joining is one run of Join.
 type joining struct {
@@ -126,33 +125,11 @@ func (j *joining) connect(ctx context.Context) error {
 	return err
 }
 
-// call repeats a request while the cluster has no master, or is busy with another change of
-// its members.
-func (j *joining) call(ctx context.Context, request func() error) (err error) {
+func (j *joining) preview(ctx context.Context) (enroll.Preview, error) {
 	if err := j.connect(ctx); err != nil {
-		return err
+		return enroll.Preview{}, err
 	}
-	announced := false
-	// Only the request's own error is of interest.
-	_ = poll(ctx, j.Timeout, func(context.Context) error {
-		if err = request(); !errors.Is(err, haven.ErrUnavailable) {
-			return nil
-		}
-		if !announced {
-			announced = true
-			j.Progress("Waiting for the cluster: " + err.Error())
-		}
-		return err
-	})
-	return err
-}
-
-func (j *joining) preview(ctx context.Context) (p enroll.Preview, err error) {
-	err = j.call(ctx, func() (err error) {
-		p, err = j.cluster.Preview(ctx, j.applicant)
-		return err
-	})
-	return p, err
+	return j.cluster.Preview(ctx, j.applicant)
 }
 
 // enter checks this host and joins. former says that it has the files of an ended membership.
@@ -213,11 +190,8 @@ func (j *joining) requestCertificate(p enroll.Preview) error {
 // redeem uses the token, writes the files and starts the services.
 func (j *joining) redeem(ctx context.Context) error {
 	j.Progress("Joining cluster " + j.Token.Cluster + ".")
-	var g enroll.Grant
-	if err := j.call(ctx, func() (err error) {
-		g, err = j.cluster.Redeem(ctx, j.applicant)
-		return err
-	}); err != nil {
+	g, err := j.cluster.Redeem(ctx, j.applicant)
+	if err != nil {
 		return err
 	}
 	m := material{
@@ -265,9 +239,12 @@ func (j *joining) finish(ctx context.Context, failure error) error {
 
 // withdraw returns nil if this run has left no trace in the cluster's host list.
 func (j *joining) withdraw(ctx context.Context) error {
-	err := j.call(ctx, func() error { return j.cluster.Withdraw(ctx, j.applicant) })
-	if err == nil || j.cluster == nil {
+	if err := j.connect(ctx); err != nil {
 		return err
+	}
+	err := j.cluster.Withdraw(ctx, j.applicant)
+	if err == nil {
+		return nil
 	}
 	// The token may never have been redeemed, or the answer may have been lost.
 	p, refused := j.cluster.Preview(ctx, j.applicant)

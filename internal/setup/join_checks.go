@@ -25,13 +25,7 @@ func (j *joining) check(ctx context.Context, p enroll.Preview) error {
 	j.Progress("Checking this host.")
 	var cfg *config.Config
 	seen, err := j.examine(ctx, func(staged layout) (err error) {
-		if err := writeFile(config.CachePath(staged.dataDir), p.Cache, 0o600); err != nil {
-			return err
-		}
-		if err := writeFile(staged.config, j.localConfig(staged, material{cluster: p.Cluster, peers: j.Token.Addresses}), 0o644); err != nil {
-			return err
-		}
-		cfg, err = config.Load(staged.config, j.ConfigOptions...)
+		cfg, err = j.stage(staged, p)
 		return err
 	})
 	if err != nil {
@@ -54,6 +48,23 @@ func (j *joining) check(ctx context.Context, p enroll.Preview) error {
 	}
 	j.result.Warnings = f.warnings
 	return f.err()
+}
+
+// stage writes and loads the configuration that this host would have, without its keys.
+func (j *joining) stage(l layout, p enroll.Preview) (*config.Config, error) {
+	if err := writeFile(config.CachePath(l.dataDir), p.Cache, 0o600); err != nil {
+		return nil, err
+	}
+	cache, err := config.ReadCache(l.dataDir)
+	if err != nil {
+		return nil, err
+	}
+	// The helper has a password if it has a user.
+	m := material{cluster: p.Cluster, peers: j.Token.Addresses, helperPassword: []byte(cache.Settings["helper.username"])}
+	if err := writeFile(l.config, j.localConfig(l, m), 0o644); err != nil {
+		return nil, err
+	}
+	return config.Load(l.config, j.ConfigOptions...)
 }
 
 func (f *findings) clock(ahead time.Duration) {

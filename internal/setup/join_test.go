@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -154,13 +153,6 @@ func (c *inviter) joins(m *machine, units ...string) {
 func TestJoin(t *testing.T) {
 	t.Parallel()
 	c, m := newInviter(t, haven.RoleHypervisor), newMachine(t, "kvm-02.example.com")
-	busy := true
-	c.onRedeem = func() error {
-		if busy = !busy; !busy {
-			return fmt.Errorf("another host is joining: %w", haven.ErrUnavailable)
-		}
-		return nil
-	}
 	c.joins(m, helperUnit, agentUnit)
 
 	_, err := newMachine(t, "kvm-02").Join(t.Context(), c.invitation())

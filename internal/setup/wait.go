@@ -13,8 +13,8 @@ import (
 
 const (
 	pollInterval = 250 * time.Millisecond
-	// settleTimeout bounds the wait for the master's first readiness checks.
-	settleTimeout = 5 * time.Second
+	// settleTimeout bounds the wait for the master's first checks, and for a new host's vote.
+	settleTimeout = 20 * time.Second
 )
 
 // poll calls try until it succeeds. After the limit it returns the last error.
@@ -60,12 +60,20 @@ func (h *Host) run(ctx context.Context, r *Result) error {
 		if err := h.Get(ctx, "/v1/status", &st); err != nil {
 			return err
 		}
-		if r.Status = &st; st.Readiness != nil && st.Readiness.State == client.ReadinessUnknown && r.Changed {
+		if r.Status = &st; r.Changed && settling(st) {
 			return errors.New("readiness is not known yet")
 		}
 		return nil
 	})
 	return nil
+}
+
+// settling reports whether readiness has a problem that ends by itself within seconds.
+func settling(st client.Status) bool {
+	return st.Readiness != nil && slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool {
+		awaitsVote := p.Cause == client.CauseQuorum && st.Hosts >= 3 && st.HostsUp == st.Hosts
+		return awaitsVote || p.Level == client.LevelPending && p.Cause != client.CauseStarting
+	})
 }
 
 // member returns nil if the master counts the host as healthy and has the settings.
