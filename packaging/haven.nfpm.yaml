@@ -11,13 +11,12 @@ description: |-
   high availability for virtual machines on KVM: agent and helper
   The agent runs on every host of a cluster. When a host dies, its virtual
   machines are started on others, each once.
-recommends: [haven-cli]
 suggests: [fence-agents, ceph-common]
 scripts:
   postinstall: packaging/scripts/postinst
   preremove: packaging/scripts/prerm
   postremove: packaging/scripts/postrm
-depends: ["${LIBRADOS}"]
+depends: [haven-cli, "${LIBRADOS}"] # haven init and haven join set the host up
 rpm: {buildhost: localhost, group: System Environment/Daemons}
 contents:
   - {src: bin/havend, dst: /usr/sbin/havend, file_info: {mode: 0755}}
