@@ -3,14 +3,170 @@
 package packages
 
 import (
-	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/haven-ha/haven/internal/enroll"
 )
+
+const guest = `<domain type='qemu'>
+  <name>db1</name><memory unit='MiB'>16</memory><os><type arch='x86_64' machine='pc'>hvm</type></os>
+  <devices>
+    <disk type='file' device='disk'><driver name='qemu' type='raw'/><source file='/mnt/nfs1/db1.img'/><target dev='vda' bus='virtio'/></disk>
+    <controller type='usb' model='none'/><memballoon model='none'/>
+  </devices>
+</domain>`
+
+// TestInstall does what docs/install.md says.
+func TestInstall(t *testing.T) {
+	s := newSite(t, 3)
+	first := s.hosts["kvm-01"]
+	s.hosts["kvm-03"].write("/root/db1.xml", guest)
+	s.hosts["kvm-03"].run("truncate -s 1M /mnt/nfs1/db1.img; virsh define /root/db1.xml; virsh start db1")
+	first.refuses("echo wrong >/root/wrong; haven init --cluster prod --store /mnt/nfs1 --bmc 10.1.0.11 --bmc-user haven --bmc-password-file /root/wrong", "FAIL  bmc")
+
+	out := s.follow("Create the cluster", "10.1.0.11", "haven", bmcPassword)
+	if len(out) != 5 {
+		t.Fatalf("the page has %d commands", len(out))
+	}
+	for _, want := range []string{"POWERED OFF", "Recovery", "haven config set", "Cost:", "haven host add"} {
+		if !strings.Contains(out[0], want) {
+			t.Errorf("init does not print %q", want)
+		}
+	}
+	first.run("mv /etc/haven/ca.key /root/")
+	running := s.processes("kvm-01", "kvm-02")
+	repeatsChangeNothing(s)
+	s.addHost(4)
+	badJoinsLeaveNothing(s)
+
+	first.comes("haven status --check && haven vm list | grep db1")
+	if doctor := s.follow("Check it")[1]; strings.Contains(doctor, "ports:") {
+		t.Fatal("a host does not reach one that joined after it")
+	}
+	failsOver(s)
+
+	s.follow("Add and remove hosts")
+	first.comes("haven status --check | grep '3 of 3 healthy'")
+	running += s.processes("kvm-04")
+	passwordChanges(s)
+	witnessJoins(s)
+	if now := s.processes("kvm-01", "kvm-02", "kvm-04"); now != running {
+		t.Errorf("a service has restarted:\n%s\nbefore:\n%s", now, running)
+	}
+	packagesKeepTheCluster(s)
+}
+
+func repeatsChangeNothing(s *site) {
+	s.t.Helper()
+	for _, out := range []string{s.follow("Automate it")[0], s.typeOn("kvm-03", "haven join TOKEN -o json")} {
+		if !strings.Contains(out, `"changed": false`) {
+			s.t.Errorf("a repeated command changed something:\n%s", out)
+		}
+	}
+	s.hosts["kvm-01"].refuses("haven init --cluster prod --bmc 10.1.0.99", "haven config set")
+	s.hosts["kvm-01"].refuses("haven init --cluster test", "member of cluster prod")
+}
+
+// badJoinsLeaveNothing tries tokens that must be refused, and joins that must fail.
+func badJoinsLeaveNothing(s *site) {
+	s.t.Helper()
+	first, fourth := s.hosts["kvm-01"], s.hosts["kvm-04"]
+	fourth.refuses("haven join "+s.token, "the token is for kvm-03")
+	fourth.refuses("unshare --uts sh -ec 'hostname kvm-03; haven join "+s.token+"'", enroll.ErrUsed.Error())
+	s.typeOn("kvm-01", "haven host add kvm-04 --bmc 10.1.0.14")
+	forged, err := enroll.ParseToken(s.token)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	forged.Secret = enroll.NewSecret()
+	fourth.refuses("haven join "+forged.Encode(), enroll.ErrUnknownToken.Error())
+	forged.Pin[0]++
+	fourth.refuses("haven join "+forged.Encode(), enroll.ErrWrongCA.Error())
+
+	fourth.refuses("haven join --libvirt-socket /run/none "+s.token, "FAIL  libvirt")
+	fourth.refuses("cp -a /mnt/nfs1 /root/copy; unshare --mount sh -ec 'mount --bind /root/copy /mnt/nfs1; haven join "+s.token+"'", "no member's heartbeat changes")
+	fourth.write("/etc/systemd/system/havend.service.d/broken.conf", "[Service]\nExecStartPre=/bin/false\n")
+	fourth.refuses("systemctl daemon-reload; haven join "+s.token, "was taken back")
+	fourth.run("rm -r /etc/systemd/system/havend.service.d; systemctl daemon-reload")
+	fourth.refuses("systemctl is-active haven-helper", "inactive")
+	if left := fourth.run("find /etc/haven /var/lib/haven /etc/systemd/system -path '*haven*' ! -type d"); left != "/etc/haven/join.key" {
+		s.t.Errorf("a failed join left:\n%s", left)
+	}
+	first.comes("haven status | grep '3 of 3 healthy'")
+}
+
+// failsOver hangs the host with the VM, and boots it again afterwards.
+func failsOver(s *site) {
+	s.t.Helper()
+	first := s.hosts["kvm-01"]
+	s.hang("kvm-03")
+	first.comes("haven vm list | grep -E 'db1 .*kvm-0[12]' && haven status | grep '1 of 1 protected'")
+	s.typeOn("kvm-01", "haven incidents")
+	if got := first.run("virsh list --name") + s.hosts["kvm-02"].run("virsh list --name"); got != "db1" {
+		s.t.Errorf("the other hosts run %q, want db1 once", got)
+	}
+	if bmc := s.bmcs["kvm-03"]; bmc.On() || len(bmc.Commands()) == 0 {
+		s.t.Fatalf("the host was not powered off: %v", bmc.Commands())
+	}
+	s.bmcs["kvm-03"].SetPower(true)
+	s.powerOn("kvm-03")
+	first.comes("haven status | grep '3 of 3 healthy' && haven status | grep 'none open'")
+	if got := s.hosts["kvm-03"].run("virsh list --name"); got != "" {
+		s.t.Errorf("the returned host runs %q", got)
+	}
+}
+
+func passwordChanges(s *site) {
+	s.t.Helper()
+	const next = "second-secret"
+	s.hosts["kvm-02"].refuses("echo "+next+" | haven config set-password bmc --file -", "kvm-0")
+	for _, bmc := range s.bmcs {
+		if err := bmc.SetPassword("haven", next); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	s.follow("Change settings", next, next)
+	for _, name := range []string{"kvm-01", "kvm-02", "kvm-04"} {
+		m := s.hosts[name]
+		m.comes("haven fence test --all && haven status --check")
+		if out, _ := m.try("journalctl | grep -e -secret; grep -rl -e " + bmcPassword + " -e " + next + " /etc/haven /var/lib/haven"); out != "" {
+			s.t.Errorf("%s has a password in clear: %s", name, out)
+		}
+	}
+}
+
+// witnessJoins brings the removed host back, without libvirt and storage.
+func witnessJoins(s *site) {
+	s.t.Helper()
+	m := s.hosts["kvm-03"]
+	m.comes("! systemctl is-active havend")
+	m.run("systemctl stop 'libvirtd*'; mount -t tmpfs none /mnt/nfs1")
+	s.typeOn("kvm-01", "haven host add kvm-03 --witness")
+	s.typeOn("kvm-03", "haven join TOKEN")
+	m.refuses("systemctl is-active haven-helper", "inactive")
+	m.comes("haven status --check | grep '4 of 4 healthy'")
+}
+
+// packagesKeepTheCluster upgrades a member and purges a removed host.
+func packagesKeepTheCluster(s *site) {
+	s.t.Helper()
+	was := s.processes("kvm-04")
+	m := s.hosts["kvm-04"]
+	if out := m.run("dpkg -i /next/*.deb"); strings.Contains(out, "haven: ") || s.processes("kvm-04") == was {
+		s.t.Errorf("the upgrade did not restart the services:\n%s", out)
+	}
+	m.comes("haven-helper --check && haven status --check | grep '4 of 4 healthy'")
+	s.typeOn("kvm-01", "haven host remove kvm-04 --drain")
+	m.comes("test -e /var/lib/haven/removed")
+	m.run("dpkg -P haven; test ! -e /var/lib/haven")
+	s.hosts["kvm-01"].comes("haven status | grep '3 of 3 healthy'")
+}
 
 // scp copies onto the machines below $MACHINES.
 const scp = `scp() {
@@ -20,78 +176,44 @@ const scp = `scp() {
 }
 `
 
-// TestInstall does what docs/install.md says, on three hosts with a network and a
-// storage between them.
-func TestInstall(t *testing.T) {
-	page, err := os.ReadFile("../../docs/install.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	hosts := map[string]*machine{}
-	desk, storage, names := t.TempDir(), t.TempDir(), []string{"kvm-01", "kvm-02", "kvm-03"}
-	for i, name := range names {
-		m := newMachine(t, name)
-		hosts[name] = m
-		m.run("mkdir /mnt/nfs1")
-		must(t, "mount", "--bind", storage, m.path("/mnt/nfs1"))
-		t.Cleanup(func() { must(t, "umount", m.path("/mnt/nfs1")) })
-		if err := os.Symlink(m.root, filepath.Join(desk, name)); err != nil {
-			t.Fatal(err)
-		}
-		m.boot()
-		connect(t, m, i+1)
+// TestInstallByFile does what the page says about a cluster that is configured by file.
+func TestInstallByFile(t *testing.T) {
+	s, desk := newSite(t, 3), t.TempDir()
+	names := slices.Sorted(maps.Keys(s.hosts))
+	for name, m := range s.hosts {
+		must(t, "ln", "-s", m.root, filepath.Join(desk, name))
 	}
 	bin, err := filepath.Abs("../../bin")
 	if err != nil {
 		t.Fatal(err)
 	}
-	work := filepath.Join(desk, "work")
-	must(t, "mkdir", work)
-	if err := os.WriteFile(filepath.Join(work, "bmc.password"), []byte("secret\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	blocks := regexp.MustCompile("(?ms)^```(\\w+)(?: (\\S+))?\n(.*?)^```$").FindAllStringSubmatch(string(page), -1)
-	if len(blocks) < 6 {
-		t.Fatalf("docs/install.md has %d blocks", len(blocks))
-	}
-	for _, b := range blocks {
-		switch kind, where, text := b[1], b[2], b[3]; {
-		case kind == "yaml":
-			if err := os.WriteFile(filepath.Join(work, "haven.yaml"), []byte(text), 0o644); err != nil {
+	work := t.TempDir()
+	must(t, "cp", s.hosts["kvm-01"].path("/root/bmc.password"), work)
+	for _, b := range s.blocks("Configure by file instead") {
+		switch {
+		case b.kind == "yaml":
+			if err := os.WriteFile(filepath.Join(work, "haven.yaml"), []byte(b.text), 0o644); err != nil {
 				t.Fatal(err)
 			}
-		case where == "admin":
-			cmd := exec.Command("sh", "-ec", scp+text)
+		case b.where == "admin":
+			cmd := exec.Command("sh", "-ec", scp+b.text)
 			cmd.Dir, cmd.Env = work, append(os.Environ(), "MACHINES="+desk, "PATH="+bin+":"+os.Getenv("PATH"))
 			if out, err := cmd.CombinedOutput(); err != nil {
-				t.Fatalf("%s: %v\n%s", text, err, out)
+				t.Fatalf("%s: %v\n%s", b.text, err, out)
 			}
-		case where == "each":
+		case b.where == "each":
 			for _, name := range names {
-				t.Logf("%s# %s%s", name, text, hosts[name].run("cd /packages; "+text))
+				s.hosts[name].run(b.text)
 			}
 		default:
-			// What looks at the cluster may come before it is one.
-			t.Logf("%s# %s%s", where, text, hosts[where].comes(text))
+			s.hosts[b.where].run(b.text)
 		}
 	}
-	for _, name := range names {
-		hosts[name].comes("haven status | grep '3 of 3 healthy'")
+	for _, m := range s.hosts {
+		m.comes("haven status | grep '3 of 3 healthy'")
 	}
-}
-
-// connect gives a machine its address on the network of the page.
-func connect(t *testing.T, m *machine, n int) {
-	t.Helper()
-	if n == 1 {
-		must(t, "ip", "link", "add", "lan", "type", "bridge")
-		must(t, "ip", "link", "set", "lan", "up")
-		t.Cleanup(func() { must(t, "ip", "link", "del", "lan") })
-	}
-	port := fmt.Sprintf("port%d", n)
-	must(t, "ip", "link", "add", port, "master", "lan", "type", "veth", "peer", "name", "eth0", "netns", fmt.Sprint(m.pid))
-	must(t, "ip", "link", "set", port, "up")
-	for _, line := range []string{fmt.Sprintf("addr add 10.0.0.1%d/24 dev eth0", n), "link set eth0 up"} {
-		must(t, "nsenter", append([]string{"-t", fmt.Sprint(m.pid), "-n", "ip"}, strings.Fields(line)...)...)
-	}
+	s.hosts["kvm-01"].refuses("haven init --cluster prod-a", "haven config adopt")
+	s.typeOn("kvm-01", "haven config adopt")
+	s.typeOn("kvm-02", "haven config set fencing.action=off")
+	s.hosts["kvm-03"].comes("haven config show | grep -E 'fencing.action +.?off' && haven fence test --all")
 }

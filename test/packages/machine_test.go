@@ -6,6 +6,7 @@ package packages
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -146,13 +147,11 @@ func (m *machine) boot() {
 	if err := host.Start(); err != nil {
 		m.t.Fatal(err)
 	}
-	m.host = host
+	m.host, m.pid = host, 0
 	m.t.Cleanup(func() {
-		if m.pid != 0 {
-			_ = m.host.Process.Kill() // its systemd ends with it
-			_ = m.host.Wait()
-		}
-		m.cleanCgroup()
+		_ = host.Process.Kill() // its systemd ends with it
+		_ = host.Wait()
+		m.cleanCgroup(host.Process.Pid)
 	})
 	for end := time.Now().Add(limit); m.pid == 0; time.Sleep(100 * time.Millisecond) {
 		out, _ := exec.Command("pgrep", "-x", "-P", fmt.Sprint(m.host.Process.Pid), "systemd").Output()
@@ -165,8 +164,8 @@ func (m *machine) boot() {
 }
 
 // cleanCgroup removes what the machine's systemd made in its own.
-func (m *machine) cleanCgroup() {
-	script := fmt.Sprintf("for d in /sys/fs/cgroup/haven-packages-%[1]d /sys/fs/cgroup/*/haven-packages-%[1]d; do [ ! -d $d ] || find $d -depth -type d -exec rmdir {} +; done", m.host.Process.Pid)
+func (m *machine) cleanCgroup(pid int) {
+	script := fmt.Sprintf("for d in /sys/fs/cgroup/haven-packages-%[1]d /sys/fs/cgroup/*/haven-packages-%[1]d; do [ ! -d $d ] || find $d -depth -type d -exec rmdir {} +; done", pid)
 	for end := time.Now().Add(limit); ; time.Sleep(100 * time.Millisecond) {
 		out, err := exec.Command("sh", "-ec", script).CombinedOutput()
 		if err == nil {
@@ -191,4 +190,18 @@ func (m *machine) powerOff() {
 	case <-time.After(limit):
 		m.t.Fatal("it does not shut down")
 	}
+}
+
+// cutPower kills all of the machine's processes, and returns when they are gone.
+func (m *machine) cutPower() error {
+	if err := m.host.Process.Kill(); err != nil {
+		return err
+	}
+	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		// The first process of a namespace becomes a zombie only after all others have ended.
+		if stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", m.pid)); err != nil || strings.Contains(string(stat), ") Z ") {
+			return nil
+		}
+	}
+	return errors.New("its processes do not end")
 }
