@@ -59,7 +59,7 @@ steps) # A crash at every ledger entry and every call; SEEDS seeds with each oth
 	export GOGC=300
 	go_test -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestDogSeeds|TestConfiguredSeeds|TestCloudSeeds|TestChangesDuringFaults)$' \
 		"$sim" -args -first "$FIRST" -seeds "$SEEDS"
-	go_test -timeout 6h -run '^(TestMembershipChangesDuringFaults|TestLargeClusterGrowsAndShrinks)$' \
+	go_test -timeout 6h -run '^(TestMembershipChangesDuringFaults|TestSettingsChangeDuringFaults|TestLargeClusterGrowsAndShrinks)$' \
 		"$sim" -args -first "$FIRST" -seeds "$((SEEDS / 10 + 1))"
 	;;
 minimise) # Reduces the failing seed SEED to the faults that matter.

@@ -4,7 +4,7 @@ import "slices"
 
 // mutants are the mistakes, in the order in which a recovery goes.
 func mutants() []mutant {
-	return append(slices.Concat(cutMutants(), liveMutants(), membershipMutants(), joinMutants(), takeoverMutants()), []mutant{
+	return append(slices.Concat(cutMutants(), liveMutants(), membershipMutants(), settingsMutants(), joinMutants(), takeoverMutants()), []mutant{
 		{
 			name: "a master without a majority judges", promise: "P3", file: "detector/observer.go",
 			old: "case own.Majority != haven.Yes:", new: "case false:", tests: "detector",

@@ -157,7 +157,7 @@ func (p *Proposal) importSecrets(s config.Settings, files secretFiles) config.Se
 			continue
 		}
 		if files[path].IsZero() {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("no host can read %s, so the settings still name that file", path))
+			p.Warnings = append(p.Warnings, fmt.Sprintf("%s is missing, or is not a secret on one line, so the settings still name that file: keep it on every host", path))
 			continue
 		}
 		name := secretNameOf(path)

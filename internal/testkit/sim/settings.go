@@ -1,12 +1,18 @@
 package sim
 
 import (
+	"bytes"
+	"fmt"
+	"math"
+	"math/rand/v2"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // openSettings starts an agent from the cache on its machine's disk, if there is one.
@@ -15,6 +21,9 @@ func (h *Host) openSettings(l *life, d *agent.Deps) {
 	d.SaveSettings = func(c config.Cache) error {
 		if l.dead() {
 			return errGone
+		}
+		if was := stampOf(h.Cache()); was.After(stampOf(&c)) {
+			h.c.fail("%s goes back from settings %v to %v", h.ID, was, stampOf(&c))
 		}
 		err := h.room()
 		if err == nil {
@@ -61,4 +70,51 @@ func (c *Cluster) UntilSettings(version uint64) bool {
 			return a != nil && a.Settings().Version() != version
 		})
 	})
+}
+
+// UntilSameSettings waits until every host that runs has the master's settings in its cache.
+func (c *Cluster) UntilSameSettings() bool {
+	return c.Until("every cache to have the master's settings", 10*time.Minute, func() bool {
+		latest, ok := c.masterSettings()
+		return ok && !slices.ContainsFunc(c.Members(), func(h *Host) bool {
+			own := h.Cache()
+			return h.Agent() != nil && (own == nil || !bytes.Equal(config.EncodeCache(*own), config.EncodeCache(latest)))
+		})
+	})
+}
+
+// EditSettings has an operator change settings and secrets, and roll back, through any host. It
+// returns the number of changes that were confirmed.
+func (c *Cluster) EditSettings(length time.Duration) (confirmed int) {
+	r := rand.New(rand.NewPCG(c.s.Seed, math.MaxUint32))
+	for end := c.Now() + length; c.Now() < end; {
+		c.Sleep(time.Duration(r.Int64N(int64(10 * time.Second))))
+		path, n := client.PathConfig, strconv.Itoa(10+r.IntN(20))
+		var act any
+		switch r.IntN(5) {
+		case 0:
+			path, act = client.PathConfigRollback, client.RollbackAct{Act: client.Act{Force: true}, To: 1 + r.Uint64N(uint64(confirmed)+1)}
+		case 1:
+			act = client.SettingsAct{Set: map[string]string{"fencing.devices.bmc.password_file": "secret:bmc"}, Secrets: map[string]string{"bmc": "password-" + n}}
+		case 2:
+			act = client.SettingsAct{Set: map[string]string{config.HostKey(c.anyHypervisor(r).ID, "fencing.devices.bmc.username"): "user" + n}}
+		default:
+			act = client.SettingsAct{Set: map[string]string{"fencing.check_interval": n + "s"}}
+		}
+		var result client.SettingsResult
+		at := c.anyHost(r)
+		err := c.Tell(at, path, act, &result)
+		c.trace.add(Event{At: c.Now(), What: User, Host: at.ID, Text: fmt.Sprintf("operator: %s: version %d, %v", path, result.Version, err)})
+		if result.Committed {
+			confirmed++
+		}
+	}
+	return confirmed
+}
+
+func stampOf(c *config.Cache) ledger.Stamp {
+	if c == nil {
+		return ledger.Stamp{}
+	}
+	return ledger.Stamp{Generation: c.Generation, Version: c.Version}
 }
