@@ -64,19 +64,25 @@ file is readable only by its owner. An existing file is overwritten only with
 }
 
 func (a *app) snapshotInspect() *cobra.Command {
-	return &cobra.Command{
+	settings := false
+	cmd := &cobra.Command{
 		Use: "inspect FILE", Short: "Describe a backup and verify its checksum", Args: cobra.ExactArgs(1),
 		Long: `Show a backup's cluster, date and log position, and verify its checksum. No
 agent is needed.`,
 		Example: "  haven raft snapshot inspect /root/haven.backup",
 		RunE: func(_ *cobra.Command, args []string) error {
-			_, h, err := readBackup(args[0])
-			if err != nil {
+			data, h, err := readBackup(args[0])
+			switch {
+			case err != nil:
 				return err
+			case settings:
+				return a.printBackupSettings(args[0], data)
 			}
 			return a.showBackup(args[0], h)
 		},
 	}
+	cmd.Flags().BoolVar(&settings, "settings", false, "print its settings, without secrets, instead")
+	return cmd
 }
 
 func readBackup(path string) ([]byte, backup.Header, error) {

@@ -79,7 +79,7 @@ func (s *State) Renew(r Renewal) error {
 		s.learnHosts(p, newer, r.At)
 		s.learnBrakes(p)
 		s.learnSigner(p)
-		s.learnSettings(p)
+		s.learnSettings(p, generation+1)
 	}
 	for id, role := range r.Configured {
 		// One that joined after the copy was made may run VMs of which it knows nothing.

@@ -32,7 +32,7 @@ const (
 // that agents which know different keys have the same state. A Settings value is never modified: a
 // change replaces it, so a reader may keep it after View returns.
 type Settings struct {
-	// Version counts the changes. Generation is the ledger's at the latest one. See [Stamp].
+	// Version counts the changes. Generation is the ledger's at the latest change or restore. See [Stamp].
 	Version    uint64                  `json:"version"`
 	Generation uint64                  `json:"generation,omitempty"`
 	Values     map[string]string       `json:"values,omitempty"`
@@ -155,10 +155,13 @@ func trimHistory(all []Revision) []Revision {
 }
 
 // learnSettings keeps the present settings across a restore. The hosts run them, and the backup's
-// secrets may be sealed under a key that no longer exists.
-func (s *State) learnSettings(p *State) {
+// secrets may be sealed under a key that no longer exists. They get the new generation, so that they
+// also prevail on hosts that have followed a second master.
+func (s *State) learnSettings(p *State, generation uint64) {
 	if p.Settings != nil {
-		s.Settings = p.Settings
+		kept := *p.Settings
+		kept.Generation = max(kept.Generation, generation)
+		s.Settings = &kept
 	}
 }
 

@@ -150,8 +150,11 @@ func TestRestoreKeepsThePresentSettings(t *testing.T) {
 		if err != nil || s.Settings.Values["a"] != want {
 			t.Fatalf("restored are %+v, %v; want a=%s", s.Settings, err, want)
 		}
-		before := s.Settings.Stamp()
-		if err := s.Apply(changeSettings(before, "b", "3"), Position{}); err != nil || !s.Settings.Stamp().After(Stamp{before.Generation, 1000}) {
+		// What comes from the backup must yield to newer caches, until it is changed.
+		if prevails := s.Settings.Stamp().After(Stamp{1, 1000}); prevails != (want == "9") {
+			t.Errorf("with a=%s, the stamp is %v", want, s.Settings.Stamp())
+		}
+		if err := s.Apply(changeSettings(s.Settings.Stamp(), "b", "3"), Position{}); err != nil || !s.Settings.Stamp().After(Stamp{1, 1000}) {
 			t.Errorf("a change after the restore has stamp %v: %v", s.Settings.Stamp(), err)
 		}
 	}

@@ -88,6 +88,9 @@ func (st *Store) wants(id peer.SettingsID, fromMaster bool) bool {
 func (st *Store) follow(ctx context.Context) error {
 	st.mu.Lock()
 	n := st.named
+	if n.id == st.running.Load().identity() {
+		st.refusal = "" // A recovery has dropped the version that was refused.
+	}
 	st.mu.Unlock()
 	// A host that runs its file may be replaying an old log, so it waits for the master.
 	leads := st.d.Consensus.Leading() != nil
@@ -142,10 +145,26 @@ func (st *Store) ServeFetch(_ context.Context, _ haven.HostID, has peer.Settings
 	}
 	for _, base := range bases {
 		if base != nil && base.id == has {
-			return d.message(base), nil
+			return st.difference(base, d), nil
 		}
 	}
 	return d.message(nil), nil
+}
+
+// step is the message that leads from one version to another.
+type step struct {
+	from    peer.SettingsID
+	message peer.Settings
+}
+
+// difference computes a message once, since after a change all hosts ask for the same.
+func (st *Store) difference(base, d *document) peer.Settings {
+	s := st.lastStep.Load()
+	if s == nil || s.from != base.id || s.message.ID != d.id {
+		s = &step{base.id, d.message(base)}
+		st.lastStep.Store(s)
+	}
+	return s.message
 }
 
 // take saves a version and puts it in force. A full disk or an unreadable secret does not stop

@@ -82,6 +82,7 @@ type Store struct {
 	running  atomic.Pointer[document] // nil while the file is in force
 	previous atomic.Pointer[document] // what ran before; other hosts fetch the difference
 	inLedger atomic.Pointer[document] // see committed
+	lastStep atomic.Pointer[step]     // see difference
 
 	mu      sync.Mutex
 	named   named  // by the latest ack

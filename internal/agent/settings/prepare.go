@@ -54,7 +54,7 @@ func (st *Store) prepare(ctx context.Context, q Request) (*Proposal, error) {
 	}
 	if !q.Force && (!q.DryRun || q.Test) {
 		if err := st.d.TestDevices(ctx, p); err != nil {
-			return nil, api.Refused("%s", brief(err))
+			return nil, api.Refused("%s. Nothing was changed; if the device is down, --force skips this test", brief(err))
 		}
 	}
 	return p, nil

@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -93,7 +94,7 @@ func TestSettingsRefuseBadChanges(t *testing.T) {
 		untilHealthy(c)
 		c.Adopt()
 		const bmc = "fencing.devices.bmc."
-		program := map[string]string{"fencing.levels": "[[bmc], [strip]]", "fencing.devices.strip": "{driver: command, command: {program: /bin/strip, arguments: ['{action}', '{host}']}}"}
+		program := map[string]string{"fencing.levels": "[[bmc], [strip]]", "fencing.devices.strip": "{driver: command, command: {program: /bin/strip, exit_off: 11, arguments: ['{action}', '{host}']}}"}
 		for _, bad := range []struct {
 			act    client.SettingsAct
 			status int
@@ -117,7 +118,7 @@ func TestSettingsRefuseBadChanges(t *testing.T) {
 		wantRefusal(c, c.Tell(c.Slave(), client.PathConfigRollback, client.RollbackAct{To: 9}, nil), http.StatusNotFound, "from 1 to 1")
 		for _, q := range []settings.Request{{Set: program}, {Secrets: map[string]config.Secret{"bmc": config.NewSecret("x")}}} {
 			q.By = "operator"
-			_, err := c.Master().Agent().Settings().Change(t.Context(), q)
+			_, err := c.Master().Agent().Settings().Change(context.Background(), q)
 			wantRefusal(c, err, http.StatusForbidden, "admin role")
 		}
 		var r client.SettingsResult

@@ -1,0 +1,21 @@
+package doctor
+
+import "testing"
+
+func TestHostThatLagsBehindTheSettings(t *testing.T) {
+	for name, c := range map[string]struct {
+		a, b    Settings
+		differs bool
+	}{
+		"same":            {Settings{Version: 2}, Settings{Version: 2}, false},
+		"during a change": {Settings{Version: 2, Recent: true}, Settings{Version: 1}, false},
+		"behind":          {Settings{Version: 2}, Settings{Version: 1}, true},
+		"on its file":     {Settings{}, Settings{Version: 2}, true},
+		"not saved":       {Settings{Version: 2}, Settings{Version: 2, Problem: "no space"}, true},
+	} {
+		s := &Seen{Facts: []Facts{{Host: "a", Agent: true, Config: Config{Settings: c.a}}, {Host: "b", Agent: true, Config: Config{Settings: c.b}}}}
+		if managed, differs := checkSettings(&book{}, s); !managed || differs != c.differs {
+			t.Errorf("%s: managed %v, differs %v", name, managed, differs)
+		}
+	}
+}
