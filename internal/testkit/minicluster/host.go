@@ -260,9 +260,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	vms := h.Machine.Hypervisor()
 	d.Stopper, d.Guests, d.Treater = vms, vms, vms
 	d.Mover = vms
-	if self, _ := c.config.Host(h.ID); self.Fencing.PoisonPill {
-		d.Reset = h.reset
-	}
+	d.Reset = h.reset
 	d.Secrets = config.NewSecrets(log)
 	if err := system.OpenSettings(&d, dir); err != nil {
 		return d, nil, err
@@ -280,6 +278,10 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 		return d, nil, err
 	}
 	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: &gatedDevice{h, child}}}
+	d.OpenStore = func(s config.Store) (storagebeat.Device, error) {
+		added, err := c.storeAt(s.Path)
+		return &gatedDevice{h, added}, err
+	}
 	reader, err := diskwatch.NewReader(c.opts.StoreChild, c.config.Heartbeat.IOTimeout)
 	if err != nil {
 		return d, nil, errors.Join(err, child.Close())

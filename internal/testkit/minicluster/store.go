@@ -19,8 +19,9 @@ type store interface {
 	io.Closer
 }
 
-func (c *Cluster) openStore() (store, error) {
-	path := filepath.Join(c.opts.Dir, "store")
+func (c *Cluster) openStore() (store, error) { return c.storeAt(filepath.Join(c.opts.Dir, "store")) }
+
+func (c *Cluster) storeAt(path string) (store, error) {
 	if !c.opts.Childless {
 		return c.child(path)
 	}
