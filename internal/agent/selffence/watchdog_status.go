@@ -97,6 +97,9 @@ func (gd *Guard) ViewWatchdog() *client.WatchdogView {
 		return nil
 	}
 	out := gd.Watchdog.Out.Load()
+	if gd.Watchdog.d.TermsOf != nil && gd.Watchdog.terms.Load() == nil && out.State == watchdog.Off {
+		return nil // The settings switched it off.
+	}
 	now := gd.d.Boottime()
 	v := &client.WatchdogView{State: string(out.State), Device: out.Record.Device, Declared: out.Record.Declared, Agreed: out.Agreed, Why: out.Trouble}
 	if since := gd.Watchdog.stuck(); since > 0 {

@@ -144,7 +144,12 @@ func (st *Store) guard(ctx context.Context, p *Proposal) error {
 		return api.Refused("%s", brief(err))
 	}
 	if keys := config.NeedsRestart(p.Old, p.New); len(keys) > 0 {
-		p.Warnings = append(p.Warnings, some(keys)+" takes effect on each host when its agent restarts")
+		p.Warnings = append(p.Warnings, "each host applies these only when its agent restarts: "+some(keys))
+	}
+	for _, s := range p.New.Heartbeat.Stores {
+		if !slices.Contains(p.Old.Heartbeat.Stores, s) {
+			p.Warnings = append(p.Warnings, "store "+s.Name+" counts once every hypervisor can write to it; until then 'haven config show' warns")
+		}
 	}
 	for _, g := range st.guards {
 		if err := g(ctx, p); err != nil {
