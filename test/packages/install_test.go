@@ -55,6 +55,7 @@ func TestInstall(t *testing.T) {
 	first.comes("haven status --check | grep '3 of 3 healthy'")
 	running += s.processes("kvm-04")
 	passwordChanges(s)
+	certificateRenews(s)
 	witnessJoins(s)
 	if now := s.processes("kvm-01", "kvm-02", "kvm-04"); now != running {
 		t.Errorf("a service has restarted:\n%s\nbefore:\n%s", now, running)
@@ -138,6 +139,21 @@ func passwordChanges(s *site) {
 		if out, _ := m.try("journalctl | grep -e -secret; grep -rl -e " + bmcPassword + " -e " + next + " /etc/haven /var/lib/haven"); out != "" {
 			s.t.Errorf("%s has a password in clear: %s", name, out)
 		}
+	}
+}
+
+// certificateRenews makes a renewal due by a new signer. The services' sandboxes must let the
+// agent replace the files and the helper read them. The reloads save a wait of an hour.
+func certificateRenews(s *site) {
+	s.t.Helper()
+	s.hosts["kvm-01"].run("cd /root; cp /etc/haven/ca.pem .; haven pki signer create; haven pki signer install signer.pem signer.key")
+	m := s.hosts["kvm-04"]
+	m.run("systemctl reload havend")
+	m.comes(`journalctl -u havend | grep "renewed this host's certificate"`)
+	m.run("systemctl reload haven-helper")
+	m.comes("journalctl -u haven-helper | grep 'certificate was renewed'")
+	if out := m.run("haven doctor"); strings.Contains(out, "ports:") {
+		s.t.Errorf("after the renewal:\n%s", out)
 	}
 }
 
