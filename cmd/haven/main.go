@@ -33,7 +33,7 @@ func run() int {
 	defer stop()
 	return cli.Run(ctx, cli.Env{
 		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv, Now: time.Now,
-		Version: version, StoreChild: []string{"/proc/self/exe", storeChild}, Agent: havend(), Terminal: cli.NewTerminal(os.Stdin, os.Stderr),
+		Hostname: os.Hostname, Version: version, StoreChild: []string{"/proc/self/exe", storeChild}, Agent: havend(), Terminal: cli.NewTerminal(os.Stdin, os.Stderr),
 		ConfigOptions: []config.Option{config.WithStoreTypes(stores.Usable()...)},
 	})
 }

@@ -37,6 +37,7 @@ type Env struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	Getenv         func(string) string
+	Hostname       func() (string, error)
 	Now            func() time.Time
 	Version        string
 	// StoreChild starts a store's child process; see storagebeat.ChildMain.

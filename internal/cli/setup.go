@@ -52,7 +52,7 @@ func (s *setupFlags) machine(ctx context.Context) (h *setup.Host, address netip.
 	if address, err = s.validate(); err != nil {
 		return nil, address, err
 	}
-	if h.Hostname, err = os.Hostname(); err != nil {
+	if h.Hostname, err = a.Hostname(); err != nil {
 		return nil, address, fmt.Errorf("find the host's name: %w", err)
 	}
 	if !s.noStart {

@@ -52,7 +52,7 @@ func tool() {
 	}
 	os.Exit(cli.Run(context.Background(), cli.Env{
 		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv, Now: now,
-		Version: "v1.2.3", StoreChild: []string{"/proc/self/exe", storeChild}, Agent: os.Getenv("HAVEND"),
+		Hostname: os.Hostname, Version: "v1.2.3", StoreChild: []string{"/proc/self/exe", storeChild}, Agent: os.Getenv("HAVEND"),
 		ConfigOptions: []config.Option{config.WithStoreTypes(stores.Usable()...)},
 	}))
 }
