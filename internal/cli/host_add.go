@@ -25,7 +25,7 @@ func (a *app) hostAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "add NAME", Short: "Invite a new host and print its join command", Args: cobra.ExactArgs(1),
 		Long: `Check the new host's settings, test its BMC, and print the 'haven join' command
-to run on it. The host becomes a member only when it joins. Needs the admin role.
+to run on it. The host is a member only once it joins. Needs the admin role.
 
 The token in that command works once, for this host name, until it expires.
 Keep it secret until then. Repeating the command replaces the token.
