@@ -37,11 +37,11 @@ func (s *suite) acts(t *testing.T) {
 	p.view("#/hosts/"+string(host.ID), string(host.ID))
 	p.click(`[data-do="fence-test"]`)
 	p.do(chromedp.Click(chromedp.CSS("#ask button[type=submit]")))
-	p.until("the test is told", says("#ask", "Its off would be a proof."))
+	p.until("the test is told", says("#ask", "Haven can use it to confirm a power-off."))
 	p.click("#ask [data-close]")
 	p.click(`[data-do="blink"]`)
 	p.do(chromedp.Click(chromedp.CSS("#ask button[type=submit]")))
-	p.until("the light blinks", says("#told", "blink done"))
+	p.until("the light blinks", says("#told", "is blinking"))
 
 	vm := s.on(host.ID)[0]
 	p.view("#/vms/"+string(vm), vmName(slices.IndexFunc([]int{0, 1, 2, 3, 4, 5}, func(i int) bool { return vmID(i) == vm })))

@@ -24,6 +24,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing/command"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
@@ -33,11 +34,18 @@ import (
 
 var pictures = flag.String("pictures", "", "`directory` for pictures of the page; empty: none are kept")
 
-const storeChild = "store-child"
+const (
+	storeChild    = "store-child"
+	fenceLauncher = "fence-program"
+	bmcPassword   = "first-bmc-secret"
+)
 
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == storeChild {
 		os.Exit(storagebeat.ChildMain(os.Args[2:], os.Stdin, os.Stdout))
+	}
+	if len(os.Args) > 1 && os.Args[1] == fenceLauncher {
+		os.Exit(command.Launch(os.Args[2:], os.Environ(), os.Stderr))
 	}
 	os.Exit(m.Run())
 }
@@ -53,6 +61,7 @@ type suite struct {
 	cluster *minicluster.Cluster
 	client  *client.Client
 	browser context.Context
+	program string // the fence program that the hosts allow
 	// The same agents, as two people see them.
 	admin, viewer *site
 }
@@ -74,6 +83,12 @@ func TestDashboard(t *testing.T) {
 		{"forbidden", (*suite).forbidden},
 		{"login", (*suite).login},
 		{"large", (*suite).large},
+		{"settings of a file", (*suite).settingsOfFile},
+		{"cluster settings", (*suite).clusterSettings},
+		{"host settings", (*suite).hostSettings},
+		{"fence program", (*suite).fenceProgram},
+		{"recipients", (*suite).recipients},
+		{"settings by role", (*suite).settingsByRole},
 		{"contact lost", (*suite).contactLost},
 		{"recovery", (*suite).recovery},
 	} {
@@ -106,6 +121,7 @@ func startBrowser(t *testing.T) context.Context {
 func (s *suite) startCluster(t *testing.T) {
 	t.Helper()
 	dir := t.TempDir()
+	s.program = filepath.Join(dir, "fence-pdu")
 	logs, err := os.Create(filepath.Join(dir, "agents.log"))
 	if err != nil {
 		t.Fatal(err)
@@ -113,9 +129,11 @@ func (s *suite) startCluster(t *testing.T) {
 	s.cluster, err = minicluster.New(minicluster.Options{
 		Hosts: 3, Dir: dir, StoreChild: []string{"/proc/self/exe", storeChild}, Net: [2]byte{91, byte(os.Getpid())}, MemoryMiB: 16384,
 		OnEvent: func(world.Event) {},
+		Secrets: &minicluster.Secrets{BMC: bmcPassword, Gossip: []byte(strings.Repeat("k", 32)), Launcher: []string{"/proc/self/exe", fenceLauncher}},
 		// A browser beside it keeps the machine busy: nothing here is about speed.
 		Config: func(yaml string) string {
-			return strings.NewReplacer("detection: {", "detection: {profile: calm, ", "  action: off\n", "  action: off\n  verify_timeout: 40s\n").Replace(yaml)
+			return strings.NewReplacer("detection: {", "detection: {profile: calm, ", "  action: off\n", "  action: off\n  verify_timeout: 40s\n").Replace(yaml) +
+				"allowed_programs: [" + s.program + "]\n"
 		},
 		Log: func(host haven.HostID) *slog.Logger {
 			return slog.New(slog.NewTextHandler(logs, nil)).With("self", host)
@@ -150,6 +168,8 @@ func vmName(i int) string { return "web-" + string(rune('1'+i)) }
 type site struct {
 	*httptest.Server
 	away atomic.Bool
+	// answers is everything that the agents sent to the page.
+	answers transcript
 }
 
 func (s *suite) site(t *testing.T, name string, role pki.Role) *site {
@@ -163,7 +183,7 @@ func (s *suite) site(t *testing.T, name string, role pki.Role) *site {
 		if it.away.Load() {
 			panic(http.ErrAbortHandler) // The connection ends without a word.
 		}
-		gateway.ServeHTTP(w, r)
+		gateway.ServeHTTP(recorded{w, &it.answers}, r)
 	}))
 	it.Config.ErrorLog = log.New(io.Discard, "", 0)
 	it.Start()

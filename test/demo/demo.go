@@ -37,6 +37,9 @@ type demo struct {
 // vmMemoryMiB is what each VM wants.
 const vmMemoryMiB = 512
 
+// bmcPassword is the password of the simulated BMCs.
+const bmcPassword = "demo-password"
+
 func newDemo(o options, dir string) (*demo, error) {
 	dir, err := filepath.Abs(dir) // The store children want it so.
 	if err != nil {
@@ -53,6 +56,7 @@ func newDemo(o options, dir string) (*demo, error) {
 		// All VMs fit on two hosts, so that most of the hosts may die.
 		MemoryMiB: uint64(o.vms+1)/2*vmMemoryMiB + 2048,
 		OnEvent:   d.truth.note,
+		Secrets:   &minicluster.Secrets{BMC: bmcPassword, Gossip: []byte((rand.Text() + rand.Text())[:32])},
 		Log:       func(host haven.HostID) *slog.Logger { return log.With("self", host) },
 	})
 	if err != nil {
@@ -163,6 +167,24 @@ func (d *demo) learn(st client.Status) {
 		hosts := d.cluster.Hosts()
 		i := slices.IndexFunc(hosts, func(h *minicluster.Host) bool { return h.ID == st.Self })
 		d.first = hosts[(i+1)%len(hosts)].ID
+	}
+}
+
+// adopt moves the settings into the ledger, so that the page can change them. That is refused until
+// every host has registered, so it asks until it is done or the context ends.
+func (d *demo) adopt(ctx context.Context) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		var result client.SettingsResult
+		if hosts := d.order(); len(hosts) > 0 && d.client.Post(ctx, hosts[0].ID, client.PathConfigAdopt, client.AdoptAct{}, &result) == nil {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
 	}
 }
 

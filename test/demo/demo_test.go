@@ -251,6 +251,11 @@ func TestPassesTheAPIOn(t *testing.T) {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
 		}
 	}
+	d.adopt(t.Context())
+	var settings client.Settings
+	if decode(t, do(t, h, http.MethodGet, client.PathConfig, nil), &settings); settings.Source != client.SourceLedger {
+		t.Errorf("the page cannot change the settings: their source is %q", settings.Source)
+	}
 	if w := do(t, h, http.MethodGet, "/v1/incidents/none", nil); w.Code != http.StatusNotFound {
 		t.Errorf("an incident that does not exist: %d %s", w.Code, w.Body)
 	}

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/netip"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -39,7 +40,13 @@ func (d *demo) serve(ctx context.Context, l net.Listener, out io.Writer) error {
 		Handler: d.handler(self), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, MaxHeaderBytes: 16 << 10,
 		BaseContext: func(net.Listener) context.Context { return ctx },
 	}
+	adopting, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	wg.Go(func() { d.adopt(adopting) })
 	fmt.Fprintf(out, "Open http://%s/ and break something. Ctrl-C ends it.\n", self)
+	fmt.Fprintf(out, "To try the Settings view: the password of the simulated BMCs is %s.\n", bmcPassword)
 	ended := make(chan error, 1)
 	go func() { ended <- srv.Serve(l) }()
 	select {

@@ -22,6 +22,7 @@ async function power(host, action, body) {
   const answer = await act(onHost(host, "fence/" + action), body);
   if (answer.status === "failed") throw new Error(answer.detail);
   if (answer.status === "begun") return `${action} of ${host} has begun. ${answer.detail}`;
+  if (action === "blink") return `The identify light of ${host} ${body.light_s === 0 ? "is off" : "is blinking"}.`;
   return `${host}: ${action} done. ${answer.detail || ""}`;
 }
 
@@ -86,12 +87,13 @@ const ACTIONS = {
   "fence-test": {
     role: "operator", label: "Test fence devices", run: ({ host }) => ask({
       title: `Test the fence devices of ${host}?`, submit: "Test",
-      says: ["Each device is asked for its power state, and whether its “off” would be a proof. No power command is sent."],
+      says: ["Each device is asked for the power state, with the saved settings. No power command is sent."],
       send: async () => {
         const answer = await act(onHost(host, "fence/test"), {});
+        if ((answer.devices || []).length === 0) return `${host} has no fence device to test.`;
         return el("ul", { role: "status" }, (answer.devices || []).map((d) => el("li", null, `${d.device}, ${d.storage ? "storage" : `level ${d.level}`}: `,
-          d.failed ? [word(d.failed, "bad"), ` ${d.detail || ""} ${d.advice || ""}`] : [word("passed", "good"), ` power ${d.power}, in ${age(d.took_ms || 0)}. `],
-          d.trusted ? "Its off would be a proof." : `Its off would be no proof now: ${d.why || ""}`)));
+          d.failed ? [word(d.failed, "bad"), ` ${d.detail || ""} ${d.advice || ""} `] : [word("passed", "good"), ` It answered in ${age(d.took_ms || 0)} that the power is ${d.power}. `],
+          d.trusted ? "Haven can use it to confirm a power-off." : `Haven cannot use it to confirm a power-off now: ${d.why || ""}`)));
       },
     }),
   },

@@ -8,6 +8,7 @@ import { hosts } from "./hosts.js";
 import { incidents } from "./incidents.js";
 import { overview } from "./overview.js";
 import { learnWho, loginForm, me, unknown } from "./session.js";
+import { settings } from "./settings.js";
 import { vms } from "./vms.js";
 import { clock, seconds } from "./words.js";
 import { button } from "./actions.js";
@@ -19,7 +20,7 @@ const ALONE_MS = 2000;    // without a stream of events
 const HIDDEN_MS = 20000;
 const OLD_MS = 12000;     // what is older is said to be old
 
-const VIEWS = { "": overview, hosts, vms, incidents, capacity, fencing, raft, audit };
+const VIEWS = { "": overview, hosts, vms, incidents, capacity, fencing, raft, audit, settings };
 const STATUS = "/v1/status";
 
 // here is what the address asks for: #/VIEW/THING?QUERY.
@@ -127,6 +128,7 @@ function moved() {
 }
 
 addEventListener("hashchange", moved);
+addEventListener("redraw", render);
 $("skip").addEventListener("click", (event) => {
   event.preventDefault(); // The address says which view is shown.
   $("title").focus();

@@ -6,6 +6,7 @@ import { dim, el, facts, link, part, section, table, word } from "./dom.js";
 import { observations } from "./incidents.js";
 import { filterBox, matches } from "./filter.js";
 import { actionsRequired } from "./required.js";
+import { deviceButtons, hostFencing, settingsNeeds } from "./settings.js";
 import { age, memory, plural, when } from "./words.js";
 
 // path says how a path stands, and since when if that is no good sign, or is asked for.
@@ -52,9 +53,28 @@ const decisions = (id) => `/v1/hosts/${encodeURIComponent(id)}/decisions`;
 
 export const hosts = {
   title: "Hosts",
-  needs: (id) => (id ? ["/v1/hosts", "/v1/vms", decisions(id)] : ["/v1/hosts"]),
-  render: (id, query) => (id ? one(id) : all(query)),
+  needs: (id, query) => (id ? ["/v1/hosts", ...(onFencingTab(query) ? settingsNeeds(id) : ["/v1/vms", decisions(id)])] : ["/v1/hosts"]),
+  render: (id, query) => (id ? tabs(id, onFencingTab(query)) : all(query)),
 };
+
+/** @type {(query: URLSearchParams) => boolean} */
+const onFencingTab = (query) => query.get("tab") === "fencing";
+
+/**
+ * tabs shows a host's status or its fencing settings. A witness is never fenced, and has no tabs.
+ * @param {string} id
+ * @param {boolean} fencing
+ */
+function tabs(id, fencing) {
+  const host = (value("/v1/hosts") || []).find((h) => h.host === id);
+  if (!host || host.role === "witness") return one(id);
+  return [
+    el("nav", { class: "tabs", "aria-label": "Tabs of " + id, "data-key": "tabs" },
+      el("a", { href: `#/hosts/${id}`, "aria-current": !fencing && "page" }, "Status"),
+      el("a", { href: `#/hosts/${id}?tab=fencing`, "aria-current": fencing && "page" }, "Fencing")),
+    fencing ? [(host.devices || []).length > 0 && section("Saved fence devices", deviceButtons(id), deviceTable([host])), hostFencing(id)] : one(id),
+  ];
+}
 
 function all(query) {
   const list = value("/v1/hosts");
