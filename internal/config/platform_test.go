@@ -17,7 +17,7 @@ func TestPlatformMistakes(t *testing.T) {
 		"type: cloudstack, url: https://c": "platform.secret_key_file: is missing",
 		nova + ", url: https://c":          "is for cloudstack, but platform.type is nova",
 		nova + ", image_disks: share":      `did you mean "shared"`,
-		nova + ", paralllel: 2":              "did you mean parallel?",
+		nova + ", paralllel: 2":            "did you mean parallel?",
 		nova + ", parallel: 0":             "platform.parallel",
 	} {
 		if _, err := Parse("x.yaml", []byte(small+"platform: {"+section+"}\n")); err == nil || !strings.Contains(err.Error(), want) {

@@ -48,7 +48,8 @@ func TestRemovalOfLiveHost(t *testing.T) {
 		"end of maintenance":    {[]Command{removing("b")}, SetMaintenance{Host: "b", By: "op"}, "--cancel"},
 		"forgets a stopped VM": {
 			[]Command{stopped, SetRemoval{Host: "a", On: true, Stopped: true, By: "op"}},
-			RemoveHost{Host: "a", Boot: "a1", Listed: true, Stopped: true, By: "op"}, "",
+			RemoveHost{Host: "a", Boot: "a1", Listed: true, Stopped: true, By: "op"},
+			"",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

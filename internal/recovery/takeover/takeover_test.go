@@ -65,8 +65,10 @@ func newBench(t *testing.T) *bench {
 		Now: time.Unix(1e9, 0), Term: haven.Term{Generation: 1, Term: 1}, Config: settings(), Hosts: map[haven.HostID]recovery.HostView{"a": {Boot: "1"}},
 	}}
 	for _, c := range []ledger.Command{
-		ledger.Found{Cluster: "c", Generation: 1}, ledger.RegisterHost{Host: "a", Boot: "1", State: "s", Level: ledger.PlatformLevel},
-		ledger.RaiseLevel{Level: ledger.PlatformLevel}, ledger.OpenIncident{ID: "i", Host: "a", Boot: "1"},
+		ledger.Found{Cluster: "c", Generation: 1},
+		ledger.RegisterHost{Host: "a", Boot: "1", State: "s", Level: ledger.PlatformLevel},
+		ledger.RaiseLevel{Level: ledger.PlatformLevel},
+		ledger.OpenIncident{ID: "i", Host: "a", Boot: "1"},
 		ledger.ProveDead{ID: "i", Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: "a", Boot: "1", By: "b"}},
 	} {
 		b.commit(c)

@@ -100,8 +100,13 @@ func TestCloudRecoversGuests(t *testing.T) {
 	s := cloudScenario(", parallel: 1", func(c *sim.Cluster, victim *sim.Host) {
 		var servers []*sim.Server
 		for _, g := range []vmrestart.Guest{
-			{Name: "stopped", Stopped: true, Priority: "highest"}, {Name: "plain"}, {Name: "ha", HA: new(true)}, {Name: "db", Priority: "High"},
-			{Name: "router", System: true}, {Name: "no-ha", HA: new(false)}, {Name: "image", ImageDisk: true},
+			{Name: "stopped", Stopped: true, Priority: "highest"},
+			{Name: "plain"},
+			{Name: "ha", HA: new(true)},
+			{Name: "db", Priority: "High"},
+			{Name: "router", System: true},
+			{Name: "no-ha", HA: new(false)},
+			{Name: "image", ImageDisk: true},
 		} {
 			servers = append(servers, c.Cloud().Boot(victim, g))
 		}
