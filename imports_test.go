@@ -110,6 +110,7 @@ var ranks = map[string]int{
 	"internal/agent/master/fence": 23,
 	"internal/agent/master":       24,
 	"internal/agent/diagnose":     25,
+	"internal/agent/views":        25,
 	"internal/agent/operator":     26,
 	"internal/agent/membership":   27,
 	"internal/agent/join":         27,

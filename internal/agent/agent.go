@@ -30,6 +30,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/agent/telemetry"
 	"github.com/haven-ha/haven/internal/agent/transition"
+	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
@@ -72,6 +73,7 @@ type Agent struct {
 
 	// These serve operators.
 	diagnose  *diagnose.Doctor
+	views     *views.Views
 	operator  *operator.Parts
 	join      *join.Server
 	telemetry *telemetry.Metrics

@@ -34,7 +34,7 @@ func until(t *testing.T, a *Agent, want isolation.State) client.Status {
 	t.Helper()
 	for range 3000 {
 		if v := a.detect.SelfCheck.Self.Load(); v != nil && v.State == want {
-			return a.operator.Views.ViewStatus()
+			return a.views.Status()
 		}
 		time.Sleep(10 * time.Millisecond)
 	}

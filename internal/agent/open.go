@@ -105,6 +105,7 @@ func (a *Agent) assemble() {
 	a.platform = a.newPlatform()
 	a.master = a.newMaster()
 	a.diagnose = a.newDiagnose()
+	a.views = a.newViews()
 	a.operator = a.newOperator()
 	a.membership = a.newMembership()
 	a.operator.API.Add(a.settings.Routes()...)

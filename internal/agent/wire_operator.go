@@ -4,6 +4,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/agent/telemetry"
+	"github.com/haven-ha/haven/internal/agent/views"
 )
 
 func (a *Agent) newDiagnose() *diagnose.Doctor {
@@ -17,15 +18,24 @@ func (a *Agent) newDiagnose() *diagnose.Doctor {
 	})
 }
 
+func (a *Agent) newViews() *views.Views {
+	return views.New(views.Deps{
+		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Hypervisor: a.d.Hypervisor,
+		Version: a.d.Version, Clock: a.clock, Evidence: a.ev, Ledger: a.ledger, Actions: a.master.Actions,
+		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members,
+		Master: a.master.Reconciler, Planner: a.master.Planner, Power: a.power, Reporter: a.report,
+		SelfCheck: a.detect.SelfCheck, Platform: a.platform,
+	})
+}
+
 func (a *Agent) newOperator() *operator.Parts {
 	return operator.New(operator.Deps{
-		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Hypervisor: a.d.Hypervisor, Log: a.log,
-		Notifier: a.d.Notifier, PendingActsFile: a.d.PendingActsFile, Version: a.d.Version,
-		Client: a.client, Clock: a.clock, Evidence: a.ev, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned,
+		Config: a.cfg, Host: a.d.Host, Log: a.log, Notifier: a.d.Notifier, PendingActsFile: a.d.PendingActsFile,
+		Version: a.d.Version, Client: a.client, Evidence: a.ev, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned,
 		Actions: a.master.Actions, Consensus: a.consensus, Detector: a.detect.Loop, Doctor: a.diagnose,
 		Fencer: a.fence, Heartbeats: a.heartbeat, Hosts: a.members, Keyring: a.keyring, Master: a.master.Reconciler,
-		Notices: a.notices, Planner: a.master.Planner, Power: a.power, Reporter: a.report,
-		SelfCheck: a.detect.SelfCheck, Platform: a.platform,
+		Notices: a.notices, Planner: a.master.Planner, Power: a.power, SelfCheck: a.detect.SelfCheck,
+		Views: a.views,
 	})
 }
 
@@ -36,6 +46,6 @@ func (a *Agent) newTelemetry() *telemetry.Metrics {
 		Evidence: a.ev, Inventory: a.watch, Ledger: a.ledger,
 		Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,
 		Hosts: a.members, Notices: a.notices, Planner: a.master.Planner, Power: a.power,
-		SelfCheck: a.detect.SelfCheck, Views: a.operator.Views,
+		SelfCheck: a.detect.SelfCheck, Views: a.views,
 	})
 }

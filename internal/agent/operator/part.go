@@ -1,4 +1,4 @@
-// Package operator serves the operator API: routes, views, commands and the audit log.
+// Package operator serves the operator API: routes, commands and the audit log.
 package operator
 
 import (
@@ -17,31 +17,25 @@ import (
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/operator/pending"
-	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
-	"github.com/haven-ha/haven/internal/agent/report"
-	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/internal/pki"
 )
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
 	Config          *config.Live
-	Credentials     *pki.Credentials
 	Host            haven.HostID
-	Hypervisor      vms.Hypervisor // nil on a witness
 	Log             *slog.Logger
 	Notifier        notices.Notifier
 	PendingActsFile string // holds audit entries made without a quorum
 	Version         string
 
 	Client   *client.Client
-	Clock    evidence.Clock
 	Evidence *evidence.Store
 	Ledger   *ledger.Store
 	Peers    *peer.Calls
@@ -58,10 +52,9 @@ type Deps struct {
 	Master     *master.Reconciler
 	Notices    *notices.Sender
 	Planner    *master.Planner
-	Platform   *platform.Manager
 	Power      *power.Devices
-	Reporter   *report.Reporter
 	SelfCheck  *detect.SelfCheck
+	Views      *views.Views
 }
 
 // Audit records operators' actions in the ledger and forwards their requests to the master.
@@ -71,18 +64,10 @@ type Audit struct {
 	pendingActs *pending.Queue
 }
 
-// Views answers the operator's read requests.
-type Views struct {
-	d *Deps
-
-	enrolment enrolment
-}
-
 // Commands carries out the operator's write requests.
 type Commands struct {
 	d     *Deps
 	audit *Audit
-	views *Views
 }
 
 // API is the route table of the operator API.
@@ -90,7 +75,6 @@ type API struct {
 	d        *Deps
 	audit    *Audit
 	commands *Commands
-	views    *Views
 	added    []api.Route // of other packages
 
 	Sessions *api.Sessions
@@ -99,15 +83,14 @@ type API struct {
 // Parts holds the parts of this package.
 type Parts struct {
 	Audit    *Audit
-	Views    *Views
 	Commands *Commands
 	API      *API
 }
 
 // New returns the parts without starting them. It does no I/O.
 func New(d Deps) *Parts {
-	audit, views := &Audit{d: &d}, &Views{d: &d}
-	commands := &Commands{d: &d, audit: audit, views: views}
-	routes := &API{d: &d, audit: audit, commands: commands, views: views, Sessions: api.NewSessions(commands)}
-	return &Parts{Audit: audit, Views: views, Commands: commands, API: routes}
+	audit := &Audit{d: &d}
+	commands := &Commands{d: &d, audit: audit}
+	routes := &API{d: &d, audit: audit, commands: commands, Sessions: api.NewSessions(commands)}
+	return &Parts{Audit: audit, Commands: commands, API: routes}
 }

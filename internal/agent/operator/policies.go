@@ -26,7 +26,7 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 		return cm.audit.forward(ctx, c, q)
 	}
 	auditOf(ctx).with = auditDetails{Protect: q.Protect, Clear: q.Clear, Set: q.Set}
-	vm, err := cm.views.findVM(c.Path("vm"))
+	vm, err := cm.d.Views.FindVM(c.Path("vm"))
 	if err != nil {
 		return nil, err
 	}
@@ -43,5 +43,5 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
 	cm.notifyActed(c, q.Act)
-	return cm.views.viewVM(string(vm.VM))
+	return cm.d.Views.VM(string(vm.VM))
 }

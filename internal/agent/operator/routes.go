@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/doctor"
@@ -67,24 +68,24 @@ func (ap *API) viewRoutes() []api.Route {
 	}}
 	return []api.Route{
 		view("/v1/members", "The hosts as gossip shows them to the agent that answers.", client.Members{},
-			func(context.Context, *api.Call) (any, error) { return ap.views.viewMembers(), nil }),
+			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Members(), nil }),
 		view("/v1/raft", "Raft as the agent that answers sees it.", client.Raft{},
-			func(context.Context, *api.Call) (any, error) { return ap.views.viewRaft(), nil }),
+			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Raft(), nil }),
 		view("/v1/status", "The health of the cluster, and all that is held.", client.Status{},
-			ap.audit.atMaster(func(bool) (any, error) { return ap.views.ViewStatus(), nil })),
+			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Status(), nil })),
 		listBy("host", view("/v1/hosts", "All configured hosts, with their verdicts and the evidence for them.", []client.Host{},
-			ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewHosts(), nil }))),
+			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Hosts(), nil }))),
 		viewOf("/v1/hosts/{host}", "One configured host.", client.Host{},
 			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewHost(haven.HostID(c.Path("host"))) })(ctx, c)
+				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Host(haven.HostID(c.Path("host"))) })(ctx, c)
 			}),
 		listBy("at", viewOf("/v1/hosts/{host}/decisions", "The latest changes of a host's verdict, the latest first.", []client.Decision{},
 			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewDecisions(haven.HostID(c.Path("host"))) })(ctx, c)
+				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Decisions(haven.HostID(c.Path("host"))) })(ctx, c)
 			})),
 		listBy("vm", view("/v1/vms", "All VMs that hosts report or that are protected.", []client.VM{},
 			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.atMaster(func(bool) (any, error) { return vmsOf(ap.views.viewVMs(), haven.HostID(c.Query("host"))), nil })(ctx, c)
+				return ap.audit.atMaster(func(bool) (any, error) { return views.VMsOf(ap.d.Views.VMs(), haven.HostID(c.Query("host"))), nil })(ctx, c)
 			}), ofHost),
 		view("/v1/capacity", "Whether all VMs would find a host again if hosts failed.", client.Capacity{},
 			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.ViewCapacity() })),
@@ -92,7 +93,7 @@ func (ap *API) viewRoutes() []api.Route {
 		view("/healthz", "Says that the agent answers.", client.Health{},
 			func(context.Context, *api.Call) (any, error) { return client.Health{Status: "ok"}, nil }),
 		view("/readyz", "Says that the agent takes part in a cluster that has a master; 503 when not.", client.Ready{},
-			func(context.Context, *api.Call) (any, error) { return ap.views.viewReady() }),
+			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Ready() }),
 	}
 }
 
@@ -109,12 +110,12 @@ func (ap *API) incidentRoutes() []api.Route {
 		listBy("id", view("/v1/incidents", "All incidents, the latest first, without their time lines.", []client.Incident{},
 			func(ctx context.Context, c *api.Call) (any, error) {
 				return ap.audit.atMaster(func(bool) (any, error) {
-					return incidentsOf(ap.views.viewIncidents(), haven.HostID(c.Query("host")), c.Query("state"))
+					return views.IncidentsOf(ap.d.Views.Incidents(), haven.HostID(c.Query("host")), c.Query("state"))
 				})(ctx, c)
 			}), ofHost, api.Param{Name: "state", About: "Only those that are open, or closed.", Example: "open"}),
 		viewOf("/v1/incidents/{id}", "One incident with its time line.", client.Incident{},
 			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewIncident(haven.IncidentID(c.Path("id"))) })(ctx, c)
+				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Incident(haven.IncidentID(c.Path("id"))) })(ctx, c)
 			}),
 		recording,
 	}
@@ -175,7 +176,7 @@ func (ap *API) accessRoutes() []api.Route {
 	return append(ap.Sessions.Routes(), []api.Route{
 		api.WhoAmI(),
 		listBy("name", view(client.PathTokens, "The bearer tokens, without their secrets.", []client.Token{},
-			ap.audit.atMaster(ap.views.viewTokens))),
+			ap.audit.atMaster(ap.commands.listTokens))),
 		{
 			Pattern: "POST " + client.PathTokens, Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.grantToken,
 			Summary: "Makes a bearer token, and tells its secret this once.", Body: client.TokenAct{}, Answer: client.NewToken{},
@@ -266,7 +267,7 @@ func (ap *API) policyRoutes() []api.Route {
 	return []api.Route{
 		viewOf("/v1/vms/{vm}", "One VM, by its UUID or name, with its policy.", client.VMDetail{},
 			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.atMaster(func(bool) (any, error) { return ap.views.viewVM(c.Path("vm")) })(ctx, c)
+				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.VM(c.Path("vm")) })(ctx, c)
 			}),
 		{
 			Pattern: "POST /v1/vms/{vm}/policy", Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.setPolicy,

@@ -140,9 +140,9 @@ func (cm *Commands) ServeLookUpToken(_ context.Context, _ haven.HostID, q peer.T
 	return t, nil
 }
 
-func (vw *Views) viewTokens(bool) (any, error) {
+func (cm *Commands) listTokens(bool) (any, error) {
 	out := []client.Token{}
-	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, name := range s.TokenNames() {
 			out = append(out, viewToken(s.Tokens[name]))
 		}

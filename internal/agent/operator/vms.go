@@ -14,7 +14,7 @@ import (
 
 // retryVM retries the start of a waiting VM now.
 func (cm *Commands) retryVM(ctx context.Context, c *api.Call, q client.Act) error {
-	vm, err := cm.views.findVM(c.Path("vm"))
+	vm, err := cm.d.Views.FindVM(c.Path("vm"))
 	if err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ func (cm *Commands) retryVM(ctx context.Context, c *api.Call, q client.Act) erro
 
 // startVM starts a VM that its user had stopped before its host died.
 func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) error {
-	vm, err := cm.views.findVM(c.Path("vm"))
+	vm, err := cm.d.Views.FindVM(c.Path("vm"))
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) erro
 
 // askMoveUnprotected enrols an unprotected VM and records the migration request in the same commit.
 func (cm *Commands) askMoveUnprotected(ctx context.Context, name string, ask ledger.AskMove, q client.Act) error {
-	vm, err := cm.views.findVM(name)
+	vm, err := cm.d.Views.FindVM(name)
 	if err != nil || ask.Cancel { // An untracked VM has no request to cancel.
 		return err
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/notify"
 )
 
@@ -21,7 +21,7 @@ func (mt *Metrics) RunCertificateWatch(ctx context.Context) {
 		now := time.Now()
 		today := now.UTC().Format(time.DateOnly)
 		end := mt.d.Credentials.NotAfter()
-		if text := operator.EndingCertificate(mt.d.Host, end, now); text != "" && told != today {
+		if text := views.EndingCertificate(mt.d.Host, end, now); text != "" && told != today {
 			told = today
 			mt.d.Log.Warn("the certificate of this host ends soon", "not_after", end)
 			mt.d.Notices.Notify(notify.Event{

@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/election"
-	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -242,7 +242,7 @@ func (mt *Metrics) countHolds(s *ledger.State) map[holdKey]holdCount {
 		}
 	}
 	all := map[holdKey]holdCount{}
-	for _, h := range append(operator.HeldViews(recovery.Holds(s, brakes), time.Now()), mt.d.Views.HeldHosts(s, j)...) {
+	for _, h := range append(views.HeldViews(recovery.Holds(s, brakes), time.Now()), mt.d.Views.HeldHosts(s, j)...) {
 		k := holdKey{h.Of, h.Hold.Reason}
 		c := all[k]
 		all[k] = holdCount{c.count + max(1, h.Count), max(c.oldest, h.Age.Duration())}

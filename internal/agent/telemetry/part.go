@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
-	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -44,7 +44,7 @@ type Deps struct {
 	Planner    *master.Planner
 	Power      *power.Devices
 	SelfCheck  *detect.SelfCheck
-	Views      *operator.Views
+	Views      *views.Views
 }
 
 // Metrics exposes the state of the other parts as Prometheus metrics.

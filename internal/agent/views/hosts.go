@@ -1,4 +1,4 @@
-package operator
+package views
 
 import (
 	"cmp"
@@ -17,7 +17,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-func (vw *Views) viewHosts() []client.Host {
+// Hosts returns the views of all configured hosts.
+func (vw *Views) Hosts() []client.Host {
 	out := []client.Host{}
 	now := time.Now()
 	j := vw.d.Detector.Latest()
@@ -87,9 +88,9 @@ func withCurrentPower(explanation string, power client.PathView) string {
 	return explanation
 }
 
-// viewHost returns the view of one configured host.
-func (vw *Views) viewHost(id haven.HostID) (any, error) {
-	all := vw.viewHosts()
+// Host returns the view of one configured host.
+func (vw *Views) Host(id haven.HostID) (any, error) {
+	all := vw.Hosts()
 	i := slices.IndexFunc(all, func(h client.Host) bool { return h.Host == id })
 	if i < 0 {
 		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
@@ -236,8 +237,8 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 	return v
 }
 
-// viewDecisions returns the recent changes of a host's verdict, newest first.
-func (vw *Views) viewDecisions(id haven.HostID) (any, error) {
+// Decisions returns the recent changes of a host's verdict, newest first.
+func (vw *Views) Decisions(id haven.HostID) (any, error) {
 	if _, ok := vw.d.Config.Current().Host(id); !ok {
 		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
 	}

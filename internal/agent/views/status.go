@@ -1,4 +1,4 @@
-package operator
+package views
 
 import (
 	"fmt"
@@ -14,7 +14,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-func (vw *Views) viewReady() (any, error) {
+// Ready answers the readiness probe of this agent.
+func (vw *Views) Ready() (any, error) {
 	master, ok := vw.d.Consensus.Master()
 	switch {
 	case !ok:
@@ -25,8 +26,8 @@ func (vw *Views) viewReady() (any, error) {
 	return client.Ready{Status: "ready", Master: master}, nil
 }
 
-// ViewStatus returns the cluster status as this agent sees it.
-func (vw *Views) ViewStatus() client.Status {
+// Status returns the cluster status as this agent sees it.
+func (vw *Views) Status() client.Status {
 	master, _ := vw.d.Consensus.Master()
 	st := client.Status{
 		Cluster: vw.d.Config.Current().Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(), Version: vw.d.Version, Armed: true,

@@ -1,4 +1,4 @@
-package operator
+package views
 
 import (
 	"testing"
@@ -11,7 +11,7 @@ import (
 
 // A VM that is started late in a maintenance has as long to board as the others had.
 func TestLateOutsiderIsAwaited(t *testing.T) {
-	views, s := New(Deps{Actions: master.New(master.Deps{}).Actions}).Views, &ledger.State{Level: 2}
+	views, s := New(Deps{Actions: master.New(master.Deps{}).Actions}), &ledger.State{Level: 2}
 	work := &ledger.Maintenance{At: time.Now().Add(-time.Hour), VMs: ledger.MaintenanceMigrate, Passengers: true}
 	info := haven.VMInfo{ID: "00000000-0000-4000-8000-000000000001", State: haven.VMRunning, Persistent: true}
 	if left := views.untrackedVM(s, work, info); left.Unprotected {

@@ -1,4 +1,4 @@
-package operator
+package views
 
 import (
 	"fmt"
@@ -12,7 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-func (vw *Views) viewIncidents() []client.Incident {
+// Incidents returns the views of all incidents.
+func (vw *Views) Incidents() []client.Incident {
 	out := []client.Incident{}
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		actions := vw.ActionsRequired(s)
@@ -28,7 +29,8 @@ func (vw *Views) viewIncidents() []client.Incident {
 	return out
 }
 
-func (vw *Views) viewIncident(id haven.IncidentID) (v client.Incident, err error) {
+// Incident returns the view of one incident.
+func (vw *Views) Incident(id haven.IncidentID) (v client.Incident, err error) {
 	err = fmt.Errorf("incident %q: %w", id, haven.ErrNotFound)
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := s.Incidents[id]; in != nil {
@@ -70,8 +72,8 @@ func incidentView(s *ledger.State, in *ledger.Incident) client.Incident {
 	return v
 }
 
-// incidentsOf filters incidents by host and state, if given.
-func incidentsOf(all []client.Incident, host haven.HostID, state string) (any, error) {
+// IncidentsOf filters incidents by host and state, if given.
+func IncidentsOf(all []client.Incident, host haven.HostID, state string) (any, error) {
 	if state != "" && state != "open" && state != "closed" {
 		return nil, api.BadRequest(fmt.Errorf("state %.30q: want open or closed", state))
 	}

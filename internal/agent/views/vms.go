@@ -1,4 +1,4 @@
-package operator
+package views
 
 import (
 	"fmt"
@@ -13,7 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-func (vw *Views) viewVMs() []client.VM {
+// VMs returns the views of all VMs, protected or not.
+func (vw *Views) VMs() []client.VM {
 	out := []client.VM{}
 	assessed, cfg := vw.d.Master.CurrentTerm().Assessed(), vw.d.Master.RecoveryConfig()
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -51,8 +52,9 @@ func (vw *Views) viewVMs() []client.VM {
 	return out
 }
 
-func (vw *Views) viewVM(name string) (any, error) {
-	vm, err := vw.findVM(name)
+// VM returns the view of one VM, by its UUID or name.
+func (vw *Views) VM(name string) (any, error) {
+	vm, err := vw.FindVM(name)
 	if err != nil {
 		return nil, err
 	}
@@ -75,11 +77,11 @@ func (vw *Views) viewVM(name string) (any, error) {
 	return out, nil
 }
 
-// findVM finds a VM by its UUID or its name, protected or not.
-func (vw *Views) findVM(name string) (client.VM, error) {
+// FindVM finds a VM by its UUID or its name, protected or not.
+func (vw *Views) FindVM(name string) (client.VM, error) {
 	var found []client.VM
 	id, notID := haven.ParseVMID(name)
-	for _, v := range vw.viewVMs() {
+	for _, v := range vw.VMs() {
 		if v.VM != id && v.Name != name && (v.Domain == "" || v.Domain != name) {
 			continue
 		}
@@ -218,7 +220,7 @@ func remediations(vm *ledger.VM) (all []client.Treatment) {
 	return all
 }
 
-// vmsOf filters VMs by host, if one is given.
-func vmsOf(all []client.VM, host haven.HostID) []client.VM {
+// VMsOf filters VMs by host, if one is given.
+func VMsOf(all []client.VM, host haven.HostID) []client.VM {
 	return slices.DeleteFunc(all, func(v client.VM) bool { return host != "" && v.Owner != host })
 }

@@ -1,11 +1,12 @@
-package operator
+package views
 
 import (
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/client"
 )
 
-func (vw *Views) viewMembers() client.Members {
+// Members returns the hosts as gossip on this agent sees them.
+func (vw *Views) Members() client.Members {
 	master, _ := vw.d.Consensus.Master()
 	out := client.Members{
 		Cluster: vw.d.Config.Current().Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(),
@@ -27,7 +28,8 @@ func (vw *Views) viewMembers() client.Members {
 	return out
 }
 
-func (vw *Views) viewRaft() client.Raft {
+// Raft returns this agent's Raft state and the servers that it knows.
+func (vw *Views) Raft() client.Raft {
 	st := vw.d.Consensus.Election.Status()
 	out := client.Raft{
 		Self: vw.d.Host, State: st.State, Leader: st.Leader.Host, Term: st.Term, Generation: vw.d.Ledger.Generation(),
