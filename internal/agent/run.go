@@ -49,6 +49,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.d.Room != nil {
 		part("data disk", infallible(a.datadisk.Run))
 	}
+	part("resealing", infallible(a.keyring.RunReseal))
 	part("settings", infallible(a.settings.Run))
 	part("bootstrap", a.consensus.RunBootstrap)
 	part("pending audit entries", infallible(a.operator.Audit.RecordPending))

@@ -167,8 +167,9 @@ func (a *Agent) newKeyring() *keyring.Ring {
 	return keyring.New(keyring.Deps{
 		Config: a.cfg, GossipKeyFile: a.d.GossipKeyFile, Host: a.d.Host, Log: a.log,
 		RereadGossipKeys: a.d.RereadGossipKeys,
-		Ledger:           a.ledger, Peers: a.peers,
+		Ledger:           a.ledger, Peers: a.peers, Throttle: a.quiet,
 		Consensus: a.consensus, SelfFence: a.selffence,
+		SealsSecrets:   func(keyID string) bool { return a.settings.SealedUnder(keyID) || a.join.SealedUnder(keyID) },
 		ResealFirmware: func(ctx context.Context, keyID string) error { return a.master.Actions.ResealFirmware(ctx, keyID) },
 		ResealSecrets: func(ctx context.Context, keyID string) error {
 			if err := a.settings.Reseal(ctx, keyID); err != nil {

@@ -68,6 +68,16 @@ func (sv *Server) sealSigner(signer *pki.Signer, by string, at time.Time) (ledge
 	return ledger.SetSigner{Signer: ledger.Signer{Chain: string(signer.Chain()), Sealed: sealed, By: by, At: at}}, err
 }
 
+// SealedUnder reports whether this host is the master, and needs a gossip key to open the signer.
+func (sv *Server) SealedUnder(keyID string) bool {
+	stored := sv.storedSigner()
+	if stored == nil || config.SealedWith(stored.Sealed) != keyID || !sv.d.Consensus.IsMaster() {
+		return false
+	}
+	_, err := sv.signer()
+	return err == nil
+}
+
 // Reseal seals the signer under the primary gossip key, if it is sealed under one that is to be removed.
 func (sv *Server) Reseal(ctx context.Context, keyID string) error {
 	unlock, err := sv.lockSigner(ctx)

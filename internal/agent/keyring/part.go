@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -23,8 +24,9 @@ type Deps struct {
 	// RereadGossipKeys reads the keys again, for Reload.
 	RereadGossipKeys func() ([]cluster.Key, error)
 
-	Ledger *ledger.Store
-	Peers  *peer.Calls
+	Ledger   *ledger.Store
+	Peers    *peer.Calls
+	Throttle *obs.Throttle
 
 	Consensus *consensus.Node
 	SelfFence *selffence.Guard
@@ -34,6 +36,8 @@ type Deps struct {
 	ResealFirmware func(ctx context.Context, keyID string) error
 	// ResealSecrets does the same for the secrets of the cluster's settings.
 	ResealSecrets func(ctx context.Context, keyID string) error
+	// SealsSecrets reports whether this host needs a key for a secret or for the signer.
+	SealsSecrets func(keyID string) bool
 }
 
 // Ring holds this host's gossip keys and rotates those of the cluster.

@@ -146,11 +146,14 @@ func changeRing(ring []markedKey, q peer.KeyChange) ([]markedKey, error) {
 	return nil, api.BadRequest(fmt.Errorf("%q is nothing that is done with a key", q.Do))
 }
 
-// Reload reads the gossip key file again and uses its keys.
+// Reload reads the gossip key file again and uses its keys, unless a secret would become unreadable.
 func (kr *Ring) Reload() (changed bool, err error) {
 	kr.keysLock <- struct{}{} // Like this read, a key change waits only for the file system.
 	defer func() { <-kr.keysLock }()
 	keys, err := kr.d.RereadGossipKeys()
+	if err == nil {
+		err = kr.checkDropped(keys)
+	}
 	if err != nil {
 		return false, err
 	}

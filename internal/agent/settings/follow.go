@@ -167,8 +167,8 @@ func (st *Store) difference(base, d *document) peer.Settings {
 	return s.message
 }
 
-// take saves a version and puts it in force. A full disk or an unreadable secret does not stop
-// that, because stale settings are the greater risk; it is reported, and repair tries again.
+// take saves a version and puts it in force. A full or hung disk or an unreadable secret does not
+// stop that, because stale settings are the greater risk; it is reported, and repair tries again.
 func (st *Store) take(ctx context.Context, d *document, fromMaster bool) error {
 	release, err := acquire(ctx, st.taking)
 	if err != nil {
@@ -209,11 +209,21 @@ func (st *Store) build(d *document) (*config.Config, error) {
 	return next, nil
 }
 
+// save writes a version to the cache, unless it is there.
 func (st *Store) save(d *document) error {
-	if st.d.Save == nil {
+	if st.saved.Load() == d {
 		return nil
 	}
-	if err := st.d.Save(d.Cache); err != nil {
+	err := st.dataDisk.do(func() error {
+		if st.d.Save != nil {
+			if err := st.d.Save(d.Cache); err != nil {
+				return err
+			}
+		}
+		st.saved.Store(d)
+		return nil
+	})
+	if err != nil {
 		return fmt.Errorf("version %d is not saved, so a restart would begin with an older one: %w", d.Version, err)
 	}
 	return nil

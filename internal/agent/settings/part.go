@@ -79,7 +79,10 @@ type Store struct {
 	taking   chan struct{} // held while this host saves and applies one
 	wakeups  chan struct{}
 
+	dataDisk, configDisk *disk
+
 	running  atomic.Pointer[document] // nil while the file is in force
+	saved    atomic.Pointer[document] // what the cache has
 	previous atomic.Pointer[document] // what ran before; other hosts fetch the difference
 	inLedger atomic.Pointer[document] // see committed
 	lastStep atomic.Pointer[step]     // see difference
@@ -103,10 +106,11 @@ type named struct {
 func New(d Deps) *Store {
 	st := &Store{
 		d: &d, changing: make(chan struct{}, 1), taking: make(chan struct{}, 1), wakeups: make(chan struct{}, 1),
-		behind: map[haven.HostID]time.Time{},
+		behind: map[haven.HostID]time.Time{}, dataDisk: newDisk(), configDisk: newDisk(),
 	}
 	if d.Cache != nil {
 		st.running.Store(newDocument(*d.Cache))
+		st.saved.Store(st.running.Load())
 	}
 	return st
 }

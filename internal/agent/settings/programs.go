@@ -98,7 +98,7 @@ func (st *Store) RereadAllowed(ctx context.Context) error {
 	if st.d.ReadLocal == nil || !st.Managed() {
 		return nil
 	}
-	file, err := st.d.ReadLocal()
+	file, err := st.configDisk.read(st.d.ReadLocal)
 	if err != nil {
 		return err
 	}

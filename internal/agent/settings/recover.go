@@ -71,5 +71,9 @@ func (st *Store) commitNewer(ctx context.Context) error {
 	if d.Seed {
 		c.Kind = ledger.RevisionInit
 	}
-	return st.commit(ctx, c, nil)
+	// The audit entry of an operator's request belongs to that request's change, which may be refused.
+	own, cancel := context.WithTimeout(context.Background(), fetchTimeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	return st.commit(own, c, nil) //nolint:contextcheck // see above
 }

@@ -74,6 +74,26 @@ func (p *Proposal) checkNewUses(values map[string]config.Secret) error {
 	return nil
 }
 
+// SealedUnder reports whether a gossip key opens a secret that this host runs, has in its cache or,
+// as the master, has in the ledger.
+func (st *Store) SealedUnder(keyID string) bool {
+	keys, docs := st.keys(), []*document{st.running.Load(), st.saved.Load()}
+	if st.d.Consensus.IsMaster() {
+		docs = append(docs, st.committed())
+	}
+	for _, d := range slices.DeleteFunc(docs, func(d *document) bool { return d == nil }) {
+		for name, sealed := range d.Secrets {
+			if config.SealedWith(sealed) != keyID {
+				continue
+			}
+			if _, err := config.OpenSecret(keys, name, sealed); err == nil {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Reseal encrypts, with the primary key, the secrets that use a gossip key about to be removed. It
 // fails unless every reporting host has saved the result, since a cold start reads the cache.
 func (st *Store) Reseal(ctx context.Context, keyID string) error {

@@ -1,0 +1,58 @@
+package settings
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven/internal/config"
+)
+
+// diskTimeout bounds the wait for one read or write of a local file (P8).
+const diskTimeout = 2 * time.Second
+
+var errDiskHangs = errors.New("the file system does not answer")
+
+// disk runs calls that may hang, one at a time, so that a hung file system blocks one goroutine.
+type disk struct {
+	turn  chan struct{}
+	hangs atomic.Bool // the call that has the turn is overdue
+}
+
+func newDisk() *disk { return &disk{turn: make(chan struct{}, 1)} }
+
+// do waits for f until the timeout, after which f goes on alone.
+func (k *disk) do(f func() error) error {
+	if k.hangs.Load() && len(k.turn) > 0 {
+		return errDiskHangs
+	}
+	limit := time.NewTimer(diskTimeout)
+	defer limit.Stop()
+	select {
+	case k.turn <- struct{}{}:
+		k.hangs.Store(false)
+	case <-limit.C:
+		return errDiskHangs
+	}
+	done := make(chan error, 1)
+	go func() {
+		done <- f()
+		<-k.turn
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-limit.C:
+		k.hangs.Store(true)
+		return errDiskHangs
+	}
+}
+
+// read loads a configuration file.
+func (k *disk) read(load func() (*config.Config, error)) (*config.Config, error) {
+	var cfg *config.Config
+	if err := k.do(func() (err error) { cfg, err = load(); return err }); err != nil {
+		return nil, err
+	}
+	return cfg, nil
+}
