@@ -6,7 +6,7 @@ import "github.com/haven-ha/haven/internal/agent/join"
 func (a *Agent) newJoin() *join.Server {
 	sv := join.New(join.Deps{
 		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Log: a.log, Secrets: a.d.Secrets, SignerFile: a.d.SignerFile,
-		Client: a.client, Ledger: a.ledger, Peers: a.peers,
+		Client: a.client, Ledger: a.ledger, Peers: a.peers, Throttle: a.quiet,
 		Audit: a.operator.Audit, Consensus: a.consensus, Notices: a.notices, Power: a.power, Settings: a.settings,
 	})
 	a.operator.API.Add(sv.Routes()...)

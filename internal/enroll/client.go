@@ -157,7 +157,7 @@ func (c *Client) Preview(ctx context.Context, a Applicant) (p Preview, err error
 }
 
 // Redeem uses the token and adds the host to the cluster. If the answer is lost, the call can be
-// repeated with the same key, and with no other.
+// repeated with the same key, and with no other, until the agent registers.
 func (c *Client) Redeem(ctx context.Context, a Applicant) (g Grant, err error) {
 	err = c.apply(ctx, PathRedeem, a, &g)
 	return g, err
@@ -175,7 +175,7 @@ func (c *Client) apply(ctx context.Context, path string, a Applicant, out any) (
 		q.Host = c.token.Host
 	}
 	if a.Key != nil {
-		if q.Request, err = pki.NewRequest(c.token.Cluster, q.Host, a.Address, a.Key); err != nil {
+		if q.Request, err = pki.NewBoundRequest(c.token.Cluster, q.Host, a.Address, a.Key, c.token.Secret.Hash()); err != nil {
 			return err
 		}
 	}

@@ -38,7 +38,7 @@ type Application struct {
 	// Address was chosen by the operator. Detected is used if neither it nor the invitation has one.
 	Address  netip.Addr `json:"address,omitzero"`
 	Detected netip.Addr `json:"detected,omitzero"`
-	// Request is a certificate signing request. A preview does not need one.
+	// Request is a certificate signing request, bound to the secret's hash. A preview does not need one.
 	Request []byte `json:"request,omitempty"`
 	// Certificate was issued elsewhere for the request's key. Optional.
 	Certificate []byte `json:"certificate,omitempty"`

@@ -25,6 +25,12 @@ func NewHostKey() ([]byte, error) {
 
 // NewRequest returns a certificate signing request in PEM, with the names that a host needs.
 func NewRequest(cluster string, host haven.HostID, addr netip.Addr, keyPEM []byte) ([]byte, error) {
+	return NewBoundRequest(cluster, host, addr, keyPEM, "")
+}
+
+// NewBoundRequest is NewRequest with a text under the signature. Its receiver can thereby tell it
+// from a request that the key made for somebody else, such as a company CA.
+func NewBoundRequest(cluster string, host haven.HostID, addr netip.Addr, keyPEM []byte, binding string) ([]byte, error) {
 	key, err := parseKey(keyPEM)
 	if err != nil {
 		return nil, err
@@ -37,6 +43,7 @@ func NewRequest(cluster string, host haven.HostID, addr netip.Addr, keyPEM []byt
 	if err != nil {
 		return nil, err
 	}
+	t.Subject.SerialNumber = binding
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{
 		Subject: t.Subject, DNSNames: t.DNSNames, IPAddresses: t.IPAddresses, URIs: t.URIs,
 	}, key)
@@ -51,9 +58,11 @@ type Request struct {
 	Key crypto.PublicKey
 	// KeyID is the SHA-256 of the public key, in hex.
 	KeyID string
+	// Binding is the text that was given to NewBoundRequest.
+	Binding string
 }
 
-// ParseRequest reads a request and verifies that its sender has the private key.
+// ParseRequest reads a request and verifies that the private key signed it.
 func ParseRequest(data []byte) (Request, error) {
 	block, _ := pem.Decode(data)
 	if block == nil {
@@ -67,7 +76,7 @@ func ParseRequest(data []byte) (Request, error) {
 		return Request{}, fmt.Errorf("certificate request: %w", err)
 	}
 	sum := sha256.Sum256(csr.RawSubjectPublicKeyInfo)
-	return Request{Key: csr.PublicKey, KeyID: hex.EncodeToString(sum[:])}, nil
+	return Request{Key: csr.PublicKey, KeyID: hex.EncodeToString(sum[:]), Binding: csr.Subject.SerialNumber}, nil
 }
 
 // Matches returns an error unless a certificate is for the request's key and the given address.

@@ -13,6 +13,10 @@ func joinMutants() []mutant {
 			old: "case a.Host != i.Host:", new: "case false:", tests: join, only: "TestTokensAreRefused",
 		},
 		{
+			name: "a certificate request for somebody else redeems a join token", promise: "P1", file: join + "/applicant.go",
+			old: "a.request.Binding != a.invited.Hash", new: "false", tests: join, only: "TestRedeemingAgainNeedsTheKeyAndIsAudited",
+		},
+		{
 			name: "a restore revives a join token", promise: "P1", file: "internal/ledger/apply.go",
 			old: "s.Invitations = nil", new: "", tests: "internal/ledger", only: "TestRestoreRevivesNoInvitation",
 		},

@@ -56,6 +56,9 @@ func (sv *Server) authenticate(q enroll.Application, now time.Time) (*applicant,
 		if a.request, err = pki.ParseRequest(q.Request); err != nil {
 			return nil, api.BadRequest(err)
 		}
+		if a.request.Binding != a.invited.Hash {
+			return nil, refuseToken(enroll.ErrUnknownToken, "the certificate signing request was not made for this token; use 'haven join'")
+		}
 	}
 	if err := a.check(now, sv.isMember(a.invited.Host)); err != nil {
 		return nil, err

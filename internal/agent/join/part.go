@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx/ratelimit"
+	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
 )
@@ -33,9 +34,10 @@ type Deps struct {
 	// SignerFile is where 'haven init' leaves the signer. Optional.
 	SignerFile string
 
-	Client *client.Client
-	Ledger *ledger.Store
-	Peers  *peer.Calls
+	Client   *client.Client
+	Ledger   *ledger.Store
+	Peers    *peer.Calls
+	Throttle *obs.Throttle
 
 	Audit     *operator.Audit
 	Consensus *consensus.Node

@@ -67,6 +67,9 @@ func (sv *Server) redeem(ctx context.Context, a *applicant) (any, error) {
 	if a.request.KeyID == "" {
 		return nil, api.BadRequest(errors.New("the request has no certificate signing request"))
 	}
+	if a.joined() && sv.registered(a.Host) {
+		return nil, refuseToken(enroll.ErrUsed, "%s joined with it, and its agent has registered; to replace that host, run 'haven host remove %[1]s' and add it again", a.Host)
+	}
 	addr, err := sv.address(a)
 	if err != nil {
 		return nil, err
@@ -82,10 +85,10 @@ func (sv *Server) redeem(ctx context.Context, a *applicant) (any, error) {
 		}
 		g.HelperPassword = []byte(password + "\n")
 	}
-	if !a.joined() {
-		if err := sv.admit(ctx, a, addr); err != nil {
-			return nil, err
-		}
+	if a.joined() {
+		sv.record(ctx, a, enroll.PathRedeem, fmt.Sprintf("host %s fetched its keys again", a.Host))
+	} else if err := sv.admit(ctx, a, addr); err != nil {
+		return nil, err
 	}
 	for _, key := range sv.gossipKeys() {
 		g.GossipKeys = append(base64.StdEncoding.AppendEncode(g.GossipKeys, key), '\n')
@@ -153,14 +156,17 @@ func (sv *Server) explainRace(a *applicant, err error) error {
 	return err
 }
 
+func (sv *Server) registered(host haven.HostID) (is bool) {
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { is = s.Hosts[host] != nil })
+	return is
+}
+
 func (sv *Server) withdraw(ctx context.Context, a *applicant) (any, error) {
 	done := client.Done{Status: "done"}
 	if !a.joined() {
 		return done, nil // It has withdrawn already, or its redemption never arrived.
 	}
-	registered := false
-	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { registered = s.Hosts[a.Host] != nil })
-	if registered {
+	if sv.registered(a.Host) {
 		return nil, api.Refused("the agent of %s has registered; remove the host with 'haven host remove %s'", a.Host, a.Host)
 	}
 	text := fmt.Sprintf("host %s took its join back", a.Host)
@@ -178,7 +184,7 @@ func (sv *Server) withdraw(ctx context.Context, a *applicant) (any, error) {
 	return done, nil
 }
 
-// record audits, logs and notifies what a token was used for. The settings' history has it already.
+// record audits, logs and notifies what a token was used for.
 func (sv *Server) record(ctx context.Context, a *applicant, path, text string) {
 	now := time.Now()
 	sv.d.Log.Warn("join token used", "host", a.Host, "invited_by", a.invited.By, "what", text, "key", a.request.KeyID)

@@ -82,6 +82,9 @@ func (sv *Server) renew(ctx context.Context) error {
 	defer cancel()
 	chain, err := sv.d.Peers.SignerChain.Call(ctx, master, peer.None{})
 	if err != nil {
+		if !errors.Is(err, haven.ErrNotMaster) && !errors.Is(err, context.Canceled) {
+			sv.d.Throttle.Warn(ctx, sv.d.Log, "renewal", "cannot ask the master whether to renew this host's certificate", "master", master, "error", err)
+		}
 		return fmt.Errorf("%w: %w", haven.ErrNotMaster, err)
 	}
 	if !sv.d.Credentials.NeedsRenewal(chain.PEM, time.Now()) {
