@@ -25,8 +25,10 @@ const (
 	// askAfter is how long the master must have been silent before other hosts are asked, and
 	// askEvery the time between two questions.
 	askAfter, askEvery = 2 * time.Second, time.Second
-	askTimeout         = 2 * time.Second
-	maxAnswers         = 16 // that are written at once
+	// fileAskEvery replaces both on a host that runs its file, whose cluster may have no settings to give.
+	fileAskEvery = 10 * time.Second
+	askTimeout   = 2 * time.Second
+	maxAnswers   = 16 // that are written at once
 	// linger is how long a removed agent still answers, for a command that waits on this host.
 	linger       = 5 * time.Second
 	leaveTimeout = 10 * time.Second
@@ -68,12 +70,22 @@ func (k *Keeper) ServeStandings(context.Context) {
 // WatchStanding fetches newer settings from other hosts while no master answers. If those lack this
 // host, it leaves the cluster and returns ErrRemoved.
 func (k *Keeper) WatchStanding(ctx context.Context) error {
-	last := k.d.Host
+	last, quiet := k.d.Host, time.Now()
 	for sleep(ctx, askEvery) {
-		if !k.d.Config.Current().Managed() || k.d.Consensus.IsMaster() || time.Since(k.d.Evidence.LastAck().At) < askAfter {
+		if k.d.Consensus.IsMaster() || time.Since(k.d.Evidence.LastAck().At) < askAfter {
+			quiet = time.Now()
+			continue
+		}
+		managed := k.d.Config.Current().Managed()
+		if !managed && time.Since(quiet) < fileAskEvery {
 			continue
 		}
 		if last = k.hostAfter(last); last == "" {
+			continue
+		}
+		if !managed { // It may have lost its cache after an adoption.
+			k.pull(ctx, last)
+			quiet = time.Now()
 			continue
 		}
 		answer, err := k.ask(ctx, last)
@@ -83,12 +95,16 @@ func (k *Keeper) WatchStanding(ctx context.Context) error {
 			k.leave(ctx, last, answer.Settings)
 			return ErrRemoved
 		default:
-			if err := k.d.Settings.Pull(ctx, last); err != nil {
-				k.d.Log.Debug("newer settings could not be fetched", "from", last, "error", err)
-			}
+			k.pull(ctx, last)
 		}
 	}
 	return nil
+}
+
+func (k *Keeper) pull(ctx context.Context, from haven.HostID) {
+	if err := k.d.Settings.Pull(ctx, from); err != nil {
+		k.d.Log.Debug("newer settings could not be fetched", "from", from, "error", err)
+	}
 }
 
 func (k *Keeper) stamp() ledger.Stamp { return k.d.Settings.State().Runs.Stamp }

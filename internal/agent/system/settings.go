@@ -55,33 +55,42 @@ func (r Real) cachedSecrets() *config.Secrets {
 	return secrets
 }
 
-// LoadConfig loads the configuration. A host that has lost its cache first fetches the cluster's
-// settings from the peers that its file names.
+// LoadConfig loads the configuration. A host without a cache first fetches the cluster's settings
+// from its peers. If none has any, a complete file counts.
 func LoadConfig(ctx context.Context, path string, opts ...config.Option) (*config.Config, error) {
 	cfg, missing := config.Load(path, opts...)
-	if !errors.Is(missing, config.ErrNoSettings) {
+	if missing == nil && cfg.Managed() || missing != nil && !errors.Is(missing, config.ErrNoSettings) {
 		return cfg, missing
 	}
 	local, err := config.LoadLocal(path, opts...)
 	if err != nil || len(local.Peers) == 0 {
-		return nil, missing
+		return cfg, missing
 	}
+	switch err := fetchCache(ctx, local); {
+	case err == nil:
+		return config.Load(path, opts...)
+	case missing == nil:
+		return cfg, nil
+	default:
+		return nil, fmt.Errorf("%w\n%w", missing, err)
+	}
+}
+
+// fetchCache writes the cache from the newest settings that the peers have.
+func fetchCache(ctx context.Context, local *config.Config) error {
 	files := pki.Files{CA: local.API.CAFile, Cert: local.API.CertFile, Key: local.API.KeyFile}
 	creds, err := pki.LoadCredentials(local.Cluster, files, slog.New(slog.DiscardHandler))
 	if err != nil {
-		return nil, fmt.Errorf("%w\nload certificates: %w", missing, err)
+		return fmt.Errorf("load certificates: %w", err)
 	}
 	cache, err := settings.FetchFromPeers(ctx, local, netx.Real{}, creds)
-	if err == nil {
-		_, err = local.WithSettings(cache.Settings, cache.Version)
-	}
-	if err == nil {
-		err = config.WriteCache(local.DataDir, cache)
-	}
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%w", missing, err)
+		return err
 	}
-	return config.Load(path, opts...)
+	if _, err := local.WithSettings(cache.Settings, cache.Version); err != nil {
+		return err
+	}
+	return config.WriteCache(local.DataDir, cache)
 }
 
 // DropHosts removes hosts from this host's cache. It refuses while the agent runs or has a ledger,
