@@ -177,7 +177,7 @@ func (d *draft) set(key, value string) error {
 		return nil
 	}
 	for _, meant := range []string{key, key + "_file"} {
-		if known, unknown := d.next.Key(meant); unknown == nil && config.HoldsSecret(known) {
+		if known, unknown := d.next.Key(meant); unknown == nil && config.NeedsSecret(known) {
 			return fmt.Errorf("%s names a secret, which is itself never an argument; to enter one, run 'haven config set-password %[1]s'", known)
 		}
 	}

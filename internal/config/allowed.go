@@ -89,8 +89,37 @@ func (c *Config) allows(p Program) bool {
 	if !c.Managed() {
 		return true
 	}
-	return slices.ContainsFunc(c.AllowedPrograms, func(entry string) bool { return entry == p.Argv[0] || slices.Equal(strings.Fields(entry), p.Argv) }) ||
-		slices.ContainsFunc(c.src.managed.file.programs, func(own Program) bool { return slices.Equal(own.Argv, p.Argv) })
+	return c.lists(p) || slices.ContainsFunc(c.src.managed.file.programs, func(own Program) bool { return slices.Equal(own.Argv, p.Argv) })
+}
+
+func (c *Config) lists(p Program) bool {
+	return slices.ContainsFunc(c.AllowedPrograms, func(entry string) bool { return entry == p.Argv[0] || slices.Equal(strings.Fields(entry), p.Argv) })
+}
+
+// AllowedByFileOnly returns the programs, without arguments, that this host would refuse if its file
+// had only local keys.
+func (c *Config) AllowedByFileOnly() (names []string) {
+	for _, p := range c.Programs() {
+		if c.allows(p) && !c.lists(p) && !slices.Contains(names, p.Argv[0]) {
+			names = append(names, p.Argv[0])
+		}
+	}
+	return names
+}
+
+// BeforeTrimmingFile returns what the file needs before the settings are deleted from it, or "".
+func (c *Config) BeforeTrimmingFile() string {
+	var steps []string
+	if names := c.AllowedByFileOnly(); len(names) > 0 {
+		steps = append(steps, "add "+strings.Join(names, ", ")+" to allowed_programs (or the host refuses that after its next restart)")
+	}
+	if len(c.Peers) == 0 {
+		steps = append(steps, "list other hosts in peers")
+	}
+	if len(steps) == 0 {
+		return ""
+	}
+	return "before you delete the settings from a host's file, " + strings.Join(steps, " and ")
 }
 
 // Refused returns the programs of the settings that this host does not allow.

@@ -111,9 +111,13 @@ func (k *checker) ignoredKeys() {
 	if len(keys) > shown {
 		list += fmt.Sprintf(" and %d more", len(keys)-shown)
 	}
+	advice := "change settings with 'haven config set', and keep only local keys in the file"
+	if first := k.c.BeforeTrimmingFile(); first != "" {
+		advice = "change settings with 'haven config set'; " + first
+	}
 	k.warnings = append(k.warnings, Problem{
 		File:    k.src.name,
 		Message: fmt.Sprintf("the cluster's settings are in force, so other values in %s are ignored: %s", k.src.name, list),
-		Advice:  "change settings with 'haven config set', and keep only local keys in the file",
+		Advice:  advice,
 	})
 }

@@ -53,7 +53,20 @@ func HoldsSecret(key string) bool { return keyTree().holdsSecret(key) }
 
 func (n *keyNode) holdsSecret(key string) bool {
 	n, _ = n.find(key)
-	return n != nil && (n.kind == kindSecretFile && !IsLocal(key) || isSecretOption(key))
+	option, isOption := optionOf(key)
+	return n != nil && (n.kind == kindSecretFile && !IsLocal(key) || isOption && takesSecret(option))
+}
+
+// NeedsSecret reports whether a canonical key of Settings takes no value in clear.
+func NeedsSecret(key string) bool {
+	option, isOption := optionOf(key)
+	return HoldsSecret(key) && (!isOption || credentialOption(option))
+}
+
+// NamesSecretFile reports whether a path in a canonical key of Settings is that of a secret's file.
+func NamesSecretFile(key string) bool {
+	_, isOption := optionOf(key)
+	return !isOption && HoldsSecret(key)
 }
 
 // SecretKeys returns the keys that refer to each secret, by the secret's name.

@@ -13,18 +13,33 @@ func secretOption(name string) bool {
 	return strings.Contains(name, "passw") && !strings.HasSuffix(name, "_script") || strings.Contains(name, "community")
 }
 
-func isSecretOption(key string) bool {
-	if !strings.Contains(key, ".command.options.") {
-		return false
-	}
-	parts := splitKey(key)
-	return parts[len(parts)-2] == "options" && secretOption(parts[len(parts)-1])
+// credentialOption reports whether an option's name shows that Settings must not have its value in
+// clear. A plain "key" does not: that of fence_scsi is no secret.
+func credentialOption(name string) bool {
+	folded := foldKey(name)
+	return secretOption(name) || !executes(name) &&
+		(strings.Contains(folded, "secret") || strings.HasSuffix(folded, "token") || strings.HasSuffix(folded, "api_key") || strings.HasSuffix(folded, "apikey"))
 }
 
-// hideOption keeps the secret of an option out of Settings, which every viewer can read. A host's
+// takesSecret reports whether an option can be secret:NAME. allowed_programs must see the value of
+// one that runs a program.
+func takesSecret(name string) bool { return secretOption(name) || !executes(name) }
+
+// optionOf returns the name of the fence agent's option that a canonical key sets.
+func optionOf(key string) (name string, ok bool) {
+	if !strings.Contains(key, ".command.options.") {
+		return "", false
+	}
+	parts := splitKey(key)
+	return parts[len(parts)-1], parts[len(parts)-2] == "options"
+}
+
+// hideOption keeps the secret of an option out of Settings, which the ledger has in clear. A host's
 // own file may have it in clear; it then becomes a reference. It returns whether it handled the value.
 func (f flattener) hideOption(key string, v *yaml.Node) bool {
-	if _, named := SecretName(v.Value); !isSecretOption(key) || named && f.inline == nil {
+	option, ok := optionOf(key)
+	_, named := SecretName(v.Value)
+	if !ok || v.Value == "" || named && f.inline == nil || !credentialOption(option) && (!named || !takesSecret(option)) {
 		return false
 	}
 	if f.inline == nil {
@@ -49,7 +64,7 @@ func (c *Config) InlineSecrets() map[string]Secret {
 func (c *Config) SecretOptions(of Command) map[string]string {
 	refs := map[string]string{}
 	for name, value := range of.Options {
-		if _, named := SecretName(value); named && secretOption(name) && c.Managed() {
+		if _, named := SecretName(value); named && takesSecret(name) && c.Managed() {
 			refs[name] = value
 		}
 	}

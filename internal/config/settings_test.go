@@ -327,6 +327,37 @@ func TestSecretsInOptionsStayOutOfSettings(t *testing.T) {
 	}
 }
 
+func TestCredentialsInOptions(t *testing.T) {
+	for option, hidden := range map[string]bool{"secret_key": true, "api-token": true, "api_key": true, "key": false, "token_path": false} {
+		s := load(t, strings.Replace(varied, "plug: 1,", "plug: 1, "+option+": hunter2,", 1)).Settings()
+		if strings.Contains(fmt.Sprint(s), "hunter2") == hidden {
+			t.Errorf("%s: hidden should be %v", option, hidden)
+		}
+	}
+	const agent = "{driver: command, command: {program: /usr/sbin/fence_apc, style: fence-agents, options: {pin: 'secret:pin', ssh_options: 'secret:x'}}}"
+	s := set(t, load(t, small).Settings(), "hosts.h1.fencing.levels", "pdu", "hosts.h1.fencing.devices.pdu", agent)
+	c := build(t, localFile, s)
+	if refs := c.SecretOptions(c.Hosts["h1"].Fencing.Devices["pdu"].Command); !maps.Equal(refs, map[string]string{"pin": "secret:pin"}) || fmt.Sprint(s.SecretNames()) != "[pin]" {
+		t.Errorf("options %v, secrets %v", refs, s.SecretNames())
+	}
+}
+
+func TestAdviceToTrimTheFileKeepsItsPrograms(t *testing.T) {
+	const step = `[{name: nfs, paths: [/mnt], command: [/usr/bin/unlock, "{host}"]}]`
+	s := set(t, load(t, small).Settings(), "lock_release", step)
+	for more, want := range map[string]string{
+		"": "add /usr/bin/unlock to allowed_programs (or the host refuses that after its next restart) and list other hosts in peers",
+		"allowed_programs: [/usr/bin/unlock]\npeers: [10.0.0.2]": "keep only local keys",
+	} {
+		if got := fmt.Sprint(build(t, localFile+"lock_release: "+step+"\nrestart: {max_starts_total: 17}\n"+more, s).Warnings); !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	if got := Mask("lock_release.0.command", s["lock_release.0.command"]); got != "[(hidden)]" {
+		t.Errorf("the command is shown as %s", got)
+	}
+}
+
 func TestOnlyAllowedProgramsRun(t *testing.T) {
 	const ssh = `[{name: nfs, paths: [/mnt], command: [/usr/bin/ssh, nfs1, "{host}"]}]`
 	const agent = "{driver: command, command: {program: /usr/sbin/fence_apc, style: fence-agents, options: {plug: 1%s}}}"

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/fencing/ipmi"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
@@ -181,7 +182,8 @@ func (s *site) start(h *host, g enroll.Grant) {
 	d := agent.Deps{
 		Config: cfg, Host: h.id, Boot: boot, Version: "test", State: haven.StateID("state-" + h.id), Incarnation: 1,
 		Net: process, Credentials: h.creds, GossipKeys: got(keyring.LoadGossipKeys(cfg.Gossip.KeyFile)), GossipKeyFile: cfg.Gossip.KeyFile,
-		Raft: election.NewMemStorage(), Journal: vmrestart.FileJournal{Path: filepath.Join(h.dir, "orders.json")},
+		RereadGossipKeys: func() ([]cluster.Key, error) { return keyring.LoadGossipKeys(cfg.Gossip.KeyFile) },
+		Raft:             election.NewMemStorage(), Journal: vmrestart.FileJournal{Path: filepath.Join(h.dir, "orders.json")},
 		Boottime: func() time.Duration { return time.Since(began) }, Metrics: prom.NewMetrics(), Log: log,
 		Secrets: config.NewSecrets(log), Settings: &cache, SignerFile: pki.SignerFile(h.dir), Fences: bmcs(process),
 	}

@@ -49,7 +49,18 @@ func (st *Store) adopt(ctx context.Context, q Request) (client.SettingsResult, e
 	if err := st.guard(ctx, p); err != nil {
 		return client.SettingsResult{}, err
 	}
+	p.warnOfAdoption()
 	return st.carryOut(ctx, p)
+}
+
+// warnOfAdoption names what leaves the protection of the file, and what still depends on the file.
+func (p *Proposal) warnOfAdoption() {
+	if keys := maskedKeys(p.Cache.Settings); len(keys) > 0 {
+		p.Warnings = append(p.Warnings, "the ledger and its backups hold these values in clear; check that none contains a credential: "+some(keys))
+	}
+	if len(p.New.AllowedByFileOnly()) > 0 {
+		p.Warnings = append(p.Warnings, p.New.BeforeTrimmingFile())
+	}
 }
 
 // checkLevel refuses while the ledger cannot hold settings, and names the hosts that hold it back.
@@ -78,7 +89,7 @@ type secretFiles map[string]config.Secret
 func readSecretFiles(s config.Settings) secretFiles {
 	files := secretFiles{}
 	for key, path := range s {
-		if _, read := files[path]; !read && filepath.IsAbs(path) && config.HoldsSecret(key) {
+		if _, read := files[path]; !read && filepath.IsAbs(path) && config.NamesSecretFile(key) {
 			files[path], _, _ = config.LoadSecret(path)
 		}
 	}
@@ -112,7 +123,7 @@ func (st *Store) fileProblem(running *config.Config) string {
 	if st.d.ReadFile == nil {
 		return ""
 	}
-	switch file, err := st.d.ReadFile(); {
+	switch file, err := st.configDisk.read(st.d.ReadFile); {
 	case err != nil:
 		return "its file is not valid: " + brief(err)
 	case file.Fingerprint() != running.Fingerprint():
@@ -168,7 +179,7 @@ func (p *Proposal) importSecrets(s config.Settings, files secretFiles) config.Se
 	}
 	s = maps.Clone(s)
 	for key, value := range s {
-		if name := names[value]; name != "" && config.HoldsSecret(key) {
+		if name := names[value]; name != "" && config.NamesSecretFile(key) {
 			s[key] = config.SecretPrefix + name
 		}
 	}

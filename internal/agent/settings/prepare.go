@@ -31,6 +31,10 @@ func (st *Store) prepare(ctx context.Context, q Request) (*Proposal, error) {
 	if p.Old, err = st.build(base); err != nil {
 		return nil, api.Refused("the master cannot use version %d of the settings: %s; upgrade it, or use 'haven raft transfer'", base.Version, err)
 	}
+	// A conflict would tell the present value, so the role is checked first.
+	if err := q.authorize(slices.DeleteFunc(slices.Clone(q.Changes), func(c client.SettingChange) bool { return !config.IsMasked(c.Key) })); err != nil {
+		return nil, err
+	}
 	values := base.Settings
 	if q.rollback != 0 {
 		if values, err = p.rolledBack(); err != nil {
@@ -102,7 +106,10 @@ func (st *Store) propose(p *Proposal, old config.Cache, values config.Settings) 
 	for _, c := range old.Settings.Diff(values) {
 		p.Changes = append(p.Changes, client.SettingChange(c))
 	}
-	if err := p.authorize(); err != nil {
+	if err := p.authorize(p.Changes); err != nil {
+		return err
+	}
+	if err := checkUnmasked(p.Changes); err != nil {
 		return err
 	}
 	if p.New, err = p.Old.WithSettings(values, p.Version); err != nil {
@@ -118,17 +125,17 @@ func (st *Store) propose(p *Proposal, old config.Cache, values config.Settings) 
 }
 
 // authorize refuses an operator what only an admin may change.
-func (p *Proposal) authorize() error {
-	if p.Admin {
+func (q Request) authorize(changes []client.SettingChange) error {
+	if q.Admin {
 		return nil
 	}
 	var guarded []string
-	for _, c := range p.Changes {
+	for _, c := range changes {
 		if config.NeedsAdmin(c.Key) {
 			guarded = append(guarded, c.Key)
 		}
 	}
-	if len(p.Request.Secrets)+len(p.RemoveSecrets) > 0 {
+	if len(q.Secrets)+len(q.RemoveSecrets) > 0 {
 		guarded = append(guarded, "a secret")
 	}
 	if len(guarded) == 0 {

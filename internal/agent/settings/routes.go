@@ -33,9 +33,7 @@ func (st *Store) Routes() []api.Route {
 		{
 			Pattern: "GET " + client.PathConfigHistory, Need: api.NeedViewer, Answer: []client.SettingsRevision{}, Key: "id",
 			Summary: "The latest versions of the settings, newest first.",
-			Serve: func(ctx context.Context, c *api.Call) (any, error) {
-				return st.d.Audit().AtMaster(func(bool) (any, error) { return st.viewHistory(), nil })(ctx, c)
-			},
+			Serve:   st.serveHistory,
 		},
 		{
 			Pattern: "POST " + client.PathConfig, Need: api.NeedOperator, MaxBytes: client.MaxSettingsBytes, Serve: st.serveChange,
@@ -59,9 +57,20 @@ func (st *Store) Routes() []api.Route {
 func (st *Store) serveShow(ctx context.Context, c *api.Call) (any, error) {
 	answer, err := st.d.Audit().AtMaster(func(stale bool) (any, error) { return st.view(c.Query("host"), stale) })(ctx, c)
 	if errors.Is(err, haven.ErrUnavailable) {
-		return st.view(c.Query("host"), true)
+		answer, err = st.view(c.Query("host"), true)
 	}
-	return answer, err
+	if err != nil {
+		return nil, err
+	}
+	return masked(c, answer, maskView)
+}
+
+func (st *Store) serveHistory(ctx context.Context, c *api.Call) (any, error) {
+	answer, err := st.d.Audit().AtMaster(func(bool) (any, error) { return st.viewHistory(), nil })(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return masked(c, answer, maskHistory)
 }
 
 func (st *Store) serveChange(ctx context.Context, c *api.Call) (any, error) {
