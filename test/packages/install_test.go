@@ -80,6 +80,9 @@ func badJoinsLeaveNothing(s *site) {
 	first, fourth := s.hosts["kvm-01"], s.hosts["kvm-04"]
 	fourth.refuses("haven join "+s.token, "the token is for kvm-03")
 	fourth.refuses("unshare --uts sh -ec 'hostname kvm-03; haven join "+s.token+"'", enroll.ErrUsed.Error())
+	s.typeOn("kvm-01", "haven host add kvm-04 --bmc 10.1.0.14 --ttl 1s")
+	// Until the token expires, the failing check keeps it unused.
+	fourth.comes("haven join --libvirt-socket /run/none " + s.token + " 2>&1 | grep '" + enroll.ErrExpired.Error() + "'")
 	s.typeOn("kvm-01", "haven host add kvm-04 --bmc 10.1.0.14")
 	forged, err := enroll.ParseToken(s.token)
 	if err != nil {
