@@ -1006,7 +1006,7 @@ func TestTwin(t *testing.T) {
 func untaken(taken map[string]int) []string {
 	var missing []string
 	for _, c := range everyCommand() {
-		if taken[Kind(c)] == 0 {
+		if cameWith(c) == firstLevel && taken[Kind(c)] == 0 { // The random histories stay at that level.
 			missing = append(missing, Kind(c))
 		}
 	}
