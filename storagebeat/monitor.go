@@ -25,8 +25,8 @@ type MonitorConfig struct {
 	State       haven.StateID
 	Incarnation haven.Incarnation
 
-	// Sequence is the last one that an earlier monitor of this incarnation may have used on the store.
-	Sequence uint64
+	// Sequences is shared by the monitors of one incarnation, if stores come and go. Optional.
+	Sequences *Sequences
 	// Hosts are the hosts that are expected to write to this store, with or
 	// without Self.
 	Hosts []haven.HostID
@@ -120,7 +120,7 @@ func NewMonitor(cfg MonitorConfig, dev Device, content func() Beat, log *slog.Lo
 	m := &Monitor{
 		cfg: cfg, every: cfg.Interval, dev: dev, content: content, log: log.With("store", cfg.Store),
 		nudge: make(chan time.Duration, 1), early: make(chan struct{}, 1), mail: Mailbox{Store: cfg.Store},
-		own: Own{Boot: cfg.Boot, State: cfg.State, Incarnation: cfg.Incarnation, Attempted: cfg.Sequence},
+		own: Own{Boot: cfg.Boot, State: cfg.State, Incarnation: cfg.Incarnation},
 		tracker: NewTracker(TrackerConfig{
 			Self: cfg.Self, Writer: cfg.Writer, Hosts: cfg.Hosts, Interval: cfg.Interval, StaleAfter: cfg.StaleAfter,
 		}),
@@ -261,7 +261,7 @@ func (m *Monitor) beat(ctx context.Context) {
 func (m *Monitor) write(ctx context.Context, b Beat) {
 	// A sequence is used once: a write that was given up may still land, and
 	// must not look like a later one.
-	m.own.Attempted++
+	m.own.Attempted = m.cfg.Sequences.after(m.own.Attempted)
 	b.Store, b.Host, b.Writer = m.store, m.cfg.Self, m.cfg.Writer
 	b.Boot, b.State, b.Incarnation = m.cfg.Boot, m.cfg.State, m.cfg.Incarnation
 	b.Sequence, b.Interval = m.own.Attempted, m.every

@@ -30,9 +30,6 @@ func (m *Monitor) SetTiming(t Timing) error {
 	return nil
 }
 
-// Sequence returns the highest sequence that was used. Call it only after Run has returned.
-func (m *Monitor) Sequence() uint64 { return m.own.Attempted }
-
 // setTiming changes the times. A heartbeat that is stale does not move again because of a longer limit.
 func (t *Tracker) setTiming(now time.Time, interval, staleAfter time.Duration) {
 	for _, tr := range t.tracks {

@@ -16,10 +16,11 @@ import (
 const cacheCheck = time.Second
 
 // followCache applies each version of the settings that the agent saves, until ctx ends.
-func followCache(ctx context.Context, live *config.Live, web *helper.Server, log *slog.Logger) {
+func followCache(ctx context.Context, live *config.Live, web *helper.Server, beats *helper.Beats, log *slog.Logger) {
 	tick := time.NewTicker(cacheCheck)
 	defer tick.Stop()
 	var seen os.FileInfo
+	var logged string // the last error
 	for {
 		select {
 		case <-ctx.Done():
@@ -27,16 +28,20 @@ func followCache(ctx context.Context, live *config.Live, web *helper.Server, log
 		case <-tick.C:
 		}
 		cfg := live.Current()
+		beats.AgentSettled(config.ReadSettled(cfg.DataDir))
 		info, err := os.Stat(config.CachePath(cfg.DataDir))
 		if err != nil || seen != nil && os.SameFile(seen, info) && seen.ModTime().Equal(info.ModTime()) {
 			continue
 		}
-		seen = info
 		next, err := config.Load(cfg.File(), service.ConfigOptions()...)
 		if err != nil {
-			log.Error("new settings cannot be used; the previous ones stay", "error", err)
+			if err.Error() != logged {
+				logged = err.Error()
+				log.Error("new settings cannot be used; the previous ones stay until the cause is corrected", "error", err)
+			}
 			continue
 		}
+		seen, logged = info, ""
 		live.Set(next)
 		web.SetNeighbours(neighbours(next))
 		log.Info("settings applied", "version", next.Version())

@@ -39,6 +39,13 @@ func TestFollowsTheCache(t *testing.T) {
 	if err := config.WriteCache(cfg.DataDir, config.Cache{Version: 2, Settings: settings}); err != nil {
 		t.Fatal(err)
 	}
+	next, err := config.Load(s.file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := config.WriteSettled(cfg.DataDir, next.SettledMark()); err != nil {
+		t.Fatal(err)
+	}
 	s.beat(added, func(b storagebeat.Beat) bool { return b.Interval == 300*time.Millisecond && b.State == first.State })
 	if code, _, _ := s.get(fmt.Sprintf("/check-neighbour/127.0.0.9:%d", s.port)); code != 200 {
 		t.Errorf("check of the new host = %d", code)

@@ -152,7 +152,7 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	running.Go(func() { certs.renew(parts) })
 	running.Go(func() { beats.Run(parts) })
 	go reloadAt(parts, reloads, web, password, certs, log) // It is not waited for: the file system may hang.
-	go followCache(parts, live, web, log)                  // Likewise.
+	go followCache(parts, live, web, beats, log)           // Likewise.
 	ended := make(chan error, 1)
 	running.Go(func() {
 		ended <- web.Run(parts, func(addr string) {

@@ -123,6 +123,8 @@ type Deps struct {
 	// the cache; without it, settings are kept in memory only.
 	Settings     *config.Cache
 	SaveSettings func(config.Cache) error
+	// SaveSettled tells the helper that a transition has ended; see config.WriteSettled. Optional.
+	SaveSettled func(mark string) error
 	// ReadFile reads the configuration file again, without the cache, and ReadLocal only its local
 	// keys. Optional.
 	ReadFile, ReadLocal func() (*config.Config, error)

@@ -126,6 +126,7 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 // runMembershipParts starts the parts that change and follow the host list.
 func (a *Agent) runMembershipParts(part func(name string, run func(context.Context) error)) {
 	part("host list", a.followHostList)
+	part("transition", a.transition.Run)
 	part("removal of hosts", infallible(a.membership.RunRemovals))
 	part("membership questions", infallible(a.membership.ServeStandings))
 	part("membership", a.membership.WatchStanding)

@@ -119,7 +119,7 @@ func (a *Agent) newSelfFence() *selffence.Guard {
 
 func (a *Agent) newTransition() *transition.Tracker {
 	return transition.New(transition.Deps{
-		Config: a.cfg, Host: a.d.Host, Log: a.log, Ledger: a.ledger,
+		Config: a.cfg, Host: a.d.Host, Log: a.log, Ledger: a.ledger, SaveSettled: a.d.SaveSettled,
 		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members, SelfFence: a.selffence,
 	})
 }

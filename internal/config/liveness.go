@@ -89,13 +89,29 @@ func CheckChange(current, next *Config) error {
 	for _, k := range differing(fixed, current, next) {
 		errs = append(errs, fmt.Errorf("%s cannot change in a running cluster: %s", k.keys, k.instead))
 	}
+	return errors.Join(append(errs, CheckStores(current, next))...)
+}
+
+// CheckStores returns an error if a new store of next has the name or the location of one that current
+// uses. A transition runs both side by side.
+func CheckStores(current, next *Config) error {
+	var errs []error
+	used := current.Heartbeat.Stores
 	for _, s := range next.Configured().Heartbeat.Stores {
-		if slices.ContainsFunc(current.Heartbeat.Stores, func(o Store) bool { return o.Name == s.Name && o != s }) {
+		if slices.Contains(used, s) {
+			continue
+		}
+		if i := slices.IndexFunc(used, s.samePlace); i >= 0 {
+			errs = append(errs, fmt.Errorf("store %s is at %s, which is in use as store %s: remove that store first, and add this one "+
+				"when 'haven config show' no longer waits for a host", s.Name, s.Place(), used[i].Name))
+		} else if slices.ContainsFunc(used, func(o Store) bool { return o.Name == s.Name }) {
 			errs = append(errs, fmt.Errorf("store %s is in use and cannot be changed: give the new one another name, and remove this one", s.Name))
 		}
 	}
 	return errors.Join(errs...)
 }
+
+func (s Store) samePlace(o Store) bool { return s.Place() == o.Place() && s.CephConf == o.CephConf }
 
 // NeedsRestart returns the keys that differ in next and that an agent applies only when it starts.
 func NeedsRestart(current, next *Config) (keys []string) {

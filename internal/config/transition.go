@@ -70,10 +70,12 @@ type Transition struct {
 	Added []string `json:"added,omitempty"`
 	// Storeless is set if there was no store before.
 	Storeless bool `json:"storeless,omitempty"`
-	// Removed names the stores that are no longer configured, and still in use.
+	// Removed names the stores that are no longer configured, and still in use. One that was added
+	// and removed again is in both lists.
 	Removed []string `json:"-"`
 
 	before []Store
+	since  []Store // every store that was added during the transition
 }
 
 func transitionFrom(c *Config) *Transition {
@@ -107,16 +109,21 @@ func (c *Config) applyTransition(t Transition) {
 	d.OffReadings, d.OffReadingGap, d.DiskIdle, d.DiskRepeats = p.OffReadings, p.OffReadingGap, p.DiskIdle, p.DiskRepeats
 
 	configured := b.Stores
-	b.Stores = slices.Clone(t.before)
-	for _, s := range t.before {
-		if !slices.Contains(configured, s) {
-			t.Removed = append(t.Removed, s.Name)
-		}
-	}
+	t.since = slices.Clone(t.since)
 	for _, s := range configured {
 		// A name stands for one place at a time: a new place waits until the old one is out of use.
-		if !slices.ContainsFunc(t.before, func(o Store) bool { return o.Name == s.Name }) {
-			b.Stores, t.Added = append(b.Stores, s), append(t.Added, s.Name)
+		if named := func(o Store) bool { return o.Name == s.Name }; !slices.ContainsFunc(t.before, named) && !slices.Contains(t.since, s) {
+			t.since = append(slices.DeleteFunc(t.since, named), s)
+		}
+	}
+	// An added store stays even if it is removed again: a watchdog may already rely on it.
+	b.Stores = slices.Concat(t.before, t.since)
+	for i, s := range b.Stores {
+		if i >= len(t.before) {
+			t.Added = append(t.Added, s.Name)
+		}
+		if !slices.Contains(configured, s) {
+			t.Removed = append(t.Removed, s.Name)
 		}
 	}
 	c.transition = &t

@@ -3,6 +3,7 @@ package config
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -51,8 +52,8 @@ func TestStoresInATransition(t *testing.T) {
 	next := withStores(ProfileNormal, "b")
 	l.Set(next)
 	c := l.Current()
-	if !slices.Equal(c.Heartbeat.Stores, withStores(ProfileNormal, "a", "b").Heartbeat.Stores) || c.StoreIsNew("a") || !c.StoreIsNew("b") ||
-		c.ExpectedStores() != 1 || !slices.Equal(c.Transition().Removed, []string{"a"}) {
+	if !slices.Equal(c.Heartbeat.Stores, withStores(ProfileNormal, "a", "typo", "b").Heartbeat.Stores) || c.StoreIsNew("a") || !c.StoreIsNew("b") ||
+		!c.StoreIsNew("typo") || c.ExpectedStores() != 1 || !slices.Equal(c.Transition().Removed, []string{"a", "typo"}) {
 		t.Errorf("stores %v in %+v", c.Heartbeat.Stores, c.Transition())
 	}
 	restarted := NewLive(next)
@@ -65,6 +66,27 @@ func TestStoresInATransition(t *testing.T) {
 	l = NewLive(Default(ProfileNormal))
 	if l.Set(next); l.Current().ExpectedStores() != 0 {
 		t.Error("heartbeats are expected on a first store before all hosts have it")
+	}
+}
+
+func TestTwoStoresCannotShareAPlaceInATransition(t *testing.T) {
+	pool := Store{Name: "a", Type: typeRados, Pool: "haven"}
+	for _, tt := range []struct {
+		was, next Store
+		want      string
+	}{
+		{Store{Name: "a", Path: "/a"}, Store{Name: "b", Path: "/a"}, "in use as store a"},
+		{Store{Name: "a", Path: "/a"}, Store{Name: "a", Path: "/b"}, "another name"},
+		{Store{Name: "a", Path: "/a"}, Store{Name: "b", Path: "/b"}, ""},
+		{pool, Store{Name: "b", Type: typeRados, Pool: "haven", CephUser: "other"}, "in use as store a"},
+		{pool, Store{Name: "b", Type: typeRados, Pool: "haven", CephConf: "/other.conf"}, ""},
+		{pool, pool, ""},
+	} {
+		was, next := Default(ProfileNormal), Default(ProfileNormal)
+		was.Heartbeat.Stores, next.Heartbeat.Stores = []Store{tt.was}, []Store{tt.next}
+		if err := CheckChange(was, next); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%v to %v: got %v, want %q", tt.was, tt.next, err, tt.want)
+		}
 	}
 }
 

@@ -27,6 +27,7 @@ type Beats struct {
 	vms    Inventories
 	stores *storeset.Set
 
+	settled atomic.Value // a string
 	leaving atomic.Bool
 	last    atomic.Pointer[seen]
 }
@@ -71,20 +72,25 @@ func (b *Beats) Run(ctx context.Context) {
 
 func (b *Beats) interval() time.Duration { return b.config.Current().Timing().WriteInterval }
 
-// settle ends a transition once every new store has taken a heartbeat. No master talks to the helper,
-// and it evaluates nobody, so it waits for nothing else.
+// AgentSettled passes on the [config.Config.SettledMark] that the agent has saved.
+func (b *Beats) AgentSettled(mark string) { b.settled.Store(mark) }
+
+// settle ends a transition once the agent's has ended, and every new store has taken a heartbeat.
+// Until then a removed store may be the only one on which the master sees this host alive (P4).
 func (b *Beats) settle() {
 	cfg := b.config.Current()
-	if cfg.Transition() == nil {
+	t := cfg.Transition()
+	if t == nil || b.settled.Load() != cfg.SettledMark() {
 		return
 	}
-	written := 0
+	var written []string
 	for _, m := range b.stores.Monitors() {
-		if s := m.Snapshot(); cfg.StoreIsNew(s.Store) && s.Health.WriteAge > 0 {
-			written++
+		if s := m.Snapshot(); s.Health.WriteAge > 0 {
+			written = append(written, s.Store)
 		}
 	}
-	if written == len(cfg.Transition().Added) {
+	lacks := func(name string) bool { return !slices.Contains(written, name) && !slices.Contains(t.Removed, name) }
+	if !slices.ContainsFunc(t.Added, lacks) {
 		b.config.Settle(cfg.PaceID())
 	}
 }

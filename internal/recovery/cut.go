@@ -17,6 +17,7 @@ type Cut struct {
 	Boot     haven.BootID
 	N        int
 	Device   string
+	Target   string // see StorageDevice
 	// Again means that the device was verified before. A command is sent only if it is no longer off.
 	Again bool
 }
@@ -57,6 +58,7 @@ type cutProgress struct {
 
 type deviceProgress struct {
 	verified time.Time // when the latest verification ended; zero if it failed
+	target   string    // that was verified
 	detail   string
 	retry    backoff
 }
@@ -80,6 +82,11 @@ func (ct *cutter) progress(h *ledger.Host) *cutProgress {
 	}
 	if p.n != h.Cuts {
 		p.n, p.devices, p.readmission = h.Cuts, map[string]*deviceProgress{}, readmission{}
+	}
+	for name, d := range p.devices {
+		if d.target != ct.cfg.storageTarget(h.ID, name) {
+			d.verified = time.Time{} // It says nothing about the disks that the device covers now (P1).
+		}
 	}
 	return p
 }
@@ -163,7 +170,8 @@ func (ct *cutter) runDevices(s *ledger.State, h *ledger.Host, p *cutProgress, ma
 			due = len(h.StaleCopies) > 0 && age >= recheckEvery
 		}
 		if due && !ct.waitUntil(d.retry.after) {
-			ct.begin(Cut{Incident: h.Incident, Host: h.ID, Boot: h.Boot, N: h.Cut.N, Device: dev.Name, Again: dev.Verified})
+			target := ct.cfg.storageTarget(h.ID, dev.Name)
+			ct.begin(Cut{Incident: h.Incident, Host: h.ID, Boot: h.Boot, N: h.Cut.N, Device: dev.Name, Target: target, Again: dev.Verified})
 		}
 	}
 	return outstanding
@@ -237,14 +245,14 @@ func (ct *cutter) cutDone(s *ledger.State, act Cut, d Done) {
 	if d.Unconfirmed {
 		p.offLands = ct.now.Add(ct.cfg.cutTimeout(h.ID))
 	}
-	if !h.Cut.InForce(act.Boot) || h.Cut.N != act.N {
+	if !h.Cut.InForce(act.Boot) || h.Cut.N != act.N || act.Target != ct.cfg.storageTarget(h.ID, act.Device) {
 		return
 	}
 	was, dev := h.Cut.Device(act.Device), p.device(act.Device)
 	note := ledger.NoteCut{Host: h.ID, N: act.N, Device: act.Device}
 	if d.Err == nil {
 		// The next try waits for the ledger to have this result.
-		*dev = deviceProgress{verified: ct.now, detail: d.Detail, retry: backoff{after: ct.now.Add(time.Second)}}
+		*dev = deviceProgress{verified: ct.now, target: act.Target, detail: d.Detail, retry: backoff{after: ct.now.Add(time.Second)}}
 		if lapsed := act.Again && !d.NothingSent; lapsed {
 			note.Entry = ct.entry(nil, "the cut through %s could not be verified, and was made again: stale copies of VMs may have written meanwhile", act.Device)
 			ct.notice(Notice{Kind: "storage-cut-failed", Alarm: true, Host: h.ID, Incident: act.Incident, About: act.Device + "/lapsed", Text: note.Entry.What})

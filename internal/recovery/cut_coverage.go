@@ -12,7 +12,9 @@ import (
 
 // StorageDevice is a device of a host's fencing.storage.
 type StorageDevice struct {
-	Name   string
+	Name string
+	// Target identifies what the device acts on and covers. A verification counts only for its target.
+	Target string
 	Covers haven.Coverage
 	// Timeout is how long one of its commands may take.
 	Timeout time.Duration
@@ -23,6 +25,16 @@ func (c *Config) storageNames(host haven.HostID) (names []string) {
 		names = append(names, d.Name)
 	}
 	return names
+}
+
+// storageTarget returns the target of a host's device, or "" if it is not configured.
+func (c *Config) storageTarget(host haven.HostID, name string) string {
+	for _, d := range c.Storage[host] {
+		if d.Name == name {
+			return d.Target
+		}
+	}
+	return ""
 }
 
 // cutTimeout is how long after its caller gave up a command to a host's devices is expected.

@@ -67,9 +67,8 @@ type Set struct {
 	o   Options
 	now atomic.Pointer[view]
 
-	// These belong to Run.
-	members  []*member
-	sequence uint64 // the highest that a stopped monitor has used
+	members   []*member // belongs to Run
+	sequences storagebeat.Sequences
 }
 
 type view struct {
@@ -184,9 +183,8 @@ func (s *Set) add(cfg *config.Config, store Store) (err error) {
 	if i := slices.IndexFunc(cfg.Heartbeat.Stores, func(c config.Store) bool { return c.Name == store.Name }); i >= 0 {
 		m.config = cfg.Heartbeat.Stores[i]
 	}
-	// A store that comes back still has this process's last record, so the sequence must go on.
 	m.monitor, err = s.o.Monitor(storagebeat.MonitorConfig{
-		Store: store.Name, Cluster: cfg.Cluster, Hosts: cfg.Hypervisors(), Sequence: s.sequence,
+		Store: store.Name, Cluster: cfg.Cluster, Hosts: cfg.Hypervisors(), Sequences: &s.sequences,
 		Interval: t.WriteInterval, StaleAfter: t.StaleAfter, Timeout: t.IOTimeout,
 	}, store.Device)
 	if err == nil {
@@ -203,7 +201,6 @@ func (s *Set) remove(members []*member) {
 	}
 	for _, m := range members {
 		m.ended.Wait()
-		s.sequence = max(s.sequence, m.monitor.Sequence())
 		if c, ok := m.Device.(io.Closer); ok && s.o.Open != nil {
 			if err := c.Close(); err != nil {
 				s.o.Log.Warn("a store did not close", "store", m.Name, "error", err)

@@ -9,7 +9,8 @@
 // and at least 4 KiB, so that no write of one touches another. All transfers pass
 // the page cache by.
 //
-// The ledger says which slot is a host's, and says it once. From then on the host's
-// own record on the device tells: so a host finds its slot again in a cold start,
-// before there is a master, and its helper, which knows no ledger, finds it too.
+// The ledger says which slot is a host's, and may give a removed host's to a new one.
+// From then on the host's own record on the device tells: so a host finds its slot again
+// in a cold start, before there is a master, and its helper, which knows no ledger,
+// finds it too.
 package block

@@ -10,7 +10,7 @@ func liveMutants() []mutant {
 		},
 		{
 			name: "a store that no host can write to replaces one that works", promise: "P5", file: transition,
-			old: "if !slices.Contains(works, name) {", new: "if false {", tests: sim,
+			old: "if !slices.Contains(works, name) &&", new: "if false &&", tests: sim,
 		},
 		{
 			name: "heartbeats are expected on a store that a host does not know", promise: "P5", file: "internal/config/transition.go",
@@ -23,6 +23,19 @@ func liveMutants() []mutant {
 		{
 			name: "a power-off goes to a replaced device", promise: "P4", file: power + "/follow.go",
 			old: "dev.retired.Store(true)", new: "dev.retired.Store(false)", tests: power,
+		},
+		{
+			name: "a cut counts for a device that was pointed elsewhere", promise: "P1", file: "internal/recovery/cut.go",
+			old: "if d.target != ct.cfg.storageTarget(h.ID, name) {", new: "if d.target == name {",
+			tests: "internal/recovery", only: "TestVerificationCountsOnlyForItsTarget",
+		},
+		{
+			name: "a cut that begins during a change loses its device", promise: "P1", file: "internal/agent/settings/prepare.go",
+			old: "if err := st.d.CheckCuts(p.New); err != nil {", new: "if false {", tests: sim, only: "TestChangeOfFencing",
+		},
+		{
+			name: "the helper leaves a store that the master relies on", promise: "P4", file: "internal/helper/beats.go",
+			old: " || b.settled.Load() != cfg.SettledMark()", new: "", tests: sim, only: "TestChangeOfStores",
 		},
 		{
 			name: "a power-off is sent after fencing was switched off", promise: "P4", file: "internal/agent/master/fence/permit.go",

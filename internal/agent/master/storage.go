@@ -40,9 +40,7 @@ func (rn *Reconciler) storageDevices() map[haven.HostID][]recovery.StorageDevice
 	all := map[haven.HostID][]recovery.StorageDevice{}
 	for _, id := range rn.d.Hosts.All() {
 		for _, dev := range rn.d.Power.Storage(id) {
-			all[id] = append(all[id], recovery.StorageDevice{
-				Name: dev.Name, Covers: rn.d.Config.Current().Hosts[id].Fencing.Devices[dev.Name].Covers, Timeout: dev.SessionLimit(),
-			})
+			all[id] = append(all[id], recovery.StorageDevice{Name: dev.Name, Target: dev.Target(), Covers: dev.Covers(), Timeout: dev.SessionLimit()})
 		}
 	}
 	return all

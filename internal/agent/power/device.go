@@ -38,10 +38,11 @@ type Device struct {
 	// Sessions closes the session that the driver keeps between calls; nil if it keeps none.
 	Sessions io.Closer
 
-	fingerprint string       // of a device of fencing.storage; see ledger.TrustStorage
-	target      string       // see targetOf
-	retired     *atomic.Bool // shared by all drivers that were built for one target
-	build       *byte        // its address identifies the driver
+	fingerprint string         // of a device of fencing.storage; see ledger.TrustStorage
+	covers      haven.Coverage // of a device of fencing.storage
+	target      string         // see targetOf
+	retired     *atomic.Bool   // shared by all drivers that were built for one target
+	build       *byte          // its address identifies the driver
 }
 
 // reportsPower reports whether the device's status is evidence about the host's power.

@@ -70,7 +70,7 @@ func (pw *Devices) prepare(was *deviceSet, cfg *config.Config, host haven.HostID
 		}
 		dev.target, dev.retired, dev.build = targetOf(cfg.Hosts[host], dev.Name), new(atomic.Bool), new(byte)
 		if storage {
-			dev.fingerprint = cfg.Hosts[host].StorageFingerprint(dev.Name)
+			dev.fingerprint, dev.covers = cfg.Hosts[host].StorageFingerprint(dev.Name), cfg.Hosts[host].Fencing.Devices[dev.Name].Covers
 		}
 		same := func(o Device) bool {
 			return o.Key == dev.Key && o.target == dev.target && o.Storage == dev.Storage && (o.fingerprint != "") == storage
@@ -114,6 +114,12 @@ func (s *deviceSet) levels() map[haven.HostID][][]Device {
 
 // ErrReplaced is returned for a device that was removed or given another address while it was in use.
 var ErrReplaced = errors.New("the settings of the device were changed meanwhile")
+
+// Target returns a digest of what the device acts on and covers.
+func (d Device) Target() string { return d.target }
+
+// Covers returns the disks that a device of fencing.storage covered in the settings that it was built from.
+func (d Device) Covers() haven.Coverage { return d.covers }
 
 // Replaced reports whether the device is no longer the host's. It may then neither act nor prove.
 func (d Device) Replaced() bool { return d.retired != nil && d.retired.Load() }

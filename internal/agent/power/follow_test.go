@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // closable is a driver that reports "on", and knows whether its session was closed.
@@ -80,5 +81,17 @@ func TestRebuild(t *testing.T) {
 				t.Errorf("%s: session closed %v; the new host has %v", name, d.closed, pw.Levels("b"))
 			}
 		})
+	}
+}
+
+func TestNewHostOfAnOldNameCanBeCleared(t *testing.T) {
+	with := map[haven.HostID][][]Device{"a": {{{Key: "bmc"}}}}
+	p := NewReadings(with)
+	p.Record("a", []string{"bmc"}, ledger.PowerTrust{Cleared: 1})
+	if p.setDevices(with, nil); p.cleared["a"] != 1 {
+		t.Error("a listed host lost its count of clears")
+	}
+	if p.setDevices(nil, []hostDevice{{"a", "bmc"}}); p.cleared["a"] != 0 {
+		t.Error("the first clear of the next host of that name would be ignored")
 	}
 }

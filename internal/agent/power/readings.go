@@ -86,6 +86,11 @@ func (p *Readings) setDevices(fences map[haven.HostID][][]Device, retired []host
 		p.readings[d.host] = slices.DeleteFunc(slices.Clone(p.readings[d.host]), func(r Reading) bool { return r.Device == d.key })
 		p.replacedAt[d] = time.Now()
 	}
+	for host := range p.cleared {
+		if _, listed := fences[host]; !listed {
+			delete(p.cleared, host) // The ledger counts from 0 for a new host of that name.
+		}
+	}
 	l := &layout{
 		levels: fences, levelPeers: levelPeers(fences), keys: map[haven.HostID][]string{}, storage: map[string]bool{}, completes: map[string]bool{},
 	}

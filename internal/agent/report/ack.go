@@ -25,7 +25,7 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 	if ack.Transition != nil {
 		rp.d.Config.Join(*ack.Transition)
 	}
-	rp.d.Config.Settle(ack.Settled)
+	rp.d.Transition.Settle(ack.Settled)
 	rp.d.Heartbeats.UseSlot(ack.Slot)
 	rp.setRegistered()
 	rp.d.Heartbeats.SetWatched(ack.Watch)

@@ -145,14 +145,30 @@ func (gd *Guard) followWatchdog(ctx context.Context, start func()) {
 
 // Retire has stores left out of the declared deadline, and reports whether the ledger can no longer
 // hold one that names them. A proof by time needs a read of every declared store.
-func (k *Keeper) Retire(stores []string) bool {
+//
+// The stores that stay are never retired; "" stands for one whose ID is not known. Once all are
+// known, any other declared store is retired too: it was removed before this agent started.
+func (k *Keeper) Retire(removed, stay []string) bool {
 	if k == nil {
 		return true
 	}
-	k.update(func(in *watchdog.Input) { in.Retired = stores })
-	return !slices.ContainsFunc(k.Out.Load().Record.Standing, func(w haven.Watchdog) bool {
-		return slices.ContainsFunc(w.Stores, func(id string) bool { return slices.Contains(stores, id) })
-	})
+	var declared []string
+	for _, w := range k.Out.Load().Record.Standing {
+		declared = append(declared, w.Stores...)
+	}
+	k.mu.Lock()
+	was := k.in.Retired
+	k.mu.Unlock()
+	retired := slices.Concat(was, removed)
+	if !slices.Contains(stay, "") {
+		retired = append(retired, declared...)
+	}
+	slices.Sort(retired)
+	retired = slices.DeleteFunc(slices.Compact(retired), func(id string) bool { return slices.Contains(stay, id) })
+	if !slices.Equal(retired, was) {
+		k.update(func(in *watchdog.Input) { in.Retired = retired })
+	}
+	return !slices.ContainsFunc(declared, func(id string) bool { return slices.Contains(retired, id) })
 }
 
 // update updates the input of the petting goroutine and wakes it.

@@ -61,6 +61,10 @@ func (st *Store) prepare(ctx context.Context, q Request) (*Proposal, error) {
 			return nil, api.Refused("%s. Nothing was changed; if the device is down, --force skips this test", brief(err))
 		}
 	}
+	// A cut may have begun while hosts and devices were asked.
+	if err := st.d.CheckCuts(p.New); err != nil {
+		return nil, api.Refused("%s", brief(err))
+	}
 	return p, nil
 }
 
@@ -148,6 +152,10 @@ func (q Request) authorize(changes []client.SettingChange) error {
 
 func (st *Store) guard(ctx context.Context, p *Proposal) error {
 	if err := errors.Join(config.CheckChange(p.Old, p.New), st.d.CheckCuts(p.New)); err != nil {
+		return api.Refused("%s", brief(err))
+	}
+	// A removed store stays in use until its transition ends.
+	if err := config.CheckStores(st.d.Config.Current(), p.New); err != nil {
 		return api.Refused("%s", brief(err))
 	}
 	if keys := config.NeedsRestart(p.Old, p.New); len(keys) > 0 {

@@ -25,6 +25,7 @@ import (
 // configuration file again.
 func OpenSettings(d *agent.Deps, dataDir string, opts ...config.Option) error {
 	d.SaveSettings = func(c config.Cache) error { return config.WriteCache(dataDir, c) }
+	d.SaveSettled = func(mark string) error { return config.WriteSettled(dataDir, mark) }
 	if file := d.Config.File(); file != "" {
 		d.ReadFile = func() (*config.Config, error) {
 			return config.Load(file, append(slices.Clip(opts), config.WithoutCache())...)

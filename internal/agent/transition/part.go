@@ -3,6 +3,7 @@
 package transition
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -24,6 +25,8 @@ type Deps struct {
 	Config *config.Live
 	Host   haven.HostID
 	Log    *slog.Logger
+	// SaveSettled stores a [config.Config.SettledMark] for the helper. Optional.
+	SaveSettled func(mark string) error
 
 	Ledger *ledger.Store
 
@@ -36,7 +39,8 @@ type Deps struct {
 
 // Tracker reports this host's progress and, on the master, follows that of all hosts.
 type Tracker struct {
-	d *Deps
+	d       *Deps
+	settled chan string // the mark that Run saves next
 
 	mu    sync.Mutex
 	round round
@@ -48,11 +52,12 @@ type round struct {
 	paceID  string
 	ready   map[haven.HostID]bool
 	lacks   map[haven.HostID]string // what the other hosts last reported
+	blocker haven.HostID            // the host that waitsFor found last
 	settled bool
 }
 
 // New returns the part. It does no I/O.
-func New(d Deps) *Tracker { return &Tracker{d: &d} }
+func New(d Deps) *Tracker { return &Tracker{d: &d, settled: make(chan string, 1)} }
 
 // Pace returns what this host reports about its timing and stores; nil if they come from a file.
 func (t *Tracker) Pace() *peer.Pace {
@@ -61,25 +66,28 @@ func (t *Tracker) Pace() *peer.Pace {
 		return nil
 	}
 	p := &peer.Pace{ID: cfg.PaceID(), Transition: cfg.Transition()}
-	if p.Transition != nil && cfg.Hosts[t.d.Host].Role != haven.RoleWitness {
-		p.Lacks = t.lacks(p.Transition)
+	// An agent that restarted has no transition, but its watchdog may still name a removed store.
+	if cfg.Hosts[t.d.Host].Role != haven.RoleWitness {
+		p.Lacks = t.lacks(cmp.Or(p.Transition, &config.Transition{}))
 	}
 	return p
 }
 
 // lacks returns what this host must still do about its stores, or "".
 func (t *Tracker) lacks(change *config.Transition) string {
-	var retired, works []string
+	var removed, stay, works []string
 	for _, s := range t.d.Heartbeats.Snapshots() {
 		if slices.Contains(change.Removed, s.Store) {
-			retired = append(retired, heartbeat.StoreID(s))
-		} else if s.Health.OwnReadBack == haven.Yes {
+			removed = append(removed, heartbeat.StoreID(s))
+			continue
+		}
+		if stay = append(stay, heartbeat.StoreID(s)); s.Health.OwnReadBack == haven.Yes {
 			works = append(works, s.Store)
 		}
 	}
-	free := t.d.SelfFence.Watchdog.Retire(retired)
+	free := t.d.SelfFence.Watchdog.Retire(removed, stay)
 	for _, name := range change.Added {
-		if !slices.Contains(works, name) {
+		if !slices.Contains(works, name) && !slices.Contains(change.Removed, name) {
 			return "cannot write to store " + name + " yet"
 		}
 	}
@@ -93,7 +101,11 @@ func (t *Tracker) lacks(change *config.Transition) string {
 // transition, or must take one up again after a restart.
 func (t *Tracker) Observe(host haven.HostID, p *peer.Pace, ack *peer.Ack) {
 	term := t.d.Consensus.Leading()
-	if p == nil || term == nil || p.Transition == nil && t.d.Config.Current().Transition() == nil {
+	if p == nil || term == nil {
+		return
+	}
+	if cfg := t.d.Config.Current(); p.Transition == nil && cfg.Transition() == nil {
+		ack.Settled = cfg.PaceID() // The host's helper may still wait for it.
 		return
 	}
 	t.mu.Lock()
@@ -139,17 +151,24 @@ func (t *Tracker) hasIncident(host haven.HostID) (open bool) {
 	return open
 }
 
-// waitsFor returns a hypervisor that may be alive and is not ready, or "".
-func (t *Tracker) waitsFor(r *round) (host haven.HostID) {
+// waitsFor returns a hypervisor that may be alive and is not ready, or "". Every report asks, so it
+// tries the previous answer first.
+func (t *Tracker) waitsFor(r *round) haven.HostID {
 	t.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, id := range t.d.Hosts.Hypervisors() {
-			if h := s.Hosts[id]; !r.ready[id] && h != nil && !h.Over() && t.d.Detector.Verdict(id) != haven.VerdictShutdown {
-				host = id
-				return
-			}
+		blocks := func(id haven.HostID) bool {
+			h := s.Hosts[id]
+			return !r.ready[id] && h != nil && !h.Over() && t.d.Detector.Verdict(id) != haven.VerdictShutdown
+		}
+		if blocks(r.blocker) {
+			return
+		}
+		r.blocker = ""
+		all := t.d.Hosts.Hypervisors()
+		if i := slices.IndexFunc(all, blocks); i >= 0 {
+			r.blocker = all[i]
 		}
 	})
-	return host
+	return r.blocker
 }
 
 // Waiting returns, on the master, why the previous timing and stores still apply, or "".

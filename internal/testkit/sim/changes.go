@@ -20,6 +20,13 @@ func (h *Host) Config() *config.Config {
 	return h.agent.config.Current()
 }
 
+// HelperConfig returns the configuration that is in force in the host's helper, which must run.
+func (h *Host) HelperConfig() *config.Config {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.helper.config.Current()
+}
+
 // configOf returns what a program loads on a machine with this cache, which may be nil.
 func (c *Cluster) configOf(cache *config.Cache) *config.Config {
 	if cache == nil {

@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -82,6 +84,12 @@ func incidentOf(c *sim.Cluster, h *sim.Host) (in ledger.Incident) {
 func declaredBy(c *sim.Cluster, h *sim.Host) (w haven.Watchdog) {
 	c.Ledger(func(s *ledger.State) { w = s.Hosts[h.ID].Watchdog })
 	return w
+}
+
+func wantDeclared(c *sim.Cluster, h *sim.Host, stores int) {
+	if w := declaredBy(c, h); len(w.Stores) != stores {
+		c.Broken("the deadline of %s names %v, want %d stores", h.ID, w.Stores, stores)
+	}
 }
 
 // untilPowerOff hangs a host, does something meanwhile, and returns how long the power-off took.
@@ -188,11 +196,66 @@ func TestChangeOfStores(t *testing.T) {
 			mustChange(c, sim.UseStores(1))
 			untilSettled(c)
 		},
+		"the helper keeps a removed store as long as the agent does": func(c *sim.Cluster) {
+			mustChange(c, sim.UseStores(1))
+			untilSettled(c)
+			away := c.Slave()
+			h := c.At(6 - away.N() - c.Master().N())
+			c.Isolate(away, true)
+			mustChange(c, sim.UseStores(2))
+			c.Calm(10 * time.Second)
+			if stores := h.HelperConfig().Heartbeat.Stores; len(stores) != 2 {
+				c.Broken("the helper writes to %v", stores)
+			}
+			h.KillAgent() // It misses the end of the transition.
+			c.Isolate(away, false)
+			c.Calm(20 * time.Second)
+			h.StartAgent()
+			c.Until("the helper to settle", 30*time.Second, func() bool { return h.HelperConfig().Transition() == nil })
+		},
+		"a store cannot be renamed, also in two steps of one transition": func(c *sim.Cluster) {
+			renamed := set("heartbeat.stores", "[{name: other, type: dir, path: /store1}]")
+			mustRefuse(c, renamed, "in use as store store1")
+			c.Isolate(c.Slave(), true)
+			mustChange(c, sim.UseStores(2))
+			mustRefuse(c, renamed, "in use as store store1")
+		},
 		"a store cannot be moved": func(c *sim.Cluster) {
 			mustRefuse(c, set("heartbeat.stores.0.path", "/elsewhere"), "give the new one another name")
 		},
 	})
 	playChanges(t, sim.Scenario{Stores: 2, Dogs: true, PoolApart: true}, map[string]func(*sim.Cluster){
+		"the watchdog proves after a store was reached through another path": func(c *sim.Cluster) {
+			mustChange(c, set("heartbeat.stores", "[{name: other, type: dir, path: /mnt/store1}]"))
+			untilSettled(c)
+			mustChange(c, sim.UseStores(1))
+			untilSettled(c)
+			h := c.Slave()
+			h.PowerOff(true)
+			c.Recovered(40*time.Second, h.N())
+		},
+		"no deadline names a store that was rolled back": func(c *sim.Cluster) {
+			mustChange(c, sim.UseStores(1))
+			untilSettled(c)
+			mustChange(c, sim.UseStores(1, 2, 9))
+			h := c.Slave()
+			c.Until("a deadline with two stores", 30*time.Second, func() bool { return len(declaredBy(c, h).Stores) == 2 })
+			mustChange(c, sim.UseStores(1))
+			untilSettled(c)
+			wantDeclared(c, h, 1)
+			mustChange(c, sim.UseTiming(500*time.Millisecond))
+			c.Sleep(5 * time.Second)
+			wantDeclared(c, h, 1)
+		},
+		"no deadline names a store that was removed while the agent restarted": func(c *sim.Cluster) {
+			h := c.Slave()
+			h.KillAgent()
+			mustChange(c, sim.UseStores(1))
+			h.SetCache(c.Master().Cache())
+			h.StartAgent()
+			untilSettled(c)
+			wantDeclared(c, h, 1)
+		},
 		"the watchdog proves right after a store was removed and added again": func(c *sim.Cluster) {
 			for _, stores := range [][]int{{1}, {2}, {1}} {
 				mustChange(c, sim.UseStores(stores...))
@@ -290,6 +353,18 @@ func TestChangeOfFencing(t *testing.T) {
 		},
 	})
 	playChanges(t, sim.Scenario{Cuts: true, PoolApart: true}, map[string]func(*sim.Cluster){
+		"a cut that begins during a change keeps its device": func(c *sim.Cluster) {
+			h, st := c.Slave(), c.Master().Agent().Settings()
+			st.AddGuard(func(context.Context, *settings.Proposal) error {
+				h.PowerOff(true)
+				c.Recovered(2*time.Minute, h.N())
+				return nil
+			})
+			_, err := st.Change(context.Background(), settings.Request{Unset: []string{"fencing.storage"}, By: "test", Admin: true})
+			if err == nil || !strings.Contains(err.Error(), "haven fence readmit") {
+				c.Broken("got %v, want a refusal", err)
+			}
+		},
 		"a device that cuts a host off stays": func(c *sim.Cluster) {
 			h := c.Slave()
 			h.PowerOff(true)

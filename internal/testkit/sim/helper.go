@@ -64,6 +64,9 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	c.must(err)
 	beats, err := helper.NewBeats(p.config, h.ID, l.boot, vms, l.openStore, log)
 	c.must(err)
+	h.mu.Lock()
+	p.beats = beats
+	h.mu.Unlock()
 	c.wg.Go(func() { beats.Run(ctx) })
 	c.wg.Go(func() {
 		if err := web.Run(ctx, nil); err != nil && !l.dead() && h.bootIs(l.boot) {

@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/membership"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/helper"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
@@ -65,6 +66,7 @@ type Host struct {
 
 // process is a running program.
 type process struct {
+	beats  *helper.Beats // of a helper
 	life   *life
 	net    *simnet.Process
 	config *config.Live

@@ -31,6 +31,14 @@ func (h *Host) openSettings(l *life, d *agent.Deps) {
 		}
 		return err
 	}
+	d.SaveSettled = func(mark string) error {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if p := h.helper; p != nil && p.beats != nil && !l.dead() {
+			p.beats.AgentSettled(mark)
+		}
+		return nil
+	}
 	if d.Settings = h.Cache(); d.Settings != nil {
 		var err error
 		d.Config, err = d.Config.WithSettings(d.Settings.Settings, d.Settings.Version)

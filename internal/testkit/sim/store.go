@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -83,7 +84,7 @@ func (c *Cluster) beatStores() []*store {
 // openStore returns the store at a configured path. Elsewhere there is an empty directory.
 func (l *life) openStore(conf config.Store) (storagebeat.Device, error) {
 	for _, s := range l.h.c.stores {
-		if conf.Path == "/"+s.name {
+		if strings.HasSuffix(conf.Path, "/"+s.name) {
 			return device{s, l}, nil
 		}
 	}

@@ -102,11 +102,15 @@ func (r storageRun) set(ctx context.Context, action haven.FenceAction, permit fe
 func (fc *Fencer) Cut(ctx context.Context, m *consensus.Leadership, act recovery.Cut, d *recovery.Done) {
 	d.NothingSent, d.Detail = true, "it reports that the host has no access"
 	r, err := fc.storageRun(act.Host, act.Device)
+	if err == nil && r.dev.Target() != act.Target {
+		err = power.ErrReplaced
+	}
 	if d.Err = err; err != nil {
 		return
 	}
 	lapsed := false
-	if act.Again {
+	// An untrusted device may have replaced the one that was verified, so it starts from the beginning.
+	if act.Again && fc.d.Power.StorageTrusted(r.host, r.dev) {
 		if d.Err = r.verifyOff(ctx); d.Err == nil {
 			return
 		}
