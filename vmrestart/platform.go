@@ -53,6 +53,11 @@ type PlatformHost struct {
 	Marked bool // the flag that UpStep clears is set, by anybody
 	// DownStep is the next call towards Down. It is empty if Down, or while the caller must wait.
 	DownStep Step
+	// Prepares is set if DownStep does not set the flag.
+	Prepares bool
+	// RecoversAll is set if DownStep makes the manager restart the host's guests without further
+	// calls. The caller may skip that step, and recover the guests one by one.
+	RecoversAll bool
 	// UpStep clears the flag. It is empty unless Marked and the manager is ready for it.
 	UpStep Step
 	Detail string // why the caller must wait
@@ -67,6 +72,7 @@ type Guest struct {
 	State    string     // the manager's state when it was listed
 	Kind     string     // the manager's kind of guest; empty for a user's VM
 	Stopped  bool       // it was stopped, and must stay so
+	Moving   bool       // it was being migrated, so another host may have its domain
 	System   bool       // a router or system VM, which others depend on
 	HA       *bool      // its owner's HA setting; nil if there is none
 	Priority string     // its metadata "haven:priority", not validated
@@ -98,7 +104,9 @@ type Progress struct {
 	// guest. Comparing it before and after shows whether a call without a reply arrived.
 	Attempt string
 	Stopped bool
-	Detail  string // the manager's fault message, or what it is doing
+	// OwnerStopped is set if the guest was listed as running, and a user has since asked to stop it.
+	OwnerStopped bool
+	Detail       string // the manager's fault message, or what it is doing
 }
 
 // PlatformProblem is a finding of [Platform.Check].
@@ -112,9 +120,17 @@ type PlatformProblem struct {
 var (
 	// ErrRefused marks an error after which the manager has certainly not accepted the call.
 	ErrRefused = errors.New("the request was not accepted")
+	// ErrNotSent marks an error that came before the request was sent, so that the manager
+	// has not judged the call. It matches [ErrRefused].
+	ErrNotSent error = notSent{}
 	// ErrUnknownHost means that the manager has no host of a name, or several.
 	ErrUnknownHost = errors.New("unknown host")
 )
+
+type notSent struct{}
+
+func (notSent) Error() string        { return "not sent" }
+func (notSent) Is(target error) bool { return target == ErrRefused }
 
 // RateLimited is the error of a manager that asks for a pause. It matches [ErrRefused].
 type RateLimited struct {

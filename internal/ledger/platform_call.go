@@ -154,6 +154,8 @@ func (c BeginPlatformCall) apply(s *State, at Position) error {
 		h.Platform.Call = call
 	case PurposeRestart:
 		p := h.platform()
+		// Calls that never left must not push out those that count towards the limit of restarts.
+		p.Restarts = slices.DeleteFunc(p.Restarts, func(r GuestRestart) bool { return r.VM == c.VM && r.Call.State == CallDropped })
 		p.Restarts = keepLast(append(p.Restarts, GuestRestart{VM: c.VM, Call: call}), MaxGuestRestarts)
 	}
 	h.Platform.Calls = call.N

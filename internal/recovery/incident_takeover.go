@@ -9,7 +9,8 @@ import (
 
 // awaitsTakeover reports whether a cloud manager has yet to take over the guests of an incident.
 func (sc *stepContext) awaitsTakeover(s *ledger.State, in *ledger.Incident) bool {
-	return in.Guests == "" && s.Level >= ledger.PlatformLevel && (sc.in.Hosts[in.Host].Managed || s.TakingOver(in))
+	managed := sc.in.Hosts[in.Host].Managed || slices.Contains(sc.in.Unjudged, in.Host)
+	return in.Guests == "" && s.Level >= ledger.PlatformLevel && (managed || s.TakingOver(in))
 }
 
 // withGuests adds the outcome of an incident's takeover to that of its protected VMs.

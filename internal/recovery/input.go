@@ -14,7 +14,9 @@ type Input struct {
 	// Brakes are the cluster-wide reasons not to fence (P6).
 	Brakes []haven.Hold
 	Hosts  map[haven.HostID]HostView
-	Done   []Done // acts that ended since the last step
+	// Unjudged are the hosts of a cloud manager that the detector has no result for, and so no view.
+	Unjudged []haven.HostID
+	Done     []Done // acts that ended since the last step
 }
 
 // HostView is what the master knows of a host right now.

@@ -30,11 +30,11 @@ func takeoverMutants() []mutant {
 		},
 		{
 			name: "a cloud manager evacuates a guest that is on another host", promise: "P1", file: dir + "elsewhere.go",
-			old: "view.Inventory.Has(vm) == haven.Yes {", new: "false {", tests: sim, only: "^TestCloud$/present",
+			old: "m.has(id, vm) == haven.Yes {", new: "false {", tests: sim, only: "^TestCloud$/present",
 		},
 		{
 			name: "a host is powered on before its cloud manager has listed its guests", promise: "P1", file: "internal/recovery/incident_takeover.go",
-			old: "(sc.in.Hosts[in.Host].Managed || s.TakingOver(in))", new: "s.TakingOver(in)", tests: sim, only: "^TestCloudHostIsPoweredOnLast$",
+			old: "(managed || s.TakingOver(in))", new: "(managed && s.TakingOver(in))", tests: sim, only: "^TestCloudHostIsPoweredOnLast$",
 		},
 		{
 			name: "a storage cut ends the fencing of a cloud manager's host", promise: "P7", file: "internal/recovery/incident_takeover.go",
@@ -42,7 +42,19 @@ func takeoverMutants() []mutant {
 		},
 		{
 			name: "an operator's mark in a cloud manager is cleared", promise: "P4", file: dir + "host.go",
-			old: "Marks: !state.Marked}", new: "Marks: true}", tests: dir,
+			old: " && !state.Marked}", new: "}", tests: dir,
+		},
+		{
+			name: "a cloud manager's guest is taken for absent from a host that no longer reports", promise: "P5", file: dir + "elsewhere.go",
+			old: "m.has(g.tr.seenOn, g.VM) == haven.No {", new: "true {", tests: dir,
+		},
+		{
+			name: "a new master calls a cloud manager before the hosts have reported", promise: "P1", file: dir + "elsewhere.go",
+			old: "m.in.Now.Sub(m.began) >= reportWait {", new: "true {", tests: dir,
+		},
+		{
+			name: "CloudStack restarts all guests of a host although one runs elsewhere", promise: "P1", file: dir + "host.go",
+			old: "state.RecoversAll && m.anyElsewhere", new: "false && m.anyElsewhere", tests: dir,
 		},
 	}
 }

@@ -99,6 +99,9 @@ func TestCloudStackRecoversEveryKind(t *testing.T) {
 			if p := s.progress(t, guests[0], from, ""); name != "already down" && p.Next != "" {
 				t.Errorf("while the agent seems connected: %+v", p)
 			}
+			if h := s.host(t, from); h.Prepares != (h.DownStep == "reconnect") || h.RecoversAll {
+				t.Errorf("before any call, the host is %+v", h)
+			}
 			s.markDown(t, from)
 			for _, g := range guests {
 				p := s.follow(t, g, from)

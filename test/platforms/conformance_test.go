@@ -134,15 +134,19 @@ func conformFaults(t *testing.T, s subject, g vmrestart.Guest) {
 		return err
 	}
 	s.wire.setCut(true)
-	if err := send(loseReply); !errors.Is(err, vmrestart.ErrRefused) {
+	if err := send(loseReply); !errors.Is(err, vmrestart.ErrNotSent) || !errors.Is(err, vmrestart.ErrRefused) {
 		t.Errorf("an unreachable manager: %v", err)
 	}
 	s.wire.setCut(false)
+	s.wire.once(".", reply(http.StatusServiceUnavailable, "", ""))
+	if _, err := s.Send(t.Context(), vmrestart.Call{Step: before.Next, Host: "c1", Guest: g}); !errors.Is(err, vmrestart.ErrNotSent) {
+		t.Errorf("a failed read before the call: %v", err)
+	}
 	err := send(reply(http.StatusTooManyRequests, "Retry-After: 7\r\n", ""))
 	if limit, _ := errors.AsType[vmrestart.RateLimited](err); limit.After != 7*time.Second || !errors.Is(err, vmrestart.ErrRefused) {
 		t.Errorf("a rate limit: %v", err)
 	}
-	if err := send(reply(http.StatusConflict, "", "")); !errors.Is(err, vmrestart.ErrRefused) {
+	if err := send(reply(http.StatusConflict, "", "")); !errors.Is(err, vmrestart.ErrRefused) || errors.Is(err, vmrestart.ErrNotSent) {
 		t.Errorf("a conflict: %v", err)
 	}
 	for _, status := range []int{http.StatusTemporaryRedirect, http.StatusInternalServerError, http.StatusServiceUnavailable, http.StatusGatewayTimeout} {

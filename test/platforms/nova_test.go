@@ -188,6 +188,30 @@ func TestNovaProgress(t *testing.T) {
 	}
 }
 
+func TestNovaTellsWhoStoppedAServer(t *testing.T) {
+	byOwner, byNova := object{"action": "stop", "user_id": "u1"}, object{"action": "stop", "user_id": nil}
+	fake, n := newFakeNova(t)
+	s := n.asAdmin(t)
+	for _, tt := range []struct {
+		name, state, task string
+		actions           []object
+		want              bool
+	}{
+		{"stopped by its owner", "stopped", "", []object{{"action": "lock", "user_id": "u1"}, byOwner, byNova}, true},
+		{"being stopped by its owner", "active", "powering-off", []object{byOwner}, true},
+		{"being suspended", "active", "suspending", nil, true},
+		{"found shut off", "stopped", "", []object{byNova, byOwner}, false},
+		{"started again", "active", "", []object{byOwner}, false},
+		{"being started again", "stopped", "powering-on", []object{byOwner}, false},
+	} {
+		id := n.boot(tt.name, "c1")
+		fake.change(id, func(server *novaServer) { server.state, server.task, server.actions = tt.state, tt.task, tt.actions })
+		if p := s.progress(t, vmrestart.Guest{ID: id}, "c1", ""); p.OwnerStopped != tt.want {
+			t.Errorf("%s: %+v", tt.name, p)
+		}
+	}
+}
+
 func TestNovaGuests(t *testing.T) {
 	fake, n := newFakeNova(t)
 	const amphora = "amphora-11111111-2222-4333-8444-555555555555"

@@ -24,6 +24,7 @@ type novaServer struct {
 	id, name, host, state, task, group, fault string
 	metadata                                  map[string]string
 	image, flavor                             any
+	actions                                   []object // newest first
 	stages                                    []func() // one runs after each read of the server
 }
 
@@ -56,7 +57,8 @@ func newFakeNova(t *testing.T) (*fakeNova, novaSite) {
 	for pattern, handler := range map[string]func(*http.Request) (int, any){
 		"GET /v2.1/os-services": f.listServices, "PUT /v2.1/os-services/{host}": f.updateService, "GET /v2.1/os-migrations": f.listRecords,
 		"GET /v2.1/servers/detail": f.listServers, "POST /v2.1/servers": f.create, "/v2.1/servers/{id}": f.onServer, "POST /v2.1/servers/{id}/action": f.onServer,
-		"/v2.1/os-server-groups": f.onGroups, "GET /v1/segments": f.segments, "GET /v1/segments/s1/hosts": f.segments,
+		"GET /v2.1/servers/{id}/os-instance-actions": f.listActions,
+		"/v2.1/os-server-groups":                     f.onGroups, "GET /v1/segments": f.segments, "GET /v1/segments/s1/hosts": f.segments,
 	} {
 		f.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { f.authorize(w, r, handler) })
 	}
@@ -198,6 +200,10 @@ func (f *fakeNova) listRecords(r *http.Request) (int, any) {
 	return http.StatusOK, object{"migrations": slices.DeleteFunc(slices.Clone(f.records), func(m *novaRecord) bool {
 		return cmp.Or(r.FormValue("instance_uuid"), m.Server) != m.Server || cmp.Or(r.FormValue("source_compute"), m.Source) != m.Source
 	})}
+}
+
+func (f *fakeNova) listActions(r *http.Request) (int, any) {
+	return http.StatusOK, object{"instanceActions": f.server(r.PathValue("id")).actions}
 }
 
 func (s *novaServer) view() object {

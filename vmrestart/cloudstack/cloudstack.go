@@ -105,7 +105,7 @@ func (c *Client) call(ctx context.Context, command string, p params, into any) e
 	form, signature := c.sign(command, p)
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, strings.NewReader(form))
 	if err != nil {
-		return rest.Refused(err)
+		return rest.NotSent(err)
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	req.Header.Set("User-Agent", "haven")

@@ -116,7 +116,7 @@ func (c *Client) Guests(ctx context.Context, name string) ([]vmrestart.Guest, er
 func (v vm) guest(k kind) vmrestart.Guest {
 	g := vmrestart.Guest{
 		ID: v.ID, Name: rest.Text(cmp.Or(v.DisplayName, v.Name)), Domain: cmp.Or(v.InstanceName, v.Name),
-		State: v.State, Kind: k.name, System: k.name != "", Stopped: v.State == "Stopping",
+		State: v.State, Kind: k.name, System: k.name != "", Stopped: v.State == "Stopping", Moving: v.State == "Migrating",
 	}
 	if id, err := haven.ParseVMID(v.ID); err == nil {
 		g.VM = id

@@ -61,11 +61,11 @@ func (c *Client) Host(ctx context.Context, name string) (vmrestart.PlatformHost,
 	p := vmrestart.PlatformHost{Marked: h.ResourceState == "Degraded"}
 	switch {
 	case h.State == "Up":
-		p.DownStep = stepReconnect
+		p.DownStep, p.Prepares = stepReconnect, true
 	case !h.disconnected():
 		p.Detail = fmt.Sprintf("CloudStack has %s in state %s", name, h.State)
 	case h.State != "Down" && h.ResourceState == "Enabled":
-		p.DownStep = stepDegrade
+		p.DownStep, p.RecoversAll = stepDegrade, true
 	default:
 		p.Down = true
 	}

@@ -81,7 +81,7 @@ func (c *Client) Send(ctx context.Context, call vmrestart.Call) (string, error) 
 	var started job
 	command, p, err := c.prepare(ctx, call)
 	if err != nil {
-		err = rest.Refused(err)
+		err = rest.NotSent(err)
 	} else if err = c.call(ctx, command, p, &started); err == nil && started.JobID == "" {
 		err = errors.New("the reply names no job")
 	}

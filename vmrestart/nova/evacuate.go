@@ -59,7 +59,10 @@ func (c *Client) Progress(ctx context.Context, g vmrestart.Guest, from, _ string
 		p.Phase, p.Next, p.Detail = s.stranded(newest)
 	}
 	p.Detail = rest.Text(p.Detail, c.account.secret)
-	return p, nil
+	if s.Host == from && !g.Stopped && !s.deleted() {
+		p.OwnerStopped, err = c.ownerStopped(ctx, s)
+	}
+	return p, err
 }
 
 // elsewhere evaluates a server that has left the failed host.
@@ -80,7 +83,7 @@ func (s server) stranded(newest evacuation) (vmrestart.Phase, vmrestart.Step, st
 	switch {
 	case strings.HasPrefix(s.Task, "rebuild"): // Nova sets this before it creates the record
 		return vmrestart.PhaseWorking, "", "its task state is " + s.Task
-	case s.Task == "migrating" || strings.HasPrefix(s.Task, "resize"):
+	case s.moving():
 		return vmrestart.PhaseWorking, "", "it was being migrated and may run on the destination; if it does not, set its state to error"
 	case s.Task != "" || !slices.Contains([]string{"active", "stopped", "error"}, s.State):
 		return vmrestart.PhaseStranded, stepReset, ""
@@ -95,7 +98,7 @@ func (s server) stranded(newest evacuation) (vmrestart.Phase, vmrestart.Step, st
 func (c *Client) Send(ctx context.Context, call vmrestart.Call) (string, error) {
 	method, path, body, err := c.prepare(ctx, call)
 	if err != nil {
-		err = rest.Refused(err)
+		err = rest.NotSent(err)
 	} else {
 		_, err = c.request(ctx, computeService, method, path, []byte(body))
 	}

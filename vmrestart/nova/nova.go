@@ -84,11 +84,11 @@ func (c *Client) request(ctx context.Context, service, method, path string, body
 	for {
 		s, err := c.session(ctx, rejected)
 		if err != nil {
-			return rest.Reply{}, rest.Refused(err)
+			return rest.Reply{}, rest.NotSent(err)
 		}
 		req, err := newRequest(ctx, method, s.endpoints[service]+path, body)
 		if err != nil {
-			return rest.Reply{}, rest.Refused(err)
+			return rest.Reply{}, rest.NotSent(err)
 		}
 		req.Header.Set("X-Auth-Token", s.token)
 		if service == computeService {

@@ -133,7 +133,7 @@ func (c *Client) groups(ctx context.Context) (map[string][]string, error) {
 func (s server) guest() vmrestart.Guest {
 	g := vmrestart.Guest{
 		ID: s.ID, Name: rest.Text(s.Name), Domain: s.Domain, State: s.State, Stopped: s.stopped(), Skip: s.skip(),
-		Priority: rest.Text(s.Metadata["haven:priority"]),
+		Moving: s.moving(), Priority: rest.Text(s.Metadata["haven:priority"]),
 		// A server that boots from a volume may still have data on an ephemeral disk.
 		ImageDisk: s.Image != "" || s.Flavor.Ephemeral > 0,
 	}
@@ -165,6 +165,34 @@ func (s server) stopped() bool {
 	}
 	return true
 }
+
+// ownerStopped reports whether a user has taken the server out of service. Nova also stops a server
+// whose domain it finds shut off, as after a reboot of the host; that action has no user.
+func (c *Client) ownerStopped(ctx context.Context, s server) (bool, error) {
+	switch {
+	case s.Task == "pausing" || s.Task == "suspending" || strings.HasPrefix(s.Task, "shelving"):
+		return true, nil
+	case s.Task != "powering-off" && (s.Task != "" || s.State != "stopped"):
+		return s.Task == "" && slices.Contains([]string{"paused", "suspended", "shelved"}, s.State), nil
+	}
+	var reply struct {
+		InstanceActions []struct { // newest first
+			Action string
+			User   string `json:"user_id"`
+		}
+	}
+	if err := c.get(ctx, "/servers/"+url.PathEscape(s.ID)+"/os-instance-actions", &reply); err != nil {
+		return false, fmt.Errorf("read the actions of server %s: %w", s.ID, err)
+	}
+	for _, a := range reply.InstanceActions {
+		if a.Action == "stop" {
+			return a.User != "", nil
+		}
+	}
+	return false, nil
+}
+
+func (s server) moving() bool { return s.Task == "migrating" || strings.HasPrefix(s.Task, "resize") }
 
 func (s server) skip() string {
 	suffix, prefixed := strings.CutPrefix(s.Name, "amphora-")

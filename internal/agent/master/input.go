@@ -55,6 +55,12 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		}
 		in.Hosts[h.Host] = v
 	}
+	cfg := rn.d.Config.Current()
+	for id := range cfg.Hosts {
+		if _, judged := in.Hosts[id]; !judged && cfg.PlatformName(id) != "" {
+			in.Unjudged = append(in.Unjudged, id)
+		}
+	}
 	return in, reports
 }
 

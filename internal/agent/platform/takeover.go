@@ -49,11 +49,14 @@ func (p *Manager) RunTakeovers(ctx context.Context) {
 	}
 }
 
-// unfinished reports whether a takeover is open, which must end even without a manager.
+// unfinished reports whether a takeover is open or a host is marked down, which must end even without a manager.
 func (p *Manager) unfinished() (found bool) {
 	p.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, in := range s.Incidents {
 			found = found || s.TakingOver(in)
+		}
+		for _, h := range s.Hosts {
+			found = found || h.Platform != nil && h.Platform.Marked != ""
 		}
 	})
 	return found
@@ -99,6 +102,11 @@ func (r *runner) step(ctx context.Context, results []takeover.Result) time.Durat
 		}
 		r.start(ctx, func() takeover.Result { return r.send(ctx, send, unrecorded) })
 	}
+	if err == nil { // The other commands of a rejected one are committed, and their notices are not made again.
+		for _, n := range out.Notices {
+			r.d.Notices.Publish(n)
+		}
+	}
 	if err = errors.Join(append(rejections, err)...); err != nil {
 		// A rejected command changes the ledger's position too, which would start the next step at once.
 		select {
@@ -106,9 +114,6 @@ func (r *runner) step(ctx context.Context, results []takeover.Result) time.Durat
 		case <-time.After(idle / 4):
 		}
 		return 0
-	}
-	for _, n := range out.Notices {
-		r.d.Notices.Publish(n)
 	}
 	return out.Wake
 }
@@ -163,7 +168,7 @@ func (r *runner) send(ctx context.Context, s takeover.Send, unrecorded error) ta
 		})
 	}
 	if !left {
-		result.Err = fmt.Errorf("%w: %w", takeover.ErrNotSent, result.Err)
+		result.Err = fmt.Errorf("%w: %w", vmrestart.ErrNotSent, result.Err)
 	}
 	r.d.Log.Info("call to the cloud manager", "step", s.Call.Step, "host", s.Call.Host, "guest", s.Call.Guest.Name, "job", result.Job, "error", result.Err)
 	return result

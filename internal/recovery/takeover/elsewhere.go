@@ -3,34 +3,81 @@ package takeover
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// presentElsewhere returns another host that reports a guest's domain as present, or "". The
-// manager's record can be wrong, after a migration that the failure cut short for example (P1).
+// reportWait is how long a new master waits for the first report of each hypervisor.
+const reportWait = 15 * time.Second
+
+// has reports whether a host has a guest's domain. For a host that does not report, its heartbeat
+// and its last report can only show that it does.
+func (m *Machine) has(id haven.HostID, vm haven.VMID) haven.Tri {
+	h, view := m.hosts[id], m.in.Hosts[id]
+	switch {
+	case h == nil || h.Over():
+		return haven.No
+	case view.Connected:
+		return view.Inventory.Has(vm)
+	case view.Beat.Boot == h.Boot && slices.Contains(view.Beat.VMs, vm), view.Inventory.Boot == h.Boot && view.Inventory.Has(vm) == haven.Yes:
+		return haven.Yes
+	}
+	return haven.Unknown
+}
+
+// presentElsewhere returns another host that has a guest's domain, or "". The manager's record can
+// be wrong, after a migration that the failure cut short for example (P1).
 func (m *Machine) presentElsewhere(vm haven.VMID, dead haven.HostID) haven.HostID {
 	for _, id := range slices.Sorted(maps.Keys(m.in.Hosts)) {
-		if view := m.in.Hosts[id]; id != dead && view.Connected && view.Inventory.Has(vm) == haven.Yes {
+		if id != dead && m.has(id, vm) == haven.Yes {
 			return id
 		}
 	}
 	return ""
 }
 
-// mistakenFor returns the living host that has all running guests of a listing, or "". The name
-// then belongs to that host, and marking it down would start its guests a second time.
-func (m *Machine) mistakenFor(guests []vmrestart.Guest, dead haven.HostID) (other haven.HostID) {
-	for _, g := range guests {
-		if g.Stopped {
-			continue
-		}
-		at := m.presentElsewhere(g.VM, dead)
-		if at == "" || other != "" && at != other {
-			return ""
-		}
-		other = at
+// lastSeenOn is presentElsewhere with a memory: a host that had the guest counts until it reports
+// that it does not, or is proved dead (P5).
+func (m *Machine) lastSeenOn(g guest) haven.HostID {
+	if other := m.presentElsewhere(g.VM, g.host.ID); other != "" || m.has(g.tr.seenOn, g.VM) == haven.No {
+		g.tr.seenOn = other
 	}
-	return other
+	return g.tr.seenOn
+}
+
+// awaitsReports reports whether this master is new, and lacks the report of a host that may have guests.
+func (m *Machine) awaitsReports() bool {
+	if m.in.Now.Sub(m.began) >= reportWait {
+		return false
+	}
+	for id, h := range m.hosts {
+		if view := m.in.Hosts[id]; m.in.Config.PlatformName(id) != "" && !h.Over() && !view.Connected && view.Reported.IsZero() {
+			return true
+		}
+	}
+	return false
+}
+
+func (m *Machine) anyElsewhere(guests []vmrestart.Guest, dead haven.HostID) bool {
+	return slices.ContainsFunc(guests, func(g vmrestart.Guest) bool { return m.presentElsewhere(g.VM, dead) != "" })
+}
+
+// mistakenFor returns the living host that has most running guests of a listing, or "". The name
+// then belongs to that host, and marking it down would start its guests a second time.
+func (m *Machine) mistakenFor(guests []vmrestart.Guest, dead haven.HostID) haven.HostID {
+	running, on := 0, map[haven.HostID]int{}
+	for _, g := range guests {
+		if !g.Stopped && !g.Moving {
+			running++
+			on[m.presentElsewhere(g.VM, dead)]++
+		}
+	}
+	for other, n := range on {
+		if 2*n > running {
+			return other
+		}
+	}
+	return ""
 }

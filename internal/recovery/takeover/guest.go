@@ -17,6 +17,8 @@ const (
 	// each doubles, from failurePause.
 	maxFailures  = 4
 	failurePause = 10 * time.Second
+	// maxLost is how many recovery calls for one guest may leave no trace.
+	maxLost = 8
 	// maxAccepted ends a sequence of steps that goes round in circles.
 	maxAccepted = 12
 	// A recovery that the manager does not finish is a hold after stuckAfter, and is abandoned after
@@ -63,19 +65,39 @@ func (m *Machine) recoverGuests(s *ledger.State) {
 			m.wait(g.of.Incident, hold.Reason, "%s", hold.Detail)
 		case g.tr.admitted:
 			run(g)
+		case g.tr.yielded:
+			if m.explain(g); m.reached(g.tr.notBefore) {
+				queue = append(queue, g)
+			}
 		case g.Failures == 0 || m.reached(g.tr.notBefore):
 			queue = append(queue, g)
 		default:
 			m.wait(g.of.Incident, haven.HoldPlatform, "%s of %s failed: %s; Haven retries", g.Call.Step, g.Name, g.Call.Detail)
 		}
 	}
-	slices.SortStableFunc(queue, func(a, b guest) int { return Compare(a.ManagedGuest, b.ManagedGuest) })
+	slices.SortStableFunc(queue, func(a, b guest) int {
+		return cmp.Or(m.turn(a).Compare(m.turn(b)), Compare(a.ManagedGuest, b.ManagedGuest))
+	})
 	for _, g := range queue {
 		if active < m.cfg().Parallel && !slices.ContainsFunc(g.Groups, func(id string) bool { return groups[id] }) {
-			g.tr.since = m.in.Now
+			if !g.tr.yielded {
+				g.tr.since = m.in.Now
+			}
 			run(g)
 		}
 	}
+}
+
+// turn orders the queue before priorities do. Guests that have yielded their slot go last, and
+// those that keep waiting take turns, so that reading them starves nobody.
+func (m *Machine) turn(g guest) time.Time {
+	switch {
+	case !g.tr.yielded:
+		return time.Time{}
+	case m.in.Now.Sub(g.tr.since) < quickFor:
+		return m.began
+	}
+	return g.tr.notBefore
 }
 
 // pendingGuests returns the guests without a result. One that has just failed gives up its slot
@@ -109,9 +131,14 @@ func (m *Machine) stepGuest(s *ledger.State, g guest) {
 	case g.Call.Open():
 		m.resolve(g, g.tr.answer.Progress)
 	default:
-		g.tr.waitsFor = ""
+		g.tr.waitsFor, g.tr.busyWith = "", ""
 		m.advance(s, g, g.tr.answer.Progress)
 	}
+	m.explain(g)
+}
+
+// explain holds the incident of a guest that does not advance.
+func (m *Machine) explain(g guest) {
 	switch why := m.trouble(g.tr); {
 	case g.Call.Open() && g.tr.sending == nil && g.tr.outcome == nil && (why != "" || m.reached(g.tr.callSeen.Add(slowAfter))):
 		m.wait(g.of.Incident, haven.HoldPlatform, "%s of %s got no reply, and is repeated only once it can no longer arrive%s", g.Call.Step, g.Name, suffix(why))
@@ -119,8 +146,10 @@ func (m *Machine) stepGuest(s *ledger.State, g guest) {
 		m.wait(g.of.Incident, haven.HoldPlatform, "%s", why)
 	case g.tr.waitsFor != "":
 		m.wait(g.of.Incident, haven.HoldMaybeElsewhere, "%s", g.tr.waitsFor)
+	case g.tr.busyWith != "" && !g.Call.InEffect() && m.reached(g.tr.since.Add(slowAfter)):
+		m.wait(g.of.Incident, haven.HoldPlatform, "%s cannot be recovered yet: %s", g.Name, g.tr.busyWith)
 	case m.reached(g.tr.since.Add(stuckAfter)):
-		m.wait(g.of.Incident, haven.HoldPlatform, "%s has worked on %s for more than %s", g.of.Manager.Title(), g.Name, stuckAfter)
+		m.wait(g.of.Incident, haven.HoldPlatform, "%s has worked on %s for more than %s%s", g.of.Manager.Title(), g.Name, stuckAfter, suffix(g.tr.busyWith))
 	}
 }
 
@@ -142,7 +171,9 @@ func (m *Machine) resolve(g guest, p vmrestart.Progress) {
 		m.pause(g.tr, 2*poll)
 		return
 	default:
-		end.State, end.Entry = ledger.CallDropped, m.entry("%s of %s has left no trace", g.Call.Step, g.Name)
+		end.State, end.Entry = ledger.CallDropped, m.entry("%s of %s has left no trace%s", g.Call.Step, g.Name, suffix(g.tr.problem))
+		g.tr.lost, g.tr.lostWhy = g.tr.lost+1, cmp.Or(g.tr.problem, g.tr.lostWhy)
+		g.tr.admitted, g.tr.yielded = false, true
 	}
 	g.tr.tookEffect()
 	m.propose(end)
@@ -157,18 +188,19 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 	switch {
 	case m.settleIfMoved(g, p):
 	case p.Phase == vmrestart.PhaseWorking, !failed && p.Next == "", accepted && (failed || repeats) && !current:
+		g.tr.busyWith = clip(p.Detail)
 		m.follow(g)
 	case accepted && (failed || repeats):
 		detail := cmp.Or(clip(p.Detail), "it is still on the failed host")
 		m.propose(ledger.EndPlatformCall{
 			Host: g.host.ID, N: g.Call.N, State: ledger.CallFailed, Detail: detail, Entry: m.entry("%s of %s failed: %s", g.Call.Step, g.Name, detail),
 		})
-	case p.Next == "" || g.Failures >= maxFailures || g.tr.accepted >= maxAccepted:
+	case p.Next == "" || g.Failures >= maxFailures || g.tr.accepted >= maxAccepted || g.tr.lost >= maxLost:
 		result := ledger.GuestFailed
 		if g.Stopped {
 			result = ledger.GuestAbandoned
 		}
-		m.settle(g, result, "", cmp.Or(clip(p.Detail), g.Call.Detail, "the calls had no effect"))
+		m.settle(g, result, "", cmp.Or(clip(p.Detail), g.Call.Detail, g.tr.lostWhy, "the calls had no effect"))
 	case !s.AllowsTakeover(g.of.Incident) && p.Host != "" && p.Host != g.of.Name:
 		m.abandon(g, fmt.Sprintf("it is on %s, and still needs the step %s", clip(p.Host), p.Next))
 	case !s.AllowsTakeover(g.of.Incident):
@@ -184,9 +216,7 @@ func (m *Machine) recover(s *ledger.State, g guest, p vmrestart.Progress) {
 		m.pause(g.tr, 2*poll)
 		return
 	}
-	if other := m.presentElsewhere(g.VM, g.host.ID); other != "" && (p.Host == "" || p.Host == g.of.Name) {
-		g.tr.waitsFor = fmt.Sprintf("%s is present on host %s, although %s has it on %s", g.Name, other, g.of.Manager.Title(), g.of.Name)
-		m.follow(g)
+	if (p.Host == "" || p.Host == g.of.Name) && m.stays(s, g, p) {
 		return
 	}
 	record := ledger.BeginPlatformCall{
@@ -195,16 +225,43 @@ func (m *Machine) recover(s *ledger.State, g guest, p vmrestart.Progress) {
 	if g.Call.State != ledger.CallDropped || g.Call.Detail == "" { // Calls that are rate-limited would flood the timeline.
 		record.Entry = m.entry("asking %s to recover %s: %s", g.of.Manager.Title(), g.Name, p.Next)
 	}
-	g.tr.since = m.in.Now
+	g.tr.since, g.tr.yielded = m.in.Now, false
 	m.send(g.tr, g.host, Send{Key: g.key, Record: record, Call: vmrestart.Call{Step: p.Next, Host: g.of.Name, Guest: *asListed(g.ManagedGuest)}})
 }
 
-// follow waits for the manager to finish with a guest.
+// ownerStopped is the reason for excluding a guest that was stopped after it was listed.
+const ownerStopped = "its owner has stopped it since the failure"
+
+// stays settles or delays a guest that must not leave its host now, and reports whether it did.
+func (m *Machine) stays(s *ledger.State, g guest, p vmrestart.Progress) bool {
+	now, other := replan(m.cfg(), g.ManagedGuest, s.Incidents[g.of.Incident].Proof.Kind), m.lastSeenOn(g)
+	switch {
+	case now.Result != ledger.GuestPending:
+		m.settle(g, now.Result, "", now.Detail)
+	case p.OwnerStopped:
+		m.settle(g, ledger.GuestExcluded, "", ownerStopped)
+	case other != "":
+		g.tr.waitsFor = fmt.Sprintf("%s is present on host %s, although %s has it on %s", g.Name, other, g.of.Manager.Title(), g.of.Name)
+		m.follow(g)
+	case m.awaitsReports():
+		m.pause(g.tr, poll)
+	default:
+		return false
+	}
+	return true
+}
+
+// follow waits for the manager to finish with a guest. One without a call in effect yields its
+// slot meanwhile. A system guest keeps it at first, because the others depend on it.
 func (m *Machine) follow(g guest) {
 	g.tr.tookEffect()
-	switch age := m.in.Now.Sub(g.tr.since); {
+	age := m.in.Now.Sub(g.tr.since)
+	if !g.Call.InEffect() && (!g.System || age >= quickFor) {
+		g.tr.admitted, g.tr.yielded = false, true
+	}
+	switch {
 	case age >= abandonAfter:
-		m.abandon(g, fmt.Sprintf("%s has not finished its recovery in %s", g.of.Manager.Title(), abandonAfter))
+		m.abandon(g, fmt.Sprintf("%s has not finished its recovery in %s%s", g.of.Manager.Title(), abandonAfter, suffix(cmp.Or(g.tr.waitsFor, g.tr.busyWith))))
 	case age >= quickFor:
 		m.pause(g.tr, slowPoll)
 	default:

@@ -105,6 +105,10 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 		return
 	}
 	state, allowed := tr.answer.State, s.AllowsTakeover(in.ID)
+	if allowed && m.awaitsReports() {
+		m.pause(tr, poll)
+		return
+	}
 	if other := m.mistakenFor(tr.answer.Guests, h.ID); other != "" && !allowed {
 		tr.answer.Guests = nil
 	} else if other != "" && !listed {
@@ -112,13 +116,15 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 		m.pause(tr, returnPoll)
 		return
 	}
+	// The manager would restart a guest that runs elsewhere too, so they go one by one.
+	state.Down = state.Down || state.RecoversAll && m.anyElsewhere(tr.answer.Guests, h.ID)
 	m.list(s, h, in, name, tr.answer.Guests, allowed && state.Down)
 	switch {
 	case !allowed || hold.Reason != "":
 	case state.Down:
 		m.hostCallArrived(tr, h, last)
 	case state.DownStep != "" && m.mayRepeat(tr, last, state.DownStep):
-		record := ledger.BeginPlatformCall{Purpose: ledger.PurposeDown, Call: ledger.PlatformCall{Marks: !state.Marked}}
+		record := ledger.BeginPlatformCall{Purpose: ledger.PurposeDown, Call: ledger.PlatformCall{Marks: !state.Prepares && !state.Marked}}
 		if last.Step != string(state.DownStep) {
 			record.Entry = m.entry("asking %s to mark %s down: %s", m.cfg().Type.Title(), name, state.DownStep)
 		}
@@ -168,6 +174,9 @@ func (m *Machine) list(s *ledger.State, h *ledger.Host, in *ledger.Incident, nam
 			added = append(added, Plan(m.cfg(), g, in.Proof.Kind))
 		}
 	}
+	if down || !s.AllowsTakeover(in.ID) {
+		added = append(added, m.unlisted(h, in, slices.Concat(t.Guests, added))...)
+	}
 	if t.Incident != "" && len(added) == 0 && !down {
 		return
 	}
@@ -192,7 +201,11 @@ func (m *Machine) list(s *ledger.State, h *ledger.Host, in *ledger.Incident, nam
 
 // clearMark takes back the mark that Haven set, once the host is back and has cleaned up.
 func (m *Machine) clearMark(s *ledger.State, h *ledger.Host) {
-	if h.Platform == nil || h.Platform.Marked == "" || !m.serves(h) {
+	if h.Platform == nil || h.Platform.Marked == "" {
+		return
+	}
+	if !m.serves(h) {
+		m.handOverMark(h)
 		return
 	}
 	key, name, last := Key{Host: h.ID}, h.Platform.Marked, h.Platform.Call
@@ -214,6 +227,19 @@ func (m *Machine) clearMark(s *ledger.State, h *ledger.Host) {
 	default:
 		m.pause(tr, returnPoll)
 	}
+}
+
+// handOverMark tells the operator of a mark in a manager that is no longer configured for the host.
+func (m *Machine) handOverMark(h *ledger.Host) {
+	t := h.Takeover()
+	if h.Boot == t.Boot {
+		return
+	}
+	text := fmt.Sprintf("%s may still be marked down in %s, which is no longer configured for it", h.Platform.Marked, t.Manager.Title())
+	m.propose(ledger.ClearMark{Host: h.ID, After: h.Platform.Call.N, Entry: m.entry("%s", text)})
+	m.notice(recovery.Notice{
+		Kind: "held", Alarm: true, Host: h.ID, Incident: t.Incident, About: "marked-down", Text: text, Do: "Clear the mark in " + t.Manager.Title(),
+	})
 }
 
 // KeepsMark returns why Haven does not try to clear its mark on a host, or "".

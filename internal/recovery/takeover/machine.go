@@ -7,7 +7,6 @@
 package takeover
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -42,9 +41,6 @@ type Send struct {
 	Call   vmrestart.Call
 }
 
-// ErrNotSent marks the result of a Send that never left.
-var ErrNotSent = errors.New("not sent")
-
 // Result ends a Read or a Send. Each gets exactly one.
 type Result struct {
 	Key
@@ -78,6 +74,10 @@ type Output struct {
 type Machine struct {
 	in  Input
 	out Output
+	// hosts are the ledger's, in this step.
+	hosts map[haven.HostID]*ledger.Host
+	// began is the time of the first step.
+	began time.Time
 
 	tracks map[Key]*track
 	// calls is the number of the latest call that was decided about each host.
@@ -98,6 +98,9 @@ func New() *Machine {
 // Step runs one round of decisions. It only reads the state.
 func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.in, m.out, m.waits = in, Output{Wake: time.Second}, map[haven.IncidentID]haven.Hold{}
+	if m.hosts = s.Hosts; m.began.IsZero() {
+		m.began = in.Now
+	}
 	if s.Level < ledger.PlatformLevel {
 		return m.out
 	}

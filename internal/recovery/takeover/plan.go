@@ -39,11 +39,18 @@ func Plan(cfg *config.Platform, g vmrestart.Guest, proof haven.ProofKind) ledger
 	case cfg.Type == haven.ManagerNova && g.HA != nil && !r.HA:
 		r.Result, r.Detail = ledger.GuestExcluded, "its metadata has HA_Enabled=False"
 	case g.ImageDisk && cfg.ImageDisks == config.ImageDisksLeave:
-		r.Result, r.Detail = staysResult(&r), "an evacuation may rebuild its disk from the image; set platform.image_disks to allow it"
+		r.Result, r.Detail = staysResult(&r), "an evacuation may rebuild its disk from the image; platform.image_disks can allow that for later failures"
 	case g.ImageDisk && cfg.ImageDisks == config.ImageDisksRebuild && proof == haven.ProofDevice:
 		r.Result, r.Detail = staysResult(&r), "its host is only cut off from shared storage, and may still run it from a local disk"
 	}
 	return r
+}
+
+// replan applies the present settings to a guest that is still to be moved.
+func replan(cfg *config.Platform, g *ledger.ManagedGuest, proof haven.ProofKind) ledger.ManagedGuest {
+	listed := asListed(g)
+	listed.Priority = string(g.Priority)
+	return Plan(cfg, *listed, proof)
 }
 
 // staysResult is the result of a guest that stays on its host. A stopped one must stay stopped.

@@ -90,6 +90,9 @@ func (m *Machine) restartCrashed(h *ledger.Host, vm haven.VMID, sawRunning bool)
 		tr.ignored = true
 		n.Kind, n.Do = "vm-failed", "Find the cause, then start it in "+m.cfg().Type.Title()
 		n.Text = fmt.Sprintf("%s is down after %d restarts within %s, and is not restarted again", g.Name, count, restartWindow)
+	case tr.sendFailed && restartDropped(h, vm): // It was announced with the first try.
+		m.restart(tr, h, key, name, listed)
+		return
 	default:
 		m.restart(tr, h, key, name, listed)
 		n.Text = fmt.Sprintf("%s crashed; %s is asked to restart it", g.Name, m.cfg().Type.Title())
@@ -111,7 +114,9 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	case g.tr.answer == nil:
 		m.read(g.tr, Read{Key: g.key, Name: g.of.Name, OfGuest: asListed(g.ManagedGuest)})
 	case m.settleIfMoved(g, g.tr.answer.Progress):
-	case g.tr.answer.Progress.Phase == vmrestart.PhaseWorking, m.presentElsewhere(g.VM, g.host.ID) != "":
+	case g.tr.answer.Progress.OwnerStopped:
+		m.settle(g, ledger.GuestExcluded, "", ownerStopped)
+	case g.tr.answer.Progress.Phase == vmrestart.PhaseWorking, m.lastSeenOn(g) != "", m.awaitsReports():
 		m.pause(g.tr, slowPoll)
 	case g.tr.answer.Progress.Next == "": // It failed on another host.
 		m.abandon(g, "it cannot be started on its own host"+suffix(clip(g.tr.answer.Progress.Detail)))
@@ -125,6 +130,12 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 func (m *Machine) restart(tr *track, h *ledger.Host, key Key, name string, g vmrestart.Guest) {
 	record := ledger.BeginPlatformCall{Purpose: ledger.PurposeRestart, VM: key.VM}
 	m.send(tr, h, Send{Key: key, Record: record, Call: vmrestart.Call{Step: vmrestart.StepRestart, Host: name, Guest: g}})
+}
+
+func restartDropped(h *ledger.Host, vm haven.VMID) bool {
+	return h.Platform != nil && slices.ContainsFunc(h.Platform.Restarts, func(r ledger.GuestRestart) bool {
+		return r.VM == vm && r.Call.State == ledger.CallDropped
+	})
 }
 
 // restartsOf counts the recent restarts of a guest, and reports whether another may follow now.

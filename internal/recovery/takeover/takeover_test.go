@@ -48,7 +48,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// bench runs a machine for the dead host a, with one guest, against scripted answers.
+// bench runs a machine for the dead host a, by default with one guest, against scripted answers.
 type bench struct {
 	t        *testing.T
 	s        *ledger.State
@@ -57,6 +57,12 @@ type bench struct {
 	host     vmrestart.PlatformHost
 	progress func(sent []vmrestart.Step) vmrestart.Progress
 	sent     []vmrestart.Step
+
+	guests  []vmrestart.Guest
+	fixed   map[string]vmrestart.Progress // by guest, instead of progress
+	fail    func(vmrestart.Call) error
+	called  []string // the guests of sent
+	notices []recovery.Notice
 }
 
 func newBench(t *testing.T) *bench {
@@ -64,6 +70,7 @@ func newBench(t *testing.T) *bench {
 	b := &bench{t: t, s: ledger.New(""), m: New(), host: vmrestart.PlatformHost{Down: true}, in: Input{
 		Now: time.Unix(1e9, 0), Term: haven.Term{Generation: 1, Term: 1}, Config: settings(), Hosts: map[haven.HostID]recovery.HostView{"a": {Boot: "1"}},
 	}}
+	b.guests, b.fail = []vmrestart.Guest{{ID: "g", VM: "g"}}, func(vmrestart.Call) error { return nil }
 	for _, c := range []ledger.Command{
 		ledger.Found{Cluster: "c", Generation: 1},
 		ledger.RegisterHost{Host: "a", Boot: "1", State: "s", Level: ledger.PlatformLevel},
@@ -85,16 +92,21 @@ func (b *bench) commit(c ledger.Command) {
 func (b *bench) run(d time.Duration) {
 	for end := b.in.Now.Add(d); b.in.Now.Before(end); b.in.Now = b.in.Now.Add(time.Second) {
 		out := b.m.Step(b.s, b.in)
-		b.in.Results = nil
+		b.in.Results, b.notices = nil, append(b.notices, out.Notices...)
 		for _, c := range out.Commands {
 			b.commit(c)
 		}
 		for _, s := range out.Sends {
 			b.commit(s.Record)
-			b.sent, b.in.Results = append(b.sent, s.Call.Step), append(b.in.Results, Result{Key: s.Key})
+			b.sent, b.in.Results = append(b.sent, s.Call.Step), append(b.in.Results, Result{Key: s.Key, Err: b.fail(s.Call)})
+			b.called = append(b.called, s.Call.Guest.ID)
 		}
 		for _, r := range out.Reads {
-			b.in.Results = append(b.in.Results, Result{Key: r.Key, State: b.host, Guests: []vmrestart.Guest{{ID: "g"}}, Progress: b.progress(b.sent)})
+			p, fixed := b.fixed[r.Guest]
+			if !fixed {
+				p = b.progress(b.sent)
+			}
+			b.in.Results = append(b.in.Results, Result{Key: r.Key, State: b.host, Guests: b.guests, Progress: p})
 		}
 	}
 }
@@ -157,7 +169,7 @@ func TestManagerIsUnconfigured(t *testing.T) {
 
 func TestMarkOfAnotherIsNotClaimed(t *testing.T) {
 	b := newBench(t)
-	b.progress, b.host = stranded, vmrestart.PlatformHost{Marked: true, DownStep: "reconnect"}
+	b.progress, b.host = stranded, vmrestart.PlatformHost{Marked: true, DownStep: "force-down"}
 	b.run(5 * time.Second)
 	if b.want(ledger.GuestPending, 1); b.s.Hosts["a"].Platform.Marked != "" {
 		t.Error("Haven would clear the mark")

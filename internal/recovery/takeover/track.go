@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -48,7 +49,14 @@ type track struct {
 	call     uint64
 	callSeen time.Time
 
-	waitsFor string    // why the latest answer allowed no call
+	waitsFor string // why the latest answer allowed no call
+	// busyWith is what the manager was doing with the guest at the latest answer.
+	busyWith string
+	// seenOn is the latest other host that had the guest, until it is known not to.
+	seenOn   haven.HostID
+	yielded  bool      // the guest gave up its slot, because it had to wait with no call in effect
+	lost     int       // calls of this master that left no trace
+	lostWhy  string    // the error of the latest
 	admitted bool      // the guest holds one of the parallel slots
 	accepted int       // calls of this master that the manager accepted
 	failures int       // those of the guest that a pause was made for
@@ -145,7 +153,7 @@ func (m *Machine) takeResult(r Result) {
 	case r.Err == nil:
 		end.State = ledger.CallAccepted
 		tr.accepted++
-	case limited || errors.Is(r.Err, ErrNotSent):
+	case limited || errors.Is(r.Err, vmrestart.ErrNotSent):
 		end.State = ledger.CallDropped
 	case errors.Is(r.Err, vmrestart.ErrRefused):
 		end.State = ledger.CallRefused

@@ -54,7 +54,7 @@ type Reply struct {
 }
 
 // Do sends a request once. An error means that no complete reply arrived; it matches
-// [vmrestart.ErrRefused] if nothing was sent. It does not contain the URL's query.
+// [vmrestart.ErrNotSent] if nothing was sent. It does not contain the URL's query.
 func (c *Client) Do(req *http.Request) (Reply, error) {
 	var connected atomic.Bool
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
@@ -64,7 +64,7 @@ func (c *Client) Do(req *http.Request) (Reply, error) {
 			err = withURL.Err
 		}
 		if !connected.Load() {
-			return Reply{}, Refused(fmt.Errorf("cannot connect to %s: %w", req.URL.Host, err))
+			return Reply{}, NotSent(fmt.Errorf("cannot connect to %s: %w", req.URL.Host, err))
 		}
 		return Reply{}, fmt.Errorf("no reply from %s: %w", req.URL.Host, err)
 	}
@@ -93,7 +93,7 @@ func (r Reply) Err(message string) error {
 		return fmt.Errorf("%w: %w", vmrestart.RateLimited{After: r.retryAfter()}, err)
 	}
 	if r.Status/100 == 4 {
-		return Refused(err)
+		return marked{err, vmrestart.ErrRefused}
 	}
 	return err
 }
@@ -134,12 +134,15 @@ func Status(err error) int {
 	return 0
 }
 
-// Refused returns an error with the same text that also matches [vmrestart.ErrRefused].
-func Refused(err error) error { return refused{err} }
+// NotSent returns an error with the same text that also matches [vmrestart.ErrNotSent].
+func NotSent(err error) error { return marked{err, vmrestart.ErrNotSent} }
 
-type refused struct{ error }
+type marked struct {
+	error
+	mark error
+}
 
-func (r refused) Unwrap() []error { return []error{r.error, vmrestart.ErrRefused} }
+func (m marked) Unwrap() []error { return []error{m.error, m.mark} }
 
 // Text makes a manager's message fit for a log or the ledger: one short line without secrets.
 func Text(message string, secrets ...string) string {
