@@ -48,6 +48,6 @@ func (h *Host) retire(ctx context.Context, more ...string) error {
 			return fmt.Errorf("move the former cluster's files aside: %w", err)
 		}
 	}
-	h.Progress(fmt.Sprintf("Moved the files of the former membership to %s and %s.", l.file(name), l.data(name)))
+	h.Progress(fmt.Sprintf("Moved the files of the earlier installation to %s and %s.", l.file(name), l.data(name)))
 	return nil
 }

@@ -116,7 +116,7 @@ func (h *Host) create(ctx context.Context, p Plan, was pending, r *Result) error
 	if c, err = h.offerWatchdog(p, c, &seen.Facts[0]); err != nil {
 		return err
 	}
-	if err := h.commit(ctx, c, missing, &f); err != nil {
+	if err := h.commit(ctx, c, missing, was, &f); err != nil {
 		return err
 	}
 	r.describe(c.config, c.id)
@@ -127,21 +127,25 @@ func (h *Host) create(ctx context.Context, p Plan, was pending, r *Result) error
 	return nil
 }
 
-// commit makes the changes.
-func (h *Host) commit(ctx context.Context, c *newCluster, stores []config.Store, f *findings) error {
+// commit makes the changes. Files that are there after an interrupted run are moved aside, since
+// the operator may have replaced them.
+func (h *Host) commit(ctx context.Context, c *newCluster, stores []config.Store, was pending, f *findings) error {
 	l := h.layout()
-	if l.removed() {
+	if l.removed() || was.Command != "" && l.refuseLeftovers(l.file(caKeyFile)) != nil {
 		if err := h.retire(ctx, l.file(caKeyFile)); err != nil {
 			return err
 		}
 	}
-	if err := l.writePending(pending{Command: "init", Cluster: c.cluster}); err != nil {
+	if err := l.writePending(pending{Cluster: c.cluster}); err != nil {
 		return err
 	}
 	for _, s := range stores {
 		if err := h.createStore(ctx, f, s, c.cluster); err != nil {
 			return err
 		}
+	}
+	if err := l.writePending(pending{Command: "init", Cluster: c.cluster}); err != nil {
+		return err
 	}
 	if err := writeFile(l.file(caKeyFile), c.pki.CA.Key, 0o600); err != nil {
 		return err

@@ -168,6 +168,33 @@ func TestInitResumes(t *testing.T) {
 	}
 }
 
+func TestInitThatFailsAtTheStoreOverwritesNoKeyLater(t *testing.T) {
+	t.Parallel()
+	m, p := newMachine(t, "kvm-01"), newPlan(t)
+	m.found = func(*doctor.Seen) { check(t, errors.Join(os.RemoveAll(p.Store), os.WriteFile(p.Store, nil, 0o600))) }
+	_, err := m.Init(t.Context(), p)
+	wantError(t, err, "create the store")
+	if was, err := m.layout().readPending(); err != nil || was.Command != "" {
+		t.Errorf("'haven join' is blocked by %+v, %v", was, err)
+	}
+	m.found = nil
+	m.write("etc/ca.key", "the operator's")
+	_, err = m.Init(t.Context(), newPlan(t))
+	wantError(t, err, "not overwritten", "ca.key")
+}
+
+func TestResumedInitKeepsTheKeysThatItFinds(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t, "kvm-01")
+	m.write("data/"+pendingFile, `{"command": "init", "cluster": "prod"}`)
+	m.write("etc/ca.key", "the operator's")
+	_, err := m.Init(t.Context(), newPlan(t))
+	check(t, err)
+	if !slices.Contains(slices.Collect(maps.Values(m.files())), "the operator's") {
+		t.Errorf("the key is in none of %v", m.names())
+	}
+}
+
 func TestInitOffersTheWatchdog(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ usable, accept bool }{{true, true}, {true, false}, {false, true}} {
