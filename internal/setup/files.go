@@ -37,10 +37,13 @@ func (h *Host) layout() layout { return layout{h.Config, h.DataDir} }
 func (l layout) file(name string) string { return filepath.Join(filepath.Dir(l.config), name) }
 func (l layout) data(name string) string { return filepath.Join(l.dataDir, name) }
 
-// hostFiles are the paths that every member has outside its data directory, the
+// hostFiles are the paths that a member can have outside its data directory, the
 // configuration first.
 func (l layout) hostFiles() []string {
-	return []string{l.config, l.file(caCertFile), l.file(hostCertFile), l.file(hostKeyFile), l.file(gossipKeyFile), l.file(passwordFile)}
+	return []string{
+		l.config, l.file(caCertFile), l.file(hostCertFile), l.file(hostKeyFile), l.file(gossipKeyFile), l.file(passwordFile),
+		config.KnownPeersPath(l.config),
+	}
 }
 
 // material is the content of one host's files.
@@ -184,7 +187,7 @@ const pendingFile = "setup-pending.json"
 
 // pending is the record of a run that has not finished.
 type pending struct {
-	Command string `json:"command"` // init or join
+	Command string `json:"command"` // init or join; empty while init has touched only the store
 	Cluster string `json:"cluster"`
 }
 

@@ -24,9 +24,20 @@ import (
 // OpenSettings gives an agent the cache in its data directory, and the means to read its
 // configuration file again.
 func OpenSettings(d *agent.Deps, dataDir string, opts ...config.Option) error {
-	d.SaveSettings = func(c config.Cache) error { return config.WriteCache(dataDir, c) }
 	d.SaveSettled = func(mark string) error { return config.WriteSettled(dataDir, mark) }
-	if file := d.Config.File(); file != "" {
+	file, log := d.Config.File(), d.Log
+	d.SaveSettings = func(c config.Cache) error {
+		if err := config.WriteCache(dataDir, c); err != nil {
+			return err
+		}
+		if _, err := os.Stat(file); err == nil {
+			if err := config.SaveKnownPeers(file, c.Settings); err != nil {
+				log.Warn("cannot save the members' addresses; without its data directory, this host needs peers in its file", "error", err)
+			}
+		}
+		return nil
+	}
+	if file != "" {
 		d.ReadFile = func() (*config.Config, error) {
 			return config.Load(file, append(slices.Clip(opts), config.WithoutCache())...)
 		}
@@ -64,7 +75,10 @@ func LoadConfig(ctx context.Context, path string, opts ...config.Option) (*confi
 		return cfg, missing
 	}
 	local, err := config.LoadLocal(path, opts...)
-	if err != nil || len(local.Peers) == 0 {
+	if err != nil {
+		return cfg, missing
+	}
+	if local.Peers = local.AllPeers(); len(local.Peers) == 0 {
 		return cfg, missing
 	}
 	switch err := fetchCache(ctx, local); {
