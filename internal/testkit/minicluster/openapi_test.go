@@ -107,6 +107,13 @@ var asked = map[string]string{
 	"POST /v1/config":                     `{"by":"alice","set":{"fencing.limit.count":"3"}}`,
 	"POST /v1/config/rollback":            `{"by":"alice","version":1}`,
 	"POST /v1/config/adopt":               ``,
+	"POST /v1/hosts/{host}/fence/readmit": ``,
+	"POST /v1/invitations":                ``,
+	"POST /v1/invitations/{host}/revoke":  ``,
+	"POST /v1/signer":                     ``,
+	"POST /v1/join/preview":               `{}`,
+	"POST /v1/join/redeem":                `{}`,
+	"POST /v1/join/withdraw":              `{}`,
 	// These would take away what the test stands on. They have tests of their own.
 	"POST /v1/hosts/{host}/remove":        skipped,
 	"POST /v1/keys/install":               skipped,
@@ -173,7 +180,8 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 				if e, refused := errors.AsType[*client.Error](err); refused {
 					data, _ := json.Marshal(e.Problem)
 					valid(t, route+" at "+string(h), problem, data)
-					if e.Status == http.StatusNotFound && method == "get" || e.Status >= 500 {
+					// This cluster has no signer.
+					if e.Status == http.StatusNotFound && method == "get" && path != client.PathSigner || e.Status >= 500 {
 						t.Errorf("%s at %s: %v", route, h, err)
 					}
 					continue
