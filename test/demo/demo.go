@@ -65,7 +65,8 @@ func newDemo(o options, dir string) (*demo, error) {
 	if d.client, err = d.cluster.Client(); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
-	if d.gateway, err = d.cluster.Gateway("demo", pki.RoleAdmin); err != nil {
+	// The page has no login, and an admin could have this user's files sent out as passwords.
+	if d.gateway, err = d.cluster.Gateway("demo", pki.RoleOperator); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
 	for i := range o.vms {

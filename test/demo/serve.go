@@ -46,7 +46,6 @@ func (d *demo) serve(ctx context.Context, l net.Listener, out io.Writer) error {
 	defer stop()
 	wg.Go(func() { d.adopt(adopting) })
 	fmt.Fprintf(out, "Open http://%s/ and break something. Ctrl-C ends it.\n", self)
-	fmt.Fprintf(out, "To try the Settings view: the password of the simulated BMCs is %s.\n", bmcPassword)
 	ended := make(chan error, 1)
 	go func() { ended <- srv.Serve(l) }()
 	select {
