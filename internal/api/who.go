@@ -67,7 +67,9 @@ func notKnown(why string) error { return problem(http.StatusUnauthorized, "not a
 func (s *server) allow(need Need, r *http.Request, c *Call) error {
 	who, via, err := s.identify(r)
 	if need == NeedNobody {
-		c.Via = via
+		if c.Via = via; who.IsHost() {
+			c.From = who.Host
+		}
 		return nil
 	}
 	if err != nil {

@@ -83,7 +83,7 @@ func (sv *Server) withToken(serve func(context.Context, *applicant) (any, error)
 // forward passes an application to the master. One that came from another agent is not passed on.
 func (sv *Server) forward(ctx context.Context, c *api.Call, q enroll.Application) (any, error) {
 	master, ok := sv.d.Consensus.Master()
-	if !ok || master == sv.d.Host || c.Via == api.ViaCertificate {
+	if !ok || master == sv.d.Host || c.From != "" {
 		return nil, fmt.Errorf("the cluster has no master at the moment: %w", haven.ErrUnavailable)
 	}
 	var answer json.RawMessage
