@@ -168,14 +168,17 @@ func TestSettingsSurviveQuorumRecovery(t *testing.T) {
 		untilHealthy(c)
 		wantCap(c, "7", 2)
 
+		// The survivor's ledger lacks the last change, so the history forks.
 		survivor := c.Slave()
-		survivor.KillAgent()
+		others := slices.DeleteFunc(slices.Clone(c.Hosts()), func(h *sim.Host) bool { return h == survivor })
+		c.Isolate(survivor, true)
 		setCap(c, c.Master(), "9", 3)
-		for _, h := range c.Hosts() {
+		for _, h := range others {
 			h.KillAgent()
 		}
-		c.RecoverQuorum(survivor)
-		for _, h := range c.Hosts() {
+		c.RecoverQuorumBeside(survivor, others)
+		c.Isolate(survivor, false)
+		for _, h := range others {
 			h.StartAgent()
 		}
 		wantCap(c, "9", 3)
