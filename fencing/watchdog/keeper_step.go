@@ -1,0 +1,108 @@
+package watchdog
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// Action is what is to be done with the device.
+type Action string
+
+// The actions. Each is over, well or not, before the next step.
+const (
+	Nothing    Action = ""
+	Open       Action = "open"
+	SetTimeout Action = "set-timeout"
+	Pet        Action = "pet"
+	Stop       Action = "stop"    // close by magic
+	Hold       Action = "hold"    // give the open device to the holder
+	Release    Action = "release" // make the holder close it
+)
+
+// Heard is the answer of a master to one of this host's reports.
+type Heard struct {
+	// Sent is a time before the report was made, by the boot-time clock. Asked is
+	// what it said.
+	Sent  time.Duration
+	Asked haven.Watchdog
+	// Verified is how long before its answer the master began to verify that it
+	// leads; negative when it did not.
+	Verified time.Duration
+	// Holds is what the ledger holds for this boot.
+	Holds haven.Watchdog
+}
+
+// Wrote is a write of a beat that completed.
+type Wrote struct {
+	Store string
+	Start time.Duration // by the boot-time clock, at the latest when the write began
+	Said  time.Duration // the beat's word on the watchdog
+}
+
+// Done is how the last action ended.
+type Done struct {
+	Action  Action
+	Timeout time.Duration // the device's own after Open and SetTimeout; 0 when it is unknown
+	Err     error
+	// Held is set if Open got the device from the holder.
+	Held bool
+}
+
+// Input is what happened since the last step.
+type Input struct {
+	Heard []Heard
+	Wrote []Wrote
+	Done  Done
+	// Disarm wants the device stopped, or not used: a clean stop, a shutdown.
+	Disarm bool
+	// Saved is the newest version of the record that is in the file.
+	Saved uint64
+	// Retired are stores that are going out of use. They are declared only if there is no other.
+	Retired []string
+	// Alone says that the process that left the record is gone with all its files.
+	Alone bool
+}
+
+// State is how the watchdog stands.
+type State string
+
+// The states.
+const (
+	Off       State = "off"        // nothing is armed
+	Armed     State = "armed"      // it runs and is petted
+	Silent    State = "silent"     // it runs and is not petted: no life
+	Disarming State = "disarming"  // it runs until the cluster knows that it will not
+	Orphan    State = "left-armed" // it runs, and is not open here
+)
+
+// Output is what is to be done, and what is to be told.
+type Output struct {
+	Do     Action
+	Device string // of Open
+	// TakeOver says that the device runs already.
+	TakeOver bool
+	// Held means that Open must get the device from the holder, and fail with ErrNotHeld if the
+	// holder does not have it.
+	Held    bool
+	Timeout time.Duration // of SetTimeout
+	// Declare is for the next reports, Beat for the next beats.
+	Declare haven.Watchdog
+	Beat    time.Duration
+	// Record must be in the file before anything that needs its Version is done.
+	Record  Record
+	Version uint64
+	// Next is when to step again at the latest.
+	Next time.Duration
+
+	State State
+	// Agreed says that the last answer of a master showed what is declared.
+	Agreed bool
+	// Life is the last life, if there was any.
+	Life time.Duration
+	// Resets is when the device fires at the latest unless life comes back; only
+	// in the states silent and left-armed.
+	Resets time.Duration
+	// Trouble is what keeps the watchdog from being used, or from being petted.
+	Trouble string
+}

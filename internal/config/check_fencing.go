@@ -1,0 +1,163 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven"
+)
+
+func deviceKey(id haven.HostID, n string) string {
+	return fmt.Sprintf("hosts.%s.fencing.devices.%s", id, n)
+}
+
+// fencing checks that every ladder can be climbed.
+func (k *checker) fencing() {
+	used := map[string]bool{}
+	var bare []string
+	lacks := map[string][]haven.HostID{} // "device" or "device.key" → hosts that lack it
+	for _, id := range k.c.HostIDs() {
+		h, section := k.c.Hosts[id], fmt.Sprintf("hosts.%s.fencing", id)
+		switch {
+		case k.failed[fmt.Sprintf("hosts.%s.role", id)]:
+			continue
+		case h.Role == haven.RoleWitness:
+			if k.given(section) {
+				k.wrong("a witness is never fenced", "remove it", section)
+			}
+			continue
+		case len(h.Fencing.InUse()) == 0:
+			bare = append(bare, string(id))
+		}
+		for _, n := range h.Fencing.InUse() {
+			used[n] = true
+			for _, what := range k.lacking(id, n) {
+				lacks[what] = append(lacks[what], id)
+			}
+		}
+	}
+	for _, what := range sorted(lacks) {
+		k.lack(what, lacks[what])
+	}
+	k.unused(used)
+	k.programs()
+	k.boardKeys(used)
+	if len(bare) > 0 {
+		k.warn(
+			"no fence device for "+strings.Join(bare, ", ")+": if one of them dies, its VMs wait until an operator says that it is dead",
+			"add levels and devices", "fencing.levels", "fencing")
+	}
+	if a := k.c.Fencing.Action; a == haven.ActionNone || a == haven.ActionBlink {
+		k.warn("a failed host is only reported; its VMs are restarted only if its power is off already or an operator says that it is dead", "write off, if hosts are to be fenced", "fencing.action")
+	}
+}
+
+// lacking lists what host id lacks to use the device called n.
+func (k *checker) lacking(id haven.HostID, n string) []string {
+	v, ok := k.c.Hosts[id].Fencing.Devices[n]
+	if !ok {
+		return []string{n}
+	}
+	var lacks []string
+	need := func(name string, missing bool) {
+		if missing && !k.given(deviceKey(id, n)+"."+name) && !k.given("fencing.devices."+n+"."+name) {
+			lacks = append(lacks, n+"."+name)
+		}
+	}
+	need("driver", v.Driver == "")
+	if v.Driver == "command" {
+		need("command.program", v.Command.Program == "")
+		return lacks
+	}
+	if v.StorageOnly() {
+		return lacks // storageFault checks the rest.
+	}
+	need("address", v.Target() == "")
+	need("username", v.Username == "")
+	need("password_file", v.PasswordFile == "")
+	if v.Driver == "redfish" && v.Redfish.CAFile == "" && !k.given(deviceKey(id, n)+".redfish.ca_file") && !k.given("fencing.devices."+n+".redfish.ca_file") {
+		need("redfish.pin", v.Redfish.Pin == "")
+	}
+	return lacks
+}
+
+// ipmiUsername is the longest user name in RAKP message 1 of IPMI 2.0.
+const ipmiUsername = 16
+
+// boardKeys refuses user names that a board cannot have, and warns of a board's key that
+// nobody would use.
+func (k *checker) boardKeys(used map[string]bool) {
+	for _, id := range k.c.HostIDs() {
+		for _, n := range slices.Sorted(maps.Keys(k.c.Hosts[id].Fencing.Devices)) {
+			if v := k.c.Hosts[id].Fencing.Devices[n]; used[n] && v.Driver == "ipmi" && len(v.Username) > ipmiUsername {
+				k.wrong(fmt.Sprintf("is longer than the %d characters that IPMI has room for (device %s of host %s)", ipmiUsername, n, id), "use another account of the board",
+					deviceKey(id, n)+".username", "fencing.devices."+n+".username")
+			}
+			if v := k.c.Hosts[id].Fencing.Devices[n]; used[n] && v.KGFile != "" && v.Driver != "" && v.Driver != "ipmi" {
+				k.warn(fmt.Sprintf("device %s of host %s has driver %s, which knows no kg_file", n, id, v.Driver), "leave it out, or name driver ipmi",
+					deviceKey(id, n)+".kg_file", "fencing.devices."+n+".kg_file")
+			}
+			v := k.c.Hosts[id].Fencing.Devices[n]
+			for _, set := range [][2]string{{"privilege", v.Privilege}, {"workaround", v.Workaround}} {
+				if key := set[0]; used[n] && set[1] != "" && v.Driver != "" && v.Driver != "ipmi" {
+					k.warn(fmt.Sprintf("has no effect: device %s of host %s has driver %s", n, id, v.Driver), "remove it, or use driver ipmi",
+						deviceKey(id, n)+"."+key, "fencing.devices."+n+"."+key)
+				}
+			}
+		}
+	}
+}
+
+// lack reports once what one or more hosts lack.
+func (k *checker) lack(what string, ids []haven.HostID) {
+	n, name, some := strings.Cut(what, ".")
+	common, hosts := "fencing.devices."+n, joinWords(ids)
+	if !some {
+		levels := []string{"fencing.levels"}
+		if own := fmt.Sprintf("hosts.%s.fencing.levels", ids[0]); k.given(own) {
+			levels[0] = own
+		}
+		if slices.Contains(k.c.Hosts[ids[0]].Fencing.Storage, n) {
+			levels = k.nearest(fmt.Sprintf("hosts.%s.fencing.", ids[0]), "storage")
+		}
+		k.wrong(fmt.Sprintf("there is no device %q (%s)", n, hosts), "describe it in "+common+" and in hosts.NAME.fencing.devices", levels...)
+		return
+	}
+	if name == "address" {
+		for _, id := range ids {
+			k.wrong("is missing", "add the address of this host's BMC", deviceKey(id, n)+".address")
+		}
+		return
+	}
+	if name == "redfish.pin" {
+		k.wrong("is missing ("+hosts+"), and so is ca_file: what answers there could be anything", "add the pin of each board, or ca_file for all; docs/fencing.md shows how to get a pin", common+"."+name, deviceKey(ids[0], n)+"."+name)
+		return
+	}
+	if k.given(common) {
+		k.wrong("is missing ("+hosts+")", "add it here, or to the hosts' devices", common+"."+name)
+		return
+	}
+	k.wrong("is missing ("+hosts+")", "add it here, or to "+common+" for all hosts", deviceKey(ids[0], n)+"."+name)
+}
+
+// unused warns of devices that stand in no ladder.
+func (k *checker) unused(used map[string]bool) {
+	reported := map[string]bool{}
+	see := func(key, n string) {
+		if used[n] || reported[n] {
+			return
+		}
+		reported[n] = true
+		k.warn("the device stands in no level and is never used", fmt.Sprintf("add it to fencing.levels, as in [[%s]], or remove it", n), key, "fencing.levels")
+	}
+	for _, n := range sorted(k.c.Fencing.Devices) {
+		see("fencing.devices."+n, n)
+	}
+	for _, id := range k.c.Hypervisors() {
+		for _, n := range sorted(k.c.Hosts[id].Fencing.Devices) {
+			see(deviceKey(id, n), n)
+		}
+	}
+}
