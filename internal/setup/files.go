@@ -164,7 +164,11 @@ func (l layout) lock() (unlock func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	unlock = func() { _ = d.Close() } // Nothing was written to it.
+	unlock = func() {
+		// A child process that is just being started has the descriptor too, and would keep the lock.
+		_ = syscall.Flock(int(d.Fd()), syscall.LOCK_UN)
+		_ = d.Close() // Nothing was written to it.
+	}
 	if err := syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		unlock()
 		return nil, fmt.Errorf("another 'haven init' or 'haven join' is running on this host: lock %s: %w", dir, err)
