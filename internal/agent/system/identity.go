@@ -69,5 +69,6 @@ func lockDir(dir string) (func() error, error) {
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return nil, errors.Join(fmt.Errorf("lock data directory %s: another agent has it: %w", dir, err), f.Close())
 	}
-	return f.Close, nil
+	// A child process that is just being started has the descriptor too, and would keep the lock.
+	return func() error { return errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_UN), f.Close()) }, nil
 }
