@@ -34,7 +34,8 @@ type checker struct {
 	dark          *darkRule
 	downs         []powerDown
 	about         map[haven.IncidentID]haven.HostID
-	ons           map[haven.HostID]bool // a power-on is in the ledger
+	fencing       map[haven.HostID]haven.IncidentID // of the open fencing attempt
+	ons           map[haven.HostID]bool             // a power-on is in the ledger
 	asked         map[haven.HostID]askedOff
 	askedOn       askedOn
 
@@ -55,9 +56,10 @@ type reign struct {
 
 // powerDown is one host that was told to go off in one boot.
 type powerDown struct {
-	host haven.HostID
-	boot haven.BootID
-	at   time.Duration
+	host     haven.HostID
+	boot     haven.BootID
+	at       time.Duration
+	incident haven.IncidentID // empty if no fencing attempt was open
 }
 
 // askedOff is a power-off that an operator has asked for, and that has not ended.
@@ -96,6 +98,7 @@ func newChecker(c *Cluster) *checker {
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{},
 		beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{},
+		fencing:  map[haven.HostID]haven.IncidentID{},
 		allStore: -1, about: map[haven.IncidentID]haven.HostID{}, ons: map[haven.HostID]bool{}, asked: map[haven.HostID]askedOff{},
 	}
 }
@@ -189,6 +192,10 @@ func (k *checker) commit(e Event) {
 		}
 	case ledger.OpenIncident:
 		k.about[cmd.ID] = cmd.Host
+	case ledger.BeginFence:
+		k.fencing[k.about[cmd.ID]] = cmd.ID
+	case ledger.EndFence:
+		maps.DeleteFunc(k.fencing, func(_ haven.HostID, id haven.IncidentID) bool { return id == cmd.ID })
 	case ledger.RecordAct:
 		k.ons[cmd.Host] = k.ons[cmd.Host] || cmd.Action == haven.ActionOn
 		if cmd.Action == haven.ActionOff && cmd.Outcome == ledger.OutcomeBegun {
@@ -409,8 +416,10 @@ func (k *checker) brakes(e Event, now time.Duration) {
 	if k.allStore >= 0 && now-k.allStore > troubleFor {
 		k.broken("P6", "%s sent a power-off to %s while no store has worked for anybody for %s", e.By, e.Host, now-k.allStore)
 	}
-	if !slices.ContainsFunc(k.downs, func(d powerDown) bool { return d.host == e.Host && d.boot == e.Boot }) {
-		k.downs = append(k.downs, powerDown{e.Host, e.Boot, now})
+	// A cut and a power-off of one incident count once, also if the host has booted between them.
+	in := k.fencing[e.Host]
+	if !slices.ContainsFunc(k.downs, func(d powerDown) bool { return d.host == e.Host && (d.boot == e.Boot || in != "" && d.incident == in) }) {
+		k.downs = append(k.downs, powerDown{host: e.Host, boot: e.Boot, at: now, incident: in})
 	}
 	recent := 0
 	for _, d := range k.downs {

@@ -17,6 +17,21 @@ import (
 // whose starts failed several times waits for up to a quarter of an hour.
 const settleWithin = 40 * time.Minute
 
+// operatorOffWithin bounds the wait for an operator's power-off, whose end may never be recorded.
+const operatorOffWithin = 2 * time.Minute
+
+// operatorOffPending reports whether a power-off that an operator asked for may still take effect.
+func (k *checker) operatorOffPending() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, off := range k.asked {
+		if time.Since(off.at) < operatorOffWithin {
+			return true
+		}
+	}
+	return false
+}
+
 // settle heals everything and checks that nothing was forgotten (P7).
 func (c *Cluster) settle() {
 	c.mu.Lock()
@@ -24,6 +39,9 @@ func (c *Cluster) settle() {
 	c.mu.Unlock()
 	c.HealAll()
 	c.Sleep(c.s.BootTakes + Grace)
+	for end := time.Now().Add(operatorOffWithin); c.check.operatorOffPending() && time.Now().Before(end); {
+		c.Sleep(time.Second)
+	}
 	// It must stay well, and the ledgers must be one. Only a VM that its policy has stopped and
 	// started may still be on its way then: it is looked at again when that is over.
 	for tries := 1; ; tries++ {
