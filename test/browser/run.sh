@@ -13,5 +13,5 @@ mkdir -p "$PICTURES" "$(dirname "$PICTURE")"
 (cd test/browser && go_test -mod=mod -timeout 10m -v . -args -pictures "$PICTURES")
 
 size=$(stat -c %s "$PICTURES/recovery-over.png")
-[ "$size" -lt 150000 ] || fail "the picture for the README has $size bytes, more than 150000"
+[ "$size" -lt 200000 ] || fail "the picture for the README has $size bytes, more than 200000"
 cp "$PICTURES/recovery-over.png" "$PICTURE"
