@@ -2,7 +2,7 @@ package mutants
 
 // settingsMutants are the mistakes around the settings in the ledger.
 func settingsMutants() []mutant {
-	const sim, settings = "internal/testkit/sim", "internal/agent/settings"
+	const settings = "internal/agent/settings"
 	return []mutant{
 		{
 			name: "a change of the settings overwrites a concurrent one", promise: "P3", file: "internal/ledger/settings_change.go",
@@ -10,7 +10,7 @@ func settingsMutants() []mutant {
 		},
 		{
 			name: "a host follows a recovered ledger back to older settings", promise: "P3", file: settings + "/follow.go",
-			old: "fromMaster && id.Stamp == own.Stamp", new: "fromMaster", tests: sim, only: "^TestSettingsSurviveQuorumRecovery$",
+			old: "fromMaster && id.Stamp == own.Stamp", new: "fromMaster", tests: settings, only: "^TestHostNeverGoesBack",
 		},
 	}
 }
