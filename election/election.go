@@ -214,7 +214,7 @@ func (n *Node) start(fsm FSM, stream Stream) error {
 	n.disk.setOnError(n.diskFailed)
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
-	n.wg.Go(func() { n.trans.filter(ctx.Done(), n.mayVote, n.strays) })
+	n.wg.Go(func() { n.trans.filter(ctx.Done(), n.mayVote, n.strays, n.matchSnapshot) })
 	n.wg.Go(func() { n.fetchStrays(ctx) })
 	n.wg.Go(func() { n.watch(ctx) })
 	n.wg.Go(func() { n.selfCheck(ctx) })

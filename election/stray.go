@@ -32,6 +32,13 @@ func (s *newestSnapshot) note(index, term uint64) {
 	}
 }
 
+// is reports whether the snapshot ends with the entry of this index and term.
+func (s *newestSnapshot) is(index, term uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return index == s.index && term == s.term
+}
+
 // contradicts says whether a log with these entries cannot have led to the snapshot: terms never fall.
 func (s *newestSnapshot) contradicts(entries []*raft.Log) bool {
 	s.mu.Lock()

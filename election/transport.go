@@ -47,8 +47,8 @@ func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 var errNoPromise = errors.New("this server has no log and takes part in no bootstrap")
 
 // filter passes requests on until done is closed. A request for a vote is
-// refused unless mayVote agrees, and any for which strays has an answer.
-func (t *transport) filter(done <-chan struct{}, mayVote func() bool, strays func(any) *raft.AppendEntriesResponse) {
+// refused unless mayVote agrees, and any for which strays has an answer. The others go through adjust.
+func (t *transport) filter(done <-chan struct{}, mayVote func() bool, strays func(any) *raft.AppendEntriesResponse, adjust func(any)) {
 	for {
 		select {
 		case <-done:
@@ -62,6 +62,7 @@ func (t *transport) filter(done <-chan struct{}, mayVote func() bool, strays fun
 				rpc.Respond(answer, errStray)
 				continue
 			}
+			adjust(rpc.Command)
 			select {
 			case t.rpcs <- rpc:
 			case <-done:
