@@ -180,6 +180,9 @@ func (p *tab) picture(name string) {
 	}
 	data, err := chromedp.Run(p.ctx, chromedp.CaptureScreenshot())
 	if err == nil {
+		data, err = withPalette(data)
+	}
+	if err == nil {
 		err = os.WriteFile(filepath.Join(*pictures, regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(name), "-")+".png"), data, 0o644)
 	}
 	if err != nil {

@@ -8,7 +8,7 @@ PACKAGE_ROOT=${PACKAGE_ROOT:-/var/cache/haven-lab/debian-qemu}
 
 # The tests get their own namespaces, so that their mounts and interfaces end with them.
 package_test() {
-	CGO_ENABLED=0 unshare --mount --net "$GO" test -count=1 -tags lab -timeout 20m -v ./test/packages "$@" \
+	CGO_ENABLED=0 unshare --mount --net "$GO" test -count=1 -tags lab -timeout 10m -v ./test/packages "$@" \
 		-args -root "$PACKAGE_ROOT" -newer "$PWD/build/newer" -again "$PWD/build/again"
 }
 
