@@ -45,7 +45,7 @@ func (c *Config) CheckFiles() (problems, warnings []Problem) {
 		case errors.Is(err, fs.ErrNotExist):
 			wrong("there is no such file on this machine: "+f.path, "make the file, or correct its name", f.keys...)
 		case err != nil:
-			wrong("cannot be used on this machine: "+err.Error(), "mend the file (secrets and keys want mode 0600), or name another", f.keys...)
+			wrong("cannot be used on this machine: "+err.Error(), "fix the file (secrets and keys need mode 0600), or name another", f.keys...)
 		}
 		for _, d := range doubts {
 			k.warn(d.message, d.advice, f.keys...)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Timing holds the times and counts by which hosts show life and are evaluated.
+// Timing holds the times and counts by which hosts send heartbeats and are evaluated.
 type Timing struct {
 	Profile Profile `json:"profile"`
 
@@ -140,7 +140,7 @@ func (c *Config) PaceID() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// StoreIsNew reports whether a live host may not write to a store yet. A heartbeat there shows life,
+// StoreIsNew reports whether a live host may not write to a store yet. A heartbeat there counts,
 // but its absence shows nothing (P5).
 func (c *Config) StoreIsNew(name string) bool {
 	return c.transition != nil && slices.Contains(c.transition.Added, name)

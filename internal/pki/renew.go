@@ -39,7 +39,7 @@ func (ca *CA) Renew(old []byte, lifetime time.Duration, newKey bool) (Pair, erro
 	}
 	issued := was
 	if len(certs) > 1 && isSigner(certs[1]) && id.IsHost() && was.CheckSignatureFrom(certs[1]) == nil {
-		issued, certs = certs[1], slices.Concat(certs[:1], certs[2:]) // The CA vouches for what its signer issued.
+		issued, certs = certs[1], slices.Concat(certs[:1], certs[2:]) // The CA accepts what its signer issued.
 	}
 	if err := ca.signed(issued); err != nil {
 		return Pair{}, fmt.Errorf("renew certificate of %s: %w", id, err)

@@ -81,7 +81,7 @@ func (pw *Devices) prepare(was *deviceSet, cfg *config.Config, host haven.HostID
 		return dev
 	})
 	h.relayed = h.direct.mapped(func(dev Device, storage bool) Device {
-		// A delegate of an older version would report too early that an off has completed.
+		// A delegate of an older version would report too early that a power-off has completed.
 		if storage || dev.Completion == 0 {
 			dev.Driver = Relayed{pw, host, dev}
 		}

@@ -25,7 +25,7 @@ type BMC struct {
 	dark     bool             // without any power
 	dead     bool             // does not answer
 	lies     haven.PowerState // what it says whatever is true; empty: the truth
-	lag      time.Duration    // its word is this old
+	lag      time.Duration    // its power reading is this old
 	takes    time.Duration    // of one session
 	acts     time.Duration    // from a command to its effect
 	ignores  int              // commands that it accepts and forgets
