@@ -60,6 +60,14 @@ func acted(at time.Time, host haven.HostID, vm haven.VMID, reason, format string
 	return one(Event{Kind: "operator-acted", At: at, Host: host, VM: vm, Text: text})
 }
 
+// VMName returns a VM's name, or "" if the ledger does not have the VM.
+func (s *State) VMName(id haven.VMID) string {
+	if s == nil || s.VMs[id] == nil {
+		return ""
+	}
+	return s.VMs[id].Name
+}
+
 // nameOf is a VM's name, or its UUID when the ledger does not have it.
 func (s *State) nameOf(id haven.VMID) string {
 	if vm := s.VMs[id]; vm != nil && vm.Name != "" {

@@ -1,0 +1,87 @@
+package plain
+
+import (
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Duration rounds d for people: "43 s", "2 min 5 s", "10 min", "3 h 5 min", "2 days".
+func Duration(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d <= 0:
+		return "0 s"
+	case d < time.Second/2:
+		return "under 1 s"
+	case d.Round(time.Second) < 10*time.Minute:
+		return twoUnits(int(d.Round(time.Second)/time.Second), "min", "s")
+	case d.Round(time.Minute) < 2*day:
+		return twoUnits(int(d.Round(time.Minute)/time.Minute), "h", "min")
+	}
+	return Count(int(d.Round(day)/day), "day")
+}
+
+// twoUnits writes n small units, of which 60 make a large one.
+func twoUnits(n int, large, small string) string {
+	switch {
+	case n < 60:
+		return strconv.Itoa(n) + " " + small
+	case n%60 == 0:
+		return strconv.Itoa(n/60) + " " + large
+	}
+	return strconv.Itoa(n/60) + " " + large + " " + strconv.Itoa(n%60) + " " + small
+}
+
+// Count returns n and the noun, in the plural unless n is 1.
+func Count(n int, noun string) string {
+	if n != 1 {
+		noun = plural(noun)
+	}
+	return strconv.Itoa(n) + " " + noun
+}
+
+func plural(noun string) string {
+	n := len(noun)
+	switch {
+	case n > 1 && noun[n-1] == 'y' && !strings.Contains("aeiou", noun[n-2:n-1]):
+		return noun[:n-1] + "ies"
+	case strings.HasSuffix(noun, "s"), strings.HasSuffix(noun, "ch"), strings.HasSuffix(noun, "x"):
+		return noun + "es"
+	}
+	return noun + "s"
+}
+
+// List joins items as in "a, b and c".
+func List[S ~string](items []S) string {
+	var b strings.Builder
+	for i, item := range items {
+		switch {
+		case i == 0:
+		case i == len(items)-1:
+			b.WriteString(" and ")
+		default:
+			b.WriteString(", ")
+		}
+		b.WriteString(string(item))
+	}
+	return b.String()
+}
+
+// Sentence gives s a capital and a full stop. A first word that looks like a name keeps its case.
+func Sentence(s string) string {
+	if s == "" || strings.ContainsAny(s[len(s)-1:], ".?!") {
+		return capital(s)
+	}
+	return capital(s) + "."
+}
+
+// capital upper-cases the first letter, unless the first word has a digit or a sign, as names do.
+func capital(s string) string {
+	word, _, _ := strings.Cut(s, " ")
+	word = strings.TrimRight(word, ",:;.")
+	if word == "" || strings.ContainsFunc(word, func(r rune) bool { return r < 'a' || r > 'z' }) {
+		return s
+	}
+	return strings.ToUpper(s[:1]) + s[1:]
+}
