@@ -9,6 +9,8 @@ import "github.com/hashicorp/raft"
 func (n *Node) matchSnapshot(command any) {
 	q, ok := command.(*raft.AppendEntriesRequest)
 	if ok && n.snapshot.is(q.PrevLogEntry, q.PrevLogTerm) && n.raft.AppliedIndex() >= q.PrevLogEntry {
+		// The library commits up to the end of the local log, which may go on with an older leader's entries.
+		q.LeaderCommitIndex = min(q.LeaderCommitIndex, q.PrevLogEntry+uint64(len(q.Entries)))
 		q.PrevLogEntry, q.PrevLogTerm = 0, 0 // The library then skips its own check.
 	}
 }

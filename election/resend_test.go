@@ -42,15 +42,31 @@ func TestEntriesAfterASnapshotAreSentAgain(t *testing.T) {
 			return servers[slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == h.node.raftConf.LocalID })]
 		}
 		from, to := server(lead), server(late)
-		for term, want := range map[uint64]bool{snap.Term: true, snap.Term + 1: false} {
-			q := &raft.AppendEntriesRequest{
-				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from.ID), Addr: []byte(from.Address)},
-				Term:      lead.node.raft.CurrentTerm(), PrevLogEntry: snap.Index, PrevLogTerm: term, Entries: []*raft.Log{next},
-			}
+		accepts := func(q raft.AppendEntriesRequest) bool {
+			q.RPCHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from.ID), Addr: []byte(from.Address)}
+			q.Term = lead.node.raft.CurrentTerm()
 			var answer raft.AppendEntriesResponse
-			if err := lead.node.trans.AppendEntries(to.ID, to.Address, q, &answer); err != nil || answer.Success != want {
-				t.Errorf("previous term %d, snapshot's term %d: accepted %t, want %t (%v)", term, snap.Term, answer.Success, want, err)
+			if err := lead.node.trans.AppendEntries(to.ID, to.Address, &q, &answer); err != nil {
+				t.Fatal(err)
 			}
+			return answer.Success
+		}
+		for term, want := range map[uint64]bool{snap.Term: true, snap.Term + 1: false} {
+			q := raft.AppendEntriesRequest{PrevLogEntry: snap.Index, PrevLogTerm: term, Entries: []*raft.Log{next}}
+			if got := accepts(q); got != want {
+				t.Errorf("previous term %d, snapshot's term %d: accepted %t, want %t", term, snap.Term, got, want)
+			}
+		}
+
+		// The follower has an entry that the leader never compared with its own. It must not commit that.
+		last := late.node.raft.LastIndex()
+		unchecked := &raft.Log{Index: last + 1, Term: next.Term, Type: raft.LogNoop}
+		if !accepts(raft.AppendEntriesRequest{PrevLogEntry: last, PrevLogTerm: next.Term, Entries: []*raft.Log{unchecked}}) ||
+			!accepts(raft.AppendEntriesRequest{PrevLogEntry: snap.Index, PrevLogTerm: snap.Term, LeaderCommitIndex: last + 1}) {
+			t.Fatal("the follower refused a valid request")
+		}
+		if got := late.node.raft.CommitIndex(); got > last {
+			t.Errorf("the follower committed entry %d on a request that ends with entry %d", got, snap.Index)
 		}
 	})
 }
