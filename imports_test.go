@@ -24,6 +24,8 @@ var ranks = map[string]int{
 
 	"internal/sys/fileform": 0, // encodings of text and PEM files, for config and pki
 
+	"internal/version": 0, "internal/natural": 0, "internal/suggest": 0, "internal/sys/stdflag": 1,
+
 	"internal/sys/blockio": 1, "internal/config": 1, "internal/netx/icmp": 1, "internal/agent/detect/isolation": 1, "internal/sys/logind": 1, "internal/ledger": 1, "internal/netx/line": 1, "internal/netx": 1, "internal/netx/ratelimit": 1,
 	"internal/ledger/backup": 1, "internal/notify": 1, "internal/obs": 1, "internal/pki": 1, "internal/obs/prom": 1, "internal/obs/redact": 1,
 
@@ -154,7 +156,7 @@ var owners = map[string][]string{
 	"github.com/gophercloud/gophercloud/v2":         {"vmrestart/nova"},
 	"gopkg.in/yaml.v2":                              {"vmrestart/nova"},                                          // gophercloud's parser
 	"github.com/bougou/go-ipmi":                     {"fencing/ipmi", "fencing/ipmi/ipmitest", "test/lab/gobmc"}, // driver; boards to try it on
-	"go.yaml.in/yaml/v4":                            {"internal/config"},
+	"go.yaml.in/yaml/v4":                            {"internal/config", "internal/cli"},
 	"github.com/spf13":                              {"internal/cli"},      // cobra and its flags
 	"github.com/ceph/go-ceph":                       {"storagebeat/rados"}, // with the tag ceph
 	"github.com/coreos/go-systemd/v22/daemon":       {"internal/sys/service"},
