@@ -72,6 +72,8 @@ type Held struct {
 	Hold     haven.Hold       `json:"hold"`
 	Age      Millis           `json:"age_ms"`
 	Release  string           `json:"release,omitempty"` // what ends it
+	// HoldText is Hold in plain words.
+	HoldText string `json:"hold_text,omitempty"`
 }
 
 // Decision is one change of a host's verdict, as the master of then concluded it.
@@ -86,4 +88,5 @@ type Decision struct {
 	Why      string           `json:"why,omitempty"`
 	Evidence []haven.Evidence `json:"evidence,omitempty"`
 	LeftOut  int              `json:"left_out,omitempty"`
+	WhyText  string           `json:"why_text,omitempty"` // Why in plain words
 }

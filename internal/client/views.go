@@ -105,6 +105,10 @@ type Host struct {
 	ActionRequired []ActionRequired `json:"action_required,omitempty"`
 	// Devices are its fence devices with their latest tests.
 	Devices []DeviceWord `json:"devices,omitempty"`
+	// Summary describes its state. ExplanationText and HoldText are Explanation and Hold in plain words.
+	Summary         Summary `json:"summary,omitzero"`
+	ExplanationText string  `json:"explanation_text,omitempty"`
+	HoldText        string  `json:"hold_text,omitempty"`
 }
 
 // HostWatchdog is a host's armed watchdog as the ledger holds it, and how far the
@@ -166,6 +170,8 @@ type VM struct {
 	// Treated is what was done to it while it was on its host and did not go on, the
 	// latest first.
 	Treated []Treatment `json:"treated,omitempty"`
+	// HoldText is Hold in plain words.
+	HoldText string `json:"hold_text,omitempty"`
 }
 
 // Treatment is one thing that was done to a VM in trouble.
@@ -207,6 +213,15 @@ type Incident struct {
 	// Recording is where the flight recorder of the host that answers keeps
 	// what it saw of the incident. Masters before it may have one, too.
 	Recording *Recording `json:"recording,omitempty"`
+	// Summary describes it in plain sentences. Lists of incidents have no Chart.
+	Summary Summary `json:"summary,omitzero"`
+	Chart   *Chart  `json:"chart,omitempty"`
+	// These are Hold, Outcome, Response, Proof and PartialProof in plain words.
+	HoldText         string `json:"hold_text,omitempty"`
+	OutcomeText      string `json:"outcome_text,omitempty"`
+	ResponseText     string `json:"response_text,omitempty"`
+	ProofText        string `json:"proof_text,omitempty"`
+	PartialProofText string `json:"partial_proof_text,omitempty"`
 }
 
 // Recording is a file that "haven replay" reads.
@@ -226,6 +241,8 @@ type FenceAttempt struct {
 	Detail  string            `json:"detail,omitempty"`
 	// NothingSent is set if the attempt has ended and certainly sent no power command.
 	NothingSent bool `json:"nothing_sent,omitempty"`
+	// DetailText is Detail in plain words.
+	DetailText string `json:"detail_text,omitempty"`
 }
 
 // IncidentVM is one VM of an incident's host, and where it is now.
@@ -244,6 +261,13 @@ type IncidentVM struct {
 	Manager haven.Manager `json:"manager,omitempty"`
 	// AwaitsProof is set while it stays with the host because that is not confirmed off.
 	AwaitsProof bool `json:"awaits_proof,omitempty"`
+	// Target is where this incident's latest order starts it. Superseded is set if Phase, Owner and
+	// Hold are the result of later events.
+	Target     haven.HostID `json:"target,omitempty"`
+	Superseded bool         `json:"superseded,omitempty"`
+	// StateText says what became of it in this incident. HoldText is Hold in plain words.
+	StateText string `json:"state_text,omitempty"`
+	HoldText  string `json:"hold_text,omitempty"`
 }
 
 // TimelineEntry is one line of an incident's time line.
@@ -253,6 +277,7 @@ type TimelineEntry struct {
 	By       haven.HostID     `json:"by"`
 	Step     haven.Step       `json:"step"`
 	What     string           `json:"what"`
+	WhatText string           `json:"what_text,omitempty"` // What in plain words
 	Evidence []haven.Evidence `json:"evidence,omitempty"`
 }
 
@@ -309,6 +334,10 @@ type Status struct {
 	Incidents int    `json:"incidents_open"`
 	// ActionRequired lists what waits for an operator, at most 50 entries.
 	ActionRequired []ActionRequired `json:"action_required,omitempty"`
+	// Summaries describe what is wrong now and what ended in the last hour, the most urgent first.
+	// SummariesOmitted counts those beyond the first ten.
+	Summaries        []Summary `json:"summaries,omitempty"`
+	SummariesOmitted int       `json:"summaries_omitted,omitempty"`
 	// PowerDowns says how much of fencing.limit is used up.
 	PowerDowns PowerDowns `json:"power_downs,omitzero"`
 	// Level is that of the ledger, and Upgrade says which hosts keep it from rising;

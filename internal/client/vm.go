@@ -35,6 +35,8 @@ type VMDetail struct {
 	Wish   *VMWish               `json:"wish,omitempty"`
 	// Problems are what is wrong with the policy.
 	Problems []string `json:"problems,omitempty"`
+	// Summary describes its state.
+	Summary Summary `json:"summary,omitzero"`
 }
 
 // VMWish is what operators said of a VM, and who changed it last.

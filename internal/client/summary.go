@@ -1,0 +1,63 @@
+package client
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// Summary describes an incident, a host, a VM or a problem of the cluster in plain sentences.
+type Summary struct {
+	// Of is cluster, incident, host, vm or readiness.
+	Of       string   `json:"of"`
+	Severity Severity `json:"severity"`
+	// Title is a few words for a list, without a full stop.
+	Title string `json:"title"`
+	// Happened is what happened, Affected what that means for the VMs, and Next what to do.
+	Happened string `json:"happened"`
+	Affected string `json:"affected"`
+	Next     string `json:"next"`
+	// Command is what Next refers to, if anything. Next then ends with a colon.
+	// Step is as in ActionRequired, if the command ends such a state.
+	Command  string           `json:"command,omitempty"`
+	Step     string           `json:"step,omitempty"`
+	Host     haven.HostID     `json:"host,omitempty"`
+	Incident haven.IncidentID `json:"incident,omitempty"`
+}
+
+// Severity says how urgent a Summary is.
+type Severity string
+
+// The severities.
+const (
+	SeverityOK       Severity = "ok"       // nothing is wrong, or no longer
+	SeverityWorking  Severity = "working"  // Haven is dealing with it
+	SeverityWarning  Severity = "warning"  // needs attention, but no VM is known to wait for it
+	SeverityCritical Severity = "critical" // VMs or failover depend on an operator
+)
+
+// Chart is an incident's time line, with a lane per path and per VM.
+type Chart struct {
+	From time.Time `json:"from"`
+	// To is the end of the incident, or the time of the answer while it is open.
+	To    time.Time `json:"to"`
+	Lanes []Lane    `json:"lanes"`
+}
+
+// Lane is the history of one path or VM. Its spans are in order, and cover the chart without gaps.
+type Lane struct {
+	// Kind is haven (the steps of the incident), network, store, disk, power, watchdog or vm.
+	Kind  string     `json:"kind"`
+	Label string     `json:"label"`
+	VM    haven.VMID `json:"vm,omitempty"`
+	Spans []Span     `json:"spans"`
+}
+
+// Span is a time in which a lane's state did not change. The last one may have no length.
+type Span struct {
+	From time.Time `json:"from"`
+	To   time.Time `json:"to"`
+	// State is up, down, busy or unknown.
+	State string `json:"state"`
+	Text  string `json:"text"`
+}
