@@ -118,6 +118,7 @@ var ranks = map[string]int{
 	"internal/agent/operator":     26,
 	"internal/agent/membership":   27,
 	"internal/agent/join":         27,
+	"internal/agent/overview":     27,
 	"internal/agent/telemetry":    27,
 	"internal/agent":              30,
 	"internal/agent/system":       31,

@@ -109,6 +109,7 @@ func (a *Agent) assemble() {
 	a.operator = a.newOperator()
 	a.membership = a.newMembership()
 	a.operator.API.Add(a.settings.Routes()...)
+	a.operator.API.Add(a.newOverview().Routes()...)
 	a.join = a.newJoin()
 	a.telemetry = a.newTelemetry()
 }

@@ -6,6 +6,8 @@ import "github.com/haven-ha/haven"
 type Drill struct {
 	Host haven.HostID `json:"host"`
 	By   haven.HostID `json:"by"` // the master that played it
+	// Election is how long the election of a new master takes, if Host is the master.
+	Election Millis `json:"election_ms,omitempty"`
 	// Asked is what was really asked, read-only, and how long each answer took.
 	Asked []DrillProbe `json:"asked"`
 	// Walks are the ways on which it goes: power-lost, when the host's devices would
@@ -35,6 +37,14 @@ type DrillWalk struct {
 	// takes most of it.
 	Total   Millis `json:"total_ms"`
 	Slowest string `json:"slowest,omitempty"`
+	// ElectionAdds is how much of Total is owed to the election; detection goes on during it.
+	ElectionAdds Millis `json:"election_adds_ms,omitempty"`
+	// Title names the cause, Summary says how it would end, and Fix what an operator would have to do.
+	// HeldText is Held in plain words. An older agent omits them.
+	Title    string   `json:"title,omitempty"`
+	Summary  string   `json:"summary,omitempty"`
+	Fix      string   `json:"fix,omitempty"`
+	HeldText []string `json:"held_text,omitempty"`
 }
 
 // DrillStep is one line of the incident that there would be.
@@ -42,6 +52,7 @@ type DrillStep struct {
 	After Millis `json:"after_ms"`
 	Took  Millis `json:"took_ms"` // since the step before
 	What  string `json:"what"`
+	Text  string `json:"text,omitempty"` // What in plain words
 }
 
 // DrillVM is what would become of one VM.
@@ -51,6 +62,7 @@ type DrillVM struct {
 	To   haven.HostID `json:"to,omitempty"` // empty: it waits, and Hold says why
 	Runs Millis       `json:"runs_ms,omitempty"`
 	Hold string       `json:"hold,omitempty"`
+	Text string       `json:"text,omitempty"` // Hold in plain words
 	// RecoveredBy is the cloud manager that would recover it, on a host of its own choice.
 	RecoveredBy haven.Manager `json:"recovered_by,omitempty"`
 	// Why and Notes are as in the plan for the same failure.

@@ -166,6 +166,7 @@ func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incid
 		if vm.Desired != DesiredRunning {
 			continue
 		}
+		s.beginOutage(vm, why, incident)
 		vm.free(why)
 		if vm.Passenger {
 			continue // no incident waits for it

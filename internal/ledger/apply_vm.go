@@ -130,6 +130,7 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	}
 	s.auditFailback(vm, OutcomeDone, "")
 	vm.movedTo(c.Host, c.At)
+	vm.endOutage(c.Host, c.At)
 	s.runsOn(vm, c.Host)
 	s.markStale(vm, vm.Owner, c.Host)
 	vm.Phase, vm.Owner, vm.OwnerBoot, vm.Epoch = PhaseOwned, c.Host, c.Boot, c.Epoch+1
@@ -173,7 +174,9 @@ func (c FreeVM) apply(s *State, _ Position) error {
 	default:
 		return reject("VM %s is not freed by %q with this command", c.VM, by)
 	}
-	vm.free(Freed{By: by, Host: c.Host, Boot: c.Boot, At: c.At, Detail: c.Detail})
+	why := Freed{By: by, Host: c.Host, Boot: c.Boot, At: c.At, Detail: c.Detail}
+	s.beginOutage(vm, why, vm.Incident)
+	vm.free(why)
 	return nil
 }
 
@@ -300,6 +303,7 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 	case haven.OrderStarted:
 		s.runsOn(vm, c.Host)
 		s.restartedOn(vm, c.Host)
+		vm.endOutage(c.Host, c.At)
 		vm.Phase, vm.Freed, vm.Hold, vm.Incident, vm.Queued = PhaseOwned, nil, haven.Hold{}, "", time.Time{}
 	case haven.OrderRefused, haven.OrderFailed:
 		a, hold := Attempt{Epoch: vm.Epoch, Host: c.Host, Status: r.Status, At: c.At, Detail: r.Detail, Locked: r.Locked}, vm.Hold

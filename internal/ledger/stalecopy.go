@@ -108,7 +108,9 @@ func (c FreeFenced) apply(s *State, _ Position) error {
 	}
 	for _, f := range c.VMs {
 		vm := s.VMs[f.VM]
-		vm.free(Freed{By: FreedByFence, Host: p.Host, Boot: p.Boot, At: p.At, Detail: string(p.Kind)})
+		why := Freed{By: FreedByFence, Host: p.Host, Boot: p.Boot, At: p.At, Detail: string(p.Kind)}
+		s.beginOutage(vm, why, in.ID)
+		vm.free(why)
 		vm.Incident = in.ID
 		in.addVMs([]haven.VMID{f.VM})
 	}

@@ -245,6 +245,8 @@ type VM struct {
 	// ChangedDisksAccepted lets the next start use other files on shared storage than those that
 	// the VM ran with, such as images that were restored.
 	ChangedDisksAccepted bool `json:"changed_disks_accepted,omitempty" level:"3"`
+	// Outages are the latest periods in which it was down, the latest at the end.
+	Outages []Outage `json:"outages,omitempty" level:"3"`
 }
 
 // FreedBy says what allows a new start.

@@ -115,6 +115,9 @@ type StoreView struct {
 	Others  haven.Tri `json:"others"`
 	Hung    bool      `json:"hung,omitempty"`
 	Why     string    `json:"why,omitempty"`
+	// ReadMicros and WriteMicros are how long the latest read and write took. They are for display only.
+	ReadMicros  int64 `json:"read_us,omitempty"`
+	WriteMicros int64 `json:"write_us,omitempty"`
 }
 
 // BeatView is one host's heartbeat on one store as one agent reads it. Ages are measured by that

@@ -1,0 +1,10 @@
+package agent
+
+import "github.com/haven-ha/haven/internal/agent/overview"
+
+func (a *Agent) newOverview() *overview.Overview {
+	return overview.New(overview.Deps{
+		Config: a.cfg, Evidence: a.ev, Ledger: a.ledger,
+		Audit: a.operator.Audit, Consensus: a.consensus, Heartbeats: a.heartbeat, Hosts: a.members, Views: a.views,
+	})
+}
