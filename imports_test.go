@@ -130,7 +130,7 @@ var ranks = map[string]int{
 
 	"cmd/havend": 39, "cmd/haven": 39, "cmd/haven-helper": 39,
 
-	"test/cost": 1, "test/property": 1, "test/race": 1, "test/lab/gobmc": 1, "test/lab/guestos": 1, "test/lab/labfs": 1, "test/lab/labdog": 1,
+	"test/cost": 1, "test/wording": 1, "test/property": 1, "test/race": 1, "test/lab/gobmc": 1, "test/lab/guestos": 1, "test/lab/labfs": 1, "test/lab/labdog": 1,
 	"test/lab": 3, "test/lab/cmd/lab": 39,
 	"test/scenarios": 39, "test/demo": 39, "test/upgrade/host": 39,
 	"packaging/manual": 39, // the manual pages; in no package itself

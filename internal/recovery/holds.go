@@ -130,7 +130,7 @@ func generation(s *ledger.State) haven.Hold {
 	return haven.Hold{Reason: haven.HoldGeneration, Detail: fmt.Sprintf("after the restore of the ledger no word yet from %v; 'haven host release' lets one go", awaited)}
 }
 
-// Releases says what ends a hold, for people.
+// Releases returns what ends a hold, as a noun phrase.
 func Releases(reason string) string {
 	switch reason {
 	case haven.HoldDisarmed:
@@ -138,35 +138,35 @@ func Releases(reason string) string {
 	case haven.HoldMaintenance:
 		return "'haven maintenance off', or 'haven fence confirm' when the host is off"
 	case haven.HoldGrace:
-		return "the end of the start-up grace"
+		return "the end of the start-up grace period"
 	case haven.HoldObserver:
-		return "a master that reaches a majority, reads its own beat back and keeps its own time"
+		return "a master that reaches a majority, can use a store and is not overloaded"
 	case haven.HoldMassFailure:
-		return "fewer hosts that are bad at once; 'haven maintenance on' for those that are known to be down"
+		return "fewer failed hosts, or 'haven maintenance on' for those that are known to be down"
 	case haven.HoldStorageOutage:
-		return "a reader that sees its own and another host's beat again"
+		return "shared storage that works again"
 	case haven.HoldCap:
-		return "the window of fencing.limit; 'haven fence confirm' when the host is off"
+		return "the end of the fencing.limit window, or 'haven fence confirm' if the host is off"
 	case haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldActionNone:
-		return "a proof that the host is off: by a device, or by 'haven fence confirm'; or the host's return"
+		return "the host's return, or a fence device or 'haven fence confirm' confirming that it is off"
 	case haven.HoldContradiction:
-		return "beats that stop, or a BMC that says on; 'haven host trust-bmc' when the board is the right one"
+		return "heartbeats that stop, a BMC that reports on, or 'haven host trust-bmc' if the BMC is the right one"
 	case haven.HoldMigrating:
-		return "word from both ends of the migration"
+		return "a report from both hosts of the migration"
 	case haven.HoldMaybeElsewhere:
-		return "word from every host named, or the proof that it is dead"
+		return "a report from each of these hosts, or confirmation that it is off"
 	case haven.HoldHostShutDown:
 		return "the host's return, or 'haven fence confirm' when it is off"
 	case haven.HoldCapacity:
-		return "memory that becomes free on a host"
+		return "enough free memory on a host"
 	case haven.HoldNoHost:
 		return "a host that may run it and takes VMs"
 	case haven.HoldOrderUnknown:
-		return "word from the target, or the proof that it is dead"
+		return "a report from the target host, or confirmation that it is off"
 	case haven.HoldRunsTwice:
 		return "an operator who stops the wrong copy"
 	case haven.HoldIOError:
-		return "storage that works, and 'virsh resume'; or what its policy says for io_error"
+		return "storage that works, and 'virsh resume'; or the io_error action of its policy"
 	case haven.HoldGuestHung:
 		return "a reset of the VM"
 	case haven.HoldPaused:
@@ -180,17 +180,17 @@ func Releases(reason string) string {
 	case haven.HoldLocked:
 		return "the end of the lock; a dead host's lock lasts for the storage's lease, and on NFSv3 until that host boots, unless a lock_release step frees it"
 	case haven.HoldStartAfter:
-		return "the VMs named, when they are ready or their time is up"
+		return "these VMs becoming ready, or their timeout"
 	case haven.HoldGeneration:
-		return "word from every host named, or 'haven host release'"
+		return "a report from each of these hosts, or 'haven host release'"
 	case haven.HoldFlapping:
-		return "the host's calm"
+		return "a period without dropouts"
 	case haven.HoldIdentity:
-		return "a device that says who it is and fits, or 'haven host trust-bmc'; 'haven fence confirm' when the host is off"
+		return "a device whose identity matches, 'haven host trust-bmc', or 'haven fence confirm' if the host is off"
 	case haven.HoldStorageCut:
 		return "the host's return: Haven stops its stale copies and restores its access"
 	case haven.HoldNotCovered:
-		return "a proof that the host is off: by a device, its watchdog or 'haven fence confirm'; or the host's return"
+		return "the host's return, or a fence device, its watchdog or 'haven fence confirm' confirming that it is down"
 	case haven.HoldPlatform:
 		return "a cloud manager that answers and accepts Haven's calls; they are retried"
 	case haven.HoldDumpWait:
@@ -200,7 +200,7 @@ func Releases(reason string) string {
 	case haven.HoldRelease:
 		return "'haven fence release'"
 	case haven.HoldStoppedRunning:
-		return "the owner's word that the VM is gone, or the proof that the owner is dead"
+		return "its host's report that the VM has stopped, or confirmation that the host is off"
 	}
 	return ""
 }

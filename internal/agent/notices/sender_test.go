@@ -44,7 +44,7 @@ func TestNoticesHaveStableIDs(t *testing.T) {
 			t.Errorf("%+v, want %s", n.events[i], want)
 		}
 	}
-	if want := "Released by the window of fencing.limit; 'haven fence confirm' when the host is off. Look: haven explain i1"; n.events[2].Do != want {
+	if want := "Released by the end of the fencing.limit window, or 'haven fence confirm' if the host is off. Look: haven explain i1"; n.events[2].Do != want {
 		t.Errorf("%q, want %q", n.events[2].Do, want)
 	}
 }

@@ -1,0 +1,93 @@
+package plain
+
+import (
+	"strings"
+
+	"github.com/haven-ha/haven"
+)
+
+// Event renders the text of an event of the ledger, or of a notice, so that it names its host or VM.
+func Event(kind string, host haven.HostID, vm haven.VMID, text string, names Names) string {
+	r, subject := renderer{names: names}, string(host)
+	if vm != "" {
+		// The name is the user's text, and may look like a phrase.
+		name := r.name(string(vm))
+		if rest, found := strings.CutPrefix(text, name); found && rest != "" && strings.IndexByte(" :,", rest[0]) >= 0 {
+			return name + afterName(r, kind, rest)
+		}
+		subject = ""
+	}
+	switch kind {
+	case "incident-opened", "verdict-changed":
+		if verdict, why, _ := strings.Cut(text, ": "); verdicts[haven.Verdict(verdict)] != "" {
+			// An incident's first entry repeats the verdict.
+			if _, rest, found := strings.Cut(why, " of suspicion: "); found {
+				why = rest
+			}
+			return naming(subject, strings.TrimSuffix("it is "+Verdict(haven.Verdict(verdict))+": "+r.render(why), ": "))
+		}
+	case "host-proved-dead":
+		return naming(subject, "it is confirmed down: "+r.render(text))
+	case "fence-blocked":
+		return naming(subject, r.hold(haven.HoldFenceBlocked, text))
+	case "fencing-over":
+		r.host = subject
+	case "incident-goes-on":
+		if step, found := strings.CutPrefix(text, "it is "); found && steps[haven.Step(step)] != "" {
+			return naming(subject, Step(haven.Step(step)))
+		}
+	}
+	return naming(subject, strings.TrimSpace(r.render(text)))
+}
+
+// afterName renders what follows the name of a VM in an event.
+func afterName(r renderer, kind, rest string) string {
+	if reason := strings.TrimPrefix(rest, ": "); kind == "vm-held" && holdOf(reason).title != "" {
+		return ": " + HoldTitle(reason)
+	}
+	if after, found := strings.CutPrefix(rest, ": "); found {
+		return strings.TrimPrefix(naming("\x00", r.render(after)), "\x00")
+	}
+	return strings.TrimRight(r.render("\x00" + rest)[1:], ": ")
+}
+
+// eventRules render the texts of events and notices that no time line has.
+func eventRules() []rule {
+	return []rule{
+		{"^because: %r", " (reason: $1)"},
+		{"the ledger of cluster %s begins, generation %d, by %r", "cluster $1 was initialised by $3 (ledger generation $2)"},
+		{"has booted and takes part again", "rebooted and rejoined the cluster"},
+		{"takes part$", "joined the cluster"},
+		{"the agent of %s was started again", "the agent on $1 restarted"},
+		{"says that %s need not be waited for", "released $1: recovery no longer waits for its report"},
+		{"removed %s for good", "removed $1 from the cluster"},
+		{"its fence devices seem to be its own again", "its fence devices match the host again"},
+		{"is reset by its watchdog at most %t after its last sign of life", "armed its watchdog, which resets it within $1 of its last heartbeat"},
+		{"the watchdog of %s is not armed any more", "$1 disarmed its watchdog"},
+		{"lets the VMs of %s be started elsewhere", "allowed the VMs of $1 to restart elsewhere"},
+		{"made the token %s, for a %s", `created the API token "$1" ($2)`},
+		{"revoked the token %s", `revoked the API token "$1"`},
+		{"made version %d of the settings", "saved version $1 of the settings"},
+		{"lets the power-downs so far count no more", "reset the count of power-offs"},
+		{"asked for power %s of %s", "ran 'fence $1' for $2"},
+		{"^what %* asked for, %r, is over: %s", "the request of $1 ($2) has ended: $3"},
+		{"released %s: it is given VMs again", "released $1, which gets VMs again"},
+		{"^it is switched on again", "it is being powered on again"},
+		{"^it is over$", "incident closed"},
+		{"on %s is protected", "on $1 is now protected"},
+		{"changed how %* is treated", "changed the policy of $1"},
+		{"leaves %s: somebody else than Haven migrates it", "is being migrated away from $1, but not by Haven"},
+		{"wants %* |moved no more", "cancelled the migration of $1"},
+		{"wants %* |on another host", "asked to migrate $1 to another host"},
+		{"wants %s |on %s", "asked to migrate $1 to $2"},
+		{"is not on %s any more", "is no longer running on $1"},
+		{"is started no more until somebody says so", "will not be restarted without an operator"},
+		{"has %* tried again", "asked to retry $1"},
+		{"has %* started, which was stopped on a host that is gone", "asked to start $1, which was stopped on a host that is down"},
+		{"is not held any more", "is no longer on hold"},
+		{"is |no longer held, %h|: after %t", "is no longer on hold after $2 (it was because $1)"},
+		{"^held for %t, %H; released by %r", "on hold for $1. $2"},
+		{"^held VMs: %d, %h, the longest for %t: %r; released by %r", "$1 {VM has|VMs have} been on hold for up to $3 ($2): $4"},
+		{"this change could not be put into words", "no description is available for this change"},
+	}
+}

@@ -1,0 +1,169 @@
+package plain
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/haven-ha/haven"
+)
+
+// Verdict completes the sentence "The host is ...".
+func Verdict(v haven.Verdict) string { return cmp.Or(verdicts[v], string(v)) }
+
+var verdicts = map[haven.Verdict]string{
+	haven.VerdictUnknown:     "in an unknown state",
+	haven.VerdictHealthy:     "healthy",
+	haven.VerdictSuspect:     "not responding",
+	haven.VerdictStorageLost: "cut off from its storage",
+	haven.VerdictStopped:     "not monitored (agent stopped)",
+	haven.VerdictShutdown:    "shutting down",
+	haven.VerdictIsolated:    "cut off from the network",
+	haven.VerdictPartitioned: "behind a network partition",
+	haven.VerdictAgentDown:   "up without its agent",
+	haven.VerdictUnreachable: "unreachable but still active",
+	haven.VerdictFailed:      "presumed down",
+	haven.VerdictDead:        "confirmed down",
+}
+
+// Step names a step of an incident.
+func Step(s haven.Step) string { return cmp.Or(steps[s], string(s)) }
+
+var steps = map[haven.Step]string{
+	haven.StepSuspected:  "checking the host",
+	haven.StepConfirmed:  "failure detected",
+	haven.StepFencing:    "fencing the host",
+	haven.StepProved:     "host confirmed down",
+	haven.StepPlacing:    "finding hosts for its VMs",
+	haven.StepRestarting: "restarting its VMs",
+	haven.StepClosed:     "closed",
+}
+
+var proofs = map[haven.ProofKind]struct{ name, sentence string }{
+	haven.ProofPowerOff:   {"BMC power-off", "Confirmed off by its BMC"},
+	haven.ProofWatchdog:   {"watchdog", "Reset by its watchdog: no heartbeat before the deadline"},
+	haven.ProofDevice:     {"fence device", "Confirmed off by its fence device"},
+	haven.ProofOperator:   {"operator's confirmation", "Confirmed off by an operator"},
+	haven.ProofKdump:      {"crash dump", "Confirmed crashed: its crash kernel reported"},
+	haven.ProofReboot:     {"reboot", "Rebooted, so its VMs are no longer running there"},
+	haven.ProofStorageCut: {"storage fencing", "Confirmed cut off from shared storage"},
+}
+
+// ProofKind names a kind of proof.
+func ProofKind(k haven.ProofKind) string { return cmp.Or(proofs[k].name, string(k)) }
+
+// Proof renders a proof. An operator's reason is kept as it is.
+func Proof(p haven.Proof) string {
+	if p.Kind != haven.ProofOperator {
+		return cmp.Or(proofs[p.Kind].sentence, Text(p.Detail, nil), string(p.Kind))
+	}
+	text := "Confirmed off by " + cmp.Or(p.By, "an operator")
+	if p.Detail != "" {
+		text += ": " + p.Detail
+	}
+	return text
+}
+
+// paths has, for each kind of evidence, its name and what yes and no mean.
+var paths = map[haven.EvidenceKind]struct{ name, yes, no string }{
+	haven.EvidenceReport:      {"Agent's report", "received", "missing"},
+	haven.EvidenceGossip:      {"Gossip", "alive", "not alive"},
+	haven.EvidenceProbeAgent:  {"Agent probe", "answered", "no answer"},
+	haven.EvidenceProbeHelper: {"Helper probe", "answered", "no answer"},
+	haven.EvidenceProbeTCP:    {"TCP probe", "answered", "no answer"},
+	haven.EvidenceAgentBeat:   {"Storage heartbeat", "OK", "stopped"},
+	haven.EvidenceHelperBeat:  {"Helper's storage heartbeat", "OK", "stopped"},
+	haven.EvidenceDisk:        {"Disk activity", "VMs are writing", "idle"},
+	haven.EvidencePower:       {"Power", "on", "off"},
+	haven.EvidenceLeft:        {"Clean exit", "announced", "not announced"},
+	haven.EvidenceIsolated:    {"Isolation", "the host reports that it is isolated", "the host reports that it is not isolated"},
+	haven.EvidenceObserver:    {"Self-check", "OK", "failed"},
+}
+
+// Path names what a kind of evidence observes.
+func Path(k haven.EvidenceKind) string { return cmp.Or(paths[k].name, string(k)) }
+
+// Evidence renders one observation, with who made it and when.
+func Evidence(e haven.Evidence) string { return EvidenceOf(e, nil) }
+
+// EvidenceOf is Evidence with the names of VMs.
+func EvidenceOf(e haven.Evidence, names Names) string {
+	when := Duration(e.Age) + " ago"
+	if Duration(e.Age) == Duration(0) || Duration(e.Age) == Duration(1) {
+		when = "just now"
+	}
+	return Observation(e, names) + " (seen by " + string(e.Observer) + ", " + when + ")"
+}
+
+// Observation renders what was observed, without who observed it and when.
+func Observation(e haven.Evidence, names Names) string {
+	path, value := Path(e.Kind), "unknown"
+	if e.Store != "" {
+		path += " on " + e.Store
+	}
+	switch e.Value {
+	case haven.Yes:
+		value = cmp.Or(paths[e.Kind].yes, "yes")
+	case haven.No:
+		value = cmp.Or(paths[e.Kind].no, "no")
+	case haven.Unknown:
+	}
+	switch detail := evidenceDetail(e, names); {
+	case detail == "":
+		return path + ": " + value
+	case e.Value == haven.Unknown:
+		return path + ": " + detail
+	default:
+		return path + ": " + value + ", " + detail
+	}
+}
+
+// evidenceDetail returns what the detail adds to the value.
+func evidenceDetail(e haven.Evidence, names Names) string {
+	switch {
+	case e.Kind == haven.EvidenceGossip, e.Kind == haven.EvidenceObserver && e.Value == haven.Yes:
+		return ""
+	case e.Kind == haven.EvidencePower:
+		return powerDetail(e.Detail)
+	case strings.HasPrefix(string(e.Kind), "probe-"):
+		return probeDetail(e)
+	}
+	return Clause(e.Detail, names)
+}
+
+// powerDetail renders "DEVICE STATE[, not trusted][: WHY]".
+func powerDetail(detail string) string {
+	head, why, _ := strings.Cut(detail, ": ")
+	name, state, found := strings.Cut(head, " ")
+	if !found {
+		return detail
+	}
+	device := renderer{}.device(name)
+	switch {
+	case strings.HasPrefix(state, string(haven.PowerUnknown)):
+		return device + " " + renderer{}.failure(cmp.Or(why, errNoState))
+	case strings.HasSuffix(state, ", not trusted"):
+		return strings.TrimSuffix("according to "+device+", which is not trusted: "+Clause(why, nil), ": ")
+	}
+	return "according to " + device
+}
+
+// probeDetail keeps the cause of a failed probe, and drops the calls that led to it.
+func probeDetail(e haven.Evidence) string {
+	switch {
+	case e.Value == haven.Yes && strings.HasPrefix(e.Detail, "boot "):
+		return ""
+	case e.Value != haven.No:
+		return Clause(e.Detail, nil)
+	case strings.Contains(e.Detail, "deadline exceeded"), strings.Contains(e.Detail, "timeout"):
+		return "timed out"
+	}
+	return lastCause(e.Detail)
+}
+
+// lastCause returns the innermost error of a chain.
+func lastCause(chain string) string {
+	if at := strings.LastIndex(chain, ": "); at >= 0 {
+		return chain[at+len(": "):]
+	}
+	return chain
+}
