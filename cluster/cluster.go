@@ -118,7 +118,7 @@ func newKeyring(keys []Key) (*memberlist.Keyring, error) {
 	}
 	ring, err := memberlist.NewKeyring(raw, raw[0])
 	if err != nil {
-		return nil, fmt.Errorf("make gossip key ring: %w", err)
+		return nil, fmt.Errorf("create gossip key ring: %w", err)
 	}
 	return ring, nil
 }
@@ -161,7 +161,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	c.running = true
 	c.mu.Unlock()
 	if again {
-		return errors.New("cluster runs already")
+		return errors.New("cluster is already running")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -17,7 +17,7 @@ import (
 
 // Config says who this agent is and whom it looks for.
 type Config struct {
-	// Cluster is the cluster's name, 1 to 64 printable octets. It labels all
+	// Cluster is the cluster's name, 1 to 64 printable bytes. It labels all
 	// gossip and is bound into its encryption: agents of another cluster, even
 	// with the same key, are not heard.
 	Cluster string
@@ -113,7 +113,7 @@ func (t Timing) check() error {
 		{"probe timeout", t.ProbeTimeout},
 		{"gossip interval", t.GossipInterval},
 		{"push-pull interval", t.PushPullInterval},
-		{"gossip to the dead", t.GossipToTheDead},
+		{"gossip to dead members", t.GossipToTheDead},
 		{"reclaim after", t.ReclaimAfter},
 		{"stream timeout", t.StreamTimeout},
 		{"rejoin minimum", t.RejoinMin},
@@ -150,7 +150,7 @@ func (c Config) prepare() (Config, error) {
 	c.Bind, c.Advertise = unmap(c.Bind), unmap(c.Advertise)
 	var errs []error
 	if c.Cluster == "" || !plain(c.Cluster) {
-		errs = append(errs, fmt.Errorf("cluster name %q: want 1 to %d printable ASCII octets without spaces", c.Cluster, maxMetaString))
+		errs = append(errs, fmt.Errorf("cluster name %q: want 1 to %d printable ASCII bytes without spaces", c.Cluster, maxMetaString))
 	}
 	if _, err := haven.ParseHostID(string(c.Host)); err != nil {
 		errs = append(errs, err)
@@ -202,18 +202,18 @@ func checkPeers(peers map[haven.HostID]netip.AddrPort, self haven.HostID, own ne
 			return nil, fmt.Errorf("address of host %s: %w", id, err)
 		}
 		if other, ok := at[a]; ok {
-			return nil, fmt.Errorf("hosts %s and %s have one address, %v", min(id, other), max(id, other), a)
+			return nil, fmt.Errorf("hosts %s and %s have the same address, %v", min(id, other), max(id, other), a)
 		}
 		at[a] = id
 	}
 	return out, nil
 }
 
-// Key is one symmetric gossip key of 16, 24 or 32 octets. It prints as its id
+// Key is one symmetric gossip key of 16, 24 or 32 bytes. It prints as its id
 // only.
 type Key []byte
 
-// ID names the key without telling it: the first 8 octets of a SHA-256 in hex.
+// ID names the key without telling it: the first 8 bytes of a SHA-256 in hex.
 func (k Key) ID() string {
 	sum := sha256.Sum256(append([]byte("haven gossip key\x00"), k...))
 	return hex.EncodeToString(sum[:8])
@@ -236,7 +236,7 @@ func (k Key) check() error {
 	case 16, 24, 32:
 		return nil
 	}
-	return fmt.Errorf("gossip key has %d octets: want 16, 24 or 32", len(k))
+	return fmt.Errorf("gossip key has %d bytes: want 16, 24 or 32", len(k))
 }
 
 func checkKeys(keys []Key) ([]Key, error) {

@@ -31,7 +31,7 @@ func TestConfig(t *testing.T) {
 	}{
 		{"good", func(*Config) {}, ""},
 		{"no key", func(c *Config) { c.Keys = nil }, "no gossip key"},
-		{"short key", func(c *Config) { c.Keys = append(c.Keys, Key("short")) }, "5 octets"},
+		{"short key", func(c *Config) { c.Keys = append(c.Keys, Key("short")) }, "5 bytes"},
 		{"too many keys", func(c *Config) {
 			for i := range byte(4) {
 				c.Keys = append(c.Keys, bytes.Repeat([]byte{i}, 16))

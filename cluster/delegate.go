@@ -38,10 +38,10 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 
 func (d *delegate) admit(n *memberlist.Node) error {
 	if len(n.Meta) > memberlist.MetaMaxSize {
-		return fmt.Errorf("meta of %d octets", len(n.Meta))
+		return fmt.Errorf("metadata of %d bytes is too long", len(n.Meta))
 	}
 	if checkAddr(nodeAddr(n.Addr, n.Port)) != nil {
-		return errors.New("its address is none")
+		return errors.New("its address is invalid")
 	}
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()

@@ -40,7 +40,7 @@ func (c *Cluster) Ring() []Key {
 }
 
 // ErrKeyTooNew is returned when the key that is to encrypt was not installed before.
-var ErrKeyTooNew = errors.New("the first gossip key is a new one here: other agents may not have it yet")
+var ErrKeyTooNew = errors.New("the primary gossip key was not installed here before: other agents may not have it yet")
 
 // SetKeys makes these the installed keys, the first of them the one that encrypts,
 // and says whether anything changed. The first must have been installed before, so
@@ -102,7 +102,7 @@ func removeKey(ring *memberlist.Keyring, keys [][]byte, k []byte) error {
 	}
 	for _, t := range tail {
 		if err := ring.AddKey(t); err != nil {
-			return fmt.Errorf("put back gossip key: %w", err)
+			return fmt.Errorf("restore gossip key: %w", err)
 		}
 	}
 	return nil

@@ -22,7 +22,7 @@ const maxJobs = 16
 // returns nil at once. The reason must not be empty.
 func (c *Cluster) Leave(ctx context.Context, reason haven.LeaveReason) error {
 	if code, err := leaveCode(reason); err != nil || code == 0 {
-		return fmt.Errorf("leave: reason %q: want one that can be told", reason)
+		return fmt.Errorf("leave: invalid reason %q", reason)
 	}
 	select {
 	case c.announce <- struct{}{}:

@@ -100,7 +100,7 @@ func (m *mailbox) push(events []Event) int {
 		return 0
 	}
 	lost := len(m.events) + len(events)
-	m.events = append(m.events[:0], Event{Kind: EventResync, Detail: "too many events were waiting"})
+	m.events = append(m.events[:0], Event{Kind: EventResync, Detail: "the event queue overflowed"})
 	return lost
 }
 

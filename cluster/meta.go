@@ -76,7 +76,7 @@ func leaveCode(r haven.LeaveReason) (byte, error) {
 	case haven.LeaveUninstall:
 		return 3, nil
 	}
-	return 0, fmt.Errorf("leave reason %q is not one that can be told", r)
+	return 0, fmt.Errorf("invalid leave reason %q", r)
 }
 
 func leaveReason(code byte) (haven.LeaveReason, bool) {
@@ -115,7 +115,7 @@ func (m Meta) encode() ([]byte, error) {
 		flags |= flagWitness
 	case haven.RoleHypervisor, "":
 	default:
-		return nil, fmt.Errorf("role %q is not one that can be told", m.Role)
+		return nil, fmt.Errorf("invalid role %q", m.Role)
 	}
 	b := make([]byte, 0, 128)
 	b = append(b, metaVersion, flags, leave)
@@ -126,7 +126,7 @@ func (m Meta) encode() ([]byte, error) {
 	b = binary.AppendUvarint(b, m.MasterTerm.Term)
 	for _, s := range []string{string(m.Boot), m.Server, string(m.Master), m.Version} {
 		if !plain(s) {
-			return nil, fmt.Errorf("%q: want at most %d printable ASCII octets without spaces", s, maxMetaString)
+			return nil, fmt.Errorf("%q: want at most %d printable ASCII bytes without spaces", s, maxMetaString)
 		}
 		b = append(b, byte(len(s)))
 		b = append(b, s...)
@@ -141,7 +141,7 @@ func decodeMeta(b []byte) (Meta, error) {
 		return Meta{}, fmt.Errorf("%w: empty", errMeta)
 	}
 	if b[0] != metaVersion {
-		return Meta{}, fmt.Errorf("%w: version %d is not known here", errMeta, b[0])
+		return Meta{}, fmt.Errorf("%w: unsupported version %d", errMeta, b[0])
 	}
 	if len(b) < metaFixed {
 		return Meta{}, fmt.Errorf("%w: too short", errMeta)
@@ -171,7 +171,7 @@ func decodeMeta(b []byte) (Meta, error) {
 	m.Master = haven.HostID(d.string())
 	m.Version = d.string()
 	if d.bad {
-		return Meta{}, fmt.Errorf("%w: cut off or not in plain form", errMeta)
+		return Meta{}, fmt.Errorf("%w: truncated or malformed", errMeta)
 	}
 	return m, nil
 }
@@ -240,7 +240,7 @@ func (n notice) encode() ([]byte, error) {
 		return nil, err
 	}
 	if n.host == "" || !plain(n.host) {
-		return nil, fmt.Errorf("host %q cannot be told", n.host)
+		return nil, fmt.Errorf("invalid host name %q", n.host)
 	}
 	b := []byte{noticeKind, metaVersion, code}
 	b = binary.BigEndian.AppendUint64(b, n.session)
@@ -250,7 +250,7 @@ func (n notice) encode() ([]byte, error) {
 
 func decodeNotice(b []byte) (notice, error) {
 	if len(b) < 12 || b[0] != noticeKind || b[1] != metaVersion {
-		return notice{}, errors.New("not a known message")
+		return notice{}, errors.New("unknown message type")
 	}
 	reason, ok := leaveReason(b[2])
 	d := metaReader{rest: b[11:]}

@@ -31,7 +31,7 @@ func (p proclamation) encode() []byte {
 
 func decodeProclamation(b []byte) (p proclamation, err error) {
 	if len(b) < 18 || b[0] != proclamationKind || b[1] != metaVersion {
-		return p, errors.New("not a proclamation")
+		return p, errors.New("not a master announcement")
 	}
 	p.term = haven.Term{Generation: binary.BigEndian.Uint64(b[2:]), Term: binary.BigEndian.Uint64(b[10:])}
 	p.master, err = haven.ParseHostID(string(b[18:]))
@@ -56,5 +56,5 @@ func (t *table) proclaim(now time.Time, p proclamation) []Event {
 		return nil
 	}
 	t.proclaimed, t.proclaimedAt = p, now
-	return t.tell(now, EventUpdated, p.master, "it says that it leads")
+	return t.tell(now, EventUpdated, p.master, "it announced that it is the master")
 }

@@ -97,7 +97,7 @@ func (c *Cluster) join(id haven.HostID, addr netip.AddrPort) {
 	switch {
 	case closing:
 	case err == nil && failedBefore:
-		c.log.Info("joined a configured host after failing to", "host", id, "address", addr)
+		c.log.Info("joined a configured host after earlier failures", "host", id, "address", addr)
 	case err == nil:
 		c.log.Debug("joined a configured host", "host", id, "address", addr)
 	case !failedBefore:

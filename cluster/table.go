@@ -89,7 +89,7 @@ func (t *table) forgetStrangers(now time.Time) {
 // admits says whether an announcement of a member with this name is let in.
 func (t *table) admits(now time.Time, name string) error {
 	if name == "" || !plain(name) {
-		return fmt.Errorf("name is not 1 to %d printable ASCII octets", maxMetaString)
+		return fmt.Errorf("name is not 1 to %d printable ASCII bytes", maxMetaString)
 	}
 	if t.members[haven.HostID(name)] != nil {
 		return nil
@@ -230,7 +230,7 @@ func (t *table) conflict(now time.Time, name string, addr netip.AddrPort, raw []
 		return nil
 	}
 	e.conflictAt = now
-	who := "an agent whose meta cannot be read"
+	who := "an agent with unreadable metadata"
 	if m, err := decodeMeta(raw); err == nil {
 		who = fmt.Sprintf("an agent with boot %s, session %x", m.Boot, m.Session)
 	}

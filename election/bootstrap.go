@@ -102,15 +102,15 @@ func PlanBootstrap(v BootstrapView) BootstrapPlan {
 		return wait("host %s is not configured", self)
 	}
 	if v.Held != (Promise{}) && !mine {
-		return wait("promised to %s", v.Held)
+		return wait("bootstrap vote given to %s", v.Held)
 	}
 	live := liveMembers(v, self)
 	lowest := live[0] == self
 	switch {
 	case !mine && !lowest:
-		return wait("host %s is to propose", live[0])
+		return wait("waiting for host %s to bootstrap", live[0])
 	case !mine && len(live) < v.Expect:
-		return wait("%d of %d hosts are here, %d are needed", len(live), len(v.Members), v.Expect)
+		return wait("%d of %d hosts are up, %d are needed", len(live), len(v.Members), v.Expect)
 	case !mine:
 		return BootstrapPlan{Step: BootstrapPropose}
 	}
@@ -119,12 +119,12 @@ func PlanBootstrap(v BootstrapView) BootstrapPlan {
 		return BootstrapPlan{Step: BootstrapBegin, Voters: firstOdd(promised)}
 	}
 	if !lowest {
-		return BootstrapPlan{Step: BootstrapWithdraw, Reason: fmt.Sprintf("host %s is to propose", live[0])}
+		return BootstrapPlan{Step: BootstrapWithdraw, Reason: fmt.Sprintf("waiting for host %s to bootstrap", live[0])}
 	}
 	ask := slices.DeleteFunc(live, func(h haven.HostID) bool {
 		return slices.ContainsFunc(promised, func(s Server) bool { return s.ID.Host() == h })
 	})
-	return BootstrapPlan{Step: BootstrapAsk, Ask: ask, Reason: fmt.Sprintf("%d of %d promises%s", len(promised), v.Expect, refusals(v))}
+	return BootstrapPlan{Step: BootstrapAsk, Ask: ask, Reason: fmt.Sprintf("%d of %d bootstrap votes%s", len(promised), v.Expect, refusals(v))}
 }
 
 func sortedKeys[V any](m map[haven.HostID]V) []haven.HostID {
@@ -270,7 +270,7 @@ func dropPromises(replies map[haven.HostID]PromiseReply) {
 
 func (n *Node) ledgerSeen() string {
 	if n.layer.history.awaited {
-		return "this server waits for the log of a recovered cluster"
+		return "this server is waiting for the log of a recovered cluster"
 	}
 	if n.cfg.LedgerSeen == nil {
 		return ""
@@ -333,7 +333,7 @@ func (n *Node) askPromises(ctx context.Context, b Bootstrap, held Promise, hosts
 	for range hosts {
 		a := <-answers // Each ends with ctx.
 		if a.err != nil {
-			n.cfg.Log.Debug("promise not answered", "host", a.host, "err", a.err)
+			n.cfg.Log.Debug("no response to a bootstrap vote request", "host", a.host, "err", a.err)
 			delete(replies, a.host)
 			continue
 		}
@@ -353,7 +353,7 @@ func (n *Node) askWithdrawn(ctx context.Context, peers BootstrapPeers, held Prom
 	return n.promises.release(ctx, held)
 }
 
-var errRoundOver = errors.New("the round was taken back")
+var errRoundOver = errors.New("the bootstrap round was withdrawn")
 
 // begin writes the first entry of the log. From here on there is a ledger,
 // and this server alone can be its first leader.
@@ -364,7 +364,7 @@ func (n *Node) begin(ctx context.Context, held Promise, voters []Server) error {
 			Suffrage: raft.Voter, ID: raft.ServerID(s.ID), Address: raft.ServerAddress(joinAddress(s.ID, s.Address)),
 		})
 	}
-	n.cfg.Log.Info("a new cluster is begun", "voters", len(voters), "round", held.Round)
+	n.cfg.Log.Info("bootstrapping a new cluster", "voters", len(voters), "round", held.Round)
 	err := n.promises.inTurn(ctx, func(rec promiseRecord) (func() error, error) {
 		if rec.Held == nil || *rec.Held != held || held.Proposer != n.id {
 			return nil, errRoundOver
@@ -377,7 +377,7 @@ func (n *Node) begin(ctx context.Context, held Promise, voters []Server) error {
 	if !errors.Is(err, errRoundOver) && !errors.Is(err, haven.ErrUnavailable) {
 		// It was cut off between its two writes, perhaps: that is mended when
 		// the log is opened.
-		n.fail(fmt.Errorf("begin cluster: %w", err))
+		n.fail(fmt.Errorf("bootstrap cluster: %w", err))
 	}
-	return fmt.Errorf("begin cluster: %w", err)
+	return fmt.Errorf("bootstrap cluster: %w", err)
 }

@@ -64,7 +64,7 @@ func (c *calls) do(ctx context.Context, f func() error) error {
 	}
 }
 
-var errBusy = errors.Join(errors.New("raft is closing, or too many calls wait for it"), haven.ErrUnavailable)
+var errBusy = errors.Join(errors.New("raft is shutting down or has too many pending calls"), haven.ErrUnavailable)
 
 // close lets no more calls start and waits for the others, at most for d.
 // Raft forgets to answer what is in its queues when it is shut down; a call

@@ -274,7 +274,7 @@ func (n *Node) diskFailed(err error) {
 		n.fail(fmt.Errorf("this leader cannot write its log: %w", err))
 		return
 	}
-	n.cfg.Log.Error("raft log not written", "err", err)
+	n.cfg.Log.Error("cannot write the raft log", "err", err)
 }
 
 // Run waits until ctx ends or the node fails, and closes it. The error is the

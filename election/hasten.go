@@ -43,7 +43,7 @@ func (n *Node) hasten(ctx context.Context) {
 		for _, timeout := range []time.Duration{n.cfg.Heartbeat, n.cfg.Heartbeat + nudge} {
 			conf.HeartbeatTimeout = timeout
 			if err := n.raft.ReloadConfig(conf); err != nil {
-				n.cfg.Log.Error("raft did not take its own timeout", "timeout", timeout, "err", err)
+				n.cfg.Log.Error("raft rejected its heartbeat timeout", "timeout", timeout, "err", err)
 			}
 		}
 		timer.Reset(n.cfg.Heartbeat) // It stands now, or is no voter.

@@ -28,7 +28,7 @@ func (n *Node) Transfer(ctx context.Context, to haven.HostID) error {
 		s, ok := n.serverOf(to)
 		switch {
 		case to == n.cfg.Host:
-			return fmt.Errorf("transfer leadership: %w: host %s leads already", ErrRefused, to)
+			return fmt.Errorf("transfer leadership: %w: host %s is already the master", ErrRefused, to)
 		case !ok || !s.Voter:
 			return fmt.Errorf("transfer leadership: %w: host %s has no vote", ErrRefused, to)
 		}
@@ -72,17 +72,17 @@ func (n *Node) Remove(ctx context.Context, host haven.HostID) error {
 	s, ok := n.serverOf(host)
 	switch {
 	case !conf.Settled:
-		return fmt.Errorf("remove server: a change of the voters is under way: %w", haven.ErrUnavailable)
+		return fmt.Errorf("remove server: a voter change is in progress: %w", haven.ErrUnavailable)
 	case !ok:
-		return fmt.Errorf("remove server: host %s has none: %w", host, haven.ErrNotFound)
+		return fmt.Errorf("remove server: host %s has no raft server: %w", host, haven.ErrNotFound)
 	case s.ID == n.id:
-		return fmt.Errorf("remove server: %w: host %s leads; transfer that first", ErrRefused, host)
+		return fmt.Errorf("remove server: %w: host %s is the master; run 'haven raft transfer' first", ErrRefused, host)
 	}
 	m := newVoterMap(time.Now(), DefaultVoterPolicy(), conf, Health{Contacts: n.contactsOf(lead.Term)})
 	if s.Voter && !m.safeWithout(s) {
-		return fmt.Errorf("remove server: %w: the voters that stay would have no majority that answers", ErrRefused)
+		return fmt.Errorf("remove server: %w: the remaining voters would have no reachable majority", ErrRefused)
 	}
-	n.cfg.Log.Warn("an operator removes a server", "server", s.ID)
+	n.cfg.Log.Warn("removing a raft server at an operator's request", "server", s.ID)
 	if err := n.change(ctx, Change{Kind: RemoveVoter, Server: s}, conf.Index); err != nil {
 		return fmt.Errorf("remove server: %w: %w", haven.ErrUnavailable, err)
 	}

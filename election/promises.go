@@ -60,18 +60,18 @@ type Promises struct {
 }
 
 // ErrPromised is returned when this server's promise belongs to somebody else.
-var ErrPromised = errors.New("this server promised to take part in another bootstrap")
+var ErrPromised = errors.New("this server has voted in another bootstrap")
 
 func openPromises(n *Node) (*Promises, error) {
 	p := &Promises{node: n, stable: n.stores.stable, turn: make(chan struct{}, 1)}
 	raw, err := getStable(p.stable, keyPromise)
 	if err != nil {
-		return nil, fmt.Errorf("read promise: %w", err)
+		return nil, fmt.Errorf("read bootstrap vote: %w", err)
 	}
 	var rec promiseRecord
 	if raw != nil {
 		if err := json.Unmarshal(raw, &rec); err != nil {
-			return nil, fmt.Errorf("read promise: %w", err)
+			return nil, fmt.Errorf("read bootstrap vote: %w", err)
 		}
 	}
 	p.record.Store(&rec)
@@ -97,11 +97,11 @@ func (p *Promises) change(ctx context.Context, decide func(promiseRecord) (promi
 		}
 		raw, err := json.Marshal(next)
 		if err != nil {
-			return nil, fmt.Errorf("encode promise: %w", err)
+			return nil, fmt.Errorf("encode bootstrap vote: %w", err)
 		}
 		return func() error {
 			if err := p.stable.Set(keyPromise, raw); err != nil {
-				return fmt.Errorf("save promise: %w", err)
+				return fmt.Errorf("save bootstrap vote: %w", err)
 			}
 			p.record.Store(&next)
 			return nil
@@ -116,7 +116,7 @@ func (p *Promises) inTurn(ctx context.Context, decide func(promiseRecord) (func(
 	select {
 	case p.turn <- struct{}{}:
 	case <-ctx.Done():
-		return fmt.Errorf("wait for promise: %w: %w", haven.ErrUnavailable, ctx.Err())
+		return fmt.Errorf("wait for bootstrap vote: %w: %w", haven.ErrUnavailable, ctx.Err())
 	}
 	act, err := decide(*p.record.Load())
 	if err != nil {
@@ -152,7 +152,7 @@ func (p *Promises) Request(ctx context.Context, from haven.HostID, members []hav
 	case req.Proposer.Host() == "" || req.Proposer.Host() != from:
 		reply.Reason = fmt.Sprintf("the request for server %q came from host %s", req.Proposer, from)
 	case req.Round == 0:
-		reply.Reason = "round 0 is none"
+		reply.Reason = "round 0 is invalid"
 	case !slices.Equal(members, req.Members):
 		reply.Reason = fmt.Sprintf("the configured hosts differ: here they are %v", members)
 	default:
@@ -174,7 +174,7 @@ func (p *Promises) Request(ctx context.Context, from haven.HostID, members []hav
 func (p *Promises) grant(ctx context.Context, want Promise) (refused string, err error) {
 	err = p.change(ctx, func(rec promiseRecord) (promiseRecord, error) {
 		if rec.Held != nil && (rec.Held.Proposer != want.Proposer || rec.Held.Round > want.Round) {
-			return rec, fmt.Errorf("%w: that of %s", ErrPromised, rec.Held)
+			return rec, fmt.Errorf("%w, proposed by %s", ErrPromised, rec.Held)
 		}
 		rec.Held = &want
 		return rec, nil
@@ -203,7 +203,7 @@ func (p *Promises) propose(ctx context.Context) error {
 			if rec.Held.Proposer == p.node.id {
 				return rec, nil
 			}
-			return rec, fmt.Errorf("%w: that of %s", ErrPromised, rec.Held)
+			return rec, fmt.Errorf("%w, proposed by %s", ErrPromised, rec.Held)
 		}
 		rec.Rounds++
 		rec.Held = &Promise{Proposer: p.node.id, Round: rec.Rounds}

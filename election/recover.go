@@ -58,7 +58,7 @@ func (r Recovery) run(s *stores, fsm FSM) error {
 		return fmt.Errorf("read replicated state: %w", err)
 	}
 	if was.Index == 0 {
-		return errors.New("this server has no replicated log: recover another one that voted")
+		return errors.New("this server has no replicated log: run the recovery on another voter")
 	}
 	state, err := fsm.Snapshot()
 	if err != nil {

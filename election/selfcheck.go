@@ -146,7 +146,7 @@ func (n *Node) selfCheck(ctx context.Context) {
 		}
 		op, age, _ := n.disk.oldest(now)
 		if age >= n.cfg.CheckDeadline {
-			n.fail(fmt.Errorf("this leader's disk hangs: %s is under way for %s", op, age.Round(time.Millisecond)))
+			n.fail(fmt.Errorf("this leader's disk is not responding: %s has been in progress for %s", op, age.Round(time.Millisecond)))
 			return
 		}
 		if silent := now.Sub(due); silent >= 3*n.cfg.CheckDeadline {

@@ -51,7 +51,7 @@ func DirStorage(path string) Storage { return dirStorage(path) }
 
 func (d dirStorage) open(log hclog.Logger) (*stores, error) {
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
-		return nil, fmt.Errorf("make raft directory: %w", err)
+		return nil, fmt.Errorf("create raft directory: %w", err)
 	}
 	db, err := raftboltdb.New(raftboltdb.Options{
 		Path: filepath.Join(string(d), "log.db"),
@@ -70,7 +70,7 @@ func (d dirStorage) open(log hclog.Logger) (*stores, error) {
 	}
 	cache, err := raft.NewLogCache(logCacheSize, db)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("make log cache: %w", err), db.Close())
+		return nil, errors.Join(fmt.Errorf("create log cache: %w", err), db.Close())
 	}
 	return &stores{log: cache, stable: db, snaps: snaps, close: db.Close}, nil
 }

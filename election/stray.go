@@ -66,7 +66,7 @@ func (n *Node) fetchStrays(ctx context.Context) {
 				continue // Raft takes no snapshot for the end of a log that is longer.
 			}
 			err := n.calls.do(ctx, func() error { return n.compact(last) })
-			n.cfg.Log.Warn("a server has a restored state that was never committed; it is to get this one", "index", last, "error", err)
+			n.cfg.Log.Warn("a server has a restored state that was never committed; replacing it with the master's snapshot", "index", last, "error", err)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 // Consumer gives the requests that filter let pass.
 func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
-var errNoPromise = errors.New("this server has no log and takes part in no bootstrap")
+var errNoPromise = errors.New("this server has no log and is not part of a bootstrap")
 
 // filter passes requests on until done is closed. A request for a vote is
 // refused unless mayVote agrees, and any for which strays has an answer. The others go through adjust.

@@ -226,7 +226,7 @@ func (m *voterMap) foreign(s Server) (string, bool) {
 		return fmt.Sprintf("host %s is not configured", host), true
 	}
 	if hh := m.h.Hosts[host]; hh.Server != "" && hh.Server != s.ID {
-		return fmt.Sprintf("host %s came back with another disk, as %s", host, hh.Server), true
+		return fmt.Sprintf("host %s came back with a different disk, as %s", host, hh.Server), true
 	}
 	return "", false
 }
@@ -277,9 +277,9 @@ func (m *voterMap) dropNonvoter() (Change, bool) {
 	for i, s := range m.staged {
 		switch {
 		case !m.alive(s):
-			return m.remove(s, "it fell silent, or took too long to get the log")
+			return m.remove(s, "it stopped responding, or took too long to catch up")
 		case i > 0 || !m.needed(1+len(m.fresh)) && !m.improves(s):
-			return m.remove(s, "no vote is free for it")
+			return m.remove(s, "no further voter is needed")
 		}
 	}
 	return Change{}, false
@@ -304,7 +304,7 @@ func (m *voterMap) dropVoter() (Change, bool) {
 	if len(m.dead) > 0 && (n%2 == 0 || n > m.target || m.twoForNothing()) {
 		s := m.dead[0]
 		silent := m.now.Sub(m.lastContact(s)).Round(time.Second)
-		return m.remove(s, fmt.Sprintf("silent or stuck, last heard of %s ago", silent))
+		return m.remove(s, fmt.Sprintf("unreachable or stuck, last contact %s ago", silent))
 	}
 	return Change{}, false
 }
@@ -353,7 +353,7 @@ func (m *voterMap) promote() (Change, bool) {
 		return Change{}, false
 	}
 	s.Voter = true
-	return Change{Kind: AddVoter, Server: s, Reason: "it has the whole log"}, true
+	return Change{Kind: AddVoter, Server: s, Reason: "it has caught up with the log"}, true
 }
 
 func (m *voterMap) enlist() (Change, bool) {

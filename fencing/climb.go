@@ -35,7 +35,7 @@ func DefaultClimbPolicy() ClimbPolicy {
 // Validate checks the values.
 func (p ClimbPolicy) Validate() error {
 	if p.Window <= 0 || p.Gap <= 0 || p.Looks < 1 || p.Returns < 0 {
-		return errors.New("climb policy: window, gap and looks must be positive")
+		return errors.New("escalation policy: window, gap and looks must be positive")
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ var (
 	ErrAuth = errors.New("device refused the credentials")
 	// ErrPrivilege is returned when the device took user and password, or would,
 	// and the account may not do what fencing needs. It is an ErrAuth as well.
-	ErrPrivilege = fmt.Errorf("%w: the account has not the privilege", ErrAuth)
+	ErrPrivilege = fmt.Errorf("%w: the account lacks the required privilege", ErrAuth)
 	// ErrUnfit is returned when a test of the device's own says that it would not
 	// switch power.
 	ErrUnfit = errors.New("device fails its own test")
@@ -49,7 +49,7 @@ var (
 	ErrBusy = errors.New("device is busy")
 	// ErrOursIsAtIt is returned when the device was not asked, or not to the end,
 	// since something else of ours is at it. It says nothing about the device.
-	ErrOursIsAtIt = errors.New("something else of ours is at the device")
+	ErrOursIsAtIt = errors.New("another Haven operation is using the device")
 	// ErrUnsupported is returned when the device, or the driver, cannot do
 	// what was asked.
 	ErrUnsupported = errors.New("not supported by the device")
@@ -66,7 +66,7 @@ var (
 	// ErrNotYet is wrapped in a refusal that may be over in a moment. Nothing is
 	// sent then, as with any other; a run goes on reading and asks again for
 	// some seconds before it gives up.
-	ErrNotYet = errors.New("not at this moment")
+	ErrNotYet = errors.New("temporarily refused")
 )
 
 // Driver talks to one fence device. Every result is the answer to a request that
@@ -98,7 +98,7 @@ type Lamp interface {
 func Light(ctx context.Context, d Driver, length time.Duration, permit Permit) error {
 	lamp, ok := d.(Lamp)
 	if !ok {
-		return fmt.Errorf("%w: the driver neither times a light nor puts it out", ErrUnsupported)
+		return fmt.Errorf("%w: the driver cannot set a duration for the identify light or turn it off", ErrUnsupported)
 	}
 	return lamp.Light(ctx, length, permit)
 }

@@ -70,19 +70,19 @@ func (f Failure) Err() error {
 func (f Failure) Advice() string {
 	switch f {
 	case FailureAuth:
-		return "Correct the user name or the password: the one in the device's password_file is not the device's. Until then it is asked rarely, so that the account is not locked"
+		return "Correct the device's user name or its password_file. Until then Haven retries rarely, so that the account is not locked"
 	case FailurePrivilege:
-		return "Give the account the right to switch power: OPERATOR with IPMI, the role Operator with Redfish. The password is right"
+		return "The password is correct, but the account may not switch power. Give it the OPERATOR privilege (IPMI) or the Operator role (Redfish)"
 	case FailureUnreachable:
-		return "Look at the device's address, its cable and the network between; it may also be without power"
+		return "Check the device's address, its power supply and the network path to it"
 	case FailureBusy:
-		return "It has no session to spare, or is starting. Look for other programs that keep sessions open there; if it lasts, restart the board"
+		return "The BMC has no free session or is starting. Check for other programs that keep sessions open; if this lasts, restart the BMC"
 	case FailureUnsupported, FailureRejected, FailureUnfit:
-		return "It answers, but not as it should: look at its driver, its settings and its firmware"
+		return "The device responds, but not as expected. Check the driver, the device's settings and its firmware"
 	case FailureIdentity:
-		return "Look whether its address is the right one. Blink the light: haven fence blink {host}. If the device is the host's own: haven host trust-bmc {host}"
+		return "Check the device's address. To see which machine it controls: haven fence blink {host}. If it is the right one: haven host trust-bmc {host}"
 	case FailureNoState:
-		return "It answers, and says neither on nor off. If that lasts, nothing can be proved by it: look at its settings and its firmware"
+		return "The device reports neither on nor off, so it cannot confirm a power-off. Check its settings and its firmware"
 	case FailureNone, FailureNotPermitted, FailureOther:
 	}
 	return ""

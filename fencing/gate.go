@@ -14,7 +14,7 @@ import (
 // readersMax bounds the readings that wait for one device.
 const readersMax = 4
 
-var errGaveWay = fmt.Errorf("%w: %w: the reading gave way to a fence", ErrBusy, ErrOursIsAtIt)
+var errGaveWay = fmt.Errorf("%w: %w: the power reading was interrupted for fencing", ErrBusy, ErrOursIsAtIt)
 
 // Gate lets one session at a time through to each device: small boards have
 // four sessions or fewer, and some freeze when they are pressed. A fence goes
@@ -60,14 +60,14 @@ func (d *gated) Power(ctx context.Context) (Reading, error) {
 
 func (d *gated) Set(ctx context.Context, a haven.FenceAction, permit Permit) error {
 	if !d.fence {
-		return fmt.Errorf("%w: this driver may only read", ErrUnsupported)
+		return fmt.Errorf("%w: this driver is read-only", ErrUnsupported)
 	}
 	return d.g.do(ctx, d.key, true, func(ctx context.Context) error { return d.d.Set(ctx, a, permit) })
 }
 
 func (d *gated) Light(ctx context.Context, length time.Duration, permit Permit) error {
 	if !d.fence {
-		return fmt.Errorf("%w: this driver may only read", ErrUnsupported)
+		return fmt.Errorf("%w: this driver is read-only", ErrUnsupported)
 	}
 	return d.g.do(ctx, d.key, true, func(ctx context.Context) error { return Light(ctx, d.d, length, permit) })
 }
@@ -131,7 +131,7 @@ func (g *Gate) enter(key string, fence bool, cancel context.CancelCauseFunc) (ch
 	}
 	if !fence {
 		if len(l.reads) >= readersMax {
-			return nil, fmt.Errorf("%w: %w: %d readings wait for it", ErrBusy, ErrOursIsAtIt, len(l.reads))
+			return nil, fmt.Errorf("%w: %w: %d readings are queued", ErrBusy, ErrOursIsAtIt, len(l.reads))
 		}
 		l.reads = append(l.reads, turn)
 		return turn, nil

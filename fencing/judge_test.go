@@ -72,32 +72,32 @@ func TestTrust(t *testing.T) {
 	}{
 		{name: "knows nothing", do: func(*fencing.Trust) {}, why: "no recorded GUID"},
 		{name: "GUID is the recorded one", do: func(tr *fencing.Trust) { tr.Record("aa") }, guid: "aa", want: true},
-		{name: "GUID is another one", do: func(tr *fencing.Trust) { tr.Record("aa"); tr.Read(on(0, "bb")) }, guid: "bb", why: "GUID was", sticky: true},
-		{name: "GUID of the off is another one", do: func(tr *fencing.Trust) { tr.Record("aa") }, guid: "bb", why: "not the recorded"},
+		{name: "GUID is another one", do: func(tr *fencing.Trust) { tr.Record("aa"); tr.Read(on(0, "bb")) }, guid: "bb", why: "GUID changed from", sticky: true},
+		{name: "GUID of the off is another one", do: func(tr *fencing.Trust) { tr.Record("aa") }, guid: "bb", why: "differs from the recorded"},
 		{name: "said on while the host lived", do: func(tr *fencing.Trust) { tr.Alive(boot, at(0)); tr.Read(on(1, "")) }, first: 600, want: true},
 		{name: "that is more than ten minutes ago", do: func(tr *fencing.Trust) { tr.Alive(boot, at(0)); tr.Read(on(1, "")) }, first: 602, why: "too long ago"},
-		{name: "said on when nothing was heard of the host", do: func(tr *fencing.Trust) { tr.Alive(boot, at(0)); tr.Read(on(11, "")) }, first: 20, why: "never said on"},
+		{name: "said on when nothing was heard of the host", do: func(tr *fencing.Trust) { tr.Alive(boot, at(0)); tr.Read(on(11, "")) }, first: 20, why: "never reported on"},
 		{name: "said on, and its first sign of life came then", do: func(tr *fencing.Trust) { tr.Read(on(1, "")); tr.Alive(boot, at(4)) }, first: 20, want: true},
-		{name: "said on, and a sign of life came late", do: func(tr *fencing.Trust) { tr.Read(on(1, "")); tr.Alive(boot, at(12)) }, first: 20, why: "never said on"},
+		{name: "said on, and a sign of life came late", do: func(tr *fencing.Trust) { tr.Read(on(1, "")); tr.Alive(boot, at(12)) }, first: 20, why: "never reported on"},
 		{name: "said on, then off, and a sign of life came then", do: func(tr *fencing.Trust) {
 			tr.Read(on(1, ""))
 			tr.Read(off(2, ""))
 			tr.Alive(boot, at(4))
-		}, first: 20, why: "never said on"},
+		}, first: 20, why: "never reported on"},
 		{name: "said on, then another device answered", do: func(tr *fencing.Trust) { tr.Alive(boot, at(0)); tr.Read(on(1, "aa")) }, first: 20, guid: "bb", why: "changed"},
 		{name: "said off about a live host", do: func(tr *fencing.Trust) {
 			tr.Record("aa")
 			lives(tr, boot, 0, 10)
 			tr.Read(off(10, "aa"))
 			lives(tr, boot, 10.5, 20)
-		}, first: 30, guid: "aa", why: "still lived", sticky: true},
+		}, first: 30, guid: "aa", why: "still running", sticky: true},
 		{name: "said off about a live host, then on", do: func(tr *fencing.Trust) {
 			tr.Record("aa")
 			lives(tr, boot, 0, 10)
 			tr.Read(off(10, "aa"))
 			tr.Read(on(11, "aa"))
 			lives(tr, boot, 11, 20)
-		}, first: 30, guid: "aa", why: "still lived", sticky: true},
+		}, first: 30, guid: "aa", why: "still running", sticky: true},
 		{name: "the host died as it was read", do: func(tr *fencing.Trust) {
 			tr.Record("aa")
 			lives(tr, boot, 0, 10)

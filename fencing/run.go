@@ -53,7 +53,7 @@ func DefaultPolicy() Policy {
 func (p Policy) Validate() error {
 	switch {
 	case p.Confirmations < 2:
-		return fmt.Errorf("confirmations %d: one reading is no proof, want at least 2", p.Confirmations)
+		return fmt.Errorf("confirmations %d: want at least 2, because one reading is not a proof", p.Confirmations)
 	case p.Gap < 300*time.Millisecond:
 		return fmt.Errorf("gap %s: want at least 300ms between readings", p.Gap)
 	case p.Window <= p.Gap:

@@ -102,7 +102,7 @@ func (t *Trust) Alive(boot haven.BootID, at time.Time) {
 		t.signAt = at
 		t.signs++
 		if t.signs >= lifeSigns && t.distrust == "" {
-			t.distrust = fmt.Sprintf("it said off at %s, and the host still lived on the same boot %s later: it is another host's device, or it lies",
+			t.distrust = fmt.Sprintf("it reported off at %s, but the host was still running %s later without a reboot: it belongs to another host, or it is faulty",
 				t.off.Finish.Format(time.TimeOnly), at.Sub(t.off.Finish).Round(time.Second))
 		}
 	}
@@ -147,7 +147,7 @@ func (t *Trust) Read(r Reading) {
 
 func (t *Trust) compare() {
 	if t.recorded != "" && t.guid != "" && t.recorded != t.guid && t.distrust == "" {
-		t.distrust = fmt.Sprintf("its GUID was %s and is %s now: another device answers at its address, or the board was replaced", t.recorded, t.guid)
+		t.distrust = fmt.Sprintf("its GUID changed from %s to %s: another device has its address, or the BMC was replaced", t.recorded, t.guid)
 	}
 }
 
@@ -159,20 +159,20 @@ func (t *Trust) Judge(firstOff time.Time, guid GUID) (bool, string) {
 	case t.conflict != "":
 		return false, t.conflict
 	case t.distrust != "":
-		return false, t.distrust + "; an operator must clear it"
+		return false, t.distrust + "; after checking the device, clear this with 'haven host trust-bmc'"
 	case t.recorded != "" && guid != "" && guid != t.recorded:
-		return false, "its GUID is not the recorded one"
+		return false, "its GUID differs from the recorded one"
 	case t.recorded != "" && guid == t.recorded:
-		return true, "its GUID is the recorded one"
+		return true, "BMC identity verified"
 	case !t.seen:
-		return false, "it has no recorded GUID, and never said on while the host lived"
+		return false, "identity not verified: it has no recorded GUID and has never reported on while the host was running"
 	case t.on.GUID != "" && guid != "" && t.on.GUID != guid:
-		return false, "its GUID changed since it said on"
+		return false, "its GUID changed after it last reported on"
 	}
 	if age := firstOff.Sub(t.on.Finish); age > onFresh {
-		return false, fmt.Sprintf("it has no recorded GUID, and said on %s before, which is too long ago", age.Round(time.Second))
+		return false, fmt.Sprintf("identity not verified: it has no recorded GUID and last reported on %s earlier, which is too long ago", age.Round(time.Second))
 	}
-	return true, fmt.Sprintf("it said on %s before, while the host lived", firstOff.Sub(t.on.Finish).Round(time.Second))
+	return true, fmt.Sprintf("it reported on %s earlier, while the host was running", firstOff.Sub(t.on.Finish).Round(time.Second))
 }
 
 // Station is one configured device of one host, for CrossCheck.

@@ -66,7 +66,7 @@ func TurnOn(ctx context.Context, ladder [][]Rung, permit Permit) (detail string,
 		case ctx.Err() != nil && on > 0 && !anyOff(rungs):
 			return detail, nil // What never answered may be behind what is on.
 		case ctx.Err() != nil:
-			return detail, fmt.Errorf("not all devices say on in time: %s", detail)
+			return detail, fmt.Errorf("not all devices reported on in time: %s", detail)
 		}
 		waitUntil(ctx, time.Now().Add(onPoll))
 	}
@@ -113,9 +113,9 @@ func (t *turning) turn(ctx context.Context, permit Permit) {
 	err := t.Driver.Set(limited, haven.ActionOn, permit)
 	t.Log.WarnContext(ctx, "power on sent", "error", err)
 	t.sent, t.err = time.Now(), err
-	t.said = "off, asked for on"
+	t.said = "off, power-on sent"
 	if err != nil {
-		t.said = "off, and on is refused: " + err.Error()
+		t.said = "off, power-on failed: " + err.Error()
 	}
 }
 
@@ -127,7 +127,7 @@ func Blink(ctx context.Context, ladder [][]Rung, length *time.Duration, permit P
 	switch {
 	case length == nil:
 	case *length == 0:
-		does = "is put out"
+		does = "identify light is off"
 	default:
 		does = "blinks for " + length.String()
 	}

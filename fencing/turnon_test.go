@@ -99,11 +99,11 @@ func TestBlink(t *testing.T) {
 		{name: "no length", lamps: []error{nil}, lights: []time.Duration{fencing.BlinkFor}, detail: "lamp-0: blinks; plain: blinks"},
 		{name: "no length, and it cannot be told one", lamps: []error{fencing.ErrUnsupported}, detail: "lamp-0: blinks; plain: blinks", blinks: 1},
 		{name: "no length, and it does not answer", lamps: []error{fencing.ErrUnreachable}, detail: "lamp-0: device does not answer; plain: blinks"},
-		{name: "for a time", length: length(30 * time.Second), lamps: []error{nil, nil}, lights: []time.Duration{30 * time.Second}, detail: "lamp-0: blinks for 30s; lamp-1: blinks for 30s; plain: not supported by the device: the driver neither times a light nor puts it out"},
-		{name: "out", length: length(0), lamps: []error{nil}, lights: []time.Duration{0}, detail: "lamp-0: is put out; plain: not supported by the device: the driver neither times a light nor puts it out"},
-		{name: "no device can", length: length(time.Second), is: fencing.ErrUnsupported, detail: "plain: not supported by the device: the driver neither times a light nor puts it out"},
-		{name: "the one that could does not answer", length: length(0), lamps: []error{fencing.ErrUnreachable}, is: fencing.ErrUnreachable, detail: "lamp-0: device does not answer; plain: not supported by the device: the driver neither times a light nor puts it out"},
-		{name: "not permitted", length: length(0), lamps: []error{nil}, permit: no, is: no, detail: "lamp-0: power command not permitted: another leads; plain: not supported by the device: the driver neither times a light nor puts it out"},
+		{name: "for a time", length: length(30 * time.Second), lamps: []error{nil, nil}, lights: []time.Duration{30 * time.Second}, detail: "lamp-0: blinks for 30s; lamp-1: blinks for 30s; plain: not supported by the device: the driver cannot set a duration for the identify light or turn it off"},
+		{name: "out", length: length(0), lamps: []error{nil}, lights: []time.Duration{0}, detail: "lamp-0: identify light is off; plain: not supported by the device: the driver cannot set a duration for the identify light or turn it off"},
+		{name: "no device can", length: length(time.Second), is: fencing.ErrUnsupported, detail: "plain: not supported by the device: the driver cannot set a duration for the identify light or turn it off"},
+		{name: "the one that could does not answer", length: length(0), lamps: []error{fencing.ErrUnreachable}, is: fencing.ErrUnreachable, detail: "lamp-0: device does not answer; plain: not supported by the device: the driver cannot set a duration for the identify light or turn it off"},
+		{name: "not permitted", length: length(0), lamps: []error{nil}, permit: no, is: no, detail: "lamp-0: power command not permitted: another leads; plain: not supported by the device: the driver cannot set a duration for the identify light or turn it off"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			gate := fencing.NewGate()

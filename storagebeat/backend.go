@@ -162,7 +162,7 @@ func (d *dirStore) Init(ctx context.Context, options InitOptions) (Identity, err
 		return Identity{}, err
 	}
 	if options.Erase != "" || options.Slots != 0 {
-		return Identity{}, fmt.Errorf("make store: a directory takes neither a device to erase nor a number of slots")
+		return Identity{}, fmt.Errorf("create store: a directory takes neither a device to erase nor a number of slots")
 	}
 	return initStore(d.path, options)
 }

@@ -22,9 +22,9 @@ var (
 	ErrTimeout = errors.New("storage did not answer in time")
 	// ErrStuck is returned when the child of an earlier operation still hangs
 	// in the kernel, so that there is no new one yet.
-	ErrStuck = errors.New("an earlier storage operation still hangs")
+	ErrStuck = errors.New("an earlier storage operation is still blocked")
 	// ErrBusy is returned when another caller's operation did not end in time.
-	ErrBusy = errors.New("another storage operation is under way")
+	ErrBusy = errors.New("another storage operation is in progress")
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("closed")
 )
@@ -425,12 +425,12 @@ func (p *process) exchange(ctx context.Context, req request) (response, error) {
 
 func (p *process) roundTrip(req request) (response, error) {
 	if err := sendMessage(p.in, req, req.record); err != nil {
-		return response{}, fmt.Errorf("ask store child: %w", err)
+		return response{}, fmt.Errorf("write to store child: %w", err)
 	}
 	var resp response
 	var err error
 	if resp.records, err = receiveMessage(p.out, &resp); err != nil {
-		return response{}, fmt.Errorf("hear store child: %w", err)
+		return response{}, fmt.Errorf("read from store child: %w", err)
 	}
 	if resp.ID != req.ID {
 		return response{}, fmt.Errorf("store child answered request %d, not %d", resp.ID, req.ID)

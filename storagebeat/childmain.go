@@ -91,7 +91,7 @@ func openBackend(args []string, types []Type) (Backend, error) {
 			return t.Open(o)
 		}
 	}
-	return nil, fmt.Errorf("stores of type %q are not part of this program", kind)
+	return nil, fmt.Errorf("this build does not support stores of type %q", kind)
 }
 
 type childServer struct {

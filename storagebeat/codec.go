@@ -111,17 +111,17 @@ func Encode(b Beat) ([]byte, error) {
 // encodeHead writes all that comes before so many VM ids, but for the checksum.
 func encodeHead(r []byte, b *Beat, vms int) error {
 	if _, err := haven.ParseHostID(string(b.Host)); err != nil {
-		return fmt.Errorf("encode beat: %w", err)
+		return fmt.Errorf("encode heartbeat: %w", err)
 	}
 	if b.Writer != WriterAgent && b.Writer != WriterHelper {
-		return fmt.Errorf("encode beat: unknown %s", b.Writer)
+		return fmt.Errorf("encode heartbeat: unknown %s", b.Writer)
 	}
 	leave := slices.Index(leaveReasons(), b.Left)
 	if leave < 0 {
-		return fmt.Errorf("encode beat: unknown leave reason %q", b.Left)
+		return fmt.Errorf("encode heartbeat: unknown leave reason %q", b.Left)
 	}
 	if b.Interval < 0 || b.Watchdog < 0 {
-		return fmt.Errorf("encode beat: interval %s and watchdog %s must not be negative", b.Interval, b.Watchdog)
+		return fmt.Errorf("encode heartbeat: interval %s and watchdog %s must not be negative", b.Interval, b.Watchdog)
 	}
 	copy(r, recordMagic[:])
 	binary.LittleEndian.PutUint16(r[offVersion:], recordVersion)
@@ -134,7 +134,7 @@ func encodeHead(r []byte, b *Beat, vms int) error {
 	}
 	for i, s := range namesOf(b) {
 		if len(s) >= nameSize {
-			return fmt.Errorf("encode beat: name %q is longer than %d octets", s, nameSize-1)
+			return fmt.Errorf("encode heartbeat: name %q is longer than %d bytes", s, nameSize-1)
 		}
 		at := offNames + nameSize*i
 		r[at] = byte(len(s))
@@ -203,7 +203,7 @@ func Decode(r []byte) (Beat, error) { return decode(r, &Beat{}) }
 // change, and are read every second.
 func decode(r []byte, earlier *Beat) (Beat, error) {
 	if len(r) != RecordSize {
-		return Beat{}, fmt.Errorf("%d octets instead of %d: %w", len(r), RecordSize, ErrTorn)
+		return Beat{}, fmt.Errorf("%d bytes instead of %d: %w", len(r), RecordSize, ErrTorn)
 	}
 	if blank(r) {
 		return Beat{}, ErrBlank
@@ -215,7 +215,7 @@ func decode(r []byte, earlier *Beat) (Beat, error) {
 		return Beat{}, ErrTorn
 	}
 	if v := binary.LittleEndian.Uint16(r[offVersion:]); v != recordVersion {
-		return Beat{}, fmt.Errorf("version %d, this program knows %d: %w", v, recordVersion, ErrVersion)
+		return Beat{}, fmt.Errorf("version %d, this program supports %d: %w", v, recordVersion, ErrVersion)
 	}
 	b, err := unpack(r, earlier)
 	if err != nil {
@@ -267,7 +267,7 @@ func unpack(r []byte, earlier *Beat) (Beat, error) {
 		at := offNames + nameSize*i
 		n := int(r[at])
 		if n >= nameSize {
-			return Beat{}, fmt.Errorf("name of %d octets: %w", n, ErrForeign)
+			return Beat{}, fmt.Errorf("name of %d bytes: %w", n, ErrForeign)
 		}
 		if name := r[at+1 : at+1+n]; string(name) != names[i] {
 			names[i] = string(name)

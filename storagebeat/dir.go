@@ -164,10 +164,10 @@ func (d *dirStore) list() (names []string, err error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list beats: %w", err)
+		return nil, fmt.Errorf("list heartbeats: %w", err)
 	}
 	if len(names) > maxFiles {
-		return nil, fmt.Errorf("list beats: more than %d files: %w", maxFiles, ErrForeign)
+		return nil, fmt.Errorf("list heartbeats: more than %d files: %w", maxFiles, ErrForeign)
 	}
 	slices.Sort(names)
 	return slices.Compact(names), nil // A directory that changes may show a name twice.
@@ -237,7 +237,7 @@ func (r recordReader) read(fs files, path string, h *openBeat) readRecord {
 func (r recordReader) fresh(fs files, path string) (*openBeat, error) {
 	f, err := fs.open(path, blockio.Read)
 	if err != nil {
-		return nil, fmt.Errorf("open beat: %w", err)
+		return nil, fmt.Errorf("open heartbeat: %w", err)
 	}
 	err = r.into(f)
 	for i := 0; i < rereads && err == nil && !whole(r.buf) && !blank(r.buf); i++ {
@@ -245,7 +245,7 @@ func (r recordReader) fresh(fs files, path string) (*openBeat, error) {
 	}
 	if err != nil {
 		_ = f.Close()
-		return nil, fmt.Errorf("read beat: %w", err)
+		return nil, fmt.Errorf("read heartbeat: %w", err)
 	}
 	return &openBeat{f: f}, nil
 }
@@ -265,10 +265,10 @@ func (d *dirStore) write(raw RawBeat) error {
 	name := beatName(raw.Host, raw.Writer)
 	b, err := DecodeAt(id.ID, raw)
 	if err != nil {
-		return fmt.Errorf("beat for store %s: %w", id.ID, err)
+		return fmt.Errorf("heartbeat for store %s: %w", id.ID, err)
 	}
 	if err = again(func() error { return d.writeBeat(name, raw.Data) }); err != nil {
-		return fmt.Errorf("write beat %d: %w", b.Sequence, err)
+		return fmt.Errorf("write heartbeat %d: %w", b.Sequence, err)
 	}
 	d.written[name] = bytes.Clone(raw.Data)
 	return nil

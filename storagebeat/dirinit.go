@@ -33,7 +33,7 @@ func createStore(path string, opt InitOptions) (Identity, error) {
 		return Identity{}, err
 	}
 	if err := unlessExists(path, os.Mkdir(path, 0o700)); err != nil {
-		return Identity{}, fmt.Errorf("make store: %w", err)
+		return Identity{}, fmt.Errorf("create store: %w", err)
 	}
 	old, replace, err := mayInit(path, opt)
 	if err != nil {
@@ -41,7 +41,7 @@ func createStore(path string, opt InitOptions) (Identity, error) {
 	}
 	beats := filepath.Join(path, beatsName)
 	if err := unlessExists(beats, os.Mkdir(beats, 0o700)); err != nil {
-		return Identity{}, fmt.Errorf("make store: %w", err)
+		return Identity{}, fmt.Errorf("create store: %w", err)
 	}
 	if err := putIdentity(path, id, text, replace); err != nil {
 		return Identity{}, err
@@ -79,7 +79,7 @@ func mayInit(path string, opt InitOptions) (old Identity, replace bool, err erro
 	case err == nil && opt.Replace == old.Cluster:
 		return old, true, nil
 	case err == nil:
-		return old, false, fmt.Errorf("store %s of cluster %q is there; only its name given as the one to replace makes a new one: %w",
+		return old, false, fmt.Errorf("store %s of cluster %q already exists; to replace it, run 'haven store init' with --replace and that cluster's name: %w",
 			old.ID, old.Cluster, ErrNotEmpty)
 	case !errors.Is(err, ErrNoIdentity) && !errors.Is(err, ErrForeign):
 		return Identity{}, false, err
@@ -88,15 +88,15 @@ func mayInit(path string, opt InitOptions) (old Identity, replace bool, err erro
 	}
 	d, err := os.Open(path)
 	if err != nil {
-		return Identity{}, false, fmt.Errorf("look into store: %w", err)
+		return Identity{}, false, fmt.Errorf("list store directory: %w", err)
 	}
 	names, err := d.Readdirnames(1)
 	_ = d.Close()
 	if err != nil && !errors.Is(err, io.EOF) {
-		return Identity{}, false, fmt.Errorf("look into store: %w", err)
+		return Identity{}, false, fmt.Errorf("list store directory: %w", err)
 	}
 	if len(names) > 0 {
-		return Identity{}, false, fmt.Errorf("%s holds %s; only that path given as the one to replace uses it: %w", path, names[0], ErrNotEmpty)
+		return Identity{}, false, fmt.Errorf("%s contains %s; to use it anyway, run 'haven store init' with --replace and that path: %w", path, names[0], ErrNotEmpty)
 	}
 	return Identity{}, false, nil
 }
@@ -125,7 +125,7 @@ func putIdentity(path string, id Identity, text []byte, replace bool) error {
 		err = rerr
 	}
 	if errors.Is(err, os.ErrExist) {
-		return fmt.Errorf("write identity: somebody else makes a store here: %w", ErrNotEmpty)
+		return fmt.Errorf("write identity: another process is creating a store here: %w", ErrNotEmpty)
 	}
 	if err != nil {
 		return fmt.Errorf("write identity: %w", err)
@@ -145,7 +145,7 @@ func removeBeats(path string) error {
 			continue
 		}
 		if err := os.Remove(d.beatPath(name)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("remove old beat: %w", err)
+			return fmt.Errorf("remove old heartbeat: %w", err)
 		}
 	}
 	return nil
@@ -183,7 +183,7 @@ func (d *dirStore) tryWrite(r *CheckReport) (err error) {
 	path := filepath.Join(d.path, beatsName, fmt.Sprintf("check-%x", n))
 	f, err := blockio.Open(path, blockio.Create)
 	if err != nil {
-		return fmt.Errorf("try a write: %w", err)
+		return fmt.Errorf("test write: %w", err)
 	}
 	defer func() {
 		_ = f.Close()
@@ -195,7 +195,7 @@ func (d *dirStore) tryWrite(r *CheckReport) (err error) {
 	copy(data, n[:])
 	started := time.Now()
 	if err := f.WriteAt(data, 0); err != nil {
-		return fmt.Errorf("try a write: %w", err)
+		return fmt.Errorf("test write: %w", err)
 	}
 	r.WriteLatency = time.Since(started)
 	back := blockio.Buffer(RecordSize)

@@ -14,13 +14,13 @@ var (
 	// ran haven store init, or what should be mounted there is not.
 	ErrNoIdentity = errors.New("no store identity")
 	// ErrNotEmpty is returned when a store should be made where something else is.
-	ErrNotEmpty = errors.New("something else is there")
+	ErrNotEmpty = errors.New("the location is not empty")
 	// ErrNoSlot is returned when a host has no place yet on a store with numbered
 	// places: its agent has not learnt from a master which one it is.
 	ErrNoSlot = errors.New("no slot yet")
 	// ErrSlotTaken is returned when another host's record is in the place that the
 	// ledger assigned. It is not written over.
-	ErrSlotTaken = errors.New("the slot is another host's")
+	ErrSlotTaken = errors.New("the slot belongs to another host")
 )
 
 const (
@@ -72,10 +72,10 @@ func DecodeIdentity(b []byte) (Identity, error) {
 		return Identity{}, fmt.Errorf("decode identity: %w: %w", err, ErrForeign)
 	}
 	if f.Magic != identityMagic {
-		return Identity{}, fmt.Errorf("identity of a %q: %w", f.Magic, ErrForeign)
+		return Identity{}, fmt.Errorf("identity has type %q: %w", f.Magic, ErrForeign)
 	}
 	if f.Format != identityVersion {
-		return Identity{}, fmt.Errorf("store format %d, this program knows %d: %w", f.Format, identityVersion, ErrForeign)
+		return Identity{}, fmt.Errorf("store format %d, this program supports %d: %w", f.Format, identityVersion, ErrForeign)
 	}
 	if err := f.Check(); err != nil {
 		return Identity{}, fmt.Errorf("%w: %w", err, ErrForeign)

@@ -364,10 +364,10 @@ func (m *Monitor) operate(ctx context.Context, f func(context.Context) error) (s
 func (m *Monitor) tell(ctx context.Context, o op, was, err error) {
 	switch {
 	case errors.Is(err, ErrSlotTaken) && !errors.Is(was, ErrSlotTaken):
-		m.log.ErrorContext(ctx, "another host's record is in this host's slot; nothing is written there", "operation", o, "error", err)
+		m.log.ErrorContext(ctx, "another host's record is in this host's slot; not writing heartbeats to this store", "operation", o, "error", err)
 	case was == nil && err != nil:
-		m.log.WarnContext(ctx, "store does not serve", "operation", o, "error", err)
+		m.log.WarnContext(ctx, "heartbeat store failed", "operation", o, "error", err)
 	case was != nil && err == nil:
-		m.log.InfoContext(ctx, "store serves again", "operation", o, "after_error", was)
+		m.log.InfoContext(ctx, "heartbeat store works again", "operation", o, "after_error", was)
 	}
 }

@@ -21,7 +21,7 @@ var (
 	ErrNoMailbox = errors.New("no mailbox")
 	// ErrNewerPill is returned when a pill of a newer term is there, which is not
 	// written over.
-	ErrNewerPill = errors.New("a pill of a newer term is there")
+	ErrNewerPill = errors.New("a poison pill from a newer term exists")
 )
 
 // Pill asks a host to reset itself at once. That it was written proves nothing.
@@ -119,7 +119,7 @@ func EncodePill(p Pill) ([]byte, error) {
 
 func putName(to []byte, s string) error {
 	if len(s) >= len(to) {
-		return fmt.Errorf("name %q is longer than %d octets", s, len(to)-1)
+		return fmt.Errorf("name %q is longer than %d bytes", s, len(to)-1)
 	}
 	to[0] = byte(len(s))
 	copy(to[1:], s)
@@ -131,7 +131,7 @@ func putName(to []byte, s string) error {
 // the mailbox was never used.
 func DecodePill(r []byte) (Pill, error) {
 	if len(r) != RecordSize {
-		return Pill{}, fmt.Errorf("%d octets instead of %d: %w", len(r), RecordSize, ErrTorn)
+		return Pill{}, fmt.Errorf("%d bytes instead of %d: %w", len(r), RecordSize, ErrTorn)
 	}
 	switch {
 	case blank(r):
@@ -142,7 +142,7 @@ func DecodePill(r []byte) (Pill, error) {
 		return Pill{}, ErrTorn
 	}
 	if v := binary.LittleEndian.Uint16(r[offVersion:]); v != pillVersion {
-		return Pill{}, fmt.Errorf("version %d of a pill, this program knows %d: %w", v, pillVersion, ErrVersion)
+		return Pill{}, fmt.Errorf("poison pill version %d, this program supports %d: %w", v, pillVersion, ErrVersion)
 	}
 	p := Pill{
 		Store: StoreID(r[offStore : offStore+16]), Attempt: binary.LittleEndian.Uint32(r[offPillAttempt:]),
@@ -160,7 +160,7 @@ func DecodePill(r []byte) (Pill, error) {
 		}
 		n := int(r[at])
 		if n >= size {
-			return Pill{}, fmt.Errorf("name of %d octets: %w", n, ErrForeign)
+			return Pill{}, fmt.Errorf("name of %d bytes: %w", n, ErrForeign)
 		}
 		names[i] = string(r[at+1 : at+1+n])
 	}
@@ -195,7 +195,7 @@ func DecodePillAt(store StoreID, raw RawPill) (Pill, error) {
 func (p Pill) MayReplace(there []byte) error {
 	old, err := DecodePillAt(p.Store, RawPill{Host: p.Host, Data: there})
 	if err == nil && p.Term.Older(old.Term) {
-		return fmt.Errorf("term %s, written by %s, and this one is of term %s: %w", old.Term, old.By, p.Term, ErrNewerPill)
+		return fmt.Errorf("it is from term %s, written by %s, and this one is from term %s: %w", old.Term, old.By, p.Term, ErrNewerPill)
 	}
 	return nil
 }
@@ -205,7 +205,7 @@ func (p Pill) MayReplace(there []byte) error {
 func PillKey(secret []byte, cluster string) ([]byte, error) {
 	key, err := hkdf.Key(sha256.New, secret, []byte(cluster), "haven poison pill", sha256.Size)
 	if err != nil {
-		return nil, fmt.Errorf("make key for pills: %w", err)
+		return nil, fmt.Errorf("derive the key for poison pills: %w", err)
 	}
 	return key, nil
 }

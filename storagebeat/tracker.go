@@ -314,18 +314,18 @@ func (t *Tracker) judgeOwn(r Reading) (haven.Tri, string) {
 	}
 	i := slices.IndexFunc(r.Beats, func(raw RawBeat) bool { return raw.Host == t.cfg.Self && raw.Writer == t.cfg.Writer })
 	if i < 0 {
-		return haven.No, "own beat was written but is not there"
+		return haven.No, "own heartbeat was written but is missing"
 	}
 	b, err := decodeAt(r.Store, r.Beats[i], &t.tracks[key{t.cfg.Self, t.cfg.Writer}].beat)
 	if err != nil {
-		return haven.No, fmt.Sprintf("own beat was written but cannot be read: %v", err)
+		return haven.No, fmt.Sprintf("own heartbeat was written but cannot be read: %v", err)
 	}
 	if b.life() != (life{r.Own.Boot, r.Own.State, r.Own.Incarnation}) {
 		return haven.No, fmt.Sprintf("another writer uses this host's name: boot %s, incarnation %d", b.Boot, b.Incarnation)
 	}
 	// A write that was given up may still have landed.
 	if b.Sequence < r.Own.Completed || b.Sequence > r.Own.Attempted {
-		return haven.No, fmt.Sprintf("own beat reads as %d after %d was written", b.Sequence, r.Own.Completed)
+		return haven.No, fmt.Sprintf("own heartbeat reads as %d after %d was written", b.Sequence, r.Own.Completed)
 	}
 	return haven.Yes, ""
 }

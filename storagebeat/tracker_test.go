@@ -329,7 +329,7 @@ func TestOwnReadBack(t *testing.T) {
 		{"an earlier beat", func(s *shelf) { s.own.Attempted++; s.own.Completed++ }, haven.No, "reads as"},
 		{"a later beat than any tried", func(s *shelf) { s.edit("a", func(b *Beat) { b.Sequence++ }) }, haven.No, "reads as"},
 		{"somebody else under this name", func(s *shelf) { s.edit("a", func(b *Beat) { b.Boot = "other" }) }, haven.No, "another writer"},
-		{"not there", func(s *shelf) { delete(s.beats, key{"a", WriterAgent}) }, haven.No, "not there"},
+		{"not there", func(s *shelf) { delete(s.beats, key{"a", WriterAgent}) }, haven.No, "is missing"},
 		{"damaged", func(s *shelf) {
 			s.raw[key{"a", WriterAgent}] = RawBeat{Host: "a", Writer: WriterAgent, Data: make([]byte, RecordSize)}
 		}, haven.No, "cannot be read"},

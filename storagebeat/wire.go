@@ -143,7 +143,7 @@ func sendMessage(w io.Writer, header any, records []byte) error {
 		return err
 	}
 	if len(h) > maxHeader || len(records) > maxRecords {
-		return fmt.Errorf("message of %d and %d octets is too long", len(h), len(records))
+		return fmt.Errorf("message of %d and %d bytes is too long", len(h), len(records))
 	}
 	m := make([]byte, 8, 8+len(h)+len(records))
 	binary.LittleEndian.PutUint32(m, uint32(len(h)))
@@ -159,7 +159,7 @@ func receiveMessage(r io.Reader, header any) (records []byte, err error) {
 	}
 	h, n := binary.LittleEndian.Uint32(lengths[:]), binary.LittleEndian.Uint32(lengths[4:])
 	if h > maxHeader || n > maxRecords {
-		return nil, fmt.Errorf("message of %d and %d octets is too long", h, n)
+		return nil, fmt.Errorf("message of %d and %d bytes is too long", h, n)
 	}
 	text, records := make([]byte, h), make([]byte, n)
 	if _, err := io.ReadFull(r, text); err != nil {

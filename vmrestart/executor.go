@@ -54,7 +54,7 @@ type Master interface {
 }
 
 // ErrVoid is returned by a Master when an order does not stand any more.
-var ErrVoid = errors.New("order is void")
+var ErrVoid = errors.New("order is no longer valid")
 
 // ExecutorConfig is what an executor needs.
 type ExecutorConfig struct {
@@ -115,7 +115,7 @@ func NewExecutor(cfg ExecutorConfig) (*Executor, error) {
 	}
 	for id, r := range st.VMs {
 		if r.Order.TargetBoot != cfg.Boot && !r.Status.Final() {
-			r.Status, r.Detail = haven.OrderFailed, "the host was booted anew"
+			r.Status, r.Detail = haven.OrderFailed, "the host rebooted"
 			st.VMs[id] = r
 		}
 	}
@@ -153,7 +153,7 @@ func (e *Executor) See(term haven.Term) error {
 	}
 	defer e.unlock()
 	if term.Older(e.journal.Highest) {
-		return fmt.Errorf("%w: %s, %s was seen", haven.ErrStaleTerm, term, e.journal.Highest)
+		return fmt.Errorf("%w: %s is older than %s", haven.ErrStaleTerm, term, e.journal.Highest)
 	}
 	next := e.journal.clone()
 	next.Highest = term
@@ -168,7 +168,7 @@ func (e *Executor) lock() error {
 	case e.writing <- struct{}{}:
 		return nil
 	case <-late.C:
-		return fmt.Errorf("order journal has been under writing for %s: %w", journalWait, haven.ErrUnavailable)
+		return fmt.Errorf("a write to the order journal has been blocked for %s: %w", journalWait, haven.ErrUnavailable)
 	}
 }
 
@@ -202,10 +202,10 @@ func (e *Executor) AcceptWith(o haven.Order, xml []byte, s Starter) (haven.Order
 			o.ID, o.Target, o.TargetBoot, o.TargetState, e.cfg.Host, e.cfg.Boot, e.cfg.State, haven.ErrNotFound)
 	}
 	if sum := sha256.Sum256(xml); len(xml) > 0 && hex.EncodeToString(sum[:]) != o.DefinitionSHA {
-		return haven.OrderReport{}, fmt.Errorf("order %s came with another definition than it names", o.ID)
+		return haven.OrderReport{}, fmt.Errorf("order %s: the definition does not match its checksum", o.ID)
 	}
 	if err := e.lock(); err != nil {
-		return haven.OrderReport{}, fmt.Errorf("take order %s: %w", o.ID, err)
+		return haven.OrderReport{}, fmt.Errorf("accept order %s: %w", o.ID, err)
 	}
 	defer e.unlock()
 	old, known := e.journal.VMs[o.VM]
@@ -224,9 +224,9 @@ func (e *Executor) AcceptWith(o haven.Order, xml []byte, s Starter) (haven.Order
 	}
 	if o.Term.Older(e.journal.Highest) {
 		if rec.Tried {
-			return haven.OrderReport{}, fmt.Errorf("order %s: %w: %s, %s was seen", o.ID, haven.ErrStaleTerm, o.Term, e.journal.Highest)
+			return haven.OrderReport{}, fmt.Errorf("order %s: %w: %s is older than %s", o.ID, haven.ErrStaleTerm, o.Term, e.journal.Highest)
 		}
-		rec.Status, rec.Detail = haven.OrderRefused, fmt.Sprintf("term %s is stale, %s was seen", o.Term, e.journal.Highest)
+		rec.Status, rec.Detail = haven.OrderRefused, fmt.Sprintf("term %s is stale: it is older than %s", o.Term, e.journal.Highest)
 	}
 	next := e.journal.clone()
 	if next.Highest.Older(o.Term) {
@@ -255,7 +255,7 @@ func (e *Executor) supersede(old OrderRecord, o haven.Order) (tried bool, err er
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.working[old.Order.ID] {
-		return false, fmt.Errorf("order %s is being worked on: %w", old.Order.ID, haven.ErrUnavailable)
+		return false, fmt.Errorf("order %s is in progress: %w", old.Order.ID, haven.ErrUnavailable)
 	}
 	delete(e.starts, old.Order.ID)
 	return e.unanswered(old), nil

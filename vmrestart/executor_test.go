@@ -549,14 +549,14 @@ func TestBeforeTheStart(t *testing.T) {
 		{"it runs already", func(m *machine) { m.put(vmA, haven.VMRunning) }, haven.OrderStarted, "runs", 0},
 		{"P1: it is paused there", func(m *machine) { m.put(vmA, haven.VMPaused) }, haven.OrderUnknown, "paused", 0},
 		{"P1: it is coming in", func(m *machine) { m.put(vmA, haven.VMIncoming) }, haven.OrderUnknown, "incoming", 0},
-		{"P5: its state is not known", func(m *machine) { m.put(vmA, haven.VMUnknown) }, haven.OrderRefused, "does not say", 0},
+		{"P5: its state is not known", func(m *machine) { m.put(vmA, haven.VMUnknown) }, haven.OrderRefused, "cannot find out", 0},
 		{"P5: the VM manager fails", func(m *machine) { m.inventory = func(context.Context) error { return errors.New("no socket") } }, haven.OrderRefused, "no socket", 0},
 		{"P8: the VM manager hangs", func(m *machine) { m.inventory = hang }, haven.OrderRefused, "deadline", 0},
 		{"its disk cannot be read", func(m *machine) { m.probe = func(context.Context) error { return errors.New("I/O error") } }, haven.OrderRefused, "I/O error", 0},
 		{"P8: its disk hangs", func(m *machine) { m.probe = hang }, haven.OrderRefused, "deadline", 0},
 		{"P1: the order is void", func(m *machine) {
 			m.confirm = func(context.Context, int) error { return fmt.Errorf("%w: no such order", ErrVoid) }
-		}, haven.OrderRefused, "void", 0},
+		}, haven.OrderRefused, "no longer valid", 0},
 		{"P3: no master answers", func(m *machine) { m.confirm = func(context.Context, int) error { return haven.ErrNotMaster } }, haven.OrderRefused, "not the master", 0},
 		{"P8: the master hangs", func(m *machine) { m.confirm = func(ctx context.Context, _ int) error { return hang(ctx) } }, haven.OrderRefused, "confirm", 0},
 		{"the master answers late", func(m *machine) {
@@ -589,7 +589,7 @@ func TestBeforeTheStart(t *testing.T) {
 				}
 				return ErrVoid
 			}
-		}, haven.OrderRefused, "void", 0},
+		}, haven.OrderRefused, "no longer valid", 0},
 		{"root may not read its disk", func(m *machine) { m.probe = func(context.Context) error { return fs.ErrPermission } }, haven.OrderStarted, "", 1},
 	}
 	for _, tt := range tests {

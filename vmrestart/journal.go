@@ -75,7 +75,7 @@ func (j FileJournal) Load() (JournalState, error) {
 		return JournalState{}, fmt.Errorf("%s has version %d, this agent reads %d", j.Path, s.Version, journalVersion)
 	}
 	if s.VMs == nil {
-		return JournalState{}, fmt.Errorf("%s is damaged: it has no orders, not even none", j.Path)
+		return JournalState{}, fmt.Errorf("%s is damaged: the list of orders is missing", j.Path)
 	}
 	for id, r := range s.VMs {
 		if r.Order.VM != id || r.Order.ID == "" || r.Status == haven.OrderNone {

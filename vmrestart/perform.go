@@ -183,7 +183,7 @@ func (e *Executor) already(ctx context.Context, r OrderRecord) bool {
 		if info.State == haven.VMRunning || r.Tried && wasStarted(info) {
 			e.settle(r, haven.OrderStarted, "it runs")
 		} else {
-			e.settle(r, haven.OrderUnknown, strings.TrimSpace(fmt.Sprintf("it is there, but does not run: %s %s", info.State, info.Reason)))
+			e.settle(r, haven.OrderUnknown, strings.TrimSpace(fmt.Sprintf("it is active, but not running: %s %s", info.State, info.Reason)))
 		}
 		return true
 	case haven.Unknown:
@@ -195,9 +195,9 @@ func (e *Executor) already(ctx context.Context, r OrderRecord) bool {
 	switch {
 	case ctx.Err() != nil && errors.Is(ctx.Err(), context.Canceled):
 	case !r.Tried:
-		e.settle(r, haven.OrderRefused, "the VM manager does not say whether it runs already: "+why)
+		e.settle(r, haven.OrderRefused, "cannot find out from libvirt whether it is already running: "+why)
 	default:
-		e.settle(r, haven.OrderUnknown, "the VM manager does not say what became of it: "+why)
+		e.settle(r, haven.OrderUnknown, "cannot find out from libvirt whether the start succeeded: "+why)
 	}
 	return true
 }
@@ -249,9 +249,9 @@ func (e *Executor) start(ctx context.Context, r OrderRecord, s Starter, earlier 
 			e.settle(r, status, fmt.Sprint(err))
 			return
 		}
-		e.settle(r, haven.OrderUnknown, fmt.Sprintf("start failed (%v) and it is not known to be gone", err))
+		e.settle(r, haven.OrderUnknown, fmt.Sprintf("start failed (%v), and the VM is not confirmed stopped", err))
 	case Unclear:
-		e.settle(r, haven.OrderUnknown, fmt.Sprintf("start was not answered: %v", err))
+		e.settle(r, haven.OrderUnknown, fmt.Sprintf("no response to the start: %v", err))
 	}
 	log.Warn("outcome of start is not known yet", "error", err)
 }

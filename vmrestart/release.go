@@ -14,7 +14,7 @@ import (
 func (e *Executor) Release(id haven.VMID) error {
 	return e.changeReleased(func(st *JournalState) (bool, error) {
 		if r, ok := st.VMs[id]; ok && !r.Status.Final() && r.Order.TargetBoot == e.cfg.Boot {
-			return false, fmt.Errorf("release VM %s: order %s is at work: %w", id, r.Order.ID, haven.ErrUnavailable)
+			return false, fmt.Errorf("release VM %s: order %s is in progress: %w", id, r.Order.ID, haven.ErrUnavailable)
 		}
 		if st.Released[id] == e.cfg.Boot {
 			return false, nil

@@ -117,12 +117,12 @@ hosts: {h1: {address: ADDR, fencing: {devices: {bmc: {address: 127.0.0.254}}}}}
 	hears("READY=1")
 	write("bmc", "second-secret")
 	reload()
-	if !strings.Contains(log(), "is another one now") || !strings.Contains(log(), fmt.Sprintf("file=%s/bmc", dir)) {
+	if !strings.Contains(log(), "reloaded a changed secret") || !strings.Contains(log(), fmt.Sprintf("file=%s/bmc", dir)) {
 		t.Error("the new password was not taken up:", log())
 	}
 	write("bmc", "")
 	reload()
-	if !strings.Contains(log(), "what was read before stays in use") {
+	if !strings.Contains(log(), "the previous value stays in use") {
 		t.Error("a bad file passes:", log())
 	}
 	if err := agent.Process.Signal(syscall.SIGTERM); err != nil {

@@ -151,7 +151,7 @@ func New(cfg Config) (*Driver, error) {
 	case cfg.ExitOn == cfg.ExitOff || min(cfg.ExitOn, cfg.ExitOff) < 0 || max(cfg.ExitOn, cfg.ExitOff) > 125:
 		return nil, fmt.Errorf("command: exit codes %d for on and %d for off: want two different ones from 0 to 125", cfg.ExitOn, cfg.ExitOff)
 	case cfg.Words[Off] == "" && cfg.Words[Blink] == "":
-		return nil, errors.New("command: the program has no word for off: it cannot fence")
+		return nil, errors.New("command: no off action is configured, so the program cannot fence")
 	}
 	d := &Driver{cfg: cfg, parts: realParts(), slot: make(chan struct{}, 1)}
 	return d, errors.Join(d.checkTemplate(), d.checkOptions())
@@ -213,7 +213,7 @@ func (d *Driver) checkTemplate() error {
 		}
 	}
 	if !acts {
-		return errors.New("command: no argument has {action}: the program could not tell off from status")
+		return errors.New("command: no argument contains {action}, so the program cannot distinguish off from status")
 	}
 	return nil
 }
@@ -225,14 +225,14 @@ func (d *Driver) checkOptions() error {
 	for _, name := range slices.Sorted(maps.Keys(d.cfg.Options)) {
 		switch {
 		case name == "" || strings.ContainsAny(name, "=\n\x00 ") || strings.ContainsAny(d.cfg.Options[name], "\n\x00"):
-			return fmt.Errorf("command: option %q: want a name without blanks, and both on one line", name)
+			return fmt.Errorf("command: option %q: want a name without spaces, and name and value on one line", name)
 		case slices.Contains(own, name):
 			return fmt.Errorf("command: option %q is set by the driver", name)
 		}
 	}
 	for a, w := range d.cfg.Words {
 		if strings.ContainsAny(w, "\n\x00") {
-			return fmt.Errorf("command: the word for %s: want one line", a)
+			return fmt.Errorf("command: the name of action %s must be one line", a)
 		}
 	}
 	return nil
@@ -244,7 +244,7 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
 	if d.cfg.Words[Status] == "" {
 		r.Finish = time.Now()
-		return r, fmt.Errorf("%w: %s has no word for status, so it proves nothing", fencing.ErrNoState, d.cfg.Program)
+		return r, fmt.Errorf("%w: %s has no status action, so it cannot confirm a power-off", fencing.ErrNoState, d.cfg.Program)
 	}
 	if d.fabric.Load() {
 		r.Finish = time.Now()
@@ -267,7 +267,7 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
 	a, known := map[haven.FenceAction]Action{haven.ActionOff: Off, haven.ActionOn: On, haven.ActionBlink: Blink}[action]
 	if !known {
-		return fmt.Errorf("%w: %s has no word for %s", fencing.ErrUnsupported, d.cfg.Program, action)
+		return fmt.Errorf("%w: %s has no %s action", fencing.ErrUnsupported, d.cfg.Program, action)
 	}
 	if a == Off && d.cfg.OffTimeout > 0 {
 		return d.completeOff(ctx, permit)
@@ -279,14 +279,14 @@ func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fenci
 // length is ErrUnsupported: there is no way to tell a program how long.
 func (d *Driver) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	if length != 0 {
-		return fmt.Errorf("%w: a light for %s: %s is not told for how long; have it blink without a time", fencing.ErrUnsupported, length, d.cfg.Program)
+		return fmt.Errorf("%w: cannot blink for %s: %s takes no duration; leave the duration out", fencing.ErrUnsupported, length, d.cfg.Program)
 	}
 	return d.command(ctx, BlinkOff, permit)
 }
 
 func (d *Driver) command(ctx context.Context, a Action, permit fencing.Permit) error {
 	if d.cfg.Words[a] == "" {
-		return fmt.Errorf("%w: %s has no word for %s", fencing.ErrUnsupported, d.cfg.Program, a)
+		return fmt.Errorf("%w: %s has no %s action", fencing.ErrUnsupported, d.cfg.Program, a)
 	}
 	if err := permit.Check(ctx); err != nil {
 		return err
@@ -299,7 +299,7 @@ func (d *Driver) command(ctx context.Context, a Action, permit fencing.Permit) e
 
 // cutsStorage is what is said of a fence agent that is not what it is taken for.
 func (d *Driver) cutsStorage() error {
-	return fmt.Errorf("%s says of itself that it cuts hosts off their storage, which leaves them running: say proves: storage", d.cfg.Program)
+	return fmt.Errorf("the metadata of %s shows that it cuts off storage and leaves the host running: set proves: storage", d.cfg.Program)
 }
 
 // fabricMark is how agents that cut storage, of the resource agents' interface, say so
@@ -356,12 +356,12 @@ func fill(arg string, places map[string]string) (string, error) {
 		}
 		end := strings.IndexByte(arg[i:], '}')
 		if c == '}' || end < 0 {
-			return "", errors.New("a brace stands alone; write it twice if it is meant")
+			return "", errors.New("unmatched brace; write it twice for a literal brace")
 		}
 		name := arg[i+1 : i+end]
 		value, ok := places[name]
 		if !ok {
-			return "", fmt.Errorf("unknown place {%s}: want {%s}", name, strings.Join(slices.Sorted(maps.Keys(places)), "}, {"))
+			return "", fmt.Errorf("unknown placeholder {%s}: want {%s}", name, strings.Join(slices.Sorted(maps.Keys(places)), "}, {"))
 		}
 		b.WriteString(value)
 		i += end

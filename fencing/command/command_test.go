@@ -49,7 +49,7 @@ func TestStatus(t *testing.T) {
 		{"own codes, off", "exit 0", func(c *Config) { c.ExitOn, c.ExitOff = 7, 0 }, haven.PowerOff, ""},
 		{"own codes, failed", "exit 2", func(c *Config) { c.ExitOn, c.ExitOff = 7, 0 }, haven.PowerUnknown, "exit status 2"},
 		{"own word", `[ "$1" = query ] && exit 2`, func(c *Config) { c.Words = map[Action]string{Off: "kill", Status: "query"} }, haven.PowerOff, ""},
-		{"no word for it", "exit 2", func(c *Config) { c.Words = map[Action]string{Off: "off"} }, haven.PowerUnknown, "has no word for status"},
+		{"no word for it", "exit 2", func(c *Config) { c.Words = map[Action]string{Off: "off"} }, haven.PowerUnknown, "has no status action"},
 		{"no such program", "", func(c *Config) { c.Program = "/nonexistent/program" }, haven.PowerUnknown, "no such file"},
 		{"a child that holds the output", "sleep 600 & exit 2", nil, haven.PowerOff, ""},
 	}
@@ -103,10 +103,10 @@ func TestLight(t *testing.T) {
 	if err := d.Light(t.Context(), 0, func(context.Context) error { return no }); !errors.Is(err, fencing.ErrNotPermitted) {
 		t.Errorf("without a permit: %v", err)
 	}
-	if err := wordless.Light(t.Context(), 0, nil); !errors.Is(err, fencing.ErrUnsupported) || !strings.Contains(err.Error(), "no word for blink_off") {
+	if err := wordless.Light(t.Context(), 0, nil); !errors.Is(err, fencing.ErrUnsupported) || !strings.Contains(err.Error(), "no blink_off action") {
 		t.Errorf("without a word: %v", err)
 	}
-	if err := d.Light(t.Context(), time.Second, nil); !errors.Is(err, fencing.ErrUnsupported) || !strings.Contains(err.Error(), "not told for how long") {
+	if err := d.Light(t.Context(), time.Second, nil); !errors.Is(err, fencing.ErrUnsupported) || !strings.Contains(err.Error(), "takes no duration") {
 		t.Errorf("for a time: %v", err)
 	}
 	if got, err := os.ReadFile(mark); err == nil {
@@ -339,10 +339,10 @@ func TestTemplate(t *testing.T) {
 	}{
 		{"no launcher", func(c *Config) { c.Launcher = nil }, "launcher"},
 		{"relative path", func(c *Config) { c.Program = "true" }, "absolute path"},
-		{"no action", func(c *Config) { c.Arguments = []string{"off"} }, "could not tell off from status"},
-		{"an action that is no place", func(c *Config) { c.Arguments = []string{"{{action}}"} }, "could not tell off from status"},
-		{"password as an argument", func(c *Config) { c.Arguments = []string{"{action}", "{password}"} }, "unknown place {password}"},
-		{"open brace", func(c *Config) { c.Arguments = []string{"{action}", "{x"} }, "stands alone"},
+		{"no action", func(c *Config) { c.Arguments = []string{"off"} }, "cannot distinguish off from status"},
+		{"an action that is no place", func(c *Config) { c.Arguments = []string{"{{action}}"} }, "cannot distinguish off from status"},
+		{"password as an argument", func(c *Config) { c.Arguments = []string{"{action}", "{password}"} }, "unknown placeholder {password}"},
+		{"open brace", func(c *Config) { c.Arguments = []string{"{action}", "{x"} }, "unmatched brace"},
 		{"options for no agent", func(c *Config) { c.Options = map[string]string{"plug": "1"} }, "options are for fence agents"},
 		{"arguments for an agent", func(c *Config) { c.Style = StyleAgent }, "not as arguments"},
 		{"an agent's action by hand", func(c *Config) {
@@ -392,7 +392,7 @@ func TestProgramWithoutStatusIsCommanded(t *testing.T) {
 	p := fencing.DefaultPolicy()
 	p.Resend, p.Sends, p.Settle, p.Total = 300*time.Millisecond, 2, 300*time.Millisecond, 10*time.Second
 	out, err := fencing.Execute(t.Context(), d, p, nil, slog.New(slog.DiscardHandler))
-	if err != nil || out.Proved || out.Sent != 2 || !strings.Contains(out.Reason, "has no word for status") {
+	if err != nil || out.Proved || out.Sent != 2 || !strings.Contains(out.Reason, "has no status action") {
 		t.Errorf("%v, %v", out, err)
 	}
 	if got, _ := os.ReadFile(mark); string(got) != "off\noff\n" {

@@ -40,7 +40,7 @@ func (d *Driver) liftAgentTimeout(options map[string]string) {
 // completeOff runs an off command that waits until the host must be down.
 func (d *Driver) completeOff(ctx context.Context, permit fencing.Permit) error {
 	if d.cfg.Words[Off] == "" {
-		return fmt.Errorf("%w: %s has no word for off", fencing.ErrUnsupported, d.cfg.Program)
+		return fmt.Errorf("%w: %s has no off action", fencing.ErrUnsupported, d.cfg.Program)
 	}
 	if d.fabric.Load() {
 		return fmt.Errorf("%w: %w", fencing.ErrUnsupported, d.cutsStorage())

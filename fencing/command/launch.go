@@ -49,7 +49,7 @@ func Launch(args, env []string, stderr io.Writer) int {
 }
 
 // errNotTurned is returned when the launcher ended before it turned into the program.
-var errNotTurned = errors.New("the program was not started: its launcher ended before")
+var errNotTurned = errors.New("the program was not started: its launcher exited early")
 
 // parts are what a process is made of; tests put others in their place.
 type parts struct {

@@ -52,7 +52,7 @@ func TestStartThatHangs(t *testing.T) {
 	}
 	permits := 0
 	permit := func(context.Context) error { permits++; return nil }
-	if err := d.Set(t.Context(), haven.ActionOff, permit); !errors.Is(err, fencing.ErrUnreachable) || !strings.Contains(err.Error(), "does not go") {
+	if err := d.Set(t.Context(), haven.ActionOff, permit); !errors.Is(err, fencing.ErrUnreachable) || !strings.Contains(err.Error(), "killed but still running") {
 		t.Errorf("a start that hangs: %v", err)
 	}
 	for range 3 {
@@ -87,7 +87,7 @@ func TestProgramThatDoesNotGo(t *testing.T) {
 	}
 	kill := d.parts.kill
 	d.parts.kill = func(int) {}
-	if _, err := d.Power(t.Context()); !errors.Is(err, fencing.ErrUnreachable) || !strings.Contains(err.Error(), "does not go") {
+	if _, err := d.Power(t.Context()); !errors.Is(err, fencing.ErrUnreachable) || !strings.Contains(err.Error(), "killed but still running") {
 		t.Errorf("a program that does not go: %v", err)
 	}
 	if _, err := d.Power(t.Context()); !errors.Is(err, fencing.ErrBusy) {

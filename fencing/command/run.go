@@ -67,7 +67,7 @@ func (d *Driver) execute(ctx context.Context, args []string, input string, stdou
 	select {
 	case d.slot <- struct{}{}:
 	default:
-		return -1, fmt.Errorf("%w: its last run does not end", fencing.ErrBusy)
+		return -1, fmt.Errorf("%w: its previous run has not exited", fencing.ErrBusy)
 	}
 	p := &process{cmd: cmd, parts: d.parts}
 	ended := make(chan error, 1)
@@ -85,12 +85,12 @@ func (d *Driver) execute(ctx context.Context, args []string, input string, stdou
 		select {
 		case <-ended:
 		case <-time.After(2 * reapFor):
-			gone = "killed, and it does not go"
+			gone = "killed but still running"
 		}
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return -1, fmt.Errorf("%s: %w", gone, ctx.Err())
 		}
-		return -1, fmt.Errorf("%w: not done in time, %s", fencing.ErrUnreachable, gone)
+		return -1, fmt.Errorf("%w: timed out, %s", fencing.ErrUnreachable, gone)
 	}
 	p.stop() // what it left behind
 	var exit *exec.ExitError

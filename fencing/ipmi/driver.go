@@ -224,7 +224,7 @@ func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fenci
 	return d.do(ctx, string(action), func(ctx context.Context, s *session) error {
 		if err := permit.Check(ctx); err != nil && sent {
 			// A refusal would say that nothing went out, and nobody knows.
-			return fmt.Errorf("%w: no answer to the command, and no permission to send it again: %s", fencing.ErrUnreachable, err.Error())
+			return fmt.Errorf("%w: no response to the command, and resending it was not permitted: %s", fencing.ErrUnreachable, err.Error())
 		} else if err != nil {
 			return err
 		}
@@ -238,7 +238,7 @@ func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fenci
 func (d *Driver) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	seconds := (length + time.Second - 1) / time.Second
 	if length < 0 || seconds > identifyMax {
-		return fmt.Errorf("%w: a light for %s: want at most %d s", fencing.ErrUnsupported, length, identifyMax)
+		return fmt.Errorf("%w: cannot blink for %s: want at most %d s", fencing.ErrUnsupported, length, identifyMax)
 	}
 	return d.do(ctx, "light", func(ctx context.Context, s *session) error {
 		if err := permit.Check(ctx); err != nil {

@@ -116,7 +116,7 @@ func open(ctx context.Context, conn net.Conn, s suite, cred credentials, timeout
 	ses := &session{conn: conn, timeout: timeout, suite: s}
 	var random [20]byte
 	if _, err := rand.Read(random[:]); err != nil {
-		return nil, fmt.Errorf("draw session numbers: %w", err)
+		return nil, fmt.Errorf("generate session IDs: %w", err)
 	}
 	ses.consoleID = binary.LittleEndian.Uint32(random[:4]) | 1
 	consoleRand := [16]byte(random[4:])
@@ -196,7 +196,7 @@ func (s *session) openSession(ctx context.Context, level types.PrivilegeLevel) e
 	// than were asked for would have us talk in the open.
 	if types.AuthAlg(res.AuthAlg) != s.suite.auth || types.IntegrityAlg(res.IntegrityAlg) != s.suite.integ ||
 		types.CryptAlg(res.CryptAlg) != s.suite.crypt || res.ManagedSystemSessionID == 0 {
-		return fmt.Errorf("open session: %w %d was asked for, other algorithms were answered", errSuite, s.suite.id)
+		return fmt.Errorf("open session: %w %d was requested, but the BMC chose other algorithms", errSuite, s.suite.id)
 	}
 	s.bmcID = res.ManagedSystemSessionID
 	return nil
@@ -249,7 +249,7 @@ func (s *session) rakp34(ctx context.Context, consoleRand, bmcRand [16]byte, rol
 		return fmt.Errorf("log in: %w", err)
 	}
 	if len(want) == 0 || !crypto.Equal(want, res.IntegrityCheckValue) {
-		return fmt.Errorf("log in: %w: device did not prove itself; is a BMC key (K_g) set?", fencing.ErrAuth)
+		return fmt.Errorf("log in: %w: the BMC's integrity check value is wrong; is a BMC key (K_g) set?", fencing.ErrAuth)
 	}
 	return nil
 }
@@ -311,7 +311,7 @@ func (s *session) mine(body []byte) bool {
 // next builds the packet of the session's next command.
 func (s *session) next(req request) ([]byte, error) {
 	if s.requests >= commandsMax {
-		return nil, errors.New("session is used up")
+		return nil, errors.New("session has reached its command limit")
 	}
 	s.requests++
 	s.sequence++
@@ -331,7 +331,7 @@ func (s *session) next(req request) ([]byte, error) {
 func (s *session) seal(plain []byte) ([]byte, error) {
 	iv := make([]byte, 16)
 	if _, err := rand.Read(iv); err != nil {
-		return nil, fmt.Errorf("draw initialization vector: %w", err)
+		return nil, fmt.Errorf("generate initialization vector: %w", err)
 	}
 	body, err := crypto.EncryptAESPayload(plain, s.k2, iv)
 	if err != nil {

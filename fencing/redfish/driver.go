@@ -150,7 +150,7 @@ func New(cfg Config) (*Driver, error) {
 	case cfg.Plain && !addr.Addr().IsLoopback():
 		return nil, errors.New("redfish: HTTP without TLS is for loopback addresses only")
 	case !cfg.Plain && cfg.Roots == nil && cfg.Pin == "":
-		return nil, errors.New("redfish: an authority or a pin is needed, or anything at the address could say off")
+		return nil, errors.New("redfish: a CA or a certificate pin is required to verify the BMC")
 	}
 	if cfg.System != "" {
 		if cfg.System, err = localPath(cfg.System); err != nil {
@@ -231,9 +231,9 @@ func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fenci
 // put out later would blink on when the caller died.
 func (d *Driver) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	if length != 0 {
-		return fmt.Errorf("%s: %w: a light for %s: Redfish does not time lights; have it blink without a time, and put it out afterwards", d, fencing.ErrUnsupported, length)
+		return fmt.Errorf("%s: %w: cannot blink for %s: Redfish takes no duration; leave it out, and turn the light off afterwards", d, fencing.ErrUnsupported, length)
 	}
-	return d.do(ctx, "put the light out", func(ctx context.Context, s *session) error { return d.shine(ctx, s, light.dark, permit) })
+	return d.do(ctx, "turn the identify light off", func(ctx context.Context, s *session) error { return d.shine(ctx, s, light.dark, permit) })
 }
 
 // Identity returns the system's UUID.
@@ -270,7 +270,7 @@ func (d *Driver) reset(ctx context.Context, s *session, goal haven.PowerState, p
 	if i < 0 {
 		// Some boards offer only what makes sense in the present state.
 		if state, err := sys.power(); err == nil && state == goal {
-			return fmt.Errorf("%w: it is %s already, and does not offer %s then", fencing.ErrRejected, state, types[0])
+			return fmt.Errorf("%w: the system is already %s and does not offer %s in that state", fencing.ErrRejected, state, types[0])
 		}
 		return fmt.Errorf("%w: it does not offer %s", fencing.ErrUnsupported, strings.Join(types, " or "))
 	}

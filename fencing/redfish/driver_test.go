@@ -180,7 +180,7 @@ func TestNew(t *testing.T) {
 		{"IPv4 written as IPv6 is the same address", func(c *redfish.Config) { c.Address = "::ffff:10.1.0.11" }, "=10.1.0.11:443"},
 		{"name", func(c *redfish.Config) { c.Address = "bmc-1.example" }, "literal IP"},
 		{"port 0", func(c *redfish.Config) { c.Address = "10.1.0.11:0" }, "port 0"},
-		{"no pin and no authority", func(c *redfish.Config) { c.Pin = "" }, "authority or a pin"},
+		{"no pin and no authority", func(c *redfish.Config) { c.Pin = "" }, "a CA or a certificate pin"},
 		{"short pin", func(c *redfish.Config) { c.Pin = pin[2:] }, "64 hexadecimal"},
 		{"pin of other letters", func(c *redfish.Config) { c.Pin = "zz" + pin[2:] }, "64 hexadecimal"},
 		{"plain on a network", func(c *redfish.Config) { c.Plain = true }, "loopback"},
@@ -314,19 +314,19 @@ func TestRefusals(t *testing.T) {
 		{name: "starting, wants an hour", do: read, faults: faults(func(f *redfishtest.Faults) { f.Starting, f.RetryAfter = true, "3600" }), want: fencing.ErrBusy},
 		{name: "too many requests", do: read, faults: faults(func(f *redfishtest.Faults) { f.Starting, f.BusyStatus = true, 429 }), want: fencing.ErrBusy},
 		{name: "cut at once", do: read, faults: faults(func(f *redfishtest.Faults) { f.Reset = true }), want: fencing.ErrUnreachable},
-		{name: "breaks off", do: read, faults: faults(func(f *redfishtest.Faults) { f.Broken = true }), want: fencing.ErrUnreachable, text: "breaks off"},
+		{name: "breaks off", do: read, faults: faults(func(f *redfishtest.Faults) { f.Broken = true }), want: fencing.ErrUnreachable, text: "truncated"},
 		{name: "too long", do: read, faults: faults(func(f *redfishtest.Faults) { f.Huge = true }), want: fencing.ErrUnsupported, text: "1 MiB"},
-		{name: "half a JSON", do: read, faults: faults(func(f *redfishtest.Faults) { f.Truncated = true }), want: fencing.ErrBusy, text: "no JSON"},
+		{name: "half a JSON", do: read, faults: faults(func(f *redfishtest.Faults) { f.Truncated = true }), want: fencing.ErrBusy, text: "not valid JSON"},
 		{name: "another shape", do: read, faults: faults(func(f *redfishtest.Faults) {
 			f.Rewrite = func([]byte) []byte {
 				return []byte(`{"@odata.type":"#ComputerSystem.v1_0_0.ComputerSystem","PowerState":["Off"]}`)
 			}
-		}), want: fencing.ErrBusy, text: "shape"},
+		}), want: fencing.ErrBusy, text: "does not match the Redfish schema"},
 		{name: "being switched off", do: read, faults: faults(func(f *redfishtest.Faults) { f.State = "PoweringOff" }), want: fencing.ErrNoState, text: "PoweringOff"},
 		{name: "power state null", do: read, faults: faults(func(f *redfishtest.Faults) { f.State = "null" }), want: fencing.ErrNoState},
-		{name: "several systems", do: read, board: func(c *redfishtest.Config) { c.Others = []string{"2"} }, want: fencing.ErrUnsupported, text: "several computer systems; the configuration must name"},
+		{name: "several systems", do: read, board: func(c *redfishtest.Config) { c.Others = []string{"2"} }, want: fencing.ErrUnsupported, text: "several computer systems; set the path"},
 		{name: "no such system", do: read, driver: func(c *redfish.Config) { c.System = "/redfish/v1/Systems/9" }, want: fencing.ErrUnsupported, text: "404"},
-		{name: "a chassis for a system", do: read, driver: func(c *redfish.Config) { c.System = "/redfish/v1/Chassis/1" }, want: fencing.ErrUnsupported, text: "no computer system"},
+		{name: "a chassis for a system", do: read, driver: func(c *redfish.Config) { c.System = "/redfish/v1/Chassis/1" }, want: fencing.ErrUnsupported, text: "not a ComputerSystem"},
 		{name: "off when off, 409", do: off, board: func(c *redfishtest.Config) { c.Off = true }, faults: faults(func(f *redfishtest.Faults) { f.RejectOff = 409 }), want: fencing.ErrRejected, text: "409, Base.1.8.ActionNotSupported"},
 		{name: "off when off, 409 of a Dell", do: off, board: func(c *redfishtest.Config) { c.Off = true }, faults: faults(func(f *redfishtest.Faults) { f.RejectOff, f.RejectAs = 409, "IDRAC.2.8.PSU501" }), want: fencing.ErrRejected},
 		{name: "off when off, 400", do: off, board: func(c *redfishtest.Config) { c.Off = true }, faults: faults(func(f *redfishtest.Faults) { f.RejectOff = 400 }), want: fencing.ErrRejected},
@@ -393,9 +393,9 @@ func TestRedirect(t *testing.T) {
 		{"another port", "https://" + thief.Addr().String() + "/redfish/v1/Systems/1", "another address"},
 		{"another scheme", "http://" + b.Addr() + "/redfish/v1/Systems/1", "another address"},
 		{"a name", "https://bmc.example/redfish/v1/Systems/1", "another address"},
-		{"no resource", "/login.html", "no resource"},
-		{"itself for ever", "/redfish/v1/Systems/1", "for ever"},
-		{"nowhere", "", "no resource"},
+		{"no resource", "/login.html", "not a Redfish resource"},
+		{"itself for ever", "/redfish/v1/Systems/1", "too many redirects"},
+		{"nowhere", "", "not a Redfish resource"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -412,7 +412,7 @@ func TestRedirect(t *testing.T) {
 		})
 	}
 	b.SetFaults(func(f *redfishtest.Faults) { f.Redirect = "https://" + b.Addr() + "/redfish/v1/Systems/1/" })
-	if _, err := driver(t, b, nil).Power(t.Context()); err == nil || !strings.Contains(err.Error(), "for ever") {
+	if _, err := driver(t, b, nil).Power(t.Context()); err == nil || !strings.Contains(err.Error(), "too many redirects") {
 		t.Errorf("its own address is not followed: %v", err)
 	}
 	_ = thief.Close()
@@ -468,7 +468,7 @@ func TestLight(t *testing.T) {
 	for _, length := range []time.Duration{30 * time.Second, time.Nanosecond, -time.Second} {
 		asked := false
 		err := d.Light(t.Context(), length, func(context.Context) error { asked = true; return nil })
-		if !errors.Is(err, fencing.ErrUnsupported) || !strings.Contains(err.Error(), "does not time lights") || asked {
+		if !errors.Is(err, fencing.ErrUnsupported) || !strings.Contains(err.Error(), "takes no duration") || asked {
 			t.Errorf("%s: %v, permit asked %v", length, err, asked)
 		}
 	}

@@ -43,12 +43,12 @@ func (r role) weak() bool {
 // the state. It looks at the account's role and changes nothing. A board that does
 // not show the account or its role says nothing against it.
 func (d *Driver) Examine(ctx context.Context) error {
-	return d.do(ctx, "read our account's role", func(ctx context.Context, s *session) error {
+	return d.do(ctx, "read the account's role", func(ctx context.Context, s *session) error {
 		r, ok, err := d.ownRole(ctx, s)
 		if err != nil || !ok || !r.weak() {
 			return err
 		}
-		return fmt.Errorf("%w: its role %.40q has no %s", fencing.ErrPrivilege, r.ID, mayPower)
+		return fmt.Errorf("%w: role %.40q lacks %s", fencing.ErrPrivilege, r.ID, mayPower)
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 // errCondition is returned when a change needs an If-Match, or another one.
-var errCondition = fmt.Errorf("%w: it wants the version of what is changed", fencing.ErrUnsupported)
+var errCondition = fmt.Errorf("%w: the BMC requires a matching ETag (If-Match)", fencing.ErrUnsupported)
 
 // idsMax bounds the message ids that are kept of an answer.
 const idsMax = 8
@@ -125,7 +125,7 @@ func (a *answer) task() error {
 		return nil
 	}
 	if t.Status == "Critical" || slices.Contains([]string{"Exception", "Killed", "Cancelled", "Interrupted"}, t.State) {
-		return fmt.Errorf("%w: its task for the command failed", fencing.ErrRejected)
+		return fmt.Errorf("%w: the BMC's task for the command failed", fencing.ErrRejected)
 	}
 	return nil
 }
@@ -140,9 +140,9 @@ func (a *answer) decode(into any) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &syntax):
-		return fmt.Errorf("%w: its answer is no JSON (at byte %d of %d)", fencing.ErrBusy, syntax.Offset, len(a.body))
+		return fmt.Errorf("%w: the response is not valid JSON (at byte %d of %d)", fencing.ErrBusy, syntax.Offset, len(a.body))
 	case errors.As(err, &kind):
-		return fmt.Errorf("%w: its answer has another shape than the standard's", fencing.ErrBusy)
+		return fmt.Errorf("%w: the response does not match the Redfish schema", fencing.ErrBusy)
 	}
-	return fmt.Errorf("%w: its answer cannot be read", fencing.ErrBusy)
+	return fmt.Errorf("%w: the response cannot be parsed", fencing.ErrBusy)
 }

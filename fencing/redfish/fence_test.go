@@ -64,7 +64,7 @@ func TestFenceOverTheWire(t *testing.T) {
 		{name: "status says on for ever", faults: always(func(f *redfishtest.Faults) { f.State = "On" }), sent: 4, text: "still says on"},
 		{name: "PoweringOff from the start for ever", faults: always(func(f *redfishtest.Faults) { f.State = "PoweringOff" }), sent: 4, text: "PoweringOff"},
 		{name: "PoweringOff from the start for 15 s", faults: heal(15*time.Second, func(f *redfishtest.Faults) { f.State = "PoweringOff" }), proved: true, sent: 1},
-		{name: "status says null for ever", faults: always(func(f *redfishtest.Faults) { f.State = "null" }), sent: 4, text: "does not tell"},
+		{name: "status says null for ever", faults: always(func(f *redfishtest.Faults) { f.State = "null" }), sent: 4, text: "has no PowerState"},
 		{name: "first command without effect", faults: always(func(f *redfishtest.Faults) { f.Ignore = 1 }), proved: true, sent: 2},
 		{name: "commands without effect", faults: always(func(f *redfishtest.Faults) { f.Ignore = 99 }), sent: 4, text: "no effect"},
 		{name: "3 s for each answer", faults: always(func(f *redfishtest.Faults) { f.Delay = 3 * time.Second }), proved: true, sent: 1},

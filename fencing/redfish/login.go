@@ -112,7 +112,7 @@ func (s *session) open(ctx context.Context) error {
 	}
 	s.token, s.location = res.header.Get("X-Auth-Token"), sessionPath(res, path)
 	if s.token == "" || len(s.token) > tokenMax || s.location == "" {
-		return fmt.Errorf("%w: it gave no session; basic authentication may work", fencing.ErrUnsupported)
+		return fmt.Errorf("%w: the BMC returned no session; try basic authentication", fencing.ErrUnsupported)
 	}
 	return nil
 }

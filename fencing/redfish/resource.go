@@ -75,7 +75,7 @@ func (s *system) UnmarshalJSON(data []byte) error {
 func (s *system) check() error {
 	name, _, _ := strings.Cut(strings.TrimPrefix(s.Type, "#"), ".")
 	if name != "ComputerSystem" && !strings.HasSuffix(name, "_ComputerSystem") { // Cisco IMC 3 adds a prefix.
-		return fmt.Errorf("%w: what is at %s is no computer system", fencing.ErrUnsupported, s.path)
+		return fmt.Errorf("%w: %s is not a ComputerSystem resource", fencing.ErrUnsupported, s.path)
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (s *system) check() error {
 // system that is being switched off may still write.
 func (s *system) power() (haven.PowerState, error) {
 	if s.PowerState == nil {
-		return haven.PowerUnknown, fmt.Errorf("%w: it does not tell the power state", fencing.ErrNoState)
+		return haven.PowerUnknown, fmt.Errorf("%w: the system has no PowerState", fencing.ErrNoState)
 	}
 	switch *s.PowerState {
 	case "On":
@@ -94,7 +94,7 @@ func (s *system) power() (haven.PowerState, error) {
 	case "PoweringOn", "PoweringOff", "Paused":
 		return haven.PowerUnknown, fmt.Errorf("%w: its power state is %s", fencing.ErrNoState, *s.PowerState)
 	}
-	return haven.PowerUnknown, fmt.Errorf("%w: its power state is no word of the standard", fencing.ErrNoState)
+	return haven.PowerUnknown, fmt.Errorf("%w: its PowerState is not a Redfish value", fencing.ErrNoState)
 }
 
 // restores is what the board does when lost power returns.
@@ -175,7 +175,7 @@ func (c collection) only() (string, error) {
 	case len(c.Members) == 0 && c.Next == "":
 		return "", fmt.Errorf("%w: it has no computer system", fencing.ErrUnsupported)
 	case len(c.Members) > 1 || c.Next != "":
-		return "", fmt.Errorf("%w: it has several computer systems; the configuration must name the path of this host's", fencing.ErrUnsupported)
+		return "", fmt.Errorf("%w: the BMC has several computer systems; set the path of this host's system in the device's settings", fencing.ErrUnsupported)
 	}
 	p, err := localPath(c.Members[0].ID)
 	if err != nil {
@@ -198,7 +198,7 @@ func parseUUID(s string) fencing.GUID {
 func localPath(ref string) (string, error) {
 	u, err := url.Parse(ref)
 	if err != nil || len(ref) > pathMax {
-		return "", errors.New("the reference is no path")
+		return "", errors.New("the link is not a path")
 	}
 	p := u.EscapedPath()
 	if u.RawQuery != "" || u.Fragment != "" || p != root && !strings.HasPrefix(p, root+"/") || path.Clean(p) != strings.TrimSuffix(p, "/") {
@@ -206,7 +206,7 @@ func localPath(ref string) (string, error) {
 	}
 	for _, c := range p {
 		if c <= ' ' || c > '~' {
-			return "", errors.New("want a path without blanks")
+			return "", errors.New("want a path without spaces")
 		}
 	}
 	return p, nil

@@ -94,7 +94,7 @@ func (s *session) request(ctx context.Context, q request) (*answer, error) {
 		}
 		if errors.Is(err, fencing.ErrNotPermitted) && idles > 0 {
 			// A refusal would say that nothing went out, and nobody knows.
-			return nil, fmt.Errorf("%w, and there is no permission to send it again: %s", errIdle, err.Error())
+			return nil, fmt.Errorf("%w, and resending the command was not permitted: %s", errIdle, err.Error())
 		}
 		if err != nil {
 			return nil, err
@@ -108,7 +108,7 @@ func (s *session) request(ctx context.Context, q request) (*answer, error) {
 				return nil, err
 			}
 			if redirects++; redirects > redirectsMax {
-				return nil, fmt.Errorf("%w: it redirects for ever", fencing.ErrUnsupported)
+				return nil, fmt.Errorf("%w: too many redirects", fencing.ErrUnsupported)
 			}
 			continue
 		}
@@ -135,7 +135,7 @@ func (s *session) redirect(q request, res *answer) (string, error) {
 	}
 	p, err := localPath(u.EscapedPath())
 	if err != nil {
-		return "", fmt.Errorf("%w: it redirects to what is no resource", fencing.ErrUnsupported)
+		return "", fmt.Errorf("%w: it redirects to a path that is not a Redfish resource", fencing.ErrUnsupported)
 	}
 	return p, nil
 }
@@ -240,9 +240,9 @@ func (s *session) speak(q request, body []byte) (*answer, bool, error) {
 	data, err := io.ReadAll(io.LimitReader(res.Body, bodyMax+1))
 	switch {
 	case len(data) > bodyMax || s.wire.N <= 0:
-		return nil, false, fmt.Errorf("%w: its answer is longer than 1 MiB", fencing.ErrUnsupported)
+		return nil, false, fmt.Errorf("%w: the response is larger than 1 MiB", fencing.ErrUnsupported)
 	case err != nil:
-		return nil, false, fmt.Errorf("%w: its answer breaks off", fencing.ErrUnreachable)
+		return nil, false, fmt.Errorf("%w: the response is truncated", fencing.ErrUnreachable)
 	}
 	// What stands behind the answer is no answer to anything.
 	keep := !res.Close && s.reader.Buffered() == 0
@@ -254,17 +254,17 @@ func (s *session) readHead(req *http.Request) (*http.Response, error) {
 	for range interimMax {
 		res, err := http.ReadResponse(s.reader, req)
 		if s.wire.N <= 0 {
-			return nil, fmt.Errorf("%w: its answer's head is longer than 64 KiB", fencing.ErrUnsupported)
+			return nil, fmt.Errorf("%w: the response headers are larger than 64 KiB", fencing.ErrUnsupported)
 		}
 		if err != nil {
 			// The cause may quote what the board sent; it is not told.
-			return nil, fmt.Errorf("%w: its answer is no HTTP, or breaks off", fencing.ErrUnreachable)
+			return nil, fmt.Errorf("%w: the response is not HTTP, or is truncated", fencing.ErrUnreachable)
 		}
 		if res.StatusCode >= 200 {
 			return res, nil
 		}
 	}
-	return nil, fmt.Errorf("%w: it does not come to an answer", fencing.ErrUnsupported)
+	return nil, fmt.Errorf("%w: too many informational (1xx) responses", fencing.ErrUnsupported)
 }
 
 func (s *session) scheme() string {
@@ -283,7 +283,7 @@ func (s *session) head(q request, body []byte) (*http.Request, error) {
 	u := s.scheme() + "://" + s.d.authority() + q.path
 	req, err := http.NewRequest(q.method, u, bytes.NewReader(body))
 	if err != nil {
-		return nil, fmt.Errorf("%w: its path cannot be asked for", fencing.ErrUnsupported)
+		return nil, fmt.Errorf("%w: the request path is invalid", fencing.ErrUnsupported)
 	}
 	h := req.Header
 	h.Set("Accept", "application/json")

@@ -25,10 +25,10 @@ func (d *Driver) tls() (*tls.Config, error) {
 	}
 	pool, err := d.cfg.Roots()
 	if err != nil {
-		return nil, fmt.Errorf("get authorities: %w", err)
+		return nil, fmt.Errorf("load CA certificates: %w", err)
 	}
 	if pool == nil {
-		return nil, errors.New("get authorities: there are none")
+		return nil, errors.New("load CA certificates: none found")
 	}
 	cfg.RootCAs = pool // Nil would mean those of this machine.
 	cfg.ServerName = d.addr.Addr().Unmap().WithZone("").String()
@@ -51,7 +51,7 @@ func pinnedSuites() []uint16 {
 	return ids
 }
 
-var errPin = errors.New("its key is not the pinned one")
+var errPin = errors.New("its public key does not match the pin")
 
 func (d *Driver) verifyPin(state tls.ConnectionState) error {
 	if len(state.PeerCertificates) == 0 {
@@ -59,7 +59,7 @@ func (d *Driver) verifyPin(state tls.ConnectionState) error {
 	}
 	sum := sha256.Sum256(state.PeerCertificates[0].RawSubjectPublicKeyInfo)
 	if subtle.ConstantTimeCompare(sum[:], d.pin) != 1 {
-		return fmt.Errorf("%w but %x", errPin, sum)
+		return fmt.Errorf("%w: it has %x", errPin, sum)
 	}
 	return nil
 }

@@ -15,11 +15,11 @@ import (
 var (
 	// ErrBusy is returned when somebody else has the device open, such as
 	// systemd's RuntimeWatchdog or sbd.
-	ErrBusy = errors.New("somebody else has the watchdog open, such as systemd (RuntimeWatchdogSec) or sbd")
+	ErrBusy = errors.New("another process has the watchdog open, such as systemd (RuntimeWatchdogSec) or sbd")
 	// ErrNoWayOut is returned when the device, once started, cannot be stopped.
 	ErrNoWayOut = errors.New("the watchdog cannot be stopped once it runs (nowayout)")
 	// ErrSoft is returned of a timer in the kernel that it watches over.
-	ErrSoft = errors.New("it is a timer of the kernel itself, which dies with it; fencing.watchdog.allow_softdog allows it")
+	ErrSoft = errors.New("it is a software watchdog, which stops if the kernel hangs; set fencing.watchdog.allow_softdog to use it anyway")
 	// ErrUnable is returned when the device cannot do what is needed.
 	ErrUnable = errors.New("the watchdog cannot be used")
 	// ErrNotHeld is returned when the holder should have the device open and does not.
@@ -121,7 +121,7 @@ type Device struct {
 func (d *Device) look(f Finder) error {
 	info, err := unix.IoctlGetWatchdogInfo(d.fd)
 	if err != nil {
-		return fmt.Errorf("%w: it does not say what it can do: %w", ErrUnable, err)
+		return fmt.Errorf("%w: cannot read its capabilities: %w", ErrUnable, err)
 	}
 	d.Identity = strings.TrimRight(string(info.Identity[:]), "\x00")
 	if d.Identity == ipmiIdentity {

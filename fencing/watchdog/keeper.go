@@ -196,7 +196,7 @@ func (k *Keeper) finish(now time.Duration, d Done) {
 	case Nothing, Hold, Release:
 	}
 	if w := k.want; d.Action == SetTimeout && w != nil && (d.Timeout < MinTimeout || d.Timeout > 2*w.Timeout) {
-		k.refused = fmt.Sprintf("%s has a timeout of %s where %s was asked for", w.Device, d.Timeout, w.Timeout)
+		k.refused = fmt.Sprintf("%s has a timeout of %s instead of the requested %s", w.Device, d.Timeout, w.Timeout)
 	}
 }
 

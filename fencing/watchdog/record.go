@@ -54,11 +54,11 @@ func (f File) Load(boot haven.BootID) (Record, error) {
 		return Record{}, nil
 	}
 	if err != nil {
-		return Record{}, fmt.Errorf("read hand-over of the watchdog: %w", err)
+		return Record{}, fmt.Errorf("read watchdog state: %w", err)
 	}
 	var r Record
 	if err := json.Unmarshal(text, &r); err != nil {
-		return Record{}, fmt.Errorf("read hand-over of the watchdog %s: %w", f, err)
+		return Record{}, fmt.Errorf("read watchdog state %s: %w", f, err)
 	}
 	if r.Boot != boot {
 		return Record{}, nil // a reset disarmed whatever it tells of
@@ -71,17 +71,17 @@ func (f File) Load(boot haven.BootID) (Record, error) {
 func (f File) Save(r Record) error {
 	text, err := json.Marshal(r)
 	if err != nil {
-		return fmt.Errorf("encode hand-over of the watchdog: %w", err)
+		return fmt.Errorf("encode watchdog state: %w", err)
 	}
 	if err := os.MkdirAll(filepath.Dir(string(f)), 0o750); err != nil {
-		return fmt.Errorf("write hand-over of the watchdog: %w", err)
+		return fmt.Errorf("write watchdog state: %w", err)
 	}
 	next := string(f) + ".new"
 	if err := os.WriteFile(next, append(text, '\n'), 0o600); err != nil {
-		return fmt.Errorf("write hand-over of the watchdog: %w", err)
+		return fmt.Errorf("write watchdog state: %w", err)
 	}
 	if err := os.Rename(next, string(f)); err != nil {
-		return fmt.Errorf("write hand-over of the watchdog: %w", err)
+		return fmt.Errorf("write watchdog state: %w", err)
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func processStat(pid int) (state byte, started uint64, threads int, err error) {
 	// The name, in brackets, may hold blanks and brackets; the rest does not.
 	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
 	if len(fields) < 20 {
-		return 0, 0, 0, fmt.Errorf("/proc/%d/stat has %d fields behind the name, want 20", pid, len(fields))
+		return 0, 0, 0, fmt.Errorf("/proc/%d/stat has %d fields after the name, want 20", pid, len(fields))
 	}
 	if threads, err = strconv.Atoi(fields[17]); err == nil {
 		started, err = strconv.ParseUint(fields[19], 10, 64)

@@ -162,7 +162,7 @@ func TestHostThatIsCutOffObeys(t *testing.T) {
 	box.leave(t, a, true, func(p *storagebeat.Pill) { p.Boot = "the boot before" })
 	ignored("it is for boot the boot before")
 	box.leave(t, a, false, nil)
-	ignored("does not bear the seal")
+	ignored("is not signed")
 	time.Sleep(pill.DefaultPatience + time.Second)
 	if n := len(resets); n > 0 || a.selffence.Resetting() {
 		t.Fatalf("%d resets by pills that are not for it", n)
@@ -180,7 +180,7 @@ func TestHostThatIsCutOffObeys(t *testing.T) {
 	if b := box.beat(); !b.Resetting || b.Left != haven.LeaveNone {
 		t.Errorf("the last beat says %+v", b)
 	}
-	if !a.selffence.Resetting() || !strings.Contains(log.String(), "a poison pill is obeyed") {
+	if !a.selffence.Resetting() || !strings.Contains(log.String(), "resetting this host because of a poison pill") {
 		t.Error("nothing is said about it")
 	}
 	select {

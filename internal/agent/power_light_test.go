@@ -87,11 +87,11 @@ func TestLight(t *testing.T) {
 		{"as ever", "blink", `{"by":"maria","reason":"which is it"}`, 200, "bmc: blinks; strip: "},
 		{"the shortest", "blink", `{"by":"maria","light_s":1}`, 200, "bmc: blinks for 1s;"},
 		{"the longest", "blink", `{"by":"maria","light_s":255,"reason":"rack 4"}`, 200, "bmc: blinks for 4m15s;"},
-		{"out", "blink", `{"by":"maria","light_s":0,"reason":"found"}`, 200, "bmc: is put out;"},
+		{"out", "blink", `{"by":"maria","light_s":0,"reason":"found"}`, 200, "bmc: identify light is off;"},
 		{"longer than an octet", "blink", `{"by":"maria","light_s":256}`, 400, "want 1 to 255, or 0"},
 		{"negative", "blink", `{"by":"maria","light_s":-1}`, 400, "want 1 to 255, or 0"},
 		{"half a second", "blink", `{"by":"maria","light_s":0.5}`, 400, "bad request"},
-		{"of another action", "on", `{"by":"maria","light_s":30}`, 400, "light_s is for blink"},
+		{"of another action", "on", `{"by":"maria","light_s":30}`, 400, "light_s applies only to blink"},
 	} {
 		if code, text := post(tt.action, tt.body); code != tt.code || !strings.Contains(text, tt.says) {
 			t.Errorf("%s: %d, %s", tt.name, code, text)

@@ -25,7 +25,7 @@ func (a *Agent) Reload(configuration error) (problems []error) {
 				problems = append(problems, fmt.Errorf("secret in %s: %w", f.Path, f.Err))
 			case f.Changed:
 				changed++
-				a.log.Info("a secret was read again and is another one now", "file", f.Path)
+				a.log.Info("reloaded a changed secret", "file", f.Path)
 			}
 		}
 	}
@@ -49,7 +49,7 @@ func (a *Agent) Reload(configuration error) (problems []error) {
 	}
 	a.join.Wake()
 	for _, p := range problems {
-		a.log.Error("reload: what was read before stays in use", "error", p)
+		a.log.Error("reload failed; the previous value stays in use", "error", p)
 	}
 	a.log.Info("reloaded", "changed", changed, "problems", len(problems))
 	a.notifyReload(problems)
@@ -67,7 +67,7 @@ func (a *Agent) notifyReload(problems []error) {
 	for _, p := range problems[:min(len(problems), maxReloadProblems)] {
 		words = append(words, strings.ReplaceAll(p.Error(), "\n", " "))
 	}
-	text := fmt.Sprintf("the reload on %s left what was read before in use: %s", a.d.Host, strings.Join(words, "; "))
+	text := fmt.Sprintf("the reload on %s failed, and the previous values stay in use: %s", a.d.Host, strings.Join(words, "; "))
 	if more := len(problems) - maxReloadProblems; more > 0 {
 		text += fmt.Sprintf("; and %d more", more)
 	}

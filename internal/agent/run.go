@@ -31,12 +31,12 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("election", a.consensus.Election.Run)
 	part("API port", a.mux.Run)
 	part("API", a.serve)
-	part("reports of others", a.master.Server.RunReportLines)
+	part("report server", a.master.Server.RunReportLines)
 	part("migrations", a.vms.Migrations.RunTarget)
 	part("credentials", infallible(a.d.Credentials.Run))
 	part("certificate renewal", infallible(a.join.RunRenewal))
 	part("signer import", infallible(a.join.RunImport))
-	part("end of the certificate", infallible(a.telemetry.RunCertificateWatch))
+	part("certificate expiry", infallible(a.telemetry.RunCertificateWatch))
 	part("stores", infallible(a.heartbeat.Run))
 	a.runMembershipParts(part)
 	a.runVMParts(part)
@@ -44,7 +44,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("inventory", infallible(a.watch.Run))
 	part("notifications", infallible(func(ctx context.Context) { a.notices.Run(ctx, a.cfg) }))
 	if a.d.Disks != nil {
-		part("disks of suspects", infallible(a.detect.DiskProbe.RunReads))
+		part("disk activity", infallible(a.detect.DiskProbe.RunReads))
 	}
 	if a.d.Room != nil {
 		part("data disk", infallible(a.datadisk.Run))
@@ -56,16 +56,16 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("other masters", a.consensus.WatchMasters)
 	part("voters", infallible(a.consensus.RunVoterKeeper))
 	part("isolation", infallible(a.detect.SelfCheck.RunSelfCheck))
-	part("judgement", infallible(a.detect.Loop.Run))
+	part("detector", infallible(a.detect.Loop.Run))
 	part("flight recorder", infallible(a.detect.Loop.RunRecorder))
-	part("duty", infallible(a.master.Reconciler.Run))
+	part("reconcile loop", infallible(a.master.Reconciler.Run))
 	part("capacity", a.while(func(c *config.Config) bool { return c.Restart.HostFailures > 0 }, a.master.Planner.RunCapacity))
 	part("cloud manager", infallible(a.platform.RunSurvey))
 	part("takeovers", infallible(a.platform.RunTakeovers))
 	part("readiness", infallible(a.master.Planner.RunReadiness))
-	part("needs of VMs", infallible(a.master.Planner.RunSurvey))
+	part("VM requirements", infallible(a.master.Planner.RunSurvey))
 	part("reports", infallible(a.report.Run))
-	part("touch with the master", infallible(a.report.RunKeepAlive))
+	part("master keep-alive", infallible(a.report.RunKeepAlive))
 	part("definitions", infallible(a.vms.Definitions.Run))
 	part("gossip meta", infallible(a.consensus.RunGossipUpdates))
 
@@ -75,7 +75,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	case <-ctx.Done():
 	case err = <-a.fatal:
 		if !errors.Is(err, membership.ErrRemoved) {
-			a.log.Error("the agent ends", "error", err)
+			a.log.Error("the agent is stopping after a fatal error", "error", err)
 		}
 	}
 	stop()
@@ -98,7 +98,7 @@ const endLimit = vms.StartTimeout + 15*time.Second
 
 // ErrStuck is returned by Run when a part did not stop in time, for example in a write to a hung
 // disk. Goroutines are left behind, so the process must exit.
-var ErrStuck = errors.New("a part of the agent does not end")
+var ErrStuck = errors.New("a component of the agent did not stop in time")
 
 // fail stops the agent with an error.
 func (a *Agent) fail(err error) {
@@ -116,7 +116,7 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 	part("poison pills", a.while(func(c *config.Config) bool {
 		return len(c.Heartbeat.Stores)+len(a.d.Stores) > 0 && c.Hosts[a.d.Host].Role != haven.RoleWitness
 	}, a.selffence.RunPills))
-	part("poison pills of others", infallible(a.fence.RunPillWithdrawal))
+	part("poison pill withdrawal", infallible(a.fence.RunPillWithdrawal))
 	part("crash dumps", infallible(a.kdump.Run))
 	if a.d.LockRelease != nil {
 		part("lock release", infallible(func(ctx context.Context) { a.fence.RunLockRelease(ctx, a.d.LockRelease) }))
@@ -135,19 +135,19 @@ func (a *Agent) runMembershipParts(part func(name string, run func(context.Conte
 // runVMParts starts the loops that only a hypervisor has.
 func (a *Agent) runVMParts(part func(name string, run func(context.Context) error)) {
 	if a.d.Hypervisor != nil {
-		part("VM manager", infallible(a.d.Hypervisor.Run))
+		part("libvirt", infallible(a.d.Hypervisor.Run))
 		part("orders", infallible(a.vms.Orders.AfterUnfencing(a.d.Unfencer, a.executor.Run)))
 		part("starts", infallible(a.vms.Orders.RunStartWatch))
 		part("migrations away", infallible(a.vms.Migrations.RunSource))
 		part("responses", infallible(a.vms.Responses.Run))
-		part("offers", infallible(a.inventory.Run))
+		part("host capabilities", infallible(a.inventory.Run))
 		if a.d.Firmware != nil {
 			part("firmware state", infallible(a.vms.Orders.RunFirmwareReplication))
 		}
 	}
 	if a.d.Guests != nil {
 		part("guests", infallible(a.vms.Health.RunConditions))
-		part("pulses of guests", infallible(a.vms.Health.RunGuestChecks))
+		part("guest health checks", infallible(a.vms.Health.RunGuestChecks))
 	}
 }
 

@@ -339,7 +339,7 @@ func TestWatchdogWhoseDeviceHangs(t *testing.T) {
 	dog.driver.Lock()
 	release := sync.OnceFunc(dog.driver.Unlock)
 	defer release()
-	comes(t, "people are told", func() bool { return told.has(notify.KindWatchdogTrouble, "has not come back") })
+	comes(t, "people are told", func() bool { return told.has(notify.KindWatchdogTrouble, "has been blocked") })
 	if v := a.selffence.ViewWatchdog(); !strings.Contains(v.Why, "not petted") || armed() != "0" {
 		t.Errorf("%+v, measured as armed %s", v, armed())
 	}

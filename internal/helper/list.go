@@ -96,9 +96,9 @@ func (l *lists) tell(err error) {
 	l.mu.Unlock()
 	switch {
 	case err != nil && !was:
-		l.log.Warn("list of VMs is not known", "error", err)
+		l.log.Warn("cannot list VMs", "error", err)
 	case err == nil && was:
-		l.log.Info("list of VMs is known again")
+		l.log.Info("listing VMs works again")
 	}
 }
 

@@ -115,7 +115,7 @@ type neighbours struct {
 
 // errGuesses is the word of a helper that lives, and has had too many wrong passwords from
 // this host.
-var errGuesses = errors.New("helper answered that it had too many wrong passwords from here")
+var errGuesses = errors.New("the helper refuses this host after too many wrong passwords")
 
 var (
 	errStranger = errors.New("not a configured neighbour")

@@ -62,7 +62,7 @@ func New(o Options) (*Server, error) {
 		return nil, errors.New("helper: TLS without a user name and password")
 	}
 	if strings.Contains(o.Username, ":") {
-		return nil, errors.New("helper: a user name cannot hold a colon")
+		return nil, errors.New("helper: a user name cannot contain a colon")
 	}
 	if o.VMs == nil || o.Client == nil || o.Net == nil || o.Log == nil {
 		return nil, errors.New("helper: options are missing")
@@ -180,7 +180,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		w.Header().Set("Allow", "GET, HEAD")
-		s.refuse(w, r, http.StatusMethodNotAllowed, "only GET is answered")
+		s.refuse(w, r, http.StatusMethodNotAllowed, "only GET is allowed")
 	case r.URL.Path == "/healthz":
 		answer(w, http.StatusOK, map[string]string{"status": "ok"})
 	case !s.wrong.Left(netx.IPOf(r.RemoteAddr), time.Now()):
@@ -225,7 +225,7 @@ func (s *Server) check(w http.ResponseWriter, r *http.Request, neighbour string)
 	case up:
 		answer(w, http.StatusOK, map[string]string{"status": "Up"})
 	default:
-		s.opts.Log.Info("neighbour gives no list", "neighbour", neighbour, "error", why)
+		s.opts.Log.Info("the neighbour's helper did not return its VMs", "neighbour", neighbour, "error", why)
 		answer(w, http.StatusOK, map[string]string{"status": "Down"})
 	}
 }

@@ -32,7 +32,7 @@ type Unit struct {
 // "havend.service is failed (failed, signal) since 2026-01-02T03:04:05Z".
 func (u Unit) String() string {
 	if u.Active == "" || u.Active == "unknown" {
-		return fmt.Sprintf("of %s nothing is known: %s", AgentUnit, clip(u.Error, 100))
+		return fmt.Sprintf("the state of %s is unknown: %s", AgentUnit, clip(u.Error, 100))
 	}
 	words := clip(u.Sub, 20)
 	if u.Result != "" && u.Result != "success" {
@@ -73,7 +73,7 @@ func parseUnit(text string) (Unit, error) {
 	}
 	switch {
 	case v["ActiveState"] == "":
-		return Unit{}, errors.New("systemd told no state")
+		return Unit{}, errors.New("systemd returned no state")
 	case v["LoadState"] == "not-found":
 		return Unit{}, fmt.Errorf("systemd has no %s", AgentUnit)
 	}
@@ -119,7 +119,7 @@ func (u *units) get(ctx context.Context) Unit {
 	case <-f.done:
 		return f.unit
 	case <-ctx.Done():
-		return unknownUnit("nobody waits for it")
+		return unknownUnit("the request was cancelled")
 	case <-limit.C:
 		return unknownUnit("systemd does not answer")
 	}
@@ -147,7 +147,7 @@ func (u *units) join() *unitFlight {
 	go func() {
 		defer close(f.done)
 		if u.read == nil {
-			f.unit = unknownUnit("the helper has no means to ask")
+			f.unit = unknownUnit("the helper cannot query systemd")
 			return
 		}
 		// No request's context: the answer is for all that wait.

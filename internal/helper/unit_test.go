@@ -83,7 +83,7 @@ func TestUnitIsUnknown(t *testing.T) {
 		read UnitReader
 		why  string
 	}{
-		{"no means", nil, "no means"},
+		{"no means", nil, "cannot query systemd"},
 		{"no systemd", func(context.Context) (Unit, error) { return Unit{}, errors.New("no such file") }, "no such file"},
 		{"it hangs until its deadline", func(ctx context.Context) (Unit, error) { <-ctx.Done(); return Unit{}, ctx.Err() }, "deadline"},
 		{"it hangs for longer", func(context.Context) (Unit, error) { time.Sleep(time.Minute); return Unit{}, errors.New("late") }, "does not answer"},
@@ -102,7 +102,7 @@ func TestUnitIsUnknown(t *testing.T) {
 					go func() { answers <- u.get(t.Context()) }()
 				}
 				for range cap(answers) {
-					if got := <-answers; got.Active != "unknown" || !strings.Contains(got.Error, tt.why) || !strings.Contains(got.String(), "nothing is known") {
+					if got := <-answers; got.Active != "unknown" || !strings.Contains(got.Error, tt.why) || !strings.Contains(got.String(), "the state of havend.service is unknown") {
 						t.Errorf("%+v", got)
 					}
 				}

@@ -49,8 +49,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: haven, of: vm, reason: runs-twice}
             exp_annotations:
-              summary: 'A VM runs on two hosts'
-              description: 'Stop the wrong one now, by hand. Haven never kills one. "haven status" names it.'
+              summary: 'A VM is running on two hosts'
+              description: 'Stop the wrong copy by hand now; Haven stops neither. "haven status" names the VM and the hosts.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenVMsDown
@@ -64,8 +64,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: haven, state: waiting}
             exp_annotations:
-              summary: '3 protected VMs do not run (waiting)'
-              description: '"haven vms" says for each what it waits for.'
+              summary: 'Protected VMs that are down (waiting): 3'
+              description: '"haven vms" shows what each one is waiting for.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenActionRequired
@@ -79,7 +79,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: haven}
             exp_annotations:
-              summary: 'Protected VMs that wait for an operator: 2'
+              summary: 'Protected VMs waiting for an operator: 2'
               description: '"haven status" names the VMs, the cause and the command to run.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#action-required'
       - {eval_time: 4m, alertname: HavenActionRequired, exp_alerts: []}
@@ -94,8 +94,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: haven, of: incident, reason: fence-blocked}
             exp_annotations:
-              summary: 'Recovery is held: fence-blocked'
-              description: '"haven status" names what is held, and what releases it.'
+              summary: 'Recovery is paused: fence-blocked'
+              description: '"haven status" shows what is affected and what to do.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenNoMaster
@@ -123,8 +123,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: haven, instance: kvm-01}
             exp_annotations:
-              summary: 'kvm-01 is on a side without a quorum'
-              description: 'It sees half of the hosts or more, and too few voters. Nothing is fenced or restarted there.'
+              summary: 'kvm-01 has no quorum'
+              description: 'It reaches at least half of the hosts but too few voters, so these hosts cannot fence or restart anything. "haven raft" shows which voters are missing.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#no-quorum'
 
   - name: HavenHostInTrouble
@@ -151,8 +151,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
-              summary: 'The agent on kvm-01 gives no metrics'
-              description: 'If its host lives, look at "systemctl status havend" there.'
+              summary: 'The agent on kvm-01 cannot be scraped'
+              description: 'If the host is up, check "systemctl status havend" there.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
 
   - name: HavenDisarmed
@@ -165,8 +165,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven}
             exp_annotations:
-              summary: 'Recovery has been switched off for two hours'
-              description: 'Nothing is fenced or started. "haven status" says who did it and why; "haven arm" ends it.'
+              summary: 'Recovery has been disarmed for two hours'
+              description: 'Nothing is fenced or started. "haven status" shows who disarmed it and why; "haven arm" turns it back on.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#disarm-and-arm'
 
   - name: HavenHoldLasts
@@ -179,7 +179,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, of: vm, reason: capacity}
             exp_annotations:
-              summary: 'A hold has lasted for 20m 0s: capacity'
+              summary: 'Recovery has been waiting for 20m 0s: capacity'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenVotersMissing
@@ -193,8 +193,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven}
             exp_annotations:
-              summary: 'Only 2 voters answer the master'
-              description: 'When half of the voters are gone, nothing is decided any more. "haven raft" names the missing ones.'
+              summary: 'Some voters do not answer the master (answering: 2)'
+              description: 'If half of the voters are lost, failover stops. "haven raft" names the missing ones.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
 
   - name: HavenMasterChangesOften
@@ -208,7 +208,7 @@ tests:
           - exp_labels: {severity: warning, job: haven}
             exp_annotations:
               summary: 'There were 30 elections in half an hour'
-              description: 'Look at the network between the voters, their load, and the disks of their data directories.'
+              description: 'Check the network between the voters, their load, and the disks of their data directories.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
 
   - name: HavenLogDiskHangs
@@ -221,7 +221,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
-              summary: 'The disk of the data directory on kvm-01 does not answer'
+              summary: 'The data disk of kvm-01 does not answer'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
 
   - name: HavenFailoverNotReady, also across a change of master, and not for a warning or a short problem
@@ -254,7 +254,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven}
             exp_annotations:
-              summary: 'Not all VMs would find a host if one failed'
+              summary: 'Spare capacity does not cover the planned number of host failures'
               description: 'Free memory, or add a host. "haven capacity" shows the worst case.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#spare-capacity'
 
@@ -269,7 +269,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01, host: kvm-03, device: bmc}
             exp_annotations:
               summary: 'Fence device bmc of kvm-03 fails its tests'
-              description: 'If that host fails now, its VMs may have to wait for a person. "haven hosts kvm-03" says what to do.'
+              description: 'If that host fails now, its VMs may have to wait for an operator. "haven hosts kvm-03" says what to do.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/fencing.md#test-the-devices'
 
   - name: HavenFenceDeviceNotTested
@@ -282,7 +282,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, host: kvm-03, device: bmc}
             exp_annotations:
-              summary: 'Nobody has tested fence device bmc of kvm-03 for half an hour'
+              summary: 'Fence device bmc of kvm-03 has not been tested for half an hour'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/fencing.md#test-the-devices'
 
   - name: HavenPowerDownsUsedUp
@@ -297,7 +297,7 @@ tests:
           - exp_labels: {severity: warning, job: haven}
             exp_annotations:
               summary: 'The next host that fails will not be powered off'
-              description: 'As many power-downs as fencing.limit allows were made in its window. Find out why so many hosts failed.'
+              description: 'The limit on power-offs (fencing.limit) has been reached. Find out why so many hosts failed.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenWatchdogNotArmed
@@ -310,7 +310,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
-              summary: 'The watchdog of kvm-01 is configured and not armed'
+              summary: 'The watchdog of kvm-01 is configured but not armed'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/watchdog.md#if-it-does-not-arm'
 
   - name: HavenStoreFails
@@ -336,8 +336,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01, store: nfs1, op: write}
             exp_annotations:
-              summary: 'A write of nfs1 on kvm-01 took 2s'
-              description: 'Late heartbeats look like those of a dead host.'
+              summary: 'Store nfs1 is slow on kvm-01: a write took 2s'
+              description: 'Check the storage. Late heartbeats can make a live host look dead.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/storage.md'
 
   - name: HavenHelperSilent
@@ -351,8 +351,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01, store: nfs1, writer: helper}
             exp_annotations:
-              summary: 'haven-helper on kvm-01 writes no heartbeats'
-              description: 'Without it, a dead agent looks more like a dead host. Look at "systemctl status haven-helper" there.'
+              summary: 'haven-helper on kvm-01 has stopped writing heartbeats'
+              description: 'Without it, a crashed agent is harder to tell from a dead host. Check "systemctl status haven-helper" there.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
 
   - name: HavenVMManagerSilent
@@ -379,7 +379,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
-              summary: 'kvm-01 finds itself cut off from its network'
+              summary: 'kvm-01 is isolated from the network'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
 
   - name: HavenAgentLags
@@ -394,8 +394,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
-              summary: 'The agent on kvm-01 is short of processor time'
-              description: 'A master that is late does not trust its own view, and fences nobody.'
+              summary: 'The agent on kvm-01 is short of CPU time'
+              description: 'Reduce the load on that host. A master that lags does not fence any host.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 
   - name: HavenCertificateEnds
@@ -408,8 +408,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01, certificate: host}
             exp_annotations:
-              summary: 'The host certificate on kvm-01 ends in 1d 0h 40m 0s'
-              description: 'Without it the agent cannot connect to the others.'
+              summary: 'The host certificate on kvm-01 expires in 1d 0h 40m 0s'
+              description: 'Renew it. Once it has expired, the agent cannot connect to the other hosts.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#keys-and-certificates'
 
   - name: HavenNotificationsFail

@@ -11,8 +11,8 @@ groups:
         expr: max without (instance) (haven_holds{reason="runs-twice"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: A VM runs on two hosts
-          description: Stop the wrong one now, by hand. Haven never kills one. "haven status" names it.
+          summary: A VM is running on two hosts
+          description: Stop the wrong copy by hand now; Haven stops neither. "haven status" names the VM and the hosts.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds
 
       - alert: HavenVMsDown
@@ -20,15 +20,15 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $value }} protected VMs do not run ({{ $labels.state }})'
-          description: '"haven vms" says for each what it waits for.'
+          summary: 'Protected VMs that are down ({{ $labels.state }}): {{ $value }}'
+          description: '"haven vms" shows what each one is waiting for.'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds
 
       - alert: HavenActionRequired
         expr: max without (instance) (haven_vms_awaiting_operator) > 0
         labels: {severity: critical}
         annotations:
-          summary: 'Protected VMs that wait for an operator: {{ $value }}'
+          summary: 'Protected VMs waiting for an operator: {{ $value }}'
           description: '"haven status" names the VMs, the cause and the command to run.'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#action-required
 
@@ -37,8 +37,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: 'Recovery is held: {{ $labels.reason }}'
-          description: '"haven status" names what is held, and what releases it.'
+          summary: 'Recovery is paused: {{ $labels.reason }}'
+          description: '"haven status" shows what is affected and what to do.'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds
 
       - alert: HavenFailoverNotReady
@@ -64,8 +64,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.instance }} is on a side without a quorum'
-          description: It sees half of the hosts or more, and too few voters. Nothing is fenced or restarted there.
+          summary: '{{ $labels.instance }} has no quorum'
+          description: It reaches at least half of the hosts but too few voters, so these hosts cannot fence or restart anything. "haven raft" shows which voters are missing.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#no-quorum
 
       - alert: HavenHostInTrouble
@@ -84,8 +84,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'The agent on {{ $labels.instance }} gives no metrics'
-          description: If its host lives, look at "systemctl status havend" there.
+          summary: 'The agent on {{ $labels.instance }} cannot be scraped'
+          description: If the host is up, check "systemctl status havend" there.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures
 
       - alert: HavenDisarmed
@@ -93,8 +93,8 @@ groups:
         for: 2h
         labels: {severity: warning}
         annotations:
-          summary: Recovery has been switched off for two hours
-          description: Nothing is fenced or started. "haven status" says who did it and why; "haven arm" ends it.
+          summary: Recovery has been disarmed for two hours
+          description: Nothing is fenced or started. "haven status" shows who disarmed it and why; "haven arm" turns it back on.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#disarm-and-arm
 
       - alert: HavenHoldLasts
@@ -102,7 +102,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'A hold has lasted for {{ $value | humanizeDuration }}: {{ $labels.reason }}'
+          summary: 'Recovery has been waiting for {{ $value | humanizeDuration }}: {{ $labels.reason }}'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds
 
       - alert: HavenVotersMissing
@@ -110,8 +110,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'Only {{ $value }} voters answer the master'
-          description: When half of the voters are gone, nothing is decided any more. "haven raft" names the missing ones.
+          summary: 'Some voters do not answer the master (answering: {{ $value }})'
+          description: If half of the voters are lost, failover stops. "haven raft" names the missing ones.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum
 
       - alert: HavenMasterChangesOften
@@ -120,7 +120,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'There were {{ $value }} elections in half an hour'
-          description: Look at the network between the voters, their load, and the disks of their data directories.
+          description: Check the network between the voters, their load, and the disks of their data directories.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum
 
       - alert: HavenDataDiskLow
@@ -145,7 +145,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'The disk of the data directory on {{ $labels.instance }} does not answer'
+          summary: 'The data disk of {{ $labels.instance }} does not answer'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum
 
       - alert: HavenCapacityLost
@@ -153,7 +153,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Not all VMs would find a host if one failed
+          summary: Spare capacity does not cover the planned number of host failures
           description: Free memory, or add a host. "haven capacity" shows the worst case.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#spare-capacity
 
@@ -163,7 +163,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Fence device {{ $labels.device }} of {{ $labels.host }} fails its tests'
-          description: If that host fails now, its VMs may have to wait for a person. "haven hosts {{ $labels.host }}" says what to do.
+          description: If that host fails now, its VMs may have to wait for an operator. "haven hosts {{ $labels.host }}" says what to do.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/fencing.md#test-the-devices
 
       - alert: HavenFenceDeviceNotTested
@@ -171,7 +171,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'Nobody has tested fence device {{ $labels.device }} of {{ $labels.host }} for half an hour'
+          summary: 'Fence device {{ $labels.device }} of {{ $labels.host }} has not been tested for half an hour'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/fencing.md#test-the-devices
 
       - alert: HavenPowerDownsUsedUp
@@ -179,7 +179,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The next host that fails will not be powered off
-          description: As many power-downs as fencing.limit allows were made in its window. Find out why so many hosts failed.
+          description: The limit on power-offs (fencing.limit) has been reached. Find out why so many hosts failed.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds
 
       - alert: HavenWatchdogNotArmed
@@ -187,7 +187,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'The watchdog of {{ $labels.instance }} is configured and not armed'
+          summary: 'The watchdog of {{ $labels.instance }} is configured but not armed'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/watchdog.md#if-it-does-not-arm
 
   - name: haven-paths
@@ -205,8 +205,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'A {{ $labels.op }} of {{ $labels.store }} on {{ $labels.instance }} took {{ $value | humanizeDuration }}'
-          description: Late heartbeats look like those of a dead host.
+          summary: 'Store {{ $labels.store }} is slow on {{ $labels.instance }}: a {{ $labels.op }} took {{ $value | humanizeDuration }}'
+          description: Check the storage. Late heartbeats can make a live host look dead.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/storage.md
 
       - alert: HavenHelperSilent
@@ -214,8 +214,8 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: 'haven-helper on {{ $labels.instance }} writes no heartbeats'
-          description: Without it, a dead agent looks more like a dead host. Look at "systemctl status haven-helper" there.
+          summary: 'haven-helper on {{ $labels.instance }} has stopped writing heartbeats'
+          description: Without it, a crashed agent is harder to tell from a dead host. Check "systemctl status haven-helper" there.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures
 
       - alert: HavenVMManagerSilent
@@ -232,7 +232,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} finds itself cut off from its network'
+          summary: '{{ $labels.instance }} is isolated from the network'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures
 
       - alert: HavenAgentLags
@@ -240,8 +240,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'The agent on {{ $labels.instance }} is short of processor time'
-          description: A master that is late does not trust its own view, and fences nobody.
+          summary: 'The agent on {{ $labels.instance }} is short of CPU time'
+          description: Reduce the load on that host. A master that lags does not fence any host.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds
 
       - alert: HavenCertificateEnds
@@ -249,8 +249,8 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: 'The {{ $labels.certificate }} certificate on {{ $labels.instance }} ends in {{ $value | humanizeDuration }}'
-          description: Without it the agent cannot connect to the others.
+          summary: 'The {{ $labels.certificate }} certificate on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
+          description: Renew it. Once it has expired, the agent cannot connect to the other hosts.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#keys-and-certificates
 
       - alert: HavenNotificationsFail

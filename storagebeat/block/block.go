@@ -81,7 +81,7 @@ const (
 )
 
 // errNotSought is in the record of a host whose slot is not known yet: it may be there.
-var errNotSought = errors.New("its slot was not looked for since the last look at all")
+var errNotSought = errors.New("its slot has not been searched for since the last full scan")
 
 // ReadHosts implements storagebeat.HostReader. It reads the slots in which the hosts
 // were last found.
@@ -172,11 +172,11 @@ func (s *store) Write(ctx context.Context, raw storagebeat.RawBeat) error {
 	}
 	b, err := storagebeat.DecodeAt(s.head.id.ID, raw)
 	if err != nil {
-		return fmt.Errorf("beat for store %s: %w", s.head.id.ID, err)
+		return fmt.Errorf("heartbeat for store %s: %w", s.head.id.ID, err)
 	}
 	slot, err := s.place(ctx, d, raw)
 	if err != nil {
-		return s.failed(fmt.Errorf("find a slot for beat %d: %w", b.Sequence, err))
+		return s.failed(fmt.Errorf("find a slot for heartbeat %d: %w", b.Sequence, err))
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -184,7 +184,7 @@ func (s *store) Write(ctx context.Context, raw storagebeat.RawBeat) error {
 	p := s.buffer(storagebeat.RecordSize)
 	copy(p, raw.Data)
 	if err := d.WriteAt(p, s.head.at(slot, raw.Writer)); err != nil {
-		return s.failed(fmt.Errorf("write beat %d: %w", b.Sequence, err))
+		return s.failed(fmt.Errorf("write heartbeat %d: %w", b.Sequence, err))
 	}
 	s.own[raw.Host], s.owners[slot] = slot, raw.Host
 	return nil

@@ -238,16 +238,16 @@ func TestAnotherHostsSlot(t *testing.T) {
 		}
 	}
 	write(t, there, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
-	refused("first look", "stood still")
+	refused("first look", "is unchanged for")
 	for seq := uint64(2); seq < 5; seq++ {
 		clock = clock.Add(2 * takeAfter)
 		write(t, there, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, seq))
-		refused("it moves", "writes there")
+		refused("it moves", "is writing to it")
 	}
 	clock = clock.Add(takeAfter - time.Second)
 	refused("it stands still, not for long enough", "so far 59s")
 	write(t, there, beat(t, id, "kvm-01", storagebeat.WriterHelper, 0, 1))
-	refused("its helper moves", "writes there")
+	refused("its helper moves", "is writing to it")
 	clock = clock.Add(takeAfter)
 	write(t, s, beat(t, id, "kvm-02", storagebeat.WriterAgent, 1, 2))
 	if got := slotsOf(t, open(t, path)); len(got) != 1 || got["kvm-02.agent"] != [2]uint64{1, 2} {
@@ -337,7 +337,7 @@ func TestDeviceFaults(t *testing.T) {
 				t.Fatal(err)
 			}
 			put(t, path, 0, p)
-		}, storagebeat.ErrForeign, "sectors of 512 octets, the store was made with 4096"},
+		}, storagebeat.ErrForeign, "sectors of 512 bytes, the store was created with 4096"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			path := newDevice(t, testSize)
@@ -376,9 +376,9 @@ func TestInitLooksFirst(t *testing.T) {
 		{"XFS", 0, "XFSB", "XFS"},
 		{"RAID", 4096, "\xfc\x4e\x2b\xa9", "RAID"},
 		{"Btrfs", 0x10040, "_BHRfS_M", "Btrfs"},
-		{"anything in the first MiB", 1<<20 - 1, "x", "octet 1048575"},
-		{"anything in the slots", 1<<20 + 3, "x", "octet 1048579"},
-		{"the last octet of the slots", slotsAt + DefaultSlots*8192 - 1, "x", "octet"},
+		{"anything in the first MiB", 1<<20 - 1, "x", "byte 1048575"},
+		{"anything in the slots", 1<<20 + 3, "x", "byte 1048579"},
+		{"the last octet of the slots", slotsAt + DefaultSlots*8192 - 1, "x", "byte"},
 		{"a copy of a partition table at the end", testSize - 512, "EFI PART", "last MiB"},
 		{"a store with a damaged header", 0, "HAVENBLK", "damaged header"},
 	} {

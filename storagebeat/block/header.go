@@ -109,11 +109,11 @@ func (h header) check() error {
 	case h.slots < 1 || h.slots > MaxSlots:
 		return fmt.Errorf("%d slots: want 1 to %d", h.slots, MaxSlots)
 	case h.block < blockio.Align || h.block > maxBlock || h.block%blockio.Align != 0:
-		return fmt.Errorf("blocks of %d octets", h.block)
+		return fmt.Errorf("invalid block size of %d bytes", h.block)
 	case h.behind && h.before():
-		return fmt.Errorf("mailboxes behind %d slots, which have room before them", h.slots)
+		return fmt.Errorf("invalid layout: mailboxes follow %d slots, although they fit before them", h.slots)
 	case h.logical < 512 || h.logical > blockio.Align || blockio.Align%h.logical != 0:
-		return fmt.Errorf("sectors of %d octets", h.logical)
+		return fmt.Errorf("invalid sector size of %d bytes", h.logical)
 	}
 	return nil
 }
@@ -152,11 +152,11 @@ func parse(p []byte) (header, error) {
 	}
 	v := binary.LittleEndian.Uint16(p[offVersion:])
 	if v != headerVersion && v != mailVersion {
-		return header{}, fmt.Errorf("store format %d, this program knows %d and %d: %w", v, headerVersion, mailVersion, storagebeat.ErrForeign)
+		return header{}, fmt.Errorf("store format %d, this program supports %d and %d: %w", v, headerVersion, mailVersion, storagebeat.ErrForeign)
 	}
 	n := int(p[offCluster])
 	if n >= nameSize {
-		return header{}, fmt.Errorf("cluster name of %d octets: %w", n, storagebeat.ErrForeign)
+		return header{}, fmt.Errorf("cluster name of %d bytes: %w", n, storagebeat.ErrForeign)
 	}
 	h := header{
 		behind:  v == mailVersion,
@@ -179,11 +179,11 @@ func parse(p []byte) (header, error) {
 func (h header) fits(g blockio.Geometry) error {
 	switch {
 	case g.Logical != h.logical:
-		return fmt.Errorf("the device has sectors of %d octets, the store was made with %d: %w", g.Logical, h.logical, storagebeat.ErrForeign)
+		return fmt.Errorf("the device has sectors of %d bytes, the store was created with %d: %w", g.Logical, h.logical, storagebeat.ErrForeign)
 	case g.Physical > h.block:
-		return fmt.Errorf("the device has physical sectors of %d octets, the store was made for %d: %w", g.Physical, h.block, storagebeat.ErrForeign)
+		return fmt.Errorf("the device has physical sectors of %d bytes, the store was created for %d: %w", g.Physical, h.block, storagebeat.ErrForeign)
 	case g.Size < h.area():
-		return fmt.Errorf("the device has %d octets, the store needs %d: %w", g.Size, h.area(), storagebeat.ErrForeign)
+		return fmt.Errorf("the device has %d bytes, the store needs %d: %w", g.Size, h.area(), storagebeat.ErrForeign)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func (s *store) Init(ctx context.Context, o storagebeat.InitOptions) (storagebea
 		err = fmt.Errorf("%w: %w", err, storagebeat.ErrNotEmpty)
 	}
 	if err != nil {
-		return storagebeat.Identity{}, fmt.Errorf("make store: %w", err)
+		return storagebeat.Identity{}, fmt.Errorf("create store: %w", err)
 	}
 	id, err := s.initOn(ctx, d, o)
 	if cerr := d.Close(); err == nil {
@@ -42,31 +42,31 @@ func (s *store) Init(ctx context.Context, o storagebeat.InitOptions) (storagebea
 func (s *store) initOn(ctx context.Context, d *blockio.Device, o storagebeat.InitOptions) (storagebeat.Identity, error) {
 	g, err := d.Geometry()
 	if err != nil {
-		return storagebeat.Identity{}, fmt.Errorf("make store: %w", err)
+		return storagebeat.Identity{}, fmt.Errorf("create store: %w", err)
 	}
 	h, err := newHeader(g, o)
 	if err != nil {
-		return storagebeat.Identity{}, fmt.Errorf("make store: %w", err)
+		return storagebeat.Identity{}, fmt.Errorf("create store: %w", err)
 	}
 	if old, err := s.mayInit(ctx, d, h, g, o); err != nil {
 		return old, err
 	}
 	if err := wipe(ctx, d, h.area(), g); err != nil {
-		return storagebeat.Identity{}, fmt.Errorf("make store: %w", err)
+		return storagebeat.Identity{}, fmt.Errorf("create store: %w", err)
 	}
 	p := blockio.Buffer(headerSize)
 	if err := h.put(p); err != nil {
-		return storagebeat.Identity{}, fmt.Errorf("make store: %w", err)
+		return storagebeat.Identity{}, fmt.Errorf("create store: %w", err)
 	}
 	if err := d.WriteAt(p, 0); err != nil {
-		return storagebeat.Identity{}, fmt.Errorf("make store: write header: %w", err)
+		return storagebeat.Identity{}, fmt.Errorf("create store: write header: %w", err)
 	}
 	back, err := readHeader(d)
 	if err != nil {
-		return storagebeat.Identity{}, fmt.Errorf("make store: read back: %w", err)
+		return storagebeat.Identity{}, fmt.Errorf("create store: read back: %w", err)
 	}
 	if back != h {
-		return back.id, fmt.Errorf("make store: somebody else makes a store here: %w", storagebeat.ErrNotEmpty)
+		return back.id, fmt.Errorf("create store: another process is creating a store here: %w", storagebeat.ErrNotEmpty)
 	}
 	return h.id, nil
 }
@@ -84,7 +84,7 @@ func newHeader(g blockio.Geometry, o storagebeat.InitOptions) (header, error) {
 		return header{}, err
 	}
 	if g.Size < h.area() {
-		return header{}, fmt.Errorf("the device is too small: it has %d octets, %d slots need %d", g.Size, h.slots, h.area())
+		return header{}, fmt.Errorf("the device is too small: it has %d bytes, %d slots need %d", g.Size, h.slots, h.area())
 	}
 	return h, nil
 }
@@ -95,10 +95,10 @@ func (s *store) mayInit(ctx context.Context, d *blockio.Device, h header, g bloc
 	ours := err == nil
 	switch {
 	case ours && o.Replace != old.id.Cluster:
-		return old.id, fmt.Errorf("store %s of cluster %q is there; only its name given as the one to replace makes a new one: %w",
+		return old.id, fmt.Errorf("store %s of cluster %q already exists; to replace it, run 'haven store init' with --replace and that cluster's name: %w",
 			old.id.ID, old.id.Cluster, storagebeat.ErrNotEmpty)
 	case err != nil && !errors.Is(err, storagebeat.ErrNoIdentity) && !errors.Is(err, storagebeat.ErrForeign):
-		return storagebeat.Identity{}, fmt.Errorf("look at the device: %w", err)
+		return storagebeat.Identity{}, fmt.Errorf("read the device: %w", err)
 	case !ours && o.Erase == storagebeat.EraseName(s.path, o.Cluster):
 		return storagebeat.Identity{}, nil
 	}
@@ -108,12 +108,12 @@ func (s *store) mayInit(ctx context.Context, d *blockio.Device, h header, g bloc
 	}
 	what, err := foreign(ctx, d, from, h.area(), g)
 	if err != nil {
-		return storagebeat.Identity{}, fmt.Errorf("look at the device: %w", err)
+		return storagebeat.Identity{}, fmt.Errorf("read the device: %w", err)
 	}
 	if what == "" || ours && o.Erase == storagebeat.EraseName(s.path, o.Cluster) {
 		return storagebeat.Identity{}, nil
 	}
-	return storagebeat.Identity{}, fmt.Errorf("the device holds %s; only %q given as what to erase uses it: %w",
+	return storagebeat.Identity{}, fmt.Errorf("the device holds %s; to overwrite it, run 'haven store init' with --erase %q: %w",
 		what, storagebeat.EraseName(s.path, o.Cluster), storagebeat.ErrNotEmpty)
 }
 
@@ -134,7 +134,7 @@ func foreign(ctx context.Context, d *blockio.Device, from, to int64, g blockio.G
 				return describe(p[:n], at, i), nil
 			}
 		} else if !blank(p[from-at : max(n, from-at)]) {
-			return fmt.Sprintf("data behind the store, between octets %d and %d", from, at+n), nil
+			return fmt.Sprintf("data after the store, between bytes %d and %d", from, at+n), nil
 		}
 	}
 	last := lastMiB(to, g)
@@ -165,7 +165,7 @@ func alignDown(n int64) int64 { return n - n%blockio.Align }
 // describe names what the first MiB holds, where it can be told.
 func describe(p []byte, at int64, i int) string {
 	if at > 0 {
-		return fmt.Sprintf("data at octet %d", at+int64(i))
+		return fmt.Sprintf("data at byte %d", at+int64(i))
 	}
 	for _, known := range []struct {
 		name string
@@ -191,7 +191,7 @@ func describe(p []byte, at int64, i int) string {
 			return known.name
 		}
 	}
-	return fmt.Sprintf("data at octet %d", i)
+	return fmt.Sprintf("data at byte %d", i)
 }
 
 // wipe writes zeros over the header, then over the rest of the area, then over the
@@ -227,7 +227,7 @@ func (s *store) Check(ctx context.Context) (storagebeat.CheckReport, error) {
 	}
 	r := storagebeat.CheckReport{
 		Identity: c.Identity, Records: len(c.Beats), Slots: s.head.slots, Local: s.reading.Local(), Direct: true,
-		FileSystem:  fmt.Sprintf("block device %s, sectors of %d octets, records %d apart", s.reading.Number(), s.head.logical, s.head.block),
+		FileSystem:  fmt.Sprintf("block device %s, sectors of %d bytes, records %d apart", s.reading.Number(), s.head.logical, s.head.block),
 		ReadLatency: s.now().Sub(started) / time.Duration(max(1, len(c.Beats))),
 	}
 	for _, raw := range c.Beats {
@@ -237,7 +237,7 @@ func (s *store) Check(ctx context.Context) (storagebeat.CheckReport, error) {
 	}
 	d, err := s.device(ctx, true)
 	if err != nil {
-		return r, fmt.Errorf("try a write: %w", err)
+		return r, fmt.Errorf("test write: %w", err)
 	}
 	r.WriteLatency, err = tryWrite(d, s.head, s.now)
 	if err != nil {
@@ -259,12 +259,12 @@ func tryWrite(d *blockio.Device, h header, now func() time.Time) (took time.Dura
 	}
 	started := now()
 	if err := d.WriteAt(data, at); err != nil {
-		return 0, fmt.Errorf("try a write: %w", err)
+		return 0, fmt.Errorf("test write: %w", err)
 	}
 	took = now().Sub(started)
 	defer func() {
 		if werr := d.WriteAt(make0(), at); err == nil && werr != nil {
-			err = fmt.Errorf("take the write back: %w", werr)
+			err = fmt.Errorf("undo the test write: %w", werr)
 		}
 	}()
 	if err := d.ReadAt(back, at); err != nil {

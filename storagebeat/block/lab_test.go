@@ -110,7 +110,7 @@ func TestLoopDeviceFaults(t *testing.T) {
 			path := loop(t, newDevice(t, testSize), sector)
 			madeOn(t, path)
 			r, err := openDevice(t, path).Check(t.Context())
-			if err != nil || !r.Direct || !r.Local || !strings.Contains(r.FileSystem, fmt.Sprintf("sectors of %d octets", sector)) {
+			if err != nil || !r.Direct || !r.Local || !strings.Contains(r.FileSystem, fmt.Sprintf("sectors of %d bytes", sector)) {
 				t.Errorf("%+v, %v", r, err)
 			}
 		}

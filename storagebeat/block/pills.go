@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-const whyNoMailbox = "it was made for many hosts by an older version: 'haven store init' makes one with mailboxes"
+const whyNoMailbox = "an older version created it without room for poison pills; create it again with 'haven store init'"
 
 // readPills reads mailboxes of slots that are in use. A process that writes for a
 // host reads that one's only: the others would cost every host half as much again
@@ -99,7 +99,7 @@ func (s *store) slotOf(ctx context.Context, d *blockio.Device, host haven.HostID
 	its := slices.DeleteFunc(used, func(at slotAt) bool { return at.owner != host })
 	switch len(its) {
 	case 0:
-		return 0, fmt.Errorf("%w: no record of it is here", storagebeat.ErrNoMailbox)
+		return 0, fmt.Errorf("%w: the host has no record on this store", storagebeat.ErrNoMailbox)
 	case 1:
 		return its[0].n, nil
 	}

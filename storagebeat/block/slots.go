@@ -130,7 +130,7 @@ func (at slotAt) torn() bool {
 // agent's that is blank beside a helper's was lost, for the agent comes first.
 func (at slotAt) records(store storagebeat.StoreID) []storagebeat.RawBeat {
 	if at.owner == "" {
-		return []storagebeat.RawBeat{{Writer: storagebeat.WriterAgent, Slot: uint16(at.n), Err: fmt.Errorf("slot %d names nobody: %w", at.n, why(store, at.data))}}
+		return []storagebeat.RawBeat{{Writer: storagebeat.WriterAgent, Slot: uint16(at.n), Err: fmt.Errorf("slot %d has no owner: %w", at.n, why(store, at.data))}}
 	}
 	var all []storagebeat.RawBeat
 	for i, w := range writers {
@@ -190,9 +190,9 @@ func (s *store) place(ctx context.Context, d *blockio.Device, raw storagebeat.Ra
 	case !agent:
 		return 0, fmt.Errorf("%w: this host's agent has not written here", storagebeat.ErrNoSlot)
 	case given == 0:
-		return 0, fmt.Errorf("%w: no record of this host is here, and no master has told its slot", storagebeat.ErrNoSlot)
+		return 0, fmt.Errorf("%w: this host has no record here, and the master has not assigned it a slot yet", storagebeat.ErrNoSlot)
 	case given > s.head.slots:
-		return 0, fmt.Errorf("%w: the ledger gave slot %d to this host, and the store has %d; 'haven store init --slots' makes one with more",
+		return 0, fmt.Errorf("%w: this host was assigned slot %d, but the store has only %d; create a larger one with 'haven store init --slots'",
 			storagebeat.ErrNoSlot, given, s.head.slots)
 	}
 	return given, s.claim(d, used, given)
@@ -228,12 +228,12 @@ func (s *store) claim(d *blockio.Device, used []slotAt, n int) error {
 		moved := s.watch.slot == n
 		s.watch = watch{slot: n, sum: sum, from: now}
 		if moved {
-			return fmt.Errorf("%w: slot %d is this host's by the ledger, and %s writes there: is there another cluster or ledger of this name?",
+			return fmt.Errorf("%w: slot %d is assigned to this host, but %s is writing to it: is there another cluster or ledger with this name?",
 				storagebeat.ErrSlotTaken, n, at.holder())
 		}
 	}
 	if still := now.Sub(s.watch.from); still < takeAfter {
-		return fmt.Errorf("%w: slot %d is this host's by the ledger, and holds a record of %s; it is used once that has stood still for %s, so far %s",
+		return fmt.Errorf("%w: slot %d is assigned to this host, but holds a record of %s; it is reused once that record is unchanged for %s (so far %s)",
 			storagebeat.ErrSlotTaken, n, at.holder(), takeAfter, still.Round(time.Second))
 	}
 	return s.clear(d, n)
@@ -241,7 +241,7 @@ func (s *store) claim(d *blockio.Device, used []slotAt, n int) error {
 
 func (at slotAt) holder() string {
 	if at.owner == "" {
-		return "nobody that it names"
+		return "an unknown host"
 	}
 	return "host " + string(at.owner)
 }

@@ -18,7 +18,7 @@ import (
 // POOL or POOL/NAMESPACE, puts the store beside them.
 func (s *store) makeStore(ctx context.Context, o storagebeat.InitOptions) (storagebeat.Identity, error) {
 	if o.Erase != "" || o.Slots != 0 {
-		return storagebeat.Identity{}, errors.New("make store: a pool takes neither a device to erase nor a number of slots")
+		return storagebeat.Identity{}, errors.New("create store: a pool takes neither a device to erase nor a number of slots")
 	}
 	id := storagebeat.Identity{Cluster: o.Cluster}
 	if _, err := rand.Read(id.ID[:]); err != nil {
@@ -35,7 +35,7 @@ func (s *store) makeStore(ctx context.Context, o storagebeat.InitOptions) (stora
 	switch {
 	case err == nil && o.Replace == old.id.Cluster:
 	case err == nil:
-		return old.id, fmt.Errorf("store %s of cluster %q is there; only its name given as the one to replace makes a new one: %w",
+		return old.id, fmt.Errorf("store %s of cluster %q already exists; to replace it, run 'haven store init' with --replace and that cluster's name: %w",
 			old.id.ID, old.id.Cluster, storagebeat.ErrNotEmpty)
 	case errors.Is(err, storagebeat.ErrForeign) && o.Replace == s.session.place.String():
 	case errors.Is(err, storagebeat.ErrForeign):
@@ -65,7 +65,7 @@ func (s *store) replicated(ctx context.Context) error {
 	}
 	aligned, err := pool.RequiresAlignment()
 	if err != nil {
-		return fmt.Errorf("ask what pool it is: %w", s.session.verdict(err))
+		return fmt.Errorf("read the pool's type: %w", s.session.verdict(err))
 	}
 	if aligned {
 		return fmt.Errorf("pool %s: %w", s.session.place.Pool, errCoded)
@@ -74,7 +74,7 @@ func (s *store) replicated(ctx context.Context) error {
 }
 
 func (s *store) notEmpty(object string) error {
-	return fmt.Errorf("pool %s holds %q; only that pool given as the one to replace uses it: %w", s.session.place, object, storagebeat.ErrNotEmpty)
+	return fmt.Errorf("pool %s contains %q; to use it anyway, run 'haven store init' with --replace and that pool: %w", s.session.place, object, storagebeat.ErrNotEmpty)
 }
 
 // mayInit says whether there is nothing else where the store is to be.
@@ -88,14 +88,14 @@ func (s *store) mayInit(ctx context.Context, o storagebeat.InitOptions) error {
 	}
 	list, err := pool.Iter()
 	if err != nil {
-		return fmt.Errorf("look into pool: %w", s.session.verdict(err))
+		return fmt.Errorf("list pool: %w", s.session.verdict(err))
 	}
 	defer list.Close()
 	if list.Next() {
 		return s.notEmpty(list.Value())
 	}
 	if err := list.Err(); err != nil {
-		return fmt.Errorf("look into pool: %w", s.session.verdict(err))
+		return fmt.Errorf("list pool: %w", s.session.verdict(err))
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func (s *store) putIdentity(ctx context.Context, text, old []byte) error {
 	err = op.Operate(pool, identityObject, ceph.OperationNoFlag)
 	switch {
 	case errors.Is(err, ceph.ErrObjectExists), code(err) == compareFailed, errors.Is(err, ceph.ErrNotFound):
-		return fmt.Errorf("somebody else makes a store here: %w", storagebeat.ErrNotEmpty)
+		return fmt.Errorf("another process is creating a store here: %w", storagebeat.ErrNotEmpty)
 	case unsupported(err):
 		return fmt.Errorf("pool %s: %w: %w", s.session.place.Pool, errCoded, err)
 	}
@@ -135,10 +135,10 @@ func (s *store) removeBeats(ctx context.Context, names []string) error {
 	for _, name := range names {
 		pool, err := s.session.ready(ctx)
 		if err != nil {
-			return fmt.Errorf("remove old beat: %w", err)
+			return fmt.Errorf("remove old heartbeat: %w", err)
 		}
 		if err := pool.Delete(beatPrefix + name); err != nil && !errors.Is(err, ceph.ErrNotFound) {
-			return fmt.Errorf("remove old beat: %w", s.session.verdict(err))
+			return fmt.Errorf("remove old heartbeat: %w", s.session.verdict(err))
 		}
 	}
 	return nil

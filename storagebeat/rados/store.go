@@ -213,7 +213,7 @@ func (s *store) readRecords(ctx context.Context, names []string) ([]storagebeat.
 			continue // It is named before it is first written.
 		}
 		if b.Err != nil {
-			b.Err = fmt.Errorf("read beat: %w", s.session.verdict(b.Err))
+			b.Err = fmt.Errorf("read heartbeat: %w", s.session.verdict(b.Err))
 		}
 		if errors.Is(b.Err, storagebeat.ErrTimeout) || errors.Is(b.Err, context.DeadlineExceeded) {
 			silent = b.Err
@@ -248,12 +248,12 @@ func (s *store) write(ctx context.Context, raw storagebeat.RawBeat) error {
 	}
 	b, err := storagebeat.DecodeAt(h.id.ID, raw)
 	if err != nil {
-		return fmt.Errorf("beat for store %s: %w", h.id.ID, err)
+		return fmt.Errorf("heartbeat for store %s: %w", h.id.ID, err)
 	}
 	name := nameOf(raw.Host, raw.Writer)
 	if _, there := slices.BinarySearch(h.names, name); !there {
 		if err := s.announce(ctx, h, name); err != nil {
-			return fmt.Errorf("name beat: %w", err)
+			return fmt.Errorf("register heartbeat: %w", err)
 		}
 	}
 	pool, err := s.session.ready(ctx)
@@ -261,7 +261,7 @@ func (s *store) write(ctx context.Context, raw storagebeat.RawBeat) error {
 		return err
 	}
 	if err := put(pool, beatPrefix+name, raw.Data); err != nil {
-		return fmt.Errorf("write beat %d: %w", b.Sequence, s.session.verdict(err))
+		return fmt.Errorf("write heartbeat %d: %w", b.Sequence, s.session.verdict(err))
 	}
 	return nil
 }
@@ -280,7 +280,7 @@ func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 	name := nameOf(raw.Host, mailbox)
 	if _, there := slices.BinarySearch(h.names, name); !there {
 		if err := s.announce(ctx, h, name); err != nil {
-			return fmt.Errorf("name mailbox: %w", err)
+			return fmt.Errorf("register mailbox: %w", err)
 		}
 	}
 	pool, err := s.session.ready(ctx)
@@ -304,7 +304,7 @@ func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 	op.WriteFull(raw.Data)
 	err = op.Operate(pool, beatPrefix+name, ceph.OperationFullTry)
 	if errors.Is(err, ceph.ErrObjectExists) || code(err) == compareFailed {
-		return fmt.Errorf("write pill: another one came meanwhile: %w", storagebeat.ErrNewerPill)
+		return fmt.Errorf("write pill: another pill was written at the same time: %w", storagebeat.ErrNewerPill)
 	}
 	if err != nil {
 		return fmt.Errorf("write pill: %w", s.session.verdict(err))
@@ -316,7 +316,7 @@ func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 // same.
 func (s *store) announce(ctx context.Context, h head, name string) error {
 	if len(h.names) >= maxRecords {
-		return fmt.Errorf("the store holds %d records, which is as many as it can", len(h.names))
+		return fmt.Errorf("the store is full: it holds %d records", len(h.names))
 	}
 	pool, err := s.session.ready(ctx)
 	if err != nil {
@@ -328,7 +328,7 @@ func (s *store) announce(ctx context.Context, h head, name string) error {
 	op.SetOmap(map[string][]byte{name: []byte("beat")})
 	err = op.Operate(pool, identityObject, ceph.OperationFullTry)
 	if code(err) == compareFailed {
-		return fmt.Errorf("the store was made anew meanwhile: %w", storagebeat.ErrForeign)
+		return fmt.Errorf("the store was recreated during the operation: %w", storagebeat.ErrForeign)
 	}
 	return s.session.verdict(err)
 }
@@ -378,12 +378,12 @@ func (s *store) tryWrite(ctx context.Context, pool *ceph.IOContext, r *storagebe
 	object := fmt.Sprintf("%s%x", checkPrefix, data[:8])
 	started := time.Now()
 	if err := put(pool, object, data); err != nil {
-		return fmt.Errorf("try a write: %w", s.session.verdict(err))
+		return fmt.Errorf("test write: %w", s.session.verdict(err))
 	}
 	r.WriteLatency = time.Since(started)
 	defer func() {
 		if rerr := pool.Delete(object); err == nil && rerr != nil {
-			err = fmt.Errorf("remove what was tried: %w", s.session.verdict(rerr))
+			err = fmt.Errorf("remove the test object: %w", s.session.verdict(rerr))
 		}
 	}()
 	if err := ctx.Err(); err != nil {

@@ -48,7 +48,7 @@ func TestDeb(t *testing.T) {
 
 	m.run("mv /etc/haven/haven.yaml /etc/haven/kept; echo 'nonsense: [' >/etc/haven/haven.yaml; havend --removable; rm /etc/haven/haven.yaml")
 	m.write(taken, protected)
-	m.refuses("dpkg -r haven", "protects VMs of this host: db1")
+	m.refuses("dpkg -r haven", "protects VMs on this host: db1")
 	m.run("dpkg -s haven | grep -q '^Status: .* installed' && havend --version")
 	m.write(taken, `{"version":1,"vms":{}}`)
 	m.run("systemctl enable havend && dpkg -r haven")
@@ -86,7 +86,7 @@ func TestRPM(t *testing.T) {
 	done("--nodeps -U " + m.path("/next/*.rpm"))
 	m.run("mv /etc/haven/haven.yaml /etc/haven/kept; havend --version")
 	m.write(taken, protected)
-	if out, err := rpm("-e haven"); err == nil || !strings.Contains(out, "protects VMs of this host: db1") {
+	if out, err := rpm("-e haven"); err == nil || !strings.Contains(out, "protects VMs on this host: db1") {
 		t.Errorf("%v: %s", err, out)
 	}
 	m.run("havend --version; rm " + taken)
@@ -156,7 +156,7 @@ func TestHost(t *testing.T) {
 
 	m.run("systemctl stop havend")
 	m.write(taken, protected)
-	m.refuses("dpkg -r haven", "protects VMs of this host")
+	m.refuses("dpkg -r haven", "protects VMs on this host")
 	m.run("systemctl is-active haven-helper && rm " + taken + " && systemctl start havend && dpkg -r haven")
 	m.refuses("systemctl is-active havend haven-helper", "inactive\ninactive")
 }

@@ -330,7 +330,7 @@ func TestReturningHost(t *testing.T) {
 		out, err := victim.Virsh(t.Context(), "list", "--all", "--name")
 		return err == nil && len(strings.Fields(out)) == 0
 	})
-	if said, err := os.ReadFile(filepath.Join(victim.LogDir, "haven-gate.log")); !strings.Contains(string(said), "b is protected: its autostart was on again") {
+	if said, err := os.ReadFile(filepath.Join(victim.LogDir, "haven-gate.log")); !strings.Contains(string(said), "b is protected: disabled its autostart again") {
 		t.Errorf("the boot gate did not find the autostart of b: %q, %v", said, err)
 	}
 	s.once(2, guests...)

@@ -167,7 +167,7 @@ func (s *site) hungGuests(home *lab.Host) {
 	for _, g := range []*lab.Guest{panics, stalls} {
 		s.eventually(2*time.Minute, "a guest agent in "+g.Name+" that its host heard", func() bool {
 			log, err := os.ReadFile(filepath.Join(s.lab.Dir(), "hosts", home.Name, "log/havend.log"))
-			return err == nil && regexp.MustCompile("a guest agent answers.*"+g.UUID).Match(log)
+			return err == nil && regexp.MustCompile("the guest agent responds.*"+g.UUID).Match(log)
 		})
 	}
 	before := s.nonce(panics)

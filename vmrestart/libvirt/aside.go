@@ -105,7 +105,7 @@ func leaveDefined(l *lv.Libvirt, d lv.Domain, why error) error {
 
 func autostartOff(l *lv.Libvirt, d lv.Domain) error {
 	if err := l.DomainSetAutostart(d, 0); err != nil {
-		return fmt.Errorf("switch off autostart: %w", err)
+		return fmt.Errorf("disable autostart: %w", err)
 	}
 	return nil
 }
@@ -158,7 +158,7 @@ func keepSavedImage(saveDir, dir, name string, id haven.VMID) error {
 // stays when libvirt removes it, and returns the first; empty when there is none.
 func linkSavedImage(saveDir, dir, name string, id haven.VMID) (from string, err error) {
 	if strings.ContainsAny(name, "/\x00") {
-		return "", fmt.Errorf("set managed-save image aside: the name %q is no file name", name)
+		return "", fmt.Errorf("set managed-save image aside: %q is not a valid file name", name)
 	}
 	from = filepath.Join(saveDir, name+".save")
 	image, err := os.Lstat(from)

@@ -188,7 +188,7 @@ func (c *Client) Close() {
 	select {
 	case <-done:
 	case <-time.After(closeLimit):
-		c.opts.Log.Error("libvirt calls did not end with their connections")
+		c.opts.Log.Error("libvirt calls are still blocked after their connections were closed")
 	}
 }
 

@@ -49,7 +49,7 @@ type Volume struct{ Pool, Name string }
 // Parse reads a domain definition.
 func Parse(xml []byte) (Parsed, error) {
 	if len(xml) > maxDefinition {
-		return Parsed{}, fmt.Errorf("parse definition: %d bytes are more than libvirt takes", len(xml))
+		return Parsed{}, fmt.Errorf("parse definition: %d bytes exceed libvirt's limit", len(xml))
 	}
 	var d libvirtxml.Domain
 	if err := d.Unmarshal(string(xml)); err != nil {
@@ -145,7 +145,7 @@ func mebibytes(n uint64, unit string) (uint64, error) {
 		return 0, fmt.Errorf("memory unit %q is not known", unit)
 	}
 	if n > math.MaxUint64/f/2 {
-		return 0, fmt.Errorf("memory of %d %s is beyond belief", n, unit)
+		return 0, fmt.Errorf("memory size of %d %s is out of range", n, unit)
 	}
 	return (n*f + 1<<20 - 1) >> 20, nil
 }

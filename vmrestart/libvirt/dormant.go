@@ -26,7 +26,7 @@ var uuidElement = regexp.MustCompile(`<uuid>([^<]*)</uuid>`)
 func (c *Client) Dormant(ctx context.Context) ([]haven.VMID, error) {
 	for _, socket := range []string{c.opts.Socket, qemuSocket(c.opts.Socket)} {
 		if socket != "" && c.mayListen(ctx, socket) {
-			return nil, fmt.Errorf("somebody may listen on %s", socket)
+			return nil, fmt.Errorf("a daemon may be listening on %s", socket)
 		}
 	}
 	defined, err := storedIn(c.opts.ConfigDir)

@@ -68,7 +68,7 @@ func (c *Client) TryPort(ctx context.Context, id haven.VMID, port int) error {
 		}
 	}
 	if last == nil {
-		last = errors.New("no address of it is known")
+		last = errors.New("its IP address is unknown")
 	}
 	return fmt.Errorf("try port %d of VM %s: %w", port, id, last)
 }
@@ -145,7 +145,7 @@ func askGuest[T any](ctx context.Context, c *Client, id haven.VMID, op string, a
 	c.mu.Unlock()
 	if busy {
 		var none T
-		return none, &Error{Op: op, Kind: haven.ErrUnavailable, Err: errors.New("it has not answered the last question")}
+		return none, &Error{Op: op, Kind: haven.ErrUnavailable, Err: errors.New("it has not answered the previous request")}
 	}
 	// Before the answer is out: who has it may ask the next thing at once.
 	over := sync.OnceFunc(func() {

@@ -65,7 +65,7 @@ func (c *Client) keepHistory(l *lv.Libvirt, d lv.Domain, id haven.VMID, dir stri
 			return 0, fmt.Errorf("keep %s: %w", kind.name, err)
 		}
 		if fresh {
-			c.opts.Log.Info("metadata of a VM that runs elsewhere was kept", "vm", d.Name, "uuid", id, "of", kind.name, "kept_in", path)
+			c.opts.Log.Info("saved the metadata of a VM that runs elsewhere", "vm", d.Name, "uuid", id, "of", kind.name, "kept_in", path)
 		}
 		// Writing takes its time, and libvirt has no lock to hold meanwhile.
 		if now, err := kind.read(l, d); err != nil {

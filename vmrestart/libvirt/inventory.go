@@ -234,7 +234,7 @@ func (c *Client) describeJob(ctx context.Context, d lv.Domain, file stateFile, v
 	c.noteJob(d, file, err == nil && op == noJob)
 	switch {
 	case err != nil:
-		vm.State, vm.Reason = haven.VMUnknown, "its job was not told"
+		vm.State, vm.Reason = haven.VMUnknown, "its job could not be read"
 	case op == lv.DomainJobOperationStrMigrationIn && vm.State == haven.VMPaused:
 		vm.State = haven.VMIncoming // Running, it has arrived, and its job is about to end.
 	case op == lv.DomainJobOperationStrMigrationOut:
@@ -471,7 +471,7 @@ func (c *Client) Gone(ctx context.Context, id haven.VMID) (haven.Tri, error) {
 	case domErr != nil || procErr != nil:
 		return haven.Unknown, &Error{Op: op, Kind: haven.ErrUnavailable, Err: errors.Join(domErr, procErr)}
 	case state == haven.VMUnknown:
-		return haven.Unknown, &Error{Op: op, Kind: ErrFailed, Err: errors.New("libvirt names no state")}
+		return haven.Unknown, &Error{Op: op, Kind: ErrFailed, Err: errors.New("libvirt returned no state")}
 	}
 	return haven.Yes, nil
 }
@@ -480,7 +480,7 @@ func lookup(l *lv.Libvirt, id haven.VMID) (lv.Domain, error) {
 	var u lv.UUID
 	b, err := hex.DecodeString(strings.ReplaceAll(string(id), "-", ""))
 	if err != nil || len(b) != len(u) {
-		return lv.Domain{}, &Error{Op: "look up VM", Kind: haven.ErrNotFound, Err: fmt.Errorf("id %q is no UUID", id)}
+		return lv.Domain{}, &Error{Op: "look up VM", Kind: haven.ErrNotFound, Err: fmt.Errorf("id %q is not a UUID", id)}
 	}
 	copy(u[:], b)
 	return l.DomainLookupByUUID(u)

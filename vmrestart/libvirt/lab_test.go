@@ -617,7 +617,7 @@ func TestLabMigration(t *testing.T) {
 	// A sender that hangs makes libvirtd hang on its job: then it is unknown,
 	// and costs one connection.
 	_ = syscall.Kill(source, syscall.SIGSTOP)
-	until(c1, haven.VMUnknown, "its job was not told")
+	until(c1, haven.VMUnknown, "its job could not be read")
 	for range 20 {
 		if vm, inv := see(c1); vm.State != haven.VMUnknown || inv.Has(id) != haven.Yes {
 			t.Errorf("beside a hanging sender: %+v", vm)

@@ -106,7 +106,7 @@ func (c *Client) left(ctx context.Context, id haven.VMID) error {
 	if gone == haven.Yes {
 		return nil
 	}
-	return &Error{Op: "migrate VM", Kind: ErrOutcomeUnknown, Err: errors.Join(errors.New("it has arrived, and is not known to be gone from here"), err)}
+	return &Error{Op: "migrate VM", Kind: ErrOutcomeUnknown, Err: errors.Join(errors.New("it was migrated, but is not confirmed gone from this host"), err)}
 }
 
 // migrate is the part that runs on the connection, for as long as it takes.
@@ -159,7 +159,7 @@ func (c *Client) recall(ctx context.Context, id haven.VMID) {
 	defer again.Stop()
 	for ctx.Err() == nil {
 		if err := c.AbortMigration(ctx, id); err != nil && ctx.Err() == nil {
-			c.opts.Log.Debug("migration was not called back yet", "vm", id, "error", err)
+			c.opts.Log.Debug("migration is not aborted yet", "vm", id, "error", err)
 		}
 		select {
 		case <-again.C:
@@ -223,7 +223,7 @@ func onJob[T any](ctx context.Context, c *Client, op string, id haven.VMID, fn f
 	c.watching[id] = struct{}{}
 	c.mu.Unlock()
 	if asked {
-		return none, &Error{Op: op, Kind: haven.ErrUnavailable, Err: errors.New("an earlier question about it has not been answered")}
+		return none, &Error{Op: op, Kind: haven.ErrUnavailable, Err: errors.New("an earlier query about it has not been answered")}
 	}
 	v, err := callThen(ctx, c.watch, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (T, error) {
 		d, err := lookup(l, id)
@@ -254,7 +254,7 @@ func (c *Client) Resume(ctx context.Context, id haven.VMID) error {
 	}, func(l *lv.Libvirt, d lv.Domain) error {
 		// libvirt would wait for the end of such a job, when nothing is left to resume.
 		if job, err := jobOperation(l, d); err == nil && job == lv.DomainJobOperationStrMigrationOut {
-			return errors.New("it is on its way to another host")
+			return errors.New("it is being migrated to another host")
 		}
 		return l.DomainResume(d)
 	})

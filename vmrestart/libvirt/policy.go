@@ -28,7 +28,7 @@ const (
 // except that it must be well-formed.
 func Policy(definition []byte) (p haven.Policy, found bool, err error) {
 	if len(definition) > maxDefinition {
-		return haven.Policy{}, false, fmt.Errorf("read policy: %d bytes are more than libvirt takes", len(definition))
+		return haven.Policy{}, false, fmt.Errorf("read policy: %d bytes exceed libvirt's limit", len(definition))
 	}
 	r := policyReader{dec: xml.NewDecoder(bytes.NewReader(definition))}
 	if err := r.domain(); err != nil {
@@ -112,11 +112,11 @@ func (r *policyReader) metadata(e xml.StartElement) error {
 	case !ours && !forgotten:
 		return r.dec.Skip()
 	case e.Name.Space != PolicyNamespace:
-		return r.wrong(at+"/"+e.Name.Local, "its namespace is %q, this version knows %s", e.Name.Space, PolicyNamespace)
+		return r.wrong(at+"/"+e.Name.Local, "its namespace is %q, this version supports %s", e.Name.Space, PolicyNamespace)
 	case e.Name.Local != policyElement:
-		return r.wrong(at+"/"+e.Name.Local, "element is not known, %s is", policyElement)
+		return r.wrong(at+"/"+e.Name.Local, "unknown element; want %s", policyElement)
 	case r.found:
-		return r.wrong(at+"/"+policyElement, "it is there twice")
+		return r.wrong(at+"/"+policyElement, "it appears twice")
 	}
 	r.found = true
 	place := at + "/" + policyElement
@@ -171,7 +171,7 @@ func (r *policyReader) setting(name, value string) (one haven.Policy, err error)
 	return one, nil
 }
 
-var errUnknownAttribute = errors.New("attribute is not known")
+var errUnknownAttribute = errors.New("unknown attribute")
 
 // member reads one child of the haven element.
 func (r *policyReader) member(place string, e xml.StartElement) error {
@@ -201,7 +201,7 @@ func (r *policyReader) member(place string, e xml.StartElement) error {
 		one.StartAfter = make([]haven.StartAfter, 1)
 		set, needs = startAfterSetter(&one.StartAfter[0]), []string{"vm"}
 	default:
-		return r.wrong(place, "element is not known, allow, prefer, group and start-after are")
+		return r.wrong(place, "unknown element; want allow, prefer, group or start-after")
 	}
 	given := map[string]bool{}
 	err := r.attributes(place, e, func(name, value string) (haven.Policy, error) {
@@ -224,7 +224,7 @@ func (r *policyReader) member(place string, e xml.StartElement) error {
 	r.p.Groups = append(r.p.Groups, one.Groups...)
 	r.p.StartAfter = append(r.p.StartAfter, one.StartAfter...)
 	return r.children(func(child xml.StartElement) error {
-		return r.wrong(place+"/"+child.Name.Local, "element is not known here")
+		return r.wrong(place+"/"+child.Name.Local, "unknown element")
 	}, func(s string) error { return r.blank(place, s) })
 }
 
@@ -253,7 +253,7 @@ func startAfterSetter(a *haven.StartAfter) func(name, value string) error {
 			a.Ready = haven.Readiness(value)
 		case "timeout":
 			if a.TimeoutS, err = number(value); err == nil && a.TimeoutS == 0 {
-				err = errors.New("0 s are no time to wait")
+				err = errors.New("the timeout must be more than 0")
 			}
 		default:
 			err = errUnknownAttribute
@@ -273,11 +273,11 @@ func (r *policyReader) attributes(place string, e xml.StartElement, set func(nam
 		at := place + "/@" + a.Name.Local
 		switch {
 		case seen[a.Name]:
-			return r.wrong(at, "it is there twice")
+			return r.wrong(at, "it appears twice")
 		case a.Name.Space != "":
-			return r.wrong(at, "it has the namespace %q; attributes have none here", a.Name.Space)
+			return r.wrong(at, "it has the namespace %q; attributes must have none", a.Name.Space)
 		case a.Value == "":
-			return r.wrong(at, "it is empty; leave it out to say nothing")
+			return r.wrong(at, "it is empty; give a value or leave it out")
 		}
 		seen[a.Name] = true
 		one, err := set(a.Name.Local, a.Value)
@@ -293,7 +293,7 @@ func (r *policyReader) attributes(place string, e xml.StartElement, set func(nam
 
 func (r *policyReader) blank(place, s string) error {
 	if s = strings.TrimSpace(s); s != "" {
-		return r.wrong(place, "there is text where none belongs: %.40q", s)
+		return r.wrong(place, "unexpected text %.40q", s)
 	}
 	return nil
 }

@@ -121,13 +121,13 @@ func (p *pool) take(ctx context.Context, op string) (*link, error) {
 		return nil, fmt.Errorf("%w: the client is closed", haven.ErrUnavailable)
 	}
 	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("%w: %s was not begun: %w", haven.ErrUnavailable, op, err)
+		return nil, fmt.Errorf("%w: %s was not started: %w", haven.ErrUnavailable, op, err)
 	}
 	select {
 	case k := <-p.free:
 		if wait := time.Until(k.retryAt); wait > 0 {
 			p.free <- k
-			return nil, fmt.Errorf("%w: libvirtd did not let us in; next attempt in %v", haven.ErrUnavailable, wait.Round(time.Millisecond))
+			return nil, fmt.Errorf("%w: cannot connect to libvirtd; next attempt in %v", haven.ErrUnavailable, wait.Round(time.Millisecond))
 		}
 		return k, nil
 	case <-p.base.Done():
@@ -179,7 +179,7 @@ func (p *pool) guarded(k *link, run func(*session, error) error) error {
 		case err = <-done:
 		case <-time.After(abandonAfter):
 			err = fmt.Errorf("abandoned after %v", p.hold)
-			p.opts.Log.Error("a libvirt call did not end with its connection", "pool", p.name)
+			p.opts.Log.Error("a libvirt call is still blocked after its connection was closed", "pool", p.name)
 		}
 	}
 	if !s.alive() || (err != nil && !fromLibvirt(err)) {
@@ -242,7 +242,7 @@ func (p *pool) landed(late bool, op string, begun time.Time, err error) {
 func (p *pool) oldest() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	name, since := "nothing we know of", time.Now()
+	name, since := "an unknown call", time.Now()
 	for op, t := range p.calls {
 		if t.Before(since) {
 			name, since = op, t

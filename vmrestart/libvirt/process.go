@@ -62,7 +62,7 @@ func (s *scanner) scan(ctx context.Context) ([]haven.VMID, error) {
 	})
 }
 
-var errChanged = errors.New("VM processes began or ended")
+var errChanged = errors.New("the set of VM processes changed during the scan")
 
 // still says whether the last scan found these VMs, their processes are there, and none of
 // those that began since is a VM's. Only they are looked into.
@@ -175,7 +175,7 @@ func vmProcesses(ctx context.Context, root string, pids []int, before map[int]ha
 type endingError struct{ name string }
 
 func (e *endingError) Error() string {
-	return fmt.Sprintf("a process of %s is ending, and waits for its input and output: it may be a VM's", e.name)
+	return fmt.Sprintf("a %s process is exiting but blocked on I/O; it may belong to a VM", e.name)
 }
 
 // mayBeVM says whether err is that of an ending process which has the name of an emulator,

@@ -78,7 +78,7 @@ func (c *Client) Activity(ctx context.Context, id haven.VMID) (uint64, error) {
 			return 0, err
 		}
 		if len(all) != 1 {
-			return 0, fmt.Errorf("numbers of %d VMs: %w", len(all), haven.ErrUnavailable)
+			return 0, fmt.Errorf("statistics of %d VMs: %w", len(all), haven.ErrUnavailable)
 		}
 		return activity(all[0].Params)
 	})
@@ -102,7 +102,7 @@ func activity(params []lv.TypedParam) (sum uint64, err error) {
 		}
 	}
 	if disks && !disk || !disk && !network {
-		return 0, fmt.Errorf("libvirt does not tell it now: %w", haven.ErrUnavailable)
+		return 0, fmt.Errorf("libvirt returned no statistics: %w", haven.ErrUnavailable)
 	}
 	return sum, nil
 }

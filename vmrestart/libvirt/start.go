@@ -65,10 +65,10 @@ func (c *Client) Keep(ctx context.Context, id haven.VMID) error {
 // SetAutostart says whether libvirtd starts the VM by itself when the host boots. That
 // it does not is on disk when this returns: libvirtd leaves that to the file system.
 func (c *Client) SetAutostart(ctx context.Context, id haven.VMID, on bool) error {
-	op := "switch off autostart"
+	op := "disable autostart"
 	flag := int32(0)
 	if on {
-		op, flag = "switch on autostart", 1
+		op, flag = "enable autostart", 1
 	}
 	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := lookup(l, id)
@@ -124,7 +124,7 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 		return nil, &Error{Op: op, Kind: ErrUnsuitable, Err: err}
 	}
 	if p.ID != id {
-		return nil, &Error{Op: op, Kind: ErrConflict, Err: fmt.Errorf("the definition is of %s", p.ID)}
+		return nil, &Error{Op: op, Kind: ErrConflict, Err: fmt.Errorf("the definition is for VM %s", p.ID)}
 	}
 	if err := refuseManaged(op, xml); err != nil {
 		return nil, err

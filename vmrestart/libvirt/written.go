@@ -25,7 +25,7 @@ type Written struct {
 // out: that they are still, or not, says nothing of this VM.
 func WrittenBy(xml []byte) (haven.VMID, []Written, error) {
 	if len(xml) > maxDefinition {
-		return "", nil, fmt.Errorf("parse definition: %d bytes are more than libvirt takes", len(xml))
+		return "", nil, fmt.Errorf("parse definition: %d bytes exceed libvirt's limit", len(xml))
 	}
 	var d libvirtxml.Domain
 	if err := d.Unmarshal(string(xml)); err != nil {
@@ -63,7 +63,7 @@ func writtenDisk(d *libvirtxml.DomainDisk) []Written {
 		return nil
 	}
 	if d.Transient != nil {
-		top.Blind = "its writes go to a file that ends with it"
+		top.Blind = "it is transient, so its writes go to a temporary file"
 	}
 	all := []Written{top}
 	if d.Source.DataStore != nil && d.Source.DataStore.Source != nil {
@@ -91,11 +91,11 @@ func writtenSource(s *libvirtxml.DomainDiskSource) (w Written, empty bool) {
 	case s.File != nil:
 		return Written{Path: s.File.File}, s.File.File == ""
 	case s.Block != nil:
-		return Written{Path: s.Block.Dev, Blind: "a block device keeps no time of its last write"}, s.Block.Dev == ""
+		return Written{Path: s.Block.Dev, Blind: "a block device has no modification time"}, s.Block.Dev == ""
 	case s.Network != nil:
 		return Written{Blind: fmt.Sprintf("a %s disk is not a file on its host", s.Network.Protocol)}, false
 	case s.Volume != nil:
-		return Written{Blind: "only its host's VM manager knows where a pool's volume is"}, false
+		return Written{Blind: "only libvirt on its host knows the path of a pool's volume"}, false
 	}
 	return Written{Blind: "it is not a file"}, false
 }

@@ -10,7 +10,7 @@ import (
 // can see is named as that.
 func TestWrittenBy(t *testing.T) {
 	const (
-		block  = "a block device keeps no time of its last write"
+		block  = "a block device has no modification time"
 		rbd    = "a rbd disk is not a file on its host"
 		hidden = "it uses a device of its host, which may be a disk"
 	)
@@ -33,8 +33,8 @@ func TestWrittenBy(t *testing.T) {
 			[]Written{{Path: "/srv/m.qcow2"}, {Path: "/srv/d.raw"}},
 		},
 		{"read only and shared", `<disk type='file' device='disk'><source file='/srv/ro'/><readonly/></disk><disk type='file' device='disk'><source file='/srv/sh'/><shareable/></disk>`, nil},
-		{"transient", `<disk type='file' device='disk'><source file='/srv/t'/><transient/></disk>`, []Written{{Path: "/srv/t", Blind: "its writes go to a file that ends with it"}}},
-		{"a volume", `<disk type='volume' device='disk'><source pool='p' volume='v'/></disk>`, []Written{{Blind: "only its host's VM manager knows where a pool's volume is"}}},
+		{"transient", `<disk type='file' device='disk'><source file='/srv/t'/><transient/></disk>`, []Written{{Path: "/srv/t", Blind: "it is transient, so its writes go to a temporary file"}}},
+		{"a volume", `<disk type='volume' device='disk'><source pool='p' volume='v'/></disk>`, []Written{{Blind: "only libvirt on its host knows the path of a pool's volume"}}},
 		{"an NVMe disk", `<disk type='nvme' device='disk'><source type='pci' namespace='1'><address domain='0' bus='1' slot='0' function='0'/></source></disk>`, []Written{{Blind: "it is not a file"}}},
 		{"a shared directory", `<filesystem type='mount'><source dir='/srv/x'/><target dir='x'/></filesystem>`, []Written{{Blind: "it writes to a directory of its host"}}},
 		{"a directory to read", `<filesystem type='mount'><source dir='/srv/x'/><target dir='x'/><readonly/></filesystem>`, nil},

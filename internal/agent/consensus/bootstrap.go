@@ -78,12 +78,12 @@ func (nd *Node) InitLedger(ctx context.Context) error {
 // LedgerSeen describes any sign that another host has a ledger, or returns an empty string.
 func (nd *Node) LedgerSeen() string {
 	if id := nd.Gossip.KnowsLedger(); id != "" {
-		return fmt.Sprintf("host %s knows one", id)
+		return fmt.Sprintf("host %s reports one", id)
 	}
 	for _, s := range nd.d.Snapshots() {
 		for _, h := range s.Hosts {
 			if h.Host != nd.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
-				return fmt.Sprintf("the beat of host %s on store %s says so", h.Host, s.Store)
+				return fmt.Sprintf("the heartbeat of host %s on store %s reports one", h.Host, s.Store)
 			}
 		}
 	}

@@ -54,11 +54,11 @@ func (nd *Node) Commit(ctx context.Context, cmds ...ledger.Command) ([]error, er
 		}
 		errs, ok := answer.Value.([]error)
 		if !ok {
-			return all, fmt.Errorf("commit %s: the ledger answers %v", ledger.Kind(cmds[0]), answer.Value)
+			return all, fmt.Errorf("commit %s: unexpected result from the ledger: %v", ledger.Kind(cmds[0]), answer.Value)
 		}
 		for i, e := range errs {
 			if e != nil {
-				nd.d.Log.Info("the ledger did not take a command", "command", ledger.Kind(cmds[i]), "error", e)
+				nd.d.Log.Info("the ledger rejected a command", "command", ledger.Kind(cmds[i]), "error", e)
 			}
 		}
 		all = append(all, errs...)
@@ -92,14 +92,14 @@ func (nd *Node) VerifyLeadership(ctx context.Context, m *Leadership) (err error)
 	}
 	for {
 		if g := nd.d.Ledger.Generation(); g != m.Term.Generation {
-			return fmt.Errorf("%w: the ledger was restored: it has generation %d, decided in %d", haven.ErrNotMaster, g, m.Term.Generation)
+			return fmt.Errorf("%w: the ledger was restored as generation %d, and the decision was made in generation %d", haven.ErrNotMaster, g, m.Term.Generation)
 		}
 		v, err := nd.Election.Verify(ctx)
 		if err != nil {
 			return err
 		}
 		if v.Term != m.Term.Term {
-			return fmt.Errorf("%w: term is %d, decided in %d", haven.ErrNotMaster, v.Term, m.Term.Term)
+			return fmt.Errorf("%w: the term is %d, and the decision was made in term %d", haven.ErrNotMaster, v.Term, m.Term.Term)
 		}
 		if v.Age(time.Now()) <= nd.d.Config.Current().Raft.Lease {
 			return nil

@@ -33,7 +33,7 @@ func (m fsm) Restore(state []byte) error {
 	defer m.nd.d.Wake()
 	if err := m.nd.d.Ledger.Restore(state); err != nil {
 		if errors.Is(err, ledger.ErrLevel) {
-			m.nd.d.Fail(fmt.Errorf("take over the ledger: %w", err))
+			m.nd.d.Fail(fmt.Errorf("restore ledger snapshot: %w", err))
 		}
 		return err
 	}

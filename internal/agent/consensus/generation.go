@@ -52,7 +52,7 @@ func (nd *Node) Superseded(ctx context.Context) bool {
 	if own == 0 || newest <= own {
 		return false
 	}
-	nd.d.Throttle.Warn(ctx, nd.d.Log, "superseded", "this agent leads a ledger that was given up: it decides nothing",
+	nd.d.Throttle.Warn(ctx, nd.d.Log, "superseded", "ledger generation is obsolete; recovery is suspended on this master",
 		"generation", own, "newest", newest,
 		"advice", "this host rejoins by itself once it reaches the master of the newer generation; see 'haven status'")
 	return true
@@ -72,7 +72,7 @@ func (nd *Node) PendingOperations() (why string) {
 			}
 		}
 		if starting+moving > 0 {
-			why = fmt.Sprintf("%d VMs are being started and %d moved", starting, moving)
+			why = fmt.Sprintf("VM starts in progress: %d, migrations in progress: %d", starting, moving)
 		}
 	})
 	return why

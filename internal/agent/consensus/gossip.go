@@ -19,7 +19,7 @@ func (nd *Node) RunGossipUpdates(ctx context.Context) {
 	defer tick.Stop()
 	publish := func() {
 		if err := nd.Gossip.SetMeta(nd.meta()); err != nil && nd.d.Leaving() == haven.LeaveNone {
-			nd.d.Throttle.Warn(ctx, nd.d.Log, "meta", "gossip does not take what is to be told", "error", err)
+			nd.d.Throttle.Warn(ctx, nd.d.Log, "meta", "cannot update this host's gossip metadata", "error", err)
 		}
 	}
 	publish()

@@ -110,9 +110,9 @@ func (nd *Node) VerifiedAge(term haven.Term) client.Millis {
 func CheckMaster(from, master haven.HostID, term, highest haven.Term) error {
 	switch {
 	case from == "" || from != master:
-		return fmt.Errorf("asked by %q, and the master that this agent knows is %q: %w", from, master, haven.ErrNotMaster)
+		return fmt.Errorf("the request came from %q, but this agent's master is %q: %w", from, master, haven.ErrNotMaster)
 	case term.Older(highest):
-		return fmt.Errorf("%w: %s, %s was seen", haven.ErrStaleTerm, term, highest)
+		return fmt.Errorf("%w: %s is older than %s", haven.ErrStaleTerm, term, highest)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ func (nd *Node) RaiseLevel(s *ledger.State) []ledger.Command {
 			return nil
 		}
 	}
-	nd.d.Log.Info("every host understands a newer level of the ledger", "level", level, "was", s.Level)
+	nd.d.Log.Info("raising the ledger level, now that every host supports it", "level", level, "was", s.Level)
 	return []ledger.Command{ledger.RaiseLevel{Level: level, At: time.Now()}}
 }
 
@@ -42,6 +42,6 @@ func UpgradeStatus(s *ledger.State) string {
 	if len(old) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("under way: the ledger stays at level %d, and what is new waits, until these hosts have level %d: %s",
+	return fmt.Sprintf("in progress: the ledger stays at level %d, and new features are unavailable, until these hosts support level %d: %s",
 		s.Level, newest, strings.Join(old, ", "))
 }

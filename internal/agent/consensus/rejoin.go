@@ -17,7 +17,7 @@ import (
 
 // ErrRejoin is returned by Agent.Run after the agent has set its obsolete Raft log aside. The caller
 // starts a new agent, which gets the ledger from the current master.
-var ErrRejoin = errors.New("the agent must start again to rejoin the cluster")
+var ErrRejoin = errors.New("the agent must restart to rejoin the cluster")
 
 const (
 	// mastersEvery is how often an agent looks for a second master. It is shorter than an
@@ -57,7 +57,7 @@ func (nd *Node) WatchMasters(ctx context.Context) error {
 			return err
 		}
 		if len(others) > 0 {
-			nd.d.Throttle.Warn(ctx, nd.d.Log, "other-master", "another master leads another ledger",
+			nd.d.Throttle.Warn(ctx, nd.d.Log, "other-master", "found a second master with a different ledger",
 				"master", others[0].Master, "generation", others[0].Generation, "hosts", others[0].Hosts)
 		}
 		nd.otherMasters.Store(&others)

@@ -65,7 +65,7 @@ func (dd *Monitor) announce(is, was state) {
 	}
 	switch {
 	case is.full != "" && was.full == "":
-		dd.d.Log.Error("the data directory takes no writes: this host is given no VMs", "error", is.full)
+		dd.d.Log.Error("the data directory is not writable; no VMs will be started on this host", "error", is.full)
 		send(notify.KindDataDir, fmt.Sprintf("The data disk of %s is full or cannot be written: %s", dd.d.Host, is.full))
 	case is.full == "" && is.low != "" && was.low == "":
 		dd.d.Log.Warn("the data disk is nearly full", "dir", dd.d.Config.Current().DataDir, "space", is.low)
@@ -74,7 +74,7 @@ func (dd *Monitor) announce(is, was state) {
 		dd.d.Log.Info("the data disk has enough space again")
 		send(notify.KindDataDirOK, fmt.Sprintf("The data disk of %s has enough space again", dd.d.Host))
 	case is.full == "" && was.full != "":
-		dd.d.Log.Info("the data directory takes writes again")
+		dd.d.Log.Info("the data directory is writable again")
 	}
 }
 

@@ -66,7 +66,7 @@ func (cp *Capabilities) Run(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			cp.d.Throttle.Warn(ctx, cp.d.Log, "offers", "not all is known of what this host has for VMs", "error", err)
+			cp.d.Throttle.Warn(ctx, cp.d.Log, "offers", "cannot read all host capabilities", "error", err)
 		}
 		if cp.Offers.set(found) {
 			cp.d.ReportSoon()

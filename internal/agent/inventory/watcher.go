@@ -109,10 +109,10 @@ func (w *Watcher) Set(inv haven.Inventory, begun time.Time) {
 	why := ""
 	if w.hyp != nil && begun.IsZero() {
 		// Otherwise a host that just booted would seem full, and its own VMs would be placed elsewhere.
-		why = "what is free is not known yet"
+		why = "free capacity is not known yet"
 	} else if w.hyp != nil {
 		if load, err = w.hyp.Load(inv); err != nil {
-			why = "what is free cannot be told: " + err.Error()
+			why = "cannot read free capacity: " + err.Error()
 		}
 	}
 	w.mu.Lock()

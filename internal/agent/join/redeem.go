@@ -169,7 +169,7 @@ func (sv *Server) withdraw(ctx context.Context, a *applicant) (any, error) {
 	if sv.registered(a.Host) {
 		return nil, api.Refused("the agent of %s has registered; remove the host with 'haven host remove %s'", a.Host, a.Host)
 	}
-	text := fmt.Sprintf("host %s took its join back", a.Host)
+	text := fmt.Sprintf("host %s withdrew its join", a.Host)
 	q := settings.Request{
 		Unset: []string{config.HostKey(a.Host, "")}, Origin: members.OriginRemove, By: a.invited.By, Reason: text, Admin: true,
 		With: []ledger.Command{ledger.WithdrawJoin{Host: a.Host, Hash: a.invited.Hash, Key: a.request.KeyID, At: time.Now()}},

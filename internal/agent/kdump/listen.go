@@ -69,7 +69,7 @@ func (l *Listener) receive(ctx context.Context, now time.Time, from netip.Addr, 
 	boot := l.d.BootOf(host)
 	valid := hasToken && boot != "" && validToken(data, l.d.Keys(), host, boot)
 	if !valid && (boot == "" || l.sender(from) != host || !hasToken && !isStock(data)) {
-		l.d.Throttle.Warn(ctx, l.d.Log, "kdump ignored", "ignored a datagram on the kdump port: it is no crash dump message of a registered host", "from", from)
+		l.d.Throttle.Warn(ctx, l.d.Log, "kdump ignored", "ignored a datagram on the kdump port: it is not a crash dump message from a registered host", "from", from)
 		return
 	}
 	l.mu.Lock()
@@ -90,7 +90,7 @@ func (l *Listener) receive(ctx context.Context, now time.Time, from netip.Addr, 
 		l.d.Log.Info("crash dump message received", "host", host, "from", from, "valid_token", valid)
 	}
 	if hasToken && !valid {
-		l.d.Throttle.Warn(ctx, l.d.Log, "kdump token", "a crash dump token is no proof: it is for another boot, or its gossip key was removed", "host", host)
+		l.d.Throttle.Warn(ctx, l.d.Log, "kdump token", "ignored a crash dump token: it is for another boot, or its gossip key was removed", "host", host)
 	}
 }
 

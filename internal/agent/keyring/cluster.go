@@ -42,7 +42,7 @@ func (kr *Ring) All(ctx context.Context) []client.HostKeys {
 	kr.eachHost(ctx, func(ctx context.Context, i int, id haven.HostID) {
 		var err error
 		if out[i], err = kr.d.Peers.Keys.Call(ctx, id, peer.None{}); err != nil {
-			out[i] = client.HostKeys{Host: id, Trouble: "it does not tell its keys: " + err.Error(), Out: kr.notWaitedFor(id)}
+			out[i] = client.HostKeys{Host: id, Trouble: "cannot list its keys: " + err.Error(), Out: kr.notWaitedFor(id)}
 		}
 	})
 	return out
@@ -54,19 +54,19 @@ func (kr *Ring) notWaitedFor(id haven.HostID) (why string) {
 		switch h := s.Hosts[id]; {
 		case s.Generation == 0:
 		case h == nil || h.Boot == "":
-			why = "it never took part"
+			why = "it has never registered"
 		case h.Over():
-			why = "it is proved dead or off"
+			why = "it is confirmed dead or off"
 		}
 	})
 	if why != "" {
-		why += "; give it the key file of another host before its agent starts"
+		why += "; copy the key file from another host to it before its agent starts"
 	}
 	return why
 }
 
 // errBusyKeys is returned while another operator changes the gossip keys.
-var errBusyKeys = errors.New("somebody else changes the gossip keys now")
+var errBusyKeys = errors.New("another change of the gossip keys is in progress")
 
 // Rotate returns a handler that applies one step on every host, unless that would cut one off.
 func (kr *Ring) Rotate(do string) func(context.Context, *api.Call, client.Act) error {
@@ -82,11 +82,11 @@ func (kr *Ring) Rotate(do string) func(context.Context, *api.Call, client.Act) e
 			if change.Key = q.Key; len(change.Key) == 0 {
 				change.Key = make([]byte, newKeyBytes)
 				if _, err := rand.Read(change.Key); err != nil {
-					return fmt.Errorf("make gossip key: %w", err)
+					return fmt.Errorf("generate gossip key: %w", err)
 				}
 			}
 			if n := len(change.Key); n != 16 && n != 24 && n != 32 {
-				return api.BadRequest(fmt.Errorf("a gossip key has 16, 24 or 32 octets, not %d", n))
+				return api.BadRequest(fmt.Errorf("a gossip key has 16, 24 or 32 bytes, not %d", n))
 			}
 			change.Fingerprint = cluster.Key(change.Key).ID()
 		}
@@ -118,7 +118,7 @@ func (kr *Ring) changeAll(ctx context.Context, change peer.KeyChange, hosts []cl
 		}
 	})
 	if failed = slices.DeleteFunc(failed, func(s string) bool { return s == "" }); len(failed) > 0 {
-		return api.Refused("not every host did it; nobody is cut off, ask again: %s", strings.Join(failed, "; "))
+		return api.Refused("the change failed on some hosts; no host is cut off, so run the command again: %s", strings.Join(failed, "; "))
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func (kr *Ring) ServeKeys(ctx context.Context, _ haven.HostID, _ peer.None) (cli
 		defer func() { <-kr.keysLock }()
 		return kr.hostKeys(), nil
 	case <-ctx.Done():
-		return client.HostKeys{}, fmt.Errorf("look at gossip keys: %w: %w", haven.ErrUnavailable, ctx.Err())
+		return client.HostKeys{}, fmt.Errorf("read gossip keys: %w: %w", haven.ErrUnavailable, ctx.Err())
 	}
 }
 
@@ -41,7 +41,7 @@ func (kr *Ring) hostKeys() client.HostKeys {
 	var saved []string
 	switch kept, err := file.Load(); {
 	case file == "":
-		v.Trouble = "its agent does not know where they are kept"
+		v.Trouble = "its agent has no gossip key file"
 	case err != nil:
 		v.Trouble = err.Error()
 	default:
@@ -57,7 +57,7 @@ func (kr *Ring) hostKeys() client.HostKeys {
 		used = append(used, k.ID)
 	}
 	if v.Trouble == "" && !v.Fixed && !sameKeys(saved, used) {
-		v.Trouble = fmt.Sprintf("%s holds other keys than are in use: 'systemctl reload havend' there first", file)
+		v.Trouble = fmt.Sprintf("the keys in %s differ from those in use: run 'systemctl reload havend' there first", file)
 	}
 	return v
 }
@@ -119,11 +119,11 @@ func changeRing(ring []markedKey, q peer.KeyChange) ([]markedKey, error) {
 		k := cluster.Key(q.Key)
 		switch {
 		case k.ID() != q.Fingerprint:
-			return nil, api.BadRequest(errors.New("the key does not have the fingerprint that it comes with"))
+			return nil, api.BadRequest(errors.New("the key does not match its fingerprint"))
 		case at >= 0:
 			return next, nil
 		case len(ring) >= cluster.MaxKeys:
-			return nil, api.Refused("%d gossip keys are installed, the limit: remove one", len(ring))
+			return nil, api.Refused("the limit of %d gossip keys is reached: remove one first", len(ring))
 		}
 		return append(next, markedKey{k, client.KeyNew}), nil
 	case client.KeyStepUse:
@@ -139,11 +139,11 @@ func changeRing(ring []markedKey, q peer.KeyChange) ([]markedKey, error) {
 		return slices.Insert(slices.Delete(next, at, at+1), 0, k), nil
 	case client.KeyStepRemove:
 		if at == 0 {
-			return nil, api.Refused("key %s encrypts", q.Fingerprint)
+			return nil, api.Refused("key %s is the primary key and cannot be removed", q.Fingerprint)
 		}
 		return slices.DeleteFunc(next, func(k markedKey) bool { return k.ID() == q.Fingerprint }), nil
 	}
-	return nil, api.BadRequest(fmt.Errorf("%q is nothing that is done with a key", q.Do))
+	return nil, api.BadRequest(fmt.Errorf("unknown key operation %q", q.Do))
 }
 
 // Reload reads the gossip key file again and uses its keys, unless a secret would become unreadable.
@@ -158,7 +158,7 @@ func (kr *Ring) Reload() (changed bool, err error) {
 		return false, err
 	}
 	if changed, err = kr.useKeys(keys); changed {
-		kr.d.Log.Info("gossip keys were read again and are others now", "keys", kr.d.Consensus.Gossip.Keys())
+		kr.d.Log.Info("reloaded changed gossip keys", "keys", kr.d.Consensus.Gossip.Keys())
 	}
 	return changed, err
 }

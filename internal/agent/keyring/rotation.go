@@ -54,13 +54,13 @@ func mayStep(do, fingerprint string, hosts []client.HostKeys) string {
 	}
 	if do == client.KeyStepUse {
 		if len(without) > 0 {
-			return fmt.Sprintf("%s would not hear the others any more: key %s is not installed there", members.JoinHosts(without), fingerprint)
+			return fmt.Sprintf("%s would lose contact with the other hosts: key %s is not installed there", members.JoinHosts(without), fingerprint)
 		}
 		return ""
 	}
 	for _, h := range hosts {
 		if k, _ := keyOf(h, fingerprint); k.Encrypts {
-			return fmt.Sprintf("host %s encrypts with key %s: use another one first", h.Host, fingerprint)
+			return fmt.Sprintf("host %s encrypts with key %s: switch to another key first, with 'haven keys use'", h.Host, fingerprint)
 		}
 		if h.Begins == fingerprint {
 			return fmt.Sprintf("host %s would encrypt with key %s after a restart: %s", h.Host, fingerprint, byHand(h))
@@ -71,7 +71,7 @@ func mayStep(do, fingerprint string, hosts []client.HostKeys) string {
 
 // byHand returns instructions for a key file that only an operator can change.
 func byHand(h client.HostKeys) string {
-	return fmt.Sprintf("its keys are in a credential of systemd (%s), which Haven cannot change; give it the key file of another host, and restart havend there", h.File)
+	return fmt.Sprintf("its keys are in a systemd credential (%s), which Haven cannot change; copy the key file from another host to it, and restart havend there", h.File)
 }
 
 // ringView is the union of all hosts' rings.
@@ -116,7 +116,7 @@ func NextStep(all []client.HostKeys) client.KeyStep {
 		// Interrupted while hosts were switching: the key that some have replaced is the old one.
 		v.first = slices.DeleteFunc(v.first, func(f string) bool { return v.marked(f, client.KeyReplaced) })
 		if len(v.first) != 1 {
-			return client.KeyStep{Why: "hosts encrypt with different keys, and none of them is marked as replaced: say which one with 'haven keys use'"}
+			return client.KeyStep{Why: "hosts encrypt with different keys, and none is marked as replaced: choose one with 'haven keys use'"}
 		}
 		return allowedStep(client.KeyStepUse, v.first[0], all)
 	}
@@ -139,12 +139,12 @@ func NextStep(all []client.HostKeys) client.KeyStep {
 		case len(without) == 0:
 			return allowedStep(client.KeyStepUse, f, all)
 		case fixed:
-			return client.KeyStep{Why: fmt.Sprintf("key %s is not on %s: keys in a credential of systemd are changed by hand; give it the key file of another host, and restart havend there", f, members.JoinHosts(without))}
+			return client.KeyStep{Why: fmt.Sprintf("key %s is not on %s: keys in a systemd credential must be changed by hand; copy the key file from another host to it, and restart havend there", f, members.JoinHosts(without))}
 		}
 		// No host encrypts with it yet, so remove it and start over with a new key.
 		return allowedStep(client.KeyStepRemove, f, all)
 	}
-	return client.KeyStep{Why: fmt.Sprintf("key %s was not put there by a rotation: 'haven keys use' or 'haven keys remove' it", v.rest[0])}
+	return client.KeyStep{Why: fmt.Sprintf("key %s was not installed by a rotation: run 'haven keys use' or 'haven keys remove' for it", v.rest[0])}
 }
 
 func allowedStep(do, fingerprint string, hosts []client.HostKeys) client.KeyStep {

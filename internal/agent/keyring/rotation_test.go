@@ -118,7 +118,7 @@ func TestKeySteps(t *testing.T) {
 		hosts []client.HostKeys
 		want  string
 	}{
-		{"use what one lacks", client.KeyStepUse, two, []client.HostKeys{a, b}, "b would not hear the others"},
+		{"use what one lacks", client.KeyStepUse, two, []client.HostKeys{a, b}, "b would lose contact with the other hosts"},
 		{"use what all have", client.KeyStepUse, two, []client.HostKeys{a, c}, ""},
 		{"use what nobody has", client.KeyStepUse, cluster.Key("x"), []client.HostKeys{a, c}, "no host has"},
 		{"remove what one uses", client.KeyStepRemove, one, []client.HostKeys{b, c}, "host b encrypts"},
@@ -131,7 +131,7 @@ func TestKeySteps(t *testing.T) {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
 	}
-	if step := NextStep([]client.HostKeys{c, c}); step.Do != "" || !strings.Contains(step.Why, "was not put there by a rotation") {
+	if step := NextStep([]client.HostKeys{c, c}); step.Do != "" || !strings.Contains(step.Why, "was not installed by a rotation") {
 		t.Errorf("a key that a person put there: %+v", step)
 	}
 }

@@ -153,7 +153,7 @@ func (k *Keeper) leave(ctx context.Context, from haven.HostID, settings ledger.S
 		k.d.GiveBack(limited)
 	}
 	if err := k.d.Reporter.LeaveForGood(limited); err != nil {
-		k.d.Log.Error("this host did not leave in good order", "error", err)
+		k.d.Log.Error("this host did not leave the cluster cleanly", "error", err)
 	}
 	k.removed.Store(true)
 	sleep(ctx, linger)

@@ -25,10 +25,10 @@ import (
 //     verified, as after a change of master.
 
 // ErrReportsOn means that a device reported on, which invalidates a proof.
-var ErrReportsOn = errors.New("has said on since")
+var ErrReportsOn = errors.New("has since reported on")
 
 // errBusyForNow marks a reading that does not count as failed yet.
-var errBusyForNow = errors.New("it is asked again")
+var errBusyForNow = errors.New("the reading will be retried")
 
 // busyTimeout is how long a BMC may answer without a power state before that counts as a
 // failure, and busyPause the pause between two tries.
@@ -212,7 +212,7 @@ func (p *Readings) crossCheckLevel(host haven.HostID, level []Device) error {
 	for _, d := range others {
 		switch t := p.tracks[host][d.Key]; {
 		case !off:
-			return errors.New("a device of its level is not off any more")
+			return errors.New("a device of its fencing level is no longer off")
 		case t.reportsOnSince(from):
 			return stillOn(d)
 		case !t.askedSince(from):
@@ -236,7 +236,7 @@ func (pw *Devices) CrossCheck(ctx context.Context, host haven.HostID, level []De
 				err = pw.readWhileBusy(ctx, host, d)
 			}
 			if err != nil && (ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt) || d.Replaced()) {
-				errs[i] = fmt.Errorf("%s could not be asked: %w", d.Name, err)
+				errs[i] = fmt.Errorf("%s could not be read: %w", d.Name, err)
 			}
 		})
 	}

@@ -16,11 +16,11 @@ func (pw *Devices) ServePower(ctx context.Context, from haven.HostID, q peer.Pow
 	case !ok:
 		return peer.PowerAnswer{}, fmt.Errorf("device %s of %s: %w", q.Device, q.Host, haven.ErrNotFound)
 	case q.Target != "" && q.Target != dev.target:
-		return peer.PowerAnswer{}, fmt.Errorf("device %s of %s has other settings on %s: %w", q.Device, q.Host, pw.d.Host, haven.ErrUnavailable)
+		return peer.PowerAnswer{}, fmt.Errorf("device %s of %s has different settings on %s: %w", q.Device, q.Host, pw.d.Host, haven.ErrUnavailable)
 	case q.Host == pw.d.Host:
 		return peer.PowerAnswer{}, fmt.Errorf("device of %s: a host does not fence itself: %w", q.Host, haven.ErrUnavailable)
 	case !pw.d.Reliable():
-		return peer.PowerAnswer{}, fmt.Errorf("this agent cannot vouch for its own paths: %w", haven.ErrUnavailable)
+		return peer.PowerAnswer{}, fmt.Errorf("this agent cannot verify its own network and storage connections: %w", haven.ErrUnavailable)
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(q.Limit.Duration(), dev.SessionLimit()))
 	defer cancel()
@@ -74,7 +74,7 @@ func (pw *Devices) setFor(ctx context.Context, from haven.HostID, dev Device, q 
 	if err := pw.d.Executor.See(q.Term); err != nil {
 		return fmt.Errorf("%w: %w", fencing.ErrNotPermitted, err)
 	}
-	pw.d.Log.WarnContext(ctx, "power command for another agent", "from", from, "host", q.Host, "device", dev.Name, "action", q.Action)
+	pw.d.Log.WarnContext(ctx, "sending a power command on behalf of the master", "from", from, "host", q.Host, "device", dev.Name, "action", q.Action)
 	driver, permit := pw.Readings.Gate.Fence(pw.delegateLane(dev), dev.Driver), pw.PermitOf(from, q.Permit)
 	if length := LightLength(q.Light); length != nil {
 		return fencing.Light(ctx, driver, *length, permit)
@@ -91,16 +91,16 @@ func (pw *Devices) PermitOf(master haven.HostID, name string) fencing.Permit {
 			asked := pw.d.Boottime()
 			answer, err := pw.d.Peers.Permit.Call(ctx, master, peer.PermitRequest{Permit: name})
 			if err != nil {
-				return fmt.Errorf("ask %s for the permit: %w", master, err)
+				return fmt.Errorf("ask %s for permission: %w", master, err)
 			}
 			if !answer.Stands {
-				return fmt.Errorf("%s does not permit it: %s", master, answer.Why)
+				return fmt.Errorf("%s refused permission: %s", master, answer.Why)
 			}
 			if pw.d.Boottime()-asked <= pw.d.Config.Current().Raft.Lease {
 				return nil
 			}
 		}
-		return fmt.Errorf("ask %s for the permit: %w", master, ctx.Err())
+		return fmt.Errorf("ask %s for permission: %w", master, ctx.Err())
 	}
 }
 

@@ -113,7 +113,7 @@ func (s *deviceSet) levels() map[haven.HostID][][]Device {
 }
 
 // ErrReplaced is returned for a device that was removed or given another address while it was in use.
-var ErrReplaced = errors.New("the settings of the device were changed meanwhile")
+var ErrReplaced = errors.New("the device's settings changed during the operation")
 
 // Target returns a digest of what the device acts on and covers.
 func (d Device) Target() string { return d.target }

@@ -108,7 +108,7 @@ func (pw *Devices) runTester(ctx context.Context, policy fencing.TestPolicy) {
 		Report: func(r fencing.TestResult) { pw.recordTest(ctx, r) },
 	}
 	if err := t.Run(ctx); err != nil && ctx.Err() == nil {
-		pw.d.Log.Error("tests of fence devices ended", "error", err)
+		pw.d.Log.Error("fence device tests have stopped", "error", err)
 	}
 }
 
@@ -148,7 +148,7 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 	e := notify.Event{Kind: notify.KindDeviceBad, Host: r.Host}
 	about := is
 	if is.Failure != fencing.FailureNone {
-		e.Text = fmt.Sprintf("fence device %s of %s fails its test, %s: %s", r.Key, r.Host, is.Failure, is.detail)
+		e.Text = fmt.Sprintf("fence device %s of %s failed its test (%s): %s", r.Key, r.Host, is.Failure, is.detail)
 		advice := is.Failure.Advice()
 		if storage {
 			advice = storageAdvice(is.Failure)

@@ -21,9 +21,9 @@ func CheckLight(action haven.FenceAction, seconds *int) error {
 	case seconds == nil:
 		return nil
 	case action != haven.ActionBlink:
-		return fmt.Errorf("action %q: light_s is for blink", action)
+		return fmt.Errorf("action %q: light_s applies only to blink", action)
 	case *seconds < 0 || *seconds > client.LightMax:
-		return fmt.Errorf("a light for %d s: want 1 to %d, or 0 to put it out", *seconds, client.LightMax)
+		return fmt.Errorf("cannot blink for %d s: want 1 to %d, or 0 to turn the light off", *seconds, client.LightMax)
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func (pw *Devices) readDevice(ctx context.Context, id haven.HostID, dev Device, 
 		// only to the caller.
 		w.Failed, w.Detail = string(fencing.FailureOf(r.Err)), r.Err.Error()
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			w.Detail = fmt.Sprintf("no end in %s, after which nobody waits here; its background test gives it %s: 'haven hosts %s' shows that",
+			w.Detail = fmt.Sprintf("no result within %s; the background test allows %s, and 'haven hosts %s' shows its result",
 				OperatorWait, dev.SessionLimit(), id)
 		}
 		return

@@ -74,13 +74,13 @@ func (p *Readings) withLevelPeers(all []Reading, off Reading, ledgerDistrust str
 	for _, mate := range p.layout.Load().levelPeers[off.Device] {
 		spans, last := offSpans(all, mate)
 		if common = intersect(common, spans); len(common) == 0 {
-			return false, "the other device of its level, " + mate + ", was not shown off at the same time"
+			return false, "the other device of its fencing level, " + mate + ", did not report off at the same time"
 		}
 		if ok, why := p.Trusted(mate, fencing.Reading{Start: common[0].from, GUID: last.GUID}, ledgerDistrust); !ok {
-			return false, "the other device of its level, " + mate + ": " + why
+			return false, "the other device of its fencing level, " + mate + ": " + why
 		}
 	}
-	return true, "all devices of its level are off at the same time"
+	return true, "all devices of its fencing level are off at the same time"
 }
 
 // MaybeOffTogether reports whether each other device of the level said off in a session

@@ -240,7 +240,7 @@ func (p *Readings) ReportsOff(host haven.HostID) bool {
 }
 
 // errBusyHost is returned while another power operation on the host is in progress.
-var errBusyHost = errors.New("something else is being done to its power")
+var errBusyHost = errors.New("another power operation on this host is in progress")
 
 // Acquire reserves a host for one power operation, or fails if another is in progress. Call leave to
 // release it.

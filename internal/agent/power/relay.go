@@ -198,7 +198,7 @@ func (r Relayed) Identity(ctx context.Context) (id fencing.GUID, err error) {
 // Examine runs the driver's extra checks, if it has any. They cannot run through a delegate.
 func (r Relayed) Examine(ctx context.Context) error {
 	if r.Devices.Relays.route(r.Dev.Key).relayed {
-		return fmt.Errorf("%w: it is out of this agent's own reach", fencing.ErrUnreachable)
+		return fmt.Errorf("%w: this agent cannot reach it directly", fencing.ErrUnreachable)
 	}
 	return ExamineDriver(ctx, r.Dev.Driver)
 }
@@ -227,7 +227,7 @@ func (r Relayed) do(ctx context.Context, direct func(context.Context) error, rel
 		}
 		if errors.Is(err, fencing.ErrNotPermitted) && first != nil {
 			// ErrNotPermitted would claim that nothing was sent, but the first attempt may have arrived.
-			return fmt.Errorf("%w; and no permission to send it on another way: %s", first, err.Error())
+			return fmt.Errorf("%w; resending through another host was not permitted: %s", first, err.Error())
 		}
 		unreachable := errors.Is(err, fencing.ErrUnreachable)
 		r.Devices.Relays.tried(r.Dev.Key, delegate, !unreachable)
@@ -297,7 +297,7 @@ func (e *relayError) Unwrap() error { return e.is }
 func (pw *Devices) ServePermit(ctx context.Context, from haven.HostID, q peer.PermitRequest) (peer.PermitAnswer, error) {
 	permit, ok := pw.Relays.permit(q.Permit, from)
 	if !ok {
-		return peer.PermitAnswer{Why: "nothing of that name is asked for any more"}, nil
+		return peer.PermitAnswer{Why: "the request is no longer pending"}, nil
 	}
 	if err := permit.Check(ctx); err != nil {
 		return peer.PermitAnswer{Why: err.Error()}, nil

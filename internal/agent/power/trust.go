@@ -82,7 +82,7 @@ func (p *Readings) Trusted(key string, first fencing.Reading, ledgerDistrust str
 		return false, "the device is not configured"
 	}
 	if p.layout.Load().completes[key] && p.layout.Load().shared[key] == "" {
-		return true, "its off command must run to its end" // Its status cannot verify it.
+		return true, "only a completed off command counts as proof" // Its status cannot verify it.
 	}
 	return t.Judge(first.Start, first.GUID)
 }

@@ -11,12 +11,12 @@ import (
 // superseded or has not registered this host.
 func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 	if err := rp.d.Executor.See(ack.Term); err != nil {
-		rp.d.Log.Warn("answer to a report is not obeyed", "master", ack.Master, "error", err)
+		rp.d.Log.Warn("ignoring the master's response to a report", "master", ack.Master, "error", err)
 		return false
 	}
 	rp.d.Settings.Named(ack.Master, ack.Settings)
 	if ack.Rejected != "" && rp.setRejected(ack.Rejected) {
-		rp.d.Log.Error("the ledger does not take this host", "reason", ack.Rejected)
+		rp.d.Log.Error("the master refused to register this host", "reason", ack.Rejected)
 	}
 	if !ack.Registered {
 		return false

@@ -23,11 +23,11 @@ func (rp *Reporter) Announce(ctx context.Context, reason haven.LeaveReason) erro
 	rp.leaveReason = reason
 	rp.mu.Unlock()
 	rp.d.SelfFence.Watchdog.Disarm(reason == haven.LeaveShutdown || rp.Drained())
-	rp.d.Log.Info("what this agent is about to do is announced", "leaving", reason)
+	rp.d.Log.Info("announcing that this agent is leaving", "leaving", reason)
 	var errs []error
 	if master, ok := rp.d.Consensus.Master(); ok {
 		if err := rp.reportLeaving(ctx, master); err != nil {
-			errs = append(errs, fmt.Errorf("tell the master: %w", err))
+			errs = append(errs, fmt.Errorf("notify the master: %w", err))
 		}
 	}
 	if len(rp.d.Heartbeats.Monitors()) > 0 {

@@ -126,7 +126,7 @@ func decodeAnswer(answer []byte) (ack peer.Ack, err error) {
 			return peer.Ack{}, refusal
 		}
 	default:
-		err = fmt.Errorf("it begins with %.8q", answer)
+		err = fmt.Errorf("unexpected response %.8q", answer)
 	}
 	return peer.Ack{}, fmt.Errorf("decode answer: %w", err)
 }

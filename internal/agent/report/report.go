@@ -35,13 +35,13 @@ func (rp *Reporter) Run(ctx context.Context) {
 		if ok {
 			ack, err := r.send(ctx, master)
 			if err != nil && failing != err.Error() && ctx.Err() == nil && !errors.Is(err, errRedirected) {
-				rp.d.Log.Warn("report was not taken", "master", master, "error", err)
+				rp.d.Log.Warn("cannot report to the master", "master", master, "error", err)
 				failing = err.Error()
 			}
 			if err == nil {
 				refused = notReadyPause
 				if failing != "" {
-					rp.d.Log.Info("reports are taken again", "master", master)
+					rp.d.Log.Info("reporting to the master again", "master", master)
 				}
 				failing = ""
 				if rp.ApplyAck(ack) {
@@ -147,7 +147,7 @@ type underway struct {
 	giveUp context.CancelCauseFunc
 }
 
-var errRedirected = errors.New("there is another master")
+var errRedirected = errors.New("the master has changed")
 
 // Redirect cancels a report to a host that is no longer the master, and triggers the next one. The old
 // master is usually dead, so the report would run into its timeout, and the new master reaches no
@@ -193,9 +193,9 @@ func (rp *Reporter) makeReport() *peer.Report {
 	case rp.d.Hypervisor == nil:
 		rep.Refuses = "it is a witness"
 	case rep.DataDisk != nil && rep.DataDisk.Full:
-		rep.Refuses = "its data directory takes no writes: " + rep.DataDisk.Detail
+		rep.Refuses = "its data directory is not writable: " + rep.DataDisk.Detail
 	case !rp.Registered():
-		rep.Refuses = "it was not told yet that it is registered"
+		rep.Refuses = "it is not registered with the master yet"
 	case loadWhy != "":
 		rep.Refuses = loadWhy
 	}

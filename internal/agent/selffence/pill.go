@@ -44,7 +44,7 @@ func newPills(cluster string, secrets []cluster.Key) (*pillState, error) {
 func (gd *Guard) Resetting() bool { return gd.pills.resets.Load() }
 
 // errResetting is returned instead of petting the watchdog while the host obeys a pill.
-var errResetting = errors.New("this host obeys a poison pill and resets itself")
+var errResetting = errors.New("this host is resetting itself because of a poison pill")
 
 // setResetting records whether this host is obeying a pill.
 func (gd *Guard) setResetting(now bool) {
@@ -127,7 +127,7 @@ func (w *pillWatch) ignored(i pill.Ignored) {
 		w.logged = map[pill.Ignored]bool{}
 	}
 	w.logged[i] = true
-	w.guard.d.Log.Warn("a poison pill is not obeyed", "why", i.Why, "store", i.Store,
+	w.guard.d.Log.Warn("ignoring a poison pill", "why", i.Why, "store", i.Store,
 		"incident", i.Pill.Incident, "attempt", i.Pill.Attempt, "term", i.Pill.Term.String(), "by", i.Pill.By)
 }
 
@@ -158,7 +158,7 @@ func (w *pillWatch) ask(ctx context.Context, p storagebeat.Pill) {
 		return
 	}
 	gd := w.guard
-	gd.d.Throttle.Warn(ctx, gd.d.Log, "pill/ask", "a poison pill for this host was found; a master is asked",
+	gd.d.Throttle.Warn(ctx, gd.d.Log, "pill/ask", "found a poison pill for this host; asking the master to confirm it",
 		"incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By)
 	gd.d.Tasks.Go(func() {
 		defer w.asking.Store(false)
@@ -166,11 +166,11 @@ func (w *pillWatch) ask(ctx context.Context, p storagebeat.Pill) {
 		defer cancel()
 		ans, err := gd.askAboutPill(ctx, p)
 		if err != nil {
-			gd.d.Log.Debug("no master answers about the poison pill", "error", err)
+			gd.d.Log.Debug("cannot reach a master to confirm the poison pill", "error", err)
 			return
 		}
 		if !ans.Stands {
-			gd.d.Log.Info("the master says that the poison pill does not stand", "why", ans.Why, "incident", p.Incident, "attempt", p.Attempt)
+			gd.d.Log.Info("the master reports that the poison pill is no longer valid", "why", ans.Why, "incident", p.Incident, "attempt", p.Attempt)
 		}
 		select {
 		case gd.pills.answers <- pill.Answer{
@@ -201,17 +201,17 @@ func (w *pillWatch) obey(now time.Time, p storagebeat.Pill, why string) {
 	}
 	w.resetAt = now
 	gd := w.guard
-	gd.d.Log.Error("a poison pill is obeyed: this machine is reset now", "why", why,
+	gd.d.Log.Error("resetting this host because of a poison pill", "why", why,
 		"incident", p.Incident, "attempt", p.Attempt, "term", p.Term.String(), "by", p.By, "boot", p.Boot)
 	gd.d.Tasks.Go(func() {
 		defer w.resetting.Store(false)
 		gd.d.Heartbeats.WriteFinal(now)
 		if gd.d.Reset == nil {
-			gd.d.Log.Error("this agent has no means to reset the machine; an armed watchdog does it")
+			gd.d.Log.Error("this agent cannot reset the host; the watchdog will do it if it is armed")
 			return
 		}
 		if err := gd.d.Reset(); err != nil {
-			gd.d.Log.Error("the machine could not be reset; an armed watchdog does it, and it is tried again", "error", err)
+			gd.d.Log.Error("could not reset the host; retrying, and the watchdog will do it if it is armed", "error", err)
 		}
 	})
 }

@@ -376,7 +376,7 @@ func (k *Keeper) WaitDisarmed(ctx context.Context) error {
 			if out.State == watchdog.Silent || out.State == watchdog.Orphan {
 				left = max(0, out.Resets-k.boottime())
 			}
-			return fmt.Errorf("the watchdog is still armed, since neither the ledger nor a store has the word that it will not be: this host is RESET in %s unless an agent runs here by then: %w",
+			return fmt.Errorf("watchdog still armed: could not record the disarm in the ledger or on a store; this host will be RESET in %s unless the agent is started again: %w",
 				left.Round(time.Second), ctx.Err())
 		}
 	}

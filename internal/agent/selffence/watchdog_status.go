@@ -32,7 +32,7 @@ func (gd *Guard) superviseWatchdog(ctx context.Context) {
 			}
 			if hangs == 2 {
 				last.Trouble = stuckText(since) // The next output clears it.
-				gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s: %s; its host is RESET when that lasts", gd.d.Host, last.Trouble))
+				gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s: %s; the host will be RESET if this lasts", gd.d.Host, last.Trouble))
 			}
 			continue
 		case <-k.output:
@@ -45,7 +45,7 @@ func (gd *Guard) superviseWatchdog(ctx context.Context) {
 				saved, version = out.Record, out.Version
 				k.update(func(in *watchdog.Input) { in.Saved = version })
 			} else if failing == nil {
-				gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s is not armed, or not as it should be: %v", gd.d.Host, err))
+				gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s is not armed as configured: %v", gd.d.Host, err))
 			}
 			failing = err
 		}
@@ -54,7 +54,7 @@ func (gd *Guard) superviseWatchdog(ctx context.Context) {
 }
 
 func stuckText(since time.Duration) string {
-	return fmt.Sprintf("its device has not come back for %s, and is not petted", since.Round(time.Second))
+	return fmt.Sprintf("a call to the device has been blocked for %s, so it is not being petted", since.Round(time.Second))
 }
 
 // announceWatchdog logs changes of state and notifies operators of problems.
@@ -67,16 +67,16 @@ func (gd *Guard) announceWatchdog(last *watchdog.Output, out watchdog.Output) {
 	left := max(0, out.Resets-gd.d.Boottime()).Round(time.Second)
 	switch {
 	case out.State == watchdog.Silent && last.State != watchdog.Silent:
-		gd.watchdogTrouble(fmt.Sprintf("%s has shown no life to the cluster for %s: its watchdog is not petted and RESETS it in %s, unless a master answers or a beat is written",
+		gd.watchdogTrouble(fmt.Sprintf("%s has reached neither the master nor a store for %s: its watchdog will RESET it in %s, unless a master answers or a heartbeat is written",
 			gd.d.Host, (gd.d.Boottime() - out.Life).Round(time.Second), left))
 	case out.State == watchdog.Orphan && last.State != watchdog.Orphan:
-		gd.d.Log.Warn("an earlier process left the watchdog armed; it is taken over when there is life", "resets_in", left)
+		gd.d.Log.Warn("a previous agent process left the watchdog armed; it will reset this host unless a master answers or a heartbeat is written", "resets_in", left)
 	case out.Trouble != "" && out.Trouble != last.Trouble:
 		gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s: %s", gd.d.Host, out.Trouble))
 	case out.Trouble == "" && !silent(out.State) && (last.Trouble != "" || last.State == watchdog.Silent):
-		gd.d.Log.Info("the watchdog is in order", "state", out.State)
+		gd.d.Log.Info("the watchdog works again", "state", out.State)
 		gd.d.Notices.Notify(notify.Event{
-			Kind: notify.KindWatchdogWorks, Host: gd.d.Host, Text: fmt.Sprintf("the watchdog of %s is in order (%s)", gd.d.Host, out.State),
+			Kind: notify.KindWatchdogWorks, Host: gd.d.Host, Text: fmt.Sprintf("the watchdog of %s works again (%s)", gd.d.Host, out.State),
 			ID: notify.NewID(notify.KindWatchdogWorks, string(gd.d.Host), time.Now().UTC().Format(time.RFC3339)),
 		})
 	}

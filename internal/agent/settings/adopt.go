@@ -147,7 +147,7 @@ func (st *Store) compareFiles(ctx context.Context, cfg *config.Config, files sec
 		case len(sections) > 0:
 			return "its file differs in " + some(sections)
 		case f.Secrets != nil:
-			return "it has other content in, or cannot read, " + some(differing(digests, f.Secrets))
+			return "these files differ there or cannot be read: " + some(differing(digests, f.Secrets))
 		}
 		return ""
 	})

@@ -25,7 +25,7 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 	store := vms.TakenFile(filepath.Join(dataDir, vms.TakenName))
 	all, err := store.Load()
 	if err != nil {
-		return fmt.Errorf("read which VMs Haven starts: %w", err)
+		return fmt.Errorf("read the list of VMs whose autostart Haven manages: %w", err)
 	}
 	if len(all) == 0 {
 		return nil
@@ -44,14 +44,14 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 			errs = append(errs, store.Save(all))
 		}
 		if err := files.HoldBack(paths); err != nil {
-			errs = append(errs, fmt.Errorf("hold back %s: %w", was.Name, err))
+			errs = append(errs, fmt.Errorf("disable autostart of %s: %w", was.Name, err))
 			continue
 		}
-		_, _ = fmt.Fprintf(out, "%s is protected: its autostart was on again, and is switched off; Haven starts it\n", was.Name)
+		_, _ = fmt.Fprintf(out, "%s is protected: disabled its autostart again, because Haven starts it\n", was.Name)
 	}
 	off, err := files.TakeOffGuests(func(id haven.VMID) bool { _, taken := all[id]; return taken })
 	for _, id := range off {
-		_, _ = fmt.Fprintf(out, "%s is protected: libvirt-guests does not start it; Haven does\n", all[id].Name)
+		_, _ = fmt.Fprintf(out, "%s is protected: Haven starts it instead of libvirt-guests\n", all[id].Name)
 	}
 	return errors.Join(append(errs, err)...)
 }
@@ -80,7 +80,7 @@ func GiveBack(ctx context.Context, cfg *config.Config, out io.Writer) (err error
 func Removable(dataDir string) error {
 	all, err := vms.TakenFile(filepath.Join(dataDir, vms.TakenName)).Load()
 	if err != nil {
-		return fmt.Errorf("read which VMs Haven starts: %w", err)
+		return fmt.Errorf("read the list of VMs whose autostart Haven manages: %w", err)
 	}
 	var names []string
 	for _, was := range all {
@@ -92,11 +92,11 @@ func Removable(dataDir string) error {
 		return nil
 	}
 	slices.Sort(names)
-	return fmt.Errorf(`the cluster protects VMs of this host: %s
+	return fmt.Errorf(`the cluster protects VMs on this host: %s
 They could run twice after its next boot. Before Haven is removed, do one of these:
   haven maintenance on HOST --migrate --wait --reason WHY   moves them away
-  haven vm unprotect VM                        gives one back to this host
-  havend --give-back                           gives all back, when the whole cluster is given up and no agent runs any more`,
+  haven vm unprotect VM                        returns one VM to this host's control
+  havend --give-back                           returns all VMs; only when the whole cluster is retired and no agent is running`,
 		strings.Join(names, ", "))
 }
 
@@ -112,13 +112,13 @@ func giveBackAll(ctx context.Context, store vms.TakenStore, boot haven.BootID, s
 		case !was.Here:
 			_, _ = fmt.Fprintf(out, "%s belongs to another host: its autostart stays off here\n", was.Name)
 		case was.Autostart && !was.Ours(boot):
-			_, _ = fmt.Fprintf(out, "%s was this host's before it booted, and may be another's since: its autostart stays off here; if it is not, virsh autostart %s\n", was.Name, was.Name)
+			_, _ = fmt.Fprintf(out, "%s may have moved to another host since this one rebooted, so its autostart stays off here; if it has not, run: virsh autostart %s\n", was.Name, was.Name)
 		case was.Autostart:
 			if err := giveBackOne(ctx, id, set); err != nil {
-				errs = append(errs, fmt.Errorf("give back the start of %s: %w", was.Name, err))
+				errs = append(errs, fmt.Errorf("restore autostart of %s: %w", was.Name, err))
 				continue
 			}
-			_, _ = fmt.Fprintf(out, "%s is started by this host's VM manager again\n", was.Name)
+			_, _ = fmt.Fprintf(out, "%s: autostart restored\n", was.Name)
 		}
 		delete(all, id)
 	}

@@ -112,7 +112,7 @@ func TestGiveBackAll(t *testing.T) {
 	if err := giveBackAll(t.Context(), m, "b2", set, &out); err != nil || len(m.all) != 0 || len(on) != 1 || on[0] != gateVM1 {
 		t.Errorf("%v, left %v, switched on %v", err, m.all, on)
 	}
-	if !strings.Contains(out.String(), "vm2 belongs to another host") || !strings.Contains(out.String(), "vm4 was this host's before it booted") {
+	if !strings.Contains(out.String(), "vm2 belongs to another host") || !strings.Contains(out.String(), "vm4 may have moved to another host") {
 		t.Error(out.String())
 	}
 }
@@ -127,7 +127,7 @@ func TestRemovable(t *testing.T) {
 	if err := store.Save(map[haven.VMID]vms.Taken{gateVM1: {Name: "vm1", Here: true}, gateVM2: {Name: "vm2"}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := Removable(dir); err == nil || !strings.Contains(err.Error(), "VMs of this host: vm1\n") {
+	if err := Removable(dir); err == nil || !strings.Contains(err.Error(), "VMs on this host: vm1\n") {
 		t.Error(err)
 	}
 	if err := store.Save(map[haven.VMID]vms.Taken{gateVM2: {Name: "vm2"}}); err != nil {

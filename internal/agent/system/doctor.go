@@ -53,8 +53,8 @@ func (r Real) look(ctx context.Context, f *doctor.Facts, s *doctor.Seen, m diagn
 	self, ok := r.Config.Host(r.Host)
 	if !ok {
 		f.Config.Problems = append(f.Config.Problems, doctor.Problem{
-			At: f.Config.File + ": hosts", What: fmt.Sprintf("this host, %s, is not among them", r.Host),
-			Do: "Add it, or start havend with --host and the name that it has there.",
+			At: f.Config.File + ": hosts", What: fmt.Sprintf("this host, %s, is not listed", r.Host),
+			Do: "Add it, or start havend with --host NAME, using its name in that list.",
 		})
 		return
 	}
@@ -80,7 +80,7 @@ func (r Real) askLibvirt(ctx context.Context, m diagnose.MachineFacts) (*doctor.
 	defer virt.Close()
 	taken, err := vms.TakenFile(filepath.Join(r.Config.DataDir, vms.TakenName)).Load()
 	if err != nil {
-		return &doctor.VMManager{Error: "which VMs Haven starts cannot be read: " + err.Error()}, nil
+		return &doctor.VMManager{Error: "cannot read the list of VMs whose autostart Haven manages: " + err.Error()}, nil
 	}
 	protected := func(id haven.VMID) bool { _, is := taken[id]; return is }
 	return diagnose.VMFacts(ctx, libvirt.Hypervisor{Client: virt}, protected, m)

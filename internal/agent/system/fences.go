@@ -128,7 +128,7 @@ func bmcKey(f *config.SecretFile) ([]byte, error) {
 	}
 	key, err := hex.DecodeString(digits)
 	if err != nil {
-		return nil, errors.New("behind 0x the key is not made of hexadecimal digits") // The cause quotes it.
+		return nil, errors.New("the key after 0x is not hexadecimal") // The cause quotes it.
 	}
 	return key, nil
 }

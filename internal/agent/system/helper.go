@@ -56,11 +56,11 @@ func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password
 		return haven.Yes, detect.HelperWrongPassword
 	}
 	if about.status != http.StatusOK { // A helper of an older version, perhaps.
-		return haven.Yes, fmt.Sprintf("it answers; of %s nothing is known", helper.AgentUnit)
+		return haven.Yes, fmt.Sprintf("it answers; the state of %s is unknown", helper.AgentUnit)
 	}
 	var u helper.Unit
 	if err := json.Unmarshal(about.body, &u); err != nil {
-		return haven.Yes, fmt.Sprintf("it answers; of %s nothing is known", helper.AgentUnit)
+		return haven.Yes, fmt.Sprintf("it answers; the state of %s is unknown", helper.AgentUnit)
 	}
 	return haven.Yes, u.String()
 }

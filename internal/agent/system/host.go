@@ -70,7 +70,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	closeAll := func() {
 		for _, closer := range slices.Backward(closers) {
 			if err := closer(); err != nil && !errors.Is(err, net.ErrClosed) {
-				r.Log.Warn("a part did not close well", "error", err)
+				r.Log.Warn("a component did not close cleanly", "error", err)
 			}
 		}
 	}
@@ -82,7 +82,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	cfg := r.Config
 	self, ok := cfg.Host(r.Host)
 	if !ok {
-		return d, nil, fmt.Errorf("host %q is not in the hosts section of the configuration; --host gives another name", r.Host)
+		return d, nil, fmt.Errorf("host %q is not in the hosts section of the configuration; add it, or set the name with --host", r.Host)
 	}
 	d = agent.Deps{
 		Config: cfg, Live: config.NewLive(cfg), Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: boottime,

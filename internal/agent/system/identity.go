@@ -35,7 +35,7 @@ func OpenIdentity(dir string) (haven.StateID, haven.Incarnation, error) {
 		return "", 0, fmt.Errorf("read identity: %w", err)
 	default:
 		if err := json.Unmarshal(data, &id); err != nil || id.State == "" {
-			return "", 0, fmt.Errorf("read identity: %s is damaged; if the directory is lost, remove it as a whole", path)
+			return "", 0, fmt.Errorf("read identity: %s is damaged; if it cannot be repaired, remove the whole data directory", path)
 		}
 	}
 	id.Incarnation++
@@ -67,7 +67,7 @@ func lockDir(dir string) (func() error, error) {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return nil, errors.Join(fmt.Errorf("lock data directory %s: another agent has it: %w", dir, err), f.Close())
+		return nil, errors.Join(fmt.Errorf("lock data directory %s: another agent is using it: %w", dir, err), f.Close())
 	}
 	// A child process that is just being started has the descriptor too, and would keep the lock.
 	return func() error { return errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_UN), f.Close()) }, nil

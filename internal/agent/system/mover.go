@@ -33,7 +33,7 @@ const socketSuffix = ".sock"
 // newMover removes the sockets that an earlier run left in dir.
 func newMover(c *libvirt.Client, socket, dir string, log *slog.Logger) (*libvirtMover, error) {
 	if err := errors.Join(os.MkdirAll(dir, 0o700), clearSockets(dir)); err != nil {
-		return nil, fmt.Errorf("make room for migrations: %w", err)
+		return nil, fmt.Errorf("prepare the directory for migration sockets: %w", err)
 	}
 	return &libvirtMover{Client: c, socket: socket, dir: dir, log: log}, nil
 }
@@ -62,7 +62,7 @@ func (m *libvirtMover) Migrate(ctx context.Context, id haven.VMID, _ haven.HostI
 	path := filepath.Join(m.dir, string(id)+socketSuffix)
 	ln, err := listenLocal(path)
 	if err != nil {
-		return fmt.Errorf("offer the target to libvirtd: %w", err)
+		return fmt.Errorf("open the migration socket for libvirtd: %w", err)
 	}
 	offering, end := context.WithCancel(context.WithoutCancel(ctx)) // the tunnel must outlive the migration
 	var parts sync.WaitGroup

@@ -77,10 +77,10 @@ var errNotConfirmed = errors.New("not confirmed: nothing was changed")
 func (q QuorumRecovery) Run(ctx context.Context) error {
 	self, ok := q.Config.Host(q.Host)
 	if !ok {
-		return fmt.Errorf("host %q is not in the hosts section of the configuration; --host gives another name", q.Host)
+		return fmt.Errorf("host %q is not in the hosts section of the configuration; add it, or set the name with --host", q.Host)
 	}
 	if strings.TrimSpace(q.By) == "" {
-		return errors.New("no operator is named")
+		return errors.New("the operator's name is missing")
 	}
 	journal, err := q.Journal.Load()
 	if err != nil {
@@ -116,7 +116,7 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 			return nil, err
 		}
 		if newest > seen {
-			return nil, fmt.Errorf("another agent tells of generation %d now: nothing was changed; begin again", newest)
+			return nil, fmt.Errorf("another agent now reports generation %d; nothing was changed, run the command again", newest)
 		}
 		return data, nil
 	}
@@ -127,8 +127,8 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 		"  1. Here: systemctl start havend.\n"+
 		"  2. The other hosts, and lost ones that return, set their old ledgers aside and rejoin. 'haven raft' shows them.\n"+
 		"     On a host with an older version of Haven: systemctl stop havend, rename %s, and start it.\n"+
-		"  3. 'haven status' names the hosts that are waited for before anything is started: %s.\n"+
-		"     Bring them back, 'haven fence confirm' those that are off, 'haven host release' those that are no more.",
+		"  3. No VM is started until these hosts are accounted for ('haven status' lists them): %s.\n"+
+		"     Bring them back, or run 'haven fence confirm' for those that are off and 'haven host release' for those that are gone for good.",
 		filepath.Join(q.Config.DataDir, "raft"), members.JoinHosts(renewed.AwaitedHosts()))
 	return nil
 }
@@ -173,9 +173,9 @@ func (q QuorumRecovery) askOthers(ctx context.Context, seen *uint64) (running []
 			running = append(running, id)
 			*seen = max(*seen, h.Generation, h.Term.Generation)
 			if h.Master == q.Host && err == nil {
-				err = fmt.Errorf("the agent of %s still takes this host for the master; wait half a minute for the others to elect one, and try again if they do not", id)
+				err = fmt.Errorf("the agent of %s still considers this host the master; wait 30 seconds for the others to elect one, and try again if they do not", id)
 			} else if h.Master != "" && h.Master != q.Host {
-				err = fmt.Errorf("the agent of %s runs and knows a master, %s: the cluster has its quorum, and this host can join it", id, h.Master)
+				err = fmt.Errorf("the agent of %s is running and follows the master %s: the cluster has a quorum, and this host can join it", id, h.Master)
 			}
 		})
 	}
@@ -195,15 +195,15 @@ func (q QuorumRecovery) show(s election.Survivor, was *ledger.Store, after *ledg
 	slices.Sort(voters)
 	q.say("The copy of the ledger on %s: cluster %s, generation %d, up to log entry %d of term %d, %d hosts, %d protected VMs.",
 		q.Host, q.Config.Cluster, was.Generation(), s.Index, s.Term, len(after.Hosts), len(after.VMs))
-	q.say("Voters, as it knows them: %s. Agents that run now: %s.", strings.Join(voters, ", "), cmp.Or(members.JoinHosts(running), "none"))
+	q.say("Voters in this copy: %s. Agents running now: %s.", strings.Join(voters, ", "), cmp.Or(members.JoinHosts(running), "none"))
 	q.say("")
-	q.say("If you go on, this copy becomes the ledger, as generation %d, and this host the only voter.", after.Generation)
-	q.say("What only lost voters had is lost: VMs that were moved or protected last, for example. If another voter is left, compare: the greater term, then the greater entry, is the newer copy.")
-	q.say("Do it only when more than half of the voters never come back with their disks. No VM is stopped by it, and none is started before every host has spoken.")
+	q.say("If you continue, this copy becomes the ledger, as generation %d, and this host the only voter.", after.Generation)
+	q.say("Changes that only the lost voters had are lost, such as the latest migrations or newly protected VMs. If another voter survives, use the newer copy: the one with the higher term, then the higher log entry.")
+	q.say("Continue only if more than half of the voters are permanently lost, with their disks. This stops no VM, and none is started until every host is accounted for.")
 }
 
 func (q QuorumRecovery) confirm() error {
-	fmt.Fprintf(q.Out, "Type the cluster's name to go on: ")
+	fmt.Fprintf(q.Out, "Type the cluster's name to continue: ")
 	line, err := bufio.NewReader(io.LimitReader(q.In, 256)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read the answer: %w", err)

@@ -31,13 +31,13 @@ func resetMachine() error {
 		err = errors.Join(err, fmt.Errorf("reboot: %w", rerr))
 	}
 	<-time.After(resetTakes)
-	return errors.Join(err, errors.New("the machine still runs"))
+	return errors.Join(err, errors.New("the machine is still running"))
 }
 
 func inFirstPIDNamespace() (bool, error) {
 	var st unix.Stat_t
 	if err := unix.Stat(pidNamespace, &st); err != nil {
-		return false, fmt.Errorf("look at the PID namespace: %w", err)
+		return false, fmt.Errorf("check the PID namespace: %w", err)
 	}
 	return st.Ino == firstPIDNamespace, nil
 }
@@ -47,7 +47,7 @@ func inFirstPIDNamespace() (bool, error) {
 func sysrqReboot() error {
 	f, err := os.OpenFile(sysrqTrigger, os.O_WRONLY, 0)
 	if err != nil {
-		return fmt.Errorf("pull sysrq trigger: %w", err)
+		return fmt.Errorf("open the sysrq trigger: %w", err)
 	}
 	_, err = f.WriteString("b")
 	if err == nil {

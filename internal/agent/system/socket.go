@@ -49,7 +49,7 @@ func (l ownersOnly) Accept() (net.Conn, error) {
 func peerUser(conn net.Conn) (uid uint32, err error) {
 	c, ok := conn.(syscall.Conn)
 	if !ok {
-		return 0, errors.New("no socket of this host")
+		return 0, errors.New("not a local socket")
 	}
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -80,7 +80,7 @@ func staleSocket(path string) (bool, error) {
 	case err != nil:
 		return false, err
 	case info.Mode().Type() != os.ModeSocket:
-		return false, fmt.Errorf("%s is in the way, and is not a socket", path)
+		return false, fmt.Errorf("%s exists and is not a socket", path)
 	}
 	return true, nil
 }

@@ -23,7 +23,7 @@ func (r Real) Unfencer(fences map[haven.HostID][][]power.Device, storage map[hav
 // Unfence restores this host's storage access without an agent, for the time before libvirt starts.
 func (r Real) Unfence(ctx context.Context) error {
 	if _, ok := r.Config.Host(r.Host); !ok {
-		return fmt.Errorf("host %q is not in the hosts section of the configuration; --host gives another name", r.Host)
+		return fmt.Errorf("host %q is not in the hosts section of the configuration; add it, or set the name with --host", r.Host)
 	}
 	boot, err := service.BootID(r.BootIDFile)
 	if err != nil {

@@ -28,7 +28,7 @@ func (r Real) openWatchdog(boot haven.BootID) (*selffence.Watchdog, error) {
 	left.Armed = left.Armed && left.Device != watchdog.Auto // No device was found, so none was opened.
 	if err != nil {
 		// The device then stays closed until the ledger holds no watchdog deadline for this boot.
-		r.Log.Error("what an earlier process may have left of the watchdog is not known", "error", err)
+		r.Log.Error("cannot read the saved watchdog state; a previous agent process may have left the watchdog armed", "error", err)
 	}
 	pid, started, err := watchdog.Process()
 	if err != nil {

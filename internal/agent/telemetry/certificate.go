@@ -23,7 +23,7 @@ func (mt *Metrics) RunCertificateWatch(ctx context.Context) {
 		end := mt.d.Credentials.NotAfter()
 		if text := views.EndingCertificate(mt.d.Host, end, now); text != "" && told != today {
 			told = today
-			mt.d.Log.Warn("the certificate of this host ends soon", "not_after", end)
+			mt.d.Log.Warn("this host's certificate expires soon", "not_after", end)
 			mt.d.Notices.Notify(notify.Event{
 				Kind: notify.KindCertificateEnds, Host: mt.d.Host, Text: text, ID: notify.NewID(notify.KindCertificateEnds, string(mt.d.Host), today),
 			})

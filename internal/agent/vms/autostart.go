@@ -22,7 +22,7 @@ func (df *Definitions) ServeTakeOver(ctx context.Context, from haven.HostID, q p
 		return ans, haven.ErrNotFound
 	}
 	if master, known := df.d.Consensus.Master(); known && from != master {
-		return ans, fmt.Errorf("take over the start of VM %s for %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
+		return ans, fmt.Errorf("take over autostart of VM %s for %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
 	}
 	if err := df.d.Executor.See(q.Term); err != nil {
 		return ans, err
@@ -31,7 +31,7 @@ func (df *Definitions) ServeTakeOver(ctx context.Context, from haven.HostID, q p
 	defer cancel()
 	info, ok := df.d.Inventory.Refresh(ctx).Find(q.VM)
 	if !ok {
-		return ans, fmt.Errorf("take over the start of VM %s: %w", q.VM, haven.ErrNotFound)
+		return ans, fmt.Errorf("take over autostart of VM %s: %w", q.VM, haven.ErrNotFound)
 	}
 	if err := df.refuseManaged(q.VM); err != nil {
 		return ans, err
@@ -45,12 +45,12 @@ func (df *Definitions) takeAutostart(ctx context.Context, info haven.VMInfo, vm 
 	was, err := df.takeovers.Take(ctx, info, vm, func() error {
 		err := df.d.Hypervisor.SetAutostart(ctx, info.ID, false)
 		if err == nil {
-			df.d.Log.Info("autostart was switched off, Haven starts this VM now", "vm", info.Name)
+			df.d.Log.Info("disabled libvirt autostart; Haven starts this VM now", "vm", info.Name)
 		}
 		return err
 	})
 	if err != nil {
-		return was, fmt.Errorf("take over the start of VM %s: %w", info.Name, err)
+		return was, fmt.Errorf("take over autostart of VM %s: %w", info.Name, err)
 	}
 	return was, nil
 }
@@ -103,13 +103,13 @@ func (df *Definitions) restoreAutostarts(ctx context.Context, w instructions) {
 				})
 				return nil
 			}
-			df.d.Log.Info("VM is not protected any more, its autostart is switched on as it was", "vm", was.Name)
+			df.d.Log.Info("restoring autostart of a VM that is no longer protected", "vm", was.Name)
 			return df.d.Hypervisor.SetAutostart(ctx, id, true)
 		})
 		cancel()
 		if err != nil {
 			df.d.Throttle.Warn(ctx, df.d.Log, "give-back/"+string(id),
-				"autostart of a VM that is not protected any more could not be given back", "vm", was.Name, "error", err)
+				"cannot restore autostart of a VM that is no longer protected", "vm", was.Name, "error", err)
 		}
 	}
 }

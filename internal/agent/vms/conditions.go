@@ -164,7 +164,7 @@ func (hl *Health) RunConditions(ctx context.Context) {
 			hl.d.Tasks.Go(func() {
 				err := hl.probe(ctx, w)
 				if hl.Conditions.end(w, err == nil, time.Now()) {
-					hl.d.Log.Info("a VM that others wait for changed", "vm", w.VM, "condition", w.Ready, "met", err == nil, "error", err)
+					hl.d.Log.Info("the readiness of a VM that others start after has changed", "vm", w.VM, "condition", w.Ready, "met", err == nil, "error", err)
 					hl.d.ReportSoon()
 				}
 			})
@@ -184,5 +184,5 @@ func (hl *Health) probe(ctx context.Context, w peer.ReadyWish) error {
 	case kind == haven.ReadyTCP:
 		return hl.d.Guests.TryPort(ctx, w.VM, port)
 	}
-	return errors.New("nobody can find that out")
+	return errors.New("this condition cannot be checked")
 }

@@ -71,10 +71,10 @@ func (df *Definitions) Run(ctx context.Context) {
 func (df *Definitions) define(ctx context.Context, info haven.VMInfo) {
 	if err := df.d.Hypervisor.Keep(ctx, info.ID); err != nil {
 		df.d.Throttle.Warn(ctx, df.d.Log, "define/"+string(info.ID),
-			"VM arrived without its definition, and none could be made here: it stays defined where it came from", "vm", info.Name, "error", err)
+			"cannot make a migrated VM persistent here; it stays defined on the source host", "vm", info.Name, "error", err)
 		return
 	}
-	df.d.Log.Info("VM arrived without its definition, and was defined here", "vm", info.Name, "uuid", info.ID)
+	df.d.Log.Info("made a migrated VM persistent on this host", "vm", info.Name, "uuid", info.ID)
 }
 
 // SetAsideDir returns the directory that keeps the definitions removed from this host.

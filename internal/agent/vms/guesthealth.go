@@ -169,10 +169,10 @@ func (hl *Health) RunGuestChecks(ctx context.Context) {
 				return
 			}
 			if hl.Guests.record(id, l, begun, time.Now()) {
-				hl.d.Log.Info("a guest agent answers: should its guest hang, that will be seen", "vm", id)
+				hl.d.Log.Info("the guest agent responds; guest health monitoring is active", "vm", id)
 			}
 			if hangs := hl.guestHangs(id); hangs != before {
-				hl.d.Log.Warn("whether a guest hangs has changed", "vm", id, "hangs", hangs, "error", err)
+				hl.d.Log.Warn("guest health changed", "vm", id, "hangs", hangs, "error", err)
 				hl.d.ReportSoon()
 			}
 		}

@@ -46,7 +46,7 @@ func (od *Orders) ServeInventory(ctx context.Context, _ haven.HostID, generation
 			inv.VMs = slices.DeleteFunc(slices.Clone(inv.VMs), func(i haven.VMInfo) bool { return i.ID == id })
 			inv.VMs = append(inv.VMs, haven.VMInfo{
 				ID: id, State: haven.VMUnknown,
-				Reason: "a start of it is not known to be over; that is settled when it runs there, or the host boots anew",
+				Reason: "a start may still be in progress; this clears when the VM runs there or the host reboots",
 			})
 		}
 	}

@@ -122,7 +122,7 @@ func (mg *Migrations) RunSource(ctx context.Context) {
 func (mg *Migrations) checkRequest(from haven.HostID, boot haven.BootID, term haven.Term) error {
 	switch master, known := mg.d.Consensus.Master(); {
 	case mg.d.Migrator == nil || mg.d.Hypervisor == nil:
-		return api.Refused("this host cannot move VMs")
+		return api.Refused("this host cannot migrate VMs")
 	case boot != mg.d.Boot:
 		return api.Refused("this is boot %s, not %s", mg.d.Boot, boot)
 	case known && master != from:
@@ -165,7 +165,7 @@ func (mg *Migrations) ServeMigrate(_ context.Context, from haven.HostID, q peer.
 }
 
 // ErrMigrationInvalid means that the master no longer wants a migration.
-var ErrMigrationInvalid = errors.New("the master says that the migration does not stand")
+var ErrMigrationInvalid = errors.New("the master reports that the migration is no longer valid")
 
 // migrate runs one outgoing migration.
 func (mg *Migrations) migrate(ctx context.Context, l *migration) {
@@ -179,7 +179,7 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	// Confirm at the last moment: the master that asked may have been replaced.
 	err := mg.confirm(ctx, q.VM, q.N, "")
 	if err == nil {
-		mg.d.Log.Info("a VM begins to move", "vm", q.VM, "to", q.To, "migration", q.N)
+		mg.d.Log.Info("migration started", "vm", q.VM, "to", q.To, "migration", q.N)
 		mg.moves.change(l, func(l *migration) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
 		err = mg.d.Migrator.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) },
 			func(percent int) {
@@ -199,7 +199,7 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 			l.Report.Detail = err.Error()
 		}
 	})
-	mg.d.Log.Info("a migration is over", "vm", q.VM, "to", q.To, "migration", q.N, "error", err)
+	mg.d.Log.Info("migration ended", "vm", q.VM, "to", q.To, "migration", q.N, "error", err)
 }
 
 // resumeOnTarget asks the target to resume the migrated VM. If the request is lost, the master sees
@@ -209,14 +209,14 @@ func (mg *Migrations) resumeOnTarget(ctx context.Context, q peer.MigrateRequest)
 	defer cancel()
 	_, err := mg.d.Peers.FinishMigration.Call(ctx, q.To, peer.LandRequest{VM: q.VM, N: q.N})
 	if err != nil {
-		mg.d.Log.Warn("a VM has arrived, and its new host does not say that it runs", "vm", q.VM, "to", q.To, "error", err)
+		mg.d.Log.Warn("the VM was migrated, but its new host has not confirmed that it is running", "vm", q.VM, "to", q.To, "error", err)
 	}
 }
 
 // ServeFinishMigration resumes a VM that migrated here, or destroys a leftover copy.
 func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostID, q peer.LandRequest) (bool, error) {
 	if mg.d.Migrator == nil {
-		return false, api.Refused("this host cannot move VMs")
+		return false, api.Refused("this host cannot migrate VMs")
 	}
 	ctx, cancel := context.WithTimeout(ctx, FinishTimeout)
 	defer cancel()
@@ -235,7 +235,7 @@ func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostI
 		return false, err
 	}
 	if q.Discard {
-		mg.d.Log.Warn("a copy that a migration left is ended", "vm", q.VM, "migration", q.N)
+		mg.d.Log.Warn("destroying a copy left over from a migration", "vm", q.VM, "migration", q.N)
 		return true, mg.d.Migrator.Discard(ctx, q.VM)
 	}
 	return true, mg.d.Migrator.Resume(ctx, q.VM)
@@ -253,7 +253,7 @@ func (mg *Migrations) confirm(ctx context.Context, vm haven.VMID, n int, other h
 	q := peer.StandsRequest{VM: vm, N: n, Boot: mg.d.Boot, Peer: other}
 	ans, err := mg.d.Peers.ConfirmMigration.Call(ctx, master, q)
 	if err != nil {
-		return fmt.Errorf("ask the master whether the migration stands: %w", err)
+		return fmt.Errorf("confirm the migration with the master: %w", err)
 	}
 	if err := mg.d.Executor.See(ans.Term); err != nil {
 		return err
@@ -273,7 +273,7 @@ func MigrationRefusal(s *ledger.State, asks haven.HostID, q peer.StandsRequest) 
 	mig := vm.Moving()
 	switch {
 	case !s.Boots(asks, q.Boot):
-		return "this boot is over"
+		return "this boot of the host has ended"
 	case q.Peer != "" && q.Peer != mig.From:
 		// A host may reach another host's libvirt only to migrate its own VMs.
 		return fmt.Sprintf("it is from %s, not from %s", mig.From, q.Peer)

@@ -46,7 +46,7 @@ func (od *Orders) examine(ctx context.Context, q peer.ExamineRequest) (peer.Exam
 	disks := make([]string, len(q.Disks))
 	for i, disk := range q.Disks { // Paths in definitions need not be clean.
 		if disks[i] = path.Clean(disk); !path.IsAbs(disk) || strings.Contains(disk+"/", "/../") {
-			return peer.ExamineAnswer{}, api.BadRequest(fmt.Errorf("disk %q: want an absolute path that goes up nowhere", disk))
+			return peer.ExamineAnswer{}, api.BadRequest(fmt.Errorf("disk %q: want an absolute path without '..'", disk))
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
@@ -94,7 +94,7 @@ func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, ne
 	defer od.d.DiskProbe.Reads.Used()
 	list, err := od.d.Needs.Of(ctx, xml)
 	if err != nil {
-		od.d.Throttle.Warn(ctx, od.d.Log, "needs/"+string(vm.ID), "cannot list what a VM needs on other hosts", "vm", vm.Name, "error", err)
+		od.d.Throttle.Warn(ctx, od.d.Log, "needs/"+string(vm.ID), "cannot list a VM's host requirements", "vm", vm.Name, "error", err)
 		return
 	}
 	if needs.FirmwareState {
@@ -111,13 +111,13 @@ func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, ne
 func (od *Orders) ServeNeeds(ctx context.Context, from haven.HostID, q peer.NeedsRequest) (peer.NeedsAnswer, error) {
 	master, _ := od.d.Consensus.Master()
 	if err := consensus.CheckMaster(from, master, q.Term, od.d.Executor.Highest()); err != nil {
-		return peer.NeedsAnswer{}, fmt.Errorf("check needs: %w", err)
+		return peer.NeedsAnswer{}, fmt.Errorf("check host requirements: %w", err)
 	}
 	if od.d.Needs == nil {
-		return peer.NeedsAnswer{}, fmt.Errorf("check needs: this host runs no VMs: %w", haven.ErrNotFound)
+		return peer.NeedsAnswer{}, fmt.Errorf("check host requirements: this host runs no VMs: %w", haven.ErrNotFound)
 	}
 	if len(q.Needs) > hostcheck.MaxNeeds {
-		return peer.NeedsAnswer{}, api.BadRequest(fmt.Errorf("%d needs, want at most %d", len(q.Needs), hostcheck.MaxNeeds))
+		return peer.NeedsAnswer{}, api.BadRequest(fmt.Errorf("%d requirements, want at most %d", len(q.Needs), hostcheck.MaxNeeds))
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()

@@ -25,7 +25,7 @@ func (od *Orders) ServeOrder(_ context.Context, from haven.HostID, q peer.OrderR
 		return haven.OrderReport{}, fmt.Errorf("this is a witness: %w", haven.ErrNotFound)
 	}
 	if from != od.d.Host && !od.d.Registered() { // A master knows from its own ledger that it is registered.
-		return haven.OrderReport{}, fmt.Errorf("order from %s: this agent was not told yet that it is registered: %w", from,
+		return haven.OrderReport{}, fmt.Errorf("order from %s: this host is not registered with the master yet: %w", from,
 			haven.ErrUnavailable)
 	}
 	return od.acceptOrder(q)

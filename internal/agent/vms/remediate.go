@@ -45,9 +45,9 @@ func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.
 			return peer.StopAnswer{}, err
 		}
 		if hl.d.Boottime()-asked > hl.d.Config.Current().Raft.Lease {
-			return peer.StopAnswer{}, fmt.Errorf("treat VM %s: the master's word came too late: %w", q.VM, haven.ErrUnavailable)
+			return peer.StopAnswer{}, fmt.Errorf("remediate VM %s: the master's confirmation came too late: %w", q.VM, haven.ErrUnavailable)
 		}
-		hl.d.Log.Warn("treating a VM for the master, as its policy says", "vm", q.VM, "treatment", do, "master", from)
+		hl.d.Log.Warn("remediating a VM according to its policy", "vm", q.VM, "treatment", do, "master", from)
 		if err = hl.remediate(ctx, q.VM, do); err != nil && do != ledger.TreatStop {
 			return peer.StopAnswer{}, api.Refused("%v", err)
 		}
@@ -74,7 +74,7 @@ func (hl *Health) remediate(ctx context.Context, id haven.VMID, do ledger.Treatm
 	case ledger.TreatStop:
 		return hl.d.Stopper.Stop(ctx, id, false)
 	}
-	return fmt.Errorf("%q is no treatment", do)
+	return fmt.Errorf("unknown remediation %q", do)
 }
 
 // checkRemediation checks the master's request against this host's own view. A VM that is to be
@@ -82,13 +82,13 @@ func (hl *Health) remediate(ctx context.Context, id haven.VMID, do ledger.Treatm
 func (hl *Health) checkRemediation(ctx context.Context, from haven.HostID, q peer.TreatRequest) (gone bool, err error) {
 	switch master, known := hl.d.Consensus.Master(); {
 	case hl.d.Remediator == nil || hl.d.Stopper == nil || hl.d.Hypervisor == nil:
-		return false, api.Refused("this host cannot treat VMs")
+		return false, api.Refused("this host cannot remediate VMs")
 	case q.Boot != hl.d.Boot:
 		return false, api.Refused("this is boot %s, not %s", hl.d.Boot, q.Boot)
 	case known && master != from:
-		return false, fmt.Errorf("treatment of VM %s by %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
+		return false, fmt.Errorf("remediation of VM %s by %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
 	case hl.definitions.orderPending(q.VM):
-		return false, api.Refused("an order for the VM is at work")
+		return false, api.Refused("a start of the VM is in progress")
 	}
 	if err := hl.d.Executor.See(q.Term); err != nil {
 		return false, err
@@ -101,9 +101,9 @@ func (hl *Health) checkRemediation(ctx context.Context, from haven.HostID, q pee
 	case standing == haven.StandingIOError, standing == haven.StandingHung, info.State == haven.VMStopping, hl.guestHangs(q.VM):
 		return false, nil
 	case standing == haven.StandingUnknown:
-		return false, fmt.Errorf("treat VM %s: its state cannot be told: %w", q.VM, haven.ErrUnavailable)
+		return false, fmt.Errorf("remediate VM %s: its state is unknown: %w", q.VM, haven.ErrUnavailable)
 	}
-	return false, api.Refused("it is not in trouble any more: %s", info.State)
+	return false, api.Refused("it no longer needs remediation: %s", info.State)
 }
 
 // confirmRemediation asks the master, which verifies its leadership, whether the request is still

@@ -57,7 +57,7 @@ func (rs *Responses) Run(ctx context.Context) {
 		}
 		out := r.Step(rs.d.Clock.At(time.Now()), in)
 		if was := rs.releasing.Swap(out.Releasing); was != out.Releasing {
-			rs.d.Log.Warn("response to isolation", "action", r.Action, "begun", out.Releasing)
+			rs.d.Log.Warn("isolation response changed", "action", r.Action, "begun", out.Releasing)
 			rs.notifyReleasing(out.Releasing, string(r.Action))
 		}
 		for _, s := range out.Stop {
@@ -121,7 +121,7 @@ func LeaveRunning(s *ledger.State, host haven.HostID) string {
 		return "recovery was disarmed by " + s.Disarm.By
 	}
 	if h := s.Hosts[host]; h != nil && h.Maintenance != nil {
-		return "the host is in maintenance by " + h.Maintenance.By
+		return "the host was put into maintenance by " + h.Maintenance.By
 	}
 	return ""
 }
@@ -170,10 +170,10 @@ func (rs *Responses) stopVM(ctx context.Context, id haven.VMID, graceful bool) {
 	}
 	if err != nil {
 		rs.d.Throttle.Warn(ctx, rs.d.Log, "stop/"+string(id),
-			"VM could not be stopped for a response", "vm", id, "graceful", graceful, "error", err)
+			"the configured response could not stop a VM", "vm", id, "graceful", graceful, "error", err)
 		return
 	}
-	rs.d.Log.Warn("VM was told to stop, as configured", "vm", id, "graceful", graceful)
+	rs.d.Log.Warn("stopping a VM, as configured", "vm", id, "graceful", graceful)
 }
 
 // unrelease clears the journal's mark on VMs that kept running because the response ended early. A
@@ -196,7 +196,7 @@ func (rs *Responses) unrelease(runs map[haven.VMID]time.Time) {
 		case time.Since(since) > grace:
 			if err := rs.d.Executor.Unrelease(id); err != nil {
 				rs.d.Throttle.Warn(context.Background(), rs.d.Log, "unrelease",
-					"a VM that runs on is still noted as stopped by a response", "vm", id, "error", err)
+					"cannot clear the stopped-by-response mark of a VM that is still running", "vm", id, "error", err)
 			}
 		}
 	}
@@ -208,9 +208,9 @@ func (rs *Responses) StoppingVMs() bool { return rs.releasing.Load() }
 // notifyReleasing sends a notification that this host began or ceased to stop its VMs.
 func (rs *Responses) notifyReleasing(begun bool, action string) {
 	now := time.Now()
-	kind, text := notify.KindReleases, fmt.Sprintf("%s is isolated and stops its VMs, as configured (%s)", rs.d.Host, action)
+	kind, text := notify.KindReleases, fmt.Sprintf("%s is isolated and is stopping its VMs, as configured (%s)", rs.d.Host, action)
 	if !begun {
-		kind, text = notify.KindReleased, fmt.Sprintf("%s does not stop VMs any more", rs.d.Host)
+		kind, text = notify.KindReleased, fmt.Sprintf("%s is no longer stopping its VMs", rs.d.Host)
 	}
 	rs.d.Notices.Notify(notify.Event{
 		Kind: kind, Host: rs.d.Host, Text: text, ID: notify.NewID(kind, string(rs.d.Host),

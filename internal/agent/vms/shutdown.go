@@ -52,7 +52,7 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 	inv := rs.d.Inventory.Refresh(ctx)
 	if inv.Has(q.VM) == haven.No {
 		if !slices.Contains(rs.d.Executor.Released(), q.VM) {
-			return peer.StopAnswer{Detail: "it ended before it was asked to"}, nil
+			return peer.StopAnswer{Detail: "it stopped before the shutdown request"}, nil
 		}
 		return goneAnswer(inv, q.VM, rs.d.Heartbeats.HungStore()), nil
 	}
@@ -66,7 +66,7 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 	return peer.StopAnswer{Gone: haven.No, Detail: "its guest was asked to shut down"}, nil
 }
 
-var errNotEmpty = errors.New("VMs are still on their way")
+var errNotEmpty = errors.New("VMs are still being moved or shut down")
 
 // LeaveVMs delays a host shutdown until its protected VMs have left, at most for
 // response.shutdown.timeout. Call it after the shutdown is announced and before the agent leaves

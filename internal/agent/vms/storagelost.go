@@ -58,7 +58,7 @@ func (rs *Responses) mayStop(from haven.HostID, q peer.StopRequest) error {
 	case known && master != from:
 		return fmt.Errorf("stop of VM %s by %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
 	case rs.definitions.orderPending(q.VM):
-		return no("an order for the VM is at work")
+		return no("a start of the VM is in progress")
 	}
 	if why := storageNotLost(rs.d.Heartbeats.Snapshots()); why != "" {
 		return no("%s", why)
@@ -80,7 +80,7 @@ func storageNotLost(snaps []storagebeat.Snapshot) string {
 	}
 	for _, snap := range snaps {
 		if v := heartbeat.StoreView(snap); v.OwnBack != haven.No && !v.Hung {
-			return fmt.Sprintf("of store %s it is not known here that it is lost: own beat read back: %s", snap.Store, v.OwnBack)
+			return fmt.Sprintf("this host has not confirmed that store %s is lost (own heartbeat read back: %s)", snap.Store, v.OwnBack)
 		}
 	}
 	return ""
@@ -97,11 +97,11 @@ func goneAnswer(inv haven.Inventory, id haven.VMID, hung string) peer.StopAnswer
 				slices.Contains(inv.Processes, id)),
 		}
 	case haven.Unknown:
-		return peer.StopAnswer{Detail: "whether it is gone cannot be told: " + inv.Why}
+		return peer.StopAnswer{Detail: "cannot confirm that it has stopped: " + inv.Why}
 	case haven.No:
 	}
 	if hung != "" {
-		return peer.StopAnswer{Detail: "its process is gone, but store " + hung + " hangs: a write of it may still be under way"}
+		return peer.StopAnswer{Detail: "its process is gone, but store " + hung + " is not responding, so a write may still be in flight"}
 	}
 	return peer.StopAnswer{Gone: haven.Yes, Detail: "it is shut off, and no process of it is left"}
 }

@@ -104,7 +104,7 @@ func newTakeovers(store TakenStore, boot haven.BootID, log *slog.Logger) *takeov
 	if store != nil {
 		all, err := store.Load()
 		if err != nil {
-			log.Error("what this host's VM manager started cannot be read; the master tells it again", "error", err)
+			log.Error("cannot read the saved autostart flags; the master will send them again", "error", err)
 		}
 		maps.Copy(t.all, all)
 	}

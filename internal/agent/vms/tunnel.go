@@ -80,7 +80,7 @@ func (mg *Migrations) dialTarget(ctx context.Context, q peer.MigrateRequest) (ne
 		return nil, err
 	}
 	if err := sendHello(conn, hello{q.VM, q.N}); err != nil {
-		return nil, errors.Join(fmt.Errorf("reach the VM manager of %s: %w", q.To, err), conn.Close())
+		return nil, errors.Join(fmt.Errorf("reach libvirt on %s: %w", q.To, err), conn.Close())
 	}
 	return conn, nil
 }
@@ -116,7 +116,7 @@ func readLine(r io.Reader) (string, error) {
 		}
 		line = append(line, b[0])
 	}
-	return "", fmt.Errorf("a line of more than %d octets", maxHello)
+	return "", fmt.Errorf("line longer than %d bytes", maxHello)
 }
 
 // RunTarget accepts tunnels for incoming migrations until the listener is closed.
@@ -134,7 +134,7 @@ func (mg *Migrations) RunTarget(ctx context.Context) error {
 				defer func() { <-slots }()
 				defer func() { _ = conn.Close() }()
 				if err := mg.receive(ctx, conn, from); err != nil && ctx.Err() == nil {
-					mg.d.Log.Info("a way for a migration is closed", "from", from, "error", err)
+					mg.d.Log.Info("migration connection closed", "from", from, "error", err)
 				}
 			})
 		default:
@@ -154,7 +154,7 @@ func (mg *Migrations) receive(ctx context.Context, conn net.Conn, from haven.Hos
 	}
 	var h hello
 	if err := json.Unmarshal([]byte(line), &h); err != nil {
-		return fmt.Errorf("read what it is for: %w", err)
+		return fmt.Errorf("read migration header: %w", err)
 	}
 	manager, err := mg.dialLibvirt(ctx, h, from)
 	answer := ""
@@ -179,7 +179,7 @@ func (mg *Migrations) receive(ctx context.Context, conn net.Conn, from haven.Hos
 // dialLibvirt connects to this host's libvirt if the master confirms the migration.
 func (mg *Migrations) dialLibvirt(ctx context.Context, h hello, from haven.HostID) (net.Conn, error) {
 	if mg.d.Migrator == nil {
-		return nil, errors.New("this host cannot take VMs by migration")
+		return nil, errors.New("this host cannot receive migrations")
 	}
 	if err := mg.confirm(ctx, h.VM, h.N, from); err != nil {
 		return nil, err

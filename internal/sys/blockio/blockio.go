@@ -232,7 +232,7 @@ func FileSystem(path string) (name string, local bool, err error) {
 
 func check(p []byte, off int64) error {
 	if len(p) == 0 || len(p)%Align != 0 || off%Align != 0 || uintptr(unsafe.Pointer(&p[0]))%Align != 0 {
-		return fmt.Errorf("transfer of %d octets at %d is not aligned to %d", len(p), off, Align)
+		return fmt.Errorf("transfer of %d bytes at %d is not aligned to %d", len(p), off, Align)
 	}
 	return nil
 }
@@ -249,7 +249,7 @@ func (f *File) buffered() error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("leave direct I/O: %w", err)
+		return fmt.Errorf("turn off direct I/O: %w", err)
 	}
 	return nil
 }

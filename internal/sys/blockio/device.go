@@ -146,7 +146,7 @@ func (d *Device) Geometry() (Geometry, error) {
 	}{{unix.BLKSSZGET, &g.Logical}, {unix.BLKPBSZGET, &g.Physical}, {unix.BLKROGET, &ro}} {
 		err := d.control(func(fd int) (err error) { *ask.answer, err = unix.IoctlGetInt(fd, ask.request); return err })
 		if err != nil {
-			return Geometry{}, fmt.Errorf("ask device for its sectors: %w", err)
+			return Geometry{}, fmt.Errorf("read sector sizes: %w", err)
 		}
 	}
 	g.ReadOnly = ro != 0

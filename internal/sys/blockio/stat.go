@@ -41,7 +41,7 @@ func Stat(path string) (Attr, error) {
 		return Attr{}, fmt.Errorf("stat %s: %w", path, err)
 	}
 	if st.Mask&want != want {
-		return Attr{}, fmt.Errorf("stat %s: the file system tells only 0x%x of 0x%x", path, st.Mask, want)
+		return Attr{}, fmt.Errorf("stat %s: the file system returned only attributes 0x%x of 0x%x", path, st.Mask, want)
 	}
 	name, local, err := FileSystem(path)
 	if err != nil {

@@ -50,7 +50,7 @@ func (w *Watcher) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		err := w.listen(ctx, &coming, func() {
 			if failing != "" {
-				w.Log.Info("logind is heard again")
+				w.Log.Info("reconnected to logind")
 			}
 			failing = ""
 		})
@@ -58,7 +58,7 @@ func (w *Watcher) Run(ctx context.Context) {
 			return
 		}
 		if why := cause(err); why != failing {
-			w.Log.Warn("logind is not heard: a shutdown of this host is noticed only when the agent is stopped", "error", err)
+			w.Log.Warn("cannot connect to logind: a shutdown of this host will be noticed only when the agent is stopped", "error", err)
 			failing = why
 		}
 		wait(ctx, cmp.Or(w.Retry, 5*time.Second))
@@ -160,7 +160,7 @@ func dial(ctx context.Context, address string) (*dbus.Conn, error) {
 		return nil, errors.New("the bus did not answer in time")
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("greet the bus: %w", err), conn.Close())
+		return nil, errors.Join(fmt.Errorf("register on the bus: %w", err), conn.Close())
 	}
 	return conn, nil
 }
@@ -196,11 +196,11 @@ func (s *session) hold(ctx context.Context) {
 	s.release()
 	var fd dbus.UnixFD
 	err := s.conn.Object(service, object).CallWithContext(ctx, manager+".Inhibit", 0,
-		"shutdown", "havend", "the cluster is told that this host shuts down", "delay").Store(&fd)
+		"shutdown", "havend", "Notifying the cluster that this host is shutting down", "delay").Store(&fd)
 	if err != nil {
 		var said dbus.Error // Anything else is the end of the connection.
 		if errors.As(err, &said) && !s.refused {
-			s.w.Log.Warn("logind gives no lock: a shutdown does not wait until the cluster is told", "error", err)
+			s.w.Log.Warn("logind refused an inhibitor lock: a shutdown will not wait until the cluster is notified", "error", err)
 		}
 		s.refused = s.refused || said.Name != ""
 		return
@@ -250,7 +250,7 @@ func (s *session) take(ctx context.Context, sig *dbus.Signal) error {
 func (s *session) tell(ctx context.Context, coming bool) {
 	if coming != *s.coming {
 		*s.coming = coming
-		s.w.Log.Info("logind tells of a shutdown of this host", "coming", coming)
+		s.w.Log.Info("logind reported a change of this host's shutdown state", "coming", coming)
 		limited, cancel := context.WithTimeout(ctx, cmp.Or(s.w.Limit, 4*time.Second))
 		s.w.Told(limited, coming)
 		cancel()

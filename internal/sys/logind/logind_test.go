@@ -326,10 +326,10 @@ func TestBusRestarts(t *testing.T) {
 	g.shutdown(false)
 	next(t, told, false)
 	g.held(g.lock())
-	if n := log.count("logind is not heard"); n < 1 || n > 3 { // the connection ended; no bus; nobody on it yet
+	if n := log.count("cannot connect to logind"); n < 1 || n > 3 { // the connection ended; no bus; nobody on it yet
 		t.Errorf("told %d times that logind is not heard", n)
 	}
-	if log.count("logind is heard again") != 1 {
+	if log.count("reconnected to logind") != 1 {
 		t.Error("not told that logind is back")
 	}
 }
@@ -357,12 +357,12 @@ func TestNoLock(t *testing.T) {
 	b := newBus(t)
 	f := newLogind(b, false, true)
 	told, log := watch(t, b.address, nil)
-	log.wait(t, "logind gives no lock")
+	log.wait(t, "logind refused an inhibitor lock")
 	f.shutdown(true)
 	next(t, told, true)
 	f.shutdown(false)
 	next(t, told, false)
-	if n := log.count("logind gives no lock"); n != 1 {
+	if n := log.count("logind refused an inhibitor lock"); n != 1 {
 		t.Errorf("told %d times that there is no lock", n)
 	}
 }
@@ -413,9 +413,9 @@ func TestForgedSignal(t *testing.T) {
 // TestNoBus: it is told once, and the watcher ends when it should.
 func TestNoBus(t *testing.T) {
 	told, log := watch(t, "unix:path="+filepath.Join(t.TempDir(), "none"), nil)
-	log.wait(t, "logind is not heard")
+	log.wait(t, "cannot connect to logind")
 	time.Sleep(100 * time.Millisecond) // some more attempts
-	if n := log.count("logind is not heard"); n != 1 || len(told) != 0 {
+	if n := log.count("cannot connect to logind"); n != 1 || len(told) != 0 {
 		t.Errorf("told %d times; %d words", n, len(told))
 	}
 }
@@ -424,7 +424,7 @@ func TestNoBus(t *testing.T) {
 func TestNoLogind(t *testing.T) {
 	b := newBus(t)
 	told, log := watch(t, b.address, nil)
-	log.wait(t, "logind is not heard")
+	log.wait(t, "cannot connect to logind")
 	f := newLogind(b, false, false)
 	lock := f.lock()
 	f.shutdown(true)
@@ -438,7 +438,7 @@ func TestBusThatSaysNothing(t *testing.T) {
 	listener := listenSilently(t, path)
 	_, log := watch(t, "unix:path="+path, nil)
 	<-listener
-	log.wait(t, "logind is not heard")
+	log.wait(t, "cannot connect to logind")
 }
 
 // listenSilently accepts and says nothing; the channel is closed at the first

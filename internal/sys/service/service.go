@@ -58,7 +58,7 @@ func HostID(name string) (haven.HostID, error) {
 	if name == "" {
 		hostname, err := os.Hostname()
 		if err != nil {
-			return "", fmt.Errorf("find the host's name: %w; --host gives it", err)
+			return "", fmt.Errorf("find the host's name: %w; set it with --host", err)
 		}
 		name = strings.ToLower(hostname)
 	}
@@ -70,7 +70,7 @@ func Self(cfg *config.Config, name string) (haven.HostID, error) {
 	if name == "" {
 		var err error
 		if name, err = os.Hostname(); err != nil {
-			return "", fmt.Errorf("find the host's name: %w; --host gives it", err)
+			return "", fmt.Errorf("find the host's name: %w; set it with --host", err)
 		}
 	}
 	return cfg.FindHost(name)
@@ -90,7 +90,7 @@ func BootID(path string) (haven.BootID, error) {
 	}
 	id := strings.TrimSpace(string(data))
 	if id == "" || len(id) > 64 {
-		return "", fmt.Errorf("read boot id: %s holds %d octets, want 1 to 64", path, len(id))
+		return "", fmt.Errorf("read boot id: %s has %d bytes, want 1 to 64", path, len(id))
 	}
 	return haven.BootID(id), nil
 }
@@ -114,6 +114,6 @@ func Reloading() string {
 // Tell tells systemd how this service is. Without systemd it does nothing.
 func Tell(log *slog.Logger, state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
-		log.Warn("the service manager could not be told", "state", state, "error", err)
+		log.Warn("cannot notify systemd", "state", state, "error", err)
 	}
 }

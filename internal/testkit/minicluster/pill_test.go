@@ -114,7 +114,7 @@ func TestPoisonPill(t *testing.T) {
 	owner.RefuseWrites(true)
 	owner.CutNetwork(true)
 	soon(t, "the reset of a host that is cut off", func() bool { return owner.Resets() > 0 })
-	if !log.has("self="+string(owner.ID), "a poison pill is obeyed", "no master was reached") {
+	if !log.has("self="+string(owner.ID), "resetting this host because of a poison pill", "no master was reached") {
 		t.Error("the host does not say why it reset itself")
 	}
 	pills, err := c.Pills(t.Context())
@@ -125,7 +125,7 @@ func TestPoisonPill(t *testing.T) {
 	// that one proves nothing to the master, and means nothing to this one.
 	soon(t, "its next boot", func() bool { on, now := owner.Machine.On(); return on && now != boot && owner.AgentRuns() })
 	soon(t, "a line about the old pill", func() bool {
-		return log.has("self="+string(owner.ID), "a poison pill is not obeyed", "it is for boot "+string(boot))
+		return log.has("self="+string(owner.ID), "ignoring a poison pill", "it is for boot "+string(boot))
 	})
 	time.Sleep(pill.DefaultPatience + 2*time.Second)
 	incidents := until(t, c, "/v1/incidents", "the incident", func(all []client.Incident) bool { return len(all) == 1 })
@@ -172,13 +172,13 @@ func TestPillOfAHealthyHost(t *testing.T) {
 	leave(off, st.Term)
 	leave(owner, haven.Term{Generation: st.Term.Generation})
 	soon(t, "a question and its answer", func() bool {
-		return log.has("self="+string(first.ID), "the poison pill does not stand", "reports to the master")
+		return log.has("self="+string(first.ID), "the poison pill is no longer valid", "reports to the master")
 	})
 	soon(t, "a host on which it is off", func() bool {
-		return log.has("self="+string(off.ID), "a poison pill is not obeyed", "is off for this host")
+		return log.has("self="+string(off.ID), "ignoring a poison pill", "is off for this host")
 	})
 	soon(t, "a host that knows a newer term", func() bool {
-		return log.has("self="+string(owner.ID), "a poison pill is not obeyed", "was seen")
+		return log.has("self="+string(owner.ID), "ignoring a poison pill", "which is older than")
 	})
 	// What a master said holds, also when it is not reached any more.
 	first.CutNetwork(true)

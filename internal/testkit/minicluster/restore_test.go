@@ -151,7 +151,7 @@ func TestGivenUpMajority(t *testing.T) {
 	act(t, c, "/v1/disarm", client.Act{Reason: "the host that is cut off is to live"})
 	alone.CutNetwork(true)
 	alone.KillAgent()
-	if err := alone.RecoverQuorum(t.Context(), "ann", plugsIn{alone, strings.NewReader("demo\n")}, new(strings.Builder)); err == nil || !strings.Contains(err.Error(), "has its quorum") {
+	if err := alone.RecoverQuorum(t.Context(), "ann", plugsIn{alone, strings.NewReader("demo\n")}, new(strings.Builder)); err == nil || !strings.Contains(err.Error(), "has a quorum") {
 		t.Errorf("the quorum came back while the operator read: %v", err)
 	}
 	alone.CutNetwork(true)

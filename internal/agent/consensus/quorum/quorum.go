@@ -34,7 +34,7 @@ func Lost(voters, reachable []haven.HostID) (p client.ReadinessProblem, found bo
 	return client.ReadinessProblem{
 		Cause: client.CauseNoQuorum, Level: client.LevelBlocking, Hosts: lost,
 		Detail: fmt.Sprintf("unreachable (%d of %d voters), so there is no quorum", len(lost), all),
-		Fix: fmt.Sprintf("Bring back %d of them: 'haven fence status %s' reads its power, 'haven fence on %[2]s' switches it on. "+
+		Fix: fmt.Sprintf("Bring back %d of them: 'haven fence status %s' shows its power state, 'haven fence on %[2]s' powers it on. "+
 			"If they are on, check havend there and the network. %s", needed, lost[0], last),
 	}, true
 }

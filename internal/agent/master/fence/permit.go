@@ -71,13 +71,13 @@ func (fc *Fencer) checkAttempt(act recovery.Fence) error {
 		stands = pending && attempt.N == act.N && h != nil && h.Boot == act.Boot && h.Maintenance == nil
 	})
 	if !stands {
-		return errors.New("the ledger does not ask for it any more")
+		return errors.New("the fencing attempt is no longer current")
 	}
 	if err := fc.actionAllows(act.Host); err != nil {
 		return err
 	}
 	if why := fc.d.Power.WrongDevice(act.Host); why != "" {
-		return errors.New("a device seems to be another host's: " + why)
+		return errors.New("a fence device appears to belong to another host: " + why)
 	}
 	return fc.d.Detector.Latest().StillDead(time.Now(), act)
 }

@@ -30,7 +30,7 @@ func TestFenceIsAskedOnceMore(t *testing.T) {
 	}{
 		{name: "its own board", guid: "a123456789abcdefa123456789abcd01"},
 		{name: "another host's board", guid: "b123456789abcdefa123456789abcd02", want: "is the UUID " + uuidB},
-		{name: "maintenance", guid: "a123456789abcdefa123456789abcd01", then: ledger.SetMaintenance{Host: "a", On: true, By: "maria", At: time.Now()}, want: "does not ask for it"},
+		{name: "maintenance", guid: "a123456789abcdefa123456789abcd01", then: ledger.SetMaintenance{Host: "a", On: true, By: "maria", At: time.Now()}, want: "no longer current"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := &supply{guid: tt.guid}

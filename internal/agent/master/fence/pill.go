@@ -44,19 +44,19 @@ func (fc *Fencer) SendPill(ctx context.Context, m *consensus.Leadership, act rec
 func (fc *Fencer) leavePill(ctx context.Context, m *consensus.Leadership, act recovery.Fence) string {
 	permit := func(ctx context.Context) error { return fc.mayFence(ctx, m, act) }
 	if err := permit(ctx); err != nil {
-		return "no poison pill was left: " + err.Error()
+		return "no poison pill was written: " + err.Error()
 	}
 	// Track it first: a write that seems to fail may still succeed, and must be withdrawn too.
 	fc.sent.track(sentPill{term: m, Act: act})
 	p := fc.post(ctx, pillOf(m, act, false), permit)
-	where := "no poison pill could be left"
+	where := "no poison pill could be written"
 	if len(p.Stores) > 0 {
-		where = "a poison pill lies on " + strings.Join(p.Stores, ", ")
+		where = "a poison pill was written to " + strings.Join(p.Stores, ", ")
 	}
 	if len(p.Failed) > 0 {
 		where += "; " + strings.Join(p.Failed, "; ")
 	}
-	fc.d.Log.Warn("a poison pill is left for a host", "host", act.Host, "incident", act.Incident, "attempt", act.N, "stores", p.Stores, "failed", p.Failed)
+	fc.d.Log.Warn("poison pill sent", "host", act.Host, "incident", act.Incident, "attempt", act.N, "stores", p.Stores, "failed", p.Failed)
 	return where
 }
 
@@ -104,7 +104,7 @@ func (fc *Fencer) post(ctx context.Context, p storagebeat.Pill, permit fencing.P
 func (fc *Fencer) PostHere(ctx context.Context, p storagebeat.Pill) (all Posted) {
 	keys := fc.d.SelfFence.SealKeys()
 	if len(keys) == 0 {
-		return Posted{Failed: []string{"there is no gossip key to seal a pill with"}}
+		return Posted{Failed: []string{"there is no gossip key to sign a poison pill with"}}
 	}
 	p.By = fc.d.Host
 	monitors := fc.d.Heartbeats.Monitors()
@@ -143,13 +143,13 @@ func (fc *Fencer) postThrough(ctx context.Context, delegate haven.HostID, p stor
 // before the write.
 func (fc *Fencer) ServeLeavePill(ctx context.Context, from haven.HostID, q peer.LeavePillRequest) (peer.LeavePillAnswer, error) {
 	if master, ok := fc.d.Consensus.Master(); !ok || master != from {
-		return peer.LeavePillAnswer{}, fmt.Errorf("leave a pill for %s: %s is not the master: %w", q.Host, from, haven.ErrNotMaster)
+		return peer.LeavePillAnswer{}, fmt.Errorf("write a poison pill for %s: %s is not the master: %w", q.Host, from, haven.ErrNotMaster)
 	}
 	if err := fc.d.Executor.See(q.Term); err != nil {
 		return peer.LeavePillAnswer{}, err
 	}
 	if _, ok := fc.d.Config.Current().Host(q.Host); !ok || q.Host == fc.d.Host || q.Attempt < 0 {
-		return peer.LeavePillAnswer{}, fmt.Errorf("leave a pill for %s, attempt %d: %w", q.Host, q.Attempt, haven.ErrNotFound)
+		return peer.LeavePillAnswer{}, fmt.Errorf("write a poison pill for %s, attempt %d: %w", q.Host, q.Attempt, haven.ErrNotFound)
 	}
 	if !q.Withdrawn {
 		if err := fc.d.Power.PermitOf(from, q.Permit)(ctx); err != nil {

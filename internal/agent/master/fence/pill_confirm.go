@@ -38,7 +38,7 @@ func (fc *Fencer) confirmPill(from haven.HostID, q peer.PillRequest, now time.Ti
 	} else if err := fc.checkAttempt(recovery.Fence{Incident: q.Incident, N: q.Attempt, Host: from, Boot: q.Boot}); err != nil {
 		ans.Why = err.Error()
 	} else if asking < selffence.PillAskedFor {
-		return ans, fmt.Errorf("%s reaches its master, so its report is waited for: %w", from, haven.ErrUnavailable)
+		return ans, fmt.Errorf("%s can reach the master, which is waiting for its report: %w", from, haven.ErrUnavailable)
 	} else {
 		ans.Stands = true
 	}

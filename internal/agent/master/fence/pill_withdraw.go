@@ -174,7 +174,7 @@ func (fc *Fencer) review(ctx context.Context, l sentPill, now time.Time) {
 		return // The next master takes care of it.
 	}
 	p := fc.post(ctx, pillOf(l.term, l.Act, true), nil)
-	fc.d.Log.Info("a poison pill is taken back", "host", l.Act.Host, "incident", l.Act.Incident, "attempt", l.Act.N, "why", why, "stores", p.Stores, "failed", p.Failed)
+	fc.d.Log.Info("poison pill withdrawn", "host", l.Act.Host, "incident", l.Act.Incident, "attempt", l.Act.N, "why", why, "stores", p.Stores, "failed", p.Failed)
 	l.tried = now
 	fc.sent.update(l, !p.Open)
 }
@@ -188,13 +188,13 @@ func (fc *Fencer) whyUnwanted(act recovery.Fence) (why string) {
 		case in == nil || !in.Open():
 			why = "the incident is closed"
 		case h == nil || h.Boot != act.Boot:
-			why = "the host has another boot"
+			why = "the host has rebooted"
 		case s.Stopped(act.Incident):
 			why = "recovery was disarmed"
 		case h.Maintenance != nil:
 			why = "the host is in maintenance"
 		case !slices.ContainsFunc(in.Attempts, func(f ledger.FenceAttempt) bool { return f.N == act.N }):
-			why = "the ledger knows no such attempt"
+			why = "the fencing attempt is not in the ledger"
 		}
 	})
 	return why

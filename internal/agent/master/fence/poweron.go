@@ -40,10 +40,10 @@ func (fc *Fencer) mayTurnOn(ctx context.Context, m *consensus.Leadership, act re
 			h.Maintenance == nil && s.Disarm == nil
 	})
 	if !stands {
-		return errors.New("the ledger does not ask for it any more")
+		return errors.New("the power-on is no longer wanted")
 	}
 	if why := fc.d.Power.WrongDevice(act.Host); why != "" {
-		return errors.New("a device seems to be another host's: " + why)
+		return errors.New("a fence device appears to belong to another host: " + why)
 	}
 	return nil
 }

@@ -12,9 +12,9 @@ import (
 
 // Reasons why a reported off is not a proof. The first two may be temporary.
 var (
-	errShowsLife  = errors.New("the host shows life")
-	errUnwatched  = errors.New("the host was not watched")
-	errDistrusted = errors.New("its device is distrusted")
+	errShowsLife  = errors.New("the host is still active")
+	errUnwatched  = errors.New("the host was not observed")
+	errDistrusted = errors.New("its fence device is not trusted")
 )
 
 // silence decides when a reported off is a proof. It is pure.
@@ -45,22 +45,22 @@ func (s *silence) observe(now time.Time, j *detect.Result, lived time.Time, doub
 	case doubted != "":
 		return fmt.Errorf("%w: %s", errDistrusted, doubted)
 	case h.Distrust: // The device was wrong even if the host hangs again afterwards.
-		return fmt.Errorf("%w: it said off while the host lived on", errDistrusted)
+		return fmt.Errorf("%w: it reported off while the host was running", errDistrusted)
 	}
-	s.note(lived, "a report or beat")
+	s.note(lived, "a report or heartbeat")
 	for _, e := range h.Evidence {
 		if detect.ShowsLife(e) {
 			s.note(j.At.Add(-e.Age), e.String())
 		}
 	}
 	if h.Verdict == haven.VerdictHealthy || h.Verdict == haven.VerdictStorageLost { // The result may keep no evidence for these.
-		s.note(j.At, "its agent lives on the network")
+		s.note(j.At, "its agent is reachable on the network")
 	}
 	slept := now.Sub(s.looked) > detect.MaxResultAge
 	s.looked = now
 	if !ok || slept || now.Sub(j.At) > detect.MaxResultAge || !j.Output.Trusted || j.Boots[s.act.Host] != s.act.Boot {
 		s.blind = now
-		return fmt.Errorf("%w: this master has no fresh judgement of that boot that it can trust", errUnwatched)
+		return fmt.Errorf("%w: this master has no recent, reliable detector result for that boot", errUnwatched)
 	}
 	switch { // Nothing is known about the time after the result.
 	case j.At.Sub(s.life) <= s.lasts:

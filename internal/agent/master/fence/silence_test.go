@@ -44,30 +44,30 @@ func TestOffNeedsSilence(t *testing.T) {
 			reportsUntil(s, at, second)
 			s.judge(true, suspect)
 		}},
-		{name: "a new master has not heard it yet", want: "shows life", turn: func(s *fenceScene, at time.Duration) {
+		{name: "a new master has not heard it yet", want: "still active", turn: func(s *fenceScene, at time.Duration) {
 			if s.judge(true, detector.Judgement{Verdict: haven.VerdictUnknown}); at >= second {
 				s.judge(true, helper(true))
 			}
 		}},
 		{name: "its helper answers", want: "probe-helper=yes by b", turn: func(s *fenceScene, _ time.Duration) { s.judge(true, helper(true)) }},
-		{name: "every other probe is lost", want: "shows life", turn: func(s *fenceScene, at time.Duration) { s.judge(true, helper(at/second%2 == 0)) }},
-		{name: "it is healthy by the word of others, of which no evidence is kept", want: "shows life", turn: func(s *fenceScene, _ time.Duration) {
+		{name: "every other probe is lost", want: "still active", turn: func(s *fenceScene, at time.Duration) { s.judge(true, helper(at/second%2 == 0)) }},
+		{name: "it is healthy by the word of others, of which no evidence is kept", want: "still active", turn: func(s *fenceScene, _ time.Duration) {
 			s.judge(true, detector.Judgement{Verdict: haven.VerdictHealthy})
 		}},
-		{name: "it is not judged", want: "not watched", turn: func(*fenceScene, time.Duration) {}},
-		{name: "the judge loop stands still", want: "not watched", turn: func(s *fenceScene, at time.Duration) {
+		{name: "it is not judged", want: "not observed", turn: func(*fenceScene, time.Duration) {}},
+		{name: "the judge loop stands still", want: "not observed", turn: func(s *fenceScene, at time.Duration) {
 			if reportsUntil(s, at, 0); at == 0 {
 				s.judge(true, suspect)
 			}
 		}},
-		{name: "the master cannot trust its paths", want: "not watched", turn: func(s *fenceScene, _ time.Duration) {
+		{name: "the master cannot trust its paths", want: "not observed", turn: func(s *fenceScene, _ time.Duration) {
 			s.judge(false, detector.Judgement{Verdict: haven.VerdictUnknown})
 		}},
-		{name: "it outlives the off, and hangs again", want: "distrusted", turn: func(s *fenceScene, at time.Duration) {
+		{name: "it outlives the off, and hangs again", want: "not trusted", turn: func(s *fenceScene, at time.Duration) {
 			reportsUntil(s, at, 1800*time.Millisecond)
 			s.judge(true, detector.Judgement{Verdict: haven.VerdictSuspect, Distrust: at >= 1800*time.Millisecond})
 		}},
-		{name: "it hangs again, and the board says on again", want: "bmc has said on since", turn: func(s *fenceScene, at time.Duration) {
+		{name: "it hangs again, and the board says on again", want: "bmc has since reported on", turn: func(s *fenceScene, at time.Duration) {
 			if reportsUntil(s, at, 500*time.Millisecond); at == 2*second {
 				s.a.power.Readings.Add("a", "ka", fencing.Reading{State: haven.PowerOn, Start: time.Now(), Finish: time.Now()})
 			}
@@ -128,7 +128,7 @@ func TestOnDuringTheLastLook(t *testing.T) {
 		if d.Proof == nil {
 			t.Fatalf("no proof although both stay off: %v", d.Err)
 		}
-		if d, _ := play((took - 2*time.Second).Truncate(detect.SuspectInterval)); d.Proof != nil || !strings.Contains(d.Err.Error(), "bmc has said on since") {
+		if d, _ := play((took - 2*time.Second).Truncate(detect.SuspectInterval)); d.Proof != nil || !strings.Contains(d.Err.Error(), "bmc has since reported on") {
 			t.Errorf("proof %v, %v", d.Proof, d.Err)
 		}
 	})

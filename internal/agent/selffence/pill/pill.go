@@ -158,7 +158,7 @@ func (m *Machine) Step(now time.Time, in Input) (out Output) {
 	}
 	switch {
 	case m.stands:
-		out.Obey, out.Why = best, "the master says that it stands"
+		out.Obey, out.Why = best, "the master confirmed it"
 	case silent >= m.cfg.Patience:
 		out.Obey, out.Why = best, fmt.Sprintf("no master was reached for %s", silent.Round(time.Millisecond))
 	default:
@@ -198,13 +198,13 @@ func (m *Machine) ignores(l Letter, highest haven.Term) string {
 	p := l.Pill
 	switch {
 	case !l.Sealed:
-		return "it does not bear the seal of this cluster's gossip key"
+		return "it is not signed with this cluster's gossip key"
 	case p.Boot != m.cfg.Boot:
 		return "it is for boot " + string(p.Boot)
 	case p.Term.Older(highest):
-		return fmt.Sprintf("it is of term %s, and %s was seen", p.Term, highest)
+		return fmt.Sprintf("it is from term %s, which is older than %s", p.Term, highest)
 	case slices.ContainsFunc(m.void, nameOf(p).until):
-		return "it was taken back, or a master said that it does not stand"
+		return "it was withdrawn, or a master reported that it is no longer valid"
 	case !m.cfg.Enabled:
 		return "fencing.poison_pill is off for this host"
 	}

@@ -72,17 +72,17 @@ func TestPillIsNotObeyed(t *testing.T) {
 		}, "boot b0"},
 		{"of an older term", true, func(now time.Duration) Input {
 			return Input{Letters: []Letter{letter(now, nil)}, Highest: term(6)}
-		}, "of term 1.5, and 1.6 was seen"},
+		}, "from term 1.5, which is older than 1.6"},
 		{"without the seal", true, func(now time.Duration) Input {
 			return Input{Letters: []Letter{letter(now, func(l *Letter) { l.Sealed = false })}}
-		}, "seal"},
+		}, "not signed"},
 		{"a master says no", true, func(now time.Duration) Input {
 			in := Input{Letters: []Letter{letter(now, nil)}}
 			if now == time.Second {
 				in.Answers = []Answer{no}
 			}
 			return in
-		}, "does not stand"},
+		}, "no longer valid"},
 		{"a master takes reports, and cannot be asked", true, func(now time.Duration) Input {
 			return Input{Letters: []Letter{letter(now, nil)}, Heard: at(now - 2*time.Second)}
 		}, ""},
@@ -92,10 +92,10 @@ func TestPillIsNotObeyed(t *testing.T) {
 		{"it is taken back on another store", true, func(now time.Duration) Input {
 			other := letter(now, func(l *Letter) { l.Pill.Withdrawn = now >= 4*time.Second; l.Store = "nfs2" })
 			return Input{Letters: []Letter{letter(now, nil), other}}
-		}, "taken back"},
+		}, "withdrawn"},
 		{"the store was restored to what it was before it was taken back", true, func(now time.Duration) Input {
 			return Input{Letters: []Letter{letter(now, func(l *Letter) { l.Pill.Withdrawn = now == 4*time.Second })}}
-		}, "taken back"},
+		}, "withdrawn"},
 		{"the store hangs before the patience is over", true, func(now time.Duration) Input {
 			return Input{Letters: []Letter{letter(min(now, 500*time.Millisecond), nil)}}
 		}, ""},

@@ -103,7 +103,7 @@ func readSettled(ctx context.Context, p part) (part, error) {
 		case settled && (invalid == nil || reads > 1):
 			return got, invalid
 		case reads == maxReads:
-			return p, errors.New("the guest writes to it without a pause")
+			return p, errors.New("the guest keeps writing to it")
 		}
 	}
 }

@@ -102,7 +102,7 @@ func resolve(path string) (string, error) {
 			return "", err
 		}
 		if _, err := os.Lstat(path); err == nil {
-			return "", fmt.Errorf("the symbolic link %s leads nowhere; mount its storage or remove it", path)
+			return "", fmt.Errorf("the symbolic link %s is dangling; mount its storage or remove it", path)
 		}
 		path, rest = filepath.Dir(path), filepath.Join(filepath.Base(path), rest)
 	}

@@ -175,7 +175,7 @@ func TestRestoreRefuses(t *testing.T) {
 		dir:                    "not a regular file",
 		dir + "/notes":         "another kind",
 		dir + "/locked":        "in use",
-		dir + "/dangling/vars": "leads nowhere",
+		dir + "/dangling/vars": "is dangling",
 	} {
 		state := newState([]part{{Kind: kindNVRAM, Path: path, content: variables("copy"), Size: len(variables("copy"))}})
 		if err := s.Restore(t.Context(), state, false); err == nil || !strings.Contains(err.Error(), want) {

@@ -112,7 +112,7 @@ func (r *Replicator) replicate(ctx context.Context, now time.Time, vm VM, t *tra
 	sending, done := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 	defer done()
 	if err := r.Send(sending, *u); err != nil {
-		r.Log.Debug("the master did not take firmware state", "vm", vm.Name, "error", err)
+		r.Log.Debug("cannot send firmware state to the master", "vm", vm.Name, "error", err)
 		return sending.Err() == nil
 	}
 	t.sent, t.sentAt, t.problem = u.Replaces+">"+u.Digest+u.Problem, now, u.Problem
