@@ -41,8 +41,8 @@ jslint: internal/tools/js/node_modules/.package-lock.json ## lint and type-check
 fmt: bin/golangci-lint ## format the Go code
 	PATH="$(dir $(GO)):$$PATH" bin/golangci-lint fmt
 
-demo: ## start five simulated hosts; ARGS=--script plays a power cut
-	CGO_ENABLED=0 $(GO) run ./test/demo $(ARGS)
+demo: ## start five simulated hosts; ARGS=--script plays three failures
+	CGO_ENABLED=0 $(GO) run ./cmd/haven-demo $(ARGS)
 
 simtest: build/sim.test ## run whole clusters in the simulator
 	@$(MAKE) --no-print-directory -j2 -O -o build/sim.test simtest-scripts simtest-others simtest-seeds

@@ -130,9 +130,11 @@ var ranks = map[string]int{
 
 	"cmd/havend": 39, "cmd/haven": 39, "cmd/haven-helper": 39,
 
+	"internal/testkit/demo": 39, "cmd/haven-demo": 40,
+
 	"test/cost": 1, "test/wording": 1, "test/property": 1, "test/race": 1, "test/lab/gobmc": 1, "test/lab/guestos": 1, "test/lab/labfs": 1, "test/lab/labdog": 1,
 	"test/lab": 3, "test/lab/cmd/lab": 39,
-	"test/scenarios": 39, "test/demo": 39, "test/upgrade/host": 39,
+	"test/scenarios": 39, "test/demo": 40, "test/upgrade/host": 39,
 	"packaging/manual": 39, // the manual pages; in no package itself
 }
 
@@ -350,6 +352,8 @@ func TestBinariesLinkNothingForTests(t *testing.T) {
 		switch name {
 		case "cmd/haven":
 			forbidden = slices.Concat(forbidden, notInTool)
+		case "cmd/haven-demo": // It simulates hosts, and is in no package.
+			forbidden = []string{"pgregory.net/rapid", "github.com/anishathalye/porcupine", "github.com/hanwen/go-fuse", module + "/test"}
 		case "cmd/haven-helper":
 			forbidden = slices.Concat(forbidden, notInHelper)
 		}

@@ -5,7 +5,7 @@ out=build/licences
 
 rm -rf "$out"
 mkdir -p "$out"
-modules=$("${GO:-go}" list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Dir}}{{end}}{{end}}' ./cmd/...)
+modules=$("${GO:-go}" list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Dir}}{{end}}{{end}}' ./cmd/haven ./cmd/havend ./cmd/haven-helper)
 echo "$modules" | sort -u | while read -r module dir; do
 	found=
 	for file in "$dir"/LICENSE* "$dir"/License* "$dir"/LICENCE* "$dir"/COPYING* "$dir"/NOTICE*; do

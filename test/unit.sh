@@ -6,7 +6,7 @@ set -eu
 
 # These run agents or child processes against the real clock, so they never run beside
 # CPU-bound tests.
-REALTIME=${REALTIME-./test/cli ./internal/agent/... ./test/demo ./storagebeat ./fencing/ipmi}
+REALTIME=${REALTIME-./test/cli ./internal/agent/... ./internal/testkit/demo ./storagebeat ./fencing/ipmi}
 # These have targets of their own.
 SEPARATE=${SEPARATE-./internal/testkit/minicluster ./internal/testkit/sim ./test/upgrade}
 # These start no goroutines, and the race detector makes them ten times slower.
@@ -41,7 +41,7 @@ compiler) # Checks that the race detector can be used.
 race) # The packages that start goroutines, with the race detector.
 	unit=$(unit_packages)
 	unit=$(except "$unit" "$PURE")
-	realtime=$(except "$REALTIME" "./test/cli ./test/demo")
+	realtime=$(except "$REALTIME" "./test/cli ./internal/testkit/demo")
 	race_test $unit
 	race_test $realtime
 	race_test -run '^TestPowerCut$' ./internal/testkit/minicluster
@@ -53,7 +53,7 @@ long) # The tests of "make test" at full length, with many more random cases.
 	;;
 clusters) # Whole clusters in real time, one at a time, without and with the race detector.
 	long_test ./internal/testkit/minicluster
-	race_test -p 1 ./internal/testkit/minicluster ./test/cli ./test/demo
+	race_test -p 1 ./internal/testkit/minicluster ./test/cli ./internal/testkit/demo
 	;;
 agents) # A quick part of "clusters": the API description, hostile peers, events across agents.
 	go_test -timeout 10m -run '^(TestAnswersAreAsDescribed|TestHostilePeers|TestEventsGoOnElsewhere)$' \

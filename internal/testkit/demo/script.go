@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"context"
@@ -20,75 +20,99 @@ const patience = 2 * time.Minute
 // lookEvery is how often the script looks.
 const lookEvery = 50 * time.Millisecond
 
-// player plays the script and holds the truth against what it should be.
+// The values of --only.
+const (
+	onlyPower = "power"
+	onlyMains = "mains"
+)
+
+// player plays the script and checks what really happens.
 type player struct {
 	*demo
 	out io.Writer
 	// starts is how often each VM should have been started, by now.
 	starts map[haven.VMID]int
+	lost   []haven.VMID // the VMs of the last power cut
+	played int          // failures so far
 }
 
-// script plays two power cuts: of a slave's host and, when that is back, of the
-// master's own.
-func (d *demo) script(ctx context.Context, out io.Writer) error {
+// script plays a power cut of an ordinary host, one of the master, and a loss of mains.
+func (d *demo) script(ctx context.Context, only string, out io.Writer) error {
 	p := &player{demo: d, out: out, starts: map[haven.VMID]int{}}
 	for _, id := range d.vms {
 		p.starts[id] = 1
 	}
-	if err := p.play(ctx); err != nil {
+	if err := p.play(ctx, only); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "\nOK: all %d VMs run again, each exactly once.\n", len(d.vms))
 	return nil
 }
 
-func (p *player) play(ctx context.Context) error {
-	begun := time.Now()
-	if err := p.until(ctx, "the cluster is whole", p.whole); err != nil {
+func (p *player) play(ctx context.Context, only string) error {
+	fmt.Fprintln(p.out, "\nWaiting for the cluster to form.")
+	if err := p.until(ctx, "the cluster is healthy", p.whole); err != nil {
 		return err
 	}
-	st, err := p.status(ctx)
+	master, err := p.master(ctx)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(p.out, "whole after %s: %s The master is %s.\n", round(time.Since(begun)), st.Sentence, st.Master)
-	victim, err := p.slaveWithVMs(st.Master)
+	fmt.Fprintf(p.out, "All hosts are healthy and all VMs are protected. The master is %s.\n", master.ID)
+	if only == onlyMains {
+		return p.loseMains(ctx)
+	}
+	victim, err := p.busiestFollower(ctx)
 	if err != nil {
 		return err
 	}
-	if err := p.cutPower(ctx, victim, "a slave"); err != nil {
+	if err := p.cutPower(ctx, victim, string(victim.ID)); err != nil {
 		return err
 	}
 	if err := p.giveBack(ctx, victim); err != nil {
 		return err
 	}
-	if st, err = p.status(ctx); err != nil {
+	if master, err = p.master(ctx); err != nil {
 		return err
 	}
-	master := p.cluster.Host(st.Master)
-	if master == nil {
-		return fmt.Errorf("the master, %q, is none of the hosts", st.Master)
+	if err := p.cutPower(ctx, master, "The master, "+string(master.ID)+","); err != nil || only == onlyPower {
+		return err
 	}
-	return p.cutPower(ctx, master, "the master itself")
+	if err := p.giveBack(ctx, master); err != nil {
+		return err
+	}
+	return p.loseMains(ctx)
 }
 
-// giveBack gives a host its power back and waits until it has its place again,
-// and until the definitions of the VMs that moved away are off it.
+// heading announces the next failure.
+func (p *player) heading(text string) {
+	p.played++
+	fmt.Fprintf(p.out, "\n%s\n\n", wrap("", fmt.Sprintf("Failure %d: %s", p.played, text)))
+}
+
+func (p *player) master(ctx context.Context) (*minicluster.Host, error) {
+	st, err := p.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if h := p.cluster.Host(st.Master); h != nil {
+		return h, nil
+	}
+	return nil, errors.New("the cluster has no master")
+}
+
+// giveBack powers a host on, and waits until it has rejoined and has set aside the
+// definitions of the VMs that moved away.
 func (p *player) giveBack(ctx context.Context, h *minicluster.Host) error {
 	begun := time.Now()
 	if err := h.PowerOn(); err != nil {
 		return err
 	}
-	if err := p.until(ctx, "the cluster is whole again with "+string(h.ID), p.whole); err != nil {
+	if err := p.until(ctx, string(h.ID)+" is healthy again", p.whole); err != nil {
 		return err
 	}
-	moved := 0
-	for _, id := range p.vms {
-		if p.starts[id] > 1 {
-			moved++
-		}
-	}
-	err := p.until(ctx, fmt.Sprintf("%s sets the definitions of %d VMs aside", h.ID, moved), func(context.Context) (string, error) {
+	moved := len(p.lost)
+	err := p.until(ctx, string(h.ID)+" sets its old VM definitions aside", func(context.Context) (string, error) {
 		n := 0
 		for _, e := range p.truth.since(begun) {
 			if e.Kind == world.SetAside && e.Machine == h.ID {
@@ -96,29 +120,29 @@ func (p *player) giveBack(ctx context.Context, h *minicluster.Host) error {
 			}
 		}
 		if n < moved {
-			return fmt.Sprintf("it did so with %d", n), nil
+			return fmt.Sprintf("%d of %d are done", n, moved), nil
 		}
 		return "", nil
 	})
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(p.out, "\n%s has power again, and its place after %s. It started nothing, and set the definitions of %d VMs aside.\n",
-		h.ID, round(time.Since(begun)), moved)
+	fmt.Fprintf(p.out, "\n%s is powered on again and rejoins. It starts none of its old VMs.\n", h.ID)
 	return nil
 }
 
-// slaveWithVMs picks the host with most VMs that is not the master.
-func (p *player) slaveWithVMs(master haven.HostID) (*minicluster.Host, error) {
-	var best *minicluster.Host
-	most := 0
+// busiestFollower picks the host with most VMs that is not the master. If the master has
+// them all, it picks the master.
+func (p *player) busiestFollower(ctx context.Context) (*minicluster.Host, error) {
+	master, err := p.master(ctx)
+	if err != nil {
+		return nil, err
+	}
+	best, most := master, 0
 	for _, h := range p.cluster.Hosts() {
-		if n := len(p.vmsOn(h.ID)); h.ID != master && n > most {
+		if n := len(p.vmsOn(h.ID)); h != master && n > most {
 			best, most = h, n
 		}
-	}
-	if best == nil {
-		return nil, fmt.Errorf("no host but the master, %s, has VMs", master)
 	}
 	return best, nil
 }
@@ -136,19 +160,16 @@ func (p *player) vmsOn(host haven.HostID) []haven.VMID {
 	return all
 }
 
-// cutPower cuts a host's power, waits until all is well, and prints how that
-// came to be.
-func (p *player) cutPower(ctx context.Context, victim *minicluster.Host, whose string) error {
-	lost := p.vmsOn(victim.ID)
-	for _, id := range lost {
+// cutPower switches a host off, waits for the recovery and prints its time line.
+func (p *player) cutPower(ctx context.Context, victim *minicluster.Host, who string) error {
+	p.lost = p.vmsOn(victim.ID)
+	for _, id := range p.lost {
 		p.starts[id]++
 	}
-	fmt.Fprintf(p.out, "\nThe power of %s, %s with %d VMs, is cut.\n", victim.ID, whose, len(lost))
+	p.heading(fmt.Sprintf("%s loses power, but its BMC still answers. It runs %s.", who, p.list(p.lost)))
 	r := &recovering{player: p, victim: victim.ID, cut: time.Now()}
 	victim.PowerOff()
-	err := p.until(ctx, fmt.Sprintf("the %d VMs of %s run elsewhere and its incident is closed", len(lost), victim.ID), r.over)
-	r.timeline().print(p.out)
-	return err
+	return r.finish(ctx)
 }
 
 // until looks until it is so. The look returns why it is not so yet; an error
@@ -176,7 +197,7 @@ func (p *player) until(ctx context.Context, what string, look func(context.Conte
 		case <-tick.C:
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return fmt.Errorf("waited %s in vain until %s: %s", patience, what, why)
+				return fmt.Errorf("gave up after %.0f minutes of waiting until %s: %s", patience.Minutes(), what, why)
 			}
 			return errors.New("interrupted")
 		}
@@ -192,7 +213,7 @@ func (p *player) truthHolds() error {
 	}
 	for _, id := range p.vms {
 		if n := p.cluster.World.Starts(id); n > p.starts[id] {
-			errs = append(errs, fmt.Errorf("VM %s was started %d times; %d would be right", id, n, p.starts[id]))
+			errs = append(errs, fmt.Errorf("VM %s was started %d times; %d would be right", p.names[id], n, p.starts[id]))
 		}
 	}
 	return errors.Join(errs...)
@@ -202,7 +223,7 @@ func (p *player) truthHolds() error {
 func (p *player) notOnce() string {
 	for _, id := range p.vms {
 		if at := p.cluster.World.RunsOn(id); len(at) != 1 || p.cluster.World.Starts(id) != p.starts[id] {
-			return fmt.Sprintf("VM %s runs on %v and was started %d times of %d", id, at, p.cluster.World.Starts(id), p.starts[id])
+			return fmt.Sprintf("VM %s runs on %v and was started %d times of %d", p.names[id], at, p.cluster.World.Starts(id), p.starts[id])
 		}
 	}
 	return ""
@@ -252,5 +273,3 @@ func (p *player) whole(ctx context.Context) (string, error) {
 	}
 	return p.notOnce(), nil
 }
-
-func round(d time.Duration) time.Duration { return d.Round(10 * time.Millisecond) }

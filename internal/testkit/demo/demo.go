@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"context"
@@ -18,7 +18,6 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
-	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
 // demo is the cluster with its VMs, and what really happened in it.
@@ -29,13 +28,14 @@ type demo struct {
 	truth   *truth
 	logs    *os.File
 	vms     []haven.VMID
+	names   map[haven.VMID]string
+
+	switching sync.Mutex            // one fault at a time
+	unplugged map[haven.HostID]bool // hosts without mains power
 
 	mu    sync.Mutex
 	first haven.HostID // whom to ask first: the master, as far as is known
 }
-
-// vmMemoryMiB is what each VM wants.
-const vmMemoryMiB = 512
 
 // bmcPassword is the password of the simulated BMCs.
 const bmcPassword = "demo-password"
@@ -49,12 +49,13 @@ func newDemo(o options, dir string) (*demo, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &demo{truth: newTruth(), logs: logs}
+	d := &demo{truth: newTruth(), logs: logs, names: map[haven.VMID]string{}, unplugged: map[haven.HostID]bool{}}
+	vms := siteVMs(o.vms)
 	log := slog.New(slog.NewTextHandler(logs, nil))
 	d.cluster, err = minicluster.New(minicluster.Options{
 		Hosts: o.hosts, Dir: dir, StoreChild: []string{"/proc/self/exe", storeChild}, Net: freeNet(o.hosts),
-		// All VMs fit on two hosts, so that most of the hosts may die.
-		MemoryMiB: uint64(o.vms+1)/2*vmMemoryMiB + 2048,
+		MemoryMiB: hostMemoryMiB(vms),
+		Config:    func(yaml string) string { return withZones(yaml, o.hosts) },
 		OnEvent:   d.truth.note,
 		Secrets:   &minicluster.Secrets{BMC: bmcPassword, Gossip: []byte((rand.Text() + rand.Text())[:32])},
 		Log:       func(host haven.HostID) *slog.Logger { return log.With("self", host) },
@@ -69,8 +70,8 @@ func newDemo(o options, dir string) (*demo, error) {
 	if d.gateway, err = d.cluster.Gateway("demo", pki.RoleOperator); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
-	for i := range o.vms {
-		if err := d.userStarts(i, d.cluster.Hosts()[i%o.hosts]); err != nil {
+	for i, vm := range vms {
+		if err := d.userStarts(vm, d.cluster.Hosts()[i%o.hosts]); err != nil {
 			return nil, errors.Join(err, d.close())
 		}
 	}
@@ -78,10 +79,10 @@ func newDemo(o options, dir string) (*demo, error) {
 }
 
 // userStarts starts a VM on a host as its user does, who knows nothing of Haven.
-func (d *demo) userStarts(i int, h *minicluster.Host) error {
-	id := haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", i+1))
-	_, err := h.Machine.UserStart(world.XML(id, fmt.Sprintf("vm-%02d", i+1), vmMemoryMiB))
-	d.vms = append(d.vms, id)
+func (d *demo) userStarts(vm vmSpec, h *minicluster.Host) error {
+	id := haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", len(d.vms)+1))
+	_, err := h.Machine.UserStart(vm.xml(id))
+	d.vms, d.names[id] = append(d.vms, id), vm.name
 	return err
 }
 
@@ -91,9 +92,9 @@ func (d *demo) close() error {
 }
 
 func (d *demo) whatIsReal() string {
-	return fmt.Sprintf(`Haven demo: %d hosts with %d VMs in one process.
-  real:     agents, gossip, Raft, mutual TLS, HTTPS API, beats on a shared directory, IPMI 2.0 over UDP, fencing, orders
-  embedded: the hosts' power, cables, VM managers and VMs, and the boards that speak IPMI
+	return fmt.Sprintf(`Haven demo: %d hosts in two racks with %d VMs, all in this process.
+  Real:       Haven's agents, with gossip, Raft, TLS, storage heartbeats and IPMI
+  Simulated:  the hosts, their BMCs, libvirt and the VMs
 `, len(d.cluster.Hosts()), len(d.vms))
 }
 
@@ -130,7 +131,7 @@ const perHost = 3 * time.Second
 // get asks the master, or another agent when the master does not answer. Only
 // agents that run and can be reached are asked.
 func (d *demo) get(ctx context.Context, path string, out any) error {
-	err := errors.New("no agent runs that can be reached")
+	err := errors.New("no agent is running and reachable")
 	for _, h := range d.order() {
 		ask, cancel := context.WithTimeout(ctx, perHost)
 		err = d.client.Get(ask, h.ID, path, out)

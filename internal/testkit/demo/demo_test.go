@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"bytes"
@@ -19,22 +19,40 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/storagebeat"
 )
 
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == storeChild {
-		os.Exit(storagebeat.ChildMain(os.Args[2:], os.Stdin, os.Stdout))
+		os.Exit(Main(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 	}
 	os.Exit(m.Run())
 }
 
 // TestScript guards the main job on real parts (P1, P2, P3, P7, P9): power cuts
-// of a slave's and of the master's host, each recovered exactly once.
+// of an ordinary host and of the master, each recovered exactly once.
 func TestScript(t *testing.T) {
+	out := playScript(t, "--only power", `is silent`, `Proof: the BMC reports to kvm-\d\d that kvm-\d\d is off`, `orders kvm-\d\d to start \w+-\d\d`,
+		`\w+-\d\d runs on kvm-\d\d, started by Haven`, `closes the incident`, `Failure 2: The master`, `OK: all 16 VMs run again, each exactly once`)
+	if n := strings.Count(out, "loses power.\n"); n != 2 {
+		t.Errorf("%d hosts lost power, want 2", n)
+	}
+}
+
+// After a loss of mains the VMs wait for the operator, who is given the command.
+func TestScriptLosesMains(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it waits for the BMC's timeouts")
+	}
+	playScript(t, "--only mains --hosts 3 --vms 3", `loses mains power`, `asks for an operator`, `haven fence confirm kvm-\d\d`,
+		`Proof: the operator confirms`, `started by Haven`, `OK: all 3 VMs run again`)
+}
+
+// playScript runs the script, whose output must match the patterns in their order.
+func playScript(t *testing.T, args string, patterns ...string) string {
+	t.Helper()
 	var out, complaints bytes.Buffer
 	dir := t.TempDir()
-	code := run(t.Context(), []string{"--script", "--dir", dir}, &out, &complaints)
+	code := run(t.Context(), append(strings.Fields(args), "--script", "--dir", dir), &out, &complaints)
 	t.Logf("\n%s%s", out.String(), complaints.String())
 	if code != exitOK {
 		if logs, err := os.ReadFile(filepath.Join(dir, "agents.log")); err == nil {
@@ -42,13 +60,27 @@ func TestScript(t *testing.T) {
 		}
 		t.Fatalf("exit code %d", code)
 	}
-	for _, want := range []string{`suspect`, `proof +power-off by kvm-`, `power: no, by kvm-`, `order +vm-`, `truth +vm-\d\d runs on kvm-\d\d, by order`, `closed`, `OK: all 10 VMs run again, each exactly once`} {
-		if !regexp.MustCompile(want).MatchString(out.String()) {
-			t.Errorf("the output lacks %q", want)
-		}
+	if want := "(?s)" + strings.Join(patterns, ".*"); !regexp.MustCompile(want).MatchString(out.String()) {
+		t.Errorf("the output does not match %s", want)
 	}
-	if n := strings.Count(out.String(), "loses its power\n"); n != 2 {
-		t.Errorf("%d hosts lost their power, want 2", n)
+	if code := run(t.Context(), []string{"--dir", dir}, io.Discard, &complaints); code != exitFailed || !strings.Contains(complaints.String(), "earlier run") {
+		t.Errorf("a second run in the same directory: exit code %d, %s", code, complaints.String())
+	}
+	return out.String()
+}
+
+// All VMs of any site have distinct names, and fit on two hosts.
+func TestSite(t *testing.T) {
+	for n := 2; n <= 200; n++ {
+		vms, names := siteVMs(n), map[string]bool{}
+		var used [2]uint64
+		for _, vm := range vms {
+			names[vm.name] = true
+			used[slices.Index(used[:], min(used[0], used[1]))] += uint64(vm.gib) << 10
+		}
+		if len(names) != n || max(used[0], used[1])+256 > hostMemoryMiB(vms) {
+			t.Errorf("%d VMs have %d names and use %v of %d MiB", n, len(names), used, hostMemoryMiB(vms))
+		}
 	}
 }
 
@@ -143,12 +175,13 @@ func do(t *testing.T, h http.Handler, method, path string, header map[string]str
 func TestFaults(t *testing.T) {
 	d := startDemo(t, options{hosts: 3, vms: 3})
 	h := d.handler(testAddr)
-	whole := hostParts{Host: "kvm-02", Power: true, Network: true, Storage: true, Agent: true, BMC: true}
+	whole := hostParts{Host: "kvm-02", Mains: true, Power: true, Network: true, Storage: true, Agent: true, BMC: true}
 	with := func(change func(*hostParts)) hostParts {
 		p := whole
 		change(&p)
 		return p
 	}
+	unplugged := hostParts{Host: "kvm-02", Network: true, Storage: true}
 	tests := []struct {
 		name, path string
 		status     int
@@ -169,6 +202,11 @@ func TestFaults(t *testing.T) {
 		{"power", "kvm-02/power/off", 200, with(func(p *hostParts) { p.Power, p.Agent = false, false })},
 		{"agent without power", "kvm-02/agent/on", 200, with(func(p *hostParts) { p.Power, p.Agent = false, false })},
 		{"power back", "kvm-02/power/on", 200, whole},
+		{"mains", "kvm-02/mains/off", 200, unplugged},
+		{"mains twice", "kvm-02/mains/off", 200, unplugged},
+		{"power without mains", "kvm-02/power/on", 409, unplugged},
+		{"BMC without mains", "kvm-02/bmc/on", 409, unplugged},
+		{"mains back", "kvm-02/mains/on", 200, whole},
 	}
 	for _, tt := range tests { // Each goes on where the last one ended.
 		w := do(t, h, http.MethodPost, "/demo/hosts/"+tt.path, nil)
@@ -180,6 +218,9 @@ func TestFaults(t *testing.T) {
 		i := slices.IndexFunc(view.Hosts, func(p hostParts) bool { return p.Host == "kvm-02" })
 		if i < 0 || view.Hosts[i] != tt.want {
 			t.Errorf("%s: %+v, want %+v", tt.name, view.Hosts, tt.want)
+		}
+		if strings.Contains(view.Hint, "kvm-02 and its BMC have no power") == tt.want.Mains {
+			t.Errorf("%s: the hint is %q", tt.name, view.Hint)
 		}
 		if len(view.VMs) != 3 || len(view.Violations) > 0 {
 			t.Errorf("%s: %d VMs, violations %v", tt.name, len(view.VMs), view.Violations)
@@ -219,6 +260,7 @@ func TestForeignPagesAreRefused(t *testing.T) {
 		{"by its other name", "GET", "/demo/hosts", map[string]string{"Host": "localhost:7980"}, 200},
 		{"a page of another site acts as an operator", "POST", "/v1/disarm", map[string]string{"Sec-Fetch-Site": "cross-site"}, 403},
 		{"a lie that could make a VM run twice", "POST", "/v1/hosts/kvm-01/confirm-dead", nil, 409},
+		{"an action that needs the admin role", "POST", "/v1/hosts/kvm-01/trust-bmc", nil, 403},
 		{"the agents' own calls", "GET", "/v1/agent/hello", nil, 404},
 	}
 	for _, tt := range tests {
@@ -246,7 +288,11 @@ func TestPassesTheAPIOn(t *testing.T) {
 	if st.Hosts != 3 || st.VMs != 3 || !st.Healthy {
 		t.Errorf("status %+v", st)
 	}
-	for _, path := range []string{"/v1/hosts", "/v1/vms", "/v1/incidents", "/v1/raft", "/v1/members", "/v1/capacity", "/?demo", "/web/app.js"} {
+	var hosts []client.Host
+	if decode(t, do(t, h, http.MethodGet, "/v1/hosts", nil), &hosts); len(hosts) != 3 || hosts[0].Zone != "rack-a" || hosts[2].Zone != "rack-b" {
+		t.Errorf("want two zones: %+v", hosts)
+	}
+	for _, path := range []string{"/v1/vms", "/v1/incidents", "/v1/raft", "/v1/members", "/v1/capacity", "/?demo", "/web/app.js"} {
 		if w := do(t, h, http.MethodGet, path, nil); w.Code != http.StatusOK {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
 		}
@@ -284,8 +330,10 @@ func TestArguments(t *testing.T) {
 		{"all addresses", "--listen 0.0.0.0:7980", "loopback"},
 		{"no address", "--listen :7980", "loopback"},
 		{"a name", "--listen example.com:80", "loopback"},
-		{"something more", "--script now", "no arguments"},
-		{"an unknown flag", "--fast", "not defined"},
+		{"something more", "--script now", "unexpected argument"},
+		{"an unknown failure", "--script --only main", "want power or mains"},
+		{"a failure without the script", "--only mains", "needs --script"},
+		{"an unknown flag", "--scrip", "did you mean --script?"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

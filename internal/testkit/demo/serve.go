@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"context"
@@ -20,6 +20,16 @@ import (
 
 // usualListen is where the page is, unless somebody else listens there.
 const usualListen = "127.0.0.1:7980"
+
+// tour is printed once the dashboard is up.
+const tour = `
+Open http://%s/ and try this in the machine room:
+  1. Cut a host's power. Its BMC proves that it is off, and Haven restarts its
+     VMs on other hosts.
+  2. Cut a host's mains. Its BMC dies too, so nothing proves that it is off.
+     Haven holds its VMs until you confirm that it is.
+Press Ctrl-C to stop.
+`
 
 // listen opens the page's port; an empty address takes the usual or any one.
 func listen(addr string) (net.Listener, error) {
@@ -45,7 +55,7 @@ func (d *demo) serve(ctx context.Context, l net.Listener, out io.Writer) error {
 	defer wg.Wait()
 	defer stop()
 	wg.Go(func() { d.adopt(adopting) })
-	fmt.Fprintf(out, "Open http://%s/ and break something. Ctrl-C ends it.\n", self)
+	fmt.Fprintf(out, tour, self)
 	ended := make(chan error, 1)
 	go func() { ended <- srv.Serve(l) }()
 	select {
@@ -55,7 +65,7 @@ func (d *demo) serve(ctx context.Context, l net.Listener, out io.Writer) error {
 	}
 	err := srv.Close()
 	<-ended
-	fmt.Fprintln(out, "ending")
+	fmt.Fprintln(out, "Stopping the demo.")
 	return err
 }
 
@@ -79,7 +89,7 @@ func (d *demo) handler(self string) http.Handler {
 	mux.HandleFunc("POST /demo/hosts/{host}/{part}/{state}", func(w http.ResponseWriter, r *http.Request) {
 		state := r.PathValue("state")
 		if state != "on" && state != "off" {
-			problem(w, http.StatusNotFound, "a part is switched on or off")
+			problem(w, http.StatusNotFound, "the state must be on or off")
 			return
 		}
 		acted(w, d.setPart(haven.HostID(r.PathValue("host")), r.PathValue("part"), state == "on"))
@@ -103,12 +113,12 @@ func onlyAt(self string, h http.Handler) http.Handler {
 	})
 }
 
-// confirmDead passes an operator's word on that a host is off, unless it is a lie: that
-// could make a VM run twice.
+// confirmDead passes on an operator's confirmation that a host is off, unless it is wrong:
+// that could make a VM run twice.
 func (d *demo) confirmDead(w http.ResponseWriter, r *http.Request) {
 	if h := d.cluster.Host(haven.HostID(r.PathValue("host"))); h != nil {
 		if on, _ := h.Machine.On(); on {
-			problem(w, http.StatusConflict, "the host has power: an operator who says that it is off would be lying")
+			problem(w, http.StatusConflict, "this host is still running, so its VMs could run twice; the demo refuses the confirmation, but a real cluster may not be able to")
 			return
 		}
 	}
@@ -120,7 +130,8 @@ type truthView struct {
 	Hosts      []hostParts  `json:"hosts"`
 	VMs        []vmTruth    `json:"vms"`
 	Violations []string     `json:"violations"`
-	Events     []eventTruth `json:"events"` // the newest last
+	Events     []eventTruth `json:"events"`         // the newest last
+	Hint       string       `json:"hint,omitempty"` // the next step after a loss of mains
 }
 
 type vmTruth struct {
@@ -146,6 +157,7 @@ func (d *demo) view() truthView {
 		v.VMs = append(v.VMs, vmTruth{id, append([]haven.HostID{}, d.cluster.World.RunsOn(id)...), d.cluster.World.Starts(id)})
 	}
 	events := d.truth.since(time.Time{})
+	v.Hint = d.mainsHint(v.Hosts, events)
 	for _, e := range events[max(0, len(events)-maxShown):] {
 		v.Events = append(v.Events, eventTruth{e.at, e.Text})
 	}
@@ -158,6 +170,8 @@ func acted(w http.ResponseWriter, err error) {
 		answer(w, map[string]string{"status": "done"})
 	case errors.Is(err, errNoSuch):
 		problem(w, http.StatusNotFound, err.Error())
+	case errors.Is(err, errNoMains):
+		problem(w, http.StatusConflict, err.Error())
 	default:
 		problem(w, http.StatusServiceUnavailable, err.Error())
 	}
