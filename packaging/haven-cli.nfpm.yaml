@@ -21,6 +21,13 @@ contents:
   - {src: build/completion/haven.zsh, dst: /usr/share/zsh/site-functions/_haven, packager: rpm, file_info: {mode: 0644}}
   - {src: build/completion/haven.fish, dst: /usr/share/fish/vendor_completions.d/haven.fish, file_info: {mode: 0644}}
   - {dst: /usr/share/doc/haven-cli, type: dir, file_info: {mode: 0755}}
+  - {dst: /usr/share/doc/haven-cli/docs, type: dir, file_info: {mode: 0755}}
+  - {dst: /usr/share/doc/haven-cli/docs/images, type: dir, file_info: {mode: 0755}}
+  - {dst: /usr/share/doc/haven-cli/docs/reference, type: dir, file_info: {mode: 0755}}
+  - {src: build/doc/README.md, dst: /usr/share/doc/haven-cli/README.md, file_info: {mode: 0644}}
+  - {src: build/doc/docs/*.md, dst: /usr/share/doc/haven-cli/docs/, file_info: {mode: 0644}}
+  - {src: build/doc/docs/images/*, dst: /usr/share/doc/haven-cli/docs/images/, file_info: {mode: 0644}}
+  - {src: build/doc/docs/reference/*.md, dst: /usr/share/doc/haven-cli/docs/reference/, file_info: {mode: 0644}}
   - {dst: /usr/share/doc/haven-cli/licences, type: dir, file_info: {mode: 0755}}
   - {src: build/licences/*, dst: /usr/share/doc/haven-cli/licences/, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/haven-cli/copyright, file_info: {mode: 0644}}

@@ -45,6 +45,9 @@ contents:
   - {src: build/man/*.8, dst: /usr/share/man/man8/, file_info: {mode: 0644}}
   - {src: build/man/*.5, dst: /usr/share/man/man5/, file_info: {mode: 0644}}
   - {dst: /usr/share/doc/haven, type: dir, file_info: {mode: 0755}}
+  # The manual is in haven-cli.
+  - {src: ../haven-cli/README.md, dst: /usr/share/doc/haven/README.md, type: symlink}
+  - {src: ../haven-cli/docs, dst: /usr/share/doc/haven/docs, type: symlink}
   - {dst: /usr/share/doc/haven/licences, type: dir, file_info: {mode: 0755}}
   - {src: build/licences/*, dst: /usr/share/doc/haven/licences/, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/haven/copyright, file_info: {mode: 0644}}

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds the manual pages, the shell completions, and the deb and rpm packages in
+# Builds the manual, the shell completions, and the deb and rpm packages in
 # build/packages. "make package" builds what this needs and runs it.
 # Usage: package.sh [DIRECTORY]; with a directory, it only packs the same files again, there.
 set -eu
@@ -37,9 +37,9 @@ if [ $# != 0 ]; then
 	exit
 fi
 
-rm -rf build/man build/completion build/packages
+rm -rf build/doc build/man build/completion build/packages
 mkdir -p build/man build/completion
-CGO_ENABLED=0 "$GO" run ./packaging/manual -date "$(date -u -d "@$SOURCE_DATE_EPOCH" +%F)" -version "$version" build/man
+CGO_ENABLED=0 "$GO" run ./packaging/manual -date "$(date -u -d "@$SOURCE_DATE_EPOCH" +%F)" -version "$version" -docs build/doc build/man
 for shell in bash zsh fish; do
 	bin/haven completion "$shell" >"build/completion/haven.$shell"
 done

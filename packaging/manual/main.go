@@ -1,6 +1,7 @@
 // Manual writes the manual pages: haven(1) and one for each of its verbs, havend(8),
 // haven-helper(8) and haven.yaml(5). What they say is taken from the programs and
 // from docs/reference/configuration.md, which are held against the code by tests.
+// With -docs it also copies the Markdown manual for the packages.
 //
 //	go run ./packaging/manual -date 2026-01-02 -version 1.0 DIRECTORY
 package main
@@ -22,8 +23,13 @@ func main() {
 	flag.StringVar(&m.version, "version", "", "`version` of the programs")
 	bin := flag.String("bin", "bin", "`directory` of the built programs")
 	keys := flag.String("configuration", "docs/reference/configuration.md", "`file` that documents the configuration")
+	docs := flag.String("docs", "", "`directory` to copy the Markdown manual to")
 	flag.Parse()
-	if err := write(m, *bin, *keys, flag.Arg(0)); err != nil {
+	err := write(m, *bin, *keys, flag.Arg(0))
+	if err == nil && *docs != "" {
+		err = copyDocs(".", *docs)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "manual:", err)
 		os.Exit(1)
 	}

@@ -44,6 +44,7 @@ func (m manual) verbs(v cli.Verb) map[string]string {
 		p.WriteString(refer(fileName(v.Path[:i]), "1") + "\n")
 	} else {
 		p.WriteString(refer("haven.yaml", "5") + ",\n" + refer("havend", "8") + "\n")
+		p.WriteString(".PP\nThe manual starts at\n" + italic("/usr/share/doc/haven-cli/README.md") + ".\n")
 	}
 	pages[name+".1"] = p.String()
 	return pages

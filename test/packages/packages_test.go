@@ -99,6 +99,7 @@ func TestRPM(t *testing.T) {
 // stands looks at the files of the packages.
 func stands(t *testing.T, m *machine, files string) {
 	t.Helper()
+	manualIsInstalled(t, m)
 	seen := map[string]bool{}
 	for line := range strings.Lines(m.run("stat -c '%n %U:%G %a %F' " + files)) {
 		f := strings.SplitN(strings.TrimSpace(line), " ", 4)

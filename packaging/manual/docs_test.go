@@ -1,0 +1,41 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestRelink(t *testing.T) {
+	shipped := []string{"docs/fencing.md", "docs/reference/cli.md"}
+	for link, want := range map[string]string{
+		"../fencing.md#levels":   "../fencing.md#levels",
+		"cli.md":                 "cli.md",
+		"#here":                  "#here",
+		"https://example.org/a":  "https://example.org/a",
+		"../dev/ledger.md#level": online + "docs/dev/ledger.md#level",
+		"../../LICENSE":          online + "LICENSE",
+	} {
+		if got := relink("docs/reference/api.md", "See [it]("+link+").", shipped); got != "See [it]("+want+")." {
+			t.Errorf("%s: got %s, want %s", link, got, want)
+		}
+	}
+}
+
+// The packaged manual has the user pages and the reference, but not the developers' pages.
+func TestCopyDocs(t *testing.T) {
+	dir := t.TempDir()
+	if err := copyDocs("../..", dir); err != nil {
+		t.Fatal(err)
+	}
+	for file, want := range map[string]bool{"docs/install.md": true, "docs/reference/cli.md": true, "docs/images": true, "docs/dev": false} {
+		if _, err := os.Stat(filepath.Join(dir, file)); (err == nil) != want {
+			t.Errorf("%s: %v, want it shipped: %t", file, err, want)
+		}
+	}
+	readme, err := os.ReadFile(filepath.Join(dir, "README.md"))
+	if err != nil || !strings.Contains(string(readme), "](docs/install.md)") || !strings.Contains(string(readme), "]("+online+"docs/dev/") {
+		t.Errorf("%v: %s", err, readme)
+	}
+}
