@@ -62,6 +62,7 @@ var ranks = map[string]int{
 	"internal/storeset":           4, // heartbeat monitors that follow the settings
 	"internal/flight":             4, // recordings of the judge
 	"internal/config/detectorcfg": 4, // the judge's, from the configuration
+	"internal/forecast":           4, // simulated failures, in words
 	"internal/doctor":             4, // facts → findings
 
 	"internal/agent/master/lockrelease": 4, // decides when a dead host's locks are released

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/join"
 	"github.com/haven-ha/haven/internal/agent/membership"
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/overview"
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
@@ -116,6 +117,7 @@ var rights = map[string]string{
 	"GET /v1/events":                        "host viewer operator admin local",
 	"GET /v1/agent/facts":                   "host",
 	"GET /v1/map":                           "host viewer operator admin local",
+	"GET /v1/hosts/{host}/what-if":          "host viewer operator admin local",
 	"GET /v1/stores":                        "host viewer operator admin local",
 	"GET /v1/downtime":                      "host viewer operator admin local",
 	"GET /v1/doctor":                        "host viewer operator admin local",
@@ -151,6 +153,7 @@ func apiRoutes() []api.Route {
 	routes.Add(settings.New(settings.Deps{}).Routes()...)
 	routes.Add(membership.New(membership.Deps{}).Routes()...)
 	routes.Add(join.New(join.Deps{}).Routes()...)
+	routes.Add(overview.New(overview.Deps{}).Routes()...)
 	return routes.Routes()
 }
 

@@ -4,7 +4,8 @@ import "github.com/haven-ha/haven/internal/agent/overview"
 
 func (a *Agent) newOverview() *overview.Overview {
 	return overview.New(overview.Deps{
-		Config: a.cfg, Evidence: a.ev, Ledger: a.ledger,
+		Config: a.cfg, Host: a.d.Host, Client: a.client, Evidence: a.ev, Ledger: a.ledger,
 		Audit: a.operator.Audit, Consensus: a.consensus, Heartbeats: a.heartbeat, Hosts: a.members, Views: a.views,
+		Doctor: a.diagnose, PlatformProblems: a.platform.Problems,
 	})
 }

@@ -3,12 +3,15 @@ package cli
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/forecast"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) drill() *cobra.Command {
@@ -17,7 +20,7 @@ func (a *app) drill() *cobra.Command {
 		Long: `Simulate the failure of a host. The drill sends real, read-only queries to the
 other hosts, the stores and the fence devices, and times them. It then runs
 detection and recovery on a copy of the ledger, once for a power loss and once
-for a hang.
+for a hang. If the host is the master, this includes the election of a new one.
 
 Nothing is powered off, committed or started.`,
 		Example: "  haven drill --fail kvm-03\n  haven drill --fail kvm-03 -o json",
@@ -38,13 +41,16 @@ Nothing is powered off, committed or started.`,
 }
 
 func (a *app) showDrill(d client.Drill) {
-	a.wrapped("", fmt.Sprintf("What the failure of %s needs, as %s finds it now:", d.Host, d.By))
+	a.wrapped("", fmt.Sprintf("Drill for %s, run by %s. Nothing was changed.", d.Host, d.By))
+	if d.Election > 0 {
+		a.wrapped("", fmt.Sprintf("%s is the master. Electing a new one takes %s, while detection goes on.", d.Host, forecast.About(d.Election)))
+	}
 	a.printf("\n")
-	t := newTable("ASKED", "OF", "TOOK", "ANSWER")
+	t := newTable("CHECK", "TARGET", "TOOK", "RESULT")
 	for _, p := range d.Asked {
 		answer, note := p.Answer, ""
 		if !p.OK {
-			answer, note = "NO", p.Answer
+			answer, note = "FAILED", p.Answer
 		}
 		t.row([]string{p.What, p.Of, precise(p.Took.Duration()), answer}, note)
 	}
@@ -60,46 +66,48 @@ func (a *app) showDrill(d client.Drill) {
 }
 
 func (a *app) showWalk(d client.Drill, w client.DrillWalk) {
-	cause := map[string]string{"power-lost": "loses its power", "hung": "hangs, with its power on"}[w.Cause]
-	runs, managed := 0, 0
-	for _, vm := range w.VMs {
-		if vm.To != "" {
-			runs++
-		} else if vm.RecoveredBy != "" {
-			managed++
+	if w.Summary == "" { // from an older agent
+		forecast.DescribeWalk(&d, &w)
+	}
+	a.wrapped("", w.Summary)
+	if d.Election > 0 && len(w.Held) == 0 {
+		adds := "no time"
+		if w.ElectionAdds > 0 {
+			adds = roughly(w.ElectionAdds)
 		}
+		a.wrapped("", fmt.Sprintf("The election adds %s to this.", adds))
 	}
-	say := fmt.Sprintf("If %s %s: %d of %s run again", d.Host, orDash(cause), runs+managed, count(len(w.VMs), "VM"))
-	if runs > 0 {
-		say += fmt.Sprintf(", the last after about %s%s", roughly(w.Total), plusUnknownWait(d.Locks))
+	if i := slices.IndexFunc(w.Steps, func(s client.DrillStep) bool { return s.What == w.Slowest }); i >= 0 && len(w.Held) == 0 {
+		a.field("Slowest", fmt.Sprintf("%s (%s)", w.Steps[i].Text, roughly(w.Steps[i].Took)))
 	}
-	if managed > 0 {
-		say += fmt.Sprintf("; the cloud manager recovers %d of them, in its own time", managed)
+	for _, held := range w.HeldText {
+		a.field("Blocked", held)
 	}
-	a.wrapped("", say+".")
-	if w.Slowest != "" {
-		a.wrapped("", "Most of that is the wait for: "+w.Slowest)
-	}
-	for _, h := range w.Held {
-		a.wrapped("", "It would be HELD. "+h)
+	if w.Fix != "" {
+		a.field("Then", w.Fix)
 	}
 	a.printf("\n")
 	for _, s := range w.Steps {
-		a.hanging(fmt.Sprintf("  %7.1fs  ", s.After.Duration().Seconds()), s.What)
+		a.hanging(fmt.Sprintf("  %7.1fs  ", s.After.Duration().Seconds()), s.Text)
 	}
 	for _, vm := range w.VMs {
-		switch {
-		case vm.To != "":
-			a.hanging(fmt.Sprintf("  %7.1fs  ", vm.Runs.Duration().Seconds()), fmt.Sprintf("%s runs on %s", vm.Name, vm.To))
-		case vm.RecoveredBy != "":
-			a.hanging("        -   ", fmt.Sprintf("%s is recovered by %s", vm.Name, vm.RecoveredBy.Title()))
-		default:
-			a.hanging("        -   ", fmt.Sprintf("%s waits: %s", vm.Name, orDash(vm.Hold)))
-		}
-		for _, note := range append([]string{vm.Why}, vm.Notes...) {
-			if note != "" && !strings.Contains(vm.Hold, note) {
-				a.wrapped("              ", note)
-			}
+		a.showDrillVM(vm)
+	}
+}
+
+func (a *app) showDrillVM(vm client.DrillVM) {
+	const untimed = "        -   "
+	switch {
+	case vm.To != "":
+		a.hanging(fmt.Sprintf("  %7.1fs  ", vm.Runs.Duration().Seconds()), fmt.Sprintf("%s runs on %s", vm.Name, vm.To))
+	case vm.RecoveredBy != "":
+		a.hanging(untimed, fmt.Sprintf("%s is recovered by %s", vm.Name, vm.RecoveredBy.Title()))
+	default:
+		a.hanging(untimed, strings.TrimSpace(fmt.Sprintf("%s stays down. %s", vm.Name, vm.Text)))
+	}
+	for _, note := range append([]string{vm.Why}, vm.Notes...) {
+		if note != "" && !strings.Contains(vm.Hold, note) {
+			a.wrapped("              ", plain.Text(note, nil))
 		}
 	}
 }

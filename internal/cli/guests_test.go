@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func TestGuestsOfACloudManager(t *testing.T) {
@@ -21,8 +22,8 @@ func TestGuestsOfACloudManager(t *testing.T) {
 	}})
 	text := strings.Join(strings.Fields(out.String()), " ")
 	for _, want := range []string{
-		"web running kvm-1 - by nova", "instance-00000001", "1 of 2 VMs run again; the cloud manager recovers 1",
-		"web is recovered by OpenStack Nova", "scratch waits: excluded",
+		"web running kvm-1 - by nova", "instance-00000001", "OpenStack Nova would recover 1 guest in its own time; 1 unprotected VM would stay down",
+		"web is recovered by OpenStack Nova", "scratch stays down. " + plain.Text("its priority is off", nil),
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in:\n%s", want, &out)

@@ -54,10 +54,11 @@ type Deps struct {
 type Doctor struct {
 	d *Deps
 
-	examining chan struct{} // holds a token during an examination of all hosts
+	examining   chan struct{} // holds a token during an examination of all hosts
+	forecasting chan struct{} // holds a token during a forecast
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Doctor {
-	return &Doctor{d: &d, examining: make(chan struct{}, 1)}
+	return &Doctor{d: &d, examining: make(chan struct{}, 1), forecasting: make(chan struct{}, 1)}
 }

@@ -43,7 +43,9 @@ func downtimeOf(s *ledger.State, only haven.VMID, now time.Time) client.Downtime
 		}
 		d.VMs = append(d.VMs, v)
 	}
-	slices.SortFunc(d.VMs, func(a, b client.VMDowntime) int { return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM)) })
+	slices.SortFunc(d.VMs, func(a, b client.VMDowntime) int {
+		return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
+	})
 	return d
 }
 

@@ -6,7 +6,9 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/members"
@@ -21,15 +23,21 @@ import (
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
 	Config *config.Live
+	Host   haven.HostID
 
+	Client   *client.Client
 	Evidence *evidence.Store
 	Ledger   *ledger.Store
 
 	Audit      *operator.Audit
 	Consensus  *consensus.Node
+	Doctor     *diagnose.Doctor
 	Heartbeats *heartbeat.Stores
 	Hosts      *members.List
 	Views      *views.Views
+
+	// PlatformProblems returns what is wrong with the cloud manager.
+	PlatformProblems func() []client.ReadinessProblem
 }
 
 // Overview answers these reads. It changes nothing.
@@ -47,6 +55,11 @@ func (o *Overview) Routes() []api.Route {
 			Pattern: "GET " + client.PathMap, Need: api.NeedViewer, Answer: client.Map{},
 			Summary: "Returns every host with its paths and VMs, in a form that is small enough to poll.",
 			Serve:   o.d.Audit.AtMaster(func(stale bool) (any, error) { return o.clusterMap(stale), nil }),
+		},
+		{
+			Pattern: "GET /v1/hosts/{host}/what-if", Need: api.NeedViewer, Answer: client.WhatIf{}, Serve: o.serveWhatIf,
+			Summary: "Simulates a hang, a power loss and a loss of mains on one hypervisor. It changes nothing and contacts no BMC.",
+			Errors:  []int{http.StatusNotFound, http.StatusConflict},
 		},
 		{
 			Pattern: "GET " + client.PathStores, Need: api.NeedViewer, Answer: []client.Store{}, Key: "store",

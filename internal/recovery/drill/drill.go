@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,10 +18,11 @@ import (
 // Cause is how the host fails.
 type Cause string
 
-// The causes. With both, nothing is heard of the host any more.
+// The causes. With each, nothing is heard of the host any more.
 const (
 	PowerLost Cause = "power-lost" // its boards say that it is off
 	Hung      Cause = "hung"       // its boards say that it is on
+	MainsLost Cause = "mains-lost" // its BMC is dead too; outlets still answer
 )
 
 // Scene is what was there at the moment of the failure, and how long things take.
@@ -52,8 +54,12 @@ type Scene struct {
 	// Fence is how long a power-off takes with its proof, Start a start of a VM, and
 	// Ask a question to another host.
 	Fence, Start, Ask time.Duration
+	// Unanswered is how long a proof waits for a device that does not answer, which might contradict it.
+	Unanswered time.Duration
 	// Fires is when the host's armed watchdog must have fired; 0: none is armed.
 	Fires time.Duration
+	// Election is how long there is no master; see HandOver.
+	Election time.Duration
 	// Locks are those that the host leaves behind.
 	Locks []Lock
 	// Examine finds out which disks a host can read; it may really ask. It returns how
@@ -70,7 +76,8 @@ type Neighbour struct {
 // Board is a fence device of the host.
 type Board struct {
 	Device  string
-	Level   int // all devices of one level are needed for a proof
+	Level   int  // all devices of one level are needed for a proof
+	BMC     bool // it loses mains power together with the host
 	Answers bool
 	Took    time.Duration
 	Trusted bool
@@ -90,7 +97,14 @@ type Result struct {
 	Steps []Step
 	// Held is what holds the recovery at the end; empty when it went through.
 	Held []string
-	VMs  []VM
+	// Hold is what holds the incident, or keeps one from being opened.
+	Hold haven.Hold
+	// Proof is what frees the VMs, if anything does, and Proved when.
+	Proof  haven.ProofKind
+	Proved time.Duration
+	// HostOff means that the host is proved off in the end, and not only cut off from storage.
+	HostOff bool
+	VMs     []VM
 	// Took is how long after the failure the last VM that finds a host runs again, or
 	// when nothing went on any more.
 	Took time.Duration
@@ -140,6 +154,7 @@ type play struct {
 	changed time.Duration // when a command was last taken
 	wake    time.Duration // when the recovery wants to look again
 	last    concluded
+	braked  haven.Hold // what last kept the detector or the recovery from acting
 }
 
 type event struct {
@@ -149,11 +164,15 @@ type event struct {
 
 // Play plays the failure through. It ends with its context, and has then no result.
 func Play(ctx context.Context, s Scene, cause Cause) (Result, error) {
+	s.Boards = slices.Clone(s.Boards)
+	for i, b := range s.Boards {
+		s.Boards[i].Answers = b.Answers && (!b.BMC || cause != MainsLost)
+	}
 	p := &play{s: s, cause: cause, rec: recovery.New(s.Recovery), ledger: ledger.NewStore(), silence: silence{s: s, cause: cause}, hosts: map[haven.HostID]recovery.HostView{}, runs: map[haven.VMID]time.Duration{}}
 	p.sent = map[haven.OrderID]bool{}
 	var err error
 	if p.judge, err = detector.Restore(s.Judge, s.Memory); err != nil {
-		return Result{}, fmt.Errorf("set up judgement: %w", err)
+		return Result{}, fmt.Errorf("copy the detector: %w", err)
 	}
 	if err := p.ledger.Restore(s.Ledger); err != nil {
 		return Result{}, err
@@ -166,7 +185,7 @@ func Play(ctx context.Context, s Scene, cause Cause) (Result, error) {
 	}
 	for after := pace; after <= longest+s.Fires+s.Recovery.DumpWait+s.longestLock(); after += pace {
 		if err := ctx.Err(); err != nil {
-			return Result{}, fmt.Errorf("play the failure of %s through: %w", s.Host, err)
+			return Result{}, fmt.Errorf("simulate the failure of %s: %w", s.Host, err)
 		}
 		if err := p.step(ctx, after); err != nil {
 			return Result{}, err
@@ -188,6 +207,9 @@ func (p *play) step(ctx context.Context, after time.Duration) error {
 		e.do()
 	}
 	out := p.judge.Step(p.s.At+after, p.silence.at(after))
+	if after < p.s.Election {
+		return nil // Only a master decides.
+	}
 	in := recovery.Input{Now: now, Self: p.s.Self, Term: p.s.Term, Brakes: p.s.Brakes(now, out), Hosts: maps.Clone(p.hosts), Done: p.done}
 	for i := range out.Hosts {
 		j := &out.Hosts[i]
@@ -200,7 +222,7 @@ func (p *play) step(ctx context.Context, after time.Duration) error {
 		last, v := p.s.View.Hosts[j.Host], p.s.Picture(now, *j)
 		p.countDown(after, now, &v, last.Boot)
 		v.Boot, v.Beat, v.Inventory, v.Load, v.Offers = last.Boot, last.Beat, last.Inventory, last.Load, last.Offers
-		in.Hosts[j.Host] = v
+		in.Hosts[j.Host], p.braked = v, cmp.Or(append([]haven.Hold{v.Hold}, in.Brakes...)...)
 	}
 	if !news {
 		return nil
@@ -290,7 +312,7 @@ func (p *play) end(after, takes time.Duration, d recovery.Done) {
 	p.in(after+takes, func() { p.done = append(p.done, d) })
 }
 
-var errNotDone = errors.New("it is not done in a drill")
+var errNotDone = errors.New("not simulated in a drill")
 
 // act answers what the recovery wants done. What has nothing to do with the failure is
 // refused.
@@ -300,8 +322,11 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 	switch act := act.(type) {
 	case recovery.Fence:
 		takes = p.s.Fence
-		if d.Err = errors.New("no fence device answers whose \"off\" would be a proof"); p.s.provable() {
+		if d.Err = errors.New("no trusted fence device answers"); p.s.provable() {
 			d.Err, d.Detail = nil, "off, as its devices would say"
+			if slices.ContainsFunc(p.s.Boards, func(b Board) bool { return !b.Answers }) {
+				takes += p.s.Unanswered
+			}
 			d.Proof = &haven.Proof{Kind: haven.ProofPowerOff, Host: act.Host, Boot: act.Boot, By: string(p.s.Self), At: p.s.Now.Add(after + takes), Detail: d.Detail}
 		}
 	case recovery.Cut:
@@ -391,13 +416,17 @@ func (p *play) result() (r Result) {
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in := p.incident(s)
 		if in == nil || in.OpenedAt.Before(p.s.Now) && !in.Open() {
-			r.Held = []string{"no incident was opened"}
+			r.Held, r.Hold = []string{"no incident was opened"}, p.braked
 			return
 		}
 		ended := p.steps(in, &r)
 		if in.Open() && in.Hold.Reason != "" {
-			r.Held = append(r.Held, in.Hold.Reason+": "+in.Hold.Detail)
+			r.Held, r.Hold = append(r.Held, in.Hold.Reason+": "+in.Hold.Detail), in.Hold
 		}
+		if proof := cmp.Or(in.Partial, in.Proof); proof != nil { // A storage cut counts only if it came first.
+			r.Proof, r.Proved = proof.Kind, max(0, proof.At.Sub(p.s.Now))
+		}
+		r.HostOff = in.Proof != nil
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
 			if last := p.s.View.Hosts[p.s.Host].Inventory; vm.Passenger || last.Has(id) != haven.Yes && !slices.Contains(in.VMs, id) {
@@ -422,7 +451,7 @@ func (p *play) result() (r Result) {
 func (p *play) steps(in *ledger.Incident, r *Result) (last time.Duration) {
 	if in.SuspectedAt.After(p.s.Now) {
 		last = in.SuspectedAt.Sub(p.s.Now)
-		r.Steps = append(r.Steps, Step{last, last, "the host is suspected: its reports stopped"})
+		r.Steps = append(r.Steps, Step{last, last, "the host's network heartbeats have stopped"})
 	}
 	for _, e := range in.Timeline {
 		if !e.At.After(p.s.Now) {

@@ -23,7 +23,7 @@ type Lock struct {
 // lockEnd returns when a lock ends, counted from the failure. A host without power
 // renews no lease; one that seems hung may renew it until it is powered off.
 func (p *play) lockEnd(l Lock) time.Duration {
-	if p.cause == PowerLost && !l.Released {
+	if p.cause != Hung && !l.Released {
 		return l.Wait
 	}
 	return p.proved + l.Wait

@@ -30,6 +30,9 @@ type silence struct {
 func (e *silence) at(after time.Duration) detector.Input {
 	now := e.s.At + after
 	in := e.s.Evidence
+	if e.s.Election > 0 {
+		in.Self.Master, in.Self.MasterSince = after >= e.s.Election, e.s.At+e.s.Election
+	}
 	in.Observers, in.Hosts = nil, make([]detector.Host, len(e.s.Evidence.Hosts))
 	for _, o := range e.s.Evidence.Observers {
 		if o.Host == e.s.Host {

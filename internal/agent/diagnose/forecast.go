@@ -1,0 +1,69 @@
+package diagnose
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/recovery/drill"
+)
+
+// guessedAsk is the assumed time for another agent to answer.
+const guessedAsk = 10 * time.Millisecond
+
+// Forecast is the failure of a host, simulated from what the master knows.
+type Forecast struct {
+	Results map[drill.Cause]drill.Result
+	// Planned is what the planner says about each VM.
+	Planned  map[haven.VMID]client.PlannedVM
+	Locks    []client.LockWait
+	Election time.Duration
+}
+
+// Forecast simulates the failure of a hypervisor like a drill, but relies on the latest regular
+// tests: it contacts no fence device or cloud manager, and probes no host. Agents are only asked
+// about their mounts and which disks they can read. One forecast is computed at a time.
+func (dr *Doctor) Forecast(ctx context.Context, host haven.HostID, causes ...drill.Cause) (f Forecast, err error) {
+	m := dr.d.Master.CurrentTerm()
+	if m == nil || m.LastInput() == nil {
+		return f, errNoMaster()
+	}
+	select {
+	case dr.forecasting <- struct{}{}:
+		defer func() { <-dr.forecasting }()
+	case <-ctx.Done():
+		return f, fmt.Errorf("the master is busy with other simulations; try again: %w", haven.ErrUnavailable)
+	}
+	f.Locks = dr.LockWaits(ctx, []haven.HostID{host})
+	s := dr.newScene(m, host, &probeLog{})
+	s.Ask, s.Locks = guessedAsk, drillLocks(f.Locks)
+	views := m.LastInput().Hosts
+	for _, id := range dr.d.Config.Current().Hypervisors() {
+		if id != host && id != dr.d.Host && views[id].Connected {
+			s.Neighbours = append(s.Neighbours, drill.Neighbour{Host: id, Took: guessedAsk})
+		}
+	}
+	for _, w := range dr.d.Power.ViewDevices(host, dr.d.Power.LedgerTrust(host), time.Now()) {
+		if w.Storage {
+			s.Storage = append(s.Storage, dr.boardOf(host, &w))
+		} else {
+			s.Boards = append(s.Boards, dr.boardOf(host, &w))
+		}
+	}
+	if err := dr.capture(ctx, m, &s); err != nil {
+		return f, err
+	}
+	f.Results, f.Planned, f.Election = map[drill.Cause]drill.Result{}, dr.plannedVMs(m, host), s.Election
+	for _, cause := range causes {
+		if f.Results[cause], err = dr.play(ctx, s, cause); err != nil {
+			return f, err
+		}
+	}
+	return f, nil
+}
+
+func errNoMaster() error {
+	return fmt.Errorf("only a master can simulate a failure, and none is ready; see 'haven status': %w", haven.ErrUnavailable)
+}

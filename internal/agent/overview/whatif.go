@@ -1,0 +1,158 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/views"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/forecast"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery/drill"
+)
+
+func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, diagnose.DrillTimeout)
+	defer cancel()
+	host := haven.HostID(c.Path("host"))
+	switch conf, known := o.d.Config.Current().Host(host); {
+	case !known:
+		return nil, fmt.Errorf("host %q: %w", host, haven.ErrNotFound)
+	case conf.Role == haven.RoleWitness:
+		return nil, api.Refused("%s is a witness: it runs no VMs", host)
+	}
+	if master, ok := o.d.Consensus.Master(); ok && master != o.d.Host && c.From == "" {
+		var answer json.RawMessage
+		err := o.d.Client.Get(ctx, master, c.URI(), &answer)
+		return answer, err
+	}
+	if err := o.inService(host); err != nil {
+		return nil, err
+	}
+	causes := []drill.Cause{drill.Hung, drill.PowerLost, drill.MainsLost}
+	f, err := o.d.Doctor.Forecast(ctx, host, causes...)
+	if err != nil {
+		return nil, err
+	}
+	all := o.d.Views.VMs()
+	w := whatIf{host: host, forecast: f, names: vmNames(all), vms: views.VMsOf(all, host), platform: o.platformProblem(host)}
+	return w.answer(causes), nil
+}
+
+// inService refuses a host whose failure cannot be simulated, because it is not up.
+func (o *Overview) inService(host haven.HostID) (err error) {
+	o.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		switch h := s.Hosts[host]; {
+		case !o.d.Consensus.IsMaster():
+		case h == nil:
+			err = api.Refused("%s has not joined the cluster yet", host)
+		case h.Over():
+			err = api.Refused("%s is already off; for details, run: haven explain %s", host, host)
+		case h.Incident != "" && s.Incidents[h.Incident] != nil:
+			err = api.Refused("%s already has an open incident; for details, run: haven explain %s", host, host)
+		}
+	})
+	return err
+}
+
+// platformProblem returns why the cloud manager would not recover the host's guests, if it would not.
+func (o *Overview) platformProblem(host haven.HostID) string {
+	for _, p := range o.d.PlatformProblems() {
+		if p.Level == client.LevelBlocking && p.Cause != client.CausePlatformImageDisks && (len(p.Hosts) == 0 || slices.Contains(p.Hosts, host)) {
+			return p.Detail
+		}
+	}
+	return ""
+}
+
+// whatIf is what an answer is made from.
+type whatIf struct {
+	host     haven.HostID
+	forecast diagnose.Forecast
+	vms      []client.VM
+	names    plain.Names
+	platform string // why the cloud manager would not act
+}
+
+func (w whatIf) answer(causes []drill.Cause) client.WhatIf {
+	a := client.WhatIf{Host: w.host, Master: w.forecast.Election > 0, Election: client.MillisOf(w.forecast.Election), Locks: w.forecast.Locks}
+	for _, cause := range causes {
+		c, tally := w.caseOf(cause)
+		switch {
+		case len(a.Cases) == 0:
+			a.Summary = forecast.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
+		case cause == drill.MainsLost && c.Outcome != a.Cases[0].Outcome:
+			a.Summary += " " + forecast.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
+		}
+		a.Cases = append(a.Cases, c)
+	}
+	return a
+}
+
+func (w whatIf) caseOf(cause drill.Cause) (client.WhatIfCase, forecast.Tally) {
+	r := w.forecast.Results[cause]
+	c := client.WhatIfCase{
+		Cause: string(cause), Title: forecast.Title(string(cause)), VMs: []client.WhatIfVM{},
+		Proof: r.Proof, ProofText: forecast.Proof(w.host, string(cause), r.Proof), Proved: client.MillisOf(r.Proved),
+	}
+	for i := range w.vms {
+		if vm := &w.vms[i]; runs(vm) {
+			c.VMs = append(c.VMs, w.fate(vm, r))
+		}
+	}
+	slices.SortFunc(c.VMs, func(a, b client.WhatIfVM) int {
+		return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
+	})
+	tally := forecast.Count(c.VMs, w.forecast.Locks)
+	c.Outcome, c.Summary, c.Total = tally.Outcome(), plain.Sentence(tally.Clause()), tally.Last
+	if i := slices.IndexFunc(c.VMs, func(vm client.WhatIfVM) bool { return vm.Hold != "" && !vm.Unprotected }); i >= 0 {
+		c.Fix = plain.HoldAdvice(c.VMs[i].Hold, w.host, c.VMs[i].Name)
+	}
+	return c, tally
+}
+
+// runs reports whether a VM would be affected by the failure of its host.
+func runs(vm *client.VM) bool {
+	if vm.Protected {
+		return vm.Desired == string(ledger.DesiredRunning) && vm.Phase != string(ledger.PhaseFreed)
+	}
+	return vm.State.Present()
+}
+
+// fate returns what would become of one VM.
+func (w whatIf) fate(vm *client.VM, r drill.Result) client.WhatIfVM {
+	v := client.WhatIfVM{VM: vm.VM, Name: vm.Name, MemoryMiB: vm.MemoryMiB, Unprotected: !meantToRestart(vm)}
+	var played drill.VM
+	if i := slices.IndexFunc(r.VMs, func(p drill.VM) bool { return p.ID == vm.VM }); i >= 0 {
+		played = r.VMs[i]
+	}
+	hold := cmp.Or(played.Hold, r.Hold)
+	switch {
+	case played.To != "":
+		v.To, v.Runs, v.Unprotected = played.To, client.MillisOf(played.Runs), false
+		if p := w.forecast.Planned[vm.VM]; p.To == v.To {
+			v.Notes = p.Notes
+		}
+	case v.Unprotected && vm.Protected:
+		v.Why = "Its priority is off."
+	case v.Unprotected:
+		v.Why = plain.Sentence("Not protected: " + cmp.Or(vm.Why, vm.NotProtected))
+	case vm.RecoveredBy != "" && r.HostOff && w.platform == "":
+		v.RecoveredBy = vm.RecoveredBy
+	case vm.RecoveredBy != "" && r.HostOff:
+		v.Hold, v.Why = haven.HoldPlatform, plain.Sentence(w.platform)
+	case hold.Reason != "":
+		v.Hold, v.Why = hold.Reason, plain.Sentence(plain.Hold(hold, w.names))
+	default:
+		v.Why = fmt.Sprintf("Haven could not confirm that %s is off.", w.host)
+	}
+	return v
+}
