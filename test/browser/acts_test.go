@@ -27,7 +27,7 @@ func (s *suite) acts(t *testing.T) {
 	if st, err := s.status(t); err != nil || st.Armed || st.DisarmReason != "work on the switch" {
 		t.Errorf("the API does not know it: %+v, %v", st, err)
 	}
-	p.until("readiness names the cause and the fix", says(`[aria-label="Failover readiness"]`, "Run: haven arm"))
+	p.until("the top of the page has the fix", says("#next", "haven arm"))
 	p.picture("disarmed")
 	p.click(`[data-do="arm"]`)
 	p.do(chromedp.Click(chromedp.CSS("#ask button[type=submit]")))

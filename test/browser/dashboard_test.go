@@ -97,7 +97,7 @@ func TestDashboard(t *testing.T) {
 }
 
 // startBrowser starts Chromium with nothing of its own, which asks nobody but the page.
-func startBrowser(t *testing.T) context.Context {
+func startBrowser(t testing.TB) context.Context {
 	t.Helper()
 	options := []chromedp.ExecAllocatorOption{
 		chromedp.Headless, chromedp.DisableGPU, chromedp.NoFirstRun, chromedp.NoDefaultBrowserCheck, chromedp.UserDataDir(t.TempDir()),

@@ -39,19 +39,14 @@ func (s *suite) recovery(t *testing.T) {
 	p := s.open(t, s.admin.URL)
 	p.until("the page is there", says("#view", "Recovery"))
 	eval[chromedp.Void](p, `window.same = true`)
-	phase := func(step, state string) string {
-		return fmt.Sprintf(`document.querySelector('.incident [data-key=%q].%s')`, step, state)
-	}
 
 	host.BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = true })
 	host.PowerOff()
-	p.until("an incident is open", `document.querySelector(".incident.open")`)
-	p.until("it is suspected", phase("Suspected", "done"))
-	p.until("there is a verdict", phase("Verdict", "done"))
-	p.until("the proof is held, as no device answers", phase("Proof", "held"))
-	p.until("the incident names the VMs that are down", says(".incident .required", fmt.Sprintf("%d VM", len(its))))
-	p.until("and the command", says(".incident .required code", "haven fence confirm "+name))
-	p.until("the dead BMC is not shown as on", says(fmt.Sprintf(`tr[data-key=%q] [data-label="BMC"]`, name), "unknown"))
+	p.until("the top of the page has the command", says("#next code", "haven fence confirm "+name))
+	p.until("the host is dark", says(card(host.ID)+".dark", "Failed"))
+	p.until("its VMs are down on it", has(len(its), card(host.ID)+` .vm[data-state="down"]`))
+	p.until("the dead BMC is not shown as on", says(card(host.ID)+` [data-path="bmc"].broken`, "reachable"))
+	p.until("the panel names the VMs", says(".summary", vmName(int(its[0][len(its[0])-1]-'1'))))
 	for _, wrong := range []string{"was sent", "it had no protected VM", "nothing had to start"} {
 		if eval[bool](p, says("#view", wrong)) {
 			t.Errorf("the page says %q:\n%s", wrong, p.text())
@@ -65,13 +60,18 @@ func (s *suite) recovery(t *testing.T) {
 	p.size(1280, 800)
 
 	p.view("#/hosts/"+name, name)
+	p.until("its VMs are listed as down", fmt.Sprintf(`[...document.querySelectorAll('[aria-label="VMs on %s"] [data-label="State"]')].filter((c) => c.innerText.includes("down")).length === %d`, name, len(its)))
+	p.click(`[data-key="raw"] > summary`)
 	p.until("the evidence is shown", says("#view", "probe-agent: no"))
 	p.picture("host failed")
 	p.until("the host has the button", `document.querySelector('[data-do="confirm-dead"]')`)
+	p.view("#/hosts", "Hosts")
+	p.until("the dead BMC is not shown as on", says(fmt.Sprintf(`tr[data-key=%q] [data-label="BMC"] .word:not(.good)`, name), "reachable"))
+	p.until("nor the host as empty", says(fmt.Sprintf(`tr[data-key=%q] [data-label="VMs"]`, name), "down"))
 	p.view("#/", "Overview")
-	p.click(".incident.open .head a")
+	p.click(`.summary a[href^="#/incidents/"]`)
 	p.until("the incident lists its VMs", fmt.Sprintf(`document.querySelectorAll('[aria-label="VMs of this incident"] tbody tr').length === %d`, len(its)))
-	p.click(`.required [data-do="confirm-dead"]`)
+	p.click(`#next [data-do="confirm-dead"]`)
 	p.until("the consequences are named", says("#ask", fmt.Sprintf("Haven starts its %d protected VM", len(its))))
 	p.write("#ask-reason", "I pulled both plugs")
 	p.write("#ask-typed", "kvm-99"+kb.Enter)
@@ -82,15 +82,15 @@ func (s *suite) recovery(t *testing.T) {
 	p.until("it is proved", says("#told", "proved dead by your word"))
 
 	p.view("#/", "Overview")
-	p.until("its VMs run elsewhere", phase("Running", "done"))
-	p.until("the incident is closed", says(".incident", fmt.Sprintf("all %d VMs run again", len(its))))
+	p.until("its VMs run elsewhere", has(len(its), `#map .vm.moved[data-state="running"]`))
+	p.until("the incident is closed", says(".tiles", "Open incidents 0")+" && "+says(".summary", "restarted"))
 	p.picture("recovery over")
 	for _, vm := range its {
 		if at := s.cluster.World.RunsOn(vm); len(at) != 1 || at[0] == host.ID {
 			t.Errorf("%s runs on %v", vm, at)
 		}
 	}
-	p.click(".incident .head a")
+	p.click(`.summary a[href^="#/incidents/"]`)
 	p.until("the whole time line is there", says("#view", "I pulled both plugs"))
 	p.accessible()
 	p.picture("incident")

@@ -74,10 +74,7 @@ func (s *suite) large(t *testing.T) {
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	p := s.open(t, server.URL)
-	p.allow(`/v1/events`) // There is no stream here.
-	p.until("all hosts are on the overview", fmt.Sprintf(`document.querySelectorAll(".field-of-hosts li").length === %d`, manyHosts))
-	p.fits()
-	p.picture("large overview")
+	p.allow(`/v1/(events|map)`) // There is no stream here, and the map has its own test.
 	p.view("#/vms", "VMs")
 	p.until("a page of VMs is there", `document.querySelectorAll("tbody tr").length === 100`)
 	p.until("the count is told", says("#view", "5000 VMs"))

@@ -19,7 +19,7 @@ func (s *suite) pages(t *testing.T) {
 	}{
 		{"#/", "Overview", "Protected VMs running"},
 		{"#/hosts", "Hosts", "kvm-03"},
-		{"#/hosts/" + host, host, "nfs1: sequence"},
+		{"#/hosts/" + host, host, "Store nfs1"},
 		{"#/vms", "VMs", "web-6"},
 		{fmt.Sprintf("#/vms/%s", vm), vmName(0), "Priority of its start"},
 		{"#/incidents", "Incidents", "There was none."},

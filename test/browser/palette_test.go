@@ -8,6 +8,7 @@ import (
 	"image/png"
 	"maps"
 	"slices"
+	"testing"
 )
 
 // withPalette reduces a screenshot to its 256 most frequent colours, so that it can go into the README.
@@ -37,4 +38,35 @@ func withPalette(screenshot []byte) ([]byte, error) {
 	var file bytes.Buffer
 	err = png.Encode(&file, out)
 	return file.Bytes(), err
+}
+
+// A picture keeps its frequent colours exactly, and a rare one becomes its nearest.
+func TestPalette(t *testing.T) {
+	in := image.NewRGBA(image.Rect(0, 0, 256, 3))
+	for x := range 256 {
+		for y := range 3 {
+			in.Set(x, y, color.RGBA{R: uint8(x), G: uint8(x), B: uint8(x), A: 255})
+		}
+	}
+	in.Set(7, 2, color.RGBA{R: 99, G: 100, B: 101, A: 255})
+	var file bytes.Buffer
+	if err := png.Encode(&file, in); err != nil {
+		t.Fatal(err)
+	}
+	data, err := withPalette(file.Bytes())
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := png.Decode(bytes.NewReader(data))
+	if err != nil {
+		t.Fatal(err)
+	}
+	in.Set(7, 2, color.Gray{Y: 100})
+	for x := range 256 {
+		for y := range 3 {
+			if got, want := color.RGBAModel.Convert(out.At(x, y)), in.At(x, y); got != want {
+				t.Fatalf("the pixel at %d, %d is %v, want %v", x, y, got, want)
+			}
+		}
+	}
 }

@@ -12,6 +12,6 @@ rm -rf "$PICTURES"
 mkdir -p "$PICTURES" "$(dirname "$PICTURE")"
 (cd test/browser && go_test -mod=mod -timeout 5m -v . -args -pictures "$PICTURES")
 
-size=$(stat -c %s "$PICTURES/recovery-over.png")
+size=$(stat -c %s "$PICTURES/map-after-failover.png")
 [ "$size" -lt 150000 ] || fail "the picture for the README has $size bytes, more than 150000"
-cp "$PICTURES/recovery-over.png" "$PICTURE"
+cp "$PICTURES/map-after-failover.png" "$PICTURE"

@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
 	cdplog "github.com/chromedp/cdproto/log"
+	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 )
@@ -23,7 +24,7 @@ import (
 // tab is a page that is open. It takes down all that the browser complains of: errors of
 // scripts, breaches of the content-security policy, and requests that failed.
 type tab struct {
-	t   *testing.T
+	t   testing.TB
 	ctx context.Context
 
 	mu         sync.Mutex
@@ -33,7 +34,7 @@ type tab struct {
 
 // open opens the page in a tab of its own. When the test is over, nothing but what is
 // allowed may have been complained of.
-func (s *suite) open(t *testing.T, url string) *tab {
+func (s *suite) open(t testing.TB, url string) *tab {
 	t.Helper()
 	ctx, end := chromedp.NewContext(s.browser)
 	p := &tab{t: t, ctx: ctx}
@@ -141,7 +142,7 @@ func says(selector, words string) string {
 func (p *tab) view(address, title string) {
 	p.t.Helper()
 	eval[chromedp.Void](p, fmt.Sprintf(`location.hash = %q`, address))
-	p.until("the view "+address+" is there", fmt.Sprintf(`document.querySelector("#title")?.innerText === %q && !document.querySelector("#view").innerText.includes("Asking …")`, title))
+	p.until("the view "+address+" is there", fmt.Sprintf(`document.querySelector("#title")?.innerText === %q && !/(Asking|Loading) …/.test(document.querySelector("#view").innerText)`, title))
 }
 
 func (p *tab) click(selector string) {
@@ -167,8 +168,23 @@ func (p *tab) dark(dark bool) {
 	if dark {
 		scheme = "dark"
 	}
+	p.prefer("prefers-color-scheme", scheme)
+}
+
+// prefer sets one of the user's preferences, and resets the others.
+func (p *tab) prefer(feature, value string) {
+	p.t.Helper()
 	p.do(chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
-		_, err := cdp.Call(ctx, t, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
+		_, err := cdp.Call(ctx, t, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: feature, Value: value}}})
+		return err
+	}))
+}
+
+// onLoad runs a script at the start of every later page load.
+func (p *tab) onLoad(script string) {
+	p.t.Helper()
+	p.do(chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
+		_, err := cdp.Call(ctx, t, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: script})
 		return err
 	}))
 }

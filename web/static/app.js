@@ -1,6 +1,7 @@
 // The page: which view is shown, what it needs from the API, and how fresh that is.
 
 import { failure, follow, knownAt, listen, live, refresh, value } from "./api.js";
+import { firstProblem, nextStep, stepNeeds } from "./banner.js";
 import { about, audit, capacity, fencing, raft } from "./cluster.js";
 import { isDemo, demoNeeds } from "./demo.js";
 import { el, show } from "./dom.js";
@@ -18,6 +19,7 @@ const CALM_MS = 5000;
 const TROUBLE_MS = 1000;  // what leads to a verdict is no event yet
 const ALONE_MS = 2000;    // without a stream of events
 const HIDDEN_MS = 20000;
+const MS_PER_VM = 0.75;   // the answers of a large cluster are large, so it is polled less often
 const OLD_MS = 12000;     // what is older is said to be old
 
 const VIEWS = { "": overview, hosts, vms, incidents, capacity, fencing, raft, audit, settings };
@@ -33,14 +35,14 @@ function here() {
 function wanted() {
   if (!me()) return [STATUS];
   const { name, thing, query } = here();
-  return [...new Set([STATUS, ...demoNeeds(), ...VIEWS[name].needs(thing, query)])];
+  return [...new Set([STATUS, ...demoNeeds(), ...stepNeeds(value(STATUS)), ...VIEWS[name].needs(thing, query)])];
 }
 
 function every() {
   if (document.hidden) return HIDDEN_MS;
   const s = value(STATUS);
-  if (isDemo || !s || !s.healthy) return TROUBLE_MS;
-  return live.state === "live" ? CALM_MS : ALONE_MS;
+  const period = isDemo || !s || !s.healthy ? TROUBLE_MS : live.state === "live" ? CALM_MS : ALONE_MS;
+  return Math.max(period, Math.min(CALM_MS, (s?.vms || 0) * MS_PER_VM));
 }
 
 // ---- showing ----
@@ -80,15 +82,17 @@ function renderHead(s) {
   document.body.classList.toggle("stranger", unknown());
   show($("who"), who && [el("span", null, `${who.name}, ${who.role}`), who.via === "session" && [" ", button("logout")]]);
   if (unknown()) {
-    show($("sentence"), "Log in to see how the cluster is.");
+    show($("sentence"), "Log in to see the state of the cluster.");
     show($("about"));
+    show($("next"));
     $("health").className = "";
   }
   if (!s) return;
-  const tone = s.healthy ? "good" : s.vms_up < s.vms ? "bad" : "warn";
+  const tone = s.healthy ? "good" : s.vms_up < s.vms || firstProblem(s)?.severity === "critical" ? "bad" : "warn";
   $("health").className = tone;
   show($("sentence"), el("span", { class: "word " + tone }, s.sentence));
-  show($("about"), about(s) + ".");
+  show($("next"), nextStep(s));
+  show($("about"), about(s));
 }
 
 // renderLink says how fresh the page is. What changes each second is no part of what is
@@ -98,9 +102,9 @@ function renderLink() {
   const old = known > 0 && Date.now() - Math.max(known, since) > OLD_MS && !document.hidden;
   const lost = Boolean(me()) && (live.state === "lost" || old || Boolean(failure(STATUS)));
   document.body.classList.toggle("lost", lost && Date.now() - known > OLD_MS / 3);
-  show($("live"), el("span", { class: "word " + (lost ? "warn" : live.state === "live" ? "good" : "none") }, lost ? "Not live" : live.state === "live" ? "Live" : live.state === "none" ? "Asking every 2 s" : "Connecting"));
+  show($("live"), el("span", { class: "word " + (lost ? "warn" : live.state === "live" ? "good" : "none") }, lost ? "Not live" : live.state === "live" ? "Live" : live.state === "none" ? "Polling" : "Connecting"));
   show($("lost"), lost && me() && el("p", { class: "note bad" },
-    el("span", { role: "alert", "data-key": "said" }, live.state === "lost" ? `Live updates were lost at ${clock(live.since)}; the page tries again.` : "The agent does not answer; the page tries again."), " ",
+    el("span", { role: "alert", "data-key": "said" }, live.state === "lost" ? `Live updates stopped at ${clock(live.since)}. Reconnecting.` : "The agent does not answer. Reconnecting."), " ",
     el("b", { "data-key": "age" }, known ? `What you see is ${seconds(Date.now() - known)} old.` : "Nothing is known yet."),
     failure(STATUS) && el("span", { "data-key": "why" }, " ", failure(STATUS).message)));
 }
@@ -142,8 +146,11 @@ document.addEventListener("visibilitychange", () => {
 // What is typed into a filter stands in the address, so that it can be sent to others.
 document.addEventListener("input", (event) => {
   if (event.target.id !== "filter") return;
-  const { name } = here();
-  history.replaceState(null, "", `${location.pathname}${location.search}#/${name}${event.target.value ? "?" + new URLSearchParams({ q: event.target.value }) : ""}`);
+  const { name, query } = here();
+  query.delete("page");
+  if (event.target.value) query.set("q", event.target.value);
+  else query.delete("q");
+  history.replaceState(null, "", `${location.pathname}${location.search}#/${name}${String(query) ? "?" + query : ""}`);
   place = placeNow();
   render();
 });

@@ -1,7 +1,8 @@
 // @ts-check
 // What VMs need and other hosts lack.
 
-import { link, section, table, word } from "./dom.js";
+import { link, section, word } from "./dom.js";
+import { table } from "./table.js";
 
 /**
  * @typedef {object} Problem

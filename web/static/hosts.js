@@ -1,29 +1,47 @@
 // Hosts: both paths, helper, power, verdict, and the evidence for it.
 
 import { button } from "./actions.js";
-import { value } from "./api.js";
-import { dim, el, facts, link, part, section, table, word } from "./dom.js";
+import { failure, value } from "./api.js";
+import { sentences } from "./banner.js";
+import { dim, el, facts, link, part, section, word } from "./dom.js";
 import { observations } from "./incidents.js";
-import { filterBox, matches } from "./filter.js";
+import { MAP, PATH_TONES, VM_TONES, hostState, pathName, urgency, vmStates } from "./map-model.js";
+import { canFail } from "./map-panel.js";
 import { actionsRequired } from "./required.js";
 import { deviceButtons, hostFencing, settingsNeeds } from "./settings.js";
+import { list, table } from "./table.js";
 import { age, memory, plural, when } from "./words.js";
 
-// path says how a path stands, and since when if that is no good sign, or is asked for.
-const path = (view, dated) => [word(view.state), (dated || (view.state !== "alive" && view.state !== "on")) && view.age_ms ? [" ", dim(age(view.age_ms))] : ""];
+/** @type {(id: string) => import("./map-model.js").MapHost | undefined} undefined while the master is too old to have a map */
+const onMap = (id) => value(MAP)?.hosts.find((host) => host.host === id);
+
+/** @type {(host: {host: string, verdict: string}) => HTMLElement} */
+const state = (host) => (onMap(host.host) ? word(...hostState(onMap(host.host))) : word(host.verdict));
+
+/**
+ * pathCell shows a host's paths of one kind, or the older summary of them if there is no map.
+ * @param {string} id
+ * @param {string} kind
+ * @param {{state: string}} [older]
+ */
+function pathCell(id, kind, older) {
+  const paths = onMap(id)?.paths.filter((path) => path.kind === kind);
+  if (!paths) return older && word(older.state);
+  return paths.map((path) => el("div", { class: "path", title: path.text },
+    word(path.name && path.state === "ok" ? path.name : [path.name, path.text].filter(Boolean).join(": "), PATH_TONES[path.state])));
+}
 
 // remarks are what an operator should know of a host that its columns do not tell.
 export function remarks(host) {
   return [
     host.maintenance && `In maintenance since ${when(host.maintenance.at)}, by ${host.maintenance.by}${host.maintenance.reason ? ": " + host.maintenance.reason : ""}` +
-      (host.maintenance.empty ? "; it is empty" : ""),
-    host.hold && `Held, ${host.hold.reason}: ${host.hold.detail}`,
-    host.quarantine && `Is given no VMs: ${host.quarantine}`,
-    host.wrong_device && `Is not fenced, wrong-device: ${host.wrong_device}`,
-    host.refuses && `Takes no VMs: ${host.refuses}`,
-    !host.registered && "Never took part",
-    ...(host.missing || []).map((text) => `Missing: ${text}`),
-    ...(host.devices || []).filter((d) => d.failed).map((d) => `Fence device ${d.device} fails, ${d.failed}: ${d.detail}`),
+      (host.maintenance.empty ? ". No VMs are left on it." : ""),
+    host.hold && !host.summary && `On hold (${host.hold.reason}): ${host.hold.detail}`,
+    host.quarantine && `Gets no VMs: ${host.quarantine}`,
+    host.wrong_device && `Haven will not fence it: ${host.wrong_device}`,
+    host.refuses && `Accepts no VMs: ${host.refuses}`,
+    !host.registered && "Has never joined the cluster",
+    ...(host.devices || []).filter((d) => d.failed).map((d) => `Fence device ${d.device} failed its test (${d.failed}): ${d.detail}`),
     host.watchdog && host.watchdog.state !== "armed" && watchdogNote(host.watchdog),
   ].filter(Boolean);
 }
@@ -31,30 +49,38 @@ export function remarks(host) {
 // watchdogNote is what a host promises about its watchdog, and, while it is silent, how
 // far the proof by time is.
 function watchdogNote(w) {
-  const left = w.left_ms ? ` (${age(w.left_ms)} left at least)` : "";
-  return `Watchdog ${w.state}: resets it ${age(w.bound_ms)} after its last life on ${(w.stores || []).join(", ")}${w.why ? ": " + w.why + left : left}`;
+  const left = w.left_ms ? ` (at least ${age(w.left_ms)} left)` : "";
+  return `Watchdog ${w.state}: resets the host within ${age(w.bound_ms)} of its last heartbeat on ${(w.stores || []).join(", ")}${w.why ? ": " + w.why + left : left}`;
 }
 
-export function hostTable(list, master) {
-  return table("Hosts and what is known of them", ["Host", "Verdict", "Network", "Storage", "Helper", "BMC", "#VMs", "#Free memory", "Remarks"], list.map((host) => ({
-    key: host.host,
-    cells: [
-      [link("hosts/" + host.host, host.host), host.host === master && [" ", el("span", { class: "badge" }, "master")],
-        host.role !== "hypervisor" && [" ", el("span", { class: "badge" }, host.role)], host.zone && [" ", dim(host.zone)]],
-      [word(host.verdict), host.verdict !== "healthy" && el("span", { class: "dim" }, " ", age(host.verdict_age_ms))],
-      path(host.network), path(host.storage), path(host.helper), [path(host.power, host.verdict !== "healthy"), host.power.state !== "none" && !host.power_trusted && el("span", { class: "dim" }, " no proof")],
-      host.vms, host.connected && host.load.memory_mib ? `${memory(host.load.memory_free_mib)} of ${memory(host.load.memory_mib)}` : "",
-      el("div", { class: "remarks" }, host.verdict !== "healthy" && el("div", null, host.explanation), remarks(host).map((text) => el("div", { class: "warn" }, text))),
-    ],
-  })));
+/** @param {any[]} all the answer of /v1/hosts */
+function hostTable(all) {
+  const master = value("/v1/status")?.master;
+  const rank = (host) => (onMap(host.host) ? urgency(onMap(host.host)) : Number(host.verdict !== "healthy"));
+  const free = (host) => (host.connected && host.load.memory_mib ? host.load.memory_free_mib : undefined);
+  const columns = [
+    { head: "Host", sort: (h) => h.host, cell: (h) => [link("hosts/" + h.host, h.host), [h.host === master && "master", h.role !== "hypervisor" && h.role].filter(Boolean).map((text) => [" ", el("span", { class: "badge" }, text)])] },
+    all.some((h) => h.zone) && { head: "Zone", cell: (h) => h.zone && el("span", { class: "name" }, h.zone) },
+    { head: "State", sort: (h) => -rank(h), cell: (h) => [state(h), h.verdict !== "healthy" && dim(" ", age(h.verdict_age_ms))] },
+    { head: "Network", cell: (h) => pathCell(h.host, "network", h.network) },
+    { head: "Storage", cell: (h) => pathCell(h.host, "store", h.storage) },
+    { head: "BMC", cell: (h) => pathCell(h.host, "bmc", h.power) },
+    { head: "VMs", sort: (h) => onMap(h.host)?.vms?.length ?? h.vms, cell: (h) => (onMap(h.host) ? el("span", { class: "name" }, vmStates(onMap(h.host)) || "none") : h.vms) },
+    { head: "Free memory", number: true, sort: free, cell: (h) => free(h) !== undefined && `${memory(free(h))} of ${memory(h.load.memory_mib)}` },
+    { head: "Notes", cell: (h) => el("div", { class: "remarks" }, h.verdict !== "healthy" && el("div", null, h.explanation_text || h.explanation), remarks(h).map((text) => el("div", { class: "warn" }, text))) },
+  ].filter(Boolean);
+  return list("Hosts", [...all].sort((a, b) => rank(b) - rank(a)), (h) => h.host, columns, {
+    address: true, noun: "host", example: "name, zone or state",
+    search: (h) => [h.host, h.verdict, state(h).textContent, h.zone, h.role, h.address, h.host === master && "master", h.maintenance && "maintenance"],
+  });
 }
 
 const decisions = (id) => `/v1/hosts/${encodeURIComponent(id)}/decisions`;
 
 export const hosts = {
   title: "Hosts",
-  needs: (id, query) => (id ? ["/v1/hosts", ...(onFencingTab(query) ? settingsNeeds(id) : ["/v1/vms", decisions(id)])] : ["/v1/hosts"]),
-  render: (id, query) => (id ? tabs(id, onFencingTab(query)) : all(query)),
+  needs: (id, query) => (id ? ["/v1/hosts", ...(onFencingTab(query) ? settingsNeeds(id) : [MAP, decisions(id)])] : ["/v1/hosts", MAP]),
+  render: (id, query) => (id ? tabs(id, onFencingTab(query)) : value("/v1/hosts") ? hostTable(value("/v1/hosts")) : el("p", { class: "dim" }, "Loading …")),
 };
 
 /** @type {(query: URLSearchParams) => boolean} */
@@ -76,48 +102,59 @@ function tabs(id, fencing) {
   ];
 }
 
-function all(query) {
-  const list = value("/v1/hosts");
-  if (!list) return el("p", { class: "dim" }, "Asking …");
-  const q = query.get("q") || "";
-  const found = list.filter((h) => matches(q, h.host, h.verdict, h.zone, h.role, h.address, h.maintenance && "maintenance"));
-  return [
-    list.length > 8 && filterBox("Filter hosts", "name, zone, verdict …", q, `${found.length} of ${plural(list.length, "host")}`),
-    hostTable(found, (value("/v1/status") || {}).master),
-  ];
-}
-
 function one(id) {
   const host = (value("/v1/hosts") || []).find((h) => h.host === id);
-  if (!host) return el("p", null, value("/v1/hosts") ? "There is no such host." : "Asking …");
-  const its = (value("/v1/vms") || []).filter((vm) => vm.owner === id);
+  if (!host) return el("p", null, value("/v1/hosts") ? ["There is no such host. ", link("hosts", "Show all hosts")] : "Loading …");
+  const mapped = onMap(id);
   return [
-    el("p", { class: "lead" }, word(host.verdict), dim(` for ${age(host.verdict_age_ms)}: `), host.explanation),
+    el("p", { class: "lead" }, state(host), dim(` for ${age(host.verdict_age_ms)}`), !host.summary && `: ${host.explanation}`),
     hostActions(host), // Above what comes and goes, so that no button moves under a finger.
-    actionsRequired(host.action_required, false),
+    host.summary ? el("div", { class: "card host-summary", "data-key": "summary" }, sentences({ ...host.summary, step: "" }, value("/v1/status") || {}, true)) : actionsRequired(host.action_required, false),
     remarks(host).map((text, i) => el("p", { class: "note warn", "data-key": "remark " + i }, text)),
-    host.proof && el("p", { class: "note", "data-key": "proof" }, `Proved dead, ${host.proof.kind}, by ${host.proof.by}, ${when(host.proof.at)}: ${host.proof.detail || ""}`),
-    section("Paths of evidence", table("Paths of evidence of " + id, ["Path", "State", "Last life", "Why"], [
-      ["Network", host.network], ["Storage", host.storage], ["Helper", host.helper], ["BMC", host.power],
-    ].map(([name, view]) => ({ key: name, cells: [name, word(view.state), view.age_ms ? age(view.age_ms) + " ago" : "", view.why] }))),
-    host.evidence && observations(host.evidence, "evidence", host.verdict !== "healthy")),
-    facts(["Address", host.address], ["Zone", host.zone], ["Role", host.role], ["Boot", host.boot], ["System UUID", host.uuid], ["Networks for VMs", (host.networks || []).join(", ")],
+    mapped && canFail(mapped) && el("p", { "data-key": "what-if" }, link("?host=" + encodeURIComponent(id), `What if ${id} failed now?`)),
+    section("Paths", mapped && table("Paths of " + id, ["Path", "State"], mapped.paths.map((path) => ({
+      key: `${path.kind} ${path.name}`, cells: [path.name ? "Store " + path.name : pathName(path), el("div", { class: "path" }, word(path.text, PATH_TONES[path.state]))],
+    }))), evidence(host)),
+    facts(["Address", host.address], ["Zone", host.zone], ["Role", host.role], ["Boot ID", host.boot], ["System UUID", host.uuid], ["Networks for VMs", (host.networks || []).join(", ")],
       ["Memory", host.connected && host.load.memory_mib > 0 && `${memory(host.load.memory_free_mib)} of ${memory(host.load.memory_mib)} free`],
-      ["Processors", host.connected && host.load.cpus > 0 && `${host.load.cpus}, ${plural(host.load.vcpus_running, "virtual one")} run`],
+      ["CPUs", host.connected && host.load.cpus > 0 && `${host.load.cpus}, with ${plural(host.load.vcpus_running, "vCPU")} in use`],
       ["Watchdog", host.watchdog && watchdogNote(host.watchdog)], ["Incident", host.incident && link("incidents/" + host.incident, host.incident)]),
     host.maintenance && leaving(host.maintenance),
     (host.devices || []).length > 0 && section("Fence devices", deviceTable([host])),
-    part("VMs", `VMs (${its.length})`, its.length > 0 ? table("VMs on " + id, ["VM", "State", "Protection", "#Memory"], its.slice(0, 50).map((vm) => ({
-      key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), word(vm.state), vm.protected ? "protected" : vm.recovered_by ? "protected by " + vm.recovered_by : "not protected: " + (vm.why || vm.not_protected || ""), memory(vm.memory_mib)],
-    }))) : el("p", { class: "dim" }, "None."), its.length > 50 && el("p", null, link("vms?q=" + encodeURIComponent(id), `All ${its.length} VMs`))),
+    host.role !== "witness" && vmSection(id),
     changes(value(decisions(id)) || []),
   ];
+}
+
+/**
+ * evidence is what the detector works from, in its own words.
+ * @param {any} host an entry of /v1/hosts
+ */
+function evidence(host) {
+  const paths = [["Network", host.network], ["Storage", host.storage], ["Helper", host.helper], ["BMC", host.power]];
+  return el("details", { "data-key": "raw", open: Boolean(failure(MAP)) }, el("summary", null, "Raw evidence"),
+    facts(["Verdict", `${host.verdict}: ${host.explanation}`], ["Missing", (host.missing || []).join("; ")], ["Hold", host.hold && `${host.hold.reason}: ${host.hold.detail}`],
+      ["Proof", host.proof && `${host.proof.kind}, by ${host.proof.by}, ${when(host.proof.at)}: ${host.proof.detail || ""}`]),
+    table("Raw evidence of " + host.host, ["Path", "State", "Last seen", "Detail"], paths.map(([name, view]) => ({
+      key: name, cells: [name, word(view.state), view.age_ms ? age(view.age_ms) + " ago" : "", view.why], sort: { 2: view.age_ms },
+    }))),
+    host.evidence && observations(host.evidence, "evidence", host.verdict !== "healthy"));
+}
+
+/** @param {string} id */
+function vmSection(id) {
+  if (!onMap(id)) return section("VMs", el("p", null, link("vms?q=" + encodeURIComponent(id), `Show the VMs on ${id}`)));
+  const its = onMap(id).vms || [];
+  return part("VMs", `VMs (${its.length})`, table("VMs on " + id, ["VM", "State", "Protection", "#Memory"], its.map((vm) => ({
+    key: vm.vm, sort: { 3: vm.memory_mib },
+    cells: [link("vms/" + vm.vm, vm.name), [word(vm.state, VM_TONES[vm.state]), " ", vm.why], vm.unprotected ? "not protected" : vm.manager ? "protected through " + vm.manager : "protected", memory(vm.memory_mib)],
+  })), { noun: "VM", empty: "None." }));
 }
 
 function hostActions(host) {
   const on = { host: host.host };
   const fenced = host.power.state !== "none" && host.role !== "witness";
-  return el("div", { class: "buttons", role: "group", "aria-label": "What can be done with " + host.host },
+  return el("div", { class: "buttons", role: "group", "aria-label": "Actions for " + host.host },
     host.role !== "witness" && (host.maintenance ? button("maintenance-end", on) : button("maintenance", on)),
     fenced && [button("blink", on), button("fence-test", on)],
     host.fenced && button("release", on),
@@ -131,27 +168,27 @@ function leaving(m) {
   if (left.length === 0) return null;
   const stands = (vm) => {
     const move = vm.migration;
-    if (vm.unprotected) return (vm.why || "not protected") + ": stop or move it by hand";
-    if (!move || move.cause !== "maintenance") return m.vms ? "waits for its turn" : "stays, as the operator said";
-    return move.result ? `${move.result}: ${move.detail || ""}` : `moves to ${move.to}, ${move.percent || 0} %`;
+    if (vm.unprotected) return (vm.why || "not protected") + ". Stop or move it yourself.";
+    if (!move || move.cause !== "maintenance") return m.vms ? "queued" : "stays here, as requested";
+    return move.result ? `${move.result}: ${move.detail || ""}` : `migrating to ${move.to}, ${move.percent || 0} %`;
   };
-  return section("VMs still here", table("VMs on a host in maintenance", ["VM", "How it stands"], left.map((vm) => ({ key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), stands(vm)] }))));
+  return section("VMs still here", table("VMs on a host in maintenance", ["VM", "Progress"], left.map((vm) => ({ key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), stands(vm)] }))));
 }
 
 function changes(list) {
-  return list.length > 0 && section("Changes of its verdict", table("Changes of the verdict", ["When", "From", "To", "Why", "By"], list.slice(0, 30).map((d) => ({
-    key: d.at + d.to, cells: [when(d.at), d.from ? word(d.from) : "", word(d.to), [d.why, d.evidence && observations(d.evidence, "d" + d.at)], d.by],
-  }))));
+  return list.length > 0 && section("History", table("Changes of the verdict", ["When", "From", "To", "Why", "Master"], list.map((d) => ({
+    key: d.at + d.to, sort: { 0: Date.parse(d.at) }, cells: [when(d.at), d.from ? word(d.from) : "", word(d.to), [d.why_text || d.why, d.evidence && observations(d.evidence, "d" + d.at)], d.by],
+  })), { noun: "change", pageSize: 20 }));
 }
 
 // deviceTable shows the fence devices of hosts with their latest tests.
 export function deviceTable(list) {
-  return table("Fence devices and their latest tests", ["Host", "Device", "Power", "Test", "Proof", "Tested"], list.flatMap((host) => (host.devices || []).map((d) => ({
-    key: `${host.host} ${d.level} ${d.device}`,
+  return table("Fence devices and their latest tests", ["Host", "Device", "Power", "Test", "Can confirm a power-off", "Tested"], list.flatMap((host) => (host.devices || []).map((d) => ({
+    key: `${host.host} ${d.level} ${d.device}`, sort: { 5: d.tested && (d.age_ms || 0) },
     cells: [
       link("hosts/" + host.host, host.host), `${d.device}, ${d.storage ? "storage" : `level ${d.level}`}`, word(d.power),
       d.failed ? [word(d.failed, "bad"), " ", d.detail, d.advice && el("div", { class: "dim" }, d.advice)] : d.tested ? word("passed", "good") : dim("not yet"),
-      d.trusted ? "its off would prove" : ["no: ", d.why], d.tested ? `${age(d.age_ms || 0)} ago, took ${age(d.took_ms || 0)}${d.via ? ", via " + d.via : ""}` : "",
+      d.trusted ? "yes" : ["no: ", d.why], d.tested ? `${age(d.age_ms || 0)} ago, took ${age(d.took_ms || 0)}${d.via ? ", via " + d.via : ""}` : "",
     ],
-  }))));
+  }))), { noun: "device" });
 }

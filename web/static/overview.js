@@ -1,87 +1,82 @@
 // The overview: what an operator on call wants to see first.
 
 import { button } from "./actions.js";
-import { live, value } from "./api.js";
+import { failure, value } from "./api.js";
 import { room } from "./demo.js";
-import { dim, el, link, name, part, section, table, word } from "./dom.js";
-import { hostTable } from "./hosts.js";
-import { brief, detailPath } from "./incidents.js";
-import { readinessSection, recoveryState } from "./readiness.js";
-import { actionsRequired } from "./required.js";
-import { age, clock, plural, tone } from "./words.js";
+import { el, link, name, section } from "./dom.js";
+import { clusterMap } from "./map.js";
+import { MAP } from "./map-model.js";
+import { canFail, hostPanel, hostPath, newsPanel } from "./map-panel.js";
+import { recoveryState } from "./readiness.js";
+import { table } from "./table.js";
+import { chosenCase, whatIf } from "./whatif.js";
+import { age, plural, when } from "./words.js";
 
-const ROWS = 20;    // a larger cluster is shown as a field of hosts
-const LATEST = 3;   // incidents, besides all that are open
-const MOST = 12;
-
-function shown() {
-  const all = value("/v1/incidents") || [];
-  return all.filter((incident, i) => !incident.closed_at || i < LATEST).slice(0, MOST);
-}
+/** @type {(query: URLSearchParams) => import("./map-model.js").MapHost | undefined} */
+const selectedHost = (query) => value(MAP)?.hosts.find((host) => host.host === query.get("host"));
 
 export const overview = {
   title: "Overview",
-  needs: () => ["/v1/hosts", "/v1/incidents", ...shown().map((incident) => detailPath(incident.id))],
-  render: () => {
+  needs: (_, query) => [MAP, ...(selectedHost(query) && selectedHost(query).state !== "up" ? [hostPath(query.get("host"))] : [])],
+  render: (_, query) => {
     const status = value("/v1/status");
-    const hosts = value("/v1/hosts");
-    if (!status || !hosts) return el("p", { class: "dim" }, "Asking …");
-    const incidents = shown();
-    const below = status.readiness?.state === "ready" || status.incidents_open > 0; // An open incident comes first.
-    return [
-      actionsRequired(status.action_required),
-      tiles(status),
-      held(status),
-      !below && readinessSection(status.readiness),
-      room(),
-      incidents.length > 0 && part("incidents", status.incidents_open > 0 ? "Open and latest incidents" : "Latest incidents", incidents.map(brief)),
-      section("Hosts", hosts.length <= ROWS ? hostTable(hosts, status.master) : field(hosts)),
-      below && readinessSection(status.readiness),
-      live.events.length > 0 && section("Just now", el("ol", { class: "events" }, live.events.slice(0, 12).map((event) =>
-        el("li", { "data-key": event.id || event.at + event.text }, el("span", { class: "mono dim" }, event.at ? clock(event.at) : ""), " ", event.text || event.kind)))),
-    ];
+    if (!status) return el("p", { class: "dim" }, "Loading …");
+    return [tiles(status), stage(status, query), held(status)];
   },
 };
+
+/**
+ * stage is the map with the panel beside it.
+ * @param {import("./banner.js").Status} status
+ * @param {URLSearchParams} query
+ */
+function stage(status, query) {
+  const map = value(MAP);
+  const host = selectedHost(query);
+  const answer = host && canFail(host) ? whatIf(host.host, map) : undefined;
+  return el("div", { class: "stage", "data-key": "stage" },
+    el("div", { "data-key": "main" },
+      map && query.get("host") && !host && el("p", { class: "note warn", "data-key": "unknown" }, `There is no host named "${query.get("host")}".`),
+      map ? clusterMap(map, query, (answer && chosenCase(answer, query).vms) || []) : noMap(), room()),
+    host ? hostPanel(host, answer, query) : newsPanel(status));
+}
+
+/** @returns {HTMLElement} */
+function noMap() {
+  const error = failure(MAP);
+  if (!error) return el("p", { class: "dim" }, "Loading …");
+  return el("p", { class: "note warn" }, error.status === 404 ? "The map appears once the master is upgraded. " : `The map cannot be shown: ${error.message} `, link("hosts", "Show the list of hosts"));
+}
 
 function tiles(s) {
   const tile = (name, to, text, tone, more) => el("div", { class: "tile", "data-key": name }, el("dt", null, to === null ? name : link(to, name)),
     el("dd", null, el("span", { class: "word " + tone }, text), more && [" ", more]));
   const c = s.capacity;
-  return el("dl", { class: "tiles" },
+  return el("dl", { class: "tiles", "data-key": "tiles" },
     tile("Hosts healthy", "hosts", `${s.hosts_up} of ${s.hosts}`, s.hosts_up === s.hosts ? "good" : "warn"),
     tile("Protected VMs running", "vms", `${s.vms_up} of ${s.vms}`, s.vms_up === s.vms ? "good" : "bad"),
     tile("Open incidents", "incidents", s.incidents_open, s.incidents_open ? "busy" : "good"),
-    tile("Room for failures", "capacity", c ? { yes: "enough", no: "not enough" }[c.survives] || "not known" : "not watched", c ? { yes: "good", no: "bad" }[c.survives] || "none" : "none"),
-    tile("Recovery", null, ...recoveryState(s), button(s.armed ? "disarm" : "arm")));
+    tile("Spare capacity", "capacity", c ? { yes: "enough", no: "not enough" }[c.survives] || "not known" : "not checked", c ? { yes: "good", no: "bad" }[c.survives] || "none" : "none"),
+    tile("Recovery", "readiness", ...recoveryState(s), button(s.armed ? "disarm" : "arm")));
 }
 
 // held lists all that does not go on, and what would let it.
 function held(s) {
   const list = (s.held || []).filter((h) => h.of !== "cluster" || h.hold.reason !== "disarmed"); // That is told above.
   return [
-    !s.armed && el("p", { class: "note warn", "data-key": "disarmed" }, `Recovery is disarmed since ${clock(s.disarmed_at)} by ${s.disarmed_by}: ${s.disarm_reason || "no reason was given"}.`,
-      s.disarm_pending && ` Finished first: ${s.disarm_pending}.`),
-    list.length > 0 && section("Held", table("What is held, and what releases it", ["What", "Why", "Since", "Goes on when"], list.map((h) => ({
+    !s.armed && el("p", { class: "note warn", "data-key": "disarmed" }, `Recovery is disarmed since ${when(s.disarmed_at)} by ${s.disarmed_by}: ${s.disarm_reason || "no reason was given"}.`,
+      s.disarm_pending && ` Still finishing: ${s.disarm_pending}.`),
+    list.length > 0 && section("On hold", table("What is on hold, and until when", ["What", "Why", "For", "Until"], list.map((h) => ({
       key: [h.of, h.host, h.incident, h.hold.reason].join(" "),
-      cells: [subject(h), [el("b", null, h.hold.reason), ": ", h.hold.detail], h.age_ms ? name(age(h.age_ms)) : "", h.release || ""],
+      cells: [subject(h), [h.hold_text || h.hold.detail, " ", el("span", { class: "badge" }, h.hold.reason)], h.age_ms ? name(age(h.age_ms)) : "", h.release || ""], sort: { 2: h.age_ms },
     })))),
-    (s.policies || []).length > 0 && section("Policies that cannot be kept", el("ul", null, s.policies.map((text) => el("li", null, text)))),
+    (s.policies || []).length > 0 && section("Policy problems", el("ul", null, s.policies.map((text) => el("li", null, text)))),
   ];
 }
 
 function subject(h) {
   if (h.of === "vm") return link("vms?q=held", `${plural(h.count || 1, "VM")}: ${(h.vms || []).join(", ")}${h.count > (h.vms || []).length ? " …" : ""}`);
-  if (h.of === "incident") return link("incidents/" + h.incident, `incident of ${h.host}`);
+  if (h.of === "incident") return link("incidents/" + h.incident, `Recovery of ${h.host}`);
   if (h.of === "host") return link("hosts/" + h.host, h.host);
-  return "the cluster";
-}
-
-// field shows many hosts on little room, those in trouble first.
-function field(hosts) {
-  const sick = hosts.filter((h) => h.verdict !== "healthy");
-  return [
-    sick.length > 0 && hostTable(sick.slice(0, ROWS), (value("/v1/status") || {}).master),
-    el("ul", { class: "field-of-hosts", "aria-label": "All hosts" }, hosts.map((h) =>
-      el("li", { "data-key": h.host }, el("a", { href: "#/hosts/" + h.host, class: "host" }, el("span", { class: "word " + tone(h.verdict) }, h.host), " ", el("span", { class: h.verdict === "healthy" ? "unseen" : null }, h.verdict), " ", dim(h.role === "witness" ? "witness" : plural(h.vms, "VM")))))),
-  ];
+  return "The cluster";
 }

@@ -15,7 +15,7 @@ import { el } from "./dom.js";
  */
 
 /** @type {Object<string, string>} The page's action for each step that has one. */
-const BUTTONS = { "confirm-off": "confirm-dead", arm: "arm", "end-maintenance": "maintenance-end", "power-on": "power-on", retry: "retry" };
+export const BUTTONS = { "confirm-off": "confirm-dead", arm: "arm", "end-maintenance": "maintenance-end", "power-on": "power-on", retry: "retry" };
 
 /**
  * @param {ActionRequired[] | undefined} list

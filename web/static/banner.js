@@ -1,0 +1,90 @@
+// @ts-check
+// The next step, with its button: at the top of every page, and under each problem on the overview.
+
+import { button } from "./actions.js";
+import { el, link } from "./dom.js";
+import { BUTTONS } from "./required.js";
+
+/**
+ * @typedef {object} Summary
+ * @property {string} severity ok, working, warning or critical
+ * @property {string} title
+ * @property {string} happened
+ * @property {string} [affected]
+ * @property {string} next ends with a colon if there is a command
+ * @property {string} [command]
+ * @property {string} [step] what the command does, if it ends a wait for an operator
+ * @property {string} [host]
+ * @property {string} [incident]
+ */
+
+/**
+ * @typedef {object} Status
+ * @property {boolean} healthy
+ * @property {boolean} armed
+ * @property {Summary[]} [summaries] most urgent first
+ * @property {number} [summaries_omitted]
+ * @property {import("./required.js").ActionRequired[]} [action_required]
+ * @property {import("./readiness.js").Readiness} [readiness]
+ */
+
+/** @type {Object<string, string>} */
+export const SEVERITY_TONES = { ok: "good", working: "busy", warning: "warn", critical: "bad" };
+
+/**
+ * @param {Status} status
+ * @returns {Summary[]} the master's summaries, or what an older master has in their place
+ */
+export const summariesOf = (status) => status.summaries || (status.action_required || []).map((a) => ({
+  severity: "critical", title: "Action required", happened: a.summary, next: a.advice + ":", command: a.command, step: a.step, host: a.host,
+}));
+
+/** @type {(status: Status) => Summary | undefined} the problem that the top of the page is about */
+export const firstProblem = (status) => (status.healthy ? undefined : summariesOf(status).find((summary) => summary.severity !== "ok"));
+
+/**
+ * @param {Status | undefined} status
+ * @returns {string[]} what the dialogs of the next steps must know to name their consequences
+ */
+export function stepNeeds(status) {
+  if (!status || !summariesOf(status).some((summary) => BUTTONS[summary.step || ""])) return [];
+  const retries = (status.action_required || []).filter((a) => a.step === "retry").slice(0, 10).map((a) => "/v1/vms/" + encodeURIComponent(a.vms[0].vm));
+  return ["/v1/hosts", ...retries];
+}
+
+/**
+ * @param {Summary} summary
+ * @param {Status} status
+ * @returns {unknown[]} the step as text, as a command and as a button
+ */
+function step(summary, status) {
+  const action = BUTTONS[summary.step || ""];
+  const vm = status.action_required?.find((a) => a.command === summary.command)?.vms[0]?.vm || "";
+  return [
+    summary.next, summary.command && [" ", el("code", null, summary.command)], " ",
+    action && (vm || action !== "retry") && button(action, { host: summary.host || "", vm }),
+  ];
+}
+
+/**
+ * @param {Summary} summary
+ * @param {Status} status
+ * @param {boolean} withStep
+ * @returns {unknown[]}
+ */
+export const sentences = (summary, status, withStep) => [
+  el("p", null, summary.happened), summary.affected && el("p", null, summary.affected),
+  withStep && summary.next && el("p", { class: "step" }, step(summary, status)),
+];
+
+/**
+ * @param {Status} status
+ * @returns {unknown[] | undefined} the line under the cluster's state, if something is wrong
+ */
+export function nextStep(status) {
+  const label = el("b", null, "Next step: ");
+  const problem = firstProblem(status);
+  if (problem) return [label, step(problem, status)];
+  const fix = status.readiness?.problems?.find((p) => p.level === "blocking" && p.fix)?.fix;
+  return fix && !status.healthy ? [label, fix, " ", link("readiness", "Show all problems")] : undefined;
+}

@@ -1,0 +1,60 @@
+// @ts-check
+// The panel beside the map: the selected host, or else what is going on in the cluster.
+
+import { live, value } from "./api.js";
+import { SEVERITY_TONES, firstProblem, sentences, summariesOf } from "./banner.js";
+import { el, link, word } from "./dom.js";
+import { VM_TONES, hostState, isDark, mapAddress } from "./map-model.js";
+import { vmList, whatIfSection } from "./whatif.js";
+import { clock, plural } from "./words.js";
+
+/** @typedef {import("./banner.js").Status} Status */
+/** @typedef {import("./map-model.js").MapHost} MapHost */
+
+const MOST_EVENTS = 6;
+
+/** @type {(host: string) => string} */
+export const hostPath = (host) => "/v1/hosts/" + encodeURIComponent(host);
+
+/** @type {(host: MapHost) => boolean} whether it makes sense to ask what its failure would do */
+export const canFail = (host) => host.role !== "witness" && !isDark(host);
+
+/**
+ * @param {MapHost} host
+ * @param {import("./whatif.js").WhatIf | undefined} answer
+ * @param {URLSearchParams} query
+ * @returns {HTMLElement}
+ */
+export function hostPanel(host, answer, query) {
+  const summary = host.state !== "up" && value(hostPath(host.host))?.summary;
+  return el("aside", { class: "panel", "aria-label": "Selected host", "data-key": "host " + host.host }, el("div", { class: "card" },
+    el("div", { class: "panel-head" }, el("h3", null, host.host), word(...hostState(host)),
+      el("a", { id: "close-host", href: mapAddress(query, { host: "", case: "" }) }, "Close")),
+    el("p", { class: "links" }, link("hosts/" + encodeURIComponent(host.host), "Details and actions"), host.incident && link("incidents/" + host.incident, "Incident")),
+    summary && sentences(summary, value("/v1/status"), true),
+    host.role === "witness" && el("p", null, "A witness votes and runs no VMs."),
+    canFail(host) && whatIfSection(host.host, answer, query),
+    !answer && vmList("vms", "VMs on this host", host.vms || [], (vm) => [word(vm.state, VM_TONES[vm.state]), vm.why && el("span", { class: "why" }, vm.why)])));
+}
+
+/**
+ * @param {Status} status
+ * @returns {HTMLElement}
+ */
+export function newsPanel(status) {
+  const first = firstProblem(status); // Its next step is at the top of the page.
+  return el("aside", { class: "news", "aria-label": "What is going on", "data-key": "news" },
+    summariesOf(status).map((summary) => el("article", {
+      class: "card summary is-" + SEVERITY_TONES[summary.severity], "aria-label": summary.title, "data-key": [summary.incident, summary.host, summary.title].join(" "),
+    }, el("h3", null, word(summary.title, SEVERITY_TONES[summary.severity])), sentences(summary, status, summary.happened !== first?.happened),
+    el("p", { class: "links" }, summary.incident && link("incidents/" + summary.incident, "Time line"), summary.host && link("hosts/" + encodeURIComponent(summary.host), summary.host)))),
+    Boolean(status.summaries_omitted) && el("p", { "data-key": "more" }, link("incidents", `${plural(status.summaries_omitted, "more problem")}`)),
+    el("div", { class: "card tip", "data-key": "tip" }, el("h3", null, "What if a host failed?"),
+      el("p", { class: "dim" }, "Select a host to see where its VMs would restart, and how soon. Nothing is changed.")),
+    live.events.length > 0 && el("div", { class: "card recent", "data-key": "events" }, el("h3", null, "Recent events"),
+      el("ol", { class: "events" }, live.events.slice(0, MOST_EVENTS).map(eventLine))));
+}
+
+/** @type {(event: {id?: string, at?: string, kind: string, message?: string, text?: string}) => HTMLElement} */
+const eventLine = (event) => el("li", { "data-key": event.id || `${event.at} ${event.text}` },
+  el("span", { class: "mono dim" }, event.at ? clock(event.at) : ""), " ", el("span", null, event.message || event.text || event.kind));
