@@ -312,7 +312,7 @@ func TestWatchdogLivesByBeats(t *testing.T) {
 	dog.broken(errors.New("device gone"))
 	comes(t, "people are told", func() bool { return told.has(notify.KindWatchdogTrouble, "device gone") })
 	dog.broken(nil)
-	comes(t, "and of its end", func() bool { return told.has(notify.KindWatchdogWorks, "in order") })
+	comes(t, "and of its end", func() bool { return told.has(notify.KindWatchdogWorks, "works again") })
 }
 
 // P8, P9: a device whose driver does not come back is told of, and not said to be
@@ -340,11 +340,11 @@ func TestWatchdogWhoseDeviceHangs(t *testing.T) {
 	release := sync.OnceFunc(dog.driver.Unlock)
 	defer release()
 	comes(t, "people are told", func() bool { return told.has(notify.KindWatchdogTrouble, "has been blocked") })
-	if v := a.selffence.ViewWatchdog(); !strings.Contains(v.Why, "not petted") || armed() != "0" {
+	if v := a.selffence.ViewWatchdog(); !strings.Contains(v.Why, "not being petted") || armed() != "0" {
 		t.Errorf("%+v, measured as armed %s", v, armed())
 	}
 	release()
-	comes(t, "and of its end", func() bool { return told.has(notify.KindWatchdogWorks, "in order") })
+	comes(t, "and of its end", func() bool { return told.has(notify.KindWatchdogWorks, "works again") })
 	if v := a.selffence.ViewWatchdog(); v.Why != "" {
 		t.Errorf("%+v afterwards", v)
 	}

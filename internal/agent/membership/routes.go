@@ -80,7 +80,7 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 	case managed && (alive || h.Removal != nil):
 		return true, k.begin(ctx, id, q, c, alive)
 	case managed && h.Boot != "" && !h.Over() && h.Released == "":
-		return false, api.Refused("the agent of %s does not report, and the host is not proved dead: "+
+		return false, api.Refused("the agent of %s does not report, and the host is not confirmed dead: "+
 			"start its agent, or run 'haven fence confirm %[1]s' if it is off for good", id)
 	case q.Drain && alive:
 		return false, api.Refused("the host list is in each host's file, so a host that is alive cannot be removed: "+

@@ -58,7 +58,7 @@ func maskedKeys(s config.Settings) []string {
 func checkUnmasked(changes []client.SettingChange) error {
 	for _, c := range changes {
 		if strings.Contains(c.New, config.Masked) && config.IsMasked(c.Key) {
-			return api.BadRequest(fmt.Errorf("%s: %s stands for a value that only an admin can read; export the settings as an admin", c.Key, config.Masked))
+			return api.BadRequest(fmt.Errorf("%s: %s masks a value that only an admin can read; export the settings as an admin", c.Key, config.Masked))
 		}
 	}
 	return nil
