@@ -37,7 +37,7 @@ func followCache(ctx context.Context, live *config.Live, web *helper.Server, bea
 		if err != nil {
 			if err.Error() != logged {
 				logged = err.Error()
-				log.Error("new settings cannot be used; the previous ones stay until the cause is corrected", "error", err)
+				log.Error("cannot use the new settings; keeping the previous ones until the cause is fixed", "error", err)
 			}
 			continue
 		}

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -20,13 +19,17 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/sys/stdflag"
 	"github.com/haven-ha/haven/internal/sys/stores"
+	buildversion "github.com/haven-ha/haven/internal/version"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// version is set by the build.
-var version = "dev"
+// version is set by the linker in a release build.
+var version string
+
+const about = "haven-helper runs beside havend on every hypervisor. It shows that the host is\nalive, and which VMs it runs, even when the agent is down."
 
 // storeChild is the hidden argument of a store's child process.
 const storeChild = "store-child"
@@ -45,25 +48,18 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return storagebeat.ChildMain(args[1:], os.Stdin, os.Stdout, stores.Types()...)
 	}
 	flags := flag.NewFlagSet("haven-helper", flag.ContinueOnError)
-	flags.SetOutput(stderr)
 	path := flags.String("config", "/etc/haven/haven.yaml", "configuration `file` of the cluster")
 	name := flags.String("host", "", "`name` of this host in the hosts section (default: its hostname)")
-	bootID := flags.String("boot-id", service.KernelBootID, "`file` that names this boot")
+	bootID := flags.String("boot-id", service.KernelBootID, "`file` with the ID of this boot")
 	uri := flags.String("libvirt-uri", "", "libvirt driver to open (default: qemu:///system)")
 	check := flags.Bool("check", false, "check the configuration and run the start-up without opening ports, then exit")
 	showVersion := flags.Bool("version", false, "print the version and exit")
-	if err := flags.Parse(args); err != nil {
-		if errors.Is(err, flag.ErrHelp) {
-			return exitOK
-		}
-		return exitUsage
+	if code, ok := stdflag.Parse(flags, about, args, stdout, stderr); !ok {
+		return code
 	}
 	switch {
-	case flags.NArg() > 0:
-		fmt.Fprintf(stderr, "haven-helper: %q: no arguments are expected\n", flags.Arg(0))
-		return exitUsage
 	case *showVersion:
-		fmt.Fprintln(stdout, version)
+		fmt.Fprintln(stdout, buildversion.Of(version))
 		return exitOK
 	case *check:
 		return checkStart(*path, place{name: *name, bootFile: *bootID, uri: *uri, checkOnly: true}, stdout)
@@ -88,7 +84,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return exitFailed
 	}
 	if err := service.CheckMember(cfg.DataDir); err != nil {
-		log.Warn("haven-helper stops", "why", err)
+		log.Warn("haven-helper is stopping", "why", err)
 		return service.ExitRemoved
 	}
 	return exitOK
@@ -156,7 +152,7 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	ended := make(chan error, 1)
 	running.Go(func() {
 		ended <- web.Run(parts, func(addr string) {
-			log.Info("answering", "address", addr, "tls", !cfg.Helper.Plain, "stores", len(cfg.Heartbeat.Stores), "version", version)
+			log.Info("answering", "address", addr, "tls", !cfg.Helper.Plain, "stores", len(cfg.Heartbeat.Stores), "version", buildversion.Of(version))
 			service.Tell(log, service.Ready)
 		})
 	})
@@ -179,7 +175,7 @@ func self(cfg *config.Config, name string) (haven.HostID, error) {
 		return "", err
 	}
 	if cfg.Hosts[id].Role == haven.RoleWitness {
-		return "", fmt.Errorf("host %q is a witness: it has no VMs, and needs no helper", id)
+		return "", fmt.Errorf("host %q is a witness: it runs no VMs, so it needs no helper", id)
 	}
 	return id, nil
 }
@@ -194,7 +190,7 @@ func newWeb(cfg *config.Config, certs *certificates, vms helper.Lister, password
 	if cfg.Helper.PasswordFile != "" {
 		var err error
 		if o.Password, err = password.Text(); err != nil {
-			return nil, fmt.Errorf("load password: %w", err)
+			return nil, fmt.Errorf("cannot load the password: %w", err)
 		}
 	}
 	o.Neighbours = neighbours(cfg)

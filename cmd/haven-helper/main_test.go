@@ -256,10 +256,13 @@ func TestCommandLine(t *testing.T) {
 		stdout string
 		stderr string
 	}{
-		{"help", []string{"-h"}, exitOK, "", "-config"},
-		{"version", []string{"--version"}, exitOK, version, ""},
-		{"argument", []string{"run"}, exitUsage, "", "no arguments"},
-		{"unknown flag", []string{"--nothing"}, exitUsage, "", "not defined"},
+		{"help", []string{"-h"}, exitOK, "--config file", ""},
+		{"version", []string{"--version"}, exitOK, "dev\n", ""},
+		{"argument", []string{"run"}, exitUsage, "", `unexpected argument "run"`},
+		{"unknown flag", []string{"--nothing"}, exitUsage, "", `unknown flag "--nothing"`},
+		{"mistyped flag", []string{"--confg", "x"}, exitUsage, "", "did you mean --config?"},
+		{"flag without dashes", []string{"version"}, exitUsage, "", "did you mean --version?"},
+		{"no value", []string{"--host"}, exitUsage, "", "--host needs a value"},
 		{"no file", []string{"--config", "/nonexistent.yaml"}, exitFailed, "", "nonexistent.yaml"},
 		{"unknown host", []string{"--config", s.file, "--host", "h9"}, exitFailed, "", "h9"},
 		{"witness", []string{"--config", s.file, "--host", "v1"}, exitFailed, "", "witness"},
@@ -353,7 +356,7 @@ func TestReload(t *testing.T) {
 		t.Errorf("check with the new password = %d %q", code, body)
 	}
 	s.write("password", "")
-	reload("the old one stays")
+	reload("keeping the previous")
 	if answers("new-secret") != 503 {
 		t.Error("a bad file took the old password away")
 	}

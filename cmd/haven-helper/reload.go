@@ -24,7 +24,7 @@ func reloadAt(ctx context.Context, signals <-chan os.Signal, web *helper.Server,
 		if web.Protected() {
 			changed, err := password.Reload()
 			if err != nil {
-				log.Error("the password cannot be read again; the old one stays", "error", err)
+				log.Error("cannot reload the password; keeping the previous one", "error", err)
 			} else if text, err := password.Text(); err == nil {
 				web.SetPassword(text)
 			}

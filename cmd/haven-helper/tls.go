@@ -44,7 +44,7 @@ func loadCertificates(cfg *config.Config, log *slog.Logger) (*certificates, erro
 	}
 	own, err := pki.LoadServerCertificate(c.certFile, c.keyFile)
 	if err != nil {
-		return nil, fmt.Errorf("load certificate: %w", err)
+		return nil, fmt.Errorf("cannot load the certificate: %w", err)
 	}
 	c.own.Store(&own)
 	return c, nil
@@ -58,10 +58,10 @@ func (c *certificates) readRoots() error {
 	}
 	pem, err := os.ReadFile(c.certFile)
 	if err != nil {
-		return fmt.Errorf("load certificate: %w", err)
+		return fmt.Errorf("cannot load the certificate: %w", err)
 	}
 	if err := fileform.AddRoots(roots, pem); err != nil {
-		return fmt.Errorf("load certificate: %s: %w", c.certFile, err)
+		return fmt.Errorf("cannot load the certificate %s: %w", c.certFile, err)
 	}
 	c.roots.Store(roots)
 	return nil
@@ -109,12 +109,12 @@ func (c *certificates) renew(ctx context.Context) {
 
 func (c *certificates) reload() {
 	if err := c.readRoots(); err != nil {
-		c.log.Warn("authorities cannot be read again; the old ones stay", "error", err)
+		c.log.Warn("cannot reload the CA certificates; keeping the previous ones", "error", err)
 	}
 	cert, err := pki.LoadServerCertificate(c.certFile, c.keyFile)
 	switch {
 	case err != nil:
-		c.log.Warn("certificate cannot be read again; the old one stays", "error", err)
+		c.log.Warn("cannot reload the certificate; keeping the previous one", "error", err)
 	case !sameLeaf(&cert, c.own.Load()):
 		c.own.Store(&cert)
 		c.log.Info("certificate was renewed")

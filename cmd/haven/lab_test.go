@@ -78,7 +78,7 @@ func TestStoreOnADevice(t *testing.T) {
 	}
 	lun := device()
 	_, why := haven(t, 1, "store", "check", lun, "--cluster", "lab")
-	says(t, why, "is no store", "another device than you think")
+	says(t, why, "is not a Haven store", "check that it is the right device")
 	out, _ := haven(t, 0, "store", "init", lun, "--cluster", "lab", "--slots", "16")
 	says(t, out, lun+" is now store", "of cluster lab")
 	_, why = haven(t, 1, "store", "init", lun, "--cluster", "lab")
@@ -116,7 +116,7 @@ func TestStoreOnADevice(t *testing.T) {
 	says(t, out, `"slot": 7`)
 	out, why = haven(t, 0, "store", "check", lun, "--cluster", "lab")
 	says(t, strings.Join(strings.Fields(out), " "), "can be read and written", "block device 7:", "Slots 16", "Records 1, of which 1 are valid")
-	says(t, why, "it is no shared store") // a loop device is this host's own
+	says(t, why, "a store must be shared by all hosts") // a loop device is this host's own
 	_, why = haven(t, 1, "store", "check", lun, "--cluster", "prod")
 	says(t, why, `want cluster "prod"`)
 

@@ -12,11 +12,12 @@ import (
 	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/stores"
+	buildversion "github.com/haven-ha/haven/internal/version"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// version is set by the build.
-var version = "dev"
+// version is set by the linker in a release build.
+var version string
 
 // storeChild is the hidden argument of a store's child process.
 const storeChild = "store-child"
@@ -33,7 +34,8 @@ func run() int {
 	defer stop()
 	return cli.Run(ctx, cli.Env{
 		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv, Now: time.Now,
-		Hostname: os.Hostname, Version: version, StoreChild: []string{"/proc/self/exe", storeChild}, Agent: havend(), Terminal: cli.NewTerminal(os.Stdin, os.Stderr),
+		Hostname: os.Hostname, Version: buildversion.Of(version), StoreChild: []string{"/proc/self/exe", storeChild}, Agent: havend(),
+		Terminal: cli.NewTerminal(os.Stdin, os.Stderr), Width: cli.TerminalWidth(os.Stdout),
 		ConfigOptions: []config.Option{config.WithStoreTypes(stores.Usable()...)},
 	})
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/service"
+	buildversion "github.com/haven-ha/haven/internal/version"
 )
 
 // realParts describes this host's agent, for the start and for the check.
 func realParts(cfg *config.Config, name, bootID string, log *slog.Logger) (system.Real, error) {
 	host, err := service.Self(cfg, name)
 	return system.Real{
-		Config: cfg, Host: host, BootIDFile: bootID, Version: version, Log: log.With("self", host),
+		Config: cfg, Host: host, BootIDFile: bootID, Version: buildversion.Of(version), Log: log.With("self", host),
 		StoreChild: []string{"/proc/self/exe", storeChild}, LockChild: []string{"/proc/self/exe", lockChild},
 		FenceLauncher: []string{"/proc/self/exe", fenceLauncher}, ConfigOptions: service.ConfigOptions(),
 	}, err

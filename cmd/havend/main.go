@@ -1,4 +1,9 @@
 // Havend is the agent that runs on every host of a Haven cluster.
+//
+// Some BMCs have certificates with a negative serial number. "go install" of a released
+// version ignores the same setting in go.mod.
+//
+//go:debug x509negativeserial=1
 package main
 
 import (
@@ -28,13 +33,17 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fdhold"
 	"github.com/haven-ha/haven/internal/sys/logind"
 	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/sys/stdflag"
 	"github.com/haven-ha/haven/internal/sys/stores"
+	buildversion "github.com/haven-ha/haven/internal/version"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// version is set by the build.
-var version = "dev"
+// version is set by the linker in a release build.
+var version string
+
+const about = "havend is Haven's agent. It runs on every host of the cluster, usually as\nhavend.service. Use 'haven' to inspect and operate the cluster."
 
 // storeChild is the hidden argument of a store's child process.
 const storeChild = "store-child"
@@ -73,33 +82,26 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return exitCode(fdhold.RunService(os.Getenv, stop, stderr), stderr)
 	}
 	flags := flag.NewFlagSet("havend", flag.ContinueOnError)
-	flags.SetOutput(stderr)
 	path := flags.String("config", "/etc/haven/haven.yaml", "configuration `file` of the cluster")
 	name := flags.String("host", "", "`name` of this host in the hosts section (default: its hostname)")
-	bootID := flags.String("boot-id", "", "`file` that names this boot (default: the kernel's)")
+	bootID := flags.String("boot-id", "", "`file` with the ID of this boot (default: the kernel's)")
 	check := flags.Bool("check", false, "check the configuration and run the start-up without opening ports or changing files, then exit")
 	asJSON := flags.Bool("json", false, "with --check: print the result as JSON, for 'haven config check'")
-	gate := flags.String("boot-gate", "", "keep VMs that Haven protects from being started by this host itself, as the agent's data `directory` tells, and exit; for the time before libvirt starts")
-	unfence := flags.Bool("unfence", false, "restore this host's storage access through fence devices such as fence_scsi, and exit; once in each boot, before VMs start")
-	kdumpToken := flags.Bool("kdump-token", false, "print the kernel parameter with which a crash kernel proves that this boot crashed, and exit")
-	giveBack := flags.Bool("give-back", false, "let this host's VM manager start VMs again as it did before Haven, and exit; for a host that leaves Haven for good")
-	recoverBy := flags.String("recover-quorum", "", "after most voters were lost for good, and with the agent stopped: make this host the only voter, in the `name` of an operator; it shows what it will do, and asks")
-	drop := flags.String("drop-hosts", "", "after all voters were lost, and with the agent stopped: take these `hosts`, with commas between them, out of this host's copy of the cluster's settings")
-	removable := flags.Bool("removable", false, "find out whether Haven may be removed from this host, and exit; with 1 while the cluster protects VMs of this host")
-	examine := flags.Bool("examine", false, "look at this host without an agent, print what was found as JSON, and exit; 'haven doctor' does this and says what it means")
+	gate := flags.String("boot-gate", "", "stop libvirt from autostarting the protected VMs listed in the agent's data `directory`, and exit; runs at boot, before libvirt")
+	unfence := flags.Bool("unfence", false, "restore this host's storage access through fence devices such as fence_scsi, and exit; runs once per boot, before VMs start")
+	kdumpToken := flags.Bool("kdump-token", false, "print the kernel parameter that lets a crash kernel report this boot's crash, and exit")
+	giveBack := flags.Bool("give-back", false, "restore libvirt's autostart of this host's VMs, and exit; use it when the host leaves Haven permanently")
+	recoverBy := flags.String("recover-quorum", "", "make this host the only voter after most voters are permanently lost; stop the agent first, and give your `name` for the audit log; asks for confirmation")
+	drop := flags.String("drop-hosts", "", "remove these comma-separated `hosts` from this host's copy of the settings after all voters are lost; stop the agent first")
+	removable := flags.Bool("removable", false, "check whether Haven can be uninstalled from this host; exits with 1 while the host has protected VMs")
+	examine := flags.Bool("examine", false, "inspect this host without a running agent, print the results as JSON, and exit; used by 'haven doctor'")
 	showVersion := flags.Bool("version", false, "print the version and exit")
-	if err := flags.Parse(args); err != nil {
-		if errors.Is(err, flag.ErrHelp) {
-			return exitOK
-		}
-		return exitUsage
+	if code, ok := stdflag.Parse(flags, about, args, stdout, stderr); !ok {
+		return code
 	}
 	switch {
-	case flags.NArg() > 0:
-		fmt.Fprintf(stderr, "havend: %q: no arguments are expected\n", flags.Arg(0))
-		return exitUsage
 	case *showVersion:
-		fmt.Fprintln(stdout, version)
+		fmt.Fprintln(stdout, buildversion.Of(version))
 		return exitOK
 	case *gate != "":
 		return exitCode(system.BootGate(*gate, libvirt.SystemBootFiles(), stdout), stderr)
@@ -148,7 +150,7 @@ func runAgent(cfg *config.Config, path, name, bootID string, stderr io.Writer) i
 	switch {
 	case errors.Is(err, membership.ErrRemoved):
 		if err := service.MarkRemoved(cfg.DataDir, cfg.Cluster); err != nil {
-			log.Warn("the removal could not be recorded; stop haven-helper yourself", "error", err)
+			log.Warn("cannot record that this host was removed; run 'systemctl stop haven-helper'", "error", err)
 		}
 		return service.ExitRemoved
 	case errors.Is(err, consensus.ErrRejoin):
@@ -167,7 +169,7 @@ func startAgain() error {
 	if err == nil {
 		err = syscall.Exec(program, os.Args, os.Environ())
 	}
-	return fmt.Errorf("start again to rejoin the cluster: %w", err)
+	return fmt.Errorf("cannot restart the agent to rejoin the cluster: %w", err)
 }
 
 // removableFrom says whether Haven may be removed from a host with this configuration,
@@ -175,7 +177,7 @@ func startAgain() error {
 func removableFrom(path string) error {
 	dir, err := config.DataDir(path)
 	if err != nil {
-		return fmt.Errorf("find the agent's data directory: %w", err)
+		return fmt.Errorf("cannot find the agent's data directory: %w", err)
 	}
 	return system.Removable(dir)
 }
@@ -245,7 +247,7 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 		bye, cancel := context.WithTimeout(ctx, leaveTimeout)
 		defer cancel()
 		if err := a.Leave(bye, reason); err != nil {
-			log.Warn("not everybody was told of the leave", "error", err)
+			log.Warn("could not notify all hosts that this agent is stopping", "error", err)
 		}
 		stop()
 	}
@@ -296,7 +298,7 @@ func printKdumpToken(cfg *config.Config, name, bootID string, stdout io.Writer) 
 	}
 	token, err := system.Real{Config: cfg, Host: host, BootIDFile: bootID}.KdumpToken()
 	if err != nil {
-		return fmt.Errorf("make the kdump token: %w", err)
+		return fmt.Errorf("cannot create the kdump token: %w", err)
 	}
 	_, err = fmt.Fprintln(stdout, token)
 	return err
@@ -320,12 +322,12 @@ func printFacts(path, name string, stdout io.Writer) error {
 	ctx, cancel := context.WithTimeout(context.Background(), examineTimeout)
 	defer cancel()
 	parts := system.Real{
-		Host: host, Version: version, Log: slog.New(slog.DiscardHandler), ConfigOptions: service.ConfigOptions(),
+		Host: host, Version: buildversion.Of(version), Log: slog.New(slog.DiscardHandler), ConfigOptions: service.ConfigOptions(),
 		StoreChild: []string{"/proc/self/exe", storeChild}, FenceLauncher: []string{"/proc/self/exe", fenceLauncher},
 	}
 	data, err := json.MarshalIndent(parts.See(ctx, path), "", "  ")
 	if err != nil {
-		return fmt.Errorf("encode what was found: %w", err)
+		return fmt.Errorf("cannot format the results: %w", err)
 	}
 	fmt.Fprintf(stdout, "%s\n", data)
 	return nil
@@ -339,12 +341,12 @@ func leaveVMs(ctx context.Context, a *agent.Agent, log *slog.Logger) {
 	err := a.Announce(announced, haven.LeaveShutdown)
 	cancel()
 	if err != nil {
-		log.Warn("not everybody was told of the shutdown", "error", err)
+		log.Warn("could not notify all hosts of the shutdown", "error", err)
 	}
 	if err := a.LeaveVMs(ctx, func(more time.Duration) {
 		service.Tell(log, fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", (more+leaveTimeout).Microseconds()))
 	}); err != nil {
-		log.Warn("the host shuts down with VMs on it", "error", err)
+		log.Warn("the host is shutting down with VMs still on it", "error", err)
 	}
 }
 
@@ -357,7 +359,7 @@ func watchShutdown(ctx context.Context, a *agent.Agent, log *slog.Logger) {
 			reason = haven.LeaveShutdown
 		}
 		if err := a.Announce(ctx, reason); err != nil {
-			log.Warn("not everybody was told of the shutdown", "coming", coming, "error", err)
+			log.Warn("could not notify all hosts of the shutdown", "coming", coming, "error", err)
 		}
 	}}
 	w.Run(ctx)

@@ -36,6 +36,20 @@ const (
 	NeedNobody               // everybody, also without a credential: to get one
 )
 
+// credential names what meets the need, for an error message.
+func (n Need) credential() string {
+	switch n {
+	case NeedOperator:
+		return "the operator or admin role"
+	case NeedAdmin:
+		return "the admin role"
+	case NeedHost:
+		return "a host's certificate"
+	case NeedViewer, NeedNobody:
+	}
+	return "the viewer role"
+}
+
 // Route is one thing that can be asked.
 type Route struct {
 	Pattern  string // as of http.ServeMux: "GET /v1/members"
@@ -133,11 +147,11 @@ func (c *Call) decode(into any, strict bool) error {
 	}
 	err := d.Decode(into)
 	if errors.Is(err, io.EOF) {
-		err = errors.New("the body is empty: want JSON, {} at least")
+		err = errors.New("the request body is empty; send JSON, at least {}")
 	}
 	if err == nil {
 		if _, end := d.Token(); !errors.Is(end, io.EOF) {
-			err = errors.New("there is more after the value")
+			err = errors.New("the request body has extra data after the JSON value")
 		}
 	}
 	if err != nil {
@@ -185,7 +199,7 @@ func Handler(c Config) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !s.unlimited(r) && !s.limiter.Take(remoteIP(r), 1, time.Now()) {
 			w.Header().Set("Retry-After", "1")
-			s.fail(w, r, problem(http.StatusTooManyRequests, "too many requests", fmt.Sprintf("more than %d in a second", requestRate)))
+			s.fail(w, r, problem(http.StatusTooManyRequests, "too many requests", fmt.Sprintf("the limit is %d per second", requestRate)))
 			return
 		}
 		if err := origin.Check(r); err != nil {
@@ -233,7 +247,7 @@ func (s *server) route(route Route) http.Handler {
 			if _, long := errors.AsType[*http.MaxBytesError](err); long {
 				status = http.StatusRequestEntityTooLarge
 			}
-			s.fail(w, r, problem(status, "body not read", err.Error()))
+			s.fail(w, r, problem(status, "cannot read the request body", err.Error()))
 			return
 		}
 		c.Body = body

@@ -252,7 +252,7 @@ func TestWordsOfErrors(t *testing.T) {
 	})
 	for _, tt := range []struct{ path, title, words string }{
 		{"/missing", "not found", "host x: not found"},
-		{"/body", "bad request", "bad request: the body is empty: want JSON, {} at least"},
+		{"/body", "bad request", "bad request: the request body is empty; send JSON, at least {}"},
 	} {
 		_, body := s.ask(t, s.operator(t, pki.RoleViewer), http.MethodPost, tt.path, "", nil)
 		var e client.Error

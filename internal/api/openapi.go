@@ -58,10 +58,10 @@ func describe(version string, routes []Route) json.RawMessage {
 		"paths":   paths,
 		"components": object{
 			"schemas":   s.all,
-			"responses": object{"Problem": object{"description": "It was not done, and why (RFC 9457).", "content": object{problemType: problem}}},
+			"responses": object{"Problem": object{"description": "The request failed; the body says why (RFC 9457).", "content": object{problemType: problem}}},
 			"securitySchemes": object{
-				"certificate": object{"type": "mutualTLS", "description": "A certificate of 'haven pki client'."},
-				"token":       object{"type": "http", "scheme": "bearer", "description": "A token of 'haven token create'."},
+				"certificate": object{"type": "mutualTLS", "description": "A client certificate from 'haven pki client'."},
+				"token":       object{"type": "http", "scheme": "bearer", "description": "A bearer token from 'haven token create'."},
 				"session":     object{"type": "apiKey", "in": "cookie", "name": sessionCookie},
 			},
 		},
@@ -93,7 +93,7 @@ func (s *schemas) operation(r Route, path string) object {
 		params = append(params, queryParam(limitParam), queryParam(afterParam))
 	}
 	if r.tagged() {
-		answers["304"] = object{"description": "It is as the ETag in If-None-Match says."}
+		answers["304"] = object{"description": "Not modified since the ETag in If-None-Match."}
 	}
 	op := object{
 		"summary": r.Summary, "operationId": operationID(r.Pattern), "responses": answers, "x-haven-role": r.Need.role(),
@@ -120,7 +120,7 @@ var pathParam = regexp.MustCompile(`\{([a-z_]+)\}`)
 func pathParams(path string) (all []object) {
 	abouts := map[string]string{
 		"host": "The name of a host.", "vm": "A VM's UUID or its name.", "id": "The id of an incident.",
-		"action": "What is to be done: status, test, on, off or blink.", "name": "A name, as the list has it.",
+		"action": "The action: status, test, on, off or blink.", "name": "A name from the corresponding list.",
 	}
 	for _, m := range pathParam.FindAllStringSubmatch(path, -1) {
 		all = append(all, object{
@@ -158,5 +158,5 @@ func (s *server) notServed(w http.ResponseWriter, r *http.Request, no refusal) {
 		s.fail(w, r, problem(no.status, "method not allowed", fmt.Sprintf("%.200s takes %s", r.URL.Path, allow)))
 		return
 	}
-	s.fail(w, r, problem(http.StatusNotFound, "not found", fmt.Sprintf("there is no %.200s; %s describes all that there is", r.URL.Path, PathDocument)))
+	s.fail(w, r, problem(http.StatusNotFound, "not found", fmt.Sprintf("there is no route %.200s; %s lists all routes", r.URL.Path, PathDocument)))
 }

@@ -14,8 +14,8 @@ import (
 
 // The parameters of every list that is paged.
 var (
-	limitParam = Param{Name: "limit", About: "How many entries are wanted at most. The header Link names the next page.", Example: "100"}
-	afterParam = Param{Name: "after", About: "The entry after which the page begins, by its key.", Example: "00000000-0000-4000-8000-000000000001"}
+	limitParam = Param{Name: "limit", About: "Maximum number of entries. The Link header points to the next page.", Example: "100"}
+	afterParam = Param{Name: "after", About: "Key of the last entry of the previous page.", Example: "00000000-0000-4000-8000-000000000001"}
 )
 
 // maxPage bounds the entries of a page.
@@ -39,7 +39,7 @@ func (r Route) page(answer any, c *Call) (any, error) {
 	if text := query.Get(limitParam.Name); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n > maxPage {
-			return nil, problem(http.StatusBadRequest, "bad request", fmt.Sprintf("limit %.30q: want 1 to %d", text, maxPage))
+			return nil, problem(http.StatusBadRequest, "bad request", fmt.Sprintf("limit must be from 1 to %d, not %.30q", maxPage, text))
 		}
 		limit = n
 	}
@@ -50,7 +50,7 @@ func (r Route) page(answer any, c *Call) (any, error) {
 	if after := query.Get(afterParam.Name); after != "" {
 		at := slices.Index(keys, after)
 		if at < 0 {
-			return nil, problem(http.StatusBadRequest, "bad request", fmt.Sprintf("after %.100q: it is not in the list, or no more: begin anew", after))
+			return nil, problem(http.StatusBadRequest, "bad request", fmt.Sprintf("after: %.100q is not in the list; start again from the first page", after))
 		}
 		for at < len(keys) && keys[at] == after {
 			at++

@@ -74,12 +74,12 @@ func (s *Sessions) Routes() []Route {
 	return []Route{
 		{
 			Pattern: "POST " + client.PathSession, Need: NeedNobody, MaxBytes: 1 << 10, Serve: s.login,
-			Summary: "Begins a browser's session for a bearer token: the answer sets a cookie.", Body: client.Login{}, Answer: client.WhoAmI{},
+			Summary: "Exchanges a bearer token for a browser session, and sets its cookie.", Body: client.Login{}, Answer: client.WhoAmI{},
 			Errors: []int{http.StatusUnauthorized, http.StatusConflict},
 		},
 		{
 			Pattern: "DELETE " + client.PathSession, Need: NeedNobody, Serve: s.logout,
-			Summary: "Ends a browser's session, if there is one.", Answer: client.Done{},
+			Summary: "Ends the browser session, if there is one.", Answer: client.Done{},
 		},
 	}
 }
@@ -94,17 +94,17 @@ func (s *Sessions) identify(r *http.Request) (pki.Identity, Via, error) {
 	if header := r.Header.Get("Authorization"); header != "" {
 		scheme, secret, _ := strings.Cut(header, " ")
 		if !strings.EqualFold(scheme, "Bearer") || secret == "" || len(secret) > maxTokenBytes {
-			return pki.Identity{}, "", notKnown("the header Authorization holds no token: want Bearer TOKEN")
+			return pki.Identity{}, "", notKnown("the Authorization header must be: Bearer TOKEN")
 		}
 		hash = HashToken(secret)
 	} else {
 		cookie, err := r.Cookie(sessionCookie)
 		if err != nil {
-			return pki.Identity{}, "", notKnown("neither a certificate nor a token")
+			return pki.Identity{}, "", notKnown("send a client certificate or a bearer token")
 		}
 		var known bool
 		if hash, known = s.resume(HashToken(cookie.Value), time.Now()); !known {
-			return pki.Identity{}, "", notKnown("the session is over")
+			return pki.Identity{}, "", notKnown("the session has expired; sign in again")
 		}
 		via = ViaSession
 	}
@@ -116,9 +116,9 @@ func (s *Sessions) ask(ctx context.Context, hash TokenHash) (pki.Identity, error
 	t, err := s.tokens.Token(ctx, hash)
 	switch {
 	case unknownToken(err):
-		return pki.Identity{}, notKnown("there is no such token, or it is over")
+		return pki.Identity{}, notKnown("the token is unknown, revoked or expired")
 	case err != nil:
-		return pki.Identity{}, fmt.Errorf("look a token up: %w", err)
+		return pki.Identity{}, fmt.Errorf("cannot verify the token: %w", err)
 	}
 	return pki.Identity{Role: t.Role, Name: t.Name}, nil
 }
@@ -130,10 +130,10 @@ func (s *Sessions) login(ctx context.Context, c *Call) (any, error) {
 		return nil, err
 	}
 	if c.Via == ViaCertificate || c.Via == ViaLocal {
-		return nil, problem(http.StatusConflict, "refused", "you are known by your "+string(c.Via)+" already: a token would not be looked at")
+		return nil, problem(http.StatusConflict, "refused", "you are already authenticated by your "+string(c.Via)+", so a token would be ignored")
 	}
 	if q.Token == "" || len(q.Token) > maxTokenBytes {
-		return nil, notKnown("that is no token")
+		return nil, notKnown("this is not a valid token")
 	}
 	hash := HashToken(q.Token)
 	who, err := s.ask(ctx, hash)

@@ -63,7 +63,7 @@ func (b *beginnings) changed(c net.Conn, state http.ConnState) {
 		delete(b.conns, c)
 		// Over HTTP/2 a client may connect before it has anything to ask.
 		if t, ok := c.(*tls.Conn); one.active && !one.served.Load() && (!ok || t.ConnectionState().NegotiatedProtocol != "h2") {
-			b.refusals.Refuse(netx.IPOf(c.RemoteAddr().String()), "unfinished", "why", "a request was begun and not ended")
+			b.refusals.Refuse(netx.IPOf(c.RemoteAddr().String()), "unfinished", "why", "a client did not finish its request in time")
 		}
 	}
 }

@@ -56,7 +56,7 @@ func (s *server) stream(w http.ResponseWriter, r *http.Request, route Route, c *
 	case err != nil && !begun:
 		s.fail(w, r, err)
 	case err != nil:
-		s.log.Debug("stream was cut", "path", r.URL.Path, "by", c.By, "error", err)
+		s.log.Debug("event stream closed", "path", r.URL.Path, "by", c.By, "error", err)
 	}
 }
 

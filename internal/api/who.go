@@ -53,7 +53,7 @@ func (s *server) identify(r *http.Request) (who pki.Identity, via Via, err error
 	}
 	who, err = pki.PeerIdentity(*r.TLS)
 	if err == nil && who.Cluster != s.cluster {
-		err = fmt.Errorf("certificate of cluster %q", who.Cluster)
+		err = fmt.Errorf("the certificate is for another cluster, %q", who.Cluster)
 	}
 	if err != nil {
 		return pki.Identity{}, "", notKnown(err.Error())
@@ -107,7 +107,7 @@ func (s *server) allow(need Need, r *http.Request, c *Call) error {
 		ok = c.Role.Includes(pki.RoleAdmin)
 	}
 	if !ok {
-		return problem(http.StatusForbidden, "not allowed", fmt.Sprintf("%s may not do this", c.By))
+		return problem(http.StatusForbidden, "not allowed", fmt.Sprintf("%s may not do this; it needs %s", c.By, need.credential()))
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ const maxName = 200
 func onBehalf(header string) (name string, role pki.Role, err error) {
 	at := strings.LastIndexByte(header, ';')
 	if at <= 0 || at > maxName {
-		return "", "", fmt.Errorf("%s: want name;role", client.HeaderOnBehalf)
+		return "", "", fmt.Errorf("the header %s must be name;role", client.HeaderOnBehalf)
 	}
 	role, err = pki.ParseRole(header[at+1:])
 	return header[:at], role, err
@@ -143,7 +143,7 @@ func remoteIP(r *http.Request) string { return netx.IPOf(r.RemoteAddr) }
 // WhoAmI is a route that tells the asker who he is.
 func WhoAmI() Route {
 	return Route{
-		Pattern: "GET " + client.PathWhoAmI, Need: NeedViewer, Summary: "Who asks, as the agent that answers knows him.", Answer: client.WhoAmI{},
+		Pattern: "GET " + client.PathWhoAmI, Need: NeedViewer, Summary: "The caller's name and role, and how it was authenticated.", Answer: client.WhoAmI{},
 		Serve: func(_ context.Context, c *Call) (any, error) {
 			return client.WhoAmI{Name: c.Name, Role: string(c.Role), Via: string(c.Via)}, nil
 		},

@@ -79,7 +79,7 @@ its next step.`,
 	must(cmd.MarkFlagRequired("reason"))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if f.reason == "" {
-			return usagef("--reason is empty: others will want to know why nothing is recovered")
+			return usagef("--reason is empty; say why recovery is being disarmed")
 		}
 		if err := f.do(cmd.Context(), "/v1/disarm", client.Act{Now: *now}, "Recovery is disarmed: nothing is fenced or started until 'haven arm'."); err != nil {
 			return err
@@ -106,6 +106,6 @@ func (a *app) showPending(ctx context.Context, to *target) {
 		return
 	}
 	if st, err := decode[client.Status](doc); err == nil && st.DisarmPending != "" {
-		a.wrapped("", "Pending: "+st.DisarmPending+". After that it takes effect; --now stops it.")
+		a.wrapped("", "Pending: "+st.DisarmPending+". The disarm takes effect after that; use --now to stop it immediately.")
 	}
 }

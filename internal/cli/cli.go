@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/natural"
 )
 
 // Exit codes. They are part of what programs may rely on; docs/reference/cli.md lists them.
@@ -49,31 +51,22 @@ type Env struct {
 	Agent string
 	// Terminal is nil unless the standard input is one.
 	Terminal Terminal
+	// Width is the number of columns of the standard output, or 0 unless that is a terminal.
+	Width int
 }
 
 // app is one run of the tool.
 type app struct {
 	Env
-	output     string // table or json
+	output     string // table, json or yaml
 	wide       bool
 	configPath string
 	ran        bool // a verb began: from here on an error is not one of usage
 
 	configReported bool // the errors of the configuration were printed
+
+	targets map[*cobra.Command]*target // of the commands that talk to an agent
 }
-
-// usageError is returned when a command line cannot be meant as it is.
-type usageError struct{ error }
-
-// exitError is returned when an error has an exit code of its own.
-type exitError struct {
-	code int
-	error
-}
-
-func (e exitError) Unwrap() error { return e.error }
-
-func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
 
 // Run carries out one command line and returns its exit code.
 func Run(ctx context.Context, env Env) int {
@@ -83,18 +76,29 @@ func Run(ctx context.Context, env Env) int {
 	root.SetIn(env.Stdin)
 	root.SetOut(env.Stdout)
 	root.SetErr(env.Stderr)
-	cmd, err := root.ExecuteContextC(ctx)
+	a.guardBuiltins(root)
+	cmd, err := execute(ctx, root, env.Args)
 	if err == nil {
 		return ExitOK
 	}
 	code := a.code(err)
-	if text := err.Error(); text != "" {
+	if text := errorText(err); text != "" {
 		fmt.Fprintf(env.Stderr, "haven: %s\n", clean(text))
 	}
 	if code == ExitUsage {
 		fmt.Fprintf(env.Stderr, "See '%s --help'.\n", cmd.CommandPath())
 	}
 	return code
+}
+
+// execute reports an unknown command even if flags such as --help follow it.
+func execute(ctx context.Context, root *cobra.Command, args []string) (*cobra.Command, error) {
+	if len(args) > 1 && !strings.HasPrefix(args[0], "-") && !strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
+		if found, _, _ := root.Find(args); found == root {
+			return root, unknownCommand(root, args[0])
+		}
+	}
+	return root.ExecuteContextC(ctx)
 }
 
 func (a *app) code(err error) int {
@@ -125,11 +129,13 @@ func (a *app) tree() *cobra.Command {
 		Use: "haven", Short: "Operate a Haven cluster", Long: about, SilenceErrors: true, SilenceUsage: true,
 		Example: "  haven status\n  haven explain 1122-045449-kvm-03\n  haven hosts --server kvm-01 --ca ca.pem --cert me.pem --key me.key",
 	}
-	root.PersistentFlags().StringVarP(&a.output, "output", "o", "table", "table, or json for the API's documents")
+	root.PersistentFlags().StringVarP(&a.output, "output", "o", "table", "output `format`: table, json or yaml")
 	root.PersistentFlags().StringVar(&a.configPath, "config", a.env("HAVEN_CONFIG", "/etc/haven/haven.yaml"), "configuration `file` of the cluster")
-	root.PersistentFlags().BoolVar(&a.wide, "wide", false, "show more columns, and do not cut lines to 80 columns")
-	must(root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp)))
-	root.AddGroup(&cobra.Group{ID: "look", Title: "Look:"}, &cobra.Group{ID: "act", Title: "Act:"}, &cobra.Group{ID: "prepare", Title: "Prepare:"})
+	root.PersistentFlags().BoolVar(&a.wide, "wide", false, "show more columns, and do not fit lines to the terminal")
+	oneOf(root, "output", outputFormats()...)
+	a.versionFlag(root)
+	root.SetFlagErrorFunc(explainFlag)
+	root.AddGroup(&cobra.Group{ID: "look", Title: "Inspect the cluster:"}, &cobra.Group{ID: "act", Title: "Operate the cluster:"}, &cobra.Group{ID: "prepare", Title: "Set up and configure:"})
 	addTo(root, "look", a.status(), a.members(), a.hosts(), a.vms(), a.incidents(), a.events(), a.explain(), a.capacity(), a.plan(), a.drill(), a.doctor(), a.replay(), a.raft(), a.audit())
 	addTo(root, "act", a.fence(), a.arm(), a.disarm(), a.maintenance(), a.host(), a.vm(), a.notify(), a.token(), a.nfs())
 	addTo(root, "prepare", a.initCluster(), a.join(), a.config(), a.pki(), a.keys(), a.store())
@@ -152,30 +158,6 @@ func must(err error) {
 	}
 }
 
-// guard wraps every verb: usage errors are told from others, and a group of verbs
-// does not take the name of a verb that it does not have for a request for help.
-func (a *app) guard(cmd *cobra.Command) {
-	for _, c := range cmd.Commands() {
-		a.guard(c)
-	}
-	if cmd.HasSubCommands() && !cmd.Runnable() {
-		cmd.RunE = func(c *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return usagef("%s has no verb %q", c.CommandPath(), args[0])
-			}
-			return c.Help()
-		}
-	}
-	run := cmd.RunE
-	cmd.RunE = func(c *cobra.Command, args []string) error {
-		if a.output != "table" && a.output != "json" {
-			return usagef("--output %s: want table or json", a.output)
-		}
-		a.ran = true
-		return run(c, args)
-	}
-}
-
 // group makes a verb that only holds others.
 func group(use, short, example string, verbs ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Example: example}
@@ -190,7 +172,10 @@ func (a *app) env(name, otherwise string) string {
 	return otherwise
 }
 
-func (a *app) json() bool { return a.output == "json" }
+func outputFormats() []string { return []string{"table", "json", "yaml"} }
+
+// json reports whether the command should write JSON. With -o yaml, a.Stdout converts it.
+func (a *app) json() bool { return a.output != "table" }
 
 // printf writes to the standard output. Nothing can be done when that fails.
 func (a *app) printf(format string, args ...any) { fmt.Fprintf(a.Stdout, format, args...) }
@@ -204,7 +189,7 @@ func (a *app) warnf(format string, args ...any) {
 func (a *app) printJSON(v any) error {
 	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
-		return fmt.Errorf("encode output: %w", err)
+		return fmt.Errorf("cannot format the output: %w", err)
 	}
 	a.printf("%s\n", data)
 	return nil
@@ -240,7 +225,7 @@ func (a *app) reportConfig(err error) {
 func decode[T any](doc json.RawMessage) (T, error) {
 	var v T
 	if err := json.Unmarshal(doc, &v); err != nil {
-		return v, fmt.Errorf("decode answer: %w; is this tool as new as the agents?", err)
+		return v, reworded{"cannot understand the agent's answer; check that 'haven --version' and 'havend --version' match", err}
 	}
 	return v, nil
 }
@@ -281,10 +266,21 @@ func (a *app) warnStale(s *session) {
 	switch {
 	case err != nil:
 	case st.Stale:
-		a.warnf("the agent that answered cannot reach the master: this may be old")
+		a.warnf("this agent cannot reach the master, so this information may be out of date")
 	case !st.Armed:
 		a.warnf("recovery is %s", disarmedText(st))
 	}
+}
+
+// nameOf returns the name of a host or VM. Other entries have none, and keep their order.
+func nameOf(entry any) string {
+	switch e := entry.(type) {
+	case client.Host:
+		return string(e.Host)
+	case client.VM:
+		return e.Name
+	}
+	return ""
 }
 
 // listed shows a list of the API, or the one entry of it that is asked for.
@@ -307,6 +303,7 @@ func listed[T any](a *app, cmd *cobra.Command, to *target, path, noun string, is
 		return err
 	}
 	var all []T
+	var names []string
 	for _, raw := range raws {
 		v, err := decode[T](raw)
 		switch {
@@ -322,10 +319,12 @@ func listed[T any](a *app, cmd *cobra.Command, to *target, path, noun string, is
 			a.warnStale(s)
 			return nil
 		}
+		names = append(names, nameOf(v))
 	}
 	if is != nil {
-		return fmt.Errorf("there is no such %s: %s", noun, strings.Join(cmd.Flags().Args(), " "))
+		return notFound(noun, strings.Join(cmd.Flags().Args(), " "), names)
 	}
+	slices.SortStableFunc(all, func(x, y T) int { return natural.Compare(nameOf(x), nameOf(y)) })
 	table(all)
 	a.warnStale(s)
 	return nil

@@ -82,7 +82,7 @@ func (a *app) inspect(ctx context.Context, path, host string) (config.Report, er
 func checkCertificates(c *config.Config) error {
 	_, err := pki.LoadCredentials(c.Cluster, pki.Files{CA: c.API.CAFile, Cert: c.API.CertFile, Key: c.API.KeyFile}, slog.New(slog.DiscardHandler))
 	if err != nil {
-		return fmt.Errorf("load certificates: %w", err)
+		return fmt.Errorf("cannot load the certificates: %w", err)
 	}
 	return nil
 }
@@ -102,7 +102,7 @@ func (a *app) agentCheck(ctx context.Context, path, host string) (report config.
 		return report, nil
 	}
 	line, _, _ := strings.Cut(stderr.String(), "\n")
-	err = fmt.Errorf("run %s: %s", cmp.Or(a.Agent, "havend"), cmp.Or(line, fmt.Sprint(cmp.Or(err, errors.New("it printed no report")))))
+	err = fmt.Errorf("cannot run %s: %s", cmp.Or(a.Agent, "havend"), cmp.Or(line, fmt.Sprint(cmp.Or(err, errors.New("it printed no report")))))
 	if cmd.Process != nil && a.agentKnowsJSON(ctx) { // It crashed or hung.
 		return config.Report{File: path, Problems: []config.Problem{{File: path, Message: clean(err.Error()), Advice: "run 'havend --check' to see more"}}}, nil
 	}

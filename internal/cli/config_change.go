@@ -252,14 +252,14 @@ func (a *app) readDocument(path string) (config.Document, error) {
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
-			return config.Document{}, fmt.Errorf("read settings: %w", err)
+			return config.Document{}, fmt.Errorf("cannot read the settings: %w", err)
 		}
 		defer func() { _ = file.Close() }() // opened for reading
 		from = file
 	}
 	data, err := io.ReadAll(io.LimitReader(from, client.MaxSettingsBytes))
 	if err != nil {
-		return config.Document{}, fmt.Errorf("read settings: %w", err)
+		return config.Document{}, fmt.Errorf("cannot read the settings: %w", err)
 	}
 	return config.ParseDocument(path, data)
 }
@@ -278,7 +278,7 @@ file count.`,
 		return f.submit(cmd.Context(), client.PathConfigAdopt, client.AdoptAct{Act: f.signedAct(), DryRun: f.dryRun}, func(r client.SettingsResult) {
 			switch {
 			case r.Committed:
-				a.wrapped("", fmt.Sprintf("The settings are now in the ledger, as version %d. Change them with 'haven config set'. Only the local keys of each haven.yaml still count.", r.Version))
+				a.wrapped("", fmt.Sprintf("The settings are now in the ledger, as version %d. Change them with 'haven config set'. Only the local keys of each haven.yaml still apply.", r.Version))
 			case r.Version > 0:
 				a.printf("Nothing to adopt; the settings are version %d.\n", r.Version)
 			default:

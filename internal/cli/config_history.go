@@ -50,8 +50,11 @@ func (a *app) showHistory(all []client.SettingsRevision) {
 	if len(all) == 0 {
 		a.printf("There is no history; it begins with 'haven config adopt'.\n")
 	}
-	const most = 5
 	for _, r := range all {
+		most := len(r.Changes)
+		if a.limit() > 0 {
+			most = 5
+		}
 		a.showRevision(r, most)
 	}
 }
@@ -59,7 +62,7 @@ func (a *app) showHistory(all []client.SettingsRevision) {
 func (a *app) showRevision(r client.SettingsRevision, most int) {
 	a.printf("Version %d  %s UTC  %s by %s\n", r.Version, r.At.UTC().Format(time.DateTime), oneLine(r.Kind), oneLine(r.By))
 	if r.Reason != "" {
-		a.wrapped("  ", labelled("why", r.Reason))
+		a.wrapped("  ", labelled("reason", r.Reason))
 	}
 	a.showChanges("  ", r.Changes[:min(len(r.Changes), most)], r.Secrets)
 	if more := len(r.Changes) - most; more > 0 {

@@ -100,7 +100,7 @@ func (a *app) readSecret(ctx context.Context, d *draft, key, file string) error 
 	case named && d.host != "":
 		return usagef("a secret's name is the same on all hosts; leave out --host, or name a key")
 	case named && len(d.next.SecretKeys()[name]) == 0:
-		return fmt.Errorf("no key refers to %s; name the key that is to get the secret", key)
+		return fmt.Errorf("no key refers to %s; name the key that should get the secret", key)
 	case !named:
 		known, err := d.next.Key(keyOf(d.host, key))
 		if err != nil {
@@ -129,7 +129,7 @@ func (a *app) secretFrom(ctx context.Context, what, file string) (config.Secret,
 		data, err := io.ReadAll(io.LimitReader(a.Stdin, most))
 		text := strings.TrimRight(string(data), "\r\n")
 		if err == nil && text == "" {
-			err = errors.New("standard input is empty; it should have the secret")
+			err = errors.New("standard input is empty; expected the secret there")
 		}
 		return config.NewSecret(text), err
 	}
@@ -146,7 +146,7 @@ func (a *app) secretFrom(ctx context.Context, what, file string) (config.Secret,
 // askSecret asks twice, because a typing error in a password can lock a BMC's account.
 func (a *app) askSecret(ctx context.Context, what string) (config.Secret, error) {
 	if a.Terminal == nil {
-		return config.Secret{}, usagef("there is no terminal to ask for the secret of %s; name a file that has it, or - for standard input", what)
+		return config.Secret{}, usagef("there is no terminal to ask for the secret of %s; name a file that contains it, or - for standard input", what)
 	}
 	text, err := a.Terminal.Password(ctx, "New secret for "+what+": ")
 	if err != nil || text == "" {

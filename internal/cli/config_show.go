@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -12,6 +13,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/suggest"
 )
 
 func (a *app) configShow() *cobra.Command {
@@ -31,7 +34,7 @@ that apply refuses it if somebody else has changed the settings since.`,
 	asYAML := cmd.Flags().Bool("yaml", false, "print all settings as a file for 'haven config apply'")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *asYAML && (len(args) > 0 || *host != "" || *all || a.json()) {
-			return usagef("--yaml prints all settings; it takes no KEY, --host, --all or -o json")
+			return usagef("--yaml prints all settings; it takes no KEY, --host, --all or -o")
 		}
 		view, err := to.settingsOf(cmd.Context(), *host)
 		if err != nil {
@@ -97,7 +100,7 @@ func hostIn(s config.Settings, name string) (haven.HostID, error) {
 	})
 	switch len(hosts) {
 	case 0:
-		return "", fmt.Errorf("the cluster has no host %q; 'haven hosts' lists them", name)
+		return "", fmt.Errorf("the cluster has no host %q%s", name, cmp.Or(suggest.Hint(name, s.Hosts()), "; 'haven hosts' lists them"))
 	case 1:
 		return hosts[0], nil
 	}
@@ -117,7 +120,7 @@ func (a *app) showSettings(view client.Settings, defaults bool) {
 	if view.Source == client.SourceLedger {
 		a.printf("Settings version %d\n\n", view.Version)
 	} else {
-		a.printf("Settings of the agent's haven.yaml; 'haven config adopt' makes them changeable.\n\n")
+		a.printf("Settings from the agent's haven.yaml; to edit them here, see 'haven config adopt'.\n\n")
 	}
 	t := newTable("SOURCE", "KEY", "VALUE")
 	for _, s := range view.Effective {
@@ -125,6 +128,7 @@ func (a *app) showSettings(view client.Settings, defaults bool) {
 			t.rows = append(t.rows, tableRow{cells: []string{clean(s.Origin), clean(strings.TrimPrefix(s.Key, keyOf(view.Host, "")+".")), clean(s.Value)}})
 		}
 	}
+	slices.SortStableFunc(t.rows, func(x, y tableRow) int { return natural.Compare(x.cells[1], y.cells[1]) })
 	if len(t.rows) == 0 {
 		a.printf("It is not set, and has no default.\n")
 	} else {
@@ -136,7 +140,7 @@ func (a *app) showSettings(view client.Settings, defaults bool) {
 // warnSettings names what keeps the settings from being in force everywhere.
 func (a *app) warnSettings(view client.Settings) {
 	if view.Stale {
-		a.warnf("the agent that answered cannot reach the master: this may be old")
+		a.warnf("this agent cannot reach the master, so this information may be out of date")
 	}
 	if view.Source == client.SourceLedger {
 		a.warnBehind(slices.DeleteFunc(view.Hosts, func(h client.HostSettings) bool { return h.Current && h.Problem == "" }))
@@ -153,7 +157,7 @@ func (a *app) warnBehind(hosts []client.HostSettings) {
 		case h.Problem != "":
 			a.warnf("%s runs version %d: %s", h.Host, h.Version, h.Problem)
 		case h.Silent:
-			a.warnf("%s does not report; it gets the settings when it is back", h.Host)
+			a.warnf("%s is not reporting; it gets the settings when it is back", h.Host)
 		default:
 			a.warnf("%s still runs version %d", h.Host, h.Version)
 		}

@@ -5,14 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 	"unicode"
 
@@ -24,6 +24,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/suggest"
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
@@ -43,9 +44,13 @@ type target struct {
 // target gives a verb the flags that say which agent it talks to.
 func (a *app) target(cmd *cobra.Command) *target {
 	t := &target{a: a}
+	if a.targets == nil {
+		a.targets = map[*cobra.Command]*target{}
+	}
+	a.targets[cmd] = t
 	f := cmd.Flags()
 	f.StringVar(&t.socket, "socket", a.env("HAVEN_SOCKET", ""), "local `socket` of the agent (default: api.socket of the configuration)")
-	f.StringVar(&t.server, "server", a.env("HAVEN_SERVER", ""), "talk to this `host` instead: NAME, NAME:PORT or NAME@ADDRESS[:PORT]")
+	f.StringVar(&t.server, "server", a.env("HAVEN_SERVER", ""), "connect to this `host` instead: NAME, NAME:PORT or NAME@ADDRESS[:PORT]")
 	f.StringVar(&t.ca, "ca", a.env("HAVEN_CA", ""), "with --server: the cluster's CA `certificate`")
 	f.StringVar(&t.cert, "cert", a.env("HAVEN_CERT", ""), "with --server: your `certificate`")
 	f.StringVar(&t.key, "key", a.env("HAVEN_KEY", ""), "with --server: your `key`")
@@ -60,7 +65,9 @@ type session struct {
 	cancel context.CancelFunc
 	client *client.Client
 	host   haven.HostID // for messages when local
-	local  string       // path of the socket; empty when remote
+	local  bool
+	addr   string // the socket's path, or address and port
+	hint   string // suggests a configured host if --server names none
 	idle   func()
 }
 
@@ -72,7 +79,7 @@ func (s *session) close() {
 // dial prepares the conversation; nothing is sent yet.
 func (t *target) dial(ctx context.Context) (*session, error) {
 	if t.timeout <= 0 {
-		return nil, usagef("--timeout %s: want more than nothing", t.timeout)
+		return nil, usagef("--timeout must be positive, not %s", t.timeout)
 	}
 	s := &session{}
 	if err := t.choose(s); err != nil {
@@ -84,20 +91,20 @@ func (t *target) dial(ctx context.Context) (*session, error) {
 
 func (t *target) choose(s *session) error {
 	if t.server != "" && t.socket != "" && t.socket != t.a.Getenv("HAVEN_SOCKET") {
-		return usagef("--server and --socket exclude each other")
+		return usagef("--server and --socket cannot be used together")
 	}
 	if t.server != "" {
 		return t.remote(s)
 	}
-	s.local = t.socket
-	if s.local == "" {
-		s.local = config.Default(config.ProfileNormal).API.Socket
+	s.local, s.addr = true, t.socket
+	if s.addr == "" {
+		s.addr = config.Default(config.ProfileNormal).API.Socket
 		if c := t.a.readConfig(); c != nil && c.API.Socket != "" {
-			s.local = c.API.Socket
+			s.addr = c.API.Socket
 		}
 	}
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return netx.Real{}.DialContext(ctx, "unix", s.local)
+		return netx.Real{}.DialContext(ctx, "unix", s.addr)
 	}}
 	s.client, s.host, s.idle = client.NewAt(transport, "http://local"), "this host", transport.CloseIdleConnections
 	return nil
@@ -111,13 +118,19 @@ func (t *target) remote(s *session) error {
 	if err != nil {
 		return err
 	}
+	s.addr = addr
+	if c := t.a.readConfig(); c != nil {
+		if _, known := c.Host(host); !known {
+			s.hint = suggest.Hint(string(host), slices.Sorted(maps.Keys(c.Hosts)))
+		}
+	}
 	hasCert := t.cert != "" && t.key != ""
 	if t.ca == "" || !hasCert && t.token == "" {
-		return usagef("--server needs --ca, and --cert with --key ('haven pki client' makes them) or --token ('haven token create' makes a token)")
+		return usagef("--server needs --ca, and either --cert and --key (see 'haven pki client') or --token (see 'haven token create')")
 	}
 	ca, err := os.ReadFile(t.ca)
 	if err != nil {
-		return fmt.Errorf("read CA: %w", err)
+		return fmt.Errorf("cannot read --ca: %w", err)
 	}
 	creds, token, err := t.credentials(ca, hasCert)
 	if err != nil {
@@ -133,10 +146,10 @@ func (t *target) credentials(ca []byte, hasCert bool) (creds *pki.Credentials, t
 	if !hasCert {
 		data, err := os.ReadFile(t.token)
 		if err != nil {
-			return nil, "", fmt.Errorf("read token: %w", err)
+			return nil, "", fmt.Errorf("cannot read --token: %w", err)
 		}
 		if token = strings.TrimSpace(string(fileform.Text(data))); token == "" || strings.ContainsFunc(token, unicode.IsSpace) {
-			return nil, "", fmt.Errorf("read token: %s does not hold one token", t.token)
+			return nil, "", fmt.Errorf("--token: %s must contain exactly one token", t.token)
 		}
 		cluster := ""
 		if c := t.a.readConfig(); c != nil {
@@ -151,7 +164,7 @@ func (t *target) credentials(ca []byte, hasCert bool) (creds *pki.Credentials, t
 	}
 	infos, err := pki.Show(pair.Cert)
 	if err != nil || len(infos) == 0 {
-		return nil, "", fmt.Errorf("read %s: %w", t.cert, errors.Join(err, pki.ErrNoIdentity))
+		return nil, "", reworded{t.cert + " is not a Haven certificate; create one with 'haven pki client'", errors.Join(err, pki.ErrNoIdentity)}
 	}
 	creds, err = pki.NewCredentials(infos[0].Cluster, ca, pair)
 	return creds, "", err
@@ -186,7 +199,7 @@ func (a *app) parseServer(server string) (haven.HostID, string, error) {
 	if h, p, err := net.SplitHostPort(addr); err == nil {
 		n, err := strconv.ParseUint(p, 10, 16)
 		if err != nil || n == 0 {
-			return "", "", usagef("--server %s: port %q is not 1 to 65535", server, p)
+			return "", "", usagef("--server %s: the port must be from 1 to 65535, not %q", server, p)
 		}
 		addr, port = h, int(n)
 	}
@@ -196,7 +209,7 @@ func (a *app) parseServer(server string) (haven.HostID, string, error) {
 	}
 	if ip, err := netip.ParseAddr(name); err == nil {
 		if name = hostAt(c, ip); name == "" {
-			return "", "", usagef("--server %s: an address alone does not say which host to expect there: NAME@%s", server, server)
+			return "", "", usagef("--server %s: the host's name is needed to check its certificate; use --server NAME@%s", server, server)
 		}
 	}
 	host, err := haven.ParseHostID(strings.ToLower(name))
@@ -244,37 +257,9 @@ func (s *session) post(path string, act any) (json.RawMessage, error) {
 		op, _ := errors.AsType[*net.OpError](err)
 		unsent := op != nil && op.Op == "dial" || errors.Is(err, tlsmux.ErrNotConnected)
 		if !unsent && !answered {
-			return nil, exitError{ExitUnreachable, fmt.Errorf("whether it was done is not known, look before you ask again: %w", s.explain(err))}
+			return nil, exitError{ExitUnreachable, fmt.Errorf("%w. The request may have been carried out: check before you repeat it", s.explain(err))}
 		}
 		return nil, s.explain(err)
 	}
 	return doc, nil
-}
-
-// explain says what an error means for the operator, and gives it its exit code.
-func (s *session) explain(err error) error {
-	if answer, ok := errors.AsType[*client.Error](err); ok {
-		switch answer.Status {
-		case http.StatusUnauthorized, http.StatusForbidden, http.StatusConflict, http.StatusPreconditionFailed:
-			return exitError{ExitRefused, answer}
-		case http.StatusServiceUnavailable, http.StatusMisdirectedRequest:
-			return exitError{ExitUnreachable, answer}
-		}
-		return answer
-	}
-	if _, bad := errors.AsType[*json.SyntaxError](err); bad {
-		return fmt.Errorf("what answers is no agent: %w", err)
-	}
-	why := "no agent answered"
-	switch {
-	case s.local != "" && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED)):
-		why = "the agent on this host does not run (nothing listens at " + s.local + "); start havend, or name another host with --server"
-	case s.local != "" && errors.Is(err, fs.ErrPermission):
-		why = "only root may talk to the agent on this host: use sudo, or --server with a certificate"
-	case errors.Is(err, context.DeadlineExceeded):
-		why = "no agent answered in time"
-	case errors.Is(err, pki.ErrWrongIdentity):
-		why = "somebody else than the host named by --server answered"
-	}
-	return exitError{ExitUnreachable, fmt.Errorf("%s: %w", why, err)}
 }

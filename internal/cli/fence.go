@@ -37,7 +37,7 @@ corrupt their disks.
 The command is refused while the host shows any sign of life, unless you pass
 --force. It shows what the cluster knows and asks for the host's name, unless
 you pass --yes.`,
-		Example: "  haven fence confirm kvm-03 --reason \"I pulled both plugs\"\n  haven fence confirm kvm-03 --reason \"rack burnt\" --yes --by maria",
+		Example: "  haven fence confirm kvm-03 --reason \"I pulled both plugs\"\n  haven fence confirm kvm-03 --reason \"the rack has no power\" --yes --by maria",
 	}
 	f := a.act(cmd, "how you know that it is off, for the audit log (required)")
 	must(cmd.MarkFlagRequired("reason"))
@@ -50,7 +50,7 @@ you pass --yes.`,
 			return err
 		}
 		if strings.TrimSpace(f.reason) == "" {
-			return usagef("--reason is empty: say how you know that %s is off", args[0])
+			return usagef("--reason is empty; say how you know that %s is off", args[0])
 		}
 		if !*yes {
 			if err := a.askToConfirm(cmd, f, args[0], *force); err != nil {
@@ -58,7 +58,7 @@ you pass --yes.`,
 			}
 		}
 		return f.do(cmd.Context(), path, client.Act{Force: *force},
-			fmt.Sprintf("%s is proved dead by your word; its VMs are started elsewhere. 'haven incidents' shows how it goes.", args[0]))
+			fmt.Sprintf("%s is confirmed off. Its VMs will restart on other hosts; follow that with 'haven status'.", args[0]))
 	}
 	return cmd
 }
@@ -79,9 +79,9 @@ releases it with this command. You can also release a host before it is back.`,
 			return err
 		}
 		if strings.TrimSpace(f.reason) == "" {
-			return usagef("--reason is empty: others will want to know what was wrong with %s", args[0])
+			return usagef("--reason is empty; say what was wrong with %s", args[0])
 		}
-		return f.do(cmd.Context(), path, client.Act{}, fmt.Sprintf("%s may be given VMs again.", args[0]))
+		return f.do(cmd.Context(), path, client.Act{}, fmt.Sprintf("%s is released and can run VMs again.", args[0]))
 	}
 	return cmd
 }
@@ -103,7 +103,7 @@ power-offs are in 'haven incidents'.`,
 
 func (a *app) showActs(all []client.FenceAct) {
 	if len(all) == 0 {
-		a.printf("Nobody did anything about power yet.\n")
+		a.printf("No operator has used a power or fencing command yet.\n")
 		return
 	}
 	t := newTable("WHEN", "ACTION", "HOST", "BY")
@@ -112,7 +112,7 @@ func (a *app) showActs(all []client.FenceAct) {
 		if act.Force {
 			action += " --force"
 		}
-		t.row([]string{act.At.UTC().Format(clock), action, orDash(string(act.Host)), act.By}, labelled("why", act.Reason))
+		t.row([]string{act.At.UTC().Format(clock), action, orDash(string(act.Host)), act.By}, labelled("reason", act.Reason))
 	}
 	a.show(t)
 }
@@ -130,12 +130,12 @@ func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force b
 	say("%s is %s: %s", h.Host, h.Verdict, h.Explanation)
 	say("network %s; storage %s; helper %s; power %s", pathText(h.Network), pathText(h.Storage), pathText(h.Helper), pathText(h.Power))
 	if h.VMs > 0 {
-		say("If you go on, %s of it will be started on other hosts at once. If %s still runs, they run twice and destroy their disks.", count(h.VMs, "protected VM"), h.Host)
+		say("If you continue, Haven immediately starts its %s on other hosts. If %s is still running, each VM will run twice and corrupt its disks.", count(h.VMs, "protected VM"), h.Host)
 	} else {
-		say("It has no protected VM; if you go on, it counts as dead until it boots again.")
+		say("It has no protected VMs. If you continue, it counts as dead until it boots again.")
 	}
 	if force {
-		say("--force: signs of life will not stop this.")
+		say("With --force, this proceeds even if the host shows signs of life.")
 	}
 	return a.askFor("host", name)
 }
@@ -155,10 +155,12 @@ func (f *actFlags) hostNow(cmd *cobra.Command, name string) (client.Host, error)
 	if err != nil {
 		return client.Host{}, err
 	}
+	var names []string
 	for _, h := range hosts {
 		if string(h.Host) == name {
 			return h, nil
 		}
+		names = append(names, string(h.Host))
 	}
-	return client.Host{}, fmt.Errorf("there is no host %s in the cluster", name)
+	return client.Host{}, notFound("host", name, names)
 }

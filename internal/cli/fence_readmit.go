@@ -20,15 +20,15 @@ then ends its record of the cut without asking the devices. This is refused
 while the host may still run stale copies of VMs.`,
 		Example: "  haven fence readmit kvm-03\n  haven fence readmit kvm-03 --force --reason \"unblocked by hand\"",
 	}
-	f := a.act(cmd, "why, for the audit log")
-	force := cmd.Flags().Bool("force", false, "only end the record; access was restored by hand")
+	f := a.act(cmd, "the reason, for the audit log")
+	force := cmd.Flags().Bool("force", false, "only clear Haven's record, because you restored access by hand")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "fence/readmit")
 		if err != nil {
 			return err
 		}
-		done := fmt.Sprintf("The storage access of %[1]s is being restored. 'haven hosts %[1]s' shows how it goes.", args[0])
+		done := fmt.Sprintf("Restoring the storage access of %[1]s; follow that with 'haven hosts %[1]s'.", args[0])
 		if *force {
 			done = fmt.Sprintf("%s no longer counts as cut off, and may get VMs again.", args[0])
 		}

@@ -80,13 +80,13 @@ func (in *inviteFlags) complete(name string) (err error) {
 		return usageError{err}
 	}
 	if in.ttl < time.Second || in.ttl > 30*24*time.Hour {
-		return usagef("--ttl %s: want 1s to 720h", in.ttl)
+		return usagef("--ttl must be from 1s to 720h, not %s", in.ttl)
 	}
 	in.act.Act, in.act.TTLSeconds, in.act.Set = in.signed(in.act.Act), int(in.ttl/time.Second), map[string]string{}
 	for _, pair := range in.set {
 		key, value, _ := strings.Cut(pair, "=")
 		if key == "" || value == "" {
-			return usagef("--set: want KEY=VALUE, such as fencing.action=reboot")
+			return usagef("--set takes KEY=VALUE, such as fencing.action=reboot")
 		}
 		in.act.Set[key] = value
 	}
@@ -156,7 +156,7 @@ func (a *app) hostInvitations() *cobra.Command {
 			for _, i := range all {
 				t.row([]string{string(i.Host), i.State, i.Until.Format("2006-01-02 15:04 MST"), i.By})
 			}
-			a.show(t)
+			a.show(t.byName())
 		})
 	}
 	return cmd

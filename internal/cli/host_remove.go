@@ -35,9 +35,9 @@ you must also delete it from each file.`,
 	f := a.act(cmd, "the reason, for the audit log")
 	var act client.Act
 	cmd.Flags().BoolVar(&act.Force, "force", false, "proceed even though the host shows signs of life")
-	cmd.Flags().BoolVar(&act.Stopped, "forget", false, "also forget the VMs that were shut off on it")
+	cmd.Flags().BoolVar(&act.Stopped, "forget", false, "also drop the VMs that were shut off on it")
 	cmd.Flags().BoolVar(&act.Drain, "drain", false, "migrate its VMs to other hosts first")
-	cmd.Flags().BoolVar(&act.Cancel, "cancel", false, "stop a removal that has not ended")
+	cmd.Flags().BoolVar(&act.Cancel, "cancel", false, "cancel a removal that is in progress")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "remove")
@@ -45,7 +45,7 @@ you must also delete it from each file.`,
 		case err != nil:
 			return err
 		case cmd.Flags().Changed("reason") && strings.TrimSpace(f.reason) == "":
-			return usagef("--reason is empty: others will want to know why %s is gone", args[0])
+			return usagef("--reason is empty; say why %s is being removed", args[0])
 		case act.Cancel && (act.Drain || act.Stopped || act.Force):
 			return usagef("--cancel cannot be combined with --drain, --forget or --force")
 		case act.Cancel:
@@ -78,7 +78,7 @@ func (a *app) removeHost(ctx context.Context, f *actFlags, host, path string, ac
 		}
 		doc, text = []byte(`{"status":"done"}`), host+" is removed. Its agent stops by itself."
 	} else if !hasSettings(s) {
-		text = host + " is forgotten. Take it out of the configuration of all hosts."
+		text = host + " is removed from the ledger. Now delete it from haven.yaml on every host."
 	}
 	if a.json() {
 		a.printRaw(doc)
@@ -111,7 +111,7 @@ func (a *app) followRemoval(ctx context.Context, to *target, host string) error 
 		case err != nil && exit.code == ExitUnreachable && gaps < removalGaps:
 			gaps++
 		case err != nil:
-			return fmt.Errorf("the master goes on removing %s; check with 'haven host list' on another host: %w", host, err)
+			return fmt.Errorf("the master continues to remove %s; check with 'haven host list' on another host: %w", host, err)
 		case r.State == client.RemovalDone:
 			return nil
 		case r.State == client.RemovalNone:
@@ -124,7 +124,7 @@ func (a *app) followRemoval(ctx context.Context, to *target, host string) error 
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the master goes on removing %s; to stop it, run 'haven host remove %[1]s --cancel': %w", host, ctx.Err())
+			return fmt.Errorf("the master continues to remove %s; to stop it, run 'haven host remove %[1]s --cancel': %w", host, ctx.Err())
 		case <-time.After(waitEvery):
 		}
 	}

@@ -49,6 +49,7 @@ from the cluster's; 'haven config set' changes those.`,
 	f.StringVar(&p.BMCUser, "bmc-user", "", "user `name` on the BMCs")
 	f.StringVar(&in.passwordFile, "bmc-password-file", "", "`file` with that user's password")
 	f.StringVar(&p.Action, "fence-action", "", "`action` for a failed host: off (default), reboot, blink or none")
+	oneOf(cmd, "fence-action", "off", "reboot", "blink", "none")
 	f.BoolVar(&p.Watchdog, "watchdog", false, "arm each host's watchdog, which can reset a running host")
 	f.StringArrayVar(&p.Set, "set", nil, "another setting, as `KEY=VALUE`; may be repeated")
 	f.BoolVar(&in.noInput, "no-input", false, "ask nothing, even on a terminal")
@@ -79,7 +80,7 @@ func (in *initFlags) complete(cmd *cobra.Command) (h *setup.Host, err error) {
 	if in.passwordFile != "" {
 		var warning string
 		if p.BMCPassword, warning, err = config.LoadSecret(in.passwordFile); err != nil {
-			return nil, fmt.Errorf("read the BMC password: %w", err)
+			return nil, fmt.Errorf("cannot read the BMC password: %w", err)
 		} else if warning != "" {
 			in.a.warnf("%s", warning)
 		}
@@ -160,7 +161,7 @@ func (a *app) showInit(r setup.Result) {
 	}
 	a.showSetup(headline, r)
 	if r.PowerLoss != "" {
-		a.wrapped("", "A BMC cannot prove anything about a host that loses all power. The strongest proof for this site:")
+		a.wrapped("", "If a host loses all power, its BMC cannot confirm that it is off. The best option for this site:")
 		a.advice("  ", r.PowerLoss)
 		a.printf("\n")
 	}

@@ -69,9 +69,9 @@ func TestInitAndJoinUsage(t *testing.T) {
 	dir := t.TempDir()
 	for line, want := range map[string]string{
 		"init":                              "add --no-start",
-		"init --no-start --ignore libvrt":   "want one of libvirt",
-		"init --no-start --address kvm-01":  "want an IP address",
-		"init --no-start --data-dir " + dir: "does not hold the configuration",
+		"init --no-start --ignore libvrt":   "must be libvirt, store",
+		"init --no-start --address kvm-01":  "is not an IP address",
+		"init --no-start --data-dir " + dir: "must not contain the configuration",
 		"init --bmc-password secret":        "unknown flag",
 		"join":                              "give the join token once",
 		"join havenjoin1_AAAA":              "incomplete or mistyped",

@@ -22,7 +22,7 @@ keep the token out of the process list. A witness joins the same way.
 Before it uses the token, join checks libvirt, the stores, the clock, the
 network and this host's BMC. Then it makes the host's key, writes the files,
 starts the services and waits until the host is a healthy member. If that fails,
-it takes the join back, and the same command can be repeated. On a member it
+it undoes the join, and you can repeat the same command. On a member it
 changes nothing.
 
 If the cluster has no online signer, join writes a certificate signing request.

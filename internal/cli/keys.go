@@ -36,12 +36,12 @@ different keys cannot gossip. An existing file is overwritten only with
 --replace.`,
 		Example: "  haven keys generate\n  haven keys generate ./gossip.key",
 	}
-	replace := cmd.Flags().Bool("replace", false, "overwrite an existing file: all hosts need the new one then")
+	replace := cmd.Flags().Bool("replace", false, "overwrite an existing file; every host then needs the new one")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		path := a.keyFile(args)
 		key := make([]byte, keyOctets)
 		if _, err := rand.Read(key); err != nil {
-			return fmt.Errorf("generate key: %w", err)
+			return fmt.Errorf("cannot generate a key: %w", err)
 		}
 		if err := writeSecret(path, base64.StdEncoding.EncodeToString(key)+"\n", *replace); err != nil {
 			return err
@@ -112,7 +112,7 @@ func (a *app) keyFile(args []string) string {
 func (a *app) readKeys(path string) ([]keyInfo, error) {
 	lines, warning, err := config.LoadSecrets(path)
 	if err != nil {
-		return nil, fmt.Errorf("read keys: %w", err)
+		return nil, fmt.Errorf("cannot read the keys: %w", err)
 	}
 	if warning != "" {
 		a.warnf("%s", warning)
@@ -121,12 +121,12 @@ func (a *app) readKeys(path string) ([]keyInfo, error) {
 	for i, l := range lines {
 		key, err := base64.StdEncoding.DecodeString(l.Reveal())
 		if err != nil || len(key) != 16 && len(key) != 24 && len(key) != 32 {
-			return nil, fmt.Errorf("read keys: key %d in %s is not base64 of 16, 24 or 32 octets", i+1, path)
+			return nil, fmt.Errorf("key %d in %s is not 16, 24 or 32 bytes in base64", i+1, path)
 		}
 		infos = append(infos, keyInfo{Number: i + 1, Bits: len(key) * 8, Fingerprint: fingerprint(key), Encrypts: i == 0})
 	}
 	if len(infos) == 0 {
-		return nil, fmt.Errorf("read keys: %s holds none", path)
+		return nil, fmt.Errorf("%s contains no keys", path)
 	}
 	return infos, nil
 }
@@ -142,7 +142,7 @@ func fingerprint(key []byte) string {
 func writeSecret(path, text string, replace bool) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), ".haven-*") // 0600
 	if err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+		return fmt.Errorf("cannot write %s: %w", path, err)
 	}
 	defer func() {
 		if rerr := os.Remove(f.Name()); err == nil && !errors.Is(rerr, fs.ErrNotExist) {
@@ -151,7 +151,7 @@ func writeSecret(path, text string, replace bool) (err error) {
 	}()
 	_, err = f.WriteString(text)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+		return fmt.Errorf("cannot write %s: %w", path, err)
 	}
 	if replace {
 		err = os.Rename(f.Name(), path)
@@ -159,10 +159,10 @@ func writeSecret(path, text string, replace bool) (err error) {
 		err = os.Link(f.Name(), path)
 	}
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s is there already; --replace overwrites it", path)
+		return fmt.Errorf("%s already exists; use --replace to overwrite it", path)
 	}
 	if err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+		return fmt.Errorf("cannot write %s: %w", path, err)
 	}
 	return nil
 }

@@ -24,9 +24,9 @@ removal. The next step of a rotation is shown at the end.`,
 func (a *app) showKeys(all client.Keys) {
 	t := newTable("HOST", "FINGERPRINT", "USE", "MARK")
 	for _, h := range all.Hosts {
-		notes := []string{h.Trouble, labelled("not waited for", h.Out)}
+		notes := []string{h.Trouble, labelled("skipped", h.Out)}
 		if h.Fixed && len(h.Keys) > 0 && h.Begins != h.Keys[0].Fingerprint {
-			notes = append(notes, "after a restart it would encrypt with "+h.Begins+": its keys are in a credential of systemd, which must be changed by hand")
+			notes = append(notes, "after a restart it would encrypt with "+h.Begins+": its keys are in a systemd credential, which you must change by hand")
 		}
 		if len(h.Keys) == 0 {
 			t.row([]string{string(h.Host), "", "", ""}, notes...)
@@ -44,7 +44,7 @@ func (a *app) showKeys(all client.Keys) {
 			}
 		}
 	}
-	a.show(t)
+	a.show(t.byName())
 	a.printf("\n")
 	a.wrapped("", stepText(all.Next))
 }
@@ -53,9 +53,9 @@ func (a *app) showKeys(all client.Keys) {
 func stepText(s client.KeyStep) string {
 	switch s.Do {
 	case client.KeyStepAdd:
-		return "No rotation is under way. 'haven keys rotate' begins one."
+		return "No key rotation is in progress. Start one with 'haven keys rotate'."
 	case "":
-		return "See to this first: " + s.Why + "."
+		return "Fix this first: " + s.Why + "."
 	}
-	return fmt.Sprintf("A rotation is under way; next: %s %s. 'haven keys rotate' goes on with it.", s.Do, s.Fingerprint)
+	return fmt.Sprintf("A key rotation is in progress; next: %s %s. Continue it with 'haven keys rotate'.", s.Do, s.Fingerprint)
 }

@@ -32,7 +32,7 @@ copy the new key file to them before their agents start. Needs the admin role.`,
 				return err
 			}
 		}
-		return errors.New("the rotation does not come to an end: 'haven keys list' shows how it stands")
+		return errors.New("the key rotation did not finish; check its state with 'haven keys list'")
 	}
 	return cmd
 }
@@ -55,7 +55,7 @@ func (a *app) nextKeyStep(cmd *cobra.Command, f *actFlags) (ended bool, err erro
 	}
 	step := all.Next
 	if step.Do == "" {
-		return false, exitError{ExitRefused, errors.New("the rotation does not go on: " + step.Why)}
+		return false, exitError{ExitRefused, errors.New("the key rotation cannot continue: " + step.Why)}
 	}
 	if _, err := s.post(client.PathKeys+"/"+step.Do, f.signed(client.Act{Fingerprint: step.Fingerprint})); err != nil {
 		return false, err

@@ -24,14 +24,14 @@ func (a *app) keysInstall() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		lines, _, err := config.LoadSecrets(args[0])
 		if err != nil {
-			return fmt.Errorf("read key: %w", err)
+			return fmt.Errorf("cannot read the key: %w", err)
 		}
 		key, err := base64.StdEncoding.DecodeString(lines[0].Reveal())
 		if err != nil || len(key) != 16 && len(key) != 24 && len(key) != 32 {
-			return fmt.Errorf("read key: the first one in %s is not base64 of 16, 24 or 32 octets", args[0])
+			return fmt.Errorf("the first key in %s is not 16, 24 or 32 bytes in base64", args[0])
 		}
 		return f.do(cmd.Context(), client.PathKeys+"/"+client.KeyStepAdd, client.Act{Key: key},
-			fmt.Sprintf("Key %s is installed on every host. 'haven keys use %s' has them encrypt with it.", fingerprint(key), fingerprint(key)))
+			fmt.Sprintf("Key %s is installed on every host. Activate it with 'haven keys use %s'.", fingerprint(key), fingerprint(key)))
 	}
 	return cmd
 }

@@ -15,7 +15,7 @@ import (
 )
 
 func (a *app) maintenance() *cobra.Command {
-	return group("maintenance", "Start or end maintenance on a host",
+	return group("maintenance", "Enter or leave maintenance mode",
 		"  haven maintenance on kvm-03 --reason \"new fans\"\n  haven maintenance off kvm-03", a.maintenanceOn(), a.maintenanceOff())
 }
 
@@ -54,10 +54,10 @@ maintenance, they start on other hosts.`,
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if f.reason == "" {
-			return usagef("--reason is empty: others will want to know what is done to %s", args[0])
+			return usagef("--reason is empty; say what work is planned on %s", args[0])
 		}
 		if *wait && !*migrate && !*shutdown {
-			return usagef("--wait needs --migrate or --shutdown: else nothing happens to the VMs")
+			return usagef("--wait needs --migrate or --shutdown; without them the VMs stay where they are")
 		}
 		if *later && !*migrate {
 			return usagef("--when-possible needs --migrate")
@@ -66,17 +66,17 @@ maintenance, they start on other hosts.`,
 		if err != nil {
 			return err
 		}
-		act, then := client.Act{}, "Its own VMs stay there."
+		act, then := client.Act{}, "Its VMs keep running there."
 		switch {
 		case *later:
 			act.VMs, act.WhenPossible = "migrate", true
-			then = "Each of its VMs moves once it can: 'haven hosts " + args[0] + "' shows how that goes."
+			then = "Each of its VMs will migrate as soon as it can; follow that with 'haven hosts " + args[0] + "'."
 		case *migrate:
-			act.VMs, then = "migrate", "Its VMs move to other hosts: 'haven hosts "+args[0]+"' shows how that goes."
+			act.VMs, then = "migrate", "Its VMs will migrate to other hosts; follow that with 'haven hosts "+args[0]+"'."
 		case *shutdown:
-			act.VMs, then = "shutdown", "Its VMs are shut down, and start there when the maintenance is over."
+			act.VMs, then = "shutdown", "Its VMs will be shut down, and start there again after the maintenance."
 		}
-		if err := f.do(cmd.Context(), path, act, fmt.Sprintf("%s is in maintenance: it is given no VMs and gets no power command. %s", args[0], then)); err != nil || !*wait {
+		if err := f.do(cmd.Context(), path, act, fmt.Sprintf("%s is in maintenance: it gets no new VMs and is not fenced. %s", args[0], then)); err != nil || !*wait {
 			return err
 		}
 		return a.waitEmpty(cmd.Context(), f.target, args[0])
@@ -98,7 +98,7 @@ lost power in the meantime, its VMs start elsewhere.`,
 		if err != nil {
 			return err
 		}
-		return f.do(cmd.Context(), path, client.Act{}, fmt.Sprintf("The maintenance of %s is over.", args[0]))
+		return f.do(cmd.Context(), path, client.Act{}, fmt.Sprintf("%s has left maintenance mode.", args[0]))
 	}
 	return cmd
 }
@@ -120,7 +120,7 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string) error {
 		}
 		i := slices.IndexFunc(hosts, func(h client.Host) bool { return string(h.Host) == host })
 		if i < 0 || hosts[i].Maintenance == nil {
-			return fmt.Errorf("the maintenance of %s was ended meanwhile", host)
+			return fmt.Errorf("%s left maintenance mode before it was empty", host)
 		}
 		m := hosts[i].Maintenance
 		if m.Empty {
@@ -140,7 +140,7 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string) error {
 			stuck = stuck && ends
 		}
 		if stuck {
-			return fmt.Errorf("%s is not empty: %s will not leave by themselves", host, count(len(m.Left), "VM"))
+			return fmt.Errorf("%s is not empty: you need to stop or move %s by hand", host, count(len(m.Left), "VM"))
 		}
 		select {
 		case <-ctx.Done():
@@ -172,15 +172,15 @@ func leftLine(vm client.LeftVM, work *client.Maintenance) (line string, ends boo
 	case vm.Unprotected:
 		return cmp.Or(vm.Why, "it is not protected") + ": stop or move it by hand", true
 	case work.VMs == "shutdown" && time.Since(work.At) > shutdownPatience:
-		return "its guest was asked to shut down again and again, and runs on: see to it by hand", true
+		return "the guest ignores the requests to shut down; shut it down by hand", true
 	case work.VMs == "shutdown":
-		return "its guest is asked to shut down", false
+		return "waiting for the guest to shut down", false
 	case m == nil || m.Result == "moved" || m.Result == "cancelled" || m.Cause != "maintenance":
-		return "waits for its turn", false
+		return "queued for migration", false
 	case m.Result == "":
-		return "moves to " + string(m.To), false
+		return "migrating to " + string(m.To), false
 	case m.Result == "waits":
-		return "cannot move now: " + m.Detail, false
+		return "cannot migrate now: " + m.Detail, false
 	}
 	return fmt.Sprintf("%s, attempt %d: %s", m.Result, m.Tries, m.Detail), m.Tries >= 3
 }

@@ -26,7 +26,7 @@ all versions.`,
 func (a *app) showMembers(m client.Members) {
 	a.wrapped("", "Cluster "+m.Cluster+" as "+string(m.Self)+" sees it. "+masterSentence(m.Master, m.Term))
 	if m.HealthScore > 0 {
-		a.wrapped("", "This agent is slow itself: what it says of others is less certain.")
+		a.wrapped("", "This agent is slow, so its view of the other hosts is less reliable.")
 	}
 	a.printf("\n")
 	head := []string{"HOST", "STATE", "FOR", "RAFT", "ROLE", "ZONE", "ADDRESS"}
@@ -56,9 +56,9 @@ func (a *app) showMembers(m client.Members) {
 		if other == own || a.wide {
 			other = ""
 		}
-		t.row(cells, labelled("left", string(h.Left)), labelled("does not belong here", h.Stranger), labelled("has another version", other))
+		t.row(cells, labelled("left", string(h.Left)), labelled("not a valid member", h.Stranger), labelled("different version", other))
 	}
-	a.show(t)
+	a.show(t.byName())
 }
 
 func masterSentence(master haven.HostID, term haven.Term) string {

@@ -95,7 +95,7 @@ func (q *lockRequest) addresses(args []string, getenv func(string) string) ([]ne
 	case len(args) == 0:
 		return nil, usagef("give the IP address of at least one dead client")
 	case q.timeout <= 0:
-		return nil, usagef("--timeout %s: it must be positive", q.timeout)
+		return nil, usagef("--timeout must be positive, not %s", q.timeout)
 	}
 	return clientAddresses(args, q.allow, getenv, q.dryRun, "no locks were released")
 }
@@ -135,7 +135,7 @@ func parseNetworks(texts []string) ([]netip.Prefix, error) {
 			network, err = addr.Prefix(addr.BitLen())
 		}
 		if err != nil {
-			return nil, usagef("--allow %q: want a network such as 10.0.1.0/24, or an IP address", text)
+			return nil, usagef("--allow: %q is not an IP address or a network such as 10.0.1.0/24", text)
 		}
 		networks = append(networks, network)
 	}

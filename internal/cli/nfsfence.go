@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/haven-ha/haven/internal/suggest"
 	"github.com/haven-ha/haven/internal/sys/nfsd"
 )
 
@@ -86,11 +87,15 @@ func (q *nfsFenceRequest) parse(args []string, getenv func(string) string) (err 
 	}
 	switch {
 	case len(args) < 2 || !slices.Contains(nfsFenceActions(), args[0]):
-		return usagef("give deny, status or admit, and then the IP addresses of one host")
+		hint := ""
+		if len(args) > 0 && !slices.Contains(nfsFenceActions(), args[0]) {
+			hint = suggest.Hint(args[0], nfsFenceActions())
+		}
+		return usagef("give deny, status or admit, and then the IP addresses of one host%s", hint)
 	case q.denial != "" && args[0] != "admit":
 		return usagef("--denial is only for admit")
 	case q.timeout <= 0:
-		return usagef("--timeout %s: it must be positive", q.timeout)
+		return usagef("--timeout must be positive, not %s", q.timeout)
 	}
 	q.action = args[0]
 	q.addrs, err = clientAddresses(args[1:], q.allow, getenv, q.action != "deny", "nothing was changed")

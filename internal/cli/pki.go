@@ -35,14 +35,14 @@ type pkiFlags struct {
 
 func (p *pkiFlags) add(cmd *cobra.Command, lifetime time.Duration) {
 	f := cmd.Flags()
-	f.StringVar(&p.dir, "dir", ".", "`directory` of the CA's files and of the new ones")
+	f.StringVar(&p.dir, "dir", ".", "`directory` with the CA's files, where new files are written too")
 	f.IntVar(&p.days, "days", int(lifetime/(24*time.Hour)), "how many `days` it is valid")
 	f.BoolVar(&p.replace, "replace", false, "overwrite existing files")
 }
 
 func (p *pkiFlags) lifetime() (time.Duration, error) {
 	if p.days < 1 || p.days > 100*365 {
-		return 0, usagef("--days %d: want 1 to 36500", p.days)
+		return 0, usagef("--days must be from 1 to 36500, not %d", p.days)
 	}
 	return time.Duration(p.days) * 24 * time.Hour, nil
 }
@@ -55,7 +55,7 @@ func (p *pkiFlags) loadCA() (*pki.CA, error) {
 	cert, key := p.paths(caName)
 	ca, err := pki.LoadCA(cert, key)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w; 'haven pki init' makes a CA, --dir says where it is", err)
+		return nil, fmt.Errorf("%w; give the CA's directory with --dir, or create a CA with 'haven pki init'", err)
 	}
 	return ca, err
 }
@@ -101,7 +101,7 @@ configuration.`,
 	all := cmd.Flags().Bool("all", false, "all hosts of the configuration")
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		if *all == (len(args) > 0) {
-			return usagef("name the hosts, or say --all")
+			return usagef("name the hosts, or use --all")
 		}
 		return nil
 	}
@@ -173,7 +173,7 @@ func (a *app) hostsToIssue(args []string) ([]namedHost, error) {
 		case known:
 			h.addrs = []netip.Addr{conf.Address}
 		default:
-			return nil, usagef("no address is known of %s: say %s=ADDRESS, or name the configuration with --config", id, id)
+			return nil, usagef("the address of %s is unknown; write %s=ADDRESS, or name the configuration with --config", id, id)
 		}
 		hosts = append(hosts, h)
 	}
@@ -193,7 +193,7 @@ voters, backups and tokens. The name appears in the audit log.`,
 	p.add(cmd, pki.DefaultOperatorLifetime)
 	role := cmd.Flags().String("role", "", "viewer, operator or admin (required)")
 	must(cmd.MarkFlagRequired("role"))
-	must(cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"viewer", "operator", "admin"}, cobra.ShellCompDirectiveNoFileComp)))
+	oneOf(cmd, "role", "viewer", "operator", "admin")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		life, err := p.lifetime()
 		if err != nil {
@@ -224,7 +224,7 @@ func (p *pkiFlags) free(name string) error {
 	if !p.replace {
 		for _, path := range []string{cert, key} {
 			if _, err := os.Lstat(path); err == nil {
-				return fmt.Errorf("%s is there already; --replace overwrites it", path)
+				return fmt.Errorf("%s already exists; use --replace to overwrite it", path)
 			}
 		}
 	}
@@ -261,14 +261,14 @@ func sameSubject(path string, with pki.Info) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look at %s: %w", path, err)
+		return fmt.Errorf("cannot read %s: %w", path, err)
 	}
 	old, err := pki.Show(data)
 	if err != nil {
-		return fmt.Errorf("%s is not a certificate of Haven, it is left alone: %w", path, err)
+		return fmt.Errorf("%s was not replaced, because it is not a Haven certificate: %w", path, err)
 	}
 	if o := old[0]; o.Kind != with.Kind || o.Subject != with.Subject || o.Cluster != with.Cluster {
-		return fmt.Errorf("%s is of %s %s of cluster %s: it is not replaced by one of %s %s of cluster %s",
+		return fmt.Errorf("%s belongs to %s %s of cluster %s, so it was not replaced by a certificate for %s %s of cluster %s",
 			path, o.Kind, o.Subject, o.Cluster, with.Kind, with.Subject, with.Cluster)
 	}
 	return nil
@@ -285,7 +285,7 @@ within 30 days. Renew them with 'haven pki renew'.`,
 			for _, path := range args {
 				data, err := os.ReadFile(path)
 				if err != nil {
-					return fmt.Errorf("read certificates: %w", err)
+					return fmt.Errorf("cannot read the certificates: %w", err)
 				}
 				infos, err := pki.Show(data)
 				if err != nil {

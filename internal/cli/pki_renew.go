@@ -32,7 +32,7 @@ If the command is interrupted, run it again.`,
 	cmd.Flags().BoolVar(&newKey, "rekey", false, "also create a new key")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("days") && (days < 1 || days > 100*365) {
-			return usagef("--days %d: want 1 to 36500", days)
+			return usagef("--days must be from 1 to 36500, not %d", days)
 		}
 		ca, err := (&pkiFlags{dir: dir}).loadCA()
 		if err != nil {
@@ -67,7 +67,7 @@ func renew(ca *pki.CA, path string, life time.Duration, newKey bool) (renewed, e
 	r := renewed{cert: path}
 	old, err := os.ReadFile(path)
 	if err != nil {
-		return r, fmt.Errorf("read certificate: %w", err)
+		return r, fmt.Errorf("cannot read the certificate: %w", err)
 	}
 	infos, err := pki.Show(old)
 	if err != nil {
@@ -75,7 +75,7 @@ func renew(ca *pki.CA, path string, life time.Duration, newKey bool) (renewed, e
 	}
 	switch kind := infos[0].Kind; {
 	case kind == "ca":
-		return r, errors.New("it is that of a CA, which is not renewed but replaced: 'haven pki init' makes another one")
+		return r, errors.New("a CA certificate cannot be renewed; create a new CA with 'haven pki init'")
 	case life > 0:
 	case kind == "host":
 		life = pki.DefaultHostLifetime
@@ -85,7 +85,7 @@ func renew(ca *pki.CA, path string, life time.Duration, newKey bool) (renewed, e
 	if newKey {
 		stem, ok := strings.CutSuffix(path, ".pem")
 		if !ok {
-			return r, errors.New("--rekey: the file of the key is found by that of the certificate, which must end with .pem")
+			return r, errors.New("--rekey needs a certificate file that ends in .pem, to find the matching .key file")
 		}
 		r.key = stem + ".key"
 	}
@@ -104,9 +104,9 @@ func (r renewed) save() error {
 		return pki.SaveCertificate(r.pair.Cert, r.cert)
 	}
 	if info, err := os.Lstat(r.key); err == nil && !info.Mode().IsRegular() {
-		return fmt.Errorf("%s is in the way, and is not a file", r.key)
+		return fmt.Errorf("%s exists and is not a regular file", r.key)
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("look at key: %w", err)
+		return fmt.Errorf("cannot read the key: %w", err)
 	}
 	return pki.SavePair(r.pair, r.cert, r.key, true)
 }
@@ -134,5 +134,5 @@ func renewHint(kind string) string {
 	if kind == "ca" {
 		return ""
 	}
-	return "; 'haven pki renew' renews it"
+	return "; renew it with 'haven pki renew'"
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/natural"
 )
 
 // powerVerb is an action on a host's power.
@@ -51,9 +53,9 @@ func (a *app) fencePower(v powerVerb) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case all == (len(args) == 1):
-			return usagef("name one host%s", map[bool]string{true: ", or give --all"}[v.all])
+			return usagef("name exactly one host%s", map[bool]string{true: ", or give --all"}[v.all])
 		case v.reason && strings.TrimSpace(f.reason) == "":
-			return usagef("--reason is empty: others will want to know why")
+			return usagef("--reason is empty; say why, for the audit log")
 		}
 		act := client.Act{Force: force}
 		if timed := cmd.Flags().Changed("for"); timed || dark {
@@ -72,11 +74,11 @@ func (a *app) fencePower(v powerVerb) *cobra.Command {
 func lightSeconds(length time.Duration, timed, dark bool) (int, error) {
 	switch {
 	case timed && dark:
-		return 0, usagef("--for and --off: want one of them")
+		return 0, usagef("--for and --off cannot be used together")
 	case dark:
 		return 0, nil
 	case length < time.Second || length > client.LightMax*time.Second || length%time.Second != 0:
-		return 0, usagef("--for %s: want whole seconds from 1s to %ds, as boards take them", length, client.LightMax)
+		return 0, usagef("--for must be whole seconds from 1s to %ds, not %s", client.LightMax, length)
 	}
 	return int(length / time.Second), nil
 }
@@ -115,7 +117,7 @@ func (a *app) askPower(cmd *cobra.Command, f *actFlags, action haven.FenceAction
 		}
 	}
 	if len(bad) > 0 {
-		return errors.New(string(action) + " failed: " + strings.Join(bad, ", "))
+		return errors.New("fence " + string(action) + " failed for " + strings.Join(bad, ", "))
 	}
 	return nil
 }
@@ -218,6 +220,7 @@ func (s *session) fencedHosts() ([]string, error) {
 			names = append(names, string(h.Host))
 		}
 	}
+	slices.SortFunc(names, natural.Compare)
 	return names, nil
 }
 
@@ -233,7 +236,7 @@ func powerVerbs() []powerVerb {
 			long: "Test each of a host's fence devices without switching power. The test finds a\nwrong password, a missing privilege, an unreachable or busy device, and a device\nthat belongs to another host. It also says whether the device's \"off\" would\ncount as a proof. Exits with 1 if a device is unusable.",
 		},
 		{
-			action: haven.ActionOff, reason: true, force: true, short: "Power a host off immediately", mark: "  haven fence off kvm-03 --reason \"it burns\"\n  haven fence off kvm-03 --force --by maria --reason \"it must not run on\"",
+			action: haven.ActionOff, reason: true, force: true, short: "Power a host off immediately", mark: "  haven fence off kvm-03 --reason \"smoke from the power supply\"\n  haven fence off kvm-03 --force --by maria --reason \"it is corrupting data\"",
 			long: "Power a host off through its fencing levels, and verify that it is off. Its VMs\nstart elsewhere once it is proved dead, unless it is in maintenance. The command\nis refused while the host shows any sign of life, unless you pass --force and\nyour name. It does not count towards fencing.limit.",
 		},
 		{
@@ -254,15 +257,15 @@ func (a *app) fenceCap() *cobra.Command {
 		Long: `Haven powers off no more hosts once fencing.limit is reached. When you know why
 so many hosts failed, use this command to reset the count. Fencing that the
 limit was holding continues at once.`,
-		Example: "  haven fence cap reset --reason \"three bad boards of one batch, replaced\"",
+		Example: "  haven fence cap reset --reason \"three faulty mainboards replaced\"",
 	}
 	f := a.act(cmd, "the reason, for the audit log (required)")
 	must(cmd.MarkFlagRequired("reason"))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if strings.TrimSpace(f.reason) == "" {
-			return usagef("--reason is empty: others will want to know why the limit was lifted")
+			return usagef("--reason is empty; say why the count is being reset")
 		}
-		return f.do(cmd.Context(), client.PathCapReset, client.Act{}, "The power-downs so far count no more.")
+		return f.do(cmd.Context(), client.PathCapReset, client.Act{}, "The count of power-offs is reset.")
 	}
-	return group("cap", "Manage the limit on power-offs", "  haven fence cap reset --reason \"three bad boards, replaced\"", cmd)
+	return group("cap", "Manage the limit on power-offs", "  haven fence cap reset --reason \"three faulty mainboards replaced\"", cmd)
 }

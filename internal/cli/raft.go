@@ -49,5 +49,5 @@ func (a *app) showRaft(r client.Raft) {
 		}
 		t.row([]string{string(s.Host), yesNo(s.Voter), yesNo(s.Leader), heard, s.Address, s.ID})
 	}
-	a.show(t)
+	a.show(t.byName())
 }

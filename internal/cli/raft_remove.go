@@ -24,7 +24,7 @@ use 'haven host remove'. Needs the admin role.`,
 		if err != nil {
 			return usageError{err}
 		}
-		return f.do(cmd.Context(), "/v1/raft/servers/"+string(host)+"/remove", client.Act{}, string(host)+" has no vote any more.")
+		return f.do(cmd.Context(), "/v1/raft/servers/"+string(host)+"/remove", client.Act{}, string(host)+" is no longer a Raft voter.")
 	}
 	return cmd
 }

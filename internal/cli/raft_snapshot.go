@@ -34,9 +34,9 @@ file is readable only by its owner. An existing file is overwritten only with
 	replace := cmd.Flags().Bool("replace", false, "overwrite an existing file")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if _, err := os.Lstat(args[0]); err == nil && !*replace {
-			return fmt.Errorf("%s is there already; --replace overwrites it", args[0])
+			return fmt.Errorf("%s already exists; use --replace to overwrite it", args[0])
 		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("save backup: %w", err)
+			return fmt.Errorf("cannot save the backup: %w", err)
 		}
 		s, err := to.dial(cmd.Context())
 		if err != nil {
@@ -53,7 +53,7 @@ file is readable only by its owner. An existing file is overwritten only with
 		}
 		h, _, err := backup.Read(got.File)
 		if err != nil {
-			return fmt.Errorf("what came is %w", err)
+			return fmt.Errorf("the file that the agent sent is %w", err)
 		}
 		if err := writeSecret(args[0], string(got.File), *replace); err != nil {
 			return err
@@ -88,15 +88,15 @@ agent is needed.`,
 func readBackup(path string) ([]byte, backup.Header, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, backup.Header{}, fmt.Errorf("read backup: %w", err)
+		return nil, backup.Header{}, fmt.Errorf("cannot read the backup: %w", err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading
 	data, err := io.ReadAll(io.LimitReader(f, client.MaxBackup+1))
 	if err != nil {
-		return nil, backup.Header{}, fmt.Errorf("read backup: %w", err)
+		return nil, backup.Header{}, fmt.Errorf("cannot read the backup: %w", err)
 	}
 	if len(data) > client.MaxBackup {
-		return nil, backup.Header{}, fmt.Errorf("read backup: %s has more than %d octets", path, client.MaxBackup)
+		return nil, backup.Header{}, fmt.Errorf("%s is too large for a backup: more than %d bytes", path, client.MaxBackup)
 	}
 	h, _, err := backup.Read(data)
 	if err != nil {
@@ -138,7 +138,7 @@ docs/disaster-recovery.md.`,
 	force := cmd.Flags().Bool("force", false, "restore even while VMs are being started or migrated")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if strings.TrimSpace(f.reason) == "" {
-			return usagef("--reason is empty: others will want to know why the ledger was replaced")
+			return usagef("--reason is empty; say why the ledger is being restored")
 		}
 		data, h, err := readBackup(args[0])
 		if err != nil {
@@ -150,7 +150,7 @@ docs/disaster-recovery.md.`,
 			}
 		}
 		return f.do(cmd.Context(), client.PathRestore, client.Act{File: data, Force: *force},
-			"The ledger is restored. 'haven status' shows which hosts are waited for.")
+			"The ledger is restored. 'haven status' shows which hosts have yet to report.")
 	}
 	return cmd
 }
@@ -165,10 +165,10 @@ func (a *app) askToRestore(h backup.Header) error {
 
 // askFor wants a name to be typed before something is done that cannot be undone.
 func (a *app) askFor(what, name string) error {
-	fmt.Fprintf(a.Stderr, "Type the %s's name to go on: ", what)
+	fmt.Fprintf(a.Stderr, "Type the %s's name to continue: ", what)
 	line, err := bufio.NewReader(io.LimitReader(a.Stdin, 256)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("read the answer: %w", err)
+		return fmt.Errorf("cannot read the answer: %w", err)
 	}
 	if strings.TrimSpace(line) != name {
 		fmt.Fprintln(a.Stderr)

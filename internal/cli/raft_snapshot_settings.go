@@ -17,7 +17,7 @@ func (a *app) printBackupSettings(path string, data []byte) error {
 	s, _, err := ledger.ReadSnapshot(snapshot)
 	switch {
 	case err != nil:
-		return fmt.Errorf("read the ledger in %s: %w", path, err)
+		return fmt.Errorf("cannot read the ledger in %s: %w", path, err)
 	case s.Settings == nil:
 		return fmt.Errorf("%s has no settings: its cluster was configured by files", path)
 	case a.json():

@@ -19,13 +19,13 @@ before planned work on the master's host. Needs the admin role.`,
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var act client.Act
-		done := "Another voter was told to lead; 'haven raft' shows which one does."
+		done := "Asked another voter to become the master; check with 'haven raft'."
 		if len(args) > 0 {
 			to, err := haven.ParseHostID(args[0])
 			if err != nil {
 				return usageError{err}
 			}
-			act.To, done = to, string(to)+" was told to lead; 'haven raft' shows whether it does."
+			act.To, done = to, "Asked "+string(to)+" to become the master; check with 'haven raft'."
 		}
 		return f.do(cmd.Context(), client.PathTransfer, act, done)
 	}

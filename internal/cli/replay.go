@@ -53,7 +53,7 @@ With --output json, each step is one line, followed by a summary.`,
 	cmd.Flags().BoolVar(&f.all, "all", false, "show every step, not only changes; with --output json, include the evidence")
 	cmd.Flags().StringVar(&f.profile, "profile", "", "replay with this `profile`: fast, normal or calm")
 	cmd.Flags().StringArrayVar(&f.sets, "set", nil, "replay with this configuration `key=value`; can be repeated")
-	must(cmd.RegisterFlagCompletionFunc("profile", cobra.FixedCompletions([]string{"fast", "normal", "calm"}, cobra.ShellCompDirectiveNoFileComp)))
+	oneOf(cmd, "profile", "fast", "normal", "calm")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return a.runReplay(cmd.Context(), to, args[0], f) }
 	return cmd
 }

@@ -42,7 +42,7 @@ func (a *app) setupFlags(cmd *cobra.Command) *setupFlags {
 	f.StringArrayVar(&s.host.Programs, "allow-program", nil, "allow the settings to run this fence `program` here")
 	f.StringSliceVar(&s.host.Ignore, "ignore", nil, "continue if this `check` fails: "+strings.Join(setup.Checks(), ", "))
 	f.BoolVar(&s.noStart, "no-start", false, "write the files, but do not start the services")
-	f.DurationVar(&s.host.Timeout, "timeout", time.Minute, "wait this `time` for the cluster")
+	f.DurationVar(&s.host.Timeout, "timeout", time.Minute, "maximum `time` to wait for the cluster")
 	return s
 }
 
@@ -53,7 +53,7 @@ func (s *setupFlags) machine(ctx context.Context) (h *setup.Host, address netip.
 		return nil, address, err
 	}
 	if h.Hostname, err = a.Hostname(); err != nil {
-		return nil, address, fmt.Errorf("find the host's name: %w", err)
+		return nil, address, fmt.Errorf("cannot get this host's name: %w", err)
 	}
 	if !s.noStart {
 		if err := (setup.Systemd{}).Usable(ctx); err != nil {
@@ -83,21 +83,21 @@ func (s *setupFlags) validate() (address netip.Addr, err error) {
 	}
 	for _, check := range h.Ignore {
 		if !slices.Contains(setup.Checks(), check) {
-			return address, usagef("--ignore %s: want one of %s", check, strings.Join(setup.Checks(), ", "))
+			return address, notOneOf("--ignore", check, setup.Checks())
 		}
 	}
 	switch {
 	case h.Timeout <= 0:
-		return address, usagef("--timeout %s: want a positive time", h.Timeout)
+		return address, usagef("--timeout must be positive, not %s", h.Timeout)
 	case h.Config != unitConfig && !s.noStart:
 		return address, usagef("the services read %s; with --config %s, add --no-start and start them yourself", unitConfig, s.a.configPath)
 	case strings.HasPrefix(filepath.Dir(h.Config)+"/", h.DataDir+"/"):
-		return address, usagef("--data-dir %s: want a directory that does not hold the configuration", h.DataDir)
+		return address, usagef("--data-dir %s must not contain the configuration file", h.DataDir)
 	case s.address == "":
 		return address, nil
 	}
 	if address, err = netip.ParseAddr(s.address); err != nil {
-		return address, usagef("--address %s: want an IP address", s.address)
+		return address, usagef("--address: %q is not an IP address", s.address)
 	}
 	return address.Unmap(), nil
 }

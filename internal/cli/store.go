@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/suggest"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -34,8 +36,9 @@ type storeFlags struct {
 
 func (a *app) storeFlags(cmd *cobra.Command) *storeFlags {
 	f := &storeFlags{a: a}
-	cmd.Flags().StringVar(&f.cluster, "cluster", "", "`name` of the cluster (default: that of the configuration)")
+	cmd.Flags().StringVar(&f.cluster, "cluster", "", "`name` of the cluster (default: from the configuration)")
 	cmd.Flags().StringVar(&f.kind, "type", "", "`kind` of a store given by its path or pool: dir, block or rados (default: block below /dev, else dir)")
+	oneOf(cmd, "type", storagebeat.TypeDir, storagebeat.TypeBlock, storagebeat.TypeRados)
 	cmd.Flags().DurationVar(&f.timeout, "timeout", storeTimeout, "give up after this `time`")
 	cmd.ValidArgsFunction = func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		var names []cobra.Completion
@@ -80,7 +83,7 @@ func (f *storeFlags) find(arg string) (place, error) {
 	}
 	switch {
 	case p.path != "" && f.kind != "" && f.kind != p.kind:
-		return place{}, usagef("--type %s: %s is a %s by the configuration", f.kind, arg, p.kind)
+		return place{}, usagef("--type %s does not match the configuration, where %s has type %s", f.kind, arg, p.kind)
 	case p.path != "":
 		return p, nil
 	case byPath:
@@ -91,11 +94,20 @@ func (f *storeFlags) find(arg string) (place, error) {
 		p.kind, p.path = f.kind, arg
 		return p, nil
 	case f.a.configReported:
-		return place{}, fmt.Errorf("find store %s by its name: fix the configuration first", arg)
+		return place{}, fmt.Errorf("cannot look up store %s; fix the configuration first", arg)
 	case err != nil:
-		return place{}, fmt.Errorf("find store %s by its name: %w", arg, err)
+		return place{}, fmt.Errorf("cannot look up store %s: %w", arg, err)
 	}
-	return place{}, fmt.Errorf("there is no store %s in %s; a path begins with /, and a pool needs --type rados", arg, f.a.configPath)
+	return place{}, fmt.Errorf("there is no store %s in %s%s", arg, f.a.configPath, storeHint(arg, known))
+}
+
+// storeHint suggests a configured store, or says how to name another.
+func storeHint(name string, known []config.Store) string {
+	var names []string
+	for _, s := range known {
+		names = append(names, s.Name)
+	}
+	return cmp.Or(suggest.Hint(name, names), "; a path begins with /, and a pool needs --type rados")
 }
 
 // kindOf says what kind of store a path means.
@@ -104,7 +116,7 @@ func (f *storeFlags) kindOf(path string) (string, error) {
 	case f.kind == storagebeat.TypeDir || f.kind == storagebeat.TypeBlock:
 		return f.kind, nil
 	case f.kind != "":
-		return "", usagef("--type %s: want dir or block, or rados with a pool instead of a path", f.kind)
+		return "", usagef("--type %s cannot be used with a path; use dir or block, or rados with a pool", f.kind)
 	case strings.HasPrefix(path, "/dev/"):
 		return storagebeat.TypeBlock, nil
 	}
@@ -115,7 +127,7 @@ func (f *storeFlags) kindOf(path string) (string, error) {
 // does not hang this one.
 func (f *storeFlags) with(ctx context.Context, p place, cluster string, do func(context.Context, *storagebeat.Child) error) error {
 	if f.timeout <= 0 {
-		return usagef("--timeout %s: want more than nothing", f.timeout)
+		return usagef("--timeout must be positive, not %s", f.timeout)
 	}
 	path := p.path
 	child, err := storagebeat.NewChild(storagebeat.ChildConfig{
@@ -130,15 +142,15 @@ func (f *storeFlags) with(ctx context.Context, p place, cluster string, do func(
 	}
 	switch {
 	case ctx.Err() != nil:
-		return fmt.Errorf("%s: ended by a signal", path)
+		return fmt.Errorf("%s: interrupted", path)
 	case errors.Is(err, storagebeat.ErrTimeout), errors.Is(err, storagebeat.ErrStuck):
-		return fmt.Errorf("%s did not answer within %s: the storage hangs, or is slower than --timeout; it is as it was, or as it was to be: %w", path, f.timeout, err)
+		return reworded{fmt.Sprintf("%s did not answer within %s; the storage hangs, or needs a longer --timeout. A write may or may not have completed", path, f.timeout), err}
 	case errors.Is(err, storagebeat.ErrNoIdentity) && p.kind == storagebeat.TypeBlock:
-		return fmt.Errorf("%s is no store: it is another device than you think, or 'haven store init' was never run: %w", path, err)
+		return reworded{path + " is not a Haven store; check that it is the right device, or create the store with 'haven store init'", err}
 	case errors.Is(err, storagebeat.ErrNoIdentity) && p.kind == storagebeat.TypeRados:
-		return fmt.Errorf("%s is no store: it is another pool than you think, or 'haven store init' was never run: %w", path, err)
+		return reworded{path + " is not a Haven store; check that it is the right pool, or create the store with 'haven store init'", err}
 	case errors.Is(err, storagebeat.ErrNoIdentity):
-		return fmt.Errorf("%s is no store: it is not mounted, or 'haven store init' was never run: %w", path, err)
+		return reworded{path + " is not a Haven store; check that it is mounted, or create the store with 'haven store init'", err}
 	}
 	return err
 }
@@ -175,13 +187,13 @@ Agents ignore a recreated store until they see heartbeats on it again.`,
 		path := p.path
 		switch o.Cluster = p.cluster; {
 		case o.Cluster == "":
-			return usagef("there is no usable configuration at %s that names the cluster: --cluster does", a.configPath)
+			return usagef("cannot get the cluster's name from %s; give it with --cluster", a.configPath)
 		case p.kind != storagebeat.TypeBlock && (o.Erase != "" || cmd.Flags().Changed("slots")):
 			return usagef("--erase and --slots are for block devices")
 		case cmd.Flags().Changed("slots") && o.Slots < 1:
-			return usagef("--slots %d: want 1 or more", o.Slots)
+			return usagef("--slots must be at least 1, not %d", o.Slots)
 		case o.Erase != "" && o.Erase != storagebeat.EraseName(path, o.Cluster):
-			return usagef("--erase %s: to erase this device for this cluster, say %s", o.Erase, storagebeat.EraseName(path, o.Cluster))
+			return usagef("--erase %s: to erase this device for this cluster, write %s", o.Erase, storagebeat.EraseName(path, o.Cluster))
 		}
 		var id storagebeat.Identity
 		err = f.with(cmd.Context(), p, "", func(ctx context.Context, c *storagebeat.Child) (err error) {
@@ -225,7 +237,7 @@ func (a *app) storeCheck() *cobra.Command {
 			return err
 		}
 		if r.Local {
-			a.warnf("%s is a %s, which one host alone can use: it is no shared store", p.path, r.FileSystem)
+			a.warnf("%s is on a local file system (%s); a store must be shared by all hosts", p.path, r.FileSystem)
 		}
 		if a.json() {
 			return a.printJSON(r)
@@ -234,13 +246,13 @@ func (a *app) storeCheck() *cobra.Command {
 		a.field("Store", r.Identity.ID.String())
 		a.field("Cluster", r.Identity.Cluster)
 		a.field("Type", r.FileSystem)
-		a.field("Past cache", yesNo(r.Direct))
+		a.field("Direct I/O", yesNo(r.Direct))
 		if r.Slots > 0 {
 			a.field("Slots", fmt.Sprint(r.Slots))
 		}
 		a.field("Records", fmt.Sprintf("%d, of which %d are valid", r.Records, r.Valid))
-		a.field("Read", r.ReadLatency.Round(time.Microsecond).String()+" a record")
-		a.field("Write", r.WriteLatency.Round(time.Microsecond).String()+" a record")
+		a.field("Read", r.ReadLatency.Round(time.Microsecond).String()+" per record")
+		a.field("Write", r.WriteLatency.Round(time.Microsecond).String()+" per record")
 		return nil
 	}
 	return cmd
@@ -290,7 +302,7 @@ store does not prove that its host read it, or that a master wrote it.`,
 func (a *app) showDump(d storeDump) {
 	a.printf("Store %s of cluster %s\n\n", d.Identity.ID, clean(d.Identity.Cluster))
 	slices.SortFunc(d.Records, func(x, y storagebeat.Entry) int {
-		return cmp.Or(cmp.Compare(x.Host, y.Host), cmp.Compare(x.Writer, y.Writer))
+		return cmp.Or(natural.Compare(x.Host, y.Host), cmp.Compare(x.Writer, y.Writer))
 	})
 	numbered := slices.ContainsFunc(d.Records, func(e storagebeat.Entry) bool { return e.Slot > 0 })
 	slot := func(e storagebeat.Entry) []string {
@@ -299,10 +311,10 @@ func (a *app) showDump(d storeDump) {
 		}
 		return []string{fmt.Sprint(e.Slot)}
 	}
-	t := newTable(append(slotTitle(numbered), "HOST", "WRITER", "SEQUENCE", "EVERY", "SEES", "ISOLATED", "LEFT", "VMS")...)
+	t := newTable(append(slotTitle(numbered), "HOST", "WRITER", "SEQUENCE", "INTERVAL", "MASTER", "ISOLATED", "LEFT", "VMS")...)
 	for _, e := range d.Records {
 		if e.Beat == nil {
-			t.row(append(slot(e), e.Host, e.Writer, "", "", "", "", "", ""), labelled("no beat", e.Error))
+			t.row(append(slot(e), e.Host, e.Writer, "", "", "", "", "", ""), labelled("no heartbeat", e.Error))
 			continue
 		}
 		b := e.Beat
@@ -320,7 +332,7 @@ func (a *app) showDump(d storeDump) {
 // leftOf is what the beat says about the end of its writer.
 func leftOf(b *storagebeat.Beat) string {
 	if b.Resetting {
-		return "resets itself"
+		return "resetting"
 	}
 	return string(b.Left)
 }
@@ -333,7 +345,7 @@ func (a *app) showPills(d storeDump) {
 		return
 	}
 	a.printf("\n")
-	slices.SortFunc(d.Mailboxes, func(x, y storagebeat.PillEntry) int { return cmp.Compare(x.Host, y.Host) })
+	slices.SortFunc(d.Mailboxes, func(x, y storagebeat.PillEntry) int { return natural.Compare(x.Host, y.Host) })
 	t := newTable("MAILBOX", "HOLDS", "BOOT", "INCIDENT", "ATTEMPT", "TERM", "BY")
 	for _, e := range d.Mailboxes {
 		p := e.Pill
@@ -343,7 +355,7 @@ func (a *app) showPills(d storeDump) {
 		}
 		holds := "poison pill"
 		if p.Withdrawn {
-			holds = "nothing any more"
+			holds = "withdrawn pill"
 		}
 		t.row([]string{e.Host, holds, string(p.Boot), string(p.Incident), fmt.Sprint(p.Attempt), p.Term.String(), string(p.By)})
 	}

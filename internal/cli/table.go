@@ -3,12 +3,14 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/natural"
 )
 
 // lineWidth is what every terminal shows.
@@ -43,6 +45,12 @@ func (t *table) row(cells []string, notes ...string) {
 		}
 	}
 	t.rows = append(t.rows, r)
+}
+
+// byName sorts the rows by their first cell. Rows with the same name keep their order.
+func (t *table) byName() *table {
+	slices.SortStableFunc(t.rows, func(a, b tableRow) int { return natural.Compare(a.cells[0], b.cells[0]) })
+	return t
 }
 
 const (
@@ -107,11 +115,12 @@ func (t *table) write(to io.Writer, limit int) {
 // show writes the table as the operator wants it.
 func (a *app) show(t *table) { t.write(a.Stdout, a.limit()) }
 
+// limit returns the longest line to write, or 0 for no limit, as in a pipe.
 func (a *app) limit() int {
-	if a.wide {
+	if a.wide || a.Width <= 0 {
 		return 0
 	}
-	return lineWidth
+	return max(a.Width, lineWidth)
 }
 
 // wrapped writes a paragraph with every line behind the indent.

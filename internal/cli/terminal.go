@@ -27,6 +27,15 @@ func NewTerminal(in *os.File, out io.Writer) Terminal {
 	return tty{in, out}
 }
 
+// TerminalWidth returns the number of columns of a terminal, or 0 for a pipe or file.
+func TerminalWidth(out *os.File) int {
+	width, _, err := term.GetSize(int(out.Fd()))
+	if err != nil {
+		return 0
+	}
+	return max(width, lineWidth) // A serial console reports no size.
+}
+
 type tty struct {
 	in  *os.File
 	out io.Writer
@@ -47,7 +56,7 @@ func (t tty) Password(ctx context.Context, prompt string) (string, error) {
 	fd := int(t.in.Fd())
 	state, err := term.GetState(fd)
 	if err != nil {
-		return "", fmt.Errorf("read from the terminal: %w", err)
+		return "", fmt.Errorf("cannot read from the terminal: %w", err)
 	}
 	defer term.Restore(fd, state) //nolint:errcheck // After an interrupt the echo must come back, if it can.
 	answer, err := t.ask(ctx, prompt, func() ([]byte, error) { return term.ReadPassword(fd) })
@@ -77,5 +86,5 @@ func (t tty) ask(ctx context.Context, prompt string, read func() ([]byte, error)
 	case <-ctx.Done():
 	}
 	fmt.Fprintln(t.out)
-	return "", errors.New("the question was not answered")
+	return "", errors.New("cancelled: the question was not answered")
 }

@@ -29,13 +29,13 @@ the audit log.`,
 	role := cmd.Flags().String("role", "", "viewer, operator or admin (required)")
 	days := cmd.Flags().Int("days", 90, "how many `days` it is valid")
 	must(cmd.MarkFlagRequired("role"))
-	must(cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"viewer", "operator", "admin"}, cobra.ShellCompDirectiveNoFileComp)))
+	oneOf(cmd, "role", "viewer", "operator", "admin")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if _, err := pki.ParseRole(*role); err != nil {
 			return usageError{err}
 		}
 		if *days < 1 {
-			return usagef("--days %d: want at least 1", *days)
+			return usagef("--days must be at least 1, not %d", *days)
 		}
 		s, err := f.dial(cmd.Context())
 		if err != nil {
@@ -55,7 +55,7 @@ the audit log.`,
 			return err
 		}
 		a.printf("%s\n", clean(t.Secret)) // alone on the standard output, for scripts
-		a.warnf("this is the secret of token %s (%s, until %s); it is not shown again", t.Name, t.Role, t.Until.Format(time.DateOnly))
+		a.warnf("created token %s (%s, valid until %s); save its secret now, because it is not shown again", t.Name, t.Role, t.Until.Format(time.DateOnly))
 		return nil
 	}
 	return cmd
@@ -69,15 +69,15 @@ func (a *app) tokenList() *cobra.Command {
 	to := a.target(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return view(a, cmd, to, client.PathTokens, func(all []client.Token) {
-			t := newTable("TOKEN", "ROLE", "EXPIRES", "MADE", "BY")
+			t := newTable("TOKEN", "ROLE", "EXPIRES", "CREATED", "BY")
 			for _, k := range all {
 				expires := k.Until.Format(time.DateOnly)
 				if !a.Now().Before(k.Until) {
-					expires = "is over"
+					expires = "expired"
 				}
 				t.row([]string{k.Name, k.Role, expires, k.At.Format(time.DateOnly), k.By})
 			}
-			a.show(t)
+			a.show(t.byName())
 		})
 	}
 	return cmd
@@ -88,7 +88,7 @@ func (a *app) tokenRevoke() *cobra.Command {
 		Use: "revoke NAME", Short: "Revoke a bearer token on every agent", Args: cobra.ExactArgs(1),
 		Long: `Revoke a bearer token, and end the dashboard sessions that use it. An agent
 without a master learns of this when it reconnects.`,
-		Example: "  haven token revoke wall --reason \"the wall was stolen\"",
+		Example: "  haven token revoke wall --reason \"the display was stolen\"",
 	}
 	f := a.act(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -35,8 +35,8 @@ to its host. Give the VM's name or UUID.`,
 func (a *app) vmSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "set VM FIELD=VALUE…", Short: "Set fields of a VM's policy", Args: cobra.MinimumNArgs(2),
-		Long: `Set fields of a VM's policy, also of one that is not protected yet. What is set
-here comes before the haven element in the VM's definition. Other fields stay as
+		Long: `Set fields of a VM's policy, even before the VM is protected. A value set
+here overrides the haven element in the VM's definition. Other fields stay as
 they are. docs/vm-policies.md explains the fields.
 
   priority=highest|high|medium|low|lowest|off
@@ -47,9 +47,9 @@ they are. docs/vm-policies.md explains the fields.
   isolation=leave|shutdown|power-off  failback=on|off
   io_error=report|resume|restart      heartbeat=off|reset|restart
 
-An empty list, as in groups=, says "none", whatever the definition says. A list
+An empty list, as in groups=, means none, whatever the definition says. A list
 may also be JSON. 'haven vm unset' clears a field.`,
-		Example: "  haven vm set web-1 priority=high groups=web/keep-apart/strict\n  haven vm set web-1 start_after=db-1/tcp:5432/300 --reason \"it fails without\"",
+		Example: "  haven vm set web-1 priority=high groups=web/keep-apart/strict\n  haven vm set web-1 start_after=db-1/tcp:5432/300 --reason \"needs the database\"",
 	}
 	f := a.act(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
@@ -77,8 +77,10 @@ definition, or the default, then applies.`,
 		for i, name := range args[1:] {
 			fields[i] = fieldName(name)
 		}
-		if _, err := (haven.Policy{}).Without(fields...); err != nil {
-			return usageError{err}
+		for _, name := range fields {
+			if _, err := (haven.Policy{}).Without(name); err != nil {
+				return usagef("%s: %w", name, unknownField(name))
+			}
 		}
 		return a.sayOfVM(cmd, f, args[0], client.VMAct{Clear: fields})
 	}
@@ -165,7 +167,7 @@ func (a *app) showTreatment(v client.VMDetail) {
 		a.hanging("! ", p)
 	}
 	if !v.Protected && v.Name != "" {
-		a.wrapped("", "What its definition says of its policy is read when it is protected.")
+		a.wrapped("", "The policy in its libvirt definition is read once the VM is protected.")
 	}
 }
 

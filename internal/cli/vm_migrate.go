@@ -21,7 +21,7 @@ migration with --cancel.
 
 A migration that cannot be carried out now is refused, with the reason. With
 --when-possible it is accepted and waits. Use that for each VM of a strict
-keep-together group: they move once all of them are to move.`,
+keep-together group: they migrate once you have requested it for all of them.`,
 		Example: "  haven vm migrate web-1\n  haven vm migrate web-1 kvm-02 --reason \"a quieter host\"\n  haven vm migrate web-1 --cancel",
 	}
 	f := a.act(cmd, "the reason, for the audit log")
@@ -32,7 +32,7 @@ keep-together group: they move once all of them are to move.`,
 	cmd.MarkFlagsMutuallyExclusive("cancel", "when-possible")
 	cmd.ValidArgsFunction = complete(f.target, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		act, done := client.Act{Cancel: *cancel, WhenPossible: *later}, fmt.Sprintf("%s is to move: 'haven vms %s' shows how that goes.", args[0], args[0])
+		act, done := client.Act{Cancel: *cancel, WhenPossible: *later}, fmt.Sprintf("%s will migrate; follow that with 'haven vms %s'.", args[0], args[0])
 		if len(args) > 1 {
 			host, err := haven.ParseHostID(args[1])
 			if err != nil {
@@ -44,10 +44,10 @@ keep-together group: they move once all of them are to move.`,
 			act.To = host
 		}
 		if *later {
-			done = fmt.Sprintf("%s moves once it can: 'haven vms %s' shows how that goes.", args[0], args[0])
+			done = fmt.Sprintf("%s will migrate as soon as it can; follow that with 'haven vms %s'.", args[0], args[0])
 		}
 		if *cancel {
-			done = args[0] + " stays where it is."
+			done = "The migration of " + args[0] + " is cancelled."
 		}
 		var last time.Time
 		if *wait {
@@ -76,22 +76,22 @@ func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.
 		if err != nil {
 			return err // each question may take --timeout
 		}
-		m, line := vm.Migration, "waits for its turn"
+		m, line := vm.Migration, "queued for migration"
 		if m != nil && (m.Result == "" || !m.BegunAt.Equal(last)) {
 			switch m.Result {
 			case "moved":
 				a.progress(fmt.Sprintf("%s runs on %s.", vm.Name, m.To))
 				return nil
 			case "failed", "cancelled", "lost":
-				return fmt.Errorf("%s did not move: %s", vm.Name, migrationText(m))
+				return fmt.Errorf("%s did not migrate: %s", vm.Name, migrationText(m))
 			case "waits":
-				line = "cannot move now: " + m.Detail
+				line = "cannot migrate now: " + m.Detail
 			default:
-				line = "moves to " + string(m.To)
+				line = "migrating to " + string(m.To)
 			}
 		}
 		if !vm.ToMove && (m == nil || m.Result != "") {
-			return fmt.Errorf("%s does not move any more: somebody called that back, or it was stopped or started anew", vm.Name)
+			return fmt.Errorf("%s will not migrate: the request was cancelled, or the VM was stopped or restarted", vm.Name)
 		}
 		if line != told {
 			a.progress(vm.Name + ": " + line)

@@ -33,7 +33,7 @@ restore or replace an image on shared storage, use --accept-changed-disks.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var failed []error
 		for _, vm := range args {
-			failed = append(failed, f.do(cmd.Context(), client.PathVM(vm)+"/retry", q, vm+" is tried again."))
+			failed = append(failed, f.do(cmd.Context(), client.PathVM(vm)+"/retry", q, "Retrying the start of "+vm+"."))
 		}
 		return errors.Join(failed...)
 	}

@@ -19,7 +19,7 @@ alive, start it there with virsh. Give the VM's name or UUID.`,
 	f := a.act(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return f.do(cmd.Context(), client.PathVM(args[0])+"/start", client.Act{}, fmt.Sprintf("%s is started where there is room; 'haven vms %s' tells.", args[0], args[0]))
+		return f.do(cmd.Context(), client.PathVM(args[0])+"/start", client.Act{}, fmt.Sprintf("%s will start on a host that has room; follow that with 'haven vms %s'.", args[0], args[0]))
 	}
 	return cmd
 }

@@ -1,13 +1,16 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/suggest"
 )
 
 // fieldName takes the names of fields as in JSON, and as in XML too.
@@ -49,8 +52,11 @@ func parseField(p *haven.Policy, name, value string) (err error) {
 		p.StartAfter, err = parseList(value, parseStartAfter)
 		return err
 	}
-	if value == "" {
-		return errors.New("it has no value; 'haven vm unset' takes a word back")
+	if values := policyValues(name); len(values) > 0 && value != "" && !slices.Contains(values, value) {
+		return notOneOf("the value", value, values)
+	}
+	if value == "" && slices.Contains(haven.PolicyFields(), name) {
+		return errors.New("the value is missing; to clear a field, use 'haven vm unset'")
 	}
 	switch name {
 	case "priority":
@@ -72,9 +78,22 @@ func parseField(p *haven.Policy, name, value string) (err error) {
 	case "failback":
 		p.Failback = haven.FailbackPolicy(value)
 	default:
-		return fmt.Errorf("want one of %s", strings.Join(haven.PolicyFields(), ", "))
+		return unknownField(name)
 	}
 	return nil
+}
+
+// policyValues returns the values of a field that has a fixed set of them.
+func policyValues(field string) []string {
+	return strings.Fields(map[string]string{
+		"priority": "highest high medium low lowest off", "storage_lost": "report restart-elsewhere", "isolation": "leave shutdown power-off",
+		"io_error": "report resume restart", "heartbeat": "off reset restart", "failback": "on off",
+	}[field])
+}
+
+func unknownField(name string) error {
+	fields := haven.PolicyFields()
+	return fmt.Errorf("unknown field%s", cmp.Or(suggest.Hint(name, fields), "; the fields are "+strings.Join(fields, ", ")))
 }
 
 // parseList reads JSON, or entries between commas. Nothing is an empty list, which
@@ -106,7 +125,13 @@ func parseGroup(s string) (haven.Group, error) {
 		return haven.Group{}, fmt.Errorf("%q is not NAME/RULE or NAME/RULE/STRENGTH", s)
 	}
 	g := haven.Group{Name: parts[0], Rule: haven.GroupRule(parts[1])}
+	if rules := []string{string(haven.KeepTogether), string(haven.KeepApart)}; !slices.Contains(rules, parts[1]) {
+		return g, notOneOf("the rule", parts[1], rules)
+	}
 	if len(parts) == 3 {
+		if strengths := []string{string(haven.GroupStrict), string(haven.GroupPreferred)}; parts[2] != "" && !slices.Contains(strengths, parts[2]) {
+			return g, notOneOf("the strength", parts[2], strengths)
+		}
 		g.Strength = haven.GroupStrength(parts[2])
 	}
 	return g, nil
@@ -125,7 +150,7 @@ func parseStartAfter(s string) (haven.StartAfter, error) {
 	if len(parts) > 2 {
 		n, err := strconv.Atoi(parts[2])
 		if err != nil || n < 1 {
-			return after, fmt.Errorf("%q is no timeout in seconds", parts[2])
+			return after, fmt.Errorf("%q is not a timeout in whole seconds", parts[2])
 		}
 		after.TimeoutS = n
 	}

@@ -39,17 +39,17 @@ func TestPolicyWordsRefused(t *testing.T) {
 	for word, want := range map[string]string{
 		"priority":                       "not FIELD=VALUE",
 		"priority=":                      "unset",
-		"priority=huge":                  "not one of",
-		"colour=red":                     "want one of",
+		"priority=huge":                  "must be highest, high, medium",
+		"colour=red":                     "unknown field; the fields are priority",
 		"restarts_in_place=few":          "whole number",
 		"groups=web":                     "NAME/RULE",
 		"groups=[{":                      "JSON",
-		"start_after=a/running/soon":     "no timeout",
+		"start_after=a/running/soon":     "not a timeout",
 		"start_after=a/running/1/2":      "VM/READY",
 		"allowed_hosts=Not A Host":       "allowed_hosts",
 		"start_after=a/tcp:0":            "from 1 to",
 		"preferred_hosts=a,a":            "named twice",
-		"priority=low\x00priority=lower": "not one of",
+		"priority=low\x00priority=lower": "must be highest, high, medium",
 	} {
 		if _, err := parsePolicy([]string{word}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", word, err, want)

@@ -48,7 +48,7 @@ func ReadCache(dataDir string) (Cache, error) {
 		err = fs.ErrNotExist
 	}
 	if err != nil {
-		return Cache{}, fmt.Errorf("read the cached cluster settings: %w", err)
+		return Cache{}, fmt.Errorf("cannot read the cached cluster settings: %w", err)
 	}
 	var file cacheFile
 	var c Cache
@@ -90,7 +90,7 @@ func WriteCache(dataDir string, c Cache) error {
 		err = replaceFile(CachePath(dataDir), EncodeCache(c))
 	}
 	if err != nil {
-		return fmt.Errorf("write the cached cluster settings: %w", err)
+		return fmt.Errorf("cannot write the cached cluster settings: %w", err)
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ func TestCephDevice(t *testing.T) {
 	for _, tt := range []struct{ device, a, want string }{
 		{"driver: ceph", "", "does not say which storage"},
 		{"driver: ceph, covers: {paths: [/dev/rbd]}", "", "cannot be covered by driver ceph"},
-		{"driver: ceph, covers: {rbd_pools: [vms]}, ceph: {user: --help}", "", "not a possible name"},
+		{"driver: ceph, covers: {rbd_pools: [vms]}, ceph: {user: --help}", "", "not a valid name"},
 		{device, "storage_addresses: [10.2.0.1]", "hosts.b.storage_addresses: is missing"},
 		{device, "storage_addresses: [10.0.0.2]", "also an address of host b"},
 	} {

@@ -133,7 +133,7 @@ func (k *checker) ports() {
 	for i, a := range uses {
 		for _, b := range uses[:i] {
 			if a.port == b.port {
-				k.wrong(fmt.Sprintf("%d is the port of %s as well", a.port, b.key), "give each a port of its own", a.key, b.key)
+				k.wrong(fmt.Sprintf("%d is also the port of %s", a.port, b.key), "use different ports", a.key, b.key)
 			}
 		}
 	}
@@ -146,11 +146,11 @@ const migrationSocket = 50
 func (k *checker) sockets() {
 	api, virt := k.c.API.Socket, k.c.Libvirt.Socket
 	if api == virt {
-		k.wrong("is the socket of libvirt as well, which the agent would remove to make its own", "give the agent a socket of its own, such as /run/haven/havend.sock", "api.socket", "libvirt.socket")
+		k.wrong("is also libvirt's socket, which the agent would replace", "give the agent a socket of its own, such as /run/haven/havend.sock", "api.socket", "libvirt.socket")
 	}
 	if dir := filepath.Dir(api); len(dir) > maxSocket-migrationSocket {
 		// The agent works, and so do VMs that stay.
-		k.warn(fmt.Sprintf("its directory is longer than %d octets: the sockets for migrations do not fit below it, and no running VM can be moved from this host", maxSocket-migrationSocket),
+		k.warn(fmt.Sprintf("its directory is longer than %d bytes: the migration sockets do not fit in it, so this host cannot migrate VMs", maxSocket-migrationSocket),
 			"choose a shorter path, such as /run/haven/havend.sock", "api.socket")
 	}
 }
@@ -159,7 +159,7 @@ func (k *checker) gossip() {
 	g := k.c.Gossip
 	if g.ProbeTimeout >= g.ProbeInterval {
 		k.wrong(
-			fmt.Sprintf("%s must be less than gossip.probe_interval, which is %s: the rest of it is for the probes by others", short(g.ProbeTimeout), short(g.ProbeInterval)),
+			fmt.Sprintf("%s must be less than gossip.probe_interval, which is %s: indirect probes need the remaining time", short(g.ProbeTimeout), short(g.ProbeInterval)),
 			"lower gossip.probe_timeout to half of gossip.probe_interval", "gossip.probe_timeout", "gossip.probe_interval")
 	}
 }
@@ -168,7 +168,7 @@ func (k *checker) gossip() {
 // late word is not waited for.
 func (k *checker) slowGossip() {
 	if needs, silence := k.c.GossipDead(), k.c.Detection.Silence; needs > 2*silence && k.c.Detection.Profile != ProfileFast {
-		k.warn(fmt.Sprintf("gossip takes about %s to call a silent host dead, and no host fails before, although detection.silence is %s", short(needs.Round(time.Second)), short(silence)),
+		k.warn(fmt.Sprintf("gossip needs about %s to mark a silent host dead, so detection takes that long although detection.silence is %s", short(needs.Round(time.Second)), short(silence)),
 			"lower gossip.probe_interval or gossip.suspicion_multiplier", "gossip.probe_interval", "gossip.suspicion_multiplier", "detection.silence")
 	}
 }
@@ -177,69 +177,69 @@ func (k *checker) raft() {
 	r := k.c.Raft
 	k.atLeast("raft.election_timeout", r.Election, "raft.heartbeat_timeout", r.Heartbeat, "raft.heartbeat_timeout")
 	k.atMost("raft.lease_timeout", r.Lease, "raft.heartbeat_timeout: a master must step down before another is elected", r.Heartbeat, "raft.heartbeat_timeout")
-	k.atLeast("raft.lease_timeout", r.Lease, "half of raft.heartbeat_timeout: in less a master may not hear its voters once", r.Heartbeat/2, "raft.heartbeat_timeout")
+	k.atLeast("raft.lease_timeout", r.Lease, "half of raft.heartbeat_timeout: otherwise the master may not hear from its voters in time", r.Heartbeat/2, "raft.heartbeat_timeout")
 	k.atMost("raft.commit_timeout", r.Commit, "half of raft.heartbeat_timeout", r.Heartbeat/2, "raft.heartbeat_timeout")
 }
 
 func (k *checker) heartbeat() {
 	b := k.c.Heartbeat
 	k.atLeast("heartbeat.stale_after", b.StaleAfter,
-		"2 × heartbeat.interval + heartbeat.io_timeout: the slowest beat that still succeeds must not look stale",
+		"2 × heartbeat.interval + heartbeat.io_timeout: the slowest successful heartbeat must not look stale",
 		2*b.Interval+b.IOTimeout, "heartbeat.interval", "heartbeat.io_timeout")
-	k.atLeast("heartbeat.stale_after", b.StaleAfter, "3 × heartbeat.interval: one lost beat is nothing", 3*b.Interval, "heartbeat.interval")
+	k.atLeast("heartbeat.stale_after", b.StaleAfter, "3 × heartbeat.interval: one missed heartbeat must be tolerated", 3*b.Interval, "heartbeat.interval")
 	if most := b.Interval * 5 / 2; b.IOTimeout > most {
 		// A store that is quick as a rule works with any patience.
-		k.warn(fmt.Sprintf("while a store takes longer than %s (2.5 × heartbeat.interval), nobody can say that a beat stands still, and a dead host may stay unknown", short(most)),
+		k.warn(fmt.Sprintf("while a store takes longer than %s (2.5 × heartbeat.interval), Haven cannot tell that a heartbeat has stopped, and a dead host's verdict may stay unknown", short(most)),
 			fmt.Sprintf("if it often does, raise heartbeat.interval to %s or more", short(b.IOTimeout*2/5)), "heartbeat.io_timeout", "heartbeat.interval")
 	}
 	k.atLeast("heartbeat.stale_after", b.StaleAfter,
-		"2 × detection.report_interval: what a host says of a store counts for no longer", 2*k.c.Detection.ReportInterval, "detection.report_interval")
+		"2 × detection.report_interval: a host's report on a store expires after this time", 2*k.c.Detection.ReportInterval, "detection.report_interval")
 }
 
 func (k *checker) detection() {
 	d := k.c.Detection
 	k.atLeast("detection.suspect_after", d.SuspectAfter,
-		"2 × detection.report_interval: one lost report is nothing to look into",
+		"2 × detection.report_interval: one lost report must be tolerated",
 		2*d.ReportInterval, "detection.report_interval")
 	k.atLeast("detection.silence", d.Silence,
-		"heartbeat.stale_after + heartbeat.interval: nobody fails whose beat could still come",
+		"heartbeat.stale_after + heartbeat.interval: a host must not fail while its heartbeat could still arrive",
 		k.c.Heartbeat.StaleAfter+k.c.Heartbeat.Interval, "heartbeat.stale_after", "heartbeat.interval")
 	k.atLeast("detection.silence", d.Silence,
-		"detection.suspect_after + detection.probe_timeout: neighbours need time to answer",
+		"detection.suspect_after + detection.probe_timeout: other hosts need time to probe it",
 		d.SuspectAfter+d.ProbeTimeout, "detection.suspect_after", "detection.probe_timeout")
 	k.atLeast("detection.round_interval", d.RoundInterval,
-		"detection.probe_timeout: each round needs answers of its own",
+		"detection.probe_timeout: each round must wait for its probes",
 		d.ProbeTimeout, "detection.probe_timeout")
 	k.atLeast("detection.silence", d.Silence,
-		"detection.rounds × detection.round_interval: so many rounds need so long",
+		"detection.rounds × detection.round_interval: all rounds must fit into it",
 		time.Duration(d.Rounds)*d.RoundInterval, "detection.rounds", "detection.round_interval")
 	if d.Silence <= d.RoundInterval {
-		k.wrong(fmt.Sprintf("%s is no more than detection.round_interval, which is %s: answers would count for too long", short(d.Silence), short(d.RoundInterval)),
+		k.wrong(fmt.Sprintf("%s must be longer than detection.round_interval, which is %s: otherwise outdated probe results would count", short(d.Silence), short(d.RoundInterval)),
 			"lower detection.round_interval, and raise detection.rounds", "detection.silence", "detection.round_interval")
 	}
 	k.atLeast("detection.mass_failure_calm", d.MassFailureCalm,
-		"detection.round_interval: one round at least must find it so", d.RoundInterval, "detection.round_interval")
+		"detection.round_interval: it must last at least one probe round", d.RoundInterval, "detection.round_interval")
 	k.atLeast("detection.flap_window", d.FlapWindow,
-		"detection.flap_count × detection.silence: so many falls take so long",
+		"detection.flap_count × detection.silence: that many dropouts must fit into it",
 		time.Duration(d.FlapCount)*d.Silence, "detection.flap_count", "detection.silence")
 	k.atLeast("detection.flap_calm", d.FlapCalm,
-		"detection.silence: the next fall is not seen before", d.Silence, "detection.silence")
+		"detection.silence: the next dropout takes that long to detect", d.Silence, "detection.silence")
 	for i, addr := range d.IsolationAddresses {
 		for _, id := range k.c.HostIDs() {
 			if k.c.Hosts[id].Address == addr {
-				k.wrong(fmt.Sprintf("%s is host %s: that it answers says nothing new", addr, id),
-					"name a machine that is no host of the cluster, such as a gateway or a switch", fmt.Sprintf("detection.isolation_addresses.%d", i))
+				k.wrong(fmt.Sprintf("%s is the address of host %s, so pinging it adds no information", addr, id),
+					"name a machine outside the cluster, such as a gateway or a switch", fmt.Sprintf("detection.isolation_addresses.%d", i))
 			}
 		}
 	}
 	for i, addr := range d.IsolationAddresses {
 		if addr.IsLoopback() {
-			k.wrong(addr.String()+" is every host itself: it always answers, and no host would ever find itself isolated",
-				"name a machine that is no host of the cluster, such as a gateway or a switch", fmt.Sprintf("detection.isolation_addresses.%d", i))
+			k.wrong(addr.String()+" is a loopback address: it always answers, so no host would ever detect that it is isolated",
+				"name a machine outside the cluster, such as a gateway or a switch", fmt.Sprintf("detection.isolation_addresses.%d", i))
 		}
 	}
 	if d.DiskIdle < diskIdle {
-		k.warn(fmt.Sprintf("guests keep writes back for up to %s: one that writes little may look idle", diskIdle), "raise it", "detection.disk_idle")
+		k.warn(fmt.Sprintf("guests delay writes for up to %s, so one that writes little may look idle", diskIdle), "raise it", "detection.disk_idle")
 	}
 }
 
@@ -251,7 +251,7 @@ func (k *checker) helper() {
 		}
 	}
 	if h.Plain {
-		k.warn("the helper answers without TLS, to anybody who can reach it", "remove plain, and give cert_file, key_file, username and password_file", "helper.plain")
+		k.warn("the helper serves plain HTTP to anyone who can reach it", "remove plain, and give cert_file, key_file, username and password_file", "helper.plain")
 	} else {
 		const why = "or write plain: true for HTTP without TLS and password"
 		need("cert_file", h.CertFile, why)
@@ -276,25 +276,25 @@ func (k *checker) stores() {
 				k.wrong(fmt.Sprintf("%q is the name of another store", s.Name), "give each store a name of its own", key+".name")
 			}
 			if s.Path != "" && s.Path == other.Path {
-				k.wrong("is the path of another store", "two beats in one place are one path: remove one of the stores", key+".path")
+				k.wrong("is the path of another store", "remove one of the two stores; they are not independent", key+".path")
 			}
 		}
 		if s.Path != "" && (s.Path == k.c.DataDir || strings.HasPrefix(s.Path, k.c.DataDir+"/")) {
 			k.wrong("is inside data_dir, on the host's own disk", "a store must be shared by all hosts: name a directory on shared storage", key+".path")
 		}
 		if s.Type == "block" && strings.HasPrefix(s.Path, "/dev/sd") {
-			k.warn("is a name that another disk may have after the next boot", "name it by /dev/disk/by-id: another disk is never taken for the store, but then the store is missing", key+".path")
+			k.warn("is a device name that may point to another disk after a reboot", "use its name in /dev/disk/by-id, or the store may be missing after a reboot", key+".path")
 		}
 	}
 	switch {
 	case len(b.Stores) > 0 && k.c.FenceWithoutStore:
 		k.warn("has no effect, since there are stores", "remove it", "fence_without_store")
 	case k.noStore() && k.c.FenceWithoutStore:
-		k.warn("hosts are judged by the network and the helper alone", "configure a store in heartbeat.stores", "fence_without_store")
+		k.warn("failures are detected only through the network and the helper", "configure a store in heartbeat.stores", "fence_without_store")
 	case len(b.Stores) == 0:
 		k.warn(
 			"there is no store, so a host whose power is on is never fenced unless its VMs' disks are seen to be idle",
-			"configure a store; or, knowing that then one path decides, write fence_without_store: true", "heartbeat.stores")
+			"configure a store, or write fence_without_store: true to fence on network evidence alone", "heartbeat.stores")
 	}
 }
 
@@ -302,11 +302,11 @@ func (k *checker) stores() {
 func (k *checker) members() {
 	n, majority := len(k.c.Hosts), k.c.Majority()
 	if n > maxHosts {
-		k.wrong(fmt.Sprintf("there are %d hosts; at most %d are possible", n, maxHosts), "make two clusters of them", "hosts")
+		k.wrong(fmt.Sprintf("there are %d hosts; at most %d are possible", n, maxHosts), "split them into two clusters", "hosts")
 	}
 	if b := k.c.BootstrapExpect; b < majority || b > n {
 		k.wrong(
-			fmt.Sprintf("%d does not fit %d configured hosts: it must be %d to %d, since two halves could each found a cluster otherwise, and more hosts than there are never meet", b, n, majority, n),
+			fmt.Sprintf("%d does not fit %d configured hosts: it must be %d to %d, because with fewer, two halves could each create a cluster, and with more, none is ever created", b, n, majority, n),
 			fmt.Sprintf("remove it to get %d", majority), "bootstrap_expect", "hosts")
 	}
 	if len(k.c.Hypervisors()) == 0 {
@@ -314,10 +314,10 @@ func (k *checker) members() {
 	}
 	switch {
 	case n == 1:
-		k.warn("there is one host: nobody sees it die, and nobody can take its VMs", "add hosts", "hosts")
+		k.warn("there is only one host: no other host can detect its failure or restart its VMs", "add hosts", "hosts")
 	case n == 2:
 		k.warn(
-			"there are two hosts and no third vote: when one dies the other is no majority, and nothing is restarted",
+			"there are two hosts and no third vote: if one fails, the other has no majority and restarts nothing",
 			"add a third machine with role: witness; it runs no VMs and needs little", "hosts")
 	case n%2 == 0:
 		k.warn(
@@ -332,7 +332,7 @@ func (k *checker) addresses() {
 	for _, id := range k.c.HostIDs() {
 		a := k.c.Hosts[id].Address
 		if other, twice := owner[a]; twice && a.IsValid() {
-			k.wrong(fmt.Sprintf("%s is the address of host %s as well", a, other), "every host has an address of its own", fmt.Sprintf("hosts.%s.address", id))
+			k.wrong(fmt.Sprintf("%s is also the address of host %s", a, other), "give each host its own address", fmt.Sprintf("hosts.%s.address", id))
 			continue
 		}
 		owner[a] = id
@@ -340,7 +340,7 @@ func (k *checker) addresses() {
 	hypervisors := k.c.Hypervisors()
 	for _, n := range sorted(k.c.Fencing.Devices) {
 		if v := k.c.Fencing.Devices[n]; v.Driver != "command" && v.Address.IsValid() && len(hypervisors) > 1 {
-			k.wrong("one BMC cannot be that of all hosts", "move the address to each host: hosts.NAME.fencing.devices."+n+".address", "fencing.devices."+n+".address")
+			k.wrong("all hosts would share this BMC", "move the address to each host: hosts.NAME.fencing.devices."+n+".address", "fencing.devices."+n+".address")
 		}
 	}
 	bmc := map[netip.AddrPort][]seat{}
@@ -359,7 +359,7 @@ func (k *checker) addresses() {
 			}
 			at, s := netip.AddrPortFrom(v.Address, uint16(v.Port)), seat{id, v.system()}
 			if i := slices.IndexFunc(bmc[at], s.same); i >= 0 {
-				k.wrong(fmt.Sprintf("%s is a device of host %s as well: one of the two would be powered off for the other", v.Address, bmc[at][i].host), "give each host the address of its own BMC", key)
+				k.wrong(fmt.Sprintf("%s is also a device of host %s: the wrong host could be powered off", v.Address, bmc[at][i].host), "give each host the address of its own BMC", key)
 				continue
 			}
 			bmc[at] = append(bmc[at], s)
@@ -372,7 +372,7 @@ func (k *checker) massFailure() {
 	n := len(k.c.Hypervisors())
 	if share := k.c.Detection.MassFailureShare; n > 1 && share*float64(n) < 1 {
 		k.wrong(
-			fmt.Sprintf("%g of %d hypervisors is less than one: a single dead host would be held back", share, n),
+			fmt.Sprintf("%g of %d hypervisors is less than one: even a single failed host would not be fenced", share, n),
 			fmt.Sprintf("raise it to at least %g", math.Ceil(100/float64(n))/100), "detection.mass_failure_share", "hosts")
 	}
 }

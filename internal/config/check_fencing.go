@@ -46,11 +46,11 @@ func (k *checker) fencing() {
 	k.boardKeys(used)
 	if len(bare) > 0 {
 		k.warn(
-			"no fence device for "+strings.Join(bare, ", ")+": if one of them dies, its VMs wait until an operator says that it is dead",
+			"no fence device for "+strings.Join(bare, ", ")+": if one of them fails, its VMs wait until an operator confirms that it is off",
 			"add levels and devices", "fencing.levels", "fencing")
 	}
 	if a := k.c.Fencing.Action; a == haven.ActionNone || a == haven.ActionBlink {
-		k.warn("a failed host is only reported; its VMs are restarted only if its power is off already or an operator says that it is dead", "write off, if hosts are to be fenced", "fencing.action")
+		k.warn("a failed host is only reported; its VMs are restarted only if its power is off already or an operator confirms that it is off", "write off to fence failed hosts", "fencing.action")
 	}
 }
 
@@ -92,11 +92,11 @@ func (k *checker) boardKeys(used map[string]bool) {
 	for _, id := range k.c.HostIDs() {
 		for _, n := range slices.Sorted(maps.Keys(k.c.Hosts[id].Fencing.Devices)) {
 			if v := k.c.Hosts[id].Fencing.Devices[n]; used[n] && v.Driver == "ipmi" && len(v.Username) > ipmiUsername {
-				k.wrong(fmt.Sprintf("is longer than the %d characters that IPMI has room for (device %s of host %s)", ipmiUsername, n, id), "use another account of the board",
+				k.wrong(fmt.Sprintf("is longer than the %d characters that IPMI allows (device %s of host %s)", ipmiUsername, n, id), "use another BMC account",
 					deviceKey(id, n)+".username", "fencing.devices."+n+".username")
 			}
 			if v := k.c.Hosts[id].Fencing.Devices[n]; used[n] && v.KGFile != "" && v.Driver != "" && v.Driver != "ipmi" {
-				k.warn(fmt.Sprintf("device %s of host %s has driver %s, which knows no kg_file", n, id, v.Driver), "leave it out, or name driver ipmi",
+				k.warn(fmt.Sprintf("device %s of host %s has driver %s, which does not support kg_file", n, id, v.Driver), "remove it, or use driver ipmi",
 					deviceKey(id, n)+".kg_file", "fencing.devices."+n+".kg_file")
 			}
 			v := k.c.Hosts[id].Fencing.Devices[n]
@@ -132,7 +132,7 @@ func (k *checker) lack(what string, ids []haven.HostID) {
 		return
 	}
 	if name == "redfish.pin" {
-		k.wrong("is missing ("+hosts+"), and so is ca_file: what answers there could be anything", "add the pin of each board, or ca_file for all; docs/fencing.md shows how to get a pin", common+"."+name, deviceKey(ids[0], n)+"."+name)
+		k.wrong("is missing ("+hosts+"), and so is ca_file: the BMC's identity cannot be verified", "add the pin of each BMC, or ca_file for all; docs/fencing.md shows how to get a pin", common+"."+name, deviceKey(ids[0], n)+"."+name)
 		return
 	}
 	if k.given(common) {
@@ -150,7 +150,7 @@ func (k *checker) unused(used map[string]bool) {
 			return
 		}
 		reported[n] = true
-		k.warn("the device stands in no level and is never used", fmt.Sprintf("add it to fencing.levels, as in [[%s]], or remove it", n), key, "fencing.levels")
+		k.warn("the device is not in any level, so it is never used", fmt.Sprintf("add it to fencing.levels, as in [[%s]], or remove it", n), key, "fencing.levels")
 	}
 	for _, n := range sorted(k.c.Fencing.Devices) {
 		see("fencing.devices."+n, n)

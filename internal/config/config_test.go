@@ -251,24 +251,24 @@ func TestWarnings(t *testing.T) {
 	}
 	tests := []struct{ name, text, want string }{
 		{"two hosts and no witness", hosts(2, ""), "no third vote"},
-		{"one host", hosts(1, ""), "nobody sees it die"},
+		{"one host", hosts(1, ""), "no other host can detect its failure"},
 		{"even number", hosts(4, ""), "two equal halves"},
 		{"odd number", hosts(3, ""), ""},
 		{"no store", strings.Replace(small, "heartbeat:", "heartbeat: {}\n#", 1), "there is no store"},
-		{"no store, fence all the same", strings.Replace(small, "heartbeat:", "fence_without_store: true\n#", 1), "by the network and the helper alone"},
+		{"no store, fence all the same", strings.Replace(small, "heartbeat:", "fence_without_store: true\n#", 1), "only through the network and the helper"},
 		{"store and fence without", hosts(3, "fence_without_store: true\n"), "has no effect"},
-		{"plain helper", strings.Replace(small, "helper:", "helper: {plain: true}\n#", 1), "without TLS"},
+		{"plain helper", strings.Replace(small, "helper:", "helper: {plain: true}\n#", 1), "serves plain HTTP"},
 		{"no action", strings.Replace(small, "levels:", "action: none\n  levels:", 1), "only reported"},
 		{"no device", strings.Replace(small, "levels: [[bmc]]", "levels: []", 1), "no fence device for h1, h2, h3"},
 		{"off by a code of its own", withCommand("arguments: [\"{action}\", \"{host}\"], exit_off: 11"), ""},
 		{"a fence agent", withCommand("style: fence-agents"), ""},
 		{"no status", withCommand("arguments: [\"{action}\", \"{host}\"], words: {status: \"\"}"), "proves nothing"},
 		{"a brace that is meant", withCommand("arguments: [\"{action}\", \"{address}\", \"{{username}}\"], exit_off: 11"), ""},
-		{"no user", withCommand("arguments: [\"{action}\", \"{address}\", \"{username}\"], exit_off: 11"), "{username} is filled with nothing"},
-		{"a board's key for a program", strings.Replace(withCommand("style: fence-agents"), "{driver: command,", "{driver: command, kg_file: /k/kg,", 1), "knows no kg_file"},
-		{"many migrations", small + "migration: {max_per_host: 3}\n", "no more than 2 VMs leave a host"},
-		{"lost storage without a store", strings.Replace(small, "heartbeat:", "response: {storage_lost: {action: restart-elsewhere}}\n#", 1), "never happens"},
-		{"slow gossip", strings.Replace(small, "gossip: {", "gossip: {probe_interval: 3s, ", 1), "gossip takes about 18s"},
+		{"no user", withCommand("arguments: [\"{action}\", \"{address}\", \"{username}\"], exit_off: 11"), "{username} would be empty"},
+		{"a board's key for a program", strings.Replace(withCommand("style: fence-agents"), "{driver: command,", "{driver: command, kg_file: /k/kg,", 1), "does not support kg_file"},
+		{"many migrations", small + "migration: {max_per_host: 3}\n", "at most 2 VMs migrate from a host"},
+		{"lost storage without a store", strings.Replace(small, "heartbeat:", "response: {storage_lost: {action: restart-elsewhere}}\n#", 1), "has no effect, because no store is configured"},
+		{"slow gossip", strings.Replace(small, "gossip: {", "gossip: {probe_interval: 3s, ", 1), "gossip needs about 18s"},
 		{"slow gossip that is not waited for", strings.Replace(small, "gossip: {", "gossip: {probe_interval: 3s, ", 1) + "detection: {profile: fast}\n", ""},
 		{"unused device", strings.Replace(small, "devices: {bmc:", "devices: {old: {}, bmc:", 1), "never used"},
 	}
@@ -316,14 +316,14 @@ func TestPlainHelperPort(t *testing.T) {
 func TestPrograms(t *testing.T) {
 	for more, want := range map[string]string{
 		`arguments: ["{action}"], exit_on: 11, exit_off: 11`:          "exit code 11 of device bmc means both on and off",
-		`arguments: ["{action}"]`:                                     "exit code 2 of device bmc means off, and is also what programs end with by mistake",
+		`arguments: ["{action}"]`:                                     "exit code 2 of device bmc means off, but programs also return it on errors",
 		`arguments: ["off"]`:                                          "no argument of device bmc has {action} in it",
 		`exit_off: 11`:                                                "no argument of device bmc has {action} in it",
 		`arguments: ["{action}"], exit_off: 11, options: {plug: "1"}`: "options are for fence agents",
 		`style: fence-agents, arguments: ["{action}"]`:                "a fence agent gets its options on standard input",
-		`arguments: ["{action}", "{password}"], exit_off: 11`:         "arguments.1: has a brace that begins no known place",
+		`arguments: ["{action}", "{password}"], exit_off: 11`:         "arguments.1: has an unknown placeholder",
 		`style: fence-agents, options: {ipaddr: 10.1.0.1}`:            "options.ipaddr: is set by Haven itself",
-		`arguments: ["{action}"], exit_off: 11`:                       "told the same for h1, h2, h3",
+		`arguments: ["{action}"], exit_off: 11`:                       "gets the same arguments for h1, h2, h3",
 	} {
 		text := strings.Replace(small, "{driver: ipmi, username: haven, password_file: /k/bmc}",
 			"{driver: command, command: {program: /usr/local/sbin/strip, "+more+"}}", 1)
@@ -516,10 +516,10 @@ func TestCheck(t *testing.T) {
 		write(f, "hunter2\n", 0o600)
 	}
 	write("bmc", "hunter2\n", 0o644)
-	check(1, "1 error, 1 warning", "key 1 in "+dir+"/gossip is not base64")
+	check(1, "1 error, 1 warning", "key 1 in "+dir+"/gossip is not 16, 24 or 32 bytes in base64")
 	key := strings.Repeat("hunter2h", 2)
 	write("gossip", key+key[:8]+"\n", 0o600) // base64 of 18 octets
-	check(1, "1 error, 1 warning", "not base64 of 16, 24 or 32")
+	check(1, "1 error, 1 warning", "not 16, 24 or 32 bytes in base64")
 	write("gossip", key+key+"\n", 0o600)
 	check(0, "0 errors, 1 warning", "mode 0644", "chmod 600")
 	write("key", "hunter2\n", 0o640)

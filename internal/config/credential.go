@@ -23,7 +23,7 @@ func IsCredential(path string) bool { return strings.HasPrefix(path, credentialP
 func (c *Config) NeedsCredentials() error {
 	for _, f := range c.files() {
 		if IsCredential(f.path) {
-			return fmt.Errorf("%s names %s, but systemd gave this program no credentials: LoadCredential= or LoadCredentialEncrypted= in its unit does", f.keys[0], f.path)
+			return fmt.Errorf("%s names %s, but systemd gave this program no credentials; add LoadCredential= or LoadCredentialEncrypted= to its unit", f.keys[0], f.path)
 		}
 	}
 	return nil

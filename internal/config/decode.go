@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/haven-ha/haven/internal/suggest"
 )
 
 // decoder walks a parsed file along the fields and collects what is wrong.
@@ -83,7 +85,7 @@ func (d *decoder) mapping(path string, n *yaml.Node, fold func(string) string, v
 		case k.Kind != yaml.ScalarNode || empty(k):
 			d.bad(k, path, "a key must be a word", "write key: value")
 		case twice:
-			d.bad(k, join(path, k.Value), fmt.Sprintf("is there already, in line %d", line), "keep one of the two")
+			d.bad(k, join(path, k.Value), fmt.Sprintf("is already set in line %d", line), "keep one of the two")
 		default:
 			first[k.Value] = k.Line
 			// A key without a value is where the value is missing.
@@ -126,7 +128,7 @@ func (d *decoder) scalar(path string, n *yaml.Node) (string, bool) {
 	case tagged && !slices.Contains([]string{"!!str", "!!int", "!!bool", "!!float", "!!python/unicode", "!unsafe"}, n.ShortTag()):
 		d.bad(n, path, "has a tag that is not supported", "remove the word that starts with an exclamation mark")
 	case strings.ContainsAny(text, "\n\r"):
-		d.bad(n, path, "must be a value on one line", "write the value behind the key")
+		d.bad(n, path, "must be a value on one line", "write the value after the key")
 	case empty(n) || text == "":
 		d.bad(n, path, "has no value", "give it one, or remove the key to get the default")
 	default:
@@ -188,7 +190,7 @@ func (d *decoder) unknown(path string, k *yaml.Node, fields []field) {
 	if path != "" {
 		here = "in " + path
 	}
-	advice := fmt.Sprintf("remove it; possible %s are %s", here, strings.Join(siblings, ", "))
+	advice := fmt.Sprintf("remove it; valid %s are %s", here, strings.Join(siblings, ", "))
 	near := nearest(k.Value, siblings)
 	elsewhere := findKey(d.root, "", k.Value)
 	lower := strings.ToLower(k.Value)
@@ -226,41 +228,17 @@ func findKey(fields []field, path, key string) []string {
 // nearest returns the candidate that is at most a third of its letters away
 // from what was written, or nothing.
 func nearest(written string, candidates []string) string {
+	if len(written) > 64 { // No key is that long; the work stays bounded.
+		return ""
+	}
 	best, least := "", 0
 	for _, c := range candidates {
-		far := distance(strings.ToLower(strings.ReplaceAll(written, "-", "_")), c)
+		far := suggest.Distance(strings.ToLower(strings.ReplaceAll(written, "-", "_")), c)
 		if far <= len(c)/3 && (best == "" || far < least) {
 			best, least = c, far
 		}
 	}
 	return best
-}
-
-// distance counts the letters to insert, delete, replace or swap with their
-// neighbour to come from a to b (optimal string alignment).
-func distance(a, b string) int {
-	if len(a) > 64 { // no key is that long; the work stays bounded
-		return len(a)
-	}
-	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range last {
-		last[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		row[0] = i
-		for j := 1; j <= len(b); j++ {
-			differ := 1
-			if a[i-1] == b[j-1] {
-				differ = 0
-			}
-			row[j] = min(last[j]+1, row[j-1]+1, last[j-1]+differ)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				row[j] = min(row[j], before[j-2]+1)
-			}
-		}
-		before, last, row = last, row, before
-	}
-	return last[len(b)]
 }
 
 // parseYAML returns the file's one mapping with its aliases expanded, or what is wrong

@@ -27,7 +27,7 @@ func (c *Config) CheckFiles() (problems, warnings []Problem) {
 			wrong = k.warn // Only a running agent receives corrected settings.
 		}
 		if IsCredential(f.path) {
-			k.warn("is a credential that systemd gives to the service; it cannot be looked at from here", "look at the service's log when it starts: it begins only with what it can use", f.keys...)
+			k.warn("is a systemd credential of the service, so it cannot be checked from here", "check the service's log after starting it; it does not start with an unusable credential", f.keys...)
 			continue
 		}
 		doubts, err := f.check()
@@ -43,7 +43,7 @@ func (c *Config) CheckFiles() (problems, warnings []Problem) {
 		case f.kind == programFile && err != nil:
 			k.warn("cannot be used on this machine: "+err.Error(), "provide it before this host has to fence; a witness without the program does not need it", f.keys...)
 		case errors.Is(err, fs.ErrNotExist):
-			wrong("there is no such file on this machine: "+f.path, "make the file, or correct its name", f.keys...)
+			wrong("there is no such file on this machine: "+f.path, "create the file, or correct its name", f.keys...)
 		case err != nil:
 			wrong("cannot be used on this machine: "+err.Error(), "fix the file (secrets and keys need mode 0600), or name another", f.keys...)
 		}
@@ -64,7 +64,7 @@ const (
 	authorities                     // certificates, PEM, of which one at least can be used
 	privateKey                      // PEM; refused when others can use it
 	secretLine                      // a password on one line
-	ipmiPassword                    // one that IPMI has room for
+	ipmiPassword                    // one that IPMI allows
 	redfishPassword                 // one that the driver takes
 	gossipKeys                      // one on each line
 	mailBody                        // a template
@@ -108,7 +108,7 @@ func (f fileUse) check() ([]doubt, error) {
 	if _, err := file.Read(make([]byte, 1)); errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s is empty", f.path)
 	} else if err != nil {
-		return nil, fmt.Errorf("read %s: %w", f.path, err)
+		return nil, fmt.Errorf("cannot read %s: %w", f.path, err)
 	}
 	if loose := looseMode(f.path, mode); loose != "" && f.kind == privateKey {
 		return nil, fmt.Errorf("%w: %s", ErrSecret, loose)

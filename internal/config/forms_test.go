@@ -122,7 +122,7 @@ func TestFormsThatAreRefused(t *testing.T) {
 		{form(t, "1h30m", `"1:30"`), 11, "ambiguous"},
 		{form(t, "count: 3", "count: 1.000"), 11, "not a whole number"},
 		{form(t, "[[bmc]]", "[bmc, pdu]"), 12, "one level, or one level each"},
-		{form(t, "kvm-03", "KVM-02"), 18, "is there already, in line 17"},
+		{form(t, "kvm-03", "KVM-02"), 18, "is already set in line 17"},
 		{form(t, "192.0.2.11", "192.0.2.0/24"), 16, "not an IP address"},
 		{form(t, "198.51.100.11", "198.51.100.311"), 16, "not an IP address"},
 		{form(t, "198.51.100.11", "bmc.example.com"), 16, "looks up no names"},

@@ -22,8 +22,8 @@ func (k *Kdump) keys() []field {
 	return []field{
 		boolean("enabled", &k.Enabled, "Listen for crash kernels, and postpone the power-off of a failed host so that it can write its dump. A host that hangs without a dump is recovered later, after the wait."),
 		port(&k.Port, "UDP port on each host's address, to which crash kernels send."),
-		duration("wait", &k.Wait, 10*time.Second, 10*time.Minute, "How long after a host fell silent its power-off waits for a first message. It must cover the start of the crash kernel and its network."),
-		duration("max", &k.Max, 10*time.Second, 4*time.Hour, "How long after a host fell silent its power-off waits at most, while messages arrive that are no proof."),
+		duration("wait", &k.Wait, 10*time.Second, 10*time.Minute, "How long to postpone the power-off of a silent host while waiting for its first message. It must cover the start of the crash kernel and its network."),
+		duration("max", &k.Max, 10*time.Second, 4*time.Hour, "The longest time to postpone the power-off of a silent host while unauthenticated messages keep arriving."),
 		boolean("trust_network", &k.TrustNetwork, "Take the unauthenticated message of fence_kdump_send as a proof that a silent host has crashed. Set it only if no guest or other machine can send from a host's address."),
 	}
 }
@@ -39,7 +39,7 @@ func (k *checker) kdump() {
 	}
 	k.atLeast(section+"max", d.Max, "the wait for a first message", d.Wait, section+"wait")
 	if d.Port == k.c.Gossip.Port {
-		k.wrong("is the port of gossip.port as well", "give each a port of its own", section+"port", "gossip.port")
+		k.wrong("is the same as gossip.port", "use different ports", section+"port", "gossip.port")
 	}
 	for _, id := range k.c.Hypervisors() {
 		if k.c.Hosts[id].Fencing.Watchdog.Device != "" {

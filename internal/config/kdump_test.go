@@ -10,7 +10,7 @@ func TestKdump(t *testing.T) {
 	const rest = "heartbeat: {stores: [{name: s, type: dir, path: /mnt/s/.haven}]}\nhosts: {a: {address: 10.0.0.1}}\n"
 	for fencing, want := range map[string]string{
 		"kdump: {enabled: true, wait: 2m, max: 1m}":        "at least 2m",
-		"kdump: {enabled: true, port: 7946}":               "port of gossip.port",
+		"kdump: {enabled: true, port: 7946}":               "is the same as gossip.port",
 		"kdump: {trust_network: true}":                     "has no effect",
 		"kdump: {enabled: true}, watchdog: {device: auto}": "before the dump is written",
 	} {

@@ -30,7 +30,7 @@ func (r *Raft) keys() []field {
 	return []field{
 		duration("heartbeat_timeout", &r.Heartbeat, least, most, "How long a voter waits without contact from the master before it starts an election."),
 		duration("election_timeout", &r.Election, least, most, "How long to wait before repeating an election that had no winner. At least heartbeat_timeout."),
-		duration("lease_timeout", &r.Lease, least, most, "How long the master stays in office without contact to a majority of voters. A longer stall of the master causes an election. Must be between half of heartbeat_timeout and heartbeat_timeout."),
+		duration("lease_timeout", &r.Lease, least, most, "How long an agent remains the master without contact with a majority of voters. A longer stall of the master causes an election. Must be between half of heartbeat_timeout and heartbeat_timeout."),
 		duration("commit_timeout", &r.Commit, 10*time.Millisecond, 5*time.Second, "How long the master waits before it sends the commit index to idle voters. At most half of heartbeat_timeout."),
 	}
 }

@@ -30,7 +30,7 @@ func SaveKnownPeers(configFile string, s Settings) error {
 		return nil
 	}
 	if err := replaceFile(path, []byte(text.String())); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+		return fmt.Errorf("cannot write %s: %w", path, err)
 	}
 	return nil
 }

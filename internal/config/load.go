@@ -108,12 +108,12 @@ func onlyLocal(path string, data []byte, o options) bool {
 func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("open configuration: %w", err)
+		return nil, fmt.Errorf("cannot %w", err) // The error begins with "open" and the path.
 	}
 	defer func() { _ = f.Close() }() // opened for reading
 	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err != nil {
-		return nil, fmt.Errorf("read configuration: %w", err)
+		return nil, fmt.Errorf("cannot read the configuration: %w", err)
 	}
 	return data, nil
 }
@@ -123,7 +123,7 @@ func readFile(path string) ([]byte, error) {
 func DataDir(path string) (string, error) {
 	data, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("read configuration: %w", err)
+		return "", fmt.Errorf("cannot read the configuration: %w", err)
 	}
 	src := newSource(path, data)
 	if root, problem := parseYAML(src); problem == nil {
@@ -152,7 +152,7 @@ func Parse(name string, data []byte, opts ...Option) (*Config, error) {
 func readYAML(name string, data []byte) (*source, *yaml.Node, error) {
 	src := newSource(name, data)
 	if len(data) > maxFile {
-		p := src.problem(pos{}, "", "is larger than 1 MiB", "this is hardly a configuration file")
+		p := src.problem(pos{}, "", "is larger than 1 MiB", "check that this is the right file")
 		p.Excerpt = ""
 		return nil, nil, &Error{Problems: []Problem{p}}
 	}

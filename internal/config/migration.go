@@ -51,7 +51,7 @@ const mostLeaving = 2
 
 func (k *checker) migration() {
 	if n := k.c.Migration.PerHost; n > mostLeaving {
-		k.warn(fmt.Sprintf("%d is more than has an effect: no more than %d VMs leave a host at the same time, and the others wait there", n, mostLeaving), fmt.Sprintf("write %d", mostLeaving), "migration.max_per_host")
+		k.warn(fmt.Sprintf("%d has no extra effect: at most %d VMs migrate from a host at the same time, and the others wait", n, mostLeaving), fmt.Sprintf("write %d", mostLeaving), "migration.max_per_host")
 	}
 }
 

@@ -41,7 +41,7 @@ func (d *decoder) namedSecret(path string, n *yaml.Node, dst *string) bool {
 	case !d.namedSecrets:
 		d.bad(n, path, "names a secret of the cluster, which a file cannot do", "name a file or a credential, or move the settings into the cluster with 'haven config adopt'")
 	case !ok:
-		d.bad(n, path, "is not a possible name of a secret", fmt.Sprintf("use 1 to %d of a-z, 0-9, '.', '_' and '-'", maxSecretName))
+		d.bad(n, path, "is not a valid secret name", fmt.Sprintf("use 1 to %d of a-z, 0-9, '.', '_' and '-'", maxSecretName))
 	default:
 		*dst = n.Value
 	}

@@ -99,7 +99,7 @@ func (n *Notify) keys() []field {
 			s := SNMP{Port: 162, Version: "v3", Auth: "sha256", Privacy: "aes128"}
 			return s.keys(), func() { n.SNMP = append(n.SNMP, s) }
 		}),
-		list("webhook", "list of web hooks", "Webhooks that receive events as JSON.", maxTargets, func() ([]field, func()) {
+		list("webhook", "list of webhooks", "Webhooks that receive events as JSON.", maxTargets, func() ([]field, func()) {
 			var w Webhook
 			return w.keys(), func() { n.Webhook = append(n.Webhook, w) }
 		}),
@@ -183,7 +183,7 @@ func machine(key string, dst *string, doc string) field {
 
 func mailbox(key string, dst *string, doc string) field {
 	return field{
-		name: key, kind: "mail address", limits: "ASCII; of NAME <ADDRESS> the address is used", preset: *dst, doc: doc,
+		name: key, kind: "mail address", limits: "ASCII; NAME <ADDRESS> is accepted", preset: *dst, doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
@@ -282,7 +282,7 @@ func LoadMailBody(path string) (string, error) {
 	defer func() { _ = f.Close() }() // opened for reading
 	data, err := io.ReadAll(io.LimitReader(f, maxBodyFile+1))
 	if err != nil {
-		return "", fmt.Errorf("read %s: %w", path, err)
+		return "", fmt.Errorf("cannot read %s: %w", path, err)
 	}
 	if len(data) > maxBodyFile {
 		return "", fmt.Errorf("%s is larger than 64 KiB", path)
@@ -299,7 +299,7 @@ func (k *checker) notify() {
 	names := map[string]bool{}
 	named := func(key, name string) {
 		if name != "" && names[name] {
-			k.wrong(fmt.Sprintf("another target is called %q", name), "give each a name of its own, whatever its kind", key+".name")
+			k.wrong(fmt.Sprintf("another target is called %q", name), "give each target a unique name, even across kinds", key+".name")
 		}
 		names[name] = true
 	}
@@ -312,18 +312,18 @@ func (k *checker) notify() {
 		key := fmt.Sprintf("notify.email.%d", i)
 		named(key, e.Name)
 		if err := CheckMailTemplate(e.Subject); err != nil {
-			k.wrong(err.Error(), "mend it. "+fieldsDoc, key+".subject")
+			k.wrong(err.Error(), "fix the template. "+fieldsDoc, key+".subject")
 		}
 		switch {
 		case e.TLS == "none" && e.Username != "":
 			k.wrong("a password is not sent without TLS", "remove username, or write starttls", key+".tls", key+".username")
 		case e.TLS == "none":
-			k.warn("mails cross the network in the clear, and nothing proves whose server takes them", "write starttls, if the server can", key+".tls")
+			k.warn("mail is sent unencrypted, and the server's identity is not verified", "write starttls if the server supports it", key+".tls")
 		}
 		if e.Username != "" {
 			need(key, "password_file", e.PasswordFile, ", or remove username")
 		} else if e.PasswordFile != "" {
-			k.wrong("means nothing without a user name", "add username, or remove it", key+".password_file")
+			k.wrong("has no effect without a user name", "add username, or remove it", key+".password_file")
 		}
 	}
 	for i, s := range k.c.Notify.SNMP {
@@ -338,9 +338,9 @@ func (k *checker) notify() {
 		case w.URL == "" && w.URLFile == "" && !k.given(key+".url") && !k.given(key+".url_file"):
 			k.wrong("is missing", "add it, or url_file", key+".url", key)
 		case w.URL != "" && w.URLFile != "":
-			k.wrong("is there beside url_file", "keep one of the two", key+".url")
+			k.wrong("cannot be set together with url_file", "keep one of the two", key+".url")
 		case strings.HasPrefix(w.URL, "http:"):
-			k.warn("events cross the network in the clear", "use https, if the server can", key+".url")
+			k.warn("events are sent unencrypted", "use https if the server supports it", key+".url")
 		}
 	}
 }
@@ -357,11 +357,11 @@ func (k *checker) snmp(key string, s SNMP, need func(key, name, value, why strin
 		case part.version == s.Version:
 			need(key, part.name, part.value, ": version "+s.Version+" needs it")
 		case part.value != "":
-			k.wrong("means nothing with version "+s.Version, "remove it, or write version: "+part.version, key+"."+part.name)
+			k.wrong("has no effect with version "+s.Version, "remove it, or write version: "+part.version, key+"."+part.name)
 		}
 	}
 	if s.Version == "v2c" {
-		k.warn("v2c proves nothing and hides nothing: whoever listens can read events and send others", "use v3, if the manager can", key+".version")
+		k.warn("v2c has no authentication or encryption: anyone on the network can read and forge events", "use v3 if the manager supports it", key+".version")
 	}
 }
 

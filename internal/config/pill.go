@@ -17,10 +17,10 @@ func (k *checker) pills() {
 			keys = []string{own + ".poison_pill"}
 		}
 		if k.noStore() {
-			k.wrong("a pill lies in a mailbox on a store, and there is no store", "configure one in heartbeat.stores, or remove it", keys...)
+			k.wrong("poison pills need a store, and none is configured", "configure one in heartbeat.stores, or remove it", keys...)
 		}
 		if f.Watchdog.Device == "" && !k.failed["fencing.watchdog.device"] && !k.failed[own+".watchdog.device"] {
-			k.wrong(fmt.Sprintf("a pill proves nothing: what proves that host %s is gone when its fence devices are too is its watchdog, and it has none", id),
+			k.wrong(fmt.Sprintf("poison pills need a watchdog to prove that a host has reset, and host %s has none", id),
 				"name one in fencing.watchdog.device, or remove it", keys...)
 		}
 	}

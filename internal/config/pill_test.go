@@ -42,7 +42,7 @@ fence_without_store: true
 		t.Run(tt.name, func(t *testing.T) {
 			c, err := Parse("x.yaml", []byte(base+tt.yaml))
 			if tt.wrong != "" {
-				if err == nil || !strings.Contains(err.Error(), tt.wrong) || !strings.Contains(err.Error(), "a pill ") {
+				if err == nil || !strings.Contains(err.Error(), tt.wrong) || !strings.Contains(err.Error(), "poison pills need a ") {
 					t.Fatalf("got %v, want %s to be refused", err, tt.wrong)
 				}
 				return

@@ -63,7 +63,7 @@ func (c *Config) platformKey() field {
 		link("url", &p.URL, "For cloudstack: the API's URL, which usually ends in /client/api."),
 		secretFile("api_key_file", &p.APIKeyFile, "For cloudstack: file with the API key of a root administrator."),
 		secretFile("secret_key_file", &p.SecretKeyFile, "For cloudstack: file with that account's secret key."),
-		file("ca_file", &p.CAFile, "For cloudstack: certificates that the server's must chain to. The default is the system's."),
+		file("ca_file", &p.CAFile, "For cloudstack: CA certificates for the server. The default is the system's."),
 		word("guests", &p.Guests, []string{GuestsAll, GuestsHAEnabled}, nil, "Which guests are recovered. all: every guest, except Nova servers with the metadata HA_Enabled=False. ha_enabled: only those that have HA enabled, and system VMs."),
 		word("image_disks", &p.ImageDisks, []string{ImageDisksLeave, ImageDisksShared, ImageDisksRebuild}, nil, "For nova: what happens to a server that boots from an image. leave: it stays on the failed host. shared: it is evacuated, because all hosts share the instances directory or Ceph. rebuild: it is evacuated even though its disk may be recreated from the image, which loses its data."),
 		word("priority", &p.Priority, haven.Priorities(), nil, "Priority of a guest without the metadata haven:priority. Guests with the priority off are not recovered."),
@@ -112,7 +112,7 @@ func (k *checker) platform() {
 		}
 	}
 	if strings.HasPrefix(p.URL, "http:") {
-		k.warn("signed requests cross the network in the clear", "use https, if the server can", "platform.url")
+		k.warn("signed requests are sent unencrypted", "use https if the server supports it", "platform.url")
 	}
 	k.platformNames()
 }

@@ -104,7 +104,7 @@ func (p program) fault() fault {
 	case c.ExitOn == c.ExitOff:
 		return fault{"exit_off", fmt.Sprintf("exit code %d of device %s means both on and off", c.ExitOff, p.name), "give each a code of its own"}
 	case c.Words.Off == "" && c.Words.Blink == "":
-		return fault{"words.off", fmt.Sprintf("device %s has no word for off: it cannot fence", p.name), "name what the program calls it, or take the device out of the levels"}
+		return fault{"words.off", fmt.Sprintf("device %s has no off action, so it cannot fence", p.name), "set words.off to the program's name for it, or remove the device from the levels"}
 	case c.OnAtBoot && c.Proves != ProvesStorage:
 		return fault{"on_at_boot", fmt.Sprintf("device %s is switched on by its own host, so it cannot be one that cuts the power", p.name), "add proves: storage, or remove on_at_boot"}
 	case c.OffTimeout > 0 && c.OffLimit() == 0:
@@ -116,7 +116,7 @@ func (p program) fault() fault {
 	for i, arg := range c.Arguments {
 		without, err := fill(arg, p.places(""))
 		if err != nil {
-			return fault{fmt.Sprintf("arguments.%d", i), "has a brace that begins no known place", "possible are {action}, {address}, {host}, {username} and {password_file}; write a brace that is meant twice"}
+			return fault{fmt.Sprintf("arguments.%d", i), "has an unknown placeholder", "use {action}, {address}, {host}, {username} or {password_file}; write a literal brace twice"}
 		}
 		if _, named := SecretName(p.PasswordFile); named && strings.Contains(strings.ReplaceAll(arg, "{{", ""), "{password_file}") {
 			return fault{fmt.Sprintf("arguments.%d", i), fmt.Sprintf("needs a file, but the password of device %s is a secret of the cluster", p.name), "name a file in password_file, or use style: fence-agents"}
@@ -126,15 +126,15 @@ func (p program) fault() fault {
 	}
 	switch {
 	case !acts:
-		return fault{"arguments", fmt.Sprintf("no argument of device %s has {action} in it: its program could not tell off from status", p.name), "add {action} to arguments, or say style: fence-agents"}
+		return fault{"arguments", fmt.Sprintf("no argument of device %s has {action} in it: its program could not tell off from status", p.name), "add {action} to arguments, or set style: fence-agents"}
 	case len(c.Options) > 0:
-		return fault{"options", "options are for fence agents", "write them as arguments, or say style: fence-agents"}
+		return fault{"options", "options are for fence agents", "write them as arguments, or set style: fence-agents"}
 	case c.Words.Status != "" && c.ExitOff <= 2:
 		// P2: a script that is lost must not prove that a host is off.
 		return fault{
 			"exit_off",
-			fmt.Sprintf("exit code %d of device %s means off, and is also what programs end with by mistake, such as an interpreter that cannot read its script: a live host would be taken for dead", c.ExitOff, p.name),
-			"have the program say off by a code of its own, such as 11, and name it here",
+			fmt.Sprintf("exit code %d of device %s means off, but programs also return it on errors, such as an unreadable script: a running host could be treated as off", c.ExitOff, p.name),
+			"make the program return a distinct code for off, such as 11, and set it here",
 		}
 	}
 	return fault{}
@@ -163,13 +163,13 @@ func (p program) doubts() (all []fault) {
 		all = append(all, fault{"options.power_timeout", "is ignored: fence_sbd would report success after that time, even if msgwait has not passed", "remove it; off_timeout limits the command"})
 	}
 	if p.Command.Words.Status == "" && p.Command.OffLimit() == 0 {
-		all = append(all, fault{"words.status", fmt.Sprintf("without a word for status device %s proves nothing: the VMs of a host that it powers off wait for another proof", p.name), "name the word, if the program knows one"})
+		all = append(all, fault{"words.status", fmt.Sprintf("device %s has no status action, so it proves nothing: the VMs of a host that it powers off wait for another proof", p.name), "set words.status if the program has such an action"})
 	}
 	places := p.places("off")
 	for i, arg := range p.Command.Arguments {
 		for _, place := range sorted(places) {
 			if places[place] == "" && strings.Contains(strings.ReplaceAll(arg, "{{", ""), "{"+place+"}") {
-				all = append(all, fault{fmt.Sprintf("arguments.%d", i), fmt.Sprintf("{%s} is filled with nothing: device %s has no %s", place, p.name, place), "add " + place + " to the device, or leave the place out"})
+				all = append(all, fault{fmt.Sprintf("arguments.%d", i), fmt.Sprintf("{%s} would be empty: device %s has no %s", place, p.name, place), "add " + place + " to the device, or remove the placeholder"})
 			}
 		}
 	}
@@ -212,7 +212,7 @@ func (k *checker) oneTarget(all []program) {
 		}
 	}
 	if len(hosts) > 1 {
-		k.wrong(fmt.Sprintf("the program is told the same for %s: one would be powered off for the other", joinWords(slices.Sorted(maps.Keys(hosts)))),
+		k.wrong(fmt.Sprintf("the program gets the same arguments for %s: the wrong host could be powered off", joinWords(slices.Sorted(maps.Keys(hosts)))),
 			"give each host its own outlet, as an option or address of its device, or put {host} into arguments", append(shown, parts...)...)
 	}
 }
@@ -235,7 +235,7 @@ func fill(arg string, places map[string]string) (string, error) {
 		name, rest, closed := strings.Cut(arg[1:], "}")
 		value, known := places[name]
 		if arg[0] == '}' || !closed || !known {
-			return "", errors.New("a brace that begins no known place")
+			return "", errors.New("unknown placeholder")
 		}
 		b.WriteString(value)
 		arg = rest

@@ -79,7 +79,7 @@ func resource(key string, dst *string, doc string) field {
 			}
 			odd := strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune("?#%", r) })
 			if odd || len(text) > 512 || !strings.HasPrefix(text, below) || path.Clean(text) != strings.TrimSuffix(text, "/") {
-				d.bad(n, at, "is not the path of a Redfish resource", "write it as "+below+"Systems/1; the board lists them at "+below+"Systems")
+				d.bad(n, at, "is not the path of a Redfish resource", "write it as "+below+"Systems/1; the BMC lists them at "+below+"Systems")
 				return
 			}
 			*dst = text

@@ -116,11 +116,11 @@ func (k *checker) responses() {
 	k.lostWithoutStore()
 	const advice = "configure a store in heartbeat.stores, or write leave"
 	if k.c.Response.Isolation.Action != IsolationLeave {
-		k.wrong("an isolated host can tell only on a store that it stops its VMs, and there is none", advice, "response.isolation.action")
+		k.wrong("an isolated host needs a store to announce that it stops its VMs, and none is configured", advice, "response.isolation.action")
 	}
 	for _, id := range k.c.HostIDs() {
 		if key := fmt.Sprintf("hosts.%s.response.isolation", id); k.given(key) && k.c.Hosts[id].Response.Isolation != IsolationLeave {
-			k.wrong("an isolated host can tell only on a store that it stops its VMs, and there is none", advice, key)
+			k.wrong("an isolated host needs a store to announce that it stops its VMs, and none is configured", advice, key)
 		}
 	}
 }
@@ -128,7 +128,7 @@ func (k *checker) responses() {
 // lostWithoutStore warns of a response to something that cannot happen.
 func (k *checker) lostWithoutStore() {
 	warn := func(key string) {
-		k.warn("never happens: there is no store that a host could lose", "configure a store in heartbeat.stores, or write report", key)
+		k.warn("has no effect, because no store is configured", "configure a store in heartbeat.stores, or write report", key)
 	}
 	if k.c.Response.StorageLost.Action == StorageLostRestart {
 		warn("response.storage_lost.action")

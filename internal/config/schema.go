@@ -220,9 +220,9 @@ func word[T ~string](name string, dst *T, allowed []T, refused map[T]string, doc
 			}
 			advice := "choose from " + limits
 			if near := nearest(text, wordsOf(allowed)); near != "" {
-				advice = fmt.Sprintf("did you mean %q? Possible are %s", near, limits)
+				advice = fmt.Sprintf("did you mean %q? Valid values are %s", near, limits)
 			}
-			d.bad(n, path, fmt.Sprintf("%q is not one of the possible words", text), advice)
+			d.bad(n, path, fmt.Sprintf("%q is not a valid value", text), advice)
 		},
 	}
 }

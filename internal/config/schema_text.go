@@ -22,7 +22,7 @@ const nameLimits = "1 to 63 of a-z, 0-9, '.', '_' and '-', starting and ending w
 
 func checkName(s string) error {
 	if !isName(s) {
-		return fmt.Errorf("%q is not a possible name: want %s", s, nameLimits)
+		return fmt.Errorf("%q is not a valid name: use %s", s, nameLimits)
 	}
 	return nil
 }
@@ -36,7 +36,7 @@ func name(key string, dst *string, doc string) field {
 				return
 			}
 			if text = strings.ToLower(text); !isName(text) {
-				d.bad(n, path, "is not a possible name", "use "+nameLimits)
+				d.bad(n, path, "is not a valid name", "use "+nameLimits)
 				return
 			}
 			*dst = text
@@ -52,7 +52,7 @@ func clusterName(key string, dst *string, doc string) field {
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		text := strings.ToLower(strings.TrimSpace(n.Value))
 		if _, err := haven.ParseHostID(text); err != nil && isName(text) {
-			d.bad(n, path, "is no name that a certificate can have", "use 1 to 63 of a-z, 0-9, '.' and '-', starting and ending with a letter or digit, the same as in the hosts' certificates")
+			d.bad(n, path, "is not a valid name for a certificate", "use 1 to 63 of a-z, 0-9, '.' and '-', starting and ending with a letter or digit, the same as in the hosts' certificates")
 			return
 		}
 		some(d, path, n)
@@ -71,7 +71,7 @@ func username(dst *string, doc string) field {
 				return
 			}
 			if len(text) > 64 || !userPattern.MatchString(text) || strings.Contains(text, ":") {
-				d.bad(n, path, "is not a possible user name", "use 1 to 64 visible ASCII characters without a colon")
+				d.bad(n, path, "is not a valid user name", "use 1 to 64 visible ASCII characters without a colon")
 				return
 			}
 			*dst = text
@@ -89,7 +89,7 @@ func file(key string, dst *string, doc string) field {
 			if !ok {
 				return
 			}
-			advice := "write the path from the root on, starting with /"
+			advice := "write the full path, starting with /"
 			if strings.Contains(key, "password") || strings.Contains(key, "key") {
 				advice = "put the secret into a file that only root can read and write the file's path here, starting with /"
 			}
@@ -97,7 +97,7 @@ func file(key string, dst *string, doc string) field {
 			case !filepath.IsAbs(text):
 				d.bad(n, path, "is not an absolute path", advice)
 			case len(text) > 4095 || strings.ContainsFunc(text, func(r rune) bool { return r < ' ' }):
-				d.bad(n, path, "is not a possible path", "use at most 4095 bytes and no control characters")
+				d.bad(n, path, "is not a valid path", "use at most 4095 bytes and no control characters")
 			default:
 				*dst = filepath.Clean(text)
 			}
@@ -115,7 +115,7 @@ func socket(key string, dst *string, doc string) field {
 	f.limits = fmt.Sprintf("absolute, at most %d bytes", maxSocket)
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		if filepath.IsAbs(n.Value) && len(filepath.Clean(n.Value)) > maxSocket {
-			d.bad(n, path, fmt.Sprintf("is longer than the %d octets that a socket's path can have", maxSocket), "choose a shorter path, such as one in /run")
+			d.bad(n, path, fmt.Sprintf("is longer than the %d bytes that a socket path allows", maxSocket), "choose a shorter path, such as one in /run")
 			return
 		}
 		plain(d, path, n)
@@ -142,7 +142,7 @@ func secretFile(key string, dst *string, doc string) field {
 			return
 		}
 		if len(name) > 255 || !credentialName.MatchString(name) || name == "." || name == ".." {
-			d.bad(n, path, "is not a possible name of a credential", "use 1 to 255 of a-z, A-Z, 0-9, '.', '_' and '-', as in LoadCredential= of the unit")
+			d.bad(n, path, "is not a valid credential name", "use 1 to 255 of a-z, A-Z, 0-9, '.', '_' and '-', as in LoadCredential= of the unit")
 			return
 		}
 		*dst = credentialPrefix + name
@@ -164,11 +164,11 @@ func address(key string, dst *netip.Addr, doc string) field {
 			a, err := parseAddress(text)
 			switch {
 			case err != nil || a.Zone() != "":
-				d.bad(n, path, "is not an IP address", "write the address itself, such as 10.0.0.11 or fd00::11, without port, interface or leading zeros; names are not looked up, since name servers fail too")
+				d.bad(n, path, "is not an IP address", "write the address itself, such as 10.0.0.11 or fd00::11, without port, interface or leading zeros; names are not resolved, because DNS may be down during a failure")
 			case a.IsUnspecified() || a.IsMulticast() || a == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
 				d.bad(n, path, text+" is not the address of one machine", "write the machine's own address")
 			case a.Unmap().Is6() && a.IsLinkLocalUnicast():
-				d.bad(n, path, text+" means another machine on each network: a link-local address cannot be reached without an interface", "write an address that is the same from everywhere, such as fd00::11")
+				d.bad(n, path, text+" is a link-local address, which cannot be reached without naming an interface", "write an address that is the same from everywhere, such as fd00::11")
 			default:
 				*dst = a.Unmap()
 			}
@@ -321,7 +321,7 @@ func levels(key string, dst *[][]string, doc string) field {
 						return
 					}
 					if seen[strings.ToLower(text)] {
-						d.bad(item, path, fmt.Sprintf("device %q stands in the ladder twice", text), "name each device once")
+						d.bad(item, path, fmt.Sprintf("device %q appears twice in the levels", text), "name each device once")
 						return
 					}
 					seen[strings.ToLower(text)] = true

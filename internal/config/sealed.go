@@ -26,8 +26,8 @@ const (
 	sealPadding    = 32
 )
 
-// ErrSealKey means that a secret is sealed under a gossip key that this host does not have.
-var ErrSealKey = errors.New("sealed under a gossip key that this host does not have")
+// ErrSealKey means that a secret is encrypted with a gossip key that this host does not have.
+var ErrSealKey = errors.New("encrypted with a gossip key that this host does not have")
 
 // sealKeyID is the fingerprint that 'haven keys list' shows for a gossip key.
 func sealKeyID(key []byte) []byte {
@@ -123,7 +123,7 @@ func (c *Config) CachedSecrets(log *slog.Logger) (*Secrets, error) {
 	}
 	keys, _, err := LoadGossipKeys(c.Gossip.KeyFile)
 	if err != nil {
-		return secrets, fmt.Errorf("load the gossip keys, which open the cluster's secrets: %w", err)
+		return secrets, fmt.Errorf("cannot load the gossip keys, which decrypt the cluster's secrets: %w", err)
 	}
 	values, err := OpenSecrets(keys, cache.Secrets)
 	secrets.Replace(values)

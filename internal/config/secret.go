@@ -129,7 +129,7 @@ func LoadGossipKeys(path string) (keys [][]byte, warning string, err error) {
 	for i, l := range lines {
 		k, err := base64.StdEncoding.DecodeString(l.Reveal())
 		if err != nil || (len(k) != 16 && len(k) != 24 && len(k) != 32) {
-			return nil, "", fmt.Errorf("%w: key %d in %s is not base64 of 16, 24 or 32 octets; 'haven keys generate' makes one", ErrSecret, i+1, path)
+			return nil, "", fmt.Errorf("%w: key %d in %s is not 16, 24 or 32 bytes in base64; create one with 'haven keys generate'", ErrSecret, i+1, path)
 		}
 		keys, different[string(k)] = append(keys, k), true
 	}
@@ -148,9 +148,9 @@ func readSecret(path string) (text, warning string, err error) {
 	data, err := io.ReadAll(io.LimitReader(f, maxSecret+1))
 	switch {
 	case err != nil:
-		return "", "", fmt.Errorf("read secret: %w", err)
+		return "", "", fmt.Errorf("cannot read the secret: %w", err)
 	case len(data) > maxSecret:
-		return "", "", fmt.Errorf("%w: %s is larger than %d octets", ErrSecret, path, maxSecret)
+		return "", "", fmt.Errorf("%w: %s is larger than %d bytes", ErrSecret, path, maxSecret)
 	}
 	switch data = fileform.Text(data); {
 	case bytes.HasPrefix(data, []byte("$ANSIBLE_VAULT;")):
@@ -170,7 +170,7 @@ func openRegular(path string) (*os.File, fs.FileMode, error) {
 	}
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
-		return nil, 0, fmt.Errorf("open file: %w", err)
+		return nil, 0, fmt.Errorf("cannot %w", err) // The error begins with "open" and the path.
 	}
 	info, err := f.Stat()
 	if err == nil && !info.Mode().IsRegular() {
@@ -178,7 +178,7 @@ func openRegular(path string) (*os.File, fs.FileMode, error) {
 	}
 	if err != nil {
 		_ = f.Close()
-		return nil, 0, fmt.Errorf("look at file: %w", err)
+		return nil, 0, fmt.Errorf("cannot read the file: %w", err)
 	}
 	return f, info.Mode(), nil
 }
@@ -187,7 +187,7 @@ func looseMode(path string, mode fs.FileMode) string {
 	if mode.Perm()&0o077 == 0 {
 		return ""
 	}
-	return fmt.Sprintf("others than its owner may use %s (mode %04o)", path, mode.Perm())
+	return fmt.Sprintf("other users can access %s (mode %04o)", path, mode.Perm())
 }
 
 // Reveal returns the secret itself. Its result must not be logged or stored.

@@ -117,7 +117,7 @@ func (f *SecretFile) Text() (string, error) {
 		return "", err
 	}
 	if err != nil {
-		f.log.Error("a secret was refused and its file cannot be read again; the old one stays", "file", f.path, "error", err)
+		f.log.Error("a secret was rejected and its file cannot be reloaded; keeping the previous value", "file", f.path, "error", err)
 	}
 	return f.kept.Reveal(), nil
 }
@@ -158,7 +158,7 @@ func (f *SecretFile) Reload() (changed bool, err error) {
 		case <-r.done:
 			changed, err = r.changed, r.err
 		case <-slow.C:
-			return false, fmt.Errorf("read %s: %w", f.path, ErrSlowSecret)
+			return false, fmt.Errorf("cannot read %s: %w", f.path, ErrSlowSecret)
 		}
 		slow.Stop()
 	}

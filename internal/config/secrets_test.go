@@ -70,14 +70,14 @@ func TestSecretsReload(t *testing.T) {
 	}
 	f.Refused()
 	wantText(t, f, "new")
-	if !strings.Contains(log.String(), "the old one stays") || strings.Contains(log.String(), "secret=new") {
+	if !strings.Contains(log.String(), "keeping the previous") || strings.Contains(log.String(), "secret=new") {
 		t.Error(log)
 	}
 	write("bmc", "newest", 0o644)
 	wantText(t, f, "new") // It was read once since the refusal, and that is all.
 	f.Refused()
 	wantText(t, f, "newest")
-	if !strings.Contains(log.String(), "others than its owner") {
+	if !strings.Contains(log.String(), "other users can access") {
 		t.Error("nobody was told that others can read the file:", log)
 	}
 }

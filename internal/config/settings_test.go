@@ -152,7 +152,7 @@ func TestSetRefuses(t *testing.T) {
 		{"notify.email.5.port", "25", "has no entry 5"},
 		{"hosts.h_1!.address", "10.0.0.8", "choose another name"},
 		{"fencing.devices.bmc.password_file", "hunter2", "is not an absolute path"},
-		{"fencing.devices.bmc.password_file", "secret:hunter2!", "not a possible name of a secret"},
+		{"fencing.devices.bmc.password_file", "secret:hunter2!", "not a valid secret name"},
 	} {
 		_, err := s.Set(c.key, c.value)
 		var e *Error

@@ -111,7 +111,7 @@ func storageFault(n string, v Device) fault {
 	case program && c.Proves != ProvesStorage:
 		return fault{"command.proves", fmt.Sprintf("device %s is in fencing.storage, so it must cut storage", n), "add proves: storage, or list it in fencing.levels instead"}
 	case program && (c.Words.Off == "" || c.Words.On == "" || c.Words.Status == "" || c.OffLimit() > 0):
-		return fault{"command.words", fmt.Sprintf("device %s cannot verify a cut and undo it", n), "give it the words off, on and status, and do not set off_must_complete"}
+		return fault{"command.words", fmt.Sprintf("device %s cannot verify a cut and undo it", n), "set words.off, words.on and words.status, and do not set off_must_complete"}
 	case v.Covers.Empty():
 		return fault{"covers", fmt.Sprintf("device %s does not say which storage it cuts off", n), "add covers: {paths: [/var/lib/libvirt/images]} or covers: {rbd_pools: [vms]}"}
 	}

@@ -66,7 +66,7 @@ func cephName(key string, dst *string, doc string) field {
 				return
 			}
 			if len(text) > 128 || !cephPattern.MatchString(text) {
-				d.bad(n, path, "is not a possible name", "use 1 to 128 letters, digits, dots, dashes and underscores, without a dot or dash at its start")
+				d.bad(n, path, "is not a valid name", "use 1 to 128 letters, digits, dots, dashes and underscores, without a dot or dash at its start")
 				return
 			}
 			*dst = text
@@ -85,7 +85,7 @@ func (k *checker) storeParts(key string, s Store, before []Store) {
 		if s.Type == typeRados {
 			advice = "this build has no Ceph support; build with -tags ceph"
 		}
-		k.wrong("is not part of this program", advice, key+".type")
+		k.wrong("is not supported by this build", advice, key+".type")
 	}
 	for _, part := range []struct {
 		key, value string
@@ -101,10 +101,10 @@ func (k *checker) storeParts(key string, s Store, before []Store) {
 		case part.of && part.need && part.value == "" && !k.given(key+"."+part.key):
 			k.wrong("is missing", "add it: a store of type "+s.Type+" needs one", key+"."+part.key, key+".type")
 		case !part.of && part.value != "":
-			k.wrong("means nothing for a store of type "+s.Type, "remove it", key+"."+part.key)
+			k.wrong("has no effect for a store of type "+s.Type, "remove it", key+"."+part.key)
 		}
 	}
 	if s.Pool != "" && slices.ContainsFunc(before, func(o Store) bool { return o.Place() == s.Place() && o.CephConf == s.CephConf }) {
-		k.wrong("is the place of another store", "two beats in one place are one path: remove one of the stores", key+".pool")
+		k.wrong("is the location of another store", "remove one of the two stores; they are not independent", key+".pool")
 	}
 }

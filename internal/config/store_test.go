@@ -41,7 +41,7 @@ func TestStoreTypesThatAreBuilt(t *testing.T) {
 	if err == nil {
 		t.Fatal("accepted")
 	}
-	for _, want := range []string{"heartbeat.stores.1.type: is not part of this program", "this build has no Ceph support; build with -tags ceph", "heartbeat.stores.2.type"} {
+	for _, want := range []string{"heartbeat.stores.1.type: is not supported by this build", "this build has no Ceph support; build with -tags ceph", "heartbeat.stores.2.type"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not in:\n%v", want, err)
 		}

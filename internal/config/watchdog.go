@@ -73,11 +73,11 @@ func (k *checker) watchdogs() {
 // watchdog checks one host's.
 func (k *checker) watchdog(w Watchdog, keys func(name string) []string) {
 	if k.noStore() {
-		k.wrong("a watchdog proves nothing without a store: nobody could tell a host that lives on alone from one that was reset",
+		k.wrong("a watchdog proves nothing without a store: an isolated host would look the same as one that was reset",
 			"configure a store in heartbeat.stores, or remove the device", keys("device")...)
 	}
 	if w.Timeout%time.Second != 0 {
-		k.wrong(short(w.Timeout)+" is not a whole number of seconds: devices count in those", "write "+short(w.Timeout.Round(time.Second)), keys("timeout")...)
+		k.wrong(short(w.Timeout)+" is not a whole number of seconds, which watchdog devices require", "write "+short(w.Timeout.Round(time.Second)), keys("timeout")...)
 	}
 	r, d, b := k.c.Raft, k.c.Detection, k.c.Heartbeat
 	var credit time.Duration
@@ -88,11 +88,11 @@ func (k *checker) watchdog(w Watchdog, keys func(name string) []string) {
 		k.silence(w, keys("silence"), 3*b.Interval, "3 × heartbeat.interval: one late heartbeat must not stop the feeding")
 	}
 	k.silence(w, keys("silence"), 2*(r.Heartbeat+r.Election)+4*d.ReportInterval-credit,
-		"2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval"+less+": a change of master must reset nobody")
+		"2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval"+less+": a change of master must not reset any host")
 	k.silence(w, keys("silence"), 3*b.Interval+2*b.IOTimeout-credit,
-		"3 × heartbeat.interval + 2 × heartbeat.io_timeout"+less+": a slow store must reset nobody")
+		"3 × heartbeat.interval + 2 × heartbeat.io_timeout"+less+": a slow store must not reset any host")
 	if w.AllowSoftdog {
-		k.warn("a software watchdog does not reset a kernel that hangs hard: its hosts' VMs may then be started twice", "use a hardware watchdog", keys("allow_softdog")...)
+		k.warn("a software watchdog does not reset a kernel that hangs completely: its hosts' VMs may then be started twice", "use a hardware watchdog", keys("allow_softdog")...)
 	}
 }
 

@@ -79,9 +79,9 @@ func TestWatchdogRelations(t *testing.T) {
 	}{
 		{"no store", "fencing: {watchdog: {device: /dev/watchdog}}\n" + one, "x.yaml:6:30", "proves nothing without a store"},
 		{"an empty list of stores", "heartbeat: {stores: []}\nfencing: {watchdog: {device: /dev/watchdog}}\n" + one, "x.yaml:7:30", "proves nothing without a store"},
-		{"silence of the cluster", store + "fencing: {watchdog: {device: /dev/watchdog, silence: 3s}}\n" + one, "x.yaml:7:54", "a change of master must reset nobody"},
-		{"silence of a host", store + "hosts: {a: {address: 10.0.0.1, fencing: {watchdog: {device: /dev/watchdog, silence: 3s}}}}\n", "x.yaml:7:85", "a change of master must reset nobody"},
-		{"slow store", store + "hosts: {a: {address: 10.0.0.1, fencing: {watchdog: {device: /dev/watchdog, silence: 6500ms}}}}\n", "x.yaml:7:85", "a slow store must reset nobody"},
+		{"silence of the cluster", store + "fencing: {watchdog: {device: /dev/watchdog, silence: 3s}}\n" + one, "x.yaml:7:54", "a change of master must not reset any host"},
+		{"silence of a host", store + "hosts: {a: {address: 10.0.0.1, fencing: {watchdog: {device: /dev/watchdog, silence: 3s}}}}\n", "x.yaml:7:85", "a change of master must not reset any host"},
+		{"slow store", store + "hosts: {a: {address: 10.0.0.1, fencing: {watchdog: {device: /dev/watchdog, silence: 6500ms}}}}\n", "x.yaml:7:85", "a slow store must not reset any host"},
 		{"kept open, short silence", store + "fencing: {watchdog: {device: /dev/watchdog, silence: 2s, keep_open: true}}\n" + one, "x.yaml:7:54", "one late heartbeat"},
 		{"kept open, short timeout", store + "fencing: {watchdog: {device: /dev/watchdog, silence: 3s, timeout: 4s, keep_open: true}}\n" + one, "x.yaml:7:54", "at least 4s"},
 		{"part of a second", store + "fencing: {watchdog: {device: /dev/watchdog, timeout: 2500ms}}\n" + one, "x.yaml:7:54", "not a whole number of seconds"},

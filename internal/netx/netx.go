@@ -59,7 +59,7 @@ func AddrPort(s string, usual uint16) (netip.AddrPort, error) {
 	}
 	a, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(s, "["), "]"))
 	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("address %q: want a literal IP address, with or without a port", s)
+		return netip.AddrPort{}, fmt.Errorf("address %q must be an IP address, with or without a port", s)
 	}
 	return netip.AddrPortFrom(a, usual), nil
 }

@@ -66,7 +66,7 @@ func NewVisitor(caCerts []byte) (*Credentials, error) { return NewVisitorOf("", 
 func NewVisitorOf(cluster string, caCerts []byte) (*Credentials, error) {
 	cas, err := parseCertificates(caCerts)
 	if err != nil {
-		return nil, fmt.Errorf("read CA certificates: %w", err)
+		return nil, fmt.Errorf("cannot read the CA certificates: %w", err)
 	}
 	m, given := &material{caPEM: caCerts, cas: cas, roots: x509.NewCertPool()}, cluster != ""
 	for _, ca := range cas {
@@ -103,7 +103,7 @@ func newMaterial(cluster string, caCerts []byte, pair Pair) (*material, error) {
 	}
 	cert, err := pair.forTLS()
 	if err != nil {
-		return nil, fmt.Errorf("load key pair: %w", err)
+		return nil, fmt.Errorf("cannot use the certificate and key: %w", err)
 	}
 	id, err := CertificateIdentity(cert.Leaf)
 	if err != nil {
@@ -128,7 +128,7 @@ func (c *Credentials) Reload() error {
 	}
 	ca, err := readFile(c.files.CA)
 	if err != nil {
-		return fmt.Errorf("load CA: %w", err)
+		return fmt.Errorf("cannot load the CA: %w", err)
 	}
 	old := c.now.Load()
 	if old != nil && string(old.caPEM) == string(ca) && string(old.pair.Cert) == string(pair.Cert) && string(old.pair.Key) == string(pair.Key) {
@@ -165,7 +165,7 @@ func (c *Credentials) Run(ctx context.Context) {
 			text = err.Error()
 		}
 		if text != "" && text != last {
-			c.log.Error("certificates not reloaded, the old ones stay in use", "err", text)
+			c.log.Error("cannot reload the certificates; keeping the previous ones", "err", text)
 		}
 		last = text
 	}
@@ -203,12 +203,12 @@ func (c *Credentials) Lapsed(chains [][]*x509.Certificate, now time.Time) error 
 		}
 		if now.After(chain[0].NotAfter) {
 			if peer, err := CertificateIdentity(chain[0]); err != nil || !peer.IsHost() {
-				return fmt.Errorf("the certificate of %s has ended", peer)
+				return fmt.Errorf("the certificate of %s has expired", peer)
 			}
 		}
 		return nil
 	}
-	return errors.New("the authority of its certificate is trusted no more")
+	return errors.New("the CA that signed its certificate is no longer trusted")
 }
 
 // ServerConfig is for accepting connections: TLS 1.3, a client certificate of
@@ -271,7 +271,7 @@ func (c *Credentials) ClientConfig(host haven.HostID, protos []string) *tls.Conf
 				return err
 			}
 			if peer.Host != host {
-				return fmt.Errorf("%w: want host %s, got %s", ErrWrongIdentity, host, peer)
+				return fmt.Errorf("%w: expected host %s, but it is %s", ErrWrongIdentity, host, peer)
 			}
 			return nil
 		},
@@ -284,7 +284,7 @@ func (c *Credentials) verifyPeer(state tls.ConnectionState) (Identity, error) {
 		return Identity{}, err
 	}
 	if peer.Cluster != c.cluster {
-		return Identity{}, fmt.Errorf("%w: of cluster %q, want %q", ErrWrongIdentity, peer.Cluster, c.cluster)
+		return Identity{}, fmt.Errorf("%w: it belongs to cluster %q, not %q", ErrWrongIdentity, peer.Cluster, c.cluster)
 	}
 	return peer, nil
 }

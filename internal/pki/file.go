@@ -25,17 +25,17 @@ func SavePair(pair Pair, certPath, keyPath string, replace bool) error {
 	if !replace {
 		for _, p := range []string{certPath, keyPath} {
 			if _, err := os.Lstat(p); err == nil {
-				return fmt.Errorf("save %s: %w", p, fs.ErrExist)
+				return fmt.Errorf("cannot save %s: %w", p, fs.ErrExist)
 			}
 		}
 	}
 	// The key goes first: a certificate without its key is of no use, and a
 	// key without a certificate is found by the next attempt.
 	if err := writeFile(keyPath, pair.Key, keyMode, replace); err != nil {
-		return fmt.Errorf("save key: %w", err)
+		return fmt.Errorf("cannot save the key: %w", err)
 	}
 	if err := writeFile(certPath, pair.Cert, certMode, replace); err != nil {
-		return fmt.Errorf("save certificate: %w", err)
+		return fmt.Errorf("cannot save the certificate: %w", err)
 	}
 	return nil
 }
@@ -44,18 +44,18 @@ func SavePair(pair Pair, certPath, keyPath string, replace bool) error {
 func LoadPair(certPath, keyPath string) (Pair, error) {
 	cert, err := readFile(certPath)
 	if err != nil {
-		return Pair{}, fmt.Errorf("load certificate: %w", err)
+		return Pair{}, fmt.Errorf("cannot load the certificate: %w", err)
 	}
 	info, err := os.Stat(keyPath)
 	if err != nil {
-		return Pair{}, fmt.Errorf("load key: %w", err)
+		return Pair{}, fmt.Errorf("cannot load the key: %w", err)
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return Pair{}, fmt.Errorf("load key: %s can be used by others (mode %#o): set it to 0600", keyPath, mode)
+		return Pair{}, fmt.Errorf("other users can access the key %s (mode %#o); run: chmod 0600 %[1]s", keyPath, mode)
 	}
 	key, err := readFile(keyPath)
 	if err != nil {
-		return Pair{}, fmt.Errorf("load key: %w", err)
+		return Pair{}, fmt.Errorf("cannot load the key: %w", err)
 	}
 	return Pair{Cert: cert, Key: key}, nil
 }
@@ -68,7 +68,7 @@ func LoadCA(certPath, keyPath string) (*CA, error) {
 	}
 	ca, err := ParseCA(pair)
 	if err != nil {
-		return nil, fmt.Errorf("load CA: %w", err)
+		return nil, fmt.Errorf("cannot load the CA: %w", err)
 	}
 	return ca, nil
 }

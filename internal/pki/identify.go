@@ -21,7 +21,7 @@ func (c *Credentials) HostAt(ctx context.Context, dial Dial, addr netip.AddrPort
 	conf.VerifyConnection = func(state tls.ConnectionState) error {
 		peer, err := c.verifyPeer(state)
 		if host = peer.Host; err == nil && !peer.IsHost() {
-			err = fmt.Errorf("%w: want a host, got %s", ErrWrongIdentity, peer)
+			err = fmt.Errorf("%w: expected a host, but it is %s", ErrWrongIdentity, peer)
 		}
 		return err
 	}

@@ -126,7 +126,7 @@ func (ca *CA) IssueOperator(name string, role Role, lifetime time.Duration) (Pai
 		return Pair{}, err
 	}
 	if !isOperatorName(name) {
-		return Pair{}, fmt.Errorf("operator name %q: want 1 to 64 of a-z, A-Z, 0-9 and ._@-, starting and ending with a letter or digit", name)
+		return Pair{}, fmt.Errorf("invalid name %q: use 1 to 64 of a-z, A-Z, 0-9 and ._@-, starting and ending with a letter or digit", name)
 	}
 	return ca.issue(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: name, Organization: []string{ca.cluster}, OrganizationalUnit: []string{string(role)}},

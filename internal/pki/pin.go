@@ -72,10 +72,10 @@ func verifyChain(certPEM []byte, roots *x509.CertPool, usage x509.ExtKeyUsage) (
 	}
 	chains, err := certs[0].Verify(opts)
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.TooManyIntermediates {
-		return nil, fmt.Errorf("verify certificate: %w; install the ca.pem that 'haven pki signer create' wrote", err)
+		return nil, fmt.Errorf("cannot verify the certificate: %w; install the ca.pem that 'haven pki signer create' wrote", err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("verify certificate: %w%s", err, verifyAdvice(err))
+		return nil, fmt.Errorf("cannot verify the certificate: %w%s", err, verifyAdvice(err))
 	}
 	return chains, nil
 }

@@ -40,7 +40,7 @@ func ParseRole(s string) (Role, error) {
 	case RoleViewer, RoleOperator, RoleAdmin:
 		return r, nil
 	}
-	return "", fmt.Errorf("role %q: want viewer, operator or admin", s)
+	return "", fmt.Errorf("the role must be viewer, operator or admin, not %q", s)
 }
 
 func (r Role) rank() int {

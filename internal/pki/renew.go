@@ -42,7 +42,7 @@ func (ca *CA) Renew(old []byte, lifetime time.Duration, newKey bool) (Pair, erro
 		issued, certs = certs[1], slices.Concat(certs[:1], certs[2:]) // The CA accepts what its signer issued.
 	}
 	if err := ca.signed(issued); err != nil {
-		return Pair{}, fmt.Errorf("renew certificate of %s: %w", id, err)
+		return Pair{}, fmt.Errorf("cannot renew the certificate of %s: %w", id, err)
 	}
 	template := &x509.Certificate{
 		Subject: was.Subject, DNSNames: was.DNSNames, IPAddresses: was.IPAddresses, URIs: was.URIs, ExtKeyUsage: was.ExtKeyUsage,
@@ -96,14 +96,14 @@ func (ca *CA) signed(cert *x509.Certificate) error {
 func SaveCertificate(cert []byte, path string) error {
 	old, err := readFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("save certificate: %w", err)
+		return fmt.Errorf("cannot save the certificate: %w", err)
 	}
 	mode := fs.FileMode(certMode)
 	if key := keyBlock(old); key != nil {
 		cert, mode = slices.Concat(cert, pem.EncodeToMemory(key)), keyMode
 	}
 	if err := writeFile(path, cert, mode, true); err != nil {
-		return fmt.Errorf("save certificate: %w", err)
+		return fmt.Errorf("cannot save the certificate: %w", err)
 	}
 	return nil
 }

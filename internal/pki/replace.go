@@ -66,7 +66,7 @@ func (c *Credentials) Replace(pair Pair) error {
 		return nil
 	}
 	if err := c.files.replace(pair); err != nil {
-		return fmt.Errorf("save renewed certificate: %w", err)
+		return fmt.Errorf("cannot save the renewed certificate: %w", err)
 	}
 	return c.Reload()
 }

@@ -66,7 +66,7 @@ type Request struct {
 func ParseRequest(data []byte) (Request, error) {
 	block, _ := pem.Decode(data)
 	if block == nil {
-		return Request{}, errors.New("no certificate request in PEM found")
+		return Request{}, errors.New("no PEM certificate request found")
 	}
 	csr, err := x509.ParseCertificateRequest(block.Bytes)
 	if err == nil {

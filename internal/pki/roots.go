@@ -14,11 +14,11 @@ import (
 func Roots(caPath string) (*x509.CertPool, error) {
 	data, err := os.ReadFile(caPath)
 	if err != nil {
-		return nil, fmt.Errorf("read CA certificates: %w", err)
+		return nil, fmt.Errorf("cannot read the CA certificates: %w", err)
 	}
 	roots := x509.NewCertPool()
 	if err := fileform.AddRoots(roots, data); err != nil {
-		return nil, fmt.Errorf("read CA certificates: %s: %w", caPath, err)
+		return nil, fmt.Errorf("cannot read the CA certificates: %s: %w", caPath, err)
 	}
 	return roots, nil
 }

@@ -137,7 +137,7 @@ func Check(cluster string, caCerts []byte, pair Pair, now time.Time) error {
 			err = checkIssuers(id, chains)
 		}
 		if err != nil {
-			problems = append(problems, fmt.Errorf("verify certificate: %w%s", err, verifyAdvice(err)))
+			problems = append(problems, fmt.Errorf("cannot verify the certificate: %w%s", err, verifyAdvice(err)))
 			break
 		}
 	}

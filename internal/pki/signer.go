@@ -104,7 +104,7 @@ func ParseSigner(cluster string, pair Pair) (*Signer, error) {
 	}
 	switch cert := chain[0]; {
 	case !cert.IsCA:
-		return nil, errors.New("the certificate is not that of a CA; a signer needs basicConstraints CA:TRUE")
+		return nil, errors.New("this is not a CA certificate; a signer needs basicConstraints CA:TRUE")
 	case !isSigner(cert):
 		return nil, fmt.Errorf("the certificate's subject lacks OU=%s, which limits it to host certificates; 'haven pki signer create' makes a signer", SignerUnit)
 	}
@@ -145,7 +145,7 @@ func SignerFile(dataDir string) string { return filepath.Join(dataDir, "signer.p
 // SaveSigner writes a new cluster's signer to SignerFile.
 func SaveSigner(signer Pair, dataDir string) error {
 	if err := writeFile(SignerFile(dataDir), slices.Concat(signer.Cert, signer.Key), keyMode, true); err != nil {
-		return fmt.Errorf("save signer: %w", err)
+		return fmt.Errorf("cannot save the signer: %w", err)
 	}
 	return nil
 }

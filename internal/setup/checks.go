@@ -81,16 +81,16 @@ func (h *Host) examine(ctx context.Context, write func(layout) error) (doctor.Se
 	seen, err := h.Examine(ctx, l.config)
 	switch {
 	case err != nil:
-		return seen, fmt.Errorf("check this host: %w", err)
+		return seen, fmt.Errorf("cannot check this host: %w", err)
 	case len(seen.Facts) != 1:
-		return seen, fmt.Errorf("check this host: havend reported %d hosts", len(seen.Facts))
+		return seen, fmt.Errorf("cannot check this host: havend reported %d hosts", len(seen.Facts))
 	case len(seen.Facts[0].Config.Hosts) > 0:
 		return seen, nil
 	case len(seen.Facts[0].Config.Problems) > 0:
 		p := seen.Facts[0].Config.Problems[0]
 		return seen, fmt.Errorf("havend refuses the settings: %s: %s; %s", p.At, p.What, p.Do)
 	}
-	return seen, fmt.Errorf("check this host: %s", seen.Facts[0].Data.Error)
+	return seen, fmt.Errorf("cannot check this host: %s", seen.Facts[0].Data.Error)
 }
 
 // machine checks what the first host and a joining one both need.

@@ -115,7 +115,7 @@ func writeFile(path string, data []byte, mode fs.FileMode) error {
 	dir := filepath.Dir(path)
 	tmp, err := os.CreateTemp(dir, tempPrefix+"*")
 	if err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+		return fmt.Errorf("cannot write %s: %w", path, err)
 	}
 	defer os.Remove(tmp.Name()) //nolint:errcheck // After the rename it is gone.
 	_, err = tmp.Write(data)
@@ -126,7 +126,7 @@ func writeFile(path string, data []byte, mode fs.FileMode) error {
 		err = syncDir(dir)
 	}
 	if err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+		return fmt.Errorf("cannot write %s: %w", path, err)
 	}
 	return nil
 }
@@ -205,7 +205,7 @@ func (l layout) readPending() (p pending, err error) {
 		err = json.Unmarshal(data, &p)
 	}
 	if err != nil {
-		return p, fmt.Errorf("read %s: %w", l.data(pendingFile), err)
+		return p, fmt.Errorf("cannot read %s: %w", l.data(pendingFile), err)
 	}
 	return p, nil
 }

@@ -45,7 +45,7 @@ func (h *Host) retire(ctx context.Context, more ...string) error {
 			err = os.Rename(path, filepath.Join(dir, filepath.Base(path)))
 		}
 		if err != nil {
-			return fmt.Errorf("move the former cluster's files aside: %w", err)
+			return fmt.Errorf("cannot move the previous cluster's files aside: %w", err)
 		}
 	}
 	h.Progress(fmt.Sprintf("Moved the files of the earlier installation to %s and %s.", l.file(name), l.data(name)))

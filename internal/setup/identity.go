@@ -44,7 +44,7 @@ type Interface struct {
 func Interfaces() ([]Interface, error) {
 	all, err := net.Interfaces()
 	if err != nil {
-		return nil, fmt.Errorf("list network interfaces: %w", err)
+		return nil, fmt.Errorf("cannot list the network interfaces: %w", err)
 	}
 	var up []Interface
 	for _, ifc := range all {

@@ -177,7 +177,7 @@ func (f *findings) firstHost(seen doctor.Seen) {
 		f.fail(checkWatchdog, "%s; see docs/watchdog.md", why)
 	}
 	if facts.Clock.Synchronised == haven.No {
-		f.warn("The clock is not synchronised, and certificates have dates. Set up chrony or systemd-timesyncd.")
+		f.warn("The clock is not synchronised, so certificates may be rejected. Set up chrony or systemd-timesyncd.")
 	}
 	for _, host := range seen.Devices {
 		for _, d := range host.Devices {
@@ -220,7 +220,7 @@ func (h *Host) design(p Plan) (c *newCluster, err error) {
 	}
 	gossip := make([]byte, gossipKeySize)
 	if _, err := rand.Read(gossip); err != nil {
-		return nil, fmt.Errorf("generate the gossip key: %w", err)
+		return nil, fmt.Errorf("cannot generate the gossip key: %w", err)
 	}
 	c.cluster, c.gossip, c.helperPassword = p.Cluster, []byte(base64.StdEncoding.EncodeToString(gossip)+"\n"), []byte(rand.Text()+"\n")
 	c.cache = config.Cache{Version: 1, Seed: true}
@@ -308,7 +308,7 @@ func (p Plan) apply(s config.Settings, id haven.HostID) (config.Settings, error)
 	for _, text := range p.Set {
 		key, value, ok := strings.Cut(text, "=")
 		if !ok {
-			return nil, fmt.Errorf("--set %s: want KEY=VALUE", text)
+			return nil, fmt.Errorf("--set %s is not KEY=VALUE", text)
 		}
 		pairs = append(pairs, [2]string{key, value})
 	}

@@ -71,7 +71,7 @@ func (p Plan) differences(cfg *config.Config, id haven.HostID) ([]string, error)
 	if ref := cfg.Fencing.Devices[bmcDevice].PasswordFile; p.BMCPassword.Reveal() != "" && ref != "" {
 		password, _, err := cfg.ReadSecret(ref)
 		if err != nil {
-			return nil, fmt.Errorf("compare the BMC password: %w", err)
+			return nil, fmt.Errorf("cannot compare the BMC password: %w", err)
 		}
 		if password.Reveal() != p.BMCPassword.Reveal() {
 			all = append(all, "the BMC password differs")

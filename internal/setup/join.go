@@ -93,7 +93,7 @@ func (j *joining) repeat(ctx context.Context, interrupted bool) error {
 		return fmt.Errorf("this host is a member with the address %s, not %s; to change it, remove the host and add it again", own, j.Address)
 	}
 	if j.applicant.Key, err = os.ReadFile(cfg.API.KeyFile); err != nil {
-		return fmt.Errorf("read this host's key: %w", err)
+		return fmt.Errorf("cannot read this host's key: %w", err)
 	}
 	j.result.describe(cfg, id)
 	if interrupted {
@@ -224,7 +224,7 @@ func (j *joining) finish(ctx context.Context, failure error) error {
 	defer cancel()
 	// The cluster goes first. An agent that has registered may have a vote, and must not be stopped.
 	if err := j.withdraw(ctx); err != nil {
-		return fmt.Errorf("%w. The join could not be taken back (%w), so the host stays as it is. Fix the cause and repeat this command, "+
+		return fmt.Errorf("%w. The join could not be undone (%w), so the host stays as it is. Fix the cause and repeat this command, "+
 			"or run 'haven host remove %s' on another host", failure, err, j.Token.Host)
 	}
 	// Units that could not be started may not be stoppable either.
@@ -234,7 +234,7 @@ func (j *joining) finish(ctx context.Context, failure error) error {
 	if err := j.erase(); err != nil {
 		return fmt.Errorf("%w. The host is not in the cluster, but files are left: %w", failure, err)
 	}
-	return fmt.Errorf("%w. The join was taken back; fix the cause and repeat this command", failure)
+	return fmt.Errorf("%w. The join was undone; fix the cause and repeat this command", failure)
 }
 
 // withdraw returns nil if this run has left no trace in the cluster's host list.

@@ -94,7 +94,7 @@ func (f *findings) devices(p enroll.Preview) {
 		case d.Error != "":
 			f.fail(checkBMC, "the master cannot use device %s: %s. Correct it, or repeat 'haven host add %s' with other values", d.Device, d.Error, p.Host)
 		case d.Power == string(haven.PowerOff):
-			f.fail(checkBMC, "device %s reports that its host is off, so it is another host's. Repeat 'haven host add %s' with the right address", d.Device, p.Host)
+			f.fail(checkBMC, "device %s reports that its host is off, so it belongs to another host. Repeat 'haven host add %s' with the right address", d.Device, p.Host)
 		}
 	}
 }

@@ -188,7 +188,7 @@ func TestJoinChecksBeforeItUsesTheToken(t *testing.T) {
 		"device bmc: no answer": func(c *inviter, _ *machine) {
 			c.preview.Devices = []enroll.DeviceTest{{Device: "bmc", Error: "no answer"}}
 		},
-		"is another host's": func(c *inviter, _ *machine) { c.preview.Devices = []enroll.DeviceTest{{Device: "bmc", Power: "off"}} },
+		"belongs to another host": func(c *inviter, _ *machine) { c.preview.Devices = []enroll.DeviceTest{{Device: "bmc", Power: "off"}} },
 		"store is not at": func(c *inviter, _ *machine) {
 			c.stopBeats()
 			check(c.t, os.RemoveAll(c.store.Path))
@@ -243,7 +243,7 @@ func TestFailedJoinIsTakenBack(t *testing.T) {
 			defer cancel()
 			fail(c, m, cancel)
 			_, err := m.Join(ctx, c.invitation())
-			wantError(t, err, "was taken back")
+			wantError(t, err, "was undone")
 			if c.listed || len(m.units()) > 0 || !slices.Equal(m.names(), []string{"data/taken-over.json", "etc/join.key"}) {
 				t.Errorf("listed: %v; units %v; files %v", c.listed, m.units(), m.names())
 			}
@@ -266,7 +266,7 @@ func TestJoinResumes(t *testing.T) {
 			c.onRedeem = func() error { return errors.New("lost answer") }
 		}
 		_, err := m.Join(t.Context(), c.invitation())
-		wantError(t, err, "could not be taken back", "haven host remove kvm-02")
+		wantError(t, err, "could not be undone", "haven host remove kvm-02")
 		if m.running[agentUnit] != started {
 			t.Errorf("units %v", m.units())
 		}

@@ -28,7 +28,7 @@ func (h *Host) startServices(ctx context.Context, role haven.Role) (started bool
 		}
 		h.Progress("Starting " + unit + ".")
 		if err := h.Services.Start(ctx, unit); err != nil {
-			return true, fmt.Errorf("start %s: %w; see 'journalctl -u %s'", unit, err, unit)
+			return true, fmt.Errorf("cannot start %s: %w; see 'journalctl -u %s'", unit, err, unit)
 		}
 		started = true
 	}
@@ -42,7 +42,7 @@ func (h *Host) stopServices(ctx context.Context) (err error) {
 	}
 	for _, unit := range []string{agentUnit, helperUnit} {
 		if failed := h.Services.Stop(ctx, unit); failed != nil {
-			err = errors.Join(err, fmt.Errorf("stop %s: %w", unit, failed))
+			err = errors.Join(err, fmt.Errorf("cannot stop %s: %w", unit, failed))
 		}
 	}
 	return err

@@ -26,7 +26,7 @@ const (
 // storeAt describes the store for a mount point or a block device.
 func storeAt(path string) (config.Store, error) {
 	if !filepath.IsAbs(path) {
-		return config.Store{}, fmt.Errorf("store %s: want the absolute path of a shared directory or block device", path)
+		return config.Store{}, fmt.Errorf("store %s must be the absolute path of a shared directory or block device", path)
 	}
 	s := config.Store{Type: storagebeat.TypeBlock, Path: filepath.Clean(path)}
 	named := s.Path
@@ -89,9 +89,9 @@ func (h *Host) createStore(ctx context.Context, f *findings, s config.Store, clu
 		return err
 	})
 	if errors.Is(err, storagebeat.ErrNotEmpty) {
-		return fmt.Errorf("create the store: %s holds other data, which is not overwritten; empty it or choose another place: %w", s.Place(), err)
+		return fmt.Errorf("cannot create the store: %s holds other data, which is not overwritten; empty it or choose another place: %w", s.Place(), err)
 	} else if err != nil {
-		return fmt.Errorf("create the store %s: %w", s.Place(), err)
+		return fmt.Errorf("cannot create the store %s: %w", s.Place(), err)
 	}
 	return nil
 }

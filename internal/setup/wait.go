@@ -83,7 +83,7 @@ func (h *Host) member(ctx context.Context, id haven.HostID) error {
 		return err
 	}
 	if st.Master == "" || st.Stale {
-		return errors.New("its agent reaches no master")
+		return errors.New("its agent cannot reach a master")
 	}
 	var hosts []client.Host
 	if err := h.Get(ctx, "/v1/hosts", &hosts); err != nil {

@@ -102,7 +102,7 @@ func (m manual) daemon(name, help string) string {
 	p.heading("Description")
 	p.text(d.text)
 	p.heading("Options")
-	for _, o := range regexp.MustCompile(`(?m)^  -(\S+)(?: (\S+))?\n((?:    \t.*\n?)+)`).FindAllStringSubmatch(help, -1) {
+	for _, o := range regexp.MustCompile(`(?m)^  --?(\S+)(?: (\S+))?\n((?:    \t.*\n?)+)`).FindAllStringSubmatch(help, -1) {
 		tag := bold("--" + o[1])
 		if o[2] != "" {
 			tag += " " + italic(o[2])

@@ -50,8 +50,12 @@ func tool() {
 	if at, err := time.Parse(time.RFC3339, os.Getenv("NOW")); err == nil {
 		now = func() time.Time { return at }
 	}
+	width := 80 // Scripts see what a terminal shows, unless they set PIPE.
+	if os.Getenv("PIPE") != "" {
+		width = cli.TerminalWidth(os.Stdout)
+	}
 	os.Exit(cli.Run(context.Background(), cli.Env{
-		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv, Now: now,
+		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv, Now: now, Width: width,
 		Hostname: os.Hostname, Version: "v1.2.3", StoreChild: []string{"/proc/self/exe", storeChild}, Agent: os.Getenv("HAVEND"),
 		ConfigOptions: []config.Option{config.WithStoreTypes(stores.Usable()...)},
 	}))

@@ -259,7 +259,7 @@ func startupFailures(t *testing.T, bin string) {
 		{"missing certificate", "no such file", shell("rm -f host.pem")},
 		{"other cluster", "is for cluster", key("cluster: test", "cluster: other")},
 		{"other CA", "unknown authority", func(h *startupHost) { h.write("ca.pem", string(newStartupHost(h.t, bin).ca.Pair().Cert)) }},
-		{"bad gossip key", "is not base64", file("gossip.key", "short")},
+		{"bad gossip key", "is not 16, 24 or 32 bytes in base64", file("gossip.key", "short")},
 		{"bad mail CA", "no certificate", key("hosts:", "notify: {email: {name: a, server: 127.0.0.1, from: a@b.c, to: a@b.c, ca_file: DIR/password}}\nhosts:")},
 		{"full data directory", "no space left", shell(mountData + "size=64k; head -c 65536 /dev/zero >data/filler")},
 		{"no inodes", "no space left", shell(mountData + "nr_inodes=2")},

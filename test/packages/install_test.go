@@ -96,7 +96,7 @@ func badJoinsLeaveNothing(s *site) {
 	fourth.refuses("haven join --libvirt-socket /run/none "+s.token, "FAIL  libvirt")
 	fourth.refuses("cp -a /mnt/nfs1 /root/copy; unshare --mount sh -ec 'mount --bind /root/copy /mnt/nfs1; haven join "+s.token+"'", "no member's heartbeat changes")
 	fourth.write("/etc/systemd/system/havend.service.d/broken.conf", "[Service]\nExecStartPre=/bin/false\n")
-	fourth.refuses("systemctl daemon-reload; haven join "+s.token, "was taken back")
+	fourth.refuses("systemctl daemon-reload; haven join "+s.token, "was undone")
 	fourth.run("rm -r /etc/systemd/system/havend.service.d; systemctl daemon-reload")
 	fourth.refuses("systemctl is-active haven-helper", "inactive")
 	if left := fourth.run("find /etc/haven /var/lib/haven /etc/systemd/system -path '*haven*' ! -type d"); left != "/etc/haven/join.key" {

@@ -86,7 +86,7 @@ func TestFenceTargets(t *testing.T) {
 		{"one address for both", script, "{address: 10.1.0.1}", "{address: 10.1.0.1}", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if _, err := devicesOf("{driver: command, "+tt.common+"}", tt.h1, tt.h2); (err != nil) != tt.conflict || tt.conflict && !strings.Contains(err.Error(), "told the same for kvm-01, kvm-02") {
+			if _, err := devicesOf("{driver: command, "+tt.common+"}", tt.h1, tt.h2); (err != nil) != tt.conflict || tt.conflict && !strings.Contains(err.Error(), "gets the same arguments for kvm-01, kvm-02") {
 				t.Errorf("the check: %v", err)
 			}
 			fences := map[haven.HostID][][]power.Device{} // each out of a file that is right

@@ -87,7 +87,7 @@ func open(addr netip.Addr) (conn net.Conn, raw bool, err error) {
 	}
 	conn, rawErr := socket(addr, syscall.SOCK_RAW)
 	if rawErr != nil && forbidden(rawErr) {
-		rawErr = fmt.Errorf("pings are not allowed: %w, and net.ipv4.ping_group_range leaves this group out", rawErr)
+		rawErr = fmt.Errorf("pings are not allowed: %w, and net.ipv4.ping_group_range does not include this group", rawErr)
 	}
 	return conn, true, rawErr
 }

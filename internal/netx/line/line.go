@@ -54,7 +54,7 @@ func (r *reader) next() (number uint32, body []byte, err error) {
 		if len(r.got) >= headSize {
 			size := binary.BigEndian.Uint32(r.got)
 			if int64(size) > int64(r.limit) {
-				return 0, nil, fmt.Errorf("%w: %d octets, want %d at most", ErrTooLong, size, r.limit)
+				return 0, nil, fmt.Errorf("%w: %d bytes, but the limit is %d", ErrTooLong, size, r.limit)
 			}
 			if end := headSize + int(size); len(r.got) >= end {
 				r.taken = end

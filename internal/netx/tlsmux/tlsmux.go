@@ -212,7 +212,7 @@ func (m *Mux) Run(ctx context.Context) error {
 			}
 			// Out of file descriptors, most likely: it passes.
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
-			m.cfg.Log.Warn("connection not accepted", "err", err, "retry_after", delay)
+			m.cfg.Log.Warn("cannot accept a connection", "err", err, "retry_after", delay)
 			if !sleep(ctx, delay) {
 				return nil
 			}
@@ -353,11 +353,15 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.HandshakeTimeout)
 	defer cancel()
 	err := conn.HandshakeContext(ctx)
+	if sentPlainHTTP(err) {
+		answerPlainHTTP(ctx, raw)
+		err = errors.New("the client sent plain HTTP to this HTTPS port")
+	}
 	m.release(raw) // from here on it makes room for nobody
 	if err != nil {
 		if vanished(err) {
 			// Whoever only looks whether the port is open, as neighbours do, is no trouble.
-			m.cfg.Log.Debug("connection ended in its handshake", "remote", raw.RemoteAddr().String(), "err", err)
+			m.cfg.Log.Debug("connection closed during the TLS handshake", "remote", raw.RemoteAddr().String(), "err", err)
 		} else {
 			m.cfg.Refusals.Refuse(remoteIP(raw), "handshake", "err", err)
 		}
@@ -367,7 +371,7 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 	if peer, err := pki.PeerIdentity(conn.ConnectionState()); err == nil && peer.IsHost() {
 		counted.host = peer.Host
 	} else if !m.welcome(counted) {
-		m.cfg.Refusals.Refuse(remoteIP(raw), "connection", "why", "too many connections that are no hosts'")
+		m.cfg.Refusals.Refuse(remoteIP(raw), "connection", "why", "too many connections from clients that are not hosts")
 		_ = conn.NetConn().Close()
 		return
 	}
@@ -388,7 +392,7 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 		target = m.asks
 	}
 	if !target.put(ctx, conn) {
-		m.cfg.Log.Warn("connection dropped, nobody takes it", "remote", raw.RemoteAddr().String())
+		m.cfg.Log.Warn("connection dropped: the agent did not accept it in time", "remote", raw.RemoteAddr().String())
 		_ = conn.NetConn().Close()
 	}
 }

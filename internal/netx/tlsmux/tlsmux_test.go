@@ -442,3 +442,37 @@ func TestUnspokenStream(t *testing.T) {
 		t.Errorf("%v, want %v", err, ErrUnspoken)
 	}
 }
+
+func TestPlainHTTPGetsAHint(t *testing.T) {
+	ca := newCA(t)
+	m := start(t, Config{Credentials: credentials(t, ca, "kvm-01", ""), MaxHandshakesPerIP: 1})
+	ask := func(request string) string {
+		conn, err := net.Dial("tcp", m.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if _, err := io.WriteString(conn, request); err != nil {
+			t.Fatal(err)
+		}
+		answer, _ := io.ReadAll(conn) // Without an answer, the connection may be reset.
+		// The peer keeps the connection open, and still loses its slot.
+		for deadline := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
+			m.mu.Lock()
+			open := m.conns + len(m.shaking)
+			m.mu.Unlock()
+			if open == 0 {
+				return string(answer)
+			} else if time.Now().After(deadline) {
+				t.Fatal("the connection still holds a slot")
+			}
+		}
+	}
+	got := ask("GET /<script> HTTP/1.1\r\nHost: kvm-01\r\nCookie: " + strings.Repeat("x", 4000) + "\r\n\r\n")
+	if !strings.HasPrefix(got, "HTTP/1.1 400 ") || !strings.HasSuffix(got, "Use https:// instead of http://.\n") || strings.Contains(got, "script") {
+		t.Errorf("plain HTTP got %q", got)
+	}
+	if got := ask("SSH-2.0-OpenSSH_9.2\r\n"); got != "" {
+		t.Errorf("another protocol got %q", got)
+	}
+}

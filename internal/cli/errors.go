@@ -1,0 +1,128 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/suggest"
+)
+
+// usageError is returned when the command line is wrong.
+type usageError struct{ error }
+
+func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
+
+// exitError is returned when an error has an exit code of its own.
+type exitError struct {
+	code int
+	error
+}
+
+func (e exitError) Unwrap() error { return e.error }
+
+// reworded replaces the text of an error, which errors.Is and errors.As still find.
+type reworded struct {
+	text  string
+	cause error
+}
+
+func (e reworded) Error() string { return e.text }
+func (e reworded) Unwrap() error { return e.cause }
+
+// errorText is an error as the operator reads it, without the names of system calls and Go's terms.
+func errorText(err error) string {
+	text := err.Error()
+	if e, ok := errors.AsType[*fs.PathError](err); ok && !strings.Contains(text, "cannot "+e.Error()) {
+		text = strings.Replace(text, e.Error(), e.Path+": "+e.Err.Error(), 1)
+		text = strings.Replace(text, e.Path+": "+e.Path+": ", e.Path+": ", 1)
+	}
+	return strings.NewReplacer(context.Canceled.Error(), "interrupted", context.DeadlineExceeded.Error(), "timed out").Replace(text)
+}
+
+// notFound is the error for a name that is not among the candidates.
+func notFound(noun, name string, candidates []string) error {
+	return reworded{fmt.Sprintf("there is no %s %q%s", noun, name, suggest.Hint(name, candidates)), haven.ErrNotFound}
+}
+
+// named is a host or VM that the command line names.
+type named struct{ noun, name string }
+
+// namesIn finds the hosts and VMs on a command line, by the placeholders HOST and VM of its
+// usage line and the flags whose value is a `host`.
+func namesIn(c *cobra.Command, args []string) []named {
+	var all []named
+	nouns := map[string]string{"HOST": "host", "VM": "VM"}
+	for i, p := range placeholders(c) {
+		noun := nouns[regexp.MustCompile(`^[\[{]|(\.\.\.|…| \| --.*)?[]}]?$`).ReplaceAllString(p, "")]
+		for j := i; noun != "" && j < len(args) && (j == i || strings.HasSuffix(p, "…") || strings.Contains(p, "...")); j++ {
+			all = append(all, named{noun, args[j]})
+		}
+	}
+	c.Flags().Visit(func(f *pflag.Flag) {
+		if value, _ := pflag.UnquoteUsage(f); f.Name != "server" && (value == "host" || value == "hosts") {
+			for name := range strings.SplitSeq(strings.Trim(f.Value.String(), "[]"), ",") {
+				all = append(all, named{"host", name})
+			}
+		}
+	})
+	return all
+}
+
+// explainNames adds a suggestion when the agent has rejected a command that names an unknown host or VM.
+// The exit code stays the same.
+func (a *app) explainNames(c *cobra.Command, args []string, err error) error {
+	answer, ok := errors.AsType[*client.Error](err)
+	to := a.targets[c]
+	if !ok || to == nil || !slices.Contains([]int{http.StatusNotFound, http.StatusBadRequest, http.StatusConflict}, answer.Status) {
+		return err
+	}
+	for _, n := range namesIn(c, args) {
+		known := to.names(c.Context(), n.noun)
+		if len(known) == 0 || slices.Contains(known, n.name) || strings.Contains(err.Error(), "did you mean") {
+			continue
+		}
+		hint := suggest.Hint(n.name, known)
+		if hint != "" && answer.Status == http.StatusNotFound && !strings.Contains(err.Error(), "\n") {
+			return reworded{notFound(n.noun, n.name, known).Error(), err}
+		}
+		return reworded{err.Error() + hint, err}
+	}
+	return err
+}
+
+// names returns the cluster's hosts, or its VMs' names and UUIDs. It returns nil if the agent does not answer.
+func (t *target) names(ctx context.Context, noun string) []string {
+	s, err := t.dial(ctx)
+	if err != nil {
+		return nil
+	}
+	defer s.close()
+	var names []string
+	if noun == "host" {
+		var hosts []client.Host
+		if s.client.Get(s.ctx, s.host, "/v1/hosts", &hosts) == nil {
+			for _, h := range hosts {
+				names = append(names, string(h.Host))
+			}
+		}
+		return names
+	}
+	var vms []client.VM
+	if s.client.Get(s.ctx, s.host, "/v1/vms", &vms) == nil {
+		for _, v := range vms {
+			names = append(names, v.Name, string(v.VM))
+		}
+	}
+	return names
+}
