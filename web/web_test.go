@@ -113,6 +113,7 @@ func scripts(t *testing.T) map[string]string {
 func TestScriptsMakeNoMarkup(t *testing.T) {
 	text := false
 	for name, script := range scripts(t) {
+		script = strings.ReplaceAll(script, `"http://www.w3.org/2000/svg"`, "") // a name, never fetched
 		for _, word := range []string{"innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "new Function", "DOMParser", ".style", "srcdoc", "javascript:", "http://", "https://"} {
 			if strings.Contains(script, word) {
 				t.Errorf("%s uses %s", name, word)

@@ -29,6 +29,10 @@ func (s *suite) acts(t *testing.T) {
 	}
 	p.until("the top of the page has the fix", says("#next", "haven arm"))
 	p.picture("disarmed")
+	p.view("#/readiness", "Readiness")
+	p.until("readiness names the cause and the fix", says(`[aria-label="Failover readiness"]`, "haven arm"))
+	p.picture("not ready")
+	p.view("#/", "Overview")
 	p.click(`[data-do="arm"]`)
 	p.do(chromedp.Click(chromedp.CSS("#ask button[type=submit]")))
 	p.until("it is armed again", `document.querySelector('[data-do="disarm"]')`)
@@ -52,10 +56,10 @@ func (s *suite) acts(t *testing.T) {
 		return len(at) == 1 && at[0] != host.ID, fmt.Sprint(at)
 	})
 	p.until("the page tells of it", says("#view", "Latest migration"))
-	p.until("and how it ended", says(`[aria-label="Latest migration"]`, "moved"))
+	p.until("and how it ended", says(`[aria-label="Latest migration"]`, "migrated"))
 
 	p.view("#/audit", "Audit")
-	p.until("the log has it with its reason", `[...document.querySelectorAll("tbody tr")].some((row) => ["maria", "admin", "disarm", "done", "work on the switch"].every((words) => row.innerText.includes(words)))`)
+	p.until("the log has it with its reason", `[...document.querySelectorAll("tbody tr")].some((row) => ["maria disarmed recovery", "done", "work on the switch"].every((words) => row.innerText.includes(words)))`)
 	p.accessible()
 	p.picture("audit of acts")
 	s.whole(t)
@@ -76,6 +80,7 @@ func (s *suite) policy(t *testing.T) {
 		}
 		return d
 	}
+	p.until("the defaults are plain", says("#view", "Allowed hosts Any host")+" && "+says("#view", "If the guest hangs Not monitored"))
 	p.click(`[data-do="policy"]`)
 	p.until("the dialog is there", `document.querySelector("#ask-groups")`)
 	p.accessible()
@@ -105,7 +110,7 @@ func (s *suite) forbidden(t *testing.T) {
 	p := s.open(t, s.viewer.URL)
 	p.allow(`status of 403`)
 	host := string(s.slave(t).ID)
-	for _, v := range [][2]string{{"#/", "Overview"}, {"#/hosts/" + host, host}, {"#/vms/" + string(vmID(0)), vmName(0)}, {"#/fencing", "Fencing"}} {
+	for _, v := range [][2]string{{"#/", "Overview"}, {"#/hosts/" + host, host}, {"#/vms/" + string(vmID(0)), vmName(0)}, {"#/fencing", "Fencing"}, {"#/drills", "Drills"}} {
 		p.view(v[0], v[1])
 		if n := eval[int](p, `document.querySelectorAll("[data-do]").length`); n > 0 {
 			t.Errorf("%s offers %d acts to a viewer", v[0], n)

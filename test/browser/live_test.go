@@ -79,7 +79,7 @@ func (s *suite) recovery(t *testing.T) {
 	p.picture("confirm dialog")
 	eval[chromedp.Void](p, `document.querySelector("#ask-typed").value = ""`)
 	p.write("#ask-typed", name+kb.Enter)
-	p.until("it is proved", says("#told", "proved dead by your word"))
+	p.until("it is proved", says("#told", "You confirmed that "+name+" is off."))
 
 	p.view("#/", "Overview")
 	p.until("its VMs run elsewhere", has(len(its), `#map .vm.moved[data-state="running"]`))

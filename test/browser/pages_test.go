@@ -21,13 +21,17 @@ func (s *suite) pages(t *testing.T) {
 		{"#/hosts", "Hosts", "kvm-03"},
 		{"#/hosts/" + host, host, "Store nfs1"},
 		{"#/vms", "VMs", "web-6"},
-		{fmt.Sprintf("#/vms/%s", vm), vmName(0), "Priority of its start"},
-		{"#/incidents", "Incidents", "There was none."},
+		{fmt.Sprintf("#/vms/%s", vm), vmName(0), "Restart priority"},
+		{"#/incidents", "Incidents", "No incidents so far."},
+		{"#/downtime", "Downtime", "No VM outage is recorded."},
+		{"#/readiness", "Readiness", "checks passed"},
+		{"#/drills", "Drills", "Run a drill"},
+		{"#/stores", "Storage", "Working on 3 of 3 hosts. A write typically takes"},
 		{"#/capacity", "Capacity", "if any 1 host failed"},
 		{"#/capacity?fail=" + host, "Capacity", "would start elsewhere"},
 		{"#/fencing", "Fencing", "passed"},
 		{"#/raft", "Raft", "leader"},
-		{"#/audit", "Audit", "Filter the log"},
+		{"#/audit", "Audit", "No operator has changed anything yet."},
 	}
 	for _, v := range views {
 		p.view(v.address, v.title)

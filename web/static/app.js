@@ -2,14 +2,19 @@
 
 import { failure, follow, knownAt, listen, live, refresh, value } from "./api.js";
 import { firstProblem, nextStep, stepNeeds } from "./banner.js";
-import { about, audit, capacity, fencing, raft } from "./cluster.js";
+import { about, capacity, fencing, raft } from "./cluster.js";
 import { isDemo, demoNeeds } from "./demo.js";
 import { el, show } from "./dom.js";
+import { audit } from "./audit.js";
+import { downtime } from "./downtime.js";
+import { drills } from "./drills.js";
 import { hosts } from "./hosts.js";
 import { incidents } from "./incidents.js";
 import { overview } from "./overview.js";
+import { readiness } from "./readiness.js";
 import { learnWho, loginForm, me, unknown } from "./session.js";
 import { settings } from "./settings.js";
+import { stores } from "./stores.js";
 import { vms } from "./vms.js";
 import { clock, seconds } from "./words.js";
 import { button } from "./actions.js";
@@ -22,7 +27,7 @@ const HIDDEN_MS = 20000;
 const MS_PER_VM = 0.75;   // the answers of a large cluster are large, so it is polled less often
 const OLD_MS = 12000;     // what is older is said to be old
 
-const VIEWS = { "": overview, hosts, vms, incidents, capacity, fencing, raft, audit, settings };
+const VIEWS = { "": overview, hosts, vms, incidents, downtime, readiness, drills, capacity, stores, fencing, raft, audit, settings };
 const STATUS = "/v1/status";
 
 // here is what the address asks for: #/VIEW/THING?QUERY.
@@ -55,6 +60,7 @@ let since = Date.now();
 // titleOf names what is shown: a VM by its name, which its address does not have.
 function titleOf(name, thing) {
   if (unknown()) return "Log in";
+  if (name === "incidents" && thing) return incidents.nameOf(thing);
   if (name !== "vms" || !thing) return thing || VIEWS[name].title;
   const vm = value("/v1/vms/" + encodeURIComponent(thing)) || (value("/v1/vms") || []).find((one) => one.vm === thing);
   return vm ? vm.name : thing;

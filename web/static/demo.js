@@ -3,7 +3,8 @@
 
 import { act, read, value } from "./api.js";
 import { tell } from "./dialog.js";
-import { el, section, table } from "./dom.js";
+import { el, section } from "./dom.js";
+import { table } from "./table.js";
 import { clock, plural } from "./words.js";
 
 const TRUTH = "/demo/hosts";
@@ -13,8 +14,8 @@ export const isDemo = location.search === "?demo";
 export const demoNeeds = () => (isDemo ? [TRUTH] : []);
 
 const PARTS = [
-  ["power", "Cut power", "Give power back"], ["network", "Pull network cable", "Plug network in"],
-  ["storage", "Hang storage", "Let storage go on"], ["agent", "Kill agent", "Start agent"], ["bmc", "Silence BMC", "Let BMC answer"],
+  ["power", "Cut power", "Power on"], ["mains", "Cut mains (BMC too)", "Restore mains"], ["network", "Unplug network", "Plug in network"],
+  ["storage", "Hang storage", "Resume storage"], ["agent", "Kill agent", "Start agent"], ["bmc", "Disconnect BMC", "Reconnect BMC"],
 ];
 
 // room shows the machines with their switches, and where each VM runs in truth.
@@ -24,17 +25,18 @@ export function room() {
   const runs = (host) => truth.vms.filter((vm) => vm.runs_on.includes(host)).length;
   const lost = truth.vms.filter((vm) => vm.runs_on.length === 0).length;
   return section("Machine room: break something",
-    el("p", { class: "dim" }, "Five machines of this demo, as they really are. Cut a host's power and watch its VMs start elsewhere. Haven does not see this table."),
-    (truth.violations || []).map((text) => el("p", { class: "note bad", role: "alert", "data-key": text }, "A promise was broken: ", text)),
-    table("Machines of the demo", ["Machine", "Really runs", "Break or mend"], truth.hosts.map((host) => ({
+    el("p", { class: "dim" }, "These hosts are simulated. Cut a host's power and watch its VMs restart on the others. Haven does not see this table: it has to detect each fault itself."),
+    truth.hint && el("p", { class: "note", "data-key": "hint" }, truth.hint),
+    (truth.violations || []).map((text) => el("p", { class: "note bad", role: "alert", "data-key": text }, "Safety rule violated: ", text)),
+    table("Machines of the demo", ["Host", "Running now", "Break or repair"], truth.hosts.map((host) => ({
       key: host.host, cells: [host.host, plural(runs(host.host), "VM"), el("div", { class: "buttons" }, PARTS.map(([part, cut, mend]) =>
         el("button", {
           type: "button", "data-key": part, "data-fault": `/demo/hosts/${encodeURIComponent(host.host)}/${part}/${host[part] ? "off" : "on"}`,
-          class: host[part] ? null : "danger", disabled: part === "agent" && !host.power, "aria-label": `${host[part] ? cut : mend}: ${host.host}`,
+          class: host[part] ? null : "danger", disabled: (part === "agent" && !host.power) || (["power", "bmc"].includes(part) && host.mains === false), "aria-label": `${host[part] ? cut : mend}: ${host.host}`,
         }, host[part] ? cut : mend)))],
     }))),
-    el("p", { class: lost ? "warn" : "dim" }, lost ? `${plural(lost, "VM")} run nowhere now.` : `All ${truth.vms.length} VMs run, each once.`),
-    el("details", { "data-key": "happened" }, el("summary", null, "What really happened"),
+    el("p", { class: lost ? "warn" : "dim" }, lost ? `${plural(lost, "VM")} ${lost === 1 ? "is" : "are"} down.` : `All ${truth.vms.length} VMs are running.`),
+    el("details", { "data-key": "happened" }, el("summary", null, "Log of the simulation"),
       el("ol", { class: "events" }, [...truth.events].reverse().slice(0, 40).map((event) =>
         el("li", { "data-key": event.at + event.text }, el("span", { class: "mono dim" }, clock(event.at)), " ", event.text)))));
 }

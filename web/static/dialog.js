@@ -14,7 +14,7 @@ export function ask(what) {
     el("h2", { id: "ask-title" }, what.title),
     el("div", { id: "ask-says" }, what.says.filter(Boolean).map((text) => el("p", null, text))),
     (what.fields || []).map(fieldOf),
-    what.typed && fieldOf({ name: "typed", label: `Type ${what.typed} to go on`, required: true, code: true }),
+    what.typed && fieldOf({ name: "typed", label: `Type ${what.typed} to confirm`, required: true, code: true }),
     el("p", { role: "alert", id: "ask-error", class: "bad" }),
     el("div", { class: "buttons" },
       el("button", { type: "submit", class: what.danger ? "first danger" : "first" }, what.submit),

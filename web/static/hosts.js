@@ -4,7 +4,7 @@ import { button } from "./actions.js";
 import { failure, value } from "./api.js";
 import { sentences } from "./banner.js";
 import { dim, el, facts, link, part, section, word } from "./dom.js";
-import { observations } from "./incidents.js";
+import { observations } from "./evidence.js";
 import { MAP, PATH_TONES, VM_TONES, hostState, pathName, urgency, vmStates } from "./map-model.js";
 import { canFail } from "./map-panel.js";
 import { actionsRequired } from "./required.js";

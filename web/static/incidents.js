@@ -1,145 +1,196 @@
-// Incidents: what happened to a host, phase by phase, and why.
+// Incidents: the list, the card on the overview, and the page of one incident.
 
-import { failure, value } from "./api.js";
-import { dim, el, facts, link, name, section, table, word } from "./dom.js";
-import { actionsRequired } from "./required.js";
-import { age, clock, plural, when } from "./words.js";
+import { value } from "./api.js";
+import { el, facts, link, name, section, word } from "./dom.js";
+import { observations } from "./evidence.js";
+import { duration, label, loading, stateWord } from "./format.js";
+import { progress } from "./progress.js";
+import { sentences, severityOf } from "./summary.js";
+import { list, table } from "./table.js";
+import { timeline } from "./timeline.js";
+import { plural, when } from "./words.js";
 
-const at = (time) => (time ? Date.parse(time) : 0);
+/**
+ * Fields that end in _text are the plain form of stored text. An older master does not send them.
+ * @typedef {object} Incident
+ * @property {string} id
+ * @property {string} host
+ * @property {string} step
+ * @property {string} verdict
+ * @property {string} [suspected_at]
+ * @property {string} opened_at
+ * @property {string} [closed_at]
+ * @property {import("./summary.js").Summary} [summary]
+ * @property {import("./timeline.js").Chart} [chart]
+ * @property {import("./required.js").ActionRequired[]} [action_required]
+ * @property {Hold} [hold]
+ * @property {string} [hold_text]
+ * @property {string} [outcome]
+ * @property {string} [outcome_text]
+ * @property {string} [response]
+ * @property {string} [response_text]
+ * @property {{at: string, detail?: string}} [proof]
+ * @property {string} [proof_text]
+ * @property {string} [partial_proof_text]
+ * @property {IncidentVM[]} [vms]
+ * @property {Attempt[]} [attempts]
+ * @property {Entry[]} [timeline]
+ * @property {number} [dropped]
+ * @property {string} boot
+ * @property {{host: string, path: string}} [recording]
+ */
 
-// phases tells an incident as five steps. Each has a state: done, now, held, waits or
-// left out, because the incident ended without it.
-export function phases(incident) {
-  const zero = at(incident.suspected_at) || at(incident.opened_at);
-  const line = (...steps) => (incident.timeline || []).find((entry) => steps.includes(entry.step));
-  const judged = line("confirmed") || line("proved") || line("suspected");
-  const acted = ["confirmed", "fencing", "proved", "placing", "restarting"].includes(incident.step) || Boolean(incident.proof);
-  const vms = (incident.vms || []).filter((vm) => !["excluded", "deleted"].includes(vm.phase));
-  const ordered = vms.filter((vm) => vm.ordered_at || vm.phase === "recovered");
-  const running = vms.filter((vm) => vm.status === "started" || ["recovered", "resumed"].includes(vm.phase));
-  const last = (list, field) => Math.max(0, ...list.map((vm) => at(vm[field])));
-  const fenced = (incident.attempts || []).at(-1);
-  const steps = [
-    { name: "Suspected", at: zero, done: true, text: "a path of it showed no life" },
-    { name: "Verdict", at: judged && acted ? at(judged.at) : 0, done: acted, text: because(incident, judged) },
-    {
-      name: "Proof", at: incident.proof ? at(incident.proof.at) : 0, done: Boolean(incident.proof),
-      text: incident.proof ? `${incident.proof.kind} by ${incident.proof.by}: ${incident.proof.detail || ""}`
-        : fenced && !fenced.ended_at ? `${fenced.by} is trying to power it off` : "that its boot is over",
-    },
-    {
-      name: "Order", at: last(ordered.filter((vm) => vm.ordered_at), "ordered_at"), done: Boolean(incident.proof) && ordered.length === vms.length,
-      text: vms.length === 0 ? "it had no protected VM" : `${ordered.length} of ${plural(vms.length, "VM")} ordered to other hosts`,
-    },
-    {
-      name: "Running", at: last(running, "reported_at"), done: Boolean(incident.proof) && running.length === vms.length,
-      text: vms.length === 0 ? "nothing had to start" : `${running.length} of ${plural(vms.length, "VM")} started again`,
-    },
-  ];
-  let open = !incident.closed_at;
-  for (const step of steps) {
-    step.after = step.at ? Math.max(0, step.at - zero) : null;
-    if (step.done) step.state = "done";
-    else if (!open) {
-      step.state = incident.closed_at ? "left-out" : "waits";
-      step.text = "";
-    } else {
-      step.state = incident.hold || incident.action_required ? "held" : "now";
-      if (incident.hold) step.text = `held, ${incident.hold.reason}: ${incident.hold.detail}`;
-      open = false;
-    }
-  }
-  return steps;
+/**
+ * @typedef {object} IncidentVM
+ * @property {string} vm
+ * @property {string} name
+ * @property {string} phase
+ * @property {string} owner
+ * @property {string} [status]
+ * @property {string} [ordered_at]
+ * @property {string} [reported_at]
+ * @property {boolean} [awaits_proof]
+ * @property {string} [state_text]
+ * @property {Hold} [hold]
+ * @property {string} [hold_text]
+ * @property {string} [explanation]
+ */
+
+/** @typedef {{reason: string, detail?: string}} Hold */
+/** @typedef {{n: number, action: string, by: string, begun_at: string, ended_at?: string, proved: boolean, nothing_sent?: boolean, detail?: string, detail_text?: string}} Attempt */
+/** @typedef {{at: string, step: string, by: string, what: string, what_text?: string, evidence?: import("./evidence.js").Evidence[]}} Entry */
+
+const LIST = "/v1/incidents";
+
+/** @type {(id: string) => string} */
+export const detailPath = (id) => `${LIST}/${encodeURIComponent(id)}`;
+
+/** @type {(incident: Incident) => number} */
+const startOf = (incident) => Date.parse(incident.suspected_at || incident.opened_at);
+
+/** @type {(incident: Incident) => number | undefined} */
+const lengthOf = (incident) => (incident.closed_at ? Date.parse(incident.closed_at) - startOf(incident) : undefined);
+
+/**
+ * @param {Incident} incident
+ * @returns {import("./summary.js").Summary} the master's, or one from the fields that an older master sends
+ */
+function summaryOf(incident) {
+  if (incident.summary) return incident.summary;
+  const [required] = incident.action_required || [];
+  return {
+    severity: required ? "critical" : incident.closed_at ? "ok" : incident.hold ? "warning" : "working",
+    title: `${incident.host}: ${label(incident.verdict)}`,
+    happened: `${incident.host}: ${incident.outcome || incident.hold?.detail || label(incident.verdict)}`,
+    affected: required?.summary || (incident.vms || []).map((vm) => vm.name).join(", ") || "None so far.",
+    next: required ? required.advice + ":" : "For details, run:",
+    command: required?.command || `haven explain ${incident.id}`,
+  };
 }
 
-// because tells the verdict with its reason, unless the proof tells the same.
-function because(incident, judged) {
-  if (!judged) return incident.verdict;
-  const same = incident.proof && incident.proof.detail && judged.what.includes(incident.proof.detail);
-  return same ? `${incident.verdict}, from ${plural((judged.evidence || []).length, "observation")}` : judged.what;
+/** @type {(incident: Incident) => HTMLElement} */
+const statusWord = (incident) => word(severityOf(summaryOf(incident)).text, severityOf(summaryOf(incident)).tone);
+
+/**
+ * @param {Incident} incident
+ * @param {HTMLElement} subject what the card's first line starts with
+ * @param {unknown} [footer]
+ * @returns {HTMLElement}
+ */
+function card(incident, subject, footer) {
+  const summary = summaryOf(incident);
+  const length = lengthOf(incident);
+  return el("article", { class: `incident ${incident.closed_at ? "closed" : "open"} ${severityOf(summary).tone}`, "data-key": incident.id, "aria-label": `Incident of ${incident.host}` },
+    el("p", { class: "head" }, statusWord(incident), subject,
+      el("span", { class: "dim" }, length === undefined ? `since ${when(startOf(incident))}` : `${when(startOf(incident))}, lasted ${duration(length)}`)),
+    sentences(summary, incident.action_required), footer);
 }
 
-const SAID = { done: "done", now: "under way", held: "held", waits: "not yet", "left-out": "left out" };
-
-export function phaseLine(incident) {
-  return el("ol", { class: "phases", "aria-label": `Phases of the incident of ${incident.host}` }, phases(incident).map((step) =>
-    el("li", { class: step.state, "data-key": step.name },
-      el("span", { class: "phase" }, step.name), " ",
-      el("span", { class: "after" }, step.after === null ? SAID[step.state] : (step.after === 0 ? clock(step.at) : "+" + age(step.after)), step.state === "done" ? el("span", { class: "unseen" }, ", done") : ""),
-      el("span", { class: "text" }, step.text))));
-}
-
-export const outcome = (incident) => (incident.closed_at ? incident.outcome || "closed" : `open: ${incident.step}`);
-
-export const detailPath = (id) => "/v1/incidents/" + encodeURIComponent(id);
-
-// brief is an incident as a box with its phases.
-export function brief(incident) {
-  const full = value(detailPath(incident.id)) || incident;
-  return el("article", { class: "incident " + (full.closed_at ? "closed" : "open"), "data-key": incident.id, "aria-label": `Incident of ${incident.host}` },
-    el("p", { class: "head" }, link("incidents/" + incident.id, full.host), " ", word(full.verdict), " ", dim(when(full.suspected_at || full.opened_at)),
-      el("span", { class: "outcome" }, outcome(full))),
-    actionsRequired(full.action_required), phaseLine(full));
-}
+/**
+ * @param {Incident} incident
+ * @returns {HTMLElement} its card for the overview
+ */
+export const brief = (incident) => card(incident, link("incidents/" + incident.id, summaryOf(incident).title), progress(incident));
 
 export const incidents = {
   title: "Incidents",
-  needs: (id) => (id ? [detailPath(id)] : ["/v1/incidents"]),
+  /** @type {(id: string) => string} */
+  nameOf: (id) => (value(detailPath(id)) ? summaryOf(value(detailPath(id))).title : "Incident"),
+  /** @type {(id: string) => string[]} */
+  needs: (id) => [id ? detailPath(id) : LIST],
+  /** @type {(id: string) => unknown} */
   render: (id) => (id ? one(id) : all()),
 };
 
+/** @returns {unknown} */
 function all() {
-  const list = value("/v1/incidents");
-  if (!list) return el("p", { class: "dim" }, "Asking …");
-  if (list.length === 0) return el("p", null, "There was none. An incident begins when a host is suspected, and tells all that is done about it.");
-  return table("Incidents, the latest first", ["Host", "Since", "Verdict", "State", "#Took", "#VMs", "Held"], list.map((incident) => ({
-    key: incident.id,
-    cells: [
-      link("incidents/" + incident.id, incident.host), when(incident.suspected_at || incident.opened_at), word(incident.verdict),
-      incident.closed_at ? incident.outcome : word(incident.step),
-      incident.closed_at ? age(at(incident.closed_at) - (at(incident.suspected_at) || at(incident.opened_at))) : "",
-      (incident.vms || []).length, incident.action_required ? actionsRequired(incident.action_required) : incident.hold ? `${incident.hold.reason}: ${incident.hold.detail}` : "",
-    ],
-  })));
+  /** @type {Incident[] | undefined} */
+  const known = value(LIST);
+  if (!known) return loading(LIST);
+  if (known.length === 0) return el("p", null, "No incidents so far. Haven opens one when a host stops responding, and records what it does about it.");
+  return list("Incidents, newest first", known, (incident) => incident.id, [
+    { head: "Incident", cell: (incident) => link("incidents/" + incident.id, summaryOf(incident).title) },
+    { head: "Status", cell: statusWord, sort: (incident) => severityOf(summaryOf(incident)).rank },
+    { head: "Started", cell: (incident) => name(when(startOf(incident))), sort: startOf },
+    { head: "Lasted", cell: (incident) => (incident.closed_at ? duration(lengthOf(incident) || 0) : "still open"), sort: (incident) => lengthOf(incident) ?? Number.MAX_VALUE, number: true },
+    { head: "Affected VMs", cell: (incident) => summaryOf(incident).affected },
+  ], {
+    address: true, noun: "incident", example: "host, VM, status …",
+    search: (incident) => [incident.id, incident.host, summaryOf(incident).title, severityOf(summaryOf(incident)).text, ...(incident.vms || []).map((vm) => vm.name)],
+  });
 }
 
+/**
+ * @param {string} id
+ * @returns {unknown}
+ */
 function one(id) {
+  /** @type {Incident | undefined} */
   const incident = value(detailPath(id));
-  if (!incident) return el("p", null, failure(detailPath(id)) ? `It cannot be shown: ${failure(detailPath(id)).message}` : "Asking …");
-  const zero = at(incident.suspected_at) || at(incident.opened_at);
-  const offset = (time) => (time ? "+" + age(Math.max(0, at(time) - zero)) : "");
+  if (!incident) return loading(detailPath(id));
   const vms = incident.vms || [];
-  const attempts = incident.attempts || [];
   return [
-    actionsRequired(incident.action_required),
-    phaseLine(incident),
-    facts(["Host", link("hosts/" + incident.host, incident.host)], ["State", outcome(incident)], ["Suspected", when(zero)], ["Closed", incident.closed_at && when(incident.closed_at)],
-      ["Boot", incident.boot], ["On the host itself", incident.response], ["Recording", incident.recording && `${incident.recording.path} on ${incident.recording.host}: haven replay ${incident.id}`]),
-    vms.length > 0 && section("Its VMs", table("VMs of this incident", ["VM", "Now on", "Ordered", "Report", "What"], vms.map((vm) => ({
-      key: vm.vm,
-      cells: [link("vms/" + vm.vm, vm.name), vm.owner && name(vm.owner), offset(vm.ordered_at), [vm.awaits_proof ? word("awaits proof", "warn") : word(vm.status || vm.phase), " ", offset(vm.reported_at)],
-        [vm.hold && `held, ${vm.hold.reason}: ${vm.hold.detail} `, vm.explanation]],
-    })))),
-    attempts.length > 0 && section("Fence attempts", table("Fence attempts of this incident", ["Attempt", "Action", "By", "Begun", "Ended", "What came of it"], attempts.map((a) => ({
-      key: "a" + a.n, cells: [a.n, a.action, a.by && name(a.by), offset(a.begun_at), offset(a.ended_at), [a.proved ? "proved off. " : "", a.nothing_sent ? "No power command was sent. " : "", a.detail]],
-    })))),
-    section("Time line", incident.dropped > 0 && el("p", { class: "dim" }, `${plural(incident.dropped, "line")} from its middle are not kept.`),
-      table("Time line of this incident", ["After", "Step", "What", "By"], (incident.timeline || []).map((entry, i) => ({
-        key: "t" + i, cells: [offset(entry.at), word(entry.step), [entry.what, entry.evidence && observations(entry.evidence, "e" + i)], entry.by && name(entry.by)],
-      })))),
+    card(incident, link("hosts/" + incident.host, incident.host)),
+    section("Time line", incident.chart ? timeline(incident.chart, !incident.closed_at) : progress(incident)),
+    vms.length > 0 && section("VMs", vmTable(vms)),
+    el("details", { class: "more", "data-key": "details" }, el("summary", null, "Log, fence attempts and raw evidence"), details(incident)),
   ];
 }
 
-// observations shows the evidence behind a conclusion, folded: one line for each question
-// and answer, with all who gave it.
-export function observations(list, key, open) {
-  const groups = new Map();
-  for (const e of list) {
-    const head = e.kind + (e.store ? ` on ${e.store}` : "");
-    const group = groups.get(head + e.value) || { head, value: e.value, by: [] };
-    group.by.push(`${e.observer}, ${age(e.age_ms)} old${e.detail ? ` (${e.detail})` : ""}`);
-    groups.set(head + e.value, group);
-  }
-  return el("details", { "data-key": key, open }, el("summary", null, plural(list.length, "observation")),
-    el("ul", { class: "evidence" }, [...groups.values()].map((g) => el("li", { "data-key": g.head + g.value }, `${g.head}: `, word(g.value), ` by ${g.by.join("; ")}`))));
+/**
+ * @param {IncidentVM[]} vms
+ * @returns {HTMLElement}
+ */
+function vmTable(vms) {
+  return list("VMs of this incident", vms, (vm) => vm.vm, [
+    { head: "VM", cell: (vm) => link("vms/" + vm.vm, vm.name) },
+    { head: "Host", cell: (vm) => vm.owner && link("hosts/" + vm.owner, vm.owner) },
+    { head: "State", cell: (vm) => vm.state_text || (vm.awaits_proof ? "waiting until its host is confirmed off" : label(vm.status || vm.phase)) },
+    ...(vms.some((vm) => vm.hold) ? [{ head: "Why it waits", cell: (/** @type {IncidentVM} */ vm) => vm.hold_text || vm.hold?.detail }] : []),
+  ], { noun: "VM", pageSize: 25 });
+}
+
+/**
+ * @param {Incident} incident
+ * @returns {unknown[]}
+ */
+function details(incident) {
+  const { attempts = [], dropped = 0, recording } = incident;
+  const after = (/** @type {string | undefined} */ time) => time && name("+" + duration(Math.max(0, Math.round((Date.parse(time) - startOf(incident)) / 1000) * 1000)));
+  const placed = (incident.vms || []).filter((vm) => vm.explanation);
+  return [
+    facts(["Waiting because", incident.hold_text || incident.hold?.detail], ["Proof", incident.proof_text || incident.proof?.detail], ["Partial proof", incident.partial_proof_text],
+      ["Outcome", incident.outcome_text || incident.outcome], ["On the host", incident.response_text || incident.response], ["Incident ID", incident.id], ["Boot ID", incident.boot],
+      ["Recording", recording && [`${recording.path} on ${recording.host}. To replay it: `, el("code", null, `haven replay ${incident.id}`)]]),
+    section("Log", dropped > 0 && el("p", { class: "dim" }, `${plural(dropped, "line")} from the middle of the log ${dropped === 1 ? "was" : "were"} dropped.`),
+      table("Log of this incident", ["Time", "Step", "Event", "Recorded by"], (incident.timeline || []).map((entry, i) => ({
+        key: "t" + i, sort: { 0: i },
+        cells: [after(entry.at), stateWord(entry.step), [entry.what_text || entry.what, entry.evidence && observations(entry.evidence, "e" + i)], entry.by && name(entry.by)],
+      })), { noun: "line" })),
+    attempts.length > 0 && section("Fence attempts", table("Fence attempts of this incident", ["Attempt", "Action", "From", "Started", "Ended", "Result"], attempts.map((a) => ({
+      key: "a" + a.n, sort: { 3: a.n, 4: a.n },
+      cells: [a.n, a.action, a.by && name(a.by), after(a.begun_at), after(a.ended_at), a.detail_text || [a.proved && "Confirmed off. ", a.nothing_sent && "No power command was sent. ", a.detail]],
+    })), { noun: "attempt" })),
+    placed.length > 0 && section("Placement", table("Why each VM went where it did", ["VM", "Reason"], placed.map((vm) => ({ key: vm.vm, cells: [vm.name, vm.explanation] })), { noun: "VM" })),
+  ];
 }

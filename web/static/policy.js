@@ -2,17 +2,18 @@
 
 import { act, read, value } from "./api.js";
 import { ask } from "./dialog.js";
+import { choiceText, sourceText } from "./policy-labels.js";
 
 export const vmPath = (vm) => "/v1/vms/" + encodeURIComponent(vm);
 
 // The fields of a policy: lists as "haven vm set" writes them, others with their words.
 const CHOICES = {
-  priority: ["Priority of its start", ["highest", "high", "medium", "low", "lowest", "off"]],
-  storage_lost: ["When its host loses the storage", ["report", "restart-elsewhere"]],
-  isolation: ["When its host is isolated", ["leave", "shutdown", "power-off"]],
-  io_error: ["When a disk fails it", ["report", "resume", "restart"]],
-  heartbeat: ["When its guest hangs", ["off", "reset", "restart"]],
-  failback: ["Migrates back after a failure", ["on", "off"]],
+  priority: ["Restart priority", ["highest", "high", "medium", "low", "lowest", "off"]],
+  storage_lost: ["If its host loses storage", ["report", "restart-elsewhere"]],
+  isolation: ["If its host is cut off from the network", ["leave", "shutdown", "power-off"]],
+  io_error: ["After a disk I/O error", ["report", "resume", "restart"]],
+  heartbeat: ["If the guest hangs", ["off", "reset", "restart"]],
+  failback: ["Migrate back after a failover", ["on", "off"]],
 };
 const LISTS = {
   allowed_hosts: ["Allowed hosts", "kvm-01, kvm-02", (s) => s, (s) => s],
@@ -28,13 +29,13 @@ const LISTS = {
 };
 
 // unsaid tells what counts for a field that has no value.
-export const unsaid = (name) => (["storage_lost", "isolation", "failback"].includes(name) ? "as its host's configuration says" : "nothing");
+export const unsaid = (name) => ({ allowed_hosts: "Any host", preferred_hosts: "No preference", groups: "None", start_after: "No other VM" })[name] || "As configured for the cluster";
 
 // policyWords tells a policy's fields in words: name, value.
 export function policyWords(policy) {
   return [
-    ...Object.entries(CHOICES).map(([name, [label]]) => [name, label, policy[name] || ""]),
-    ["restarts_in_place", "Restarts in place before it moves", policy.restarts_in_place === undefined ? "" : String(policy.restarts_in_place)],
+    ...Object.entries(CHOICES).map(([name, [label]]) => [name, label, choiceText(name, policy[name])]),
+    ["restarts_in_place", "Restarts per hour on the same host", policy.restarts_in_place === undefined ? "" : String(policy.restarts_in_place)],
     ...Object.entries(LISTS).map(([name, [label, , write]]) => [name, label, (policy[name] || []).map(write).join(", ")]),
   ];
 }
@@ -47,17 +48,17 @@ export async function askPolicy(vm) {
   if (!detail) return;
   const said = (detail.wish || {}).policy || {};
   const counts = detail.policy || {};
-  const now = (name, text) => `In force: ${text || unsaid(name)} (${(counts.from || {})[name] || "default"})`;
+  const now = (name, text) => `Now: ${text || unsaid(name)} (${sourceText((counts.from || {})[name])})`;
   const words = Object.fromEntries(policyWords(counts).map(([name, , text]) => [name, text]));
   const list = (name) => (said[name] ? said[name].map(LISTS[name][2]).join(", ") || "none" : "");
   ask({
     title: `Policy of ${detail.name}`, submit: "Save",
-    says: ["What is set here comes before what the VM's definition says, from the next failure on. The VM is not touched now."],
+    says: ["These settings override the VM's libvirt definition. Saving does not restart the VM."],
     fields: [
-      ...Object.entries(CHOICES).map(([name, [label, options]]) => ({ name, label, value: said[name] || "", hint: now(name, words[name]), options: [["", "Not set here"], ...options.map((o) => [o, o])] })),
-      { name: "restarts_in_place", label: "Restarts in place before it moves", number: true, min: 0, max: 100, value: said.restarts_in_place, hint: now("restarts_in_place", words.restarts_in_place) },
-      ...Object.entries(LISTS).map(([name, [label, example]]) => ({ name, label, value: list(name), hint: `Such as ${example}; “none” for none. ${now(name, words[name])}` })),
-      { name: "reason", label: "Reason, for the record (may be left out)" },
+      ...Object.entries(CHOICES).map(([name, [label, options]]) => ({ name, label, value: said[name] || "", hint: now(name, words[name]), options: [["", "Not set here"], ...options.map((o) => [o, choiceText(name, o)])] })),
+      { name: "restarts_in_place", label: "Restarts per hour on the same host", number: true, min: 0, max: 100, value: said.restarts_in_place, hint: now("restarts_in_place", words.restarts_in_place) },
+      ...Object.entries(LISTS).map(([name, [label, example]]) => ({ name, label, value: list(name), hint: `For example ${example}, or “none”. ${now(name, words[name])}` })),
+      { name: "reason", label: "Reason (optional)" },
     ],
     send: async (v) => {
       const set = {};
@@ -83,14 +84,14 @@ export async function askProtection(vm) {
   ask({
     title: `Protect ${detail.name}?`, submit: "Save",
     says: [
-      "A protected VM is started on another host when its own dies. Its start is Haven's: the VM manager's autostart is taken over.",
-      "A VM that is not protected runs on untouched, and Haven does not start it any more, wherever it fails.",
+      "If its host fails, a protected VM is restarted on another host. Haven takes over libvirt's autostart for it.",
+      "An unprotected VM keeps running, but Haven does not restart it after a failure.",
     ],
     fields: [{
       name: "protect", label: "Protection", value: wish === undefined || wish === null ? "default" : wish ? "yes" : "no",
-      options: [["default", "As the configuration says"], ["yes", "Protected"], ["no", "Not protected"]],
-    }, { name: "reason", label: "Reason, for the record (may be left out)" }],
+      options: [["default", "As configured for the cluster"], ["yes", "Protected"], ["no", "Not protected"]],
+    }, { name: "reason", label: "Reason (optional)" }],
     send: (v) => act(vmPath(vm) + "/policy", { protect: v.protect, reason: v.reason }).then(() => undefined),
-    done: `Said of ${detail.name}.`,
+    done: `The protection setting of ${detail.name} is saved.`,
   });
 }

@@ -1,7 +1,11 @@
 // @ts-check
 // Whether VMs would be restarted if a host failed now, and what to fix if not.
 
-import { el, link, section, table, word } from "./dom.js";
+import { value } from "./api.js";
+import { doctorSection } from "./doctor.js";
+import { el, link, section, word } from "./dom.js";
+import { hostNames, loading } from "./format.js";
+import { table } from "./table.js";
 
 /**
  * @typedef {object} Outcome
@@ -34,11 +38,13 @@ import { el, link, section, table, word } from "./dom.js";
  * @property {HostReadiness[]} [hosts]
  */
 
-const MOST_PROBLEMS = 50;
-const MOST_HOSTS = 20;
-const NAMED_HOSTS = 5;
+const LEVELS = {
+  blocking: { text: "blocks failover", tone: "bad", rank: 0 },
+  pending: { text: "checking", tone: "none", rank: 1 },
+  warning: { text: "warning", tone: "warn", rank: 2 },
+};
 
-const LEVEL_TONES = { blocking: "bad", pending: "none", warning: "warn" };
+const STATE_TONES = { ready: "good", "not-ready": "bad", unknown: "none" };
 
 /**
  * @param {{armed: boolean, readiness?: Readiness}} status
@@ -48,27 +54,17 @@ export function recoveryState(status) {
   if (!status.armed) return ["disarmed", "warn"];
   if (!status.readiness) return ["armed", "good"]; // from an older master
   if (status.readiness.state === "ready") return ["ready", "good"];
-  return status.readiness.state === "not-ready" ? ["not ready", "bad"] : ["not known", "none"];
+  return status.readiness.state === "not-ready" ? ["not ready", "bad"] : ["unknown", "none"];
 }
 
 /**
  * @param {Outcome} outcome
  * @param {string} badTone
- * @returns {Array<Node | string>}
+ * @returns {HTMLElement}
  */
-function outcomeCell(outcome, badTone) {
-  if (outcome.recovers === "yes") return [word("restarted", "good")];
-  const state = outcome.recovers === "no" ? word("not restarted", badTone) : word("not known", "none");
-  return [state, ` (${(outcome.causes || []).join(", ")})`];
-}
-
-/**
- * @param {Problem} problem
- * @returns {string}
- */
-function where({ hosts = [] }) {
-  const more = hosts.length > NAMED_HOSTS ? ` and ${hosts.length - NAMED_HOSTS} more` : "";
-  return hosts.length === 0 ? "cluster" : hosts.slice(0, NAMED_HOSTS).join(", ") + more;
+function outcomeWord({ recovers }, badTone) {
+  if (recovers === "yes") return word("VMs restart automatically", "good");
+  return recovers === "no" ? word("VMs need an operator", badTone) : word("not known yet", "none");
 }
 
 /**
@@ -77,17 +73,36 @@ function where({ hosts = [] }) {
  */
 export function readinessSection(readiness) {
   if (!readiness) return false;
-  const problems = (readiness.problems || []).slice(0, MOST_PROBLEMS);
-  // Where all hosts are ready, the summary says it all.
-  const exposed = (readiness.hosts || []).filter((h) => h.hang.recovers !== "yes").slice(0, MOST_HOSTS);
+  const problems = readiness.problems || [];
   return section("Failover readiness",
-    el("p", { class: readiness.state === "not-ready" ? "note bad" : null }, readiness.summary),
+    el("p", { class: "note verdict " + STATE_TONES[readiness.state] }, readiness.summary),
     problems.length > 0 && table("Problems and their fixes", ["Level", "Where", "Problem", "Fix"], problems.map((p) => ({
-      key: [p.cause, p.level, p.detail].join(" "),
-      cells: [word(p.level, LEVEL_TONES[p.level]), where(p), p.detail, p.fix || ""],
-    }))),
-    exposed.length > 0 && table("What would become of each host's VMs", ["Host", "#VMs", "If it hangs", "If it and its BMC lose power"], exposed.map((h) => ({
-      key: h.host,
-      cells: [link("hosts/" + h.host, h.host), h.vms, outcomeCell(h.hang, "bad"), outcomeCell(h.power_loss, "warn")],
-    }))));
+      key: [p.cause, p.level, p.hosts, p.detail].join(" "),
+      cells: [word(LEVELS[p.level].text, LEVELS[p.level].tone), el("span", { class: "name" }, hostNames(p.hosts)), p.detail, p.fix || ""],
+      sort: { 0: LEVELS[p.level].rank },
+    })), { noun: "problem", pageSize: 25 }));
 }
+
+/**
+ * @param {HostReadiness[]} hosts
+ * @returns {Node | false} the hosts, those first whose VMs would not restart
+ */
+function hostsSection(hosts) {
+  const safe = (/** @type {HostReadiness} */ h) => Number(h.hang.recovers === "yes");
+  return hosts.length > 0 && section("If a host failed now",
+    table("What would happen to each host's VMs", ["Host", "#Protected VMs", "If it hangs", "If it and its BMC lose power"], [...hosts].sort((a, b) => safe(a) - safe(b)).map((h) => ({
+      key: h.host,
+      cells: [link("hosts/" + h.host, h.host), h.vms, outcomeWord(h.hang, "bad"), outcomeWord(h.power_loss, "warn")],
+    })), { noun: "host", pageSize: 10 }));
+}
+
+export const readiness = {
+  title: "Readiness",
+  needs: () => [],
+  render: () => {
+    /** @type {{readiness?: Readiness} | undefined} */
+    const status = value("/v1/status");
+    if (!status) return loading("/v1/status");
+    return [readinessSection(status.readiness), hostsSection(status.readiness?.hosts || []), doctorSection()];
+  },
+};

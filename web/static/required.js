@@ -2,6 +2,7 @@
 
 import { button } from "./actions.js";
 import { el } from "./dom.js";
+import { commandLine } from "./format.js";
 
 /**
  * @typedef {object} ActionRequired
@@ -17,6 +18,31 @@ import { el } from "./dom.js";
 /** @type {Object<string, string>} The page's action for each step that has one. */
 export const BUTTONS = { "confirm-off": "confirm-dead", arm: "arm", "end-maintenance": "maintenance-end", "power-on": "power-on", retry: "retry" };
 
+/** @type {Array<[RegExp, string]>} Commands that have an action. The group is the host. */
+const COMMANDS = [
+  [/^haven fence confirm ([^ ]+)/, "confirm-dead"], [/^haven fence off ([^ ]+)/, "power-off"],
+  [/^haven fence on ([^ ]+)/, "power-on"], [/^haven fence release ([^ ]+)/, "release"],
+  [/^haven fence test ([^ -][^ ]*)/, "fence-test"], [/^haven maintenance off ([^ ]+)/, "maintenance-end"], [/^haven arm\b/, "arm"],
+];
+
+/**
+ * @param {string} command
+ * @returns {HTMLElement | null} the button that does the same, if there is one
+ */
+export function commandButton(command) {
+  const found = COMMANDS.find(([pattern]) => pattern.test(command));
+  return found ? button(found[1], { host: found[0].exec(command)?.[1] || "" }) : null;
+}
+
+/**
+ * @param {ActionRequired} a
+ * @returns {HTMLElement | null}
+ */
+export function stepButton(a) {
+  if (!BUTTONS[a.step]) return commandButton(a.command);
+  return button(BUTTONS[a.step], { host: a.host || "", vm: a.vms?.[0]?.vm || "", name: a.vms?.[0]?.name || "" });
+}
+
 /**
  * @param {ActionRequired[] | undefined} list
  * @param {boolean} [buttons] false where the view has these buttons already
@@ -25,6 +51,6 @@ export const BUTTONS = { "confirm-off": "confirm-dead", arm: "arm", "end-mainten
 export function actionsRequired(list, buttons = true) {
   return (list || []).map((a) => el("div", { class: "note bad required", "data-key": ["required", a.reason, a.host, a.command].join(" ") },
     el("p", null, el("b", null, "Action required. "), a.summary),
-    el("p", null, a.advice, ": ", el("code", null, a.command)),
-    buttons && BUTTONS[a.step] && el("div", { class: "buttons" }, button(BUTTONS[a.step], { host: a.host || "", vm: a.vms[0].vm }))));
+    el("p", null, a.advice, ":"),
+    el("div", { class: "next-step" }, buttons && stepButton(a), commandLine(a.command))));
 }

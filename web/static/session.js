@@ -23,7 +23,7 @@ let refused = "";
 // loginForm asks for a token. The browser gets a cookie for it, and keeps the token nowhere.
 export function loginForm() {
   return el("form", { id: "login", "data-key": "login" },
-    el("p", null, "This agent does not know you. Log in with a token that an administrator made with ", el("code", null, "haven token create"), ", or use a client certificate."),
+    el("p", null, "Log in with an API token. An administrator creates one with ", el("code", null, "haven token create"), ". A client certificate works too."),
     el("label", { for: "token" }, "Token"),
     el("input", { id: "token", name: "token", type: "password", required: true, autocomplete: "current-password", spellcheck: "false" }),
     el("p", { role: "alert", id: "login-error", class: "bad" }, refused),

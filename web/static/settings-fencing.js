@@ -23,12 +23,12 @@ const DEVICE = {
   "redfish.pin": { label: "Certificate pin" },
   "command.program": { label: "Program", hint: "An absolute path. It runs as root, so allowed_programs in each host's haven.yaml must list it. For a fence agent, set the style under More settings." },
   "command.arguments": { label: "Arguments", hint: "One per line. Haven fills in {action}, {address}, {host}, {username} and {password_file}. Never put a password here." },
-  "command.words.off": { label: "Word for power off", hint: 'Replaces {action}. Type "" for an action that the program lacks.' },
-  "command.words.on": { label: "Word for power on", hint: "A reboot is a power off, then a power on." },
-  "command.words.status": { label: "Word for status" },
-  "command.words.blink": { label: "Word for blink", hint: "" },
-  "command.words.blink_off": { label: "Word for light off", hint: "" },
-  "command.words.test": { label: "Word for test" },
+  "command.words.off": { label: "Action name for power off", hint: 'Replaces {action}. Type "" for an action that the program lacks.' },
+  "command.words.on": { label: "Action name for power on", hint: "A reboot is a power off, then a power on." },
+  "command.words.status": { label: "Action name for status" },
+  "command.words.blink": { label: "Action name for blink", hint: "" },
+  "command.words.blink_off": { label: "Action name for light off", hint: "" },
+  "command.words.test": { label: "Action name for test" },
   "command.exit_on": { label: "Exit code for on" },
   "command.exit_off": { label: "Exit code for off" },
 };
@@ -59,14 +59,14 @@ export function fencingSections(draft) {
     section("When a host fails",
       setting(draft, at + ".action", {
         label: draft.host ? "Fence action" : "Default fence action", words: ACTIONS,
-        hint: "With “Do nothing” or “Blink”, Haven does not power the host off, and its VMs wait for another proof that it is down.",
+        hint: "With “Do nothing” or “Blink”, Haven does not power the host off, and its VMs are not restarted until it is confirmed off in another way.",
       })),
-    section("Cap on power-offs",
+    section("Power-off limit",
       !draft.host && [
-        setting(draft, "fencing.limit.count", { label: "In the cluster, at most", hint: "At the cap, Haven powers off no more hosts and raises an alarm." }),
+        setting(draft, "fencing.limit.count", { label: "In the cluster, at most", hint: "At the limit, Haven powers off no more hosts and raises an alarm." }),
         setting(draft, "fencing.limit.window", { label: "Within", hint: "Such as 30m or 1h." }),
       ],
-      setting(draft, `${at}.${ofHost}.count`, { label: draft.host ? "Of this host, at most" : "Of any one host, at most", hint: "With 0, only the cluster's cap applies." }),
+      setting(draft, `${at}.${ofHost}.count`, { label: draft.host ? "Of this host, at most" : "Of any one host, at most", hint: "With 0, only the cluster's limit applies." }),
       setting(draft, `${at}.${ofHost}.window`, { label: "Within, for one host", hint: "" })),
     ...names.map((name) => device(draft, name)),
     section("Order of devices",
@@ -114,8 +114,8 @@ function askForDevice(host) {
     send: (/** @type {Record<string, string>} */ answers) => {
       const draft = draftOf(host);
       const name = answers.name.trim();
-      if (!/^[a-z0-9][a-z0-9._-]*$/.test(name)) throw new Error("A name has lower-case letters, digits, dots, dashes and underscores.");
-      if (deviceNames(draft).includes(name)) throw new Error(`There is a device ${name} already.`);
+      if (!/^[a-z0-9][a-z0-9._-]*$/.test(name)) throw new Error("A name may contain only lower-case letters, digits, dots, dashes and underscores.");
+      if (deviceNames(draft).includes(name)) throw new Error(`A device named ${name} already exists.`);
       const at = deviceKey(host, name);
       draft.added.add(at);
       draft.edits.set(at + ".driver", answers.driver);

@@ -42,7 +42,7 @@ function explain(draft, error) {
   if (error.status === 403) return `${cause} Undo that edit, or use a token from “haven token create NAME --role admin”.`;
   if (error.status !== 409) return `${cause} If the version above the form does not change, save again.`;
   if (cause.includes("allowed_programs")) return `${cause} That file is on each host, and cannot be edited here. Then save again.`;
-  if (cause.includes("tested from")) return `${cause} The saved device settings stay in force. Check address, user and password, or skip the test.`;
+  if (cause.includes("tested from")) return `${cause} The saved device settings stay in use. Check address, user and password, or skip the test.`;
   return cause;
 }
 
@@ -101,7 +101,7 @@ async function review(draft) {
       discard(draft);
       redraw();
       const pending = (result.pending || []).map((h) => h.host);
-      return `Saved as version ${result.version}.${pending.length > 0 ? ` Not yet in force on ${pending.join(", ")}.` : ""}`;
+      return `Saved as version ${result.version}.${pending.length > 0 ? ` Not yet applied on ${pending.join(", ")}.` : ""}`;
     },
   });
 }

@@ -2,7 +2,7 @@
 
 import { button } from "./actions.js";
 import { failure, value } from "./api.js";
-import { el, link, section, table } from "./dom.js";
+import { el, link, section } from "./dom.js";
 import { may } from "./session.js";
 import { draftOf } from "./settings-draft.js";
 import { fencingSections } from "./settings-fencing.js";
@@ -10,6 +10,7 @@ import { fillControls, mayEdit } from "./settings-fields.js";
 import { configPath, fencingKey, hypervisors, KEYS } from "./settings-keys.js";
 import { notifySection } from "./settings-notify.js";
 import { saveBar } from "./settings-save.js";
+import { table } from "./table.js";
 
 /** @typedef {import("./settings-draft.js").Draft} Draft */
 
@@ -36,7 +37,7 @@ export const deviceButtons = (host) =>
  */
 function form(host, sections) {
   const missing = settingsNeeds(host).find((path) => !value(path));
-  if (missing) return el("p", { class: "dim" }, failure(missing) ? `The settings cannot be read: ${failure(missing).message}` : "Asking …");
+  if (missing) return el("p", { class: "dim" }, failure(missing) ? `The settings cannot be read: ${failure(missing).message}` : "Loading …");
   const draft = draftOf(host);
   queueMicrotask(() => fillControls(draft)); // once the form is on the page
   return el("form", { id: "settings", "data-key": "settings", "data-scope": host, novalidate: true },
@@ -57,7 +58,7 @@ function notes(draft) {
   return el("div", { "data-key": "notes" },
     el("p", { class: "dim" }, `Version ${version}. `,
       draft.host ? ["An empty field inherits from the ", link("settings", "cluster's settings"), "."] : "Each host inherits these values, unless its Fencing tab overrides them."),
-    stale && note("warn", "No master answers. These are the settings of this agent, and they cannot be changed now."),
+    stale && note("warn", "The master cannot be reached. This is the agent's own copy of the settings, and it cannot be changed now."),
     !may("operator") && note("", "Your role is viewer, so the settings are read-only."),
     may("operator") && !may("admin") && note("", "Devices, passwords and recipients need the admin role: ", el("code", null, "haven token create NAME --role admin")),
     hosts.filter((h) => h.problem && (!draft.host || h.host === draft.host)).map((h) => note("warn", `${h.host}: ${h.problem}`)));
@@ -69,9 +70,9 @@ function notes(draft) {
  */
 function overrides(draft) {
   const keys = Object.keys(draft.base.values);
-  return section("Hosts", table("Fencing settings of each host", ["Host", "Sets itself", "Saved devices"], hypervisors(draft.base.values).map((host) => {
+  return section("Hosts", table("Fencing settings of each host", ["Host", "Overrides", "Saved devices"], hypervisors(draft.base.values).map((host) => {
     const prefix = fencingKey(host) + ".";
     const own = keys.filter((key) => key.startsWith(prefix)).map((key) => key.slice(prefix.length));
     return { key: host, cells: [link(`hosts/${host}?tab=fencing`, host), own.join(", "), deviceButtons(host)] };
-  })));
+  }), { noun: "host" }));
 }

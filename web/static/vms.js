@@ -1,14 +1,16 @@
 // VMs: who owns them, how they are treated, and why some are not protected.
 
 import { button } from "./actions.js";
-import { failure, value } from "./api.js";
-import { dim, el, facts, link, section, table, word } from "./dom.js";
+import { value } from "./api.js";
+import { dim, el, facts, link, section, word } from "./dom.js";
+import { downtimePath, outagesSection } from "./downtime.js";
 import { failoverText } from "./failover.js";
-import { filterBox, matches, pager } from "./filter.js";
+import { duration, label, loading, stateWord } from "./format.js";
 import { policyWords, unsaid, vmPath } from "./policy.js";
-import { age, memory, plural, when } from "./words.js";
-
-const PAGE = 100; // rows that are shown at once
+import { priorityRank, sourceText } from "./policy-labels.js";
+import { sentences, severityOf } from "./summary.js";
+import { list, table } from "./table.js";
+import { memory, when } from "./words.js";
 
 // state is one word on how a VM stands: a protected one that has no host has no state.
 const state = (vm) => (vm.protected && vm.phase !== "owned" ? vm.phase : vm.state);
@@ -16,13 +18,13 @@ const state = (vm) => (vm.protected && vm.phase !== "owned" ? vm.phase : vm.stat
 function remarks(vm) {
   const move = vm.migration;
   return [
-    vm.hold && `held, ${vm.hold.reason}: ${vm.hold.detail}`,
-    vm.protected && vm.why,
+    vm.hold && (vm.hold_text || vm.hold.detail || vm.hold.reason),
+    vm.protected && !vm.hold_text && vm.why,
     vm.adapted,
-    vm.failback && `failback: ${vm.failback}`,
+    vm.failback && `Failback: ${vm.failback}`,
     ...(vm.failover_problems || []).map(failoverText),
-    move && !move.result && `moves to ${move.to}, ${move.percent || 0} %`,
-    vm.reason && vm.state !== "running" && `${vm.state}: ${vm.reason}`,
+    move && !move.result && `Migrating to ${move.to}: ${move.percent || 0} %`,
+    vm.reason && vm.state !== "running" && `libvirt reports: ${vm.state} (${vm.reason})`,
   ].filter(Boolean);
 }
 
@@ -33,52 +35,51 @@ const protection = (vm) => (vm.protected ? word("yes") : vm.recovered_by ? [word
 
 export const vms = {
   title: "VMs",
-  needs: (id) => (id ? [vmPath(id), "/v1/hosts"] : ["/v1/vms"]),
-  render: (id, query) => (id ? one(id) : all(query)),
+  needs: (id) => (id ? [vmPath(id), "/v1/hosts", downtimePath(id)] : ["/v1/vms"]),
+  render: (id) => (id ? one(id) : all()),
 };
 
-function all(query) {
-  const list = value("/v1/vms");
-  if (!list) return el("p", { class: "dim" }, "Asking …");
-  const q = query.get("q") || "";
-  const found = list.filter((vm) => matches(q, vm.name, vm.vm, vm.owner, state(vm), vm.priority, vm.protected || vm.recovered_by ? "protected" : "unprotected", vm.domain, vm.hold && "held " + vm.hold.reason));
-  const pages = Math.max(1, Math.ceil(found.length / PAGE));
-  const page = Math.min(Math.max(1, Number(query.get("page")) || 1), pages);
-  const here = (n) => "#/vms?" + new URLSearchParams({ ...(q ? { q } : {}), page: n });
-  return [
-    filterBox("Filter VMs", "name, host, state, held …", q, found.length === list.length ? plural(list.length, "VM") : `${found.length} of ${plural(list.length, "VM")}`),
-    found.length === 0 ? el("p", { class: "dim", "data-key": "none" }, "None.") :
-      table("VMs, their owners and states", ["VM", "State", "Host", "Protected", "Priority", "#Memory", "Remarks"], found.slice((page - 1) * PAGE, page * PAGE).map((vm) => ({
-        key: vm.vm + vm.owner,
-        cells: [link("vms/" + vm.vm, vm.name), word(state(vm)), vm.owner && link("hosts/" + vm.owner, vm.owner), protection(vm), vm.priority || "", memory(vm.memory_mib),
-          el("div", { class: "remarks" }, remarks(vm).map((text) => el("div", { class: troubled(vm) ? "warn" : null }, text)))],
-      }))),
-    pager(page, pages, here),
-  ];
+function all() {
+  if (!value("/v1/vms")) return loading("/v1/vms");
+  const covered = (vm) => (vm.protected || vm.recovered_by ? "protected" : "unprotected");
+  return list("VMs, their hosts and states", value("/v1/vms"), (vm) => vm.vm + vm.owner, [
+    { head: "VM", cell: (vm) => link("vms/" + vm.vm, vm.name), sort: (vm) => vm.name },
+    { head: "State", cell: (vm) => stateWord(state(vm)), sort: (vm) => label(state(vm)) },
+    { head: "Host", cell: (vm) => vm.owner && link("hosts/" + vm.owner, vm.owner), sort: (vm) => vm.owner },
+    { head: "Protected", cell: protection, sort: covered },
+    { head: "Priority", cell: (vm) => vm.priority, sort: (vm) => priorityRank(vm.priority) },
+    { head: "Memory", cell: (vm) => memory(vm.memory_mib), sort: (vm) => vm.memory_mib, number: true },
+    { head: "Notes", cell: (vm) => el("div", { class: "remarks" }, remarks(vm).map((text) => el("div", { class: troubled(vm) ? "warn" : null }, text))), sort: (vm) => remarks(vm).join() },
+  ], {
+    address: true, noun: "VM", example: "name, host, state …", empty: "Haven knows no VMs yet. VMs that run on the cluster's hosts appear here.",
+    search: (vm) => [vm.name, vm.vm, vm.owner, state(vm), label(state(vm)), vm.priority, covered(vm), vm.domain, vm.hold && "held " + vm.hold.reason, vm.hold_text],
+  });
 }
 
 function one(id) {
   const vm = value(vmPath(id));
-  if (!vm) return el("p", null, failure(vmPath(id)) ? `It cannot be shown: ${failure(vmPath(id)).message}` : "Asking …");
+  if (!vm) return loading(vmPath(id));
   const move = vm.migration;
   const policy = vm.policy || {};
   return [
-    el("p", { class: "lead" }, word(state(vm)), vm.owner && [" on ", link("hosts/" + vm.owner, vm.owner)], vm.protected ? ", protected" : vm.recovered_by ? `, protected by ${vm.recovered_by}` : `, not protected: ${vm.why || vm.not_protected || ""}`),
-    el("div", { class: "buttons", role: "group", "aria-label": "What can be done with " + vm.name },
+    el("p", { class: "lead" }, stateWord(state(vm)), vm.owner && [" on ", link("hosts/" + vm.owner, vm.owner)], vm.protected ? ", protected" : vm.recovered_by ? `, protected by ${vm.recovered_by}` : `, not protected: ${vm.why || vm.not_protected || ""}`),
+    el("div", { class: "buttons", role: "group", "aria-label": "Actions for " + vm.name },
       vm.state === "running" && (move && !move.result ? button("migrate-cancel", { vm: vm.vm }) : button("migrate", { vm: vm.vm })),
       vm.hold && vm.hold.reason === "needs-operator" && button("retry", { vm: vm.vm }), button("policy", { vm: vm.vm }), button("protection", { vm: vm.vm })),
+    vm.summary && vm.summary.severity !== "ok" && el("div", { class: "incident " + severityOf(vm.summary).tone, "data-key": "summary" }, sentences(vm.summary)),
     remarks(vm).map((text) => el("p", { class: "note " + (troubled(vm) ? "warn" : ""), "data-key": text }, text)),
-    (vm.problems || []).map((text) => el("p", { class: "note warn", "data-key": text }, "Its policy: " + text)),
-    facts(["UUID", vm.vm], ["Memory", memory(vm.memory_mib)], ["Processors", vm.vcpus], ["Epoch", vm.epoch], ["Order", vm.order],
-      ["Incident", vm.incident && link("incidents/" + vm.incident, vm.incident)],
+    (vm.problems || []).map((text) => el("p", { class: "note warn", "data-key": text }, "Policy problem: " + text)),
+    facts(["UUID", vm.vm], ["Memory", memory(vm.memory_mib)], ["vCPUs", vm.vcpus], ["Epoch", vm.epoch], ["Latest start", vm.order],
+      ["Incident", vm.incident && link("incidents/" + vm.incident, "Show the incident")],
       ["Failover", vm.failover], ["UEFI and TPM state replicated", vm.firmware_saved && when(vm.firmware_saved)],
       ["Tied to its host", (vm.obstacles || []).map((o) => o.why).join("; ")]),
-    section("Policy", table("Policy of " + vm.name, ["Field", "Value", "From"], policyWords(policy).map(([name, label, text]) => ({ key: name, cells: [label, text || dim(unsaid(name)), (policy.from || {})[name] || ""] }))),
+    outagesSection(id),
+    section("Policy", table("Policy of " + vm.name, ["Setting", "Value", "Source"], policyWords(policy).map(([name, title, text]) => ({ key: name, cells: [title, text || unsaid(name), dim(sourceText((policy.from || {})[name]))] }))),
       vm.wish && el("p", { class: "dim" }, `Changed by ${vm.wish.by}, ${when(vm.wish.at)}.`)),
-    move && section("Latest migration", el("p", null, `${move.from} to ${move.to || "another host"}, for ${move.cause}${move.by ? ", by " + move.by : ""}, ${when(move.begun_at)}: `,
-      move.result ? word(move.result) : `${move.percent || 0} %`, move.detail && ` ${move.detail}`, move.ended_at && ` (took ${age(Date.parse(move.ended_at) - Date.parse(move.begun_at))})`)),
-    (vm.treated || []).length > 0 && section("Treatments", table("What was done to it while it did not go on", ["When", "What", "For", "Result"], vm.treated.map((t, i) => ({
-      key: "t" + i, cells: [when(t.at), t.do, t.for, [word(t.result), " ", t.detail]],
+    move && section("Latest migration", el("p", null, `From ${move.from} to ${move.to || "another host"} at ${when(move.begun_at)}${move.cause === "operator" ? "" : ", for " + move.cause}${move.by ? ", requested by " + move.by : ""}: `,
+      move.result ? stateWord(move.result) : `${move.percent || 0} %`, move.detail && ` ${move.detail}`, move.ended_at && ` (took ${duration(Date.parse(move.ended_at) - Date.parse(move.begun_at))})`)),
+    (vm.treated || []).length > 0 && section("Automatic repairs", table("What Haven did when the VM was paused or hung", ["When", "Action", "Cause", "Result"], vm.treated.map((t, i) => ({
+      key: "t" + i, cells: [when(t.at), t.do, { "io-error": "disk I/O error", "guest-hung": "guest hung", "vm-paused": "VM paused" }[t.for] || t.for, [word(t.result), " ", t.detail]], sort: { 0: Date.parse(t.at) },
     })))),
   ];
 }

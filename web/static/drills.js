@@ -1,0 +1,139 @@
+// Drills: a host's failure is played through, without touching the host.
+
+import { button } from "./actions.js";
+import { value } from "./api.js";
+import { el, link, name, part, section, word } from "./dom.js";
+import { duration, loading, stateWord } from "./format.js";
+import { start } from "./job.js";
+import { may } from "./session.js";
+import { list, table } from "./table.js";
+import { age, plural, when } from "./words.js";
+
+/**
+ * @typedef {object} Walk
+ * @property {string} cause
+ * @property {string} [title]
+ * @property {string} [summary]
+ * @property {{after_ms: number, what: string, text?: string}[]} steps
+ * @property {{vm: string, name: string, to?: string, recovered_by?: string, runs_ms?: number, hold?: string, text?: string, notes?: string[]}[]} vms
+ * @property {string[]} [held]
+ * @property {number} total_ms
+ */
+
+/**
+ * @typedef {object} Drill
+ * @property {{what: string, of?: string, ok: boolean, answer: string, took_ms: number}[]} asked
+ * @property {Walk[]} walks
+ * @property {{sentence: string, advice?: string}[]} [locks]
+ */
+
+/** @typedef {{host: string, role: string, verdict: string, vms: number}} Host */
+
+/** @type {Map<string, import("./job.js").Job<Drill>>} The drills run from this page, by host. */
+const jobs = new Map();
+
+/** @type {(host: string) => string} */
+const addressOf = (host) => "drills?host=" + encodeURIComponent(host);
+
+/**
+ * runDrill starts a drill and opens its result.
+ * @param {string} host
+ */
+export function runDrill(host) {
+  const job = jobs.get(host) || { running: false };
+  jobs.set(host, job);
+  start(job, "/v1/drill?fail=" + encodeURIComponent(host));
+  location.hash = "#/" + addressOf(host);
+  dispatchEvent(new Event("redraw"));
+  document.querySelector("#drill")?.scrollIntoView({ block: "nearest" });
+}
+
+/** @type {(walk: Walk) => boolean} */
+const recovers = (walk) => !walk.held?.length && (walk.vms || []).every((vm) => vm.to || vm.recovered_by);
+
+/**
+ * @param {Walk} walk
+ * @returns {HTMLElement}
+ */
+function walkCard(walk) {
+  const title = walk.title || walk.cause;
+  const vms = walk.vms || [];
+  return el("article", { class: "incident " + (recovers(walk) ? "good" : "bad"), "aria-label": title, "data-key": walk.cause },
+    el("h4", null, title),
+    el("p", { class: "lead" }, word(walk.summary || (recovers(walk) ? `All VMs restart in about ${duration(walk.total_ms)}.` : (walk.held || []).join("; ") || "Some VMs do not restart."), recovers(walk) ? "good" : "bad")),
+    vms.length > 0 && table(`VMs: ${title}`, ["VM", "Restarts on", "#Down for"], vms.map((vm) => ({
+      key: vm.vm, sort: { 2: vm.runs_ms },
+      cells: [link("vms/" + vm.vm, vm.name),
+        [vm.to || (vm.recovered_by ? `a host chosen by ${vm.recovered_by}` : [word("not restarted", "bad"), " ", vm.text || vm.hold]), (vm.notes || []).map((text) => el("div", { class: "hint" }, text))],
+        vm.runs_ms ? duration(vm.runs_ms) : ""],
+    })), { noun: "VM", pageSize: 10 }),
+    el("details", { "data-key": "steps" }, el("summary", null, "Step by step"),
+      el("ol", { class: "drill-steps" }, (walk.steps || []).map((step) => el("li", null, el("span", { class: "dim" }, "+" + duration(Math.round(step.after_ms / 1000) * 1000)), el("span", null, step.text || step.what))))));
+}
+
+/**
+ * @param {Drill} drill
+ * @returns {unknown[]}
+ */
+function outcome({ walks, asked, locks = [] }) {
+  const failed = asked.filter((probe) => !probe.ok);
+  /** @type {(caption: string, probes: Drill["asked"]) => HTMLElement} */
+  const checks = (caption, probes) => table(caption, ["Check", "Result", "Answer", "#Took"], probes.map((probe, i) => ({
+    key: "p" + i, sort: { 3: probe.took_ms },
+    cells: [name([probe.what, probe.of].filter(Boolean).join(" ")), probe.ok ? word("passed", "good") : word("failed", "bad"), probe.answer, age(probe.took_ms)],
+  })), { noun: "check" });
+  return [
+    el("div", { class: "side-by-side", "data-key": "walks" }, walks.map(walkCard)),
+    locks.map((lock) => el("p", { class: "note" }, lock.sentence, " ", lock.advice)),
+    failed.length > 0 && checks("Checks that failed", failed),
+    el("details", { class: "more", "data-key": "checks" }, el("summary", null, `What was tested (${plural(asked.length, "check")})`), checks("Checks of the drill", asked)),
+  ];
+}
+
+/**
+ * @param {string} host
+ * @returns {HTMLElement | false}
+ */
+function result(host) {
+  const job = jobs.get(host);
+  if (!job) return false;
+  const status = job.running ? "Running the drill. This takes up to 15 s …" : job.error ? `The drill did not run: ${job.error}` : `Run at ${when(job.at)}. Times are estimates.`;
+  return part("result", `Drill of ${host}`,
+    el("p", { id: "drill", role: "status", class: job.error && !job.running ? "note bad" : "dim" }, status),
+    !job.running && job.result && outcome(job.result));
+}
+
+/**
+ * @param {Host} host
+ * @returns {unknown}
+ */
+function latest({ host }) {
+  const job = jobs.get(host);
+  if (!job) return "";
+  if (job.running) return word("running", "busy");
+  if (!job.result) return link(addressOf(host), word("did not run", "warn"));
+  return link(addressOf(host), job.result.walks.every(recovers) ? word("all VMs would restart", "good") : word("VMs would stay down", "bad"));
+}
+
+export const drills = {
+  title: "Drills",
+  needs: () => ["/v1/hosts"],
+  /** @type {(thing: string, query: URLSearchParams) => unknown} */
+  render: (_, query) => {
+    /** @type {Host[] | undefined} */
+    const hosts = value("/v1/hosts");
+    if (!hosts) return loading("/v1/hosts");
+    return [
+      el("p", { class: "intro" }, "A drill tests what a failover needs, such as the host's BMC, the stores and free memory, and shows what would happen. It sends no power command and touches no VM."),
+      !may("operator") && el("p", { class: "note" }, "Running a drill needs the operator role."),
+      result(query.get("host") || ""),
+      section("Hosts", list("Hosts to drill", hosts.filter((h) => h.role !== "witness"), (h) => h.host, [
+        { head: "Host", cell: (h) => link("hosts/" + h.host, h.host) },
+        { head: "State", cell: (h) => stateWord(h.verdict) },
+        { head: "Protected VMs", cell: (h) => h.vms, number: true },
+        { head: "Result", cell: latest },
+        ...(may("operator") ? [{ head: "Drill", cell: (/** @type {Host} */ h) => button("drill", { host: h.host }) }] : []),
+      ], { noun: "host", pageSize: 25 })),
+    ];
+  },
+};

@@ -1,0 +1,53 @@
+// Durations, host lists, states and commands as the views show them.
+
+import { failure } from "./api.js";
+import { el, word } from "./dom.js";
+import { plural, tone } from "./words.js";
+
+const NAMED_HOSTS = 5;
+
+/** @type {Record<string, string>} API values that are not plain English. */
+const LABELS = {
+  "storage-lost": "storage lost", "agent-down": "agent down", dead: "confirmed off", shutoff: "shut off",
+  freed: "waiting for a host", ordered: "starting", placed: "starting", moved: "migrated", waits: "waiting", begun: "started",
+  confirmed: "diagnosed", proved: "confirmed off", placing: "placing VMs", restarting: "restarting VMs",
+};
+
+/** @type {(value: string) => string} */
+export const label = (value) => (Object.hasOwn(LABELS, value) ? LABELS[value] : value);
+
+/** @type {(value: string) => HTMLElement} A state, step or verdict with its tone. */
+export const stateWord = (value) => word(label(value), tone(value));
+
+/**
+ * @param {number} ms
+ * @returns {string} in whole units, the two largest
+ */
+export function duration(ms) {
+  const s = Math.round(ms / 1000);
+  if (s < 1) return ms > 0 ? "under 1\u00a0s" : "0\u00a0s";
+  if (s >= 48 * 3600) return plural(Math.floor(s / 86400), "day");
+  const parts = s < 3600 ? [[Math.floor(s / 60), "min"], [s % 60, "s"]] : [[Math.floor(s / 3600), "h"], [Math.floor(s / 60) % 60, "min"]];
+  return parts.filter(([n]) => n).flat().join("\u00a0");
+}
+
+/**
+ * @param {string[] | undefined} hosts
+ * @returns {string} the first few names, or "cluster" for none
+ */
+export function hostNames(hosts = []) {
+  const more = hosts.length > NAMED_HOSTS ? ` and ${hosts.length - NAMED_HOSTS} more` : "";
+  return hosts.length === 0 ? "cluster" : hosts.slice(0, NAMED_HOSTS).join(", ") + more;
+}
+
+/** @type {(command: string) => HTMLElement} One click selects all of it. */
+export const commandLine = (command) => el("code", { class: "command" }, command);
+
+/**
+ * @param {string} path
+ * @returns {HTMLElement} what a view shows until the path has been read
+ */
+export function loading(path) {
+  const error = failure(path);
+  return el("p", { class: error ? "note warn" : "dim" }, error ? `Cannot load this view: ${error.message}` : "Loading …");
+}
