@@ -29,7 +29,8 @@ var ranks = map[string]int{
 	"internal/sys/blockio": 1, "internal/config": 1, "internal/netx/icmp": 1, "internal/agent/detect/isolation": 1, "internal/sys/logind": 1, "internal/ledger": 1, "internal/netx/line": 1, "internal/netx": 1, "internal/netx/ratelimit": 1,
 	"internal/ledger/backup": 1, "internal/notify": 1, "internal/obs": 1, "internal/pki": 1, "internal/obs/prom": 1, "internal/obs/redact": 1,
 
-	"internal/plain": 1, // renders stored text
+	"internal/plain/audit": 0, // renders the audit log
+	"internal/plain":       1, // renders stored text
 
 	"internal/netx/tlsmux": 2,
 

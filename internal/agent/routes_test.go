@@ -24,6 +24,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
 // rights says who may use each route. It is written by hand, and not taken from
@@ -290,5 +291,16 @@ func TestRights(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// Every route that is audited has its own sentence in the audit log.
+func TestAuditSentences(t *testing.T) {
+	names := strings.NewReplacer("{host}", "h2", "{vm}", "web", "{name}", "ci", "{action}", "off")
+	for _, r := range apiRoutes() {
+		got := audit.Sentence(audit.Entry{By: "maria", What: names.Replace(r.Pattern)})
+		if (r.Need == api.NeedOperator || r.Need == api.NeedAdmin) && strings.Contains(got, "/v1/") {
+			t.Errorf("package audit has no sentence for %s: %s", r.Pattern, got)
+		}
 	}
 }

@@ -1,12 +1,15 @@
 package cli
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
 func (a *app) audit() *cobra.Command {
@@ -27,35 +30,47 @@ agents' logs.`,
 
 func (a *app) showAudit(all []client.Audit) {
 	if len(all) == 0 {
-		a.printf("No operator has done anything yet.\n")
+		a.printf("The audit log is empty.\n")
 		return
 	}
-	t := newTable("WHEN (UTC)", "WHO", "WHAT", "OUTCOME")
+	const indent = "                     "
+	a.printf("%-*sACTION\n", len(indent), "WHEN (UTC)")
 	for _, e := range all {
-		what := strings.TrimPrefix(strings.TrimPrefix(e.What, "POST "), "/v1/")
-		t.row([]string{e.At.UTC().Format(time.DateTime), e.By, what, e.Outcome}, origin(e), labelled("with", e.With), labelled("why", e.Reason), e.Detail)
+		if e.Sentence == "" { // from an older agent
+			e.DetailText = plain.Refusal(e.Detail, nil)
+			e.Sentence = audit.Sentence(audit.Entry{By: e.By, What: strings.TrimSpace(e.What + " " + e.With), Host: string(e.Host), Outcome: e.Outcome, Force: e.Force})
+		}
+		a.hanging(e.At.UTC().Format(time.DateTime)+"  ", e.Sentence)
+		for _, line := range []string{auditResult(e), labelled("Reason", e.Reason), origin(e)} {
+			if line != "" {
+				a.wrapped(indent, line)
+			}
+		}
 	}
-	a.show(t)
 }
 
-// origin says how somebody proved who he is, from where he asked whom, and whether he
-// overruled a check.
-func origin(e client.Audit) string {
-	how := "by " + e.Via
-	switch e.Via {
-	case "local":
-		how = "over the local socket"
-	case "":
-		how = "asked"
+// auditResult says how an action ended, unless it simply succeeded.
+func auditResult(e client.Audit) string {
+	label := map[string]string{"refused": "Refused", "failed": "Failed", "begun": "No result recorded"}[e.Outcome]
+	if e.DetailText == "" {
+		return label
 	}
-	if e.From != "" {
-		how += " from " + e.From
+	return cmp.Or(label, "Result") + ": " + e.DetailText
+}
+
+// origin says how and where an operator authenticated.
+func origin(e client.Audit) string {
+	how := map[string]string{
+		"local": "Via the local socket", "token": "With a token", "certificate": "With a certificate", "session": "In the dashboard",
+	}[e.Via]
+	if how == "" {
+		return ""
 	}
 	if e.Agent != "" {
-		how += " at " + string(e.Agent)
+		how += " on " + string(e.Agent)
 	}
-	if e.Force {
-		how += ", forced"
+	if e.From != "" {
+		how += ", from " + e.From
 	}
 	return how
 }

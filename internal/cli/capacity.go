@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) capacity() *cobra.Command {
@@ -63,31 +64,31 @@ func (a *app) showSurvival(c client.Capacity) {
 		return
 	}
 	a.printf("\n")
-	a.field("Survived", fmt.Sprintf("%d of %d hosts failing at once", c.Survived, c.Failures))
-	tried := fmt.Sprintf("%d of %d", c.Tried, c.Cases)
+	a.field("Tolerates", fmt.Sprintf("%s at once (target: %d)", count(c.Survived, "failed host"), c.Failures))
+	tried := fmt.Sprintf("%d of %s", c.Tried, count(c.Cases, "failure case"))
 	if c.Lost > 0 {
-		tried += fmt.Sprintf(", %d of them leave VMs without a host", c.Lost)
+		tried += fmt.Sprintf("; in %d, VMs would stay down", c.Lost)
 	}
-	a.field("Tried", tried)
+	a.field("Checked", tried)
 	if c.Waits > 0 {
-		a.field("Waiting", fmt.Sprintf("%d VMs have no host already ('haven vms')", c.Waits))
+		a.field("Waiting", count(c.Waits, "VM")+" already without a host; see 'haven vms'")
 	}
-	a.field("Looked", age(c.Age)+" ago")
+	a.field("Updated", age(c.Age)+" ago")
 	if len(c.Worst) == 0 {
 		return
 	}
 	a.printf("\n")
-	t := newTable("IF IT FAILS", "VMS LEFT", "MISSING")
+	t := newTable("FAILED HOSTS", "VMS DOWN", "MEMORY NEEDED")
 	for _, l := range c.Worst {
 		var notes []string
 		for _, vm := range l.VMs {
-			notes = append(notes, fmt.Sprintf("%s, %s: %s", vm.Name, memory(vm.MemoryMiB), vm.Why))
+			notes = append(notes, fmt.Sprintf("%s, %s: %s", vm.Name, memory(vm.MemoryMiB), plain.Clause(vm.Why, nil)))
 		}
 		if more := l.Count - len(l.VMs); more > 0 {
 			notes = append(notes, fmt.Sprintf("and %d more", more))
 		}
 		if l.Proof == "plan" {
-			notes = append(notes, "there is a plan that places all of them, which Haven does not find")
+			notes = append(notes, "they would all fit in another arrangement, but Haven's planner does not find it")
 		}
 		t.row([]string{hostList(l.Hosts), fmt.Sprint(l.Count), memory(l.MissingMiB)}, notes...)
 	}

@@ -62,7 +62,7 @@ Exits with 5 if a check fails, and with 0 if there are only warnings.`,
 			a.showReport(report)
 		}
 		if report.Worst() == doctor.Fail {
-			return exitError{ExitUnhealthy, errors.New("something is wrong")}
+			return exitError{ExitUnhealthy, errors.New("at least one check failed")}
 		}
 		return nil
 	}
@@ -90,7 +90,7 @@ func (a *app) examine(ctx context.Context, to *target, hosts []haven.HostID) (do
 	}
 	seen, alone := a.examineAlone(ctx, a.configPath, to.timeout)
 	if alone != nil {
-		return doctor.Report{}, fmt.Errorf("%w; and this host could not be looked at without it: %w", err, alone)
+		return doctor.Report{}, fmt.Errorf("%w. Checking this host without its agent also failed: %w", err, alone)
 	}
 	for i := range seen.Facts {
 		seen.Facts[i].NoAgent = err.Error()
@@ -116,7 +116,7 @@ func (a *app) examineAlone(ctx context.Context, configPath string, limit time.Du
 
 func (a *app) showReport(r doctor.Report) {
 	if r.Alone {
-		a.warnf("only this host, %s, was looked at: no agent answers here", r.By)
+		a.warnf("only this host, %s, was checked, because its agent does not answer", r.By)
 	}
 	counts := map[doctor.Weight]int{}
 	for _, f := range r.Findings {
@@ -135,7 +135,7 @@ func (a *app) showReport(r doctor.Report) {
 	if counts[doctor.OK] > 0 {
 		a.printf("\n")
 	}
-	a.wrapped("", fmt.Sprintf("%s looked at: %s, %s.", count(len(r.Hosts), "host"), count(counts[doctor.Fail], "failure"), count(counts[doctor.Warn], "warning")))
+	a.wrapped("", fmt.Sprintf("%s checked: %s, %s.", count(len(r.Hosts), "host"), count(counts[doctor.Fail], "failure"), count(counts[doctor.Warn], "warning")))
 }
 
 // found says on which hosts it is so, and what.

@@ -84,7 +84,7 @@ func (a *app) showWalk(d client.Drill, w client.DrillWalk) {
 		a.field("Blocked", held)
 	}
 	if w.Fix != "" {
-		a.field("Then", w.Fix)
+		a.field("Fix", w.Fix)
 	}
 	a.printf("\n")
 	for _, s := range w.Steps {

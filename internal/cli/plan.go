@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) plan() *cobra.Command {
@@ -38,13 +39,13 @@ func (a *app) showPlan(p client.FailurePlan) {
 		return
 	}
 	a.printf("\n")
-	took := "a guess, as none was measured yet"
+	took := "a guess; no start was measured yet"
 	if p.Measured > 0 {
-		took = fmt.Sprintf("the median of %d", p.Measured)
+		took = "the median of " + count(p.Measured, "start")
 	}
-	a.field("Proof", fmt.Sprintf("about %s after a loss of power, %s if it must be powered off first", roughly(p.OffProved), roughly(p.Fenced)))
+	a.field("Confirmed", fmt.Sprintf("off about %s after a power loss, or %s after a hang", roughly(p.OffProved), roughly(p.Fenced)))
 	if len(p.Unproved) > 0 {
-		a.field("But", hostList(p.Unproved)+": no fence device can prove it; 'haven fence confirm' does")
+		a.field("Warning", hostList(p.Unproved)+": no fence device can confirm a power-off; you would have to run 'haven fence confirm'")
 	}
 	a.field("One start", fmt.Sprintf("about %s (%s)", roughly(p.Start), took))
 	a.showLocks(p.Locks)
@@ -63,7 +64,7 @@ func (a *app) showPlan(p client.FailurePlan) {
 		if a.wide {
 			cells = append(cells, string(vm.VM))
 		}
-		t.row(cells, append([]string{vm.Why}, vm.Notes...)...)
+		t.row(cells, append([]string{plain.Text(vm.Why, nil)}, vm.Notes...)...)
 	}
 	a.show(t)
 }
@@ -74,11 +75,11 @@ func planSentence(p client.FailurePlan) string {
 		return fmt.Sprintf("No protected VM runs on %s.", hosts)
 	}
 	if p.NoMajority != "" {
-		return fmt.Sprintf("If %s failed now, NO VM would run again: %s. With a majority it would go like this.", hosts, p.NoMajority)
+		return fmt.Sprintf("If %s failed now, NO VM would restart: %s. The plan below assumes a quorum.", hosts, p.NoMajority)
 	}
-	say := fmt.Sprintf("If %s failed now, %d of %d VMs would run again", hosts, len(p.VMs)-p.Left, len(p.VMs))
+	say := fmt.Sprintf("If %s failed now, %d of %s would restart", hosts, len(p.VMs)-p.Left, count(len(p.VMs), "VM"))
 	if p.Left < len(p.VMs) {
-		say += fmt.Sprintf(", the last about %s after the proof that it is dead%s", roughly(p.All), plusUnknownWait(p.Locks))
+		say += fmt.Sprintf(", the last about %s after the host is confirmed off%s", roughly(p.All), plusUnknownWait(p.Locks))
 	}
 	say += "."
 	if p.Locked > 0 {
@@ -87,7 +88,7 @@ func planSentence(p client.FailurePlan) string {
 	if p.Left > p.Locked {
 		say += fmt.Sprintf(" %d would find no host", p.Left-p.Locked)
 		if p.MissingMiB > 0 {
-			say += fmt.Sprintf("; %s are missing", memory(p.MissingMiB))
+			say += fmt.Sprintf("; %s more memory is needed", memory(p.MissingMiB))
 		}
 		say += "."
 	}

@@ -98,40 +98,40 @@ func plural(n int, noun string) string {
 
 func checkAgents(b *book, s *Seen) {
 	for _, h := range s.Silent {
-		b.fail(h.Host, "it was asked and told nothing: "+h.Why,
-			"What is wrong there cannot be seen from here, and an agent that does not answer protects no VMs.",
-			"On that host: 'systemctl status havend', then 'haven doctor', which also works without an agent.")
+		b.fail(h.Host, "its agent did not respond: "+h.Why,
+			"The host could not be checked, and its VMs are not monitored while its agent is down.",
+			"On that host, run 'systemctl status havend', then 'haven doctor', which also works without an agent.")
 	}
 	for i := range s.Facts {
 		f := &s.Facts[i]
 		if f.Agent {
-			b.ok(f.Host, "its agent runs")
+			b.ok(f.Host, "agent is running")
 			continue
 		}
 		b.fail(f.Host, "no agent answers: "+f.NoAgent,
-			"Without an agent the host protects no VMs and starts none of others.",
-			"Mend what follows, then 'systemctl enable --now havend haven-helper'; 'journalctl -u havend' has its last words.")
+			"Without an agent, the host's VMs are not monitored, and it cannot take over VMs from other hosts.",
+			"Fix the other findings, then run 'systemctl enable --now havend haven-helper'. For its log, run 'journalctl -u havend'.")
 	}
 }
 
 func checkConfig(b *book, f *Facts) {
 	for _, p := range f.Config.Problems {
-		b.fail(f.Host, strings.TrimPrefix(p.At+": "+p.What, ": "), "The agent cannot start with this.", p.Do)
+		b.fail(f.Host, strings.TrimPrefix(p.At+": "+p.What, ": "), "The agent cannot start with this configuration.", p.Do)
 	}
 	for _, p := range f.Config.Warnings {
-		b.warn(f.Host, strings.TrimPrefix(p.At+": "+p.What, ": "), "It is allowed, and probably not what you want.", p.Do)
+		b.warn(f.Host, strings.TrimPrefix(p.At+": "+p.What, ": "), "This is valid, but probably not what you want.", p.Do)
 	}
 	if f.Config.Foreign != "" {
 		b.fail(f.Host, "no interface has its configured address, "+f.Config.Foreign,
-			"The agent cannot listen there, and the others look for it there.",
+			"The agent cannot listen on the address that the other hosts use for it.",
 			"Correct hosts."+string(f.Host)+".address in the configuration of all hosts, or the host's network.")
 	}
 	if keys := f.Config.Waiting; len(keys) > 0 {
 		b.warn(f.Host, "the file was changed after the agent started: "+list(keys, 5),
-			"The agent runs with the old values.", "Restart the agents one after the other: 'systemctl restart havend'.")
+			"The agent runs with the old values.", "Restart the agents one at a time: 'systemctl restart havend'.")
 	}
 	if len(f.Config.Problems) == 0 && f.Config.Foreign == "" {
-		b.ok(f.Host, "the agent can start with its configuration")
+		b.ok(f.Host, "configuration is valid")
 	}
 }
 
@@ -149,13 +149,13 @@ func checkAgreement(b *book, s *Seen) {
 	}
 	for _, part := range slices.Sorted(maps.Keys(parts)) {
 		differs = disagree(b, s, func(f *Facts) string { return f.Config.Shared[part] },
-			"the section "+part+" of its configuration is not that of the others",
-			"Each host may become the master, and would then decide by other rules.",
-			"Make /etc/haven/haven.yaml the same on all hosts, then restart the agents one after the other.") || differs
+			"the section "+part+" of its configuration differs from that of the other hosts",
+			"Any host may become the master, and would then use different settings.",
+			"Make /etc/haven/haven.yaml the same on all hosts, then restart the agents one at a time.") || differs
 	}
-	differs = disagree(b, s, func(f *Facts) string { return f.GossipKey }, "it encrypts gossip with another key than the others",
-		"When the others do not have that key, they do not hear this host.",
-		"Compare 'haven keys show' on the hosts. While keys are being changed this is to be expected.") || differs
+	differs = disagree(b, s, func(f *Facts) string { return f.GossipKey }, "its gossip key differs from that of the other hosts",
+		"Hosts that do not have that key cannot read its gossip.",
+		"Compare 'haven keys show' on the hosts. This is expected during a key rotation.") || differs
 	if !differs && len(s.Facts) > 1 {
 		b.ok("", "the hosts' configurations agree")
 	}
@@ -184,7 +184,7 @@ func disagree(b *book, s *Seen, value func(*Facts) string, found, why, do string
 			all = append(all, hosts...)
 		}
 		slices.Sort(all)
-		b.note(Fail, all, strings.Replace(found, "the others", "each other", 1), why, do)
+		b.note(Fail, all, strings.Replace(found, "from that of the other hosts", "between these hosts", 1), why, do)
 		return true
 	}
 	for _, v := range slices.Sorted(maps.Keys(by)) {
@@ -206,7 +206,7 @@ func checkClocks(b *book, s *Seen) {
 		switch f := &s.Facts[i]; f.Clock.Synchronised {
 		case haven.No:
 			b.warn(f.Host, "its clock is not synchronised",
-				"It will drift. Haven judges no host by its clock, but logs and incidents are read side by side, and certificates have dates.",
+				"Failure detection does not depend on it, but drift makes logs hard to compare and can invalidate certificates.",
 				"Set up chrony or systemd-timesyncd; 'timedatectl' shows whether it works.")
 		case haven.Yes:
 			b.ok(f.Host, "its clock is synchronised")
@@ -228,11 +228,11 @@ func checkClocks(b *book, s *Seen) {
 			word = "behind"
 		}
 		found := fmt.Sprintf("its clock is %s %s that of %s, give or take %s", tenths(off.Abs()), word, middle.Host, tenths(margin))
-		why := "Haven judges no host by its clock, but logs and incidents are read side by side."
+		why := "Failure detection does not depend on it, but logs and incidents are hard to compare."
 		do := "Synchronise the clocks with the same servers: 'chronyc sources', 'timedatectl'."
 		switch {
 		case least > clockBad:
-			b.fail(o.Host, found, "Certificates that were made a moment ago are refused, and valid ones may be taken for ended. "+why, do)
+			b.fail(o.Host, found, "New certificates are rejected, and valid ones may seem expired. "+why, do)
 		case least > clockDoubtful:
 			b.warn(o.Host, found, why, do)
 		case o.Host != middle.Host:
@@ -261,19 +261,19 @@ func checkCertificates(b *book, s *Seen) {
 			left := c.Ends.Sub(s.Now)
 			what := fmt.Sprintf("the certificate of %s in %s", c.Of, c.File)
 			until := c.Ends.UTC().Format(time.DateOnly)
-			why := "A host whose certificate has ended falls out of the cluster; when the authority's ends, all do."
-			do := "Make a new one ('haven pki'), put it in place and 'systemctl reload havend haven-helper'."
+			why := "A host whose certificate has expired drops out of the cluster. If the CA certificate expires, all hosts do."
+			do := "Renew it with 'haven pki renew', install the new files, then run 'systemctl reload havend haven-helper'."
 			switch {
 			case c.Error != "":
-				b.fail(f.Host, c.File+": "+c.Error, "Without it the host cannot speak to the others.", do)
+				b.fail(f.Host, c.File+": "+c.Error, "Without it, the host cannot connect to the others.", do)
 			case left <= 0:
-				b.fail(f.Host, what+" ended on "+until, why, do)
+				b.fail(f.Host, what+" expired on "+until, why, do)
 			case left < certLast:
-				b.fail(f.Host, fmt.Sprintf("%s ends in %s", what, plural(int(left/(24*time.Hour)), "day")), why, do)
+				b.fail(f.Host, fmt.Sprintf("%s expires in %s", what, plural(int(left/(24*time.Hour)), "day")), why, do)
 			case left < certSoon:
-				b.warn(f.Host, fmt.Sprintf("%s ends in %d days", what, left/(24*time.Hour)), why, do)
+				b.warn(f.Host, fmt.Sprintf("%s expires in %d days", what, left/(24*time.Hour)), why, do)
 			default:
-				b.ok(f.Host, what+" is good until "+until)
+				b.ok(f.Host, what+" is valid until "+until)
 			}
 		}
 	}
@@ -286,8 +286,8 @@ func checkCapacity(b *book, s *Seen) {
 	}
 	switch c.Survives {
 	case haven.No:
-		b.warn("", c.Sentence, "These VMs would wait until there is room.",
-			"Add memory or hosts, or give VMs that may wait a lower priority; 'haven capacity' names who is left.")
+		b.warn("", c.Sentence, "These VMs would stay down until there is room.",
+			"Add memory or hosts, or lower the priority of VMs that can wait. 'haven capacity' lists the VMs.")
 	case haven.Yes:
 		b.ok("", c.Sentence)
 	case haven.Unknown:
@@ -301,7 +301,7 @@ func checkVersions(b *book, s *Seen) {
 	}
 	if differ != "" {
 		b.warn("", "the hosts run different versions: "+differ,
-			"That is for the time of an upgrade only: new functions wait for the last host.",
+			"This is supported only during an upgrade. New features start when the last host is upgraded.",
 			"Finish the upgrade, one host at a time, the master last.")
 	}
 	for _, p := range []struct {
@@ -311,9 +311,9 @@ func checkVersions(b *book, s *Seen) {
 	}{
 		{
 			"QEMU", func(v *VMManager) string { return v.QEMU },
-			"A VM with a machine type that the older one lacks is not started there, and may not be able to move back live.",
+			"A VM cannot start on, or migrate to, a host whose QEMU lacks its machine type.",
 		},
-		{"libvirt", func(v *VMManager) string { return v.Libvirt }, "An older one may refuse a definition that a newer one wrote."},
+		{"libvirt", func(v *VMManager) string { return v.Libvirt }, "An older libvirt may reject a definition that a newer one wrote."},
 	} {
 		same, differ := versions(s, func(f *Facts) string {
 			if f.VMs == nil {
@@ -371,17 +371,17 @@ const (
 
 func checkSpace(b *book, f *Facts) {
 	v := f.Data
-	do := "Make room there, or move data_dir; 'recorder.max_mib' bounds the recordings of incidents."
-	why := "An agent that cannot write its log ends; a voter among them weakens the quorum."
+	do := "Free space there, or move data_dir. recorder.max_mib limits the size of incident recordings."
+	why := "An agent exits when it cannot write its Raft log. If it is a voter, the quorum is at risk."
 	switch {
 	case v.Error != "":
-		b.fail(f.Host, v.Path+": "+v.Error, "The agent keeps what it must not forget there, and cannot run without it.", "See that the directory exists and that its disk answers.")
+		b.fail(f.Host, v.Path+": "+v.Error, "The agent keeps its state there, and cannot run without it.", "Check that the directory exists and that its disk responds.")
 	case v.TotalMiB == 0:
 	case v.FreeMiB < spaceGone:
 		b.fail(f.Host, fmt.Sprintf("%s has only %d MiB left", v.Path, v.FreeMiB), why, do)
 	case v.FreeMiB < spaceLow:
 		b.warn(f.Host, fmt.Sprintf("%s has only %d MiB left", v.Path, v.FreeMiB), why, do)
 	default:
-		b.ok(f.Host, v.Path+" has room")
+		b.ok(f.Host, v.Path+" has enough free space")
 	}
 }

@@ -17,14 +17,14 @@ func checkStores(b *book, f *Facts) {
 		switch {
 		case s.Hung > 0:
 			b.fail(f.Host, fmt.Sprintf("%s has not answered for %s", name, s.Hung.Duration().Round(time.Second)),
-				"This host's beats are not written there, and it cannot judge others by it. VMs with disks there stand still.",
-				"See that the storage answers: 'haven store check "+s.Name+"'.")
+				"This host cannot write or read heartbeats there, and VMs with disks there hang.",
+				"Check the storage, then run 'haven store check "+s.Name+"'.")
 		case s.Error != "":
 			b.fail(f.Host, name+": "+s.Error, "Without stores, a host that is cut off cannot be told from a dead one.",
-				"See that "+s.Place+" is mounted or mapped here, and that 'haven store init "+s.Name+"' was run once; 'haven store check "+s.Name+"' looks again.")
+				"Check that "+s.Place+" is mounted or mapped here, and that 'haven store init "+s.Name+"' was run once. Then run 'haven store check "+s.Name+"'.")
 		case s.Limit > 0 && 2*slowest >= s.Limit:
 			b.warn(f.Host, fmt.Sprintf("%s took %s for one operation; %s are allowed", name, slowest.Duration(), s.Limit.Duration()),
-				"When it takes longer, this host's beats look stale to the others.",
+				"Beyond that limit, the other hosts consider this host's storage heartbeat stopped.",
 				"Find out what slows the storage, or choose 'detection.profile: calm'.")
 		default:
 			b.ok(f.Host, name+" can be read and written")
@@ -42,7 +42,7 @@ func localTypes() []string {
 
 func checkStoreMount(b *book, f *Facts, s Store) {
 	if slices.Contains(localTypes(), s.Mount.Type) {
-		b.warn(f.Host, fmt.Sprintf("store %s is on %s, a file system of this host alone (%s)", s.Name, s.Mount.Type, s.Mount.Point),
+		b.warn(f.Host, fmt.Sprintf("store %s is on %s, a local file system (%s)", s.Name, s.Mount.Type, s.Mount.Point),
 			"Other hosts see nothing that is written there, unless this host exports it to them.",
 			"Mount the shared storage, or correct the store's path.")
 	}
@@ -74,16 +74,16 @@ func checkDisks(b *book, f *Facts) {
 			continue
 		}
 		if o, is := option(d.Mount, "soft", "softerr"); is {
-			warn(where+" is mounted "+o, "When the server is away for a while, guests get errors from their disks and may lose writes, where with hard they wait.",
-				"Mount it hard. Haven itself can do with a mount that hangs.")
+			warn(where+" is mounted "+o, "During a server outage, guests get I/O errors and may lose writes. On a hard mount they would wait.",
+				"Mount it with the option hard. Haven copes with a mount that hangs.")
 		}
 		if o, is := ownLocks(d.Mount); is {
 			warn(where+" is mounted "+o, "Its locks stay on this host: QEMU does not notice that a disk is in use on another host if somebody starts a VM twice by hand.",
 				"Mount it with vers=4.1 or later and without that option. A lock_release step (docs/nfs.md) avoids the wait for a dead host's locks.")
 		}
 		if o, is := option(d.Mount, "sync"); is {
-			warn(where+" is mounted "+o, "Every write waits for the server, also those for which the guest did not ask that: disks are slow, and so are starts.",
-				"Mount it without that option; QEMU sees to it that what a guest flushes is written.")
+			warn(where+" is mounted "+o, "Every write waits for the server, which slows down disks and VM starts.",
+				"Mount it without that option. QEMU still honours the guest's flushes.")
 		}
 		if good {
 			b.ok(f.Host, d.Mount.Point+" is not mounted soft, sync or with local locks")
@@ -97,26 +97,26 @@ func checkVMManager(b *book, f *Facts) {
 		return
 	}
 	if v.Error != "" {
-		b.fail(f.Host, "libvirt does not answer as it should: "+v.Error,
-			"Its VMs cannot be listed. No VM of another host is started anywhere as long as this host may have it.",
-			"'systemctl status libvirtd' or 'virtqemud'; see libvirt.socket in the configuration.")
+		b.fail(f.Host, "libvirt is not working: "+v.Error,
+			"Its VMs cannot be listed. Failovers wait, because this host might be running the same VM.",
+			"Run 'systemctl status libvirtd virtqemud', and check libvirt.socket in the configuration.")
 		return
 	}
 	if v.Took.Duration() > time.Second {
 		b.warn(f.Host, fmt.Sprintf("libvirt took %s to list the VMs", v.Took.Duration()),
-			"Restarts wait for such answers.", "Look for storage that hangs, and for programs that ask libvirt all the time.")
+			"A slow libvirt delays failovers.", "Look for hung storage, and for programs that poll libvirt heavily.")
 	} else {
 		b.ok(f.Host, "libvirt answers")
 	}
 	if len(v.Autostart) > 0 {
 		b.fail(f.Host, "libvirt would start protected VMs by itself: "+list(v.Autostart, 5),
-			"After a boot it would do so although they may run elsewhere by then: they would run twice.",
-			"The agent switches this off within seconds. When it lasts, its log says why; until then: 'virsh autostart --disable VM'.")
+			"After a reboot they could run twice, if they were restarted elsewhere meanwhile.",
+			"The agent normally turns autostart off within seconds. If not, see its log, and run 'virsh autostart --disable VM'.")
 	}
 	switch {
 	case v.Locks == "" && len(v.Devices) > 0:
 		b.warn(f.Host, "nothing locks the disks of VMs on block devices: "+list(v.Devices, 3),
-			"QEMU's own locks reach other hosts for files only. A VM that somebody starts a second time by hand would destroy its disk.",
+			"QEMU's own locks work across hosts only for files. Starting such a VM twice by hand would corrupt its disk.",
 			"Set lock_manager in /etc/libvirt/qemu.conf (lockd or sanlock), with its leases on shared storage, on all hosts.")
 	case v.Locks == "":
 		b.ok(f.Host, "disks are locked by QEMU itself")
@@ -132,13 +132,13 @@ func checkBoot(b *book, f *Facts) {
 	switch f.Boot.Gate {
 	case haven.No:
 		b.fail(f.Host, "haven-gate.service is not enabled",
-			"At a boot, libvirt and libvirt-guests may start VMs that run elsewhere by then: they would run twice.",
-			"'systemctl unmask haven-gate.service'.")
+			"At boot, libvirt or libvirt-guests could start VMs that already run on another host.",
+			"Run 'systemctl unmask haven-gate.service'.")
 	case haven.Yes:
 		if dir := f.Boot.Unguarded; dir != "" {
 			b.fail(f.Host, "haven-gate.service does not know the agent's data directory, "+dir,
-				"At a boot, libvirt and libvirt-guests may start VMs that run elsewhere by then: they would run twice.",
-				"'systemctl edit --full haven-gate': "+dir+" in the place of /var/lib/haven, wherever that stands.")
+				"At boot, libvirt or libvirt-guests could start VMs that already run on another host.",
+				"Run 'systemctl edit --full haven-gate', and replace every /var/lib/haven with "+dir+".")
 			break
 		}
 		b.ok(f.Host, "the boot gate is enabled")
@@ -146,8 +146,8 @@ func checkBoot(b *book, f *Facts) {
 	}
 	if f.Boot.Guests == haven.Yes && f.Boot.OnShutdown == "suspend" {
 		b.warn(f.Host, "libvirt-guests suspends VMs to disk when the host shuts down",
-			"Haven does not resume such a VM, since somebody may have run it since: it boots anew, as after a crash.",
-			"ON_SHUTDOWN=shutdown in /etc/default/libvirt-guests or /etc/sysconfig/libvirt-guests.")
+			"Haven does not resume a saved VM, which may have run elsewhere meanwhile. It boots as after a crash.",
+			"Set ON_SHUTDOWN=shutdown in /etc/default/libvirt-guests or /etc/sysconfig/libvirt-guests.")
 	}
 }
 
@@ -163,30 +163,30 @@ func checkFencing(b *book, s *Seen) {
 
 func checkDevice(b *book, s *Seen, host haven.HostID, d client.DeviceWord) {
 	name := "fence device " + d.Device
-	again := " Then: 'haven fence test " + string(host) + "'."
+	again := " Then run 'haven fence test " + string(host) + "'."
 	switch {
 	case d.Failed != "":
 		b.fail(host, fmt.Sprintf("%s fails its test (%s): %s", name, d.Failed, d.Detail),
-			"When the host falls silent it cannot be proved off with this device, and its VMs wait.",
-			strings.TrimSuffix(upper(orElse(d.Advice, "look at its settings and its firmware")), ".")+"."+again)
+			"If the host fails, this device cannot confirm that it is off, and its VMs may stay down.",
+			strings.TrimSuffix(upper(orElse(d.Advice, "check its settings and its firmware")), ".")+"."+again)
 	case d.Tested.IsZero():
-		b.warn(host, name+" was not tested yet", "Whether it would do is not known.", "'haven fence test "+string(host)+"'.")
+		b.warn(host, name+" was not tested yet", "It is not known whether it works.", "Run 'haven fence test "+string(host)+"'.")
 	case s.Cluster.Master == "":
 		// Whom to trust is in the ledger.
 		b.ok(host, name+" answers")
 	case !d.Trusted:
-		b.warn(host, name+" answers, but its \"off\" would be no proof now: "+d.Why,
-			"The VMs of a host that lost its power would wait.", "'haven hosts "+string(host)+"' shows the details, and docs/fencing.md says what to do.")
+		b.warn(host, name+" answers, but is not trusted to confirm a power-off: "+d.Why,
+			"If the host lost power, its VMs would stay down.", "'haven hosts "+string(host)+"' shows the details, and docs/fencing.md says what to do.")
 	default:
-		b.ok(host, fmt.Sprintf("%s answers, and its \"off\" would be a proof", name))
+		b.ok(host, fmt.Sprintf("%s answers and is trusted to confirm a power-off", name))
 	}
 	switch d.Restore {
 	case "stay-off":
-		b.warn(host, "its board leaves it off after a loss of power",
-			"When the power of the whole room fails and returns, such hosts stay off, and VMs wait until somebody presses the buttons.",
-			"Set the board's power restore policy to the previous state: 'ipmitool chassis policy previous'.")
+		b.warn(host, "its BMC is set to stay off after a power loss",
+			"After a site-wide power cut, the host and its VMs stay off until somebody powers it on.",
+			"Set the BMC's power restore policy to the previous state: 'ipmitool chassis policy previous'.")
 	case "previous", "on":
-		b.ok(host, "its board powers it on again after a loss of power")
+		b.ok(host, "its BMC powers it on again after a power loss")
 	}
 }
 
@@ -205,25 +205,25 @@ func checkWatchdog(b *book, f *Facts) {
 	if len(w.Users) > 0 {
 		users = "; it is open in " + list(w.Users, 3)
 	}
-	why := "When this host and its BMC lose their power together, nothing proves that it is off, and its VMs wait for an operator."
+	why := "If this host and its BMC lose power together, nothing confirms that it is off, and its VMs wait for an operator."
 	switch {
 	case w.Configured == "" && len(w.Present) > 0 && len(w.Users) == 0:
-		b.ok(f.Host, "there is a watchdog, "+w.Present[0]+", which Haven is not told to use (fencing.watchdog)")
+		b.ok(f.Host, "there is a watchdog, "+w.Present[0]+", which Haven is not configured to use (fencing.watchdog)")
 	case w.Configured == "":
 	case w.Configured == "auto" && w.View != nil && w.View.State == "armed" && w.View.Why == "":
 		b.ok(f.Host, "the watchdog is armed; "+w.View.Device+" was chosen")
 	case w.Configured == "auto" && w.Unusable != "" && (w.View == nil || w.View.State == "off"):
 		b.fail(f.Host, w.Unusable, why, "docs/watchdog.md says what to do. Then restart the agent.")
 	case len(w.Users) > 0:
-		b.fail(f.Host, "another program uses the watchdog: "+list(w.Users, 3), why+" One program alone can have it.",
-			"Take it from that program, or name a second device; docs/watchdog.md says how.")
+		b.fail(f.Host, "another program uses the watchdog: "+list(w.Users, 3), why+" Only one program can use a watchdog.",
+			"Disable it in that program, or configure another device; see docs/watchdog.md.")
 	case w.Configured != "auto" && !slices.Contains(w.Present, w.Configured), len(w.Present) == 0:
 		b.fail(f.Host, "there is no watchdog "+w.Configured, why, "Load its driver, or correct fencing.watchdog.device.")
 	case w.View == nil:
 	case w.View.Why != "":
 		b.fail(f.Host, "the watchdog is "+w.View.State+": "+w.View.Why+users, why, "docs/watchdog.md says what to do.")
 	case w.View.State != "armed":
-		b.warn(f.Host, "the watchdog is "+w.View.State, why, "It is armed when a master answers and beats are written. When this lasts, the agent's log says why.")
+		b.warn(f.Host, "the watchdog is "+w.View.State, why, "It is armed once there is a master and storage heartbeats work. If this lasts, run 'journalctl -u havend'.")
 	default:
 		b.ok(f.Host, "the watchdog is armed")
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // checkQuorum looks at who decides, and what it takes to stop that.
@@ -14,13 +15,13 @@ func checkQuorum(b *book, s *Seen) {
 	switch {
 	case s.Alone:
 	case c.Master == "":
-		b.fail("", "there is no master"+prefixed(": ", c.Why), "Nothing is fenced or started; what runs goes on.",
-			"The cluster begins, or goes on, when more than half of the hosts that vote see each other. What follows may say why they do not.")
+		b.fail("", "there is no master"+prefixed(": ", c.Why), "No host is fenced and no VM is restarted. Running VMs are not affected.",
+			"Make sure that more than half of the voters run and reach each other. The other findings may show the cause.")
 	default:
 		b.ok("", "the master is "+string(c.Master))
 	}
 	if c.Disarmed != "" {
-		b.warn("", "recovery is switched off: "+c.Disarmed, "Nothing is fenced or started.", "'haven arm' switches it on again.")
+		b.warn("", "recovery is disarmed: "+c.Disarmed, "No host is fenced and no VM is restarted.", "Run 'haven arm'.")
 	}
 	own := s.own()
 	if own == nil || len(own.Config.Hosts) == 0 {
@@ -47,13 +48,13 @@ func checkShape(b *book, hosts []Member) {
 	}
 	switch {
 	case hypervisors == 1:
-		b.warn("", "there is one hypervisor", "When it fails there is nobody who could start its VMs.", "Add a second one, and a witness.")
+		b.warn("", "there is one hypervisor", "If it fails, no other host can start its VMs.", "Add a second one, and a witness.")
 	case len(hosts) == 2:
 		b.warn("", "there are two hosts and no witness",
-			"When one fails, the other is half of the votes and no majority: it cannot know that it is not the one that is cut off, so it starts nothing.",
-			"Add a witness: any small machine that runs havend with role witness, best in a third place.")
+			"If one fails, the other has no majority, and restarts nothing.",
+			"Add a witness: any small machine that runs havend with role witness, ideally at a third site.")
 	default:
-		b.ok("", fmt.Sprintf("%d hosts are configured, of which %d only vote", len(hosts), len(hosts)-hypervisors))
+		b.ok("", fmt.Sprintf("%s and %s are configured", plural(hypervisors, "hypervisor"), plain.Count(len(hosts)-hypervisors, "witness")))
 	}
 }
 
@@ -64,8 +65,8 @@ func checkVoters(b *book, voters []haven.HostID, hosts []Member) {
 	}
 	if n%2 == 0 && n > 2 {
 		b.warn("", fmt.Sprintf("%d hosts vote: %s", n, list(voters, 5)),
-			fmt.Sprintf("An even number bears no more losses than one less: %d may be lost, as with %d.", (n-1)/2, n-1),
-			"Bring back the voter that is missing, or add a host; 'haven raft' shows who votes.")
+			fmt.Sprintf("An even number adds no fault tolerance: %d may fail, the same as with %d voters.", (n-1)/2, n-1),
+			"Bring back the missing voter, or add a host. 'haven raft' lists the voters.")
 	}
 	zones, in := map[string]bool{}, map[string][]haven.HostID{}
 	for _, h := range hosts {
@@ -83,13 +84,13 @@ func checkVoters(b *book, voters []haven.HostID, hosts []Member) {
 			if len(in[zone]) == n {
 				found = fmt.Sprintf("all %d voters are in zone %s: %s", n, zone, list(in[zone], 5))
 			}
-			b.warn("", found, "When that zone fails nobody is left to decide, and no VM is started elsewhere.",
-				"Put a witness into a zone of its own, or spread the hosts; 'haven raft' shows who votes.")
+			b.warn("", found, "If that zone fails, the quorum is lost and no VM is restarted.",
+				"Put a witness into a zone of its own, or spread the hosts. 'haven raft' lists the voters.")
 			return
 		}
 	}
 	if n%2 == 1 {
-		b.ok("", fmt.Sprintf("%s vote: %s", plural(n, "host"), list(voters, 5)))
+		b.ok("", fmt.Sprintf("%s: %s", plural(n, "voter"), list(voters, 5)))
 	}
 }
 
@@ -136,12 +137,12 @@ func checkHelpers(b *book, f *Facts, away map[haven.HostID]bool) {
 		}
 	}
 	for _, why := range slices.Sorted(maps.Keys(bad)) {
-		b.warn(f.Host, fmt.Sprintf("it gets no good answer of the helper of %s: %s", list(bad[why], 5), why),
-			"When an agent is silent, its helper tells a host that lives from a dead one. Without that word more rests on the other evidence.",
-			"There: 'systemctl status haven-helper', the port helper.port in the firewall, the same password as everywhere, and the host's address in its certificate ('haven pki show').")
+		b.warn(f.Host, fmt.Sprintf("cannot reach the helper of %s: %s", list(bad[why], 5), why),
+			"The helper shows that a host is alive when only its agent is down. Without it, Haven has less evidence.",
+			"On that host, check 'systemctl status haven-helper', the firewall (helper.port), the helper password, and the address in its certificate ('haven pki show').")
 	}
 	if answers > 0 && len(bad) == 0 {
-		b.ok(f.Host, "the helpers of the others answer it")
+		b.ok(f.Host, "reaches the helpers of the other hosts")
 	}
 }
 
@@ -180,7 +181,7 @@ func (p *ports) look(r Reach, lives bool) {
 		}
 		what := way.name + " is " + string(way.answer)
 		if way.answer == AnswerWrong {
-			what = way.name + " is answered by somebody else: " + r.Why
+			what = way.name + " is answered by another service: " + r.Why
 		}
 		p.bad[what] = append(p.bad[what], r.To)
 	}
@@ -191,14 +192,14 @@ func (p *ports) look(r Reach, lives bool) {
 
 func (p *ports) tell() {
 	for _, what := range slices.Sorted(maps.Keys(p.bad)) {
-		p.b.fail(p.from, fmt.Sprintf("it does not reach %s: %s", list(p.bad[what], 5), what),
-			"The hosts must reach each other on both ports, in both directions, by TCP and gossip by UDP too; else healthy hosts look dead to some.",
-			"Look at firewalls on both hosts and between them (docs/security.md has the ports), and whether the other host is up.")
+		p.b.fail(p.from, fmt.Sprintf("cannot reach %s: %s", list(p.bad[what], 5), what),
+			"Hosts need both ports in both directions, and gossip needs TCP and UDP. Otherwise a healthy host can look dead.",
+			"Check that the other host is up, and the firewalls on and between both hosts. docs/security.md lists the ports.")
 	}
 	if len(p.away) > 0 {
-		p.b.warn(p.from, "nobody listens on "+list(p.away, 5), "The host answers, its agent does not run.", "Start havend there.")
+		p.b.warn(p.from, "no agent is listening on "+list(p.away, 5), "The host is up, but its agent is not running.", "On that host, run 'systemctl start havend'.")
 	}
 	if p.tried > 0 && len(p.all) == p.tried {
-		p.b.ok(p.from, "it reaches all others, by TCP and UDP")
+		p.b.ok(p.from, "reaches all other hosts over TCP and UDP")
 	}
 }

@@ -40,7 +40,7 @@ func checkSettings(b *book, s *Seen) (managed, differs bool) {
 		}
 		if len(own.Restart) > 0 {
 			b.warn(f.Host, "changed settings wait for a restart of its agent: "+list(own.Restart, 5),
-				"The agent runs with the old values.", "Restart the agents one after the other: 'systemctl restart havend'.")
+				"The agent runs with the old values.", "Restart the agents one at a time: 'systemctl restart havend'.")
 		}
 	}
 	return latest > 0, differs

@@ -37,12 +37,12 @@ func DescribeWalk(d *client.Drill, w *client.DrillWalk) {
 		case vm.Hold != "":
 			vm.Text = holdText(hold, names)
 		case first.Reason != "":
-			vm.Text = plain.Text(plain.HoldTitle(first.Reason), nil)
+			vm.Text = plain.Sentence(Cause(first.Reason))
 		}
 	}
 	w.Title, w.Summary = Title(w.Cause), Condition(d.Host, w.Cause)+", "+Count(vms, d.Locks).Clause()+"."
 	if first.Reason != "" {
-		w.Fix = plain.HoldAdvice(first.Reason, d.Host, "")
+		w.Fix = Fix(first.Reason, d.Host, "")
 	}
 }
 
@@ -55,8 +55,11 @@ func splitHold(text string) haven.Hold {
 }
 
 func holdText(h haven.Hold, names plain.Names) string {
-	if h.Reason == "" {
+	switch h.Reason {
+	case "":
 		return plain.Text(h.Detail, names)
+	case haven.HoldFenceBlocked: // Its detail tells the operator to confirm the host, which is running.
+		return plain.Sentence(Cause(h.Reason))
 	}
 	return plain.Hold(h, names)
 }

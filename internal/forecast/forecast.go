@@ -89,7 +89,7 @@ func (t Tally) Clause() string {
 	if t.Stuck > 0 {
 		stuck := plain.Count(t.Stuck, "VM") + " would stay down"
 		if t.Hold != "" {
-			stuck += " (" + plain.HoldTitle(t.Hold) + ")"
+			stuck += " (" + Cause(t.Hold) + ")"
 		}
 		parts = append(parts, stuck)
 	}
@@ -109,6 +109,29 @@ func (t Tally) restarts() string {
 		text += ", plus an unknown wait for disk locks"
 	}
 	return text
+}
+
+// Cause says why VMs would stay down with a hold of this reason, which may be empty.
+func Cause(reason string) string {
+	if reason == "" || reason == haven.HoldFenceBlocked {
+		return "nothing could confirm that the host is off"
+	}
+	return plain.HoldTitle(reason)
+}
+
+// Fix says what to do about a hold that a failure would lead to. Unlike the advice for a real
+// hold, it never reads as an instruction to confirm a running host as off.
+func Fix(reason string, host haven.HostID, vm string) string {
+	switch reason {
+	case haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldNotCovered, haven.HoldCap, haven.HoldStoppedRunning:
+		return fmt.Sprintf("An operator would have to check that %s is off and confirm it with 'haven fence confirm'. "+
+			"To see how to recover without an operator, run: haven doctor", host)
+	case haven.HoldNoQuorum:
+		return "Bring the missing voters back, or add a host or a witness."
+	case haven.HoldCapacity, haven.HoldNoHost, haven.HoldLocked, haven.HoldMaintenance, haven.HoldDisarmed, haven.HoldGrace:
+		return plain.HoldAdvice(reason, host, vm)
+	}
+	return "To see what would prevent a failover, run: haven status"
 }
 
 // About words an estimate in whole seconds, as in "about 12 s".

@@ -32,7 +32,7 @@ func TestShutdownAndFailback(t *testing.T) {
 	s.ok(host.WaitReady(t.Context()))
 	s.vm(2*time.Minute, g, "back on "+host.Name, func(v client.VM) bool { return string(v.Owner) == host.Name && v.State == haven.VMRunning })
 	s.alone(2, g)
-	if out, _ := s.haven(host, "audit"); !strings.Contains(out, "failback of web") {
+	if out, _ := s.haven(host, "audit"); !strings.Contains(out, "Haven migrated web back") {
 		t.Error("the audit log lacks the failback")
 	}
 	s.noPowerCommands()

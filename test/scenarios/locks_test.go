@@ -103,7 +103,7 @@ func TestRootSquash(t *testing.T) {
 	s.lockFinding(doctor.OK, "is seen and respected", s.but(victim)...)
 	s.lockFinding(doctor.OK, `the lock_release step "filer"`, victim)
 	s.noProbeFiles()
-	s.says(victim, "the last about 8s after the proof", "plan", "--fail", victim.Name) // 3 s and the guess for a start
+	s.says(victim, "the last about 8s after the host", "plan", "--fail", victim.Name) // 3 s and the guess for a start
 	s.says(victim, "dead host's locks on /srv end", "drill", "--fail", victim.Name)
 
 	before := s.nonce(g)

@@ -44,7 +44,7 @@ func (dr *Doctor) ServeDoctor(ctx context.Context, c *api.Call) (any, error) {
 	case dr.examining <- struct{}{}:
 		defer func() { <-dr.examining }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("another examination is under way: %w", haven.ErrUnavailable)
+		return nil, fmt.Errorf("another drill or doctor check is running; try again: %w", haven.ErrUnavailable)
 	}
 	return doctor.Examine(dr.gather(ctx, named)).Of(named), nil
 }
@@ -103,7 +103,7 @@ func shortError(err error) string {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "it did not answer in time"
 	case errors.Is(err, haven.ErrNotFound):
-		return "its agent is too old to tell"
+		return "its agent is too old for this check"
 	}
 	return err.Error()
 }

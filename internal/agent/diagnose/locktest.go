@@ -67,7 +67,7 @@ func testable(p doctor.LockPlace) bool { return !p.Unresolved && p.Mount.Type !=
 func (dr *Doctor) testMount(ctx context.Context, mount string, holder haven.HostID, hypervisors []haven.HostID) (tests []doctor.LockTest) {
 	peers := slices.DeleteFunc(slices.Clone(hypervisors), func(id haven.HostID) bool { return id == holder })
 	q := peer.LockRequest{Mount: mount, Peers: peers[:min(len(peers), lockTestPeers)]}
-	err := errors.New("no second hypervisor was examined")
+	err := errors.New("no second hypervisor was checked")
 	if len(peers) > 0 {
 		tests, err = dr.d.Peers.HoldLock.Call(ctx, holder, q)
 	}

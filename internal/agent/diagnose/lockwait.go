@@ -42,7 +42,7 @@ func (dr *Doctor) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []c
 	others := slices.DeleteFunc(slices.Clone(dr.d.Config.Current().Hypervisors()), func(id haven.HostID) bool { return id == host })
 	if err != nil && len(others) > 0 {
 		other := others[max(0, slices.Index(others, dr.d.Host))]
-		from = fmt.Sprintf("; this is by the mounts of %s, because %s did not report its own", other, host)
+		from = fmt.Sprintf("; based on the mounts of %s, because %s did not report its own", other, host)
 		places, err = dr.askLockPlaces(ctx, other, host)
 	}
 	if err != nil {

@@ -60,7 +60,7 @@ func (m *Machine) Examine(ctx context.Context, file string, running *config.Conf
 	select {
 	case <-m.turn:
 	case <-ctx.Done():
-		return MachineFacts{}, errors.New("an earlier look at this host's files has not ended: a disk hangs")
+		return MachineFacts{}, errors.New("an earlier check of this host's files has not finished: a disk is not responding")
 	}
 	done := make(chan MachineFacts, 1)
 	go func() {
@@ -71,7 +71,7 @@ func (m *Machine) Examine(ctx context.Context, file string, running *config.Conf
 	case t := <-done:
 		return t, nil
 	case <-ctx.Done():
-		return MachineFacts{}, errors.New("the look at this host's files does not end: a disk hangs")
+		return MachineFacts{}, errors.New("the check of this host's files timed out: a disk is not responding")
 	}
 }
 
@@ -117,7 +117,7 @@ func (m *Machine) readConfig(c *doctor.Config, file string) *config.Config {
 	c.File = file
 	next, problems, warnings, err := config.Examine(file, m.options...)
 	if err != nil {
-		c.Problems = []doctor.Problem{{What: err.Error(), Do: "'haven config check' tells more."}}
+		c.Problems = []doctor.Problem{{What: err.Error(), Do: "For details, run 'haven config check'."}}
 		return nil
 	}
 	c.Problems, c.Warnings = problemsOf(problems), problemsOf(warnings)

@@ -105,7 +105,7 @@ func TestMachineHangs(t *testing.T) {
 	m := NewMachine(root)
 	for range 3 {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		if _, err := m.Examine(ctx, path, nil, "kvm-01"); err == nil || !strings.Contains(err.Error(), "a disk hangs") {
+		if _, err := m.Examine(ctx, path, nil, "kvm-01"); err == nil || !strings.Contains(err.Error(), "a disk is not responding") {
 			t.Errorf("got %v", err)
 		}
 		cancel()

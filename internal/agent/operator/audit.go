@@ -16,6 +16,8 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
 // auditedWrite is an operator's write request in progress. Its audit entry is committed with the
@@ -162,7 +164,7 @@ func (au *Audit) recordEnd(ctx context.Context, d *auditedWrite, err error) {
 		record = au.recordLater
 	}
 	if err := record(ctx, act); err != nil {
-		au.d.Log.Warn("an operator's act is not in the ledger", "by", act.By, "what", act.What, "outcome", act.Outcome, "error", err)
+		au.d.Log.Warn("cannot record an action in the audit log", "by", act.By, "what", act.What, "outcome", act.Outcome, "error", err)
 	}
 }
 
@@ -219,7 +221,7 @@ func (au *Audit) endAct(ctx context.Context, end ledger.EndAct) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), consensus.ApplyTimeout)
 	defer cancel()
 	if err := au.commitOne(ctx, end); err != nil {
-		au.d.Log.Warn("the end of an operator's act is not in the ledger", "by", end.By, "outcome", end.Outcome, "error", err)
+		au.d.Log.Warn("cannot record the result of an action in the audit log", "by", end.By, "outcome", end.Outcome, "error", err)
 	}
 }
 
@@ -228,6 +230,14 @@ func viewAct(act ledger.Act) client.Audit {
 		At: act.At, By: act.By, Role: act.Role, Via: act.Via, From: act.From, Agent: act.Agent, What: act.What, Host: act.Host,
 		Reason: act.Reason, Force: act.Force, Outcome: string(act.Outcome), Detail: act.Detail,
 	}
+}
+
+// sentence says who did what.
+func sentence(s *ledger.State, act ledger.Act) string {
+	return audit.Sentence(audit.Entry{
+		By: act.By, What: act.What, Action: string(act.Action), Host: string(act.Host), Outcome: string(act.Outcome), Force: act.Force,
+		VMName: func(id string) string { return s.VMName(haven.VMID(id)) },
+	})
 }
 
 // viewAudit returns the audit log, newest first.
@@ -239,6 +249,7 @@ func (au *Audit) viewAudit(bool) (any, error) {
 			if what, with, ok := strings.Cut(v.What, " {"); ok { // An escaped path has no space or brace.
 				v.What, v.With = what, "{"+with
 			}
+			v.Sentence, v.DetailText = sentence(s, act), plain.Refusal(strings.TrimPrefix(act.Detail, "refused: "), s.VMName)
 			out = append(out, v)
 		}
 	})
@@ -268,8 +279,16 @@ func (au *Audit) commitOne(ctx context.Context, cmds ...ledger.Command) error {
 	au.d.Detector.Wake()
 	for _, e := range errs {
 		if e != nil {
-			return &client.Error{Problem: client.Problem{Title: "refused", Status: http.StatusConflict, Detail: e.Error()}}
+			return au.refusal(e)
 		}
 	}
 	return nil
+}
+
+// refusal returns the conflict error for a rejection by the ledger, in plain words.
+func (au *Audit) refusal(rejected error) (err error) {
+	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		err = api.Refused("%s", plain.Refusal(rejected.Error(), s.VMName))
+	})
+	return err
 }

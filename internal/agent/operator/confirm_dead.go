@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -47,7 +48,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		}
 	}
 	if boot == "" {
-		return api.Refused("host %s never took part in the cluster", id)
+		return api.Refused("%s has never joined the cluster", id)
 	}
 	m := cm.d.Consensus.Leading()
 	if m == nil {
@@ -93,7 +94,7 @@ func (cm *Commands) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (c
 // requireName refuses a confirmation that is not attributed to a named person.
 func requireName(q client.Act) error {
 	if q.By == api.ByLocal {
-		return api.BadRequest(errors.New("an operator's word is a proof by name, and root is nobody's name: use --by NAME"))
+		return api.BadRequest(errors.New("this confirmation must be recorded under a person's name, not root: use --by NAME"))
 	}
 	return nil
 }
@@ -122,21 +123,26 @@ func (cm *Commands) checkSilent(id haven.HostID, also ...haven.Verdict) error {
 	if evaluated {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
 		if j.MayBeat || !slices.Contains(append(silent, also...), j.Verdict) {
-			return api.Refused("host %s is %s: %s; when you are certain that it is off, use --force", id, j.Verdict, j.Why)
+			return stillAlive("%s is %s (%s)", id, plain.Verdict(j.Verdict), plain.Clause(j.Why, nil))
 		}
 	}
 	if rep := cm.d.Evidence.ReportOf(id); rep != nil && time.Since(rep.At) <= cm.d.Hosts.ConnectedFor() {
-		return api.Refused("the agent of host %s reports; when you are certain that the host is off, use --force", id)
+		return stillAlive("%s is still sending network heartbeats", id)
 	}
 	for _, snap := range cm.d.Heartbeats.Snapshots() {
 		if hv := snap.Host(id); hv.Agent.Moving == haven.Yes || hv.Helper.Moving == haven.Yes {
-			return api.Refused("host %s writes beats on store %s; when you are certain that it is off, use --force", id, snap.Store)
+			return stillAlive("%s is still writing heartbeats to the store %s", id, snap.Store)
 		}
 	}
 	if sign, lives := signOfLife(j.Evidence, cm.d.Detector.LivenessInterval()); lives {
-		return api.Refused("host %s shows life: %s; when you are certain that it is off, use --force", id, sign)
+		return stillAlive("%s still shows signs of life. %s", id, plain.Evidence(sign))
 	}
 	return nil
+}
+
+// stillAlive refuses to treat a host as off.
+func stillAlive(format string, args ...any) error {
+	return api.Refused("%s. If you are certain, use --force", fmt.Sprintf(format, args...))
 }
 
 // signOfLife returns evidence from any observer that shows liveness and is no older than fresh.

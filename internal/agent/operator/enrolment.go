@@ -20,7 +20,7 @@ func (cm *Commands) enrol(ctx context.Context, vm client.VM, q client.Act) (ledg
 		return nil, haven.ErrNotMaster
 	}
 	info, listed := cm.d.Evidence.InventoryOf(vm.Owner).Find(vm.VM)
-	why := "no host that reports has it"
+	why := "it is not on any reachable host"
 	if listed && vm.State == haven.VMUnknown {
 		why = string(vm.Owner) + " does not report its state"
 	} else if listed {
@@ -36,7 +36,7 @@ func (cm *Commands) enrol(ctx context.Context, vm client.VM, q client.Act) (ledg
 		return nil, d.Err
 	}
 	if d.Info.DefinitionSHA != d.Definition.SHA {
-		return nil, api.Refused("the definition of %s is changing: ask again", vm.Name)
+		return nil, api.Refused("the definition of %s is changing; try again", vm.Name)
 	}
 	unlisted := &ledger.VM{
 		ID: vm.VM, Name: vm.Name, Owner: vm.Owner, OwnerBoot: d.Boot, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning,

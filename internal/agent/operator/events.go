@@ -16,14 +16,14 @@ import (
 func (ap *API) eventRoutes() []api.Route {
 	return []api.Route{{
 		Pattern: "GET " + client.PathEvents, Need: api.NeedViewer, Stream: ap.streamEvents, Answer: client.Event{},
-		Summary: "Streams what happens, as server-sent events, from the copy of the ledger of the agent that answers.",
+		Summary: "Streams events from this agent's copy of the ledger, as server-sent events.",
 		Query: []api.Param{
 			{
-				Name: "after", About: "The id of the last event that is known. The header Last-Event-ID says the same, and counts more.",
+				Name: "after", About: "Resume after the event with this ID. The Last-Event-ID header takes precedence.",
 				Example: "1.2048.1",
 			},
-			{Name: "latest", About: "How many of the latest events come first, when none is known.", Example: "20"},
-			{Name: "follow", About: "With false the stream ends when there is nothing more.", Example: "false"},
+			{Name: "latest", About: "How many past events to send first, if no ID is given.", Example: "20"},
+			{Name: "follow", About: "If false, the stream ends after the past events.", Example: "false"},
 		},
 	}}
 }

@@ -41,5 +41,5 @@ func (*Audit) Skip(ctx context.Context) { auditOf(ctx).readOnly = true }
 // Acted logs a request that succeeded, and sends its notification.
 func (au *Audit) Acted(c *api.Call, q client.Act) {
 	au.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
-	(&Commands{d: au.d}).notifyActed(c, q)
+	(&Commands{d: au.d}).notifyActed(c, q, auditDetails{})
 }

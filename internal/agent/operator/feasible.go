@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -21,9 +22,12 @@ func (cm *Commands) feasible(what string, whenPossible bool, check func(*ledger.
 	}
 	in, heard := cm.d.Master.CurrentInput(m)
 	var err error
+	var why string
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		cm.d.Master.FillLedgerViews(s, &in, heard)
-		err = check(s, in, cm.d.Master.RecoveryConfig())
+		if err = check(s, in, cm.d.Master.RecoveryConfig()); err != nil {
+			why = plain.Clause(err.Error(), s.VMName)
+		}
 	})
 	waits := errors.Is(err, recovery.ErrMustWait)
 	switch {
@@ -32,9 +36,9 @@ func (cm *Commands) feasible(what string, whenPossible bool, check func(*ledger.
 	case in.Now.Sub(m.ReadyAt) < cm.d.Hosts.ConnectedFor() && len(cm.d.Evidence.Connected(m.Since)) < len(cm.d.Consensus.LiveHosts()):
 		return fmt.Errorf("a new master is still collecting the hosts' reports; try again in a moment: %w", haven.ErrUnavailable)
 	case waits:
-		return api.Refused("%s: %s. Nothing was changed. To migrate what can move now, and the rest once it can, add --when-possible", what, err)
+		return api.Refused("%s: %s. Nothing was changed. To migrate what can move now, and the rest once it can, add --when-possible", what, why)
 	}
-	return api.Refused("%s: %s. Nothing was changed", what, err)
+	return api.Refused("%s: %s. Nothing was changed", what, why)
 }
 
 // checkMaintenance refuses a maintenance whose VMs cannot be dealt with as requested.

@@ -32,7 +32,7 @@ func (au *Audit) atMaster(serve func(stale bool) (any, error)) func(context.Cont
 			if err == nil {
 				return answer, nil
 			}
-			au.d.Log.Debug("master did not answer for an operator", "master", master, "error", err)
+			au.d.Log.Debug("cannot forward a request to the master", "master", master, "error", err)
 		}
 		if au.d.Ledger.Generation() == 0 {
 			own := ""
@@ -72,7 +72,7 @@ func signAct(q *client.Act, c *api.Call) error {
 	}{{"by", q.By, maxBy}, {"reason", q.Reason, maxReason}} {
 		// It is shown on terminals, too.
 		if len(w.text) > w.limit || !utf8.ValidString(w.text) || strings.ContainsFunc(w.text, unicode.IsControl) {
-			return api.BadRequest(fmt.Errorf("%s: want at most %d characters on one line", w.name, w.limit))
+			return api.BadRequest(fmt.Errorf("%s must be one line of at most %d characters", w.name, w.limit))
 		}
 	}
 	c.Act = *q

@@ -58,7 +58,7 @@ func (cm *Commands) releaseFenced(ctx context.Context, c *api.Call, q client.Act
 		}
 	})
 	if fenced == nil {
-		return api.Refused("host %s does not wait for a release", id)
+		return api.Refused("%s is not waiting to be released after fencing", id)
 	}
 	return cm.audit.commitOne(ctx, ledger.ReleaseFenced{Host: id, Incident: fenced.Incident, By: q.By, Reason: q.Reason, At: c.At})
 }

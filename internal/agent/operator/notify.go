@@ -11,15 +11,20 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 )
 
 // notifyActed sends a notification about an operator's action.
-func (cm *Commands) notifyActed(c *api.Call, q client.Act) {
-	what := strings.TrimPrefix(c.URI(), "/v1/")
-	text := fmt.Sprintf("%s did: %s", q.By, what)
+func (cm *Commands) notifyActed(c *api.Call, q client.Act, with auditDetails) {
+	what, text := strings.TrimPrefix(c.URI(), "/v1/"), ""
+	act := (&auditedWrite{call: c, with: with}).act()
+	if act.By = q.By; c.Path("action") != "" {
+		act.Outcome = ledger.OutcomeBegun // The result of a power command has its own notification.
+	}
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { text = sentence(s, act) })
 	if q.Reason != "" {
-		text += ", because: " + q.Reason
+		text += ". Reason: " + q.Reason
 	}
 	cm.d.Notices.Notify(notify.Event{
 		Kind: notify.KindOperator, Host: haven.HostID(c.Path("host")), Text: text,
@@ -35,7 +40,7 @@ func (cm *Commands) testNotify(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	refuse := func(err error) error {
-		return &client.Error{Problem: client.Problem{Title: "nobody to notify", Status: http.StatusNotFound, Detail: err.Error()}}
+		return &client.Error{Problem: client.Problem{Title: "no notification target", Status: http.StatusNotFound, Detail: err.Error()}}
 	}
 	if cm.d.Notifier == nil {
 		return nil, refuse(fmt.Errorf("%w: none is configured", notify.ErrNoTarget))
@@ -47,7 +52,7 @@ func (cm *Commands) testNotify(ctx context.Context, c *api.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	cm.d.Log.Info("notifications were tested", "by", c.By, "target", q.Target)
+	cm.d.Log.Info("sent a test notification", "by", c.By, "target", q.Target)
 	answer := client.NotifyTested{By: cm.d.Host}
 	for _, o := range out {
 		answer.Targets = append(answer.Targets, client.NotifyOutcome{

@@ -36,12 +36,12 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	wish := ledger.SetWish{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { err = wish.CheckLevel(s) })
 	if err != nil {
-		return nil, api.Refused("%s", err)
+		return nil, cm.audit.refusal(err)
 	}
 	if err := cm.audit.commitOne(ctx, wish); err != nil {
 		return nil, err
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
-	cm.notifyActed(c, q.Act)
+	cm.notifyActed(c, q.Act, auditOf(ctx).with)
 	return cm.d.Views.VM(string(vm.VM))
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
 // operateLimit bounds an operator's power command. It is shorter than the agent's shutdown limit.
@@ -80,9 +82,14 @@ func deviceReadEvent(answer client.FenceAnswer, by string) notify.Event {
 	}
 	return notify.Event{
 		Kind: notify.KindOperator, Severity: notify.Info, Host: answer.Host,
-		Text: fmt.Sprintf("%s of %s, for %s: %s", answer.Action, answer.Host, by, strings.Join(words, ", ")),
+		Text: powerSentence(answer, by) + " (" + strings.Join(words, ", ") + ")",
 		ID:   notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), time.Now().UTC().Format(time.RFC3339Nano)),
 	}
+}
+
+// powerSentence says who did what to a host's power, or tried to.
+func powerSentence(answer client.FenceAnswer, by string) string {
+	return audit.Sentence(audit.Entry{By: by, Action: string(answer.Action), Host: string(answer.Host), Outcome: answer.Status})
 }
 
 // command records an operator's power command in the ledger and then sends it.
@@ -101,7 +108,7 @@ func (cm *Commands) command(
 		return nil, err
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
-	cm.notifyActed(c, q)
+	cm.notifyActed(c, q, auditDetails{})
 	permit := func(ctx context.Context) error {
 		if err := cm.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 			return err
@@ -132,7 +139,7 @@ func (cm *Commands) awaitCommand(
 	select {
 	case answer = <-over:
 	case <-timer.C:
-		answer.Status, answer.Detail = "begun", "it goes on; 'haven fence status "+string(answer.Host)+"' shows the power"
+		answer.Status, answer.Detail = "begun", "still in progress; to see the power state, run: haven fence status "+string(answer.Host)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -178,11 +185,11 @@ func (cm *Commands) runPowerCommand(
 	if err != nil {
 		answer.Status, answer.Detail = "failed", err.Error()
 	}
-	cm.d.Log.Warn("power command of an operator is over", "by", q.By, "host", answer.Host, "action", answer.Action, "status",
+	cm.d.Log.Warn("an operator's power command has finished", "by", q.By, "host", answer.Host, "action", answer.Action, "status",
 		answer.Status, "detail", answer.Detail)
 	cm.d.Notices.Notify(notify.Event{
 		Kind: notify.KindOperator, Host: answer.Host,
-		Text: fmt.Sprintf("%s of %s, for %s: %s: %s", answer.Action, answer.Host, q.By, answer.Status, answer.Detail),
+		Text: strings.TrimSuffix(powerSentence(answer, q.By)+": "+plain.Clause(answer.Detail, nil), ": "),
 		ID: notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), answer.Status,
 			time.Now().UTC().Format(time.RFC3339Nano)),
 	})
@@ -209,19 +216,19 @@ func (cm *Commands) mayOperate(id haven.HostID, action haven.FenceAction, q clie
 	case action == haven.ActionBlink:
 		return nil
 	case wrong != "":
-		return api.Refused("a device of host %s seems to be another host's: %s; when it is its own: haven host trust-bmc %s", id, wrong, id)
+		return api.Refused("a fence device of %s seems to belong to another host: %s. If it is the right one, run: haven host trust-bmc %s", id, wrong, id)
 	case pending:
-		return api.Refused("host %s is being fenced: its power is not touched before that is over", id)
+		return api.Refused("%s is being fenced; try again when that has finished", id)
 	case action == haven.ActionOn && cut:
 		return api.Refused("host %s was cut off its storage and has not booted since: it may still run VMs that were started elsewhere, and would write to their disks; power-cycle it first", id)
 	case action == haven.ActionOn && guests: // During a hold, the host may be what the manager needs.
-		return api.Refused("the guests of host %s are being recovered, and its boot would race with that; try again when that is over", id)
+		return api.Refused("the guests of host %s are being recovered, and booting it now would interfere; try again when that has finished", id)
 	case action == haven.ActionOn:
 		return nil
 	case id == cm.d.Host:
-		return api.Refused("host %s is the master: a host does not power itself off", id)
+		return api.Refused("%s is the master and cannot power itself off; first run: haven raft transfer", id)
 	case q.Force && q.By == api.ByLocal:
-		return api.BadRequest(errors.New("a live host is powered off by name, and root is nobody's name: use --by NAME"))
+		return api.BadRequest(errors.New("a forced power-off must be recorded under a person's name, not root: use --by NAME"))
 	case q.Force:
 		return nil
 	}

@@ -84,7 +84,7 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 			return api.Refused("there is a master again; run 'haven fence on %s' again if the host is still off", id)
 		}
 		if wrong := cm.d.Power.WrongDevice(id); wrong != "" {
-			return api.Refused("a device of host %s seems to be another host's: %s", id, wrong)
+			return api.Refused("a fence device of %s seems to belong to another host: %s", id, wrong)
 		}
 		return nil
 	}
@@ -106,7 +106,7 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 	act.Action = haven.ActionOn
 	record(ledger.OutcomeBegun, "")
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "quorum", false)
-	cm.notifyActed(c, q)
+	cm.notifyActed(c, q, auditDetails{})
 	return cm.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
 		defer leave()
 		ended := cm.runPowerCommand(ctx, answer, q, levels, permit)

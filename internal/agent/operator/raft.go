@@ -64,9 +64,9 @@ func (cm *Commands) saveLedger(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	if len(file) > client.MaxBackup {
-		return nil, api.Refused("the backup has %d octets, more than the %d that can be sent", len(file), client.MaxBackup)
+		return nil, api.Refused("the backup has %d bytes, more than the limit of %d", len(file), client.MaxBackup)
 	}
-	cm.d.Log.Warn("a backup of the ledger was given out", "by", c.By, "generation", s.Generation, "index", at.Index)
+	cm.d.Log.Warn("an operator downloaded a backup of the ledger", "by", c.By, "generation", s.Generation, "index", at.Index)
 	return client.Backup{File: file}, nil
 }
 
@@ -77,10 +77,10 @@ func (cm *Commands) restoreLedger(ctx context.Context, _ *api.Call, q client.Act
 		return api.BadRequest(err)
 	}
 	if h.Cluster != cm.d.Config.Current().Cluster {
-		return api.Refused("the backup is of cluster %q, this is %q", h.Cluster, cm.d.Config.Current().Cluster)
+		return api.Refused("the backup is from cluster %q, but this is %q", h.Cluster, cm.d.Config.Current().Cluster)
 	}
 	if why := cm.d.Consensus.PendingOperations(); why != "" && !q.Force {
-		return api.Refused("%s: the restored ledger would know nothing of it; wait for the end, or force it", why)
+		return api.Refused("%s, and the restored ledger would not know of it; wait until it has finished, or use --force", why)
 	}
 	return cm.d.Master.ReplaceLedger(ctx, h, state, q, cm.audit.begin)
 }

@@ -55,65 +55,65 @@ func listBy(key string, r api.Route, only ...api.Param) api.Route {
 	return r
 }
 
-var ofHost = api.Param{Name: "host", About: "Only those of this host.", Example: "kvm-01"}
+var ofHost = api.Param{Name: "host", About: "Only entries of this host.", Example: "kvm-01"}
 
 func (ap *API) viewRoutes() []api.Route {
-	plan := view("/v1/plan", "What would happen if hosts failed now: where each of their VMs would go, and how long it would take.",
+	plan := view("/v1/plan", "Returns where the VMs of some hosts would restart if those hosts failed now, and how long it would take.",
 		client.FailurePlan{},
 		func(ctx context.Context, c *api.Call) (any, error) {
 			return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.SurveyAndPlan(ctx, c.Query("fail")) })(ctx, c)
 		})
 	plan.Query = []api.Param{{
-		Name: "fail", About: "The hosts that fail at once, with commas between them.", Example: "kvm-01,kvm-02", Required: true,
+		Name: "fail", About: "The hosts that fail together, separated by commas.", Example: "kvm-01,kvm-02", Required: true,
 	}}
 	return []api.Route{
-		view("/v1/members", "The hosts as gossip shows them to the agent that answers.", client.Members{},
+		view("/v1/members", "Lists the gossip members, as this agent sees them.", client.Members{},
 			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Members(), nil }),
-		view("/v1/raft", "Raft as the agent that answers sees it.", client.Raft{},
+		view("/v1/raft", "Returns the Raft state of this agent.", client.Raft{},
 			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Raft(), nil }),
-		view("/v1/status", "The health of the cluster, and all that is held.", client.Status{},
+		view("/v1/status", "Returns the cluster's health, its failover readiness and everything that is blocked.", client.Status{},
 			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Status(), nil })),
-		listBy("host", view("/v1/hosts", "All configured hosts, with their verdicts and the evidence for them.", []client.Host{},
+		listBy("host", view("/v1/hosts", "Lists all configured hosts, with their verdicts and evidence.", []client.Host{},
 			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Hosts(), nil }))),
-		viewOf("/v1/hosts/{host}", "One configured host.", client.Host{},
+		viewOf("/v1/hosts/{host}", "Returns one configured host.", client.Host{},
 			func(ctx context.Context, c *api.Call) (any, error) {
 				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Host(haven.HostID(c.Path("host"))) })(ctx, c)
 			}),
-		listBy("at", viewOf("/v1/hosts/{host}/decisions", "The latest changes of a host's verdict, the latest first.", []client.Decision{},
+		listBy("at", viewOf("/v1/hosts/{host}/decisions", "Lists recent changes of a host's verdict, newest first.", []client.Decision{},
 			func(ctx context.Context, c *api.Call) (any, error) {
 				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Decisions(haven.HostID(c.Path("host"))) })(ctx, c)
 			})),
-		listBy("vm", view("/v1/vms", "All VMs that hosts report or that are protected.", []client.VM{},
+		listBy("vm", view("/v1/vms", "Lists all VMs, protected or not.", []client.VM{},
 			func(ctx context.Context, c *api.Call) (any, error) {
 				return ap.audit.atMaster(func(bool) (any, error) { return views.VMsOf(ap.d.Views.VMs(), haven.HostID(c.Query("host"))), nil })(ctx, c)
 			}), ofHost),
-		view("/v1/capacity", "Whether all VMs would find a host again if hosts failed.", client.Capacity{},
+		view("/v1/capacity", "Returns whether all VMs would fit on the remaining hosts after a failure.", client.Capacity{},
 			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.ViewCapacity() })),
 		plan,
-		view("/healthz", "Says that the agent answers.", client.Health{},
+		view("/healthz", "Liveness check: answers 200 while the agent runs.", client.Health{},
 			func(context.Context, *api.Call) (any, error) { return client.Health{Status: "ok"}, nil }),
-		view("/readyz", "Says that the agent takes part in a cluster that has a master; 503 when not.", client.Ready{},
+		view("/readyz", "Readiness check: answers 200 if the agent is in a cluster with a master, otherwise 503.", client.Ready{},
 			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Ready() }),
 	}
 }
 
 func (ap *API) incidentRoutes() []api.Route {
 	recording := viewOf("/v1/incidents/{id}/recording",
-		"A piece of what the flight recorder of the master, or else of the agent that answers, has of an incident.", client.RecordingPiece{},
+		"Returns part of an incident's recording, from the master or, without one, from this agent.", client.RecordingPiece{},
 		func(ctx context.Context, c *api.Call) (any, error) {
 			return ap.audit.atMaster(func(bool) (any, error) {
 				return ap.d.Detector.ReadRecording(ctx, haven.IncidentID(c.Path("id")), c.Query("offset"))
 			})(ctx, c)
 		})
-	recording.Query = []api.Param{{Name: "offset", About: "Where the piece begins, in bytes.", Example: "0"}}
+	recording.Query = []api.Param{{Name: "offset", About: "The offset of the part, in bytes.", Example: "0"}}
 	return []api.Route{
-		listBy("id", view("/v1/incidents", "All incidents, the latest first, without their time lines.", []client.Incident{},
+		listBy("id", view("/v1/incidents", "Lists all incidents, newest first, without their timelines.", []client.Incident{},
 			func(ctx context.Context, c *api.Call) (any, error) {
 				return ap.audit.atMaster(func(bool) (any, error) {
 					return views.IncidentsOf(ap.d.Views.Incidents(), haven.HostID(c.Query("host")), c.Query("state"))
 				})(ctx, c)
-			}), ofHost, api.Param{Name: "state", About: "Only those that are open, or closed.", Example: "open"}),
-		viewOf("/v1/incidents/{id}", "One incident with its time line.", client.Incident{},
+			}), ofHost, api.Param{Name: "state", About: "Only open, or only closed incidents.", Example: "open"}),
+		viewOf("/v1/incidents/{id}", "Returns one incident with its timeline.", client.Incident{},
 			func(ctx context.Context, c *api.Call) (any, error) {
 				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Incident(haven.IncidentID(c.Path("id"))) })(ctx, c)
 			}),
@@ -133,18 +133,18 @@ func (ap *API) actRoutes() []api.Route {
 	return []api.Route{
 		{
 			Pattern: "POST " + client.PathNotifyTest, Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.testNotify,
-			Summary: "Has the agent that answers send a test notification.", Body: client.NotifyTest{}, Answer: client.NotifyTested{},
+			Summary: "Sends a test notification from this agent.", Body: client.NotifyTest{}, Answer: client.NotifyTested{},
 			Errors: mayBeMissing,
 		},
-		ap.act("/v1/arm", api.NeedOperator, "Lets recovery fence hosts and start VMs again.", ap.commands.arm(true)),
-		ap.act("/v1/disarm", api.NeedOperator, "Keeps recovery from fencing hosts and starting VMs.", ap.commands.arm(false)),
+		ap.act("/v1/arm", api.NeedOperator, "Arms recovery: Haven may fence hosts and restart VMs.", ap.commands.arm(true)),
+		ap.act("/v1/disarm", api.NeedOperator, "Disarms recovery: Haven fences no host and restarts no VM.", ap.commands.arm(false)),
 		ap.act("/v1/hosts/{host}/maintenance", api.NeedOperator, "Puts a host into maintenance.", ap.commands.maintenance(true)),
 		ap.act("/v1/hosts/{host}/maintenance/end", api.NeedOperator, "Ends a host's maintenance.", ap.commands.maintenance(false)),
-		ap.act("/v1/vms/{vm}/migrate", api.NeedOperator, "Has a VM migrated, or takes that back.", ap.commands.askMove),
+		ap.act("/v1/vms/{vm}/migrate", api.NeedOperator, "Requests the migration of a VM, or cancels it.", ap.commands.askMove),
 		ap.act("/v1/hosts/{host}/confirm-dead", api.NeedOperator,
-			"Takes an operator's word that a host is off, as the proof that it is dead.", ap.commands.confirmDead),
-		ap.act("/v1/hosts/{host}/release", api.NeedAdmin, "Says that a host need not be waited for.", ap.commands.releaseHost),
-		ap.act("/v1/hosts/{host}/trust-bmc", api.NeedAdmin, "Clears the distrust of a host's fence devices.", ap.commands.trustPower),
+			"Confirms that a host is off, so that its VMs can restart elsewhere.", ap.commands.confirmDead),
+		ap.act("/v1/hosts/{host}/release", api.NeedAdmin, "Stops waiting for a host to report after the ledger was restored.", ap.commands.releaseHost),
+		ap.act("/v1/hosts/{host}/trust-bmc", api.NeedAdmin, "Marks a host's fence devices as trusted again.", ap.commands.trustPower),
 	}
 }
 
@@ -166,7 +166,7 @@ func (ap *API) acting(serve func(context.Context, *api.Call, client.Act) error) 
 			return nil, err
 		}
 		ap.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
-		ap.commands.notifyActed(c, q)
+		ap.commands.notifyActed(c, q, auditDetails{})
 		return client.Done{Status: "done"}, nil
 	}
 }
@@ -175,16 +175,16 @@ func (ap *API) acting(serve func(context.Context, *api.Call, client.Act) error) 
 func (ap *API) accessRoutes() []api.Route {
 	return append(ap.Sessions.Routes(), []api.Route{
 		api.WhoAmI(),
-		listBy("name", view(client.PathTokens, "The bearer tokens, without their secrets.", []client.Token{},
+		listBy("name", view(client.PathTokens, "Lists the API tokens, without their secrets.", []client.Token{},
 			ap.audit.atMaster(ap.commands.listTokens))),
 		{
 			Pattern: "POST " + client.PathTokens, Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.grantToken,
-			Summary: "Makes a bearer token, and tells its secret this once.", Body: client.TokenAct{}, Answer: client.NewToken{},
+			Summary: "Creates an API token. Its secret is returned only once.", Body: client.TokenAct{}, Answer: client.NewToken{},
 			Errors: []int{http.StatusConflict},
 		},
-		ap.act(client.PathTokens+"/{name}/revoke", api.NeedAdmin, "Ends a bearer token, and the sessions that were begun with it.",
+		ap.act(client.PathTokens+"/{name}/revoke", api.NeedAdmin, "Revokes an API token and ends its sessions.",
 			ap.commands.revokeToken),
-		listBy("at", view(client.PathAudit, "What operators did and tried, the latest first.", []client.Audit{},
+		listBy("at", view(client.PathAudit, "Lists the audit log, newest first.", []client.Audit{},
 			ap.audit.atMaster(ap.audit.viewAudit))),
 	}...)
 }
@@ -194,8 +194,8 @@ func (ap *API) doctorRoutes() []api.Route {
 	return []api.Route{
 		{
 			Pattern: "GET /v1/doctor", Need: api.NeedViewer,
-			Summary: "What is wrong or doubtful on each host and in the cluster, and what to do about it. Nothing is changed, but a lock test briefly creates an empty file on shared storage.",
-			Query:   []api.Param{{Name: "host", About: "Only these hosts, with commas between them; without it all.", Example: "kvm-03"}},
+			Summary: "Checks each host and the cluster, and returns the findings with their fixes. Nothing is changed, but a lock test briefly creates an empty file on shared storage.",
+			Query:   []api.Param{{Name: "host", About: "Only these hosts, separated by commas.", Example: "kvm-03"}},
 			Answer:  doctor.Report{}, Errors: mayBeMissing, Serve: ap.d.Doctor.ServeDoctor,
 		},
 		ap.drillRoute(),
@@ -207,7 +207,7 @@ func (ap *API) doctorRoutes() []api.Route {
 func (ap *API) drillRoute() api.Route {
 	return api.Route{
 		Pattern: "GET /v1/drill", Need: api.NeedOperator,
-		Summary: "How the failure of a host would go now: what is needed is really asked, read-only, and nothing is commanded or started.",
+		Summary: "Simulates the failure of a host, with real read-only queries to hosts, stores and BMCs. It changes nothing.",
 		Query:   []api.Param{{Name: "fail", About: "The hypervisor that fails.", Example: "kvm-03", Required: true}},
 		Answer:  client.Drill{}, Errors: mayBeRefused, Serve: ap.serveDrill,
 	}
@@ -231,15 +231,15 @@ func (ap *API) keyRoutes() []api.Route {
 	return []api.Route{
 		{
 			Pattern: "GET " + client.PathKeys, Need: api.NeedViewer,
-			Summary: "The gossip keys of all hosts, by fingerprint, and what comes next in a rotation.", Answer: client.Keys{},
+			Summary: "Lists the fingerprints of each host's gossip keys, and the next step of a rotation.", Answer: client.Keys{},
 			Serve: func(ctx context.Context, _ *api.Call) (any, error) {
 				hosts := ap.d.Keyring.All(ctx)
 				return client.Keys{Hosts: hosts, Next: keyring.NextStep(hosts)}, nil
 			},
 		},
-		ap.act(client.PathKeys+"/"+client.KeyStepAdd, api.NeedAdmin, "Installs a gossip key on every host, a new one unless it is given.",
+		ap.act(client.PathKeys+"/"+client.KeyStepAdd, api.NeedAdmin, "Installs a gossip key on every host. Without a key in the body, it generates one.",
 			ap.d.Keyring.Rotate(client.KeyStepAdd)),
-		ap.act(client.PathKeys+"/"+client.KeyStepUse, api.NeedAdmin, "Has every host encrypt gossip with an installed key.",
+		ap.act(client.PathKeys+"/"+client.KeyStepUse, api.NeedAdmin, "Switches every host to an installed gossip key.",
 			ap.d.Keyring.Rotate(client.KeyStepUse)),
 		ap.act(client.PathKeys+"/"+client.KeyStepRemove, api.NeedAdmin, "Removes a gossip key from every host.",
 			ap.d.Keyring.Rotate(client.KeyStepRemove)),
@@ -255,40 +255,40 @@ func (ap *API) operateRoutes() []api.Route {
 			Errors: mayBeRefused,
 		},
 		ap.act("/v1/hosts/{host}/fence/readmit", api.NeedOperator, "Restores a host's access to its storage.", ap.commands.readmit),
-		ap.act("/v1/hosts/{host}/fence/release", api.NeedOperator, "Gives a host that was fenced VMs again.", ap.commands.releaseFenced),
-		listBy("at", view(client.PathActs, "What operators did about power, the latest first.", []client.FenceAct{},
+		ap.act("/v1/hosts/{host}/fence/release", api.NeedOperator, "Allows a fenced host to run VMs again.", ap.commands.releaseFenced),
+		listBy("at", view(client.PathActs, "Lists operators' power and fencing actions, newest first.", []client.FenceAct{},
 			ap.audit.atMaster(ap.audit.viewActs))),
-		ap.act(client.PathCapReset, api.NeedOperator, "Lets the power-downs so far count no more against the limit.", ap.commands.resetCap),
+		ap.act(client.PathCapReset, api.NeedOperator, "Resets the count of power-offs that fencing.limit applies to.", ap.commands.resetCap),
 	}
 }
 
 // policyRoutes returns the routes that read and set VM policies.
 func (ap *API) policyRoutes() []api.Route {
 	return []api.Route{
-		viewOf("/v1/vms/{vm}", "One VM, by its UUID or name, with its policy.", client.VMDetail{},
+		viewOf("/v1/vms/{vm}", "Returns one VM, by name or UUID, with its policy.", client.VMDetail{},
 			func(ctx context.Context, c *api.Call) (any, error) {
 				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.VM(c.Path("vm")) })(ctx, c)
 			}),
 		{
 			Pattern: "POST /v1/vms/{vm}/policy", Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.setPolicy,
-			Summary: "Says how a VM is treated. What the body does not name stays as it is.", Body: client.VMAct{}, Answer: client.VMDetail{},
+			Summary: "Changes a VM's protection and policy. Fields that the body omits are kept.", Body: client.VMAct{}, Answer: client.VMDetail{},
 			Errors: mayBeRefused,
 		},
-		ap.act("/v1/vms/{vm}/retry", api.NeedOperator, "Tries a VM that waits for a start again now.", ap.commands.retryVM),
-		ap.act("/v1/vms/{vm}/start", api.NeedOperator, "Starts a VM that its user had stopped on a host that is gone.", ap.commands.startVM),
+		ap.act("/v1/vms/{vm}/retry", api.NeedOperator, "Retries the start of a waiting VM now.", ap.commands.retryVM),
+		ap.act("/v1/vms/{vm}/start", api.NeedOperator, "Starts a VM that was stopped before its host failed.", ap.commands.startVM),
 	}
 }
 
 // raftRoutes returns the routes that administer Raft. Its status is in viewRoutes.
 func (ap *API) raftRoutes() []api.Route {
-	restore := ap.act(client.PathRestore, api.NeedAdmin, "Replaces the ledger by a backup, as the next generation.", ap.commands.restoreLedger)
+	restore := ap.act(client.PathRestore, api.NeedAdmin, "Restores the ledger from a backup, as a new generation.", ap.commands.restoreLedger)
 	restore.MaxBytes = client.MaxRestore
 	return []api.Route{
-		ap.act(client.PathTransfer, api.NeedAdmin, "Has another voter become the master.", ap.commands.transfer),
-		ap.act(client.PathRaft+"/servers/{host}/remove", api.NeedAdmin, "Takes a host's vote.", ap.commands.removeServer),
+		ap.act(client.PathTransfer, api.NeedAdmin, "Moves the master role to another voter.", ap.commands.transfer),
+		ap.act(client.PathRaft+"/servers/{host}/remove", api.NeedAdmin, "Removes a host from the voters.", ap.commands.removeServer),
 		{
 			Pattern: "GET " + client.PathBackup, Need: api.NeedAdmin, Serve: ap.commands.saveLedger,
-			Summary: "A backup of the ledger. It may hold secrets of VMs.", Answer: client.Backup{}, Errors: mayBeRefused,
+			Summary: "Returns a backup of the ledger. It may contain secrets from VM definitions.", Answer: client.Backup{}, Errors: mayBeRefused,
 		},
 		restore,
 	}

@@ -40,7 +40,7 @@ func (cm *Commands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 		q.Days = tokenDays
 	}
 	if q.Days < 1 || q.Days > maxTokenDays {
-		return nil, api.BadRequest(fmt.Errorf("days: want 1 to %d", maxTokenDays))
+		return nil, api.BadRequest(fmt.Errorf("a token must be valid for 1 to %d days", maxTokenDays))
 	}
 	if _, err := pki.ParseRole(q.Role); err != nil {
 		return nil, api.BadRequest(err)
@@ -56,7 +56,7 @@ func (cm *Commands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "token_name", t.Name, "role", t.Role)
-	cm.notifyActed(c, q.Act)
+	cm.notifyActed(c, q.Act, auditOf(ctx).with)
 	return client.NewToken{Token: viewToken(&t), Secret: secret}, nil
 }
 

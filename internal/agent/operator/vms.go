@@ -18,6 +18,9 @@ func (cm *Commands) retryVM(ctx context.Context, c *api.Call, q client.Act) erro
 	if err != nil {
 		return err
 	}
+	if vm.State == haven.VMRunning && vm.Hold.Reason == "" && vm.Phase == string(ledger.PhaseOwned) {
+		return api.Refused("%s is already running on %s", vm.Name, vm.Owner)
+	}
 	if err := cm.checkRetry(vm); err != nil {
 		return err
 	}
@@ -31,6 +34,9 @@ func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) erro
 	vm, err := cm.d.Views.FindVM(c.Path("vm"))
 	if err != nil {
 		return err
+	}
+	if vm.State == haven.VMRunning {
+		return api.Refused("%s is already running on %s", vm.Name, vm.Owner)
 	}
 	if err := cm.checkStart(vm); err != nil {
 		return err
@@ -50,7 +56,7 @@ func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) erro
 		}
 	})
 	if len(found) > 1 {
-		return api.BadRequest(fmt.Errorf("%d VMs are called %q: give the UUID", len(found), name))
+		return api.BadRequest(fmt.Errorf("%d VMs are named %q; use the UUID, which 'haven vms --wide' shows", len(found), name))
 	}
 	if _, known := cm.d.Config.Current().Host(q.To); q.To != "" && !known {
 		return fmt.Errorf("host %q: %w", q.To, haven.ErrNotFound)

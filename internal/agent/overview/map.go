@@ -139,7 +139,6 @@ func placeVMs(hosts []client.MapHost, f mapFacts) {
 		on *client.MapHost
 	}
 	liveliness := []client.RunState{client.RunStopped, client.RunDown, client.RunUnknown, client.RunPaused, client.RunMigrating, client.RunRunning}
-	names := vmNames(f.vms)
 	tiles := make(map[haven.VMID]tile, len(f.vms))
 	for i := range f.vms {
 		vm := &f.vms[i]
@@ -150,7 +149,7 @@ func placeVMs(hosts []client.MapHost, f mapFacts) {
 		if on == nil {
 			continue
 		}
-		t := tile{mapVM(vm, on, f, names), on}
+		t := tile{mapVM(vm, on, f), on}
 		if other, twice := tiles[vm.VM]; !twice || slices.Index(liveliness, t.State) > slices.Index(liveliness, other.State) {
 			tiles[vm.VM] = t
 		}
@@ -163,21 +162,13 @@ func placeVMs(hosts []client.MapHost, f mapFacts) {
 	}
 }
 
-func vmNames(vms []client.VM) plain.Names {
-	names := make(map[haven.VMID]string, len(vms))
-	for i := range vms {
-		names[vms[i].VM] = vms[i].Name
-	}
-	return func(id haven.VMID) string { return names[id] }
-}
-
-func mapVM(vm *client.VM, on *client.MapHost, f mapFacts, names plain.Names) client.MapVM {
+func mapVM(vm *client.VM, on *client.MapHost, f mapFacts) client.MapVM {
 	t := client.MapVM{
 		VM: vm.VM, Name: vm.Name, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, State: runState(vm, on.State, f.stopped[placedVM{vm.Owner, vm.VM}]),
 		Unprotected: !meantToRestart(vm), Manager: vm.Manager, Hold: vm.Hold.Reason,
 	}
 	if t.Hold != "" {
-		t.Why = plain.Text(plain.HoldTitle(t.Hold), names)
+		t.Why = plain.Sentence(plain.HoldTitle(t.Hold))
 	}
 	if from := f.from[vm.VM]; from != on.Host {
 		t.From = from

@@ -114,7 +114,7 @@ func (w whatIf) caseOf(cause drill.Cause) (client.WhatIfCase, forecast.Tally) {
 	tally := forecast.Count(c.VMs, w.forecast.Locks)
 	c.Outcome, c.Summary, c.Total = tally.Outcome(), plain.Sentence(tally.Clause()), tally.Last
 	if i := slices.IndexFunc(c.VMs, func(vm client.WhatIfVM) bool { return vm.Hold != "" && !vm.Unprotected }); i >= 0 {
-		c.Fix = plain.HoldAdvice(c.VMs[i].Hold, w.host, c.VMs[i].Name)
+		c.Fix = forecast.Fix(c.VMs[i].Hold, w.host, c.VMs[i].Name)
 	}
 	return c, tally
 }
@@ -134,7 +134,6 @@ func (w whatIf) fate(vm *client.VM, r drill.Result) client.WhatIfVM {
 	if i := slices.IndexFunc(r.VMs, func(p drill.VM) bool { return p.ID == vm.VM }); i >= 0 {
 		played = r.VMs[i]
 	}
-	hold := cmp.Or(played.Hold, r.Hold)
 	switch {
 	case played.To != "":
 		v.To, v.Runs, v.Unprotected = played.To, client.MillisOf(played.Runs), false
@@ -149,10 +148,18 @@ func (w whatIf) fate(vm *client.VM, r drill.Result) client.WhatIfVM {
 		v.RecoveredBy = vm.RecoveredBy
 	case vm.RecoveredBy != "" && r.HostOff:
 		v.Hold, v.Why = haven.HoldPlatform, plain.Sentence(w.platform)
-	case hold.Reason != "":
-		v.Hold, v.Why = hold.Reason, plain.Sentence(plain.Hold(hold, w.names))
+	case played.Hold.Reason != "":
+		v.Hold, v.Why = played.Hold.Reason, plain.Sentence(plain.Hold(played.Hold, w.names))
 	default:
-		v.Why = fmt.Sprintf("Haven could not confirm that %s is off.", w.host)
+		v.Hold, v.Why = r.Hold.Reason, plain.Sentence(forecast.Cause(r.Hold.Reason))
 	}
 	return v
+}
+
+func vmNames(vms []client.VM) plain.Names {
+	names := make(map[haven.VMID]string, len(vms))
+	for i := range vms {
+		names[vms[i].VM] = vms[i].Name
+	}
+	return func(id haven.VMID) string { return names[id] }
 }

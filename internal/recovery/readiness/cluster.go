@@ -92,7 +92,7 @@ func unlisted(h Host) (x finding, found bool) {
 	case h.Witness || !h.InService:
 		return x, false
 	case h.Dark:
-		x = blocking(client.CauseHostSilent, h.ID, "no sign of life, and not proved off; only its own VMs wait for it",
+		x = blocking(client.CauseHostSilent, h.ID, "no sign of life, and not confirmed off; only its own VMs wait for it",
 			"Power {host} on. If it is off: haven fence confirm {host}")
 		return x.at(client.LevelWarning), true
 	case h.Silent:

@@ -65,7 +65,7 @@ func fenceHolds(f Facts, h Host) (all []finding) {
 	case haven.HoldIdentity:
 		add(client.CauseFenceUntrusted, "a fence device seems to belong to another host", fencing.FailureIdentity.Advice())
 	case haven.HoldCap:
-		add(client.CausePowerDownLimit, "the limit on power-downs is used up", "Wait for the window of fencing.limit to pass, or raise the limit")
+		add(client.CausePowerDownLimit, "the limit on power-offs is reached", "Wait for the window of fencing.limit to pass, raise the limit, or run: haven fence cap reset")
 	default:
 		add(client.CauseSafetyLimit, h.FenceHold.Reason+": "+h.FenceHold.Detail, "")
 	}

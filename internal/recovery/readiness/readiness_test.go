@@ -87,7 +87,7 @@ func TestBlockingCauses(t *testing.T) {
 		{fenceHold(haven.HoldActionNone), client.CauseFencingOff, "yny", "b: fencing.action is none"},
 		{fenceHold(haven.HoldNoDevice), client.CauseNoFenceDevice, "yny", "b: no fence device"},
 		{fenceHold(haven.HoldIdentity), client.CauseFenceUntrusted, "yny", "belong to another host"},
-		{fenceHold(haven.HoldCap), client.CausePowerDownLimit, "yny", "limit on power-downs"},
+		{fenceHold(haven.HoldCap), client.CausePowerDownLimit, "yny", "limit on power-offs"},
 		{fenceHold(haven.HoldMaintenance), client.CauseMaintenance, "yny", "b: in maintenance"},
 		{fenceHold("a-new-hold"), client.CauseSafetyLimit, "yny", "a-new-hold"},
 		{onB(func(h *readiness.Host) { h.ConfigDiffers = true }), client.CauseConfigDiffers, "nnn", "b: the configuration differs from that of the master, a"},

@@ -80,7 +80,7 @@ func TestDoctorAndDrill(t *testing.T) {
 	})
 	untilWithin(t, c, "/v1/doctor", "the host that is away", answerTime, func(r doctor.Report) bool {
 		return slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool {
-			return f.Weight == doctor.Fail && f.Check == "agent" && slices.Equal(f.Hosts, []haven.HostID{victim.ID}) && strings.Contains(f.Found, "told nothing")
+			return f.Weight == doctor.Fail && f.Check == "agent" && slices.Equal(f.Hosts, []haven.HostID{victim.ID}) && strings.Contains(f.Found, "did not respond")
 		})
 	})
 }

@@ -1,0 +1,142 @@
+package audit
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+func notPrintable(r rune) bool { return !unicode.IsPrint(r) }
+
+// with returns the formatted value, or nothing if the value is empty.
+func with(format, value string) string {
+	if value == "" {
+		return ""
+	}
+	return fmt.Sprintf(format, value)
+}
+
+// ledgerAction is for entries without a request.
+func ledgerAction(kind, host string) action {
+	switch kind {
+	case "cap-reset":
+		return clusterAction("fence/cap/reset", "", details{})
+	case "confirm":
+		return hostAction("confirm-dead", host, details{})
+	case "trust-bmc":
+		return hostAction(kind, host, details{})
+	}
+	return hostAction("fence/"+kind, host, details{})
+}
+
+func hostAction(route, host string, d details) action {
+	switch {
+	case route == "remove" && d.Cancel:
+		return action{"cancel", "cancelled", "the removal of " + host}
+	case route == "remove" && d.Drain:
+		return action{"start", "started", "draining and removing " + host}
+	}
+	vms := map[string]string{"migrate": ", migrating its VMs", "shutdown": ", shutting down its VMs"}[d.VMs]
+	return map[string]action{
+		"maintenance":     {"put", "put", host + " into maintenance" + vms},
+		"maintenance/end": {"end", "ended", "the maintenance of " + host},
+		"confirm-dead":    {"confirm", "confirmed", "that " + host + " is off"},
+		"release":         {"stop", "stopped", "waiting for " + host + " after a restore"},
+		"trust-bmc":       {"mark", "marked", "the BMC of " + host + " as trusted"},
+		"remove":          {"remove", "removed", host + " from the cluster"},
+		"fence/on":        {"power", "powered", "on " + host},
+		"fence/off":       {"power", "powered", "off " + host},
+		"fence/blink":     {"switch", "switched", "the identify light of " + host},
+		"fence/status":    {"read", "read", "the power state of " + host},
+		"fence/test":      {"test", "tested", "the fence devices of " + host},
+		"fence/readmit":   {"restore", "restored", "the storage access of " + host},
+		"fence/release":   {"allow", "allowed", host + " to run VMs again"},
+	}[route]
+}
+
+func vmAction(route, vm string, d details) action {
+	switch {
+	case route == "migrate" && d.Cancel:
+		return action{"cancel", "cancelled", "the migration of " + vm}
+	case route == "policy":
+		return policyAction(vm, d)
+	}
+	return map[string]action{
+		"migrate": {"request", "requested", "the migration of " + vm + with(" to %s", d.To)},
+		"retry":   {"retry", "retried", "the start of " + vm},
+		"start":   {"start", "started", vm},
+	}[route]
+}
+
+func policyAction(vm string, d details) action {
+	var changes []string
+	for _, key := range slices.Sorted(maps.Keys(d.Set)) {
+		changes = append(changes, key+"="+policyValue(d.Set[key]))
+	}
+	for _, key := range d.Clear {
+		changes = append(changes, key+" reset")
+	}
+	list := with(" (%s)", strings.Join(changes, ", "))
+	switch d.Protect {
+	case "yes":
+		return action{"protect", "protected", vm + list}
+	case "no":
+		return action{"stop", "stopped", "protecting " + vm + list}
+	}
+	return action{"change", "changed", "the policy of " + vm + list}
+}
+
+func policyValue(v any) string {
+	switch v := v.(type) {
+	case string:
+		return v
+	case []any:
+		items := make([]string, len(v))
+		for i, item := range v {
+			items[i] = policyValue(item)
+		}
+		return cmp.Or(strings.Join(items, ","), "none")
+	}
+	text, _ := json.Marshal(v) // It was read from JSON.
+	return string(text)
+}
+
+func clusterAction(route, name string, d details) action {
+	token := "an API token"
+	if name := cmp.Or(name, d.Name); name != "" {
+		token = "the API token " + strconv.Quote(name)
+	}
+	disarm := "recovery"
+	if d.Now {
+		disarm += ", including what was under way"
+	}
+	return map[string]action{
+		"arm":                 {"arm", "armed", "recovery"},
+		"disarm":              {"disarm", "disarmed", disarm},
+		"fence/cap/reset":     {"reset", "reset", "the count of power-offs"},
+		"notify/test":         {"send", "sent", "a test notification"},
+		"drill":               {"run", "ran", "a drill"},
+		"tokens":              {"create", "created", token + with(" (%s)", d.Role)},
+		"tokens/revoke":       {"revoke", "revoked", token},
+		"keys/install":        {"install", "installed", "a gossip key"},
+		"keys/use":            {"switch", "switched", "to another gossip key"},
+		"keys/remove":         {"remove", "removed", "a gossip key"},
+		"raft/transfer":       {"move", "moved", "the master role to " + cmp.Or(d.To, "another host")},
+		"raft/servers/remove": {"remove", "removed", name + " from the voters"},
+		"raft/snapshot":       {"download", "downloaded", "a backup of the ledger"},
+		"raft/restore":        {"restore", "restored", "the ledger from a backup"},
+		"config":              {"change", "changed", "the settings" + with(" (%s)", d.Change)},
+		"config/rollback":     {"roll", "rolled", "back the settings" + with(" %s", d.Change)},
+		"config/adopt":        {"move", "moved", "the settings from the hosts' files into the cluster"},
+		"invitations":         {"create", "created", "a join token" + with(" for %s", strings.TrimPrefix(d.Change, "invite "))},
+		"invitations/revoke":  {"revoke", "revoked", "the join token of " + name},
+		"signer":              {"set", "set", "the key that signs the hosts' certificates"},
+		"join/redeem":         {"join", "joined", "the cluster"},
+		"join/withdraw":       {"withdraw", "withdrew", "from joining the cluster"},
+	}[route]
+}

@@ -1,0 +1,34 @@
+package sim_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+)
+
+// Refusals and audit entries name VMs and hosts, and quote no route and no ledger command.
+func TestRefusalsAndAuditArePlain(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, VMs: 2, Script: func(c *sim.Cluster) {
+		vm, running := "/v1/vms/"+string(sim.VMID(2)), "vm2 is already running on "+string(c.At(2).ID)
+		if err := c.Operate(vm+"/start", client.Act{By: "maria"}); err == nil || !strings.HasSuffix(err.Error(), running) {
+			c.Broken("start of a running VM: %v", err)
+		}
+		if err := c.Operate(vm+"/migrate", client.Act{By: "maria", To: c.At(2).ID}); err == nil || !strings.HasSuffix(err.Error(), "vm2 is already on "+string(c.At(2).ID)) {
+			c.Broken("migration to its own host: %v", err)
+		}
+		if err := c.Operate(client.PathTokens, client.TokenAct{Name: "ci", Role: "admin"}); err != nil {
+			c.Broken("token: %v", err)
+		}
+		var log []client.Audit
+		if err := c.Ask(c.Slave(), client.PathAudit, &log); err != nil || len(log) != 3 {
+			c.Broken("audit log: %+v, %v", log, err)
+			return
+		}
+		if !strings.HasSuffix(log[0].Sentence, ` created the API token "ci" (admin)`) || strings.Contains(log[1].DetailText, "ledger") ||
+			!strings.HasSuffix(log[2].Sentence, " tried to start vm2") || log[2].DetailText != running {
+			c.Broken("audit log: %+v", log)
+		}
+	}})
+}
