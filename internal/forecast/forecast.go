@@ -140,7 +140,7 @@ func About(ms client.Millis) string { return "about " + plain.Duration(max(ms, 1
 // Proof says how Haven would know that the host's VMs can be restarted. An empty kind means that
 // it would not.
 func Proof(host haven.HostID, cause string, kind haven.ProofKind) string {
-	text := "Haven could not confirm that %s is off, so it would restart nothing."
+	text := "Nothing would confirm that %s is off, so Haven would restart none of its VMs."
 	switch kind {
 	case haven.ProofPowerOff, haven.ProofDevice:
 		text = "Haven would power %s off through its fence device, and confirm that it is off."

@@ -179,7 +179,11 @@ func (dr *Doctor) scene(ctx context.Context, m *master.Term, host haven.HostID, 
 
 // drillNeighbours has the host's neighbours probe it, as they would if it were suspected.
 func (dr *Doctor) drillNeighbours(ctx context.Context, host haven.HostID, q *probeLog) []drill.Neighbour {
-	ids := dr.d.Prober.NeighboursFor(host, detectorcfg.Of(dr.d.Config.Current()).ProbeCount)
+	n := detectorcfg.Of(dr.d.Config.Current()).ProbeCount
+	if host == dr.d.Host {
+		n++ // One of them may be the next master.
+	}
+	ids := dr.d.Prober.NeighboursFor(host, n)
 	all := make([]drill.Neighbour, len(ids))
 	parts := map[haven.EvidenceKind]string{haven.EvidenceProbeAgent: "agent", haven.EvidenceProbeHelper: "helper", haven.EvidenceProbeTCP: "TCP port"}
 	kinds := []haven.EvidenceKind{haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP}

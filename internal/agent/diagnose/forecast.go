@@ -3,6 +3,8 @@ package diagnose
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -40,7 +42,7 @@ func (dr *Doctor) Forecast(ctx context.Context, host haven.HostID, causes ...dri
 	s := dr.newScene(m, host, &probeLog{})
 	s.Ask, s.Locks = guessedAsk, drillLocks(f.Locks)
 	views := m.LastInput().Hosts
-	for _, id := range dr.d.Config.Current().Hypervisors() {
+	for _, id := range slices.Sorted(maps.Keys(views)) {
 		if id != host && id != dr.d.Host && views[id].Connected {
 			s.Neighbours = append(s.Neighbours, drill.Neighbour{Host: id, Took: guessedAsk})
 		}

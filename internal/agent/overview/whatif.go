@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/diagnose"
@@ -149,11 +150,18 @@ func (w whatIf) fate(vm *client.VM, r drill.Result) client.WhatIfVM {
 	case vm.RecoveredBy != "" && r.HostOff:
 		v.Hold, v.Why = haven.HoldPlatform, plain.Sentence(w.platform)
 	case played.Hold.Reason != "":
+		played.Hold.Detail = withoutHost(played.Hold.Detail, w.host)
 		v.Hold, v.Why = played.Hold.Reason, plain.Sentence(plain.Hold(played.Hold, w.names))
 	default:
 		v.Hold, v.Why = r.Hold.Reason, plain.Sentence(forecast.Cause(r.Hold.Reason))
 	}
 	return v
+}
+
+// withoutHost drops from the planner's "a: why; b: why" that the failing host is down: it is not.
+func withoutHost(detail string, host haven.HostID) string {
+	parts := slices.DeleteFunc(strings.Split(detail, "; "), func(p string) bool { return strings.HasPrefix(p, string(host)+": ") })
+	return strings.Join(parts, "; ")
 }
 
 func vmNames(vms []client.VM) plain.Names {

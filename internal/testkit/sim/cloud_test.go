@@ -121,6 +121,14 @@ func TestCloudRecoversGuests(t *testing.T) {
 		} else if vms := drill.Walks[0].VMs; len(vms) != 8 || vms[1].Name != "router" || vms[1].RecoveredBy != haven.ManagerNova || vms[0].To == "" {
 			c.Broken("the drill has %+v", vms)
 		}
+		var w client.WhatIf
+		if err := c.Ask(c.Master(), "/v1/hosts/"+string(victim.ID)+"/what-if", &w); err != nil ||
+			!strings.Contains(w.Cases[0].Summary, "would recover 4 guests in its own time; 2 unprotected VMs") || w.Cases[2].Outcome != client.OutcomeBlocked {
+			c.Broken("what-if: %+v, %v", w, err)
+		}
+		if vms := onMap(c, c.Master(), victim).VMs; len(vms) < 7 || vms[0].Name != "db" || vms[0].Manager != haven.ManagerNova || vms[0].Unprotected {
+			c.Broken("the map has %+v", vms)
+		}
 		victim.Freeze(true)
 		takenOver(c, victim)
 		c.Recovered(time.Second, victim.N())

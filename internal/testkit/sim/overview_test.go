@@ -1,13 +1,16 @@
 package sim_test
 
 import (
+	"encoding/json"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/testkit/sim"
+	"github.com/haven-ha/haven/test/cost"
 )
 
 // onMap returns a host of the map as the agent at answers it.
@@ -82,6 +85,25 @@ func TestMapAndDowntimeFollowAFailure(t *testing.T) {
 		}
 		if err := c.Ask(c.Master(), client.PathDowntime+"?vm=nobody", &d); err == nil {
 			c.Broken("an unknown VM has a history")
+		}
+	}})
+}
+
+// With -args -scale 200 it prints what the master spends on the map and on a what-if.
+func TestOverviewCost(t *testing.T) {
+	hosts, err := strconv.Atoi(*flagScale)
+	if err != nil {
+		t.Skip("it takes minutes: -args -scale HOSTS")
+	}
+	sim.Play(t, sim.Scenario{Seed: 1, Hosts: hosts, VMs: hosts * vmsPerHost, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
+		c.Sleep(5 * time.Second)
+		for _, path := range []string{client.PathMap, "/v1/hosts/" + string(c.Slave().ID) + "/what-if"} {
+			var answer json.RawMessage
+			begun := cost.CPU()
+			if err := c.Ask(c.Master(), path, &answer); err != nil {
+				t.Error(err)
+			}
+			t.Logf("%s: %d KiB, at most %s of CPU: %.200s", path, len(answer)>>10, cost.CPU()-begun, answer)
 		}
 	}})
 }

@@ -105,3 +105,42 @@ func TestWhatIfSaysWhatWouldNotRestart(t *testing.T) {
 		}
 	}})
 }
+
+// Whatever would keep a VM down is named, for the master's host beside a witness too.
+func TestWhatIfNamesTheObstacle(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 2, Witnesses: 1, VMs: 2, Script: func(c *sim.Cluster) {
+		victim, witness := c.At(1), c.At(3)
+		path := "/v1/hosts/" + string(victim.ID)
+		says := func(outcome client.Outcome, hold string) {
+			var w client.WhatIf
+			if !c.Until("a what-if with the hold "+hold, time.Minute, func() bool {
+				c.Sleep(3 * time.Second)
+				w = client.WhatIf{}
+				return c.Ask(witness, path+"/what-if", &w) == nil && w.Cases[0].Outcome == outcome && w.Cases[0].VMs[0].Hold == hold && w.Cases[0].VMs[0].Why != ""
+			}) || strings.Contains(w.Cases[0].VMs[0].Why, string(victim.ID)+":") {
+				c.Broken("it says %+v", w)
+			}
+		}
+		operate := func(path string, act any) {
+			if err := c.Operate(path, act); err != nil {
+				c.Broken("%s: %v", path, err)
+			}
+		}
+		whatIf(c, victim, "hung")
+		operate("/v1/disarm", client.Act{Reason: "test"})
+		says(client.OutcomeBlocked, haven.HoldDisarmed)
+		operate("/v1/arm", client.Act{})
+		operate(path+"/maintenance", client.Act{Reason: "test"})
+		says(client.OutcomeBlocked, haven.HoldMaintenance)
+		operate(path+"/maintenance/end", client.Act{})
+		c.At(2).Machine.Memory(1024)
+		says(client.OutcomeBlocked, haven.HoldCapacity)
+		c.At(2).Machine.Memory(8192)
+		operate("/v1/vms/vm1/policy", client.VMAct{Protect: "no"})
+		says(client.OutcomeNothing, "")
+		operate("/v1/vms/vm1/policy", client.VMAct{Protect: "yes"})
+		if err := c.Ask(victim, "/v1/hosts/"+string(witness.ID)+"/what-if", new(client.WhatIf)); err == nil || !strings.Contains(err.Error(), "witness") {
+			c.Broken("what-if of the witness: %v", err)
+		}
+	}})
+}
