@@ -82,9 +82,9 @@ func TestStoreOnADevice(t *testing.T) {
 	out, _ := haven(t, 0, "store", "init", lun, "--cluster", "lab", "--slots", "16")
 	says(t, out, lun+" is now store", "of cluster lab")
 	_, why = haven(t, 1, "store", "init", lun, "--cluster", "lab")
-	says(t, why, `of cluster "lab" is there`, "(--replace)")
+	says(t, why, `of cluster "lab" already exists`, "--replace")
 	_, why = haven(t, 1, "store", "init", lun, "--cluster", "lab", "--erase", storagebeat.EraseName(lun, "lab"))
-	says(t, why, `of cluster "lab" is there`)
+	says(t, why, `of cluster "lab" already exists`)
 
 	child, err := storagebeat.NewChild(storagebeat.ChildConfig{
 		Command: []string{"/proc/self/exe", storeChild}, Type: storagebeat.TypeBlock, Path: lun, Cluster: "lab", Timeout: 10 * time.Second,
@@ -125,7 +125,7 @@ func TestStoreOnADevice(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	_, why = haven(t, 1, "store", "init", used, "--cluster", "lab")
-	says(t, why, "ext4", "(--erase)", storagebeat.EraseName(used, "lab"))
+	says(t, why, "ext4", "--erase", storagebeat.EraseName(used, "lab"))
 	haven(t, 2, "store", "init", used, "--cluster", "lab", "--erase", used)
 	haven(t, 0, "store", "init", used, "--cluster", "lab", "--erase", storagebeat.EraseName(used, "lab"))
 }

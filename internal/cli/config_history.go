@@ -41,7 +41,7 @@ func (a *app) configHistory() *cobra.Command {
 		if len(versions) > 0 {
 			is = func(r client.SettingsRevision) bool { return r.Version == versions[0] }
 		}
-		return listed(a, cmd, to, client.PathConfigHistory, "version in the history", is, a.showHistory, func(r client.SettingsRevision) { a.showRevision(r, len(r.Changes)) })
+		return listed(a, cmd, to, client.PathConfigHistory, "saved version", is, a.showHistory, func(r client.SettingsRevision) { a.showRevision(r, len(r.Changes)) })
 	}
 	return cmd
 }

@@ -14,8 +14,10 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // explain turns the error of a request into a message for the operator, with its exit code.
@@ -23,16 +25,28 @@ func (s *session) explain(err error) error {
 	if answer, ok := errors.AsType[*client.Error](err); ok {
 		switch answer.Status {
 		case http.StatusUnauthorized, http.StatusForbidden, http.StatusConflict, http.StatusPreconditionFailed:
-			return exitError{ExitRefused, answer}
+			return exitError{ExitRefused, reworded{problemText(answer), answer}}
 		case http.StatusServiceUnavailable, http.StatusMisdirectedRequest:
-			return exitError{ExitUnreachable, answer}
+			return exitError{ExitUnreachable, reworded{problemText(answer), answer}}
 		}
-		return answer
+		return reworded{problemText(answer), answer}
 	}
 	if _, bad := errors.AsType[*json.SyntaxError](err); bad {
 		return reworded{fmt.Sprintf("the server at %s is not a Haven agent: its answer is not JSON", s.addr), err}
 	}
 	return exitError{ExitUnreachable, reworded{s.failure(err), err}}
+}
+
+// problemText is an agent's error without the name of its HTTP status, which tells an operator nothing.
+func problemText(e *client.Error) string {
+	text := strings.TrimSuffix(e.Error(), ": "+haven.ErrUnavailable.Error())
+	switch {
+	case strings.Contains(e.Detail, "command rejected by the ledger"): // from an older agent
+		return e.Title + ": " + plain.Refusal(e.Detail, nil)
+	case e.Status == http.StatusNotFound || e.Detail == "":
+		return text
+	}
+	return strings.TrimPrefix(text, strings.ToLower(http.StatusText(e.Status))+": ")
 }
 
 // failure says why a request got no answer, and what to do.

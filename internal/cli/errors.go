@@ -55,14 +55,29 @@ func notFound(noun, name string, candidates []string) error {
 	return reworded{fmt.Sprintf("there is no %s %q%s", noun, name, suggest.Hint(name, candidates)), haven.ErrNotFound}
 }
 
-// named is a host or VM that the command line names.
+// hostArg parses a host name on the command line.
+func hostArg(name string) (haven.HostID, error) {
+	host, err := haven.ParseHostID(name)
+	if err == nil {
+		return host, nil
+	}
+	if near, err := haven.ParseHostID(strings.ToLower(strings.ReplaceAll(name, "_", "-"))); err == nil {
+		return "", usagef("%q is not a valid host name; did you mean %q?", name, near)
+	}
+	return "", usagef("%q is not a valid host name: use 1 to 63 of a-z, 0-9, '.' and '-', starting and ending with a letter or digit", name)
+}
+
+// named is a host, VM or token that the command line names.
 type named struct{ noun, name string }
 
-// namesIn finds the hosts and VMs on a command line, by the placeholders HOST and VM of its
+// namesIn finds the hosts, VMs and tokens on a command line, by the placeholders HOST and VM of its
 // usage line and the flags whose value is a `host`.
 func namesIn(c *cobra.Command, args []string) []named {
 	var all []named
 	nouns := map[string]string{"HOST": "host", "VM": "VM"}
+	if c.CommandPath() == "haven token revoke" {
+		nouns["NAME"] = "token"
+	}
 	for i, p := range placeholders(c) {
 		noun := nouns[regexp.MustCompile(`^[\[{]|(\.\.\.|…| \| --.*)?[]}]?$`).ReplaceAllString(p, "")]
 		for j := i; noun != "" && j < len(args) && (j == i || strings.HasSuffix(p, "…") || strings.Contains(p, "...")); j++ {
@@ -79,7 +94,7 @@ func namesIn(c *cobra.Command, args []string) []named {
 	return all
 }
 
-// explainNames adds a suggestion when the agent has rejected a command that names an unknown host or VM.
+// explainNames adds a suggestion when the agent has rejected a command that has an unknown name.
 // The exit code stays the same.
 func (a *app) explainNames(c *cobra.Command, args []string, err error) error {
 	answer, ok := errors.AsType[*client.Error](err)
@@ -93,7 +108,8 @@ func (a *app) explainNames(c *cobra.Command, args []string, err error) error {
 			continue
 		}
 		hint := suggest.Hint(n.name, known)
-		if hint != "" && answer.Status == http.StatusNotFound && !strings.Contains(err.Error(), "\n") {
+		bare := strings.HasSuffix(err.Error(), haven.ErrNotFound.Error()) // The agent says no more than that.
+		if (hint != "" || bare) && answer.Status == http.StatusNotFound && !strings.Contains(err.Error(), "\n") {
 			return reworded{notFound(n.noun, n.name, known).Error(), err}
 		}
 		return reworded{err.Error() + hint, err}
@@ -101,27 +117,20 @@ func (a *app) explainNames(c *cobra.Command, args []string, err error) error {
 	return err
 }
 
-// names returns the cluster's hosts, or its VMs' names and UUIDs. It returns nil if the agent does not answer.
+// names returns what the cluster has of a kind: hosts, tokens, or VMs by name and UUID.
+// It returns nil if the agent does not answer.
 func (t *target) names(ctx context.Context, noun string) []string {
-	s, err := t.dial(ctx)
+	path := map[string]string{"host": "/v1/hosts", "VM": "/v1/vms", "token": client.PathTokens}[noun]
+	entries, err := fetch[[]struct{ Host, Name, VM string }](ctx, t, path)
 	if err != nil {
 		return nil
 	}
-	defer s.close()
 	var names []string
-	if noun == "host" {
-		var hosts []client.Host
-		if s.client.Get(s.ctx, s.host, "/v1/hosts", &hosts) == nil {
-			for _, h := range hosts {
-				names = append(names, string(h.Host))
-			}
-		}
-		return names
-	}
-	var vms []client.VM
-	if s.client.Get(s.ctx, s.host, "/v1/vms", &vms) == nil {
-		for _, v := range vms {
-			names = append(names, v.Name, string(v.VM))
+	for _, e := range entries {
+		if noun == "host" {
+			names = append(names, e.Host)
+		} else {
+			names = append(names, e.Name, e.VM)
 		}
 	}
 	return names

@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 )
 
@@ -20,9 +19,9 @@ func (a *app) fence() *cobra.Command {
 }
 
 func hostPath(name, verb string) (string, error) {
-	host, err := haven.ParseHostID(name)
+	host, err := hostArg(name)
 	if err != nil {
-		return "", usageError{err}
+		return "", err
 	}
 	return "/v1/hosts/" + string(host) + "/" + verb, nil
 }

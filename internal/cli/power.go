@@ -156,9 +156,9 @@ func askAll(s *session, f *actFlags, action haven.FenceAction, hosts []string, a
 
 // askPowerOf asks for the action of one host.
 func askPowerOf(s *session, f *actFlags, action haven.FenceAction, name string, act client.Act) powerAnswer {
-	host, err := haven.ParseHostID(name)
+	host, err := hostArg(name)
 	if err != nil {
-		return powerAnswer{err: usageError{err}}
+		return powerAnswer{err: err}
 	}
 	doc, err := s.post(client.FencePath(host, action), f.signed(act))
 	if err != nil {

@@ -35,7 +35,14 @@ func (a *app) raftView(cmd *cobra.Command) *cobra.Command {
 }
 
 func (a *app) showRaft(r client.Raft) {
-	a.wrapped("", fmt.Sprintf("%s is %s; leader is %s", r.Self, orDash(r.State), orDash(string(r.Leader))))
+	switch r.Leader {
+	case r.Self:
+		a.wrapped("", fmt.Sprintf("%s is the Raft leader.", r.Self))
+	case "":
+		a.wrapped("", fmt.Sprintf("%s knows no Raft leader; its state is %s.", r.Self, orDash(r.State)))
+	default:
+		a.wrapped("", fmt.Sprintf("%s follows the Raft leader, %s.", r.Self, r.Leader))
+	}
 	a.printf("\n")
 	a.field("Term", fmt.Sprintf("%d of generation %d", r.Term, r.Generation))
 	a.field("Log", fmt.Sprintf("last %d, committed %d, applied %d, snapshot %d", r.LastIndex, r.CommitIndex, r.AppliedIndex, r.Snapshot))

@@ -3,7 +3,6 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 )
 
@@ -20,9 +19,9 @@ use 'haven host remove'. Needs the admin role.`,
 	f := a.act(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		host, err := haven.ParseHostID(args[0])
+		host, err := hostArg(args[0])
 		if err != nil {
-			return usageError{err}
+			return err
 		}
 		return f.do(cmd.Context(), "/v1/raft/servers/"+string(host)+"/remove", client.Act{}, string(host)+" is no longer a Raft voter.")
 	}

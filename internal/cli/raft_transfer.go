@@ -3,7 +3,6 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 )
 
@@ -21,9 +20,9 @@ before planned work on the master's host. Needs the admin role.`,
 		var act client.Act
 		done := "Asked another voter to become the master; check with 'haven raft'."
 		if len(args) > 0 {
-			to, err := haven.ParseHostID(args[0])
+			to, err := hostArg(args[0])
 			if err != nil {
-				return usageError{err}
+				return err
 			}
 			act.To, done = to, "Asked "+string(to)+" to become the master; check with 'haven raft'."
 		}

@@ -148,7 +148,8 @@ func (f *storeFlags) with(ctx context.Context, p place, cluster string, do func(
 	case errors.Is(err, storagebeat.ErrNoIdentity) && p.kind == storagebeat.TypeBlock:
 		return reworded{path + " is not a Haven store; check that it is the right device, or create the store with 'haven store init'", err}
 	case errors.Is(err, storagebeat.ErrNoIdentity) && p.kind == storagebeat.TypeRados:
-		return reworded{path + " is not a Haven store; check that it is the right pool, or create the store with 'haven store init'", err}
+		cause := strings.TrimSuffix(err.Error(), ": "+storagebeat.ErrNoIdentity.Error()) // The pool itself may be missing.
+		return reworded{path + " is not a Haven store; check that it is the right pool, or create the store with 'haven store init' (" + cause + ")", err}
 	case errors.Is(err, storagebeat.ErrNoIdentity):
 		return reworded{path + " is not a Haven store; check that it is mounted, or create the store with 'haven store init'", err}
 	}
@@ -200,13 +201,8 @@ Agents ignore a recreated store until they see heartbeats on it again.`,
 			id, err = c.Init(ctx, o)
 			return err
 		})
-		switch {
-		case errors.Is(err, storagebeat.ErrNotEmpty) && p.kind == storagebeat.TypeBlock && id.ID.IsZero():
-			return fmt.Errorf("%w (--erase)", err)
-		case errors.Is(err, storagebeat.ErrNotEmpty):
-			return fmt.Errorf("%w (--replace)", err)
-		case err != nil:
-			return err
+		if err != nil { // The cause says what is there, and how to replace it.
+			return reworded{strings.TrimSuffix(err.Error(), ": "+storagebeat.ErrNotEmpty.Error()), err}
 		}
 		if a.json() {
 			return a.printJSON(id)

@@ -69,6 +69,10 @@ func (a *app) tokenList() *cobra.Command {
 	to := a.target(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return view(a, cmd, to, client.PathTokens, func(all []client.Token) {
+			if len(all) == 0 {
+				a.printf("There are no tokens. Create one with 'haven token create'.\n")
+				return
+			}
 			t := newTable("TOKEN", "ROLE", "EXPIRES", "CREATED", "BY")
 			for _, k := range all {
 				expires := k.Until.Format(time.DateOnly)

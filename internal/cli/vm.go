@@ -1,13 +1,16 @@
 package cli
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/suggest"
 )
 
 func (a *app) vm() *cobra.Command {
@@ -58,9 +61,25 @@ may also be JSON. 'haven vm unset' clears a field.`,
 		if err != nil {
 			return usageError{err}
 		}
-		return a.sayOfVM(cmd, f, args[0], client.VMAct{Set: set})
+		if err := a.sayOfVM(cmd, f, args[0], client.VMAct{Set: set}); err != nil {
+			return err
+		}
+		for _, host := range slices.Concat(set.AllowedHosts, set.PreferredHosts) {
+			f.warnTypo(cmd.Context(), "host", string(host))
+		}
+		for _, after := range set.StartAfter {
+			f.warnTypo(cmd.Context(), "VM", after.VM)
+		}
+		return nil
 	}
 	return cmd
+}
+
+// warnTypo warns about a name that is unknown but close to a known one. A policy may name a future host or VM.
+func (t *target) warnTypo(ctx context.Context, noun, name string) {
+	if known := t.names(ctx, noun); !slices.Contains(known, name) && suggest.Nearest(name, known) != "" {
+		t.a.warnf("the policy is saved, but %s", notFound(noun, name, known))
+	}
 }
 
 func (a *app) vmUnset() *cobra.Command {

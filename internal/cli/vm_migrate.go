@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 )
 
@@ -34,9 +33,9 @@ keep-together group: they migrate once you have requested it for all of them.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		act, done := client.Act{Cancel: *cancel, WhenPossible: *later}, fmt.Sprintf("%s will migrate; follow that with 'haven vms %s'.", args[0], args[0])
 		if len(args) > 1 {
-			host, err := haven.ParseHostID(args[1])
+			host, err := hostArg(args[1])
 			if err != nil {
-				return usageError{err}
+				return err
 			}
 			if *cancel {
 				return usagef("--cancel takes no host")

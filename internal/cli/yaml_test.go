@@ -2,11 +2,17 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v4"
 	"pgregory.net/rapid"
 )
@@ -35,6 +41,51 @@ func TestYAML(t *testing.T) {
 		if got := asYAML(tt.writes...); got != tt.want {
 			t.Errorf("%q: got\n%s\nwant\n%s", tt.writes, got, tt.want)
 		}
+	}
+}
+
+// Every command that talks to an agent prints the same document as JSON and as YAML.
+func TestEveryCommandPrintsYAML(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "s")
+	l, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	agent := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"power":"off","serial":"007"}`)
+	}))
+	agent.Listener.Close()
+	agent.Listener = l
+	agent.Start()
+	defer agent.Close()
+	compared := 0
+	walk(testTree(), func(c *cobra.Command) {
+		if c.Flag("socket") == nil || strings.Contains(c.Use, "FILE") {
+			return
+		}
+		args := append(pathOf(c), "--socket", socket)
+		for _, word := range strings.Fields(c.Use)[1:] {
+			if strings.HasPrefix(word, "--") && c.Flag(word[2:]) != nil {
+				args = append(args, word)
+			} else if word[0] >= 'A' && word[0] <= 'Z' {
+				args = append(args, "admin") // valid as a name, a reason and a role
+			}
+		}
+		code, asJSON, _ := runLine(t, append(args, "-o", "json")...)
+		if asJSON == "" {
+			return
+		}
+		compared++
+		yamlCode, asYAML, _ := runLine(t, append(args, "-o", "yaml")...)
+		var want, got any
+		if err := errors.Join(yaml.Unmarshal([]byte(asJSON), &want), yaml.Unmarshal([]byte(asYAML), &got)); err != nil || !json.Valid([]byte(asJSON)) {
+			t.Errorf("%s: %v in %q or %q", c.CommandPath(), err, asJSON, asYAML)
+		} else if yamlCode != code || !reflect.DeepEqual(got, want) || strings.Contains(asYAML, `"power":`) {
+			t.Errorf("%s: %q as JSON, but %q as YAML", c.CommandPath(), asJSON, asYAML)
+		}
+	})
+	if compared < 35 {
+		t.Errorf("only %d commands printed a document", compared)
 	}
 }
 

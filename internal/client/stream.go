@@ -21,7 +21,7 @@ import (
 const eventSilence = 30 * time.Second
 
 // ErrSilent is returned when a stream that is open says nothing any more.
-var ErrSilent = errors.New("the agent says nothing any more")
+var ErrSilent = errors.New("the agent stopped sending events")
 
 // EventQuery says which events are wanted.
 type EventQuery struct {
