@@ -171,9 +171,9 @@ func (r *differenceRow) says() string {
 	was, is := r.times[0], r.times[1]
 	switch {
 	case is == nil:
-		return "does not come"
+		return "never"
 	case was == nil:
-		return "comes as well"
+		return "only with the other settings"
 	case *is > *was:
 		return fmt.Sprintf("%.3fs later", (*is - *was).Seconds())
 	case *is < *was:

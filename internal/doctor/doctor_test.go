@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/test/wording"
 )
 
 var now = time.Date(2026, 12, 18, 12, 0, 0, 0, time.UTC)
@@ -139,7 +140,7 @@ func TestEachFactCounts(t *testing.T) {
 		{"certificate ends soon", func(s *Seen) { one(s).Certificates[0].Ends = now.Add(20 * 24 * time.Hour) }, "warn certificates [kvm-02] 20 days"},
 		{"certificate unreadable", func(s *Seen) { one(s).Certificates[0].Error = "no PEM" }, "fail certificates [kvm-02] no PEM"},
 		{"store missing", func(s *Seen) { one(s).Stores[0].Error = "no identity" }, "fail stores [kvm-02] no identity"},
-		{"store hangs", func(s *Seen) { one(s).Stores[0].Hung = 5000 }, "fail stores [kvm-02] not answered for 5s"},
+		{"store hangs", func(s *Seen) { one(s).Stores[0].Hung = 5000 }, "fail stores [kvm-02] not answered for 5 s"},
 		{"store slow", func(s *Seen) { one(s).Stores[0].Write = 1100 }, "warn stores [kvm-02] 1.1s"},
 		{"store not shared", func(s *Seen) { one(s).Stores[0].Mount = &Mount{Point: "/", Type: "ext4"} }, "warn stores [kvm-02] ext4"},
 		{"soft mount", disk("soft"), "warn disks [kvm-02] mounted soft"},
@@ -194,6 +195,9 @@ func TestEachFactCounts(t *testing.T) {
 				}
 				bad = append(bad, fmt.Sprintf("%s %s %v %s", f.Weight, f.Check, f.Hosts, f.Found))
 				seen[f.Check] = true
+				if term := wording.Private(f.Why + " " + f.Do); term != "" {
+					t.Errorf("%q is not plain: %s %s", term, f.Why, f.Do)
+				}
 				if f.Why == "" || f.Do == "" && !strings.HasPrefix(tt.name, "bad") && !strings.HasPrefix(tt.name, "doubtful") {
 					t.Errorf("%q says not why it matters, or not what to do", f.Found)
 				}

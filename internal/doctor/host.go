@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func checkStores(b *book, f *Facts) {
@@ -16,11 +17,11 @@ func checkStores(b *book, f *Facts) {
 		slowest := max(s.Read, s.Write)
 		switch {
 		case s.Hung > 0:
-			b.fail(f.Host, fmt.Sprintf("%s has not answered for %s", name, s.Hung.Duration().Round(time.Second)),
+			b.fail(f.Host, fmt.Sprintf("%s has not answered for %s", name, plain.Duration(s.Hung.Duration())),
 				"This host cannot write or read heartbeats there, and VMs with disks there hang.",
 				"Check the storage, then run 'haven store check "+s.Name+"'.")
 		case s.Error != "":
-			b.fail(f.Host, name+": "+s.Error, "Without stores, a host that is cut off cannot be told from a dead one.",
+			b.fail(f.Host, name+": "+plain.Clause(s.Error, nil), "Without stores, a host that is cut off cannot be told from a dead one.",
 				"Check that "+s.Place+" is mounted or mapped here, and that 'haven store init "+s.Name+"' was run once. Then run 'haven store check "+s.Name+"'.")
 		case s.Limit > 0 && 2*slowest >= s.Limit:
 			b.warn(f.Host, fmt.Sprintf("%s took %s for one operation; %s are allowed", name, slowest.Duration(), s.Limit.Duration()),

@@ -21,7 +21,7 @@ func checkQuorum(b *book, s *Seen) {
 		b.ok("", "the master is "+string(c.Master))
 	}
 	if c.Disarmed != "" {
-		b.warn("", "recovery is disarmed: "+c.Disarmed, "No host is fenced and no VM is restarted.", "Run 'haven arm'.")
+		b.warn("", "recovery was disarmed "+c.Disarmed, "No host is fenced and no VM is restarted.", "Run 'haven arm'.")
 	}
 	own := s.own()
 	if own == nil || len(own.Config.Hosts) == 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Limits of an examination of all hosts.
@@ -114,14 +115,14 @@ func (dr *Doctor) clusterFacts() doctor.Cluster {
 	if master, ok := dr.d.Consensus.Master(); ok {
 		c.Master = master
 	} else if h, held := dr.d.SelfCheck.SelfHold(); held {
-		c.Why = h.Detail
+		c.Why = plain.Clause(h.Detail, nil)
 	} else {
 		c.Why = strings.TrimSuffix(dr.d.SelfCheck.SelfSummary(dr.d.SelfCheck.ViewSelf()), ".")
 	}
 	slices.Sort(c.Voters)
 	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if d := s.Disarm; d != nil {
-			c.Disarmed = fmt.Sprintf("by %s, %s", d.By, d.Reason)
+			c.Disarmed = strings.TrimSuffix(fmt.Sprintf("by %s: %s", d.By, d.Reason), ": ")
 		}
 	})
 	return c

@@ -135,7 +135,7 @@ func (cm *Commands) checkSilent(id haven.HostID, also ...haven.Verdict) error {
 		}
 	}
 	if sign, lives := signOfLife(j.Evidence, cm.d.Detector.LivenessInterval()); lives {
-		return stillAlive("%s still shows signs of life. %s", id, plain.Evidence(sign))
+		return stillAlive("%s is still active. %s", id, plain.Evidence(sign))
 	}
 	return nil
 }

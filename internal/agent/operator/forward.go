@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // atMaster forwards a read request to the master, which alone has the full state. If the master is
@@ -37,7 +38,7 @@ func (au *Audit) atMaster(serve func(stale bool) (any, error)) func(context.Cont
 		if au.d.Ledger.Generation() == 0 {
 			own := ""
 			if h, ok := au.d.SelfCheck.SelfHold(); ok {
-				own = "; " + h.Detail
+				own = "; " + plain.Clause(h.Detail, nil)
 			} else if said := au.d.SelfCheck.SelfSummary(au.d.SelfCheck.ViewSelf()); said != "" {
 				own = "; " + strings.TrimSuffix(said, ".")
 			}

@@ -2,13 +2,13 @@ package readiness
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // clusterFindings lists what stands in the way whichever host fails. Root causes come before
@@ -50,8 +50,8 @@ func clusterHold(hold haven.Hold) finding {
 	case haven.HoldStorageOutage:
 		return blocking(client.CauseNoStore, "", "shared storage is down for all hosts", "Bring the heartbeat store back: haven store check STORE")
 	}
-	return blocking(client.CauseSafetyLimit, "", fmt.Sprintf("recovery is paused (%s): %s", hold.Reason, hold.Detail),
-		"It ends with "+cmp.Or(recovery.Releases(hold.Reason), "its cause"))
+	return blocking(client.CauseSafetyLimit, "", "recovery is paused: "+plain.HoldTitle(hold.Reason)+" ("+plain.Clause(hold.Detail, nil)+")",
+		strings.TrimSuffix(plain.HoldAdvice(hold.Reason, "", ""), "."))
 }
 
 func secondMaster(_ Facts, h Host) (finding, bool) {
@@ -92,7 +92,7 @@ func unlisted(h Host) (x finding, found bool) {
 	case h.Witness || !h.InService:
 		return x, false
 	case h.Dark:
-		x = blocking(client.CauseHostSilent, h.ID, "no sign of life, and not confirmed off; only its own VMs wait for it",
+		x = blocking(client.CauseHostSilent, h.ID, "not responding, and not confirmed off; only its own VMs wait for it",
 			"Power {host} on. If it is off: haven fence confirm {host}")
 		return x.at(client.LevelWarning), true
 	case h.Silent:

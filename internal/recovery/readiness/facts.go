@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Facts is what the master knows about the cluster.
@@ -97,7 +98,7 @@ func StoreWorks(stores []peer.StoreView) (works haven.Tri, why string) {
 		case s.OwnBack == haven.Yes:
 			return haven.Yes, ""
 		case s.OwnBack == haven.No:
-			why = s.Store + ": " + cmp.Or(s.Why, "the heartbeat is not read back")
+			why = s.Store + ": " + cmp.Or(plain.Clause(s.Why, nil), "the heartbeat is not read back")
 		default:
 			works = haven.Unknown
 		}

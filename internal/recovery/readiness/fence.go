@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // fenceFindings says what would prevent the proof that a host is off after a hang and after a
@@ -67,7 +68,7 @@ func fenceHolds(f Facts, h Host) (all []finding) {
 	case haven.HoldCap:
 		add(client.CausePowerDownLimit, "the limit on power-offs is reached", "Wait for the window of fencing.limit to pass, raise the limit, or run: haven fence cap reset")
 	default:
-		add(client.CauseSafetyLimit, h.FenceHold.Reason+": "+h.FenceHold.Detail, "")
+		add(client.CauseSafetyLimit, plain.HoldTitle(h.FenceHold.Reason)+" ("+plain.Clause(h.FenceHold.Detail, nil)+")", "")
 	}
 	if f.AtFailureLimit && h.FenceHold.Reason != haven.HoldMaintenance && !h.Down {
 		add(client.CauseSafetyLimit, "one more failed host would reach the mass-failure limit, which stops fencing",
