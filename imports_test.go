@@ -72,6 +72,8 @@ var ranks = map[string]int{
 
 	"internal/ledger/events": 4, // of the ledger, for listeners
 
+	"internal/summary": 4, // views in plain sentences
+
 	"internal/recovery": 5, "internal/helper": 5, "web": 5,
 	"internal/recovery/drill": 6, // failures played through, by detector and recovery
 	"internal/api":            6,

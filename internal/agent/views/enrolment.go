@@ -20,7 +20,7 @@ func (vw *Views) untrackedVM(s *ledger.State, work *ledger.Maintenance, info hav
 	case work.VMs == ledger.MaintenanceLeave:
 		why = "it is not protected"
 	case why == "" && !work.Passengers:
-		why = "it is not protected, and the maintenance is from before Haven took such VMs along (ask for it again, and it does)"
+		why = "it is not protected, and an older Haven began this maintenance; repeat 'haven maintenance on' to move it too"
 	case why == "" && vw.enrolment.waited(info.ID, work.At) > enrolmentTimeout:
 		why = cmp.Or(vw.d.Actions.ProtectErrors.Of(info.ID), "its definition is not in the ledger yet")
 	}

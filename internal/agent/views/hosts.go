@@ -13,70 +13,85 @@ import (
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Hosts returns the views of all configured hosts.
+// Hosts returns the views of all configured hosts, sorted by name.
 func (vw *Views) Hosts() []client.Host {
 	out := []client.Host{}
-	now := time.Now()
-	j := vw.d.Detector.Latest()
-	snaps, votes := vw.d.Heartbeats.Snapshots(), map[haven.HostID]string{}
-	for _, id := range vw.d.Consensus.KnownVoters() {
-		votes[id] = "voter"
-	}
-	if master, ok := vw.d.Consensus.Master(); ok {
-		votes[master] = "master"
-	}
-	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		actions := vw.ActionsRequired(s)
-		owned := map[haven.HostID]int{}
-		for _, vm := range s.VMs {
-			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
-				owned[vm.Owner]++
-			}
-		}
-		for _, id := range vw.d.Hosts.All() {
-			conf, _ := vw.d.Config.Current().Host(id)
-			distrust := ""
-			v := client.Host{
-				Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown, VMs: owned[id], Vote: votes[id],
-			}
-			if jh, ok := j.Host(id); ok {
-				v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(vw.d.Clock.At(now)-jh.Since), jh.Why
-				v.Missing, v.Hold, v.Evidence, v.Left = jh.Missing, vw.d.Detector.HoldOf(jh.Hold), jh.Evidence, jh.Left
-				if jh.Flapping {
-					v.Quarantine = cmp.Or(jh.Quarantine.Detail, haven.HoldFlapping)
-				}
-			} else if s.Generation > 0 && s.Hosts[id] == nil {
-				v.Explanation = "its agent has not started yet"
-			} else if j != nil {
-				v.Explanation = "only hosts that vote judge it; ask one of them"
-			}
-			if h := s.Hosts[id]; h != nil {
-				v.Registered, v.Boot, v.Incident, distrust = true, h.Boot, h.Incident, h.Power.Doubted()
-				vw.addRestrictions(&v, s, h)
-				v.Devices = vw.d.Power.ViewDevices(id, h.Power, now)
-				v.PowerGUID = h.Power.GUID
-				v.Watchdog = vw.hostWatchdog(j, h)
-				if h.ProvedDead() {
-					v.Proof = h.Proof
-				} else if h.Over() {
-					v.Explanation += "; it is proved off: no VM of another host waits for its word"
-				}
-				if rep := vw.d.Evidence.ReportOf(id); rep != nil {
-					v.Connected = now.Sub(rep.At) <= vw.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State)
-					v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.Capabilities.Networks, rep.CertificateEnds
-				}
-			}
-			v.ActionRequired = actionsAbout(actions, func(r client.ActionRequired) bool { return r.Host == id })
-			vw.viewPaths(&v, vw.d.Consensus.Gossip.Member(id), snaps, distrust, now)
-			v.Explanation = withCurrentPower(v.Explanation, v.Power)
-			out = append(out, v)
+	vw.read(func(r *reading) {
+		newest := r.newestIncidents()
+		for _, id := range r.hostIDs() {
+			out = append(out, r.describedHost(id, newest[id]))
 		}
 	})
 	return out
+}
+
+// hostIDs returns the configured hosts, sorted by name.
+func (r *reading) hostIDs() []haven.HostID {
+	return slices.SortedFunc(slices.Values(r.vw.d.Hosts.All()), func(a, b haven.HostID) int { return natural.Compare(string(a), string(b)) })
+}
+
+// describedHost returns a host's view with its summary and its texts in plain words.
+func (r *reading) describedHost(id haven.HostID, newest *ledger.Incident) client.Host {
+	v := r.host(id)
+	var latest *client.Incident
+	if newest != nil && (newest.Open() || v.Proof != nil) {
+		in := r.bareIncident(newest)
+		latest = &in
+	}
+	v.Summary, v.ExplanationText, v.HoldText = r.facts.OfHost(v, latest), plain.Text(v.Explanation, r.s.VMName), holdText(r.s, v.Hold)
+	return v
+}
+
+// host returns a host's view without those.
+func (r *reading) host(id haven.HostID) client.Host {
+	if v, ok := r.hosts[id]; ok {
+		return v
+	}
+	vw, s, j, now := r.vw, r.s, r.latest, r.facts.Now
+	conf, _ := vw.d.Config.Current().Host(id)
+	distrust := ""
+	v := client.Host{
+		Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown,
+		VMs: len(r.protectedOn(id)), Vote: r.votes[id],
+	}
+	if jh, ok := j.Host(id); ok {
+		v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(vw.d.Clock.At(now)-jh.Since), jh.Why
+		v.Missing, v.Hold, v.Evidence, v.Left = jh.Missing, vw.d.Detector.HoldOf(jh.Hold), jh.Evidence, jh.Left
+		if jh.Flapping {
+			v.Quarantine = cmp.Or(jh.Quarantine.Detail, haven.HoldFlapping)
+		}
+	} else if s.Generation > 0 && s.Hosts[id] == nil {
+		v.Explanation = "its agent has not started yet"
+	} else if j != nil {
+		v.Explanation = "only voters evaluate this host; ask one of them"
+	}
+	if h := s.Hosts[id]; h != nil {
+		v.Registered, v.Boot, v.Incident, distrust = true, h.Boot, h.Incident, h.Power.Doubted()
+		vw.addRestrictions(&v, s, h)
+		v.Devices = vw.d.Power.ViewDevices(id, h.Power, now)
+		v.PowerGUID = h.Power.GUID
+		v.Watchdog = vw.hostWatchdog(j, h)
+		if h.ProvedDead() {
+			v.Proof = h.Proof
+		} else if h.Over() {
+			v.Explanation += "; it is confirmed off, so no restart waits for it"
+		}
+		if rep := vw.d.Evidence.ReportOf(id); rep != nil {
+			v.Connected = now.Sub(rep.At) <= vw.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State)
+			v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.Capabilities.Networks, rep.CertificateEnds
+		}
+	}
+	v.ActionRequired = actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Host == id })
+	vw.viewPaths(&v, vw.d.Consensus.Gossip.Member(id), r.snaps, distrust, now)
+	v.Explanation = withCurrentPower(v.Explanation, v.Power)
+	r.hosts[id] = v
+	return v
 }
 
 // withCurrentPower corrects a verdict's explanation that quotes an "on" from before the BMC fell
@@ -90,12 +105,12 @@ func withCurrentPower(explanation string, power client.PathView) string {
 
 // Host returns the view of one configured host.
 func (vw *Views) Host(id haven.HostID) (any, error) {
-	all := vw.Hosts()
-	i := slices.IndexFunc(all, func(h client.Host) bool { return h.Host == id })
-	if i < 0 {
+	if !slices.Contains(vw.d.Hosts.All(), id) {
 		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
 	}
-	return all[i], nil
+	var v client.Host
+	vw.read(func(r *reading) { v = r.describedHost(id, r.newestIncidents()[id]) })
+	return v, nil
 }
 
 // addRestrictions adds the ledger's restrictions on a host to its view.
@@ -103,7 +118,7 @@ func (vw *Views) addRestrictions(v *client.Host, s *ledger.State, h *ledger.Host
 	v.Maintenance, v.Removing = vw.maintenanceView(s, h), h.Removal != nil
 	if f := h.Fenced; f != nil {
 		v.Fenced = &client.Fenced{Incident: f.Incident, Proof: f.Proof, At: f.At}
-		v.Quarantine = fmt.Sprintf("it was fenced in incident %s; it is given no VMs until 'haven fence release %s'", f.Incident, h.ID)
+		v.Quarantine = fmt.Sprintf("it was fenced in incident %s, and gets no VMs until you run 'haven fence release %s'", f.Incident, h.ID)
 	}
 	if hold := recovery.CutHold(h); hold.Reason != "" {
 		v.StorageCut = &hold
@@ -122,13 +137,13 @@ func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat
 	v.Network = client.PathView{State: string(m.State), Age: client.MillisOf(m.Age), Why: "by gossip"}
 	if rep := vw.d.Evidence.ReportOf(v.Host); rep != nil {
 		age := now.Sub(rep.At)
-		v.Network = client.PathView{State: "alive", Age: client.MillisOf(age), Why: "it reports"}
+		v.Network = client.PathView{State: "alive", Age: client.MillisOf(age), Why: "its agent reports"}
 		if age > vw.d.Config.Current().Detection.SuspectAfter {
 			v.Network.State, v.Network.Why = "silent", "its reports stopped"
 		}
 	}
 	if v.Host == vw.d.Host {
-		v.Network = client.PathView{State: "alive", Why: "it is the one that answers"}
+		v.Network = client.PathView{State: "alive", Why: "this answer comes from it"}
 	}
 	v.Storage, v.Helper = client.PathView{State: "none"}, client.PathView{State: "none"}
 	for _, snap := range snaps {
@@ -158,7 +173,7 @@ func (vw *Views) viewTrust(v *client.Host, distrust string, now time.Time) {
 	for _, key := range vw.d.Power.DeviceKeys(v.Host) {
 		if ok, why := vw.d.Power.Readings.WouldTrust(v.Host, key, distrust, now); !ok {
 			v.PowerTrusted = false
-			v.Power.Why += "; an off would be no proof now: " + why
+			v.Power.Why += "; it cannot confirm a power-off now: " + why
 		}
 	}
 }
@@ -248,7 +263,7 @@ func (vw *Views) Decisions(id haven.HostID) (any, error) {
 			if d.Host == id {
 				out = append(out, client.Decision{
 					At: d.At, Term: d.Term, By: d.By, Host: d.Host, Boot: d.Boot, From: d.From, To: d.To, Why: d.Why, Evidence: d.Evidence,
-					LeftOut: d.LeftOut,
+					LeftOut: d.LeftOut, WhyText: plain.Text(d.Why, s.VMName),
 				})
 			}
 		}

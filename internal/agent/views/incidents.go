@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -9,45 +10,72 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/summary"
 )
 
-// Incidents returns the views of all incidents.
+// Incidents returns the views of all incidents, newest first.
 func (vw *Views) Incidents() []client.Incident {
 	out := []client.Incident{}
-	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		actions := vw.ActionsRequired(s)
-		for _, in := range s.Incidents {
-			v := incidentView(s, in)
-			v.VMs = append(v.VMs, platform.IncidentGuests(s, vw.d.Config.Current(), in)...)
-			addWaiting(&v, s, actions)
-			v.Timeline, v.Recording = nil, vw.d.Detector.Recording(in.ID)
+	vw.read(func(r *reading) {
+		for _, in := range r.s.Incidents {
+			v := r.incident(in)
+			v.Timeline = nil
 			out = append(out, v)
 		}
 	})
-	slices.SortFunc(out, func(x, y client.Incident) int { return y.OpenedAt.Compare(x.OpenedAt) })
+	slices.SortFunc(out, newestFirst)
 	return out
+}
+
+func newestFirst(x, y client.Incident) int {
+	return cmp.Or(y.OpenedAt.Compare(x.OpenedAt), cmp.Compare(x.ID, y.ID))
 }
 
 // Incident returns the view of one incident.
 func (vw *Views) Incident(id haven.IncidentID) (v client.Incident, err error) {
 	err = fmt.Errorf("incident %q: %w", id, haven.ErrNotFound)
-	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if in := s.Incidents[id]; in != nil {
-			v, err = incidentView(s, in), nil
-			v.VMs = append(v.VMs, platform.IncidentGuests(s, vw.d.Config.Current(), in)...)
-			addWaiting(&v, s, vw.ActionsRequired(s))
-			v.Recording = vw.d.Detector.Recording(id)
+	vw.read(func(r *reading) {
+		if in := r.s.Incidents[id]; in != nil {
+			v, err = r.incident(in), nil
+			v.Chart = r.facts.Chart(v)
+			for i := range v.Timeline {
+				v.Timeline[i].WhatText = plain.Text(v.Timeline[i].What, r.s.VMName)
+			}
 		}
 	})
 	return v, err
 }
 
-func incidentView(s *ledger.State, in *ledger.Incident) client.Incident {
+// incident returns an incident's view with its summary and its texts in plain words.
+func (r *reading) incident(in *ledger.Incident) client.Incident {
+	v, names := r.bareIncident(in), r.s.VMName
+	v.Summary, v.Recording = r.facts.OfIncident(v), r.vw.d.Detector.Recording(in.ID)
+	v.HoldText, v.OutcomeText, v.ResponseText = holdText(r.s, v.Hold), plain.Text(v.Outcome, names), summary.Response(v.Response)
+	if v.Proof != nil {
+		v.ProofText = plain.Proof(*v.Proof)
+	}
+	if v.PartialProof != nil {
+		v.PartialProofText = plain.Proof(*v.PartialProof)
+	}
+	for i := range v.Attempts {
+		v.Attempts[i].DetailText = plain.Text(v.Attempts[i].Detail, names)
+	}
+	for i := range v.VMs {
+		v.VMs[i].StateText, v.VMs[i].HoldText = summary.VMState(v, v.VMs[i]), holdText(r.s, v.VMs[i].Hold)
+	}
+	return v
+}
+
+// bareIncident returns an incident's view as it is stored.
+func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
 	v := client.Incident{
 		ID: in.ID, Host: in.Host, Boot: in.Boot, Step: in.Step, Verdict: in.Verdict, Hold: recovery.IncidentHold(in),
 		SuspectedAt: in.SuspectedAt, OpenedAt: in.OpenedAt, ClosedAt: in.ClosedAt, Outcome: in.Outcome, Proof: in.Proof,
-		Dropped: in.Dropped, Response: in.Response, PartialProof: in.Partial,
+		Dropped: in.Dropped, Response: in.Response, PartialProof: in.Partial, VMs: r.incidentVMs(in),
+		ActionRequired: actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Incident == in.ID }),
 	}
 	for _, f := range in.Attempts {
 		v.Attempts = append(v.Attempts, client.FenceAttempt{
@@ -58,18 +86,63 @@ func incidentView(s *ledger.State, in *ledger.Incident) client.Incident {
 	for _, e := range in.Timeline {
 		v.Timeline = append(v.Timeline, client.TimelineEntry{At: e.At, Term: e.Term, By: e.By, Step: e.Step, What: e.What, Evidence: e.Evidence})
 	}
-	for _, id := range in.VMs {
-		vm := s.VMs[id]
-		if vm == nil {
-			continue
-		}
-		iv := client.IncidentVM{VM: id, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold}
-		if o := vm.Order; o != nil && o.Incident == in.ID {
-			iv.OrderedAt, iv.Status, iv.ReportedAt, iv.Explanation = o.CommittedAt, o.Status, o.ReportedAt, o.Detail
-		}
-		v.VMs = append(v.VMs, iv)
-	}
 	return v
+}
+
+// incidentVMs returns the VMs that an incident has freed or that wait for its proof, sorted by name.
+func (r *reading) incidentVMs(in *ledger.Incident) []client.IncidentVM {
+	all := platform.IncidentGuests(r.s, r.vw.d.Config.Current(), in)
+	for _, vm := range freedBy(r.s, in) {
+		v := client.IncidentVM{VM: vm.ID, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold}
+		if o := vm.Order; o != nil && o.Incident == in.ID {
+			v.OrderedAt, v.Status, v.ReportedAt, v.Explanation, v.Target = o.CommittedAt, o.Status, o.ReportedAt, o.Detail, o.Target
+		}
+		v.Superseded = vm.Incident != in.ID && (vm.Phase != ledger.PhaseOwned || v.Target == "" && !in.Open())
+		all = append(all, v)
+	}
+	for _, vm := range recovery.AwaitingProof(r.s, in) {
+		all = append(all, client.IncidentVM{
+			VM: vm.ID, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold, AwaitsProof: true,
+		})
+	}
+	slices.SortFunc(all, func(a, b client.IncidentVM) int {
+		return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
+	})
+	return all
+}
+
+// freedBy returns the VMs that an incident's proofs have freed, and those that its response has stopped.
+func freedBy(s *ledger.State, in *ledger.Incident) (all []*ledger.VM) {
+	for _, id := range in.VMs {
+		if vm := s.VMs[id]; vm != nil {
+			all = append(all, vm)
+		}
+	}
+	if in.Response == "" {
+		return all
+	}
+	for _, vm := range s.VMs {
+		if (vm.Incident == in.ID || vm.Order != nil && vm.Order.Incident == in.ID) && !slices.Contains(in.VMs, vm.ID) {
+			all = append(all, vm)
+		}
+	}
+	return all
+}
+
+// incidentOf returns the newest incident that affected a VM, or nil.
+func (r *reading) incidentOf(v client.VM) *client.Incident {
+	newest := r.s.Incidents[v.Incident]
+	if h := r.s.Hosts[v.Owner]; newest == nil && h != nil && v.Phase != string(ledger.PhaseFreed) && v.Desired != string(ledger.DesiredStopped) {
+		newest = r.s.Incidents[h.Incident]
+	}
+	if vm := r.s.VMs[v.VM]; newest == nil && vm != nil && vm.Order != nil {
+		newest = r.s.Incidents[vm.Order.Incident]
+	}
+	if newest == nil {
+		return nil
+	}
+	in := r.bareIncident(newest)
+	return &in
 }
 
 // IncidentsOf filters incidents by host and state, if given.

@@ -29,7 +29,7 @@ func (vw *Views) ActionsRequired(s *ledger.State) []client.ActionRequired {
 	for _, iv := range recovery.Interventions(s, in, vw.d.Master.RecoveryConfig()) {
 		v := client.ActionRequired{
 			Reason: iv.Reason, Host: iv.Host, Incident: iv.Incident, Since: iv.Since, Count: len(iv.VMs), Down: iv.Down,
-			Summary: iv.Summary(), Advice: iv.Advice, Command: iv.Command, Step: string(iv.Step),
+			Summary: iv.Summary(), Advice: iv.Advice, Command: iv.Command, Step: string(iv.Step), Why: iv.Why,
 		}
 		for _, vm := range iv.VMs[:min(len(iv.VMs), maxActionVMs)] {
 			v.VMs = append(v.VMs, client.NamedVM{VM: vm.ID, Name: vm.Name})
@@ -39,28 +39,7 @@ func (vw *Views) ActionsRequired(s *ledger.State) []client.ActionRequired {
 	return all
 }
 
-// addActionsRequired completes a status with what waits for an operator.
-func (vw *Views) addActionsRequired(st *client.Status) {
-	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		all := vw.ActionsRequired(s)
-		st.ActionRequired = all[:min(len(all), maxStatusActions)]
-	})
-	if len(st.ActionRequired) > 0 {
-		st.Sentence, st.Healthy = st.Sentence+" An operator must act.", false
-	}
-}
-
 // actionsAbout selects the actions that belong on one host's or incident's view.
 func actionsAbout(all []client.ActionRequired, belongs func(client.ActionRequired) bool) []client.ActionRequired {
 	return slices.DeleteFunc(slices.Clone(all), func(v client.ActionRequired) bool { return !belongs(v) })
-}
-
-// addWaiting adds to an incident what it waits for: the operator, and the proof that frees its VMs.
-func addWaiting(v *client.Incident, s *ledger.State, actions []client.ActionRequired) {
-	v.ActionRequired = actionsAbout(actions, func(a client.ActionRequired) bool { return a.Incident == v.ID })
-	for _, vm := range recovery.AwaitingProof(s, s.Incidents[v.ID]) {
-		v.VMs = append(v.VMs, client.IncidentVM{
-			VM: vm.ID, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold, AwaitsProof: true,
-		})
-	}
 }

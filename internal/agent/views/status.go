@@ -11,7 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/summary"
 )
 
 // Ready answers the readiness probe of this agent.
@@ -21,7 +23,7 @@ func (vw *Views) Ready() (any, error) {
 	case !ok:
 		return nil, fmt.Errorf("no master is known: %w", haven.ErrUnavailable)
 	case vw.d.Hypervisor != nil && !vw.d.Reporter.Registered():
-		return nil, fmt.Errorf("the master has not taken this host yet: %w", haven.ErrUnavailable)
+		return nil, fmt.Errorf("this host is not registered with the master yet: %w", haven.ErrUnavailable)
 	}
 	return client.Ready{Status: "ready", Master: master}, nil
 }
@@ -76,37 +78,22 @@ func (vw *Views) Status() client.Status {
 	}
 	ready := vw.d.Planner.Readiness()
 	st.Readiness = &ready
-	st.Sentence, st.Healthy = statusSummary(st)
+	st.Sentence, st.Healthy = summary.Headline(st)
 	st.Local = vw.d.SelfCheck.ViewSelf()
 	if own := vw.d.SelfCheck.SelfSummary(st.Local); own != "" {
 		st.Sentence, st.Healthy = own, false
 	}
-	vw.addActionsRequired(&st)
-	return st
-}
-
-// statusSummary returns one sentence about the cluster's worst problem, and whether the cluster is
-// healthy.
-func statusSummary(st client.Status) (string, bool) {
-	switch {
-	case st.Stale && st.Readiness != nil && st.Readiness.State == client.ReadinessNotReady:
-		return st.Readiness.Summary + " What follows may be old.", false
-	case st.Stale:
-		return "The master cannot be reached from here; what follows may be old.", false
-	case !st.Armed && st.DisarmPending != "":
-		return fmt.Sprintf("Recovery is disarmed by %s; pending: %s.", st.DisarmedBy, st.DisarmPending), false
-	case !st.Armed:
-		return fmt.Sprintf("Recovery is disarmed by %s: nothing will be fenced or started.", st.DisarmedBy), false
-	case len(st.Holds) > 0:
-		return fmt.Sprintf("Nothing will be fenced now: %s.", st.Holds[0].Detail), false
-	case st.VMsUp < st.VMs:
-		return fmt.Sprintf("%d of %d protected VMs run; %d of %d hosts are healthy.", st.VMsUp, st.VMs, st.HostsUp, st.Hosts), false
-	case st.HostsUp < st.Hosts:
-		return fmt.Sprintf("All %d protected VMs run; %d of %d hosts are healthy.", st.VMs, st.HostsUp, st.Hosts), false
-	case st.Readiness != nil && st.Readiness.State != client.ReadinessReady:
-		return st.Readiness.Summary, false
+	vw.read(func(r *reading) {
+		st.ActionRequired = r.facts.Actions[:min(len(r.facts.Actions), maxStatusActions)]
+		for i := range st.Held {
+			st.Held[i].HoldText = holdText(r.s, st.Held[i].Hold)
+		}
+		r.summarise(&st)
+	})
+	if len(st.ActionRequired) > 0 {
+		st.Sentence, st.Healthy = st.Sentence+" An operator must act.", false
 	}
-	return fmt.Sprintf("All %d hosts are healthy and all %d protected VMs run.", st.Hosts, st.VMs), true
+	return st
 }
 
 // HeldViews converts holds for display. VMs held for the same reason share one entry.
@@ -206,7 +193,7 @@ func EndingCertificate(host haven.HostID, end, now time.Time) string {
 	case end.IsZero() || left > pki.EndsSoon:
 		return ""
 	case left <= 0:
-		return fmt.Sprintf("the certificate of %s ended on %s: 'haven pki renew'", host, day)
+		return fmt.Sprintf("the certificate of %s expired on %s; run 'haven pki renew'", host, day)
 	}
-	return fmt.Sprintf("the certificate of %s ends on %s, in %d days: 'haven pki renew'", host, day, left/(24*time.Hour))
+	return fmt.Sprintf("the certificate of %s expires on %s, in %s; run 'haven pki renew'", host, day, plain.Duration(left))
 }

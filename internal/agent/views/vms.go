@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,10 +11,12 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// VMs returns the views of all VMs, protected or not.
+// VMs returns the views of all VMs, protected or not, sorted by name.
 func (vw *Views) VMs() []client.VM {
 	out := []client.VM{}
 	assessed, cfg := vw.d.Master.CurrentTerm().Assessed(), vw.d.Master.RecoveryConfig()
@@ -43,13 +46,39 @@ func (vw *Views) VMs() []client.VM {
 				}
 			}
 			if vm.Freed != nil && vm.Phase == ledger.PhaseFreed {
-				v.Why = fmt.Sprintf("waits for a host: %s (%s)", vm.Freed.By, vm.Freed.Detail)
+				v.Why = "it is down and waits for a host: " + whyDown(vm.Freed)
 			}
 			out = append(out, v)
 		}
 		out = vw.d.Platform.DescribeVMs(s, append(out, vw.unprotected(s)...))
+		for i := range out {
+			out[i].HoldText = holdText(s, out[i].Hold)
+		}
 	})
+	slices.SortStableFunc(out, func(a, b client.VM) int { return natural.Compare(a.Name, b.Name) })
 	return out
+}
+
+// whyDown says how a VM lost its host.
+func whyDown(f *ledger.Freed) string {
+	switch f.By {
+	case ledger.FreedByProof:
+		return fmt.Sprintf("%s is confirmed down", f.Host)
+	case ledger.FreedByReboot:
+		return fmt.Sprintf("%s rebooted", f.Host)
+	case ledger.FreedByFence:
+		return fmt.Sprintf("%s was cut off from its storage", f.Host)
+	case ledger.FreedByBeat, ledger.FreedByStop:
+		return fmt.Sprintf("it was stopped on %s, to restart elsewhere", f.Host)
+	case ledger.FreedByShutdown:
+		return fmt.Sprintf("it was shut down for planned work on %s", f.Host)
+	case ledger.FreedByOperator:
+		return "an operator asked for its start"
+	case ledger.FreedByRefusal, ledger.FreedByFailure:
+		return fmt.Sprintf("it could not be started on %s (%s)", f.Host, plain.Clause(cmp.Or(f.Detail, "no cause given"), nil))
+	case ledger.FreedByGone, ledger.FreedByRemedy:
+	}
+	return fmt.Sprintf("it stopped on %s (%s)", f.Host, plain.Clause(cmp.Or(f.Detail, "no cause given"), nil))
 }
 
 // VM returns the view of one VM, by its UUID or name.
@@ -59,7 +88,9 @@ func (vw *Views) VM(name string) (any, error) {
 		return nil, err
 	}
 	out := client.VMDetail{VM: vm}
-	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+	vw.read(func(r *reading) {
+		s := r.s
+		out.Summary = r.facts.OfVM(vm, r.incidentOf(vm))
 		known := s.VMs[vm.VM]
 		if known == nil || known.Passenger {
 			known = &ledger.VM{ID: vm.VM}
@@ -100,7 +131,7 @@ func (vw *Views) FindVM(name string) (client.VM, error) {
 		for _, v := range found {
 			ids = append(ids, string(v.VM))
 		}
-		return client.VM{}, api.Refused("%d VMs have the name %s; say which by its UUID: %s", len(found), name, strings.Join(ids, ", "))
+		return client.VM{}, api.Refused("%d VMs have the name %s; use one of these UUIDs: %s", len(found), name, strings.Join(ids, ", "))
 	}
 	said := false
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { said = notID == nil && s.Wishes[id] != nil })
@@ -175,9 +206,9 @@ func (vw *Views) whyUnprotected(s *ledger.State, info haven.VMInfo) (reason, why
 		why = fmt.Sprintf("it is transient; to protect it all the same, run 'haven vm protect %s'", info.Name)
 	case recovery.UnprotectedOperator:
 		w := s.Wishes[info.ID]
-		why = fmt.Sprintf("%s said so; 'haven vm protect %s' protects it again", w.By, info.Name)
+		why = fmt.Sprintf("%s turned its protection off; to turn it on, run 'haven vm protect %s'", w.By, info.Name)
 	case recovery.UnprotectedNobody:
-		why = fmt.Sprintf("restart.protect is opt-in, and nobody chose it: 'haven vm protect %s'", info.Name)
+		why = fmt.Sprintf("restart.protect is opt-in; to protect it, run 'haven vm protect %s'", info.Name)
 	case recovery.UnprotectedStopped:
 		why = "it does not run"
 	case recovery.UnprotectedUnread:

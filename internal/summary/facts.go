@@ -1,0 +1,118 @@
+// Package summary describes incidents, hosts, VMs and the cluster's problems in three plain
+// sentences: what happened, which VMs are affected, and what to do. It also lays out an incident's
+// time line.
+//
+// It is pure, and decides by the typed fields of the API's views. It never claims that a host is
+// off without a proof, and never suggests confirming a host that shows signs of life.
+package summary
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// Facts is the present state of the cluster. The functions may be nil.
+type Facts struct {
+	Now time.Time
+	// Stale is set if the facts come from an agent that cannot reach the master.
+	Stale bool
+	// Holds are those of the whole cluster.
+	Holds   []haven.Hold
+	Actions []client.ActionRequired
+	Names   plain.Names
+	// Host returns a host's view, or the zero value.
+	Host func(haven.HostID) client.Host
+	// VMs returns the names of the VMs that were last known to run on a host.
+	VMs func(haven.HostID) (protected, unprotected []string)
+}
+
+func (f Facts) host(id haven.HostID) (h client.Host) {
+	if f.Host != nil {
+		h = f.Host(id)
+	}
+	h.Host = id
+	return h
+}
+
+func (f Facts) vmsOn(id haven.HostID) (protected, unprotected []string) {
+	if f.VMs == nil {
+		return nil, nil
+	}
+	return f.VMs(id)
+}
+
+func (f Facts) holds(reason string) bool {
+	return slices.ContainsFunc(f.Holds, func(h haven.Hold) bool { return h.Reason == reason })
+}
+
+// ago returns " 43 s ago", with the space, or nothing if the time is not known.
+func (f Facts) ago(t time.Time) string {
+	switch {
+	case t.IsZero():
+		return ""
+	case f.Now.Sub(t) < time.Second:
+		return " just now"
+	}
+	return " " + plain.Duration(f.Now.Sub(t)) + " ago"
+}
+
+// namedItems is how many VMs or hosts a sentence names.
+const namedItems = 5
+
+// some lists the first names of total things.
+func some[S ~string](names []S, total int) string {
+	shown := slices.Clone(names[:min(len(names), namedItems)])
+	if more := total - len(shown); more > 0 {
+		shown = append(shown, S(fmt.Sprintf("%d more", more)))
+	}
+	return plain.List(shown)
+}
+
+// counted returns "2 VMs (a and b) " and the predicate that fits the number.
+func counted(names []string, total int, one, many string) string {
+	return fmt.Sprintf("%s (%s) %s", plain.Count(total, "VM"), some(names, total), number(total, one, many))
+}
+
+func number(n int, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
+
+// freshEvidence is how long an observation counts as a sign of life.
+const freshEvidence = 5 * time.Second
+
+// showsLife reports whether anything says that a host's kernel or VMs are running.
+func showsLife(h client.Host) bool {
+	if h.Connected || responds(h.Verdict) || h.Hold.Reason == haven.HoldContradiction {
+		return true
+	}
+	if h.Storage.State == "alive" || h.Helper.State == "alive" {
+		return true
+	}
+	return slices.ContainsFunc(h.Evidence, func(e haven.Evidence) bool {
+		return e.Value == haven.Yes && e.Age <= freshEvidence && (isProbe(e.Kind) || isHeartbeat(e.Kind) || e.Kind == haven.EvidenceDisk)
+	})
+}
+
+// responds reports whether a verdict rests on a sign of life.
+func responds(v haven.Verdict) bool {
+	return slices.Contains([]haven.Verdict{
+		haven.VerdictHealthy, haven.VerdictStorageLost, haven.VerdictIsolated, haven.VerdictPartitioned,
+		haven.VerdictAgentDown, haven.VerdictUnreachable,
+	}, v)
+}
+
+func isProbe(k haven.EvidenceKind) bool {
+	return k == haven.EvidenceProbeAgent || k == haven.EvidenceProbeHelper || k == haven.EvidenceProbeTCP
+}
+
+func isHeartbeat(k haven.EvidenceKind) bool {
+	return k == haven.EvidenceAgentBeat || k == haven.EvidenceHelperBeat
+}

@@ -1,0 +1,152 @@
+package summary
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// fate is what became of a VM in an incident. The most urgent comes first.
+type fate int
+
+const (
+	fateWaiting    fate = iota // down, and to be started
+	fateLeft                   // down, and not to be started
+	fateOnHost                 // still assigned to the incident's host
+	fateStarting               // ordered
+	fateRestarted              // running again
+	fateSuperseded             // later events have replaced the record
+	fates
+)
+
+func fateOf(in client.Incident, v client.IncidentVM) fate {
+	switch {
+	case v.AwaitsProof:
+		return fateOnHost
+	case v.Status == haven.OrderStarted || v.Phase == "recovered" || v.Phase == "resumed":
+		return fateRestarted
+	case v.Superseded || v.Phase == "deleted":
+		return fateSuperseded
+	case v.Phase == "owned":
+		return fateRestarted
+	case v.Phase == "ordered" || v.Phase == "recovering":
+		return fateStarting
+	case v.Manager != "" && v.Phase != "waiting", v.Hold.Reason == haven.HoldActionNone, in.Step == haven.StepClosed && in.Proof != nil:
+		return fateLeft
+	}
+	return fateWaiting
+}
+
+// Begin is the moment from which the times of an incident count.
+func Begin(in client.Incident) time.Time {
+	zero := in.OpenedAt
+	if !in.SuspectedAt.IsZero() && in.SuspectedAt.Before(zero) {
+		zero = in.SuspectedAt
+	}
+	if len(in.Timeline) > 0 && in.Timeline[0].At.Before(zero) {
+		zero = in.Timeline[0].At
+	}
+	return zero
+}
+
+// VMState says what became of a VM in an incident.
+func VMState(in client.Incident, v client.IncidentVM) string {
+	target := cmp.Or(v.Target, v.Owner)
+	switch fateOf(in, v) {
+	case fateOnHost:
+		return "still assigned to " + string(v.Owner)
+	case fateRestarted:
+		if v.ReportedAt.IsZero() {
+			return "restarted on " + string(target)
+		}
+		return fmt.Sprintf("restarted on %s after %s", target, plain.Duration(v.ReportedAt.Sub(Begin(in))))
+	case fateStarting:
+		return "starting on " + string(target)
+	case fateLeft:
+		return "not restarted"
+	case fateWaiting:
+		return "down, waiting to start"
+	case fateSuperseded, fates:
+	}
+	return "changed since"
+}
+
+// byFate sorts the VMs of an incident.
+func byFate(in client.Incident) (groups [fates][]client.IncidentVM) {
+	for _, v := range in.VMs {
+		k := fateOf(in, v)
+		groups[k] = append(groups[k], v)
+	}
+	return groups
+}
+
+// affected says what became of an incident's VMs. t words those that are still on the host.
+func (f Facts) affected(in client.Incident, t trouble) string {
+	var parts []string
+	for k, vms := range byFate(in) {
+		if len(vms) == 0 {
+			continue
+		}
+		one, many := predicate(in, fate(k), vms, t)
+		var names []string
+		for _, v := range vms {
+			names = append(names, v.Name)
+		}
+		parts = append(parts, counted(names, len(names), one, many))
+	}
+	switch {
+	case len(parts) > 0:
+	case in.Proof == nil && in.Step == haven.StepClosed:
+		parts = append(parts, "No VM was restarted")
+	default:
+		parts = append(parts, "No protected VM is affected")
+	}
+	if h := f.host(in.Host); stillDown(in, h) {
+		if _, names := f.vmsOn(in.Host); len(names) > 0 {
+			parts = append(parts, counted(names, len(names), "is not protected and stays down", "are not protected and stay down"))
+		}
+	}
+	return strings.Join(parts, "; ") + "."
+}
+
+func predicate(in client.Incident, k fate, vms []client.IncidentVM, t trouble) (one, many string) {
+	var hosts []haven.HostID
+	var last time.Time
+	why := ""
+	for _, v := range vms {
+		hosts = append(hosts, cmp.Or(v.Target, v.Owner))
+		if v.ReportedAt.After(last) {
+			last = v.ReportedAt
+		}
+		if why == "" && v.Hold.Reason != "" {
+			why = ": " + plain.HoldTitle(v.Hold.Reason)
+		}
+	}
+	slices.Sort(hosts)
+	hosts = slices.Compact(hosts)
+	on := some(hosts, len(hosts))
+	switch k {
+	case fateOnHost:
+		return t.one, t.many
+	case fateWaiting:
+		why = cmp.Or(why, " and about to restart")
+		return "is down" + why, "are down" + why
+	case fateLeft:
+		return "was not restarted", "were not restarted"
+	case fateStarting:
+		return "is starting on " + on, "are starting on " + on
+	case fateRestarted:
+		if !last.IsZero() {
+			on += " within " + plain.Duration(last.Sub(Begin(in)))
+		}
+		return "restarted on " + on, "restarted on " + on
+	case fateSuperseded, fates:
+	}
+	return "went down with it, and has changed since", "went down with it, and have changed since"
+}

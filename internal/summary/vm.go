@@ -1,0 +1,114 @@
+package summary
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// OfVM summarises a VM. latest is the newest incident that affected it, if any.
+func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
+	s := client.Summary{Of: "vm", Host: v.Owner}
+	var a advice
+	s.Title, s.Affected, a = f.vmState(v)
+	s.Happened = fmt.Sprintf("Haven has no record of a host failure that affected %s.", v.Name)
+	if v.Hold.Reason != "" {
+		s.Happened = plain.Sentence(plain.Hold(v.Hold, f.Names))
+		a = f.forVMHold(v.Hold, v.Owner, v.Name)
+	}
+	if latest != nil && (v.Hold.Reason == "" || latest.Step != haven.StepClosed) {
+		about := f.OfIncident(*latest)
+		s.Incident, s.Happened = latest.ID, about.Happened
+		for _, w := range latest.VMs {
+			switch k := fateOf(*latest, w); {
+			case w.VM != v.VM:
+			case k == fateRestarted:
+				s.Happened += fmt.Sprintf(" Haven %s.", restartedIt(*latest, w))
+			case k == fateOnHost:
+				t := troubleOf(currentVerdict(*latest, f.host(latest.Host)))
+				s.Affected = fmt.Sprintf("%s %s.", v.Name, t.one)
+				a = advice{about.Severity, about.Next, about.Command, about.Step}
+			}
+		}
+	}
+	for _, r := range f.Actions {
+		if slices.ContainsFunc(r.VMs, func(w client.NamedVM) bool { return w.VM == v.VM }) {
+			a, s.Host = f.forAction(r), r.Host
+		}
+	}
+	if f.Stale {
+		a = restoreMaster()
+	}
+	return a.into(s)
+}
+
+func restartedIt(in client.Incident, v client.IncidentVM) string {
+	return "restarted " + v.Name + VMState(in, v)[len("restarted"):]
+}
+
+// vmState describes what a VM is doing now.
+func (f Facts) vmState(v client.VM) (title, state string, a advice) {
+	a = advise(client.SeverityOK, "Nothing.")
+	is := fmt.Sprintf("is %s on %s", v.State, v.Owner)
+	switch {
+	case v.Protected && v.Desired == "stopped":
+		return v.Name + " is stopped", v.Name + " was stopped by its user, so Haven does not restart it.", a
+	case v.Phase == "freed":
+		is, a = "is down", f.forVMHold(haven.Hold{}, v.Owner, v.Name)
+	case v.Phase == "ordered":
+		is, a = "is starting on "+string(v.Owner), f.forVMHold(haven.Hold{}, v.Owner, v.Name)
+	case v.Owner == "":
+		is = "is on no host that reports"
+	case v.State == haven.VMUnknown:
+		is = "was last seen on " + string(v.Owner)
+		a = advise(client.SeverityWarning, "Its host does not report. To see why, run:").run("haven explain %s", v.Owner)
+	case v.State == haven.VMShutOff:
+		is = "is shut off on " + string(v.Owner)
+	}
+	title = v.Name + " " + is
+	switch {
+	case v.RecoveredBy != "":
+		return title, fmt.Sprintf("%s; if its host fails, Haven has %s recover it.", title, v.RecoveredBy.Title()), a
+	case !v.Protected:
+		return title, fmt.Sprintf("%s, and is not protected: %s.", title, v.Why), a
+	case v.Phase == "freed" && v.Hold.Reason != "":
+		return title, fmt.Sprintf("%s: %s.", title, plain.HoldTitle(v.Hold.Reason)), a
+	case a.severity == client.SeverityOK && v.Failover == client.FailoverBlocked:
+		return title, title + ", but no other host could start it.", advise(client.SeverityWarning, "To see what the other hosts lack, run:").run("haven vms")
+	}
+	return title, title + ", and is protected.", a
+}
+
+// ofAction summarises something that waits for an operator outside an incident.
+func (f Facts) ofAction(a client.ActionRequired) client.Summary {
+	var names []string
+	for _, v := range a.VMs {
+		names = append(names, v.Name)
+	}
+	one, many := "needs an operator", "need an operator"
+	if a.Down {
+		one, many = "is down", "are down"
+	}
+	s := client.Summary{
+		Of: "vm", Host: a.Host, Incident: a.Incident, Title: plain.Count(a.Count, "VM") + " " + number(a.Count, one, many),
+		Happened: a.Why, Affected: counted(names, a.Count, one, many) + ".",
+	}
+	if a.Count == 1 && len(names) == 1 {
+		s.Title = names[0] + " " + one
+	}
+	if a.Why == "" {
+		s.Happened = a.Summary
+	}
+	return f.forAction(a).into(s)
+}
+
+// ofHeldVMs summarises VMs that are held for one reason.
+func (f Facts) ofHeldVMs(h client.Held) client.Summary {
+	return f.forVMHold(h.Hold, h.Host, h.VMs[0]).into(client.Summary{
+		Of: "vm", Title: plain.Count(h.Count, "VM") + number(h.Count, " is waiting", " are waiting"),
+		Happened: plain.Sentence(plain.Hold(h.Hold, f.Names)), Affected: counted(h.VMs, h.Count, "is affected.", "are affected."),
+	})
+}
