@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -10,12 +11,16 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/summary"
 )
 
 func (a *app) hosts() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "hosts [HOST]", Short: "Show each host's verdict and the reasons for it", Args: cobra.MaximumNArgs(1),
-		Long:    `Show each host's verdict. With a name, show all evidence for that host.`,
+		Use: "hosts [HOST]", Short: "Show each host's state and the reasons for it", Args: cobra.MaximumNArgs(1),
+		Long: `Show what Haven concludes about each host (VERDICT) and for how long, and the
+state of its network, its storage heartbeat, its helper and its power. With a
+name, show all evidence for that host.`,
 		Example: "  haven hosts\n  haven hosts kvm-03\n  haven hosts kvm-03 -o json",
 	}
 	to := a.target(cmd)
@@ -48,28 +53,28 @@ func (a *app) showHosts(hosts []client.Host) {
 			string(h.Host), string(h.Verdict), age(h.VerdictAge), h.Network.State, h.Storage.State, h.Helper.State, h.Power.State, vms, free,
 		}
 		if a.wide {
-			cells = append(cells, promisedCell(h.Watchdog), string(h.Role), h.Zone, h.Address)
+			cells = append(cells, watchdogCell(h.Watchdog), string(h.Role), h.Zone, h.Address)
 		}
 		t.row(cells, append(a.hostNotes(h), a.deviceNotes(h)...)...)
 	}
 	a.show(t)
 }
 
-// promisedCell is how long after its last life a host's watchdog resets it.
-func promisedCell(w *client.HostWatchdog) string {
+// watchdogCell is the state and the timeout of a host's watchdog.
+func watchdogCell(w *client.HostWatchdog) string {
 	if w == nil {
 		return "-"
 	}
 	return w.State + " " + age(w.Bound)
 }
 
-func promisedText(w client.HostWatchdog) string {
-	text := fmt.Sprintf("armed with %s: it resets the host so long after its last life, on the network or on %s", age(w.Bound), strings.Join(w.Stores, ", "))
+func hostWatchdogText(w client.HostWatchdog) string {
+	text := fmt.Sprintf("armed: resets the host %s after its last sign of life on the network or on %s", age(w.Bound), strings.Join(w.Stores, ", "))
 	if w.Why != "" {
-		text += "; " + w.Why
+		text += "; " + plain.Clause(w.Why, nil)
 	}
 	if w.Left > 0 {
-		text += fmt.Sprintf(" (%s left at least)", age(w.Left))
+		text += fmt.Sprintf(" (at least %s left)", age(w.Left))
 	}
 	return text
 }
@@ -78,10 +83,10 @@ func promisedText(w client.HostWatchdog) string {
 func (a *app) hostNotes(h client.Host) []string {
 	var notes []string
 	if !h.Registered {
-		notes = append(notes, "it never took part in the cluster")
+		notes = append(notes, "It has not joined the cluster yet")
 	}
 	if h.Verdict != haven.VerdictHealthy {
-		notes = append(notes, h.Explanation)
+		notes = append(notes, rendered(h.ExplanationText, h.Explanation))
 	}
 	if h.Removing {
 		notes = append(notes, fmt.Sprintf("it is being removed; 'haven host remove %s' shows the progress", h.Host))
@@ -89,11 +94,11 @@ func (a *app) hostNotes(h client.Host) []string {
 	if m := h.Maintenance; m != nil {
 		notes = append(notes, a.maintenanceText(*m))
 	}
-	notes = append(notes, labelled("quarantined", h.Quarantine))
-	notes = append(notes, labelled("not fenced, "+haven.HoldIdentity, h.WrongDevice))
-	notes = append(notes, labelled("held", a.hold(h.Hold)), labelled("takes no VMs now", h.Refuses))
+	notes = append(notes, labelled("quarantined", plain.Text(h.Quarantine, nil)))
+	notes = append(notes, labelled("cannot be fenced, "+haven.HoldIdentity, plain.Clause(h.WrongDevice, nil)))
+	notes = append(notes, labelled("held", a.hold(h.Hold, h.HoldText)), labelled("takes no VMs now", plain.Clause(h.Refuses, nil)))
 	if left := h.CertificateEnds.Sub(a.Now()); !h.CertificateEnds.IsZero() && left < pki.EndsSoon {
-		notes = append(notes, "its certificate "+endText(h.CertificateEnds, left)+": 'haven pki renew'")
+		notes = append(notes, "its certificate "+endText(h.CertificateEnds, left)+"; run 'haven pki renew'")
 	}
 	if h.Incident != "" {
 		notes = append(notes, fmt.Sprintf("incident: 'haven explain %s'", h.Incident))
@@ -141,59 +146,69 @@ func deviceText(d client.DeviceWord) string {
 	return text
 }
 
-// proofText says whether an off of a fence device would be a proof.
+// proofText says whether a fence device can confirm that its host is off.
 func proofText(d client.DeviceWord) string {
-	text := map[bool]string{true: "; an off would be a proof", false: "; an off would be no proof"}[d.Trusted]
+	text := "; cannot confirm a power-off"
+	if d.Trusted {
+		text = "; OK"
+	}
 	if d.Why != "" {
-		text += ": " + d.Why
+		text += ": " + plain.Clause(d.Why, nil)
 	}
 	return text
 }
 
-// hold says why something waits, and since when.
-func (a *app) hold(h haven.Hold) string {
+// hold says why something waits, with the hold's name and age. text is the agent's rendering, if any.
+func (a *app) hold(h haven.Hold, text string) string {
 	if h.Reason == "" {
 		return ""
 	}
-	text := h.Reason
-	if h.Detail != "" {
-		text += ": " + h.Detail
+	text = cmp.Or(text, plain.Hold(h, nil))
+	if h.Since.IsZero() {
+		return fmt.Sprintf("%s (%s)", text, h.Reason)
 	}
-	if !h.Since.IsZero() {
-		text += fmt.Sprintf(" (for %s)", ago(a.Now().Sub(h.Since)))
+	return fmt.Sprintf("%s (%s, for %s)", text, h.Reason, ago(a.Now().Sub(h.Since)))
+}
+
+// hostSummary returns the agent's summary of a host, or makes one for an older agent.
+func (a *app) hostSummary(h client.Host) client.Summary {
+	if h.Summary.Title != "" {
+		return h.Summary
 	}
-	return text
+	return summary.Facts{Now: a.Now(), Actions: h.ActionRequired, Host: func(haven.HostID) client.Host { return h }}.OfHost(h, nil)
 }
 
 func (a *app) showHost(h client.Host) {
-	a.wrapped("", fmt.Sprintf("%s is %s, for %s", h.Host, h.Verdict, age(h.VerdictAge)))
+	s := a.hostSummary(h)
+	a.showSummary(s, 0)
 	a.printf("\n")
-	a.showActionsRequired(h.ActionRequired)
-	a.field("Because", h.Explanation)
+	a.showActionsRequired(otherActions(h.ActionRequired, s))
+	a.field("Verdict", fmt.Sprintf("%s, for %s", h.Verdict, age(h.VerdictAge)))
+	a.field("Because", rendered(h.ExplanationText, h.Explanation))
 	a.field("Network", pathText(h.Network))
 	a.field("Storage", pathText(h.Storage))
 	a.field("Helper", pathText(h.Helper))
 	a.field("Power", pathText(h.Power))
 	if h.Watchdog != nil {
-		a.field("Watchdog", promisedText(*h.Watchdog))
+		a.field("Watchdog", hostWatchdogText(*h.Watchdog))
 	}
 	if len(h.Missing) > 0 {
-		a.field("Missing", strings.Join(h.Missing, "; "))
+		a.field("Missing", plain.Text(strings.Join(h.Missing, "; "), nil))
 	}
 	if h.Hold.Reason != "" {
-		a.field("Held", a.hold(h.Hold))
+		a.field("Held", a.hold(h.Hold, h.HoldText))
 	}
 	if h.Maintenance != nil {
 		a.field("Operator", a.maintenanceText(*h.Maintenance))
 	}
 	if h.Quarantine != "" {
-		a.field("Quarantine", h.Quarantine)
+		a.field("Quarantine", plain.Text(h.Quarantine, nil))
 	}
 	if h.Left != "" {
 		a.field("Left", string(h.Left))
 	}
 	if h.Refuses != "" {
-		a.field("Refuses", h.Refuses)
+		a.field("No new VMs", plain.Text(h.Refuses, nil))
 	}
 	if h.Incident != "" {
 		a.field("Incident", string(h.Incident))
@@ -207,7 +222,7 @@ func (a *app) showHost(h client.Host) {
 		a.field("Expires", "its certificate "+endText(h.CertificateEnds, h.CertificateEnds.Sub(a.Now())))
 	}
 	if h.WrongDevice != "" {
-		a.field("Not fenced", h.WrongDevice)
+		a.field("Not fenced", plain.Clause(h.WrongDevice, nil))
 	}
 	if h.Role != haven.RoleWitness {
 		a.field("VMs", fmt.Sprintf("%d protected", h.VMs))
@@ -216,12 +231,12 @@ func (a *app) showHost(h client.Host) {
 		}
 	}
 	if h.Proof != nil {
-		a.printf("\nProved dead\n")
+		a.printf("\nProof\n")
 		a.showProof(*h.Proof)
 	}
 	if h.StorageCut != nil && h.Hold.Reason != haven.HoldStorageCut {
 		a.printf("\nStorage cut\n")
-		a.wrapped("  ", oneLine(h.StorageCut.Detail))
+		a.wrapped("  ", plain.Hold(*h.StorageCut, nil))
 	}
 	if len(h.Devices) > 0 {
 		a.printf("\nFence devices\n")
@@ -274,9 +289,9 @@ func leftNames(m *client.Maintenance) string {
 // endText says when a certificate ends.
 func endText(end time.Time, left time.Duration) string {
 	if left <= 0 {
-		return "ended on " + end.UTC().Format(time.DateOnly)
+		return "expired on " + end.UTC().Format(time.DateOnly)
 	}
-	return fmt.Sprintf("ends on %s, in %s", end.UTC().Format(time.DateOnly), ago(left))
+	return fmt.Sprintf("expires on %s, in %s", end.UTC().Format(time.DateOnly), ago(left))
 }
 
 func pathText(p client.PathView) string {
@@ -285,7 +300,7 @@ func pathText(p client.PathView) string {
 		s += ", " + age(p.Age) + " ago"
 	}
 	if p.Why != "" {
-		s += " (" + p.Why + ")"
+		s += " (" + plain.Clause(p.Why, nil) + ")"
 	}
 	return s
 }
@@ -300,7 +315,7 @@ func orDash(s string) string {
 // evidence lists observations, one a line.
 func (a *app) evidence(indent string, es []haven.Evidence) {
 	for _, e := range es {
-		a.wrapped(indent, e.String())
+		a.wrapped(indent, plain.Evidence(e))
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/summary"
 )
 
 func (a *app) incidents() *cobra.Command {
@@ -23,14 +24,14 @@ func (a *app) incidents() *cobra.Command {
 
 func (a *app) showIncidents(all []client.Incident) {
 	if len(all) == 0 {
-		a.printf("Nothing has happened yet.\n")
+		a.printf("No incidents are recorded.\n")
 		return
 	}
 	t := newTable("INCIDENT", "HOST", "VERDICT", "STEP", "PROOF", "OPENED", "TOOK", "VMS")
 	for _, in := range all {
 		t.row([]string{
 			string(in.ID), string(in.Host), string(in.Verdict), string(in.Step), proofKind(in), ago(a.Now().Sub(in.OpenedAt)) + " ago", took(in), fmt.Sprint(len(in.VMs)),
-		}, labelled("held", a.hold(in.Hold)), in.Outcome, recorded(a, in))
+		}, in.Summary.Title, labelled("held", a.hold(in.Hold, in.HoldText)), rendered(in.OutcomeText, in.Outcome), recorded(a, in))
 	}
 	a.show(t)
 }
@@ -43,8 +44,7 @@ func proofKind(in client.Incident) string {
 	return string(in.Proof.Kind)
 }
 
-// recorded says where an incident's recording is; it takes room that not everybody
-// has.
+// recorded says where an incident's recording is, with --wide.
 func recorded(a *app, in client.Incident) string {
 	if in.Recording == nil || !a.wide {
 		return ""
@@ -57,5 +57,5 @@ func took(in client.Incident) string {
 	if in.Step != haven.StepClosed || in.ClosedAt.IsZero() {
 		return ""
 	}
-	return precise(in.ClosedAt.Sub(begin(in)))
+	return precise(in.ClosedAt.Sub(summary.Begin(in)))
 }

@@ -1,13 +1,23 @@
 package cli
 
-import "github.com/haven-ha/haven/internal/client"
+import (
+	"slices"
+
+	"github.com/haven-ha/haven/internal/client"
+)
 
 // showActionsRequired prints what waits for an operator. A command stays on one line, so that
 // it can be pasted.
 func (a *app) showActionsRequired(all []client.ActionRequired) {
 	for _, v := range all {
-		a.hanging("ACTION REQUIRED  ", v.Summary)
+		a.hanging("ACTION REQUIRED: ", v.Summary)
 		a.wrapped("  ", v.Advice+":")
 		a.printf("    %s\n\n", clean(oneLine(v.Command)))
 	}
+}
+
+// otherActions returns the actions that a summary does not cover. Whether to confirm a host is
+// left to the summary, which knows its signs of life.
+func otherActions(all []client.ActionRequired, s client.Summary) []client.ActionRequired {
+	return slices.DeleteFunc(slices.Clone(all), func(v client.ActionRequired) bool { return v.Command == s.Command || v.Step == "confirm-off" })
 }

@@ -3,17 +3,20 @@ package cli
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) status() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show a summary of the cluster's health", Args: cobra.NoArgs,
+		Use: "status", Short: "Show the cluster's health, what is wrong and what to do", Args: cobra.NoArgs,
+		Long: `Show the cluster's health. Each problem, and each incident that ended in the last
+hour, is summarised: what happened, which VMs are affected, and the next step.
+This works on any host, also when there is no master.`,
 		Example: "  haven status\n  haven status --watch\n  haven status --check || echo \"exit code $?: 5 is not healthy\"",
 	}
 	to := a.target(cmd)
@@ -53,7 +56,7 @@ func (a *app) status() *cobra.Command {
 func (a *app) showStatus(st client.Status) {
 	a.wrapped("", st.Sentence)
 	a.printf("\n")
-	a.showActionsRequired(st.ActionRequired)
+	a.showSummaries(st)
 	master := "none"
 	if st.Master != "" {
 		master = fmt.Sprintf("%s, term %s", st.Master, st.Term)
@@ -65,14 +68,13 @@ func (a *app) showStatus(st client.Status) {
 	a.field("Cluster", st.Cluster)
 	a.field("Master", master)
 	a.field("Recovery", recoveryText(st))
-	a.field("Hosts", fmt.Sprintf("%d of %d healthy", st.HostsUp, st.Hosts))
-	a.field("VMs", fmt.Sprintf("%d of %d protected ones run", st.VMsUp, st.VMs))
+	a.showCounts(st)
 	a.field("Incidents", incidents)
 	if c := st.Capacity; c != nil {
 		a.field("Capacity", c.Sentence)
 	}
 	if p := st.PowerDowns; p.Used > 0 {
-		a.field("Fencing", fmt.Sprintf("%d of %d power-downs that are allowed within %s", p.Used, p.Limit, age(p.Window)))
+		a.field("Fencing", fmt.Sprintf("%d of %s allowed within %s used", p.Used, plain.Count(p.Limit, "power-off"), plain.Duration(p.Window.Duration())))
 	}
 	if st.Upgrade != "" {
 		a.field("Upgrade", st.Upgrade)
@@ -81,7 +83,7 @@ func (a *app) showStatus(st client.Status) {
 		a.field("Policy", p)
 	}
 	for _, h := range heldOf(st) {
-		a.field("Held", a.held(h))
+		a.field("Held", a.held(h, len(st.Summaries) > 0))
 	}
 	for _, c := range st.Certificates {
 		a.field("Expires", c)
@@ -96,8 +98,23 @@ func (a *app) showStatus(st client.Status) {
 	if w := st.Local.Watchdog; w != nil {
 		a.field("Watchdog", watchdogText(st.Self, *w))
 	}
-	a.field("Asked", fmt.Sprintf("%s, version %s", st.Self, st.Version))
+	a.field("Agent", fmt.Sprintf("%s, version %s", st.Self, st.Version))
 	a.showReadiness(st.Readiness)
+}
+
+// showCounts prints how many hosts and VMs are up. Only the master knows that.
+func (a *app) showCounts(st client.Status) {
+	hosts, vms := fmt.Sprintf("%d of %d healthy", st.HostsUp, st.Hosts), fmt.Sprintf("%d protected, %d known to run", st.VMs, st.VMsUp)
+	switch {
+	case st.Stale:
+		hosts, vms = fmt.Sprintf("%d, health unknown without a master", st.Hosts), fmt.Sprintf("%d protected, state unknown without a master", st.VMs)
+	case st.VMs == 0:
+		vms = "none is protected yet"
+	case st.VMs == st.VMsUp:
+		vms = fmt.Sprintf("%d protected, %d running", st.VMs, st.VMsUp)
+	}
+	a.field("Hosts", hosts)
+	a.field("VMs", vms)
 }
 
 // disarmedText says that recovery is switched off, by whom, why, and what is
@@ -113,7 +130,7 @@ func disarmedText(st client.Status) string {
 	return text + ": nothing is fenced or started ('haven arm')"
 }
 
-// heldOf lists what is held. An older agent tells the cluster's holds only.
+// heldOf lists what is held. An older agent reports the cluster's holds only.
 func heldOf(st client.Status) []client.Held {
 	if len(st.Held) > 0 {
 		return st.Held
@@ -125,8 +142,8 @@ func heldOf(st client.Status) []client.Held {
 	return all
 }
 
-// held says what is held, why, for how long, and what ends it.
-func (a *app) held(h client.Held) string {
+// held says what is held, why and for how long. If a summary has explained the hold, it is only named.
+func (a *app) held(h client.Held, summarised bool) string {
 	what := ""
 	switch {
 	case h.Incident != "":
@@ -138,27 +155,34 @@ func (a *app) held(h client.Held) string {
 	case len(h.VMs) > 0:
 		what = strings.Join(h.VMs, ", ") + ": "
 	}
-	text := what + a.hold(h.Hold)
-	if h.Release != "" {
-		text += "; released by " + h.Release
+	if summarised && h.Of != "host" {
+		return what + a.hold(h.Hold, plain.HoldTitle(h.Hold.Reason))
 	}
-	return text
+	text := what + a.hold(h.Hold, h.HoldText)
+	if summarised && h.Hold.Reason != haven.HoldMaintenance && h.Hold.Reason != haven.HoldIdentity || h.Hold.Reason == "" {
+		return text
+	}
+	vm := ""
+	if len(h.VMs) > 0 {
+		vm = h.VMs[0]
+	}
+	return text + ". " + plain.HoldAdvice(h.Hold.Reason, h.Host, vm)
 }
 
-// watchdogText says how the answering host's watchdog stands.
+// watchdogText describes the answering host's watchdog.
 func watchdogText(host haven.HostID, w client.WatchdogView) string {
 	text := fmt.Sprintf("%s on %s", w.State, host)
 	if w.Device != "" {
 		text = fmt.Sprintf("%s (%s) on %s", w.State, w.Device, host)
 	}
 	if w.Declared.Armed() {
-		text += fmt.Sprintf(", promises a reset within %s of the last life", w.Declared.Bound)
+		text += fmt.Sprintf(", resets the host within %s of its last sign of life", plain.Duration(w.Declared.Bound))
 	}
 	if w.LifeAge > 0 {
-		text += fmt.Sprintf(", which was %s ago", w.LifeAge.Duration().Round(100*time.Millisecond))
+		text += fmt.Sprintf(", which was %s ago", plain.Duration(w.LifeAge.Duration()))
 	}
 	if w.ResetsIn > 0 {
-		text += fmt.Sprintf("; RESETS in %s", w.ResetsIn.Duration().Round(time.Second))
+		text += fmt.Sprintf("; RESETS in %s", plain.Duration(w.ResetsIn.Duration()))
 	}
 	if w.Why != "" {
 		text += ": " + w.Why

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) vms() *cobra.Command {
@@ -16,8 +17,11 @@ func (a *app) vms() *cobra.Command {
 		Use: "vms [VM]", Short: "List VMs, their hosts, and why they wait or are unprotected", Args: cobra.MaximumNArgs(1),
 		Long: `List the cluster's VMs: where each runs, whether it is protected, and why it
 waits, is not protected or could not fail over. Give a name or UUID for one VM.
---wide adds the UUIDs.`,
-		Example: "  haven vms\n  haven vms --wide\n  haven vms 8f2b1c04-7a51-4d43-9d0c-0d6a3c1f9f10",
+--wide adds the UUIDs.
+
+PHASE is owned while a host has the VM, freed while it waits for a new host,
+and ordered while that host starts it.`,
+		Example: "  haven vms\n  haven vms --wide\n  haven vms web-1",
 	}
 	to := a.target(cmd)
 	cmd.ValidArgsFunction = complete(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
@@ -76,7 +80,7 @@ func phase(v client.VM) string {
 	return v.Phase
 }
 
-// obstacles tells what ties a VM to its host.
+// obstacles lists what ties a VM to its host.
 func obstacles(v client.VM) string {
 	var all []string
 	for _, o := range v.Obstacles {
@@ -111,7 +115,7 @@ func failoverNote(v client.VM, p client.FailoverProblem) string {
 }
 
 func (a *app) vmNotes(v client.VM) []string {
-	notes := []string{v.Why, labelled("held", a.hold(v.Hold)), v.Adapted, labelled("failback", v.Failback)}
+	notes := []string{v.Why, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Text(v.Adapted, nil), labelled("failback", v.Failback)}
 	if len(v.FailoverProblems) == 0 {
 		notes = append(notes, labelled("only on its host", obstacles(v)))
 	}
@@ -127,6 +131,10 @@ func (a *app) vmNotes(v client.VM) []string {
 func (a *app) showVM(v client.VM) {
 	a.wrapped("", fmt.Sprintf("%s is %s on %s", v.Name, vmState(v), orDash(string(v.Owner))))
 	a.printf("\n")
+	a.showVMFields(v)
+}
+
+func (a *app) showVMFields(v client.VM) {
 	a.field("UUID", string(v.VM))
 	if v.Domain != "" {
 		a.field("Domain", v.Domain)
@@ -154,10 +162,10 @@ func (a *app) showVM(v client.VM) {
 		a.field("Firmware", "UEFI and TPM state replicated at "+v.FirmwareSaved.UTC().Format(time.DateTime)+" UTC")
 	}
 	if v.Adapted != "" {
-		a.field("Changed", v.Adapted)
+		a.field("Changed", plain.Text(v.Adapted, nil))
 	}
 	if v.Hold.Reason != "" {
-		a.field("Held", a.hold(v.Hold))
+		a.field("Held", a.hold(v.Hold, v.HoldText))
 	}
 	if v.Failback != "" {
 		a.field("Failback", v.Failback)
@@ -169,6 +177,6 @@ func (a *app) showVM(v client.VM) {
 		a.field("Incident", string(v.Incident))
 	}
 	for _, t := range v.Treated {
-		a.field("Treated", fmt.Sprintf("%s: %s on %s for %s, %s %s", t.At.UTC().Format(clock), t.Do, t.Host, t.For, t.Result, t.Detail))
+		a.field("Remedy", fmt.Sprintf("%s: %s on %s for %s, %s %s", t.At.UTC().Format(clock), t.Do, t.Host, t.For, t.Result, plain.Clause(t.Detail, nil)))
 	}
 }

@@ -132,10 +132,14 @@ func (v *watchView) show(doc json.RawMessage, failed error) error {
 	}
 	now := v.a.Now().UTC().Format(clock)
 	if !v.screen {
-		if st.Sentence != v.said {
-			v.a.hanging(now+"  ", st.Sentence)
+		line := st.Sentence
+		if len(st.Summaries) > 0 && st.Summaries[0].Of != "readiness" {
+			line += " " + severityLabel(st.Summaries[0]) + st.Summaries[0].Title + "."
 		}
-		v.said = st.Sentence
+		if line != v.said {
+			v.a.hanging(now+"  ", line)
+		}
+		v.said = line
 		return nil
 	}
 	var page bytes.Buffer

@@ -34,6 +34,10 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 			}
 		}
 	}
+	if f.holds(haven.HoldStorageOutage) && v.State.Present() {
+		t := clusterHold(haven.HoldStorageOutage)
+		s.Happened, s.Affected, a = fmt.Sprintf(t.happened, ""), t.affected, t.advice
+	}
 	for _, r := range f.Actions {
 		if slices.ContainsFunc(r.VMs, func(w client.NamedVM) bool { return w.VM == v.VM }) {
 			a, s.Host = f.forAction(r), r.Host

@@ -110,7 +110,7 @@ func fits(ts *testscript.TestScript, neg bool, _ []string) {
 // explain runs "haven explain" for the incident whose id was printed last.
 func explain(ts *testscript.TestScript, _ bool, _ []string) {
 	id, _, _ := strings.Cut(ts.ReadFile("stdout"), "\t")
-	ts.Check(ts.Exec("haven", "explain", id))
+	ts.Check(ts.Exec("haven", "explain", id, "--verbose"))
 }
 
 // mode compares the permissions of a file: mode 600 ca.key.

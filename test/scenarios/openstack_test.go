@@ -81,7 +81,7 @@ func (s *novaSite) powerCut() {
 	incident := s.recovered(victim, web)
 	s.t.Logf("power cut to proof %.1f s; proof to the evacuate request (Haven's share, with Nova's answers to it) %.1f s; Nova's evacuation %.1f s",
 		incident.Proof.At.Sub(cut).Seconds(), request.Sent.Sub(incident.Proof.At).Seconds(), active.Sub(request.Sent).Seconds())
-	s.haven(master, "explain", string(incident.ID))
+	s.haven(master, "explain", string(incident.ID), "--verbose")
 
 	s.ok(victim.PowerOn(s.t.Context())) // The power is back.
 	s.returns(victim)
@@ -113,7 +113,7 @@ func (s *novaSite) masterKilled() {
 		s.moved(id, victim, before[id])
 	}
 	incident := s.recovered(victim, servers...)
-	s.haven(master, "explain", string(incident.ID))
+	s.haven(master, "explain", string(incident.ID), "--verbose")
 	if first, last := incident.Timeline[0], incident.Timeline[len(incident.Timeline)-1]; first.Term == last.Term {
 		s.t.Errorf("one master term saw the whole incident: %+v", incident.Timeline)
 	}

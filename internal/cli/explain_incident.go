@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/summary"
+)
+
+const clock = "2006-01-02 15:04:05.000 MST"
+
+func (a *app) showIncident(in client.Incident) {
+	a.showSummary(in.Summary, 0)
+	a.printf("\n")
+	a.showActionsRequired(otherActions(in.ActionRequired, in.Summary))
+	zero := summary.Begin(in)
+	a.field("Incident", fmt.Sprintf("%s, of %s", in.ID, in.Host))
+	a.field("Verdict", string(in.Verdict))
+	a.field("Step", string(in.Step))
+	if in.Hold.Reason != "" {
+		a.field("Held", a.hold(in.Hold, in.HoldText))
+	}
+	if !in.SuspectedAt.IsZero() {
+		a.field("Suspected", in.SuspectedAt.UTC().Format(clock))
+	}
+	a.field("Opened", fmt.Sprintf("%s, %s ago", in.OpenedAt.UTC().Format(clock), ago(a.Now().Sub(in.OpenedAt))))
+	if !in.ClosedAt.IsZero() {
+		a.field("Closed", fmt.Sprintf("%s, after %s", in.ClosedAt.UTC().Format(clock), precise(in.ClosedAt.Sub(zero))))
+	}
+	if in.Response != "" {
+		a.field("Response", cmp.Or(in.ResponseText, summary.Response(in.Response)))
+	}
+	if in.Outcome != "" {
+		a.field("Outcome", rendered(in.OutcomeText, in.Outcome))
+	}
+	a.field("Boot", orDash(string(in.Boot)))
+	if in.Recording != nil {
+		a.field("Recording", fmt.Sprintf("%s on %s", in.Recording.Path, in.Recording.Host))
+	}
+	a.showFencing(in, zero)
+	a.showIncidentVMs(in, zero)
+	a.printf("\nTime line from %s\n", zero.UTC().Format(clock))
+	var shown [][]haven.Evidence
+	if in.Proof != nil {
+		shown = append(shown, in.Proof.Evidence)
+	}
+	for _, e := range in.Timeline {
+		a.hanging(fmt.Sprintf("%9s  %-10s  ", since(zero, e.At), e.Step), strings.TrimPrefix(fmt.Sprintf("%s: %s", e.By, rendered(e.WhatText, e.What)), ": "))
+		indent := strings.Repeat(" ", evidenceIndent)
+		// One verdict often leads to several steps; its evidence is shown once.
+		if len(e.Evidence) > 0 && slices.ContainsFunc(shown, func(s []haven.Evidence) bool { return slices.Equal(s, e.Evidence) }) {
+			a.wrapped(indent, "Same evidence as above")
+			continue
+		}
+		a.evidence(indent, e.Evidence)
+		shown = append(shown, e.Evidence)
+	}
+	if in.Dropped > 0 {
+		a.wrapped("", "Dropped from the middle: "+plain.Count(in.Dropped, "line"))
+	}
+}
+
+// evidenceIndent puts evidence a little to the right of what rests on it.
+const evidenceIndent = 25
+
+func (a *app) showFencing(in client.Incident, zero time.Time) {
+	a.printf("\nProof\n")
+	if in.PartialProof != nil {
+		a.showProof(*in.PartialProof)
+	}
+	switch {
+	case in.Proof != nil:
+		a.showProof(*in.Proof)
+	case in.PartialProof != nil:
+		a.wrapped("  ", "The host is not confirmed off, so only the VMs that this proof covers restart elsewhere.")
+	case in.Step == haven.StepClosed:
+		a.wrapped("  ", "None: the incident ended without one.")
+	default:
+		a.wrapped("  ", "None yet: the host is not confirmed off.")
+	}
+	if len(in.Attempts) == 0 {
+		return
+	}
+	a.printf("\nFencing attempts\n")
+	t := newTable("#", "ACTION", "BY", "STARTED", "TOOK", "CONFIRMED")
+	for _, f := range in.Attempts {
+		end := "running"
+		if !f.EndedAt.IsZero() {
+			end = precise(f.EndedAt.Sub(f.BegunAt))
+		}
+		sent := ""
+		if f.NothingSent {
+			sent = "No power command was sent"
+		}
+		t.row([]string{fmt.Sprint(f.N), string(f.Action), string(f.By), since(zero, f.BegunAt), end, yesNo(f.Proved)}, sent, rendered(f.DetailText, f.Detail))
+	}
+	a.show(t)
+}
+
+func (a *app) showProof(p haven.Proof) {
+	text := plain.Proof(p)
+	a.wrapped("  ", text)
+	if detail := plain.Clause(p.Detail, nil); p.Kind != haven.ProofOperator && !strings.Contains(text, detail) {
+		a.wrapped("  ", plain.Text(p.Detail, nil))
+	}
+	a.wrapped("  ", fmt.Sprintf("Recorded as %s by %s at %s, for boot %s only", p.Kind, p.By, p.At.UTC().Format(clock), p.Boot))
+	a.evidence("    ", p.Evidence)
+}
+
+func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {
+	if len(in.VMs) == 0 {
+		return
+	}
+	a.printf("\nVMs\n")
+	head := []string{"NAME", "PHASE", "HOST", "EPOCH", "ORDERED", "REPORTED", "RESULT"}
+	if a.wide {
+		head = append(head, "UUID")
+	}
+	t := newTable(head...)
+	for _, v := range in.VMs {
+		cells := []string{
+			v.Name, v.Phase, string(v.Owner), fmt.Sprint(v.Epoch), since(zero, v.OrderedAt), since(zero, v.ReportedAt), string(v.Status),
+		}
+		if a.wide {
+			cells = append(cells, string(v.VM))
+		}
+		if v.Manager != "" {
+			cells[3] = ""
+		}
+		if v.AwaitsProof {
+			cells[1] = "awaits proof"
+		}
+		t.row(cells, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Text(v.Explanation, nil))
+	}
+	a.show(t)
+}
+
+// since returns a time as an offset from zero.
+func since(zero, t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return fmt.Sprintf("%+.3fs", t.Sub(zero).Seconds())
+}
+
+// precise formats how long something took.
+func precise(d time.Duration) string {
+	if d < time.Minute {
+		return fmt.Sprintf("%.2fs", d.Seconds())
+	}
+	return d.Round(time.Second).String()
+}

@@ -1,0 +1,190 @@
+package sim_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/internal/cli"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+)
+
+// answers are one agent's documents at one moment, by path.
+type answers struct {
+	at   time.Time
+	docs map[string]json.RawMessage
+}
+
+// capture reads from an agent what status and explain need.
+func capture(c *sim.Cluster, at, about *sim.Host) answers {
+	a := answers{docs: map[string]json.RawMessage{}}
+	get := func(path string) {
+		var doc json.RawMessage
+		if err := c.Ask(at, path, &doc); err != nil {
+			c.Broken("%s: %v", path, err)
+		}
+		a.docs[path] = doc
+	}
+	for _, path := range []string{"status", "hosts", "incidents", fmt.Sprintf("hosts/%s/decisions", about.ID), fmt.Sprint("vms/vm", about.N())} {
+		get("/v1/" + path)
+	}
+	var all []client.Incident
+	_ = json.Unmarshal(a.docs["/v1/incidents"], &all) // A failed request is reported above.
+	for _, in := range all {
+		get("/v1/incidents/" + string(in.ID))
+	}
+	a.at = time.Now()
+	return a
+}
+
+// haven runs the real command against the captured documents.
+func (a answers) haven(t *testing.T, args ...string) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "haven") // The test's own name is too long for a socket's path.
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	socket := filepath.Join(dir, "s")
+	l, err := new(net.ListenConfig).Listen(t.Context(), "unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &httptest.Server{Listener: l, Config: &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if doc, ok := a.docs[r.URL.Path]; ok {
+			_, _ = w.Write(doc)
+		} else {
+			http.NotFound(w, r)
+		}
+	})}}
+	server.Start()
+	defer server.Close()
+	var out bytes.Buffer
+	if code := cli.Run(t.Context(), cli.Env{
+		Args: append(args, "--socket", socket, "--config", filepath.Join(dir, "none")), Stdout: &out, Stderr: &out,
+		Getenv: func(string) string { return "" }, Now: func() time.Time { return a.at },
+	}); code != 0 {
+		t.Errorf("haven %s exits with %d", args, code)
+	}
+	t.Logf("$ haven %s\n%s", strings.Join(args, " "), &out)
+	return strings.Join(strings.Fields(out.String()), " ")
+}
+
+// TestStatusTellsWhatHappened: for each kind of incident, 'haven status' alone has the cause, the
+// VMs and the next step, and suggests a confirmation only for a host that is silent.
+func TestStatusTellsWhatHappened(t *testing.T) {
+	for name, tt := range map[string]struct {
+		fail func(c *sim.Cluster, h *sim.Host)
+		// want and vm are patterns for the status and for 'haven explain VM'.
+		want, vm string
+		confirm  bool
+	}{
+		"power cut": {
+			fail: func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(false) },
+			want: `HOST lost power .* its BMC confirmed that it was off\. VMs 1 VM \(VM\) restarted on h\d within \d+ s\. Next step .* haven fence on HOST `,
+			vm:   `VM is running on h\d Happened HOST lost power .* Haven restarted VM on h\d after`,
+		},
+		"kernel hang": {
+			fail: func(_ *sim.Cluster, h *sim.Host) { h.Freeze(true) },
+			want: `HOST stopped responding .* Haven fenced it .* 1 VM \(VM\) restarted on h\d`, vm: `Haven restarted VM`,
+		},
+		"host and BMC": {
+			fail: func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(true) }, confirm: true,
+			want: `ACTION REQUIRED: HOST has failed .* its BMC does not answer either\. VMs 1 VM \(VM\) is presumed down.* Check that HOST is really off.* haven fence confirm HOST `,
+			vm:   `VM is presumed down.* Check that HOST is really off`,
+		},
+		"isolation": {
+			fail: func(c *sim.Cluster, h *sim.Host) { c.Isolate(h, true) },
+			want: `HOST is cut off from the network .* still up .* 1 VM \(VM\) is left running there\. Next step Leave HOST on, and repair its management network`,
+			vm:   `VM is left running there`,
+		},
+		"agent": {
+			fail: func(_ *sim.Cluster, h *sim.Host) { h.KillAgent() },
+			want: `The agent on HOST is down .* the host itself is up\. VMs 1 VM \(VM\) is left running there\. .* systemctl start havend`,
+			vm:   `systemctl start havend`,
+		},
+		"storage outage": {
+			fail: func(c *sim.Cluster, _ *sim.Host) { c.AllStores(sim.StoreHangs) },
+			want: `^Failover is paused.* ACTION REQUIRED: Shared storage is down .* Leave the hosts on, and repair the storage .* haven doctor Cluster `,
+			vm:   `repair the storage`,
+		},
+		"no capacity": {
+			fail: func(c *sim.Cluster, h *sim.Host) {
+				for _, o := range c.Hosts() {
+					o.Machine.Memory(1024)
+				}
+				c.Sleep(10 * time.Second)
+				h.PowerOff(false)
+			},
+			want: `ACTION REQUIRED: HOST lost power .* 1 VM \(VM\) is down: .* Make room on another host .* haven fence on HOST `,
+			vm:   `VM is down .* Make room`,
+		},
+		"quorum": {
+			fail: func(c *sim.Cluster, h *sim.Host) {
+				m := c.Master()
+				for _, o := range c.Hosts() {
+					if o != m {
+						o.PowerOff(false)
+					}
+				}
+			},
+			want: `ACTION REQUIRED: Quorum is lost Happened h\d cannot reach h\d and h\d, .* 2 VMs \(vm\d and vm\d\) .* may be down\. Next step .* haven fence status h\d`,
+			vm:   `without a master`,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var seen answers
+			var host, vm string
+			run(t, sim.Scenario{Seed: 1, VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) {
+				c.Sleep(2 * time.Minute)
+				m, h := c.Master(), c.Slave()
+				host, vm = string(h.ID), fmt.Sprint("vm", h.N())
+				tt.fail(c, h)
+				c.Sleep(45 * time.Second)
+				seen = capture(c, m, h)
+			}})
+			named := strings.NewReplacer("HOST", host, "(VM", "("+vm, "VM is", vm+" is", "restarted VM", "restarted "+vm)
+			for _, ask := range []struct {
+				args []string
+				want string
+			}{{[]string{"status"}, tt.want}, {[]string{"explain", vm}, tt.vm}, {[]string{"explain", host}, "Next step"}} {
+				out := seen.haven(t, ask.args...)
+				if want := named.Replace(ask.want); !regexp.MustCompile(want).MatchString(out) {
+					t.Errorf("haven %s does not match %s", ask.args, want)
+				}
+				if strings.Contains(out, "fence confirm") != tt.confirm {
+					t.Errorf("haven %s: suggests a confirmation: %t", ask.args, !tt.confirm)
+				}
+			}
+			if os.Getenv("ALL") != "" {
+				seen.haven(t, "explain", host, "-v")
+				seen.haven(t, "hosts")
+				for p, d := range seen.docs {
+					if id, ok := strings.CutPrefix(p, "/v1/incidents/"); ok {
+						seen.haven(t, "explain", id, "-v")
+						var in client.Incident
+						json.Unmarshal(d, &in)
+						for _, l := range in.Chart.Lanes {
+							s := l.Label
+							for _, p := range l.Spans {
+								s += fmt.Sprintf(" | %.1f %s %s", p.From.Sub(in.Chart.From).Seconds(), p.State, p.Text)
+							}
+							t.Log("LANE ", s)
+						}
+					}
+				}
+			}
+		})
+	}
+}
