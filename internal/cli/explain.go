@@ -28,7 +28,8 @@ same name, use the UUID.
 --verbose adds the details. For an incident, these are the proof, the fencing
 attempts, each VM's restart and the time line with its evidence. Times count
 from the first suspicion, by the master's clock. For a host, they are the
-present evidence and the latest changes of its verdict.`,
+present evidence and the latest changes of its verdict. --wide then adds
+each observation as it was recorded.`,
 		Example: "  haven explain kvm-03\n  haven explain web-1\n  haven explain 1122-045449-kvm-03 --verbose",
 	}
 	to := a.target(cmd)
@@ -137,7 +138,7 @@ func (e explainer) host() error {
 			if string(h.Host) == e.name {
 				e.show(e.a.hostSummary(h), func() {
 					e.a.showHost(h)
-					e.a.showDecisions(decisions)
+					e.a.showDecisions(decisions, listOf[client.VM](e.s, "/v1/vms"))
 				})
 				return nil
 			}
@@ -188,7 +189,11 @@ func listOf[T any](s *session, path string) []T {
 }
 
 // showDecisions lists changes of a verdict, the latest first.
-func (a *app) showDecisions(decisions []client.Decision) {
+func (a *app) showDecisions(decisions []client.Decision, vms []client.VM) {
+	var names []string
+	for _, v := range vms {
+		names = append(names, string(v.VM), v.Name)
+	}
 	a.printf("\nVerdict changes, newest first\n")
 	if len(decisions) == 0 {
 		a.wrapped("  ", "None is recorded.")
@@ -199,7 +204,7 @@ func (a *app) showDecisions(decisions []client.Decision) {
 		if d.LeftOut > 0 {
 			a.wrapped("      ", "Not recorded: "+plain.Count(d.LeftOut, "earlier change"))
 		}
-		a.evidence("      ", d.Evidence)
+		a.namedEvidence("      ", d.Evidence, names)
 	}
 }
 

@@ -46,6 +46,10 @@ func (a *app) showIncident(in client.Incident) {
 	a.showFencing(in, zero)
 	a.showIncidentVMs(in, zero)
 	a.printf("\nTime line from %s\n", zero.UTC().Format(clock))
+	var names []string
+	for _, v := range in.VMs {
+		names = append(names, string(v.VM), v.Name)
+	}
 	var shown [][]haven.Evidence
 	if in.Proof != nil {
 		shown = append(shown, in.Proof.Evidence)
@@ -58,7 +62,7 @@ func (a *app) showIncident(in client.Incident) {
 			a.wrapped(indent, "Same evidence as above")
 			continue
 		}
-		a.evidence(indent, e.Evidence)
+		a.namedEvidence(indent, e.Evidence, names)
 		shown = append(shown, e.Evidence)
 	}
 	if in.Dropped > 0 {

@@ -126,7 +126,7 @@ func deviceText(d client.DeviceWord) string {
 	text := d.Device
 	switch {
 	case d.Failed != "":
-		text += " fails, " + d.Failed + ": " + d.Detail
+		text += " fails, " + d.Failed + ": " + plain.Clause(d.Detail, nil)
 	case d.Tested.IsZero():
 		return text + " was not tested yet"
 	default:
@@ -149,7 +149,10 @@ func deviceText(d client.DeviceWord) string {
 // proofText says whether a fence device can confirm that its host is off.
 func proofText(d client.DeviceWord) string {
 	text := "; cannot confirm a power-off"
-	if d.Trusted {
+	switch {
+	case d.Trusted && d.Failed != "":
+		text = "; trusted once it works"
+	case d.Trusted:
 		text = "; OK"
 	}
 	if d.Why != "" {
@@ -313,9 +316,16 @@ func orDash(s string) string {
 }
 
 // evidence lists observations, one a line.
-func (a *app) evidence(indent string, es []haven.Evidence) {
+func (a *app) evidence(indent string, es []haven.Evidence) { a.namedEvidence(indent, es, nil) }
+
+// namedEvidence also replaces UUIDs. names alternates between a VM's UUID and its name.
+func (a *app) namedEvidence(indent string, es []haven.Evidence, names []string) {
+	named := strings.NewReplacer(names...)
 	for _, e := range es {
-		a.wrapped(indent, plain.Evidence(e))
+		a.wrapped(indent, named.Replace(plain.Evidence(e)))
+		if a.wide {
+			a.wrapped(indent+"  ", e.String())
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,10 +23,11 @@ This works on any host, also when there is no master.`,
 	to := a.target(cmd)
 	check := cmd.Flags().Bool("check", false, "exit with 5 if unhealthy or failover would not work")
 	watch := cmd.Flags().Bool("watch", false, "keep updating the status until interrupted")
+	verbose := cmd.Flags().BoolP("verbose", "v", false, "list all readiness problems, also during an incident")
 	cmd.MarkFlagsMutuallyExclusive("check", "watch")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *watch {
-			return a.watch(cmd.Context(), to)
+			return a.watch(cmd.Context(), to, *verbose)
 		}
 		s, err := to.dial(cmd.Context())
 		if err != nil {
@@ -43,7 +45,7 @@ This works on any host, also when there is no master.`,
 		if a.json() {
 			a.printRaw(doc)
 		} else {
-			a.showStatus(st)
+			a.showStatus(st, *verbose || *check)
 		}
 		if *check && !st.Healthy {
 			return unhealthy(st)
@@ -53,7 +55,7 @@ This works on any host, also when there is no master.`,
 	return cmd
 }
 
-func (a *app) showStatus(st client.Status) {
+func (a *app) showStatus(st client.Status, verbose bool) {
 	a.wrapped("", st.Sentence)
 	a.printf("\n")
 	a.showSummaries(st)
@@ -74,7 +76,7 @@ func (a *app) showStatus(st client.Status) {
 		a.field("Capacity", c.Sentence)
 	}
 	if p := st.PowerDowns; p.Used > 0 {
-		a.field("Fencing", fmt.Sprintf("%d of %s allowed within %s used", p.Used, plain.Count(p.Limit, "power-off"), plain.Duration(p.Window.Duration())))
+		a.field("Fencing", fmt.Sprintf("%s used, of %d allowed within %s", plain.Count(p.Used, "power-off"), p.Limit, plain.Duration(p.Window.Duration())))
 	}
 	if st.Upgrade != "" {
 		a.field("Upgrade", st.Upgrade)
@@ -88,7 +90,7 @@ func (a *app) showStatus(st client.Status) {
 	for _, c := range st.Certificates {
 		a.field("Expires", c)
 	}
-	if l := st.Local; l.State != "" {
+	if l := st.Local; l.State != "" && (verbose || l.Reached < l.Hosts || l.State != "connected") {
 		part := "a majority"
 		if l.Majority != haven.Yes {
 			part = "no majority"
@@ -99,19 +101,33 @@ func (a *app) showStatus(st client.Status) {
 		a.field("Watchdog", watchdogText(st.Self, *w))
 	}
 	a.field("Agent", fmt.Sprintf("%s, version %s", st.Self, st.Version))
-	a.showReadiness(st.Readiness)
+	if verbose || !a.showRisks(st) {
+		a.showReadiness(st.Readiness)
+	}
+}
+
+// showRisks abridges the readiness problems while something else is wrong, and reports whether it
+// did. They are then mostly about a further failure, and their fixes would compete with the next step.
+func (a *app) showRisks(st client.Status) bool {
+	wrong := func(s client.Summary) bool { return s.Severity != client.SeverityOK && s.Of != "readiness" }
+	if st.Stale || st.Readiness == nil || len(st.Readiness.Problems) == 0 || !slices.ContainsFunc(st.Summaries, wrong) {
+		return false
+	}
+	a.field("Risks", plain.Count(len(st.Readiness.Problems), "finding")+" about further failures ('haven status --verbose')")
+	return true
 }
 
 // showCounts prints how many hosts and VMs are up. Only the master knows that.
 func (a *app) showCounts(st client.Status) {
-	hosts, vms := fmt.Sprintf("%d of %d healthy", st.HostsUp, st.Hosts), fmt.Sprintf("%d protected, %d known to run", st.VMs, st.VMsUp)
+	protected := plain.Count(st.VMs, "protected VM")
+	hosts, vms := fmt.Sprintf("%d of %d healthy", st.HostsUp, st.Hosts), fmt.Sprintf("%d of %s known to run", st.VMsUp, protected)
 	switch {
 	case st.Stale:
 		hosts, vms = fmt.Sprintf("%d, health unknown without a master", st.Hosts), fmt.Sprintf("%d protected, state unknown without a master", st.VMs)
 	case st.VMs == 0:
 		vms = "none is protected yet"
 	case st.VMs == st.VMsUp:
-		vms = fmt.Sprintf("%d protected, %d running", st.VMs, st.VMsUp)
+		vms = fmt.Sprintf("%d of %s running", st.VMsUp, protected)
 	}
 	a.field("Hosts", hosts)
 	a.field("VMs", vms)
@@ -155,18 +171,19 @@ func (a *app) held(h client.Held, summarised bool) string {
 	case len(h.VMs) > 0:
 		what = strings.Join(h.VMs, ", ") + ": "
 	}
-	if summarised && h.Of != "host" {
-		return what + a.hold(h.Hold, plain.HoldTitle(h.Hold.Reason))
-	}
-	text := what + a.hold(h.Hold, h.HoldText)
-	if summarised && h.Hold.Reason != haven.HoldMaintenance && h.Hold.Reason != haven.HoldIdentity || h.Hold.Reason == "" {
-		return text
+	switch reason := h.Hold.Reason; {
+	case reason == haven.HoldMaintenance && h.Of == "host":
+		return fmt.Sprintf("%s%s. To end it, run: haven maintenance off %s", what, a.hold(h.Hold, h.HoldText), h.Host)
+	case summarised && reason != haven.HoldFlapping:
+		return what + a.hold(h.Hold, plain.HoldTitle(reason))
+	case summarised || h.Host == "" && len(h.VMs) == 0:
+		return what + a.hold(h.Hold, h.HoldText)
 	}
 	vm := ""
 	if len(h.VMs) > 0 {
 		vm = h.VMs[0]
 	}
-	return text + ". " + plain.HoldAdvice(h.Hold.Reason, h.Host, vm)
+	return what + a.hold(h.Hold, h.HoldText) + ". " + plain.HoldAdvice(h.Hold.Reason, h.Host, vm)
 }
 
 // watchdogText describes the answering host's watchdog.

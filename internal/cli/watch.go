@@ -23,7 +23,7 @@ const (
 
 // watch shows the status again and again until the context ends. Only the first answer
 // must come: later ones may fail, and that is shown.
-func (a *app) watch(ctx context.Context, to *target) error {
+func (a *app) watch(ctx context.Context, to *target, verbose bool) error {
 	s, err := to.dial(ctx)
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (a *app) watch(ctx context.Context, to *target) error {
 	defer listener.Wait()
 	defer cancel()
 	listener.Go(func() { listen(ctx, s, news) })
-	v := watchView{a: a, screen: a.terminal()}
+	v := watchView{a: a, screen: a.terminal(), verbose: verbose}
 	for first := true; ctx.Err() == nil; first = false {
 		doc, err := s.again(ctx, to.timeout).get("/v1/status")
 		if err != nil && first && ctx.Err() == nil {
@@ -81,10 +81,11 @@ func listen(ctx context.Context, s *session, news chan<- client.Event) {
 
 // watchView is what a watch has shown.
 type watchView struct {
-	a      *app
-	screen bool
-	events []client.Event
-	said   string
+	a       *app
+	screen  bool
+	verbose bool
+	events  []client.Event
+	said    string
 }
 
 // wait returns when there may be something new.
@@ -148,7 +149,7 @@ func (v *watchView) show(doc json.RawMessage, failed error) error {
 	if failed != nil {
 		on.wrapped("", st.Sentence)
 	} else {
-		on.showStatus(st)
+		on.showStatus(st, v.verbose)
 	}
 	on.printf("\n")
 	for _, e := range v.events {

@@ -66,7 +66,7 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 
 // checkOff leads up to a command that declares a host off.
 func checkOff(h client.Host, mayBoot bool) string {
-	const risk = "if it still runs, its VMs start twice and corrupt their disks. Then run:"
+	const risk = "confirming a running host corrupts its VMs' disks. Then run:"
 	switch {
 	case h.Power.State == string(haven.PowerOn):
 		return fmt.Sprintf("%s still has power. Switch it off and check that it is off: %s", h.Host, risk)

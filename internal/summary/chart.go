@@ -26,6 +26,8 @@ const leadIn = 2 * time.Second
 type lane struct {
 	client.Lane
 	from, to time.Time
+	// seen is the time of a path's latest observation.
+	seen time.Time
 }
 
 // set begins a span. Clocks of different masters may disagree, so a span never begins before the
@@ -45,6 +47,9 @@ func (l *lane) set(at time.Time, state, text string) {
 			at = last.From
 		}
 		last.To = at
+		if !at.After(last.From) && (n == 1 || last.State == state) {
+			l.Spans = l.Spans[:n-1]
+		}
 	}
 	l.Spans = append(l.Spans, client.Span{From: at, To: l.to, State: state, Text: text})
 }
@@ -74,9 +79,7 @@ func (f Facts) Chart(in client.Incident) *client.Chart {
 	if open && h.Boot == in.Boot && in.Proof == nil {
 		c.observe(f.Now, h.Evidence)
 	}
-	if p := in.Proof; p != nil && p.Kind == haven.ProofPowerOff {
-		c.path("power", "", "Power", time.Time{}).set(p.At, down, "Off")
-	}
+	c.conclude(in)
 	if p := in.Proof; p != nil && p.Kind == haven.ProofWatchdog || p == nil && open && h.Watchdog != nil && h.Watchdog.State == "waiting" {
 		l := c.path("watchdog", "", "Watchdog", c.to)
 		l.set(Begin(in), busy, "Counting down")
@@ -96,6 +99,22 @@ func (f Facts) Chart(in client.Incident) *client.Chart {
 		out.Lanes = append(out.Lanes, c.vm(in, v, verdict))
 	}
 	return out
+}
+
+// conclude adds what the end of an incident says about the paths.
+func (c *chart) conclude(in client.Incident) {
+	off := in.Proof != nil && in.Proof.Kind == haven.ProofPowerOff
+	if off {
+		c.path("power", "", "Power", time.Time{}).set(in.Proof.At, down, "Off")
+	}
+	for _, l := range c.paths {
+		switch {
+		case off && l.Kind == "store": // A power-off is proved before its heartbeat counts as stopped.
+			l.set(l.seen, down, "No heartbeat")
+		case returned(in) && (l.Kind == "store" || l.Kind == "network"):
+			l.set(c.to, up, "OK")
+		}
+	}
 }
 
 // path returns a path's lane. A new one begins as up if the path is known to have worked until a
@@ -128,6 +147,9 @@ func (r reading) add(e haven.Evidence, now time.Time) reading {
 }
 
 func (r reading) into(l *lane, yes, no string) {
+	if r.at.After(l.seen) {
+		l.seen = r.at
+	}
 	switch r.value {
 	case haven.Yes:
 		l.set(r.at, up, yes)
@@ -164,11 +186,18 @@ func (c *chart) observe(now time.Time, all []haven.Evidence) {
 		}
 		r.into(c.path("store", name, "Storage "+name, worked), "OK", "No heartbeat")
 	}
-	if !disk.at.IsZero() {
+	if disk.value != haven.Unknown {
 		disk.into(c.path("disk", "", "VM disks", time.Time{}), "Being written", "No writes")
 	}
-	if !power.at.IsZero() {
-		power.into(c.path("power", "", "Power", time.Time{}), "On", "Off")
+	if power.at.IsZero() {
+		return
+	}
+	begin := c.from.Add(leadIn)
+	if l := c.path("power", "", "Power", time.Time{}); l.seen.IsZero() || power.at.After(l.seen) && power.at.After(begin) {
+		power.into(l, "On", "Off")
+		if power.at.Before(begin) {
+			l.set(begin, unknown, "No new reading")
+		}
 	}
 }
 

@@ -178,12 +178,15 @@ func (f Facts) withoutQuorum(s client.Summary, st client.Status, lost []haven.Ho
 	if len(names) > 0 {
 		s.Affected += " " + counted(names, len(names), "was on an unreachable host and may be down.", "were on the unreachable hosts and may be down.")
 	}
-	if st.Local.State == "isolated" {
-		s.Title = fmt.Sprintf("%s is cut off from the network", st.Self)
-		s.Happened = fmt.Sprintf("This host, %s, lost its network%s; the other hosts may be fine.", st.Self, f.ago(st.Local.Since))
-		s.Affected = "The state of the VMs on other hosts cannot be seen from here."
-		return advise(client.SeverityCritical, "Leave %s on, and repair its management network. For the cluster's state, run on another host:", st.Self).
-			run("haven status").into(s)
+	if i := slices.IndexFunc(lost, func(id haven.HostID) bool { return f.host(id).Power.State == string(haven.PowerOff) }); i >= 0 {
+		return advise(client.SeverityCritical, "Bring %s back. The BMC of %s reports that it is off; unless that is on purpose, power it on:", hosts, lost[i]).
+			run(`haven fence on %s --reason "why"`, lost[i]).into(s)
+	}
+	if st.Local.Reached == 1 {
+		s.Title = fmt.Sprintf("%s reaches no other host", st.Self)
+		s.Happened = fmt.Sprintf("%s cannot reach %s: either its own network is down, or they are and the quorum is lost.", st.Self, hosts)
+		return advise(client.SeverityCritical, "Run 'haven status' on another host. If there is a master, leave %s on and repair its network. "+
+			"Otherwise check the power, the network and havend of %s.", st.Self, hosts).into(s)
 	}
 	return advise(client.SeverityCritical, "Bring %s back: check the power, the network and havend there. To read a host's power state, run:", hosts).
 		run("haven fence status %s", lost[0]).into(s)

@@ -73,6 +73,8 @@ func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) 
 		return waitFor("Haven stops any stale copies of VMs on %s, and then restores its storage access.", h.Host)
 	case verdict == haven.VerdictHealthy:
 		return waitFor("the incident closes if %s stays healthy.", h.Host)
+	case verdict == haven.VerdictStorageLost && f.holds(haven.HoldStorageOutage):
+		return clusterHold(haven.HoldStorageOutage).advice
 	case t.next == "" || slices.Contains([]string{haven.HoldContradiction, haven.HoldDump, haven.HoldStorageOutage}, hold.Reason):
 		return f.forSilentHost(h, verdict, hold)
 	}
@@ -96,6 +98,8 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 	}
 	if h.Verdict == haven.VerdictHealthy {
 		t.one, t.many = "is on it", "are on it"
+	} else if h.Proof != nil {
+		t.one, t.many = "went down with it", "went down with it"
 	}
 	if names, _ := f.vmsOn(h.Host); len(names) > 0 {
 		s.Affected = counted(names, len(names), t.one, t.many) + "."

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
@@ -173,9 +174,19 @@ func (f Facts) ended(in client.Incident) (title, happened string, a advice) {
 		verdict = haven.VerdictSuspect
 	}
 	began := fmt.Sprintf(troubleOf(verdict).began, in.Host, f.ago(Begin(in)))
-	// Only the stored outcome tells a host's return from its removal or a restore of the ledger.
-	happened = fmt.Sprintf("%s; the incident ended after %s: %s.", began, plain.Duration(in.ClosedAt.Sub(Begin(in))), plain.Clause(in.Outcome, f.Names))
-	return fmt.Sprintf("%s had a problem", in.Host), happened, advise(client.SeverityOK, "Nothing. If it happens again, read the logs of %s.", in.Host)
+	took := plain.Duration(in.ClosedAt.Sub(Begin(in)))
+	if !returned(in) {
+		return fmt.Sprintf("%s had a problem", in.Host), fmt.Sprintf("%s; the incident ended after %s: %s.", began, took, plain.Clause(in.Outcome, f.Names)),
+			advise(client.SeverityOK, "Nothing: the incident is closed.")
+	}
+	return fmt.Sprintf("%s is healthy again", in.Host), fmt.Sprintf("%s, and was healthy again within %s.", began, took),
+		advise(client.SeverityOK, "Nothing. If it happens again, read the logs of %s.", in.Host)
+}
+
+// returned reports whether an incident ended because its host recovered, and not by the host's
+// removal or a restore of the ledger. Only the stored outcome, which never changes, tells.
+func returned(in client.Incident) bool {
+	return in.Proof == nil && strings.HasPrefix(in.Outcome, "host is healthy again")
 }
 
 // Response describes what was begun on an incident's host, as configured.

@@ -15,6 +15,9 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 	var a advice
 	s.Title, s.Affected, a = f.vmState(v)
 	s.Happened = fmt.Sprintf("Haven has no record of a host failure that affected %s.", v.Name)
+	if v.State == haven.VMUnknown && v.Phase == "owned" {
+		s.Happened = fmt.Sprintf("Haven has no current report from %s.", v.Owner)
+	}
 	if v.Hold.Reason != "" {
 		s.Happened = plain.Sentence(plain.Hold(v.Hold, f.Names))
 		a = f.forVMHold(v.Hold, v.Owner, v.Name)
@@ -26,7 +29,7 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 			switch k := fateOf(*latest, w); {
 			case w.VM != v.VM:
 			case k == fateRestarted:
-				s.Happened += fmt.Sprintf(" Haven %s.", restartedIt(*latest, w))
+				s.Happened += fmt.Sprintf(" %s was %s.", v.Name, VMState(*latest, w))
 			case k == fateOnHost:
 				t := troubleOf(currentVerdict(*latest, f.host(latest.Host)))
 				s.Affected = fmt.Sprintf("%s %s.", v.Name, t.one)
@@ -36,7 +39,8 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 	}
 	if f.holds(haven.HoldStorageOutage) && v.State.Present() {
 		t := clusterHold(haven.HoldStorageOutage)
-		s.Happened, s.Affected, a = fmt.Sprintf(t.happened, ""), t.affected, t.advice
+		s.Title, s.Happened, a = t.title, fmt.Sprintf(t.happened, ""), t.advice
+		s.Affected = fmt.Sprintf("%s is still on %s, and may hang or pause if its disks are on that storage.", v.Name, v.Owner)
 	}
 	for _, r := range f.Actions {
 		if slices.ContainsFunc(r.VMs, func(w client.NamedVM) bool { return w.VM == v.VM }) {
@@ -47,10 +51,6 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 		a = restoreMaster()
 	}
 	return a.into(s)
-}
-
-func restartedIt(in client.Incident, v client.IncidentVM) string {
-	return "restarted " + v.Name + VMState(in, v)[len("restarted"):]
 }
 
 // vmState describes what a VM is doing now.

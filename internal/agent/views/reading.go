@@ -120,7 +120,7 @@ func (r *reading) summarise(st *client.Status) {
 func (r *reading) untroubled(id haven.HostID) bool {
 	j, evaluated := r.latest.Host(id)
 	h := r.s.Hosts[id]
-	return h != nil && (!evaluated || j.Verdict == haven.VerdictHealthy && !j.Flapping) && h.Fenced == nil && h.Cut == nil
+	return h != nil && (!evaluated || j.Verdict == haven.VerdictHealthy && !j.Flapping) && h.Fenced == nil && h.Cut == nil && h.Power.Blocked() == ""
 }
 
 // holdText renders a hold, if there is one.

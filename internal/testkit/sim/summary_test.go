@@ -91,12 +91,19 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 	}{
 		"power cut": {
 			fail: func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(false) },
-			want: `HOST lost power .* its BMC confirmed that it was off\. VMs 1 VM \(VM\) restarted on h\d within \d+ s\. Next step .* haven fence on HOST `,
-			vm:   `VM is running on h\d Happened HOST lost power .* Haven restarted VM on h\d after`,
+			want: `HOST lost power .* its BMC confirmed that it was off\. VMs 1 VM \(VM\) restarted on kvm-\d within \d+ s\. Next step .* haven fence on HOST `,
+			vm:   `VM is running on kvm-\d Happened HOST lost power .* VM was restarted on kvm-\d after`,
+		},
+		"host is back": {
+			fail: func(c *sim.Cluster, h *sim.Host) {
+				h.PowerOff(false)
+				c.After(10*time.Second, h.PowerOn)
+			},
+			want: `RESOLVED: HOST lost power .* 1 VM \(VM\) restarted on .* Nothing: HOST has rejoined`, vm: `Next step Nothing`,
 		},
 		"kernel hang": {
 			fail: func(_ *sim.Cluster, h *sim.Host) { h.Freeze(true) },
-			want: `HOST stopped responding .* Haven fenced it .* 1 VM \(VM\) restarted on h\d`, vm: `Haven restarted VM`,
+			want: `HOST stopped responding .* Haven fenced it .* 1 VM \(VM\) restarted on kvm-\d`, vm: `VM was restarted`,
 		},
 		"host and BMC": {
 			fail: func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(true) }, confirm: true,
@@ -129,6 +136,14 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 			want: `ACTION REQUIRED: HOST lost power .* 1 VM \(VM\) is down: .* Make room on another host .* haven fence on HOST `,
 			vm:   `VM is down .* Make room`,
 		},
+		"host that is cut off itself": {
+			fail: func(c *sim.Cluster, _ *sim.Host) {
+				m := c.Master()
+				c.Isolate(m, true)
+			},
+			want: `ACTION REQUIRED: kvm-\d reaches no other host .* either its own network is down, .* Run 'haven status' on another host`,
+			vm:   `without a master`,
+		},
 		"quorum": {
 			fail: func(c *sim.Cluster, h *sim.Host) {
 				m := c.Master()
@@ -138,7 +153,7 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 					}
 				}
 			},
-			want: `ACTION REQUIRED: Quorum is lost Happened h\d cannot reach h\d and h\d, .* 2 VMs \(vm\d and vm\d\) .* may be down\. Next step .* haven fence status h\d`,
+			want: `ACTION REQUIRED: Quorum is lost Happened kvm-\d cannot reach kvm-\d and kvm-\d, .* 2 VMs \(vm\d and vm\d\) .* may be down\. Next step .* reports that it is off.* haven fence on kvm-\d`,
 			vm:   `without a master`,
 		},
 	} {
@@ -154,7 +169,7 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 				c.Sleep(45 * time.Second)
 				seen = capture(c, m, h)
 			}})
-			named := strings.NewReplacer("HOST", host, "(VM", "("+vm, "VM is", vm+" is", "restarted VM", "restarted "+vm)
+			named := strings.NewReplacer("HOST", host, "(VM", "("+vm, "VM is", vm+" is", "VM was", vm+" was")
 			for _, ask := range []struct {
 				args []string
 				want string

@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// printed returns what f prints on a terminal.
+func printed(f func(a *app)) string {
+	var out bytes.Buffer
+	f(&app{Env: Env{Stdout: &out, Getenv: func(string) string { return "" }, Now: time.Now, SCREEN}})
+	return out.String()
+}
+
+func TestExplainFitsTenLines(t *testing.T) {
+	long := strings.Repeat("a-virtual-machine-with-a-long-name, ", 20)
+	next := "Check that kvm-03 is really off, or unplug it: confirming a running host corrupts its VMs' disks. Then run:"
+	out := printed(func(a *app) {
+		explainer{a: a}.show(client.Summary{Title: "t", Happened: long, Affected: long + "\x1b[31m", Next: next, Command: "haven fence confirm kvm-03"}, nil)
+	})
+	if strings.Count(out, "\n") != explainLines || strings.Count(out, "…") != 2 || !strings.Contains(strings.Join(strings.Fields(out), " "), next+" haven fence") {
+		t.Errorf("got\n%s", out)
+	}
+}
+
+// TestStoredTextIsPlain: also what an older agent sends is shown in plain words.
+func TestStoredTextIsPlain(t *testing.T) {
+	host := func(h client.Host) func(*app) {
+		h.Host = "h2"
+		return func(a *app) { a.showHost(h) }
+	}
+	held := func(reason, detail string) func(*app) {
+		return func(a *app) {
+			a.showStatus(client.Status{Held: []client.Held{{Of: "host", Host: "h2", Hold: haven.Hold{Reason: reason, Detail: detail}, Release: "the host's calm"}}}, false)
+		}
+	}
+	for want, show := range map[string]func(*app){
+		"OK: BMC identity verified":             host(client.Host{Devices: []client.DeviceWord{{Trusted: true, Why: "its GUID is the recorded one"}}}),
+		"Network and storage heartbeats are OK": host(client.Host{Explanation: "its agent lives on the network and its beat moves"}),
+		"No heartbeat for 43 s. Cannot confirm that it is off: BMC unreachable": host(client.Host{
+			Explanation: "dead on every path for 43.049s and 3 rounds; power unknown: proof missing",
+		}),
+		"Confirmed off; has not rejoined": host(client.Host{Explanation: "the ledger holds a proof that its last boot is over; no newer one has registered"}),
+		"too early to tell": host(client.Host{Evidence: []haven.Evidence{
+			{Kind: haven.EvidenceDisk, Detail: "the same for -400ms of 35s, repeated 6 of 3 times"},
+		}}),
+		"Fencing failed: the BMC of h2 is unreachable":                       held(haven.HoldFenceBlocked, BLOCKED),
+		"Unstable (7 dropouts in 10 min): gets no VMs until stable for 10 min": held(haven.HoldFlapping, FLAP),
+		"1 VM restarted": func(a *app) { a.showIncidents([]client.Incident{{Outcome: "all 1 VMs run again"}}) },
+		"none is protected yet": func(a *app) { a.showStatus(client.Status{}, false) },
+	} {
+		if out := printed(show); !strings.Contains(strings.Join(strings.Fields(out), " "), want) || strings.Contains(out, "calm") {
+			t.Errorf("no %q in\n%s", want, out)
+		}
+	}
+}
