@@ -15,8 +15,8 @@ import (
 func (a *app) status() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show the cluster's health, what is wrong and what to do", Args: cobra.NoArgs,
-		Long: `Show the cluster's health. Each problem, and each incident that ended in the last
-hour, is summarised: what happened, which VMs are affected, and the next step.
+		Long: `Show the cluster's health. Each problem, and each incident that ended in the
+last hour, is summarised: what happened, which VMs are affected, and what to do.
 This works on any host, also when there is no master.`,
 		Example: "  haven status\n  haven status --watch\n  haven status --check || echo \"exit code $?: 5 is not healthy\"",
 	}
@@ -85,7 +85,9 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 		a.field("Policy", p)
 	}
 	for _, h := range heldOf(st) {
-		a.field("Held", a.held(h, len(st.Summaries) > 0))
+		if !st.Stale || h.Hold.Reason != haven.HoldObserver { // That one is about a master.
+			a.field("Held", a.held(h, len(st.Summaries) > 0))
+		}
 	}
 	for _, c := range st.Certificates {
 		a.field("Expires", c)
@@ -106,10 +108,12 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 	}
 }
 
-// showRisks abridges the readiness problems while something else is wrong, and reports whether it
-// did. They are then mostly about a further failure, and their fixes would compete with the next step.
+// showRisks abridges the readiness problems during an incident, and reports whether it did.
+// They are then mostly about a further failure, and their fixes would compete with the next step.
 func (a *app) showRisks(st client.Status) bool {
-	wrong := func(s client.Summary) bool { return s.Severity != client.SeverityOK && s.Of != "readiness" }
+	wrong := func(s client.Summary) bool {
+		return s.Severity == client.SeverityCritical || s.Of == "incident" && s.Severity != client.SeverityOK
+	}
 	if st.Stale || st.Readiness == nil || len(st.Readiness.Problems) == 0 || !slices.ContainsFunc(st.Summaries, wrong) {
 		return false
 	}

@@ -13,7 +13,7 @@ import (
 // printed returns what f prints on a terminal.
 func printed(f func(a *app)) string {
 	var out bytes.Buffer
-	f(&app{Env: Env{Stdout: &out, Getenv: func(string) string { return "" }, Now: time.Now, SCREEN}})
+	f(&app{Env: Env{Stdout: &out, Getenv: func(string) string { return "" }, Now: time.Now, Width: lineWidth}})
 	return out.String()
 }
 
@@ -49,9 +49,11 @@ func TestStoredTextIsPlain(t *testing.T) {
 		"too early to tell": host(client.Host{Evidence: []haven.Evidence{
 			{Kind: haven.EvidenceDisk, Detail: "the same for -400ms of 35s, repeated 6 of 3 times"},
 		}}),
-		"Fencing failed: the BMC of h2 is unreachable":                       held(haven.HoldFenceBlocked, BLOCKED),
-		"Unstable (7 dropouts in 10 min): gets no VMs until stable for 10 min": held(haven.HoldFlapping, FLAP),
-		"1 VM restarted": func(a *app) { a.showIncidents([]client.Incident{{Outcome: "all 1 VMs run again"}}) },
+		"h2: Fencing failed: the BMC is unreachable (fence-blocked). If h2 is off, run: haven fence confirm h2": held(haven.HoldFenceBlocked,
+			"level 1: bmc: not proved off: time is up: device does not answer (0 power commands in 18 sessions)"),
+		"Unstable (7 dropouts in 10 min): gets no VMs until stable for 10 min": held(haven.HoldFlapping,
+			"it fell from health 7 times in 10m0s; 3 times within that is too often; released when it has been healthy for 10m0s"),
+		"1 VM restarted":        func(a *app) { a.showIncidents([]client.Incident{{Outcome: "all 1 VMs run again"}}) },
 		"none is protected yet": func(a *app) { a.showStatus(client.Status{}, false) },
 	} {
 		if out := printed(show); !strings.Contains(strings.Join(strings.Fields(out), " "), want) || strings.Contains(out, "calm") {

@@ -99,8 +99,10 @@ func (f Facts) forVMHold(hold haven.Hold, host haven.HostID, vm string) advice {
 		return advise(client.SeverityWarning, "Haven is configured not to restart %s. Start it yourself if it should run.", vm)
 	case haven.HoldDisarmed:
 		return rearm()
+	case haven.HoldIOError, haven.HoldGuestHung, haven.HoldPaused, haven.HoldRest, haven.HoldRunsTwice:
+		return advise(client.SeverityWarning, "%s", plain.HoldAdvice(hold.Reason, host, vm))
 	}
-	return advise(client.SeverityWarning, "%s", plain.HoldAdvice(hold.Reason, host, vm))
+	return advise(client.SeverityWarning, "To see what %s waits for, run:", vm).run("haven vms %s", plain.ShellWord(vm))
 }
 
 func rearm() advice {

@@ -178,7 +178,7 @@ func (f Facts) withoutQuorum(s client.Summary, st client.Status, lost []haven.Ho
 	if len(names) > 0 {
 		s.Affected += " " + counted(names, len(names), "was on an unreachable host and may be down.", "were on the unreachable hosts and may be down.")
 	}
-	if i := slices.IndexFunc(lost, func(id haven.HostID) bool { return f.host(id).Power.State == string(haven.PowerOff) }); i >= 0 {
+	if i := slices.IndexFunc(lost, f.readsOff); i >= 0 {
 		return advise(client.SeverityCritical, "Bring %s back. The BMC of %s reports that it is off; unless that is on purpose, power it on:", hosts, lost[i]).
 			run(`haven fence on %s --reason "why"`, lost[i]).into(s)
 	}
@@ -190,6 +190,18 @@ func (f Facts) withoutQuorum(s client.Summary, st client.Status, lost []haven.Ho
 	}
 	return advise(client.SeverityCritical, "Bring %s back: check the power, the network and havend there. To read a host's power state, run:", hosts).
 		run("haven fence status %s", lost[0]).into(s)
+}
+
+func (f Facts) readsOff(id haven.HostID) bool {
+	return f.host(id).Power.State == string(haven.PowerOff)
+}
+
+// LeftAlone reports whether an agent that reaches nobody has a sign that the fault is not in its
+// own network: the BMC of a lost voter answers, and reports "off".
+func (f Facts) LeftAlone(st client.Status) bool {
+	return st.Local.Reached == 1 && st.Readiness != nil && slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool {
+		return p.Cause == client.CauseNoQuorum && slices.ContainsFunc(p.Hosts, f.readsOff)
+	})
 }
 
 // Headline returns one sentence about the cluster's worst problem, and whether the cluster is healthy.

@@ -204,11 +204,11 @@ func TestClusterListsEachProblemOnce(t *testing.T) {
 
 func TestHeadline(t *testing.T) {
 	for want, st := range map[string]client.Status{
-		"All 3 hosts are healthy. No VMs are protected yet.":                   {Hosts: 3, HostsUp: 3},
-		"All 3 hosts are healthy and the protected VM runs.":                   {Hosts: 3, HostsUp: 3, VMs: 1, VMsUp: 1},
-		"All 2 protected VMs run; 1 of 3 hosts is healthy.":                    {Hosts: 3, HostsUp: 1, VMs: 2, VMsUp: 2},
-		"1 of 2 protected VMs is known to run; 2 of 3 hosts are healthy.":      {Hosts: 3, HostsUp: 2, VMs: 2, VMsUp: 1},
-		"Failover is paused: shared storage is down.": {Holds: []haven.Hold{{Reason: haven.HoldStorageOutage}}},
+		"All 3 hosts are healthy. No VMs are protected yet.":              {Hosts: 3, HostsUp: 3},
+		"All 3 hosts are healthy and the protected VM runs.":              {Hosts: 3, HostsUp: 3, VMs: 1, VMsUp: 1},
+		"All 2 protected VMs run; 1 of 3 hosts is healthy.":               {Hosts: 3, HostsUp: 1, VMs: 2, VMsUp: 2},
+		"1 of 2 protected VMs is known to run; 2 of 3 hosts are healthy.": {Hosts: 3, HostsUp: 2, VMs: 2, VMsUp: 1},
+		"Failover is paused: shared storage is down.":                     {Holds: []haven.Hold{{Reason: haven.HoldStorageOutage}}},
 	} {
 		st.Armed = true
 		if got, healthy := Headline(st); got != want || healthy != strings.HasPrefix(want, "All 3 hosts") {

@@ -80,15 +80,16 @@ func (vw *Views) Status() client.Status {
 	st.Readiness = &ready
 	st.Sentence, st.Healthy = summary.Headline(st)
 	st.Local = vw.d.SelfCheck.ViewSelf()
-	if own := vw.d.SelfCheck.SelfSummary(st.Local); own != "" {
-		st.Sentence, st.Healthy = own, false
-	}
+	own := vw.d.SelfCheck.SelfSummary(st.Local)
 	vw.read(func(r *reading) {
 		st.ActionRequired = r.facts.Actions[:min(len(r.facts.Actions), maxStatusActions)]
 		for i := range st.Held {
 			st.Held[i].HoldText = holdText(r.s, st.Held[i].Hold)
 		}
 		r.summarise(&st)
+		if own != "" && (!r.facts.LeftAlone(st) || st.Local.Watchdog != nil && st.Local.Watchdog.ResetsIn > 0) {
+			st.Sentence, st.Healthy = own, false
+		}
 	})
 	if len(st.ActionRequired) > 0 {
 		st.Sentence, st.Healthy = st.Sentence+" An operator must act.", false

@@ -41,7 +41,12 @@ func capture(c *sim.Cluster, at, about *sim.Host) answers {
 	var all []client.Incident
 	_ = json.Unmarshal(a.docs["/v1/incidents"], &all) // A failed request is reported above.
 	for _, in := range all {
-		get("/v1/incidents/" + string(in.ID))
+		if in.Summary.Next == "" || in.Chart != nil {
+			c.Broken("the list has %+v", in)
+		}
+		if err := c.Ask(at, "/v1/incidents/"+string(in.ID), &in); err != nil || in.Chart == nil || len(in.Chart.Lanes) < 3+len(in.VMs) {
+			c.Broken("incident %s has the chart %+v: %v", in.ID, in.Chart, err)
+		}
 	}
 	a.at = time.Now()
 	return a
@@ -72,7 +77,7 @@ func (a answers) haven(t *testing.T, args ...string) string {
 	var out bytes.Buffer
 	if code := cli.Run(t.Context(), cli.Env{
 		Args: append(args, "--socket", socket, "--config", filepath.Join(dir, "none")), Stdout: &out, Stderr: &out,
-		Getenv: func(string) string { return "" }, Now: func() time.Time { return a.at },
+		Getenv: func(string) string { return "" }, Width: 80, Now: func() time.Time { return a.at },
 	}); code != 0 {
 		t.Errorf("haven %s exits with %d", args, code)
 	}
@@ -84,7 +89,8 @@ func (a answers) haven(t *testing.T, args ...string) string {
 // VMs and the next step, and suggests a confirmation only for a host that is silent.
 func TestStatusTellsWhatHappened(t *testing.T) {
 	for name, tt := range map[string]struct {
-		fail func(c *sim.Cluster, h *sim.Host)
+		config func(string) string
+		fail   func(c *sim.Cluster, h *sim.Host)
 		// want and vm are patterns for the status and for 'haven explain VM'.
 		want, vm string
 		confirm  bool
@@ -115,6 +121,11 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 			want: `HOST is cut off from the network .* still up .* 1 VM \(VM\) is left running there\. Next step Leave HOST on, and repair its management network`,
 			vm:   `VM is left running there`,
 		},
+		"isolation with a response": {
+			config: func(yaml string) string { return yaml + "response: {isolation: restart-elsewhere}\n" },
+			fail:   func(c *sim.Cluster, h *sim.Host) { c.Isolate(h, true) },
+			want:   `HOST is cut off from the network .* VMs 1 VM \(VM\) restarted on kvm-`, vm: `VM was restarted on`,
+		},
 		"agent": {
 			fail: func(_ *sim.Cluster, h *sim.Host) { h.KillAgent() },
 			want: `The agent on HOST is down .* the host itself is up\. VMs 1 VM \(VM\) is left running there\. .* systemctl start havend`,
@@ -137,10 +148,7 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 			vm:   `VM is down .* Make room`,
 		},
 		"host that is cut off itself": {
-			fail: func(c *sim.Cluster, _ *sim.Host) {
-				m := c.Master()
-				c.Isolate(m, true)
-			},
+			fail: func(c *sim.Cluster, _ *sim.Host) { c.Isolate(c.Master(), true) },
 			want: `ACTION REQUIRED: kvm-\d reaches no other host .* either its own network is down, .* Run 'haven status' on another host`,
 			vm:   `without a master`,
 		},
@@ -153,7 +161,7 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 					}
 				}
 			},
-			want: `ACTION REQUIRED: Quorum is lost Happened kvm-\d cannot reach kvm-\d and kvm-\d, .* 2 VMs \(vm\d and vm\d\) .* may be down\. Next step .* reports that it is off.* haven fence on kvm-\d`,
+			want: `^[^.]*no quorum.* ACTION REQUIRED: Quorum is lost Happened kvm-\d cannot reach kvm-\d and kvm-\d, .* 2 VMs \(vm\d and vm\d\) .* may be down\. Next step .* reports that it is off.* haven fence on kvm-\d`,
 			vm:   `without a master`,
 		},
 	} {
@@ -161,7 +169,7 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 			t.Parallel()
 			var seen answers
 			var host, vm string
-			run(t, sim.Scenario{Seed: 1, VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) {
+			run(t, sim.Scenario{Seed: 1, VMs: 3, Config: tt.config, Unsettled: true, Script: func(c *sim.Cluster) {
 				c.Sleep(2 * time.Minute)
 				m, h := c.Master(), c.Slave()
 				host, vm = string(h.ID), fmt.Sprint("vm", h.N())
@@ -178,26 +186,8 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 				if want := named.Replace(ask.want); !regexp.MustCompile(want).MatchString(out) {
 					t.Errorf("haven %s does not match %s", ask.args, want)
 				}
-				if strings.Contains(out, "fence confirm") != tt.confirm {
+				if strings.Contains(out, "fence confirm kvm-") != tt.confirm {
 					t.Errorf("haven %s: suggests a confirmation: %t", ask.args, !tt.confirm)
-				}
-			}
-			if os.Getenv("ALL") != "" {
-				seen.haven(t, "explain", host, "-v")
-				seen.haven(t, "hosts")
-				for p, d := range seen.docs {
-					if id, ok := strings.CutPrefix(p, "/v1/incidents/"); ok {
-						seen.haven(t, "explain", id, "-v")
-						var in client.Incident
-						json.Unmarshal(d, &in)
-						for _, l := range in.Chart.Lanes {
-							s := l.Label
-							for _, p := range l.Spans {
-								s += fmt.Sprintf(" | %.1f %s %s", p.From.Sub(in.Chart.From).Seconds(), p.State, p.Text)
-							}
-							t.Log("LANE ", s)
-						}
-					}
 				}
 			}
 		})
