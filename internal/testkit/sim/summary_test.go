@@ -122,7 +122,7 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 			vm:   `VM is left running there`,
 		},
 		"isolation with a response": {
-			config: func(yaml string) string { return yaml + "response: {isolation: restart-elsewhere}\n" },
+			config: configured(powerOff),
 			fail:   func(c *sim.Cluster, h *sim.Host) { c.Isolate(h, true) },
 			want:   `HOST is cut off from the network .* VMs 1 VM \(VM\) restarted on kvm-`, vm: `VM was restarted on`,
 		},
@@ -174,7 +174,7 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 				m, h := c.Master(), c.Slave()
 				host, vm = string(h.ID), fmt.Sprint("vm", h.N())
 				tt.fail(c, h)
-				c.Sleep(45 * time.Second)
+				c.Sleep(time.Minute)
 				seen = capture(c, m, h)
 			}})
 			named := strings.NewReplacer("HOST", host, "(VM", "("+vm, "VM is", vm+" is", "VM was", vm+" was")
