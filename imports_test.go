@@ -27,7 +27,7 @@ var ranks = map[string]int{
 	"internal/version": 0, "internal/natural": 0, "internal/suggest": 0, "internal/sys/stdflag": 1,
 
 	"internal/sys/blockio": 1, "internal/config": 1, "internal/netx/icmp": 1, "internal/agent/detect/isolation": 1, "internal/sys/logind": 1, "internal/ledger": 1, "internal/netx/line": 1, "internal/netx": 1, "internal/netx/ratelimit": 1,
-	"internal/ledger/backup": 1, "internal/notify": 1, "internal/obs": 1, "internal/pki": 1, "internal/obs/prom": 1, "internal/obs/redact": 1,
+	"internal/ledger/backup": 1, "internal/obs": 1, "internal/pki": 1, "internal/obs/prom": 1, "internal/obs/redact": 1,
 
 	"internal/plain/audit": 0, // renders the audit log
 	"internal/plain":       1, // renders stored text
@@ -35,7 +35,7 @@ var ranks = map[string]int{
 	"internal/netx/tlsmux": 2,
 
 	// Each way to notify is an adapter of its own.
-	"internal/notify/email": 2, "internal/notify/snmp": 2, "internal/notify/webhook": 2,
+	"internal/notify": 2, "internal/notify/email": 3, "internal/notify/snmp": 3, "internal/notify/webhook": 3,
 
 	"cluster": 3, "detector": 3, "election": 3, "fencing": 3, "storagebeat": 3, "vmrestart": 3,
 	"internal/client": 3,

@@ -60,7 +60,7 @@ func (a *Agent) newConsensus() *consensus.Node {
 func (a *Agent) newNotices() *notices.Sender {
 	return notices.New(notices.Deps{
 		Log: a.log, Metrics: a.d.Metrics, Notifier: a.d.Notifier,
-		Consensus: a.consensus,
+		Consensus: a.consensus, Ledger: a.ledger,
 	})
 }
 

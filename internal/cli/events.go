@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // comeBack is how long to wait before a lost stream of events is opened again.
@@ -69,7 +69,7 @@ func (a *app) follow(ctx context.Context, s *session, q client.EventQuery, each 
 		case err != nil && (refused || !heard):
 			return s.explain(err)
 		case lost:
-			a.warnf("the stream of events is lost and looked for: %s", s.explain(err))
+			a.warnf("lost the connection to the agent; reconnecting: %s", s.explain(err))
 		}
 		q.After, q.Latest = last, 0
 		select {
@@ -90,11 +90,11 @@ func (a *app) showEvent(e client.Event) error {
 		}
 		a.printf("%s\n", data)
 	case e.Kind == client.EventGap:
-		a.warnf("some events were missed: the agent does not keep them any more")
+		a.warnf("some events were missed: the agent no longer has them")
 	default:
-		text := e.Text
-		if e.Host != "" && !strings.Contains(text, string(e.Host)) {
-			text = string(e.Host) + ": " + text
+		text := e.Message
+		if text == "" { // from an older agent
+			text = plain.Event(e.Kind, e.Host, e.VM, e.Text, nil)
 		}
 		a.hanging(fmt.Sprintf("%s  %-16s ", e.At.UTC().Format("01-02 15:04:05"), e.Kind), text)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config/detectorcfg"
 	"github.com/haven-ha/haven/internal/flight"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // replayFlags are what a replay can be asked for.
@@ -129,7 +130,7 @@ func (f *fetched) next() error {
 	defer s.close()
 	doc, err := s.get(client.PathRecording(f.id, f.at))
 	if errors.Is(err, haven.ErrNotFound) {
-		return fmt.Errorf("there is no file %s, and no recording of such an incident: %w; 'haven explain' tells who has one", f.id, err)
+		return fmt.Errorf("no file or recorded incident is named %s: %w; 'haven explain INCIDENT' lists the hosts that have a recording", f.id, err)
 	}
 	if err != nil {
 		return err
@@ -212,7 +213,7 @@ func (v *replayView) begin(r *flight.Reader) {
 	h := r.Header
 	v.a.wrapped("", fmt.Sprintf("Incident %s: %s, recorded by %s as master of term %s (%s)", h.Subject.Incident, h.Subject.Host, h.Host, h.Subject.Term, orDash(h.Version)))
 	for _, what := range r.Unknown {
-		v.a.warnf("this version knows nothing of %s and leaves it out", what)
+		v.a.warnf("this version does not know %s and ignores it", what)
 	}
 	if v.other != nil {
 		v.a.wrapped("", "What if: "+orDash(strings.Join(changedSettings(h.Judge, *v.other), ", ")))
@@ -269,18 +270,20 @@ func (v *replayView) show(r flight.Round, j *detector.Judgement) {
 	}
 	a.hanging(fmt.Sprintf("%10s  ", offset(v.zero, &at)), fmt.Sprintf("%s: %s", j.Host, what))
 	const indent = "            "
-	a.wrapped(indent, j.Why)
+	a.wrapped(indent, plain.Text(j.Why, nil))
 	if len(j.Missing) > 0 {
-		a.wrapped(indent, "missing: "+strings.Join(j.Missing, "; "))
+		a.wrapped(indent, "Waiting for: "+plain.Clause(strings.Join(j.Missing, "; "), nil))
 	}
 	if j.Hold.Held() {
-		a.wrapped(indent, "held: "+j.Hold.Reason+": "+j.Hold.Detail)
+		a.wrapped(indent, "On hold: "+plain.Hold(haven.Hold{Reason: j.Hold.Reason, Detail: j.Hold.Detail}, nil))
 	}
 	if j.Changed || v.f.all {
-		a.evidence(indent+"  ", j.Evidence)
+		for _, e := range j.Evidence {
+			a.wrapped(indent+"  ", plain.Evidence(e))
+		}
 	}
 	if r.Differs != "" {
-		a.wrapped(indent, "not as recorded: "+r.Differs)
+		a.wrapped(indent, "Differs from the recording: "+r.Differs)
 	}
 }
 
@@ -350,7 +353,7 @@ func (v *replayView) end(path string, sum flight.Summary) error {
 		return fmt.Errorf("%s: %w; what came before it was replayed", path, sum.Stopped)
 	}
 	if sum.Differ > 0 {
-		return exitError{ExitDiffers, fmt.Errorf("%d of %d steps are not as they were recorded, first at %s", sum.Differ, sum.Steps, sum.Where)}
+		return exitError{ExitDiffers, fmt.Errorf("%d of %d steps differ from the recording, first at %s", sum.Differ, sum.Steps, sum.Where)}
 	}
 	return nil
 }
@@ -390,7 +393,7 @@ func (v *replayView) conclude(sum flight.Summary) {
 	if sum.Differ == 0 && sum.Steps > 0 {
 		same := "verdict and hold"
 		if sum.Checked {
-			same = "word"
+			same = "detail"
 		}
 		a.wrapped("", fmt.Sprintf("%s in %s, the same as recorded in every %s.", count(int(sum.Steps), "step"), count(sum.Blocks, "block"), same))
 	}

@@ -252,10 +252,10 @@ func link(key string, dst *string, doc string) field {
 
 // MailFields are the fields that templates of mails may use. Each is a text.
 func MailFields() []string {
-	return []string{"Cluster", "Severity", "Kind", "Host", "VM", "Incident", "Text", "Do", "Time", "By", "ID", "Reminder", "Count", "Dropped", "Summary"}
+	return []string{"Cluster", "Severity", "Kind", "Host", "VM", "VMName", "Incident", "Title", "Text", "Do", "Time", "By", "ID", "Reminder", "Count", "Dropped", "Summary"}
 }
 
-const fieldsDoc = "The fields are .Cluster, .Severity, .Kind, .Host, .VM, .Incident, .Text, .Do (what to do), .Time, .By, .ID, .Reminder, .Count, .Dropped and .Summary. Each is a string, which is empty if it does not apply."
+const fieldsDoc = "The fields are .Cluster, .Severity, .Kind, .Host, .VM (its UUID), .VMName, .Incident, .Title, .Text, .Do (what to do), .Time, .By, .ID, .Reminder, .Count, .Dropped and .Summary. Each is a string, which is empty if it does not apply."
 
 // CheckMailTemplate says what is wrong with a template, or nothing.
 func CheckMailTemplate(text string) error {

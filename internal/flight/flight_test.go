@@ -152,7 +152,7 @@ func TestReplayFindsDifferences(t *testing.T) {
 				// The second block: the first is where the judge begins.
 				at := strings.LastIndex(whole, `"trusted_since":`) + len(`"trusted_since":`)
 				changed = whole[:at] + "1" + whole[at:]
-				tt.want = "what the judge remembered"
+				tt.want = "the detector's state"
 			}
 			if changed == whole {
 				t.Fatalf("the recording has no %s", tt.from)

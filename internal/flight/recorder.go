@@ -200,7 +200,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	select {
 	case <-written:
 	case <-t.C:
-		r.cfg.Log.Warn("the disk of the recordings hangs; its writer is left behind")
+		r.cfg.Log.Warn("the disk that holds the recordings hangs; not waiting for the last write")
 	}
 }
 
@@ -214,7 +214,7 @@ func (r *Recorder) keep(ctx context.Context) {
 			return
 		case b := <-r.sealed:
 			if n := r.lost.Swap(0); n > 0 {
-				r.cfg.Log.Warn("judgements were not recorded: the recorder was too slow", "steps", n)
+				r.cfg.Log.Warn("detector steps were not recorded: the recorder was too slow", "steps", n)
 			}
 			r.record(b)
 		}

@@ -108,7 +108,7 @@ func (p *player) start(ev Event) error {
 		}
 		p.m = m
 	} else if p.sum.Checked && !reflect.DeepEqual(p.m.Snapshot(), normal(ev.Block.State)) {
-		p.differs(fmt.Sprintf("line %d: what the judge remembered before step %d", ev.Line, ev.Block.First))
+		p.differs(fmt.Sprintf("line %d: the detector's state before step %d", ev.Line, ev.Block.First))
 	}
 	if err := p.m.SetConfig(ev.Block.Judge); err != nil {
 		return &LineError{ev.Line, fmt.Errorf("the recorded settings cannot be used: %w", err)}

@@ -44,7 +44,7 @@ type openFile struct {
 
 func (w *writer) run() {
 	if err := w.adopt(); err != nil {
-		w.log.Warn("recordings of before could not be looked at", "error", err)
+		w.log.Warn("could not list earlier recordings", "error", err)
 	}
 	for j := range w.r.jobs {
 		w.do(j)
@@ -103,7 +103,7 @@ func (w *writer) do(j job) {
 		f.write(w, j)
 		delete(w.files, j.name)
 		if err := errors.Join(f.file.Sync(), f.file.Close(), w.disk.Rename(j.name+part, j.name)); err != nil {
-			w.log.Warn("a recording was not ended well", "recording", j.name, "error", err)
+			w.log.Warn("could not finish a recording", "recording", j.name, "error", err)
 		}
 		w.tidied()
 	}
@@ -118,7 +118,7 @@ func (f *openFile) write(w *writer, j job) {
 	}
 	var err error
 	if f.bad {
-		err = errors.New("the file cannot be mended")
+		err = errors.New("the file cannot be repaired")
 	} else if _, err = f.file.Write(data); err == nil {
 		f.size += int64(len(data))
 		f.lost = Lost{}

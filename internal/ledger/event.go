@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -15,6 +16,9 @@ type Event struct {
 	VM       haven.VMID
 	Incident haven.IncidentID
 	Text     string
+	// What follows helps to render Text, and may be empty.
+	VMName string
+	Proof  *haven.Proof // of an event that reports a proof
 }
 
 // teller is a command that people may want to know of. It is asked before it is
@@ -36,7 +40,11 @@ func (s *State) Tell(c Command) (all []Event) {
 			all = one(Event{Kind: c.kind(), Text: untold})
 		}
 	}()
-	return t.tell(s)
+	all = t.tell(s)
+	for i := range all {
+		all[i].VMName = cmp.Or(all[i].VMName, s.VMName(all[i].VM))
+	}
+	return all
 }
 
 const untold = "this change could not be put into words"

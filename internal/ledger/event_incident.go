@@ -101,14 +101,14 @@ func (c ProveDead) tell(s *State) []Event {
 	if in := s.Incidents[c.ID]; in != nil && in.Proof != nil {
 		return nil
 	}
-	return one(Event{Kind: "host-proved-dead", At: c.Proof.At, Host: c.Proof.Host, Incident: c.ID, Text: cmp.Or(c.Proof.Detail, string(c.Proof.Kind))})
+	return one(Event{Kind: "host-proved-dead", At: c.Proof.At, Host: c.Proof.Host, Incident: c.ID, Proof: &c.Proof, Text: cmp.Or(c.Proof.Detail, string(c.Proof.Kind))})
 }
 
 func (c ProveOff) tell(s *State) []Event {
 	if h := s.Hosts[c.Proof.Host]; h == nil || h.Over() && !c.Unregistered || slices.Contains(h.OffBoots, c.Proof.Boot) && c.Unregistered {
 		return nil
 	}
-	return one(Event{Kind: "host-proved-off", At: c.Proof.At, Host: c.Proof.Host, Text: cmp.Or(c.Proof.Detail, "it shut down and is off")})
+	return one(Event{Kind: "host-proved-off", At: c.Proof.At, Host: c.Proof.Host, Proof: &c.Proof, Text: cmp.Or(c.Proof.Detail, "it shut down and is off")})
 }
 
 func (c CloseIncident) tell(s *State) []Event {

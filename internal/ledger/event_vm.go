@@ -14,7 +14,7 @@ func (c ProtectVM) tell(s *State) []Event {
 	switch {
 	case c.Passenger:
 	case vm == nil || vm.Passenger:
-		return one(Event{Kind: "vm-protected", Host: c.Host, VM: c.VM, Text: fmt.Sprintf("%s on %s is protected", c.Name, c.Host)})
+		return one(Event{Kind: "vm-protected", Host: c.Host, VM: c.VM, VMName: c.Name, Text: fmt.Sprintf("%s on %s is protected", c.Name, c.Host)})
 	case vm.Definition.SHA != c.Definition.SHA:
 		return one(Event{Kind: "vm-redefined", Host: c.Host, VM: c.VM, Text: fmt.Sprintf("the definition of %s has changed", c.Name)})
 	}

@@ -53,7 +53,13 @@ type Event struct {
 	VM       haven.VMID       `json:"vm,omitempty"`
 	Incident haven.IncidentID `json:"incident,omitempty"`
 	Time     time.Time        `json:"time"`
-	Text     string           `json:"text"`
+	// Title says what happened in one sentence, for the subject of a mail.
+	Title string `json:"title,omitempty"`
+	Text  string `json:"text"`
+	// VMName is the name of VM, if it is known.
+	VMName string `json:"vm_name,omitempty"`
+	// Hold is the reason of the hold that the event is about.
+	Hold string `json:"hold,omitempty"`
 	// Do is what to do about it, with the exact command; empty for nothing.
 	Do string `json:"do,omitempty"`
 	// Reminder says that it was told before, perhaps by another agent.
@@ -94,6 +100,7 @@ func (e Event) tidy() Event {
 	e.Host, e.By = haven.HostID(clean(string(e.Host), maxID)), haven.HostID(clean(string(e.By), maxID))
 	e.VM, e.Incident = haven.VMID(clean(string(e.VM), maxID)), haven.IncidentID(clean(string(e.Incident), maxID))
 	e.Text, e.Do = clean(e.Text, maxText), clean(e.Do, maxText)
+	e.Title, e.VMName, e.Hold = clean(e.Title, maxID), clean(e.VMName, maxID), clean(e.Hold, maxID)
 	if e.Severity < Info || e.Severity > Critical {
 		e.Severity = Warning
 	}

@@ -1,9 +1,6 @@
 package notify
 
-import (
-	"cmp"
-	"strings"
-)
+import "slices"
 
 // Class groups kinds, for receivers that sort by it; SNMP has a notification
 // type for each.
@@ -35,14 +32,18 @@ type Kind struct {
 	// Standing says that it is a state that lasts: when it is told again it is a
 	// reminder. Others are happenings: told again after a while, they happened again.
 	Standing bool
-	// Do is what to do; {host} and {incident} stand for those of the event.
-	Do string
+	// Title is the subject of a mail, and Do is what to do. See Complete for their placeholders.
+	Title string
+	Do    string
 }
 
 const (
-	lookIncident = "Look: haven explain {incident}"
-	confirmOff   = "If {host} is off for certain: haven fence confirm {host} --reason \"how you know\" --by NAME. Look first: haven explain {incident}"
-	lookHolds    = "Look what is held and what releases it: haven status"
+	headline    = "{headline}"
+	seeIncident = "For details, run: haven explain {incident}"
+	seeStatus   = "For details, run: haven status"
+	seeVM       = "For details, run: haven vms {vm}"
+	arm         = "To resume failover, run: haven arm"
+	confirmOff  = `Make sure that {host} is off, then run: haven fence confirm {host} --reason "how you know" --by NAME`
 )
 
 // The kinds of events that are no notices of the recovery.
@@ -82,94 +83,176 @@ const (
 	KindReady    = "failover-ready"
 )
 
-// catalogue lists every kind that is told.
-func catalogue() []Kind {
+// catalogue lists every kind that is sent.
+func catalogue() []Kind { return slices.Concat(recoveryKinds(), vmKinds(), hostKinds()) }
+
+func recoveryKinds() []Kind {
 	return []Kind{
-		{"incident-opened", ClassIncident, Critical, true, lookIncident},
-		{"verdict-changed", ClassIncident, Info, false, lookIncident},
-		{"host-proved-dead", ClassIncident, Critical, true, "Nothing: its VMs are started elsewhere. Look: haven explain {incident}"},
-		{"incident-closed", ClassIncident, Info, false, ""},
-		{"response", ClassIncident, Critical, true, lookIncident},
+		{"incident-opened", ClassIncident, Critical, true, headline, seeIncident},
+		{"verdict-changed", ClassIncident, Info, false, headline, seeIncident},
+		{
+			"host-proved-dead", ClassIncident, Critical, true, "{host} is confirmed down",
+			"Nothing: Haven restarts its protected VMs on other hosts. " + seeIncident,
+		},
+		{"incident-closed", ClassIncident, Info, false, "The incident of {host} is closed", ""},
+		{"response", ClassIncident, Critical, true, "{host} is stopping its VMs for a restart elsewhere", seeIncident},
 
-		{"fencing", ClassFence, Critical, false, lookIncident},
-		{"fence-blocked", ClassFence, Critical, true, confirmOff},
+		{"fencing", ClassFence, Critical, false, "Haven is fencing {host}", "Nothing yet: its VMs restart once it is confirmed down. " + seeIncident},
+		{"fence-blocked", ClassFence, Critical, true, "Fencing of {host} failed", confirmOff},
 
-		{"storage-cut", ClassFence, Critical, false, lookIncident},
-		{"storage-cut-failed", ClassFence, Critical, true, "It is tried again by itself. Test the device: haven fence test {host}"},
-		{"vms-fenced", ClassFence, Critical, true, "Nothing: they are started elsewhere. Look: haven explain {incident}"},
-		{"readmit-failed", ClassFence, Warning, true, "It is tried again by itself. See what it waits for: haven hosts {host}"},
-		{"host-readmitted", ClassFence, Info, false, ""},
+		{"storage-cut", ClassFence, Critical, false, "Haven is cutting {host} off from shared storage", seeIncident},
+		{
+			"storage-cut-failed", ClassFence, Critical, true, "Storage fencing of {host} failed",
+			"Haven keeps trying. To test the device, run: haven fence test {host}",
+		},
+		{
+			"vms-fenced", ClassFence, Critical, true, "The VMs of {host} are cut off from their disks",
+			"Nothing: Haven restarts them on other hosts. " + seeIncident,
+		},
+		{
+			"readmit-failed", ClassFence, Warning, true, "{host} could not be readmitted to shared storage",
+			"Haven keeps trying. To see what it waits for, run: haven hosts {host}",
+		},
+		{"host-readmitted", ClassFence, Info, false, "{host} has access to shared storage again", ""},
 
-		{"awaits-release", ClassFence, Warning, true, "Look at {host}, then: haven fence release {host}"},
-		{"fence-device-mismatch", ClassFence, Critical, true, "{host} is not fenced while this lasts. Look at the device's address; haven fence blink {host} shows whose light it is. If the device is its own: haven host trust-bmc {host}"},
+		{
+			"awaits-release", ClassFence, Warning, true, "{host} is back, but gets no VMs until you release it",
+			`Check {host}, then run: haven fence release {host} --reason "what you checked"`,
+		},
+		{
+			"fence-device-mismatch", ClassFence, Critical, true, "A fence device of {host} may belong to another host",
+			"Check the device's address; 'haven fence blink {host}' shows which machine it controls. If it is the right one, run: haven host trust-bmc {host}",
+		},
 
-		{KindLockReleaseFailed, ClassFence, Warning, true, "VMs of {host} may wait for its locks. If {host} is certainly off, run the lock_release command by hand. Look: haven explain {incident}"},
+		{
+			KindLockReleaseFailed, ClassFence, Warning, true, "The disk locks of {host} could not be released",
+			"Its VMs may wait for these locks. If {host} is certainly off, run the lock_release command by hand. " + seeIncident,
+		},
 
-		{"power-on", ClassFence, Info, false, ""},
-		{"power-on-over", ClassFence, Info, false, ""},
-		{"power-on-withheld", ClassFence, Info, true, lookIncident},
-		{"power-on-failed", ClassFence, Warning, true, "It is tried again for some minutes, and for as long as a VM waits for it. By hand: haven fence on {host}"},
-		{"blink", ClassFence, Critical, true, confirmOff},
+		{"power-on", ClassFence, Info, false, "Haven is powering {host} on again", ""},
+		{"power-on-over", ClassFence, Info, false, "{host} is powered on again", ""},
+		{"power-on-withheld", ClassFence, Info, true, "{host} stays powered off", seeIncident},
+		{
+			"power-on-failed", ClassFence, Warning, true, "{host} could not be powered on",
+			`Haven retries for some minutes, and for as long as a VM waits for it. To try now, run: haven fence on {host} --reason "why"`,
+		},
+		{"blink", ClassFence, Critical, true, "{host} has failed and must be powered off by hand", confirmOff},
 
-		{"action-required", ClassHold, Critical, true, lookHolds},
-		{"held", ClassHold, Warning, true, lookIncident},
-		{"brake-holds", ClassHold, Critical, true, lookHolds},
-		{"hold-lasts", ClassHold, Critical, true, lookHolds},
-		{KindHoldAlarm, ClassHold, Critical, true, lookHolds},
-		{"hold-over", ClassHold, Info, false, ""},
-		{"vm-held", ClassHold, Warning, true, lookHolds},
-		{"disarm-pending", ClassHold, Warning, true, "When the work is done: haven arm"},
-		{"disarmed", ClassHold, Warning, true, "When the work is done: haven arm"},
+		{"action-required", ClassHold, Critical, true, "Action required: {sentence}", seeStatus},
+		{"held", ClassHold, Warning, true, "Failover of {host} paused: {cause}", seeIncident},
+		{"brake-holds", ClassHold, Critical, true, "Failover paused: {cause}", seeStatus},
+		{"hold-lasts", ClassHold, Critical, true, "{subject} is still on hold: {cause}", seeStatus},
+		{KindHoldAlarm, ClassHold, Critical, true, "{subject} is still on hold: {cause}", seeStatus},
+		{"hold-over", ClassHold, Info, false, "{subject} is no longer on hold (was: {cause})", ""},
+		{"vm-held", ClassHold, Warning, true, "{subject} is on hold: {cause}", seeVM},
+		{"disarm-pending", ClassHold, Warning, true, "Recovery is being disarmed", arm},
+		{"disarmed", ClassHold, Warning, true, "Recovery is disarmed", arm},
+	}
+}
 
-		{"vm-ordered", ClassVM, Info, false, ""},
-		{"vm-started", ClassVM, Info, false, ""},
-		{"vm-not-awaited", ClassVM, Info, false, "Look at its start_after: haven vm show"},
-		{"vm-failed", ClassVM, Warning, false, "It is tried again by itself. Look: haven vms"},
-		{"vm-refused", ClassVM, Warning, false, "Another host is tried by itself. Look: haven vms"},
-		{"vm-moves", ClassVM, Info, false, ""},
-		{"vm-moved", ClassVM, Info, false, ""},
-		{"vm-move-waits", ClassVM, Warning, true, "Look which host could take it: haven vms"},
-		{"vm-move-failed", ClassVM, Warning, false, "It runs where it was, or is started again. Look: haven vms"},
-		{"vm-released", ClassVM, Warning, false, ""},
-		{"vm-stopped", ClassVM, Info, false, ""},
-		{"vm-treated", ClassVM, Warning, false, "Look: haven vms"},
-		{"vm-treatment-over", ClassVM, Info, false, ""},
-		{"vm-undefined", ClassVM, Info, false, ""},
-		{"vm-unprotected", ClassVM, Info, false, "When it was to be protected: haven vm show"},
-		{"vm-autostart-waits", ClassVM, Warning, true, "End what it waits for. Until then, after a boot of {host}: virsh start"},
-		{KindAutostartLost, ClassVM, Warning, false, "If no other host has the VM (haven vms), on {host}: virsh autostart, and virsh start"},
-		{"vm-ended", ClassVM, Warning, false, "Look: haven vms"},
-		{"runs-twice", ClassVM, Critical, true, "Stop the wrong one NOW, by hand, with virsh on its host; Haven never kills one. Then check the VM's file systems"},
-		{KindCapacityLost, ClassVM, Warning, true, "Free memory, or add a host, before one fails. Look: haven capacity"},
-		{KindCapacityBack, ClassVM, Info, false, ""},
-		{KindNotReady, ClassVM, Critical, true, "Fix it before a host fails. All problems and their fixes: haven status"},
-		{KindReady, ClassVM, Info, false, ""},
+func vmKinds() []Kind {
+	return []Kind{
+		{"vm-ordered", ClassVM, Info, false, headline, ""},
+		{"vm-started", ClassVM, Info, false, headline, ""},
+		{"vm-not-awaited", ClassVM, Info, false, headline, "To check its start_after, run: haven vm show {vm}"},
+		{"vm-failed", ClassVM, Warning, false, headline, "Haven tries again by itself. " + seeVM},
+		{"vm-refused", ClassVM, Warning, false, headline, "Haven tries another host. " + seeVM},
+		{"vm-moves", ClassVM, Info, false, headline, ""},
+		{"vm-moved", ClassVM, Info, false, headline, ""},
+		{"vm-move-waits", ClassVM, Warning, true, headline, "To see which host could take it, run: haven vms {vm}"},
+		{"vm-move-failed", ClassVM, Warning, false, headline, "It keeps running on its host, or is restarted. " + seeVM},
+		{"vm-released", ClassVM, Warning, false, headline, ""},
+		{"vm-stopped", ClassVM, Info, false, headline, ""},
+		{"vm-treated", ClassVM, Warning, false, headline, seeVM},
+		{"vm-treatment-over", ClassVM, Info, false, headline, ""},
+		{"vm-undefined", ClassVM, Info, false, headline, ""},
+		{"vm-unprotected", ClassVM, Info, false, headline, "If it should be protected, run: haven vm show {vm}"},
+		{
+			"vm-autostart-waits", ClassVM, Warning, true, "The autostart of {subject} is still off",
+			"Resolve what it waits for. Until then, after each boot of {host}, run there: virsh start {vm}",
+		},
+		{
+			KindAutostartLost, ClassVM, Warning, false, "The autostart of {subject} stays off",
+			"If 'haven vms' shows it on no other host, run on {host}: virsh autostart {vm} && virsh start {vm}",
+		},
+		{"vm-ended", ClassVM, Warning, false, headline, seeVM},
+		{
+			"runs-twice", ClassVM, Critical, true, "{subject} is running on two hosts",
+			"Stop the wrong copy NOW; Haven never does. Then check the VM's file systems. On the host with that copy, run: virsh destroy {vm}",
+		},
+		{
+			KindCapacityLost, ClassVM, Warning, true, "Not all VMs could be restarted after a host failure",
+			"Free memory or add a host. For details, run: haven capacity",
+		},
+		{KindCapacityBack, ClassVM, Info, false, "There is enough capacity for a failover again", ""},
+		{
+			KindNotReady, ClassVM, Critical, true, "Failover would not work now",
+			"Fix this before a host fails. For all problems and their fixes, run: haven status",
+		},
+		{KindReady, ClassVM, Info, false, "Failover works again", ""},
+	}
+}
 
-		{KindIsolated, ClassHost, Critical, true, "Look at the network of {host}; its VMs keep running. On it: haven status"},
-		{KindCutOff, ClassHost, Critical, true, "Look at the network between {host} and the other hosts. On it: haven status"},
-		{KindRejoined, ClassHost, Info, false, ""},
-		{KindNoQuorum, ClassHost, Critical, true, "Nothing is fenced or restarted on this side. For the lost voters and the way out, run on {host}: haven status"},
-		{KindQuorum, ClassHost, Info, false, ""},
+func hostKinds() []Kind {
+	return []Kind{
+		{
+			KindIsolated, ClassHost, Critical, true, "{host} is cut off from the network",
+			"Check the network of {host}; its VMs keep running. For details, run there: haven status",
+		},
+		{
+			KindCutOff, ClassHost, Critical, true, "{host} reaches no other host",
+			"Check the other hosts and the network between them and {host}. For details, run there: haven status",
+		},
+		{KindRejoined, ClassHost, Info, false, "{host} is back on the network", ""},
+		{
+			KindNoQuorum, ClassHost, Critical, true, "Failover paused: {host} sees no quorum",
+			"Bring the missing voters back. To see which they are, run on {host}: haven status",
+		},
+		{KindQuorum, ClassHost, Info, false, "The quorum alarm of {host} has ended", ""},
 
-		{KindReleases, ClassHost, Critical, false, "Nothing: they are started elsewhere when they are proved gone. Look at the network of {host}"},
-		{KindReleased, ClassHost, Info, false, ""},
+		{
+			KindReleases, ClassHost, Critical, false, "{host} is isolated and is stopping its VMs",
+			"Check the network of {host}. Haven restarts its VMs on other hosts once they are confirmed stopped.",
+		},
+		{KindReleased, ClassHost, Info, false, "{host} is no longer stopping its VMs", ""},
 
-		{KindLedgerDiffers, ClassHost, Critical, true, "Keep the logs and data directories of both. Then stop havend on {host}, remove its data_dir/raft, start it: it gets the master's copy. Report it"},
-		{KindReloadBad, ClassHost, Warning, false, "Mend what is named; what was read before stays in use. Then, on {host}: systemctl reload havend"},
-		{KindCertificateEnds, ClassHost, Warning, true, "Renew it where the CA's key is: haven pki renew. Copy it to {host}, which takes it up by itself"},
-		{KindDataDir, ClassHost, Critical, true, "Make room in data_dir on {host}, or mend its disk. It takes VMs again by itself: haven hosts {host}"},
-		{KindDataDirLow, ClassHost, Warning, true, "Free some space on the file system of data_dir on {host}. When it is full, the host can neither vote nor take VMs"},
-		{KindDataDirOK, ClassHost, Info, false, ""},
-		{KindWatchdogTrouble, ClassHost, Critical, true, "Look on {host}: haven status, journalctl -u havend. A host that shows no life is reset by its watchdog"},
-		{KindWatchdogWorks, ClassHost, Info, false, ""},
+		{
+			KindLedgerDiffers, ClassHost, Critical, true, "The ledger on {host} differs from the master's",
+			"Save the logs and data directories of both, and report a bug. Then stop havend on {host}, remove its data_dir/raft and start it again: it fetches the master's copy.",
+		},
+		{
+			KindReloadBad, ClassHost, Warning, false, "{host} could not reload its configuration",
+			"Fix the problem; the previous configuration stays in use. Then run on {host}: systemctl reload havend",
+		},
+		{
+			KindCertificateEnds, ClassHost, Warning, true, "A certificate needs to be renewed",
+			"Run 'haven pki renew' where the CA's key is, and copy the result to {host}, which loads it by itself.",
+		},
+		{
+			KindDataDir, ClassHost, Critical, true, "{host} cannot write to its data directory",
+			"Free space in data_dir on {host}, or repair its disk; it then takes VMs again. To check, run: haven hosts {host}",
+		},
+		{
+			KindDataDirLow, ClassHost, Warning, true, "The data directory of {host} is nearly full",
+			"Free space on the file system of data_dir on {host}. When it is full, the host can neither vote nor take VMs.",
+		},
+		{KindDataDirOK, ClassHost, Info, false, "The data directory of {host} is OK again", ""},
+		{
+			KindWatchdogTrouble, ClassHost, Critical, true, "The watchdog of {host} needs attention",
+			"The watchdog resets {host} if its heartbeats stop. For details, run there: haven status; journalctl -u havend",
+		},
+		{KindWatchdogWorks, ClassHost, Info, false, "The watchdog of {host} works again", ""},
 
-		{KindOperator, ClassDecision, Warning, false, ""},
+		{KindOperator, ClassDecision, Warning, false, "{sentence}", ""},
 
-		{KindDeviceBad, ClassDevice, Warning, true, "Look at the board of {host}, its address, user and password before it is needed: haven hosts {host}"},
-		{KindDeviceGood, ClassDevice, Info, false, ""},
+		{
+			KindDeviceBad, ClassDevice, Warning, true, "A fence device of {host} fails its test",
+			"Check the device's address, user name and password before it is needed. For details, run: haven hosts {host}",
+		},
+		{KindDeviceGood, ClassDevice, Info, false, "A fence device of {host} works again", ""},
 
-		{KindSummary, ClassSummary, Warning, false, "Look: haven status, haven incidents"},
-		{KindTest, ClassTest, Info, false, ""},
+		{KindSummary, ClassSummary, Warning, false, "{sentence}", seeStatus},
+		{KindTest, ClassTest, Info, false, "This is a test notification from {host}", ""},
 	}
 }
 
@@ -191,18 +274,5 @@ func (c Catalogue) Lookup(name string) Kind {
 	if k, ok := c[name]; ok {
 		return k
 	}
-	return Kind{Name: name, Class: ClassIncident, Severity: Warning, Do: "Look: haven status"}
-}
-
-// Advise puts an event's own names into what its kind says to do. What needs a
-// name that the event does not have is said without it.
-func (k Kind) Advise(e Event) string {
-	do := k.Do
-	if e.Incident == "" {
-		do = strings.ReplaceAll(do, "haven explain {incident}", "haven incidents")
-	}
-	if e.Host == "" {
-		do = strings.ReplaceAll(do, "haven hosts {host}", "haven hosts")
-	}
-	return strings.NewReplacer("{host}", cmp.Or(string(e.Host), "the host"), "{incident}", string(e.Incident)).Replace(do)
+	return Kind{Name: name, Class: ClassIncident, Severity: Warning, Title: headline, Do: seeStatus}
 }

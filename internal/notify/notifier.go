@@ -143,10 +143,7 @@ func (n *Notifier) fill(e Event) Event {
 	if e.ID == "" {
 		e.ID = NewID(e.Kind, string(e.Incident), string(e.Host), string(e.VM))
 	}
-	if e.Do == "" {
-		e.Do = k.Advise(e)
-	}
-	return e.tidy()
+	return k.Complete(e).tidy()
 }
 
 func (t *target) add(e Event) {
@@ -221,7 +218,7 @@ func (t *target) send(ctx context.Context, m Message) {
 	case err == nil:
 		t.cfg.Meter.Sent(t.Name)
 		if t.down {
-			log.Info("notifications get through again", "waiting", waiting)
+			log.Info("notifications are delivered again", "waiting", waiting)
 		}
 	case ctx.Err() == nil:
 		t.cfg.Meter.Failed(t.Name)
@@ -229,7 +226,7 @@ func (t *target) send(ctx context.Context, m Message) {
 		if !t.down || failures%12 == 0 { // about once an hour while it lasts
 			level = slog.LevelWarn
 		}
-		log.Log(ctx, level, "notification was not sent; it is tried again", "error", err, "failures", failures, "waiting", waiting)
+		log.Log(ctx, level, "notification was not sent; retrying", "error", err, "failures", failures, "waiting", waiting)
 	}
 	t.down = err != nil
 }
@@ -263,7 +260,7 @@ func (n *Notifier) Test(ctx context.Context, name, by string) ([]Outcome, error)
 	now := time.Now()
 	m := Message{Count: 1, Event: n.fill(Event{
 		Kind: KindTest, Host: n.cfg.Self, Time: now, ID: NewID(KindTest, string(n.cfg.Self), now.UTC().Format(time.RFC3339Nano)),
-		Text: fmt.Sprintf("This is a test of notifications, asked for by %s. Nothing happened.", by),
+		Text: fmt.Sprintf("%s requested this test notification. Nothing is wrong.", by),
 	})}
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Limits bounds what one target is sent and what is kept for it.
@@ -270,8 +272,9 @@ func (q *Queue) summary(now time.Time, batch []*entry) Message {
 	slices.SortFunc(m.Summary, func(a, b KindCount) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Kind, b.Kind))
 	})
-	m.Text = fmt.Sprintf("%d events in short order; the most severe: %s", m.Count, most.Text)
-	m.Do = "Look: haven status, haven incidents"
+	m.Title = clean(fmt.Sprintf("%s (and %s)", most.Title, plain.Count(m.Count-1, "more event")), maxID)
+	m.Text = fmt.Sprintf("%s in a short time. The most severe: %s", plain.Count(m.Count, "event"), most.Text)
+	m.Do = cmp.Or(most.Do, seeStatus)
 	return m
 }
 

@@ -9,14 +9,41 @@ import (
 // Event renders the text of an event of the ledger, or of a notice, so that it names its host or VM.
 func Event(kind string, host haven.HostID, vm haven.VMID, text string, names Names) string {
 	r, subject := renderer{names: names}, string(host)
+	if kind == "operator-acted" {
+		return r.operatorAction(text)
+	}
+	if name, outcome, found := strings.Cut(text, " on "+subject+": "); found && starts[kind] != "" {
+		if detail, ok := strings.CutPrefix(outcome, strings.TrimPrefix(kind, "vm-")); ok {
+			return strings.TrimSuffix(name+" "+starts[kind]+" "+subject+": "+r.render(strings.TrimSpace(detail)), ": ")
+		}
+	}
 	if vm != "" {
 		// The name is the user's text, and may look like a phrase.
 		name := r.name(string(vm))
 		if rest, found := strings.CutPrefix(text, name); found && rest != "" && strings.IndexByte(" :,", rest[0]) >= 0 {
-			return name + afterName(r, kind, rest)
+			return name + r.afterName(kind, rest)
 		}
 		subject = ""
 	}
+	return r.hostEvent(kind, subject, text)
+}
+
+// starts says, for each kind of event about the start of a VM, what goes between the VM and the host.
+var starts = map[string]string{
+	"vm-started": "is running on", "vm-accepted": "is starting on", "vm-failed": "did not start on",
+	"vm-refused": "was refused by", "vm-unknown": "may or may not have started on",
+}
+
+func (r renderer) operatorAction(text string) string {
+	r.action = true
+	text, reason, found := strings.Cut(text, ", because: ")
+	if text = opening(r.render(text)); found {
+		text += " (reason: " + reason + ")"
+	}
+	return text
+}
+
+func (r renderer) hostEvent(kind, subject, text string) string {
 	switch kind {
 	case "incident-opened", "verdict-changed":
 		if verdict, why, _ := strings.Cut(text, ": "); verdicts[haven.Verdict(verdict)] != "" {
@@ -41,14 +68,15 @@ func Event(kind string, host haven.HostID, vm haven.VMID, text string, names Nam
 }
 
 // afterName renders what follows the name of a VM in an event.
-func afterName(r renderer, kind, rest string) string {
+func (r renderer) afterName(kind, rest string) string {
 	if reason := strings.TrimPrefix(rest, ": "); kind == "vm-held" && holdOf(reason).title != "" {
 		return ": " + HoldTitle(reason)
 	}
+	const name = "\x00" // stands in for the name, and matches no rule
 	if after, found := strings.CutPrefix(rest, ": "); found {
-		return strings.TrimPrefix(naming("\x00", r.render(after)), "\x00")
+		return strings.TrimPrefix(naming(name, r.render(after)), name)
 	}
-	return strings.TrimRight(r.render("\x00" + rest)[1:], ": ")
+	return strings.TrimPrefix(strings.TrimRight(r.render(name+rest), ": "), name)
 }
 
 // eventRules render the texts of events and notices that no time line has.
@@ -69,23 +97,23 @@ func eventRules() []rule {
 		{"revoked the token %s", `revoked the API token "$1"`},
 		{"made version %d of the settings", "saved version $1 of the settings"},
 		{"lets the power-downs so far count no more", "reset the count of power-offs"},
-		{"asked for power %s of %s", "ran 'fence $1' for $2"},
-		{"^what %* asked for, %r, is over: %s", "the request of $1 ($2) has ended: $3"},
+		{"@asked for power %s of %s", "ran 'fence $1' for $2"},
+		{"@^what %* asked for, %r, is over: %s", "the request of $1 ($2) has ended: $3"},
 		{"released %s: it is given VMs again", "released $1, which gets VMs again"},
 		{"^it is switched on again", "it is being powered on again"},
 		{"^it is over$", "incident closed"},
 		{"on %s is protected", "on $1 is now protected"},
-		{"changed how %* is treated", "changed the policy of $1"},
+		{"@changed how %* is treated", "changed the policy of $1"},
 		{"leaves %s: somebody else than Haven migrates it", "is being migrated away from $1, but not by Haven"},
-		{"wants %* |moved no more", "cancelled the migration of $1"},
-		{"wants %* |on another host", "asked to migrate $1 to another host"},
-		{"wants %s |on %s", "asked to migrate $1 to $2"},
+		{"@wants %* |moved no more", "cancelled the migration of $1"},
+		{"@wants %* |on another host", "asked to migrate $1 to another host"},
+		{"@wants %s |on %s", "asked to migrate $1 to $2"},
 		{"is not on %s any more", "is no longer running on $1"},
 		{"is started no more until somebody says so", "will not be restarted without an operator"},
-		{"has %* tried again", "asked to retry $1"},
-		{"has %* started, which was stopped on a host that is gone", "asked to start $1, which was stopped on a host that is down"},
+		{"@has %* tried again", "asked to retry $1"},
+		{"@has %* started, which was stopped on a host that is gone", "asked to start $1, which was stopped on a host that is down"},
 		{"is not held any more", "is no longer on hold"},
-		{"is |no longer held, %h|: after %t", "is no longer on hold after $2 (it was because $1)"},
+		{"is |no longer held, %h|: after %t", "is no longer on hold after $2 (was: $1)"},
 		{"^held for %t, %H; released by %r", "on hold for $1. $2"},
 		{"^held VMs: %d, %h, the longest for %t: %r; released by %r", "$1 {VM has|VMs have} been on hold for up to $3 ($2): $4"},
 		{"this change could not be put into words", "no description is available for this change"},

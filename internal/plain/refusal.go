@@ -49,7 +49,7 @@ func refusalRules() []rule {
 		{"^boot %b of host %s is over", "that boot of $2 has ended"},
 		{"has its proof already", "already has a proof that the host is down"},
 		{"^a fence attempt of incident %s is not over", "fencing is still in progress in incident $1"},
-		{"^host %s is not proved dead: 'haven fence confirm %s' when it is off for good", "$1 is not confirmed down. If it is off for good, run: haven fence confirm $1"},
+		{"^host %s is not proved dead: 'haven fence confirm %s' when it is off for good", "$1 is not confirmed down. If it is off for good, run: haven fence confirm $1 --reason WHY --by NAME"},
 		{
 			"^host %s has not spoken since the ledger was restored, and may run VMs: 'haven host release %s' when it runs none",
 			"$1 has not reported since the ledger was restored, and may run VMs. If it runs none, run: haven host release $1",

@@ -17,8 +17,9 @@ import (
 //	%t  a duration         %l  a list of names              %H  "reason: detail" of a hold
 //	%b  a boot ID          %D  the name of a fence device   %f  why a fence device failed
 //
-// A leading ^ limits the rule to the start of a clause and a trailing $ to its end. A | marks where
-// the source joins two strings; it matches nothing.
+// A leading ^ limits the rule to the start of a clause and a trailing $ to its end. A leading @
+// limits it to events about an operator's action. A | marks where the source joins two strings; it
+// matches nothing.
 //
 // In the plain form, $1 is the first argument, and {a|b} is a if the last number was 1 and b
 // otherwise. A plain form that is empty, or starts with punctuation, replaces the punctuation before it.
@@ -30,6 +31,7 @@ type pattern struct {
 	verbs        []byte
 	plain        string
 	starts, ends bool
+	action       bool
 }
 
 // maxArgs is the most verbs that a rule may have.
@@ -38,6 +40,7 @@ const maxArgs = 6
 func compile(r rule) *pattern {
 	p := &pattern{plain: r.plain}
 	s := strings.ReplaceAll(r.stored, "|", "")
+	s, p.action = strings.CutPrefix(s, "@")
 	s, p.starts = strings.CutPrefix(s, "^")
 	s, p.ends = strings.CutSuffix(s, "$")
 	for i, part := range strings.Split(s, "%") {
@@ -70,7 +73,7 @@ var tables = sync.OnceValue(func() *table {
 		first, _, _ := strings.Cut(r.plain, " ")
 		t.starters[strings.TrimRight(first, ",:;")] = true
 	}
-	for word := range strings.FieldsSeq("a an the it its this that no not none nobody nothing all one another only cannot host guest shared too") {
+	for word := range strings.FieldsSeq("a an the it its this that no not none nobody nothing all one another only cannot host guest shared too fence fencing automatic waiting unstable") {
 		t.starters[word] = true
 	}
 	return t

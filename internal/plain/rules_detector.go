@@ -25,8 +25,8 @@ func verdictRules() []rule {
 		{"not silent for long enough to be suspected", "heartbeat is late, but within the limit"},
 		{"nothing is known of it here", "this host has no information about it"},
 		{"the ledger holds a proof that its last boot is over; no newer one has registered", "confirmed off; has not rejoined"},
-		{"no network to it; its beat moves and says that it is isolated", "no network heartbeat, but it is still running: its storage heartbeat reports that it is isolated"},
-		{"no network to it; its beat moves| and says that it sees others", "no network heartbeat, but it is still running: its storage heartbeat reports that it reaches other hosts"},
+		{"no network to it; its beat moves and says that it is isolated", "no network heartbeat, but its storage heartbeat is OK and reports that it is isolated"},
+		{"no network to it; its beat moves| and says that it sees others", "no network heartbeat, but its storage heartbeat is OK and reports that it reaches other hosts"},
 		{"no network to it; its beat moves", "no network heartbeat, but its storage heartbeat is OK"},
 		{"its agent is dead on every path; its helper or network stack lives", "its agent does not respond, but the host is still running"},
 		{"its helper says: ", "its helper reports: "},
@@ -136,7 +136,7 @@ func limitRules() []rule {
 // evidenceRules render the details of observations, and a host's view of its own isolation.
 func evidenceRules() []rule {
 	return []rule{
-		{"the same for %t of %t, repeated %d of %d times", "too early to tell"},
+		{"the same for %t of %t, repeated %d of %d times", tooEarly},
 		{"all %d disks idle for %t", "$1 {disk|disks} unchanged for $2"},
 		{"disk %* of VM %s changed", "$2 wrote to $1"},
 		{"it has no disks that anybody could look at", "it has no disks that other hosts can check"},
@@ -145,6 +145,8 @@ func evidenceRules() []rule {
 		{"host %s says that it has this VM", "it is on $1"},
 		{"it ran there, and by the ledger it is not that host's to run", "it ran there, but is assigned to another host"},
 		{"it is not a regular file, and of a device nobody can tell", "activity on a device cannot be checked"},
+		{"^host-shutdown$", "the host is shutting down"},
+		{"^agent-stopped$", "the agent was stopped"},
 		{"^never heard$", "none received"},
 		{"^majority %s, loop in time %s", "reaches a majority: $1; runs on time: $2"},
 		{"refused, so its network stack lives", "connection refused, so its kernel is running"},

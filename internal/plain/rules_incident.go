@@ -7,13 +7,13 @@ func incidentRules() []rule { return slices.Concat(timelineRules(), hostHoldRule
 
 func timelineRules() []rule {
 	return []rule{
-		{"^%V after %t of suspicion: ", "it is $1 after $2 of checks: "},
+		{"^%V after %t of suspicion: ", "it is $1: "},
 		{"^now %V: ", "it is now $1: "},
 		{"^confirmed: ", "failure detected: "},
 		{"^held, %H", "recovery paused. $1"},
 		{"^%H", "$1"},
-		{"no longer held, %h|: after %t", "resolved after $2: $1"},
-		{"no longer held, %h", "resolved: $1"},
+		{"no longer held, %h|: after %t", "hold ended after $2 (was: $1)"},
+		{"no longer held, %h", "hold ended (was: $1)"},
 		{"power-off decided", "fencing started"},
 		{"power-off over", "fencing ended"},
 		{"^proved dead: ", "confirmed down: "},
@@ -42,10 +42,12 @@ func timelineRules() []rule {
 
 		{"power-on decided: it is proved off, and its VMs are handed over", "powering it on again: it is confirmed off and its VMs are reassigned"},
 		{"it is proved off and its VMs are handed over: it is switched on again", "it is being powered on again; its VMs are reassigned"},
+		{"^%D: |on$", "$1 reports power on"},
+		{"^cut off through", "it is cut off from storage through"},
 		{"power-on over", "powered on"},
 		{"it was not switched on", "it could not be powered on"},
-		{"its VMs are handed over; 'haven fence on %s' tries again", ". Its VMs are reassigned. To try again, run: haven fence on $1"},
-		{"'haven fence on %s' switches it on", ". To power it on, run: haven fence on $1"},
+		{"its VMs are handed over; 'haven fence on %s' tries again", ". Its VMs are reassigned. To try again, run: haven fence on $1 --reason WHY"},
+		{"'haven fence on %s' switches it on", ". To power it on, run: haven fence on $1 --reason WHY"},
 		{"it is tried again in %t", "next attempt in $1"},
 		{"it reached its own limit", "it reached its own limit on power-offs"},
 
@@ -61,14 +63,15 @@ func hostHoldRules() []rule {
 		{"fencing.action is blink for this host: its identify light is made to blink, and nothing else", "fencing.action is blink for this host, so Haven only blinks its identify light"},
 		{"^of this host, ", "for this host, "},
 		{"it goes on by itself when the limit allows", "fencing resumes when the limit allows"},
+		{"to give up the dump, run: haven fence off %s", ". To give up the dump, run: haven fence off $1 --reason WHY"},
 		{"but the message is no proof", "but the message cannot be verified"},
 		{
 			"it is back after it was fenced in incident %s (%s); it is given no VMs until 'haven fence release %s'",
-			"it is back after fencing (incident $1), and gets no VMs until you run: haven fence release $3",
+			"it is back after fencing (incident $1), and gets no VMs until you run: haven fence release $3 --reason WHY",
 		},
 		{
 			"nothing is powered off on a guess: 'haven host trust-bmc %s' when the device is its own, 'haven fence confirm %s' when the host is off",
-			". Haven will not fence $1. If the device is the right one, run: haven host trust-bmc $1. If $1 is off, run: haven fence confirm $1",
+			". Haven will not fence $1. If the device is the right one, run: haven host trust-bmc $1",
 		},
 		{"its fence device is distrusted", "its fence device is not trusted"},
 		{"disarmed recovery| (%r)", "disarmed recovery ($1)"},

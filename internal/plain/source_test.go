@@ -60,7 +60,7 @@ func TestRulesQuoteTheSource(t *testing.T) {
 		"*.go", "fencing/*.go", "vmrestart/*.go", "storagebeat/*.go", "internal/agent/detect/*.go", "internal/agent/detect/*/*.go", "internal/agent/master/*.go")...), "\n")
 	seam := regexp.MustCompile(`%.|\||; `)
 	for _, r := range append(tiedRules(), rule{stored: rejected}) {
-		for _, piece := range seam.Split(strings.Trim(r.stored, "^$"), -1) {
+		for _, piece := range seam.Split(strings.Trim(r.stored, "@^$"), -1) {
 			if piece = strings.Trim(piece, " :[]()"); !strings.Contains(source, piece) {
 				t.Errorf("no string in the source has %q, of the rule %q", piece, r.stored)
 			}
@@ -102,13 +102,13 @@ func TestEveryRuleApplies(t *testing.T) {
 	}
 	for _, r := range slices.Concat(detectorRules(), fenceRules(), incidentRules(), vmRules(), eventRules(), refusalRules(), foreignRules()) {
 		p := compile(r)
-		stored := verb.ReplaceAllStringFunc(strings.ReplaceAll(strings.Trim(r.stored, "^$"), "|", ""), func(v string) string { return samples[v] })
+		stored := verb.ReplaceAllStringFunc(strings.ReplaceAll(strings.Trim(r.stored, "@^$"), "|", ""), func(v string) string { return samples[v] })
 		args, n := p.match(stored)
 		if n != len(stored) {
 			t.Errorf("the rule %q does not match %q", r.stored, stored)
 			continue
 		}
-		got, _ := renderer{}.phrase(stored, true)
+		got, _ := renderer{action: true}.phrase(stored, true)
 		if want := (renderer{}).expand(p, &args); got != want {
 			t.Errorf("another rule hides %q: got %q, want %q", r.stored, got, want)
 		}

@@ -60,9 +60,10 @@ const (
 
 // renderer applies the rules to a text.
 type renderer struct {
-	names Names
-	host  string // whose fence devices the text is about; may be empty
-	depth int
+	names  Names
+	host   string // whose fence devices the text is about; may be empty
+	action bool   // the text is about an operator's action
+	depth  int
 }
 
 func (r renderer) render(s string) string {
@@ -79,7 +80,7 @@ func (r renderer) render(s string) string {
 		case n == 0:
 			plain, n = r.word(s[at:])
 			out = append(out, plain...)
-		case plain == "" && len(out) == 0:
+		case plain == "" && (len(out) == 0 || s[at+n-1] == ' '): // What follows takes its place.
 			n = len(s[at:]) - len(strings.TrimLeft(s[at+n:], ",;: "))
 		default:
 			out = join(out, plain)
@@ -116,7 +117,7 @@ func (r renderer) phrase(s string, clause bool) (plain string, length int) {
 	}
 	for _, patterns := range candidates {
 		for _, p := range patterns {
-			if p.starts && !clause {
+			if p.starts && !clause || p.action && !r.action {
 				continue
 			}
 			if args, n := p.match(s); n > 0 {

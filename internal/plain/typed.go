@@ -117,13 +117,18 @@ func Observation(e haven.Evidence, names Names) string {
 	}
 }
 
+// tooEarly is all that matters about disks that have not been watched for long enough.
+const tooEarly = "too early to tell"
+
 // evidenceDetail returns what the detail adds to the value.
 func evidenceDetail(e haven.Evidence, names Names) string {
 	switch {
 	case e.Kind == haven.EvidenceGossip, e.Kind == haven.EvidenceObserver && e.Value == haven.Yes:
 		return ""
 	case e.Kind == haven.EvidencePower:
-		return powerDetail(e.Detail)
+		return powerDetail(e.Detail, e.Subject)
+	case e.Kind == haven.EvidenceDisk && strings.HasSuffix(Clause(e.Detail, nil), tooEarly):
+		return tooEarly
 	case strings.HasPrefix(string(e.Kind), "probe-"):
 		return probeDetail(e)
 	}
@@ -131,13 +136,13 @@ func evidenceDetail(e haven.Evidence, names Names) string {
 }
 
 // powerDetail renders "DEVICE STATE[, not trusted][: WHY]".
-func powerDetail(detail string) string {
+func powerDetail(detail string, host haven.HostID) string {
 	head, why, _ := strings.Cut(detail, ": ")
 	name, state, found := strings.Cut(head, " ")
 	if !found {
 		return detail
 	}
-	device := renderer{}.device(name)
+	device := renderer{}.device(strings.TrimSuffix(name, "-"+string(host)))
 	switch {
 	case strings.HasPrefix(state, string(haven.PowerUnknown)):
 		return device + " " + renderer{}.failure(cmp.Or(why, errNoState))

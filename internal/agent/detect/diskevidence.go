@@ -189,7 +189,7 @@ func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms c
 func (dp *DiskProbe) takeDisks(ctx context.Context, suspect, observer haven.HostID, answer peer.DiskAnswer, err error) {
 	if err != nil {
 		if ctx.Err() == nil {
-			dp.d.Log.Debug("neighbour did not answer about a suspect's disks", "observer", observer, "host", suspect, "error", err)
+			dp.d.Log.Debug("no answer to a request to check a suspected host's disks", "observer", observer, "host", suspect, "error", err)
 		}
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -41,7 +42,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 			j.troubled = append(j.troubled, h.Host)
 		}
 		if h.Changed {
-			lp.d.Log.Info("verdict", "host", h.Host, "verdict", h.Verdict, "was", h.Was, "why", h.Why)
+			lp.d.Log.Info("verdict", "host", h.Host, "verdict", h.Verdict, "was", h.Was, "why", plain.Clause(h.Why, nil))
 			lp.metrics.verdicts.Inc(string(h.Verdict))
 		}
 	}

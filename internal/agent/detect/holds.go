@@ -2,12 +2,12 @@ package detect
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // logHolds logs each of the detector's holds when it begins, when it becomes an alarm and when it
@@ -39,7 +39,8 @@ func (lp *Loop) logHolds(was *Result, out *detector.Output) {
 		if host == "" {
 			host = "cluster"
 		}
-		lp.d.Log.Info("hold ended", "of", host, "hold", e.Hold.Reason, "held_ms", (e.At - e.Hold.Since).Milliseconds(), "why", e.Why, "was", e.Hold.Detail)
+		lp.d.Log.Info("hold ended", "of", host, "hold", e.Hold.Reason, "held_ms", (e.At - e.Hold.Since).Milliseconds(),
+			"why", plain.Clause(e.Why, nil), "was", plain.Clause(e.Hold.Detail, nil))
 	}
 }
 
@@ -52,7 +53,7 @@ func (lp *Loop) logHold(of string, was, is detector.Hold) {
 		level = slog.LevelWarn
 		lp.notifyHold(of, is)
 	}
-	lp.d.Log.Log(context.Background(), level, "hold", "of", of, "hold", is.Reason, "alarm", is.Alarm, "age_ms", is.Age.Milliseconds(), "detail", is.Detail)
+	lp.d.Log.Log(context.Background(), level, "hold", "of", of, "hold", is.Reason, "alarm", is.Alarm, "age_ms", is.Age.Milliseconds(), "detail", plain.Clause(is.Detail, nil))
 }
 
 // HoldOf converts a detector's hold to its public form.
@@ -71,7 +72,7 @@ func (lp *Loop) notifyHold(of string, h detector.Hold) {
 	}
 	since := lp.d.Clock.TimeOf(h.Since).UTC().Format("20060102T1504Z")
 	lp.d.Notices.Notify(notify.Event{
-		Kind: notify.KindHoldAlarm, Host: haven.HostID(of), Text: fmt.Sprintf("%s: %s: %s", of, h.Reason, h.Detail),
+		Kind: notify.KindHoldAlarm, Host: haven.HostID(of), Hold: h.Reason, Text: plain.About(of, h.Reason+": "+h.Detail, nil),
 		ID: notify.NewID(notify.KindHoldAlarm, of, h.Reason, since),
 	})
 }

@@ -87,7 +87,7 @@ func (lp *Loop) Wake() {
 // Open sets up the detector and its flight recorder.
 func (lp *Loop) Open() (err error) {
 	if lp.detector, err = detector.New(detectorcfg.Of(lp.d.Config.Current())); err != nil {
-		return fmt.Errorf("set up judgement: %w", err)
+		return fmt.Errorf("set up the detector: %w", err)
 	}
 	return lp.openRecorder()
 }

@@ -106,7 +106,7 @@ func (pr *Prober) probeAround(ctx context.Context, suspect haven.HostID, kinds [
 			begun := time.Now()
 			answer, err := pr.AskNeighbour(ctx, observer, suspect, kinds, limit)
 			if err != nil && ctx.Err() == nil {
-				pr.d.Log.Debug("neighbour did not answer about a suspect", "observer", observer, "host", suspect, "error", err)
+				pr.d.Log.Debug("no answer to a request to probe a suspected host", "observer", observer, "host", suspect, "error", err)
 			}
 			if ctx.Err() == nil {
 				pr.asked.answered(observer, err == nil, time.Now())

@@ -89,11 +89,11 @@ func (j *Result) StillDead(now time.Time, act recovery.Fence) error {
 	h, ok := j.Host(act.Host)
 	switch {
 	case !ok:
-		return errors.New("it was not judged")
+		return errors.New("the detector has no result for it")
 	case now.Sub(j.At) > MaxResultAge:
-		return fmt.Errorf("%w: it was judged %s ago, and not since", fencing.ErrNotYet, now.Sub(j.At).Round(time.Millisecond))
+		return fmt.Errorf("%w: the latest detector result is %s old", fencing.ErrNotYet, now.Sub(j.At).Round(time.Millisecond))
 	case j.Boots[act.Host] != act.Boot:
-		return errors.New("it was judged in another boot")
+		return errors.New("the detector result is for another boot")
 	case h.Verdict == haven.VerdictFailed && !h.FenceAllowed:
 		return fmt.Errorf("%w: the detector withholds a power command: %s", fencing.ErrNotYet, h.NoFence)
 	case h.Verdict == haven.VerdictSuspect: // too few answers came in time to confirm the failure, or it showed life

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/detect/isolation"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Echo checks whether anything on this host's network answers.
@@ -100,7 +101,7 @@ func (w *SelfWatch) input(now time.Time, majority haven.Tri) isolation.Input {
 		in.Addresses = append(in.Addresses, addr.String())
 	}
 	if sc.d.Echo == nil {
-		in.Unusable = "this agent has no means to"
+		in.Unusable = "this agent cannot send pings"
 	}
 	for {
 		select {
@@ -192,19 +193,19 @@ func (w *SelfWatch) publish(v *SelfView) {
 	if v.State != w.last.State && (w.last.State != "" || v.State != isolation.Connected) {
 		switch v.State {
 		case isolation.Connected:
-			log.Info("this host is not isolated", "was", w.last.State, "why", v.Why)
+			log.Info("this host is not isolated", "was", w.last.State, "why", plain.Clause(v.Why, nil))
 		case isolation.Alone:
-			log.Info("this host sees nobody", "why", v.Why)
+			log.Info("this host reaches no other host", "why", plain.Clause(v.Why, nil))
 		case isolation.Partitioned:
-			log.Warn("this host is cut off from all others, or they are dead; its network works", "why", v.Why)
+			log.Warn("this host's network works, but no other host answers", "why", plain.Clause(v.Why, nil))
 		case isolation.Isolated:
-			log.Warn("this host is isolated; its VMs keep running", "why", v.Why)
+			log.Warn("this host is isolated; its VMs keep running", "why", plain.Clause(v.Why, nil))
 		}
 	}
 	switch {
 	case !v.NoQuorum.IsZero() && w.last.NoQuorum.IsZero():
-		log.Warn("no quorum on this side: nothing is fenced or restarted here", "voters", v.votes)
+		log.Warn("no quorum: this host cannot fence or restart anything", "voters", v.votes)
 	case v.NoQuorum.IsZero() && !w.last.NoQuorum.IsZero():
-		log.Info("there is a quorum again, or less than half of the hosts are on this side")
+		log.Info("quorum alarm ended: there is a master again, or this host now reaches fewer than half of the hosts")
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/detect/isolation"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Isolated reports whether this agent considers its host isolated.
@@ -46,9 +47,9 @@ func (sc *SelfCheck) SelfHold() (haven.Hold, bool) {
 func (sc *SelfCheck) SelfSummary(v client.SelfView) string {
 	switch isolation.State(v.State) {
 	case isolation.Isolated:
-		return fmt.Sprintf("This host, %s, has been isolated since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), v.Why)
+		return fmt.Sprintf("This host, %s, has been isolated since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), plain.Clause(v.Why, nil))
 	case isolation.Partitioned:
-		return fmt.Sprintf("This host, %s, has been cut off from all others since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), v.Why)
+		return fmt.Sprintf("This host, %s, has been cut off from all others since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), plain.Clause(v.Why, nil))
 	case isolation.Connected, isolation.Alone:
 	}
 	return watchdogSentence(sc.d.Host, v.Watchdog)
@@ -60,7 +61,7 @@ func watchdogSentence(host haven.HostID, v *client.WatchdogView) string {
 	case v == nil:
 		return ""
 	case v.ResetsIn > 0:
-		return fmt.Sprintf("This host, %s, shows the cluster no life: its watchdog RESETS it in %s.", host, v.ResetsIn.Duration().Round(time.Second))
+		return fmt.Sprintf("This host, %s, cannot send heartbeats: its watchdog RESETS it in %s.", host, plain.Duration(v.ResetsIn.Duration()))
 	case v.Why != "":
 		return fmt.Sprintf("The watchdog of this host, %s, is %s: %s.", host, v.State, v.Why)
 	}
@@ -82,18 +83,18 @@ func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
 	case lost && v.State != sc.notified && now.Sub(v.Since) >= selfPatience:
 		sc.notified = v.State
 		if v.State == isolation.Isolated {
-			tell(notify.KindIsolated, fmt.Sprintf("%s is isolated; its VMs keep running: %s", sc.d.Host, v.Why), v.Since)
+			tell(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. Its VMs keep running.", sc.d.Host, plain.Clause(v.Why, nil)), v.Since)
 		} else {
-			tell(notify.KindCutOff, fmt.Sprintf("%s is cut off from all others, or they are dead; its network works: %s", sc.d.Host, v.Why), v.Since)
+			tell(notify.KindCutOff, fmt.Sprintf("%s is cut off from the other hosts, or they are down: %s.", sc.d.Host, plain.Clause(v.Why, nil)), v.Since)
 		}
 	case v.State == isolation.Connected && sc.notified != "":
 		sc.notified = ""
-		tell(notify.KindRejoined, fmt.Sprintf("%s is not isolated any more: %s", sc.d.Host, v.Why), now)
+		tell(notify.KindRejoined, fmt.Sprintf("%s is no longer isolated: %s.", sc.d.Host, plain.Clause(v.Why, nil)), now)
 	}
 	switch {
 	case !v.NoQuorum.IsZero() && was.NoQuorum.IsZero():
-		tell(notify.KindNoQuorum, fmt.Sprintf("no quorum on the side of %s: it sees %d of %d hosts, %s and no master; nothing is fenced or restarted here", sc.d.Host, v.Reached, v.Hosts, v.votes), v.NoQuorum)
+		tell(notify.KindNoQuorum, fmt.Sprintf("%s has no quorum: it sees %d of %d hosts, %s and no master. It cannot fence or restart anything.", sc.d.Host, v.Reached, v.Hosts, v.votes), v.NoQuorum)
 	case v.NoQuorum.IsZero() && !was.NoQuorum.IsZero():
-		tell(notify.KindQuorum, fmt.Sprintf("there is a master again, or less than half of the hosts are on the side of %s", sc.d.Host), now)
+		tell(notify.KindQuorum, fmt.Sprintf("There is a master again, or %s now reaches fewer than half of the hosts.", sc.d.Host), now)
 	}
 }

@@ -33,6 +33,6 @@ func (lp *Loop) TakeSnapshot(ctx context.Context) (j Snapshot, err error) {
 	case lp.snapshotRequests <- to:
 		return <-to, nil
 	case <-ctx.Done():
-		return j, fmt.Errorf("wait for the judge: %w", ctx.Err())
+		return j, fmt.Errorf("wait for the detector: %w", ctx.Err())
 	}
 }

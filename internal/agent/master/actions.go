@@ -38,7 +38,7 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 		ac.d.Fencer.Readmit(ctx, m.Leadership, act, &d)
 	case recovery.HandOver:
 		if d.Err = ac.d.Consensus.Election.Transfer(ctx, act.To); d.Err == nil {
-			ac.d.Log.Info("this witness handed over to a host that reads beats: another host speaks by them only", "to", act.To)
+			ac.d.Log.Info("this witness handed the master role to a hypervisor, because a host can be heard only through shared storage", "to", act.To)
 		}
 	case recovery.Ask:
 		ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
@@ -86,7 +86,7 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 		ac.Examine(ctx, m.Leadership, act, &d)
 	}
 	if d.Err != nil && ctx.Err() == nil {
-		ac.d.Log.Debug("act did not succeed", "act", act.Key(), "error", d.Err)
+		ac.d.Log.Debug("recovery action failed", "act", act.Key(), "error", d.Err)
 	}
 	ac.reconciler.queueResult(ctx, m, d)
 }
@@ -103,6 +103,6 @@ func (ac *Actions) Examine(ctx context.Context, m *consensus.Leadership, act rec
 	d.Err = err
 	d.Readable = answer.Readable
 	if answer.Why != "" {
-		ac.d.Log.Info("a host cannot read all disks of VMs that it may be given", "host", act.Host, "disks", len(act.Disks), "why", answer.Why)
+		ac.d.Log.Info("a host cannot read all disks of the VMs that it may have to restart", "host", act.Host, "disks", len(act.Disks), "why", answer.Why)
 	}
 }

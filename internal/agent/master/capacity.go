@@ -207,7 +207,7 @@ func capacitySentence(v client.Capacity, pinned int) string {
 		text += fmt.Sprintf(" Not counted: %s that a policy allows on one host only.", numberOfVMs(pinned))
 	}
 	if v.Waits > 0 {
-		text += fmt.Sprintf(" %d VMs have no host already.", v.Waits)
+		text += fmt.Sprintf(" Already without a host: %s.", numberOfVMs(v.Waits))
 	}
 	return text
 }
@@ -263,9 +263,9 @@ func (c *capacityAlarm) Step(now time.Time, v client.Capacity) *recovery.Notice 
 func (pl *Planner) ViewCapacity() (any, error) {
 	m := pl.reconciler.CurrentTerm()
 	if m == nil {
-		return nil, fmt.Errorf("only a master knows the capacity: %w", haven.ErrUnavailable)
+		return nil, fmt.Errorf("only the master can check the capacity: %w", haven.ErrUnavailable)
 	}
-	v := client.Capacity{Failures: pl.d.Config.Current().Restart.HostFailures, Sentence: "It was not looked at yet."}
+	v := client.Capacity{Failures: pl.d.Config.Current().Restart.HostFailures, Sentence: "Capacity has not been checked yet."}
 	if found := pl.CapacityCache.Latest(m); found != nil {
 		v = found.View
 		v.Age = client.MillisOf(time.Since(found.at))

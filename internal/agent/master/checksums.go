@@ -28,7 +28,7 @@ func (sv *Server) compareChecksum(host haven.HostID, theirs peer.LedgerMark) {
 	sv.d.Log.Error("two copies of the ledger differ", "host", host, "index", theirs.Index)
 	sv.d.Notices.Notify(notify.Event{
 		Kind: notify.KindLedgerDiffers, Host: host, ID: notify.NewID(notify.KindLedgerDiffers, string(host), fmt.Sprint(theirs.Index)),
-		Text: fmt.Sprintf("the ledgers of %s and of the master, %s, differ at log entry %d, though both applied the same log",
+		Text: fmt.Sprintf("The ledgers of %s and of the master, %s, differ at log entry %d, although both applied the same log.",
 			host, sv.d.Host, theirs.Index),
 	})
 }

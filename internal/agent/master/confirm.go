@@ -46,11 +46,11 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 		vm, h := s.VMs[q.VM], s.Hosts[from]
 		switch {
 		case vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != q.Order || vm.Epoch != q.Epoch:
-			ans.Why = "the ledger has no such order out"
+			ans.Why = "this start order is no longer valid"
 		case vm.Owner != from || vm.OwnerBoot != q.Boot || vm.Order.TargetState != q.State:
 			ans.Why = "the order is for another host, boot or agent state"
 		case h == nil || h.ProvedDead():
-			ans.Why = "this boot is proved dead"
+			ans.Why = "the host is confirmed down until it reboots"
 		case s.Disarm != nil && s.Disarm.Now:
 			// A disarm without "now" only prevents new orders.
 			ans.Why = "recovery is disarmed by " + s.Disarm.By
@@ -93,7 +93,7 @@ func (sv *Server) ServeConfirmRemediation(ctx context.Context, from haven.HostID
 		vm, h := s.VMs[q.VM], s.Hosts[from]
 		switch {
 		case vm == nil || h == nil || vm.Epoch != q.Epoch || vm.Owner != from || vm.OwnerBoot != q.Boot || h.Boot != q.Boot || h.ProvedDead():
-			ans.Why = "the ledger has the VM elsewhere"
+			ans.Why = "the VM is assigned to another host"
 		case s.Disarm != nil:
 			ans.Why = "recovery is disarmed by " + s.Disarm.By
 		default:

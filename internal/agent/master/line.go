@@ -59,8 +59,8 @@ func (sv *Server) lineEnded(from line.Peer, why error) {
 	case errors.Is(why, line.ErrTooLong):
 		sv.d.Refusals.Refuse(netx.IPOf(from.Addr.String()), "body", "host", from.Host, "why", why.Error())
 	case errors.Is(why, line.ErrPanicked):
-		sv.d.Log.Error("a report could not be taken", "host", from.Host, "error", why)
+		sv.d.Log.Error("could not accept a report", "host", from.Host, "error", why)
 	default:
-		sv.d.Log.Debug("a line for reports has ended", "host", from.Host, "error", why)
+		sv.d.Log.Debug("report connection closed", "host", from.Host, "error", why)
 	}
 }

@@ -69,7 +69,7 @@ func (ac *Actions) collectFirmware(ctx context.Context, m *Term, vm *ledger.VM, 
 	case err != nil:
 		return fmt.Errorf("fetch firmware state from %s: %w", vm.LastHost, err)
 	case u.Problem != "":
-		ac.d.Log.Warn("the VM's last host has no usable firmware state; the ledger's copy counts",
+		ac.d.Log.Warn("the VM's last host has no usable firmware state; using the ledger's copy",
 			"vm", vm.Name, "host", vm.LastHost, "error", u.Problem)
 		return nil
 	case u.Digest == vm.Firmware.Digest:

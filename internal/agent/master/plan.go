@@ -35,11 +35,11 @@ func (pl *Planner) planFailure(ctx context.Context, names string) (any, error) {
 	case pl.planning <- struct{}{}:
 		defer func() { <-pl.planning }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("others are planned first: %w", haven.ErrUnavailable)
+		return nil, fmt.Errorf("the master is busy with other plans; try again: %w", haven.ErrUnavailable)
 	}
 	o, ok := pl.Outlook(m)
 	if !ok {
-		return nil, fmt.Errorf("the master has not looked at the hosts yet: %w", haven.ErrUnavailable)
+		return nil, fmt.Errorf("the master has not checked the hosts yet; try again: %w", haven.ErrUnavailable)
 	}
 	p := client.FailurePlan{Hosts: failed, VMs: []client.PlannedVM{}, NoMajority: pl.NoMajority(failed...)}
 	var f recovery.Forecast

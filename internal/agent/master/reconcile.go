@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -139,9 +140,9 @@ func (rn *Reconciler) logDecisions(cmds []ledger.Command) {
 		for _, d := range r.Decisions {
 			var evidence []string
 			for _, e := range d.Evidence {
-				evidence = append(evidence, e.String())
+				evidence = append(evidence, plain.EvidenceOf(e, rn.d.Notices.VMName))
 			}
-			rn.d.Log.Info("decision", "host", d.Host, "boot", d.Boot, "verdict", d.To, "was", d.From, "why", d.Why,
+			rn.d.Log.Info("decision", "host", d.Host, "boot", d.Boot, "verdict", d.To, "was", d.From, "why", plain.Clause(d.Why, nil),
 				"term", d.Term.String(), "left_out", d.LeftOut, "evidence", evidence)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -166,9 +167,9 @@ func (sv *Server) declareWatchdog(ctx context.Context, m *consensus.Leadership, 
 	if errs[0] != nil {
 		sv.d.Detector.Watchdogs.Refuse(r, time.Now())
 		sv.d.Throttle.Warn(ctx, sv.d.Log, "watchdog/"+string(r.Host),
-			"the ledger does not take what a host promises about its watchdog", "host", r.Host, "why", errs[0])
+			"could not record the state of a host's watchdog", "host", r.Host, "why", plain.Refusal(errs[0].Error(), nil))
 	} else {
-		sv.d.Log.Info("watchdog declared", "host", r.Host, "boot", r.Boot, "bound", r.Watchdog.Bound, "stores", r.Watchdog.Stores)
+		sv.d.Log.Info("watchdog state recorded", "host", r.Host, "boot", r.Boot, "bound", r.Watchdog.Bound, "stores", r.Watchdog.Stores)
 	}
 	return nil
 }

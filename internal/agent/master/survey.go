@@ -101,7 +101,7 @@ func (pl *Planner) askHost(ctx context.Context, m *Term, q hostcheck.Question) {
 			}
 			m.survey.Record(time.Now(), q, checks)
 			if err != nil {
-				pl.d.Log.Debug("host did not say what it has for VMs", "host", q.Host, "error", err)
+				pl.d.Log.Debug("host did not report its capabilities", "host", q.Host, "error", err)
 				return
 			}
 		}

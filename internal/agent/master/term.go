@@ -38,7 +38,7 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 	}
 	if !lead.Self || !rn.d.Consensus.Election.IsLeader() {
 		if rn.term != nil {
-			rn.d.Log.Info("not the master any more", "term", rn.term.Term.String())
+			rn.d.Log.Info("this agent is no longer the master", "term", rn.term.Term.String())
 			rn.endTerm()
 		}
 		return nil
@@ -60,7 +60,7 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 			return nil
 		}
 		if err := rn.d.Consensus.InitLedger(ctx); err != nil {
-			rn.d.Log.Warn("ledger could not be founded", "error", err)
+			rn.d.Log.Warn("could not initialise the ledger", "error", err)
 			return nil
 		}
 		if rn.d.Consensus.Superseded(ctx) {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/prom"
 )
@@ -16,6 +17,7 @@ type Deps struct {
 	Notifier Notifier // optional
 
 	Consensus *consensus.Node
+	Ledger    *ledger.Store // for the names of VMs; optional
 }
 
 // Sender logs notices and sends notifications to operators.

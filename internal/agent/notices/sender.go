@@ -9,7 +9,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -56,8 +58,35 @@ func (ns *Sender) Publish(n recovery.Notice) {
 	if n.Alarm {
 		level = slog.LevelWarn
 	}
-	ns.d.Log.Log(context.Background(), level, "notice", "kind", n.Kind, "host", n.Host, "vm", n.VM, "incident", n.Incident, "text", n.Text)
-	ns.Notify(ns.noticeEvent(n))
+	e := ns.noticeEvent(n)
+	ns.d.Log.Log(context.Background(), level, "notice", "kind", n.Kind, "host", n.Host, "vm", n.VM, "incident", n.Incident, "text", e.Text)
+	ns.Notify(e)
+}
+
+// VMName returns the name of a VM in the ledger, or "". It must not be called while the ledger is viewed.
+func (ns *Sender) VMName(id haven.VMID) (name string) {
+	if ns.d.Ledger != nil && id != "" {
+		ns.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { name = s.VMName(id) })
+	}
+	return name
+}
+
+// noticeText renders a notice, and returns the name of its VM.
+func (ns *Sender) noticeText(n recovery.Notice) (text, vm string) {
+	switch n.Kind {
+	case recovery.KindActionRequired, notify.KindNotReady, notify.KindReady, notify.KindCapacityLost, notify.KindCapacityBack:
+		return n.Text, ns.VMName(n.VM) // These are written in plain sentences.
+	}
+	return plain.Event(n.Kind, n.Host, n.VM, n.Text, ns.VMName), ns.VMName(n.VM)
+}
+
+// holdOf returns the reason of the hold that a notice of the class of holds is about, or "".
+func holdOf(n recovery.Notice) string {
+	reason, _, _ := strings.Cut(strings.TrimPrefix(n.About, "vms/"), "/")
+	if recovery.Releases(reason) == "" {
+		return ""
+	}
+	return reason
 }
 
 // newMasterFor is how long after an election a hold is sent as a reminder. The previous master has
@@ -69,8 +98,9 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	k := ns.kinds.Lookup(n.Kind)
 	e := notify.Event{
 		ID:   notify.NewID(n.Kind, string(n.Incident), string(n.Host), string(n.VM), n.About),
-		Kind: n.Kind, Severity: k.Severity, Host: n.Host, VM: n.VM, Incident: n.Incident, Text: n.Text,
+		Kind: n.Kind, Severity: k.Severity, Host: n.Host, VM: n.VM, Incident: n.Incident, Do: n.Do,
 	}
+	e.Text, e.VMName = ns.noticeText(n)
 	switch {
 	case !n.Alarm && e.Severity == notify.Critical:
 		e.Severity = notify.Info // such as the hold of a start-up grace
@@ -78,16 +108,16 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 		n.Alarm && (n.Kind == "held" && needsOperator(n.About) || n.Kind == "vm-held" && n.About == haven.HoldNeedsOperator):
 		e.Severity++
 	}
-	if reason, _, _ := strings.Cut(n.About, "/"); k.Class == notify.ClassHold && recovery.Releases(reason) != "" {
-		e.Do = "Released by " + recovery.Releases(reason) + ". " + k.Advise(e)
+	if k.Class == notify.ClassHold {
+		e.Hold = holdOf(n)
 	}
-	if n.Do != "" {
-		e.Do = n.Do
+	if strings.HasPrefix(n.About, "vms/") {
+		e.Title = "VMs are still on hold: " + plain.HoldTitle(e.Hold)
 	}
 	since, master := ns.d.Consensus.MasterFor()
 	cold, _ := ns.d.Consensus.ColdStart()
 	e.Reminder = k.Class == notify.ClassHold && n.Kind != recovery.KindActionRequired && k.Standing && master && !cold && since < newMasterFor
-	return e
+	return k.Complete(e)
 }
 
 // needsOperator reports whether an incident's hold may never end without an operator.

@@ -37,14 +37,14 @@ func TestNoticesHaveStableIDs(t *testing.T) {
 	a, n := newSender()
 	a.Publish(recovery.Notice{Kind: "brake-holds", About: "start-up-grace", Text: "a moment"})
 	a.Publish(recovery.Notice{Kind: "news-of-tomorrow", Alarm: true})
-	a.Publish(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", About: haven.HoldCap})
+	a.Publish(recovery.Notice{Kind: "held", Alarm: true, Host: "h2", Incident: "i1", About: haven.HoldCap})
 	a.Publish(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", About: haven.HoldMigrating})
 	for i, want := range []notify.Severity{notify.Info, notify.Warning, notify.Critical, notify.Warning} {
 		if n.events[i].Severity != want {
 			t.Errorf("%+v, want %s", n.events[i], want)
 		}
 	}
-	if want := "Released by the end of the fencing.limit window, or 'haven fence confirm' if the host is off. Look: haven explain i1"; n.events[2].Do != want {
+	if want := `Wait until fencing.limit allows the next one. If h2 is off, run: haven fence confirm h2 --reason "how you know" --by NAME`; n.events[2].Do != want {
 		t.Errorf("%q, want %q", n.events[2].Do, want)
 	}
 }

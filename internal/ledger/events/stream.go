@@ -96,7 +96,7 @@ func (p page) encode(piece []byte) []byte {
 		return append(piece, '\n')
 	}
 	if p.gap != nil {
-		piece = encode(piece, client.Event{ID: p.gap.String(), At: time.Now(), Kind: client.EventGap, Text: "events were missed: read everything again"})
+		piece = encode(piece, client.Event{ID: p.gap.String(), At: time.Now(), Kind: client.EventGap, Text: "events were missed: read everything again", Message: "Some events were missed"})
 	}
 	for _, e := range p.events {
 		piece = encode(piece, e)

@@ -2,6 +2,7 @@ package email
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"mime"
 	"mime/quotedprintable"
@@ -15,7 +16,7 @@ import (
 )
 
 const (
-	defaultSubject = `[{{.Cluster}}] {{.Severity}}: {{.Kind}}{{if .Host}} {{.Host}}{{end}}{{if .Reminder}} (reminder){{end}}`
+	defaultSubject = `[{{.Cluster}}] {{.Title}}{{if .Reminder}} (reminder){{end}}`
 	defaultBody    = `{{.Text}}
 {{if .Do}}
 What to do:
@@ -27,16 +28,16 @@ Event:    {{.Kind}} ({{.Severity}})
 {{- if .Host}}
 Host:     {{.Host}}{{end}}
 {{- if .VM}}
-VM:       {{.VM}}{{end}}
+VM:       {{if .VMName}}{{.VMName}}{{else}}{{.VM}}{{end}}{{end}}
 {{- if .Incident}}
 Incident: {{.Incident}}{{end}}
 Time:     {{.Time}}
-Told by:  {{.By}}
+Sent by:  {{.By}}
 {{- if .Count}}
-Count:    told {{.Count}} times since the last mail{{end}}
+Count:    {{.Count}} times since the last mail{{end}}
 {{- if .Dropped}}
-Dropped:  {{.Dropped}} less urgent or older events were not sent{{end}}
-Id:       {{.ID}}
+Dropped:  {{.Dropped}} (older or less urgent events that were not sent){{end}}
+ID:       {{.ID}}
 `
 )
 
@@ -45,7 +46,7 @@ func Fields(m notify.Message) map[string]string {
 	f := map[string]string{
 		"ID": m.ID, "Kind": m.Kind, "Severity": m.Severity.String(), "Cluster": m.Cluster, "By": string(m.By),
 		"Host": string(m.Host), "VM": string(m.VM), "Incident": string(m.Incident), "Time": m.Time.UTC().Format(time.RFC3339),
-		"Text": m.Text, "Do": m.Do, "Reminder": "", "Count": "", "Dropped": "", "Summary": summary(m),
+		"Title": cmp.Or(m.Title, m.Kind), "VMName": m.VMName, "Text": m.Text, "Do": m.Do, "Reminder": "", "Count": "", "Dropped": "", "Summary": summary(m),
 	}
 	if m.Reminder {
 		f["Reminder"] = "reminder"
@@ -67,9 +68,9 @@ func summary(m notify.Message) string {
 	for _, k := range m.Summary {
 		fmt.Fprintf(&b, "%6d  %s\n", k.Count, k.Kind)
 	}
-	b.WriteString("\nThe first, the most severe first:\n")
+	b.WriteString("\nThe most severe:\n")
 	for _, e := range m.First {
-		fmt.Fprintf(&b, "  %s %s %s: %s\n", e.Time.UTC().Format(time.RFC3339), e.Severity, e.Kind, e.Text)
+		fmt.Fprintf(&b, "  %s %s: %s\n", e.Time.UTC().Format(time.RFC3339), e.Severity, e.Text)
 	}
 	return b.String()
 }

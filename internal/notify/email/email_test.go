@@ -43,7 +43,7 @@ const password = "mail-secret-4c"
 func blocked() notify.Message {
 	return notify.Message{Count: 3, Number: 1, Dropped: 2, Event: notify.Event{
 		ID: "fence-blocked/i1/kvm-03", Kind: "fence-blocked", Severity: notify.Critical, Cluster: "prod-a", By: "kvm-01", Host: "kvm-03", Incident: "i1",
-		Time: time.Date(2026, 11, 22, 5, 0, 0, 0, time.UTC), Text: "no device proved it off: über", Do: "haven fence confirm kvm-03", Reminder: true,
+		Time: time.Date(2026, 11, 22, 5, 0, 0, 0, time.UTC), Title: "Fencing of kvm-03 failed", Text: "no device proved it off: über", Do: "haven fence confirm kvm-03", Reminder: true,
 	}}
 }
 
@@ -185,7 +185,7 @@ func TestRealServer(t *testing.T) {
 				t.Errorf("%+v", got)
 			}
 			m := parsed(t, []byte(got.Data))
-			if m.subject != "[prod-a] critical: fence-blocked kvm-03 (reminder)" || !strings.Contains(m.body, "no device proved it off: über") || !strings.Contains(m.body, "haven fence confirm kvm-03") {
+			if m.subject != "[prod-a] Fencing of kvm-03 failed (reminder)" || !strings.Contains(m.body, "no device proved it off: über") || !strings.Contains(m.body, "haven fence confirm kvm-03") {
 				t.Errorf("%+v", m)
 			}
 
@@ -423,7 +423,7 @@ func TestInjectionIsImpossible(t *testing.T) {
 		}
 		m := notify.Message{Count: 2, Event: notify.Event{
 			ID: evil("id"), Kind: evil("kind"), Severity: notify.Critical, Cluster: evil("cluster"), By: haven.HostID(evil("by")), Host: haven.HostID(evil("host")),
-			VM: haven.VMID(evil("vm")), Incident: haven.IncidentID(evil("incident")), Text: evil("text"), Do: evil("do"), Time: time.Unix(1795323600, 0),
+			VM: haven.VMID(evil("vm")), Incident: haven.IncidentID(evil("incident")), Title: evil("title"), VMName: evil("name"), Text: evil("text"), Do: evil("do"), Time: time.Unix(1795323600, 0),
 		}}
 		s, err := New(Config{Addr: "127.0.0.1:25", Mode: StartTLS, Self: "a", From: "haven@example.org", To: []string{"ops@example.org", "b@example.org"}})
 		if err != nil {
@@ -516,7 +516,7 @@ func TestSummaryAndTemplates(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := parsed(t, text)
-	if got.subject != "fence-blocked kvm-03 3" || !strings.Contains(got.body, "    12  vm-started") || !strings.Contains(got.body, "critical fence-blocked: no device proved it off") {
+	if got.subject != "fence-blocked kvm-03 3" || !strings.Contains(got.body, "    12  vm-started") || !strings.Contains(got.body, "critical: no device proved it off") {
 		t.Errorf("%+v", got)
 	}
 }

@@ -1,8 +1,21 @@
 package sim
 
-import "math/rand/v2"
+import (
+	"math/rand/v2"
+
+	"github.com/haven-ha/haven/internal/client"
+)
 
 // StartBesideTarget begins the fault of that name for one VM.
 func (c *Cluster) StartBesideTarget(n int) {
 	startBesideTarget(c, rand.New(rand.NewPCG(1, 1)), nil, n)
+}
+
+// Events returns the events of the ledger that a host's agent keeps.
+func (c *Cluster) Events(h *Host) (all []client.Event, err error) {
+	_, err = c.api.Events(c.t.Context(), h.ID, client.EventQuery{Latest: 4096}, func(e client.Event) error {
+		all = append(all, e)
+		return nil
+	})
+	return all, err
 }

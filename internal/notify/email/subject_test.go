@@ -1,0 +1,45 @@
+package email
+
+import (
+	"bytes"
+	"io"
+	"mime"
+	"net/mail"
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/notify"
+)
+
+func TestSubjectsAreSentences(t *testing.T) {
+	s, err := New(Config{Addr: "mail:25", From: "haven@example.org", To: []string{"ops@example.org"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, e := range map[string]notify.Event{
+		"Failover paused: shared storage is down":        {Kind: "brake-holds", Hold: haven.HoldStorageOutage},
+		"Fencing of h2 failed (reminder)":                {Kind: "fence-blocked", Host: "h2", Reminder: true},
+		"web is being restarted on h1":                   {Kind: "vm-ordered", Text: "web is being restarted on h1: 512 MiB free"},
+		"Action required: 2 VMs are down: db, web":       {Kind: "action-required", Text: "2 VMs are down: db, web. h2 does not respond."},
+		"a  Bcc: x@example.org is running on two hosts":  {Kind: "runs-twice", VM: "v", VMName: "a\r\nBcc: x@example.org"},
+		"{host} is on hold: no host has enough capacity": {Kind: "vm-held", Host: "h1", VM: "v", VMName: "{host}", Hold: haven.HoldCapacity},
+	} {
+		e.Cluster = "lab"
+		data, err := s.compose(notify.Message{Event: notify.NewCatalogue().Lookup(e.Kind).Complete(e)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := mail.ReadMessage(bytes.NewReader(data))
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := new(mime.WordDecoder).DecodeHeader(m.Header.Get("Subject"))
+		if err != nil || got != "[lab] "+want || m.Header.Get("Bcc") != "" {
+			t.Errorf("subject %q (%v), want %q; headers %v", got, err, want, m.Header)
+		}
+		if body, _ := io.ReadAll(m.Body); e.Kind != "vm-ordered" && !strings.Contains(string(body), "What to do:") {
+			t.Errorf("%s has no advice:\n%s", e.Kind, body)
+		}
+	}
+}
