@@ -19,6 +19,7 @@ type Event struct {
 	// What follows helps to render Text, and may be empty.
 	VMName string
 	Proof  *haven.Proof // of an event that reports a proof
+	Act    *Act         // of an event that reports an audit entry
 }
 
 // teller is a command that people may want to know of. It is asked before it is

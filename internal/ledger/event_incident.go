@@ -51,7 +51,17 @@ func (c EndFence) tell(s *State) []Event {
 	return s.about(c.ID, "fencing-over", c.At, because("power-off over", c.Detail))
 }
 
-func (c RecordAct) tell(s *State) []Event {
+func (c RecordAct) tell(s *State) []Event { return withAct(c.describe(s), c.Act) }
+
+// withAct attaches the audit entry to its events.
+func withAct(events []Event, a Act) []Event {
+	for i := range events {
+		events[i].Act = &a
+	}
+	return events
+}
+
+func (c RecordAct) describe(s *State) []Event {
 	switch {
 	case s.acted(c.Act) != nil:
 		return nil
@@ -70,7 +80,9 @@ func (c EndAct) tell(s *State) []Event {
 	if a == nil || a.Outcome == c.Outcome {
 		return nil
 	}
-	return acted(c.At, a.Host, "", c.Detail, "what %s asked for, %s, is over: %s", c.By, cmp.Or(string(a.Action), a.What), c.Outcome)
+	ended := *a
+	ended.Outcome, ended.Detail = c.Outcome, c.Detail
+	return withAct(acted(c.At, a.Host, "", c.Detail, "what %s asked for, %s, is over: %s", c.By, cmp.Or(string(a.Action), a.What), c.Outcome), ended)
 }
 
 func (c ReleaseFenced) tell(s *State) []Event {

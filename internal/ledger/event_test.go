@@ -51,7 +51,7 @@ func TestTell(t *testing.T) {
 		want   []Event
 	}{
 		{"opened", three(), opened("i1", "a", "a1"), []Event{{Kind: "incident-opened", At: stamp, Host: "a", Incident: "i1", Text: "failed: opened"}}},
-		{"started", ordered(), start, []Event{{Kind: "vm-started", At: later, Host: "b", VM: vm1, Incident: "i1", Text: "web on b: started"}}},
+		{"started", ordered(), start, []Event{{Kind: "vm-started", At: later, Host: "b", VM: vm1, Incident: "i1", Text: "web on b: started", VMName: "web"}}},
 		{"disarmed", three(), SetArmed{By: "alice", Reason: "new switch", At: stamp}, []Event{{Kind: "disarmed", At: stamp, Text: "alice disarmed recovery, because: new switch"}}},
 		{"disarmed at once, which it was", with(three(), SetArmed{By: "alice", Now: true, At: stamp}), SetArmed{By: "bob", Now: true, At: stamp}, nil},
 		{"armed, which it was", three(), SetArmed{Armed: true, By: "alice", At: stamp}, nil},

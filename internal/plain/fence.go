@@ -135,6 +135,11 @@ func foreignRules() []rule {
 		{"says, and forces it, that the host is off: %r", "confirmed with --force that the host is off: $1"},
 		{"readmits it: %r", "readmitted the host: $1"},
 
+		{"order is void", "the order is no longer valid"},
+		{"was booted anew", "rebooted"},
+		{"has said on since", "has since reported on"},
+		{"the host was not watched", "the host was not observed"},
+		{"its device is distrusted", "its fence device is not trusted"},
 		{"it is shut off, and no process of it is left", "it is shut off and its process is gone"},
 		{"whether it is gone cannot be told", "cannot confirm that it has stopped"},
 		{"a write of it may still be under way", "one of its writes may still be pending"},

@@ -42,7 +42,8 @@ func timelineRules() []rule {
 
 		{"power-on decided: it is proved off, and its VMs are handed over", "powering it on again: it is confirmed off and its VMs are reassigned"},
 		{"it is proved off and its VMs are handed over: it is switched on again", "it is being powered on again; its VMs are reassigned"},
-		{"^%D: |on$", "$1 reports power on"},
+		{"its power is on|: %s: |on$", "its power is on"},
+		{"power-on over|: %s: |on$", "powered on"},
 		{"^cut off through", "it is cut off from storage through"},
 		{"power-on over", "powered on"},
 		{"it was not switched on", "it could not be powered on"},

@@ -165,6 +165,9 @@ func probeDetail(e haven.Evidence) string {
 	return lastCause(e.Detail)
 }
 
+// Cause renders the innermost error of a chain of Go errors.
+func Cause(chain string) string { return Clause(lastCause(chain), nil) }
+
 // lastCause returns the innermost error of a chain.
 func lastCause(chain string) string {
 	if at := strings.LastIndex(chain, ": "); at >= 0 {

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/obs/prom"
 )
 
@@ -148,7 +149,11 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 	e := notify.Event{Kind: notify.KindDeviceBad, Host: r.Host}
 	about := is
 	if is.Failure != fencing.FailureNone {
-		e.Text = fmt.Sprintf("fence device %s of %s failed its test (%s): %s", r.Key, r.Host, is.Failure, is.detail)
+		detail := is.detail
+		if is.Failure == fencing.FailureUnreachable {
+			detail = plain.Cause(detail)
+		}
+		e.Text = fmt.Sprintf("Fence device %s of %s failed its test (%s): %s", r.Key, r.Host, is.Failure, detail)
 		advice := is.Failure.Advice()
 		if storage {
 			advice = storageAdvice(is.Failure)

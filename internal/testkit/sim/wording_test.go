@@ -205,7 +205,7 @@ func TestOperatorsReadPlainEnglish(t *testing.T) {
 		"storage outage": {play: simply(func(c *sim.Cluster, _ *sim.Host) { c.AllStores(sim.StoreHangs) }), want: []string{"Failover paused: shared storage is down"}},
 		"mains lost": {play: func(c *sim.Cluster, h *sim.Host, watch func(time.Duration)) {
 			h.PowerOff(true)
-			watch(2 * time.Minute)
+			watch(3 * time.Minute)
 			ask(c, "/v1/hosts/"+string(h.ID)+"/confirm-dead", client.Act{Force: true})
 			watch(20 * time.Second)
 		}, want: []string{"Fencing failed: the BMC of kvm-", "is still on hold: fencing failed", "Confirmed off by maria", "(reason: " + operatorsReason + ")"}},
