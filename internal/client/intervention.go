@@ -20,7 +20,7 @@ type ActionRequired struct {
 	Summary string `json:"summary"`
 	Advice  string `json:"advice"`
 	Command string `json:"command"`
-	// Why is the part of Summary that gives the cause.
+	// Why is the cause alone, in plain words.
 	Why string `json:"why,omitempty"`
 	// Step is what the command does: confirm-off, arm, end-maintenance, power-on, retry,
 	// release-host, virsh or inspect.

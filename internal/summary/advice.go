@@ -54,6 +54,8 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 		return restoreMaster()
 	case a.Step == stepPowerOn:
 		out.next = fmt.Sprintf("Make room on another host ('haven vms' shows what each one lacks), or check that %s is fit to run and power it on:", a.Host)
+	case a.Command == "haven explain "+string(a.Host): // That alone would show this summary again.
+		out.command += " --verbose"
 	case a.Step != stepConfirmOff && a.Step != stepReleaseHost:
 	case showsLife(h):
 		return advise(client.SeverityCritical, "Do not treat %s as off: it shows signs of life. Check its console, and see the evidence with:", a.Host).

@@ -39,7 +39,7 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	if i := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return concerns(r, in) }); i >= 0 {
 		a = f.forAction(f.Actions[i])
 		if r := f.Actions[i]; r.Incident != in.ID || r.Step == "retry" {
-			s.Affected += " " + r.Why
+			s.Affected += " " + cause(r.Reason, cmp.Or(r.Why, r.Summary))
 		}
 	}
 	if f.Stale {

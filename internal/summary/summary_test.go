@@ -80,9 +80,10 @@ func TestEveryState(t *testing.T) {
 	steps := constants[haven.Step](t, "incident.go", "Step")
 	for _, verdict := range constants[haven.Verdict](t, "evidence.go", "Verdict") {
 		for _, reason := range holds {
-			hold := haven.Hold{Reason: reason, Since: at(9)}
+			hold := haven.Hold{Reason: reason, Since: at(9), Detail: "see haven fence confirm"}
 			h := client.Host{Host: "h2", Registered: true, Verdict: verdict, Hold: hold, VMs: 1}
 			checkForm(t, factsOf(h).OfHost(h, nil))
+			checkForm(t, factsOf(h).OfVM(client.VM{Name: "web", Protected: true, Phase: "owned", Owner: "h2", Hold: hold}, nil))
 			for _, step := range steps {
 				for _, proof := range proofs {
 					checkIncident(t, h, step, proof)

@@ -6,6 +6,10 @@ import "slices"
 func mutants() []mutant {
 	return append(slices.Concat(cutMutants(), liveMutants(), membershipMutants(), settingsMutants(), joinMutants(), takeoverMutants()), []mutant{
 		{
+			name: "the status suggests confirming a host that shows signs of life", promise: "P2", file: "internal/summary/advice.go",
+			old: "case showsLife(h):", new: "case false:", tests: "internal/summary", only: "TestNoConfirmationForALivingHost",
+		},
+		{
 			name: "a master without a majority judges", promise: "P3", file: "detector/observer.go",
 			old: "case own.Majority != haven.Yes:", new: "case false:", tests: "detector",
 		},
