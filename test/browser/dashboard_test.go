@@ -90,7 +90,9 @@ func TestDashboard(t *testing.T) {
 		{"recipients", (*suite).recipients},
 		{"settings by role", (*suite).settingsByRole},
 		{"contact lost", (*suite).contactLost},
+		{"drill", (*suite).drill},
 		{"recovery", (*suite).recovery},
+		{"incidents", (*suite).incidents},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(s, t) })
 	}

@@ -91,6 +91,7 @@ func (s *suite) recovery(t *testing.T) {
 		}
 	}
 	p.click(`.summary a[href^="#/incidents/"]`)
+	p.click("details.more > summary")
 	p.until("the whole time line is there", says("#view", "I pulled both plugs"))
 	p.accessible()
 	p.picture("incident")

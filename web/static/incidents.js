@@ -1,10 +1,9 @@
-// Incidents: the list, the card on the overview, and the page of one incident.
+// Incidents: the list, and the page of one incident.
 
 import { value } from "./api.js";
 import { el, facts, link, name, section, word } from "./dom.js";
 import { observations } from "./evidence.js";
 import { duration, label, loading, stateWord } from "./format.js";
-import { progress } from "./progress.js";
 import { sentences, severityOf } from "./summary.js";
 import { list, table } from "./table.js";
 import { timeline } from "./timeline.js";
@@ -63,7 +62,7 @@ import { plural, when } from "./words.js";
 const LIST = "/v1/incidents";
 
 /** @type {(id: string) => string} */
-export const detailPath = (id) => `${LIST}/${encodeURIComponent(id)}`;
+const detailPath = (id) => `${LIST}/${encodeURIComponent(id)}`;
 
 /** @type {(incident: Incident) => number} */
 const startOf = (incident) => Date.parse(incident.suspected_at || incident.opened_at);
@@ -93,24 +92,16 @@ const statusWord = (incident) => word(severityOf(summaryOf(incident)).text, seve
 
 /**
  * @param {Incident} incident
- * @param {HTMLElement} subject what the card's first line starts with
- * @param {unknown} [footer]
  * @returns {HTMLElement}
  */
-function card(incident, subject, footer) {
+function card(incident) {
   const summary = summaryOf(incident);
   const length = lengthOf(incident);
   return el("article", { class: `incident ${incident.closed_at ? "closed" : "open"} ${severityOf(summary).tone}`, "data-key": incident.id, "aria-label": `Incident of ${incident.host}` },
-    el("p", { class: "head" }, statusWord(incident), subject,
+    el("p", { class: "head" }, statusWord(incident), link("hosts/" + incident.host, incident.host),
       el("span", { class: "dim" }, length === undefined ? `since ${when(startOf(incident))}` : `${when(startOf(incident))}, lasted ${duration(length)}`)),
-    sentences(summary, incident.action_required), footer);
+    sentences(summary, incident.action_required));
 }
-
-/**
- * @param {Incident} incident
- * @returns {HTMLElement} its card for the overview
- */
-export const brief = (incident) => card(incident, link("incidents/" + incident.id, summaryOf(incident).title), progress(incident));
 
 export const incidents = {
   title: "Incidents",
@@ -150,10 +141,10 @@ function one(id) {
   if (!incident) return loading(detailPath(id));
   const vms = incident.vms || [];
   return [
-    card(incident, link("hosts/" + incident.host, incident.host)),
-    section("Time line", incident.chart ? timeline(incident.chart, !incident.closed_at) : progress(incident)),
+    card(incident),
+    incident.chart && section("Time line", timeline(incident.chart, !incident.closed_at)),
     vms.length > 0 && section("VMs", vmTable(vms)),
-    el("details", { class: "more", "data-key": "details" }, el("summary", null, "Log, fence attempts and raw evidence"), details(incident)),
+    el("details", { class: "more", "data-key": "details", open: !incident.chart }, el("summary", null, "Log, fence attempts and raw evidence"), details(incident)),
   ];
 }
 

@@ -71,7 +71,7 @@ function outcomeWord({ recovers }, badTone) {
  * @param {Readiness | undefined} readiness
  * @returns {Node | false} a section with the answer, or false when the master gives none
  */
-export function readinessSection(readiness) {
+function readinessSection(readiness) {
   if (!readiness) return false;
   const problems = readiness.problems || [];
   return section("Failover readiness",

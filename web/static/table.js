@@ -208,6 +208,7 @@ document.addEventListener("click", (event) => {
   update(event, "data-sort", (state, head) => {
     const again = state.head === head;
     Object.assign(state, { head: again && state.descending ? "" : head, descending: again && !state.descending, page: 1 });
+    if (addressQuery().has("page")) history.replaceState(null, "", addressOf(1));
   });
   update(event, "data-page", (state, page) => { state.page = Number(page); });
 });
