@@ -92,7 +92,6 @@ func TestDashboard(t *testing.T) {
 		{"contact lost", (*suite).contactLost},
 		{"drill", (*suite).drill},
 		{"recovery", (*suite).recovery},
-		{"incidents", (*suite).incidents},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(s, t) })
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 )
 
@@ -56,8 +57,14 @@ func (s *suite) openIncident(t *testing.T, host haven.HostID, verdict haven.Verd
 	return p
 }
 
-// incidents reads the page of each kind of incident, and the downtime that they leave.
-func (s *suite) incidents(t *testing.T) {
+// TestIncidents reads the page of each kind of incident. It has a cluster of its own, because
+// repeated faults leave a host marked as unstable.
+func TestIncidents(t *testing.T) {
+	s := &suite{browser: startBrowser(t)}
+	s.startCluster(t)
+	s.admin = s.site(t, "maria", pki.RoleAdmin)
+	t.Run("power cut", s.powerCut)
+	t.Run("mains lost", s.mainsLost)
 	for _, test := range []struct {
 		name    string
 		verdict haven.Verdict
@@ -70,7 +77,7 @@ func (s *suite) incidents(t *testing.T) {
 		{"agent killed", haven.VerdictAgentDown, killAgent, "", "havend"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			s.whole(t)
+			s.calm(t)
 			host := s.slave(t)
 			if err := test.fault(host, true); err != nil {
 				t.Fatal(err)
@@ -88,7 +95,32 @@ func (s *suite) incidents(t *testing.T) {
 			p.look("incident " + test.name)
 		})
 	}
-	t.Run("mains lost", s.mainsLost)
+}
+
+// calm waits until all hosts are healthy and all VMs run. A host may still count as unstable.
+func (s *suite) calm(t *testing.T) {
+	t.Helper()
+	s.until(t, "the cluster is calm", func() (bool, string) {
+		st, err := s.status(t)
+		return err == nil && st.Healthy && st.VMs == vms && st.Incidents == 0, st.Sentence
+	})
+}
+
+// powerCut needs no operator, until the host is to come back: that is the page's button.
+func (s *suite) powerCut(t *testing.T) {
+	s.calm(t)
+	host := s.slave(t)
+	its := s.on(host.ID)
+	p := s.open(t, s.admin.URL+"/#/incidents")
+	host.PowerOff()
+	p.click(`tbody a[href^="#/incidents/"]`)
+	p.until("the VMs have restarted", says(".incident.closed", "restarted")+" && "+has(len(its), lane("vm")+" .lane-end .good"))
+	p.until("the power is shown as off", says(lane("power")+" .lane-end", "Off"))
+	p.until("it says what to do", says(sentence("What to do"), "haven fence on "+string(host.ID)))
+	p.look("incident power cut")
+	p.press(sentence("What to do") + ` [data-do="power-on"]`)
+	p.write("#ask-reason", "new power supply"+kb.Enter)
+	p.until("nothing is left to do", says(".incident.good", "Resolved"))
 }
 
 func killAgent(h *minicluster.Host, kill bool) error {
@@ -101,7 +133,7 @@ func killAgent(h *minicluster.Host, kill bool) error {
 
 // mainsLost follows an incident on its own page, from the wait for an operator to the downtime.
 func (s *suite) mainsLost(t *testing.T) {
-	s.whole(t)
+	s.calm(t)
 	host := s.slave(t)
 	name, its := string(host.ID), s.on(host.ID)
 	host.BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = true })
@@ -151,7 +183,7 @@ func (s *suite) mainsLost(t *testing.T) {
 	if err := host.PowerOn(); err != nil {
 		t.Fatal(err)
 	}
-	s.whole(t)
+	s.calm(t)
 }
 
 // drill runs a drill of the master, which leaves its VMs where they are.

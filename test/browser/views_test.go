@@ -164,7 +164,7 @@ func (s *suite) longIncident(t *testing.T) {
 	p.until("the VM that is down is first, and stays text", says(lane("vm"), hostile)+" && "+has(0, "img"))
 	p.until("the others are folded", says(".timeline summary", "29 more VMs"))
 	p.until("the command has its button", has(1, sentence("What to do")+` [data-do="release"][data-host="kvm-002"]`))
-	p.until("the axis has the real time", says(".timeline .axis", "+3 h")+" && "+says(".timeline", "Long waits are drawn shorter"))
+	p.until("the axis has the real time", says(".timeline .axis", ":00:05")+" && "+says(".timeline", "Long waits are drawn shorter"))
 	if share := eval[float64](p, `((e) => e.getBoundingClientRect().width / e.closest("svg").getBoundingClientRect().width)(document.querySelector(".span.busy"))`); share < 0.15 || share > 0.25 {
 		t.Errorf("5 s after a wait of 3 h take %.2f of the chart, want 0.2", share)
 	}

@@ -12,7 +12,7 @@ import { plural } from "./words.js";
 
 const PATH = "/v1/stores";
 const TONES = { down: "bad", warn: "warn", unknown: "none", ok: "good" };
-const SAMPLES = 60;
+const SAMPLES = 40;
 const GAP_MS = 60000; // after a longer pause the trend starts again
 
 /** @type {{at: number, writes: Map<string, number[]>}} The write times seen while the view is open. */
@@ -50,7 +50,7 @@ function sparkline(samples, top) {
   return samples.length > 0 && svg("svg", { class: "sparkline", viewBox: `0 0 ${SAMPLES} 20`, preserveAspectRatio: "none", role: "img", "aria-label": `up to ${latency(Math.max(...samples))}` },
     samples.map((us, i) => {
       const height = Math.max(1, 20 * us / top);
-      return svg("rect", { x: SAMPLES - samples.length + i, y: (20 - height).toFixed(1), width: 0.8, height: height.toFixed(1) });
+      return svg("rect", { x: i, y: (20 - height).toFixed(1), width: 0.8, height: height.toFixed(1) });
     }));
 }
 
@@ -88,7 +88,7 @@ export const stores = {
     if (known.length === 0) return el("p", { class: "note warn" }, "No store is configured. Without heartbeats on shared storage, Haven cannot tell a dead host from one that lost its network.");
     sample(known);
     return [
-      el("p", { class: "intro" }, "Each host writes a heartbeat to each store and reads those of the others. These are the latest times. The bars collect while this view is open."),
+      el("p", { class: "intro" }, "Each host writes a heartbeat to each store and reads those of the others. The bars show the write times since you opened this view."),
       known.map(storeSection),
     ];
   },

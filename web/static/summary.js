@@ -39,7 +39,7 @@ export function sentences(summary, required = []) {
   return [
     el("dl", { class: "sentences", "data-key": "sentences" },
       line("What happened", null, summary.happened),
-      line("Affected VMs", null, summary.affected),
+      summary.affected && line("Affected VMs", null, summary.affected),
       line("What to do", summary.severity === "critical" ? "required" : null, summary.next,
         command && el("div", { class: "next-step" }, own ? stepButton(own) : commandButton(command), commandLine(command)))),
     ...actionsRequired(required.filter((a) => a.command !== command)),

@@ -11,7 +11,6 @@ import { clock, plural } from "./words.js";
 
 /**
  * @typedef {object} Scale
- * @property {number} zero the chart's first moment
  * @property {Map<number, number>} places of each moment at which a span starts or ends, from 0 to 1
  * @property {number[]} ticks the moments that are labelled
  * @property {boolean} shortened
@@ -21,7 +20,7 @@ import { clock, plural } from "./words.js";
 const TONES = { up: "good", down: "bad", busy: "busy", unknown: "none" };
 
 const LONGEST_MS = 20000; // a longer time without a change is drawn this long
-const TICK_GAP = 0.11;    // of the chart's width
+const TICK_GAP = 0.09;    // of the chart's width
 const THINNEST = 0.006;
 const VMS_SHOWN = 12;     // the other VMs are folded
 
@@ -42,7 +41,7 @@ function scaleOf(chart) {
     last = place || TICK_GAP / 2; // The first label is not centred, so it needs more room.
     return true;
   }).map(([moment]) => moment);
-  return { zero: moments[0], places, ticks, shortened: total < moments[moments.length - 1] - moments[0] };
+  return { places, ticks, shortened: total < moments[moments.length - 1] - moments[0] };
 }
 
 /** @type {(scale: Scale, time: string) => number} */
@@ -86,7 +85,7 @@ function axis(scale, open) {
     const place = scale.places.get(moment) || 0;
     const anchor = place === 0 ? "start" : place === 1 ? "end" : "middle";
     return svg("g", { class: anchor }, svg("line", { x1: percent(place), x2: percent(place), y1: "75%", y2: "100%" }),
-      svg("text", { x: percent(place), y: "55%", "text-anchor": anchor }, place === 0 ? clock(moment) : "+" + duration(moment - scale.zero)));
+      svg("text", { x: percent(place), y: "55%", "text-anchor": anchor }, clock(moment)));
   });
   return el("div", { class: "lane axis", "aria-hidden": "true" }, el("span", { class: "lane-name" }), svg("svg", {}, labels), el("span", { class: "lane-end" }, open ? "Now" : "At the end"));
 }
