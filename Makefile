@@ -62,7 +62,7 @@ UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants
 SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds sweeps pairs steps minimise days
 LAB_TARGETS     := packages adapters scenarios chaos kernels ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages
-PACKAGE_TARGETS := packagehosts packagetest installtest
+PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest
 
 .PHONY: $(UNIT_TARGETS) $(SIM_TARGETS) $(LAB_TARGETS) $(MEASURE_TARGETS) $(PACKAGE_TARGETS)
 
@@ -77,7 +77,7 @@ sim simtest-scripts simtest-others simtest-seeds: build/sim.test
 adapters scenarios: packages build
 chaos cephlab scsi openstack footprint phases outages: packages
 packagehosts: package
-packagetest installtest: packagehosts
+packagetest installtest ansibletest: packagehosts
 
 # Other targets
 

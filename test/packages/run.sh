@@ -4,7 +4,7 @@ set -eu
 . test/common.sh
 
 # A small Debian system in which the packages are installed.
-PACKAGE_ROOT=${PACKAGE_ROOT:-/var/cache/haven-lab/debian-qemu}
+PACKAGE_ROOT=${PACKAGE_ROOT:-/var/cache/haven-lab/debian-hosts}
 
 # The tests get their own namespaces, so that their mounts and interfaces end with them.
 package_test() {
@@ -20,7 +20,10 @@ packagehosts) # Prepares the Debian system, a second build of the packages and a
 	packaging/package.sh build/again
 	PACKAGE_VERSION=99.1 packaging/package.sh build/newer
 	;;
-packagetest) package_test -skip TestInstall ;; # Install, upgrade and remove.
-installtest) package_test -run TestInstall ;;  # Follow docs/install.md on three hosts.
+packagetest) package_test -skip 'TestInstall|TestAnsible' ;; # Install, upgrade and remove.
+installtest) package_test -run TestInstall ;;                # Follow docs/install.md on three hosts.
+ansibletest) package_test -run TestAnsible ;;                # Follow docs/ansible.md.
+ansiblelint) cd packaging/ansible && LC_ALL=C.UTF-8 ansible-lint --strict haven.yml roles/haven ;;
+demotest) test/demo/install.sh ;;
 *) unknown_target "${1:-}" ;;
 esac

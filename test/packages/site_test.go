@@ -61,6 +61,15 @@ func newSite(t *testing.T, hosts int) *site {
 
 // addHost boots a machine and installs the packages.
 func (s *site) addHost(n int) {
+	s.t.Helper()
+	m := s.addBareHost(n)
+	for _, b := range s.blocks("Install the packages") {
+		m.run("cd /packages; " + b.text)
+	}
+}
+
+// addBareHost boots a machine without Haven.
+func (s *site) addBareHost(n int) *machine {
 	t, name := s.t, fmt.Sprintf("kvm-%02d", n)
 	t.Helper()
 	m := newMachine(t, name)
@@ -86,9 +95,7 @@ func (s *site) addHost(n int) {
 	}
 	t.Cleanup(func() { _ = bmc.Close() }) // The test is over.
 	s.bmcs[name] = bmc
-	for _, b := range s.blocks("Install the packages") {
-		m.run("cd /packages; " + b.text)
-	}
+	return m
 }
 
 // storageServer is the argument with which the test program serves one machine's mount.
