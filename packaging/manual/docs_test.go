@@ -10,12 +10,12 @@ import (
 func TestRelink(t *testing.T) {
 	shipped := []string{"docs/fencing.md", "docs/reference/cli.md"}
 	for link, want := range map[string]string{
-		"../fencing.md#levels":   "../fencing.md#levels",
-		"cli.md":                 "cli.md",
-		"#here":                  "#here",
-		"https://example.org/a":  "https://example.org/a",
-		"../dev/ledger.md#level": online + "docs/dev/ledger.md#level",
-		"../../LICENSE":          online + "LICENSE",
+		"../fencing.md#levels":                  "../fencing.md#levels",
+		"cli.md":                                "cli.md",
+		"#here":                                 "#here",
+		"https://example.org/a":                 "https://example.org/a",
+		"../dev/compatibility.md#ledger-levels": online + "docs/dev/compatibility.md#ledger-levels",
+		"../../LICENSE":                         online + "LICENSE",
 	} {
 		if got := relink("docs/reference/api.md", "See [it]("+link+").", shipped); got != "See [it]("+want+")." {
 			t.Errorf("%s: got %s, want %s", link, got, want)
