@@ -1,10 +1,13 @@
 package browser
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/performance"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
@@ -244,7 +247,8 @@ func (s *suite) mapOfOlderMaster(t *testing.T) {
 }
 
 // BenchmarkLargeMap measures, for 200 hosts and 4000 VMs, the time from the start of a page load
-// to the first frame with the map, and the time of one redraw.
+// to the first frame with the map, and the time of one redraw. The CPU time of the page's main
+// thread depends less on what else the machine does.
 func BenchmarkLargeMap(b *testing.B) {
 	s := &suite{browser: startBrowser(b)}
 	p, _ := s.openMock(b, healthyMap(4, 200, 20))
@@ -253,13 +257,36 @@ func BenchmarkLargeMap(b *testing.B) {
 		observer.disconnect();
 		requestAnimationFrame(() => setTimeout(() => { window.painted = performance.now(); }));
 	}).observe(document, { childList: true, subtree: true })`)
-	var paint, redraw float64
+	var paint, paintCPU, redraw, redrawCPU float64
 	for b.Loop() {
+		start := p.cpuMillis()
 		p.do(chromedp.Reload())
 		p.until("the map is painted", `window.painted`)
-		paint += eval[float64](p, `window.painted`)
+		painted := p.cpuMillis()
+		paint, paintCPU = paint+eval[float64](p, `window.painted`), paintCPU+painted-start
 		redraw += eval[float64](p, `(() => { const t = performance.now(); dispatchEvent(new Event("redraw")); document.body.offsetHeight; return performance.now() - t; })()`)
+		redrawCPU += p.cpuMillis() - painted
 	}
 	b.ReportMetric(paint/float64(b.N), "ms/first-paint")
 	b.ReportMetric(redraw/float64(b.N), "ms/redraw")
+	b.ReportMetric(paintCPU/float64(b.N), "cpu-ms/first-paint")
+	b.ReportMetric(redrawCPU/float64(b.N), "cpu-ms/redraw")
+}
+
+// cpuMillis is the CPU time that the page's main thread has used.
+func (p *tab) cpuMillis() (ms float64) {
+	p.t.Helper()
+	p.do(chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
+		if _, err := cdp.Call(ctx, t, performance.Enable, performance.EnableParams{}); err != nil {
+			return err
+		}
+		all, err := cdp.Call(ctx, t, performance.GetMetrics, cdp.Empty{})
+		for _, m := range all.Metrics {
+			if m.Name == "ThreadTime" {
+				ms = m.Value * 1000
+			}
+		}
+		return err
+	}))
+	return ms
 }

@@ -1,7 +1,7 @@
 // The page: which view is shown, what it needs from the API, and how fresh that is.
 
 import { failure, follow, knownAt, listen, live, refresh, value } from "./api.js";
-import { firstProblem, nextStep, stepNeeds } from "./banner.js";
+import { firstProblem, nextStep } from "./banner.js";
 import { about, capacity, fencing, raft } from "./cluster.js";
 import { isDemo, demoNeeds } from "./demo.js";
 import { el, show } from "./dom.js";
@@ -40,7 +40,7 @@ function here() {
 function wanted() {
   if (!me()) return [STATUS];
   const { name, thing, query } = here();
-  return [...new Set([STATUS, ...demoNeeds(), ...stepNeeds(value(STATUS)), ...VIEWS[name].needs(thing, query)])];
+  return [...new Set([STATUS, ...demoNeeds(), ...VIEWS[name].needs(thing, query)])];
 }
 
 function every() {

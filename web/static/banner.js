@@ -1,9 +1,8 @@
 // @ts-check
 // The next step, with its button: at the top of every page, and under each problem on the overview.
 
-import { button } from "./actions.js";
 import { el, link } from "./dom.js";
-import { BUTTONS } from "./required.js";
+import { commandButton, stepButton } from "./required.js";
 
 /**
  * @typedef {object} Summary
@@ -43,27 +42,16 @@ export const summariesOf = (status) => status.summaries || (status.action_requir
 export const firstProblem = (status) => (status.healthy ? undefined : summariesOf(status).find((summary) => summary.severity !== "ok"));
 
 /**
- * @param {Status | undefined} status
- * @returns {string[]} what the dialogs of the next steps must know to name their consequences
- */
-export function stepNeeds(status) {
-  if (!status || !summariesOf(status).some((summary) => BUTTONS[summary.step || ""])) return [];
-  const retries = (status.action_required || []).filter((a) => a.step === "retry").slice(0, 10).map((a) => "/v1/vms/" + encodeURIComponent(a.vms[0].vm));
-  return ["/v1/hosts", ...retries];
-}
-
-/**
  * @param {Summary} summary
  * @param {Status} status
  * @returns {unknown[]} the step as text, as a command and as a button
  */
 function step(summary, status) {
-  const action = BUTTONS[summary.step || ""];
-  const vm = status.action_required?.find((a) => a.command === summary.command)?.vms[0]?.vm || "";
-  return [
-    summary.next, summary.command && [" ", el("code", null, summary.command)], " ",
-    action && (vm || action !== "retry") && button(action, { host: summary.host || "", vm }),
-  ];
+  const { command } = summary;
+  if (!command) return [summary.next];
+  const action = status.action_required?.find((a) => a.command === command);
+  const unsafe = command.startsWith("haven fence confirm") && !summary.step; // The host may be alive.
+  return [summary.next, " ", el("code", null, command), " ", !unsafe && (action ? stepButton(action) : commandButton(command))];
 }
 
 /**
@@ -72,7 +60,7 @@ function step(summary, status) {
  * @param {boolean} withStep
  * @returns {unknown[]}
  */
-export const sentences = (summary, status, withStep) => [
+export const paragraphs = (summary, status, withStep) => [
   el("p", null, summary.happened), summary.affected && el("p", null, summary.affected),
   withStep && summary.next && el("p", { class: "step" }, step(summary, status)),
 ];

@@ -27,20 +27,6 @@ export const name = (text) => el("span", { class: "name" }, text);
 
 export const link = (to, ...children) => el("a", { href: "#/" + to }, children);
 
-// table makes a table. A head that begins with "#" is that of numbers. Rows have a key
-// and cells, the first of which names the row. On a narrow page each row is a card: the
-// roles keep it a table for those who listen.
-export function table(caption, heads, rows) {
-  const names = heads.map((head) => head.replace(/^#/, ""));
-  const kind = (i) => (heads[i].startsWith("#") ? "number" : null);
-  const cell = (content, i) => (i === 0
-    ? el("th", { scope: "row", role: "rowheader" }, content)
-    : el("td", { role: "cell", "data-label": names[i], class: kind(i) }, content));
-  return el("table", { role: "table", "aria-label": caption },
-    el("thead", { role: "rowgroup" }, el("tr", { role: "row" }, names.map((name, i) => el("th", { scope: "col", role: "columnheader", class: kind(i) }, name)))),
-    el("tbody", { role: "rowgroup" }, rows.map((row) => el("tr", { role: "row", "data-key": row.key }, row.cells.map(cell)))));
-}
-
 // facts lists names with their values; those without a value are left out.
 export function facts(...pairs) {
   return el("dl", { class: "facts" }, pairs.filter(([, value]) => ![undefined, null, false, "", 0].includes(value))
@@ -90,6 +76,8 @@ function morph(have, want) {
     if (have.data !== want.data) have.data = want.data;
     return;
   }
+  // An element with data-quick has no form fields, so comparing it natively misses nothing.
+  if (want.hasAttribute("data-quick") && have.isEqualNode(want)) return;
   const kept = have.nodeName === "DETAILS" ? "open" : "";
   for (const { name } of [...have.attributes]) if (name !== kept && !want.hasAttribute(name)) have.removeAttribute(name);
   for (const { name, value } of want.attributes) if (name !== kept && have.getAttribute(name) !== value) have.setAttribute(name, value);

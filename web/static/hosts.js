@@ -2,7 +2,7 @@
 
 import { button } from "./actions.js";
 import { failure, value } from "./api.js";
-import { sentences } from "./banner.js";
+import { paragraphs } from "./banner.js";
 import { dim, el, facts, link, part, section, word } from "./dom.js";
 import { observations } from "./evidence.js";
 import { MAP, PATH_TONES, VM_TONES, hostState, pathName, urgency, vmStates } from "./map-model.js";
@@ -109,7 +109,7 @@ function one(id) {
   return [
     el("p", { class: "lead" }, state(host), dim(` for ${age(host.verdict_age_ms)}`), !host.summary && `: ${host.explanation}`),
     hostActions(host), // Above what comes and goes, so that no button moves under a finger.
-    host.summary ? el("div", { class: "card host-summary", "data-key": "summary" }, sentences({ ...host.summary, step: "" }, value("/v1/status") || {}, true)) : actionsRequired(host.action_required, false),
+    host.summary ? el("div", { class: "card host-summary", "data-key": "summary" }, paragraphs(host.summary, host, host.summary.severity !== "ok")) : actionsRequired(host.action_required, false),
     remarks(host).map((text, i) => el("p", { class: "note warn", "data-key": "remark " + i }, text)),
     mapped && canFail(mapped) && el("p", { "data-key": "what-if" }, link("?host=" + encodeURIComponent(id), `What if ${id} failed now?`)),
     section("Paths", mapped && table("Paths of " + id, ["Path", "State"], mapped.paths.map((path) => ({
@@ -157,6 +157,7 @@ function hostActions(host) {
   return el("div", { class: "buttons", role: "group", "aria-label": "Actions for " + host.host },
     host.role !== "witness" && (host.maintenance ? button("maintenance-end", on) : button("maintenance", on)),
     fenced && [button("blink", on), button("fence-test", on)],
+    host.role !== "witness" && host.verdict === "healthy" && button("drill", on),
     host.fenced && button("release", on),
     host.verdict !== "healthy" && !host.proof && host.role !== "witness" && button("confirm-dead", on),
     fenced && (host.power.state === "off" || (host.proof && host.power.state !== "on") ? button("power-on", on) : button("power-off", on)),

@@ -33,7 +33,7 @@ export function hostCard(host, drawing) {
   const arriving = drawing.plan.filter((vm) => vm.to === host.host);
   const vms = census(host, drawing.moved.get(host.host));
   const classes = ["host", "is-" + tone, isDark(host) && "dark", selected && "selected", arriving.length > 0 && "target"];
-  return el("li", { class: classes.filter(Boolean).join(" "), "data-key": host.host, "data-state": host.state },
+  return el("li", { class: classes.filter(Boolean).join(" "), "data-key": host.host, "data-state": host.state, "data-quick": true },
     el("div", { class: "host-head" },
       el("a", {
         class: "host-name", href: mapAddress(drawing.query, { host: selected ? "" : host.host }), tabindex: host.host === drawing.tabStop ? "0" : "-1",
@@ -44,7 +44,26 @@ export function hostCard(host, drawing) {
     host.role !== "witness" && bars(host, arriving, drawing.busyKnown),
     el("ul", { class: "paths", "aria-label": "Paths of " + host.host }, (host.paths || []).map(pathChip)),
     el("p", { class: "census" }, vms, arriving.length > 0 && el("b", null, ` + ${arriving.length} from ${drawing.selected}`)),
-    el("div", { class: "vms" }, (host.vms || []).map((vm) => tile(vm, host, drawing)), arriving.map(plannedTile)));
+    tiles(host, arriving, drawing));
+}
+
+/** @type {Map<string, {inputs: string, made: HTMLElement}>} by host: copying thousands of tiles is much faster than making them */
+const tileCache = new Map();
+
+/**
+ * @param {MapHost} host
+ * @param {Placement[]} arriving
+ * @param {Drawing} drawing
+ * @returns {Node}
+ */
+function tiles(host, arriving, drawing) {
+  const inputs = JSON.stringify([host.vms, host.state, arriving, drawing.filter, drawing.dense, host.host === drawing.selected && drawing.plan]);
+  let cached = tileCache.get(host.host);
+  if (cached?.inputs !== inputs) {
+    cached = { inputs, made: el("div", { class: "vms", "data-quick": true }, (host.vms || []).map((vm) => tile(vm, host, drawing)), arriving.map(plannedTile)) };
+    tileCache.set(host.host, cached);
+  }
+  return cached.made.cloneNode(true);
 }
 
 /** @type {(host: MapHost) => Array<string | boolean | undefined>} */

@@ -123,7 +123,7 @@ export const vmMatches = (filter, vm) => filter.trim() !== "" && matches(filter,
  * @param {string} filter
  * @returns {MapHost[]} the hosts that match, or have a VM that does
  */
-export const filtered = (hosts, filter) => hosts.filter((host) => hostMatches(filter, host) || (host.vms || []).some((vm) => vmMatches(filter, vm)));
+export const filtered = (hosts, filter) => hosts.filter((host) => !filter || hostMatches(filter, host) || (host.vms || []).some((vm) => vmMatches(filter, vm)));
 
 /** @type {(hosts: MapHost[]) => number} */
 export const countVMs = (hosts) => hosts.reduce((sum, host) => sum + (host.vms || []).length, 0);

@@ -2,7 +2,7 @@
 // The panel beside the map: the selected host, or else what is going on in the cluster.
 
 import { live, value } from "./api.js";
-import { SEVERITY_TONES, firstProblem, sentences, summariesOf } from "./banner.js";
+import { SEVERITY_TONES, firstProblem, paragraphs, summariesOf } from "./banner.js";
 import { el, link, word } from "./dom.js";
 import { VM_TONES, hostState, isDark, mapAddress } from "./map-model.js";
 import { vmList, whatIfSection } from "./whatif.js";
@@ -31,7 +31,7 @@ export function hostPanel(host, answer, query) {
     el("div", { class: "panel-head" }, el("h3", null, host.host), word(...hostState(host)),
       el("a", { id: "close-host", href: mapAddress(query, { host: "", case: "" }) }, "Close")),
     el("p", { class: "links" }, link("hosts/" + encodeURIComponent(host.host), "Details and actions"), host.incident && link("incidents/" + host.incident, "Incident")),
-    summary && sentences(summary, value("/v1/status"), true),
+    summary && paragraphs(summary, value("/v1/status"), true),
     host.role === "witness" && el("p", null, "A witness votes and runs no VMs."),
     canFail(host) && whatIfSection(host.host, answer, query),
     !answer && vmList("vms", "VMs on this host", host.vms || [], (vm) => [word(vm.state, VM_TONES[vm.state]), vm.why && el("span", { class: "why" }, vm.why)])));
@@ -46,7 +46,7 @@ export function newsPanel(status) {
   return el("aside", { class: "news", "aria-label": "What is going on", "data-key": "news" },
     summariesOf(status).map((summary) => el("article", {
       class: "card summary is-" + SEVERITY_TONES[summary.severity], "aria-label": summary.title, "data-key": [summary.incident, summary.host, summary.title].join(" "),
-    }, el("h3", null, word(summary.title, SEVERITY_TONES[summary.severity])), sentences(summary, status, summary.happened !== first?.happened),
+    }, el("h3", null, word(summary.title, SEVERITY_TONES[summary.severity])), paragraphs(summary, status, summary.happened !== first?.happened),
     el("p", { class: "links" }, summary.incident && link("incidents/" + summary.incident, "Time line"), summary.host && link("hosts/" + encodeURIComponent(summary.host), summary.host)))),
     Boolean(status.summaries_omitted) && el("p", { "data-key": "more" }, link("incidents", `${plural(status.summaries_omitted, "more problem")}`)),
     el("div", { class: "card tip", "data-key": "tip" }, el("h3", null, "What if a host failed?"),

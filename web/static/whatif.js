@@ -101,7 +101,7 @@ function caseDetails(c, answer) {
   ].filter(Boolean).join(" ");
   return [
     el("p", { class: "verdict", role: "status" }, c.summary),
-    el("dl", null, [["Proof", c.proof_text], ["Time", times], ["What to do", c.fix]].filter(([, text]) => text)
+    el("dl", null, [["Proof", c.proof_text], ["Time", times], ["Fix", c.fix]].filter(([, text]) => text)
       .map(([name, text]) => el("div", { "data-key": name }, el("dt", null, name), el("dd", null, text)))),
     vmList("stay", `${plural(stay.length, "VM")} would stay down`, stay, (vm) => el("span", { class: "why" }, vm.why)),
     vmList("restart", `${plural(restart.length, "VM")} would restart`, restart, (vm) => [
