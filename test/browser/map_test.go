@@ -178,7 +178,8 @@ func (s *suite) mapStates(t *testing.T) {
 		}
 	}
 	p.until("nothing of the failed host is green", has(0, card("kvm-002")+" :is(.good, .is-good)"))
-	p.until("the top of the page has the next step", says("#next", "Check that it is off, then run: haven fence confirm kvm-002"))
+	p.until("the top of the page names the problem", says("#sentence b", "kvm-002 failed."))
+	p.until("it has the next step", says("#next", "Check that it is off, then run: haven fence confirm kvm-002"))
 	p.until("and its button", has(1, `#next [data-do="confirm-dead"][data-host="kvm-002"]`))
 	p.accessible()
 	for _, dark := range []bool{false, true} {

@@ -94,9 +94,10 @@ function renderHead(s) {
     $("health").className = "";
   }
   if (!s) return;
-  const tone = s.healthy ? "good" : s.vms_up < s.vms || firstProblem(s)?.severity === "critical" ? "bad" : "warn";
+  const problem = firstProblem(s);
+  const tone = s.healthy ? "good" : s.vms_up < s.vms || problem?.severity === "critical" ? "bad" : "warn";
   $("health").className = tone;
-  show($("sentence"), el("span", { class: "word " + tone }, s.sentence));
+  show($("sentence"), el("span", { class: "word " + tone }, problem && [el("b", null, problem.title + "."), " "], s.sentence));
   show($("next"), nextStep(s));
   show($("about"), about(s));
 }
