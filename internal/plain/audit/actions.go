@@ -2,7 +2,6 @@ package audit
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -101,9 +100,16 @@ func policyValue(v any) string {
 			items[i] = policyValue(item)
 		}
 		return cmp.Or(strings.Join(items, ","), "none")
+	case map[string]any: // A group or a start condition, spelled as in "haven vm set".
+		var parts []string
+		for _, key := range []string{"name", "rule", "strength", "vm", "ready", "timeout_s"} {
+			if part, ok := v[key]; ok {
+				parts = append(parts, policyValue(part))
+			}
+		}
+		return strings.Join(parts, "/")
 	}
-	text, _ := json.Marshal(v) // It was read from JSON.
-	return string(text)
+	return fmt.Sprint(v)
 }
 
 func clusterAction(route, name string, d details) action {

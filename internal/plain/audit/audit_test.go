@@ -24,6 +24,10 @@ func TestSentence(t *testing.T) {
 			Entry{What: `POST /v1/vms/db/policy {"clear":["groups"],"set":{"priority":"high","allowed_hosts":["h1","h2"],"restarts_in_place":2}}`},
 			"root changed the policy of db (allowed_hosts=h1,h2, priority=high, restarts_in_place=2, groups reset)",
 		},
+		{
+			Entry{What: `POST /v1/vms/db/policy {"set":{"groups":[{"name":"web","rule":"keep-apart","strength":"strict"}],"start_after":[{"vm":"nfs","ready":"running"}]}}`},
+			"root changed the policy of db (groups=web/keep-apart/strict, start_after=nfs/running)",
+		},
 		{Entry{What: `POST /v1/vms/db/policy {"protect":"no"}`}, "root stopped protecting db"},
 		{Entry{What: `POST /v1/config/rollback {"change":"to version 3"}`}, "root rolled back the settings to version 3"},
 		{Entry{What: `POST /v1/invitations {"change":"invite h4"}`}, "root created a join token for h4"},

@@ -63,7 +63,8 @@ func TestWhatIfComesTrue(t *testing.T) {
 				if took := time.Since(failed); said.Total.Duration() < took-3*time.Second || said.Total.Duration() > took+10*time.Second {
 					c.Broken("it took %s; the what-if said %+v", took, said)
 				}
-				if (time.Since(failed)-said.Proved.Duration()).Abs() > time.Second && tt.cause == "power-lost" {
+				// A split vote delays the real proof, so for the master only an estimate that is too long counts.
+				if late := time.Since(failed) - said.Proved.Duration(); tt.cause == "power-lost" && (late < -time.Second || late > time.Second && !tt.master) {
 					c.Broken("it took %s; the what-if expected the proof after %d ms", time.Since(failed), said.Proved)
 				}
 			}
