@@ -79,7 +79,7 @@ func (lp *Loop) Suspects(host haven.HostID) bool {
 }
 
 // errCameBack is returned when a host that was to be fenced shows life again.
-var errCameBack = errors.New("the host shows life again")
+var errCameBack = errors.New("the host is active again")
 
 // MaxResultAge is the age limit of a result that justifies a power command: a few runs of the loop.
 const MaxResultAge = time.Second

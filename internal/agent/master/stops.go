@@ -41,7 +41,7 @@ func (ac *Actions) performStop(ctx context.Context, m *consensus.Leadership, act
 			in != nil && in.Response == recovery.ResponseStorageLost
 	})
 	if !valid {
-		d.Err = errors.New("the ledger does not ask for it any more")
+		d.Err = errors.New("it is no longer needed")
 		return
 	}
 	q := peer.StopRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, Term: m.Term}
