@@ -3,6 +3,9 @@ package ledger
 import (
 	"cmp"
 	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven"
 )
 
 func (c OpenIncident) tell(s *State) []Event {
@@ -51,12 +54,14 @@ func (c EndFence) tell(s *State) []Event {
 	return s.about(c.ID, "fencing-over", c.At, because("power-off over", c.Detail))
 }
 
-func (c RecordAct) tell(s *State) []Event { return withAct(c.describe(s), c.Act) }
+func (c RecordAct) tell(s *State) []Event { return s.withAct(c.describe(s), c.Act) }
 
-// withAct attaches the audit entry to its events.
-func withAct(events []Event, a Act) []Event {
+// withAct attaches the audit entry to its events, with the name of the VM whose UUID is in its path.
+func (s *State) withAct(events []Event, a Act) []Event {
+	_, path, _ := strings.Cut(a.What, "/v1/vms/")
+	vm, _, _ := strings.Cut(path, "/")
 	for i := range events {
-		events[i].Act = &a
+		events[i].Act, events[i].VMName = &a, s.VMName(haven.VMID(strings.ToLower(vm)))
 	}
 	return events
 }
@@ -82,7 +87,7 @@ func (c EndAct) tell(s *State) []Event {
 	}
 	ended := *a
 	ended.Outcome, ended.Detail = c.Outcome, c.Detail
-	return withAct(acted(c.At, a.Host, "", c.Detail, "what %s asked for, %s, is over: %s", c.By, cmp.Or(string(a.Action), a.What), c.Outcome), ended)
+	return s.withAct(acted(c.At, a.Host, "", c.Detail, "what %s asked for, %s, is over: %s", c.By, cmp.Or(string(a.Action), a.What), c.Outcome), ended)
 }
 
 func (c ReleaseFenced) tell(s *State) []Event {

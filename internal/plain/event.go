@@ -23,7 +23,7 @@ func Event(kind string, host haven.HostID, vm haven.VMID, text string, names Nam
 		if rest, found := strings.CutPrefix(text, name); found && rest != "" && strings.IndexByte(" :,", rest[0]) >= 0 {
 			return name + r.afterName(kind, rest)
 		}
-		subject = ""
+		return strings.TrimSpace(r.render(text)) // It starts with a name that the caller does not know.
 	}
 	return r.hostEvent(kind, subject, text)
 }

@@ -14,8 +14,8 @@ const (
 // device. The first that occurs counts. A form that ends in a colon is followed by the driver's cause.
 func failures() []rule {
 	return []rule{
-		{"permission was withdrawn", "was not sent the power-off, because Haven withdrew it:"},
-		{"power command not permitted", "was not sent the power-off, because Haven withdrew it:"},
+		{"permission was withdrawn", "had not reported off when Haven withdrew the power-off"},
+		{"power command not permitted", "had not reported off when Haven withdrew the power-off"},
 		{"privilege", "does not allow this account to switch power"},
 		{errAuth, "rejected the user name or password"},
 		{errUnreachable, "is unreachable"},
@@ -79,6 +79,8 @@ func fenceRules() []rule {
 		{"they were not read off together", "the devices did not report off at the same time"},
 		{"^that is no proof: ", "not accepted as proof: "},
 		{"^permission was withdrawn", "Haven withdrew the power-off"},
+		{"^power command not permitted|: ", ""},
+		{"^not at this moment|: ", ""},
 		{"^time is up$", "timed out"},
 		{"it said off while the host lived on", "it reported off while the host was still running"},
 

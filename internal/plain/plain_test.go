@@ -42,6 +42,11 @@ var texts = [][2]string{
 		"The BMC rejected the user name or password; fence device pdu reports power off",
 	},
 	{"pdu: not proved off: time is up: fence_apc exited with 3 (1 power commands in 2 sessions)", "Fence device pdu failed (fence_apc exited with 3)"},
+	{
+		"bmc: not proved off: permission was withdrawn (1 power commands in 2 sessions); permission was withdrawn: power command not permitted: the host shows life again: it is healthy",
+		"The BMC had not reported off when Haven withdrew the power-off; Haven withdrew the power-off: the host is active again: it is healthy",
+	},
+	{"no word that it is not there from [h1 h3]", "Waiting for h1 and h3 to confirm that the VM is not running there"},
 	{"seen running on [h1 h2]; stop the wrong one by hand", "Running on h1 and h2 at the same time. Stop the wrong copy by hand"},
 	{"no longer held, capacity: after 2m5.112s", "Hold ended after 2 min 5 s (was: no host has enough capacity)"},
 	{"h1 has no answer on h2: failed to connect; it is tried again", "h1 has no answer on h2: failed to connect; it is tried again"},

@@ -10,7 +10,9 @@ func vmRules() []rule {
 func restartRules() []rule {
 	const confirm = ". If its host is off, confirm that with 'haven fence confirm'"
 	return []rule{
-		{"no word that it is not there from", "it may still be running on a host that has not reported:"},
+		{"no word that it is not there from [%l]", "waiting for $1 to confirm that the VM is not running there"},
+		{"no word that it is not there from [%l]| and %d more", "waiting for $2 more {host|hosts} besides $1 to confirm that the VM is not running there"},
+		{"no report has come yet from [%l]", "no report has come yet from $1"},
 		{"cannot tell which VMs it has", "cannot list its VMs"},
 		{"if the host is off, say so: haven fence confirm %s", ". If $1 is off, run: haven fence confirm $1"},
 		{
@@ -38,6 +40,7 @@ func restartRules() []rule {
 		},
 		{"which does not know what became of it", "which does not know the outcome"},
 		{"%d starts failed", "$1 {start|starts} failed"},
+		{"it ended by itself %d times, and |0| starts failed", "it stopped unexpectedly $1 {time|times}"},
 		{"it ended by itself %d times", "it stopped unexpectedly $1 {time|times}"},
 		{"it ended by itself again (%*), and is started %t after that; at once with 'haven vm retry %r'", "it stopped unexpectedly again ($1), and restarts after $2. To start it now, run: haven vm retry $3"},
 		{"ended by itself", "stopped unexpectedly"},
@@ -86,7 +89,7 @@ func migrationRules() []rule {
 		{"is on its way from", "is migrating from"},
 		{"and %s does not say how that stands", "and $1 does not report the progress"},
 		{"it was on its way from %s to %s, and not both have said who has it", "it was migrating from $1 to $2, and one of them has not reported the outcome"},
-		{"it was on the move; no word from", "it was migrating; no report from"},
+		{"it was on the move; no word from [%l]", "it was migrating; no report from $1"},
 		{"its host died while it moved to %s, which does not say whether it has it", "its host failed during its migration to $1, which has not reported whether it arrived"},
 		{"it is not wanted any more", "the migration is no longer requested"},
 		{"neither end has it any more", "it is on neither host"},

@@ -19,7 +19,7 @@ func TestVariantsHappen(t *testing.T) {
 		seed  uint64
 		want  string
 	}{
-		{"left paused by hand", 5, "broke off and left it paused"},
+		{"left paused by hand", 5, "was interrupted and left it paused"},
 		{"started before Haven", 2, "somebody started it there"},
 		{"started before Haven", 5, "by hand while it has the order"},
 		{"freeze + power-off asked for", 2, "fence/off: <nil>"},

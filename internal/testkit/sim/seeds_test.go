@@ -158,7 +158,7 @@ func TestKindsHappen(t *testing.T) {
 		"restore forced":     "the ledger was restored",
 		"old voter returns":  "returns with its old log",
 
-		"left paused by hand":  "is an old rest of its migration",
+		"left paused by hand":  "is stale. Remove it with 'virsh destroy'",
 		"started before Haven": "by hand before its host is proved dead",
 		"power-off asked for":  "use --force",
 		"second store":         "written for store",

@@ -57,6 +57,9 @@ func (l logReader) WithGroup(string) slog.Handler              { return l }
 
 func (l logReader) Handle(_ context.Context, rec slog.Record) error {
 	l.r.add("log", rec.Message)
+	if strings.HasPrefix(rec.Message, "memberlist") { // Its text is the library's.
+		return nil
+	}
 	rec.Attrs(func(a slog.Attr) bool {
 		switch lines, _ := a.Value.Any().([]string); a.Key {
 		case "why", "detail", "text", "was":
