@@ -165,6 +165,16 @@ func (w *Watcher) Get() (haven.Inventory, string, time.Time, <-chan struct{}) {
 	return w.latest, w.sha, w.begun, w.changed
 }
 
+// Name returns the name of a VM on this host, for a log line, or its UUID if it is not listed.
+func (w *Watcher) Name(id haven.VMID) string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if vm, ok := w.latest.Find(id); ok {
+		return vm.Name
+	}
+	return string(id)
+}
+
 // CurrentLoad returns the host's load, and the reason if it is unknown.
 func (w *Watcher) CurrentLoad() (haven.HostLoad, string) {
 	w.mu.Lock()

@@ -21,3 +21,13 @@ func TestRoomIsNotKnownAtFirst(t *testing.T) {
 		t.Errorf("after it %+v, %q", load, why)
 	}
 }
+
+func TestName(t *testing.T) {
+	w := NewWatcher(nil, "kvm-01", "boot-1")
+	w.Set(haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: "uuid-1", Name: "web-1"}}}, time.Now())
+	for id, want := range map[haven.VMID]string{"uuid-1": "web-1", "uuid-2": "uuid-2"} {
+		if got := w.Name(id); got != want {
+			t.Errorf("Name(%s) = %q, want %q", id, got, want)
+		}
+	}
+}

@@ -164,7 +164,8 @@ func (hl *Health) RunConditions(ctx context.Context) {
 			hl.d.Tasks.Go(func() {
 				err := hl.probe(ctx, w)
 				if hl.Conditions.end(w, err == nil, time.Now()) {
-					hl.d.Log.Info("the readiness of a VM that others start after has changed", "vm", w.VM, "condition", w.Ready, "met", err == nil, "error", err)
+					hl.d.Log.Info("the readiness of a VM that others start after has changed",
+						"vm", w.VM, "name", hl.d.Inventory.Name(w.VM), "condition", w.Ready, "met", err == nil, "error", err)
 					hl.d.ReportSoon()
 				}
 			})

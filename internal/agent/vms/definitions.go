@@ -92,7 +92,8 @@ func (df *Definitions) setAside(ctx context.Context, w instructions) {
 		err := df.d.Hypervisor.SetAside(ctx, id)
 		cancel()
 		if err != nil {
-			df.d.Throttle.Warn(ctx, df.d.Log, "set-aside/"+string(id), "stale definition could not be set aside", "vm", id, "error", err)
+			df.d.Throttle.Warn(ctx, df.d.Log, "set-aside/"+string(id), "stale definition could not be set aside",
+				"vm", id, "name", info.Name, "error", err)
 			continue
 		}
 		df.d.Log.Info("stale definition of a VM that runs elsewhere was set aside",

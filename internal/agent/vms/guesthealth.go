@@ -169,10 +169,10 @@ func (hl *Health) RunGuestChecks(ctx context.Context) {
 				return
 			}
 			if hl.Guests.record(id, l, begun, time.Now()) {
-				hl.d.Log.Info("the guest agent responds; guest health monitoring is active", "vm", id)
+				hl.d.Log.Info("the guest agent responds; guest health monitoring is active", "vm", id, "name", hl.d.Inventory.Name(id))
 			}
 			if hangs := hl.guestHangs(id); hangs != before {
-				hl.d.Log.Warn("guest health changed", "vm", id, "hangs", hangs, "error", err)
+				hl.d.Log.Warn("guest health changed", "vm", id, "name", hl.d.Inventory.Name(id), "hangs", hangs, "error", err)
 				hl.d.ReportSoon()
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"sync"
 	"time"
@@ -176,10 +177,11 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	defer timeout()
 	mg.moves.change(l, func(l *migration) { l.Cancel = cancel })
 	q := l.request
+	log := mg.d.Log.With("vm", q.VM, "name", mg.d.Inventory.Name(q.VM), "to", q.To, "migration", q.N)
 	// Confirm at the last moment: the master that asked may have been replaced.
 	err := mg.confirm(ctx, q.VM, q.N, "")
 	if err == nil {
-		mg.d.Log.Info("migration started", "vm", q.VM, "to", q.To, "migration", q.N)
+		log.Info("migration started")
 		mg.moves.change(l, func(l *migration) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
 		err = mg.d.Migrator.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) },
 			func(percent int) {
@@ -190,7 +192,7 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 		err = errors.Join(context.Cause(ctx), err)
 	}
 	if err == nil {
-		mg.resumeOnTarget(context.WithoutCancel(ctx), q)
+		mg.resumeOnTarget(context.WithoutCancel(ctx), q, log)
 	}
 	mg.d.Inventory.Refresh(context.WithoutCancel(ctx)) // so that the next report is current
 	mg.moves.change(l, func(l *migration) {
@@ -199,17 +201,17 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 			l.Report.Detail = err.Error()
 		}
 	})
-	mg.d.Log.Info("migration ended", "vm", q.VM, "to", q.To, "migration", q.N, "error", err)
+	log.Info("migration ended", "error", err)
 }
 
 // resumeOnTarget asks the target to resume the migrated VM. If the request is lost, the master sees
 // the paused VM and sends its own.
-func (mg *Migrations) resumeOnTarget(ctx context.Context, q peer.MigrateRequest) {
+func (mg *Migrations) resumeOnTarget(ctx context.Context, q peer.MigrateRequest, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(ctx, FinishTimeout)
 	defer cancel()
 	_, err := mg.d.Peers.FinishMigration.Call(ctx, q.To, peer.LandRequest{VM: q.VM, N: q.N})
 	if err != nil {
-		mg.d.Log.Warn("the VM was migrated, but its new host has not confirmed that it is running", "vm", q.VM, "to", q.To, "error", err)
+		log.Warn("the VM was migrated, but its new host has not confirmed that it is running", "error", err)
 	}
 }
 
@@ -235,7 +237,7 @@ func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostI
 		return false, err
 	}
 	if q.Discard {
-		mg.d.Log.Warn("destroying a copy left over from a migration", "vm", q.VM, "migration", q.N)
+		mg.d.Log.Warn("destroying a copy left over from a migration", "vm", q.VM, "name", mg.d.Inventory.Name(q.VM), "migration", q.N)
 		return true, mg.d.Migrator.Discard(ctx, q.VM)
 	}
 	return true, mg.d.Migrator.Resume(ctx, q.VM)

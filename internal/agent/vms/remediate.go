@@ -47,7 +47,8 @@ func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.
 		if hl.d.Boottime()-asked > hl.d.Config.Current().Raft.Lease {
 			return peer.StopAnswer{}, fmt.Errorf("remediate VM %s: the master's confirmation came too late: %w", q.VM, haven.ErrUnavailable)
 		}
-		hl.d.Log.Warn("remediating a VM according to its policy", "vm", q.VM, "treatment", do, "master", from)
+		hl.d.Log.Warn("remediating a VM according to its policy",
+			"vm", q.VM, "name", hl.d.Inventory.Name(q.VM), "treatment", do, "master", from)
 		if err = hl.remediate(ctx, q.VM, do); err != nil && do != ledger.TreatStop {
 			return peer.StopAnswer{}, api.Refused("%v", err)
 		}

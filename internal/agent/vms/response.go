@@ -161,6 +161,7 @@ func (rs *Responses) announcementStored(snaps []storagebeat.Snapshot) bool {
 func (rs *Responses) stopVM(ctx context.Context, id haven.VMID, graceful bool) {
 	ctx, cancel := context.WithTimeout(ctx, StopTimeout)
 	defer cancel()
+	name := rs.d.Inventory.Name(id)
 	err := rs.d.Executor.Release(id)
 	if !rs.releasing.Load() {
 		return // The isolation ended while the journal was written.
@@ -170,10 +171,10 @@ func (rs *Responses) stopVM(ctx context.Context, id haven.VMID, graceful bool) {
 	}
 	if err != nil {
 		rs.d.Throttle.Warn(ctx, rs.d.Log, "stop/"+string(id),
-			"the configured response could not stop a VM", "vm", id, "graceful", graceful, "error", err)
+			"the configured response could not stop a VM", "vm", id, "name", name, "graceful", graceful, "error", err)
 		return
 	}
-	rs.d.Log.Warn("stopping a VM, as configured", "vm", id, "graceful", graceful)
+	rs.d.Log.Warn("stopping a VM, as configured", "vm", id, "name", name, "graceful", graceful)
 }
 
 // unrelease clears the journal's mark on VMs that kept running because the response ended early. A
@@ -196,7 +197,7 @@ func (rs *Responses) unrelease(runs map[haven.VMID]time.Time) {
 		case time.Since(since) > grace:
 			if err := rs.d.Executor.Unrelease(id); err != nil {
 				rs.d.Throttle.Warn(context.Background(), rs.d.Log, "unrelease",
-					"cannot clear the stopped-by-response mark of a VM that is still running", "vm", id, "error", err)
+					"cannot clear the stopped-by-response mark of a VM that is still running", "vm", id, "name", name, "error", err)
 			}
 		}
 	}

@@ -32,7 +32,7 @@ func (rs *Responses) ServeStop(ctx context.Context, from haven.HostID, q peer.St
 		if err := rs.mayStop(from, q); err != nil {
 			return peer.StopAnswer{}, err
 		}
-		rs.d.Log.Warn("stopping a VM for the master, as configured", "vm", q.VM, "master", from)
+		rs.d.Log.Warn("stopping a VM for the master, as configured", "vm", q.VM, "name", rs.d.Inventory.Name(q.VM), "master", from)
 		stopErr = rs.d.Stopper.Stop(ctx, q.VM, false)
 	}
 	inv := rs.d.Inventory.Refresh(ctx)
