@@ -137,6 +137,9 @@ linters:
       - path: ^internal/sys/service/
         linters: [forbidigo]
         text: os\.
+      - path: ^internal/sys/stdflag/
+        linters: [forbidigo]
+        text: flag\.
       # netx is the door itself.
       - path: ^internal/netx/
         linters: [forbidigo]

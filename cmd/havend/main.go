@@ -1,9 +1,9 @@
-// Havend is the agent that runs on every host of a Haven cluster.
-//
 // Some BMCs have certificates with a negative serial number. "go install" of a released
 // version ignores the same setting in go.mod.
 //
 //go:debug x509negativeserial=1
+
+// Havend is the agent that runs on every host of a Haven cluster.
 package main
 
 import (

@@ -16,7 +16,7 @@ type actFlags struct {
 
 func (a *app) act(cmd *cobra.Command, reason string) *actFlags {
 	f := &actFlags{target: a.target(cmd)}
-	cmd.Flags().StringVar(&f.by, "by", "", "your `name` for the audit log, if you act as root or with an admin's certificate; sudo supplies it")
+	cmd.Flags().StringVar(&f.by, "by", "", "your `name` for the audit log, if you are root or use an admin's certificate (default: $SUDO_USER)")
 	cmd.Flags().StringVar(&f.reason, "reason", "", reason)
 	return f
 }

@@ -189,7 +189,7 @@ func (a *app) configUnset() *cobra.Command {
 		Use: "unset KEY...", Short: "Remove settings, so that defaults or the cluster's values apply", Args: cobra.MinimumNArgs(1),
 		Long: `Remove keys, whole sections or entries of lists, as one change. A host then
 inherits the cluster's value, and the cluster gets the default. secret:NAME
-deletes a secret that no key uses any more.`,
+deletes a secret that is no longer used.`,
 		Example: "  haven config unset detection.silence\n  haven config unset fencing.action --host kvm-02\n  haven config unset notify.email.ops",
 	}
 	f := a.changeFlags(cmd)

@@ -65,8 +65,8 @@ func (a *app) pkiInit() *cobra.Command {
 		Use: "init --cluster NAME", Short: "Create the cluster's certificate authority", Args: cobra.NoArgs,
 		Long: `Create the cluster's certificate authority: ca.pem, which every host and
 operator needs, and ca.key, which signs certificates. Keep ca.key off the hosts,
-because whoever has it can act as any host or admin. Use the cluster's name from
-the configuration.`,
+because whoever has it can pose as any host or admin. Give the same name
+as in the configuration.`,
 		Example: "  haven pki init --cluster prod-a --dir /root/haven-pki",
 	}
 	p := &pkiFlags{}

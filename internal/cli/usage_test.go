@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/haven-ha/haven/test/wording"
 )
 
 // runLine runs a command line on a machine without an agent or a configuration.
@@ -102,6 +104,21 @@ func TestUsageErrors(t *testing.T) {
 		"vm migrate a --cancel --wait":         "--cancel and --wait cannot be used together",
 	} {
 		wantUsageError(t, want, strings.Fields(line)...)
+	}
+}
+
+// Help uses none of the source's private terms. "Sign of life" and "proved dead" are defined in the manual.
+func TestHelpIsPlain(t *testing.T) {
+	defined := regexp.MustCompile(`signs?\s+of\s+life|proved\s+(dead|off)`)
+	walk(testTree(), func(c *cobra.Command) {
+		text := c.Short + "\n" + c.Long
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) { text += "\n" + f.Usage })
+		if term := wording.Private(defined.ReplaceAllString(text, "")); term != "" {
+			t.Errorf("the help of %s says %q", c.CommandPath(), term)
+		}
+	})
+	if _, out, _ := runLine(t, "--help"); !strings.Contains(out, "maintenance Enter or leave maintenance mode\n") {
+		t.Errorf("the list of commands is:\n%s", out)
 	}
 }
 
