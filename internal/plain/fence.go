@@ -80,7 +80,6 @@ func fenceRules() []rule {
 		{"^that is no proof: ", "not accepted as proof: "},
 		{"^permission was withdrawn", "Haven withdrew the power-off"},
 		{"^power command not permitted|: ", ""},
-		{"^not at this moment|: ", ""},
 		{"^time is up$", "timed out"},
 		{"it said off while the host lived on", "it reported off while the host was still running"},
 
@@ -137,6 +136,7 @@ func foreignRules() []rule {
 		{"says, and forces it, that the host is off: %r", "confirmed with --force that the host is off: $1"},
 		{"readmits it: %r", "readmitted the host: $1"},
 
+		{"^not at this moment: ", ""},
 		{"order is void", "the order is no longer valid"},
 		{"was booted anew", "rebooted"},
 		{"has said on since", "has since reported on"},
