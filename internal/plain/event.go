@@ -14,6 +14,7 @@ func Event(kind string, host haven.HostID, vm haven.VMID, text string, names Nam
 	}
 	if name, outcome, found := strings.Cut(text, " on "+subject+": "); found && starts[kind] != "" {
 		if detail, ok := strings.CutPrefix(outcome, strings.TrimPrefix(kind, "vm-")); ok {
+			detail = strings.TrimSuffix(detail, "found running") // "is running on" says that.
 			return strings.TrimSuffix(name+" "+starts[kind]+" "+subject+": "+r.render(strings.TrimSpace(detail)), ": ")
 		}
 	}

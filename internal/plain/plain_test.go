@@ -85,6 +85,7 @@ func TestTypedValues(t *testing.T) {
 		{plain.Event("incident-opened", "h2", "", "failed: dead on every path for 9s and 3 rounds; power on", nil), "h2 is presumed down: no heartbeat for 9 s, but its power is still on"},
 		{plain.Event("fencing-over", "h2", "", "power-off over: "+unreachable, nil), "Fencing ended: the BMC of h2 is unreachable"},
 		{plain.Event("vm-started", "h1", vm1, "vm1 on h1: started", names), "vm1 is running on h1"},
+		{plain.Event("vm-started", "h1", vm1, "vm1 on h1: started found running", names), "vm1 is running on h1"},
 		{plain.Event("vm-failed", "h1", vm1, "vm1 on h1: failed no such disk", nil), "vm1 did not start on h1: no such disk"},
 		{plain.Event("operator-acted", "", vm1, "maria has vm1 tried again, because: proved dead", names), "maria asked to retry vm1 (reason: proved dead)"},
 		{plain.Event("vm-held", "h1", vm1, "vm1: capacity", names), "vm1: no host has enough capacity"},
