@@ -63,7 +63,6 @@ func TestMapThroughRecovery(t *testing.T) {
 	host.PowerOff()
 	p.until("the host goes dark", has(1, card(host.ID)+".dark"))
 	p.until("its BMC is not green", has(0, card(host.ID)+` [data-path="bmc"] .good`))
-	p.picture("recovery under way")
 	p.until("its VMs run again", has(len(its), `#map .vm.moved[data-state="running"]`)+" && "+has(0, card(host.ID)+" .vm"))
 	for name, vm := range its {
 		at := s.cluster.World.RunsOn(vm)
@@ -75,6 +74,8 @@ func TestMapThroughRecovery(t *testing.T) {
 	}
 	p.until("the host says so", says(card(host.ID), fmt.Sprintf("%d VMs moved to other hosts", len(its))))
 	p.until("the panel tells what happened", says(".news .summary", "restarted")+" && "+says(".tiles", "Open incidents 0"))
+	p.until("none of its paths is green", has(0, card(host.ID)+" .good"))
+	p.size(1280, 730)
 	p.until("all is still", `document.getAnimations().length === 0`)
 	p.picture("map after failover")
 	p.dark(true)

@@ -259,12 +259,12 @@ func BenchmarkLargeMap(b *testing.B) {
 		requestAnimationFrame(() => setTimeout(() => { window.painted = performance.now(); }));
 	}).observe(document, { childList: true, subtree: true })`)
 	var paint, paintCPU, redraw, redrawCPU float64
+	p.cpuMillis() // starts the count
 	for b.Loop() {
-		start := p.cpuMillis()
 		p.do(chromedp.Reload())
 		p.until("the map is painted", `window.painted`)
 		painted := p.cpuMillis()
-		paint, paintCPU = paint+eval[float64](p, `window.painted`), paintCPU+painted-start
+		paint, paintCPU = paint+eval[float64](p, `window.painted`), paintCPU+painted
 		redraw += eval[float64](p, `(() => { const t = performance.now(); dispatchEvent(new Event("redraw")); document.body.offsetHeight; return performance.now() - t; })()`)
 		redrawCPU += p.cpuMillis() - painted
 	}
@@ -274,7 +274,7 @@ func BenchmarkLargeMap(b *testing.B) {
 	b.ReportMetric(redrawCPU/float64(b.N), "cpu-ms/redraw")
 }
 
-// cpuMillis is the CPU time that the page's main thread has used.
+// cpuMillis is the CPU time that the page's main thread has used since the page was loaded.
 func (p *tab) cpuMillis() (ms float64) {
 	p.t.Helper()
 	p.do(chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {

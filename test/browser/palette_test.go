@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// withPalette reduces a screenshot to its 256 most frequent colours, so that it can go into the README.
+// withPalette reduces a screenshot to 256 colours, so that it can go into the README.
 func withPalette(screenshot []byte) ([]byte, error) {
 	in, err := png.Decode(bytes.NewReader(screenshot))
 	if err != nil {
@@ -27,7 +27,7 @@ func withPalette(screenshot []byte) ([]byte, error) {
 		}
 	}
 	colours := slices.SortedFunc(maps.Keys(counts), func(a, b color.Color) int { return cmp.Compare(counts[b], counts[a]) })
-	out := image.NewPaletted(bounds, colours[:min(len(colours), 256)])
+	out := image.NewPaletted(bounds, choosePalette(colours))
 	nearest := map[color.Color]uint8{}
 	for _, c := range colours {
 		nearest[c] = uint8(out.Palette.Index(c))
@@ -40,7 +40,29 @@ func withPalette(screenshot []byte) ([]byte, error) {
 	return file.Bytes(), err
 }
 
-// A picture keeps its frequent colours exactly, and a rare one becomes its nearest.
+// choosePalette takes the most frequent colours, then those that are unlike all taken so far,
+// since a small symbol's colour is rare but has a meaning, and then more by frequency.
+func choosePalette(byFrequency []color.Color) color.Palette {
+	const frequent, unlike = 64, 16 << 8
+	palette := color.Palette(slices.Clone(byFrequency[:min(len(byFrequency), frequent)]))
+	for _, least := range []uint32{unlike, 1} {
+		for _, c := range byFrequency {
+			if len(palette) < 256 && difference(c, palette.Convert(c)) >= least {
+				palette = append(palette, c)
+			}
+		}
+	}
+	return palette
+}
+
+// difference is the largest difference in one channel.
+func difference(a, b color.Color) uint32 {
+	r1, g1, b1, _ := a.RGBA()
+	r2, g2, b2, _ := b.RGBA()
+	return max(max(r1, r2)-min(r1, r2), max(g1, g2)-min(g1, g2), max(b1, b2)-min(b1, b2))
+}
+
+// A rare colour is kept if it stands out. Any other becomes a similar one.
 func TestPalette(t *testing.T) {
 	in := image.NewRGBA(image.Rect(0, 0, 256, 3))
 	for x := range 256 {
@@ -48,7 +70,7 @@ func TestPalette(t *testing.T) {
 			in.Set(x, y, color.RGBA{R: uint8(x), G: uint8(x), B: uint8(x), A: 255})
 		}
 	}
-	in.Set(7, 2, color.RGBA{R: 99, G: 100, B: 101, A: 255})
+	in.Set(7, 2, color.RGBA{R: 200, G: 120, A: 255})
 	var file bytes.Buffer
 	if err := png.Encode(&file, in); err != nil {
 		t.Fatal(err)
@@ -61,10 +83,9 @@ func TestPalette(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	in.Set(7, 2, color.Gray{Y: 100})
 	for x := range 256 {
 		for y := range 3 {
-			if got, want := color.RGBAModel.Convert(out.At(x, y)), in.At(x, y); got != want {
+			if got, want := out.At(x, y), in.At(x, y); difference(got, want) > 1<<9 {
 				t.Fatalf("the pixel at %d, %d is %v, want %v", x, y, got, want)
 			}
 		}

@@ -5,6 +5,7 @@ import { failure, value } from "./api.js";
 import { paragraphs } from "./banner.js";
 import { dim, el, facts, link, part, section, word } from "./dom.js";
 import { observations } from "./evidence.js";
+import { duration } from "./format.js";
 import { MAP, PATH_TONES, VM_TONES, hostState, pathName, urgency, vmStates } from "./map-model.js";
 import { canFail } from "./map-panel.js";
 import { actionsRequired } from "./required.js";
@@ -27,8 +28,8 @@ const state = (host) => (onMap(host.host) ? word(...hostState(onMap(host.host)))
 function pathCell(id, kind, older) {
   const paths = onMap(id)?.paths.filter((path) => path.kind === kind);
   if (!paths) return older && word(older.state);
-  return paths.map((path) => el("div", { class: "path", title: path.text },
-    word(path.name && path.state === "ok" ? path.name : [path.name, path.text].filter(Boolean).join(": "), PATH_TONES[path.state])));
+  const text = (path) => (path.state === "ok" ? path.name || "OK" : [path.name, path.text].filter(Boolean).join(": "));
+  return paths.map((path) => el("div", { class: "path", title: path.text }, word(text(path), PATH_TONES[path.state])));
 }
 
 // remarks are what an operator should know of a host that its columns do not tell.
@@ -61,11 +62,11 @@ function hostTable(all) {
   const columns = [
     { head: "Host", sort: (h) => h.host, cell: (h) => [link("hosts/" + h.host, h.host), [h.host === master && "master", h.role !== "hypervisor" && h.role].filter(Boolean).map((text) => [" ", el("span", { class: "badge" }, text)])] },
     all.some((h) => h.zone) && { head: "Zone", cell: (h) => h.zone && el("span", { class: "name" }, h.zone) },
-    { head: "State", sort: (h) => -rank(h), cell: (h) => [state(h), h.verdict !== "healthy" && dim(" ", age(h.verdict_age_ms))] },
+    { head: "State", sort: (h) => -rank(h), cell: (h) => [state(h), h.verdict !== "healthy" && dim(" ", duration(h.verdict_age_ms))] },
     { head: "Network", cell: (h) => pathCell(h.host, "network", h.network) },
     { head: "Storage", cell: (h) => pathCell(h.host, "store", h.storage) },
     { head: "BMC", cell: (h) => pathCell(h.host, "bmc", h.power) },
-    { head: "VMs", sort: (h) => onMap(h.host)?.vms?.length ?? h.vms, cell: (h) => (onMap(h.host) ? el("span", { class: "name" }, vmStates(onMap(h.host)) || "none") : h.vms) },
+    { head: "VMs", sort: (h) => onMap(h.host)?.vms?.length ?? h.vms, cell: (h) => (onMap(h.host) ? el("span", { class: "name" }, vmStates(onMap(h.host)) || (h.proof ? "none left" : "none")) : h.vms) },
     { head: "Free memory", number: true, sort: free, cell: (h) => free(h) !== undefined && `${memory(free(h))} of ${memory(h.load.memory_mib)}` },
     { head: "Notes", cell: (h) => el("div", { class: "remarks" }, h.verdict !== "healthy" && el("div", null, h.explanation_text || h.explanation), remarks(h).map((text) => el("div", { class: "warn" }, text))) },
   ].filter(Boolean);
@@ -107,7 +108,7 @@ function one(id) {
   if (!host) return el("p", null, value("/v1/hosts") ? ["There is no such host. ", link("hosts", "Show all hosts")] : "Loading …");
   const mapped = onMap(id);
   return [
-    el("p", { class: "lead" }, state(host), dim(` for ${age(host.verdict_age_ms)}`), !host.summary && `: ${host.explanation}`),
+    el("p", { class: "lead" }, state(host), dim(` for ${duration(host.verdict_age_ms)}`), !host.summary && `: ${host.explanation}`),
     hostActions(host), // Above what comes and goes, so that no button moves under a finger.
     host.summary ? el("div", { class: "card host-summary", "data-key": "summary" }, paragraphs(host.summary, host, host.summary.severity !== "ok")) : actionsRequired(host.action_required, false),
     remarks(host).map((text, i) => el("p", { class: "note warn", "data-key": "remark " + i }, text)),
