@@ -52,7 +52,7 @@ acknowledged. Exits with 1 if a delivery fails.`,
 			a.showTested(tested)
 		}
 		if failed > 0 {
-			return fmt.Errorf("%d of %s did not take it", failed, count(len(tested.Targets), "target"))
+			return fmt.Errorf("%d of %s could not be notified", failed, count(len(tested.Targets), "target"))
 		}
 		return nil
 	}

@@ -137,6 +137,7 @@ func foreignRules() []rule {
 		{"readmits it: %r", "readmitted the host: $1"},
 
 		{"^not at this moment: ", ""},
+		{"^temporarily refused: ", ""},
 		{"order is void", "the order is no longer valid"},
 		{"was booted anew", "rebooted"},
 		{"has said on since", "has since reported on"},

@@ -24,7 +24,7 @@ func (sc *SelfCheck) ViewSelf() client.SelfView {
 		return client.SelfView{Watchdog: sc.d.ViewWatchdog()}
 	}
 	return client.SelfView{
-		State: string(v.State), Since: v.Since.UTC().Round(time.Second), Why: v.Why,
+		State: string(v.State), Since: v.Since.UTC().Round(time.Second), Why: plain.Clause(v.Why, nil),
 		Reached: v.Reached, Hosts: v.Hosts, Majority: haven.TriOf(2*v.Reached > v.Hosts),
 		Watchdog: sc.d.ViewWatchdog(),
 	}
@@ -47,9 +47,9 @@ func (sc *SelfCheck) SelfHold() (haven.Hold, bool) {
 func (sc *SelfCheck) SelfSummary(v client.SelfView) string {
 	switch isolation.State(v.State) {
 	case isolation.Isolated:
-		return fmt.Sprintf("This host, %s, has been isolated since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), plain.Clause(v.Why, nil))
+		return fmt.Sprintf("This host, %s, has been isolated since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), v.Why)
 	case isolation.Partitioned:
-		return fmt.Sprintf("This host, %s, has been cut off from all others since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), plain.Clause(v.Why, nil))
+		return fmt.Sprintf("This host, %s, has been cut off from all others since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), v.Why)
 	case isolation.Connected, isolation.Alone:
 	}
 	return watchdogSentence(sc.d.Host, v.Watchdog)
