@@ -51,7 +51,7 @@ func (a *app) showFailoverProblems(c client.Capacity) {
 			}
 			t.row([]string{p.Name, effect, orDash(hostList(p.Hosts))}, notes...)
 		}
-		a.show(t)
+		a.show(t.byName())
 	}
 	if c.Unchecked > 0 {
 		a.printf("\n")

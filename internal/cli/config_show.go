@@ -151,7 +151,11 @@ func (a *app) warnSettings(view client.Settings) {
 }
 
 func (a *app) warnBehind(hosts []client.HostSettings) {
-	const most = 10
+	slices.SortFunc(hosts, func(x, y client.HostSettings) int { return natural.Compare(x.Host, y.Host) })
+	most := len(hosts)
+	if a.limit() > 0 {
+		most = 10
+	}
 	for _, h := range hosts[:min(len(hosts), most)] {
 		switch {
 		case h.Problem != "":
