@@ -90,11 +90,17 @@ func fenceRules() []rule {
 		{"its watchdog is not armed|; if it is off, say so: haven fence confirm %s", ". If $1 is off, run: haven fence confirm $1"},
 		{"if it is off, say so: haven fence confirm %s", ". If $1 is off, run: haven fence confirm $1"},
 		{"its watchdog is fed: its beat on store %* moves, as %s reads it", "its watchdog will not fire, because $2 still sees its heartbeat on store $1"},
-		{"its watchdog cannot be counted: its beat on store %* is of another boot, as %s reads it", "its watchdog gives no proof, because its heartbeat on store $1 is from another boot"},
+		{
+			"its watchdog cannot be counted: its beat on store %* is of another boot, as %s reads it",
+			"its watchdog gives no proof, because its heartbeat on store $1 is from another boot",
+		},
 		{"its watchdog is disarmed, by its beat on store %* as %s reads it", "its heartbeat on store $1 reports the watchdog disarmed"},
 		{"its watchdog is disarmed, by its latest beat, on store %* as %s reads it", "its last heartbeat on store $1 reports the watchdog disarmed"},
 		{"its watchdog cannot be counted: nothing says since when", "its watchdog gives no proof, because the time of its last heartbeat is not known"},
-		{"its watchdog, armed with %t, cannot be counted: store %* is not read by anybody who can vouch for it", "its watchdog gives no proof, because no host can reliably read store $2"},
+		{
+			"its watchdog, armed with %t, cannot be counted: store %* is not read by anybody who can vouch for it",
+			"its watchdog gives no proof, because no host can reliably read store $2",
+		},
 		{"its watchdog is armed with %t, and the proof by time is awaited", "waiting for its watchdog, which resets it within $1"},
 		{
 			"its armed watchdog must have fired: it promised to reset the host %t after its last life, which was %t ago or longer, and every store that it declared (%*) was read since and shows no newer beat",
@@ -152,7 +158,10 @@ func foreignRules() []rule {
 		{"this is boot %b, not %b", "the host has rebooted since"},
 		{"the master says that the migration does not stand", "the master cancelled the migration"},
 		{"of store %s it is not known here that it is lost: own beat read back: %s", "the host cannot confirm that it lost store $1"},
-		{"a start of it is not known to be over; that is settled when it runs there, or the host boots anew", "an earlier start may still be in progress, until the VM runs there or the host reboots"},
+		{
+			"a start of it is not known to be over; that is settled when it runs there, or the host boots anew",
+			"an earlier start may still be in progress, until the VM runs there or the host reboots",
+		},
 		{"VM manager", "libvirt"},
 		{"its VM manager", "libvirt"},
 		{"the VM manager", "libvirt"},

@@ -26,13 +26,22 @@ func timelineRules() []rule {
 		{"another proof came first", "it was confirmed down in another way"},
 		{"it had VMs without its agent, and is off", "it ran VMs without its agent, and is now off"},
 		{"it shut down, and its BMC says that it is off", "it shut down, and its BMC reports power off"},
-		{"it shut down with %d VMs that were to be started elsewhere, and its BMC says that it is off", "it shut down with $1 {VM|VMs} to restart elsewhere, and its BMC reports power off"},
-		{"it shut down with %d VMs that were to be started elsewhere, and its BMC proved it off at", "it shut down with $1 {VM|VMs} to restart elsewhere, and its BMC reported power off at"},
+		{
+			"it shut down with %d VMs that were to be started elsewhere, and its BMC says that it is off",
+			"it shut down with $1 {VM|VMs} to restart elsewhere, and its BMC reports power off",
+		},
+		{
+			"it shut down with %d VMs that were to be started elsewhere, and its BMC proved it off at",
+			"it shut down with $1 {VM|VMs} to restart elsewhere, and its BMC reported power off at",
+		},
 		{"%d VMs want a host", "$1 {VM needs|VMs need} a new host"},
 		{"%d VMs are being started", "$1 {VM is|VMs are} being started"},
 		{"^closed: ", "incident closed: "},
 		{"^host is healthy again", "it is healthy again"},
-		{"host is healthy again and has no stale copies; %d VMs were fenced on it", "it is healthy again and has no stale copies; $1 {VM was|VMs were} fenced on it"},
+		{
+			"host is healthy again and has no stale copies; %d VMs were fenced on it",
+			"it is healthy again and has no stale copies; $1 {VM was|VMs were} fenced on it",
+		},
 		{"fencing was given up", "fencing was cancelled"},
 		{"all %d VMs run again", "$1 {VM|VMs} restarted"},
 		{
@@ -52,8 +61,14 @@ func timelineRules() []rule {
 		{"it is tried again in %t", "next attempt in $1"},
 		{"it reached its own limit", "it reached its own limit on power-offs"},
 
-		{"response to isolation: its beat says that it stops its VMs, so that they may be started elsewhere", "it is isolated and is stopping its VMs, so that they can restart elsewhere"},
-		{"response to lost storage after %t: its %d VMs are stopped there, to be started elsewhere", "it lost its storage $1 ago: stopping $2 {VM|VMs} for a restart elsewhere"},
+		{
+			"response to isolation: its beat says that it stops its VMs, so that they may be started elsewhere",
+			"it is isolated and is stopping its VMs, so that they can restart elsewhere",
+		},
+		{
+			"response to lost storage after %t: its %d VMs are stopped there, to be started elsewhere",
+			"it lost its storage $1 ago: stopping $2 {VM|VMs} for a restart elsewhere",
+		},
 		{"its agent does not report: nobody can stop its VMs and prove them gone", "its agent does not report, so its VMs cannot be stopped"},
 	}
 }
@@ -61,7 +76,10 @@ func timelineRules() []rule {
 func hostHoldRules() []rule {
 	return []rule{
 		{"it is a witness: it runs no VMs, and nothing is won by powering it off", "a witness runs no VMs, so it is not fenced"},
-		{"fencing.action is blink for this host: its identify light is made to blink, and nothing else", "fencing.action is blink for this host, so Haven only blinks its identify light"},
+		{
+			"fencing.action is blink for this host: its identify light is made to blink, and nothing else",
+			"fencing.action is blink for this host, so Haven only blinks its identify light",
+		},
 		{"^of this host, ", "for this host, "},
 		{"it goes on by itself when the limit allows", "fencing resumes when the limit allows"},
 		{"to give up the dump, run: haven fence off %s", ". To give up the dump, run: haven fence off $1 --reason WHY"},
@@ -78,13 +96,22 @@ func hostHoldRules() []rule {
 		{"disarmed recovery| (%r)", "disarmed recovery ($1)"},
 		{"'haven arm' ends it", ". To resume failover, run: haven arm"},
 		{"^pending: ", "still in progress: "},
-		{"what was under way is finished: nothing is fenced or started until 'haven arm'", "recovery is now fully disarmed: Haven fences and restarts nothing"},
+		{
+			"what was under way is finished: nothing is fenced or started until 'haven arm'",
+			"recovery is now fully disarmed: Haven fences and restarts nothing",
+		},
 		{
 			"after the restore of the ledger no word yet from [%l]; 'haven host release' lets one go",
 			"no report from $1 since the ledger was restored. To stop waiting for a host, run: haven host release HOST",
 		},
-		{"host is in maintenance by %* (%r); 'haven maintenance off %s' or 'haven fence confirm %s' releases its VMs", "$1 put $3 into maintenance ($2). To restart its VMs elsewhere, run: haven maintenance off $3"},
-		{"host is in maintenance by %*; 'haven maintenance off %s' or 'haven fence confirm %s' releases its VMs", "$1 put $2 into maintenance. To restart its VMs elsewhere, run: haven maintenance off $2"},
+		{
+			"host is in maintenance by %* (%r); 'haven maintenance off %s' or 'haven fence confirm %s' releases its VMs",
+			"$1 put $3 into maintenance ($2). To restart its VMs elsewhere, run: haven maintenance off $3",
+		},
+		{
+			"host is in maintenance by %*; 'haven maintenance off %s' or 'haven fence confirm %s' releases its VMs",
+			"$1 put $2 into maintenance. To restart its VMs elsewhere, run: haven maintenance off $2",
+		},
 		{"shows signs of life and may run its guests", "is still active and may be running its guests"},
 		{"proved dead", "confirmed down"},
 		{"proved off", "confirmed off"},
@@ -95,7 +122,10 @@ func hostHoldRules() []rule {
 func storageRules() []rule {
 	return []rule{
 		{"storage cut decided, through", "storage fencing started through"},
-		{"%d VMs are cut off from all their disks, and restart elsewhere", "$1 {VM is cut off from its disks and restarts|VMs are cut off from their disks and restart} elsewhere"},
+		{
+			"%d VMs are cut off from all their disks, and restart elsewhere",
+			"$1 {VM is cut off from its disks and restarts|VMs are cut off from their disks and restart} elsewhere",
+		},
 		{"it may still run stale copies of %d VMs", "it may still run $1 stale VM {copy|copies}"},
 		{"its stale copies of %d VMs are stopped", "$1 stale VM {copy was|copies were} stopped"},
 		{"%d VMs can no longer write on", "$1 {VM|VMs} can no longer write on"},

@@ -25,14 +25,23 @@ func restartRules() []rule {
 			"a beat of %s was read late, and may be younger than the proof of its death; it goes on when that beat stands still",
 			"a heartbeat of $1 arrived after it was confirmed down; the restart waits until its heartbeats have stopped",
 		},
-		{"its process is gone from its host, but store %s hangs there: a write of it may still be under way; it goes on when the store answers again", "it has stopped, but store $1 hangs on its host, so a write may still be pending; the restart waits for that store"},
+		{
+			"its process is gone from its host, but store %s hangs there: a write of it may still be under way; it goes on when the store answers again",
+			"it has stopped, but store $1 hangs on its host, so a write may still be pending; the restart waits for that store",
+		},
 		{"it was to be stopped on its host, and is not proved gone: ", "it is not confirmed stopped on its host: "},
 		{"it is asked again; when the host is off, say so: haven fence confirm", "Haven keeps trying" + confirm},
 		{"when the host is off, say so: haven fence confirm", confirm},
 		{"goes to %s", "is being restarted on $1"},
 		{"^order %s is at %s, ", "its start was ordered on $2, "},
-		{"whose agent lost its data directory since; a start of the VM there by hand, or a reboot of the host, ends this", "whose agent has since lost its data directory. Start the VM there by hand, or reboot that host"},
-		{"which does not answer; it stays there until the host answers or is proved dead", "which does not answer. Haven waits until that host answers or is confirmed down"},
+		{
+			"whose agent lost its data directory since; a start of the VM there by hand, or a reboot of the host, ends this",
+			"whose agent has since lost its data directory. Start the VM there by hand, or reboot that host",
+		},
+		{
+			"which does not answer; it stays there until the host answers or is proved dead",
+			"which does not answer. Haven waits until that host answers or is confirmed down",
+		},
 		{"which answers, but has not taken it", "which has not accepted the order"},
 		{
 			"which has not learnt what became of a start from before the ledger was restored; a reboot of the host ends this, or, when the VM runs nowhere, a start there by hand",
@@ -42,9 +51,15 @@ func restartRules() []rule {
 		{"%d starts failed", "$1 {start|starts} failed"},
 		{"it ended by itself %d times, and |0| starts failed", "it stopped unexpectedly $1 {time|times}"},
 		{"it ended by itself %d times", "it stopped unexpectedly $1 {time|times}"},
-		{"it ended by itself again (%*), and is started %t after that; at once with 'haven vm retry %r'", "it stopped unexpectedly again ($1), and restarts after $2. To start it now, run: haven vm retry $3"},
+		{
+			"it ended by itself again (%*), and is started %t after that; at once with 'haven vm retry %r'",
+			"it stopped unexpectedly again ($1), and restarts after $2. To start it now, run: haven vm retry $3",
+		},
 		{"ended by itself", "stopped unexpectedly"},
-		{"it is tried again when a host joins, or now with 'haven vm retry %r'", ". Haven tries again when a host joins. To try now, run: haven vm retry $1"},
+		{
+			"it is tried again when a host joins, or now with 'haven vm retry %r'",
+			". Haven tries again when a host joins. To try now, run: haven vm retry $1",
+		},
 		{"starts it from the ledger's definition", "starts it from the recorded definition"},
 		{"another process holds a lock on its disks, says %s: ", "its disks are locked by another process, according to $1: "},
 		{"^stopped in trouble: ", "stopped by remediation: "},
@@ -88,14 +103,23 @@ func migrationRules() []rule {
 		{"runs on %s now", "is now running on $1"},
 		{"is on its way from", "is migrating from"},
 		{"and %s does not say how that stands", "and $1 does not report the progress"},
-		{"it was on its way from %s to %s, and not both have said who has it", "it was migrating from $1 to $2, and one of them has not reported the outcome"},
+		{
+			"it was on its way from %s to %s, and not both have said who has it",
+			"it was migrating from $1 to $2, and one of them has not reported the outcome",
+		},
 		{"it was on the move; no word from [%l]", "it was migrating; no report from $1"},
-		{"its host died while it moved to %s, which does not say whether it has it", "its host failed during its migration to $1, which has not reported whether it arrived"},
+		{
+			"its host died while it moved to %s, which does not say whether it has it",
+			"its host failed during its migration to $1, which has not reported whether it arrived",
+		},
 		{"it is not wanted any more", "the migration is no longer requested"},
 		{"neither end has it any more", "it is on neither host"},
 		{"it is where it was", "it is still on its host"},
 		{"it is tried again and again", "Haven keeps trying"},
-		{"^paused: |a VM that arrives is let run, and this one is paused; virsh resume or virsh shutdown ends that", "it is paused, and a migration would resume it. Resume it or shut it down first"},
+		{
+			"^paused: |a VM that arrives is let run, and this one is paused; virsh resume or virsh shutdown ends that",
+			"it is paused, and a migration would resume it. Resume it or shut it down first",
+		},
 		{"^going down|: |its guest was asked to shut down", "its guest was asked to shut down"},
 		{"^treated|: %s for %h is under way", "remediation ($1) is in progress, because $2"},
 		{
@@ -106,12 +130,21 @@ func migrationRules() []rule {
 			"its migration broke off half-way, and each end has a part of its memory: end neither; virsh migrate --postcopy-resume goes on with it",
 			"its post-copy migration was interrupted, and each host has part of its memory. Stop neither copy; continue with 'virsh migrate --postcopy-resume'",
 		},
-		{"its migration broke off and left it paused; when no other host has a copy of it: virsh resume %r", "its migration was interrupted and left it paused. If no other host has a copy, run: virsh resume $1"},
+		{
+			"its migration broke off and left it paused; when no other host has a copy of it: virsh resume %r",
+			"its migration was interrupted and left it paused. If no other host has a copy, run: virsh resume $1",
+		},
 		{"it went on on another host, and is not seen there any more", "it continued on another host, and is no longer seen there"},
-		{"what %s has, paused, |is an old rest of its migration: virsh destroy it there, and never resume it", "the paused copy on $1 is stale. Remove it with 'virsh destroy'; never resume it"},
+		{
+			"what %s has, paused, |is an old rest of its migration: virsh destroy it there, and never resume it",
+			"the paused copy on $1 is stale. Remove it with 'virsh destroy'; never resume it",
+		},
 		{"Destroy it and start it anew", "Destroy it and start it again"},
 		{"its migration is over, and both ends have something of it", "its migration has ended, but both hosts have a copy"},
-		{"it is transient: a migration would define it for good, a shutdown would leave nothing of it", "it is transient: a migration would make it persistent, and a shutdown would remove it"},
+		{
+			"it is transient: a migration would define it for good, a shutdown would leave nothing of it",
+			"it is transient: a migration would make it persistent, and a shutdown would remove it",
+		},
 		{"not all hosts have a version that takes such VMs along", "not all hosts have a version that migrates unprotected VMs"},
 		{"its host died; it is not protected, and nobody starts it", "its host failed; it is not protected, so it is not restarted"},
 		{"seen running on [%l]; stop the wrong one by hand", "running on $1 at the same time. Stop the wrong copy by hand"},
@@ -121,7 +154,10 @@ func migrationRules() []rule {
 func troubleRules() []rule {
 	return []rule{
 		{"when the storage is back: virsh resume %r", ". When the storage is back, run: virsh resume $1"},
-		{"its watchdog fired, and paused it; virsh reset and virsh resume let it go on", "its watchdog fired and paused it. Run 'virsh reset', then 'virsh resume'"},
+		{
+			"its watchdog fired, and paused it; virsh reset and virsh resume let it go on",
+			"its watchdog fired and paused it. Run 'virsh reset', then 'virsh resume'",
+		},
 		{"QEMU stopped it by itself, after an error that its log on the host may tell", "QEMU paused it after an error; see its log on the host"},
 		{"look at it, then: virsh resume, or virsh destroy and virsh start", ". Check it, then run 'virsh resume', or 'virsh destroy' and 'virsh start'"},
 		{
