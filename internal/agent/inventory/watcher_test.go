@@ -2,7 +2,9 @@ package inventory
 
 import (
 	"testing"
+	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 

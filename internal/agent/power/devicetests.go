@@ -17,8 +17,8 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // deviceTests keeps the latest test of each fence device.

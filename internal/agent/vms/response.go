@@ -197,7 +197,7 @@ func (rs *Responses) unrelease(runs map[haven.VMID]time.Time) {
 		case time.Since(since) > grace:
 			if err := rs.d.Executor.Unrelease(id); err != nil {
 				rs.d.Throttle.Warn(context.Background(), rs.d.Log, "unrelease",
-					"cannot clear the stopped-by-response mark of a VM that is still running", "vm", id, "name", name, "error", err)
+					"cannot clear the stopped-by-response mark of a VM that is still running", "vm", id, "name", info.Name, "error", err)
 			}
 		}
 	}

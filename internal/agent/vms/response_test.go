@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -30,7 +31,7 @@ func TestStopAfterIsolation(t *testing.T) {
 
 	s := &stops{}
 
-	rs := newParts(Deps{Executor: executor, Stopper: s}).Responses
+	rs := newParts(Deps{Inventory: inventory.NewWatcher(nil, "kvm-01", "boot-1"), Executor: executor, Stopper: s}).Responses
 
 	rs.stopVM(t.Context(), vm1, false)
 
