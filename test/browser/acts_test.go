@@ -59,7 +59,7 @@ func (s *suite) acts(t *testing.T) {
 	p.until("and how it ended", says(`[aria-label="Latest migration"]`, "migrated"))
 
 	p.view("#/audit", "Audit")
-	p.until("the log has it with its reason", `[...document.querySelectorAll("tbody tr")].some((row) => ["maria disarmed recovery", "done", "work on the switch"].every((words) => row.innerText.includes(words)))`)
+	p.until("the log has it with its reason", `[...document.querySelectorAll("tbody tr")].some((row) => ["maria", "admin", "disarmed recovery", "done", "work on the switch"].every((words) => row.innerText.includes(words)))`)
 	p.accessible()
 	p.picture("audit of acts")
 	s.whole(t)

@@ -176,7 +176,7 @@ func (s *suite) mainsLost(t *testing.T) {
 	p.until("the VM's page has it too", says(`[aria-label="Downtime"] [data-label="Cause"] a[href^="#/incidents/"]`, name))
 	p.look("downtime of a VM")
 	p.view("#/audit", "Audit")
-	p.until("the audit log has a sentence", says("tbody tr", "maria confirmed that "+name+" is off"))
+	p.until("the audit log has a sentence", says("tbody tr", "maria")+" && "+says("tbody tr", "confirmed that "+name+" is off"))
 	p.look("audit sentences")
 
 	host.BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = false })

@@ -2,8 +2,11 @@ package browser
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,6 +29,7 @@ func TestViews(t *testing.T) {
 		{"findings", (*suite).findings},
 		{"failed drill", (*suite).failedDrill},
 		{"long incident", (*suite).longIncident},
+		{"machine room", (*suite).machineRoom},
 		{"older master", (*suite).incidentOfOlderMaster},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(s, t) })
@@ -184,4 +188,25 @@ func (s *suite) incidentOfOlderMaster(t *testing.T) {
 	p.until("the log is unfolded", says("#view", "as it was stored"))
 	eval[chromedp.Void](p, `location.hash = "#/incidents/typo"`)
 	p.until("an unknown incident is reported", says("#view", "Cannot load this view: 404"))
+}
+
+// machineRoom cuts the mains of a host of the demo, and restores it.
+func (s *suite) machineRoom(t *testing.T) {
+	p, api := s.openMock(t, healthyMap(1, 3, 1))
+	var cut atomic.Bool
+	mux := http.NewServeMux()
+	mux.Handle("/", api.Config.Handler)
+	mux.HandleFunc("POST /demo/hosts/kvm-001/mains/{state}", func(_ http.ResponseWriter, r *http.Request) { cut.Store(r.PathValue("state") == "off") })
+	mux.HandleFunc("GET /demo/hosts", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = fmt.Fprintf(w, `{"hosts": [{"host": "kvm-001", "mains": %[1]t, "power": %[1]t, "bmc": %[1]t, "agent": %[1]t, "network": true, "storage": true}], "vms": [], "events": []}`, !cut.Load())
+	})
+	demo := httptest.NewServer(mux)
+	t.Cleanup(demo.Close)
+	p.do(chromedp.Navigate(demo.URL + "/?demo"))
+	p.press(`[aria-label="Cut mains (BMC too): kvm-001"]`)
+	p.until("power, agent and BMC cannot come back without mains", has(3, "[data-fault]:disabled"))
+	p.look("machine room")
+	p.press(`[aria-label="Restore mains: kvm-001"]`)
+	p.until("all switches work again", has(0, "[data-fault]:disabled"))
 }

@@ -34,7 +34,7 @@ import { plural } from "./words.js";
 /** @typedef {{head: string, descending: boolean, filter: string, page: number}} State */
 
 const PAGE_SIZE = 100;
-const FILTER_ABOVE = 10; // rows
+const FILTER_ABOVE = 12; // rows
 
 const collator = new Intl.Collator(undefined, { numeric: true, sensitivity: "base" });
 
