@@ -40,8 +40,9 @@ export function hostNames(hosts = []) {
   return hosts.length === 0 ? "cluster" : hosts.slice(0, NAMED_HOSTS).join(", ") + more;
 }
 
-/** @type {(command: string) => HTMLElement} One click selects all of it. */
-export const commandLine = (command) => el("code", { class: "command" }, command);
+/** @type {(command: string, button: HTMLElement | null | false) => HTMLElement} A command to copy, and the button that does the same. */
+export const commandWithButton = (command, button) =>
+  el("div", { class: "next-step" }, el("code", { class: "command" }, command), button && [el("span", { class: "dim" }, "or"), button]);
 
 /**
  * @param {string} path

@@ -2,7 +2,7 @@
 
 import { button } from "./actions.js";
 import { el } from "./dom.js";
-import { commandLine } from "./format.js";
+import { commandWithButton } from "./format.js";
 
 /**
  * @typedef {object} ActionRequired
@@ -52,5 +52,5 @@ export function actionsRequired(list, buttons = true) {
   return (list || []).map((a) => el("div", { class: "note bad required", "data-key": ["required", a.reason, a.host, a.command].join(" ") },
     el("p", null, el("b", null, "Action required. "), a.summary),
     el("p", null, a.advice, ":"),
-    el("div", { class: "next-step" }, buttons && stepButton(a), commandLine(a.command))));
+    commandWithButton(a.command, buttons && stepButton(a))));
 }

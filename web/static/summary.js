@@ -1,7 +1,7 @@
 // A summary: what happened, which VMs are affected, and what to do, with the button for it.
 
 import { el } from "./dom.js";
-import { commandLine } from "./format.js";
+import { commandWithButton } from "./format.js";
 import { actionsRequired, commandButton, stepButton } from "./required.js";
 
 /**
@@ -41,7 +41,7 @@ export function sentences(summary, required = []) {
       line("What happened", null, summary.happened),
       summary.affected && line("Affected VMs", null, summary.affected),
       line("What to do", summary.severity === "critical" ? "required" : null, summary.next,
-        command && el("div", { class: "next-step" }, own ? stepButton(own) : commandButton(command), commandLine(command)))),
+        command && commandWithButton(command, own ? stepButton(own) : commandButton(command)))),
     ...actionsRequired(required.filter((a) => a.command !== command)),
   ];
 }
