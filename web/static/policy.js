@@ -29,7 +29,7 @@ const LISTS = {
 };
 
 // unsaid tells what counts for a field that has no value.
-export const unsaid = (name) => ({ allowed_hosts: "Any host", preferred_hosts: "No preference", groups: "None", start_after: "No other VM" })[name] || "As configured for the cluster";
+export const unsaid = (name) => ({ allowed_hosts: "Any host", preferred_hosts: "No preference", groups: "None", start_after: "No other VM" })[name] || "As in Haven's configuration";
 
 // policyWords tells a policy's fields in words: name, value.
 export function policyWords(policy) {
@@ -53,7 +53,7 @@ export async function askPolicy(vm) {
   const list = (name) => (said[name] ? said[name].map(LISTS[name][2]).join(", ") || "none" : "");
   ask({
     title: `Policy of ${detail.name}`, submit: "Save",
-    says: ["These settings override the VM's libvirt definition. Saving does not restart the VM."],
+    says: ["These settings override the policy in the VM's libvirt definition. Saving does not restart the VM."],
     fields: [
       ...Object.entries(CHOICES).map(([name, [label, options]]) => ({ name, label, value: said[name] || "", hint: now(name, words[name]), options: [["", "Not set here"], ...options.map((o) => [o, choiceText(name, o)])] })),
       { name: "restarts_in_place", label: "Restarts per hour on the same host", number: true, min: 0, max: 100, value: said.restarts_in_place, hint: now("restarts_in_place", words.restarts_in_place) },
@@ -89,7 +89,7 @@ export async function askProtection(vm) {
     ],
     fields: [{
       name: "protect", label: "Protection", value: wish === undefined || wish === null ? "default" : wish ? "yes" : "no",
-      options: [["default", "As configured for the cluster"], ["yes", "Protected"], ["no", "Not protected"]],
+      options: [["default", "As in Haven's configuration"], ["yes", "Protected"], ["no", "Not protected"]],
     }, { name: "reason", label: "Reason (optional)" }],
     send: (v) => act(vmPath(vm) + "/policy", { protect: v.protect, reason: v.reason }).then(() => undefined),
     done: `The protection setting of ${detail.name} is saved.`,
