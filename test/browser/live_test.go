@@ -44,7 +44,7 @@ func (s *suite) recovery(t *testing.T) {
 	host.PowerOff()
 	p.until("the top of the page has the command", says("#next code", "haven fence confirm "+name))
 	p.until("the host is dark", says(card(host.ID)+".dark", "Failed"))
-	p.until("its VMs are down on it", has(len(its), card(host.ID)+` .vm[data-state="down"]`))
+	p.until("its VMs are presumed down on it", has(len(its), card(host.ID)+" .vm.is-bad")+" && "+says(card(host.ID), "presumed down"))
 	p.until("the dead BMC is not shown as on", says(card(host.ID)+` [data-path="bmc"].broken`, "reachable"))
 	p.until("the panel names the VMs", says(".summary", vmName(int(its[0][len(its[0])-1]-'1'))))
 	for _, wrong := range []string{"was sent", "it had no protected VM", "nothing had to start"} {

@@ -101,7 +101,7 @@ func healthyMap(zones, hosts, vmsEach int) client.Map {
 	return m
 }
 
-// loseMains makes a host and its BMC silent, and its VMs down.
+// loseMains makes a host and its BMC silent, so that its VMs are presumed down.
 func loseMains(h *client.MapHost) {
 	h.State, h.Verdict = client.HostDown, haven.VerdictFailed
 	for i := range h.Paths[:3] {
@@ -109,7 +109,7 @@ func loseMains(h *client.MapHost) {
 	}
 	h.Paths[3].State, h.Paths[3].Text = client.PathUnknown, "Unreachable"
 	for i := range h.VMs {
-		h.VMs[i].State = client.RunDown
+		h.VMs[i].State = client.RunUnknown
 	}
 }
 

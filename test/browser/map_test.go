@@ -45,7 +45,7 @@ func (s *suite) largeMap(t *testing.T) {
 		t.Errorf("the hosts that need attention are %s, want kvm-171, then kvm-061", got)
 	}
 	p.until("they come first", `document.querySelector("#map .host").dataset.key === "kvm-171"`)
-	p.until("the VMs that are down are named", says(card("kvm-171"), "20 VMs down")+" && "+says(card("kvm-171"), "vm-3420 down"))
+	p.until("the VMs that are down are named", says(card("kvm-171"), "20 VMs presumed down")+" && "+says(card("kvm-171"), "vm-3420 presumed down"))
 	p.until("the map is one tab stop", has(1, `#map a:not([tabindex="-1"])`))
 	p.picture("large map")
 	p.size(390, 844)
@@ -168,7 +168,7 @@ func (s *suite) mapStates(t *testing.T) {
 	p, _ := s.openMock(t, m)
 	for host, words := range map[haven.HostID][]string{
 		"kvm-001": {"master", "Healthy", "236 of 256 GiB", "10 %", "4 VMs running", "Network", "nfs1", "ceph", "BMC", "No watchdog"},
-		"kvm-002": {"Failed", "Memory no data", "4 VMs down", "ceph No heartbeat", "BMC Unreachable"},
+		"kvm-002": {"Failed", "Memory no data", "4 VMs presumed down", "ceph No heartbeat", "BMC Unreachable"},
 		"kvm-003": {"Maintenance", "vm-0009 migrating to kvm-001"},
 		"kvm-004": {"vm-0013 nova", "vm-0014 unprotected", "vm-0015 stopped", "vm-0016 paused"},
 		"kvm-006": {"witness"},

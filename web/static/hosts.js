@@ -6,7 +6,7 @@ import { paragraphs } from "./banner.js";
 import { dim, el, facts, link, part, section, word } from "./dom.js";
 import { observations } from "./evidence.js";
 import { duration } from "./format.js";
-import { MAP, PATH_TONES, VM_TONES, hostState, pathName, urgency, vmStates } from "./map-model.js";
+import { MAP, PATH_TONES, VM_TONES, hostState, pathName, urgency, vmState, vmStates } from "./map-model.js";
 import { canFail } from "./map-panel.js";
 import { actionsRequired } from "./required.js";
 import { deviceButtons, hostFencing, settingsNeeds } from "./settings.js";
@@ -145,7 +145,7 @@ function evidence(host) {
 /** @param {string} id */
 function vmSection(id) {
   if (!onMap(id)) return section("VMs", el("p", null, link("vms?q=" + encodeURIComponent(id), `Show the VMs on ${id}`)));
-  const its = onMap(id).vms || [];
+  const its = (onMap(id).vms || []).map((vm) => ({ ...vm, state: vmState(vm, onMap(id)) }));
   return part("VMs", `VMs (${its.length})`, table("VMs on " + id, ["VM", "State", "Protection", "#Memory"], its.map((vm) => ({
     key: vm.vm, sort: { 3: vm.memory_mib },
     cells: [link("vms/" + vm.vm, vm.name), [word(vm.state, VM_TONES[vm.state]), " ", vm.why], vm.unprotected ? "not protected" : vm.manager ? "protected through " + vm.manager : "protected", memory(vm.memory_mib)],

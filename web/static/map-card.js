@@ -2,7 +2,7 @@
 // One host on the map: its state, memory and CPU, VMs and paths.
 
 import { el, word } from "./dom.js";
-import { PATH_TONES, VM_TONES, hostState, isBroken, isDark, isQuiet, mapAddress, pathName, vmMatches, vmStates } from "./map-model.js";
+import { PATH_TONES, VM_TONES, hostState, isBroken, isDark, isQuiet, mapAddress, pathName, vmMatches, vmState, vmStates } from "./map-model.js";
 import { memory, plural } from "./words.js";
 
 /** @typedef {import("./map-model.js").MapHost} MapHost */
@@ -118,17 +118,18 @@ const bar = (label, value, max, text, added = 0) => [
  * @returns {HTMLElement}
  */
 function tile(vm, host, drawing) {
-  const found = vmMatches(drawing.filter, vm);
+  const state = vmState(vm, host);
+  const found = vmMatches(drawing.filter, vm, host);
   const planned = host.host === drawing.selected ? drawing.plan.find((p) => p.vm === vm.vm) : undefined;
   const stranded = Boolean(planned && !planned.to && !planned.recovered_by);
   const from = (vm.from !== host.host && vm.from) || "";
   const named = !drawing.dense || found || !isQuiet(vm) || from !== "" || stranded;
-  const note = stranded ? "would stay down" : tileNote(vm, from);
+  const note = stranded ? "would stay down" : tileNote({ ...vm, state }, from);
   const obvious = !stranded && host.state !== "up" && (vm.state === "down" || vm.state === "unknown"); // The card says so for all its VMs.
-  const classes = ["vm", "is-" + (stranded ? "bad" : VM_TONES[vm.state] || "none"), !named && "dot", vm.unprotected && "unprotected", found && "found", from && "moved"];
+  const classes = ["vm", "is-" + (stranded ? "bad" : VM_TONES[state] || "none"), !named && "dot", vm.unprotected && "unprotected", found && "found", from && "moved"];
   return el("a", {
     class: classes.filter(Boolean).join(" "), href: "#/vms/" + encodeURIComponent(vm.vm), tabindex: "-1", "data-key": vm.vm, "data-state": vm.state, "aria-hidden": !named && "true",
-    title: [vm.name, vm.state, memory(vm.memory_mib), vm.unprotected && "not protected", vm.manager && `managed by ${vm.manager}`, vm.why].filter(Boolean).join(", "),
+    title: [vm.name, state, memory(vm.memory_mib), vm.unprotected && "not protected", vm.manager && `managed by ${vm.manager}`, vm.why].filter(Boolean).join(", "),
   }, named && [el("span", { class: "vm-name" }, vm.name), note && [" ", el("small", { class: obvious && "unseen" }, note)]]);
 }
 

@@ -83,7 +83,10 @@ export function hostState(host) {
 }
 
 /** @type {Object<string, string>} */
-export const VM_TONES = { running: "good", migrating: "busy", starting: "busy", paused: "warn", unknown: "warn", down: "bad", stopped: "none" };
+export const VM_TONES = { running: "good", migrating: "busy", starting: "busy", paused: "warn", unknown: "warn", down: "bad", "presumed down": "bad", stopped: "none" };
+
+/** @type {(vm: MapVM, host: MapHost) => string} a VM is known to be down only once its failed host is confirmed off */
+export const vmState = (vm, host) => (vm.state === "unknown" && host.state === "down" ? "presumed down" : vm.state);
 
 /** @type {Object<string, string>} */
 export const PATH_TONES = { ok: "good", warn: "warn", down: "bad", off: "bad", unknown: "warn", none: "none" };
@@ -115,15 +118,15 @@ export function urgency(host) {
 /** @type {(filter: string, host: MapHost) => boolean} */
 const hostMatches = (filter, host) => matches(filter, host.host, host.zone, hostState(host)[0], host.verdict, host.role === "witness" && "witness", host.vote === "master" && "master");
 
-/** @type {(filter: string, vm: MapVM) => boolean} */
-export const vmMatches = (filter, vm) => filter.trim() !== "" && matches(filter, vm.name, vm.state, vm.manager, vm.unprotected && "unprotected");
+/** @type {(filter: string, vm: MapVM, host: MapHost) => boolean} */
+export const vmMatches = (filter, vm, host) => filter.trim() !== "" && matches(filter, vm.name, vmState(vm, host), vm.manager, vm.unprotected && "unprotected");
 
 /**
  * @param {MapHost[]} hosts
  * @param {string} filter
  * @returns {MapHost[]} the hosts that match, or have a VM that does
  */
-export const filtered = (hosts, filter) => hosts.filter((host) => !filter || hostMatches(filter, host) || (host.vms || []).some((vm) => vmMatches(filter, vm)));
+export const filtered = (hosts, filter) => hosts.filter((host) => !filter || hostMatches(filter, host) || (host.vms || []).some((vm) => vmMatches(filter, vm, host)));
 
 /** @type {(hosts: MapHost[]) => number} */
 export const countVMs = (hosts) => hosts.reduce((sum, host) => sum + (host.vms || []).length, 0);
@@ -146,8 +149,8 @@ export function departures(hosts) {
  * @returns {string} how many VMs the host has in each state, such as "2 VMs down, 1 stopped"; empty without VMs
  */
 export function vmStates(host) {
-  const states = ["down", "unknown", "paused", "starting", "migrating", "running", "stopped"];
-  return states.map((state) => ({ state, n: (host.vms || []).filter((vm) => vm.state === state).length })).filter(({ n }) => n > 0)
+  const states = ["down", "presumed down", "unknown", "paused", "starting", "migrating", "running", "stopped"];
+  return states.map((state) => ({ state, n: (host.vms || []).filter((vm) => vmState(vm, host) === state).length })).filter(({ n }) => n > 0)
     .map(({ state, n }, i) => `${i === 0 ? plural(n, "VM") : n} ${state === "unknown" ? "in an unknown state" : state}`).join(", ");
 }
 

@@ -4,7 +4,7 @@
 import { live, value } from "./api.js";
 import { SEVERITY_TONES, firstProblem, paragraphs, summariesOf } from "./banner.js";
 import { el, link, word } from "./dom.js";
-import { VM_TONES, hostState, isDark, mapAddress } from "./map-model.js";
+import { VM_TONES, hostState, isDark, mapAddress, vmState } from "./map-model.js";
 import { vmList, whatIfSection } from "./whatif.js";
 import { clock, plural } from "./words.js";
 
@@ -34,7 +34,7 @@ export function hostPanel(host, answer, query) {
     summary && paragraphs(summary, value("/v1/status"), true),
     host.role === "witness" && el("p", null, "A witness votes and runs no VMs."),
     canFail(host) && whatIfSection(host.host, answer, query),
-    !answer && vmList("vms", "VMs on this host", host.vms || [], (vm) => [word(vm.state, VM_TONES[vm.state]), vm.why && el("span", { class: "why" }, vm.why)])));
+    !answer && vmList("vms", "VMs on this host", host.vms || [], (vm) => [word(vmState(vm, host), VM_TONES[vmState(vm, host)]), vm.why && el("span", { class: "why" }, vm.why)])));
 }
 
 /**
