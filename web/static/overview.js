@@ -21,7 +21,7 @@ export const overview = {
   render: (_, query) => {
     const status = value("/v1/status");
     if (!status) return el("p", { class: "dim" }, "Loading …");
-    return [tiles(status), stage(status, query), held(status)];
+    return [tiles(status), stage(status, query)];
   },
 };
 
@@ -37,7 +37,7 @@ function stage(status, query) {
   return el("div", { class: "stage", "data-key": "stage" },
     el("div", { "data-key": "main" },
       map && query.get("host") && !host && el("p", { class: "note warn", "data-key": "unknown" }, `There is no host named "${query.get("host")}".`),
-      map ? clusterMap(map, query, (answer && chosenCase(answer, query).vms) || []) : noMap(), room()),
+      map ? clusterMap(map, query, (answer && chosenCase(answer, query).vms) || []) : noMap(), room(), held(status)),
     host ? hostPanel(host, answer, query) : newsPanel(status));
 }
 
