@@ -130,7 +130,7 @@ func (f *fetched) next() error {
 	defer s.close()
 	doc, err := s.get(client.PathRecording(f.id, f.at))
 	if errors.Is(err, haven.ErrNotFound) {
-		return fmt.Errorf("no file or recorded incident is named %s: %w; 'haven explain INCIDENT' lists the hosts that have a recording", f.id, err)
+		return fmt.Errorf("no file or recorded incident is named %s: %w; 'haven explain INCIDENT --verbose' shows which host has the recording", f.id, err)
 	}
 	if err != nil {
 		return err
