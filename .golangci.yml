@@ -137,9 +137,10 @@ linters:
       - path: ^internal/sys/service/
         linters: [forbidigo]
         text: os\.
+      # Parses the flag set that a main function passes in.
       - path: ^internal/sys/stdflag/
         linters: [forbidigo]
-        text: flag\.
+        text: only main has flags
       # netx is the door itself.
       - path: ^internal/netx/
         linters: [forbidigo]

@@ -116,9 +116,9 @@ func explainArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
 			return notOneOf("argument", args[0], c.ValidArgs)
 		}
 		usage := "usage: " + strings.TrimSuffix(c.UseLine(), " [flags]")
-		for n := len(args) - 1; n >= 0; n-- {
+		for n, arg := range slices.Backward(args) {
 			if check(c, args[:n]) == nil {
-				return usagef("unexpected argument %q; %s", args[n], usage)
+				return usagef("unexpected argument %q; %s", arg, usage)
 			}
 		}
 		wanted := slices.DeleteFunc(placeholders(c), func(w string) bool { return strings.HasPrefix(w, "[") })

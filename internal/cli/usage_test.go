@@ -96,7 +96,7 @@ func TestUsageErrors(t *testing.T) {
 		"vm set web priorty=high":              `priorty: unknown field; did you mean "priority"?`,
 		"vm unset web gruops":                  `did you mean "groups"?`,
 		"vm set web priority=hihg":             `did you mean "high"?`,
-		"vm set web groups=a/keep-appart":      `did you mean "keep-apart"?`,
+		"vm set web groups=a/keep-aprat":       `did you mean "keep-apart"?`,
 		"maintenance off KVM_03":               `did you mean "kvm-03"?`,
 		"vm set":                               "missing VM and FIELD=VALUE; usage: haven vm set VM FIELD=VALUE…",
 		"store check":                          "missing NAME or PATH",

@@ -21,7 +21,9 @@ func TestTally(t *testing.T) {
 		{[]client.WhatIfVM{{To: "h1", Runs: 300}}, nil, client.OutcomeRecovers, "1 VM would restart in about 1 s"},
 		{[]client.WhatIfVM{moves, moves}, nil, client.OutcomeRecovers, "both VMs would restart in about 12 s"},
 		{
-			[]client.WhatIfVM{moves, moves, moves}, []client.LockWait{{End: client.LockEndUnknown}}, client.OutcomeRecovers,
+			[]client.WhatIfVM{moves, moves, moves},
+			[]client.LockWait{{End: client.LockEndUnknown}},
+			client.OutcomeRecovers,
 			"all 3 VMs would restart in about 12 s, plus an unknown wait for disk locks",
 		},
 		{[]client.WhatIfVM{moves, {}}, nil, client.OutcomePartial, "1 VM would restart in about 12 s; 1 VM would stay down"},

@@ -18,9 +18,22 @@ type vmSpec struct {
 // siteVMs returns n VMs such as a small company runs.
 func siteVMs(n int) []vmSpec {
 	kinds := []vmSpec{
-		{"db", 16, 8}, {"web", 4, 2}, {"mail", 8, 4}, {"erp", 12, 4}, {"dns", 1, 1},
-		{"web", 4, 2}, {"ldap", 2, 2}, {"git", 8, 4}, {"dns", 1, 1}, {"db", 16, 8},
-		{"vpn", 1, 1}, {"ci", 12, 6}, {"web", 4, 2}, {"wiki", 2, 1}, {"files", 6, 2}, {"metrics", 8, 4},
+		{"db", 16, 8},
+		{"web", 4, 2},
+		{"mail", 8, 4},
+		{"erp", 12, 4},
+		{"dns", 1, 1},
+		{"web", 4, 2},
+		{"ldap", 2, 2},
+		{"git", 8, 4},
+		{"dns", 1, 1},
+		{"db", 16, 8},
+		{"vpn", 1, 1},
+		{"ci", 12, 6},
+		{"web", 4, 2},
+		{"wiki", 2, 1},
+		{"files", 6, 2},
+		{"metrics", 8, 4},
 	}
 	all, count := make([]vmSpec, n), map[string]int{}
 	for i := range all {
