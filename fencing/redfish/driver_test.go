@@ -178,7 +178,7 @@ func TestNew(t *testing.T) {
 		{"IPv4 with port", func(c *redfish.Config) { c.Address = "10.1.0.11:8443" }, "=10.1.0.11:8443"},
 		{"IPv6 in brackets", func(c *redfish.Config) { c.Address = "[fd00::1]" }, "=[fd00::1]:443"},
 		{"IPv4 written as IPv6 is the same address", func(c *redfish.Config) { c.Address = "::ffff:10.1.0.11" }, "=10.1.0.11:443"},
-		{"name", func(c *redfish.Config) { c.Address = "bmc-1.example" }, "literal IP"},
+		{"name", func(c *redfish.Config) { c.Address = "bmc-1.example" }, "must be an IP address"},
 		{"port 0", func(c *redfish.Config) { c.Address = "10.1.0.11:0" }, "port 0"},
 		{"no pin and no authority", func(c *redfish.Config) { c.Pin = "" }, "a CA or a certificate pin"},
 		{"short pin", func(c *redfish.Config) { c.Pin = pin[2:] }, "64 hexadecimal"},

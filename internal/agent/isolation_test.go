@@ -82,7 +82,7 @@ func TestAgentKnowsThatItIsIsolated(t *testing.T) {
 // TestNoMeansToPing (P5): without them the old rule stands, and it is told why.
 func TestNoMeansToPing(t *testing.T) {
 	a := run(t, partsWith(t, 71, 2))
-	if st := until(t, a, isolation.Isolated); !strings.Contains(st.Sentence, "no means") {
+	if st := until(t, a, isolation.Isolated); !strings.Contains(st.Sentence, "cannot send pings") {
 		t.Errorf("status: %s", st.Sentence)
 	}
 }
