@@ -23,6 +23,23 @@ func whatIf(c *sim.Cluster, host *sim.Host, cause string) (w client.WhatIf, foun
 	return w, found
 }
 
+// furtherElections waits for the successor of a master that has just failed, and returns the time
+// that split votes cost. An estimate assumes that the first election succeeds, but two followers
+// that time out together each vote for themselves, and the next try is at least a second later.
+func furtherElections(c *sim.Cluster, failed *sim.Host, estimate time.Duration) time.Duration {
+	const earliestFirst, latestFirst, earliestSecond = 800 * time.Millisecond, 1400 * time.Millisecond, 1800 * time.Millisecond
+	begun := time.Now()
+	c.Until("another master", time.Minute, func() bool { m := c.Master(); return m != nil && m != failed })
+	took := time.Since(begun)
+	if estimate < earliestFirst || estimate > latestFirst || took < earliestFirst || took > latestFirst && took < earliestSecond {
+		c.Broken("the election took %s; the what-if expected %s", took, estimate)
+	}
+	if took < earliestSecond {
+		return 0
+	}
+	return took - estimate
+}
+
 // What the what-if view says is what then happens: the hosts, the proof, and roughly the time.
 func TestWhatIfComesTrue(t *testing.T) {
 	for _, tt := range []struct {
@@ -56,6 +73,9 @@ func TestWhatIfComesTrue(t *testing.T) {
 				} else {
 					victim.PowerOff(tt.cause == "mains-lost")
 				}
+				if tt.master {
+					failed = failed.Add(furtherElections(c, victim, w.Election.Duration()))
+				}
 				c.Until("the VMs where the what-if had them", 3*time.Minute, func() bool {
 					return !slices.ContainsFunc(said.VMs, func(vm client.WhatIfVM) bool { return !slices.Equal(c.World.RunsOn(vm.VM), []haven.HostID{vm.To}) })
 				})
@@ -63,8 +83,7 @@ func TestWhatIfComesTrue(t *testing.T) {
 				if took := time.Since(failed); said.Total.Duration() < took-3*time.Second || said.Total.Duration() > took+10*time.Second {
 					c.Broken("it took %s; the what-if said %+v", took, said)
 				}
-				// A split vote delays the real proof, so for the master only an estimate that is too long counts.
-				if late := time.Since(failed) - said.Proved.Duration(); tt.cause == "power-lost" && (late < -time.Second || late > time.Second && !tt.master) {
+				if late := time.Since(failed) - said.Proved.Duration(); tt.cause == "power-lost" && late.Abs() > time.Second {
 					c.Broken("it took %s; the what-if expected the proof after %d ms", time.Since(failed), said.Proved)
 				}
 			}
