@@ -27,14 +27,14 @@ func whatIf(c *sim.Cluster, host *sim.Host, cause string) (w client.WhatIf, foun
 // that split votes cost. An estimate assumes that the first election succeeds, but two followers
 // that time out together each vote for themselves, and the next try is at least a second later.
 func furtherElections(c *sim.Cluster, failed *sim.Host, estimate time.Duration) time.Duration {
-	const earliestFirst, latestFirst, earliestSecond = 800 * time.Millisecond, 1400 * time.Millisecond, 1800 * time.Millisecond
+	const earliestFirst, latestFirst, earliestRetry = 800 * time.Millisecond, 1400 * time.Millisecond, 1800 * time.Millisecond
 	begun := time.Now()
 	c.Until("another master", time.Minute, func() bool { m := c.Master(); return m != nil && m != failed })
 	took := time.Since(begun)
-	if estimate < earliestFirst || estimate > latestFirst || took < earliestFirst || took > latestFirst && took < earliestSecond {
+	if estimate < earliestFirst || estimate > latestFirst || took < earliestFirst || took > latestFirst && took < earliestRetry {
 		c.Broken("the election took %s; the what-if expected %s", took, estimate)
 	}
-	if took < earliestSecond {
+	if took < earliestRetry {
 		return 0
 	}
 	return took - estimate
