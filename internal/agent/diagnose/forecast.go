@@ -26,7 +26,7 @@ type Forecast struct {
 
 // Forecast simulates the failure of a hypervisor like a drill, but relies on the latest regular
 // tests: it contacts no fence device or cloud manager, and probes no host. Agents are only asked
-// about their mounts and which disks they can read. One forecast is computed at a time.
+// about their mounts and which disks they can read. One forecast is computed at a time, within a budget.
 func (dr *Doctor) Forecast(ctx context.Context, host haven.HostID, causes ...drill.Cause) (f Forecast, err error) {
 	m := dr.d.Master.CurrentTerm()
 	if m == nil || m.LastInput() == nil {
@@ -36,8 +36,12 @@ func (dr *Doctor) Forecast(ctx context.Context, host haven.HostID, causes ...dri
 	case dr.forecasting <- struct{}{}:
 		defer func() { <-dr.forecasting }()
 	case <-ctx.Done():
-		return f, fmt.Errorf("the master is busy with other simulations; try again: %w", haven.ErrUnavailable)
+		return f, errBusy()
 	}
+	if !dr.budget.wait(ctx) {
+		return f, errBusy()
+	}
+	defer dr.budget.charge(time.Now())
 	f.Locks = dr.LockWaits(ctx, []haven.HostID{host})
 	s := dr.newScene(m, host, &probeLog{})
 	s.Ask, s.Locks = guessedAsk, drillLocks(f.Locks)
@@ -64,6 +68,10 @@ func (dr *Doctor) Forecast(ctx context.Context, host haven.HostID, causes ...dri
 		}
 	}
 	return f, nil
+}
+
+func errBusy() error {
+	return fmt.Errorf("the master is busy with other simulations; try again: %w", haven.ErrUnavailable)
 }
 
 func errNoMaster() error {

@@ -56,6 +56,7 @@ type Doctor struct {
 
 	examining   chan struct{} // holds a token during an examination of all hosts
 	forecasting chan struct{} // holds a token during a forecast
+	budget      budget        // of forecasts; owned by the holder of that token
 }
 
 // New returns the part without starting it. It does no I/O.

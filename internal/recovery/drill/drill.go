@@ -261,9 +261,21 @@ func (p *play) decide(ctx context.Context, after time.Duration, in recovery.Inpu
 		if !taken {
 			return nil
 		}
-		p.changed = after
+		if p.changed = after; out.Wake >= pace && !slices.ContainsFunc(out.Commands, leadsOn) {
+			return nil
+		}
 	}
 	return nil
+}
+
+// leadsOn reports whether a command does more than keep a record. A step looks at every VM of the
+// cluster, so none is spent on a record.
+func leadsOn(c ledger.Command) bool {
+	switch c.(type) {
+	case ledger.RecordDecisions, ledger.NoteIncident:
+		return false
+	}
+	return true
 }
 
 // noteProof records when the incident got its proof.
@@ -346,7 +358,11 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 	case recovery.Examine:
 		d.Readable, takes, d.Err = p.s.Examine(ctx, act.Host, act.Disks)
 	case recovery.Send:
-		p.send(after, act, &d)
+		if repeated := p.send(after, act, &d); repeated { // Its answer is no news, and waits for the next step.
+			d.Begun = p.s.Now.Add(after)
+			p.done = append(p.done, d)
+			return
+		}
 	default:
 		d.Err = errNotDone
 	}
@@ -355,7 +371,7 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 
 // send is an order that its host accepts, and carries out in the usual time. It fails
 // while the VM's disks are locked.
-func (p *play) send(after time.Duration, act recovery.Send, d *recovery.Done) {
+func (p *play) send(after time.Duration, act recovery.Send, d *recovery.Done) (repeated bool) {
 	var o haven.Order
 	var info haven.VMInfo
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -367,7 +383,7 @@ func (p *play) send(after time.Duration, act recovery.Send, d *recovery.Done) {
 	report := haven.OrderReport{Boot: o.TargetBoot, State: o.TargetState, Order: o.ID, VM: o.VM, Epoch: o.Epoch, Status: haven.OrderAccepted}
 	d.Report = &report
 	if p.sent[o.ID] {
-		return
+		return true
 	}
 	p.sent[o.ID] = true
 	lock, delay := p.lockOn(act.VM, after)
@@ -384,6 +400,7 @@ func (p *play) send(after time.Duration, act recovery.Send, d *recovery.Done) {
 		v.Orders = append(slices.DeleteFunc(slices.Clone(v.Orders), func(r haven.OrderReport) bool { return r.VM == report.VM }), report)
 		p.hosts[act.Host] = v
 	})
+	return false
 }
 
 // incident is that of the host that fails, the newest.

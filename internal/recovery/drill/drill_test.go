@@ -43,7 +43,7 @@ func evidence(at time.Duration) detector.Input {
 }
 
 // scene is a cluster of three hosts, of which c runs a VM and has a good board.
-func scene(t *testing.T, more ...ledger.Command) Scene {
+func scene(t testing.TB, more ...ledger.Command) Scene {
 	t.Helper()
 	start := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	s := Scene{
