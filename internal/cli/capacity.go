@@ -85,7 +85,7 @@ func (a *app) showSurvival(c client.Capacity) {
 			notes = append(notes, fmt.Sprintf("%s, %s: %s", vm.Name, memory(vm.MemoryMiB), plain.Clause(vm.Why, nil)))
 		}
 		if more := l.Count - len(l.VMs); more > 0 {
-			notes = append(notes, fmt.Sprintf("and %d more", more))
+			notes = append(notes, fmt.Sprintf("and %d more; for all, run: haven plan --fail %s", more, strings.ReplaceAll(hostList(l.Hosts), " ", "")))
 		}
 		if l.Proof == "plan" {
 			notes = append(notes, "they would all fit in another arrangement, but Haven's planner does not find it")

@@ -45,7 +45,11 @@ func (a *app) showReadiness(r *client.Readiness) {
 	a.printf("\n")
 	labels := map[client.ProblemLevel]string{client.LevelBlocking: "PROBLEM", client.LevelPending: "Pending", client.LevelWarning: "Warning"}
 	for _, p := range r.Problems {
-		a.field(labels[p.Level], p.Text())
+		text := p.Text()
+		if len(p.Hosts) > 0 { // Text names only the first hosts.
+			text = hostList(p.Hosts) + ": " + p.Detail
+		}
+		a.field(labels[p.Level], text)
 		if p.Fix != "" {
 			a.field("  Fix", p.Fix)
 		}

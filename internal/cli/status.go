@@ -171,7 +171,7 @@ func (a *app) held(h client.Held, summarised bool) string {
 	case h.Of == "host":
 		what = string(h.Host) + ": "
 	case h.Count > len(h.VMs):
-		what = fmt.Sprintf("%s and %d more: ", strings.Join(h.VMs, ", "), h.Count-len(h.VMs))
+		what = fmt.Sprintf("%s and %d more (see 'haven vms'): ", strings.Join(h.VMs, ", "), h.Count-len(h.VMs))
 	case len(h.VMs) > 0:
 		what = strings.Join(h.VMs, ", ") + ": "
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/suggest"
 )
 
 // Sender sends to one target. Send ends when its context does, and its errors
@@ -255,7 +256,7 @@ func (n *Notifier) Test(ctx context.Context, name, by string) ([]Outcome, error)
 		if len(names) == 0 {
 			return nil, fmt.Errorf("%w: none is configured", ErrNoTarget)
 		}
-		return nil, fmt.Errorf("%w: %q; there are %s", ErrNoTarget, name, strings.Join(names, ", "))
+		return nil, fmt.Errorf("%w: %q; there are %s%s", ErrNoTarget, name, strings.Join(names, ", "), suggest.Hint(name, names))
 	}
 	now := time.Now()
 	m := Message{Count: 1, Event: n.fill(Event{

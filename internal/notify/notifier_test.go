@@ -171,6 +171,9 @@ func TestTestOfTargets(t *testing.T) {
 		if len(good.got) != 1 || good.got[0].Kind != KindTest || !strings.Contains(good.got[0].Text, "maria") {
 			t.Errorf("%+v", good.got)
 		}
+		if _, err := n.Test(t.Context(), "mial", "maria"); !errors.Is(err, ErrNoTarget) || !strings.HasSuffix(err.Error(), `; did you mean "mail"?`) {
+			t.Errorf("a mistyped target: %v", err)
+		}
 		if _, err := n.Test(t.Context(), "nms", "maria"); !errors.Is(err, ErrNoTarget) || !strings.Contains(err.Error(), "mail, dead") {
 			t.Errorf("%v", err)
 		}
