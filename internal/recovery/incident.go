@@ -22,6 +22,8 @@ type incidentHandler struct {
 	verdicts map[haven.HostID]*verdictHistory
 	// troubledSince is since when a host's verdict has warranted an incident.
 	troubledSince map[haven.HostID]time.Time
+	// troubledBoot is the boot that troubledSince is about.
+	troubledBoot map[haven.HostID]haven.BootID
 	// rebootedSince is since when a host's helper has run in a boot that has not registered.
 	rebootedSince map[haven.HostID]time.Time
 	// watchdogRefreshed is when the watchdog status in an incident's hold was last updated.
@@ -40,6 +42,7 @@ func newIncidentHandler(
 		shutdowns:         shutdowns,
 		verdicts:          map[haven.HostID]*verdictHistory{},
 		troubledSince:     map[haven.HostID]time.Time{},
+		troubledBoot:      map[haven.HostID]haven.BootID{},
 		rebootedSince:     map[haven.HostID]time.Time{},
 		watchdogRefreshed: map[haven.IncidentID]time.Time{},
 	}
@@ -49,6 +52,10 @@ func newIncidentHandler(
 func (ih *incidentHandler) step(s *ledger.State, h *ledger.Host) {
 	view, judged := ih.in.Hosts[h.ID]
 	judged = judged && view.Boot == h.Boot
+	if ih.troubledBoot[h.ID] != h.Boot { // A new boot is suspect until its first report is evaluated.
+		ih.troubledBoot[h.ID] = h.Boot
+		delete(ih.troubledSince, h.ID)
+	}
 	trackSince(ih.troubledSince, h.ID, warrantsIncident(view.Verdict), ih.now)
 	if judged {
 		ih.recordShutOff(s, h, view)
