@@ -143,6 +143,9 @@ func TestAnsibleChecks(t *testing.T) {
 	c.play("--limit kvm-01 -e haven_cluster= -e haven_fence_action=of", false, "Set haven_cluster to", "Set haven_fence_action to")
 	c.play("--limit kvm-01 -e haven_package_dir="+c.dir, false, "must hold exactly one")
 	c.play("--check", true, "Would install", "Would create cluster prod on kvm-01", "Would join kvm-03")
+	c.inventory = strings.Replace(complete, "rack3", "rack3 ansible_become_method=broken", 1)
+	c.play("--check --limit kvm-01,kvm-02", false, "No member of cluster prod answers.*: kvm-03")
+	c.inventory = complete
 	for _, m := range c.hosts {
 		m.run("test ! -e /usr/bin/haven")
 	}

@@ -28,10 +28,11 @@
     haven_reached: "{{ haven_answers | selectattr('rc', 'defined') | list }}"
     haven_running: "{{ haven_reached | selectattr('rc', 'eq', 0) | list }}"
     haven_empty: "{{ haven_reached | selectattr('rc', 'eq', haven_no_cluster) | map(attribute='item') | list }}"
-    haven_doubtful: "{{ haven_answers | map(attribute='item') | reject('in', haven_empty) | list }}"
+    # An error of sudo on one host ends the loop above without any answer.
+    haven_doubtful: "{{ [] if haven_members else haven_hosts | reject('in', haven_others + haven_empty) | list }}"
     haven_matching: >-
       {{ haven_running | map(attribute='item') | zip(haven_running | map(attribute='stdout') | map('from_json'))
-         | selectattr('1.cluster', 'eq', haven_cluster | string) | map('first') | list }}
+         | selectattr('1.cluster', 'eq', haven_cluster | string) | rejectattr('1.stale', 'true') | map('first') | list }}
   block:
     - name: Refuse to create a second cluster
       ansible.builtin.fail:

@@ -15,7 +15,7 @@
       ansible.builtin.command:
         argv: [haven, status, -o, json]
       register: haven_status
-      until: haven_status.rc == 0
+      until: haven_status.rc == 0 and not (haven_status.stdout | from_json).stale | default(false)
       retries: 30
       delay: 2
       changed_when: false
