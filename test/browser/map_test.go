@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/performance"
@@ -29,6 +30,7 @@ func TestMap(t *testing.T) {
 		{"states", (*suite).mapStates},
 		{"hostile names", (*suite).mapNames},
 		{"older master", (*suite).mapOfOlderMaster},
+		{"no master", (*suite).mapWithoutMaster},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(s, t) })
 	}
@@ -245,6 +247,19 @@ func (s *suite) mapOfOlderMaster(t *testing.T) {
 	p.until("the missing map is explained", says("#view", "once the master is upgraded"))
 	p.view("#/hosts", "Hosts")
 	p.until("the list of hosts works", says("tbody", "failed")+" && "+says(`[data-label="BMC"]`, "unknown"))
+}
+
+// mapWithoutMaster: the page states nothing that it does not know, and outlives a mistyped address.
+func (s *suite) mapWithoutMaster(t *testing.T) {
+	p, api := s.openMock(t, healthyMap(1, 2, 1))
+	api.set("/v1/hosts", nil)
+	eval[chromedp.Void](p, `location.hash = "#/vms/50%"`)
+	p.until("the VM is not found", says("#view", "404"))
+	p.view("#/", "Overview")
+	api.set("/v1/status", client.Status{Stale: true, Hosts: 2, VMs: 2, DisarmedBy: "maria", DisarmedAt: time.Now()})
+	p.until("nothing is counted", says(`[data-key="Protected VMs running"]`, "not known")+" && "+says(`[data-key="Hosts healthy"]`, "not known"))
+	p.click(`.tiles [data-do="arm"]`)
+	p.until("no dialog claims that all hosts are up", says("body", "Not done: 404")+" && "+has(0, "dialog[open]"))
 }
 
 // BenchmarkLargeMap measures, for 200 hosts and 4000 VMs, the time from the start of a page load

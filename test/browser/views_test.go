@@ -186,6 +186,13 @@ func (s *suite) incidentOfOlderMaster(t *testing.T) {
 	p.view("#/incidents/i1", "kvm-002: failed")
 	p.until("the step has its button", has(1, sentence("What to do")+` [data-do="confirm-dead"]`))
 	p.until("the log is unfolded", says("#view", "as it was stored"))
+	api.set("/v1/incidents/i2", client.Incident{
+		ID: "i2", Host: "kvm-002", OpenedAt: time.Now(),
+		Summary:        client.Summary{Severity: client.SeverityCritical, Title: "kvm-002 is alive", Next: "Do not treat kvm-002 as off."},
+		ActionRequired: []client.ActionRequired{{Host: "kvm-002", Command: "haven fence confirm kvm-002", Step: "confirm-off"}},
+	})
+	p.view("#/incidents/i2", "kvm-002 is alive")
+	p.until("a summary can withhold the confirmation", says(sentence("What to do"), "Do not treat")+" && "+has(0, `.incident [data-do="confirm-dead"]`))
 	eval[chromedp.Void](p, `location.hash = "#/incidents/typo"`)
 	p.until("an unknown incident is reported", says("#view", "Cannot load this view: 404"))
 }

@@ -1,6 +1,6 @@
 // What operators can do, with the consequences named before it is done.
 
-import { act, knownAt, read, value } from "./api.js";
+import { act, failure, knownAt, read, value } from "./api.js";
 import { ask, tell } from "./dialog.js";
 import { el, word } from "./dom.js";
 import { runDrill } from "./drills.js";
@@ -201,10 +201,11 @@ document.addEventListener("click", (event) => {
   const pressed = event.target.closest("[data-do]");
   if (!pressed) return;
   // Dialogs describe hosts, and not every view keeps the list of hosts up to date.
-  const stale = ACTIONS[pressed.dataset.do].hosts && Date.now() - knownAt(["/v1/hosts"]) > HOSTS_MS;
+  const stale = ACTIONS[pressed.dataset.do].hosts && (failure("/v1/hosts") || Date.now() - knownAt(["/v1/hosts"]) > HOSTS_MS);
   const names = { ...pressed.dataset };
   (async () => {
     if (stale) await read("/v1/hosts");
+    if (stale && failure("/v1/hosts")) throw failure("/v1/hosts");
     await ACTIONS[names.do].run(names);
   })().catch((error) => tell(`Not done: ${error.message}`, "bad"));
 });

@@ -30,11 +30,20 @@ const OLD_MS = 12000;     // what is older is said to be old
 const VIEWS = { "": overview, hosts, vms, incidents, downtime, readiness, drills, capacity, stores, fencing, raft, audit, settings };
 const STATUS = "/v1/status";
 
+/** @type {(text: string) => string} A mistyped address must not stop the page. */
+function decoded(text) {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
+  }
+}
+
 // here is what the address asks for: #/VIEW/THING?QUERY.
 function here() {
   const [path, search] = location.hash.replace(/^#\/?/, "").split("?");
   const [name, ...rest] = path.split("/");
-  return { name: VIEWS[name] ? name : "", thing: decodeURIComponent(rest.join("/")), query: new URLSearchParams(search) };
+  return { name: VIEWS[name] ? name : "", thing: decoded(rest.join("/")), query: new URLSearchParams(search) };
 }
 
 function wanted() {
@@ -95,7 +104,7 @@ function renderHead(s) {
   }
   if (!s) return;
   const problem = firstProblem(s);
-  const tone = s.healthy ? "good" : s.vms_up < s.vms || problem?.severity === "critical" ? "bad" : "warn";
+  const tone = s.healthy ? "good" : (!s.stale && s.vms_up < s.vms) || problem?.severity === "critical" ? "bad" : "warn";
   $("health").className = tone;
   show($("sentence"), el("span", { class: "word " + tone }, problem && [el("b", null, problem.title + "."), " "], s.sentence));
   show($("next"), nextStep(s));

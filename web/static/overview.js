@@ -52,9 +52,10 @@ function tiles(s) {
   const tile = (name, to, text, tone, more) => el("div", { class: "tile", "data-key": name }, el("dt", null, to === null ? name : link(to, name)),
     el("dd", null, el("span", { class: "word " + tone }, text), more && [" ", more]));
   const c = s.capacity;
+  const count = (up, all, tone) => (s.stale ? ["not known", "none"] : [`${up} of ${all}`, up === all ? "good" : tone]); // Only the master can count.
   return el("dl", { class: "tiles", "data-key": "tiles" },
-    tile("Hosts healthy", "hosts", `${s.hosts_up} of ${s.hosts}`, s.hosts_up === s.hosts ? "good" : "warn"),
-    tile("Protected VMs running", "vms", `${s.vms_up} of ${s.vms}`, s.vms_up === s.vms ? "good" : "bad"),
+    tile("Hosts healthy", "hosts", ...count(s.hosts_up, s.hosts, "warn")),
+    tile("Protected VMs running", "vms", ...count(s.vms_up, s.vms, "bad")),
     tile("Open incidents", "incidents", s.incidents_open, s.incidents_open ? "busy" : "good"),
     tile("Spare capacity", "capacity", c ? { yes: "enough", no: "not enough" }[c.survives] || "not known" : "not checked", c ? { yes: "good", no: "bad" }[c.survives] || "none" : "none"),
     tile("Recovery", "readiness", ...recoveryState(s), button(s.armed ? "disarm" : "arm")));

@@ -28,7 +28,8 @@ export const severityOf = (summary) => SEVERITIES[summary.severity] || SEVERITIE
 
 /**
  * @param {Summary} summary
- * @param {ActionRequired[]} [required] entries with another command than the summary's are shown below it
+ * @param {ActionRequired[]} [required] entries with another command than the summary's are shown below it, except
+ *   confirmations: only the summary knows whether the host shows signs of life
  * @returns {HTMLElement[]}
  */
 export function sentences(summary, required = []) {
@@ -42,6 +43,6 @@ export function sentences(summary, required = []) {
       summary.affected && line("Affected VMs", null, summary.affected),
       line("What to do", summary.severity === "critical" ? "required" : null, summary.next,
         command && commandWithButton(command, own ? stepButton(own) : commandButton(command)))),
-    ...actionsRequired(required.filter((a) => a.command !== command)),
+    ...actionsRequired(required.filter((a) => a.command !== command && a.step !== "confirm-off")),
   ];
 }
