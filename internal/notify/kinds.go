@@ -197,7 +197,7 @@ func hostKinds() []Kind {
 	return []Kind{
 		{
 			KindIsolated, ClassHost, Critical, true, "{host} is cut off from the network",
-			"Check the network of {host}; its VMs keep running. For details, run there: haven status",
+			"Check the network of {host}. For details, run there: haven status",
 		},
 		{
 			KindCutOff, ClassHost, Critical, true, "{host} reaches no other host",

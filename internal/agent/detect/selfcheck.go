@@ -199,7 +199,7 @@ func (w *SelfWatch) publish(v *SelfView) {
 		case isolation.Partitioned:
 			log.Warn("this host's network works, but no other host answers", "why", plain.Clause(v.Why, nil))
 		case isolation.Isolated:
-			log.Warn("this host is isolated; its VMs keep running", "why", plain.Clause(v.Why, nil))
+			log.Warn("this host is isolated", "why", plain.Clause(v.Why, nil))
 		}
 	}
 	switch {

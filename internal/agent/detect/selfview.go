@@ -43,11 +43,13 @@ func (sc *SelfCheck) SelfHold() (haven.Hold, bool) {
 	}, true
 }
 
+const isolatedVMs = "Its VMs keep running, unless their isolation policy stops them."
+
 // SelfSummary describes this host's worst problem, or returns "".
 func (sc *SelfCheck) SelfSummary(v client.SelfView) string {
 	switch isolation.State(v.State) {
 	case isolation.Isolated:
-		return fmt.Sprintf("This host, %s, has been isolated since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), v.Why)
+		return fmt.Sprintf("This host, %s, has been isolated since %s: %s. %s", sc.d.Host, v.Since.Format(time.RFC3339), v.Why, isolatedVMs)
 	case isolation.Partitioned:
 		return fmt.Sprintf("This host, %s, has been cut off from all others since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), v.Why)
 	case isolation.Connected, isolation.Alone:
@@ -83,7 +85,7 @@ func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
 	case lost && v.State != sc.notified && now.Sub(v.Since) >= selfPatience:
 		sc.notified = v.State
 		if v.State == isolation.Isolated {
-			tell(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. Its VMs keep running.", sc.d.Host, plain.Clause(v.Why, nil)), v.Since)
+			tell(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. %s", sc.d.Host, plain.Clause(v.Why, nil), isolatedVMs), v.Since)
 		} else {
 			tell(notify.KindCutOff, fmt.Sprintf("%s is cut off from the other hosts, or they are down: %s.", sc.d.Host, plain.Clause(v.Why, nil)), v.Since)
 		}
