@@ -194,11 +194,13 @@ type Incident struct {
 	Hold    haven.Hold       `json:"hold,omitzero"`
 	// SuspectedAt is when the first path fell silent, OpenedAt when that
 	// became an incident; both by the master's clock.
-	SuspectedAt time.Time    `json:"suspected_at,omitzero"`
-	OpenedAt    time.Time    `json:"opened_at"`
-	ClosedAt    time.Time    `json:"closed_at,omitzero"`
-	Outcome     string       `json:"outcome,omitempty"`
-	Proof       *haven.Proof `json:"proof,omitempty"`
+	SuspectedAt time.Time `json:"suspected_at,omitzero"`
+	OpenedAt    time.Time `json:"opened_at"`
+	// FailedAt is when the host was found to have failed, if the incident began earlier with a lesser problem.
+	FailedAt time.Time    `json:"failed_at,omitzero"`
+	ClosedAt time.Time    `json:"closed_at,omitzero"`
+	Outcome  string       `json:"outcome,omitempty"`
+	Proof    *haven.Proof `json:"proof,omitempty"`
 	// PartialProof is the latest proof that freed some VMs without proving the host dead.
 	PartialProof *haven.Proof    `json:"partial_proof,omitempty"`
 	Attempts     []FenceAttempt  `json:"attempts,omitempty"`

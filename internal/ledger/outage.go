@@ -39,6 +39,21 @@ func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
 	vm.Outages = keepLast(append(slices.Clone(vm.Outages), o), MaxOutages)
 }
 
+// FailedAt returns when the host of an incident stopped showing signs of life. It is zero unless
+// the host has failed, and the incident began earlier with a lesser problem.
+func (s *State) FailedAt(in *Incident, now time.Time) time.Time {
+	if in.Proof != nil {
+		now = in.Proof.At
+	}
+	if !in.Verdict.Actionable() || !in.Open() && in.Proof == nil {
+		return time.Time{}
+	}
+	if since := s.silentSince(Freed{Host: in.Host, Boot: in.Boot, At: now}, in); since.After(in.OpenedAt) {
+		return since
+	}
+	return time.Time{}
+}
+
 // silentSince returns when a host whose VMs are being freed stopped showing signs of life. An
 // incident may be much older than that: VMs go on running on a host that only lost its agent.
 func (s *State) silentSince(why Freed, in *Incident) time.Time {

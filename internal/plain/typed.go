@@ -41,7 +41,7 @@ var steps = map[haven.Step]string{
 var proofs = map[haven.ProofKind]struct{ name, sentence string }{
 	haven.ProofPowerOff:   {"BMC power-off", "Confirmed off by its BMC"},
 	haven.ProofWatchdog:   {"watchdog", "Reset by its watchdog: no heartbeat before the deadline"},
-	haven.ProofDevice:     {"fence device", "Confirmed off by its fence device"},
+	haven.ProofDevice:     {"fence device", "Cut off from its storage by its fence device"},
 	haven.ProofOperator:   {"operator's confirmation", "Confirmed off by an operator"},
 	haven.ProofKdump:      {"crash dump", "Confirmed crashed: its crash kernel reported"},
 	haven.ProofReboot:     {"reboot", "Rebooted, so its VMs are no longer running there"},

@@ -70,6 +70,8 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 func checkOff(h client.Host, mayBoot bool) string {
 	const risk = "confirming a running host corrupts its VMs' disks. Then run:"
 	switch {
+	case mayBoot && h.Power.State == string(haven.PowerOn):
+		return fmt.Sprintf("%s has power and may be booting, so wait for it. To go on without it, switch it off and check that it is off: %s", h.Host, risk)
 	case h.Power.State == string(haven.PowerOn):
 		return fmt.Sprintf("%s still has power. Switch it off and check that it is off: %s", h.Host, risk)
 	case mayBoot:
@@ -149,6 +151,14 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 func (f Facts) forDeadHost(h client.Host, proof haven.ProofKind) advice {
 	id := h.Host
 	switch {
+	case contradicted(h) && proof == haven.ProofPowerOff:
+		return advise(client.SeverityCritical, "Switch %s off by hand now: it shows signs of life, so its VMs may be running twice. "+
+			"Its fence device may belong to another host.", id)
+	case contradicted(h):
+		return advise(client.SeverityCritical, "Reset %s or switch it off now: it shows signs of life, so its VMs may be running twice.", id)
+	case MayStillRun(h):
+		return advise(client.SeverityWarning, "%s is cut off from its storage, but may still be running. Power-cycle it; it rejoins by itself.", id)
+	case proof == haven.ProofDevice: // 'haven fence on' is refused after it.
 	case h.Power.State == string(haven.PowerOff):
 		return advise(client.SeverityWarning, "Find out why %s went down. To power it on and let it rejoin, run:", id).
 			run(`haven fence on %s --reason "why"`, id)

@@ -258,7 +258,7 @@ func (c *chart) vm(in client.Incident, v client.IncidentVM, verdict haven.Verdic
 	if k == fateOnHost && responds(verdict) && verdict != haven.VerdictStorageLost {
 		return l.Lane
 	}
-	l.set(Begin(in), unknown, "State unknown")
+	l.set(failedAt(in), unknown, "State unknown")
 	if p := cmp.Or(in.Proof, in.PartialProof); p != nil && k != fateOnHost {
 		l.set(p.At, down, "Down")
 	}

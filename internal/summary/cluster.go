@@ -150,6 +150,9 @@ func (f Facts) withoutMaster(st client.Status) client.Summary {
 		Of: "cluster", Title: "No master can be reached", Happened: fmt.Sprintf("%s cannot reach a master, so what it shows may be out of date.", st.Self),
 		Affected: "Running VMs keep running, but none is restarted without a master.",
 	}
+	if st.Local.State == string(haven.VerdictIsolated) {
+		s.Affected = "The VMs here keep running, unless their isolation policy stops them. None is restarted without a master."
+	}
 	a := advise(client.SeverityWarning, "An election takes a few seconds, so try again. If this lasts, check the network of %s:", st.Self).run("haven doctor")
 	if st.Readiness == nil {
 		return a.into(s)

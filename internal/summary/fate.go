@@ -55,6 +55,14 @@ func Begin(in client.Incident) time.Time {
 	return zero
 }
 
+// failedAt is the moment from which the downtime of an incident's VMs counts.
+func failedAt(in client.Incident) time.Time { return cmp.Or(in.FailedAt, Begin(in)) }
+
+// restartTime is how long after the failure a VM ran again, and at least a second.
+func restartTime(in client.Incident, running time.Time) string {
+	return plain.Duration(max(running.Sub(failedAt(in)), time.Second))
+}
+
 // VMState says what became of a VM in an incident.
 func VMState(in client.Incident, v client.IncidentVM) string {
 	target := cmp.Or(v.Target, v.Owner)
@@ -65,7 +73,7 @@ func VMState(in client.Incident, v client.IncidentVM) string {
 		if v.ReportedAt.IsZero() {
 			return "restarted on " + string(target)
 		}
-		return fmt.Sprintf("restarted on %s after %s", target, plain.Duration(v.ReportedAt.Sub(Begin(in))))
+		return fmt.Sprintf("restarted on %s after %s", target, restartTime(in, v.ReportedAt))
 	case fateStarting:
 		return "starting on " + string(target)
 	case fateLeft:
@@ -109,7 +117,11 @@ func (f Facts) affected(in client.Incident, t trouble) string {
 	}
 	if h := f.host(in.Host); stillDown(in, h) {
 		if _, names := f.vmsOn(in.Host); len(names) > 0 {
-			parts = append(parts, counted(names, len(names), "is not protected and stays down", "are not protected and stay down"))
+			one, many := "is not protected and stays down", "are not protected and stay down"
+			if MayStillRun(h) {
+				one, many = "is not protected and may still be running there", "are not protected and may still be running there"
+			}
+			parts = append(parts, counted(names, len(names), one, many))
 		}
 	}
 	return strings.Join(parts, "; ") + "."
@@ -143,7 +155,7 @@ func predicate(in client.Incident, k fate, vms []client.IncidentVM, t trouble) (
 		return "is starting on " + on, "are starting on " + on
 	case fateRestarted:
 		if !last.IsZero() {
-			on += " within " + plain.Duration(last.Sub(Begin(in)))
+			on += " within " + restartTime(in, last)
 		}
 		return "restarted on " + on, "restarted on " + on
 	case fateSuperseded, fates:

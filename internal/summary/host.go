@@ -112,6 +112,9 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 	case !h.Registered:
 		s.Title, s.Happened = fmt.Sprintf("%s has not joined", h.Host), fmt.Sprintf("%s is configured, but its agent has never reported.", h.Host)
 		a = advise(client.SeverityWarning, "Start the agent on %s:", h.Host).run("systemctl start havend")
+	case MayStillRun(h):
+		s.Title, s.Happened = fmt.Sprintf("%s may still be running", h.Host), fmt.Sprintf("%s was declared down%s, and has not rebooted.", h.Host, f.ago(h.Proof.At))
+		a = f.forDeadHost(h, h.Proof.Kind)
 	case h.Proof != nil:
 		s.Title, s.Happened = fmt.Sprintf("%s is down", h.Host), fmt.Sprintf("%s was confirmed down%s, and has not rejoined.", h.Host, f.ago(h.Proof.At))
 		a = f.forDeadHost(h, h.Proof.Kind)
@@ -148,6 +151,18 @@ func (f Facts) healthyHost(h client.Host) (title, happened string, a advice) {
 			advise(client.SeverityOK, "When the work is done, run:").run("haven maintenance off %s", id)
 	}
 	return fmt.Sprintf("%s is healthy", id), fmt.Sprintf("%s responds normally.", id), advise(client.SeverityOK, "Nothing.")
+}
+
+// contradicted reports whether a host that is proved down shows signs of life in the same boot.
+// A host that was only cut off from its storage is expected to.
+func contradicted(h client.Host) bool {
+	return h.Proof != nil && h.Proof.Kind != haven.ProofDevice && h.Hold.Reason == haven.HoldContradiction
+}
+
+// MayStillRun reports whether a host has a proof that must not be shown as "off": one that is
+// contradicted, or one that only says that the host cannot reach its storage.
+func MayStillRun(h client.Host) bool {
+	return contradicted(h) || h.Proof != nil && h.Proof.Kind == haven.ProofDevice && h.Power.State != string(haven.PowerOff)
 }
 
 // stillDown reports whether the host of a proved incident has not rejoined.

@@ -33,6 +33,10 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 			s.Affected = f.affected(in, t)
 		}
 	}
+	if stillDown(in, h) && contradicted(h) { // This is more urgent than any VM that waits.
+		s.Title = fmt.Sprintf("%s was declared down, but is running", in.Host)
+		return f.forDeadHost(h, in.Proof.Kind).into(s)
+	}
 	if in.Step == haven.StepClosed {
 		return a.into(s)
 	}
@@ -70,7 +74,7 @@ func currentVerdict(in client.Incident, h client.Host) haven.Verdict {
 
 // unproved says what happened to a host that is not proved down.
 func (f Facts) unproved(in client.Incident, h client.Host, verdict haven.Verdict) string {
-	t, ago := troubleOf(verdict), f.ago(Begin(in))
+	t, ago := troubleOf(verdict), f.ago(failedAt(in))
 	began := fmt.Sprintf(t.began, in.Host, ago)
 	reason := in.Hold.Reason
 	for _, a := range f.Actions {
@@ -117,7 +121,7 @@ func obstacle(reason string, h client.Host) string {
 
 // proved says what happened to a host that is proved down.
 func (f Facts) proved(in client.Incident) (title, happened string) {
-	id, p, ago := in.Host, in.Proof, f.ago(Begin(in))
+	id, p, ago := in.Host, in.Proof, f.ago(failedAt(in))
 	began := fmt.Sprintf("%s stopped responding%s", id, ago)
 	if responds(in.Verdict) || in.Verdict == haven.VerdictShutdown || in.Verdict == haven.VerdictStopped {
 		began = fmt.Sprintf(troubleOf(in.Verdict).began, id, ago)
@@ -133,6 +137,8 @@ func (f Facts) proved(in client.Incident) (title, happened string) {
 		return fmt.Sprintf("%s crashed", id), fmt.Sprintf("%s crashed%s, and its crash kernel reported a dump.", id, ago)
 	case p.Kind == haven.ProofReboot:
 		return fmt.Sprintf("%s rebooted", id), began + ", and came back from a reboot."
+	case p.Kind == haven.ProofDevice:
+		return title + " and was fenced", began + ", and a fence device cut it off from its storage."
 	case p.Kind != haven.ProofPowerOff:
 		return title + " and was fenced", began + ", and a fence device confirmed that it was fenced."
 	case fenced:

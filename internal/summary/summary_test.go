@@ -217,3 +217,49 @@ func TestHeadline(t *testing.T) {
 		}
 	}
 }
+
+func TestProofThatLeavesAHostRunning(t *testing.T) {
+	alive := haven.Hold{Reason: haven.HoldContradiction}
+	for name, tt := range map[string]struct {
+		proof    haven.ProofKind
+		hold     haven.Hold
+		power    string
+		severity client.Severity
+		next, vm string
+	}{
+		"wrong confirmation":   {haven.ProofOperator, alive, "on", client.SeverityCritical, "Reset h2 or switch it off now", "may still be running"},
+		"wrong BMC":            {haven.ProofPowerOff, alive, "off", client.SeverityCritical, "Switch h2 off by hand now", "may still be running"},
+		"storage only":         {haven.ProofDevice, haven.Hold{}, "on", client.SeverityWarning, "h2 is cut off from its storage", "may still be running"},
+		"storage only, alive":  {haven.ProofDevice, alive, "on", client.SeverityWarning, "h2 is cut off from its storage", "may still be running"},
+		"storage, and now off": {haven.ProofDevice, haven.Hold{}, "off", client.SeverityWarning, "Repair h2 and boot it", "stays down"},
+	} {
+		proof := &haven.Proof{Kind: tt.proof, By: "maria", At: at(9)}
+		h := client.Host{Host: "h2", Registered: true, Proof: proof, Hold: tt.hold, Power: client.PathView{State: tt.power}}
+		f := factsOf(h)
+		f.VMs = func(haven.HostID) (_, unprotected []string) { return nil, []string{"scratch"} }
+		incident := f.OfIncident(client.Incident{Host: "h2", Step: haven.StepClosed, OpenedAt: at(0), Proof: proof})
+		for _, s := range []client.Summary{incident, f.OfHost(h, nil)} {
+			checkForm(t, s)
+			if s.Severity != tt.severity || !strings.HasPrefix(s.Next, tt.next) || !strings.Contains(incident.Affected, tt.vm) {
+				t.Errorf("%s: %s: %s", name, s.Severity, text(s))
+			}
+		}
+	}
+}
+
+func TestHostThatRebootsIsWaitedFor(t *testing.T) {
+	a := confirmation()
+	a.Host, a.Reason, a.Why = "atlas", haven.HoldHostShutDown, "atlas shut down and has not come back."
+	s := factsOf(client.Host{Power: client.PathView{State: "on"}}).ofAction(a)
+	checkForm(t, s)
+	if !strings.HasPrefix(s.Next, "atlas has power and may be booting, so wait for it.") || s.Happened != a.Why {
+		t.Error(text(s))
+	}
+}
+
+func TestPriorityOffIsNoProtection(t *testing.T) {
+	s := Facts{}.OfVM(client.VM{Name: "web", Protected: true, Priority: haven.PriorityOff, Phase: "owned", Owner: "h1", State: haven.VMRunning}, nil)
+	if want := `web is running on h1, and its priority is "off", so Haven does not restart it.`; s.Affected != want {
+		t.Errorf("got %q, want %q", s.Affected, want)
+	}
+}

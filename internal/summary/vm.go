@@ -76,6 +76,8 @@ func (f Facts) vmState(v client.VM) (title, state string, a advice) {
 	}
 	title = v.Name + " " + is
 	switch {
+	case v.Protected && v.Priority == haven.PriorityOff:
+		return title, title + ", and its priority is \"off\", so Haven does not restart it.", a
 	case v.RecoveredBy != "":
 		return title, fmt.Sprintf("%s; if its host fails, Haven has %s recover it.", title, v.RecoveredBy.Title()), a
 	case !v.Protected:
@@ -119,8 +121,11 @@ func (f Facts) ofHeldVMs(h client.Held) client.Summary {
 // cause returns the details of a hold as a sentence. Some end with the advice to confirm a host,
 // whatever its state; they give way to the hold's title.
 func cause(reason, details string) string {
-	if strings.Contains(details, "fence confirm") {
+	switch {
+	case strings.Contains(details, "fence confirm"):
 		details = plain.HoldTitle(reason)
+	case strings.HasSuffix(details, "."): // It is a sentence already, and may begin with a name.
+		return details
 	}
 	return plain.Sentence(details)
 }

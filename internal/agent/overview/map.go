@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/summary"
 )
 
 // recentMove is how long the map shows where a restarted VM came from.
@@ -109,8 +110,11 @@ func buildMap(f mapFacts) client.Map {
 }
 
 func hostState(h *client.Host, off bool) client.HostState {
-	if off {
+	if off && !summary.MayStillRun(*h) {
 		return client.HostOff
+	}
+	if off && h.Verdict == haven.VerdictHealthy { // It reports, but takes no part until it has rebooted.
+		return client.HostDegraded
 	}
 	switch h.Verdict {
 	case haven.VerdictHealthy:

@@ -56,6 +56,24 @@ func TestVMsOnTheMap(t *testing.T) {
 	}
 }
 
+func TestHostThatMayStillRunIsNotOff(t *testing.T) {
+	for _, tt := range []struct {
+		proof   haven.ProofKind
+		hold    string
+		verdict haven.Verdict
+		want    client.HostState
+	}{
+		{haven.ProofOperator, "", haven.VerdictDead, client.HostOff},
+		{haven.ProofOperator, haven.HoldContradiction, haven.VerdictHealthy, client.HostDegraded},
+		{haven.ProofDevice, "", haven.VerdictDead, client.HostDown},
+	} {
+		h := client.Host{Proof: &haven.Proof{Kind: tt.proof}, Hold: haven.Hold{Reason: tt.hold}, Verdict: tt.verdict}
+		if got := hostState(&h, true); got != tt.want {
+			t.Errorf("%+v: got %s", tt, got)
+		}
+	}
+}
+
 func TestBMCPath(t *testing.T) {
 	for _, tt := range []struct {
 		power, failed string

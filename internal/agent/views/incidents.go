@@ -73,8 +73,8 @@ func (r *reading) incident(in *ledger.Incident) client.Incident {
 func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
 	v := client.Incident{
 		ID: in.ID, Host: in.Host, Boot: in.Boot, Step: in.Step, Verdict: in.Verdict, Hold: recovery.IncidentHold(in),
-		SuspectedAt: in.SuspectedAt, OpenedAt: in.OpenedAt, ClosedAt: in.ClosedAt, Outcome: in.Outcome, Proof: in.Proof,
-		Dropped: in.Dropped, Response: in.Response, PartialProof: in.Partial, VMs: r.incidentVMs(in),
+		SuspectedAt: in.SuspectedAt, OpenedAt: in.OpenedAt, FailedAt: r.s.FailedAt(in, r.facts.Now), ClosedAt: in.ClosedAt,
+		Outcome: in.Outcome, Proof: in.Proof, Dropped: in.Dropped, Response: in.Response, PartialProof: in.Partial, VMs: r.incidentVMs(in),
 		ActionRequired: actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Incident == in.ID }),
 	}
 	for _, f := range in.Attempts {

@@ -78,20 +78,27 @@ func (r *reading) vmsOn(id haven.HostID) (protected, unprotected []string) {
 	return slices.SortedFunc(slices.Values(r.protectedOn(id)), natural.Compare), unprotected
 }
 
-// newestIncidents returns each host's newest incident. An open one goes before closed ones.
+// newestIncidents returns each host's newest incident. An open one goes before closed ones, and a
+// recent failure before the lesser trouble that followed it.
 func (r *reading) newestIncidents() map[haven.HostID]*ledger.Incident {
 	newest := map[haven.HostID]*ledger.Incident{}
 	for _, in := range r.s.Incidents {
-		if other := newest[in.Host]; other == nil || moreRelevant(in, other) {
+		if other := newest[in.Host]; other == nil || moreRelevant(r.facts.Now, in, other) {
 			newest[in.Host] = in
 		}
 	}
 	return newest
 }
 
-func moreRelevant(in, other *ledger.Incident) bool {
-	if in.Open() != other.Open() {
+func moreRelevant(now time.Time, in, other *ledger.Incident) bool {
+	recentFailure := func(in *ledger.Incident) bool {
+		return (in.Proof != nil || len(in.VMs) > 0) && now.Sub(in.ClosedAt) <= summary.Recent
+	}
+	switch {
+	case in.Open() != other.Open():
 		return in.Open()
+	case !in.Open() && recentFailure(in) != recentFailure(other):
+		return recentFailure(in)
 	}
 	return in.OpenedAt.After(other.OpenedAt)
 }

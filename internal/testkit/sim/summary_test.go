@@ -111,6 +111,26 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 			},
 			want: `RESOLVED: HOST lost power .* 1 VM \(VM\) restarted on .* Nothing: HOST has rejoined`, vm: `Next step Nothing`,
 		},
+		"host is back, and its agent restarts": {
+			fail: func(c *sim.Cluster, h *sim.Host) {
+				h.PowerOff(false)
+				c.Sleep(30 * time.Second)
+				h.PowerOn()
+				c.Sleep(30 * time.Second)
+				h.KillAgent()
+				c.Sleep(20 * time.Second)
+				h.StartAgent()
+			},
+			want: `RESOLVED: HOST lost power .* 1 VM \(VM\) restarted on `, vm: `Next step Nothing`,
+		},
+		"agent, and much later the power": {
+			fail: func(c *sim.Cluster, h *sim.Host) {
+				h.KillAgent()
+				c.Sleep(10 * time.Minute)
+				h.PowerOff(false)
+			},
+			want: `HOST lost power or was switched off (\d+ s|1 min[^;]*) ago; .* restarted on kvm-\d within \d+ s\.`, vm: `VM was restarted on kvm-\d after \d+ s\.`,
+		},
 		"kernel hang": {
 			fail: func(_ *sim.Cluster, h *sim.Host) { h.Freeze(true) },
 			want: `HOST stopped responding .* Haven fenced it .* 1 VM \(VM\) restarted on kvm-\d`, vm: `VM was restarted`,
