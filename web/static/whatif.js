@@ -35,6 +35,8 @@ import { age, plural } from "./words.js";
 
 /** The answer is costly, so it is not polled with the map: it is read again this often, or when the cluster changes. */
 const FRESH_MS = 30000;
+/** A master that is busy is asked again this soon. */
+const RETRY_MS = 4000;
 
 /** @type {Object<string, [string, string]>} */
 const OUTCOMES = { recovers: ["All restart", "good"], partial: ["Some restart", "warn"], blocked: ["None restart", "bad"], "nothing-to-do": ["Nothing to do", "none"] };
@@ -52,7 +54,8 @@ const pathOf = (host) => `/v1/hosts/${encodeURIComponent(host)}/what-if`;
 export function whatIf(host, map) {
   const status = value("/v1/status");
   const state = JSON.stringify([host, status.armed, status.readiness?.summary, map.hosts.map((h) => [h.state, h.maintenance, h.no_new_vms, h.vms?.length])]);
-  if (!asked.busy && (state !== asked.state || Date.now() - asked.at > FRESH_MS)) {
+  const keep = failure(pathOf(host))?.status === 503 ? RETRY_MS : FRESH_MS;
+  if (!asked.busy && (state !== asked.state || Date.now() - asked.at > keep)) {
     Object.assign(asked, { state, at: Date.now(), busy: true });
     read(pathOf(host)).then(() => {
       asked.busy = false;

@@ -11,16 +11,19 @@ const (
 	budgetShare = 10
 )
 
+// budgetWait is how long a request waits for budget. The dashboard gives up on an answer after 8 s.
+const budgetWait = 3 * time.Second
+
 // budget keeps viewers who ask for forecasts without a pause from occupying a core of the master,
 // and the disk readers of all hosts. It is a token bucket that holds time.
 type budget struct {
 	full time.Time // when all work so far is paid for
 }
 
-// wait reports whether there is budget left before ctx ends. It does not wait in vain.
+// wait reports whether there is budget left within budgetWait. It does not wait in vain.
 func (b *budget) wait(ctx context.Context) bool {
 	at := b.full.Add(-budgetBurst * budgetShare)
-	if deadline, ok := ctx.Deadline(); ok && deadline.Before(at) {
+	if time.Until(at) > budgetWait {
 		return false
 	}
 	timer := time.NewTimer(time.Until(at))
