@@ -40,7 +40,9 @@ func DescribeWalk(d *client.Drill, w *client.DrillWalk) {
 			vm.Text = plain.Sentence(Cause(first.Reason))
 		}
 	}
-	w.Title, w.Summary = Title(w.Cause), Condition(d.Host, w.Cause)+", "+Count(vms, d.Locks).Clause()+"."
+	tally := Count(vms, d.Locks)
+	tally.OnlyProtected = true // A drill lists the VMs of the ledger.
+	w.Title, w.Summary = Title(w.Cause), Condition(d.Host, w.Cause)+", "+tally.Clause()+"."
 	if first.Reason != "" {
 		w.Fix = Fix(first.Reason, d.Host, "")
 	}

@@ -44,6 +44,8 @@ type Tally struct {
 	Hold string
 	// UnknownLocks means that a wait for disk locks of unknown length comes on top.
 	UnknownLocks bool
+	// OnlyProtected means that the host may run unprotected VMs that were not counted.
+	OnlyProtected bool
 }
 
 // Count tallies VMs.
@@ -96,11 +98,18 @@ func (t Tally) Clause() string {
 	if t.Unprotected > 0 {
 		parts = append(parts, plain.Count(t.Unprotected, "unprotected VM")+" would stay down")
 	}
-	return cmp.Or(strings.Join(parts, "; "), "no VM would be affected")
+	return cmp.Or(strings.Join(parts, "; "), "no "+t.noun()+" would be affected")
+}
+
+func (t Tally) noun() string {
+	if t.OnlyProtected {
+		return "protected VM"
+	}
+	return "VM"
 }
 
 func (t Tally) restarts() string {
-	which := plain.Count(t.Restart, "VM")
+	which := plain.Count(t.Restart, t.noun())
 	if t.Restart > 1 && t.Managed+t.Stuck+t.Unprotected == 0 {
 		which = strings.Replace("all "+which, "all 2 ", "both ", 1)
 	}

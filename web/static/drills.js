@@ -112,7 +112,7 @@ function latest({ host }) {
   if (!job) return "";
   if (job.running) return word("running", "busy");
   if (!job.result) return link(addressOf(host), word("did not run", "warn"));
-  return link(addressOf(host), job.result.walks.every(recovers) ? word("all VMs would restart", "good") : word("VMs would stay down", "bad"));
+  return link(addressOf(host), job.result.walks.every(recovers) ? word("protected VMs would restart", "good") : word("VMs would stay down", "bad"));
 }
 
 export const drills = {
