@@ -31,7 +31,7 @@ func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
 	}
 	o := Outage{From: why.At, Cause: why.By, Host: why.Host, Incident: incident}
 	if why.By == FreedByProof || why.By == FreedByReboot || why.By == FreedByFence {
-		o.From = s.silentSince(why, s.Incidents[incident])
+		o.From = silentSince(s.Decisions, why, s.Incidents[incident])
 	}
 	if n := len(vm.Outages); n > 0 && o.From.Before(vm.Outages[n-1].Until) {
 		o.From = vm.Outages[n-1].Until
@@ -42,13 +42,17 @@ func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
 // FailedAt returns when the host of an incident stopped showing signs of life. It is zero unless
 // the host has failed, and the incident began earlier with a lesser problem.
 func (s *State) FailedAt(in *Incident, now time.Time) time.Time {
-	if in.Proof != nil {
-		now = in.Proof.At
-	}
 	if !in.Verdict.Actionable() || !in.Open() && in.Proof == nil {
 		return time.Time{}
 	}
-	if since := s.silentSince(Freed{Host: in.Host, Boot: in.Boot, At: now}, in); since.After(in.OpenedAt) {
+	decisions := s.Decisions
+	if in.Proof != nil { // A host that was only cut off from its storage may show life again later.
+		now = in.Proof.At
+		for len(decisions) > 0 && decisions[len(decisions)-1].At.After(now) {
+			decisions = decisions[:len(decisions)-1]
+		}
+	}
+	if since := silentSince(decisions, Freed{Host: in.Host, Boot: in.Boot, At: now}, in); since.After(in.OpenedAt) {
 		return since
 	}
 	return time.Time{}
@@ -56,7 +60,7 @@ func (s *State) FailedAt(in *Incident, now time.Time) time.Time {
 
 // silentSince returns when a host whose VMs are being freed stopped showing signs of life. An
 // incident may be much older than that: VMs go on running on a host that only lost its agent.
-func (s *State) silentSince(why Freed, in *Incident) time.Time {
+func silentSince(decisions []Decision, why Freed, in *Incident) time.Time {
 	since := why.At
 	if in != nil {
 		if since = in.OpenedAt; !in.SuspectedAt.IsZero() {
@@ -68,7 +72,7 @@ func (s *State) silentSince(why Freed, in *Incident) time.Time {
 		haven.VerdictStopped,
 	}
 	last := why.At // of the decision after d
-	for _, d := range slices.Backward(s.Decisions) {
+	for _, d := range slices.Backward(decisions) {
 		if d.Host != why.Host || d.Boot != why.Boot {
 			continue
 		}

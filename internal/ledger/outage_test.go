@@ -36,6 +36,27 @@ func TestOutageBeginsWhenTheHostFallsSilent(t *testing.T) {
 	}
 }
 
+func TestFailedAt(t *testing.T) {
+	at := func(minute int) time.Time { return time.Date(2026, 3, 1, 12, minute, 0, 0, time.UTC) }
+	for name, tt := range map[string]struct {
+		verdicts []haven.Verdict // one every ten minutes; the proof is at minute 15
+		want     time.Time
+	}{
+		"failed from the start": {[]haven.Verdict{haven.VerdictFailed}, time.Time{}},
+		"agent down at first":   {[]haven.Verdict{haven.VerdictAgentDown, haven.VerdictFailed}, at(10)},
+		"life after the proof":  {[]haven.Verdict{haven.VerdictAgentDown, haven.VerdictFailed, haven.VerdictStorageLost}, at(10)},
+	} {
+		s := New("lab")
+		for i, v := range tt.verdicts {
+			s.Decisions = append(s.Decisions, Decision{At: at(10 * i), Host: "a", To: v})
+		}
+		in := &Incident{Host: "a", Verdict: haven.VerdictFailed, OpenedAt: at(0), Proof: &haven.Proof{At: at(15)}}
+		if got := s.FailedAt(in, at(59)); !got.Equal(tt.want) {
+			t.Errorf("%s: got %s, want %s", name, got, tt.want)
+		}
+	}
+}
+
 func TestOutagesAreBounded(t *testing.T) {
 	s, vm, now := New("lab"), &VM{Phase: PhaseOwned}, time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	s.beginOutage(vm, Freed{By: FreedByGone, Host: "a", At: now}, "")
