@@ -45,7 +45,7 @@ func TestStoredTextIsPlain(t *testing.T) {
 		"No heartbeat for 43 s. Cannot confirm that it is off: BMC unreachable": host(client.Host{
 			Explanation: "dead on every path for 43.049s and 3 rounds; power unknown: proof missing",
 		}),
-		"Confirmed off; has not rejoined": host(client.Host{Explanation: "the ledger holds a proof that its last boot is over; no newer one has registered"}),
+		"Confirmed down; has not rejoined": host(client.Host{Explanation: "the ledger holds a proof that its last boot is over; no newer one has registered"}),
 		"too early to tell": host(client.Host{Evidence: []haven.Evidence{
 			{Kind: haven.EvidenceDisk, Detail: "the same for -400ms of 35s, repeated 6 of 3 times"},
 		}}),

@@ -26,7 +26,7 @@ var texts = [][2]string{
 	{"its agent lives on the network and its beat moves", "Network and storage heartbeats are OK"},
 	{"dead on every path for 43.049s and 3 rounds; power unknown: proof missing", "No heartbeat for 43 s. Cannot confirm that it is off: BMC unreachable or not configured"},
 	{"fence-blocked: " + blocked, "Fencing failed: the BMC of h2 is unreachable. If h2 is off, run: " + confirm},
-	{"the ledger holds a proof that its last boot is over; no newer one has registered", "Confirmed off; has not rejoined"},
+	{"the ledger holds a proof that its last boot is over; no newer one has registered", "Confirmed down; has not rejoined"},
 	{
 		"it fell from health 7 times in 10m0s; 3 times within that is too often; released when it has been healthy for 10m0s",
 		"Unstable (7 dropouts in 10 min): gets no VMs until stable for 10 min",
@@ -39,7 +39,7 @@ var texts = [][2]string{
 	{
 		"level 1: bmc: not proved off: device refuses the power command: log in: device refused the credentials (0 power commands in 1 sessions); " +
 			"level 2: pdu: off, read 302ms apart, after 1 power commands in 1 sessions",
-		"The BMC rejected the user name or password; fence device pdu reports power off",
+		`The BMC rejected the user name or password; fence device pdu reports "off"`,
 	},
 	{"pdu: not proved off: time is up: fence_apc exited with 3 (1 power commands in 2 sessions)", "Fence device pdu failed (fence_apc exited with 3)"},
 	{

@@ -118,7 +118,7 @@ func TestWhatIfSaysWhatWouldNotRestart(t *testing.T) {
 
 		victim.PowerOff(false)
 		c.Recovered(time.Minute, victim.N())
-		for host, want := range map[string]string{string(victim.ID): "already off", "nobody": "not found"} {
+		for host, want := range map[string]string{string(victim.ID): "has not rejoined", "nobody": "not found"} {
 			if err := c.Ask(c.Master(), "/v1/hosts/"+host+"/what-if", &w); err == nil || !strings.Contains(err.Error(), want) {
 				c.Broken("what-if of %s: %v, want %q", host, err, want)
 			}

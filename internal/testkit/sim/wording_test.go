@@ -196,7 +196,7 @@ func TestOperatorsReadPlainEnglish(t *testing.T) {
 		want []string
 	}{
 		"power cut":      {play: simply(func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(false) }), want: []string{"Confirmed off by its BMC", "1 VM restarted"}},
-		"kernel hang":    {s: sim.Scenario{Config: fencingOf("action: reboot")}, play: freeze, want: []string{"Haven is fencing kvm-", "reports power off", "is powered on again"}},
+		"kernel hang":    {s: sim.Scenario{Config: fencingOf("action: reboot")}, play: freeze, want: []string{"Haven is fencing kvm-", `reports "off"`, "is powered on again"}},
 		"action none":    {s: sim.Scenario{Config: fencingOf("action: none")}, play: freeze, want: []string{"Action required: 1 VM is down"}},
 		"watchdog":       {s: sim.Scenario{Dogs: true}, play: func(c *sim.Cluster, h *sim.Host, watch func(time.Duration)) { unplug(c, h, watch); watch(time.Minute) }, want: []string{"Reset by its watchdog"}},
 		"storage cut":    {s: sim.Scenario{Cuts: true}, play: unplug, want: []string{"1 VM is cut off from its disks"}},
