@@ -57,6 +57,9 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 	case a.Command == "haven explain "+string(a.Host): // That alone would show this summary again.
 		out.command += " --verbose"
 	case a.Step != stepConfirmOff && a.Step != stepReleaseHost:
+	case showsLife(h) && a.Reason == haven.HoldHostShutDown:
+		return advise(client.SeverityWarning, "Do not treat %s as off: it is still shutting down, or is booting again. In a minute, run:", a.Host).
+			run("haven status")
 	case showsLife(h):
 		return advise(client.SeverityCritical, "Do not treat %s as off: it shows signs of life. Check its console, and see the evidence with:", a.Host).
 			run("haven explain %s --verbose", a.Host)

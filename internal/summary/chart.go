@@ -82,7 +82,7 @@ func (f Facts) Chart(in client.Incident) *client.Chart {
 	c.conclude(in)
 	if p := in.Proof; p != nil && p.Kind == haven.ProofWatchdog || p == nil && open && h.Watchdog != nil && h.Watchdog.State == "waiting" {
 		l := c.path("watchdog", "", "Watchdog", c.to)
-		l.set(Begin(in), busy, "Counting down")
+		l.set(failedAt(in), busy, "Counting down")
 		if p != nil {
 			l.set(p.At, down, "Has reset the host")
 		}
@@ -259,7 +259,11 @@ func (c *chart) vm(in client.Incident, v client.IncidentVM, verdict haven.Verdic
 		return l.Lane
 	}
 	l.set(failedAt(in), unknown, "State unknown")
-	if p := cmp.Or(in.Proof, in.PartialProof); p != nil && k != fateOnHost {
+	p := cmp.Or(in.Proof, in.PartialProof)
+	if in.PartialProof != nil && !v.OrderedAt.IsZero() && v.OrderedAt.Before(p.At) { // The storage cut freed it.
+		p = in.PartialProof
+	}
+	if p != nil && k != fateOnHost {
 		l.set(p.At, down, "Down")
 	}
 	if (k == fateStarting || k == fateRestarted) && !v.OrderedAt.IsZero() {

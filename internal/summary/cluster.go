@@ -207,9 +207,17 @@ func (f Facts) LeftAlone(st client.Status) bool {
 	})
 }
 
+// verbFor returns the verb that follows "n of total things".
+func verbFor(n, total int) string {
+	if n == 1 || total == 1 {
+		return "is"
+	}
+	return "are"
+}
+
 // Headline returns one sentence about the cluster's worst problem, and whether the cluster is healthy.
 func Headline(st client.Status) (sentence string, healthy bool) {
-	hosts := fmt.Sprintf("%d of %s %s healthy.", st.HostsUp, plain.Count(st.Hosts, "host"), number(st.HostsUp, "is", "are"))
+	hosts := fmt.Sprintf("%d of %s %s healthy.", st.HostsUp, plain.Count(st.Hosts, "host"), verbFor(st.HostsUp, st.Hosts))
 	vms := fmt.Sprintf("all %d protected VMs run", st.VMs)
 	if st.VMs == 1 {
 		vms = "the protected VM runs"
@@ -226,7 +234,7 @@ func Headline(st client.Status) (sentence string, healthy bool) {
 	case len(st.Holds) > 0:
 		return fmt.Sprintf("Failover is paused: %s.", plain.HoldTitle(st.Holds[0].Reason)), false
 	case st.VMsUp < st.VMs:
-		return fmt.Sprintf("%d of %s %s known to run; %s", st.VMsUp, plain.Count(st.VMs, "protected VM"), number(st.VMsUp, "is", "are"), hosts), false
+		return fmt.Sprintf("%d of %s %s known to run; %s", st.VMsUp, plain.Count(st.VMs, "protected VM"), verbFor(st.VMsUp, st.VMs), hosts), false
 	case st.HostsUp < st.Hosts && st.VMs == 0:
 		return hosts + " No VMs are protected yet.", false
 	case st.HostsUp < st.Hosts:

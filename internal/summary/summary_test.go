@@ -185,6 +185,19 @@ func TestChart(t *testing.T) {
 	}
 }
 
+func TestChartOfAStorageCutAndALaterProof(t *testing.T) {
+	in := client.Incident{
+		Host: "h2", Step: haven.StepClosed, OpenedAt: at(2), ClosedAt: at(51),
+		PartialProof: &haven.Proof{Kind: haven.ProofStorageCut, At: at(10)}, Proof: &haven.Proof{Kind: haven.ProofOperator, At: at(50)},
+		VMs: []client.IncidentVM{{Name: "web", Status: haven.OrderStarted, Target: "h1", OrderedAt: at(12), ReportedAt: at(14)}},
+	}
+	lanes := Facts{Now: at(99)}.Chart(in).Lanes
+	spans := lanes[len(lanes)-1].Spans
+	if last := spans[len(spans)-1]; last.Text != "Running on h1" || !last.From.Equal(at(14)) {
+		t.Errorf("%+v", spans)
+	}
+}
+
 func TestClusterListsEachProblemOnce(t *testing.T) {
 	closed := func(host haven.HostID, end time.Time) client.Incident {
 		return client.Incident{Host: host, Step: haven.StepClosed, OpenedAt: end, ClosedAt: end, Outcome: "host is healthy again"}
@@ -209,6 +222,7 @@ func TestHeadline(t *testing.T) {
 		"All 3 hosts are healthy and the protected VM runs.":              {Hosts: 3, HostsUp: 3, VMs: 1, VMsUp: 1},
 		"All 2 protected VMs run; 1 of 3 hosts is healthy.":               {Hosts: 3, HostsUp: 1, VMs: 2, VMsUp: 2},
 		"1 of 2 protected VMs is known to run; 2 of 3 hosts are healthy.": {Hosts: 3, HostsUp: 2, VMs: 2, VMsUp: 1},
+		"0 of 1 protected VM is known to run; 2 of 3 hosts are healthy.":  {Hosts: 3, HostsUp: 2, VMs: 1},
 		"Failover is paused: shared storage is down.":                     {Holds: []haven.Hold{{Reason: haven.HoldStorageOutage}}},
 	} {
 		st.Armed = true
@@ -253,6 +267,10 @@ func TestHostThatRebootsIsWaitedFor(t *testing.T) {
 	s := factsOf(client.Host{Power: client.PathView{State: "on"}}).ofAction(a)
 	checkForm(t, s)
 	if !strings.HasPrefix(s.Next, "atlas has power and may be booting, so wait for it.") || s.Happened != a.Why {
+		t.Error(text(s))
+	}
+	s = factsOf(client.Host{Storage: client.PathView{State: "alive"}}).ofAction(a)
+	if !strings.HasPrefix(s.Next, "Do not treat atlas as off: it is still shutting down") || s.Command != "haven status" {
 		t.Error(text(s))
 	}
 }

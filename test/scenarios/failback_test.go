@@ -22,6 +22,10 @@ func TestShutdownAndFailback(t *testing.T) {
 	before := s.nonce(g)
 	s.ok(host.Shutdown())
 	s.vm(time.Minute, g, "held", func(v client.VM) bool { return v.Hold.Reason == haven.HoldHostShutDown }, host)
+	// The status withholds the command until the host's last signs of life are old.
+	ask(s, time.Minute, "/v1/status", "advice to confirm the host", func(st client.Status) bool {
+		return len(st.Summaries) > 0 && st.Summaries[0].Step == "confirm-off"
+	}, host)
 	for _, command := range []string{"status", "vms"} {
 		if out, _ := s.haven(s.but(host)[0], command); !strings.Contains(strings.Join(strings.Fields(out), " "), "haven fence confirm "+host.Name+" --reason") {
 			t.Errorf("haven %s does not name the command", command)
