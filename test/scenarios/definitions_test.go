@@ -240,7 +240,9 @@ func (d *definitions) luks(g *lab.Guest) func(*lab.Host) {
 	passphrase := d.file(d.home, "/run/passphrase", []byte("lab"))
 	d.virsh(d.home, "secret-define", d.file(d.home, "/run/secret.xml", []byte(secret)))
 	d.virsh(d.home, "secret-set-value", luksSecret, "--file", passphrase, "--plain")
-	d.exec("qemu-img", "create", "-f", "luks", "--object", "secret,id=s,file="+passphrase, "-o", "key-secret=s,iter-time=1", "/srv/luks-data.img", "1M")
+	// qemu-img times its key derivation, and fails if the first round is too fast to measure.
+	image := d.file(d.home, "/srv/luks-data.img", make([]byte, 3<<20))
+	d.exec("cryptsetup", "luksFormat", "-q", "--type", "luks1", "--pbkdf-force-iterations", "1000", image, passphrase)
 	d.run(g)
 	return nil
 }

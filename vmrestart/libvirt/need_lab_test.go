@@ -280,7 +280,9 @@ func labVolumeNeeds(l *needLab) {
 func labSecretNeeds(l *needLab) {
 	const uuid = "5b1d0c1e-0000-4000-8000-000000000001"
 	path := filepath.Join(l.shared, "luks.img")
-	l.run("qemu-img", "create", "-f", "luks", "--object", "secret,id=k,data=pass", "-o", "key-secret=k,iter-time=10", path, "1M")
+	// qemu-img times its key derivation, and fails if the first round is too fast to measure.
+	l.run("truncate", "-s", "3M", path)
+	l.run("sh", "-c", `printf pass | cryptsetup luksFormat -q --type luks1 --pbkdf-force-iterations 1000 "$0" -`, path)
 	secret := "<secret private='yes'><uuid>" + uuid + "</uuid><usage type='volume'><volume>data</volume></usage></secret>"
 	l.define(l.home, "secret-define", secret)
 	l.home.virsh("secret-set-value", uuid, "--base64", "cGFzcw==")
