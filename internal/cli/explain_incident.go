@@ -140,7 +140,7 @@ func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {
 		if v.AwaitsProof {
 			cells[1] = "awaits proof"
 		}
-		t.row(cells, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Text(v.Explanation, nil))
+		t.row(cells, labelled("held", a.hold(v.Hold, v.HoldText)), rendered(v.ExplanationText, v.Explanation))
 	}
 	a.show(t)
 }

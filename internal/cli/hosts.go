@@ -79,6 +79,11 @@ func hostWatchdogText(w client.HostWatchdog) string {
 	return text
 }
 
+// explanation returns the reason for a host's verdict in plain words.
+func explanation(h client.Host) string {
+	return cmp.Or(h.ExplanationText, plain.Explanation(h.Explanation, h.Proof, nil))
+}
+
 // hostNotes are what is worth a line under a host: nothing, when all is well.
 func (a *app) hostNotes(h client.Host) []string {
 	var notes []string
@@ -86,7 +91,7 @@ func (a *app) hostNotes(h client.Host) []string {
 		notes = append(notes, "It has not joined the cluster yet")
 	}
 	if h.Verdict != haven.VerdictHealthy {
-		notes = append(notes, rendered(h.ExplanationText, h.Explanation))
+		notes = append(notes, explanation(h))
 	}
 	if h.Removing {
 		notes = append(notes, fmt.Sprintf("it is being removed; 'haven host remove %s' shows the progress", h.Host))
@@ -187,7 +192,7 @@ func (a *app) showHost(h client.Host) {
 	a.printf("\n")
 	a.showActionsRequired(otherActions(h.ActionRequired, s))
 	a.field("Verdict", fmt.Sprintf("%s, for %s", h.Verdict, age(h.VerdictAge)))
-	a.field("Because", rendered(h.ExplanationText, h.Explanation))
+	a.field("Because", explanation(h))
 	a.field("Network", pathText(h.Network))
 	a.field("Storage", pathText(h.Storage))
 	a.field("Helper", pathText(h.Helper))

@@ -180,9 +180,9 @@ func leftLine(vm client.LeftVM, work *client.Maintenance) (line string, ends boo
 	case m.Result == "":
 		return "migrating to " + string(m.To), false
 	case m.Result == "waits":
-		return "cannot migrate now: " + m.Detail, false
+		return "cannot migrate now: " + migrationDetail(m), false
 	}
-	return fmt.Sprintf("%s, attempt %d: %s", m.Result, m.Tries, m.Detail), m.Tries >= 3
+	return fmt.Sprintf("%s, attempt %d: %s", m.Result, m.Tries, migrationDetail(m)), m.Tries >= 3
 }
 
 // decisionsPath is where the latest changes of a host's verdict are.

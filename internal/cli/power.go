@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // powerVerb is an action on a host's power.
@@ -180,14 +181,18 @@ func sound(devices []client.DeviceWord) bool {
 
 func (a *app) showPower(answer client.FenceAnswer) {
 	if len(answer.Devices) == 0 {
-		a.wrapped("", fmt.Sprintf("%s: %s: %s. %s", answer.Host, answer.Action, answer.Status, answer.Detail))
+		detail := answer.Detail
+		if answer.Status != "begun" { // Only a result is stored text.
+			detail = plain.Text(detail, nil)
+		}
+		a.wrapped("", fmt.Sprintf("%s: %s: %s. %s", answer.Host, answer.Action, answer.Status, detail))
 		return
 	}
 	for _, d := range answer.Devices {
 		place, state := devicePlace(d)
 		text := fmt.Sprintf("%s, %s, %s: ", answer.Host, place, d.Device)
 		if d.Failed != "" {
-			text += fmt.Sprintf("%s: %s", d.Failed, d.Detail)
+			text += fmt.Sprintf("%s: %s", d.Failed, plain.Clause(d.Detail, nil))
 		} else {
 			text += state
 		}

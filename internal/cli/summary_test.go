@@ -34,6 +34,9 @@ func TestStoredTextIsPlain(t *testing.T) {
 		h.Host = "h2"
 		return func(a *app) { a.showHost(h) }
 	}
+	proved := func(kind haven.ProofKind) func(*app) {
+		return host(client.Host{Explanation: "the ledger holds a proof that its last boot is over; no newer one has registered", Proof: &haven.Proof{Kind: kind}})
+	}
 	held := func(reason, detail string) func(*app) {
 		return func(a *app) {
 			a.showStatus(client.Status{Held: []client.Held{{Of: "host", Host: "h2", Hold: haven.Hold{Reason: reason, Detail: detail}, Release: "the host's calm"}}}, false)
@@ -45,7 +48,14 @@ func TestStoredTextIsPlain(t *testing.T) {
 		"No heartbeat for 43 s. Cannot confirm that it is off: BMC unreachable": host(client.Host{
 			Explanation: "dead on every path for 43.049s and 3 rounds; power unknown: proof missing",
 		}),
-		"Confirmed down; has not rejoined": host(client.Host{Explanation: "the ledger holds a proof that its last boot is over; no newer one has registered"}),
+		"Confirmed down; has not rejoined": proved(haven.ProofDevice),
+		"Confirmed off; has not rejoined":  proved(haven.ProofPowerOff),
+		`h2: off: done. The BMC reports "off"`: func(a *app) {
+			a.showPower(client.FenceAnswer{Host: "h2", Action: "off", Status: "done", Detail: "level 1: bmc: off, read 302ms apart, after 1 power commands in 1 sessions"})
+		},
+		"waits on h2 (operator): next attempt in 10 min": func(a *app) {
+			a.showVM(client.VM{Migration: &client.Migration{From: "h2", Cause: "operator", Result: "waits", Detail: "next attempt in 10m0s"}})
+		},
 		"too early to tell": host(client.Host{Evidence: []haven.Evidence{
 			{Kind: haven.EvidenceDisk, Detail: "the same for -400ms of 35s, repeated 6 of 3 times"},
 		}}),

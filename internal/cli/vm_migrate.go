@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) vmMigrate() *cobra.Command {
@@ -84,7 +86,7 @@ func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.
 			case "failed", "cancelled", "lost":
 				return fmt.Errorf("%s did not migrate: %s", vm.Name, migrationText(m))
 			case "waits":
-				line = "cannot migrate now: " + m.Detail
+				line = "cannot migrate now: " + migrationDetail(m)
 			default:
 				line = "migrating to " + string(m.To)
 			}
@@ -118,6 +120,11 @@ func (t *target) oneVM(ctx context.Context, name string) (vm client.VMDetail, er
 	return decode[client.VMDetail](doc)
 }
 
+// migrationDetail says in plain words why a migration waits, or how it ended.
+func migrationDetail(m *client.Migration) string {
+	return cmp.Or(m.DetailText, plain.Clause(m.Detail, nil))
+}
+
 // migrationText is a VM's latest migration in one line.
 func migrationText(m *client.Migration) string {
 	switch {
@@ -126,7 +133,7 @@ func migrationText(m *client.Migration) string {
 	case m.Result == "":
 		return fmt.Sprintf("from %s to %s (%s), %d %%", m.From, m.To, m.Cause, m.Percent)
 	case m.To == "":
-		return fmt.Sprintf("%s on %s (%s): %s", m.Result, m.From, m.Cause, m.Detail)
+		return fmt.Sprintf("%s on %s (%s): %s", m.Result, m.From, m.Cause, migrationDetail(m))
 	}
-	return fmt.Sprintf("%s, from %s to %s (%s): %s", m.Result, m.From, m.To, m.Cause, m.Detail)
+	return fmt.Sprintf("%s, from %s to %s (%s): %s", m.Result, m.From, m.To, m.Cause, migrationDetail(m))
 }

@@ -60,6 +60,8 @@ type Migration struct {
 	Detail  string `json:"detail,omitempty"`
 	Percent int    `json:"percent,omitempty"`
 	Tries   int    `json:"tries,omitempty"`
+	// DetailText is Detail in plain words.
+	DetailText string `json:"detail_text,omitempty"`
 }
 
 // Held is one thing that is held, or several VMs that are held for one reason.

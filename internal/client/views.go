@@ -109,6 +109,9 @@ type Host struct {
 	Summary         Summary `json:"summary,omitzero"`
 	ExplanationText string  `json:"explanation_text,omitempty"`
 	HoldText        string  `json:"hold_text,omitempty"`
+	// QuarantineText and WrongDeviceText are Quarantine and WrongDevice in plain words.
+	QuarantineText  string `json:"quarantine_text,omitempty"`
+	WrongDeviceText string `json:"wrong_device_text,omitempty"`
 }
 
 // HostWatchdog is a host's armed watchdog as the ledger holds it, and how far the
@@ -124,6 +127,8 @@ type HostWatchdog struct {
 	Why   string `json:"why,omitempty"`
 	// Left is how long it takes at least until it is proved, while it is waiting.
 	Left Millis `json:"left_ms,omitempty"`
+	// WhyText is Why in plain words.
+	WhyText string `json:"why_text,omitempty"`
 }
 
 // VM is one VM as the ledger has it.
@@ -182,6 +187,8 @@ type Treatment struct {
 	For    string       `json:"for"`    // the hold that it was to end
 	Result string       `json:"result"` // done, failed or under way
 	Detail string       `json:"detail,omitempty"`
+	// DetailText is Detail in plain words.
+	DetailText string `json:"detail_text,omitempty"`
 }
 
 // Incident is one incident, with its time line.
@@ -270,6 +277,8 @@ type IncidentVM struct {
 	// StateText says what became of it in this incident. HoldText is Hold in plain words.
 	StateText string `json:"state_text,omitempty"`
 	HoldText  string `json:"hold_text,omitempty"`
+	// ExplanationText is Explanation in plain words.
+	ExplanationText string `json:"explanation_text,omitempty"`
 }
 
 // TimelineEntry is one line of an incident's time line.

@@ -33,7 +33,7 @@ func verdictRules() []rule {
 		{"^not heard yet", "no heartbeat received yet"},
 		{"not silent for long enough to be suspected", "heartbeat is late, but within the limit"},
 		{"nothing is known of it here", "this host has no information about it"},
-		{"the ledger holds a proof that its last boot is over; no newer one has registered", "confirmed down; has not rejoined"},
+		{"the ledger holds a proof that its last boot is over; no newer one has registered", notRejoined},
 		{
 			"no network to it; its beat moves and says that it is isolated",
 			"no network heartbeat, but its storage heartbeat is OK and reports that it is isolated",

@@ -63,6 +63,19 @@ func Proof(p haven.Proof) string {
 	return text
 }
 
+// Explanation renders the reason for a host's verdict. The stored text is the same for every proof,
+// so only the host's proof, which may be nil, shows whether its power is off.
+func Explanation(stored string, proof *haven.Proof, names Names) string {
+	text := Clause(stored, names)
+	if text == notRejoined && proof != nil && (proof.Kind == haven.ProofPowerOff || proof.Kind == haven.ProofOperator) {
+		return "Confirmed off; has not rejoined"
+	}
+	return opening(text)
+}
+
+// notRejoined is the reason for the verdict of a host that has a proof of any kind.
+const notRejoined = "confirmed down; has not rejoined"
+
 // paths has, for each kind of evidence, its name and what yes and no mean.
 var paths = map[haven.EvidenceKind]struct{ name, yes, no string }{
 	haven.EvidenceReport:      {"Agent's report", "received", "missing"},

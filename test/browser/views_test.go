@@ -27,6 +27,7 @@ func TestViews(t *testing.T) {
 		{"sorting", (*suite).sorting},
 		{"stores", (*suite).storeLatency},
 		{"findings", (*suite).findings},
+		{"rendered text", (*suite).renderedText},
 		{"failed drill", (*suite).failedDrill},
 		{"long incident", (*suite).longIncident},
 		{"machine room", (*suite).machineRoom},
@@ -128,6 +129,22 @@ func (s *suite) findings(t *testing.T) {
 	p.look("readiness")
 	if n := api.count("/v1/doctor"); n != 2 {
 		t.Errorf("the doctor ran %d times, want 2", n)
+	}
+}
+
+// renderedText shows the agent's rendering of a host's stored texts in their place.
+func (s *suite) renderedText(t *testing.T) {
+	const stored = "as it is stored"
+	p, api := s.openMock(t, healthyMap(1, 3, 1))
+	api.set("/v1/hosts", []client.Host{{
+		Host: "kvm-001", Registered: true, Verdict: haven.VerdictHealthy,
+		Quarantine: stored, QuarantineText: "7 dropouts in 10 min", WrongDevice: stored, WrongDeviceText: "the BMC is another host's",
+		Watchdog: &client.HostWatchdog{State: "waiting", Why: stored, WhyText: "counting down"},
+		Devices:  []client.DeviceWord{{Device: "bmc", Failed: "auth", Detail: stored, DetailText: "wrong password", Why: stored, WhyText: "never read"}},
+	}})
+	p.view("#/hosts/kvm-001", "kvm-001")
+	for _, text := range []string{"7 dropouts in 10 min", "the BMC is another host's", "counting down", "wrong password", "never read"} {
+		p.until("the page has "+text, says("#view", text)+" && !("+says("#view", stored)+")")
 	}
 }
 

@@ -24,10 +24,10 @@ const itsVMs = (host) => plural(host.vms || 0, "protected VM");
 // power sends a power command and says what became of it.
 async function power(host, action, body) {
   const answer = await act(onHost(host, "fence/" + action), body);
-  if (answer.status === "failed") throw new Error(answer.detail);
+  if (answer.status === "failed") throw new Error(answer.detail_text || answer.detail);
   if (answer.status === "begun") return `The ${action} command for ${host} is still running. ${answer.detail}`;
   if (action === "blink") return `The identify light of ${host} ${body.light_s === 0 ? "is off" : "is blinking"}.`;
-  return `${host} was powered ${action}. ${answer.detail || ""}`;
+  return `${host} was powered ${action}${answer.detail ? ": " + (answer.detail_text || answer.detail) : ""}.`;
 }
 
 // ACTIONS: who may, what the button says, and what it does with the names it was given.
@@ -96,8 +96,8 @@ const ACTIONS = {
         const answer = await act(onHost(host, "fence/test"), {});
         if ((answer.devices || []).length === 0) return `${host} has no fence device to test.`;
         return el("ul", { role: "status" }, (answer.devices || []).map((d) => el("li", null, `${d.device}, ${d.storage ? "storage" : `level ${d.level}`}: `,
-          d.failed ? [word(d.failed, "bad"), ` ${d.detail || ""} ${d.advice || ""} `] : [word("passed", "good"), ` It reported in ${age(d.took_ms || 0)} that the power is ${d.power}. `],
-          d.trusted ? "Haven can use it to confirm a power-off." : `Haven cannot use it to confirm a power-off now: ${d.why || ""}`)));
+          d.failed ? [word(d.failed, "bad"), ` ${d.detail_text || d.detail || ""} ${d.advice || ""} `] : [word("passed", "good"), ` It reported in ${age(d.took_ms || 0)} that the power is ${d.power}. `],
+          d.trusted ? "Haven can use it to confirm a power-off." : `Haven cannot use it to confirm a power-off now: ${d.why_text || d.why || ""}`)));
       },
     }),
   },

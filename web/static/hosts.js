@@ -38,11 +38,11 @@ export function remarks(host) {
     host.maintenance && `In maintenance since ${when(host.maintenance.at)}, by ${host.maintenance.by}${host.maintenance.reason ? ": " + host.maintenance.reason : ""}` +
       (host.maintenance.empty ? ". No VMs are left on it." : ""),
     host.hold && !host.summary && `On hold (${host.hold.reason}): ${host.hold.detail}`,
-    host.quarantine && `Gets no VMs: ${host.quarantine}`,
-    host.wrong_device && `Haven will not fence it: ${host.wrong_device}`,
+    host.quarantine && (host.quarantine_text || `Gets no VMs: ${host.quarantine}`),
+    host.wrong_device && `Haven will not fence it: ${host.wrong_device_text || host.wrong_device}`,
     host.refuses && `Accepts no VMs: ${host.refuses}`,
     !host.registered && "Has never joined the cluster",
-    ...(host.devices || []).filter((d) => d.failed).map((d) => `Fence device ${d.device} failed its test (${d.failed}): ${d.detail}`),
+    ...(host.devices || []).filter((d) => d.failed).map((d) => `Fence device ${d.device} failed its test (${d.failed}): ${d.detail_text || d.detail}`),
     host.watchdog && host.watchdog.state !== "armed" && watchdogNote(host.watchdog),
   ].filter(Boolean);
 }
@@ -51,7 +51,7 @@ export function remarks(host) {
 // far the proof by time is.
 function watchdogNote(w) {
   const left = w.left_ms ? ` (at least ${age(w.left_ms)} left)` : "";
-  return `Watchdog ${w.state}: resets the host within ${age(w.bound_ms)} of its last heartbeat on ${(w.stores || []).join(", ")}${w.why ? ": " + w.why + left : left}`;
+  return `Watchdog ${w.state}: resets the host within ${age(w.bound_ms)} of its last heartbeat on ${(w.stores || []).join(", ")}${w.why ? ": " + (w.why_text || w.why) + left : left}`;
 }
 
 /** @param {any[]} all the answer of /v1/hosts */
@@ -172,7 +172,7 @@ function leaving(m) {
     const move = vm.migration;
     if (vm.unprotected) return (vm.why || "not protected") + ". Stop or move it yourself.";
     if (!move || move.cause !== "maintenance") return m.vms ? "queued" : "stays here, as requested";
-    return move.result ? `${move.result}: ${move.detail || ""}` : `migrating to ${move.to}, ${move.percent || 0} %`;
+    return move.result ? `${move.result}: ${move.detail_text || move.detail || ""}` : `migrating to ${move.to}, ${move.percent || 0} %`;
   };
   return section("VMs still here", table("VMs on a host in maintenance", ["VM", "Progress"], left.map((vm) => ({ key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), stands(vm)] }))));
 }
@@ -189,8 +189,8 @@ export function deviceTable(list) {
     key: `${host.host} ${d.level} ${d.device}`, sort: { 5: d.tested && (d.age_ms || 0) },
     cells: [
       link("hosts/" + host.host, host.host), `${d.device}, ${d.storage ? "storage" : `level ${d.level}`}`, word(d.power),
-      d.failed ? [word(d.failed, "bad"), " ", d.detail, d.advice && el("div", { class: "dim" }, d.advice)] : d.tested ? word("passed", "good") : dim("not yet"),
-      d.trusted ? "yes" : ["no: ", d.why], d.tested ? `${age(d.age_ms || 0)} ago, took ${age(d.took_ms || 0)}${d.via ? ", via " + d.via : ""}` : "",
+      d.failed ? [word(d.failed, "bad"), " ", d.detail_text || d.detail, d.advice && el("div", { class: "dim" }, d.advice)] : d.tested ? word("passed", "good") : dim("not yet"),
+      d.trusted ? "yes" : ["no: ", d.why_text || d.why], d.tested ? `${age(d.age_ms || 0)} ago, took ${age(d.took_ms || 0)}${d.via ? ", via " + d.via : ""}` : "",
     ],
   }))), { noun: "device" });
 }

@@ -53,6 +53,7 @@ import { plural, when } from "./words.js";
  * @property {Hold} [hold]
  * @property {string} [hold_text]
  * @property {string} [explanation]
+ * @property {string} [explanation_text]
  */
 
 /** @typedef {{reason: string, detail?: string}} Hold */
@@ -182,6 +183,6 @@ function details(incident) {
       key: "a" + a.n, sort: { 3: a.n, 4: a.n },
       cells: [a.n, a.action, a.by && name(a.by), after(a.begun_at), after(a.ended_at), a.detail_text || [a.proved && "Confirmed off. ", a.nothing_sent && "No power command was sent. ", a.detail]],
     })), { noun: "attempt" })),
-    placed.length > 0 && section("Placement", table("Why each VM went where it did", ["VM", "Reason"], placed.map((vm) => ({ key: vm.vm, cells: [vm.name, vm.explanation] })), { noun: "VM" })),
+    placed.length > 0 && section("Placement", table("Why each VM went where it did", ["VM", "Reason"], placed.map((vm) => ({ key: vm.vm, cells: [vm.name, vm.explanation_text || vm.explanation] })), { noun: "VM" })),
   ];
 }

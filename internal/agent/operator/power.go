@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -58,7 +59,7 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 	switch answer.Action {
 	case haven.ActionStatus, haven.ActionTest:
 		auditOf(ctx).readOnly = true
-		answer.Devices = cm.d.Power.ReadDevices(ctx, id)
+		answer.Devices = views.DescribeDevices(cm.d.Power.ReadDevices(ctx, id))
 		cm.d.Notices.Notify(deviceReadEvent(answer, q.By))
 		return answer, nil
 	case haven.ActionOff, haven.ActionOn, haven.ActionBlink:
@@ -185,11 +186,12 @@ func (cm *Commands) runPowerCommand(
 	if err != nil {
 		answer.Status, answer.Detail = "failed", err.Error()
 	}
+	answer.DetailText = plain.Clause(answer.Detail, nil)
 	cm.d.Log.Warn("an operator's power command has finished", "by", q.By, "host", answer.Host, "action", answer.Action, "status",
-		answer.Status, "detail", answer.Detail)
+		answer.Status, "detail", answer.DetailText)
 	cm.d.Notices.Notify(notify.Event{
 		Kind: notify.KindOperator, Host: answer.Host,
-		Text: strings.TrimSuffix(powerSentence(answer, q.By)+": "+plain.Clause(answer.Detail, nil), ": "),
+		Text: strings.TrimSuffix(powerSentence(answer, q.By)+": "+answer.DetailText, ": "),
 		ID: notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), answer.Status,
 			time.Now().UTC().Format(time.RFC3339Nano)),
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -45,7 +46,7 @@ func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.
 		return nil, api.Refused("host %s: %s", id, fence.ErrNoDevice)
 	case answer.Action == haven.ActionStatus, answer.Action == haven.ActionTest:
 		auditOf(ctx).readOnly = true
-		answer.Devices = cm.d.Power.ReadDevices(ctx, id)
+		answer.Devices = views.DescribeDevices(cm.d.Power.ReadDevices(ctx, id))
 		cm.d.Notices.Notify(deviceReadEvent(answer, q.By))
 		return answer, nil
 	case answer.Action == haven.ActionOn:

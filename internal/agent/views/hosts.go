@@ -44,11 +44,21 @@ func (r *reading) describedHost(id haven.HostID, newest *ledger.Incident) client
 		in := r.bareIncident(newest)
 		latest = &in
 	}
-	v.Summary, v.ExplanationText, v.HoldText = r.facts.OfHost(v, latest), plain.Text(v.Explanation, r.s.VMName), holdText(r.s, v.Hold)
+	v.Summary, v.ExplanationText, v.HoldText = r.facts.OfHost(v, latest), plain.Explanation(v.Explanation, v.Proof, r.s.VMName), holdText(r.s, v.Hold)
+	v.QuarantineText, v.WrongDeviceText, v.Devices = plain.Text(v.Quarantine, nil), plain.Clause(v.WrongDevice, nil), DescribeDevices(v.Devices)
 	return v
 }
 
-// host returns a host's view without those.
+// DescribeDevices adds the texts in plain words to devices, and returns them.
+func DescribeDevices(devices []client.DeviceWord) []client.DeviceWord {
+	for i := range devices {
+		d := &devices[i]
+		d.DetailText, d.WhyText = plain.Clause(d.Detail, nil), plain.Clause(d.Why, nil)
+	}
+	return devices
+}
+
+// host returns a host's view without its summary and rendered texts.
 func (r *reading) host(id haven.HostID) client.Host {
 	if v, ok := r.hosts[id]; ok {
 		return v
@@ -212,7 +222,7 @@ func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatc
 		c, counted = j.Watchdogs[h.ID]
 	}
 	if known && counted && jh.Suspected && c.Boot == h.Boot {
-		v.State, v.Why, v.Left = string(c.State), c.Why, client.MillisOf(c.Left)
+		v.State, v.Why, v.WhyText, v.Left = string(c.State), c.Why, plain.Clause(c.Why, nil), client.MillisOf(c.Left)
 	}
 	return v
 }
@@ -229,7 +239,7 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 		here := vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.OwnerBoot == h.Boot &&
 			!h.ProvedDead()
 		if here {
-			v.Left = append(v.Left, client.LeftVM{VM: id, Name: vm.Name, Migration: vw.migrationView(vm)})
+			v.Left = append(v.Left, client.LeftVM{VM: id, Name: vm.Name, Migration: vw.migrationView(s, vm)})
 		}
 	}
 	rep := vw.d.Evidence.ReportOf(h.ID)

@@ -65,6 +65,7 @@ func (r *reading) incident(in *ledger.Incident) client.Incident {
 	}
 	for i := range v.VMs {
 		v.VMs[i].StateText, v.VMs[i].HoldText = summary.VMState(v, v.VMs[i]), holdText(r.s, v.VMs[i].Hold)
+		v.VMs[i].ExplanationText = plain.Text(v.VMs[i].Explanation, names)
 	}
 	return v
 }

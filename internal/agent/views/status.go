@@ -92,7 +92,7 @@ func (vw *Views) Status() client.Status {
 		}
 	})
 	if len(st.ActionRequired) > 0 {
-		st.Sentence, st.Healthy = st.Sentence+" An operator must act.", false
+		st.Sentence, st.Healthy = st.Sentence+" Action is required.", false
 	}
 	return st
 }

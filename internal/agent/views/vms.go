@@ -35,7 +35,7 @@ func (vw *Views) VMs() []client.VM {
 				VM: id, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
 				Priority: s.PolicyOf(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,
 				Epoch: vm.Epoch, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Hold: vm.Hold, Incident: vm.Incident,
-				Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
+				Migration: vw.migrationView(s, vm), ToMove: vm.Move != nil,
 			}
 			assessed.Describe(&v)
 			v.Treated, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, cfg, time.Now())
@@ -188,7 +188,7 @@ func (vw *Views) trackedVMView(s *ledger.State, vm *ledger.VM) client.VM {
 	info := vw.InfoOf(vm)
 	v := client.VM{
 		VM: vm.ID, Name: vm.Name, Owner: vm.Owner, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs,
-		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
+		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(s, vm), ToMove: vm.Move != nil,
 	}
 	v.NotProtected, v.Why = vw.whyUnprotected(s, haven.VMInfo{
 		ID: vm.ID, Name: vm.Name, State: info.State, Persistent: true, HasPolicy: vm.Facts.HasPolicy,
@@ -221,14 +221,14 @@ func (vw *Views) whyUnprotected(s *ledger.State, info haven.VMInfo) (reason, why
 }
 
 // migrationView returns the view of a VM's latest migration, or nil.
-func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
+func (vw *Views) migrationView(s *ledger.State, vm *ledger.VM) *client.Migration {
 	m := vm.Migration
 	if m == nil {
 		return nil
 	}
 	v := &client.Migration{
 		From: m.From, To: m.To, Cause: string(m.Errand.Cause), By: m.Errand.By, BegunAt: m.BegunAt, EndedAt: m.EndedAt,
-		Result: string(m.Result), Detail: m.Detail, Tries: m.Tries,
+		Result: string(m.Result), Detail: m.Detail, DetailText: plain.Clause(m.Detail, s.VMName), Tries: m.Tries,
 	}
 	if m.Result == "" {
 		v.Percent = vw.d.Actions.MigrationPercent(vm.ID, m.N)
@@ -240,6 +240,7 @@ func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
 func remediations(vm *ledger.VM) (all []client.Treatment) {
 	for _, r := range slices.Backward(vm.Remedies) {
 		t := client.Treatment{At: r.BegunAt, Host: r.Host, Do: string(r.Do), For: r.For, Result: "done", Detail: r.Detail}
+		t.DetailText = plain.Clause(r.Detail, nil)
 		switch {
 		case r.Failed:
 			t.Result = "failed"

@@ -72,11 +72,14 @@ func (l logReader) Handle(_ context.Context, rec slog.Record) error {
 	return nil
 }
 
-// watch lets time pass, and renders the ledger's texts every second.
+// watch lets time pass, and renders the ledger's texts every second and reads the API every ten.
 func (r *reading) watch(c *sim.Cluster, d time.Duration) {
-	for range d / time.Second {
+	for second := range d / time.Second {
 		c.Sleep(time.Second)
 		c.Ledger(r.readLedger)
+		if second%10 == 5 {
+			r.readAnswers(c)
+		}
 	}
 }
 
@@ -173,7 +176,7 @@ func (r *reading) check(t *testing.T, want ...string) {
 }
 
 // TestOperatorsReadPlainEnglish plays many kinds of incident, and checks every rendered text of the
-// ledger, every event, notification and log line. With -trace it prints them.
+// ledger, every API answer, event, notification and log line. With -trace it prints them.
 func TestOperatorsReadPlainEnglish(t *testing.T) {
 	type play func(c *sim.Cluster, h *sim.Host, watch func(time.Duration))
 	simply := func(fail func(*sim.Cluster, *sim.Host)) play {
@@ -195,7 +198,7 @@ func TestOperatorsReadPlainEnglish(t *testing.T) {
 		play play
 		want []string
 	}{
-		"power cut":      {play: simply(func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(false) }), want: []string{"Confirmed off by its BMC", "1 VM restarted"}},
+		"power cut":      {play: simply(func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(false) }), want: []string{"Confirmed off by its BMC", "Confirmed off; has not rejoined", "1 VM restarted"}},
 		"kernel hang":    {s: sim.Scenario{Config: fencingOf("action: reboot")}, play: freeze, want: []string{"Haven is fencing kvm-", `reports "off"`, "is powered on again"}},
 		"action none":    {s: sim.Scenario{Config: fencingOf("action: none")}, play: freeze, want: []string{"Action required: 1 VM is down"}},
 		"watchdog":       {s: sim.Scenario{Dogs: true}, play: func(c *sim.Cluster, h *sim.Host, watch func(time.Duration)) { unplug(c, h, watch); watch(time.Minute) }, want: []string{"Reset by its watchdog"}},
