@@ -131,7 +131,7 @@ func deviceText(d client.DeviceWord) string {
 	text := d.Device
 	switch {
 	case d.Failed != "":
-		text += " fails, " + d.Failed + ": " + plain.Clause(d.Detail, nil)
+		text += " fails, " + d.Failed + ": " + plain.DeviceError(d.Detail)
 	case d.Tested.IsZero():
 		return text + " was not tested yet"
 	default:

@@ -6,6 +6,7 @@ import "strings"
 const (
 	errUnreachable = "device does not answer"
 	errAuth        = "device refused the credentials"
+	errUnsupported = "not supported by the device"
 	errBusy        = "device is busy"
 	errNoState     = "device says neither on nor off"
 )
@@ -22,7 +23,7 @@ func failures() []rule {
 		{errBusy, "is busy"},
 		{errNoState, "reports neither on nor off"},
 		{"device fails its own test", "fails its self-test:"},
-		{"not supported by the device", "cannot be used:"},
+		{errUnsupported, "cannot be used:"},
 		{"device rejected the command in its present state", "rejected the command"},
 		{"device refuses the power command", "rejected the command"},
 		{"power commands had no effect", "accepted the power-off, but has not reported off"},

@@ -184,7 +184,7 @@ func (f *findings) firstHost(seen doctor.Seen) {
 		for _, d := range host.Devices {
 			switch {
 			case d.Failed != "":
-				f.fail(checkBMC, "%s; %s", plain.Clause(d.Detail, nil), d.Advice)
+				f.fail(checkBMC, "%s; %s", plain.DeviceError(d.Detail), d.Advice)
 			case d.Power == haven.PowerOff && !d.Storage:
 				f.fail(checkBMC, "device %s reports that its host is off, so it belongs to another host", d.Device)
 			}

@@ -223,7 +223,7 @@ func (dr *Doctor) drillDevices(ctx context.Context, host haven.HostID, q *probeL
 		}
 		switch {
 		case w.Failed != "":
-			err = fmt.Errorf("test failed (%s): %s", w.Failed, w.Detail)
+			err = fmt.Errorf("test failed (%s): %s", w.Failed, plain.DeviceError(w.Detail))
 		case !w.Trusted:
 			err = errors.New("not trusted to confirm a power-off: " + w.Why)
 		}

@@ -53,7 +53,7 @@ func (r *reading) describedHost(id haven.HostID, newest *ledger.Incident) client
 func DescribeDevices(devices []client.DeviceWord) []client.DeviceWord {
 	for i := range devices {
 		d := &devices[i]
-		d.DetailText, d.WhyText = plain.Clause(d.Detail, nil), plain.Clause(d.Why, nil)
+		d.DetailText, d.WhyText = plain.DeviceError(d.Detail), plain.Clause(d.Why, nil)
 	}
 	return devices
 }
