@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -186,15 +187,12 @@ func TestDogs(t *testing.T) {
 // promises: above all that no VM runs twice (P1), and that nobody is proved dead
 // who lives (P2).
 func TestDogSeeds(t *testing.T) {
-	n := uint64(4)
+	n := 4
 	if race.Enabled {
 		n = 1
 	}
-	if *flagSeeds > 0 {
-		n = uint64(*flagSeeds)
-	}
-	for seed := uint64(1); seed <= n; seed++ {
-		t.Run("", func(t *testing.T) {
+	for _, seed := range seeds(n) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := chaos(seed, nil)
 			s.Dogs, s.FastDogs = true, seed%2 == 0
