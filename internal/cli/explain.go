@@ -137,8 +137,9 @@ func (e explainer) host() error {
 		for _, h := range hosts {
 			if string(h.Host) == e.name {
 				e.show(e.a.hostSummary(h), func() {
-					e.a.showHost(h)
-					e.a.showDecisions(decisions, listOf[client.VM](e.s, "/v1/vms"))
+					names := vmNames(func() []client.VM { return listOf[client.VM](e.s, "/v1/vms") })
+					e.a.showHost(h, names)
+					e.a.showDecisions(decisions, names)
 				})
 				return nil
 			}
@@ -189,11 +190,7 @@ func listOf[T any](s *session, path string) []T {
 }
 
 // showDecisions lists changes of a verdict, the latest first.
-func (a *app) showDecisions(decisions []client.Decision, vms []client.VM) {
-	var names []string
-	for _, v := range vms {
-		names = append(names, string(v.VM), v.Name)
-	}
+func (a *app) showDecisions(decisions []client.Decision, names plain.Names) {
 	a.printf("\nVerdict changes, newest first\n")
 	if len(decisions) == 0 {
 		a.wrapped("  ", "None is recorded.")
@@ -204,7 +201,7 @@ func (a *app) showDecisions(decisions []client.Decision, vms []client.VM) {
 		if d.LeftOut > 0 {
 			a.wrapped("      ", "Not recorded: "+plain.Count(d.LeftOut, "earlier change"))
 		}
-		a.namedEvidence("      ", d.Evidence, names)
+		a.evidence("      ", d.Evidence, names)
 	}
 }
 

@@ -46,10 +46,7 @@ func (a *app) showIncident(in client.Incident) {
 	a.showFencing(in, zero)
 	a.showIncidentVMs(in, zero)
 	a.printf("\nTime line from %s\n", zero.UTC().Format(clock))
-	var names []string
-	for _, v := range in.VMs {
-		names = append(names, string(v.VM), v.Name)
-	}
+	names := incidentNames(in)
 	var shown [][]haven.Evidence
 	if in.Proof != nil {
 		shown = append(shown, in.Proof.Evidence)
@@ -62,7 +59,7 @@ func (a *app) showIncident(in client.Incident) {
 			a.wrapped(indent, "Same evidence as above")
 			continue
 		}
-		a.namedEvidence(indent, e.Evidence, names)
+		a.evidence(indent, e.Evidence, names)
 		shown = append(shown, e.Evidence)
 	}
 	if in.Dropped > 0 {
@@ -76,11 +73,11 @@ const evidenceIndent = 25
 func (a *app) showFencing(in client.Incident, zero time.Time) {
 	a.printf("\nProof\n")
 	if in.PartialProof != nil {
-		a.showProof(*in.PartialProof)
+		a.showProof(*in.PartialProof, incidentNames(in))
 	}
 	switch {
 	case in.Proof != nil:
-		a.showProof(*in.Proof)
+		a.showProof(*in.Proof, incidentNames(in))
 	case in.PartialProof != nil:
 		a.wrapped("  ", "The host is not confirmed off, so only the VMs that this proof covers restart elsewhere.")
 	case in.Step == haven.StepClosed:
@@ -107,14 +104,14 @@ func (a *app) showFencing(in client.Incident, zero time.Time) {
 	a.show(t)
 }
 
-func (a *app) showProof(p haven.Proof) {
+func (a *app) showProof(p haven.Proof, names plain.Names) {
 	text := plain.Proof(p)
 	a.wrapped("  ", text)
 	if detail := plain.Clause(p.Detail, nil); p.Kind != haven.ProofOperator && !strings.Contains(text, detail) {
 		a.wrapped("  ", plain.Text(p.Detail, nil))
 	}
 	a.wrapped("  ", fmt.Sprintf("Recorded as %s by %s at %s, for boot %s only", p.Kind, p.By, p.At.UTC().Format(clock), p.Boot))
-	a.evidence("    ", p.Evidence)
+	a.evidence("    ", p.Evidence, names)
 }
 
 func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {

@@ -30,7 +30,11 @@ name, show all evidence for that host.`,
 		if len(args) > 0 {
 			is = func(h client.Host) bool { return string(h.Host) == args[0] }
 		}
-		return listed(a, cmd, to, "/v1/hosts", "host", is, a.showHosts, a.showHost)
+		names := vmNames(func() []client.VM {
+			vms, _ := fetch[[]client.VM](cmd.Context(), to, "/v1/vms") // Without the list, UUIDs are shown.
+			return vms
+		})
+		return listed(a, cmd, to, "/v1/hosts", "host", is, a.showHosts, func(h client.Host) { a.showHost(h, names) })
 	}
 	return cmd
 }
@@ -186,7 +190,7 @@ func (a *app) hostSummary(h client.Host) client.Summary {
 	return summary.Facts{Now: a.Now(), Actions: h.ActionRequired, Host: func(haven.HostID) client.Host { return h }}.OfHost(h, nil)
 }
 
-func (a *app) showHost(h client.Host) {
+func (a *app) showHost(h client.Host, names plain.Names) {
 	s := a.hostSummary(h)
 	a.showSummary(s, 0)
 	a.printf("\n")
@@ -240,7 +244,7 @@ func (a *app) showHost(h client.Host) {
 	}
 	if h.Proof != nil {
 		a.printf("\nProof\n")
-		a.showProof(*h.Proof)
+		a.showProof(*h.Proof, names)
 	}
 	if h.StorageCut != nil && h.Hold.Reason != haven.HoldStorageCut {
 		a.printf("\nStorage cut\n")
@@ -258,7 +262,7 @@ func (a *app) showHost(h client.Host) {
 	}
 	if len(h.Evidence) > 0 {
 		a.printf("\nEvidence\n")
-		a.evidence("  ", h.Evidence)
+		a.evidence("  ", h.Evidence, names)
 	}
 }
 
@@ -318,20 +322,6 @@ func orDash(s string) string {
 		return "-"
 	}
 	return s
-}
-
-// evidence lists observations, one a line.
-func (a *app) evidence(indent string, es []haven.Evidence) { a.namedEvidence(indent, es, nil) }
-
-// namedEvidence also replaces UUIDs. names alternates between a VM's UUID and its name.
-func (a *app) namedEvidence(indent string, es []haven.Evidence, names []string) {
-	named := strings.NewReplacer(names...)
-	for _, e := range es {
-		a.wrapped(indent, named.Replace(plain.Evidence(e)))
-		if a.wide {
-			a.wrapped(indent+"  ", e.String())
-		}
-	}
 }
 
 // completeHosts offers the names of the hosts.

@@ -32,7 +32,7 @@ func TestExplainFitsTenLines(t *testing.T) {
 func TestStoredTextIsPlain(t *testing.T) {
 	host := func(h client.Host) func(*app) {
 		h.Host = "h2"
-		return func(a *app) { a.showHost(h) }
+		return func(a *app) { a.showHost(h, nil) }
 	}
 	proved := func(kind haven.ProofKind) func(*app) {
 		return host(client.Host{Explanation: "the ledger holds a proof that its last boot is over; no newer one has registered", Proof: &haven.Proof{Kind: kind}})

@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// evidence lists observations, one a line.
+func (a *app) evidence(indent string, es []haven.Evidence, names plain.Names) {
+	for _, e := range es {
+		a.wrapped(indent, plain.EvidenceOf(e, names))
+		if a.wide {
+			a.wrapped(indent+"  ", e.String())
+		}
+	}
+}
+
+// vmNames looks names up in a list of VMs. It calls list once, when the first name is needed.
+func vmNames(list func() []client.VM) plain.Names {
+	var byID map[haven.VMID]string
+	return func(id haven.VMID) string {
+		if byID == nil {
+			byID = map[haven.VMID]string{}
+			for _, v := range list() {
+				byID[v.VM] = v.Name
+			}
+		}
+		return byID[id]
+	}
+}
+
+// incidentNames knows the names of an incident's VMs.
+func incidentNames(in client.Incident) plain.Names {
+	byID := map[haven.VMID]string{}
+	for _, v := range in.VMs {
+		byID[v.VM] = v.Name
+	}
+	return func(id haven.VMID) string { return byID[id] }
+}
