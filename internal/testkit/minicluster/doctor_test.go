@@ -1,6 +1,8 @@
 package minicluster_test
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -9,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
@@ -83,4 +86,15 @@ func TestDoctorAndDrill(t *testing.T) {
 			return f.Weight == doctor.Fail && f.Check == "agent" && slices.Equal(f.Hosts, []haven.HostID{victim.ID}) && strings.Contains(f.Found, "did not respond")
 		})
 	})
+
+	// The demo's page asks through the gateway, which must wait as long as the doctor does.
+	gateway, err := c.Gateway("maria", pki.RoleViewer)
+	if err != nil {
+		t.Fatal(err)
+	}
+	answer := httptest.NewRecorder()
+	gateway.ServeHTTP(answer, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/doctor", nil))
+	if answer.Code != http.StatusOK {
+		t.Errorf("the doctor through the gateway: %d %s", answer.Code, answer.Body)
+	}
 }

@@ -101,7 +101,7 @@ func (a *anyAgent) RoundTrip(r *http.Request) (*http.Response, error) {
 func (a *anyAgent) ask(r *http.Request, host haven.HostID) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(r.Context())
 	wait := questionWait
-	if r.Method != http.MethodGet {
+	if r.Method != http.MethodGet || r.URL.Path == "/v1/doctor" || r.URL.Path == "/v1/drill" { // These wait for silent hosts and BMCs.
 		wait = actWait
 	}
 	late := time.AfterFunc(wait, cancel)
