@@ -9,6 +9,9 @@ import (
 // it keeps the address, what went wrong and the cause. Any other text is rendered as by Clause.
 func DeviceError(chain string) string {
 	links := strings.Split(chain, ": ")
+	if len(links) > 2 && links[0] == errUnreachable && strings.HasPrefix(links[1], "through ") {
+		return "it cannot be reached " + links[1] + " (" + Cause(chain) + ")"
+	}
 	at := slices.IndexFunc(links, func(link string) bool {
 		return (strings.HasPrefix(link, "ipmi ") || strings.HasPrefix(link, "redfish ")) && strings.Count(link, " ") == 1
 	})

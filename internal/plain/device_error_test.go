@@ -25,6 +25,7 @@ func TestDeviceError(t *testing.T) {
 			"redfish bmc2:443: read power: " + fencing.ErrUnsupported.Error() + ": its certificate is not accepted: it has 0a1b",
 			"the BMC at bmc2:443 cannot be used (its certificate is not accepted; it has 0a1b)",
 		},
+		{fencing.ErrUnreachable.Error() + ": through h1: POST /v1/agent/power at h1: context deadline exceeded", "it cannot be reached through h1 (timed out)"},
 		{"ipmi bmc2:623: read power: " + fencing.ErrBusy.Error(), "the BMC at bmc2:623 is busy"},
 		{"ipmi bmc2:623: open /etc/haven/bmc: permission denied", "ipmi bmc2:623: open /etc/haven/bmc: permission denied"},
 		{"fence_apc exited with 1: device 3 is unknown", "fence_apc exited with 1: device 3 is unknown"},

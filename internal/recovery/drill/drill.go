@@ -335,7 +335,7 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 	case recovery.Fence:
 		takes = p.s.Fence
 		if d.Err = errors.New("no trusted fence device answers"); p.s.provable() {
-			d.Err, d.Detail = nil, "off, as its devices would say"
+			d.Err, d.Detail = nil, "its fence devices would confirm it"
 			if slices.ContainsFunc(p.s.Boards, func(b Board) bool { return !b.Answers }) {
 				takes += p.s.Unanswered
 			}
