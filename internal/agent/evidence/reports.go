@@ -85,11 +85,20 @@ func (e *Store) InventoryOf(host haven.HostID) haven.Inventory {
 
 // Connected returns the hosts that reported after since and are not leaving, sorted.
 func (e *Store) Connected(since time.Time) []haven.HostID {
+	return e.hostsWhere(func(h *HostReport) bool { return h.At.After(since) && h.Leaving == haven.LeaveNone })
+}
+
+// Reporting returns the hosts that reported after since, sorted. It includes those that are leaving.
+func (e *Store) Reporting(since time.Time) []haven.HostID {
+	return e.hostsWhere(func(h *HostReport) bool { return h.At.After(since) })
+}
+
+func (e *Store) hostsWhere(match func(*HostReport) bool) []haven.HostID {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	var ids []haven.HostID
 	for id, h := range e.reports {
-		if h.At.After(since) && h.Leaving == haven.LeaveNone {
+		if match(h) {
 			ids = append(ids, id)
 		}
 	}

@@ -63,10 +63,11 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 	return ans, nil
 }
 
-// seenRunning returns a connected host, other than except, that reports the VM as running, or "".
-// None did when the order was committed, but an operator may have started it since.
+// seenRunning returns a host, other than except, that reports the VM as running, or "".
+// None did when the order was committed, but an operator may have started it since. A host that
+// has announced that it leaves counts too: its VMs run until it is off.
 func (sv *Server) seenRunning(s *ledger.State, id haven.VMID, except haven.HostID) haven.HostID {
-	for _, host := range sv.d.Evidence.Connected(time.Now().Add(-sv.d.Hosts.ConnectedFor())) {
+	for _, host := range sv.d.Evidence.Reporting(time.Now().Add(-sv.d.Hosts.ConnectedFor())) {
 		rep := sv.d.Evidence.ReportOf(host)
 		if host == except || rep == nil || !s.Knows(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() || s.Hosts[host].HasStaleCopy(id) {
 			continue
