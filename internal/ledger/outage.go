@@ -46,7 +46,7 @@ func (s *State) FailedAt(in *Incident, now time.Time) time.Time {
 		return time.Time{}
 	}
 	decisions := s.Decisions
-	if in.Proof != nil { // A host that was only cut off from its storage may show life again later.
+	if in.Proof != nil { // A host that was only cut off from its storage may send heartbeats again later.
 		now = in.Proof.At
 		for len(decisions) > 0 && decisions[len(decisions)-1].At.After(now) {
 			decisions = decisions[:len(decisions)-1]
