@@ -156,7 +156,7 @@ func (fc *Fencer) observeDead(now time.Time, host haven.HostID, boot haven.BootI
 	}
 	// A witness reads no store itself, and a hypervisor may have lost one.
 	var reported []peer.BeatView
-	for _, id := range fc.d.Evidence.Connected(now.Add(-fc.d.Hosts.ConnectedFor())) {
+	for _, id := range fc.d.Evidence.Reporting(now.Add(-fc.d.Hosts.ConnectedFor())) {
 		if rep := fc.d.Evidence.ReportOf(id); rep != nil {
 			reported = append(reported, rep.Beats...)
 		}
