@@ -78,7 +78,11 @@ func (a *app) showWalk(d client.Drill, w client.DrillWalk) {
 		a.wrapped("", fmt.Sprintf("The election adds %s to this.", adds))
 	}
 	if i := slices.IndexFunc(w.Steps, func(s client.DrillStep) bool { return s.What == w.Slowest }); i >= 0 && len(w.Held) == 0 {
-		a.field("Slowest", fmt.Sprintf("%s (%s)", w.Steps[i].Text, roughly(w.Steps[i].Took)))
+		step := w.Steps[i].Text
+		if strings.HasPrefix(w.Slowest, "closed") && len(w.VMs) > 0 { // An incident is closed when its last VM runs.
+			step = "Starting the VMs"
+		}
+		a.field("Slowest", fmt.Sprintf("%s (%s)", step, roughly(w.Steps[i].Took)))
 	}
 	for _, held := range w.HeldText {
 		a.field("Blocked", held)

@@ -185,7 +185,7 @@ func (a *app) showPower(answer client.FenceAnswer) {
 		if answer.Status != "begun" { // Only a result is stored text.
 			detail = plain.Text(detail, nil)
 		}
-		a.wrapped("", fmt.Sprintf("%s: %s: %s. %s", answer.Host, answer.Action, answer.Status, detail))
+		a.wrapped("", powerOutcome(answer)+" "+detail)
 		return
 	}
 	for _, d := range answer.Devices {
@@ -207,6 +207,18 @@ func (a *app) showPower(answer client.FenceAnswer) {
 			a.wrapped("  ", oneLine(d.Advice))
 		}
 	}
+}
+
+// powerOutcome says in a sentence how a power command ended.
+func powerOutcome(answer client.FenceAnswer) string {
+	command := map[haven.FenceAction]string{
+		haven.ActionOff: "Powering off", haven.ActionOn: "Powering on", haven.ActionBlink: "Switching the identify light of",
+	}[answer.Action]
+	outcome := map[string]string{"done": "is done", "begun": "has begun", "failed": "failed"}[answer.Status]
+	if command == "" || outcome == "" {
+		return fmt.Sprintf("%s: %s: %s.", answer.Host, answer.Action, answer.Status)
+	}
+	return fmt.Sprintf("%s %s %s.", command, answer.Host, outcome)
 }
 
 // fencedHosts lists the hosts that have a fence device.

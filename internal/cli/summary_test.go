@@ -50,8 +50,12 @@ func TestStoredTextIsPlain(t *testing.T) {
 		}),
 		"Confirmed down; has not rejoined": proved(haven.ProofDevice),
 		"Confirmed off; has not rejoined":  proved(haven.ProofPowerOff),
-		`h2: off: done. The BMC reports "off"`: func(a *app) {
+		`Powering off h2 is done. The BMC reports "off"`: func(a *app) {
 			a.showPower(client.FenceAnswer{Host: "h2", Action: "off", Status: "done", Detail: "level 1: bmc: off, read 302ms apart, after 1 power commands in 1 sessions"})
+		},
+		"Slowest Starting the VMs (9s)": func(a *app) {
+			closed := client.DrillStep{Took: 9000, What: "closed: all 1 VMs run again"}
+			a.showWalk(client.Drill{}, client.DrillWalk{Slowest: closed.What, Steps: []client.DrillStep{closed}, VMs: []client.DrillVM{{To: "h1"}}})
 		},
 		"waits on h2 (operator): next attempt in 10 min": func(a *app) {
 			a.showVM(client.VM{Migration: &client.Migration{From: "h2", Cause: "operator", Result: "waits", Detail: "next attempt in 10m0s"}})
