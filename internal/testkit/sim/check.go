@@ -41,6 +41,7 @@ type checker struct {
 
 	// What the world was like, by samples.
 	quorate  map[haven.HostID]time.Duration // when it last reached a majority of the hosts with power
+	backed   map[haven.HostID]time.Duration // when it last reached a majority of the voters as master
 	led      map[haven.HostID]reign         // when it was last master
 	links    [][]link                       // from each host to each, by their numbers
 	beating  map[haven.HostID]time.Duration // since when its beats have landed without a break
@@ -96,7 +97,7 @@ func newChecker(c *Cluster) *checker {
 		c: c, boots: map[haven.HostID]haven.BootID{}, applied: map[uint64]ledger.Position{}, terms: map[uint64]time.Duration{},
 		joined: map[haven.HostID]haven.BootID{}, holders: map[haven.VMID]holder{}, dark: newDarkRule(),
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
-		quorate: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{},
+		quorate: map[haven.HostID]time.Duration{}, backed: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{},
 		beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{},
 		fencing:  map[haven.HostID]haven.IncidentID{},
 		allStore: -1, about: map[haven.IncidentID]haven.HostID{}, ons: map[haven.HostID]bool{}, asked: map[haven.HostID]askedOff{},
@@ -278,6 +279,16 @@ func (k *checker) startCall(e Event) {
 	k.broken("P3", "%s asks for a start of %s: %s", e.Host, shortVM(e.VM), why)
 }
 
+// hasMajority reports whether a master reaches enough hosts to send a power-off. Most voters are
+// enough for one that an operator forces: after a quorum recovery they may be a minority of the hosts.
+func (k *checker) hasMajority(master haven.HostID, forced bool, now time.Duration) bool {
+	recently := func(last map[haven.HostID]time.Duration) bool {
+		at, ok := last[master]
+		return ok && now-at <= actAge
+	}
+	return recently(k.quorate) || k.reachesMost(k.c.Host(master)) || forced && recently(k.backed)
+}
+
 // reachesMost says whether a host talks right now to a majority of the hosts
 // that have power.
 func (k *checker) reachesMost(a *Host) bool {
@@ -305,12 +316,13 @@ func (k *checker) newer(term uint64, now time.Duration) uint64 {
 func (k *checker) powerDown(e Event) {
 	now := k.c.Now()
 	e.By = k.decider(e)
-	if at, ok := k.quorate[e.By]; (!ok || now-at > actAge) && !k.reachesMost(k.c.Host(e.By)) {
+	asked := k.isAsked(k.c.Host(e.By), e.Host)
+	forced := asked && k.asked[e.Host].force
+	if !k.hasMajority(e.By, forced, now) {
 		k.broken("P3", "%s sent a power-off to %s without having reached a majority", e.By, e.Host)
 	}
 	k.superseded(e, now)
-	asked := k.isAsked(k.c.Host(e.By), e.Host)
-	if asked && k.asked[e.Host].force {
+	if forced {
 		return // P4 and P6 are about what Haven decides.
 	}
 	k.innocent(e, now)

@@ -305,3 +305,29 @@ func TestMasterEndsOnFullDisk(t *testing.T) {
 		statusUntil(c, other, "a healthy cluster", func(st client.Status) bool { return st.Healthy })
 	}})
 }
+
+// The only voter after a quorum recovery fences none of the hosts that it cannot reach, but an
+// operator can force a power-off through it (P3).
+func TestOnlyVoterPowersOffOnlyByForce(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
+		h := notMaster(c, 3)
+		m := c.Master()
+		for _, other := range c.Hosts() {
+			other.KillAgent()
+		}
+		c.Isolate(m, true)
+		c.RecoverQuorum(m)
+		c.Sleep(time.Minute)
+		off := func(force bool) error {
+			return c.Operate(client.FencePath(h.ID, haven.ActionOff), client.Act{By: "sim", Reason: "it smokes", Force: force})
+		}
+		if err := off(false); err == nil || c.Count(sim.BMCOff) != 0 {
+			c.Broken("without force: %v, and %d power-offs", err, c.Count(sim.BMCOff))
+		}
+		if err := off(true); err != nil || h.Boot() != "" {
+			c.Broken("with force: %v, and the host is in boot %q", err, h.Boot())
+		}
+		c.Isolate(m, false)
+	}})
+}

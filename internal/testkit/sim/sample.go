@@ -78,6 +78,9 @@ func (k *checker) sample() {
 		if s.leads {
 			k.led[h.ID] = reign{now, s.term.Term}
 		}
+		if s.backed {
+			k.backed[h.ID] = now
+		}
 		reached := 0
 		if s.agent {
 			reached = talking
