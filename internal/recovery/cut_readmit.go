@@ -113,7 +113,11 @@ func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
 		return restored + "the host cannot tell which VMs it has; start libvirtd there, or reboot it"
 	}
 	for _, id := range ct.vmIDs {
-		if vm := s.VMs[id]; inv.Has(id) != haven.No && (vm.Owner != h.ID || vm.Phase == ledger.PhaseFreed || ct.mayRunElsewhere(s, h, id)) {
+		switch vm := s.VMs[id]; {
+		case inv.Has(id) == haven.No:
+		case vm.Owner != h.ID: // Such a copy is never adopted, so it must go even if it is not stale.
+			return fmt.Sprintf("%sits copy of %s may be stale; %s", restored, vm.Name, removeCopy(h, vm))
+		case vm.Phase == ledger.PhaseFreed || ct.mayRunElsewhere(s, h, id):
 			return fmt.Sprintf("%sits copy of %s may be stale; if that VM has run elsewhere since, %s", restored, vm.Name, removeCopy(h, vm))
 		}
 	}

@@ -263,9 +263,10 @@ func (c *Cluster) cutChaos(until time.Duration) {
 }
 
 // TendForgottenCuts is an operator who looks every minute at what a restore of the ledger has
-// forgotten: who asks for the readmission of a host, and destroys stale copies when Haven names them.
+// forgotten: who asks for the readmission of a host, and destroys the copies that Haven says to.
 func (c *Cluster) TendForgottenCuts() {
 	var unknown, named []*Host
+	unwanted := map[*Host]haven.VMID{}
 	c.Ledger(func(s *ledger.State) {
 		for _, h := range c.hosts {
 			switch known := s.Hosts[h.ID]; {
@@ -274,6 +275,7 @@ func (c *Cluster) TendForgottenCuts() {
 				unknown = append(unknown, h)
 			case strings.Contains(known.Cut.Problem, "virsh destroy"):
 				named = append(named, h)
+				unwanted[h] = copyToDestroy(s, known.Cut.Problem)
 			}
 		}
 	})
@@ -284,8 +286,19 @@ func (c *Cluster) TendForgottenCuts() {
 	}
 	for _, h := range named {
 		h.Machine.UserDestroyStale()
+		h.Machine.UserDestroy(unwanted[h])
 	}
 	c.After(time.Minute, c.TendForgottenCuts)
+}
+
+// copyToDestroy returns the VM whose copy a cut's problem says to remove, stale or not, or "".
+func copyToDestroy(s *ledger.State, problem string) haven.VMID {
+	for id, vm := range s.VMs {
+		if strings.Contains(problem, "its copy of "+vm.Name+" may be stale; reboot") {
+			return id
+		}
+	}
+	return ""
 }
 
 func cutDeviceFault(c *Cluster, r *rand.Rand) func() {

@@ -408,6 +408,10 @@ func TestStorageCutForgottenCopyIsNotAdopted(t *testing.T) {
 			c.Ledger(func(s *ledger.State) { held = strings.Contains(s.VMs[sim.VMID(2)].Hold.Detail, "virsh destroy vm2") })
 			return held
 		})
+		c.Until("advice without a condition", time.Minute, func() (given bool) {
+			c.Ledger(func(s *ledger.State) { given = strings.Contains(s.Hosts[h.ID].Cut.Problem, "vm2 may be stale; reboot") })
+			return given
+		})
 		h.Machine.UserDestroyStale()
 		c.Recovered(time.Minute, 2)
 		readmitted(c, h, 3*time.Minute)

@@ -28,10 +28,19 @@ func (m *Machine) CutOff(dir string, cut bool) {
 
 // UserDestroyStale is a user who destroys the copies of VMs that have run elsewhere since.
 func (m *Machine) UserDestroyStale() {
+	m.userDestroy(func(v *vm) bool { return v.overtaken })
+}
+
+// UserDestroy is a user who destroys this machine's copy of a VM, if it runs.
+func (m *Machine) UserDestroy(id haven.VMID) {
+	m.userDestroy(func(v *vm) bool { return v.info.ID == id })
+}
+
+func (m *Machine) userDestroy(match func(*vm) bool) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	for _, v := range m.vms {
-		if m.on && m.hung == nil && !m.down && v.overtaken && executes(v.info) {
+		if m.on && m.hung == nil && !m.down && match(v) && executes(v.info) {
 			m.end(v, "destroyed")
 		}
 	}
