@@ -189,6 +189,9 @@ osd_pool_default_size = 1
 osd_pool_default_min_size = 1
 mon_allow_pool_size_one = true
 mon_warn_on_pool_no_redundancy = false
+# Without a replica, a placement group whose read lease ends while the OSD is paused can
+# stay "laggy" and serve nothing. This lease outlasts any test.
+osd_pool_default_read_lease_ratio = 180
 osd_crush_chooseleaf_type = 0
 ms_bind_ipv4 = %[5]t
 ms_bind_ipv6 = %[6]t
