@@ -103,6 +103,13 @@ func (k *checker) moveKeepsRules(by haven.HostID, cmd ledger.BeginMigration) {
 	})
 }
 
+// mustBeAwaited reports whether Haven is still to start a VM, so that those that start after it
+// must wait. One that needs an operator is not awaited.
+func mustBeAwaited(vm *ledger.VM) bool {
+	needsOperator := vm.GaveUp != nil || vm.Hold.Reason == haven.HoldRunsTwice
+	return vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && !needsOperator
+}
+
 // orderKeepsRules checks an order, at the moment at which it was committed, against
 // what users asked for.
 func (k *checker) orderKeepsRules(by haven.HostID, cmd ledger.CommitOrder) {
@@ -120,7 +127,7 @@ func (k *checker) orderKeepsRules(by haven.HostID, cmd ledger.CommitOrder) {
 			k.broken("RULE", "%s is ordered to %s, and its user stopped it", shortVM(o.VM), o.Target)
 		}
 		if vm, first := s.VMs[o.VM], s.VMs[VMID(mine.after)]; mine.after > 0 && vm != nil && first != nil && vm.Epoch == o.Epoch &&
-			first.Phase != ledger.PhaseOwned && first.GaveUp == nil && first.Desired == ledger.DesiredRunning && cmd.At.Sub(vm.Queued) < afterTimeout {
+			mustBeAwaited(first) && cmd.At.Sub(vm.Queued) < afterTimeout {
 			k.broken("RULE", "%s is ordered %s after it was queued, and vm%d, after which it starts, is %s", shortVM(o.VM), cmd.At.Sub(vm.Queued), mine.after, first.Phase)
 		}
 		for id, vm := range s.VMs {
