@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery/takeover"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -113,7 +114,7 @@ func (p *Manager) Drill(ctx context.Context, host haven.HostID) (asked []client.
 	result := p.read(ctx, takeover.Read{Key: takeover.Key{Host: host}, Name: name, OfHost: true, OfGuests: true})
 	probe := client.DrillProbe{
 		What: "platform", Of: cfg.Platform.Type.Title(), OK: result.Err == nil, Took: client.MillisOf(time.Since(began)),
-		Answer: fmt.Sprintf("it has %d guests on %s", len(result.Guests), name),
+		Answer: fmt.Sprintf("Lists %s on %s", plain.Count(len(result.Guests), "guest"), name),
 	}
 	if result.Err != nil {
 		probe.Answer = result.Err.Error()
