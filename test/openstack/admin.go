@@ -165,7 +165,8 @@ func (a *Admin) Evacuations(id string) (statuses []string) {
 // Service is what the tests read of a compute service.
 type Service struct {
 	ID, State  string
-	ForcedDown bool `json:"forced_down"`
+	ForcedDown bool   `json:"forced_down"`
+	UpdatedAt  string `json:"updated_at"`
 }
 
 // Service reads a host's compute service.

@@ -50,7 +50,10 @@ func Start(t testing.TB) *Cloud {
 	must(t, os.WriteFile(filepath.Join(c.root, "inside.sh"), insideScript, 0o755))
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("OpenStack's logs are in %s", c.state("log"))
+			kept := filepath.Join(dir, "log-"+filepath.Base(t.Name())) // The next cloud removes the state.
+			must(t, os.RemoveAll(kept))
+			must(t, os.Rename(c.state("log"), kept))
+			t.Logf("OpenStack's logs are in %s", kept)
 		}
 	})
 	p := start(t, "unshare", "--net", "--mount", "--uts", "--ipc", "--pid", "--fork", "--mount-proc="+c.root+"/proc",
@@ -101,6 +104,15 @@ func (c *Cloud) StartCompute(host string) {
 	must(c.t, conf.Close())
 	c.computes[host] = start(c.t, "nsenter", "-t", c.pid, "--net", "--mount", "--uts", "--ipc", "--pid", "--root", "--wd",
 		"/usr/bin/env", "-i", "/inside.sh", "compute", host)
+}
+
+// RestartCompute starts a killed nova-compute and waits for its first report. While it initialises,
+// it takes a new server for an interrupted build and sets it to ERROR.
+func (c *Cloud) RestartCompute(host string) {
+	c.t.Helper()
+	before := c.Service(host).UpdatedAt
+	c.StartCompute(host)
+	Until(c.t, "a report of nova-compute on "+host, func() bool { return c.Service(host).UpdatedAt != before })
 }
 
 // KillCompute kills a host's nova-compute, as a power cut does.

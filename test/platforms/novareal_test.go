@@ -27,5 +27,5 @@ func TestRealNova(t *testing.T) {
 	cloud.Call("POST", keystone+"/users/"+found.Users[0].ID+"/application_credentials",
 		`{"application_credential": {"name": "haven", "secret": "app secret"}}`, &found)
 	cloud.AwaitComputes()
-	testNova(t, novaSite{Admin: cloud.Admin, dial: cloud.Dial, off: cloud.KillCompute, on: cloud.StartCompute, credential: found.Credential.ID})
+	testNova(t, novaSite{Admin: cloud.Admin, dial: cloud.Dial, off: cloud.KillCompute, on: cloud.RestartCompute, credential: found.Credential.ID})
 }
