@@ -233,7 +233,7 @@ func (d denial) testRequestInProgress(t *testing.T) {
 
 			// It runs in the background, because the kernel may keep it from exiting.
 			d.server.run(t, "(%s >/tmp/deny.out 2>&1 || true) </dev/null >/dev/null 2>&1 &", d.command("deny --timeout 5s"))
-			d.server.await(t, "grep -E 'deadline exceeded|access=' /tmp/deny.out")
+			d.server.await(t, "grep -E 'timed out|access=' /tmp/deny.out")
 			if out := d.server.run(t, "cat /tmp/deny.out; rm /tmp/deny.out"); !strings.Contains(out, waitsAt) {
 				t.Errorf("deny printed %q, want %q", out, waitsAt)
 			}

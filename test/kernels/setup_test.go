@@ -3,6 +3,7 @@
 package kernels
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/haven-ha/haven/test/lab/gobmc"
 	"github.com/haven-ha/haven/test/lab/guestos"
@@ -126,18 +128,31 @@ func (c *cluster) writeShare(t *testing.T, share string) {
 	write("etc/authorized_keys", keyOptions+read("etc/nfs1.key.pub"))
 }
 
-// makeNetworks builds the bridges in the test's own network namespace, which removes them when it ends.
+// makeNetworks builds the bridges in the test's own network namespace. All tests share that namespace,
+// so each removes its devices.
 func makeNetworks(t *testing.T, machines []*machine) {
 	ip(t, "link set lo up")
 	for i, network := range networks() {
 		ip(t, "link add name %s address 52:54:00:00:%02x:01 up type bridge", network, i)
+		deleteLinkAtEnd(t, network)
 		for _, m := range machines {
 			ip(t, "tuntap add %s-%s mode tap", m.name, network)
+			deleteLinkAtEnd(t, m.name+"-"+network)
 			ip(t, "link set %s-%s master %[2]s up", m.name, network)
 		}
 	}
 	ip(t, "address add 10.77.0.1/24 dev mgmt")
 	ip(t, "address add 10.78.0.1/24 dev bmc")
+}
+
+func deleteLinkAtEnd(t *testing.T, name string) {
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // t.Context has ended by now.
+		defer cancel()
+		if out, err := exec.CommandContext(ctx, "ip", "link", "delete", "dev", name).CombinedOutput(); err != nil {
+			t.Errorf("delete %s: %v: %s", name, err, out)
+		}
+	})
 }
 
 func serveBMC(t *testing.T, m *machine) {
