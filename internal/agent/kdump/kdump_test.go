@@ -18,7 +18,7 @@ var key = []byte("second key")
 
 func newListener(trust bool) *Listener {
 	cfg := config.Default(config.ProfileNormal)
-	cfg.Fencing.Kdump.TrustNetwork = trust
+	cfg.Fencing.Kdump.Enabled, cfg.Fencing.Kdump.TrustNetwork = true, trust
 	boots := map[haven.HostID]haven.BootID{"a": "boot-2", "b": "boot-2"}
 	for id, address := range map[haven.HostID]string{"a": "127.0.0.1", "b": "127.0.0.2"} {
 		cfg.Hosts[id] = config.Host{ID: id, Address: netip.MustParseAddr(address), Role: haven.RoleHypervisor}
