@@ -135,7 +135,7 @@ func deviceText(d client.DeviceWord) string {
 	text := d.Device
 	switch {
 	case d.Failed != "":
-		text += " fails, " + d.Failed + ": " + plain.DeviceError(d.Detail)
+		text += " fails, " + deviceFailure(d)
 	case d.Tested.IsZero():
 		return text + " was not tested yet"
 	default:
@@ -153,6 +153,14 @@ func deviceText(d client.DeviceWord) string {
 		text += ", GUID " + d.GUID
 	}
 	return text
+}
+
+// deviceFailure returns why a fence device failed its test, after the class of the failure if it has one.
+func deviceFailure(d client.DeviceWord) string {
+	if d.Failed == "other" {
+		return plain.DeviceError(d.Detail)
+	}
+	return d.Failed + ": " + plain.DeviceError(d.Detail)
 }
 
 // proofText says whether a fence device can confirm that its host is off.

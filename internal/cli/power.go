@@ -192,7 +192,7 @@ func (a *app) showPower(answer client.FenceAnswer) {
 		place, state := devicePlace(d)
 		text := fmt.Sprintf("%s, %s, %s: ", answer.Host, place, d.Device)
 		if d.Failed != "" {
-			text += fmt.Sprintf("%s: %s", d.Failed, plain.DeviceError(d.Detail))
+			text += deviceFailure(d)
 		} else {
 			text += state
 		}

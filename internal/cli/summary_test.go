@@ -53,6 +53,18 @@ func TestStoredTextIsPlain(t *testing.T) {
 		`Powering off h2 is done. The BMC reports "off"`: func(a *app) {
 			a.showPower(client.FenceAnswer{Host: "h2", Action: "off", Status: "done", Detail: "level 1: bmc: off, read 302ms apart, after 1 power commands in 1 sessions"})
 		},
+		"The BMC set the light to blink for 4 min 15 s; fence device pdu turned the light off": func(a *app) {
+			a.showPower(client.FenceAnswer{Host: "h2", Action: "blink", Status: "done", Detail: "bmc: blinks for 4m15s; pdu: identify light is off"})
+		},
+		"bmc: no result within 8 s": func(a *app) {
+			a.showPower(client.FenceAnswer{Host: "h2", Devices: []client.DeviceWord{{Device: "bmc", Failed: "other", Detail: "no result within 8s"}}})
+		},
+		"It is confirmed down: x 0.0s The proof is recorded": func(a *app) {
+			a.showWalk(client.Drill{}, client.DrillWalk{Steps: []client.DrillStep{{What: "dead after 1s of suspicion: x"}, {What: "proved dead: x"}}})
+		},
+		"Confirmed down: y": func(a *app) {
+			a.showWalk(client.Drill{}, client.DrillWalk{Steps: []client.DrillStep{{What: "now failed: x"}, {What: "proved dead: y"}}})
+		},
 		"Slowest Starting the VMs (9s)": func(a *app) {
 			closed := client.DrillStep{Took: 9000, What: "closed: all 1 VMs run again"}
 			a.showWalk(client.Drill{}, client.DrillWalk{Slowest: closed.What, Steps: []client.DrillStep{closed}, VMs: []client.DrillVM{{To: "h1"}}})

@@ -77,6 +77,8 @@ func fenceRules() []rule {
 		{"^%D: |off, but it could not be read together with the others", "$1 reports power off, but could not be read at the same time as the others"},
 		{"^%D: |off, but another board answers now than before", "$1 reports power off, but its identity has changed"},
 		{"^%D: |was off, and came back on", "$1 reported power off, then on again"},
+		{"^%D: |blinks", "$1 set the light to blink"},
+		{"^%D: |identify light is off", "$1 turned the light off"},
 		{"they were not read off together", "the devices did not report off at the same time"},
 		{"^that is no proof: ", "not accepted as proof: "},
 		{"^permission was withdrawn", "Haven withdrew the power-off"},
