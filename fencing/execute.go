@@ -2,6 +2,7 @@ package fencing
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -54,8 +55,22 @@ func sendOff(ctx context.Context, d Driver, limit time.Duration, permit Permit, 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err := d.Set(ctx, haven.ActionOff, permit)
-	log.WarnContext(ctx, "power off sent", "error", err)
+	logCommand(ctx, log, haven.ActionOff, err)
 	return Event{Kind: EventCommand, Err: err}
+}
+
+// logCommand logs the result of a power-off or a power-on.
+func logCommand(ctx context.Context, log *slog.Logger, action haven.FenceAction, err error) {
+	switch {
+	case errors.Is(err, ErrNotPermitted):
+		log.WarnContext(ctx, "power command withdrawn", "action", action, "error", err)
+	case err != nil:
+		log.WarnContext(ctx, "power command not acknowledged", "action", action, "error", err)
+	case action == haven.ActionOn:
+		log.WarnContext(ctx, "power on sent")
+	default:
+		log.WarnContext(ctx, "power off sent")
+	}
 }
 
 func waitUntil(ctx context.Context, until time.Time) Event {

@@ -111,7 +111,7 @@ func (t *turning) turn(ctx context.Context, permit Permit) {
 	limited, cancel := context.WithTimeout(ctx, t.Policy.Session)
 	defer cancel()
 	err := t.Driver.Set(limited, haven.ActionOn, permit)
-	t.Log.WarnContext(ctx, "power on sent", "error", err)
+	logCommand(ctx, t.Log, haven.ActionOn, err)
 	t.sent, t.err = time.Now(), err
 	t.said = "off, power-on sent"
 	if err != nil {
