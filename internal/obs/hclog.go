@@ -48,6 +48,7 @@ func (l *hcLogger) emit(level slog.Level, msg string, args []any) {
 	attrs := hcAttrs(args)
 	var repeated int
 	if level >= slog.LevelWarn {
+		level, msg = raftMessage(level, msg, attrs)
 		level, repeated = l.quiet.admit(time.Now(), level, hcKey(msg, attrs))
 		if !l.log.Enabled(ctx, level) {
 			return

@@ -28,22 +28,32 @@ type LogOptions struct {
 //
 // A warning or error that repeats word for word within a minute becomes a debug
 // record; the first one after the minute has the count in "repeated".
+//
+// Errors are shortened, except in JSON and when the level is debug.
 func NewLog(w io.Writer, o LogOptions) *slog.Logger {
 	var level slog.Level
 	if level.UnmarshalText([]byte(o.Level)) != nil {
 		level = slog.LevelInfo
 	}
-	options := &slog.HandlerOptions{Level: level}
+	journal, brief, errs := isJournal(w, o.JournalStream), o.Format != "json" && level > slog.LevelDebug, newErrorText()
+	options := &slog.HandlerOptions{Level: level, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
+		if journal {
+			a = withoutTime(groups, a)
+		}
+		if brief {
+			a = errs.replace(a)
+		}
+		return a
+	}}
 	handler := func(w io.Writer) slog.Handler {
 		if o.Format == "json" {
 			return slog.NewJSONHandler(w, options)
 		}
 		return slog.NewTextHandler(w, options)
 	}
-	if !isJournal(w, o.JournalStream) {
+	if !journal {
 		return slog.New(calmHandler{next: handler(w), quiet: newPatientQuiet()})
 	}
-	options.ReplaceAttr = withoutTime
 	var j journalHandler
 	for i, priority := range priorities {
 		j[i] = handler(prefixed{w, fmt.Sprintf("<%d>", priority)})

@@ -122,7 +122,7 @@ func TestHCLog(t *testing.T) {
 				l.Error("failed to heartbeat to", "peer", "a", "error", fmt.Errorf("try %d", i))
 			}
 			l.Error("failed to heartbeat to", "peer", "b", "error", io.EOF)
-		}, "level=ERROR msg=\"failed to heartbeat to\" peer=a error=\"try 0\"\nlevel=ERROR msg=\"failed to heartbeat to\" peer=b error=EOF\n"},
+		}, "level=ERROR msg=\"cannot send a Raft heartbeat to a host\" peer=a error=\"try 0\"\nlevel=ERROR msg=\"cannot send a Raft heartbeat to a host\" peer=b error=EOF\n"},
 		{"state changes are never demoted", func(l hclog.Logger) { l.Info("election won"); l.Info("election won") }, "level=INFO msg=\"election won\"\nlevel=INFO msg=\"election won\"\n"},
 	}
 	for _, tt := range tests {

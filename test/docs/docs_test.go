@@ -172,7 +172,7 @@ func TestHolds(t *testing.T) {
 
 // TestLogMessages: what people are told to look for in the log is what programs write.
 func TestLogMessages(t *testing.T) {
-	code := source(t, "internal", true) + source(t, "cmd", true)
+	code := source(t, "internal", true) + source(t, "cmd", true) + source(t, "fencing", false)
 	rows := table(t, "docs/monitoring.md", "messages")
 	if len(rows) < 5 {
 		t.Fatalf("only %d rows", len(rows))

@@ -96,8 +96,9 @@ func (sv *Server) stopAll(ctx context.Context, ids []haven.VMID, permit fencing.
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		if inv.Has(id) == haven.Yes {
+			info, _ := inv.Find(id)
 			slots <- struct{}{} // Every stop ends with ctx.
-			wg.Go(func() { errs[i] = sv.stop(ctx, id, permit); <-slots })
+			wg.Go(func() { errs[i] = sv.stop(ctx, id, info.Name, permit); <-slots })
 		}
 	}
 	wg.Wait()
@@ -121,11 +122,11 @@ func (sv *Server) stopAll(ctx context.Context, ids []haven.VMID, permit fencing.
 
 // stop destroys one copy. A request may arrive after the VM has returned to this host for good, so
 // the master is asked right before.
-func (sv *Server) stop(ctx context.Context, id haven.VMID, permit fencing.Permit) error {
+func (sv *Server) stop(ctx context.Context, id haven.VMID, name string, permit fencing.Permit) error {
 	if err := permit.Check(ctx); err != nil {
 		return err
 	}
-	sv.d.Log.WarnContext(ctx, "destroying the stale copy of a VM that was fenced on this host", "vm", id)
+	sv.d.Log.WarnContext(ctx, "destroying the stale copy of a VM that was fenced on this host", "vm", id, "name", name)
 	return sv.d.Stopper.Stop(ctx, id, false)
 }
 

@@ -62,7 +62,7 @@ func (l *Line) Ask(ctx context.Context, question []byte) ([]byte, error) {
 		}
 	}
 	if err := l.connect(ctx); err != nil {
-		return nil, fmt.Errorf("open line: %w", err)
+		return nil, fmt.Errorf("open connection: %w", err)
 	}
 	return l.exchange(ctx, question)
 }

@@ -1,0 +1,53 @@
+package obs
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+)
+
+func TestErrorsInLogLines(t *testing.T) {
+	for raw, want := range map[string]string{
+		"connect to host h1: dial tcp 10.0.0.11:7947: connect: no route to host":                  "connect to host h1: no route to host (10.0.0.11:7947)",
+		"msgpack decode error [pos 75]: read tcp [fd00::1]:45688->[fd00::5]:7947: i/o timeout":    "timed out ([fd00::5]:7947)",
+		"read udp 10.1.0.2:57214->10.1.0.13:623: read: connection refused":                        "connection refused (10.1.0.13:623)",
+		"list: dial /run/sock: dial unix /run/sock: connect: connection refused\nread state: EOF": "list: connection refused (/run/sock); read state: unexpected end of data",
+		"device does not answer: context deadline exceeded":                                       "device does not answer: timed out",
+		"msgpack decode error [pos 1]: invalid length":                                            "msgpack decode error [pos 1]: invalid length",
+		"open /srv/EOF: read-only file system":                                                    "open /srv/EOF: read-only file system",
+	} {
+		for options, text := range map[LogOptions]string{{}: want, {Level: "debug"}: raw, {Format: "json"}: raw} {
+			var out strings.Builder
+			NewLog(&out, options).Warn("failed", "error", errors.New(raw))
+			if !strings.Contains(out.String(), fmt.Sprintf("%q", text)) {
+				t.Errorf("%+v: no %q in %s", options, text, &out)
+			}
+		}
+	}
+}
+
+func TestOnlyErrorsAreReworded(t *testing.T) {
+	var out strings.Builder
+	NewLog(&out, LogOptions{}).Warn("sent", "reason", "i/o timeout", "error", nil)
+	if !strings.HasSuffix(out.String(), `msg=sent reason="i/o timeout"`+"\n") {
+		t.Error(out.String())
+	}
+}
+
+func TestRoutineRaftMessagesAreNoWarnings(t *testing.T) {
+	var out strings.Builder
+	log := HCLog(NewLog(&out, LogOptions{Level: "warn"}))
+	log.Warn("no known peers, aborting election")
+	log.Warn("failed to get previous log", "previous-index", 1, "error", errors.New("log not found"))
+	log.Error("failed to accept connection", "error", net.ErrClosed)
+	if out.Len() != 0 {
+		t.Fatal(out.String())
+	}
+	log.Warn("failed to get previous log", "previous-index", 1, "error", errors.New("input/output error"))
+	log.Error("failed to accept connection", "error", errors.New("too many open files"))
+	if strings.Count(out.String(), "\n") != 2 {
+		t.Errorf("want both faults, got:\n%s", &out)
+	}
+}
