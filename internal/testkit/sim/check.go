@@ -46,6 +46,7 @@ type checker struct {
 	links    [][]link                       // from each host to each, by their numbers
 	beating  map[haven.HostID]time.Duration // since when its beats have landed without a break
 	bad4     map[haven.HostID]time.Duration // since when it has been in trouble
+	shutDown map[haven.HostID]haven.BootID  // its latest boot that ended with a clean shutdown
 	allStore time.Duration                  // since when no store has worked for anybody; -1: one does
 }
 
@@ -98,10 +99,17 @@ func newChecker(c *Cluster) *checker {
 		joined: map[haven.HostID]haven.BootID{}, holders: map[haven.VMID]holder{}, dark: newDarkRule(),
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, backed: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{},
-		beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{},
+		beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{}, shutDown: map[haven.HostID]haven.BootID{},
 		fencing:  map[haven.HostID]haven.IncidentID{},
 		allStore: -1, about: map[haven.IncidentID]haven.HostID{}, ons: map[haven.HostID]bool{}, asked: map[haven.HostID]askedOff{},
 	}
+}
+
+// noteShutdown records that a boot ends with a clean shutdown.
+func (k *checker) noteShutdown(host haven.HostID, boot haven.BootID) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.shutDown[host] = boot
 }
 
 // violate records a broken promise.
@@ -450,6 +458,9 @@ func (k *checker) brakes(e Event, now time.Duration) {
 		all++
 		if l := k.link(e.By, h.ID); l.met && now-l.near < time.Second {
 			continue // Whoever tells the master that it is well is, whatever else it cannot reach.
+		}
+		if boot, ok := k.shutDown[h.ID]; ok && boot == k.joined[h.ID] {
+			continue // It is off on purpose, and no later boot has registered.
 		}
 		if since, ok := k.bad4[h.ID]; ok && now-since > troubleFor {
 			bad++

@@ -151,6 +151,9 @@ func (h *Host) ShutDown() {
 	if err := h.sayGoodbye(); err != nil {
 		h.c.Broken("%s does not shut down in good order: %v", h.ID, err)
 	}
+	if h.Up() {
+		h.c.check.noteShutdown(h.ID, h.Boot())
+	}
 	h.powerLost("it was shut down")
 }
 

@@ -138,3 +138,27 @@ func TestRestartAfterShutdown(t *testing.T) {
 		})
 	}
 }
+
+// With three hypervisors, two in trouble reach the mass-failure limit (P6). One that was shut down
+// is not in trouble, but one that lost its power is. The witnesses keep the quorum.
+func TestMassFailureIgnoresAShutDownHost(t *testing.T) {
+	for _, clean := range []bool{true, false} {
+		t.Run(fmt.Sprint("shut down ", clean), func(t *testing.T) {
+			t.Parallel()
+			run(t, sim.Scenario{Seed: 1, Hosts: 3, Witnesses: 2, VMs: 3, Script: func(c *sim.Cluster) {
+				first, second := c.At(2), c.At(3)
+				if clean {
+					first.ShutDown()
+				} else {
+					first.PowerOff(false)
+				}
+				c.Sleep(30 * time.Second)
+				second.Freeze(true)
+				c.Sleep(time.Minute)
+				if fenced := c.Count(sim.BMCOff) > 0; fenced != clean {
+					c.Broken("the hung host was powered off: %t", fenced)
+				}
+			}})
+		})
+	}
+}
