@@ -28,7 +28,7 @@ func Execute(ctx context.Context, d Driver, p Policy, permit Permit, log *slog.L
 		eff := run.Step(time.Now(), ev)
 		switch eff.Do {
 		case DoStop:
-			log.InfoContext(ctx, "fence run ended", "proved", eff.Outcome.Proved, "reason", eff.Outcome.Reason,
+			log.DebugContext(ctx, "fence run ended", "proved", eff.Outcome.Proved, "reason", eff.Outcome.Reason,
 				"sent", eff.Outcome.Sent, "sessions", eff.Outcome.Sessions)
 			return eff.Outcome, nil
 		case DoRead:
@@ -62,6 +62,8 @@ func sendOff(ctx context.Context, d Driver, limit time.Duration, permit Permit, 
 // logCommand logs the result of a power-off or a power-on.
 func logCommand(ctx context.Context, log *slog.Logger, action haven.FenceAction, err error) {
 	switch {
+	case errors.Is(err, ErrNotYet): // It is tried again every second, and the caller logs why it waits.
+		log.DebugContext(ctx, "power command postponed", "action", action, "error", err)
 	case errors.Is(err, ErrNotPermitted):
 		log.WarnContext(ctx, "power command withdrawn", "action", action, "error", err)
 	case err != nil:

@@ -27,3 +27,12 @@ func TestOnlyAnAcceptedCommandIsLoggedAsSent(t *testing.T) {
 		}
 	}
 }
+
+func TestPostponedCommandIsNoWarning(t *testing.T) {
+	var out strings.Builder
+	log := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	logCommand(t.Context(), log, haven.ActionOff, fmt.Errorf("%w: %w", ErrNotPermitted, ErrNotYet))
+	if !strings.Contains(out.String(), `level=DEBUG msg="power command postponed"`) {
+		t.Error(out.String())
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -94,8 +95,24 @@ func (r storageRun) set(ctx context.Context, action haven.FenceAction, permit fe
 	ctx, cancel := context.WithTimeout(ctx, r.dev.SessionLimit())
 	defer cancel()
 	err := r.driver.Set(ctx, action, permit)
-	r.fc.d.Log.WarnContext(ctx, "storage command", "host", r.host, "device", r.dev.Name, "action", action, "error", err)
+	logStorageCommand(ctx, r.fc.d.Log.With("host", r.host, "device", r.dev.Name, "action", action), action, err)
 	return err
+}
+
+// logStorageCommand logs the result of a command to a storage device.
+func logStorageCommand(ctx context.Context, log *slog.Logger, action haven.FenceAction, err error) {
+	switch {
+	case errors.Is(err, fencing.ErrNotYet): // The detector logs why fencing waits.
+		log.DebugContext(ctx, "storage command postponed", "error", err)
+	case errors.Is(err, fencing.ErrNotPermitted):
+		log.WarnContext(ctx, "storage command withdrawn", "error", err)
+	case err != nil:
+		log.WarnContext(ctx, "storage command not acknowledged", "error", err)
+	case action == haven.ActionOn:
+		log.WarnContext(ctx, "storage device accepted the command to let a host back in")
+	default:
+		log.WarnContext(ctx, "storage device accepted the command to cut a host off")
+	}
 }
 
 // Cut cuts a host off through one device, and verifies that.
