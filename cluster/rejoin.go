@@ -115,7 +115,7 @@ func cut(s string, n int) string {
 // logLoop writes memberlist's log. memberlist logs while it holds its locks, and a
 // log handler may block, so the lines come through a queue.
 func (c *Cluster) logLoop(ctx context.Context) {
-	out := obs.NewLineLogger(c.log, "memberlist message")
+	out := obs.NewGossipLogger(c.log)
 	for {
 		select {
 		case line := <-c.lines:

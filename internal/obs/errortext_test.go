@@ -3,6 +3,7 @@ package obs
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"strings"
 	"testing"
@@ -49,5 +50,38 @@ func TestRoutineRaftMessagesAreNoWarnings(t *testing.T) {
 	log.Error("failed to accept connection", "error", errors.New("too many open files"))
 	if strings.Count(out.String(), "\n") != 2 {
 		t.Errorf("want both faults, got:\n%s", &out)
+	}
+}
+
+func TestStepsOfACallAreLeftOut(t *testing.T) {
+	for raw, want := range map[string]string{
+		"report to h4: open connection: context deadline exceeded":                                    "timed out",
+		"report to h4: wait for answer: context deadline exceeded":                                    "no answer in time",
+		"report to h4: misdirected request: not the master":                                           "not the master",
+		"dial raft server h5/9d1132e9f36b315f: connect to host h5: dial tcp 10.0.0.5:1: i/o timeout":  "connect to host h5: timed out (10.0.0.5:1)",
+		"commit hold-vm: apply command: the command may have been committed":                          "the command may have been committed",
+		"1 error occurred:\n\t* failed to join 10.0.0.3:2: dial tcp 10.0.0.3:2: i/o timeout\n\n":      "timed out (10.0.0.3:2)",
+		"device does not answer: POST /v1/agent/power at h3: http2: client connection lost":           "device does not answer: request to h3: connection lost",
+		"2 errors occurred:\n\t* failed to join 10.0.0.3:2: refused\n\t* failed to join [::1]:2: bad": "2 errors occurred:; \t* failed to join 10.0.0.3:2: refused; \t* failed to join [::1]:2: bad",
+	} {
+		if got := newErrorText().replace(slog.String("after_error", raw)).Value.String(); got != want {
+			t.Errorf("%q: got %q, want %q", raw, got, want)
+		}
+	}
+}
+
+func TestRaftServersAreShownAsHosts(t *testing.T) {
+	const id = "kvm-3.lab/7c6ff4cd42fa0539"
+	for _, server := range []any{id, id + "@10.0.0.13:7947", "{Voter " + id + " " + id + "@10.0.0.13:7947}"} {
+		for options, want := range map[LogOptions]string{{}: " peer=kvm-3.lab\n", {Level: "debug"}: id, {Format: "json"}: id} {
+			var out strings.Builder
+			HCLog(NewLog(&out, options)).Error("failed to appendEntries to", "peer", server)
+			if !strings.Contains(out.String(), want) {
+				t.Errorf("%+v: no %q in %s", options, want, &out)
+			}
+		}
+	}
+	if a := slog.String("target", "/srv/0123456789abcdef"); !newErrorText().replace(a).Equal(a) {
+		t.Error("a path was taken for a server")
 	}
 }

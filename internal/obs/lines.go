@@ -24,9 +24,16 @@ const (
 // [ERR] and [ERROR] become warnings. Repetitions within a minute become debug
 // records.
 type LineLogger struct {
-	log   *slog.Logger
+	log    *slog.Logger
+	msg    string
+	quiet  *quiet
+	reword func(text string) (lineMessage, bool) // optional
+}
+
+// lineMessage is the message and level that replace a LineLogger's own for one kind of line.
+type lineMessage struct {
+	level slog.Level
 	msg   string
-	quiet *quiet
 }
 
 var _ io.Writer = (*LineLogger)(nil)
@@ -44,7 +51,12 @@ func (l *LineLogger) Write(p []byte) (int, error) {
 	if text == "" {
 		return len(p), nil
 	}
-	ctx := context.Background()
+	ctx, msg := context.Background(), l.msg
+	if l.reword != nil {
+		if m, ok := l.reword(text); ok {
+			level, msg = m.level, m.msg
+		}
+	}
 	level, repeated := l.quiet.admit(time.Now(), level, lineKey(level, text))
 	if !l.log.Enabled(ctx, level) {
 		return len(p), nil
@@ -53,7 +65,7 @@ func (l *LineLogger) Write(p []byte) (int, error) {
 	if repeated > 0 {
 		attrs = append(attrs, slog.Int("repeated", repeated))
 	}
-	l.log.LogAttrs(ctx, level, l.msg, attrs...) //nolint:sloglint // One constant for each LineLogger.
+	l.log.LogAttrs(ctx, level, msg, attrs...) //nolint:sloglint // One constant for each kind of line.
 	return len(p), nil
 }
 

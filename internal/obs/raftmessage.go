@@ -27,6 +27,20 @@ func raftMessage(level slog.Level, msg string, attrs []slog.Attr) (slog.Level, s
 		return level, "no contact with a master; starting an election"
 	case "Election timeout reached, restarting election":
 		return level, "no master was elected; trying again"
+	case "failed to install snapshot", "failed to send snapshot to":
+		return level, "cannot copy a snapshot of the ledger between hosts"
+	case "peer has newer term, stopping replication":
+		return slog.LevelWarn, "a newer election has begun; this master is stepping down"
+	case "heartbeat timeout reached, not part of a stable configuration or a non-voter, not triggering a leader election",
+		"not part of stable configuration, aborting election":
+		return level, "no contact with a master; this host is no voter and waits for an election"
+	case "rejecting pre-vote request since node is not in configuration", "rejecting vote request since node is not in configuration":
+		return slog.LevelInfo, "refused a vote to a host that is no voter"
+	case "rejecting pre-vote request since our last index is greater", "rejecting pre-vote request since our last term is greater",
+		"rejecting vote request since our last index is greater", "rejecting vote request since our last term is greater":
+		return slog.LevelInfo, "refused a vote to a host whose ledger is behind"
+	case "previous log term mis-match", "clearing log suffix":
+		return slog.LevelInfo, "replacing ledger entries that a former master did not commit"
 	case "appendEntries rejected, sending older logs":
 		return slog.LevelInfo, "a host's ledger is behind; sending it older entries"
 	case "no known peers, aborting election":
