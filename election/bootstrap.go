@@ -202,6 +202,10 @@ type Bootstrap struct {
 	Peers   BootstrapPeers
 	// Current, if set, returns Members, sorted, and Expect before each step. It must not block.
 	Current func() (members []haven.HostID, expect int)
+	// HasMaster, if set, reports whether this host knows a master. It must not block. From then on
+	// the server takes part in no bootstrap until its log store is deleted. Hosts without a log could
+	// otherwise create a second cluster when they restart while all voters are down.
+	HasMaster func() bool
 }
 
 const (
@@ -272,10 +276,15 @@ func (n *Node) ledgerSeen() string {
 	if n.layer.history.awaited {
 		return "this server is waiting for the log of a recovered cluster"
 	}
-	if n.cfg.LedgerSeen == nil {
-		return ""
+	if n.cfg.LedgerSeen != nil {
+		if seen := n.cfg.LedgerSeen(); seen != "" {
+			return seen
+		}
 	}
-	return n.cfg.LedgerSeen()
+	if n.promises.hadMaster() {
+		return "this host has had a master, and is waiting for the voters"
+	}
+	return ""
 }
 
 // bootstrapStep decides and carries out one step.
@@ -308,6 +317,9 @@ func (n *Node) bootstrapStep(ctx context.Context, b Bootstrap, replies map[haven
 		n.askPromises(ctx, b, held, plan.Ask, replies)
 	case BootstrapBegin:
 		err = n.begin(ctx, held, plan.Voters)
+	}
+	if !view.HasLedger && !n.promises.hadMaster() && b.HasMaster != nil && b.HasMaster() {
+		err = errors.Join(err, n.promises.noteMaster(ctx))
 	}
 	if err != nil {
 		plan.Reason = cmp.Or(plan.Reason, "failed") + ": " + err.Error()

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -100,6 +101,8 @@ type testCluster struct {
 	tune   func(*Config)
 	alone  bool // no keeper runs
 
+	hasMaster atomic.Bool // the answer of Bootstrap.HasMaster on every host
+
 	mu sync.Mutex // guards up and node of the hosts against the others' goroutines
 }
 
@@ -185,7 +188,7 @@ func (h *testHost) start() {
 	h.wg.Go(func() {
 		_ = node.RunBootstrap(ctx, Bootstrap{
 			Members: h.c.members(), Expect: h.c.expect, Peers: testPeers{h},
-			Live: func() []haven.HostID { return h.c.seenBy(h) },
+			Live: func() []haven.HostID { return h.c.seenBy(h) }, HasMaster: h.c.hasMaster.Load,
 		})
 	})
 	if h.c.alone {

@@ -47,6 +47,8 @@ type PromiseReply struct {
 type promiseRecord struct {
 	Held   *Promise `json:"held,omitempty"`
 	Rounds uint64   `json:"rounds"` // the newest round this server proposed
+	// HadMaster is set once this server, which has no log, has known a master.
+	HadMaster bool `json:"had_master,omitempty"`
 }
 
 // Promises keeps this server's promise. Every change is on the disk before
@@ -194,6 +196,17 @@ func (p *Promises) ledger() (bool, string) {
 		return true, "a ledger was seen: " + seen
 	}
 	return false, ""
+}
+
+// hadMaster reports whether noteMaster has been called since the log store was created.
+func (p *Promises) hadMaster() bool { return p.record.Load().HadMaster }
+
+// noteMaster records that a cluster exists, so that this server takes part in no bootstrap after a restart.
+func (p *Promises) noteMaster(ctx context.Context) error {
+	return p.change(ctx, func(rec promiseRecord) (promiseRecord, error) {
+		rec.HadMaster = true
+		return rec, nil
+	})
 }
 
 // propose promises this server to itself, in a new round unless it is in one.

@@ -12,7 +12,14 @@ import (
 
 // RunBootstrap takes part in bootstrapping the cluster until a ledger exists.
 func (nd *Node) RunBootstrap(ctx context.Context) error {
-	return nd.Election.RunBootstrap(ctx, election.Bootstrap{Current: nd.founders, Live: nd.LiveHosts, Peers: BootstrapPeers{nd}})
+	return nd.Election.RunBootstrap(ctx, election.Bootstrap{Current: nd.founders, Live: nd.LiveHosts, Peers: BootstrapPeers{nd}, HasMaster: nd.mustRememberMaster})
+}
+
+// mustRememberMaster reports whether this host knows a master, and must stay out of later bootstraps.
+// A cluster with settings does not need that, because there all hosts must agree to a bootstrap.
+func (nd *Node) mustRememberMaster() bool {
+	_, known := nd.Master()
+	return known && !nd.d.Config.Current().Managed()
 }
 
 // founders returns the configured hosts, and how many of them must agree to bootstrap the cluster.

@@ -1,0 +1,50 @@
+package sim_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+)
+
+// Of eleven hosts, six have no ledger, and they are a majority. If they boot first after a power
+// failure and no store shows the ledger, they must not create an empty one that replaces it (P7).
+func TestNonVotersCreateNoSecondLedger(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, Hosts: 11, VMs: 2, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		c.Until("five voters", 2*time.Minute, func() bool { return len(c.Voters()) == 5 })
+		voters := c.Voters()
+		for _, h := range c.Hosts() {
+			if !slices.Contains(voters, h.ID) { // Like a host that was added later, it now holds no bootstrap vote.
+				h.KillAgent()
+				h.LoseData()
+				h.StartAgent()
+				c.Sleep(5 * time.Second)
+			}
+		}
+		for _, h := range c.Hosts() {
+			h.PowerOff(false)
+		}
+		for _, h := range c.Hosts() {
+			if !slices.Contains(voters, h.ID) {
+				h.PowerOn()
+			}
+		}
+		c.Sleep(30 * time.Second)
+		if m := c.Master(); m != nil {
+			c.Broken("%s is the master, although all voters are off", m.ID)
+			return
+		}
+		for _, id := range voters {
+			c.Host(id).PowerOn()
+		}
+		c.Recovered(2*time.Minute, 1, 2)
+		c.Ledger(func(s *ledger.State) {
+			if s.Generation != 1 {
+				c.Broken("the ledger is of generation %d", s.Generation)
+			}
+		})
+	}})
+}
