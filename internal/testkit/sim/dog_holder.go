@@ -71,7 +71,7 @@ func (d *dog) delayPet(l *life) {
 	r, timeout, left := d.record, d.timeout, d.timeout-time.Since(d.petted)
 	worst := d.worst
 	d.mu.Unlock()
-	if !worst {
+	if !worst || d.h.c.ended.Load() {
 		return
 	}
 	h := d.h
@@ -85,7 +85,7 @@ func (d *dog) delayPet(l *life) {
 	d.worst = false
 	d.mu.Unlock()
 	h.c.After(left-brink+timeout-brink, func() {
-		if !l.dead() {
+		if !l.dead() && !h.c.ended.Load() {
 			h.KillAgent()
 			h.c.After(timeout, h.StartAgent)
 		}

@@ -35,6 +35,7 @@ func (k *checker) operatorOffPending() bool {
 // settle heals everything and checks that nothing was forgotten (P7).
 func (c *Cluster) settle() {
 	c.tell(false, nil, "the script ends") // A fault that must react to healing hears of it before its hook is dropped.
+	c.ended.Store(true)
 	c.mu.Lock()
 	clear(c.hooks) // Faults may lie in wait for something that happens only now.
 	c.mu.Unlock()

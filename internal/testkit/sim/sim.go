@@ -144,6 +144,7 @@ type Cluster struct {
 	lostAt   time.Duration // when a data directory was lost last
 	stirred  time.Duration // when a fault began or ended last
 	faults   int           // that were drawn
+	ended    atomic.Bool   // the script is over, so no fault may begin
 	quit     chan struct{}
 }
 
