@@ -73,7 +73,7 @@ $(MEASURE_TARGETS): ; @test/measure.sh $@
 $(PACKAGE_TARGETS): ; @test/packages/run.sh $@
 
 race clusters sweeps: compiler
-sim simtest-scripts simtest-others simtest-seeds: build/sim.test
+sim steps simtest-scripts simtest-others simtest-seeds: build/sim.test
 adapters scenarios: packages build
 chaos cephlab scsi openstack footprint phases outages: packages
 packagehosts: package

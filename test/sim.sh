@@ -34,19 +34,25 @@ batches() {
 	done
 }
 
+# play_seeds REGEXP runs these tests with SEEDS seeds from FIRST, one batch on each core.
+# It prints each batch's result when the batch ends, and goes on after a failure.
+play_seeds() (
+	tune_runtime
+	# shellcheck disable=SC2016 # The inner shell expands these.
+	batches | xargs -L1 -P "$(nproc)" sh -c '
+		tests=$1
+		shift
+		out=$("$0" -test.run "$tests" -test.timeout 2h "$@" 2>&1)
+		failed=$?
+		printf "%s: %s\n" "$*" "$out"
+		exit $failed' "$binary" "$1"
+)
+
 case ${1:-} in
 simtest-scripts) simtest -test.run '^TestScripts$' ;;
 simtest-seeds) simtest -test.run '^TestSeeds$' ;;
 simtest-others) simtest -test.skip "$SWEEPS|^TestScripts\$|^TestSeeds\$" ;;
-sim) # SEEDS clusters with random faults, starting at seed FIRST, on all cores.
-	tune_runtime
-	# shellcheck disable=SC2016 # The inner shell expands these.
-	batches | xargs -L1 -P "$(nproc)" sh -c '
-		out=$("$0" -test.run "^TestSeeds$" -test.timeout 2h "$@" 2>&1)
-		failed=$?
-		printf "%s: %s\n" "$*" "$out"
-		exit $failed' "$binary"
-	;;
+sim) play_seeds '^TestSeeds$' ;; # SEEDS clusters with random faults, starting at seed FIRST.
 sweeps) # Every variant of the scripts, and a sample with the race detector.
 	GOGC=300 CGO_ENABLED=0 "$GO" test -count=1 -vet=off -timeout 90m "$sim"
 	race_test -timeout 60m "$sim"
@@ -57,10 +63,13 @@ pairs) # Every kind of fault, alone and with every other kind.
 	;;
 steps) # A crash at every ledger entry and every call; SEEDS seeds with each other configuration.
 	export GOGC=300
-	go_test -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestDogSeeds|TestConfiguredSeeds|TestCloudSeeds|TestChangesDuringFaults)$' \
-		"$sim" -args -first "$FIRST" -seeds "$SEEDS"
+	failed=0
+	go_test -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestCloudSeeds|TestChangesDuringFaults)$' \
+		"$sim" -args -first "$FIRST" -seeds "$SEEDS" || failed=1
 	go_test -timeout 6h -run '^(TestMembershipChangesDuringFaults|TestSettingsChangeDuringFaults|TestLargeClusterGrowsAndShrinks)$' \
-		"$sim" -args -first "$FIRST" -seeds "$((SEEDS / 10 + 1))"
+		"$sim" -args -first "$FIRST" -seeds "$((SEEDS / 10 + 1))" || failed=1
+	play_seeds '^(TestDogSeeds|TestConfiguredSeeds)$' || failed=1
+	exit "$failed"
 	;;
 minimise) # Reduces the failing seed SEED to the faults that matter.
 	export GOGC=300
