@@ -23,10 +23,11 @@ func TestVariantsHappen(t *testing.T) {
 		{"started before Haven", 2, "somebody started it there"},
 		{"started before Haven", 5, "by hand while it has the order"},
 		{"freeze + power-off asked for", 2, "fence/off: <nil>"},
-		{sim.Outlet, 2, "answers nobody"},
+		{sim.Outlet, 9, "answers nobody"},
 		{sim.Outlet, 3, "an outlet is switched, on: false"},
-		{sim.Outlet, 5, "takes commands and stays on"},
-		{sim.Outlet, 6, "an outlet of it: "},
+		{sim.Outlet, 2, "takes commands and stays on"},
+		{sim.Outlet, 5, "a board of it is slow"},
+		{sim.Outlet, 18, "an outlet of it: "},
 	} {
 		t.Run(tt.kinds, func(t *testing.T) {
 			t.Parallel()

@@ -162,7 +162,7 @@ func TestKindsHappen(t *testing.T) {
 		"started before Haven": "by hand before its host is proved dead",
 		"power-off asked for":  "use --force",
 		"second store":         "written for store",
-		sim.Outlet:             "a board of it is slow",
+		sim.Outlet:             "its outlets are miscabled",
 	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
