@@ -282,7 +282,7 @@ func (n *Node) ledgerSeen() string {
 		}
 	}
 	if n.promises.hadMaster() {
-		return "this host has had a master, and is waiting for the voters"
+		return "this host has had a master, and is waiting for the voters; if all of them are gone for good, stop its agent and delete its raft directory"
 	}
 	return ""
 }

@@ -181,6 +181,9 @@ func (w *SelfWatch) Quorum(now time.Time, v *SelfView, reached Reach) {
 		}
 	}
 	v.votes = fmt.Sprintf("%d of %d voters", seen, len(voters))
+	if len(voters) == 0 { // This host has no log, and has seen no voter since it started.
+		v.votes = "no voter"
+	}
 }
 
 // publish logs what changed and sends notifications.

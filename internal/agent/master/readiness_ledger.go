@@ -19,11 +19,20 @@ func (pl *Planner) MasterProblems() (all []client.ReadinessProblem) {
 		all = append(all, other.Problem(pl.d.Ledger.Generation()))
 	}
 	if _, known := pl.d.Consensus.Master(); !known && len(all) == 0 {
-		if p, found := quorum.Lost(pl.d.Consensus.KnownVoters(), pl.d.Consensus.LiveHosts()); found {
+		if p, found := pl.lostQuorum(); found {
 			all = append(all, p)
 		}
 	}
 	return all
+}
+
+// lostQuorum returns the problem if this agent reaches too few voters to elect a master.
+func (pl *Planner) lostQuorum() (client.ReadinessProblem, bool) {
+	voters, live := pl.d.Consensus.KnownVoters(), pl.d.Consensus.LiveHosts()
+	if len(voters) == 0 && pl.d.Consensus.NewestGeneration() > 0 {
+		return quorum.NoVoter(pl.d.Hosts.All(), live)
+	}
+	return quorum.Lost(voters, live)
 }
 
 // readinessWithoutMaster returns the readiness as seen by an agent that is not the master.

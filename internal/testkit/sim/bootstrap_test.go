@@ -2,42 +2,53 @@ package sim_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
 // Of eleven hosts, six have no ledger, and they are a majority. If they boot first after a power
 // failure and no store shows the ledger, they must not create an empty one that replaces it (P7).
+// They tell the operator to power the voters on.
 func TestNonVotersCreateNoSecondLedger(t *testing.T) {
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, Hosts: 11, VMs: 2, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		c.Until("five voters", 2*time.Minute, func() bool { return len(c.Voters()) == 5 })
 		voters := c.Voters()
-		for _, h := range c.Hosts() {
-			if !slices.Contains(voters, h.ID) { // Like a host that was added later, it now holds no bootstrap vote.
-				h.KillAgent()
-				h.LoseData()
-				h.StartAgent()
-				c.Sleep(5 * time.Second)
-			}
+		others := slices.DeleteFunc(slices.Clone(c.Hosts()), func(h *sim.Host) bool { return slices.Contains(voters, h.ID) })
+		for _, h := range others { // Like a host that was added later, it now holds no bootstrap vote.
+			h.KillAgent()
+			h.LoseData()
+			h.StartAgent()
+			c.Sleep(5 * time.Second)
 		}
 		for _, h := range c.Hosts() {
 			h.PowerOff(false)
 		}
-		for _, h := range c.Hosts() {
-			if !slices.Contains(voters, h.ID) {
-				h.PowerOn()
-			}
+		for _, h := range others {
+			h.PowerOn()
 		}
 		c.Sleep(30 * time.Second)
 		if m := c.Master(); m != nil {
 			c.Broken("%s is the master, although all voters are off", m.ID)
 			return
 		}
-		for _, id := range voters {
+		advice := "'haven fence on " + string(slices.Min(voters)) + "'"
+		for _, h := range others {
+			if _, err := c.Status(h); err == nil || !strings.Contains(err.Error(), advice) {
+				c.Broken("the status of %s does not advise %s: %v", h.ID, advice, err)
+			}
+		}
+		for _, id := range voters[:3] { // A majority
+			if _, err := c.FenceOn(others[0], c.Host(id), client.Act{}); err != nil {
+				c.Broken("%s cannot power %s on: %v", others[0].ID, id, err)
+			}
+		}
+		for _, id := range voters[3:] {
 			c.Host(id).PowerOn()
 		}
 		c.Recovered(2*time.Minute, 1, 2)

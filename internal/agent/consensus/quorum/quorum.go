@@ -27,16 +27,37 @@ func Lost(voters, reachable []haven.HostID) (p client.ReadinessProblem, found bo
 	if all == 0 || needed <= 0 {
 		return p, false
 	}
-	last := "If all voters are gone for good, set the cluster up again and use 'haven raft snapshot restore'"
+	last := allVotersGone
 	if len(left) > 0 {
 		last = fmt.Sprintf("Only if they are gone for good, run on %s: systemctl stop havend && havend --recover-quorum YOUR-NAME", left[0])
 	}
 	return client.ReadinessProblem{
 		Cause: client.CauseNoQuorum, Level: client.LevelBlocking, Hosts: lost,
 		Detail: fmt.Sprintf("unreachable (%d of %d voters), so there is no quorum", len(lost), all),
-		Fix: fmt.Sprintf("Bring back %d of them: 'haven fence status %s' shows its power state, 'haven fence on %[2]s' powers it on. "+
-			"If they are on, check havend there and the network. %s", needed, lost[0], last),
+		Fix:    fmt.Sprintf("Bring back %d of them: %s. %s", needed, howToBringBack(lost[0]), last),
 	}, true
+}
+
+// NoVoter returns the problem of an agent that has no log and has seen no voter since it started,
+// although the cluster has had a master. The voters are then among the unreachable hosts. There is
+// no problem if all hosts are reachable, because they may be creating a new ledger.
+func NoVoter(hosts, reachable []haven.HostID) (p client.ReadinessProblem, found bool) {
+	lost := slices.DeleteFunc(slices.Sorted(slices.Values(hosts)), func(id haven.HostID) bool { return slices.Contains(reachable, id) })
+	if len(lost) == 0 {
+		return p, false
+	}
+	return client.ReadinessProblem{
+		Cause: client.CauseNoQuorum, Level: client.LevelBlocking, Hosts: lost,
+		Detail: "unreachable, and no reachable host is a voter, so there is no quorum",
+		Fix:    fmt.Sprintf("Bring them back: %s. %s", howToBringBack(lost[0]), allVotersGone),
+	}, true
+}
+
+const allVotersGone = `If all voters are gone for good, follow "All voters are lost" in the manual, which ends with 'haven raft snapshot restore'`
+
+func howToBringBack(host haven.HostID) string {
+	return fmt.Sprintf("'haven fence status %s' shows its power state, 'haven fence on %[1]s' powers it on. "+
+		"If they are on, check havend there and the network", host)
 }
 
 // Own is what an agent knows of its own ledger.

@@ -33,6 +33,17 @@ func TestLost(t *testing.T) {
 	}
 }
 
+func TestNoVoter(t *testing.T) {
+	p, found := quorum.NoVoter(hosts("dcba"), hosts("ac"))
+	if want := "b, d: unreachable, and no reachable host is a voter, so there is no quorum"; !found || p.Text() != want ||
+		!strings.Contains(p.Fix, "'haven fence on b'") || !strings.Contains(p.Fix, "All voters are lost") {
+		t.Errorf("got %+v, want %q", p, want)
+	}
+	if p, found := quorum.NoVoter(hosts("ab"), hosts("ba")); found {
+		t.Errorf("all hosts are reachable, but got %+v", p)
+	}
+}
+
 func TestOtherMaster(t *testing.T) {
 	hello := func(generation uint64, role *peer.RaftRole) peer.Hello {
 		return peer.Hello{Identity: peer.Identity{Host: "m"}, Master: "m", Generation: generation, Raft: role}
