@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/property"
 )
 
 func TestCheckExpect(t *testing.T) {
@@ -143,9 +144,8 @@ func (f *founder) boot(t *rapid.T) {
 // Whatever hosts see of each other, whatever is lost, late, repeated or
 // forgotten, at most one cluster is begun. When all is well in the end, one is.
 func TestBootstrapOnce(t *testing.T) {
-	for range 10 { // Two proposers with a chance each are rare.
-		rapid.Check(t, bootstrapOnce)
-	}
+	// Two proposers with a chance each are rare.
+	property.CheckRounds(t, 10, bootstrapOnce, nil)
 }
 
 func bootstrapOnce(t *rapid.T) {

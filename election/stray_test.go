@@ -54,10 +54,8 @@ func TestStrayTwin(t *testing.T) {
 			}
 		}
 	}
-	for range 19 { // The cases are cheap, and few of them have a stray.
-		rapid.Check(t, check)
-	}
-	property.Check(t, check, func(lacks property.Lacks) {
+	// The cases are cheap, and few of them have a stray.
+	property.CheckRounds(t, 20, check, func(lacks property.Lacks) {
 		if found == 0 {
 			lacks("no server was stray: the test shows nothing")
 		}

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/property"
 )
 
 // voterWorld is a plain simulation of hosts, disks and a leader that runs
@@ -226,9 +227,8 @@ func (w *voterWorld) fault() {
 // The keeper never loses the majority by its own change, never has more than
 // five voters, and comes to rest in the right shape when the faults end.
 func TestPlanVotersProperty(t *testing.T) {
-	for range 3 { // Two faults within seconds of a change are rare.
-		rapid.Check(t, keepVoters)
-	}
+	// Two faults within seconds of a change are rare.
+	property.CheckRounds(t, 3, keepVoters, nil)
 }
 
 func keepVoters(t *rapid.T) {

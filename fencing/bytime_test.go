@@ -10,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/test/property"
 	"github.com/haven-ha/haven/test/race"
 )
 
@@ -161,7 +162,7 @@ func TestByTimeNeverTooEarly(t *testing.T) {
 	race.Skip(t)
 	proved, outlived := 0, 0
 	stages := []func(w *dogWorld){nil, nil, nil, oldMaster, newMaster, lateBeat, hungReads, latePets}
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		stage := rapid.SampledFrom(stages).Draw(t, "stage")
 		w := newDogWorld(rapid.Uint64().Draw(t, "seed"), mutant{stage: stage})
 		w.play(func(format string, args ...any) { t.Fatalf(format, args...) })
@@ -171,10 +172,11 @@ func TestByTimeNeverTooEarly(t *testing.T) {
 		if w.firedAt > 0 && !w.proved {
 			outlived++
 		}
+	}, func(lacks property.Lacks) {
+		if !testing.Short() && proved < 20 {
+			lacks("only %d runs came to a proof, %d hosts were reset without one", proved, outlived)
+		}
 	})
-	if !testing.Short() && proved < 20 {
-		t.Errorf("only %d runs came to a proof, %d hosts were reset without one", proved, outlived)
-	}
 	t.Logf("%d proofs, %d hosts reset without one", proved, outlived)
 }
 

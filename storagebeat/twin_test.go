@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	haven "github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/property"
 )
 
 // The twin judges from the whole history of readings by the definitions, with
@@ -256,14 +257,14 @@ func TestTrackerAgreesWithItsTwin(t *testing.T) {
 			}
 		}
 	}
-	for range 10 { // One check of a short run has too few to see everything.
-		rapid.Check(t, story)
-	}
-	for _, tri := range []haven.Tri{haven.Yes, haven.No, haven.Unknown} {
-		if seen[tri] == 0 {
-			t.Errorf("no case was judged %s: the test shows nothing about it", tri)
+	// One check of a short run has too few to see everything.
+	property.CheckRounds(t, 10, story, func(lacks property.Lacks) {
+		for _, tri := range []haven.Tri{haven.Yes, haven.No, haven.Unknown} {
+			if seen[tri] == 0 {
+				lacks("no case was judged %s: the test shows nothing about it", tri)
+			}
 		}
-	}
+	})
 }
 
 func drawPause(t *rapid.T) time.Duration {
@@ -415,13 +416,13 @@ func TestSilenceIsNeverClaimedWrongly(t *testing.T) {
 			}
 		}
 	}
-	for range 10 { // One check of a short run has a few dozen lives only.
-		rapid.Check(t, life)
-	}
+	// One check of a short run has a few dozen lives only.
+	property.CheckRounds(t, 10, life, func(lacks property.Lacks) {
+		if stale == 0 || outages == 0 {
+			lacks("%d beats were called stale, %d outages seen: the test shows nothing", stale, outages)
+		}
+	})
 	t.Logf("%d beats were called stale, %d outages seen", stale, outages)
-	if stale == 0 || outages == 0 {
-		t.Errorf("%d beats were called stale, %d outages seen: the test shows nothing", stale, outages)
-	}
 }
 
 const worldTick = 50 * time.Millisecond

@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/property"
 )
 
 const sample = "../../packaging/haven.yaml"
@@ -423,12 +424,12 @@ func TestRelations(t *testing.T) {
 		}
 		byBroken[broken]++
 	}
-	for range 20 { // One check of a short run has too few to see both ends.
-		rapid.Check(t, draw)
-	}
-	if byBroken[0] == 0 || byBroken[1] == 0 {
-		t.Errorf("the draws test nothing: %v", byBroken)
-	}
+	// One check of a short run has too few to see both ends.
+	property.CheckRounds(t, 20, draw, func(lacks property.Lacks) {
+		if byBroken[0] == 0 || byBroken[1] == 0 {
+			lacks("the draws test nothing: %v", byBroken)
+		}
+	})
 }
 
 // TestBootstrapMajority: no two disjoint groups of configured hosts can both

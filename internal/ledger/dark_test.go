@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/property"
 )
 
 // TestOrderWithDarkHost guards P1: which hosts an order may leave out.
@@ -116,7 +117,7 @@ func (d darkTwin) mayLeaveOut(o haven.Order, p place) bool {
 // tries it with each host in turn listed as dark.
 func TestDarkTwin(t *testing.T) {
 	outcomes := map[bool]int{}
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		s, twin := New(""), darkTwin{map[haven.VMID]place{}, map[haven.VMID][]haven.HostID{}, map[haven.VMID]bool{}, map[haven.VMID]bool{}}
 		for _, h := range randomHistory(rt) {
 			before := copyOf(s)
@@ -143,8 +144,9 @@ func TestDarkTwin(t *testing.T) {
 				}
 			}
 		}
+	}, func(lacks property.Lacks) {
+		if outcomes[true] == 0 || outcomes[false] == 0 {
+			lacks("the histories do not reach both outcomes: %v", outcomes)
+		}
 	})
-	if outcomes[true] == 0 || outcomes[false] == 0 {
-		t.Errorf("the histories do not reach both outcomes: %v", outcomes)
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/test/property"
 	"github.com/haven-ha/haven/test/race"
 )
 
@@ -396,7 +397,7 @@ func (r *room) order(h haven.HostID, vm haven.VMID) {
 func TestRestoreNeverTwice(t *testing.T) {
 	race.Skip(t)
 	seen := map[string]int{}
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		r := &room{
 			t: t, s: New(""), seen: 1, starts: seen,
 			boot: map[haven.HostID]haven.BootID{}, last: map[haven.HostID]haven.BootID{}, joined: map[haven.HostID]haven.BootID{}, runs: map[haven.VMID]haven.HostID{}, auto: map[haven.VMID]haven.HostID{},
@@ -422,10 +423,11 @@ func TestRestoreNeverTwice(t *testing.T) {
 				r.step()
 			}
 		}
+	}, func(lacks property.Lacks) {
+		if !testing.Short() && (seen["after a restore"] < 20 || seen["restored after VMs moved"] < 20) {
+			lacks("too little happened: %v", seen)
+		}
 	})
-	if !t.Failed() && !testing.Short() && (seen["after a restore"] < 20 || seen["restored after VMs moved"] < 20) {
-		t.Errorf("too little happened: %v", seen)
-	}
 	t.Log(seen)
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/test/property"
 )
 
 // hung is a cluster in which a host hangs and is fenced, with everything that
@@ -434,7 +435,7 @@ func (c *chaos) lookOutside() {
 // and in the end everything runs and every incident is closed.
 func TestChaos(t *testing.T) {
 	orders, proofs, outside, runs := 0, 0, 0, 0
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		c := newChaos(t)
 		defer func() { outside, runs = outside+c.outside, runs+1 }()
 		var transcript strings.Builder
@@ -456,9 +457,10 @@ func TestChaos(t *testing.T) {
 		if wrong := settled(c.world); len(wrong) > 0 {
 			t.Fatalf("%s\n%s", strings.Join(wrong, "\n"), transcript.String())
 		}
+	}, func(lacks property.Lacks) {
+		if !testing.Short() && (orders < 20 || proofs < 5) {
+			lacks("too little happened: %d orders, %d proofs", orders, proofs)
+		}
 	})
 	t.Logf("%d orders, %d proofs; in %d runs %d VMs were held because they might run outside", orders, proofs, runs, outside)
-	if !t.Failed() && !testing.Short() && (orders < 20 || proofs < 5) {
-		t.Errorf("too little happened: %d orders, %d proofs", orders, proofs)
-	}
 }

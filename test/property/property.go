@@ -21,9 +21,23 @@ type Lacks func(format string, args ...any)
 // does not come.
 func Check(t *testing.T, property func(*rapid.T), enough func(Lacks)) {
 	t.Helper()
+	CheckRounds(t, 1, property, enough)
+}
+
+// CheckRounds is Check with at least the given number of rounds; enough may be nil. Use it instead
+// of a loop around rapid.Check, which draws the same cases again if the seed is fixed.
+func CheckRounds(t *testing.T, rounds int, property func(*rapid.T), enough func(Lacks)) {
+	t.Helper()
 	var lacking []string
-	for round := range maxRounds {
+	limit := rounds - 1 + maxRounds
+	for round := range limit {
 		if rapid.Check(t, shifted(property, round)); t.Failed() {
+			return
+		}
+		if round+1 < rounds {
+			continue
+		}
+		if enough == nil {
 			return
 		}
 		lacking = nil
@@ -32,7 +46,7 @@ func Check(t *testing.T, property func(*rapid.T), enough func(Lacks)) {
 			return
 		}
 	}
-	t.Errorf("after %d rounds of cases: %s", maxRounds, strings.Join(lacking, "; "))
+	t.Errorf("after %d rounds of cases: %s", limit, strings.Join(lacking, "; "))
 }
 
 // shifted discards the start of each case's random stream, a longer part in each round. With a

@@ -23,6 +23,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/test/property"
 )
 
 // tooBusy stands for an answer without a power state.
@@ -173,12 +174,11 @@ func TestDetectorOffTwin(t *testing.T) {
 			trusted++
 		}
 	}
-	for range 20 {
-		rapid.Check(t, check)
-	}
-	if trusted == 0 {
-		t.Error("no off ever counted: the test shows nothing")
-	}
+	property.CheckRounds(t, 20, check, func(lacks property.Lacks) {
+		if trusted == 0 {
+			lacks("no off ever counted: the test shows nothing")
+		}
+	})
 }
 
 // sbd powers a host off that stays plugged in.

@@ -239,10 +239,8 @@ func TestSilenceTwin(t *testing.T) {
 			seen["life"] = seen["life"] || errors.Is(err, errShowsLife)
 		}
 	}
-	for range 9 { // The 20 cases of one short check miss a wrong clock more often than not.
-		rapid.Check(t, check)
-	}
-	property.Check(t, check, func(lacks property.Lacks) {
+	// The 20 cases of one short check miss a wrong clock more often than not.
+	property.CheckRounds(t, 10, check, func(lacks property.Lacks) {
 		for what, was := range seen {
 			if !was {
 				lacks("there never was %s: the test shows nothing", what)
