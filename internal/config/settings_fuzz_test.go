@@ -12,6 +12,8 @@ func FuzzSet(f *testing.F) {
 			f.Add(key, value)
 		}
 	}
+	f.Add("fencing.devices.x.command.options.\"\xf2", "a")
+	f.Add(`fencing.devices.x.command.options."\xf2"`, "a")
 	base, err := ParseSettings("varied.yaml", []byte(varied))
 	if err != nil {
 		f.Fatal(err)

@@ -86,7 +86,7 @@ func (d *decoder) storedKey(root *keyNode, key, value string) (*keyNode, []strin
 func (d *decoder) valueNode(n *keyNode, key, value string, line int) (*yaml.Node, bool) {
 	v := unplaced(value)
 	switch {
-	case !utf8.ValidString(key + value):
+	case !utf8.ValidString(strings.Join(append(splitKey(key), value), " ")): // Quoting hides invalid bytes in a key.
 		d.bad(unplaced(""), strings.ToValidUTF8(key, "?"), "has a character that is not UTF-8", "use UTF-8 text")
 		return nil, false
 	case n.shape == shapeValue && !n.isList():
