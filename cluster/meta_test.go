@@ -106,6 +106,9 @@ func TestMetaOfANewerAgent(t *testing.T) {
 func FuzzDecodeMeta(f *testing.F) {
 	good, _ := fullMeta().encode()
 	f.Add(good)
+	allFlags := bytes.Clone(good)
+	allFlags[1] = 0xff
+	f.Add(allFlags)
 	f.Add([]byte{})
 	f.Add(bytes.Repeat([]byte{1}, 64))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -114,7 +117,7 @@ func FuzzDecodeMeta(f *testing.F) {
 			return
 		}
 		known := bytes.Clone(b)
-		known[1] &= flagVoter | flagLedger | flagWitness
+		known[1] &= flagVoter | flagLedger | flagWitness | flagDataDiskLow
 		if again, err := m.encode(); err != nil || !bytes.HasPrefix(known, again) {
 			t.Fatalf("%x reads as %+v, which is written as %x, %v", b, m, again, err)
 		}

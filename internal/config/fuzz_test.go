@@ -27,6 +27,10 @@ func FuzzParse(f *testing.F) {
 		f.Add(data)
 	}
 	f.Add([]byte(small))
+	for _, lineBreak := range []string{"\r", "\r\n", "\u0085", "\u2028", "\u2029"} { // YAML counts all of these.
+		f.Add([]byte(lineBreak + "%"))
+		f.Add([]byte("cluster: a" + lineBreak + "unknown: 1"))
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c, err := Parse("fuzz.yaml", data)
 		_, again := Parse("fuzz.yaml", data)
@@ -67,7 +71,7 @@ func checkProblems(t *testing.T, data []byte, c *Config, err error) {
 	if c != nil || !errors.As(err, &e) || len(e.Problems) == 0 {
 		t.Fatalf("got %v and %v", c, err)
 	}
-	lines := strings.Count(string(data), "\n") + 1
+	lines := len(newSource("", data).lines)
 	seen := map[Problem]bool{}
 	for _, p := range append(e.Problems, e.Warnings...) {
 		if p.Line < 1 || p.Line > lines || p.Column < 1 || p.Message == "" || p.Advice == "" || !utf8.ValidString(p.Excerpt) {
