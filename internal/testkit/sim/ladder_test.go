@@ -117,7 +117,9 @@ func TestLadder(t *testing.T) {
 			sim.Kill(h.Outlets[1])
 			h.Freeze(true)
 			c.Recovered(4*time.Minute, h.N())
-			if why := proofDetail(c, h); !strings.Contains(why, "level 2: bmc: off") {
+			commands(c, 2) // One to the working outlet, and one to the BMC.
+			// The fence's result and the detector's BMC readings arrive together, so either can be the proof.
+			if why := proofDetail(c, h); !strings.Contains(why, "level 2: bmc: off") && !strings.Contains(why, "its BMC said off 2 times") {
 				c.Broken("proved by %s", why)
 			}
 			once(c, 2, h.N())
