@@ -75,7 +75,7 @@ func wantWaiting(c *sim.Cluster, want string) {
 func incidentOf(c *sim.Cluster, h *sim.Host) (in ledger.Incident) {
 	c.Ledger(func(s *ledger.State) {
 		if open := s.Incidents[s.Hosts[h.ID].Incident]; open != nil {
-			in = *open
+			in = *deepCopy(c, open)
 		}
 	})
 	return in

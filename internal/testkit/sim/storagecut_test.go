@@ -45,8 +45,7 @@ func movedOff(c *sim.Cluster, h *sim.Host, limit time.Duration, vms ...int) {
 func cutOf(c *sim.Cluster, h *sim.Host) (cut *ledger.Cut, stale int) {
 	c.Ledger(func(s *ledger.State) {
 		if known := s.Hosts[h.ID]; known.Cut != nil {
-			copied := *known.Cut
-			cut = &copied
+			cut = deepCopy(c, known.Cut)
 		}
 		stale = len(s.Hosts[h.ID].StaleCopies)
 	})
