@@ -43,6 +43,9 @@ type Observer struct {
 	Majority haven.Tri     `json:"majority,omitzero"` // it reaches a majority of the configured hosts
 	LoopOK   haven.Tri     `json:"loop_ok,omitzero"`  // its own loop is not lagging
 	Stores   []StoreView   `json:"stores,omitzero"`   // the stores it reads; empty if it has none
+	// NewStoreWorks says that it reads its own heartbeat back from a store that
+	// other hosts may not write to yet. Such a store is not among Stores.
+	NewStoreWorks bool `json:"new_store_works,omitzero"`
 }
 
 // StoreView is how one observer sees one store.

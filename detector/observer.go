@@ -101,8 +101,9 @@ func (v *view) judgeSelf() (outage, distrust Hold) {
 	case v.cfg.Stores == 0:
 		return Hold{}, Hold{}
 	}
-	dead, readers := 0, 0
+	dead, readers, newStoreWorks := 0, 0, false
 	for _, o := range v.m.vouching {
+		newStoreWorks = newStoreWorks || o.NewStoreWorks
 		if len(o.Stores) == 0 {
 			continue
 		}
@@ -121,6 +122,11 @@ func (v *view) judgeSelf() (outage, distrust Hold) {
 	if dead >= 2 || dead >= 1 && len(own.Stores) == 0 {
 		return newHold(haven.HoldStorageOutage, fmt.Sprintf("no store works for any reader (%d of %d say that theirs are dead)", dead, readers),
 			"one reader must see its own beat and another host's move", "one does again"), Hold{}
+	}
+	if newStoreWorks {
+		// A store stays new until the open incidents are closed, which needs
+		// a trusted observer. Silence on that store still proves nothing.
+		return Hold{}, Hold{}
 	}
 	return Hold{}, newHold(haven.HoldObserver, fmt.Sprintf("this agent cannot vouch for any store, and no live agent can do it for it (of %d readers, %d say that theirs are dead)", readers, dead),
 		"one reader must see its own beat and another host's move", "one does")

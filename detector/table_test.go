@@ -461,6 +461,27 @@ func TestOwnStoreAlone(t *testing.T) {
 	checkDumb(t, w.cfg, w.trace)
 }
 
+// TestOnlyNewStores: while every store counts as new, the master still evaluates
+// hosts, but a silent one has not failed (P5).
+func TestOnlyNewStores(t *testing.T) {
+	for _, works := range []bool{true, false} {
+		w := testWorld(t, nil)
+		w.tamper = func(in *Input) {
+			for i := range in.Observers {
+				in.Observers[i].Stores, in.Observers[i].NewStoreWorks = nil, works
+			}
+		}
+		w.host("c").hung = true
+		w.pass(time.Minute)
+		if w.out.Trusted != works || (w.judgement("b").Verdict == haven.VerdictHealthy) != works {
+			t.Errorf("a new store works: %t; trusted: %t, b is %s", works, w.out.Trusted, w.judgement("b").Verdict)
+		}
+		if j := w.judgement("c"); j.Verdict != haven.VerdictUnknown || j.PowerOff {
+			t.Errorf("a new store works: %t; c is %s: %s", works, j.Verdict, j.Why)
+		}
+	}
+}
+
 // TestWantsAreBounded: a host that stays silent for an hour costs a bounded
 // number of probes and BMC readings.
 func TestWantsAreBounded(t *testing.T) {

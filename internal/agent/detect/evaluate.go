@@ -141,6 +141,8 @@ func (lp *Loop) observer(host haven.HostID, v peer.ObserverView, at time.Duratio
 	for _, s := range v.Stores {
 		if !lp.d.Config.Current().StoreIsNew(s.Store) {
 			o.Stores = append(o.Stores, detector.StoreView{Store: s.Store, OwnBack: s.OwnBack, Others: s.Others, Hung: s.Hung})
+		} else if s.OwnBack == haven.Yes && !s.Hung {
+			o.NewStoreWorks = true
 		}
 	}
 	return o

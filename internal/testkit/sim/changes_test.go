@@ -161,6 +161,27 @@ func TestChangeOfTiming(t *testing.T) {
 	})
 }
 
+// makeEveryStoreNew rolls a change of stores back after an agent restarted. That agent reports the
+// original store as added. The isolated host that is returned keeps the transition from ending.
+func makeEveryStoreNew(c *sim.Cluster) *sim.Host {
+	mustChange(c, sim.UseStores(1))
+	untilSettled(c)
+	away := c.Slave()
+	h := c.At(6 - away.N() - c.Master().N())
+	c.Isolate(away, true)
+	mustChange(c, sim.UseStores(2))
+	c.Calm(5 * time.Second)
+	h.KillAgent()
+	h.StartAgent()
+	c.Calm(15 * time.Second)
+	mustChange(c, sim.UseStores(1))
+	c.Until("two new stores", 30*time.Second, func() bool {
+		cfg := c.Master().Config()
+		return cfg.StoreIsNew("store1") && cfg.StoreIsNew("store2")
+	})
+	return away
+}
+
 // TestChangeOfStores guards P1 and P5: silence on a store counts only once every live host has it.
 func TestChangeOfStores(t *testing.T) {
 	playChanges(t, sim.Scenario{Stores: 2, PoolApart: true}, map[string]func(*sim.Cluster){
@@ -194,6 +215,40 @@ func TestChangeOfStores(t *testing.T) {
 			untilPowerOff(c, h, func() {})
 			c.Recovered(time.Minute, h.N())
 			mustChange(c, sim.UseStores(1))
+			untilSettled(c)
+		},
+		"the transition ends if a host missed the end of the previous one": func(c *sim.Cluster) {
+			mustChange(c, sim.UseStores(1))
+			untilSettled(c)
+			h := c.Slave()
+			late := c.At(6 - h.N() - c.Master().N())
+			c.Isolate(late, true)
+			mustChange(c, sim.UseStores(2))
+			c.Sleep(2 * time.Second)
+			c.Isolate(h, true)
+			c.Isolate(late, false)
+			c.Until("the master to settle", time.Minute, func() bool { return c.Master().Config().Transition() == nil })
+			c.Until("an incident", time.Minute, func() bool { return incidentOf(c, h).ID != "" })
+			mustChange(c, sim.UseStores(1, 2))
+			c.Isolate(h, false)
+			c.Calm(20 * time.Second)
+			untilSettled(c)
+		},
+		"a host that loses power is recovered while every store counts as new": func(c *sim.Cluster) {
+			h := makeEveryStoreNew(c)
+			h.PowerOff(false)
+			c.Recovered(time.Minute, h.N())
+			untilSettled(c)
+		},
+		"an isolated host is left running while every store counts as new": func(c *sim.Cluster) {
+			h := makeEveryStoreNew(c)
+			c.Store(h, sim.StoreReadOnly)
+			c.Calm(time.Minute)
+			if v := c.Verdict(h); v != haven.VerdictUnknown {
+				c.Broken("it is %s", v)
+			}
+			c.HealAll()
+			c.Calm(20 * time.Second)
 			untilSettled(c)
 		},
 		"the helper keeps a removed store as long as the agent does": func(c *sim.Cluster) {
