@@ -24,7 +24,7 @@ func answerLeft(a *agent.Agent, after time.Duration) {
 			return
 		}
 		answer := field(q.Elem(), "errCh")
-		if !answer.IsNil() {
+		if !answer.IsNil() && !field(q.Elem(), "responded").Bool() { // Raft closes the channel with its answer.
 			answer.TrySend(reflect.ValueOf(errGone))
 		}
 	}
