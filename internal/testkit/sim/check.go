@@ -34,7 +34,7 @@ type checker struct {
 	dark          *darkRule
 	downs         []powerDown
 	about         map[haven.IncidentID]haven.HostID
-	fencing       map[haven.HostID]haven.IncidentID // of the open fencing attempt
+	fencing       map[haven.HostID]haven.IncidentID // the open incident in which it is fenced
 	ons           map[haven.HostID]bool             // a power-on is in the ledger
 	asked         map[haven.HostID]askedOff
 	askedOn       askedOn
@@ -61,7 +61,7 @@ type powerDown struct {
 	host     haven.HostID
 	boot     haven.BootID
 	at       time.Duration
-	incident haven.IncidentID // empty if no fencing attempt was open
+	incident haven.IncidentID // empty if it was not fenced in an open incident
 }
 
 // askedOff is a power-off that an operator has asked for, and that has not ended.
@@ -203,7 +203,9 @@ func (k *checker) commit(e Event) {
 		k.about[cmd.ID] = cmd.Host
 	case ledger.BeginFence:
 		k.fencing[k.about[cmd.ID]] = cmd.ID
-	case ledger.EndFence:
+	case ledger.BeginCut:
+		k.fencing[k.about[cmd.ID]] = cmd.ID
+	case ledger.CloseIncident:
 		maps.DeleteFunc(k.fencing, func(_ haven.HostID, id haven.IncidentID) bool { return id == cmd.ID })
 	case ledger.RecordAct:
 		k.ons[cmd.Host] = k.ons[cmd.Host] || cmd.Action == haven.ActionOn

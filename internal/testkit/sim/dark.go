@@ -85,7 +85,7 @@ func (k *checker) mustAwait(c ledger.CommitOrder, h holder) string {
 		return "the strict rule is configured"
 	case k.dark.given[vm] == h:
 		return "the ledger gave it the VM"
-	case m.To == h.host || m.From == h.host:
+	case (m.To == h.host || m.From == h.host) && m.Term.Generation == c.Order.Term.Generation: // A restore ends it.
 		return "it is one end of an open migration"
 	case k.lastBeatsList(h, vm):
 		return "its last heartbeat lists the VM"

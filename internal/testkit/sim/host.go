@@ -151,9 +151,6 @@ func (h *Host) ShutDown() {
 	if err := h.sayGoodbye(); err != nil {
 		h.c.Broken("%s does not shut down in good order: %v", h.ID, err)
 	}
-	if h.Up() {
-		h.c.check.noteShutdown(h.ID, h.Boot())
-	}
 	h.powerLost("it was shut down")
 }
 
@@ -165,7 +162,11 @@ func (h *Host) sayGoodbye() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	return errors.Join(a.Announce(ctx, haven.LeaveShutdown), a.LeaveVMs(ctx, func(time.Duration) {}), a.Leave(ctx, haven.LeaveShutdown))
+	err := errors.Join(a.Announce(ctx, haven.LeaveShutdown), a.LeaveVMs(ctx, func(time.Duration) {}), a.Leave(ctx, haven.LeaveShutdown))
+	if h.Agent() == a {
+		h.c.check.noteShutdown(h.ID, h.Boot())
+	}
+	return err
 }
 
 func (h *Host) powerLost(why string) {
