@@ -200,10 +200,14 @@ func (d driver) knows(password string) bool {
 
 // Power reads the chassis' power.
 func (d driver) Power(ctx context.Context) (fencing.Reading, error) {
+	address := d
 	d = d.reached()
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
 	err := d.session(ctx)
 	r.Finish = time.Now()
+	if err == nil && address.reached().b != d.b { // The session's packets now go to another BMC.
+		err = fencing.ErrUnreachable
+	}
 	if err != nil {
 		return r, err
 	}

@@ -37,6 +37,15 @@ func TestConfiguredSeeds(t *testing.T) {
 	if race.Enabled {
 		t.Skip("scripts play these configurations under the race detector")
 	}
+	failedBefore := map[string][]uint64{
+		"storage lost": {20814545}, // A second cut in one incident.
+		"reboot":       {20814443}, // A host is fenced while two others are shut down.
+		"no store": {
+			20814205, // A restore ends a migration whose target then goes dark.
+			20814304, // Another BMC takes over the address during a power reading.
+			20814339, // The survivor of a quorum recovery hangs.
+		},
+	}
 	for i, tt := range []struct {
 		name string
 		s    sim.Scenario
@@ -54,7 +63,7 @@ func TestConfiguredSeeds(t *testing.T) {
 		{"failback", sim.Scenario{Config: strings.NewReplacer(
 			"migration: {", "migration: {failback_after_failure: true, failback_delay: 10s, ", "{shutdown: {", "{shutdown: {restart_after: 20s, ").Replace}},
 	} {
-		for _, seed := range seeds(1) {
+		for _, seed := range seedsAnd(1, failedBefore[tt.name]...) {
 			t.Run(fmt.Sprintf("%s/%d", tt.name, seed), func(t *testing.T) {
 				if i >= configuredInShort && testing.Short() {
 					t.Skip("scripts play this configuration in short tests")

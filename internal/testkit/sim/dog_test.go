@@ -191,7 +191,7 @@ func TestDogSeeds(t *testing.T) {
 	if race.Enabled {
 		n = 1
 	}
-	for _, seed := range seeds(n) {
+	for _, seed := range seedsAnd(n, 20814690) { // A VM leaves the cluster, and its host is reset without a master.
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := chaos(seed, nil)

@@ -416,6 +416,7 @@ func migrationDeed(c *Cluster, r *rand.Rand) func() {
 		target, name = c.outside, outside
 		target.PowerOn()
 		c.vms.leaves(n)
+		c.followDeparture(n, from, from.Boot(), 0)
 	}
 	c.wg.Go(func() {
 		if err := c.World.Migrate(VMID(n), from.Machine, target, transfer, handover); err != nil {
@@ -423,6 +424,24 @@ func migrationDeed(c *Cluster, r *rand.Rand) func() {
 		}
 	})
 	return nil
+}
+
+// followDeparture ends the outside copy of a VM if its source reboots before a master can have read
+// of the migration. The new boot overwrites the heartbeat that tells of it: see docs/limits.md.
+func (c *Cluster) followDeparture(n int, from *Host, boot haven.BootID, masterFor time.Duration) {
+	const every, enough = 500 * time.Millisecond, 3 * time.Second
+	switch now := from.Boot(); {
+	case masterFor >= enough:
+		return
+	case now != "" && now != boot:
+		c.outside.UserStop(VMID(n), false)
+		return
+	case c.Master() == nil:
+		masterFor = 0
+	default:
+		masterFor += every
+	}
+	c.After(every, func() { c.followDeparture(n, from, boot, masterFor) })
 }
 
 // canTell says whether a host has a way to tell that a VM leaves the cluster. Without one nothing

@@ -95,6 +95,14 @@ func seeds(byDefault int) (all []uint64) {
 	return all
 }
 
+// seedsAnd returns what seeds returns and, unless flags choose the seeds, those that have failed before.
+func seedsAnd(byDefault int, failedBefore ...uint64) []uint64 {
+	if *flagSeed >= 0 || *flagSeeds > 0 || race.Enabled {
+		return seeds(byDefault)
+	}
+	return append(seeds(byDefault), failedBefore...)
+}
+
 // TestSeeds plays random faults, and checks all promises (P1 to P7) and what users
 // asked for.
 func TestSeeds(t *testing.T) {
