@@ -282,6 +282,7 @@ func (m *Machine) Autostart(id haven.VMID, on bool) {
 // run starts a VM and checks the truth. The world is locked.
 func (m *Machine) run(v *vm, how How) {
 	v.info.State, v.info.Reason, v.info.ManagedSave, v.overtaken = haven.VMRunning, "booted", false, false
+	delete(m.w.locked, v.info.ID) // A VM that runs has taken over the locks on its disks.
 	m.w.starts[v.info.ID]++
 	m.tell(VMRuns, v, how, "%s runs on %s, %s", v.info.Name, m.id, how)
 	m.checkTwice(v)
