@@ -259,7 +259,9 @@ func (d driver) Set(ctx context.Context, action haven.FenceAction, permit fencin
 	default:
 		return fencing.ErrUnsupported
 	}
-	h.c.emit(Event{What: BMCOff, Host: h.ID, By: d.l.h.ID, Boot: h.Boot(), Text: "power-off command"})
+	if err := d.l.send(Event{What: BMCOff, Host: h.ID, By: d.l.h.ID, Boot: h.Boot(), Text: "power-off command"}); err != nil {
+		return err
+	}
 	d.b.mu.Lock()
 	acts := d.b.acts
 	ignored := d.b.ignores > 0

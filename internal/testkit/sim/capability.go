@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"syscall"
+	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -26,6 +27,8 @@ type life struct {
 	gone chan struct{} // closed when the process is killed or the power goes
 
 	began time.Time
+
+	sending sync.Mutex // see send
 }
 
 func (l *life) dead() bool {
@@ -35,6 +38,18 @@ func (l *life) dead() bool {
 	default:
 		return false
 	}
+}
+
+// send emits a command to a fence device, unless the process is gone. Commands leave one
+// at a time: a fault may kill the process at the first of two that it sends in parallel.
+func (l *life) send(e Event) error {
+	l.sending.Lock()
+	defer l.sending.Unlock()
+	if l.dead() {
+		return errGone
+	}
+	l.h.c.emit(e)
+	return nil
 }
 
 // gate waits while the machine is frozen.

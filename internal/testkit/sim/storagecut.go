@@ -166,7 +166,10 @@ func (d cutDriver) Set(ctx context.Context, action haven.FenceAction, permit fen
 	if on && d.atBoot && d.l.h != d.h {
 		c.check.violate("P2", "%s ran the on command of %s for %s, which registers its own key", d.l.h.ID, d.dir, d.h.ID)
 	}
-	c.emit(Event{What: map[bool]What{false: CutSent, true: ReadmitSent}[on], Host: d.h.ID, By: d.l.h.ID, Boot: d.h.Boot(), Text: fmt.Sprintf("%s for %s", action, d.dir)})
+	what := map[bool]What{false: CutSent, true: ReadmitSent}[on]
+	if err := d.l.send(Event{What: what, Host: d.h.ID, By: d.l.h.ID, Boot: d.h.Boot(), Text: fmt.Sprintf("%s for %s", action, d.dir)}); err != nil {
+		return err
+	}
 	switch f {
 	case CutForgets:
 	case CutLate:
