@@ -44,6 +44,7 @@ func TestConfiguredSeeds(t *testing.T) {
 			20814205, // A restore ends a migration whose target then goes dark.
 			20814304, // Another BMC takes over the address during a power reading.
 			20814339, // The survivor of a quorum recovery hangs.
+			20814855, // The master freezes just after a VM was started on it by hand.
 		},
 	}
 	for i, tt := range []struct {

@@ -90,15 +90,23 @@ func (c *Cluster) startByHand(h *Host, n int, when string) bool {
 func startBeforeProof(c *Cluster, r *rand.Rand, h *Host, n int) func() {
 	h.keepOff(true)
 	h.PowerOff(r.IntN(2) == 0)
-	owned := false
-	c.Ledger(func(s *ledger.State) {
-		vm := s.VMs[VMID(n)]
-		owned = vm != nil && vm.Phase == ledger.PhaseOwned && vm.Owner == h.ID
-	})
-	if owned {
-		c.startByHand(c.otherHypervisor(r, h), n, "before its host is proved dead")
+	if c.owns(h, n) {
+		// Without a store, a new master misses the start if that host goes dark before the ledger has it: see docs/limits.md.
+		other, unseen := c.otherHypervisor(r, h), c.s.NoBeats
+		if (!unseen || c.whole()) && c.startByHand(other, n, "before its host is proved dead") && unseen {
+			c.After(0, func() { c.crashAtNextFault(n, func() bool { return c.owns(other, n) }) })
+		}
 	}
 	return func() { h.keepOff(false); h.PowerOn() }
+}
+
+// owns reports whether the ledger has a VM on a host.
+func (c *Cluster) owns(h *Host, n int) (yes bool) {
+	c.Ledger(func(s *ledger.State) {
+		vm := s.VMs[VMID(n)]
+		yes = vm != nil && vm.Phase == ledger.PhaseOwned && vm.Owner == h.ID
+	})
+	return yes
 }
 
 // atOrder crashes a VM, and calls f as On does when its next order is committed.
@@ -153,16 +161,26 @@ func startBesideTarget(c *Cluster, r *rand.Rand, _ *Host, n int) func() {
 			if !c.whole() || !c.isOut(o) || !c.startByHand(h, n, "while another host has the order") {
 				return
 			}
-			var ended atomic.Bool
-			off := c.On(func(e Event) {
-				if (e.What == Fault || e.What == Heal || e.What == AgentDown) && !ended.Swap(true) {
-					c.After(0, func() { c.crash(n) })
-				}
-			})
-			defer off()
-			c.until(100*time.Millisecond, func() bool { return !c.isOut(o) })
+			c.crashAtNextFault(n, func() bool { return !c.isOut(o) })
 		})
 	})
+}
+
+// crashAtNextFault waits until a VM that was started by hand is safe, and ends it if a fault begins or ends first.
+func (c *Cluster) crashAtNextFault(n int, safe func() bool) {
+	var ended atomic.Bool
+	off := c.On(func(e Event) {
+		if (e.What == Fault || e.What == Heal || e.What == AgentDown) && !ended.Swap(true) {
+			c.After(0, func() {
+				if h := c.home(n); h != nil { // Also on a host that has just frozen.
+					c.endsOn(h, n)
+					h.Machine.UserStop(VMID(n), true)
+				}
+			})
+		}
+	})
+	defer off()
+	c.until(100*time.Millisecond, func() bool { return ended.Load() || safe() })
 }
 
 // whole says whether the network is, and there is a master.
