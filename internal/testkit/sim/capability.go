@@ -5,8 +5,8 @@ import (
 	"errors"
 	"maps"
 	"net"
-	"syscall"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/haven-ha/haven"
