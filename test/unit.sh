@@ -61,8 +61,8 @@ agents) # A quick part of "clusters": the API description, hostile peers, events
 	go_test -timeout 5m -run '/cluster$' ./test/cli
 	;;
 upgradetest) # Agents of the former version, built from git, beside those of this one.
-	go_test -timeout 15m -v ./test/upgrade |
-		.ci/require-pass TestRollingUpgrade TestUpgradeAndAdopt TestOldestDataOpens TestFormerLedger
+	go_test -timeout 15m -v -parallel 3 ./test/upgrade |
+		.ci/require-pass TestRollingUpgrade TestStoredDataOpens TestFormerLedger
 	go_test -timeout 10m -v -skip TestNothingIsLost ./test/compat |
 		.ci/require-pass TestGoldenIsOfTheFormerVersion TestPlantedChanges
 	;;

@@ -66,7 +66,7 @@ func cells(line string) []string {
 // addKeys adds the configuration keys, and the values of those that take one of a list.
 func addKeys(t *testing.T, s surface, dir string) {
 	t.Helper()
-	_, page, _ := strings.Cut(referencePage(t, dir, "configuration.md"), "<!-- begin generated")
+	_, page, _ := strings.Cut(read(t, dir, "docs/reference/configuration.md"), "<!-- begin generated")
 	section := ""
 	var keys []string
 	for line := range strings.Lines(page) {
@@ -98,7 +98,7 @@ func addKeys(t *testing.T, s surface, dir string) {
 
 func addMetrics(t *testing.T, s surface, dir string) {
 	t.Helper()
-	for line := range strings.Lines(referencePage(t, dir, "metrics.md")) {
+	for line := range strings.Lines(read(t, dir, "docs/reference/metrics.md")) {
 		row := cells(line) // metric, kind, labels, meaning
 		if len(row) < 4 || !strings.HasPrefix(row[0], "haven_") {
 			continue
@@ -112,18 +112,9 @@ func addMetrics(t *testing.T, s surface, dir string) {
 
 func addEvents(t *testing.T, s surface, dir string) {
 	t.Helper()
-	_, table, _ := strings.Cut(referencePage(t, dir, "api.md"), "| about | kinds |")
+	_, table, _ := strings.Cut(read(t, dir, "docs/reference/api.md"), "| about | kinds |")
 	table, _, _ = strings.Cut(table, "\n\n")
 	for _, m := range regexp.MustCompile("`([a-z-]+)`").FindAllStringSubmatch(table, -1) {
 		s.add("event %s", m[1])
 	}
-}
-
-// referencePage reads a page of the reference. The former version has it directly in docs/.
-func referencePage(t *testing.T, dir, name string) string {
-	t.Helper()
-	if _, err := os.Stat(filepath.Join(dir, "docs", "reference")); err != nil {
-		return read(t, dir, filepath.Join("docs", name))
-	}
-	return read(t, dir, filepath.Join("docs", "reference", name))
 }

@@ -24,12 +24,12 @@ func TestPlantedChanges(t *testing.T) {
 		{"internal/cli/cli.go", `"output", "o"`, `"output", "O"`, "flag haven -o is --output"},
 		{"cmd/havend/main.go", `Bool("give-back"`, `Bool("return"`, "flag cmd/havend --give-back bool"},
 		{"cmd/haven-helper/main.go", `String("libvirt-uri"`, `String("uri"`, "flag cmd/haven-helper --libvirt-uri string"},
-		{"internal/agent/routes.go", `"POST "+client.PathPromise`, `"PUT "+client.PathPromise`, "route POST /v1/agent/promise"},
+		{"internal/peer/calls.go", `"POST "+PathPromise`, `"PUT "+PathPromise`, "route POST /v1/agent/promise"},
 		{"internal/notify/kinds.go", `"no-quorum"`, `"quorum-lost"`, "notification no-quorum"},
 		{"internal/agent/testdata/api.txt", "Act.force: boolean\n", "", "api Act.force: boolean"},
-		{"docs/configuration.md", "| `data_dir` |", "| `state_dir` |", "key data_dir"},
-		{"docs/metrics.md", "| `haven_armed` |", "| `haven_enabled` |", "metric haven_armed gauge"},
-		{"docs/api.md", " `ledger-founded`", "", "event ledger-founded"},
+		{"docs/reference/configuration.md", "| `data_dir` |", "| `state_dir` |", "key data_dir"},
+		{"docs/reference/metrics.md", "| `haven_armed` |", "| `haven_enabled` |", "metric haven_armed gauge"},
+		{"docs/reference/api.md", " `ledger-founded`", "", "event ledger-founded"},
 	}
 	dir := checkOutFormer(t)
 	for _, c := range changes {

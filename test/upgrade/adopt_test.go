@@ -9,47 +9,30 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"testing"
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// TestUpgradeAndAdopt upgrades a cluster of the former version and moves its settings into the ledger.
-// Its files are then cut down to local keys and its password file deleted. It must still have its
-// settings, policies and tokens, and fail a host over.
-func TestUpgradeAndAdopt(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make upgradetest runs it")
+// waitsForUpgrade runs the last host with a version that has no replicated settings, and stops it
+// again. Meanwhile adoption must be refused.
+func (c *cluster) waitsForUpgrade(last *machine, old string, level int) {
+	c.t.Helper()
+	last.start(old)
+	c.settle(level)
+	if c.master() == last {
+		c.must(c.post(client.PathTransfer, client.Act{To: c.machines[0].name}))
+		c.settle(level)
 	}
-	source := checkOut(t, "former")
-	oldLevel := len(schemas(t, source))
-	old, now := build(t, source, "old", ""), build(t, root, "new", "")
-	c := newCluster(t, 3)
-	for i, m := range c.machines {
-		m.start(old)
-		c.runVM(i+1, m)
-	}
-	c.settle(oldLevel)
-	first, second, last := c.machines[0], c.machines[1], c.machines[2]
-	c.must(c.post("/v1/vms/vm1/policy", map[string]any{"set": map[string]string{"priority": "high"}}))
-	c.must(c.post(client.PathTokens, client.TokenAct{Name: "wall", Role: "viewer"}))
-	file, err := config.Load(first.path("haven.yaml"))
-	c.must(err)
+	c.refusesAdoption("first upgrade Haven and start the agent on " + string(last.name))
+	last.stop()
+}
 
-	first.restart(now)
-	second.restart(now)
-	c.settle(oldLevel)
-	if oldLevel < ledger.SettingsLevel {
-		if c.master() == last {
-			c.must(c.post(client.PathTransfer, client.Act{To: first.name}))
-			c.settle(oldLevel)
-		}
-		c.refusesAdoption("first upgrade Haven and start the agent on h3")
-	}
-	last.restart(now)
-	c.settle(ledger.Newest)
+// adopt moves the settings into the ledger. It then cuts the files down to local keys, deletes the
+// password file and restarts the agents.
+func (c *cluster) adopt(program string, level int) {
+	c.t.Helper()
+	second := c.machines[1]
 	c.write("h2/haven.yaml", []byte(strings.Replace(c.yaml(second), "check_interval: 10s", "check_interval: 11s", 1)))
 	c.refusesAdoption("h2: its file was edited after its agent started")
 	c.write("h2/haven.yaml", []byte(c.yaml(second)))
@@ -61,11 +44,9 @@ func TestUpgradeAndAdopt(t *testing.T) {
 		c.write(string(m.name)+"/haven.yaml", []byte(localKeys(c.yaml(m))))
 	}
 	for _, m := range c.machines {
-		m.start(now)
+		m.start(program)
 	}
-	c.settle(ledger.Newest)
-	c.hasEverything(file)
-	c.powerCut(c.master())
+	c.settle(level)
 }
 
 func (m *machine) path(name string) string { return filepath.Join(m.c.dir, string(m.name), name) }
@@ -90,7 +71,7 @@ func localKeys(yaml string) string {
 }
 
 // hasEverything compares each host's settings with the file that was adopted, and looks for what the
-// former version recorded.
+// earlier version recorded.
 func (c *cluster) hasEverything(file *config.Config) {
 	c.t.Helper()
 	want := file.Settings()

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -35,7 +36,7 @@ const (
 
 const storeChild = "store-child"
 
-// TestMain lets the test program make the store.
+// TestMain lets the test program read the stores.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == storeChild {
 		os.Exit(storagebeat.ChildMain(os.Args[2:], os.Stdin, os.Stdout, stores.Types()...))
@@ -65,7 +66,11 @@ type machine struct {
 	answers chan string // closed when the process has ended
 }
 
-func newCluster(t *testing.T, hosts int) *cluster {
+// addresses counts the loopback addresses given out, so that clusters can run side by side.
+var addresses atomic.Uint32
+
+// newCluster prepares the machines, and has a program format their store.
+func newCluster(t *testing.T, hosts int, program string) *cluster {
 	dir, err := os.MkdirTemp("", "hv") // t.TempDir is too long for a socket's name.
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +85,7 @@ func newCluster(t *testing.T, hosts int) *cluster {
 	for i := range hosts {
 		m := &machine{
 			c: c, name: haven.HostID(fmt.Sprintf("h%d", i+1)), boots: 1,
-			addr: netip.AddrFrom4([4]byte{127, byte(64 + os.Getpid()>>8%128), byte(os.Getpid()), byte(11 + i)}),
+			addr: netip.AddrFrom4([4]byte{127, byte(64 + os.Getpid()>>8%128), byte(os.Getpid()), byte(11 + addresses.Add(1)%100)}),
 		}
 		pair, err := ca.IssueHost(m.name, []netip.Addr{m.addr}, time.Hour)
 		c.must(err)
@@ -97,12 +102,8 @@ func newCluster(t *testing.T, hosts int) *cluster {
 		c.write(string(m.name)+"/haven.yaml", []byte(c.yaml(m)))
 	}
 	c.must(os.MkdirAll(filepath.Join(dir, "store"), 0o750))
-	child, err := storagebeat.NewChild(storagebeat.ChildConfig{
-		Command: []string{"/proc/self/exe", storeChild}, Path: filepath.Join(dir, "store"), Cluster: "upgrade", Timeout: patience,
-	})
+	_, err = c.store(program, storagebeat.ChildConfig{Path: filepath.Join(dir, "store")}).Init(t.Context(), storagebeat.InitOptions{Cluster: "upgrade"})
 	c.must(err)
-	_, err = child.Init(t.Context(), storagebeat.InitOptions{Cluster: "upgrade"})
-	c.must(errors.Join(err, child.Close()))
 	operator, err := ca.IssueOperator("test", pki.RoleAdmin, time.Hour)
 	c.must(err)
 	creds, err := pki.NewCredentials("upgrade", ca.Pair().Cert, operator)

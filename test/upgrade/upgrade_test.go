@@ -26,13 +26,13 @@ func TestRollingUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it builds two versions and runs for a minute; make upgradetest runs it")
 	}
-	source := checkOut(t, "former")
+	source := checkOut(t, commits(t, "former")[0])
 	oldLevel, newLevel, tags := len(schemas(t, source)), ledger.Newest, ""
 	if oldLevel == newLevel {
 		newLevel, tags = newLevel+1, "nextlevel"
 	}
 	old, now := build(t, source, "old", ""), build(t, root, "new", tags)
-	c := newCluster(t, 3)
+	c := newCluster(t, 3, old)
 	for i, m := range c.machines {
 		m.start(old)
 		c.runVM(i+1, m)
@@ -86,41 +86,14 @@ func TestRollingUpgrade(t *testing.T) {
 	c.settle(newLevel)
 }
 
-// TestOldestDataOpens starts this version on the data directories and the store that the
-// oldest version left at ledger level 1, and fails a host over.
-func TestOldestDataOpens(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make upgradetest runs it")
-	}
-	old, now := build(t, checkOut(t, "oldest"), "old", ""), build(t, root, "new", "")
-	c := newCluster(t, 3)
-	for i, m := range c.machines {
-		m.start(old)
-		c.runVM(i+1, m)
-	}
-	c.settle(1)
-	before := c.logIndex()
-	for _, m := range c.machines {
-		m.stop()
-	}
-	for _, m := range c.machines {
-		m.start(now)
-	}
-	c.settle(ledger.Newest)
-	if after := c.logIndex(); after <= before {
-		t.Fatalf("the log was at entry %d and is at %d: it was not continued", before, after)
-	}
-	c.powerCut(c.master())
-}
-
-// TestFormerLedger checks this version's ledger against the oldest and the former one:
+// TestFormerLedger checks this version's ledger against those of the earlier versions:
 // none of their levels has changed, and their logs replay to the same state.
 func TestFormerLedger(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make upgradetest runs it")
 	}
-	for _, version := range []string{"oldest", "former"} {
-		t.Run(version, func(t *testing.T) { compareLedger(t, checkOut(t, version)) })
+	for _, version := range commits(t, "older", "former") {
+		t.Run(version[:7], func(t *testing.T) { compareLedger(t, checkOut(t, version)) })
 	}
 }
 
@@ -149,19 +122,26 @@ func compareLedger(t *testing.T, source string) {
 	run(t, root, "go", "test", "./internal/ledger", "-run", "^TestCorpus$", "-args", "-corpus", filepath.Join(data, "corpus"))
 }
 
-// checkOut unpacks the commit named in a file, "former" or "oldest", and returns its directory.
-func checkOut(t *testing.T, file string) string {
+// commits returns the commits that the files list.
+func commits(t *testing.T, files ...string) (all []string) {
 	t.Helper()
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	commit := ""
-	for line := range strings.Lines(string(text)) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
-			commit = line
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for line := range strings.Lines(string(text)) {
+			if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+				all = append(all, line)
+			}
 		}
 	}
+	return all
+}
+
+// checkOut unpacks a commit and returns its directory.
+func checkOut(t *testing.T, commit string) string {
+	t.Helper()
 	if out, err := exec.CommandContext(t.Context(), "git", "cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
 		t.Fatalf("commit %q is missing; in a shallow clone, run git fetch --unshallow: %v: %s", commit, err, out)
 	}
@@ -173,6 +153,10 @@ func checkOut(t *testing.T, file string) string {
 		t.Fatal(err)
 	}
 	run(t, source, "tar", "-xf", archive)
+	if strings.HasPrefix(commit, "f2a7c5da") {
+		// Its test host sends the starts of ledger level 3 to the real libvirt. The agent stays as it was.
+		run(t, source, "sed", "-i", "/d.Boot = /i d.Needs, d.Firmware, d.Starts = nil, nil, nil", "test/upgrade/host/main.go")
+	}
 	return source
 }
 
@@ -184,13 +168,17 @@ func build(t *testing.T, source, name, tags string) string {
 	return path
 }
 
-func run(t *testing.T, dir, name string, args ...string) {
+// run returns the standard output of a command.
+func run(t *testing.T, dir, name string, args ...string) []byte {
 	t.Helper()
+	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), name, args...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, out)
+	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "CGO_ENABLED=0"), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s %s: %v\n%s%s", name, strings.Join(args, " "), err, out, stderr.String())
 	}
+	return out
 }
 
 func vmID(n int) haven.VMID { return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n)) }

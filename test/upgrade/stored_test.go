@@ -1,0 +1,176 @@
+package upgrade
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/haven-ha/haven/internal/agent/vms/firmware"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/flight"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/storagebeat"
+	"github.com/haven-ha/haven/storagebeat/block"
+)
+
+// TestStoredDataOpens runs a cluster of each earlier version through a failover, and opens what it
+// stored with this version. The upgraded cluster must have its settings, policies and tokens, accept
+// the old backup, and fail a host over.
+func TestStoredDataOpens(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make upgradetest runs it")
+	}
+	now := build(t, root, "new", "")
+	for _, commit := range commits(t, "older", "former") {
+		source := checkOut(t, commit)
+		old := build(t, source, "old", "") // before any cluster runs, which the compiler would starve
+		t.Run(commit[:7], func(t *testing.T) {
+			level := len(schemas(t, source))
+			if level >= ledger.FirmwareLevel {
+				opensFirmwareState(t, source)
+			}
+			t.Parallel()
+			opensCluster(t, old, now, level)
+		})
+	}
+}
+
+func opensCluster(t *testing.T, old, now string, level int) {
+	c := newCluster(t, 3, old)
+	for i, m := range c.machines {
+		m.start(old)
+		c.runVM(i+1, m)
+	}
+	c.settle(level)
+	c.must(c.post("/v1/vms/vm1/policy", map[string]any{"set": map[string]string{"priority": "high"}}))
+	c.must(c.post(client.PathTokens, client.TokenAct{Name: "wall", Role: "viewer"}))
+	file, err := config.Load(c.machines[0].path("haven.yaml"))
+	c.must(err)
+	member := c.machines[(slices.Index(c.machines, c.master())+1)%len(c.machines)]
+	c.powerCut(member)
+	member.powerOn(old)
+	c.runVM(4, member)
+	c.settle(level)
+	if level >= ledger.SettingsLevel {
+		c.adopt(old, level)
+	}
+	var backup client.Backup
+	c.must(c.api.Get(t.Context(), c.master().name, client.PathBackup, &backup))
+	before := c.logIndex()
+
+	for _, m := range c.machines {
+		m.stop()
+	}
+	c.opensStores(old)
+	c.replaysRecordings(level >= ledger.Newest-1)
+	c.machines[0].start(now)
+	c.machines[1].start(now)
+	if level == ledger.SettingsLevel-1 {
+		c.waitsForUpgrade(c.machines[2], old, level)
+	}
+	c.machines[2].start(now)
+	c.settle(ledger.Newest)
+	if after := c.logIndex(); after <= before {
+		t.Fatalf("the log was at entry %d and is at %d: it was not continued", before, after)
+	}
+	if level < ledger.SettingsLevel {
+		c.adopt(now, ledger.Newest)
+	}
+	c.hasEverything(file)
+
+	c.must(c.post("/v1/vms/vm1/policy", map[string]any{"set": map[string]string{"priority": "low"}}))
+	c.must(c.post(client.PathRestore, client.Act{File: backup.File, Reason: "test", Force: true}))
+	c.settle(ledger.Newest)
+	c.hasEverything(file)
+	c.powerCut(c.master())
+}
+
+// store opens a store through the child process of a program.
+func (c *cluster) store(program string, cfg storagebeat.ChildConfig) *storagebeat.Child {
+	c.t.Helper()
+	cfg.Command, cfg.Cluster, cfg.Timeout = []string{program, storeChild}, "upgrade", patience
+	child, err := storagebeat.NewChild(cfg)
+	c.must(err)
+	c.t.Cleanup(func() { _ = child.Close() })
+	return child
+}
+
+// opensStores decodes the heartbeats that the old agents left. The old version then formats a block
+// store and writes them there, and this version must find each in its slot.
+func (c *cluster) opensStores(old string) {
+	c.t.Helper()
+	const self = "/proc/self/exe"
+	ctx := c.t.Context()
+	left, err := c.store(self, storagebeat.ChildConfig{Path: filepath.Join(c.dir, "store")}).ReadAll(ctx)
+	c.must(err)
+
+	lun := storagebeat.ChildConfig{Type: "block", Path: filepath.Join(c.dir, "lun"), Options: map[string]string{block.OptionFile: "yes"}}
+	c.write("lun", nil)
+	c.must(os.Truncate(lun.Path, 64<<20))
+	writer := c.store(old, lun)
+	identity, err := writer.Init(ctx, storagebeat.InitOptions{Cluster: "upgrade"})
+	c.must(err)
+	for i, raw := range left.Beats {
+		beat, err := storagebeat.DecodeAt(left.Identity.ID, raw)
+		if err != nil || len(beat.VMs) == 0 {
+			c.t.Fatalf("the heartbeat of %s is %+v: %v", raw.Host, beat, err)
+		}
+		beat.Store, raw.Slot = identity.ID, uint16(i+1)
+		raw.Data, err = storagebeat.Encode(beat)
+		c.must(err)
+		c.must(writer.Write(ctx, raw))
+		left.Beats[i] = raw
+	}
+	got, err := c.store(self, lun).ReadAll(ctx)
+	c.must(err)
+	if len(left.Beats) != len(c.machines) || !slices.EqualFunc(got.Beats, left.Beats, func(a, b storagebeat.RawBeat) bool {
+		return a.Host == b.Host && a.Slot == b.Slot && bytes.Equal(a.Data, b.Data)
+	}) {
+		c.t.Errorf("the block store's %d heartbeats differ from the %d of %d hosts", len(got.Beats), len(left.Beats), len(c.machines))
+	}
+}
+
+// replaysRecordings replays each recording to its end. With exact, the detector must also reach the
+// recorded results. Older versions had other rules.
+func (c *cluster) replaysRecordings(exact bool) {
+	c.t.Helper()
+	paths, err := filepath.Glob(filepath.Join(c.dir, "*", "data", "flight", "*"))
+	c.must(err)
+	var steps uint64
+	for _, path := range paths {
+		data, err := os.ReadFile(path)
+		c.must(err)
+		r, err := flight.NewReader(bytes.NewReader(data))
+		c.must(err)
+		sum, err := flight.Replay(r, nil, func(flight.Round) error { return nil })
+		if err != nil || exact && sum.Differ > 0 || sum.Stopped != nil && !errors.Is(sum.Stopped, flight.ErrCut) {
+			c.t.Errorf("replay of %s: %+v, %v", path, sum, err)
+		}
+		steps += sum.Steps
+	}
+	if steps == 0 {
+		c.t.Error("the failover was not recorded")
+	}
+}
+
+// opensFirmwareState restores a TPM state that the version in source has sealed.
+func opensFirmwareState(t *testing.T, source string) {
+	t.Helper()
+	const key, content = "0123456789abcdef", "\x02\x01\x00\x0a\x00\x00\x00\x00\x00\x10secret"
+	path := filepath.Join(t.TempDir(), "tpm2-00.permall")
+	if err := errors.Join(os.WriteFile(path, []byte(content), 0o600), os.CopyFS(filepath.Join(source, "seal"), os.DirFS("testdata/seal"))); err != nil {
+		t.Fatal(err)
+	}
+	sealed := run(t, source, "go", "run", "-trimpath", "-buildvcs=false", "./seal", string(vmID(1)), key, filepath.Dir(path))
+	state, err := firmware.Keys{[]byte(key)}.Open(vmID(1), sealed)
+	if err := errors.Join(err, os.Remove(path), new(firmware.Store).Restore(t.Context(), state, false)); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := os.ReadFile(path); string(got) != content {
+		t.Errorf("the restored TPM state is %q: %v", got, err)
+	}
+}
