@@ -167,4 +167,6 @@ type VMStanding struct {
 	// FirmwareDigest identifies the copy in the ledger; it is empty without a current one.
 	Firmware       bool   `json:"firmware,omitempty"`
 	FirmwareDigest string `json:"firmware_digest,omitempty"`
+	// RestoreFirmware asks the host to fetch a state that an operator restored, and to write it.
+	RestoreFirmware bool `json:"restore_firmware,omitempty"`
 }

@@ -29,6 +29,7 @@ func (a *Agent) servePeers() {
 	p.ConfirmPill.Serve = a.fence.ServeConfirmPill
 	p.Permit.Serve = a.power.ServePermit
 	p.SaveFirmware.Serve = a.master.Actions.ServeSaveFirmware
+	p.RestoreFirmware.Serve = a.master.Actions.ServeRestoreFirmware
 	p.Audit.Serve = a.operator.Audit.ServeAudit
 	p.LookUpToken.Serve = a.operator.Commands.ServeLookUpToken
 

@@ -115,7 +115,7 @@ func failoverNote(v client.VM, p client.FailoverProblem) string {
 }
 
 func (a *app) vmNotes(v client.VM) []string {
-	notes := []string{v.Why, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Text(v.Adapted, nil), labelled("failback", v.Failback)}
+	notes := []string{v.Why, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Text(v.Adapted, nil), labelled("failback", v.Failback), v.FirmwareWarning}
 	if len(v.FailoverProblems) == 0 {
 		notes = append(notes, labelled("only on its host", obstacles(v)))
 	}
@@ -161,6 +161,7 @@ func (a *app) showVMFields(v client.VM) {
 	if !v.FirmwareSaved.IsZero() {
 		a.field("Firmware", "UEFI and TPM state replicated at "+v.FirmwareSaved.UTC().Format(time.DateTime)+" UTC")
 	}
+	a.showEarlierFirmware(v)
 	if v.Adapted != "" {
 		a.field("Changed", plain.Text(v.Adapted, nil))
 	}

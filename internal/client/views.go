@@ -168,6 +168,11 @@ type VM struct {
 	FailoverProblems []FailoverProblem `json:"failover_problems,omitempty"`
 	// FirmwareSaved is when its UEFI variables and TPM state were last replicated.
 	FirmwareSaved time.Time `json:"firmware_saved,omitzero"`
+	// FirmwareStates are the earlier ones, oldest first. FirmwareWarning is set after one was
+	// replaced unexpectedly, and during FirmwareRestore.
+	FirmwareStates  []FirmwareState  `json:"firmware_states,omitempty"`
+	FirmwareWarning string           `json:"firmware_warning,omitempty"`
+	FirmwareRestore *FirmwareRestore `json:"firmware_restore,omitempty"`
 	// Adapted says how the running VM differs from its definition, since Haven started it.
 	Adapted string `json:"adapted,omitempty"`
 	// Failback explains the return that it waits for, after a failure displaced it.
@@ -417,6 +422,8 @@ type Act struct {
 	// WhenPossible, of a migration or a maintenance, accepts the request although a VM cannot
 	// migrate now. It migrates once it can.
 	WhenPossible bool `json:"when_possible,omitempty"`
+	// FirmwareState is the number of the earlier UEFI and TPM state to restore or discard.
+	FirmwareState int `json:"firmware_state,omitempty"`
 	// AcceptFirmwareLoss, of a retry, lets the VM start with outdated or blank UEFI variables
 	// and TPM state.
 	AcceptFirmwareLoss bool `json:"accept_firmware_loss,omitempty"`

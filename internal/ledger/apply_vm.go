@@ -81,6 +81,10 @@ func (c ObserveVM) apply(s *State, _ Position) error {
 	}
 	if vm.Desired == DesiredStopped && c.Desired == DesiredRunning {
 		vm.Epoch++ // its user started it: a start has a new epoch
+		s.firmwareAtManualStart(vm, c.Host)
+	}
+	if vm.Desired == DesiredRunning && c.Desired == DesiredStopped {
+		s.keepFirmware(vm, vm.Firmware, FirmwareStopped)
 	}
 	vm.Desired, vm.Migrating = c.Desired, c.Migrating
 	return nil
@@ -127,6 +131,9 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	}
 	if err != nil {
 		return err
+	}
+	if !vm.arrives(c) && !c.Live || vm.RestoresFirmware() {
+		s.firmwareAtManualStart(vm, c.Host)
 	}
 	s.auditFailback(vm, OutcomeDone, "")
 	vm.movedTo(c.Host, c.At)
@@ -301,6 +308,7 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 	o.Status, o.Detail, o.Adapted, o.ReportedAt = r.Status, r.Detail, r.Adapted, c.At
 	switch r.Status {
 	case haven.OrderStarted:
+		s.firmwareAtOrderedStart(vm, c.Host)
 		s.runsOn(vm, c.Host)
 		s.restartedOn(vm, c.Host)
 		vm.endOutage(c.Host, c.At)

@@ -138,6 +138,8 @@ type MoveVM struct {
 	At     time.Time `json:"at,omitzero"`
 	// Dark lists the hosts that were not waited for.
 	Dark []DarkHost `json:"dark,omitempty" level:"3"`
+	// Live is set when a migration by hand brought the VM, and with it its firmware state.
+	Live bool `json:"live,omitempty" level:"4"`
 }
 
 // FreeVM records that the owner's agent says that a VM is gone though its user
@@ -400,6 +402,14 @@ func decodeAboutVM(e envelope) (Command, error) {
 		return body[ProtectVM](e)
 	case "save-firmware":
 		return body[SaveFirmware](e)
+	case "restore-firmware":
+		return body[RestoreFirmware](e)
+	case "report-firmware-restore":
+		return body[ReportFirmwareRestore](e)
+	case "discard-firmware":
+		return body[DiscardFirmware](e)
+	case "reseal-firmware":
+		return body[ResealFirmware](e)
 	case "clear-stale":
 		return body[ClearStale](e)
 	case "set-guests":

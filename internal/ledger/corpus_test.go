@@ -174,7 +174,7 @@ func scriptedHistory() (all []happened) {
 		TrustStorage{Host: "b", Device: "ceph", Fingerprint: "f"}) {
 		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
 	}
-	for _, c := range takeoverOf(RegisterHost{Host: "a", Boot: "a2", State: "new", Incarnation: 1, Level: Newest}) {
+	for _, c := range with(takeoverOf(RegisterHost{Host: "a", Boot: "a2", State: "new", Incarnation: 1, Level: Newest}), firmwareRestoreHistory()...) {
 		all = append(all, happened{c, Position{Index: uint64(len(all) + 1), Term: pos.Term}})
 	}
 	return all

@@ -35,6 +35,10 @@ type FirmwareCopy struct {
 // Current reports whether there is a copy and no newer state is known.
 func (f FirmwareCopy) Current() bool { return f.Digest != "" }
 
+func (f FirmwareCopy) tooLarge() bool {
+	return len(f.Data) > MaxPackedBytes || len(f.Problem) > MaxFirmwareProblem || max(len(f.Digest), len(f.KeyID)) > maxFirmwareName
+}
+
 // SaveFirmware stores the firmware state that a VM has on the host where it ran last. With
 // Problem instead of Data it marks the stored copy as outdated.
 type SaveFirmware struct {
@@ -44,6 +48,10 @@ type SaveFirmware struct {
 	// Replaces is the digest of the stored copy, so that a delayed command cannot undo a newer one.
 	Replaces string       `json:"replaces,omitempty"`
 	Copy     FirmwareCopy `json:"copy"`
+	// Unchanged and NewTPM compare Copy with the stored one, which the ledger cannot read: it has the
+	// same content, or it lacks the stored TPM's keys.
+	Unchanged bool `json:"unchanged,omitempty" level:"4"`
+	NewTPM    bool `json:"new_tpm,omitempty" level:"4"`
 }
 
 func (SaveFirmware) kind() string { return "save-firmware" }
@@ -56,23 +64,27 @@ func (c SaveFirmware) apply(s *State, _ Position) error {
 		return reject("VM %s is not protected, or has no firmware state", c.VM)
 	case vm.LastHost != c.Host:
 		return reject("VM %s ran last on %s, not on %s", c.VM, vm.LastHost, c.Host)
+	case vm.RestoresFirmware():
+		return reject("an earlier firmware state of VM %s is being restored", c.VM)
 	case next.Current() != (len(next.Data) > 0) || next.Current() == (next.Problem != ""):
 		return reject("firmware state of VM %s: want either data with its digest, or a problem", c.VM)
-	case len(next.Data) > MaxPackedBytes || len(next.Problem) > MaxFirmwareProblem || max(len(next.Digest), len(next.KeyID)) > maxFirmwareName:
+	case next.tooLarge():
 		return reject("firmware state of VM %s is too large", c.VM)
 	case next.Current() && next.Digest == vm.Firmware.Digest:
 		return nil
 	case c.Replaces != vm.Firmware.Digest:
 		return reject("firmware state of VM %s has changed meanwhile", c.VM)
 	}
-	if s.firmwareBytes()-len(vm.Firmware.Data)+len(next.Data) > MaxFirmwareTotal {
-		next = FirmwareCopy{Problem: "the ledger has no room for more firmware state"}
-	}
+	const noRoom = "the ledger has no room for more firmware state"
 	if next.Current() {
-		vm.Firmware = next
-	} else {
-		vm.Firmware.Digest, vm.Firmware.Problem = "", next.Problem // an operator may still accept the old data
+		if s.setFirmware(vm, next, s.historyAfter(vm, c)) {
+			return nil
+		}
+		next.Problem = noRoom
+	} else if s.firmwareBytes()-len(vm.Firmware.Data) > MaxFirmwareTotal { // a restored backup can add VMs
+		next.Problem = noRoom
 	}
+	vm.Firmware.Digest, vm.Firmware.Problem = "", next.Problem // an operator may still accept the old data
 	return nil
 }
 
@@ -97,7 +109,7 @@ func (s *State) factsRead(vm *VM) {
 		vm.NeedsEpoch = vm.Epoch
 	}
 	if vm.Facts.Needs.Listed && !vm.Facts.Needs.FirmwareState {
-		vm.Firmware = FirmwareCopy{}
+		s.dropFirmware(vm)
 	}
 }
 

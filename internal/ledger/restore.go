@@ -65,6 +65,7 @@ func (s *State) Renew(r Renewal) error {
 	}
 	s.endIncidents(r)
 	generation := max(s.Generation, r.Seen)
+	firmware := s.backupFirmware()
 	if p := r.Present; p != nil {
 		if p.Cluster != "" && p.Cluster != s.Cluster {
 			return fmt.Errorf("renew ledger: it is of cluster %q, this is %q", s.Cluster, p.Cluster)
@@ -81,6 +82,7 @@ func (s *State) Renew(r Renewal) error {
 		s.learnSigner(p)
 		s.learnSettings(p, generation+1)
 	}
+	s.keepBackupFirmware(firmware)
 	for id, role := range r.Configured {
 		// One that joined after the copy was made may run VMs of which it knows nothing.
 		if s.Hosts[id] == nil && len(s.Hosts) < MaxHosts {

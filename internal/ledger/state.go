@@ -242,6 +242,8 @@ type VM struct {
 	// next start use an outdated copy, or blank state.
 	Firmware             FirmwareCopy `json:"firmware,omitzero" level:"3"`
 	FirmwareLossAccepted bool         `json:"firmware_loss_accepted,omitempty" level:"3"`
+	// FirmwareHistory has the copies that Firmware replaced.
+	FirmwareHistory FirmwareHistory `json:"firmware_history,omitzero" level:"4"`
 	// ChangedDisksAccepted lets the next start use other files on shared storage than those that
 	// the VM ran with, such as images that were restored.
 	ChangedDisksAccepted bool `json:"changed_disks_accepted,omitempty" level:"3"`

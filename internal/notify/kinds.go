@@ -175,6 +175,7 @@ func vmKinds() []Kind {
 			KindAutostartLost, ClassVM, Warning, false, "The autostart of {subject} stays off",
 			"If 'haven vms' shows it on no other host, run on {host}: virsh autostart {vm} && virsh start {vm}",
 		},
+		{"vm-firmware-replaced", ClassVM, Warning, false, "The UEFI and TPM state of {subject} was replaced", seeVM},
 		{"vm-ended", ClassVM, Warning, false, headline, seeVM},
 		{
 			"runs-twice", ClassVM, Critical, true, "{subject} is running on two hosts",

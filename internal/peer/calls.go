@@ -44,6 +44,7 @@ type Calls struct {
 	ConfirmPill        *Endpoint[PillRequest, PillAnswer]
 	Permit             *Endpoint[PermitRequest, PermitAnswer]
 	SaveFirmware       *Endpoint[FirmwareUpdate, client.Done]
+	RestoreFirmware    *Endpoint[FirmwareRestoreReport, PendingFirmware]
 	Audit              *Endpoint[RecordRequest, client.Done]
 	LookUpToken        *Endpoint[TokenLookup, client.Token]
 
@@ -101,6 +102,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.ConfirmRemediation = add[TreatRequest, TreatStands](c, "POST "+PathTreatStands, small, small, strict)
 	c.ConfirmPill = add[PillRequest, PillAnswer](c, "POST "+PathPill, small, large, strict)
 	c.Permit = add[PermitRequest, PermitAnswer](c, "POST "+PathPermit, small, large, strict)
+	c.RestoreFirmware = add[FirmwareRestoreReport, PendingFirmware](c, "POST "+PathRestoredFirmware, small, large, strict)
 	c.SaveFirmware = add[FirmwareUpdate, client.Done](c, "POST "+PathFirmware, MaxOrderBytes, large, strict)
 	c.Audit = add[RecordRequest, client.Done](c, "POST "+PathRecord, small, large, strict)
 	c.LookUpToken = add[TokenLookup, client.Token](c, "POST "+PathTokenLookup, small, large, strict)

@@ -15,15 +15,16 @@ const (
 
 // Paths of calls from a host to the master.
 const (
-	PathReport      = "/v1/agent/report"
-	PathConfirm     = "/v1/agent/confirm"        // is this order still valid?
-	PathPermit      = "/v1/agent/power/permit"   // may this power command or pill still be sent?
-	PathPill        = "/v1/agent/pill"           // is this pill still valid?
-	PathStands      = "/v1/agent/migrate/stands" // is this migration still in progress?
-	PathTreatStands = "/v1/master/treat"         // is this remediation still valid?
-	PathFirmware    = "/v1/agent/firmware"       // store a VM's firmware state
-	PathTokenLookup = "/v1/master/token"         // look up a token by its hash
-	PathRecord      = "/v1/master/record"        // write an audit entry
+	PathReport           = "/v1/agent/report"
+	PathConfirm          = "/v1/agent/confirm"          // is this order still valid?
+	PathPermit           = "/v1/agent/power/permit"     // may this power command or pill still be sent?
+	PathPill             = "/v1/agent/pill"             // is this pill still valid?
+	PathStands           = "/v1/agent/migrate/stands"   // is this migration still in progress?
+	PathTreatStands      = "/v1/master/treat"           // is this remediation still valid?
+	PathRestoredFirmware = "/v1/agent/firmware/restore" // fetch a restored firmware state, or report on it
+	PathFirmware         = "/v1/agent/firmware"         // store a VM's firmware state
+	PathTokenLookup      = "/v1/master/token"           // look up a token by its hash
+	PathRecord           = "/v1/master/record"          // write an audit entry
 )
 
 // Paths of calls from the master to a host.

@@ -28,6 +28,8 @@ type StartDetails struct {
 	Firmware    []byte `json:"firmware,omitempty"`
 	// Outdated is set when Firmware is known to be older than the VM's last state.
 	Outdated bool `json:"outdated,omitempty"`
+	// Restored is set when an operator restored Firmware, so that it replaces local files even at Home.
+	Restored bool `json:"restored,omitempty" level:"4"`
 	// AcceptLoss is an operator's permission to start from an outdated copy or from blank state.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 	// AcceptDisks is an operator's permission to start from other files, if they are on shared storage.
@@ -50,4 +52,20 @@ type FirmwareRequest struct {
 	VM   haven.VMID `json:"vm"`
 	XML  []byte     `json:"xml"`
 	Term haven.Term `json:"term"`
+}
+
+// FirmwareRestoreReport says that a host has written the restored state N of a VM, or why it could
+// not. Without N it only asks for the pending state.
+type FirmwareRestoreReport struct {
+	VM      haven.VMID `json:"vm"`
+	N       int        `json:"n,omitempty"`
+	Problem string     `json:"problem,omitempty"`
+}
+
+// PendingFirmware is the encrypted state that a host is to write. N is 0 if there is none.
+type PendingFirmware struct {
+	N    int    `json:"n,omitempty"`
+	Data []byte `json:"data,omitempty"`
+	// Problem is the one that the host reported last.
+	Problem string `json:"problem,omitempty"`
 }

@@ -19,6 +19,8 @@ type alerter struct {
 	holds          map[holdKey]*holdRecord
 	announced      map[Notice]announcement
 	disarmWaitsFor string // the work in progress that delays a disarm
+
+	replacedFirmware map[firmwareKey]bool // those that were announced
 }
 
 func newAlerter(sc *stepContext) *alerter {

@@ -201,7 +201,7 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since 
 		return
 	}
 	delete(vl.pausedSince, vm.ID)
-	vl.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent, Dark: said.dark})
+	vl.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent, Dark: said.dark, Live: vl.arrivedLive(vm, to)})
 	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: fmt.Sprintf("%s runs on %s %s", vm.Name, to, since) + ledger.ExplainDark(said.dark)})
 }
 

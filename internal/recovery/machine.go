@@ -106,6 +106,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.alerts.watchHolds(s)
 	m.alerts.announceInterventions(s)
 	m.alerts.watchDisarm(s)
+	m.alerts.watchFirmware(s)
 	m.prune(s)
 	return m.out
 }

@@ -59,7 +59,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 			continue
 		}
 		policy, here := s.PolicyOf(vm), vm.Owner == host && !vm.OnTheMove()
-		replicates, digest := vm.Facts.Needs.FirmwareState && vm.LastHost == host && !vm.Passenger, ""
+		replicates, digest := vm.Facts.Needs.FirmwareState && vm.LastHost == host && !vm.Passenger && !vm.RestoresFirmware(), ""
 		if replicates {
 			digest = vm.Firmware.Digest
 		}
@@ -68,7 +68,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 			Isolation: onIsolation(vm.Owner, policy), StorageLost: policy.StorageLost, Heartbeat: policy.Heartbeat != haven.HeartbeatOff,
 			Define:   here && !info.Persistent && info.State.Present() && definedElsewhere(s, vm, latest),
 			Stays:    s.Disarm != nil || vm.Passenger || slices.ContainsFunc(vm.Facts.Obstacles, func(o haven.Obstacle) bool { return !o.Travels() }),
-			Firmware: replicates, FirmwareDigest: digest,
+			Firmware: replicates, FirmwareDigest: digest, RestoreFirmware: vm.AwaitsFirmwareOn(host),
 		})
 		if isStale(s, vm, host) && inv.Has(vm.ID) == haven.No {
 			// The definition here may be the only one (P5).

@@ -20,6 +20,9 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 	if v.State == haven.VMUnknown && v.Phase == "owned" {
 		s.Happened = fmt.Sprintf("Haven has no current report from %s.", v.Owner)
 	}
+	if v.FirmwareWarning != "" && a.severity == client.SeverityOK {
+		a = advise(client.SeverityWarning, "Its UEFI and TPM state was replaced. For details, run:").run("haven vms %s", plain.ShellWord(v.Name))
+	}
 	if v.Hold.Reason != "" {
 		s.Happened = cause(v.Hold.Reason, plain.Hold(v.Hold, f.Names))
 		a = f.forVMHold(v.Hold, v.Owner, v.Name)

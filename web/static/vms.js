@@ -21,6 +21,7 @@ function remarks(vm) {
     vm.hold && (vm.hold_text || vm.hold.detail || vm.hold.reason),
     vm.protected && !vm.hold_text && vm.why,
     vm.adapted,
+    vm.firmware_warning,
     vm.failback && `Failback: ${vm.failback}`,
     ...(vm.failover_problems || []).map(failoverText),
     move && !move.result && `Migrating to ${move.to}: ${move.percent || 0} %`,
@@ -28,8 +29,8 @@ function remarks(vm) {
   ].filter(Boolean);
 }
 
-/** @param {{hold?: object, failover?: string}} vm */
-const troubled = (vm) => Boolean(vm.hold) || vm.failover === "blocked";
+/** @param {{hold?: object, failover?: string, firmware_warning?: string}} vm */
+const troubled = (vm) => Boolean(vm.hold || vm.firmware_warning) || vm.failover === "blocked";
 
 const protection = (vm) => (vm.protected ? word("yes") : vm.recovered_by ? [word("yes"), " by " + vm.recovered_by] : [word("no", "none"), " ", el("span", { class: "dim long" }, vm.why || vm.not_protected)]);
 

@@ -25,8 +25,9 @@ func (ac *Actions) saveFirmware(ctx context.Context, from haven.HostID, u peer.F
 	if len(u.Data) > ledger.MaxPackedBytes {
 		return api.BadRequest(fmt.Errorf("firmware state of %d bytes, want at most %d", len(u.Data), ledger.MaxPackedBytes))
 	}
+	unchanged, newTPM := ac.compareFirmware(u)
 	errs, err := ac.d.Consensus.Commit(ctx, ledger.SaveFirmware{
-		VM: u.VM, Host: from, Replaces: u.Replaces,
+		VM: u.VM, Host: from, Replaces: u.Replaces, Unchanged: unchanged, NewTPM: newTPM,
 		Copy: ledger.FirmwareCopy{Digest: u.Digest, Problem: u.Problem, KeyID: u.KeyID, Data: u.Data, At: time.Now()},
 	})
 	if err != nil {
@@ -38,14 +39,40 @@ func (ac *Actions) saveFirmware(ctx context.Context, from haven.HostID, u peer.F
 	return nil
 }
 
-// ResealFirmware re-encrypts, with the primary key, the copies that use a key about to be removed.
-// Running hosts do that by themselves; a host that is down cannot.
-func (ac *Actions) ResealFirmware(ctx context.Context, keyID string) error {
-	var old []ledger.VM
+// compareFirmware compares an update with the stored copy. Both results are false if either copy
+// cannot be opened.
+func (ac *Actions) compareFirmware(u peer.FirmwareUpdate) (unchanged, newTPM bool) {
+	var stored []byte
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if vm := s.VMs[u.VM]; vm != nil {
+			stored = vm.Firmware.Data
+		}
+	})
+	keys := ac.d.Orders.FirmwareKeys()
+	before, err := keys.Open(u.VM, stored)
+	if err != nil {
+		return false, false
+	}
+	after, err := keys.Open(u.VM, u.Data)
+	return err == nil && before.SameContent(after), err == nil && before.LosesTPM(after)
+}
+
+// ResealFirmware re-encrypts, with the primary key, the copies that use a key about to be removed.
+// A host does that by itself only for the current state of its VMs, and only while it is up.
+func (ac *Actions) ResealFirmware(ctx context.Context, keyID string) error {
+	var old []ledger.VM // one for each copy
+	hasHistory := false
+	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		hasHistory = s.Level >= ledger.FirmwareHistoryLevel
 		for _, vm := range s.VMs {
-			if vm.Firmware.Current() && vm.Firmware.KeyID == keyID {
-				old = append(old, ledger.VM{ID: vm.ID, Name: vm.Name, LastHost: vm.LastHost, Firmware: vm.Firmware})
+			copies := []ledger.FirmwareCopy{vm.Firmware}
+			for _, e := range vm.FirmwareHistory.States {
+				copies = append(copies, e.Copy)
+			}
+			for _, f := range copies {
+				if f.KeyID == keyID && (hasHistory || f.Current()) {
+					old = append(old, ledger.VM{ID: vm.ID, Name: vm.Name, LastHost: vm.LastHost, Firmware: f})
+				}
 			}
 		}
 	})
@@ -61,11 +88,12 @@ func (ac *Actions) ResealFirmware(ctx context.Context, keyID string) error {
 		if err != nil {
 			return fmt.Errorf("encrypt the firmware state of %s with the new key: %w", vm.Name, err)
 		}
-		commands = append(commands, ledger.SaveFirmware{
-			VM: vm.ID, Host: vm.LastHost, Replaces: vm.Firmware.Digest,
-			Copy: ledger.FirmwareCopy{Digest: sealed.Digest, KeyID: sealed.KeyID, Data: sealed.Data, At: vm.Firmware.At},
-		})
+		next := ledger.FirmwareCopy{Digest: sealed.Digest, KeyID: sealed.KeyID, Data: sealed.Data, At: vm.Firmware.At}
+		if hasHistory {
+			commands = append(commands, ledger.ResealFirmware{VM: vm.ID, Checksum: vm.Firmware.Checksum(), Copy: next})
+		} else { // It is rejected only if a host has just sent newer state, which has the new key.
+			commands = append(commands, ledger.SaveFirmware{VM: vm.ID, Host: vm.LastHost, Replaces: vm.Firmware.Digest, Copy: next})
+		}
 	}
-	// A command is rejected only if a host has just sent newer state, which has the new key.
 	return ac.d.Consensus.Propose(ctx, commands...)
 }

@@ -58,7 +58,7 @@ func (ac *Actions) sendOrder(ctx context.Context, m *Term, act recovery.Send) (h
 // collectFirmware brings the ledger's copy up to date from the VM's last host, if that answers.
 // A guest writes its last changes while it shuts down, or just before its host reboots.
 func (ac *Actions) collectFirmware(ctx context.Context, m *Term, vm *ledger.VM, xml []byte) (err error) {
-	if in := m.LastInput(); in == nil || !in.Hosts[vm.LastHost].Connected {
+	if in := m.LastInput(); in == nil || !in.Hosts[vm.LastHost].Connected || vm.RestoresFirmware() {
 		return nil
 	}
 	ask, cancel := context.WithTimeout(ctx, collectTimeout)
@@ -89,5 +89,6 @@ func startDetails(vm *ledger.VM, target haven.HostID) *peer.StartDetails {
 	return &peer.StartDetails{
 		Needs: needs.Host, Listed: needs.Listed, Home: vm.LastHost == target, AcceptDisks: vm.ChangedDisksAccepted,
 		HasFirmware: needs.FirmwareState, Firmware: vm.Firmware.Data, Outdated: !vm.Firmware.Current(), AcceptLoss: vm.FirmwareLossAccepted,
+		Restored: vm.RestoresFirmware(),
 	}
 }

@@ -49,6 +49,7 @@ type auditDetails struct {
 	VMs     string       `json:"vms,omitempty"`
 	To      haven.HostID `json:"to,omitempty"`
 	Change  string       `json:"change,omitempty"`
+	State   int          `json:"state,omitempty"`
 }
 
 type auditKey struct{}
@@ -89,6 +90,7 @@ func (au *Audit) recorded(r api.Route) api.Route {
 func (d *auditedWrite) what() string {
 	p, q := d.with, d.call.Act
 	p.Cancel, p.Drain, p.Now, p.Stopped, p.VMs, p.To = q.Cancel, q.Drain, q.Now, q.Stopped, q.VMs, q.To
+	p.State = q.FirmwareState
 	with, err := json.Marshal(p)
 	if err != nil || string(with) == "{}" {
 		return d.call.What()

@@ -276,6 +276,8 @@ func (ap *API) policyRoutes() []api.Route {
 		},
 		ap.act("/v1/vms/{vm}/retry", api.NeedOperator, "Retries the start of a waiting VM now.", ap.commands.retryVM),
 		ap.act("/v1/vms/{vm}/start", api.NeedOperator, "Starts a VM that was stopped before its host failed.", ap.commands.startVM),
+		ap.act("/v1/vms/{vm}/firmware/restore", api.NeedOperator, "Gives a stopped VM an earlier UEFI and TPM state.", ap.commands.restoreFirmware),
+		ap.act("/v1/vms/{vm}/firmware/discard", api.NeedAdmin, "Deletes an earlier UEFI and TPM state of a VM.", ap.commands.discardFirmware),
 	}
 }
 

@@ -38,6 +38,7 @@ func (vw *Views) VMs() []client.VM {
 				Migration: vw.migrationView(s, vm), ToMove: vm.Move != nil,
 			}
 			assessed.Describe(&v)
+			describeFirmware(&v, vm)
 			v.Treated, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, cfg, time.Now())
 			if vm.Order != nil {
 				v.Order = vm.Order.Status

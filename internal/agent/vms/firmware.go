@@ -13,9 +13,10 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// Firmware reads the UEFI variables and TPM state of this host's VMs.
+// Firmware reads and writes the UEFI variables and TPM state of this host's VMs.
 type Firmware interface {
 	firmwaresync.Store
+	Restore(ctx context.Context, state firmware.State, keepLocal bool) error
 	// Locate returns where this host keeps the firmware state of the VM that xml defines.
 	Locate(ctx context.Context, xml []byte) (firmware.Location, error)
 }
@@ -46,6 +47,7 @@ func (od *Orders) RunFirmwareReplication(ctx context.Context) {
 			return
 		case now := <-tick.C:
 			r.Round(ctx, now, od.replicatedVMs(), od.FirmwareKeys())
+			od.restoreFirmware(ctx)
 		}
 	}
 }

@@ -62,6 +62,10 @@ func vmAction(route, vm string, d details) action {
 	switch {
 	case route == "migrate" && d.Cancel:
 		return action{"cancel", "cancelled", "the migration of " + vm}
+	case route == "firmware/restore":
+		return action{"restore", "restored", fmt.Sprintf("the UEFI and TPM state %d of %s", d.State, vm)}
+	case route == "firmware/discard":
+		return action{"delete", "deleted", fmt.Sprintf("the UEFI and TPM state %d of %s", d.State, vm)}
 	case route == "policy":
 		return policyAction(vm, d)
 	}

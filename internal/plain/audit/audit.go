@@ -27,6 +27,7 @@ type details struct {
 	Name, Role, Protect, VMs, To, Change string
 	Clear                                []string
 	Set                                  map[string]any
+	State                                int
 	Cancel, Drain, Now                   bool
 }
 

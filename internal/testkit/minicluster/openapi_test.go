@@ -100,6 +100,8 @@ var asked = map[string]string{
 	"POST /v1/hosts/{host}/confirm-dead":  ``,
 	"POST /v1/hosts/{host}/fence/release": ``,
 	"POST /v1/notify/test":                `{}`,
+	"POST /v1/vms/{vm}/firmware/restore":  ``,
+	"POST /v1/vms/{vm}/firmware/discard":  ``,
 	"POST /v1/vms/{vm}/retry":             ``,
 	"POST /v1/vms/{vm}/start":             ``,
 	"POST /v1/vms/{vm}/migrate":           `{"by":"alice","to":"nowhere"}`,

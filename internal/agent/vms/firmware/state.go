@@ -140,3 +140,15 @@ func (s State) LogValue() slog.Value { return slog.StringValue(s.String()) }
 
 // MarshalText hides the content, also from encoding/json.
 func (s State) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// Fits fails if a definition, whose state is at here, names another path than the state was
+// captured at. libvirt would create blank state there.
+func (s State) Fits(here Location, xml []byte) error {
+	was := s.Location()
+	for _, p := range [][2]string{{was.NVRAM, here.NVRAM}, {was.TPMDir, here.TPMDir}} {
+		if old, now := p[0], p[1]; old != "" && now != "" && old != now && bytes.Contains(xml, []byte(now)) {
+			return fmt.Errorf("the VM ran with %s, but its definition now names %s", old, now)
+		}
+	}
+	return nil
+}

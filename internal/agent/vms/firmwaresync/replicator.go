@@ -162,14 +162,17 @@ func (t *tracked) failed(now time.Time, vm VM, err error) *peer.FirmwareUpdate {
 	if now.Sub(t.failingSince) < patience {
 		return nil
 	}
-	problem := err.Error()
-	if len(problem) > ledger.MaxFirmwareProblem {
-		problem = strings.ToValidUTF8(problem[:ledger.MaxFirmwareProblem], "")
-	}
+	problem := Problem(err)
 	if problem == t.problem && vm.Digest == "" {
 		return nil
 	}
 	return &peer.FirmwareUpdate{VM: vm.ID, Replaces: vm.Digest, Problem: problem}
+}
+
+// Problem returns an error's text, cut to the length that the ledger accepts.
+func Problem(err error) string {
+	text := err.Error()
+	return strings.ToValidUTF8(text[:min(len(text), ledger.MaxFirmwareProblem)], "")
 }
 
 // Seal encrypts a state for the master.

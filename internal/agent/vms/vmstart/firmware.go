@@ -1,7 +1,6 @@
 package vmstart
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,21 +18,22 @@ func (s *start) placeFirmware(ctx context.Context) error {
 		return fmt.Errorf("locate UEFI variables and TPM state: %w", err)
 	}
 	here := firmware.Location{NVRAM: nvram, TPMDir: tpmDir}
+	keepLocal := s.details.Home && !s.details.Restored
 	state, why := s.openCopy(here)
 	if why == nil && !s.details.Outdated {
-		if why = s.Firmware.Restore(ctx, state, s.details.Home); why == nil {
+		if why = s.Firmware.Restore(ctx, state, keepLocal); why == nil {
 			return nil
 		}
 	}
 	switch {
-	case s.details.Home && s.Firmware.Present(ctx, here):
+	case keepLocal && s.Firmware.Present(ctx, here):
 		return nil
 	case !s.details.AcceptLoss:
 		if why == nil {
 			why = errors.New("the copy is outdated")
 		}
 		return fmt.Errorf("cannot restore its UEFI variables and TPM state: %w (fix: to start without them, run: haven vm retry %s --accept-firmware-loss)", why, s.order.Name)
-	case why == nil && s.Firmware.Restore(ctx, state, s.details.Home) == nil:
+	case why == nil && s.Firmware.Restore(ctx, state, keepLocal) == nil:
 		s.notes = append(s.notes, "started from an outdated copy of its UEFI variables and TPM state, as an operator allowed")
 		return nil
 	}
@@ -44,8 +44,7 @@ func (s *start) placeFirmware(ctx context.Context) error {
 	return nil
 }
 
-// openCopy decrypts the copy. It is of no use if a pending edit of the definition names another
-// path than the VM ran with, because libvirt would create blank state there.
+// openCopy decrypts the copy, and checks that the definition would use it.
 func (s *start) openCopy(here firmware.Location) (firmware.State, error) {
 	if len(s.details.Firmware) == 0 {
 		return firmware.State{}, errors.New("there is no copy")
@@ -54,11 +53,5 @@ func (s *start) openCopy(here firmware.Location) (firmware.State, error) {
 	if err != nil {
 		return state, err
 	}
-	was := state.Location()
-	for _, p := range [][2]string{{was.NVRAM, here.NVRAM}, {was.TPMDir, here.TPMDir}} {
-		if old, now := p[0], p[1]; old != "" && now != "" && old != now && bytes.Contains(s.xml, []byte(now)) {
-			return state, fmt.Errorf("the VM ran with %s, but its definition now names %s", old, now)
-		}
-	}
-	return state, nil
+	return state, state.Fits(here, s.xml)
 }

@@ -213,3 +213,22 @@ func TestMovedFirmwarePathIsRefused(t *testing.T) {
 		t.Errorf("refusal %q", refusal)
 	}
 }
+
+func TestRestoredFirmwareReplacesTheLastHostsFiles(t *testing.T) {
+	m := &machine{tpmDir: filepath.Join(t.TempDir(), "swtpm", vm, "tpm2")}
+	m.setTPM(t, "restored")
+	keys := firmware.Keys{bytes.Repeat([]byte("a"), 32)}
+	state, err := new(firmware.Store).Capture(t.Context(), firmware.Location{TPMDir: m.tpmDir})
+	sealed, sealErr := keys.Seal(vm, state)
+	if err := errors.Join(err, sealErr); err != nil {
+		t.Fatal(err)
+	}
+	m.setTPM(t, "blank")
+	d := peer.StartDetails{Listed: true, HasFirmware: true, Home: true, Restored: true, Firmware: sealed.Data}
+	if refusal, _ := run(t, m.starter(d, nil)); refusal == "" {
+		t.Error("without the key, it started with the host's own files")
+	}
+	if refusal, _ := run(t, m.starter(d, keys)); refusal != "" || m.tpm() != "restored" {
+		t.Errorf("refusal %q, TPM %q", refusal, m.tpm())
+	}
+}

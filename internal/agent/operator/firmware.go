@@ -1,0 +1,59 @@
+package operator
+
+import (
+	"context"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// restoreFirmware makes an earlier UEFI and TPM state the one that a VM starts with next.
+func (cm *Commands) restoreFirmware(ctx context.Context, c *api.Call, q client.Act) error {
+	vm, earlier, err := cm.findFirmware(c.Path("vm"), q.FirmwareState)
+	if err != nil {
+		return err
+	}
+	name := plain.ShellWord(vm.Name)
+	switch {
+	case vm.Phase == string(ledger.PhaseOwned) && vm.Desired == string(ledger.DesiredRunning):
+		return api.Refused("%s is not stopped; run 'virsh shutdown %s' on %s, and wait until 'haven vms %[2]s' shows it as shut off", vm.Name, name, vm.Owner)
+	case vm.State == haven.VMShutOff && vm.Reason == "saved":
+		return api.Refused("%s is saved, and would resume with the state in its memory image; resume it on %s and shut it down first", vm.Name, vm.Owner)
+	}
+	digest, err := cm.d.Actions.FirmwareDigest(vm.VM, earlier.Copy.Data)
+	if err != nil {
+		return api.Refused("cannot restore state %d of %s: %s", earlier.N, vm.Name, err)
+	}
+	return cm.audit.commitOne(ctx, ledger.RestoreFirmware{VM: vm.VM, N: earlier.N, Digest: digest})
+}
+
+// discardFirmware deletes an earlier UEFI and TPM state.
+func (cm *Commands) discardFirmware(ctx context.Context, c *api.Call, q client.Act) error {
+	vm, earlier, err := cm.findFirmware(c.Path("vm"), q.FirmwareState)
+	if err != nil {
+		return err
+	}
+	return cm.audit.commitOne(ctx, ledger.DiscardFirmware{VM: vm.VM, N: earlier.N})
+}
+
+func (cm *Commands) findFirmware(name string, n int) (vm client.VM, earlier ledger.EarlierFirmware, err error) {
+	if vm, err = cm.d.Views.FindVM(name); err != nil {
+		return vm, earlier, err
+	}
+	if cm.d.Ledger.Level() < ledger.FirmwareHistoryLevel {
+		return vm, earlier, api.Refused("earlier UEFI and TPM states are not kept yet; first upgrade Haven on all hosts")
+	}
+	found := false
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if known := s.VMs[vm.VM]; known != nil {
+			earlier, found = known.FirmwareHistory.Find(n)
+		}
+	})
+	if !found {
+		err = api.Refused("%s has no earlier UEFI and TPM state %d; to list its states, run: haven vm firmware list %s", vm.Name, n, plain.ShellWord(name))
+	}
+	return vm, earlier, err
+}

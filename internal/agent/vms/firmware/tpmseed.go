@@ -1,0 +1,46 @@
+package firmware
+
+import (
+	"bytes"
+	"encoding/binary"
+)
+
+// LosesTPM reports whether next lacks the TPM that s has, because it was removed, cleared or created
+// again. It cannot recognise the last two in a TPM 1.2, or in state that is encrypted or shared.
+func (s State) LosesTPM(next State) bool {
+	before, had := s.storageSeed()
+	after, has := next.storageSeed()
+	return had && !has || len(before) > 0 && len(after) > 0 && !bytes.Equal(before, after)
+}
+
+func (s State) storageSeed() (seed []byte, hasTPM bool) {
+	for _, p := range s.parts() {
+		if p.Kind == kindTPM {
+			return findStorageSeed(p.content), true
+		}
+	}
+	return nil, false
+}
+
+// findStorageSeed returns the secret from which a TPM 2.0 derives the keys that protect the guest's
+// own, or nil. The layout is that of PERSISTENT_DATA_Marshal in libtpms.
+func findStorageSeed(content []byte) (field []byte) {
+	const (
+		magic = "\x12\x21\x34\x43"
+		fixed = 2 + 1 + 3*2 // minimum version, disableClear, three algorithms
+		sized = 3 + 3 + 2   // policies, passwords, the endorsement seed and the storage seed
+	)
+	_, rest, _ := bytes.Cut(content, []byte(magic))
+	rest = rest[min(fixed, len(rest)):]
+	for range sized {
+		if len(rest) < 2 {
+			return nil
+		}
+		end := 2 + int(binary.BigEndian.Uint16(rest))
+		if end > len(rest) {
+			return nil
+		}
+		field, rest = rest[2:end], rest[end:]
+	}
+	return field
+}

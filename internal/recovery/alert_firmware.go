@@ -1,0 +1,64 @@
+package recovery
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// firmwareKey names an earlier firmware state.
+type firmwareKey struct {
+	vm haven.VMID
+	n  int
+}
+
+// watchFirmware notifies once in each term of a UEFI and TPM state that was replaced unexpectedly.
+func (al *alerter) watchFirmware(s *ledger.State) {
+	before := al.replacedFirmware
+	al.replacedFirmware = map[firmwareKey]bool{}
+	for _, id := range al.vmIDs {
+		vm := s.VMs[id]
+		for _, e := range vm.FirmwareHistory.States {
+			if !e.Unresolved {
+				continue
+			}
+			key := firmwareKey{id, e.N}
+			if al.replacedFirmware[key] = true; !before[key] {
+				what, do := FirmwareWarning(vm, e)
+				al.notice(Notice{Kind: "vm-firmware-replaced", Alarm: true, Host: e.Host, VM: id, About: strconv.Itoa(e.N), Text: what, Do: do})
+			}
+		}
+	}
+}
+
+// FirmwareWarning says what happened to an unresolved state, and what an operator can do.
+func FirmwareWarning(vm *ledger.VM, e ledger.EarlierFirmware) (what, do string) {
+	what = fmt.Sprintf("The UEFI and TPM state of %s was replaced. State %d is the one from %s", vm.Name, e.N, FirmwareOrigin(e))
+	do = fmt.Sprintf("If the guest needs nothing from it, 'haven vm firmware discard' ends this warning. "+
+		"To go back to it, shut the VM down and run: haven vm firmware restore %s %d", shellWord(vm.Name), e.N)
+	return what, do
+}
+
+// FirmwareOrigin says where an earlier state is from.
+func FirmwareOrigin(e ledger.EarlierFirmware) string {
+	host := string(e.Host)
+	return map[ledger.FirmwareCause]string{
+		ledger.FirmwareChanged:      "before a change by the guest",
+		ledger.FirmwareStopped:      "a shutdown on " + host,
+		ledger.FirmwareBackup:       "a restored backup of the ledger",
+		ledger.FirmwareManualStart:  "before a start by hand on " + host,
+		ledger.FirmwareNewTPM:       "before its TPM was reset or removed on " + host,
+		ledger.FirmwareRemoved:      "before its definition lost UEFI and TPM",
+		ledger.FirmwareLossAccepted: "before a start with --accept-firmware-loss",
+		ledger.FirmwareRestored:     "before a restore",
+	}[e.Cause]
+}
+
+// arrivedLive reports whether a VM came to a host by a live migration, which brings its UEFI and TPM
+// state along. libvirt's reason is lost when the VM is paused afterwards.
+func (vl *vmLocator) arrivedLive(vm *ledger.VM, host haven.HostID) bool {
+	info, _ := vl.inventories.lastAnswer(host).Find(vm.ID)
+	return vm.Desired == ledger.DesiredRunning && (info.Reason == "migrated" || vm.Migrating && info.Reason != "booted")
+}
