@@ -82,6 +82,7 @@ var ranks = map[string]int{
 	"internal/recovery/readiness": 8, // would a failover work?
 
 	"internal/sys/fileid":             1, // do two hosts see the same file?
+	"internal/diskid":                 2, // do two VMs write to the same disk?
 	"internal/agent/vms/firmware":     2, // UEFI variables and TPM state
 	"internal/agent/vms/firmwaresync": 8, // sends them to the master
 	"internal/agent/vms/vmstart":      8, // prepares a host for a VM
@@ -146,7 +147,7 @@ var domains = []string{"cluster", "detector", "election", "fencing", "storagebea
 
 // domainsMay lists what a domain package and its adapters may import of ours,
 // besides the shared nouns and, for adapters, their own domain.
-var domainsMay = []string{"internal/sys/blockio", "internal/sys/fileid", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
+var domainsMay = []string{"internal/diskid", "internal/sys/blockio", "internal/sys/fileid", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
 
 // owners says which packages may import a library, or anything below it.
 var owners = map[string][]string{

@@ -1,0 +1,59 @@
+// Package diskid finds VMs that write to the same disk.
+//
+// A disk's identity is one of package fileid, or is made by [Local] or [Remote]. Identities are
+// stored in the ledger, so their formats must not change.
+package diskid
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven/internal/sys/fileid"
+)
+
+const (
+	localFormat  = "l1:"
+	remoteFormat = "r1:"
+)
+
+// Local returns the identity of a disk whose name is valid on one host only.
+func Local(name string) string { return localFormat + name }
+
+// Remote returns the identity of a disk that has the same name on every host. Two such disks are
+// the same if they have a server in common, or if one names no servers.
+func Remote(name string, servers ...string) string {
+	return remoteFormat + strings.Join(servers, ",") + " " + name
+}
+
+func parseRemote(id string) (name, servers string, ok bool) {
+	rest, ok := strings.CutPrefix(id, remoteFormat)
+	servers, name, _ = strings.Cut(rest, " ")
+	return name, servers, ok
+}
+
+// Same reports whether two identities belong to one disk. oneHost is set if one host made both.
+func Same(a, b string, oneHost bool) bool {
+	if name, servers, ok := parseRemote(a); ok {
+		otherName, others, ok := parseRemote(b)
+		common := func(server string) bool { return slices.Contains(strings.Split(others, ","), server) }
+		return ok && name == otherName && (servers == "" || others == "" || slices.ContainsFunc(strings.Split(servers, ","), common))
+	}
+	if oneHost {
+		return a == b && strings.HasPrefix(a, localFormat) || fileid.SameOnHost(a, b)
+	}
+	return fileid.Same(a, b)
+}
+
+// shared reports whether a disk is on storage that several hosts can reach.
+func shared(id string) bool { return strings.HasPrefix(id, remoteFormat) || fileid.Shared(id) }
+
+// keys returns index keys. Identities of the same disk have one in common.
+func keys(id string) []string {
+	if name, _, ok := parseRemote(id); ok {
+		return []string{remoteFormat + name}
+	}
+	if strings.HasPrefix(id, localFormat) {
+		return []string{id}
+	}
+	return fileid.Keys(id)
+}
