@@ -34,6 +34,8 @@ type VMNeeds struct {
 	Listed bool   `json:"listed,omitempty" level:"3"`
 	// FirmwareState is set when the VM has UEFI variables or an emulated TPM.
 	FirmwareState bool `json:"firmware_state,omitempty" level:"3"`
+	// Writes are the disks that no other VM may be writing to when it starts.
+	Writes []WritableDisk `json:"writes,omitempty" level:"4"`
 }
 
 // HostOffers is what a host has for VMs, in the words of VMNeeds. A list that is

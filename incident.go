@@ -29,6 +29,9 @@ type Hold struct {
 	Since  time.Time `json:"since,omitzero"`
 	// Watchdog is the part of Detail that says what the host's watchdog may still prove.
 	Watchdog string `json:"watchdog,omitempty" level:"3"`
+	// Writer is the VM on WriterHost whose stop would end a conflict over a disk.
+	Writer     VMID   `json:"writer,omitempty" level:"4"`
+	WriterHost HostID `json:"writer_host,omitempty" level:"4"`
 }
 
 // The reasons of a hold.
@@ -49,7 +52,8 @@ const (
 	HoldCapacity       = "capacity"        // no host has room
 	HoldNoHost         = "no-host"         // no host may run it
 	HoldOrderUnknown   = "order-unknown"   // an order went out and its fate is not known
-	HoldRunsTwice      = "runs-twice"      // the VM was seen on two hosts
+	HoldRunsTwice      = "runs-twice"      // the VM was seen on two hosts, or another VM writes to its disk
+	HoldDiskInUse      = "disk-in-use"     // the VM is not started, because another VM writes to its disk
 	HoldStartFailed    = "start-failed"    // the VM's last start did not succeed, and is tried again
 	HoldLocked         = "disk-locked"     // another process holds a lock on the VM's disks
 	HoldStartAfter     = "start-after"     // it waits for other VMs to be ready, as its policy says

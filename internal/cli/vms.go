@@ -115,7 +115,7 @@ func failoverNote(v client.VM, p client.FailoverProblem) string {
 }
 
 func (a *app) vmNotes(v client.VM) []string {
-	notes := []string{v.Why, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Text(v.Adapted, nil), labelled("failback", v.Failback), v.FirmwareWarning}
+	notes := []string{v.Why, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Text(v.Adapted, nil), labelled("failback", v.Failback), v.FirmwareWarning, v.CrashesText}
 	if len(v.FailoverProblems) == 0 {
 		notes = append(notes, labelled("only on its host", obstacles(v)))
 	}
@@ -167,6 +167,9 @@ func (a *app) showVMFields(v client.VM) {
 	}
 	if v.Hold.Reason != "" {
 		a.field("Held", a.hold(v.Hold, v.HoldText))
+	}
+	if v.CrashesText != "" {
+		a.field("Crashes", v.CrashesText)
 	}
 	if v.Failback != "" {
 		a.field("Failback", v.Failback)

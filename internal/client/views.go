@@ -180,6 +180,11 @@ type VM struct {
 	// Treated is what was done to it while it was on its host and did not go on, the
 	// latest first.
 	Treated []Treatment `json:"treated,omitempty"`
+	// Crashes are those of the last hour, and CrashesText describes them.
+	Crashes     *Crashes `json:"crashes,omitempty"`
+	CrashesText string   `json:"crashes_text,omitempty"`
+	// LeftSaved is set while it stays off because its host went down when it was saved.
+	LeftSaved *LeftSaved `json:"left_saved,omitempty"`
 	// HoldText is Hold in plain words.
 	HoldText string `json:"hold_text,omitempty"`
 }
@@ -218,6 +223,8 @@ type Incident struct {
 	Attempts     []FenceAttempt  `json:"attempts,omitempty"`
 	VMs          []IncidentVM    `json:"vms,omitempty"`
 	Timeline     []TimelineEntry `json:"timeline,omitempty"`
+	// Stopped are the protected VMs that were not running when the host failed.
+	Stopped []StoppedVM `json:"stopped,omitempty"`
 	// ActionRequired is what an operator must do for it to go on.
 	ActionRequired []ActionRequired `json:"action_required,omitempty"`
 	// Dropped counts the lines that were dropped from the middle of the time line.
@@ -275,6 +282,8 @@ type IncidentVM struct {
 	Manager haven.Manager `json:"manager,omitempty"`
 	// AwaitsProof is set while it stays with the host because that is not confirmed off.
 	AwaitsProof bool `json:"awaits_proof,omitempty"`
+	// Crashes are those since the incident began, during its first hour.
+	Crashes *Crashes `json:"crashes,omitempty"`
 	// Target is where this incident's latest order starts it. Superseded is set if Phase, Owner and
 	// Hold are the result of later events.
 	Target     haven.HostID `json:"target,omitempty"`

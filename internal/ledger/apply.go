@@ -158,6 +158,7 @@ func (s *State) endBoot(h *Host, c RegisterHost) {
 
 // freeOwned frees the VMs that a host ran, or was told to run, in one boot.
 func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incident haven.IncidentID) []haven.VMID {
+	s.recordStopped(host, boot, why.At, incident)
 	var ids []haven.VMID
 	for id, vm := range s.VMs { // In any order: what is done to one says nothing of another.
 		if vm.Owner != host || vm.OwnerBoot != boot || vm.Phase == PhaseFreed {

@@ -87,6 +87,9 @@ func (c ObserveVM) apply(s *State, _ Position) error {
 		s.keepFirmware(vm, vm.Firmware, FirmwareStopped)
 	}
 	vm.Desired, vm.Migrating = c.Desired, c.Migrating
+	if c.Saved && s.Level >= stoppedLevel && !vm.Saved() {
+		vm.Save = Save{Epoch: vm.Epoch}
+	}
 	return nil
 }
 

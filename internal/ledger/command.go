@@ -123,6 +123,8 @@ type ObserveVM struct {
 	Boot      haven.BootID `json:"boot"`
 	Desired   Desired      `json:"desired"`
 	Migrating bool         `json:"migrating"`
+	// Saved is set if the VM was stopped by saving its memory.
+	Saved bool `json:"saved,omitempty" level:"4"`
 }
 
 // MoveVM records that a VM runs on another host than its owner, which says that

@@ -20,6 +20,9 @@ func CheckFacts(f haven.VMFacts) error {
 	for _, need := range f.Needs.Host {
 		n += len(need.Kind) + len(need.Name) + len(need.Value) + 32
 	}
+	for _, disk := range f.Needs.Writes {
+		n += len(disk.Name) + len(disk.ID) + 32
+	}
 	for _, o := range f.Obstacles {
 		n += len(o.Reason) + len(o.Device) + len(o.Why) + 40
 	}

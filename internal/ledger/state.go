@@ -247,6 +247,8 @@ type VM struct {
 	// ChangedDisksAccepted lets the next start use other files on shared storage than those that
 	// the VM ran with, such as images that were restored.
 	ChangedDisksAccepted bool `json:"changed_disks_accepted,omitempty" level:"3"`
+	// Save is its latest stop with saved memory; see [VM.Saved].
+	Save Save `json:"save,omitzero" level:"4"`
 	// Outages are the latest periods in which it was down, the latest at the end.
 	Outages []Outage `json:"outages,omitempty" level:"3"`
 }
@@ -331,6 +333,8 @@ type Incident struct {
 	// On is the power-on after the proof, with action reboot.
 	On  *PowerOn     `json:"on,omitempty"`
 	VMs []haven.VMID `json:"vms,omitempty"` // that the proof freed
+	// Stopped are the protected VMs that were stopped on the host at the proof, and stay off.
+	Stopped []StoppedVM `json:"stopped,omitempty" level:"4"`
 	// Response is what was begun on the host itself because the configuration
 	// says so; empty while nothing was. A VM that ends there afterwards was not
 	// stopped by its user.

@@ -681,7 +681,7 @@ func (w *outside) vm() Command {
 		return w.remedy(vm, h, boot)
 	}
 	desired := pick(w, []Desired{DesiredRunning, DesiredStopped}, "desired")
-	return ObserveVM{VM: id, Epoch: vm.Epoch, Host: h, Boot: boot, Desired: desired, Migrating: w.chance(30, "migrating")}
+	return ObserveVM{VM: id, Epoch: vm.Epoch, Host: h, Boot: boot, Desired: desired, Migrating: w.chance(30, "migrating"), Saved: desired == DesiredStopped && vm.Epoch%2 == 1}
 }
 
 // remedy treats a VM, or ends that.

@@ -150,7 +150,7 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 	case !listed:
 		mon.forgetVM(vm)
 	case info.Standing() == haven.StandingStopped && !mon.responses.wasReleased(s, vm, view):
-		mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredStopped})
+		mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredStopped, Saved: info.Reason == "saved" || info.ManagedSave})
 		mon.notice(Notice{Kind: "vm-stopped", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its user (" + info.Reason + ")"})
 	case view.Hung != "":
 		// That its process is gone proves nothing on storage that hangs, whatever

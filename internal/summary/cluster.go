@@ -51,6 +51,11 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 		}
 	}
 	all = append(all, ofReadiness(st.Readiness, all)...)
+	for _, v := range f.Troubled {
+		if s, ok := f.ofTrouble(v); ok {
+			all = append(all, s)
+		}
+	}
 	order := []client.Severity{client.SeverityCritical, client.SeverityWorking, client.SeverityWarning, client.SeverityOK}
 	slices.SortStableFunc(all, func(a, b client.Summary) int {
 		return slices.Index(order, a.Severity) - slices.Index(order, b.Severity)

@@ -25,6 +25,8 @@ type Facts struct {
 	Holds   []haven.Hold
 	Actions []client.ActionRequired
 	Names   plain.Names
+	// Troubled are the VMs that crashed recently or were left saved. Only OfCluster needs them.
+	Troubled []client.VM
 	// Host returns a host's view, or the zero value.
 	Host func(haven.HostID) client.Host
 	// VMs returns the names of the VMs that were last known to run on a host.

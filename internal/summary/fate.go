@@ -108,6 +108,7 @@ func (f Facts) affected(in client.Incident, t trouble) string {
 		}
 		parts = append(parts, counted(names, len(names), one, many))
 	}
+	parts = append(parts, f.alsoAffected(in)...)
 	switch {
 	case len(parts) > 0:
 	case in.Proof == nil && in.Step == haven.StepClosed:

@@ -42,6 +42,11 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 			}
 		}
 	}
+	if t, ok := f.ofTrouble(v); ok && a.severity == client.SeverityOK {
+		s, a = t, advice{t.Severity, t.Next, t.Command, t.Step}
+	} else if v.Crashes != nil {
+		s.Happened += fmt.Sprintf(" %s %s.", v.Name, f.Crashed(*v.Crashes))
+	}
 	if f.holds(haven.HoldStorageOutage) && v.State.Present() {
 		t := clusterHold(haven.HoldStorageOutage)
 		s.Title, s.Happened, a = t.title, fmt.Sprintf(t.happened, ""), t.advice

@@ -75,7 +75,7 @@ func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
 	v := client.Incident{
 		ID: in.ID, Host: in.Host, Boot: in.Boot, Step: in.Step, Verdict: in.Verdict, Hold: recovery.IncidentHold(in),
 		SuspectedAt: in.SuspectedAt, OpenedAt: in.OpenedAt, FailedAt: r.s.FailedAt(in, r.facts.Now), ClosedAt: in.ClosedAt,
-		Outcome: in.Outcome, Proof: in.Proof, Dropped: in.Dropped, Response: in.Response, PartialProof: in.Partial, VMs: r.incidentVMs(in),
+		Outcome: in.Outcome, Proof: in.Proof, Dropped: in.Dropped, Response: in.Response, PartialProof: in.Partial, VMs: r.incidentVMs(in), Stopped: r.stoppedVMs(in),
 		ActionRequired: actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Incident == in.ID }),
 	}
 	for _, f := range in.Attempts {
@@ -94,7 +94,7 @@ func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
 func (r *reading) incidentVMs(in *ledger.Incident) []client.IncidentVM {
 	all := platform.IncidentGuests(r.s, r.vw.d.Config.Current(), in)
 	for _, vm := range freedBy(r.s, in) {
-		v := client.IncidentVM{VM: vm.ID, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold}
+		v := client.IncidentVM{VM: vm.ID, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold, Crashes: r.crashesAfter(in, vm)}
 		if o := vm.Order; o != nil && o.Incident == in.ID {
 			v.OrderedAt, v.Status, v.ReportedAt, v.Explanation, v.Target = o.CommittedAt, o.Status, o.ReportedAt, o.Detail, o.Target
 		}

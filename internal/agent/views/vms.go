@@ -39,6 +39,7 @@ func (vw *Views) VMs() []client.VM {
 			}
 			assessed.Describe(&v)
 			describeFirmware(&v, vm)
+			addTrouble(&v, s, vm, time.Now())
 			v.Treated, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, cfg, time.Now())
 			if vm.Order != nil {
 				v.Order = vm.Order.Status

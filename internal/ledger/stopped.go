@@ -1,0 +1,59 @@
+package ledger
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// stoppedLevel is the level from which the ledger records the stopped VMs of a failed host.
+const stoppedLevel = 4
+
+// Save records that a VM was stopped by saving its memory, as a cold backup does. No decision
+// depends on it.
+type Save struct {
+	Epoch haven.Epoch `json:"epoch"`
+	// HostLost is when its host went down meanwhile, and with it whatever was to resume the VM.
+	HostLost time.Time        `json:"host_lost,omitzero"`
+	Incident haven.IncidentID `json:"incident,omitempty"`
+}
+
+// StoppedVM is a protected VM that was not running when its host failed.
+type StoppedVM struct {
+	VM    haven.VMID `json:"vm"`
+	Saved bool       `json:"saved,omitempty"`
+}
+
+// Saved reports whether a VM was saved and has not been started since.
+func (vm *VM) Saved() bool {
+	return vm.Desired == DesiredStopped && vm.Save.Epoch == vm.Epoch && !vm.Passenger
+}
+
+// StoppedOn returns the protected VMs that are stopped on one boot of a host, sorted.
+func (s *State) StoppedOn(host haven.HostID, boot haven.BootID) (all []StoppedVM) {
+	for id, vm := range s.VMs {
+		if vm.Desired == DesiredStopped && vm.Owner == host && vm.OwnerBoot == boot && !vm.Passenger {
+			all = append(all, StoppedVM{id, vm.Saved()})
+		}
+	}
+	slices.SortFunc(all, func(a, b StoppedVM) int { return cmp.Compare(a.VM, b.VM) })
+	return all
+}
+
+// recordStopped records the stopped VMs of a boot that has ended.
+func (s *State) recordStopped(host haven.HostID, boot haven.BootID, at time.Time, incident haven.IncidentID) {
+	if s.Level < stoppedLevel {
+		return
+	}
+	stopped := s.StoppedOn(host, boot)
+	if in := s.Incidents[incident]; in != nil && in.Stopped == nil {
+		in.Stopped = stopped
+	}
+	for _, v := range stopped {
+		if save := &s.VMs[v.VM].Save; v.Saved && save.HostLost.IsZero() {
+			save.HostLost, save.Incident = at, incident
+		}
+	}
+}

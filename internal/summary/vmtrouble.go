@@ -1,0 +1,83 @@
+package summary
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// Crashed describes a VM's crashes, as a clause that follows its name.
+func (f Facts) Crashed(c client.Crashes) string {
+	if c.Count == 1 {
+		return fmt.Sprintf("crashed on %s%s", c.Host, f.ago(c.Last))
+	}
+	times := fmt.Sprintf("%d times", c.Count)
+	if c.More {
+		times = "at least " + times
+	}
+	return fmt.Sprintf("crashed %s in %s, last on %s%s", times, plain.Duration(max(c.Last.Sub(c.First), time.Second)), c.Host, f.ago(c.Last))
+}
+
+// runsAfterCrashes reports whether a VM crashed recently and now looks healthy.
+func runsAfterCrashes(v client.VM) bool {
+	return v.Crashes != nil && v.State == haven.VMRunning && v.Hold.Reason == ""
+}
+
+func (f Facts) ofCrashes(v client.VM) client.Summary {
+	s := client.Summary{
+		Of: "vm", Host: v.Owner, Title: v.Name + " crashed repeatedly",
+		Happened: v.Name + " " + f.Crashed(*v.Crashes) + ".", Affected: fmt.Sprintf("%s is running again on %s.", v.Name, v.Owner),
+	}
+	return advise(client.SeverityWarning, "Look for the cause in the kernel log of %s, and there in QEMU's log:", v.Crashes.Host).
+		run("tail -n 50 %s", plain.ShellWord("/var/log/libvirt/qemu/"+v.Name+".log")).into(s)
+}
+
+// OfLeftSaved summarises a VM whose LeftSaved is set.
+func (f Facts) OfLeftSaved(v client.VM) client.Summary {
+	s := client.Summary{
+		Of: "vm", Host: v.Owner, Incident: v.Incident, Title: v.Name + " was left saved and is not running",
+		Happened: fmt.Sprintf("%s was saved, as for a cold backup, when %s went down%s.", v.Name, v.Owner, f.ago(v.LeftSaved.Since)),
+		Affected: v.Name + " stays off: Haven does not start a saved VM, because a backup may still be reading its disks.",
+	}
+	a := advise(client.SeverityWarning, "Check that no backup is running. To boot it on another host, without its saved memory, run:").
+		run("haven vm start %s", plain.ShellWord(v.Name))
+	if v.LeftSaved.HostBack {
+		a = advise(client.SeverityWarning, "Check that no backup is running. To start it, run on %s:", v.Owner).run("virsh start %s", plain.ShellWord(v.Name))
+	}
+	return a.into(s)
+}
+
+// ofTrouble summarises a VM that was left saved, or that runs after more than one crash.
+func (f Facts) ofTrouble(v client.VM) (client.Summary, bool) {
+	switch {
+	case f.Stale:
+	case v.LeftSaved != nil:
+		return f.OfLeftSaved(v), true
+	case runsAfterCrashes(v) && v.Crashes.Count > 1:
+		return f.ofCrashes(v), true
+	}
+	return client.Summary{}, false
+}
+
+// alsoAffected returns clauses about an incident's stopped VMs, and about those that crashed since.
+func (f Facts) alsoAffected(in client.Incident) (parts []string) {
+	names := map[bool][]string{}
+	for _, v := range in.Stopped {
+		names[v.Saved] = append(names[v.Saved], v.Name)
+	}
+	if saved := names[true]; len(saved) > 0 {
+		parts = append(parts, counted(saved, len(saved), "was", "were")+" saved at the time, as for a cold backup, and not restarted")
+	}
+	if off := names[false]; len(off) > 0 {
+		parts = append(parts, counted(off, len(off), "was", "were")+" shut off at the time, and not restarted")
+	}
+	for _, v := range in.VMs {
+		if v.Crashes != nil && len(parts) < namedItems {
+			parts = append(parts, v.Name+" then "+f.Crashed(*v.Crashes))
+		}
+	}
+	return parts
+}
