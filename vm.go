@@ -104,6 +104,8 @@ type Inventory struct {
 	// that the host has neither a process nor a definition of any VM but those in Known.
 	Dormant bool   `json:"dormant,omitempty"`
 	Known   []VMID `json:"known,omitempty"`
+	// Writers are the writable disks of the active VMs, as far as they have been identified.
+	Writers []DiskWriter `json:"writers,omitempty"`
 }
 
 // Find returns the VM manager's entry for id.
@@ -118,7 +120,7 @@ func (inv Inventory) Find(id VMID) (VMInfo, bool) {
 
 // Equal says whether two inventories tell the same, in the same order.
 func (inv Inventory) Equal(o Inventory) bool {
-	return inv.Host == o.Host && inv.Boot == o.Boot && inv.Complete == o.Complete && inv.Why == o.Why &&
+	return inv.Host == o.Host && inv.Boot == o.Boot && inv.Complete == o.Complete && inv.Why == o.Why && slices.Equal(inv.Writers, o.Writers) &&
 		inv.Dormant == o.Dormant && slices.Equal(inv.Known, o.Known) && slices.Equal(inv.VMs, o.VMs) && slices.Equal(inv.Processes, o.Processes)
 }
 

@@ -96,6 +96,7 @@ type shared struct {
 	ledger   *ledger.Store
 	ev       *evidence.Store
 	watch    *inventory.Watcher
+	writers  *inventory.Writers // nil without Deps.WritableDisks
 	executor *vmrestart.Executor
 
 	mux       *tlsmux.Mux

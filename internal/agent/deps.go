@@ -76,6 +76,8 @@ type Deps struct {
 	Probe vmrestart.Prober
 	// Needs lists and checks what VMs require of a host. Optional.
 	Needs vms.Needs
+	// WritableDisks identifies the disks to which a VM writes. Optional.
+	WritableDisks vms.WritableDisksFunc
 	// Firmware reads the UEFI variables and TPM state of VMs. Optional.
 	Firmware vms.Firmware
 	// Starts carries out orders; without it, a VM is started if its disks are readable.

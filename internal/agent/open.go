@@ -98,6 +98,9 @@ func (a *Agent) assemble() {
 	a.kdump = a.newKdump()
 	a.transition = a.newTransition()
 	a.vms = a.newVMs()
+	if a.d.WritableDisks != nil {
+		a.writers = a.watch.TrackWriters(a.vms.Orders.WritableDisks)
+	}
 	a.readmit = a.newReadmit()
 	a.keyring = a.newKeyring()
 	a.report = a.newReport()

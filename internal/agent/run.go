@@ -141,6 +141,9 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 		part("migrations away", infallible(a.vms.Migrations.RunSource))
 		part("responses", infallible(a.vms.Responses.Run))
 		part("host capabilities", infallible(a.inventory.Run))
+		if a.writers != nil {
+			part("writable disks", infallible(a.writers.Run))
+		}
 		if a.d.Firmware != nil {
 			part("firmware state", infallible(a.vms.Orders.RunFirmwareReplication))
 		}

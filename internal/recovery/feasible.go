@@ -102,6 +102,9 @@ func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	if s.Disarm != nil {
 		return errDisarmed(s)
 	}
+	if err := checkDisksFree(s, in, cfg, vm); err != nil {
+		return err
+	}
 	want := Wanted(s, vm, cfg)
 	want.Lacks = unmetBy(vm, hostsLacking(in), in)
 	dryRun(s, in, cfg).placement.tryAnyway(vm, &want)

@@ -165,6 +165,8 @@ func Releases(reason string) string {
 		return "a report from the target host, or confirmation that it is off"
 	case haven.HoldRunsTwice:
 		return "an operator who stops the wrong copy"
+	case haven.HoldDiskInUse:
+		return "the other VM stopping, or detaching the disk"
 	case haven.HoldIOError:
 		return "storage that works, and 'virsh resume'; or the io_error action of its policy"
 	case haven.HoldGuestHung:

@@ -19,6 +19,8 @@ const holdPatience = 10 * time.Second
 func (al *alerter) vmIntervention(s *ledger.State, vm *ledger.VM, silent haven.HostID) (Intervention, bool) {
 	iv, ok := Intervention{}, false
 	switch {
+	case vm.Hold.Writer != "":
+		iv, ok = writerIntervention(vm.Hold), true
 	case vm.Hold.Reason == haven.HoldRunsTwice:
 		iv, ok = virsh(vm, "destroy"), true
 		iv.Down, iv.Why, iv.Advice = false, "It runs on two hosts at once, which destroys its disks.", "On the host with the wrong copy, run"

@@ -65,7 +65,7 @@ func (vl *vmLocator) duplicateLasts(id haven.VMID) bool {
 // a copy: Haven cannot know which is the right one.
 func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 	at := vl.copies[vm.ID]
-	held := vm.Hold.Reason == haven.HoldRunsTwice
+	held := vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer == "" // The other kind is sharesDisk's.
 	if len(at) > 1 && !held && vl.duplicateLasts(vm.ID) {
 		hold := haven.Hold{Reason: haven.HoldRunsTwice, Since: vl.now, Detail: fmt.Sprintf("seen running on %v; stop the wrong one by hand", at)}
 		vl.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})

@@ -27,6 +27,7 @@ type Machine struct {
 	// Where VMs are, and where they could go.
 	inventories *inventoryCache
 	locations   *vmLocator
+	writers     *writerTracker
 	placement   *placer
 
 	// Hosts.
@@ -52,6 +53,7 @@ func New(cfg Config) *Machine {
 	m := &Machine{stepContext: sc, inventories: newInventoryCache(sc), fencing: newFencer(sc), alerts: newAlerter(sc)}
 	m.cuts = newCutter(sc, m.fencing, m.inventories)
 	m.locations = newVMLocator(sc, m.inventories)
+	m.writers = &writerTracker{stepContext: sc, unlisted: map[haven.VMID]time.Time{}}
 	m.placement = newPlacer(sc, func(vm *ledger.VM) int { return m.responses.stopRequests(vm) })
 	m.responses = newResponder(sc, m.inventories, m.locations, m.placement)
 	m.remedies = newRemediator(sc, m.locations, m.placement)
@@ -62,6 +64,7 @@ func New(cfg Config) *Machine {
 	m.protection = newProtector(sc, m.inventories, m.locations, m.migrations)
 	m.monitor = newVMMonitor(sc, m.inventories, m.locations, m.responses, m.remedies, m.shutdowns)
 	m.restarts = newRestarter(sc, m.inventories, m.locations, m.placement, m.migrations)
+	m.restarts.disks = &diskGuard{stepContext: sc, inventories: m.inventories, writers: m.writers}
 	return m
 }
 
@@ -92,6 +95,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.protection.dropManaged(s)
 	m.protection.step(s)
 	m.locations.findCopies(s)
+	m.writers.step(s)
 	for _, id := range m.vmIDs {
 		m.protection.clearStale(s, s.VMs[id])
 		m.stepVM(s, s.VMs[id])
@@ -206,7 +210,7 @@ func (m *Machine) stepVM(s *ledger.State, vm *ledger.VM) {
 		m.migrations.follow(s, vm) // The two ends report at different times, so both may seem to have it.
 		return
 	}
-	if m.locations.runsTwice(s, vm) {
+	if m.locations.runsTwice(s, vm) || m.writers.sharesDisk(s, vm) {
 		return
 	}
 	switch vm.Phase {

@@ -21,6 +21,7 @@ type restarter struct {
 	locations   *vmLocator
 	placement   *placer
 	migrations  *migrator
+	disks       *diskGuard
 
 	lastSent map[haven.OrderID]time.Time
 }
@@ -53,10 +54,11 @@ const planAtOnce = 1024
 
 // step finds hosts for the freed VMs and orders their starts.
 func (rs *restarter) step(s *ledger.State) {
+	rs.disks.beginStep()
 	var queue []queued
 	for _, turn := range rs.turns(s) {
 		vm := s.VMs[turn.VM]
-		if said, ok := rs.ready(s, vm, turn); ok && !rs.groupIsMigrating(s, vm) {
+		if said, ok := rs.ready(s, vm, turn); ok && !rs.groupIsMigrating(s, vm) && !rs.disks.holds(s, vm) {
 			queue = append(queue, queued{vm, turn, said})
 		}
 	}
@@ -122,7 +124,7 @@ func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool,
 		if p.Host == "" && p.Hold == "" {
 			waiting = append(waiting, q)
 		}
-		if p.Host != "" && left > 0 {
+		if p.Host != "" && left > 0 && rs.disks.claim(s, q.vm) {
 			left--
 			rs.reportSkipped(s, q.vm, q.turn)
 			rs.order(s, q.vm, p, q.said)

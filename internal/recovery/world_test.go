@@ -476,6 +476,7 @@ func (w *world) inventory(h *host) haven.Inventory {
 		}
 		inv.VMs = append(inv.VMs, info)
 	}
+	inv.Writers = w.writersOn(inv.VMs)
 	for _, id := range slices.Sorted(maps.Keys(h.starting)) {
 		if _, defined := h.vms[id]; !defined {
 			inv.VMs = append(inv.VMs, haven.VMInfo{ID: id, State: haven.VMUnknown, Reason: "it is being started"})

@@ -36,6 +36,8 @@ type Watcher struct {
 	host haven.HostID
 	boot haven.BootID
 
+	writers *Writers // nil unless TrackWriters was called
+
 	mu      sync.Mutex
 	latest  haven.Inventory
 	sha     string
@@ -96,6 +98,9 @@ func (w *Watcher) read(ctx context.Context, list func(context.Context) (haven.In
 		inv.Complete, inv.Why = false, err.Error()
 	}
 	inv.Host, inv.Boot = w.host, w.boot
+	if w.writers != nil {
+		inv.Writers = w.writers.follow(inv, begun)
+	}
 	if err == nil || !errors.Is(ctx.Err(), context.Canceled) {
 		w.Set(inv, begun)
 	}

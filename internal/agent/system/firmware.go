@@ -29,6 +29,7 @@ func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.
 	store := &firmware.Store{Files: files}
 	h := liveHost{d.Live, libvirt.Needs{Client: hyp.Client, Files: files}, vmstart.Host{Hypervisor: hyp, Firmware: store, Files: files, Prober: d.Probe, Log: r.Log}}
 	d.Needs, d.Firmware, d.Starts = h, realFirmware{store, hyp.Client}, h
+	d.WritableDisks = h.writableDisks
 }
 
 // liveHost checks and starts VMs with the restart.shared_paths that are in force.
@@ -45,6 +46,10 @@ func (h liveHost) currentNeeds() libvirt.Needs {
 
 func (h liveHost) Of(ctx context.Context, xml []byte) ([]haven.Need, error) {
 	return h.currentNeeds().Of(ctx, xml)
+}
+
+func (h liveHost) writableDisks(ctx context.Context, xml []byte) ([]haven.WritableDisk, error) {
+	return h.currentNeeds().WritableDisks(ctx, xml)
 }
 
 func (h liveHost) Check(ctx context.Context, needs []haven.Need, home bool) []haven.NeedCheck {

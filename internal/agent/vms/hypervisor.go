@@ -35,7 +35,7 @@ type Hypervisor interface {
 // ordered the start (P1).
 func (od *Orders) ServeInventory(ctx context.Context, _ haven.HostID, generation uint64) (haven.Inventory, error) {
 	starting := od.Starting(generation) // first, so that a start that ends meanwhile is in the inventory
-	inv := od.d.Inventory.Refresh(ctx)
+	inv := od.d.Inventory.RefreshWithWriters(ctx)
 	if !inv.Complete && od.d.Dormant != nil {
 		if known, err := od.d.Dormant(ctx); err == nil {
 			inv.Dormant, inv.Known = true, append(known, starting...)

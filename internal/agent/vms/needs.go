@@ -93,6 +93,9 @@ func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, ne
 	defer cancel()
 	defer od.d.DiskProbe.Reads.Used()
 	list, err := od.d.Needs.Of(ctx, xml)
+	if err == nil && od.d.WritableDisks != nil {
+		needs.Writes, err = od.d.WritableDisks(ctx, xml)
+	}
 	if err != nil {
 		od.d.Throttle.Warn(ctx, od.d.Log, "needs/"+string(vm.ID), "cannot list a VM's host requirements", "vm", vm.Name, "error", err)
 		return

@@ -27,6 +27,8 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
+	WritableDisks WritableDisksFunc // optional
+
 	Boot haven.BootID
 	// Boottime reads a monotonic clock that keeps running while the host is suspended.
 	Boottime func() time.Duration

@@ -1,0 +1,49 @@
+package inventory
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+func TestWritersFollowTheInventory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var hung atomic.Bool
+		var lookups atomic.Int32
+		ws := NewWatcher(nil, "h", "b").TrackWriters(func(ctx context.Context, id haven.VMID) ([]haven.WritableDisk, error) {
+			if lookups.Add(1); id == "a" && hung.Load() {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return []haven.WritableDisk{{Name: string(id)}}, nil
+		})
+		go ws.Run(t.Context())
+		inv := haven.Inventory{VMs: []haven.VMInfo{{ID: "a", State: haven.VMRunning}, {ID: "b", State: haven.VMPaused}, {ID: "c", State: haven.VMShutOff}}}
+		check := func(when, want string, wantLookups int32) {
+			t.Helper()
+			ws.follow(inv, time.Now())
+			got := ""
+			for _, w := range ws.await(t.Context()) {
+				got += w.Disk.Name
+			}
+			if n := lookups.Swap(0); got != want || n != wantLookups {
+				t.Errorf("%s: disks %q after %d lookups, want %q after %d", when, got, n, want, wantLookups)
+			}
+		}
+		hung.Store(true)
+		check("one storage hangs", "b", 2)
+		hung.Store(false)
+		time.Sleep(3 * identifyRetry)
+		check("it is back", "ab", 1)
+		check("nothing changed", "ab", 0)
+		hung.Store(true)
+		inv.VMs[0].DefinitionSHA = "new"
+		check("a change while it hangs", "ab", 1)
+		inv = haven.Inventory{Processes: []haven.VMID{"b"}}
+		check("only a process is left", "b", 0)
+	})
+}

@@ -1,0 +1,223 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/diskid"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// writersLevel is the ledger level that records VMs' writable disks, and the writer in a hold.
+const writersLevel = 4
+
+// writerTracker finds VMs with different UUIDs that write to one disk. It compares a disk with
+// others only when a host first reports it, and while it is in conflict.
+type writerTracker struct {
+	*stepContext
+
+	reported  diskid.Index[haven.HostID]
+	contested []*diskid.Writer // those that had a conflict when they were added, and still have
+	alarms    map[[2]haven.VMID]conflictAlarm
+	conflicts map[haven.VMID][]diskConflict // of the current step
+	unlisted  map[haven.VMID]time.Time      // since when no report has shown the conflict of a held VM
+}
+
+// diskConflict is two VMs that write to one disk. second is more likely the wrong one.
+type diskConflict struct{ first, second *diskid.Writer }
+
+// conflictAlarm records since when both VMs of a conflict are known to run.
+type conflictAlarm struct {
+	since  time.Time
+	raised bool
+}
+
+func (c diskConflict) key() [2]haven.VMID {
+	return [2]haven.VMID{min(c.first.VM, c.second.VM), max(c.first.VM, c.second.VM)}
+}
+
+// step finds the conflicts in the hosts' reports, and raises an alarm for each that lasts.
+func (wt *writerTracker) step(s *ledger.State) {
+	wt.reported.Prune(func(id haven.HostID) bool { return s.Hosts[id] == nil })
+	for _, id := range wt.hostIDs {
+		wt.contested = append(wt.contested, wt.reported.Set(id, id, wt.latest(id).Writers, wt.now)...)
+	}
+	wt.conflicts = map[haven.VMID][]diskConflict{}
+	alarms := map[[2]haven.VMID]conflictAlarm{}
+	var contested []*diskid.Writer
+	for _, w := range wt.contested {
+		others := wt.reported.Conflicts(w)
+		if len(others) == 0 || !wt.reported.Has(w.Host, w) {
+			continue
+		}
+		contested = append(contested, w)
+		// One conflict for each writer is enough, also when a hundred clones have one disk.
+		i := slices.IndexFunc(others, func(o *diskid.Writer) bool { return wt.writes(s, o) == haven.Yes })
+		if i < 0 {
+			i = slices.IndexFunc(others, func(o *diskid.Writer) bool { return wt.writes(s, o) != haven.No })
+		}
+		if i < 0 || wt.writes(s, w) == haven.No {
+			continue
+		}
+		c := orderConflict(s, others[i], w)
+		if _, seen := alarms[c.key()]; !seen {
+			alarms[c.key()] = wt.alarm(s, c)
+			for _, id := range c.key() {
+				wt.conflicts[id] = append(wt.conflicts[id], c)
+			}
+		}
+	}
+	wt.contested, wt.alarms = contested, alarms
+	maps.DeleteFunc(wt.unlisted, func(id haven.VMID, _ time.Time) bool {
+		return s.VMs[id] == nil || s.VMs[id].Hold.Reason != haven.HoldRunsTwice || len(wt.conflicts[id]) > 0
+	})
+}
+
+// orderConflict puts second the VM that a hold names, or else an unprotected one, or else the one
+// that was reported later.
+func orderConflict(s *ledger.State, a, b *diskid.Writer) diskConflict {
+	suspicion := func(w *diskid.Writer) int {
+		switch vm := s.VMs[w.VM]; {
+		case vm == nil:
+			return 1
+		case vm.Hold.Writer == w.VM:
+			return 2
+		}
+		return 0
+	}
+	if cmp.Or(cmp.Compare(suspicion(a), suspicion(b)), a.Since.Compare(b.Since), cmp.Compare(a.VM, b.VM)) > 0 {
+		a, b = b, a
+	}
+	return diskConflict{a, b}
+}
+
+// writes reports whether a VM that a host has reported as a writer can still write.
+func (wt *writerTracker) writes(s *ledger.State, w *diskid.Writer) haven.Tri {
+	h, view := s.Hosts[w.Host], wt.in.Hosts[w.Host]
+	switch {
+	case h == nil || h.HasStaleCopy(w.VM):
+		return haven.No
+	case slices.ContainsFunc(view.Disowned, func(info haven.VMInfo) bool { return info.ID == w.VM && canWrite(info) }):
+		return haven.Yes
+	case h.Over() || view.Inventory.Boot != h.Boot:
+		return haven.No
+	case view.Connected:
+		return haven.Yes
+	case slices.Contains(view.Beat.VMs, w.VM):
+		if reportsByHeartbeat(view.Verdict) && !view.Beat.Farewell {
+			return haven.Yes
+		}
+	case shutDownCleanly(view, h.Boot), heartbeatOmits(view.Beat, w.VM, h.Boot, view.Reported):
+		return haven.No
+	}
+	return haven.Unknown
+}
+
+// alarm raises the alarm for a conflict that has lasted longer than a report can be outdated. A
+// disk that is handed from one VM to another shows on both for a moment.
+func (wt *writerTracker) alarm(s *ledger.State, c diskConflict) conflictAlarm {
+	a := wt.alarms[c.key()]
+	if vm := s.VMs[c.first.VM]; a.raised || vm != nil && vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer == c.second.VM {
+		return conflictAlarm{raised: true}
+	}
+	if wt.writes(s, c.first) != haven.Yes || wt.writes(s, c.second) != haven.Yes {
+		return conflictAlarm{}
+	}
+	a.since = cmp.Or(a.since, wt.now)
+	if left := wt.cfg.AbsenceAge - wt.now.Sub(a.since); left > 0 {
+		wt.wake(left)
+		return a
+	}
+	hold := wt.holdFor(s, c)
+	iv := writerIntervention(hold)
+	wt.notice(Notice{
+		Kind: "runs-twice", Alarm: true, VM: c.first.VM, Host: c.first.Host, About: string(c.second.VM),
+		Text: hold.Detail, Do: iv.Advice + ": " + iv.Command,
+	})
+	return conflictAlarm{raised: true}
+}
+
+func (wt *writerTracker) holdFor(s *ledger.State, c diskConflict) haven.Hold {
+	return haven.Hold{
+		Reason: haven.HoldRunsTwice, Since: wt.now, Writer: c.second.VM, WriterHost: c.second.Host,
+		Detail: fmt.Sprintf("two VMs write to the disk %s: %s and %s", c.first.Disk.Name, wt.describe(s, c.first), wt.describe(s, c.second)),
+	}
+}
+
+// describe names a writer with its UUID, because both VMs often have the same name.
+func (wt *writerTracker) describe(s *ledger.State, w *diskid.Writer) string {
+	info, _ := wt.latest(w.Host).Find(w.VM)
+	if vm := s.VMs[w.VM]; vm != nil {
+		info.Name = vm.Name
+	}
+	return fmt.Sprintf("%s on %s (UUID=%s)", cmp.Or(info.Name, "a VM"), w.Host, w.VM)
+}
+
+// sharesDisk holds a running VM while another one writes to its disk, and ends that hold. It
+// reports whether it did either. Haven stops neither VM: it cannot know which is the right one.
+func (wt *writerTracker) sharesDisk(s *ledger.State, vm *ledger.VM) bool {
+	held := vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer != ""
+	if !held && len(wt.conflicts[vm.ID]) == 0 || s.Level < writersLevel {
+		return false
+	}
+	if vm.Phase == ledger.PhaseOwned && wt.latest(vm.Owner).Has(vm.ID) != haven.No {
+		for _, c := range wt.conflicts[vm.ID] {
+			if !wt.alarms[c.key()].raised {
+				continue
+			}
+			hold := wt.holdFor(s, c)
+			if held {
+				hold.Since = vm.Hold.Since
+			}
+			if !held || hold.Detail != vm.Hold.Detail {
+				wt.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
+			}
+			return true
+		}
+		if held && (len(wt.conflicts[vm.ID]) > 0 || wt.awaitsReport(s, vm)) {
+			return true
+		}
+	}
+	if held {
+		wt.holdVM(vm, haven.Hold{})
+	}
+	return held
+}
+
+// relistWithin is how long an agent that has just started may take to report its VMs' disks.
+const relistWithin = 5 * time.Second
+
+// awaitsReport reports whether the conflict of a held VM may only be missing from the reports,
+// because the master or an agent has just started.
+func (wt *writerTracker) awaitsReport(s *ledger.State, vm *ledger.VM) bool {
+	if wt.latest(vm.Hold.WriterHost).Has(vm.Hold.Writer) == haven.No {
+		return false
+	}
+	unheard := func(id haven.HostID) bool {
+		return s.Hosts[id] != nil && !s.Hosts[id].Over() && wt.latest(id).Boot == ""
+	}
+	for _, other := range s.VMs {
+		if other.Hold.Writer == vm.Hold.Writer && (unheard(other.Owner) || unheard(other.Hold.WriterHost)) {
+			return true
+		}
+	}
+	wt.unlisted[vm.ID] = cmp.Or(wt.unlisted[vm.ID], wt.now)
+	return wt.now.Sub(wt.unlisted[vm.ID]) < relistWithin
+}
+
+// writerIntervention returns the advice for a hold that names a second writer.
+func writerIntervention(hold haven.Hold) Intervention {
+	iv := Intervention{Host: hold.WriterHost, Step: StepVirsh, Command: "virsh destroy " + shellWord(string(hold.Writer))}
+	if hold.Reason == haven.HoldDiskInUse {
+		iv.Down, iv.Why = true, "It is not started because "+hold.Detail+"."
+		iv.Advice = fmt.Sprintf("It starts by itself once the other VM stops or detaches the disk. If that VM is the wrong one, run on %s", iv.Host)
+		return iv
+	}
+	iv.Why = "Data is at risk because " + hold.Detail + "."
+	iv.Advice = fmt.Sprintf("Stop the wrong VM now. Then undefine it, keeping the disk, and check the file systems. To stop the second one, run on %s", iv.Host)
+	return iv
+}
