@@ -16,6 +16,8 @@ type VMFacts struct {
 	Needs VMNeeds `json:"needs,omitzero"`
 	// Obstacles are the reasons why it can run on its host only.
 	Obstacles []Obstacle `json:"obstacles,omitempty"`
+	// Source is what the definition was made from.
+	Source DefinitionSource `json:"source,omitzero" level:"4"`
 }
 
 // FactsVersion grows when more is read out of definitions: what an older reader

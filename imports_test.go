@@ -83,9 +83,11 @@ var ranks = map[string]int{
 
 	"internal/sys/fileid":             1, // do two hosts see the same file?
 	"internal/diskid":                 2, // do two VMs write to the same disk?
+	"internal/sys/imagechain":         2, // overlays and backing files of disk images
 	"internal/agent/vms/firmware":     2, // UEFI variables and TPM state
 	"internal/agent/vms/firmwaresync": 8, // sends them to the master
 	"internal/agent/vms/vmstart":      8, // prepares a host for a VM
+	"internal/agent/vms/revision":     8, // finds newer disks and definitions
 	"internal/agent/master/hostcheck": 6, // which hosts meet the needs of which VMs
 
 	"internal/enroll": 4, // join tokens, and the client of a host that joins
@@ -147,7 +149,7 @@ var domains = []string{"cluster", "detector", "election", "fencing", "storagebea
 
 // domainsMay lists what a domain package and its adapters may import of ours,
 // besides the shared nouns and, for adapters, their own domain.
-var domainsMay = []string{"internal/diskid", "internal/sys/blockio", "internal/sys/fileid", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
+var domainsMay = []string{"internal/diskid", "internal/sys/blockio", "internal/sys/fileid", "internal/sys/imagechain", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
 
 // owners says which packages may import a library, or anything below it.
 var owners = map[string][]string{

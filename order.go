@@ -59,4 +59,7 @@ type OrderReport struct {
 	Locked bool `json:"locked,omitempty"`
 	// Adapted is set when the VM was started differently than defined. Detail says how.
 	Adapted bool `json:"adapted,omitempty" level:"3"`
+	// Superseded is set when the start was refused because the storage has newer images than the
+	// definition names.
+	Superseded bool `json:"superseded,omitempty" level:"4"`
 }

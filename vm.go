@@ -78,6 +78,11 @@ type VMInfo struct {
 	// the persistent one, with an active VM's live disks and hot-plugged devices. It is empty
 	// when that could not be read.
 	DefinitionSHA string `json:"definition_sha,omitempty"`
+	// DiskSum is the checksum of that definition's disks.
+	DiskSum DiskSum `json:"disk_sum,omitempty"`
+	// SourceSHA changes with an active VM's persistent definition and backing chains, which can happen
+	// while DefinitionSHA stays the same. It is empty for an inactive VM.
+	SourceSHA string `json:"source_sha,omitempty"`
 	// HasPolicy says that its definition has a haven element, right or wrong.
 	HasPolicy bool `json:"has_policy,omitempty"`
 	// Manager is the cloud manager that owns it, if any.

@@ -102,6 +102,8 @@ type Beat struct {
 	Departed haven.Departures `json:"departed,omitzero"`
 	// MayDepart says that one of VMs may be leaving although Departed does not name it.
 	MayDepart bool `json:"may_depart,omitempty"`
+	// Disks has the disk checksums of VMs, as far as they fit. Its map is shared and must not be changed.
+	Disks haven.DiskSums `json:"disks,omitzero"`
 }
 
 // life is what a sequence counts within.

@@ -15,6 +15,7 @@ import (
 	haven "github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/sys/imagechain"
 )
 
 // Probe is what was seen of the first block of a file or device.
@@ -111,6 +112,8 @@ func (c *childServer) serve(req request) response {
 		resp.Attr, err = statFile(req.Path)
 	case req.Op == opIdentify:
 		resp.FileID, err = fileid.Of(req.Path)
+	case req.Op == opImages:
+		resp.Images, err = imagechain.Read(req.Path, req.Format)
 	case err == nil:
 		ctx, cancel := context.WithTimeout(context.Background(), req.Within)
 		defer cancel()

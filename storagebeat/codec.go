@@ -32,8 +32,8 @@ const MaxVMs = (offTail - offVMs) / 16
 //	  40  incarnation, sequence, interval (ns), generation, term, watchdog (ns)   u64 each
 //	  96  host, boot, state, master   64 octets each: length u8, then text
 //	 352  departures        8 × u32
-//	 384  VM ids            16 octets each
-//	4080  reserved
+//	 384  VM ids            16 octets each, and disk checksums; see sumsMarker
+//	4080  uptime (ns) at which the disk checksums were read   u64
 //	4088  sequence again: a record of two halves does not depend on the checksum alone
 //
 // A newer program may use reserved octets and further flags for what others need not
@@ -97,6 +97,8 @@ func Encode(b Beat) ([]byte, error) {
 	r := make([]byte, RecordSize)
 	ids, all := packVMs(b.VMs)
 	b.Complete = b.Complete && all
+	ids, uptime := withDiskSums(ids, b.Disks)
+	binary.LittleEndian.PutUint64(r[offTail:], uint64(uptime))
 	if err := encodeHead(r, &b, len(ids)); err != nil {
 		return nil, err
 	}
@@ -224,7 +226,8 @@ func decode(r []byte, earlier *Beat) (Beat, error) {
 	// A record with a right checksum that Encode would not write so was written
 	// by something else, and what it means is a guess.
 	var head [offVMs]byte
-	if err := encodeHead(head[:], &b, len(b.VMs)); err != nil || !sameButNewer(head[:], r) || !ascending(r[offVMs:offTail], len(b.VMs)) {
+	entries := int(binary.LittleEndian.Uint32(r[offCount:]))
+	if err := encodeHead(head[:], &b, entries); err != nil || !sameButNewer(head[:], r) || !ascending(r[offVMs:offTail], entries) {
 		return Beat{}, fmt.Errorf("not in canonical form: %w", ErrForeign)
 	}
 	return b, nil
@@ -302,7 +305,13 @@ func unpack(r []byte, earlier *Beat) (Beat, error) {
 	for i := range b.Departed {
 		b.Departed[i] = binary.LittleEndian.Uint32(r[offDeparted+4*i:])
 	}
-	b.VMs = unpackVMs(r[offVMs:offVMs+16*count], earlier.VMs)
+	ids, sums := r[offVMs:offVMs+16*count], []byte(nil)
+	if uptime := time.Duration(binary.LittleEndian.Uint64(r[offTail:])); uptime > 0 {
+		ids, sums = splitDiskSums(ids)
+		b.Disks.Uptime = uptime
+	}
+	b.VMs = unpackVMs(ids, earlier.VMs)
+	b.Disks.VMs = unpackDiskSums(sums, b.VMs, earlier.Disks.VMs)
 	return b, nil
 }
 

@@ -34,6 +34,7 @@ const (
 	opStat  op = "stat"
 
 	opIdentify op = "identify"
+	opImages   op = "images"
 )
 
 type request struct {
@@ -42,7 +43,8 @@ type request struct {
 	Host   haven.HostID   `json:"host,omitempty"`   // of a write or a pill; the record follows
 	Writer Writer         `json:"writer,omitempty"` // of a write
 	Slot   uint16         `json:"slot,omitempty"`   // of a write
-	Path   string         `json:"path,omitempty"`   // of a probe, a stat or an identify
+	Path   string         `json:"path,omitempty"`   // of an operation on a file
+	Format string         `json:"format,omitempty"` // of an image
 	Hosts  []haven.HostID `json:"hosts,omitempty"`  // of a read; none for all
 	Init   *InitOptions   `json:"init,omitempty"`
 	// Within is what is left of the deadline.
@@ -62,6 +64,7 @@ type response struct {
 	Probe    *Probe       `json:"probe,omitempty"`
 	Attr     *FileAttr    `json:"attr,omitempty"`
 	FileID   string       `json:"file_id,omitempty"`
+	Images   ImageChain   `json:"images,omitzero"`
 
 	records []byte
 }

@@ -191,7 +191,7 @@ func (e *Executor) save(next JournalState) error {
 // answer is on disk before it is given; an error means that nothing is known to
 // be on disk, and the master asks again.
 func (e *Executor) Accept(o haven.Order, xml []byte) (haven.OrderReport, error) {
-	return e.AcceptWith(o, xml, plainStart{cfg: &e.cfg, vm: o.VM, xml: xml})
+	return e.AcceptWith(o, xml, e.PlainStarter(o, xml))
 }
 
 // AcceptWith is Accept for an order that the given Starter prepares and starts.
@@ -275,7 +275,7 @@ func (e *Executor) hand(id haven.OrderID, xml []byte, s Starter) {
 func (e *Executor) report(r OrderRecord) haven.OrderReport {
 	return haven.OrderReport{
 		Boot: e.cfg.Boot, State: e.cfg.State, Order: r.Order.ID, VM: r.Order.VM, Epoch: r.Order.Epoch,
-		Status: r.Status, Detail: r.Detail, Locked: r.Locked, Adapted: r.Adapted,
+		Status: r.Status, Detail: r.Detail, Locked: r.Locked, Adapted: r.Adapted, Superseded: r.Superseded,
 	}
 }
 

@@ -41,6 +41,8 @@ type OrderRecord struct {
 	// Adapted is as in haven.OrderReport.
 	Adapted bool `json:"adapted,omitempty"`
 	Locked  bool `json:"locked,omitempty"`
+	// Superseded is as in haven.OrderReport.
+	Superseded bool `json:"superseded,omitempty"`
 	// Tried is on disk before the VM manager is called: a crash after it leaves
 	// the outcome unknown.
 	Tried bool `json:"tried,omitempty"`

@@ -124,7 +124,7 @@ func (e *Executor) perform(ctx context.Context, w work) {
 	called := r.Tried
 	if !called {
 		if err := w.starter.Prepare(ctx); err != nil {
-			if ctx.Err() == nil {
+			if r.Superseded = errors.Is(err, ErrSuperseded); ctx.Err() == nil {
 				e.settle(r, haven.OrderRefused, err.Error())
 			}
 			return

@@ -20,6 +20,14 @@ type Starter interface {
 	Start(ctx context.Context) (outcome Outcome, notes []string, err error)
 }
 
+// ErrSuperseded is wrapped by a Starter that has found newer images than the definition names.
+var ErrSuperseded = errors.New("a disk seems to be superseded")
+
+// PlainStarter returns the Starter that Accept uses.
+func (e *Executor) PlainStarter(o haven.Order, xml []byte) Starter {
+	return plainStart{cfg: &e.cfg, vm: o.VM, xml: xml}
+}
+
 // plainStart checks that the disks are readable, and starts the definition as it is.
 type plainStart struct {
 	cfg *ExecutorConfig

@@ -135,7 +135,7 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 		return err
 	}
 	live := config.NewLive(cfg)
-	beats, err := helper.NewBeats(live, host, boot, virt, storeset.ChildOpener([]string{"/proc/self/exe", storeChild}, cfg.Cluster), log)
+	beats, err := helper.NewBeats(live, host, boot, virt, service.Boottime, storeset.ChildOpener([]string{"/proc/self/exe", storeChild}, cfg.Cluster), log)
 	if err != nil || at.checkOnly {
 		return err
 	}

@@ -82,6 +82,8 @@ type Deps struct {
 	Firmware vms.Firmware
 	// Starts carries out orders; without it, a VM is started if its disks are readable.
 	Starts vms.Starts
+	// Revisions keeps VMs from starting with outdated disks. Optional.
+	Revisions vms.Revisions
 	// Disks reads the disks of other hosts' VMs. Optional.
 	Disks detect.Disks
 	// Stores are those to start with. OpenStore opens one that is added later; it is optional.

@@ -35,6 +35,7 @@ func (a *Agent) servePeers() {
 
 	p.Inventory.Serve = a.vms.Orders.ServeInventory
 	p.Definition.Serve = a.vms.Orders.ServeDefinition
+	p.Revise.Serve = a.vms.Orders.ServeRevise
 	p.Order.Serve = a.vms.Orders.ServeOrder
 	p.TakeOver.Serve = a.vms.Definitions.ServeTakeOver
 	p.Migrate.Serve = a.vms.Migrations.ServeMigrate

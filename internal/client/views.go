@@ -439,6 +439,10 @@ type Act struct {
 	// AcceptChangedDisks, of a retry, lets it start from other files on shared storage than
 	// those that it ran with.
 	AcceptChangedDisks bool `json:"accept_changed_disks,omitempty"`
+	// AcceptOldDisks, of a retry, lets it start from its recorded disks although it seems to have newer ones.
+	AcceptOldDisks bool `json:"accept_old_disks,omitempty"`
+	// DefinitionFrom, of a retry, names the host whose definition of the VM replaces the recorded one.
+	DefinitionFrom haven.HostID `json:"definition_from,omitempty"`
 	// Now, when disarming, stops what is under way as well.
 	Now bool `json:"now,omitempty"`
 	// Light, of blink, is for how many seconds the light blinks, up to LightMax; 0

@@ -25,6 +25,7 @@ type Inventories interface {
 type Beats struct {
 	config *config.Live
 	vms    Inventories
+	uptime func() time.Duration
 	stores *storeset.Set
 
 	settled atomic.Value // a string
@@ -39,14 +40,15 @@ type seen struct {
 	complete bool
 	inv      haven.Inventory
 	departed haven.Departures
+	disks    haven.DiskSums // of the latest complete inventory
 }
 
 // NewBeats prepares the writers, which follow the configuration.
 // Each start of a helper has a State of its own:
 // so it needs nothing on a disk, and its beats are never taken for those of a
 // helper before.
-func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, open storeset.Opener, log *slog.Logger) (*Beats, error) {
-	b := &Beats{config: live, vms: vms}
+func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, uptime func() time.Duration, open storeset.Opener, log *slog.Logger) (*Beats, error) {
+	b := &Beats{config: live, vms: vms, uptime: uptime}
 	state := haven.StateID(rand.Text())
 	stores, err := open.All(live.Current())
 	if err != nil {
@@ -119,13 +121,18 @@ func (b *Beats) watch(ctx context.Context, interval time.Duration) {
 func (b *Beats) look(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, max(b.interval(), time.Second))
 	defer cancel()
-	s := &seen{at: time.Now()}
+	last, uptime := cmp.Or(b.last.Load(), &seen{}), b.uptime()
+	s := &seen{at: time.Now(), disks: last.disks}
 	inv, err := b.vms.Poll(ctx)
-	if last := cmp.Or(b.last.Load(), &seen{}); last.complete && inv.Equal(last.inv) {
+	if last.complete && inv.Equal(last.inv) {
 		s.vms, s.complete, s.departed = last.vms, true, last.departed
+		s.disks.Uptime = uptime
 	} else {
 		s.vms, s.complete = present(inv)
 		s.departed = last.departed.After(last.inv, inv)
+		if inv.Complete {
+			s.disks = haven.DiskSums{Uptime: uptime, VMs: inv.DiskSums()}
+		}
 	}
 	s.inv, s.complete = inv, s.complete && err == nil
 	b.last.Store(s)
@@ -158,7 +165,7 @@ func (b *Beats) content() storagebeat.Beat {
 	if s := b.last.Load(); s != nil {
 		beat.Departed, beat.MayDepart = s.departed, s.departed.Misses(s.inv)
 		if time.Since(s.at) <= 2*b.interval() {
-			beat.VMs, beat.Complete = s.vms, s.complete
+			beat.VMs, beat.Complete, beat.Disks = s.vms, s.complete, s.disks
 		}
 	}
 	if b.leaving.Load() {

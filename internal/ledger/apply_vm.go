@@ -12,14 +12,11 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 	if err := s.present(c.Host, c.Boot); err != nil {
 		return err
 	}
-	if c.Definition.SHA == "" || len(c.Definition.GZ) == 0 || len(c.Definition.GZ) > MaxDefinitionBytes {
-		return reject("definition of VM %s has %d bytes and digest %q", c.VM, len(c.Definition.GZ), c.Definition.SHA)
+	if err := checkDefinition(c.VM, c.Definition, c.Facts); err != nil {
+		return err
 	}
 	if c.Passenger && !s.TakesPassengers() {
 		return reject("passengers came with level %d, in force is %d", passengerLevel, s.Level)
-	}
-	if err := CheckFacts(c.Facts); err != nil {
-		return reject("VM %s: %s", c.VM, err)
 	}
 	if s.Hosts[c.Host].HasStaleCopy(c.VM) {
 		return reject("host %s has only a stale copy of VM %s", c.Host, c.VM)
@@ -35,6 +32,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 			Desired: DesiredRunning, Phase: PhaseOwned, Owner: c.Host, OwnerBoot: c.Boot, Epoch: epoch, Passenger: c.Passenger,
 		}
 		s.factsRead(s.VMs[c.VM])
+		s.sourceRead(s.VMs[c.VM])
 		return nil
 	}
 	if vm.Phase != PhaseOwned || vm.Owner != c.Host || vm.OwnerBoot != c.Boot {
@@ -43,6 +41,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 	vm.Name, vm.MemoryMiB, vm.VCPUs, vm.Definition, vm.Facts = c.Name, c.MemoryMiB, c.VCPUs, c.Definition, c.Facts
 	vm.Passenger = vm.Passenger && c.Passenger
 	s.factsRead(vm)
+	s.sourceRead(vm)
 	if s.Claimable(vm) { // its host has handed over its start
 		vm.GaveUp, vm.Autostart = nil, c.Autostart
 	}
@@ -81,6 +80,7 @@ func (c ObserveVM) apply(s *State, _ Position) error {
 	}
 	if vm.Desired == DesiredStopped && c.Desired == DesiredRunning {
 		vm.Epoch++ // its user started it: a start has a new epoch
+		s.arrived(vm, vm.Facts.Source.StoredSHA)
 		s.firmwareAtManualStart(vm, c.Host)
 	}
 	if vm.Desired == DesiredRunning && c.Desired == DesiredStopped {
@@ -144,6 +144,7 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	s.runsOn(vm, c.Host)
 	s.markStale(vm, vm.Owner, c.Host)
 	vm.Phase, vm.Owner, vm.OwnerBoot, vm.Epoch = PhaseOwned, c.Host, c.Boot, c.Epoch+1
+	s.arrived(vm, "")
 	vm.Desired, vm.Migrating, vm.Freed, vm.Hold, vm.Incident, vm.Queued = DesiredRunning, false, nil, haven.Hold{}, "", time.Time{}
 	if !vm.Unclaimed() {
 		vm.GaveUp = nil
@@ -273,6 +274,8 @@ func (s *State) orderFits(vm *VM, o haven.Order, at Position) error {
 		return reject("VM %s is not started by Haven: its priority is off, or it is not to be protected", vm.ID)
 	case o.DefinitionSHA != vm.Definition.SHA:
 		return reject("order names another definition than the ledger's")
+	case vm.Revision.Blocks():
+		return reject("the definition of VM %s is outdated", vm.ID)
 	}
 	return nil
 }
@@ -314,6 +317,7 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 		s.firmwareAtOrderedStart(vm, c.Host)
 		s.runsOn(vm, c.Host)
 		s.restartedOn(vm, c.Host)
+		s.arrived(vm, vm.Definition.SHA)
 		vm.endOutage(c.Host, c.At)
 		vm.Phase, vm.Freed, vm.Hold, vm.Incident, vm.Queued = PhaseOwned, nil, haven.Hold{}, "", time.Time{}
 	case haven.OrderRefused, haven.OrderFailed:
@@ -324,7 +328,9 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 			by = FreedByFailure
 		}
 		vm.free(Freed{By: by, Host: c.Host, Boot: r.Boot, At: c.At, Detail: r.Detail})
-		vm.tried(hold, a)
+		if vm.tried(hold, a); r.Superseded {
+			vm.Revision.Superseded, vm.Hold = r.Detail, haven.Hold{} // The master sets and announces its hold.
+		}
 	case haven.OrderNone, haven.OrderAccepted, haven.OrderUnknown:
 	}
 	return nil

@@ -75,6 +75,9 @@ type RetryVM struct {
 	AcceptFirmwareLoss bool `json:"accept_firmware_loss,omitempty" level:"3"`
 	// AcceptChangedDisks sets [VM.ChangedDisksAccepted].
 	AcceptChangedDisks bool `json:"accept_changed_disks,omitempty" level:"3"`
+	// AcceptOldDisks sets [VMRevision.OldAccepted], and DefinitionFrom sets [VMRevision.From].
+	AcceptOldDisks bool         `json:"accept_old_disks,omitempty" level:"4"`
+	DefinitionFrom haven.HostID `json:"definition_from,omitempty" level:"4"`
 }
 
 // StartVM is an operator's word that a VM which its user stopped is to run again, though
@@ -161,6 +164,9 @@ func (c RetryVM) apply(s *State, _ Position) error {
 	vm.forgive()
 	vm.FirmwareLossAccepted = vm.FirmwareLossAccepted || c.AcceptFirmwareLoss
 	vm.ChangedDisksAccepted = vm.ChangedDisksAccepted || c.AcceptChangedDisks
+	if vm.Facts.Source.DiskSum != 0 {
+		vm.Revision.OldAccepted, vm.Revision.From = vm.Revision.OldAccepted || c.AcceptOldDisks, c.DefinitionFrom
+	}
 	if in := s.Incidents[vm.Incident]; in != nil && in.Open() {
 		s.note(in, Entry{At: c.At, What: fmt.Sprintf("%s has %s tried again", c.By, vm.Name)})
 	}
@@ -208,7 +214,8 @@ func (s *State) waiting(id haven.VMID, epoch haven.Epoch) (*VM, error) {
 // known, so that other hosts come first.
 func (vm *VM) forgive() {
 	vm.Forgiven, vm.GaveUp = vm.Epoch, nil
-	if betweenTries(vm.Hold) || vm.Hold.Reason == haven.HoldNeedsOperator {
+	vm.Revision.Superseded = "" // The next target looks again.
+	if betweenTries(vm.Hold) || vm.Hold.Reason == haven.HoldNeedsOperator || vm.Hold.Reason == haven.HoldOutdated {
 		vm.Hold = haven.Hold{}
 	}
 }

@@ -47,6 +47,8 @@ func everyCommand() []Command {
 		DiscardFirmware{VM: vm1, N: 1},
 		ResealFirmware{VM: vm1, Checksum: "sum", Copy: FirmwareCopy{Digest: "d1", KeyID: "k", Data: []byte("sealed")}},
 		ClearStale{VM: vm1, Host: "a", Epoch: 3},
+		noteDisks(2, 20),
+		revise(2, "b"),
 		SetGuests{Host: "a", Boot: "a1", Guests: []Guest{{VM: vm1, SHA: "sha", Disks: []GuestDisk{{Path: "/srv/a", Layer: true, Blind: "why"}}}}},
 		ForgetVM{VM: vm1, Epoch: 3},
 		SetWish{VM: vm1, Protect: ProtectYes, Set: haven.Policy{Priority: haven.PriorityHigh, AllowedHosts: []haven.HostID{}}, Clear: []string{"groups"}, By: "op", At: stamp},

@@ -414,6 +414,10 @@ func decodeAboutVM(e envelope) (Command, error) {
 		return body[ResealFirmware](e)
 	case "clear-stale":
 		return body[ClearStale](e)
+	case "note-disks":
+		return body[NoteDisks](e)
+	case "revise-vm":
+		return body[ReviseVM](e)
 	case "set-guests":
 		return body[SetGuests](e)
 	case "set-wish":

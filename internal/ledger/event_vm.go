@@ -155,6 +155,12 @@ func (c GiveUpVM) tell(s *State) []Event {
 }
 
 func (c RetryVM) tell(s *State) []Event {
+	switch {
+	case c.DefinitionFrom != "":
+		return acted(c.At, "", c.VM, "", "%s asked to start %s from its definition on %s", c.By, s.nameOf(c.VM), c.DefinitionFrom)
+	case c.AcceptOldDisks:
+		return acted(c.At, "", c.VM, "", "%s allowed %s to start from its recorded disks although it may have newer ones", c.By, s.nameOf(c.VM))
+	}
 	if vm := s.VMs[c.VM]; vm == nil || vm.Forgiven >= vm.Epoch && vm.GaveUp == nil {
 		return nil
 	}

@@ -23,6 +23,12 @@ func CheckFacts(f haven.VMFacts) error {
 	for _, disk := range f.Needs.Writes {
 		n += len(disk.Name) + len(disk.ID) + 32
 	}
+	for _, d := range f.Source.LiveOnly {
+		n += len(d.Target) + len(d.Image) + 24
+	}
+	for _, image := range f.Source.Unused {
+		n += len(image.Path) + 42
+	}
 	for _, o := range f.Obstacles {
 		n += len(o.Reason) + len(o.Device) + len(o.Why) + 40
 	}

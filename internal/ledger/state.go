@@ -189,6 +189,8 @@ type VM struct {
 	Definition Definition `json:"definition"`
 	// Facts are what the definition tells.
 	Facts haven.VMFacts `json:"facts,omitzero"`
+	// Revision tells whether the definition is still the newest.
+	Revision VMRevision `json:"revision,omitzero" level:"4"`
 	// Passenger says that the VM is not protected: it is here for as long as planned work
 	// moves it or shuts it down, and nobody starts it.
 	Passenger bool `json:"passenger,omitempty" level:"2"`

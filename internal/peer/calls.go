@@ -51,6 +51,7 @@ type Calls struct {
 	// The master to a host. A migration's source also calls FinishMigration.
 	Inventory       *Endpoint[uint64, haven.Inventory]
 	Definition      *Endpoint[haven.VMID, DefinitionAnswer]
+	Revise          *Endpoint[ReviseRequest, ReviseAnswer]
 	Order           *Endpoint[OrderRequest, haven.OrderReport]
 	TakeOver        *Endpoint[TakeOverRequest, TakeOverAnswer]
 	Migrate         *Endpoint[MigrateRequest, haven.MigrationReport]
@@ -109,6 +110,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 
 	c.Inventory = add[uint64, haven.Inventory](c, "GET "+PathInventory, 0, MaxInventoryBytes, decodeGeneration)
 	c.Definition = add[haven.VMID, DefinitionAnswer](c, "GET "+PathDefinition, 0, MaxOrderBytes, decodeVM)
+	c.Revise = add[ReviseRequest, ReviseAnswer](c, "POST "+PathRevise, MaxOrderBytes, MaxOrderBytes, strict)
 	c.Order = add[OrderRequest, haven.OrderReport](c, "POST "+PathOrders, MaxOrderBytes, small, strict)
 	c.TakeOver = add[TakeOverRequest, TakeOverAnswer](c, "POST "+PathTakeOver, small, large, strict)
 	c.Migrate = add[MigrateRequest, haven.MigrationReport](c, "POST "+PathMigrate, small, large, strict)

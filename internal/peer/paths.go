@@ -36,6 +36,7 @@ const (
 	PathTakeOver     = "/v1/agent/take-over"
 	PathDisks        = "/v1/agent/disks"         // are a suspect's VMs writing?
 	PathExamine      = "/v1/agent/examine"       // can this host read these disks?
+	PathRevise       = "/v1/agent/revise"        // is there a newer definition of this VM?
 	PathNeeds        = "/v1/agent/needs"         // which needs does this host meet?
 	PathFirmwareRead = "/v1/agent/firmware/read" // read a VM's firmware state
 	PathStop         = "/v1/agent/stop"          // stop a VM and prove that it is gone

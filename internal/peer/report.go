@@ -78,6 +78,8 @@ type Report struct {
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest mark of the agent's own copy of the ledger.
 	Ledger LedgerMark `json:"ledger,omitzero"`
+	// DiskSums are those of the hosts that the master asked to watch.
+	DiskSums []DiskSums `json:"disk_sums,omitempty"`
 }
 
 // LedgerMark is the fingerprint of one copy of the ledger, as it was before one log

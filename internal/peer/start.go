@@ -34,6 +34,8 @@ type StartDetails struct {
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 	// AcceptDisks is an operator's permission to start from other files, if they are on shared storage.
 	AcceptDisks bool `json:"accept_disks,omitempty"`
+	// CheckDisks is set from ledger level 4 on, unless an operator has accepted old disks.
+	CheckDisks *DiskCheck `json:"check_disks,omitempty" level:"4"`
 }
 
 // FirmwareUpdate is a VM's encrypted firmware state, or the reason why it cannot be read.

@@ -74,6 +74,7 @@ var holds = map[string]holdWords{
 	haven.HoldDiskInUse:      {"another VM writes to its disk", "Stop the other VM, or detach the disk from it. For the command, run: haven status", false},
 	haven.HoldStartFailed:    {"the VM did not start", "Haven tries again by itself. To try now, run: haven vm retry {vm}", false},
 	haven.HoldLocked:         {"the VM's disks are locked", "Wait for the lock to expire. On NFSv3 it lasts until the failed host boots or a lock_release step frees it. " + seeVM, false},
+	haven.HoldOutdated:       {"the VM may have newer disks than Haven knows", "Bring its last host back, or give Haven the right definition. " + seeVM, false},
 	haven.HoldStartAfter:     {"waiting for other VMs to start", "Wait: it starts when they are ready or their timeout ends.", false},
 	haven.HoldNeedsOperator:  {"Haven cannot go on without an operator", "For the cause and the next step, run: haven status", false},
 	haven.HoldGeneration:     {"not all hosts have reported since the ledger was restored", "Start them. For one that runs no VMs, run: haven host release HOST --by NAME", false},

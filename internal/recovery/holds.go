@@ -177,6 +177,8 @@ func Releases(reason string) string {
 		return "'virsh destroy' of the paused copy; never 'virsh resume'"
 	case haven.HoldNeedsOperator:
 		return "an operator; for a VM 'haven vm retry', or a host that joins"
+	case haven.HoldOutdated:
+		return "the newer definition from its last host, or 'haven vm retry' with --definition-from or --accept-old-disks"
 	case haven.HoldStartFailed:
 		return "a start that succeeds; it is tried again by itself, and at once with 'haven vm retry'"
 	case haven.HoldLocked:

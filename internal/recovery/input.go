@@ -17,6 +17,8 @@ type Input struct {
 	// Unjudged are the hosts of a cloud manager that the detector has no result for, and so no view.
 	Unjudged []haven.HostID
 	Done     []Done // acts that ended since the last step
+	// DiskSums has the newest disk checksums in the heartbeats of hosts that are not healthy.
+	DiskSums map[HostBoot]haven.DiskSums
 }
 
 // HostView is what the master knows of a host right now.

@@ -54,6 +54,11 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 			Host: from, Incident: vm.Incident, Why: "Haven has stopped trying to start it: " + plain.Clause(vm.GaveUp.Why, nil) + ".",
 			Step: StepRetry, Advice: "Fix the cause, then run", Command: "haven vm retry " + shellWord(vm.Name),
 		}, true
+	case haven.HoldOutdated:
+		return Intervention{
+			Host: vm.Revision.Seen.Host, Incident: vm.Incident, Why: "It may have newer disks than its recorded definition, so a start could lose data.",
+			Step: StepInspect, Advice: "To see how to go on, run", Command: "haven vms " + shellWord(vm.Name),
+		}, true
 	case haven.HoldGeneration:
 		for _, host := range s.AwaitedHosts() {
 			return Intervention{

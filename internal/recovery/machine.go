@@ -38,6 +38,7 @@ type Machine struct {
 
 	// VMs.
 	protection *protector
+	revisions  *reviser
 	monitor    *vmMonitor
 	remedies   *remediator
 	restarts   *restarter
@@ -63,7 +64,8 @@ func New(cfg Config) *Machine {
 	m.incidents = newIncidentHandler(sc, m.inventories, m.fencing, m.responses, m.shutdowns)
 	m.protection = newProtector(sc, m.inventories, m.locations, m.migrations)
 	m.monitor = newVMMonitor(sc, m.inventories, m.locations, m.responses, m.remedies, m.shutdowns)
-	m.restarts = newRestarter(sc, m.inventories, m.locations, m.placement, m.migrations)
+	m.revisions = newReviser(sc, m.inventories)
+	m.restarts = newRestarter(sc, m.inventories, m.revisions, m.locations, m.placement, m.migrations)
 	m.restarts.disks = &diskGuard{stepContext: sc, inventories: m.inventories, writers: m.writers}
 	return m
 }
@@ -94,6 +96,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.incidents.settleAll(s)
 	m.protection.dropManaged(s)
 	m.protection.step(s)
+	m.revisions.step(s)
 	m.locations.findCopies(s)
 	m.writers.step(s)
 	for _, id := range m.vmIDs {
@@ -159,6 +162,10 @@ func (m *Machine) handleDone(s *ledger.State, d Done) {
 		m.restarts.sendDone(s, act, d)
 	case Fetch:
 		m.protection.fetchDone(s, act, d)
+	case Revise:
+		if mine {
+			m.revisions.reviseDone(s, act, d)
+		}
 	case TakeOver:
 		m.protection.takeOverDone(act, d)
 	case Stop:
@@ -201,6 +208,7 @@ func (m *Machine) prune(s *ledger.State) {
 	m.cuts.pruneHosts(s)
 	m.responses.pruneStops()
 	m.protection.pruneFetches()
+	m.revisions.pruneResults(s)
 	m.migrations.pruneMigrations(s)
 }
 

@@ -122,7 +122,7 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 		return false
 	}
 	claim := s.Claimable(vm) && info.State == haven.VMRunning
-	return vm.Definition.SHA != info.DefinitionSHA || unread(vm) || claim || pr.promoted(s, vm, info) ||
+	return vm.Definition.SHA != info.DefinitionSHA || unread(vm) || claim || pr.promoted(s, vm, info) || sourceChanged(s, vm, info) ||
 		mayListNeeds(vm, info) && (needsOutdated(s, vm) || pr.doubtsNeeds(vm) || lacksWrites(s, vm, pr.latest(host)))
 }
 
@@ -203,6 +203,10 @@ func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo
 	if vm := s.VMs[info.ID]; vm != nil && needsOutdated(s, vm) {
 		tried, again = fmt.Sprintf("%s/%d", tried, vm.Epoch), min(again, needsAgain)
 	}
+	if vm := s.VMs[info.ID]; vm != nil && sourceChanged(s, vm, info) {
+		// A backup tool can take a VM back to the same disks within seconds.
+		tried, again = fmt.Sprintf("%s/%s/%d/%d", tried, info.SourceSHA, vm.Epoch, vm.Revision.Seen.Uptime), fetchAgain
+	}
 	if at, ok := pr.lastFetch[tried]; ok && pr.now.Sub(at) < again || !pr.begin(act) {
 		return false
 	}
@@ -234,7 +238,8 @@ func (pr *protector) fetchDone(s *ledger.State, act Fetch, d Done) {
 		return // its name and size are those of another definition
 	case vm == nil && !enters, vm != nil && lostLiveChanges(vm, d.Info):
 		return
-	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !needsNews(s, vm, d) && !s.Claimable(vm) && !pr.promoted(s, vm, d.Info):
+	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !needsNews(s, vm, d) && !sourceChanged(s, vm, d.Info) &&
+		!s.Claimable(vm) && !pr.promoted(s, vm, d.Info):
 		return // nothing new
 	case vm != nil:
 		passenger = passenger && vm.Passenger

@@ -18,6 +18,7 @@ import (
 type restarter struct {
 	*stepContext
 	inventories *inventoryCache
+	revisions   *reviser
 	locations   *vmLocator
 	placement   *placer
 	migrations  *migrator
@@ -27,12 +28,13 @@ type restarter struct {
 }
 
 func newRestarter(
-	sc *stepContext, inventories *inventoryCache, locations *vmLocator,
+	sc *stepContext, inventories *inventoryCache, revisions *reviser, locations *vmLocator,
 	placement *placer, migrations *migrator,
 ) *restarter {
 	return &restarter{
 		stepContext: sc,
 		inventories: inventories,
+		revisions:   revisions,
 		locations:   locations,
 		placement:   placement,
 		migrations:  migrations,
@@ -257,7 +259,7 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	case len(said.present) == 1:
 		rs.locations.adopt(s, vm, said, "already")
 		return presence{}, false
-	case len(said.present) > 1, rs.locations.mayBeOutside(vm):
+	case len(said.present) > 1, rs.locations.mayBeOutside(vm), !rs.revisions.current(vm):
 		return presence{}, false
 	}
 	return said, true

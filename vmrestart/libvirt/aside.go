@@ -116,8 +116,7 @@ func keepDefinition(dir, name string, id haven.VMID, xml []byte) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("keep definition: %w", err)
 	}
-	path := filepath.Join(dir, fmt.Sprintf("%s-%s-%s.xml", fileName(name), id, DefinitionSHA(xml)[:12]))
-	if err := keepFile(path, xml); err != nil {
+	if err := keepFile(definitionFile(dir, name, id, xml), xml); err != nil {
 		return fmt.Errorf("keep definition: %w", err)
 	}
 	return errors.Join(blockio.SyncDir(dir), blockio.SyncDir(filepath.Dir(dir))) // dir itself may be new.

@@ -39,6 +39,8 @@ type Options struct {
 	// begins and when a device or a disk's image changes, so that a domain needs no
 	// question while its file stays the same.
 	StateDir string
+	// LogDir is where libvirt keeps each domain's log; empty means /var/log/libvirt/qemu.
+	LogDir string
 	// Starts is how many control calls may be in libvirtd at once, at most MostStarts;
 	// 0 means 4.
 	Starts int
@@ -87,6 +89,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.StateDir == "" {
 		o.StateDir = "/run/libvirt/qemu"
+	}
+	if o.LogDir == "" {
+		o.LogDir = "/var/log/libvirt/qemu"
 	}
 	if o.Starts <= 0 {
 		o.Starts = 4

@@ -31,6 +31,10 @@ type definition struct {
 	memory uint64
 	vcpus  int
 	policy bool // it has a haven element
+	// disks, source and persistent are as in haven.VMInfo.
+	disks      haven.DiskSum
+	source     string
+	persistent bool
 	// manager is its cloud manager if the domain is transient.
 	manager haven.Manager
 	from    int // Client.defsFrom when it was read
@@ -134,6 +138,7 @@ func (c *Client) domains(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, er
 		if !found {
 			continue
 		}
+		c.recallStopReason(&vm)
 		var file stateFile
 		if d.ID != -1 {
 			file = c.stateFile(d.Name)
@@ -343,23 +348,28 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 	if showsChanges(stored) && (d.ID == -1 || showsChanges(state.modified)) {
 		age *= storedLonger
 	}
-	if !ok || def.from != from || !def.stored.Equal(stored) || def.run != d.ID || def.state != state || time.Since(def.read) > age {
-		xml, err := currentDefinition(l, d)
+	if !ok || def.from != from || def.persistent != vm.Persistent || !def.stored.Equal(stored) || def.run != d.ID || def.state != state || time.Since(def.read) > age {
+		source, err := readSource(l, d, vm.Persistent)
 		if err != nil && !fromLibvirt(err) && !errors.Is(err, ErrFailed) {
 			return fmt.Errorf("read definition of %s: %w", d.Name, err)
 		}
 		if err != nil {
 			return nil // The empty checksum says so.
 		}
-		if sha := DefinitionSHA([]byte(xml)); sha != def.sha {
-			def = c.parseDefinition(vm, sha, []byte(xml))
+		if sha := DefinitionSHA(source.XML); sha != def.sha {
+			def = c.parseDefinition(vm, sha, source.XML)
+			if drives, err := Drives(source.XML); err == nil {
+				def.disks = DiskSum(drives)
+			}
 		}
+		def.source, def.persistent = source.SHA, vm.Persistent
 		def.from, def.read, def.stored, def.run, def.state = from, time.Now(), stored, d.ID, state
 		c.mu.Lock()
 		c.defs[d.UUID] = def
 		c.mu.Unlock()
 	}
 	vm.DefinitionSHA, vm.MemoryMiB, vm.VCPUs, vm.HasPolicy = def.sha, def.memory, def.vcpus, def.policy
+	vm.DiskSum, vm.SourceSHA = def.disks, def.source
 	if def.manager != haven.ManagerCloudStack || !vm.Persistent {
 		vm.Manager = def.manager
 	}
@@ -417,17 +427,11 @@ func DefinitionSHA(xml []byte) string {
 // one, exactly as libvirt gives it, but for an active VM with the disks that it runs with
 // and with its hot-plugged devices. It holds the VM's console passwords, if it has any.
 func (c *Client) Definition(ctx context.Context, id haven.VMID) ([]byte, error) {
-	xml, err := call(ctx, c.probe, "read definition of "+string(id), func(_ context.Context, l *lv.Libvirt) (string, error) {
-		d, err := lookup(l, id)
-		if err != nil {
-			return "", err
-		}
-		return currentDefinition(l, d)
-	})
+	source, err := c.Source(ctx, id)
 	if err != nil {
-		return nil, failed("read definition", err)
+		return nil, err
 	}
-	return []byte(xml), nil
+	return source.XML, nil
 }
 
 // Gone says whether the VM is gone from this host (P1): Yes when libvirt says

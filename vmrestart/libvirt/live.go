@@ -13,26 +13,6 @@ import (
 // out what holds for this process only: aliases, allocated ports, tap names, block jobs.
 const liveFlags = lv.DomainXMLSecure | lv.DomainXMLMigratable
 
-// currentDefinition reads the definition with which a domain is to be restarted.
-//
-// It treats transient domains like persistent ones: after an undefine, libvirt goes on
-// returning the removed definition as the inactive one, whatever happens to the disks.
-func currentDefinition(l *lv.Libvirt, d lv.Domain) (string, error) {
-	stored, err := l.DomainGetXMLDesc(d, definitionFlags)
-	if err != nil || d.ID == -1 {
-		return stored, err
-	}
-	live, err := l.DomainGetXMLDesc(d, liveFlags)
-	if err != nil {
-		return "", err
-	}
-	merged, err := followLive(stored, live)
-	if err != nil {
-		return "", &Error{Op: "compare the live and the stored definition of " + d.Name, Kind: ErrFailed, Err: err}
-	}
-	return merged, nil
-}
-
 // followLive returns the stored definition with the disks of the live one, and with the
 // other devices that only the live one has. If there is no such difference, it returns
 // stored as it is.
@@ -40,19 +20,14 @@ func followLive(stored, live string) (string, error) {
 	if stored == live {
 		return stored, nil
 	}
-	var m liveMerge
-	var err error
-	if m.stored, err = newSplicer(stored); err != nil {
+	m, err := newLiveMerge(stored, live)
+	if err != nil {
 		return "", err
 	}
-	if m.live, err = newSplicer(live); err != nil {
-		return "", err
-	}
-	m.have, m.running = m.stored.root.child("devices"), m.live.root.child("devices")
 	if m.have == nil || m.running == nil {
 		return stored, nil
 	}
-	attached := m.followDisks()
+	attached := m.followDisks(func(*xmlNode) bool { return true })
 	m.add(append(attached, m.fittingMemory(hotPlugged(m.have, m.running))...))
 	return m.stored.result(), nil
 }
@@ -64,15 +39,27 @@ type liveMerge struct {
 	detached      []*xmlNode // disks removed from the stored definition
 }
 
-// followDisks updates and removes stored disks. It returns the live disks that the stored
-// definition lacks.
-func (m *liveMerge) followDisks() []*xmlNode {
+func newLiveMerge(stored, live string) (m liveMerge, err error) {
+	if m.stored, err = newSplicer(stored); err != nil {
+		return m, err
+	}
+	if m.live, err = newSplicer(live); err != nil {
+		return m, err
+	}
+	m.have, m.running = m.stored.root.child("devices"), m.live.root.child("devices")
+	return m, nil
+}
+
+// followDisks updates and removes the selected stored disks. It returns the selected live disks that
+// the stored definition lacks.
+func (m *liveMerge) followDisks(selected func(disk *xmlNode) bool) []*xmlNode {
+	skip := func(disk *xmlNode) bool { return !selected(disk) }
 	slot := func(disk *xmlNode) [3]string {
 		target := disk.child("target")
 		return [3]string{disk.attr("device"), target.attr("bus"), target.attr("dev")}
 	}
-	attached := m.running.all("disk")
-	for _, disk := range m.have.all("disk") {
+	attached := slices.DeleteFunc(m.running.all("disk"), skip)
+	for _, disk := range slices.DeleteFunc(m.have.all("disk"), skip) {
 		i := slices.IndexFunc(attached, func(live *xmlNode) bool { return slot(live) == slot(disk) })
 		if i < 0 {
 			m.stored.remove(disk)

@@ -18,7 +18,8 @@ import (
 // StartOptions are what a start may do besides.
 type StartOptions struct {
 	// AsideDir is where a managed-save image is put, so that the VM boots; it is
-	// kept, see SetAside. Empty: such a VM is not started.
+	// kept, see SetAside. Empty: such a VM is not started. A definition that the start
+	// replaces is saved there too.
 	AsideDir string
 }
 
@@ -52,11 +53,11 @@ func (c *Client) Keep(ctx context.Context, id haven.VMID) error {
 		if err != nil || lasting != 0 {
 			return err
 		}
-		xml, err := currentDefinition(l, d)
+		source, err := readSource(l, d, false)
 		if err != nil || !send() {
 			return err
 		}
-		_, err = l.DomainDefineXMLFlags(xml, 0)
+		_, err = l.DomainDefineXMLFlags(string(source.XML), 0)
 		return err
 	})
 	return changed(op, sent, err)
@@ -160,7 +161,7 @@ const startAttempts = 5
 // start is the part of a start that runs on the connection. From send on its
 // outcome is unknown until libvirt has answered.
 func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string, o StartOptions, a *Adaptation, send func() bool) ([]string, error) {
-	d, err := prepare(ctx, l, p.ID, xml)
+	d, err := prepare(ctx, l, p.ID, xml, o.AsideDir)
 	if err != nil {
 		return nil, err
 	}
@@ -287,8 +288,8 @@ func (c *Client) keepSaved(ctx context.Context, p Parsed, dir string) error {
 }
 
 // prepare makes sure that the host has this definition, and that the VM is not
-// active.
-func prepare(ctx context.Context, l *lv.Libvirt, id haven.VMID, xml string) (lv.Domain, error) {
+// active. It saves the definition that it replaces in dir.
+func prepare(ctx context.Context, l *lv.Libvirt, id haven.VMID, xml, dir string) (lv.Domain, error) {
 	d, err := lookup(l, id)
 	if err != nil && !lv.IsNotFound(err) {
 		return d, err
@@ -301,8 +302,14 @@ func prepare(ctx context.Context, l *lv.Libvirt, id haven.VMID, xml string) (lv.
 		if active != 0 {
 			return d, &Error{Op: "start VM", Kind: ErrAlreadyRunning}
 		}
-		if old, err := l.DomainGetXMLDesc(d, definitionFlags); err == nil && old == xml {
-			return d, nil
+		old, err := l.DomainGetXMLDesc(d, definitionFlags)
+		if err != nil || old == xml {
+			return d, err
+		}
+		if dir != "" {
+			if err := keepDefinition(dir, d.Name, id, []byte(old)); err != nil {
+				return d, &Error{Op: "start VM", Kind: ErrFailed, Err: err}
+			}
 		}
 	}
 	if ctx.Err() != nil {

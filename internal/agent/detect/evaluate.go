@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/plain"
@@ -40,6 +41,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 		j.Hosts[h.Host] = i
 		if h.Suspected || h.Verdict != haven.VerdictHealthy {
 			j.troubled = append(j.troubled, h.Host)
+			j.DiskSums = append(j.DiskSums, heartbeat.DiskSums(snaps, h.Host)...)
 		}
 		if h.Changed {
 			lp.d.Log.Info("verdict", "host", h.Host, "verdict", h.Verdict, "was", h.Was, "why", plain.Clause(h.Why, nil))

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -46,6 +47,8 @@ type Result struct {
 	Departed map[haven.HostID][]recovery.Departed
 	// Stored holds the last heartbeats of troubled hosts. Master only.
 	Stored map[haven.HostID]recovery.StoredBeats
+	// DiskSums has the disk checksums in the heartbeats of troubled hosts.
+	DiskSums []peer.DiskSums
 	// Watchdogs holds each host's countdown for the master term in Leadership.
 	Leadership *consensus.Leadership
 	Watchdogs  map[haven.HostID]fencing.TimeCount

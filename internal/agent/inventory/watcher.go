@@ -47,6 +47,8 @@ type Watcher struct {
 	changed chan struct{}
 	runs    map[haven.VMID]time.Time // when each VM was first seen running
 	left    haven.Departures
+	sums    map[haven.VMID]haven.DiskSum // of the latest complete inventory
+	sumsAt  time.Time                    // when its read started
 }
 
 // NewWatcher returns a watcher whose inventory is incomplete until the first read. On a witness hyp is
@@ -126,7 +128,13 @@ func (w *Watcher) Set(inv haven.Inventory, begun time.Time) {
 		return // an older read that finished late
 	}
 	w.begun, w.load, w.loadWhy = begun, load, why
+	if inv.Complete {
+		w.sumsAt = begun
+	}
 	if !inv.Equal(w.latest) {
+		if inv.Complete {
+			w.sums = inv.DiskSums()
+		}
 		w.trackRunning(inv, begun)
 		w.left = w.left.After(w.latest, inv)
 		w.latest, w.sha = inv, evidence.Fingerprint(inv)
@@ -212,4 +220,14 @@ func (w *Watcher) Departed() (haven.Departures, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.left, w.left.Misses(w.latest)
+}
+
+// DiskSums returns the disk checksums for the heartbeat, given the host's present uptime.
+func (w *Watcher) DiskSums(uptime time.Duration) haven.DiskSums {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.sumsAt.IsZero() {
+		return haven.DiskSums{}
+	}
+	return haven.DiskSums{Uptime: uptime - time.Since(w.sumsAt), VMs: w.sums}
 }

@@ -55,6 +55,8 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 		defer cancel()
 		ac.FetchDefinition(ctx, act, &d)
 		ac.ProtectErrors.note(act.VM, d.Err)
+	case recovery.Revise:
+		d.Err = ac.revise(ctx, m, act, &d)
 	case recovery.TakeOver:
 		ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 		defer cancel()

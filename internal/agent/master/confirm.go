@@ -54,6 +54,8 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 		case s.Disarm != nil && s.Disarm.Now:
 			// A disarm without "now" only prevents new orders.
 			ans.Why = "recovery is disarmed by " + s.Disarm.By
+		case vm.Revision.Blocks():
+			ans.Why = "the VM has newer disks than this order names"
 		case elsewhere != "":
 			ans.Why = fmt.Sprintf("it runs on %s: somebody started it there", elsewhere)
 		default:

@@ -55,6 +55,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		}
 		in.Hosts[h.Host] = v
 	}
+	in.DiskSums = newestDiskSums(j.DiskSums, reports)
 	cfg := rn.d.Config.Current()
 	for id := range cfg.Hosts {
 		if _, judged := in.Hosts[id]; !judged && cfg.PlatformName(id) != "" {

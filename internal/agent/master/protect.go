@@ -18,10 +18,16 @@ func (ac *Actions) FetchDefinition(ctx context.Context, act recovery.Fetch, d *r
 		d.Err = err
 		return
 	}
+	d.Err = ac.takeDefinition(answer, d)
+}
+
+// takeDefinition puts a host's answer into d, unless the ledger could not keep it.
+func (ac *Actions) takeDefinition(answer peer.DefinitionAnswer, d *recovery.Done) (err error) {
 	d.Info, d.Boot, d.Facts = answer.Info, answer.Boot, answer.Facts
-	if d.Err = ledger.CheckFacts(answer.Facts); d.Err == nil {
-		d.Definition, d.Err = ac.packer.Pack(answer.XML)
+	if err = ledger.CheckFacts(answer.Facts); err == nil {
+		d.Definition, err = ac.packer.Pack(answer.XML)
 	}
+	return err
 }
 
 // TakeOver asks a host to disable a VM's autostart, and returns the previous setting.

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // retryVM retries the start of a waiting VM now.
@@ -24,9 +25,40 @@ func (cm *Commands) retryVM(ctx context.Context, c *api.Call, q client.Act) erro
 	if err := cm.checkRetry(vm); err != nil {
 		return err
 	}
+	if err := cm.checkDefinitionFrom(ctx, vm, q.DefinitionFrom); err != nil {
+		return err
+	}
 	return cm.audit.commitOne(ctx, ledger.RetryVM{
 		VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now(), AcceptFirmwareLoss: q.AcceptFirmwareLoss, AcceptChangedDisks: q.AcceptChangedDisks,
+		AcceptOldDisks: q.AcceptOldDisks, DefinitionFrom: q.DefinitionFrom,
 	})
+}
+
+// checkDefinitionFrom refuses a host from which a VM's definition cannot be taken.
+func (cm *Commands) checkDefinitionFrom(ctx context.Context, vm client.VM, host haven.HostID) (err error) {
+	if host == "" {
+		return nil
+	}
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if s.Hosts[host] == nil {
+			err = api.Refused("there is no host %q; 'haven hosts' lists them", host)
+		} else if v := s.VMs[vm.VM]; v == nil || v.Facts.Source.DiskSum == 0 {
+			err = api.Refused("%s has not run since all hosts were upgraded, so its definition cannot be replaced; start it with virsh on %s", vm.Name, host)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+	defer cancel()
+	inv, err := cm.d.Peers.Inventory.Call(ctx, host, cm.d.Ledger.Generation())
+	if err != nil {
+		return api.Refused("cannot ask %s for its definition of %s: %v", host, vm.Name, err)
+	}
+	if info, _ := inv.Find(vm.VM); !info.Persistent {
+		return api.Refused("libvirt on %s has no definition of %s with the UUID %s; create it there with 'virsh define'", host, vm.Name, vm.VM)
+	}
+	return nil
 }
 
 // startVM starts a VM that its user had stopped before its host died.

@@ -179,6 +179,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep := &peer.Report{
 		Identity: rp.Identity(), Highest: rp.d.Executor.Highest(), Load: load, Orders: orders,
 		Observer: rp.d.Detector.ObserverView(snaps), Beats: rp.d.Heartbeats.BeatViews(snaps, rp.d.Heartbeats.Watched()), CertificateEnds: rp.d.Credentials.NotAfter().UTC(),
+		DiskSums: rp.d.Heartbeats.WatchedDiskSums(snaps),
 	}
 	rep.Removable = rp.Drained() && rp.d.SelfFence.Watchdog.Disarmed()
 	rep.Pace = rp.d.Transition.Pace()

@@ -10,9 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
@@ -22,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/agent/keyring"
 	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/vms/revision"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/netx"
@@ -85,7 +83,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 		return d, nil, fmt.Errorf("host %q is not in the hosts section of the configuration; add it, or set the name with --host", r.Host)
 	}
 	d = agent.Deps{
-		Config: cfg, Live: config.NewLive(cfg), Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: boottime,
+		Config: cfg, Live: config.NewLive(cfg), Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: service.Boottime,
 		Echo: icmp.Pinger{}, UUID: systemUUID(kernelUUID), Machine: diagnose.NewMachine("/", r.ConfigOptions...),
 	}
 	if len(r.LockChild) > 0 {
@@ -208,16 +206,8 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	*closers = append(*closers, probe.Close)
 	d.Probe = childProber{probe}
 	r.openVMParts(d, hyp, disks)
+	d.Revisions = revision.Host{ID: r.Host, Hypervisor: hyp, Images: disks, Needs: d.Needs, Uptime: d.Boottime, Log: r.Log}
 	d.OpenStore = storeset.ChildOpener(r.StoreChild, cfg.Cluster)
 	d.Stores, err = d.OpenStore.All(cfg) // A child starts with its first operation, and ends with the agent's Run.
 	return err
-}
-
-// boottime reads a monotonic clock that also counts while the machine is suspended.
-func boottime() time.Duration {
-	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		panic(err) // the clock is there since Linux 2.6.39
-	}
-	return time.Duration(ts.Nano())
 }

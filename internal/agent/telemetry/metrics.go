@@ -287,7 +287,7 @@ func vmState(s *ledger.State, vm *ledger.VM, is haven.VMState) string {
 		return vmUnprotected
 	case vm.Desired == ledger.DesiredStopped:
 		return vmStopped
-	case vm.Hold.Reason == haven.HoldNeedsOperator:
+	case vm.Hold.Reason == haven.HoldNeedsOperator, vm.Hold.Reason == haven.HoldOutdated:
 		return vmNeedsOperator
 	case vm.Phase != ledger.PhaseOwned:
 		return vmWaiting

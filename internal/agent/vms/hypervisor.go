@@ -75,5 +75,8 @@ func (od *Orders) ServeDefinition(ctx context.Context, _ haven.HostID, id haven.
 	if info.Manager == "" {
 		od.listNeeds(ctx, info, xml, &facts.Needs)
 	}
+	if facts.Source, err = od.describeSource(ctx, info, xml); err != nil {
+		return peer.DefinitionAnswer{}, fmt.Errorf("read definition of VM %s: %w", id, err)
+	}
 	return peer.DefinitionAnswer{Boot: od.d.Boot, Info: info, XML: xml, Facts: facts}, nil
 }

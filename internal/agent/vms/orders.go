@@ -32,10 +32,14 @@ func (od *Orders) ServeOrder(_ context.Context, from haven.HostID, q peer.OrderR
 }
 
 func (od *Orders) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
-	if q.Start == nil || od.d.Starts == nil {
-		return od.d.Executor.Accept(q.Order, q.XML)
+	starter := od.d.Executor.PlainStarter(q.Order, q.XML)
+	if q.Start != nil && od.d.Starts != nil {
+		starter = od.d.Starts.Starter(q.Order, q.XML, *q.Start, od.FirmwareKeys())
 	}
-	return od.d.Executor.AcceptWith(q.Order, q.XML, od.d.Starts.Starter(q.Order, q.XML, *q.Start, od.FirmwareKeys()))
+	if q.Start != nil && q.Start.CheckDisks != nil && od.d.Revisions != nil {
+		starter = &checkedStart{Starter: starter, d: od.d, request: q}
+	}
+	return od.d.Executor.AcceptWith(q.Order, q.XML, starter)
 }
 
 // ConfirmOrder asks the current master whether an order is still valid, right before the VM starts.

@@ -44,6 +44,7 @@ type Deps struct {
 	Log         *slog.Logger
 	Migrator    Migrator
 	Needs       Needs
+	Revisions   Revisions
 	Starts      Starts
 	State       haven.StateID
 	Stopper     Stopper

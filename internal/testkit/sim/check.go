@@ -39,6 +39,9 @@ type checker struct {
 	asked         map[haven.HostID]askedOff
 	askedOn       askedOn
 
+	copied  map[haven.VMID]bool // VMs that had a block copy
+	unheard map[haven.VMID]int  // how many of these Haven need not know; see followCopy
+
 	// What the world was like, by samples.
 	quorate  map[haven.HostID]time.Duration // when it last reached a majority of the hosts with power
 	backed   map[haven.HostID]time.Duration // when it last reached a majority of the voters as master
@@ -97,6 +100,7 @@ func newChecker(c *Cluster) *checker {
 	return &checker{
 		c: c, boots: map[haven.HostID]haven.BootID{}, applied: map[uint64]ledger.Position{}, terms: map[uint64]time.Duration{},
 		joined: map[haven.HostID]haven.BootID{}, holders: map[haven.VMID]holder{}, dark: newDarkRule(),
+		copied: map[haven.VMID]bool{}, unheard: map[haven.VMID]int{},
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, backed: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{},
 		beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{}, shutDown: map[haven.HostID]haven.BootID{},
@@ -164,6 +168,8 @@ func (k *checker) see(e Event) []string {
 		delete(k.boots, e.Host)
 	case What(world.Broken):
 		k.broken("P1", "%s", e.Text)
+	case What(world.OutdatedStart):
+		k.outdatedStart(e)
 	case What(world.VMRuns):
 		k.vmRuns(e)
 	case What(world.VMEnds):

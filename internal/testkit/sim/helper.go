@@ -62,7 +62,7 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	}
 	web, err := helper.New(o)
 	c.must(err)
-	beats, err := helper.NewBeats(p.config, h.ID, l.boot, vms, l.openStore, log)
+	beats, err := helper.NewBeats(p.config, h.ID, l.boot, vms, h.uptimeClock(), l.openStore, log)
 	c.must(err)
 	h.mu.Lock()
 	p.beats = beats

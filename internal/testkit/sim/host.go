@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/membership"
+	"github.com/haven-ha/haven/internal/agent/vms/revision"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/helper"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -379,16 +380,13 @@ func (h *Host) again(boot haven.BootID) {
 
 func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnation) agent.Deps {
 	c, l := h.c, p.life
-	h.mu.Lock()
-	origin := h.onAt
-	h.mu.Unlock()
 	d := agent.Deps{
 		OpenStore: l.openStore,
 		Config:    c.config, Host: h.ID, Boot: l.boot, Version: "sim", State: state, Incarnation: incarnation,
 		Net: p.net, Credentials: h.creds, GossipKeys: []cluster.Key{c.key},
 		Raft:    election.WithFaults(h.raft, func(op election.Op) error { return h.diskWaits(l, op) }),
 		Journal: journal{l}, Taken: taken{l}, Room: h.room, Fences: l.fences,
-		Boottime: func() time.Duration { return time.Since(origin) }, Metrics: prom.NewMetrics(),
+		Boottime: h.uptimeClock(), Metrics: prom.NewMetrics(),
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
 		Applied: func(at ledger.Position, entry []byte, words []error) {
 			if !l.dead() {
@@ -404,6 +402,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		vms := hypervisor{l, h.Machine.Hypervisor()}
 		d.Hypervisor, d.Stopper, d.Guests, d.Treater = vms, vms, vms, vms
 		d.Mover = vms
+		d.Revisions = revision.Host{ID: h.ID, Hypervisor: vms, Images: vmDisks{c.pool, l}, Uptime: d.Boottime, Log: d.Log}
 		d.Dormant = func(context.Context) ([]haven.VMID, error) { return h.Machine.Dormant() }
 		d.Probe = diskProbe{device{c.stores[0], l}}
 		d.Reset = func() error { return h.resetItself(l) }
@@ -425,6 +424,14 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		}
 	}
 	return d
+}
+
+// uptimeClock returns the clock of the present boot.
+func (h *Host) uptimeClock() func() time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	origin := h.onAt
+	return func() time.Duration { return time.Since(origin) }
 }
 
 // diskWaits is called before each operation of Raft on its disk.

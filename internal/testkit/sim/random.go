@@ -86,6 +86,7 @@ func (x Chaos) Script(c *Cluster) {
 	if until := c.Now() + x.For; c.s.Cuts {
 		c.wg.Go(func() { c.cutChaos(until) })
 	}
+	c.changeDisks(c.Now() + x.For)
 	for end := c.Now() + x.For; c.Now() < end; {
 		c.faults++
 		r := rand.New(rand.NewPCG(c.s.Seed, uint64(c.faults))) // one for each, so that it can be left out

@@ -61,7 +61,7 @@ func (c *Cluster) drawRules() {
 
 // definition is that of the n-th VM.
 func (c *Cluster) definition(n int) []byte {
-	xml := c.withCutDisks(world.XML(VMID(n), fmt.Sprintf("vm%d", n), vmMiB), n)
+	xml := c.World.WithNewestDisk(VMID(n), c.withCutDisks(world.XML(VMID(n), fmt.Sprintf("vm%d", n), vmMiB), n))
 	r, ok := c.rules[VMID(n)]
 	if !ok {
 		return xml

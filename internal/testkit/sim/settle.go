@@ -106,6 +106,7 @@ func (c *Cluster) operator1() {
 	})
 	c.rebootForgetful()
 	c.lookOutside()
+	c.repairDefinitions()
 	c.resumeStranded()
 	for _, id := range worked {
 		_ = c.Operate("/v1/hosts/"+string(id)+"/maintenance/end", client.Act{By: "sim"})

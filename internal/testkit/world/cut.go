@@ -71,6 +71,9 @@ func (m *Machine) reaches(disk string) bool {
 // denied returns an error if the machine cannot open one of the disks.
 func (m *Machine) denied(disks ...string) error {
 	for _, disk := range disks {
+		if m.w.images[disk].deleted {
+			return fmt.Errorf("open %s: %w", disk, fs.ErrNotExist)
+		}
 		if !m.reaches(disk) {
 			return fmt.Errorf("open %s: %w", disk, fs.ErrInvalid)
 		}
@@ -80,5 +83,6 @@ func (m *Machine) denied(disks ...string) error {
 
 // WithDisk adds a disk to a definition.
 func WithDisk(xml []byte, path string) []byte {
-	return bytes.Replace(xml, []byte("</devices>"), fmt.Appendf(nil, "<disk type='file' device='disk'><source file='%s'/></disk></devices>", path), 1)
+	return bytes.Replace(xml, []byte("</devices>"), fmt.Appendf(nil, "<disk type='file' device='disk'><source file='%s'/><target dev='vd%c'/></disk></devices>",
+		path, 'a'+bytes.Count(xml, []byte("<disk "))), 1)
 }

@@ -3,8 +3,6 @@ package world
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -51,17 +49,18 @@ func parse(data []byte) (*vm, error) {
 	if err != nil {
 		return nil, err
 	}
-	sum := sha256.Sum256(data)
-	return &vm{xml: slices.Clone(data), disks: d.paths(), info: haven.VMInfo{
+	v := &vm{disks: d.paths(), info: haven.VMInfo{
 		ID: id, Name: d.Name, State: haven.VMShutOff, Persistent: true, MemoryMiB: d.Memory, VCPUs: max(1, d.VCPU),
-		DefinitionSHA: hex.EncodeToString(sum[:]), HasPolicy: facts.HasPolicy, Manager: libvirt.ManagerOf(data, true),
-	}}, nil
+		HasPolicy: facts.HasPolicy, Manager: libvirt.ManagerOf(data, true),
+	}}
+	v.setXML(slices.Clone(data))
+	return v, nil
 }
 
 // XML makes a definition that this world understands.
 func XML(id haven.VMID, name string, memoryMiB uint64) []byte {
 	return fmt.Appendf(nil, "<domain type='world'><name>%s</name><uuid>%s</uuid><memory unit='MiB'>%d</memory><vcpu>1</vcpu>"+
-		"<devices><disk type='file' device='disk'><source file='/shared/%s.img'/></disk></devices></domain>", name, id, memoryMiB, name)
+		"<devices><disk type='file' device='disk'><source file='/shared/%s.img'/><target dev='vda'/></disk></devices></domain>", name, id, memoryMiB, name)
 }
 
 // Hypervisor is a machine's VM manager, as one boot of it can be reached. When

@@ -40,9 +40,17 @@ func (m *Machine) Mistake(id haven.VMID, as haven.VMState) {
 	m.hint()
 }
 
+// Lists reports whether libvirt answers, and gives the true state of a VM.
+func (m *Machine) Lists(id haven.VMID) bool {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	return m.hung == nil && !m.down && m.mistaken[id] == ""
+}
+
 // listed is what the VM manager says of a VM. The world is locked.
 func (m *Machine) listed(v *vm) haven.VMInfo {
 	info := v.info
+	info.SourceSHA = v.source().SHA
 	if as := m.mistaken[info.ID]; as != "" && info.State == haven.VMRunning {
 		info.State, info.Reason = as, "unknown"
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -31,7 +32,7 @@ func (m *Machine) Lack(disks ...string) {
 func (m *Machine) ReadDisk(path string) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
-	if slices.Contains(m.lacks, path) {
+	if slices.Contains(m.lacks, path) || slices.Contains(m.lacks, strings.TrimRight(path, "0123456789")+"img") { // also the images that replaced it
 		return fmt.Errorf("open %s: %w", path, fs.ErrNotExist)
 	}
 	return m.denied(path)

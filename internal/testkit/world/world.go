@@ -31,6 +31,9 @@ type World struct {
 	lease      time.Duration            // see Leases
 	locked     map[haven.VMID]time.Time // until when a dead machine holds a VM's disks
 	users      map[string][]*Machine    // that ever had a VM with a disk
+	images     map[string]image         // by path
+	newest     map[haven.VMID]string    // the image with the newest data of each VM that has changed its disk
+	writes     int64                    // the storage's clock
 }
 
 // Kind says what an event is about.
@@ -82,7 +85,10 @@ func New(onEvent func(string)) *World {
 // happens to VMs and power. It is called with the world locked and must not
 // call back.
 func Observed(observe func(Event)) *World {
-	return &World{machines: map[haven.HostID]*Machine{}, starts: map[haven.VMID]int{}, locked: map[haven.VMID]time.Time{}, users: map[string][]*Machine{}, observe: observe}
+	return &World{
+		machines: map[haven.HostID]*Machine{}, starts: map[haven.VMID]int{}, locked: map[haven.VMID]time.Time{}, users: map[string][]*Machine{}, observe: observe,
+		images: map[string]image{}, newest: map[haven.VMID]string{},
+	}
 }
 
 func (m *Machine) tell(kind Kind, v *vm, how How, format string, args ...any) {
@@ -285,6 +291,7 @@ func (m *Machine) run(v *vm, how How) {
 	delete(m.w.locked, v.info.ID) // A VM that runs has taken over the locks on its disks.
 	m.w.starts[v.info.ID]++
 	m.tell(VMRuns, v, how, "%s runs on %s, %s", v.info.Name, m.id, how)
+	m.checkDisk(v, how)
 	m.checkTwice(v)
 	m.hint()
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// queue lines up the callers of Identify on one lane, so that the wait for a turn does
+// queue lines up the callers on one lane, so that the wait for a turn does
 // not count against the timeout of an operation.
 type queue struct {
 	turn chan struct{} // holds a token during an operation, and guards the fields below
@@ -21,10 +21,28 @@ type queue struct {
 
 // Identify returns the identity of a file, directory or block device; see package fileid.
 // Errors match fs.ErrNotExist and fs.ErrPermission where these are the cause.
+func (r *Reader) Identify(ctx context.Context, path string) (id string, err error) {
+	err = r.inTurn(ctx, path, func(child *storagebeat.Child) error {
+		id, err = child.Identify(ctx, path)
+		return err
+	})
+	return id, err
+}
+
+// ReadImageChain examines a disk image; see package imagechain. Its errors are like those of Identify.
+func (r *Reader) ReadImageChain(ctx context.Context, path, format string) (chain storagebeat.ImageChain, err error) {
+	err = r.inTurn(ctx, path, func(child *storagebeat.Child) error {
+		chain, err = child.ReadImageChain(ctx, path, format)
+		return err
+	})
+	return chain, err
+}
+
+// inTurn runs an operation on the lane of a path.
 //
 // Concurrent callers wait for their turn until ctx ends. When an operation hangs, those
 // that waited behind it fail with its error: each would wait as long again.
-func (r *Reader) Identify(ctx context.Context, path string) (string, error) {
+func (r *Reader) inTurn(ctx context.Context, path string, op func(*storagebeat.Child) error) error {
 	lane := r.lane(filepath.Dir(path))
 	q, arrived := &r.queues[lane], time.Now()
 	select {
@@ -33,14 +51,14 @@ func (r *Reader) Identify(ctx context.Context, path string) (string, error) {
 	case <-ctx.Done():
 	}
 	if err := ctx.Err(); err != nil {
-		return "", fmt.Errorf("identify %s: %w", path, err)
+		return fmt.Errorf("examine %s: %w", path, err)
 	}
 	if q.hungAt.After(arrived) {
-		return "", q.hung
+		return q.hung
 	}
-	id, err := r.children[lane].Identify(ctx, path)
+	err := op(r.children[lane])
 	if errors.Is(err, storagebeat.ErrTimeout) && ctx.Err() == nil {
 		q.hung, q.hungAt = err, time.Now()
 	}
-	return id, err
+	return err
 }

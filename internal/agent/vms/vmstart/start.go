@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms/firmware"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -135,6 +136,8 @@ func (s *start) checkNeeds(ctx context.Context) (disks []string, err error) {
 			s.adapt.EmptyDrives = append(s.adapt.EmptyDrives, need.Name)
 		case s.details.AcceptDisks && check.Met == haven.No && s.notLocal(ctx, need):
 			s.notes = append(s.notes, fmt.Sprintf("started although %s has changed, as an operator allowed", need.Name))
+		case s.details.Home && check.Met == haven.No && !s.details.AcceptDisks:
+			return nil, fmt.Errorf("%s, or if the VM no longer uses it: haven vm retry %s --accept-changed-disks", check, plain.ShellWord(s.order.Name))
 		default:
 			return nil, errors.New(check.String())
 		}

@@ -1,0 +1,65 @@
+package master
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// revise asks a host for a newer definition of a waiting VM, and puts it into d.
+func (ac *Actions) revise(ctx context.Context, m *Term, act recovery.Revise, d *recovery.Done) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
+	defer cancel()
+	q := peer.ReviseRequest{VM: act.VM, Term: m.Term, Own: act.OwnSHA != "", Replace: act.From != "", Want: act.Want, DropMissing: act.DropMissing}
+	var recorded ledger.Definition
+	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if vm := s.VMs[act.VM]; vm != nil {
+			recorded, q.Facts = vm.Definition, vm.Facts
+		}
+	})
+	if recorded.SHA != act.SHA {
+		return fmt.Errorf("the definition of VM %s has changed: %w", act.VM, haven.ErrNotFound)
+	}
+	if q.XML, err = recorded.Unpack(); err != nil {
+		return err
+	}
+	answer, err := ac.d.Peers.Revise.Call(ctx, act.Host, q)
+	if err != nil {
+		return err
+	}
+	d.Detail = answer.Saved
+	return ac.takeDefinition(answer.DefinitionAnswer, d)
+}
+
+// diskCheck returns what the target of an order needs to look for newer images, or nil if it is not to.
+func diskCheck(vm *ledger.VM, target haven.HostID) *peer.DiskCheck {
+	source := vm.Facts.Source
+	if source.DiskSum == 0 || vm.Revision.OldAccepted {
+		return nil
+	}
+	return &peer.DiskCheck{Unused: source.Unused, Stored: vm.Revision.Seen.Host == target && source.StoredSHA != "" && len(source.LiveOnly) == 0}
+}
+
+// newestDiskSums merges the disk checksums that this master and other hosts have read from the stores.
+func newestDiskSums(own []peer.DiskSums, reports map[haven.HostID]*evidence.HostReport) map[recovery.HostBoot]haven.DiskSums {
+	newest := map[recovery.HostBoot]haven.DiskSums{}
+	add := func(all []peer.DiskSums) {
+		for _, sums := range all {
+			if key := (recovery.HostBoot{Host: sums.Host, Boot: sums.Boot}); sums.Uptime > newest[key].Uptime {
+				newest[key] = sums.DiskSums
+			}
+		}
+	}
+	add(own)
+	for _, rep := range reports {
+		if rep != nil {
+			add(rep.DiskSums)
+		}
+	}
+	return newest
+}

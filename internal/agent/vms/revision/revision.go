@@ -1,0 +1,120 @@
+// Package revision is a host's part in keeping VMs from starting with outdated disks (P10). It
+// describes the definitions that the ledger records, finds newer ones for waiting VMs, and checks the
+// storage for newer images before a start.
+package revision
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/imagechain"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
+)
+
+// Hypervisor is this host's libvirt.
+type Hypervisor interface {
+	Source(ctx context.Context, id haven.VMID) (libvirt.Source, error)
+	Facts(ctx context.Context, xml []byte) (haven.VMFacts, error)
+	VolumePaths(ctx context.Context, volumes []libvirt.Volume) ([]string, error)
+	SaveDefinition(xml []byte) (path string, err error)
+}
+
+// Images examines disk images without blocking past its context.
+type Images interface {
+	ReadImageChain(ctx context.Context, path, format string) (imagechain.Chain, error)
+}
+
+// Needs lists what a definition requires of a host.
+type Needs interface {
+	Of(ctx context.Context, xml []byte) ([]haven.Need, error)
+}
+
+// Host is what this package uses of a host.
+type Host struct {
+	ID         haven.HostID
+	Hypervisor Hypervisor
+	Images     Images
+	Needs      Needs // used only for VMs whose needs were listed
+	Uptime     func() time.Duration
+	Log        *slog.Logger
+}
+
+const (
+	// describeTimeout bounds the look at the storage, so that it cannot keep a VM from being protected.
+	describeTimeout = 1200 * time.Millisecond
+	maxUnused       = 64
+)
+
+// Describe tells what a definition that was just read from this host is made from. It fails if the VM
+// has changed since.
+func (h Host) Describe(ctx context.Context, info haven.VMInfo, xml []byte) (s haven.DefinitionSource, err error) {
+	drives, err := libvirt.Drives(xml)
+	if err != nil {
+		return s, err
+	}
+	if info.State.Present() { // Only a running VM shows which images it does not use.
+		search, cancel := context.WithTimeout(ctx, describeTimeout)
+		found, _ := h.newerImages(search, drives) // One that is missed can only hold a start.
+		cancel()
+		for _, n := range found[:min(len(found), maxUnused)] {
+			s.Unused = append(s.Unused, n.version())
+		}
+	}
+	source, err := h.Hypervisor.Source(ctx, info.ID)
+	if err != nil {
+		return s, err
+	}
+	if !bytes.Equal(source.XML, xml) || source.SHA != info.SourceSHA {
+		return s, errors.New("it changed while it was read")
+	}
+	s.DiskSum, s.SHA, s.Uptime = libvirt.DiskSum(drives), source.SHA, h.Uptime()
+	return s, compareStored(&s, source.Stored, drives)
+}
+
+// compareStored records how a VM's drives differ from its persistent definition, if it has one.
+func compareStored(s *haven.DefinitionSource, stored []byte, drives []libvirt.Drive) error {
+	if stored == nil {
+		return nil
+	}
+	storedDrives, err := libvirt.Drives(stored)
+	if err != nil {
+		return fmt.Errorf("read the persistent definition: %w", err)
+	}
+	s.StoredSHA, s.LiveOnly = libvirt.DefinitionSHA(stored), nil
+	for _, d := range slices.Concat(drives, storedDrives) {
+		if was := driveOf(storedDrives, d.Target); was != driveOf(drives, d.Target) && !slices.Contains(s.LiveOnly, was) {
+			s.LiveOnly = append(s.LiveOnly, was)
+		}
+	}
+	return nil
+}
+
+func driveOf(drives []libvirt.Drive, target string) haven.StoredDrive {
+	for _, d := range drives {
+		if d.Target == target {
+			return haven.StoredDrive{Target: target, Image: libvirt.DefinitionSHA([]byte(d.Layers[0].Name))[:16]}
+		}
+	}
+	return haven.StoredDrive{Target: target}
+}
+
+// chainOf examines a layer. The result is empty for one that is no file or block device.
+func (h Host) chainOf(ctx context.Context, l libvirt.Layer) (imagechain.Chain, error) {
+	if l.Volume.Name != "" {
+		paths, err := h.Hypervisor.VolumePaths(ctx, []libvirt.Volume{l.Volume})
+		if len(paths) == 0 {
+			return imagechain.Chain{}, err
+		}
+		l.Path = paths[0]
+	}
+	if l.Path == "" {
+		return imagechain.Chain{}, nil
+	}
+	return h.Images.ReadImageChain(ctx, l.Path, l.Format)
+}

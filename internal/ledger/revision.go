@@ -1,0 +1,171 @@
+package ledger
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// RevisionLevel is the level from which the ledger knows when a definition is outdated (P10), and
+// can replace that of a waiting VM.
+const RevisionLevel = 4
+
+// VMRevision is what is known about changes to a VM since its definition was recorded.
+type VMRevision struct {
+	// Host has the persistent definition that wins if it changes: the VM's last host, or the one that
+	// an operator named.
+	Host haven.HostID `json:"host,omitempty"`
+	// Seen is the latest observation of the running VM.
+	Seen SeenDisks `json:"seen,omitzero"`
+	// Outdated is set if the definition has other disks than those.
+	Outdated bool `json:"outdated,omitempty"`
+	// Superseded is a target's report of an image that is newer than a disk of the definition.
+	Superseded string `json:"superseded,omitempty"`
+	// From is an operator's request to replace the definition with that host's.
+	From haven.HostID `json:"from,omitempty"`
+	// OldAccepted is an operator's permission for the next start to ignore signs of newer disks.
+	OldAccepted bool `json:"old_accepted,omitempty"`
+}
+
+// SeenDisks says with which disks a VM ran on a host, at an uptime of that host.
+type SeenDisks struct {
+	Host   haven.HostID  `json:"host"`
+	Boot   haven.BootID  `json:"boot"`
+	Uptime time.Duration `json:"uptime_ns,omitempty"`
+	Sum    haven.DiskSum `json:"sum,omitempty"`
+}
+
+// Blocks reports whether the definition must not be started as it is.
+func (r *VMRevision) Blocks() bool {
+	return r.From != "" || (r.Outdated || r.Superseded != "") && !r.OldAccepted
+}
+
+// NoteDisks records that a heartbeat shows a VM with other disks than it was last seen with.
+type NoteDisks struct {
+	VM   haven.VMID `json:"vm"`
+	Seen SeenDisks  `json:"seen"`
+}
+
+// ReviseVM replaces the definition of a waiting VM with a newer one.
+type ReviseVM struct {
+	VM    haven.VMID  `json:"vm"`
+	Epoch haven.Epoch `json:"epoch"`
+	// From is the [VMRevision.From] that this answers.
+	From       haven.HostID  `json:"from,omitempty"`
+	Name       string        `json:"name"`
+	MemoryMiB  uint64        `json:"memory_mib"`
+	VCPUs      int           `json:"vcpus"`
+	Definition Definition    `json:"definition"`
+	Facts      haven.VMFacts `json:"facts"`
+}
+
+func (NoteDisks) kind() string { return "note-disks" }
+func (NoteDisks) since() int   { return RevisionLevel }
+func (ReviseVM) kind() string  { return "revise-vm" }
+func (ReviseVM) since() int    { return RevisionLevel }
+
+// DisksChanged reports whether an observation is newer than the ledger's, and shows other disks.
+// It may come from the target of an order whose result is not known.
+func (vm *VM) DisksChanged(seen SeenDisks) bool {
+	switch last := vm.Revision.Seen; {
+	case vm.Facts.Source.DiskSum == 0 || seen.Sum == 0:
+		return false
+	case seen.Host == last.Host && seen.Boot == last.Boot:
+		return seen.Uptime > last.Uptime && seen.Sum != last.Sum
+	}
+	ordered := vm.Order != nil && vm.Order.Epoch == vm.Epoch && !vm.Order.Status.Final()
+	return ordered && seen.Host == vm.Owner && seen.Boot == vm.OwnerBoot && seen.Sum != vm.Facts.Source.DiskSum
+}
+
+func (c NoteDisks) apply(s *State, _ Position) error {
+	vm := s.VMs[c.VM]
+	switch {
+	case vm == nil:
+		return reject("VM %s is not protected", c.VM)
+	case vm.Revision.Seen == c.Seen:
+		return nil
+	case !vm.DisksChanged(c.Seen):
+		return reject("the disks of VM %s are not known to have changed on host %s", c.VM, c.Seen.Host)
+	}
+	if vm.Revision.Seen.Boot != c.Seen.Boot {
+		s.arrived(vm, vm.Definition.SHA)
+	}
+	r := &vm.Revision
+	r.Seen, r.Outdated, r.OldAccepted = c.Seen, c.Seen.Sum != vm.Facts.Source.DiskSum, false
+	return nil
+}
+
+func (c ReviseVM) apply(s *State, _ Position) error {
+	vm, err := s.waiting(c.VM, c.Epoch)
+	if err != nil {
+		return err
+	}
+	if err := checkDefinition(c.VM, c.Definition, c.Facts); err != nil {
+		return err
+	}
+	r := &vm.Revision
+	if c.From != r.From {
+		return reject("the definition of VM %s is to come from %q, not from %q", c.VM, r.From, c.From)
+	}
+	if c.From != "" {
+		r.Host = c.From
+	}
+	r.Outdated, r.From = r.Outdated && c.From == "" && c.Facts.Source.DiskSum != r.Seen.Sum, ""
+	if c.Definition.SHA != vm.Definition.SHA && !vm.Unclaimed() && !vm.Migrating {
+		vm.forgive() // What failed was another definition.
+	}
+	vm.Name, vm.MemoryMiB, vm.VCPUs, vm.Definition, vm.Facts = c.Name, c.MemoryMiB, c.VCPUs, c.Definition, c.Facts
+	return nil
+}
+
+// checkDefinition rejects a definition or facts that the ledger cannot keep.
+func checkDefinition(id haven.VMID, d Definition, f haven.VMFacts) error {
+	if d.SHA == "" || len(d.GZ) == 0 || len(d.GZ) > MaxDefinitionBytes {
+		return reject("definition of VM %s has %d bytes and digest %q", id, len(d.GZ), d.SHA)
+	}
+	if err := CheckFacts(f); err != nil {
+		return reject("VM %s: %s", id, err)
+	}
+	return nil
+}
+
+// sourceRead records that the definition was just fetched from the owner. A heartbeat that was
+// written after it was read still counts.
+func (s *State) sourceRead(vm *VM) {
+	source := vm.Facts.Source
+	if s.Level < RevisionLevel || source.DiskSum == 0 {
+		vm.Revision = VMRevision{}
+		return
+	}
+	seen := vm.Revision.Seen
+	if seen.Boot != vm.OwnerBoot || seen.Uptime <= source.Uptime {
+		seen = SeenDisks{Host: vm.Owner, Boot: vm.OwnerBoot, Uptime: source.Uptime, Sum: source.DiskSum}
+	}
+	vm.Revision = VMRevision{Host: vm.Owner, Seen: seen, Outdated: seen.Sum != source.DiskSum}
+}
+
+// arrived records that a VM has begun to run on its owner, whose persistent definition has the given
+// digest, if that is known. The master then fetches the definition again.
+func (s *State) arrived(vm *VM, storedSHA string) {
+	r, source := vm.Revision, &vm.Facts.Source
+	if s.Level < RevisionLevel || source.DiskSum == 0 {
+		vm.Revision = VMRevision{}
+		return
+	}
+	source.SHA, source.StoredSHA, source.LiveOnly = "", storedSHA, nil
+	outdated := r.Outdated && !r.OldAccepted
+	if r.Seen.Boot != vm.OwnerBoot {
+		r.Seen.Host, r.Seen.Boot, r.Seen.Uptime = vm.Owner, vm.OwnerBoot, 0
+		if !outdated {
+			r.Seen.Sum = source.DiskSum
+		}
+	}
+	vm.Revision = VMRevision{Host: vm.Owner, Seen: r.Seen, Outdated: outdated}
+}
+
+func (c ReviseVM) tell(s *State) []Event {
+	if vm := s.VMs[c.VM]; vm == nil || vm.Definition.SHA == c.Definition.SHA {
+		return nil
+	}
+	return one(Event{Kind: "vm-redefined", VM: c.VM, Text: c.Name + " has changed since its definition was recorded, so Haven will start it from the newer one"})
+}

@@ -1,0 +1,77 @@
+package ledger
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+func sourced(sum haven.DiskSum, uptime time.Duration) ProtectVM {
+	p := protect(vm1, "a", "a1")
+	p.Facts.Source = haven.DefinitionSource{DiskSum: sum, SHA: "source", StoredSHA: "stored", Uptime: uptime}
+	return p
+}
+
+// withSource is a cluster in which a runs vm1, whose disks had the checksum 1 at uptime 10.
+func withSource() []Command {
+	all := []Command{Found{Cluster: "c", Generation: 1, By: "op", At: stamp}}
+	for _, h := range []haven.HostID{"a", "b", "c"} {
+		r := register(h, haven.BootID(h+"1"), haven.StateID("s"+h), 1)
+		r.Level = RevisionLevel
+		all = append(all, r)
+	}
+	return append(all, RaiseLevel{Level: RevisionLevel, At: stamp}, sourced(1, 10))
+}
+
+func noteDisks(sum haven.DiskSum, uptime time.Duration) NoteDisks {
+	return NoteDisks{VM: vm1, Seen: SeenDisks{Host: "a", Boot: "a1", Uptime: uptime, Sum: sum}}
+}
+
+func revise(sum haven.DiskSum, from haven.HostID) ReviseVM {
+	p := sourced(sum, 10)
+	return ReviseVM{VM: vm1, Epoch: 1, From: from, Name: p.Name, MemoryMiB: p.MemoryMiB, VCPUs: p.VCPUs, Definition: p.Definition, Facts: p.Facts}
+}
+
+// diedAfter is withSource after these commands and the death of a.
+func diedAfter(cmds ...Command) []Command {
+	return with(with(withSource(), cmds...), opened("i1", "a", "a1"), note("i1", haven.StepConfirmed), proved("i1", "a", "a1"))
+}
+
+// TestOutdatedDefinitions guards P10: the ledger takes no order for a definition that it knows to be outdated.
+func TestOutdatedDefinitions(t *testing.T) {
+	start, again := order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), order(vm1, 3, "b", "b1", not("b", "b1"), not("c", "c1"))
+	changed := diedAfter(noteDisks(2, 20))
+	refusal := report(vm1, 2, "b", "b1", haven.OrderRefused)
+	refusal.Report.Superseded, refusal.Report.Detail = true, "an overlay"
+	fromB := RetryVM{VM: vm1, Epoch: 1, By: "op", DefinitionFrom: "b"}
+	onB := NoteDisks{VM: vm1, Seen: SeenDisks{Host: "b", Boot: "b1", Uptime: 1, Sum: 2}}
+	for _, tt := range []struct {
+		name     string
+		before   []Command
+		do       Command
+		rejected string
+	}{
+		{"unchanged", diedAfter(), start, ""},
+		{"changed", changed, start, "outdated"},
+		{"read after the proof", with(diedAfter(), noteDisks(2, 20)), start, "outdated"},
+		{"changed back", diedAfter(noteDisks(2, 20), noteDisks(1, 30)), start, ""},
+		{"fetched since", diedAfter(noteDisks(2, 20), sourced(3, 30)), start, ""},
+		{"a fetch that arrives late", diedAfter(noteDisks(2, 20), sourced(3, 15)), start, "outdated"},
+		{"a heartbeat from before the fetch", withSource(), noteDisks(2, 9), "not known to have changed"},
+		{"another host's heartbeat", withSource(), onB, "not known to have changed"},
+		{"the heartbeat of an order's target", with(diedAfter(), start), onB, ""},
+		{"revised", with(changed, revise(2, "")), start, ""},
+		{"revised to still other disks", with(changed, revise(3, "")), start, "outdated"},
+		{"the last heartbeat does not undo a revision", with(diedAfter(), revise(2, "")), noteDisks(1, 20), "not known to have changed"},
+		{"revised while it runs", withSource(), revise(2, ""), "does not wait"},
+		{"a plain retry", with(changed, RetryVM{VM: vm1, Epoch: 1, By: "op", AcceptChangedDisks: true}), start, "outdated"},
+		{"old disks accepted", with(changed, RetryVM{VM: vm1, Epoch: 1, By: "op", AcceptOldDisks: true}), start, ""},
+		{"an operator's definition is on its way", with(diedAfter(), fromB), start, "outdated"},
+		{"an operator's definition", with(changed, fromB, revise(3, "b")), start, ""},
+		{"superseded", with(diedAfter(), start, refusal), again, "outdated"},
+		{"superseded, and retried", with(diedAfter(), start, refusal, RetryVM{VM: vm1, Epoch: 2, By: "op"}), again, ""},
+	} {
+		t.Run(tt.name, func(t *testing.T) { tryOne(t, tt.before, tt.do, tt.rejected, func(*State) string { return "" }) })
+	}
+}

@@ -1,0 +1,43 @@
+package peer
+
+import "github.com/haven-ha/haven"
+
+// ReviseRequest asks a host for a newer definition of a waiting VM than the ledger's (P10).
+type ReviseRequest struct {
+	VM   haven.VMID `json:"vm"`
+	Term haven.Term `json:"term"`
+	// XML and Facts are the ledger's.
+	XML   []byte        `json:"xml"`
+	Facts haven.VMFacts `json:"facts"`
+	// Own says that changes to this host's persistent definition count. With Replace, that definition
+	// is taken as it is.
+	Own     bool `json:"own,omitempty"`
+	Replace bool `json:"replace,omitempty"`
+	// Want is the checksum of the disks that the VM ran with last, if XML has others.
+	Want haven.DiskSum `json:"want,omitempty"`
+	// DropMissing is an operator's permission to leave out disks that were attached only to the
+	// running VM and no longer exist.
+	DropMissing bool `json:"drop_missing,omitempty"`
+}
+
+// ReviseAnswer has the newest definition that the host could find, which may be the ledger's.
+type ReviseAnswer struct {
+	DefinitionAnswer
+	// Saved is a file on the host with that definition, if it does not have the wanted disks.
+	Saved string `json:"saved,omitempty"`
+}
+
+// DiskSums is what the newest heartbeat of another host says about its VMs' disks.
+type DiskSums struct {
+	Host haven.HostID `json:"host"`
+	Boot haven.BootID `json:"boot"`
+	haven.DiskSums
+}
+
+// DiskCheck asks the target of an order to look for images that are newer than the VM's disks.
+type DiskCheck struct {
+	// Unused is as in [haven.DefinitionSource].
+	Unused []haven.ImageVersion `json:"unused,omitempty"`
+	// Stored is set if the VM last ran on the target, from its persistent definition.
+	Stored bool `json:"stored,omitempty"`
+}

@@ -1,0 +1,238 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Revise asks a host for a newer definition of a waiting VM. Its result is like that of a Fetch, with
+// the file in which the host saved an outdated definition as the detail.
+type Revise struct {
+	Host  haven.HostID
+	VM    haven.VMID
+	Epoch haven.Epoch
+	// SHA is the digest of the ledger's definition, and OwnSHA that of the host's if it counts.
+	SHA, OwnSHA string
+	// From is as in [ledger.VMRevision]; Want and DropMissing are as in peer.ReviseRequest.
+	From        haven.HostID
+	Want        haven.DiskSum
+	DropMissing bool
+}
+
+// Key of a request for a newer definition.
+func (a Revise) Key() string { return "revise/" + string(a.VM) }
+
+// HostBoot is one boot of one host.
+type HostBoot struct {
+	Host haven.HostID
+	Boot haven.BootID
+}
+
+// reviser keeps VMs from starting with an outdated definition (P10). It records disk changes that only
+// heartbeats show, gets the newer definition of a waiting VM, and holds the VM if there is none.
+type reviser struct {
+	*stepContext
+	inventories *inventoryCache
+
+	results  map[haven.VMID]revisionResult
+	changing map[haven.VMID]bool // VMs whose record the current step changes
+	running  int                 // requests in flight
+}
+
+// revisionResult is the outcome of the latest request about a VM.
+type revisionResult struct {
+	asked Revise
+	at    time.Time
+	err   error
+	saved string
+	tries int
+}
+
+const (
+	// reviseAgain is the pause before a request is repeated, and reviseRetry that after an error.
+	reviseAgain = 15 * time.Second
+	reviseRetry = time.Second
+	// revisePatience is how many requests may fail before the VM's hold says so.
+	revisePatience  = 3
+	revisionsAtOnce = 8
+)
+
+func newReviser(sc *stepContext, inventories *inventoryCache) *reviser {
+	return &reviser{stepContext: sc, inventories: inventories, results: map[haven.VMID]revisionResult{}, changing: map[haven.VMID]bool{}}
+}
+
+// step runs before the restarts. It also covers VMs that wait for another reason, because a repaired
+// definition may end that.
+func (rv *reviser) step(s *ledger.State) {
+	for _, id := range rv.vmIDs {
+		vm := s.VMs[id]
+		if vm.Facts.Source.DiskSum == 0 || vm.Passenger {
+			continue
+		}
+		rv.noteDisks(vm)
+		if vm.Phase == ledger.PhaseFreed && !rv.changing[id] {
+			rv.request(s, vm)
+		}
+	}
+}
+
+// noteDisks records a change of a VM's disks that a heartbeat shows. The next boot of its host
+// overwrites that heartbeat.
+func (rv *reviser) noteDisks(vm *ledger.VM) {
+	for _, on := range [...]HostBoot{{vm.Owner, vm.OwnerBoot}, {vm.Revision.Seen.Host, vm.Revision.Seen.Boot}} {
+		sums := rv.in.DiskSums[on]
+		if seen := (ledger.SeenDisks{Host: on.Host, Boot: on.Boot, Uptime: sums.Uptime, Sum: sums.VMs[vm.ID]}); vm.DisksChanged(seen) {
+			rv.change(vm, ledger.NoteDisks{VM: vm.ID, Seen: seen})
+			return
+		}
+	}
+}
+
+func (rv *reviser) change(vm *ledger.VM, c ledger.Command) {
+	rv.propose(c)
+	rv.changing[vm.ID] = true
+	rv.wake(time.Millisecond)
+}
+
+// question returns the request for a waiting VM, without a host, and whether the start waits for its result.
+func (rv *reviser) question(vm *ledger.VM) (q Revise, awaited bool) {
+	r := &vm.Revision
+	q = Revise{VM: vm.ID, Epoch: vm.Epoch, SHA: vm.Definition.SHA, From: r.From, DropMissing: vm.ChangedDisksAccepted}
+	if r.Outdated && !r.OldAccepted {
+		q.Want = r.Seen.Sum
+	}
+	if sha := rv.storedSHA(vm, cmp.Or(r.From, r.Host)); sha != vm.Facts.Source.StoredSHA {
+		q.OwnSHA = sha
+	}
+	return q, q.From != "" || q.Want != 0 || q.OwnSHA != "" || q.DropMissing
+}
+
+// storedSHA returns the digest of a host's persistent definition of a VM that does not run there, or "".
+func (rv *reviser) storedSHA(vm *ledger.VM, host haven.HostID) string {
+	view := rv.in.Hosts[host]
+	if !view.Connected {
+		return ""
+	}
+	inv := view.Inventory
+	// The answer on which a start relies comes first, because a report may have been under way for long.
+	if a := rv.inventories.replies[host]; a.queriedAt.After(rv.inventories.phaseSince(vm.ID)) && rv.now.Sub(a.queriedAt) <= rv.cfg.AbsenceAge {
+		inv = a.inv
+	}
+	if info, _ := inv.Find(vm.ID); info.Persistent && !info.State.Present() {
+		return info.DefinitionSHA
+	}
+	return ""
+}
+
+// request asks a host for a newer definition if there may be one. A VM that no host takes may also
+// have a backing file less than the ledger knows.
+func (rv *reviser) request(s *ledger.State, vm *ledger.VM) {
+	q, awaited := rv.question(vm)
+	refused := len(vm.Facts.Needs.Host) > 0 && (vm.Freed.By == ledger.FreedByRefusal || vm.Hold.Reason == haven.HoldNoHost)
+	if !awaited && !refused || rv.running >= revisionsAtOnce {
+		return
+	}
+	last, answered := rv.resultOf(q)
+	pause := reviseAgain
+	if last.err != nil {
+		pause = min(reviseAgain, reviseRetry*time.Duration(last.tries))
+	}
+	if answered && rv.now.Sub(last.at) < pause {
+		return
+	}
+	if q.Host = cmp.Or(q.From, vm.Revision.Host); q.From == "" && q.OwnSHA == "" && (answered || !rv.in.Hosts[q.Host].Connected) {
+		q.Host = rv.nextHypervisor(s, last.asked.Host) // The previous one may lack the VM's storage.
+	}
+	if rv.in.Hosts[q.Host].Connected && rv.begin(q) {
+		rv.running++
+	}
+}
+
+// nextHypervisor returns the connected hypervisor that follows a host by name, or "".
+func (rv *reviser) nextHypervisor(s *ledger.State, after haven.HostID) haven.HostID {
+	at := slices.Index(rv.hostIDs, after)
+	for i := range rv.hostIDs {
+		if id := rv.hostIDs[(at+1+i)%len(rv.hostIDs)]; rv.in.Hosts[id].Connected && s.Hosts[id].Role != haven.RoleWitness {
+			return id
+		}
+	}
+	return ""
+}
+
+// resultOf returns the result of the same question to any host.
+func (rv *reviser) resultOf(q Revise) (revisionResult, bool) {
+	last := rv.results[q.VM]
+	if q.Host = last.asked.Host; last.asked != q {
+		return revisionResult{}, false
+	}
+	return last, true
+}
+
+// reviseDone records the definition that a host has found, if it is news.
+func (rv *reviser) reviseDone(s *ledger.State, act Revise, d Done) {
+	rv.running--
+	vm := s.VMs[act.VM]
+	if vm == nil || vm.Phase != ledger.PhaseFreed || vm.Epoch != act.Epoch || vm.Definition.SHA != act.SHA || vm.Revision.From != act.From {
+		return
+	}
+	if d.Err != nil || act.From == "" && d.Definition.SHA == act.SHA && reflect.DeepEqual(d.Facts, vm.Facts) {
+		last, _ := rv.resultOf(act)
+		rv.results[vm.ID] = revisionResult{asked: act, at: rv.now, err: d.Err, saved: d.Detail, tries: last.tries + 1}
+		return
+	}
+	delete(rv.results, vm.ID)
+	rv.change(vm, ledger.ReviseVM{
+		VM: vm.ID, Epoch: vm.Epoch, From: act.From, Name: d.Info.Name, MemoryMiB: d.Info.MemoryMiB, VCPUs: d.Info.VCPUs, Definition: d.Definition, Facts: d.Facts,
+	})
+}
+
+// current reports whether a freed VM's definition may be started, and holds the VM if that will last.
+func (rv *reviser) current(vm *ledger.VM) bool {
+	if vm.Facts.Source.DiskSum == 0 || rv.changing[vm.ID] {
+		return !rv.changing[vm.ID]
+	}
+	r, name := &vm.Revision, shellWord(vm.Name)
+	q, awaited := rv.question(vm)
+	last, answered := rv.resultOf(q)
+	orAccept := fmt.Sprintf("To start from the recorded disks, and lose what was written to others, run 'haven vm retry %s --accept-old-disks'", name)
+	var why string
+	switch {
+	case r.From != "" && !rv.in.Hosts[r.From].Connected:
+		why = fmt.Sprintf("its definition is to come from %s, which does not answer. To withdraw that, run 'haven vm retry %s'", r.From, name)
+	case awaited && (!answered || last.err != nil && last.tries < revisePatience):
+		return false
+	case last.err != nil && (q.From != "" || q.Want != 0 || q.OwnSHA != "" && !r.OldAccepted):
+		why = fmt.Sprintf("it has a newer definition, which %s cannot provide: %v. Haven keeps trying. %s", last.asked.Host, last.err, orAccept)
+	case q.Want != 0:
+		why = fmt.Sprintf("its disks changed on %s while the agent there could not report, and Haven cannot find the new ones. "+
+			"Bring %[1]s back if it is down. Or correct the disks in %[2]s on %[3]s, run 'virsh define %[2]s' there, and then 'haven vm retry %[4]s --definition-from %[3]s'. %[5]s",
+			r.Seen.Host, shellWord(last.saved), last.asked.Host, name, orAccept)
+	case r.Blocks():
+		why = r.Superseded
+	default:
+		return true
+	}
+	rv.holdVM(vm, haven.Hold{Reason: haven.HoldOutdated, Detail: why})
+	return false
+}
+
+// sourceChanged reports whether the owner's report shows a change that the definition's digest misses.
+func sourceChanged(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
+	return s.Level >= ledger.RevisionLevel && (info.SourceSHA != "" && info.SourceSHA != vm.Facts.Source.SHA || vm.Revision.Outdated)
+}
+
+// pruneResults ends a step.
+func (rv *reviser) pruneResults(s *ledger.State) {
+	clear(rv.changing)
+	for id := range rv.results {
+		if vm := s.VMs[id]; vm == nil || vm.Phase != ledger.PhaseFreed {
+			delete(rv.results, id)
+		}
+	}
+}

@@ -1,0 +1,151 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/sys/imagechain"
+	"github.com/haven-ha/haven/internal/testkit/world"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
+)
+
+const (
+	// diskChangeEvery is the mean time between two changes of VMs' disks in a random run.
+	diskChangeEvery = 8 * time.Second
+	// copyKnownAfter is how long a host must be able to report a block copy until Haven has to know it.
+	copyKnownAfter = 6 * time.Second
+)
+
+// changeDisks switches VMs to other images at random moments, whatever state their hosts are in.
+func (c *Cluster) changeDisks(until time.Duration) {
+	r := rand.New(rand.NewPCG(c.s.Seed, 1<<40)) // Its own, so that the seed's faults stay the same.
+	changes := []world.DiskChange{world.Snapshot, world.Snapshot, world.Snapshot, world.Commit, world.Commit, world.CommitAndKeep, world.Copy}
+	var next func()
+	next = func() {
+		c.After(time.Duration(r.ExpFloat64()*float64(diskChangeEvery)), func() {
+			if c.Now() < until && !c.ended.Load() {
+				c.ChangeDisk(c.vms.any(r), changes[r.IntN(len(changes))])
+				next()
+			}
+		})
+	}
+	next()
+}
+
+// ChangeDisk switches the n-th VM to another image, and reports whether it could.
+func (c *Cluster) ChangeDisk(n int, how world.DiskChange) bool {
+	h := c.home(n)
+	if h == nil || !c.pool.works(h.ID) || !h.Machine.ChangeDisk(VMID(n), how) {
+		return false
+	}
+	c.emit(Event{What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("changes the disk of vm%d: %s", n, how)})
+	if how == world.Copy {
+		c.check.mu.Lock()
+		c.check.copied[VMID(n)] = true
+		c.check.unheard[VMID(n)]++
+		c.check.mu.Unlock()
+		c.followCopy(n, 0)
+	}
+	return true
+}
+
+// followCopy waits until Haven must know of a block copy. Unlike the other changes it leaves no sign on
+// the storage, so P10 has a window for it; see docs/limits.md.
+func (c *Cluster) followCopy(n int, heardFor time.Duration) {
+	const every = 250 * time.Millisecond
+	if heardFor += every; !c.reportsDisks(n) {
+		heardFor = 0
+	}
+	if heardFor <= copyKnownAfter {
+		c.After(every, func() { c.followCopy(n, heardFor) })
+		return
+	}
+	c.check.mu.Lock()
+	defer c.check.mu.Unlock()
+	c.check.unheard[VMID(n)]--
+}
+
+// reportsDisks reports whether a VM runs on its owner, and that host's heartbeats reach a master.
+func (c *Cluster) reportsDisks(n int) (owned bool) {
+	h, master := c.home(n), c.Master()
+	if h == nil || master == nil || master.frozen() || !h.Machine.Lists(VMID(n)) || !h.Up() && !h.helperUp() {
+		return false
+	}
+	boot := h.Boot()
+	c.Ledger(func(s *ledger.State) {
+		vm := s.VMs[VMID(n)]
+		owned = vm != nil && vm.Owner == h.ID && vm.OwnerBoot == boot
+	})
+	for _, s := range c.beatStores() {
+		if s.fault(h.ID) == "" && s.fault(master.ID) == "" && (!master.Witness || c.wellFor(0)) {
+			return owned
+		}
+	}
+	return false
+}
+
+// outdatedStart checks a start from another image than the VM wrote to last (P10). A restored ledger has
+// forgotten block copies.
+func (k *checker) outdatedStart(e Event) {
+	inWindow := k.unheard[e.VM] > 0 || k.copied[e.VM] && k.ordered[e.VM].Term.Generation > 1
+	if e.Order.Name == string(world.ByOrder) && !inWindow {
+		k.broken("P10", "%s", e.Text)
+	}
+}
+
+// repairDefinitions is an operator who follows the advice for VMs that wait for their newer definition.
+func (c *Cluster) repairDefinitions() {
+	var held []ledger.VM
+	c.Ledger(func(s *ledger.State) {
+		for _, id := range s.VMIDs() {
+			if vm := s.VMs[id]; vm.Phase != ledger.PhaseOwned && vm.Hold.Reason != "" && time.Since(vm.Hold.Since) > time.Minute {
+				held = append(held, *vm)
+			}
+		}
+	})
+	for _, vm := range held {
+		recorded, err := vm.Definition.Unpack()
+		c.must(err)
+		xml, h := c.World.WithNewestDisk(vm.ID, recorded), c.Host(vm.Owner)
+		drives, err := libvirt.Drives(xml)
+		c.must(err)
+		if h == nil || libvirt.DiskSum(drives) == vm.Facts.Source.DiskSum && !vm.Revision.Outdated || len(c.World.RunsOn(vm.ID)) > 0 || !h.Machine.UserDefine(xml) {
+			continue
+		}
+		c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, VM: vm.ID, Text: "an operator corrects the definition of " + vm.Name})
+		if vm.Phase == ledger.PhaseFreed {
+			_ = c.Operate(client.PathVM(string(vm.ID))+"/retry", client.Act{DefinitionFrom: h.ID})
+		} else if vm.Hold.Reason == haven.HoldOrderUnknown {
+			h.Machine.UserStartDefined(vm.ID)
+		}
+	}
+}
+
+// Source reads a VM's definitions.
+func (h hypervisor) Source(ctx context.Context, id haven.VMID) (libvirt.Source, error) {
+	if err := h.l.gate(ctx); err != nil {
+		return libvirt.Source{}, err
+	}
+	return h.v.Source(ctx, id)
+}
+
+// VolumePaths finds nothing: simulated hosts have no storage pools.
+func (h hypervisor) VolumePaths(context.Context, []libvirt.Volume) ([]string, error) { return nil, nil }
+
+// SaveDefinition only names a file: nothing in the simulator reads it.
+func (h hypervisor) SaveDefinition(xml []byte) (string, error) {
+	return "/set-aside/" + libvirt.DefinitionSHA(xml)[:12] + ".xml", nil
+}
+
+// ReadImageChain examines an image.
+func (d vmDisks) ReadImageChain(ctx context.Context, path, _ string) (imagechain.Chain, error) {
+	if err := d.Read(ctx, []string{path})[0]; err != nil {
+		return imagechain.Chain{}, err
+	}
+	return d.p.c.World.ImageChain(path)
+}

@@ -1,0 +1,76 @@
+package libvirt
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven"
+)
+
+// Source is a VM's definition, and what it was made from.
+type Source struct {
+	// XML is as [Client.Definition] returns it. Stored is the persistent definition, or nil.
+	XML, Stored []byte
+	// SHA is as [haven.VMInfo.SourceSHA].
+	SHA string
+}
+
+// Source reads a VM's definitions. They hold its console passwords, if it has any.
+func (c *Client) Source(ctx context.Context, id haven.VMID) (Source, error) {
+	source, err := call(ctx, c.probe, "read definition of "+string(id), func(_ context.Context, l *lv.Libvirt) (Source, error) {
+		d, err := lookup(l, id)
+		if err != nil {
+			return Source{}, err
+		}
+		persistent, err := l.DomainIsPersistent(d)
+		if err != nil {
+			return Source{}, err
+		}
+		return readSource(l, d, persistent != 0)
+	})
+	return source, failed("read definition", err)
+}
+
+// readSource reads the definition with which a domain is to be restarted.
+//
+// It merges the definitions of transient domains too: after an undefine, libvirt goes on
+// returning the removed definition as the inactive one, whatever happens to the disks.
+func readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Source, err error) {
+	stored, err := l.DomainGetXMLDesc(d, definitionFlags)
+	if s.XML = []byte(stored); persistent {
+		s.Stored = s.XML
+	}
+	if err != nil || d.ID == -1 {
+		return s, err
+	}
+	live, err := l.DomainGetXMLDesc(d, liveFlags)
+	if err != nil {
+		return s, err
+	}
+	var chains []Drive
+	merged, err := followLive(stored, live)
+	if err == nil {
+		chains, err = Drives([]byte(live))
+	}
+	if err != nil {
+		return s, &Error{Op: "compare the live and the stored definition of " + d.Name, Kind: ErrFailed, Err: err}
+	}
+	s.XML, s.SHA = []byte(merged), DefinitionSHA(fmt.Appendf(nil, "%s%v", s.Stored, chains))[:16]
+	return s, nil
+}
+
+// SaveDefinition writes a definition to a file in AsideDir, and returns its path.
+func (h Hypervisor) SaveDefinition(xml []byte) (string, error) {
+	p, err := Parse(xml)
+	if err != nil {
+		return "", err
+	}
+	return definitionFile(h.AsideDir, p.Name, p.ID, xml), keepDefinition(h.AsideDir, p.Name, p.ID, xml)
+}
+
+func definitionFile(dir, name string, id haven.VMID, xml []byte) string {
+	return filepath.Join(dir, fmt.Sprintf("%s-%s-%s.xml", fileName(name), id, DefinitionSHA(xml)[:12]))
+}
