@@ -65,6 +65,7 @@ const (
 	flagReleasing
 	flagResetting
 	flagMayDepart
+	flagDiskSums
 	flagEnd // the first that is not used
 )
 
@@ -98,6 +99,7 @@ func Encode(b Beat) ([]byte, error) {
 	ids, all := packVMs(b.VMs)
 	b.Complete = b.Complete && all
 	ids, uptime := withDiskSums(ids, b.Disks)
+	b.Disks.Uptime = uptime
 	binary.LittleEndian.PutUint64(r[offTail:], uint64(uptime))
 	if err := encodeHead(r, &b, len(ids)); err != nil {
 		return nil, err
@@ -171,6 +173,9 @@ func flagsOf(b *Beat) uint32 {
 	}
 	if b.Resetting {
 		f |= flagResetting
+	}
+	if b.Disks.Uptime > 0 {
+		f |= flagDiskSums
 	}
 	if b.Complete {
 		f |= flagComplete
@@ -306,9 +311,9 @@ func unpack(r []byte, earlier *Beat) (Beat, error) {
 		b.Departed[i] = binary.LittleEndian.Uint32(r[offDeparted+4*i:])
 	}
 	ids, sums := r[offVMs:offVMs+16*count], []byte(nil)
-	if uptime := time.Duration(binary.LittleEndian.Uint64(r[offTail:])); uptime > 0 {
+	if flags&flagDiskSums != 0 {
 		ids, sums = splitDiskSums(ids)
-		b.Disks.Uptime = uptime
+		b.Disks.Uptime = time.Duration(binary.LittleEndian.Uint64(r[offTail:]))
 	}
 	b.VMs = unpackVMs(ids, earlier.VMs)
 	b.Disks.VMs = unpackDiskSums(sums, b.VMs, earlier.Disks.VMs)

@@ -332,7 +332,12 @@ func FuzzDecode(f *testing.F) {
 			if err != nil {
 				continue
 			}
-			if again := mustEncode(t, b); !bytes.Equal(again, withoutNewer(r)) {
+			again := mustEncode(t, b)
+			if b.Disks.Uptime > 0 { // Checksums that belong to no VM are dropped.
+				if same, err := Decode(again); err != nil || !reflect.DeepEqual(same, b) {
+					t.Fatalf("a decoded record does not keep its checksums: %v", err)
+				}
+			} else if !bytes.Equal(again, withoutNewer(r)) {
 				t.Fatal("a decoded record does not encode to itself")
 			}
 		}

@@ -16,8 +16,8 @@ import (
 //	3  number     u8, from 0
 //	4  checksums  3 × u32, of the VMs at positions 3×number and following in the sorted list
 //
-// VM ids come first: checksums that do not fit are left out. A record has such entries only if its
-// uptime is not zero.
+// VM ids come first: checksums that do not fit are left out. A record has such entries only with
+// flagDiskSums.
 const (
 	sumsMarker   = "\xff\xd1\x5c"
 	sumsPerEntry = 3

@@ -114,9 +114,11 @@ func writeCorpus(t *testing.T) {
 		missing[Kind(c)] = true
 	}
 	files := 0
-	for seed := 0; seed <= 3000 && len(missing) > 0; seed++ {
+	for seed := -1; seed <= 3000 && len(missing) > 0; seed++ {
 		history := scriptedHistory()
-		if seed > 0 {
+		if seed < 0 {
+			history = revisionHistory()
+		} else if seed > 0 {
 			history = rapid.Custom(randomHistory).Example(seed)
 		}
 		first := false

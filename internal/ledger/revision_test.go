@@ -75,3 +75,12 @@ func TestOutdatedDefinitions(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) { tryOne(t, tt.before, tt.do, tt.rejected, func(*State) string { return "" }) })
 	}
 }
+
+// revisionHistory is for the corpus: a VM fails over with the disks that only a heartbeat showed.
+func revisionHistory() (all []happened) {
+	for i, c := range with(diedAfter(noteDisks(2, 20)), revise(2, ""),
+		order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), report(vm1, 2, "b", "b1", haven.OrderStarted)) {
+		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
+	}
+	return all
+}

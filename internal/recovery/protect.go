@@ -238,7 +238,7 @@ func (pr *protector) fetchDone(s *ledger.State, act Fetch, d Done) {
 		return // its name and size are those of another definition
 	case vm == nil && !enters, vm != nil && lostLiveChanges(vm, d.Info):
 		return
-	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !needsNews(s, vm, d) && !sourceChanged(s, vm, d.Info) &&
+	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !needsNews(s, vm, d) && !sourceNews(s, vm, d) &&
 		!s.Claimable(vm) && !pr.promoted(s, vm, d.Info):
 		return // nothing new
 	case vm != nil:

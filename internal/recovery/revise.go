@@ -227,6 +227,12 @@ func sourceChanged(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	return s.Level >= ledger.RevisionLevel && (info.SourceSHA != "" && info.SourceSHA != vm.Facts.Source.SHA || vm.Revision.Outdated)
 }
 
+// sourceNews reports whether an unchanged definition is worth a ledger entry for its source. That must not
+// cost the VM its list of needs.
+func sourceNews(s *ledger.State, vm *ledger.VM, d Done) bool {
+	return sourceChanged(s, vm, d.Info) && (d.Facts.Needs.Listed || !vm.Facts.Needs.Listed)
+}
+
 // pruneResults ends a step.
 func (rv *reviser) pruneResults(s *ledger.State) {
 	clear(rv.changing)

@@ -15,6 +15,7 @@ import (
 type Revisions interface {
 	Describe(ctx context.Context, info haven.VMInfo, xml []byte) (haven.DefinitionSource, error)
 	Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnswer, error)
+	SaveStored(ctx context.Context, id haven.VMID) error
 	CheckDisks(ctx context.Context, o haven.Order, xml []byte, check peer.DiskCheck) error
 }
 
@@ -40,7 +41,12 @@ func (od *Orders) ServeRevise(ctx context.Context, from haven.HostID, q peer.Rev
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	defer od.d.DiskProbe.Reads.Used()
-	return od.d.Revisions.Revise(ctx, q)
+	answer, err := od.d.Revisions.Revise(ctx, q)
+	answer.Facts.Needs.Writes = q.Facts.Needs.Writes
+	if err == nil && od.d.WritableDisks != nil && answer.Facts.Source.DiskSum != q.Facts.Source.DiskSum {
+		answer.Facts.Needs.Writes, err = od.d.WritableDisks(ctx, answer.XML)
+	}
+	return answer, err
 }
 
 // checkedStart is a start that first looks for newer images than the VM's disks.

@@ -186,6 +186,11 @@ func (mg *Migrations) dialLibvirt(ctx context.Context, h hello, from haven.HostI
 	}
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
+	if mg.d.Revisions != nil {
+		if err := mg.d.Revisions.SaveStored(ctx, h.VM); err != nil {
+			return nil, err
+		}
+	}
 	return mg.d.Migrator.Receive(ctx)
 }
 

@@ -40,6 +40,8 @@ type Image struct {
 // Chain is an image and its relatives.
 type Chain struct {
 	Image
+	// Empty is set for an overlay that is too small to hold any data.
+	Empty bool `json:"empty,omitempty"`
 	// Backing lists its backing files, nearest first. Complete is set if it needs no other file.
 	Backing  []Image `json:"backing,omitempty"`
 	Complete bool    `json:"complete,omitempty"`
@@ -62,6 +64,11 @@ func Read(path, format string) (Chain, error) {
 	c := Chain{Image: top.Image}
 	below, err := backingFiles(top)
 	c.Complete = err == nil
+	if len(below) > 0 {
+		const metadataClusters = 4 // header, refcount table, refcount block, L1 table
+		h, err := headerOf(path)
+		c.Empty = err == nil && !h.hasDataFile && top.attr.Size <= metadataClusters<<h.clusterBits
+	}
 	for _, f := range below {
 		c.Backing = append(c.Backing, f.Image)
 	}

@@ -12,6 +12,7 @@ const (
 	offVersion       = 4
 	offBackingOffset = 8
 	offBackingSize   = 16
+	offClusterBits   = 20
 	offHeaderLength  = 100 // from version 3 on
 	headerLengthV2   = 72
 	maxBackingName   = 1023
@@ -27,6 +28,7 @@ var errNotQcow2 = errors.New("not a qcow2 image")
 type header struct {
 	backing, backingFormat string
 	hasDataFile            bool
+	clusterBits            uint32
 }
 
 func readHeader(r io.ReaderAt) (h header, err error) {
@@ -39,6 +41,7 @@ func readHeader(r io.ReaderAt) (h header, err error) {
 		return h, errNotQcow2
 	}
 	be, at := binary.BigEndian, uint64(headerLengthV2)
+	h.clusterBits = be.Uint32(head[offClusterBits:])
 	if be.Uint32(head[offVersion:]) >= 3 {
 		at = uint64(be.Uint32(head[offHeaderLength:]))
 	}

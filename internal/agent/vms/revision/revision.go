@@ -77,6 +77,18 @@ func (h Host) Describe(ctx context.Context, info haven.VMInfo, xml []byte) (s ha
 	return s, compareStored(&s, source.Stored, drives)
 }
 
+// SaveStored saves this host's definition of a VM, if it has one, before a migration replaces it.
+func (h Host) SaveStored(ctx context.Context, id haven.VMID) error {
+	source, err := h.Hypervisor.Source(ctx, id)
+	if err == nil && source.Stored != nil {
+		_, err = h.Hypervisor.SaveDefinition(source.Stored)
+	}
+	if err != nil && !errors.Is(err, haven.ErrNotFound) {
+		return fmt.Errorf("save the definition that %s has of the VM: %w", h.ID, err)
+	}
+	return nil
+}
+
 // compareStored records how a VM's drives differ from its persistent definition, if it has one.
 func compareStored(s *haven.DefinitionSource, stored []byte, drives []libvirt.Drive) error {
 	if stored == nil {

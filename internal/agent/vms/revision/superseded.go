@@ -64,7 +64,7 @@ func (h Host) newerImages(ctx context.Context, drives []libvirt.Drive) (found []
 			}
 		}
 		for _, image := range chain.Backing {
-			if image.Modified > chain.Modified {
+			if image.Modified > chain.Modified && !chain.Empty {
 				found = append(found, newerImage{image, d.Target, chain.Path, true})
 			}
 		}
