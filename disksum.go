@@ -57,6 +57,3 @@ type ImageVersion struct {
 	Path     string `json:"path"`
 	Modified int64  `json:"modified"`
 }
-
-// HoldOutdated holds a VM that has, or seems to have, newer disks than its recorded definition.
-const HoldOutdated = "outdated-definition"

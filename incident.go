@@ -58,6 +58,9 @@ const (
 	HoldLocked         = "disk-locked"     // another process holds a lock on the VM's disks
 	HoldStartAfter     = "start-after"     // it waits for other VMs to be ready, as its policy says
 	HoldNeedsOperator  = "needs-operator"  // attempts are used up
+
+	HoldOutdated = "outdated-definition" // the VM has, or seems to have, newer disks than its recorded definition
+
 	HoldGeneration     = "generation"      // after a restore: the host has not reported yet
 	HoldMaintenance    = "maintenance"     // an operator has the host in maintenance
 	HoldStoppedRunning = "owner-unproved"  // the owner is neither proved dead nor says that the VM is gone

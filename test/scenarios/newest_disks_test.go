@@ -56,7 +56,8 @@ func TestNewestDisks(t *testing.T) {
 	if steps == nil {
 		t.Fatalf("no commands in %q", advice)
 	}
-	s.shellOn(s.lab.Host(steps[2]), steps[1]+" && "+binaries+"/"+steps[3])
+	hosts := s.lab.Hosts()
+	s.shellOn(hosts[slices.IndexFunc(hosts, func(h *lab.Host) bool { return h.Name == steps[2] })], steps[1]+" && "+binaries+"/"+steps[3])
 	s.runsFrom(late, 2, "/srv/late.x", home)
 
 	s.ok(home.PowerOn(t.Context()))
@@ -169,10 +170,10 @@ func (s *site) recorded(master *lab.Host, g *lab.Guest, what string, ok func(*le
 // runsFrom waits until a guest runs in this epoch or a later one, checks its image and returns its host.
 func (s *site) runsFrom(g *lab.Guest, epoch haven.Epoch, image string, but ...*lab.Host) *lab.Host {
 	s.t.Helper()
-	v := s.vm(2*time.Minute, g, "to run again", func(v client.VM) bool {
+	s.vm(2*time.Minute, g, "to run again", func(v client.VM) bool {
 		return v.Epoch >= epoch && v.Phase == "owned" && v.State == haven.VMRunning
 	}, but...)
-	owner := s.lab.Host(string(v.Owner))
+	owner := s.owner(g, but...)
 	if disks := s.virsh(owner, "domblklist", g.Name); !strings.Contains(disks, image) {
 		s.t.Errorf("%s does not run from %s: %s", g.Name, image, disks)
 	}

@@ -427,9 +427,15 @@ func DefinitionSHA(xml []byte) string {
 // one, exactly as libvirt gives it, but for an active VM with the disks that it runs with
 // and with its hot-plugged devices. It holds the VM's console passwords, if it has any.
 func (c *Client) Definition(ctx context.Context, id haven.VMID) ([]byte, error) {
-	source, err := c.Source(ctx, id)
+	source, err := call(ctx, c.probe, "read definition of "+string(id), func(_ context.Context, l *lv.Libvirt) (Source, error) {
+		d, err := lookup(l, id)
+		if err != nil {
+			return Source{}, err
+		}
+		return readSource(l, d, false)
+	})
 	if err != nil {
-		return nil, err
+		return nil, failed("read definition", err)
 	}
 	return source.XML, nil
 }
