@@ -22,4 +22,6 @@ type MigrationReport struct {
 	Arrived bool `json:"arrived,omitempty"`
 	// Percent is how much of the VM's memory is there, as far as that is known.
 	Percent int `json:"percent,omitempty"`
+	// WaitsFor names the job of the VM that must end first, such as "backup job".
+	WaitsFor string `json:"waits_for,omitempty"`
 }

@@ -80,6 +80,8 @@ type Deps struct {
 	WritableDisks vms.WritableDisksFunc
 	// Firmware reads the UEFI variables and TPM state of VMs. Optional.
 	Firmware vms.Firmware
+	// Histories reads and restores snapshot and checkpoint metadata. Optional.
+	Histories vms.Histories
 	// Starts carries out orders; without it, a VM is started if its disks are readable.
 	Starts vms.Starts
 	// Revisions keeps VMs from starting with outdated disks. Optional.

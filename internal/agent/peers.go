@@ -30,6 +30,8 @@ func (a *Agent) servePeers() {
 	p.Permit.Serve = a.power.ServePermit
 	p.SaveFirmware.Serve = a.master.Actions.ServeSaveFirmware
 	p.RestoreFirmware.Serve = a.master.Actions.ServeRestoreFirmware
+	p.FetchHistory.Serve = a.master.Actions.ServeFetchHistory
+	p.SaveHistory.Serve = a.master.Actions.ServeSaveHistory
 	p.Audit.Serve = a.operator.Audit.ServeAudit
 	p.LookUpToken.Serve = a.operator.Commands.ServeLookUpToken
 
@@ -40,6 +42,7 @@ func (a *Agent) servePeers() {
 	p.TakeOver.Serve = a.vms.Definitions.ServeTakeOver
 	p.Migrate.Serve = a.vms.Migrations.ServeMigrate
 	p.FinishMigration.Serve = a.vms.Migrations.ServeFinishMigration
+	p.RestoreHistory.Serve = a.vms.Migrations.ServeRestoreHistory
 	p.ShutDown.Serve = a.vms.Responses.ServeShutDown
 	p.Stop.Serve = a.vms.Responses.ServeStop
 	p.StopStale.Serve = a.readmit.ServeStopStale

@@ -144,6 +144,9 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 		if a.writers != nil {
 			part("writable disks", infallible(a.writers.Run))
 		}
+		if a.d.Histories != nil {
+			part("snapshot metadata", infallible(a.vms.Migrations.RunHistorySync))
+		}
 		if a.d.Firmware != nil {
 			part("firmware state", infallible(a.vms.Orders.RunFirmwareReplication))
 		}

@@ -142,7 +142,7 @@ func (a *Agent) newKdump() *kdump.Listener {
 func (a *Agent) newVMs() *vms.Parts {
 	return vms.New(vms.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Disks: a.d.Disks, Dormant: a.d.Dormant,
-		Firmware: a.d.Firmware, Guests: a.d.Guests, Host: a.d.Host, Hypervisor: a.d.Hypervisor,
+		Firmware: a.d.Firmware, Guests: a.d.Guests, Histories: a.d.Histories, Host: a.d.Host, Hypervisor: a.d.Hypervisor,
 		Incarnation: a.d.Incarnation, Log: a.log, Migrator: a.d.Mover, Needs: a.d.Needs, Starts: a.d.Starts, WritableDisks: a.d.WritableDisks,
 		Revisions: a.d.Revisions,
 		State: a.d.State, Stopper: a.d.Stopper, Taken: a.d.Taken, Remediator: a.d.Treater,
@@ -170,8 +170,9 @@ func (a *Agent) newKeyring() *keyring.Ring {
 		RereadGossipKeys: a.d.RereadGossipKeys,
 		Ledger:           a.ledger, Peers: a.peers, Throttle: a.quiet,
 		Consensus: a.consensus, SelfFence: a.selffence,
-		SealsSecrets:   func(keyID string) bool { return a.settings.SealedUnder(keyID) || a.join.SealedUnder(keyID) },
-		ResealFirmware: func(ctx context.Context, keyID string) error { return a.master.Actions.ResealFirmware(ctx, keyID) },
+		SealsSecrets:    func(keyID string) bool { return a.settings.SealedUnder(keyID) || a.join.SealedUnder(keyID) },
+		ResealFirmware:  func(ctx context.Context, keyID string) error { return a.master.Actions.ResealFirmware(ctx, keyID) },
+		ResealHistories: func(ctx context.Context, keyID string) error { return a.master.Actions.ResealHistories(ctx, keyID) },
 		ResealSecrets: func(ctx context.Context, keyID string) error {
 			if err := a.settings.Reseal(ctx, keyID); err != nil {
 				return err

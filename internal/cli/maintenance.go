@@ -178,7 +178,7 @@ func leftLine(vm client.LeftVM, work *client.Maintenance) (line string, ends boo
 	case m == nil || m.Result == "moved" || m.Result == "cancelled" || m.Cause != "maintenance":
 		return "queued for migration", false
 	case m.Result == "":
-		return "migrating to " + string(m.To), false
+		return migrationUnderWay(m), false
 	case m.Result == "waits":
 		return "cannot migrate now: " + migrationDetail(m), false
 	}

@@ -88,7 +88,7 @@ func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.
 			case "waits":
 				line = "cannot migrate now: " + migrationDetail(m)
 			default:
-				line = "migrating to " + string(m.To)
+				line = migrationUnderWay(m)
 			}
 		}
 		if !vm.ToMove && (m == nil || m.Result != "") {
@@ -120,6 +120,14 @@ func (t *target) oneVM(ctx context.Context, name string) (vm client.VMDetail, er
 	return decode[client.VMDetail](doc)
 }
 
+// migrationUnderWay describes a migration that has not ended.
+func migrationUnderWay(m *client.Migration) string {
+	if m.WaitsFor != "" {
+		return fmt.Sprintf("waiting for its %s before it migrates to %s", m.WaitsFor, m.To)
+	}
+	return "migrating to " + string(m.To)
+}
+
 // migrationDetail says in plain words why a migration waits, or how it ended.
 func migrationDetail(m *client.Migration) string {
 	return cmp.Or(m.DetailText, plain.Clause(m.Detail, nil))
@@ -130,6 +138,8 @@ func migrationText(m *client.Migration) string {
 	switch {
 	case m == nil:
 		return ""
+	case m.WaitsFor != "":
+		return fmt.Sprintf("from %s to %s (%s), waiting for its %s", m.From, m.To, m.Cause, m.WaitsFor)
 	case m.Result == "":
 		return fmt.Sprintf("from %s to %s (%s), %d %%", m.From, m.To, m.Cause, m.Percent)
 	case m.To == "":

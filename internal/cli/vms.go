@@ -122,6 +122,10 @@ func (a *app) vmNotes(v client.VM) []string {
 	for _, p := range v.FailoverProblems {
 		notes = append(notes, failoverNote(v, p))
 	}
+	notes = append(notes, backupNotes(v.Backups)...)
+	if m := v.Migration; m != nil && m.WaitsFor != "" {
+		notes = append(notes, migrationUnderWay(m))
+	}
 	if v.Incident != "" {
 		notes = append(notes, fmt.Sprintf("incident: 'haven explain %s'", v.Incident))
 	}
@@ -162,6 +166,7 @@ func (a *app) showVMFields(v client.VM) {
 		a.field("Firmware", "UEFI and TPM state replicated at "+v.FirmwareSaved.UTC().Format(time.DateTime)+" UTC")
 	}
 	a.showEarlierFirmware(v)
+	a.showBackups(v.Backups)
 	if v.Adapted != "" {
 		a.field("Changed", plain.Text(v.Adapted, nil))
 	}

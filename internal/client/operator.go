@@ -60,6 +60,8 @@ type Migration struct {
 	Detail  string `json:"detail,omitempty"`
 	Percent int    `json:"percent,omitempty"`
 	Tries   int    `json:"tries,omitempty"`
+	// WaitsFor names the job of the VM that must end first, such as "backup job".
+	WaitsFor string `json:"waits_for,omitempty"`
 	// DetailText is Detail in plain words.
 	DetailText string `json:"detail_text,omitempty"`
 }

@@ -173,6 +173,8 @@ type VM struct {
 	FirmwareStates  []FirmwareState  `json:"firmware_states,omitempty"`
 	FirmwareWarning string           `json:"firmware_warning,omitempty"`
 	FirmwareRestore *FirmwareRestore `json:"firmware_restore,omitempty"`
+	// Backups is zero for a VM without snapshots and backup checkpoints.
+	Backups Backups `json:"backups,omitzero"`
 	// Adapted says how the running VM differs from its definition, since Haven started it.
 	Adapted string `json:"adapted,omitempty"`
 	// Failback explains the return that it waits for, after a failure displaced it.

@@ -46,6 +46,7 @@ func everyCommand() []Command {
 		ReportFirmwareRestore{VM: vm1, Host: "a", N: 1, Problem: "disk full"},
 		DiscardFirmware{VM: vm1, N: 1},
 		ResealFirmware{VM: vm1, Checksum: "sum", Copy: FirmwareCopy{Digest: "d1", KeyID: "k", Data: []byte("sealed")}},
+		SaveHistory{VM: vm1, Host: "a", Copy: HistoryCopy{Revision: 1, Data: []byte("sealed"), Snapshots: 1, Holder: "a", Boot: "a1"}, At: stamp},
 		ClearStale{VM: vm1, Host: "a", Epoch: 3},
 		noteDisks(2, 20),
 		revise(2, "b"),

@@ -412,6 +412,8 @@ func decodeAboutVM(e envelope) (Command, error) {
 		return body[DiscardFirmware](e)
 	case "reseal-firmware":
 		return body[ResealFirmware](e)
+	case "save-history":
+		return body[SaveHistory](e)
 	case "clear-stale":
 		return body[ClearStale](e)
 	case "note-disks":

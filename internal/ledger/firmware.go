@@ -97,6 +97,7 @@ func (s *State) firmwareBytes() (n int) {
 
 // runsOn records that a VM runs on a host, whose local files are now the VM's newest.
 func (s *State) runsOn(vm *VM, host haven.HostID) {
+	vm.History.movedTo(host)
 	if s.Level >= FirmwareLevel {
 		vm.LastHost, vm.FirmwareLossAccepted, vm.ChangedDisksAccepted = host, false, false
 	}

@@ -224,5 +224,6 @@ func firmwareRestoreHistory() []Command {
 		p, first, second, ObserveVM{VM: vm2, Epoch: 1, Host: "a", Boot: "a2", Desired: DesiredStopped},
 		ResealFirmware{VM: vm2, Checksum: first.Copy.Checksum(), Copy: save("a", "", "d3").Copy},
 		RestoreFirmware{VM: vm2, N: 1, Digest: "d3"}, ReportFirmwareRestore{VM: vm2, Host: "a", N: 1}, DiscardFirmware{VM: vm2, N: 2},
+		SaveHistory{VM: vm2, Host: "a", Copy: HistoryCopy{Revision: 1, Data: []byte("sealed"), Holder: "a", Boot: "a2", NeedsFullBackup: true}, At: stamp},
 	}
 }

@@ -251,6 +251,8 @@ type VM struct {
 	ChangedDisksAccepted bool `json:"changed_disks_accepted,omitempty" level:"3"`
 	// Save is its latest stop with saved memory; see [VM.Saved].
 	Save Save `json:"save,omitzero" level:"4"`
+	// History is the copy of its snapshot and checkpoint metadata.
+	History HistoryCopy `json:"history,omitzero" level:"4"`
 	// Outages are the latest periods in which it was down, the latest at the end.
 	Outages []Outage `json:"outages,omitempty" level:"3"`
 }

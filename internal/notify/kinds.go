@@ -65,6 +65,8 @@ const (
 	KindLockReleaseFailed = "lock-release-failed"
 
 	KindAutostartLost = "vm-autostart-lost"
+	// KindNeedsFullBackup says that a VM lost its backup checkpoints.
+	KindNeedsFullBackup = "vm-needs-full-backup"
 
 	KindWatchdogTrouble = "watchdog-trouble"
 	KindWatchdogWorks   = "watchdog-works"
@@ -161,6 +163,7 @@ func vmKinds() []Kind {
 		{"vm-moved", ClassVM, Info, false, headline, ""},
 		{"vm-move-waits", ClassVM, Warning, true, headline, "To see which host could take it, run: haven vms {vm}"},
 		{"vm-move-failed", ClassVM, Warning, false, headline, "It keeps running on its host, or is restarted. " + seeVM},
+		{KindNeedsFullBackup, ClassVM, Warning, false, "The next backup of {subject} must be full", "Take a full backup. Incremental backups fail until then."},
 		{"vm-released", ClassVM, Warning, false, headline, ""},
 		{"vm-stopped", ClassVM, Info, false, headline, ""},
 		{"vm-treated", ClassVM, Warning, false, headline, seeVM},

@@ -34,6 +34,11 @@ type Calls struct {
 	CheckSettings *Endpoint[SettingsCheck, SettingsVerdict]
 	SettingsFiles *Endpoint[FilesRequest, Files]
 
+	// About snapshot and checkpoint metadata.
+	FetchHistory   *Endpoint[HistoryRequest, HistoryAnswer]
+	SaveHistory    *Endpoint[HistoryUpdate, None]
+	RestoreHistory *Endpoint[LandRequest, None]
+
 	// A host to the master.
 	SignerChain        *Endpoint[None, Chain]
 	RenewCertificate   *Endpoint[RenewRequest, Chain]
@@ -94,6 +99,10 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.FetchSettings = add[SettingsID, Settings](c, "POST "+PathSettingsFetch, small, client.MaxSettingsBytes, lenient)
 	c.CheckSettings = add[SettingsCheck, SettingsVerdict](c, "POST "+PathSettingsCheck, client.MaxSettingsBytes, small, lenient)
 	c.SettingsFiles = add[FilesRequest, Files](c, "POST "+PathSettingsFiles, small, large, lenient)
+
+	c.FetchHistory = add[HistoryRequest, HistoryAnswer](c, "POST "+PathHistoryFetch, small, MaxOrderBytes, lenient)
+	c.SaveHistory = add[HistoryUpdate, None](c, "POST "+PathHistorySave, MaxOrderBytes, small, strict)
+	c.RestoreHistory = add[LandRequest, None](c, "POST "+PathHistoryRestore, small, small, strict)
 
 	c.SignerChain = add[None, Chain](c, "GET "+PathSignerChain, 0, large, noRequest)
 	c.RenewCertificate = add[RenewRequest, Chain](c, "POST "+PathRenewCertificate, small, large, strict)

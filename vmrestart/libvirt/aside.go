@@ -52,7 +52,7 @@ func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error 
 		if err := keepDefinition(dir, d.Name, id, []byte(xml)); err != nil {
 			return leaveDefined(l, d, err)
 		}
-		drop, err := c.keepHistory(l, d, id, dir)
+		drop, err := c.keepHistory(l, d, dir)
 		if err != nil {
 			return leaveDefined(l, d, err)
 		}

@@ -127,7 +127,7 @@ type Client struct {
 	// leisure is for what takes long, and what nobody's start waits for.
 	leisure *pool
 	// moves carry a migration each, for as long as it takes; watch is for what is
-	// asked about them and for their abort.
+	// asked about them and for their abort, and for snapshot and checkpoint metadata.
 	moves, watch *pool
 	// storage is for starts and refreshes of storage pools, which may hang.
 	storage *pool

@@ -11,13 +11,13 @@ import (
 
 	lv "github.com/digitalocean/go-libvirt"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/vmrestart"
 )
 
 // history is what libvirt knows of the snapshots of a VM, or of its checkpoints: the XML
 // of each, by the name of its file. The names sort parents before their children, as
-// libvirt wants them back. The loop in docs/vms.md relies on them.
+// libvirt wants them back.
 type history map[string]string
 
 func (h history) add(name, xml string, current bool) {
@@ -39,7 +39,7 @@ func (h history) sum() string {
 // historyKinds are kept apart, for libvirt may drop one and fail before the other.
 var historyKinds = []struct {
 	name string
-	read func(*lv.Libvirt, lv.Domain) (history, error)
+	read func(*lv.Libvirt, lv.Domain) ([]vmrestart.HistoryEntry, error)
 	drop lv.DomainUndefineFlagsValues // of metadata only: no disk is opened
 }{
 	{"snapshots", readSnapshots, lv.DomainUndefineSnapshotsMetadata},
@@ -49,7 +49,7 @@ var historyKinds = []struct {
 // keepHistory writes the snapshots and checkpoints of a VM to dir, and returns the flags
 // that let libvirt forget them. Of a kind that was not kept there is no flag, so that
 // libvirt refuses should it have any.
-func (c *Client) keepHistory(l *lv.Libvirt, d lv.Domain, id haven.VMID, dir string) (drop lv.DomainUndefineFlagsValues, err error) {
+func (c *Client) keepHistory(l *lv.Libvirt, d lv.Domain, dir string) (drop lv.DomainUndefineFlagsValues, err error) {
 	for _, kind := range historyKinds {
 		h, err := kind.read(l, d)
 		if err != nil {
@@ -58,19 +58,13 @@ func (c *Client) keepHistory(l *lv.Libvirt, d lv.Domain, id haven.VMID, dir stri
 		if len(h) == 0 {
 			continue
 		}
-		// Named after what it holds: a repeat finds its own, and nothing else takes its place.
-		path := filepath.Join(dir, fmt.Sprintf("%s-%s-%s.%s", fileName(d.Name), id, h.sum(), kind.name))
-		fresh, err := h.keep(path)
-		if err != nil {
-			return 0, fmt.Errorf("keep %s: %w", kind.name, err)
-		}
-		if fresh {
-			c.opts.Log.Info("saved the metadata of a VM that runs elsewhere", "vm", d.Name, "uuid", id, "of", kind.name, "kept_in", path)
+		if err := c.keepEntries(d, dir, kind.name, h); err != nil {
+			return 0, err
 		}
 		// Writing takes its time, and libvirt has no lock to hold meanwhile.
 		if now, err := kind.read(l, d); err != nil {
 			return 0, err
-		} else if !maps.Equal(now, h) {
+		} else if !slices.Equal(now, h) {
 			return 0, fmt.Errorf("keep %s: they changed meanwhile", kind.name)
 		}
 		drop |= kind.drop
@@ -78,12 +72,36 @@ func (c *Client) keepHistory(l *lv.Libvirt, d lv.Domain, id haven.VMID, dir stri
 	return drop, nil
 }
 
-func readSnapshots(l *lv.Libvirt, d lv.Domain) (history, error) {
+// keepEntries writes snapshots or checkpoints to a directory of their own in dir.
+func (c *Client) keepEntries(d lv.Domain, dir, kind string, entries []vmrestart.HistoryEntry) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	h := history{}
+	for _, e := range entries {
+		h.add(e.Name, e.XML, e.Current)
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return fmt.Errorf("keep %s: %w", kind, err)
+	}
+	// The name depends on the content, so a repeat reuses the directory and replaces no other.
+	path := filepath.Join(dir, fmt.Sprintf("%s-%s-%s.%s", fileName(d.Name), vmID(d.UUID), h.sum(), kind))
+	fresh, err := h.keep(path)
+	if err != nil {
+		return fmt.Errorf("keep %s: %w", kind, err)
+	}
+	if fresh {
+		c.opts.Log.Info("saved the metadata of a VM", "vm", d.Name, "uuid", vmID(d.UUID), "of", kind, "kept_in", path)
+	}
+	return nil
+}
+
+func readSnapshots(l *lv.Libvirt, d lv.Domain) ([]vmrestart.HistoryEntry, error) {
 	all, _, err := l.DomainListAllSnapshots(d, 1, uint32(lv.DomainSnapshotListTopological))
 	if err != nil && !unsupported(err) {
 		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
-	h := history{}
+	var h []vmrestart.HistoryEntry
 	for _, s := range all {
 		xml, err := l.DomainSnapshotGetXMLDesc(s, uint32(lv.DomainSnapshotXMLSecure))
 		if err != nil {
@@ -93,25 +111,25 @@ func readSnapshots(l *lv.Libvirt, d lv.Domain) (history, error) {
 		if err != nil {
 			return nil, fmt.Errorf("ask whether snapshot %q is current: %w", s.Name, err)
 		}
-		h.add(s.Name, xml, current != 0)
+		h = append(h, vmrestart.HistoryEntry{Name: s.Name, XML: xml, Current: current != 0})
 	}
 	return h, nil
 }
 
 // readCheckpoints marks none as current: libvirt neither tells that nor can be told.
-func readCheckpoints(l *lv.Libvirt, d lv.Domain) (history, error) {
+func readCheckpoints(l *lv.Libvirt, d lv.Domain) ([]vmrestart.HistoryEntry, error) {
 	all, _, err := l.DomainListAllCheckpoints(d, 1, uint32(lv.DomainCheckpointListTopological))
 	if err != nil && !unsupported(err) {
 		return nil, fmt.Errorf("list checkpoints: %w", err)
 	}
-	h := history{}
+	var h []vmrestart.HistoryEntry
 	for _, p := range all {
 		// Without sizes, which would be asked of the disks.
 		xml, err := l.DomainCheckpointGetXMLDesc(p, uint32(lv.DomainCheckpointXMLSecure))
 		if err != nil {
 			return nil, fmt.Errorf("read checkpoint %q: %w", p.Name, err)
 		}
-		h.add(p.Name, xml, false)
+		h = append(h, vmrestart.HistoryEntry{Name: p.Name, XML: xml})
 	}
 	return h, nil
 }

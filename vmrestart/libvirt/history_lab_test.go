@@ -5,10 +5,7 @@ package libvirt
 import (
 	"context"
 	"errors"
-	"os"
 	"os/exec"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,27 +13,8 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart"
 )
-
-// bringBack runs the loop of docs/vms.md for a kind, snapshot or checkpoint, over
-// what is kept of a VM in dir, and returns what it printed.
-func (d *daemon) bringBack(dir, vm, kind string) string {
-	d.t.Helper()
-	page, err := os.ReadFile("../../docs/vms.md")
-	loop := regexp.MustCompile(`    for f in .*\n(.+\n)? +virsh ` + kind + `-create .*\n    done`).Find(page)
-	kept, _ := filepath.Glob(filepath.Join(dir, vm+"-*."+kind+"s"))
-	if err != nil || loop == nil || len(kept) != 1 {
-		d.t.Fatalf("the loop is %q, kept are %v; %v", loop, kept, err)
-	}
-	cmd := exec.Command("sh", "-c", string(loop))
-	cmd.Dir = kept[0]
-	cmd.Env = append(os.Environ(), "LC_ALL=C", "vm="+vm, "VIRSH_DEFAULT_CONNECT_URI=qemu+unix:///session?socket="+d.socket)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		d.t.Fatalf("%s: %v\n%s", loop, err, out)
-	}
-	return string(out)
-}
 
 // known is all that libvirt tells of the snapshots or checkpoints of a VM.
 func (d *daemon) known(vm, kind string) string {
@@ -61,7 +39,7 @@ func (d *daemon) disks() string {
 }
 
 // A VM with snapshots or checkpoints is restarted on another host, from the definition that
-// was read while it ran. Its old host sets it aside, and an operator does what the manual says.
+// was read while it ran. Its old host sets it aside, and the new one restores the metadata.
 func TestLabSetAsideHistory(t *testing.T) {
 	for _, program := range []string{"qemu-system-x86_64", "virsh"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -75,6 +53,15 @@ func TestLabSetAsideHistory(t *testing.T) {
 		t.Helper()
 		t.Cleanup(func() { _ = c.Destroy(context.WithoutCancel(ctx), id) })
 		if err := c.Start(ctx, id, xml, StartOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	h2 := Hypervisor{Client: c2, AsideDir: t.TempDir()}
+	var saved vmrestart.History
+	read := func(id haven.VMID) {
+		t.Helper()
+		var err error
+		if saved, err = c1.History(ctx, id); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -94,13 +81,17 @@ func TestLabSetAsideHistory(t *testing.T) {
 			t.Fatalf("still defined: %q; the disks were\n%sand are\n%s", left, before, after)
 		}
 		start(c2, id, def)
+		for range 2 {
+			if err := h2.RestoreHistory(ctx, id, saved, false); err != nil {
+				t.Fatal(err)
+			}
+		}
 	}
 	crash := func(vm string) func() {
 		return func() { _ = syscall.Kill(old.process(vm), syscall.SIGKILL) }
 	}
 	same := func(vm, kind, want string) {
 		t.Helper()
-		t.Log(now.bringBack(dir, vm, kind))
 		if got := now.known(vm, kind); got != want || !strings.Contains(got, "s3cret") {
 			t.Errorf("%ss were\n%s\nand are\n%s", kind, want, got)
 		}
@@ -113,6 +104,17 @@ func TestLabSetAsideHistory(t *testing.T) {
 	old.virsh("snapshot-create-as", "vm1", "on monday")
 	old.virsh("snapshot-create-as", "vm1", "a.current-b")
 	old.virsh("snapshot-current", "vm1", "on monday")
+	// Two snapshots end after the metadata was copied.
+	old.virsh("snapshot-create-as", "vm1", "deleted")
+	old.virsh("snapshot-create-as", "vm1", "merged", "--disk-only")
+	read(id)
+	old.virsh("blockcommit", "vm1", "vda", "--shallow", "--active", "--wait")
+	if job, err := c1.Job(ctx, id); job != "block commit job on vda" || err != nil {
+		t.Errorf("Job() = %q, %v", job, err)
+	}
+	old.virsh("blockjob", "vm1", "vda", "--pivot")
+	old.virsh("snapshot-delete", "vm1", "merged", "--metadata")
+	old.virsh("snapshot-delete", "vm1", "deleted")
 	want := old.known("vm1", "snapshot")
 	restart(id, crash("vm1"))
 	if disks := now.virsh("domblklist", "vm1"); !strings.HasSuffix(disks, "vm1.z") {
@@ -127,18 +129,41 @@ func TestLabSetAsideHistory(t *testing.T) {
 		old.virsh("snapshot-create-as", vm, "qcow2", "--disk-only", "--no-metadata") // A raw disk holds none.
 		old.virsh("checkpoint-create-as", vm, "z")
 		old.virsh("checkpoint-create-as", vm, "a")
+		read(id)
 		return id
 	}
 	id = checkpoints(2, "vm2")
 	want = old.known("vm2", "checkpoint")
 	restart(id, func() { old.virsh("destroy", "vm2", "--graceful") })
-	same("vm2", "checkpoint", want)
-
-	// A crash takes the bitmaps with it: no backup may build on them.
-	restart(checkpoints(3, "vm3"), crash("vm3"))
-	if out := now.bringBack(dir, "vm3", "checkpoint"); !strings.Contains(out, "broken bitmap") || now.virsh("checkpoint-list", "vm3", "--name") != "" {
-		t.Errorf("checkpoints were not refused after a crash: %s", out)
+	repair := func(id haven.VMID, wantBroken, wantValid int) {
+		t.Helper()
+		if broken, valid, err := h2.RepairCheckpoints(ctx, id); broken != wantBroken || valid != wantValid || err != nil {
+			t.Fatalf("RepairCheckpoints() = %d, %d, %v; want %d, %d", broken, valid, err, wantBroken, wantValid)
+		}
 	}
+	repair(id, 0, 2)
+	same("vm2", "checkpoint", want)
+	if info := now.virsh("dominfo", "vm2"); strings.Contains(info, "monitor") {
+		t.Errorf("a VM with valid checkpoints is tainted:\n%s", info)
+	}
+
+	// A crash leaves bitmaps in a backing file, inconsistent ones with and without a checkpoint,
+	// and a checkpoint without a bitmap.
+	id = checkpoints(3, "vm3")
+	old.virsh("snapshot-create-as", "vm3", "top", "--disk-only", "--no-metadata")
+	old.virsh("checkpoint-create-as", "vm3", "orphan")
+	old.virsh("checkpoint-delete", "vm3", "orphan", "--metadata")
+	old.virsh("destroy", "vm3", "--graceful")
+	old.virsh("start", "vm3")
+	old.virsh("checkpoint-create-as", "vm3", "unwritten")
+	read(id)
+	restart(id, crash("vm3"))
+	now.virsh("checkpoint-create-as", "vm3", "new")
+	repair(id, 3, 1)
+	for _, name := range []string{"z", "a", "orphan", "unwritten"} {
+		now.virsh("checkpoint-create-as", "vm3", name)
+	}
+	repair(id, 0, 5)
 }
 
 // P9: libvirt moves no VM that has snapshots. That is definite, and says why.

@@ -214,7 +214,7 @@ func (c *Client) MigrationProgress(ctx context.Context, id haven.VMID) (Progress
 	})
 }
 
-// onJob asks about, or acts on, the job of a VM that migrates. A QEMU that hangs
+// onJob asks about, or acts on, the jobs, snapshots or checkpoints of a VM. A QEMU that hangs
 // keeps such a call, so there is only one for each VM at a time.
 func onJob[T any](ctx context.Context, c *Client, op string, id haven.VMID, fn func(*lv.Libvirt, lv.Domain) (T, error)) (T, error) {
 	var none T

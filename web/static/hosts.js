@@ -172,6 +172,7 @@ function leaving(m) {
     const move = vm.migration;
     if (vm.unprotected) return (vm.why || "not protected") + ". Stop or move it yourself.";
     if (!move || move.cause !== "maintenance") return m.vms ? "queued" : "stays here, as requested";
+    if (move.waits_for) return `waiting for its ${move.waits_for} before it migrates to ${move.to}`;
     return move.result ? `${move.result}: ${move.detail_text || move.detail || ""}` : `migrating to ${move.to}, ${move.percent || 0} %`;
   };
   return section("VMs still here", table("VMs on a host in maintenance", ["VM", "Progress"], left.map((vm) => ({ key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), stands(vm)] }))));

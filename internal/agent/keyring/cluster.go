@@ -98,6 +98,9 @@ func (kr *Ring) Rotate(do string) func(context.Context, *api.Call, client.Act) e
 			if err := kr.d.ResealSecrets(ctx, change.Fingerprint); err != nil {
 				return err
 			}
+			if err := kr.d.ResealHistories(ctx, change.Fingerprint); err != nil {
+				return err
+			}
 			if err := kr.d.ResealFirmware(ctx, change.Fingerprint); err != nil {
 				return err
 			}

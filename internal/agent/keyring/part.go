@@ -34,6 +34,8 @@ type Deps struct {
 	// ResealFirmware encrypts the saved firmware state again so that a key can be removed. It comes
 	// from a part that is built later, and is called only once all parts exist.
 	ResealFirmware func(ctx context.Context, keyID string) error
+	// ResealHistories does the same for snapshot and checkpoint metadata.
+	ResealHistories func(ctx context.Context, keyID string) error
 	// ResealSecrets does the same for the secrets of the cluster's settings.
 	ResealSecrets func(ctx context.Context, keyID string) error
 	// SealsSecrets reports whether this host needs a key for a secret or for the signer.

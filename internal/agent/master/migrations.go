@@ -40,12 +40,12 @@ func (ac *Actions) finishMigration(ctx context.Context, m *consensus.Leadership,
 	_, d.Err = ac.d.Peers.FinishMigration.Call(ctx, act.Host, q)
 }
 
-// MigrationPercent returns the progress of a migration, as its source last reported it.
-func (ac *Actions) MigrationPercent(vm haven.VMID, n int) int {
+// MigrationProgress returns how far a migration is and which job it waits for, as its source last reported.
+func (ac *Actions) MigrationProgress(vm haven.VMID, n int) (percent int, waitsFor string) {
 	ac.progressMu.Lock()
 	defer ac.progressMu.Unlock()
 	if r := ac.progress[vm]; r.N == n {
-		return r.Percent
+		return r.Percent, r.WaitsFor
 	}
-	return 0
+	return 0, ""
 }

@@ -30,6 +30,7 @@ func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.
 	h := liveHost{d.Live, libvirt.Needs{Client: hyp.Client, Files: files}, vmstart.Host{Hypervisor: hyp, Firmware: store, Files: files, Prober: d.Probe, Log: r.Log}}
 	d.Needs, d.Firmware, d.Starts = h, realFirmware{store, hyp.Client}, h
 	d.WritableDisks = h.writableDisks
+	d.Histories = hyp
 }
 
 // liveHost checks and starts VMs with the restart.shared_paths that are in force.

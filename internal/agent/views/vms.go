@@ -40,6 +40,7 @@ func (vw *Views) VMs() []client.VM {
 			assessed.Describe(&v)
 			describeFirmware(&v, vm)
 			addTrouble(&v, s, vm, time.Now())
+			v.Backups = backupsView(vm.History)
 			v.Treated, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, cfg, time.Now())
 			if vm.Order != nil {
 				v.Order = vm.Order.Status
@@ -233,7 +234,7 @@ func (vw *Views) migrationView(s *ledger.State, vm *ledger.VM) *client.Migration
 		Result: string(m.Result), Detail: m.Detail, DetailText: plain.Clause(m.Detail, s.VMName), Tries: m.Tries,
 	}
 	if m.Result == "" {
-		v.Percent = vw.d.Actions.MigrationPercent(vm.ID, m.N)
+		v.Percent, v.WaitsFor = vw.d.Actions.MigrationProgress(vm.ID, m.N)
 	}
 	return v
 }

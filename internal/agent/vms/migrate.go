@@ -178,21 +178,12 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	mg.moves.change(l, func(l *migration) { l.Cancel = cancel })
 	q := l.request
 	log := mg.d.Log.With("vm", q.VM, "name", mg.d.Inventory.Name(q.VM), "to", q.To, "migration", q.N)
-	// Confirm at the last moment: the master that asked may have been replaced.
-	err := mg.confirm(ctx, q.VM, q.N, "")
+	err := mg.awaitJob(ctx, l)
 	if err == nil {
-		log.Info("migration started")
-		mg.moves.change(l, func(l *migration) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
-		err = mg.d.Migrator.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) },
-			func(percent int) {
-				mg.moves.change(l, func(l *migration) { l.Report.Percent = percent })
-			})
+		err = mg.withHistory(ctx, q, log, func() error { return mg.transfer(ctx, l, log) })
 	}
 	if err != nil && ctx.Err() != nil {
 		err = errors.Join(context.Cause(ctx), err)
-	}
-	if err == nil {
-		mg.resumeOnTarget(context.WithoutCancel(ctx), q, log)
 	}
 	mg.d.Inventory.Refresh(context.WithoutCancel(ctx)) // so that the next report is current
 	mg.moves.change(l, func(l *migration) {
@@ -202,6 +193,26 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 		}
 	})
 	log.Info("migration ended", "error", err)
+}
+
+// transfer has libvirt migrate the VM, and the target resume it.
+func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logger) error {
+	q := l.request
+	// Confirm at the last moment: the master that asked may have been replaced.
+	err := mg.confirm(ctx, q.VM, q.N, "")
+	if err != nil {
+		return err
+	}
+	log.Info("migration started")
+	mg.moves.change(l, func(l *migration) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
+	err = mg.d.Migrator.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) },
+		func(percent int) {
+			mg.moves.change(l, func(l *migration) { l.Report.Percent = percent })
+		})
+	if err == nil {
+		mg.resumeOnTarget(context.WithoutCancel(ctx), q, log)
+	}
+	return err
 }
 
 // resumeOnTarget asks the target to resume the migrated VM. If the request is lost, the master sees

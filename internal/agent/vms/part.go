@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/vms/historysync"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
@@ -38,6 +39,7 @@ type Deps struct {
 	Dormant     func(context.Context) ([]haven.VMID, error)
 	Firmware    Firmware
 	Guests      Guests
+	Histories   Histories
 	Host        haven.HostID
 	Hypervisor  Hypervisor
 	Incarnation haven.Incarnation
@@ -92,10 +94,12 @@ type Definitions struct {
 
 // Migrations runs both ends of live migrations.
 type Migrations struct {
-	d *Deps
+	d           *Deps
+	definitions *Definitions
 
-	moves    *outgoing
-	arrivals *arrivals
+	histories *historysync.Syncer
+	moves     *outgoing
+	arrivals  *arrivals
 }
 
 // Health checks that guests are ready and responsive, and remediates those that are not.
@@ -129,9 +133,11 @@ type Parts struct {
 // New returns the parts without starting them. It does no I/O.
 func New(d Deps) *Parts {
 	definitions := &Definitions{d: &d, instructions: make(chan instructions, 1)}
-	migrations := &Migrations{d: &d, moves: newOutgoing(), arrivals: newArrivals()}
+	orders := &Orders{d: &d, definitions: definitions}
+	histories := &historysync.Syncer{Host: d.Host, Boot: d.Boot, Libvirt: d.Histories, Master: historyMaster{&d}, Keys: orders.FirmwareKeys, Log: d.Log}
+	migrations := &Migrations{d: &d, definitions: definitions, histories: histories, moves: newOutgoing(), arrivals: newArrivals()}
 	return &Parts{
-		Orders:      &Orders{d: &d, definitions: definitions},
+		Orders:      orders,
 		Definitions: definitions,
 		Migrations:  migrations,
 		Health: &Health{

@@ -110,19 +110,14 @@ func (k Keys) Digest(vm haven.VMID, s State) string {
 
 // Seal compresses the state and encrypts it with the primary key.
 func (k Keys) Seal(vm haven.VMID, s State) (Sealed, error) {
-	if len(k) == 0 {
-		return Sealed{}, errors.New("seal firmware state: there is no gossip key")
-	}
-	aead, err := newCipher(k[0], vm)
-	if err != nil {
-		return Sealed{}, fmt.Errorf("seal firmware state: %w", err)
-	}
 	plain, err := pack(s.parts())
 	if err != nil {
 		return Sealed{}, fmt.Errorf("seal firmware state: %w", err)
 	}
-	header := append([]byte{sealFormat}, keyID(k[0])...)
-	data := aead.Seal(header, nil, plain, slices.Concat(header, []byte(vm)))
+	data, err := k.SealBlob("", vm, plain)
+	if err != nil {
+		return Sealed{}, fmt.Errorf("seal firmware state: %w", err)
+	}
 	if len(data) > MaxSealed {
 		return Sealed{}, fmt.Errorf("the UEFI variables and TPM state take %d KiB compressed, and the limit is %d KiB; keep them on shared storage",
 			len(data)>>10+1, MaxSealed>>10)
@@ -141,24 +136,9 @@ func (k Keys) Open(vm haven.VMID, data []byte) (State, error) {
 }
 
 func (k Keys) open(vm haven.VMID, data []byte) ([]part, error) {
-	if len(data) < headerSize || len(data) > MaxSealed {
-		return nil, fmt.Errorf("it is damaged: it has %d bytes", len(data))
-	}
-	header := data[:headerSize]
-	if header[0] != sealFormat {
-		return nil, fmt.Errorf("it has format %d, which this version of Haven cannot read; upgrade this host", header[0])
-	}
-	i := slices.IndexFunc(k, func(key []byte) bool { return bytes.Equal(keyID(key), header[1:]) })
-	if i < 0 {
-		return nil, fmt.Errorf("%w; install key %x again", ErrUnknownKey, header[1:])
-	}
-	aead, err := newCipher(k[i], vm)
+	plain, err := k.OpenBlob("", vm, data)
 	if err != nil {
 		return nil, err
-	}
-	plain, err := aead.Open(nil, nil, data[headerSize:], slices.Concat(header, []byte(vm)))
-	if err != nil {
-		return nil, errors.New("it is damaged or belongs to another VM")
 	}
 	return unpack(plain)
 }

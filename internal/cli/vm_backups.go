@@ -1,0 +1,27 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// backupNotes returns what an operator must know about a VM's backups.
+func backupNotes(b client.Backups) (notes []string) {
+	if b.NeedsFull {
+		notes = append(notes, "the next backup must be full: its checkpoints were lost")
+	}
+	if b.Problem != "" {
+		notes = append(notes, "cannot "+b.Problem)
+	}
+	return notes
+}
+
+func (a *app) showBackups(b client.Backups) {
+	if b.Snapshots+b.Checkpoints > 0 {
+		a.field("Metadata", fmt.Sprintf("%s and %s replicated", count(b.Snapshots, "snapshot"), count(b.Checkpoints, "checkpoint")))
+	}
+	for _, note := range backupNotes(b) {
+		a.field("Backup", note)
+	}
+}
