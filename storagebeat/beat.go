@@ -74,6 +74,8 @@ type Beat struct {
 	Boot        haven.BootID      `json:"boot"`
 	State       haven.StateID     `json:"state"`
 	Incarnation haven.Incarnation `json:"incarnation"`
+	// Machine tells a reboot from another machine that uses the host's name.
+	Machine Machine `json:"machine,omitzero"`
 	// Sequence counts the writes that were tried in this life, from 1.
 	Sequence uint64 `json:"sequence"`
 	// Interval is the time the writer means to leave between two beats.

@@ -30,6 +30,7 @@ const MaxVMs = (offTail - offVMs) / 16
 //	  20  number of VM ids  u32
 //	  24  store id          16 octets
 //	  40  incarnation, sequence, interval (ns), generation, term, watchdog (ns)   u64 each
+//	  88  machine           u32 each for system UUID and state ID
 //	  96  host, boot, state, master   64 octets each: length u8, then text
 //	 352  departures        8 × u32
 //	 384  VM ids            16 octets each, and disk checksums; see sumsMarker
@@ -48,6 +49,7 @@ const (
 	offCount    = 20
 	offStore    = 24
 	offNumbers  = 40
+	offMachine  = 88
 	offNames    = 96
 	offDeparted = 352
 	offVMs      = 384
@@ -136,6 +138,8 @@ func encodeHead(r []byte, b *Beat, vms int) error {
 	} {
 		binary.LittleEndian.PutUint64(r[offNumbers+8*i:], n)
 	}
+	binary.LittleEndian.PutUint32(r[offMachine:], b.Machine.UUID)
+	binary.LittleEndian.PutUint32(r[offMachine+4:], b.Machine.State)
 	for i, s := range namesOf(b) {
 		if len(s) >= nameSize {
 			return fmt.Errorf("encode heartbeat: name %q is longer than %d bytes", s, nameSize-1)
@@ -295,6 +299,7 @@ func unpack(r []byte, earlier *Beat) (Beat, error) {
 		State:       haven.StateID(names[2]),
 		Master:      haven.HostID(names[3]),
 		Incarnation: haven.Incarnation(numbers[0]),
+		Machine:     Machine{UUID: binary.LittleEndian.Uint32(r[offMachine:]), State: binary.LittleEndian.Uint32(r[offMachine+4:])},
 		Sequence:    numbers[1],
 		Interval:    time.Duration(numbers[2]),
 		Term:        haven.Term{Generation: numbers[3], Term: numbers[4]},

@@ -209,7 +209,7 @@ func TestDeparturesInARecord(t *testing.T) {
 func TestDecodeOfANewerProgram(t *testing.T) {
 	r := mustEncode(t, fullBeat())
 	r[offFlags+3] = 0x80
-	for _, at := range []int{offNumbers + 6*8, offTail, offSequence - 1} {
+	for _, at := range []int{offTail, offSequence - 1} {
 		r[at] = 1
 	}
 	if b, err := Decode(resum(r)); err != nil || !reflect.DeepEqual(b, fullBeat()) {
@@ -378,7 +378,7 @@ func withoutNewer(r []byte) []byte {
 	r = bytes.Clone(r)
 	flags := binary.LittleEndian.Uint32(r[offFlags:])
 	binary.LittleEndian.PutUint32(r[offFlags:], flags&(flagEnd-1))
-	for _, reserved := range [][2]int{{offNumbers + 6*8, offNames}, {offTail, offSequence}} {
+	for _, reserved := range [][2]int{{offTail, offSequence}} {
 		clear(r[reserved[0]:reserved[1]])
 	}
 	binary.LittleEndian.PutUint32(r[offSum:], checksum(r))

@@ -72,6 +72,9 @@ func (t *Tracker) view(now time.Time, blind string, k key, v *View) {
 	if tr.seen {
 		v.Age = now.Sub(tr.start)
 	}
+	if tr.former != nil {
+		v.former, v.formerAge = tr.former, now.Sub(tr.former.read)
+	}
 	if blind != "" {
 		v.Why = blind
 		return

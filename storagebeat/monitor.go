@@ -48,6 +48,10 @@ type MonitorConfig struct {
 	// cannot read a part reads all. failed tells of the read before. It must not block.
 	Focus func(failed bool) []haven.HostID
 
+	// Paused is asked before each write, which is skipped if it returns true. It is optional, and
+	// must not block.
+	Paused func() bool
+
 	// Wrote is told of each beat that was written, before the next content is asked
 	// for; nil for nobody. It must not block.
 	Wrote func(Beat)
@@ -259,6 +263,9 @@ func (m *Monitor) beat(ctx context.Context) {
 }
 
 func (m *Monitor) write(ctx context.Context, b Beat) {
+	if m.cfg.Paused != nil && m.cfg.Paused() {
+		return
+	}
 	// A sequence is used once: a write that was given up may still land, and
 	// must not look like a later one.
 	m.own.Attempted = m.cfg.Sequences.after(m.own.Attempted)

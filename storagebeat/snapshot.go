@@ -76,6 +76,9 @@ type View struct {
 	// Left is the reason in the last beat, if it was a farewell and still
 	// stands. Such a beat is not expected to move.
 	Left haven.LeaveReason `json:"left,omitempty"`
+
+	former    *formerRecord // see Former
+	formerAge time.Duration
 }
 
 // Health is what the reader knows of the store and of its own way to it.

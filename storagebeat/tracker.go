@@ -87,6 +87,11 @@ type track struct {
 	problem error         // why the last good reading showed no valid record; nil when it did
 	past    []life        // lives that ended
 	moving  string        // what is told of beat while it moves: made once, and asked for ten times a second
+
+	former *formerRecord
+	// rival is the superseded writer of another boot that was read last; see resumes.
+	rival         life
+	rivalSequence uint64
 }
 
 // Tracker judges from readings of one store which beats move. It is pure: it has
@@ -281,12 +286,18 @@ func (tr *track) take(b Beat, start time.Time) bool {
 		return false
 	}
 	if tr.seen {
-		if tr.superseded(b) {
+		older := tr.superseded(b)
+		if older && !tr.resumes(b, start) {
 			tr.problem = fmt.Errorf("incarnation %d of boot %s: %w", b.Incarnation, b.Boot, ErrOlder)
 			return false
 		}
+		if b.Boot != tr.beat.Boot {
+			tr.former, tr.rival = &formerRecord{tr.beat, tr.start, tr.undated}, life{}
+		}
 		tr.past = append(tr.past, tr.beat.life())
-		if len(tr.past) > pastLives {
+		if older {
+			tr.past = nil // They were not in the order of time.
+		} else if len(tr.past) > pastLives {
 			tr.past = slices.Delete(tr.past, 0, 1)
 		}
 	}

@@ -193,13 +193,13 @@ func TestTrackerJudges(t *testing.T) {
 			setB(s, func(b *Beat) { b.Incarnation = 4 })
 			s.rounds(9, "a", "b", "c")
 		}, haven.Unknown, "older"},
-		{"P5: an earlier boot that moves", func(s *shelf) {
+		{"P2: an earlier boot that moves is still running", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
 			setB(s, func(b *Beat) { b.Boot, b.Incarnation = "boot-b2", 2 })
 			s.rounds(3, "a", "b", "c")
 			setB(s, func(b *Beat) { b.Boot, b.Incarnation = "boot-b", 3 })
 			s.rounds(9, "a", "b", "c")
-		}, haven.Unknown, "older"},
+		}, haven.Yes, "sequence"},
 		{"P5: an earlier data directory that moves", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
 			setB(s, func(b *Beat) { b.State = "state-b2" })

@@ -71,6 +71,7 @@ func (w twin) good() (rs []Reading, follows []bool) {
 func (w twin) records(rs []Reading, k key) []record {
 	var out []record
 	var accepted []Beat
+	var rival Beat // the first of the latest obsolete records of one writer in another boot
 	for _, r := range rs {
 		if r.Hosts != nil && !slices.Contains(r.Hosts, k.host) {
 			accepted = nil // What it wrote since then nobody knows: the next one is the first.
@@ -83,6 +84,16 @@ func (w twin) records(rs []Reading, k key) []record {
 			continue
 		}
 		b, err := w.decode(r.Store, r.Beats[i])
+		if n := len(accepted); err == nil && (n == 0 || accepted[n-1].Boot != b.Boot) {
+			switch {
+			case !obsolete(accepted, b):
+				rival = Beat{}
+			case rival.life() != b.life():
+				rival = b
+			case b.Sequence > rival.Sequence: // That boot is still running.
+				accepted, rival = nil, Beat{}
+			}
+		}
 		if err != nil || obsolete(accepted, b) {
 			out = append(out, record{})
 			continue
