@@ -139,6 +139,7 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	if err != nil || at.checkOnly {
 		return err
 	}
+	beats.Machine = storagebeat.MachineOf(service.SystemUUID(service.KernelUUID), service.StateID(cfg.DataDir))
 
 	// Parts have a context of their own, so that beats can say farewell first.
 	parts, stop := context.WithCancel(context.WithoutCancel(ctx))

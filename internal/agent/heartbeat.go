@@ -28,7 +28,8 @@ func (a *Agent) beat() storagebeat.Beat {
 		Isolated: a.detect.SelfCheck.Isolated(), Releasing: releasing, Resetting: a.selffence.Resetting(),
 		Left: a.report.Leaving(), VMs: vms, Complete: complete,
 		Watchdog: a.selffence.Watchdog.InHeartbeat(), Departed: departed, MayDepart: missed,
-		Disks: a.watch.DiskSums(a.d.Boottime()),
+		Disks:   a.watch.DiskSums(a.d.Boottime()),
+		Machine: storagebeat.MachineOf(a.d.UUID, a.d.State),
 	}
 }
 

@@ -117,6 +117,7 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 		return len(c.Heartbeat.Stores)+len(a.d.Stores) > 0 && c.Hosts[a.d.Host].Role != haven.RoleWitness
 	}, a.selffence.RunPills))
 	part("poison pill withdrawal", infallible(a.fence.RunPillWithdrawal))
+	part("new boots", infallible(a.master.Reconciler.Boots.Run))
 	part("crash dumps", infallible(a.kdump.Run))
 	if a.d.LockRelease != nil {
 		part("lock release", infallible(func(ctx context.Context) { a.fence.RunLockRelease(ctx, a.d.LockRelease) }))

@@ -26,7 +26,7 @@ func (a *Agent) newMaster() *master.Parts {
 		Requests: a.requests, Tasks: &a.owned, Throttle: a.quiet,
 		Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Dumps: a.kdump, Fencer: a.fence, Hosts: a.members,
 		Notices: a.notices, Orders: a.vms.Orders, Power: a.power, SelfCheck: a.detect.SelfCheck, Transition: a.transition, Settings: a.settings,
-		PlatformProblems: a.platform.Problems,
+		Heartbeats: a.heartbeat, PlatformProblems: a.platform.Problems,
 		LockWaits: func(ctx context.Context, failed []haven.HostID) []client.LockWait {
 			return a.diagnose.LockWaits(ctx, failed)
 		},

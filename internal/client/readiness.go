@@ -95,6 +95,7 @@ const (
 	CauseSafetyLimit        Cause = "safety-limit"
 	CauseNoQuorum           Cause = "no-quorum"
 	CauseSecondMaster       Cause = "second-master"
+	CauseImpostor           Cause = "host-impostor"
 	CauseConfigDiffers      Cause = "config-differs"
 	CauseHostNotConfigured  Cause = "host-not-configured"
 	CauseHostSilent         Cause = "host-silent"

@@ -23,6 +23,9 @@ type Inventories interface {
 
 // Beats are the helper's own beats, one writer for each store.
 type Beats struct {
+	// Machine goes into each heartbeat. Set it before Run.
+	Machine storagebeat.Machine
+
 	config *config.Live
 	vms    Inventories
 	uptime func() time.Duration
@@ -161,7 +164,7 @@ func present(inv haven.Inventory) (ids []haven.VMID, complete bool) {
 
 // content fills in what a beat says. A list is part of it for two intervals.
 func (b *Beats) content() storagebeat.Beat {
-	var beat storagebeat.Beat
+	beat := storagebeat.Beat{Machine: b.Machine}
 	if s := b.last.Load(); s != nil {
 		beat.Departed, beat.MayDepart = s.departed, s.departed.Misses(s.inv)
 		if time.Since(s.at) <= 2*b.interval() {

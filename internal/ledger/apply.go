@@ -94,6 +94,8 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 		return reject("agent state %s of host %s was given up in this boot", c.State, c.Host)
 	case h.Boot == c.Boot && h.Role != haven.RoleWitness && c.Role == haven.RoleWitness:
 		return reject("host %s may have VMs until it boots anew: it cannot be a witness now", c.Host)
+	case s.fromAnotherMachine(h, c):
+		return reject("another machine is registered as %s, and is not confirmed off", c.Host)
 	}
 	s.Hosts[c.Host] = h
 	switch {
@@ -107,6 +109,7 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 	}
 	fresh := h.Boot != c.Boot
 	h.unwatch(c)
+	h.forgetImpostor(c.Boot)
 	h.Role, h.Address, h.Boot, h.State, h.Incarnation = c.Role, c.Address, c.Boot, c.State, c.Incarnation
 	h.Generation, h.RegisteredAt, h.Released, h.Off = s.Generation, c.At, "", nil
 	h.Version, h.Level = c.Version, level

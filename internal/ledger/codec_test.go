@@ -30,6 +30,7 @@ func everyCommand() []Command {
 		},
 		RaiseLevel{Level: 1, At: stamp},
 		ReleaseHost{Host: "a", By: "op", At: stamp},
+		RefuseBoot{Host: "a", Impostor: Impostor{Boot: "x1", Concurrent: true}, Why: "it is a clone", At: stamp},
 		RemoveHost{Host: "a", Boot: "a1", Stopped: true, By: "op", At: stamp},
 		SetRemoval{Host: "a", On: true, Drain: true, Stopped: true, By: "op", Reason: "why", At: stamp},
 		LearnPower{Host: "a", GUID: "g", Distrust: "why", By: "op", Clears: 1},

@@ -328,6 +328,8 @@ func decodeOne(e envelope) (Command, error) {
 		return body[ChangeSettings](e)
 	case "release-host":
 		return body[ReleaseHost](e)
+	case RefuseBoot{}.kind():
+		return body[RefuseBoot](e)
 	case "remove-host":
 		return body[RemoveHost](e)
 	case SetRemoval{}.kind():

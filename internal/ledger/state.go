@@ -95,6 +95,8 @@ type Host struct {
 	// OffBoots are the latest boots that never registered and are proved off: the VMs that
 	// their last beats list are gone.
 	OffBoots []haven.BootID `json:"off_boots,omitempty" level:"2"`
+	// Impostors are the latest boots of other machines that used this host's name.
+	Impostors []Impostor `json:"impostors,omitempty" level:"4"`
 	// PastStates are agent states that were given up in the present boot. One
 	// that comes back, from a backup for example, does not know what was begun
 	// since, and could refuse an order that it carried out.

@@ -807,6 +807,9 @@ func (w *outside) rare() Command {
 			return Found{Cluster: "c", Generation: w.seen.Generation + 1, By: "op", At: w.now()}
 		}
 	case 1:
+		if w.chance(30, "impostor") {
+			return RefuseBoot{Host: pick(w, w.hosts, "host"), Impostor: Impostor{Boot: "other", Concurrent: w.chance(50, "concurrent")}, Why: "it is a clone", At: w.now()}
+		}
 		return ReleaseHost{Host: pick(w, w.hosts, "host"), By: "op", At: w.now()}
 	case 2:
 		return SetArmed{Armed: w.chance(60, "armed"), Now: w.chance(20, "now"), By: "op", At: w.now()}

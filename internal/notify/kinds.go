@@ -46,6 +46,10 @@ const (
 	confirmOff  = `Make sure that {host} is off, then run: haven fence confirm {host} --reason "how you know" --by NAME`
 )
 
+// ImpostorAdvice says what to do about another machine that uses the name of {host}.
+const ImpostorAdvice = "Stop havend and haven-helper on the refused machine. If it replaces {host}, make sure instead that the old machine is off, " +
+	`then run: haven fence confirm {host} --reason "machine replaced" --by NAME`
+
 // The kinds of events that are no notices of the recovery.
 const (
 	KindTest       = "test"
@@ -77,6 +81,7 @@ const (
 	KindDataDirOK       = "data-dir-ok"
 
 	KindLedgerDiffers = "ledger-differs"
+	KindImpostor      = "host-impostor"
 
 	KindCapacityLost = "capacity-lost"
 	KindCapacityBack = "capacity-back"
@@ -220,6 +225,7 @@ func hostKinds() []Kind {
 		},
 		{KindReleased, ClassHost, Info, false, "{host} is no longer stopping its VMs", ""},
 
+		{KindImpostor, ClassHost, Critical, true, "Another machine uses the name {host}", ImpostorAdvice},
 		{
 			KindLedgerDiffers, ClassHost, Critical, true, "The ledger on {host} differs from the master's",
 			"Save the logs and data directories of both, and report a bug. Then stop havend on {host}, remove its data_dir/raft and start it again: it fetches the master's copy.",

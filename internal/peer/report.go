@@ -151,6 +151,9 @@ type BeatView struct {
 	State       haven.StateID     `json:"state,omitempty"`
 	Incarnation haven.Incarnation `json:"incarnation,omitempty"`
 	Sequence    uint64            `json:"sequence,omitempty"`
+	// FormerBoot was writing here FormerAge ago, before Boot took its place.
+	FormerBoot haven.BootID  `json:"former_boot,omitempty"`
+	FormerAge  client.Millis `json:"former_age_ms,omitempty"`
 }
 
 // Ack is the master's answer to a report.
@@ -165,6 +168,8 @@ type Ack struct {
 	// no orders. Rejected is the reason if it will never be registered.
 	Registered bool   `json:"registered"`
 	Rejected   string `json:"rejected,omitempty"`
+	// Contested means that another machine may be running under this name. The agent pauses its heartbeats.
+	Contested bool `json:"contested,omitempty"`
 	// WantInventory requests the inventory and the host's capabilities in the next report.
 	WantInventory bool `json:"want_inventory,omitempty"`
 	// Protected are the protected VMs that the host has defined, SetAside those of

@@ -51,7 +51,7 @@ func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, 
 // never comes (P7). The VMs that the helper lists still wait.
 func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view HostView) bool {
 	b := view.Beat
-	if view.Connected || !b.Complete || !h.Unregistered(b.Boot) {
+	if view.Connected || view.Contested || !b.Complete || !h.Unregistered(b.Boot) {
 		delete(ih.rebootedSince, h.ID)
 		return false
 	}

@@ -88,6 +88,8 @@ type HostView struct {
 	// Beat is what the host's own beats tell of its VMs, for a host that does
 	// not answer.
 	Beat BeatList
+	// Contested is set if the boot of Beat may be that of another machine with the host's name.
+	Contested bool
 	// Managed is set if a cloud manager recovers its own guests from the host; see package takeover.
 	Managed bool
 	// Outdated is set if the detector has not evaluated the host lately.

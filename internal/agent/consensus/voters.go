@@ -39,7 +39,7 @@ func (nd *Node) raftServers() []election.Member {
 	var all []election.Member
 	for _, m := range nd.Gossip.Members() {
 		addr, ok := nd.d.Hosts.APIAddress(m.Host)
-		if !ok || m.Stranger != "" || m.Meta.Server == "" {
+		if !ok || m.Stranger != "" || m.Meta.Server == "" || nd.refused(m.Host, m.Meta.Boot) {
 			continue
 		}
 		all = append(all, election.Member{
@@ -47,6 +47,14 @@ func (nd *Node) raftServers() []election.Member {
 		})
 	}
 	return all
+}
+
+// refused reports whether a boot is that of another machine with a host's name. It gets no vote.
+func (nd *Node) refused(host haven.HostID, boot haven.BootID) (is bool) {
+	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		is = s.Hosts[host] != nil && s.Hosts[host].Refused(ledger.Impostor{Boot: boot})
+	})
+	return is
 }
 
 // KnownVoters returns the voters from the Raft log or, if this agent has no log, from gossip.

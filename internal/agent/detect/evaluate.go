@@ -56,6 +56,11 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 			j.Stored[id] = storedBeats(now, snaps, id, lp.config)
 			j.Departed[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
 		}
+		for id, list := range j.VMLists {
+			if _, done := j.Departed[id]; !done && len(list.OtherBoots) > 0 { // A new boot can make it look healthy.
+				j.Departed[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
+			}
+		}
 	}
 	p := lp.paceAfter(j, &in)
 	if p.reads > 0 {

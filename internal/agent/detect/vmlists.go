@@ -95,8 +95,8 @@ func (l *beatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host
 	var lists []recovery.BeatList
 	for i := range snaps {
 		h := snaps[i].Host(host)
-		for n, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
-			if !v.Seen || v.Beat.Boot != boot {
+		for n, v := range []storagebeat.View{h.Agent.OfBoot(boot), h.Helper.OfBoot(boot)} {
+			if !v.Seen {
 				continue
 			}
 			read, writer := now.Add(-v.Age), [...]storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper}[n]

@@ -4,6 +4,7 @@ package heartbeat
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -47,6 +48,7 @@ type Stores struct {
 	snapshotPool sync.Pool      // buffers for BorrowSnapshots
 	watchMu      sync.Mutex     // guards watched
 	watched      []haven.HostID // hosts whose heartbeats the master last asked for
+	pausedUntil  atomic.Int64   // by Deps.Boottime; see Pause
 }
 
 // New returns the part without starting it. It does no I/O.

@@ -24,6 +24,7 @@ func (hb *Stores) newMonitor(c storagebeat.MonitorConfig, dev storagebeat.Device
 	content, wrote := hb.d.WatchedBeats()
 	c.Self, c.Writer, c.Boot, c.State, c.Incarnation = hb.d.Host, storagebeat.WriterAgent, hb.d.Boot, hb.d.State, hb.d.Incarnation
 	c.Focus, c.Wrote, c.Boottime = hb.newFocus(), wrote, hb.d.Boottime
+	c.Paused = hb.paused
 	return storagebeat.NewMonitor(c, dev, content, hb.d.Log)
 }
 

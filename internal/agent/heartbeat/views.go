@@ -76,5 +76,8 @@ func (hb *Stores) beatView(s storagebeat.Snapshot, host haven.HostID, helper boo
 		b.State, b.Incarnation, b.Sequence = v.Beat.State, v.Beat.Incarnation, v.Beat.Sequence
 		b.Isolated, b.SeesOthers = haven.TriOf(v.Beat.Isolated), haven.TriOf(v.Beat.Master != "")
 	}
+	if f := v.Former(); f.Writing() {
+		b.FormerBoot, b.FormerAge = f.Beat.Boot, client.MillisOf(f.Age)
+	}
 	return b
 }

@@ -101,6 +101,10 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, reports map[haven.HostID]*evidence.HostReport) {
 	for id, v := range in.Hosts {
 		rep := reports[id]
+		if h := s.Hosts[id]; s.Contests(h, v.Beat.Boot) && rn.Boots.doubts(h, v.Beat.Boot) {
+			v.Contested = true
+			in.Hosts[id] = v
+		}
 		if vms := rn.d.Evidence.RejectedVMs(id, in.Now.Add(-rn.d.Hosts.ConnectedFor())); len(vms) > 0 {
 			v.Disowned = vms
 			in.Hosts[id] = v

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/datadisk"
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/kdump"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/members"
@@ -57,6 +58,7 @@ type Deps struct {
 	Detector   *detect.Loop
 	Dumps      *kdump.Listener
 	Fencer     *fence.Fencer
+	Heartbeats *heartbeat.Stores
 	Hosts      *members.List
 	Notices    *notices.Sender
 	Orders     *vms.Orders
@@ -88,6 +90,7 @@ type Actions struct {
 type Reconciler struct {
 	d       *Deps
 	actions *Actions
+	Boots   *BootCheck
 
 	phases  *prom.Histogram
 	writes  writesCache
@@ -130,7 +133,8 @@ func New(d Deps) *Parts {
 	actions := &Actions{d: &d, progress: map[haven.VMID]haven.MigrationReport{}}
 	reconciler := &Reconciler{
 		d: &d, actions: actions, phases: newPhaseHistogram(d.Metrics),
-		turn: make(chan struct{}, 1), results: make(chan *actionResult, doneQueueLimit),
+		Boots: &BootCheck{d: &d, claims: map[haven.HostID][]openClaim{}},
+		turn:  make(chan struct{}, 1), results: make(chan *actionResult, doneQueueLimit),
 	}
 	actions.reconciler = reconciler
 	return &Parts{

@@ -40,6 +40,11 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	}
 	term := m.Term
 	ack := peer.Ack{Master: sv.d.Host, Term: term, Every: client.MillisOf(sv.d.Config.Current().Detection.ReportInterval), Verified: -1}
+	if ok, refusal := sv.reconciler.Boots.admits(ctx, r.Identity); !ok {
+		ack.Contested, ack.Rejected = true, refusal
+		ack.WantInventory = refusal != "" && !sv.d.Evidence.AddRejectedReport(r, time.Now())
+		return ack, nil
+	}
 	ack.Settings = sv.d.Settings.Heard(r.Host, r.Settings)
 	if why := sv.register(ctx, r.Identity); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {

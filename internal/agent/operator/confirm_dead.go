@@ -43,7 +43,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		return cm.audit.commitOne(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
 	}
 	if !q.Force && (j.Verdict != haven.VerdictShutdown || !j.PowerOff) {
-		if err := cm.checkSilent(id, haven.VerdictShutdown); err != nil {
+		if err := cm.checkOff(id, j.Evidence); err != nil {
 			return err
 		}
 	}
@@ -73,6 +73,20 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: now, Detail: q.Reason, Evidence: j.Evidence},
 	})
 	return cm.audit.commitOne(ctx, cmds...)
+}
+
+// checkOff returns an error while the registered machine of a host shows signs of life. If another
+// machine runs under its name, only those count that cannot come from that one.
+func (cm *Commands) checkOff(id haven.HostID, evidence []haven.Evidence) error {
+	contested, active := cm.d.Master.Boots.Contested(id)
+	if !contested {
+		return cm.checkSilent(id, haven.VerdictShutdown)
+	}
+	disks := slices.DeleteFunc(slices.Clone(evidence), func(e haven.Evidence) bool { return e.Kind != haven.EvidenceDisk })
+	if _, writes := signOfLife(disks, cm.d.Detector.LivenessInterval()); active || writes {
+		return stillAlive("two machines use the name %s, and the registered one is still active", id)
+	}
+	return nil
 }
 
 // endOpenBoots returns the commands that apply an operator's confirmation to the host's boots that

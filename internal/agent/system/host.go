@@ -54,7 +54,7 @@ type Real struct {
 
 // Names in the data directory. The one for migrations is beside the local socket, if there is one.
 const (
-	identityName = "identity.json"
+	identityName = service.IdentityName
 	lockName     = "lock"
 	ordersName   = "orders.json"
 	raftName     = "raft"
@@ -84,7 +84,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	}
 	d = agent.Deps{
 		Config: cfg, Live: config.NewLive(cfg), Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: service.Boottime,
-		Echo: icmp.Pinger{}, UUID: systemUUID(kernelUUID), Machine: diagnose.NewMachine("/", r.ConfigOptions...),
+		Echo: icmp.Pinger{}, UUID: service.SystemUUID(service.KernelUUID), Machine: diagnose.NewMachine("/", r.ConfigOptions...),
 	}
 	if len(r.LockChild) > 0 {
 		d.Machine.Locks = diagnose.NewLockProber(r.LockChild...)

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
@@ -46,18 +45,6 @@ func OpenIdentity(dir string) (haven.StateID, haven.Incarnation, error) {
 		return "", 0, fmt.Errorf("write identity: %w", err)
 	}
 	return id.State, id.Incarnation, nil
-}
-
-// kernelUUID is where Linux shows the system's UUID from the firmware's tables.
-const kernelUUID = "/sys/class/dmi/id/product_uuid"
-
-// systemUUID returns the system UUID, which only root may read, or "" if there is none.
-func systemUUID(path string) string {
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return ""
-	}
-	return fencing.CleanUUID(string(data))
 }
 
 // lockDir locks the data directory against a second agent.

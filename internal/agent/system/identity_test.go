@@ -1,6 +1,7 @@
 package system
 
 import (
+	"github.com/haven-ha/haven/internal/sys/service"
 	"os"
 	"path/filepath"
 	"testing"
@@ -71,11 +72,22 @@ func TestSystemUUID(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := systemUUID(path); got != want {
+		if got := service.SystemUUID(path); got != want {
 			t.Errorf("%q: %q", text, got)
 		}
 	}
-	if got := systemUUID(filepath.Join(dir, "absent")); got != "" {
+	if got := service.SystemUUID(filepath.Join(dir, "absent")); got != "" {
 		t.Errorf("absent: %q", got)
+	}
+}
+
+func TestHelperReadsTheAgentsStateID(t *testing.T) {
+	dir := t.TempDir()
+	if got := service.StateID(dir); got != "" {
+		t.Errorf("an empty data directory has the state ID %q", got)
+	}
+	state, _, err := OpenIdentity(dir)
+	if got := service.StateID(dir); err != nil || got != state {
+		t.Errorf("state ID %q, want %q: %v", got, state, err)
 	}
 }

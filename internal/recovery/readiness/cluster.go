@@ -8,13 +8,14 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/plain"
 )
 
 // clusterFindings lists what stands in the way whichever host fails. Root causes come before
 // their effects, because the summary names the first.
 func clusterFindings(f Facts) (all []finding) {
-	for _, check := range []func(Facts, Host) (finding, bool){secondMaster, certificate, dataDisk, configuration} {
+	for _, check := range []func(Facts, Host) (finding, bool){secondMaster, impostor, certificate, dataDisk, configuration} {
 		for _, h := range f.Hosts {
 			if x, found := check(f, h); found {
 				all = append(all, x)
@@ -57,6 +58,11 @@ func clusterHold(hold haven.Hold) finding {
 func secondMaster(_ Facts, h Host) (finding, bool) {
 	return blocking(client.CauseSecondMaster, h.ID, "following a second master, "+string(h.OtherMaster),
 		cmp.Or(h.OtherMasterFix, "If these hosts do not rejoin by themselves, see their logs: journalctl -u havend")), h.OtherMaster != ""
+}
+
+// impostor blocks because the other machine's signs of life would hide a failure of the host.
+func impostor(_ Facts, h Host) (finding, bool) {
+	return blocking(client.CauseImpostor, h.ID, "another machine uses this name and is refused: "+h.Impostor, notify.ImpostorAdvice), h.Impostor != ""
 }
 
 func certificate(f Facts, h Host) (finding, bool) {

@@ -94,6 +94,7 @@ func TestBlockingCauses(t *testing.T) {
 		{func(f *readiness.Facts) { f.Unconfigured = []haven.HostID{"old"} }, client.CauseHostNotConfigured, "nnn", "old: in the ledger but not"},
 		{onB(func(h *readiness.Host) { h.DataDisk = readiness.DiskFull }), client.CauseDataDiskFull, "nnn", "b: the data disk is full"},
 		{onAll(func(h *readiness.Host) { h.CertificateEnds = noon() }), client.CauseCertificateExpired, "nnn", "a, b, c: the certificate expired on 2027-03-01"},
+		{onB(func(h *readiness.Host) { h.Impostor = "it is a clone" }), client.CauseImpostor, "nnn", "b: another machine uses this name"},
 		{onB(func(h *readiness.Host) { h.OtherMaster, h.Silent = "c", true }), client.CauseSecondMaster, "nnn", "b: following a second master, c (and 1 more problem)"},
 		{onB(func(h *readiness.Host) { h.Silent = true }), client.CauseHostSilent, "nyn", "b: not reporting"},
 		{onB(func(h *readiness.Host) { h.Libvirt = "timeout" }), client.CauseLibvirtDown, "nyn", "b: libvirt cannot list the VMs"},

@@ -1,0 +1,75 @@
+package master
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// heartbeatClaims returns the unregistered boots that write heartbeats under the name of a host.
+func (bc *BootCheck) heartbeatClaims() (all []bootClaim) {
+	snaps, done := bc.d.Heartbeats.BorrowSnapshots()
+	defer done()
+	bc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, snap := range snaps {
+			for i := range snap.Hosts {
+				h := &snap.Hosts[i]
+				for _, v := range [...]*storagebeat.View{&h.Agent, &h.Helper} {
+					if v.Moving == haven.Yes && s.Contests(s.Hosts[h.Host], v.Beat.Boot) {
+						all = append(all, bootClaim{host: h.Host, boot: v.Beat.Boot, machine: v.Beat.Machine})
+					}
+				}
+			}
+		}
+	})
+	return all
+}
+
+// lastRecords returns the last heartbeats of a host's registered boot, even if they were overwritten.
+func lastRecords(h *ledger.Host, snaps []storagebeat.Snapshot) (all []storagebeat.View) {
+	for _, snap := range snaps {
+		v := snap.Host(h.ID)
+		all = append(all, v.Agent.OfBoot(h.Boot), v.Helper.OfBoot(h.Boot))
+	}
+	return all
+}
+
+// active reports whether a host's registered boot has just reported or written a heartbeat. What other
+// hosts read counts too: this one may be a witness, or may have lost its stores.
+func (bc *BootCheck) active(h *ledger.Host, snaps []storagebeat.Snapshot) bool {
+	quiet, connected := bc.quiet(), time.Now().Add(-bc.d.Hosts.ConnectedFor())
+	if rep := bc.d.Evidence.ReportOf(h.ID); rep != nil && rep.Boot == h.Boot && rep.At.After(connected) && rep.Leaving == haven.LeaveNone {
+		return true
+	}
+	if slices.ContainsFunc(lastRecords(h, snaps), func(v storagebeat.View) bool { return v.Writing() && v.Age < quiet }) {
+		return true
+	}
+	writes := func(b peer.BeatView) bool {
+		return b.Host == h.ID && (b.FormerBoot == h.Boot && b.FormerAge.Duration() < quiet ||
+			b.Boot == h.Boot && !b.Undated && b.Left == haven.LeaveNone && b.ChangedAge.Duration() < quiet)
+	}
+	return slices.ContainsFunc(bc.d.Evidence.Connected(connected), func(reader haven.HostID) bool {
+		rep := bc.d.Evidence.ReportOf(reader)
+		return rep != nil && slices.ContainsFunc(rep.Beats, writes)
+	})
+}
+
+// unrecordedDepartures reports whether the last heartbeats of a host's registered boot show the
+// migration of a VM that the ledger has there and not migrating.
+func unrecordedDepartures(s *ledger.State, h *ledger.Host, snaps []storagebeat.Snapshot) bool {
+	for _, v := range lastRecords(h, snaps) {
+		if v.Beat.Departed == (haven.Departures{}) {
+			continue
+		}
+		for id, vm := range s.VMs {
+			if vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && !vm.OnTheMove() && v.Beat.Departed.Has(id) {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,56 @@
+package master
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// bootClaim is a boot that uses the name of a host whose registered boot is not known to be over.
+type bootClaim struct {
+	host    haven.HostID
+	boot    haven.BootID
+	machine storagebeat.Machine
+	// origin says where to find the machine. It is empty for a claim by heartbeats.
+	origin string
+}
+
+// oldBoot is what the master has observed of the registered boot.
+type oldBoot struct {
+	// active is set if it reported or wrote a heartbeat within the last quiet period.
+	active bool
+	// overlap is how long it has been active beside the claim, without a break.
+	overlap time.Duration
+	// departures is set if its heartbeats show a migration that the ledger lacks.
+	departures bool
+}
+
+// bootResult is the decision about a claim. The zero value accepts it as a reboot.
+type bootResult struct {
+	wait       bool   // too early to tell
+	refused    string // why it is another machine
+	concurrent bool   // see ledger.Impostor
+}
+
+func (r bootResult) accepted() bool { return r == bootResult{} }
+
+// concurrentAfter is for how many quiet periods both boots must be active to be two machines. Late
+// writes of a boot that has ended stop sooner.
+const concurrentAfter = 3
+
+// evaluateBoot decides whether a claim that has been waiting for some time is a reboot of h (P2).
+func evaluateBoot(h *ledger.Host, c bootClaim, old oldBoot, waiting, quiet time.Duration) bootResult {
+	same, hasVMs := c.machine.Same(storagebeat.MachineOf(h.UUID, h.State)), h.Role != haven.RoleWitness
+	switch {
+	case hasVMs && same == haven.No && h.UUID != "" && c.machine.UUID != 0:
+		return bootResult{refused: "its system UUID is not the registered one, " + h.UUID}
+	case hasVMs && (same == haven.No || same == haven.Unknown && h.Level >= ledger.ImpostorLevel):
+		return bootResult{refused: "it has a different data directory, and no system UUID shows that it is the same machine"}
+	case old.overlap >= concurrentAfter*quiet, hasVMs && h.Refused(ledger.Impostor{Boot: c.boot, Concurrent: true}):
+		return bootResult{refused: "it was running at the same time as the registered machine", concurrent: true}
+	}
+	// Recovery records a departure only while the VM still belongs to the old boot (P1).
+	return bootResult{wait: old.active || old.departures && waiting < quiet}
+}

@@ -1,0 +1,83 @@
+package ledger
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// ImpostorLevel is the level from which the ledger itself refuses a boot of another machine, and
+// helpers identify their machine in heartbeats.
+const ImpostorLevel = 4
+
+// Impostor is a boot that used a host's name and was refused.
+type Impostor struct {
+	Boot haven.BootID `json:"boot"`
+	// Concurrent is set if it ran at the same time as the registered boot. It is then another
+	// machine, whatever identity it shows.
+	Concurrent bool `json:"concurrent,omitempty"`
+}
+
+// RefuseBoot records an impostor. It changes nothing else about the host.
+type RefuseBoot struct {
+	Host     haven.HostID `json:"host"`
+	Impostor Impostor     `json:"impostor"`
+	Why      string       `json:"why"`
+	At       time.Time    `json:"at"`
+}
+
+func (RefuseBoot) kind() string { return "refuse-boot" }
+func (RefuseBoot) since() int   { return ImpostorLevel }
+
+func (c RefuseBoot) apply(s *State, _ Position) error {
+	h := s.Hosts[c.Host]
+	switch {
+	case h == nil:
+		return reject("host %s is not registered", c.Host)
+	case !h.Unregistered(c.Impostor.Boot):
+		return reject("host %s has registered, with boot %s", c.Host, h.Boot)
+	case !h.Refused(c.Impostor):
+		h.forgetImpostor(c.Impostor.Boot)
+		h.Impostors = keepLast(append(h.Impostors, c.Impostor), MaxPastBoots)
+	}
+	return nil
+}
+
+func (c RefuseBoot) tell(s *State) []Event {
+	if h := s.Hosts[c.Host]; h == nil || h.Refused(Impostor{Boot: c.Impostor.Boot}) {
+		return nil
+	}
+	return one(Event{Kind: "host-impostor", At: c.At, Host: c.Host, Text: fmt.Sprintf("%s: another machine uses this name and was refused: %s", c.Host, c.Why)})
+}
+
+// Refused reports whether the boot is on record as an impostor, and as a concurrent one if i is.
+func (h *Host) Refused(i Impostor) bool {
+	return slices.ContainsFunc(h.Impostors, func(o Impostor) bool { return o.Boot == i.Boot && (o.Concurrent || !i.Concurrent) })
+}
+
+func (h *Host) forgetImpostor(boot haven.BootID) {
+	if h.Impostors = slices.DeleteFunc(h.Impostors, func(i Impostor) bool { return i.Boot == boot }); len(h.Impostors) == 0 {
+		h.Impostors = nil
+	}
+}
+
+// Contests reports whether a boot would end a registered boot that nothing else has ended. h may be nil.
+func (s *State) Contests(h *Host, boot haven.BootID) bool {
+	return h != nil && h.Boot != "" && h.Unregistered(boot) && !h.Over() && !s.released(h)
+}
+
+// fromAnotherMachine reports whether a registration would end the boot of a different machine (P2).
+// A witness runs no VMs and is never proved dead, so any machine may replace it.
+func (s *State) fromAnotherMachine(h *Host, c RegisterHost) bool {
+	switch {
+	case s.Level < ImpostorLevel || !s.Contests(h, c.Boot) || h.Role == haven.RoleWitness:
+		return false
+	case h.Refused(Impostor{Boot: c.Boot, Concurrent: true}):
+		return true
+	case h.UUID != "" && c.UUID != "":
+		return h.UUID != c.UUID
+	}
+	return h.State != c.State
+}
