@@ -1,6 +1,7 @@
 package fencing
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,8 +39,9 @@ const (
 //
 // The last two stay until an operator clears them.
 type Trust struct {
-	recorded GUID
-	guid     GUID // last one seen
+	recorded  GUID
+	guid      GUID // last one seen
+	anonymous bool // the last reading had none
 
 	on    Reading // last "on" that was read while the host lived
 	seen  bool    // on is valid
@@ -73,6 +75,14 @@ func (t *Trust) Learned() (GUID, bool) {
 
 // Seen returns the GUID that the device gave last, or nothing.
 func (t *Trust) Seen() GUID { return t.guid }
+
+// Expected returns the GUID for [ExpectDevice]. It is empty if the device's last reading had none.
+func (t *Trust) Expected() GUID {
+	if t.anonymous {
+		return ""
+	}
+	return cmp.Or(t.recorded, t.guid)
+}
 
 // Conflict sets what CrossCheck found, or clears it when why is empty.
 func (t *Trust) Conflict(why string) { t.conflict = why }
@@ -132,6 +142,7 @@ func (t *Trust) Meet(g GUID) {
 // Read tells of a reading that succeeded.
 func (t *Trust) Read(r Reading) {
 	r.GUID = r.GUID.Clean()
+	t.anonymous = r.GUID == ""
 	t.Meet(r.GUID)
 	switch r.State {
 	case haven.PowerOn:

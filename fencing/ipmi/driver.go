@@ -222,14 +222,18 @@ func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fenci
 	}
 	sent := false
 	return d.do(ctx, string(action), func(ctx context.Context, s *session) error {
-		if err := permit.Check(ctx); err != nil && sent {
+		err := fencing.CheckDevice(ctx, fencing.NewGUID(s.guid))
+		if err == nil {
+			err = permit.Check(ctx)
+		}
+		if err != nil && sent {
 			// A refusal would say that nothing went out, and nobody knows.
 			return fmt.Errorf("%w: no response to the command, and resending it was not permitted: %s", fencing.ErrUnreachable, err.Error())
 		} else if err != nil {
 			return err
 		}
 		sent = true
-		_, err := s.command(ctx, req)
+		_, err = s.command(ctx, req)
 		return err
 	})
 }

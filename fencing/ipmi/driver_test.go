@@ -591,3 +591,26 @@ func openFiles(t *testing.T) int {
 	}
 	return len(e)
 }
+
+// P4: another BMC takes over the address between a reading and the command.
+func TestCommandChecksGUID(t *testing.T) {
+	b := board(t, nil)
+	d := driver(t, b.Addr(), nil)
+	expectPresent := func() context.Context {
+		r, err := d.Power(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fencing.ExpectDevice(t.Context(), r.GUID)
+	}
+	ctx := expectPresent()
+	if err := b.SetGUID([16]byte{0xbb}); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Set(ctx, haven.ActionOff, nil); !errors.Is(err, fencing.ErrNotPermitted) || len(b.Commands()) > 0 {
+		t.Errorf("the other BMC got %q: %v", b.Commands(), err)
+	}
+	if err := d.Set(expectPresent(), haven.ActionOff, nil); err != nil || len(b.Commands()) != 1 {
+		t.Errorf("the expected BMC got %q: %v", b.Commands(), err)
+	}
+}

@@ -255,6 +255,9 @@ func (d *Driver) reset(ctx context.Context, s *session, goal haven.PowerState, p
 	if err != nil {
 		return err
 	}
+	if err := fencing.CheckDevice(ctx, parseUUID(sys.UUID)); err != nil {
+		return err
+	}
 	target, err := localPath(sys.Actions.reset().Target)
 	if err != nil {
 		return fmt.Errorf("%w: the system has no reset action", fencing.ErrUnsupported)

@@ -609,3 +609,24 @@ func BenchmarkReading(b *testing.B) {
 		}
 	}
 }
+
+// P4: another BMC takes over the address between a reading and the command.
+func TestCommandChecksGUID(t *testing.T) {
+	b := board(t, nil)
+	d := driver(t, b, nil)
+	expectPresent := func() context.Context {
+		r, err := d.Power(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fencing.ExpectDevice(t.Context(), r.GUID)
+	}
+	ctx := expectPresent()
+	b.SetUUID("bb234567-89ab-cdef-a123-456789abcd02")
+	if err := d.Set(ctx, haven.ActionOff, nil); !errors.Is(err, fencing.ErrNotPermitted) || len(b.Commands()) > 0 {
+		t.Errorf("the other BMC got %q: %v", b.Commands(), err)
+	}
+	if err := d.Set(expectPresent(), haven.ActionOff, nil); err != nil || len(b.Commands()) != 1 {
+		t.Errorf("the expected BMC got %q: %v", b.Commands(), err)
+	}
+}

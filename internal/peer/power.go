@@ -15,6 +15,8 @@ type PowerRequest struct {
 	Identity bool              `json:"identity,omitempty"`
 	Action   haven.FenceAction `json:"action,omitempty"`  // off, on or blink
 	Light    *int              `json:"light_s,omitempty"` // of blink, as in Act
+	// GUID is that of the device for which the action is meant, or empty for any.
+	GUID string `json:"guid,omitempty" level:"4"`
 	// Permit is checked at PathPermit just before a command is sent.
 	Permit string        `json:"permit,omitempty"`
 	Limit  client.Millis `json:"limit_ms"`

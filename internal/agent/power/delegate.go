@@ -79,7 +79,7 @@ func (pw *Devices) setFor(ctx context.Context, from haven.HostID, dev Device, q 
 	if length := LightLength(q.Light); length != nil {
 		return fencing.Light(ctx, driver, *length, permit)
 	}
-	return driver.Set(ctx, q.Action, permit)
+	return driver.Set(fencing.ExpectDevice(ctx, fencing.GUID(q.GUID)), q.Action, permit)
 }
 
 // PermitOf returns a permit that asks the master whether the command may be sent. The master verifies its

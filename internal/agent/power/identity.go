@@ -113,3 +113,10 @@ func (p *Readings) guid(key string) fencing.GUID {
 	}
 	return ""
 }
+
+// expected returns the GUID that a device must show to get a power command, or an empty string.
+func (p *Readings) expected(key string) fencing.GUID {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.trustOf(key).Expected()
+}

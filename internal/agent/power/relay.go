@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -153,10 +154,20 @@ func (r Relayed) Power(ctx context.Context) (fencing.Reading, error) {
 // Set sends a power command.
 func (r Relayed) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
 	permit = r.Dev.unlessReplaced(permit)
-	return r.do(ctx, func(ctx context.Context) error {
-		return r.Dev.Driver.Set(ctx, action, permit)
+	var guid fencing.GUID
+	if action != haven.ActionBlink { // The light is how an operator finds out whose device it is.
+		guid = r.Devices.Readings.expected(r.Dev.Key)
+	}
+	q := peer.PowerRequest{Action: action}
+	r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if s.Level >= ledger.ImpostorLevel {
+			q.GUID = string(guid)
+		}
+	})
+	return r.doFrom(ctx, func(sender haven.HostID) bool { return r.maySend(sender, action) == nil }, func(ctx context.Context) error {
+		return r.Dev.Driver.Set(fencing.ExpectDevice(ctx, guid), action, r.sentBy(r.Devices.d.Host, action, permit))
 	}, func(ctx context.Context, delegate haven.HostID) error {
-		return r.Order(ctx, delegate, peer.PowerRequest{Action: action}, permit)
+		return r.Order(ctx, delegate, q, r.sentBy(delegate, action, permit))
 	})
 }
 
@@ -205,6 +216,13 @@ func (r Relayed) Examine(ctx context.Context) error {
 
 // do uses the route that worked last, and the other one if that fails quickly.
 func (r Relayed) do(ctx context.Context, direct func(context.Context) error, relayed func(context.Context, haven.HostID) error) error {
+	return r.doFrom(ctx, anyHost, direct, relayed)
+}
+
+func anyHost(haven.HostID) bool { return true }
+
+// doFrom is do for a call that only some hosts may make. If none may, it calls direct, which must refuse.
+func (r Relayed) doFrom(ctx context.Context, may func(haven.HostID) bool, direct func(context.Context) error, relayed func(context.Context, haven.HostID) error) error {
 	began := time.Now()
 	retryWithin := time.Second
 	if end, ok := ctx.Deadline(); ok {
@@ -214,8 +232,8 @@ func (r Relayed) do(ctx context.Context, direct func(context.Context) error, rel
 	for range 2 {
 		w := r.Devices.Relays.route(r.Dev.Key)
 		delegate := haven.HostID("")
-		if w.relayed {
-			delegate = r.Devices.Delegate(r.Host, w)
+		if w.relayed || !may(r.Devices.d.Host) {
+			delegate = r.Devices.delegateAmong(r.Host, w, may)
 		}
 		if delegate != "" {
 			err = relayed(ctx, delegate)
@@ -231,7 +249,7 @@ func (r Relayed) do(ctx context.Context, direct func(context.Context) error, rel
 		}
 		unreachable := errors.Is(err, fencing.ErrUnreachable)
 		r.Devices.Relays.tried(r.Dev.Key, delegate, !unreachable)
-		if !unreachable || ctx.Err() != nil || time.Since(began) > retryWithin || r.Devices.Delegate(r.Host, w) == "" {
+		if !unreachable || ctx.Err() != nil || time.Since(began) > retryWithin || r.Devices.delegateAmong(r.Host, w, may) == "" {
 			return err
 		}
 		first = err
@@ -242,13 +260,17 @@ func (r Relayed) do(ctx context.Context, direct func(context.Context) error, rel
 // Delegate chooses the agent that relays to a host's device: the one that succeeded last, otherwise the
 // next in turn. It returns an empty ID if there is none.
 func (pw *Devices) Delegate(subject haven.HostID, w Route) haven.HostID {
+	return pw.delegateAmong(subject, w, anyHost)
+}
+
+func (pw *Devices) delegateAmong(subject haven.HostID, w Route, may func(haven.HostID) bool) haven.HostID {
 	live := pw.d.Consensus.LiveHosts()
 	if pw.d.Consensus.IsMaster() {
 		live = pw.d.Evidence.Connected(time.Now().Add(-pw.d.Hosts.ConnectedFor()))
 	}
 	var able []haven.HostID
 	for _, id := range live {
-		if id != subject && id != pw.d.Host && !pw.d.Suspects(id) {
+		if id != subject && id != pw.d.Host && !pw.d.Suspects(id) && may(id) {
 			able = append(able, id)
 		}
 	}
