@@ -152,6 +152,9 @@ func runAgent(cfg *config.Config, path, name, bootID string, stderr io.Writer) i
 		if err := service.MarkRemoved(cfg.DataDir, cfg.Cluster); err != nil {
 			log.Warn("cannot record that this host was removed; run 'systemctl stop haven-helper'", "error", err)
 		}
+		if err := system.WipeSecrets(cfg); err != nil {
+			log.Warn("some of the cluster's secrets are still on this host; delete them by hand", "error", err)
+		}
 		return service.ExitRemoved
 	case errors.Is(err, consensus.ErrRejoin):
 		err = startAgain()

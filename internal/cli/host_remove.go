@@ -85,6 +85,8 @@ func (a *app) removeHost(ctx context.Context, f *actFlags, host, path string, ac
 		return nil
 	}
 	a.wrapped("", text)
+	a.wrapped("", "It had the gossip key, the passwords and the certificate signer, if there is one. If you no longer trust the machine or its disks, "+
+		"run 'haven keys rotate', change the passwords, and replace the CA and the signer: see docs/certificates.md.")
 	return nil
 }
 
