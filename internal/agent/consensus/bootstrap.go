@@ -25,9 +25,10 @@ func (nd *Node) mustRememberMaster() bool {
 // founders returns the configured hosts, and how many of them must agree to bootstrap the cluster.
 // A cluster with settings began with one host and grew by joins. Most of its hosts may have no
 // ledger, so a majority could found a second cluster while the others are away: all must agree.
+// The same holds if a ledger is known to have existed, and no store could show that it still does.
 func (nd *Node) founders() (hosts []haven.HostID, expect int) {
 	hosts, cfg := nd.d.Hosts.All(), nd.d.Config.Current()
-	if cfg.Managed() {
+	if cfg.Managed() || len(cfg.Heartbeat.Stores) == 0 && nd.NewestGeneration() > 0 {
 		return hosts, len(hosts)
 	}
 	return hosts, cfg.BootstrapExpect
