@@ -31,6 +31,7 @@ type BMC struct {
 	ignores  int              // commands that it accepts and forgets
 	refuses  error            // what each session ends with
 	instead  *BMC             // the board that has taken its address
+	next     *BMC             // the BMC that takes its address right before the next command
 	history  []powerMark
 	password string    // that it demands; empty for any
 	liedOff  time.Time // when it last reported a false "off"
@@ -116,8 +117,15 @@ func (b *BMC) change(f func(b *BMC)) {
 func (b *BMC) mend() {
 	b.change(func(b *BMC) {
 		b.dead, b.lies, b.lag, b.takes, b.acts, b.ignores = false, "", 0, bmcTakes, bmcActs, 0
-		b.refuses, b.instead = nil, nil
+		b.refuses, b.instead, b.next = nil, nil, nil
 	})
+}
+
+// SwapAtCommand gives the address of a host's BMC to that of another host, between the last reading
+// and the next command.
+func (c *Cluster) SwapAtCommand(h, other *Host) {
+	c.tell(true, h, "before the next command, the address of its BMC goes to that of "+string(other.ID))
+	h.BMC.change(func(b *BMC) { b.next = other.BMC })
 }
 
 // justLiedOff reports whether a false "off" of the BMC may still be waiting to be contradicted.
@@ -200,14 +208,10 @@ func (d driver) knows(password string) bool {
 
 // Power reads the chassis' power.
 func (d driver) Power(ctx context.Context) (fencing.Reading, error) {
-	address := d
 	d = d.reached()
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
 	err := d.session(ctx)
 	r.Finish = time.Now()
-	if err == nil && address.reached().b != d.b { // The session's packets now go to another BMC.
-		err = fencing.ErrUnreachable
-	}
 	if err != nil {
 		return r, err
 	}
@@ -234,8 +238,12 @@ func (d driver) Identity(ctx context.Context) (fencing.GUID, error) {
 
 // Set sends a power command.
 func (d driver) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
+	d.b.change(func(b *BMC) { b.instead, b.next = cmp.Or(b.next, b.instead), nil })
 	d = d.reached()
 	if err := d.session(ctx); err != nil {
+		return err
+	}
+	if err := fencing.CheckDevice(ctx, d.b.guid); err != nil {
 		return err
 	}
 	if err := permit.Check(ctx); err != nil {

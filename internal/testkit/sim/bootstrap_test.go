@@ -59,3 +59,23 @@ func TestNonVotersCreateNoSecondLedger(t *testing.T) {
 		})
 	}})
 }
+
+// P7: most hosts lose their logs while the only host with the ledger is away, and no store shows it.
+func TestWipedLogsCreateNoSecondLedger(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: true, Script: func(c *sim.Cluster) {
+		c.Until("three voters", 2*time.Minute, func() bool { return len(c.Voters()) == 3 })
+		for _, h := range c.Hosts() {
+			h.KillAgent()
+		}
+		for _, h := range c.Hosts()[1:] {
+			h.LoseLog()
+			h.StartAgent()
+		}
+		c.Sleep(time.Minute)
+		if m := c.Master(); m != nil {
+			c.Broken("%s is the master of an empty ledger", m.ID)
+		}
+		c.RecoverQuorum(c.At(1))
+	}})
+}

@@ -19,3 +19,6 @@ func (c *Cluster) Events(h *Host) (all []client.Event, err error) {
 	})
 	return all, err
 }
+
+// LoseLog deletes the Raft log of a host whose agent is down.
+func (h *Host) LoseLog() { h.raft.Wipe() }

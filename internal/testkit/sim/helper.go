@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/helper"
+	"github.com/haven-ha/haven/storagebeat"
 )
 
 const (
@@ -66,6 +67,7 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	c.must(err)
 	h.mu.Lock()
 	p.beats = beats
+	beats.Machine = storagebeat.MachineOf(h.UUID, h.disk.state)
 	h.mu.Unlock()
 	c.wg.Go(func() { beats.Run(ctx) })
 	c.wg.Go(func() {

@@ -38,6 +38,7 @@ type Host struct {
 	BMC     *BMC
 	Outlets []*BMC // of its power supplies, when they are a level of its ladder
 	Witness bool
+	UUID    string // the system UUID; empty for none
 
 	c     *Cluster
 	n     int
@@ -382,7 +383,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 	c, l := h.c, p.life
 	d := agent.Deps{
 		OpenStore: l.openStore,
-		Config:    c.config, Host: h.ID, Boot: l.boot, Version: "sim", State: state, Incarnation: incarnation,
+		Config:    c.config, Host: h.ID, Boot: l.boot, UUID: h.UUID, Version: "sim", State: state, Incarnation: incarnation,
 		Net: p.net, Credentials: h.creds, GossipKeys: []cluster.Key{c.key},
 		Raft:    election.WithFaults(h.raft, func(op election.Op) error { return h.diskWaits(l, op) }),
 		Journal: journal{l}, Taken: taken{l}, Room: h.room, Fences: l.fences,

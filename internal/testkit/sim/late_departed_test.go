@@ -37,3 +37,22 @@ func TestTakenOutsideAndReadLate(t *testing.T) {
 		c.Recovered(3*time.Minute, h.N()+3)
 	}})
 }
+
+// P1: while there is no master, a VM leaves the cluster and its host reboots. The new boot overwrites
+// the heartbeats that show the migration.
+func TestTakenOutsideBeforeReboot(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 6, Script: func(c *sim.Cluster) {
+		h, master := c.Slave(), c.Master()
+		c.Isolate(h, true)
+		c.Isolate(master, true)
+		c.Sleep(10 * time.Second)
+		c.TakeOutside(h, h.N(), false)
+		h.PowerOff(false)
+		h.PowerOn()
+		c.Sleep(15 * time.Second)
+		c.Isolate(h, false)
+		c.Isolate(master, false)
+		c.Recovered(3*time.Minute, h.N()+3)
+	}})
+}

@@ -136,9 +136,16 @@ func refusingBoardFault(c *Cluster, r *rand.Rand) func() {
 }
 
 // otherBoardFault has another host's BMC answer, and obey, at the address of a host's own.
+// Half of the time the host hangs, and the address changes hands while it is being fenced.
 func otherBoardFault(c *Cluster, r *rand.Rand) func() {
 	two := r.Perm(c.s.Hosts)
 	h, other := c.hosts[two[0]], c.hosts[two[1]]
+	if r.IntN(2) == 0 && !h.frozen() {
+		c.SwapAtCommand(h, other)
+		c.tell(true, h, "is frozen")
+		h.Freeze(true)
+		return func() { c.tell(false, h, "thaws, and its BMC is well"); h.BMC.mend(); h.Freeze(false) }
+	}
 	c.tell(true, h, "at the address of its BMC is that of "+string(other.ID))
 	h.BMC.change(func(b *BMC) { b.instead = other.BMC })
 	return func() { c.tell(false, h, "its BMC is well"); h.BMC.mend() }

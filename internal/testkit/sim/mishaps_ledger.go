@@ -43,7 +43,7 @@ func (c *Cluster) backUp(force bool) (restore func()) {
 // The other agents start later.
 func recoverDeed(c *Cluster, _ *rand.Rand) func() {
 	m := c.Master()
-	if !c.mayWipeLogs(m) {
+	if m == nil {
 		return nil
 	}
 	c.recoverOn(m, nil)
@@ -55,7 +55,7 @@ func recoverDeed(c *Cluster, _ *rand.Rand) func() {
 func oldVoterFault(c *Cluster, r *rand.Rand) func() {
 	m := c.Master()
 	old := c.otherHypervisor(r, m)
-	if a := old.Agent(); !c.mayWipeLogs(m) || a == nil || len(a.Voters()) < 3 {
+	if a := old.Agent(); m == nil || a == nil || len(a.Voters()) < 3 {
 		return nil
 	}
 	c.recoverOn(m, old)
@@ -63,10 +63,6 @@ func oldVoterFault(c *Cluster, r *rand.Rand) func() {
 	c.startAgents()
 	return c.lasting(func() {})
 }
-
-// mayWipeLogs reports whether most hosts may lose their logs. Without a store, they would create an
-// empty ledger if the survivor then failed too: see docs/limits.md.
-func (c *Cluster) mayWipeLogs(survivor *Host) bool { return survivor != nil && !c.s.NoBeats }
 
 // recoverOn ends all agents and goes on from the log of one. Of the others only spared keeps its own.
 func (c *Cluster) recoverOn(m, spared *Host) {

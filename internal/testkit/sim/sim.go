@@ -23,6 +23,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
@@ -59,6 +60,8 @@ type Scenario struct {
 	// Cuts gives every hypervisor the storage devices pool and lun. Unless PoolApart is set, a cut
 	// of the pool takes the first store along.
 	Cuts bool
+	// NoUUIDs gives the machines no system UUIDs.
+	NoUUIDs bool
 	// Dogs says that every host has an armed watchdog.
 	Dogs bool
 	// FastDogs gives those watchdogs the recommended terms, with keep_open.
@@ -298,6 +301,9 @@ func (c *Cluster) addHost(i int, ca *pki.CA) {
 	h.Machine.MoveTakes(3 * time.Second) // long enough to die in
 	h.net = c.net.Add(h.Addr)
 	h.BMC, h.dog = newBMC(h, i), &dog{h: h}
+	if !c.s.NoUUIDs {
+		h.UUID = fencing.CleanUUID(string(h.BMC.guid))
+	}
 	for range c.s.Supplies {
 		h.Outlets = append(h.Outlets, newOutlet(h))
 	}

@@ -170,6 +170,9 @@ func (d cutDriver) Set(ctx context.Context, action haven.FenceAction, permit fen
 	if err := d.l.send(Event{What: what, Host: d.h.ID, By: d.l.h.ID, Boot: d.h.Boot(), Text: fmt.Sprintf("%s for %s", action, d.dir)}); err != nil {
 		return err
 	}
+	if sender := d.l.h; !on && d.atBoot && sender.Machine.IsCutOff(d.dir) {
+		sender.SetAccess(d.dir, true) // fence_scsi 4.13 and later registers its caller's key first.
+	}
 	switch f {
 	case CutForgets:
 	case CutLate:
@@ -212,6 +215,13 @@ func (h *Host) cutOnRecord(target haven.HostID) (inForce, staleCopies bool) {
 
 // cutSent checks a cut like a power-off. One that keeps stale copies cut off needs only a master.
 func (k *checker) cutSent(e Event) {
+	if _, leads := k.c.Host(e.By).leads(); !leads {
+		if m := k.c.Master(); m != nil {
+			if cutOff, _ := m.cutOnRecord(m.ID); cutOff {
+				e.By = m.ID // It sends its commands through a delegate.
+			}
+		}
+	}
 	inForce, staleCopies := k.c.Host(e.By).cutOnRecord(e.Host)
 	switch {
 	case !inForce:

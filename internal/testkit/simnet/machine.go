@@ -47,6 +47,13 @@ func (m *Machine) Sent(port int) uint64 {
 // higher one was given to somebody who did not ask for any.
 func (m *Machine) count(local, remote, octets int) { m.sent[min(local, remote)] += uint64(octets) }
 
+// ClaimAddress makes new connections and packets go to this machine, if several have its address.
+func (m *Machine) ClaimAddress() {
+	m.n.mu.Lock()
+	defer m.n.mu.Unlock()
+	m.n.machines[m.addr] = m
+}
+
 // PowerOn lets a machine take part.
 func (m *Machine) PowerOn() {
 	m.n.mu.Lock()
