@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	lv "github.com/digitalocean/go-libvirt"
 
@@ -50,10 +51,16 @@ func readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Source, err erro
 	if err != nil {
 		return s, err
 	}
+	full := live
+	if strings.Contains(live, "type='qcow2'") { // The migratable form lacks backing files that libvirt found in headers.
+		if full, err = l.DomainGetXMLDesc(d, 0); err != nil {
+			return s, err
+		}
+	}
 	var chains []Drive
 	merged, err := followLive(stored, live)
 	if err == nil {
-		chains, err = Drives([]byte(live))
+		chains, err = Drives([]byte(full))
 	}
 	if err != nil {
 		return s, &Error{Op: "compare the live and the stored definition of " + d.Name, Kind: ErrFailed, Err: err}
