@@ -50,6 +50,12 @@ func TestRecreatedVM(t *testing.T) {
 	s.vm(time.Minute, db, "to wait for its disk", func(v client.VM) bool { return v.Hold.Reason == haven.HoldDiskInUse })
 	s.prints(old, "run on "+old.Name+": virsh destroy "+rescue, "status")
 	s.prints(old, "in use by rescue on "+old.Name, "vms", db.UUID)
+
+	// An edit of the waiting VM replaces the ledger's definition, and must not end the hold.
+	s.virshWith(home, "define", strings.Replace(db.XML, ">16</memory>", ">32</memory>", 1))
+	ask(s, time.Minute, client.PathVM(db.UUID), "the edit of db", func(v client.VMDetail) bool {
+		return v.MemoryMiB == 32 && len(v.Needs.Writes) == 1 && v.Hold.Reason == haven.HoldDiskInUse
+	})
 	s.virsh(old, "destroy", rescue)
 	s.vm(time.Minute, db, "to run again", runsUnheld)
 }

@@ -105,6 +105,9 @@ func (h Host) answer(ctx context.Context, q peer.ReviseRequest, xml, stored []by
 		if a.Facts, err = h.Hypervisor.Facts(ctx, xml); err != nil {
 			return a, err
 		}
+		if a.Facts.Needs.Writes, err = h.revisedWrites(ctx, xml, q.Facts.Needs.Writes); err != nil {
+			return a, err
+		}
 	}
 	a.Facts.Source, a.Facts.Needs.Listed = q.Facts.Source, q.Facts.Needs.Listed
 	a.Facts.Source.DiskSum = libvirt.DiskSum(drives)
