@@ -70,7 +70,7 @@ var holds = map[string]holdWords{
 	haven.HoldCapacity:       {"no host has enough capacity", "Free memory or add a host. For details, run: haven capacity", true},
 	haven.HoldNoHost:         {"no suitable host", "To see what each host lacks, run: haven vms {vm}", true},
 	haven.HoldOrderUnknown:   {"the outcome of a start is not known", "Check the host that was to start it. " + seeVM, false},
-	haven.HoldRunsTwice:      {"the VM is running on two hosts", "Stop the wrong copy now, then check the VM's file systems. On the host with that copy, run: virsh destroy {vm}", false},
+	haven.HoldRunsTwice:      {"the VM is running twice", "Stop the wrong copy now, then check the VM's file systems. On the host with that copy, run: virsh destroy {vm}", false},
 	haven.HoldDiskInUse:      {"another VM writes to its disk", "Stop the other VM, or detach the disk from it. For the command, run: haven status", false},
 	haven.HoldStartFailed:    {"the VM did not start", "Haven tries again by itself. To try now, run: haven vm retry {vm}", false},
 	haven.HoldLocked:         {"the VM's disks are locked", "Wait for the lock to expire. On NFSv3 it lasts until the failed host boots or a lock_release step frees it. " + seeVM, false},

@@ -88,6 +88,8 @@ type Output struct {
 	Acts     []Act
 	// Notices are for the log and for people.
 	Notices []Notice
+	// Unrecorded are interventions that no hold in the ledger shows.
+	Unrecorded []Intervention
 	// Wake is when to step again at the latest, if nothing happens before.
 	Wake time.Duration
 }

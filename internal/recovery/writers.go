@@ -66,6 +66,9 @@ func (wt *writerTracker) step(s *ledger.State) {
 		c := orderConflict(s, others[i], w)
 		if _, seen := alarms[c.key()]; !seen {
 			alarms[c.key()] = wt.alarm(s, c)
+			if alarms[c.key()].raised {
+				wt.reportUnrecorded(s, c, alarms[c.key()].since)
+			}
 			for _, id := range c.key() {
 				wt.conflicts[id] = append(wt.conflicts[id], c)
 			}
@@ -122,7 +125,7 @@ func (wt *writerTracker) writes(s *ledger.State, w *diskid.Writer) haven.Tri {
 func (wt *writerTracker) alarm(s *ledger.State, c diskConflict) conflictAlarm {
 	a := wt.alarms[c.key()]
 	if vm := s.VMs[c.first.VM]; a.raised || vm != nil && vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer == c.second.VM {
-		return conflictAlarm{raised: true}
+		return conflictAlarm{since: cmp.Or(a.since, wt.now), raised: true}
 	}
 	if wt.writes(s, c.first) != haven.Yes || wt.writes(s, c.second) != haven.Yes {
 		return conflictAlarm{}
@@ -138,7 +141,21 @@ func (wt *writerTracker) alarm(s *ledger.State, c diskConflict) conflictAlarm {
 		Kind: "runs-twice", Alarm: true, VM: c.first.VM, Host: c.first.Host, About: string(c.second.VM),
 		Text: hold.Detail, Do: iv.Advice + ": " + iv.Command,
 	})
-	return conflictAlarm{raised: true}
+	return conflictAlarm{since: a.since, raised: true}
+}
+
+// reportUnrecorded makes a conflict visible for which no protected VM can be held.
+func (wt *writerTracker) reportUnrecorded(s *ledger.State, c diskConflict, since time.Time) {
+	iv := writerIntervention(wt.holdFor(s, c))
+	iv.Reason, iv.Since = haven.HoldRunsTwice, since
+	for _, w := range []*diskid.Writer{c.first, c.second} {
+		if vm := s.VMs[w.VM]; vm != nil && !vm.Passenger && s.Level >= writersLevel {
+			return
+		}
+		info, _ := wt.latest(w.Host).Find(w.VM)
+		iv.VMs = append(iv.VMs, &ledger.VM{ID: w.VM, Name: cmp.Or(info.Name, string(w.VM))})
+	}
+	wt.out.Unrecorded = append(wt.out.Unrecorded, iv)
 }
 
 func (wt *writerTracker) holdFor(s *ledger.State, c diskConflict) haven.Hold {

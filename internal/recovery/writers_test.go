@@ -124,6 +124,9 @@ func TestTwoUnprotectedWritersRaiseOneAlarm(t *testing.T) {
 	if w.wantHold("", ""); w.alarms != 1 {
 		t.Errorf("%d alarms", w.alarms)
 	}
+	if ivs := w.m.Step(w.state, w.input()).Unrecorded; len(ivs) != 1 || len(ivs[0].VMs) != 2 {
+		t.Errorf("the status would show %+v", ivs)
+	}
 }
 
 func TestNoFalseSecondWriter(t *testing.T) {

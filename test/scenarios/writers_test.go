@@ -56,6 +56,12 @@ func TestRecreatedVM(t *testing.T) {
 	ask(s, time.Minute, client.PathVM(db.UUID), "the edit of db", func(v client.VMDetail) bool {
 		return v.MemoryMiB == 32 && len(v.Needs.Writes) == 1 && v.Hold.Reason == haven.HoldDiskInUse
 	})
+
+	// Two unprotected VMs show in the status too.
+	s.virshWith(home, "create", strings.NewReplacer(db.UUID, "3"+rescue[1:], "<name>db", "<name>third").Replace(db.XML))
+	ask(s, time.Minute, "/v1/status", "both conflicts", func(st client.Status) bool { return len(st.ActionRequired) == 2 })
+	s.prints(old, "2 VMs (rescue and third) need an operator", "status")
+	s.virsh(home, "destroy", "third")
 	s.virsh(old, "destroy", rescue)
 	s.vm(time.Minute, db, "to run again", runsUnheld)
 }

@@ -72,6 +72,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		awaited := recovery.Awaited(s)
 		rn.awaited.Store(&awaited)
 		m.input.Store(&in)
+		m.unrecorded.Store(new(out.Unrecorded))
 	})
 	for _, n := range out.Notices {
 		rn.d.Notices.Publish(n)

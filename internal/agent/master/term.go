@@ -22,6 +22,8 @@ type Term struct {
 	ready   bool // everything that earlier masters committed is applied here
 	// input is the recovery machine's latest input.
 	input atomic.Pointer[recovery.Input]
+	// unrecorded is from its latest output.
+	unrecorded atomic.Pointer[[]recovery.Intervention]
 	// survey holds which needs each host meets, and assessments the resulting state of each VM.
 	survey      hostcheck.Survey
 	assessments atomic.Pointer[Assessments]
@@ -106,3 +108,11 @@ func (rn *Reconciler) CurrentTerm() *Term {
 
 // LastInput returns the latest input of the recovery machine, or nil before its first step.
 func (m *Term) LastInput() *recovery.Input { return m.input.Load() }
+
+// Unrecorded returns the interventions that no hold in the ledger shows. The caller must not change them.
+func (m *Term) Unrecorded() []recovery.Intervention {
+	if all := m.unrecorded.Load(); all != nil {
+		return *all
+	}
+	return nil
+}

@@ -21,14 +21,16 @@ const (
 // ledger copy.
 func (vw *Views) ActionsRequired(s *ledger.State) []client.ActionRequired {
 	var in recovery.Input
+	var unrecorded []recovery.Intervention
 	if m := vw.d.Master.CurrentTerm(); m != nil {
+		unrecorded = m.Unrecorded()
 		if last := m.LastInput(); last != nil {
 			in = *last
 		}
 	}
 	in.Now = time.Now()
 	var all []client.ActionRequired
-	for _, iv := range recovery.Interventions(s, in, vw.d.Master.RecoveryConfig()) {
+	for _, iv := range slices.Concat(recovery.Interventions(s, in, vw.d.Master.RecoveryConfig()), unrecorded) {
 		v := client.ActionRequired{
 			Reason: iv.Reason, Host: iv.Host, Incident: iv.Incident, Since: iv.Since, Count: len(iv.VMs), Down: iv.Down,
 			Summary: iv.Summary(), Advice: iv.Advice, Command: iv.Command, Step: string(iv.Step), Why: iv.Why,

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/natural"
@@ -19,6 +20,9 @@ func addTrouble(v *client.VM, s *ledger.State, vm *ledger.VM, now time.Time) {
 	}
 	if vm.Saved() && !vm.Save.HostLost.IsZero() && !s.OptedOut(vm.ID) {
 		v.LeftSaved = &client.LeftSaved{Since: vm.Save.HostLost, Incident: vm.Save.Incident, HostBack: s.Boots(vm.Owner, vm.OwnerBoot)}
+		if !v.LeftSaved.HostBack {
+			v.State, v.Reason = haven.VMShutOff, "saved"
+		}
 		about := summary.Facts{Now: now}.OfLeftSaved(*v)
 		v.Why = about.Happened + " " + about.Next + " " + about.Command
 		if s.Incidents[vm.Save.Incident] != nil {
