@@ -127,7 +127,11 @@ func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force b
 	say := func(format string, args ...any) {
 		writeWrapped(a.Stderr, "", oneLine(fmt.Sprintf(format, args...)), lineWidth)
 	}
-	say("%s is %s. %s", h.Host, plain.Verdict(h.Verdict), explanation(h))
+	if h.Impostor != "" {
+		say("Two machines use the name %s. You are confirming that the old one is off; the signs of life below may come from either.", h.Host)
+	} else {
+		say("%s is %s. %s", h.Host, plain.Verdict(h.Verdict), explanation(h))
+	}
 	say("network %s; storage %s; helper %s; power %s", pathText(h.Network), pathText(h.Storage), pathText(h.Helper), pathText(h.Power))
 	if h.VMs > 0 {
 		say("If you continue, Haven immediately starts its %s on other hosts. If %s is still running, each VM will run twice and corrupt its disks.", count(h.VMs, "protected VM"), h.Host)

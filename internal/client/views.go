@@ -97,6 +97,8 @@ type Host struct {
 	StorageCut *haven.Hold `json:"storage_cut,omitempty"`
 	// Fenced says that it was fenced and waits for an operator's release.
 	Fenced *Fenced `json:"fenced,omitempty"`
+	// Impostor says why another machine that runs under this name is refused. Signs of life may be that machine's.
+	Impostor string `json:"impostor,omitempty"`
 	// WrongDevice says why it is not fenced: a device seems to be another host's.
 	WrongDevice string `json:"wrong_device,omitempty"`
 	// CertificateEnds is when its agent's certificate does; zero when the agent did not tell.

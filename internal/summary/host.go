@@ -83,6 +83,9 @@ func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) 
 
 // OfHost summarises a host. latest is its newest incident, if it has had one.
 func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
+	if h.Impostor != "" && !f.Stale {
+		return f.ofImpostor(client.Summary{Of: "host", Host: h.Host}, h)
+	}
 	if latest != nil && (latest.Step != haven.StepClosed || stillDown(*latest, h)) {
 		return f.OfIncident(*latest)
 	}

@@ -15,6 +15,9 @@ import (
 func (f Facts) OfIncident(in client.Incident) client.Summary {
 	s := client.Summary{Of: "incident", Host: in.Host, Incident: in.ID}
 	h := f.host(in.Host)
+	if h.Impostor != "" && !f.Stale && in.Proof == nil && in.Step != haven.StepClosed {
+		return f.ofImpostor(s, h)
+	}
 	verdict := currentVerdict(in, h)
 	t := troubleOf(verdict)
 	s.Affected = f.affected(in, t)

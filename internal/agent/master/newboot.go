@@ -176,8 +176,8 @@ func (bc *BootCheck) doubts(h *ledger.Host, boot haven.BootID) bool {
 	return found
 }
 
-// impostor returns why a running machine with the host's name is refused, or "" if there is none.
-func (bc *BootCheck) impostor(h *ledger.Host) string {
+// Impostor returns why a running machine with the host's name is refused, or "" if there is none.
+func (bc *BootCheck) Impostor(h *ledger.Host) string {
 	if c, found := bc.find(h, func(c openClaim) bool { return c.refused != "" }); found {
 		return c.why()
 	}
@@ -189,7 +189,7 @@ func (bc *BootCheck) impostor(h *ledger.Host) string {
 func (bc *BootCheck) Contested(host haven.HostID) (contested, active bool) {
 	snaps := bc.d.Heartbeats.Snapshots()
 	bc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if h := s.Hosts[host]; h != nil && bc.impostor(h) != "" {
+		if h := s.Hosts[host]; h != nil && bc.Impostor(h) != "" {
 			contested, active = true, bc.active(h, snaps)
 		}
 	})

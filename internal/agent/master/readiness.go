@@ -153,7 +153,7 @@ func (pl *Planner) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.
 			h.Silent = seen && !recovery.ListsVMs(view, known.Boot)
 			h.Dark = h.Silent && recovery.IsDark(s, cfg, known, view)
 			h.Down = seen && !view.Connected
-			h.Impostor = pl.reconciler.Boots.impostor(known)
+			h.Impostor = pl.reconciler.Boots.Impostor(known)
 			h.Watchdog, h.Levels = known.Watchdog.Armed(), pl.fenceLevels(id, known.Power, now)
 			if h.Storage = pl.storageCut(s, id, cuts[id], now); h.Storage != nil && view.Managed && len(known.Guests) > 0 {
 				h.Storage.Uncovered = append(h.Storage.Uncovered, readiness.VM{Name: "the cloud manager's guests"})

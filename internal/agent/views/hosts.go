@@ -134,6 +134,7 @@ func (vw *Views) addRestrictions(v *client.Host, s *ledger.State, h *ledger.Host
 		v.StorageCut = &hold
 	}
 	v.UUID, v.WrongDevice = h.UUID, h.Power.Blocked()
+	v.Impostor = vw.d.Master.Boots.Impostor(h)
 	if in := s.Incidents[h.Incident]; in != nil && v.Hold.Reason == "" {
 		v.Hold = recovery.IncidentHold(in)
 	}

@@ -125,6 +125,9 @@ func TestNewBoot(t *testing.T) {
 				h.PowerOn()
 				if tt.refused {
 					c.Calm(30 * time.Second)
+					if s := hostView(c, h).Summary; !strings.HasPrefix(s.Title, "Another machine") || !strings.Contains(s.Command, "fence confirm") {
+						c.Broken("the summary is %+v", s)
+					}
 					if shown, err := impostorShown(c, h), confirmReplaced(c, h); !shown || err != nil {
 						c.Broken("in the status: %t; confirmation: %v", shown, err)
 					}
