@@ -214,7 +214,7 @@ func canned(dir, posted string) []api.Route {
 		return json.RawMessage(data), nil
 	}
 	var routes []api.Route
-	for _, path := range []string{"members", "raft", "status", "hosts", "vms", "incidents", "incidents/{id}", "capacity", "plan", "hosts/{host}/decisions", "hosts/{host}/removal", "fence/log", "keys", "raft/snapshot", "tokens", "audit", "doctor", "drill"} {
+	for _, path := range []string{"members", "raft", "status", "hosts", "hosts/{host}", "vms", "vms/{vm}", "incidents", "incidents/{id}", "capacity", "plan", "hosts/{host}/decisions", "hosts/{host}/removal", "fence/log", "keys", "raft/snapshot", "tokens", "audit", "doctor", "drill"} {
 		routes = append(routes, api.Route{Pattern: "GET /v1/" + path, Need: api.NeedViewer, Serve: answer})
 	}
 	routes = append(routes, api.Route{Pattern: "GET " + client.PathEvents, Need: api.NeedViewer, Stream: func(_ context.Context, c *api.Call, send func([]byte) error) error {
