@@ -118,7 +118,8 @@ func (h *host) open(cfg *config.Config, name haven.HostID) (closeParts func(), e
 	}
 	vms := h.machine.Hypervisor()
 	d.Hypervisor, d.Stopper, d.Guests, d.Treater, d.Mover = vms, vms, vms, vms, vms
-	d.Needs, d.Firmware, d.Starts = nil, nil, nil // They call the real libvirt.
+	// These call the real libvirt.
+	d.Needs, d.Firmware, d.Starts, d.WritableDisks, d.Histories, d.Revisions = nil, nil, nil, nil, nil, nil
 	_, d.Boot = h.machine.On()
 	d.Net, d.Echo, d.UUID = h.net.Stack(self.Address), nil, "" // all hosts are one machine
 	d.Helper = func(ctx context.Context, other haven.HostID) (haven.Tri, string) {
