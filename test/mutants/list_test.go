@@ -167,7 +167,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a power command leaves without a last question", promise: "P3", file: "fencing/ipmi/driver.go",
-			old: "if err := permit.Check(ctx); err != nil && sent {", new: "if err := error(nil); err != nil && sent {", tests: "fencing/ipmi",
+			old: "err = permit.Check(ctx)", new: "err = ctx.Err()", tests: "fencing/ipmi",
 		},
 		{
 			name: "the proof by time trusts another host's clock", promise: "P2", file: "fencing/bytime.go",

@@ -158,15 +158,15 @@ func (r Relayed) Set(ctx context.Context, action haven.FenceAction, permit fenci
 	if action != haven.ActionBlink { // The light is how an operator finds out whose device it is.
 		guid = r.Devices.Readings.expected(r.Dev.Key)
 	}
-	q := peer.PowerRequest{Action: action}
-	r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if s.Level >= ledger.ImpostorLevel {
-			q.GUID = string(guid)
-		}
-	})
 	return r.doFrom(ctx, func(sender haven.HostID) bool { return r.maySend(sender, action) == nil }, func(ctx context.Context) error {
 		return r.Dev.Driver.Set(fencing.ExpectDevice(ctx, guid), action, r.sentBy(r.Devices.d.Host, action, permit))
 	}, func(ctx context.Context, delegate haven.HostID) error {
+		q := peer.PowerRequest{Action: action}
+		r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+			if s.Level >= ledger.ImpostorLevel {
+				q.GUID = string(guid)
+			}
+		})
 		return r.Order(ctx, delegate, q, r.sentBy(delegate, action, permit))
 	})
 }
