@@ -38,6 +38,7 @@ var rights = map[string]string{
 	"POST /v1/agent/probe":                  "host",
 	"POST /v1/agent/disks":                  "host",
 	"POST /v1/agent/examine":                "host",
+	"POST /v1/agent/revise":                 "host",
 	"GET /v1/agent/locks":                   "host",
 	"POST /v1/agent/locks/hold":             "host",
 	"POST /v1/agent/locks/try":              "host",

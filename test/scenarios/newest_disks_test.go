@@ -29,7 +29,7 @@ func TestNewestDisks(t *testing.T) {
 	s.recorded(master, merged, "the overlay", needsFile("/srv/merged.x"))
 	s.flattenClone(master, home, pulled)
 
-	s.ok(home.Stop(t.Context(), "havend"))
+	s.stopProgram(home, "havend")
 	s.snapshotDisk(home, snapped)
 	s.virsh(home, "blockcommit", "merged", "vda", "--active", "--pivot", "--wait")
 	s.shellOn(home, "rm /srv/merged.x")
@@ -97,17 +97,17 @@ func TestOwnDefinitionWins(t *testing.T) {
 	}
 
 	// As in a package upgrade, libvirt forgets why the VM is off before the agent can see it.
-	s.ok(home.Stop(t.Context(), "havend"))
+	s.stopProgram(home, "havend")
 	s.virsh(home, "destroy", "stopped")
-	s.ok(home.Stop(t.Context(), "libvirtd"))
+	s.stopProgram(home, "libvirtd")
 	s.ok(home.Start(t.Context(), "libvirtd"))
 	s.ok(home.Start(t.Context(), "havend"))
 	s.recorded(master, stopped, "the stop", func(vm *ledger.VM) bool { return vm.Desired == ledger.DesiredStopped })
 
 	s.whole()
 	s.havenOK(master, "disarm", "--reason", "the host is to be back first")
-	s.ok(home.Stop(t.Context(), "havend"))
-	s.ok(home.Stop(t.Context(), "haven-helper"))
+	s.stopProgram(home, "havend")
+	s.stopProgram(home, "haven-helper")
 	s.snapshotDisk(home, rebooted)
 	s.ok(home.CutPower(t.Context()))
 	s.ok(home.PowerOn(t.Context()))
@@ -120,6 +120,16 @@ func TestOwnDefinitionWins(t *testing.T) {
 	if h, err := stopped.Header(); err != nil || h.Boots != 1 {
 		t.Errorf("the stopped VM was started: %+v, %v", h, err)
 	}
+}
+
+// stopProgram stops a program and waits until it has ended. An agent reports until then.
+func (s *site) stopProgram(h *lab.Host, name string) {
+	s.t.Helper()
+	s.ok(h.Stop(s.t.Context(), name))
+	s.eventually(time.Minute, name+" to end", func() bool {
+		p, err := h.Program(s.t.Context(), name)
+		return err == nil && p.PID == 0
+	})
 }
 
 func (s *site) shellOn(h *lab.Host, command string) {

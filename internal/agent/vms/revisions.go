@@ -41,12 +41,7 @@ func (od *Orders) ServeRevise(ctx context.Context, from haven.HostID, q peer.Rev
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	defer od.d.DiskProbe.Reads.Used()
-	answer, err := od.d.Revisions.Revise(ctx, q)
-	answer.Facts.Needs.Writes = q.Facts.Needs.Writes
-	if err == nil && od.d.WritableDisks != nil && answer.Facts.Source.DiskSum != q.Facts.Source.DiskSum {
-		answer.Facts.Needs.Writes, err = od.d.WritableDisks(ctx, answer.XML)
-	}
-	return answer, err
+	return od.d.Revisions.Revise(ctx, q)
 }
 
 // checkedStart is a start that first looks for newer images than the VM's disks.
