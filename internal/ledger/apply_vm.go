@@ -330,6 +330,7 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 		vm.free(Freed{By: by, Host: c.Host, Boot: r.Boot, At: c.At, Detail: r.Detail})
 		if vm.tried(hold, a); r.Superseded {
 			vm.Revision.Superseded, vm.Hold = r.Detail, haven.Hold{} // The master sets and announces its hold.
+			vm.Freed.Detail = "it may have newer disks"
 		}
 	case haven.OrderNone, haven.OrderAccepted, haven.OrderUnknown:
 	}

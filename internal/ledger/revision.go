@@ -57,6 +57,8 @@ type ReviseVM struct {
 	VCPUs      int           `json:"vcpus"`
 	Definition Definition    `json:"definition"`
 	Facts      haven.VMFacts `json:"facts"`
+	// Later is set if its disks are newer than those that the VM was last seen with.
+	Later bool `json:"later,omitempty"`
 }
 
 func (NoteDisks) kind() string { return "note-disks" }
@@ -110,7 +112,7 @@ func (c ReviseVM) apply(s *State, _ Position) error {
 	if c.From != "" {
 		r.Host = c.From
 	}
-	r.Outdated, r.From = r.Outdated && c.From == "" && c.Facts.Source.DiskSum != r.Seen.Sum, ""
+	r.Outdated, r.From = r.Outdated && c.From == "" && !c.Later && c.Facts.Source.DiskSum != r.Seen.Sum, ""
 	if c.Definition.SHA != vm.Definition.SHA && !vm.Unclaimed() && !vm.Migrating {
 		vm.forgive() // What failed was another definition.
 	}

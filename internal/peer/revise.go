@@ -18,6 +18,8 @@ type ReviseRequest struct {
 	// DropMissing is an operator's permission to leave out disks that were attached only to the
 	// running VM and no longer exist.
 	DropMissing bool `json:"drop_missing,omitempty"`
+	// Home is set if the VM last ran on this host.
+	Home bool `json:"home,omitempty"`
 }
 
 // ReviseAnswer has the newest definition that the host could find, which may be the ledger's.
@@ -25,6 +27,8 @@ type ReviseAnswer struct {
 	DefinitionAnswer
 	// Saved is a file on the host with that definition, if it does not have the wanted disks.
 	Saved string `json:"saved,omitempty"`
+	// Later is set if the VM switched to the definition's disks after the wanted ones.
+	Later bool `json:"later,omitempty"`
 }
 
 // DiskSums is what the newest heartbeat of another host says about its VMs' disks.

@@ -75,6 +75,8 @@ type Done struct {
 	Facts      haven.VMFacts
 	Info       haven.VMInfo
 	Boot       haven.BootID
+	// Later is set by a Revise that has found newer disks than it wanted.
+	Later bool
 	// Readable is set by an Examine: for each disk whether the host can read it.
 	Readable []haven.Tri
 	// Autostart is set by a TakeOver: the VM manager was to start the VM.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Revise asks a host for a newer definition of a waiting VM. Its result is like that of a Fetch, with
@@ -188,7 +189,8 @@ func (rv *reviser) reviseDone(s *ledger.State, act Revise, d Done) {
 	}
 	delete(rv.results, vm.ID)
 	rv.change(vm, ledger.ReviseVM{
-		VM: vm.ID, Epoch: vm.Epoch, From: act.From, Name: d.Info.Name, MemoryMiB: d.Info.MemoryMiB, VCPUs: d.Info.VCPUs, Definition: d.Definition, Facts: d.Facts,
+		VM: vm.ID, Epoch: vm.Epoch, From: act.From, Later: d.Later && act.Want == vm.Revision.Seen.Sum,
+		Name: d.Info.Name, MemoryMiB: d.Info.MemoryMiB, VCPUs: d.Info.VCPUs, Definition: d.Definition, Facts: d.Facts,
 	})
 }
 
@@ -212,7 +214,7 @@ func (rv *reviser) current(vm *ledger.VM) bool {
 	case q.Want != 0:
 		why = fmt.Sprintf("its disks changed on %s while the agent there could not report, and Haven cannot find the new ones. "+
 			"Bring %[1]s back if it is down. Or correct the disks in %[2]s on %[3]s, run 'virsh define %[2]s' there, and then 'haven vm retry %[4]s --definition-from %[3]s'. %[5]s",
-			r.Seen.Host, shellWord(last.saved), last.asked.Host, name, orAccept)
+			r.Seen.Host, plain.ShellWord(last.saved), last.asked.Host, name, orAccept)
 	case r.Blocks():
 		why = r.Superseded
 	default:

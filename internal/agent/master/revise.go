@@ -19,7 +19,7 @@ func (ac *Actions) revise(ctx context.Context, m *Term, act recovery.Revise, d *
 	var recorded ledger.Definition
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if vm := s.VMs[act.VM]; vm != nil {
-			recorded, q.Facts = vm.Definition, vm.Facts
+			recorded, q.Facts, q.Home = vm.Definition, vm.Facts, vm.LastHost == act.Host
 		}
 	})
 	if recorded.SHA != act.SHA {
@@ -32,7 +32,7 @@ func (ac *Actions) revise(ctx context.Context, m *Term, act recovery.Revise, d *
 	if err != nil {
 		return err
 	}
-	d.Detail = answer.Saved
+	d.Detail, d.Later = answer.Saved, answer.Later
 	return ac.takeDefinition(answer.DefinitionAnswer, d)
 }
 

@@ -137,6 +137,11 @@ func (h hypervisor) Source(ctx context.Context, id haven.VMID) (libvirt.Source, 
 // VolumePaths finds nothing: simulated hosts have no storage pools.
 func (h hypervisor) VolumePaths(context.Context, []libvirt.Volume) ([]string, error) { return nil, nil }
 
+// FirmwarePaths finds nothing: simulated VMs have no firmware state.
+func (h hypervisor) FirmwarePaths(context.Context, []byte) (nvram, tpmDir string, err error) {
+	return "", "", nil
+}
+
 // SaveDefinition only names a file: nothing in the simulator reads it.
 func (h hypervisor) SaveDefinition(xml []byte) (string, error) {
 	return "/set-aside/" + libvirt.DefinitionSHA(xml)[:12] + ".xml", nil

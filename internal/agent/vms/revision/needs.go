@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/peer"
@@ -21,12 +22,16 @@ func (h Host) revisedNeeds(ctx context.Context, q peer.ReviseRequest, xml []byte
 	if err == nil && !bytes.Equal(xml, q.XML) {
 		after, err = h.Needs.Of(ctx, xml)
 	}
+	var nvram, tpmDir string // State on shared storage is listed like a disk.
+	if err == nil && q.Facts.Needs.FirmwareState {
+		nvram, tpmDir, err = h.Hypervisor.FirmwarePaths(ctx, q.XML)
+	}
 	if err != nil {
 		return nil, err
 	}
 	backing, complete := h.backingFiles(ctx, drives)
 	for _, n := range q.Facts.Needs.Host {
-		used := hasNeed(after, n) || slices.Contains(backing, n.Name) || n.Kind == haven.NeedDisk && bytes.Contains(xml, []byte(">"+n.Name+"<")) // UEFI variables
+		used := hasNeed(after, n) || slices.Contains(backing, n.Name) || n.Name == nvram || tpmDir != "" && strings.HasPrefix(n.Name, tpmDir)
 		if used || !hasNeed(before, n) && (n.Kind != haven.NeedDisk || !complete || !h.missing(ctx, n.Name)) {
 			needs = append(needs, n)
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
 	"slices"
 
 	"github.com/haven-ha/haven"
@@ -20,11 +21,18 @@ func (h Host) Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnsw
 	if err != nil {
 		return peer.ReviseAnswer{}, err
 	}
+	later := false
 	if q.Want != 0 && !q.Replace {
-		xml = h.rebuild(ctx, xml, q.Want)
+		if rebuilt := h.rebuild(ctx, xml, q.Want); diskSum(xml) == q.Facts.Source.DiskSum {
+			xml = rebuilt
+		} else {
+			// libvirt records snapshots and commits in the persistent definition. If only these lie between
+			// it and the heartbeat, the heartbeat is the older one.
+			later = diskSum(rebuilt) == q.Want
+		}
 	}
 	if q.DropMissing && !q.Replace {
-		if xml, err = h.withoutMissing(ctx, xml, q.Facts.Source.LiveOnly); err != nil {
+		if xml, err = h.withoutMissing(ctx, xml, q); err != nil {
 			return peer.ReviseAnswer{}, err
 		}
 	}
@@ -32,7 +40,7 @@ func (h Host) Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnsw
 	if err == nil && !bytes.Equal(xml, q.XML) {
 		_, err = h.Hypervisor.SaveDefinition(q.XML)
 	}
-	if err == nil && q.Want != 0 && a.Facts.Source.DiskSum != q.Want {
+	if a.Later = later; err == nil && !later && q.Want != 0 && a.Facts.Source.DiskSum != q.Want {
 		a.Saved, err = h.Hypervisor.SaveDefinition(xml)
 	}
 	return a, err
@@ -71,22 +79,28 @@ func (h Host) withOwnChanges(ctx context.Context, q peer.ReviseRequest) (xml, st
 }
 
 // withoutMissing removes the disks that the persistent definition never had, and whose images are gone.
-func (h Host) withoutMissing(ctx context.Context, xml []byte, liveOnly []haven.StoredDrive) ([]byte, error) {
+// A host other than the last one may merely lack their storage, unless it sees another of the disks there.
+func (h Host) withoutMissing(ctx context.Context, xml []byte, q peer.ReviseRequest) ([]byte, error) {
 	drives, err := libvirt.Drives(xml)
 	if err != nil {
 		return nil, err
 	}
 	var gone []string
 	for _, d := range drives {
-		if slices.Contains(liveOnly, haven.StoredDrive{Target: d.Target}) && h.missing(ctx, d.Layers[0].Path) {
+		file := d.Layers[0].Path
+		beside := func(o libvirt.Drive) bool {
+			chain, _ := h.chainOf(ctx, o.Layers[0])
+			return chain.Modified != 0 && path.Dir(chain.Path) == path.Dir(file)
+		}
+		if slices.Contains(q.Facts.Source.LiveOnly, haven.StoredDrive{Target: d.Target}) && h.missing(ctx, file) && (q.Home || slices.ContainsFunc(drives, beside)) {
 			gone = append(gone, d.Target)
 		}
 	}
 	return libvirt.WithDrivesOf(xml, []byte("<domain/>"), gone)
 }
 
-func (h Host) missing(ctx context.Context, path string) bool {
-	_, err := h.chainOf(ctx, libvirt.FileLayer(path, "raw"))
+func (h Host) missing(ctx context.Context, file string) bool {
+	_, err := h.chainOf(ctx, libvirt.FileLayer(file, "raw"))
 	return errors.Is(err, fs.ErrNotExist)
 }
 

@@ -22,6 +22,7 @@ type Hypervisor interface {
 	Source(ctx context.Context, id haven.VMID) (libvirt.Source, error)
 	Facts(ctx context.Context, xml []byte) (haven.VMFacts, error)
 	VolumePaths(ctx context.Context, volumes []libvirt.Volume) ([]string, error)
+	FirmwarePaths(ctx context.Context, xml []byte) (nvram, tpmDir string, err error)
 	SaveDefinition(xml []byte) (path string, err error)
 }
 
@@ -107,6 +108,15 @@ func compareStored(s *haven.DefinitionSource, stored []byte, drives []libvirt.Dr
 		}
 	}
 	return nil
+}
+
+// diskSum returns the checksum of a definition's disks, or 0 if it cannot be read.
+func diskSum(xml []byte) haven.DiskSum {
+	drives, err := libvirt.Drives(xml)
+	if err != nil {
+		return 0
+	}
+	return libvirt.DiskSum(drives)
 }
 
 func driveOf(drives []libvirt.Drive, target string) haven.StoredDrive {

@@ -170,19 +170,21 @@ func TestRevise(t *testing.T) {
 		want         string
 		memory       int
 	}{
-		"an edit":                            {"a.img", "a.img", "a.1", "", false, "a.1", 2},
-		"an edit keeps a live copy":          {"c.img", "a.img", "a.img", "", false, "c.img", 2},
-		"a snapshot keeps a live disk":       {"a.img b.img", "a.img", "a.1", "", false, "a.1 b.img", 2},
-		"an edit keeps a disk detached":      {"a.img", "a.img b.img", "a.img b.img", "", false, "a.img", 2},
-		"an edit of the copied drive":        {"c.img", "a.img", "b.img", "", false, "b.img", 2},
-		"a definition of unknown age":        {"a.1", "", "a.img", "", false, "a.1", 1},
-		"one that the heartbeat confirms":    {"a.1", "", "c.img", "c.img", false, "c.img", 2},
-		"a snapshot of two disks":            {"a.img b.img", "", "", "a.1 b.1", false, "a.1 b.1", 1},
-		"a commit of one":                    {"a.1 b.1", "", "", "a.1 b.img", false, "a.1 b.img", 1},
-		"a copy is not guessed":              {"a.img", "", "", "c.img", false, "a.img", 1},
-		"a deleted live disk":                {"a.img gone.img", "a.img", "", "", false, "a.img gone.img", 1},
-		"a deleted live disk, accepted":      {"a.img b.img gone.img", "a.img", "", "", true, "a.img b.img", 1},
-		"a persistent disk is never dropped": {"a.img gone.img", "a.img gone.img", "", "", true, "a.img gone.img", 1},
+		"an edit":                             {"a.img", "a.img", "a.1", "", false, "a.1", 2},
+		"an edit keeps a live copy":           {"c.img", "a.img", "a.img", "", false, "c.img", 2},
+		"a snapshot keeps a live disk":        {"a.img b.img", "a.img", "a.1", "", false, "a.1 b.img", 2},
+		"an edit keeps a disk detached":       {"a.img", "a.img b.img", "a.img b.img", "", false, "a.img", 2},
+		"an edit of the copied drive":         {"c.img", "a.img", "b.img", "", false, "b.img", 2},
+		"a definition of unknown age":         {"a.1", "", "a.img", "", false, "a.1", 1},
+		"one that the heartbeat confirms":     {"a.1", "", "c.img", "c.img", false, "c.img", 2},
+		"a snapshot of two disks":             {"a.img b.img", "", "", "a.1 b.1", false, "a.1 b.1", 1},
+		"a commit of one":                     {"a.1 b.1", "", "", "a.1 b.img", false, "a.1 b.img", 1},
+		"a snapshot after the last heartbeat": {"c.img", "c.img", "a.1", "a.img", false, "a.1", 2},
+		"a live disk on unmounted storage":    {"a.img nfs2/b.img", "a.img", "", "", true, "a.img nfs2/b.img", 1},
+		"a copy is not guessed":               {"a.img", "", "", "c.img", false, "a.img", 1},
+		"a deleted live disk":                 {"a.img gone.img", "a.img", "", "", false, "a.img gone.img", 1},
+		"a deleted live disk, accepted":       {"a.img b.img gone.img", "a.img", "", "", true, "a.img b.img", 1},
+		"a persistent disk is never dropped":  {"a.img gone.img", "a.img gone.img", "", "", true, "a.img gone.img", 1},
 	} {
 		p.source = libvirt.Source{}
 		q := p.record(h, tt.live, tt.stored)
@@ -194,7 +196,7 @@ func TestRevise(t *testing.T) {
 		if err != nil || string(a.XML) != string(p.xml(tt.memory, tt.want)) || a.Facts.Source.DiskSum != p.sum(tt.want) {
 			t.Errorf("%s: %s, %v; want %s", name, a.XML, err, tt.want)
 		}
-		if unmet := tt.heartbeat != "" && tt.heartbeat != tt.want; unmet != (a.Saved != "") {
+		if unmet := tt.heartbeat != "" && tt.heartbeat != tt.want && tt.own == ""; unmet != (a.Saved != "") {
 			t.Errorf("%s: saved as %q", name, a.Saved)
 		}
 	}

@@ -105,11 +105,7 @@ func (h Host) stores(ctx context.Context, id haven.VMID, drives []libvirt.Drive)
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	source, err := h.Hypervisor.Source(ctx, id)
-	if err != nil {
-		return false
-	}
-	stored, err := libvirt.Drives(source.Stored)
-	return err == nil && libvirt.DiskSum(stored) == libvirt.DiskSum(drives)
+	return err == nil && diskSum(source.Stored) == libvirt.DiskSum(drives)
 }
 
 // saveWith saves a definition that has the first of the newer images of each drive.
