@@ -78,7 +78,7 @@ type Report struct {
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest mark of the agent's own copy of the ledger.
 	Ledger LedgerMark `json:"ledger,omitzero"`
-	// DiskSums are those of the hosts that the master asked to watch.
+	// DiskSums are those of the hosts that the master asked to watch, and its own if they are new.
 	DiskSums []DiskSums `json:"disk_sums,omitempty"`
 }
 

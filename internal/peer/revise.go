@@ -31,7 +31,7 @@ type ReviseAnswer struct {
 	Later bool `json:"later,omitempty"`
 }
 
-// DiskSums is what the newest heartbeat of another host says about its VMs' disks.
+// DiskSums is what the newest heartbeat or inventory of a host says about its VMs' disks.
 type DiskSums struct {
 	Host haven.HostID `json:"host"`
 	Boot haven.BootID `json:"boot"`

@@ -17,7 +17,7 @@ type Input struct {
 	// Unjudged are the hosts of a cloud manager that the detector has no result for, and so no view.
 	Unjudged []haven.HostID
 	Done     []Done // acts that ended since the last step
-	// DiskSums has the newest disk checksums in the heartbeats of hosts that are not healthy.
+	// DiskSums has the newest disk checksums of hosts that are not healthy, or have just changed them.
 	DiskSums map[HostBoot]haven.DiskSums
 }
 

@@ -212,7 +212,7 @@ func (rv *reviser) current(vm *ledger.VM) bool {
 	case last.err != nil && (q.From != "" || q.Want != 0 || q.OwnSHA != "" && !r.OldAccepted):
 		why = fmt.Sprintf("it has a newer definition, which %s cannot provide: %v. Haven keeps trying. %s", last.asked.Host, last.err, orAccept)
 	case q.Want != 0:
-		why = fmt.Sprintf("its disks changed on %s while the agent there could not report, and Haven cannot find the new ones. "+
+		why = fmt.Sprintf("its disks changed on %s after its definition was recorded, and Haven cannot find the new ones. "+
 			"Bring %[1]s back if it is down. Or correct the disks in %[2]s on %[3]s, run 'virsh define %[2]s' there, and then 'haven vm retry %[4]s --definition-from %[3]s'. %[5]s",
 			r.Seen.Host, plain.ShellWord(last.saved), last.asked.Host, name, orAccept)
 	case r.Blocks():

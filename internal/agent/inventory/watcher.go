@@ -3,6 +3,7 @@ package inventory
 import (
 	"context"
 	"errors"
+	"maps"
 	"sync"
 	"time"
 
@@ -49,6 +50,7 @@ type Watcher struct {
 	left    haven.Departures
 	sums    map[haven.VMID]haven.DiskSum // of the latest complete inventory
 	sumsAt  time.Time                    // when its read started
+	sumsNew time.Time                    // when they last changed
 }
 
 // NewWatcher returns a watcher whose inventory is incomplete until the first read. On a witness hyp is
@@ -132,8 +134,8 @@ func (w *Watcher) Set(inv haven.Inventory, begun time.Time) {
 		w.sumsAt = begun
 	}
 	if !inv.Equal(w.latest) {
-		if inv.Complete {
-			w.sums = inv.DiskSums()
+		if sums := inv.DiskSums(); inv.Complete && !maps.Equal(sums, w.sums) {
+			w.sums, w.sumsNew = sums, begun
 		}
 		w.trackRunning(inv, begun)
 		w.left = w.left.After(w.latest, inv)
@@ -230,4 +232,11 @@ func (w *Watcher) DiskSums(uptime time.Duration) haven.DiskSums {
 		return haven.DiskSums{}
 	}
 	return haven.DiskSums{Uptime: uptime - time.Since(w.sumsAt), VMs: w.sums}
+}
+
+// DisksChangedWithin reports whether the disk checksums have changed that recently.
+func (w *Watcher) DisksChangedWithin(d time.Duration) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return time.Since(w.sumsNew) < d
 }

@@ -179,7 +179,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep := &peer.Report{
 		Identity: rp.Identity(), Highest: rp.d.Executor.Highest(), Load: load, Orders: orders,
 		Observer: rp.d.Detector.ObserverView(snaps), Beats: rp.d.Heartbeats.BeatViews(snaps, rp.d.Heartbeats.Watched()), CertificateEnds: rp.d.Credentials.NotAfter().UTC(),
-		DiskSums: rp.d.Heartbeats.WatchedDiskSums(snaps),
+		DiskSums: append(rp.d.Heartbeats.WatchedDiskSums(snaps), rp.ownDiskSums()...),
 	}
 	rep.Removable = rp.Drained() && rp.d.SelfFence.Watchdog.Disarmed()
 	rep.Pace = rp.d.Transition.Pace()
@@ -222,4 +222,13 @@ func (rp *Reporter) Soon() {
 	case rp.wakeups <- struct{}{}:
 	default:
 	}
+}
+
+// ownDiskSums returns this host's disk checksums for a while after they changed. The master then knows of
+// the change even if the host dies before the definition is fetched (P10).
+func (rp *Reporter) ownDiskSums() []peer.DiskSums {
+	if !rp.d.Inventory.DisksChangedWithin(10 * time.Second) {
+		return nil
+	}
+	return []peer.DiskSums{{Host: rp.d.Host, Boot: rp.d.Boot, DiskSums: rp.d.Inventory.DiskSums(rp.d.Boottime())}}
 }

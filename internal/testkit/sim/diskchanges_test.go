@@ -1,12 +1,16 @@
 package sim_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -138,5 +142,32 @@ func TestOperatorSuppliesTheDefinition(t *testing.T) {
 			s.Broken("retry: %v", err)
 		}
 		s.expect("")
+	})
+}
+
+// undescribed is a host that cannot provide definitions once fails is set.
+type undescribed struct {
+	vms.Hypervisor
+	fails *atomic.Bool
+}
+
+func (u undescribed) Definition(ctx context.Context, id haven.VMID) ([]byte, error) {
+	if u.fails.Load() {
+		return nil, haven.ErrUnavailable
+	}
+	return u.Hypervisor.Definition(ctx, id)
+}
+
+// A report shows a block copy, but the host dies before its definition is fetched. There is no store.
+func TestReportedCopyHoldsTheVM(t *testing.T) {
+	var fails atomic.Bool
+	wrap := func(_ *sim.Host, d *agent.Deps) { d.Hypervisor = undescribed{d.Hypervisor, &fails} }
+	runOnOverlay(t, sim.Scenario{NoBeats: true, Wrap: wrap}, func(s diskSite) {
+		fails.Store(true)
+		s.change(world.Copy)
+		s.Sleep(2 * time.Second)
+		s.home.PowerOff(false)
+		fails.Store(false)
+		s.expect("cannot find the new ones")
 	})
 }
