@@ -53,6 +53,7 @@ type StoredDrive struct {
 }
 
 // ImageVersion is a disk image with its modification time, in nanoseconds by the storage's clock.
+// The time 0 stands for every version.
 type ImageVersion struct {
 	Path     string `json:"path"`
 	Modified int64  `json:"modified"`

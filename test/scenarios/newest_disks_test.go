@@ -23,11 +23,19 @@ func TestNewestDisks(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, options{})
 	master, home := s.master(), s.slave()
-	g := s.guests(home, "snapped", "merged", "copied", "late", "pulled")
-	snapped, merged, copied, late, pulled := g[0], g[1], g[2], g[3], g[4]
+	g := s.guests(home, "snapped", "merged", "copied", "late", "pulled", "backup")
+	snapped, merged, copied, late, pulled, backup := g[0], g[1], g[2], g[3], g[4], g[5]
 	s.snapshotDisk(home, merged)
 	s.recorded(master, merged, "the overlay", needsFile("/srv/merged.x"))
 	s.flattenClone(master, home, pulled)
+	// The scratch file of this job is an overlay beside the disk.
+	s.shellOn(home, `echo "<domainbackup mode='pull'><server transport='unix' socket='/run/nbd'/></domainbackup>" >/run/backup.xml`)
+	s.virsh(home, "backup-begin", "backup", "/run/backup.xml")
+	s.recorded(master, backup, "the scratch file", func(vm *ledger.VM) bool {
+		return slices.ContainsFunc(vm.Facts.Source.Unused, func(v haven.ImageVersion) bool { return v.Modified == 0 })
+	})
+	s.virsh(home, "suspend", "backup")
+	s.shellOn(home, "touch -c /srv/backup.img.*")
 
 	s.stopProgram(home, "havend")
 	s.snapshotDisk(home, snapped)
@@ -43,6 +51,7 @@ func TestNewestDisks(t *testing.T) {
 
 	s.runsFrom(snapped, 2, "/srv/snapped.x", home)
 	s.runsFrom(merged, 2, "/srv/merged.img", home)
+	s.runsFrom(backup, 2, "/srv/backup.img", home)
 	s.runsFrom(pulled, 3, "/srv/pulled.x", home)
 	outdated := func(v client.VM) bool { return v.Hold.Reason == haven.HoldOutdated }
 	s.vm(time.Minute, copied, "to wait", outdated, home)

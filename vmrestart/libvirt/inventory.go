@@ -349,7 +349,7 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 		age *= storedLonger
 	}
 	if !ok || def.from != from || def.persistent != vm.Persistent || !def.stored.Equal(stored) || def.run != d.ID || def.state != state || time.Since(def.read) > age {
-		source, err := readSource(l, d, vm.Persistent)
+		source, err := c.readSource(l, d, vm.Persistent)
 		if err != nil && !fromLibvirt(err) && !errors.Is(err, ErrFailed) {
 			return fmt.Errorf("read definition of %s: %w", d.Name, err)
 		}
@@ -432,7 +432,7 @@ func (c *Client) Definition(ctx context.Context, id haven.VMID) ([]byte, error) 
 		if err != nil {
 			return Source{}, err
 		}
-		return readSource(l, d, false)
+		return c.readSource(l, d, false)
 	})
 	if err != nil {
 		return nil, failed("read definition", err)

@@ -1,8 +1,10 @@
 package libvirt
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -17,6 +19,8 @@ type Source struct {
 	XML, Stored []byte
 	// SHA is as [haven.VMInfo.SourceSHA].
 	SHA string
+	// BackupFiles are the scratch and target files of a running backup job.
+	BackupFiles []string
 }
 
 // Source reads a VM's definitions. They hold its console passwords, if it has any.
@@ -30,7 +34,7 @@ func (c *Client) Source(ctx context.Context, id haven.VMID) (Source, error) {
 		if err != nil {
 			return Source{}, err
 		}
-		return readSource(l, d, persistent != 0)
+		return c.readSource(l, d, persistent != 0)
 	})
 	return source, failed("read definition", err)
 }
@@ -39,7 +43,7 @@ func (c *Client) Source(ctx context.Context, id haven.VMID) (Source, error) {
 //
 // It merges the definitions of transient domains too: after an undefine, libvirt goes on
 // returning the removed definition as the inactive one, whatever happens to the disks.
-func readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Source, err error) {
+func (c *Client) readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Source, err error) {
 	stored, err := l.DomainGetXMLDesc(d, definitionFlags)
 	if s.XML = []byte(stored); persistent {
 		s.Stored = s.XML
@@ -65,8 +69,28 @@ func readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Source, err erro
 	if err != nil {
 		return s, &Error{Op: "compare the live and the stored definition of " + d.Name, Kind: ErrFailed, Err: err}
 	}
-	s.XML, s.SHA = []byte(merged), DefinitionSHA(fmt.Appendf(nil, "%s%v", s.Stored, chains))[:16]
+	s.XML, s.BackupFiles = []byte(merged), c.backupFiles(d.Name)
+	s.SHA = DefinitionSHA(fmt.Appendf(nil, "%s%v%v", s.Stored, chains, s.BackupFiles))[:16]
 	return s, nil
+}
+
+// backupFiles reads the files of a domain's backup job from its state file. libvirt would log an error
+// for each question about a domain that has none.
+func (c *Client) backupFiles(name string) (files []string) {
+	text, _ := os.ReadFile(filepath.Join(c.opts.StateDir, name+".xml"))
+	if !bytes.Contains(text, []byte("<domainbackup")) {
+		return nil
+	}
+	status, err := newSplicer(string(text))
+	if err != nil {
+		return nil
+	}
+	for _, disk := range status.root.child("backups").child("domainbackup").child("disks").all("disk") {
+		for _, file := range disk.all("scratch", "target") {
+			files = append(files, file.attr("file"))
+		}
+	}
+	return files
 }
 
 // SaveDefinition writes a definition to a file in AsideDir, and returns its path.

@@ -53,7 +53,7 @@ func (c *Client) Keep(ctx context.Context, id haven.VMID) error {
 		if err != nil || lasting != 0 {
 			return err
 		}
-		source, err := readSource(l, d, false)
+		source, err := c.readSource(l, d, false)
 		if err != nil || !send() {
 			return err
 		}

@@ -76,6 +76,9 @@ func (h Host) Describe(ctx context.Context, info haven.VMInfo, xml []byte) (s ha
 	if !bytes.Equal(source.XML, xml) || source.SHA != info.SourceSHA {
 		return s, errors.New("it changed while it was read")
 	}
+	for _, file := range source.BackupFiles {
+		s.Unused = append(s.Unused, haven.ImageVersion{Path: file})
+	}
 	s.DiskSum, s.SHA, s.Uptime = libvirt.DiskSum(drives), source.SHA, h.Uptime()
 	return s, compareStored(&s, source.Stored, drives)
 }

@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -50,6 +51,12 @@ func (h Host) newerImages(ctx context.Context, drives []libvirt.Drive) (found []
 		}
 		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 		chain, err := h.chainOf(ctx, d.Layers[0])
+		if err == nil && !chain.Complete && len(chain.Backing) == 0 { // as with root_squash
+			for _, layer := range d.Layers[1:] {
+				named, _ := h.chainOf(ctx, layer)
+				chain.Backing = append(chain.Backing, named.Image)
+			}
+		}
 		cancel()
 		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
 			return found, fmt.Errorf("look for newer images of drive %s: %w", d.Target, err)
@@ -64,7 +71,7 @@ func (h Host) newerImages(ctx context.Context, drives []libvirt.Drive) (found []
 			}
 		}
 		for _, image := range chain.Backing {
-			if image.Modified > chain.Modified && !chain.Empty {
+			if image.Modified > chain.Modified && chain.Modified != 0 && !chain.Empty {
 				found = append(found, newerImage{image, d.Target, chain.Path, true})
 			}
 		}
@@ -83,7 +90,10 @@ func (h Host) CheckDisks(ctx context.Context, o haven.Order, xml []byte, check p
 	if err != nil {
 		return err
 	}
-	found = slices.DeleteFunc(found, func(n newerImage) bool { return slices.Contains(check.Unused, n.version()) })
+	found = slices.DeleteFunc(found, func(n newerImage) bool {
+		named := n.Format == "" && !n.backing && bytes.Contains(xml, []byte(n.Path)) // such as its UEFI variables
+		return named || slices.Contains(check.Unused, n.version()) || slices.Contains(check.Unused, haven.ImageVersion{Path: n.Path})
+	})
 	if slices.ContainsFunc(found, func(n newerImage) bool { return n.backing }) && check.Stored && h.stores(ctx, o.VM, drives) {
 		// libvirt would have recorded the end of a block commit. One that was interrupted leaves the overlay valid.
 		found = slices.DeleteFunc(found, func(n newerImage) bool { return n.backing })
