@@ -3,6 +3,7 @@ package diskid
 import (
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -100,7 +101,8 @@ func (x *Index[S]) AtPath(w *Writer) []*Writer {
 	if !path.IsAbs(w.Disk.Name) {
 		return nil
 	}
-	return x.find(w, []string{w.Disk.Name}, func(o *Writer) bool { return w.Host == o.Host || shared(w.Disk.ID) && shared(o.Disk.ID) })
+	device := strings.HasPrefix(w.Disk.Name, "/dev/") // Each host names its devices by itself.
+	return x.find(w, []string{w.Disk.Name}, func(o *Writer) bool { return w.Host == o.Host || !device && shared(w.Disk.ID) && shared(o.Disk.ID) })
 }
 
 func (x *Index[S]) find(w *Writer, keys []string, same func(*Writer) bool) (found []*Writer) {
