@@ -57,12 +57,19 @@ func (pr *protector) stepPassengers(s *ledger.State) {
 		if vm.Phase == ledger.PhaseFreed {
 			pr.findPassenger(s, vm)
 		}
-		if !pr.hasPlannedWork(s, vm) && pr.allKnow(s, vm) {
+		if !pr.hasPlannedWork(s, vm) && !pr.awaitsHistory(vm) && pr.allKnow(s, vm) {
 			pr.releaseIfIdle(s, vm, rested[id])
 		} else if vm.Autostart && !vm.Underway() && !isEmptied(s.Hosts[vm.Owner]) {
 			pr.remindAutostart(s, vm, lingers[id])
 		}
 	}
+}
+
+// awaitsHistory reports whether a passenger's new host is still trying to restore its snapshot metadata,
+// which ends with its record.
+func (pr *protector) awaitsHistory(vm *ledger.VM) bool {
+	const patience = 5 * time.Minute
+	return len(vm.History.Data) > 0 && vm.History.Holder == "" && vm.Runs() && pr.now.Sub(pr.inventories.phaseSince(vm.ID)) < patience
 }
 
 // A passenger's autostart that waits is told of after lingerFor, and then every lingerAgain.
