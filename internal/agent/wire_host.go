@@ -145,7 +145,7 @@ func (a *Agent) newVMs() *vms.Parts {
 		Firmware: a.d.Firmware, Guests: a.d.Guests, Histories: a.d.Histories, Host: a.d.Host, Hypervisor: a.d.Hypervisor,
 		Incarnation: a.d.Incarnation, Log: a.log, Migrator: a.d.Mover, Needs: a.d.Needs, Starts: a.d.Starts, WritableDisks: a.d.WritableDisks,
 		Revisions: a.d.Revisions,
-		State: a.d.State, Stopper: a.d.Stopper, Taken: a.d.Taken, Remediator: a.d.Treater,
+		State:     a.d.State, Stopper: a.d.Stopper, Taken: a.d.Taken, Remediator: a.d.Treater,
 		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Mux: a.mux,
 		Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
 		Capabilities: a.inventory, Consensus: a.consensus, DiskProbe: a.detect.DiskProbe, Heartbeats: a.heartbeat,

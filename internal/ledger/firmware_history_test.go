@@ -221,9 +221,12 @@ func firmwareRestoreHistory() []Command {
 		RegisterHost{Host: "a", Role: haven.RoleHypervisor, Boot: "a2", State: "new", Incarnation: 9, Level: Newest},
 		RegisterHost{Host: "b", Role: haven.RoleHypervisor, Boot: "b1", State: "sb", Incarnation: 9, Level: Newest},
 		RaiseLevel{Level: FirmwareHistoryLevel, At: stamp},
-		p, first, second, ObserveVM{VM: vm2, Epoch: 1, Host: "a", Boot: "a2", Desired: DesiredStopped},
+		p, first, second,
+		ObserveVM{VM: vm2, Epoch: 1, Host: "a", Boot: "a2", Desired: DesiredStopped},
 		ResealFirmware{VM: vm2, Checksum: first.Copy.Checksum(), Copy: save("a", "", "d3").Copy},
-		RestoreFirmware{VM: vm2, N: 1, Digest: "d3"}, ReportFirmwareRestore{VM: vm2, Host: "a", N: 1}, DiscardFirmware{VM: vm2, N: 2},
+		RestoreFirmware{VM: vm2, N: 1, Digest: "d3"},
+		ReportFirmwareRestore{VM: vm2, Host: "a", N: 1},
+		DiscardFirmware{VM: vm2, N: 2},
 		SaveHistory{VM: vm2, Host: "a", Copy: HistoryCopy{Revision: 1, Data: []byte("sealed"), Holder: "a", Boot: "a2", NeedsFullBackup: true}, At: stamp},
 	}
 }

@@ -23,8 +23,24 @@ var guests = []struct {
 	name string
 	gib  uint64
 }{
-	{"db-01", 16}, {"db-02", 16}, {"erp", 12}, {"gitlab", 12}, {"mail", 8}, {"web-01", 4}, {"web-02", 4}, {"web-03", 4}, {"cache-01", 6}, {"cache-02", 6},
-	{"dns-01", 1}, {"dns-02", 1}, {"ldap", 2}, {"vpn", 2}, {"wiki", 4}, {"ci-01", 8}, {"ci-02", 8}, {"metrics", 6},
+	{"db-01", 16},
+	{"db-02", 16},
+	{"erp", 12},
+	{"gitlab", 12},
+	{"mail", 8},
+	{"web-01", 4},
+	{"web-02", 4},
+	{"web-03", 4},
+	{"cache-01", 6},
+	{"cache-02", 6},
+	{"dns-01", 1},
+	{"dns-02", 1},
+	{"ldap", 2},
+	{"vpn", 2},
+	{"wiki", 4},
+	{"ci-01", 8},
+	{"ci-02", 8},
+	{"metrics", 6},
 }
 
 func guestID(i int) haven.VMID { return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", i+1)) }

@@ -84,8 +84,10 @@ func healthyMap(zones, hosts, vmsEach int) client.Map {
 			State: client.HostUp, Verdict: haven.VerdictHealthy,
 			Load: haven.HostLoad{MemoryMiB: 256 << 10, MemoryFreeMiB: uint64(20+i*37%150) << 10, CPUs: 64, VCPUsRunning: 2 * vmsEach, BusyPercent: 10 + i*23%60},
 			Paths: []client.MapPath{
-				{Kind: "network", State: client.PathOK, Text: "OK"}, {Kind: "store", Name: "nfs1", State: client.PathOK, Text: "OK"},
-				{Kind: "store", Name: "ceph", State: client.PathOK, Text: "OK"}, {Kind: "bmc", State: client.PathOK, Text: "On"},
+				{Kind: "network", State: client.PathOK, Text: "OK"},
+				{Kind: "store", Name: "nfs1", State: client.PathOK, Text: "OK"},
+				{Kind: "store", Name: "ceph", State: client.PathOK, Text: "OK"},
+				{Kind: "bmc", State: client.PathOK, Text: "On"},
 				{Kind: "watchdog", State: client.PathNone, Text: "Not armed"},
 			},
 		}

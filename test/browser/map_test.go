@@ -115,8 +115,16 @@ func (s *suite) mapKeyboard(t *testing.T) {
 	p, _ := s.openMock(t, healthyMap(2, 4, 3))
 	eval[chromedp.Void](p, `document.querySelector("#filter").focus()`)
 	for _, step := range [][2]string{
-		{kb.Tab, "kvm-001"}, {kb.ArrowRight, "kvm-002"}, {kb.ArrowDown, "kvm-004"}, {kb.ArrowLeft, "kvm-003"}, {kb.ArrowUp, "kvm-001"},
-		{kb.End, "kvm-004"}, {kb.ArrowRight, "kvm-004"}, {kb.Home, "kvm-001"}, {kb.ArrowRight, "kvm-002"}, {kb.Enter, "kvm-002"},
+		{kb.Tab, "kvm-001"},
+		{kb.ArrowRight, "kvm-002"},
+		{kb.ArrowDown, "kvm-004"},
+		{kb.ArrowLeft, "kvm-003"},
+		{kb.ArrowUp, "kvm-001"},
+		{kb.End, "kvm-004"},
+		{kb.ArrowRight, "kvm-004"},
+		{kb.Home, "kvm-001"},
+		{kb.ArrowRight, "kvm-002"},
+		{kb.Enter, "kvm-002"},
 	} {
 		p.do(chromedp.KeyEvent(step[0]))
 		p.until(step[1]+" has the focus", fmt.Sprintf(`document.activeElement.matches(".host-name") && document.activeElement.textContent === %q`, step[1]))

@@ -1,10 +1,11 @@
 package system
 
 import (
-	"github.com/haven-ha/haven/internal/sys/service"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 // TestIdentity: each start counts; a directory that was lost is a new identity,
