@@ -18,7 +18,11 @@ func machineMutants() []mutant {
 		},
 		{
 			name: "a reboot hides a migration out of the cluster", promise: "P1", file: "internal/agent/master/newboot_rule.go",
-			old: "old.departures && waiting < quiet", new: "false", tests: sim, only: "TestTakenOutsideBeforeReboot",
+			old: "old.departures && waiting < quiet", new: "false", tests: "internal/agent/master", only: "TestRebootWaitsForDepartures",
+		},
+		{
+			name: "a reboot hides the last heartbeat of the old boot", promise: "P1", file: "internal/agent/detect/vmlists.go",
+			old: "{h.Agent.OfBoot(boot), h.Helper.OfBoot(boot)}", new: "{h.Agent, h.Helper}", tests: sim, only: "TestTakenOutsideBeforeReboot",
 		},
 		{
 			name: "a host that is cut off cuts off another", promise: "P1", file: "internal/agent/power/sender.go",
