@@ -76,10 +76,12 @@ func TestOutdatedDefinitions(t *testing.T) {
 	}
 }
 
-// revisionHistory is for the corpus: a VM fails over with the disks that only a heartbeat showed.
+// revisionHistory is for the corpus: a VM fails over with the disks that only a heartbeat showed, and
+// another machine then claims to be its new host.
 func revisionHistory() (all []happened) {
 	for i, c := range with(diedAfter(noteDisks(2, 20)), revise(2, ""),
-		order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), report(vm1, 2, "b", "b1", haven.OrderStarted)) {
+		order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), report(vm1, 2, "b", "b1", haven.OrderStarted),
+		RefuseBoot{Host: "b", Impostor: Impostor{Boot: "x1", Concurrent: true}, Why: "it is a clone", At: stamp}) {
 		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
 	}
 	return all
