@@ -399,8 +399,12 @@ func TestForgedSignal(t *testing.T) {
 	if err := forger.BusObject().Call("org.freedesktop.DBus.ListNames", 0).Store(&names); err != nil {
 		t.Fatal(err)
 	}
-	f.shutdown(false) // no news, and comes after them
-	f.shutdown(true)
+	// Only signals: the watcher may not have read the property yet, and would see the shutdown twice.
+	for _, coming := range []bool{false, true} { // The first is no news, and comes after the forgeries.
+		if err := f.conn.Emit(object, signal, coming); err != nil {
+			t.Fatal(err)
+		}
+	}
 	next(t, told, true)
 	f.released(lock)
 	f.shutdown(false)
