@@ -55,6 +55,8 @@ var ranks = map[string]int{
 	// The kinds of stores that a program is built with.
 	"internal/sys/stores": 5,
 
+	"internal/sys/oncrpc": 1, "internal/sys/nfs4": 2, "internal/testkit/nfs4fake": 2,
+
 	"internal/sys/fdhold":  1,
 	"internal/sys/service": 6, // what the two services have in common
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/sys/oncrpc"
 )
 
 // These tests cover selection and failures. test/kernels runs the package against a real server.
@@ -76,11 +77,11 @@ func serveRPC(t *testing.T, notified func(call []byte) uint32) netip.AddrPort {
 			if err != nil {
 				return
 			}
-			result := xdrWords(0, uint32(addr.Port()))
+			result := oncrpc.Words(0, uint32(addr.Port()))
 			if binary.BigEndian.Uint32(buf[12:]) == lockdProgram {
-				result = xdrWords(notified(bytes.Clone(buf[:n])))
+				result = oncrpc.Words(notified(bytes.Clone(buf[:n])))
 			}
-			_, _ = conn.WriteTo(append(xdrWords(binary.BigEndian.Uint32(buf), 1, 0, 0, 0), result...), from)
+			_, _ = conn.WriteTo(append(oncrpc.Words(binary.BigEndian.Uint32(buf), 1, 0, 0, 0), result...), from)
 		}
 	}()
 	return addr

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/haven-ha/haven/internal/sys/oncrpc"
 )
 
 // When lockd grants a client its first lock, it asks rpc.statd to monitor the
@@ -122,7 +124,7 @@ func (s Server) releaseV3(ctx context.Context, c *Client) error {
 	// lockd ignores a state number that it has seen last for this client. Real ones
 	// are odd, so an even one cannot mask the client's next real reboot.
 	state := 2 + 2*rand.Uint32N(1<<29)
-	args := slices.Concat(xdrString(m.name), xdrWords(state), m.cookie)
+	args := slices.Concat(oncrpc.String(m.name), oncrpc.Words(state), m.cookie)
 	if _, err := call(ctx, conn, netip.AddrPortFrom(s.Rpcbind.Addr(), port), m.program, m.version, m.procedure, args); err != nil {
 		return fmt.Errorf("notify lockd: %w", err)
 	}

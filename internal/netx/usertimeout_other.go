@@ -1,0 +1,11 @@
+//go:build !linux
+
+package netx
+
+import (
+	"errors"
+	"syscall"
+	"time"
+)
+
+func setUserTimeout(syscall.RawConn, time.Duration) error { return errors.ErrUnsupported }

@@ -1,0 +1,123 @@
+package nfs4
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/sys/oncrpc"
+)
+
+const (
+	nfsProgram, nfsVersion, compoundProcedure = 100003, 4, 1
+	maxOwner                                  = 1024 // NFS4_OPAQUE_LIMIT
+)
+
+var errTimeout = errors.New("the server did not answer in time")
+
+// connection makes calls in the name of one client.
+type connection struct {
+	conn   net.Conn
+	client Client
+}
+
+func (c Caller) connect(ctx context.Context, client Client) (connection, error) {
+	switch {
+	case !client.Server.IsValid():
+		return connection{}, errors.New("the server's address is missing")
+	case client.Minor != 1 && client.Minor != 2:
+		return connection{}, fmt.Errorf("NFS 4.%d is not supported", client.Minor)
+	case client.Owner == "" || len(client.Owner) > maxOwner:
+		return connection{}, fmt.Errorf("the client's name must have 1 to %d bytes", maxOwner)
+	}
+	dial := c.Dial
+	if dial == nil {
+		dial = dialTCP
+	}
+	conn, err := dial(ctx, client.Server)
+	if err != nil {
+		return connection{}, networkError(ctx, err)
+	}
+	// Closing must discard unsent data, also if the process is killed. Otherwise the kernel
+	// could deliver a release minutes later.
+	if tcp, ok := conn.(interface{ SetLinger(seconds int) error }); ok {
+		if err := tcp.SetLinger(0); err != nil {
+			_ = conn.Close()
+			return connection{}, networkError(ctx, err)
+		}
+	}
+	return connection{conn, client}, nil
+}
+
+func dialTCP(ctx context.Context, server netip.AddrPort) (net.Conn, error) {
+	return netx.Real{}.DialReserved(ctx, server, TicketLifetime)
+}
+
+func (c connection) close() { _ = c.conn.Close() }
+
+// call sends a COMPOUND of one operation, and returns its result or its status as an error.
+// The context must have a deadline.
+func (c connection) call(ctx context.Context, op uint32, args ...[]byte) (*oncrpc.Decoder, error) {
+	header := oncrpc.Call{XID: rand.Uint32(), Program: nfsProgram, Version: nfsVersion, Procedure: compoundProcedure, Root: true}
+	reply, err := c.roundTrip(ctx, header.Encode(slices.Concat(oncrpc.String(""), oncrpc.Words(c.client.Minor, 1, op), slices.Concat(args...))))
+	if err != nil {
+		return nil, networkError(ctx, err)
+	}
+	result, err := header.Result(reply)
+	if err != nil {
+		return nil, err
+	}
+	d := oncrpc.NewDecoder(result)
+	overall, _, count := status(d.Word()), d.Opaque(), d.Word()
+	if overall == statusMinorMismatch || overall == statusDelay { // these may come without a result
+		return nil, overall
+	}
+	if count != 1 || d.Word() != op || status(d.Word()) != overall || d.Err() != nil {
+		return nil, fmt.Errorf("the server's reply has no result for the call (NFS status %d)", uint32(overall))
+	}
+	if overall != 0 {
+		return nil, overall
+	}
+	return d, nil
+}
+
+func (c connection) roundTrip(ctx context.Context, message []byte) ([]byte, error) {
+	defer context.AfterFunc(ctx, c.close)()
+	// Read the clock itself: after a pause of the process, the context's timer may not have fired yet.
+	if deadline, _ := ctx.Deadline(); ctx.Err() != nil || !time.Now().Before(deadline) {
+		return nil, errTimeout
+	}
+	if err := oncrpc.WriteRecord(c.conn, message); err != nil {
+		return nil, err
+	}
+	return oncrpc.ReadRecord(c.conn)
+}
+
+// networkError returns the cause of err without the source port, which differs from call to call.
+func networkError(ctx context.Context, err error) error {
+	switch {
+	case errors.Is(ctx.Err(), context.Canceled):
+		return context.Canceled
+	case ctx.Err() != nil, os.IsTimeout(err):
+		return errTimeout
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.ErrClosedPipe),
+		errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+		return errors.New("the server closed the connection")
+	}
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return fmt.Errorf("the server cannot be reached: %w", errno)
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return fmt.Errorf("the server cannot be reached: %w", op.Err)
+	}
+	return err
+}
