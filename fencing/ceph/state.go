@@ -3,8 +3,10 @@ package ceph
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 )
@@ -22,20 +24,19 @@ func (s clusterState) lasting(a netip.Addr) bool {
 	return s.blocked[a].After(time.Now().Add(leastLifetime))
 }
 
-// parseState parses the output of "mon dump" and "osd blocklist ls". The latter prints the
-// ranges as a second JSON array, which is not read.
+// parseState parses the output of "mon dump" and "osd blocklist ls".
 func parseState(output []byte) (clusterState, error) {
 	var monmap struct {
 		Mons []struct {
 			PublicAddrs struct{ Addrvec []struct{ Addr string } } `json:"public_addrs"`
 		}
 	}
-	var entries []struct{ Addr, Until string }
 	decoder := json.NewDecoder(bytes.NewReader(output))
 	if err := decoder.Decode(&monmap); err != nil {
 		return clusterState{}, fmt.Errorf("parse the output of 'ceph mon dump': %w", err)
 	}
-	if err := decoder.Decode(&entries); err != nil {
+	entries, err := decodeBlocklist(decoder)
+	if err != nil {
 		return clusterState{}, fmt.Errorf("parse the output of 'ceph osd blocklist ls': %w", err)
 	}
 	state := clusterState{blocked: map[netip.Addr]time.Time{}}
@@ -59,4 +60,31 @@ func parseState(output []byte) (clusterState, error) {
 		}
 	}
 	return state, nil
+}
+
+type blocklistEntry struct{ Addr, Until string }
+
+// decodeBlocklist returns the entries for addresses, without those for ranges. Older monitors
+// print the two arrays one after the other. Newer ones wrap them in one object or array.
+func decodeBlocklist(decoder *json.Decoder) ([]blocklistEntry, error) {
+	var document json.RawMessage
+	if err := decoder.Decode(&document); err != nil {
+		return nil, err
+	}
+	var (
+		entries []blocklistEntry
+		object  struct{ Blocklist []blocklistEntry }
+		arrays  [][]blocklistEntry
+	)
+	if json.Unmarshal(document, &object) == nil {
+		entries = object.Blocklist
+	} else if json.Unmarshal(document, &arrays) == nil && len(arrays) > 0 {
+		entries = arrays[0]
+	} else if err := json.Unmarshal(document, &entries); err != nil {
+		return nil, err
+	}
+	if entries == nil || slices.ContainsFunc(entries, func(e blocklistEntry) bool { return e.Addr == "" }) {
+		return nil, errors.New("it has no list of addresses; this version of Ceph may need a newer Haven")
+	}
+	return entries, nil
 }
