@@ -61,6 +61,14 @@ func cutMutants() []mutant {
 			old: "if r.dev.Refreshes &&", new: "if false &&", tests: sim, only: scripts,
 		},
 		{
+			name: "TrueNAS is trusted to keep a denial", promise: "P2", file: "internal/sys/nfsd/exportsdir.go",
+			old: "os.Stat(s.TrueNASMarker); err == nil", new: "os.Stat(s.TrueNASMarker); err == nil && false", tests: "internal/sys/nfsd", only: "TestServerCannotKeepADenial",
+		},
+		{
+			name: "an unknown blocklist format reads as empty", promise: "P9", file: "fencing/ceph/state.go",
+			old: "if entries == nil || ", new: "if ", tests: "fencing/ceph", only: "TestBlocklistFormats",
+		},
+		{
 			name: "a VM starts although its cut has lapsed", promise: "P1", file: "internal/recovery/cut_stale.go",
 			old: "if d.Needed && !d.Verified &&", new: "if false &&", tests: sim, only: "TestStorageCutLapses",
 		},

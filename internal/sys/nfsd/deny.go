@@ -50,6 +50,9 @@ func (s Server) Deny(ctx context.Context, addrs []netip.Addr) ([]Client, error) 
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkExportsDir(); err != nil {
+		return nil, err
+	}
 	lock, err := s.lockDenials(ctx)
 	if err != nil {
 		return nil, err
@@ -162,6 +165,9 @@ func (s Server) Status(addrs []netip.Addr) (Status, error) {
 
 func (s Server) admittedStatus(addrs []netip.Addr) (Status, error) {
 	if _, err := s.findWorkers(); err != nil {
+		return Status{}, err
+	}
+	if err := s.checkExportsDir(); err != nil {
 		return Status{}, err
 	}
 	if _, err := s.plan(addrs); err != nil {

@@ -26,6 +26,8 @@ type Server struct {
 	Etab       string // the table of active exports
 	ExportsDir string // exportfs reads its *.exports files
 	Exportfs   func(ctx context.Context, args ...string) error
+	// TrueNASMarker is a file that exists only on TrueNAS.
+	TrueNASMarker string
 	// Only limits a denial to these exported paths. If it is empty, all are covered.
 	Only []string
 }
@@ -39,6 +41,7 @@ func Local(statdDir string) Server {
 	return Server{
 		Proc: "/proc", StatdDir: statdDir, Rpcbind: netip.AddrPortFrom(loopback(), 111), Net: netx.Real{},
 		Etab: "/var/lib/nfs/etab", ExportsDir: "/etc/exports.d", Exportfs: runExportfs,
+		TrueNASMarker: "/usr/bin/midclt",
 	}
 }
 
