@@ -28,11 +28,11 @@ func checks() []check {
 		{"clock", checkClocks},
 		{"certificates", checkCertificates},
 		{"stores", each(checkStores)},
-		{"disks", each(checkDisks)},
+		{"disks", together(each(checkDisks), checkSELinux)},
 		{"locks", checkLocks},
 		{"libvirt", each(checkVMManager)},
 		{"boot", each(checkBoot)},
-		{"fencing", checkFencing},
+		{"fencing", together(checkFencing, each(checkKdump), each(checkCephConf))},
 		{"watchdog", each(checkWatchdog)},
 		{"power-loss", checkPowerLoss},
 		{"capacity", checkCapacity},
@@ -73,6 +73,15 @@ func each(look func(*book, *Facts)) func(*book, *Seen) {
 	return func(b *book, s *Seen) {
 		for i := range s.Facts {
 			look(b, &s.Facts[i])
+		}
+	}
+}
+
+// together makes one check of several.
+func together(looks ...func(*book, *Seen)) func(*book, *Seen) {
+	return func(b *book, s *Seen) {
+		for _, look := range looks {
+			look(b, s)
 		}
 	}
 }

@@ -29,6 +29,7 @@ type Facts struct {
 	VMs       *VMManager `json:"vms,omitempty"` // nil on a witness
 	Watchdog  Watchdog   `json:"watchdog"`
 	Boot      Boot       `json:"boot"`
+	System    System     `json:"system,omitzero"`
 	// Locks are where its protected VMs hold locks. ListsLocks is false for an agent that is too
 	// old to say; Locks is derived from Disks then.
 	Locks      []LockPlace `json:"locks,omitempty"`

@@ -34,6 +34,21 @@ func MountOf(mountinfo, file string) (Mount, bool) {
 	return found, found.Point != ""
 }
 
+// UnlabelledNFS returns the NFS mount points whose files have no SELinux label of their own.
+func UnlabelledNFS(mountinfo string) (points []string) {
+	for line := range strings.Lines(mountinfo) {
+		fields := strings.Fields(line)
+		if len(fields) < 5 || !strings.Contains(line, " - nfs") {
+			continue
+		}
+		m, _ := MountOf(mountinfo, unescape(fields[4]))
+		if _, labelled := option(m, "context", "seclabel"); isNFS(m) && !labelled {
+			points = append(points, m.Point)
+		}
+	}
+	return points
+}
+
 // LeaseOf finds the lease of the NFSv4 server behind a mount point, in the text of
 // /proc/self/mountstats. It returns 0 if there is none; old kernels do not show it.
 func LeaseOf(mountstats, point string) (lease client.Millis) {

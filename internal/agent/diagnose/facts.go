@@ -46,6 +46,7 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 		}
 		end()
 		f.Config, f.Clock, f.Certificates, f.Data, f.Watchdog, f.Boot = m.Config, m.Clock, m.Certificates, m.Data, m.Watchdog, m.Boot
+		f.System = m.System
 	}
 	if f.Config.Shared == nil {
 		shareConfig(&f.Config, dr.d.Config.Current())

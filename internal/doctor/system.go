@@ -1,0 +1,80 @@
+package doctor
+
+import "strings"
+
+// System holds the settings of a host's operating system that can defeat a failover.
+type System struct {
+	// SELinuxBlocks lists the NFS mount points on which SELinux denies QEMU access.
+	SELinuxBlocks []string `json:"selinux_blocks,omitempty"`
+	// Kdump is nil unless fencing.kdump is enabled and the host has RHEL's /etc/kdump.conf.
+	Kdump *Kdump `json:"kdump,omitempty"`
+	// NoCephConf lists the fence devices that rely on Ceph's default configuration file,
+	// if the host has none.
+	NoCephConf []string `json:"no_ceph_conf,omitempty"`
+}
+
+// Kdump describes the network of a crash kernel on RHEL and its rebuilds.
+type Kdump struct {
+	// Nodes is the value of fence_kdump_nodes, and Peers the addresses of the other hosts.
+	Nodes []string `json:"nodes,omitempty"`
+	Peers []string `json:"peers,omitempty"`
+	// Sender reports whether fence_kdump_send is installed. Without it, kdump ignores Nodes.
+	Sender bool `json:"sender"`
+	// Remote reports whether the crash kernel has a network for another reason, such as its dump target.
+	Remote bool `json:"remote"`
+}
+
+// checkSELinux uses the disks of all hosts, because an affected host can run no VM that has one.
+func checkSELinux(b *book, s *Seen) {
+	hasDisks := map[string]bool{}
+	for i := range s.Facts {
+		for _, d := range s.Facts[i].Disks {
+			hasDisks[d.Mount.Point] = true
+		}
+	}
+	for i := range s.Facts {
+		f := &s.Facts[i]
+		for _, point := range f.System.SELinuxBlocks {
+			weight := Warn
+			if hasDisks[point] {
+				weight = Fail
+			}
+			b.note(weight, only(f.Host), "SELinux does not let QEMU use the NFS mount "+point,
+				"VMs with disks there cannot restart on this host.", "Run 'setsebool -P virt_use_nfs on'.")
+		}
+	}
+}
+
+func checkKdump(b *book, f *Facts) {
+	k := f.System.Kdump
+	if k == nil || len(k.Peers) == 0 {
+		return
+	}
+	const why = "Without a message from it, a crashed host is powered off after fencing.kdump.wait. That delays its VMs and can lose the dump."
+	var steps []string
+	cause := "/usr/libexec/fence_kdump_send is not installed"
+	if !k.Sender {
+		steps = append(steps, "Run 'dnf install fence-agents-kdump'.")
+	}
+	if len(k.Nodes) == 0 {
+		cause = "/etc/kdump.conf has no fence_kdump_nodes"
+		steps = append(steps, "Add the line 'fence_kdump_nodes "+strings.Join(k.Peers, " ")+"' to /etc/kdump.conf.")
+	}
+	do := strings.Join(steps, " ") + " Then run 'kdumpctl rebuild && kdumpctl reload'."
+	switch {
+	case len(steps) == 0:
+		b.ok(f.Host, "its crash kernel is configured to bring up the network")
+	case k.Remote:
+		b.warn(f.Host, "its crash kernel may not reach the other hosts: "+cause, why, do)
+	default:
+		b.fail(f.Host, "its crash kernel has no network: "+cause, why, do)
+	}
+}
+
+func checkCephConf(b *book, f *Facts) {
+	for _, device := range f.System.NoCephConf {
+		b.fail(f.Host, "fence device "+device+" needs /etc/ceph/ceph.conf, which is missing or empty",
+			"This host cannot cut a failed host off from Ceph. VMs work without the file if their definitions name the monitors.",
+			"Run 'ceph config generate-minimal-conf' on a Ceph node and save its output in that file, or name another file in the device's ceph.conf setting.")
+	}
+}
