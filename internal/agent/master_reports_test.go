@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
@@ -201,8 +202,10 @@ func TestRejectedHostDoesNotFillTheLog(t *testing.T) {
 	}
 	a := run(t, d)
 	awaitReign(t, a)
+	begun := time.Now()
 	for range 20 {
-		ack, err := a.master.Server.ServeReport(t.Context(), "kvm-01", peer.Report{Identity: peer.Identity{Host: "kvm-01", Boot: "x"}})
+		// Another boot would not reach the ledger once the agent itself has registered.
+		ack, err := a.master.Server.ServeReport(t.Context(), "kvm-01", peer.Report{Identity: peer.Identity{Host: "kvm-01", Boot: a.d.Boot}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -212,7 +215,7 @@ func TestRejectedHostDoesNotFillTheLog(t *testing.T) {
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	if entries != 1 {
+	if entries < 1 || entries > 1+int(time.Since(begun)/evidence.RejectionFor) {
 		t.Errorf("20 reports of a rejected host made %d entries in the log", entries)
 	}
 }
