@@ -12,7 +12,7 @@ import (
 	haven "github.com/haven-ha/haven"
 )
 
-// RecordSize is the size of a record in octets: one page, and a multiple of
+// RecordSize is the size of a record in bytes: one page, and a multiple of
 // every sector size in use, so that most storage writes it whole or not at all.
 const RecordSize = 4096
 
@@ -22,22 +22,22 @@ const MaxVMs = (offTail - offVMs) / 16
 
 // The layout of a record; numbers are little-endian. What is not used is zero.
 //
-//	   0  magic             8 octets
+//	   0  magic             8 bytes
 //	   8  version           u16
 //	  10  writer, leave     u8, u8
 //	  12  checksum          u32, CRC-32C of the record with this field zero
 //	  16  flags             u32
 //	  20  number of VM ids  u32
-//	  24  store id          16 octets
+//	  24  store id          16 bytes
 //	  40  incarnation, sequence, interval (ns), generation, term, watchdog (ns)   u64 each
 //	  88  machine           u32 each for system UUID and state ID
-//	  96  host, boot, state, master   64 octets each: length u8, then text
+//	  96  host, boot, state, master   64 bytes each: length u8, then text
 //	 352  departures        8 × u32
-//	 384  VM ids            16 octets each, and disk checksums; see sumsMarker
+//	 384  VM ids            16 bytes each, and disk checksums; see sumsMarker
 //	4080  uptime (ns) at which the disk checksums were read   u64
 //	4088  sequence again: a record of two halves does not depend on the checksum alone
 //
-// A newer program may use reserved octets and further flags for what others need not
+// A newer program may use reserved bytes and further flags for what others need not
 // know: they pass it over. Anything else needs another version, and nobody may write
 // that before every agent and helper reads it.
 const (
@@ -92,7 +92,7 @@ func leaveReasons() []haven.LeaveReason {
 	return []haven.LeaveReason{haven.LeaveNone, haven.LeaveStopped, haven.LeaveShutdown, haven.LeaveUninstall}
 }
 
-// Encode writes a beat into a record of RecordSize octets. VM ids are sorted;
+// Encode writes a beat into a record of RecordSize bytes. VM ids are sorted;
 // those that do not fit, or are no UUID, are left out and the record says that
 // it is not complete. It fails for names that are too long and values that
 // cannot be, which are faults of the caller.

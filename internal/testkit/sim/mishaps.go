@@ -132,7 +132,7 @@ func refusingBoardFault(c *Cluster, r *rand.Rand) func() {
 	h, why := c.anyHypervisor(r), []error{fencing.ErrAuth, fencing.ErrBusy, fencing.ErrNoState}[r.IntN(3)]
 	c.tell(true, h, "its BMC: "+why.Error())
 	h.BMC.change(func(b *BMC) { b.refuses = why })
-	return func() { c.tell(false, h, "its BMC is well"); h.BMC.mend() }
+	return func() { c.tell(false, h, "its BMC works"); h.BMC.mend() }
 }
 
 // otherBoardFault has another host's BMC answer, and obey, at the address of a host's own.
@@ -144,11 +144,11 @@ func otherBoardFault(c *Cluster, r *rand.Rand) func() {
 		c.SwapAtCommand(h, other)
 		c.tell(true, h, "is frozen")
 		h.Freeze(true)
-		return func() { c.tell(false, h, "thaws, and its BMC is well"); h.BMC.mend(); h.Freeze(false) }
+		return func() { c.tell(false, h, "thaws, and its BMC works"); h.BMC.mend(); h.Freeze(false) }
 	}
 	c.tell(true, h, "at the address of its BMC is that of "+string(other.ID))
 	h.BMC.change(func(b *BMC) { b.instead = other.BMC })
-	return func() { c.tell(false, h, "its BMC is well"); h.BMC.mend() }
+	return func() { c.tell(false, h, "its BMC works"); h.BMC.mend() }
 }
 
 func flapFault(c *Cluster, r *rand.Rand) func() {

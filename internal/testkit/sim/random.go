@@ -280,7 +280,7 @@ func boardFault(c *Cluster, r *rand.Rand) func() {
 		c.SlowBoard(h, time.Duration(r.IntN(3000))*time.Millisecond, time.Duration(r.IntN(10))*time.Second,
 			time.Duration(r.IntN(5000))*time.Millisecond, r.IntN(3))
 	}
-	return func() { c.tell(false, h, "its BMC is well"); h.BMC.mend() }
+	return func() { c.tell(false, h, "its BMC works"); h.BMC.mend() }
 }
 
 func boardsFault(c *Cluster, r *rand.Rand) func() {
