@@ -418,6 +418,8 @@ func decodeAboutVM(e envelope) (Command, error) {
 		return body[SaveHistory](e)
 	case "clear-stale":
 		return body[ClearStale](e)
+	case "set-lock-tests":
+		return body[SetLockTests](e)
 	case "note-disks":
 		return body[NoteDisks](e)
 	case "revise-vm":

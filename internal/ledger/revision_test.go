@@ -81,6 +81,7 @@ func TestOutdatedDefinitions(t *testing.T) {
 func revisionHistory() (all []happened) {
 	for i, c := range with(diedAfter(noteDisks(2, 20)), revise(2, ""),
 		order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), report(vm1, 2, "b", "b1", haven.OrderStarted),
+		SetLockTests{Host: "b", Tests: LockTests{Boot: "b1", Owners: []string{"b"}, Mounts: []NFSMount{{Point: "/srv", Server: "10.0.0.9:2049", Address: "10.0.0.2", Minor: 2, Owner: "b", Problem: "no answer"}}, Steps: []StepTest{{Name: "nfs1", Passed: true}}}},
 		RefuseBoot{Host: "b", Impostor: Impostor{Boot: "x1", Concurrent: true}, Why: "it is a clone", At: stamp}) {
 		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
 	}

@@ -138,6 +138,9 @@ type Host struct {
 	StaleCopies []FencedVM `json:"stale_copies,omitempty" level:"3"`
 	// Platform is what a cloud manager was asked to do about it.
 	Platform *Platform `json:"platform,omitempty" level:"3"`
+	// LockTests say how its storage locks can be released. LockTestsIndex is the log index of their last change.
+	LockTests      LockTests `json:"lock_tests,omitzero" level:"4"`
+	LockTestsIndex uint64    `json:"lock_tests_index,omitempty" level:"4"`
 }
 
 // ProvedDead says whether the boot that the ledger knows of is proved over.

@@ -1,0 +1,94 @@
+package ledger
+
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+)
+
+// LockTestsLevel is the level from which the ledger knows how each host's storage locks can be released.
+const LockTestsLevel = 4
+
+// maxLockTestsBytes limits the texts in one host's results.
+const maxLockTestsBytes = 48 << 10
+
+// LockTests are a host's latest tests of lock release. They are in the ledger because they are needed
+// after the host has died, perhaps together with the master.
+type LockTests struct {
+	// Boot is the one in which the tests ran.
+	Boot haven.BootID `json:"boot"`
+	// Owners are all client identities that the host may be using, on any NFS server.
+	Owners []string `json:"owners,omitempty"`
+	// Mounts are its NFS mounts that hold disks of protected VMs.
+	Mounts []NFSMount `json:"mounts,omitempty"`
+	Steps  []StepTest `json:"steps,omitempty"`
+}
+
+// NFSMount is the client behind one NFS mount.
+type NFSMount struct {
+	Point string `json:"point"`
+	// Server is an address and port, and Address the host's own address towards it.
+	Server  string `json:"server,omitempty"`
+	Address string `json:"address,omitempty"`
+	Minor   uint32 `json:"minor,omitempty"`
+	// Owner is the identity that the server has confirmed in this boot, if any.
+	Owner string `json:"owner,omitempty"`
+	// Problem says why the latest test did not pass.
+	Problem string `json:"problem,omitempty"`
+}
+
+// StepTest is the result of testing one lock_release step.
+type StepTest struct {
+	Name    string `json:"name"`
+	Passed  bool   `json:"passed,omitempty"` // its test command ran and succeeded
+	Problem string `json:"problem,omitempty"`
+}
+
+// Equal reports whether two results are the same. Empty results are the same in any boot.
+func (t LockTests) Equal(o LockTests) bool {
+	return slices.Equal(t.Owners, o.Owners) && slices.Equal(t.Mounts, o.Mounts) && slices.Equal(t.Steps, o.Steps) &&
+		(t.Boot == o.Boot || t.size() == 0)
+}
+
+func (t LockTests) size() (n int) {
+	for _, owner := range t.Owners {
+		n += 1 + len(owner)
+	}
+	for _, m := range t.Mounts {
+		n += 1 + len(m.Point) + len(m.Server) + len(m.Address) + len(m.Owner) + len(m.Problem)
+	}
+	for _, s := range t.Steps {
+		n += 1 + len(s.Name) + len(s.Problem)
+	}
+	return n
+}
+
+// CurrentLockTests returns the results from the host's registered boot. The host may be nil.
+func (h *Host) CurrentLockTests() LockTests {
+	if h == nil || h.LockTests.Boot != h.Boot {
+		return LockTests{}
+	}
+	return h.LockTests
+}
+
+// SetLockTests replaces a host's results.
+type SetLockTests struct {
+	Host  haven.HostID `json:"host"`
+	Tests LockTests    `json:"tests"`
+}
+
+func (SetLockTests) kind() string { return "set-lock-tests" }
+func (SetLockTests) since() int   { return LockTestsLevel }
+
+func (c SetLockTests) apply(s *State, at Position) error {
+	if err := s.present(c.Host, c.Tests.Boot); err != nil {
+		return err
+	}
+	if size := c.Tests.size(); size > maxLockTestsBytes {
+		return reject("the lock tests of host %s take %d bytes, at most %d are kept", c.Host, size, maxLockTestsBytes)
+	}
+	if h := s.Hosts[c.Host]; !h.LockTests.Equal(c.Tests) {
+		h.LockTests, h.LockTestsIndex = c.Tests, at.Index
+	}
+	return nil
+}
