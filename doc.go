@@ -3,6 +3,6 @@
 // standard library only and does nothing; the verbs live in the packages that
 // use these words.
 //
-// docs/concepts.md defines the terms. The rules P1 to P9 that comments refer to
+// docs/concepts.md defines the terms. The rules P1 to P11 that comments refer to
 // are in docs/dev/safety-rules.md.
 package haven

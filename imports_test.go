@@ -120,6 +120,7 @@ var ranks = map[string]int{
 	"internal/agent/keyring":      21,
 	"internal/agent/readmit":      21,
 	"internal/agent/report":       22,
+	"internal/agent/lockcheck":    22,
 	"internal/agent/platform":     23,
 	"internal/agent/master/fence": 23,
 	"internal/agent/master":       24,

@@ -90,15 +90,16 @@ restart:
   # vcpu_ratio: 0                     # vCPUs for each hardware thread; 0: no limit
   # host_failures: 1                  # warn if VMs would not fit after this many failures
 
-# On NFS, a dead host's locks keep its VMs from starting elsewhere: for about 90 s
-# with version 4, indefinitely with version 3. These steps release the locks after
-# the host is proved dead. docs/nfs.md shows how to set up the server. If hosts
+# On NFS 4.1 and 4.2, Haven releases a dead host's locks by itself. With NFSv3 or
+# Kerberos, a step like this one does it after the host is proved dead.
+# docs/nfs-server.md shows how to set up the server. If hosts
 # reach the storage from other addresses than those below, give each host its
 # storage_addresses. An example, not a default:
 ## lock_release:
 ##   - name: nfs1
 ##     paths: [/mnt/nfs1]
 ##     command: [/usr/bin/ssh, -F, /etc/haven/ssh_config, nfs1, "{addresses}"]
+##     test_command: [/usr/bin/ssh, -F, /etc/haven/ssh_config, --, nfs1, --dry-run, "{addresses}"]
 
 # Notifications by mail, SNMP or webhook;
 # docs/monitoring.md shows how. "haven notify test" tries it.

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/join"
 	"github.com/haven-ha/haven/internal/agent/kdump"
 	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/members"
@@ -67,9 +68,10 @@ type Agent struct {
 	report     *report.Reporter
 
 	// These work only while this agent is the master.
-	fence    *fence.Fencer
-	master   *master.Parts
-	platform *platform.Manager
+	fence     *fence.Fencer
+	lockcheck *lockcheck.Checker
+	master    *master.Parts
+	platform  *platform.Manager
 
 	// These serve operators.
 	diagnose  *diagnose.Doctor

@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
-	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
@@ -96,7 +96,9 @@ type Deps struct {
 	// Unfencer restores this host's storage access before it starts VMs. Optional.
 	Unfencer vms.Unfencer
 	// LockRelease prepares the command of a lock_release step. Optional.
-	LockRelease fence.LockRelease
+	LockRelease lockcheck.StepCommand
+	// NFS finds this host's NFS clients and reaches their servers. Optional.
+	NFS *lockcheck.NFS
 	// Platform makes the client of the configured cloud manager. Optional.
 	Platform platform.Opener
 	// Recordings stores the recordings of incidents. Optional.

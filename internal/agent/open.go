@@ -104,6 +104,7 @@ func (a *Agent) assemble() {
 	a.readmit = a.newReadmit()
 	a.keyring = a.newKeyring()
 	a.report = a.newReport()
+	a.lockcheck = a.newLockCheck()
 	a.fence = a.newFence()
 	a.platform = a.newPlatform()
 	a.master = a.newMaster()

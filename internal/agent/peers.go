@@ -32,6 +32,7 @@ func (a *Agent) servePeers() {
 	p.RestoreFirmware.Serve = a.master.Actions.ServeRestoreFirmware
 	p.FetchHistory.Serve = a.master.Actions.ServeFetchHistory
 	p.SaveHistory.Serve = a.master.Actions.ServeSaveHistory
+	p.SaveLockTests.Serve = a.lockcheck.ServeSave
 	p.Audit.Serve = a.operator.Audit.ServeAudit
 	p.LookUpToken.Serve = a.operator.Commands.ServeLookUpToken
 
@@ -54,4 +55,5 @@ func (a *Agent) servePeers() {
 	p.Needs.Serve = a.vms.Orders.ServeNeeds
 	p.ReadFirmware.Serve = a.vms.Orders.ServeReadFirmware
 	p.LeavePill.Serve = a.fence.ServeLeavePill
+	p.ReleaseNFS.Serve = a.fence.ServeReleaseNFS
 }

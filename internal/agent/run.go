@@ -119,8 +119,9 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 	part("poison pill withdrawal", infallible(a.fence.RunPillWithdrawal))
 	part("new boots", infallible(a.master.Reconciler.Boots.Run))
 	part("crash dumps", infallible(a.kdump.Run))
-	if a.d.LockRelease != nil {
-		part("lock release", infallible(func(ctx context.Context) { a.fence.RunLockRelease(ctx, a.d.LockRelease) }))
+	if a.d.LockRelease != nil || a.d.NFS != nil {
+		part("lock release", infallible(a.fence.RunLockRelease))
+		part("lock release tests", infallible(a.lockcheck.Run))
 	}
 }
 

@@ -4,14 +4,22 @@ import (
 	"context"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/client"
 )
 
+func (a *Agent) newLockCheck() *lockcheck.Checker {
+	return lockcheck.New(lockcheck.Deps{
+		Config: a.cfg, Host: a.d.Host, Boot: a.d.Boot, Log: a.log, NFS: a.d.NFS, Step: a.d.LockRelease,
+		Consensus: a.consensus, Ledger: a.ledger, Peers: a.peers, Throttle: a.quiet,
+	})
+}
+
 func (a *Agent) newFence() *fence.Fencer {
 	return fence.New(fence.Deps{
-		Config: a.cfg, Echo: a.d.Echo, Host: a.d.Host, Log: a.log,
+		Config: a.cfg, Echo: a.d.Echo, Host: a.d.Host, Log: a.log, NFS: a.d.NFS, Step: a.d.LockRelease,
 		Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned,
 		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members,
 		Notices: a.notices, Power: a.power, Prober: a.detect.Prober, SelfFence: a.selffence,

@@ -9,7 +9,7 @@ type LockEnd string
 const (
 	LockEndNone    LockEnd = "none"    // other hosts never see them
 	LockEndLease   LockEnd = "lease"   // the storage drops them after a known time
-	LockEndRelease LockEnd = "release" // a lock_release step drops them after the proof
+	LockEndRelease LockEnd = "release" // Haven releases them after the proof
 	LockEndNever   LockEnd = "never"   // they stay until the host boots again
 	LockEndUnknown LockEnd = "unknown"
 )
@@ -28,6 +28,8 @@ type LockWait struct {
 	// Sentence states the wait and its cause; Advice says how to shorten it.
 	Sentence string `json:"sentence"`
 	Advice   string `json:"advice,omitempty"`
+	// ReleaseProblem is set if a release should end the wait, but needs attention. Sentence says why.
+	ReleaseProblem bool `json:"release_problem,omitempty"`
 	// VMs are the VMs with disks there.
 	VMs []haven.VMID `json:"vms,omitempty"`
 }

@@ -132,5 +132,6 @@ const (
 	CauseNoSuitableHost  Cause = "no-suitable-host"
 	CauseDisksStayLocked Cause = "disks-stay-locked"
 	CauseVMsUnchecked    Cause = "vms-unchecked"
+	CauseLockRelease     Cause = "lock-release"
 	CausePowerLoss       Cause = "power-loss-needs-operator"
 )

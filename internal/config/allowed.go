@@ -46,6 +46,7 @@ func (c *Config) Programs() []Program {
 	}
 	for i, step := range c.LockRelease {
 		add(programAt(fmt.Sprintf("lock_release.%d.command", i), step.Command))
+		add(programAt(fmt.Sprintf("lock_release.%d.test_command", i), step.TestCommand))
 	}
 	return all
 }

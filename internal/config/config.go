@@ -270,6 +270,8 @@ type Restart struct {
 	SharedPaths []string `json:",omitempty"`
 	// WaitForDarkHosts makes every start wait for hosts that show no sign of life.
 	WaitForDarkHosts bool `json:",omitempty"`
+	// ReleaseNFSLocks turns the built-in release of NFSv4 locks on. See fingerprinted for the tag.
+	ReleaseNFSLocks bool `json:"-"`
 }
 
 // Recorder bounds the recordings of incidents.

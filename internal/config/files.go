@@ -175,6 +175,9 @@ func (c *Config) files() []fileUse {
 	c.Platform.files(add)
 	for i, s := range c.LockRelease {
 		add(s.Command[0], executable, fmt.Sprintf("lock_release.%d.command.0", i))
+		if len(s.TestCommand) > 0 {
+			add(s.TestCommand[0], executable, fmt.Sprintf("lock_release.%d.test_command.0", i))
+		}
 	}
 	for _, id := range c.Hypervisors() {
 		h := c.Hosts[id].Fencing

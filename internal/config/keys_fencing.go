@@ -58,7 +58,7 @@ func (v *Device) keys() []field {
 		v.Ceph.section(),
 		section("redfish", "Settings for driver redfish. The BMC's certificate is always verified, by ca_file or pin, so that no other machine at its address can report \"off\".", v.Redfish.keys()),
 		section("command", "Settings for driver command. The program runs as root, without a shell, in a process group that is killed on timeout.", v.Command.keys()),
-		section("nfs", "Settings for driver nfs, which is valid only in fencing.storage. See docs/nfs.md.", v.NFS.keys()),
+		section("nfs", "Settings for driver nfs, which is valid only in fencing.storage. See docs/nfs-server.md.", v.NFS.keys()),
 	}
 }
 

@@ -11,6 +11,16 @@ func (r *Restart) keys() []field {
 		integer("vcpu_ratio", &r.VCPURatio, 0, 256, "Maximum number of vCPUs per hardware thread of a host. A VM that would exceed it waits for another host. 0 means no limit."),
 		integer("host_failures", &r.HostFailures, 0, 4, "Number of simultaneous host failures to keep spare capacity for. The master checks this continuously and sends a notification if VMs would not fit, but blocks nothing. 0 turns the check off."),
 		boolean("wait_for_dark_hosts", &r.WaitForDarkHosts, "Whether every start waits for a host that shows no sign of life and is not proved dead. false: only the VMs that this host may have wait. true also covers a VM that was started by hand on a host that Haven cannot see, but one host without power then blocks all restarts."),
+		boolean("release_nfs_locks", &r.ReleaseNFSLocks, "Whether Haven ends a dead host's locks on NFS 4.1 and 4.2 servers. This needs no set-up on the server. If false, its VMs wait for the server's lease, usually 90 s, or for a lock_release step. See docs/nfs.md."),
 		paths("shared_paths", &r.SharedPaths, maxSharedPaths, "Disks, or directories of disks, that you declare to hold the same data on every host. Haven does not check these paths before it starts a VM. List disks that appear only when a libvirt hook activates them, such as /dev/vg0 for shared LVM, and replicated storage such as DRBD. A local directory in this list lets VMs start from outdated copies."),
 	}
+}
+
+// fingerprinted leaves out the default of release_nfs_locks, so that older versions compute the same
+// fingerprint for the same file.
+func (r *Restart) fingerprinted() any {
+	return struct {
+		*Restart
+		KeepNFSLocks bool `json:",omitempty"`
+	}{r, !r.ReleaseNFSLocks}
 }

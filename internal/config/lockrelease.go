@@ -23,6 +23,8 @@ type LockRelease struct {
 	Paths   []string // mount points whose locks the step releases
 	Command []string // program and arguments, with placeholders
 	Timeout time.Duration
+	// TestCommand shows that Command would work, and releases nothing. Optional.
+	TestCommand []string `json:",omitempty"`
 }
 
 // LockReleaseFor returns the step that covers an absolute path, which may be a
@@ -70,7 +72,7 @@ func (h Host) StorageAddrs() []netip.Addr {
 }
 
 func (c *Config) lockReleaseKey() field {
-	const doc = "Steps that release a dead host's locks on shared storage, so that its VMs can open their disks elsewhere. The master runs every step after the host is proved dead, and never before. See docs/nfs.md."
+	const doc = "Steps that release a dead host's locks on shared storage, so that its VMs can open their disks elsewhere. The master runs every step after the host is proved dead, and never before. NFS 4.1 and 4.2 usually need none. See docs/nfs-server.md."
 	return list("lock_release", "list of steps", doc, maxLockReleases, func() ([]field, func()) {
 		s := LockRelease{Timeout: 20 * time.Second}
 		return s.keys(), func() { c.LockRelease = append(c.LockRelease, s) }
@@ -80,8 +82,9 @@ func (c *Config) lockReleaseKey() field {
 func (s *LockRelease) keys() []field {
 	return []field{
 		must(name("name", &s.Name, "Name of the step, in incidents and notifications.")),
-		must(paths("paths", &s.Paths, maxSharedPaths, "Mount points whose locks this step releases. \"haven doctor\" and \"haven plan\" expect no wait for disks below them.")),
+		must(paths("paths", &s.Paths, maxSharedPaths, "Mount points whose locks this step releases. VMs with disks below them start after the step has run.")),
 		must(texts("command", &s.Command, 64, "Absolute path of the program, then its arguments. It runs as root on the master, without a shell, and must exit with 0 only when the locks are gone. {host} is the dead host's name. {addresses} is its storage addresses: one argument for each if it stands alone, otherwise joined by commas. Write a literal brace twice. The command may run more than once for one failure.")),
+		texts("test_command", &s.TestCommand, 64, "A command that shows that the step would work. It must release nothing: every host runs it every five minutes, with the placeholders filled in for a running host. Without it the step still runs after a failure, but readiness, \"haven plan\" and \"haven doctor\" do not count on it."),
 		duration("timeout", &s.Timeout, time.Second, 2*time.Minute, "How long one run may take before its process group is killed."),
 	}
 }
@@ -96,13 +99,20 @@ func (k *checker) lockRelease() {
 			k.wrong("is empty", "list the mount points whose locks the step releases", key+".paths")
 		}
 		if k.given(key + ".command") {
-			k.lockReleaseCommand(key+".command", s.Command)
+			k.lockReleaseCommand(key+".command", s.Command, true)
+		}
+		if len(s.TestCommand) == 0 {
+			continue
+		}
+		k.lockReleaseCommand(key+".test_command", s.TestCommand, false)
+		if slices.ContainsFunc(k.c.LockRelease, func(o LockRelease) bool { return slices.Equal(o.Command, s.TestCommand) }) {
+			k.wrong("is the command of a step, so it would release the locks of running hosts", "give a command that changes nothing, for example with --dry-run", key+".test_command")
 		}
 	}
 	k.storageAddresses()
 }
 
-func (k *checker) lockReleaseCommand(key string, command []string) {
+func (k *checker) lockReleaseCommand(key string, command []string, releases bool) {
 	if len(command) == 0 {
 		k.wrong("is empty", "write the program and its arguments, as in [/usr/local/sbin/release-locks, \"{addresses}\"]", key)
 		return
@@ -121,7 +131,7 @@ func (k *checker) lockReleaseCommand(key string, command []string) {
 		other, _ := fill(arg, map[string]string{"host": "b", "addresses": "b"})
 		namesHost = namesHost || one != other
 	}
-	if !namesHost {
+	if releases && !namesHost {
 		k.wrong("does not say which host is dead, so it could release the locks of running hosts", "add \"{addresses}\" or \"{host}\" to the arguments", key)
 	}
 }

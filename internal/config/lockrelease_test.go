@@ -50,6 +50,8 @@ func TestLockReleaseRefused(t *testing.T) {
 		{step(`paths: [/mnt], command: ["ssh nfs {host}"]`), "", "not the absolute path"},
 		{step(`paths: [/mnt], command: [/bin/x, "{address}"]`), "", "unknown placeholder"},
 		{step(`paths: [/mnt], command: [/bin/x, "{{host}}"]`), "", "does not say which host"},
+		{step(`paths: [/mnt], command: [/bin/x, "{host}"], test_command: [/bin/x, "{host}"]`), "", "test_command: is the command of a step"},
+		{step(`paths: [/mnt], command: [/bin/x, "{host}"], test_command: [x]`), "", "not the absolute path"},
 		{strings.Replace(releaseSteps, "name: all", "name: nfs1", 1), "", "name of another step"},
 		{"", ", storage_addresses: [10.0.0.13]", "also an address of host kvm-03"},
 		{"  kvm-04: {address: 10.0.0.14, storage_addresses: ['::ffff:10.9.0.1']}\n", ", storage_addresses: [10.9.0.1]", "also an address of host kvm-02"},

@@ -19,7 +19,7 @@ func (c *Config) Shared() map[string]string {
 	all := map[string]string{}
 	for name, part := range map[string]any{
 		"cluster": []any{c.Cluster, c.BootstrapExpect, c.FenceWithoutStore}, "gossip": gossip, "api": api, "raft": c.Raft, "helper": helper,
-		"heartbeat": c.Heartbeat, "detection": c.Detection, "fencing": c.Fencing, "restart": c.Restart, "migration": c.Migration.fingerprinted(),
+		"heartbeat": c.Heartbeat, "detection": c.Detection, "fencing": c.Fencing, "restart": c.Restart.fingerprinted(), "migration": c.Migration.fingerprinted(),
 		"response": c.Response, "holds": c.Holds, "notify": c.Notify, "hosts": c.Hosts, "lock_release": c.LockRelease,
 		"platform": c.Platform,
 	} {

@@ -39,7 +39,7 @@ func healthy() *Seen {
 			nfs := Mount{Point: "/srv", Type: "nfs4", Options: []string{"rw", "hard", "local_lock=none"}}
 			f.Stores = []Store{{Name: "nfs1", Type: "dir", Place: "/srv/.haven", Read: 3, Write: 4, Limit: 2000, Mount: &nfs}}
 			f.Disks = []DiskDir{{Mount: nfs, VMs: []string{"web"}}}
-			f.Locks = []LockPlace{{Mount: nfs, Release: "filer"}}
+			f.Locks = []LockPlace{{Mount: nfs, Release: "filer", Step: ReleaseOutlook{Verified: true}}}
 			f.VMs = &VMManager{Took: 20, QEMU: "7.2." + h.Zone, Libvirt: "9.0.0", Writes: []WritePlace{{Kind: StorageNFS, Name: "/srv"}}}
 			f.Boot = Boot{Gate: haven.Yes, Guests: haven.Yes, OnShutdown: "shutdown"}
 			f.Watchdog = Watchdog{Configured: "/dev/watchdog", Present: []string{"/dev/watchdog"}, View: &client.WatchdogView{State: "armed"}}

@@ -80,7 +80,7 @@ func checkDisks(b *book, f *Facts) {
 		}
 		if o, is := ownLocks(d.Mount); is {
 			warn(where+" is mounted "+o, "Its locks stay on this host: QEMU does not notice that a disk is in use on another host if somebody starts a VM twice by hand.",
-				"Mount it with vers=4.1 or later and without that option. A lock_release step (docs/nfs.md) avoids the wait for a dead host's locks.")
+				"Mount it with vers=4.1 or later and without that option. Haven then releases a dead host's locks by itself (docs/nfs.md).")
 		}
 		if o, is := option(d.Mount, "sync"); is {
 			warn(where+" is mounted "+o, "Every write waits for the server, which slows down disks and VM starts.",

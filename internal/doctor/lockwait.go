@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,6 +20,7 @@ const (
 	cephAutoclose   = 300 * time.Second
 	sanlockHostDead = 140 * time.Second
 	releaseTime     = 3 * time.Second
+	nfsReleaseTime  = 500 * time.Millisecond
 )
 
 // LockPlace is a mount on which protected VMs hold locks: on their disks, or in a
@@ -30,6 +32,19 @@ type LockPlace struct {
 	// Unresolved is set when symbolic links could not be followed, so Mount may be wrong.
 	Unresolved bool         `json:"unresolved,omitempty"`
 	VMs        []haven.VMID `json:"vms,omitempty"`
+	// Step and BuiltIn are the outlooks of that step and of the built-in NFS release. The agent that
+	// reports fills them in from its ledger.
+	Step, BuiltIn ReleaseOutlook `json:"-"`
+}
+
+// ReleaseOutlook says whether a release can be counted on. The zero value stands for no test.
+type ReleaseOutlook struct {
+	Verified, Failed bool
+	Why, Advice      string
+}
+
+func (o ReleaseOutlook) why() string {
+	return cmp.Or(o.Why, "only a running agent tests it")
 }
 
 // Local reports whether only one host can mount the file system.
@@ -38,11 +53,28 @@ func (m Mount) Local() bool { return slices.Contains(localTypes(), m.Type) }
 // Wait returns how long the locks that host holds there would outlive it.
 func (p LockPlace) Wait(host haven.HostID) client.LockWait {
 	end, wait, cause, advice := p.storageWait()
-	if p.Release != "" && end != client.LockEndNone {
-		cause = fmt.Sprintf("the lock_release step %q drops them; if it fails, they stay %s", p.Release, duration(end, wait))
+	problem := false
+	switch step := fmt.Sprintf("the lock_release step %q", p.Release); {
+	case end == client.LockEndNone:
+	case isNFS(p.Mount) && p.BuiltIn.Verified:
+		cause = "Haven releases them through NFS, which is verified; if that fails, they stay " + duration(end, wait)
+		end, wait, advice = client.LockEndRelease, nfsReleaseTime, ""
+	case p.Step.Verified:
+		cause = fmt.Sprintf("%s drops them and passed its test; if it fails, they stay %s", step, duration(end, wait))
 		end, wait, advice = client.LockEndRelease, releaseTime, ""
+	case p.Release != "":
+		cause += fmt.Sprintf("; Haven does not count on %s, because %s", step, p.Step.why())
+		advice, problem = cmp.Or(p.Step.Advice, "Start havend."), p.Step.Failed
+		if end == client.LockEndNever && !problem {
+			end, problem = client.LockEndUnknown, true // The step may well work, but everything depends on it.
+		}
+	case isNFS(p.Mount) && !isNFS3(p.Mount):
+		cause += "; Haven does not count on its built-in release, because " + p.BuiltIn.why()
+		advice, problem = cmp.Or(p.BuiltIn.Advice, advice), p.BuiltIn.Failed
 	}
-	w := client.LockWait{Host: host, Place: p.Mount.Point, Type: p.Mount.Type, End: end, Wait: client.MillisOf(wait), Advice: advice, VMs: p.VMs}
+	w := client.LockWait{
+		Host: host, Place: p.Mount.Point, Type: p.Mount.Type, End: end, Wait: client.MillisOf(wait), Advice: advice, VMs: p.VMs, ReleaseProblem: problem,
+	}
 	switch {
 	case end == client.LockEndNone:
 		w.Sentence = fmt.Sprintf("%s: no wait for a dead host's locks (%s)", p.Mount.Point, cause)
@@ -59,7 +91,7 @@ func duration(end client.LockEnd, wait time.Duration) string {
 	case client.LockEndLease:
 		return fmt.Sprintf("for up to %.0f s", wait.Seconds())
 	case client.LockEndRelease:
-		return fmt.Sprintf("for about %.0f s", wait.Seconds())
+		return fmt.Sprintf("for about %g s", wait.Seconds())
 	case client.LockEndNever:
 		return "until it boots again"
 	default:
@@ -69,7 +101,7 @@ func duration(end client.LockEnd, wait time.Duration) string {
 
 // storageWait is the wait without a release step.
 func (p LockPlace) storageWait() (end client.LockEnd, wait time.Duration, cause, advice string) {
-	const release = "Configure a lock_release step (docs/nfs.md)"
+	const release = "Configure a lock_release step (docs/nfs-server.md)"
 	m := p.Mount
 	own, ownLocks := ownLocks(m)
 	switch {
@@ -99,7 +131,7 @@ func (p LockPlace) storageWait() (end client.LockEnd, wait time.Duration, cause,
 			"Measure it by powering off a test host. The volume options server.tcp-user-timeout and server.keepalive-* shorten it."
 	default:
 		return client.LockEndUnknown, 0, "Haven has no figure for " + m.Type,
-			"Measure it by powering off a test host. If the storage can drop a client's locks, configure a lock_release step (docs/nfs.md)."
+			"Measure it by powering off a test host. If the storage can drop a client's locks, configure a lock_release step (docs/nfs-server.md)."
 	}
 }
 

@@ -3,7 +3,6 @@ package doctor
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/haven-ha/haven/internal/client"
 )
@@ -12,14 +11,17 @@ func TestLockWait(t *testing.T) {
 	on := func(kind, options string) LockPlace {
 		return LockPlace{Mount: Mount{Point: "/srv", Type: kind, Options: strings.Split(options, ",")}}
 	}
-	released := func(p LockPlace) LockPlace { p.Release = "filer"; return p }
+	step := func(p LockPlace, o ReleaseOutlook) LockPlace { p.Release, p.Step = "filer", o; return p }
+	builtIn := func(p LockPlace, o ReleaseOutlook) LockPlace { p.BuiltIn = o; return p }
+	verified, failed := ReleaseOutlook{Verified: true}, ReleaseOutlook{Failed: true, Why: "of this"}
+	released := func(p LockPlace) LockPlace { return step(p, verified) }
 	short, unresolved := on("nfs4", "vers=4.1"), on("ext4", "rw")
 	short.Mount.Lease, unresolved.Unresolved = 20000, true
 	tests := []struct {
 		name    string
 		place   LockPlace
 		end     client.LockEnd
-		seconds time.Duration
+		seconds float64
 		says    string
 	}{
 		{"NFSv4", short, client.LockEndLease, 20, "up to 20 s"},
@@ -29,6 +31,11 @@ func TestLockWait(t *testing.T) {
 		{"nolock", on("nfs", "vers=3,nolock"), client.LockEndNone, 0, "second start"},
 		{"local POSIX locks", released(on("nfs", "vers=3,local_lock=posix")), client.LockEndNone, 0, "local_lock=posix"},
 		{"release step", released(on("nfs", "vers=3")), client.LockEndRelease, 3, "if it fails, they stay until it boots again"},
+		{"untested step", step(on("nfs", "vers=3"), ReleaseOutlook{}), client.LockEndUnknown, 0, "does not count on"},
+		{"broken step", step(on("nfs", "vers=3"), failed), client.LockEndNever, 0, "because of this"},
+		{"built-in release", builtIn(short, verified), client.LockEndRelease, 0.5, "if that fails, they stay for up to 20 s"},
+		{"built-in release beside a broken step", step(builtIn(short, verified), failed), client.LockEndRelease, 0.5, "about 0.5 s"},
+		{"built-in release that cannot work", builtIn(short, failed), client.LockEndLease, 20, "because of this"},
 		{"CephFS", on("ceph", "rw"), client.LockEndLease, 300, "session_autoclose"},
 		{"GlusterFS", on("fuse.glusterfs", "rw"), client.LockEndUnknown, 0, "unknown time"},
 		{"another file system", on("gfs2", "rw"), client.LockEndUnknown, 0, "gfs2"},
@@ -37,8 +44,8 @@ func TestLockWait(t *testing.T) {
 	}
 	for _, tt := range tests {
 		w := tt.place.Wait("kvm-01")
-		if w.End != tt.end || w.Wait.Duration() != tt.seconds*time.Second || !strings.Contains(w.Sentence+w.Advice, tt.says) {
-			t.Errorf("%s: %+v; want %s after %d s, saying %q", tt.name, w, tt.end, tt.seconds, tt.says)
+		if w.End != tt.end || w.Wait.Duration().Seconds() != tt.seconds || !strings.Contains(w.Sentence+w.Advice, tt.says) {
+			t.Errorf("%s: %+v; want %s after %g s, saying %q", tt.name, w, tt.end, tt.seconds, tt.says)
 		}
 	}
 }

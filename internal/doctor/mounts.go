@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +16,20 @@ import (
 func MountOf(mountinfo, file string) (Mount, bool) {
 	var found Mount
 	file = path.Clean(file)
+	for _, m := range parseMounts(mountinfo) {
+		if below(file, m.Point) && len(m.Point) >= len(found.Point) {
+			found = m
+		}
+	}
+	return found, found.Point != ""
+}
+
+// NFSMounts returns the NFS mounts in the text of /proc/self/mountinfo.
+func NFSMounts(mountinfo string) []Mount {
+	return slices.DeleteFunc(parseMounts(mountinfo), func(m Mount) bool { return !isNFS(m) })
+}
+
+func parseMounts(mountinfo string) (all []Mount) {
 	for line := range strings.Lines(mountinfo) {
 		// ID PARENT MAJOR:MINOR ROOT POINT OPTIONS [TAGS…] - TYPE SOURCE SUPER
 		before, after, ok := strings.Cut(line, " - ")
@@ -22,16 +37,13 @@ func MountOf(mountinfo, file string) (Mount, bool) {
 		if !ok || len(left) < 6 || len(right) < 2 {
 			continue
 		}
-		point := unescape(left[4])
-		if !below(file, point) || len(point) < len(found.Point) {
-			continue
-		}
-		found = Mount{Point: point, Type: right[0], Options: strings.Split(left[5], ",")}
+		m := Mount{Point: unescape(left[4]), Type: right[0], Options: strings.Split(left[5], ",")}
 		if len(right) > 2 {
-			found.Options = append(found.Options, strings.Split(right[2], ",")...)
+			m.Options = append(m.Options, strings.Split(right[2], ",")...)
 		}
+		all = append(all, m)
 	}
-	return found, found.Point != ""
+	return all
 }
 
 // UnlabelledNFS returns the NFS mount points whose files have no SELinux label of their own.

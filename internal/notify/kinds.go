@@ -133,7 +133,7 @@ func recoveryKinds() []Kind {
 
 		{
 			KindLockReleaseFailed, ClassFence, Warning, true, "The disk locks of {host} could not be released",
-			"Its VMs may wait for these locks. If {host} is certainly off, run the lock_release command by hand. " + seeIncident,
+			"Its VMs may wait until these locks expire. If you have a lock_release step and {host} is certainly off, run its command by hand. " + seeIncident,
 		},
 
 		{"power-on", ClassFence, Info, false, "Haven is powering {host} on again", ""},

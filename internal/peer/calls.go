@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // Calls holds every call that an agent can make and must answer.
@@ -52,6 +53,7 @@ type Calls struct {
 	RestoreFirmware    *Endpoint[FirmwareRestoreReport, PendingFirmware]
 	Audit              *Endpoint[RecordRequest, client.Done]
 	LookUpToken        *Endpoint[TokenLookup, client.Token]
+	SaveLockTests      *Endpoint[ledger.LockTests, None]
 
 	// The master to a host. A migration's source also calls FinishMigration.
 	Inventory       *Endpoint[uint64, haven.Inventory]
@@ -72,6 +74,7 @@ type Calls struct {
 	Needs           *Endpoint[NeedsRequest, NeedsAnswer]
 	ReadFirmware    *Endpoint[FirmwareRequest, FirmwareUpdate]
 	LeavePill       *Endpoint[LeavePillRequest, LeavePillAnswer]
+	ReleaseNFS      *Endpoint[NFSRelease, NFSReleaseAnswer]
 
 	self   haven.HostID
 	client *client.Client
@@ -116,6 +119,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.SaveFirmware = add[FirmwareUpdate, client.Done](c, "POST "+PathFirmware, MaxOrderBytes, large, strict)
 	c.Audit = add[RecordRequest, client.Done](c, "POST "+PathRecord, small, large, strict)
 	c.LookUpToken = add[TokenLookup, client.Token](c, "POST "+PathTokenLookup, small, large, strict)
+	c.SaveLockTests = add[ledger.LockTests, None](c, "POST "+PathLockTests, MaxOrderBytes, small, lenient)
 
 	c.Inventory = add[uint64, haven.Inventory](c, "GET "+PathInventory, 0, MaxInventoryBytes, decodeGeneration)
 	c.Definition = add[haven.VMID, DefinitionAnswer](c, "GET "+PathDefinition, 0, MaxOrderBytes, decodeVM)
@@ -135,6 +139,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.Needs = add[NeedsRequest, NeedsAnswer](c, "POST "+PathNeeds, MaxExamineBytes, large, lenient)
 	c.ReadFirmware = add[FirmwareRequest, FirmwareUpdate](c, "POST "+PathFirmwareRead, MaxOrderBytes, large, lenient)
 	c.LeavePill = add[LeavePillRequest, LeavePillAnswer](c, "POST "+PathPillLeave, small, large, strict)
+	c.ReleaseNFS = add[NFSRelease, NFSReleaseAnswer](c, "POST "+PathLockRelease, small, small, strict)
 
 	c.Inventory.uri = func(generation uint64) string { return fmt.Sprintf("%s?generation=%d", PathInventory, generation) }
 	c.Definition.uri = func(vm haven.VMID) string { return strings.Replace(PathDefinition, "{vm}", string(vm), 1) }

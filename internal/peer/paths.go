@@ -24,6 +24,7 @@ const (
 	PathRestoredFirmware = "/v1/agent/firmware/restore" // fetch a restored firmware state, or report on it
 	PathFirmware         = "/v1/agent/firmware"         // store a VM's firmware state
 	PathTokenLookup      = "/v1/master/token"           // look up a token by its hash
+	PathLockTests        = "/v1/agent/locks/tests"      // record how this host's locks can be released
 	PathRecord           = "/v1/master/record"          // write an audit entry
 )
 
@@ -37,6 +38,7 @@ const (
 	PathDisks        = "/v1/agent/disks"         // are a suspect's VMs writing?
 	PathExamine      = "/v1/agent/examine"       // can this host read these disks?
 	PathRevise       = "/v1/agent/revise"        // is there a newer definition of this VM?
+	PathLockRelease  = "/v1/agent/locks/release" // end a dead host's NFSv4 locks
 	PathNeeds        = "/v1/agent/needs"         // which needs does this host meet?
 	PathFirmwareRead = "/v1/agent/firmware/read" // read a VM's firmware state
 	PathStop         = "/v1/agent/stop"          // stop a VM and prove that it is gone

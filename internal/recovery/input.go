@@ -19,6 +19,8 @@ type Input struct {
 	Done     []Done // acts that ended since the last step
 	// DiskSums has the newest disk checksums of hosts that are not healthy, or have just changed them.
 	DiskSums map[HostBoot]haven.DiskSums
+	// AwaitingRelease are the VMs whose start would meet a lock that is about to be released.
+	AwaitingRelease map[haven.VMID]bool
 }
 
 // HostView is what the master knows of a host right now.

@@ -259,7 +259,7 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	case len(said.present) == 1:
 		rs.locations.adopt(s, vm, said, "already")
 		return presence{}, false
-	case len(said.present) > 1, rs.locations.mayBeOutside(vm), !rs.revisions.current(vm):
+	case len(said.present) > 1, rs.locations.mayBeOutside(vm), !rs.revisions.current(vm), rs.waitsForRelease(vm):
 		return presence{}, false
 	}
 	return said, true

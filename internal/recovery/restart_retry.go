@@ -18,6 +18,20 @@ func RetryDelays() []time.Duration {
 // LockRetry is the pause after a start that met a lock on the VM's disks.
 const LockRetry = 2 * time.Second
 
+// releaseWait is how long a start waits for the release of its dead host's locks. A start that meets a
+// lock costs LockRetry, but the lock may also have ended by itself.
+const releaseWait = 3 * time.Second
+
+// waitsForRelease reports whether a VM's first start waits for the release of its dead host's locks.
+func (rs *restarter) waitsForRelease(vm *ledger.VM) bool {
+	left := releaseWait - rs.now.Sub(rs.inventories.phaseSince(vm.ID))
+	if left <= 0 || vm.Freed.By != ledger.FreedByProof || !rs.in.AwaitingRelease[vm.ID] {
+		return false
+	}
+	rs.wake(left)
+	return true
+}
+
 // maxRefusalPause bounds the pause after a refusal. It is short, because nothing was
 // begun; it grows, because each refusal is two entries in the log.
 const maxRefusalPause = 30 * time.Second

@@ -4,6 +4,7 @@ package scenarios
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -92,6 +94,30 @@ func TestLockReleaseAfterWatchdog(t *testing.T) {
 		t.Errorf("the proof is by %s", in.Proof.Kind)
 	}
 	s.once(2, g)
+}
+
+// TestBrokenReleaseStep: status, plan and doctor tell of a step whose test fails, and count on it once
+// it is repaired. No test drops a lock.
+func TestBrokenReleaseStep(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, options{moreFor: func(hosts []lab.HostInfo) string {
+		return fmt.Sprintf(`lock_release: [{name: filer, paths: [%s], command: [%s, "{host}"], test_command: [/bin/cat, %[1]s/key]}]`,
+			lab.HostStorePath, hosts[0].DropLocksProgram)
+	}})
+	warns := func(st client.Status) bool {
+		return slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool { return p.Cause == client.CauseLockRelease })
+	}
+	h := s.slave()
+	s.guests(h, "db")
+	ask(s, time.Minute, "/v1/status", "a warning", warns)
+	s.lockFinding(doctor.Warn, "its test failed", h)
+	s.says(h, "key: No such file", "status")
+	s.says(h, "plus an unknown wait for locks", "plan", "--fail", h.Name)
+
+	s.ok(os.WriteFile(s.lab.ExportDir()+"/key", nil, 0o600))
+	ask(s, 2*time.Minute, "/v1/status", "no warning", func(st client.Status) bool { return !warns(st) })
+	s.says(h, "passed its test", "plan", "--fail", h.Name)
+	s.noLockDrops(s.lab.Hosts()...)
 }
 
 // droppedAfterProof checks that step nfs1 dropped a host's locks, and not before the proof.

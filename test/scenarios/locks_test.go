@@ -76,7 +76,7 @@ func TestLocksNotShared(t *testing.T) {
 func TestRootSquash(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, options{rootSquash: true, moreFor: func(hosts []lab.HostInfo) string {
-		return fmt.Sprintf(`lock_release: [{name: filer, paths: [%s], command: [%s, "{host}"]}]`, lab.HostStorePath, hosts[0].DropLocksProgram)
+		return fmt.Sprintf(`lock_release: [{name: filer, paths: [%s], command: [%s, "{host}"], test_command: [/usr/bin/test, -x, %[2]s]}]`, lab.HostStorePath, hosts[0].DropLocksProgram)
 	}})
 	initStore := func() error {
 		_, err := s.lab.Host(1).Exec(t.Context(), binaries+"/haven", "store", "init", "nfs1")

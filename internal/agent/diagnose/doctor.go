@@ -92,6 +92,7 @@ func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Seen 
 		if !facts[i].ListsLocks {
 			facts[i].Locks = LockPlacesFromDisks(dr.d.Config.Current(), facts[i].Disks)
 		}
+		dr.addOutlooks(facts[i].Host, facts[i].Locks)
 		s.Facts = append(s.Facts, facts[i])
 	}
 	s.LockTests = dr.testLocks(ctx, s.Facts, named)

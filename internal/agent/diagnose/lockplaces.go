@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master/lockrelease"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -81,6 +82,27 @@ func (m *Machine) lockPlaces(ctx context.Context, cfg *config.Config, vms []lock
 		places[i].Mount.Lease = doctor.LeaseOf(stats, places[i].Mount.Point)
 	}
 	return places
+}
+
+// Holding returns the mount points on which VMs with these disks hold locks.
+func (m *Machine) Holding(ctx context.Context, disks []string) (points []string) {
+	for _, p := range m.lockPlaces(ctx, &config.Config{}, []lockingVM{{Paths: disks}}) {
+		points = append(points, p.Mount.Point)
+	}
+	return points
+}
+
+// addOutlooks adds to a host's places whether their releases can be counted on.
+func (dr *Doctor) addOutlooks(host haven.HostID, places []doctor.LockPlace) {
+	settings := lockrelease.SettingsOf(dr.d.Config.Current())
+	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for i, p := range places {
+			places[i].BuiltIn = doctor.ReleaseOutlook(settings.NFSOutlook(s, host, p.Mount.Point))
+			if p.Release != "" {
+				places[i].Step = doctor.ReleaseOutlook(settings.StepOutlook(s, host, p.Release))
+			}
+		}
+	})
 }
 
 // mountCache returns doctor.MountOf for files, parsing the table once for each directory.

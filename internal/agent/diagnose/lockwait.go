@@ -55,6 +55,7 @@ func (dr *Doctor) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []c
 		}
 		return []client.LockWait{w}
 	}
+	dr.addOutlooks(host, places)
 	for _, p := range places {
 		w := p.Wait(host)
 		w.Sentence += from

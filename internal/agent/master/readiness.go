@@ -126,6 +126,7 @@ func (pl *Planner) Readiness() client.Readiness {
 		}
 		if p != nil {
 			h.Stranded, h.Unchecked = slices.Concat(p.stranded[h.ID], p.locked[h.ID]), p.unchecked[h.ID]
+			h.Locks = p.locks[h.ID].Waits
 		}
 	}
 	pl.addOtherMasters(f.Hosts)

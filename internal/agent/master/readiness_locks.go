@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/readiness"
 )
@@ -23,6 +24,7 @@ type hostLocks struct {
 	vms   []haven.VMID
 	Waits []client.LockWait
 	asked time.Time
+	tests uint64 // the log index of the newest test of lock release, on any host, when it was asked
 }
 
 // refreshLocks queries the hosts whose answers are stale or whose VMs have changed, oldest first.
@@ -31,11 +33,18 @@ func (pl *Planner) refreshLocks(ctx context.Context, o recovery.Outlook, last ma
 	for _, vm := range o.VMs {
 		vms[vm.Last] = append(vms[vm.Last], vm.ID)
 	}
+	var tests uint64
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, h := range s.Hosts {
+			tests = max(tests, h.LockTestsIndex)
+		}
+	})
 	all := map[haven.HostID]hostLocks{}
 	var due []haven.HostID
 	for _, h := range o.Hosts {
 		known := last[h.ID]
-		if all[h.ID] = known; !slices.Equal(known.vms, vms[h.ID]) || len(known.vms) > 0 && now.Sub(known.asked) >= locksInterval {
+		stale := now.Sub(known.asked) >= locksInterval || known.tests != tests
+		if all[h.ID] = known; !slices.Equal(known.vms, vms[h.ID]) || len(known.vms) > 0 && stale {
 			due = append(due, h.ID)
 		}
 	}
@@ -44,7 +53,7 @@ func (pl *Planner) refreshLocks(ctx context.Context, o recovery.Outlook, last ma
 	waits := pl.d.LockWaits(ctx, due)
 	for _, id := range due {
 		own := slices.DeleteFunc(slices.Clone(waits), func(w client.LockWait) bool { return w.Host != id })
-		all[id] = hostLocks{vms: vms[id], Waits: own, asked: now}
+		all[id] = hostLocks{vms: vms[id], Waits: own, asked: now, tests: tests}
 	}
 	return all
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/agent/vms/revision"
 	"github.com/haven-ha/haven/internal/config"
@@ -118,6 +119,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 		return d, nil, err
 	}
 	d.LockRelease = r.lockRelease
+	d.NFS = &lockcheck.NFS{Root: os.DirFS("/"), Holding: d.Machine.Holding}
 	d.Unfencer = r.Unfencer(fences, storage, d.Boot)
 	d.Platform = platformOpener(d.Net, d.Secrets)
 	disks, err := r.openDisks(&closers)

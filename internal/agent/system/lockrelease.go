@@ -3,18 +3,22 @@ package system
 import (
 	"context"
 	"fmt"
+	"os/exec"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/command"
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// lockRelease prepares the command of a lock_release step; see fence.LockRelease.
+// lockRelease prepares the command of a lock_release step; see lockcheck.StepCommand.
 func (r Real) lockRelease(cfg *config.Config, step config.LockRelease, host haven.HostID) (func(context.Context) (string, error), error) {
 	if err := cfg.AllowsLockRelease(step); err != nil {
 		return nil, fmt.Errorf("lock release %s: %w", step.Name, err)
 	}
 	program, err := command.NewProgram(r.FenceLauncher, step.Argv(cfg.Hosts[host]), step.Timeout)
+	if err == nil {
+		_, err = exec.LookPath(step.Command[0])
+	}
 	if err != nil {
 		return nil, fmt.Errorf("lock release %s: %w", step.Name, err)
 	}

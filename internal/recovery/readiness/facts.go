@@ -88,6 +88,8 @@ type Host struct {
 	Stranded []VM
 	// Unchecked counts its VMs whose needs were not checked on other hosts yet.
 	Unchecked int
+	// Locks says how long its storage locks would outlive it.
+	Locks []client.LockWait
 }
 
 // StoreWorks says whether a host reads its own heartbeat back from any store, and if not, why.

@@ -38,7 +38,12 @@ func hostFindings(h Host) (all []finding) {
 	}
 	if vms := byHold[haven.HoldLocked]; len(vms) > 0 {
 		all = append(all, blocking(client.CauseDisksStayLocked, h.ID, "its locks would keep "+names(vms)+" from starting elsewhere",
-			"Mount the storage with NFS 4.1 or later, or add a lock_release step. For details: haven plan --fail {host}"))
+			"Mount the storage with NFS 4.1 or later, or set up a lock_release step that passes its test. For details: haven plan --fail {host}"))
+	}
+	for _, w := range h.Locks {
+		if w.ReleaseProblem {
+			all = append(all, finding{cause: client.CauseLockRelease, level: client.LevelWarning, host: h.ID, detail: w.Sentence, fix: strings.TrimSuffix(w.Advice, ".")})
+		}
 	}
 	if h.Unchecked > 0 {
 		// Each newly started VM is in this state for some seconds, which must not fail a check.

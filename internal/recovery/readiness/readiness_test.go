@@ -152,6 +152,9 @@ func TestLesserProblems(t *testing.T) {
 		{"no store is configured", func(f *readiness.Facts) { f.Stores = 0 }, client.ReadinessReady, "yyy", "nnn", []string{"warning no-store", manual}},
 		{"little disk space", onB(func(h *readiness.Host) { h.DataDisk = readiness.DiskLow }), client.ReadinessReady, "yyy", "nnn", []string{"warning data-disk-low", manual}},
 		{"a new VM", onB(func(h *readiness.Host) { h.Unchecked = 1 }), client.ReadinessReady, "yyy", "nnn", []string{manual, "warning vms-unchecked"}},
+		{"a broken lock release", onB(func(h *readiness.Host) {
+			h.Locks = []client.LockWait{{ReleaseProblem: true, Sentence: "locks stay", Advice: "Repair it."}, {}}
+		}), client.ReadinessReady, "yyy", "nnn", []string{manual, "warning lock-release"}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -217,6 +217,7 @@ func (h *Host) PowerOn() {
 	h.mu.Unlock()
 	h.c.After(h.c.s.BootTakes, func() {
 		if h.bootIs(boot) {
+			h.c.nfs.mount(h)
 			h.startHelper(boot)
 			h.startAgent(boot)
 		}
@@ -411,6 +412,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 			d.Watchdog = h.dog.deps(l)
 		}
 	}
+	c.nfs.attach(l, &d)
 	h.openSettings(l, &d)
 	p.config = config.NewLive(d.Config)
 	d.Live, d.Helper = p.config, h.askHelper(p)

@@ -63,7 +63,7 @@ func chaos(seed uint64, without map[int]bool) sim.Scenario {
 		s.PoolApart = seed%4 == 1
 	}
 	if seed%3 == 1 {
-		s.Leases = 45 * time.Second
+		s.Leases, s.NFS = 45*time.Second, seed%9 != 1
 	}
 	// What becomes of the VMs of a host that shuts down, and whether they come back.
 	action := []string{"freeze", "failover", "migrate"}[seed/2%3]

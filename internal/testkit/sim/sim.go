@@ -74,6 +74,10 @@ type Scenario struct {
 	StartAfter bool
 	// Leases is for how long the storage keeps the locks of a machine that died.
 	Leases time.Duration
+	// NFS puts the disks on an NFSv4 server that releases those locks on request. HostName, if set,
+	// gives the name by which it knows a host.
+	NFS      bool
+	HostName func(*Host) string
 	// Certificates is how long those of the hosts last; as by default when zero.
 	Certificates time.Duration
 	// Link is how the network is between any two machines.
@@ -121,6 +125,7 @@ type Cluster struct {
 	stores      []*store
 	storesInUse atomic.Pointer[[]*store] // see followStores
 	pool        *diskPool
+	nfs         *nfsServer
 	cutDevices  cutDevices
 	cloud       *Cloud
 	config      *config.Config
@@ -250,7 +255,7 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	c.World.Leases(s.Leases)
 	sum := sha256.Sum256([]byte("a key that guards nothing"))
 	c.key = sum[:]
-	c.pool = newDiskPool(c)
+	c.pool, c.nfs = newDiskPool(c), newNFSServer(c)
 	c.cloud = &Cloud{c: c, down: map[haven.HostID]bool{}, left: map[haven.HostID][]haven.VMID{}}
 	for i := range s.Stores {
 		c.stores = append(c.stores, newStore(c, i))

@@ -172,7 +172,7 @@ func (h *Hypervisor) start(v *vm, takes time.Duration) error {
 	if err := cmp.Or(h.m.refuses, h.m.unfit(v), h.m.denied(v.disks...)); err != nil {
 		return err
 	}
-	if time.Now().Before(h.m.w.locked[v.info.ID]) {
+	if time.Now().Before(h.m.w.locked[v.info.ID].until) {
 		return errLocked
 	}
 	if old := h.m.vms[v.info.ID]; old != nil {

@@ -25,15 +25,15 @@ type World struct {
 	starts     map[haven.VMID]int
 	observe    func(Event)
 	boots      int
-	silent     []haven.VMID             // see Silence
-	answered   []haven.VMID             // see Answered
-	busy       []haven.VMID             // see Busy
-	lease      time.Duration            // see Leases
-	locked     map[haven.VMID]time.Time // until when a dead machine holds a VM's disks
-	users      map[string][]*Machine    // that ever had a VM with a disk
-	images     map[string]image         // by path
-	newest     map[haven.VMID]string    // the image with the newest data of each VM that has changed its disk
-	writes     int64                    // the storage's clock
+	silent     []haven.VMID  // see Silence
+	answered   []haven.VMID  // see Answered
+	busy       []haven.VMID  // see Busy
+	lease      time.Duration // see Leases
+	locked     map[haven.VMID]staleLock
+	users      map[string][]*Machine // that ever had a VM with a disk
+	images     map[string]image      // by path
+	newest     map[haven.VMID]string // the image with the newest data of each VM that has changed its disk
+	writes     int64                 // the storage's clock
 }
 
 // Kind says what an event is about.
@@ -86,7 +86,7 @@ func New(onEvent func(string)) *World {
 // call back.
 func Observed(observe func(Event)) *World {
 	return &World{
-		machines: map[haven.HostID]*Machine{}, starts: map[haven.VMID]int{}, locked: map[haven.VMID]time.Time{}, users: map[string][]*Machine{}, observe: observe,
+		machines: map[haven.HostID]*Machine{}, starts: map[haven.VMID]int{}, locked: map[haven.VMID]staleLock{}, users: map[string][]*Machine{}, observe: observe,
 		images: map[string]image{}, newest: map[haven.VMID]string{},
 	}
 }
@@ -191,7 +191,7 @@ func (m *Machine) PowerOff() {
 	}
 	for id, v := range m.vms {
 		if v.info.State.Present() && m.w.lease > 0 {
-			m.w.locked[id] = time.Now().Add(m.w.lease)
+			m.w.locked[id] = staleLock{m, time.Now().Add(m.w.lease)}
 		}
 		if !v.info.Persistent {
 			delete(m.vms, id)
@@ -227,6 +227,19 @@ func (w *World) Leases(d time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.lease = d
+}
+
+// staleLock is the lock that a machine without power still has on a VM's disks.
+type staleLock struct {
+	holder *Machine
+	until  time.Time
+}
+
+// ReleaseLocks ends the locks that a machine left behind when it lost its power.
+func (w *World) ReleaseLocks(host haven.HostID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.DeleteFunc(w.locked, func(_ haven.VMID, l staleLock) bool { return l.holder == w.machines[host] })
 }
 
 var errLocked = errors.New("failed to get \"write\" lock")

@@ -19,44 +19,49 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// LockRelease prepares the command of a lock_release step for a host. The command returns its output,
-// and ends with its context.
-type LockRelease func(cfg *config.Config, step config.LockRelease, host haven.HostID) (func(context.Context) (string, error), error)
-
 // How often the lock release loop runs when the ledger does not change.
 const (
-	lockReleaseBusy = 100 * time.Millisecond
+	lockReleaseBusy = 50 * time.Millisecond
 	lockReleaseIdle = time.Second
 )
 
 // lockReleaser carries out the decisions of a lockrelease.Machine for one master term. It runs beside
-// the reconcile loop, so a slow storage server delays no order.
+// the reconcile loop, so a slow storage server cannot block that.
 type lockReleaser struct {
 	fc      *Fencer
 	term    *consensus.Leadership
-	prepare LockRelease
 	machine *lockrelease.Machine
 	cancels map[lockrelease.Job]context.CancelFunc
 	results chan lockrelease.Result // has room for every run
 	runs    sync.WaitGroup
 }
 
-// RunLockRelease runs the lock_release steps whenever this agent is the master. After a change of the
-// steps it begins again, as a new master does.
-func (fc *Fencer) RunLockRelease(ctx context.Context, prepare LockRelease) {
-	steps := config.Select(fc.d.Config, func(c *config.Config) []config.LockRelease { return c.LockRelease })
-	config.Follow(ctx, steps, func(ctx context.Context, steps []config.LockRelease) { fc.releaseLocks(ctx, steps, prepare) })
+// RunLockRelease releases the locks of dead hosts whenever this agent is the master. After a change of the
+// settings it begins again, as a new master does.
+func (fc *Fencer) RunLockRelease(ctx context.Context) {
+	config.Follow(ctx, config.Select(fc.d.Config, fc.releaseSettings), fc.releaseLocks)
 }
 
-func (fc *Fencer) releaseLocks(ctx context.Context, configured []config.LockRelease, prepare LockRelease) {
-	var steps []string
-	for _, s := range configured {
-		steps = append(steps, s.Name)
+// releaseSettings leaves out what this host has no means for.
+func (fc *Fencer) releaseSettings(c *config.Config) lockrelease.Settings {
+	settings := lockrelease.SettingsOf(c)
+	if settings.NFS = settings.NFS && fc.d.NFS != nil; fc.d.Step == nil {
+		settings.Steps = nil
 	}
-	for len(steps) > 0 && ctx.Err() == nil {
+	return settings
+}
+
+// AwaitingRelease returns the VMs whose start would meet a lock that is about to be released.
+func (fc *Fencer) AwaitingRelease(now time.Time, s *ledger.State) map[haven.VMID]bool {
+	tried, _ := fc.tried.Load().(map[lockrelease.Job]bool)
+	return fc.releaseSettings(fc.d.Config.Current()).Awaiting(now, s, tried)
+}
+
+func (fc *Fencer) releaseLocks(ctx context.Context, settings lockrelease.Settings) {
+	for (settings.NFS || len(settings.Steps) > 0) && ctx.Err() == nil {
 		if term := fc.d.Consensus.Leading(); term != nil {
 			r := &lockReleaser{
-				fc: fc, term: term, prepare: prepare, machine: lockrelease.New(steps),
+				fc: fc, term: term, machine: lockrelease.New(settings),
 				cancels: map[lockrelease.Job]context.CancelFunc{}, results: make(chan lockrelease.Result, lockrelease.MaxRunning),
 			}
 			r.run(ctx)
@@ -100,6 +105,10 @@ func (r *lockReleaser) step(ctx context.Context, results []lockrelease.Result) (
 	in := lockrelease.Input{Results: results, Hosts: r.observeDue(now)}
 	var out lockrelease.Output
 	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { out = r.machine.Step(now, s, in) })
+	r.fc.tried.Store(out.Tried)
+	if len(results)+len(out.Reports) > 0 {
+		r.fc.d.Detector.Wake() // Starts may be waiting.
+	}
 	for _, job := range out.Cancel {
 		r.cancels[job]()
 	}
@@ -175,27 +184,38 @@ func (fc *Fencer) observeDead(now time.Time, host haven.HostID, boot haven.BootI
 // release runs one step once. The checks that take time come first, so that the
 // ledger and the heartbeats are checked last, right before the command starts.
 func (r *lockReleaser) release(ctx context.Context, job lockrelease.Job) (string, error) {
+	if job.Owner != "" {
+		return r.releaseNFS(ctx, job)
+	}
 	cfg := r.fc.d.Config.Current()
 	i := slices.IndexFunc(cfg.LockRelease, func(s config.LockRelease) bool { return s.Name == job.Step })
 	if h, listed := cfg.Host(job.Host); i < 0 || !listed || h.Role == haven.RoleWitness {
 		return "", fmt.Errorf("the configuration of %s has no such step for %s", r.fc.d.Host, job.Host)
 	}
-	command, err := r.prepare(cfg, cfg.LockRelease[i], job.Host)
+	command, err := r.fc.d.Step(cfg, cfg.LockRelease[i], job.Host)
 	if err != nil {
 		return "", err
 	}
 	if err := r.fc.checkSilent(ctx, job.Host); err != nil {
 		return "", err
 	}
+	if err := r.lastCheck(ctx, job); err != nil {
+		return "", err
+	}
+	return r.fc.whileSilent(ctx, job.Host, command)
+}
+
+// lastCheck verifies leadership, and then checks the ledger and the heartbeats once more.
+func (r *lockReleaser) lastCheck(ctx context.Context, job lockrelease.Job) error {
 	verifyCtx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
 	defer cancel()
 	if err := r.fc.d.Consensus.VerifyLeadership(verifyCtx, r.term); err != nil {
-		return "", fmt.Errorf("verify leadership: %w", err)
+		return fmt.Errorf("verify leadership: %w", err)
 	}
 	if why := r.objection(job); why != "" {
-		return "", fmt.Errorf("not started: %s", why)
+		return fmt.Errorf("not started: %s", why)
 	}
-	return r.fc.whileSilent(ctx, job.Host, command)
+	return nil
 }
 
 func (r *lockReleaser) objection(job lockrelease.Job) string {

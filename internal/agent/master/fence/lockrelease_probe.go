@@ -17,17 +17,28 @@ import (
 // silenceProbe is how long a dead host is given to answer. Every release waits for it.
 const silenceProbe = 300 * time.Millisecond
 
-// checkSilent returns lockrelease.ErrAlive if anything answers at one of a host's
-// addresses. That finds a host that booted without Haven, and a storage address
+// checkSilent returns lockrelease.ErrAlive if anything answers at one of a host's addresses.
+func (fc *Fencer) checkSilent(ctx context.Context, host haven.HostID) error {
+	alive, err := fc.findAlive(ctx, host)
+	if alive != "" {
+		return aliveAt(alive)
+	}
+	return err
+}
+
+func aliveAt(address string) error { return fmt.Errorf("%w, at %s", lockrelease.ErrAlive, address) }
+
+// findAlive returns one of a host's addresses, or of the further ones, at which something
+// answers. That finds a host that booted without Haven, and a storage address
 // that belongs to another machine. The master may have no route to the storage
 // network, so only the management address must be known to be silent.
-func (fc *Fencer) checkSilent(ctx context.Context, host haven.HostID) error {
-	ctx, cancel := context.WithTimeout(ctx, silenceProbe)
+func (fc *Fencer) findAlive(parent context.Context, host haven.HostID, further ...netip.Addr) (string, error) {
+	ctx, cancel := context.WithTimeout(parent, silenceProbe)
 	defer cancel()
 	conf := fc.d.Config.Current().Hosts[host]
 	addrs := []netip.Addr{conf.Address}
-	for _, addr := range conf.StorageAddrs() {
-		if !slices.Contains(addrs, addr) {
+	for _, addr := range slices.Concat(conf.StorageAddrs(), further) {
+		if addr.IsValid() && !slices.Contains(addrs, addr) {
 			addrs = append(addrs, addr)
 		}
 	}
@@ -44,13 +55,13 @@ func (fc *Fencer) checkSilent(ctx context.Context, host haven.HostID) error {
 	probes.Wait()
 	for i, addr := range addrs {
 		if connects[i] == haven.Yes || pings[i] == haven.Yes {
-			return fmt.Errorf("%w, at %s", lockrelease.ErrAlive, addr)
+			return addr.String(), nil
 		}
 	}
 	if connects[0] != haven.No {
-		return fmt.Errorf("could not check that the host is silent: %s", details[0])
+		return "", fmt.Errorf("could not check that the host is silent: %s", details[0])
 	}
-	return nil
+	return "", parent.Err() // A probe that was cut short shows nothing.
 }
 
 // whileSilent runs a command and stops it if the host starts to answer meanwhile.

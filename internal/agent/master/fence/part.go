@@ -5,12 +5,14 @@ package fence
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/power"
@@ -28,6 +30,9 @@ type Deps struct {
 	Echo detect.Echo
 	Host haven.HostID
 	Log  *slog.Logger
+	// for the two kinds of lock release; either may be nil
+	NFS  *lockcheck.NFS
+	Step lockcheck.StepCommand
 
 	Evidence *evidence.Store
 	Executor *vmrestart.Executor
@@ -51,7 +56,8 @@ type Deps struct {
 type Fencer struct {
 	d *Deps
 
-	sent *sentPills
+	sent  *sentPills
+	tried atomic.Value // the latest lockrelease.Output.Tried
 }
 
 // New returns the part without starting it. It does no I/O.

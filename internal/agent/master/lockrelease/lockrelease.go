@@ -1,7 +1,7 @@
-// Package lockrelease decides when the master runs the configured steps that
-// release a dead host's locks on shared storage. It does no I/O.
+// Package lockrelease decides when the master releases a dead host's locks on shared
+// storage (P11), with the built-in NFSv4 release or a configured step. It does no I/O.
 //
-// A storage server knows a client by its address, not by its boot. A proof of
+// A storage server knows a client by its name or address, not by its boot. A proof of
 // death covers one boot only, so the proof is necessary but not sufficient: no
 // step runs while anything suggests that the host is running, in the proved
 // boot or in a later one.
@@ -36,12 +36,9 @@ const (
 // the host answered on the network. The step is not tried again.
 var ErrAlive = errors.New("the host answers on the network")
 
-// Job identifies one step for one incident.
-type Job struct {
-	Incident haven.IncidentID
-	Host     haven.HostID
-	Step     string
-}
+// ErrReconnected is the result of a built-in release that the server refused halfway. The host may be
+// running although it does not answer, so the release is not tried again.
+var ErrReconnected = errors.New("the host has contacted the NFS server meanwhile, or the server has restarted; either ends the old locks")
 
 // Result is the outcome of one run.
 type Result struct {
@@ -73,12 +70,14 @@ type Output struct {
 	// Busy is true while some job is unfinished. Step must then be called
 	// regularly, and not only when the ledger changes.
 	Busy bool
+	// Tried are the jobs that no start should wait for any longer.
+	Tried map[Job]bool
 }
 
 // Machine tracks the jobs of one master term.
 type Machine struct {
-	steps []string
-	jobs  map[Job]*progress
+	settings Settings
+	jobs     map[Job]*progress
 }
 
 type progress struct {
@@ -92,25 +91,24 @@ type progress struct {
 	finished  bool
 }
 
-// New returns a machine for the named steps.
-func New(steps []string) *Machine {
-	return &Machine{steps: steps, jobs: map[Job]*progress{}}
+// New returns a machine without any progress.
+func New(settings Settings) *Machine {
+	return &Machine{settings: settings, jobs: map[Job]*progress{}}
 }
 
 // Step takes in the results of runs and decides what to start and to cancel.
 // The state must be the committed ledger.
 func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
-	var out Output
+	out := Output{Tried: map[Job]bool{}}
 	for _, r := range in.Results {
 		m.finish(now, r, &out)
 	}
 	due := map[Job]bool{}
 	for _, incident := range Due(now, s) {
 		objection := Check(now, s, incident, in.Hosts[incident.Host])
-		for _, step := range m.steps {
-			job := Job{Incident: incident.ID, Host: incident.Host, Step: step}
-			due[job] = true
-			m.advance(now, job, objection, &out)
+		for _, c := range m.settings.coverages(now, s, incident) {
+			due[c.Job] = true
+			m.advance(now, c.Job, objection, &out)
 		}
 	}
 	for job, p := range m.jobs {
@@ -123,6 +121,7 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 			continue
 		}
 		out.Busy = out.Busy || !p.finished
+		out.Tried[job] = p.finished || p.attempts > 0
 	}
 	return out
 }
@@ -175,6 +174,9 @@ func (m *Machine) finish(now time.Time, r Result, out *Output) {
 	case errors.Is(r.Err, ErrAlive):
 		p.finished = true
 		out.report(r.Job, "alive", "lock release %s was abandoned: %v", r.Step, r.Err)
+	case errors.Is(r.Err, ErrReconnected):
+		p.finished = true
+		out.report(r.Job, "", "lock release %s was abandoned: %v", r.Step, r.Err)
 	case p.attempts >= MaxAttempts:
 		p.finished = true
 		out.report(r.Job, "gave-up", "lock release %s failed %d times and is not tried again: %v", r.Step, p.attempts, r.Err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master/lockrelease"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -23,9 +24,17 @@ type bench struct {
 	job  lockrelease.Job
 }
 
+func withSteps(names ...string) *lockrelease.Machine {
+	var settings lockrelease.Settings
+	for _, name := range names {
+		settings.Steps = append(settings.Steps, config.LockRelease{Name: name, Paths: []string{"/srv"}})
+	}
+	return lockrelease.New(settings)
+}
+
 func newBench(t *testing.T) *bench {
 	b := &bench{
-		t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), s: ledger.New("test"), m: lockrelease.New([]string{"nfs1"}),
+		t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), s: ledger.New("test"), m: withSteps("nfs1"),
 		seen: lockrelease.Observation{Dead: true, Boots: []haven.BootID{"b1", ""}}, job: lockrelease.Job{Incident: "i1", Host: "h2", Step: "nfs1"},
 	}
 	b.apply(ledger.Found{Cluster: "test", Generation: 1})
@@ -229,10 +238,10 @@ func TestNewMasterRepeatsOpenIncidentsOnly(t *testing.T) {
 	b := newBench(t)
 	b.prove(haven.ProofPowerOff)
 	b.expect(b.step(0), "start")
-	b.m = lockrelease.New([]string{"nfs1"})
+	b.m = withSteps("nfs1")
 	b.expect(b.step(time.Hour), "start")
 	b.apply(ledger.CloseIncident{ID: "i1", Entry: ledger.Entry{At: b.now}})
-	b.m = lockrelease.New([]string{"nfs1"})
+	b.m = withSteps("nfs1")
 	b.expect(b.step(time.Hour))
 }
 
@@ -242,7 +251,7 @@ func TestRunningIsLimited(t *testing.T) {
 	for i := range lockrelease.MaxRunning + 1 {
 		steps = append(steps, fmt.Sprint("nfs", i))
 	}
-	b.m = lockrelease.New(steps)
+	b.m = withSteps(steps...)
 	b.prove(haven.ProofPowerOff)
 	b.expect(b.step(0), slices.Repeat([]string{"start"}, lockrelease.MaxRunning)...)
 	b.expect(b.step(0, b.result(nil)), "start", ":succeeded")

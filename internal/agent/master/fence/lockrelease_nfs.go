@@ -1,0 +1,148 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master/lockrelease"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/sys/nfs4"
+)
+
+const (
+	// maxSenders limits how many hosts try to reach the server in one run.
+	maxSenders = 3
+	// nfsTimeout bounds one half of a release.
+	nfsTimeout = 5 * time.Second
+)
+
+// releaseNFS tells an NFS server that a dead client has rebooted, which ends its locks.
+//
+// The checks stand between the two halves (P11). A host that mounted before the first half is running,
+// and fails the checks. One that was silent after it cannot hold a lock within nfs4.TicketLifetime.
+func (r *lockReleaser) releaseNFS(ctx context.Context, job lockrelease.Job) (string, error) {
+	q := peer.NFSRelease{Host: job.Host, Server: job.Step, Owner: job.Owner}
+	var (
+		sender haven.HostID
+		answer peer.NFSReleaseAnswer
+		err    error
+	)
+	for _, sender = range r.fc.senders(job) {
+		if answer, err = r.fc.sendRelease(ctx, sender, q); err == nil || errors.Is(err, lockrelease.ErrAlive) {
+			break
+		}
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case answer.Ticket == nil:
+		return fmt.Sprintf("the NFS server has no client %q any more", job.Owner), nil
+	}
+	if err := r.lastCheck(ctx, job); err != nil {
+		return "", err
+	}
+	q.Ticket = answer.Ticket
+	if _, err := r.fc.sendRelease(ctx, sender, q); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("the NFS server dropped the locks of client %q at the request of %s", job.Owner, sender), nil
+}
+
+// senders returns the hosts through which to reach the server, in the order in which to try them. The
+// master may be a witness without a route to the storage.
+func (fc *Fencer) senders(job lockrelease.Job) []haven.HostID {
+	var tested []haven.HostID
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { tested = lockrelease.Senders(s, job.Host, job.Step) })
+	reporting := fc.d.Evidence.Reporting(time.Now().Add(-fc.d.Hosts.ConnectedFor()))
+	var others, unheard []haven.HostID // A new master has not heard from anybody yet.
+	for _, id := range tested {
+		switch {
+		case id == fc.d.Host:
+		case slices.Contains(reporting, id):
+			others = append(others, id)
+		default:
+			unheard = append(unheard, id)
+		}
+	}
+	others = append(others, unheard...)
+	others = others[:min(len(others), maxSenders-1)]
+	if slices.Contains(tested, fc.d.Host) {
+		return slices.Insert(others, 0, fc.d.Host)
+	}
+	return append(others, fc.d.Host)
+}
+
+func (fc *Fencer) sendRelease(ctx context.Context, sender haven.HostID, q peer.NFSRelease) (peer.NFSReleaseAnswer, error) {
+	ctx, cancel := context.WithTimeout(ctx, nfsTimeout+time.Second)
+	defer cancel()
+	a, err := fc.d.Peers.ReleaseNFS.Call(ctx, sender, q)
+	switch {
+	case err != nil:
+		err = fmt.Errorf("ask %s: %w", sender, err)
+	case a.Alive != "":
+		err = aliveAt(a.Alive)
+	case a.Stale:
+		err = lockrelease.ErrReconnected
+	case a.Failure != "":
+		err = fmt.Errorf("on %s: %s", sender, a.Failure)
+	}
+	return a, err
+}
+
+// ServeReleaseNFS sends one half of a release for the master. The client must be in this host's own ledger.
+func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer.NFSRelease) (a peer.NFSReleaseAnswer, err error) {
+	var mount ledger.NFSMount
+	dead := false
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, m := range lockrelease.Releasable(s, q.Host) {
+			if m.Server == q.Server && m.Owner == q.Owner {
+				mount, dead = m, s.Hosts[q.Host].ProvedDead()
+			}
+		}
+	})
+	server, err := netip.ParseAddrPort(mount.Server)
+	switch master, _ := fc.d.Consensus.Master(); {
+	case from != master:
+		return a, api.Refused("%s is not the master", from)
+	case err != nil || fc.d.NFS == nil:
+		return a, api.Refused("%s has no verified NFS client at %s", q.Host, q.Server)
+	case q.Host == fc.d.Host || q.Ticket != nil && !dead: // The proof may not have arrived here by the first half.
+		return a, api.Refused("%s is not proved dead", q.Host)
+	}
+	client := nfs4.Client{Server: server, Minor: mount.Minor, Owner: mount.Owner}
+	if q.Ticket == nil {
+		address, _ := netip.ParseAddr(mount.Address) // It may be unknown.
+		a, err = fc.prepareRelease(ctx, q.Host, client, address)
+	} else {
+		ctx, cancel := context.WithTimeout(ctx, nfsTimeout)
+		defer cancel()
+		err = fc.d.NFS.Confirm(ctx, client, *q.Ticket)
+	}
+	if err != nil && !errors.Is(err, nfs4.ErrUnknownClient) {
+		expired := q.Ticket != nil && time.Since(q.Ticket.Issued) >= nfs4.TicketLifetime // The master may begin again.
+		a = peer.NFSReleaseAnswer{Stale: errors.Is(err, nfs4.ErrStale) && !expired, Failure: err.Error()}
+	}
+	return a, nil
+}
+
+// prepareRelease gets a ticket, and then checks that the host is silent. The sender does that, and not the
+// master, because it is on the storage network.
+func (fc *Fencer) prepareRelease(ctx context.Context, host haven.HostID, client nfs4.Client, address netip.Addr) (peer.NFSReleaseAnswer, error) {
+	callCtx, cancel := context.WithTimeout(ctx, nfsTimeout)
+	defer cancel()
+	ticket, err := fc.d.NFS.Prepare(callCtx, client)
+	if err != nil {
+		return peer.NFSReleaseAnswer{}, err
+	}
+	if alive, err := fc.findAlive(ctx, host, address); err != nil || alive != "" {
+		return peer.NFSReleaseAnswer{Alive: alive}, err
+	}
+	return peer.NFSReleaseAnswer{Ticket: &ticket}, nil
+}

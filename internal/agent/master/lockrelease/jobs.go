@@ -1,0 +1,107 @@
+package lockrelease
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Settings say which releases are in use.
+type Settings struct {
+	Steps []config.LockRelease
+	NFS   bool // the built-in release
+}
+
+// SettingsOf reads them from the configuration.
+func SettingsOf(c *config.Config) Settings {
+	return Settings{Steps: c.LockRelease, NFS: c.Restart.ReleaseNFSLocks}
+}
+
+// Job identifies one release for one incident.
+type Job struct {
+	Incident haven.IncidentID
+	Host     haven.HostID
+	// Step is the name of a lock_release step, or the server of a built-in release.
+	Step string
+	// Owner is the client identity for a built-in release, and otherwise empty.
+	Owner string
+}
+
+// coverage is a job and one path below which it releases locks.
+type coverage struct {
+	Job
+	path string
+}
+
+// coverages returns the jobs of an incident that Due returned, once for each of their paths.
+func (c Settings) coverages(now time.Time, s *ledger.State, in *ledger.Incident) (all []coverage) {
+	// Later the host may have been switched on by hand, and its lease is running out anyway.
+	if c.NFS && now.Sub(in.Proof.At) <= BootWindow {
+		for _, m := range Releasable(s, in.Host) {
+			all = append(all, coverage{Job{Incident: in.ID, Host: in.Host, Step: m.Server, Owner: m.Owner}, m.Point})
+		}
+	}
+	for _, step := range c.Steps {
+		for _, path := range step.Paths {
+			all = append(all, coverage{Job{Incident: in.ID, Host: in.Host, Step: step.Name}, path})
+		}
+	}
+	return all
+}
+
+// Awaiting returns the VMs whose start would meet a lock that is about to be released. tried is from
+// the latest Output.
+func (c Settings) Awaiting(now time.Time, s *ledger.State, tried map[Job]bool) map[haven.VMID]bool {
+	awaiting := map[haven.VMID]bool{}
+	for _, in := range Due(now, s) {
+		all := c.coverages(now, s, in)
+		for _, id := range in.VMs {
+			if vm := s.VMs[id]; vm != nil && slices.ContainsFunc(vm.Facts.Needs.Disks, func(disk string) bool { return awaits(disk, all, tried) }) {
+				awaiting[id] = true
+			}
+		}
+	}
+	return awaiting
+}
+
+func awaits(disk string, all []coverage, tried map[Job]bool) bool {
+	covering := slices.DeleteFunc(slices.Clone(all), func(c coverage) bool { return !strings.HasPrefix(disk+"/", c.path+"/") })
+	if len(covering) == 0 && !strings.HasPrefix(disk, "/dev/") {
+		covering = all // A symbolic link may lead to any of them.
+	}
+	return slices.ContainsFunc(covering, func(c coverage) bool { return !tried[c.Job] })
+}
+
+// Releasable returns a host's NFS mounts whose identity was verified in its registered boot, and is no
+// other host's (P11). A later test may have failed: a host often loses its storage before it dies.
+func Releasable(s *ledger.State, host haven.HostID) []ledger.NFSMount {
+	return slices.DeleteFunc(slices.Clone(s.Hosts[host].CurrentLockTests().Mounts), func(m ledger.NFSMount) bool {
+		return m.Owner == "" || sharedWith(s, host, m.Owner) != ""
+	})
+}
+
+// sharedWith returns another host that may use an identity. Results from earlier boots count, because
+// a host mounts before it reports.
+func sharedWith(s *ledger.State, host haven.HostID, owner string) haven.HostID {
+	for _, id := range s.HostIDs() {
+		if id != host && slices.Contains(s.Hosts[id].LockTests.Owners, owner) {
+			return id
+		}
+	}
+	return ""
+}
+
+// Senders returns the hosts, other than the failed one, whose latest test of an NFS server passed.
+func Senders(s *ledger.State, failed haven.HostID, server string) (ids []haven.HostID) {
+	reaches := func(m ledger.NFSMount) bool { return m.Server == server && m.Problem == "" }
+	for _, id := range s.HostIDs() {
+		if h := s.Hosts[id]; id != failed && !h.Over() && slices.ContainsFunc(h.CurrentLockTests().Mounts, reaches) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}

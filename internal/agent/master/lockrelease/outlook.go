@@ -1,0 +1,77 @@
+package lockrelease
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Outlook says whether a release can be counted on.
+type Outlook struct {
+	// Verified is set if it can, and Failed if it is known not to work.
+	Verified, Failed bool
+	// Why and Advice are for a release that is not verified. Advice may be empty.
+	Why, Advice string
+}
+
+func untested(s *ledger.State) Outlook {
+	if s.Level < ledger.LockTestsLevel {
+		return Outlook{Why: "some hosts run an older version", Advice: "Finish the upgrade."}
+	}
+	return Outlook{Why: "it has not been tested yet", Advice: "Ask again in a few seconds."}
+}
+
+// NFSOutlook says whether the built-in release would end a host's locks on one of its NFS mounts.
+func (c Settings) NFSOutlook(s *ledger.State, host haven.HostID, point string) Outlook {
+	if !c.NFS {
+		return Outlook{Why: "restart.release_nfs_locks is off", Advice: "Set restart.release_nfs_locks to true."}
+	}
+	mounts := s.Hosts[host].CurrentLockTests().Mounts
+	i := slices.IndexFunc(mounts, func(m ledger.NFSMount) bool { return m.Point == point })
+	if i < 0 {
+		return untested(s)
+	}
+	m := mounts[i]
+	switch other := sharedWith(s, host, m.Owner); {
+	case other != "":
+		return Outlook{
+			Failed: true, Why: fmt.Sprintf("%s and %s have the same NFS client identity, %q, and can break each other's locks", min(host, other), max(host, other), m.Owner),
+			Advice: "Give one of them another host name, and reboot it.",
+		}
+	case m.Problem != "":
+		return Outlook{Failed: true, Why: m.Problem}
+	case len(Senders(s, host, m.Server)) == 0:
+		return Outlook{
+			Why:    "no other host has passed the test with the server at " + m.Server,
+			Advice: "Mount the storage from the same server address on all hosts.",
+		}
+	}
+	return Outlook{Verified: true}
+}
+
+// StepOutlook says whether a lock_release step would end a host's locks. A failed test on any host
+// counts, because that host may be the master by then.
+func (c Settings) StepOutlook(s *ledger.State, host haven.HostID, step string) Outlook {
+	passed := false
+	for _, id := range s.HostIDs() {
+		for _, t := range s.Hosts[id].CurrentLockTests().Steps {
+			if t.Name == step && t.Problem != "" && !s.Hosts[id].Over() {
+				return Outlook{
+					Failed: true, Why: fmt.Sprintf("its test failed on %s: %s", id, t.Problem),
+					Advice: "Repair the step (docs/nfs-server.md). Haven repeats the test within a minute.",
+				}
+			}
+			passed = passed || id == host && t.Name == step && t.Passed
+		}
+	}
+	switch {
+	case slices.ContainsFunc(c.Steps, func(r config.LockRelease) bool { return r.Name == step && len(r.TestCommand) == 0 }):
+		return Outlook{Why: "it has no test_command", Advice: "Add a test_command to the step (docs/nfs-server.md)."}
+	case !passed:
+		return untested(s)
+	}
+	return Outlook{Verified: true}
+}

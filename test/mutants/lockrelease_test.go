@@ -1,0 +1,49 @@
+package mutants
+
+// lockReleaseMutants are the mistakes that release the locks of a running machine.
+func lockReleaseMutants() []mutant {
+	const (
+		sim, spares = "internal/testkit/sim", "^TestNFSReleaseSparesRunningHosts$"
+		decide      = "internal/agent/master/lockrelease"
+		send        = "internal/agent/master/fence/lockrelease_nfs.go"
+		check       = "internal/agent/lockcheck"
+	)
+	return []mutant{
+		{
+			name: "lock release: a host that answers is released", promise: "P11", file: send,
+			old: `err != nil || alive != ""`, new: "err != nil", tests: sim, only: spares,
+		},
+		{
+			name: "lock release: the mount's own address is not probed", promise: "P11", file: send,
+			old: "findAlive(ctx, host, address)", new: "findAlive(ctx, host)", tests: sim, only: spares,
+		},
+		{
+			name: "lock release: a ticket outlasts a boot", promise: "P11", file: "internal/sys/nfs4/nfs4.go",
+			old: "TicketLifetime = 3 * time.Second", new: "TicketLifetime = time.Minute", tests: sim, only: spares,
+		},
+		{
+			name: "lock release: a shared identity is released", promise: "P11", file: decide + "/jobs.go",
+			old: ` || sharedWith(s, host, m.Owner) != ""`, new: "", tests: sim, only: spares,
+		},
+		{
+			name: "lock release: an identity of an earlier boot counts", promise: "P11", file: "internal/ledger/locktests.go",
+			old: " || h.LockTests.Boot != h.Boot", new: "", tests: decide, only: "TestWhichClientsAreReleased",
+		},
+		{
+			name: "lock release: it runs long after the proof", promise: "P11", file: decide + "/jobs.go",
+			old: " && now.Sub(in.Proof.At) <= BootWindow", new: "", tests: decide, only: "TestBuiltInReleaseEnds",
+		},
+		{
+			name: "lock release: a storage cut counts as death", promise: "P11", file: decide + "/check.go",
+			old: "case haven.ProofPowerOff, ", new: "case haven.ProofDevice, haven.ProofPowerOff, ", tests: decide, only: "TestNeverForAHostThatMayRun",
+		},
+		{
+			name: "lock release: one of two known identities is guessed", promise: "P11", file: check + "/nfs.go",
+			old: "case 1:", new: "case 1, 2:", tests: check, only: "TestIdentityThroughOneBoot",
+		},
+		{
+			name: "lock release: a step's test runs its command", promise: "P11", file: check + "/steps.go",
+			old: "step.Command = step.TestCommand", new: "", tests: check, only: "TestStepsRunOnlyTheirTests",
+		},
+	}
+}
