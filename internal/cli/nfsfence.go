@@ -118,7 +118,7 @@ func (a *app) runNFSFence(ctx context.Context, q nfsFenceRequest) error {
 	} else if err != nil {
 		return err
 	}
-	status, err := server.Status(q.addrs)
+	status, err := server.Status(ctx, q.addrs)
 	if err != nil {
 		return err
 	}

@@ -85,7 +85,7 @@ func (s Server) Deny(ctx context.Context, addrs []netip.Addr) ([]Client, error) 
 			return clients, err
 		}
 	}
-	status, err := s.Status(addrs)
+	status, err := s.Status(ctx, addrs)
 	if err == nil && status.Access != Denied {
 		err = fmt.Errorf("the denial did not take effect: %s", status.Reason)
 	}
@@ -137,7 +137,7 @@ func (s Server) plan(addrs []netip.Addr) ([]denial, error) {
 }
 
 // Status reports a host's access. For a host that is not denied, it fails if Deny would be refused.
-func (s Server) Status(addrs []netip.Addr) (Status, error) {
+func (s Server) Status(ctx context.Context, addrs []netip.Addr) (Status, error) {
 	if err := s.present(); err != nil {
 		return Status{}, err
 	}
@@ -154,7 +154,7 @@ func (s Server) Status(addrs []netip.Addr) (Status, error) {
 	}
 	switch {
 	case status.Denial == "":
-		return s.admittedStatus(addrs)
+		return s.admittedStatus(ctx, addrs)
 	case status.Reason != "":
 		status.Access = Partial
 	default:
@@ -163,8 +163,12 @@ func (s Server) Status(addrs []netip.Addr) (Status, error) {
 	return status, nil
 }
 
-func (s Server) admittedStatus(addrs []netip.Addr) (Status, error) {
-	if _, err := s.findWorkers(); err != nil {
+func (s Server) admittedStatus(ctx context.Context, addrs []netip.Addr) (Status, error) {
+	w, err := s.findWorkers()
+	if err == nil {
+		err = w.tryDrain(ctx)
+	}
+	if err != nil {
 		return Status{}, err
 	}
 	if err := s.checkExportsDir(); err != nil {

@@ -59,7 +59,8 @@ func denyServer(t *testing.T) (s Server, put func(name, text string)) {
 	s = testServer(t, files)
 	root := filepath.Dir(s.Proc)
 	put = func(name, text string) {
-		if err := os.WriteFile(filepath.Join(root, name), []byte(text), 0o644); err != nil {
+		path := filepath.Join(root, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -77,7 +78,7 @@ func denyServer(t *testing.T) (s Server, put func(name, text string)) {
 
 func wantAccess(t *testing.T, s Server, want Access) Status {
 	t.Helper()
-	got, err := s.Status(addrs("10.0.0.2"))
+	got, err := s.Status(t.Context(), addrs("10.0.0.2"))
 	if got.Access != want || err != nil {
 		t.Fatalf("got %+v, %v; want %s", got, err, want)
 	}
@@ -128,11 +129,14 @@ func TestDenialIsVerified(t *testing.T) {
 }
 
 func TestDenyWaitsForWorkers(t *testing.T) {
-	for file, busy := range map[string]string{
-		"proc/7/stack": "[<0>] nfsd3_proc_write+0x1/0x2 [nfsd]\n",
-		"proc/7/stat":  "7 (nfsd) R 2 0",
-		"proc/8/stack": "[<0>] do_sys_poll+0x1/0x2\n",
+	const writing = "[<0>] nfsd3_proc_write+0x1/0x2 [nfsd]\n[<0>] nfsd_dispatch+0x1/0x2 [nfsd]\n[<0>] svc_process+0x1/0x2 [sunrpc]\n"
+	for _, tt := range [][2]string{
+		{"proc/7/stack", writing},             // Linux 6.1
+		{"proc/7/stack", writing + idleStack}, // Linux 6.12
+		{"proc/7/stat", "7 (nfsd) R 2 0"},
+		{"proc/8/stack", "[<0>] do_sys_poll+0x1/0x2\n"},
 	} {
+		file, busy := tt[0], tt[1]
 		synctest.Test(t, func(t *testing.T) {
 			s, put := denyServer(t)
 			put(file, busy)
@@ -146,6 +150,33 @@ func TestDenyWaitsForWorkers(t *testing.T) {
 	}
 }
 
+func TestMountdWithSeveralThreads(t *testing.T) {
+	for name, tt := range map[string]struct {
+		children []string // where each child of the first rpc.mountd sleeps
+		works    bool
+	}{
+		"idle workers":  {[]string{"do_select", "do_select"}, true},
+		"a busy worker": {[]string{"do_select", "do_sys_poll"}, false},
+		"a callout":     {[]string{"do_select"}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, put := denyServer(t)
+			put("proc/8/stack", "[<0>] do_wait+0x1/0x2\n")
+			for i, function := range tt.children {
+				put(fmt.Sprintf("proc/9%d/stat", i), fmt.Sprintf("9%d (rpc.mountd) S 8 8", i))
+				put(fmt.Sprintf("proc/9%d/stack", i), "[<0>] "+function+"+0x1/0x2\n")
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), trialTimeout+20*time.Millisecond)
+			defer cancel()
+			_, statusErr := s.Status(ctx, addrs("10.0.0.2"))
+			_, denyErr := s.Deny(ctx, addrs("10.0.0.2"))
+			if (statusErr == nil) != tt.works || (denyErr == nil) != tt.works {
+				t.Errorf("%s: status: %v; deny: %v", name, statusErr, denyErr)
+			}
+		})
+	}
+}
+
 func TestDenyRefusesWithoutChanges(t *testing.T) {
 	for want, change := range map[string]func(*Server, func(name, text string)){
 		"would prove nothing": func(_ *Server, put func(name, text string)) { put("etab", "/a\t10.0.1.0/24(rw)\n") },
@@ -155,7 +186,7 @@ func TestDenyRefusesWithoutChanges(t *testing.T) {
 		s, put := denyServer(t)
 		change(&s, put)
 		_, err := s.Deny(t.Context(), addrs("10.0.0.2"))
-		_, statusErr := s.Status(addrs("10.0.0.2"))
+		_, statusErr := s.Status(t.Context(), addrs("10.0.0.2"))
 		left, _ := filepath.Glob(s.ExportsDir + "/*.exports")
 		if strings.Count(fmt.Sprint(err, statusErr), want) != 2 || len(left) > 0 {
 			t.Errorf("%s: deny %v, status %v, files %v", want, err, statusErr, left)

@@ -18,7 +18,11 @@ import (
 // table. The kernel has no call that waits for those, so this file watches the
 // kernel stacks of the workers until each has been seen between two requests.
 
-const pollInterval = 2 * time.Millisecond
+const (
+	pollInterval = 2 * time.Millisecond
+	// trialTimeout is how long a status command waits to see rpc.mountd idle.
+	trialTimeout = 3 * time.Second
+)
 
 // workers are the /proc directories of the processes that serve NFS.
 type workers struct{ nfsd, mountd []string }
@@ -29,6 +33,7 @@ func (s Server) findWorkers() (workers, error) {
 		return workers{}, fmt.Errorf("list processes: %w", err)
 	}
 	var w workers
+	children := map[string]int{} // rpc.mountd processes, by the PID of their parent
 	for _, e := range entries {
 		if _, err := strconv.Atoi(e.Name()); err != nil {
 			continue
@@ -43,8 +48,12 @@ func (s Server) findWorkers() (workers, error) {
 			w.nfsd = append(w.nfsd, dir)
 		case (name == "rpc.mountd" || name == "nfsv4.exportd") && ownProcess(dir):
 			w.mountd = append(w.mountd, dir)
+			children[parent]++
 		}
 	}
+	// With several "threads", the first rpc.mountd forks the workers and only waits for them
+	// to exit. A single child proves nothing: a worker forks one for a callout during a request.
+	w.mountd = slices.DeleteFunc(w.mountd, func(dir string) bool { return children[filepath.Base(dir)] > 1 })
 	if len(w.nfsd) == 0 || len(w.mountd) == 0 {
 		return w, errors.New("nfsd or rpc.mountd is not running, or is not visible from this container; start nfs-server.service")
 	}
@@ -72,14 +81,30 @@ func parseStat(stat string) (name, state, parent string) {
 	return "", "", ""
 }
 
-// awaitIdle waits until each process has been seen asleep in one of the kernel
-// functions, or has ended.
-func awaitIdle(ctx context.Context, dirs []string, functions ...string) error {
+// stack is the text of /proc/PID/stack.
+type stack string
+
+// in reports whether the stack has one of the functions, or a copy that the compiler made of one.
+func (s stack) in(functions ...string) bool {
+	return slices.ContainsFunc(functions, func(f string) bool {
+		return strings.Contains(string(s), " "+f+"+") || strings.Contains(string(s), " "+f+".")
+	})
+}
+
+func mountdIdle(s stack) bool { return s.in("core_sys_select", "do_select", "do_epoll_wait") }
+
+// nfsdIdle cannot rely on svc_recv alone: newer kernels also process the request inside it.
+func nfsdIdle(s stack) bool {
+	return s.in("svc_recv") && !s.in("svc_process", "svc_process_common", "nfsd_dispatch")
+}
+
+// awaitIdle waits until each process has been seen asleep with an idle stack, or has ended.
+func awaitIdle(ctx context.Context, dirs []string, isIdle func(stack) bool) error {
 	dirs = slices.Clone(dirs)
 	return poll(ctx, func() (bool, error) {
 		var errs []error
 		dirs = slices.DeleteFunc(dirs, func(dir string) bool {
-			idle, err := asleepIn(dir, functions)
+			idle, err := asleepIn(dir, isIdle)
 			errs = append(errs, err)
 			return idle
 		})
@@ -87,25 +112,37 @@ func awaitIdle(ctx context.Context, dirs []string, functions ...string) error {
 	})
 }
 
-func asleepIn(dir string, functions []string) (bool, error) {
+func asleepIn(dir string, isIdle func(stack) bool) (bool, error) {
 	// The stack of a running task is not reliable.
 	stat, err := os.ReadFile(filepath.Join(dir, "stat"))
 	_, state, _ := parseStat(string(stat))
-	var stack []byte
+	var text []byte
 	if err == nil && state != "R" {
-		stack, err = os.ReadFile(filepath.Join(dir, "stack"))
+		text, err = os.ReadFile(filepath.Join(dir, "stack"))
 	}
 	if state == "Z" || exited(err) {
 		return true, nil
 	}
-	return slices.ContainsFunc(functions, func(f string) bool { return strings.Contains(string(stack), " "+f+"+") }), err
+	return isIdle(stack(text)), err
+}
+
+// tryDrain fails if a drain would get stuck at rpc.mountd. It changes nothing. It does not
+// wait for nfsd, whose threads are rightly busy for as long as the disk is slow.
+func (w workers) tryDrain(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
+	defer cancel()
+	err := awaitIdle(ctx, w.mountd, mountdIdle)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return errors.New("rpc.mountd does not become idle, so a denial could not finish; check name lookups on the server, or restart nfs-mountd.service")
+	}
+	return err
 }
 
 // drain returns when the kernel uses the current export table, and no request that
 // was checked against an older one is left, except in NFSv4.1 and later. Expiring
 // the client waits for those.
 func (s Server) drain(ctx context.Context, w workers, clients []Client) error {
-	if err := awaitIdle(ctx, w.mountd, "core_sys_select", "do_select", "do_epoll_wait"); err != nil {
+	if err := awaitIdle(ctx, w.mountd, mountdIdle); err != nil {
 		return fmt.Errorf("wait for rpc.mountd to finish its current request: %w", err)
 	}
 	for _, cache := range []string{"auth.unix.ip", "nfsd.fh", "nfsd.export"} {
@@ -113,14 +150,14 @@ func (s Server) drain(ctx context.Context, w workers, clients []Client) error {
 			return fmt.Errorf("flush the kernel's export cache: %w", err)
 		}
 	}
-	harmless := []string{"svc_recv"}
+	harmless := nfsdIdle
 	if !slices.ContainsFunc(clients, func(c Client) bool { return c.Version == 4 && c.minor != "1" && c.minor != "2" }) {
-		harmless = append(harmless, "nfsd4_proc_compound") // A busy server may never be idle.
+		harmless = func(s stack) bool { return nfsdIdle(s) || s.in("nfsd4_proc_compound") } // A busy server may never be idle.
 	}
 	// The list is read again because threads may have been added.
 	w, err := s.findWorkers()
 	if err == nil {
-		err = awaitIdle(ctx, w.nfsd, harmless...)
+		err = awaitIdle(ctx, w.nfsd, harmless)
 	}
 	if err != nil {
 		return fmt.Errorf("wait for nfsd to finish earlier requests (is the disk blocked?): %w", err)

@@ -13,7 +13,7 @@ func TestServerCannotKeepADenial(t *testing.T) {
 		s.TrueNASMarker = filepath.Join(filepath.Dir(s.Proc), "midclt")
 		wantAccess(t, s, Unseen)
 		put(file, "")
-		if _, err := s.Status(addrs("10.0.0.2")); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := s.Status(t.Context(), addrs("10.0.0.2")); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("status: got %v, want %q", err, want)
 		}
 		if _, err := s.Deny(t.Context(), addrs("10.0.0.2")); err == nil || !strings.Contains(err.Error(), want) {
