@@ -40,6 +40,12 @@ func (c *cluster) adopt(program string, level int) {
 
 	c.must(os.Remove(filepath.Join(c.dir, "bmc.password")))
 	for _, m := range c.machines {
+		c.until(string(m.name)+" has saved the settings", func() error {
+			_, err := os.Stat(m.path("data/settings.json"))
+			return err
+		})
+	}
+	for _, m := range c.machines {
 		m.stop()
 		c.write(string(m.name)+"/haven.yaml", []byte(localKeys(c.yaml(m))))
 	}

@@ -377,12 +377,14 @@ func (c *cluster) status() (st client.Status, err error) {
 // master returns the machine that leads.
 func (c *cluster) master() *machine {
 	c.t.Helper()
-	st, err := c.status()
-	c.must(err)
-	i := slices.IndexFunc(c.machines, func(m *machine) bool { return m.name == st.Master })
-	if i < 0 {
-		c.t.Fatalf("the master is %q", st.Master)
-	}
+	var i int
+	c.until("there is a master", func() error {
+		st, err := c.status()
+		if i = slices.IndexFunc(c.machines, func(m *machine) bool { return m.name == st.Master }); err == nil && i < 0 {
+			err = fmt.Errorf("the master is %q", st.Master)
+		}
+		return err
+	})
 	return c.machines[i]
 }
 

@@ -26,6 +26,7 @@ import (
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
@@ -308,12 +309,16 @@ func (h *Host) startHelper() error {
 	if err != nil {
 		return err
 	}
-	hb := h.c.config.Heartbeat
+	hb, uuid := h.c.config.Heartbeat, ""
+	if h.c.opts.UUID != nil {
+		uuid = h.c.opts.UUID(h.ID)
+	}
+	beat := storagebeat.Beat{Machine: storagebeat.MachineOf(uuid, service.StateID(h.c.DataDir(h.ID)))}
 	m, err := storagebeat.NewMonitor(storagebeat.MonitorConfig{
 		Store: "nfs1", Cluster: "demo", Self: h.ID, Writer: storagebeat.WriterHelper, Boot: boot, State: "helper",
 		Incarnation: haven.Incarnation(h.lives), Hosts: h.c.config.Hypervisors(), Interval: hb.Interval,
 		StaleAfter: hb.StaleAfter, Timeout: hb.IOTimeout, WriteOnly: true,
-	}, &gatedDevice{h, child}, func() storagebeat.Beat { return storagebeat.Beat{} }, h.c.opts.Log(h.ID))
+	}, &gatedDevice{h, child}, func() storagebeat.Beat { return beat }, h.c.opts.Log(h.ID))
 	if err != nil {
 		return errors.Join(err, child.Close())
 	}
