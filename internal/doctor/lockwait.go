@@ -39,8 +39,8 @@ type LockPlace struct {
 
 // ReleaseOutlook says whether a release can be counted on. The zero value stands for no test.
 type ReleaseOutlook struct {
-	Verified, Failed bool
-	Why, Advice      string
+	Verified, Failed, Shared bool
+	Why, Advice              string
 }
 
 func (o ReleaseOutlook) why() string {
@@ -59,10 +59,10 @@ func (p LockPlace) Wait(host haven.HostID) client.LockWait {
 	case isNFS(p.Mount) && p.BuiltIn.Verified:
 		cause = "Haven releases them through NFS, which is verified; if that fails, they stay " + duration(end, wait)
 		end, wait, advice = client.LockEndRelease, nfsReleaseTime, ""
-	case p.Step.Verified:
+	case p.Step.Verified && !p.BuiltIn.Shared:
 		cause = fmt.Sprintf("%s drops them and passed its test; if it fails, they stay %s", step, duration(end, wait))
 		end, wait, advice = client.LockEndRelease, releaseTime, ""
-	case p.Release != "":
+	case p.Release != "" && !p.BuiltIn.Shared:
 		cause += fmt.Sprintf("; Haven does not count on %s, because %s", step, p.Step.why())
 		advice, problem = cmp.Or(p.Step.Advice, "Start havend."), p.Step.Failed
 		if end == client.LockEndNever && !problem {

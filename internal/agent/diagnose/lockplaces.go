@@ -84,12 +84,13 @@ func (m *Machine) lockPlaces(ctx context.Context, cfg *config.Config, vms []lock
 	return places
 }
 
-// Holding returns the mount points on which VMs with these disks hold locks.
-func (m *Machine) Holding(ctx context.Context, disks []string) (points []string) {
+// Holding returns the mount points on which VMs with these disks hold locks. unresolved is set if
+// some may be missing.
+func (m *Machine) Holding(ctx context.Context, disks []string) (points []string, unresolved bool) {
 	for _, p := range m.lockPlaces(ctx, &config.Config{}, []lockingVM{{Paths: disks}}) {
-		points = append(points, p.Mount.Point)
+		points, unresolved = append(points, p.Mount.Point), unresolved || p.Unresolved
 	}
-	return points
+	return points, unresolved
 }
 
 // addOutlooks adds to a host's places whether their releases can be counted on.

@@ -30,8 +30,7 @@ func TestIdentityThroughOneBoot(t *testing.T) {
 		server, name, down := nfs4fake.New(), &fstest.MapFile{Data: []byte("first\n")}, false
 		server.OnDrop = func(owner string, _ uint64) { t.Errorf("a test dropped %s", owner) }
 		n := &NFS{
-			Root:    fstest.MapFS{"proc/self/mountinfo": {Data: []byte(mountinfo)}, "proc/sys/kernel/hostname": name},
-			Holding: func(context.Context, []string) []string { return []string{"/vms", "/secret"} },
+			Root: fstest.MapFS{"proc/self/mountinfo": {Data: []byte(mountinfo)}, "proc/sys/kernel/hostname": name},
 		}
 		n.Dial = func(_ context.Context, to netip.AddrPort) (net.Conn, error) {
 			if to.String() != "10.0.1.5:2049" {
@@ -47,7 +46,7 @@ func TestIdentityThroughOneBoot(t *testing.T) {
 		expect := func(owner, problem string) {
 			t.Helper()
 			var retry bool
-			last.Owners, last.Mounts, retry = n.test(t.Context(), n.mounts(), []string{"/vms/a"}, last)
+			last.Owners, last.Mounts, retry = n.test(t.Context(), n.mounts(), []string{"/vms", "/secret"}, last)
 			if m := last.Mounts[0]; m.Owner != owner || !strings.Contains(m.Problem, problem) || retry != (problem != "") {
 				t.Fatalf("%+v, retry %t; want %q and %q", m, retry, owner, problem)
 			}

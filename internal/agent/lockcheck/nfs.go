@@ -30,8 +30,8 @@ type NFS struct {
 	nfs4.Caller
 	// Root has the host's proc, sys and etc.
 	Root fs.FS
-	// Holding returns the mount points on which VMs with these disks hold locks.
-	Holding func(ctx context.Context, disks []string) []string
+	// Holding returns the mount points on which VMs with these disks hold locks, and whether some may be missing.
+	Holding func(ctx context.Context, disks []string) (points []string, unresolved bool)
 }
 
 // mounts returns the NFS mounts, without touching them.
@@ -62,16 +62,42 @@ func sampleDisks(s *ledger.State, host haven.HostID) (disks []string) {
 	return slices.Compact(disks)
 }
 
+// nfsTests repeats each stage of the tests only when it is due.
+type nfsTests struct {
+	sampled        ledger.Position
+	disks, holding []string
+	locate, verify schedule
+}
+
+// updateNFS brings the NFS part of the results up to date.
+func (c *Checker) updateNFS(ctx context.Context, t *nfsTests, results *ledger.LockTests) {
+	mounts := c.d.NFS.mounts()
+	var holding []string
+	if len(mounts) > 0 && c.d.Config.Current().Restart.ReleaseNFSLocks {
+		c.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
+			if at != t.sampled {
+				t.sampled, t.disks = at, sampleDisks(s, c.d.Host)
+			}
+		})
+		t.locate.run(func() (unresolved bool) {
+			if t.holding, unresolved = c.d.NFS.Holding(ctx, t.disks); unresolved { // as while the storage hangs
+				for _, m := range results.Mounts {
+					t.holding = append(t.holding, m.Point)
+				}
+			}
+			return unresolved
+		}, mounts, t.disks)
+		holding = t.holding
+	}
+	t.verify.run(func() (failed bool) {
+		results.Owners, results.Mounts, failed = c.d.NFS.test(ctx, mounts, holding, *results)
+		return failed
+	}, mounts, holding)
+}
+
 // test returns every identity that this host may be using, and the results for the mounts that hold
 // disks. last are the previous results of this boot. retry is set if a repeat may do better.
-func (n *NFS) test(ctx context.Context, mounts []doctor.Mount, disks []string, last ledger.LockTests) (owners []string, results []ledger.NFSMount, retry bool) {
-	var holding []string
-	if len(disks) > 0 {
-		holding = n.Holding(ctx, disks)
-		for _, m := range last.Mounts { // Links cannot be followed while the storage hangs.
-			holding = append(holding, m.Point)
-		}
-	}
+func (n *NFS) test(ctx context.Context, mounts []doctor.Mount, holding []string, last ledger.LockTests) (owners []string, results []ledger.NFSMount, retry bool) {
 	var candidates [][]nfs4.Client
 	for _, m := range mounts {
 		result, clients := n.identify(m, last)

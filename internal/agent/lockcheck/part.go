@@ -13,7 +13,6 @@ import (
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/peer"
@@ -25,6 +24,8 @@ const (
 	// Without a change, tests are repeated after testInterval, or after retryInterval if one failed.
 	testInterval  = 5 * time.Minute
 	retryInterval = 30 * time.Second
+	// stepSpacing spreads the hosts' tests of steps, because sshd drops a burst of connections.
+	stepSpacing = 300 * time.Millisecond
 	// maxProblemBytes limits the text of a failure.
 	maxProblemBytes = 400
 )
@@ -45,73 +46,82 @@ type Deps struct {
 }
 
 // Checker runs the tests of one host.
-type Checker struct{ d Deps }
+type Checker struct {
+	d Deps
+	// commands are the prepared test commands. They are kept because each refuses to run while its last
+	// run is stuck (P8).
+	commands map[string]command
+}
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Checker { return &Checker{d: d} }
 
 // schedule says when a test is due.
 type schedule struct {
+	delay  time.Duration // after a change
 	inputs []any
 	next   time.Time
 }
 
 // run runs a test if its inputs have changed or its interval has passed.
 func (s *schedule) run(test func() (failed bool), inputs ...any) {
-	if time.Now().Before(s.next) && reflect.DeepEqual(s.inputs, inputs) {
+	if !reflect.DeepEqual(s.inputs, inputs) {
+		s.inputs, s.next = inputs, time.Now().Add(s.delay)
+	}
+	if time.Now().Before(s.next) {
 		return
 	}
 	interval := testInterval
 	if test() {
 		interval = retryInterval
 	}
-	s.inputs, s.next = inputs, time.Now().Add(interval)
+	s.next = time.Now().Add(interval)
 }
 
 // Run keeps this host's results in the ledger up to date until ctx ends.
 func (c *Checker) Run(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	var nfs, steps schedule
-	results := ledger.LockTests{Boot: c.d.Boot}
+	var (
+		nfs     nfsTests
+		steps   schedule
+		results ledger.LockTests
+	)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		cfg, mounts := c.d.Config.Current(), c.d.NFS.mounts()
-		host, disks := c.read(cfg, mounts)
+		host := c.registered()
 		if host == nil {
 			continue
 		}
-		nfs.run(func() (failed bool) {
-			results.Owners, results.Mounts, failed = c.d.NFS.test(ctx, mounts, disks, host.CurrentLockTests())
-			return failed
-		}, mounts, disks)
+		if results.Boot == "" {
+			results = host.CurrentLockTests() // An earlier agent may have verified an identity.
+			results.Boot = c.d.Boot
+		}
+		c.updateNFS(ctx, &nfs, &results)
+		if ctx.Err() == nil && !results.Equal(host.LockTests) {
+			c.publish(ctx, results) // before the steps, which can be slow
+		}
+		cfg := c.d.Config.Current()
+		steps.delay = time.Duration(host.Slot) * stepSpacing
 		steps.run(func() (failed bool) {
 			results.Steps, failed = c.testSteps(ctx, cfg)
 			return failed
 		}, cfg.LockRelease, cfg.AllowedPrograms, cfg.Hosts[c.d.Host].StorageAddrs())
-		if ctx.Err() == nil && !results.Equal(host.LockTests) {
-			c.publish(ctx, results)
-		}
 	}
 }
 
-// read returns a copy of this host's entry in the ledger, or nil while results cannot be recorded, and
-// the disks whose servers are to be tested.
-func (c *Checker) read(cfg *config.Config, mounts []doctor.Mount) (host *ledger.Host, disks []string) {
+// registered returns a copy of this host's entry in the ledger, or nil while results cannot be recorded.
+func (c *Checker) registered() (host *ledger.Host) {
 	c.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		h := s.Hosts[c.d.Host]
-		if s.Level < ledger.LockTestsLevel || h == nil || h.Boot != c.d.Boot || h.Over() {
-			return
-		}
-		if host = new(*h); len(mounts) > 0 && cfg.Restart.ReleaseNFSLocks {
-			disks = sampleDisks(s, h.ID)
+		if h := s.Hosts[c.d.Host]; s.Level >= ledger.LockTestsLevel && h != nil && h.Boot == c.d.Boot && !h.Over() {
+			host = new(*h)
 		}
 	})
-	return host, disks
+	return host
 }
 
 func (c *Checker) publish(ctx context.Context, results ledger.LockTests) {

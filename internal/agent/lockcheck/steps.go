@@ -2,6 +2,7 @@ package lockcheck
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -12,7 +13,9 @@ import (
 
 // StepCommand prepares the command of a lock_release step for a host, and fails if this host cannot run
 // its program. The command returns its output, and ends with its context.
-type StepCommand func(cfg *config.Config, step config.LockRelease, host haven.HostID) (func(context.Context) (string, error), error)
+type StepCommand func(cfg *config.Config, step config.LockRelease, host haven.HostID) (command, error)
+
+type command = func(context.Context) (string, error)
 
 // testSteps tests all lock_release steps at once.
 func (c *Checker) testSteps(ctx context.Context, cfg *config.Config) (results []ledger.StepTest, failed bool) {
@@ -24,12 +27,25 @@ func (c *Checker) testSteps(ctx context.Context, cfg *config.Config) (results []
 		about = hypervisors[0] // A witness runs steps, but the storage does not know it.
 	}
 	results = make([]ledger.StepTest, len(cfg.LockRelease))
+	earlier := c.commands
+	c.commands = map[string]command{}
 	var tests sync.WaitGroup
 	for i, step := range cfg.LockRelease {
+		test, err := c.prepareTest(cfg, step, about)
+		if key := fmt.Sprint(step, cfg.Hosts[about].StorageAddrs()); test != nil {
+			if earlier[key] != nil {
+				test = earlier[key]
+			}
+			c.commands[key] = test
+		}
 		tests.Go(func() {
-			results[i] = ledger.StepTest{Name: step.Name, Passed: len(step.TestCommand) > 0}
-			if err := c.testStep(ctx, cfg, step, about); err != nil {
-				results[i] = ledger.StepTest{Name: step.Name, Problem: problem(err)}
+			results[i].Name = step.Name
+			for try := 0; test != nil && !results[i].Passed && try < 2; try++ { // One lost connection is no broken step.
+				_, err = test(ctx)
+				results[i].Passed = err == nil
+			}
+			if err != nil {
+				results[i].Problem = problem(err)
 			}
 		})
 	}
@@ -37,15 +53,11 @@ func (c *Checker) testSteps(ctx context.Context, cfg *config.Config) (results []
 	return results, slices.ContainsFunc(results, func(t ledger.StepTest) bool { return t.Problem != "" })
 }
 
-// testStep checks that a step's command could be run, and runs its test command.
-func (c *Checker) testStep(ctx context.Context, cfg *config.Config, step config.LockRelease, about haven.HostID) error {
+// prepareTest checks that a step's command could be run, and returns its test command, if it has one.
+func (c *Checker) prepareTest(cfg *config.Config, step config.LockRelease, about haven.HostID) (command, error) {
 	if _, err := c.d.Step(cfg, step, about); err != nil || len(step.TestCommand) == 0 {
-		return err
+		return nil, err
 	}
 	step.Command = step.TestCommand
-	test, err := c.d.Step(cfg, step, about)
-	if err == nil {
-		_, err = test(ctx)
-	}
-	return err
+	return c.d.Step(cfg, step, about)
 }

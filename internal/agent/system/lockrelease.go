@@ -12,8 +12,8 @@ import (
 
 // lockRelease prepares the command of a lock_release step; see lockcheck.StepCommand.
 func (r Real) lockRelease(cfg *config.Config, step config.LockRelease, host haven.HostID) (func(context.Context) (string, error), error) {
-	if err := cfg.AllowsLockRelease(step); err != nil {
-		return nil, fmt.Errorf("lock release %s: %w", step.Name, err)
+	if cfg.AllowsLockRelease(step) != nil { // That error has the arguments, which viewers must not see.
+		return nil, fmt.Errorf("its command line for %s is %w of haven.yaml", step.Command[0], config.ErrProgramNotAllowed)
 	}
 	program, err := command.NewProgram(r.FenceLauncher, step.Argv(cfg.Hosts[host]), step.Timeout)
 	if err == nil {

@@ -23,7 +23,7 @@ import (
 
 // between are the routes that take a body from another agent.
 var between = []string{
-	peer.PathReport, peer.PathOrders, peer.PathTakeOver, peer.PathMigrate, peer.PathLand,
+	peer.PathReport, peer.PathOrders, peer.PathTakeOver, peer.PathMigrate, peer.PathLand, peer.PathLockRelease, peer.PathLockTests,
 	"/v1/agent/probe", "/v1/agent/disks", "/v1/agent/examine", "/v1/agent/revise", "/v1/agent/stop", "/v1/agent/confirm", "/v1/agent/power",
 	"/v1/agent/power/permit", "/v1/agent/pill", "/v1/agent/pill/leave", "/v1/agent/promise", "/v1/agent/withdrawn", "/v1/agent/treat",
 	"/v1/agent/migrate/stands", "/v1/agent/shut-down", "/v1/agent/keys", "/v1/master/treat", "/v1/master/token", "/v1/master/record",

@@ -94,7 +94,7 @@ func (s *nfsServer) attach(l *life, d *agent.Deps) {
 	root, port := fstest.MapFS{"proc/sys/kernel/hostname": {Data: []byte(s.hostName(l.h))}}, storagePort{s, l}
 	d.NFS = &lockcheck.NFS{
 		Caller: nfs4.Caller{Dial: port.dial}, Root: root,
-		Holding: func(context.Context, []string) []string { return []string{"/shared"} },
+		Holding: func(context.Context, []string) ([]string, bool) { return []string{"/shared"}, false },
 	}
 	if !l.h.Witness {
 		d.Echo = port

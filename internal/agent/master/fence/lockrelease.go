@@ -28,12 +28,13 @@ const (
 // lockReleaser carries out the decisions of a lockrelease.Machine for one master term. It runs beside
 // the reconcile loop, so a slow storage server cannot block that.
 type lockReleaser struct {
-	fc      *Fencer
-	term    *consensus.Leadership
-	machine *lockrelease.Machine
-	cancels map[lockrelease.Job]context.CancelFunc
-	results chan lockrelease.Result // has room for every run
-	runs    sync.WaitGroup
+	fc       *Fencer
+	term     *consensus.Leadership
+	settings lockrelease.Settings
+	machine  *lockrelease.Machine
+	cancels  map[lockrelease.Job]context.CancelFunc
+	results  chan lockrelease.Result // has room for every run
+	runs     sync.WaitGroup
 }
 
 // RunLockRelease releases the locks of dead hosts whenever this agent is the master. After a change of the
@@ -61,8 +62,8 @@ func (fc *Fencer) releaseLocks(ctx context.Context, settings lockrelease.Setting
 	for (settings.NFS || len(settings.Steps) > 0) && ctx.Err() == nil {
 		if term := fc.d.Consensus.Leading(); term != nil {
 			r := &lockReleaser{
-				fc: fc, term: term, machine: lockrelease.New(settings),
-				cancels: map[lockrelease.Job]context.CancelFunc{}, results: make(chan lockrelease.Result, lockrelease.MaxRunning),
+				fc: fc, term: term, settings: settings, machine: lockrelease.New(settings),
+				cancels: map[lockrelease.Job]context.CancelFunc{}, results: make(chan lockrelease.Result, 2*lockrelease.MaxRunning),
 			}
 			r.run(ctx)
 			continue
@@ -132,7 +133,9 @@ func (r *lockReleaser) observeDue(now time.Time) map[haven.HostID]lockrelease.Ob
 	boots := map[haven.HostID]haven.BootID{}
 	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, in := range lockrelease.Due(now, s) {
-			boots[in.Host] = in.Boot
+			if r.settings.HasJobs(now, s, in) {
+				boots[in.Host] = in.Boot
+			}
 		}
 	})
 	seen := map[haven.HostID]lockrelease.Observation{}

@@ -39,8 +39,7 @@ type coverage struct {
 
 // coverages returns the jobs of an incident that Due returned, once for each of their paths.
 func (c Settings) coverages(now time.Time, s *ledger.State, in *ledger.Incident) (all []coverage) {
-	// Later the host may have been switched on by hand, and its lease is running out anyway.
-	if c.NFS && now.Sub(in.Proof.At) <= BootWindow {
+	if c.NFS && !tooLate(now, in) {
 		for _, m := range Releasable(s, in.Host) {
 			all = append(all, coverage{Job{Incident: in.ID, Host: in.Host, Step: m.Server, Owner: m.Owner}, m.Point})
 		}
@@ -51,6 +50,15 @@ func (c Settings) coverages(now time.Time, s *ledger.State, in *ledger.Incident)
 		}
 	}
 	return all
+}
+
+// tooLate reports whether the time for a built-in release has passed. By then the host may have been
+// switched on by hand, and its lease is running out anyway.
+func tooLate(now time.Time, in *ledger.Incident) bool { return now.Sub(in.Proof.At) > BootWindow }
+
+// HasJobs reports whether there is anything to release for an incident that Due returned.
+func (c Settings) HasJobs(now time.Time, s *ledger.State, in *ledger.Incident) bool {
+	return len(c.coverages(now, s, in)) > 0
 }
 
 // Awaiting returns the VMs whose start would meet a lock that is about to be released. tried is from
@@ -70,6 +78,9 @@ func (c Settings) Awaiting(now time.Time, s *ledger.State, tried map[Job]bool) m
 
 func awaits(disk string, all []coverage, tried map[Job]bool) bool {
 	covering := slices.DeleteFunc(slices.Clone(all), func(c coverage) bool { return !strings.HasPrefix(disk+"/", c.path+"/") })
+	if slices.ContainsFunc(covering, func(c coverage) bool { return c.Owner != "" && tried[c.Job] }) {
+		return false // A step for the same mount is only the fallback.
+	}
 	if len(covering) == 0 && !strings.HasPrefix(disk, "/dev/") {
 		covering = all // A symbolic link may lead to any of them.
 	}
@@ -86,13 +97,13 @@ func Releasable(s *ledger.State, host haven.HostID) []ledger.NFSMount {
 
 // sharedWith returns another host that may use an identity. Results from earlier boots count, because
 // a host mounts before it reports.
-func sharedWith(s *ledger.State, host haven.HostID, owner string) haven.HostID {
-	for _, id := range s.HostIDs() {
-		if id != host && slices.Contains(s.Hosts[id].LockTests.Owners, owner) {
-			return id
+func sharedWith(s *ledger.State, host haven.HostID, owner string) (first haven.HostID) {
+	for id, h := range s.Hosts {
+		if id != host && (first == "" || id < first) && slices.Contains(h.LockTests.Owners, owner) {
+			first = id
 		}
 	}
-	return ""
+	return first
 }
 
 // Senders returns the hosts, other than the failed one, whose latest test of an NFS server passed.

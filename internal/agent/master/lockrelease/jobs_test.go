@@ -72,12 +72,13 @@ func TestBuiltInReleaseEnds(t *testing.T) {
 	b.m = lockrelease.New(builtIn) // a new master
 	b.expect(b.step(0), "start")
 	b.expect(b.step(lockrelease.BootWindow), "cancel")
+	b.expect(b.step(0, b.result(haven.ErrUnavailable)), "gave-up:the locks end with")
 }
 
 func TestWhichVMsAwaitARelease(t *testing.T) {
 	b := newNFSBench(t)
 	b.prove(haven.ProofPowerOff)
-	settings := lockrelease.Settings{NFS: true, Steps: []config.LockRelease{{Name: "slow", Paths: []string{"/c"}}}}
+	settings := lockrelease.Settings{NFS: true, Steps: []config.LockRelease{{Name: "slow", Paths: []string{"/a", "/c"}}}}
 	b.m = lockrelease.New(settings)
 	disks := []haven.VMID{"/a/vm", "/c/vm", "/link/vm", "/dev/vg/vm"}
 	b.s.Incidents["i1"].VMs = disks

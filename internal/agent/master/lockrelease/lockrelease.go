@@ -24,7 +24,7 @@ const (
 	// the pauses, the attempts span about four minutes, enough for a server restart.
 	MaxAttempts = 10
 	// MaxRunning limits the commands that run at once. OpenSSH starts to drop
-	// connections when ten are waiting to authenticate.
+	// connections when ten are waiting to authenticate. As many built-in releases run beside them.
 	MaxRunning = 8
 
 	maxPause = time.Minute
@@ -117,6 +117,9 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 		case p.running:
 			p.cancel(job, &out)
 		default:
+			if in := s.Incidents[job.Incident]; !p.finished && job.Owner != "" && in != nil && in.Open() && in.Proof != nil && tooLate(now, in) {
+				out.report(job, "gave-up", "lock release %s was given up %s after the proof; the locks end with the server's lease", job.Step, BootWindow)
+			}
 			delete(m.jobs, job)
 			continue
 		}
@@ -149,7 +152,7 @@ func (m *Machine) advance(now time.Time, job Job, o Objection, out *Output) {
 			p.explained = true
 			out.report(job, "", "lock release %s is waiting: %s", job.Step, o.Why)
 		}
-	case !now.Before(p.next) && m.running() < MaxRunning:
+	case !now.Before(p.next) && m.running(job.Owner != "") < MaxRunning:
 		p.running, p.waiting = true, time.Time{}
 		out.Start = append(out.Start, job)
 	}
@@ -186,9 +189,9 @@ func (m *Machine) finish(now time.Time, r Result, out *Output) {
 	}
 }
 
-func (m *Machine) running() (n int) {
-	for _, p := range m.jobs {
-		if p.running {
+func (m *Machine) running(builtIn bool) (n int) {
+	for job, p := range m.jobs {
+		if p.running && builtIn == (job.Owner != "") {
 			n++
 		}
 	}

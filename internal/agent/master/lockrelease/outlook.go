@@ -13,6 +13,8 @@ import (
 type Outlook struct {
 	// Verified is set if it can, and Failed if it is known not to work.
 	Verified, Failed bool
+	// Shared is set if the cause is a client identity that two hosts have.
+	Shared bool
 	// Why and Advice are for a release that is not verified. Advice may be empty.
 	Why, Advice string
 }
@@ -38,27 +40,28 @@ func (c Settings) NFSOutlook(s *ledger.State, host haven.HostID, point string) O
 	switch other := sharedWith(s, host, m.Owner); {
 	case other != "":
 		return Outlook{
-			Failed: true, Why: fmt.Sprintf("%s and %s have the same NFS client identity, %q, and can break each other's locks", min(host, other), max(host, other), m.Owner),
+			Failed: true, Shared: true, Why: fmt.Sprintf("%s and %s have the same NFS client identity, %q, and can break each other's locks", min(host, other), max(host, other), m.Owner),
 			Advice: "Give one of them another host name, and reboot it.",
 		}
 	case m.Problem != "":
 		return Outlook{Failed: true, Why: m.Problem}
 	case len(Senders(s, host, m.Server)) == 0:
 		return Outlook{
-			Why:    "no other host has passed the test with the server at " + m.Server,
-			Advice: "Mount the storage from the same server address on all hosts.",
+			Failed: true, Why: "no other host has passed the test with the server at " + m.Server,
+			Advice: "If this lasts, mount the storage from the same server address on all hosts.",
 		}
 	}
 	return Outlook{Verified: true}
 }
 
-// StepOutlook says whether a lock_release step would end a host's locks. A failed test on any host
+// StepOutlook says whether a lock_release step would end a host's locks. A failed test on any host in service
 // counts, because that host may be the master by then.
 func (c Settings) StepOutlook(s *ledger.State, host haven.HostID, step string) Outlook {
 	passed := false
 	for _, id := range s.HostIDs() {
-		for _, t := range s.Hosts[id].CurrentLockTests().Steps {
-			if t.Name == step && t.Problem != "" && !s.Hosts[id].Over() {
+		h := s.Hosts[id]
+		for _, t := range h.CurrentLockTests().Steps {
+			if t.Name == step && t.Problem != "" && !h.Over() && h.Maintenance == nil && h.Incident == "" {
 				return Outlook{
 					Failed: true, Why: fmt.Sprintf("its test failed on %s: %s", id, t.Problem),
 					Advice: "Repair the step (docs/nfs-server.md). Haven repeats the test within a minute.",
@@ -68,6 +71,8 @@ func (c Settings) StepOutlook(s *ledger.State, host haven.HostID, step string) O
 		}
 	}
 	switch {
+	case s.Level < ledger.LockTestsLevel: // Older agents would refuse a test_command.
+		return untested(s)
 	case slices.ContainsFunc(c.Steps, func(r config.LockRelease) bool { return r.Name == step && len(r.TestCommand) == 0 }):
 		return Outlook{Why: "it has no test_command", Advice: "Add a test_command to the step (docs/nfs-server.md)."}
 	case !passed:
