@@ -60,7 +60,9 @@ type PlatformHost struct {
 	RecoversAll bool
 	// UpStep clears the flag. It is empty unless Marked and the manager is ready for it.
 	UpStep Step
-	Detail string // why the caller must wait
+	// Joining is set if the flag is clear, but the manager cannot use the host yet.
+	Joining bool
+	Detail  string // why the caller must wait
 }
 
 // Guest is a VM that a manager owns.
@@ -102,8 +104,19 @@ type Progress struct {
 	Host  string // where the manager has it now
 	// Attempt changes whenever the manager has accepted another recovery call for the
 	// guest. Comparing it before and after shows whether a call without a reply arrived.
+	// A manager that lists only unfinished jobs shows the change only while the job runs.
 	Attempt string
-	Stopped bool
+	// Job is the job whose state this reflects, if the manager has jobs.
+	Job string
+	// Automatic is set if the manager is recovering the guest by itself, or is expected to. The
+	// caller should give it time before it sends Next.
+	Automatic bool
+	// Reconnected is set if the manager has the guest idle on the failed host, and a connection to that host.
+	Reconnected bool
+	// BeforeRestart is a call that must precede [StepRestart]. It may be sent only if the host is
+	// healthy again and does not have the guest.
+	BeforeRestart Step
+	Stopped       bool
 	// OwnerStopped is set if the guest was listed as running, and a user has since asked to stop it.
 	OwnerStopped bool
 	Detail       string // the manager's fault message, or what it is doing
@@ -111,7 +124,7 @@ type Progress struct {
 
 // PlatformProblem is a finding of [Platform.Check].
 type PlatformProblem struct {
-	Kind      string // "role", "host" or "competing-ha"
+	Kind      string // "role", "host", "capacity" or "competing-ha"
 	Host      string // empty if it concerns all hosts
 	Text, Fix string
 	Blocking  bool // recovery would fail or be unsafe

@@ -111,6 +111,7 @@ const (
 	CausePlatformLogin      Cause = "platform-login"
 	CausePlatformHost       Cause = "platform-host-name"
 	CausePlatformCompetes   Cause = "platform-competing-ha"
+	CausePlatformCapacity   Cause = "platform-capacity"
 	CausePlatformImageDisks Cause = "platform-image-disks"
 	CausePlatformMarked     Cause = "platform-marked-down"
 	CausePlatformUpgrade    Cause = "platform-awaits-upgrade"

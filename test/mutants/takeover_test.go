@@ -56,5 +56,37 @@ func takeoverMutants() []mutant {
 			name: "CloudStack restarts all guests of a host although one runs elsewhere", promise: "P1", file: dir + "host.go",
 			old: "state.RecoversAll && m.anyElsewhere", new: "false && m.anyElsewhere", tests: dir,
 		},
+		{
+			name: "CloudStack's mark waits for the agent that it keeps out", promise: "P7", file: "vmrestart/cloudstack/hosts.go",
+			old: "case p.Marked:", new: "case p.Marked && h.State == \"Up\":", tests: "test/platforms", only: "^TestCloudStackFailover$",
+		},
+		{
+			name: "a CloudStack host counts as in service before it is Up", promise: "P7", file: "internal/recovery/takeover/mark.go",
+			old: " && !state.Joining:", new: ":", tests: "test/platforms", only: "^TestCloudStackReturn$",
+		},
+		{
+			name: "a mark that an operator set again in CloudStack is cleared", promise: "P4", file: "internal/recovery/takeover/mark.go",
+			old: "case state.Marked && tr.back.cleared:", new: "case false:", tests: "test/platforms", only: "^TestCloudStackReturn$",
+		},
+		{
+			name: "a VM that CloudStack lists on its destination is not followed", promise: "P7", file: "internal/recovery/takeover/host.go",
+			old: ", Reported: m.toLookUp(s, h, in)", new: "", tests: "test/platforms", only: "^TestCloudStackMigration$",
+		},
+		{
+			name: "a lost start in CloudStack counts as arrived", promise: "P1", file: "vmrestart/cloudstack/recover.go",
+			old: "if last.listed {", new: "if true {", tests: "test/platforms", only: "^TestCloudStackLostStart$",
+		},
+		{
+			name: "a forced stop races with CloudStack's HA worker", promise: "P4", file: "vmrestart/cloudstack/recover.go",
+			old: "stepStop, h.State == \"Down\"", new: "stepStop, false", tests: "test/platforms", only: "^TestCloudStackWithoutDegraded$",
+		},
+		{
+			name: "the wait for CloudStack's HA worker ignores its queue", promise: "P7", file: "internal/recovery/takeover/automatic.go",
+			old: "host.activeAt = m.in.Now", new: "host.activeAt = time.Time{}", tests: "test/platforms", only: "^TestCloudStackPrefersItsHAWorker$",
+		},
+		{
+			name: "a CloudStack VM is stopped on a lagging inventory", promise: "P4", file: "internal/recovery/takeover/restart.go",
+			old: "m.deferredFor(g.tr, reportWait):", new: "false:", tests: "test/platforms", only: "^TestCloudStackQuickReboot$",
+		},
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/test/openstack"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -79,7 +80,8 @@ func conform(t *testing.T, s subject) {
 	s.powerOff("c1")
 	s.markDown(t, "c1")
 	conformFaults(t, s, guests["lost reply"])
-	for name, g := range guests {
+	for _, name := range slices.Sorted(maps.Keys(guests)) {
+		g := guests[name]
 		p := s.follow(t, g, "c1")
 		if on := s.runsOn(g.ID); p.Phase != vmrestart.PhaseDone || p.Stopped || p.Host != on || on == "c1" || s.recoveries(g.ID) != 1 {
 			t.Errorf("%s is %+v, runs on %q, and was recovered %d times", name, p, on, s.recoveries(g.ID))
@@ -88,7 +90,9 @@ func conform(t *testing.T, s subject) {
 	if s.runsOn(bystander) != "c2" || s.recoveries(bystander) != 0 {
 		t.Error("a guest of another host was touched")
 	}
-	if h := s.host(t, "c1"); !h.Marked || h.UpStep != "" || h.Detail == "" {
+	// Nova's mark must stay until its agent has cleaned up. CloudStack's must go before its agent can connect.
+	waits := s.Manager() == haven.ManagerNova
+	if h := s.host(t, "c1"); !h.Marked || (h.UpStep == "") != waits || waits && h.Detail == "" {
 		t.Errorf("before its return, c1 is %+v", h)
 	}
 	s.bringBack(t, "c1")
@@ -224,7 +228,7 @@ func (s subject) bringBack(t *testing.T, host string) {
 	s.send(t, s.host(t, host).UpStep, host, vmrestart.Guest{})
 	openstack.Until(t, host+" to be up", func() bool {
 		h := s.host(t, host)
-		return !h.Marked && !h.Down
+		return !h.Marked && !h.Down && !h.Joining
 	})
 }
 
@@ -233,7 +237,7 @@ func (s subject) follow(t *testing.T, g vmrestart.Guest, from string) (p vmresta
 	t.Helper()
 	job := ""
 	openstack.Until(t, "the recovery of "+g.Name, func() bool {
-		if p = s.progress(t, g, from, job); p.Phase == vmrestart.PhaseStranded {
+		if p = s.progress(t, g, from, job); p.Phase == vmrestart.PhaseStranded && !p.Automatic {
 			job = s.send(t, p.Next, from, g)
 		}
 		return p.Phase != vmrestart.PhaseStranded && p.Phase != vmrestart.PhaseWorking

@@ -12,15 +12,20 @@ import (
 
 const roleFix = "use the keys of a root administrator, on CloudStack 4.16 or later"
 
-// Check reports commands that the account may not use, unknown hosts, and hosts with Host HA.
+// Check reports commands that the account may not use, unknown hosts, hosts with Host HA, and
+// hosts whose VMs CloudStack would refuse to start elsewhere in their cluster.
 func (c *Client) Check(ctx context.Context, names []string) ([]vmrestart.PlatformProblem, error) {
 	lacking, err := c.lacking(ctx)
 	if err != nil {
 		return nil, err
 	}
+	var problems []vmrestart.PlatformProblem
 	if len(lacking) > 0 {
-		text := "the CloudStack account cannot use " + strings.Join(lacking, ", ")
-		return []vmrestart.PlatformProblem{{Kind: "role", Text: text, Fix: roleFix, Blocking: true}}, nil
+		text, blocking := "the CloudStack account cannot use "+strings.Join(lacking, ", "), slices.ContainsFunc(lacking, essential)
+		problems = append(problems, vmrestart.PlatformProblem{Kind: "role", Text: text, Fix: roleFix, Blocking: blocking})
+		if blocking {
+			return problems, nil
+		}
 	}
 	all, err := c.hosts(ctx, "")
 	if err != nil {
@@ -30,7 +35,6 @@ func (c *Client) Check(ctx context.Context, names []string) ([]vmrestart.Platfor
 	for _, h := range all {
 		known = append(known, h.Name)
 	}
-	var problems []vmrestart.PlatformProblem
 	for _, name := range names {
 		h, err := hostNamed(all, name)
 		if err != nil {
@@ -42,18 +46,24 @@ func (c *Client) Check(ctx context.Context, names []string) ([]vmrestart.Platfor
 			})
 		}
 	}
-	return problems, nil
+	full, err := c.checkCapacity(ctx, all, names)
+	return append(problems, full...), err
+}
+
+// essential reports whether the recovery of users' VMs needs a command.
+func essential(command string) bool {
+	return command != "listConfigurations" && !strings.Contains(command, "InternalLoadBalancer")
 }
 
 // lacking returns the commands of a recovery that are missing from the account's list.
 func (c *Client) lacking(ctx context.Context) ([]string, error) {
 	var reply struct{ API []struct{ Name string } }
-	if err := c.call(ctx, "listApis", nil, &reply); rest.Status(err) == statusNoCommand {
+	if err := c.call(ctx, "listApis", nil, &reply); denied(err) {
 		return []string{"listApis"}, nil
 	} else if err != nil {
 		return nil, err
 	}
-	needed := []string{"listHosts", "reconnectHost", "declareHostAsDegraded", "cancelHostAsDegraded", "listAsyncJobs", "queryAsyncJobResult"}
+	needed := []string{"listHosts", "reconnectHost", "declareHostAsDegraded", "cancelHostAsDegraded", "listAsyncJobs", "queryAsyncJobResult", "listConfigurations"}
 	for _, k := range kinds() {
 		needed = append(needed, k.list, k.stop, k.start)
 	}

@@ -137,8 +137,8 @@ func (c *Client) unwrap(reply rest.Reply, signature string, into any) error {
 	if reply.Status == http.StatusUnauthorized {
 		fault.ErrorText += "; check the keys, the role and this host's clock"
 	}
-	if err := reply.Err(rest.Text(fault.ErrorText, c.apiKey, c.secretKey, signature)); err != nil {
-		return err
+	if reply.Status/100 != 2 {
+		return reply.Err(rest.Text(fault.ErrorText, c.apiKey, c.secretKey, signature))
 	}
 	if err := json.Unmarshal(inner, into); err != nil {
 		return fmt.Errorf("the reply is not the expected JSON: %w", err)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -21,11 +22,18 @@ type kind struct {
 	belongsToAccounts bool
 }
 
+// The ledger stores the names of kinds.
+const (
+	kindRouter   = "router"
+	kindBalancer = "internallb"
+)
+
 // kinds returns the kinds in the order of their recovery.
 func kinds() []kind {
 	return []kind{
-		{"router", "listRouters", "router", "stopRouter", "startRouter", true},
+		{kindRouter, "listRouters", "router", "stopRouter", "startRouter", true},
 		{"systemvm", "listSystemVms", "systemvm", "stopSystemVm", "startSystemVm", false},
+		{kindBalancer, "listInternalLoadBalancerVMs", "internalloadbalancervm", "stopInternalLoadBalancerVM", "startInternalLoadBalancerVM", true},
 		{"", "listVirtualMachines", "virtualmachine", "stopVirtualMachine", "startVirtualMachine", true},
 	}
 }
@@ -42,6 +50,7 @@ func kindOf(g vmrestart.Guest) (kind, error) {
 type vm struct {
 	ID, Name, DisplayName, InstanceName string
 	State, HostID, HostName             string
+	JobID                               string // an unfinished API job of any account
 	HAEnable                            bool
 	AffinityGroup                       []struct{ ID string }
 	Tags                                []struct{ Key, Value string }
@@ -57,6 +66,9 @@ func (c *Client) vms(ctx context.Context, k kind, filter params) ([]vm, error) {
 	for _, scope := range scopes {
 		maps.Copy(scope, filter)
 		found, err := list[vm](ctx, c, k.list, k.key, scope)
+		if k.name == kindBalancer && filter["id"] == "" && denied(err) {
+			return nil, nil // Check warns of such a role. It must not keep the other VMs down.
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -64,6 +76,9 @@ func (c *Client) vms(ctx context.Context, k kind, filter params) ([]vm, error) {
 			if !slices.ContainsFunc(all, func(seen vm) bool { return seen.ID == v.ID }) {
 				all = append(all, v)
 			}
+		}
+		if filter["id"] != "" && len(all) > 0 {
+			break
 		}
 	}
 	return all, nil
@@ -91,32 +106,83 @@ func missing(err error) bool {
 	return rest.Status(err) == statusBadParameter && strings.Contains(err.Error(), "does not exist")
 }
 
-// Guests lists a host's routers, system VMs and users' VMs. A stopped VM has no host, so this
-// must be read before the host is declared degraded.
+// denied reports whether an error says that the role lacks a command.
+func denied(err error) bool {
+	status := rest.Status(err)
+	return status == statusNoCommand || status == http.StatusUnauthorized && strings.Contains(err.Error(), "not available")
+}
+
+// Guests lists a host's routers, system VMs, load balancers and users' VMs. A stopped VM has no
+// host, so this must be read before the host is declared degraded.
 func (c *Client) Guests(ctx context.Context, name string) ([]vmrestart.Guest, error) {
+	guests, _, err := c.FindGuests(ctx, name, nil)
+	return guests, err
+}
+
+// FindGuests is Guests, and also looks up the VMs that the host last reported. CloudStack lists a
+// migrating VM on its destination, and puts it back if the migration fails, so that one counts as
+// the host's. The others that have left the host are returned separately.
+func (c *Client) FindGuests(ctx context.Context, name string, reported []haven.VMID) (guests, departed []vmrestart.Guest, err error) {
 	h, err := c.host(ctx, name)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var guests []vmrestart.Guest
+	wanted := map[string]bool{}
+	for _, id := range reported {
+		wanted[string(id)] = true
+	}
 	for _, k := range kinds() {
 		found, err := c.vms(ctx, k, params{"hostid": h.ID})
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		for _, v := range found {
-			if v.HostID == h.ID && v.State != "Stopped" { // the filter also matches a VM's last host
-				guests = append(guests, v.guest(k))
+			if v.HostID == h.ID && v.State != "Stopped" { // It may have moved during the query.
+				guests = append(guests, v.guest(k, h))
+				delete(wanted, v.ID)
 			}
 		}
 	}
-	return guests, nil
+	for _, k := range slices.Backward(kinds()) { // Most are users' VMs.
+		found, err := c.vmsByID(ctx, k, slices.Sorted(maps.Keys(wanted)))
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, v := range found {
+			if g := v.guest(k, h); v.HostID == h.ID || g.Moving {
+				guests = append(guests, g)
+			} else {
+				departed = append(departed, g)
+			}
+			delete(wanted, v.ID)
+		}
+	}
+	return guests, departed, nil
 }
 
-func (v vm) guest(k kind) vmrestart.Guest {
+// vmsByID returns those of the VMs that exist and are of a kind.
+func (c *Client) vmsByID(ctx context.Context, k kind, ids []string) (all []vm, err error) {
+	if k.name == "" && len(ids) > 1 {
+		if all, err = c.vms(ctx, k, params{"ids": strings.Join(ids, ",")}); !missing(err) { // One unknown ID fails the request.
+			return all, err
+		}
+	}
+	for _, id := range ids {
+		found, err := c.vms(ctx, k, params{"id": id})
+		if err != nil && !missing(err) && !denied(err) {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+func (v vm) guest(k kind, failed host) vmrestart.Guest {
+	// Without a job, a stop on a disconnected host is CloudStack's own, and not the owner's.
+	stopped := v.State == "Stopped" || v.State == "Stopping" && (v.JobID != "" || v.HostID != failed.ID || !failed.disconnected())
 	g := vmrestart.Guest{
 		ID: v.ID, Name: rest.Text(cmp.Or(v.DisplayName, v.Name)), Domain: cmp.Or(v.InstanceName, v.Name),
-		State: v.State, Kind: k.name, System: k.name != "", Stopped: v.State == "Stopping", Moving: v.State == "Migrating",
+		State: v.State, Kind: k.name, System: k.name != "", Stopped: stopped, Moving: v.State == "Migrating",
 	}
 	if id, err := haven.ParseVMID(v.ID); err == nil {
 		g.VM = id

@@ -14,6 +14,12 @@ type host struct {
 	State               string // of the agent's connection: Up, Disconnected, Alert, Down...
 	ResourceState       string // the operator's: Enabled, Disabled, Maintenance, Degraded...
 	HostHA              struct{ HAEnable bool }
+
+	ZoneID, ClusterID, ClusterName string
+	HAHost                         bool // it has the tag that ha.tag names
+	// The totals include overprovisioning. CPU is in MHz.
+	MemoryTotal, MemoryAllocated, CPUAllocatedValue float64
+	CPUWithOverprovisioning                         string
 }
 
 // hosts lists the hypervisors. A name narrows the list to similar names; addresses have no filter.
@@ -54,7 +60,15 @@ func (h host) disconnected() bool {
 // Host reads a host. Only an enabled host is declared degraded, because cancelling that
 // enables a host whatever it was before. The VMs of other hosts are stopped one by one.
 func (c *Client) Host(ctx context.Context, name string) (vmrestart.PlatformHost, error) {
+	jobs, err := c.jobs(ctx) // first, so that the host's state is not older than the end of a job
+	if err != nil {
+		return vmrestart.PlatformHost{}, err
+	}
 	h, err := c.host(ctx, name)
+	if err != nil {
+		return vmrestart.PlatformHost{}, err
+	}
+	last, err := c.lastJob(ctx, jobs, h.ID, "")
 	if err != nil {
 		return vmrestart.PlatformHost{}, err
 	}
@@ -62,17 +76,19 @@ func (c *Client) Host(ctx context.Context, name string) (vmrestart.PlatformHost,
 	switch {
 	case h.State == "Up":
 		p.DownStep, p.Prepares = stepReconnect, true
-	case !h.disconnected():
-		p.Detail = fmt.Sprintf("CloudStack has %s in state %s", name, h.State)
+	case !h.disconnected(): // Both steps are refused while it is Connecting.
 	case h.State != "Down" && h.ResourceState == "Enabled":
 		p.DownStep, p.RecoversAll = stepDegrade, true
 	default:
 		p.Down = true
 	}
-	if p.Marked && h.State == "Up" {
+	switch {
+	case last.is(jobPending):
+		p.DownStep, p.Joining, p.Detail = "", !p.Marked, "job "+last.JobID+" is in progress"
+	case p.Marked: // CloudStack refuses the agent of a degraded host, so this cannot wait for Up.
 		p.UpStep = stepCancelDegraded
-	} else if p.Marked {
-		p.Detail = "the CloudStack agent on " + name + " has not connected yet"
+	case h.State != "Up":
+		p.Joining, p.Detail = true, fmt.Sprintf("CloudStack has %s in state %s", name, h.State)
 	}
 	return p, nil
 }

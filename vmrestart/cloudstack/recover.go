@@ -17,6 +17,7 @@ const (
 	stepCancelDegraded vmrestart.Step = "cancel-degraded"
 	stepStop           vmrestart.Step = "stop"
 	stepStart          vmrestart.Step = "start"
+	stepMarkStopped    vmrestart.Step = "mark-stopped" // an ordinary stop of a VM that its host no longer has
 )
 
 // Progress reads the jobs and then the VM, so that the VM's state is not older than the
@@ -42,7 +43,10 @@ func (c *Client) Progress(ctx context.Context, g vmrestart.Guest, from, known st
 	if err != nil {
 		return vmrestart.Progress{}, err
 	}
-	p := vmrestart.Progress{Phase: vmrestart.PhaseWorking, Attempt: last.JobID, Host: v.HostName, Stopped: v.State == "Stopped"}
+	p := vmrestart.Progress{Phase: vmrestart.PhaseWorking, Job: last.JobID, Host: v.HostName, Stopped: v.State == "Stopped"}
+	if last.listed { // Otherwise Attempt would change with what the caller knows.
+		p.Attempt = last.JobID
+	}
 	stranded := v.HostID == h.ID && !p.Stopped
 	if stranded {
 		p.Host = from // which may be its address
@@ -56,23 +60,52 @@ func (c *Client) Progress(ctx context.Context, g vmrestart.Guest, from, known st
 		p.Phase = vmrestart.PhaseDone
 	case p.Stopped:
 		p.Phase, p.Next = vmrestart.PhaseStranded, stepStart
+		p.Automatic, err = c.restartsItself(ctx, h, g, v)
 	case v.State == "Error":
 		p.Phase, p.Detail = vmrestart.PhaseFailed, "it is in state Error"
+	case v.State == "Migrating" && stranded:
+		p.Detail = "it was being migrated to " + from + " and may still run on its source; if it does not, stop it by force"
 	case v.State == "Migrating":
-		p.Detail = "it was being migrated and may run on the destination; if it does not, stop it by force"
-	case !stranded:
-		p.Detail = "it is in state " + rest.Text(v.State)
+		p.Detail = "it was being migrated to " + rest.Text(v.HostName) + " and may run there; if it does not, stop it by force"
+	case !stranded, v.State == "Starting" && v.JobID != "": // A start moves on to the next host.
+		p.Detail, p.Automatic = "it is in state "+rest.Text(v.State), v.State == "Starting"
 	case hostJob.is(jobPending): // a forced stop could hit the copy that this job restarts
-		p.Detail = "CloudStack is stopping the VMs of " + from
+		p.Detail, p.Automatic = "CloudStack is stopping the VMs of "+from, true
 	case !h.disconnected():
-		p.Detail = "CloudStack is connected to " + from
-	default:
-		p.Phase, p.Next = vmrestart.PhaseStranded, stepStop
+		p.Detail, p.Reconnected = "CloudStack is connected to "+from, v.State == "Running"
+		p.BeforeRestart, err = c.beforeRestart(ctx, h, v)
+	default: // The HA worker stops every VM of a host that is Down, wherever it runs by then.
+		p.Phase, p.Next, p.Automatic = vmrestart.PhaseStranded, stepStop, h.State == "Down"
 	}
 	if p.Next != "" && last.is(jobFailed) {
 		p.Phase, p.Detail = vmrestart.PhaseFailed, last.JobResult.ErrorText
 	}
-	return p, nil
+	return p, err
+}
+
+// restartsItself reports whether CloudStack's HA worker is expected to start a stopped VM. Unlike
+// a start through the API, it may exceed the cluster's thresholds and use the hosts of ha.tag.
+func (c *Client) restartsItself(ctx context.Context, h host, g vmrestart.Guest, v vm) (bool, error) {
+	switch {
+	case h.ResourceState != "Degraded" && h.State != "Down":
+		return false, nil
+	case v.HAEnable, g.Kind == kindRouter: // listRouters does not show HA; the default offering has it.
+		return true, nil
+	}
+	forced, err := c.setting(ctx, "force.ha", scope{})
+	return forced == "true", err
+}
+
+// beforeRestart returns the step that a VM needs if its host has rebooted. CloudStack leaves a
+// missing VM with HA to the HA worker, so if that is turned off, the VM stays Running for ever.
+func (c *Client) beforeRestart(ctx context.Context, h host, v vm) (vmrestart.Step, error) {
+	if h.State != "Up" || v.State != "Running" || v.JobID != "" {
+		return "", nil
+	}
+	if enabled, err := c.setting(ctx, "vm.ha.enabled", scope{"zoneid", h.ZoneID}); enabled != "false" {
+		return "", err
+	}
+	return stepMarkStopped, nil
 }
 
 // Send starts one job. A forced stop acts on the VM wherever it runs by then, so Send reads
@@ -107,6 +140,8 @@ func (c *Client) prepare(ctx context.Context, call vmrestart.Call) (string, para
 	switch call.Step {
 	case stepStop:
 		return k.stop, params{"id": call.Guest.ID, "forced": "true"}, c.checkNext(ctx, call)
+	case stepMarkStopped:
+		return k.stop, params{"id": call.Guest.ID}, c.checkNext(ctx, call)
 	case stepStart:
 		return k.start, params{"id": call.Guest.ID}, c.checkNext(ctx, call)
 	case vmrestart.StepRestart:
@@ -118,7 +153,7 @@ func (c *Client) prepare(ctx context.Context, call vmrestart.Call) (string, para
 
 func (c *Client) checkNext(ctx context.Context, call vmrestart.Call) error {
 	p, err := c.Progress(ctx, call.Guest, call.Host, "")
-	if err == nil && p.Next != call.Step {
+	if err == nil && p.Next != call.Step && p.BeforeRestart != call.Step {
 		return fmt.Errorf("not sent, because the VM has changed: its recovery is %s", p.Phase)
 	}
 	return err

@@ -10,9 +10,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// cloudStackName matches the domains of CloudStack's guests, routers and system VMs. The last
-// part is its setting instance.name.
-var cloudStackName = regexp.MustCompile(`^(i-[0-9]+-[0-9]+|[rsv]-[0-9]+)-[A-Za-z0-9]+$`)
+// cloudStackName matches the domains of CloudStack's guests, load balancers, routers and system
+// VMs. The last part is its setting instance.name.
+var cloudStackName = regexp.MustCompile(`^(i-[0-9]+-[0-9]+|[brsv]-[0-9]+)-[A-Za-z0-9]+$`)
 
 // ManagerOf returns the cloud manager that owns the VM of a definition, if any. CloudStack's
 // domains are transient: a persistent one with its marks was handed over by "unmanage".

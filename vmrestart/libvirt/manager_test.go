@@ -31,6 +31,7 @@ func TestManagerOf(t *testing.T) {
 		{metadata(`<c:instance xmlns:c="http://cloudstack.apache.org/instance"/>`), "", haven.ManagerCloudStack},
 		{product("CloudStack KVM Hypervisor"), "", haven.ManagerCloudStack},
 		{domain("i-2-10-VM", ""), "", haven.ManagerCloudStack},
+		{domain("b-7-VM", ""), "", haven.ManagerCloudStack},
 		{domain("r-4-QA", ""), "", haven.ManagerCloudStack},
 		{product("OpenStack Nova"), "", ""}, // taken out of its cloud
 		{domain("instance-0000000c", "<description>http://kubevirt.io</description>"), "", ""},

@@ -49,7 +49,7 @@ func (p *Manager) Problems() (all []client.ReadinessProblem) {
 		if found.Blocking {
 			level = client.LevelBlocking
 		}
-		causes := map[string]client.Cause{"host": client.CausePlatformHost, "competing-ha": client.CausePlatformCompetes}
+		causes := map[string]client.Cause{"host": client.CausePlatformHost, "competing-ha": client.CausePlatformCompetes, "capacity": client.CausePlatformCapacity}
 		all = append(all, problem(cmp.Or(causes[found.Kind], client.CausePlatformLogin), level, hostNamed(cfg, found.Host), found.Text, found.Fix))
 	}
 	for _, id := range cfg.HostIDs() {
@@ -85,11 +85,15 @@ func (s *survey) guestProblems(cfg *config.Config, id haven.HostID) (all []clien
 // marks lists the hosts that are back, and that Haven still has marked down.
 func (p *Manager) marks(cfg *config.Config) (all []client.ReadinessProblem) {
 	views := p.d.Hosts(p.d.Consensus.Leading())
+	awaited := "its compute service has not cleaned up yet"
+	if cfg.Platform.Type == haven.ManagerCloudStack {
+		awaited = "cloudstack-agent has not connected yet"
+	}
 	p.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.HostIDs() {
 			h := s.Hosts[id]
 			if t := h.Takeover(); t != nil && h.Platform.Marked != "" && h.Boot != t.Boot && t.Manager == cfg.Platform.Type && cfg.PlatformName(id) != "" {
-				why := cmp.Or(takeover.KeepsMark(s, h, views[id]), "its compute service has not cleaned up yet")
+				why := cmp.Or(takeover.KeepsMark(s, h, views[id]), h.Platform.Call.Detail, awaited)
 				all = append(all, problem(client.CausePlatformMarked, client.LevelWarning, id,
 					fmt.Sprintf("still marked down in %s: %s", cfg.Platform.Type.Title(), why), "Haven clears the mark by itself. Check that the manager's agent runs on {host}"))
 			}

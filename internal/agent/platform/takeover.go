@@ -1,7 +1,6 @@
 package platform
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,30 +124,6 @@ func (r *runner) start(ctx context.Context, job func() takeover.Result) {
 		case <-ctx.Done():
 		}
 	})
-}
-
-func (p *Manager) read(ctx context.Context, q takeover.Read) takeover.Result {
-	result := takeover.Result{Key: q.Key}
-	result.Err = p.call(ctx, func(ctx context.Context, client vmrestart.Platform) (err error) {
-		if q.OfGuest != nil {
-			result.Progress, err = client.Progress(ctx, *q.OfGuest, q.Name, q.Job)
-			return err
-		}
-		var listing sync.WaitGroup
-		var listErr error
-		if q.OfGuests {
-			listing.Go(func() { result.Guests, listErr = client.Guests(ctx, q.Name) })
-		}
-		if q.OfHost {
-			result.State, err = client.Host(ctx, q.Name)
-		}
-		listing.Wait()
-		if errors.Is(err, vmrestart.ErrUnknownHost) {
-			return fmt.Errorf("%w; set hosts.%s.platform_name", err, q.Host)
-		}
-		return cmp.Or(err, listErr)
-	})
-	return result
 }
 
 // send makes a call that the ledger has. Its deadline starts before leadership is verified, so a

@@ -167,6 +167,7 @@ func (m *Machine) resolve(g guest, p vmrestart.Progress) {
 	switch {
 	case clip(p.Attempt) != g.Call.Before, p.Phase == vmrestart.PhaseDone, p.Phase == vmrestart.PhaseGone:
 		end.State, end.Entry = ledger.CallAccepted, m.entry("%s of %s has arrived, without a reply", g.Call.Step, g.Name)
+		end.Job = clip(p.Job)
 	case g.tr.began.Before(g.tr.arrivedBy(g.Call)):
 		m.pause(g.tr, 2*poll)
 		return
@@ -184,9 +185,15 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 	accepted := g.Call.State == ledger.CallAccepted
 	failed, repeats := p.Phase == vmrestart.PhaseFailed, string(p.Next) == g.Call.Step
 	// A read may lag behind the call, and still show the attempt before it.
-	current := clip(p.Attempt) != g.Call.Before || failed && g.Call.Job != ""
+	current := clip(p.Attempt) != g.Call.Before || g.Call.Job != "" && (failed || p.Job == g.Call.Job)
 	switch {
+	case m.leftToManager(g, p):
+		m.follow(g)
 	case m.settleIfMoved(g, p):
+	case p.Reconnected && g.host.Boot != g.of.Boot && m.has(g.host.ID, g.VM) == haven.Yes: // A start has chosen the returned host.
+		m.settle(g, ledger.GuestResumed, "", "it runs on "+g.of.Name+" again")
+	case p.Reconnected && g.host.Boot != g.of.Boot:
+		m.leave(g)
 	case p.Phase == vmrestart.PhaseWorking, !failed && p.Next == "", accepted && (failed || repeats) && !current:
 		g.tr.busyWith = clip(p.Detail)
 		m.follow(g)

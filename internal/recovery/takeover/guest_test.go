@@ -228,3 +228,15 @@ func TestMarkThatCannotBeClearedIsReported(t *testing.T) {
 		t.Errorf("notices %+v", b.notices)
 	}
 }
+
+func TestUnansweredRestartsDoNotEndAResume(t *testing.T) {
+	b := newBench(t)
+	b.progress, b.fail = stranded, func(vmrestart.Call) error { return errors.New("no reply") }
+	b.reports("a", "2")
+	b.s.Hosts["a"].Fenced = nil
+	b.run(5 * restartGap)
+	b.want(ledger.GuestLeft, 5)
+	b.fail = func(vmrestart.Call) error { return nil }
+	b.run(5 * restartGap)
+	b.want(ledger.GuestAbandoned, 5+maxRestarts)
+}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -57,6 +56,8 @@ func (m *Machine) stepIncidents(s *ledger.State, h *ledger.Host, due []*ledger.I
 		m.markDown(s, h, in)
 	case !t.Pending():
 		m.end(in, Outcome(t))
+	default:
+		m.watchHostJob(h)
 	}
 }
 
@@ -92,6 +93,8 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 	var last ledger.PlatformCall
 	if listed {
 		name, last = h.Takeover().Name, h.Platform.Call
+	} else {
+		tr.jobFailure, tr.deferredAt = "", time.Time{}
 	}
 	m.seeHostCall(tr, last)
 	hold := Objection(s, in.ID, m.in.Hosts[h.ID])
@@ -101,9 +104,10 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 	}
 	defer m.waitForTrouble(in.ID, tr)
 	if tr.answer == nil {
-		m.read(tr, Read{Key: key, Name: name, OfHost: true, OfGuests: true})
+		m.read(tr, Read{Key: key, Name: name, OfHost: true, OfGuests: true, Job: jobOf(last), Reported: m.toLookUp(s, h, in)})
 		return
 	}
+	m.noteFailedJob(tr, h, last)
 	state, allowed := tr.answer.State, s.AllowsTakeover(in.ID)
 	if allowed && m.awaitsReports() {
 		m.pause(tr, poll)
@@ -116,9 +120,15 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 		m.pause(tr, returnPoll)
 		return
 	}
-	// The manager would restart a guest that runs elsewhere too, so they go one by one.
-	state.Down = state.Down || state.RecoversAll && m.anyElsewhere(tr.answer.Guests, h.ID)
-	m.list(s, h, in, name, tr.answer.Guests, allowed && state.Down)
+	switch elsewhere := state.RecoversAll && m.anyElsewhere(tr.answer.Guests, h.ID); {
+	case !state.RecoversAll || state.DownStep == "":
+	case m.awaitsMigrations(tr, elsewhere):
+		state.DownStep, state.Detail = "", "a migration has not ended yet"
+	case elsewhere, tr.failedJobs >= maxHostFailures && last.Step == string(state.DownStep):
+		// The manager would restart a guest that runs elsewhere too, or keeps failing. They go one by one.
+		state.Down = true
+	}
+	m.list(s, h, in, name, tr.answer, allowed && state.Down)
 	switch {
 	case !allowed || hold.Reason != "":
 	case state.Down:
@@ -126,11 +136,12 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 	case state.DownStep != "" && m.mayRepeat(tr, last, state.DownStep):
 		record := ledger.BeginPlatformCall{Purpose: ledger.PurposeDown, Call: ledger.PlatformCall{Marks: !state.Prepares && !state.Marked}}
 		if last.Step != string(state.DownStep) {
+			tr.jobFailure, tr.failedJobs = "", 0
 			record.Entry = m.entry("asking %s to mark %s down: %s", m.cfg().Type.Title(), name, state.DownStep)
 		}
 		m.send(tr, h, Send{Key: key, Record: record, Call: vmrestart.Call{Step: state.DownStep, Host: name}})
 	default:
-		tr.waitsFor = cmp.Or(clip(state.Detail), "it has not carried out the call yet")
+		tr.waitsFor = cmp.Or(tr.jobFailure, clip(state.Detail), "it has not carried out the call yet")
 		m.pause(tr, poll)
 	}
 }
@@ -139,7 +150,7 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 func (m *Machine) waitForTrouble(id haven.IncidentID, tr *track) {
 	if why := m.trouble(tr); why != "" {
 		m.wait(id, haven.HoldPlatform, "%s", why)
-	} else if tr.waitsFor != "" && m.reached(tr.since.Add(slowAfter)) {
+	} else if tr.waitsFor != "" && m.reached(tr.since.Add(slowAfter)) && m.reached(tr.deferredAt.Add(migrationWait+slowAfter)) {
 		m.wait(id, haven.HoldPlatform, "%s does not have the host as down yet: %s", m.cfg().Type.Title(), tr.waitsFor)
 	}
 }
@@ -159,23 +170,24 @@ func (m *Machine) hostCallArrived(tr *track, h *ledger.Host, call ledger.Platfor
 
 // mayRepeat reports whether a step about a host may be sent, after the call that was sent last.
 func (m *Machine) mayRepeat(tr *track, last ledger.PlatformCall, step vmrestart.Step) bool {
-	return last.Step != string(step) || last.State != ledger.CallAccepted || m.reached(tr.callSeen.Add(repeatAfter))
+	taken := last.State == ledger.CallAccepted || last.State == ledger.CallFailed
+	return last.Step != string(step) || !taken || m.reached(tr.callSeen.Add(repeatAfter))
 }
 
 // list records the guests that the takeover does not have yet.
-func (m *Machine) list(s *ledger.State, h *ledger.Host, in *ledger.Incident, name string, listed []vmrestart.Guest, down bool) {
+func (m *Machine) list(s *ledger.State, h *ledger.Host, in *ledger.Incident, name string, answer *Result, down bool) {
 	t := &ledger.Takeover{}
 	if s.TakingOver(in) {
 		t = h.Takeover()
 	}
 	var added []ledger.ManagedGuest
-	for _, g := range listed {
+	for _, g := range slices.Concat(answer.Guests, unsettled(answer.Departed)) {
 		if t.Guest(g.ID) == nil {
 			added = append(added, Plan(m.cfg(), g, in.Proof.Kind))
 		}
 	}
 	if down || !s.AllowsTakeover(in.ID) {
-		added = append(added, m.unlisted(h, in, slices.Concat(t.Guests, added))...)
+		added = append(added, m.unlisted(h, in, slices.Concat(t.Guests, added), answer.Departed)...)
 	}
 	if t.Incident != "" && len(added) == 0 && !down {
 		return
@@ -197,62 +209,4 @@ func (m *Machine) list(s *ledger.State, h *ledger.Host, in *ledger.Incident, nam
 		c.Entry = m.entry("%s has %s as down", c.Manager.Title(), name)
 	}
 	m.propose(c)
-}
-
-// clearMark takes back the mark that Haven set, once the host is back and has cleaned up.
-func (m *Machine) clearMark(s *ledger.State, h *ledger.Host) {
-	if h.Platform == nil || h.Platform.Marked == "" {
-		return
-	}
-	if !m.serves(h) {
-		m.handOverMark(h)
-		return
-	}
-	key, name, last := Key{Host: h.ID}, h.Platform.Marked, h.Platform.Call
-	tr := m.track(key)
-	m.seeHostCall(tr, last)
-	if KeepsMark(s, h, m.in.Hosts[h.ID]) != "" || !m.reached(tr.quietAt) {
-		return
-	}
-	if tr.answer == nil {
-		m.read(tr, Read{Key: key, Name: name, OfHost: true})
-		return
-	}
-	switch state := tr.answer.State; {
-	case !state.Marked:
-		m.hostCallArrived(tr, h, last)
-		m.propose(ledger.ClearMark{Host: h.ID, After: last.N, Entry: m.entry("%s is in service again in %s", name, m.cfg().Type.Title())})
-	case state.UpStep != "" && m.mayRepeat(tr, last, state.UpStep):
-		m.send(tr, h, Send{Key: key, Record: ledger.BeginPlatformCall{Purpose: ledger.PurposeUp}, Call: vmrestart.Call{Step: state.UpStep, Host: name}})
-	default:
-		m.pause(tr, returnPoll)
-	}
-}
-
-// handOverMark tells the operator of a mark in a manager that is no longer configured for the host.
-func (m *Machine) handOverMark(h *ledger.Host) {
-	t := h.Takeover()
-	if h.Boot == t.Boot {
-		return
-	}
-	text := fmt.Sprintf("%s may still be marked down in %s, which is no longer configured for it", h.Platform.Marked, t.Manager.Title())
-	m.propose(ledger.ClearMark{Host: h.ID, After: h.Platform.Call.N, Entry: m.entry("%s", text)})
-	m.notice(recovery.Notice{
-		Kind: "held", Alarm: true, Host: h.ID, Incident: t.Incident, About: "marked-down", Text: text, Do: "Clear the mark in " + t.Manager.Title(),
-	})
-}
-
-// KeepsMark returns why Haven does not try to clear its mark on a host, or "".
-func KeepsMark(s *ledger.State, h *ledger.Host, view recovery.HostView) string {
-	switch t := h.Takeover(); {
-	case h.Boot == t.Boot || h.Over() || !view.Connected || view.Boot != h.Boot || view.Verdict != haven.VerdictHealthy:
-		return "the host is not back and healthy"
-	case h.Fenced != nil || h.Excluded():
-		return "the host is not released yet"
-	case t.Pending():
-		return "its guests are still being recovered"
-	case s.Disarm != nil:
-		return "recovery is disarmed"
-	}
-	return ""
 }

@@ -31,7 +31,9 @@ type Read struct {
 	// These select what is read.
 	OfHost, OfGuests bool
 	OfGuest          *vmrestart.Guest
-	Job              string
+	Job              string // of the latest call about the guest, or else the host
+	// Reported are guests to look up by ID if the listing lacks them.
+	Reported []haven.VMID
 }
 
 // Send is a changing call. It may leave only once the ledger has accepted Record.
@@ -49,6 +51,10 @@ type Result struct {
 	Guests   []vmrestart.Guest
 	Progress vmrestart.Progress
 	Job      string
+	// Departed are those of Read.Reported that have left the host.
+	Departed []vmrestart.Guest
+	// JobFailure is the error of a host's job.
+	JobFailure string
 }
 
 // Input is what the machine knows besides the ledger.

@@ -68,7 +68,8 @@ func crashed(info haven.VMInfo) bool {
 func (m *Machine) restartCrashed(h *ledger.Host, vm haven.VMID, sawRunning bool) {
 	key, name := Key{Host: h.ID, VM: vm}, m.in.Config.PlatformName(h.ID)
 	tr := m.track(key)
-	count, _ := m.restartsOf(h, vm)
+	calls, _ := m.restartsOf(h, vm)
+	count := len(calls)
 	if tr.answer == nil {
 		m.read(tr, Read{Key: key, Name: name, OfGuests: true})
 		return
@@ -102,8 +103,13 @@ func (m *Machine) restartCrashed(h *ledger.Host, vm haven.VMID, sawRunning bool)
 
 // resume starts a guest that stayed with its host, now that the host is back.
 func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
-	count, due := m.restartsOf(g.host, g.VM)
+	calls, due := m.restartsOf(g.host, g.VM)
+	// A call without a reply may never have arrived. Only resumeWithin limits those.
+	count := len(slices.DeleteFunc(calls, ledger.PlatformCall.Open))
 	info, _ := inv.Find(g.VM)
+	if a := g.tr.answer; a != nil && a.Progress.BeforeRestart == "" {
+		g.tr.deferredAt = time.Time{}
+	}
 	switch {
 	case !g.tr.idle():
 	case info.State == haven.VMRunning:
@@ -116,7 +122,14 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	case m.settleIfMoved(g, g.tr.answer.Progress):
 	case g.tr.answer.Progress.OwnerStopped:
 		m.settle(g, ledger.GuestExcluded, "", ownerStopped)
-	case g.tr.answer.Progress.Phase == vmrestart.PhaseWorking, m.lastSeenOn(g) != "", m.awaitsReports():
+	case m.lastSeenOn(g) != "", m.awaitsReports():
+		m.pause(g.tr, slowPoll)
+	case g.tr.answer.Progress.BeforeRestart != "" && m.deferredFor(g.tr, reportWait): // The inventory may lag behind a start.
+		m.pause(g.tr, slowPoll)
+	case g.tr.answer.Progress.BeforeRestart != "":
+		call := vmrestart.Call{Step: g.tr.answer.Progress.BeforeRestart, Host: g.of.Name, Guest: *asListed(g.ManagedGuest)}
+		m.send(g.tr, g.host, Send{Key: g.key, Record: ledger.BeginPlatformCall{Purpose: ledger.PurposeRestart, VM: g.VM}, Call: call})
+	case g.tr.answer.Progress.Phase == vmrestart.PhaseWorking:
 		m.pause(g.tr, slowPoll)
 	case g.tr.answer.Progress.Next == "": // It failed on another host.
 		m.abandon(g, "it cannot be started on its own host"+suffix(clip(g.tr.answer.Progress.Detail)))
@@ -138,14 +151,16 @@ func restartDropped(h *ledger.Host, vm haven.VMID) bool {
 	})
 }
 
-// restartsOf counts the recent restarts of a guest, and reports whether another may follow now.
-func (m *Machine) restartsOf(h *ledger.Host, vm haven.VMID) (count int, due bool) {
+// restartsOf returns the recent restarts of a guest, and reports whether another may follow now.
+func (m *Machine) restartsOf(h *ledger.Host, vm haven.VMID) (calls []ledger.PlatformCall, due bool) {
 	due = true
 	for i := 0; h.Platform != nil && i < len(h.Platform.Restarts); i++ {
 		r := h.Platform.Restarts[i]
 		if r.VM == vm && r.Call.State != ledger.CallDropped && m.in.Now.Sub(r.Call.At) < restartWindow {
-			count, due = count+1, m.reached(r.Call.At.Add(restartGap))
+			if due = m.reached(r.Call.At.Add(restartGap)); r.Call.Step == string(vmrestart.StepRestart) {
+				calls = append(calls, r.Call)
+			}
 		}
 	}
-	return count, due
+	return calls, due
 }

@@ -62,6 +62,14 @@ type track struct {
 	failures int       // those of the guest that a pause was made for
 	ignored  bool      // the crashed guest is not to be restarted
 	quietAt  time.Time // from then on, no call about the host can still arrive
+
+	// deferredAt is when a call was first put off, to let the manager finish work of its own.
+	deferredAt time.Time
+	// These are about a host.
+	activeAt   time.Time // when the manager's own HA was last seen working on one of its guests
+	jobFailure string    // the step and error of its latest failed job
+	failedJobs int       // of its present step
+	back       hostReturn
 }
 
 func (m *Machine) track(k Key) *track {

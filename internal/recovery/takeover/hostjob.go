@@ -1,0 +1,44 @@
+package takeover
+
+import (
+	"fmt"
+
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// maxHostFailures is how often the step that recovers all guests may fail before it is skipped.
+const maxHostFailures = 3
+
+// jobOf returns the job of a call that can still turn out to have failed, or "".
+func jobOf(call ledger.PlatformCall) string {
+	if call.State != ledger.CallAccepted {
+		return ""
+	}
+	return call.Job
+}
+
+// noteFailedJob records that the job of a call about a host has failed, if the answer says so.
+// An error that repeats gets one line in the timeline.
+func (m *Machine) noteFailedJob(tr *track, h *ledger.Host, call ledger.PlatformCall) {
+	why := clip(tr.answer.JobFailure)
+	if why == "" || jobOf(call) == "" {
+		return
+	}
+	end := ledger.EndPlatformCall{Host: h.ID, N: call.N, State: ledger.CallFailed, Detail: why}
+	if text := fmt.Sprintf("%s of %s failed: %s", call.Step, h.Takeover().Name, why); text != tr.jobFailure {
+		tr.jobFailure, end.Entry = text, m.entry("%s", text)
+	}
+	tr.failedJobs++
+	m.propose(end)
+}
+
+// watchHostJob follows the job that marked a host down. It goes on to stop the guests, and can fail at one.
+func (m *Machine) watchHostJob(h *ledger.Host) {
+	key, call := Key{Host: h.ID}, h.Platform.Call
+	if tr := m.track(key); tr.answer != nil {
+		m.noteFailedJob(tr, h, call)
+		m.pause(tr, returnPoll)
+	} else if jobOf(call) != "" && m.serves(h) {
+		m.read(tr, Read{Key: key, Job: call.Job})
+	}
+}

@@ -1,0 +1,101 @@
+package takeover
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// hostReturn is what this master has seen of one boot of a host that Haven has marked down.
+type hostReturn struct {
+	boot    haven.BootID
+	since   time.Time
+	asked   bool // to clear the mark
+	cleared bool // the mark was then seen gone, so a later one is an operator's
+	alarmed bool
+}
+
+// clearMark takes back the mark that Haven set, once the host is back, and follows the host until
+// the manager uses it again.
+func (m *Machine) clearMark(s *ledger.State, h *ledger.Host) {
+	if h.Platform == nil || h.Platform.Marked == "" {
+		return
+	}
+	if !m.serves(h) {
+		m.handOverMark(h)
+		return
+	}
+	key, name, last := Key{Host: h.ID}, h.Platform.Marked, h.Platform.Call
+	tr := m.track(key)
+	m.seeHostCall(tr, last)
+	if KeepsMark(s, h, m.in.Hosts[h.ID]) != "" || !m.reached(tr.quietAt) {
+		return
+	}
+	if tr.back.boot != h.Boot {
+		tr.back, tr.jobFailure, tr.deferredAt = hostReturn{boot: h.Boot, since: m.in.Now}, "", time.Time{}
+	}
+	if tr.answer == nil {
+		m.read(tr, Read{Key: key, Name: name, OfHost: true, Job: jobOf(last)})
+		return
+	}
+	m.noteFailedJob(tr, h, last)
+	state := tr.answer.State
+	switch {
+	case !state.Marked && !state.Joining:
+		m.hostCallArrived(tr, h, last)
+		m.propose(ledger.ClearMark{Host: h.ID, After: last.N, Entry: m.entry("%s is in service again in %s", name, m.cfg().Type.Title())})
+		return
+	case state.Marked && tr.back.cleared:
+		m.propose(ledger.ClearMark{Host: h.ID, After: last.N, Entry: m.entry("someone else has marked %s down in %s", name, m.cfg().Type.Title())})
+		return
+	case state.UpStep != "" && m.mayRepeat(tr, last, state.UpStep):
+		tr.back.asked = true
+		m.send(tr, h, Send{Key: key, Record: ledger.BeginPlatformCall{Purpose: ledger.PurposeUp}, Call: vmrestart.Call{Step: state.UpStep, Host: name}})
+	default:
+		if tr.back.asked && !state.Marked {
+			tr.back.cleared, tr.jobFailure = true, ""
+		}
+		m.pause(tr, returnPoll)
+	}
+	if !tr.back.alarmed && m.reached(tr.back.since.Add(stuckAfter)) {
+		tr.back.alarmed = true
+		m.notice(recovery.Notice{
+			Kind: "held", Alarm: true, Host: h.ID, Incident: h.Takeover().Incident, About: "not-in-service",
+			Text: fmt.Sprintf("%s is back, but not in service in %s%s", name, m.cfg().Type.Title(), suffix(cmp.Or(tr.problem, tr.jobFailure, clip(state.Detail)))),
+			Do:   "Check the cloud manager's log, and that its agent runs on the host",
+		})
+	}
+}
+
+// handOverMark tells the operator of a mark in a manager that is no longer configured for the host.
+func (m *Machine) handOverMark(h *ledger.Host) {
+	t := h.Takeover()
+	if h.Boot == t.Boot {
+		return
+	}
+	text := fmt.Sprintf("%s may still be marked down in %s, which is no longer configured for it", h.Platform.Marked, t.Manager.Title())
+	m.propose(ledger.ClearMark{Host: h.ID, After: h.Platform.Call.N, Entry: m.entry("%s", text)})
+	m.notice(recovery.Notice{
+		Kind: "held", Alarm: true, Host: h.ID, Incident: t.Incident, About: "marked-down", Text: text, Do: "Clear the mark in " + t.Manager.Title(),
+	})
+}
+
+// KeepsMark returns why Haven does not try to clear its mark on a host, or "".
+func KeepsMark(s *ledger.State, h *ledger.Host, view recovery.HostView) string {
+	switch t := h.Takeover(); {
+	case h.Boot == t.Boot || h.Over() || !view.Connected || view.Boot != h.Boot || view.Verdict != haven.VerdictHealthy:
+		return "the host is not back and healthy"
+	case h.Fenced != nil || h.Excluded():
+		return "the host is not released yet"
+	case t.Pending():
+		return "its guests are still being recovered"
+	case s.Disarm != nil:
+		return "recovery is disarmed"
+	}
+	return ""
+}
