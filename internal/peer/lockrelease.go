@@ -10,7 +10,7 @@ type NFSRelease struct {
 	Host   haven.HostID `json:"host"`
 	Server string       `json:"server"`
 	Owner  string       `json:"owner"`
-	// Ticket is nil for the first half, which changes nothing. The second half drops the locks.
+	// Ticket is nil for the first half, which probes the host and prepares the release. The second half drops the locks.
 	Ticket *nfs4.Ticket `json:"ticket,omitempty"`
 }
 

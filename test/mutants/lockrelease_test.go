@@ -22,6 +22,10 @@ func lockReleaseMutants() []mutant {
 			old: "TicketLifetime = 3 * time.Second", new: "TicketLifetime = time.Minute", tests: sim, only: spares,
 		},
 		{
+			name: "lock release: a ticket's age does not count from the probe", promise: "P11", file: send,
+			old: "ticket.Issued = probed", new: "", tests: sim, only: spares,
+		},
+		{
 			name: "lock release: a shared identity is released", promise: "P11", file: decide + "/jobs.go",
 			old: ` || sharedWith(s, host, m.Owner) != ""`, new: "", tests: sim, only: spares,
 		},

@@ -48,7 +48,7 @@ func (c Caller) connect(ctx context.Context, client Client) (connection, error) 
 		return connection{}, networkError(ctx, err)
 	}
 	// Closing must discard unsent data, also if the process is killed. Otherwise the kernel
-	// could deliver a release minutes later.
+	// could deliver a release minutes later. It also frees the privileged port at once.
 	if tcp, ok := conn.(interface{ SetLinger(seconds int) error }); ok {
 		if err := tcp.SetLinger(0); err != nil {
 			_ = conn.Close()

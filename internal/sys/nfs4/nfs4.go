@@ -3,10 +3,9 @@
 // the same owner and a new verifier, then CREATE_SESSION (RFC 8881, section 18.35.4).
 //
 // The server drops whichever client has that owner when CREATE_SESSION arrives. To
-// spare a host that has booted again, call Prepare, then check that the host is
-// silent, then call Confirm. A host that was up before Prepare fails the check. One
-// that comes up after the check cannot start a VM within TicketLifetime, and a client
-// without locks recovers by itself.
+// spare a host that has booted again, check that it is silent, and call Prepare and
+// Confirm within TicketLifetime of that check. A host that comes up meanwhile cannot
+// start a VM so soon, and a client without locks recovers by itself.
 //
 // On NFS-Ganesha the host's mount also voids the ticket. Linux nfsd keeps a ticket for
 // a whole lease regardless, which is why this package limits its lifetime.
@@ -20,7 +19,7 @@ import (
 	"time"
 )
 
-// TicketLifetime is how long after Prepare a release may still be sent.
+// TicketLifetime is how long after Ticket.Issued a release may still be sent.
 const TicketLifetime = 3 * time.Second
 
 const (
@@ -44,9 +43,10 @@ type Client struct {
 
 // Ticket is a prepared release. Only the machine that prepared it may confirm it.
 type Ticket struct {
-	ClientID uint64    `json:"client_id"`
-	Sequence uint32    `json:"sequence"`
-	Issued   time.Time `json:"issued"`
+	ClientID uint64 `json:"client_id"`
+	Sequence uint32 `json:"sequence"`
+	// Issued is when Prepare ended. The caller may set it back to when the host was last found silent.
+	Issued time.Time `json:"issued"`
 }
 
 // Caller calls NFS servers. Its errors have the same text whenever the cause is the same.
@@ -68,8 +68,11 @@ func (c Caller) Verify(ctx context.Context, client Client) error {
 	return conn.verify(ctx)
 }
 
-// Prepare registers an unconfirmed successor of the client, which releases nothing yet.
-// It returns ErrUnknownClient if there is nothing to release.
+// Prepare registers an unconfirmed successor of the client. It returns ErrUnknownClient
+// if there is nothing to release.
+//
+// That normally releases nothing yet, but do not call it for a running host. NFS-Ganesha
+// drops the client at once if it has other credentials, and Verify does not show that.
 func (c Caller) Prepare(ctx context.Context, client Client) (Ticket, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

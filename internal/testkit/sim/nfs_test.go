@@ -117,7 +117,12 @@ func TestNFSReleaseSparesRunningHosts(t *testing.T) {
 	})
 	t.Run("boots before the first half", func(t *testing.T) {
 		runOnNFS(t, sim.Scenario{}, func(s nfsSite) {
-			s.atCall(1, func(*sim.Host) { s.bootUnheard() })
+			s.Once(committed[ledger.ProveDead], func(sim.Event) { s.bootUnheard() })
+			s.atCall(1, func(sender *sim.Host) {
+				if sender != s.victim {
+					s.Broken("%s called the server about a host that answers", sender.ID)
+				}
+			})
 			s.victim.PowerOff(false)
 			s.incidentSays("was abandoned: the host answers on the network, at 10.9.")
 			s.nothingReleased()
@@ -132,6 +137,21 @@ func TestNFSReleaseSparesRunningHosts(t *testing.T) {
 			})
 			s.victim.PowerOff(false)
 			s.Sleep(time.Minute)
+			s.nothingReleased()
+		})
+	})
+	t.Run("boots while both halves are slow", func(t *testing.T) {
+		runOnNFS(t, sim.Scenario{PoolApart: true}, func(s nfsSite) {
+			const delay = 2200 * time.Millisecond // One is shorter than a ticket's life, two are longer than the boot.
+			s.atCall(1, func(*sim.Host) {
+				s.Store(s.victim, sim.StoreFails)
+				s.bootUnheard()
+				s.Sleep(delay)
+			})
+			s.atCall(2, func(*sim.Host) { s.Sleep(delay) })
+			s.victim.PowerOff(false)
+			s.incidentSays("did not answer in time")
+			s.Sleep(10 * time.Second)
 			s.nothingReleased()
 		})
 	})

@@ -25,9 +25,12 @@ const (
 
 // releaseNFS tells an NFS server that a dead client has rebooted, which ends its locks.
 //
-// The checks stand between the two halves (P11). A host that mounted before the first half is running,
-// and fails the checks. One that was silent after it cannot hold a lock within nfs4.TicketLifetime.
+// Each half follows the checks (P11), because some servers may drop the client at the first. Both are sent
+// within nfs4.TicketLifetime of a probe that found the host silent, too soon for it to hold a lock.
 func (r *lockReleaser) releaseNFS(ctx context.Context, job lockrelease.Job) (string, error) {
+	if err := r.lastCheck(ctx, job); err != nil {
+		return "", err
+	}
 	q := peer.NFSRelease{Host: job.Host, Server: job.Step, Owner: job.Owner}
 	var (
 		sender haven.HostID
@@ -132,17 +135,19 @@ func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer
 	return a, nil
 }
 
-// prepareRelease gets a ticket, and then checks that the host is silent. The sender does that, and not the
-// master, because it is on the storage network.
+// prepareRelease checks that the host is silent, and then gets a ticket that is as old as that check.
+// The sender probes, and not the master, because it is on the storage network.
 func (fc *Fencer) prepareRelease(ctx context.Context, host haven.HostID, client nfs4.Client, address netip.Addr) (peer.NFSReleaseAnswer, error) {
-	callCtx, cancel := context.WithTimeout(ctx, nfsTimeout)
+	probed := time.Now()
+	ctx, cancel := context.WithDeadline(ctx, probed.Add(nfs4.TicketLifetime))
 	defer cancel()
-	ticket, err := fc.d.NFS.Prepare(callCtx, client)
-	if err != nil {
-		return peer.NFSReleaseAnswer{}, err
-	}
 	if alive, err := fc.findAlive(ctx, host, address); err != nil || alive != "" {
 		return peer.NFSReleaseAnswer{Alive: alive}, err
 	}
+	ticket, err := fc.d.NFS.Prepare(ctx, client)
+	if err != nil {
+		return peer.NFSReleaseAnswer{}, err
+	}
+	ticket.Issued = probed
 	return peer.NFSReleaseAnswer{Ticket: &ticket}, nil
 }
