@@ -186,7 +186,7 @@ func vmKinds() []Kind {
 		{"vm-firmware-replaced", ClassVM, Warning, false, "The UEFI and TPM state of {subject} was replaced", seeVM},
 		{"vm-ended", ClassVM, Warning, false, headline, seeVM},
 		{
-			"runs-twice", ClassVM, Critical, true, "{subject} is running on two hosts",
+			"runs-twice", ClassVM, Critical, true, "{subject} is running twice",
 			"Stop the wrong copy NOW; Haven never does. Then check the VM's file systems. On the host with that copy, run: virsh destroy {vm}",
 		},
 		{

@@ -49,7 +49,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: haven, of: vm, reason: runs-twice}
             exp_annotations:
-              summary: 'A VM is running on two hosts'
+              summary: 'A VM is running twice'
               description: 'Stop the wrong copy by hand now; Haven stops neither. "haven status" names the VM and the hosts.'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
 

@@ -11,7 +11,7 @@ groups:
         expr: max without (instance) (haven_holds{reason="runs-twice"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: A VM is running on two hosts
+          summary: A VM is running twice
           description: Stop the wrong copy by hand now; Haven stops neither. "haven status" names the VM and the hosts.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds
 

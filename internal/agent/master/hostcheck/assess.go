@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -122,6 +123,12 @@ func (a *Assessment) note(vm *ledger.VM, host haven.HostID, c haven.NeedCheck, o
 func ownProblems(vm *ledger.VM) (all []haven.NeedCheck) {
 	for _, o := range vm.Obstacles() {
 		all = append(all, haven.NeedCheck{Problem: strings.TrimPrefix(o.Device+": "+o.Why, ": "), Remedy: obstacleRemedy(o, vm.Name)})
+	}
+	if vm.Hold.Reason == haven.HoldOutdated {
+		all = append(all, haven.NeedCheck{
+			Problem: "it may have newer disks than its recorded definition",
+			Remedy:  "bring its last host back, or see the other ways with: haven vms " + plain.ShellWord(vm.Name),
+		})
 	}
 	if vm.LacksFirmware() {
 		all = append(all, recovery.FirmwareProblem(vm))
