@@ -69,6 +69,8 @@ type PlanHost struct {
 	ID haven.HostID
 	// Refuses says why the host takes no VMs at all; empty when it does.
 	Refuses string
+	// LastResort hosts get only the VMs that the other hosts cannot take or failed to start.
+	LastResort bool
 	// FreeMiB is the memory that is neither used by running VMs, nor promised
 	// to VMs under orders, nor reserved for the host itself.
 	FreeMiB uint64
@@ -205,6 +207,7 @@ const loadBand = 25
 // score is how well a host suits a VM, in the order in which it counts.
 type score struct {
 	failed    int // less is better
+	avoided   int // 1: a last resort
 	cramped   int // the rest of its group does not fit
 	broken    int // preferred rules
 	preferred int // 1: it should rather run elsewhere
@@ -218,7 +221,7 @@ type score struct {
 
 // lasting compares what is as it is for long. Less is better.
 func (a score) lasting(b score) int {
-	return cmp.Or(cmp.Compare(a.failed, b.failed), cmp.Compare(a.cramped, b.cramped), cmp.Compare(a.broken, b.broken),
+	return cmp.Or(cmp.Compare(a.failed, b.failed), cmp.Compare(a.avoided, b.avoided), cmp.Compare(a.cramped, b.cramped), cmp.Compare(a.broken, b.broken),
 		cmp.Compare(a.preferred, b.preferred), cmp.Compare(a.zone, b.zone), cmp.Compare(a.last, b.last))
 }
 
@@ -246,6 +249,9 @@ func (p *planner) score(v, h int) score {
 	}
 	if len(vm.Preferred) > 0 && !slices.Contains(vm.Preferred, host.ID) {
 		s.preferred = 1
+	}
+	if host.LastResort {
+		s.avoided = 1
 	}
 	if host.ID == vm.Last {
 		s.last = 0

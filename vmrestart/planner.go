@@ -395,6 +395,9 @@ func (p *planner) settle(v, h int, note string) {
 	if i := slices.IndexFunc(p.member[v], func(g int) bool { return !p.groups[g].Strict && p.against(g, h) > 0 }); i >= 0 {
 		why += "; against the preferred rule of group " + clip(p.groups[p.member[v][i]].Name)
 	}
+	if host.LastResort {
+		why += "; the host is unstable, but no other can take the VM"
+	}
 	if note != "" {
 		why += "; " + clip(note)
 	}

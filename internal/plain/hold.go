@@ -81,7 +81,7 @@ var holds = map[string]holdWords{
 	haven.HoldMaintenance:    {"the host is in maintenance", "To end the maintenance, run: haven maintenance off {host}", false},
 	haven.HoldStoppedRunning: {"the VM is not confirmed stopped", confirmIfOff, false},
 	haven.HoldNoQuorum:       {"the cluster has no quorum", "Bring the missing voters back. For details, run: haven status", false},
-	haven.HoldFlapping:       {"the host is unstable", "Check its network and storage. It gets VMs again once it is stable. " + seeHost, false},
+	haven.HoldFlapping:       {"the host is unstable", "Check its network and storage. Until it is stable, it is the last choice for VMs. " + seeHost, false},
 	haven.HoldIdentity:       {"a fence device may belong to another host", "Check the device's address. If it is right, run: haven host trust-bmc {host}", false},
 	haven.HoldIOError:        {"the VM is paused after a disk error", "Repair the storage, then run on {host}: virsh resume {vm}", false},
 	haven.HoldGuestHung:      {"the guest is not responding", "To reset it, run on {host}: virsh reset {vm}", false},

@@ -69,8 +69,7 @@ type HostView struct {
 	// Hung names a store of which an operation does not come back on the host. While
 	// there is one, that a VM's process is gone does not prove that the VM is.
 	Hung string
-	// Quarantine says why it is given no VMs although it is healthy; empty when
-	// it may be given some.
+	// Quarantine says why it is the last choice for VMs although it is healthy, or is empty.
 	Quarantine string
 	// Watchdog says how its watchdog is counted down, and Fired is the proof that it
 	// has reset the host, as soon as that must be so. Empty and nil when nothing is

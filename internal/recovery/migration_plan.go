@@ -196,11 +196,13 @@ func (mg *migrator) exhausted(vm *ledger.VM, e ledger.Errand) bool {
 func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[haven.HostID]int) []vmrestart.Placement {
 	hosts := Candidates(s, mg.in, mg.cfg)
 	left := mg.placement.spareMemory(s, "")
+	// A running VM can wait for a slot on a stable host.
+	unstable := slices.ContainsFunc(hosts, func(h vmrestart.PlanHost) bool { return h.LastResort && h.Refuses == "" })
 	for i := range hosts {
 		if free, ok := left[hosts[i].ID]; ok {
 			hosts[i].FreeMiB = free // VMs that are down come first
 		}
-		hosts[i].Starting, hosts[i].Slow = flying[hosts[i].ID], true
+		hosts[i].Starting, hosts[i].Slow = flying[hosts[i].ID], !unstable
 		if hosts[i].Refuses == "" && !mg.in.Hosts[hosts[i].ID].Inventory.Complete {
 			// After a boot its agent is there first. One failure would end an operator's wish.
 			hosts[i].Refuses = "its VM manager does not answer in full"

@@ -131,6 +131,8 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 			// the VMs' disks: whoever is to start a VM reads them first.
 			view.Verdict = haven.VerdictUnknown
 		}
+		quarantined := view.Quarantine != ""
+		view.Quarantine = "" // It ranks the host last, and does not rule it out.
 		running := 0
 		for _, info := range view.Inventory.VMs {
 			if info.State.Present() {
@@ -140,28 +142,13 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 		free := unpromised(view, cfg.MemoryPercent)
 		used := t.promised + cfg.ReserveMiB + uint64(running)*cfg.OverheadMiB
 		hosts = append(hosts, vmrestart.PlanHost{
-			ID: id, Refuses: refuses(s, h, view), FreeMiB: free - min(free, used),
+			ID: id, Refuses: refuses(s, h, view), LastResort: quarantined, FreeMiB: free - min(free, used),
 			CPUs: view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, LoadPercent: view.Load.BusyPercent, Zone: cfg.Zones[id],
 			Starting: t.starting, Slow: t.slow, Running: running, Groups: t.groups,
 			MachineTypes: offered(view.Offers.MachineTypes), CPUModels: offered(view.Offers.CPUModels), Networks: offered(view.Offers.Networks),
 		})
 	}
-	lastResort(s, in, hosts)
 	return hosts
-}
-
-// lastResort has hosts in quarantine take VMs when nobody else does, as after some short
-// troubles that all hosts had together.
-func lastResort(s *ledger.State, in Input, hosts []vmrestart.PlanHost) {
-	if slices.ContainsFunc(hosts, func(h vmrestart.PlanHost) bool { return h.Refuses == "" }) {
-		return
-	}
-	for i := range hosts {
-		if view := in.Hosts[hosts[i].ID]; view.Quarantine != "" {
-			view.Quarantine = ""
-			hosts[i].Refuses = refuses(s, s.Hosts[hosts[i].ID], view)
-		}
-	}
 }
 
 // unpromised is the memory that VMs on a host have not been given yet.
