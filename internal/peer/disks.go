@@ -17,6 +17,9 @@ type DiskRequest struct {
 	// Partial says that the host has more disks than are listed.
 	Partial bool       `json:"partial,omitempty"`
 	Term    haven.Term `json:"term"`
+	// SilentFor is how long ago the host's last report became overdue, or 0 if that is unknown.
+	// Earlier writes say nothing about this failure.
+	SilentFor client.Millis `json:"silent_for_ms,omitempty"`
 }
 
 // WatchedDisk is one path that a VM of the suspect may write to.

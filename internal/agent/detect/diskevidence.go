@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -165,6 +166,10 @@ func (dp *DiskProbe) askDisks(ctx context.Context, suspects []haven.HostID) {
 func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms census) {
 	q := peer.DiskRequest{Host: suspect, Term: dp.d.Consensus.Term()}
 	q.Disks, q.Partial = dp.listDisks(suspect, vms)
+	now := dp.d.Clock.At(time.Now())
+	if last := dp.loop.hostReport(suspect, now); last.Heard {
+		q.SilentFor = client.MillisOf(max(0, now-last.At-dp.d.Config.Current().Detection.ReportInterval))
+	}
 	candidates := slices.DeleteFunc(dp.neighbourOrder(suspect), func(id haven.HostID) bool {
 		conf, _ := dp.d.Config.Current().Host(id)
 		return conf.Role == haven.RoleWitness

@@ -92,6 +92,16 @@ func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool,
 	return watch.tracker.Look(now), nil
 }
 
+// forget drops the writes to a host's disks that may predate its silence. A watch outlasts the
+// suspicion that began it, and so sees the normal writes of a host that has recovered.
+func (w *DiskReads) forget(host haven.HostID, before time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if watch := w.All[host]; watch != nil {
+		watch.tracker.Forget(before)
+	}
+}
+
 // due drops expired watches and returns the paths of those whose next round is due. over is true if
 // the last watch has just ended.
 func (w *DiskReads) due(now time.Time) (turns map[haven.HostID][]string, over bool) {
@@ -197,6 +207,9 @@ func (dp *DiskProbe) activity(q peer.DiskRequest) (peer.DiskAnswer, error) {
 	}
 	at := time.Now()
 	now := dp.d.Clock.At(at)
+	if q.SilentFor > 0 {
+		dp.Reads.forget(q.Host, now-q.SilentFor.Duration())
+	}
 	s, err := dp.Reads.ask(q.Host, disks, q.Partial, at, now)
 	if err != nil {
 		return peer.DiskAnswer{}, err

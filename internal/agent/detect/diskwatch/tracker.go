@@ -45,8 +45,9 @@ type file struct {
 	same int
 	from time.Duration
 
-	changed   bool
-	changedAt time.Duration // end of the reading that last found a change
+	changed     bool
+	changedAt   time.Duration // end of the reading that last found a change
+	changedFrom time.Duration // end of the reading before that one
 }
 
 // NewTracker makes a Tracker without disks.
@@ -98,12 +99,19 @@ func (t *Tracker) Read(r Reading) {
 	case related && f.attr == r.Attr && whole:
 		f.same++
 	case related && f.attr != r.Attr:
-		f.changed, f.changedAt = true, r.Ended
+		f.changed, f.changedAt, f.changedFrom = true, r.Ended, f.ended
 		fallthrough
 	default:
 		f.same, f.from = 0, r.Ended
 	}
 	f.seen, f.attr, f.started, f.ended = true, r.Attr, r.Started, r.Ended
+}
+
+// Forget drops the changes that a Tracker started at the given time would not have seen.
+func (t *Tracker) Forget(before time.Duration) {
+	for _, f := range t.files {
+		f.changed = f.changed && f.changedFrom >= before
+	}
 }
 
 // Sight is what an observer concludes.
