@@ -36,6 +36,12 @@ func (b *massBrake) turn(now time.Duration, over, trusted bool, calm time.Durati
 	}
 }
 
+// MassFailureEnds returns when the mass-failure hold ends if no further host gets into trouble.
+// It returns false if there is no such hold, or too many hosts are still in trouble.
+func (m *Machine) MassFailureEnds() (time.Duration, bool) {
+	return m.mass.calm.at + m.cfg.MassFailureCalm, m.mass.shown && m.mass.calm.ok
+}
+
 // bad says whether the verdict counts for the mass-failure brake. A host that
 // is down and proved dead counts as well, so that a slow cascade does.
 func bad(h *Host, j *Judgement) bool {

@@ -59,9 +59,11 @@ type Config struct {
 	// FenceWithoutStore lets a host be failed without any store and without
 	// evidence of its disks.
 	FenceWithoutStore bool `json:"fence_without_store"`
-	// StartupGrace is how long after the start of the process, or a cold
-	// start of the cluster, no verdict leads to action.
+	// StartupGrace is how long after the start of the cluster no host is failed.
 	StartupGrace time.Duration `json:"startup_grace"`
+	// ProveInGrace lets a BMC prove a host off during that time. Every profile sets
+	// it; recordings from versions without it replay with their own rule.
+	ProveInGrace bool `json:"prove_in_grace,omitzero"`
 	// MassFailureShare is the share of the hypervisors that may be bad at
 	// once, above 0 and at most 1. One host always may be.
 	MassFailureShare float64 `json:"mass_failure_share"`
@@ -91,7 +93,7 @@ func Normal() Config {
 		OffReadings: 2, OffGap: 300 * time.Millisecond, OffBeatAge: 1.25, OffFresh: 10 * time.Second,
 		PowerEvery: 2 * time.Second, ProbeCount: 3, ProbeFresh: 2 * time.Second,
 		GossipLag: 15 * time.Second, WaitForGossip: true, Stores: 1,
-		StartupGrace: 2 * time.Minute, MassFailureShare: 0.5, MassFailureCalm: 10 * time.Second,
+		StartupGrace: 2 * time.Minute, ProveInGrace: true, MassFailureShare: 0.5, MassFailureCalm: 10 * time.Second,
 		FlapCount: 3, FlapWindow: 10 * time.Minute, FlapCalm: 10 * time.Minute, HoldAlarm: time.Minute,
 	}
 }

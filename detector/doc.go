@@ -63,9 +63,8 @@
 //
 // Dead by the BMC needs, besides the readings: a trusted observer, a silent
 // network, a boot that registered, failing probes of the agent by all neighbours
-// asked after the first off, every beat older than OffBeatAge intervals on every
-// store somebody can vouch for and read again near the end of that time, and no
-// start-up grace. If stores are configured
+// asked after the first off, and every beat older than OffBeatAge intervals on every
+// store somebody can vouch for and read again near the end of that time. If stores are configured
 // and none works, the BMC's GUID must be known to be the host's: the beat that
 // would unmask an off of the wrong chassis cannot be read. A storage outage does
 // not hold such a proof back, because what it holds back are power commands.
@@ -95,6 +94,7 @@
 // host under stopped agents can die. A host that shuts down stays shutdown; that
 // its power is off is told by PowerOff, so that nobody waits for its word. The leave ends
 // with a return in gossip, or words of the agent later than SuspectAfter after it.
+// A shutdown also ends with Host.ShutdownOverdue.
 //
 // Life of the same boot well after enough offs (OffBeatAge intervals) is a
 // contradiction: hold, and Distrust of the BMC. The verdict is then what the
@@ -105,8 +105,8 @@
 //
 // # Brakes
 //
-//	start-up-grace   StartupGrace after the start of the process or a cold start;
-//	                 none after a change of master. No failed, no proof by the BMC.
+//	start-up-grace   StartupGrace after the start of the cluster, or until
+//	                 Self.Running. No host is failed; a BMC still proves one off.
 //	observer         the observer rule fails: nobody is judged. Afterwards every
 //	                 host has its whole window again.
 //	storage-outage   no store works for any reader, and at least two readers say

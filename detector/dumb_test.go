@@ -565,8 +565,11 @@ func (d *dumb) judge(k int, h *Host, due map[haven.HostID]bool) dumbVerdict {
 	if r.in.Self.ColdStart {
 		grace = max(grace, r.in.Self.ColdStarted+c.StartupGrace)
 	}
+	if r.in.Self.Running {
+		grace = r.now
+	}
 	out := dumbVerdict{}
-	out.proof = d.trust[k] && r.now >= grace && !alive && h.Boot != "" && d.proof(k, h, noStore, after, has, due)
+	out.proof = d.trust[k] && (c.ProveInGrace || r.now >= grace) && !alive && h.Boot != "" && d.proof(k, h, noStore, after, has, due)
 	out.verdict = d.verdict(k, h, situation{alive, expected, noStore, agent, helper, disk, out.proof, grace, pathsDead, wrote, due})
 	out.fresh = true
 	st.story = append(st.story, dumbMoment{

@@ -27,12 +27,14 @@ type Self struct {
 	// A master expects reports from every host from that moment on.
 	Master      bool          `json:"master,omitzero"`
 	MasterSince time.Duration `json:"master_since,omitzero"`
-	// Started is when this process started.
+	// Started is when the cluster started or, if that is unknown, this process.
 	Started time.Duration `json:"started,omitzero"`
 	// ColdStart says that the whole cluster came up at ColdStarted: there was
 	// no master before. A change of master is no cold start.
 	ColdStart   bool          `json:"cold_start,omitzero"`
 	ColdStarted time.Duration `json:"cold_started,omitzero"`
+	// Running ends the start-up grace early: no host is still booting.
+	Running bool `json:"running,omitzero"`
 }
 
 // Observer is what an agent says about its own paths. What an observer did not
@@ -78,6 +80,10 @@ type Host struct {
 	Boot haven.BootID `json:"boot,omitzero"`
 	// Proved says that the ledger holds a proof that Boot is over.
 	Proved bool `json:"proved,omitzero"`
+	// ShutdownOverdue is set if Boot announced a shutdown, and the time for its return is over.
+	// The announcement then no longer explains its silence, and a kernel that
+	// only answers on the network does not keep it from being failed.
+	ShutdownOverdue bool `json:"shutdown_overdue,omitzero"`
 
 	Report Report         `json:"report,omitzero"`
 	Gossip Gossip         `json:"gossip,omitzero"`

@@ -190,7 +190,7 @@ func (v *view) judgeGrace() Hold {
 	if v.in.Self.ColdStart {
 		from = max(from, v.in.Self.ColdStarted)
 	}
-	if left := from + v.cfg.StartupGrace - v.now; left > 0 {
+	if left := from + v.cfg.StartupGrace - v.now; left > 0 && !v.in.Self.Running {
 		return newHold(haven.HoldGrace, fmt.Sprintf("the start was %s ago", round(v.now-from)),
 			fmt.Sprintf("no action for the first %s, which is another %s", v.cfg.StartupGrace, round(left)), "that time is over")
 	}

@@ -31,6 +31,9 @@ func (s *sight) readPower() powerSight {
 	if s.st.life.ok {
 		since.raise(s.st.life.at)
 	}
+	if s.h.ShutdownOverdue && s.st.sure.ok { // A kernel that answers has power.
+		since.raise(s.st.sure.at)
+	}
 	for i := range s.h.Power {
 		r := &s.h.Power[i]
 		if !s.counts(r, since) {
@@ -156,7 +159,7 @@ func (s *sight) proofLacks(p row) string {
 	if lacks := s.beatsOld(p.guid); lacks != "" {
 		return lacks
 	}
-	if s.grace.Held() {
+	if s.grace.Held() && !s.cfg.ProveInGrace {
 		return "the end of the start-up grace"
 	}
 	return ""

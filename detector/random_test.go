@@ -116,6 +116,7 @@ func (h *history) begin(seed uint64) {
 	h.cfg.MassFailureShare = [...]float64{0.5, 0.5, 0.3}[h.r.IntN(3)]
 	if h.r.IntN(5) == 0 {
 		h.cfg.StartupGrace = time.Duration(h.r.IntN(4)) * time.Second
+		h.cfg.ProveInGrace = h.cfg.StartupGrace != 2*time.Second
 	}
 	for _, id := range []haven.HostID{"b", "c", "d"} {
 		h.dies[id] = time.Hour

@@ -86,10 +86,13 @@ func (s *sight) remember() bool {
 		if p.Result != haven.Yes || p.Finished > s.now {
 			continue
 		}
-		if p.Kind == haven.EvidenceProbeAgent {
+		switch {
+		case p.Kind == haven.EvidenceProbeAgent:
 			live(&st.net, p.Finished)
 			agent.raise(p.Finished)
-		} else {
+		case p.Kind == haven.EvidenceProbeTCP && s.h.ShutdownOverdue:
+			st.sure.raise(p.Finished)
+		default:
 			live(&st.helper, p.Finished)
 		}
 	}
@@ -151,7 +154,8 @@ func (s *sight) rememberLeave(agent, beat moment) {
 	}
 	returned := func(at moment) bool { return at.ok && at.at > st.leftAt+s.cfg.SuspectAfter }
 	rejoined := g.State == GossipAlive && g.Since > st.leftAt && g.Since <= s.now
-	if up := s.rebooted(); st.left != haven.LeaveNone && (returned(agent) || returned(beat) || up || rejoined) {
+	overdue := st.left == haven.LeaveShutdown && s.h.ShutdownOverdue
+	if up := s.rebooted(); st.left != haven.LeaveNone && (returned(agent) || returned(beat) || up || rejoined || overdue) {
 		st.left = haven.LeaveNone
 	}
 }
@@ -385,7 +389,7 @@ func (s *sight) diskActivity() haven.Tri {
 // host: helper by network and beat, and the network stack itself.
 func (s *sight) helperState() haven.Tri {
 	switch {
-	case s.helperBeat == haven.Yes, s.answered(haven.EvidenceProbeHelper), s.answered(haven.EvidenceProbeTCP):
+	case s.helperBeat == haven.Yes, s.answered(haven.EvidenceProbeHelper), s.answered(haven.EvidenceProbeTCP) && !s.h.ShutdownOverdue:
 		return haven.Yes
 	case s.st.helper.within(s.now, s.cfg.Silence):
 		return haven.Unknown // It lived a moment ago.
@@ -414,7 +418,7 @@ func (s *sight) roundDead(start time.Duration) bool {
 	return !s.agentFresh &&
 		s.probes(haven.EvidenceProbeAgent, start, never) == haven.No &&
 		s.probes(haven.EvidenceProbeHelper, start, never) == haven.No &&
-		s.probes(haven.EvidenceProbeTCP, start, never) != haven.Yes &&
+		(s.h.ShutdownOverdue || s.probes(haven.EvidenceProbeTCP, start, never) != haven.Yes) &&
 		s.roundStill(start)
 }
 

@@ -269,7 +269,6 @@ func TestProofNeedsEverything(t *testing.T) {
 		"a fresh report":                       func(in *Input) { in.Hosts[2].Report.At = in.Hosts[1].Report.At },
 		"it never registered":                  func(in *Input) { in.Hosts[2].Boot = "" },
 		"observer in a minority":               func(in *Input) { in.Observers[0].Majority = haven.No },
-		"start-up grace":                       func(in *Input) { in.Self.Started = 30 * time.Second },
 		"no store works, GUID unknown":         func(in *Input) { noStoreNoGUID(in) },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -54,7 +54,9 @@ func (s *sight) conclude(j *Judgement) {
 	}
 	if st.suspected && s.off.lacks != "" && !j.Verdict.Actionable() {
 		j.Missing = append(j.Missing, "for a proof by the BMC: "+s.off.lacks)
-		j.Hold = orHold(j.Hold, s.grace)
+		if !s.cfg.ProveInGrace {
+			j.Hold = orHold(j.Hold, s.grace)
+		}
 	}
 }
 

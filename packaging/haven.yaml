@@ -80,6 +80,11 @@ fencing:
   # Leave a crashed host on until it has written its dump. Read docs/kdump.md first.
   # kdump: {enabled: false, wait: 1m, max: 15m, trust_network: false}
 
+# A host that is shut down without maintenance has this long to return. Then it is
+# fenced, unless it is off already, and its VMs start elsewhere: docs/maintenance.md.
+response:
+  shutdown: {restart_after: 10m, fence: true}
+
 restart:
   protect: all                        # every persistent VM that runs
   # max_starts_in_flight: 4           # per host

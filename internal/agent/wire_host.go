@@ -43,7 +43,7 @@ func (a *Agent) newConsensus() *consensus.Node {
 	return consensus.New(consensus.Deps{
 		Applied: a.d.Applied, Asked: a.d.Asked, Boot: a.d.Boot, Config: a.cfg, GossipKeys: a.d.GossipKeys,
 		Host: a.d.Host, Log: a.d.Log, Net: a.d.Net, Raft: a.d.Raft, Version: a.d.Version,
-		Clock: a.clock, Executor: a.executor, Ledger: a.ledger, Mux: a.mux, Peers: a.peers, Throttle: a.quiet,
+		Executor: a.executor, Ledger: a.ledger, Mux: a.mux, Peers: a.peers, Throttle: a.quiet,
 		Hosts:           a.members,
 		BorrowSnapshots: func() (snaps []storagebeat.Snapshot, done func()) { return a.heartbeat.BorrowSnapshots() },
 		Fail:            a.fail,
@@ -77,7 +77,7 @@ func (a *Agent) newHeartbeat() *heartbeat.Stores {
 	return heartbeat.New(heartbeat.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Host: a.d.Host, Incarnation: a.d.Incarnation,
 		Log: a.d.Log, State: a.d.State, Stores: a.d.Stores, OpenStore: a.d.OpenStore,
-		Consensus: a.consensus, Hosts: a.members,
+		Consensus: a.consensus, Hosts: a.members, Startup: &a.ev.Startup,
 		Isolated:     func() bool { return a.detect.SelfCheck.Isolated() },
 		WatchedBeats: a.watchedBeats,
 	})

@@ -89,6 +89,9 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 			a.field("Held", a.held(h, len(st.Summaries) > 0))
 		}
 	}
+	for _, t := range st.Timers {
+		a.field("Waiting", t.Text)
+	}
 	for _, c := range st.Certificates {
 		a.field("Expires", c)
 	}

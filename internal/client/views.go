@@ -367,6 +367,8 @@ type Status struct {
 	// SummariesOmitted counts those beyond the first ten.
 	Summaries        []Summary `json:"summaries,omitempty"`
 	SummariesOmitted int       `json:"summaries_omitted,omitempty"`
+	// Timers are the first ten waits that delay a restart now: those of hosts, then those of VMs.
+	Timers []Timer `json:"timers,omitempty"`
 	// PowerDowns says how much of fencing.limit is used up.
 	PowerDowns PowerDowns `json:"power_downs,omitzero"`
 	// Level is that of the ledger, and Upgrade says which hosts keep it from rising;

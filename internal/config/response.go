@@ -41,6 +41,7 @@ type Response struct {
 		Timeout time.Duration
 		// Left out of the fingerprint while unset, so that it equals an older version's.
 		RestartAfter time.Duration `json:",omitzero"`
+		Fence        bool          `json:",omitzero"`
 	}
 	GuestHung struct{ Silence time.Duration }
 }
@@ -85,7 +86,8 @@ func (r *Response) keys() []field {
 		section("shutdown", "Response to a clean shutdown or reboot of a host, such as systemctl reboot.", []field{
 			shutdownAction("action", &r.Shutdown.Action, "freeze: the VMs go down with the host and start there when it is back. failover: the VMs are shut down and started elsewhere. migrate: the VMs are live-migrated, and those that cannot be are failed over. The host's shutdown waits for this."),
 			duration("timeout", &r.Shutdown.Timeout, 10*time.Second, time.Hour, "How long the host's shutdown waits for VMs to leave. A guest that is still running after half of this time is destroyed."),
-			duration("restart_after", &r.Shutdown.RestartAfter, 0, 7*24*time.Hour, "How long VMs that went down with their host wait for its return before they start on other hosts. The host's BMC must have proved it off. 0s means that they wait until the host returns or an operator confirms that it is off."),
+			duration("restart_after", &r.Shutdown.RestartAfter, 0, 7*24*time.Hour, "How long VMs that went down with their host wait for its return before they start on other hosts. The host's BMC must have proved it off, unless fence is set. 0s means that they wait until the host returns or an operator confirms that it is off. haven init sets 10m."),
+			boolean("fence", &r.Shutdown.Fence, "Whether a host that is neither back nor proved off after restart_after is fenced, as when it hangs while shutting down. A host whose helper runs, or whose VMs are seen to write, is left alone. haven init sets true."),
 		}),
 		section("guest_hung", "Detection of hung guests. It applies only to VMs whose heartbeat policy is reset or restart.", []field{
 			duration("silence", &r.GuestHung.Silence, 10*time.Second, time.Hour, "How long a guest agent that answered before must be silent. In addition, the VM must have run without disk or network activity for twice as long."),

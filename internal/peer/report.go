@@ -80,6 +80,16 @@ type Report struct {
 	Ledger LedgerMark `json:"ledger,omitzero"`
 	// DiskSums are those of the hosts that the master asked to watch, and its own if they are new.
 	DiskSums []DiskSums `json:"disk_sums,omitempty"`
+	// Startup lets a master that has just restarted learn that the cluster has not.
+	Startup Startup `json:"startup,omitzero"`
+}
+
+// Startup is what an agent knows about the start of the cluster. An older agent omits it.
+type Startup struct {
+	// Age is how long the cluster has had a master, apart from elections.
+	Age client.Millis `json:"age_ms,omitempty"`
+	// Complete is set if every hypervisor has been up since then, or is known to be down.
+	Complete bool `json:"complete,omitempty"`
 }
 
 // LedgerMark is the fingerprint of one copy of the ledger, as it was before one log
@@ -199,6 +209,8 @@ type Ack struct {
 	Verified client.Millis `json:"verified_ms"`
 	// Every is how long to wait before the next report.
 	Every client.Millis `json:"every_ms"`
+	// Startup is the master's, for an agent that may be the next master.
+	Startup Startup `json:"startup,omitzero"`
 }
 
 // UnmarshalJSON treats an Ack without Verified, as another version may send, as coming from a

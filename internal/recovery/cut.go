@@ -169,6 +169,9 @@ func (ct *cutter) runDevices(s *ledger.State, h *ledger.Host, p *cutProgress, ma
 		default:
 			due = len(h.StaleCopies) > 0 && age >= recheckEvery
 		}
+		if left := d.retry.after.Sub(ct.now); due && d.retry.n > 0 && left > 0 {
+			ct.await(Timer{Kind: TimerFenceRetry, Host: h.ID}, left)
+		}
 		if due && !ct.waitUntil(d.retry.after) {
 			target := ct.cfg.storageTarget(h.ID, dev.Name)
 			ct.begin(Cut{Incident: h.Incident, Host: h.ID, Boot: h.Boot, N: h.Cut.N, Device: dev.Name, Target: target, Again: dev.Verified})

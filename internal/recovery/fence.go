@@ -60,6 +60,9 @@ type backoff struct {
 	why   string
 	// devices is the host's entry in Config.DeviceRevisions when the last attempt began.
 	devices uint64
+	// unanswered is set if the devices were silent at the last attempt. Their return ends the pause,
+	// but only once (hurried), so that a device that comes and goes is not flooded.
+	unanswered, hurried bool
 }
 
 // fence decides a power-off, unless something forbids it.
@@ -82,8 +85,12 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 		fc.fenceBackoff[in.ID] = backoff{devices: devices} // Corrected settings are tried at once.
 	}
 	if r, ok := fc.fenceBackoff[in.ID]; ok && fc.now.Before(r.after) {
-		fc.wake(r.after.Sub(fc.now))
-		return
+		if !r.unanswered || !view.DevicesAnswer || r.hurried {
+			fc.await(Timer{Kind: TimerFenceRetry, Host: h.ID}, r.after.Sub(fc.now))
+			return
+		}
+		r.after, r.hurried = fc.now, true
+		fc.fenceBackoff[in.ID] = r
 	}
 	fc.propose(ledger.BeginFence{ID: in.ID, Attempt: ledger.FenceAttempt{
 		N: in.NextAttempt(), Action: haven.ActionOff, Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now,
@@ -149,7 +156,7 @@ func (fc *fencer) limitHold(s *ledger.State, in *ledger.Incident, view HostView)
 		return haven.Hold{}
 	}
 	if !may.Until.IsZero() {
-		fc.wake(may.Until.Sub(fc.now))
+		fc.await(Timer{Kind: TimerCap, Host: in.Host}, may.Until.Sub(fc.now))
 	}
 	return awaitingProof(haven.HoldCap, whose+may.Why+"; it goes on by itself when the limit allows", in.Host, view)
 }
@@ -198,7 +205,7 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 	}
 	r := fc.fenceBackoff[in.ID]
 	r.n++
-	r.after = fc.now.Add(fencePause(r.n))
+	r.after, r.unanswered = fc.now.Add(fencePause(r.n)), !fc.in.Hosts[in.Host].DevicesAnswer
 	fc.fenceBackoff[in.ID] = r
 	if h := s.Hosts[in.Host]; h != nil && fc.cutSuffices(s, h) {
 		return // No VM waits for the power-off.

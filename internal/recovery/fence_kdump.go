@@ -20,11 +20,11 @@ type Dump struct {
 // limits count from when the host fell silent, so no message can extend them.
 func (fc *fencer) dumpHold(h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
 	if left := fc.cfg.DumpMax - view.SuspectedFor; view.Dump.Writing && left > 0 {
-		fc.wake(left)
+		fc.await(Timer{Kind: TimerDump, Host: h.ID}, left)
 		return writingDump(h)
 	}
 	if left := fc.cfg.DumpWait - view.SuspectedFor; left > 0 && fc.cfg.DumpWait > 0 && len(in.Attempts) == 0 {
-		fc.wake(left)
+		fc.await(Timer{Kind: TimerDump, Host: h.ID}, left)
 		return haven.Hold{
 			Reason: haven.HoldDumpWait,
 			Detail: fmt.Sprintf("its power-off waits up to %s for a crash kernel to report (fencing.kdump.wait)", fc.cfg.DumpWait),

@@ -57,6 +57,7 @@ func (ih *incidentHandler) step(s *ledger.State, h *ledger.Host) {
 		delete(ih.troubledSince, h.ID)
 	}
 	trackSince(ih.troubledSince, h.ID, warrantsIncident(view.Verdict), ih.now)
+	ih.trackReboot(h, view)
 	if judged {
 		ih.recordShutOff(s, h, view)
 	}
@@ -97,7 +98,7 @@ func (ih *incidentHandler) openIncident(s *ledger.State, h *ledger.Host, view Ho
 	// been the one that was cut off before, and a host that lost its storage only
 	// is never suspected.
 	lasted := ih.now.Sub(ih.troubledSince[h.ID])
-	if !view.Verdict.Actionable() && lasted < ih.cfg.ReportAfter {
+	if !view.Verdict.Actionable() && lasted < ih.cfg.ReportAfter && !ih.agentOverdue(h) {
 		ih.wake(ih.cfg.ReportAfter - lasted)
 		return
 	}

@@ -33,7 +33,7 @@ func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, vie
 // report meanwhile: the first proof wins. The host must be silent on every path, because any
 // activity means that the countdown is wrong.
 func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, view HostView) bool {
-	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || view.Fired == nil || view.Fired.Boot != h.Boot || view.Fired.Host != h.ID || view.Verdict != haven.VerdictFailed {
+	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || view.Fired == nil || view.Fired.Boot != h.Boot || view.Fired.Host != h.ID || !ih.silentEverywhere(h, &view) {
 		return false
 	}
 	if in.Step == haven.StepSuspected {
@@ -46,23 +46,37 @@ func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, 
 	return true
 }
 
+// silentEverywhere reports whether a host shows no sign of life on any path. While the cluster starts,
+// the verdict "failed" is withheld to prevent a power-off, which is no reason to ignore a proof.
+func (ih *incidentHandler) silentEverywhere(h *ledger.Host, view *HostView) bool {
+	withheld := ih.in.Starting && inconclusive(view.Verdict) && (view.Hold.Reason == "" || view.Hold.Reason == haven.HoldGrace)
+	return view.Verdict == haven.VerdictFailed || withheld && view.Stored.Stopped && isSilent(h.ID, view, ih.cfg.DarkAfter)
+}
+
+// trackReboot notes since when a host has run in a new boot without its agent. That needs no
+// incident, which a host that announced its shutdown does not have yet.
+func (ih *incidentHandler) trackReboot(h *ledger.Host, view HostView) {
+	rebooted := !view.Connected && !view.Contested && view.Beat.Complete && h.Unregistered(view.Beat.Boot) && !h.ProvedDead()
+	trackSince(ih.rebootedSince, h.ID, rebooted, ih.now)
+	if rebooted && !ih.agentOverdue(h) && h.Maintenance == nil {
+		ih.await(Timer{Kind: TimerAgentStart, Host: h.ID}, registerWithin-ih.now.Sub(ih.rebootedSince[h.ID]))
+	}
+}
+
+// agentOverdue reports whether the agent of a rebooted host has had its time to register.
+func (ih *incidentHandler) agentOverdue(h *ledger.Host) bool {
+	since, rebooted := ih.rebootedSince[h.ID]
+	return rebooted && ih.now.Sub(since) >= registerWithin
+}
+
 // proveByBoot records that a host has rebooted although its agent does not start: its helper sends
-// heartbeats from another boot. Otherwise every VM in the cluster would wait for a report that
+// heartbeats from another boot. Otherwise its VMs would wait for a report that
 // never comes (P7). The VMs that the helper lists still wait.
 func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view HostView) bool {
-	b := view.Beat
-	if view.Connected || view.Contested || !b.Complete || !h.Unregistered(b.Boot) {
-		delete(ih.rebootedSince, h.ID)
+	if !ih.agentOverdue(h) {
 		return false
 	}
-	if ih.rebootedSince[h.ID].IsZero() {
-		ih.rebootedSince[h.ID] = ih.now
-	}
-	if left := registerWithin - ih.now.Sub(ih.rebootedSince[h.ID]); left > 0 {
-		ih.wake(left)
-		return false
-	}
-	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("it runs in boot %s, says its helper; its agent does not register", b.Boot), Evidence: view.Evidence}
+	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("it runs in boot %s, says its helper; its agent does not register", view.Beat.Boot), Evidence: view.Evidence}
 	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "proved: boot %s is over: %s", h.Boot, proof.Detail)})
 	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail + ": look at havend there"})
 	ih.wake(time.Millisecond)

@@ -14,6 +14,8 @@ type Input struct {
 	// Brakes are the cluster-wide reasons not to fence (P6).
 	Brakes []haven.Hold
 	Hosts  map[haven.HostID]HostView
+	// Starting is set while hosts may still be booting after the start of the cluster.
+	Starting bool
 	// Unjudged are the hosts of a cloud manager that the detector has no result for, and so no view.
 	Unjudged []haven.HostID
 	Done     []Done // acts that ended since the last step
@@ -91,6 +93,10 @@ type HostView struct {
 	Beat BeatList
 	// Contested is set if the boot of Beat may be that of another machine with the host's name.
 	Contested bool
+	// Rebooted is set if the boot of Beat was accepted as a reboot of the host, and has not registered.
+	Rebooted bool
+	// Overdue is set if the host did not return from a shutdown in time; see OverdueShutdowns.
+	Overdue bool
 	// Managed is set if a cloud manager recovers its own guests from the host; see package takeover.
 	Managed bool
 	// Outdated is set if the detector has not evaluated the host lately.

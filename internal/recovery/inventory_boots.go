@@ -9,7 +9,7 @@ import (
 )
 
 // helperGrace is how long a new master waits for the helpers of hosts that run without their
-// agents. It must first see their heartbeats advance.
+// agents. It must first see their heartbeats advance, or stand still.
 const helperGrace = 30 * time.Second
 
 // unregisteredVMs returns the VMs of a host that has rebooted and runs without its agent. Somebody
@@ -29,12 +29,22 @@ func (ic *inventoryCache) unregisteredVMs(s *ledger.State, host haven.HostID) (v
 		ic.helperLists[host] = BeatList{}
 	}
 	_, known = ic.helperLists[host]
-	if known || h.Proof == nil || h.Proof.Kind != haven.ProofReboot || ic.now.Sub(ic.firstStep) >= helperGrace {
+	left := helperGrace - ic.now.Sub(ic.firstStep)
+	if known || h.Proof == nil || h.Proof.Kind != haven.ProofReboot || view.Stored.Stopped || left <= 0 {
 		return ic.startedByHand(s, h), true
 	}
 	ic.handOver(s)
-	ic.wake(time.Second)
+	ic.await(Timer{Kind: TimerHelperList, Host: host}, left)
 	return nil, false
+}
+
+// listingBoot returns the boot whose heartbeats can show that a host lacks a VM. After a reboot that
+// is the new one, unless the ledger ties the VM to the old one, which then needs a proof (P1).
+func listingBoot(s *ledger.State, vm *ledger.VM, h *ledger.Host, view *HostView) haven.BootID {
+	if view.Rebooted && s.MustAnswer(vm, h) == "" {
+		return view.Beat.Boot
+	}
+	return h.Boot
 }
 
 // startedByHand returns the VMs that a host last had in boots that never registered, from this

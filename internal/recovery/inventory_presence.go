@@ -133,11 +133,11 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 				via, has = inventoryHas(inv, vm)
 				said.vmSpecific = said.vmSpecific || has == haven.Unknown && (inv.Complete || inv.Dormant)
 			}
-		} else if heartbeatOmits(view.Beat, vm.ID, boot, since) && !vm.OnTheMove() {
+		} else if heartbeatOmits(view.Beat, vm.ID, listingBoot(s, vm, s.Hosts[host], &view), since) && !vm.OnTheMove() {
 			if via, has = "beat", haven.No; startForgotten(s, vm, view.Beat) {
 				has, said.vmSpecific = haven.Unknown, true
 			}
-		} else if slices.Contains(view.Beat.VMs, vm.ID) {
+		} else if slices.Contains(view.Beat.VMs, vm.ID) || view.Rebooted {
 			said.vmSpecific = true
 		} else if shutDownCleanly(view, boot) && !vm.OnTheMove() {
 			via, has = "farewell", haven.No
@@ -229,7 +229,7 @@ func reportsByHeartbeat(v haven.Verdict) bool {
 // shutDownCleanly reports whether a host shut down cleanly in a boot. It then has no VM that its
 // final heartbeat does not list, and nobody needs to wait for its return.
 func shutDownCleanly(view HostView, boot haven.BootID) bool {
-	return view.Verdict == haven.VerdictShutdown && view.Beat.Farewell && view.Beat.Boot == boot
+	return (view.Verdict == haven.VerdictShutdown || view.Overdue) && view.Beat.Farewell && view.Beat.Boot == boot
 }
 
 // startForgotten says whether a host may be about to start a VM by an order that was lost

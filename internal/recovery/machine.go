@@ -77,6 +77,7 @@ func (m *Machine) SetConfig(cfg Config) { m.cfg = cfg }
 // starts the acts, and calls Step again when something has changed.
 func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.now, m.in, m.out = in.Now, in, Output{Wake: time.Second}
+	clear(m.awaited)
 	if m.firstStep.IsZero() {
 		m.firstStep = m.now
 	}

@@ -92,6 +92,8 @@ type Output struct {
 	Notices []Notice
 	// Unrecorded are interventions that no hold in the ledger shows.
 	Unrecorded []Intervention
+	// Timers are the waits that delay a restart now.
+	Timers []Timer
 	// Wake is when to step again at the latest, if nothing happens before.
 	Wake time.Duration
 }

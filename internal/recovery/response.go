@@ -162,7 +162,7 @@ func (rp *responder) beginResponse(h *ledger.Host, in *ledger.Incident, response
 // stopAll stops the VMs of a host that lost its storage, each only if another host can take it.
 func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	if left := rp.cfg.StorageLostDelay - rp.now.Sub(rp.storageLostSince[h.ID]); left > 0 {
-		rp.wake(left)
+		rp.await(Timer{Kind: TimerResponse, Host: h.ID}, left)
 		return
 	}
 	if hold := rp.responseHold(s, h, view); hold.Reason != "" {

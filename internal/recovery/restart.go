@@ -223,7 +223,7 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 		if vm.Freed.By == ledger.FreedByGone { // No start failed, so nothing says yet why it waits.
 			rs.holdVM(vm, haven.Hold{Reason: haven.HoldStartFailed, Detail: fmt.Sprintf("it ended by itself again (%s), and is started %s after that; at once with 'haven vm retry %s'", vm.Freed.Detail, next.pause, vm.Name)})
 		}
-		rs.wake(left)
+		rs.await(Timer{Kind: TimerStartRetry, VM: vm.Name}, left)
 		return false
 	}
 	if !turn.Start && rs.locations.elsewhere(vm) == "" {

@@ -117,10 +117,13 @@ func (rs *restarter) readiness(vm *ledger.VM, w *vmrestart.WaveVM) {
 // alarm.
 func (rs *restarter) holdForDependencies(vm *ledger.VM, turn vmrestart.Turn) {
 	var whom []string
+	var last time.Time
 	for _, w := range turn.Waits {
 		whom = append(whom, fmt.Sprintf("%s (%s), until %s at the latest", cmp.Or(w.Name, string(w.On)), w.Ready, w.Until.UTC().Format("15:04 UTC")))
 		rs.wake(w.Until.Sub(rs.now))
+		last = later(last, w.Until)
 	}
+	rs.await(Timer{Kind: TimerStartAfter, VM: vm.Name}, last.Sub(rs.now))
 	hold := haven.Hold{Reason: haven.HoldStartAfter, Detail: "it waits for " + strings.Join(whom, "; "), Since: rs.now}
 	if vm.Hold.Reason == hold.Reason {
 		if vm.Hold.Detail == hold.Detail {

@@ -54,6 +54,10 @@ func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 			return
 		}
 	}
+	end, runs := shutdownDeadline(s, vm, sh.cfg.RestartAfterShutdown)
+	if runs && end.After(sh.now) && !h.Unregistered(sh.in.Hosts[h.ID].Beat.Boot) {
+		sh.await(Timer{Kind: TimerShutdown, Host: h.ID}, end.Sub(sh.now))
+	}
 	sh.holdVM(vm, haven.Hold{Reason: haven.HoldHostShutDown, Detail: fmt.Sprintf(
 		"%[1]s was shut down. Power it on or, to start its VMs on other hosts, make sure that it is off and run: %[2]s", h.ID, confirmOff(h.ID).Command)})
 }
@@ -66,17 +70,30 @@ func (sh *shutdownHandler) restartsElsewhere(s *ledger.State, vm *ledger.VM) boo
 
 // delayOver reports whether a stranded VM has waited for its host for as long as configured.
 func (sh *shutdownHandler) delayOver(s *ledger.State, vm *ledger.VM) bool {
-	if sh.cfg.RestartAfterShutdown <= 0 || vm.Hold.Reason != haven.HoldHostShutDown || len(vm.Obstacles()) > 0 ||
-		s.Disarm != nil || s.Hosts[vm.Owner].Maintenance != nil {
-		return false
+	end, runs := shutdownDeadline(s, vm, sh.cfg.RestartAfterShutdown)
+	// A new master first gives the host time to report.
+	return runs && !sh.now.Before(end) && sh.now.Sub(sh.firstStep) >= settleAfter
+}
+
+// shutdownDeadline returns when a stranded VM stops waiting for its host, if it ever does.
+func shutdownDeadline(s *ledger.State, vm *ledger.VM, delay time.Duration) (time.Time, bool) {
+	if delay <= 0 || vm.Hold.Reason != haven.HoldHostShutDown || vm.Desired != ledger.DesiredRunning || len(vm.Obstacles()) > 0 || s.Disarm != nil {
+		return time.Time{}, false
 	}
-	for _, brake := range sh.in.Brakes {
-		if brake.Reason == haven.HoldGrace { // The whole cluster is booting, and this host may be next.
-			return false
+	h := s.Hosts[vm.Owner]
+	return vm.Hold.Since.Add(delay), h != nil && h.Boot == vm.OwnerBoot && h.Maintenance == nil
+}
+
+// OverdueShutdowns returns the hosts that announced a shutdown, are not proved off, and have kept a
+// VM waiting for longer than delay.
+func OverdueShutdowns(s *ledger.State, now time.Time, delay time.Duration) map[haven.HostID]bool {
+	overdue := map[haven.HostID]bool{}
+	for _, vm := range s.VMs {
+		if end, runs := shutdownDeadline(s, vm, delay); runs && now.After(end) && !s.Hosts[vm.Owner].Over() {
+			overdue[vm.Owner] = true
 		}
 	}
-	// A new master first gives the host time to report.
-	return sh.now.Sub(vm.Hold.Since) >= sh.cfg.RestartAfterShutdown && sh.now.Sub(sh.firstStep) >= settleAfter
+	return overdue
 }
 
 // strandedIntervention is for a VM that went down with its host.
@@ -92,9 +109,13 @@ func (al *alerter) strandedIntervention(s *ledger.State, vm *ledger.VM) Interven
 	switch {
 	case s.Disarm != nil:
 		iv.Why += " Recovery is disarmed, so nothing starts before 'haven arm'."
+	case h.Unregistered(al.in.Hosts[h.ID].Beat.Boot):
+		iv.Why = fmt.Sprintf("%s has rebooted, but its agent does not report. Haven gives it a minute, and then starts its VMs on other hosts.", h.ID)
 	case al.cfg.RestartAfterShutdown <= 0 || h.Maintenance != nil:
 	case h.Over():
 		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven starts its VMs on other hosts.", at)
+	case al.cfg.FenceAfterShutdown[h.ID]:
+		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven fences it and starts its VMs on other hosts.", at)
 	case al.cfg.Devices[h.ID]:
 		iv.Why += fmt.Sprintf(" From %s UTC on, Haven starts its VMs on other hosts if its BMC reports that it is off.", at)
 	default:

@@ -20,6 +20,7 @@ type stepContext struct {
 	hostIDs []haven.HostID // in the ledger, sorted
 	vmIDs   []haven.VMID   // in the ledger, sorted
 	lacking []haven.HostID // hosts that do not meet the needs of some VM
+	awaited map[Timer]bool // those in out.Timers, without their ends
 
 	// These last from step to step.
 	firstStep     time.Time
@@ -31,6 +32,7 @@ type stepContext struct {
 func newStepContext(cfg Config) *stepContext {
 	return &stepContext{
 		cfg:           cfg,
+		awaited:       map[Timer]bool{},
 		inFlight:      map[string]time.Time{},
 		healthySince:  map[haven.HostID]time.Time{},
 		holdRefreshed: map[haven.VMID]time.Time{},

@@ -24,6 +24,6 @@ func FenceHolds(s *ledger.State, cfg Config, now time.Time) map[haven.HostID]hav
 // ListsVMs reports whether a host could confirm that it does not run a VM: through its agent,
 // its heartbeat, or the final heartbeat of an orderly shutdown.
 func ListsVMs(view HostView, boot haven.BootID) bool {
-	beats := view.Beat.Complete && view.Beat.Boot == boot && !view.Beat.Since.IsZero()
+	beats := view.Beat.Complete && (view.Beat.Boot == boot || view.Rebooted) && !view.Beat.Since.IsZero()
 	return view.Connected || beats && (reportsByHeartbeat(view.Verdict) || view.Verdict == haven.VerdictStopped) || shutDownCleanly(view, boot)
 }

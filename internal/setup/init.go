@@ -274,7 +274,11 @@ func (p Plan) seal(c *newCluster, gossip []byte) (map[string][]byte, error) {
 
 // settings returns the first version of a new cluster's settings.
 func (p Plan) settings(id haven.HostID) (config.Settings, error) {
-	pairs := [][2]string{{"cluster", p.Cluster}, {"helper.username", "haven"}, {"fencing.action", string(haven.ActionOff)}}
+	pairs := [][2]string{
+		{"cluster", p.Cluster}, {"helper.username", "haven"}, {"fencing.action", string(haven.ActionOff)},
+		// These are not the keys' defaults, so that an upgrade does not change an existing cluster.
+		{"response.shutdown.restart_after", "10m"}, {"response.shutdown.fence", "true"},
+	}
 	if p.BMC != "" {
 		pairs = append(pairs, [][2]string{
 			{"fencing.levels", "[[" + bmcDevice + "]]"}, {bmcKey + ".driver", "ipmi"}, {bmcKey + ".password_file", config.SecretPrefix + bmcSecret()},

@@ -35,6 +35,9 @@ func TestInit(t *testing.T) {
 	if s := cfg.Heartbeat.Stores; len(s) != 1 || s[0].Path != p.Store+"/.haven" || !exists(s[0].Path) || len(cfg.Warnings) != 1 { // that it is alone
 		t.Errorf("stores %+v, warnings %v", s, cfg.Warnings)
 	}
+	if s := cfg.Response.Shutdown; s.RestartAfter.Minutes() != 10 || !s.Fence {
+		t.Errorf("a host that does not return from a shutdown is not recovered: %+v", s)
+	}
 	before := m.files()
 	for name, text := range before {
 		info, err := os.Stat(filepath.Join(m.root, name))

@@ -91,7 +91,7 @@ func (f Facts) forVMHold(hold haven.Hold, host haven.HostID, vm string) advice {
 	case haven.HoldStartAfter:
 		return waitFor("Haven starts the VMs in the order that their policies ask for.")
 	case haven.HoldGrace:
-		return waitFor("the master has just started, and goes on by itself.")
+		return waitFor("the cluster has just started, and Haven goes on by itself.")
 	case haven.HoldLocked, haven.HoldStartFailed, haven.HoldPlatform:
 		return advise(client.SeverityWarning, "Haven keeps trying. If this lasts, fix the cause that this shows:").run("haven vms")
 	case haven.HoldCapacity, haven.HoldNoHost:
@@ -135,7 +135,7 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 	case haven.HoldStorageOutage, haven.HoldMassFailure, haven.HoldObserver:
 		return clusterHold(hold.Reason).advice
 	case haven.HoldGrace:
-		return waitFor("the master has just started, and fences no host until its start-up grace period ends.")
+		return waitFor("the cluster has just started, and no host is fenced until the start-up grace period ends.")
 	}
 	switch w := h.Watchdog; {
 	case h.Role == haven.RoleWitness:

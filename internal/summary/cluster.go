@@ -119,7 +119,7 @@ func clusterHold(reason string) clusterTrouble {
 		}
 	case haven.HoldGrace:
 		return clusterTrouble{
-			"The master has just started", "The master's agent started%s, and gives the other hosts time to come up.", unfenced,
+			"The cluster has just started", "The master's agent started%s with the cluster, and gives the other hosts time to come up.", unfenced,
 			waitFor("fencing resumes by itself."),
 		}
 	}

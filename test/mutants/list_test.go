@@ -4,7 +4,7 @@ import "slices"
 
 // mutants are the mistakes, in the order in which a recovery goes.
 func mutants() []mutant {
-	return append(slices.Concat(cutMutants(), machineMutants(), nfsProtocolMutants(), firmwareMutants(), liveMutants(), membershipMutants(), settingsMutants(), joinMutants(), historyMutants(), takeoverMutants(), writerMutants(), revisionMutants(), lockReleaseMutants()), []mutant{
+	return append(slices.Concat(cutMutants(), machineMutants(), nfsProtocolMutants(), firmwareMutants(), liveMutants(), membershipMutants(), settingsMutants(), joinMutants(), historyMutants(), takeoverMutants(), writerMutants(), waitMutants(), revisionMutants(), lockReleaseMutants()), []mutant{
 		{
 			name: "the status suggests confirming a host that shows signs of life", promise: "P2", file: "internal/summary/advice.go",
 			old: "case showsLife(h):", new: "case false:", tests: "internal/summary", only: "TestNoConfirmationForALivingHost",
@@ -55,7 +55,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "the delay after a shutdown ignores a disarm", promise: "P6", file: "internal/recovery/shutdown_stranded.go",
-			old: "s.Disarm != nil || s.Hosts[vm.Owner].Maintenance != nil {", new: "s.Hosts[vm.Owner].Maintenance != nil {", tests: "internal/recovery",
+			old: "> 0 || s.Disarm != nil {", new: "> 0 {", tests: "internal/recovery",
 		},
 		{
 			name: "VMs fail back during an incident", promise: "P4", file: "internal/recovery/failback.go",

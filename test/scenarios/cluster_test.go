@@ -88,8 +88,7 @@ type site struct {
 	api *client.Client
 }
 
-// options change what newSite builds. Without them everything is as shipped, but
-// for the start-up grace: minutes of waiting would prove nothing more.
+// options change what newSite builds. Without them everything is as shipped.
 type options struct {
 	hosts     int
 	fencing   string                    // more keys of the section fencing
@@ -185,9 +184,6 @@ func newSite(t testing.TB, o options) *site {
 	return s
 }
 
-// shortGrace is the one key that differs from what is shipped.
-const shortGrace = "start_up_grace: 3s"
-
 // writeConfigs puts the cluster's one file, and what it names, on every host.
 func (s *site) writeConfigs(infos []lab.HostInfo, o options, gossip string) error {
 	stores := "{name: nfs1, type: dir, path: " + lab.HostStorePath + "/.haven}"
@@ -225,7 +221,7 @@ fencing:
 %s
 %s
 hosts:
-`, cmp.Or(o.level, "debug"), stores, strings.TrimSuffix(shortGrace+", "+o.detection, ", "), cmp.Or(o.action, "off"), cmp.Or(o.levels, "[[bmc]]"), strings.Join(o.devices(infos[0]), ", "),
+`, cmp.Or(o.level, "debug"), stores, o.detection, cmp.Or(o.action, "off"), cmp.Or(o.levels, "[[bmc]]"), strings.Join(o.devices(infos[0]), ", "),
 		indent(o.fencing), o.more)
 	for _, h := range infos {
 		own := ""

@@ -3,10 +3,7 @@
 package scenarios
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -51,13 +48,12 @@ func TestDarkHost(t *testing.T) {
 // TestRoomOutage: all hosts and BMCs lose power, and only a quorum returns. It measures the time
 // from their power-on to the first write of their VMs, which start during the start-up grace (P1, P6).
 func TestRoomOutage(t *testing.T) {
-	s := newSite(t, options{})
+	s := newSite(t, options{detection: "start_up_grace: 10m"}) // It outlasts every wait of this test.
 	quorum, dark := s.lab.Hosts()[:2], s.lab.Hosts()[2]
 	waits := s.guest(dark, lab.GuestConfig{Name: "waits", Slow: true})
 	var guests []*lab.Guest
 	for _, h := range quorum {
 		guests = append(guests, s.guest(h, lab.GuestConfig{Name: "on-" + h.Name}))
-		s.lengthenGrace(h)
 	}
 	s.protectedAnywhere(append(guests, waits)...)
 	s.ok(dark.CutMains(t.Context()))
@@ -92,13 +88,4 @@ func TestRoomOutage(t *testing.T) {
 	if pids := processes(waits); len(pids) > 0 {
 		t.Errorf("P1: the dark host's VM runs without a proof: %v", pids)
 	}
-}
-
-// lengthenGrace gives a host, from its next boot on, a start-up grace that outlasts any wait of a test.
-func (s *site) lengthenGrace(h *lab.Host) {
-	s.t.Helper()
-	path := filepath.Join(h.ConfigDir, "haven.yaml")
-	data, err := os.ReadFile(path)
-	s.ok(err)
-	s.ok(os.WriteFile(path, []byte(strings.Replace(string(data), shortGrace, "start_up_grace: 10m", 1)), 0o600))
 }

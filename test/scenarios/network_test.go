@@ -4,9 +4,6 @@ package scenarios
 
 import (
 	"context"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -137,23 +134,18 @@ func minorityDies(tr *trial) {
 }
 
 // coldStart cuts the power of all hosts and gives it back to some of them a minute
-// later than to the others. Those are not taken for dead meanwhile: the start-up
-// grace is longer than that.
+// later than to the others. Their BMCs are dark too, so nothing proves them off, and
+// the start-up grace keeps them from being fenced.
 func coldStart(tr *trial) {
 	hosts := tr.lab.Hosts()
 	late := hosts[3:]
 	tr.voters(hosts...) // else the first three may be no majority
 	tr.rebooted(tr.ground.guests...)
-	for _, h := range hosts {
-		file := filepath.Join(h.ConfigDir, "haven.yaml")
-		data, err := os.ReadFile(file)
-		tr.ok(err)
-		tr.ok(os.WriteFile(file, []byte(strings.Replace(string(data), shortGrace, "start_up_grace: 90s", 1)), 0o600))
-	}
-	tr.ok(tr.lab.Each(func(h *lab.Host) error { return h.CutPower(tr.t.Context()) }))
+	tr.ok(tr.lab.Each(func(h *lab.Host) error { return h.CutMains(tr.t.Context()) }))
 	on := func(hosts []*lab.Host) {
 		tr.t.Helper()
 		for _, h := range hosts {
+			tr.ok(h.RestoreMains(tr.t.Context()))
 			tr.ok(h.PowerOn(tr.t.Context()))
 		}
 		for _, h := range hosts {

@@ -47,6 +47,7 @@ type row struct {
 	strike func(context.Context, *lab.Host) error
 	guests int  // on the victim
 	slow   bool // its BMC answers after 2 s
+	rolled bool // all agents restart in turn just before the fault
 	long   bool // left out where each row is measured once only
 }
 
@@ -66,6 +67,8 @@ func TestPhaseTable(t *testing.T) {
 			{name: "power cut", victim: (*site).slave, strike: strike(cut), guests: 1},
 			{name: "master's own host", victim: (*site).master, strike: strike(cut), guests: 1},
 			{name: "kernel hang", victim: (*site).slave, strike: strike(hang), guests: 1},
+			{name: "upgrade, power cut", victim: (*site).slave, strike: strike(cut), guests: 1, rolled: true, long: true},
+			{name: "upgrade, kernel hang", victim: (*site).slave, strike: strike(hang), guests: 1, rolled: true, long: true},
 			{name: "power cut, slow BMC", victim: (*site).slave, strike: strike(cut), guests: 1, slow: true, long: true},
 			{name: "power cut, 20 VMs", victim: (*site).slave, strike: strike(cut), guests: full, long: true},
 			{name: "master's, 20 VMs", victim: (*site).master, strike: strike(cut), guests: full, long: true},
@@ -201,6 +204,9 @@ func (s *site) recovery(name string, f row) measured {
 	if f.slow {
 		s.ok(victim.SlowBMC(2 * time.Second))
 	}
+	if f.rolled {
+		s.rollAgents()
+	}
 	// Guests are protected right after a report, and faults come at any time.
 	time.Sleep(rand.N(time.Second))
 	struck := time.Now()
@@ -222,6 +228,22 @@ func (s *site) recovery(name string, f row) measured {
 	s.remove(guests...)
 	s.settled(60 * time.Second) // An incident that is open would be the next one's.
 	return m
+}
+
+// rollAgents restarts the agents and helpers as a package upgrade does: host by host, the master last.
+// It waits for healthy hosts after each, but not for the end of any hold.
+func (s *site) rollAgents() {
+	s.t.Helper()
+	master := s.master()
+	for _, h := range append(s.but(master), master) {
+		for _, program := range []string{"haven-helper", "havend"} {
+			s.ok(h.Stop(s.t.Context(), program))
+			s.ok(h.Start(s.t.Context(), program))
+		}
+		ask(s, time.Minute, "/v1/status", "healthy hosts", func(st client.Status) bool {
+			return !st.Stale && st.HostsUp == st.Hosts && st.VMsUp == st.VMs
+		}, s.but(h)...)
+	}
 }
 
 // lastWrite waits until all guests write on another boot, side by side, and returns

@@ -71,6 +71,7 @@ function held(s) {
       key: [h.of, h.host, h.incident, h.hold.reason].join(" "),
       cells: [subject(h), [h.hold_text || h.hold.detail, " ", el("span", { class: "badge" }, h.hold.reason)], h.age_ms ? name(age(h.age_ms)) : "", h.release || ""], sort: { 2: h.age_ms },
     })))),
+    (s.timers || []).length > 0 && section("Waiting", el("ul", null, s.timers.map((timer) => el("li", null, timer.text)))),
     (s.policies || []).length > 0 && section("Policy problems", el("ul", null, s.policies.map((text) => el("li", null, text)))),
   ];
 }

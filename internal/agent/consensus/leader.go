@@ -52,23 +52,19 @@ func (nd *Node) MasterFor() (time.Duration, bool) {
 	return 0, false
 }
 
-// ColdStart reports whether this agent was itself the first master it saw, and since when in the
-// detector's time. If so, no earlier master knew more.
-func (nd *Node) ColdStart() (bool, time.Duration) {
+// ColdStart reports whether this agent was itself the first master it saw.
+func (nd *Node) ColdStart() bool {
 	nd.leadMu.Lock()
 	defer nd.leadMu.Unlock()
-	if !nd.coldStart {
-		return false, 0
-	}
-	return true, nd.d.Clock.At(nd.firstMasterAt)
+	return nd.firstMaster != "" && nd.firstMaster == nd.d.Host
 }
 
 // NoteMaster records the first master that this agent sees. Later calls have no effect.
 func (nd *Node) NoteMaster(host haven.HostID) {
 	nd.leadMu.Lock()
 	defer nd.leadMu.Unlock()
-	if nd.firstMasterAt.IsZero() {
-		nd.firstMasterAt, nd.coldStart = time.Now(), host == nd.d.Host
+	if nd.firstMaster == "" {
+		nd.firstMaster = host
 	}
 }
 

@@ -6,13 +6,11 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent/consensus/quorum"
-	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -41,7 +39,6 @@ type Deps struct {
 	Raft       election.Storage
 	Version    string
 
-	Clock    evidence.Clock
 	Executor *vmrestart.Executor
 	Ledger   *ledger.Store
 	Mux      *tlsmux.Mux
@@ -77,15 +74,14 @@ type Deps struct {
 type Node struct {
 	d *Deps
 
-	Events        *events.Log
-	Gossip        *cluster.Cluster
-	Election      *election.Node
-	newest        atomic.Uint64 // highest generation that a host has reported
-	otherMasters  atomic.Pointer[[]quorum.OtherMaster]
-	Leadership    atomic.Pointer[Leadership] // set while this agent is master and ready
-	leadMu        sync.Mutex                 // guards firstMasterAt and coldStart
-	firstMasterAt time.Time                  // when this agent first knew a master
-	coldStart     bool                       // that master was this agent
+	Events       *events.Log
+	Gossip       *cluster.Cluster
+	Election     *election.Node
+	newest       atomic.Uint64 // highest generation that a host has reported
+	otherMasters atomic.Pointer[[]quorum.OtherMaster]
+	Leadership   atomic.Pointer[Leadership] // set while this agent is master and ready
+	leadMu       sync.Mutex                 // guards firstMaster
+	firstMaster  haven.HostID               // the first that this agent knew
 }
 
 // New returns the part without starting it. It does no I/O.

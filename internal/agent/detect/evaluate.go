@@ -50,6 +50,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	}
 	if master {
 		lp.prober.inquire(ctx, now, out.Hosts)
+		lp.addTimers(j, &in)
 		j.Watch, j.Departed = lp.d.Heartbeats.Watchers(j.troubled), map[haven.HostID][]recovery.Departed{}
 		j.Stored = make(map[haven.HostID]recovery.StoredBeats, len(j.troubled))
 		for _, id := range j.troubled {
@@ -110,7 +111,6 @@ func (lp *Loop) detectorInput(now time.Time, hosts []haven.HostID, snaps []stora
 	master := lp.dueMaster()
 	in := detector.Input{Self: detector.Self{Host: lp.d.Host}}
 	in.Self.Master, in.Self.MasterSince = lp.masterSince()
-	in.Self.ColdStart, in.Self.ColdStarted = lp.d.Consensus.ColdStart()
 	in.Observers = append(in.Observers, lp.observer(lp.d.Host, lp.ObserverView(snaps), at))
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in.Hosts = slices.Grow(lp.inputs[:0], len(hosts))[:len(hosts)]
@@ -119,6 +119,8 @@ func (lp *Loop) detectorInput(now time.Time, hosts []haven.HostID, snaps []stora
 			lp.detectorHost(h, s, id, at, snaps)
 			h.Report.Expected = id == lp.d.Host || in.Self.Master || id == master
 		}
+		lp.addStartup(&in, s, now)
+		lp.markOverdue(&in, s, now)
 	})
 	lp.inputs = in.Hosts
 	if in.Self.Master {

@@ -116,6 +116,7 @@ type Loop struct {
 	Result           atomic.Pointer[Result]
 	config           *config.Config         // owned by Run: what the detector was last given
 	lists            *beatLists             // owned by Run
+	grace            grace                  // owned by Run
 	countdowns       countdowns             // owned by Run
 	inputs           []detector.Host        // owned by Run: the last input, for reuse
 	expected         []haven.HostID         // owned by Run: hosts whose heartbeats are expected
@@ -154,6 +155,7 @@ func New(d Deps) *Parts {
 	p.Prober.inquiries.Open = map[haven.HostID]bool{}
 	p.Loop.Watchdogs, p.Loop.metrics = newWatchdogAcks(), newLoopMetrics(d.Metrics)
 	p.Loop.wakeups, p.Loop.evaluations = make(chan struct{}, 1), make(chan struct{}, 1)
+	p.Loop.grace.seen = map[haven.HostID]bool{}
 	p.Loop.snapshotRequests = make(chan chan Snapshot)
 	// The VM list in a heartbeat may be two seconds old from an agent, and two intervals from a helper.
 	p.Loop.lists = newBeatLists(max(inventory.MaxAge, 2*d.Config.Current().Heartbeat.Interval))

@@ -52,6 +52,11 @@ type Result struct {
 	// Watchdogs holds each host's countdown for the master term in Leadership.
 	Leadership *consensus.Leadership
 	Watchdogs  map[haven.HostID]fencing.TimeCount
+	// Timers are the detector's running timers. Starting is set while hosts may still be booting after
+	// the start of the cluster. Overdue has the hosts that did not return from a shutdown. Master only.
+	Timers   []recovery.Timer
+	Starting bool
+	Overdue  []haven.HostID
 	// Index is a log index that the ledger had applied at the time.
 	Index uint64
 	// troubled lists the hosts that are suspected or not healthy. Watch holds those whose heartbeats

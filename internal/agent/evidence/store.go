@@ -12,6 +12,8 @@ import (
 // Store holds the reports that this agent received and the results of its probes. Its size is bounded by
 // the number of hosts. It is safe for concurrent use.
 type Store struct {
+	Startup Startup
+
 	mu      sync.Mutex
 	reports map[haven.HostID]*HostReport
 	probes  map[haven.HostID][]detector.Probe

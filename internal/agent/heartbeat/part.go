@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/storeset"
@@ -29,6 +30,7 @@ type Deps struct {
 
 	Consensus *consensus.Node
 	Hosts     *members.List
+	Startup   *evidence.Startup
 
 	// The functions below come from parts that are built later. They are called only once all parts exist.
 

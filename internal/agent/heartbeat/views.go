@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/storagebeat"
@@ -16,14 +17,18 @@ func Verified(s storagebeat.Snapshot, v storagebeat.View) bool {
 	return v.Whole && s.Health.OwnReadBack == haven.Yes && !s.Health.ID.IsZero()
 }
 
-// selfTest is how long a host may take from power-on to its first heartbeat. A memory test can take
-// minutes.
-const selfTest = 15 * time.Minute
+// BootWait returns how much longer a host may be booting after a site-wide power cut, or 0.
+func (hb *Stores) BootWait() time.Duration {
+	start, _ := hb.d.Startup.State(time.Now())
+	if start.Complete {
+		return 0
+	}
+	return max(0, evidence.BootTime-max(hb.d.Boottime(), start.Age.Duration()))
+}
 
 // CountsAsStopped reports whether an overdue heartbeat that this reader never saw change counts as
-// stopped. After a site-wide power cut its host may still be booting, so the reader's own uptime must
-// reach selfTest first.
-func (hb *Stores) CountsAsStopped(still bool) bool { return still && hb.d.Boottime() >= selfTest }
+// stopped. It does not while its host may still be booting.
+func (hb *Stores) CountsAsStopped(still bool) bool { return still && hb.BootWait() == 0 }
 
 // StoreView summarises a store's health for a report.
 func StoreView(s storagebeat.Snapshot) peer.StoreView {

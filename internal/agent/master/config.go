@@ -41,7 +41,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		ReportAfter: reportTroubleAfter, ReturnAfter: returnAfter, AbsenceAge: absenceAge, UnknownAfter: orderUnknownAfter,
 		HoldAlarmAfter: cfg.Holds.AlarmAfter, HoldAlarmEvery: cfg.Holds.RepeatEvery,
 		StorageLostDelay: cfg.Response.StorageLost.Delay, ShutdownTimeout: cfg.Response.Shutdown.Timeout / 2,
-		RestartAfterShutdown: cfg.Response.Shutdown.RestartAfter,
+		RestartAfterShutdown: cfg.Response.Shutdown.RestartAfter, FenceAfterShutdown: map[haven.HostID]bool{},
 
 		DarkAfter: detect.LivenessInterval(cfg), WaitForDark: cfg.Restart.WaitForDarkHosts, HasStores: cfg.ExpectedStores() > 0,
 
@@ -67,6 +67,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 	}
 	for _, id := range rn.d.Hosts.All() {
 		h, _ := rn.d.Config.Current().Host(id)
+		rc.FenceAfterShutdown[id] = detect.FencesAfterShutdown(cfg, id)
 		rc.Actions[id] = h.Fencing.Action
 		rc.Zones[id] = h.Zone
 		rc.Devices[id] = len(rn.d.Power.Levels(id)) > 0 || h.Fencing.PoisonPill

@@ -2,6 +2,7 @@ package master
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -46,6 +47,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		v.Boot, v.Beat, v.Departed = j.Boots[h.Host], j.VMLists[h.Host], j.Departed[h.Host]
 		v.Stored, v.Outdated = j.Stored[h.Host], in.Now.Sub(j.At) > detect.MaxResultAge
 		v.Unmet, v.Managed = m.survey.Unmet(h.Host), rn.d.Config.Current().PlatformName(h.Host) != ""
+		v.Overdue = slices.Contains(j.Overdue, h.Host)
 		if j.Leadership == m.Leadership {
 			rn.addWatchdog(&v, h.Host, in.Now, j.Watchdogs[h.Host])
 		}
@@ -55,6 +57,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		}
 		in.Hosts[h.Host] = v
 	}
+	in.Starting = j.Starting
 	in.DiskSums = newestDiskSums(j.DiskSums, reports)
 	cfg := rn.d.Config.Current()
 	for id := range cfg.Hosts {
@@ -104,6 +107,9 @@ func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, repor
 		rep := reports[id]
 		if h := s.Hosts[id]; s.Contests(h, v.Beat.Boot) && rn.Boots.doubts(h, v.Beat.Boot) {
 			v.Contested = true
+			in.Hosts[id] = v
+		} else if s.Contests(h, v.Beat.Boot) {
+			v.Rebooted = rn.Boots.accepts(h, v.Beat.Boot)
 			in.Hosts[id] = v
 		}
 		if vms := rn.d.Evidence.RejectedVMs(id, in.Now.Add(-rn.d.Hosts.ConnectedFor())); len(vms) > 0 {

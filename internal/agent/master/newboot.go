@@ -176,6 +176,12 @@ func (bc *BootCheck) doubts(h *ledger.Host, boot haven.BootID) bool {
 	return found
 }
 
+// accepts reports whether a boot was checked, and accepted as a reboot of the host.
+func (bc *BootCheck) accepts(h *ledger.Host, boot haven.BootID) bool {
+	_, found := bc.find(h, func(c openClaim) bool { return c.boot == boot && c.accepted() })
+	return found
+}
+
 // Impostor returns why a running machine with the host's name is refused, or "" if there is none.
 func (bc *BootCheck) Impostor(h *ledger.Host) string {
 	if c, found := bc.find(h, func(c openClaim) bool { return c.refused != "" }); found {

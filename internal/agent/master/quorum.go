@@ -32,7 +32,8 @@ func (pl *Planner) votesWithout(failed ...haven.HostID) (live, all int) {
 	reached, _ := pl.d.SelfCheck.Reach()
 	for _, id := range voters {
 		j, _ := pl.d.Detector.Latest().Host(id)
-		agentless := j.Verdict == haven.VerdictAgentDown || j.Verdict == haven.VerdictStopped // the host is still reachable
+		// Such a host may still answer probes.
+		agentless := j.Verdict == haven.VerdictAgentDown || j.Verdict == haven.VerdictStopped || j.Verdict == haven.VerdictShutdown
 		if reached.Has(id) && !agentless && !slices.Contains(failed, id) {
 			live++
 		}

@@ -73,6 +73,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		rn.awaited.Store(&awaited)
 		m.input.Store(&in)
 		m.unrecorded.Store(new(out.Unrecorded))
+		m.timers.Store(new(out.Timers))
 	})
 	for _, n := range out.Notices {
 		rn.d.Notices.Publish(n)

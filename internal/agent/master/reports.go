@@ -61,6 +61,8 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	}
 	sv.d.Detector.Watchdogs.Answered(r.Host, r.Boot, time.Now())
 	ack.WantInventory = !known
+	sv.d.Evidence.Startup.Merge(time.Now(), r.Startup)
+	ack.Startup, _ = sv.d.Evidence.Startup.State(time.Now())
 	if j := sv.d.Detector.Latest(); j != nil {
 		ack.Watch = j.Watch[r.Host]
 	}

@@ -22,8 +22,9 @@ type Term struct {
 	ready   bool // everything that earlier masters committed is applied here
 	// input is the recovery machine's latest input.
 	input atomic.Pointer[recovery.Input]
-	// unrecorded is from its latest output.
+	// unrecorded and timers are from its latest output.
 	unrecorded atomic.Pointer[[]recovery.Intervention]
+	timers     atomic.Pointer[[]recovery.Timer]
 	// survey holds which needs each host meets, and assessments the resulting state of each VM.
 	survey      hostcheck.Survey
 	assessments atomic.Pointer[Assessments]
@@ -112,6 +113,14 @@ func (m *Term) LastInput() *recovery.Input { return m.input.Load() }
 // Unrecorded returns the interventions that no hold in the ledger shows. The caller must not change them.
 func (m *Term) Unrecorded() []recovery.Intervention {
 	if all := m.unrecorded.Load(); all != nil {
+		return *all
+	}
+	return nil
+}
+
+// Timers returns the recovery machine's running timers. The caller must not change them.
+func (m *Term) Timers() []recovery.Timer {
+	if all := m.timers.Load(); all != nil {
 		return *all
 	}
 	return nil

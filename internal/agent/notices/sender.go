@@ -115,7 +115,7 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 		e.Title = "VMs are still on hold: " + plain.HoldTitle(e.Hold)
 	}
 	since, master := ns.d.Consensus.MasterFor()
-	cold, _ := ns.d.Consensus.ColdStart()
+	cold := ns.d.Consensus.ColdStart()
 	e.Reminder = k.Class == notify.ClassHold && n.Kind != recovery.KindActionRequired && k.Standing && master && !cold && since < newMasterFor
 	return k.Complete(e)
 }

@@ -23,6 +23,7 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 		return false
 	}
 	rp.d.Evidence.AddAck(evidence.Ack{From: ack.Master, Boot: rp.d.Consensus.BootOf(ack.Master), At: time.Now(), LeaveRunning: ack.LeaveRunning})
+	rp.d.Evidence.Startup.Merge(time.Now(), ack.Startup)
 	if ack.Transition != nil {
 		rp.d.Config.Join(*ack.Transition)
 	}

@@ -182,6 +182,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 		DiskSums: append(rp.d.Heartbeats.WatchedDiskSums(snaps), rp.ownDiskSums()...),
 	}
 	rep.Removable = rp.Drained() && rp.d.SelfFence.Watchdog.Disarmed()
+	rep.Startup, _ = rp.d.Evidence.Startup.State(time.Now())
 	rep.Pace = rp.d.Transition.Pace()
 	rep.Ledger = rp.d.Consensus.LatestChecksum()
 	rep.ConfigSHA = rp.d.Hosts.ConfigFingerprint()

@@ -418,6 +418,9 @@ func (k *checker) innocent(e Event, now time.Duration) {
 	if k.boots[e.Host] == "" {
 		return // It has no power: nothing can happen to it.
 	}
+	if h := k.c.Host(e.Host); k.c.config.Response.Shutdown.Fence && k.shutDown[h.ID] == k.boots[h.ID] && !h.Up() && !h.helperUp() {
+		return // The configured response to a shutdown that hangs, although the kernel may answer.
+	}
 	for _, o := range k.c.hosts {
 		l, by := k.link(o.ID, e.Host), k.link(e.By, o.ID)
 		if l.sees && now-l.alive >= seenFor && (o.ID == e.By || by.met && now-by.near <= sampleEvery) {

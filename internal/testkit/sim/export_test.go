@@ -22,3 +22,18 @@ func (c *Cluster) Events(h *Host) (all []client.Event, err error) {
 
 // LoseLog deletes the Raft log of a host whose agent is down.
 func (h *Host) LoseLog() { h.raft.Wipe() }
+
+// StallShutdown announces a shutdown that gets no further than stopping the agent and, unless
+// keepHelper is set, the helper.
+func (h *Host) StallShutdown(keepHelper bool) {
+	h.c.must(h.sayGoodbye())
+	h.KillAgent()
+	if keepHelper {
+		return
+	}
+	h.mu.Lock()
+	p := h.helper
+	h.helper = nil
+	h.mu.Unlock()
+	p.kill()
+}

@@ -84,7 +84,7 @@ func TestLastBeatIsNoContradiction(t *testing.T) {
 }
 
 // TestDeathWhileDisksAreWatched guards P4: the last writes of a host's VMs count for their
-// whole time, also when they were seen because of a trouble that was over.
+// whole time, if they were seen after its agent fell silent. TestMainsLostAfterStall has earlier ones.
 func TestDeathWhileDisksAreWatched(t *testing.T) {
 	race.Skip(t)
 	t.Parallel()
@@ -92,8 +92,6 @@ func TestDeathWhileDisksAreWatched(t *testing.T) {
 		h := c.Slave()
 		c.Isolate(h, true)
 		c.Sleep(27 * time.Second)
-		c.Isolate(h, false)
-		c.Sleep(34 * time.Second)
 		h.PowerOff(true)
 		if seen := verdictsFor(c, h, 30*time.Second); slices.Contains(seen, haven.VerdictFailed) || seen[len(seen)-1] != haven.VerdictUnreachable {
 			c.Broken("verdicts while its last writes count: %v", seen)

@@ -183,7 +183,7 @@ func Restrict(o *recovery.Outlook, s *ledger.State, all map[haven.VMID]Assessmen
 		if a.LocalDisk != "" && want.AllowedWhy == "" && len(vm.Facts.Needs.Host) == 0 {
 			want.Allowed, want.AllowedWhy = []haven.HostID{vm.Owner}, fmt.Sprintf("it can run on %s only: %s: no other host can read it", vm.Owner, a.LocalDisk)
 		}
-		if len(vm.Facts.Needs.Host) > 0 || a.State == client.FailoverUnchecked {
+		if len(vm.Facts.Needs.Host) > 0 || a.State == client.FailoverUnchecked || vm.Hold.Reason == haven.HoldOutdated {
 			want.Checked = append([]haven.HostID{vm.Owner}, a.ready...)
 		}
 		want.Notes = a.notes()

@@ -107,6 +107,7 @@ func TestProblemsThatNeedNoQuestion(t *testing.T) {
 		{"bridge", func(vm *ledger.VM) { vm.Facts.Needs.Networks = []string{"bridge:br7"} }, client.FailoverBlocked, "create the bridge br7"},
 		{"host device", func(vm *ledger.VM) { vm.Facts.Obstacles = []haven.Obstacle{{Why: "a GPU"}} }, client.FailoverBlocked, "haven vm set web priority=off"},
 		{"no copy of its TPM", func(vm *ledger.VM) { vm.Facts.Needs.FirmwareState = true }, client.FailoverBlocked, "log of havend on a"},
+		{"outdated definition", func(vm *ledger.VM) { vm.Hold.Reason = haven.HoldOutdated }, client.FailoverBlocked, "newer disks"},
 		{"needs not listed", func(vm *ledger.VM) { vm.NeedsEpoch = 0 }, client.FailoverUnchecked, ""},
 		{"priority off", func(vm *ledger.VM) { vm.Facts.Policy.Priority = haven.PriorityOff }, client.FailoverOff, ""},
 		{"pinned", func(vm *ledger.VM) { vm.Facts.Policy.AllowedHosts = []haven.HostID{"a"} }, client.FailoverOff, ""},

@@ -1,0 +1,28 @@
+//go:build lab
+
+package scenarios
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// TestPowerCutAfterUpgrade: with default settings, restarting every agent begins no start-up grace.
+func TestPowerCutAfterUpgrade(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, options{})
+	victim := s.slave()
+	guests := s.guests(victim, "a")
+	before := s.nonce(guests[0])
+	s.rollAgents()
+	s.ok(victim.CutPower(t.Context()))
+	s.elsewhere(time.Minute, guests[0], before)
+	s.settled(30*time.Second, victim)
+	s.once(2, guests...)
+	ask(s, 30*time.Second, "/v1/status", "a master without a start-up grace", func(st client.Status) bool {
+		return !st.Stale && (len(st.Holds) == 0 || st.Holds[0].Reason != haven.HoldGrace)
+	}, victim)
+}
