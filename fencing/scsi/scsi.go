@@ -81,6 +81,7 @@ func (d *Driver) state(ctx context.Context) (haven.PowerState, error) {
 
 // Set runs the agent. After ActionOff it checks that the host is cut off.
 func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
+	d.clearAttentions(ctx)
 	err := d.cfg.Agent.Set(ctx, action, permit)
 	if action != haven.ActionOff {
 		return err
@@ -169,6 +170,16 @@ func (d *Driver) read(ctx context.Context, action, device string) (string, error
 		}
 		if attentions == attentionsMax || !strings.Contains(strings.ToLower(string(stderr)), "unit attention") {
 			return "", unreachable(fmt.Errorf("%w: %.200q", err, strings.TrimSpace(string(stderr))))
+		}
+	}
+}
+
+// clearAttentions consumes the LUNs' pending unit attentions. fence_scsi clears only one and
+// fails on the next, and newer versions cause more of them by preempting their own key.
+func (d *Driver) clearAttentions(ctx context.Context) {
+	for _, device := range d.cfg.Devices {
+		if _, err := d.read(ctx, "-k", device); err != nil {
+			return // The agent reports a LUN that cannot be used.
 		}
 	}
 }

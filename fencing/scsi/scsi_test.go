@@ -94,3 +94,28 @@ func TestHostWithoutTheLUN(t *testing.T) {
 		}
 	}
 }
+
+// impatientAgent clears one unit attention and fails on the next, as fence_scsi does.
+type impatientAgent struct {
+	fencing.Driver
+	lun *canned
+}
+
+func (a impatientAgent) Set(ctx context.Context, _ haven.FenceAction, _ fencing.Permit) error {
+	a.lun.attentions--
+	_, _, err := a.lun.Run(ctx, []string{"-i", "-k", "-d", "/a"}, "")
+	return err
+}
+
+func TestAgentMeetsNoUnitAttentions(t *testing.T) {
+	for _, action := range []haven.FenceAction{haven.ActionOff, haven.ActionOn} {
+		lun := &canned{map[string]string{"-k/a": "1 registered reservation key follows:\n 0xb2\n", "-r/a": "Key=0xb2"}, 3}
+		d, err := New(Config{Agent: impatientAgent{lun: lun}, Persist: lun, Blockdev: lun, Devices: []string{"/a"}, Key: 0xa1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := d.Set(t.Context(), action, nil); err != nil {
+			t.Errorf("%s: %v", action, err)
+		}
+	}
+}
