@@ -41,6 +41,7 @@ adapters) # The lab's own tests, and each adapter against the real program.
 	LAB_TESTS=${LAB_TESTS-$(tagged '.*\<lab\>' | sed '\,^\./test/,d')}
 	lab_test -timeout 45m ./test/lab/... $LAB_TESTS
 	;;
+libvirttest) lab_test -timeout 20m ./vmrestart/libvirt ;; # Only the libvirt adapter.
 scenarios) lab_test -timeout 90m ./test/scenarios ;;
 chaos) # MINUTES of random faults on five hosts. SEED repeats a run.
 	export HAVEN_CHAOS="${MINUTES:-20}" HAVEN_CHAOS_SEED="${SEED:-}"

@@ -18,7 +18,7 @@ mount -t configfs configfs /new/sys/kernel/config
 mount -t devtmpfs dev /new/dev
 mount -t tmpfs run /new/run
 mount -t tmpfs tmp /new/tmp
-cp -a /extra/sbin/. /new/usr/sbin/
+cp -a /extra/sbin/. /extra/usr/sbin/. /new/usr/sbin/
 cp -a /extra/lib/. /extra/usr/lib/. /new/usr/lib/
 mv /extra/scsi.test /new/tmp/
 HAVEN_SCSI_GUEST=1 xargs chroot /new /tmp/scsi.test </arguments

@@ -8,7 +8,7 @@ shift 2
 work=$(mktemp -d)
 trap 'kill ${server:-} 2>/dev/null || true; rm -rf "$work"' EXIT
 tree=$work/tree
-mkdir -p "$tree/bin" "$tree/modules" "$tree/extra" "$work/root"
+mkdir -p "$tree/bin" "$tree/modules" "$tree/extra/sbin" "$tree/extra/usr/sbin" "$tree/extra/lib" "$work/root"
 
 cp "$guest/bin/busybox" "$tree/bin/"
 cp "$(dirname "$0")/init.sh" "$tree/init"
@@ -18,10 +18,13 @@ n=10
 for module in virtio_ring virtio virtio_pci_legacy_dev virtio_pci_modern_dev virtio_pci fuse virtiofs overlay configfs \
 	scsi_common scsi_mod sd_mod sg target_core_mod target_core_file iscsi_target_mod \
 	scsi_transport_iscsi libiscsi libiscsi_tcp iscsi_tcp dm-mod dm-multipath dm-round-robin; do
+	! grep -q "/$module.ko" "$guest"/lib/modules/*/modules.builtin || continue
 	cp "$(find "$guest/lib/modules" -name "$module.ko")" "$tree/modules/$((n += 1))-$module.ko"
 done
 # Installing these packages would start their daemons on this machine.
-(cd "$work" && apt-get download -qq -o APT::Sandbox::User=root multipath-tools open-iscsi libopeniscsiusr)
+libraries=$(apt-get install --simulate --no-install-recommends multipath-tools open-iscsi | awk '/^Inst lib/ { print $2 }')
+# shellcheck disable=SC2086 # The list is split into words on purpose.
+(cd "$work" && apt-get download -qq -o APT::Sandbox::User=root multipath-tools open-iscsi $libraries)
 for package in "$work"/*.deb; do
 	dpkg-deb -x "$package" "$tree/extra"
 done
@@ -29,7 +32,7 @@ done
 
 # shellcheck disable=SC2016 # The inner shell expands $0.
 unshare --mount sh -c 'mount --bind -o ro / "$0/root" &&
-	exec /usr/lib/qemu/virtiofsd --socket-path="$0/socket" -o source="$0/root",sandbox=chroot,cache=always,log_level=err' "$work" &
+	exec /usr/lib/qemu/virtiofsd --socket-path="$0/socket" -o source="$0/root",sandbox=chroot,cache=always' "$work" &
 server=$!
 until [ -S "$work/socket" ]; do
 	kill -0 "$server"

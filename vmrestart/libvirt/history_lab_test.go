@@ -100,10 +100,11 @@ func TestLabSetAsideHistory(t *testing.T) {
 	// Children sort before their parents by name, and the current one is not the last.
 	id, xml := old.guest(1)
 	start(c1, id, xml)
-	old.virsh("snapshot-create-as", "vm1", "z", "--disk-only")
-	old.virsh("snapshot-create-as", "vm1", "on monday")
+	// Only an external snapshot can have a space in its name in libvirt 11.
+	old.virsh("snapshot-create-as", "vm1", "z z", "--disk-only")
+	old.virsh("snapshot-create-as", "vm1", "monday")
 	old.virsh("snapshot-create-as", "vm1", "a.current-b")
-	old.virsh("snapshot-current", "vm1", "on monday")
+	old.virsh("snapshot-current", "vm1", "monday")
 	// Two snapshots end after the metadata was copied.
 	old.virsh("snapshot-create-as", "vm1", "deleted")
 	old.virsh("snapshot-create-as", "vm1", "merged", "--disk-only")
@@ -117,7 +118,7 @@ func TestLabSetAsideHistory(t *testing.T) {
 	old.virsh("snapshot-delete", "vm1", "deleted")
 	want := old.known("vm1", "snapshot")
 	restart(id, crash("vm1"))
-	if disks := now.virsh("domblklist", "vm1"); !strings.HasSuffix(disks, "vm1.z") {
+	if disks := now.virsh("domblklist", "vm1"); !strings.HasSuffix(disks, "vm1.z z") {
 		t.Errorf("it runs on %q, not on the overlay", disks)
 	}
 	same("vm1", "snapshot", want)

@@ -45,7 +45,12 @@ func BuildLinux() (*Linux, error) {
 		a.program("bin/qemu-ga", LinuxPackages+"/usr/sbin/qemu-ga"),
 		a.program("lib64/ld-linux-x86-64.so.2", "/lib64/ld-linux-x86-64.so.2"),
 	}
+	builtin, err := readOnly(LinuxPackages + "/lib/modules/*/modules.builtin")
+	errs = append(errs, err)
 	for i, name := range linuxModules {
+		if bytes.Contains(builtin, []byte("/"+name+".ko\n")) {
+			continue
+		}
 		module, err := readOnly(LinuxPackages + "/lib/modules/*/kernel/*/*/" + name + ".ko")
 		errs = append(errs, err)
 		a.file(fmt.Sprintf("modules/%02d-%s", i, name), module)

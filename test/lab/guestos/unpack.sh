@@ -14,5 +14,10 @@ apt-get download -q "$kernel" busybox-static qemu-guest-agent
 for package in *.deb; do
 	dpkg-deb -x "$package" root
 done
+# Debian 13 keeps everything in /usr, and compresses the modules.
+for dir in bin lib; do
+	[ -e "root/$dir" ] || ln -s "usr/$dir" "root/$dir"
+done
+find root -name '*.ko.xz' -exec unxz {} +
 rm -rf "$1"
 mv root "$1"
