@@ -13,21 +13,22 @@ VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo unk
 BINARIES := havend haven haven-helper
 # TAGS=ceph adds stores in Ceph pools. It needs a C compiler and librados-dev.
 TAGS     ?=
+PROGRAM_DIR := bin
 FUZZTIME ?= 60s
 
 # Everyday targets
 
-.PHONY: help build test lint jslint fmt demo simtest labcore package clean
+.PHONY: help build test lint jslint fmt demo simtest labcore package release clean
 
 help:
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo "docs/dev/testing.md lists the other targets."
 
 build: ## build havend, haven and haven-helper into bin/
-	@mkdir -p bin
-	@echo "build $(BINARIES:%=bin/%) $(VERSION)"
+	@mkdir -p $(PROGRAM_DIR)
+	@echo "build $(BINARIES:%=$(PROGRAM_DIR)/%) $(VERSION)"
 	@CGO_ENABLED=$(if $(filter ceph,$(TAGS)),1,0) $(GO) build -tags '$(TAGS)' -trimpath -buildvcs=false \
-		-ldflags '-s -w -X main.version=$(VERSION)' -o bin/ $(BINARIES:%=./cmd/%)
+		-ldflags '-s -w -X main.version=$(VERSION)' -o $(PROGRAM_DIR)/ $(BINARIES:%=./cmd/%)
 
 test: ## run the unit, property, CLI and compatibility tests
 	@test/unit.sh test
@@ -53,6 +54,9 @@ labcore: packages build ## run the core failovers on real libvirt, QEMU and BMCs
 package: build licences bin/nfpm ## build deb and rpm packages into build/packages/
 	@packaging/package.sh
 
+release: package ## build packages, archives and repository indexes for amd64 and arm64 into build/release/
+	@packaging/release.sh
+
 clean: ## remove what was built
 	rm -rf bin build
 
@@ -60,9 +64,9 @@ clean: ## remove what was built
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants
 SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds sweeps pairs steps minimise days
-LAB_TARGETS     := packages adapters scenarios chaos kernels ceph cephlab scsi openstack
+LAB_TARGETS     := packages adapters libvirttest scenarios chaos kernels ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages
-PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest
+PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
 
 .PHONY: $(UNIT_TARGETS) $(SIM_TARGETS) $(LAB_TARGETS) $(MEASURE_TARGETS) $(PACKAGE_TARGETS)
 
@@ -75,13 +79,13 @@ $(PACKAGE_TARGETS): ; @test/packages/run.sh $@
 race clusters sweeps: compiler
 sim steps simtest-scripts simtest-others simtest-seeds: build/sim.test
 adapters scenarios: packages build
-chaos cephlab scsi openstack footprint phases outages: packages
-packagehosts: package
+libvirttest chaos cephlab scsi openstack footprint phases outages: packages
+packagehosts releasetest: package
 packagetest installtest ansibletest: packagehosts
 
 # Other targets
 
-.PHONY: more lab fuzz alerts browser licences shellcheck build/sim.test
+.PHONY: more lab debian13 fuzz alerts browser licences shellcheck actionlint build/sim.test
 
 more:
 	@$(MAKE) --no-print-directory clusters
@@ -90,6 +94,9 @@ more:
 lab:
 	@$(MAKE) --no-print-directory adapters
 	@$(MAKE) --no-print-directory scenarios
+
+debian13:
+	@test/debian13/run.sh $(PARTS)
 
 fuzz:
 	@test/fuzz/run.sh $(FUZZTIME) '$(ONLY)'
@@ -115,6 +122,9 @@ SCRIPTS = $(shell grep -rlE '^\#! ?/.*[/ ](ba)?sh( |$$)' .ci) \
 shellcheck:
 	shellcheck -x $(SCRIPTS)
 
+actionlint: bin/actionlint
+	bin/actionlint .github/workflows/*.yml
+
 build/sim.test:
 	@mkdir -p build && CGO_ENABLED=0 $(GO) test -vet=off -c -o $@ ./internal/testkit/sim
 
@@ -130,6 +140,12 @@ bin/nfpm: internal/tools/nfpm/go.mod internal/tools/nfpm/go.sum
 	@mkdir -p bin
 	@echo "build $@"
 	@cd internal/tools/nfpm && CGO_ENABLED=0 $(GO) build -o ../../../$@ github.com/goreleaser/nfpm/v2/cmd/nfpm
+	@touch $@
+
+bin/actionlint: internal/tools/actionlint/go.mod internal/tools/actionlint/go.sum
+	@mkdir -p bin
+	@echo "build $@"
+	@cd internal/tools/actionlint && CGO_ENABLED=0 $(GO) build -o ../../../$@ github.com/rhysd/actionlint/cmd/actionlint
 	@touch $@
 
 internal/tools/js/node_modules/.package-lock.json: internal/tools/js/package.json internal/tools/js/package-lock.json

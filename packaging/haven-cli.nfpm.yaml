@@ -14,7 +14,7 @@ description: |-
 depends: ["${LIBRADOS}"]
 rpm: {buildhost: localhost, group: Applications/System}
 contents:
-  - {src: bin/haven, dst: /usr/bin/haven, file_info: {mode: 0755}}
+  - {src: "${PROGRAM_DIR}/haven", expand: true, dst: /usr/bin/haven, file_info: {mode: 0755}}
   - {src: build/man/*.1, dst: /usr/share/man/man1/, file_info: {mode: 0644}}
   - {src: build/completion/haven.bash, dst: /usr/share/bash-completion/completions/haven, file_info: {mode: 0644}}
   - {src: build/completion/haven.zsh, dst: /usr/share/zsh/vendor-completions/_haven, packager: deb, file_info: {mode: 0644}}

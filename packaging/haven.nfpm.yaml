@@ -19,8 +19,8 @@ scripts:
 depends: [haven-cli, "${LIBRADOS}"] # haven init and haven join set the host up
 rpm: {buildhost: localhost, group: System Environment/Daemons}
 contents:
-  - {src: bin/havend, dst: /usr/sbin/havend, file_info: {mode: 0755}}
-  - {src: bin/haven-helper, dst: /usr/sbin/haven-helper, file_info: {mode: 0755}}
+  - {src: "${PROGRAM_DIR}/havend", expand: true, dst: /usr/sbin/havend, file_info: {mode: 0755}}
+  - {src: "${PROGRAM_DIR}/haven-helper", expand: true, dst: /usr/sbin/haven-helper, file_info: {mode: 0755}}
   - {src: packaging/haven-kdump-send, dst: /usr/sbin/haven-kdump-send, file_info: {mode: 0755}}
   - {src: packaging/havend.service, dst: /usr/lib/systemd/system/havend.service, file_info: {mode: 0644}}
   - {src: packaging/haven-helper.service, dst: /usr/lib/systemd/system/haven-helper.service, file_info: {mode: 0644}}

@@ -2,6 +2,7 @@
 # Builds the manual, the shell completions, and the deb and rpm packages in
 # build/packages. "make package" builds what this needs and runs it.
 # Usage: package.sh [DIRECTORY]; with a directory, it only packs the same files again, there.
+# PROGRAM_DIR and GOARCH then select the programs of another architecture.
 set -eu
 GO=${GO:-go}
 
@@ -23,7 +24,7 @@ pack() {
 	*) LIBRADOS= ;;
 	esac
 	ARCH=$("$GO" env GOARCH)
-	export VERSION="$version" SOURCE_DATE_EPOCH ARCH LIBRADOS
+	export VERSION="$version" PROGRAM_DIR="${PROGRAM_DIR:-bin}" SOURCE_DATE_EPOCH ARCH LIBRADOS
 	mkdir -p "$1"
 	for package in haven haven-cli; do
 		for format in deb rpm; do

@@ -12,17 +12,27 @@ package_test() {
 		-args -root "$PACKAGE_ROOT" -newer "$PWD/build/newer" -again "$PWD/build/again"
 }
 
-case ${1:-} in
-packagehosts) # Prepares the Debian system, a second build of the packages and a newer version.
+prepare_root() {
 	.ci/install test/packages/packages.txt
 	[ -e "$PACKAGE_ROOT" ] || test/packages/root.sh "$PACKAGE_ROOT"
+}
+
+case ${1:-} in
+packagehosts) # Prepares the Debian system, a second build of the packages and a newer version.
+	prepare_root
 	rm -rf build/again build/newer
 	packaging/package.sh build/again
 	PACKAGE_VERSION=99.1 packaging/package.sh build/newer
 	;;
-packagetest) package_test -skip 'TestInstall|TestAnsible' ;; # Install, upgrade and remove.
-installtest) package_test -run TestInstall ;;                # Follow docs/install.md on three hosts.
-ansibletest) package_test -run TestAnsible ;;                # Follow docs/ansible.md.
+packagetest) package_test -skip 'TestInstall|TestAnsible|TestRelease' ;; # Install, upgrade and remove.
+installtest) package_test -run TestInstall ;;                            # Follow docs/install.md on three hosts.
+ansibletest) package_test -run TestAnsible ;;                            # Follow docs/ansible.md.
+releasetest) # Install from a release with apt and dnf.
+	prepare_root
+	.ci/install packaging/release-tools.txt
+	RELEASE_KEY='' packaging/release.sh
+	package_test -run TestRelease
+	;;
 ansiblelint) cd packaging/ansible && LC_ALL=C.UTF-8 ansible-lint --strict haven.yml roles/haven ;;
 demotest) test/demo/install.sh ;;
 *) unknown_target "${1:-}" ;;

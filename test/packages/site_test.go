@@ -165,7 +165,7 @@ func (s *site) blocks(section string) []block {
 		all = append(all, block{m[1], m[2], m[3]})
 	}
 	if len(all) == 0 {
-		s.t.Fatalf("docs/install.md has no commands in a section %q", section)
+		s.t.Fatalf("the page has no commands in a section %q", section)
 	}
 	return all
 }
