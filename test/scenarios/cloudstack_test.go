@@ -34,14 +34,14 @@ func TestCloudStackTrial(t *testing.T) {
 	run := func(want string, args ...string) {
 		t.Helper()
 		if out, code := s.haven(master, args...); code != 0 || !strings.Contains(out, want) {
-			t.Errorf("haven %s: exit %d, want 0 and %q", args[0], code, want)
+			t.Fatalf("haven %s: exit %d, want 0 and %q", args[0], code, want)
 		}
 	}
 	run(victim.Name, "fence", "test", victim.Name)
 	run("trial-plain", "drill", "--fail", victim.Name)
 
 	s.cloud.Do(func() { s.cloud.PowerOff(victim.Name) })
-	run(victim.Name, "fence", "off", victim.Name, "--force", "--reason", "CloudStack trial")
+	run(victim.Name, "fence", "off", victim.Name, "--force", "--by", "ana", "--reason", "CloudStack trial")
 	s.await(victim, "Disconnected", "Degraded")
 	id := string(s.incident(victim, victim).ID)
 	ask(s.site, 2*time.Minute, "/v1/incidents/"+id, "both VMs to be recovered", func(in client.Incident) bool {
