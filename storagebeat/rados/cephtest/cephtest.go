@@ -316,6 +316,7 @@ func (d *Daemon) Start() error {
 	}
 	defer func() { _ = log.Close() }() // the process has its own
 	cmd := exec.Command(d.command[0], d.command[1:]...)
+	cmd.Dir = "/" // As under systemd. In Debian 13, osd_class_dir is a relative path.
 	cmd.Stdout, cmd.Stderr = log, log
 	// A group of its own, so that a terminal's interrupt is the test's alone.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
