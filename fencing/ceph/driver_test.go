@@ -160,3 +160,10 @@ func TestHostWithoutCeph(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestHostWithoutCephConf(t *testing.T) {
+	const stderr = "Error initializing cluster client: ObjectNotFound('RADOS object not found (error calling conf_read_file)')\n"
+	if err := failure(stderr, errors.New("exit status 1")); !errors.Is(err, fencing.ErrUnreachable) || !strings.Contains(err.Error(), "/etc/ceph/ceph.conf") {
+		t.Errorf("got %v", err)
+	}
+}

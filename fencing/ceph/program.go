@@ -61,6 +61,8 @@ func failure(stderr string, exit error) error {
 		return fmt.Errorf(`%w: %s; give the Ceph user the capability mon 'allow r, allow command "osd blocklist"'`, fencing.ErrPrivilege, message)
 	case strings.Contains(stderr, "keyring"), strings.HasPrefix(message, "[errno 13]"), strings.HasPrefix(message, "[errno 1]"):
 		return fmt.Errorf("%w: %s; check ceph.user and its keyring on this host", fencing.ErrAuth, message)
+	case strings.Contains(message, "conf_read_file"):
+		return fmt.Errorf("%w: ceph cannot read its configuration file on this host; provide /etc/ceph/ceph.conf, or the file that the device names", fencing.ErrUnreachable)
 	case exit == nil:
 		return errors.New(message)
 	case errors.Is(exit, fencing.ErrBusy):
