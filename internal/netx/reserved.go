@@ -3,6 +3,7 @@ package netx
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"syscall"
@@ -20,8 +21,9 @@ const (
 // stops retransmitting data after giveUp, even while this process is stopped.
 func (Real) DialReserved(ctx context.Context, to netip.AddrPort, giveUp time.Duration) (net.Conn, error) {
 	d := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error { return setUserTimeout(raw, giveUp) }}
-	for port := LastReservedPort; port >= FirstReservedPort; port-- {
-		d.LocalAddr = &net.TCPAddr{Port: port}
+	// The order is random because the server or a firewall may still remember the last connection.
+	for _, offset := range rand.Perm(LastReservedPort - FirstReservedPort + 1) {
+		d.LocalAddr = &net.TCPAddr{Port: FirstReservedPort + offset}
 		conn, err := d.DialContext(ctx, "tcp", to.String())
 		if errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EPERM) {
 			break

@@ -23,8 +23,8 @@ import (
 const TicketLifetime = 3 * time.Second
 
 const (
-	callTimeout    = 5 * time.Second // for all of Verify or Prepare
-	cleanUpTimeout = time.Second
+	callTimeout    = 5 * time.Second        // for all of Verify or Prepare
+	cleanUpTimeout = 250 * time.Millisecond // VM starts wait for Confirm
 )
 
 var (
