@@ -182,3 +182,7 @@ func (s *State) TakingOver(in *Incident) bool {
 	t := s.Hosts[in.Host].Takeover()
 	return t != nil && t.Incident == in.ID && in.Open() && in.Guests == ""
 }
+
+// KnowsGuestKind reports whether every possible master can recover guests of a kind. CloudStack's
+// internal load balancers need level 4.
+func (s *State) KnowsGuestKind(kind string) bool { return kind != "internallb" || s.Level >= 4 }

@@ -44,7 +44,7 @@ func newMaster(t *testing.T, seed uint64, onC1 ...fake.VM) *csMaster {
 		m.in.Config.Hosts[id] = config.Host{ID: id, Role: haven.RoleHypervisor}
 		m.register(id)
 	}
-	m.commit(ledger.RaiseLevel{Level: ledger.PlatformLevel})
+	m.commit(ledger.RaiseLevel{Level: ledger.Newest})
 	m.deploy("c1", onC1...)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -61,7 +61,7 @@ func (m *csMaster) commit(c ledger.Command) {
 
 func (m *csMaster) register(id haven.HostID) {
 	m.boots++
-	c := ledger.RegisterHost{Host: id, Boot: haven.BootID(fmt.Sprint(m.boots)), State: "s", Level: ledger.PlatformLevel}
+	c := ledger.RegisterHost{Host: id, Boot: haven.BootID(fmt.Sprint(m.boots)), State: "s", Level: ledger.Newest}
 	if h := m.state.Hosts[id]; h != nil {
 		c.Incarnation = h.Incarnation + 1
 	}

@@ -182,7 +182,7 @@ func (m *Machine) list(s *ledger.State, h *ledger.Host, in *ledger.Incident, nam
 	}
 	var added []ledger.ManagedGuest
 	for _, g := range slices.Concat(answer.Guests, unsettled(answer.Departed)) {
-		if t.Guest(g.ID) == nil {
+		if t.Guest(g.ID) == nil && s.KnowsGuestKind(g.Kind) {
 			added = append(added, Plan(m.cfg(), g, in.Proof.Kind))
 		}
 	}
