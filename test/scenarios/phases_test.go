@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/test/lab"
 )
@@ -206,6 +207,7 @@ func (s *site) recovery(name string, f row) measured {
 	}
 	if f.rolled {
 		s.rollAgents()
+		s.leadElsewhere(victim)
 	}
 	// Guests are protected right after a report, and faults come at any time.
 	time.Sleep(rand.N(time.Second))
@@ -243,6 +245,16 @@ func (s *site) rollAgents() {
 		ask(s, time.Minute, "/v1/status", "healthy hosts", func(st client.Status) bool {
 			return !st.Stale && st.HostsUp == st.Hosts && st.VMsUp == st.VMs
 		}, s.but(h)...)
+	}
+}
+
+// leadElsewhere moves leadership away from a host, so that its failure needs no election.
+func (s *site) leadElsewhere(h *lab.Host) {
+	s.t.Helper()
+	id := haven.HostID(h.Name)
+	if ask(s, time.Minute, "/v1/status", "a master", func(st client.Status) bool { return !st.Stale }).Master == id {
+		s.says(h, "", "raft", "transfer", s.but(h)[0].Name)
+		ask(s, time.Minute, "/v1/status", "another master", func(st client.Status) bool { return !st.Stale && st.Master != id && st.HostsUp == st.Hosts })
 	}
 }
 

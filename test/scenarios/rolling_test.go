@@ -18,11 +18,14 @@ func TestPowerCutAfterUpgrade(t *testing.T) {
 	guests := s.guests(victim, "a")
 	before := s.nonce(guests[0])
 	s.rollAgents()
+	st := ask(s, 30*time.Second, "/v1/status", "a master", func(st client.Status) bool { return !st.Stale })
+	for _, hold := range st.Holds {
+		if hold.Reason == haven.HoldGrace {
+			t.Errorf("the upgrade began a start-up grace: %+v", hold)
+		}
+	}
 	s.ok(victim.CutPower(t.Context()))
 	s.elsewhere(time.Minute, guests[0], before)
 	s.settled(30*time.Second, victim)
 	s.once(2, guests...)
-	ask(s, 30*time.Second, "/v1/status", "a master without a start-up grace", func(st client.Status) bool {
-		return !st.Stale && (len(st.Holds) == 0 || st.Holds[0].Reason != haven.HoldGrace)
-	}, victim)
 }
