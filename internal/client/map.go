@@ -44,7 +44,7 @@ type MapHost struct {
 	Incident    haven.IncidentID `json:"incident,omitempty"`
 	Hold        string           `json:"hold,omitempty"` // the reason only
 	Maintenance bool             `json:"maintenance,omitempty"`
-	// NoNewVMs is set while it is unstable, fenced and not released, cut off from storage or being removed.
+	// NoNewVMs is set while it is fenced and not released, cut off from storage or being removed.
 	NoNewVMs bool `json:"no_new_vms,omitempty"`
 	// Load is from its latest report.
 	Load haven.HostLoad `json:"load,omitzero"`

@@ -87,7 +87,7 @@ type Host struct {
 	Removing bool `json:"removing,omitempty"`
 	// Vote is "master" or "voter", and empty for other hosts.
 	Vote string `json:"vote,omitempty"`
-	// Quarantine says why it is given no VMs although it is healthy.
+	// Quarantine says why it is given no VMs, or is the last choice for them, although it is healthy.
 	Quarantine string `json:"quarantine,omitempty"`
 	// Watchdog is what it promises about its watchdog; nil when that is nothing.
 	Watchdog *HostWatchdog `json:"watchdog,omitempty"`

@@ -18,7 +18,7 @@ type NFSRelease struct {
 type NFSReleaseAnswer struct {
 	// Ticket is the result of the first half, or nil if the server has no such client.
 	Ticket *nfs4.Ticket `json:"ticket,omitempty"`
-	// Alive is the address at which the dead host answered after the first half.
+	// Alive is the address at which the dead host answered before the first half.
 	Alive string `json:"alive,omitempty"`
 	// Stale is set if the server refused the ticket.
 	Stale bool `json:"stale,omitempty"`

@@ -55,7 +55,7 @@ func holdOf(reason string) holdWords { return holds[reason] }
 
 var holds = map[string]holdWords{
 	haven.HoldDisarmed:       {"recovery is disarmed", "To resume failover, run: haven arm", false},
-	haven.HoldGrace:          {"the cluster has just started", "Wait: failover begins when the start-up grace period ends.", false},
+	haven.HoldGrace:          {"the cluster has just started", "Wait: fencing begins when the start-up grace period ends.", false},
 	haven.HoldObserver:       {"the master cannot trust its own view", "Check the master's network, storage and load. For details, run: haven status", false},
 	haven.HoldMassFailure:    {"too many hosts failed at once", "Check the network and the power. For each host that you know is down, run: haven maintenance on HOST --reason WHY", false},
 	haven.HoldStorageOutage:  {"shared storage is down", "Repair the shared storage; failover then resumes by itself. For details, run: haven status", false},

@@ -143,7 +143,7 @@ func limitRules() []rule {
 		},
 		{
 			"the start was %t ago; no action for the first %t, which is another %t; released when |that time is over",
-			"the cluster started $1 ago; failover begins in $3",
+			"the cluster started $1 ago; fencing begins in $3",
 		},
 		{"the BMC says off, and the host shows signs of life", "the BMC reports power off, but the host is still active"},
 		{"released when |either stops, or the BMC is distrusted", ""},

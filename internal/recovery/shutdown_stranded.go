@@ -115,7 +115,7 @@ func (al *alerter) strandedIntervention(s *ledger.State, vm *ledger.VM) Interven
 	case h.Over():
 		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven starts its VMs on other hosts.", at)
 	case al.cfg.FenceAfterShutdown[h.ID]:
-		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven fences it and starts its VMs on other hosts.", at)
+		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven fences it if its helper has stopped, and starts its VMs on other hosts once it is proved off.", at)
 	case al.cfg.Devices[h.ID]:
 		iv.Why += fmt.Sprintf(" From %s UTC on, Haven starts its VMs on other hosts if its BMC reports that it is off.", at)
 	default:

@@ -35,7 +35,7 @@ func lockReleaseMutants() []mutant {
 		},
 		{
 			name: "lock release: it runs long after the proof", promise: "P11", file: decide + "/jobs.go",
-			old: " && !tooLate(now, in)", new: "", tests: decide, only: "TestBuiltInReleaseEnds",
+			old: " && !tooLate(now, s, in)", new: "", tests: decide, only: "TestBuiltInReleaseEnds",
 		},
 		{
 			name: "lock release: a storage cut counts as death", promise: "P11", file: decide + "/check.go",

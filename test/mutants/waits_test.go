@@ -24,6 +24,10 @@ func waitMutants() []mutant {
 			old: "s.h.ShutdownOverdue && s.st.sure.ok", new: "false", tests: "detector", only: "TestOverdueHost",
 		},
 		{
+			name: "a watchdog proves an overdue host dead although it answers", promise: "P2", file: "internal/recovery/incident_proof.go",
+			old: "if view.Overdue && ", new: "if false && ", tests: "internal/recovery", only: "TestOverdueHost",
+		},
+		{
 			name: "any new boot confirms that a VM is absent", promise: "P1", file: "internal/recovery/inventory_boots.go",
 			old: "view.Rebooted && ", new: "", tests: "internal/recovery", only: "TestListingBoot",
 		},

@@ -63,6 +63,7 @@ func TestConfiguredSeeds(t *testing.T) {
 		{"none", sim.Scenario{Config: fencingOf("action: none")}},
 		{"failback", sim.Scenario{Config: strings.NewReplacer(
 			"migration: {", "migration: {failback_after_failure: true, failback_delay: 10s, ", "{shutdown: {", "{shutdown: {restart_after: 20s, ").Replace}},
+		{"fence after a shutdown", sim.Scenario{Config: strings.NewReplacer("{shutdown: {", "{shutdown: {restart_after: 20s, fence: true, ").Replace}},
 	} {
 		for _, seed := range seedsAnd(1, failedBefore[tt.name]...) {
 			t.Run(fmt.Sprintf("%s/%d", tt.name, seed), func(t *testing.T) {

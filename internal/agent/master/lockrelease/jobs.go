@@ -39,7 +39,7 @@ type coverage struct {
 
 // coverages returns the jobs of an incident that Due returned, once for each of their paths.
 func (c Settings) coverages(now time.Time, s *ledger.State, in *ledger.Incident) (all []coverage) {
-	if c.NFS && !tooLate(now, in) {
+	if c.NFS && !tooLate(now, s, in) {
 		for _, m := range Releasable(s, in.Host) {
 			all = append(all, coverage{Job{Incident: in.ID, Host: in.Host, Step: m.Server, Owner: m.Owner}, m.Point})
 		}
@@ -54,7 +54,13 @@ func (c Settings) coverages(now time.Time, s *ledger.State, in *ledger.Incident)
 
 // tooLate reports whether the time for a built-in release has passed. By then the host may have been
 // switched on by hand, and its lease is running out anyway.
-func tooLate(now time.Time, in *ledger.Incident) bool { return now.Sub(in.Proof.At) > BootWindow }
+func tooLate(now time.Time, s *ledger.State, in *ledger.Incident) bool {
+	proof := in.Proof
+	if h := s.Hosts[in.Host]; h != nil && h.Off != nil && h.Off.Boot == in.Boot {
+		proof = h.Off // After a shutdown, the incident's proof only repeats this earlier one.
+	}
+	return now.Sub(proof.At) > BootWindow
+}
 
 // HasJobs reports whether there is anything to release for an incident that Due returned.
 func (c Settings) HasJobs(now time.Time, s *ledger.State, in *ledger.Incident) bool {

@@ -75,6 +75,14 @@ func TestBuiltInReleaseEnds(t *testing.T) {
 	b.expect(b.step(0, b.result(haven.ErrUnavailable)), "gave-up:the locks end with")
 }
 
+func TestNoBuiltInReleaseLongAfterAShutdown(t *testing.T) {
+	b := newNFSBench(t)
+	b.apply(ledger.ProveOff{Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: "h2", Boot: "b1", By: "h1", At: b.now}})
+	b.expect(b.step(10 * time.Minute))
+	b.prove(haven.ProofPowerOff)
+	b.expect(b.step(0))
+}
+
 func TestWhichVMsAwaitARelease(t *testing.T) {
 	b := newNFSBench(t)
 	b.prove(haven.ProofPowerOff)

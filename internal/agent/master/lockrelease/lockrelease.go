@@ -117,7 +117,7 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 		case p.running:
 			p.cancel(job, &out)
 		default:
-			if in := s.Incidents[job.Incident]; !p.finished && job.Owner != "" && in != nil && in.Open() && in.Proof != nil && tooLate(now, in) {
+			if in := s.Incidents[job.Incident]; !p.finished && job.Owner != "" && in != nil && in.Open() && in.Proof != nil && tooLate(now, s, in) {
 				out.report(job, "gave-up", "lock release %s was given up %s after the proof; the locks end with the server's lease", job.Step, BootWindow)
 			}
 			delete(m.jobs, job)
