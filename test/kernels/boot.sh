@@ -27,7 +27,7 @@ set_up_common() {
 		systemd-hwdb-update.service systemd-journal-catalog-update.service systemd-journal-flush.service \
 		systemd-logind.service systemd-random-seed.service systemd-sysusers.service systemd-timesyncd.service \
 		getty.target getty-static.service serial-getty@ttyS0.service timers.target modprobe@.service \
-		e2scrub_reap.service ldconfig.service nfs-blkmap.service
+		e2scrub_reap.service ldconfig.service nfs-blkmap.service nfs-ganesha.service nfs-ganesha-lock.service
 }
 
 # The exports have Debian's defaults, including root_squash.

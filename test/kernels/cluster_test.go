@@ -28,7 +28,8 @@ type cluster struct {
 	etc    string // the configuration and the keys, seen from outside
 	server *machine
 	hosts  []*machine
-	stores bool // they are initialised
+	mounts []string // the directories in /mnt that get a VM
+	stores bool     // they are initialised
 	// lockManager is true once libvirt locks disks through virtlockd.
 	lockManager bool
 }
@@ -56,10 +57,7 @@ func (c *cluster) prepare(t *testing.T, config string) {
 	t.Cleanup(func() { c.showLogs(t) })
 	c.initStores(t)
 	for _, h := range c.hosts {
-		if !h.isOn() {
-			check(t, h.switchPower(true))
-			h.awaitBoot(t)
-		}
+		h.ensureOn(t)
 	}
 	c.configure(t, config)
 	c.awaitHealthy(t)

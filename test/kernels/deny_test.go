@@ -37,6 +37,8 @@ func (d denial) runAll(t *testing.T) {
 		{"RequestInProgress", d.testRequestInProgress},
 		{"QueuedWrites", d.testQueuedWrites},
 		{"EntryForTheHost", d.testEntryForTheHost},
+		{"MountdThreads", d.testMountdThreads},
+		{"UnsuitableServer", d.testUnsuitableServer},
 		{"ServerReboot", d.testServerReboot},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -48,7 +50,7 @@ func (d denial) runAll(t *testing.T) {
 
 const fenceSSH = "ssh -n -F /etc/haven/fence_config nfs1 "
 
-// newDenial sets up the key as docs/nfs.md describes.
+// newDenial sets up the key as docs/nfs-server.md describes.
 func newDenial(t *testing.T, c *cluster, victim, other *machine) denial {
 	key := other.run(t, `cd /etc/haven; [ -e fence.key ] || ssh-keygen -q -t ed25519 -N '' -C haven -f fence.key
 		sed s/nfs1.key/fence.key/ ssh_config >fence_config; cat fence.key.pub`)
@@ -121,9 +123,9 @@ type openImage struct {
 }
 
 // open creates an image of zeros, opens it with a cache mode of QEMU, and writes 1 to it.
-func (d denial) open(t *testing.T, h *machine, file, cache string) *openImage {
+func (c *cluster) open(t *testing.T, h *machine, file, cache string) *openImage {
 	t.Helper()
-	i := &openImage{host: h, server: d.server, file: file, control: "/tmp/" + strings.ReplaceAll(file, "/", "-")}
+	i := &openImage{host: h, server: c.server, file: file, control: "/tmp/" + strings.ReplaceAll(file, "/", "-")}
 	h.run(t, asQEMU+`sh -c 'rm -f /mnt/%[1]s; truncate -s 1M /mnt/%[1]s'; rm -f %[2]s.*; mkfifo %[2]s.in
 		setsid `+asQEMU+`qemu-io -f raw -t %[3]s /mnt/%[1]s <>%[2]s.in >%[2]s.out 2>&1 & echo $! >%[2]s.pid`, file, i.control, cache)
 	t.Cleanup(func() { _, _, _ = h.exec(context.Background(), i.killScript()) })
@@ -334,6 +336,46 @@ func (d denial) testEntryForTheHost(t *testing.T) {
 
 	d.server.run(t, list, d.victim.storageAddress())
 	d.reads(t, haven.PowerUnknown)
+}
+
+// A denial works when rpc.mountd has several workers, and the device's test notices one that is stuck.
+func (d denial) testMountdThreads(t *testing.T) {
+	d.server.run(t, `mkdir -p /etc/nfs.conf.d; printf '[mountd]\nthreads=4\n' >/etc/nfs.conf.d/threads.conf; systemctl restart nfs-mountd`)
+	t.Cleanup(func() {
+		_, _, _ = d.server.exec(context.Background(), "rm /etc/nfs.conf.d/threads.conf; systemctl restart nfs-mountd")
+	})
+	d.server.await(t, "[ $(pgrep -cx rpc.mountd) = 5 ]")
+	// Each request wakes all workers. Those that do not get it must go back to waiting.
+	d.other.run(t, "mkdir -p /mnt/again; for p in tcp udp; do mount -o vers=3,mountproto=$p nfs:/srv/v3 /mnt/again; umount /mnt/again; done")
+	image := d.open(t, d.victim, "v4/threads.img", "none")
+	d.reads(t, haven.PowerOn)
+
+	worker := d.server.run(t, "pgrep -nx rpc.mountd")
+	d.server.run(t, "kill -STOP %s", worker)
+	mustFail(t, d.server, d.command("status"), "rpc.mountd does not become idle")
+	d.server.run(t, "kill -CONT %s", worker)
+
+	d.set(t, haven.ActionOff)
+	d.reads(t, haven.PowerOff)
+	if image.write(t, 2) || image.stored(t) != "1" {
+		t.Error("the denied host can write")
+	}
+	d.set(t, haven.ActionOn)
+	check(t, d.driver(t, "/mnt").Refresh(t.Context()))
+	d.victim.run(t, "mkdir -p /mnt/again; mount -o vers=4.1 nfs:/srv/v4 /mnt/again; "+asQEMU+"touch /mnt/again/admitted; umount /mnt/again")
+}
+
+// TrueNAS makes /etc/exports.d immutable, and may not start NFS if it has a file there.
+func (d denial) testUnsuitableServer(t *testing.T) {
+	for _, tt := range []struct{ change, undo, want string }{
+		{"touch /usr/bin/midclt", "rm /usr/bin/midclt", "TrueNAS"},
+		{"mkdir -p /etc/exports.d; chattr +i /etc/exports.d", "chattr -i /etc/exports.d", "cannot save a denial"},
+	} {
+		d.server.run(t, "%s", tt.change)
+		mustFail(t, d.server, d.command("status"), tt.want)
+		mustFail(t, d.server, d.command("deny"), tt.want)
+		d.server.run(t, "%s; %s", tt.undo, d.command("status"))
+	}
 }
 
 // The denial holds from the first request after a crash of the server.

@@ -42,12 +42,12 @@ type guest struct {
 	disk string // below /mnt on the hosts, and below /srv on the server
 }
 
-// startGuests starts one protected VM on each export. They are removed when the test ends.
+// startGuests starts one protected VM on each mount. They are removed when the test ends.
 func (c *cluster) startGuests(t *testing.T, h *machine, prefix string) map[string]*guest {
 	t.Helper()
 	guests := map[string]*guest{}
-	for _, v := range versions() {
-		g := &guest{c: c, name: prefix + "-" + v, disk: v + "/" + prefix + ".img"}
+	for _, v := range c.mounts {
+		g := &guest{c: c, name: prefix + "-" + v, disk: v + "/" + prefix + "-" + v + ".img"}
 		guests[v] = g
 		t.Cleanup(g.remove)
 		h.run(t, asQEMU+"sh -c 'umask 077; cat /lab/guest.bin >/mnt/%s; truncate -s %d /mnt/%[1]s'", g.disk, guestos.DiskSize)
@@ -114,8 +114,8 @@ type lock struct {
 
 func (c *cluster) holdLock(t *testing.T, h *machine, version, prefix string) lock {
 	t.Helper()
-	l := lock{server: c.server, file: fmt.Sprintf("%s/%s-%s.lock", version, prefix, h.name)}
-	h.run(t, "setsid "+asQEMU+"flock /mnt/%s sleep infinity </dev/null >/dev/null 2>&1 &", l.file)
+	l := lock{server: c.server, file: fmt.Sprintf("%s/%s-%s-%[1]s.lock", version, prefix, h.name)}
+	h.run(t, "setsid "+asQEMU+"flock /mnt/%s sleep infinity </dev/null >/dev/null 2>&1 & echo -$! >>/run/lock-holders", l.file)
 	c.server.await(t, "test -e /srv/"+l.file)
 	l.inode = c.server.run(t, "stat -c %%i /srv/%s", l.file)
 	c.server.await(t, l.heldTest())
@@ -124,7 +124,7 @@ func (c *cluster) holdLock(t *testing.T, h *machine, version, prefix string) loc
 
 // heldTest is a bash condition. It starts no program, so it is cheap to repeat.
 func (l lock) heldTest() string {
-	return fmt.Sprintf(`[[ $(</proc/locks) =~ POSIX[^:]*:[0-9a-f]+:%s\  ]]`, l.inode)
+	return fmt.Sprintf(`[[ $(</proc/locks) =~ (POSIX|OFDLCK)[^:]*:[0-9a-f]+:%s\  ]]`, l.inode)
 }
 
 func (l lock) held(t *testing.T) bool {
@@ -133,14 +133,14 @@ func (l lock) held(t *testing.T) bool {
 }
 
 // watch returns a function that waits until the server no longer has the lock,
-// and returns when that happened, within 0.1 s.
+// and returns when that happened, within 0.02 s.
 func (l lock) watch(t *testing.T) func() time.Time {
 	var at time.Time
 	ended := make(chan error, 1)
 	go func() {
 		var err error
 		// read times out with a status above 128, and fails with 1 when the test hangs up.
-		_, at, err = l.server.exec(t.Context(), fmt.Sprintf("while %s; do read -rt 0.1 || [ $? -gt 128 ]; done; echo free", l.heldTest()))
+		_, at, err = l.server.exec(t.Context(), fmt.Sprintf("while %s; do read -rt 0.02 || [ $? -gt 128 ]; done; echo free", l.heldTest()))
 		ended <- err
 	}()
 	return func() time.Time {

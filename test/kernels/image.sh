@@ -25,7 +25,7 @@ install_debian() {
 	in_root apt-get -q update
 	in_root apt-get -qy install --no-install-recommends \
 		busybox-static dbus iproute2 kmod procps systemd systemd-sysv udev \
-		nfs-common nfs-kernel-server openssh-client openssh-server \
+		nfs-common nfs-ganesha nfs-ganesha-vfs nfs-kernel-server openssh-client openssh-server \
 		libvirt-clients libvirt-daemon-system qemu-system-x86 qemu-utils
 }
 

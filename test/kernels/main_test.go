@@ -1,7 +1,7 @@
 //go:build kernels
 
 // Package kernels tests failovers between hosts that have kernels of their own,
-// on the kernel's NFS server. Each machine is an emulated QEMU, so the tests need
+// on Linux nfsd and NFS-Ganesha. Each machine is an emulated QEMU, so the tests need
 // root and two idle cores, but no KVM. docs/dev/testing.md says how to run them.
 package kernels
 

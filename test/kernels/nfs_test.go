@@ -13,7 +13,9 @@ import (
 	"github.com/haven-ha/haven/internal/doctor"
 )
 
+// The configuration files. Only the first has the built-in release.
 const (
+	withBuiltIn    = "haven-built-in.yaml"
 	withRelease    = "haven-release.yaml"
 	withoutRelease = "haven.yaml"
 )
@@ -30,11 +32,12 @@ func TestNFS(t *testing.T) {
 
 // failover is a host with a VM and a lock on each export, which is about to die.
 type failover struct {
-	c         *cluster
-	victim    *machine
-	guests    map[string]*guest
-	locks     map[string]lock
-	survivors []lock
+	c          *cluster
+	victim     *machine
+	guests     map[string]*guest
+	locks      map[string]lock
+	survivors  []lock
+	justBefore func() // runs right before the power loss, if set
 
 	lockEnds map[string]func() time.Time
 	incident client.Incident
@@ -46,7 +49,7 @@ func (c *cluster) newFailover(t *testing.T, config, name string) *failover {
 	c.prepare(t, config)
 	_, victim := c.roles(t)
 	f := &failover{c: c, victim: victim, guests: c.startGuests(t, victim, name), locks: map[string]lock{}, lockEnds: map[string]func() time.Time{}}
-	for _, v := range versions() {
+	for _, v := range c.mounts {
 		f.locks[v] = c.holdLock(t, victim, v, name)
 		for _, h := range c.others(victim) {
 			f.survivors = append(f.survivors, c.holdLock(t, h, v, name))
@@ -66,6 +69,9 @@ func (f *failover) powerOff(t *testing.T) {
 	for v, l := range f.locks {
 		f.lockEnds[v] = l.watch(t)
 	}
+	if f.justBefore != nil {
+		f.justBefore()
+	}
 	check(t, f.victim.switchPower(false))
 	f.off = time.Now()
 	f.incident = f.c.provedIncident(t, f.victim, boot)
@@ -73,15 +79,16 @@ func (f *failover) powerOff(t *testing.T) {
 	t.Logf("%s was proved dead %s after it lost power", f.victim.name, f.proved.Sub(f.off).Round(100*time.Millisecond))
 }
 
-// awaitLockEnd waits until the victim's lock is gone, which must be after the proof.
-func (f *failover) awaitLockEnd(t *testing.T, version string) {
+// awaitLockEnd waits until the victim's lock is gone, which must be after the proof, and returns how long after.
+func (f *failover) awaitLockEnd(t *testing.T, version string) time.Duration {
 	t.Helper()
 	at := f.lockEnds[version]()
 	t.Logf("%s: the lock ended %s after the proof, %s after the power loss",
-		version, at.Sub(f.proved).Round(100*time.Millisecond), at.Sub(f.off).Round(100*time.Millisecond))
+		version, at.Sub(f.proved).Round(10*time.Millisecond), at.Sub(f.off).Round(100*time.Millisecond))
 	if at.Before(f.proved) {
 		t.Errorf("%s: the lock ended before the proof", version)
 	}
+	return at.Sub(f.proved)
 }
 
 // awaitRestart waits until a VM runs on another host. That host has then also
@@ -102,6 +109,14 @@ func (f *failover) checkSurvivors(t *testing.T) {
 			t.Errorf("a surviving host lost its lock on %s", l.file)
 		}
 	}
+}
+
+// awaitPlan waits until the plan for the victim's failure says that the locks on every mount end in this way.
+func (f *failover) awaitPlan(t *testing.T, end client.LockEnd) {
+	t.Helper()
+	await(t, f.c, "a plan with the lock end "+string(end), func(plan client.FailurePlan) bool {
+		return len(plan.Locks) == len(f.c.mounts) && !slices.ContainsFunc(plan.Locks, func(w client.LockWait) bool { return w.End != end })
+	}, "plan", "--fail", f.victim.name)
 }
 
 func (f *failover) timeline(t *testing.T, want string) {
@@ -137,6 +152,7 @@ func finding(findings []doctor.Finding, prefix, part string) *doctor.Finding {
 // With the release step, both locks end right after the proof and both VMs run again.
 func (c *cluster) testRelease(t *testing.T) {
 	f := c.newFailover(t, withRelease, "release")
+	f.awaitPlan(t, client.LockEndRelease)
 	if tested := finding(c.lockFindings(t, f.victim), "tested: ", "/mnt/v4"); tested.Weight != doctor.OK {
 		t.Errorf("doctor finds fault with NFSv4 locks: %s", tested.Found)
 	}
@@ -230,7 +246,7 @@ func (c *cluster) testServerRestart(t *testing.T) {
 			t.Errorf("%s was fenced: %+v", in.Host, in)
 		}
 	}
-	if log := c.server.run(t, "journalctl -b -u ssh -o cat"); strings.Contains(log, "Accepted publickey") {
+	if log := c.server.run(t, "grep -sv dry-run /run/release.log || true"); log != "" {
 		t.Errorf("the release step ran:\n%s", log)
 	}
 }

@@ -21,8 +21,6 @@ const baseConfig = `cluster: lab
 gossip: {key_file: /etc/haven/gossip.key}
 api: {ca_file: /etc/haven/ca.pem, cert_file: /etc/haven/host.pem, key_file: /etc/haven/host.key}
 helper: {cert_file: /etc/haven/host.pem, key_file: /etc/haven/host.key, username: haven, password_file: /etc/haven/helper.password}
-heartbeat:
-  stores: [{name: v4, type: dir, path: /mnt/v4/.haven}, {name: v3, type: dir, path: /mnt/v3/.haven}]
 detection: {profile: calm, start_up_grace: 10s}
 fencing:
   action: "off"
@@ -31,12 +29,21 @@ fencing:
 hosts:
 `
 
-// The release step is set up as docs/nfs.md describes.
+const (
+	builtInConfig = "heartbeat: {stores: [{name: v4, type: dir, path: /mnt/v4/.haven}]}\n"
+	leaseConfig   = `heartbeat:
+  stores: [{name: v4, type: dir, path: /mnt/v4/.haven}, {name: v3, type: dir, path: /mnt/v3/.haven}]
+restart: {release_nfs_locks: false}
+`
+)
+
+// The release step is set up as docs/nfs-server.md describes.
 const (
 	releaseConfig = `lock_release:
   - name: nfs1
     paths: [/mnt/v3, /mnt/v4]
     command: [/usr/bin/ssh, -F, /etc/haven/ssh_config, nfs1, "{addresses}"]
+    test_command: [/usr/bin/ssh, -F, /etc/haven/ssh_config, --, nfs1, --dry-run, "{addresses}"]
 `
 	sshConfig = `Host nfs1
   HostName 10.79.0.5
@@ -48,7 +55,8 @@ const (
   # Only in the lab: the default key exchange takes seconds under emulation.
   KexAlgorithms curve25519-sha256
 `
-	keyOptions = `restrict,command="/usr/bin/haven nfs release-locks --ssh --allow 10.79.0.0/24" `
+	// The log entry lets a test tell releases from dry runs.
+	keyOptions = `restrict,command="echo $SSH_ORIGINAL_COMMAND >>/run/release.log; exec /usr/bin/haven nfs release-locks --ssh --allow 10.79.0.0/24" `
 )
 
 const bmcPassword = "lab-bmc"
@@ -58,7 +66,7 @@ func newCluster(t *testing.T) *cluster { return newClusterOf(t, 3) }
 
 func newClusterOf(t *testing.T, hosts int) *cluster {
 	dir := t.TempDir()
-	c := &cluster{etc: dir + "/share/etc", server: &machine{name: "nfs", number: 5, dir: dir}}
+	c := &cluster{etc: dir + "/share/etc", mounts: versions(), server: &machine{name: "nfs", number: 5, dir: dir}}
 	for i := 1; i <= hosts; i++ {
 		c.hosts = append(c.hosts, &machine{name: fmt.Sprint("h", i), number: 10 + i, dir: dir})
 	}
@@ -112,8 +120,9 @@ func (c *cluster) writeShare(t *testing.T, share string) {
 	}
 	write("hosts", names.String())
 	write("guest.bin", string(guestos.Slow))
-	write("etc/haven.yaml", config.String())
-	write("etc/haven-release.yaml", config.String()+releaseConfig)
+	write("etc/"+withBuiltIn, config.String()+builtInConfig)
+	write("etc/"+withoutRelease, config.String()+leaseConfig)
+	write("etc/"+withRelease, config.String()+leaseConfig+releaseConfig)
 	write("etc/helper.password", "lab-helper\n")
 	write("etc/bmc.password", bmcPassword+"\n")
 	for _, args := range []string{"pki init --cluster lab", "pki host --all --config haven.yaml", "pki client tester --role admin", "keys generate gossip.key"} {
@@ -143,6 +152,7 @@ func makeNetworks(t *testing.T, machines []*machine) {
 	}
 	ip(t, "address add 10.77.0.1/24 dev mgmt")
 	ip(t, "address add 10.78.0.1/24 dev bmc")
+	ip(t, "address add 10.79.0.1/24 dev storage")
 }
 
 func deleteLinkAtEnd(t *testing.T, name string) {
