@@ -30,7 +30,8 @@ type Platform interface {
 	// Send makes at most one changing request, and returns the manager's job, if it has
 	// one. Success means that the request was accepted, not that it was carried out.
 	// After an error other than [ErrRefused] the outcome is unknown: recovery is not
-	// safe to repeat, so read Progress before sending again.
+	// safe to repeat, so read Progress before sending again. Requests that are safe
+	// to repeat, such as binding a port, do not count towards the one.
 	Send(ctx context.Context, c Call) (job string, err error)
 }
 
@@ -119,12 +120,14 @@ type Progress struct {
 	Stopped       bool
 	// OwnerStopped is set if the guest was listed as running, and a user has since asked to stop it.
 	OwnerStopped bool
-	Detail       string // the manager's fault message, or what it is doing
+	// Stalled is set in PhaseWorking while no host is starting the guest. If it lasts, a part of the manager is down.
+	Stalled bool
+	Detail  string // the manager's fault message, or what it is doing
 }
 
 // PlatformProblem is a finding of [Platform.Check].
 type PlatformProblem struct {
-	Kind      string // "role", "host", "capacity" or "competing-ha"
+	Kind      string // "role", "host", "capacity", "cleanup" or "competing-ha"
 	Host      string // empty if it concerns all hosts
 	Text, Fix string
 	Blocking  bool // recovery would fail or be unsafe

@@ -146,7 +146,7 @@ func (m *Machine) explain(g guest) {
 		m.wait(g.of.Incident, haven.HoldPlatform, "%s", why)
 	case g.tr.waitsFor != "":
 		m.wait(g.of.Incident, haven.HoldMaybeElsewhere, "%s", g.tr.waitsFor)
-	case g.tr.busyWith != "" && !g.Call.InEffect() && m.reached(g.tr.since.Add(slowAfter)):
+	case g.tr.busyWith != "" && (g.tr.stalled || !g.Call.InEffect()) && m.reached(g.tr.since.Add(slowAfter)):
 		m.wait(g.of.Incident, haven.HoldPlatform, "%s cannot be recovered yet: %s", g.Name, g.tr.busyWith)
 	case m.reached(g.tr.since.Add(stuckAfter)):
 		m.wait(g.of.Incident, haven.HoldPlatform, "%s has worked on %s for more than %s%s", g.of.Manager.Title(), g.Name, stuckAfter, suffix(g.tr.busyWith))
@@ -195,7 +195,7 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 	case p.Reconnected && g.host.Boot != g.of.Boot:
 		m.leave(g)
 	case p.Phase == vmrestart.PhaseWorking, !failed && p.Next == "", accepted && (failed || repeats) && !current:
-		g.tr.busyWith = clip(p.Detail)
+		g.tr.busyWith, g.tr.stalled = clip(p.Detail), p.Stalled
 		m.follow(g)
 	case accepted && (failed || repeats):
 		detail := cmp.Or(clip(p.Detail), "it is still on the failed host")

@@ -136,8 +136,22 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	case count >= maxRestarts:
 		m.abandon(g, fmt.Sprintf("it does not run after %d restarts", count))
 	default:
+		m.reportUnsent(g)
 		m.restart(g.tr, g.host, g.key, g.of.Name, *asListed(g.ManagedGuest))
 	}
+}
+
+// reportUnsent raises one alarm if the call to resume a guest keeps failing.
+func (m *Machine) reportUnsent(g guest) {
+	if g.tr.errors < maxRestarts || g.tr.alarmed {
+		return
+	}
+	g.tr.alarmed = true
+	m.notice(recovery.Notice{
+		Kind: "vm-failed", Alarm: true, Host: g.host.ID, VM: g.VM, Incident: g.of.Incident, About: "resume",
+		Text: fmt.Sprintf("%s cannot be started on its host yet: %s", g.Name, g.tr.problem),
+		Do:   fmt.Sprintf("Fix the cause; Haven retries until %s after the host's return", resumeWithin),
+	})
 }
 
 func (m *Machine) restart(tr *track, h *ledger.Host, key Key, name string, g vmrestart.Guest) {

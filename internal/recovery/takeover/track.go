@@ -52,6 +52,8 @@ type track struct {
 	waitsFor string // why the latest answer allowed no call
 	// busyWith is what the manager was doing with the guest at the latest answer.
 	busyWith string
+	stalled  bool // see [vmrestart.Progress]
+	alarmed  bool // an alarm has said why the guest cannot be resumed
 	// seenOn is the latest other host that had the guest, until it is known not to.
 	seenOn   haven.HostID
 	yielded  bool      // the guest gave up its slot, because it had to wait with no call in effect
