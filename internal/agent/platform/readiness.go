@@ -49,7 +49,10 @@ func (p *Manager) Problems() (all []client.ReadinessProblem) {
 		if found.Blocking {
 			level = client.LevelBlocking
 		}
-		causes := map[string]client.Cause{"host": client.CausePlatformHost, "competing-ha": client.CausePlatformCompetes, "capacity": client.CausePlatformCapacity}
+		causes := map[string]client.Cause{
+			"host": client.CausePlatformHost, "competing-ha": client.CausePlatformCompetes,
+			"capacity": client.CausePlatformCapacity, "cleanup": client.CausePlatformMarked,
+		}
 		all = append(all, problem(cmp.Or(causes[found.Kind], client.CausePlatformLogin), level, hostNamed(cfg, found.Host), found.Text, found.Fix))
 	}
 	for _, id := range cfg.HostIDs() {

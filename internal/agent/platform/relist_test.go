@@ -46,3 +46,22 @@ func TestNewGuestIsListedOnceMore(t *testing.T) {
 		}
 	})
 }
+
+// downCell does not know the host h1.
+type downCell struct{ vmrestart.Platform }
+
+func (downCell) Guests(_ context.Context, host string) ([]vmrestart.Guest, error) {
+	if host == "h1" {
+		return nil, vmrestart.ErrUnknownHost
+	}
+	return []vmrestart.Guest{{VM: "web"}}, nil
+}
+
+func TestUnknownHostDoesNotHideTheOthers(t *testing.T) {
+	cfg := &config.Config{Platform: config.Platform{Type: haven.ManagerNova, Timeout: time.Hour}, Hosts: map[haven.HostID]config.Host{"h1": {}, "h2": {}}}
+	p := New(Deps{Config: config.NewLive(cfg)})
+	p.opened.Store(&opened{cfg: cfg.Platform, client: downCell{}})
+	if all, err := p.list(t.Context(), cfg, nil, nil); err != nil || len(all["h2"].guests) != 1 {
+		t.Errorf("got %+v, %v", all, err)
+	}
+}

@@ -2,6 +2,7 @@ package platform
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -136,11 +137,12 @@ func (p *Manager) list(
 			l.guests, err = client.Guests(ctx, l.name)
 			return err
 		})
-		if err != nil {
+		// The check reports an unknown host, as in a Nova cell that is down. The other hosts are not affected.
+		if err != nil && !errors.Is(err, vmrestart.ErrUnknownHost) {
 			return all, err
 		}
 		l.changed = !slices.Equal(l.domains, all[id].domains)
-		l.mismatched = len(l.domains) > 0 && len(l.unlisted()) == len(l.domains) && !l.changed
+		l.mismatched = err == nil && len(l.domains) > 0 && len(l.unlisted()) == len(l.domains) && !l.changed
 		if all[id], room = l, room-1; room == 0 {
 			break
 		}
