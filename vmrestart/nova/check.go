@@ -39,8 +39,10 @@ func (c *Client) Check(ctx context.Context, hosts []string) ([]vmrestart.Platfor
 		names = append(names, service.Host)
 	}
 	for _, host := range hosts {
-		if _, err := serviceOf(services, host); errors.Is(err, vmrestart.ErrUnknownHost) {
+		if found, err := serviceOf(services, host); errors.Is(err, vmrestart.ErrUnknownHost) {
 			problems = append(problems, vmrestart.PlatformProblem{Kind: "host", Host: host, Text: err.Error(), Fix: rest.NameHint(host, names), Blocking: true})
+		} else if found.ForcedDown {
+			problems = append(problems, c.checkCleanup(ctx, host)...)
 		}
 	}
 	if s.endpoints[masakariService] == "" {
@@ -54,6 +56,25 @@ func (c *Client) Check(ctx context.Context, hosts []string) ([]vmrestart.Platfor
 		})
 	}
 	return append(problems, watched...), nil
+}
+
+// checkCleanup reports a host that one start of nova-compute has not cleaned up. Each start
+// completes only a server's newest open record, and a repeated evacuation can leave several.
+func (c *Client) checkCleanup(ctx context.Context, host string) []vmrestart.PlatformProblem {
+	records, _ := c.evacuations(ctx, host, "") // This is only advice; Host reports the error.
+	completed := map[string]int64{}
+	for _, e := range records {
+		if e.Status == "completed" {
+			completed[e.Server] = max(completed[e.Server], e.ID)
+		}
+	}
+	if !slices.ContainsFunc(records, func(e evacuation) bool { return e.open() && e.ID < completed[e.Server] }) {
+		return nil
+	}
+	return []vmrestart.PlatformProblem{{
+		Kind: "cleanup", Host: host, Fix: "restart nova-compute on " + host,
+		Text: "Nova still has an open record of a repeated evacuation from " + host + ", and closes only one per server at each start of nova-compute",
+	}}
 }
 
 // checkMasakari reports the hosts that are in a failover segment.
@@ -84,11 +105,7 @@ type masakariItem struct{ UUID, Name string }
 
 // masakariList reads the first page, of up to 1000 segments or hosts.
 func (c *Client) masakariList(ctx context.Context, path string) ([]masakariItem, error) {
-	reply, err := c.request(ctx, masakariService, http.MethodGet, path, nil)
-	if err != nil {
-		return nil, err
-	}
 	var page struct{ Segments, Hosts []masakariItem }
-	err = decode(reply, &page)
+	err := c.read(ctx, api{service: masakariService}, path, &page)
 	return append(page.Segments, page.Hosts...), err
 }

@@ -25,6 +25,7 @@ type account struct {
 	login     []byte // the request's body
 	secret    string // the password or application credential's secret
 	endpoint  gophercloud.EndpointOpts
+	overrides map[string]override // by service type
 	tls       *tls.Config
 }
 
@@ -58,6 +59,9 @@ func readAccount(cfg Config) (account, error) {
 		return account{}, fmt.Errorf(`cloud %q in clouds.yaml has no "auth" section`, name)
 	}
 	a, err := parseAccount(options, info.DefaultDomain)
+	if err == nil {
+		a.overrides, err = readOverrides(name, cfg.Clouds, cfg.Secure)
+	}
 	if err != nil {
 		return account{}, fmt.Errorf("cloud %q in clouds.yaml: %w", name, err)
 	}

@@ -2,11 +2,14 @@ package nova
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 
 	"github.com/haven-ha/haven/vmrestart"
+	"github.com/haven-ha/haven/vmrestart/internal/rest"
 )
 
 // service is a nova-compute.
@@ -68,31 +71,23 @@ func (c *Client) Host(ctx context.Context, host string) (vmrestart.PlatformHost,
 	return h, nil
 }
 
-// evacuation is a migration record. Its status goes from accepted over pre-migrating to done,
-// or to error or failed. It becomes completed when the source's nova-compute next starts.
-type evacuation struct {
-	ID     int64
-	Status string
-	Type   string `json:"migration_type"`
-	Source string `json:"source_compute"`
-}
-
-func (e evacuation) open() bool {
-	return e.Status != "completed" && !e.failed()
-}
-
-func (e evacuation) failed() bool { return e.Status == "error" || e.Status == "failed" }
-
-// evacuations lists the evacuations from a host, of one server or of all. This list has no
-// pages before microversion 2.59.
-func (c *Client) evacuations(ctx context.Context, host, server string) ([]evacuation, error) {
-	query := url.Values{"migration_type": {"evacuation"}, "source_compute": {host}}
-	if server != "" {
-		query.Set("instance_uuid", server)
+// force sets or clears a host's forced_down, which is safe to repeat.
+func (c *Client) force(ctx context.Context, host string, down bool) error {
+	s, err := c.service(ctx, host)
+	if err != nil {
+		return rest.NotSent(err)
 	}
-	var reply struct{ Migrations []evacuation }
-	if err := c.get(ctx, "/os-migrations?"+query.Encode(), &reply); err != nil {
-		return nil, fmt.Errorf("list evacuations from %s: %w", host, err)
+	_, err = c.request(ctx, compute(microversion), http.MethodPut, "/os-services/"+url.PathEscape(s.ID), fmt.Appendf(nil, `{"forced_down": %t}`, down))
+	if rest.Status(err) != http.StatusInternalServerError {
+		return err
 	}
-	return slices.DeleteFunc(reply.Migrations, func(e evacuation) bool { return e.Type != "evacuation" || e.Source != host }), nil
+	// Nova searches the cells for the ID, and fails at one that is down. A name leads straight to its cell.
+	body, again := json.Marshal(map[string]any{"host": host, "binary": "nova-compute", "forced_down": down})
+	if again == nil {
+		_, again = c.request(ctx, compute(withServiceNames), http.MethodPut, "/os-services/force-down", body)
+	}
+	if again != nil {
+		return err // The first request's outcome stays unknown, even if the second was refused.
+	}
+	return nil
 }

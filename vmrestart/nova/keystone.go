@@ -5,16 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"strings"
-
-	"github.com/haven-ha/haven/vmrestart/internal/rest"
-)
-
-// The types of services in Keystone's catalog.
-const (
-	computeService  = "compute"
-	masakariService = "instance-ha"
 )
 
 // session is the result of a login. It is never changed.
@@ -22,6 +13,7 @@ type session struct {
 	token     string
 	admin     bool
 	endpoints map[string]string // versioned URLs without a final slash, by service type
+	missing   map[string]error  // why a service has no URL
 }
 
 // session returns the current session. It logs in if there is none or it is the rejected
@@ -52,6 +44,7 @@ func (c *Client) adopt(ctx context.Context, s *session) {
 
 type tokenReply struct {
 	Token struct {
+		Project struct{ ID string }
 		Roles   []struct{ Name string }
 		Catalog []struct {
 			Type      string
@@ -84,42 +77,15 @@ func (c *Client) login(ctx context.Context) (*session, error) {
 	if err := decode(reply, &body); err != nil {
 		return nil, err
 	}
-	s := &session{token: reply.Header.Get("X-Subject-Token"), endpoints: map[string]string{}}
+	s := &session{token: reply.Header.Get("X-Subject-Token"), endpoints: map[string]string{}, missing: map[string]error{}}
 	for _, role := range body.Token.Roles {
 		s.admin = s.admin || strings.EqualFold(role.Name, "admin")
 	}
-	if s.endpoints[computeService], err = c.endpoint(body, computeService, "/v2.1"); err != nil {
+	for service := range apiVersions() {
+		s.endpoints[service], s.missing[service] = c.endpoint(body, service)
+	}
+	if err := s.missing[computeService]; err != nil {
 		return nil, err
 	}
-	if url, err := c.endpoint(body, masakariService, "/v1"); err == nil {
-		s.endpoints[masakariService] = url
-	}
 	return s, nil
-}
-
-// endpoint finds a service in the catalog, and adds the version to a URL that has none.
-func (c *Client) endpoint(reply tokenReply, service, version string) (string, error) {
-	want := c.account.endpoint
-	var url, region string
-	for _, entry := range reply.Token.Catalog {
-		for _, e := range entry.Endpoints {
-			if entry.Type != service || e.Interface != string(want.Availability) || want.Region != "" && e.Region != want.Region {
-				continue
-			}
-			if url != "" && e.Region != region {
-				return "", fmt.Errorf("the catalog has a %s service in several regions: set region_name in clouds.yaml", service)
-			}
-			url, region = strings.TrimRight(e.URL, "/"), e.Region
-		}
-	}
-	if url == "" {
-		return "", fmt.Errorf("the catalog has no %s service for interface %q and region_name %q", service, want.Availability, want.Region)
-	}
-	if err := rest.CheckURL(url); err != nil {
-		return "", fmt.Errorf("the catalog's %s endpoint: %w", service, err)
-	}
-	if !regexp.MustCompile(`[^/]/v\d[\d.]*(/|$)`).MatchString(url) {
-		url += version
-	}
-	return url, nil
 }

@@ -13,6 +13,9 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
+	"sync"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/vmrestart"
@@ -22,6 +25,19 @@ import (
 // microversion is the first in which services have UUIDs (Pike). From 2.95 on, an
 // evacuation leaves the server stopped.
 const microversion = "2.53"
+
+// Other microversions, each for one request.
+const (
+	withServiceNames    = "2.52"
+	withPagedMigrations = "2.59" // Queens
+	withServerGroups    = "2.71" // Stein
+	withImageProperties = "2.98" // 2025.1
+)
+
+// api is a service of the catalog, with the microversion to ask for, if any.
+type api struct{ service, version string }
+
+func compute(version string) api { return api{computeService, version} }
 
 // Config says which cloud to use.
 type Config struct {
@@ -37,6 +53,9 @@ type Client struct {
 	rest    *rest.Client
 	// cached holds the current session, which is nil before a login. Taking it out locks it.
 	cached chan *session
+
+	mu         sync.Mutex
+	withoutTPM map[string]map[string]bool // by host and server; the inner maps are never changed
 }
 
 var _ vmrestart.Platform = (*Client)(nil)
@@ -50,7 +69,7 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{account: a, rest: rest.New(cfg.Dial, a.tls), cached: make(chan *session, 1)}
+	c := &Client{account: a, rest: rest.New(cfg.Dial, a.tls), cached: make(chan *session, 1), withoutTPM: map[string]map[string]bool{}}
 	c.cached <- nil
 	return c, nil
 }
@@ -60,14 +79,31 @@ func (*Client) Manager() haven.Manager { return haven.ManagerNova }
 
 // get reads from the compute API.
 func (c *Client) get(ctx context.Context, path string, into any) error {
-	reply, err := c.request(ctx, computeService, http.MethodGet, path, nil)
+	return c.read(ctx, compute(microversion), path, into)
+}
+
+func (c *Client) read(ctx context.Context, from api, path string, into any) error {
+	reply, err := c.request(ctx, from, http.MethodGet, path, nil)
 	if err != nil {
 		return err
 	}
-	if reply.Header.Get("OpenStack-API-Version") != "compute "+microversion {
-		return fmt.Errorf("the compute endpoint ignores microversion %s: the catalog must name Nova's /v2.1 API", microversion)
+	if from.service == computeService && !strings.HasPrefix(reply.Header.Get("OpenStack-API-Version"), "compute ") {
+		return fmt.Errorf("the compute endpoint ignores microversion %s: it must be Nova's /v2.1 API", from.version)
 	}
 	return decode(reply, into)
+}
+
+// shareOf limits a context to one nth of its remaining time, so that some is left if a request hangs.
+func shareOf(ctx context.Context, n int) (context.Context, context.CancelFunc) {
+	if deadline, ok := ctx.Deadline(); ok {
+		return context.WithTimeout(ctx, time.Until(deadline)/time.Duration(n))
+	}
+	return context.WithCancel(ctx)
+}
+
+// cellMayBeDown reports whether a request to all cells failed as it does without one cell's database.
+func cellMayBeDown(err error) bool {
+	return rest.Status(err) == http.StatusInternalServerError || rest.Status(err) == http.StatusGatewayTimeout || errors.Is(err, context.DeadlineExceeded)
 }
 
 func decode(reply rest.Reply, into any) error {
@@ -79,20 +115,23 @@ func decode(reply rest.Reply, into any) error {
 
 // request calls a service of the catalog. It repeats the request only after a 401, with
 // a new token: the authentication middleware answers that before the service sees anything.
-func (c *Client) request(ctx context.Context, service, method, path string, body []byte) (rest.Reply, error) {
+func (c *Client) request(ctx context.Context, to api, method, path string, body []byte) (rest.Reply, error) {
 	var rejected *session
 	for {
 		s, err := c.session(ctx, rejected)
 		if err != nil {
 			return rest.Reply{}, rest.NotSent(err)
 		}
-		req, err := newRequest(ctx, method, s.endpoints[service]+path, body)
+		if err := s.missing[to.service]; err != nil {
+			return rest.Reply{}, rest.NotSent(err)
+		}
+		req, err := newRequest(ctx, method, s.endpoints[to.service]+path, body)
 		if err != nil {
 			return rest.Reply{}, rest.NotSent(err)
 		}
 		req.Header.Set("X-Auth-Token", s.token)
-		if service == computeService {
-			req.Header.Set("OpenStack-API-Version", "compute "+microversion)
+		if to.version != "" {
+			req.Header.Set("OpenStack-API-Version", to.service+" "+to.version)
 		}
 		reply, err := c.rest.Do(req)
 		switch {

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/haven-ha/haven"
@@ -37,17 +37,34 @@ type server struct {
 		Ephemeral  int
 		ExtraSpecs map[string]string `json:"extra_specs"`
 	}
+	RootDevice string                `json:"OS-EXT-SRV-ATTR:root_device_name"`
+	Volumes    []struct{ ID string } `json:"os-extended-volumes:volumes_attached"`
+	volumeTPM  bool
 }
+
+// links are those of one page of a list.
+type links []struct{ Rel string }
+
+func (l links) more() bool { return slices.Contains(l, struct{ Rel string }{"next"}) }
 
 func (c *Client) server(ctx context.Context, id string) (server, error) {
 	var reply struct{ Server server }
 	if err := c.get(ctx, "/servers/"+url.PathEscape(id), &reply); err != nil {
-		return server{}, fmt.Errorf("read server %s: %w", id, err)
+		return server{}, fmt.Errorf("read server %s: %w", id, blameNeutron(err))
 	}
 	if reply.Server.Domain == "" {
 		return server{}, errHidden
 	}
 	return reply.Server, nil
+}
+
+// blameNeutron explains an error of which Nova gives only the class. It asks Neutron for the
+// security groups of every server that it shows.
+func blameNeutron(err error) error {
+	if text := err.Error(); strings.Contains(text, "neutronclient.") || strings.Contains(text, "keystoneauth1.") {
+		return fmt.Errorf("nova-api cannot reach Neutron: %w", err)
+	}
+	return err
 }
 
 // Guests lists the servers of all projects on a host.
@@ -56,17 +73,21 @@ func (c *Client) Guests(ctx context.Context, host string) ([]vmrestart.Guest, er
 	if _, err := c.service(ctx, host); err != nil {
 		return nil, err
 	}
-	servers, err := c.servers(ctx, host)
+	servers, err := c.servers(ctx, host, withImageProperties)
+	if status := rest.Status(err); status == http.StatusNotAcceptable || status == http.StatusInternalServerError {
+		servers, err = c.servers(ctx, host, microversion)
+	}
 	if err != nil {
-		return nil, fmt.Errorf("list the servers on %s: %w", host, err)
+		return nil, fmt.Errorf("list the servers on %s: %w", host, blameNeutron(err))
 	}
 	if len(servers) == 0 {
 		return nil, nil
 	}
-	groups, err := c.groups(ctx)
+	groups, err := c.groups(ctx, servers)
 	if err != nil {
 		return nil, fmt.Errorf("list server groups: %w", err)
 	}
+	c.findVolumeTPMs(ctx, host, servers)
 	guests := make([]vmrestart.Guest, len(servers))
 	for i, s := range servers {
 		guests[i] = s.guest()
@@ -77,15 +98,15 @@ func (c *Client) Guests(ctx context.Context, host string) ([]vmrestart.Guest, er
 
 // servers builds each page's URL itself. Behind a proxy, Nova's links often name an address
 // that is not the catalog's, and the token must not go there.
-func (c *Client) servers(ctx context.Context, host string) ([]server, error) {
+func (c *Client) servers(ctx context.Context, host, version string) ([]server, error) {
 	query := url.Values{"all_tenants": {"1"}, "host": {host}}
 	var all []server
 	for range maxPages {
 		var page struct {
 			Servers []server
-			Links   []struct{ Rel string } `json:"servers_links"`
+			Links   links `json:"servers_links"`
 		}
-		if err := c.get(ctx, "/servers/detail?"+query.Encode(), &page); err != nil {
+		if err := c.read(ctx, compute(version), "/servers/detail?"+query.Encode(), &page); err != nil {
 			return nil, err
 		}
 		for _, s := range page.Servers {
@@ -96,36 +117,10 @@ func (c *Client) servers(ctx context.Context, host string) ([]server, error) {
 				all = append(all, s)
 			}
 		}
-		if len(page.Servers) == 0 || !slices.Contains(page.Links, struct{ Rel string }{"next"}) {
+		if len(page.Servers) == 0 || !page.Links.more() {
 			return all, nil
 		}
 		query.Set("marker", page.Servers[len(page.Servers)-1].ID)
-	}
-	return nil, fmt.Errorf("more than %d pages", maxPages)
-}
-
-// groups returns the server groups of each server. This list has offsets and no links.
-func (c *Client) groups(ctx context.Context) (map[string][]string, error) {
-	of, offset := map[string][]string{}, 0
-	for range maxPages {
-		var page struct {
-			Groups []struct {
-				ID      string
-				Members []string
-			} `json:"server_groups"`
-		}
-		if err := c.get(ctx, "/os-server-groups?all_projects=true&offset="+strconv.Itoa(offset), &page); err != nil {
-			return nil, err
-		}
-		if len(page.Groups) == 0 {
-			return of, nil
-		}
-		for _, g := range page.Groups {
-			for _, member := range g.Members {
-				of[member] = append(of[member], g.ID)
-			}
-		}
-		offset += len(page.Groups)
 	}
 	return nil, fmt.Errorf("more than %d pages", maxPages)
 }
@@ -175,21 +170,13 @@ func (c *Client) ownerStopped(ctx context.Context, s server) (bool, error) {
 	case s.Task != "powering-off" && (s.Task != "" || s.State != "stopped"):
 		return s.Task == "" && slices.Contains([]string{"paused", "suspended", "shelved"}, s.State), nil
 	}
-	var reply struct {
-		InstanceActions []struct { // newest first
-			Action string
-			User   string `json:"user_id"`
-		}
-	}
-	if err := c.get(ctx, "/servers/"+url.PathEscape(s.ID)+"/os-instance-actions", &reply); err != nil {
-		return false, fmt.Errorf("read the actions of server %s: %w", s.ID, err)
-	}
-	for _, a := range reply.InstanceActions {
+	actions, err := c.actions(ctx, s.ID)
+	for _, a := range actions {
 		if a.Action == "stop" {
 			return a.User != "", nil
 		}
 	}
-	return false, nil
+	return false, err
 }
 
 func (s server) moving() bool { return s.Task == "migrating" || strings.HasPrefix(s.Task, "resize") }
@@ -200,7 +187,7 @@ func (s server) skip() string {
 	switch {
 	case prefixed && notUUID == nil:
 		return "it is an Octavia amphora, which Octavia replaces itself"
-	case s.Flavor.ExtraSpecs["hw:tpm_version"] != "":
+	case s.hasTPM():
 		return "Nova cannot evacuate a server with a vTPM"
 	case s.deleted():
 		return "it is being deleted"
