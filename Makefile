@@ -117,7 +117,7 @@ licences:
 
 # "make packagetest" checks the maintainer scripts in packaging/scripts.
 SCRIPTS = $(shell grep -rlE '^\#! ?/.*[/ ](ba)?sh( |$$)' .ci) \
-	$(filter-out test/fuzz/run.sh,$(wildcard internal/tools/js/*.sh packaging/*.sh test/*.sh test/*/*.sh))
+	$(filter-out test/fuzz/run.sh,$(wildcard internal/tools/js/*.sh packaging/*.sh test/*.sh test/*/*.sh test/openstack/inside/cloud.sh))
 
 shellcheck:
 	shellcheck -x $(SCRIPTS)

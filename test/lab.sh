@@ -71,10 +71,9 @@ scsi) # SCSI-3 reservations with the real fence agents, in a VM with the Linux S
 	CGO_ENABLED=0 "$GO" test -tags scsi -c -o build/scsi.test ./test/scsi
 	test/scsi/run.sh "$GUEST" build/scsi.test -test.v
 	;;
-openstack) # The Nova client and whole failovers, against a real Nova that is installed in OPENSTACK.
-	export OPENSTACK="${OPENSTACK:-/var/cache/haven-lab/openstack}"
+openstack) # The Nova client and whole failovers, against a real OpenStack in a Debian 13 root.
 	.ci/install test/openstack/packages.txt
-	test/openstack/install.sh "$OPENSTACK"
+	test/openstack/install.sh
 	go_test -tags lab,openstack -p 1 -timeout 30m -v -run '^(TestRealNova|TestOpenStack)$' ./test/platforms ./test/scenarios |
 		.ci/require-pass TestRealNova TestOpenStack
 	;;

@@ -12,10 +12,13 @@ import (
 	"time"
 )
 
-// The APIs' addresses in the cloud's network, and on attached lab hosts.
+// The APIs' addresses in the cloud's network. Attached lab hosts have all but Placement.
 const (
-	Keystone = "http://127.0.0.1:5000/v3"
-	Nova     = "http://127.0.0.1:8774/v2.1"
+	Keystone  = "http://127.0.0.1:5000/v3"
+	Nova      = "http://127.0.0.1:8774/v2.1"
+	Neutron   = "http://127.0.0.1:9696/v2.0"
+	Cinder    = "http://127.0.0.1:8776/v3"
+	Placement = "http://127.0.0.1:8778"
 )
 
 // CloudsYAML returns a clouds.yaml for a user of the project "admin".
@@ -67,7 +70,11 @@ func (a *Admin) try(method, url, body string, into any) error {
 		return err
 	}
 	req.Header.Set("X-Auth-Token", a.token)
-	req.Header.Set("OpenStack-API-Version", "compute 2.53")
+	for api, version := range map[string]string{Nova: "compute 2.53", Placement: "placement 1.6"} {
+		if strings.HasPrefix(url, api) {
+			req.Header.Set("OpenStack-API-Version", version)
+		}
+	}
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := a.client.Do(req)
 	if err != nil {
@@ -82,6 +89,21 @@ func (a *Admin) try(method, url, body string, into any) error {
 		return err
 	}
 	return json.Unmarshal(data, into)
+}
+
+// AddUser creates a user with the password "secret" and roles in the project "admin".
+func (a *Admin) AddUser(name string, roles ...string) {
+	a.t.Helper()
+	var found struct {
+		Projects, Roles []struct{ ID string }
+		User            struct{ ID string }
+	}
+	a.Call("GET", Keystone+"/projects?name=admin", "", &found)
+	a.Call("POST", Keystone+"/users", fmt.Sprintf(`{"user": {"name": %q, "password": "secret", "domain_id": "default"}}`, name), &found)
+	for _, role := range roles {
+		a.Call("GET", Keystone+"/roles?name="+role, "", &found)
+		a.Call("PUT", Keystone+"/projects/"+found.Projects[0].ID+"/users/"+found.User.ID+"/roles/"+found.Roles[0].ID, "", nil)
+	}
 }
 
 // Server is what the tests read of a server.
@@ -102,25 +124,40 @@ func (a *Admin) Server(id string) Server {
 	return reply.Server
 }
 
-// ServersOn returns the IDs of a host's servers, of which it may have one page.
+// ServersOn returns the IDs of a host's servers.
 func (a *Admin) ServersOn(host string) (ids []string) {
 	a.t.Helper()
-	var reply struct{ Servers []struct{ ID string } }
-	a.Call("GET", Nova+"/servers?host="+host, "", &reply)
-	for _, s := range reply.Servers {
-		ids = append(ids, s.ID)
+	for marker := ""; ; marker = "&marker=" + ids[len(ids)-1] {
+		var reply struct{ Servers []struct{ ID string } }
+		if a.Call("GET", Nova+"/servers?host="+host+marker, "", &reply); len(reply.Servers) == 0 {
+			return ids
+		}
+		for _, s := range reply.Servers {
+			ids = append(ids, s.ID)
+		}
 	}
-	return ids
 }
 
 // Boot creates a server on a host and waits until it is active. The group may be empty.
 func (a *Admin) Boot(name, host, group string, metadata map[string]string) string {
 	a.t.Helper()
-	server := map[string]any{"name": name, "availability_zone": "nova:" + host, "imageRef": imageID, "flavorRef": "tiny", "networks": "none"}
-	request := map[string]any{"server": server}
+	server := map[string]any{"imageRef": imageID, "networks": "none"}
 	if metadata != nil {
 		server["metadata"] = metadata
 	}
+	return a.create(name, host, group, server)
+}
+
+// BootImage is Boot with another image.
+func (a *Admin) BootImage(name, host, image string) string {
+	a.t.Helper()
+	return a.create(name, host, "", map[string]any{"imageRef": image, "networks": "none"})
+}
+
+func (a *Admin) create(name, host, group string, server map[string]any) string {
+	a.t.Helper()
+	server["name"], server["availability_zone"], server["flavorRef"] = name, "nova:"+host, "tiny"
+	request := map[string]any{"server": server}
 	if group != "" {
 		request["os:scheduler_hints"] = map[string]string{"group": group}
 	}
@@ -151,6 +188,16 @@ func (a *Admin) Await(id, status string) (s Server) {
 	return s
 }
 
+// AwaitFailedAction waits until an event of a server's latest action has failed.
+func (a *Admin) AwaitFailedAction(id string) {
+	a.t.Helper()
+	Until(a.t, "an action of server "+id+" to fail", func() bool {
+		var reply struct{ InstanceActions []struct{ Message string } }
+		a.Call("GET", Nova+"/servers/"+id+"/os-instance-actions", "", &reply)
+		return reply.InstanceActions[0].Message == "Error"
+	})
+}
+
 // Evacuations returns the status of each evacuation that Nova has accepted for a server.
 func (a *Admin) Evacuations(id string) (statuses []string) {
 	a.t.Helper()
@@ -172,10 +219,15 @@ type Service struct {
 // Service reads a host's compute service.
 func (a *Admin) Service(host string) Service {
 	a.t.Helper()
+	return a.service("binary=nova-compute&host=" + host)
+}
+
+func (a *Admin) service(query string) Service {
+	a.t.Helper()
 	var reply struct{ Services []Service }
-	a.Call("GET", Nova+"/os-services?binary=nova-compute&host="+host, "", &reply)
+	a.Call("GET", Nova+"/os-services?"+query, "", &reply)
 	if len(reply.Services) != 1 {
-		a.t.Fatalf("%s has %d compute services", host, len(reply.Services))
+		a.t.Fatalf("%s selects %d services", query, len(reply.Services))
 	}
 	return reply.Services[0]
 }

@@ -1,13 +1,11 @@
-// Package openstack runs a real Keystone, Placement and Nova for tests, from the directory
-// that install.sh has filled. The cloud has its own network namespace with loopback only,
-// and ends with the test process. It needs root.
+// Package openstack runs a real Keystone, Placement, Nova, Neutron and Cinder for tests, from
+// the directory that install.sh has filled. The cloud has its own network namespace
+// with loopback only, and ends with the test process. It needs root.
 package openstack
 
 import (
 	"bufio"
-	"cmp"
 	"context"
-	_ "embed"
 	"fmt"
 	"io"
 	"net"
@@ -21,59 +19,56 @@ import (
 	"github.com/haven-ha/haven/test/lab"
 )
 
-//go:embed inside.sh
-var insideScript []byte
+// root is the Debian 13 system that install.sh makes.
+const root = "/var/cache/haven-lab/debian13/openstack"
 
 // Cloud is a running control plane.
 type Cloud struct {
 	*Admin
-	root     string
 	pid      string // of the first process in its namespaces
-	computes map[string]*process
+	services map[string]*process
+	computes map[string]bool // whether each host's nova-compute runs
 }
 
-// Start starts an empty cloud with the flavor "tiny" and no compute service. It uses the
-// directory in $OPENSTACK, which only one cloud can use at a time.
+// Start starts an empty cloud with the flavor "tiny" and no compute service. Only one can run at a time.
 func Start(t testing.TB) *Cloud {
 	t.Helper()
-	dir := cmp.Or(os.Getenv("OPENSTACK"), "/var/cache/haven-lab/openstack")
-	installed, err := os.Open(filepath.Join(dir, "installed"))
+	installed, err := os.Open(filepath.Join(root, "seed"))
 	if err != nil {
 		t.Fatalf("OpenStack is not installed; run make openstack: %v", err)
 	}
 	t.Cleanup(func() { _ = installed.Close() })
 	if err := syscall.Flock(int(installed.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		t.Fatalf("another test uses %s: %v", dir, err)
+		t.Fatalf("another test uses %s: %v", root, err)
 	}
-	c := &Cloud{root: filepath.Join(dir, "root"), computes: map[string]*process{}}
+	c := &Cloud{services: map[string]*process{}, computes: map[string]bool{}}
 	must(t, os.RemoveAll(c.state("")))
-	must(t, os.WriteFile(filepath.Join(c.root, "inside.sh"), insideScript, 0o755))
 	t.Cleanup(func() {
 		if t.Failed() {
-			kept := filepath.Join(dir, "log-"+filepath.Base(t.Name())) // The next cloud removes the state.
+			kept := filepath.Join(root, "log-"+filepath.Base(t.Name())) // The next cloud removes the state.
 			must(t, os.RemoveAll(kept))
 			must(t, os.Rename(c.state("log"), kept))
 			t.Logf("OpenStack's logs are in %s", kept)
 		}
 	})
-	p := start(t, "unshare", "--net", "--mount", "--uts", "--ipc", "--pid", "--fork", "--mount-proc="+c.root+"/proc",
-		"chroot", c.root, "/usr/bin/env", "-i", "/inside.sh", "run")
+	p := start(t, "unshare", "--net", "--mount", "--uts", "--ipc", "--pid", "--fork", "--mount-proc="+root+"/proc",
+		"chroot", root, "/usr/bin/env", "-i", "/bin/bash", "/inside/cloud.sh", "run")
 	p.awaitLine(t)
 	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.cmd.Process.Pid))
 	must(t, err)
 	c.pid = strings.TrimSpace(string(children))
+	c.launch(t, "rabbitmq", "keystone", "placement", "other-cell")
 	c.Admin = NewAdmin(t, c.Dial)
-	c.serveNeighbours()
+	c.serveGlance()
 	c.fillCatalog()
-	_, err = io.WriteString(p.stdin, "\n")
-	must(t, err)
-	p.awaitLine(t)
+	c.AddUser("services", "admin", "service")
+	c.launch(t, "nova-conductor", "nova-scheduler", "nova-api", "neutron", "cinder-scheduler", "cinder-volume", "cinder-api")
 	c.Admin = NewAdmin(t, c.Dial) // a token carries the catalog
 	c.Call("POST", Nova+"/flavors", `{"flavor": {"id": "tiny", "name": "tiny", "vcpus": 1, "ram": 64, "disk": 1}}`, nil)
 	return c
 }
 
-func (c *Cloud) state(name string) string { return filepath.Join(c.root, "state", name) }
+func (c *Cloud) state(name string) string { return filepath.Join(root, "state", name) }
 
 func (c *Cloud) netns() lab.Netns { return lab.Netns("/proc/" + c.pid + "/ns/net") }
 
@@ -84,7 +79,7 @@ func (c *Cloud) Dial(ctx context.Context, network, address string) (net.Conn, er
 
 func (c *Cloud) fillCatalog() {
 	for kind, url := range map[string]string{
-		"compute": Nova, "placement": "http://127.0.0.1:8778", "image": neighbours + "/image", "network": neighbours + "/network",
+		"compute": Nova, "placement": Placement, "image": glance, "network": strings.TrimSuffix(Neutron, "/v2.0"), "volumev3": Cinder,
 	} {
 		var reply struct{ Service struct{ ID string } }
 		c.Call("POST", Keystone+"/services", fmt.Sprintf(`{"service": {"type": %q, "name": %[1]q}}`, kind), &reply)
@@ -95,28 +90,68 @@ func (c *Cloud) fillCatalog() {
 	}
 }
 
+// launch starts services of inside/cloud.sh, and waits until those with a port listen.
+func (c *Cloud) launch(t testing.TB, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		c.services[name] = start(t, "nsenter", "-t", c.pid, "--net", "--mount", "--uts", "--ipc", "--pid", "--root", "--wd",
+			"/usr/bin/env", "-i", "/bin/bash", "/inside/cloud.sh", "service", name)
+	}
+	for _, name := range names {
+		c.services[name].awaitLine(t)
+	}
+}
+
 // StartCompute starts a host's nova-compute. It has Nova's fake driver, unless the host is
 // a lab's: see [Cloud.Attach].
 func (c *Cloud) StartCompute(host string) {
 	c.t.Helper()
-	conf, err := os.OpenFile(c.state(host+".conf"), os.O_CREATE, 0o600)
-	must(c.t, err)
-	must(c.t, conf.Close())
-	c.computes[host] = start(c.t, "nsenter", "-t", c.pid, "--net", "--mount", "--uts", "--ipc", "--pid", "--root", "--wd",
-		"/usr/bin/env", "-i", "/inside.sh", "compute", host)
+	c.launch(c.t, host)
+	c.computes[host] = true
 }
 
-// RestartCompute starts a killed nova-compute and waits for its first report. While it initialises,
-// it takes a new server for an interrupted build and sets it to ERROR.
-func (c *Cloud) RestartCompute(host string) {
+// Kill kills a service or a host's nova-compute, as a power cut does.
+func (c *Cloud) Kill(name string) {
+	if c.services[name].stop(); c.computes[name] {
+		c.computes[name] = false
+	}
+}
+
+// Restart starts what was killed, and waits until it works.
+func (c *Cloud) Restart(name string) {
 	c.t.Helper()
-	before := c.Service(host).UpdatedAt
-	c.StartCompute(host)
-	Until(c.t, "a report of nova-compute on "+host, func() bool { return c.Service(host).UpdatedAt != before })
+	c.launch(c.t, name)
+	if _, compute := c.computes[name]; compute {
+		// While it initialises, it takes a new server for an interrupted build and sets it to ERROR.
+		c.computes[name] = true
+		c.awaitReport("host=" + name)
+	} else if name == "nova-scheduler" {
+		c.awaitReport("binary=" + name)
+	}
+	for host, runs := range c.computes {
+		if runs && name == "nova-conductor" { // Their reports pass through it and the broker.
+			c.awaitReport("host=" + host)
+		}
+	}
 }
 
-// KillCompute kills a host's nova-compute, as a power cut does.
-func (c *Cloud) KillCompute(host string) { c.computes[host].stop() }
+// awaitReport waits for the next report of the Nova service that a query selects.
+func (c *Cloud) awaitReport(query string) {
+	c.t.Helper()
+	before := c.service(query).UpdatedAt
+	Until(c.t, "a report with "+query, func() bool { return c.service(query).UpdatedAt != before })
+}
+
+// Freeze suspends a service until thaw is called.
+func (c *Cloud) Freeze(name string) (thaw func()) {
+	signal := func(signal string) {
+		_, err := fmt.Fprintln(c.services[name].stdin, signal)
+		must(c.t, err)
+		c.services[name].awaitLine(c.t)
+	}
+	signal("STOP")
+	return func() { signal("CONT") }
+}
 
 // AwaitComputes waits until the scheduler can use every compute service that was started.
 func (c *Cloud) AwaitComputes() {
@@ -131,7 +166,7 @@ func (c *Cloud) AwaitComputes() {
 	}
 }
 
-// process is a mode of inside.sh, which ends when its standard input does. So nothing
+// process is a mode of inside/cloud.sh, which ends when its standard input does. So nothing
 // outlives a test that is killed.
 type process struct {
 	cmd    *exec.Cmd

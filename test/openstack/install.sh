@@ -1,52 +1,22 @@
 #!/bin/bash
-# Puts Debian 12 with OpenStack Zed into DIR/root, unless it is there. Nothing is installed
-# on the machine. Needs root, debootstrap, and apt sources for Debian 12. Usage: install.sh DIR
+# Installs OpenStack 2025.1 into the Debian 13 system "openstack" and creates its databases,
+# unless that is done. Nothing is installed on the machine. Needs root and debootstrap.
 set -euo pipefail
-mkdir -p "${1:?usage: install.sh DIR}"
 here=$(realpath "$(dirname "$0")")
-dir=$(realpath "$1")
-root=$dir/root log=$dir/install.log
-[ ! -e "$dir/installed" ] || exit 0
+debian13=$here/../debian13/root.sh
+root=$("$debian13" path openstack)
 
-packages=(python3-keystone python3-placement python3-nova python3-fixtures python3-libvirt
-	iproute2 mariadb-server rabbitmq-server memcached qemu-utils)
+"$debian13" install openstack "$here/services.txt"
+cp -r --remove-destination "$here/inside" "$root/"
+[ ! -e "$root/seed" ] || exit 0
 
-mirror() {
-	# shellcheck disable=SC2016 # apt expands the field.
-	apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' 'Codename: bookworm' 'Identifier: Packages' | sed -n 1p
-}
-[ -n "$(mirror)" ] || apt-get update -q
-if [ -z "$(mirror)" ]; then
-	echo "apt has no source for Debian 12 (bookworm), whose OpenStack packages these tests use" >&2
-	exit 1
-fi
-trap '[ $? = 0 ] || tail -n 30 "$log" >&2' EXIT
+echo "create OpenStack's databases in $root"
+trap '[ $? = 0 ] || tail -n 30 "$root.log" >&2' EXIT
+# These packages are only unpacked, for configuration files and rootwrap: their scripts set up a site.
+# shellcheck disable=SC2016 # The inner shell expands the variable.
+"$debian13" run openstack sh -ec 'cd /run
+	apt-get -o APT::Sandbox::User=root download nova-common neutron-common cinder-common
+	for deb in *.deb; do dpkg-deb --fsys-tarfile "$deb" | tar -x -C / ./etc ./usr; done' >>"$root.log" 2>&1
 
-echo "install OpenStack into $dir (this takes a few minutes and 1.1 GB)"
-if [ ! -e "$dir/base" ]; then
-	rm -rf "$root"
-	debootstrap --variant=minbase bookworm "$root" "$(mirror)" >"$log" 2>&1
-	touch "$dir/base"
-fi
-
-# The machine's apt downloads what the base system lacks.
-mkdir -p "$dir/debs/partial" "$dir/debs/common"
-apt-get -y --download-only --no-install-recommends -o APT::Sandbox::User=root \
-	-o Dir::State::status="$root/var/lib/dpkg/status" -o Dir::State::extended_states="$dir/apt-states" \
-	-o Dir::Cache::archives="$dir/debs" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= \
-	install "${packages[@]}" >>"$log" 2>&1
-(cd "$dir/debs/common" && apt-get -o APT::Sandbox::User=root download nova-common >>"$log" 2>&1)
-
-# The packages are only unpacked: their scripts need systemd and ask questions.
-for deb in "$dir"/debs/*.deb; do
-	dpkg-deb --fsys-tarfile "$deb" | tar -x -C "$root" --keep-directory-symlink \
-		--exclude='./usr/share/'{doc,man,locale} --exclude='*/dist-packages/*/tests/'{unit,functional}
-done
-dpkg-deb --fsys-tarfile "$dir"/debs/common/*.deb | tar -x -C "$root" ./usr/share/nova-common/api-paste.ini
-rm -rf "$dir/debs" "$root"/var/cache/apt/archives/*.deb
-ldconfig -r "$root"
-: >"$root/etc/resolv.conf"
-
-install -m 755 "$here/inside.sh" "$root/inside.sh"
-unshare --net --mount --uts --ipc --pid --fork --mount-proc="$root/proc" chroot "$root" /usr/bin/env -i /inside.sh seed >>"$log" 2>&1
-touch "$dir/installed"
+unshare --net --mount --uts --ipc --pid --fork --kill-child --mount-proc="$root/proc" \
+	chroot "$root" /usr/bin/env -i /bin/bash /inside/cloud.sh seed >>"$root.log" 2>&1

@@ -28,25 +28,28 @@ connection_uri = qemu+unix:///system?socket=/state/%s.sock
 virt_type = qemu
 cpu_mode = none
 images_type = flat
+nfs_mount_point_base = ` + lab.HostStorePath + `/volumes
+[privsep_osbrick]
+helper_command = privsep-helper --config-file /etc/nova/nova.conf
 [nova_sys_admin]
 helper_command = privsep-helper --config-file /etc/nova/nova.conf
 `
 
 // Attach starts a nova-compute with the libvirt driver for each host of a lab, and makes
-// Keystone and Nova answer on each host's loopback. When a host has asked for an evacuation,
+// the APIs answer on each host's loopback. When a host has asked for an evacuation,
 // onEvacuate runs after Nova has answered and before the host gets the answer.
 //
 // The services stay in the cloud's namespaces, with a relay to their host's libvirtd and the
-// lab's shared storage. A host's power switch does not reach them: use [Cloud.KillCompute].
+// lab's shared storage. A host's power switch does not reach them: use [Cloud.Kill].
 func (c *Cloud) Attach(l *lab.Lab, onEvacuate func(Evacuation)) {
 	c.t.Helper()
 	must(c.t, os.MkdirAll(filepath.Join(l.ExportDir(), "nova"), 0o755))
-	mount := exec.Command("nsenter", "-t", c.pid, "--mount", "mount", "--bind", l.ExportDir(), c.root+lab.HostStorePath)
+	mount := exec.Command("nsenter", "-t", c.pid, "--mount", "mount", "--bind", l.ExportDir(), root+lab.HostStorePath)
 	if out, err := mount.CombinedOutput(); err != nil {
 		c.t.Fatalf("mount the lab's storage: %v: %s", err, out)
 	}
 	for _, h := range l.Hosts() {
-		for _, address := range []string{"127.0.0.1:5000", "127.0.0.1:8774"} {
+		for _, address := range []string{"127.0.0.1:5000", "127.0.0.1:8774", "127.0.0.1:8776", "127.0.0.1:9696"} {
 			c.serve(h.Netns(), address, c.proxy(address, onEvacuate))
 		}
 		listener, err := net.Listen("unix", c.state(h.Name+".sock"))
@@ -115,9 +118,14 @@ func (c *Cloud) relay(listener net.Listener, dial func() (net.Conn, error)) {
 	}()
 }
 
-// Journal reads what a server on a lab's host has written to its disk.
+// Journal reads what a server on a lab's host has written to its disk. For a server that boots
+// from a volume, id is the volume's.
 func Journal(l *lab.Lab, id string) (guestos.Journal, error) {
-	disk, err := os.Open(filepath.Join(l.ExportDir(), "nova", id, "disk"))
+	file := filepath.Join(l.ExportDir(), "nova", id, "disk")
+	if volumes, _ := filepath.Glob(filepath.Join(l.ExportDir(), "volumes/*/volume-"+id)); len(volumes) > 0 {
+		file = volumes[0]
+	}
+	disk, err := os.Open(file)
 	if err != nil {
 		return guestos.Journal{}, err
 	}

@@ -19,8 +19,10 @@ import (
 type novaSite struct {
 	*openstack.Admin
 	dial       dialFunc
-	off, on    func(host string)
-	credential string // the ID of an application credential whose secret is "app secret"
+	off, on    func(hostOrService string)
+	freeze     func(service string) (thaw func())
+	bootVolume func(name, host string) (id string) // the server also has a port
+	credential string                              // the ID of an application credential whose secret is "app secret"
 }
 
 func (n novaSite) boot(name, host string) string { return n.Boot(name, host, "", nil) }
@@ -60,11 +62,13 @@ func testNova(t *testing.T, n novaSite) {
 	part("Logins", testNovaLogins)
 	part("Conformance", func(t *testing.T, n novaSite) { conform(t, n.asAdmin(t)) })
 	part("States", testNovaStates)
+	part("Outages", testNovaOutages)
 }
 
 func TestFakeNova(t *testing.T) {
 	_, n := newFakeNova(t)
 	testNova(t, n)
+	testNovaReturn(t, n)
 }
 
 func testNovaLogins(t *testing.T, n novaSite) {
@@ -165,6 +169,7 @@ func TestNovaProgress(t *testing.T) {
 		{"error with an open record", "error", "", "c1", "accepted", vmrestart.PhaseWorking, ""},
 		{"evacuated in an earlier failure", "active", "", "c1", "completed", vmrestart.PhaseStranded, "evacuate"},
 		{"error before the failure", "error", "", "c1", "", vmrestart.PhaseStranded, "evacuate"},
+		{"reset, and failed in an earlier failure", "error", "", "c1", "error", vmrestart.PhaseStranded, "evacuate"},
 		{"in a live migration", "active", "migrating", "c1", "", vmrestart.PhaseWorking, ""},
 		{"in a resize", "active", "resize_migrating", "c1", "", vmrestart.PhaseWorking, ""},
 		{"rebooting", "active", "rebooting_hard", "c1", "", vmrestart.PhaseStranded, "reset-state"},
@@ -179,7 +184,7 @@ func TestNovaProgress(t *testing.T) {
 		fake.change(id, func(server *novaServer) {
 			server.state, server.task, server.host = tt.state, tt.task, tt.host
 			if tt.record != "" {
-				fake.records = append(fake.records, &novaRecord{len(fake.records) + 1, id, "c1", "evacuation", tt.record})
+				fake.records = append(fake.records, &novaRecord{len(fake.records) + 1, id, id, "c1", "evacuation", tt.record})
 			}
 		})
 		if p := s.progress(t, vmrestart.Guest{ID: id}, "c1", ""); p.Phase != tt.phase || p.Next != tt.next {
@@ -336,6 +341,12 @@ func TestCloudsYAML(t *testing.T) {
 		{clouds: entry(user+", user_domain_name: Default", ""), want: "project_name or project_id is missing"},
 		{clouds: entry(user+", user_domain_name: Default, project_name: admin", ""), want: "project_domain_name is missing"},
 		{clouds: entry(whole, "cacert: "+t.TempDir()+"/ca.pem"), want: "CA cert"},
+		{clouds: entry(whole, "region_name: Mars, compute_region_name: RegionOne")},
+		{clouds: entry(whole, "interface: admin, compute_interface: internalURL")},
+		{clouds: entry(whole, "region_name: Mars, compute_endpoint_override: 'http://127.0.0.1:8774/'")},
+		{clouds: entry(whole, "compute_endpoint_override: 'http://127.0.0.1:8774/%(project_id)s'"), want: "HTTP 404"},
+		{clouds: entry(whole, "compute_endpoint_override: wrong"), secure: entry(whole, "compute_endpoint_override: '"+openstack.Nova+"'")},
+		{clouds: entry(whole, "network_endpoint_override: hunter2"), want: "network_endpoint_override: want"},
 		{clouds: entry(whole, "region_name: Mars"), want: `no compute service for interface "public" and region_name "Mars"`},
 	}
 	for _, name := range []string{"OS_REGION_NAME", "OS_INTERFACE", "OS_CACERT"} {

@@ -24,19 +24,22 @@ type novaServer struct {
 	id, name, host, state, task, group, fault string
 	metadata                                  map[string]string
 	image, flavor                             any
+	properties                                object // of its image or boot volume
+	ports                                     []object
 	actions                                   []object // newest first
 	stages                                    []func() // one runs after each read of the server
 }
 
 type novaRecord struct {
 	ID     int    `json:"id"`
+	UUID   string `json:"uuid"`
 	Server string `json:"instance_uuid"`
 	Source string `json:"source_compute"`
 	Type   string `json:"migration_type"`
 	Status string `json:"status"`
 }
 
-// fakeNova is Keystone and Nova at microversion 2.53. Like Nova, it accepts a second
+// fakeNova is Keystone, Nova, and a little of Neutron and Cinder. Like Nova, it accepts a second
 // evacuation of a server.
 type fakeNova struct {
 	mu          sync.Mutex
@@ -48,26 +51,38 @@ type fakeNova struct {
 	records     []*novaRecord
 	groups      []string
 	masakari    []string // the hosts of its one segment
+	newest      string   // microversion
 	absent      bool     // only a proxy answers
 }
 
 func newFakeNova(t *testing.T) (*fakeNova, novaSite) {
-	f := &fakeNova{mux: http.NewServeMux(), tokens: map[string]string{}, off: map[string]bool{}, forced: map[string]bool{}}
+	f := &fakeNova{newest: "2.99", mux: http.NewServeMux(), tokens: map[string]string{}, off: map[string]bool{}, forced: map[string]bool{}}
 	f.mux.HandleFunc("POST /v3/auth/tokens", f.login)
 	for pattern, handler := range map[string]func(*http.Request) (int, any){
 		"GET /v2.1/os-services": f.listServices, "PUT /v2.1/os-services/{host}": f.updateService, "GET /v2.1/os-migrations": f.listRecords,
 		"GET /v2.1/servers/detail": f.listServers, "POST /v2.1/servers": f.create, "/v2.1/servers/{id}": f.onServer, "POST /v2.1/servers/{id}/action": f.onServer,
-		"GET /v2.1/servers/{id}/os-instance-actions": f.listActions,
-		"/v2.1/os-server-groups":                     f.onGroups, "GET /v1/segments": f.segments, "GET /v1/segments/s1/hosts": f.segments,
+		"GET /v2.1/servers/{id}/os-instance-actions": f.listActions, "GET /v2.1/servers/{id}/os-instance-actions/{request}": f.showAction,
+		"GET /v2.0/ports": f.onPorts, "PUT /v2.0/ports/{id}": f.onPorts, "GET /v3/volumes/{id}": f.showVolume,
+		"/v2.1/os-server-groups": f.onGroups, "GET /v1/segments": f.segments, "GET /v1/segments/s1/hosts": f.segments,
 	} {
 		f.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { f.authorize(w, r, handler) })
 	}
 	dial := serve(t, f)
-	return f, novaSite{
+	n := novaSite{
 		Admin: openstack.NewAdmin(t, dial), dial: dial, credential: "app",
-		off: func(host string) { f.change("", func(*novaServer) { f.off[host] = true }) },
-		on:  func(host string) { f.change("", func(*novaServer) { f.startCompute(host) }) },
+		off: func(name string) { f.change("", func(*novaServer) { f.stop(name) }) },
+		on:  func(name string) { f.change("", func(*novaServer) { f.start(name) }) },
 	}
+	n.freeze = func(name string) func() {
+		n.off(name)
+		return func() { n.on(name) }
+	}
+	n.bootVolume = func(name, host string) string {
+		id := n.boot(name, host)
+		f.change(id, func(s *novaServer) { s.image, s.ports = "", []object{{"id": id, "binding:host_id": host}} })
+		return id
+	}
+	return f, n
 }
 
 func (f *fakeNova) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -99,13 +114,13 @@ func (f *fakeNova) newID() string {
 	return fakeID(f.ids)
 }
 
-func (f *fakeNova) startCompute(host string) {
-	f.off[host] = false
-	for _, r := range f.records {
-		if r.Source == host && r.Status != "error" {
-			r.Status = "completed"
-		}
-	}
+// microversion returns a request's version. Those in use have two digits, so they compare as text.
+func microversion(r *http.Request) string {
+	return strings.TrimPrefix(r.Header.Get("OpenStack-API-Version"), "compute ")
+}
+
+func unexpected(class string) (int, any) {
+	return novaFault(http.StatusInternalServerError, "Unexpected API Error.\n<class '"+class+"'>")
 }
 
 func writeJSON(w http.ResponseWriter, status int, body any) {
@@ -146,14 +161,14 @@ func (f *fakeNova) login(w http.ResponseWriter, r *http.Request) {
 			{"interface": "public", "region": "RegionOne", "url": url}, {"interface": "internal", "region": "RegionOne", "url": strings.TrimSuffix(url, "v2.1")},
 		}}
 	}
-	catalog := []object{service("compute", openstack.Nova)}
+	catalog := []object{service("compute", openstack.Nova), service("network", openstack.Neutron), service("volumev3", openstack.Cinder)}
 	if f.masakari != nil {
 		catalog = append(catalog, service("instance-ha", "http://127.0.0.1:15868"))
 	}
 	token := "token-" + f.newID()
 	f.tokens[token] = role
 	w.Header().Set("X-Subject-Token", token)
-	writeJSON(w, http.StatusCreated, object{"token": object{"roles": []object{{"name": role}}, "catalog": catalog}})
+	writeJSON(w, http.StatusCreated, object{"token": object{"project": object{"id": "p1"}, "roles": []object{{"name": role}}, "catalog": catalog}})
 }
 
 func (f *fakeNova) authorize(w http.ResponseWriter, r *http.Request, handler func(*http.Request) (int, any)) {
@@ -162,10 +177,10 @@ func (f *fakeNova) authorize(w http.ResponseWriter, r *http.Request, handler fun
 	case role == "":
 	case role != "admin":
 		status, body = novaFault(http.StatusForbidden, "Policy doesn't allow this to be performed.")
-	case strings.HasPrefix(r.URL.Path, "/v2.1") != (r.Header.Get("OpenStack-API-Version") == "compute 2.53"):
+	case strings.HasPrefix(r.URL.Path, "/v2.1") != (microversion(r) != ""), microversion(r) > f.newest, r.Method == http.MethodPost && microversion(r) != "2.53":
 		status, body = novaFault(http.StatusNotAcceptable, "wrong microversion")
 	default:
-		w.Header().Set("OpenStack-API-Version", "compute 2.53")
+		w.Header().Set("OpenStack-API-Version", "compute "+microversion(r))
 		status, body = handler(r)
 	}
 	writeJSON(w, status, body)
@@ -182,12 +197,17 @@ func (f *fakeNova) listServices(r *http.Request) (int, any) {
 }
 
 func (f *fakeNova) updateService(r *http.Request) (int, any) {
-	var body map[string]bool
+	var body object
 	err := json.NewDecoder(r.Body).Decode(&body)
-	down, given := body["forced_down"]
+	down, given := body["forced_down"].(bool)
 	host := r.PathValue("host")
-	if err != nil || !given || len(body) != 1 {
+	switch {
+	case host == "force-down" && microversion(r) < "2.53" && body["binary"] == "nova-compute":
+		host = fmt.Sprint(body["host"])
+	case err != nil || !given || len(body) != 1:
 		return novaFault(http.StatusBadRequest, "No updates were requested.")
+	case f.off["other-cell"]: // compute.api._find_service_in_cell
+		return unexpected("oslo_db.exception.DBConnectionError")
 	}
 	if !down && slices.ContainsFunc(f.records, func(r *novaRecord) bool { return r.Source == host && r.Status == "done" }) {
 		return novaFault(http.StatusBadRequest, "Unable to force up host as `done` evacuation migration records remain.")
@@ -197,21 +217,44 @@ func (f *fakeNova) updateService(r *http.Request) (int, any) {
 }
 
 func (f *fakeNova) listRecords(r *http.Request) (int, any) {
-	return http.StatusOK, object{"migrations": slices.DeleteFunc(slices.Clone(f.records), func(m *novaRecord) bool {
+	records := slices.DeleteFunc(slices.Clone(f.records), func(m *novaRecord) bool {
 		return cmp.Or(r.FormValue("instance_uuid"), m.Server) != m.Server || cmp.Or(r.FormValue("source_compute"), m.Source) != m.Source
-	})}
+	})
+	switch {
+	case microversion(r) >= "2.59": // compute.API.get_migrations_sorted skips a cell that is down.
+		slices.Reverse(records)
+		records = records[1+slices.IndexFunc(records, func(m *novaRecord) bool { return m.UUID == r.FormValue("marker") }):]
+		if len(records) >= fakePage {
+			return http.StatusOK, object{"migrations": records[:fakePage], "migrations_links": []object{{"rel": "next"}}}
+		}
+	case f.off["other-cell"]: // compute.API.get_migrations
+		return unexpected("oslo_db.exception.DBConnectionError")
+	}
+	return http.StatusOK, object{"migrations": records}
 }
 
 func (f *fakeNova) listActions(r *http.Request) (int, any) {
-	return http.StatusOK, object{"instanceActions": f.server(r.PathValue("id")).actions}
+	s := f.server(r.PathValue("id"))
+	if f.off["neutron"] { // The server itself cannot be read.
+		f.advance(s)
+	}
+	return http.StatusOK, object{"instanceActions": s.actions}
 }
 
-func (s *novaServer) view() object {
+func (s *novaServer) view(r *http.Request) object {
 	status := cmp.Or(map[string]string{"stopped": "SHUTOFF"}[s.state], strings.ToUpper(s.state))
 	v := object{
 		"id": s.id, "name": s.name, "status": status, "metadata": s.metadata, "image": s.image, "flavor": s.flavor,
 		"OS-EXT-SRV-ATTR:host": s.host, "OS-EXT-SRV-ATTR:instance_name": "instance-" + s.id[28:],
 		"OS-EXT-STS:vm_state": s.state, "OS-EXT-STS:task_state": nil, "OS-EXT-STS:power_state": 1,
+	}
+	if s.image == "" {
+		v["OS-EXT-SRV-ATTR:root_device_name"], v["os-extended-volumes:volumes_attached"] = "/dev/vda", []object{{"id": s.id}}
+	} else if microversion(r) >= "2.98" {
+		v["image"] = object{"id": "image", "properties": s.properties}
+	}
+	if microversion(r) >= "2.71" && r.PathValue("id") != "" {
+		v["server_groups"] = strings.Fields(s.group)
 	}
 	if s.task != "" {
 		v["OS-EXT-STS:task_state"] = s.task
@@ -226,7 +269,7 @@ func (f *fakeNova) listServers(r *http.Request) (int, any) {
 	servers, page := []object{}, object{}
 	for _, s := range f.servers {
 		if s.host == r.FormValue("host") && s.id > r.FormValue("marker") && r.FormValue("all_tenants") != "" && len(servers) < fakePage {
-			servers = append(servers, s.view())
+			servers = append(servers, s.view(r))
 		}
 	}
 	if page["servers"] = servers; len(servers) == fakePage {
@@ -253,7 +296,7 @@ func (f *fakeNova) create(r *http.Request) (int, any) {
 		s.state = "error"
 	}
 	f.servers = append(f.servers, s)
-	return http.StatusAccepted, object{"server": s.view()}
+	return http.StatusAccepted, object{"server": s.view(r)}
 }
 
 func (f *fakeNova) onServer(r *http.Request) (int, any) {
@@ -266,12 +309,11 @@ func (f *fakeNova) onServer(r *http.Request) (int, any) {
 		return http.StatusNoContent, nil
 	case r.Method == http.MethodPost:
 		return f.act(s, r)
+	case f.off["neutron"]: // views.servers.ViewBuilder._add_security_grps
+		return unexpected("keystoneauth1.exceptions.connection.ConnectFailure")
 	}
-	view := s.view()
-	if len(s.stages) > 0 {
-		s.stages[0]()
-		s.stages = s.stages[1:]
-	}
+	view := s.view(r)
+	f.advance(s)
 	return http.StatusOK, object{"server": view}
 }
 
@@ -289,6 +331,9 @@ func (f *fakeNova) act(s *novaServer, r *http.Request) (int, any) {
 	case `{"os-resetState":{"state":"error"}}`:
 		s.state, s.task = "error", ""
 	case `{"reboot":{"type":"HARD"}}`:
+		if s.task == "rebuilding" { // task_states.ALLOW_REBOOT
+			return novaFault(http.StatusConflict, "Cannot 'reboot' instance while it is in task_state rebuilding")
+		}
 		task("rebooting_hard", "active")
 	case `{"os-stop":null}`:
 		task("powering-off", "stopped")
@@ -299,30 +344,6 @@ func (f *fakeNova) act(s *novaServer, r *http.Request) (int, any) {
 		return novaFault(http.StatusBadRequest, "Invalid input: "+string(action))
 	}
 	return http.StatusAccepted, nil
-}
-
-func (f *fakeNova) evacuate(s *novaServer) (int, any) {
-	if !slices.Contains([]string{"active", "stopped", "error"}, s.state) {
-		return novaFault(http.StatusConflict, "Cannot 'evacuate' instance while it is in vm_state "+s.state)
-	}
-	if !f.forced[s.host] {
-		return novaFault(http.StatusBadRequest, "Compute service of "+s.host+" is still in use.")
-	}
-	record := &novaRecord{len(f.records) + 1, s.id, s.host, "evacuation", "accepted"}
-	f.records, s.task = append(f.records, record), "rebuilding"
-	targets := slices.DeleteFunc([]string{"c1", "c2", "c3"}, func(host string) bool {
-		return f.forced[host] || slices.ContainsFunc(f.servers, func(o *novaServer) bool { return o.host == host && s.group != "" && o.group == s.group })
-	})
-	if len(targets) == 0 {
-		s.stages = append(s.stages, func() { s.state, s.task, s.fault, record.Status = "error", "", "No valid host was found.", "error" })
-		return http.StatusOK, nil
-	}
-	s.stages = append(s.stages,
-		func() { s.task, record.Status = "rebuild_spawning", "pre-migrating" },
-		func() { s.state, s.task = strings.Replace(s.state, "error", "active", 1), "" }, // still on the old host
-		func() {},
-		func() { s.host, record.Status = targets[0], "done" })
-	return http.StatusOK, nil
 }
 
 func (f *fakeNova) onGroups(r *http.Request) (int, any) {

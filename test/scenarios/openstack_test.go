@@ -3,6 +3,7 @@
 package scenarios
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"path/filepath"
@@ -26,20 +27,26 @@ type novaSite struct {
 	evacuations chan openstack.Evacuation
 	// doomed names a host whose agent is killed before it gets the next such answer.
 	doomed chan *lab.Host
+	// volumes has the boot volume of each server that has one.
+	volumes map[string]string
 }
 
 // TestOpenStack: Haven proves hosts dead, and Nova evacuates their servers, each exactly once.
 func TestOpenStack(t *testing.T) {
 	s := newNovaSite(t)
 	s.powerCut()
-	s.masterKilled()
+	host := s.masterKilled()
+	id := s.server("new", host)
+	s.crash(id, host)
 	if n := len(s.evacuations); n != 0 {
 		t.Errorf("Haven asked for %d evacuations too many", n)
 	}
+	s.schedulerDown(id, host)
 }
 
 func newNovaSite(t *testing.T) *novaSite {
 	s := &novaSite{cloud: openstack.Start(t), evacuations: make(chan openstack.Evacuation, 100), doomed: make(chan *lab.Host, 1)}
+	s.volumes = map[string]string{}
 	s.site = newSite(t, options{action: "reboot", level: "info", moreFor: func(hosts []lab.HostInfo) string {
 		for _, h := range hosts {
 			if err := os.WriteFile(filepath.Join(h.ConfigDir, "clouds.yaml"), []byte(openstack.CloudsYAML("admin", "secret")), 0o600); err != nil {
@@ -61,10 +68,13 @@ func newNovaSite(t *testing.T) *novaSite {
 	return s
 }
 
-// powerCut loses a host with a server and a plain VM, and measures what Haven adds.
+// powerCut loses a host with a plain VM and a server that has a boot volume and a port, and measures what Haven adds.
 func (s *novaSite) powerCut() {
 	victim, master := s.slave(), s.master()
-	web := s.server("web", victim)
+	volume := s.cloud.Volume("{}")
+	web := s.cloud.BootVolume("web", victim.Name, volume)
+	s.volumes[web] = volume
+	s.awaitWrites(volume)
 	plain := s.guest(victim, lab.GuestConfig{Name: "plain", Slow: true})
 	s.protected(victim, plain)
 	s.listed(web)
@@ -74,7 +84,7 @@ func (s *novaSite) powerCut() {
 
 	cut := time.Now()
 	s.ok(victim.CutPower(s.t.Context()))
-	s.cloud.KillCompute(victim.Name)
+	s.cloud.Kill(victim.Name)
 	request := s.evacuation()
 	active := s.moved(web, victim, before)
 	s.elsewhere(time.Minute, plain, plainBefore)
@@ -87,11 +97,15 @@ func (s *novaSite) powerCut() {
 	s.returns(victim)
 	s.once(2, plain)
 	s.movedOnce(web)
+	host := []string{s.cloud.Server(web).Host}
+	if port, disk := s.cloud.PortHosts(web), s.cloud.VolumeHosts(volume); !slices.Equal(port, host) || !slices.Equal(disk, host) {
+		s.t.Errorf("the server is on %q, its port on %q and its volume on %q", host, port, disk)
+	}
 }
 
 // masterKilled hangs a host, and kills the master after Nova has accepted the first
 // evacuation and before the answer arrives. Haven then powers the host on itself.
-func (s *novaSite) masterKilled() {
+func (s *novaSite) masterKilled() *lab.Host {
 	victim, master := s.slave(), s.master()
 	db := s.server("db", victim)
 	s.listed(db)
@@ -105,7 +119,7 @@ func (s *novaSite) masterKilled() {
 
 	s.doomed <- master
 	s.ok(victim.Hang(s.t.Context()))
-	s.cloud.KillCompute(victim.Name)
+	s.cloud.Kill(victim.Name)
 	for range servers {
 		s.evacuation()
 	}
@@ -123,7 +137,43 @@ func (s *novaSite) masterKilled() {
 	s.ok(victim.WaitNewBoot(ctx, boot))
 	s.returns(victim)
 	s.movedOnce(db)
-	s.crash(s.server("new", victim), victim)
+	return victim
+}
+
+// schedulerDown loses the scheduler together with a host that has one server. Haven says so,
+// and repeats the evacuation once Nova has given up.
+func (s *novaSite) schedulerDown(id string, victim *lab.Host) {
+	before := s.journal(id)
+	s.cloud.Kill("nova-scheduler")
+	s.ok(victim.CutPower(s.t.Context()))
+	s.cloud.Kill(victim.Name)
+	s.evacuation()
+	incident := string(s.incident(victim, victim).ID)
+	ask(s.site, time.Minute, "/v1/incidents/"+incident, "a hold that names the scheduler", func(in client.Incident) bool {
+		return strings.Contains(in.Hold.Detail, "nova-scheduler")
+	}, victim)
+	s.cloud.AwaitFailedAction(id)
+	s.cloud.Restart("nova-scheduler")
+	s.evacuation()
+	s.recovered(victim, id)
+	s.moved(id, victim, before)
+
+	s.ok(victim.PowerOn(s.t.Context()))
+	s.ok(victim.WaitReady(s.t.Context()))
+	// Each start of nova-compute completes one of the server's records.
+	open := slices.DeleteFunc(s.cloud.Evacuations(id), func(status string) bool { return status == "error" })
+	for range len(open) - 1 {
+		s.cloud.Restart(victim.Name)
+		ask(s.site, 3*time.Minute, "/v1/status", "the advice to restart nova-compute", func(st client.Status) bool {
+			return st.Readiness != nil && slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool {
+				return strings.Contains(p.Fix, "restart nova-compute")
+			})
+		})
+		s.haven(s.master(), "status")
+		s.cloud.Kill(victim.Name)
+	}
+	s.haven(s.master(), "explain", incident, "--verbose")
+	s.returns(victim)
 }
 
 // crash kills a server's QEMU on a healthy host.
@@ -142,15 +192,19 @@ func (s *novaSite) crash(id string, h *lab.Host) {
 // server boots a server on a host and waits until it writes to its disk.
 func (s *novaSite) server(name string, h *lab.Host) string {
 	id := s.cloud.Boot(name, h.Name, "", nil)
-	openstack.Until(s.t, name+" to write", func() bool {
-		j, err := openstack.Journal(s.lab, id)
-		return err == nil && len(j.Entries) > 1
-	})
+	s.awaitWrites(id)
 	return id
 }
 
+func (s *novaSite) awaitWrites(id string) {
+	openstack.Until(s.t, "writes to "+id, func() bool {
+		j, err := openstack.Journal(s.lab, id)
+		return err == nil && len(j.Entries) > 1
+	})
+}
+
 func (s *novaSite) journal(id string) guestos.Journal {
-	j, err := openstack.Journal(s.lab, id)
+	j, err := openstack.Journal(s.lab, cmp.Or(s.volumes[id], id))
 	s.ok(err)
 	return j
 }

@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	neighbours = "http://127.0.0.1:9292"
-	imageID    = "00000000-0000-4000-8000-000000000001"
+	glance  = "http://127.0.0.1:9292"
+	imageID = "00000000-0000-4000-8000-000000000001"
+	// TPMImage is the same image with a property that asks for a vTPM.
+	TPMImage = "00000000-0000-4000-8000-000000000002"
 )
 
-// serveNeighbours stands in for Glance and Neutron, which Nova calls even for a server without
-// a network. There are no ports, and the one image is the lab's guest that keeps a journal.
-func (c *Cloud) serveNeighbours() {
+// serveGlance stands in for Glance. Its image is the lab's guest that keeps a journal.
+func (c *Cloud) serveGlance() {
 	disk := make([]byte, guestos.DiskSize)
 	copy(disk, guestos.Slow)
 	image := map[string]any{
@@ -40,20 +41,14 @@ func (c *Cloud) serveNeighbours() {
 		must(c.t, err)
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) { send(w, "application/json", body) })
 	}
-	for path, version := range map[string]string{"/image": "/v2/", "/network": "/v2.0/"} {
-		link := map[string]string{"rel": "self", "href": neighbours + path + version}
-		versions := map[string]any{"versions": []any{map[string]any{"id": "v2.0", "status": "CURRENT", "links": []any{link}}}}
-		serve(path, versions)
-		serve(path+"/{$}", versions)
-	}
-	serve("/image/v2/schemas/image", map[string]any{"name": "image", "properties": properties, "additionalProperties": map[string]string{"type": "string"}})
-	serve("/image/v2/images/{id}", image)
-	mux.HandleFunc("GET /image/v2/images/{id}/file", func(w http.ResponseWriter, _ *http.Request) { send(w, "application/octet-stream", disk) })
-	mux.HandleFunc("GET /network/v2.0/{things}", func(w http.ResponseWriter, r *http.Request) {
-		things := strings.ReplaceAll(strings.TrimSuffix(r.PathValue("things"), ".json"), "-", "_")
-		send(w, "application/json", []byte("{"+strconv.Quote(things)+": []}"))
-	})
-	c.serve(c.netns(), strings.TrimPrefix(neighbours, "http://"), mux)
+	link := map[string]string{"rel": "self", "href": glance + "/v2/"}
+	serve("/{$}", map[string]any{"versions": []any{map[string]any{"id": "v2.0", "status": "CURRENT", "links": []any{link}}}})
+	serve("/v2/schemas/image", map[string]any{"name": "image", "properties": properties, "additionalProperties": map[string]string{"type": "string"}})
+	serve("/v2/images/"+imageID, image)
+	image["id"], image["hw_tpm_version"] = TPMImage, "2.0"
+	serve("/v2/images/"+TPMImage, image)
+	mux.HandleFunc("GET /v2/images/{id}/file", func(w http.ResponseWriter, _ *http.Request) { send(w, "application/octet-stream", disk) })
+	c.serve(c.netns(), strings.TrimPrefix(glance, "http://"), mux)
 }
 
 // serve answers HTTP in a network namespace until the test ends.
