@@ -117,7 +117,7 @@ func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer
 	case err != nil || fc.d.NFS == nil:
 		return a, api.Refused("%s has no verified NFS client at %s", q.Host, q.Server)
 	case q.Host == fc.d.Host || q.Ticket != nil && !dead: // The proof may not have arrived here by the first half.
-		return a, api.Refused("%s is not proved dead", q.Host)
+		return a, api.Refused("%s is not confirmed off", q.Host)
 	}
 	client := nfs4.Client{Server: server, Minor: mount.Minor, Owner: mount.Owner}
 	if q.Ticket == nil {
