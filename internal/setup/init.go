@@ -275,9 +275,12 @@ func (p Plan) seal(c *newCluster, gossip []byte) (map[string][]byte, error) {
 // settings returns the first version of a new cluster's settings.
 func (p Plan) settings(id haven.HostID) (config.Settings, error) {
 	pairs := [][2]string{
-		{"cluster", p.Cluster}, {"helper.username", "haven"}, {"fencing.action", string(haven.ActionOff)},
+		{"cluster", p.Cluster},
+		{"helper.username", "haven"},
+		{"fencing.action", string(haven.ActionOff)},
 		// These are not the keys' defaults, so that an upgrade does not change an existing cluster.
-		{"response.shutdown.restart_after", "10m"}, {"response.shutdown.fence", "true"},
+		{"response.shutdown.restart_after", "10m"},
+		{"response.shutdown.fence", "true"},
 	}
 	if p.BMC != "" {
 		pairs = append(pairs, [][2]string{

@@ -44,12 +44,12 @@ const (
 func stageOf(events []event) (stage, string) {
 	var conductor, target event
 	for _, e := range events {
-		switch {
-		case e.Event == conductor.Event || e.Event == target.Event:
+		switch e.Event {
+		case conductor.Event, target.Event:
 			return stageWaiting, "the message broker has delivered the evacuation twice; check where the server runs"
-		case e.Event == "rebuild_server":
+		case "rebuild_server":
 			conductor = e
-		case e.Event == "compute_rebuild_instance":
+		case "compute_rebuild_instance":
 			target = e
 		}
 	}

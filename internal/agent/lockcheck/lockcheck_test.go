@@ -73,9 +73,10 @@ func TestStepsRunOnlyTheirTests(t *testing.T) {
 			return nil, errors.New("no program")
 		}
 		return func(context.Context) (string, error) {
-			if step.Command[0] == "release" {
+			switch step.Command[0] {
+			case "release":
 				t.Error("a test released locks")
-			} else if step.Command[0] == "fail" {
+			case "fail":
 				return "", errors.New("no key\xff")
 			}
 			return "", nil
@@ -101,8 +102,12 @@ func TestSchedule(t *testing.T) {
 			input       string
 			runs, fails bool
 		}{
-			{0, "a", true, false}, {retryInterval, "a", false, false}, {testInterval, "a", true, true},
-			{time.Second, "a", false, false}, {retryInterval, "a", true, false}, {0, "b", true, false},
+			{0, "a", true, false},
+			{retryInterval, "a", false, false},
+			{testInterval, "a", true, true},
+			{time.Second, "a", false, false},
+			{retryInterval, "a", true, false},
+			{0, "b", true, false},
 		} {
 			time.Sleep(tt.after)
 			ran := false

@@ -99,19 +99,9 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if err = OpenSettings(&d, cfg.DataDir, r.ConfigOptions...); err != nil {
 		return d, nil, err
 	}
-	if d.Credentials, err = pki.LoadCredentials(cfg.Cluster, pki.Files{CA: cfg.API.CAFile, Cert: cfg.API.CertFile, Key: cfg.API.KeyFile}, r.Log); err != nil {
-		return d, nil, fmt.Errorf("load certificates: %w", err)
-	}
-	if id := d.Credentials.Identity(); id.Host != r.Host {
-		return d, nil, fmt.Errorf("load certificates: %s is the certificate of %s, not of host %s; install this host's own certificate and key", cfg.API.CertFile, id, r.Host)
-	}
-	d.SignerFile = pki.SignerFile(cfg.DataDir)
-	if d.GossipKeys, err = keyring.LoadGossipKeys(cfg.Gossip.KeyFile); err != nil {
+	if err = r.loadKeys(&d); err != nil {
 		return d, nil, err
 	}
-	d.Secrets = r.cachedSecrets()
-	d.GossipKeyFile = cfg.Gossip.KeyFile
-	d.RereadGossipKeys = func() ([]cluster.Key, error) { return keyring.LoadGossipKeys(cfg.Gossip.KeyFile) }
 	d.Fences = r.BuildFences
 	// This also names the devices' secrets, which are read below.
 	fences, storage, err := d.Fences.All(cfg, d.Secrets)
@@ -154,6 +144,25 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 		closers = append(closers, d.Local.Close)
 	}
 	return d, closeAll, nil
+}
+
+// loadKeys loads the certificates and gossip keys, and prepares the cache of secrets.
+func (r Real) loadKeys(d *agent.Deps) (err error) {
+	cfg := r.Config
+	if d.Credentials, err = pki.LoadCredentials(cfg.Cluster, pki.Files{CA: cfg.API.CAFile, Cert: cfg.API.CertFile, Key: cfg.API.KeyFile}, r.Log); err != nil {
+		return fmt.Errorf("load certificates: %w", err)
+	}
+	if id := d.Credentials.Identity(); id.Host != r.Host {
+		return fmt.Errorf("load certificates: %s is the certificate of %s, not of host %s; install this host's own certificate and key", cfg.API.CertFile, id, r.Host)
+	}
+	d.SignerFile = pki.SignerFile(cfg.DataDir)
+	if d.GossipKeys, err = keyring.LoadGossipKeys(cfg.Gossip.KeyFile); err != nil {
+		return err
+	}
+	d.Secrets = r.cachedSecrets()
+	d.GossipKeyFile = cfg.Gossip.KeyFile
+	d.RereadGossipKeys = func() ([]cluster.Key, error) { return keyring.LoadGossipKeys(cfg.Gossip.KeyFile) }
+	return nil
 }
 
 // openDataDir locks the data directory and opens what is kept there.

@@ -58,7 +58,7 @@ func TestKeys(t *testing.T) {
 		}
 		places[at] = key
 	}
-	keyless := []string{"OffBeatAge", "OffFresh", "PowerEvery", "ProbeFresh", "GossipLag", "WaitForGossip", "Stores"}
+	keyless := []string{"OffBeatAge", "OffFresh", "PowerEvery", "ProbeFresh", "GossipLag", "WaitForGossip", "ProveInGrace", "Stores"}
 	v := reflect.ValueOf(&d).Elem()
 	for f, at := range v.Fields() {
 		if places[at.Addr().Interface()] == "" != slices.Contains(keyless, f.Name) {
