@@ -63,12 +63,12 @@ func testNova(t *testing.T, n novaSite) {
 	part("Conformance", func(t *testing.T, n novaSite) { conform(t, n.asAdmin(t)) })
 	part("States", testNovaStates)
 	part("Outages", testNovaOutages)
+	part("Return", testNovaReturn)
 }
 
 func TestFakeNova(t *testing.T) {
 	_, n := newFakeNova(t)
 	testNova(t, n)
-	testNovaReturn(t, n)
 }
 
 func testNovaLogins(t *testing.T, n novaSite) {
