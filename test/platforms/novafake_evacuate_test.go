@@ -106,6 +106,11 @@ func (f *fakeNova) start(name string) {
 	for _, r := range newest {
 		r.Status = "completed"
 	}
+	for _, s := range f.servers { // ComputeManager._init_instance, which skips the servers of those records.
+		if s.host == name && newest[s.id] == nil && s.state != "error" && strings.HasPrefix(s.task, "rebuild") {
+			s.state, s.task = "error", ""
+		}
+	}
 }
 
 func (f *fakeNova) showAction(r *http.Request) (int, any) {

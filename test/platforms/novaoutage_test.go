@@ -46,7 +46,14 @@ func testNovaReturn(t *testing.T, n novaSite) {
 	n.Call("POST", openstack.Nova+"/servers/"+guests["broker"].ID+"/action", `{"evacuate": {}}`, nil) // as an operator
 	o.recovers(t, guests["broker"], 2)
 	o.hostReturns(t)
-	o.send(t, o.progress(t, guests["given up"], "c1", "").BeforeRestart, "c1", guests["given up"])
+	if p := o.progress(t, guests["given up"], "c1", ""); p.BeforeRestart == "" {
+		t.Errorf("after one start of c1, the server still has its task state, but is %+v", p)
+	}
+	n.off("c1")
+	o.bringBack(t, "c1")
+	if p := o.progress(t, guests["given up"], "c1", ""); p.BeforeRestart != "" || p.Next == "" {
+		t.Errorf("the second start of c1 has reset the server, but it is %+v", p)
+	}
 	for _, name := range []string{"cinder", "given up"} {
 		o.send(t, vmrestart.StepRestart, "c1", guests[name])
 		openstack.Until(t, name+" to run on c1", func() bool { return n.runsOn(guests[name].ID) == "c1" })
@@ -137,8 +144,6 @@ func (o outage) hostReturns(t *testing.T) {
 	if h := o.host(t, "c1"); err != nil || len(problems) != 1 || problems[0].Fix != "restart nova-compute on c1" || h.UpStep != "" {
 		t.Errorf("after one start, c1 is %+v: %+v, %v", h, problems, err)
 	}
-	o.nova.off("c1")
-	o.bringBack(t, "c1")
 }
 
 func (o outage) stalls(t *testing.T, g vmrestart.Guest, service string) {
