@@ -242,6 +242,8 @@ func (s *site) rollAgents() {
 			s.ok(h.Stop(s.t.Context(), program))
 			s.ok(h.Start(s.t.Context(), program))
 		}
+		// The master may not even have noticed the restart, so the new agent itself is asked.
+		ask(s, time.Minute, "/readyz", "the restarted agent to register", func(r client.Ready) bool { return r.Master != "" }, s.but(h)...)
 		ask(s, time.Minute, "/v1/status", "healthy hosts", func(st client.Status) bool {
 			return !st.Stale && st.HostsUp == st.Hosts && st.VMsUp == st.VMs
 		}, s.but(h)...)

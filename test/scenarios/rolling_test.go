@@ -17,6 +17,7 @@ func TestPowerCutAfterUpgrade(t *testing.T) {
 	victim := s.slave()
 	guests := s.guests(victim, "a")
 	before := s.nonce(guests[0])
+	ask(s, time.Minute, "/v1/status", "the end of the first grace", func(st client.Status) bool { return !st.Stale && len(st.Holds) == 0 })
 	s.rollAgents()
 	st := ask(s, 30*time.Second, "/v1/status", "a master", func(st client.Status) bool { return !st.Stale })
 	for _, hold := range st.Holds {
