@@ -240,6 +240,10 @@ func (s *site) rollAgents() {
 	for _, h := range append(s.but(master), master) {
 		for _, program := range []string{"haven-helper", "havend"} {
 			s.ok(h.Stop(s.t.Context(), program))
+			s.eventually(time.Minute, program+" to end", func() bool {
+				p, err := h.Program(s.t.Context(), program)
+				return err == nil && p.PID == 0
+			})
 			s.ok(h.Start(s.t.Context(), program))
 		}
 		// The master may not even have noticed the restart, so the new agent itself is asked.
