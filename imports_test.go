@@ -65,7 +65,6 @@ var ranks = map[string]int{
 	"internal/storeset":           4, // heartbeat monitors that follow the settings
 	"internal/flight":             4, // recordings of the judge
 	"internal/config/detectorcfg": 4, // the judge's, from the configuration
-	"internal/forecast":           4, // simulated failures, in words
 	"internal/doctor":             4, // facts → findings
 
 	"internal/agent/master/lockrelease": 4, // decides when a dead host's locks are released
@@ -77,11 +76,11 @@ var ranks = map[string]int{
 	"internal/summary": 4, // views in plain sentences
 
 	"internal/recovery": 5, "internal/helper": 5, "web": 5,
-	"internal/recovery/drill": 6, // failures played through, by detector and recovery
+	"internal/failover/drill": 6, // failures played through, by detector and recovery
 	"internal/api":            6,
 
-	"internal/recovery/takeover":  7, // what a cloud manager is asked to do
-	"internal/recovery/readiness": 8, // would a failover work?
+	"internal/recovery/takeover": 7, // what a cloud manager is asked to do
+	"internal/failover":          8, // would a failover work?
 
 	"internal/sys/fileid":             1, // do two hosts see the same file?
 	"internal/diskid":                 2, // do two VMs write to the same disk?
@@ -124,13 +123,14 @@ var ranks = map[string]int{
 	"internal/agent/platform":     23,
 	"internal/agent/master/fence": 23,
 	"internal/agent/master":       24,
-	"internal/agent/diagnose":     25,
-	"internal/agent/views":        25,
-	"internal/agent/operator":     26,
-	"internal/agent/membership":   27,
-	"internal/agent/join":         27,
-	"internal/agent/overview":     27,
-	"internal/agent/telemetry":    27,
+	"internal/agent/predict":      25,
+	"internal/agent/diagnose":     26,
+	"internal/agent/views":        26,
+	"internal/agent/operator":     27,
+	"internal/agent/membership":   28,
+	"internal/agent/join":         28,
+	"internal/agent/overview":     28,
+	"internal/agent/telemetry":    28,
 	"internal/agent":              30,
 	"internal/agent/system":       31,
 

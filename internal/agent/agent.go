@@ -25,6 +25,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/readmit"
 	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/selffence"
@@ -74,6 +75,7 @@ type Agent struct {
 	platform  *platform.Manager
 
 	// These serve operators.
+	planner   *predict.Planner
 	diagnose  *diagnose.Doctor
 	views     *views.Views
 	operator  *operator.Parts

@@ -108,6 +108,7 @@ func (a *Agent) assemble() {
 	a.fence = a.newFence()
 	a.platform = a.newPlatform()
 	a.master = a.newMaster()
+	a.planner = a.newPlanner()
 	a.diagnose = a.newDiagnose()
 	a.views = a.newViews()
 	a.operator = a.newOperator()

@@ -1,13 +1,9 @@
 package agent
 
 import (
-	"context"
-
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
-	"github.com/haven-ha/haven/internal/client"
 )
 
 func (a *Agent) newLockCheck() *lockcheck.Checker {
@@ -28,15 +24,12 @@ func (a *Agent) newFence() *fence.Fencer {
 
 func (a *Agent) newMaster() *master.Parts {
 	return master.New(master.Deps{
-		Config: a.cfg, Credentials: a.d.Credentials, Disks: a.d.Disks, Host: a.d.Host, Log: a.log,
+		Config: a.cfg, Disks: a.d.Disks, Host: a.d.Host, Log: a.log,
 		Metrics: a.d.Metrics, Version: a.d.Version,
 		Clock: a.clock, Evidence: a.ev, Ledger: a.ledger, Mux: a.mux, Peers: a.peers, Refusals: a.refusals,
 		Requests: a.requests, Tasks: &a.owned, Throttle: a.quiet,
-		Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Dumps: a.kdump, Fencer: a.fence, Hosts: a.members,
-		Notices: a.notices, Orders: a.vms.Orders, Power: a.power, SelfCheck: a.detect.SelfCheck, Transition: a.transition, Settings: a.settings,
-		Heartbeats: a.heartbeat, PlatformProblems: a.platform.Problems,
-		LockWaits: func(ctx context.Context, failed []haven.HostID) []client.LockWait {
-			return a.diagnose.LockWaits(ctx, failed)
-		},
+		Consensus: a.consensus, Detector: a.detect.Loop, Dumps: a.kdump, Fencer: a.fence, Hosts: a.members,
+		Notices: a.notices, Orders: a.vms.Orders, Power: a.power, Transition: a.transition, Settings: a.settings,
+		Heartbeats: a.heartbeat,
 	})
 }

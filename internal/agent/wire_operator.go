@@ -3,18 +3,29 @@ package agent
 import (
 	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/telemetry"
 	"github.com/haven-ha/haven/internal/agent/views"
 )
+
+func (a *Agent) newPlanner() *predict.Planner {
+	return predict.New(predict.Deps{
+		Config: a.cfg, Credentials: a.d.Credentials, HasMounts: a.d.Machine != nil, Host: a.d.Host, Version: a.d.Version,
+		Clock: a.clock, Evidence: a.ev, Ledger: a.ledger, Peers: a.peers,
+		Actions: a.master.Actions, Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,
+		Hosts: a.members, Master: a.master.Reconciler, Notices: a.notices, Platform: a.platform, Power: a.power,
+		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, Settings: a.settings, Survey: a.master.Surveyor,
+	})
+}
 
 func (a *Agent) newDiagnose() *diagnose.Doctor {
 	return diagnose.New(diagnose.Deps{
 		Config: a.cfg, Helper: a.d.Helper, Host: a.d.Host, Hypervisor: a.d.Hypervisor, Machine: a.d.Machine,
 		Net: a.d.Net, Version: a.d.Version,
-		Client: a.client, Clock: a.clock, Ledger: a.ledger, Peers: a.peers,
-		Actions: a.master.Actions, Consensus: a.consensus, Definitions: a.vms.Definitions, Detector: a.detect.Loop,
-		Heartbeats: a.heartbeat, Master: a.master.Reconciler, Planner: a.master.Planner, Power: a.power,
-		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, SelfFence: a.selffence, Platform: a.platform, Settings: a.settings,
+		Client: a.client, Ledger: a.ledger, Peers: a.peers,
+		Consensus: a.consensus, Definitions: a.vms.Definitions,
+		Heartbeats: a.heartbeat, Planner: a.planner, Power: a.power,
+		SelfCheck: a.detect.SelfCheck, SelfFence: a.selffence, Settings: a.settings,
 	})
 }
 
@@ -23,7 +34,7 @@ func (a *Agent) newViews() *views.Views {
 		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Hypervisor: a.d.Hypervisor,
 		Version: a.d.Version, Clock: a.clock, Evidence: a.ev, Ledger: a.ledger, Actions: a.master.Actions,
 		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members,
-		Master: a.master.Reconciler, Planner: a.master.Planner, Power: a.power, Reporter: a.report,
+		Master: a.master.Reconciler, Planner: a.planner, Power: a.power, Reporter: a.report,
 		SelfCheck: a.detect.SelfCheck, Platform: a.platform,
 	})
 }
@@ -34,7 +45,7 @@ func (a *Agent) newOperator() *operator.Parts {
 		Version: a.d.Version, Client: a.client, Evidence: a.ev, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned,
 		Actions: a.master.Actions, Consensus: a.consensus, Detector: a.detect.Loop, Doctor: a.diagnose,
 		Fencer: a.fence, Heartbeats: a.heartbeat, Hosts: a.members, Keyring: a.keyring, Master: a.master.Reconciler,
-		Notices: a.notices, Planner: a.master.Planner, Power: a.power, SelfCheck: a.detect.SelfCheck,
+		Notices: a.notices, Planner: a.planner, Power: a.power, SelfCheck: a.detect.SelfCheck,
 		Views: a.views,
 	})
 }
@@ -45,7 +56,7 @@ func (a *Agent) newTelemetry() *telemetry.Metrics {
 		Version:  a.d.Version,
 		Evidence: a.ev, Inventory: a.watch, Ledger: a.ledger,
 		Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,
-		Hosts: a.members, Notices: a.notices, Planner: a.master.Planner, Power: a.power,
+		Hosts: a.members, Notices: a.notices, Planner: a.planner, Power: a.power,
 		SelfCheck: a.detect.SelfCheck, Views: a.views,
 	})
 }

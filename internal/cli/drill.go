@@ -10,8 +10,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/forecast"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/summary"
 )
 
 func (a *app) drill() *cobra.Command {
@@ -43,7 +43,7 @@ Nothing is powered off, committed or started.`,
 func (a *app) showDrill(d client.Drill) {
 	a.wrapped("", fmt.Sprintf("Drill for %s, run by %s. Nothing was changed.", d.Host, d.By))
 	if d.Election > 0 {
-		a.wrapped("", fmt.Sprintf("%s is the master. Electing a new one takes %s, while detection goes on.", d.Host, forecast.About(d.Election)))
+		a.wrapped("", fmt.Sprintf("%s is the master. Electing a new one takes %s, while detection goes on.", d.Host, summary.About(d.Election)))
 	}
 	a.printf("\n")
 	t := newTable("CHECK", "TARGET", "TOOK", "RESULT")
@@ -67,7 +67,7 @@ func (a *app) showDrill(d client.Drill) {
 
 func (a *app) showWalk(d client.Drill, w client.DrillWalk) {
 	if w.Summary == "" { // from an older agent
-		forecast.DescribeWalk(&d, &w)
+		summary.DescribeWalk(&d, &w)
 	}
 	a.wrapped("", w.Summary)
 	if d.Election > 0 && len(w.Held) == 0 {

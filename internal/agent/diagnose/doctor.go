@@ -2,7 +2,6 @@ package diagnose
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -45,7 +44,7 @@ func (dr *Doctor) ServeDoctor(ctx context.Context, c *api.Call) (any, error) {
 	case dr.examining <- struct{}{}:
 		defer func() { <-dr.examining }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("another drill or doctor check is running; try again: %w", haven.ErrUnavailable)
+		return nil, fmt.Errorf("another doctor check is running; try again: %w", haven.ErrUnavailable)
 	}
 	return doctor.Examine(dr.gather(ctx, named)).Of(named), nil
 }
@@ -85,29 +84,18 @@ func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Seen 
 			s.Clocks = append(s.Clocks, *clocks[i])
 		}
 		if why[i] != nil {
-			s.Silent = append(s.Silent, doctor.Silent{Host: id, Why: shortError(why[i])})
+			s.Silent = append(s.Silent, doctor.Silent{Host: id, Why: peer.ShortError(why[i])})
 			continue
 		}
 		facts[i].Host = id // Trust the certificate, not the answer.
 		if !facts[i].ListsLocks {
 			facts[i].Locks = LockPlacesFromDisks(dr.d.Config.Current(), facts[i].Disks)
 		}
-		dr.addOutlooks(facts[i].Host, facts[i].Locks)
+		dr.d.Planner.AddOutlooks(facts[i].Host, facts[i].Locks)
 		s.Facts = append(s.Facts, facts[i])
 	}
 	s.LockTests = dr.testLocks(ctx, s.Facts, named)
 	return s
-}
-
-// shortError returns a short text for common errors, and the full text for others.
-func shortError(err error) string {
-	switch {
-	case errors.Is(err, context.DeadlineExceeded):
-		return "it did not answer in time"
-	case errors.Is(err, haven.ErrNotFound):
-		return "its agent is too old for this check"
-	}
-	return err.Error()
 }
 
 // clusterFacts returns facts from the local ledger copy and the election.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/master/lockrelease"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -91,19 +90,6 @@ func (m *Machine) Holding(ctx context.Context, disks []string) (points []string,
 		points, unresolved = append(points, p.Mount.Point), unresolved || p.Unresolved
 	}
 	return points, unresolved
-}
-
-// addOutlooks adds to a host's places whether their releases can be counted on.
-func (dr *Doctor) addOutlooks(host haven.HostID, places []doctor.LockPlace) {
-	settings := lockrelease.SettingsOf(dr.d.Config.Current())
-	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for i, p := range places {
-			places[i].BuiltIn = doctor.ReleaseOutlook(settings.NFSOutlook(s, host, p.Mount.Point))
-			if p.Release != "" {
-				places[i].Step = doctor.ReleaseOutlook(settings.StepOutlook(s, host, p.Release))
-			}
-		}
-	})
 }
 
 // mountCache returns doctor.MountOf for files, parsing the table once for each directory.

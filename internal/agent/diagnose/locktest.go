@@ -81,7 +81,7 @@ func whyUntested(err error) string {
 	if errors.Is(err, haven.ErrNotFound) {
 		return "its agent is too old for this test"
 	}
-	return shortError(err)
+	return peer.ShortError(err)
 }
 
 // ServeHoldLock locks a new probe file, has the peers try it, and removes it.

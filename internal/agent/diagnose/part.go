@@ -1,15 +1,13 @@
-// Package diagnose gathers the facts for "haven doctor" and runs "haven drill".
+// Package diagnose gathers the facts for "haven doctor".
 package diagnose
 
 import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/detect"
-	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
-	"github.com/haven-ha/haven/internal/agent/master"
-	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/agent/vms"
@@ -31,35 +29,27 @@ type Deps struct {
 	Version    string
 
 	Client *client.Client
-	Clock  evidence.Clock
 	Ledger *ledger.Store
 	Peers  *peer.Calls
 
-	Actions     *master.Actions
 	Consensus   *consensus.Node
 	Definitions *vms.Definitions
-	Detector    *detect.Loop
 	Heartbeats  *heartbeat.Stores
-	Master      *master.Reconciler
-	Planner     *master.Planner
-	Platform    *platform.Manager
+	Planner     *predict.Planner
 	Power       *power.Devices
-	Prober      *detect.Prober
 	SelfCheck   *detect.SelfCheck
 	SelfFence   *selffence.Guard
 	Settings    *settings.Store
 }
 
-// Doctor examines hosts and the cluster, and simulates failures.
+// Doctor examines hosts and the cluster.
 type Doctor struct {
 	d *Deps
 
-	examining   chan struct{} // holds a token during an examination of all hosts
-	forecasting chan struct{} // holds a token during a forecast
-	budget      budget        // of forecasts; owned by the holder of that token
+	examining chan struct{} // holds a token during an examination of all hosts
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Doctor {
-	return &Doctor{d: &d, examining: make(chan struct{}, 1), forecasting: make(chan struct{}, 1)}
+	return &Doctor{d: &d, examining: make(chan struct{}, 1)}
 }

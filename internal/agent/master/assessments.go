@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // Assessments holds whether each VM could fail over. It is immutable.
@@ -25,6 +26,11 @@ func (m *Term) Assessed() Assessments {
 	return nil
 }
 
+// Assess assesses all VMs now, with the answers that hosts have given so far.
+func (m *Term) Assess(s *ledger.State, hosts map[haven.HostID]recovery.HostView) Assessments {
+	return m.survey.Assess(s, hosts)
+}
+
 // Describe adds to the view of a protected VM whether it could fail over.
 func (all Assessments) Describe(v *client.VM) {
 	if all == nil || v.Desired != string(ledger.DesiredRunning) {
@@ -37,8 +43,8 @@ func (all Assessments) Describe(v *client.VM) {
 	}
 }
 
-// summarize adds the problems of all VMs to a capacity result, the worst first.
-func (all Assessments) summarize(c *client.Capacity) {
+// Summarize adds the problems of all VMs to a capacity result, the worst first.
+func (all Assessments) Summarize(c *client.Capacity) {
 	c.Problems, c.Stuck, c.Unchecked = nil, 0, 0
 	for _, found := range all {
 		c.Problems = append(c.Problems, found.Problems...)

@@ -1,16 +1,14 @@
 // Package master does what only the master does. It receives reports, lets the recovery machine
-// decide, commits the decisions, carries them out, and computes capacity and readiness.
+// decide, commits the decisions, and carries them out.
 package master
 
 import (
-	"context"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
-	"github.com/haven-ha/haven/internal/agent/datadisk"
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
@@ -22,26 +20,23 @@ import (
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/agent/transition"
 	"github.com/haven-ha/haven/internal/agent/vms"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Config      *config.Live
-	Credentials *pki.Credentials
-	Disks       detect.Disks
-	Host        haven.HostID
-	Log         *slog.Logger
-	Metrics     *prom.Metrics
-	Version     string
+	Config  *config.Live
+	Disks   detect.Disks
+	Host    haven.HostID
+	Log     *slog.Logger
+	Metrics *prom.Metrics
+	Version string
 
 	Clock    evidence.Clock
 	Evidence *evidence.Store
@@ -54,7 +49,6 @@ type Deps struct {
 	Throttle *obs.Throttle
 
 	Consensus  *consensus.Node
-	DataDisk   *datadisk.Monitor
 	Detector   *detect.Loop
 	Dumps      *kdump.Listener
 	Fencer     *fence.Fencer
@@ -63,15 +57,8 @@ type Deps struct {
 	Notices    *notices.Sender
 	Orders     *vms.Orders
 	Power      *power.Devices
-	SelfCheck  *detect.SelfCheck
 	Transition *transition.Tracker
 	Settings   *settings.Store
-
-	// PlatformProblems returns what would keep a cloud manager from recovering its guests.
-	PlatformProblems func() []client.ReadinessProblem
-	// LockWaits returns how long the disk locks of these hosts would outlive them. It comes from a
-	// part that is built later, and is called only once all parts exist.
-	LockWaits func(ctx context.Context, failed []haven.HostID) []client.LockWait
 }
 
 // Actions carries out the actions that the recovery machine decides on.
@@ -110,14 +97,11 @@ type Server struct {
 	checksums checksums
 }
 
-// Planner works out whether the VMs would come back if hosts failed now.
-type Planner struct {
+// Surveyor asks hosts whether they meet the needs of VMs.
+type Surveyor struct {
 	d          *Deps
 	actions    *Actions
 	reconciler *Reconciler
-
-	CapacityCache CapacityCache
-	planning      chan struct{} // held while a failure plan is computed, which is expensive
 }
 
 // Parts holds the parts of this package.
@@ -125,7 +109,7 @@ type Parts struct {
 	Actions    *Actions
 	Reconciler *Reconciler
 	Server     *Server
-	Planner    *Planner
+	Surveyor   *Surveyor
 }
 
 // New returns the parts without starting them. It does no I/O.
@@ -141,6 +125,6 @@ func New(d Deps) *Parts {
 		Actions:    actions,
 		Reconciler: reconciler,
 		Server:     &Server{d: &d, reconciler: reconciler},
-		Planner:    &Planner{d: &d, actions: actions, reconciler: reconciler, planning: make(chan struct{}, 1)},
+		Surveyor:   &Surveyor{d: &d, actions: actions, reconciler: reconciler},
 	}
 }

@@ -1,15 +1,11 @@
 package master
 
 import (
-	"slices"
 	"sync"
-	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
-	"github.com/haven-ha/haven/internal/recovery/readiness"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -44,23 +40,4 @@ func (rn *Reconciler) storageDevices() map[haven.HostID][]recovery.StorageDevice
 		}
 	}
 	return all
-}
-
-// storageCut returns the readiness facts about a host's fencing.storage; nil if it has none.
-func (pl *Planner) storageCut(s *ledger.State, id haven.HostID, o *recovery.CutOutlook, now time.Time) *readiness.StorageCut {
-	if o == nil {
-		return nil
-	}
-	cut := &readiness.StorageCut{AwaitsUpgrade: s.Level < ledger.CutLevel, Hold: o.Hold}
-	for _, name := range o.Uncovered {
-		cut.Uncovered = append(cut.Uncovered, readiness.VM{Name: name})
-	}
-	for _, t := range pl.d.Power.ViewDevices(id, s.Hosts[id].Power, now) {
-		if t.Storage && (len(o.Needed) == 0 || slices.Contains(o.Needed, t.Device)) {
-			cut.Devices = append(cut.Devices, readiness.Device{
-				Name: t.Device, Tested: !t.Tested.IsZero(), Failure: fencing.Failure(t.Failed), Trusted: t.Trusted, Why: t.Why,
-			})
-		}
-	}
-	return cut
 }

@@ -2,7 +2,6 @@ package master
 
 import (
 	"context"
-	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -25,14 +24,12 @@ const (
 	surveyPerVM    = 2 * time.Millisecond
 	// surveyAtOnce is how many hosts are asked concurrently.
 	surveyAtOnce = 8
-	// planSurveyTimeout is how long a plan waits for fresh answers. A forwarded request has peer.OperatorTimeout.
-	planSurveyTimeout = 1200 * time.Millisecond
 	// maxProblems limits the list in the answer about capacity.
 	maxProblems = 200
 )
 
-// RunSurvey runs survey rounds while this agent is the master, until ctx ends.
-func (pl *Planner) RunSurvey(ctx context.Context) {
+// Run runs survey rounds while this agent is the master, until ctx ends.
+func (sv *Surveyor) Run(ctx context.Context) {
 	timer := time.NewTimer(surveyInterval)
 	defer timer.Stop()
 	for {
@@ -41,23 +38,23 @@ func (pl *Planner) RunSurvey(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
-		m := pl.reconciler.CurrentTerm()
+		m := sv.reconciler.CurrentTerm()
 		if m != nil {
-			pl.survey(ctx, m, nil)
-			pl.reconciler.recordGuests(ctx, m)
+			sv.Round(ctx, m, nil)
+			sv.reconciler.recordGuests(ctx, m)
 		}
 		timer.Reset(max(surveyInterval, surveyPerVM*time.Duration(len(m.Assessed()))))
 	}
 }
 
-// survey sends the checks that are due, and then assesses all VMs.
-func (pl *Planner) survey(ctx context.Context, m *Term, urgent []haven.HostID) {
+// Round sends the checks that are due, and then assesses all VMs.
+func (sv *Surveyor) Round(ctx context.Context, m *Term, urgent []haven.HostID) {
 	in := m.LastInput()
 	if in == nil {
 		return
 	}
 	var due []hostcheck.Question
-	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		due = m.survey.Due(time.Now(), s, func(id haven.HostID) bool { return in.Hosts[id].Connected }, urgent)
 	})
 	var asking sync.WaitGroup
@@ -65,21 +62,19 @@ func (pl *Planner) survey(ctx context.Context, m *Term, urgent []haven.HostID) {
 	for _, q := range due {
 		slots <- struct{}{} // askHost ends with ctx
 		asking.Go(func() {
-			pl.askHost(ctx, m, q)
+			sv.askHost(ctx, m, q)
 			<-slots
 		})
 	}
 	asking.Wait()
 	var all Assessments
-	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { all = m.survey.Assess(s, m.LastInput().Hosts) })
-	if old := m.assessments.Swap(&all); pl.CapacityCache.Latest(m) != nil && old != nil && !reflect.DeepEqual(*old, all) {
-		pl.checkCapacity(m)
-	}
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { all = m.survey.Assess(s, m.LastInput().Hosts) })
+	m.assessments.Store(&all)
 }
 
 // askHost sends a host its checks in batches. After an error it skips the host until the next
 // round.
-func (pl *Planner) askHost(ctx context.Context, m *Term, q hostcheck.Question) {
+func (sv *Surveyor) askHost(ctx context.Context, m *Term, q hostcheck.Question) {
 	var paths, listed []haven.Need
 	for _, need := range q.Needs {
 		if need.Kind == hostcheck.NeedReadable {
@@ -91,7 +86,7 @@ func (pl *Planner) askHost(ctx context.Context, m *Term, q hostcheck.Question) {
 	for _, kind := range []struct {
 		needs []haven.Need
 		ask   func(context.Context, *Term, hostcheck.Question) ([]haven.NeedCheck, error)
-	}{{listed, pl.askNeeds}, {paths, pl.askReadable}} {
+	}{{listed, sv.askNeeds}, {paths, sv.askReadable}} {
 		for q.Needs = range slices.Chunk(kind.needs, hostcheck.MaxNeeds) {
 			ask, cancel := context.WithTimeout(ctx, vms.ExamineTimeout)
 			checks, err := kind.ask(ask, m, q)
@@ -101,27 +96,27 @@ func (pl *Planner) askHost(ctx context.Context, m *Term, q hostcheck.Question) {
 			}
 			m.survey.Record(time.Now(), q, checks)
 			if err != nil {
-				pl.d.Log.Debug("host did not report its capabilities", "host", q.Host, "error", err)
+				sv.d.Log.Debug("host did not report its capabilities", "host", q.Host, "error", err)
 				return
 			}
 		}
 	}
 }
 
-func (pl *Planner) askNeeds(ctx context.Context, m *Term, q hostcheck.Question) ([]haven.NeedCheck, error) {
+func (sv *Surveyor) askNeeds(ctx context.Context, m *Term, q hostcheck.Question) ([]haven.NeedCheck, error) {
 	request := peer.NeedsRequest{Needs: q.Needs, Term: m.Term}
-	answer, err := pl.d.Peers.Needs.Call(ctx, q.Host, request)
+	answer, err := sv.d.Peers.Needs.Call(ctx, q.Host, request)
 	return answer.Checks, err
 }
 
 // askReadable checks disks with the Examine call, which older agents support too.
-func (pl *Planner) askReadable(ctx context.Context, m *Term, q hostcheck.Question) ([]haven.NeedCheck, error) {
+func (sv *Surveyor) askReadable(ctx context.Context, m *Term, q hostcheck.Question) ([]haven.NeedCheck, error) {
 	act := recovery.Examine{Host: q.Host}
 	for _, need := range q.Needs {
 		act.Disks = append(act.Disks, need.Name)
 	}
 	var done recovery.Done
-	if pl.actions.Examine(ctx, m.Leadership, act, &done); done.Err != nil {
+	if sv.actions.Examine(ctx, m.Leadership, act, &done); done.Err != nil {
 		return nil, done.Err
 	}
 	checks := make([]haven.NeedCheck, min(len(done.Readable), len(act.Disks)))

@@ -28,8 +28,6 @@ type Term struct {
 	// survey holds which needs each host meets, and assessments the resulting state of each VM.
 	survey      hostcheck.Survey
 	assessments atomic.Pointer[Assessments]
-	// placements holds where the VMs of each host would go if it failed.
-	placements atomic.Pointer[placements]
 }
 
 // updateTerm begins or ends a term to match the election. It returns the term once that is ready

@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/operator/pending"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
@@ -51,7 +52,7 @@ type Deps struct {
 	Keyring    *keyring.Ring
 	Master     *master.Reconciler
 	Notices    *notices.Sender
-	Planner    *master.Planner
+	Planner    *predict.Planner
 	Power      *power.Devices
 	SelfCheck  *detect.SelfCheck
 	Views      *views.Views

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
@@ -215,7 +215,7 @@ func (ap *API) drillRoute() api.Route {
 
 func (ap *API) serveDrill(ctx context.Context, c *api.Call) (any, error) {
 	auditOf(ctx).readOnly = true
-	ctx, cancel := context.WithTimeout(ctx, diagnose.DrillTimeout)
+	ctx, cancel := context.WithTimeout(ctx, predict.DrillTimeout)
 	defer cancel()
 	m := ap.d.Master.CurrentTerm()
 	if master, ok := ap.d.Consensus.Master(); m == nil && ok && master != ap.d.Host && c.From == "" {
@@ -223,7 +223,7 @@ func (ap *API) serveDrill(ctx context.Context, c *api.Call) (any, error) {
 		err := ap.d.Client.GetFor(ctx, master, c.URI(), behalf(c), &answer)
 		return answer, err
 	}
-	return ap.d.Doctor.RunDrill(ctx, m, c.Query("fail"))
+	return ap.d.Planner.RunDrill(ctx, m, c.Query("fail"))
 }
 
 // keyRoutes returns the routes for gossip keys.

@@ -8,11 +8,11 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
-	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
@@ -31,7 +31,7 @@ type Deps struct {
 
 	Audit      *operator.Audit
 	Consensus  *consensus.Node
-	Doctor     *diagnose.Doctor
+	Planner    *predict.Planner
 	Heartbeats *heartbeat.Stores
 	Hosts      *members.List
 	Views      *views.Views

@@ -9,19 +9,19 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/forecast"
+	"github.com/haven-ha/haven/internal/failover/drill"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/recovery/drill"
+	"github.com/haven-ha/haven/internal/summary"
 )
 
 func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, diagnose.DrillTimeout)
+	ctx, cancel := context.WithTimeout(ctx, predict.DrillTimeout)
 	defer cancel()
 	host := haven.HostID(c.Path("host"))
 	switch conf, known := o.d.Config.Current().Host(host); {
@@ -39,7 +39,7 @@ func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	causes := []drill.Cause{drill.Hung, drill.PowerLost, drill.MainsLost}
-	f, err := o.d.Doctor.Forecast(ctx, host, causes...)
+	f, err := o.d.Planner.Forecast(ctx, host, causes...)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (o *Overview) platformProblem(host haven.HostID) string {
 // whatIf is what an answer is made from.
 type whatIf struct {
 	host     haven.HostID
-	forecast diagnose.Forecast
+	forecast predict.Forecast
 	vms      []client.VM
 	names    plain.Names
 	platform string // why the cloud manager would not act
@@ -89,20 +89,20 @@ func (w whatIf) answer(causes []drill.Cause) client.WhatIf {
 		c, tally := w.caseOf(cause)
 		switch {
 		case len(a.Cases) == 0:
-			a.Summary = forecast.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
+			a.Summary = summary.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
 		case cause == drill.MainsLost && c.Outcome != a.Cases[0].Outcome:
-			a.Summary += " " + forecast.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
+			a.Summary += " " + summary.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
 		}
 		a.Cases = append(a.Cases, c)
 	}
 	return a
 }
 
-func (w whatIf) caseOf(cause drill.Cause) (client.WhatIfCase, forecast.Tally) {
+func (w whatIf) caseOf(cause drill.Cause) (client.WhatIfCase, summary.Tally) {
 	r := w.forecast.Results[cause]
 	c := client.WhatIfCase{
-		Cause: string(cause), Title: forecast.Title(string(cause)), VMs: []client.WhatIfVM{},
-		Proof: r.Proof, ProofText: forecast.Proof(w.host, string(cause), r.Proof), Proved: client.MillisOf(r.Proved),
+		Cause: string(cause), Title: summary.Title(string(cause)), VMs: []client.WhatIfVM{},
+		Proof: r.Proof, ProofText: summary.Proof(w.host, string(cause), r.Proof), Proved: client.MillisOf(r.Proved),
 	}
 	for i := range w.vms {
 		if vm := &w.vms[i]; runs(vm) {
@@ -112,10 +112,10 @@ func (w whatIf) caseOf(cause drill.Cause) (client.WhatIfCase, forecast.Tally) {
 	slices.SortFunc(c.VMs, func(a, b client.WhatIfVM) int {
 		return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
 	})
-	tally := forecast.Count(c.VMs, w.forecast.Locks)
+	tally := summary.Count(c.VMs, w.forecast.Locks)
 	c.Outcome, c.Summary, c.Total = tally.Outcome(), plain.Sentence(tally.Clause()), tally.Last
 	if i := slices.IndexFunc(c.VMs, func(vm client.WhatIfVM) bool { return vm.Hold != "" && !vm.Unprotected }); i >= 0 {
-		c.Fix = forecast.Fix(c.VMs[i].Hold, w.host, c.VMs[i].Name)
+		c.Fix = summary.Fix(c.VMs[i].Hold, w.host, c.VMs[i].Name)
 	}
 	return c, tally
 }
@@ -153,7 +153,7 @@ func (w whatIf) fate(vm *client.VM, r drill.Result) client.WhatIfVM {
 		played.Hold.Detail = withoutHost(played.Hold.Detail, w.host)
 		v.Hold, v.Why = played.Hold.Reason, plain.Sentence(plain.Hold(played.Hold, w.names))
 	default:
-		v.Hold, v.Why = r.Hold.Reason, plain.Sentence(forecast.Cause(r.Hold.Reason))
+		v.Hold, v.Why = r.Hold.Reason, plain.Sentence(summary.Cause(r.Hold.Reason))
 	}
 	return v
 }

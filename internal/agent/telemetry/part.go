@@ -11,10 +11,10 @@ import (
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/inventory"
-	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
@@ -41,7 +41,7 @@ type Deps struct {
 	Heartbeats *heartbeat.Stores
 	Hosts      *members.List
 	Notices    *notices.Sender
-	Planner    *master.Planner
+	Planner    *predict.Planner
 	Power      *power.Devices
 	SelfCheck  *detect.SelfCheck
 	Views      *views.Views

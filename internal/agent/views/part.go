@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
@@ -36,7 +37,7 @@ type Deps struct {
 	Heartbeats *heartbeat.Stores
 	Hosts      *members.List
 	Master     *master.Reconciler
-	Planner    *master.Planner
+	Planner    *predict.Planner
 	Platform   *platform.Manager
 	Power      *power.Devices
 	Reporter   *report.Reporter

@@ -1,0 +1,70 @@
+// Package predict gathers the facts that a prediction of a failover needs, and serves readiness,
+// plans, capacity, what-if and drills from them. It never affects a recovery.
+package predict
+
+import (
+	"sync/atomic"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/datadisk"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/platform"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/settings"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/pki"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Config      *config.Live
+	Credentials *pki.Credentials
+	HasMounts   bool // false on a simulated host
+	Host        haven.HostID
+	Version     string
+
+	Clock    evidence.Clock
+	Evidence *evidence.Store
+	Ledger   *ledger.Store
+	Peers    *peer.Calls
+
+	Actions    *master.Actions
+	Consensus  *consensus.Node
+	DataDisk   *datadisk.Monitor
+	Detector   *detect.Loop
+	Heartbeats *heartbeat.Stores
+	Hosts      *members.List
+	Master     *master.Reconciler
+	Notices    *notices.Sender
+	Platform   *platform.Manager
+	Power      *power.Devices
+	Prober     *detect.Prober
+	SelfCheck  *detect.SelfCheck
+	Settings   *settings.Store
+	Survey     *master.Surveyor
+}
+
+// Planner works out whether the VMs would come back if hosts failed now.
+type Planner struct {
+	d *Deps
+
+	CapacityCache CapacityCache
+	placements    atomic.Pointer[placements]
+
+	// Each of these holds a token while an expensive request of its kind is served.
+	planning, drilling, forecasting chan struct{}
+	budget                          budget // of forecasts; owned by the holder of that token
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Planner {
+	return &Planner{d: &d, planning: make(chan struct{}, 1), drilling: make(chan struct{}, 1), forecasting: make(chan struct{}, 1)}
+}

@@ -1,0 +1,74 @@
+package predict
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/failover"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+const (
+	// locksInterval is how often a host whose VMs have not changed is asked about its mounts.
+	locksInterval = time.Minute
+	// locksAtOnce is how many hosts are asked in one round.
+	locksAtOnce = 8
+)
+
+// hostLocks is how long the locks of a host's VMs would outlive it.
+type hostLocks struct {
+	vms   []haven.VMID
+	Waits []client.LockWait
+	asked time.Time
+	tests uint64 // the log index of the newest test of lock release, on any host, when it was asked
+}
+
+// refreshLocks queries the hosts whose answers are stale or whose VMs have changed, oldest first.
+func (pl *Planner) refreshLocks(ctx context.Context, o recovery.Outlook, last map[haven.HostID]hostLocks) map[haven.HostID]hostLocks {
+	now, vms := time.Now(), map[haven.HostID][]haven.VMID{}
+	for _, vm := range o.VMs {
+		vms[vm.Last] = append(vms[vm.Last], vm.ID)
+	}
+	var tests uint64
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, h := range s.Hosts {
+			tests = max(tests, h.LockTestsIndex)
+		}
+	})
+	all := map[haven.HostID]hostLocks{}
+	var due []haven.HostID
+	for _, h := range o.Hosts {
+		known := last[h.ID]
+		stale := now.Sub(known.asked) >= locksInterval || known.tests != tests
+		if all[h.ID] = known; !slices.Equal(known.vms, vms[h.ID]) || len(known.vms) > 0 && stale {
+			due = append(due, h.ID)
+		}
+	}
+	slices.SortStableFunc(due, func(x, y haven.HostID) int { return all[x].asked.Compare(all[y].asked) })
+	due = due[:min(len(due), locksAtOnce)]
+	waits := pl.LockWaits(ctx, due)
+	for _, id := range due {
+		own := slices.DeleteFunc(slices.Clone(waits), func(w client.LockWait) bool { return w.Host != id })
+		all[id] = hostLocks{vms: vms[id], Waits: own, asked: now, tests: tests}
+	}
+	return all
+}
+
+// lockedOut returns, by host, the VMs that its locks would keep from starting, as a plan shows them.
+func lockedOut(o recovery.Outlook, locks map[haven.HostID]hostLocks) map[haven.HostID][]failover.VM {
+	locked := map[haven.HostID][]failover.VM{}
+	for _, vm := range o.VMs {
+		if len(locks[vm.Last].Waits) == 0 || vm.Priority == haven.PriorityOff || recovery.Pinned(vm) {
+			continue
+		}
+		plan := client.FailurePlan{VMs: []client.PlannedVM{{VM: vm.ID, From: vm.Last, To: "another host"}}}
+		if addLockWaits(&plan, locks[vm.Last].Waits); plan.Locked > 0 {
+			locked[vm.Last] = append(locked[vm.Last], failover.VM{Name: vm.Name, Hold: haven.HoldLocked})
+		}
+	}
+	return locked
+}

@@ -1,0 +1,84 @@
+package failover
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Settle is how long an answer must last before people are notified. A start-up, a change of
+// master and an ordinary failover are over by then.
+const Settle = time.Minute
+
+// Alarm decides when to notify people that readiness has changed. The zero value is that of a
+// new master, which notifies only if the cluster is not ready.
+type Alarm struct {
+	lostAt   time.Time                  // since when the cluster is not ready
+	readyAt  time.Time                  // since when it is ready
+	seen     map[client.Cause]time.Time // since when each cause blocks
+	notified []client.Cause             // the causes reported since the cluster was last ready
+}
+
+// Step takes the present answer and returns the notice that is due, if any. Each cause is
+// reported once, until the cluster is ready again.
+func (a *Alarm) Step(now time.Time, r client.Readiness) (recovery.Notice, bool) {
+	problems := slices.DeleteFunc(slices.Clone(r.Problems), func(p client.ReadinessProblem) bool { return p.Level != client.LevelBlocking })
+	seen, news := map[client.Cause]time.Time{}, false
+	for _, p := range problems {
+		since, known := a.seen[p.Cause]
+		if !known {
+			since = now
+		}
+		seen[p.Cause] = since
+		news = news || now.Sub(since) >= Settle && !slices.Contains(a.notified, p.Cause)
+	}
+	a.seen = seen
+	if r.State != client.ReadinessReady {
+		a.readyAt = time.Time{}
+	} else if a.readyAt.IsZero() {
+		a.readyAt = now
+	}
+	switch {
+	case news:
+		return a.lost(now, problems), true
+	case len(a.notified) > 0 && !a.readyAt.IsZero() && now.Sub(a.readyAt) >= Settle:
+		n := recovery.Notice{Kind: notify.KindReady, About: a.episode(), Text: "Failover works again. " + r.Summary}
+		a.notified, a.lostAt = nil, time.Time{}
+		return n, true
+	}
+	return recovery.Notice{}, false
+}
+
+// lost reports all blocking problems in one notice, also those that have not lasted as long.
+func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery.Notice {
+	if a.lostAt.IsZero() {
+		a.lostAt = now
+	}
+	parts := []string{"Failover would not work."}
+	for i, p := range problems {
+		if !slices.Contains(a.notified, p.Cause) {
+			a.notified = append(a.notified, p.Cause)
+		}
+		if i < noticeProblems {
+			parts = append(parts, "Problem: "+p.Text()+".")
+			if p.Fix != "" {
+				parts = append(parts, "Fix: "+p.Fix+".")
+			}
+		}
+	}
+	if more := len(problems) - noticeProblems; more > 0 {
+		parts = append(parts, "And "+count(more, "more problem")+".")
+	}
+	return recovery.Notice{Kind: notify.KindNotReady, Alarm: true, About: a.episode() + fmt.Sprint(a.notified), Text: strings.Join(parts, " ")}
+}
+
+// noticeProblems is how many problems a notice spells out.
+const noticeProblems = 3
+
+// episode tells one loss of readiness from the next, so that it is not taken for a repeat.
+func (a *Alarm) episode() string { return a.lostAt.UTC().Format("20060102T1504Z") + " " }

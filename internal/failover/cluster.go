@@ -1,0 +1,150 @@
+package failover
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// clusterFindings lists what stands in the way whichever host fails. Root causes come before
+// their effects, because the summary names the first.
+func clusterFindings(f Facts) (all []finding) {
+	for _, check := range []func(Facts, Host) (finding, bool){secondMaster, impostor, certificate, dataDisk, configuration} {
+		for _, h := range f.Hosts {
+			if x, found := check(f, h); found {
+				all = append(all, x)
+			}
+		}
+	}
+	for _, id := range f.Unconfigured {
+		all = append(all, blocking(client.CauseHostNotConfigured, id, "in the ledger but not in the configuration, so every restart would wait for it",
+			"Add it to the hosts section again. If it is gone for good: haven fence confirm {host}, then haven host remove {host}"))
+	}
+	all = append(all, stores(f)...)
+	for _, hold := range f.Holds {
+		all = append(all, clusterHold(hold))
+	}
+	for _, h := range f.Hosts {
+		if x, found := unlisted(h); found {
+			all = append(all, x)
+		}
+	}
+	all = append(all, platformFindings(f, "")...)
+	if !f.Planned {
+		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "the master has not checked capacity yet"})
+	}
+	return all
+}
+
+func clusterHold(hold haven.Hold) finding {
+	switch hold.Reason {
+	case haven.HoldDisarmed:
+		return blocking(client.CauseDisarmed, "", "recovery is disarmed", "Run: haven arm")
+	case haven.HoldGrace:
+		return finding{cause: client.CauseStarting, level: client.LevelPending, detail: "the start-up grace period is not over"}
+	case haven.HoldStorageOutage:
+		return blocking(client.CauseNoStore, "", "shared storage is down for all hosts", "Bring the heartbeat store back: haven store check STORE")
+	}
+	return blocking(client.CauseSafetyLimit, "", "recovery is paused: "+plain.HoldTitle(hold.Reason)+" ("+plain.Clause(hold.Detail, nil)+")",
+		strings.TrimSuffix(plain.HoldAdvice(hold.Reason, "", ""), "."))
+}
+
+func secondMaster(_ Facts, h Host) (finding, bool) {
+	return blocking(client.CauseSecondMaster, h.ID, "following a second master, "+string(h.OtherMaster),
+		cmp.Or(h.OtherMasterFix, "If these hosts do not rejoin by themselves, see their logs: journalctl -u havend")), h.OtherMaster != ""
+}
+
+// impostor blocks because the other machine's signs of life would hide a failure of the host.
+func impostor(_ Facts, h Host) (finding, bool) {
+	return blocking(client.CauseImpostor, h.ID, "another machine uses this name and is refused: "+h.Impostor, notify.ImpostorAdvice), h.Impostor != ""
+}
+
+func certificate(f Facts, h Host) (finding, bool) {
+	expired := !h.CertificateEnds.IsZero() && !f.Now.Before(h.CertificateEnds)
+	return blocking(client.CauseCertificateExpired, h.ID,
+		"the certificate expired on "+h.CertificateEnds.UTC().Format(time.DateOnly)+", so new connections fail",
+		"Run haven pki renew, install the new files, then: systemctl reload havend haven-helper"), expired
+}
+
+// dataDisk blocks on any host: a voter with a full disk cannot store the ledger, and a
+// hypervisor cannot record a start order.
+func dataDisk(_ Facts, h Host) (finding, bool) {
+	const fix = "Free space in data_dir on {host}"
+	if h.DataDisk == DiskLow {
+		return blocking(client.CauseDataDiskLow, h.ID, "the data disk is nearly full: "+h.DataDiskWhy, fix).at(client.LevelWarning), true
+	}
+	return blocking(client.CauseDataDiskFull, h.ID, "the data disk is full or not writable: "+h.DataDiskWhy, fix), h.DataDisk == DiskFull
+}
+
+func configuration(f Facts, h Host) (finding, bool) {
+	if h.SettingsProblem != "" {
+		return blocking(client.CauseConfigDiffers, h.ID, "the cluster's settings are not fully in force: "+h.SettingsProblem,
+			"See the log of havend on {host}. It tries again by itself; haven config rollback undoes a change"), true
+	}
+	return blocking(client.CauseConfigDiffers, h.ID, "the configuration differs from that of the master, "+string(f.Master),
+		"Make haven.yaml the same on all hosts, then restart the agents one at a time. haven doctor names the sections that differ"), h.ConfigDiffers
+}
+
+// unlisted finds a host that cannot confirm that it does not run a VM. No VM is started
+// until every other host has done so.
+func unlisted(h Host) (x finding, found bool) {
+	switch {
+	case h.Witness || !h.InService:
+		return x, false
+	case h.Dark:
+		x = blocking(client.CauseHostSilent, h.ID, "not responding, and not confirmed off; only its own VMs wait for it",
+			"Power {host} on. If it is off: haven fence confirm {host}")
+		return x.at(client.LevelWarning), true
+	case h.Silent:
+		x = blocking(client.CauseHostSilent, h.ID, "not reporting its VMs, so every restart would wait for it",
+			"Start havend on {host}. If it is off: haven fence confirm {host}")
+	case h.Libvirt != "" && !h.LibvirtDormant:
+		x = blocking(client.CauseLibvirtDown, h.ID, "libvirt cannot list the VMs, so every restart would wait: "+h.Libvirt, fixLibvirt)
+	default:
+		return x, false
+	}
+	x.spares = h.ID
+	return x, true
+}
+
+const fixLibvirt = "On {host}: systemctl status libvirtd virtqemud"
+
+// stores finds hosts without a working heartbeat store. To tell a hung host from one that is
+// cut off, some other host must be able to read its heartbeat.
+func stores(f Facts) (all []finding) {
+	if f.Stores == 0 {
+		if f.FenceWithoutStore {
+			return nil
+		}
+		return []finding{{
+			cause: client.CauseNoStore, level: client.LevelWarning, fix: "Add a store under heartbeat.stores",
+			detail: "no heartbeat store is configured, so a hung host is fenced only if its VMs' disks are seen to be idle",
+		}}
+	}
+	hosts := slices.DeleteFunc(slices.Clone(f.Hosts), func(h Host) bool { return h.Witness || !h.InService })
+	working := 0
+	for _, h := range hosts {
+		if h.StoreWorks == haven.Yes {
+			working++
+		}
+	}
+	for _, h := range hosts {
+		x := blocking(client.CauseNoStore, h.ID, "no heartbeat store is usable: "+h.StoreWhy, "On {host}: haven store check STORE")
+		switch {
+		case h.StoreWorks == haven.No && working >= 2:
+			all = append(all, x.at(client.LevelWarning))
+		case h.StoreWorks == haven.No:
+			all = append(all, x)
+		case h.StoreWorks == haven.Unknown && working < min(2, len(hosts)) && !h.Silent:
+			x.detail = "no heartbeat was read back from a store yet"
+			all = append(all, x.at(client.LevelPending))
+		}
+	}
+	return all
+}

@@ -1,0 +1,158 @@
+package failover
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// finding is a problem and the failures that it prevents recovery from.
+type finding struct {
+	cause client.Cause
+	level client.ProblemLevel
+	host  haven.HostID // where the fault is; empty for the cluster
+	// In fix, {host} stands for the host.
+	detail, fix string
+	// spares is the one host whose own failure would be recovered from all the same.
+	spares haven.HostID
+}
+
+func blocking(cause client.Cause, host haven.HostID, detail, fix string) finding {
+	return finding{cause: cause, level: client.LevelBlocking, host: host, detail: detail, fix: fix}
+}
+
+func (f finding) at(level client.ProblemLevel) finding {
+	f.level = level
+	return f
+}
+
+// Assess turns facts into the answer.
+func Assess(f Facts) client.Readiness {
+	var r client.Readiness
+	shared := clusterFindings(f)
+	all := slices.Clone(shared)
+	for _, h := range f.Hosts {
+		if h.Witness || !h.InService {
+			continue
+		}
+		common := slices.DeleteFunc(slices.Clone(shared), func(x finding) bool { return x.spares == h.ID })
+		own := append(hostFindings(h), platformFindings(f, h.ID)...)
+		hang, powerLoss, fenceProblems := proofFindings(f, h)
+		r.Hosts = append(r.Hosts, client.HostReadiness{
+			Host: h.ID, VMs: h.VMs, Hang: outcome(common, own, hang), PowerLoss: outcome(common, own, powerLoss),
+		})
+		all = append(append(all, own...), fenceProblems...)
+	}
+	if len(r.Hosts) == 0 {
+		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "no hypervisor is in service yet"})
+	}
+	r.Problems = merge(all)
+	r.State, r.Summary = summarize(r.Problems)
+	return r
+}
+
+// WithoutMaster is the answer of an agent that cannot reach a master. What is wrong with its
+// own host may be the reason.
+func WithoutMaster(now time.Time, self Host) client.Readiness {
+	all := []finding{{
+		cause: client.CauseNoMaster, level: client.LevelPending, detail: "no master can be reached",
+		fix: "Check that a majority of the voters run and reach each other: haven raft",
+	}}
+	for _, check := range []func(Facts, Host) (finding, bool){certificate, dataDisk} {
+		if x, found := check(Facts{Now: now}, self); found {
+			all = append(all, x)
+		}
+	}
+	r := client.Readiness{Problems: merge(all)}
+	r.State, r.Summary = summarize(r.Problems)
+	return r
+}
+
+// CannotFence reports whether no fence device would be used on a host, or none would prove it off.
+func CannotFence(r client.Readiness, host haven.HostID) bool {
+	causes := []client.Cause{
+		client.CauseFencingOff, client.CauseNoFenceDevice, client.CauseFenceDevice, client.CauseFenceUntrusted, client.CausePowerDownLimit,
+		client.CauseNotCovered, client.CauseStorageCutOff,
+	}
+	return slices.ContainsFunc(r.Problems, func(p client.ReadinessProblem) bool {
+		return p.Level == client.LevelBlocking && slices.Contains(causes, p.Cause) && slices.Contains(p.Hosts, host)
+	})
+}
+
+// outcome is no if anything blocks, else unknown if anything is pending.
+func outcome(groups ...[]finding) client.FailureOutcome {
+	causes := map[client.ProblemLevel][]client.Cause{}
+	for _, x := range slices.Concat(groups...) {
+		if !slices.Contains(causes[x.level], x.cause) {
+			causes[x.level] = append(causes[x.level], x.cause)
+		}
+	}
+	switch {
+	case len(causes[client.LevelBlocking]) > 0:
+		return client.FailureOutcome{Recovers: haven.No, Causes: causes[client.LevelBlocking]}
+	case len(causes[client.LevelPending]) > 0:
+		return client.FailureOutcome{Recovers: haven.Unknown, Causes: causes[client.LevelPending]}
+	}
+	return client.FailureOutcome{Recovers: haven.Yes}
+}
+
+// merge makes one problem of findings that differ only in their host, and sorts by level.
+func merge(all []finding) []client.ReadinessProblem {
+	var problems []client.ReadinessProblem
+	index := map[finding]int{}
+	for _, x := range all {
+		host := x.host
+		x.host, x.spares = "", ""
+		i, seen := index[x]
+		if !seen {
+			i, index[x] = len(problems), len(problems)
+			problems = append(problems, client.ReadinessProblem{Cause: x.cause, Level: x.level, Detail: x.detail, Fix: x.fix})
+		}
+		if host != "" && !slices.Contains(problems[i].Hosts, host) {
+			problems[i].Hosts = append(problems[i].Hosts, host)
+		}
+	}
+	for i, p := range problems {
+		name := "HOST"
+		if len(p.Hosts) == 1 {
+			name = string(p.Hosts[0])
+		}
+		problems[i].Fix = strings.ReplaceAll(p.Fix, "{host}", name)
+	}
+	order := []client.ProblemLevel{client.LevelBlocking, client.LevelPending, client.LevelWarning}
+	slices.SortStableFunc(problems, func(p, q client.ReadinessProblem) int {
+		return slices.Index(order, p.Level) - slices.Index(order, q.Level)
+	})
+	return problems
+}
+
+func summarize(problems []client.ReadinessProblem) (client.ReadinessState, string) {
+	if len(problems) == 0 || problems[0].Level == client.LevelWarning {
+		return client.ReadinessReady, "The protected VMs of any host that hangs would be restarted."
+	}
+	first, more := problems[0], ""
+	n := -1
+	for _, p := range problems {
+		if p.Level == first.Level {
+			n++
+		}
+	}
+	if first.Level == client.LevelPending {
+		return client.ReadinessUnknown, fmt.Sprintf("Failover readiness is not known: %s.", first.Text())
+	}
+	if n > 0 {
+		more = fmt.Sprintf(" (and %s)", count(n, "more problem"))
+	}
+	return client.ReadinessNotReady, fmt.Sprintf("Failover would not work: %s%s.", first.Text(), more)
+}
+
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

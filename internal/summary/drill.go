@@ -1,0 +1,76 @@
+package summary
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// DescribeWalk fills in the fields of a drill's walk that are in plain words.
+func DescribeWalk(d *client.Drill, w *client.DrillWalk) {
+	byID := map[haven.VMID]string{}
+	for _, vm := range w.VMs {
+		byID[vm.VM] = vm.Name
+	}
+	names := func(id haven.VMID) string { return byID[id] }
+	var first haven.Hold
+	w.HeldText = nil
+	for _, text := range w.Held {
+		hold := splitHold(text)
+		first, w.HeldText = cmp.Or(first, hold), append(w.HeldText, holdText(hold, names))
+	}
+	for i := range w.Steps {
+		w.Steps[i].Text = plain.Text(w.Steps[i].What, names)
+		if i > 0 && repeatsReason(w.Steps[i-1].What, w.Steps[i].What) {
+			w.Steps[i].Text = "The proof is recorded, so its VMs may restart"
+		}
+	}
+	vms := make([]client.WhatIfVM, len(w.VMs))
+	for i := range w.VMs {
+		vm := &w.VMs[i]
+		hold := splitHold(vm.Hold)
+		vms[i] = client.WhatIfVM{To: vm.To, Runs: vm.Runs, RecoveredBy: vm.RecoveredBy, Hold: cmp.Or(hold.Reason, first.Reason)}
+		switch {
+		case vm.To != "" || vm.RecoveredBy != "":
+		case hold.Reason == "excluded" || hold.Reason == "left": // a cloud manager's guest
+			vms[i].Unprotected, vm.Text = true, plain.Text(hold.Detail, names)
+		case vm.Hold != "":
+			vm.Text = holdText(hold, names)
+		case first.Reason != "":
+			vm.Text = plain.Sentence(Cause(first.Reason))
+		}
+	}
+	tally := Count(vms, d.Locks)
+	tally.OnlyProtected = true // A drill lists the VMs of the ledger.
+	w.Title, w.Summary = Title(w.Cause), Condition(d.Host, w.Cause)+", "+tally.Clause()+"."
+	if first.Reason != "" {
+		w.Fix = Fix(first.Reason, d.Host, "")
+	}
+}
+
+// repeatsReason reports whether step is a proof whose reason the previous step has already given.
+func repeatsReason(previous, step string) bool {
+	reason, proof := strings.CutPrefix(step, "proved dead: ")
+	return proof && strings.HasSuffix(previous, ": "+reason)
+}
+
+// splitHold reads a drill's "reason: detail".
+func splitHold(text string) haven.Hold {
+	if reason, detail, ok := strings.Cut(text, ": "); ok && !strings.Contains(reason, " ") {
+		return haven.Hold{Reason: reason, Detail: detail}
+	}
+	return haven.Hold{Detail: text}
+}
+
+func holdText(h haven.Hold, names plain.Names) string {
+	switch h.Reason {
+	case "":
+		return plain.Text(h.Detail, names)
+	case haven.HoldFenceBlocked: // Its detail tells the operator to confirm the host, which is running.
+		return plain.Sentence(Cause(h.Reason))
+	}
+	return plain.Hold(h, names)
+}
