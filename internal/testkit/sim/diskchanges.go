@@ -40,7 +40,7 @@ func (c *Cluster) changeDisks(until time.Duration) {
 // ChangeDisk switches the n-th VM to another image, and reports whether it could.
 func (c *Cluster) ChangeDisk(n int, how world.DiskChange) bool {
 	h := c.home(n)
-	if h == nil || !c.pool.works(h.ID) || !h.Machine.ChangeDisk(VMID(n), how) {
+	if h == nil || !c.pool.writable(h.ID, DatastoreDir(c.DatastoreOf(n))) || !h.Machine.ChangeDisk(VMID(n), how) {
 		return false
 	}
 	c.emit(Event{What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("changes the disk of vm%d: %s", n, how)})

@@ -39,16 +39,25 @@ func (p *diskPool) isBlind() bool {
 func newDiskPool(c *Cluster) *diskPool { return &diskPool{c: c, writes: map[string]int64{}} }
 
 // works says whether a machine reaches the pool.
-func (p *diskPool) works(host haven.HostID) bool {
+func (p *diskPool) works(host haven.HostID) bool { return p.writable(host, Pool) }
+
+// writable reports whether a machine's writes to a path arrive.
+func (p *diskPool) writable(host haven.HostID, path string) bool {
+	if d := p.c.datastoreAt(path); d != nil {
+		return d.writable(host)
+	}
 	return p.c.s.PoolApart || p.c.stores[0].fault(host).serves()
 }
 
 // attr is what the pool tells of a disk: its time moves on whenever somebody looks
 // while a VM writes.
 func (p *diskPool) attr(path string) blockio.Attr {
+	if d := p.c.datastoreAt(path); d != nil && d.Block {
+		return blockio.Attr{Dev: 1, Ino: 1, FileSystem: "devtmpfs"}
+	}
 	writing := false
 	for _, id := range p.c.World.Writers(path) {
-		if h := p.c.Host(id); h != nil && !h.frozen() && p.works(id) {
+		if h := p.c.Host(id); h != nil && !h.frozen() && p.writable(id, path) {
 			writing = true
 		}
 	}
@@ -86,33 +95,62 @@ func (d vmDisks) Written(xml []byte) ([]diskwatch.Disk, error) {
 // Rest does nothing: no process stands by.
 func (d vmDisks) Rest() bool { return true }
 
+// diskTimeout is how long a reader process waits for one disk.
+const diskTimeout = 2 * time.Second
+
+// reach returns an error if the storage of a path does not answer.
+func (d vmDisks) reach(ctx context.Context, path string) error {
+	if err := d.l.gate(ctx); err != nil {
+		return err
+	}
+	if len(d.p.c.datastores) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, diskTimeout)
+		defer cancel()
+		return files{d.l}.open(ctx, path, false)
+	}
+	if !d.p.works(d.l.h.ID) {
+		return errIO
+	}
+	return nil
+}
+
+// each visits all paths; with datastores concurrently, so that one that hangs delays no other.
+func (d vmDisks) each(paths []string, visit func(i int, path string)) {
+	var wg sync.WaitGroup
+	for i, path := range paths {
+		if len(d.p.c.datastores) == 0 {
+			visit(i, path)
+		} else {
+			wg.Go(func() { visit(i, path) })
+		}
+	}
+	wg.Wait()
+}
+
 // Stat looks at disks.
 func (d vmDisks) Stat(ctx context.Context, paths []string) []diskwatch.Found {
-	found := make([]diskwatch.Found, 0, len(paths))
-	for _, path := range paths {
-		f := diskwatch.Found{Path: path, Started: time.Now(), Err: d.l.gate(ctx)}
-		if f.Err == nil && (d.p.isBlind() || !d.p.works(d.l.h.ID)) {
+	found := make([]diskwatch.Found, len(paths))
+	d.each(paths, func(i int, path string) {
+		f := diskwatch.Found{Path: path, Started: time.Now(), Err: d.reach(ctx, path)}
+		if f.Err == nil && d.p.isBlind() {
 			f.Err = errIO
 		}
 		if f.Err == nil {
 			f.Attr = d.p.attr(path)
 		}
 		f.Ended = time.Now()
-		found = append(found, f)
-	}
+		found[i] = f
+	})
 	return found
 }
 
 // Read reads disks.
 func (d vmDisks) Read(ctx context.Context, paths []string) []error {
 	errs := make([]error, len(paths))
-	for i, path := range paths {
-		if errs[i] = d.l.gate(ctx); errs[i] == nil && !d.p.works(d.l.h.ID) {
-			errs[i] = errIO
-		}
-		if errs[i] == nil {
+	d.each(paths, func(i int, path string) {
+		if errs[i] = d.reach(ctx, path); errs[i] == nil {
 			errs[i] = d.l.h.Machine.ReadDisk(path)
 		}
-	}
+	})
 	return errs
 }

@@ -201,6 +201,7 @@ func (c *Cluster) HealAll() {
 		for _, s := range c.stores {
 			s.set(h.ID, "")
 		}
+		c.repairDatastores(h)
 		h.BMC.mend()
 		for _, b := range h.Outlets {
 			b.mend()

@@ -50,9 +50,10 @@ type Host struct {
 	ice   atomic.Pointer[chan struct{}] // closed when the machine thaws; nil while it is not frozen
 	stuck atomic.Pointer[chan struct{}] // closed when the Raft disk goes on
 
-	spare   atomic.Bool   // it is no member; see Scenario.Founders
-	full    atomic.Bool   // its data directory is
-	records atomic.Uint64 // read from stores
+	spare    atomic.Bool   // it is no member; see Scenario.Founders
+	full     atomic.Bool   // its data directory is
+	noFilter atomic.Bool   // see RemoveFilter
+	records  atomic.Uint64 // read from stores
 
 	mu      sync.Mutex
 	boot    haven.BootID // empty without power
@@ -407,6 +408,9 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		d.Revisions = revision.Host{ID: h.ID, Hypervisor: vms, Images: vmDisks{c.pool, l}, Uptime: d.Boottime, Log: d.Log}
 		d.Dormant = func(context.Context) ([]haven.VMID, error) { return h.Machine.Dormant() }
 		d.Probe = diskProbe{device{c.stores[0], l}}
+		if len(c.datastores) > 0 {
+			attachRequirements(vms, &d)
+		}
 		d.Reset = func() error { return h.resetItself(l) }
 		if c.s.Dogs {
 			d.Watchdog = h.dog.deps(l)

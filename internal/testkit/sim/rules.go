@@ -61,7 +61,8 @@ func (c *Cluster) drawRules() {
 
 // definition is that of the n-th VM.
 func (c *Cluster) definition(n int) []byte {
-	xml := c.World.WithNewestDisk(VMID(n), c.withCutDisks(world.XML(VMID(n), fmt.Sprintf("vm%d", n), vmMiB), n))
+	xml := c.onDatastore(world.XML(VMID(n), fmt.Sprintf("vm%d", n), vmMiB), n)
+	xml = c.World.WithNewestDisk(VMID(n), c.withRequirements(c.withCutDisks(xml, n), n))
 	r, ok := c.rules[VMID(n)]
 	if !ok {
 		return xml

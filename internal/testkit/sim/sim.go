@@ -24,7 +24,6 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -35,71 +34,6 @@ import (
 )
 
 const clusterName = "sim"
-
-// Scenario is one life of one cluster.
-type Scenario struct {
-	Seed uint64
-	// Hosts is the number of hypervisors, 3 by default; Witnesses come on top.
-	Hosts, Witnesses int
-	// Founders, if set, makes only the first hosts members, with settings in the ledger. The others
-	// can join.
-	Founders int
-	// VMs are started by their user before the scenario begins, spread over the
-	// hosts: the first on the first host, and so on.
-	VMs int
-	// Stores is the number of stores, 1 by default.
-	Stores int
-	// NoBeats configures none of them: they hold the VMs' disks and nothing else.
-	NoBeats bool
-	// Supplies is the number of power supplies of each host whose outlets are the
-	// first level of its ladder, before its BMC; 0 for none.
-	Supplies int
-	// PoolApart puts the VMs' disks on a pool of their own, which shares no fault
-	// with the stores; else they are on the first store.
-	PoolApart bool
-	// Cuts gives every hypervisor the storage devices pool and lun. Unless PoolApart is set, a cut
-	// of the pool takes the first store along.
-	Cuts bool
-	// NoUUIDs gives the machines no system UUIDs.
-	NoUUIDs bool
-	// Dogs says that every host has an armed watchdog.
-	Dogs bool
-	// FastDogs gives those watchdogs the recommended terms, with keep_open.
-	FastDogs bool
-	// PlainHelpers has helpers answer without TLS, which spares a handshake for each probe.
-	PlainHelpers bool
-	// Rules gives the VMs policies: priorities, strict groups, allowed hosts.
-	Rules bool
-	// StartAfter makes VMs wait for others, besides.
-	StartAfter bool
-	// Leases is for how long the storage keeps the locks of a machine that died.
-	Leases time.Duration
-	// NFS puts the disks on an NFSv4 server that releases those locks on request. HostName, if set,
-	// gives the name by which it knows a host.
-	NFS      bool
-	HostName func(*Host) string
-	// Certificates is how long those of the hosts last; as by default when zero.
-	Certificates time.Duration
-	// Link is how the network is between any two machines.
-	Link simnet.Link
-	// Script is what happens. It runs once the cluster is ready.
-	Script func(c *Cluster)
-	// Unsettled leaves out the end: healing all, and waiting until every VM runs
-	// exactly once.
-	Unsettled bool
-	// Unwatched leaves out the checker's samples of who reaches whom, which cost more
-	// than the agents when there are hundreds of hosts. Without them the checker
-	// accuses wrongly as soon as a host is powered off or a VM started.
-	Unwatched bool
-	// Config changes the YAML of the configuration.
-	Config func(yaml string) string
-	// BootTakes is the time from power to the first agent, 4 s by default.
-	BootTakes time.Duration
-	// Wrap changes what an agent is given.
-	Wrap func(h *Host, d *agent.Deps)
-	// Logs keeps the agents' logs for the transcript.
-	Logs bool
-}
 
 // Result is what came of a scenario.
 type Result struct {
@@ -125,6 +59,7 @@ type Cluster struct {
 	stores      []*store
 	storesInUse atomic.Pointer[[]*store] // see followStores
 	pool        *diskPool
+	datastores  []*datastore
 	nfs         *nfsServer
 	cutDevices  cutDevices
 	cloud       *Cloud
@@ -181,6 +116,9 @@ func Play(t *testing.T, s Scenario) (r *Result) {
 	}
 	if s.BootTakes == 0 {
 		s.BootTakes = 4 * time.Second
+	}
+	if len(s.Datastores) > 0 {
+		s.PoolApart = s.Datastores[0].Store != 1
 	}
 	if s.Stores == 0 {
 		s.Stores = 1
@@ -260,6 +198,7 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	for i := range s.Stores {
 		c.stores = append(c.stores, newStore(c, i))
 	}
+	c.addDatastores()
 	ca, err := pki.NewCA(clusterName, pki.DefaultCALifetime)
 	c.must(err)
 	for i := range s.Hosts + s.Witnesses {
@@ -483,6 +422,7 @@ func (c *Cluster) close() {
 		h.stopped = true
 		h.mu.Unlock()
 		h.powerLost("the simulation ends")
+		c.repairDatastores(h)
 		for _, s := range c.stores {
 			s.set(h.ID, "")
 		}
