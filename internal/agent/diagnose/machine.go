@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/netip"
 	"os"
@@ -31,6 +32,7 @@ type Machine struct {
 	// Locks runs the checks that must touch shared storage. Without it they are skipped.
 	Locks *LockProber
 
+	mounts  fs.FS // see MountsOnly
 	root    string
 	options []config.Option
 	// turn holds a token while no read is running, so a hung disk blocks only one goroutine however
@@ -46,6 +48,10 @@ func NewMachine(root string, options ...config.Option) *Machine {
 	return m
 }
 
+// MountsOnly returns a Machine that reads the mount tables from root and examines nothing else,
+// for a simulated host.
+func MountsOnly(root fs.FS) *Machine { return &Machine{mounts: root} }
+
 // MachineFacts are the results of [Machine.Examine].
 type MachineFacts struct {
 	doctor.Facts
@@ -57,6 +63,9 @@ type MachineFacts struct {
 
 // Examine reads all facts. It returns when ctx ends, even if a read hangs.
 func (m *Machine) Examine(ctx context.Context, file string, running *config.Config, host haven.HostID) (MachineFacts, error) {
+	if m.mounts != nil {
+		return MachineFacts{Mounts: m.text("proc/self/mountinfo")}, nil
+	}
 	select {
 	case <-m.turn:
 	case <-ctx.Done():
@@ -152,6 +161,10 @@ func (m *Machine) path(name string) string { return filepath.Join(m.root, name) 
 
 // text returns the content of a system file, or "" if it cannot be read.
 func (m *Machine) text(name string) string {
+	if m.mounts != nil {
+		data, _ := fs.ReadFile(m.mounts, name) // A missing file counts as empty.
+		return string(data)
+	}
 	data, err := os.ReadFile(m.path(name))
 	if err != nil {
 		return ""

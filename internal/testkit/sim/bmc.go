@@ -38,6 +38,8 @@ type BMC struct {
 	// miscabled counts the faults that have an outlet feed something else than its machine,
 	// or that keep a BMC working meanwhile; see Miscable.
 	miscabled int
+	// hiddenFrom are the hosts that have no route to it.
+	hiddenFrom []*Host
 }
 
 // powerMark is a change of a chassis' power.
@@ -180,7 +182,7 @@ func (d driver) session(ctx context.Context) error {
 		return err
 	}
 	d.b.mu.Lock()
-	takes, silent, refuses := d.b.takes, d.b.dead || d.b.dark, d.b.refuses
+	takes, silent, refuses := d.b.takes, d.b.dead || d.b.dark || slices.Contains(d.b.hiddenFrom, d.l.h), d.b.refuses
 	if d.b.truthful() {
 		takes, silent, refuses = bmcTakes, d.b.dark, nil
 	}
@@ -218,6 +220,9 @@ func (d driver) Power(ctx context.Context) (fencing.Reading, error) {
 	d.b.mu.Lock()
 	defer d.b.mu.Unlock()
 	r.State, r.GUID = d.b.says(r.Finish), d.b.guid
+	if r.State == haven.PowerOn && d.b.truth() == haven.PowerOff && d.b.h.broken.Load() {
+		d.b.h.c.latent("a fence device reads on for a host that is off")
+	}
 	if d.b.lies == haven.PowerOff {
 		d.b.liedOff = r.Finish
 	}
@@ -277,7 +282,9 @@ func (d driver) Set(ctx context.Context, action haven.FenceAction, permit fencin
 		d.b.ignores--
 	}
 	d.b.mu.Unlock()
-	if !ignored {
+	if ignored {
+		h.c.latent("a fence device ignores a command")
+	} else {
 		h.c.After(acts, d.b.turnOff)
 	}
 	return nil

@@ -116,6 +116,9 @@ func (h hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmres
 	answers := make(chan answer, 1)
 	h.l.h.c.wg.Go(func() {
 		outcome, err := h.v.Start(ctx, id, xml)
+		if errors.Is(err, errRefused) {
+			h.l.h.c.latent("libvirt refuses a start")
+		}
 		answers <- answer{outcome, err}
 	})
 	select {

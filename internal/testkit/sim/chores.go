@@ -75,7 +75,7 @@ func fullFault(c *Cluster, r *rand.Rand) func() {
 func lackFault(c *Cluster, r *rand.Rand) func() {
 	h, n := c.anyHypervisor(r), c.vms.any(r)
 	c.tell(true, h, fmt.Sprintf("cannot open the disk of vm%d", n))
-	h.Machine.Lack(fmt.Sprintf("/shared/vm%d.img", n))
+	h.Machine.Lack(fmt.Sprintf("%s/vm%d.img", DatastoreDir(c.DatastoreOf(n)), n))
 	return func() { c.tell(false, h, "has all disks again"); h.Machine.Lack() }
 }
 

@@ -201,6 +201,7 @@ func moveFault(c *Cluster, r *rand.Rand) func() {
 			h = c.Host(e.Host)
 		}
 		if e.What == What(world.VMMoves) && hit.CompareAndSwap(nil, h) {
+			c.latent("another host dies")
 			c.After(after, func() { h.keepOff(true); h.PowerOff(false) })
 		}
 	})
@@ -227,6 +228,7 @@ func hungStartFault(c *Cluster, _ *rand.Rand) func() {
 	var hung atomic.Pointer[Host]
 	off := c.On(func(e Event) {
 		if e.What == StartCall && hung.CompareAndSwap(nil, c.Host(e.Host)) {
+			c.latent("libvirt hangs at a start")
 			c.Host(e.Host).HangLibvirt(true)
 		}
 	})

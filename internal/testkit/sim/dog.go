@@ -231,7 +231,7 @@ func (o openDog) Close() error {
 
 // declared says whether the ledger holds the armed watchdogs of all machines.
 func (c *Cluster) declared() bool {
-	if !c.s.Dogs {
+	if !c.s.Dogs || c.s.NoBeats { // Without a store no watchdog is armed.
 		return true
 	}
 	n := 0

@@ -37,3 +37,6 @@ func (h *Host) StallShutdown(keepHelper bool) {
 	h.mu.Unlock()
 	p.kill()
 }
+
+// Frozen reports whether the machine hangs.
+func (h *Host) Frozen() bool { return h.frozen() }

@@ -21,7 +21,6 @@ import (
 	"github.com/haven-ha/haven/internal/agent/membership"
 	"github.com/haven-ha/haven/internal/agent/vms/revision"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/helper"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
@@ -50,10 +49,12 @@ type Host struct {
 	ice   atomic.Pointer[chan struct{}] // closed when the machine thaws; nil while it is not frozen
 	stuck atomic.Pointer[chan struct{}] // closed when the Raft disk goes on
 
-	spare    atomic.Bool   // it is no member; see Scenario.Founders
-	full     atomic.Bool   // its data directory is
-	noFilter atomic.Bool   // see RemoveFilter
-	records  atomic.Uint64 // read from stores
+	spare     atomic.Bool   // it is no member; see Scenario.Founders
+	full      atomic.Bool   // its data directory is
+	broken    atomic.Bool   // see Fail
+	noRelease atomic.Bool   // see BreakLockRelease
+	noFilter  atomic.Bool   // see RemoveFilter
+	records   atomic.Uint64 // read from stores
 
 	mu      sync.Mutex
 	boot    haven.BootID // empty without power
@@ -65,41 +66,6 @@ type Host struct {
 	keptOff bool // a fault keeps its power off
 	onAt    time.Time
 	offAt   time.Time
-}
-
-// process is a running program.
-type process struct {
-	beats  *helper.Beats // of a helper
-	life   *life
-	net    *simnet.Process
-	config *config.Live
-	agent  *agent.Agent // nil: a helper
-	stop   context.CancelFunc
-	ended  chan struct{}
-	once   sync.Once
-}
-
-// lingers is how long the goroutines of a killed process run on.
-const lingers = 200 * time.Millisecond
-
-// kill takes everything away from a process at once. Its goroutines end a
-// little later, without effect.
-func (p *process) kill() {
-	if p == nil {
-		return
-	}
-	p.once.Do(func() {
-		close(p.life.gone)
-		p.net.Kill()
-		p.life.h.dog.left(p.life)
-		if p.agent != nil {
-			p.life.h.raft.Crash()
-		}
-		// What is left runs on for a moment, as it must not matter. Raft needs it
-		// to answer whom it would leave waiting for ever when it is shut down while
-		// its disk hangs.
-		p.life.h.c.wg.Go(func() { pass(lingers); p.stop() })
-	})
 }
 
 // Boot is the machine's present boot; empty without power.
@@ -200,6 +166,9 @@ func (h *Host) keepOff(keep bool) {
 
 // PowerOn gives the machine its power back. It boots, and its programs start.
 func (h *Host) PowerOn() {
+	if h.broken.Load() {
+		return
+	}
 	h.BMC.change(func(b *BMC) { b.dark = false })
 	if on, _ := h.Machine.On(); on || h.spare.Load() {
 		return
@@ -417,6 +386,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		}
 	}
 	c.nfs.attach(l, &d)
+	l.attachMounts(&d)
 	h.openSettings(l, &d)
 	p.config = config.NewLive(d.Config)
 	d.Live, d.Helper = p.config, h.askHelper(p)

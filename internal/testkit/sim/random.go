@@ -486,6 +486,7 @@ func stepFault(c *Cluster, r *rand.Rand) func() {
 		if e.By != "" {
 			h = c.Host(e.By)
 		}
+		c.latent("an agent dies during the recovery")
 		h.KillAgent()
 	})
 	return func() {

@@ -175,7 +175,9 @@ func (d cutDriver) Set(ctx context.Context, action haven.FenceAction, permit fen
 	}
 	switch f {
 	case CutForgets:
+		c.latent("a fence device ignores a command")
 	case CutLate:
+		c.latent("a command to a fence device times out")
 		boot := d.h.Boot()
 		c.After(2*cutTimeout-time.Second, func() {
 			if !on || !d.atBoot || d.h.bootIs(boot) {
@@ -360,6 +362,7 @@ func returnFault(c *Cluster, r *rand.Rand) func() {
 		if h := c.Host(host); again && hit.CompareAndSwap(nil, h) {
 			c.After(0, func() { c.tell(true, h, "is frozen again"); h.Freeze(true) })
 		} else if m := c.Master(); !again && m != nil && hit.CompareAndSwap(nil, m) {
+			c.latent("an agent dies during the recovery")
 			m.KillAgent()
 		}
 	})
