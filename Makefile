@@ -63,7 +63,7 @@ clean: ## remove what was built
 # Targets that a script implements. Each script describes its own.
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants
-SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds sweeps pairs steps minimise days
+SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions sweeps pairs steps configs minimise days
 LAB_TARGETS     := packages adapters libvirttest scenarios chaos kernels ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
@@ -77,7 +77,7 @@ $(MEASURE_TARGETS): ; @test/measure.sh $@
 $(PACKAGE_TARGETS): ; @test/packages/run.sh $@
 
 race clusters sweeps: compiler
-sim steps simtest-scripts simtest-others simtest-seeds: build/sim.test
+simtest-scripts simtest-others simtest-seeds: build/sim.test
 adapters scenarios: packages build
 libvirttest chaos cephlab scsi openstack footprint phases outages: packages
 packagehosts releasetest: package
@@ -126,7 +126,7 @@ actionlint: bin/actionlint
 	bin/actionlint .github/workflows/*.yml
 
 build/sim.test:
-	@mkdir -p build && CGO_ENABLED=0 $(GO) test -vet=off -c -o $@ ./internal/testkit/sim
+	@test/sim.sh build
 
 # Tools. internal/tools pins their versions.
 

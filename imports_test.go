@@ -135,7 +135,7 @@ var ranks = map[string]int{
 	"internal/agent/system":       31,
 
 	// The world outside the agents, for the simulator, the demo and tests.
-	"internal/testkit/loopnet": 2, "internal/testkit/simnet": 2, "internal/testkit/world": 5,
+	"internal/testkit/seeded": 2, "internal/testkit/loopnet": 2, "internal/testkit/simnet": 2, "internal/testkit/world": 5,
 	"internal/testkit/minicluster": 38, "internal/testkit/sim": 38,
 	"internal/cli": 38,
 

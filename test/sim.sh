@@ -4,11 +4,21 @@ set -eu
 . test/common.sh
 
 sim=./internal/testkit/sim
-# make builds this for the targets that use it.
 binary=$PWD/build/sim.test
 
-SEEDS=${SEEDS:-20}
-FIRST=${FIRST:-1}
+# number NAME VALUE MINIMUM prints the value without leading zeros, or fails.
+number() {
+	case $2 in
+	'' | *[!0-9]* | ???????????????????*) fail "$1 must be a whole number of at most 18 digits, not \"$2\"" ;;
+	esac
+	[ "$2" -ge "$3" ] || fail "$1 must be at least $3, not $2"
+	echo "$2" | sed 's/^0*\(.\)/\1/'
+}
+
+SEEDS=$(number SEEDS "${SEEDS:-20}" 1)
+FIRST=$(number FIRST "${FIRST:-1}" 0)
+SCHEDULE=$(number SCHEDULE "${SCHEDULE:-0}" 0)
+REPEAT=$(number REPEAT "${REPEAT:-1}" 1)
 # Tests with many variants, which "make simtest" skips.
 sweeps='MasterKilledAfterEachStep|KilledAtEachCall|Pairs|DogSeeds|ConfiguredSeeds|Large.*|Ladder'
 sweeps="$sweeps|Responses|Dogs|DiskActivity|KindsHappen|VariantsHappen|Detection"
@@ -20,60 +30,116 @@ tune_runtime() {
 	export GOMAXPROCS=1 GOGC=800 GOMEMLIMIT=2GiB GODEBUG=gcshrinkstackoff=1,tlsmlkem=0
 }
 
-simtest() {
-	tune_runtime
-	cd "$sim"
-	"$binary" -test.short -test.timeout 20m "$@"
+# seeded_go_test ARG... runs "go test" with the runtime in which seeds repeat, if that fits this Go.
+seeded_go_test() {
+	case ${SEEDED:-yes} in
+	yes) flags=$(CGO_ENABLED=0 "$GO" run ./test/overlay "$GO" build/overlay) ;;
+	no) flags= ;;
+	*) fail "SEEDED must be yes or no, not \"$SEEDED\"" ;;
+	esac
+	# shellcheck disable=SC2086 # The flags are split into words on purpose.
+	CGO_ENABLED=0 "$GO" test -vet=off $flags "$@"
 }
 
-# batches prints the test flags for each batch of ten seeds, one batch a line.
-batches() {
-	end=$((FIRST + SEEDS))
-	for n in $(seq "$FIRST" 10 $((end - 1))); do
-		echo "-first $n -seeds $((end - n < 10 ? end - n : 10))"
+build() {
+	seeded_go_test -c -o "$binary" "$sim" >&2
+}
+
+# play FLAG... runs the test binary. Every target gives it the same settings, so that a failure repeats.
+play() (
+	tune_runtime
+	cd "$sim"
+	exec "$binary" -test.timeout 1h -schedule "$SCHEDULE" "$@"
+)
+
+simtest() {
+	play -test.short -test.timeout 20m "$@"
+}
+
+# seeds COUNT TEST... prints a job for each test with each of COUNT seeds from FIRST.
+seeds() {
+	last=$((FIRST + $1 - 1))
+	shift
+	for seed in $(seq "$FIRST" "$last"); do
+		printf "%s -seed $seed\n" "$@"
 	done
 }
 
-# play_seeds REGEXP runs these tests with SEEDS seeds from FIRST, one batch on each core.
-# It prints each batch's result when the batch ends, and goes on after a failure.
-play_seeds() (
-	tune_runtime
-	# shellcheck disable=SC2016 # The inner shell expands these.
-	batches | xargs -L1 -P "$(nproc)" sh -c '
-		tests=$1
-		shift
-		out=$("$0" -test.run "$tests" -test.timeout 2h "$@" 2>&1)
-		failed=$?
-		printf "%s: %s\n" "$*" "$out"
-		exit $failed' "$binary" "$1"
-)
+# run_jobs reads lines of "TEST FLAG...", and runs one on each core. It goes on after a failure.
+run_jobs() {
+	xargs -L1 -P "$(nproc)" "$0" job || fail "some simulations failed: look for FAIL above"
+}
+
+# job TEST FLAG... runs one test, and prints its result in one piece.
+job() {
+	name=$1
+	shift
+	if out=$(play -test.run "^$name\$" -repeat "$REPEAT" "$@" 2>&1); then
+		case $out in *'no tests to run'*) fail "$name $*: FAIL: the simulator has no such test" ;; esac
+		printf '%s\n' "$name $*: $out"
+		return
+	fi
+	printf '%s\n' "$name $*: FAIL" "$out"
+	case "${1:-} $out" in
+	*'make transcript'*) ;;
+	'-seed '*) echo "To repeat this crash: make transcript SEED=$2 SCHEDULE=$SCHEDULE TEST=$name" ;;
+	esac
+	exit 1
+}
+
+need_seed() {
+	[ -n "${SEED:-}" ] || fail "SEED is missing. Name the seed: make $1 SEED=17"
+	SEED=$(number SEED "$SEED" 0)
+}
 
 case ${1:-} in
+build | job) "$@" ;;
 simtest-scripts) simtest -test.run '^TestScripts$' ;;
-simtest-seeds) simtest -test.run '^TestSeeds$' ;;
+simtest-seeds)
+	seeded_go_test -count=1 ./internal/testkit/seeded
+	simtest -test.run '^TestSeeds$'
+	;;
 simtest-others) simtest -test.skip "$SWEEPS|^TestScripts\$|^TestSeeds\$" ;;
-sim) play_seeds '^TestSeeds$' ;; # SEEDS clusters with random faults, starting at seed FIRST.
-sweeps) # Every variant of the scripts, and a sample with the race detector.
+sim) # SEEDS clusters with random faults, starting at seed FIRST.
+	build
+	seeds "$SEEDS" "${TEST:-TestSeeds}" | run_jobs
+	;;
+transcript) # The transcript of seed SEED in TEST on standard output, and all else on standard error.
+	need_seed "$1"
+	build
+	# -pairs and -seeds enable the variants that only the nightly run plays.
+	play -transcript "${TEST:-TestSeeds}" -seed "$SEED" -pairs -seeds 1
+	;;
+predictions) # Predicted failovers against their outcome: fixed cases, and SEEDS random ones.
+	build
+	{
+		echo TestPredictionMatrix
+		seeds "$SEEDS" TestPredictionSeeds
+	} | run_jobs
+	;;
+sweeps) # Every variant of the scripts with Go's own scheduling, and a sample with the race detector.
 	GOGC=300 CGO_ENABLED=0 "$GO" test -count=1 -vet=off -timeout 90m "$sim"
 	race_test -timeout 60m "$sim"
 	;;
 pairs) # Every kind of fault, alone and with every other kind.
-	export GOGC=300
-	go_test -timeout 2h -run '^TestPairs$' "$sim" -args -pairs
+	build
+	seq -f "TestPairs -pairs -shards 16 -shard %g" 0 15 | run_jobs
 	;;
-steps) # A crash at every ledger entry and every call; SEEDS seeds with each other configuration.
-	export GOGC=300
-	failed=0
-	go_test -timeout 6h -run '^(TestMasterKilledAfterEachStep|TestKilledAtEachCall|TestCloudSeeds|TestChangesDuringFaults)$' \
-		"$sim" -args -first "$FIRST" -seeds "$SEEDS" || failed=1
-	go_test -timeout 6h -run '^(TestMembershipChangesDuringFaults|TestSettingsChangeDuringFaults|TestLargeClusterGrowsAndShrinks)$' \
-		"$sim" -args -first "$FIRST" -seeds "$((SEEDS / 10 + 1))" || failed=1
-	play_seeds '^(TestDogSeeds|TestConfiguredSeeds)$' || failed=1
-	exit "$failed"
+steps) # A crash at every ledger entry and every call; SEEDS seeds in which settings and hosts change.
+	build
+	{
+		printf '%s -seeds 1\n' TestLargeClusterGrowsAndShrinks TestMasterKilledAfterEachStep TestKilledAtEachCall
+		seeds "$SEEDS" TestCloudSeeds TestChangesDuringFaults TestMembershipChangesDuringFaults TestSettingsChangeDuringFaults
+	} | run_jobs
+	;;
+configs) # SEEDS seeds with each configuration that "sim" does not draw.
+	build
+	seeds "$SEEDS" TestConfiguredSeeds TestDogSeeds TestKdumpSeeds | run_jobs
 	;;
 minimise) # Reduces the failing seed SEED to the faults that matter.
-	export GOGC=300
-	go_test -timeout 2h -v -run '^TestMinimise$' "$sim" -args -minimise "${SEED:?name the seed: make minimise SEED=17}"
+	need_seed "$1"
+	build
+	play -test.timeout 2h -test.v -test.run '^TestMinimise$' -minimise "$SEED" -repeat "$REPEAT"
 	;;
 days) # DAYS days with a power cut each hour, in which nothing may grow.
 	tune_runtime

@@ -17,10 +17,10 @@ import (
 
 // TestChangesDuringFaults changes timing, stores, actions, devices and passwords during random faults.
 func TestChangesDuringFaults(t *testing.T) {
-	for seed := *flagFirst; seed < *flagFirst+max(*flagSeeds/4, 2); seed++ {
+	for _, seed := range seeds(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			s := sim.Scenario{Seed: uint64(seed), Hosts: 3 + seed%3, VMs: 5, Stores: 2, Dogs: seed%2 == 0, PlainHelpers: true}
+			s := sim.Scenario{Seed: seed, Hosts: 3 + int(seed%3), VMs: 5, Stores: 2, Dogs: seed%2 == 0, PlainHelpers: true}
 			s.Script = func(c *sim.Cluster) {
 				c.Adopt()
 				mustChange(c, sim.UseStores(1))

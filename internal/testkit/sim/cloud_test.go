@@ -403,11 +403,11 @@ func TestCloudMasterKilledAfterEachStep(t *testing.T) {
 
 // Hosts and masters fail at random while the manager loses, delays and refuses calls.
 func TestCloudSeeds(t *testing.T) {
-	for seed := *flagFirst; seed < *flagFirst+max(2, *flagSeeds/10); seed++ {
+	for _, seed := range seeds(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			s := cloudScenario(", parallel: 2", func(c *sim.Cluster, _ *sim.Host) { cloudChaos(c, rand.New(rand.NewPCG(uint64(seed), 25))) })
-			s.Seed, s.Hosts, s.VMs = uint64(seed), 4, 4
+			s := cloudScenario(", parallel: 2", func(c *sim.Cluster, _ *sim.Host) { cloudChaos(c, rand.New(rand.NewPCG(seed, 25))) })
+			s.Seed, s.Hosts, s.VMs = seed, 4, 4
 			run(t, s)
 		})
 	}

@@ -19,9 +19,9 @@
 //	go test ./internal/testkit/sim/ -run TestPairs -args -pairs
 //	go test ./internal/testkit/sim/ -run TestMinimise -args -minimise 17
 //
-// A seed gives the same faults at the same times, but Go's scheduler and maps
-// draw their own luck, so that a failure may need several runs of a seed to
-// come back; -repeat N does that.
+// The make targets build the tests with a seeded runtime, in which a seed repeats exactly:
+// see docs/dev/seeds.md. A plain "go test" uses Go's own scheduling, so that a failure may
+// need several runs of a seed to come back; -repeat N does that.
 //
 // A bubble whose goroutines wait for each other under a mutex, or for something
 // outside, stands still without a word. Each run is watched from outside: when

@@ -24,7 +24,7 @@ func runOnNFS(t *testing.T, s sim.Scenario, script func(nfsSite)) {
 		c.Sleep(10 * time.Second)
 		script(nfsSite{c, c.Slave()})
 	}
-	sim.Run(t, s)
+	run(t, s)
 }
 
 // recoversAtOnce cuts the victim's power. Its VM must run long before the lease ends, after one start.

@@ -310,7 +310,7 @@ func TestMasterEndsOnFullDisk(t *testing.T) {
 // operator can force a power-off through it (P3).
 func TestOnlyVoterPowersOffOnlyByForce(t *testing.T) {
 	t.Parallel()
-	sim.Run(t, sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
 		h := notMaster(c, 3)
 		m := c.Master()
 		for _, other := range c.Hosts() {

@@ -209,7 +209,7 @@ func TestResponses(t *testing.T) {
 			}
 			t.Parallel()
 			tt.s.Seed = uint64(i + 1)
-			sim.Run(t, tt.s)
+			run(t, tt.s)
 		})
 	}
 }

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"io"
 	"time"
 
 	"github.com/haven-ha/haven/internal/agent"
@@ -10,6 +11,8 @@ import (
 // Scenario is one life of one cluster.
 type Scenario struct {
 	Seed uint64
+	// Schedule selects another order of goroutines and timers for the same seed.
+	Schedule uint64
 	// Hosts is the number of hypervisors, 3 by default; Witnesses come on top.
 	Hosts, Witnesses int
 	// Founders, if set, makes only the first hosts members, with settings in the ledger. The others
@@ -73,4 +76,6 @@ type Scenario struct {
 	Wrap func(h *Host, d *agent.Deps)
 	// Logs keeps the agents' logs for the transcript.
 	Logs bool
+	// Stream, if set, gets each line of the transcript at once, so that a panic loses none.
+	Stream io.Writer
 }

@@ -114,10 +114,9 @@ func TestSeeds(t *testing.T) {
 		for i := range *flagRepeat {
 			t.Run(fmt.Sprintf("%d.%d", seed, i), func(t *testing.T) {
 				t.Parallel()
-				run(t, chaos(seed, nil))
-				if t.Failed() {
-					t.Logf("again: go test ./internal/testkit/sim/ -run TestSeeds -args -seed %d -repeat 10", seed)
-				}
+				s := chaos(seed, nil)
+				s.Schedule = uint64(i)
+				run(t, s)
 			})
 		}
 	}
@@ -137,7 +136,7 @@ func TestPairs(t *testing.T) {
 	n := 0
 	for _, first := range kinds {
 		for _, second := range append([]string{""}, kinds...) {
-			if n++; n%sample != 0 {
+			if n++; n%sample != 0 || n%max(1, *flagShards) != *flagShard {
 				continue
 			}
 			names := []string{first, second}
@@ -190,9 +189,9 @@ func TestMinimise(t *testing.T) {
 	}
 	seed := uint64(*flagLess)
 	play := func(without map[int]bool) (promise string, r *sim.Result) {
-		for range max(3, *flagRepeat) { // the scheduler draws its own luck
+		for i := range uint64(max(3, *flagRepeat)) { // With fewer faults, the failure may need another schedule.
 			s := chaos(seed, without)
-			s.Logs = true
+			s.Logs, s.Schedule = true, *flagSchedule+i
 			if r = sim.Play(t, s); len(r.Violations) > 0 {
 				promise, _, _ = strings.Cut(r.Violations[0], " ")
 				return promise, r
@@ -202,7 +201,7 @@ func TestMinimise(t *testing.T) {
 	}
 	broken, worst := play(nil)
 	if broken == "" {
-		t.Fatalf("seed %d breaks nothing; a higher -repeat may", seed)
+		t.Fatalf("seed %d breaks nothing; another SCHEDULE or a higher REPEAT may", seed)
 	}
 	without := map[int]bool{}
 	for size := (worst.Faults + 1) / 2; size >= 1; size /= 2 {

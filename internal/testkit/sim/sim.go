@@ -17,7 +17,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -99,7 +98,7 @@ func Run(t *testing.T, s Scenario) *Result {
 	for _, v := range r.Violations {
 		t.Error(v)
 	}
-	if t.Failed() {
+	if t.Failed() && s.Stream == nil {
 		t.Logf("transcript of seed %d:\n%s", s.Seed, r.Transcript(true))
 	}
 	return r
@@ -126,10 +125,9 @@ func Play(t *testing.T, s Scenario) (r *Result) {
 	if s.Link == (simnet.Link{}) {
 		s.Link = simnet.Link{Latency: 300 * time.Microsecond, Jitter: 400 * time.Microsecond}
 	}
-	r = &Result{trace: &transcript{}}
-	defer watchdog(s, r.trace)()
+	r = &Result{trace: &transcript{stream: s.Stream}}
 	var c *Cluster
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, s, r.trace, func(t *testing.T) {
 		c = newCluster(t, s, r.trace)
 		defer func() {
 			c.endHistory()
@@ -147,35 +145,6 @@ func Play(t *testing.T, s Scenario) (r *Result) {
 	})
 	r.Violations = append(r.Violations, c.checkHistories()...)
 	return r
-}
-
-// watchdogAfter is how long virtual time may stand still by the real clock. A bubble
-// that stands still says nothing by itself; on a busy machine it is only slow.
-const watchdogAfter = 4 * time.Minute
-
-func watchdog(s Scenario, trace *transcript) (stop func()) {
-	over := make(chan struct{})
-	go func() {
-		tick := time.NewTicker(watchdogAfter)
-		defer tick.Stop()
-		for seen := int64(0); ; {
-			select {
-			case <-over:
-				return
-			case <-tick.C:
-			}
-			now := trace.ticks.Load()
-			if now == seen {
-				break
-			}
-			seen = now
-		}
-		fmt.Fprintf(os.Stderr, "seed %d stood still for %s by the real clock; the goroutines:\n", s.Seed, watchdogAfter)
-		_ = pprof.Lookup("goroutine").WriteTo(os.Stderr, 2)
-		fmt.Fprintln(os.Stderr, trace.text(true))
-		os.Exit(3) //nolint:forbidigo // nothing else ends a bubble that stands still
-	}()
-	return func() { close(over) }
 }
 
 func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {

@@ -1,20 +1,28 @@
 package sim_test
 
 import (
+	"flag"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/haven-ha/haven/internal/testkit/sim"
 	"github.com/haven-ha/haven/test/race"
 )
 
-func TestMain(m *testing.M) { os.Exit(race.Bubbles(m)) }
+func TestMain(m *testing.M) {
+	time.Local = time.UTC // Transcripts contain times.
+	if flag.Parse(); *flagTranscript != "" {
+		os.Exit(printTranscript(m))
+	}
+	os.Exit(race.Bubbles(m))
+}
 
 // run plays a scenario, with its transcript when asked for.
 func run(t *testing.T, s sim.Scenario) *sim.Result {
 	t.Helper()
 	s.Logs = true
-	r := sim.Run(t, s)
+	r := sim.Run(t, repeatable(t, s))
 	if *flagTrace && !t.Failed() {
 		t.Logf("%s virtual\n%s", r.Virtual, r.Transcript(true))
 	}

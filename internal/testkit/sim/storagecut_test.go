@@ -323,7 +323,7 @@ func TestStorageCut(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			sim.Run(t, sim.Scenario{VMs: 6, Cuts: true, PlainHelpers: true, Config: tt.config, Script: func(c *sim.Cluster) {
+			run(t, sim.Scenario{VMs: 6, Cuts: true, PlainHelpers: true, Config: tt.config, Script: func(c *sim.Cluster) {
 				noDuplicateAlarm(c)
 				tt.script(c)
 			}})
@@ -349,7 +349,7 @@ func TestStorageCutMasterChanges(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			sim.Run(t, sim.Scenario{Hosts: 5, VMs: 3, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+			run(t, sim.Scenario{Hosts: 5, VMs: 3, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 				noDuplicateAlarm(c)
 				c.Until("five voters", 5*time.Minute, func() bool { return len(c.Voters()) == 5 })
 				h := notMaster(c, 3)
@@ -368,7 +368,7 @@ func TestStorageCutMasterChanges(t *testing.T) {
 // The restored ledger takes the stale copy for the VM, and knows nothing of the cut.
 func TestStorageCutForgotten(t *testing.T) {
 	t.Parallel()
-	sim.Run(t, sim.Scenario{VMs: 3, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{VMs: 3, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		h := notMaster(c, 3)
 		restore := backUpLedger(c)
 		stall(h)
@@ -387,7 +387,7 @@ func TestStorageCutForgotten(t *testing.T) {
 // A stale copy that a restored ledger has forgotten does not become the VM when the real one dies (P1).
 func TestStorageCutForgottenCopyIsNotAdopted(t *testing.T) {
 	t.Parallel()
-	sim.Run(t, sim.Scenario{Hosts: 5, VMs: 3, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Hosts: 5, VMs: 3, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		h := notMaster(c, 2)
 		stall(h)
 		movedOff(c, h, 12*time.Second, 2)
@@ -426,7 +426,7 @@ func TestStorageCutLapses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			sim.Run(t, sim.Scenario{VMs: 1, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+			run(t, sim.Scenario{VMs: 1, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 				noDuplicateAlarm(c)
 				h := notMaster(c, 1)
 				maintenance := func(suffix string) {

@@ -108,7 +108,7 @@ func TestStorageTrust(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			sim.Run(t, sim.Scenario{VMs: 3, Cuts: true, PlainHelpers: true, Script: script})
+			run(t, sim.Scenario{VMs: 3, Cuts: true, PlainHelpers: true, Script: script})
 		})
 	}
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"sync"
@@ -70,6 +71,7 @@ type transcript struct {
 	mu     sync.Mutex
 	events []Event
 	logs   int
+	stream io.Writer    // may be nil
 	ticks  atomic.Int64 // grows while virtual time passes
 }
 
@@ -85,6 +87,9 @@ func (t *transcript) add(e Event) {
 		}
 	}
 	t.events = append(t.events, e)
+	if t.stream != nil {
+		fmt.Fprintln(t.stream, e)
+	}
 }
 
 // DropTranscript forgets the events so far, for who weighs what the agents hold. The history
