@@ -88,6 +88,7 @@ var ranks = map[string]int{
 	"internal/agent/vms/firmware":     2, // UEFI variables and TPM state
 	"internal/agent/vms/firmwaresync": 8, // sends them to the master
 	"internal/agent/vms/historysync":  8, // snapshot and checkpoint metadata
+	"internal/agent/vms/storagewatch": 4, // tests the storage of VMs
 	"internal/agent/vms/vmstart":      8, // prepares a host for a VM
 	"internal/agent/vms/revision":     8, // finds newer disks and definitions
 	"internal/agent/master/hostcheck": 6, // which hosts meet the needs of which VMs

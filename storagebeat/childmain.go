@@ -112,6 +112,8 @@ func (c *childServer) serve(req request) response {
 		resp.Attr, err = statFile(req.Path)
 	case req.Op == opIdentify:
 		resp.FileID, err = fileid.Of(req.Path)
+	case req.Op == opReach:
+		err = blockio.Reach(req.Path, req.Write)
 	case req.Op == opImages:
 		resp.Images, err = imagechain.Read(req.Path, req.Format)
 	case err == nil:

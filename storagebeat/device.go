@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"syscall"
 
 	haven "github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/blockio"
@@ -119,7 +120,7 @@ func coded() map[string]error {
 		"blank": ErrBlank, "torn": ErrTorn, "foreign": ErrForeign, "version": ErrVersion,
 		"no-identity": ErrNoIdentity, "not-empty": ErrNotEmpty, "not-plain": blockio.ErrNotPlain, "timeout": ErrTimeout,
 		"no-slot": ErrNoSlot, "slot-taken": ErrSlotTaken, "no-mailbox": ErrNoMailbox, "newer-pill": ErrNewerPill,
-		"not-there": fs.ErrNotExist, "permission": fs.ErrPermission,
+		"not-there": fs.ErrNotExist, "permission": fs.ErrPermission, "read-only": syscall.EROFS,
 	}
 }
 

@@ -35,6 +35,7 @@ const (
 
 	opIdentify op = "identify"
 	opImages   op = "images"
+	opReach    op = "reach"
 )
 
 type request struct {
@@ -45,6 +46,7 @@ type request struct {
 	Slot   uint16         `json:"slot,omitempty"`   // of a write
 	Path   string         `json:"path,omitempty"`   // of an operation on a file
 	Format string         `json:"format,omitempty"` // of an image
+	Write  bool           `json:"write,omitempty"`  // of a reach
 	Hosts  []haven.HostID `json:"hosts,omitempty"`  // of a read; none for all
 	Init   *InitOptions   `json:"init,omitempty"`
 	// Within is what is left of the deadline.

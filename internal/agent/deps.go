@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -76,6 +77,8 @@ type Deps struct {
 	Probe vmrestart.Prober
 	// Needs lists and checks what VMs require of a host. Optional.
 	Needs vms.Needs
+	// VMStorage tests the storage that holds the disks of VMs. The agent runs it. Optional.
+	VMStorage *storagewatch.Watcher
 	// WritableDisks identifies the disks to which a VM writes. Optional.
 	WritableDisks vms.WritableDisksFunc
 	// Firmware reads the UEFI variables and TPM state of VMs. Optional.

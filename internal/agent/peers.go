@@ -53,6 +53,7 @@ func (a *Agent) servePeers() {
 	p.Disks.Serve = a.detect.DiskProbe.ServeDisks
 	p.Examine.Serve = a.vms.Orders.ServeExamine
 	p.Needs.Serve = a.vms.Orders.ServeNeeds
+	p.TestStorage.Serve = a.vms.Orders.ServeStorage
 	p.ReadFirmware.Serve = a.vms.Orders.ServeReadFirmware
 	p.LeavePill.Serve = a.fence.ServeLeavePill
 	p.ReleaseNFS.Serve = a.fence.ServeReleaseNFS

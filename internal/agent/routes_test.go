@@ -44,6 +44,7 @@ var rights = map[string]string{
 	"GET /v1/agent/locks":                   "host",
 	"POST /v1/agent/locks/hold":             "host",
 	"POST /v1/agent/locks/try":              "host",
+	"POST /v1/agent/storage/test":           "host",
 	"POST /v1/agent/needs":                  "host",
 	"POST /v1/agent/firmware":               "host",
 	"POST /v1/agent/firmware/restore":       "host",

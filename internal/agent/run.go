@@ -153,6 +153,9 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 			part("firmware state", infallible(a.vms.Orders.RunFirmwareReplication))
 		}
 	}
+	if a.d.VMStorage != nil {
+		part("storage tests", infallible(a.d.VMStorage.Run))
+	}
 	if a.d.Guests != nil {
 		part("guests", infallible(a.vms.Health.RunConditions))
 		part("guest health checks", infallible(a.vms.Health.RunGuestChecks))

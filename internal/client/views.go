@@ -168,6 +168,10 @@ type VM struct {
 	// hosts lack. Only the master knows these, and only for protected VMs that are to run.
 	Failover         FailoverState     `json:"failover,omitempty"`
 	FailoverProblems []FailoverProblem `json:"failover_problems,omitempty"`
+	// StorageProblem is set while the storage of its disks does not work on its own host, so that it
+	// is not healthy whatever its State. StorageRemedy says what to do.
+	StorageProblem string `json:"storage_problem,omitempty"`
+	StorageRemedy  string `json:"storage_remedy,omitempty"`
 	// FirmwareSaved is when its UEFI variables and TPM state were last replicated.
 	FirmwareSaved time.Time `json:"firmware_saved,omitzero"`
 	// FirmwareStates are the earlier ones, oldest first. FirmwareWarning is set after one was

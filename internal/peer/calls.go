@@ -72,6 +72,7 @@ type Calls struct {
 	Disks           *Endpoint[DiskRequest, DiskAnswer]
 	Examine         *Endpoint[ExamineRequest, ExamineAnswer]
 	Needs           *Endpoint[NeedsRequest, NeedsAnswer]
+	TestStorage     *Endpoint[StorageRequest, StorageAnswer]
 	ReadFirmware    *Endpoint[FirmwareRequest, FirmwareUpdate]
 	LeavePill       *Endpoint[LeavePillRequest, LeavePillAnswer]
 	ReleaseNFS      *Endpoint[NFSRelease, NFSReleaseAnswer]
@@ -137,6 +138,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.Disks = add[DiskRequest, DiskAnswer](c, "POST "+PathDisks, MaxDisksBytes, small, lenient)
 	c.Examine = add[ExamineRequest, ExamineAnswer](c, "POST "+PathExamine, MaxExamineBytes, small, lenient)
 	c.Needs = add[NeedsRequest, NeedsAnswer](c, "POST "+PathNeeds, MaxExamineBytes, large, lenient)
+	c.TestStorage = add[StorageRequest, StorageAnswer](c, "POST "+PathTestStorage, MaxOrderBytes, large, lenient)
 	c.ReadFirmware = add[FirmwareRequest, FirmwareUpdate](c, "POST "+PathFirmwareRead, MaxOrderBytes, large, lenient)
 	c.LeavePill = add[LeavePillRequest, LeavePillAnswer](c, "POST "+PathPillLeave, small, large, strict)
 	c.ReleaseNFS = add[NFSRelease, NFSReleaseAnswer](c, "POST "+PathLockRelease, small, small, strict)

@@ -40,6 +40,7 @@ const (
 	PathRevise       = "/v1/agent/revise"        // is there a newer definition of this VM?
 	PathLockRelease  = "/v1/agent/locks/release" // end a dead host's NFSv4 locks
 	PathNeeds        = "/v1/agent/needs"         // which needs does this host meet?
+	PathTestStorage  = "/v1/agent/storage/test"  // does the storage of these disks work?
 	PathFirmwareRead = "/v1/agent/firmware/read" // read a VM's firmware state
 	PathStop         = "/v1/agent/stop"          // stop a VM and prove that it is gone
 	PathStopStale    = "/v1/agent/stop-stale"    // destroy stale copies after a storage cut

@@ -107,7 +107,9 @@ func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	}
 	want := Wanted(s, vm, cfg)
 	want.Lacks = unmetBy(vm, hostsLacking(in), in)
-	dryRun(s, in, cfg).placement.tryAnyway(vm, &want)
+	placement := dryRun(s, in, cfg).placement
+	placement.tryAnyway(vm, &want)
+	placement.avoidFaultyStorage(vm, &want)
 	if p := vmrestart.Plan([]vmrestart.PlanVM{want}, Candidates(s, in, cfg), cfg.Limits)[0]; p.Host == "" && p.Hold != "" {
 		return errors.New(p.Why)
 	}

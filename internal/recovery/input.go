@@ -57,6 +57,8 @@ type HostView struct {
 	Offers haven.HostOffers
 	// Unmet holds the needs of VMs that the host was found not to meet. It is never modified.
 	Unmet map[haven.Need]haven.NeedCheck
+	// StorageFaults holds the disks whose storage is not known to work there. It is never modified.
+	StorageFaults StorageFaults
 	// Ready is since when VMs on the host have met conditions that others wait for.
 	// What is missing is not met, or not known.
 	Ready map[haven.VMID]map[haven.Readiness]time.Time

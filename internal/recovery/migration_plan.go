@@ -213,7 +213,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 	for i, l := range all {
 		leaving(s, hosts, l.vm)
 		vms[i] = wantedLive(s, l.vm, mg.cfg)
-		vms[i].Lacks = unmetBy(l.vm, mg.lacking, mg.in)
+		vms[i].Lacks = withStorage(unmetBy(l.vm, mg.lacking, mg.in), l.vm, mg.lacking, mg.in)
 		if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Errand.Same(l.want.Errand) {
 			vms[i].Failed = map[haven.HostID]int{last.To: 1}
 		}

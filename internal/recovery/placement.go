@@ -98,7 +98,7 @@ func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost
 // memory to spareMemory.
 func (pl *placer) whyNoHost(s *ledger.State, vm *ledger.VM, others []vmrestart.PlanHost) string {
 	vms := []vmrestart.PlanVM{Wanted(s, vm, pl.cfg)}
-	vms[0].Lacks = pl.lacks(s, vm)
+	vms[0].Lacks = withStorage(pl.lacks(s, vm), vm, pl.lacking, pl.in)
 	p := vmrestart.Plan(vms, pl.withDisks(s, vms, others), pl.cfg.Limits)[0]
 	if p.Host != "" || p.Hold == haven.HoldCapacity {
 		return ""

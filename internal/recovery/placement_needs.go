@@ -50,10 +50,10 @@ func mayListNeeds(vm *ledger.VM, info haven.VMInfo) bool {
 	return vm.NeedsEpoch == 0 || info.State.Present()
 }
 
-// hostsLacking lists the hosts that do not meet some need. Usually there are few.
+// hostsLacking lists the hosts that do not meet some need, or have a storage fault. Usually there are few.
 func hostsLacking(in Input) (hosts []haven.HostID) {
 	for id, view := range in.Hosts {
-		if len(view.Unmet) > 0 {
+		if len(view.Unmet)+len(view.StorageFaults) > 0 {
 			hosts = append(hosts, id)
 		}
 	}

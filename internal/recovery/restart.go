@@ -172,6 +172,7 @@ func (rs *restarter) wanted(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
 		want.Failed = rs.failures(vm)
 	}
 	rs.placement.tryAnyway(vm, &want)
+	rs.placement.avoidFaultyStorage(vm, &want)
 	return want
 }
 

@@ -47,6 +47,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		v.Boot, v.Beat, v.Departed = j.Boots[h.Host], j.VMLists[h.Host], j.Departed[h.Host]
 		v.Stored, v.Outdated = j.Stored[h.Host], in.Now.Sub(j.At) > detect.MaxResultAge
 		v.Unmet, v.Managed = m.survey.Unmet(h.Host), rn.d.Config.Current().PlatformName(h.Host) != ""
+		v.StorageFaults = m.survey.StorageFaults(h.Host)
 		v.Overdue = slices.Contains(j.Overdue, h.Host)
 		if j.Leadership == m.Leadership {
 			rn.addWatchdog(&v, h.Host, in.Now, j.Watchdogs[h.Host])

@@ -30,6 +30,9 @@ const (
 
 // Run runs survey rounds while this agent is the master, until ctx ends.
 func (sv *Surveyor) Run(ctx context.Context) {
+	var storage sync.WaitGroup
+	defer storage.Wait()
+	storage.Go(func() { sv.watchStorage(ctx) })
 	timer := time.NewTimer(surveyInterval)
 	defer timer.Stop()
 	for {
@@ -47,7 +50,8 @@ func (sv *Surveyor) Run(ctx context.Context) {
 	}
 }
 
-// Round sends the checks that are due, and then assesses all VMs.
+// Round sends the checks that are due, and then assesses all VMs. For the VMs of urgent hosts it
+// repeats all checks, and tests their storage.
 func (sv *Surveyor) Round(ctx context.Context, m *Term, urgent []haven.HostID) {
 	in := m.LastInput()
 	if in == nil {
@@ -58,6 +62,9 @@ func (sv *Surveyor) Round(ctx context.Context, m *Term, urgent []haven.HostID) {
 		due = m.survey.Due(time.Now(), s, func(id haven.HostID) bool { return in.Hosts[id].Connected }, urgent)
 	})
 	var asking sync.WaitGroup
+	if len(urgent) > 0 {
+		asking.Go(func() { sv.testStorage(ctx, m, urgent) })
+	}
 	slots := make(chan struct{}, surveyAtOnce)
 	for _, q := range due {
 		slots <- struct{}{} // askHost ends with ctx
@@ -67,6 +74,10 @@ func (sv *Surveyor) Round(ctx context.Context, m *Term, urgent []haven.HostID) {
 		})
 	}
 	asking.Wait()
+	sv.assess(m)
+}
+
+func (sv *Surveyor) assess(m *Term) {
 	var all Assessments
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { all = m.survey.Assess(s, m.LastInput().Hosts) })
 	m.assessments.Store(&all)

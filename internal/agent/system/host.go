@@ -21,6 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/agent/vms/revision"
+	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/netx"
@@ -216,6 +217,9 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	}
 	*closers = append(*closers, probe.Close)
 	d.Probe = childProber{probe}
+	storage := storagewatch.NewSystem(r.StoreChild)
+	*closers = append(*closers, storage.Close)
+	d.VMStorage = storagewatch.New(storage)
 	r.openVMParts(d, hyp, disks)
 	d.Revisions = revision.Host{ID: r.Host, Hypervisor: hyp, Images: disks, Needs: d.Needs, WritableDisks: d.WritableDisks, Uptime: d.Boottime, Log: r.Log}
 	d.OpenStore = storeset.ChildOpener(r.StoreChild, cfg.Cluster)

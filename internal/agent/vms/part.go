@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/vms/historysync"
+	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
@@ -48,6 +49,7 @@ type Deps struct {
 	Needs       Needs
 	Revisions   Revisions
 	Starts      Starts
+	Storage     *storagewatch.Watcher
 	State       haven.StateID
 	Stopper     Stopper
 	Taken       TakenStore

@@ -55,13 +55,31 @@ func (ms Mounts) typeOf(st *unix.Statx_t) string {
 // server or a cluster. It follows symbolic links up to the first such file system and
 // never touches that one, so the agent may call it. The path need not exist.
 func (ms Mounts) Remote(path string) bool {
+	_, remote := ms.resolve(path)
+	return remote
+}
+
+// Locate follows the symbolic links of an absolute path as far as Remote does. It returns the
+// resulting path, and the mount point and ID of the mount that holds it.
+func (ms Mounts) Locate(path string) (resolved, point, id string) {
+	resolved, _ = ms.resolve(path)
+	for _, m := range ms { // The last mount hides the others.
+		rest, below := strings.CutPrefix(resolved, m.point)
+		if below && (rest == "" || rest[0] == '/' || m.point == "/") && len(m.point) >= len(point) {
+			point, id = m.point, m.id
+		}
+	}
+	return resolved, point, id
+}
+
+func (ms Mounts) resolve(path string) (resolved string, remote bool) {
 	const maxLinks = 40 // as the kernel
 	at, rest := "/", strings.Split(path, "/")
 	for links := 0; len(rest) > 0 && links < maxLinks; {
 		next := filepath.Join(at, rest[0])
 		rest = rest[1:]
 		if next != "/" && ms.remoteAt(next) {
-			return true
+			return filepath.Join(next, filepath.Join(rest...)), true
 		}
 		target, err := os.Readlink(next)
 		if err != nil {
@@ -73,7 +91,7 @@ func (ms Mounts) Remote(path string) bool {
 		}
 		rest = append(strings.Split(target, "/"), rest...)
 	}
-	return false
+	return filepath.Join(at, filepath.Join(rest...)), false
 }
 
 func (ms Mounts) remoteAt(point string) bool {

@@ -19,9 +19,23 @@ type Assessment struct {
 	Problems []client.FailoverProblem
 	// LocalDisk is a disk that no other host has, if there is one.
 	LocalDisk string
+	// Overdue means that it is unchecked, and that the answers have been awaited for a minute.
+	Overdue bool
+	// OwnStorage has a Problem if its storage does not work on the host that runs it.
+	OwnStorage haven.NeedCheck
+	// Storage lists the other hosts that cannot use its disks.
+	Storage []StorageProblem
 
 	ready []haven.HostID          // hosts that meet every need
 	lacks map[haven.HostID]string // hosts that do not, or could not tell, with the reason
+}
+
+// StorageProblem is why a host cannot use a VM's disks.
+type StorageProblem struct {
+	haven.NeedCheck
+	Host haven.HostID
+	// Missing means that a disk is not there, as opposed to a fault of its storage.
+	Missing bool
 }
 
 // Assess returns an Assessment for each protected VM that is to run.
@@ -40,48 +54,83 @@ func (sv *Survey) Assess(s *ledger.State, hosts map[haven.HostID]recovery.HostVi
 
 func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID, views map[haven.HostID]recovery.HostView) Assessment {
 	var a Assessment
+	if c, _ := sv.storageOf(s, vm.Owner, vm); c.Met == haven.No && vm.Phase == ledger.PhaseOwned && views[vm.Owner].Connected {
+		a.OwnStorage = c
+	}
 	policy, own := s.PolicyOf(vm), ownProblems(vm)
 	if policy.Priority == haven.PriorityOff || len(vm.Obstacles()) == 0 && slices.Equal(policy.AllowedHosts, []haven.HostID{vm.Owner}) {
-		return Assessment{State: client.FailoverOff}
+		a.State = client.FailoverOff
+		return a
 	}
 	for _, c := range own {
 		a.note(vm, "", c, false)
 	}
-	unknown, lackingDisk := 0, map[string]int{}
+	unknown, late, lackingDisk := 0, 0, map[string]int{}
 	for _, host := range targets {
-		met := haven.Yes
-		for _, c := range notOffered(vm.Facts.Needs, views[host].Offers) {
-			a.note(vm, host, c, false)
-			met = haven.No
-		}
-		if s.Level >= ledger.FirmwareLevel && vm.NeedsEpoch == 0 && met == haven.Yes {
-			met = haven.Unknown
-		}
-		for _, need := range needsOf(vm) {
-			c := sv.check(s, host, need)
-			if c.Met == haven.Yes || c.Met == haven.Unknown && (need.Optional() || need.Kind == NeedReadable) {
-				continue
-			}
-			a.note(vm, host, c, need.Optional())
-			if c.Met == haven.No && (need.Kind == haven.NeedDisk || need.Kind == NeedReadable) {
-				if lackingDisk[need.Name]++; lackingDisk[need.Name] == len(targets) {
-					a.LocalDisk = need.Name
-				}
-			}
-			if !need.Optional() && met != haven.No {
-				met = c.Met
+		met, overdue, absent := sv.assessOn(&a, s, vm, host, views[host].Offers)
+		for _, disk := range absent {
+			if lackingDisk[disk]++; lackingDisk[disk] == len(targets) {
+				a.LocalDisk = disk
 			}
 		}
 		switch met {
 		case haven.Yes:
 			a.ready = append(a.ready, host)
 		case haven.Unknown:
-			unknown++
+			if unknown++; overdue {
+				late++
+			}
 		case haven.No:
 		}
 	}
 	a.conclude(len(own) > 0, unknown)
+	a.Overdue = a.State == client.FailoverUnchecked && late == unknown
 	return a
+}
+
+// assessOn notes a VM's problems on one host. It returns whether the host meets all its needs,
+// whether an answer is overdue, and the disks that the host lacks.
+func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host haven.HostID, offers haven.HostOffers) (met haven.Tri, overdue bool, absent []string) {
+	met = haven.Yes
+	fails := func(c haven.NeedCheck, late bool) {
+		a.note(vm, host, c, false)
+		if overdue = overdue || late; met != haven.No {
+			met = c.Met
+		}
+	}
+	for _, c := range notOffered(vm.Facts.Needs, offers) {
+		fails(c, false)
+	}
+	storage, late := sv.storageOf(s, host, vm)
+	if storage.Met != haven.Yes {
+		fails(storage, late)
+	}
+	if storage.Met == haven.No {
+		a.Storage = append(a.Storage, StorageProblem{Host: host, NeedCheck: storage})
+	}
+	if s.Level >= ledger.FirmwareLevel && vm.NeedsEpoch == 0 {
+		fails(haven.NeedCheck{}, sv.overdue(sv.unlisted[vm.ID]))
+	}
+	answers := sv.answersOf(s, host)
+	for _, need := range needsOf(vm) {
+		c, late := sv.check(answers, need)
+		data := need.HoldsData() || need.Kind == NeedReadable
+		switch {
+		case c.Met == haven.Yes:
+		case c.Met == haven.Unknown && (need.Optional() || need.Kind == NeedReadable && !late):
+		case c.Met == haven.Unknown && data && storage.Met == haven.No: // The cause is noted already.
+		case need.Optional():
+			a.note(vm, host, c, true)
+		default:
+			if fails(c, late); c.Met == haven.No && data {
+				a.Storage = append(a.Storage, StorageProblem{Host: host, NeedCheck: c, Missing: true})
+			}
+			if c.Met == haven.No && (need.Kind == haven.NeedDisk || need.Kind == NeedReadable) {
+				absent = append(absent, need.Name)
+			}
+		}
+	}
+	return met, overdue, absent
 }
 
 func (a *Assessment) conclude(tied bool, unknown int) {

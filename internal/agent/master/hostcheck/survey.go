@@ -23,9 +23,12 @@ const NeedReadable haven.NeedKind = "readable"
 const (
 	metFor   = 5 * time.Minute
 	unmetFor = 10 * time.Second // an operator fixes it, and looks again
-	// urgentFor applies to what a VM that is down lacks, and to the VMs that a plan is asked for.
+	// urgentFor applies to what a VM that is down lacks.
 	urgentFor = time.Second
 )
+
+// unknownFor is how long a question may go without a yes or no before that counts against the host.
+const unknownFor = time.Minute
 
 const (
 	// MaxNeeds is the most needs in one question.
@@ -43,6 +46,11 @@ type Survey struct {
 	mu    sync.Mutex
 	hosts map[haven.HostID]*answers
 	round uint64
+	now   time.Time // of the latest round
+	// unlisted is since when each VM has been without a list of needs.
+	unlisted map[haven.VMID]time.Time
+	// faults has the recovery.StorageFaults of each host, for readers that must not wait for mu.
+	faults sync.Map
 	// unmet is replaced as a whole, so that recovery never waits for mu.
 	unmet atomic.Pointer[map[haven.HostID]map[haven.Need]haven.NeedCheck]
 }
@@ -51,11 +59,13 @@ type Survey struct {
 type answers struct {
 	boot    haven.BootID
 	results map[haven.Need]result
+	storage storageAnswer
 }
 
 type result struct {
 	check haven.NeedCheck
-	at    time.Time // zero until the first answer
+	at    time.Time // of the answer; zero if another is due at once
+	open  time.Time // since when it has been due without a yes or no
 	round uint64    // the last one in which a VM had this need
 }
 
@@ -73,13 +83,18 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, reachable func(haven.HostI
 	defer sv.mu.Unlock()
 	sv.round++
 	targets := newTargets(s)
-	sv.follow(s, targets.all)
+	sv.follow(now, s, targets.all)
 	due := map[haven.HostID][]haven.Need{}
 	vms := watched(s)
 	// Urgent VMs come first: a need that two VMs share is looked at once.
 	slices.SortStableFunc(vms, func(a, b *ledger.VM) int { return cmp.Compare(patience(a, urgent), patience(b, urgent)) })
+	unlisted := sv.unlisted
+	sv.unlisted = map[haven.VMID]time.Time{}
 	for _, vm := range vms {
-		needs := needsOf(vm)
+		if vm.NeedsEpoch == 0 {
+			sv.unlisted[vm.ID] = cmp.Or(unlisted[vm.ID], now)
+		}
+		needs, patience := needsOf(vm), patience(vm, urgent)
 		for _, host := range targets.of(vm) {
 			results := sv.hosts[host].results
 			for _, need := range needs {
@@ -88,10 +103,13 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, reachable func(haven.HostI
 					continue
 				}
 				r.round = sv.round
-				results[need] = r
-				if len(due[host]) < maxDue && (r.at.IsZero() || now.Sub(r.at) >= lifetime(r.check, patience(vm, urgent))) {
+				if len(due[host]) < maxDue && (r.at.IsZero() || now.Sub(r.at) >= lifetime(r.check, patience)) {
 					due[host] = append(due[host], need)
+					if len(urgent) == 0 { // An urgent round may end before it has asked every host.
+						r.open = cmp.Or(r.open, now)
+					}
 				}
+				results[need] = r
 			}
 		}
 	}
@@ -126,7 +144,9 @@ func patience(vm *ledger.VM, urgent []haven.HostID) int {
 
 func lifetime(c haven.NeedCheck, patience int) time.Duration {
 	switch {
-	case patience == askedFor, patience == down && c.Met != haven.Yes:
+	case patience == askedFor:
+		return 0
+	case patience == down && c.Met != haven.Yes:
 		return urgentFor
 	case c.Met == haven.Yes:
 		return metFor
@@ -135,11 +155,17 @@ func lifetime(c haven.NeedCheck, patience int) time.Duration {
 }
 
 // follow keeps one record for each host, and starts it afresh when the host has rebooted.
-func (sv *Survey) follow(s *ledger.State, hosts []haven.HostID) {
+func (sv *Survey) follow(now time.Time, s *ledger.State, hosts []haven.HostID) {
+	sv.now = now
 	next := make(map[haven.HostID]*answers, len(hosts))
 	for _, id := range hosts {
 		if next[id] = sv.hosts[id]; next[id] == nil || next[id].boot != s.Hosts[id].Boot {
 			next[id] = &answers{boot: s.Hosts[id].Boot, results: map[haven.Need]result{}}
+		}
+	}
+	for id, a := range sv.hosts {
+		if next[id] != a {
+			sv.faults.Delete(id)
 		}
 	}
 	sv.hosts = next
@@ -160,6 +186,9 @@ func (sv *Survey) Record(now time.Time, q Question, checks []haven.NeedCheck) {
 		}
 		if r.at, r.check = now, (haven.NeedCheck{}); i < len(checks) {
 			r.check = checks[i]
+		}
+		if r.open = cmp.Or(r.open, now); r.check.Met != haven.Unknown {
+			r.open = time.Time{}
 		}
 		a.results[need] = r
 	}
@@ -196,12 +225,33 @@ func (sv *Survey) Unmet(host haven.HostID) map[haven.Need]haven.NeedCheck {
 	return nil
 }
 
-// check returns the latest result. The caller holds mu.
-func (sv *Survey) check(s *ledger.State, host haven.HostID, need haven.Need) haven.NeedCheck {
-	if a := sv.hosts[host]; a != nil && a.boot == s.Hosts[host].Boot {
-		return a.results[need].check
+// answersOf returns what a host said in its current boot, or nil. The caller holds mu.
+func (sv *Survey) answersOf(s *ledger.State, host haven.HostID) *answers {
+	if a, h := sv.hosts[host], s.Hosts[host]; a != nil && h != nil && a.boot == h.Boot {
+		return a
 	}
-	return haven.NeedCheck{}
+	return nil
+}
+
+// check returns the latest result, and whether a yes or no is overdue. An earlier yes is then
+// Unknown. The caller holds mu.
+func (sv *Survey) check(a *answers, need haven.Need) (c haven.NeedCheck, overdue bool) {
+	if a == nil {
+		return c, false
+	}
+	r := a.results[need]
+	if overdue = r.check.Met != haven.No && sv.overdue(r.open); overdue && r.check.Problem == "" {
+		return unanswered(), true
+	}
+	return r.check, overdue
+}
+
+func (sv *Survey) overdue(since time.Time) bool {
+	return !since.IsZero() && sv.now.Sub(since) >= unknownFor
+}
+
+func unanswered() haven.NeedCheck {
+	return haven.NeedCheck{Problem: "the host check got no answer", Remedy: "check the host's agent, network and storage: haven doctor"}
 }
 
 // watched lists the VMs that may need another host.

@@ -1,0 +1,163 @@
+package hostcheck
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// StorageQuestion lists the disks whose storage one host is to test.
+type StorageQuestion struct {
+	Host  haven.HostID
+	Boot  haven.BootID
+	Disks []storagewatch.Disk
+	at    time.Time
+}
+
+// storageAnswer is a host's latest answer about storage.
+type storageAnswer struct {
+	asked  time.Time
+	faults recovery.StorageFaults // immutable
+	// unknownSince is since when the state of some storage has been unknown without a break.
+	unknownSince time.Time
+	// present are the mounts and devices on which it has disks.
+	present map[storagewatch.Storage]bool
+}
+
+// StorageQuestions returns a question for each host that runs a VM or could take one. With urgent
+// hosts, it returns only those that concern their VMs.
+//
+// Disks below shared, which is restart.shared_paths, are tested only where their VM runs: elsewhere
+// they may be unusable until a hook activates them.
+func (sv *Survey) StorageQuestions(now time.Time, s *ledger.State, shared []string, urgent []haven.HostID) (all []StorageQuestion) {
+	targets := newTargets(s)
+	disks, concerned := map[haven.HostID][]storagewatch.Disk{}, map[haven.HostID]bool{}
+	for _, vm := range watched(s) {
+		hosts := append(targets.of(vm), home(vm))
+		if slices.Contains(urgent, vm.Owner) {
+			for _, host := range hosts {
+				concerned[host] = true
+			}
+		}
+		recovery.EachDisk(vm, func(disk string, write bool) {
+			declared := slices.ContainsFunc(shared, func(dir string) bool { return strings.HasPrefix(disk+"/", strings.TrimSuffix(dir, "/")+"/") })
+			for _, host := range hosts {
+				if !declared || host == vm.Owner && vm.Phase == ledger.PhaseOwned {
+					disks[host] = append(disks[host], storagewatch.Disk{Path: disk, Write: write})
+				}
+			}
+		})
+	}
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	sv.follow(now, s, targets.all)
+	for _, host := range targets.all {
+		if len(urgent) == 0 || concerned[host] {
+			all = append(all, StorageQuestion{Host: host, Boot: s.Hosts[host].Boot, Disks: disks[host], at: now})
+		}
+	}
+	return all
+}
+
+// RecordStorage stores a host's answer, or with answered false that it gave none. It reports whether
+// the host's faults have changed.
+func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result, answered bool) (changed bool) {
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	a := sv.hosts[q.Host]
+	if a == nil || a.boot != q.Boot || q.at.Before(a.storage.asked) {
+		return false
+	}
+	last := a.storage
+	next := storageAnswer{asked: q.at, faults: recovery.StorageFaults{}, present: map[storagewatch.Storage]bool{}}
+	if !answered {
+		next.present = last.present
+		for _, disk := range q.Disks {
+			next.faults[disk.Path] = recovery.StorageFault{NeedCheck: unanswered()}
+		}
+	}
+	for _, r := range results {
+		if r.State != storagewatch.Missing {
+			next.present[r.Storage] = true
+		}
+		fault, faulty := faultOf(r)
+		for _, i := range r.Disks {
+			if faulty && i >= 0 && i < len(q.Disks) {
+				next.faults[q.Disks[i].Path] = fault
+			}
+		}
+	}
+	for _, f := range next.faults {
+		if f.Met == haven.Unknown {
+			next.unknownSince = cmp.Or(last.unknownSince, q.at)
+		}
+	}
+	if !maps.Equal(last.present, next.present) || last.present == nil && len(results) > 0 {
+		a.recheckDisks()
+	}
+	if a.storage = next; maps.Equal(last.faults, next.faults) {
+		return false
+	}
+	sv.faults.Store(q.Host, next.faults)
+	return true
+}
+
+// recheckDisks makes the needs for disks due, after something was mounted or unmounted. Only their
+// checks can tell whether a disk is the right one, or would appear with its storage pool.
+func (a *answers) recheckDisks() {
+	for need, r := range a.results {
+		if need.HoldsData() || need.Kind == NeedReadable {
+			r.at = time.Time{}
+			a.results[need] = r
+		}
+	}
+}
+
+// StorageFaults returns the disks whose storage is not known to work on a host. The caller must
+// not modify the map.
+func (sv *Survey) StorageFaults(host haven.HostID) recovery.StorageFaults {
+	stored, _ := sv.faults.Load(host)
+	faults, _ := stored.(recovery.StorageFaults)
+	return faults
+}
+
+func faultOf(r storagewatch.Result) (f recovery.StorageFault, faulty bool) {
+	f.Met, f.Remedy = haven.No, "check the storage and the host's connection to it; the kernel log may name the cause: journalctl -k"
+	state := "does not respond"
+	switch r.State {
+	case storagewatch.OK, storagewatch.Missing:
+		return f, false
+	case storagewatch.Hung:
+	case storagewatch.Failing:
+		state = "returns errors (" + r.Error + ")"
+	case storagewatch.ReadOnly:
+		state, f.ReadOnly = "is read-only", true
+		f.Remedy = "allow writes on the storage server and in the mount options: findmnt " + plain.ShellWord(r.Name)
+		if r.Mount == "" {
+			f.Remedy = "make the device writable; to see which layer is not: lsblk --inverse " + plain.ShellWord(r.Name)
+		}
+	default:
+		state, f.Met = "has not responded yet", haven.Unknown
+	}
+	f.Problem = fmt.Sprintf("the storage at %s %s", r.Name, state)
+	return f, true
+}
+
+// storageOf returns whether a VM's storage works on a host. The caller holds mu.
+func (sv *Survey) storageOf(s *ledger.State, host haven.HostID, vm *ledger.VM) (c haven.NeedCheck, overdue bool) {
+	if a := sv.answersOf(s, host); a != nil {
+		if f, found := a.storage.faults.Of(vm); found {
+			return f.NeedCheck, f.Met == haven.Unknown && sv.overdue(a.storage.unknownSince)
+		}
+	}
+	return haven.NeedCheck{Met: haven.Yes}, false
+}

@@ -1,0 +1,84 @@
+package master
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+const (
+	// storageInterval is the minimum pause between two tests of the VMs' storage. With many VMs it is
+	// storagePerVM for each.
+	storageInterval = 3 * time.Second
+	storagePerVM    = time.Millisecond
+	// storageAtOnce is how many hosts are asked concurrently. Each answers within a second.
+	storageAtOnce = 128
+)
+
+// watchStorage has the hosts test the VMs' storage until ctx ends. It has a loop of its own, because
+// hung storage delays the other checks.
+func (sv *Surveyor) watchStorage(ctx context.Context) {
+	timer := time.NewTimer(storageInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		m := sv.reconciler.CurrentTerm()
+		if m != nil && m.LastInput() != nil && sv.testStorage(ctx, m, nil) {
+			sv.assess(m)
+		}
+		timer.Reset(max(storageInterval, storagePerVM*time.Duration(len(m.Assessed()))))
+	}
+}
+
+// testStorage asks the hosts once, and reports whether any fault has appeared or ended.
+func (sv *Surveyor) testStorage(ctx context.Context, m *Term, urgent []haven.HostID) bool {
+	var questions []hostcheck.StorageQuestion
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		questions = m.survey.StorageQuestions(time.Now(), s, sv.d.Config.Current().Restart.SharedPaths, urgent)
+	})
+	var asking sync.WaitGroup
+	var changed atomic.Bool
+	slots := make(chan struct{}, storageAtOnce)
+	for _, q := range questions {
+		if !m.LastInput().Hosts[q.Host].Connected {
+			continue // It gets no VMs anyway.
+		}
+		slots <- struct{}{} // askStorage ends with ctx
+		asking.Go(func() {
+			answer, err := sv.askStorage(ctx, m, q)
+			// The caller's deadline says nothing about the host.
+			if ctx.Err() == nil && m.survey.RecordStorage(q, answer.Results, err == nil) {
+				changed.Store(true)
+			}
+			<-slots
+		})
+	}
+	asking.Wait()
+	return changed.Load()
+}
+
+func (sv *Surveyor) askStorage(ctx context.Context, m *Term, q hostcheck.StorageQuestion) (peer.StorageAnswer, error) {
+	if len(q.Disks) == 0 {
+		return peer.StorageAnswer{}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, vms.ExamineTimeout)
+	defer cancel()
+	answer, err := sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Disks: q.Disks[:min(len(q.Disks), peer.MaxStorageDisks)], Term: m.Term})
+	if err != nil && !errors.Is(err, haven.ErrNotFound) { // For an older agent, the checks of its disks decide.
+		sv.d.Log.Debug("host did not test its storage", "host", q.Host, "error", err)
+		return peer.StorageAnswer{}, err
+	}
+	return answer, nil
+}

@@ -1,0 +1,242 @@
+// Package storagewatch tests whether this host can use the storage that holds the disks of VMs.
+// It probes each mount or block device once, however many disks it holds and however many callers ask.
+package storagewatch
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const (
+	// answerWithin is how long Check waits for probes. An operator may be waiting for a plan.
+	answerWithin = 800 * time.Millisecond
+	// hungAfter is how long a probe may take. Storage that was slow before gets up to twice as long.
+	hungAfter = 4 * time.Second
+	// forgetAfter is how long the latest result of a storage is kept.
+	forgetAfter = 5 * time.Minute
+	// maxProbes limits the concurrent probes of mounts, and separately those of devices. Each may
+	// leave a process blocked in the kernel.
+	maxProbes = 8
+	// maxSamples is how many disks of a storage are tried to find one that exists.
+	maxSamples = 8
+)
+
+// Disk is a file or block device of a VM.
+type Disk struct {
+	Path  string `json:"path"`
+	Write bool   `json:"write,omitempty"` // a VM writes to it
+}
+
+// State is the outcome of a probe.
+type State string
+
+// The states of a storage.
+const (
+	OK       State = "ok"
+	Pending  State = "pending" // the probe is still running
+	Missing  State = "missing" // the disks do not exist here; a start may yet activate them
+	ReadOnly State = "read-only"
+	Failing  State = "failing"
+	Hung     State = "hung"
+)
+
+// Storage is a mount or a block device.
+type Storage struct {
+	Name string `json:"name"` // the mount point, or the device's path
+	// Mount tells apart mounts with one name. It is empty for a device.
+	Mount string `json:"mount,omitempty"`
+}
+
+// Result is the state of one storage.
+type Result struct {
+	Storage
+	State State  `json:"state"`
+	Error string `json:"error,omitempty"` // if it is Failing
+	// Disks are the indexes of its disks in the question. They are left out if it is OK.
+	Disks []int `json:"disks,omitempty"`
+}
+
+// Location is where a disk is.
+type Location struct {
+	Storage
+	Path string // of the disk, after following symbolic links
+}
+
+// Host is this host's access to storage. Its methods return when their context ends.
+type Host interface {
+	// Locate returns one location for each disk.
+	Locate(ctx context.Context, disks []Disk) ([]Location, error)
+	// Probe tests a disk's storage, and waits for as long as that hangs. Its error matches
+	// fs.ErrNotExist or syscall.EROFS where these are the cause.
+	Probe(ctx context.Context, disk Disk) error
+}
+
+// Watcher runs the probes. It is safe for concurrent use.
+type Watcher struct {
+	host            Host
+	ctx             context.Context // of the probes, which outlast their callers
+	stop            context.CancelFunc
+	running         sync.WaitGroup
+	mounts, devices chan struct{} // one token for each running probe
+
+	mu     sync.Mutex
+	probes map[Storage]*probe // the latest of each storage
+}
+
+// probe is one test of a storage. Watcher.mu guards its fields.
+type probe struct {
+	done         chan struct{}
+	begun, ended time.Time
+	// err and took are those of the previous probe until this one has ended.
+	err  error
+	took time.Duration
+}
+
+// New returns a Watcher. The caller must call Run.
+func New(host Host) *Watcher {
+	w := &Watcher{host: host, probes: map[Storage]*probe{}, mounts: make(chan struct{}, maxProbes), devices: make(chan struct{}, maxProbes)}
+	w.ctx, w.stop = context.WithCancel(context.Background())
+	return w
+}
+
+// Run waits until ctx ends, and then ends the probes.
+func (w *Watcher) Run(ctx context.Context) {
+	<-ctx.Done()
+	w.mu.Lock()
+	w.stop()
+	w.mu.Unlock()
+	w.running.Wait()
+}
+
+// Check probes the storage of the disks, and returns within a second. A probe that takes longer
+// goes on, and later calls report on it instead of starting another.
+func (w *Watcher) Check(ctx context.Context, disks []Disk) ([]Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	defer cancel()
+	places, err := w.host.Locate(ctx, disks)
+	if err != nil {
+		return nil, err
+	}
+	results, samples := group(disks, places)
+	probes, err := w.start(results, samples)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range probes {
+		select {
+		case <-p.done:
+		case <-ctx.Done():
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i, p := range probes {
+		r := &results[i]
+		switch r.State = p.state(time.Now()); r.State {
+		case OK:
+			r.Disks = nil
+		case Failing:
+			r.Error = p.err.Error()
+		default:
+		}
+	}
+	return results, w.ctx.Err() // A probe that was cut short says nothing about its storage.
+}
+
+// group returns a blank result for each storage, and the disks to probe it with, writable ones first.
+func group(disks []Disk, places []Location) (results []Result, samples [][]Disk) {
+	index := map[Storage]int{}
+	for _, write := range []bool{true, false} {
+		for i, place := range places {
+			if disks[i].Write != write {
+				continue
+			}
+			n, known := index[place.Storage]
+			if !known {
+				n, index[place.Storage] = len(results), len(results)
+				results, samples = append(results, Result{Storage: place.Storage}), append(samples, nil)
+			}
+			results[n].Disks = append(results[n].Disks, i)
+			if len(samples[n]) < maxSamples {
+				samples[n] = append(samples[n], Disk{Path: place.Path, Write: write})
+			}
+		}
+	}
+	return results, samples
+}
+
+// start returns a running probe for each storage.
+func (w *Watcher) start(results []Result, samples [][]Disk) (probes []*probe, _ error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.ctx.Err(); err != nil {
+		return nil, err
+	}
+	for storage, p := range w.probes {
+		if !p.ended.IsZero() && time.Since(p.ended) > forgetAfter {
+			delete(w.probes, storage)
+		}
+	}
+	for i, r := range results {
+		if last := w.probes[r.Storage]; last == nil || !last.ended.IsZero() {
+			p := &probe{done: make(chan struct{})}
+			if last != nil {
+				p.err, p.took = last.err, last.took
+			}
+			w.probes[r.Storage] = p
+			w.running.Go(func() { w.run(p, r.Storage, samples[i]) })
+		}
+		probes = append(probes, w.probes[r.Storage])
+	}
+	return probes, nil
+}
+
+func (w *Watcher) run(p *probe, storage Storage, samples []Disk) {
+	defer close(p.done)
+	slots := w.mounts
+	if storage.Mount == "" {
+		slots = w.devices
+	}
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	case <-w.ctx.Done():
+		return
+	}
+	w.mu.Lock()
+	p.begun = time.Now()
+	w.mu.Unlock()
+	var err error
+	for _, disk := range samples {
+		if err = w.host.Probe(w.ctx, disk); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p.err, p.ended, p.took = err, time.Now(), time.Since(p.begun)
+}
+
+// state evaluates a probe. Storage that never answers within one call has its previous result.
+func (p *probe) state(now time.Time) State {
+	running := p.ended.IsZero()
+	switch {
+	case p.begun.IsZero():
+		return Pending
+	case running && (p.took >= 2*hungAfter || now.Sub(p.begun) >= hungAfter+min(p.took, hungAfter)):
+		return Hung
+	case running && p.err == nil && p.took < answerWithin/2:
+		return Pending
+	case p.err == nil:
+		return OK
+	case errors.Is(p.err, fs.ErrNotExist):
+		return Missing
+	case errors.Is(p.err, syscall.EROFS):
+		return ReadOnly
+	}
+	return Failing
+}

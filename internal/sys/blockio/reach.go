@@ -1,0 +1,78 @@
+package blockio
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+)
+
+// Reach tests the storage of a VM's disk past this host's caches, and with write also whether it
+// accepts changes. It takes no lock, creates no file and never opens the disk for writing.
+//
+// The error matches fs.ErrNotExist if there is no such disk, and syscall.EROFS if the storage is
+// read-only. A denied permission is no error: under root_squash QEMU has rights that root lacks.
+// Reach blocks while the storage hangs, so the agent calls it in a child process.
+func Reach(disk string, write bool) error {
+	var st unix.Statx_t
+	err := unix.Statx(unix.AT_FDCWD, disk, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &st)
+	if err != nil && !errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("stat %s: %w", disk, err)
+	}
+	switch st.Mode & unix.S_IFMT {
+	case unix.S_IFCHR:
+		return nil
+	case unix.S_IFBLK:
+		if write && readOnly(disk) {
+			return fmt.Errorf("%s: %w", disk, unix.EROFS)
+		}
+		return readFirstBlock(disk)
+	}
+	dir := filepath.Dir(disk)
+	kind, _, err := FileSystem(dir) // Network file systems ask their server.
+	for errors.Is(err, fs.ErrPermission) && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+		kind, _, err = FileSystem(dir)
+	}
+	// On these, opening the disk would recall the delegation, lease or capabilities of the VM's host.
+	recalls := slices.Contains([]string{"nfs", "cifs", "smb2", "ceph"}, kind)
+	if err == nil && !recalls && st.Mode&unix.S_IFMT == unix.S_IFREG {
+		err = readFirstBlock(disk)
+	}
+	if err == nil && write {
+		err = touch(dir)
+	}
+	return err
+}
+
+func readFirstBlock(disk string) error {
+	f, err := Open(disk, Read)
+	if err == nil {
+		_, err = f.ReadAt(Buffer(Align), 0)
+		_ = f.Close() // Nothing was written.
+	}
+	// EBADE is a SCSI reservation, which a guest may hold.
+	return unless(err, fs.ErrPermission, unix.EBADE)
+}
+
+// touch sets a directory's access time, the smallest change that a file server must accept or
+// refuse. A Linux NFS server reports a read-only export before it checks permissions.
+func touch(dir string) error {
+	err := unix.UtimesNanoAt(unix.AT_FDCWD, dir, []unix.Timespec{{Nsec: unix.UTIME_NOW}, {Nsec: unix.UTIME_OMIT}}, 0)
+	// A VM starts on full storage, and can overwrite what it has.
+	if unless(err, fs.ErrPermission, errors.ErrUnsupported, unix.EINVAL, unix.ENOSPC, unix.EDQUOT) != nil {
+		return fmt.Errorf("touch %s: %w", dir, err)
+	}
+	return nil
+}
+
+// unless returns err, or nil if it matches one of the harmless errors.
+func unless(err error, harmless ...error) error {
+	if slices.ContainsFunc(harmless, func(e error) bool { return errors.Is(err, e) }) {
+		return nil
+	}
+	return err
+}
