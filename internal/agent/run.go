@@ -64,6 +64,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("takeovers", infallible(a.platform.RunTakeovers))
 	part("readiness", infallible(a.planner.RunReadiness))
 	part("VM requirements", infallible(a.master.Surveyor.Run))
+	part("helper checks", infallible(a.planner.RunHelperChecks))
 	part("reports", infallible(a.report.Run))
 	part("master keep-alive", infallible(a.report.RunKeepAlive))
 	part("definitions", infallible(a.vms.Definitions.Run))

@@ -106,6 +106,14 @@ const (
 	CauseNoStore            Cause = "no-store"
 )
 
+// Causes that concern a host's storage or helper.
+const (
+	CauseVMStorage       Cause = "vm-storage-fails"
+	CauseStorageUnusable Cause = "storage-unusable"
+	CauseStoreUnusable   Cause = "store-unusable"
+	CauseHelperDown      Cause = "helper-down"
+)
+
 // Causes that concern a cloud manager.
 const (
 	CausePlatformLogin      Cause = "platform-login"

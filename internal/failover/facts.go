@@ -66,6 +66,8 @@ type Host struct {
 	// DataDisk is the state of the disk with its data directory, and DataDiskWhy the detail.
 	DataDisk    DiskState
 	DataDiskWhy string
+	// Health is what is wrong with its storage and helper.
+	Health Health
 	// Impostor is why another machine that runs under its name is refused.
 	Impostor string
 	// OtherMaster is the master that it follows, if that is not this one.

@@ -45,7 +45,8 @@ func hostFindings(h Host) (all []finding) {
 			all = append(all, finding{cause: client.CauseLockRelease, level: client.LevelWarning, host: h.ID, detail: w.Sentence, fix: strings.TrimSuffix(w.Advice, ".")})
 		}
 	}
-	if h.Unchecked > 0 {
+	all = append(all, overdueFindings(h)...)
+	if h.Unchecked > len(h.Health.Overdue) {
 		// Each newly started VM is in this state for some seconds, which must not fail a check.
 		all = append(all, finding{
 			cause: client.CauseVMsUnchecked, level: client.LevelWarning, host: h.ID, fix: "If this lasts: haven capacity",

@@ -34,7 +34,7 @@ func (f finding) at(level client.ProblemLevel) finding {
 func Assess(f Facts) client.Readiness {
 	var r client.Readiness
 	shared := clusterFindings(f)
-	all := slices.Clone(shared)
+	all := slices.Concat(shared, healthFindings(f))
 	for _, h := range f.Hosts {
 		if h.Witness || !h.InService {
 			continue
@@ -146,6 +146,9 @@ func summarize(problems []client.ReadinessProblem) (client.ReadinessState, strin
 	}
 	if n > 0 {
 		more = fmt.Sprintf(" (and %s)", count(n, "more problem"))
+	}
+	if first.Cause == client.CauseVMStorage {
+		return client.ReadinessNotReady, fmt.Sprintf("VMs cannot use their disks on %s%s.", first.Text(), more)
 	}
 	return client.ReadinessNotReady, fmt.Sprintf("Failover would not work: %s%s.", first.Text(), more)
 }

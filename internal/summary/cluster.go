@@ -84,6 +84,12 @@ func ofReadiness(r *client.Readiness, others []client.Summary) []client.Summary 
 		return nil
 	}
 	p := r.Problems[0]
+	if p.Cause == client.CauseVMStorage {
+		return []client.Summary{{
+			Of: "readiness", Severity: client.SeverityCritical, Title: "VM storage has failed", Happened: "On " + p.Text() + ".",
+			Affected: "Guests may hang or see I/O errors. Haven stops no VM because of this.", Next: plain.Sentence(p.Fix),
+		}}
+	}
 	return []client.Summary{{
 		Of: "readiness", Severity: client.SeverityWarning, Title: "Failover would not work", Happened: r.Summary,
 		Affected: "No VM is down because of this, but VMs may stay down if a host fails.",

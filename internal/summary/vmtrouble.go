@@ -50,10 +50,19 @@ func (f Facts) OfLeftSaved(v client.VM) client.Summary {
 	return a.into(s)
 }
 
-// ofTrouble summarises a VM that was left saved, or that runs after more than one crash.
+func ofStorageProblem(v client.VM) client.Summary {
+	return advise(client.SeverityCritical, "On %s, %s.", v.Owner, v.StorageRemedy).into(client.Summary{
+		Of: "vm", Host: v.Owner, Title: v.Name + " cannot use its disks", Happened: fmt.Sprintf("On %s, %s.", v.Owner, v.StorageProblem),
+		Affected: v.Name + " may hang or see I/O errors. Haven does not stop it because of this.",
+	})
+}
+
+// ofTrouble summarises a VM that cannot use its disks, was left saved, or runs after more than one crash.
 func (f Facts) ofTrouble(v client.VM) (client.Summary, bool) {
 	switch {
 	case f.Stale:
+	case v.StorageProblem != "":
+		return ofStorageProblem(v), true
 	case v.LeftSaved != nil:
 		return f.OfLeftSaved(v), true
 	case runsAfterCrashes(v) && v.Crashes.Count > 1:

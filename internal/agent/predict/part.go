@@ -3,6 +3,7 @@
 package predict
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"github.com/haven-ha/haven"
@@ -40,6 +41,7 @@ type Deps struct {
 	Consensus  *consensus.Node
 	DataDisk   *datadisk.Monitor
 	Detector   *detect.Loop
+	Helper     detect.HelperProbe // optional
 	Heartbeats *heartbeat.Stores
 	Hosts      *members.List
 	Master     *master.Reconciler
@@ -55,6 +57,8 @@ type Deps struct {
 // Planner works out whether the VMs would come back if hosts failed now.
 type Planner struct {
 	d *Deps
+	// helpersDown has the hosts whose helper did not answer its latest probe.
+	helpersDown sync.Map
 
 	CapacityCache CapacityCache
 	placements    atomic.Pointer[placements]

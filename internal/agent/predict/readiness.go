@@ -133,6 +133,7 @@ func (pl *Planner) Readiness() client.Readiness {
 		}
 	}
 	pl.addOtherMasters(f.Hosts)
+	pl.addHealth(m, f.Hosts)
 	return failover.Assess(f)
 }
 

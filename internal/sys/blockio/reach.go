@@ -22,7 +22,10 @@ func Reach(disk string, write bool) error {
 	if err != nil && !errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("stat %s: %w", disk, err)
 	}
+	dir := filepath.Dir(disk)
 	switch st.Mode & unix.S_IFMT {
+	case unix.S_IFDIR:
+		dir = disk
 	case unix.S_IFCHR:
 		return nil
 	case unix.S_IFBLK:
@@ -31,7 +34,6 @@ func Reach(disk string, write bool) error {
 		}
 		return readFirstBlock(disk)
 	}
-	dir := filepath.Dir(disk)
 	kind, _, err := FileSystem(dir) // Network file systems ask their server.
 	for errors.Is(err, fs.ErrPermission) && dir != filepath.Dir(dir) {
 		dir = filepath.Dir(dir)

@@ -28,8 +28,10 @@ func chores() []misfortune {
 	}
 }
 
-func helperFault(c *Cluster, r *rand.Rand) func() {
-	h := c.anyHypervisor(r)
+func helperFault(c *Cluster, r *rand.Rand) func() { return c.KillHelper(c.anyHypervisor(r)) }
+
+// KillHelper ends a host's helper. It returns a function that starts it again, or nil if none ran.
+func (c *Cluster) KillHelper(h *Host) func() {
 	h.mu.Lock()
 	p := h.helper
 	h.helper = nil

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/vms/revision"
+	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/agent/vms/vmstart"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
@@ -62,6 +63,7 @@ func attachRequirements(vms hypervisor, d *agent.Deps) {
 	f := files{vms.l}
 	r := requirements{vms, libvirt.Needs{Files: f}}
 	d.Needs, d.Probe, d.WritableDisks = r, f, r.writableDisks
+	d.VMStorage = storagewatch.New(f)
 	d.Starts = vmstart.Host{Hypervisor: r, Needs: r, Files: f, Prober: f, Log: d.Log}
 	if revisions, ok := d.Revisions.(revision.Host); ok {
 		revisions.Needs, revisions.WritableDisks = r, r.writableDisks

@@ -15,6 +15,8 @@ import (
 
 // Assessment says whether one VM could start on another host, if that had room.
 type Assessment struct {
+	Name     string
+	Owner    haven.HostID
 	State    client.FailoverState
 	Problems []client.FailoverProblem
 	// LocalDisk is a disk that no other host has, if there is one.
@@ -53,7 +55,7 @@ func (sv *Survey) Assess(s *ledger.State, hosts map[haven.HostID]recovery.HostVi
 }
 
 func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID, views map[haven.HostID]recovery.HostView) Assessment {
-	var a Assessment
+	a := Assessment{Name: vm.Name, Owner: vm.Owner}
 	if c, _ := sv.storageOf(s, vm.Owner, vm); c.Met == haven.No && vm.Phase == ledger.PhaseOwned && views[vm.Owner].Connected {
 		a.OwnStorage = c
 	}
@@ -105,9 +107,7 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 	if storage.Met != haven.Yes {
 		fails(storage, late)
 	}
-	if storage.Met == haven.No {
-		a.Storage = append(a.Storage, StorageProblem{Host: host, NeedCheck: storage})
-	}
+	unusable := StorageProblem{Host: host, NeedCheck: storage}
 	if s.Level >= ledger.FirmwareLevel && vm.NeedsEpoch == 0 {
 		fails(haven.NeedCheck{}, sv.overdue(sv.unlisted[vm.ID]))
 	}
@@ -123,12 +123,15 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 			a.note(vm, host, c, true)
 		default:
 			if fails(c, late); c.Met == haven.No && data {
-				a.Storage = append(a.Storage, StorageProblem{Host: host, NeedCheck: c, Missing: true})
+				unusable.NeedCheck, unusable.Missing = c, true
 			}
 			if c.Met == haven.No && (need.Kind == haven.NeedDisk || need.Kind == NeedReadable) {
 				absent = append(absent, need.Name)
 			}
 		}
+	}
+	if unusable.Met == haven.No {
+		a.Storage = append(a.Storage, unusable)
 	}
 	return met, overdue, absent
 }

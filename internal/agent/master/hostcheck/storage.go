@@ -11,7 +11,6 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -131,7 +130,7 @@ func (sv *Survey) StorageFaults(host haven.HostID) recovery.StorageFaults {
 }
 
 func faultOf(r storagewatch.Result) (f recovery.StorageFault, faulty bool) {
-	f.Met, f.Remedy = haven.No, "check the storage and the host's connection to it; the kernel log may name the cause: journalctl -k"
+	f.Met, f.Remedy = haven.No, "check the storage and the host's connection to it; 'journalctl -k' may show the cause"
 	state := "does not respond"
 	switch r.State {
 	case storagewatch.OK, storagewatch.Missing:
@@ -141,9 +140,9 @@ func faultOf(r storagewatch.Result) (f recovery.StorageFault, faulty bool) {
 		state = "returns errors (" + r.Error + ")"
 	case storagewatch.ReadOnly:
 		state, f.ReadOnly = "is read-only", true
-		f.Remedy = "allow writes on the storage server and in the mount options: findmnt " + plain.ShellWord(r.Name)
+		f.Remedy = "allow writes on the storage server and in the mount options, which 'findmnt' shows"
 		if r.Mount == "" {
-			f.Remedy = "make the device writable; to see which layer is not: lsblk --inverse " + plain.ShellWord(r.Name)
+			f.Remedy = "make the device writable; 'lsblk' shows which layer is not"
 		}
 	default:
 		state, f.Met = "has not responded yet", haven.Unknown

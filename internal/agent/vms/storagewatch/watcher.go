@@ -227,7 +227,7 @@ func (p *probe) state(now time.Time) State {
 	switch {
 	case p.begun.IsZero():
 		return Pending
-	case running && (p.took >= 2*hungAfter || now.Sub(p.begun) >= hungAfter+min(p.took, hungAfter)):
+	case p.took >= 2*hungAfter, running && now.Sub(p.begun) >= hungAfter+min(p.took, hungAfter):
 		return Hung
 	case running && p.err == nil && p.took < answerWithin/2:
 		return Pending

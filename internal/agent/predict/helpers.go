@@ -1,0 +1,72 @@
+package predict
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// Limits of the master's probes of helpers.
+const (
+	helperInterval  = 5 * time.Second
+	helperTimeout   = 3 * time.Second
+	helpersPerRound = 32
+)
+
+// RunHelperChecks finds stopped helpers while this agent is the master, until ctx ends. It probes
+// only those whose heartbeats it does not see, so usually none.
+func (pl *Planner) RunHelperChecks(ctx context.Context) {
+	tick := time.NewTicker(helperInterval)
+	defer tick.Stop()
+	for first := 0; ; first += helpersPerRound {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		hosts := pl.silentHelpers()
+		var probes sync.WaitGroup
+		for i := range min(len(hosts), helpersPerRound) {
+			probes.Go(func() { pl.probeHelper(ctx, hosts[(first+i)%len(hosts)]) })
+		}
+		probes.Wait()
+	}
+}
+
+// silentHelpers lists the hosts that report while their helper's heartbeats are not seen. It forgets
+// the results of the others.
+func (pl *Planner) silentHelpers() (hosts []haven.HostID) {
+	m := pl.d.Master.CurrentTerm()
+	if m == nil || m.LastInput() == nil || pl.d.Helper == nil {
+		pl.helpersDown.Clear()
+		return nil
+	}
+	alive := map[haven.HostID]bool{}
+	for _, snap := range pl.d.Heartbeats.Snapshots() {
+		for i := range snap.Hosts {
+			if h := &snap.Hosts[i]; h.Helper.Moving == haven.Yes {
+				alive[h.Host] = true
+			}
+		}
+	}
+	for _, id := range pl.d.Hosts.Hypervisors() {
+		if m.LastInput().Hosts[id].Connected && !alive[id] {
+			hosts = append(hosts, id)
+		} else {
+			pl.helpersDown.Delete(id)
+		}
+	}
+	return hosts
+}
+
+func (pl *Planner) probeHelper(ctx context.Context, host haven.HostID) {
+	ctx, cancel := context.WithTimeout(ctx, helperTimeout)
+	defer cancel()
+	if answers, _ := pl.d.Helper(ctx, host); answers == haven.No {
+		pl.helpersDown.Store(host, true)
+	} else {
+		pl.helpersDown.Delete(host)
+	}
+}

@@ -1,0 +1,213 @@
+package sim_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+)
+
+// withSecondDatastore has vm4 on the first host, alone on a datastore without a heartbeat store.
+func withSecondDatastore(script func(*sim.Cluster)) sim.Scenario {
+	return sim.Scenario{Seed: 1, VMs: 4, Datastores: []sim.Datastore{{Store: 1}, {}}, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
+		untilHealthy(c)
+		untilListed(c, time.Minute, client.CauseVMsUnchecked, "")
+		script(c)
+	}}
+}
+
+// storageShowsWithin is how long a change of storage may take to reach the status.
+const storageShowsWithin = 12 * time.Second
+
+// untilListed waits until the status has a cause at a level, or with an empty level not at all.
+func untilListed(c *sim.Cluster, limit time.Duration, cause client.Cause, level client.ProblemLevel) (st client.Status, found client.ReadinessProblem) {
+	c.Until("the cause "+string(cause)+" at the level '"+string(level)+"'", limit, func() bool {
+		var err error
+		if st, err = c.Status(c.At(1)); err != nil || st.Stale {
+			return false
+		}
+		found = client.ReadinessProblem{}
+		if i := slices.IndexFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool { return p.Cause == cause }); i >= 0 {
+			found = st.Readiness.Problems[i]
+		}
+		return found.Level == level
+	})
+	return st, found
+}
+
+// plannedTarget returns where the plan for the first host's failure puts vm4.
+func plannedTarget(c *sim.Cluster) haven.HostID {
+	var plan struct{ VMs []client.PlannedVM }
+	err := c.Ask(c.Master(), "/v1/plan?fail="+string(c.At(1).ID), &plan)
+	for _, vm := range plan.VMs {
+		if vm.VM == sim.VMID(4) {
+			return vm.To
+		}
+	}
+	c.Broken("the plan lacks vm4: %+v, %v", plan, err)
+	return ""
+}
+
+func TestStorageFaultOnAllOtherHosts(t *testing.T) {
+	run(t, withSecondDatastore(func(c *sim.Cluster) {
+		set := func(f sim.StoreFault) { c.BreakDatastore(c.At(2), 2, f); c.BreakDatastore(c.At(3), 2, f) }
+		for _, fault := range []sim.StoreFault{sim.StoreHangs, sim.StoreFails, sim.StoreReadOnly, sim.StoreUnmounted} {
+			for _, planned := range []bool{false, true} {
+				if set(fault); planned && plannedTarget(c) != "" {
+					c.Broken("the plan names a target whose datastore %s", fault)
+				}
+				if st, p := untilListed(c, storageShowsWithin, client.CauseNoSuitableHost, client.LevelBlocking); st.Healthy || !strings.HasSuffix(p.Detail, "start vm4") {
+					c.Broken("a datastore that %s: healthy is %v with %+v", fault, st.Healthy, p)
+				}
+				set("")
+				c.Sleep(storageShowsWithin)
+				if st, _ := c.Status(c.At(1)); !st.Healthy || plannedTarget(c) == "" {
+					c.Broken("after the repair of a datastore that %s: %s", fault, st.Sentence)
+				}
+			}
+		}
+	}))
+}
+
+func TestVMThatCannotWriteIsNotHealthy(t *testing.T) {
+	run(t, withSecondDatastore(func(c *sim.Cluster) {
+		for _, fault := range []sim.StoreFault{sim.StoreFails, sim.StoreReadOnly, sim.StoreHangs} {
+			c.BreakDatastore(c.At(1), 2, fault)
+			st, _ := untilListed(c, storageShowsWithin, client.CauseVMStorage, client.LevelBlocking)
+			if st.Healthy || !strings.Contains(st.Sentence, "/data2") || forecastOf(*st.Readiness, c.At(1)).Hang.Recovers != haven.Yes {
+				c.Broken("a datastore that %s: %s %+v", fault, st.Sentence, st.Readiness)
+			}
+			for name, affected := range map[string]bool{"vm1": false, "vm4": true} {
+				var vm client.VMDetail
+				if err := c.Ask(c.Master(), "/v1/vms/"+name, &vm); err != nil || (vm.StorageProblem != "") != affected || (vm.Summary.Severity == client.SeverityCritical) != affected {
+					c.Broken("%s: %+v, %v", name, vm, err)
+				}
+			}
+			c.Calm(30 * time.Second) // Nothing is fenced or stopped for it.
+			c.BreakDatastore(c.At(1), 2, "")
+			untilListed(c, storageShowsWithin, client.CauseVMStorage, "")
+		}
+	}))
+}
+
+// A restart goes where the plan said, without first trying the emptier host whose storage is broken.
+func TestRestartUsesTheStorageTest(t *testing.T) {
+	for _, fault := range []sim.StoreFault{sim.StoreHangs, sim.StoreReadOnly} {
+		t.Run(string(fault), func(t *testing.T) {
+			run(t, withSecondDatastore(func(c *sim.Cluster) {
+				if c.Master() == c.At(1) {
+					restartAgent(c, c.At(1))
+					untilHealthy(c)
+				}
+				epoch := func() (e haven.Epoch) {
+					c.Ledger(func(s *ledger.State) { e = s.VMs[sim.VMID(4)].Epoch })
+					return e
+				}
+				c.At(3).Machine.Memory(4096)
+				c.BreakDatastore(c.At(2), 2, fault)
+				st, _ := untilListed(c, storageShowsWithin, client.CauseStorageUnusable, client.LevelWarning)
+				before, planned := epoch(), plannedTarget(c)
+				c.At(1).PowerOff(false)
+				c.Recovered(time.Minute, 1, 4)
+				if at := c.World.RunsOn(sim.VMID(4)); !st.Healthy || !slices.Equal(at, []haven.HostID{planned}) || epoch() != before+1 {
+					c.Broken("%s vm4 was planned for %q, and runs on %v after %d orders", st.Sentence, planned, at, epoch()-before)
+				}
+			}))
+		})
+	}
+}
+
+// undecided answers Unknown about every need while on is set.
+type undecided struct {
+	vms.Needs
+	on *atomic.Bool
+}
+
+func (u undecided) Check(ctx context.Context, needs []haven.Need, home bool) []haven.NeedCheck {
+	if u.on.Load() {
+		return make([]haven.NeedCheck, len(needs))
+	}
+	return u.Needs.Check(ctx, needs, home)
+}
+
+func TestUncheckedVMsFailTheCheckAfterAMinute(t *testing.T) {
+	var on atomic.Bool
+	s := withSecondDatastore(func(c *sim.Cluster) {
+		on.Store(true)
+		plannedTarget(c) // It asks again.
+		c.Sleep(50 * time.Second)
+		early, _ := untilListed(c, time.Second, client.CauseVMsUnchecked, client.LevelWarning)
+		late, _ := untilListed(c, 15*time.Second, client.CauseVMsUnchecked, client.LevelBlocking)
+		if !early.Healthy || late.Healthy {
+			c.Broken("at first: %s Later: %s", early.Sentence, late.Sentence)
+		}
+		on.Store(false)
+		untilListed(c, 15*time.Second, client.CauseVMsUnchecked, "")
+	})
+	s.Wrap = func(_ *sim.Host, d *agent.Deps) { d.Needs = undecided{d.Needs, &on} }
+	run(t, s)
+}
+
+// Older agents answer the storage test with "not found".
+func TestAgentsWithoutStorageTest(t *testing.T) {
+	s := withSecondDatastore(func(c *sim.Cluster) {
+		c.Sleep(70 * time.Second)
+		if st, _ := c.Status(c.At(1)); !st.Healthy || plannedTarget(c) == "" {
+			c.Broken("%s", st.Sentence)
+		}
+	})
+	s.Wrap = func(_ *sim.Host, d *agent.Deps) { d.VMStorage = nil }
+	run(t, s)
+}
+
+func TestStatusWarns(t *testing.T) {
+	stopHelper := func(c *sim.Cluster) func() { return c.KillHelper(c.At(2)) }
+	tests := []struct {
+		name    string
+		noBeats bool
+		cause   client.Cause
+		hosts   int
+		fault   func(*sim.Cluster) (repair func())
+	}{
+		{"stopped helper", false, client.CauseHelperDown, 1, stopHelper},
+		{"stopped helper without a store", true, client.CauseHelperDown, 1, stopHelper},
+		{"store that was never written", false, client.CauseStoreUnusable, 3, func(c *sim.Cluster) func() {
+			for _, h := range c.Hosts() {
+				c.FirstStore(h, sim.StoreReadOnly)
+				restartAgent(c, h)
+			}
+			return func() { c.AllStores("") }
+		}},
+		{"boot without a datastore", false, client.CauseStorageUnusable, 1, func(c *sim.Cluster) func() {
+			c.At(2).PowerOff(false)
+			c.BreakDatastore(c.At(2), 2, sim.StoreUnmounted)
+			c.At(2).PowerOn()
+			c.Sleep(30 * time.Second)
+			return func() { c.BreakDatastore(c.At(2), 2, "") }
+		}},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			s := withSecondDatastore(func(c *sim.Cluster) {
+				untilListed(c, time.Second, tt.cause, "")
+				repair := tt.fault(c)
+				if _, p := untilListed(c, 20*time.Second, tt.cause, client.LevelWarning); len(p.Hosts) != tt.hosts || !slices.Contains(p.Hosts, c.At(2).ID) {
+					c.Broken("%+v", p)
+				}
+				repair()
+				untilListed(c, 20*time.Second, tt.cause, "")
+			})
+			s.Stores, s.NoBeats, s.Datastores = 2, tt.noBeats, []sim.Datastore{{}, {}}
+			run(t, s)
+		})
+	}
+}
