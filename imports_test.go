@@ -20,7 +20,9 @@ import (
 // lists grows: the point of them is that a reader may rely on what a package
 // cannot do.
 var ranks = map[string]int{
-	"": 0, // the shared nouns
+	"": -1, // the shared nouns
+
+	"internal/holds": 0,
 
 	"internal/sys/fileform": 0, // encodings of text and PEM files, for config and pki
 

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/holds"
 )
 
 // Event renders the text of an event of the ledger, or of a notice, so that it names its host or VM.
@@ -70,7 +71,7 @@ func (r renderer) hostEvent(kind, subject, text string) string {
 
 // afterName renders what follows the name of a VM in an event.
 func (r renderer) afterName(kind, rest string) string {
-	if reason := strings.TrimPrefix(rest, ": "); kind == "vm-held" && holdOf(reason).title != "" {
+	if reason := strings.TrimPrefix(rest, ": "); kind == "vm-held" && holds.Of(reason).Title != "" {
 		return ": " + HoldTitle(reason)
 	}
 	const name = "\x00" // stands in for the name, and matches no rule

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/haven-ha/haven/internal/holds"
 )
 
 // A rule replaces one phrase of stored text, wherever a word begins.
@@ -146,10 +148,10 @@ func accepts(verb byte, arg string) bool {
 		_, err := time.ParseDuration(arg)
 		return err == nil
 	case 'h':
-		return holdOf(arg).title != ""
+		return holds.Of(arg).Title != ""
 	case 'H':
 		reason, _, found := strings.Cut(arg[:min(len(arg), 32)], ": ")
-		return found && holdOf(reason).title != ""
+		return found && holds.Of(reason).Title != ""
 	}
 	return true
 }

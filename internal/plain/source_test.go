@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/test/wording"
 )
 
@@ -128,14 +129,14 @@ func TestEveryHoldHasWords(t *testing.T) {
 		if spec, ok := n.(*ast.ValueSpec); ok && strings.HasPrefix(spec.Names[0].Name, "Hold") {
 			found++
 			reason, _ := strconv.Unquote(spec.Values[0].(*ast.BasicLit).Value)
-			h := holdOf(reason)
-			if word := wording.Private(h.title + " " + h.advice); h.title == "" || h.advice == "" || word != "" {
+			h := holds.Of(reason)
+			if word := wording.Private(h.Title + " " + h.Advice); h.Title == "" || h.Advice == "" || word != "" {
 				t.Errorf("hold %s: %+v has no title, no advice or the term %q", reason, h, word)
 			}
 		}
 		return true
 	})
-	if found != len(holds) {
-		t.Errorf("%d reasons are declared, and %d have words", found, len(holds))
+	if found != len(holds.Reasons()) {
+		t.Errorf("%d reasons are declared, and %d have words", found, len(holds.Reasons()))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -142,7 +143,7 @@ func (al *alerter) alarmHolds() {
 			h := memo.held
 			al.notice(Notice{
 				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h), About: begun(key.reason, memo.since),
-				Text: fmt.Sprintf("held for %s, %s: %s; released by %s", al.now.Sub(memo.since).Round(time.Second), key.reason, h.Hold.Detail, Releases(key.reason)),
+				Text: fmt.Sprintf("held for %s, %s: %s; released by %s", al.now.Sub(memo.since).Round(time.Second), key.reason, h.Hold.Detail, holds.Of(key.reason).Ends),
 			})
 		}
 	}
@@ -170,7 +171,7 @@ func (al *alerter) alarmVMs(reason string, memos []*holdRecord) {
 	al.notice(Notice{
 		Kind: "hold-lasts", Alarm: true, About: "vms/" + reason,
 		Text: fmt.Sprintf("held VMs: %d, %s, the longest for %s: %s%s; released by %s",
-			len(memos), reason, al.now.Sub(longest).Round(time.Second), strings.Join(names, ", "), more, Releases(reason)),
+			len(memos), reason, al.now.Sub(longest).Round(time.Second), strings.Join(names, ", "), more, holds.Of(reason).Ends),
 	})
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-var updateNumbers = flag.Bool("update", false, "rewrite the tables of docs/reference/timings.md")
+var updateNumbers = flag.Bool("update", false, "rewrite the generated tables of the manual")
 
 // profile is one set of numbers, of the configuration and of the detector.
 type profile struct {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/plain"
@@ -83,7 +84,7 @@ func (ns *Sender) noticeText(n recovery.Notice) (text, vm string) {
 // holdOf returns the reason of the hold that a notice of the class of holds is about, or "".
 func holdOf(n recovery.Notice) string {
 	reason, _, _ := strings.Cut(strings.TrimPrefix(n.About, "vms/"), "/")
-	if recovery.Releases(reason) == "" {
+	if holds.Of(reason).Ends == "" {
 		return ""
 	}
 	return reason

@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/plain"
@@ -116,7 +117,7 @@ func HeldViews(all []recovery.Held, now time.Time) []client.Held {
 			}
 			continue
 		}
-		v := client.Held{Of: h.Of, Host: h.Host, Hold: h.Hold, Age: age, Release: recovery.Releases(h.Hold.Reason)}
+		v := client.Held{Of: h.Of, Host: h.Host, Hold: h.Hold, Age: age, Release: holds.Of(h.Hold.Reason).Ends}
 		switch h.Of {
 		case recovery.HeldVM:
 			vms[h.Hold.Reason] = len(out)
@@ -134,7 +135,7 @@ func (vw *Views) HeldHosts(s *ledger.State, j *detect.Result) (out []client.Held
 	now := time.Now()
 	held := func(host haven.HostID, hold haven.Hold) {
 		out = append(out, client.Held{
-			Of: "host", Host: host, Hold: hold, Age: client.MillisOf(max(0, now.Sub(hold.Since))), Release: recovery.Releases(hold.Reason),
+			Of: "host", Host: host, Hold: hold, Age: client.MillisOf(max(0, now.Sub(hold.Since))), Release: holds.Of(hold.Reason).Ends,
 		})
 	}
 	for _, id := range s.HostIDs() {

@@ -1,0 +1,38 @@
+// Package holds describes each reason for which recovery can wait, in one row. In its texts, {host}
+// and {vm} stand for what is held, and {detail} for the details of the hold.
+package holds
+
+import (
+	"maps"
+	"slices"
+)
+
+// Row describes one hold.
+type Row struct {
+	// Title is the cause, as a short clause.
+	Title string
+	// Vague is set if the hold's details do not name the cause, so that the title goes before them.
+	Vague bool
+	// Ends is what ends the hold, as a noun phrase.
+	Ends string
+	// Advice is what an operator should do, with the command.
+	Advice string
+	Before Before
+	Manual Manual
+}
+
+// Before describes a hold that a failure would lead to. It is empty if Title and Advice will do.
+type Before struct {
+	// Cause is that of the readiness problem.
+	Cause        string
+	Problem, Fix string
+}
+
+// Manual is the hold's row in docs/troubleshooting.md, in Markdown.
+type Manual struct{ AppliesTo, Cause, Remedy string }
+
+// Of returns the row of a reason. It is empty for a reason that this version does not know.
+func Of(reason string) Row { return table[reason] }
+
+// Reasons returns all reasons, sorted.
+func Reasons() []string { return slices.Sorted(maps.Keys(table)) }
