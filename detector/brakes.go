@@ -57,6 +57,9 @@ func bad(h *Host, j *Judgement) bool {
 	return false
 }
 
+// Troubled reports whether the verdict counts against the mass-failure limit.
+func (j *Judgement) Troubled() bool { return bad(&Host{}, j) }
+
 // counted says whether the mass-failure brake looks at the host at all.
 func counted(h *Host) bool {
 	return h.Configured && h.Role != haven.RoleWitness && !h.Maintenance

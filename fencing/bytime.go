@@ -171,7 +171,7 @@ func (b *ByTime) count(in TimeInput, c *TimeCount) {
 		c.State, c.Why = TimeUnknown, "its watchdog cannot be counted: nothing says since when"
 		return
 	}
-	over := b.base.Add(c.Bound + c.Bound/clockShare + timeMargin)
+	over := b.base.Add(WatchdogWait(c.Bound))
 	if left := over.Sub(in.Now); left > 0 {
 		c.Left = left
 	}
@@ -224,3 +224,7 @@ func (s BeatSight) Told(asked, received time.Time, readAge, changedAge time.Dura
 	s.ChangeTook += s.ChangeTook / clockTold
 	return s
 }
+
+// WatchdogWait returns how long after a host's last sign of life a watchdog with this bound must have
+// reset it, with margins for clocks.
+func WatchdogWait(bound time.Duration) time.Duration { return bound + bound/clockShare + timeMargin }

@@ -50,6 +50,7 @@ func (a *Agent) servePeers() {
 	p.Unfence.Serve = a.readmit.ServeUnfence
 	p.Remediate.Serve = a.vms.Health.ServeRemediate
 	p.Probe.Serve = a.detect.Prober.ServeProbe
+	p.Standby.Serve = a.planner.ServeStandby
 	p.Disks.Serve = a.detect.DiskProbe.ServeDisks
 	p.Examine.Serve = a.vms.Orders.ServeExamine
 	p.Needs.Serve = a.vms.Orders.ServeNeeds

@@ -63,6 +63,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("cloud manager", infallible(a.platform.RunSurvey))
 	part("takeovers", infallible(a.platform.RunTakeovers))
 	part("readiness", infallible(a.planner.RunReadiness))
+	part("other voters", infallible(a.planner.RunStandby))
 	part("VM requirements", infallible(a.master.Surveyor.Run))
 	part("helper checks", infallible(a.planner.RunHelperChecks))
 	part("reports", infallible(a.report.Run))

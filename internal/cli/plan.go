@@ -8,8 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/summary"
 )
 
 func (a *app) plan() *cobra.Command {
@@ -19,16 +21,21 @@ func (a *app) plan() *cobra.Command {
 find no host, and how long it would take. Nothing is changed. The times are
 estimates from the detection settings, from earlier starts, and from how long
 the storage keeps a dead host's locks.`,
-		Example: "  haven plan --fail kvm-03\n  haven plan --fail kvm-03,kvm-04 --wide",
+		Example: "  haven plan --fail kvm-03\n  haven plan --fail kvm-03,kvm-04 --cause mains-lost",
 	}
 	to := a.target(cmd)
 	fail := cmd.Flags().StringSlice("fail", nil, "comma-separated `hosts` whose failure to plan for")
+	cause := cmd.Flags().String("cause", "", "`how` they fail: hung (default), power-lost or mains-lost")
 	must(cmd.RegisterFlagCompletionFunc("fail", a.completeHosts(to)))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*fail) == 0 {
 			return usagef("--fail HOST is missing")
 		}
-		return view(a, cmd, to, "/v1/plan?fail="+url.QueryEscape(strings.Join(*fail, ",")), a.showPlan)
+		query := url.Values{"fail": {strings.Join(*fail, ",")}}
+		if *cause != "" {
+			query.Set("cause", *cause)
+		}
+		return view(a, cmd, to, "/v1/plan?"+query.Encode(), a.showPlan)
 	}
 	return cmd
 }
@@ -43,8 +50,15 @@ func (a *app) showPlan(p client.FailurePlan) {
 	if p.Measured > 0 {
 		took = "the median of " + count(p.Measured, "start")
 	}
-	a.field("Confirmed", fmt.Sprintf("off about %s after a power loss, or %s after a hang", roughly(p.OffProved), roughly(p.Fenced)))
-	if len(p.Unproved) > 0 {
+	switch {
+	case p.Problem != nil:
+		a.field("Fix", p.Problem.Fix)
+	case p.Cause == "": // The master is an older version.
+		a.field("Confirmed", fmt.Sprintf("off about %s after a power loss, or %s after a hang", roughly(p.OffProved), roughly(p.Fenced)))
+	case p.Proof != "":
+		a.field("Confirmed", fmt.Sprintf("about %s after the failure (proof: %s)", roughly(p.Proved), p.Proof))
+	}
+	if len(p.Unproved) > 0 && p.Problem == nil {
 		a.field("Warning", hostList(p.Unproved)+": no fence device can confirm a power-off; you would have to run 'haven fence confirm'")
 	}
 	a.field("One start", fmt.Sprintf("about %s (%s)", roughly(p.Start), took))
@@ -57,14 +71,18 @@ func (a *app) showPlan(p client.FailurePlan) {
 	t := newTable(head...)
 	for _, vm := range p.VMs {
 		runs := "-"
-		if vm.Runs != nil {
+		if vm.Runs != nil && vm.Recovers != haven.No {
 			runs = "~" + roughly(*vm.Runs)
 		}
 		cells := []string{vm.Name, orDash(string(vm.Priority)), memory(vm.MemoryMiB), string(vm.From), orDash(string(vm.To)), runs}
 		if a.wide {
 			cells = append(cells, string(vm.VM))
 		}
-		t.row(cells, append([]string{plain.Text(vm.Why, nil)}, vm.Notes...)...)
+		notes := append([]string{plain.Text(vm.Why, nil)}, vm.Notes...)
+		if vm.HeldWhy != "" && p.Problem == nil {
+			notes = append(notes, "Would wait: "+vm.HeldWhy)
+		}
+		t.row(cells, notes...)
 	}
 	a.show(t)
 }
@@ -77,11 +95,26 @@ func planSentence(p client.FailurePlan) string {
 	if p.NoMajority != "" {
 		return fmt.Sprintf("If %s failed now, NO VM would restart: %s. The plan below assumes a quorum.", hosts, p.NoMajority)
 	}
-	say := fmt.Sprintf("If %s failed now, %d of %s would restart", hosts, len(p.VMs)-p.Left, count(len(p.VMs), "VM"))
-	if p.Left < len(p.VMs) {
+	condition := summary.Condition(haven.HostID(hosts), p.Cause)
+	if p.Problem != nil {
+		return fmt.Sprintf("%s, NO VM would restart: %s. The plan below assumes that this is fixed.", condition, p.Problem.Text())
+	}
+	restart, held := 0, 0
+	for _, vm := range p.VMs {
+		if vm.To != "" && vm.Recovers == haven.No {
+			held++
+		} else if vm.To != "" {
+			restart++
+		}
+	}
+	say := fmt.Sprintf("%s, %d of %s would restart", condition, restart, count(len(p.VMs), "VM"))
+	if restart > 0 {
 		say += fmt.Sprintf(", the last about %s after the host is confirmed off%s", roughly(p.All), plusUnknownWait(p.Locks))
 	}
 	say += "."
+	if held > 0 {
+		say += fmt.Sprintf(" %d would wait, for the reasons below.", held)
+	}
 	if p.Locked > 0 {
 		say += fmt.Sprintf(" %d would stay down, because the dead host's locks do not end in time.", p.Locked)
 	}

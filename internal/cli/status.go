@@ -34,7 +34,11 @@ This works on any host, also when there is no master.`,
 			return err
 		}
 		defer s.close()
-		doc, err := s.get("/v1/status")
+		path := "/v1/status"
+		if *check {
+			path += "?fresh=true"
+		}
+		doc, err := s.get(path)
 		if err != nil {
 			return err
 		}

@@ -70,12 +70,25 @@ type PlannedVM struct {
 	Runs *Millis `json:"runs_ms,omitempty"`
 	// LockWait is the part of Runs that it waits for the dead host's locks.
 	LockWait Millis `json:"lock_wait_ms,omitempty"`
+	// Recovers says whether it would run again without an operator.
+	Recovers haven.Tri `json:"recovers"`
+	// HeldBy is the hold that would keep it from being started at all, and HeldWhy the cause.
+	HeldBy  string `json:"held_by,omitempty"`
+	HeldWhy string `json:"held_why,omitempty"`
 }
 
 // FailurePlan is what would happen if hosts failed now. All times are estimates.
 type FailurePlan struct {
 	Hosts []haven.HostID `json:"hosts"`
 	VMs   []PlannedVM    `json:"vms"`
+	// Cause is how the hosts fail: hung, power-lost or mains-lost.
+	Cause string `json:"cause,omitempty"`
+	// Hold is set if a hold would keep every VM down, and Problem then has its cause and fix.
+	Hold    string            `json:"hold,omitempty"`
+	Problem *ReadinessProblem `json:"problem,omitempty"`
+	// Proof is the first proof, if there would be one, and Proved its time from the failure.
+	Proof  haven.ProofKind `json:"proof,omitempty"`
+	Proved Millis          `json:"proved_ms,omitempty"`
 	// Left is how many of them would find no host, and MissingMiB the memory of those
 	// that lack room.
 	Left       int    `json:"left"`
@@ -84,7 +97,7 @@ type FailurePlan struct {
 	// Fenced how long for one that must be powered off first.
 	OffProved Millis `json:"off_proved_ms"`
 	Fenced    Millis `json:"fenced_ms"`
-	// Unproved are the hosts of which no fence device could prove it.
+	// Unproved are the hosts for which no proof would come.
 	Unproved []haven.HostID `json:"unproved,omitempty"`
 	// NoMajority says in words that the voters that are left could have no master, if
 	// that is so. Nothing of the plan would be carried out then.

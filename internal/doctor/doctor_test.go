@@ -21,6 +21,10 @@ func healthy() *Seen {
 		Master: "kvm-01", Voters: []haven.HostID{"kvm-01", "kvm-02", "wit"},
 		Capacity: &client.Capacity{Failures: 1, Survives: haven.Yes, Sentence: "All VMs would find a host if any 1 host failed."},
 	}}
+	s.Cluster.Readiness = &client.Readiness{}
+	for _, id := range []haven.HostID{"kvm-01", "kvm-02", "kvm-03"} {
+		s.Cluster.Readiness.Hosts = append(s.Cluster.Readiness.Hosts, client.HostReadiness{Host: id, PowerLoss: client.FailureOutcome{Recovers: haven.Yes}})
+	}
 	hosts := []Member{{Host: "kvm-01", Zone: "a"}, {Host: "kvm-02", Zone: "b"}, {Host: "kvm-03", Zone: "b"}, {Host: "wit", Role: haven.RoleWitness, Zone: "c"}}
 	for _, h := range hosts {
 		f := Facts{
@@ -101,7 +105,7 @@ func TestEachFactCounts(t *testing.T) {
 		change func(*Seen)
 		want   string // weight, check, hosts and a part of what was found
 	}{
-		{"no proof without the BMC", func(s *Seen) { s.Facts[1].Watchdog = Watchdog{} }, "warn power-loss [kvm-02] would wait for an operator"},
+		{"no proof without the BMC", func(s *Seen) { s.Cluster.Readiness.Hosts[1].PowerLoss.Recovers = haven.No }, "warn power-loss [kvm-02] would wait for an operator"},
 		{"host silent", func(s *Seen) {
 			s.Facts = slices.Delete(s.Facts, 1, 2)
 			s.Silent = []Silent{{"kvm-02", "it did not answer in time"}}
@@ -234,7 +238,7 @@ func TestAlone(t *testing.T) {
 			bad = append(bad, string(f.Weight)+" "+f.Check)
 		}
 	}
-	if want := []string{"fail agent", "warn ports"}; !slices.Equal(bad, want) {
+	if want := []string{"fail agent", "warn ports", "warn power-loss"}; !slices.Equal(bad, want) {
 		t.Errorf("got %q, want %q", bad, want)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
 )
 
 // StorageKind says how a host could be cut off from a place that its VMs write to.
@@ -26,7 +27,7 @@ const maxWritePlaces = 32
 type WritePlace struct {
 	Kind StorageKind `json:"kind"`
 	Name string      `json:"name"`
-	// Covered is set if a fence device of the host cuts it off.
+	// Covered is set if a storage cut is configured for it, so that none needs to be proposed.
 	Covered bool `json:"covered,omitempty"`
 }
 
@@ -185,40 +186,52 @@ func (e *exposure) add(host haven.HostID, name string) {
 	}
 }
 
-// checkPowerLoss names the strongest proof for each kind of storage when a host loses power
-// together with its BMC. A storage cut comes first: it is faster than the watchdog and resets
-// no host.
+// checkPowerLoss repeats the master's prediction for a host that loses power together with its BMC,
+// and names the strongest proof for each kind of storage. A storage cut comes first: it is faster
+// than the watchdog and resets no host.
 func checkPowerLoss(b *book, s *Seen) {
-	for _, kind := range []StorageKind{StorageRBD, StorageNFS, StorageDevice, StorageOther} {
-		var waiting, slow exposure // without and with a watchdog
-		for i := range s.Facts {
-			f := &s.Facts[i]
-			if f.VMs == nil {
-				continue
-			}
-			for _, p := range f.VMs.Writes {
-				switch {
-				case p.Kind != kind || p.Covered:
-				case f.Watchdog.Configured == "":
-					waiting.add(f.Host, p.Name)
-				default:
-					slow.add(f.Host, p.Name)
-				}
-			}
-		}
-		adviseWaiting(b, s, kind, waiting)
-		if len(slow.hosts) > 0 {
-			found := "after a power loss, VMs on " + list(slow.names, 3) + " restart by the watchdog"
-			if kind != StorageOther {
-				found += "; a faster way: " + storageProof(kind, slow.names).advice(s.managed())
-			}
-			b.note(OK, slow.hosts, found, "", "")
+	predicted := map[haven.HostID]client.FailureOutcome{}
+	if r := s.Cluster.Readiness; r != nil {
+		for _, h := range r.Hosts {
+			predicted[h.Host] = h.PowerLoss
 		}
 	}
+	waiting, slow := map[StorageKind]exposure{}, map[StorageKind]exposure{}
 	for i := range s.Facts {
-		f := &s.Facts[i]
-		if f.VMs != nil && len(f.VMs.Writes) > 0 && !slices.ContainsFunc(f.VMs.Writes, func(p WritePlace) bool { return !p.Covered }) {
-			b.ok(f.Host, "after a power loss, its VMs restart once it is cut off from their storage")
+		f, outcome := &s.Facts[i], predicted[s.Facts[i].Host]
+		if f.VMs == nil || len(f.VMs.Writes) == 0 {
+			continue
+		}
+		uncovered := slices.DeleteFunc(slices.Clone(f.VMs.Writes), func(p WritePlace) bool { return p.Covered })
+		expose := func(all map[StorageKind]exposure) {
+			for _, p := range uncovered {
+				e := all[p.Kind]
+				e.add(f.Host, p.Name)
+				all[p.Kind] = e
+			}
+		}
+		switch only := []haven.HostID{f.Host}; {
+		case outcome.Recovers == haven.Unknown:
+			b.note(Warn, only, "it is unknown whether VMs would restart after a power loss", "Only a master that has finished its checks can tell.", "Run: haven status")
+		case outcome.Recovers == haven.Yes && len(uncovered) == 0:
+			b.ok(f.Host, "after a power loss, its VMs restart without an operator")
+		case outcome.Recovers == haven.Yes:
+			expose(slow)
+		case slices.Contains(outcome.Causes, client.CausePowerLoss) && len(uncovered) > 0 && f.Watchdog.Configured == "":
+			expose(waiting)
+		default:
+			b.note(Warn, only, "VMs would wait for an operator if their host lost power together with its BMC", "The master predicts this from the state of the cluster.",
+				"For the cause, run: haven plan --fail "+string(f.Host)+" --cause mains-lost")
+		}
+	}
+	for _, kind := range []StorageKind{StorageRBD, StorageNFS, StorageDevice, StorageOther} {
+		adviseWaiting(b, s, kind, waiting[kind])
+		if e := slow[kind]; len(e.hosts) > 0 {
+			found := "after a power loss, VMs on " + list(e.names, 3) + " restart without an operator"
+			if kind != StorageOther {
+				found += "; a faster way: " + storageProof(kind, e.names).advice(s.managed())
+			}
+			b.note(OK, e.hosts, found, "", "")
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 )
 
@@ -34,13 +35,17 @@ func TestPowerLossAdvice(t *testing.T) {
 		"no watchdog":       {[]WritePlace{nfs}, Watchdog{}, Warn, []string{"First load the driver of a hardware watchdog on kvm-01, kvm-02, kvm-03."}, "First stop"},
 		"only softdog":      {[]WritePlace{nfs}, Watchdog{Present: free.Present, Unusable: "software"}, Warn, []string{"First load"}, "First stop"},
 		"watchdog in use":   {[]WritePlace{nfs}, Watchdog{Present: free.Present, Users: []string{"sbd"}}, Warn, []string{"First stop"}, "First load"},
-		"watchdog is armed": {[]WritePlace{rbd}, Watchdog{Configured: "auto"}, OK, []string{"restart by the watchdog", "faster", "driver: ceph"}, "operator"},
-		"all covered":       {[]WritePlace{covered}, free, OK, []string{"cut off from their storage"}, "Merge"},
+		"watchdog is armed": {[]WritePlace{rbd}, Watchdog{Configured: "auto"}, OK, []string{"restart without", "faster", "driver: ceph"}, "wait"},
+		"switched outlets":  {[]WritePlace{nfs}, free, OK, []string{"restart without"}, "wait"},
+		"all covered":       {[]WritePlace{covered}, free, OK, []string{"restart without"}, "Merge"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := healthy()
+			outcome := client.FailureOutcome{Recovers: haven.TriOf(c.weight == OK), Causes: []client.Cause{client.CausePowerLoss}}
+			s.Cluster.Readiness = &client.Readiness{}
 			for i := range s.Facts[:3] {
 				s.Facts[i].VMs.Writes, s.Facts[i].Watchdog = c.writes, c.watchdog
+				s.Cluster.Readiness.Hosts = append(s.Cluster.Readiness.Hosts, client.HostReadiness{Host: s.Facts[i].Host, PowerLoss: outcome})
 			}
 			found := slices.DeleteFunc(Examine(*s).Findings, func(f Finding) bool { return f.Check != "power-loss" })
 			if len(found) != 1 || found[0].Weight != c.weight || len(found[0].Hosts) != 3 {

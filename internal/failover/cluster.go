@@ -3,13 +3,12 @@ package failover
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // clusterFindings lists what stands in the way whichever host fails. Root causes come before
@@ -26,33 +25,14 @@ func clusterFindings(f Facts) (all []finding) {
 		all = append(all, blocking(client.CauseHostNotConfigured, id, "in the ledger but not in the configuration, so every restart would wait for it",
 			"Add it to the hosts section again. If it is gone for good: haven fence confirm {host}, then haven host remove {host}"))
 	}
-	all = append(all, stores(f)...)
-	for _, hold := range f.Holds {
-		all = append(all, clusterHold(hold))
-	}
-	for _, h := range f.Hosts {
-		if x, found := unlisted(h); found {
-			all = append(all, x)
-		}
+	if f.Starting {
+		all = append(all, holdFinding("", haven.Hold{Reason: haven.HoldGrace}).at(client.LevelPending))
 	}
 	all = append(all, platformFindings(f, "")...)
 	if !f.Planned {
 		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "the master has not checked capacity yet"})
 	}
 	return all
-}
-
-func clusterHold(hold haven.Hold) finding {
-	switch hold.Reason {
-	case haven.HoldDisarmed:
-		return blocking(client.CauseDisarmed, "", "recovery is disarmed", "Run: haven arm")
-	case haven.HoldGrace:
-		return finding{cause: client.CauseStarting, level: client.LevelPending, detail: "the start-up grace period is not over"}
-	case haven.HoldStorageOutage:
-		return blocking(client.CauseNoStore, "", "shared storage is down for all hosts", "Bring the heartbeat store back: haven store check STORE")
-	}
-	return blocking(client.CauseSafetyLimit, "", "recovery is paused: "+plain.HoldTitle(hold.Reason)+" ("+plain.Clause(hold.Detail, nil)+")",
-		strings.TrimSuffix(plain.HoldAdvice(hold.Reason, "", ""), "."))
 }
 
 func secondMaster(_ Facts, h Host) (finding, bool) {
@@ -91,32 +71,10 @@ func configuration(f Facts, h Host) (finding, bool) {
 		"Make haven.yaml the same on all hosts, then restart the agents one at a time. haven doctor names the sections that differ"), h.ConfigDiffers
 }
 
-// unlisted finds a host that cannot confirm that it does not run a VM. No VM is started
-// until every other host has done so.
-func unlisted(h Host) (x finding, found bool) {
-	switch {
-	case h.Witness || !h.InService:
-		return x, false
-	case h.Dark:
-		x = blocking(client.CauseHostSilent, h.ID, "not responding, and not confirmed off; only its own VMs wait for it",
-			"Power {host} on. If it is off: haven fence confirm {host}")
-		return x.at(client.LevelWarning), true
-	case h.Silent:
-		x = blocking(client.CauseHostSilent, h.ID, "not reporting its VMs, so every restart would wait for it",
-			"Start havend on {host}. If it is off: haven fence confirm {host}")
-	case h.Libvirt != "" && !h.LibvirtDormant:
-		x = blocking(client.CauseLibvirtDown, h.ID, "libvirt cannot list the VMs, so every restart would wait: "+h.Libvirt, fixLibvirt)
-	default:
-		return x, false
-	}
-	x.spares = h.ID
-	return x, true
-}
-
 const fixLibvirt = "On {host}: systemctl status libvirtd virtqemud"
 
-// stores finds hosts without a working heartbeat store. To tell a hung host from one that is
-// cut off, some other host must be able to read its heartbeat.
+// stores finds hosts without a working heartbeat store. That blocks only if it would prevent a
+// recovery, which the predictions say.
 func stores(f Facts) (all []finding) {
 	if f.Stores == 0 {
 		if f.FenceWithoutStore {
@@ -127,23 +85,14 @@ func stores(f Facts) (all []finding) {
 			detail: "no heartbeat store is configured, so a hung host is fenced only if its VMs' disks are seen to be idle",
 		}}
 	}
-	hosts := slices.DeleteFunc(slices.Clone(f.Hosts), func(h Host) bool { return h.Witness || !h.InService })
-	working := 0
-	for _, h := range hosts {
-		if h.StoreWorks == haven.Yes {
-			working++
-		}
+	level := client.LevelWarning
+	outage := func(o recovery.Obstacle) bool { return o.Hold.Reason == haven.HoldStorageOutage && !o.Pending }
+	if slices.ContainsFunc(f.Hosts, func(h Host) bool { return slices.ContainsFunc(h.Hang.Obstacles, outage) }) {
+		level = client.LevelBlocking
 	}
-	for _, h := range hosts {
-		x := blocking(client.CauseNoStore, h.ID, "no heartbeat store is usable: "+h.StoreWhy, "On {host}: haven store check STORE")
-		switch {
-		case h.StoreWorks == haven.No && working >= 2:
-			all = append(all, x.at(client.LevelWarning))
-		case h.StoreWorks == haven.No:
-			all = append(all, x)
-		case h.StoreWorks == haven.Unknown && working < min(2, len(hosts)) && !h.Silent:
-			x.detail = "no heartbeat was read back from a store yet"
-			all = append(all, x.at(client.LevelPending))
+	for i := range f.Hosts {
+		if h := &f.Hosts[i]; h.InService && h.StoreWorks == haven.No {
+			all = append(all, blocking(client.CauseNoStore, h.ID, "no heartbeat store is usable: "+h.StoreWhy, "On {host}: haven store check STORE").at(level))
 		}
 	}
 	return all

@@ -1,8 +1,5 @@
-// Package failover answers one question for each host: would its VMs be restarted if it
-// hung now, or if it lost power together with its BMC? If not, it names the cause and the fix.
-//
-// It asks nothing itself. The facts come from the parts that would act in a real failure:
-// the detector, the recovery's holds, the tests of fence devices and the planner.
+// Package failover builds readiness, plans and capacity from the predictions of package recovery. It
+// names each cause and its fix, and does not itself decide whether a proof would come.
 package failover
 
 import (
@@ -10,24 +7,22 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // Facts is what the master knows about the cluster.
 type Facts struct {
 	Now    time.Time
 	Master haven.HostID
-	// Holds stop recovery in the whole cluster.
-	Holds []haven.Hold
 	// Hosts are the configured hosts, witnesses included, in order.
 	Hosts []Host
 	// Unconfigured are hosts that the ledger waits for and the configuration does not list.
 	Unconfigured []haven.HostID
-	// AtFailureLimit means that one more failed host would close the mass-failure limit.
-	AtFailureLimit bool
+	// Starting is set during the start-up grace period.
+	Starting bool
 	// Stores is how many heartbeat stores are configured.
 	Stores            int
 	FenceWithoutStore bool
@@ -43,17 +38,13 @@ type Host struct {
 	Witness bool
 	// InService means that it has registered and is not known to be off.
 	InService bool
-	// Down means that it counts as failed already.
+	// Down means that its agent does not report.
 	Down bool
-	// Silent means that nothing tells which VMs it runs, so that every restart would wait for it.
-	Silent bool
 	// Dark means that it is silent and shows no sign of life, so that only its own VMs wait.
 	Dark bool
 	VMs  int
 
-	// Libvirt is why its VMs cannot be listed; empty when they can. LibvirtDormant means that
-	// its files still show which VMs it cannot have.
-	Libvirt        string
+	// LibvirtDormant means that libvirt is not running.
 	LibvirtDormant bool
 	// StoreWorks says whether it reads its own heartbeat back from any store; StoreWhy is why not.
 	StoreWorks haven.Tri
@@ -75,23 +66,23 @@ type Host struct {
 	// OtherMasterFix is the way out, which depends on whose ledger is the newer one.
 	OtherMasterFix string
 
-	// NoMajority says why there would be no master without it; empty if there would be one.
-	NoMajority string
-	// FenceHold is why it would not be powered off, whatever its devices do.
-	FenceHold haven.Hold
-	// Levels are its fence devices. All devices of one level are needed for a proof.
-	Levels [][]Device
-	// Watchdog means that its watchdog is armed, which proves its end without any device.
-	Watchdog bool
-	// Storage is nil without fencing.storage.
-	Storage *StorageCut
-
+	// Hang and Mains are the predictions for a hang and for a loss of mains.
+	Hang, Mains recovery.Prediction
 	// Stranded are its VMs that would not start elsewhere.
 	Stranded []VM
 	// Unchecked counts its VMs whose needs were not checked on other hosts yet.
 	Unchecked int
 	// Locks says how long its storage locks would outlive it.
 	Locks []client.LockWait
+}
+
+// Predicted returns a host with the fields that the predictor knows.
+func Predicted(p *recovery.Predictor, id haven.HostID) Host {
+	h := Host{ID: id, InService: p.InService(id), Dark: p.Dark(id), VMs: p.VMs(id)}
+	if alone := []haven.HostID{id}; h.InService {
+		h.Hang, h.Mains = p.Predict(id, recovery.Hung, alone), p.Predict(id, recovery.MainsLost, alone)
+	}
+	return h
 }
 
 // StoreWorks says whether a host reads its own heartbeat back from any store, and if not, why.
@@ -124,18 +115,6 @@ const (
 	DiskLow
 	DiskFull
 )
-
-// Device is a fence device and the result of its latest test.
-type Device struct {
-	Name string
-	// BMC means that it loses power together with the host.
-	BMC     bool
-	Tested  bool
-	Failure fencing.Failure
-	// Trusted means that its "off" would be a proof; Why is why not.
-	Trusted bool
-	Why     string
-}
 
 // VM is a VM that would stay down.
 type VM struct {

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // Health is what is wrong with a host's storage and helper.
@@ -78,5 +79,10 @@ func sortedFaults(faults map[haven.NeedCheck][]VM) []haven.NeedCheck {
 }
 
 func sortedNames(vms []VM) string {
-	return names(slices.SortedFunc(slices.Values(vms), func(a, b VM) int { return natural.Compare(a.Name, b.Name) }))
+	names := make([]string, len(vms))
+	for i, vm := range vms {
+		names[i] = vm.Name
+	}
+	slices.SortFunc(names, natural.Compare)
+	return recovery.SomeNames(names)
 }

@@ -17,8 +17,6 @@ type finding struct {
 	host  haven.HostID // where the fault is; empty for the cluster
 	// In fix, {host} stands for the host.
 	detail, fix string
-	// spares is the one host whose own failure would be recovered from all the same.
-	spares haven.HostID
 }
 
 func blocking(cause client.Cause, host haven.HostID, detail, fix string) finding {
@@ -34,19 +32,27 @@ func (f finding) at(level client.ProblemLevel) finding {
 func Assess(f Facts) client.Readiness {
 	var r client.Readiness
 	shared := clusterFindings(f)
-	all := slices.Concat(shared, healthFindings(f))
+	all := slices.Concat(shared, stores(f), healthFindings(f))
+	shared = slices.CompactFunc(shared, func(a, b finding) bool { return a.cause == b.cause && a.level == b.level })
+	var effects []finding // They are listed after the faults that concern every host.
 	for _, h := range f.Hosts {
 		if h.Witness || !h.InService {
 			continue
 		}
-		common := slices.DeleteFunc(slices.Clone(shared), func(x finding) bool { return x.spares == h.ID })
 		own := append(hostFindings(h), platformFindings(f, h.ID)...)
-		hang, powerLoss, fenceProblems := proofFindings(f, h)
+		hang, mains, warnings := predictedFindings(&h)
 		r.Hosts = append(r.Hosts, client.HostReadiness{
-			Host: h.ID, VMs: h.VMs, Hang: outcome(common, own, hang), PowerLoss: outcome(common, own, powerLoss),
+			Host: h.ID, VMs: h.VMs, Hang: outcome(shared, hang, own), PowerLoss: outcome(shared, mains, own),
 		})
-		all = append(append(all, own...), fenceProblems...)
+		for _, x := range slices.Concat(hang, own, warnings) {
+			if x.host == h.ID {
+				effects = append(effects, x)
+			} else {
+				all = append(all, x)
+			}
+		}
 	}
+	all = append(all, effects...)
 	if len(r.Hosts) == 0 {
 		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "no hypervisor is in service yet"})
 	}
@@ -72,17 +78,6 @@ func WithoutMaster(now time.Time, self Host) client.Readiness {
 	return r
 }
 
-// CannotFence reports whether no fence device would be used on a host, or none would prove it off.
-func CannotFence(r client.Readiness, host haven.HostID) bool {
-	causes := []client.Cause{
-		client.CauseFencingOff, client.CauseNoFenceDevice, client.CauseFenceDevice, client.CauseFenceUntrusted, client.CausePowerDownLimit,
-		client.CauseNotCovered, client.CauseStorageCutOff,
-	}
-	return slices.ContainsFunc(r.Problems, func(p client.ReadinessProblem) bool {
-		return p.Level == client.LevelBlocking && slices.Contains(causes, p.Cause) && slices.Contains(p.Hosts, host)
-	})
-}
-
 // outcome is no if anything blocks, else unknown if anything is pending.
 func outcome(groups ...[]finding) client.FailureOutcome {
 	causes := map[client.ProblemLevel][]client.Cause{}
@@ -103,16 +98,22 @@ func outcome(groups ...[]finding) client.FailureOutcome {
 // merge makes one problem of findings that differ only in their host, and sorts by level.
 func merge(all []finding) []client.ReadinessProblem {
 	var problems []client.ReadinessProblem
-	index := map[finding]int{}
+	order := []client.ProblemLevel{client.LevelBlocking, client.LevelPending, client.LevelWarning}
+	slices.SortStableFunc(all, func(x, y finding) int { return slices.Index(order, x.level) - slices.Index(order, y.level) })
+	index, listed := map[finding]int{}, map[finding]bool{}
 	for _, x := range all {
+		if listed[x.at("")] { // Only its most serious level is shown.
+			continue
+		}
+		listed[x.at("")] = true
 		host := x.host
-		x.host, x.spares = "", ""
+		x.host = ""
 		i, seen := index[x]
 		if !seen {
 			i, index[x] = len(problems), len(problems)
 			problems = append(problems, client.ReadinessProblem{Cause: x.cause, Level: x.level, Detail: x.detail, Fix: x.fix})
 		}
-		if host != "" && !slices.Contains(problems[i].Hosts, host) {
+		if host != "" {
 			problems[i].Hosts = append(problems[i].Hosts, host)
 		}
 	}
@@ -123,10 +124,6 @@ func merge(all []finding) []client.ReadinessProblem {
 		}
 		problems[i].Fix = strings.ReplaceAll(p.Fix, "{host}", name)
 	}
-	order := []client.ProblemLevel{client.LevelBlocking, client.LevelPending, client.LevelWarning}
-	slices.SortStableFunc(problems, func(p, q client.ReadinessProblem) int {
-		return slices.Index(order, p.Level) - slices.Index(order, q.Level)
-	})
 	return problems
 }
 

@@ -11,57 +11,11 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/failover"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/vmrestart"
 )
-
-func noon() time.Time { return time.Date(2027, 3, 1, 12, 0, 0, 0, time.UTC) }
-
-func bmc() failover.Device {
-	return failover.Device{Name: "bmc", BMC: true, Tested: true, Trusted: true}
-}
-
-// sound is a cluster of three hosts, a, b and c, each with a BMC and one VM.
-func sound() failover.Facts {
-	f := failover.Facts{Now: noon(), Master: "a", Stores: 1, Planned: true}
-	for _, id := range []haven.HostID{"a", "b", "c"} {
-		f.Hosts = append(f.Hosts, failover.Host{
-			ID: id, InService: true, VMs: 1, StoreWorks: haven.Yes, CertificateEnds: noon().Add(time.Hour), Levels: [][]failover.Device{{bmc()}},
-		})
-	}
-	return f
-}
-
-type change = func(*failover.Facts)
-
-func onB(set func(*failover.Host)) change { return func(f *failover.Facts) { set(&f.Hosts[1]) } }
-
-func onAll(set func(*failover.Host)) change {
-	return func(f *failover.Facts) {
-		for i := range f.Hosts {
-			set(&f.Hosts[i])
-		}
-	}
-}
-
-func held(reason string) change {
-	return func(f *failover.Facts) { f.Holds = []haven.Hold{{Reason: reason, Detail: "the detail"}} }
-}
-
-func fenceHold(reason string) change {
-	return onB(func(h *failover.Host) { h.FenceHold.Reason = reason })
-}
-
-func stranded(hold string) change {
-	return onB(func(h *failover.Host) { h.Stranded = []failover.VM{{Name: "db", Hold: hold}} })
-}
-
-func assess(set change) client.Readiness {
-	f := sound()
-	set(&f)
-	return failover.Assess(f)
-}
 
 // letters has one letter for each host: y, n or u.
 func letters(r client.Readiness, of func(client.HostReadiness) client.FailureOutcome) (all string) {
@@ -81,31 +35,42 @@ func TestBlockingCauses(t *testing.T) {
 		hang    string
 		summary string
 	}{
-		{onAll(func(h *failover.Host) { h.Levels[0][0].Failure = fencing.FailureAuth }), client.CauseFenceDevice, "nnn", "a, b, c: fence device bmc refuses the user name or password."},
-		{onB(func(h *failover.Host) { h.Levels[0][0].Trusted, h.Levels[0][0].Why = false, "it lied" }), client.CauseFenceUntrusted, "yny", "b: fence device bmc is not trusted: it lied"},
-		{onB(func(h *failover.Host) { h.Levels = nil }), client.CauseNoFenceDevice, "yny", "the watchdog is not armed"},
-		{fenceHold(haven.HoldActionNone), client.CauseFencingOff, "yny", "b: fencing.action is none"},
-		{fenceHold(haven.HoldNoDevice), client.CauseNoFenceDevice, "yny", "b: no fence device"},
-		{fenceHold(haven.HoldIdentity), client.CauseFenceUntrusted, "yny", "belong to another host"},
-		{fenceHold(haven.HoldCap), client.CausePowerDownLimit, "yny", "limit on power-offs"},
-		{fenceHold(haven.HoldMaintenance), client.CauseMaintenance, "yny", "b: in maintenance"},
-		{fenceHold("a-new-hold"), client.CauseSafetyLimit, "yny", "a-new-hold"},
+		{wrongPassword("abc"), client.CauseFenceDevice, "nnn", "a, b, c: fence device bmc refuses the user name or password."},
+		{facts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Trusted, h.Levels[0][0].Why = false, "it lied" }), client.CauseFenceUntrusted, "yny", "b: fence device bmc is not trusted: it lied"},
+		{facts("b", func(h *recovery.HostFacts) { h.Levels = nil }), client.CauseNoFenceDevice, "yny", "b: no fence device"},
+		{func(c *site) { c.cfg.Action = haven.ActionNone }, client.CauseFencingOff, "nnn", "c: fencing.action is none"},
+		{noBMC, client.CauseNoFenceDevice, "nnn", "c: no fence device is configured."},
+		{func(c *site) {
+			c.s.Hosts["b"].Power.Doubts = []ledger.DeviceDoubt{{Device: "bmc", Why: "another GUID"}}
+		}, client.CauseFenceUntrusted, "yny", "belong to another host"},
+		{atLimit, client.CausePowerDownLimit, "nnn", "limit on power-offs"},
+		{both(watchdogs, maintenance), client.CauseMaintenance, "yny", "b: in maintenance"},
+		{held("a-new-hold"), client.CauseSafetyLimit, "nnn", "a-new-hold"},
 		{onB(func(h *failover.Host) { h.ConfigDiffers = true }), client.CauseConfigDiffers, "nnn", "b: the configuration differs from that of the master, a"},
-		{func(f *failover.Facts) { f.Unconfigured = []haven.HostID{"old"} }, client.CauseHostNotConfigured, "nnn", "old: in the ledger but not"},
+		{reported(func(f *failover.Facts) { f.Unconfigured = []haven.HostID{"old"} }), client.CauseHostNotConfigured, "nnn", "old: in the ledger but not"},
 		{onB(func(h *failover.Host) { h.DataDisk = failover.DiskFull }), client.CauseDataDiskFull, "nnn", "b: the data disk is full"},
-		{onAll(func(h *failover.Host) { h.CertificateEnds = noon() }), client.CauseCertificateExpired, "nnn", "a, b, c: the certificate expired on 2027-03-01"},
+		{onB(func(h *failover.Host) { h.CertificateEnds = noon() }), client.CauseCertificateExpired, "nnn", "b: the certificate expired on 2027-03-01"},
 		{onB(func(h *failover.Host) { h.Impostor = "it is a clone" }), client.CauseImpostor, "nnn", "b: another machine uses this name"},
-		{onB(func(h *failover.Host) { h.OtherMaster, h.Silent = "c", true }), client.CauseSecondMaster, "nnn", "b: following a second master, c (and 1 more problem)"},
-		{onB(func(h *failover.Host) { h.Silent = true }), client.CauseHostSilent, "nyn", "b: not reporting"},
-		{onB(func(h *failover.Host) { h.Libvirt = "timeout" }), client.CauseLibvirtDown, "nyn", "b: libvirt cannot list the VMs"},
-		{onB(func(h *failover.Host) { h.Libvirt, h.LibvirtDormant = "refused", true }), client.CauseLibvirtDown, "yny", "b: libvirt is not running"},
-		{onAll(func(h *failover.Host) { h.StoreWorks, h.StoreWhy = haven.No, "nfs1: gone" }), client.CauseNoStore, "nnn", "no heartbeat store is usable: nfs1: gone"},
+		{both(disarm, onB(func(h *failover.Host) { h.OtherMaster = "c" })), client.CauseSecondMaster, "nnn", "b: following a second master, c (and 1 more problem)"},
+		{viewOfB(func(v *recovery.HostView) { v.Connected, v.Verdict = false, haven.VerdictUnreachable }), client.CauseHostSilent, "nyn", "b: not reporting"},
+		{viewOfB(func(v *recovery.HostView) { v.Leave = haven.LeaveShutdown }), client.CauseHostSilent, "yny", "b: it announced a shutdown"},
+		{viewOfB(func(v *recovery.HostView) { v.Inventory.Complete = false }), client.CauseLibvirtDown, "nyn", "b: libvirt cannot list the VMs"},
+		{viewOfB(func(v *recovery.HostView) {
+			v.Inventory.Complete, v.Inventory.Dormant, v.Inventory.Known = false, true, []haven.VMID{"c-0"}
+		}), client.CauseLibvirtDown, "yyn", "b: libvirt cannot list"},
+		{onB(func(h *failover.Host) { h.LibvirtDormant = true }), client.CauseLibvirtDown, "yny", "b: libvirt is not running"},
+		{storeLost("abc"), client.CauseNoStore, "nnn", "c: no heartbeat store is usable: nfs1: gone"},
+		{storeLost("b"), client.CauseNoStore, "nyn", "b: no heartbeat store is usable"},
+		{both(noStore, facts("b", func(h *recovery.HostFacts) { h.DisksUnseen = "a block device" })), client.CauseNoStore, "yny", "not possible: a block device"},
+		{both(noBMC, watchdogs, facts("b", func(h *recovery.HostFacts) { h.Stores["own"] = haven.Yes })), client.CauseNoFenceDevice, "yny", "(and 1 more problem)"},
 		{held(haven.HoldStorageOutage), client.CauseNoStore, "nnn", "shared storage is down"},
-		{held(haven.HoldDisarmed), client.CauseDisarmed, "nnn", "recovery is disarmed"},
+		{disarm, client.CauseDisarmed, "nnn", "recovery is disarmed."},
 		{held(haven.HoldMassFailure), client.CauseSafetyLimit, "nnn", "too many hosts failed at once (the detail)"},
-		{held(haven.HoldGeneration), client.CauseSafetyLimit, "nnn", "since the ledger was restored"},
-		{func(f *failover.Facts) { f.AtFailureLimit, f.Hosts[1].Down = true, true }, client.CauseSafetyLimit, "nyn", "a, c: one more failed host"},
-		{onB(func(h *failover.Host) { h.NoMajority = "1 of 2" }), client.CauseQuorum, "yny", "b: its failure would end the quorum"},
+		{both(func(c *site) { c.f.FailuresLeft = 0 }, facts("b", func(h *recovery.HostFacts) { h.Troubled = true })), client.CauseSafetyLimit, "nyn", "a, c: one more failed host"},
+		{func(c *site) { c.f.Living = 5 }, client.CauseSafetyLimit, "nnn", "would reach only 2 of 5 hosts"},
+		{facts("b", func(h *recovery.HostFacts) { h.Votes = false }), client.CauseQuorum, "nyn", "a, c: its failure would end the quorum"},
+		{facts("b", func(h *recovery.HostFacts) { h.Behind = true }), client.CauseQuorum, "nyn", "not being stored on b"},
+		{facts("bc", func(h *recovery.HostFacts) { h.Unreachable = []haven.HostID{"b", "c"} }), client.CauseQuorum, "nyy", "cannot reach each other"},
 		{stranded(haven.HoldCapacity), client.CauseNoCapacity, "yny", "b: no other host has room for db"},
 		{stranded(haven.HoldNoHost), client.CauseNoSuitableHost, "yny", "b: no other host can start db"},
 		{stranded(haven.HoldLocked), client.CauseDisksStayLocked, "yny", "b: its locks would keep db"},
@@ -124,9 +89,8 @@ func TestBlockingCauses(t *testing.T) {
 }
 
 func TestLesserProblems(t *testing.T) {
-	outlet := failover.Device{Name: "psu", Tested: true, Trusted: true}
-	broken := failover.Device{Name: "psu-2", Tested: true, Failure: fencing.FailureUnreachable}
-	levels := func(l ...[]failover.Device) change { return onAll(func(h *failover.Host) { h.Levels = l }) }
+	outlet := works("psu")
+	broken := recovery.Device{Name: "psu-2", Tested: true, Failure: fencing.FailureUnreachable}
 	const manual = "warning power-loss-needs-operator"
 	tests := []struct {
 		name            string
@@ -135,21 +99,21 @@ func TestLesserProblems(t *testing.T) {
 		hang, powerLoss string
 		problems        []string
 	}{
-		{"BMCs only", func(*failover.Facts) {}, client.ReadinessReady, "yyy", "nnn", []string{manual}},
-		{"a dark host", onB(func(h *failover.Host) { h.Silent, h.Dark = true, true }), client.ReadinessReady, "yyy", "nnn", []string{"warning host-silent", manual}},
-		{"watchdogs", onAll(func(h *failover.Host) { h.Watchdog = true }), client.ReadinessReady, "yyy", "yyy", nil},
-		{"a watchdog stands in for the BMC", onB(func(h *failover.Host) { h.Watchdog, h.Levels[0][0].Failure = true, fencing.FailureAuth }), client.ReadinessReady, "yyy", "nyn", []string{manual, "warning fence-device-fails"}},
-		{"outlets", levels([]failover.Device{bmc()}, []failover.Device{outlet, outlet}), client.ReadinessReady, "yyy", "yyy", nil},
-		{"one of two outlets fails", levels([]failover.Device{outlet, broken}, []failover.Device{bmc()}), client.ReadinessReady, "yyy", "nnn", []string{"warning fence-device-fails", manual}},
-		{"and there is no BMC", levels([]failover.Device{outlet, broken}), client.ReadinessNotReady, "nnn", "nnn", []string{"blocking fence-device-fails", manual}},
-		{"an untested BMC", onB(func(h *failover.Host) { h.Levels[0][0].Tested = false }), client.ReadinessUnknown, "yuy", "nnn", []string{"pending fence-device-untested", manual}},
+		{"BMCs only", both(), client.ReadinessReady, "yyy", "nnn", []string{manual}},
+		{"a dark host", onB(func(h *failover.Host) { h.Dark = true }), client.ReadinessReady, "yyy", "nnn", []string{manual, "warning host-silent"}},
+		{"watchdogs", watchdogs, client.ReadinessReady, "yyy", "yyy", nil},
+		{"a watchdog stands in for the BMC", both(watchdogs, wrongPassword("b")), client.ReadinessReady, "yyy", "yyy", []string{"warning fence-device-fails"}},
+		{"outlets", levels([]recovery.Device{works("bmc")}, []recovery.Device{outlet, outlet}), client.ReadinessReady, "yyy", "yyy", nil},
+		{"one of two outlets fails", levels([]recovery.Device{outlet, broken}, []recovery.Device{works("bmc")}), client.ReadinessReady, "yyy", "nnn", []string{"warning fence-device-fails", manual}},
+		{"and there is no BMC", levels([]recovery.Device{outlet, broken}), client.ReadinessNotReady, "nnn", "nnn", []string{"blocking fence-device-fails", manual}},
+		{"an untested BMC", facts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Tested = false }), client.ReadinessUnknown, "yuy", "nnn", []string{"pending fence-device-untested", manual}},
 		{"start-up", held(haven.HoldGrace), client.ReadinessUnknown, "uuu", "nnn", []string{"pending starting", manual}},
-		{"a new master", func(f *failover.Facts) { f.Planned = false }, client.ReadinessUnknown, "uuu", "nnn", []string{"pending starting", manual}},
-		{"no host yet", onAll(func(h *failover.Host) { h.InService = false }), client.ReadinessUnknown, "", "", []string{"pending starting"}},
-		{"empty in maintenance", onB(func(h *failover.Host) { h.VMs, h.FenceHold.Reason = 0, haven.HoldMaintenance }), client.ReadinessReady, "yyy", "nyn", []string{manual}},
-		{"a witness", onB(func(h *failover.Host) { *h = failover.Host{ID: "b", Witness: true} }), client.ReadinessReady, "yy", "nn", []string{manual}},
-		{"one host lost its store", onB(func(h *failover.Host) { h.StoreWorks = haven.No }), client.ReadinessReady, "yyy", "nnn", []string{"warning no-store", manual}},
-		{"no store is configured", func(f *failover.Facts) { f.Stores = 0 }, client.ReadinessReady, "yyy", "nnn", []string{"warning no-store", manual}},
+		{"a new master", reported(func(f *failover.Facts) { f.Planned = false }), client.ReadinessUnknown, "uuu", "nnn", []string{"pending starting", manual}},
+		{"no host yet", func(c *site) { clear(c.s.Hosts) }, client.ReadinessUnknown, "", "", []string{"pending starting"}},
+		{"empty in maintenance", both(maintenance, func(c *site) { clear(c.s.VMs) }), client.ReadinessReady, "yyy", "nyn", []string{manual}},
+		{"a witness", func(c *site) { c.s.Hosts["b"].Role = haven.RoleWitness }, client.ReadinessReady, "yy", "nn", []string{manual}},
+		{"one of four hosts lost its store", both(func(c *site) { *c = *newSite(1, "a", "b", "c", "d") }, storeLost("b")), client.ReadinessReady, "yyyy", "nnnn", []string{"warning no-store", manual}},
+		{"no store is configured", noStore, client.ReadinessReady, "yyy", "nnn", []string{"warning no-store", manual}},
 		{"little disk space", onB(func(h *failover.Host) { h.DataDisk = failover.DiskLow }), client.ReadinessReady, "yyy", "nnn", []string{"warning data-disk-low", manual}},
 		{"a new VM", onB(func(h *failover.Host) { h.Unchecked = 1 }), client.ReadinessReady, "yyy", "nnn", []string{manual, "warning vms-unchecked"}},
 		{"a broken lock release", onB(func(h *failover.Host) {
@@ -190,21 +154,21 @@ func TestStranded(t *testing.T) {
 			{ID: "3", Name: "off", Last: "a", MemoryMiB: 4096, Priority: haven.PriorityOff},
 		},
 	}
-	if got := failover.Stranded(o); len(got) > 0 || o.Survives(1).Holds() != haven.Yes {
+	if got := failover.Stranded(o, o.Unplaced(), noLocks); len(got) > 0 || o.Survives(1).Holds() != haven.Yes {
 		t.Errorf("stranded: %v; capacity: %v", got, o.Survives(1).Holds())
 	}
 	o.VMs = append(o.VMs,
 		vmrestart.PlanVM{ID: "4", Name: "large", Last: "b", MemoryMiB: 4096},
 		vmrestart.PlanVM{ID: "5", Name: "gpu", Last: "b", MemoryMiB: 64, Allowed: []haven.HostID{"b"}, AllowedWhy: "a host device"})
 	want := []failover.VM{{Name: "large", Hold: haven.HoldCapacity}, {Name: "gpu", Hold: haven.HoldNoHost}}
-	if got := failover.Stranded(o); len(got) != 1 || !slices.Equal(got["b"], want) || o.Survives(1).Holds() != haven.No {
+	if got := failover.Stranded(o, o.Unplaced(), noLocks); len(got) != 1 || !slices.Equal(got["b"], want) || o.Survives(1).Holds() != haven.No {
 		t.Errorf("stranded: %v; capacity: %v", got, o.Survives(1).Holds())
 	}
 }
 
 func TestAlarm(t *testing.T) {
-	ready, starting, disarmed := assess(func(*failover.Facts) {}), assess(held(haven.HoldGrace)), assess(held(haven.HoldDisarmed))
-	worse := assess(func(f *failover.Facts) { held(haven.HoldDisarmed)(f); fenceHold(haven.HoldCap)(f) })
+	ready, starting, disarmed := assess(both()), assess(held(haven.HoldGrace)), assess(disarm)
+	worse := assess(disarm, atLimit)
 	const long, short = 10 * failover.Settle, failover.Settle / 2
 	var alarm failover.Alarm
 	now, about := noon(), map[string]bool{}
@@ -241,6 +205,33 @@ func TestAlarm(t *testing.T) {
 		}
 		if got != step.want {
 			t.Errorf("step %d: notified %q, want %q", i, got, step.want)
+		}
+	}
+}
+
+func noLocks(haven.HostID) []client.LockWait { return nil }
+
+func TestStorageCut(t *testing.T) {
+	for _, tt := range []struct {
+		name            string
+		set             change
+		hang, powerLoss string
+		shown           client.Cause // empty for no problem at all
+	}{
+		{"with a BMC", both(), "yyy", "yyy", ""},
+		{"alone", noBMC, "yyy", "yyy", ""},
+		{"the BMC fails", wrongPassword("abc"), "yyy", "yyy", client.CauseFenceDevice},
+		{"a VM is not covered", uncovered, "yyy", "yny", client.CauseNotCovered},
+		{"alone, and a VM is not covered", both(noBMC, uncovered), "yny", "yny", client.CauseNotCovered},
+		{"the device fails", facts("b", func(h *recovery.HostFacts) { h.Storage[0].Failure = fencing.FailureAuth }), "yyy", "yny", client.CauseFenceDevice},
+		{"alone and not tested yet", both(noBMC, facts("b", func(h *recovery.HostFacts) { h.Storage[0].Tested = false })), "yuy", "yuy", client.CauseFenceUntested},
+		{"below its ledger level", both(noBMC, func(c *site) { c.s.Level = ledger.CutLevel - 1 }), "nnn", "nnn", client.CauseStorageCutOff},
+		{"alone at the limit", both(noBMC, atLimit), "nnn", "nnn", client.CausePowerDownLimit},
+	} {
+		r := assess(storageCut, tt.set)
+		shown := slices.ContainsFunc(r.Problems, func(p client.ReadinessProblem) bool { return p.Cause == tt.shown }) || tt.shown == "" && len(r.Problems) == 0
+		if hang, powerLoss := letters(r, hangs), letters(r, losesPower); hang != tt.hang || powerLoss != tt.powerLoss || !shown {
+			t.Errorf("%s: hang %s, power loss %s, problems %+v", tt.name, hang, powerLoss, r.Problems)
 		}
 	}
 }

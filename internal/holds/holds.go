@@ -5,6 +5,7 @@ package holds
 import (
 	"maps"
 	"slices"
+	"strings"
 )
 
 // Row describes one hold.
@@ -20,6 +21,9 @@ type Row struct {
 	Before Before
 	Manual Manual
 }
+
+// NeedsConfirmation reports whether the advice is to confirm that the host is off.
+func (r Row) NeedsConfirmation() bool { return strings.Contains(r.Advice, confirmCommand) }
 
 // Before describes a hold that a failure would lead to. It is empty if Title and Advice will do.
 type Before struct {

@@ -117,7 +117,7 @@ var table = map[string]Row{
 		Title:  "the host is in maintenance",
 		Ends:   "'haven maintenance off', or 'haven fence confirm' when the host is off",
 		Advice: "To end the maintenance, run: haven maintenance off {host}",
-		Before: Before{"maintenance", "in maintenance with VMs on it, so they would not be restarted", "Move them with haven maintenance on {host} --migrate, or run: haven maintenance off {host}"},
+		Before: Before{"maintenance", "in maintenance, so the VMs that are still on the host would not be restarted", "Move them with haven maintenance on {host} --migrate, or run: haven maintenance off {host}"},
 		Manual: Manual{"Host, VM", "The host is in maintenance.", "Run `haven maintenance off`, or confirm it if it is off."},
 	},
 	haven.HoldMassFailure: {

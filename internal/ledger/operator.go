@@ -68,6 +68,14 @@ func (s *State) Kept(vm *VM) bool {
 	return vm.Freed.By == FreedByProof && h.Maintenance.Keeps != "" && h.Maintenance.Keeps == vm.Freed.Boot
 }
 
+// WouldKeep reports whether the host's VMs would be Kept after a proof that no power-off preceded.
+func (h *Host) WouldKeep(kind haven.ProofKind) bool {
+	proved := *h
+	proved.keep(&Incident{}, haven.Proof{Kind: kind, Boot: h.Boot})
+	s := State{Hosts: map[haven.HostID]*Host{h.ID: &proved}}
+	return s.Kept(&VM{Phase: PhaseFreed, Freed: &Freed{Host: h.ID, Boot: h.Boot, By: FreedByProof}})
+}
+
 // keep notes a proof during a maintenance.
 func (h *Host) keep(in *Incident, p haven.Proof) {
 	if h.Maintenance == nil {

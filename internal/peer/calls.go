@@ -69,6 +69,7 @@ type Calls struct {
 	Unfence         *Endpoint[UnfenceRequest, None]
 	Remediate       *Endpoint[TreatRequest, StopAnswer]
 	Probe           *Endpoint[ProbeRequest, ProbeAnswer]
+	Standby         *Endpoint[StandbyRequest, StandbyAnswer]
 	Disks           *Endpoint[DiskRequest, DiskAnswer]
 	Examine         *Endpoint[ExamineRequest, ExamineAnswer]
 	Needs           *Endpoint[NeedsRequest, NeedsAnswer]
@@ -135,6 +136,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.Unfence = add[UnfenceRequest, None](c, "POST "+PathUnfence, small, small, strict)
 	c.Remediate = add[TreatRequest, StopAnswer](c, "POST "+PathTreat, small, small, strict)
 	c.Probe = add[ProbeRequest, ProbeAnswer](c, "POST "+PathProbe, small, small, lenient)
+	c.Standby = add[StandbyRequest, StandbyAnswer](c, "POST "+PathStandby, small, large, lenient)
 	c.Disks = add[DiskRequest, DiskAnswer](c, "POST "+PathDisks, MaxDisksBytes, small, lenient)
 	c.Examine = add[ExamineRequest, ExamineAnswer](c, "POST "+PathExamine, MaxExamineBytes, small, lenient)
 	c.Needs = add[NeedsRequest, NeedsAnswer](c, "POST "+PathNeeds, MaxExamineBytes, large, lenient)

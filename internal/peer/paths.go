@@ -8,6 +8,7 @@ const (
 	PathPower      = "/v1/agent/power"
 	PathFacts      = "/v1/agent/facts"
 	PathLockPlaces = "/v1/agent/locks"      // where a host's VMs hold locks
+	PathStandby    = "/v1/agent/standby"    // what a voter reaches without the master
 	PathLockHold   = "/v1/agent/locks/hold" // hold a probe lock and have peers try it
 	PathLockTry    = "/v1/agent/locks/try"  // try a peer's probe lock
 	PathHostKeys   = "/v1/agent/keys"       // read or change one host's gossip keys

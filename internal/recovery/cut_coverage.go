@@ -153,37 +153,3 @@ func (fc *fencer) leftToCut(s *ledger.State, h *ledger.Host, in *ledger.Incident
 	}
 	return true
 }
-
-// CutOutlook is what a storage cut would do if a host failed now.
-type CutOutlook struct {
-	// Hold is what would forbid it, apart from what holds the whole cluster.
-	Hold haven.Hold
-	// Needed are the devices that its VMs depend on, and Uncovered the names of VMs that would wait.
-	Needed, Uncovered []string
-}
-
-// CutOutlooks returns the outlook of each host that has fencing.storage.
-func CutOutlooks(s *ledger.State, cfg Config, now time.Time) map[haven.HostID]*CutOutlook {
-	m, armed := New(cfg), *s
-	m.now, armed.Disarm = now, nil
-	all := map[haven.HostID]*CutOutlook{}
-	for id, h := range s.Hosts {
-		if len(cfg.Storage[id]) > 0 {
-			all[id] = &CutOutlook{Hold: m.fencing.cutHold(&armed, h, &ledger.Incident{Host: id}, HostView{})}
-		}
-	}
-	for _, vm := range s.VMs {
-		o := all[vm.Owner]
-		if o == nil || vm.Phase == ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || s.PolicyOf(vm).Priority == haven.PriorityOff {
-			continue
-		}
-		devices, why := cfg.covering(vm)
-		if o.Needed = append(o.Needed, devices...); why != "" {
-			o.Uncovered = append(o.Uncovered, vm.Name)
-		}
-	}
-	for _, o := range all {
-		slices.Sort(o.Uncovered)
-	}
-	return all
-}

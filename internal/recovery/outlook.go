@@ -44,6 +44,9 @@ func Look(s *ledger.State, in Input, cfg Config) Outlook {
 // Survives plans for the failure of any r hosts at once. VMs whose policy allows only their
 // own host are left aside: their owner does not want them to fail over.
 func (o Outlook) Survives(r int) vmrestart.Survival {
+	if r == 1 && len(o.Hosts) > 0 && len(o.Unplaced()) == 0 {
+		return vmrestart.Survival{Failures: 1, Cases: len(o.Hosts), Tried: len(o.Hosts)}
+	}
 	vms := slices.Clone(o.VMs)
 	for i := range vms {
 		if Pinned(vms[i]) {
@@ -102,21 +105,4 @@ func (o Outlook) Forecast(s *ledger.State, failed []haven.HostID, start time.Dur
 	}
 	f.Runs = vmrestart.StartTimes(waves, f.Placed, vmrestart.StartPace{PerHost: o.Limits.StartsPerHost, Total: o.StartsTotal, Took: start})
 	return f
-}
-
-// StartTook is how long starts of VMs take from the order to the word that the VM
-// runs: the median of the latest start of each VM, and of how many. 0 of 0 when
-// nothing was started yet.
-func StartTook(s *ledger.State) (median time.Duration, of int) {
-	var all []time.Duration
-	for _, vm := range s.VMs {
-		if o := vm.Order; o != nil && o.Status == haven.OrderStarted && o.ReportedAt.After(o.CommittedAt) {
-			all = append(all, o.ReportedAt.Sub(o.CommittedAt))
-		}
-	}
-	if len(all) == 0 {
-		return 0, 0
-	}
-	slices.Sort(all)
-	return all[len(all)/2], len(all)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/plain"
 )
 
@@ -130,14 +131,13 @@ func Cause(reason string) string {
 // Fix says what to do about a hold that a failure would lead to. Unlike the advice for a real
 // hold, it never reads as an instruction to confirm a running host as off.
 func Fix(reason string, host haven.HostID, vm string) string {
-	switch reason {
-	case haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldNotCovered, haven.HoldCap, haven.HoldStoppedRunning:
+	row := holds.Of(reason)
+	switch {
+	case row.NeedsConfirmation():
 		return fmt.Sprintf("An operator would have to check that %s is off and confirm it with 'haven fence confirm'. "+
 			"To see how to recover without an operator, run: haven doctor", host)
-	case haven.HoldNoQuorum:
-		return "Bring the missing voters back, or add a host or a witness."
-	case haven.HoldCapacity, haven.HoldNoHost, haven.HoldLocked, haven.HoldMaintenance, haven.HoldDisarmed, haven.HoldGrace:
-		return plain.HoldAdvice(reason, host, vm)
+	case row.Before.Fix != "" && reason != haven.HoldMaybeElsewhere: // That fix is about another host.
+		return strings.NewReplacer("{host}", string(host), "set VM", "set "+plain.ShellWord(cmp.Or(vm, "VM"))).Replace(row.Before.Fix)
 	}
 	return "To see what would prevent a failover, run: haven status"
 }

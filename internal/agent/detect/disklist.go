@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // listDisks lists the disks of the VMs that a host owns by the ledger and that no
@@ -45,6 +46,28 @@ func (dp *DiskProbe) listDisks(host haven.HostID, c census) (disks []peer.Watche
 	}
 	slices.SortStableFunc(disks, func(x, y peer.WatchedDisk) int { return cmp.Compare(x.VM, y.VM) })
 	return disks, partial
+}
+
+// Unseen returns, for each host whose disks could never be found idle, the reason.
+func (dp *DiskProbe) Unseen(hosts []haven.HostID) map[haven.HostID]string {
+	all, c := map[haven.HostID]string{}, dp.takeCensus(hosts...)
+	for _, id := range hosts {
+		if dp.d.Disks == nil {
+			all[id] = "this agent does not watch disks"
+			continue
+		}
+		disks, partial := dp.listDisks(id, c)
+		disks = slices.DeleteFunc(disks, func(d peer.WatchedDisk) bool { return d.Layer })
+		switch i := slices.IndexFunc(disks, func(d peer.WatchedDisk) bool { return d.Blind != "" }); {
+		case i >= 0:
+			all[id] = fmt.Sprintf("VM %s: %s", disks[i].VM, plain.Clause(disks[i].Blind, nil))
+		case len(disks) == 0:
+			all[id] = "its VMs have no writable disks"
+		case partial:
+			all[id] = fmt.Sprintf("its VMs have more than %d disks", diskwatch.MaxDisks)
+		}
+	}
+	return all
 }
 
 // ownedVM is a VM as the ledger has it.

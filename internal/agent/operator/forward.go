@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -20,6 +21,10 @@ import (
 // atMaster forwards a read request to the master, which alone has the full state. If the master is
 // unreachable, the agent answers from its own ledger copy and /v1/status reports stale.
 func (au *Audit) atMaster(serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
+	return au.atMasterWithin(peer.OperatorTimeout, serve)
+}
+
+func (au *Audit) atMasterWithin(timeout time.Duration, serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
 	return func(ctx context.Context, c *api.Call) (any, error) {
 		if au.d.Consensus.IsMaster() {
 			return serve(false)
@@ -27,7 +32,7 @@ func (au *Audit) atMaster(serve func(stale bool) (any, error)) func(context.Cont
 		if master, ok := au.d.Consensus.Master(); ok && master != au.d.Host && c.From == "" {
 			var answer json.RawMessage
 			// The master may have just died. A local answer marked as stale is better than none.
-			ask, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
+			ask, cancel := context.WithTimeout(ctx, timeout)
 			err := au.d.Client.Get(ask, master, c.URI(), &answer)
 			cancel()
 			if err == nil {

@@ -1,10 +1,13 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/keyring"
@@ -13,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 // Routes returns all routes of the API, including those between agents.
@@ -57,22 +61,38 @@ func listBy(key string, r api.Route, only ...api.Param) api.Route {
 
 var ofHost = api.Param{Name: "host", About: "Only entries of this host.", Example: "kvm-01"}
 
+func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
+	fresh, err := strconv.ParseBool(cmp.Or(c.Query("fresh"), "false"))
+	if err != nil {
+		return nil, api.BadRequest(fmt.Errorf("fresh is %q; use true or false", c.Query("fresh")))
+	}
+	timeout := peer.OperatorTimeout
+	if fresh {
+		ap.d.Planner.Refresh(ctx)
+		timeout += predict.RefreshTimeout
+	}
+	return ap.audit.atMasterWithin(timeout, func(bool) (any, error) { return ap.d.Views.Status(), nil })(ctx, c)
+}
+
 func (ap *API) viewRoutes() []api.Route {
 	plan := view("/v1/plan", "Returns where the VMs of some hosts would restart if those hosts failed now, and how long it would take.",
 		client.FailurePlan{},
 		func(ctx context.Context, c *api.Call) (any, error) {
-			return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.SurveyAndPlan(ctx, c.Query("fail")) })(ctx, c)
+			return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.Plan(ctx, c.Query("fail"), c.Query("cause")) })(ctx, c)
 		})
 	plan.Query = []api.Param{{
 		Name: "fail", About: "The hosts that fail together, separated by commas.", Example: "kvm-01,kvm-02", Required: true,
+	}, {
+		Name: "cause", About: "How they fail: hung (the default), power-lost, or mains-lost, which includes the BMC.", Example: "mains-lost",
 	}}
+	status := view("/v1/status", "Returns the cluster's health, its failover readiness and everything that is blocked.", client.Status{}, ap.serveStatus)
+	status.Query = []api.Param{{Name: "fresh", About: "With true, fence devices and hosts are checked first, which can take 9 s.", Example: "true"}}
 	return []api.Route{
 		view("/v1/members", "Lists the gossip members, as this agent sees them.", client.Members{},
 			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Members(), nil }),
 		view("/v1/raft", "Returns the Raft state of this agent.", client.Raft{},
 			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Raft(), nil }),
-		view("/v1/status", "Returns the cluster's health, its failover readiness and everything that is blocked.", client.Status{},
-			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Status(), nil })),
+		status,
 		listBy("host", view("/v1/hosts", "Lists all configured hosts, with their verdicts and evidence.", []client.Host{},
 			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Hosts(), nil }))),
 		viewOf("/v1/hosts/{host}", "Returns one configured host.", client.Host{},

@@ -6,17 +6,17 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/failover/drill"
+	"github.com/haven-ha/haven/internal/failover"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/summary"
 )
 
@@ -38,14 +38,13 @@ func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
 	if err := o.inService(host); err != nil {
 		return nil, err
 	}
-	causes := []drill.Cause{drill.Hung, drill.PowerLost, drill.MainsLost}
-	f, err := o.d.Planner.Forecast(ctx, host, causes...)
+	f, err := o.d.Planner.Fail(ctx, []haven.HostID{host}, false)
 	if err != nil {
 		return nil, err
 	}
 	all := o.d.Views.VMs()
 	w := whatIf{host: host, forecast: f, names: vmNames(all), vms: views.VMsOf(all, host), platform: o.platformProblem(host)}
-	return w.answer(causes), nil
+	return w.answer(), nil
 }
 
 // inService refuses a host whose failure cannot be simulated, because it is not up.
@@ -77,20 +76,20 @@ func (o *Overview) platformProblem(host haven.HostID) string {
 // whatIf is what an answer is made from.
 type whatIf struct {
 	host     haven.HostID
-	forecast predict.Forecast
+	forecast *failover.Failure
 	vms      []client.VM
 	names    plain.Names
 	platform string // why the cloud manager would not act
 }
 
-func (w whatIf) answer(causes []drill.Cause) client.WhatIf {
+func (w whatIf) answer() client.WhatIf {
 	a := client.WhatIf{Host: w.host, Master: w.forecast.Election > 0, Election: client.MillisOf(w.forecast.Election), Locks: w.forecast.Locks}
-	for _, cause := range causes {
+	for _, cause := range recovery.Causes() {
 		c, tally := w.caseOf(cause)
 		switch {
 		case len(a.Cases) == 0:
 			a.Summary = summary.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
-		case cause == drill.MainsLost && c.Outcome != a.Cases[0].Outcome:
+		case cause == recovery.MainsLost && c.Outcome != a.Cases[0].Outcome:
 			a.Summary += " " + summary.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
 		}
 		a.Cases = append(a.Cases, c)
@@ -98,11 +97,11 @@ func (w whatIf) answer(causes []drill.Cause) client.WhatIf {
 	return a
 }
 
-func (w whatIf) caseOf(cause drill.Cause) (client.WhatIfCase, summary.Tally) {
-	r := w.forecast.Results[cause]
+func (w whatIf) caseOf(cause recovery.Cause) (client.WhatIfCase, summary.Tally) {
+	r := w.forecast.Plan(cause)
 	c := client.WhatIfCase{
 		Cause: string(cause), Title: summary.Title(string(cause)), VMs: []client.WhatIfVM{},
-		Proof: r.Proof, ProofText: summary.Proof(w.host, string(cause), r.Proof), Proved: client.MillisOf(r.Proved),
+		Proof: r.Proof, ProofText: summary.Proof(w.host, string(cause), r.Proof), Proved: r.Proved,
 	}
 	for i := range w.vms {
 		if vm := &w.vms[i]; runs(vm) {
@@ -129,39 +128,37 @@ func runs(vm *client.VM) bool {
 }
 
 // fate returns what would become of one VM.
-func (w whatIf) fate(vm *client.VM, r drill.Result) client.WhatIfVM {
+func (w whatIf) fate(vm *client.VM, plan client.FailurePlan) client.WhatIfVM {
 	v := client.WhatIfVM{VM: vm.VM, Name: vm.Name, MemoryMiB: vm.MemoryMiB, Unprotected: !meantToRestart(vm)}
-	var played drill.VM
-	if i := slices.IndexFunc(r.VMs, func(p drill.VM) bool { return p.ID == vm.VM }); i >= 0 {
-		played = r.VMs[i]
+	var p client.PlannedVM
+	if i := slices.IndexFunc(plan.VMs, func(p client.PlannedVM) bool { return p.VM == vm.VM }); i >= 0 {
+		p = plan.VMs[i]
 	}
+	host := w.forecast.Predictions[recovery.Cause(plan.Cause)][w.host]
+	// A cloud manager does not wait for other hosts to list their VMs.
+	guest := slices.DeleteFunc(slices.Concat(host.Off.Obstacles, host.Held), func(o recovery.Obstacle) bool { return o.Hold.Reason == haven.HoldMaybeElsewhere })
 	switch {
-	case played.To != "":
-		v.To, v.Runs, v.Unprotected = played.To, client.MillisOf(played.Runs), false
-		if p := w.forecast.Planned[vm.VM]; p.To == v.To {
-			v.Notes = p.Notes
+	case p.To != "" && p.Recovers != haven.No:
+		v.To, v.Runs, v.Notes, v.Unprotected = p.To, plan.Proved+*cmp.Or(p.Runs, &plan.All), p.Notes, false
+		if p.HeldWhy != "" {
+			v.Notes = append(slices.Clip(v.Notes), "this is not certain yet: "+p.HeldWhy)
 		}
 	case v.Unprotected && vm.Protected:
 		v.Why = "Its priority is off."
 	case v.Unprotected:
 		v.Why = plain.Sentence("Not protected: " + cmp.Or(vm.Why, vm.NotProtected))
-	case vm.RecoveredBy != "" && r.HostOff && w.platform == "":
+	case vm.RecoveredBy != "" && guest.Clear() == haven.No:
+		v.Hold, v.Why = guest.First().Hold.Reason, failover.Problem(guest.First()).Text()+"."
+	case vm.RecoveredBy != "" && w.platform == "":
 		v.RecoveredBy = vm.RecoveredBy
-	case vm.RecoveredBy != "" && r.HostOff:
+	case vm.RecoveredBy != "":
 		v.Hold, v.Why = haven.HoldPlatform, plain.Sentence(w.platform)
-	case played.Hold.Reason != "":
-		played.Hold.Detail = withoutHost(played.Hold.Detail, w.host)
-		v.Hold, v.Why = played.Hold.Reason, plain.Sentence(plain.Hold(played.Hold, w.names))
+	case p.HeldBy != "":
+		v.Hold, v.Why = p.HeldBy, plain.Sentence(p.HeldWhy)
 	default:
-		v.Hold, v.Why = r.Hold.Reason, plain.Sentence(summary.Cause(r.Hold.Reason))
+		v.Hold, v.Why = p.Hold, plain.Sentence(plain.Hold(haven.Hold{Reason: p.Hold, Detail: p.Why}, w.names))
 	}
 	return v
-}
-
-// withoutHost drops from the planner's "a: why; b: why" that the failing host is down: it is not.
-func withoutHost(detail string, host haven.HostID) string {
-	parts := slices.DeleteFunc(strings.Split(detail, "; "), func(p string) bool { return strings.HasPrefix(p, string(host)+": ") })
-	return strings.Join(parts, "; ")
 }
 
 func vmNames(vms []client.VM) plain.Names {

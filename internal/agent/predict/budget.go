@@ -14,8 +14,8 @@ const (
 // budgetWait is how long a request waits for budget. The dashboard gives up on an answer after 8 s.
 const budgetWait = 3 * time.Second
 
-// budget keeps viewers who ask for forecasts without a pause from occupying a core of the master,
-// and the disk readers of all hosts. It is a token bucket that holds time.
+// budget keeps viewers who ask for forecasts without a pause from occupying a core of the master.
+// It is a token bucket that holds time.
 type budget struct {
 	full time.Time // when all work so far is paid for
 }

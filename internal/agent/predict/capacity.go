@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/failover"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/prom"
@@ -100,14 +101,8 @@ func (pl *Planner) RunCapacity(ctx context.Context) {
 	}
 }
 
-// Outlook returns the current input for placement. It returns false before the term's first
-// reconcile pass.
-func (pl *Planner) Outlook(m *master.Term) (recovery.Outlook, bool) {
-	o, _, ok := pl.assessedOutlook(m)
-	return o, ok
-}
-
-// assessedOutlook also returns the assessments that the outlook is restricted by.
+// assessedOutlook returns the current input for placement, and the assessments that restrict it. It
+// returns false before the term's first reconcile pass.
 func (pl *Planner) assessedOutlook(m *master.Term) (o recovery.Outlook, all master.Assessments, ok bool) {
 	in := m.LastInput()
 	if in == nil {
@@ -162,19 +157,14 @@ func capacityOf(o recovery.Outlook, assessed master.Assessments, failures int) c
 	for _, l := range s.Worst {
 		loss := client.CapacityLoss{Hosts: l.Hosts, MissingMiB: l.MissingMiB, Proof: string(l.Proof), Count: len(l.Left)}
 		for _, p := range l.Left[:min(len(l.Left), maxLostVMs)] {
-			loss.VMs = append(loss.VMs, plannedVM(vms[p.VM], p))
+			vm := failover.PlannedVM(vms[p.VM], p)
+			vm.Recovers = haven.No
+			loss.VMs = append(loss.VMs, vm)
 		}
 		v.Worst = append(v.Worst, loss)
 	}
 	v.Sentence = capacitySentence(v, pinned)
 	return v
-}
-
-func plannedVM(vm *vmrestart.PlanVM, p vmrestart.Placement) client.PlannedVM {
-	return client.PlannedVM{
-		VM: vm.ID, Name: vm.Name, Priority: vm.Priority, MemoryMiB: vm.MemoryMiB,
-		From: vm.Last, To: p.Host, Hold: p.Hold, Why: p.Why, Notes: vm.Notes,
-	}
 }
 
 // capacitySentence summarizes a capacity result for operators.

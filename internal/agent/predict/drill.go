@@ -20,7 +20,6 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/summary"
-	"github.com/haven-ha/haven/vmrestart"
 )
 
 // DrillTimeout bounds a whole drill.
@@ -66,9 +65,7 @@ func (q *probeLog) note(what, of string, began time.Time, err error, answer stri
 
 func (pl *Planner) drill(ctx context.Context, m *master.Term, host haven.HostID) (client.Drill, error) {
 	var q probeLog
-	var waits []client.LockWait
 	var wg sync.WaitGroup
-	wg.Go(func() { waits = pl.LockWaits(ctx, []haven.HostID{host}) })
 	var asked []client.DrillProbe
 	var guests []client.DrillVM
 	wg.Go(func() { asked, guests = pl.d.Platform.Drill(ctx, host) })
@@ -77,15 +74,20 @@ func (pl *Planner) drill(ctx context.Context, m *master.Term, host haven.HostID)
 	if err != nil {
 		return client.Drill{}, err
 	}
-	s.Locks = drillLocks(waits)
-	d := client.Drill{Host: host, By: pl.d.Host, Locks: waits, Election: client.MillisOf(s.Election)}
-	planned := pl.plannedVMs(m, host)
-	for _, cause := range []drill.Cause{drill.PowerLost, drill.Hung} {
-		r, err := pl.play(ctx, s, cause)
+	f, err := pl.Fail(ctx, []haven.HostID{host}, true)
+	if err != nil {
+		return client.Drill{}, err
+	}
+	s.Locks = drillLocks(f.Locks)
+	d := client.Drill{Host: host, By: pl.d.Host, Locks: f.Locks, Election: client.MillisOf(s.Election)}
+	for _, cause := range []recovery.Cause{recovery.PowerLost, recovery.Hung} {
+		r, err := drill.Play(ctx, s, cause)
 		if err != nil {
 			return client.Drill{}, err
 		}
-		w := withGuests(walkOf(cause, r, planned), guests)
+		plan := f.Plan(cause)
+		r = asPredicted(r, f.Predictions[cause][host].First, plan)
+		w := withGuests(walkOf(cause, r, plan.VMs), guests)
 		if w.ElectionAdds, err = electionAdds(ctx, s, cause, r); err != nil {
 			return client.Drill{}, err
 		}
@@ -101,7 +103,7 @@ func (pl *Planner) drill(ctx context.Context, m *master.Term, host haven.HostID)
 }
 
 // electionAdds returns how much sooner a recovery would end if it needed no new master.
-func electionAdds(ctx context.Context, s drill.Scene, cause drill.Cause, with drill.Result) (client.Millis, error) {
+func electionAdds(ctx context.Context, s drill.Scene, cause recovery.Cause, with drill.Result) (client.Millis, error) {
 	if s.Election == 0 || with.Proof == "" {
 		return 0, nil
 	}
@@ -121,22 +123,7 @@ func withGuests(w client.DrillWalk, guests []client.DrillVM) client.DrillWalk {
 	return w
 }
 
-// plannedVMs returns what the plan for the failure of a host says about each of its VMs.
-func (pl *Planner) plannedVMs(m *master.Term, host haven.HostID) map[haven.VMID]client.PlannedVM {
-	o, ok := pl.Outlook(m)
-	if !ok {
-		return nil
-	}
-	var p client.FailurePlan
-	FillPlan(&p, o, recovery.Forecast{Placed: vmrestart.PlanFailure(o.Hosts, o.VMs, o.Limits, []haven.HostID{host})})
-	planned := map[haven.VMID]client.PlannedVM{}
-	for _, vm := range p.VMs {
-		planned[vm.VM] = vm
-	}
-	return planned
-}
-
-func walkOf(cause drill.Cause, r drill.Result, planned map[haven.VMID]client.PlannedVM) client.DrillWalk {
+func walkOf(cause recovery.Cause, r drill.Result, planned []client.PlannedVM) client.DrillWalk {
 	w := client.DrillWalk{
 		Cause: string(cause), Held: r.Held, Total: client.MillisOf(r.Took), Steps: []client.DrillStep{}, VMs: []client.DrillVM{},
 	}
@@ -152,8 +139,9 @@ func walkOf(cause drill.Cause, r drill.Result, planned map[haven.VMID]client.Pla
 		if vm.Hold.Reason != "" {
 			v.Hold = vm.Hold.Reason + ": " + vm.Hold.Detail
 		}
-		if p, ok := planned[vm.ID]; ok && p.To == vm.To { // The plan's reasons are about its own choice.
-			v.Why, v.Notes = p.Why, p.Notes
+		// The plan's reasons are about its own choice.
+		if i := slices.IndexFunc(planned, func(p client.PlannedVM) bool { return p.VM == vm.ID && p.To == vm.To }); i >= 0 {
+			v.Why, v.Notes = planned[i].Why, planned[i].Notes
 		}
 		w.VMs = append(w.VMs, v)
 	}

@@ -42,6 +42,7 @@ type Deps struct {
 	DataDisk   *datadisk.Monitor
 	Detector   *detect.Loop
 	Helper     detect.HelperProbe // optional
+	DiskProbe  *detect.DiskProbe
 	Heartbeats *heartbeat.Stores
 	Hosts      *members.List
 	Master     *master.Reconciler
@@ -62,13 +63,17 @@ type Planner struct {
 
 	CapacityCache CapacityCache
 	placements    atomic.Pointer[placements]
+	standbys      standbys
 
 	// Each of these holds a token while an expensive request of its kind is served.
-	planning, drilling, forecasting chan struct{}
-	budget                          budget // of forecasts; owned by the holder of that token
+	planning, drilling, refreshing chan struct{}
+	budget                         budget // owned by the holder of the planning token
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Planner {
-	return &Planner{d: &d, planning: make(chan struct{}, 1), drilling: make(chan struct{}, 1), forecasting: make(chan struct{}, 1)}
+	return &Planner{
+		d: &d, standbys: standbys{answers: map[haven.HostID]standby{}},
+		planning: make(chan struct{}, 1), drilling: make(chan struct{}, 1), refreshing: make(chan struct{}, 1),
+	}
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
 	"github.com/haven-ha/haven/internal/client"
@@ -23,11 +22,9 @@ const readinessInterval = 2 * time.Second
 // placements holds the planned outcome of each host's failure. It is immutable.
 type placements struct {
 	by        *master.Term
-	outlook   recovery.Outlook
 	stranded  map[haven.HostID][]failover.VM
 	unchecked map[haven.HostID]int
 	locks     map[haven.HostID]hostLocks
-	locked    map[haven.HostID][]failover.VM
 }
 
 // RunReadiness refreshes the expensive readiness facts while this agent is the master, and sends
@@ -47,9 +44,11 @@ func (pl *Planner) RunReadiness(ctx context.Context) {
 			alarm = failover.Alarm{}
 		} else {
 			worked = pl.planEachFailure(ctx, m)
-			if n, due := alarm.Step(time.Now(), pl.Readiness()); due {
+			begun := time.Now()
+			if n, due := alarm.Step(begun, pl.Readiness()); due {
 				pl.d.Notices.Publish(n)
 			}
+			worked += time.Since(begun)
 		}
 		timer.Reset(max(readinessInterval, idleFactor*worked))
 	}
@@ -69,123 +68,61 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Dur
 			p.unchecked[vm.Last]++
 		}
 	}
-	for i := range o.Hosts {
-		o.Hosts[i].LoadPercent = 0 // It changes constantly, and affects only the order of hosts.
-	}
 	o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed)
 	last := pl.placementsOf(m)
 	if last == nil {
 		last = &placements{}
 	}
-	if reflect.DeepEqual(last.outlook, o) {
-		p.outlook, p.stranded = o, last.stranded
-	} else {
-		p.outlook, p.stranded = o, failover.Stranded(o)
-	}
-	if pl.CapacityCache.Latest(m) != nil && (!reflect.DeepEqual(last.stranded, p.stranded) || !maps.Equal(last.unchecked, p.unchecked)) {
-		pl.checkCapacity(m) // The status shows both, and they must agree.
-	}
+	unplaced := o.Unplaced()
 	worked := time.Since(begun)
 	p.locks = pl.refreshLocks(ctx, o, last.locks)
-	p.locked = lockedOut(o, p.locks)
-	pl.placements.Store(p)
+	p.stranded = failover.Stranded(o, unplaced, func(id haven.HostID) []client.LockWait { return p.locks[id].Waits })
+	changed := !reflect.DeepEqual(last.stranded, p.stranded) || !maps.Equal(last.unchecked, p.unchecked)
+	if changed && pl.CapacityCache.Latest(m) != nil && len(o.Hosts) <= refreshHosts {
+		pl.checkCapacity(m) // The status shows both, and they should agree.
+	}
+	if ctx.Err() == nil { // Otherwise hosts had no time to report their locks.
+		pl.placements.Store(p)
+	}
 	return worked
 }
 
 // Readiness returns the cluster's readiness. The status, metrics and notifications all use it.
 func (pl *Planner) Readiness() client.Readiness {
-	m, j := pl.d.Master.CurrentTerm(), pl.d.Detector.Latest()
-	if m == nil || j == nil {
+	m := pl.readyTerm()
+	if m == nil {
 		return pl.readinessWithoutMaster()
 	}
+	cfg, in := pl.d.Config.Current(), m.LastInput()
 	f := failover.Facts{
-		Now: time.Now(), Master: pl.d.Host, AtFailureLimit: j.Output.Bad >= j.Output.Allowed,
-		Stores: len(pl.d.Config.Current().Heartbeat.Stores), FenceWithoutStore: pl.d.Config.Current().FenceWithoutStore,
+		Now: time.Now(), Master: pl.d.Host, Stores: len(cfg.Heartbeat.Stores), FenceWithoutStore: cfg.FenceWithoutStore,
+		Starting: slices.ContainsFunc(in.Brakes, func(h haven.Hold) bool { return h.Reason == haven.HoldGrace }),
 	}
-	var holds []haven.Hold
-	for _, h := range j.Output.Holds {
-		holds = append(holds, pl.d.Detector.HoldOf(h))
-	}
-	var views map[haven.HostID]recovery.HostView
-	if in := m.LastInput(); in != nil {
-		views = in.Hosts
-	}
-	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, held := range recovery.Holds(s, holds) {
-			if held.Of == recovery.HeldCluster {
-				f.Holds = append(f.Holds, held.Hold)
+	pl.predict(m, func(s *ledger.State, p *recovery.Predictor) {
+		for _, id := range pl.d.Hosts.All() {
+			h := failover.Predicted(p, id)
+			h.Down = !in.Hosts[id].Connected
+			h.Witness, h.LibvirtDormant = cfg.Hosts[id].Role == haven.RoleWitness, in.Hosts[id].Connected && in.Hosts[id].Inventory.Dormant
+			if known := s.Hosts[id]; known != nil {
+				h.Impostor = pl.d.Master.Boots.Impostor(known)
 			}
+			f.Hosts = append(f.Hosts, h)
 		}
-		f.Hosts = pl.ledgerFacts(s, views, f.Now)
 		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
 	})
-	p, voters := pl.placementsOf(m), pl.d.Consensus.KnownVoters()
+	p := pl.placementsOf(m)
 	f.Planned, f.Platform = p != nil, pl.d.Platform.Problems()
 	for i := range f.Hosts {
 		h := &f.Hosts[i]
 		pl.addReportedFacts(h, f.Now)
-		if slices.Contains(voters, h.ID) {
-			h.NoMajority = pl.NoMajority(h.ID)
-		}
 		if p != nil {
-			h.Stranded, h.Unchecked = slices.Concat(p.stranded[h.ID], p.locked[h.ID]), p.unchecked[h.ID]
+			h.Stranded, h.Unchecked = p.stranded[h.ID], p.unchecked[h.ID]
 			h.Locks = p.locks[h.ID].Waits
 		}
 	}
 	pl.addOtherMasters(f.Hosts)
 	pl.addHealth(m, f.Hosts)
 	return failover.Assess(f)
-}
-
-// ledgerFacts describes each configured host from the ledger and the recovery machine's latest
-// view.
-func (pl *Planner) ledgerFacts(s *ledger.State, views map[haven.HostID]recovery.HostView, now time.Time) (all []failover.Host) {
-	cfg := pl.d.Master.RecoveryConfig()
-	holds, awaited := recovery.FenceHolds(s, cfg, now), s.MayHave()
-	cuts := recovery.CutOutlooks(s, cfg, now)
-	owned := map[haven.HostID]int{}
-	for _, vm := range s.VMs {
-		if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
-			owned[vm.Owner]++
-		}
-	}
-	for _, id := range pl.d.Hosts.All() {
-		conf, _ := pl.d.Config.Current().Host(id)
-		h := failover.Host{ID: id, Witness: conf.Role == haven.RoleWitness, VMs: owned[id], FenceHold: holds[id]}
-		if known := s.Hosts[id]; known != nil {
-			view, seen := views[id]
-			h.InService = slices.Contains(awaited, id) && (view.Verdict != haven.VerdictShutdown || !recovery.ListsVMs(view, known.Boot))
-			h.Silent = seen && !recovery.ListsVMs(view, known.Boot)
-			h.Dark = h.Silent && recovery.IsDark(s, cfg, known, view)
-			h.Down = seen && !view.Connected
-			h.Impostor = pl.d.Master.Boots.Impostor(known)
-			h.Watchdog, h.Levels = known.Watchdog.Armed(), pl.fenceLevels(id, known.Power, now)
-			if h.Storage = pl.storageCut(s, id, cuts[id], now); h.Storage != nil && view.Managed && len(known.Guests) > 0 {
-				h.Storage.Uncovered = append(h.Storage.Uncovered, failover.VM{Name: "the cloud manager's guests"})
-			}
-			if inv := view.Inventory; view.Connected && !inv.Complete {
-				h.Libvirt, h.LibvirtDormant = inv.Why, inv.Dormant
-			}
-		}
-		all = append(all, h)
-	}
-	return all
-}
-
-func (pl *Planner) fenceLevels(id haven.HostID, trust ledger.PowerTrust, now time.Time) (levels [][]failover.Device) {
-	tests := pl.d.Power.ViewDevices(id, trust, now)
-	for _, level := range pl.d.Power.Levels(id) {
-		var devices []failover.Device
-		for _, dev := range level {
-			t := tests[0]
-			tests = tests[1:]
-			devices = append(devices, failover.Device{
-				Name: dev.Name, BMC: dev.Chassis, Tested: !t.Tested.IsZero(), Failure: fencing.Failure(t.Failed), Trusted: t.Trusted, Why: t.Why,
-			})
-		}
-		levels = append(levels, devices)
-	}
-	return levels
 }
 
 // addReportedFacts adds the facts from a host's latest report.
@@ -207,25 +144,6 @@ func (pl *Planner) addReportedFacts(h *failover.Host, now time.Time) {
 	h.ConfigDiffers = !managed && rep.ConfigSHA != "" && rep.ConfigSHA != pl.d.Hosts.ConfigFingerprint() &&
 		pl.d.Consensus.Gossip.Member(h.ID).Meta.Version == pl.d.Version
 	h.StoreWorks, h.StoreWhy = failover.StoreWorks(rep.Observer.Stores)
-}
-
-// storageCut returns the readiness facts about a host's fencing.storage; nil if it has none.
-func (pl *Planner) storageCut(s *ledger.State, id haven.HostID, o *recovery.CutOutlook, now time.Time) *failover.StorageCut {
-	if o == nil {
-		return nil
-	}
-	cut := &failover.StorageCut{AwaitsUpgrade: s.Level < ledger.CutLevel, Hold: o.Hold}
-	for _, name := range o.Uncovered {
-		cut.Uncovered = append(cut.Uncovered, failover.VM{Name: name})
-	}
-	for _, t := range pl.d.Power.ViewDevices(id, s.Hosts[id].Power, now) {
-		if t.Storage && (len(o.Needed) == 0 || slices.Contains(o.Needed, t.Device)) {
-			cut.Devices = append(cut.Devices, failover.Device{
-				Name: t.Device, Tested: !t.Tested.IsZero(), Failure: fencing.Failure(t.Failed), Trusted: t.Trusted, Why: t.Why,
-			})
-		}
-	}
-	return cut
 }
 
 func (pl *Planner) placementsOf(m *master.Term) *placements {

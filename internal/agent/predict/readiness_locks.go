@@ -7,7 +7,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/failover"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 )
@@ -56,19 +55,4 @@ func (pl *Planner) refreshLocks(ctx context.Context, o recovery.Outlook, last ma
 		all[id] = hostLocks{vms: vms[id], Waits: own, asked: now, tests: tests}
 	}
 	return all
-}
-
-// lockedOut returns, by host, the VMs that its locks would keep from starting, as a plan shows them.
-func lockedOut(o recovery.Outlook, locks map[haven.HostID]hostLocks) map[haven.HostID][]failover.VM {
-	locked := map[haven.HostID][]failover.VM{}
-	for _, vm := range o.VMs {
-		if len(locks[vm.Last].Waits) == 0 || vm.Priority == haven.PriorityOff || recovery.Pinned(vm) {
-			continue
-		}
-		plan := client.FailurePlan{VMs: []client.PlannedVM{{VM: vm.ID, From: vm.Last, To: "another host"}}}
-		if addLockWaits(&plan, locks[vm.Last].Waits); plan.Locked > 0 {
-			locked[vm.Last] = append(locked[vm.Last], failover.VM{Name: vm.Name, Hold: haven.HoldLocked})
-		}
-	}
-	return locked
 }

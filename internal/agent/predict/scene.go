@@ -1,6 +1,7 @@
 package predict
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,16 +16,10 @@ import (
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config/detectorcfg"
+	"github.com/haven-ha/haven/internal/failover"
 	"github.com/haven-ha/haven/internal/failover/drill"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
-)
-
-// Assumed durations, for what has not been measured.
-const (
-	guessedOff     = 4 * time.Second        // for a BMC to power a host off
-	guessedSilence = 20 * time.Second       // for two readings of a dead BMC to time out
-	guessedVote    = 200 * time.Millisecond // from a missed Raft heartbeat timeout to a master that acts
 )
 
 // newScene returns the part of a scene that follows from the settings.
@@ -79,10 +74,10 @@ func (pl *Planner) capture(ctx context.Context, m *master.Term, s *drill.Scene) 
 	if s.Ledger, err = pl.d.Ledger.Snapshot(); err != nil {
 		return err
 	}
-	pl.addTimes(s)
 	if s.Host == pl.d.Host {
-		s.HandOver(pl.successor(s), pl.d.Config.Current().Raft.Heartbeat+guessedVote)
+		s.HandOver(pl.successor(s), pl.electionTime())
 	}
+	pl.addTimes(s)
 	return nil
 }
 
@@ -109,47 +104,45 @@ func (pl *Planner) boardOf(host haven.HostID, w *client.DeviceWord) drill.Board 
 	return b
 }
 
-// addTimes fills in the durations of a fence and a start, from measurements where there are any.
+// addTimes fills in the durations of a fence, a start, the watchdog and the watch on disks.
 func (pl *Planner) addTimes(s *drill.Scene) {
-	slowest := time.Duration(0)
-	for _, b := range s.Boards {
-		slowest = max(slowest, b.Took)
-	}
-	s.Fence, s.Unanswered = guessedOff+3*slowest, guessedSilence
-	var fences []time.Duration
 	pl.d.Ledger.View(func(st *ledger.State, _ ledger.Position) {
 		if h := st.Hosts[s.Host]; h != nil && h.Watchdog.Armed() {
-			s.Fires = h.Watchdog.Bound + h.Watchdog.Bound/50 + 2*time.Second // the same margin as in fencing.ByTime
+			s.Fires = s.Election + fencing.WatchdogWait(h.Watchdog.Bound)
 		}
-		if s.Start, _ = recovery.StartTook(st); s.Start == 0 {
-			s.Start = GuessedStart
-		}
-		for _, in := range st.Incidents {
-			for _, f := range in.Attempts {
-				if f.Proved && f.EndedAt.After(f.BegunAt) {
-					fences = append(fences, f.EndedAt.Sub(f.BegunAt))
-				}
-			}
-		}
+		s.Start, _ = recovery.StartTook(st)
+		s.Fence, s.Unanswered = recovery.FenceTook(st), recovery.Unanswered
 	})
-	if len(fences) > 0 {
-		slices.Sort(fences)
-		s.Fence = fences[len(fences)/2]
+	for _, b := range s.Boards {
+		if b.Answers {
+			s.Fence = max(s.Fence, 3*b.Took)
+		}
+	}
+	if len(pl.d.DiskProbe.Unseen([]haven.HostID{s.Host})) == 0 {
+		s.DisksIdle = s.Judge.SuspectAfter + pl.d.Config.Current().Detection.DiskIdle
 	}
 }
 
-// play simulates one cause of failure. A simulation assumes a master, so if the failure would cost
-// the quorum, its result is replaced by that hold.
-func (pl *Planner) play(ctx context.Context, s drill.Scene, cause drill.Cause) (drill.Result, error) {
-	played, err := drill.Play(ctx, s, cause)
-	why := pl.NoMajority(s.Host)
-	if err != nil || why == "" {
-		return played, err
+// asPredicted corrects a play by the prediction. A play has only the master's view, and assumes that
+// every start succeeds.
+func asPredicted(played drill.Result, first recovery.Route, plan client.FailurePlan) drill.Result {
+	holdOf := func(o recovery.Obstacle) haven.Hold {
+		if o.Hold.Reason != haven.HoldNoQuorum {
+			o.Hold.Detail = failover.Problem(o).Text()
+		}
+		return o.Hold
 	}
-	hold := haven.Hold{Reason: haven.HoldNoQuorum, Detail: why}
-	r := drill.Result{Held: []string{hold.Reason + ": " + why}, Hold: hold}
-	for _, vm := range played.VMs {
-		r.VMs = append(r.VMs, drill.VM{ID: vm.ID, Name: vm.Name, Hold: hold})
+	if o := first.Obstacles.First(); first.Obstacles.Clear() == haven.No && (played.Proof != "" || o.Hold.Reason == haven.HoldNoQuorum) {
+		hold := holdOf(o)
+		played = drill.Result{Held: []string{hold.Reason + ": " + hold.Detail}, Hold: hold, VMs: played.VMs}
+		for i, vm := range played.VMs {
+			played.VMs[i] = drill.VM{ID: vm.ID, Name: vm.Name, Hold: hold}
+		}
 	}
-	return r, nil
+	for _, p := range plan.VMs {
+		if i := slices.IndexFunc(played.VMs, func(vm drill.VM) bool { return vm.ID == p.VM && vm.To != "" }); i >= 0 && p.Recovers == haven.No {
+			played.VMs[i] = drill.VM{ID: p.VM, Name: p.Name, Hold: haven.Hold{Reason: cmp.Or(p.HeldBy, p.Hold), Detail: cmp.Or(p.HeldWhy, p.Why)}}
+		}
+	}
+	return played
 }

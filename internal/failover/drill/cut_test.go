@@ -31,7 +31,7 @@ func TestPlayWithStorageCut(t *testing.T) {
 		s.Storage = []Board{{Device: "ceph", Answers: true, Trusted: true, Took: 300 * time.Millisecond}}
 		s.Recovery.Storage = map[haven.HostID][]recovery.StorageDevice{"c": {{Name: "ceph", Covers: haven.Coverage{RBDPools: []string{"vms"}}}}}
 		s.Recovery.WriteTargets = func(*ledger.VM) []haven.WriteTarget { return []haven.WriteTarget{{RBDPool: tt.pool}} }
-		r, err := Play(t.Context(), s, PowerLost)
+		r, err := Play(t.Context(), s, recovery.PowerLost)
 		if err != nil {
 			t.Fatal(err)
 		}

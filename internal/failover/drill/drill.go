@@ -15,16 +15,6 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Cause is how the host fails.
-type Cause string
-
-// The causes. With each, nothing is heard of the host any more.
-const (
-	PowerLost Cause = "power-lost" // its boards say that it is off
-	Hung      Cause = "hung"       // its boards say that it is on
-	MainsLost Cause = "mains-lost" // its BMC is dead too; outlets still answer
-)
-
 // Scene is what was there at the moment of the failure, and how long things take.
 type Scene struct {
 	Host haven.HostID // that fails
@@ -58,6 +48,8 @@ type Scene struct {
 	Unanswered time.Duration
 	// Fires is when the host's armed watchdog must have fired; 0: none is armed.
 	Fires time.Duration
+	// DisksIdle is when its disks count as idle; 0 if their activity cannot be seen.
+	DisksIdle time.Duration
 	// Election is how long there is no master; see HandOver.
 	Election time.Duration
 	// Locks are those that the host leaves behind.
@@ -138,7 +130,7 @@ const (
 // play is one failure under way.
 type play struct {
 	s       Scene
-	cause   Cause
+	cause   recovery.Cause
 	judge   *detector.Machine
 	rec     *recovery.Machine
 	ledger  *ledger.Store
@@ -163,10 +155,10 @@ type event struct {
 }
 
 // Play plays the failure through. It ends with its context, and has then no result.
-func Play(ctx context.Context, s Scene, cause Cause) (Result, error) {
+func Play(ctx context.Context, s Scene, cause recovery.Cause) (Result, error) {
 	s.Boards = slices.Clone(s.Boards)
 	for i, b := range s.Boards {
-		s.Boards[i].Answers = b.Answers && (!b.BMC || cause != MainsLost)
+		s.Boards[i].Answers = b.Answers && (!b.BMC || cause != recovery.MainsLost)
 	}
 	p := &play{s: s, cause: cause, rec: recovery.New(s.Recovery), ledger: ledger.NewStore(), silence: silence{s: s, cause: cause}, hosts: map[haven.HostID]recovery.HostView{}, runs: map[haven.VMID]time.Duration{}}
 	p.sent = map[haven.OrderID]bool{}
@@ -426,7 +418,7 @@ func (p *play) over(after time.Duration) bool {
 			}
 		}
 	})
-	return closed || after > p.s.Fires+time.Second && (blocked || len(p.due) == 0 && after-p.changed > quiet+p.s.Recovery.DumpWait+p.s.longestLock())
+	return closed || after > p.s.Fires+time.Second && (blocked || len(p.due) == 0 && after-p.changed > quiet+p.s.DisksIdle+p.s.Recovery.DumpWait+p.s.longestLock())
 }
 
 func (p *play) result() (r Result) {

@@ -130,25 +130,25 @@ func scene(t testing.TB, more ...ledger.Command) Scene {
 func TestPlay(t *testing.T) {
 	tests := []struct {
 		name     string
-		cause    Cause
+		cause    recovery.Cause
 		change   func(*Scene)
 		more     []ledger.Command
 		runs     bool
 		from, to time.Duration // when it runs
 		held     string
 	}{
-		{name: "power lost", cause: PowerLost, runs: true, from: 3 * time.Second, to: 7 * time.Second},
-		{name: "hung", cause: Hung, runs: true, from: 14 * time.Second, to: 25 * time.Second},
-		{name: "hung, kdump", cause: Hung, change: func(s *Scene) { s.Recovery.DumpWait = 4 * time.Minute }, runs: true, from: 4 * time.Minute, to: 5 * time.Minute},
-		{name: "hung, slow board", cause: Hung, change: func(s *Scene) { s.Fence = 20 * time.Second }, runs: true, from: 30 * time.Second, to: 41 * time.Second},
-		{name: "power lost, board lost too", cause: PowerLost, change: func(s *Scene) { s.Boards[0].Answers = false }, held: haven.HoldFenceBlocked},
+		{name: "power lost", cause: recovery.PowerLost, runs: true, from: 3 * time.Second, to: 7 * time.Second},
+		{name: "hung", cause: recovery.Hung, runs: true, from: 14 * time.Second, to: 25 * time.Second},
+		{name: "hung, kdump", cause: recovery.Hung, change: func(s *Scene) { s.Recovery.DumpWait = 4 * time.Minute }, runs: true, from: 4 * time.Minute, to: 5 * time.Minute},
+		{name: "hung, slow board", cause: recovery.Hung, change: func(s *Scene) { s.Fence = 20 * time.Second }, runs: true, from: 30 * time.Second, to: 41 * time.Second},
+		{name: "power lost, board lost too", cause: recovery.PowerLost, change: func(s *Scene) { s.Boards[0].Answers = false }, held: haven.HoldFenceBlocked},
 		{
-			name: "power lost, board lost too, watchdog", cause: PowerLost, change: func(s *Scene) { s.Boards[0].Answers, s.Fires = false, 43*time.Second },
+			name: "power lost, board lost too, watchdog", cause: recovery.PowerLost, change: func(s *Scene) { s.Boards[0].Answers, s.Fires = false, 43*time.Second },
 			more: []ledger.Command{ledger.DeclareWatchdog{Host: "c", Boot: "boot-c", State: "s-c", Incarnation: 1, Number: 1, Watchdog: haven.Watchdog{Bound: 40 * time.Second, Stores: []string{"s"}}}}, runs: true, from: 43 * time.Second, to: 50 * time.Second,
 		},
-		{name: "hung, no proof by the board", cause: Hung, change: func(s *Scene) { s.Boards[0].Trusted = false }, held: haven.HoldFenceBlocked},
-		{name: "disarmed", cause: Hung, more: []ledger.Command{ledger.SetArmed{By: "maria", Reason: "test", At: time.Now()}}, held: haven.HoldDisarmed},
-		{name: "no room", cause: PowerLost, change: func(s *Scene) {
+		{name: "hung, no proof by the board", cause: recovery.Hung, change: func(s *Scene) { s.Boards[0].Trusted = false }, held: haven.HoldFenceBlocked},
+		{name: "disarmed", cause: recovery.Hung, more: []ledger.Command{ledger.SetArmed{By: "maria", Reason: "test", At: time.Now()}}, held: haven.HoldDisarmed},
+		{name: "no room", cause: recovery.PowerLost, change: func(s *Scene) {
 			for _, id := range []haven.HostID{"a", "b"} {
 				v := s.View.Hosts[id]
 				v.Load.MemoryFreeMiB = 100
@@ -188,16 +188,16 @@ func TestPlayWithLocks(t *testing.T) {
 	const second = time.Second
 	tests := []struct {
 		name     string
-		cause    Cause
+		cause    recovery.Cause
 		lock     Lock
 		from, to time.Duration // when the VM runs; 0: never
 	}{
-		{"lease", PowerLost, Lock{Wait: 90 * second}, 92 * second, 97 * second},
-		{"lease of a hung host", Hung, Lock{Wait: 90 * second}, 102 * second, 120 * second},
-		{"lease beyond the quick retries", PowerLost, Lock{Wait: 300 * second}, 302 * second, 480 * second},
-		{"release step", Hung, Lock{Wait: 3 * second, Released: true}, 17 * second, 28 * second},
-		{"no end", PowerLost, Lock{Forever: true}, 0, 0},
-		{"another VM's", PowerLost, Lock{Forever: true, VMs: []haven.VMID{"other"}}, 3 * second, 7 * second},
+		{"lease", recovery.PowerLost, Lock{Wait: 90 * second}, 92 * second, 97 * second},
+		{"lease of a hung host", recovery.Hung, Lock{Wait: 90 * second}, 102 * second, 120 * second},
+		{"lease beyond the quick retries", recovery.PowerLost, Lock{Wait: 300 * second}, 302 * second, 480 * second},
+		{"release step", recovery.Hung, Lock{Wait: 3 * second, Released: true}, 17 * second, 28 * second},
+		{"no end", recovery.PowerLost, Lock{Forever: true}, 0, 0},
+		{"another VM's", recovery.PowerLost, Lock{Forever: true, VMs: []haven.VMID{"other"}}, 3 * second, 7 * second},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -235,7 +235,7 @@ func TestPlayWithLocks(t *testing.T) {
 func TestPlayEnds(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if r, err := Play(ctx, scene(t), Hung); err == nil {
+	if r, err := Play(ctx, scene(t), recovery.Hung); err == nil {
 		t.Errorf("got %+v", r)
 	}
 }

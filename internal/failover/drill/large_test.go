@@ -52,7 +52,7 @@ func largeScene(t testing.TB, hosts int) Scene {
 
 func BenchmarkPlay(b *testing.B) {
 	s := largeScene(b, 200)
-	for _, cause := range []Cause{Hung, PowerLost, MainsLost} {
+	for _, cause := range []recovery.Cause{recovery.Hung, recovery.PowerLost, recovery.MainsLost} {
 		b.Run(string(cause), func(b *testing.B) {
 			for b.Loop() {
 				if _, err := Play(b.Context(), s, cause); err != nil {

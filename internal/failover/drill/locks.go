@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // Lock stands for the locks that the failed host leaves behind on one mount.
@@ -23,7 +24,7 @@ type Lock struct {
 // lockEnd returns when a lock ends, counted from the failure. A host without power
 // renews no lease; one that seems hung may renew it until it is powered off.
 func (p *play) lockEnd(l Lock) time.Duration {
-	if p.cause != Hung && !l.Released {
+	if p.cause != recovery.Hung && !l.Released {
 		return l.Wait
 	}
 	return p.proved + l.Wait

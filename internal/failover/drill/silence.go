@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // playedSessions is where the numbers of sessions with boards begin that are played:
@@ -19,7 +20,7 @@ const kept = 30 * time.Second
 // heard and write as before, and the host is not.
 type silence struct {
 	s     Scene
-	cause Cause
+	cause recovery.Cause
 	// probes and power are what was asked since, each known when it has ended.
 	probes  []detector.Probe
 	power   []detector.PowerReading
@@ -88,6 +89,9 @@ func (e *silence) silent(h detector.Host, now, after time.Duration) detector.Hos
 		h.Gossip = detector.Gossip{State: detector.GossipDead, Since: e.s.At + e.s.GossipDead}
 	}
 	h.Disks = nil
+	if e.s.DisksIdle > 0 && after >= e.s.DisksIdle {
+		h.Disks = []detector.Disk{{Observer: e.s.Self, Active: haven.No, At: now, Span: after}}
+	}
 	// As an agent does, it keeps what is new enough to count.
 	e.probes = slices.DeleteFunc(e.probes, func(p detector.Probe) bool { return now-p.Finished > kept })
 	e.power = slices.DeleteFunc(e.power, func(r detector.PowerReading) bool { return now-r.Finished > kept })
@@ -109,7 +113,7 @@ func (e *silence) silent(h detector.Host, now, after time.Duration) detector.Hos
 // its boards would say.
 func (e *silence) answer(now time.Duration, j *detector.Judgement) {
 	limit := e.s.ProbeTimeout
-	if e.cause == PowerLost && len(e.power) > 0 && e.power[0].Finished <= now {
+	if e.cause == recovery.PowerLost && len(e.power) > 0 && e.power[0].Finished <= now {
 		limit = min(limit, e.s.ProbeAfterOff)
 	}
 	for _, kind := range j.WantProbes {
@@ -122,7 +126,7 @@ func (e *silence) answer(now time.Duration, j *detector.Judgement) {
 		return
 	}
 	state := haven.PowerOn
-	if e.cause == PowerLost {
+	if e.cause == recovery.PowerLost {
 		state = haven.PowerOff
 	}
 	for _, b := range e.s.Boards {

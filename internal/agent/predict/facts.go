@@ -1,0 +1,130 @@
+package predict
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/config/detectorcfg"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+const (
+	// guessedVote is the time from a missed Raft heartbeat timeout to a master that acts.
+	guessedVote = 200 * time.Millisecond
+	// voterLag is how long a voter may be silent, or lack committed entries, before its vote is not counted on.
+	voterLag = 5 * time.Second
+)
+
+// readyTerm returns the current term if this agent is the master and has evaluated the hosts, or nil.
+func (pl *Planner) readyTerm() *master.Term {
+	if m := pl.d.Master.CurrentTerm(); m != nil && m.LastInput() != nil && pl.d.Detector.Latest() != nil {
+		return m
+	}
+	return nil
+}
+
+// predict gathers the facts, and calls use while the ledger is held for reading.
+func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Predictor)) {
+	now, cfg, j := time.Now(), pl.d.Config.Current(), pl.d.Detector.Latest()
+	others := pl.standbys.current(m, now)
+	f := pl.voterFacts(others)
+	reached, living := pl.d.SelfCheck.Reach()
+	f.Detector, f.Living, f.FailuresLeft = detectorcfg.Of(cfg), living, j.Output.Allowed-j.Output.Bad
+	f.Election, f.DiskIdle, f.Probe = pl.electionTime(), cfg.Detection.DiskIdle, min(detect.ProbeAfterOff, cfg.Detection.ProbeTimeout)
+	var unseen map[haven.HostID]string
+	if f.Detector.Stores == 0 && !f.Detector.FenceWithoutStore {
+		unseen = pl.d.DiskProbe.Unseen(cfg.Hypervisors())
+	}
+	for _, id := range pl.d.Hosts.All() {
+		h := f.Hosts[id]
+		judged, _ := j.Host(id)
+		h.Reached, h.Troubled, h.DisksUnseen, h.Stores = reached.Has(id), judged.Troubled(), unseen[id], pl.storesOf(id, now)
+		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
+		f.Hosts[id] = h
+	}
+	rc := pl.d.Master.RecoveryConfig()
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { use(s, recovery.NewPredictor(s, *m.LastInput(), rc, f)) })
+}
+
+func (pl *Planner) electionTime() time.Duration {
+	return pl.d.Config.Current().Raft.Heartbeat + guessedVote
+}
+
+// voterFacts returns the facts that the quorum depends on.
+func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
+	f := recovery.Facts{Hosts: map[haven.HostID]recovery.HostFacts{}}
+	reached, _ := pl.d.SelfCheck.Reach()
+	for _, srv := range pl.d.Consensus.Election.Status().Servers {
+		if !srv.Voter {
+			continue
+		}
+		j, _ := pl.d.Detector.Latest().Host(srv.Host)
+		// Such a host may still answer probes.
+		agentless := j.Verdict == haven.VerdictAgentDown || j.Verdict == haven.VerdictStopped || j.Verdict == haven.VerdictShutdown
+		f.Voters = append(f.Voters, srv.Host)
+		f.Hosts[srv.Host] = recovery.HostFacts{
+			Votes: reached.Has(srv.Host) && !agentless, Unreachable: others[srv.Host].Unreachable,
+			Behind: !srv.Self && max(srv.ContactMS, srv.BehindMS) > voterLag.Milliseconds(),
+		}
+	}
+	return f
+}
+
+// QuorumWarning returns a warning if the loss of one voter would lose the quorum, or "". No VM would
+// be restarted then, whatever the capacity.
+func (pl *Planner) QuorumWarning() string {
+	f := pl.voterFacts(pl.standbys.current(pl.d.Master.CurrentTerm(), time.Now()))
+	if why := f.NoQuorum(pl.d.Host, pl.d.Host); why != "" {
+		return " But if one more voter failed, nothing would be restarted: " + why + "."
+	}
+	return ""
+}
+
+func (pl *Planner) storesOf(id haven.HostID, now time.Time) map[string]haven.Tri {
+	rep := pl.d.Evidence.ReportOf(id)
+	if rep == nil || now.Sub(rep.At) > pl.d.Hosts.ConnectedFor() {
+		return nil
+	}
+	stores := make(map[string]haven.Tri, len(rep.Observer.Stores))
+	for _, s := range rep.Observer.Stores {
+		if stores[s.Store] = s.OwnBack; s.Hung {
+			stores[s.Store] = haven.No
+		}
+	}
+	return stores
+}
+
+// devicesOf returns a host's fence devices as the other hosts see them.
+func (pl *Planner) devicesOf(m *master.Term, id haven.HostID, now time.Time, others map[haven.HostID]standby) (levels [][]recovery.Device, storage []recovery.Device) {
+	trust, configured := pl.d.Power.LedgerTrust(id), slices.Concat(pl.d.Power.Levels(id)...)
+	for _, w := range pl.d.Power.ViewDevices(id, trust, now) {
+		if id == pl.d.Host || unreachable(w) {
+			var found bool
+			if w, found = survivorsTest(now, id, w, others); !found && now.Sub(m.Since) > standbyValidFor {
+				w.Tested = time.Time{}
+			}
+		}
+		d := recovery.Device{
+			Name: w.Device, Tested: !w.Tested.IsZero(), Took: w.Took.Duration(), Failure: fencing.Failure(w.Failed),
+			Trusted: w.Trusted, Why: w.Why, Identified: w.GUID != "" && w.GUID == trust.GUID,
+		}
+		if w.Storage {
+			storage = append(storage, d)
+			continue
+		}
+		if i := slices.IndexFunc(configured, func(c power.Device) bool { return c.Name == w.Device }); i >= 0 {
+			d.BMC, d.Completes = configured[i].Chassis, configured[i].Completion > 0
+		}
+		for len(levels) < w.Level {
+			levels = append(levels, nil)
+		}
+		levels[w.Level-1] = append(levels[w.Level-1], d)
+	}
+	return levels, storage
+}

@@ -1,0 +1,55 @@
+package failover
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// lockWait returns how long after the proof a VM's start would succeed in spite of the failed host's
+// locks, or why it never would. The wait counts from the proof, because a host may renew its leases
+// until it is powered off.
+func lockWait(vm haven.VMID, waits []client.LockWait) (wait time.Duration, never string) {
+	var longest client.LockWait
+	for _, w := range waits {
+		switch {
+		case !slices.Contains(w.VMs, vm):
+		case w.End == client.LockEndNever:
+			return 0, fmt.Sprintf("its disks on %s stay locked until %s boots again", w.Place, w.Host)
+		case w.Wait > longest.Wait:
+			longest = w
+		}
+	}
+	wait = min(longest.Wait.Duration(), ledger.LockPatience) // Retries become rarer after that.
+	for _, delay := range recovery.RetryDelays() {
+		if wait < longest.Wait.Duration() {
+			wait += delay
+		}
+	}
+	if wait < longest.Wait.Duration() {
+		return 0, fmt.Sprintf("its disks on %s stay locked for longer than Haven retries a start", longest.Place)
+	}
+	return wait, ""
+}
+
+// Stranded returns, by host, the VMs that would not start elsewhere after a proof: those without a
+// target, and those that stay locked.
+func Stranded(o recovery.Outlook, unplaced map[haven.HostID][]vmrestart.Placement, locks func(haven.HostID) []client.LockWait) map[haven.HostID][]VM {
+	all := map[haven.HostID][]VM{}
+	for i := range o.VMs {
+		vm := &o.VMs[i]
+		left := unplaced[vm.Last]
+		if k := slices.IndexFunc(left, func(p vmrestart.Placement) bool { return p.VM == vm.ID }); k >= 0 {
+			all[vm.Last] = append(all[vm.Last], VM{Name: vm.Name, Hold: left[k].Hold})
+		} else if _, never := lockWait(vm.ID, locks(vm.Last)); never != "" && vm.Priority != haven.PriorityOff && !recovery.Pinned(*vm) {
+			all[vm.Last] = append(all[vm.Last], VM{Name: vm.Name, Hold: haven.HoldLocked})
+		}
+	}
+	return all
+}

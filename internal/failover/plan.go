@@ -1,0 +1,140 @@
+package failover
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// Failure is the prediction for some hosts that fail together. Plan, what-if and drill read it.
+type Failure struct {
+	Hosts       []haven.HostID
+	Predictions map[recovery.Cause]map[haven.HostID]*recovery.Prediction
+	// Election is how long there would be no master; 0 if it survives.
+	Election time.Duration
+	Locks    []client.LockWait
+	// Unchecked reports whether it is not known yet which hosts can start a VM.
+	Unchecked func(haven.VMID) bool
+
+	vms      map[haven.VMID]*vmrestart.PlanVM
+	forecast recovery.Forecast
+	start    time.Duration
+	measured int
+}
+
+// Fail predicts the failure of these hosts by each cause.
+func Fail(s *ledger.State, p *recovery.Predictor, o recovery.Outlook, hosts []haven.HostID) *Failure {
+	f := &Failure{
+		Hosts: hosts, Predictions: map[recovery.Cause]map[haven.HostID]*recovery.Prediction{}, vms: map[haven.VMID]*vmrestart.PlanVM{},
+		Unchecked: func(haven.VMID) bool { return false },
+	}
+	for _, cause := range recovery.Causes() {
+		f.Predictions[cause] = map[haven.HostID]*recovery.Prediction{}
+		for _, id := range hosts {
+			f.Predictions[cause][id] = new(p.Predict(id, cause, hosts))
+		}
+	}
+	for i := range o.VMs {
+		if slices.Contains(hosts, o.VMs[i].Last) {
+			f.vms[o.VMs[i].ID] = &o.VMs[i]
+		}
+	}
+	f.start, f.measured = recovery.StartTook(s)
+	f.forecast = o.Forecast(s, hosts, f.start)
+	return f
+}
+
+// Plan returns the plan for one cause. VMs that a hold would keep down still show their targets.
+func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
+	p := client.FailurePlan{Hosts: f.Hosts, Cause: string(cause), VMs: []client.PlannedVM{}, Start: client.MillisOf(f.start), Measured: f.measured, Locks: f.Locks}
+	f.addProofs(&p, cause)
+	var first recovery.Obstacle
+	held := 0
+	for _, placed := range f.forecast.Placed {
+		vm := f.vms[placed.VM]
+		v, route := PlannedVM(vm, placed), f.Predictions[cause][vm.Last].Of(vm.ID)
+		f.addStart(&p, &v, route)
+		switch o := route.Obstacles.First(); {
+		case route.Obstacles.Clear() == haven.No:
+			v.Recovers, v.HeldBy, v.HeldWhy = haven.No, o.Hold.Reason, why(o, vm.Last)
+			first, held = cmp.Or(first, o), held+1
+		case f.Unchecked(vm.ID):
+		case v.To == "":
+			v.Recovers = haven.No
+		case o.Pending:
+			v.HeldBy, v.HeldWhy = o.Hold.Reason, why(o, vm.Last)
+		default:
+			v.Recovers = haven.Yes
+		}
+		p.VMs = append(p.VMs, v)
+	}
+	if held > 0 && held == len(p.VMs) {
+		p.Hold, p.Problem = first.Hold.Reason, new(Problem(first))
+	}
+	return p
+}
+
+// addProofs adds the first proof of the host that takes longest.
+func (f *Failure) addProofs(p *client.FailurePlan, cause recovery.Cause) {
+	for _, id := range f.Hosts {
+		p.OffProved = max(p.OffProved, client.MillisOf(f.Predictions[recovery.PowerLost][id].First.After))
+		p.Fenced = max(p.Fenced, client.MillisOf(f.Predictions[recovery.Hung][id].First.After))
+		switch r := f.Predictions[cause][id].First; {
+		case r.Obstacles.First().Hold.Reason == haven.HoldNoQuorum:
+			p.NoMajority = r.Obstacles.First().Hold.Detail
+		case r.Obstacles.Clear() == haven.No:
+			p.Unproved = append(p.Unproved, id)
+		case r.After >= p.Proved.Duration():
+			p.Proof, p.Proved = r.Proof, client.MillisOf(r.After)
+		}
+	}
+}
+
+// addStart adds when a VM would run, or counts it as left behind.
+func (f *Failure) addStart(p *client.FailurePlan, v *client.PlannedVM, route recovery.Route) {
+	wait, never := lockWait(v.VM, f.Locks)
+	runs, timed := f.forecast.Runs[v.VM]
+	switch {
+	case v.Hold == haven.HoldActionNone:
+	case v.To == "":
+		if p.Left++; v.Hold == haven.HoldCapacity {
+			p.MissingMiB += v.MemoryMiB + f.vms[v.VM].OverheadMiB
+		}
+	case never != "":
+		v.To, v.Hold, v.Why = "", haven.HoldLocked, fmt.Sprintf("%s could take it, but %s", v.To, never)
+		p.Left++
+		p.Locked++
+	case timed:
+		if route.Obstacles.Clear() != haven.No {
+			runs += max(0, route.After-p.Proved.Duration()) // The first proof may not cover it.
+		}
+		v.Runs, v.LockWait = new(client.MillisOf(runs+wait)), client.MillisOf(wait)
+		p.All = max(p.All, *v.Runs)
+	}
+}
+
+// PlannedVM describes the planner's answer for one VM.
+func PlannedVM(vm *vmrestart.PlanVM, p vmrestart.Placement) client.PlannedVM {
+	return client.PlannedVM{
+		VM: vm.ID, Name: vm.Name, Priority: vm.Priority, MemoryMiB: vm.MemoryMiB,
+		From: vm.Last, To: p.Host, Hold: p.Hold, Why: p.Why, Notes: vm.Notes,
+	}
+}
+
+// Problem describes an obstacle as the status would.
+func Problem(o recovery.Obstacle) client.ReadinessProblem { return merge([]finding{describe(o)})[0] }
+
+// why describes an obstacle to the VMs of a failed host. It names the host with the fault only if that is another one.
+func why(o recovery.Obstacle, failed haven.HostID) string {
+	if o.Host == failed {
+		return describe(o).detail
+	}
+	return Problem(o).Text()
+}

@@ -1,0 +1,120 @@
+package failover_test
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/failover"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+func TestPlanNamesProofOrHold(t *testing.T) {
+	const off, dog, cut = string(haven.ProofPowerOff), string(haven.ProofWatchdog), string(haven.ProofStorageCut)
+	const blocked, outage = haven.HoldFenceBlocked, haven.HoldStorageOutage
+	always := func(s string) [3]string { return [3]string{s, s, s} }
+	for name, tt := range map[string]struct {
+		set  change
+		want [3]string // after a hang, a power loss and a loss of mains
+	}{
+		"BMC":                     {both(), [3]string{off, off, blocked}},
+		"outlet":                  {levels([]recovery.Device{works("psu")}), always(off)},
+		"watchdog":                {watchdogs, [3]string{off, off, dog}},
+		"storage cut":             {storageCut, [3]string{cut, off, cut}},
+		"no device":               {noBMC, always(haven.HoldNoDevice)},
+		"disarmed":                {both(watchdogs, disarm), always(haven.HoldDisarmed)},
+		"maintenance":             {both(watchdogs, maintenance), always(haven.HoldMaintenance)},
+		"limit":                   {atLimit, [3]string{haven.HoldCap, off, haven.HoldCap}},
+		"stores down":             {both(watchdogs, storeLost("abc")), [3]string{outage, off, outage}},
+		"stores down and no GUID": {both(storeLost("abc"), facts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })), always(outage)},
+	} {
+		f := threeHosts(tt.set).fail("b")
+		for i, cause := range recovery.Causes() {
+			p := f.Plan(cause)
+			if got := cmp.Or(p.Hold, string(p.Proof)); got != tt.want[i] || p.VMs[0].Recovers != haven.TriOf(p.Hold == "") {
+				t.Errorf("%s, %s: got %s, want %s: %+v", name, cause, got, tt.want[i], p)
+			}
+		}
+	}
+}
+
+func TestUncoveredVMWaitsForAnotherProof(t *testing.T) {
+	p := threeHosts(storageCut, uncovered).fail("b").Plan(recovery.MainsLost)
+	if p.Hold != "" || p.VMs[0].Recovers != haven.Yes || p.VMs[1].HeldBy != haven.HoldNotCovered {
+		t.Errorf("without another proof: %+v", p)
+	}
+	p = threeHosts(storageCut, uncovered, watchdogs).fail("b").Plan(recovery.MainsLost)
+	if runs := (p.Proved + *p.VMs[1].Runs - p.Start).Duration(); runs != fencing.WatchdogWait(20*time.Second) || *p.VMs[0].Runs != p.Start {
+		t.Errorf("with a watchdog it is started after %s: %+v", runs, p)
+	}
+}
+
+func TestHostsThatFailTogetherShareTheLimit(t *testing.T) {
+	p := newSite(1, "a", "b", "c", "d", "e", "f", "g").fail("e", "f", "g").Plan(recovery.Hung)
+	if !slices.Equal(p.Unproved, []haven.HostID{"g"}) || p.VMs[1].Recovers != haven.Yes || p.VMs[2].HeldBy != haven.HoldCap {
+		t.Errorf("got %+v", p)
+	}
+}
+
+func TestPlanIncludesLockWaits(t *testing.T) {
+	c := newSite(4, "a", "b", "c")
+	c.cfg.Limits.StartsPerHost = 4
+	f := c.fail("b")
+	f.Locks = []client.LockWait{
+		{Place: "/v3", End: client.LockEndNever, VMs: []haven.VMID{"b-2"}},
+		{Place: "/v4", End: client.LockEndLease, Wait: 90000, VMs: []haven.VMID{"b-1", "b-2"}},
+		{Place: "/fast", End: client.LockEndRelease, Wait: 3000, VMs: []haven.VMID{"b-1"}},
+		{Place: "/ceph", End: client.LockEndLease, Wait: 300000, VMs: []haven.VMID{"b-3"}},
+	}
+	p := f.Plan(recovery.Hung)
+	// The first retry after 300 s comes at 180 + 15 + 60 + 120 s.
+	if *p.VMs[0].Runs != 5000 || *p.VMs[1].Runs != 95000 || *p.VMs[3].Runs != 380000 || p.All != 380000 {
+		t.Errorf("times %d, %d and %d ms, all after %d ms", *p.VMs[0].Runs, *p.VMs[1].Runs, *p.VMs[3].Runs, p.All)
+	}
+	if vm := p.VMs[2]; vm.To != "" || vm.Runs != nil || vm.Hold != haven.HoldLocked || p.Left != 1 || p.Locked != 1 {
+		t.Errorf("on NFSv3: %+v; %d left, %d locked", vm, p.Left, p.Locked)
+	}
+	got := failover.Stranded(recovery.Look(c.s, c.in, c.cfg), nil, func(haven.HostID) []client.LockWait { return f.Locks })
+	if want := []failover.VM{{Name: "b-2", Hold: haven.HoldLocked}}; len(got) != 1 || !slices.Equal(got["b"], want) {
+		t.Errorf("readiness counts %v, want %v", got, want)
+	}
+}
+
+func largeSite(hosts, vms int) *site {
+	ids := make([]haven.HostID, hosts)
+	for i := range ids {
+		ids[i] = haven.HostID(fmt.Sprintf("h%04d", i))
+	}
+	return newSite(vms, ids...)
+}
+
+// In a large cluster, Unplaced first tries a few hosts.
+func TestUnplacedAgreesWithTheFullPlan(t *testing.T) {
+	c := largeSite(60, 2)
+	o := recovery.Look(c.s, c.in, c.cfg)
+	o.VMs[0].MemoryMiB = 1 << 20
+	o.VMs[2].Checked = []haven.HostID{"h0059"}
+	o.VMs[4].Checked, o.VMs[5].Checked = []haven.HostID{"h0002"}, []haven.HostID{"h0058"}
+	o.VMs[6].Networks = []string{"rare"}
+	for i := range o.Hosts[:59] {
+		o.Hosts[i].Networks.Known = true
+	}
+	together := []vmrestart.PlanGroup{{Name: "pair", Strict: true}}
+	o.VMs[8].Groups, o.VMs[100].Groups, o.Hosts[50].FreeMiB = together, together, 0
+	got := o.Unplaced()
+	for _, id := range c.ids {
+		want := slices.DeleteFunc(vmrestart.PlanFailure(o.Hosts, o.VMs, o.Limits, []haven.HostID{id}), func(p vmrestart.Placement) bool { return p.Host != "" })
+		if !slices.EqualFunc(got[id], want, func(a, b vmrestart.Placement) bool { return a.VM == b.VM && a.Hold == b.Hold }) {
+			t.Errorf("%s: got %v, want %v", id, got[id], want)
+		}
+	}
+	if len(got) != 3 {
+		t.Errorf("VMs of %d hosts are left, want 3", len(got))
+	}
+}

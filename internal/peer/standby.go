@@ -1,0 +1,24 @@
+package peer
+
+import (
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// StandbyRequest asks a voter what it could do without the master.
+type StandbyRequest struct {
+	// Hosts are those whose fence devices it is to report on, at most MaxStandbyHosts.
+	Hosts []haven.HostID `json:"hosts"`
+	// Fresh has it test those devices first.
+	Fresh bool `json:"fresh,omitempty"`
+}
+
+// MaxStandbyHosts bounds a StandbyRequest.
+const MaxStandbyHosts = 32
+
+// StandbyAnswer is a voter's own view.
+type StandbyAnswer struct {
+	Devices map[haven.HostID][]client.DeviceWord `json:"devices,omitempty"`
+	// Unreachable are the other voters that did not answer it.
+	Unreachable []haven.HostID `json:"unreachable,omitempty"`
+}

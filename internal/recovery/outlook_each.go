@@ -1,0 +1,101 @@
+package recovery
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// likelyTargets is how many of the hosts with the most free memory are tried first.
+const likelyTargets = 24
+
+// Unplaced plans for the failure of each host alone, and returns the VMs that would find no other
+// host. VMs that a policy keeps on their host or does not restart are left out.
+func (o Outlook) Unplaced() map[haven.HostID][]vmrestart.Placement {
+	x := indexOutlook(o)
+	all := map[haven.HostID][]vmrestart.Placement{}
+	for host := range x.on {
+		if left := x.unplaced(host); len(left) > 0 {
+			all[host] = left
+		}
+	}
+	return all
+}
+
+// outlookIndex lets one host's failure be planned without looking at the whole cluster.
+type outlookIndex struct {
+	Outlook
+	hosts   map[haven.HostID]*vmrestart.PlanHost
+	roomy   []haven.HostID
+	on      map[haven.HostID][]*vmrestart.PlanVM
+	members map[vmrestart.PlanGroup][]*vmrestart.PlanVM
+}
+
+func indexOutlook(o Outlook) outlookIndex {
+	x := outlookIndex{
+		Outlook: o, hosts: map[haven.HostID]*vmrestart.PlanHost{},
+		on: map[haven.HostID][]*vmrestart.PlanVM{}, members: map[vmrestart.PlanGroup][]*vmrestart.PlanVM{},
+	}
+	for i := range o.Hosts {
+		h := &o.Hosts[i]
+		if x.hosts[h.ID] = h; h.Refuses == "" {
+			x.roomy = append(x.roomy, h.ID)
+		}
+	}
+	slices.SortStableFunc(x.roomy, func(a, b haven.HostID) int { return cmp.Compare(x.hosts[b].FreeMiB, x.hosts[a].FreeMiB) })
+	x.roomy = x.roomy[:min(len(x.roomy), likelyTargets)]
+	for i := range o.VMs {
+		vm := &o.VMs[i]
+		if !Pinned(*vm) && vm.Priority != haven.PriorityOff {
+			x.on[vm.Last] = append(x.on[vm.Last], vm)
+		}
+		for _, g := range vm.Groups {
+			x.members[g] = append(x.members[g], vm)
+		}
+	}
+	return x
+}
+
+// unplaced plans with the likely targets first. It plans with all hosts only if a VM is left over
+// and other hosts could change that.
+func (x outlookIndex) unplaced(failed haven.HostID) []vmrestart.Placement {
+	vms := make([]vmrestart.PlanVM, 0, len(x.on[failed]))
+	targets, added, restricted := map[haven.HostID]bool{}, map[haven.VMID]bool{}, true
+	for _, vm := range x.on[failed] {
+		vms = append(vms, *vm)
+		only := vm.Checked
+		if only == nil {
+			only = vm.Allowed
+		}
+		if len(only) == 0 {
+			only, restricted = x.roomy, false
+		}
+		for _, id := range only {
+			targets[id] = true
+		}
+		for _, g := range vm.Groups { // The planner must see where the other members run.
+			for _, m := range x.members[g] {
+				if m.Last != failed && !added[m.ID] {
+					vms, added[m.ID], targets[m.Last] = append(vms, *m), true, true
+				}
+			}
+		}
+	}
+	plan := func(hosts []vmrestart.PlanHost) []vmrestart.Placement {
+		return slices.DeleteFunc(vmrestart.PlanFailure(hosts, vms, x.Limits, []haven.HostID{failed}), func(p vmrestart.Placement) bool { return p.Host != "" })
+	}
+	if len(x.Hosts) > likelyTargets {
+		hosts := make([]vmrestart.PlanHost, 0, len(targets))
+		for id := range targets {
+			if h := x.hosts[id]; h != nil {
+				hosts = append(hosts, *h)
+			}
+		}
+		if left := plan(hosts); len(left) == 0 || restricted {
+			return left
+		}
+	}
+	return plan(x.Hosts)
+}

@@ -1,0 +1,213 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Obstacle is one thing that would keep VMs down after a failure.
+type Obstacle struct {
+	// Hold is what the incident or the VMs would wait with.
+	Hold haven.Hold
+	// Host is where the fault is. It is empty for a hold that the whole cluster has already.
+	Host haven.HostID
+	// Fault tells apart the faults that lead to the same hold.
+	Fault  Fault
+	Device Device // with FaultDevice
+	// Pending means that a check has no result yet.
+	Pending bool
+}
+
+// Fault is a reason for a predicted hold other than its usual one.
+type Fault int
+
+// The faults.
+const (
+	FaultUsual         Fault = iota
+	FaultDevice              // a fence device failed its test, has had none, or is not trusted
+	FaultLibvirt             // another host's libvirt does not list its VMs
+	FaultAgentStopped        // the host's agent was stopped, which explains any silence
+	FaultLevel               // the ledger's level does not allow a storage cut
+	FaultWatchdogStore       // no survivor reads a store that keeps the host's watchdog from firing
+)
+
+func obstacle(host haven.HostID, reason, detail string) Obstacle {
+	return Obstacle{Host: host, Hold: haven.Hold{Reason: reason, Detail: detail}}
+}
+
+// Obstacles is a list of obstacles, of which each alone would keep VMs down.
+type Obstacles []Obstacle
+
+// Clear is yes without any obstacle, and unknown if all are pending.
+func (all Obstacles) Clear() haven.Tri {
+	if first := all.First(); first.Pending {
+		return haven.Unknown
+	}
+	return haven.TriOf(len(all) == 0)
+}
+
+// First returns the first obstacle that is certain, or else the first that is pending.
+func (all Obstacles) First() Obstacle {
+	if len(all) == 0 {
+		return Obstacle{}
+	}
+	return all[max(0, slices.IndexFunc(all, func(o Obstacle) bool { return !o.Pending }))]
+}
+
+// Route is one way to release VMs for a restart.
+type Route struct {
+	Proof haven.ProofKind
+	// After is the time from the failure to the proof.
+	After     time.Duration
+	Obstacles Obstacles
+}
+
+// equipped reports whether the devices of a route would work, whatever else stands in its way.
+func (r Route) equipped() bool {
+	return !slices.ContainsFunc(r.Obstacles, func(o Obstacle) bool {
+		return !o.Pending && slices.Contains([]string{haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldNotCovered}, o.Hold.Reason)
+	})
+}
+
+// best returns the route that is most certain to work, and of those that work the fastest.
+func best(first Route, others ...Route) Route {
+	rank := func(r Route) int {
+		return slices.Index([]haven.Tri{haven.Yes, haven.Unknown, haven.No}, r.Obstacles.Clear())
+	}
+	for _, r := range others {
+		if rank(r) < rank(first) || rank(r) == rank(first) && r.Obstacles.Clear() != haven.No && r.After < first.After {
+			first = r
+		}
+	}
+	return first
+}
+
+// Prediction says whether the VMs of a failed host would be released for a restart, and when.
+// Outlook says where they would go.
+type Prediction struct {
+	// Off is the best route that proves the whole host off. A cloud manager's guests need it.
+	Off Route
+	// First is the route of the first proof, which may be a storage cut.
+	First Route
+	// Held is what would keep all VMs down in spite of a proof.
+	Held Obstacles
+	// Obstacles has everything that would keep any VM down. For a host without VMs it is about a VM
+	// that it might get. Spare has the obstacles of routes that are not needed.
+	Obstacles, Spare Obstacles
+	// NeedsBMC is set if no proof is set up that would release all VMs without the BMC.
+	NeedsBMC bool
+
+	cut     map[haven.VMID]Route
+	awaited map[haven.VMID]Obstacles
+}
+
+// Of returns the route of one VM, with all its obstacles.
+func (p *Prediction) Of(vm haven.VMID) Route {
+	r := p.Off
+	if cut, ok := p.cut[vm]; ok {
+		if r = best(r, cut); r.Obstacles.Clear() == haven.No && p.First.Obstacles.Clear() != haven.No {
+			r = cut // The cut would be made, and leave this VM behind.
+		}
+	}
+	r.Obstacles = slices.Concat(r.Obstacles, p.Held, p.awaited[vm])
+	return r
+}
+
+// Predictor predicts failures in one state of the cluster, from the view of the hosts that would
+// survive them. It asks the machine's own checks, and does not simulate.
+type Predictor struct {
+	s *ledger.State
+	m *Machine
+	f Facts
+
+	survivors survivors
+	vms       map[haven.HostID][]*ledger.VM // that would be restarted
+	fenceTook time.Duration
+	restored  haven.Hold // after a restore of the ledger
+	// silent are the hosts that every start would wait for, and dark those that only their own VMs wait for.
+	silent Obstacles
+	dark   []ledger.DarkHost
+}
+
+// NewPredictor prepares predictions. The state must not change while they are made.
+func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
+	m := New(cfg)
+	m.in, m.now = in, in.Now
+	p := &Predictor{s: s, m: m, f: f, vms: map[haven.HostID][]*ledger.VM{}, fenceTook: FenceTook(s), restored: generation(s)}
+	for _, vm := range s.VMs {
+		if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
+			p.vms[vm.Owner] = append(p.vms[vm.Owner], vm)
+		}
+	}
+	p.countSurvivors()
+	p.askAboutAnyVM()
+	return p
+}
+
+// VMs returns the number of protected VMs that are to run on a host.
+func (p *Predictor) VMs(host haven.HostID) int { return len(p.vms[host]) }
+
+// InService reports whether a host has registered, and has neither shut down nor been proved off.
+func (p *Predictor) InService(host haven.HostID) bool {
+	h, view := p.s.Hosts[host], p.m.in.Hosts[host]
+	if h == nil || h.Role == haven.RoleWitness || h.Over() {
+		return false
+	}
+	return view.Verdict != haven.VerdictShutdown || p.Dark(host) || slices.ContainsFunc(p.silent, func(o Obstacle) bool { return o.Host == host })
+}
+
+// Predict predicts the failure of a host. failed lists all hosts that fail together, that one included.
+func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostID) Prediction {
+	h := p.s.Hosts[host]
+	if h == nil || h.Maintenance != nil && !p.hasVMs(h) {
+		return Prediction{} // It is empty, and gets no VMs.
+	}
+	f := failure{Predictor: p, h: h, facts: p.f.Hosts[host], cause: cause, failed: failed}
+	f.detect()
+	fence, spare := f.byFence()
+	routes := slices.Concat([]Route{fence}, f.byReading(), f.byWatchdog())
+	out := Prediction{Off: best(fence, routes...)}
+	out.First = out.Off
+	all := out.Off // the route that releases all VMs
+	if len(p.m.cfg.Storage[host]) > 0 {
+		cut := f.byCut(&out)
+		all, routes = best(all, cut), append(routes, cut)
+	}
+	out.Obstacles = all.Obstacles
+	for _, r := range routes {
+		spare = append(spare, r.Obstacles...)
+	}
+	out.NeedsBMC = cause == MainsLost && !slices.ContainsFunc(routes, Route.equipped)
+	if all.Obstacles.Clear() == haven.No {
+		out.Obstacles, spare = spare, nil
+	}
+	out.Held = f.startObstacles(out.First.Proof)
+	out.Obstacles, out.Spare = slices.Concat(out.Obstacles, out.Held), spare
+	if out.Held.Clear() != haven.No {
+		f.askAboutEachVM(&out)
+	}
+	return out
+}
+
+func (p *Predictor) hasVMs(h *ledger.Host) bool { return len(p.vms[h.ID]) > 0 || p.m.hasGuests(h) }
+
+// failure is one failure that is being predicted.
+type failure struct {
+	*Predictor
+	h      *ledger.Host
+	facts  HostFacts
+	cause  Cause
+	failed []haven.HostID
+
+	election time.Duration // 0 if the master survives
+	// unobserved is what would leave the cluster without a master that can evaluate hosts. unconfirmed
+	// adds what would keep the detector from the verdict "failed", which takes confirmedAfter.
+	unobserved, unconfirmed Obstacles
+	confirmedAfter          time.Duration
+	storesDown              bool
+}
+
+func (f *failure) survives(host haven.HostID) bool { return !slices.Contains(f.failed, host) }

@@ -1,0 +1,115 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Cause is how a host fails. With each cause, nothing is heard from it any more.
+type Cause string
+
+// The causes.
+const (
+	Hung      Cause = "hung"       // its BMC reports on
+	PowerLost Cause = "power-lost" // its BMC reports off
+	MainsLost Cause = "mains-lost" // its BMC is dead too; outlets still answer
+)
+
+// Causes returns all causes.
+func Causes() []Cause { return []Cause{Hung, PowerLost, MainsLost} }
+
+// Facts is what a prediction needs beyond the machine's own input.
+type Facts struct {
+	Hosts    map[haven.HostID]HostFacts
+	Voters   []haven.HostID
+	Detector detector.Config
+	// Living is the number of hosts of which a master must reach a majority.
+	Living int
+	// FailuresLeft is how many more hosts may fail within the mass-failure limit.
+	FailuresLeft int
+	// Election is how long the cluster is without a master after that fails. DiskIdle is how long
+	// disks must be unchanged to count as idle, and Probe how long a probe takes after a BMC's "off".
+	Election, DiskIdle, Probe time.Duration
+}
+
+// HostFacts describes one host.
+type HostFacts struct {
+	// Levels are its fence devices, and Storage those of fencing.storage, as the other hosts see them.
+	Levels  [][]Device
+	Storage []Device
+	// Reached is set if it counts for the master's majority of hosts.
+	Reached bool
+	// Troubled is set if it already counts against the mass-failure limit.
+	Troubled bool
+	// Votes is set if it is a voter that answers the master. Behind is set if it does not store new entries.
+	Votes, Behind bool
+	// Unreachable are the voters that this voter cannot call.
+	Unreachable []haven.HostID
+	// Stores says for each store whether the host reads its own heartbeat back.
+	Stores map[string]haven.Tri
+	// DisksUnseen is why no other host could tell that its VMs' disks are idle. It matters only without stores.
+	DisksUnseen string
+}
+
+// Device is a fence device and the result of its latest test.
+type Device struct {
+	Name string
+	// BMC means that it loses power together with the host.
+	BMC bool
+	// Completes means that only a completed command is a proof, and its status is not.
+	Completes bool
+	Tested    bool
+	Took      time.Duration
+	Failure   fencing.Failure
+	// Trusted means that its "off" would be a proof; Why is why not.
+	Trusted bool
+	Why     string
+	// Identified means that it reports the GUID that the ledger has for the host.
+	Identified bool
+}
+
+// Assumed durations, for what has not been measured.
+const (
+	guessedStart = 5 * time.Second // for a VM to start
+	guessedOff   = 4 * time.Second // for a BMC to power a host off
+	// Unanswered is how long two readings of a dead BMC take to time out.
+	Unanswered = 20 * time.Second
+)
+
+// StartTook returns the median duration of the latest start of each VM, and the number of those
+// starts. Without any, the duration is a guess.
+func StartTook(s *ledger.State) (time.Duration, int) {
+	var all []time.Duration
+	for _, vm := range s.VMs {
+		if o := vm.Order; o != nil && o.Status == haven.OrderStarted && o.ReportedAt.After(o.CommittedAt) {
+			all = append(all, o.ReportedAt.Sub(o.CommittedAt))
+		}
+	}
+	return median(all, guessedStart), len(all)
+}
+
+// FenceTook returns the median duration of the power-offs in the ledger, or a guess.
+func FenceTook(s *ledger.State) time.Duration {
+	var all []time.Duration
+	for _, in := range s.Incidents {
+		for _, f := range in.Attempts {
+			if f.Proved && f.EndedAt.After(f.BegunAt) {
+				all = append(all, f.EndedAt.Sub(f.BegunAt))
+			}
+		}
+	}
+	return median(all, guessedOff)
+}
+
+func median(all []time.Duration, guess time.Duration) time.Duration {
+	if len(all) == 0 {
+		return guess
+	}
+	slices.Sort(all)
+	return all[len(all)/2]
+}

@@ -1,0 +1,176 @@
+package recovery
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// permitted returns what would prevent a power-off or a storage cut, whatever the devices do. check
+// is the machine's check for that command.
+func (f *failure) permitted(check func(*ledger.State, *ledger.Host, *ledger.Incident, HostView) haven.Hold) Obstacles {
+	// The check returns only its first hold, so those of the whole cluster are listed apart.
+	s, brakes := *f.s, f.m.in.Brakes
+	all := slices.Clone(f.unconfirmed)
+	if s.Disarm != nil {
+		all = append(all, Obstacle{Hold: disarmed(f.s)})
+	}
+	for _, hold := range brakes {
+		all = append(all, Obstacle{Hold: hold, Pending: hold.Reason == haven.HoldGrace})
+	}
+	added := 0
+	for i, id := range f.failed {
+		if h := s.Hosts[id]; h != nil && h.Maintenance == nil && !f.f.Hosts[id].Troubled {
+			added++
+		}
+		if i < slices.Index(f.failed, f.h.ID) { // Those hosts are fenced first, and count against the limit.
+			s.Fences = append(slices.Clip(s.Fences), ledger.Fence{Host: id, Incident: haven.IncidentID(id), At: f.m.now})
+		}
+	}
+	s.Disarm, f.m.in.Brakes = nil, nil
+	hold := check(&s, f.h, &ledger.Incident{Host: f.h.ID}, HostView{})
+	f.m.in.Brakes = brakes
+	if hold.Reason != "" {
+		all = append(all, Obstacle{Host: f.h.ID, Hold: hold})
+	}
+	if added > f.f.FailuresLeft && f.h.Maintenance == nil {
+		all = append(all, obstacle(f.h.ID, haven.HoldMassFailure, ""))
+	}
+	return all
+}
+
+// faulty lists the devices that would give no proof.
+func (f *failure) faulty(devices ...Device) (all Obstacles) {
+	for _, d := range devices {
+		o := obstacle(f.h.ID, haven.HoldFenceBlocked, "")
+		switch {
+		case f.unpowered(d):
+		case d.Failure != fencing.FailureNone || !d.Tested || !d.Trusted:
+			o.Fault, o.Device, o.Pending = FaultDevice, d, !d.Tested && d.Failure == fencing.FailureNone
+		default:
+			continue
+		}
+		all = append(all, o)
+	}
+	return all
+}
+
+func (f *failure) unpowered(d Device) bool { return d.BMC && f.cause == MainsLost }
+
+// commandTook estimates the requests that one command and its verification take.
+func commandTook(devices []Device) (took time.Duration) {
+	for _, d := range devices {
+		took = max(took, 3*d.Took)
+	}
+	return took
+}
+
+// byFence is the route by a power-off. One level whose devices all work is enough; faults has the
+// obstacles of all levels.
+func (f *failure) byFence() (r Route, faults Obstacles) {
+	var levels []Route
+	silent := time.Duration(0)
+	for _, devices := range f.facts.Levels {
+		level := Route{After: max(f.fenceTook, commandTook(devices)), Obstacles: f.faulty(devices...)}
+		levels, faults = append(levels, level), append(faults, level.Obstacles...)
+		if slices.ContainsFunc(devices, func(d Device) bool { return f.unpowered(d) || d.Failure == fencing.FailureUnreachable }) {
+			silent = Unanswered // The proof waits for it, because it might report "on".
+		}
+	}
+	if len(levels) == 0 { // A poison pill proves nothing.
+		levels = []Route{{Obstacles: Obstacles{obstacle(f.h.ID, haven.HoldNoDevice, "")}}}
+	}
+	level := best(levels[0], levels...)
+	return Route{
+		Proof: haven.ProofPowerOff, After: max(f.confirmedAfter, f.f.Detector.SuspectAfter+f.m.cfg.DumpWait) + silent + level.After,
+		Obstacles: slices.Concat(f.permitted(f.m.fencing.fenceHold), level.Obstacles),
+	}, faults
+}
+
+// byReading has the routes by a BMC that reports off. They need no command, so no limit on
+// commands stops them.
+func (f *failure) byReading() (all []Route) {
+	d := &f.f.Detector
+	for _, level := range f.facts.Levels {
+		unread := func(dev Device) bool { return !dev.BMC || dev.Completes || f.storesDown && !dev.Identified }
+		if f.cause != PowerLost || len(level) == 0 || slices.ContainsFunc(level, unread) {
+			continue
+		}
+		took := level[0].Took
+		read := max(d.SuspectAfter, f.election) + took + max(f.f.Probe, time.Duration(d.OffReadings-1)*(d.OffGap+took))
+		all = append(all, Route{
+			Proof: haven.ProofPowerOff, After: max(read, time.Duration(d.OffBeatAge*float64(d.BeatInterval))),
+			Obstacles: slices.Concat(f.unobserved, f.faulty(level...)),
+		})
+	}
+	return all
+}
+
+// byWatchdog has the route by the host's watchdog, if that is armed.
+func (f *failure) byWatchdog() []Route {
+	if !f.h.Watchdog.Armed() {
+		return nil
+	}
+	r := Route{Proof: haven.ProofWatchdog, After: max(f.confirmedAfter, f.election+fencing.WatchdogWait(f.h.Watchdog.Bound)), Obstacles: slices.Clone(f.unconfirmed)}
+	left := f.left()
+	for _, store := range slices.Sorted(maps.Keys(f.facts.Stores)) {
+		declared := len(f.h.Watchdog.Stores) >= len(f.facts.Stores) || f.facts.Stores[store] == haven.Yes
+		if declared && left.working[store] == 0 && !f.storesDown {
+			o := obstacle(f.h.ID, haven.HoldFenceBlocked, store)
+			o.Fault, o.Pending = FaultWatchdogStore, left.untried[store] > 0
+			r.Obstacles = append(r.Obstacles, o)
+		}
+	}
+	return []Route{r}
+}
+
+// byCut adds each VM's route by a storage cut to a prediction, and returns the route that would
+// release all of them.
+func (f *failure) byCut(p *Prediction) Route {
+	id, permitted := f.h.ID, f.permitted(f.m.fencing.cutHold)
+	if f.s.Level < ledger.CutLevel {
+		permitted = Obstacles{{Host: id, Hold: haven.Hold{Reason: haven.HoldNotCovered}, Fault: FaultLevel}}
+	}
+	through := func(names []string, uncovered string) Route {
+		devices := slices.DeleteFunc(slices.Clone(f.facts.Storage), func(d Device) bool { return len(names) > 0 && !slices.Contains(names, d.Name) })
+		r := Route{Proof: haven.ProofStorageCut, After: f.confirmedAfter + commandTook(devices), Obstacles: slices.Concat(permitted, f.faulty(devices...))}
+		if uncovered != "" {
+			r.Obstacles = append(r.Obstacles, obstacle(id, haven.HoldNotCovered, uncovered))
+		}
+		return r
+	}
+	var needed, uncovered []string
+	p.cut = make(map[haven.VMID]Route, len(f.vms[id]))
+	for _, vm := range f.vms[id] {
+		devices, why := f.m.fenceable(vm, func(string) bool { return true })
+		switch {
+		case f.s.PolicyOf(vm).Priority == haven.PriorityOff:
+		case why != "":
+			p.cut[vm.ID], uncovered = through(nil, vm.Name+": "+why), append(uncovered, vm.Name)
+		default:
+			p.cut[vm.ID], needed = through(devices, ""), append(needed, devices...)
+			p.First = best(p.First, p.cut[vm.ID])
+		}
+	}
+	slices.Sort(uncovered)
+	if f.m.hasGuests(f.h) {
+		uncovered = append(uncovered, "the cloud manager's guests")
+	}
+	all := through(needed, SomeNames(uncovered))
+	p.First = best(p.First, all)
+	return all
+}
+
+// SomeNames lists the first few names, and counts the rest.
+func SomeNames(names []string) string {
+	const few = 3
+	if len(names) > few {
+		return fmt.Sprintf("%s and %d more", joined(names[:few]), len(names)-few)
+	}
+	return joined(names)
+}

@@ -1,0 +1,96 @@
+package recovery
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// askAboutAnyVM runs the check that no other host has a VM, with each host's latest report as its
+// answer. Hosts that list all their VMs always answer, so only the others take part.
+func (p *Predictor) askAboutAnyVM() {
+	ic := p.m.inventories
+	ic.survey.done = true
+	for _, id := range p.s.HostIDs() {
+		if vms, known := ic.unregisteredVMs(p.s, id); !known || len(vms) > 0 {
+			p.m.hostIDs = append(p.m.hostIDs, id)
+		}
+	}
+	for _, id := range p.s.MayHave() {
+		view, seen := p.m.in.Hosts[id]
+		// A witness would hand the master role to a host that reads the heartbeats.
+		handedOver := !view.Connected && p.m.cfg.HasStores && ic.isWitness(p.s) && (reportsByHeartbeat(view.Verdict) || ic.dark(p.s, id).why == waitStores)
+		if seen && !handedOver && (!view.Connected || !view.Inventory.Complete) {
+			ic.survey.hosts = append(ic.survey.hosts, id)
+		}
+		if view.Connected {
+			ic.replies[id] = inventoryReply{inv: view.Inventory, queriedAt: p.m.now}
+		}
+	}
+	p.silent, p.dark = p.awaitedBy(&ledger.VM{})
+}
+
+// awaitedBy returns the hosts that a start of the VM would wait for, and the dark ones that it would not.
+func (p *Predictor) awaitedBy(vm *ledger.VM) (all Obstacles, dark []ledger.DarkHost) {
+	ic := p.m.inventories
+	ic.atOwner[vm.ID] = p.m.now.Add(-p.f.Detector.Silence - 2*p.m.cfg.AbsenceAge) // An older heartbeat has stopped.
+	said := ic.presenceOf(p.s, vm)
+	for i, id := range slices.Concat(said.silent, said.pending) {
+		o := obstacle(id, haven.HoldMaybeElsewhere, "")
+		if view := p.m.in.Hosts[id]; view.Connected {
+			o.Fault, o.Hold.Detail = FaultLibvirt, view.Inventory.Why
+		}
+		o.Pending = i >= len(said.silent)
+		all = append(all, o)
+	}
+	return all, said.dark
+}
+
+// Dark reports whether a host shows no sign of life, so that only its own VMs wait for it.
+func (p *Predictor) Dark(host haven.HostID) bool {
+	return slices.ContainsFunc(p.dark, func(d ledger.DarkHost) bool { return d.Host == host })
+}
+
+// maxAwaited bounds the hosts that one prediction names. After a power cut, hundreds may be silent.
+const maxAwaited = 8
+
+func (f *failure) ofSurvivors(all Obstacles) (some Obstacles) {
+	for i := 0; i < len(all) && len(some) < maxAwaited; i++ {
+		if f.survives(all[i].Host) {
+			some = append(some, all[i])
+		}
+	}
+	return some
+}
+
+// startObstacles returns what would hold every VM of the host after a proof of this kind.
+func (f *failure) startObstacles(proof haven.ProofKind) (all Obstacles) {
+	if f.s.Stopped("") {
+		all = append(all, Obstacle{Hold: disarmed(f.s)})
+	}
+	if f.restored.Reason != "" {
+		all = append(all, Obstacle{Hold: f.restored})
+	}
+	if f.h.WouldKeep(proof) {
+		all = append(all, Obstacle{Host: f.h.ID, Hold: maintenance(f.h)})
+	}
+	return append(all, f.ofSurvivors(f.silent)...)
+}
+
+// askAboutEachVM adds the hosts that only some VMs would wait for.
+func (f *failure) askAboutEachVM(p *Prediction) {
+	if len(f.m.hostIDs)+len(f.m.inventories.survey.hosts) == 0 {
+		return
+	}
+	p.awaited = map[haven.VMID]Obstacles{}
+	vms := f.vms[f.h.ID]
+	slices.SortFunc(vms, func(a, b *ledger.VM) int { return cmp.Compare(a.ID, b.ID) })
+	for _, vm := range vms {
+		if all, _ := f.awaitedBy(vm); len(all) > 0 && f.s.PolicyOf(vm).Priority != haven.PriorityOff {
+			p.awaited[vm.ID] = f.ofSurvivors(all)
+			p.Obstacles = append(p.Obstacles, p.awaited[vm.ID]...)
+		}
+	}
+}

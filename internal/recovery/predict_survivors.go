@@ -1,0 +1,151 @@
+package recovery
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// survivors has the counts for the whole cluster from which each prediction subtracts its hosts.
+type survivors struct {
+	reached, connected int
+	// writers are due to write heartbeats. Of those, unheard do so without reporting to the master.
+	writers, unheard int
+	readers          int // the hosts that report on their stores
+	// working and untried count, for each store, the hosts that can use it and those that do not know yet.
+	working, untried map[string]int
+}
+
+func (p *Predictor) countSurvivors() {
+	p.survivors = survivors{working: map[string]int{}, untried: map[string]int{}}
+	for id := range p.f.Hosts {
+		p.count(&p.survivors, id, 1)
+	}
+}
+
+// count adds a host to the counts, or with n = -1 removes it.
+func (p *Predictor) count(c *survivors, id haven.HostID, n int) {
+	when := func(counts bool) int {
+		if counts {
+			return n
+		}
+		return 0
+	}
+	h, facts, view := p.s.Hosts[id], p.f.Hosts[id], p.m.in.Hosts[id]
+	c.reached += when(facts.Reached)
+	c.connected += when(view.Connected)
+	c.readers += when(len(facts.Stores) > 0)
+	if h != nil && (h.Role != haven.RoleWitness || len(facts.Stores) > 0) {
+		c.writers += when(!h.Over() && h.Maintenance == nil && view.Leave == haven.LeaveNone)
+		c.unheard += when(!view.Connected && view.Verdict != haven.VerdictShutdown && reportsByHeartbeat(view.Verdict))
+	}
+	for store, works := range facts.Stores {
+		c.working[store] += when(works == haven.Yes)
+		c.untried[store] += when(works == haven.Unknown)
+	}
+}
+
+// left returns the counts without the failed hosts.
+func (f *failure) left() survivors {
+	c := f.survivors
+	c.working, c.untried = maps.Clone(c.working), maps.Clone(c.untried)
+	for _, id := range f.failed {
+		f.count(&c, id, -1)
+	}
+	return c
+}
+
+// storeWorks says whether some host could tell from a store that a heartbeat has stopped. It must
+// see its own heartbeat there, and another one if any other host is due to write.
+func (c survivors) storeWorks() haven.Tri {
+	enough := func(n int) bool { return n > 0 && n+c.unheard >= min(2, c.writers) }
+	works := haven.No
+	for store, n := range c.working {
+		if enough(n) {
+			return haven.Yes
+		}
+		if enough(n + c.untried[store]) {
+			works = haven.Unknown
+		}
+	}
+	return works
+}
+
+// NoQuorum returns why there would be no master without these hosts, or "".
+func (f *Facts) NoQuorum(master haven.HostID, failed ...haven.HostID) string {
+	var left, behind []haven.HostID
+	for _, id := range f.Voters {
+		switch h := f.Hosts[id]; {
+		case !h.Votes || slices.Contains(failed, id):
+		case h.Behind:
+			behind = append(behind, id)
+		default:
+			left = append(left, id)
+		}
+	}
+	leads := func(id haven.HostID) bool {
+		followers := slices.DeleteFunc(slices.Clone(left), func(v haven.HostID) bool { return slices.Contains(f.Hosts[id].Unreachable, v) })
+		return id == master || 2*len(followers) > len(f.Voters)
+	}
+	switch {
+	case len(f.Voters) == 0:
+	case 2*len(left) <= len(f.Voters):
+		why := fmt.Sprintf("%d of %d voters would be left, which is no majority", len(left), len(f.Voters))
+		if len(behind) > 0 {
+			why += fmt.Sprintf("; the ledger is not being stored on %s, so check the data disk there", joined(behind))
+		}
+		return why
+	case !slices.ContainsFunc(left, leads):
+		return fmt.Sprintf("the remaining voters (%s) cannot reach each other", joined(left))
+	}
+	return ""
+}
+
+// detect predicts whether the survivors would have a master, and whether and when its detector
+// would declare the host failed.
+func (f *failure) detect() {
+	id, d, left := f.h.ID, &f.f.Detector, f.left()
+	if !f.survives(f.m.in.Self) {
+		f.election = f.f.Election
+	}
+	if why := f.f.NoQuorum(f.m.in.Self, f.failed...); why != "" {
+		f.unobserved = Obstacles{obstacle(id, haven.HoldNoQuorum, why)}
+	} else if 2*left.reached < f.f.Living || left.connected < 2 { // A probe needs a neighbour of the master.
+		f.unobserved = Obstacles{obstacle(id, haven.HoldObserver, fmt.Sprintf("the master would reach only %d of %d hosts", left.reached, f.f.Living))}
+	}
+	f.confirmedAfter = max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round)
+	f.detectByStorage(left)
+	if f.hasVMs(f.h) {
+		switch f.m.in.Hosts[id].Leave {
+		case haven.LeaveNone:
+		case haven.LeaveShutdown:
+			f.unobserved = append(f.unobserved, obstacle(id, haven.HoldHostShutDown, ""))
+		default:
+			f.unconfirmed = append(f.unconfirmed, Obstacle{Host: id, Hold: haven.Hold{Reason: haven.HoldNeedsOperator}, Fault: FaultAgentStopped})
+		}
+	}
+	f.unconfirmed = slices.Concat(f.unobserved, f.unconfirmed)
+}
+
+// detectByStorage adds what the detector needs from the storage: a store that shows that the
+// heartbeats have stopped or, without stores, idle disks.
+func (f *failure) detectByStorage(left survivors) {
+	switch d, works := &f.f.Detector, left.storeWorks(); {
+	case d.Stores > 0 && works != haven.Yes:
+		o := obstacle(f.h.ID, haven.HoldStorageOutage, "")
+		o.Pending, f.storesDown = works == haven.Unknown, true
+		if left.readers < 2 && !f.m.inventories.isWitness(f.s) { // A lone reader distrusts itself.
+			f.unobserved = append(f.unobserved, o)
+		} else {
+			f.unconfirmed = append(f.unconfirmed, o)
+		}
+	case d.Stores > 0 || d.FenceWithoutStore:
+	case f.facts.DisksUnseen != "" && f.hasVMs(f.h):
+		f.unconfirmed = append(f.unconfirmed, obstacle(f.h.ID, haven.HoldNeedsOperator, f.facts.DisksUnseen))
+	default:
+		f.confirmedAfter = max(f.confirmedAfter, max(d.SuspectAfter, f.election)+f.f.DiskIdle+time.Duration(d.Rounds)*d.Round)
+	}
+}
