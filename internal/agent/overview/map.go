@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/failover"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/plain"
@@ -169,7 +170,7 @@ func placeVMs(hosts []client.MapHost, f mapFacts) {
 func mapVM(vm *client.VM, on *client.MapHost, f mapFacts) client.MapVM {
 	t := client.MapVM{
 		VM: vm.VM, Name: vm.Name, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, State: runState(vm, on.State, f.stopped[placedVM{vm.Owner, vm.VM}]),
-		Unprotected: !meantToRestart(vm), Manager: vm.Manager, Hold: vm.Hold.Reason,
+		Unprotected: !failover.MeantToRestart(vm), Manager: vm.Manager, Hold: vm.Hold.Reason,
 	}
 	if t.Hold != "" {
 		t.Why = plain.Sentence(plain.HoldTitle(t.Hold))
@@ -181,11 +182,6 @@ func mapVM(vm *client.VM, on *client.MapHost, f mapFacts) client.MapVM {
 		t.To = m.To
 	}
 	return t
-}
-
-// meantToRestart reports whether Haven or a cloud manager is to restart a VM when its host fails.
-func meantToRestart(vm *client.VM) bool {
-	return vm.Protected && vm.Priority != haven.PriorityOff || vm.RecoveredBy != ""
 }
 
 // runState never returns running for a VM whose host is not heard. wasStopped is from that host's last report.

@@ -58,7 +58,7 @@ func (o *Overview) Routes() []api.Route {
 		},
 		{
 			Pattern: "GET /v1/hosts/{host}/what-if", Need: api.NeedViewer, Answer: client.WhatIf{}, Serve: o.serveWhatIf,
-			Summary: "Simulates a hang, a power loss and a loss of mains on one hypervisor. It changes nothing and contacts no BMC.",
+			Summary: "Predicts a hang, a power loss and a loss of mains on one hypervisor. It changes nothing and contacts no BMC.",
 			Errors:  []int{http.StatusNotFound, http.StatusConflict},
 		},
 		{

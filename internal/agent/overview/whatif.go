@@ -1,7 +1,6 @@
 package overview
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,12 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/agent/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/failover"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/recovery"
-	"github.com/haven-ha/haven/internal/summary"
 )
 
 func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
@@ -43,8 +38,7 @@ func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	all := o.d.Views.VMs()
-	w := whatIf{host: host, forecast: f, names: vmNames(all), vms: views.VMsOf(all, host), platform: o.platformProblem(host)}
-	return w.answer(), nil
+	return f.WhatIf(views.VMsOf(all, host), vmNames(all), o.platformProblem(host)), nil
 }
 
 // inService refuses a host whose failure cannot be simulated, because it is not up.
@@ -71,94 +65,6 @@ func (o *Overview) platformProblem(host haven.HostID) string {
 		}
 	}
 	return ""
-}
-
-// whatIf is what an answer is made from.
-type whatIf struct {
-	host     haven.HostID
-	forecast *failover.Failure
-	vms      []client.VM
-	names    plain.Names
-	platform string // why the cloud manager would not act
-}
-
-func (w whatIf) answer() client.WhatIf {
-	a := client.WhatIf{Host: w.host, Master: w.forecast.Election > 0, Election: client.MillisOf(w.forecast.Election), Locks: w.forecast.Locks}
-	for _, cause := range recovery.Causes() {
-		c, tally := w.caseOf(cause)
-		switch {
-		case len(a.Cases) == 0:
-			a.Summary = summary.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
-		case cause == recovery.MainsLost && c.Outcome != a.Cases[0].Outcome:
-			a.Summary += " " + summary.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
-		}
-		a.Cases = append(a.Cases, c)
-	}
-	return a
-}
-
-func (w whatIf) caseOf(cause recovery.Cause) (client.WhatIfCase, summary.Tally) {
-	r := w.forecast.Plan(cause)
-	c := client.WhatIfCase{
-		Cause: string(cause), Title: summary.Title(string(cause)), VMs: []client.WhatIfVM{},
-		Proof: r.Proof, ProofText: summary.Proof(w.host, string(cause), r.Proof), Proved: r.Proved,
-	}
-	for i := range w.vms {
-		if vm := &w.vms[i]; runs(vm) {
-			c.VMs = append(c.VMs, w.fate(vm, r))
-		}
-	}
-	slices.SortFunc(c.VMs, func(a, b client.WhatIfVM) int {
-		return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
-	})
-	tally := summary.Count(c.VMs, w.forecast.Locks)
-	c.Outcome, c.Summary, c.Total = tally.Outcome(), plain.Sentence(tally.Clause()), tally.Last
-	if i := slices.IndexFunc(c.VMs, func(vm client.WhatIfVM) bool { return vm.Hold != "" && !vm.Unprotected }); i >= 0 {
-		c.Fix = summary.Fix(c.VMs[i].Hold, w.host, c.VMs[i].Name)
-	}
-	return c, tally
-}
-
-// runs reports whether a VM would be affected by the failure of its host.
-func runs(vm *client.VM) bool {
-	if vm.Protected {
-		return vm.Desired == string(ledger.DesiredRunning) && vm.Phase != string(ledger.PhaseFreed)
-	}
-	return vm.State.Present()
-}
-
-// fate returns what would become of one VM.
-func (w whatIf) fate(vm *client.VM, plan client.FailurePlan) client.WhatIfVM {
-	v := client.WhatIfVM{VM: vm.VM, Name: vm.Name, MemoryMiB: vm.MemoryMiB, Unprotected: !meantToRestart(vm)}
-	var p client.PlannedVM
-	if i := slices.IndexFunc(plan.VMs, func(p client.PlannedVM) bool { return p.VM == vm.VM }); i >= 0 {
-		p = plan.VMs[i]
-	}
-	host := w.forecast.Predictions[recovery.Cause(plan.Cause)][w.host]
-	// A cloud manager does not wait for other hosts to list their VMs.
-	guest := slices.DeleteFunc(slices.Concat(host.Off.Obstacles, host.Held), func(o recovery.Obstacle) bool { return o.Hold.Reason == haven.HoldMaybeElsewhere })
-	switch {
-	case p.To != "" && p.Recovers != haven.No:
-		v.To, v.Runs, v.Notes, v.Unprotected = p.To, plan.Proved+*cmp.Or(p.Runs, &plan.All), p.Notes, false
-		if p.HeldWhy != "" {
-			v.Notes = append(slices.Clip(v.Notes), "this is not certain yet: "+p.HeldWhy)
-		}
-	case v.Unprotected && vm.Protected:
-		v.Why = "Its priority is off."
-	case v.Unprotected:
-		v.Why = plain.Sentence("Not protected: " + cmp.Or(vm.Why, vm.NotProtected))
-	case vm.RecoveredBy != "" && guest.Clear() == haven.No:
-		v.Hold, v.Why = guest.First().Hold.Reason, failover.Problem(guest.First()).Text()+"."
-	case vm.RecoveredBy != "" && w.platform == "":
-		v.RecoveredBy = vm.RecoveredBy
-	case vm.RecoveredBy != "":
-		v.Hold, v.Why = haven.HoldPlatform, plain.Sentence(w.platform)
-	case p.HeldBy != "":
-		v.Hold, v.Why = p.HeldBy, plain.Sentence(p.HeldWhy)
-	default:
-		v.Hold, v.Why = p.Hold, plain.Sentence(plain.Hold(haven.Hold{Reason: p.Hold, Detail: p.Why}, w.names))
-	}
-	return v
 }
 
 func vmNames(vms []client.VM) plain.Names {

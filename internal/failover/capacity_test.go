@@ -1,4 +1,4 @@
-package predict
+package failover
 
 import (
 	"testing"
@@ -49,7 +49,7 @@ func TestCapacitySays(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if v := capacityOf(tt.outlook, nil, tt.failures); v.Sentence != tt.want || v.Survived != tt.survived {
+			if v := Capacity(tt.outlook, client.Capacity{}, tt.failures); v.Sentence != tt.want || v.Survived != tt.survived {
 				t.Errorf("%d: %s\nwant %d: %s", v.Survived, v.Sentence, tt.survived, tt.want)
 			}
 		})
@@ -73,7 +73,7 @@ func TestCapacityAlarm(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			var c capacityAlarm
+			var c CapacityAlarm
 			got := ""
 			for i, state := range tt.state {
 				notice := c.Step(time.Unix(int64(10*i), 0), client.Capacity{Survives: state})

@@ -1,0 +1,130 @@
+package failover
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+const (
+	// capacityAlarmDelay is how long capacity must stay lost, or restored, before a notification is
+	// sent. Restarting a few VMs takes less.
+	capacityAlarmDelay = 30 * time.Second
+	// maxLostVMs is how many VMs are listed for each failure that is not survived.
+	maxLostVMs = 20
+)
+
+// Capacity computes whether that many host failures would be survived. VMs that are not checked
+// yet make the answer unknown, not no. checked has the results of the host checks.
+func Capacity(o recovery.Outlook, checked client.Capacity, failures int) client.Capacity {
+	s := o.Survives(failures)
+	v := client.Capacity{Failures: failures, Survives: s.Holds(), Cases: s.Cases, Tried: s.Tried, Lost: s.Lost, Waits: o.Waits, Tied: o.Tied()}
+	if v.Survived = failures; v.Survives != haven.Yes {
+		for v.Survived--; v.Survived > 0 && o.Survives(v.Survived).Holds() != haven.Yes; {
+			v.Survived--
+		}
+	}
+	v.Problems, v.Stuck, v.Unchecked = checked.Problems, checked.Stuck, checked.Unchecked
+	if v.Unchecked > 0 && v.Survives == haven.Yes {
+		v.Survives = haven.Unknown
+	}
+	vms, pinned := map[haven.VMID]*vmrestart.PlanVM{}, 0
+	for i := range o.VMs {
+		if vms[o.VMs[i].ID] = &o.VMs[i]; recovery.Pinned(o.VMs[i]) {
+			pinned++
+		}
+	}
+	for _, l := range s.Worst {
+		loss := client.CapacityLoss{Hosts: l.Hosts, MissingMiB: l.MissingMiB, Proof: string(l.Proof), Count: len(l.Left)}
+		for _, p := range l.Left[:min(len(l.Left), maxLostVMs)] {
+			vm := PlannedVM(vms[p.VM], p)
+			vm.Recovers = haven.No
+			loss.VMs = append(loss.VMs, vm)
+		}
+		v.Worst = append(v.Worst, loss)
+	}
+	v.Sentence = capacitySentence(v, pinned)
+	return v
+}
+
+// capacitySentence summarizes a capacity result for operators.
+func capacitySentence(v client.Capacity, pinned int) string {
+	var text string
+	switch v.Survives {
+	case haven.Yes:
+		text = fmt.Sprintf("All VMs would find a host if any %s failed.", hostsAtOnce(v.Failures))
+	case haven.Unknown:
+		if v.Unchecked > 0 {
+			text = fmt.Sprintf("It is not known yet whether other hosts can start %s.", count(v.Unchecked, "VM"))
+			break
+		}
+		text = fmt.Sprintf("No failure of %s was found that leaves a VM without a host, but only %d of %d cases were tried.",
+			hostsAtOnce(v.Failures), v.Tried, v.Cases)
+	case haven.No:
+		worst := v.Worst[0]
+		text = fmt.Sprintf("If %s failed, %s would find no host", plain.List(worst.Hosts), count(worst.Count, "VM"))
+		if worst.MissingMiB > 0 {
+			text += fmt.Sprintf("; %.1f GiB are missing", float64(worst.MissingMiB)/1024)
+		}
+		text += "."
+		if v.Survived > 0 {
+			text += fmt.Sprintf(" Any %s may fail.", hostsAtOnce(v.Survived))
+		}
+	}
+	if v.Stuck > 0 {
+		text += fmt.Sprintf(" No other host can start %s: see 'haven capacity'.", count(v.Stuck, "VM"))
+	}
+	if pinned > 0 {
+		text += fmt.Sprintf(" Not counted: %s that a policy allows on one host only.", count(pinned, "VM"))
+	}
+	if v.Waits > 0 {
+		text += fmt.Sprintf(" Already without a host: %s.", count(v.Waits, "VM"))
+	}
+	return text
+}
+
+func hostsAtOnce(n int) string {
+	if n == 1 {
+		return "1 host"
+	}
+	return fmt.Sprintf("%d hosts at once", n)
+}
+
+// CapacityAlarm decides when to notify that capacity was lost or restored. It ignores brief
+// changes.
+type CapacityAlarm struct {
+	state    haven.Tri
+	since    time.Time // when state last changed
+	notified haven.Tri // the last state that lasted for capacityAlarmDelay, if any
+}
+
+// Step takes the latest result, and returns the notice to send, or nil.
+func (c *CapacityAlarm) Step(now time.Time, v client.Capacity) *recovery.Notice {
+	if v.Survives == haven.Unknown {
+		return nil
+	}
+	if v.Survives != c.state {
+		c.state, c.since = v.Survives, now
+	}
+	if now.Sub(c.since) < capacityAlarmDelay || c.state == c.notified {
+		return nil
+	}
+	was := c.notified
+	c.notified = c.state
+	n := recovery.Notice{About: fmt.Sprint(v.Failures), Text: v.Sentence}
+	switch {
+	case c.state == haven.No:
+		n.Kind, n.Alarm = notify.KindCapacityLost, true
+	case was == haven.No:
+		n.Kind = notify.KindCapacityBack
+	default:
+		return nil // no loss was notified
+	}
+	return &n
+}
