@@ -25,6 +25,7 @@ type Outlook struct {
 // Look describes the cluster as it is.
 func Look(s *ledger.State, in Input, cfg Config) Outlook {
 	o := Outlook{Hosts: Candidates(s, in, cfg), Limits: cfg.Limits, StartsTotal: cfg.StartsTotal}
+	o.VMs = make([]vmrestart.PlanVM, 0, len(s.VMs))
 	lacking := hostsLacking(in)
 	for _, id := range s.VMIDs() {
 		vm := s.VMs[id]

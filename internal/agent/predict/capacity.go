@@ -20,9 +20,9 @@ import (
 const (
 	// capacityInterval is how often the master checks whether host failures would be survived.
 	capacityInterval = 10 * time.Second
-	// idleFactor is the minimum ratio of the pause after a check to the check's duration, so that
-	// checking uses at most a twentieth of one CPU.
-	idleFactor = 20
+	// These are the minimum ratios of the pause after a check to its duration. Together, the two
+	// checks use at most a tenth of one CPU.
+	capacityIdle, readinessIdle = 30, 15
 )
 
 // CapacityCache holds the latest capacity check. It is informational, and never blocks a recovery.
@@ -89,7 +89,7 @@ func (pl *Planner) RunCapacity(ctx context.Context) {
 				pl.d.Notices.Publish(*n)
 			}
 		}
-		timer.Reset(max(capacityInterval, idleFactor*time.Since(begun)))
+		timer.Reset(max(capacityInterval, capacityIdle*time.Since(begun)))
 	}
 }
 

@@ -50,7 +50,7 @@ func (pl *Planner) RunReadiness(ctx context.Context) {
 			}
 			worked += time.Since(begun)
 		}
-		timer.Reset(max(readinessInterval, idleFactor*worked))
+		timer.Reset(max(readinessInterval, readinessIdle*worked))
 	}
 }
 
