@@ -64,7 +64,7 @@ clean: ## remove what was built
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants
 SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions sweeps pairs steps configs minimise days
-LAB_TARGETS     := packages adapters libvirttest scenarios chaos kernels ceph cephlab scsi openstack
+LAB_TARGETS     := packages adapters libvirttest scenarios chaos kernels nfslocks ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
 

@@ -9,7 +9,7 @@ become_root() {
 		echo "$1 installs packages and makes network namespaces: run it as root" >&2
 		exit 1
 	fi
-	exec sudo -n env "PATH=$PATH" ${RAPID_SEED:+"RAPID_SEED=$RAPID_SEED"} ${FIRST:+"FIRST=$FIRST"} "$@"
+	exec sudo -n env "PATH=$PATH" ${RAPID_SEED:+"RAPID_SEED=$RAPID_SEED"} ${FIRST:+"FIRST=$FIRST"} ${SEEDS:+"SEEDS=$SEEDS"} "$@"
 }
 
 heading() {

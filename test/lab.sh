@@ -31,6 +31,14 @@ ceph_lab() {
 	CGO_ENABLED=1 "$GO" test -count=1 -tags lab,ceph -timeout 15m -v -run 'Ceph$' ./test/scenarios
 }
 
+NFS_LOCK_TESTS='^Test(BuiltIn|Protocol)$'
+
+kernel_test() {
+	is_root || fail "these tests make network namespaces and disk images: run them as root, with sudo"
+	.ci/install test/kernels/packages.txt
+	"$GO" test -count=1 -tags kernels -timeout 90m -v "$@" ./test/kernels
+}
+
 case ${1:-} in
 packages) install_lab ;;
 labcore)
@@ -47,11 +55,8 @@ chaos) # MINUTES of random faults on five hosts. SEED repeats a run.
 	export HAVEN_CHAOS="${MINUTES:-20}" HAVEN_CHAOS_SEED="${SEED:-}"
 	go_test -tags lab -timeout 6h -v -run '^TestChaos' ./test/scenarios
 	;;
-kernels) # Failovers between real kernels on kernel NFS.
-	is_root || fail "these tests make network namespaces and disk images: run them as root (sudo make kernels)"
-	.ci/install test/kernels/packages.txt
-	"$GO" test -count=1 -tags kernels -timeout 90m -v ./test/kernels
-	;;
+kernels) kernel_test -skip "$NFS_LOCK_TESTS" ;; # Failovers between real kernels on kernel NFS.
+nfslocks) kernel_test -run "$NFS_LOCK_TESTS" ;; # The built-in lock release, on the same machines.
 ceph) # Stores and the blocklist, on a one-node Ceph; then "cephlab", unless CEPHLAB=no.
 	CEPH_TESTS=${CEPH_TESTS-$(tagged ' ceph$')}
 	.ci/install test/lab/packages-ceph.txt

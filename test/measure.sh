@@ -37,9 +37,10 @@ outages() {
 }
 
 case ${1:-} in
-bench) # The Go benchmarks, then "detection" and "phases".
+bench) # The Go benchmarks, then "detection" and, unless PHASES=no, "phases".
 	CGO_ENABLED=0 "$GO" test -run '^$' -bench . -benchmem -timeout 30m ./...
 	detection
+	[ "${PHASES:-}" != no ] || exit 0
 	if is_root; then
 		test/lab.sh packages
 		phases

@@ -118,7 +118,7 @@ predictions) # Predicted failovers against their outcome: fixed cases, and SEEDS
 	} | run_jobs
 	;;
 sweeps) # Every variant of the scripts with Go's own scheduling, and a sample with the race detector.
-	GOGC=300 CGO_ENABLED=0 "$GO" test -count=1 -vet=off -timeout 90m "$sim"
+	GOGC=300 CGO_ENABLED=0 "$GO" test -count=1 -vet=off -timeout 90m -skip '^TestPredictionMatrix$' "$sim"
 	race_test -timeout 60m "$sim"
 	;;
 pairs) # Every kind of fault, alone and with every other kind.
