@@ -58,7 +58,7 @@ func (a *app) showPlan(p client.FailurePlan) {
 	case p.Proof != "":
 		a.field("Confirmed", fmt.Sprintf("about %s after the failure (proof: %s)", roughly(p.Proved), p.Proof))
 	}
-	if len(p.Unproved) > 0 && p.Problem == nil {
+	if len(p.Unproved) > 0 && p.Cause == "" {
 		a.field("Warning", hostList(p.Unproved)+": no fence device can confirm a power-off; you would have to run 'haven fence confirm'")
 	}
 	a.field("One start", fmt.Sprintf("about %s (%s)", roughly(p.Start), took))
@@ -96,6 +96,9 @@ func planSentence(p client.FailurePlan) string {
 		return fmt.Sprintf("If %s failed now, NO VM would restart: %s. The plan below assumes a quorum.", hosts, p.NoMajority)
 	}
 	condition := summary.Condition(haven.HostID(hosts), p.Cause)
+	if len(p.Hosts) > 1 {
+		condition = strings.Replace(condition, "its BMC", "their BMCs", 1)
+	}
 	if p.Problem != nil {
 		return fmt.Sprintf("%s, NO VM would restart: %s. The plan below assumes that this is fixed.", condition, p.Problem.Text())
 	}

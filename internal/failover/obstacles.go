@@ -56,6 +56,9 @@ func holdFinding(host haven.HostID, hold haven.Hold) finding {
 func deviceFinding(host haven.HostID, d recovery.Device) finding {
 	name := "fence device " + d.Name
 	switch {
+	case d.RefusedOn != "":
+		return blocking(client.CauseFenceDevice, host, fmt.Sprintf("%s %s when %s tests it", name, failureText(d.Failure), d.RefusedOn),
+			fmt.Sprintf("Check the credentials on %s, then run there: systemctl reload havend", d.RefusedOn))
 	case d.Failure != fencing.FailureNone:
 		return blocking(client.CauseFenceDevice, host, name+" "+failureText(d.Failure), cmp.Or(d.Failure.Advice(), "Check its settings")+". Then: haven fence test {host}")
 	case !d.Tested:

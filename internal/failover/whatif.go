@@ -99,6 +99,8 @@ func (w whatIf) fate(vm *client.VM, plan client.FailurePlan) client.WhatIfVM {
 		v.RecoveredBy = vm.RecoveredBy
 	case vm.RecoveredBy != "":
 		v.Hold, v.Why = haven.HoldPlatform, plain.Sentence(w.platform)
+	case p.Recovers == haven.Unknown:
+		v.Why = "It is not known yet whether another host can start it."
 	case p.HeldBy != "":
 		v.Hold, v.Why = p.HeldBy, plain.Sentence(p.HeldWhy)
 	default:

@@ -11,6 +11,8 @@ type StandbyRequest struct {
 	Hosts []haven.HostID `json:"hosts"`
 	// Fresh has it test those devices first.
 	Fresh bool `json:"fresh,omitempty"`
+	// Retest has it test all devices soon, also those that refused it: one works again for the master.
+	Retest bool `json:"retest,omitempty"`
 }
 
 // MaxStandbyHosts bounds a StandbyRequest.

@@ -66,6 +66,8 @@ type Device struct {
 	Tested    bool
 	Took      time.Duration
 	Failure   fencing.Failure
+	// RefusedOn is the voter that has this failure, if the master does not.
+	RefusedOn haven.HostID
 	// Trusted means that its "off" would be a proof; Why is why not.
 	Trusted bool
 	Why     string

@@ -135,7 +135,7 @@ func (dp *DiskProbe) takeCensus(hosts ...haven.HostID) census {
 }
 
 // maxLists bounds the cache of disk lists.
-const maxLists = 4096
+const maxLists = ledger.MaxVMs
 
 // written returns the disks that a VM writes to. If its definition is unreadable, the VM is marked as
 // not observable (P5).

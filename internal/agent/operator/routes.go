@@ -78,7 +78,7 @@ func (ap *API) viewRoutes() []api.Route {
 	plan := view("/v1/plan", "Returns where the VMs of some hosts would restart if those hosts failed now, and how long it would take.",
 		client.FailurePlan{},
 		func(ctx context.Context, c *api.Call) (any, error) {
-			return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.Plan(ctx, c.Query("fail"), c.Query("cause")) })(ctx, c)
+			return ap.audit.atMasterWithin(predict.RefreshTimeout, func(bool) (any, error) { return ap.d.Planner.Plan(ctx, c.Query("fail"), c.Query("cause")) })(ctx, c)
 		})
 	plan.Query = []api.Param{{
 		Name: "fail", About: "The hosts that fail together, separated by commas.", Example: "kvm-01,kvm-02", Required: true,

@@ -188,7 +188,11 @@ func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now tim
 		}
 	}
 	for _, dev := range pw.Storage(id) {
-		views = append(views, pw.viewStorage(dev, known, now))
+		w := pw.viewStorage(dev, known, now)
+		if pw.Readings.Contacts.get(dev.Key).err != nil {
+			pw.Readings.updateDevice(&w, dev.Key, now)
+		}
+		views = append(views, w)
 	}
 	return views
 }

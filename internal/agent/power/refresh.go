@@ -22,7 +22,7 @@ const (
 )
 
 // Refresh tests those devices of the hosts whose results are oldest, and returns within OperatorWait.
-// It skips a device that refused the login, because further attempts could lock the account.
+// It skips slow devices, and those that refused the login, because further attempts could lock the account.
 func (pw *Devices) Refresh(ctx context.Context, hosts []haven.HostID) {
 	type due struct {
 		Device
@@ -32,8 +32,8 @@ func (pw *Devices) Refresh(ctx context.Context, hosts []haven.HostID) {
 	for _, id := range hosts {
 		for _, dev := range pw.devicesOf(id) {
 			last, tested := pw.tests.Get(dev.Key)
-			refused := last.Failure != fencing.FailureNone && last.Failure != fencing.FailureUnreachable
-			if tested && !refused && time.Since(latest(last.at, pw.Readings.Contacts.get(dev.Key).At)) >= freshFor {
+			slow := last.Failure == fencing.FailureNone && last.Reading.Finish.Sub(last.Reading.Start) >= promptAnswer
+			if tested && !slow && !Refused(last.Failure) && time.Since(latest(last.at, pw.Readings.Contacts.get(dev.Key).At)) >= freshFor {
 				all = append(all, due{dev, last})
 			}
 		}
@@ -46,17 +46,24 @@ func (pw *Devices) Refresh(ctx context.Context, hosts []haven.HostID) {
 	wg.Wait()
 }
 
-func (pw *Devices) refresh(ctx context.Context, dev Device, last deviceTest) {
+// Refused reports whether a device rejected the account.
+func Refused(f fencing.Failure) bool {
+	return f == fencing.FailureAuth || f == fencing.FailurePrivilege
+}
+
+func (pw *Devices) refresh(caller context.Context, dev Device, last deviceTest) {
+	// The test is cancelled, because a deadline would count against the route to the device.
+	ctx, cancel := context.WithCancel(context.WithoutCancel(caller))
+	defer cancel()
+	defer context.AfterFunc(caller, cancel)()
 	if last.Failure != fencing.FailureNone { // A device that is known to be dead must not slow down every check.
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, promptAnswer)
-		defer cancel()
+		defer time.AfterFunc(promptAnswer, cancel).Stop()
 	}
 	begun := time.Now()
 	var w client.DeviceWord
 	pw.readDevice(ctx, last.host, dev, &w)
-	// A test that was cut short is not recorded, but a device that used to answer promptly has failed.
-	if w.Failed != "" && time.Since(begun) >= answerTimeout && last.Reading.Finish.Sub(last.Reading.Start) < promptAnswer {
+	// A test that was cut short is not recorded, but this device used to answer promptly.
+	if w.Failed != "" && time.Since(begun) >= answerTimeout {
 		pw.Readings.Contacts.failed(dev.Key, fmt.Errorf("%w: no answer within %s", fencing.ErrUnreachable, answerTimeout))
 	}
 }

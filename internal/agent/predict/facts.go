@@ -104,15 +104,17 @@ func (pl *Planner) storesOf(id haven.HostID, now time.Time) map[string]haven.Tri
 func (pl *Planner) devicesOf(m *master.Term, id haven.HostID, now time.Time, others map[haven.HostID]standby) (levels [][]recovery.Device, storage []recovery.Device) {
 	trust, configured := pl.d.Power.LedgerTrust(id), slices.Concat(pl.d.Power.Levels(id)...)
 	for _, w := range pl.d.Power.ViewDevices(id, trust, now) {
+		var refusedOn haven.HostID
 		if id == pl.d.Host || unreachable(w) {
 			var found bool
-			if w, found = survivorsTest(now, id, w, others); !found && now.Sub(m.Since) > standbyValidFor {
+			w, refusedOn, found = survivorsTest(now, id, w, others)
+			if !found && now.Sub(m.Since) > standbyValidFor && len(pl.d.Consensus.KnownVoters()) > 1 {
 				w.Tested = time.Time{}
 			}
 		}
 		d := recovery.Device{
 			Name: w.Device, Tested: !w.Tested.IsZero(), Took: w.Took.Duration(), Failure: fencing.Failure(w.Failed),
-			Trusted: w.Trusted, Why: w.Why, Identified: w.GUID != "" && w.GUID == trust.GUID,
+			RefusedOn: refusedOn, Trusted: w.Trusted, Why: w.Why, Identified: w.GUID != "" && w.GUID == trust.GUID,
 		}
 		if w.Storage {
 			storage = append(storage, d)

@@ -1,10 +1,11 @@
 // Package predict gathers the facts that a prediction of a failover needs, and serves readiness,
-// plans, capacity, what-if and drills from them. It never affects a recovery.
+// plans, capacity, what-if and drills from them. No recovery depends on it.
 package predict
 
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
@@ -67,7 +68,8 @@ type Planner struct {
 
 	// Each of these holds a token while an expensive request of its kind is served.
 	planning, drilling, refreshing chan struct{}
-	budget                         budget // owned by the holder of the planning token
+	budget                         budget    // owned by the holder of the planning token
+	surveyed                       time.Time // by the last refresh; owned by the holder of the refreshing token
 }
 
 // New returns the part without starting it. It does no I/O.

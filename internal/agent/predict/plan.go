@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/failover"
@@ -52,8 +53,8 @@ func (pl *Planner) Plan(ctx context.Context, names, cause string) (any, error) {
 	return f.Plan(how), nil
 }
 
-// Fail predicts the failure of these hosts. It contacts no fence device. With recheck, it first asks
-// the other hosts about the needs of the VMs, unless other requests are being served.
+// Fail predicts the failure of these hosts. It contacts no fence device. With recheck, or if answers
+// are missing, it first asks the other hosts about the needs of the VMs, unless the master is busy.
 func (pl *Planner) Fail(ctx context.Context, failed []haven.HostID, recheck bool) (f *failover.Failure, err error) {
 	m := pl.readyTerm()
 	if m == nil {
@@ -70,7 +71,7 @@ func (pl *Planner) Fail(ctx context.Context, failed []haven.HostID, recheck bool
 	if !pl.budget.wait(ctx) {
 		return nil, errBusy()
 	}
-	if recheck && !busy {
+	if (recheck || anyUnchecked(m.Assessed(), failed)) && !busy && !pl.startingVMs() {
 		round, cancel := context.WithTimeout(ctx, planSurveyTimeout)
 		pl.d.Survey.Round(round, m, failed)
 		cancel()
@@ -83,6 +84,15 @@ func (pl *Planner) Fail(ctx context.Context, failed []haven.HostID, recheck bool
 		f.Election = pl.electionTime()
 	}
 	return f, nil
+}
+
+func anyUnchecked(all master.Assessments, hosts []haven.HostID) bool {
+	for _, a := range all {
+		if a.State == client.FailoverUnchecked && slices.Contains(hosts, a.Owner) {
+			return true
+		}
+	}
+	return all == nil
 }
 
 func errBusy() error {

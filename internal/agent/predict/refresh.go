@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 const (
@@ -15,6 +16,8 @@ const (
 	RefreshTimeout = power.OperatorWait + time.Second/2
 	// refreshHosts is the size of the largest cluster in which a refresh checks every VM again.
 	refreshHosts = 32
+	// surveyFreshFor is the least time between two such checks.
+	surveyFreshFor = 10 * time.Second
 )
 
 // Refresh repeats the checks that the prediction rests on. If another refresh is running, it waits
@@ -39,8 +42,22 @@ func (pl *Planner) Refresh(ctx context.Context) {
 	wg.Go(func() { pl.d.Power.Refresh(ctx, up) })
 	wg.Go(func() { pl.askStandbys(ctx, m, true) })
 	if len(hosts) <= refreshHosts {
-		pl.d.Survey.Round(ctx, m, hosts)
+		if time.Since(pl.surveyed) >= surveyFreshFor && !pl.startingVMs() {
+			pl.surveyed = time.Now()
+			pl.d.Survey.Round(ctx, m, hosts)
+		}
 		pl.planEachFailure(ctx, m)
 	}
 	wg.Wait()
+}
+
+// startingVMs reports whether VMs are being started, or are about to be. A start uses the same
+// disk readers as a check, and must not queue behind one.
+func (pl *Planner) startingVMs() (starting bool) {
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, vm := range s.VMs {
+			starting = starting || vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.Hold.Reason == ""
+		}
+	})
+	return starting
 }

@@ -98,9 +98,6 @@ func (pl *Planner) boardOf(host haven.HostID, w *client.DeviceWord) drill.Board 
 	if known := pl.d.Power.LedgerTrust(host); fencing.GUID(known.GUID).Clean() != "" && w.GUID != "" {
 		b.GUID = haven.TriOf(known.GUID == w.GUID)
 	}
-	for _, dev := range slices.Concat(pl.d.Power.Levels(host)...) {
-		b.BMC = b.BMC || dev.Name == w.Device && dev.Chassis && !w.Storage
-	}
 	return b
 }
 

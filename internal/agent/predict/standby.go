@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
@@ -84,7 +85,10 @@ func (pl *Planner) RunStandby(ctx context.Context) {
 func (pl *Planner) askStandbys(ctx context.Context, m *master.Term, fresh bool) {
 	q := peer.StandbyRequest{Hosts: []haven.HostID{pl.d.Host}, Fresh: fresh}
 	for _, id := range pl.d.Hosts.All() {
-		if id != pl.d.Host && len(q.Hosts) < peer.MaxStandbyHosts && slices.ContainsFunc(pl.d.Power.ViewDevices(id, ledger.PowerTrust{}, time.Now()), unreachable) {
+		if id == pl.d.Host || fresh && !m.LastInput().Hosts[id].Connected {
+			continue // A test must not occupy a device that a fence needs.
+		}
+		if len(q.Hosts) < peer.MaxStandbyHosts && slices.ContainsFunc(pl.d.Power.ViewDevices(id, ledger.PowerTrust{}, time.Now()), unreachable) {
 			q.Hosts = append(q.Hosts, id)
 		}
 	}
@@ -94,13 +98,25 @@ func (pl *Planner) askStandbys(ctx context.Context, m *master.Term, fresh bool) 
 			continue
 		}
 		wg.Go(func() {
-			answer, err := pl.d.Peers.Standby.Call(ctx, id, q)
+			ask := q
+			ask.Retest = pl.refusalIsOutdated(m, id)
+			answer, err := pl.d.Peers.Standby.Call(ctx, id, ask)
 			if err == nil || errors.Is(err, haven.ErrNotFound) {
 				pl.standbys.record(id, standby{StandbyAnswer: answer, by: m, at: time.Now(), tooOld: err != nil})
 			}
 		})
 	}
 	wg.Wait()
+}
+
+// refusalIsOutdated reports whether a device of this host was repaired after it refused a voter,
+// which would not try again for a long time.
+func (pl *Planner) refusalIsOutdated(m *master.Term, voter haven.HostID) bool {
+	now := time.Now()
+	return slices.ContainsFunc(pl.d.Power.ViewDevices(pl.d.Host, ledger.PowerTrust{}, now), func(own client.DeviceWord) bool {
+		w, tested := pl.standbys.current(m, now)[voter].testOf(now, pl.d.Host, own)
+		return tested && power.Refused(fencing.Failure(w.Failed)) && repairedAfter(own, w)
+	})
 }
 
 func unreachable(w client.DeviceWord) bool { return w.Failed == string(fencing.FailureUnreachable) }
@@ -121,6 +137,9 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 			_, errs[i] = pl.d.Peers.Hello.Call(ctx, id, peer.None{})
 		})
 	}
+	if q.Retest {
+		pl.d.Power.Retest()
+	}
 	if q.Fresh {
 		pl.d.Power.Refresh(ctx, q.Hosts)
 	}
@@ -138,42 +157,64 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 }
 
 // survivorsTest returns the test of a host's device that counts after that host has failed, given
-// the master's own. One survivor that reaches the device is enough, because it relays for the others.
-// A passed test no longer counts once the device has begun to fail for anybody.
-func survivorsTest(now time.Time, host haven.HostID, own client.DeviceWord, others map[haven.HostID]standby) (test client.DeviceWord, found bool) {
+// the master's own.
+//   - One survivor that reaches the device is enough, because it relays for the others.
+//   - A login that is refused is not relayed, and any survivor may become the master. refusedOn names such a one.
+//   - A passed test no longer counts once the device has begun to fail for the master, or repeatedly for a survivor.
+func survivorsTest(now time.Time, host haven.HostID, own client.DeviceWord, others map[haven.HostID]standby) (test client.DeviceWord, refusedOn haven.HostID, found bool) {
 	if own.Failed != "" && !unreachable(own) {
-		return own, true
+		return own, "", true
 	}
 	var all []client.DeviceWord
+	for _, id := range slices.Sorted(maps.Keys(others)) {
+		switch w, tested := others[id].testOf(now, host, own); {
+		case !tested || id == host:
+		case power.Refused(fencing.Failure(w.Failed)) && !repairedAfter(own, w):
+			return w, id, true
+		default:
+			all = append(all, w)
+		}
+	}
+	if slices.ContainsFunc(all, func(w client.DeviceWord) bool { return w.Failed == "" }) {
+		all = slices.DeleteFunc(all, func(w client.DeviceWord) bool { return w.Failed != "" && w.Since.Equal(w.Tested) })
+	}
 	if unreachable(own) {
 		all = append(all, own)
 	}
-	for _, id := range slices.Sorted(maps.Keys(others)) {
-		if others[id].tooOld {
-			all = append(all, own)
-		}
-		for _, w := range others[id].Devices[host] {
-			if id != host && w.Device == own.Device && w.Level == own.Level && !w.Tested.IsZero() {
-				w.Age += client.MillisOf(now.Sub(others[id].at))
-				all = append(all, w)
-			}
-		}
-	}
 	if len(all) == 0 {
-		return own, false
+		return own, "", false
 	}
-	age := func(w client.DeviceWord) time.Duration { // of a pass, or of the first of a run of failures
+	age := func(w client.DeviceWord) time.Duration {
 		if w.Failed == "" {
 			return w.Age.Duration()
 		}
-		return w.Age.Duration() + w.Tested.Sub(w.Since)
+		return lasted(w)
 	}
 	test = slices.MinFunc(all, func(a, b client.DeviceWord) int { return cmp.Compare(age(a), age(b)) })
-	if own.Failed == "" && own.Age < test.Age && own.Tested.Sub(own.Since)+own.Age.Duration() < test.Age.Duration() {
-		return own, true // It was repaired after that test.
+	if repairedAfter(own, test) {
+		return own, "", true
 	}
 	if own.Failed == "" && !own.Tested.IsZero() {
 		test.Trusted, test.Why = own.Trusted, own.Why
 	}
-	return test, true
+	return test, "", true
+}
+
+// testOf returns a voter's test of the device that own is about.
+func (a standby) testOf(now time.Time, host haven.HostID, own client.DeviceWord) (client.DeviceWord, bool) {
+	for _, w := range a.Devices[host] {
+		if w.Device == own.Device && w.Level == own.Level {
+			w.Age += client.MillisOf(now.Sub(a.at))
+			return w, !w.Tested.IsZero()
+		}
+	}
+	return own, a.tooOld
+}
+
+// lasted returns for how long a device has had its present result.
+func lasted(w client.DeviceWord) time.Duration { return w.Age.Duration() + w.Tested.Sub(w.Since) }
+
+// repairedAfter reports whether a device has just begun to work for the master, after another voter's test.
+func repairedAfter(own, test client.DeviceWord) bool {
+	return own.Failed == "" && !own.Tested.IsZero() && lasted(own) < min(test.Age.Duration(), time.Minute)
 }

@@ -26,20 +26,21 @@ func TestSurvivorsTest(t *testing.T) {
 		"it died after the others' test": {result(gone, 1, 1), result(ok, 30, 900), result(ok, 40, 900), gone},
 		"it was just repaired":           {result(ok, 1, 1), result(gone, 30, 90), result(gone, 40, 100), ok},
 		"it refuses the master":          {result(auth, 50, 50), result(ok, 1, 900), result(ok, 1, 900), auth},
-		"it refuses the survivors":       {result(ok, 1, 900), result(auth, 50, 50), result(auth, 50, 50), auth},
+		"it refuses one survivor":        {result(ok, 1, 900), result(auth, 50, 50), result(ok, 1, 900), auth},
+		"it was busy once":               {result(ok, 1, 900), result(fencing.FailureBusy, 1, 1), result(ok, 50, 900), ok},
 	} {
 		others := map[haven.HostID]standby{}
 		for id, w := range map[haven.HostID]client.DeviceWord{"b": tt.b, "c": tt.c} {
 			others[id] = standby{at: now, StandbyAnswer: peer.StandbyAnswer{Devices: map[haven.HostID][]client.DeviceWord{"a": {w}}}}
 		}
-		if got, found := survivorsTest(now, "a", tt.own, others); !found || got.Failed != string(tt.want) {
+		if got, _, found := survivorsTest(now, "a", tt.own, others); !found || got.Failed != string(tt.want) {
 			t.Errorf("%s: got %q, want %q", name, got.Failed, tt.want)
 		}
 	}
-	if _, found := survivorsTest(now, "a", result(ok, 1, 1), nil); found {
+	if _, _, found := survivorsTest(now, "a", result(ok, 1, 1), nil); found {
 		t.Error("the master's own test counts although no voter has answered")
 	}
-	if _, found := survivorsTest(now, "a", result(ok, 1, 1), map[haven.HostID]standby{"b": {tooOld: true}}); !found {
+	if _, _, found := survivorsTest(now, "a", result(ok, 1, 1), map[haven.HostID]standby{"b": {tooOld: true}}); !found {
 		t.Error("the master's own test does not count during an upgrade")
 	}
 }
