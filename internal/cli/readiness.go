@@ -16,6 +16,8 @@ func recoveryText(st client.Status) string {
 		return disarmedText(st)
 	case r == nil:
 		return "armed"
+	case r.HangOnly():
+		return "armed, for hangs only: a total power loss needs an operator"
 	case r.State == client.ReadinessReady:
 		return "armed and ready"
 	case r.State == client.ReadinessUnknown:

@@ -67,6 +67,9 @@ func protectedBy(v client.VM) string {
 
 // vmState is a VM's state, with the reason where that says more.
 func vmState(v client.VM) string {
+	if v.StorageProblem != "" && v.State == haven.VMRunning {
+		return "running (storage fault)"
+	}
 	if v.Reason == "" || v.State != haven.VMPaused && v.State != haven.VMShutOff && v.State != haven.VMCrashed {
 		return string(v.State)
 	}
@@ -114,8 +117,20 @@ func failoverNote(v client.VM, p client.FailoverProblem) string {
 	return note
 }
 
+// storageNote says why a VM cannot use its disks, if that is so.
+func storageNote(v client.VM) string {
+	if v.StorageProblem == "" {
+		return ""
+	}
+	return fmt.Sprintf("not healthy: on %s, %s. Fix: %s", v.Owner, v.StorageProblem, v.StorageRemedy)
+}
+
 func (a *app) vmNotes(v client.VM) []string {
 	notes := []string{v.Why, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Text(v.Adapted, nil), labelled("failback", v.Failback), v.FirmwareWarning, v.CrashesText}
+	notes = append(notes, storageNote(v))
+	if r := v.Readiness; r != nil && r.Hang == haven.No && v.Failover != client.FailoverBlocked {
+		notes = append(notes, labelled("failover", r.Text))
+	}
 	if len(v.FailoverProblems) == 0 {
 		notes = append(notes, labelled("only on its host", obstacles(v)))
 	}
@@ -156,7 +171,12 @@ func (a *app) showVMFields(v client.VM) {
 	if o := obstacles(v); o != "" {
 		a.field("Stays", "it can run on its host only: "+o)
 	}
-	if v.Failover != "" {
+	if note := storageNote(v); note != "" {
+		a.field("Storage", note)
+	}
+	if v.Readiness != nil {
+		a.field("Failover", v.Readiness.Text)
+	} else if v.Failover != "" {
 		a.field("Failover", string(v.Failover))
 	}
 	for _, p := range v.FailoverProblems {

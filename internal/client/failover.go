@@ -26,3 +26,12 @@ const (
 	FailoverUnchecked FailoverState = "unchecked" // not known yet
 	FailoverOff       FailoverState = "off"       // its policy does not ask for a failover
 )
+
+// VMReadiness says whether a VM would be restarted without a person if its host failed now, in the
+// two ways of HostReadiness.
+type VMReadiness struct {
+	Hang      haven.Tri `json:"hang"`
+	PowerLoss haven.Tri `json:"power_loss"`
+	// Text is the answer in a few words, with the most serious problem.
+	Text string `json:"text"`
+}

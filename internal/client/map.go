@@ -102,6 +102,8 @@ type MapVM struct {
 	Unprotected bool          `json:"unprotected,omitempty"`
 	Manager     haven.Manager `json:"manager,omitempty"`
 	Hold        string        `json:"hold,omitempty"` // the reason only
+	// StorageProblem is that of its VM view.
+	StorageProblem string `json:"storage_problem,omitempty"`
 	// Why explains Hold.
 	Why string `json:"why,omitempty"`
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/haven-ha/haven"
@@ -17,6 +18,11 @@ type Readiness struct {
 	Problems []ReadinessProblem `json:"problems,omitempty"`
 	// Hosts are the hypervisors that are in service.
 	Hosts []HostReadiness `json:"hosts,omitempty"`
+}
+
+// HangOnly reports whether the cluster is ready, but a total power loss of some host would need a person.
+func (r Readiness) HangOnly() bool {
+	return r.State == ReadinessReady && slices.ContainsFunc(r.Hosts, func(h HostReadiness) bool { return h.PowerLoss.Recovers == haven.No })
 }
 
 // ReadinessState is the answer for the whole cluster.

@@ -168,6 +168,8 @@ type VM struct {
 	// hosts lack. Only the master knows these, and only for protected VMs that are to run.
 	Failover         FailoverState     `json:"failover,omitempty"`
 	FailoverProblems []FailoverProblem `json:"failover_problems,omitempty"`
+	// Readiness is the whole answer: it also considers fencing, the quorum and capacity.
+	Readiness *VMReadiness `json:"readiness,omitempty"`
 	// StorageProblem is set while the storage of its disks does not work on its own host, so that it
 	// is not healthy whatever its State. StorageRemedy says what to do.
 	StorageProblem string `json:"storage_problem,omitempty"`

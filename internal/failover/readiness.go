@@ -58,6 +58,9 @@ func Assess(f Facts) client.Readiness {
 	}
 	r.Problems = merge(all)
 	r.State, r.Summary = summarize(r.Problems)
+	if r.HangOnly() {
+		r.Summary += " A total power loss needs an operator."
+	}
 	return r
 }
 

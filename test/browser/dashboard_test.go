@@ -79,6 +79,7 @@ func TestDashboard(t *testing.T) {
 		{"pages", (*suite).pages},
 		{"keyboard", (*suite).keyboard},
 		{"acts", (*suite).acts},
+		{"one answer", (*suite).oneAnswer},
 		{"policy", (*suite).policy},
 		{"forbidden", (*suite).forbidden},
 		{"login", (*suite).login},

@@ -28,6 +28,7 @@ func TestViews(t *testing.T) {
 		{"stores", (*suite).storeLatency},
 		{"findings", (*suite).findings},
 		{"rendered text", (*suite).renderedText},
+		{"not green", (*suite).notGreen},
 		{"failed drill", (*suite).failedDrill},
 		{"long incident", (*suite).longIncident},
 		{"machine room", (*suite).machineRoom},

@@ -2,7 +2,8 @@
 
 import { act, failure, knownAt, read, value } from "./api.js";
 import { ask, tell } from "./dialog.js";
-import { el, word } from "./dom.js";
+import { testResult } from "./device-test.js";
+import { el } from "./dom.js";
 import { runDrill } from "./drills.js";
 import { label } from "./format.js";
 import { askPolicy, askProtection } from "./policy.js";
@@ -96,8 +97,8 @@ const ACTIONS = {
         const answer = await act(onHost(host, "fence/test"), {});
         if ((answer.devices || []).length === 0) return `${host} has no fence device to test.`;
         return el("ul", { role: "status" }, (answer.devices || []).map((d) => el("li", null, `${d.device}, ${d.storage ? "storage" : `level ${d.level}`}: `,
-          d.failed ? [word(d.failed, "bad"), ` ${d.detail_text || d.detail || ""} ${d.advice || ""} `] : [word("passed", "good"), ` It reported in ${age(d.took_ms || 0)} that the power is ${d.power}. `],
-          d.trusted ? "Haven can use it to confirm a power-off." : `Haven cannot use it to confirm a power-off now: ${d.why_text || d.why || ""}`)));
+          testResult(d, true), d.failed ? ` ${d.detail_text || d.detail || ""} ${d.advice || ""} ` : ` It reported in ${age(d.took_ms || 0)} that the power is ${d.power}. `,
+          d.trusted ? `Haven can use it to confirm a power-off${d.failed ? " once it works" : ""}.` : `Haven cannot use it to confirm a power-off now: ${d.why_text || d.why || ""}`)));
       },
     }),
   },

@@ -3,6 +3,7 @@
 import { button } from "./actions.js";
 import { failure, value } from "./api.js";
 import { paragraphs } from "./banner.js";
+import { testResult } from "./device-test.js";
 import { dim, el, facts, link, part, section, word } from "./dom.js";
 import { observations } from "./evidence.js";
 import { duration } from "./format.js";
@@ -190,8 +191,8 @@ export function deviceTable(list) {
     key: `${host.host} ${d.level} ${d.device}`, sort: { 5: d.tested && (d.age_ms || 0) },
     cells: [
       link("hosts/" + host.host, host.host), `${d.device}, ${d.storage ? "storage" : `level ${d.level}`}`, word(d.power),
-      d.failed ? [word(d.failed, "bad"), " ", d.detail_text || d.detail, d.advice && el("div", { class: "dim" }, d.advice)] : d.tested ? word("passed", "good") : dim("not yet"),
-      d.trusted ? "yes" : ["no: ", d.why_text || d.why], d.tested ? `${age(d.age_ms || 0)} ago, took ${age(d.took_ms || 0)}${d.via ? ", via " + d.via : ""}` : "",
+      [testResult(d, Boolean(d.tested)), d.failed && [" ", d.detail_text || d.detail, d.advice && el("div", { class: "dim" }, d.advice)]],
+      d.trusted ? (d.failed ? "once it works" : "yes") : ["no: ", d.why_text || d.why], d.tested ? `${age(d.age_ms || 0)} ago, took ${age(d.took_ms || 0)}${d.via ? ", via " + d.via : ""}` : "",
     ],
   }))), { noun: "device" });
 }

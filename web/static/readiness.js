@@ -47,12 +47,28 @@ const LEVELS = {
 const STATE_TONES = { ready: "good", "not-ready": "bad", unknown: "none" };
 
 /**
+ * @param {Readiness} readiness
+ * @returns {boolean} whether the cluster is ready, but a total power loss of some host would need a person
+ */
+const hangOnly = (readiness) => readiness.state === "ready" && (readiness.hosts || []).some((h) => h.power_loss.recovers === "no");
+
+/**
+ * @param {{hang: Outcome["recovers"], power_loss: Outcome["recovers"], text: string}} answer
+ * @returns {HTMLElement} whether one VM would be restarted
+ */
+export function vmReadiness(answer) {
+  const tones = { yes: answer.power_loss === "no" ? "warn" : "good", no: "bad", unknown: "none" };
+  return el("span", { class: "word wraps " + tones[answer.hang] }, answer.text);
+}
+
+/**
  * @param {{armed: boolean, readiness?: Readiness}} status
  * @returns {[string, string]} the text and the tone of the tile about recovery
  */
 export function recoveryState(status) {
   if (!status.armed) return ["disarmed", "warn"];
   if (!status.readiness) return ["armed", "good"]; // from an older master
+  if (hangOnly(status.readiness)) return ["for hangs only", "warn"];
   if (status.readiness.state === "ready") return ["ready", "good"];
   return status.readiness.state === "not-ready" ? ["not ready", "bad"] : ["unknown", "none"];
 }
@@ -75,7 +91,7 @@ function readinessSection(readiness) {
   if (!readiness) return false;
   const problems = readiness.problems || [];
   return section("Failover readiness",
-    el("p", { class: "note verdict " + STATE_TONES[readiness.state] }, readiness.summary),
+    el("p", { class: "note verdict " + (hangOnly(readiness) ? "warn" : STATE_TONES[readiness.state]) }, readiness.summary),
     problems.length > 0 && table("Problems and their fixes", ["Level", "Where", "Problem", "Fix"], problems.map((p) => ({
       key: [p.cause, p.level, p.hosts, p.detail].join(" "),
       cells: [word(LEVELS[p.level].text, LEVELS[p.level].tone), el("span", { class: "name" }, hostNames(p.hosts)), p.detail, p.fix || ""],

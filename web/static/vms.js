@@ -8,6 +8,7 @@ import { failoverText } from "./failover.js";
 import { duration, label, loading, stateWord } from "./format.js";
 import { policyWords, unsaid, vmPath } from "./policy.js";
 import { priorityRank, sourceText } from "./policy-labels.js";
+import { vmReadiness } from "./readiness.js";
 import { sentences, severityOf } from "./summary.js";
 import { list, table } from "./table.js";
 import { memory, when } from "./words.js";
@@ -15,11 +16,15 @@ import { memory, when } from "./words.js";
 // state is one word on how a VM stands: a protected one that has no host has no state.
 const state = (vm) => (vm.protected && vm.phase !== "owned" ? vm.phase : vm.state);
 
+/** @param {{state: string, storage_problem?: string}} vm */
+const health = (vm) => (vm.storage_problem && state(vm) === "running" ? word("running, storage fault", "bad") : stateWord(state(vm)));
+
 function remarks(vm) {
   const move = vm.migration;
   return [
     vm.hold && (vm.hold_text || vm.hold.detail || vm.hold.reason),
     vm.protected && !vm.hold_text && vm.why,
+    vm.storage_problem && `Not healthy: ${vm.storage_problem}. Fix: ${vm.storage_remedy}`,
     vm.adapted,
     vm.firmware_warning,
     vm.failback && `Failback: ${vm.failback}`,
@@ -31,8 +36,8 @@ function remarks(vm) {
   ].filter(Boolean);
 }
 
-/** @param {{hold?: object, failover?: string, firmware_warning?: string}} vm */
-const troubled = (vm) => Boolean(vm.hold || vm.firmware_warning) || vm.failover === "blocked";
+/** @param {{hold?: object, failover?: string, firmware_warning?: string, storage_problem?: string}} vm */
+const troubled = (vm) => Boolean(vm.hold || vm.firmware_warning || vm.storage_problem) || vm.failover === "blocked";
 
 const protection = (vm) => (vm.protected ? word("yes") : vm.recovered_by ? [word("yes"), " by " + vm.recovered_by] : [word("no", "none"), " ", el("span", { class: "dim long" }, vm.why || vm.not_protected)]);
 
@@ -47,7 +52,7 @@ function all() {
   const covered = (vm) => (vm.protected || vm.recovered_by ? "protected" : "unprotected");
   return list("VMs, their hosts and states", value("/v1/vms"), (vm) => vm.vm + vm.owner, [
     { head: "VM", cell: (vm) => link("vms/" + vm.vm, vm.name), sort: (vm) => vm.name },
-    { head: "State", cell: (vm) => stateWord(state(vm)), sort: (vm) => label(state(vm)) },
+    { head: "State", cell: (vm) => health(vm), sort: (vm) => label(state(vm)) },
     { head: "Host", cell: (vm) => vm.owner && link("hosts/" + vm.owner, vm.owner), sort: (vm) => vm.owner },
     { head: "Protected", cell: protection, sort: covered },
     { head: "Priority", cell: (vm) => vm.priority, sort: (vm) => priorityRank(vm.priority) },
@@ -65,7 +70,7 @@ function one(id) {
   const move = vm.migration;
   const policy = vm.policy || {};
   return [
-    el("p", { class: "lead" }, stateWord(state(vm)), vm.owner && [" on ", link("hosts/" + vm.owner, vm.owner)], vm.protected ? ", protected" : vm.recovered_by ? `, protected by ${vm.recovered_by}` : `, not protected: ${vm.why || vm.not_protected || ""}`),
+    el("p", { class: "lead" }, health(vm), vm.owner && [" on ", link("hosts/" + vm.owner, vm.owner)], vm.protected ? ", protected" : vm.recovered_by ? `, protected by ${vm.recovered_by}` : `, not protected: ${vm.why || vm.not_protected || ""}`),
     el("div", { class: "buttons", role: "group", "aria-label": "Actions for " + vm.name },
       vm.state === "running" && (move && !move.result ? button("migrate-cancel", { vm: vm.vm }) : button("migrate", { vm: vm.vm })),
       vm.hold && vm.hold.reason === "needs-operator" && button("retry", { vm: vm.vm }), button("policy", { vm: vm.vm }), button("protection", { vm: vm.vm })),
@@ -74,7 +79,7 @@ function one(id) {
     (vm.problems || []).map((text) => el("p", { class: "note warn", "data-key": text }, "Policy problem: " + text)),
     facts(["UUID", vm.vm], ["Memory", memory(vm.memory_mib)], ["vCPUs", vm.vcpus], ["Epoch", vm.epoch], ["Latest start", vm.order],
       ["Incident", vm.incident && link("incidents/" + vm.incident, "Show the incident")],
-      ["Failover", vm.failover], ["UEFI and TPM state replicated", vm.firmware_saved && when(vm.firmware_saved)],
+      ["Failover", vm.readiness ? vmReadiness(vm.readiness) : vm.failover], ["UEFI and TPM state replicated", vm.firmware_saved && when(vm.firmware_saved)],
       ["Tied to its host", (vm.obstacles || []).map((o) => o.why).join("; ")]),
     outagesSection(id),
     section("Policy", table("Policy of " + vm.name, ["Setting", "Value", "Source"], policyWords(policy).map(([name, title, text]) => ({ key: name, cells: [title, text || unsaid(name), dim(sourceText((policy.from || {})[name]))] }))),

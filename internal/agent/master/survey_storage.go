@@ -3,6 +3,7 @@ package master
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
 	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 )
@@ -21,6 +23,8 @@ const (
 	storagePerVM    = time.Millisecond
 	// storageAtOnce is how many hosts are asked concurrently. Each answers within a second.
 	storageAtOnce = 128
+	// urgentAsks is enough questions in a row to see a running probe end, or count as hung.
+	urgentAsks = 6
 )
 
 // watchStorage has the hosts test the VMs' storage until ctx ends. It has a loop of its own, because
@@ -42,7 +46,7 @@ func (sv *Surveyor) watchStorage(ctx context.Context) {
 	}
 }
 
-// testStorage asks the hosts once, and reports whether any fault has appeared or ended.
+// testStorage asks the hosts, and reports whether any fault has appeared or ended.
 func (sv *Surveyor) testStorage(ctx context.Context, m *Term, urgent []haven.HostID) bool {
 	var questions []hostcheck.StorageQuestion
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -57,10 +61,16 @@ func (sv *Surveyor) testStorage(ctx context.Context, m *Term, urgent []haven.Hos
 		}
 		slots <- struct{}{} // askStorage ends with ctx
 		asking.Go(func() {
-			answer, err := sv.askStorage(ctx, m, q)
-			// The caller's deadline says nothing about the host.
-			if ctx.Err() == nil && m.survey.RecordStorage(q, answer.Results, err == nil) {
-				changed.Store(true)
+			for range urgentAsks {
+				q.At = time.Now()
+				answer, err := sv.askStorage(ctx, m, q)
+				// The caller's deadline says nothing about the host.
+				if ctx.Err() == nil && m.survey.RecordStorage(q, answer.Results, err == nil) {
+					changed.Store(true)
+				}
+				if len(urgent) == 0 || !slices.ContainsFunc(answer.Results, func(r storagewatch.Result) bool { return r.State == storagewatch.Pending }) {
+					break
+				}
 			}
 			<-slots
 		})

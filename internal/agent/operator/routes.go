@@ -105,7 +105,9 @@ func (ap *API) viewRoutes() []api.Route {
 			})),
 		listBy("vm", view("/v1/vms", "Lists all VMs, protected or not.", []client.VM{},
 			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.atMaster(func(bool) (any, error) { return views.VMsOf(ap.d.Views.VMs(), haven.HostID(c.Query("host"))), nil })(ctx, c)
+				return ap.audit.atMaster(func(bool) (any, error) {
+					return ap.d.Planner.WithReadiness(views.VMsOf(ap.d.Views.VMs(), haven.HostID(c.Query("host")))), nil
+				})(ctx, c)
 			}), ofHost),
 		view("/v1/capacity", "Returns whether all VMs would fit on the remaining hosts after a failure.", client.Capacity{},
 			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.ViewCapacity() })),

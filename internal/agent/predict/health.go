@@ -12,6 +12,9 @@ func (pl *Planner) addHealth(m *master.Term, hosts []failover.Host) {
 	health := make(map[haven.HostID]*failover.Health, len(hosts))
 	for i := range hosts {
 		h := &hosts[i]
+		if !m.LastInput().Hosts[h.ID].Connected {
+			continue // Its last answers are out of date.
+		}
 		health[h.ID] = &h.Health
 		_, h.Health.HelperDown = pl.helpersDown.Load(h.ID)
 		if rep := pl.d.Evidence.ReportOf(h.ID); rep != nil {

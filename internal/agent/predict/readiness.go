@@ -93,6 +93,10 @@ func (pl *Planner) Readiness() client.Readiness {
 	if m == nil {
 		return pl.readinessWithoutMaster()
 	}
+	return failover.Assess(pl.readinessFacts(m))
+}
+
+func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 	cfg, in := pl.d.Config.Current(), m.LastInput()
 	f := failover.Facts{
 		Now: time.Now(), Master: pl.d.Host, Stores: len(cfg.Heartbeat.Stores), FenceWithoutStore: cfg.FenceWithoutStore,
@@ -122,7 +126,7 @@ func (pl *Planner) Readiness() client.Readiness {
 	}
 	pl.addOtherMasters(f.Hosts)
 	pl.addHealth(m, f.Hosts)
-	return failover.Assess(f)
+	return f
 }
 
 // addReportedFacts adds the facts from a host's latest report.

@@ -90,6 +90,7 @@ func (vw *Views) VM(name string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	vm = vw.d.Planner.WithReadiness([]client.VM{vm})[0]
 	out := client.VMDetail{VM: vm}
 	vw.read(func(r *reading) {
 		s := r.s

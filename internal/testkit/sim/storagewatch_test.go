@@ -58,6 +58,9 @@ func plannedTarget(c *sim.Cluster) haven.HostID {
 }
 
 func TestStorageFaultOnAllOtherHosts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes minutes of simulated time")
+	}
 	run(t, withSecondDatastore(func(c *sim.Cluster) {
 		set := func(f sim.StoreFault) { c.BreakDatastore(c.At(2), 2, f); c.BreakDatastore(c.At(3), 2, f) }
 		for _, fault := range []sim.StoreFault{sim.StoreHangs, sim.StoreFails, sim.StoreReadOnly, sim.StoreUnmounted} {
@@ -140,6 +143,9 @@ func (u undecided) Check(ctx context.Context, needs []haven.Need, home bool) []h
 }
 
 func TestUncheckedVMsFailTheCheckAfterAMinute(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes minutes of simulated time")
+	}
 	var on atomic.Bool
 	s := withSecondDatastore(func(c *sim.Cluster) {
 		on.Store(true)
@@ -159,6 +165,9 @@ func TestUncheckedVMsFailTheCheckAfterAMinute(t *testing.T) {
 
 // Older agents answer the storage test with "not found".
 func TestAgentsWithoutStorageTest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes minutes of simulated time")
+	}
 	s := withSecondDatastore(func(c *sim.Cluster) {
 		c.Sleep(70 * time.Second)
 		if st, _ := c.Status(c.At(1)); !st.Healthy || plannedTarget(c) == "" {
@@ -210,4 +219,22 @@ func TestStatusWarns(t *testing.T) {
 			run(t, s)
 		})
 	}
+}
+
+// A fresh status finds storage that has only just hung, and only the VM on it is not ready.
+func TestFreshCheckTestsStorage(t *testing.T) {
+	run(t, withSecondDatastore(func(c *sim.Cluster) {
+		c.BreakDatastore(c.At(2), 2, sim.StoreHangs)
+		c.BreakDatastore(c.At(3), 2, sim.StoreHangs)
+		var st client.Status
+		if err := c.Ask(c.Master(), "/v1/status?fresh=true", &st); err != nil || st.Healthy {
+			c.Broken("%s (%v)", st.Sentence, err)
+		}
+		for name, want := range map[string]haven.Tri{"vm1": haven.Yes, "vm4": haven.No} {
+			var vm client.VMDetail
+			if err := c.Ask(c.Master(), "/v1/vms/"+name, &vm); err != nil || vm.Readiness == nil || vm.Readiness.Hang != want || vm.Readiness.PowerLoss != haven.No {
+				c.Broken("%s: %+v, %v", name, vm.Readiness, err)
+			}
+		}
+	}))
 }

@@ -19,7 +19,7 @@ type StorageQuestion struct {
 	Host  haven.HostID
 	Boot  haven.BootID
 	Disks []storagewatch.Disk
-	at    time.Time
+	At    time.Time // when it is asked
 }
 
 // storageAnswer is a host's latest answer about storage.
@@ -61,7 +61,7 @@ func (sv *Survey) StorageQuestions(now time.Time, s *ledger.State, shared []stri
 	sv.follow(now, s, targets.all)
 	for _, host := range targets.all {
 		if len(urgent) == 0 || concerned[host] {
-			all = append(all, StorageQuestion{Host: host, Boot: s.Hosts[host].Boot, Disks: disks[host], at: now})
+			all = append(all, StorageQuestion{Host: host, Boot: s.Hosts[host].Boot, Disks: disks[host], At: now})
 		}
 	}
 	return all
@@ -73,11 +73,11 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
 	a := sv.hosts[q.Host]
-	if a == nil || a.boot != q.Boot || q.at.Before(a.storage.asked) {
+	if a == nil || a.boot != q.Boot || q.At.Before(a.storage.asked) {
 		return false
 	}
 	last := a.storage
-	next := storageAnswer{asked: q.at, faults: recovery.StorageFaults{}, present: map[storagewatch.Storage]bool{}}
+	next := storageAnswer{asked: q.At, faults: recovery.StorageFaults{}, present: map[storagewatch.Storage]bool{}}
 	if !answered {
 		next.present = last.present
 		for _, disk := range q.Disks {
@@ -97,7 +97,7 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	}
 	for _, f := range next.faults {
 		if f.Met == haven.Unknown {
-			next.unknownSince = cmp.Or(last.unknownSince, q.at)
+			next.unknownSince = cmp.Or(last.unknownSince, q.At)
 		}
 	}
 	if !maps.Equal(last.present, next.present) || last.present == nil && len(results) > 0 {

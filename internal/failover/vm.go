@@ -1,0 +1,58 @@
+package failover
+
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// DescribeVMs sets the Readiness of each VM that should fail over. It uses the findings of Assess,
+// less those about other VMs.
+func DescribeVMs(f Facts, vms []client.VM) {
+	shared := slices.CompactFunc(clusterFindings(f), func(a, b finding) bool { return a.cause == b.cause && a.level == b.level })
+	hosts := map[haven.HostID]*Host{}
+	for i := range f.Hosts {
+		hosts[f.Hosts[i].ID] = &f.Hosts[i]
+	}
+	for i := range vms {
+		v := &vms[i]
+		switch h := hosts[v.Owner]; {
+		case v.Failover == "" || v.Failover == client.FailoverOff:
+		case h == nil || !h.InService || v.Phase == "freed":
+			v.Readiness = &client.VMReadiness{Text: "not known while it is down"}
+		default:
+			v.Readiness = vmReadiness(shared, *h, v)
+		}
+	}
+}
+
+func vmReadiness(shared []finding, h Host, v *client.VM) *client.VMReadiness {
+	other := func(vm VM) bool { return vm.Name != v.Name }
+	h.Stranded = slices.DeleteFunc(slices.Clone(h.Stranded), other)
+	h.Health.Overdue = slices.DeleteFunc(slices.Clone(h.Health.Overdue), other)
+	own := hostFindings(h)
+	switch {
+	case v.Failover == client.FailoverUnchecked:
+		own = append(own, finding{cause: client.CauseVMsUnchecked, level: client.LevelPending, detail: "no other host has confirmed yet that it can start it"})
+	case v.Failover == client.FailoverBlocked && len(h.Stranded) == 0: // The planner has not run since.
+		own = append(own, holdFinding(h.ID, haven.Hold{Reason: haven.HoldNoHost, Detail: v.Name}))
+	}
+	hang, mains := slices.Clone(shared), slices.Clone(shared)
+	for _, o := range h.Hang.Of(v.VM).Obstacles {
+		hang = append(hang, describe(o))
+	}
+	for _, o := range h.Mains.Of(v.VM).Obstacles {
+		mains = append(mains, describe(o))
+	}
+	r := &client.VMReadiness{Hang: outcome(hang, own).Recovers, PowerLoss: outcome(mains, own).Recovers, Text: "ready"}
+	switch {
+	case r.Hang == haven.No:
+		r.Text = "not ready: " + merge(append(hang, own...))[0].Text()
+	case r.Hang == haven.Unknown:
+		r.Text = "not known: " + merge(append(hang, own...))[0].Text()
+	case r.PowerLoss == haven.No:
+		r.Text = "ready for a hang only: a total power loss needs an operator"
+	}
+	return r
+}

@@ -1,0 +1,43 @@
+package browser
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// oneAnswer compares a VM's page with the banner, in a cluster whose only fence devices are BMCs.
+func (s *suite) oneAnswer(t *testing.T) {
+	p := s.open(t, s.admin.URL)
+	p.until("the tile is not green", says(`.tile[data-key="Recovery"] .warn`, "hangs only"))
+	p.look("ready for hangs only")
+	p.view("#/readiness", "Readiness")
+	p.until("nor is the verdict", says(".verdict.warn", "needs an operator"))
+	p.view("#/vms/"+string(vmID(0)), vmName(0))
+	p.until("nor is the VM", says("#view dd .warn", "ready for a hang only"))
+	s.post(t, "/v1/disarm", client.Act{Reason: "a test"}, nil)
+	p.until("the VM agrees with the banner", says("#sentence", "disarmed")+" && "+says("#view dd .bad", "not ready: recovery is disarmed"))
+	p.look("vm not ready")
+	s.post(t, "/v1/arm", client.Act{}, nil)
+	s.whole(t)
+}
+
+// notGreen shows a device that answers but is not trusted, and a VM that runs but cannot write.
+func (s *suite) notGreen(t *testing.T) {
+	const problem = "the storage at /mnt/fast is read-only"
+	m := healthyMap(1, 3, 1)
+	m.Hosts[0].VMs[0].StorageProblem = problem
+	p, api := s.openMock(t, m)
+	p.until("the map marks the VM", says("#map .vm.is-bad", "storage fault"))
+	p.picture("storage fault")
+	api.set("/v1/vms", []client.VM{{VM: "1", Name: "db", Owner: "kvm-001", State: haven.VMRunning, StorageProblem: problem, StorageRemedy: "allow writes"}})
+	p.view("#/vms", "VMs")
+	p.until("so does the list", says("#view .word.bad", "storage fault")+" && "+says("#view", problem))
+
+	devices := []client.DeviceWord{{Device: "bmc", Tested: time.Now(), Why: "its GUID has changed"}}
+	api.set("/v1/hosts", []client.Host{{Host: "kvm-001", Registered: true, Verdict: haven.VerdictHealthy, Devices: devices}})
+	p.view("#/hosts/kvm-001", "kvm-001")
+	p.until("the test has failed", says(`[data-label="Test"] .bad`, "not trusted"))
+}
