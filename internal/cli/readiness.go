@@ -31,9 +31,11 @@ func recoveryText(st client.Status) string {
 	}
 	const named = 5
 	switch {
+	case len(hosts) == 0 && len(r.Hosts) > 0:
+		return "armed, but a problem needs an operator"
 	case len(hosts) == len(r.Hosts):
 		return "NOT READY for the failure of any host"
-	case len(hosts) == 0 || len(hosts) > named:
+	case len(hosts) > named:
 		return fmt.Sprintf("NOT READY for the failure of %d of %d hosts", len(hosts), len(r.Hosts))
 	}
 	return "NOT READY for the failure of " + strings.Join(hosts, ", ")

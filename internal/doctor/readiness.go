@@ -15,9 +15,12 @@ func checkReadiness(b *book, s *Seen) {
 		return
 	}
 	for _, p := range r.Problems {
-		if p.Level == client.LevelBlocking {
+		switch {
+		case p.Cause == client.CauseVMStorage:
+			b.note(Fail, p.Hosts, p.Detail, "Guests may hang or see I/O errors.", p.Fix+".")
+		case p.Level == client.LevelBlocking:
 			b.note(Fail, p.Hosts, "failover would not work: "+p.Detail, "VMs would stay down after a host failure.", cmp.Or(p.Fix, "See 'haven status'")+".")
-		} else if p.Level == client.LevelWarning && strings.HasPrefix(string(p.Cause), "platform-") {
+		case p.Level == client.LevelWarning && strings.HasPrefix(string(p.Cause), "platform-"):
 			b.note(Warn, p.Hosts, "cloud manager: "+p.Detail, "Its guests may not be recovered as expected.", cmp.Or(p.Fix, "See 'haven status'")+".")
 		}
 	}

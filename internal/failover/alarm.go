@@ -60,6 +60,9 @@ func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery
 		a.lostAt = now
 	}
 	parts := []string{"Failover would not work."}
+	if !slices.ContainsFunc(problems, func(p client.ReadinessProblem) bool { return p.Cause != client.CauseVMStorage }) {
+		parts[0] = "VMs cannot use their disks."
+	}
 	for i, p := range problems {
 		if !slices.Contains(a.notified, p.Cause) {
 			a.notified = append(a.notified, p.Cause)

@@ -57,6 +57,9 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 			a, s.Host = f.forAction(r), r.Host
 		}
 	}
+	if a.severity == client.SeverityOK && v.Readiness != nil && v.Readiness.Hang == haven.No {
+		a = advise(client.SeverityWarning, "It would not be restarted if %s hung now. For the cause and its fix, run:", v.Owner).run("haven status --verbose")
+	}
 	if f.Stale {
 		a = restoreMaster()
 	}
@@ -94,8 +97,6 @@ func (f Facts) vmState(v client.VM) (title, state string, a advice) {
 		return title, fmt.Sprintf("%s: %s.", title, plain.HoldTitle(v.Hold.Reason)), a
 	case a.severity == client.SeverityOK && v.Failover == client.FailoverBlocked:
 		return title, title + ", but no other host could start it.", advise(client.SeverityWarning, "To see what the other hosts lack, run:").run("haven vms")
-	case a.severity == client.SeverityOK && v.Readiness != nil && v.Readiness.Hang == haven.No:
-		return title, title + ", but would not be restarted if that host hung.", advise(client.SeverityWarning, "For the cause and its fix, run:").run("haven status --verbose")
 	}
 	return title, title + ", and is protected.", a
 }

@@ -20,6 +20,10 @@ func (s *suite) oneAnswer(t *testing.T) {
 	s.post(t, "/v1/disarm", client.Act{Reason: "a test"}, nil)
 	p.until("the VM agrees with the banner", says("#sentence", "disarmed")+" && "+says("#view dd .bad", "not ready: recovery is disarmed"))
 	p.look("vm not ready")
+	p.view("#/capacity?fail="+string(s.cluster.World.RunsOn(vmID(0))[0]), "Capacity")
+	const plan = `[data-key="plan"]`
+	p.until("so does the plan", says(plan, "No VM would restart: recovery is disarmed")+" && !("+says(plan, "would start")+")")
+	p.picture("plan while disarmed")
 	s.post(t, "/v1/arm", client.Act{}, nil)
 	s.whole(t)
 }

@@ -40,6 +40,7 @@ func TestDatastoreWithoutHeartbeats(t *testing.T) {
 	set(lab.StorageOK, lab.StorageOK, "All 3 hosts are healthy")
 	for mode, text := range map[lab.StorageMode]string{lab.StorageRO: "/srv is read-only", lab.StorageHang: "/srv does not respond"} {
 		set(lab.StorageOK, mode, text)
+		ask(s, 90*time.Second, "/v1/status", "a failing check", func(st client.Status) bool { return !st.Healthy })
 		run(5, "no other host can start vm1", "status", "--check")
 		set(lab.StorageOK, lab.StorageOK, "All 3 hosts are healthy")
 	}

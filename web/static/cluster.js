@@ -37,17 +37,27 @@ export const capacity = {
 const choose = (chosen) => el("ul", { class: "choices" }, (value("/v1/hosts") || []).filter((h) => h.role !== "witness").map((h) =>
   el("li", { "data-key": h.host }, el("a", { href: "#/capacity?fail=" + encodeURIComponent(h.host), "aria-current": chosen === h.host ? "true" : null }, h.host))));
 
+/** @param {{to?: string, recovers?: string}} vm */
+function target(vm) {
+  if (vm.recovers === "unknown") return [word("not known yet", "none"), vm.to && ` (${vm.to})`];
+  if (!vm.to) return word("no host", "bad");
+  return vm.recovers === "no" ? [word("held", "bad"), `, then ${vm.to}`] : vm.to;
+}
+
 function plan(hosts) {
   const p = value(planPath(hosts));
   if (!p) return loading(planPath(hosts));
+  const held = p.vms.filter((vm) => vm.to && vm.recovers === "no").length;
+  const starting = p.vms.length - p.left - held;
   return el("div", { "data-key": "plan" },
-    p.no_majority && el("p", { class: "note warn" }, `No VM would restart: ${p.no_majority}. The plan below applies only with a quorum.`),
-    el("p", null, p.vms.length === 0 ? `No protected VM runs on ${p.hosts.join(", ")}.` : `${plural(p.vms.length - p.left, "VM")} would start elsewhere` + (p.left ? `, and ${p.left} would find no host.` : ".") +
+    p.problem && el("p", { class: "note bad" }, `No VM would restart: ${p.vms[0]?.held_why || p.problem.detail}. The plan below assumes that this is fixed.`, p.problem.fix && ` ${p.problem.fix}`),
+    !p.problem && p.no_majority && el("p", { class: "note warn" }, `No VM would restart: ${p.no_majority}. The plan below applies only with a quorum.`),
+    !p.problem && el("p", null, p.vms.length === 0 ? `No protected VM runs on ${p.hosts.join(", ")}.` : `${plural(starting, "VM")} would start elsewhere` + (held ? `, ${held} would be held` : "") + (p.left ? `, and ${p.left} would find no host.` : ".") +
       ` Confirming that the host is off takes about ${duration(p.off_proved_ms)} after a power loss, or ${duration(p.fenced_ms)} if Haven must power it off.` +
-      (p.left < p.vms.length ? ` The restarts take another ${duration(p.all_ms)}.` : "")),
-    (p.unproved || []).length > 0 && el("p", { class: "note warn" }, `No fence device can confirm a power-off of ${p.unproved.join(", ")}. The VMs would wait for the watchdog, if one is armed, or for an operator to confirm it.`),
+      (starting > 0 ? ` The restarts take another ${duration(p.all_ms)}.` : "")),
+    !p.cause && (p.unproved || []).length > 0 && el("p", { class: "note warn" }, `No fence device can confirm a power-off of ${p.unproved.join(", ")}. The VMs would wait for the watchdog, if one is armed, or for an operator to confirm it.`),
     p.vms.length > 0 && table("Where the VMs would go", ["VM", "Priority", "#Memory", "To", "Why", "#Restart time"], p.vms.map((vm) => ({
-      key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), vm.priority, memory(vm.memory_mib), vm.to || word("no host", "bad"), [vm.why, ...(vm.notes || [])].join("; "), vm.runs_ms === undefined ? "" : duration(vm.runs_ms)],
+      key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), vm.priority, memory(vm.memory_mib), target(vm), [vm.held_why, vm.why, ...(vm.notes || [])].filter(Boolean).join("; "), vm.runs_ms === undefined || vm.recovers === "no" ? "" : duration(vm.runs_ms)],
       sort: { 1: priorityRank(vm.priority), 2: vm.memory_mib, 5: vm.runs_ms },
     })), { noun: "VM" }));
 }

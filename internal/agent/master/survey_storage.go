@@ -72,6 +72,9 @@ func (sv *Surveyor) testStorage(ctx context.Context, m *Term, urgent []haven.Hos
 					break
 				}
 			}
+			if len(urgent) > 0 {
+				m.survey.DoubtStorage(q.Host)
+			}
 			<-slots
 		})
 	}

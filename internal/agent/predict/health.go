@@ -24,7 +24,7 @@ func (pl *Planner) addHealth(m *master.Term, hosts []failover.Host) {
 	for _, a := range m.Assessed() {
 		vm := failover.VM{Name: a.Name}
 		if h := health[a.Owner]; h != nil {
-			if a.OwnStorage.Met == haven.No {
+			if a.OwnStorage.Problem != "" {
 				h.OwnStorage = withVM(h.OwnStorage, a.OwnStorage, vm)
 			}
 			if a.Overdue {

@@ -23,7 +23,8 @@ type Assessment struct {
 	LocalDisk string
 	// Overdue means that it is unchecked, and that the answers have been awaited for a minute.
 	Overdue bool
-	// OwnStorage has a Problem if its storage does not work on the host that runs it.
+	// OwnStorage has a Problem if its storage does not work on the host that runs it, or has had no
+	// test result there for a minute.
 	OwnStorage haven.NeedCheck
 	// Storage lists the other hosts that cannot use its disks.
 	Storage []StorageProblem
@@ -56,7 +57,7 @@ func (sv *Survey) Assess(s *ledger.State, hosts map[haven.HostID]recovery.HostVi
 
 func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID, views map[haven.HostID]recovery.HostView) Assessment {
 	a := Assessment{Name: vm.Name, Owner: vm.Owner}
-	if c, _ := sv.storageOf(s, vm.Owner, vm); c.Met == haven.No && vm.Phase == ledger.PhaseOwned && views[vm.Owner].Connected {
+	if c, late := sv.storageOf(s, vm.Owner, vm); (c.Met == haven.No || late) && vm.Phase == ledger.PhaseOwned && views[vm.Owner].Connected {
 		a.OwnStorage = c
 	}
 	policy, own := s.PolicyOf(vm), ownProblems(vm)

@@ -28,6 +28,8 @@ type storageAnswer struct {
 	faults recovery.StorageFaults // immutable
 	// unknownSince is since when the state of some storage has been unknown without a break.
 	unknownSince time.Time
+	// doubted makes that count at once. Otherwise it counts after unknownFor: a slow probe is no fault.
+	doubted bool
 	// present are the mounts and devices on which it has disks.
 	present map[storagewatch.Storage]bool
 }
@@ -81,7 +83,7 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	if !answered {
 		next.present = last.present
 		for _, disk := range q.Disks {
-			next.faults[disk.Path] = recovery.StorageFault{NeedCheck: unanswered()}
+			next.faults[disk.Path] = recovery.StorageFault{NeedCheck: haven.NeedCheck{Problem: "the storage test gets no answer", Remedy: unanswered().Remedy}}
 		}
 	}
 	for _, r := range results {
@@ -95,9 +97,13 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 			}
 		}
 	}
-	for _, f := range next.faults {
-		if f.Met == haven.Unknown {
-			next.unknownSince = cmp.Or(last.unknownSince, q.At)
+	for disk, f := range next.faults {
+		switch {
+		case f.Met != haven.Unknown:
+		case last.faults[disk].Met == haven.No: // Only a result ends a fault.
+			next.faults[disk] = last.faults[disk]
+		default:
+			next.unknownSince, next.doubted = cmp.Or(last.unknownSince, q.At), last.doubted
 		}
 	}
 	if !maps.Equal(last.present, next.present) || last.present == nil && len(results) > 0 {
@@ -108,6 +114,16 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	}
 	sv.faults.Store(q.Host, next.faults)
 	return true
+}
+
+// DoubtStorage stops assuming that a host's storage works where its latest test has no result.
+// It is for an operator who has waited for a fresh one in vain.
+func (sv *Survey) DoubtStorage(host haven.HostID) {
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	if a := sv.hosts[host]; a != nil {
+		a.storage.doubted = !a.storage.unknownSince.IsZero()
+	}
 }
 
 // recheckDisks makes the needs for disks due, after something was mounted or unmounted. Only their
@@ -145,7 +161,7 @@ func faultOf(r storagewatch.Result) (f recovery.StorageFault, faulty bool) {
 			f.Remedy = "make the device writable; 'lsblk' shows which layer is not"
 		}
 	default:
-		state, f.Met = "has not responded yet", haven.Unknown
+		state, f.Met = "has no test result", haven.Unknown
 	}
 	f.Problem = fmt.Sprintf("the storage at %s %s", r.Name, state)
 	return f, true
@@ -154,8 +170,10 @@ func faultOf(r storagewatch.Result) (f recovery.StorageFault, faulty bool) {
 // storageOf returns whether a VM's storage works on a host. The caller holds mu.
 func (sv *Survey) storageOf(s *ledger.State, host haven.HostID, vm *ledger.VM) (c haven.NeedCheck, overdue bool) {
 	if a := sv.answersOf(s, host); a != nil {
-		if f, found := a.storage.faults.Of(vm); found {
-			return f.NeedCheck, f.Met == haven.Unknown && sv.overdue(a.storage.unknownSince)
+		f, found := a.storage.faults.Of(vm)
+		overdue = f.Met == haven.Unknown && sv.overdue(a.storage.unknownSince)
+		if found && (f.Met == haven.No || overdue || a.storage.doubted) {
+			return f.NeedCheck, overdue
 		}
 	}
 	return haven.NeedCheck{Met: haven.Yes}, false

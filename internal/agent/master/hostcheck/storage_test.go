@@ -46,7 +46,7 @@ func TestWhichStorageFaultsCount(t *testing.T) {
 		{"/base/a", storagewatch.Failing, nil, client.FailoverBlocked, true},
 		{"/iso/a", storagewatch.Hung, nil, client.FailoverReady, false},
 		{"/top/a", storagewatch.Missing, nil, client.FailoverReady, false},
-		{"/top/a", storagewatch.Pending, nil, client.FailoverUnchecked, false},
+		{"/top/a", storagewatch.Pending, nil, client.FailoverReady, false},
 		{"/top/a", storagewatch.ReadOnly, []string{"/top"}, client.FailoverReady, true},
 	} {
 		s, _ := cluster(overlayOnBase(), "a", "b")
@@ -63,6 +63,29 @@ func TestWhichStorageFaultsCount(t *testing.T) {
 			t.Errorf("%+v: the fault outlives a reboot", tt)
 		}
 	}
+}
+
+func TestPendingStorage(t *testing.T) {
+	s, _ := cluster(overlayOnBase(), "a", "b")
+	var sv Survey
+	now := time.Unix(1, 0)
+	answer(&sv, now, s, map[haven.HostID]haven.Tri{"b": haven.Yes})
+	step := func(after time.Duration, state storagewatch.State, want client.FailoverState, unhealthy bool) {
+		t.Helper()
+		now = now.Add(after)
+		answerStorage(&sv, now, s, "/top/a", state)
+		if a := sv.Assess(s, map[haven.HostID]recovery.HostView{"a": {Connected: true}})["1"]; a.State != want || (a.OwnStorage.Problem != "") != unhealthy {
+			t.Errorf("assessed as %+v", a)
+		}
+	}
+	step(0, storagewatch.Pending, client.FailoverReady, false)
+	sv.DoubtStorage("b")
+	step(0, storagewatch.Pending, client.FailoverUnchecked, false)
+	step(0, storagewatch.OK, client.FailoverReady, false)
+	step(0, storagewatch.Pending, client.FailoverReady, false)
+	step(time.Minute, storagewatch.Pending, client.FailoverUnchecked, true)
+	step(0, storagewatch.ReadOnly, client.FailoverBlocked, true)
+	step(0, storagewatch.Pending, client.FailoverBlocked, true)
 }
 
 func TestUnknownIsOverdueAfterAMinute(t *testing.T) {
