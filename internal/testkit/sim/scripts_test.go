@@ -980,7 +980,7 @@ func TestScripts(t *testing.T) {
 			c.At(3).PowerOff(false)
 			c.Sleep(time.Minute)
 			st, err := c.Status(c.Master())
-			if err != nil || st.Capacity == nil || !strings.Contains(st.Capacity.Sentence, "only 2 of 3 voters are there") {
+			if err != nil || st.Capacity == nil || !strings.Contains(st.Capacity.Sentence, "1 of 3 voters would be left") {
 				c.Broken("without the witness: %+v, %v", st.Capacity, err)
 			}
 		}}},
