@@ -21,7 +21,7 @@ func TestDatastoreWithoutHeartbeats(t *testing.T) {
 	run := func(code int, text string, args ...string) {
 		t.Helper()
 		out, got := s.haven(own, args...)
-		if t.Logf("haven %v:\n%s", args, out); got != code || !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
+		if got != code || !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
 			t.Errorf("exit code %d, want %d and %q", got, code, text)
 		}
 	}
