@@ -139,6 +139,28 @@ func (p *Readings) Others(host haven.HostID, level []Device) (others []Device) {
 	return others
 }
 
+// merelyPlugged lists the outlets of levels that are not off, while a level with a BMC is. The detector
+// must not get their readings, because any on ends a run of offs there.
+func (p *Readings) merelyPlugged(host haven.HostID) (keys []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	chassisOff := false
+	for _, level := range p.layout.Load().levels[host] {
+		switch _, off := p.offFrom(host, level); {
+		case slices.ContainsFunc(level, func(d Device) bool { return d.Chassis && !d.Storage }):
+			chassisOff = chassisOff || off
+		case !off:
+			for _, d := range level {
+				keys = append(keys, d.Key)
+			}
+		}
+	}
+	if !chassisOff {
+		return nil
+	}
+	return keys
+}
+
 // offFrom returns since when all power devices of a level have been off, or false if one is not. The
 // caller holds p.mu.
 func (p *Readings) offFrom(host haven.HostID, level []Device) (from time.Time, off bool) {

@@ -185,6 +185,7 @@ func (p *Readings) AppendReadings(
 	p.mu.Lock()
 	all := p.readings[host] // More are appended, and none is ever changed.
 	p.mu.Unlock()
+	plugged := p.merelyPlugged(host)
 	firstOff := map[string]*fencing.Reading{}
 	for i := range all {
 		r := &all[i]
@@ -193,7 +194,7 @@ func (p *Readings) AppendReadings(
 		} else if _, ok := firstOff[r.Device]; !ok {
 			firstOff[r.Device] = &r.Reading
 		}
-		if r.Finish.Before(since) {
+		if r.Finish.Before(since) || slices.Contains(plugged, r.Device) {
 			continue
 		}
 		d := detector.PowerReading{
