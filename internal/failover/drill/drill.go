@@ -424,7 +424,7 @@ func (p *play) over(after time.Duration) bool {
 func (p *play) result() (r Result) {
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in := p.incident(s)
-		if in == nil || in.OpenedAt.Before(p.s.Now) && !in.Open() {
+		if in == nil || !in.Open() && !in.ClosedAt.After(p.s.Now) {
 			r.Held, r.Hold = []string{"no incident was opened"}, p.braked
 			return
 		}
