@@ -15,7 +15,7 @@ func (a *Agent) newPlanner() *predict.Planner {
 		Actions: a.master.Actions, Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,
 		Hosts: a.members, Master: a.master.Reconciler, Notices: a.notices, Platform: a.platform, Power: a.power,
 		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, Settings: a.settings, Survey: a.master.Surveyor,
-		DiskProbe: a.detect.DiskProbe, Helper: a.d.Helper,
+		DiskProbe: a.detect.DiskProbe, LockTests: a.lockcheck, Helper: a.d.Helper,
 	})
 }
 

@@ -25,6 +25,9 @@ type LockWait struct {
 	End  LockEnd `json:"end"`
 	// Wait is the longest wait that is expected, when End is lease or release.
 	Wait Millis `json:"wait_ms,omitempty"`
+	// UnreleasedEnd and UnreleasedWait apply if no release runs. They are known only to the master.
+	UnreleasedEnd  LockEnd `json:"-"`
+	UnreleasedWait Millis  `json:"-"`
 	// Sentence states the wait and its cause; Advice says how to shorten it.
 	Sentence string `json:"sentence"`
 	Advice   string `json:"advice,omitempty"`

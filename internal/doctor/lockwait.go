@@ -75,6 +75,10 @@ func (p LockPlace) Wait(host haven.HostID) client.LockWait {
 	w := client.LockWait{
 		Host: host, Place: p.Mount.Point, Type: p.Mount.Type, End: end, Wait: client.MillisOf(wait), Advice: advice, VMs: p.VMs, ReleaseProblem: problem,
 	}
+	if end == client.LockEndRelease {
+		own, lease, _, _ := p.storageWait()
+		w.UnreleasedEnd, w.UnreleasedWait = own, client.MillisOf(lease)
+	}
 	switch {
 	case end == client.LockEndNone:
 		w.Sentence = fmt.Sprintf("%s: no wait for a dead host's locks (%s)", p.Mount.Point, cause)

@@ -59,7 +59,7 @@ func dataDisk(_ Facts, h Host) (finding, bool) {
 	if h.DataDisk == DiskLow {
 		return blocking(client.CauseDataDiskLow, h.ID, "the data disk is nearly full: "+h.DataDiskWhy, fix).at(client.LevelWarning), true
 	}
-	return blocking(client.CauseDataDiskFull, h.ID, "the data disk is full or not writable: "+h.DataDiskWhy, fix), h.DataDisk == DiskFull
+	return blocking(client.CauseDataDiskFull, h.ID, "the data disk is full or not writable: "+h.DataDiskWhy, fix).asRisk(), h.DataDisk == DiskFull
 }
 
 func configuration(f Facts, h Host) (finding, bool) {

@@ -17,7 +17,7 @@ func hostFindings(h Host) (all []finding) {
 			"Power {host} on. If it is off: haven fence confirm {host}").at(client.LevelWarning))
 	}
 	if h.LibvirtDormant {
-		all = append(all, blocking(client.CauseLibvirtDown, h.ID, "libvirt is not running, so changes to its VMs are not seen", fixLibvirt))
+		all = append(all, blocking(client.CauseLibvirtDown, h.ID, "libvirt is not running, so changes to its VMs are not seen", fixLibvirt).asRisk())
 	}
 	byHold := map[string][]string{}
 	for _, vm := range h.Stranded {

@@ -53,3 +53,17 @@ func Stranded(o recovery.Outlook, unplaced map[haven.HostID][]vmrestart.Placemen
 	}
 	return all
 }
+
+// locksAfter returns the waits for locks that follow a route.
+func locksAfter(route recovery.Route, waits []client.LockWait) []client.LockWait {
+	if !route.LeavesLocks {
+		return waits
+	}
+	waits = slices.Clone(waits)
+	for i, w := range waits {
+		if w.End == client.LockEndRelease {
+			waits[i].End, waits[i].Wait = w.UnreleasedEnd, w.UnreleasedWait
+		}
+	}
+	return waits
+}

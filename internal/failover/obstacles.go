@@ -28,6 +28,9 @@ func describe(o recovery.Obstacle) finding {
 		x = blocking(client.CauseLibvirtDown, o.Host, "libvirt cannot list the VMs, so restarts would wait: "+o.Hold.Detail, fixLibvirt)
 	case recovery.FaultAgentStopped:
 		x = blocking(client.CauseHostSilent, o.Host, "its agent is stopped, so it would not be fenced if it hung", "On {host}: systemctl start havend")
+	case recovery.FaultDisksActive:
+		x = blocking(client.CauseHostSilent, o.Host, "its agent does not report, so its VMs' disks must be seen to be idle, which is not possible: "+o.Hold.Detail,
+			"Check the network of {host}, and there: systemctl status havend")
 	case recovery.FaultLevel:
 		x = blocking(client.CauseStorageCutOff, o.Host, "fencing.storage is not used until all hosts support ledger level 3",
 			"Upgrade all hosts, and remove those that are gone: haven host remove")

@@ -23,10 +23,10 @@ type Failure struct {
 	// Unchecked reports whether it is not known yet which hosts can start a VM.
 	Unchecked func(haven.VMID) bool
 
-	vms      map[haven.VMID]*vmrestart.PlanVM
-	forecast recovery.Forecast
-	start    time.Duration
-	measured int
+	vms       map[haven.VMID]*vmrestart.PlanVM
+	forecasts map[recovery.Cause]recovery.Forecast
+	start     time.Duration
+	measured  int
 }
 
 // Fail predicts the failure of these hosts by each cause.
@@ -47,8 +47,30 @@ func Fail(s *ledger.State, p *recovery.Predictor, o recovery.Outlook, hosts []ha
 		}
 	}
 	f.start, f.measured = recovery.StartTook(s)
-	f.forecast = o.Forecast(s, hosts, f.start)
+	f.forecasts = map[recovery.Cause]recovery.Forecast{}
+	usual := p.Forecast(o, hosts, nil, f.start)
+	for _, cause := range recovery.Causes() {
+		f.forecasts[cause] = usual
+		if stages := f.stages(cause); len(stages) > 0 && len(stages) < len(f.vms) {
+			f.forecasts[cause] = p.Forecast(o, hosts, stages, f.start)
+		}
+	}
 	return f
+}
+
+// stages returns the VMs that their host's first proof would not release.
+func (f *Failure) stages(cause recovery.Cause) map[haven.VMID]recovery.Stage {
+	stages := map[haven.VMID]recovery.Stage{}
+	for id, vm := range f.vms {
+		p := f.Predictions[cause][vm.Last]
+		switch route := p.Of(id); {
+		case route.Obstacles.Clear() == haven.No:
+			stages[id] = recovery.NotReleased
+		case route.Proof != p.First.Proof:
+			stages[id] = recovery.ReleasedLater
+		}
+	}
+	return stages
 }
 
 // Plan returns the plan for one cause. VMs that a hold would keep down still show their targets.
@@ -57,7 +79,7 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 	f.addProofs(&p, cause)
 	var first recovery.Obstacle
 	held := 0
-	for _, placed := range f.forecast.Placed {
+	for _, placed := range f.forecasts[cause].Placed {
 		vm := f.vms[placed.VM]
 		v, route := PlannedVM(vm, placed), f.Predictions[cause][vm.Last].Of(vm.ID)
 		f.addStart(&p, &v, route)
@@ -99,8 +121,8 @@ func (f *Failure) addProofs(p *client.FailurePlan, cause recovery.Cause) {
 
 // addStart adds when a VM would run, or counts it as left behind.
 func (f *Failure) addStart(p *client.FailurePlan, v *client.PlannedVM, route recovery.Route) {
-	wait, never := lockWait(v.VM, f.Locks)
-	runs, timed := f.forecast.Runs[v.VM]
+	wait, never := lockWait(v.VM, locksAfter(route, f.Locks))
+	runs, timed := f.forecasts[recovery.Cause(p.Cause)].Runs[v.VM]
 	switch {
 	case v.Hold == haven.HoldActionNone:
 	case v.To == "":

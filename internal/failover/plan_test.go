@@ -31,7 +31,7 @@ func TestPlanNamesProofOrHold(t *testing.T) {
 		"disarmed":                {both(watchdogs, disarm), always(haven.HoldDisarmed)},
 		"maintenance":             {both(watchdogs, maintenance), always(haven.HoldMaintenance)},
 		"limit":                   {atLimit, [3]string{haven.HoldCap, off, haven.HoldCap}},
-		"stores down":             {both(watchdogs, storeLost("abc")), [3]string{outage, off, outage}},
+		"stores down":             {both(watchdogs, storeLost("abc"), held(outage)), [3]string{outage, off, outage}},
 		"stores down and no GUID": {both(storeLost("abc"), facts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })), always(outage)},
 	} {
 		f := threeHosts(tt.set).fail("b")

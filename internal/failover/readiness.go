@@ -17,6 +17,8 @@ type finding struct {
 	host  haven.HostID // where the fault is; empty for the cluster
 	// In fix, {host} stands for the host.
 	detail, fix string
+	// risk means that it fails the check, and that the predictions say which failures it affects.
+	risk bool
 }
 
 func blocking(cause client.Cause, host haven.HostID, detail, fix string) finding {
@@ -25,6 +27,11 @@ func blocking(cause client.Cause, host haven.HostID, detail, fix string) finding
 
 func (f finding) at(level client.ProblemLevel) finding {
 	f.level = level
+	return f
+}
+
+func (f finding) asRisk() finding {
+	f.risk = true
 	return f
 }
 
@@ -85,7 +92,7 @@ func WithoutMaster(now time.Time, self Host) client.Readiness {
 func outcome(groups ...[]finding) client.FailureOutcome {
 	causes := map[client.ProblemLevel][]client.Cause{}
 	for _, x := range slices.Concat(groups...) {
-		if !slices.Contains(causes[x.level], x.cause) {
+		if !x.risk && !slices.Contains(causes[x.level], x.cause) {
 			causes[x.level] = append(causes[x.level], x.cause)
 		}
 	}

@@ -48,7 +48,7 @@ func TestBlockingCauses(t *testing.T) {
 		{held("a-new-hold"), client.CauseSafetyLimit, "nnn", "a-new-hold"},
 		{onB(func(h *failover.Host) { h.ConfigDiffers = true }), client.CauseConfigDiffers, "nnn", "b: the configuration differs from that of the master, a"},
 		{reported(func(f *failover.Facts) { f.Unconfigured = []haven.HostID{"old"} }), client.CauseHostNotConfigured, "nnn", "old: in the ledger but not"},
-		{onB(func(h *failover.Host) { h.DataDisk = failover.DiskFull }), client.CauseDataDiskFull, "nnn", "b: the data disk is full"},
+		{onB(func(h *failover.Host) { h.DataDisk = failover.DiskFull }), client.CauseDataDiskFull, "yyy", "b: the data disk is full"},
 		{onB(func(h *failover.Host) { h.CertificateEnds = noon() }), client.CauseCertificateExpired, "nnn", "b: the certificate expired on 2027-03-01"},
 		{onB(func(h *failover.Host) { h.Impostor = "it is a clone" }), client.CauseImpostor, "nnn", "b: another machine uses this name"},
 		{both(disarm, onB(func(h *failover.Host) { h.OtherMaster = "c" })), client.CauseSecondMaster, "nnn", "b: following a second master, c (and 1 more problem)"},
@@ -58,7 +58,7 @@ func TestBlockingCauses(t *testing.T) {
 		{viewOfB(func(v *recovery.HostView) {
 			v.Inventory.Complete, v.Inventory.Dormant, v.Inventory.Known = false, true, []haven.VMID{"c-0"}
 		}), client.CauseLibvirtDown, "yyn", "b: libvirt cannot list"},
-		{onB(func(h *failover.Host) { h.LibvirtDormant = true }), client.CauseLibvirtDown, "yny", "b: libvirt is not running"},
+		{onB(func(h *failover.Host) { h.LibvirtDormant = true }), client.CauseLibvirtDown, "yyy", "b: libvirt is not running"},
 		{storeLost("abc"), client.CauseNoStore, "nnn", "c: no heartbeat store is usable: nfs1: gone"},
 		{storeLost("b"), client.CauseNoStore, "nyn", "b: no heartbeat store is usable"},
 		{both(noStore, facts("b", func(h *recovery.HostFacts) { h.DisksUnseen = "a block device" })), client.CauseNoStore, "yny", "not possible: a block device"},

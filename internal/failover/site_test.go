@@ -142,7 +142,14 @@ func wrongPassword(hosts string) change {
 }
 
 func storeLost(hosts string) change {
-	return facts(hosts, func(h *recovery.HostFacts) { h.Stores["nfs1"] = haven.No })
+	return func(c *site) {
+		for _, name := range hosts {
+			id := haven.HostID(name)
+			view := c.in.Hosts[id]
+			view.Verdict = haven.VerdictStorageLost
+			c.in.Hosts[id], c.f.Hosts[id].Stores["nfs1"] = view, haven.No
+		}
+	}
 }
 
 func disarm(c *site)      { c.s.Disarm = &ledger.Disarm{By: "admin"} }

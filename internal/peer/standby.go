@@ -9,7 +9,9 @@ import (
 type StandbyRequest struct {
 	// Hosts are those whose fence devices it is to report on, at most MaxStandbyHosts.
 	Hosts []haven.HostID `json:"hosts"`
-	// Fresh has it test those devices first.
+	// Watched are the hosts whose disks it is to test, at most as many. Without stores it tests those of all hosts.
+	Watched []haven.HostID `json:"watched,omitempty"`
+	// Fresh has it test those devices and its lock_release steps first.
 	Fresh bool `json:"fresh,omitempty"`
 	// Retest has it test all devices soon, also those that refused it: one works again for the master.
 	Retest bool `json:"retest,omitempty"`
@@ -21,6 +23,8 @@ const MaxStandbyHosts = 32
 // StandbyAnswer is a voter's own view.
 type StandbyAnswer struct {
 	Devices map[haven.HostID][]client.DeviceWord `json:"devices,omitempty"`
+	// DisksUnseen says for each tested host why it could not find its disks idle; "" if it could.
+	DisksUnseen map[haven.HostID]string `json:"disks_unseen,omitempty"`
 	// Unreachable are the other voters that did not answer it.
 	Unreachable []haven.HostID `json:"unreachable,omitempty"`
 }

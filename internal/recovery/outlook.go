@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"slices"
-	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -71,39 +70,3 @@ func tied(vm vmrestart.PlanVM) bool { return len(vm.Allowed) == 1 && vm.Allowed[
 
 // Pinned reports whether a VM's policy, and not an obstacle, keeps it on its host.
 func Pinned(vm vmrestart.PlanVM) bool { return tied(vm) && vm.AllowedWhy == "" }
-
-// Forecast is what the failure of hosts would do.
-type Forecast struct {
-	// Placed has an answer for each VM that runs on the hosts now.
-	Placed []vmrestart.Placement
-	// Runs is how long after the proof that the hosts are dead each VM runs again.
-	Runs map[haven.VMID]time.Duration
-}
-
-// Forecast plans for the failure of the given hosts at once. One start takes so long
-// as given.
-func (o Outlook) Forecast(s *ledger.State, failed []haven.HostID, start time.Duration) Forecast {
-	f := Forecast{Placed: vmrestart.PlanFailure(o.Hosts, o.VMs, o.Limits, failed)}
-	phase := map[haven.VMID]vmrestart.WavePhase{}
-	for _, vm := range o.VMs {
-		phase[vm.ID] = vmrestart.WaveRunning
-	}
-	for _, p := range f.Placed {
-		phase[p.VM] = vmrestart.WaveQueued
-		if p.Hold == haven.HoldActionNone {
-			phase[p.VM] = vmrestart.WaveAbsent
-		}
-	}
-	waves := make([]vmrestart.WaveVM, 0, len(s.VMs))
-	for _, id := range s.VMIDs() {
-		vm := s.VMs[id]
-		p := s.PolicyOf(vm)
-		w := vmrestart.WaveVM{ID: id, Name: vm.Name, Priority: p.Priority, After: p.StartAfter, Phase: vmrestart.WaveAbsent}
-		if known := phase[id]; known != "" {
-			w.Phase = known
-		}
-		waves = append(waves, w)
-	}
-	f.Runs = vmrestart.StartTimes(waves, f.Placed, vmrestart.StartPace{PerHost: o.Limits.StartsPerHost, Total: o.StartsTotal, Took: start})
-	return f
-}

@@ -30,6 +30,7 @@ const (
 	FaultDevice              // a fence device failed its test, has had none, or is not trusted
 	FaultLibvirt             // another host's libvirt does not list its VMs
 	FaultAgentStopped        // the host's agent was stopped, which explains any silence
+	FaultDisksActive         // its VMs were seen to write while it did not report, and could not be seen to stop
 	FaultLevel               // the ledger's level does not allow a storage cut
 	FaultWatchdogStore       // no survivor reads a store that keeps the host's watchdog from firing
 )
@@ -63,6 +64,8 @@ type Route struct {
 	// After is the time from the failure to the proof.
 	After     time.Duration
 	Obstacles Obstacles
+	// LeavesLocks means that the host's locks would have to expire: only those of a dead host are released.
+	LeavesLocks bool
 }
 
 // equipped reports whether the devices of a route would work, whatever else stands in its way.
@@ -123,10 +126,11 @@ type Predictor struct {
 	m *Machine
 	f Facts
 
-	survivors survivors
-	vms       map[haven.HostID][]*ledger.VM // that would be restarted
-	fenceTook time.Duration
-	restored  haven.Hold // after a restore of the ledger
+	survivors  survivors
+	vms        map[haven.HostID][]*ledger.VM // that would be restarted
+	fenceTook  time.Duration
+	restored   haven.Hold     // after a restore of the ledger
+	unreported []haven.HostID // since that restore
 	// silent are the hosts that every start would wait for, and dark those that only their own VMs wait for.
 	silent Obstacles
 	dark   []ledger.DarkHost
@@ -142,6 +146,7 @@ func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
 			p.vms[vm.Owner] = append(p.vms[vm.Owner], vm)
 		}
 	}
+	p.unreported = s.AwaitedHosts()
 	p.countSurvivors()
 	p.askAboutAnyVM()
 	return p
@@ -184,7 +189,7 @@ func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostI
 	if all.Obstacles.Clear() == haven.No {
 		out.Obstacles, spare = spare, nil
 	}
-	out.Held = f.startObstacles(out.First.Proof)
+	out.Held = f.startObstacles(&out)
 	out.Obstacles, out.Spare = slices.Concat(out.Obstacles, out.Held), spare
 	if out.Held.Clear() != haven.No {
 		f.askAboutEachVM(&out)

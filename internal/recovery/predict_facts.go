@@ -52,8 +52,10 @@ type HostFacts struct {
 	Unreachable []haven.HostID
 	// Stores says for each store whether the host reads its own heartbeat back.
 	Stores map[string]haven.Tri
-	// DisksUnseen is why no other host could tell that its VMs' disks are idle. It matters only without stores.
+	// DisksUnseen is why no other host could tell that its VMs' disks are idle.
 	DisksUnseen string
+	// Dormant is what it answers before a start while its libvirt is stopped; otherwise nil.
+	Dormant *haven.Inventory
 }
 
 // Device is a fence device and the result of its latest test.
@@ -61,6 +63,8 @@ type Device struct {
 	Name string
 	// BMC means that it loses power together with the host.
 	BMC bool
+	// DropsLocks means that its storage cut also ends the host's locks.
+	DropsLocks bool
 	// Completes means that only a completed command is a proof, and its status is not.
 	Completes bool
 	Tested    bool

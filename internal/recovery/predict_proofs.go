@@ -139,6 +139,7 @@ func (f *failure) byCut(p *Prediction) Route {
 	through := func(names []string, uncovered string) Route {
 		devices := slices.DeleteFunc(slices.Clone(f.facts.Storage), func(d Device) bool { return len(names) > 0 && !slices.Contains(names, d.Name) })
 		r := Route{Proof: haven.ProofStorageCut, After: f.confirmedAfter + commandTook(devices), Obstacles: slices.Concat(permitted, f.faulty(devices...))}
+		r.LeavesLocks = p.Off.Obstacles.Clear() == haven.No && !slices.ContainsFunc(devices, func(d Device) bool { return d.DropsLocks })
 		if uncovered != "" {
 			r.Obstacles = append(r.Obstacles, obstacle(id, haven.HoldNotCovered, uncovered))
 		}

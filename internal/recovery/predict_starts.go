@@ -25,6 +25,9 @@ func (p *Predictor) askAboutAnyVM() {
 		if seen && !handedOver && (!view.Connected || !view.Inventory.Complete) {
 			ic.survey.hosts = append(ic.survey.hosts, id)
 		}
+		if inv := p.f.Hosts[id].Dormant; inv != nil {
+			view.Inventory = *inv
+		}
 		if view.Connected {
 			ic.replies[id] = inventoryReply{inv: view.Inventory, queriedAt: p.m.now}
 		}
@@ -65,15 +68,16 @@ func (f *failure) ofSurvivors(all Obstacles) (some Obstacles) {
 	return some
 }
 
-// startObstacles returns what would hold every VM of the host after a proof of this kind.
-func (f *failure) startObstacles(proof haven.ProofKind) (all Obstacles) {
+// startObstacles returns what would hold every VM of the host after its proof.
+func (f *failure) startObstacles(p *Prediction) (all Obstacles) {
 	if f.s.Stopped("") {
 		all = append(all, Obstacle{Hold: disarmed(f.s)})
 	}
-	if f.restored.Reason != "" {
+	// A restored ledger does not wait for a host that is proved off.
+	if f.restored.Reason != "" && (p.Off.Obstacles.Clear() == haven.No || slices.ContainsFunc(f.unreported, f.survives)) {
 		all = append(all, Obstacle{Hold: f.restored})
 	}
-	if f.h.WouldKeep(proof) {
+	if f.h.WouldKeep(p.First.Proof) {
 		all = append(all, Obstacle{Host: f.h.ID, Hold: maintenance(f.h)})
 	}
 	return append(all, f.ofSurvivors(f.silent)...)

@@ -12,7 +12,9 @@ import (
 // survivors has the counts for the whole cluster from which each prediction subtracts its hosts.
 type survivors struct {
 	reached, connected int
-	// writers are due to write heartbeats. Of those, unheard do so without reporting to the master.
+	// agents are alive on the network. A host other than the master counts only those as reached.
+	agents int
+	// writers are due to write heartbeats. Of those, unheard do so without reporting to the master or reading them back.
 	writers, unheard int
 	readers          int // the hosts that report on their stores
 	// working and untried count, for each store, the hosts that can use it and those that do not know yet.
@@ -37,15 +39,27 @@ func (p *Predictor) count(c *survivors, id haven.HostID, n int) {
 	h, facts, view := p.s.Hosts[id], p.f.Hosts[id], p.m.in.Hosts[id]
 	c.reached += when(facts.Reached)
 	c.connected += when(view.Connected)
+	c.agents += when(view.Connected || view.Verdict == haven.VerdictHealthy || view.Verdict == haven.VerdictStorageLost)
 	c.readers += when(len(facts.Stores) > 0)
 	if h != nil && (h.Role != haven.RoleWitness || len(facts.Stores) > 0) {
 		c.writers += when(!h.Over() && h.Maintenance == nil && view.Leave == haven.LeaveNone)
 		c.unheard += when(!view.Connected && view.Verdict != haven.VerdictShutdown && reportsByHeartbeat(view.Verdict))
+		// It would be storage-lost, if others did not see its heartbeat.
+		c.unheard += when(view.Connected && view.Verdict == haven.VerdictHealthy && facts.readsNoStore())
 	}
 	for store, works := range facts.Stores {
 		c.working[store] += when(works == haven.Yes)
 		c.untried[store] += when(works == haven.Unknown)
 	}
+}
+
+func (h HostFacts) readsNoStore() bool {
+	for _, works := range h.Stores {
+		if works != haven.No {
+			return false
+		}
+	}
+	return len(h.Stores) > 0
 }
 
 // left returns the counts without the failed hosts.
@@ -113,8 +127,8 @@ func (f *failure) detect() {
 	}
 	if why := f.f.NoQuorum(f.m.in.Self, f.failed...); why != "" {
 		f.unobserved = Obstacles{obstacle(id, haven.HoldNoQuorum, why)}
-	} else if 2*left.reached < f.f.Living || left.connected < 2 { // A probe needs a neighbour of the master.
-		f.unobserved = Obstacles{obstacle(id, haven.HoldObserver, fmt.Sprintf("the master would reach only %d of %d hosts", left.reached, f.f.Living))}
+	} else if reached := min(left.reached, left.agents); 2*reached < f.f.Living || left.connected < 2 { // A probe needs a neighbour of the master.
+		f.unobserved = Obstacles{obstacle(id, haven.HoldObserver, fmt.Sprintf("the master would reach only %d of %d hosts", reached, f.f.Living))}
 	}
 	f.confirmedAfter = max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round)
 	f.detectByStorage(left)
@@ -131,7 +145,7 @@ func (f *failure) detect() {
 }
 
 // detectByStorage adds what the detector needs from the storage: a store that shows that the
-// heartbeats have stopped or, without stores, idle disks.
+// heartbeats have stopped and, without stores or after it has seen writes, idle disks.
 func (f *failure) detectByStorage(left survivors) {
 	switch d, works := &f.f.Detector, left.storeWorks(); {
 	case d.Stores > 0 && works != haven.Yes:
@@ -142,10 +156,19 @@ func (f *failure) detectByStorage(left survivors) {
 		} else {
 			f.unconfirmed = append(f.unconfirmed, o)
 		}
-	case d.Stores > 0 || d.FenceWithoutStore:
+	case (d.Stores > 0 || d.FenceWithoutStore) && !f.m.in.Hosts[f.h.ID].DisksActive():
 	case f.facts.DisksUnseen != "" && f.hasVMs(f.h):
-		f.unconfirmed = append(f.unconfirmed, obstacle(f.h.ID, haven.HoldNeedsOperator, f.facts.DisksUnseen))
+		o := obstacle(f.h.ID, haven.HoldNeedsOperator, f.facts.DisksUnseen)
+		if d.Stores > 0 || d.FenceWithoutStore {
+			o.Fault = FaultDisksActive
+		}
+		f.unconfirmed = append(f.unconfirmed, o)
 	default:
 		f.confirmedAfter = max(f.confirmedAfter, max(d.SuspectAfter, f.election)+f.f.DiskIdle+time.Duration(d.Rounds)*d.Round)
 	}
+}
+
+// DisksActive reports whether the host does not report, and the detector sees its VMs write.
+func (v HostView) DisksActive() bool {
+	return !v.Connected && slices.ContainsFunc(v.Evidence, func(e haven.Evidence) bool { return e.Kind == haven.EvidenceDisk && e.Value == haven.Yes })
 }

@@ -51,16 +51,35 @@ type Checker struct {
 	// commands are the prepared test commands. They are kept because each refuses to run while its last
 	// run is stuck (P8).
 	commands map[string]command
+	// refresh takes requests for a new test of the steps. Each is closed when the result is recorded.
+	refresh chan chan struct{}
 }
 
 // New returns the part without starting it. It does no I/O.
-func New(d Deps) *Checker { return &Checker{d: d} }
+func New(d Deps) *Checker { return &Checker{d: d, refresh: make(chan chan struct{})} }
+
+// Refresh tests the lock_release steps again, unless their last test is younger than retryInterval.
+// It returns when the result is in the ledger, or ctx ends.
+func (c *Checker) Refresh(ctx context.Context) {
+	if c.d.Step == nil || len(c.d.Config.Current().LockRelease) == 0 {
+		return
+	}
+	done := make(chan struct{})
+	select {
+	case c.refresh <- done:
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
 
 // schedule says when a test is due.
 type schedule struct {
-	delay  time.Duration // after a change
-	inputs []any
-	next   time.Time
+	delay      time.Duration // after a change
+	inputs     []any
+	last, next time.Time
 }
 
 // run runs a test if its inputs have changed or its interval has passed.
@@ -75,43 +94,62 @@ func (s *schedule) run(test func() (failed bool), inputs ...any) {
 	if test() {
 		interval = retryInterval
 	}
-	s.next = time.Now().Add(interval)
+	s.last, s.next = time.Now(), time.Now().Add(interval)
 }
 
 // Run keeps this host's results in the ledger up to date until ctx ends.
 func (c *Checker) Run(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	var (
-		nfs     nfsTests
-		steps   schedule
-		results ledger.LockTests
-	)
+	var t tests
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+			c.update(ctx, &t)
+		case done := <-c.refresh:
+			if time.Since(t.steps.last) >= retryInterval {
+				t.steps.next = time.Time{}
+				c.update(ctx, &t)
+			}
+			close(done)
 		}
-		host := c.registered()
-		if host == nil {
-			continue
-		}
-		if results.Boot == "" {
-			results = host.CurrentLockTests() // An earlier agent may have verified an identity.
-			results.Boot = c.d.Boot
-		}
-		c.updateNFS(ctx, &nfs, &results)
-		if ctx.Err() == nil && !results.Equal(host.LockTests) {
-			c.publish(ctx, results) // before the steps, which can be slow
-		}
-		cfg := c.d.Config.Current()
-		steps.delay = time.Duration(host.Slot) * stepSpacing
-		steps.run(func() (failed bool) {
-			results.Steps, failed = c.testSteps(ctx, cfg)
-			return failed
-		}, cfg.LockRelease, cfg.AllowedPrograms, cfg.Hosts[c.d.Host].StorageAddrs())
 	}
+}
+
+// tests is the state of Run.
+type tests struct {
+	nfs     nfsTests
+	steps   schedule
+	results ledger.LockTests
+}
+
+// update runs the tests that are due, and records their results.
+func (c *Checker) update(ctx context.Context, t *tests) {
+	host := c.registered()
+	if host == nil {
+		return
+	}
+	if t.results.Boot == "" {
+		t.results = host.CurrentLockTests() // An earlier agent may have verified an identity.
+		t.results.Boot = c.d.Boot
+	}
+	record := func() {
+		if ctx.Err() == nil && !t.results.Equal(host.LockTests) {
+			c.publish(ctx, t.results)
+			host.LockTests = t.results
+		}
+	}
+	c.updateNFS(ctx, &t.nfs, &t.results)
+	record() // before the steps, which can be slow
+	cfg := c.d.Config.Current()
+	t.steps.delay = time.Duration(host.Slot) * stepSpacing
+	t.steps.run(func() (failed bool) {
+		t.results.Steps, failed = c.testSteps(ctx, cfg)
+		return failed
+	}, cfg.LockRelease, cfg.AllowedPrograms, cfg.Hosts[c.d.Host].StorageAddrs())
+	record()
 }
 
 // registered returns a copy of this host's entry in the ledger, or nil while results cannot be recorded.

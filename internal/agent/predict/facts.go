@@ -37,15 +37,13 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 	reached, living := pl.d.SelfCheck.Reach()
 	f.Detector, f.Living, f.FailuresLeft = detectorcfg.Of(cfg), living, j.Output.Allowed-j.Output.Bad
 	f.Election, f.DiskIdle, f.Probe = pl.electionTime(), cfg.Detection.DiskIdle, min(detect.ProbeAfterOff, cfg.Detection.ProbeTimeout)
-	var unseen map[haven.HostID]string
-	if f.Detector.Stores == 0 && !f.Detector.FenceWithoutStore {
-		unseen = pl.d.DiskProbe.Unseen(cfg.Hypervisors())
-	}
+	unseen := pl.disksUnseen(m, others)
 	for _, id := range pl.d.Hosts.All() {
 		h := f.Hosts[id]
 		judged, _ := j.Host(id)
 		h.Reached, h.Troubled, h.DisksUnseen, h.Stores = reached.Has(id), judged.Troubled(), unseen[id], pl.storesOf(id, now)
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
+		h.Dormant = pl.dormantInventory(m, id)
 		f.Hosts[id] = h
 	}
 	rc := pl.d.Master.RecoveryConfig()
@@ -117,6 +115,7 @@ func (pl *Planner) devicesOf(m *master.Term, id haven.HostID, now time.Time, oth
 			RefusedOn: refusedOn, Trusted: w.Trusted, Why: w.Why, Identified: w.GUID != "" && w.GUID == trust.GUID,
 		}
 		if w.Storage {
+			d.DropsLocks = pl.d.Config.Current().Hosts[id].Fencing.Devices[w.Device].Driver == "nfs"
 			storage = append(storage, d)
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
@@ -29,7 +30,7 @@ import (
 type Deps struct {
 	Config      *config.Live
 	Credentials *pki.Credentials
-	HasMounts   bool // false on a simulated host
+	HasMounts   bool // false on most simulated hosts
 	Host        haven.HostID
 	Version     string
 
@@ -46,6 +47,7 @@ type Deps struct {
 	DiskProbe  *detect.DiskProbe
 	Heartbeats *heartbeat.Stores
 	Hosts      *members.List
+	LockTests  *lockcheck.Checker
 	Master     *master.Reconciler
 	Notices    *notices.Sender
 	Platform   *platform.Manager
@@ -61,6 +63,9 @@ type Planner struct {
 	d *Deps
 	// helpersDown has the hosts whose helper did not answer its latest probe.
 	helpersDown sync.Map
+	// dormant has the inventories of hosts whose libvirt is stopped.
+	dormant  sync.Map
+	diskTest atomic.Pointer[diskTest]
 
 	CapacityCache CapacityCache
 	placements    atomic.Pointer[placements]

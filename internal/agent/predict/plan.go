@@ -79,7 +79,9 @@ func (pl *Planner) Fail(ctx context.Context, failed []haven.HostID, recheck bool
 	defer pl.budget.charge(time.Now())
 	o, assessed, _ := pl.assessedOutlook(m)
 	pl.predict(m, func(s *ledger.State, p *recovery.Predictor) { f = failover.Fail(s, p, o, failed) })
-	f.Locks, f.Unchecked = waits, func(id haven.VMID) bool { return assessed[id].State == client.FailoverUnchecked }
+	f.Locks, f.Unchecked = waits, func(id haven.VMID) bool {
+		return assessed[id].State == client.FailoverUnchecked && !assessed[id].Overdue
+	}
 	if slices.Contains(failed, pl.d.Host) {
 		f.Election = pl.electionTime()
 	}

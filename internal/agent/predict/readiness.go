@@ -106,7 +106,7 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 		for _, id := range pl.d.Hosts.All() {
 			h := failover.Predicted(p, id)
 			h.Down = !in.Hosts[id].Connected
-			h.Witness, h.LibvirtDormant = cfg.Hosts[id].Role == haven.RoleWitness, in.Hosts[id].Connected && in.Hosts[id].Inventory.Dormant
+			h.Witness, h.LibvirtDormant = cfg.Hosts[id].Role == haven.RoleWitness, pl.dormantInventory(m, id) != nil
 			if known := s.Hosts[id]; known != nil {
 				h.Impostor = pl.d.Master.Boots.Impostor(known)
 			}

@@ -41,6 +41,7 @@ func (pl *Planner) Refresh(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { pl.d.Power.Refresh(ctx, up) })
 	wg.Go(func() { pl.askStandbys(ctx, m, true) })
+	wg.Go(func() { pl.d.LockTests.Refresh(ctx) })
 	if len(hosts) <= refreshHosts {
 		if time.Since(pl.surveyed) >= surveyFreshFor && !pl.startingVMs() {
 			pl.surveyed = time.Now()
@@ -49,6 +50,9 @@ func (pl *Planner) Refresh(ctx context.Context) {
 		pl.planEachFailure(ctx, m)
 	}
 	wg.Wait()
+	if len(hosts) <= refreshHosts && len(pl.d.Config.Current().LockRelease) > 0 {
+		pl.planEachFailure(ctx, m) // with the new tests of those steps
+	}
 }
 
 // startingVMs reports whether VMs are being started, or are about to be. A start uses the same

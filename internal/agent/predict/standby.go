@@ -92,7 +92,11 @@ func (pl *Planner) askStandbys(ctx context.Context, m *master.Term, fresh bool) 
 			q.Hosts = append(q.Hosts, id)
 		}
 	}
+	q.Watched = pl.watchedHosts(m)
+	q.Watched = q.Watched[:min(len(q.Watched), peer.MaxStandbyHosts)]
 	var wg sync.WaitGroup
+	wg.Go(func() { pl.testDisks(ctx, q.Watched) })
+	wg.Go(func() { pl.askDormant(ctx, m) })
 	for _, id := range pl.d.Consensus.KnownVoters() {
 		if id == pl.d.Host || !m.LastInput().Hosts[id].Connected {
 			continue
@@ -140,7 +144,13 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 	if q.Retest {
 		pl.d.Power.Retest()
 	}
+	wg.Go(func() { a.DisksUnseen = pl.testDisks(ctx, q.Watched[:min(len(q.Watched), peer.MaxStandbyHosts)]) })
 	if q.Fresh {
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, power.OperatorWait)
+			defer cancel()
+			pl.d.LockTests.Refresh(ctx)
+		})
 		pl.d.Power.Refresh(ctx, q.Hosts)
 	}
 	wg.Wait()

@@ -77,3 +77,11 @@ func (r *Reading) bad() string {
 	}
 	return ""
 }
+
+// Problem returns why a result can show neither activity nor idleness, or "".
+func (f *Found) Problem() string {
+	if f.Err != nil {
+		return f.Err.Error()
+	}
+	return (&Reading{Attr: f.Attr}).bad()
+}

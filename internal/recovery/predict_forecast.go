@@ -1,0 +1,78 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// Forecast is where the VMs of failed hosts would go.
+type Forecast struct {
+	// Placed has an answer for each VM that runs on the hosts now.
+	Placed []vmrestart.Placement
+	// Runs is how long after its release each VM runs again.
+	Runs map[haven.VMID]time.Duration
+}
+
+// Stage says when a VM of a failed host is released, compared with the others.
+type Stage int
+
+// The stages. VMs of an earlier one take the room first, whatever their priority.
+const (
+	ReleasedFirst Stage = iota
+	ReleasedLater
+	NotReleased
+)
+
+// Forecast plans for the failure of these hosts at once. start is how long one start takes.
+func (p *Predictor) Forecast(o Outlook, failed []haven.HostID, stages map[haven.VMID]Stage, start time.Duration) Forecast {
+	f := Forecast{Placed: vmrestart.PlanFailure(o.Hosts, o.VMs, o.Limits, failed)}
+	if len(stages) > 0 {
+		o.placeInStages(f.Placed, failed, stages)
+	}
+	waves := make([]vmrestart.WaveVM, 0, len(p.s.VMs))
+	for _, id := range p.s.VMIDs() {
+		vm := p.s.VMs[id]
+		policy := p.s.PolicyOf(vm)
+		w := vmrestart.WaveVM{ID: id, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Phase: vmrestart.WaveQueued}
+		switch down := vm.Phase == ledger.PhaseFreed || slices.Contains(failed, vm.Owner); {
+		case vm.Desired != ledger.DesiredRunning || vm.Passenger, down && (policy.Priority == haven.PriorityOff || vm.GaveUp != nil):
+			w.Phase = vmrestart.WaveAbsent
+		case !down && p.m.in.Hosts[vm.Owner].Connected && (vm.Phase == ledger.PhaseOrdered || p.m.restarts.isRunning(p.s, vm)):
+			w.Phase = vmrestart.WaveRunning // Otherwise nobody reports it ready, and others wait for their timeout.
+		}
+		waves = append(waves, w)
+	}
+	started := slices.DeleteFunc(slices.Clone(f.Placed), func(at vmrestart.Placement) bool { return stages[at.VM] == NotReleased })
+	f.Runs = vmrestart.StartTimes(waves, started, vmrestart.StartPace{PerHost: o.Limits.StartsPerHost, Total: o.StartsTotal, Took: start})
+	return f
+}
+
+// placeInStages replaces the placements by those of one plan for each stage.
+func (o Outlook) placeInStages(placed []vmrestart.Placement, failed []haven.HostID, stages map[haven.VMID]Stage) {
+	hosts, answers := slices.Clone(o.Hosts), map[haven.VMID]vmrestart.Placement{}
+	running := slices.DeleteFunc(slices.Clone(o.VMs), func(vm vmrestart.PlanVM) bool { return slices.Contains(failed, vm.Last) })
+	for stage := range NotReleased + 1 {
+		down := slices.DeleteFunc(slices.Clone(o.VMs), func(vm vmrestart.PlanVM) bool { return !slices.Contains(failed, vm.Last) || stages[vm.ID] != stage })
+		if len(down) == 0 {
+			continue
+		}
+		for _, at := range vmrestart.PlanFailure(hosts, slices.Concat(running, down), o.Limits, failed) {
+			answers[at.VM] = at
+		}
+		for _, vm := range down {
+			if i := slices.IndexFunc(hosts, func(h vmrestart.PlanHost) bool { return h.ID == answers[vm.ID].Host }); i >= 0 {
+				h := &hosts[i]
+				h.FreeMiB -= min(h.FreeMiB, vm.MemoryMiB+vm.OverheadMiB)
+				h.VCPUs, h.Running, vm.Last = h.VCPUs+vm.VCPUs, h.Running+1, h.ID
+				running = append(running, vm)
+			}
+		}
+	}
+	for i := range placed {
+		placed[i] = answers[placed[i].VM]
+	}
+}
