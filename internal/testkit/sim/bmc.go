@@ -296,6 +296,9 @@ func (b *BMC) turnOff() {
 		return
 	}
 	b.h.powerLost("its BMC was told to")
+	if b.h.broken.Load() {
+		b.noted(false)
+	}
 }
 
 func (b *BMC) turnOn() {

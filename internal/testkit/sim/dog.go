@@ -163,6 +163,9 @@ func (d *dog) fire() {
 	}
 	h.c.emit(Event{What: DogFired, Host: h.ID, Text: "its watchdog resets it"})
 	h.powerLost("reset by its watchdog")
+	if h.broken.Load() {
+		h.BMC.noted(true) // It has power, and hangs in its firmware.
+	}
 	h.mu.Lock()
 	off := h.keptOff
 	h.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/haven-ha/haven"
 )
@@ -22,6 +23,17 @@ func (m *Machine) CutOff(dir string, cut bool) {
 	for _, v := range m.vms {
 		if m.on && v.overtaken && executes(v.info) && slices.ContainsFunc(v.disks, m.reaches) {
 			m.broken(v, fmt.Sprintf("P1 broken: the stale copy of %s on %s can write again", v.info.Name, m.id))
+		}
+	}
+}
+
+// AbandonLocks leaves the locks of the machine's VMs to expire, as after a cut that does not drop them.
+func (m *Machine) AbandonLocks() {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	for id, v := range m.vms {
+		if m.on && v.info.State.Present() && !v.overtaken {
+			m.w.locked[id] = staleLock{m, time.Now().Add(m.w.lease)}
 		}
 	}
 }

@@ -1,0 +1,153 @@
+package sim_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+	"github.com/haven-ha/haven/internal/testkit/simnet"
+	"github.com/haven-ha/haven/test/race"
+)
+
+// configure adds changes to a scenario's configuration.
+func configure(s *sim.Scenario, change func(string) string) {
+	before := s.Config
+	if s.Config = change; before != nil {
+		s.Config = func(yaml string) string { return change(before(yaml)) }
+	}
+}
+
+// randomSite draws a cluster and its settings, and names what differs from the default.
+func randomSite(seed uint64, r *rand.Rand) (s sim.Scenario, traits []string) {
+	oneIn := func(n int, trait string) bool {
+		drawn := r.IntN(n) == 0
+		if drawn {
+			traits = append(traits, trait)
+		}
+		return drawn
+	}
+	setting := func(n int, trait string, change func(string) string) {
+		if oneIn(n, trait) {
+			configure(&s, change)
+		}
+	}
+	s = sim.Scenario{Seed: seed, Hosts: []int{2, 3, 3, 3, 3, 4, 5}[r.IntN(7)], Stores: 1 + r.IntN(2), PlainHelpers: true, Unsettled: true}
+	if s.VMs = 2 * s.Hosts; s.Hosts == 2 {
+		s.Witnesses = 1
+	}
+	s.Datastores = []sim.Datastore{{Store: min(1, r.IntN(4))}, {Store: 2 * r.IntN(s.Stores)}}
+	traits = append(traits, fmt.Sprintf("%d hosts, %d stores, datastores with stores %d and %d", s.Hosts, s.Stores, s.Datastores[0].Store, s.Datastores[1].Store))
+	s.Rules, s.StartAfter, s.Cuts = oneIn(3, "rules"), oneIn(6, "start order"), oneIn(4, "storage cut")
+	if s.NoBeats = oneIn(8, "no store"); s.NoBeats {
+		setting(3, "fence without store", fenceWithoutStore)
+	} else if s.Dogs = oneIn(3, "watchdog"); s.Dogs {
+		s.FastDogs = oneIn(2, "fast")
+	}
+	if oneIn(5, "outlets") {
+		s.Supplies = 2
+	} else {
+		setting(12, "no BMC", replaced("levels: [[bmc]]", "levels: []"))
+	}
+	if s.NFS = oneIn(4, "NFS"); s.NFS {
+		if s.Leases = 90 * time.Second; oneIn(4, "v3") {
+			s.Leases = sim.NoLease
+		}
+		setting(2, "lock_release", sim.WithLockRelease)
+		setting(3, "no built-in release", replaced("restart: {", "restart: {release_nfs_locks: false, "))
+	} else if oneIn(4, "block devices") {
+		s.Datastores[0].Block, s.Datastores[1].Block = r.IntN(2) == 0, true
+	}
+	if oneIn(8, "noisy network") {
+		s.Link = simnet.Link{Latency: 2 * time.Millisecond, Jitter: 20 * time.Millisecond, Loss: 0.01}
+	}
+	setting(8, "one power-off", fencingOf("action: off\n  limit: {count: 1, window: 1h}"))
+	action := []string{"none", "reboot"}[r.IntN(2)]
+	setting(6, "action "+action, fencingOf("action: "+action))
+	setting(8, "wait for dark hosts", strictRule)
+	setting(2, "default check interval", replaced("  check_interval: 20s\n", ""))
+	response := []string{
+		"shutdown: {action: migrate}", "shutdown: {restart_after: 20s, fence: true}",
+		"isolation: {action: power-off, delay: 20s}", "storage_lost: {action: restart-elsewhere, delay: 30s}",
+	}[r.IntN(4)]
+	if !s.NoBeats {
+		setting(4, response, replaced("\nhosts:", "\nresponse: {"+response+"}\nhosts:"))
+	}
+	return s, traits
+}
+
+// scoreboard counts the results of parallel tests.
+type scoreboard struct {
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+func (t *scoreboard) add(what string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.counts[what]++
+}
+
+// TestPredictionSeeds leaves random faults in a random cluster, asks what the failure of a host would
+// lead to, fails it, and repairs nothing.
+func TestPredictionSeeds(t *testing.T) {
+	if race.Enabled {
+		t.Skip("TestPredictionMatrix asks the same questions under the race detector")
+	}
+	results := scoreboard{counts: map[string]int{}}
+	t.Cleanup(func() {
+		for _, what := range slices.Sorted(maps.Keys(results.counts)) {
+			t.Logf("%5d %s", results.counts[what], what)
+		}
+	})
+	for _, seed := range seeds(3) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			r := rand.New(rand.NewPCG(seed, 0x5173))
+			s, traits := randomSite(seed, r)
+			var story string
+			s.Logs, s.Script = true, func(c *sim.Cluster) { story = randomTrial(c, r, &results) }
+			result := sim.Play(t, repeatable(t, s))
+			if results.add("seeds"); len(result.Violations) > 0 {
+				results.add("seeds failed")
+				t.Errorf("seed %d: %s; %s\n%s", seed, strings.Join(traits, ", "), story, strings.Join(result.Violations, "\n"))
+			}
+			if *flagTrace {
+				t.Log(result.Transcript(true))
+			}
+		})
+	}
+}
+
+func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story string) {
+	faults := c.LeaveFaults(r.IntN(3), []int{0, 1, 1, 1, 1, 2, 2, 2, 3}[r.IntN(9)])
+	c.Sleep(noticedWithin + time.Duration(r.Int64N(int64(20*time.Second))))
+	hosts := slices.DeleteFunc(slices.Clone(c.Hosts()), func(h *sim.Host) bool { return h.Frozen() || len(protectedOn(c, h)) == 0 })
+	if len(hosts) == 0 {
+		results.add("seeds in which no running host has a VM left")
+		return fmt.Sprintf("faults %q", faults)
+	}
+	tr := trial{c, hosts[r.IntN(len(hosts))], []sim.Failure{sim.Hang, sim.Hang, sim.PowerLoss, sim.PowerLoss, sim.MainsLoss}[r.IntN(5)]}
+	promises := tr.definite(tr.status, tr.plan)
+	story = fmt.Sprintf("faults %q; %s (master: %t) %s at %s", faults, tr.victim.ID, tr.victim == c.Master(), tr.how, c.Now().Round(time.Second))
+	o := tr.fail()
+	for _, p := range promises {
+		result := "right"
+		switch wrong := o.contradicts(p); {
+		case wrong == "":
+		case p.recovers == haven.Yes && o.latent != "":
+			result = "not kept, because " + o.latent
+		default:
+			result = "WRONG"
+			c.Broken("%s", wrong)
+		}
+		results.add(fmt.Sprintf("%s said %s: %s", p.source, p.recovers, result))
+	}
+	return story
+}

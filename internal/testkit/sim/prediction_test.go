@@ -1,0 +1,180 @@
+package sim_test
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+	"github.com/haven-ha/haven/internal/testkit/world"
+)
+
+// The terms on which a prediction is compared with the outcome; see docs/dev/testing.md.
+const (
+	// noticedWithin is how old a fault must be for a prediction to reflect it.
+	noticedWithin = time.Minute
+	// unknownFor is how much longer an answer may stay unknown.
+	unknownFor = time.Minute
+	// margin is how much later than predicted a VM may run.
+	margin = 30 * time.Second
+)
+
+var flagWatch = flag.Duration("watch", 10*time.Minute, "how long a VM is watched before it counts as staying down")
+
+// promise is what one of Haven's answers says about some VMs of a host: that all of them restart, or not all.
+type promise struct {
+	source   string
+	vms      []haven.VMID
+	recovers haven.Tri
+	within   time.Duration // zero if it names no time
+	why      string
+}
+
+// trial asks what the failure of a host would lead to, and then makes it happen.
+type trial struct {
+	c      *sim.Cluster
+	victim *sim.Host
+	how    sim.Failure
+}
+
+// protectedOn returns the protected VMs that are on a host and no other, in the ledger and in fact.
+func protectedOn(c *sim.Cluster, h *sim.Host) []haven.VMID {
+	var vms []haven.VMID
+	present := slices.DeleteFunc(h.Machine.Present(), func(id haven.VMID) bool { return len(c.World.RunsOn(id)) > 1 })
+	c.Ledger(func(s *ledger.State) {
+		vms = slices.DeleteFunc(present, func(id haven.VMID) bool {
+			vm := s.VMs[id]
+			return vm == nil || vm.Owner != h.ID || vm.Passenger || vm.Desired != ledger.DesiredRunning
+		})
+	})
+	return vms
+}
+
+// ask asks the master or, without one, the victim.
+func (tr trial) ask(path string, into any) error {
+	if m := tr.c.Master(); m != nil {
+		return tr.c.Ask(m, path, into)
+	}
+	return tr.c.Ask(tr.victim, path, into)
+}
+
+// eachVM returns a promise for each of the victim's VMs. An answer that fails, as it does without a
+// master, says that none restarts. A VM that an answer omits is unknown.
+func (tr trial) eachVM(source string, err error, said map[haven.VMID]promise) (all []promise) {
+	for _, id := range protectedOn(tr.c, tr.victim) {
+		p := said[id]
+		if p.source, p.vms = source, []haven.VMID{id}; err != nil {
+			p.recovers, p.why = haven.No, err.Error()
+		}
+		all = append(all, p)
+	}
+	return all
+}
+
+func (tr trial) plan() []promise {
+	var plan client.FailurePlan
+	err := tr.ask(fmt.Sprintf("/v1/plan?fail=%s&cause=%s", tr.victim.ID, tr.how), &plan)
+	said := map[haven.VMID]promise{}
+	for _, vm := range plan.VMs {
+		p := promise{recovers: vm.Recovers, why: fmt.Sprint(plan.Proof, " ", vm.HeldBy, " ", vm.HeldWhy, " ", vm.Hold, " ", vm.To, " ", vm.Why)}
+		if vm.Runs != nil {
+			p.within = (plan.Proved + *vm.Runs).Duration()
+		}
+		said[vm.VM] = p
+	}
+	return tr.eachVM("plan", err, said)
+}
+
+// status has the checks repeated, so it is asked first. It has no answer for a host that loses power while its BMC lives.
+func (tr trial) status() []promise {
+	var st client.Status
+	err := tr.ask("/v1/status?fresh=true", &st)
+	if tr.how == sim.PowerLoss {
+		return nil
+	}
+	p := promise{source: "status", vms: protectedOn(tr.c, tr.victim), recovers: haven.No}
+	if err != nil || st.Readiness == nil {
+		p.why = fmt.Sprint("no readiness: ", err)
+		return []promise{p}
+	}
+	host := forecastOf(*st.Readiness, tr.victim)
+	if host.Host == "" && !st.Healthy {
+		return nil // It fails the check, and says nothing about a host that is out of service.
+	}
+	said := host.Hang
+	if tr.how == sim.MainsLoss {
+		said = host.PowerLoss
+	}
+	p.recovers, p.why = said.Recovers, fmt.Sprint(said.Causes)
+	if st.Healthy && host.Hang.Recovers == haven.No {
+		tr.c.Broken("the check passes, although it says of %+v", host)
+	}
+	return []promise{p}
+}
+
+// definite repeats a question until no part of the answer is unknown, for unknownFor at most.
+func (tr trial) definite(sources ...func() []promise) (all []promise) {
+	for end := tr.c.Now() + unknownFor; ; tr.c.Sleep(10 * time.Second) {
+		all = nil
+		for _, source := range sources {
+			all = append(all, source()...)
+		}
+		if tr.c.Now() >= end || !slices.ContainsFunc(all, func(p promise) bool { return p.recovers == haven.Unknown }) {
+			return all
+		}
+	}
+}
+
+// outcome is what came of a failure.
+type outcome struct {
+	restarted map[haven.VMID]time.Duration // after how long
+	latent    string                       // the first latent fault that took effect
+}
+
+// fail fails the victim, and waits until Haven has restarted all its VMs, or as long as -watch says.
+func (tr trial) fail() outcome {
+	c, o := tr.c, outcome{restarted: map[haven.VMID]time.Duration{}}
+	vms, failed := protectedOn(c, tr.victim), c.Now()
+	c.Fail(tr.victim, tr.how)
+	for len(o.restarted) < len(vms) && c.Now() < failed+*flagWatch {
+		c.Sleep(5 * time.Second)
+		for _, e := range slices.Backward(c.Since(failed, sim.What(world.VMRuns))) {
+			if e.Host != tr.victim.ID && slices.Contains(vms, e.VM) {
+				o.restarted[e.VM] = e.At - failed
+			}
+		}
+	}
+	if latent := c.Since(failed, sim.Latent); len(latent) > 0 {
+		o.latent = latent[0].Text
+	}
+	return o
+}
+
+// contradicts says how the outcome differs from a promise, or returns "".
+func (o outcome) contradicts(p promise) string {
+	all, last, names := true, time.Duration(0), ""
+	for _, id := range p.vms {
+		took, restarted := o.restarted[id]
+		all, last, names = all && restarted, max(last, took.Round(time.Second)), names+" vm"+string(id[len(id)-2:])
+	}
+	var wrong string
+	switch {
+	case len(p.vms) == 0:
+		return ""
+	case p.recovers == haven.Unknown:
+		wrong = fmt.Sprintf("stayed unknown (restarted: %t)", all)
+	case p.recovers == haven.No && all:
+		wrong = fmt.Sprintf("said no, but restarted after %s", last)
+	case p.recovers == haven.Yes && !all:
+		wrong = "said yes, but stayed down"
+	case p.recovers == haven.Yes && p.within > 0 && last > p.within+margin:
+		wrong = fmt.Sprintf("said %s, but took %s", p.within, last)
+	default:
+		return ""
+	}
+	return fmt.Sprintf("%s of%s %s: %s", p.source, names, wrong, p.why)
+}
