@@ -16,6 +16,6 @@ func WithoutMasterBecause(now time.Time, self Host, causes []client.ReadinessPro
 	}
 	i := slices.IndexFunc(r.Problems, func(p client.ReadinessProblem) bool { return p.Cause == client.CauseNoMaster })
 	r.Problems = slices.Replace(r.Problems, i, i+1, causes...)
-	r.State, r.Summary = summarize(r.Problems)
+	r.State, r.Summary = summarize(r.Problems, true)
 	return r
 }

@@ -64,7 +64,7 @@ func Assess(f Facts) client.Readiness {
 		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "no hypervisor is in service yet"})
 	}
 	r.Problems = merge(all)
-	r.State, r.Summary = summarize(r.Problems)
+	r.State, r.Summary = summarize(r.Problems, slices.ContainsFunc(all, func(x finding) bool { return x.level == client.LevelBlocking && !x.risk }))
 	if r.HangOnly() {
 		r.Summary += " A total power loss needs an operator."
 	}
@@ -84,7 +84,7 @@ func WithoutMaster(now time.Time, self Host) client.Readiness {
 		}
 	}
 	r := client.Readiness{Problems: merge(all)}
-	r.State, r.Summary = summarize(r.Problems)
+	r.State, r.Summary = summarize(r.Problems, true)
 	return r
 }
 
@@ -137,7 +137,8 @@ func merge(all []finding) []client.ReadinessProblem {
 	return problems
 }
 
-func summarize(problems []client.ReadinessProblem) (client.ReadinessState, string) {
+// summarize words the most serious problem. affected says whether any VM is predicted to stay down.
+func summarize(problems []client.ReadinessProblem, affected bool) (client.ReadinessState, string) {
 	if len(problems) == 0 || problems[0].Level == client.LevelWarning {
 		return client.ReadinessReady, "The protected VMs of any host that hangs would be restarted."
 	}
@@ -156,6 +157,9 @@ func summarize(problems []client.ReadinessProblem) (client.ReadinessState, strin
 	}
 	if first.Cause == client.CauseVMStorage {
 		return client.ReadinessNotReady, fmt.Sprintf("VMs cannot use their disks on %s%s.", first.Text(), more)
+	}
+	if !affected {
+		return client.ReadinessNotReady, fmt.Sprintf("Failover is at risk: %s%s.", first.Text(), more)
 	}
 	return client.ReadinessNotReady, fmt.Sprintf("Failover would not work: %s%s.", first.Text(), more)
 }
