@@ -32,6 +32,7 @@ func (a *Agent) servePeers() {
 	p.RestoreFirmware.Serve = a.master.Actions.ServeRestoreFirmware
 	p.FetchHistory.Serve = a.master.Actions.ServeFetchHistory
 	p.SaveHistory.Serve = a.master.Actions.ServeSaveHistory
+	p.LockInputs.Serve = a.lockcheck.ServeInputs
 	p.SaveLockTests.Serve = a.lockcheck.ServeSave
 	p.Audit.Serve = a.operator.Audit.ServeAudit
 	p.LookUpToken.Serve = a.operator.Commands.ServeLookUpToken

@@ -40,6 +40,7 @@ var rights = map[string]string{
 	"POST /v1/agent/examine":                "host",
 	"POST /v1/agent/revise":                 "host",
 	"POST /v1/agent/locks/release":          "host",
+	"GET /v1/agent/locks/tests":             "host",
 	"POST /v1/agent/locks/tests":            "host",
 	"GET /v1/agent/locks":                   "host",
 	"POST /v1/agent/locks/hold":             "host",

@@ -53,6 +53,7 @@ type Calls struct {
 	RestoreFirmware    *Endpoint[FirmwareRestoreReport, PendingFirmware]
 	Audit              *Endpoint[RecordRequest, client.Done]
 	LookUpToken        *Endpoint[TokenLookup, client.Token]
+	LockInputs         *Endpoint[None, LockInputs]
 	SaveLockTests      *Endpoint[ledger.LockTests, None]
 
 	// The master to a host. A migration's source also calls FinishMigration.
@@ -121,6 +122,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.SaveFirmware = add[FirmwareUpdate, client.Done](c, "POST "+PathFirmware, MaxOrderBytes, large, strict)
 	c.Audit = add[RecordRequest, client.Done](c, "POST "+PathRecord, small, large, strict)
 	c.LookUpToken = add[TokenLookup, client.Token](c, "POST "+PathTokenLookup, small, large, strict)
+	c.LockInputs = add[None, LockInputs](c, "GET "+PathLockTests, 0, large, noRequest)
 	c.SaveLockTests = add[ledger.LockTests, None](c, "POST "+PathLockTests, MaxOrderBytes, small, lenient)
 
 	c.Inventory = add[uint64, haven.Inventory](c, "GET "+PathInventory, 0, MaxInventoryBytes, decodeGeneration)

@@ -5,14 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
-	"path"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sys/nfs4"
@@ -43,50 +40,24 @@ func (n *NFS) mounts() []doctor.Mount {
 	return doctor.NFSMounts(string(mountinfo))
 }
 
-// sampleDisks returns the disks of a host's own VMs, and one disk from each directory that any VM uses.
-// So a server is tested before a VM arrives here, and by hosts that would only send the release.
-func sampleDisks(s *ledger.State, host haven.HostID) (disks []string) {
-	first := map[string]string{}
-	for _, vm := range s.VMs {
-		for _, disk := range vm.Facts.Needs.Disks {
-			if dir, _ := path.Split(disk); first[dir] == "" || disk < first[dir] {
-				first[dir] = disk
-			}
-			if vm.Owner == host {
-				disks = append(disks, disk)
-			}
-		}
-	}
-	disks = slices.AppendSeq(disks, maps.Values(first))
-	slices.Sort(disks)
-	return slices.Compact(disks)
-}
-
 // nfsTests repeats each stage of the tests only when it is due.
 type nfsTests struct {
-	sampled        ledger.Position
-	disks, holding []string
+	holding        []string
 	locate, verify schedule
 }
 
 // updateNFS brings the NFS part of the results up to date.
-func (c *Checker) updateNFS(ctx context.Context, t *nfsTests, results *ledger.LockTests) {
-	mounts := c.d.NFS.mounts()
+func (c *Checker) updateNFS(ctx context.Context, t *nfsTests, mounts []doctor.Mount, disks []string, results *ledger.LockTests) {
 	var holding []string
 	if len(mounts) > 0 && c.d.Config.Current().Restart.ReleaseNFSLocks {
-		c.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
-			if at != t.sampled {
-				t.sampled, t.disks = at, sampleDisks(s, c.d.Host)
-			}
-		})
 		t.locate.run(func() (unresolved bool) {
-			if t.holding, unresolved = c.d.NFS.Holding(ctx, t.disks); unresolved { // as while the storage hangs
+			if t.holding, unresolved = c.d.NFS.Holding(ctx, disks); unresolved { // as while the storage hangs
 				for _, m := range results.Mounts {
 					t.holding = append(t.holding, m.Point)
 				}
 			}
 			return unresolved
-		}, mounts, t.disks)
+		}, mounts, disks)
 		holding = t.holding
 	}
 	t.verify.run(func() (failed bool) {

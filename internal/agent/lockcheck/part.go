@@ -47,7 +47,8 @@ type Deps struct {
 
 // Checker runs the tests of one host.
 type Checker struct {
-	d Deps
+	d     Deps
+	disks diskIndex
 	// commands are the prepared test commands. They are kept because each refuses to run while its last
 	// run is stuck (P8).
 	commands map[string]command
@@ -120,6 +121,8 @@ func (c *Checker) Run(ctx context.Context) {
 
 // tests is the state of Run.
 type tests struct {
+	in      peer.LockInputs
+	asked   time.Time
 	nfs     nfsTests
 	steps   schedule
 	results ledger.LockTests
@@ -127,39 +130,31 @@ type tests struct {
 
 // update runs the tests that are due, and records their results.
 func (c *Checker) update(ctx context.Context, t *tests) {
-	host := c.registered()
-	if host == nil {
+	mounts := c.d.NFS.mounts()
+	if c.updateInputs(ctx, t, len(mounts) > 0); t.in.Boot != c.d.Boot {
 		return
 	}
 	if t.results.Boot == "" {
-		t.results = host.CurrentLockTests() // An earlier agent may have verified an identity.
+		if t.in.Recorded.Boot == c.d.Boot {
+			t.results = t.in.Recorded // An earlier agent may have verified an identity.
+		}
 		t.results.Boot = c.d.Boot
 	}
 	record := func() {
-		if ctx.Err() == nil && !t.results.Equal(host.LockTests) {
+		if ctx.Err() == nil && !t.results.Equal(t.in.Recorded) {
 			c.publish(ctx, t.results)
-			host.LockTests = t.results
+			t.in.Recorded = t.results
 		}
 	}
-	c.updateNFS(ctx, &t.nfs, &t.results)
+	c.updateNFS(ctx, &t.nfs, mounts, t.in.Disks, &t.results)
 	record() // before the steps, which can be slow
 	cfg := c.d.Config.Current()
-	t.steps.delay = time.Duration(host.Slot) * stepSpacing
+	t.steps.delay = time.Duration(t.in.Slot) * stepSpacing
 	t.steps.run(func() (failed bool) {
 		t.results.Steps, failed = c.testSteps(ctx, cfg)
 		return failed
 	}, cfg.LockRelease, cfg.AllowedPrograms, cfg.Hosts[c.d.Host].StorageAddrs())
 	record()
-}
-
-// registered returns a copy of this host's entry in the ledger, or nil while results cannot be recorded.
-func (c *Checker) registered() (host *ledger.Host) {
-	c.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if h := s.Hosts[c.d.Host]; s.Level >= ledger.LockTestsLevel && h != nil && h.Boot == c.d.Boot && !h.Over() {
-			host = new(*h)
-		}
-	})
-	return host
 }
 
 func (c *Checker) publish(ctx context.Context, results ledger.LockTests) {

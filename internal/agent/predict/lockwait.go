@@ -2,6 +2,7 @@ package predict
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -19,6 +20,8 @@ import (
 // askPlacesTimeout bounds the question to one host about its mounts, for which it takes up to a second.
 const askPlacesTimeout = 1500 * time.Millisecond
 
+var errNoLedger = errors.New("only a voter knows the disks of protected VMs")
+
 // LockWaits returns how long the locks of these hosts would outlive them.
 func (pl *Planner) LockWaits(ctx context.Context, failed []haven.HostID) []client.LockWait {
 	if !pl.d.HasMounts {
@@ -33,7 +36,7 @@ func (pl *Planner) LockWaits(ctx context.Context, failed []haven.HostID) []clien
 	return slices.Concat(waits...)
 }
 
-// lockWaitsOf asks a host about its mounts. If it does not answer or is too old, the
+// lockWaitsOf asks a host about its mounts. If it does not answer, is too old or has no ledger, the
 // mounts of another hypervisor stand in for them.
 func (pl *Planner) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []client.LockWait) {
 	var vms []haven.VMID
@@ -48,9 +51,13 @@ func (pl *Planner) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []
 	if len(vms) == 0 {
 		return nil
 	}
-	places, err := pl.askLockPlaces(ctx, host, host)
+	var places []doctor.LockPlace
+	voters, err := pl.d.Consensus.KnownVoters(), errNoLedger
+	if slices.Contains(voters, host) {
+		places, err = pl.askLockPlaces(ctx, host, host)
+	}
 	from := ""
-	others := slices.DeleteFunc(slices.Clone(pl.d.Config.Current().Hypervisors()), func(id haven.HostID) bool { return id == host })
+	others := slices.DeleteFunc(slices.Clone(pl.d.Config.Current().Hypervisors()), func(id haven.HostID) bool { return id == host || !slices.Contains(voters, id) })
 	if err != nil && len(others) > 0 {
 		other := others[max(0, slices.Index(others, pl.d.Host))]
 		from = fmt.Sprintf("; based on the mounts of %s, because %s did not report its own", other, host)

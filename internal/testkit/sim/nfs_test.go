@@ -176,3 +176,14 @@ func TestNFSReleaseSwitchedOff(t *testing.T) {
 		}
 	})
 }
+
+// A non-voter has no copy of the ledger, and must get its identity recorded all the same.
+func TestLocksOfNonVoterAreReleased(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 4, VMs: 4, NFS: true, Leases: 90 * time.Second, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
+		c.Sleep(30 * time.Second)
+		voters := c.Voters()
+		h := c.Hosts()[slices.IndexFunc(c.Hosts(), func(h *sim.Host) bool { return !slices.Contains(voters, h.ID) })]
+		h.PowerOff(false)
+		c.Recovered(30*time.Second, h.N())
+	}})
+}

@@ -65,9 +65,10 @@ func (fc *Fencer) senders(job lockrelease.Job) []haven.HostID {
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { tested = lockrelease.Senders(s, job.Host, job.Step) })
 	reporting := fc.d.Evidence.Reporting(time.Now().Add(-fc.d.Hosts.ConnectedFor()))
 	var others, unheard []haven.HostID // A new master has not heard from anybody yet.
+	voters := fc.d.Consensus.Voters()  // A sender checks the request against its own ledger.
 	for _, id := range tested {
 		switch {
-		case id == fc.d.Host:
+		case id == fc.d.Host, !slices.Contains(voters, id):
 		case slices.Contains(reporting, id):
 			others = append(others, id)
 		default:

@@ -1,0 +1,16 @@
+package peer
+
+import (
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// LockInputs is what a host needs from the ledger to test the release of its locks.
+type LockInputs struct {
+	// Boot is its registered boot, or empty while no results can be recorded.
+	Boot     haven.BootID     `json:"boot,omitempty"`
+	Slot     int              `json:"slot,omitempty"`
+	Recorded ledger.LockTests `json:"recorded"`
+	// Disks are those whose mounts it is to test.
+	Disks []string `json:"disks,omitempty"`
+}
