@@ -44,6 +44,8 @@ type HostFacts struct {
 	Storage []Device
 	// Reached is set if it counts for the master's majority of hosts.
 	Reached bool
+	// OnlyMasterMisses is set if only its link to the master is broken, so that it would report to the next one.
+	OnlyMasterMisses bool
 	// Troubled is set if it already counts against the mass-failure limit.
 	Troubled bool
 	// Votes is set if it is a voter that answers the master. Behind is set if it does not store new entries.

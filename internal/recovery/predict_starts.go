@@ -61,7 +61,7 @@ const maxAwaited = 8
 
 func (f *failure) ofSurvivors(all Obstacles) (some Obstacles) {
 	for i := 0; i < len(all) && len(some) < maxAwaited; i++ {
-		if f.survives(all[i].Host) {
+		if f.staysAway(all[i].Host) {
 			some = append(some, all[i])
 		}
 	}
@@ -74,7 +74,7 @@ func (f *failure) startObstacles(p *Prediction) (all Obstacles) {
 		all = append(all, Obstacle{Hold: disarmed(f.s)})
 	}
 	// A restored ledger does not wait for a host that is proved off.
-	if f.restored.Reason != "" && (p.Off.Obstacles.Clear() == haven.No || slices.ContainsFunc(f.unreported, f.survives)) {
+	if f.restored.Reason != "" && (p.Off.Obstacles.Clear() == haven.No || slices.ContainsFunc(f.unreported, f.staysAway)) {
 		all = append(all, Obstacle{Hold: f.restored})
 	}
 	if f.h.WouldKeep(p.First.Proof) {

@@ -69,6 +69,14 @@ func (f *failure) left() survivors {
 	for _, id := range f.failed {
 		f.count(&c, id, -1)
 	}
+	if !f.survives(f.m.in.Self) {
+		for id := range f.f.Hosts {
+			if f.f.rejoins(id, f.m.in.Self, f.failed) {
+				c.reached++
+				c.connected++
+			}
+		}
+	}
 	return c
 }
 
@@ -88,11 +96,23 @@ func (c survivors) storeWorks() haven.Tri {
 	return works
 }
 
+// rejoins reports whether a host would be back in touch because the master is among the failed ones.
+func (f *Facts) rejoins(id, master haven.HostID, failed []haven.HostID) bool {
+	return f.Hosts[id].OnlyMasterMisses && slices.Contains(failed, master) && !slices.Contains(failed, id)
+}
+
+// staysAway reports whether a surviving host that does not report now would not after the failure either.
+func (f *failure) staysAway(id haven.HostID) bool {
+	return f.survives(id) && !f.f.rejoins(id, f.m.in.Self, f.failed)
+}
+
 // NoQuorum returns why there would be no master without these hosts, or "".
 func (f *Facts) NoQuorum(master haven.HostID, failed ...haven.HostID) string {
 	var left, behind []haven.HostID
 	for _, id := range f.Voters {
 		switch h := f.Hosts[id]; {
+		case f.rejoins(id, master, failed):
+			left = append(left, id)
 		case !h.Votes || slices.Contains(failed, id):
 		case h.Behind:
 			behind = append(behind, id)

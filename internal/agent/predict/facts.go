@@ -43,11 +43,22 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		judged, _ := j.Host(id)
 		h.Reached, h.Troubled, h.DisksUnseen, h.Stores = reached.Has(id), judged.Troubled(), unseen[id], pl.storesOf(id, now)
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
+		h.OnlyMasterMisses = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)
 		h.Dormant = pl.dormantInventory(m, id)
 		f.Hosts[id] = h
 	}
 	rc := pl.d.Master.RecoveryConfig()
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { use(s, recovery.NewPredictor(s, *m.LastInput(), rc, f)) })
+}
+
+// onlyMasterMisses reports whether a host has not reported for a while, although its agent answers other hosts.
+func onlyMasterMisses(id haven.HostID, view recovery.HostView, others map[haven.HostID]standby) bool {
+	for _, a := range others {
+		if slices.Contains(a.missed, id) {
+			return false
+		}
+	}
+	return len(others) > 0 && !view.Connected && view.Verdict == haven.VerdictHealthy && len(view.Disowned) == 0 && view.SuspectedFor > standbyValidFor
 }
 
 func (pl *Planner) electionTime() time.Duration {
@@ -58,6 +69,7 @@ func (pl *Planner) electionTime() time.Duration {
 func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 	f := recovery.Facts{Hosts: map[haven.HostID]recovery.HostFacts{}}
 	reached, _ := pl.d.SelfCheck.Reach()
+	masterFor, _ := pl.d.Consensus.MasterFor()
 	for _, srv := range pl.d.Consensus.Election.Status().Servers {
 		if !srv.Voter {
 			continue
@@ -65,6 +77,11 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 		j, _ := pl.d.Detector.Latest().Host(srv.Host)
 		// Such a host may still answer probes.
 		agentless := j.Verdict == haven.VerdictAgentDown || j.Verdict == haven.VerdictStopped || j.Verdict == haven.VerdictShutdown
+		_, answers := others[srv.Host] // An agent runs on while its host's shutdown is stuck.
+		agentless = agentless && !srv.Self && (!answers || time.Since(others[srv.Host].at) > 2*standbyInterval)
+		if srv.BehindMS < 0 { // It has never caught up with this master.
+			srv.BehindMS = masterFor.Milliseconds()
+		}
 		f.Voters = append(f.Voters, srv.Host)
 		f.Hosts[srv.Host] = recovery.HostFacts{
 			Votes: reached.Has(srv.Host) && !agentless, Unreachable: others[srv.Host].Unreachable,

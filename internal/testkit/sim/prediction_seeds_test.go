@@ -106,7 +106,15 @@ func TestPredictionSeeds(t *testing.T) {
 			t.Logf("%5d %s", results.counts[what], what)
 		}
 	})
-	for _, seed := range seeds(3) {
+	failedBefore := []uint64{
+		36,  // A full data disk on a host that is not needed.
+		425, // The NFS locks of a non-voter.
+		584, // Only the failing master misses a voter.
+	}
+	if !testing.Short() {
+		failedBefore = append(failedBefore, 79, 83, 108, 134, 220, 239, 270, 321, 341, 372, 386, 443, 465, 560, 802, 895)
+	}
+	for _, seed := range seedsAnd(2, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 0x5173))
