@@ -37,6 +37,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 	reached, living := pl.d.SelfCheck.Reach()
 	f.Detector, f.Living, f.FailuresLeft = detectorcfg.Of(cfg), living, j.Output.Allowed-j.Output.Bad
 	f.Election, f.DiskIdle, f.Probe = pl.electionTime(), cfg.Detection.DiskIdle, min(detect.ProbeAfterOff, cfg.Detection.ProbeTimeout)
+	pl.dropouts.expire(now)
 	unseen := pl.disksUnseen(m, others)
 	for _, id := range pl.d.Hosts.All() {
 		h := f.Hosts[id]
@@ -44,6 +45,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		h.Reached, h.Troubled, h.DisksUnseen, h.Stores = reached.Has(id), judged.Troubled(), unseen[id], pl.storesOf(id, now)
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
 		h.OnlyMasterMisses = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)
+		pl.dropouts.apply(now, id, h.Stores)
 		h.Dormant = pl.dormantInventory(m, id)
 		f.Hosts[id] = h
 	}

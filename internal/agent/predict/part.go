@@ -69,6 +69,7 @@ type Planner struct {
 
 	CapacityCache CapacityCache
 	placements    atomic.Pointer[placements]
+	dropouts      dropouts
 	standbys      standbys
 
 	// Each of these holds a token while an expensive request of its kind is served.

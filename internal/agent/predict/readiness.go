@@ -9,7 +9,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master"
-	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/failover"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -63,12 +62,12 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Dur
 		return 0
 	}
 	p := &placements{by: m, unchecked: map[haven.HostID]int{}}
-	for _, vm := range o.VMs {
+	for i, vm := range o.VMs {
 		if assessed[vm.ID].State == client.FailoverUnchecked {
 			p.unchecked[vm.Last]++
+			o.VMs[i].Priority = haven.PriorityOff // It is not planned for, but its groups still bind others.
 		}
 	}
-	o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed)
 	last := pl.placementsOf(m)
 	if last == nil {
 		last = &placements{}

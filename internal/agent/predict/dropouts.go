@@ -1,0 +1,63 @@
+package predict
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// The detector needs a store that works without a break. One that has failed on a host maxDropouts
+// times, each within dropoutWindow of the last, does not count there even while it works.
+const (
+	maxDropouts   = 3
+	dropoutWindow = 20 * time.Second
+)
+
+// dropouts counts the recent failures of stores. The zero value is ready.
+type dropouts struct {
+	mu   sync.Mutex
+	runs map[hostStore]dropoutRun
+}
+
+type hostStore struct {
+	host  haven.HostID
+	store string
+}
+
+type dropoutRun struct {
+	count  int
+	down   bool
+	failed time.Time // when it was last seen not to work
+}
+
+// apply records the present state of a host's stores, and marks those that keep failing.
+func (d *dropouts) apply(now time.Time, host haven.HostID, stores map[string]haven.Tri) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.runs == nil {
+		d.runs = map[hostStore]dropoutRun{}
+	}
+	for store, works := range stores {
+		run := d.runs[hostStore{host, store}]
+		if works != haven.Yes {
+			if run.failed = now; !run.down {
+				run.count++
+			}
+		}
+		if run.down = works != haven.Yes; run.count > 0 {
+			d.runs[hostStore{host, store}] = run
+		}
+		if run.count >= maxDropouts {
+			stores[store] = haven.No
+		}
+	}
+}
+
+// expire forgets the stores that have not failed lately.
+func (d *dropouts) expire(now time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.runs, func(_ hostStore, run dropoutRun) bool { return now.Sub(run.failed) > dropoutWindow })
+}
