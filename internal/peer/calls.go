@@ -125,6 +125,17 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.LockInputs = add[None, LockInputs](c, "GET "+PathLockTests, 0, large, noRequest)
 	c.SaveLockTests = add[ledger.LockTests, None](c, "POST "+PathLockTests, MaxOrderBytes, small, lenient)
 
+	c.addMastersCalls()
+
+	c.Inventory.uri = func(generation uint64) string { return fmt.Sprintf("%s?generation=%d", PathInventory, generation) }
+	c.Definition.uri = func(vm haven.VMID) string { return strings.Replace(PathDefinition, "{vm}", string(vm), 1) }
+	c.LockPlaces.uri = func(of haven.HostID) string { return PathLockPlaces + "?of=" + url.QueryEscape(string(of)) }
+	return c
+}
+
+// addMastersCalls adds the calls from the master to a host.
+func (c *Calls) addMastersCalls() {
+	const small, large = client.MaxSmallBytes, client.MaxAnswerBytes
 	c.Inventory = add[uint64, haven.Inventory](c, "GET "+PathInventory, 0, MaxInventoryBytes, decodeGeneration)
 	c.Definition = add[haven.VMID, DefinitionAnswer](c, "GET "+PathDefinition, 0, MaxOrderBytes, decodeVM)
 	c.Revise = add[ReviseRequest, ReviseAnswer](c, "POST "+PathRevise, MaxOrderBytes, MaxOrderBytes, strict)
@@ -146,11 +157,6 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.ReadFirmware = add[FirmwareRequest, FirmwareUpdate](c, "POST "+PathFirmwareRead, MaxOrderBytes, large, lenient)
 	c.LeavePill = add[LeavePillRequest, LeavePillAnswer](c, "POST "+PathPillLeave, small, large, strict)
 	c.ReleaseNFS = add[NFSRelease, NFSReleaseAnswer](c, "POST "+PathLockRelease, small, small, strict)
-
-	c.Inventory.uri = func(generation uint64) string { return fmt.Sprintf("%s?generation=%d", PathInventory, generation) }
-	c.Definition.uri = func(vm haven.VMID) string { return strings.Replace(PathDefinition, "{vm}", string(vm), 1) }
-	c.LockPlaces.uri = func(of haven.HostID) string { return PathLockPlaces + "?of=" + url.QueryEscape(string(of)) }
-	return c
 }
 
 // Routes returns the HTTP routes through which other agents reach the Serve functions.

@@ -15,9 +15,9 @@ const (
 	helpersPerRound = 32
 )
 
-// RunHelperChecks finds stopped helpers while this agent is the master, until ctx ends. It probes
+// runHelperChecks finds stopped helpers while this agent is the master, until ctx ends. It probes
 // only those whose heartbeats it does not see, so usually none.
-func (pl *Planner) RunHelperChecks(ctx context.Context) {
+func (pl *Planner) runHelperChecks(ctx context.Context) {
 	tick := time.NewTicker(helperInterval)
 	defer tick.Stop()
 	for first := 0; ; first += helpersPerRound {

@@ -26,9 +26,9 @@ type placements struct {
 	locks     map[haven.HostID]hostLocks
 }
 
-// RunReadiness refreshes the expensive readiness facts while this agent is the master, and sends
+// runReadiness refreshes the expensive readiness facts while this agent is the master, and sends
 // notifications when readiness changes. It returns when ctx ends.
-func (pl *Planner) RunReadiness(ctx context.Context) {
+func (pl *Planner) runReadiness(ctx context.Context) {
 	var alarm failover.Alarm
 	timer := time.NewTimer(readinessInterval)
 	defer timer.Stop()

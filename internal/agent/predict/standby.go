@@ -63,8 +63,8 @@ func (st *standbys) current(m *master.Term, now time.Time) map[haven.HostID]stan
 	return maps.Clone(st.answers)
 }
 
-// RunStandby asks the other voters regularly while this agent is the master, until ctx ends.
-func (pl *Planner) RunStandby(ctx context.Context) {
+// runStandby asks the other voters regularly while this agent is the master, until ctx ends.
+func (pl *Planner) runStandby(ctx context.Context) {
 	tick := time.NewTicker(standbyInterval)
 	defer tick.Stop()
 	for {

@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// NoLease, as Scenario.Leases, keeps a dead host's locks until they are released, as NFSv3 does.
+// NoLease is the value of Scenario.Leases that keeps a dead host's locks until they are released, as NFSv3 does.
 const NoLease = 24 * time.Hour
 
 // WithLockRelease adds a lock_release step for the first two datastores to a configuration.

@@ -144,15 +144,21 @@ func survivorSituations() (all []situation) {
 		c.CutOneWay(c.Slave(), otherThan(c, c.Slave()), true)
 	}}, true, haven.No)
 	add(condition{name: "no store and block devices", setUp: func(s *sim.Scenario) { s.NoBeats, s.Datastores = true, []sim.Datastore{{Block: true}} }}, false, haven.No)
-	add(condition{name: "no survivor has the bridge", setUp: func(s *sim.Scenario) { s.VMs = 6 },
-		fault: onOthers(func(c *sim.Cluster, h *sim.Host) { c.RemoveBridge(h, true) })}, false, haven.No)
+	add(condition{
+		name: "no survivor has the bridge", setUp: func(s *sim.Scenario) { s.VMs = 6 },
+		fault: onOthers(func(c *sim.Cluster, h *sim.Host) { c.RemoveBridge(h, true) }),
+	}, false, haven.No)
 	for n := 1; n <= 2; n++ {
 		for _, f := range []sim.StoreFault{sim.StoreHangs, sim.StoreFails, sim.StoreReadOnly, sim.StoreUnmounted} {
 			setUp := func(s *sim.Scenario) { s.VMs, s.Datastores = 6, append(s.Datastores, sim.Datastore{}) }
-			add(condition{fmt.Sprintf("datastore %d %s on all survivors", n, f), setUp,
-				onOthers(func(c *sim.Cluster, h *sim.Host) { c.BreakDatastore(h, n, f) })}, false, haven.No)
-			add(condition{fmt.Sprintf("datastore %d %s on one survivor", n, f), setUp,
-				func(c *sim.Cluster, h *sim.Host) { c.BreakDatastore(otherThan(c, h), n, f) }}, false, haven.Unknown)
+			add(condition{
+				fmt.Sprintf("datastore %d %s on all survivors", n, f), setUp,
+				onOthers(func(c *sim.Cluster, h *sim.Host) { c.BreakDatastore(h, n, f) }),
+			}, false, haven.No)
+			add(condition{
+				fmt.Sprintf("datastore %d %s on one survivor", n, f), setUp,
+				func(c *sim.Cluster, h *sim.Host) { c.BreakDatastore(otherThan(c, h), n, f) },
+			}, false, haven.Unknown)
 		}
 	}
 	nfs3 := func(s *sim.Scenario) { s.NFS, s.Leases, s.Config = true, sim.NoLease, sim.WithLockRelease }
