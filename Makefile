@@ -18,7 +18,7 @@ FUZZTIME ?= 60s
 
 # Everyday targets
 
-.PHONY: help build test lint jslint fmt demo simtest labcore package release clean
+.PHONY: help build test lint jslint fmt demo hosts simtest labcore package release clean
 
 help:
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -44,6 +44,9 @@ fmt: bin/golangci-lint ## format the Go code
 
 demo: ## start five simulated hosts; ARGS=--script plays three failures
 	CGO_ENABLED=0 $(GO) run ./cmd/haven-demo $(ARGS)
+
+hosts: package ## boot three hosts with systemd and the packages, and open a shell, as root
+	@test/packages/run.sh hosts
 
 simtest: build/sim.test ## run whole clusters in the simulator
 	@$(MAKE) --no-print-directory -j2 -O -o build/sim.test simtest-scripts simtest-others simtest-seeds

@@ -22,12 +22,18 @@ const guest = `<domain type='qemu'>
   </devices>
 </domain>`
 
+// startGuest runs the VM db1 on a host.
+func (s *site) startGuest(name string) {
+	s.t.Helper()
+	s.hosts[name].write("/root/db1.xml", guest)
+	s.hosts[name].run("truncate -s 1M /mnt/nfs1/db1.img; virsh define /root/db1.xml; virsh start db1")
+}
+
 // TestInstall does what docs/install.md says.
 func TestInstall(t *testing.T) {
 	s := newSite(t, 3)
 	first := s.hosts["kvm-01"]
-	s.hosts["kvm-03"].write("/root/db1.xml", guest)
-	s.hosts["kvm-03"].run("truncate -s 1M /mnt/nfs1/db1.img; virsh define /root/db1.xml; virsh start db1")
+	s.startGuest("kvm-03")
 	first.refuses("echo wrong >/root/wrong; haven init --cluster prod --store /mnt/nfs1 --bmc 10.1.0.11 --bmc-user haven --bmc-password-file /root/wrong", "FAIL  bmc")
 
 	out := s.follow("Create the cluster", "10.1.0.11", "haven", bmcPassword)

@@ -54,7 +54,9 @@ func newMachine(t *testing.T, name string) *machine {
 	must(t, "mount", "-t", "overlay", "-o", fmt.Sprintf("lowerdir=%s,upperdir=%s/upper,workdir=%s/work", *debian, dir, dir), "overlay", m.root)
 	t.Cleanup(func() { must(t, "umount", m.root) })
 	m.attach("../../build/packages", "/packages")
-	m.attach(*newer, "/next")
+	if *newer != "" {
+		m.attach(*newer, "/next")
+	}
 	m.write("/etc/hostname", name+"\n")
 	return m
 }
@@ -192,14 +194,23 @@ func (m *machine) powerOff() {
 	}
 }
 
+// running reports whether the machine has a process. The first process of a namespace becomes
+// a zombie only after all others have ended.
+func (m *machine) running() bool {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", m.pid))
+	return err == nil && !strings.Contains(string(stat), ") Z ")
+}
+
+// port names the machine's port on the site's bridge.
+func (m *machine) port() string { return fmt.Sprint("port", m.pid) }
+
 // cutPower kills all of the machine's processes, and returns when they are gone.
 func (m *machine) cutPower() error {
-	if err := m.host.Process.Kill(); err != nil {
+	if err := m.host.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
 	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		// The first process of a namespace becomes a zombie only after all others have ended.
-		if stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", m.pid)); err != nil || strings.Contains(string(stat), ") Z ") {
+		if !m.running() {
 			return nil
 		}
 	}

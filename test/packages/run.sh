@@ -27,6 +27,19 @@ packagehosts) # Prepares the Debian system, a second build of the packages and a
 packagetest) package_test -skip 'TestInstall|TestAnsible|TestRelease' ;; # Install, upgrade and remove.
 installtest) package_test -run TestInstall ;;                            # Follow docs/install.md on three hosts.
 ansibletest) package_test -run TestAnsible ;;                            # Follow docs/ansible.md.
+hosts) # Three hosts to use by hand, or from SCRIPT. "go test" would not pass the terminal on.
+	is_root || fail "make hosts needs root"
+	[ -z "${SCRIPT:-}" ] || [ -f "$SCRIPT" ] || fail "SCRIPT=$SCRIPT: no such file"
+	prepare_root
+	dir=$PWD/build/hosts
+	mkdir -p "$dir"
+	exec 9>"$dir/lock"
+	flock -n 9 || fail "make hosts is already running; its commands are in $dir"
+	CGO_ENABLED=0 "$GO" test -c -vet=off -tags lab -o "$dir/packages.test" ./test/packages
+	echo "boot three hosts"
+	cd test/packages
+	exec unshare --mount --net "$dir/packages.test" -test.run '^TestHosts$' -root "$PACKAGE_ROOT" -hosts "$dir" -script "${SCRIPT:-}"
+	;;
 releasetest) # Install from a release with apt and dnf.
 	prepare_root
 	.ci/install packaging/release-tools.txt

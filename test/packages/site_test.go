@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -39,6 +40,10 @@ type site struct {
 	bmcs    map[string]*ipmitest.BMC
 	// token is the last one that a command printed.
 	token string
+	// power keeps a BMC from cutting the power of a host that TestHosts is booting.
+	power sync.Mutex
+	// poweredOn receives the hosts that their BMCs power on. Only TestHosts boots them.
+	poweredOn chan string
 }
 
 func newSite(t *testing.T, hosts int) *site {
@@ -51,6 +56,7 @@ func newSite(t *testing.T, hosts int) *site {
 		t.Fatal(err)
 	}
 	s := &site{t: t, page: string(page), storage: t.TempDir(), hosts: map[string]*machine{}, bmcs: map[string]*ipmitest.BMC{}}
+	s.poweredOn = make(chan string, hosts)
 	must(t, "sh", "-ec", "ip link add lan address 02:00:00:00:00:01 type bridge; ip addr add 10.0.0.1/24 dev lan; ip link set lan up")
 	t.Cleanup(func() { must(t, "ip", "link", "del", "lan") })
 	for n := 1; n <= hosts; n++ {
@@ -85,8 +91,14 @@ func (s *site) addBareHost(n int) *machine {
 		GUID:     [16]byte{0x5a, 0x17, 0xc3, 0x9e, 0x41, 0x08, 0x4d, 0xb2, 0x86, 0x6f, 0x20, 0xe4, 0x73, 0x1c, 0xd9, byte(n)},
 		OnPower: func(on bool) error {
 			if on {
+				select {
+				case s.poweredOn <- name:
+				default:
+				}
 				return nil
 			}
+			s.power.Lock()
+			defer s.power.Unlock()
 			return m.cutPower()
 		},
 	})
@@ -104,6 +116,13 @@ const storageServer = "serve-storage"
 func TestMain(m *testing.M) {
 	if len(os.Args) == 5 && os.Args[1] == storageServer {
 		log.Fatal(labfs.Serve(labfs.Options{Export: os.Args[2], Mount: os.Args[3], Control: os.Args[4], Locks: true}))
+	}
+	if len(os.Args) == 4 && os.Args[1] == hostsClient {
+		if err := sendCommand(os.Args[2], os.Args[3]); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		return
 	}
 	os.Exit(m.Run())
 }
@@ -131,7 +150,7 @@ func (s *site) powerOn(name string) {
 	s.t.Helper()
 	m, n := s.hosts[name], name[len(name)-1:]
 	m.boot()
-	port := fmt.Sprint("port", m.pid)
+	port := m.port()
 	must(s.t, "ip", "link", "add", port, "master", "lan", "type", "veth", "peer", "name", "eth0", "address", "02:00:00:00:00:1"+n, "netns", fmt.Sprint(m.pid))
 	must(s.t, "ip", "link", "set", port, "up")
 	must(s.t, "nsenter", "-t", fmt.Sprint(m.pid), "-n", "sh", "-ec", "ip addr add 10.0.0.1"+n+"/24 dev eth0; ip link set eth0 up; ip route add default via 10.0.0.1")
@@ -149,7 +168,7 @@ func (s *site) hang(name string) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	must(s.t, "ip", "link", "set", fmt.Sprint("port", m.pid), "down")
+	must(s.t, "ip", "link", "set", m.port(), "down")
 }
 
 // block is a fenced code block of the page.
