@@ -20,9 +20,9 @@ import (
 // lists grows: the point of them is that a reader may rely on what a package
 // cannot do.
 var ranks = map[string]int{
-	"": -1, // the shared nouns
+	"": -2, // the shared nouns
 
-	"internal/holds": 0,
+	"internal/holds": -1,
 
 	"internal/sys/fileform": 0, // encodings of text and PEM files, for config and pki
 
@@ -32,7 +32,7 @@ var ranks = map[string]int{
 	"internal/ledger/backup": 1, "internal/obs": 1, "internal/pki": 1, "internal/obs/prom": 1, "internal/obs/redact": 1,
 
 	"internal/plain/audit": 0, // renders the audit log
-	"internal/plain":       1, // renders stored text
+	"internal/plain":       0, // counts, lists and durations for people
 
 	"internal/netx/tlsmux": 2,
 
@@ -156,7 +156,7 @@ var domains = []string{"cluster", "detector", "election", "fencing", "storagebea
 
 // domainsMay lists what a domain package and its adapters may import of ours,
 // besides the shared nouns and, for adapters, their own domain.
-var domainsMay = []string{"internal/diskid", "internal/sys/blockio", "internal/sys/fileid", "internal/sys/imagechain", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
+var domainsMay = []string{"internal/plain", "internal/diskid", "internal/sys/blockio", "internal/sys/fileid", "internal/sys/imagechain", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
 
 // owners says which packages may import a library, or anything below it.
 var owners = map[string][]string{

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
@@ -40,7 +41,7 @@ func permissionAdvice(path string) string {
 		where, exported = where+", with the server's path of this directory for DIRECTORY", "DIRECTORY"
 	}
 	return fmt.Sprintf("The export probably has root_squash, which maps root to user 65534 (or to its anonuid and anongid). "+
-		"Run this on %s, then try again: %s%s", where, command, shellWord(exported))
+		"Run this on %s, then try again: %s%s", where, command, plain.ShellWord(exported))
 }
 
 // serverPath returns the server of the mount that holds path, and the path's name there.
@@ -69,13 +70,4 @@ func serverPath(mountinfo, path string) (server, exported string) {
 		}
 	}
 	return server, exported
-}
-
-// shellWord quotes a path for a shell, unless it is safe as it is.
-func shellWord(s string) string {
-	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-"
-	if strings.Trim(s, safe) == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

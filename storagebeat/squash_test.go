@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // An NFS client answers the mkdir of an existing directory with EACCES if it may not write
@@ -34,7 +36,7 @@ func TestServerPath(t *testing.T) {
 		{"/mnt/v4x/a", "", ""},
 		{"/mnt/gluster/a", "", ""},
 	} {
-		if server, path := serverPath(mountinfo, tt.path); server != tt.server || shellWord(path) != tt.word {
+		if server, path := serverPath(mountinfo, tt.path); server != tt.server || plain.ShellWord(path) != tt.word {
 			t.Errorf("%s: %q on %q, want %s on %q", tt.path, path, server, tt.word, tt.server)
 		}
 	}

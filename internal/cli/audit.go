@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
@@ -37,7 +36,7 @@ func (a *app) showAudit(all []client.Audit) {
 	a.printf("%-*sACTION\n", len(indent), "WHEN (UTC)")
 	for _, e := range all {
 		if e.Sentence == "" { // from an older agent
-			e.DetailText = plain.Refusal(e.Detail, nil)
+			e.DetailText = e.Detail
 			e.Sentence = audit.Sentence(audit.Entry{By: e.By, What: strings.TrimSpace(e.What + " " + e.With), Host: string(e.Host), Outcome: e.Outcome, Force: e.Force})
 		}
 		a.hanging(e.At.UTC().Format(time.DateTime)+"  ", e.Sentence)

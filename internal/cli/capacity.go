@@ -8,7 +8,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) capacity() *cobra.Command {
@@ -82,7 +81,7 @@ func (a *app) showSurvival(c client.Capacity) {
 	for _, l := range c.Worst {
 		var notes []string
 		for _, vm := range l.VMs {
-			notes = append(notes, fmt.Sprintf("%s, %s: %s", vm.Name, memory(vm.MemoryMiB), plain.Clause(vm.Why, nil)))
+			notes = append(notes, fmt.Sprintf("%s, %s: %s", vm.Name, memory(vm.MemoryMiB), vm.Why))
 		}
 		if more := l.Count - len(l.VMs); more > 0 {
 			notes = append(notes, fmt.Sprintf("and %d more; for all, run: haven plan --fail %s", more, strings.ReplaceAll(hostList(l.Hosts), " ", "")))

@@ -17,7 +17,6 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // explain turns the error of a request into a message for the operator, with its exit code.
@@ -40,10 +39,7 @@ func (s *session) explain(err error) error {
 // problemText is an agent's error without the name of its HTTP status, which tells an operator nothing.
 func problemText(e *client.Error) string {
 	text := strings.TrimSuffix(e.Error(), ": "+haven.ErrUnavailable.Error())
-	switch {
-	case strings.Contains(e.Detail, "command rejected by the ledger"): // from an older agent
-		return e.Title + ": " + plain.Refusal(e.Detail, nil)
-	case e.Status == http.StatusNotFound || e.Detail == "":
+	if e.Status == http.StatusNotFound || e.Detail == "" {
 		return text
 	}
 	return strings.TrimPrefix(text, strings.ToLower(http.StatusText(e.Status))+": ")

@@ -10,7 +10,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/summary"
 )
 
@@ -111,7 +110,7 @@ func (a *app) showDrillVM(vm client.DrillVM) {
 	}
 	for _, note := range append([]string{vm.Why}, vm.Notes...) {
 		if note != "" && !strings.Contains(vm.Hold, note) {
-			a.wrapped("              ", plain.Text(note, nil))
+			a.wrapped("              ", note)
 		}
 	}
 }

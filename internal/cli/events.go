@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // comeBack is how long to wait before a lost stream of events is opened again.
@@ -92,10 +92,7 @@ func (a *app) showEvent(e client.Event) error {
 	case e.Kind == client.EventGap:
 		a.warnf("some events were missed: the agent no longer has them")
 	default:
-		text := e.Message
-		if text == "" { // from an older agent
-			text = plain.Event(e.Kind, e.Host, e.VM, e.Text, nil)
-		}
+		text := cmp.Or(e.Message, e.Text) // An older agent sends no message.
 		a.hanging(fmt.Sprintf("%s  %-16s ", e.At.UTC().Format("01-02 15:04:05"), e.Kind), text)
 	}
 	return nil

@@ -196,19 +196,11 @@ func (a *app) showDecisions(decisions []client.Decision, names plain.Names) {
 		a.wrapped("  ", "None is recorded.")
 	}
 	for _, d := range decisions {
-		from, why := cmp.Or(string(d.From), "no verdict"), rendered(d.WhyText, d.Why)
+		from, why := cmp.Or(string(d.From), "no verdict"), d.Why
 		a.hanging("  "+d.At.UTC().Format(clock)+"  ", fmt.Sprintf("%s → %s, by %s in term %s: %s", from, d.To, d.By, d.Term, orDash(why)))
 		if d.LeftOut > 0 {
 			a.wrapped("      ", "Not recorded: "+plain.Count(d.LeftOut, "earlier change"))
 		}
 		a.evidence("      ", d.Evidence, names)
 	}
-}
-
-// rendered returns the agent's rendering of stored text. An older agent sends none.
-func rendered(text, stored string) string {
-	if text != "" {
-		return text
-	}
-	return plain.Text(stored, nil)
 }

@@ -37,7 +37,7 @@ func (a *app) showIncident(in client.Incident) {
 		a.field("Response", cmp.Or(in.ResponseText, summary.Response(in.Response)))
 	}
 	if in.Outcome != "" {
-		a.field("Outcome", rendered(in.OutcomeText, in.Outcome))
+		a.field("Outcome", in.Outcome)
 	}
 	a.field("Boot", orDash(string(in.Boot)))
 	if in.Recording != nil {
@@ -52,7 +52,7 @@ func (a *app) showIncident(in client.Incident) {
 		shown = append(shown, in.Proof.Evidence)
 	}
 	for _, e := range in.Timeline {
-		a.hanging(fmt.Sprintf("%9s  %-10s  ", since(zero, e.At), e.Step), strings.TrimPrefix(fmt.Sprintf("%s: %s", e.By, rendered(e.WhatText, e.What)), ": "))
+		a.hanging(fmt.Sprintf("%9s  %-10s  ", since(zero, e.At), e.Step), strings.TrimPrefix(fmt.Sprintf("%s: %s", e.By, e.What), ": "))
 		indent := strings.Repeat(" ", evidenceIndent)
 		// One verdict often leads to several steps; its evidence is shown once.
 		if len(e.Evidence) > 0 && slices.ContainsFunc(shown, func(s []haven.Evidence) bool { return slices.Equal(s, e.Evidence) }) {
@@ -99,7 +99,7 @@ func (a *app) showFencing(in client.Incident, zero time.Time) {
 		if f.NothingSent {
 			sent = "No power command was sent"
 		}
-		t.row([]string{fmt.Sprint(f.N), string(f.Action), string(f.By), since(zero, f.BegunAt), end, yesNo(f.Proved)}, sent, rendered(f.DetailText, f.Detail))
+		t.row([]string{fmt.Sprint(f.N), string(f.Action), string(f.By), since(zero, f.BegunAt), end, yesNo(f.Proved)}, sent, f.Detail)
 	}
 	a.show(t)
 }
@@ -107,8 +107,8 @@ func (a *app) showFencing(in client.Incident, zero time.Time) {
 func (a *app) showProof(p haven.Proof, names plain.Names) {
 	text := plain.Proof(p)
 	a.wrapped("  ", text)
-	if detail := plain.Clause(p.Detail, nil); p.Kind != haven.ProofOperator && !strings.Contains(text, detail) {
-		a.wrapped("  ", plain.Text(p.Detail, nil))
+	if detail := p.Detail; p.Kind != haven.ProofOperator && !strings.Contains(text, detail) {
+		a.wrapped("  ", plain.Capital(p.Detail))
 	}
 	a.wrapped("  ", fmt.Sprintf("Recorded as %s by %s at %s, for boot %s only", p.Kind, p.By, p.At.UTC().Format(clock), p.Boot))
 	a.evidence("    ", p.Evidence, names)
@@ -137,7 +137,7 @@ func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {
 		if v.AwaitsProof {
 			cells[1] = "awaits proof"
 		}
-		t.row(cells, labelled("held", a.hold(v.Hold, v.HoldText)), rendered(v.ExplanationText, v.Explanation))
+		t.row(cells, labelled("held", a.hold(v.Hold, v.HoldText)), v.Explanation)
 	}
 	a.show(t)
 }

@@ -75,7 +75,7 @@ func watchdogCell(w *client.HostWatchdog) string {
 func hostWatchdogText(w client.HostWatchdog) string {
 	text := fmt.Sprintf("armed: resets the host %s after its last sign of life on the network or on %s", age(w.Bound), strings.Join(w.Stores, ", "))
 	if w.Why != "" {
-		text += "; " + plain.Clause(w.Why, nil)
+		text += "; " + w.Why
 	}
 	if w.Left > 0 {
 		text += fmt.Sprintf(" (at least %s left)", age(w.Left))
@@ -85,7 +85,7 @@ func hostWatchdogText(w client.HostWatchdog) string {
 
 // explanation returns the reason for a host's verdict in plain words.
 func explanation(h client.Host) string {
-	return cmp.Or(h.ExplanationText, plain.Explanation(h.Explanation, h.Proof, nil))
+	return plain.Capital(h.Explanation)
 }
 
 // hostNotes are what is worth a line under a host: nothing, when all is well.
@@ -103,9 +103,9 @@ func (a *app) hostNotes(h client.Host) []string {
 	if m := h.Maintenance; m != nil {
 		notes = append(notes, a.maintenanceText(*m))
 	}
-	notes = append(notes, labelled("quarantined", plain.Text(h.Quarantine, nil)))
-	notes = append(notes, labelled("cannot be fenced, "+haven.HoldIdentity, plain.Clause(h.WrongDevice, nil)))
-	notes = append(notes, labelled("held", a.hold(h.Hold, h.HoldText)), labelled("takes no VMs now", plain.Clause(h.Refuses, nil)))
+	notes = append(notes, labelled("quarantined", plain.Capital(h.Quarantine)))
+	notes = append(notes, labelled("cannot be fenced, "+haven.HoldIdentity, h.WrongDevice))
+	notes = append(notes, labelled("held", a.hold(h.Hold, h.HoldText)), labelled("takes no VMs now", h.Refuses))
 	if left := h.CertificateEnds.Sub(a.Now()); !h.CertificateEnds.IsZero() && left < pki.EndsSoon {
 		notes = append(notes, "its certificate "+endText(h.CertificateEnds, left)+"; run 'haven pki renew'")
 	}
@@ -173,7 +173,7 @@ func proofText(d client.DeviceWord) string {
 		text = "; OK"
 	}
 	if d.Why != "" {
-		text += ": " + plain.Clause(d.Why, nil)
+		text += ": " + d.Why
 	}
 	return text
 }
@@ -213,7 +213,7 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 		a.field("Watchdog", hostWatchdogText(*h.Watchdog))
 	}
 	if len(h.Missing) > 0 {
-		a.field("Missing", plain.Text(strings.Join(h.Missing, "; "), nil))
+		a.field("Missing", plain.Capital(strings.Join(h.Missing, "; ")))
 	}
 	if h.Hold.Reason != "" {
 		a.field("Held", a.hold(h.Hold, h.HoldText))
@@ -222,13 +222,13 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 		a.field("Operator", a.maintenanceText(*h.Maintenance))
 	}
 	if h.Quarantine != "" {
-		a.field("Quarantine", plain.Text(h.Quarantine, nil))
+		a.field("Quarantine", plain.Capital(h.Quarantine))
 	}
 	if h.Left != "" {
 		a.field("Left", string(h.Left))
 	}
 	if h.Refuses != "" {
-		a.field("No new VMs", plain.Text(h.Refuses, nil))
+		a.field("No new VMs", plain.Capital(h.Refuses))
 	}
 	if h.Incident != "" {
 		a.field("Incident", string(h.Incident))
@@ -242,7 +242,7 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 		a.field("Expires", "its certificate "+endText(h.CertificateEnds, h.CertificateEnds.Sub(a.Now())))
 	}
 	if h.WrongDevice != "" {
-		a.field("Not fenced", plain.Clause(h.WrongDevice, nil))
+		a.field("Not fenced", h.WrongDevice)
 	}
 	if h.Role != haven.RoleWitness {
 		a.field("VMs", fmt.Sprintf("%d protected", h.VMs))
@@ -320,7 +320,7 @@ func pathText(p client.PathView) string {
 		s += ", " + age(p.Age) + " ago"
 	}
 	if p.Why != "" {
-		s += " (" + plain.Clause(p.Why, nil) + ")"
+		s += " (" + p.Why + ")"
 	}
 	return s
 }

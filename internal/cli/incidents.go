@@ -31,7 +31,7 @@ func (a *app) showIncidents(all []client.Incident) {
 	for _, in := range all {
 		t.row([]string{
 			string(in.ID), string(in.Host), string(in.Verdict), string(in.Step), proofKind(in), ago(a.Now().Sub(in.OpenedAt)) + " ago", took(in), fmt.Sprint(len(in.VMs)),
-		}, in.Summary.Title, labelled("held", a.hold(in.Hold, in.HoldText)), rendered(in.OutcomeText, in.Outcome), recorded(a, in))
+		}, in.Summary.Title, labelled("held", a.hold(in.Hold, in.HoldText)), in.Outcome, recorded(a, in))
 	}
 	a.show(t)
 }

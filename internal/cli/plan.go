@@ -10,7 +10,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/summary"
 )
 
@@ -78,7 +77,7 @@ func (a *app) showPlan(p client.FailurePlan) {
 		if a.wide {
 			cells = append(cells, string(vm.VM))
 		}
-		notes := append([]string{plain.Text(vm.Why, nil)}, vm.Notes...)
+		notes := append([]string{vm.Why}, vm.Notes...)
 		if vm.HeldWhy != "" && p.Problem == nil {
 			notes = append(notes, "Would wait: "+vm.HeldWhy)
 		}

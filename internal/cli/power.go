@@ -181,11 +181,7 @@ func sound(devices []client.DeviceWord) bool {
 
 func (a *app) showPower(answer client.FenceAnswer) {
 	if len(answer.Devices) == 0 {
-		detail := answer.Detail
-		if answer.Status != "begun" { // Only a result is stored text.
-			detail = plain.Text(detail, nil)
-		}
-		a.wrapped("", powerOutcome(answer)+" "+detail)
+		a.wrapped("", powerOutcome(answer)+" "+plain.Capital(answer.Detail))
 		return
 	}
 	for _, d := range answer.Devices {

@@ -270,9 +270,9 @@ func (v *replayView) show(r flight.Round, j *detector.Judgement) {
 	}
 	a.hanging(fmt.Sprintf("%10s  ", offset(v.zero, &at)), fmt.Sprintf("%s: %s", j.Host, what))
 	const indent = "            "
-	a.wrapped(indent, plain.Text(j.Why, nil))
+	a.wrapped(indent, plain.Capital(j.Why))
 	if len(j.Missing) > 0 {
-		a.wrapped(indent, "Waiting for: "+plain.Clause(strings.Join(j.Missing, "; "), nil))
+		a.wrapped(indent, "Waiting for: "+strings.Join(j.Missing, "; "))
 	}
 	if j.Hold.Held() {
 		a.wrapped(indent, "On hold: "+plain.Hold(haven.Hold{Reason: j.Hold.Reason, Detail: j.Hold.Detail}, nil))

@@ -213,7 +213,7 @@ func watchdogText(host haven.HostID, w client.WatchdogView) string {
 		text += fmt.Sprintf("; RESETS in %s", plain.Duration(w.ResetsIn.Duration()))
 	}
 	if w.Why != "" {
-		text += ": " + plain.Clause(w.Why, nil)
+		text += ": " + w.Why
 	}
 	return text
 }

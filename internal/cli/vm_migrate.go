@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -10,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) vmMigrate() *cobra.Command {
@@ -130,7 +128,7 @@ func migrationUnderWay(m *client.Migration) string {
 
 // migrationDetail says in plain words why a migration waits, or how it ended.
 func migrationDetail(m *client.Migration) string {
-	return cmp.Or(m.DetailText, plain.Clause(m.Detail, nil))
+	return m.Detail
 }
 
 // migrationText is a VM's latest migration in one line.

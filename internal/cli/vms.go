@@ -126,7 +126,7 @@ func storageNote(v client.VM) string {
 }
 
 func (a *app) vmNotes(v client.VM) []string {
-	notes := []string{v.Why, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Text(v.Adapted, nil), labelled("failback", v.Failback), v.FirmwareWarning, v.CrashesText}
+	notes := []string{v.Why, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Capital(v.Adapted), labelled("failback", v.Failback), v.FirmwareWarning, v.CrashesText}
 	notes = append(notes, storageNote(v))
 	if r := v.Readiness; r != nil && r.Hang == haven.No && v.Failover != client.FailoverBlocked {
 		notes = append(notes, labelled("failover", r.Text))
@@ -188,7 +188,7 @@ func (a *app) showVMFields(v client.VM) {
 	a.showEarlierFirmware(v)
 	a.showBackups(v.Backups)
 	if v.Adapted != "" {
-		a.field("Changed", plain.Text(v.Adapted, nil))
+		a.field("Changed", plain.Capital(v.Adapted))
 	}
 	if v.Hold.Reason != "" {
 		a.field("Held", a.hold(v.Hold, v.HoldText))
@@ -206,6 +206,6 @@ func (a *app) showVMFields(v client.VM) {
 		a.field("Incident", string(v.Incident))
 	}
 	for _, t := range v.Treated {
-		a.field("Remedy", fmt.Sprintf("%s: %s on %s for %s, %s %s", t.At.UTC().Format(clock), t.Do, t.Host, t.For, t.Result, plain.Clause(t.Detail, nil)))
+		a.field("Remedy", fmt.Sprintf("%s: %s on %s for %s, %s %s", t.At.UTC().Format(clock), t.Do, t.Host, t.For, t.Result, t.Detail))
 	}
 }

@@ -260,10 +260,3 @@ func Check(path string, w io.Writer, opts ...Option) int {
 	}
 	return report.Print(w)
 }
-
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}

@@ -11,6 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
@@ -106,7 +107,7 @@ func capProblems(ps []Problem, noun string) []Problem {
 	next := ps[maxProblems]
 	return append(slices.Clone(ps[:maxProblems]), Problem{
 		File: next.File, Line: next.Line, Column: next.Column + 1,
-		Message: count(len(ps)-maxProblems, "more "+noun) + " not shown", Advice: "fix those above, and check again",
+		Message: plain.Count(len(ps)-maxProblems, "more "+noun) + " not shown", Advice: "fix those above, and check again",
 	})
 }
 

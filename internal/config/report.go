@@ -3,6 +3,8 @@ package config
 import (
 	"fmt"
 	"io"
+
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Report is the result of a check. "havend --check --json" prints it for the haven tool.
@@ -47,7 +49,7 @@ func (r *Report) fail(err error) {
 func (r *Report) Print(w io.Writer) int {
 	writeProblems(w, "error", r.Problems)
 	writeProblems(w, "warning", r.Warnings)
-	fmt.Fprintf(w, "%s: %s, %s\n", r.File, count(len(r.Problems), "error"), count(len(r.Warnings), "warning"))
+	fmt.Fprintf(w, "%s: %s, %s\n", r.File, plain.Count(len(r.Problems), "error"), plain.Count(len(r.Warnings), "warning"))
 	return r.ExitCode()
 }
 

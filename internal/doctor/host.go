@@ -21,7 +21,7 @@ func checkStores(b *book, f *Facts) {
 				"This host cannot write or read heartbeats there, and VMs with disks there hang.",
 				"Check the storage, then run 'haven store check "+s.Name+"'.")
 		case s.Error != "":
-			b.fail(f.Host, name+": "+plain.Clause(s.Error, nil), "Without stores, a host that is cut off cannot be told from a dead one.",
+			b.fail(f.Host, name+": "+s.Error, "Without stores, a host that is cut off cannot be told from a dead one.",
 				"Check that "+s.Place+" is mounted or mapped here, and that 'haven store init "+s.Name+"' was run once. Then run 'haven store check "+s.Name+"'.")
 		case s.Limit > 0 && 2*slowest >= s.Limit:
 			b.warn(f.Host, fmt.Sprintf("%s took %s for one operation; %s are allowed", name, slowest.Duration(), s.Limit.Duration()),

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -75,7 +76,7 @@ func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery
 		}
 	}
 	if more := len(problems) - noticeProblems; more > 0 {
-		parts = append(parts, "And "+count(more, "more problem")+".")
+		parts = append(parts, "And "+plain.Count(more, "more problem")+".")
 	}
 	return recovery.Notice{Kind: notify.KindNotReady, Alarm: true, About: a.episode() + fmt.Sprint(a.notified), Text: strings.Join(parts, " ")}
 }

@@ -61,14 +61,14 @@ func capacitySentence(v client.Capacity, pinned int) string {
 		text = fmt.Sprintf("All VMs would find a host if any %s failed.", hostsAtOnce(v.Failures))
 	case haven.Unknown:
 		if v.Unchecked > 0 {
-			text = fmt.Sprintf("It is not known yet whether other hosts can start %s.", count(v.Unchecked, "VM"))
+			text = fmt.Sprintf("It is not known yet whether other hosts can start %s.", plain.Count(v.Unchecked, "VM"))
 			break
 		}
 		text = fmt.Sprintf("No failure of %s was found that leaves a VM without a host, but only %d of %d cases were tried.",
 			hostsAtOnce(v.Failures), v.Tried, v.Cases)
 	case haven.No:
 		worst := v.Worst[0]
-		text = fmt.Sprintf("If %s failed, %s would find no host", plain.List(worst.Hosts), count(worst.Count, "VM"))
+		text = fmt.Sprintf("If %s failed, %s would find no host", plain.List(worst.Hosts), plain.Count(worst.Count, "VM"))
 		if worst.MissingMiB > 0 {
 			text += fmt.Sprintf("; %.1f GiB are missing", float64(worst.MissingMiB)/1024)
 		}
@@ -78,13 +78,13 @@ func capacitySentence(v client.Capacity, pinned int) string {
 		}
 	}
 	if v.Stuck > 0 {
-		text += fmt.Sprintf(" No other host can start %s: see 'haven capacity'.", count(v.Stuck, "VM"))
+		text += fmt.Sprintf(" No other host can start %s: see 'haven capacity'.", plain.Count(v.Stuck, "VM"))
 	}
 	if pinned > 0 {
-		text += fmt.Sprintf(" Not counted: %s that a policy allows on one host only.", count(pinned, "VM"))
+		text += fmt.Sprintf(" Not counted: %s that a policy allows on one host only.", plain.Count(pinned, "VM"))
 	}
 	if v.Waits > 0 {
-		text += fmt.Sprintf(" Already without a host: %s.", count(v.Waits, "VM"))
+		text += fmt.Sprintf(" Already without a host: %s.", plain.Count(v.Waits, "VM"))
 	}
 	return text
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -95,7 +94,7 @@ func StoreWorks(stores []peer.StoreView) (works haven.Tri, why string) {
 		case s.OwnBack == haven.Yes:
 			return haven.Yes, ""
 		case s.OwnBack == haven.No:
-			why = s.Store + ": " + cmp.Or(plain.Clause(s.Why, nil), "the heartbeat is not read back")
+			why = s.Store + ": " + cmp.Or(s.Why, "the heartbeat is not read back")
 		default:
 			works = haven.Unknown
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -36,7 +37,7 @@ func hostFindings(h Host) (all []finding) {
 		// Each newly started VM is in this state for some seconds, which must not fail a check.
 		all = append(all, finding{
 			cause: client.CauseVMsUnchecked, level: client.LevelWarning, host: h.ID, fix: "If this lasts: haven capacity",
-			detail: "not checked yet whether other hosts can start " + count(h.Unchecked, "VM"),
+			detail: "not checked yet whether other hosts can start " + plain.Count(h.Unchecked, "VM"),
 		})
 	}
 	return all

@@ -50,7 +50,7 @@ func holdFinding(host haven.HostID, hold haven.Hold) finding {
 	row := holds.Of(hold.Reason).Before
 	cause := cmp.Or(client.Cause(row.Cause), client.CauseSafetyLimit)
 	if row.Problem == "" || host == "" && cause == client.CauseSafetyLimit {
-		return blocking(cause, host, "recovery is paused: "+plain.HoldTitle(hold.Reason)+" ("+plain.Clause(hold.Detail, nil)+")",
+		return blocking(cause, host, "recovery is paused: "+plain.HoldTitle(hold.Reason)+" ("+hold.Detail+")",
 			strings.TrimSuffix(plain.HoldAdvice(hold.Reason, "", ""), "."))
 	}
 	return blocking(cause, host, strings.ReplaceAll(row.Problem, "{detail}", hold.Detail), row.Fix)

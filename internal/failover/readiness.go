@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // finding is a problem and the failures that it prevents recovery from.
@@ -153,7 +154,7 @@ func summarize(problems []client.ReadinessProblem, affected bool) (client.Readin
 		return client.ReadinessUnknown, fmt.Sprintf("Failover readiness is not known: %s.", first.Text())
 	}
 	if n > 0 {
-		more = fmt.Sprintf(" (and %s)", count(n, "more problem"))
+		more = fmt.Sprintf(" (and %s)", plain.Count(n, "more problem"))
 	}
 	if first.Cause == client.CauseVMStorage {
 		return client.ReadinessNotReady, fmt.Sprintf("VMs cannot use their disks on %s%s.", first.Text(), more)
@@ -162,11 +163,4 @@ func summarize(problems []client.ReadinessProblem, affected bool) (client.Readin
 		return client.ReadinessNotReady, fmt.Sprintf("Failover is at risk: %s%s.", first.Text(), more)
 	}
 	return client.ReadinessNotReady, fmt.Sprintf("Failover would not work: %s%s.", first.Text(), more)
-}
-
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

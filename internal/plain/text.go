@@ -47,7 +47,7 @@ func naming(subject, text string) string {
 func opening(s string) string {
 	word, _, _ := strings.Cut(s, " ")
 	if tables().starters[strings.TrimRight(word, ",:;")] {
-		return capital(s)
+		return Capital(s)
 	}
 	return s
 }

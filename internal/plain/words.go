@@ -33,6 +33,14 @@ func twoUnits(n int, large, small string) string {
 	return strconv.Itoa(n/60) + " " + large + " " + strconv.Itoa(n%60) + " " + small
 }
 
+// Pick returns one if n is 1, and otherwise many.
+func Pick(n int, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
+
 // Count returns n and the noun, in the plural unless n is 1.
 func Count(n int, noun string) string {
 	if n != 1 {
@@ -71,13 +79,13 @@ func List[S ~string](items []S) string {
 // Sentence gives s a capital and a full stop. A first word that looks like a name keeps its case.
 func Sentence(s string) string {
 	if s == "" || strings.ContainsAny(s[len(s)-1:], ".?!") {
-		return capital(s)
+		return Capital(s)
 	}
-	return capital(s) + "."
+	return Capital(s) + "."
 }
 
-// capital upper-cases the first letter, unless the first word has a digit or a sign, as names do.
-func capital(s string) string {
+// Capital upper-cases the first letter, unless the first word has a digit or a sign, as names do.
+func Capital(s string) string {
 	word, _, _ := strings.Cut(s, " ")
 	word = strings.TrimRight(word, ",:;.")
 	if word == "" || strings.ContainsFunc(word, func(r rune) bool { return r < 'a' || r > 'z' }) {

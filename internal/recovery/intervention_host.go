@@ -7,7 +7,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // devicePatience is how long after the first suspicion a host's fence devices may stay silent
@@ -99,7 +98,7 @@ func (al *alerter) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostV
 	case action != haven.ActionOff && action != haven.ActionReboot:
 		return haven.HoldActionNone, fmt.Sprintf("its fencing.action is %s", action)
 	case h.Power.Blocked() != "":
-		return haven.HoldIdentity, "its fence device is not trusted (" + plain.Clause(h.Power.Blocked(), nil) + ")"
+		return haven.HoldIdentity, "its fence device is not trusted (" + h.Power.Blocked() + ")"
 	case !al.cfg.Devices[h.ID]:
 		return haven.HoldNoDevice, "it has no fence device"
 	case in.Hold.Reason == haven.HoldMassFailure:

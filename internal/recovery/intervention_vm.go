@@ -8,7 +8,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // holdPatience is how long a hold that often ends by itself may last before an operator is called.
@@ -51,7 +50,7 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 			return Intervention{}, false
 		}
 		return Intervention{
-			Host: from, Incident: vm.Incident, Why: "Haven has stopped trying to start it: " + plain.Clause(vm.GaveUp.Why, nil) + ".",
+			Host: from, Incident: vm.Incident, Why: "Haven has stopped trying to start it: " + vm.GaveUp.Why + ".",
 			Step: StepRetry, Advice: "Fix the cause, then run", Command: "haven vm retry " + shellWord(vm.Name),
 		}, true
 	case haven.HoldOutdated:
@@ -128,7 +127,7 @@ func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Interventi
 	case haven.HoldPaused, haven.HoldNeedsOperator, haven.HoldMigrating, haven.HoldStoppedRunning:
 		// These have several causes, and the right command depends on what the operator finds.
 		return Intervention{
-			Host: vm.Owner, Down: vm.Hold.Reason == haven.HoldPaused, Why: fmt.Sprintf("It is held on %s: %s.", vm.Owner, plain.Clause(vm.Hold.Detail, nil)),
+			Host: vm.Owner, Down: vm.Hold.Reason == haven.HoldPaused, Why: fmt.Sprintf("It is held on %s: %s.", vm.Owner, vm.Hold.Detail),
 			Step: StepInspect, Advice: "For details, run", Command: "haven vms " + shellWord(vm.Name),
 		}, lasts
 	}

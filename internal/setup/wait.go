@@ -9,7 +9,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 const (
@@ -94,7 +93,7 @@ func (h *Host) member(ctx context.Context, id haven.HostID) error {
 	case i < 0 || !hosts[i].Registered:
 		return errors.New("it is not registered with the master")
 	case hosts[i].Verdict != haven.VerdictHealthy:
-		return fmt.Errorf("its verdict is %s: %s", hosts[i].Verdict, plain.Clause(hosts[i].Explanation, nil))
+		return fmt.Errorf("its verdict is %s: %s", hosts[i].Verdict, hosts[i].Explanation)
 	}
 	var settings client.Settings
 	if err := h.Get(ctx, "/v1/config", &settings); err != nil {

@@ -23,7 +23,7 @@ func DescribeWalk(d *client.Drill, w *client.DrillWalk) {
 		first, w.HeldText = cmp.Or(first, hold), append(w.HeldText, holdText(hold, names))
 	}
 	for i := range w.Steps {
-		w.Steps[i].Text = plain.Text(w.Steps[i].What, names)
+		w.Steps[i].Text = w.Steps[i].What
 		if i > 0 && repeatsReason(w.Steps[i-1].What, w.Steps[i].What) {
 			w.Steps[i].Text = "The proof is recorded, so its VMs may restart"
 		}
@@ -36,7 +36,7 @@ func DescribeWalk(d *client.Drill, w *client.DrillWalk) {
 		switch {
 		case vm.To != "" || vm.RecoveredBy != "":
 		case hold.Reason == "excluded" || hold.Reason == "left": // a cloud manager's guest
-			vms[i].Unprotected, vm.Text = true, plain.Text(hold.Detail, names)
+			vms[i].Unprotected, vm.Text = true, plain.Capital(hold.Detail)
 		case vm.Hold != "":
 			vm.Text = holdText(hold, names)
 		case first.Reason != "":
@@ -68,7 +68,7 @@ func splitHold(text string) haven.Hold {
 func holdText(h haven.Hold, names plain.Names) string {
 	switch h.Reason {
 	case "":
-		return plain.Text(h.Detail, names)
+		return plain.Capital(h.Detail)
 	case haven.HoldFenceBlocked: // Its detail tells the operator to confirm the host, which is running.
 		return plain.Sentence(Cause(h.Reason))
 	}

@@ -185,7 +185,7 @@ func (f Facts) ended(in client.Incident) (title, happened string, a advice) {
 	began := fmt.Sprintf(troubleOf(verdict).began, in.Host, f.ago(Begin(in)))
 	took := plain.Duration(in.ClosedAt.Sub(Begin(in)))
 	if !returned(in) {
-		return fmt.Sprintf("%s had a problem", in.Host), fmt.Sprintf("%s; the incident ended after %s: %s.", began, took, plain.Clause(in.Outcome, f.Names)),
+		return fmt.Sprintf("%s had a problem", in.Host), fmt.Sprintf("%s; the incident ended after %s: %s.", began, took, in.Outcome),
 			advise(client.SeverityOK, "Nothing: the incident is closed.")
 	}
 	return fmt.Sprintf("%s is healthy again", in.Host), fmt.Sprintf("%s, and was healthy again within %s.", began, took),

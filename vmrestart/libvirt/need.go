@@ -14,6 +14,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // The kinds of need besides haven.NeedDisk and haven.NeedMedium. They are stored in the
@@ -252,15 +253,6 @@ func needQuery(q url.Values) string {
 	return strings.NewReplacer("%2F", "/", "%3A", ":").Replace(clean.Encode())
 }
 
-// shellWord quotes a name for a command that an operator may paste into a shell.
-func shellWord(s string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:@+,="
-	if s != "" && strings.Trim(s, plain) == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
-
 // checkName looks for a domain that would make libvirt refuse the VM's definition.
 func (c *Client) checkName(ctx context.Context, need haven.Need) haven.NeedCheck {
 	result, err := call(ctx, c.leisure, "look up name", func(_ context.Context, l *lv.Libvirt) (haven.NeedCheck, error) {
@@ -278,7 +270,7 @@ func (c *Client) checkName(ctx context.Context, need haven.Need) haven.NeedCheck
 			return needMet(), nil
 		}
 		return needUnmet(fmt.Sprintf("domain %s has the UUID of %s", d.Name, need.Name),
-			fmt.Sprintf("if it is an old definition of this VM, rename it: virsh domrename %s %s", need.Value, shellWord(need.Name))), err
+			fmt.Sprintf("if it is an old definition of this VM, rename it: virsh domrename %s %s", need.Value, plain.ShellWord(need.Name))), err
 	})
 	if err != nil {
 		return needUnanswered("the name "+need.Name, err)

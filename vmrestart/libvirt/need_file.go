@@ -13,6 +13,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
@@ -258,8 +259,8 @@ func (n Needs) checkFile(ctx context.Context, need haven.Need) haven.NeedCheck {
 		useProgram:   "install it, or copy it from the VM's host",
 		useDevice:    "load its kernel module, or remove the device from the VM",
 		useSocket:    "start the service that listens on it",
-		usePipe:      "create it: mkfifo " + shellWord(path),
-		useDirectory: "create it, with the owner that it has on the VM's host: mkdir -p " + shellWord(path),
+		usePipe:      "create it: mkfifo " + plain.ShellWord(path),
+		useDirectory: "create it, with the owner that it has on the VM's host: mkdir -p " + plain.ShellWord(path),
 	}[need.Value], "copy it from the VM's host, or move it to shared storage")
 	return needUnmet(what+" does not exist", remedy+"; if a hook creates it, add "+path+" to restart.shared_paths")
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // listDisks lists the disks of the VMs that a host owns by the ledger and that no
@@ -60,7 +59,7 @@ func (dp *DiskProbe) Unseen(hosts []haven.HostID) map[haven.HostID]string {
 		disks = slices.DeleteFunc(disks, func(d peer.WatchedDisk) bool { return d.Layer })
 		switch i := slices.IndexFunc(disks, func(d peer.WatchedDisk) bool { return d.Blind != "" }); {
 		case i >= 0:
-			all[id] = fmt.Sprintf("VM %s: %s", disks[i].VM, plain.Clause(disks[i].Blind, nil))
+			all[id] = fmt.Sprintf("VM %s: %s", disks[i].VM, disks[i].Blind)
 		case len(disks) == 0:
 			all[id] = "its VMs have no writable disks"
 		case partial:

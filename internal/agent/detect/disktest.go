@@ -7,7 +7,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // testedSingly is how many disks one test examines. Of the others it takes one for each directory.
@@ -44,7 +43,7 @@ func (dp *DiskProbe) TestDisks(ctx context.Context, hosts []haven.HostID) map[ha
 		all[id] = ""
 		for _, i := range of {
 			if why := found[i].Problem(); why != "" {
-				all[id] = paths[i] + ": " + plain.Clause(why, nil)
+				all[id] = paths[i] + ": " + why
 			}
 		}
 	}

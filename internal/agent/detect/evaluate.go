@@ -12,7 +12,6 @@ import (
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -44,7 +43,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 			j.DiskSums = append(j.DiskSums, heartbeat.DiskSums(snaps, h.Host)...)
 		}
 		if h.Changed {
-			lp.d.Log.Info("verdict", "host", h.Host, "verdict", h.Verdict, "was", h.Was, "why", plain.Clause(h.Why, nil))
+			lp.d.Log.Info("verdict", "host", h.Host, "verdict", h.Verdict, "was", h.Was, "why", h.Why)
 			lp.metrics.verdicts.Inc(string(h.Verdict))
 		}
 	}

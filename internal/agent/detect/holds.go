@@ -40,7 +40,7 @@ func (lp *Loop) logHolds(was *Result, out *detector.Output) {
 			host = "cluster"
 		}
 		lp.d.Log.Info("hold ended", "of", host, "hold", e.Hold.Reason, "held_ms", (e.At - e.Hold.Since).Milliseconds(),
-			"why", plain.Clause(e.Why, nil), "was", plain.Clause(e.Hold.Detail, nil))
+			"why", e.Why, "was", e.Hold.Detail)
 	}
 }
 
@@ -53,7 +53,7 @@ func (lp *Loop) logHold(of string, was, is detector.Hold) {
 		level = slog.LevelWarn
 		lp.notifyHold(of, is)
 	}
-	lp.d.Log.Log(context.Background(), level, "hold", "of", of, "hold", is.Reason, "alarm", is.Alarm, "age_ms", is.Age.Milliseconds(), "detail", plain.Clause(is.Detail, nil))
+	lp.d.Log.Log(context.Background(), level, "hold", "of", of, "hold", is.Reason, "alarm", is.Alarm, "age_ms", is.Age.Milliseconds(), "detail", is.Detail)
 }
 
 // HoldOf converts a detector's hold to its public form.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/detect/isolation"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Echo checks whether anything on this host's network answers.
@@ -196,13 +195,13 @@ func (w *SelfWatch) publish(v *SelfView) {
 	if v.State != w.last.State && (w.last.State != "" || v.State != isolation.Connected) {
 		switch v.State {
 		case isolation.Connected:
-			log.Info("this host is not isolated", "was", w.last.State, "why", plain.Clause(v.Why, nil))
+			log.Info("this host is not isolated", "was", w.last.State, "why", v.Why)
 		case isolation.Alone:
-			log.Info("this host reaches no other host", "why", plain.Clause(v.Why, nil))
+			log.Info("this host reaches no other host", "why", v.Why)
 		case isolation.Partitioned:
-			log.Warn("this host's network works, but no other host answers", "why", plain.Clause(v.Why, nil))
+			log.Warn("this host's network works, but no other host answers", "why", v.Why)
 		case isolation.Isolated:
-			log.Warn("this host is isolated", "why", plain.Clause(v.Why, nil))
+			log.Warn("this host is isolated", "why", v.Why)
 		}
 	}
 	switch {

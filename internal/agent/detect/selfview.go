@@ -24,7 +24,7 @@ func (sc *SelfCheck) ViewSelf() client.SelfView {
 		return client.SelfView{Watchdog: sc.d.ViewWatchdog()}
 	}
 	return client.SelfView{
-		State: string(v.State), Since: v.Since.UTC().Round(time.Second), Why: plain.Clause(v.Why, nil),
+		State: string(v.State), Since: v.Since.UTC().Round(time.Second), Why: v.Why,
 		Reached: v.Reached, Hosts: v.Hosts, Majority: haven.TriOf(2*v.Reached > v.Hosts),
 		Watchdog: sc.d.ViewWatchdog(),
 	}
@@ -85,13 +85,13 @@ func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
 	case lost && v.State != sc.notified && now.Sub(v.Since) >= selfPatience:
 		sc.notified = v.State
 		if v.State == isolation.Isolated {
-			tell(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. %s", sc.d.Host, plain.Clause(v.Why, nil), isolatedVMs), v.Since)
+			tell(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. %s", sc.d.Host, v.Why, isolatedVMs), v.Since)
 		} else {
-			tell(notify.KindCutOff, fmt.Sprintf("%s is cut off from the other hosts, or they are down: %s.", sc.d.Host, plain.Clause(v.Why, nil)), v.Since)
+			tell(notify.KindCutOff, fmt.Sprintf("%s is cut off from the other hosts, or they are down: %s.", sc.d.Host, v.Why), v.Since)
 		}
 	case v.State == isolation.Connected && sc.notified != "":
 		sc.notified = ""
-		tell(notify.KindRejoined, fmt.Sprintf("%s is no longer isolated: %s.", sc.d.Host, plain.Clause(v.Why, nil)), now)
+		tell(notify.KindRejoined, fmt.Sprintf("%s is no longer isolated: %s.", sc.d.Host, v.Why), now)
 	}
 	switch {
 	case !v.NoQuorum.IsZero() && was.NoQuorum.IsZero():

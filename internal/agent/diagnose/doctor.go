@@ -14,7 +14,6 @@ import (
 	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Limits of an examination of all hosts.
@@ -104,7 +103,7 @@ func (dr *Doctor) clusterFacts() doctor.Cluster {
 	if master, ok := dr.d.Consensus.Master(); ok {
 		c.Master = master
 	} else if h, held := dr.d.SelfCheck.SelfHold(); held {
-		c.Why = plain.Clause(h.Detail, nil)
+		c.Why = h.Detail
 	} else {
 		c.Why = strings.TrimSuffix(dr.d.SelfCheck.SelfSummary(dr.d.SelfCheck.ViewSelf()), ".")
 	}

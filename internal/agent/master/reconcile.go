@@ -144,7 +144,7 @@ func (rn *Reconciler) logDecisions(cmds []ledger.Command) {
 			for _, e := range d.Evidence {
 				evidence = append(evidence, plain.EvidenceOf(e, rn.d.Notices.VMName))
 			}
-			rn.d.Log.Info("decision", "host", d.Host, "boot", d.Boot, "verdict", d.To, "was", d.From, "why", plain.Clause(d.Why, nil),
+			rn.d.Log.Info("decision", "host", d.Host, "boot", d.Boot, "verdict", d.To, "was", d.From, "why", d.Why,
 				"term", d.Term.String(), "left_out", d.LeftOut, "evidence", evidence)
 		}
 	}

@@ -137,7 +137,7 @@ func (cm *Commands) checkSilent(id haven.HostID, also ...haven.Verdict) error {
 	if evaluated {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
 		if j.MayBeat || !slices.Contains(append(silent, also...), j.Verdict) {
-			return stillAlive("%s is %s (%s)", id, plain.Verdict(j.Verdict), plain.Clause(j.Why, nil))
+			return stillAlive("%s is %s (%s)", id, plain.Verdict(j.Verdict), j.Why)
 		}
 	}
 	if rep := cm.d.Evidence.ReportOf(id); rep != nil && time.Since(rep.At) <= cm.d.Hosts.ConnectedFor() {

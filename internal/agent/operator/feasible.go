@@ -8,7 +8,6 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -26,7 +25,7 @@ func (cm *Commands) feasible(what string, whenPossible bool, check func(*ledger.
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		cm.d.Master.FillLedgerViews(s, &in, heard)
 		if err = check(s, in, cm.d.Master.RecoveryConfig()); err != nil {
-			why = plain.Clause(err.Error(), s.VMName)
+			why = err.Error()
 		}
 	})
 	waits := errors.Is(err, recovery.ErrMustWait)

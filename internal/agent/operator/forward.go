@@ -15,7 +15,6 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // atMaster forwards a read request to the master, which alone has the full state. If the master is
@@ -43,7 +42,7 @@ func (au *Audit) atMasterWithin(timeout time.Duration, serve func(stale bool) (a
 		if au.d.Ledger.Generation() == 0 {
 			own := ""
 			if h, ok := au.d.SelfCheck.SelfHold(); ok {
-				own = "; " + plain.Clause(h.Detail, nil)
+				own = "; " + h.Detail
 			} else if said := au.d.SelfCheck.SelfSummary(au.d.SelfCheck.ViewSelf()); said != "" {
 				own = "; " + strings.TrimSuffix(said, ".")
 			}

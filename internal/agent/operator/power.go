@@ -18,7 +18,6 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
@@ -186,7 +185,7 @@ func (cm *Commands) runPowerCommand(
 	if err != nil {
 		answer.Status, answer.Detail = "failed", err.Error()
 	}
-	answer.DetailText = plain.Clause(answer.Detail, nil)
+	answer.DetailText = answer.Detail
 	cm.d.Log.Warn("an operator's power command has finished", "by", q.By, "host", answer.Host, "action", answer.Action, "status",
 		answer.Status, "detail", answer.DetailText)
 	cm.d.Notices.Notify(notify.Event{

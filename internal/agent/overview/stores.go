@@ -9,7 +9,6 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -51,7 +50,7 @@ func reportedAccess(views []peer.StoreView, store string, interval time.Duration
 	case v.Hung:
 		return client.StoreHost{State: client.PathDown, Text: "Not responding"}
 	case v.OwnBack == haven.No:
-		return client.StoreHost{State: client.PathDown, Text: "Not working: " + cmp.Or(plain.Clause(v.Why, nil), "the host cannot read back its heartbeat")}
+		return client.StoreHost{State: client.PathDown, Text: "Not working: " + cmp.Or(v.Why, "the host cannot read back its heartbeat")}
 	case v.OwnBack == haven.Unknown:
 		h.State, h.Text = client.PathUnknown, "Not checked yet"
 	case max(v.ReadMicros, v.WriteMicros) > interval.Microseconds():

@@ -254,7 +254,7 @@ func (pl *Planner) drillStores(host haven.HostID, q *probeLog) {
 		v := snap.Host(host).Agent
 		var err error
 		if v.Moving != haven.Yes || !snap.Health.Trusted() {
-			err = errors.New(plain.Clause(cmp.Or(snap.Health.Problem, v.Why), nil))
+			err = errors.New(cmp.Or(snap.Health.Problem, v.Why))
 		}
 		q.note("store", snap.Store, time.Now().Add(-snap.Health.ReadLatency), err, "Heartbeat OK")
 	}

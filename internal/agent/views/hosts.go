@@ -44,8 +44,8 @@ func (r *reading) describedHost(id haven.HostID, newest *ledger.Incident) client
 		in := r.bareIncident(newest)
 		latest = &in
 	}
-	v.Summary, v.ExplanationText, v.HoldText = r.facts.OfHost(v, latest), plain.Explanation(v.Explanation, v.Proof, r.s.VMName), holdText(r.s, v.Hold)
-	v.QuarantineText, v.WrongDeviceText, v.Devices = plain.Text(v.Quarantine, nil), plain.Clause(v.WrongDevice, nil), DescribeDevices(v.Devices)
+	v.Summary, v.ExplanationText, v.HoldText = r.facts.OfHost(v, latest), v.Explanation, holdText(r.s, v.Hold)
+	v.QuarantineText, v.WrongDeviceText, v.Devices = v.Quarantine, v.WrongDevice, DescribeDevices(v.Devices)
 	return v
 }
 
@@ -53,7 +53,7 @@ func (r *reading) describedHost(id haven.HostID, newest *ledger.Incident) client
 func DescribeDevices(devices []client.DeviceWord) []client.DeviceWord {
 	for i := range devices {
 		d := &devices[i]
-		d.DetailText, d.WhyText = plain.DeviceError(d.Detail), plain.Clause(d.Why, nil)
+		d.DetailText, d.WhyText = plain.DeviceError(d.Detail), d.Why
 	}
 	return devices
 }
@@ -223,7 +223,7 @@ func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatc
 		c, counted = j.Watchdogs[h.ID]
 	}
 	if known && counted && jh.Suspected && c.Boot == h.Boot {
-		v.State, v.Why, v.WhyText, v.Left = string(c.State), c.Why, plain.Clause(c.Why, nil), client.MillisOf(c.Left)
+		v.State, v.Why, v.WhyText, v.Left = string(c.State), c.Why, c.Why, client.MillisOf(c.Left)
 	}
 	return v
 }
@@ -274,7 +274,7 @@ func (vw *Views) Decisions(id haven.HostID) (any, error) {
 			if d.Host == id {
 				out = append(out, client.Decision{
 					At: d.At, Term: d.Term, By: d.By, Host: d.Host, Boot: d.Boot, From: d.From, To: d.To, Why: d.Why, Evidence: d.Evidence,
-					LeftOut: d.LeftOut, WhyText: plain.Text(d.Why, s.VMName),
+					LeftOut: d.LeftOut, WhyText: d.Why,
 				})
 			}
 		}

@@ -42,7 +42,7 @@ func (vw *Views) Incident(id haven.IncidentID) (v client.Incident, err error) {
 			v, err = r.incident(in), nil
 			v.Chart = r.facts.Chart(v)
 			for i := range v.Timeline {
-				v.Timeline[i].WhatText = plain.Text(v.Timeline[i].What, r.s.VMName)
+				v.Timeline[i].WhatText = v.Timeline[i].What
 			}
 		}
 	})
@@ -51,9 +51,9 @@ func (vw *Views) Incident(id haven.IncidentID) (v client.Incident, err error) {
 
 // incident returns an incident's view with its summary and its texts in plain words.
 func (r *reading) incident(in *ledger.Incident) client.Incident {
-	v, names := r.bareIncident(in), r.s.VMName
+	v := r.bareIncident(in)
 	v.Summary, v.Recording = r.facts.OfIncident(v), r.vw.d.Detector.Recording(in.ID)
-	v.HoldText, v.OutcomeText, v.ResponseText = holdText(r.s, v.Hold), plain.Text(v.Outcome, names), summary.Response(v.Response)
+	v.HoldText, v.OutcomeText, v.ResponseText = holdText(r.s, v.Hold), v.Outcome, summary.Response(v.Response)
 	if v.Proof != nil {
 		v.ProofText = plain.Proof(*v.Proof)
 	}
@@ -61,11 +61,11 @@ func (r *reading) incident(in *ledger.Incident) client.Incident {
 		v.PartialProofText = plain.Proof(*v.PartialProof)
 	}
 	for i := range v.Attempts {
-		v.Attempts[i].DetailText = plain.Text(v.Attempts[i].Detail, names)
+		v.Attempts[i].DetailText = v.Attempts[i].Detail
 	}
 	for i := range v.VMs {
 		v.VMs[i].StateText, v.VMs[i].HoldText = summary.VMState(v, v.VMs[i]), holdText(r.s, v.VMs[i].Hold)
-		v.VMs[i].ExplanationText = plain.Text(v.VMs[i].Explanation, names)
+		v.VMs[i].ExplanationText = v.VMs[i].Explanation
 	}
 	return v
 }

@@ -2,12 +2,10 @@ package views
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -34,9 +32,6 @@ func (vw *Views) ActionsRequired(s *ledger.State) []client.ActionRequired {
 		v := client.ActionRequired{
 			Reason: iv.Reason, Host: iv.Host, Incident: iv.Incident, Since: iv.Since, Count: len(iv.VMs), Down: iv.Down,
 			Summary: iv.Summary(), Advice: iv.Advice, Command: iv.Command, Step: string(iv.Step), Why: iv.Why,
-		}
-		if stored := iv.VMs[0].Hold.Detail; stored != "" {
-			v.Why = strings.Replace(v.Why, stored, plain.Clause(stored, s.VMName), 1)
 		}
 		for _, vm := range iv.VMs[:min(len(iv.VMs), maxActionVMs)] {
 			v.VMs = append(v.VMs, client.NamedVM{VM: vm.ID, Name: vm.Name})

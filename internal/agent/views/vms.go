@@ -12,7 +12,6 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/natural"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -78,10 +77,10 @@ func whyDown(f *ledger.Freed) string {
 	case ledger.FreedByOperator:
 		return "an operator asked for its start"
 	case ledger.FreedByRefusal, ledger.FreedByFailure:
-		return fmt.Sprintf("it could not be started on %s (%s)", f.Host, plain.Clause(cmp.Or(f.Detail, "no cause given"), nil))
+		return fmt.Sprintf("it could not be started on %s (%s)", f.Host, cmp.Or(f.Detail, "no cause given"))
 	case ledger.FreedByGone, ledger.FreedByRemedy:
 	}
-	return fmt.Sprintf("it stopped on %s (%s)", f.Host, plain.Clause(cmp.Or(f.Detail, "no cause given"), nil))
+	return fmt.Sprintf("it stopped on %s (%s)", f.Host, cmp.Or(f.Detail, "no cause given"))
 }
 
 // VM returns the view of one VM, by its UUID or name.
@@ -232,7 +231,7 @@ func (vw *Views) migrationView(s *ledger.State, vm *ledger.VM) *client.Migration
 	}
 	v := &client.Migration{
 		From: m.From, To: m.To, Cause: string(m.Errand.Cause), By: m.Errand.By, BegunAt: m.BegunAt, EndedAt: m.EndedAt,
-		Result: string(m.Result), Detail: m.Detail, DetailText: plain.Clause(m.Detail, s.VMName), Tries: m.Tries,
+		Result: string(m.Result), Detail: m.Detail, DetailText: m.Detail, Tries: m.Tries,
 	}
 	if m.Result == "" {
 		v.Percent, v.WaitsFor = vw.d.Actions.MigrationProgress(vm.ID, m.N)
@@ -244,7 +243,7 @@ func (vw *Views) migrationView(s *ledger.State, vm *ledger.VM) *client.Migration
 func remediations(vm *ledger.VM) (all []client.Treatment) {
 	for _, r := range slices.Backward(vm.Remedies) {
 		t := client.Treatment{At: r.BegunAt, Host: r.Host, Do: string(r.Do), For: r.For, Result: "done", Detail: r.Detail}
-		t.DetailText = plain.Clause(r.Detail, nil)
+		t.DetailText = r.Detail
 		switch {
 		case r.Failed:
 			t.Result = "failed"

@@ -86,7 +86,7 @@ func (r *reading) watch(c *sim.Cluster, d time.Duration) {
 func (r *reading) readLedger(s *ledger.State) {
 	render := func(where string, stored ...string) {
 		for _, text := range stored {
-			r.add(where, plain.Text(text, s.VMName))
+			r.add(where, text)
 		}
 	}
 	evidence := func(all []haven.Evidence) {
@@ -159,8 +159,6 @@ func (r *reading) check(t *testing.T, want ...string) {
 		}
 		if word := wording.Private(own); word != "" {
 			t.Errorf("%s has %q: %s", where, word, text)
-		} else if again := plain.Clause(own, nil); where != "log" && !strings.EqualFold(again, own) {
-			t.Errorf("%s is stored text: %s\nrendered: %s", where, text, again)
 		}
 		for id := range r.vms {
 			if strings.Contains(text, string(id)) {
