@@ -319,8 +319,8 @@ func domainComplaints(name, path, imported string, ours bool) []string {
 		return nil
 	}
 	switch {
-	case d == "detector":
-		return []string{"detector imports " + path + ": it is pure and imports the shared nouns only"}
+	case d == "detector" && imported != "internal/plain":
+		return []string{"detector imports " + path + ": it is pure and imports only the shared nouns and internal/plain"}
 	case domainOf(imported) == d || slices.Contains(domainsMay, imported):
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // massBrake is the mass-failure brake. It closes as soon as more hypervisors are
@@ -87,9 +88,9 @@ func (m *Machine) brake(v *view, in *Input, out *Output) {
 		if j.Verdict == haven.VerdictFailed && !j.Hold.Held() {
 			switch {
 			case h.Role == haven.RoleWitness:
-				j.Hold = newHold(haven.HoldActionNone, "a witness runs no VMs: there is nothing to fence it for", "", "it answers again")
+				j.Hold = newHold(haven.HoldActionNone, "a witness runs no VMs, so it is not fenced", "", "it answers again")
 			case h.Maintenance:
-				j.Hold = newHold(haven.HoldActionNone, "the host is in maintenance", "", "that ends")
+				j.Hold = newHold(haven.HoldActionNone, "the host is in maintenance, so it is not fenced", "", "the maintenance ends")
 			case mass.Held():
 				j.Hold, m.mass.shown = mass, true
 			}
@@ -104,12 +105,13 @@ func (m *Machine) brake(v *view, in *Input, out *Output) {
 
 // massHold puts the numbers of the closed brake into words.
 func (m *Machine) massHold(out *Output) Hold {
-	is := fmt.Sprintf("%d of %d hypervisors are bad at once", out.Bad, out.Counted)
+	is := fmt.Sprintf("%d of %d hypervisors failed at once", out.Bad, out.Counted)
 	if m.mass.calm.ok {
-		is = fmt.Sprintf("%d of %d hypervisors are bad, and more than may be were until %s ago", out.Bad, out.Counted, round(m.now-m.mass.calm.at))
+		is = fmt.Sprintf("%d of %d hypervisors are down, and too many were until %s ago", out.Bad, out.Counted, plain.Duration(m.now-m.mass.calm.at))
 	}
-	return newHold(haven.HoldMassFailure, is, fmt.Sprintf("at most %d may be", out.Allowed),
-		fmt.Sprintf("no more than that have been bad for %s, or an operator puts hosts that are known to be down in maintenance", m.cfg.MassFailureCalm))
+	limit, calm := fmt.Sprintf("the limit is %d", out.Allowed), plain.Duration(m.cfg.MassFailureCalm)
+	return newHold(haven.HoldMassFailure, is, limit, "the number of failed hosts has been within the limit for "+calm).
+		withDetail(" (" + limit + "). Failover resumes after " + calm + " within the limit; hosts in maintenance do not count")
 }
 
 // withhold says why no power command may follow. A verdict of failed stands
@@ -118,13 +120,15 @@ func (m *Machine) massHold(out *Output) Hold {
 func (m *Machine) withhold(in *Input, j *Judgement) {
 	switch {
 	case j.Verdict != haven.VerdictFailed:
-		j.NoFence = "it is not failed"
+		j.NoFence = "it has not failed"
 	case j.Hold.Held():
-		j.NoFence = fmt.Sprintf("held, %s: %s", j.Hold.Reason, j.Hold.Detail)
+		j.NoFence = j.Hold.Detail
 	case len(j.Missing) > 0:
-		j.NoFence = "not every path was found dead at this moment; missing: " + strings.Join(j.Missing, ", ")
+		j.NoFence = "the failure is not confirmed; waiting for " + strings.Join(j.Missing, ", ")
 	case !in.Self.Master:
 		j.NoFence = "this agent is not the master"
+	default:
+		j.FenceAllowed = true
 	}
 }
 
@@ -162,11 +166,12 @@ func (m *Machine) clusterHolds(out *Output, now ...Hold) {
 
 // newHold puts what holds, what may be, and what releases it into a hold.
 func newHold(reason, is, may, release string) Hold {
-	h := Hold{Reason: reason, Is: is, May: may, Release: release, Detail: is}
-	if may != "" {
-		h.Detail += "; " + may
-	}
-	h.Detail += "; released when " + release
+	return Hold{Reason: reason, Is: is, May: may, Release: release, Detail: is}
+}
+
+// withDetail returns h with text appended to its Detail.
+func (h Hold) withDetail(text string) Hold {
+	h.Detail += text
 	return h
 }
 
@@ -220,30 +225,30 @@ func (m *Machine) date(was Hold, is *Hold) {
 func endOf(reason string, j *Judgement) string {
 	switch {
 	case j.Hold.Held():
-		return "another holds now, " + j.Hold.Reason
+		return "replaced by another hold: " + j.Hold.Reason
 	case j.Changed:
-		return fmt.Sprintf("the host is now %s: %s", j.Verdict, j.Why)
+		return fmt.Sprintf("the host is now %s: %s", plain.Verdict(j.Verdict), j.Why)
 	case reason == haven.HoldMassFailure:
-		return "the mass-failure brake is open again"
+		return "the number of failed hosts is within the limit again"
 	case reason == haven.HoldGrace:
-		return "the start-up grace is over"
+		return "the start-up grace period is over"
 	}
-	return fmt.Sprintf("what held is no longer so; the host is %s: %s", j.Verdict, j.Why)
+	return fmt.Sprintf("the host is %s: %s", plain.Verdict(j.Verdict), j.Why)
 }
 
 // endOfCluster says why a cluster-wide hold ended.
 func endOfCluster(reason string, trusted bool) string {
 	switch {
 	case reason == haven.HoldGrace:
-		return "its time is over"
+		return "the start-up grace period is over"
 	case reason == haven.HoldMassFailure:
-		return "no more hypervisors than may be were bad for long enough"
+		return "the number of failed hosts is within the limit again"
 	case reason == haven.HoldStorageOutage && trusted:
-		return "a reader sees its own beat and another host's again"
+		return "shared storage works again"
 	case reason == haven.HoldStorageOutage:
-		return "this agent cannot trust its own paths any more, so it cannot tell"
+		return "this agent fails its self-check, so it cannot check the storage"
 	}
-	return "this agent can vouch for its paths again"
+	return "this agent passes its self-check again"
 }
 
 // stick keeps the verdict failed, once it was reached, through Steps that could
@@ -257,9 +262,9 @@ func (s *sight) stick(j *Judgement, newLife bool) {
 	case s.fresh:
 		st.failed = true
 	case st.failed && silent && !newLife && s.trusted && st.suspected && s.h.Configured && !s.h.Proved:
-		j.Verdict, j.Why = haven.VerdictFailed, "it was found failed, and nothing shows life since; at this moment: "+j.Why
+		j.Verdict, j.Why = haven.VerdictFailed, "no activity since it failed; now: "+j.Why
 		if len(j.Missing) == 0 {
-			j.Missing = []string{"fresh evidence that every path is dead"}
+			j.Missing = []string{"a new check of all heartbeats"}
 		}
 	default:
 		st.failed = false
@@ -294,12 +299,13 @@ func (m *Machine) quarantine(st *hostState, out *Output, j *Judgement, fell bool
 		until = st.calm.at + cfg.FlapCalm
 	}
 	var h Hold
+	stable := "stable for " + plain.Duration(cfg.FlapCalm)
 	if !st.calm.ok || now < until {
-		h = newHold(haven.HoldFlapping, fmt.Sprintf("it fell from health %d times in %s", st.recentFalls(now, cfg.FlapWindow), cfg.FlapWindow),
-			fmt.Sprintf("%d times within that is too often", cfg.FlapCount), fmt.Sprintf("it has been healthy for %s", cfg.FlapCalm))
+		is := fmt.Sprintf("unstable (%s in %s)", plain.Count(st.recentFalls(now, cfg.FlapWindow), "dropout"), plain.Duration(cfg.FlapWindow))
+		h = newHold(haven.HoldFlapping, is, fmt.Sprintf("the limit is %d", cfg.FlapCount-1), "it has been "+stable).withDetail(": gets no VMs until " + stable)
 		j.Flapping, j.QuarantineUntil = true, until
 	}
-	m.keep(out, j.Host, &st.quarantine, &h, func() string { return fmt.Sprintf("it has been healthy for %s", cfg.FlapCalm) })
+	m.keep(out, j.Host, &st.quarantine, &h, func() string { return "it has been " + stable })
 	j.Quarantine = h
 }
 
@@ -325,7 +331,7 @@ func (m *Machine) forget(out *Output) {
 	for _, id := range gone {
 		for _, was := range [...]Hold{m.hosts[id].hold, m.hosts[id].quarantine} {
 			if was.Held() {
-				m.end(out, id, was, "the host is no longer among those judged")
+				m.end(out, id, was, "the host is no longer monitored")
 			}
 		}
 		delete(m.hosts, id)

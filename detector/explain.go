@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // powerListed is how many power readings are listed: the last ones.
@@ -25,7 +26,7 @@ func (s *sight) evidence() []haven.Evidence {
 	case h.Report.Heard:
 		add(haven.Evidence{Kind: haven.EvidenceReport, Observer: self, Value: haven.Yes}, h.Report.At)
 	case s.expected && h.ID != self:
-		add(haven.Evidence{Kind: haven.EvidenceReport, Observer: self, Detail: "never heard"}, now)
+		add(haven.Evidence{Kind: haven.EvidenceReport, Observer: self, Detail: "none received"}, now)
 	}
 	alive := haven.Unknown
 	switch h.Gossip.State {
@@ -37,7 +38,7 @@ func (s *sight) evidence() []haven.Evidence {
 	}
 	add(haven.Evidence{Kind: haven.EvidenceGossip, Observer: self, Value: alive, Detail: h.Gossip.State.String()}, h.Gossip.Since)
 	if h.Gossip.Left != haven.LeaveNone {
-		add(haven.Evidence{Kind: haven.EvidenceLeft, Observer: self, Value: haven.Yes, Detail: string(h.Gossip.Left)}, h.Gossip.Since)
+		add(haven.Evidence{Kind: haven.EvidenceLeft, Observer: self, Value: haven.Yes, Detail: leaveDetail(h.Gossip.Left)}, h.Gossip.Since)
 	}
 	for i := range h.Probes {
 		p := &h.Probes[i]
@@ -62,7 +63,7 @@ func (s *sight) evidence() []haven.Evidence {
 			v := haven.TriOf(o.Majority == haven.Yes && o.LoopOK == haven.Yes)
 			add(haven.Evidence{
 				Kind: haven.EvidenceObserver, Observer: o.Host, Value: v,
-				Detail: fmt.Sprintf("majority %s, loop in time %s", o.Majority, o.LoopOK),
+				Detail: fmt.Sprintf("reaches a majority: %s; runs on time: %s", o.Majority, o.LoopOK),
 			}, o.At)
 		}
 	}
@@ -74,7 +75,7 @@ func (d *Disk) detail() string {
 	if d.Why != "" {
 		return d.Why
 	}
-	return fmt.Sprintf("over %s", round(d.Span))
+	return "over " + plain.Duration(d.Span)
 }
 
 // appendBeat dates a beat by its last change: that is what its age means.
@@ -92,26 +93,39 @@ func appendBeat(list []haven.Evidence, now time.Duration, subject haven.HostID, 
 		list = append(list, e)
 	}
 	if b.Left != haven.LeaveNone {
-		e.Kind, e.Value, e.Detail = haven.EvidenceLeft, haven.Yes, string(b.Left)
+		e.Kind, e.Value, e.Detail = haven.EvidenceLeft, haven.Yes, leaveDetail(b.Left)
 		list = append(list, e)
 	}
 	return list
 }
 
+func leaveDetail(reason haven.LeaveReason) string {
+	switch reason {
+	case haven.LeaveShutdown:
+		return "the host is shutting down"
+	case haven.LeaveStopped:
+		return "the agent was stopped"
+	default:
+		return string(reason)
+	}
+}
+
 func powerEvidence(r *PowerReading) haven.Evidence {
-	e := haven.Evidence{Kind: haven.EvidencePower, Observer: r.By, Detail: fmt.Sprintf("%s %s", r.Device, r.State)}
+	device := plain.Device(r.Device)
+	e := haven.Evidence{Kind: haven.EvidencePower, Observer: r.By, Detail: "according to " + device}
 	switch r.State {
 	case haven.PowerOn:
 		e.Value = haven.Yes
 	case haven.PowerOff:
 		e.Value = haven.No
 	case haven.PowerUnknown:
+		e.Detail = "no reading from " + device
 	}
 	if !r.Trusted {
-		e.Detail += ", not trusted"
-	}
-	if r.Why != "" {
-		e.Detail += ": " + r.Why
+		e.Detail += ", which is not trusted"
+		if r.Why != "" {
+			e.Detail += ": " + r.Why
+		}
 	}
 	return e
 }

@@ -233,7 +233,6 @@ func (m *Machine) settle(v *view, h *Host, out *Output, j *Judgement) {
 	m.keep(out, h.ID, &st.hold, &j.Hold, func() string { return endOf(st.hold.Reason, j) })
 	j.Hold.Alarm = j.Hold.Alarm || j.Distrust
 	m.quarantine(st, out, j, fell)
-	j.FenceAllowed = j.NoFence == "" && j.Verdict == haven.VerdictFailed
 }
 
 // isFall says whether going from health to v counts for flapping. Leaving on

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // view is what one Step knows before it looks at any single host.
@@ -86,18 +87,13 @@ func (v *view) judgeSelf() (outage, distrust Hold) {
 	}
 	switch {
 	case own == nil || !v.recent(own.At):
-		return Hold{}, newHold(haven.HoldObserver, "nothing is known about this agent's own paths",
-			fmt.Sprintf("its own word must be no older than %s", v.cfg.StaleAfter), "it tells of them again")
+		return Hold{}, newHold(haven.HoldObserver, "this agent has no recent self-check",
+			"it must be no older than "+plain.Duration(v.cfg.StaleAfter), "the self-check runs again")
 	case own.Majority != haven.Yes:
-		count := ""
-		if len(v.in.Hosts) > 1 { // Who judges only itself has not counted the others.
-			count = fmt.Sprintf(" %d of %d,", v.majority(), v.living())
-		}
-		return Hold{}, newHold(haven.HoldObserver, fmt.Sprintf("this agent reaches a majority of the configured hosts: %s", own.Majority),
-			"it must reach more than half of those that are not proved dead,"+count+" or half of them with most voters", "it does")
+		return Hold{}, v.noMajority(own.Majority)
 	case own.LoopOK != haven.Yes:
-		return Hold{}, newHold(haven.HoldObserver, fmt.Sprintf("this agent's own loop is in time: %s", own.LoopOK),
-			"it must be, or it takes its own deafness for the silence of others", "it has been in time for a while")
+		return Hold{}, newHold(haven.HoldObserver, "this agent is overloaded or was paused, so it may have missed heartbeats",
+			"its loop must run on time", "it has run on time for a while")
 	case v.cfg.Stores == 0:
 		return Hold{}, Hold{}
 	}
@@ -120,30 +116,41 @@ func (v *view) judgeSelf() (outage, distrust Hold) {
 		}
 	}
 	if dead >= 2 || dead >= 1 && len(own.Stores) == 0 {
-		return newHold(haven.HoldStorageOutage, fmt.Sprintf("no store works for any reader (%d of %d say that theirs are dead)", dead, readers),
-			"one reader must see its own beat and another host's move", "one does again"), Hold{}
+		return storeHold(haven.HoldStorageOutage, fmt.Sprintf("shared storage is down: %d of %s cannot use any store", dead, plain.Count(readers, "host"))), Hold{}
 	}
 	if newStoreWorks {
 		// A store stays new until the open incidents are closed, which needs
 		// a trusted observer. Silence on that store still proves nothing.
 		return Hold{}, Hold{}
 	}
-	return Hold{}, newHold(haven.HoldObserver, fmt.Sprintf("this agent cannot vouch for any store, and no live agent can do it for it (of %d readers, %d say that theirs are dead)", readers, dead),
-		"one reader must see its own beat and another host's move", "one does")
+	return Hold{}, storeHold(haven.HoldObserver, "neither this agent nor another can read a store reliably")
 }
 
-// living and majority count the configured hosts that are not proved dead, and
-// how many of them are more than half.
-func (v *view) living() (n int) {
+// storeHold returns a hold that lasts until a store works.
+func storeHold(reason, cause string) Hold {
+	const release = "a store works again"
+	return newHold(reason, cause, "one host must see its own heartbeat and another host's advance", release).
+		withDetail(". Failover resumes when " + release)
+}
+
+// noMajority returns the hold for an agent that is not known to reach a majority.
+func (v *view) noMajority(majority haven.Tri) Hold {
+	cause := "this agent does not reach a majority of the hosts"
+	if majority == haven.Unknown {
+		cause = "this agent may not reach a majority of the hosts"
+	}
+	hold := newHold(haven.HoldObserver, cause, "it needs more than half of the hosts that have no proof, or half with most of the voters", "it reaches them")
+	if len(v.in.Hosts) <= 1 { // An agent that evaluates only itself cannot count the others.
+		return hold
+	}
+	n := 0
 	for i := range v.in.Hosts {
 		if h := &v.in.Hosts[i]; h.Configured && !h.Proved {
 			n++
 		}
 	}
-	return n
+	return hold.withDetail(fmt.Sprintf(" (it needs %d of %d, or half of them with most of the voters)", n/2+1, n))
 }
-
-func (v *view) majority() int { return v.living()/2 + 1 }
 
 // severalDue says whether several hosts other than reader are to write beats.
 // With one other writer at most, its silence is not everybody's.
@@ -191,8 +198,8 @@ func (v *view) judgeGrace() Hold {
 		from = max(from, v.in.Self.ColdStarted)
 	}
 	if left := from + v.cfg.StartupGrace - v.now; left > 0 && !v.in.Self.Running {
-		return newHold(haven.HoldGrace, fmt.Sprintf("the start was %s ago", round(v.now-from)),
-			fmt.Sprintf("no action for the first %s, which is another %s", v.cfg.StartupGrace, round(left)), "that time is over")
+		return newHold(haven.HoldGrace, "the cluster started "+plain.Duration(v.now-from)+" ago",
+			"no fencing for the first "+plain.Duration(v.cfg.StartupGrace), "that time is over").withDetail("; fencing begins in " + plain.Duration(left))
 	}
 	return Hold{}
 }
@@ -239,5 +246,3 @@ func (v *view) vouches(reader haven.HostID, store string, subject *Host) bool {
 	}
 	return false
 }
-
-func round(d time.Duration) time.Duration { return d.Round(time.Millisecond) }

@@ -74,6 +74,8 @@ type Judgement struct {
 	SuspectedSince time.Duration `json:"suspected_since,omitzero"` // meaningful if Suspected
 	Rounds         int           `json:"rounds,omitzero"`          // rounds in a row that found every path dead
 	RoundsNeeded   int           `json:"rounds_needed,omitzero"`
+	// SilentFor is how long all paths have been silent, if this Step confirmed the verdict failed.
+	SilentFor time.Duration `json:"silent_for,omitzero"`
 
 	// MayBeat says that the host would be partitioned or isolated if the change of its
 	// beat could be dated. What these verdicts hold back is to be held back (P5).

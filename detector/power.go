@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // powerSight is what the BMC's readings come to.
@@ -140,21 +141,21 @@ func (s *sight) beatMargin() time.Duration {
 func (s *sight) proofLacks(p row) string {
 	switch {
 	case p.count < s.cfg.OffReadings:
-		return fmt.Sprintf("power off read %d of %d times", p.count, s.cfg.OffReadings)
+		return fmt.Sprintf("%s (%d so far)", plain.Count(s.cfg.OffReadings, "power-off reading"), p.count)
 	case !s.trusted:
-		return "a trusted observer"
+		return "a master that passes its self-check"
 	case s.reportFresh || s.agentFresh:
 		return "a silent network"
 	case s.h.Boot == "":
-		return "a boot to prove dead: it never registered"
+		return "a registration (it never joined the cluster)"
 	}
 	asked := max(p.first.at, s.trustedSince)
 	if s.probes(haven.EvidenceProbeAgent, never, asked) != haven.No {
-		return "a neighbour's failing probe after the first off"
+		return "a failed probe after the first power-off reading"
 	}
 	// A stopped agent answers nobody: its silence says nothing of the host.
 	if s.st.left != haven.LeaveNone && s.probes(haven.EvidenceProbeHelper, never, asked) != haven.No {
-		return "a neighbour's failing probe of the helper after the first off"
+		return "a failed probe of its helper after the first power-off reading"
 	}
 	if lacks := s.beatsOld(p.guid); lacks != "" {
 		return lacks
@@ -181,13 +182,13 @@ func (s *sight) beatsOld(guid bool) string {
 	margin := s.beatMargin()
 	for i := range s.h.Beats {
 		if b := &s.h.Beats[i]; !b.Absent && b.Changed && s.now-b.ChangedAt <= margin {
-			return fmt.Sprintf("its beats to be older than %s: %s on %s is not", round(margin), b.Writer.kind(), b.Store)
+			return fmt.Sprintf("no heartbeat on store %s for %s", b.Store, plain.Duration(margin))
 		}
 	}
 	for _, store := range s.stores {
 		for _, w := range [...]Writer{WriterAgent, WriterHelper} {
 			if !s.stillOn(store, w, margin, lookedAgain) {
-				return fmt.Sprintf("a reading of its %s on %s", w.kind(), store)
+				return "a reading of its heartbeat on store " + store
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // conclude goes through the verdict table from the top. The order matters where
@@ -18,34 +19,37 @@ func (s *sight) conclude(j *Judgement) {
 	j.MayOutlive = h.Proved && slices.ContainsFunc(h.Beats, func(b Beat) bool { return s.movesInBoot(&b) && b.ChangedAt > s.proofSettles() })
 	if s.off.against {
 		j.Distrust = s.off.doubt
-		j.Hold = newHold(haven.HoldContradiction, "the BMC says off, and the host shows signs of life", "", "either stops, or the BMC is distrusted")
+		j.Hold = newHold(haven.HoldContradiction, "the BMC reports power off, but the host is still active", "", "the two agree, or the BMC is no longer trusted")
 	}
 	switch {
 	case !h.Configured:
 		j.Verdict, j.Why = haven.VerdictUnknown, "not a configured host"
 	case !s.trusted:
-		j.Verdict, j.Why = haven.VerdictUnknown, "no judgement by an observer that cannot trust its own paths: "+s.distrust.Is
+		j.Verdict, j.Why = haven.VerdictUnknown, "cannot be evaluated, because "+s.distrust.Is
 		if !j.Hold.Held() {
 			j.Hold = s.distrust
 		}
 	case h.Proved && s.provedStands(j):
 	case st.left == haven.LeaveShutdown:
-		j.Verdict, j.Why = haven.VerdictShutdown, "its agent said that the host is shutting down"
+		j.Verdict, j.Why = haven.VerdictShutdown, "its agent announced a shutdown"
 	case s.off.proved:
 		j.Verdict = haven.VerdictDead
-		j.Why = fmt.Sprintf("its BMC said off %d times, nothing shows life since, and neighbours got no answer after the first", s.off.count)
+		j.Why = "its BMC reports power off, and nothing answers"
 		j.Hold = Hold{}
 	case st.left != haven.LeaveNone:
-		j.Verdict, j.Why = haven.VerdictStopped, fmt.Sprintf("its agent left on purpose (%s)", st.left)
+		j.Verdict, j.Why = haven.VerdictStopped, "its agent was stopped on purpose"
+		if st.left == haven.LeaveUninstall {
+			j.Why = "its agent was uninstalled"
+		}
 	case s.agentFresh:
 		s.concludeAlive(j)
 	case !st.suspected && s.expected:
-		j.Verdict, j.Why = haven.VerdictUnknown, "not heard yet"
+		j.Verdict, j.Why = haven.VerdictUnknown, "no heartbeat received yet"
 		if st.verdict == haven.VerdictHealthy || st.verdict == haven.VerdictStorageLost {
-			j.Verdict, j.Why = st.verdict, "not silent for long enough to be suspected"
+			j.Verdict, j.Why = st.verdict, "heartbeat is late, but within the limit"
 		}
 	case !st.suspected:
-		j.Verdict, j.Why = haven.VerdictUnknown, "nothing is known of it here"
+		j.Verdict, j.Why = haven.VerdictUnknown, "this host has no information about it"
 	case !s.networkDead():
 		j.Verdict, j.Why = haven.VerdictSuspect, s.silentWhy()
 		s.lackNetwork(j)
@@ -53,7 +57,7 @@ func (s *sight) conclude(j *Judgement) {
 		s.concludeSilent(j)
 	}
 	if st.suspected && s.off.lacks != "" && !j.Verdict.Actionable() {
-		j.Missing = append(j.Missing, "for a proof by the BMC: "+s.off.lacks)
+		j.Missing = append(j.Missing, "to confirm the power-off: "+s.off.lacks)
 		if !s.cfg.ProveInGrace {
 			j.Hold = orHold(j.Hold, s.grace)
 		}
@@ -71,10 +75,11 @@ func (s *sight) provedStands(j *Judgement) bool {
 		same = same || s.movesInBoot(b) && b.changedAfter(over)
 	}
 	if same {
-		j.Hold = newHold(haven.HoldContradiction, "the ledger holds a proof that this boot is over, and it shows signs of life", "", "it shows none any more, or a newer boot registers")
+		j.Hold = newHold(haven.HoldContradiction, "it was confirmed down, but is still active", "", "it stops or reboots").
+			withDetail(". Haven waits until it stops or reboots")
 		return false
 	}
-	j.Verdict, j.Why = haven.VerdictDead, "the ledger holds a proof that its last boot is over; no newer one has registered"
+	j.Verdict, j.Why = haven.VerdictDead, "confirmed down; has not rejoined"
 	j.Hold = Hold{}
 	return true
 }
@@ -92,19 +97,19 @@ func (s *sight) movesInBoot(b *Beat) bool {
 func (s *sight) concludeAlive(j *Judgement) {
 	switch {
 	case s.storeless:
-		j.Verdict, j.Why = haven.VerdictHealthy, "its agent lives on the network; it is not to write beats"
+		j.Verdict, j.Why = haven.VerdictHealthy, "network heartbeat is OK; it has no heartbeat store"
 	case s.agentBeat == haven.Yes:
-		j.Verdict, j.Why = haven.VerdictHealthy, "its agent lives on the network and its beat moves"
+		j.Verdict, j.Why = haven.VerdictHealthy, "network and storage heartbeats are OK"
 	case s.agentBeat == haven.No && s.st.alive.within(s.now, s.cfg.StaleAfter):
-		j.Verdict, j.Why = haven.VerdictHealthy, "its agent has come back on the network; its beat has not moved yet"
+		j.Verdict, j.Why = haven.VerdictHealthy, "back on the network; waiting for its storage heartbeat"
 	case s.agentBeat == haven.No:
-		j.Verdict, j.Why = haven.VerdictStorageLost, "its agent lives on the network and its beat stands still"
+		j.Verdict, j.Why = haven.VerdictStorageLost, "network heartbeat is OK, but the storage heartbeat has stopped"
 	case s.saysStorageLost():
-		j.Verdict, j.Why = haven.VerdictStorageLost, "its agent lives on the network and says itself that no beat of it reaches a store"
+		j.Verdict, j.Why = haven.VerdictStorageLost, "network heartbeat is OK, but it reports that it cannot write to any store"
 	case s.st.verdict == haven.VerdictStorageLost:
-		j.Verdict, j.Why = haven.VerdictStorageLost, "its agent lives on the network; its beat stood still, and now nothing is known of it"
+		j.Verdict, j.Why = haven.VerdictStorageLost, "network heartbeat is OK; the storage heartbeat had stopped and cannot be read now"
 	default:
-		j.Verdict, j.Why = haven.VerdictHealthy, "its agent lives on the network; of its beats nothing is known"
+		j.Verdict, j.Why = haven.VerdictHealthy, "network heartbeat is OK; the storage heartbeat cannot be checked"
 	}
 }
 
@@ -138,7 +143,7 @@ func (s *sight) unitWords() string {
 	if last == nil {
 		return ""
 	}
-	return "; its helper says: " + last.Detail
+	return "; its helper reports: " + last.Detail
 }
 
 // concludeSilent judges a host whose network is dead.
@@ -150,35 +155,35 @@ func (s *sight) concludeSilent(j *Judgement) {
 	case s.agentBeat == haven.Yes:
 		s.flags()
 		if s.isolated == haven.Yes {
-			j.Verdict, j.Why = haven.VerdictIsolated, "no network to it; its beat moves and says that it is isolated"
+			j.Verdict, j.Why = haven.VerdictIsolated, "no network heartbeat, but its storage heartbeat is OK and reports that it is isolated"
 			return
 		}
-		j.Verdict, j.Why = haven.VerdictPartitioned, "no network to it; its beat moves"
+		j.Verdict, j.Why = haven.VerdictPartitioned, "no network heartbeat, but its storage heartbeat is OK"
 		if s.seesOthers == haven.Yes {
-			j.Why += " and says that it sees others"
+			j.Why += " and reports that it reaches other hosts"
 		}
 	case !s.storeless && s.agentBeat == haven.Unknown:
 		s.concludeBlind(j)
 	case helper == haven.Yes:
-		j.Verdict, j.Why = haven.VerdictAgentDown, "its agent is dead on every path; its helper or network stack lives"+s.unitWords()
+		j.Verdict, j.Why = haven.VerdictAgentDown, "its agent does not respond, but the host is still running"+s.unitWords()
 	case s.disk == haven.Yes:
-		j.Verdict, j.Why = haven.VerdictUnreachable, "no network, no beat, but its VMs' disks change"
+		j.Verdict, j.Why = haven.VerdictUnreachable, "no network or storage heartbeat, but its VMs still write to disk"
 	case s.wrote():
-		j.Verdict, j.Why = haven.VerdictUnreachable, "no network, no beat; its VMs' disks changed long after both were gone, and are not known to be idle now"
-		j.Missing = append(j.Missing, "idle disks")
+		j.Verdict, j.Why = haven.VerdictUnreachable, "no network or storage heartbeat, but its VMs wrote to disk long after both stopped and may still be running"
+		j.Missing = append(j.Missing, "evidence that its disks are idle")
 	case helper == haven.Unknown && st.helper.within(s.now, s.cfg.Silence):
 		j.Verdict, j.Why = haven.VerdictSuspect, s.silentWhy()
-		j.Missing = append(j.Missing, fmt.Sprintf("helper and network stack silent for %s of %s", round(s.now-st.helper.at), s.cfg.Silence))
+		j.Missing = append(j.Missing, s.silenceNeeded("no answer from its helper or kernel", s.now-st.helper.at))
 	case helper == haven.Unknown && s.h.Role == haven.RoleWitness:
-		j.Verdict, j.Why = haven.VerdictUnknown, "it is a witness, and silent: its vote is missing, and nothing else"
+		j.Verdict, j.Why = haven.VerdictUnknown, "this witness does not respond; only its vote is missing"
 	case helper == haven.Unknown:
-		j.Verdict, j.Why = haven.VerdictUnknown, "its agent is dead on every path; of its helper nothing is known"
-		j.Missing = append(j.Missing, "the helper's silence, by a neighbour's probe and by its beat")
+		j.Verdict, j.Why = haven.VerdictUnknown, "its agent does not respond, and its helper cannot be checked"
+		j.Missing = append(j.Missing, "evidence that its helper is down too")
 	case s.storeless && !s.disksDead():
-		j.Verdict, j.Why = haven.VerdictUnknown, "silent, no store, and of its disks nothing is known"
-		j.Hold = orHold(j.Hold, newHold(haven.HoldNeedsOperator, "it writes no beats, and of its disks nothing is known", "without a store a host is failed only if its disks are explicitly idle",
-			"there is evidence of its disks or a proof by its BMC, an operator confirms by name, or fence_without_store is set"))
-		j.Missing = append(j.Missing, "idle disks")
+		j.Verdict, j.Why = haven.VerdictUnknown, "no network heartbeat, and no store or disk activity to check"
+		j.Hold = orHold(j.Hold, newHold(haven.HoldNeedsOperator, "without a store or disk activity, Haven cannot tell a failure from a network outage",
+			"its disks must be known to be idle", "its disks can be checked, its BMC or an operator confirms that it is off, or fence_without_store is set"))
+		j.Missing = append(j.Missing, "evidence that its disks are idle")
 	default:
 		s.concludeRounds(j)
 	}
@@ -187,19 +192,19 @@ func (s *sight) concludeSilent(j *Judgement) {
 // concludeUndated judges a host with a dead network whose beat may move, or may have
 // stopped long ago.
 func (s *sight) concludeUndated(j *Judgement) {
-	j.Verdict, j.Why = haven.VerdictUnknown, "no network to it; its beat changed at some time while a reader could not read it"
-	j.MayBeat, j.Missing = true, append(j.Missing, "its next beat, or its beat's stillness for that reader")
+	j.Verdict, j.Why = haven.VerdictUnknown, "no network heartbeat; its storage heartbeat changed while the store was unreadable"
+	j.MayBeat, j.Missing = true, append(j.Missing, "another reading of its storage heartbeat")
 	if s.wrote() {
-		j.Verdict, j.Why = haven.VerdictUnreachable, j.Why+"; its VMs' disks changed, and are not known to be idle now"
+		j.Verdict, j.Why = haven.VerdictUnreachable, j.Why+"; its VMs wrote to disk and may still be running"
 	}
 }
 
 // concludeBlind judges a host with a dead network and beats nobody can tell of.
 func (s *sight) concludeBlind(j *Judgement) {
-	j.Verdict, j.Why = haven.VerdictUnknown, "no network to it; of its beat nothing is known"
-	j.Missing = append(j.Missing, "its beat's stillness on a store whose reader can vouch for it")
+	j.Verdict, j.Why = haven.VerdictUnknown, "no network heartbeat, and its storage heartbeat cannot be checked"
+	j.Missing = append(j.Missing, "a reliable reading of its storage heartbeat")
 	if s.outage.Held() {
-		j.Why = "no network to it, and no store works for any reader"
+		j.Why = "no network heartbeat, and shared storage is down"
 		j.Hold = orHold(j.Hold, s.outage)
 	}
 }
@@ -209,18 +214,20 @@ func (s *sight) concludeRounds(j *Judgement) {
 	st, cfg := s.st, s.cfg
 	silent := s.now - s.allSilentSince()
 	late := cfg.WaitForGossip && s.h.Gossip.State == GossipAlive
-	j.Verdict, j.Why = haven.VerdictSuspect, fmt.Sprintf("dead on every path, all silent for %s", round(silent))
-	lack := func(when bool, format string, args ...any) bool {
-		if when {
-			j.Missing = append(j.Missing, fmt.Sprintf(format, args...))
-		}
-		return when
+	j.Verdict, j.Why = haven.VerdictSuspect, "no network or storage heartbeat for "+plain.Duration(silent)
+	if st.rounds < cfg.Rounds {
+		j.Missing = append(j.Missing, fmt.Sprintf("%s (%d so far)", plain.Count(cfg.Rounds, "failed check"), st.rounds))
 	}
-	lacking := lack(st.rounds < cfg.Rounds, "round %d of %d", st.rounds, cfg.Rounds)
-	lacking = lack(silent < cfg.Silence, "all paths silent for %s of %s", round(silent), cfg.Silence) || lacking
-	lacking = lack(late, "gossip to notice") || lacking
-	lacking = lack(s.h.Boot == "", "a boot to recover: it never registered") || lacking
-	if lacking {
+	if silent < cfg.Silence {
+		j.Missing = append(j.Missing, s.silenceNeeded("no heartbeat", silent))
+	}
+	if late {
+		j.Missing = append(j.Missing, "confirmation by gossip")
+	}
+	if s.h.Boot == "" {
+		j.Missing = append(j.Missing, "a registration (it never joined the cluster)")
+	}
+	if len(j.Missing) > 0 {
 		return
 	}
 	if s.grace.Held() {
@@ -229,21 +236,36 @@ func (s *sight) concludeRounds(j *Judgement) {
 		return
 	}
 	j.Verdict, s.fresh = haven.VerdictFailed, true
-	j.Why = fmt.Sprintf("dead on every path for %s and %d rounds; power %s", round(silent), st.rounds, s.off.state)
-	if s.off.state != haven.PowerOn {
-		j.Why += ": proof missing"
+	j.SilentFor, j.Why = silent, WhyFailed(silent, s.off.state)
+}
+
+// WhyFailed explains the verdict failed, given [Judgement.SilentFor] and the host's power state.
+func WhyFailed(silent time.Duration, power haven.PowerState) string {
+	why := "no heartbeat for " + plain.Duration(silent)
+	switch power {
+	case haven.PowerOn:
+		return why + ", but its power is still on"
+	case haven.PowerOff:
+		return why + ". Its BMC reports power off, which is not confirmed yet"
+	case haven.PowerUnknown:
 	}
+	return why + ". Cannot confirm that it is off: BMC unreachable or not configured"
+}
+
+// silenceNeeded describes a silence that has not yet lasted for Config.Silence.
+func (s *sight) silenceNeeded(what string, soFar time.Duration) string {
+	return fmt.Sprintf("%s for %s (%s so far)", what, plain.Duration(s.cfg.Silence), plain.Duration(soFar))
 }
 
 func (s *sight) lackNetwork(j *Judgement) {
 	if d := s.now - s.silentSince(s.st.net); d < s.cfg.Silence {
-		j.Missing = append(j.Missing, fmt.Sprintf("network silent for %s of %s", round(d), s.cfg.Silence))
+		j.Missing = append(j.Missing, s.silenceNeeded("no network heartbeat", d))
 	}
 	if s.probes(haven.EvidenceProbeAgent, s.now-s.cfg.Silence, never) != haven.No {
-		j.Missing = append(j.Missing, "a failing probe by every neighbour asked")
+		j.Missing = append(j.Missing, "failed probes from other hosts")
 	}
 }
 
 func (s *sight) silentWhy() string {
-	return fmt.Sprintf("no report and no answer from its agent, silent for %s", round(s.now-s.silentSince(s.st.net)))
+	return "no answer from its agent for " + plain.Duration(s.now-s.silentSince(s.st.net))
 }

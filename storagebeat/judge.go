@@ -6,6 +6,7 @@ import (
 	"time"
 
 	haven "github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Snapshot judges all beats as of now. It changes nothing, so it may be asked
@@ -49,7 +50,7 @@ func (t *Tracker) current(now time.Time) string {
 	case !t.good:
 		return "store was not read yet"
 	case now.Sub(t.start) > t.cfg.maxGap():
-		return fmt.Sprintf("store was last read %s ago", now.Sub(t.start).Round(time.Millisecond))
+		return fmt.Sprintf("store was last read %s ago", plain.Duration(now.Sub(t.start)))
 	}
 	return ""
 }
@@ -99,15 +100,15 @@ func (t *Tracker) view(now time.Time, blind string, k key, v *View) {
 func (t *Tracker) judge(v *View, tr *track) (haven.Tri, string) {
 	switch {
 	case !tr.moved:
-		return haven.Unknown, "not seen to move since this reader first read it"
+		return haven.Unknown, "unchanged since it was first read"
 	case v.Age < t.stale(v) && !tr.lapsed:
 		return haven.Yes, tr.moving
 	case t.silentFor(v):
 		return haven.No, whyStill(v.Silent)
 	case !v.Lively:
-		return haven.Unknown, "stands still, but no other host's beat moves either"
+		return haven.Unknown, "stopped, as have those of all other hosts"
 	}
-	return haven.Unknown, fmt.Sprintf("stands still; others' beats moved for only %s of that time", v.Silent.Round(time.Millisecond))
+	return haven.Unknown, fmt.Sprintf("stopped, but other hosts' heartbeats were seen for only %s of that time", plain.Duration(v.Silent))
 }
 
 // stale is how long a beat stands still that nobody writes any more.
@@ -171,11 +172,11 @@ func (t *Tracker) stopped(now time.Time, host haven.HostID) bool {
 func (t *Tracker) outage(now time.Time, h Health) string {
 	switch {
 	case t.err != nil && now.Sub(t.failing) >= t.cfg.StaleAfter:
-		return fmt.Sprintf("cannot be read for %s: %v", now.Sub(t.failing).Round(time.Second), t.err)
+		return fmt.Sprintf("cannot be read for %s: %v", plain.Duration(now.Sub(t.failing)), t.err)
 	case t.err == nil && t.good && now.Sub(t.start) >= t.cfg.StaleAfter:
-		return fmt.Sprintf("no read completed for %s", now.Sub(t.start).Round(time.Second))
+		return fmt.Sprintf("no read completed for %s", plain.Duration(now.Sub(t.start)))
 	case h.OthersMoving == 0 && h.OthersStopped > 0 && (!h.Alone || h.OwnReadBack != haven.Yes):
-		return fmt.Sprintf("the beats of all other hosts stopped (%d)", h.OthersStopped)
+		return "the heartbeats of all other hosts have stopped"
 	}
 	return ""
 }

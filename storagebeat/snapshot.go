@@ -7,6 +7,7 @@ import (
 	"time"
 
 	haven "github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Snapshot is what one reader holds of one store at one moment. Ages are by the
@@ -171,5 +172,5 @@ const (
 )
 
 func whyStill(silent time.Duration) string {
-	return fmt.Sprintf("stood still for %s while other hosts' beats moved", silent.Round(time.Millisecond))
+	return fmt.Sprintf("stopped for %s while other hosts' heartbeats went on", plain.Duration(silent))
 }

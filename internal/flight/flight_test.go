@@ -143,7 +143,7 @@ func TestReplayFindsDifferences(t *testing.T) {
 	for _, tt := range []struct{ name, from, to, want string }{
 		{"other settings", `"suspect_after":1000000000`, `"suspect_after":3000000000`, "kvm-02"},
 		{"another verdict", `"verdict":"dead"`, `"verdict":"failed"`, "was recorded as failed"},
-		{"another sum", `"sum":"`, `"sum":"0`, "some reason or number"},
+		{"another sum", `"sum":"`, `"sum":"0`, "some evidence or number"},
 		{"another memory", `"first":600000`, `"first":600001`, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

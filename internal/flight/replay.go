@@ -107,7 +107,7 @@ func (p *player) start(ev Event) error {
 			return &LineError{1, fmt.Errorf("the recorded settings cannot be used: %w", err)}
 		}
 		p.m = m
-	} else if p.sum.Checked && !reflect.DeepEqual(p.m.Snapshot(), normal(ev.Block.State)) {
+	} else if (p.sum.Checked || p.r.Header.Output == textShape) && !reflect.DeepEqual(normal(p.m.Snapshot()), normal(ev.Block.State)) {
 		p.differs(fmt.Sprintf("line %d: the detector's state before step %d", ev.Line, ev.Block.First))
 	}
 	if err := p.m.SetConfig(ev.Block.Judge); err != nil {
@@ -124,14 +124,23 @@ func (p *player) start(ev Event) error {
 	return nil
 }
 
-// normal gives a snapshot that was read the form of one that was taken: a file
-// does not tell an empty list from none.
+// normal makes snapshots comparable. It drops the text of holds, and the difference between an
+// empty list and none, which a file does not keep.
 func normal(s detector.Snapshot) detector.Snapshot {
 	m, err := detector.Restore(detector.Normal(), s)
 	if err != nil {
 		return s
 	}
-	return m.Snapshot()
+	s = m.Snapshot()
+	dropText := func(h *detector.Hold) { h.Detail, h.Is, h.May, h.Release = "", "", "", "" }
+	for i := range s.Holds {
+		dropText(&s.Holds[i])
+	}
+	for i := range s.Hosts {
+		dropText(&s.Hosts[i].Hold)
+		dropText(&s.Hosts[i].Quarantine)
+	}
+	return s
 }
 
 func (p *player) differs(where string) {
@@ -168,7 +177,7 @@ func compare(s *Step, out *detector.Output, whole bool) string {
 		}
 	}
 	if got := fmt.Sprintf("%016x", sum(out)); whole && got != s.sum {
-		return fmt.Sprintf("the verdicts are the same, but some reason or number is not (%s, was %s)", got, s.sum)
+		return fmt.Sprintf("the verdicts are the same, but some evidence or number is not (%s, was %s)", got, s.sum)
 	}
 	return ""
 }
@@ -176,7 +185,7 @@ func compare(s *Step, out *detector.Output, whole bool) string {
 func (m mark) String() string {
 	s := string(m.Verdict)
 	if s == "" {
-		s = "not judged"
+		s = "not evaluated"
 	}
 	if m.Hold != "" {
 		s += " held by " + m.Hold

@@ -192,7 +192,13 @@ func quoted(v any) []byte {
 	return data
 }
 
-// sum is a checksum of a whole output, whatever it is made of.
+// isText reports whether a field of the detector's output holds a sentence for people.
+func isText(field string) bool {
+	return slices.Contains([]string{"Why", "Detail", "Is", "May", "Release", "NoFence"}, field)
+}
+
+// sum returns a checksum of an output's codes and numbers. Sentences are left out, so that they
+// can be reworded. Of a list of sentences, only the length counts.
 func sum(out *detector.Output) uint64 {
 	h := fnv.New64a()
 	var buf [8]byte
@@ -222,12 +228,19 @@ func sum(out *detector.Output) uint64 {
 			_, _ = h.Write([]byte(v.String())) // it never fails
 		case reflect.Slice:
 			word(uint64(v.Len()))
+			if v.Type() == reflect.TypeFor[[]string]() {
+				return
+			}
 			for i := range v.Len() {
 				walk(v.Index(i))
 			}
 		case reflect.Struct:
 			for i := range v.NumField() { //nolint:modernize // the iterator allocates for each struct
-				walk(v.Field(i))
+				if f := v.Field(i); f.Type() == reflect.TypeFor[string]() && f.Len() > 0 && isText(v.Type().Field(i).Name) {
+					word(0) // as if it were empty
+				} else {
+					walk(f)
+				}
 			}
 		default:
 			word(uint64(v.Kind())) // checked by a test: the output has none
@@ -236,6 +249,10 @@ func sum(out *detector.Output) uint64 {
 	walk(reflect.ValueOf(out).Elem())
 	return h.Sum64()
 }
+
+// textShape is the shape in recordings whose checksums include the sentences. Those checksums
+// cannot be compared, but the detector's state at each block can.
+const textShape = "42feece71550fb63"
 
 // shape is a checksum of what an output is made of. Sums of outputs of different
 // shapes cannot be held against each other.

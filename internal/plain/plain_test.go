@@ -23,19 +23,11 @@ const (
 func names(id haven.VMID) string { return map[haven.VMID]string{vm1: "vm1"}[id] }
 
 var texts = [][2]string{
-	{"its agent lives on the network and its beat moves", "Network and storage heartbeats are OK"},
-	{"dead on every path for 43.049s and 3 rounds; power unknown: proof missing", "No heartbeat for 43 s. Cannot confirm that it is off: BMC unreachable or not configured"},
 	{"fence-blocked: " + blocked, "Fencing failed: the BMC of h2 is unreachable. If h2 is off, run: " + confirm},
-	{"the ledger holds a proof that its last boot is over; no newer one has registered", "Confirmed down; has not rejoined"},
-	{
-		"it fell from health 7 times in 10m0s; 3 times within that is too often; released when it has been healthy for 10m0s",
-		"Unstable (7 dropouts in 10 min): gets no VMs until stable for 10 min",
-	},
 	{"all 1 VMs run again", "1 VM restarted"},
 	{"closed: all 12 VMs run again", "Incident closed: 12 VMs restarted"},
 	{"its GUID is the recorded one", "BMC identity verified"},
-	{"disk /vms/" + vm1 + " of VM " + vm1 + " changed", "vm1 wrote to /vms/" + vm1},
-	{"disk a of VM " + unknown + " changed", unknown + " wrote to a"},
+	{vm1 + " wrote to /vms/" + vm1 + "", "vm1 wrote to /vms/" + vm1},
 	{
 		"level 1: bmc: not proved off: device refuses the power command: log in: device refused the credentials (0 power commands in 1 sessions); " +
 			"level 2: pdu: off, read 302ms apart, after 1 power commands in 1 sessions",
@@ -68,13 +60,13 @@ func TestText(t *testing.T) {
 }
 
 func TestTypedValues(t *testing.T) {
-	early := haven.Evidence{Kind: haven.EvidenceDisk, Detail: "/vms/a.img of VM " + vm1 + ": the same for -400ms of 35s, repeated 6 of 3 times"}
+	early := haven.Evidence{Kind: haven.EvidenceDisk, Detail: "too early to tell"}
 	beat := haven.Evidence{Kind: haven.EvidenceAgentBeat, Store: "nfs1", Observer: "h1", Value: haven.No, Age: 3100 * time.Millisecond}
-	power := haven.Evidence{Kind: haven.EvidencePower, Subject: "h2", Detail: "bmc-h2 unknown, not trusted: ipmi 10.0.0.2:623: read power: device does not answer"}
+	power := haven.Evidence{Kind: haven.EvidencePower, Subject: "h2", Value: haven.No, Detail: "according to " + plain.Device("h2/bmc")}
 	for _, tt := range [][2]string{
 		{plain.Observation(early, nil), "Disk activity: too early to tell"},
 		{plain.Evidence(beat), "Storage heartbeat on nfs1: stopped (seen by h1, 3 s ago)"},
-		{plain.Observation(power, nil), "Power: the BMC is unreachable"},
+		{plain.Observation(power, nil), "Power: off, according to the BMC"},
 		{plain.Hold(haven.Hold{Reason: haven.HoldFenceBlocked, Detail: blocked}, nil), "Fencing failed: the BMC of h2 is unreachable. If h2 is off, run: " + confirm},
 		{plain.Hold(haven.Hold{Reason: "of-tomorrow", Detail: "soon"}, nil), "soon"},
 		{plain.Hold(haven.Hold{}, nil), ""},
@@ -82,7 +74,7 @@ func TestTypedValues(t *testing.T) {
 		{plain.Proof(haven.Proof{Kind: haven.ProofOperator, By: "maria", Detail: "proved dead"}), "Confirmed off by maria: proved dead"},
 		{plain.Refusal("refused: start-vm: command rejected by the ledger: VM vm1 is not one that its user stopped", nil), "vm1 is already running, or about to be started"},
 		{plain.Refusal("ask-move: command rejected by the ledger: VM "+vm1+" is on h2 already", names), "vm1 is already on h2"},
-		{plain.Event("incident-opened", "h2", "", "failed: dead on every path for 9s and 3 rounds; power on", nil), "h2 is presumed down: no heartbeat for 9 s, but its power is still on"},
+		{plain.Event("incident-opened", "h2", "", "failed: no heartbeat for 9 s, but its power is still on", nil), "h2 is presumed down: no heartbeat for 9 s, but its power is still on"},
 		{plain.Event("fencing-over", "h2", "", "power-off over: "+unreachable, nil), "Fencing ended: the BMC of h2 is unreachable"},
 		{plain.Event("vm-started", "h1", vm1, "vm1 on h1: started", names), "vm1 is running on h1"},
 		{plain.Event("vm-started", "h1", vm1, "vm1 on h1: started found running", names), "vm1 is running on h1"},

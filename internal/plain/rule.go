@@ -63,7 +63,7 @@ type table struct {
 // tables is built once and never changed.
 var tables = sync.OnceValue(func() *table {
 	t := &table{byWord: map[string][]*pattern{}, starters: map[string]bool{}}
-	all := slices.Concat(detectorRules(), fenceRules(), incidentRules(), vmRules(), eventRules(), refusalRules(), foreignRules())
+	all := slices.Concat(fenceRules(), incidentRules(), vmRules(), eventRules(), refusalRules(), foreignRules())
 	slices.SortStableFunc(all, func(a, b rule) int { return cmp.Compare(len(b.stored), len(a.stored)) })
 	for _, r := range all {
 		p := compile(r)

@@ -63,18 +63,13 @@ func Proof(p haven.Proof) string {
 	return text
 }
 
-// Explanation renders the reason for a host's verdict. The stored text is the same for every proof,
-// so only the host's proof, which may be nil, shows whether its power is off.
-func Explanation(stored string, proof *haven.Proof, names Names) string {
-	text := Clause(stored, names)
-	if text == notRejoined && proof != nil && (proof.Kind == haven.ProofPowerOff || proof.Kind == haven.ProofOperator) {
-		return "Confirmed off; has not rejoined"
+// Device names a fence device in a sentence. name may begin with "HOST/".
+func Device(name string) string {
+	if name = name[strings.LastIndexByte(name, '/')+1:]; name == "bmc" {
+		return "the BMC"
 	}
-	return opening(text)
+	return "fence device " + name
 }
-
-// notRejoined is the reason for the verdict of a host that has a proof of any kind.
-const notRejoined = "confirmed down; has not rejoined"
 
 // paths has, for each kind of evidence, its name and what yes and no mean.
 var paths = map[haven.EvidenceKind]struct{ name, yes, no string }{
@@ -130,39 +125,15 @@ func Observation(e haven.Evidence, names Names) string {
 	}
 }
 
-// tooEarly is all that matters about disks that have not been watched for long enough.
-const tooEarly = "too early to tell"
-
 // evidenceDetail returns what the detail adds to the value.
 func evidenceDetail(e haven.Evidence, names Names) string {
 	switch {
 	case e.Kind == haven.EvidenceGossip, e.Kind == haven.EvidenceObserver && e.Value == haven.Yes:
 		return ""
-	case e.Kind == haven.EvidencePower:
-		return powerDetail(e.Detail, e.Subject)
-	case e.Kind == haven.EvidenceDisk && strings.HasSuffix(Clause(e.Detail, nil), tooEarly):
-		return tooEarly
 	case strings.HasPrefix(string(e.Kind), "probe-"):
 		return probeDetail(e)
 	}
 	return Clause(e.Detail, names)
-}
-
-// powerDetail renders "DEVICE STATE[, not trusted][: WHY]".
-func powerDetail(detail string, host haven.HostID) string {
-	head, why, _ := strings.Cut(detail, ": ")
-	name, state, found := strings.Cut(head, " ")
-	if !found {
-		return detail
-	}
-	device := renderer{}.device(strings.TrimSuffix(name, "-"+string(host)))
-	switch {
-	case strings.HasPrefix(state, string(haven.PowerUnknown)):
-		return device + " " + renderer{}.failure(cmp.Or(why, errNoState))
-	case strings.HasSuffix(state, ", not trusted"):
-		return strings.TrimSuffix("according to "+device+", which is not trusted: "+Clause(why, nil), ": ")
-	}
-	return "according to " + device
 }
 
 // probeDetail keeps the cause of a failed probe, and drops the calls that led to it.

@@ -22,7 +22,7 @@ const root = "../.."
 func exempt(dir string) bool {
 	name := filepath.Base(dir)
 	return name == "testdata" || name == "node_modules" || strings.HasSuffix(name, "test") || name != "." && name[0] == '.' ||
-		slices.Contains([]string{"build", "dist", "internal/testkit", "detector", "internal/ledger", "internal/recovery"}, dir)
+		slices.Contains([]string{"build", "dist", "internal/testkit", "internal/ledger", "internal/recovery"}, dir)
 }
 
 // reporter matches the names of the functions that make an error or a log line.

@@ -28,7 +28,7 @@ func (dp *DiskProbe) listDisks(host haven.HostID, c census) (disks []peer.Watche
 	for _, vm := range vms {
 		listed[vm.id] = true
 		if at := elsewhere[vm.id]; at != "" {
-			add(peer.WatchedDisk{VM: vm.id, Blind: fmt.Sprintf("host %s says that it has this VM", at)})
+			add(peer.WatchedDisk{VM: vm.id, Blind: "it is on " + string(at)})
 			continue
 		}
 		for _, d := range dp.evidence.written(dp.d.Disks, vm) {
@@ -39,7 +39,7 @@ func (dp *DiskProbe) listDisks(host haven.HostID, c census) (disks []peer.Watche
 	if rep := dp.d.Evidence.ReportOf(host); rep != nil {
 		for _, info := range rep.LastInventory.VMs {
 			if info.State.Present() && !listed[info.ID] && elsewhere[info.ID] == "" {
-				add(peer.WatchedDisk{VM: info.ID, Blind: "it ran there, and by the ledger it is not that host's to run"})
+				add(peer.WatchedDisk{VM: info.ID, Blind: "it ran there, but is assigned to another host"})
 			}
 		}
 	}

@@ -271,8 +271,8 @@ func TestListDisks(t *testing.T) {
 		{VM: id(1), Path: "/pool/1"},
 		{VM: id(3), Path: "/pool/3"},
 		{VM: id(6), Blind: "its definition cannot be read: empty"},
-		{VM: id(7), Blind: "host kvm-03 says that it has this VM"},
-		{VM: id(8), Blind: "it ran there, and by the ledger it is not that host's to run"},
+		{VM: id(7), Blind: "it is on kvm-03"},
+		{VM: id(8), Blind: "it ran there, but is assigned to another host"},
 	}
 	if partial || !slices.Equal(got, want) {
 		t.Errorf("got %+v, %t\nwant %+v", got, partial, want)

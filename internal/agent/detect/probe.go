@@ -68,7 +68,7 @@ func (pr *Prober) ProbeTCP(ctx context.Context, addr string) (haven.Tri, string)
 		_ = conn.Close() // nothing was sent
 		return haven.Yes, "connected"
 	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET):
-		return haven.Yes, "refused, so its network stack lives"
+		return haven.Yes, "connection refused, so its kernel is running"
 	}
 	return AnswerOf(err), err.Error()
 }
@@ -152,7 +152,7 @@ func (pr *Prober) takeProbes(observer, suspect haven.HostID, kinds []haven.Evide
 }
 
 // HelperWrongPassword is the probe detail for a helper that is alive but rejects the password.
-const HelperWrongPassword = "it answers, and does not take this host's password"
+const HelperWrongPassword = "it answers, but rejects this host's password"
 
 // HelperProbe asks a host's helper for its list: Yes when it answers, No when
 // it does not, Unknown when it could not be asked. It ends with its context.

@@ -103,7 +103,7 @@ func (j *Result) StillDead(now time.Time, act recovery.Fence) error {
 	case j.Boots[act.Host] != act.Boot:
 		return errors.New("the detector result is for another boot")
 	case h.Verdict == haven.VerdictFailed && !h.FenceAllowed:
-		return fmt.Errorf("%w: the detector withholds a power command: %s", fencing.ErrNotYet, h.NoFence)
+		return fmt.Errorf("%w: %s", fencing.ErrNotYet, h.NoFence)
 	case h.Verdict == haven.VerdictSuspect: // too few answers came in time to confirm the failure, or it showed life
 		return fmt.Errorf("%w: it is only suspected: %s", fencing.ErrNotYet, h.Why)
 	case !h.MayFence() && h.Verdict != haven.VerdictDead:
@@ -123,7 +123,7 @@ func (j *Result) AgainstPill(act recovery.Fence) string {
 	switch h.Verdict {
 	case haven.VerdictFailed:
 		if !h.FenceAllowed {
-			return "the detector withholds a power command: " + h.NoFence
+			return "not powered off yet: " + h.NoFence
 		}
 		return ""
 	case haven.VerdictDead, haven.VerdictSuspect, haven.VerdictUnknown:
@@ -133,5 +133,5 @@ func (j *Result) AgainstPill(act recovery.Fence) string {
 	case haven.VerdictHealthy, haven.VerdictStorageLost, haven.VerdictStopped, haven.VerdictShutdown, haven.VerdictIsolated,
 		haven.VerdictPartitioned, haven.VerdictAgentDown, haven.VerdictUnreachable:
 	}
-	return "the host shows life again: it is " + string(h.Verdict)
+	return "the host is active again: it is " + string(h.Verdict)
 }

@@ -77,7 +77,7 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 		Off: h.PowerOff, MayOutlive: h.MayOutlive,
 	}
 	if !h.MayFence() {
-		v.NoFence = "the detector withholds a power command: " + h.NoFence
+		v.NoFence = "not powered off yet: " + h.NoFence
 	}
 	if h.Flapping {
 		v.Quarantine = cmp.Or(h.Quarantine.Detail, haven.HoldFlapping)

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/client"
@@ -70,7 +70,8 @@ func (r *reading) host(id haven.HostID) client.Host {
 		Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown,
 		VMs: len(r.protectedOn(id)), Vote: r.votes[id],
 	}
-	if jh, ok := j.Host(id); ok {
+	jh, evaluated := j.Host(id)
+	if evaluated {
 		v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(vw.d.Clock.At(now)-jh.Since), jh.Why
 		v.Missing, v.Hold, v.Evidence, v.Left = jh.Missing, vw.d.Detector.HoldOf(jh.Hold), jh.Evidence, jh.Left
 		if jh.Flapping {
@@ -89,8 +90,6 @@ func (r *reading) host(id haven.HostID) client.Host {
 		v.Watchdog = vw.hostWatchdog(j, h)
 		if h.ProvedDead() {
 			v.Proof = h.Proof
-		} else if h.Over() {
-			v.Explanation += "; it is confirmed off, so no restart waits for it"
 		}
 		if rep := vw.d.Evidence.ReportOf(id); rep != nil {
 			v.Connected = now.Sub(rep.At) <= vw.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State)
@@ -99,18 +98,24 @@ func (r *reading) host(id haven.HostID) client.Host {
 	}
 	v.ActionRequired = actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Host == id })
 	vw.viewPaths(&v, vw.d.Consensus.Gossip.Member(id), r.snaps, distrust, now)
-	v.Explanation = withCurrentPower(v.Explanation, v.Power)
+	v.Explanation = explanation(&v, jh.SilentFor)
+	if h := s.Hosts[id]; h != nil && h.Over() && !h.ProvedDead() {
+		v.Explanation += "; it is confirmed off, so no restart waits for it"
+	}
 	r.hosts[id] = v
 	return v
 }
 
-// withCurrentPower corrects a verdict's explanation that quotes an "on" from before the BMC fell
-// silent. The detector's own text must stay as it is, or older recordings would not replay.
-func withCurrentPower(explanation string, power client.PathView) string {
-	if text, ok := strings.CutSuffix(explanation, "; power on"); ok && power.State == string(haven.PowerUnknown) {
-		return text + "; power unknown: proof missing"
+// explanation returns the reason for a host's verdict, with two facts that the detector does not
+// have: that the BMC no longer answers, and the kind of the proof.
+func explanation(v *client.Host, silentFor time.Duration) string {
+	switch {
+	case silentFor > 0 && v.Power.State == string(haven.PowerUnknown):
+		return detector.WhyFailed(silentFor, haven.PowerUnknown)
+	case v.Verdict == haven.VerdictDead && v.Proof != nil && (v.Proof.Kind == haven.ProofPowerOff || v.Proof.Kind == haven.ProofOperator):
+		return "confirmed off; has not rejoined"
 	}
-	return explanation
+	return v.Explanation
 }
 
 // Host returns the view of one configured host.

@@ -63,7 +63,7 @@ func TestLadder(t *testing.T) {
 			c.Recovered(time.Minute, h.N())
 			commands(c, 2)
 			// The fence's own word and the BMC's readings come within a moment of each other.
-			if why := proofDetail(c, h); !strings.Contains(why, "psu-2: off, together") && !strings.Contains(why, "its BMC said off 2 times") {
+			if why := proofDetail(c, h); !strings.Contains(why, "psu-2: off, together") && !strings.Contains(why, "its BMC reports power off") {
 				c.Broken("proved by %s", why)
 			}
 			c.Calm(30 * time.Second)
@@ -119,7 +119,7 @@ func TestLadder(t *testing.T) {
 			c.Recovered(4*time.Minute, h.N())
 			commands(c, 2) // One to the working outlet, and one to the BMC.
 			// The fence's result and the detector's BMC readings arrive together, so either can be the proof.
-			if why := proofDetail(c, h); !strings.Contains(why, "level 2: bmc: off") && !strings.Contains(why, "its BMC said off 2 times") {
+			if why := proofDetail(c, h); !strings.Contains(why, "level 2: bmc: off") && !strings.Contains(why, "its BMC reports power off") {
 				c.Broken("proved by %s", why)
 			}
 			once(c, 2, h.N())

@@ -71,7 +71,7 @@ func (r *Reading) bad() string {
 	case r.Err != "":
 		return r.Err
 	case !r.Attr.Regular:
-		return "it is not a regular file, and of a device nobody can tell"
+		return "activity on a device cannot be checked"
 	case !r.Attr.Shared:
 		return fmt.Sprintf("it is on %s here, which other hosts do not see", r.Attr.FileSystem)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
@@ -172,7 +173,7 @@ func (t *Tracker) Look(now time.Duration) Sight {
 		s.At, s.Span = min(s.At, f.tried), min(s.Span, f.started-f.from)
 		files++
 	}
-	s.Why = fmt.Sprintf("all %d disks idle for %s", files, s.Span.Round(time.Second))
+	s.Why = plain.Count(files, "disk") + " unchanged for " + plain.Duration(s.Span)
 	return s
 }
 
@@ -185,7 +186,7 @@ func (t *Tracker) sawChange(at time.Duration, seen int, f *file) Sight {
 	s := Sight{Active: haven.Yes, At: at, Quiet: at - f.changedAt, Seen: seen}
 	for _, d := range t.disks {
 		if t.files[d.Path] == f {
-			s.Why = fmt.Sprintf("disk %s of VM %s changed", d.Path, d.VM)
+			s.Why = fmt.Sprintf("%s wrote to %s", d.VM, d.Path)
 			break
 		}
 	}
@@ -207,12 +208,18 @@ func (t *Tracker) lacks(now time.Duration) string {
 			}
 			return fmt.Sprintf("%s of VM %s: %s", name, d.VM, why)
 		}
+		switch f := t.files[d.Path]; {
+		case f.started-f.from < t.cfg.Idle:
+			return fmt.Sprintf("too early to tell (unchanged for %s of %s)", plain.Duration(f.started-f.from), plain.Duration(t.cfg.Idle))
+		case f.same < t.cfg.Repeats:
+			return fmt.Sprintf("too early to tell (unchanged in %d of %d readings)", f.same, t.cfg.Repeats)
+		}
 	}
 	switch {
 	case counted == 0:
-		return "it has no disks that anybody could look at"
+		return "it has no disks that other hosts can check"
 	case t.partial:
-		return "it has more disks than are looked at"
+		return "it has too many disks to check"
 	}
 	return ""
 }
@@ -227,9 +234,7 @@ func (t *Tracker) diskLacks(d Disk, now time.Duration) string {
 	case f.err != "":
 		return f.err
 	case f.tried > now || now-f.ended > t.cfg.Gap:
-		return "not read lately"
-	case f.same < t.cfg.Repeats || f.started-f.from < t.cfg.Idle:
-		return fmt.Sprintf("the same for %s of %s, repeated %d of %d times", (f.started - f.from).Round(100*time.Millisecond), t.cfg.Idle, f.same, t.cfg.Repeats)
+		return "not read recently"
 	}
 	return ""
 }

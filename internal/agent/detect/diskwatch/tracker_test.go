@@ -70,16 +70,16 @@ func TestTracker(t *testing.T) {
 		{name: "no disks", do: func(w *watched) { w.run(time.Minute) }, why: "no disks"},
 		{name: "a lower layer alone", disks: []Disk{layer}, do: func(w *watched) { w.run(time.Minute) }, why: "no disks"},
 		{name: "never read", disks: []Disk{a}, do: func(*watched) {}, why: "not read yet"},
-		{name: "one reading", disks: []Disk{a}, do: func(w *watched) { w.run(time.Second) }, why: "the same for 0s"},
-		{name: "almost long enough", disks: []Disk{a}, do: func(w *watched) { w.run(35 * time.Second) }, why: "the same for 34s"},
-		{name: "idle", disks: []Disk{a, b}, do: func(w *watched) { w.run(37 * time.Second) }, want: haven.No, why: "all 2 disks idle for 36s"},
+		{name: "one reading", disks: []Disk{a}, do: func(w *watched) { w.run(time.Second) }, why: "unchanged for 0 s of"},
+		{name: "almost long enough", disks: []Disk{a}, do: func(w *watched) { w.run(35 * time.Second) }, why: "unchanged for 34 s of"},
+		{name: "idle", disks: []Disk{a, b}, do: func(w *watched) { w.run(37 * time.Second) }, want: haven.No, why: "2 disks unchanged for 36 s"},
 		{name: "long enough and too few readings", disks: []Disk{a}, do: func(w *watched) {
 			w.cfg.Gap = time.Minute
 			w.run(time.Second)
 			w.now += 40 * time.Second
 			w.read()
-		}, why: "repeated 1 of 3"},
-		{name: "a write", disks: []Disk{a, b}, do: func(w *watched) { w.run(5 * time.Second); w.write(b.Path); w.run(time.Second) }, want: haven.Yes, why: "/pool2/b.raw of VM " + string(vmB)},
+		}, why: "unchanged in 1 of 3"},
+		{name: "a write", disks: []Disk{a, b}, do: func(w *watched) { w.run(5 * time.Second); w.write(b.Path); w.run(time.Second) }, want: haven.Yes, why: string(vmB) + " wrote to /pool2/b.raw"},
 		{name: "a write within the time of write-back", disks: []Disk{a, b}, do: func(w *watched) { w.run(5 * time.Second); w.write(b.Path); w.run(34 * time.Second) }, want: haven.Yes},
 		{name: "a write, and idle since", disks: []Disk{a, b}, do: func(w *watched) { w.run(5 * time.Second); w.write(b.Path); w.run(38 * time.Second) }, want: haven.No},
 		{name: "a write to a lower layer", disks: []Disk{a, layer}, do: func(w *watched) { w.run(5 * time.Second); w.write(layer.Path); w.run(time.Second) }, want: haven.Yes},
@@ -97,17 +97,17 @@ func TestTracker(t *testing.T) {
 			w.run(time.Second)
 			w.errs[a.Path] = ""
 			w.run(30 * time.Second)
-		}, why: "the same for 29s"},
-		{name: "a pause in the readings", disks: []Disk{a}, do: func(w *watched) { w.run(30 * time.Second); w.now += 8 * time.Second; w.run(30 * time.Second) }, why: "the same for 29s"},
-		{name: "a change that a pause hides", disks: []Disk{a}, do: func(w *watched) { w.run(5 * time.Second); w.write(a.Path); w.now += time.Minute; w.run(time.Second) }, why: "the same for 0s"},
-		{name: "not read lately", disks: []Disk{a}, do: func(w *watched) { w.run(40 * time.Second); w.now += 6 * time.Second }, why: "not read lately"},
+		}, why: "unchanged for 29 s of"},
+		{name: "a pause in the readings", disks: []Disk{a}, do: func(w *watched) { w.run(30 * time.Second); w.now += 8 * time.Second; w.run(30 * time.Second) }, why: "unchanged for 29 s of"},
+		{name: "a change that a pause hides", disks: []Disk{a}, do: func(w *watched) { w.run(5 * time.Second); w.write(a.Path); w.now += time.Minute; w.run(time.Second) }, why: "unchanged for 0 s of"},
+		{name: "not read recently", disks: []Disk{a}, do: func(w *watched) { w.run(40 * time.Second); w.now += 6 * time.Second }, why: "not read recently"},
 		{name: "another file under the name", disks: []Disk{a}, do: func(w *watched) {
 			w.run(40 * time.Second)
 			other := w.attrs[a.Path]
 			other.Ino = 99
 			w.attrs[a.Path] = other
 			w.run(time.Second)
-		}, why: "the same for 0s"},
+		}, why: "unchanged for 0 s of"},
 		{name: "a file system of this host", disks: []Disk{a}, do: func(w *watched) {
 			own := w.attrs[a.Path]
 			own.Shared, own.FileSystem = false, "ext4"
@@ -119,11 +119,11 @@ func TestTracker(t *testing.T) {
 			dev.Regular = false
 			w.attrs[a.Path] = dev
 			w.run(time.Minute)
-		}, why: "not a regular file"},
+		}, why: "activity on a device"},
 		{name: "a block device beside an idle file", disks: []Disk{a, {VM: vmB, Path: "/dev/sdb", Blind: "a block device"}}, do: func(w *watched) { w.run(time.Minute) }, why: "a block device"},
 		{name: "a network disk beside an idle file", disks: []Disk{a, {VM: vmB, Blind: "on the network"}}, do: func(w *watched) { w.run(time.Minute) }, why: "on the network"},
 		{name: "a network disk beside an active file", disks: []Disk{a, {VM: vmB, Blind: "on the network"}}, do: func(w *watched) { w.run(5 * time.Second); w.write(a.Path); w.run(time.Second) }, want: haven.Yes},
-		{name: "more disks than are watched", disks: []Disk{a}, do: func(w *watched) { w.Watch([]Disk{a}, true); w.run(time.Minute) }, why: "more disks"},
+		{name: "more disks than are watched", disks: []Disk{a}, do: func(w *watched) { w.Watch([]Disk{a}, true); w.run(time.Minute) }, why: "too many disks"},
 		{name: "a new disk among idle ones", disks: []Disk{a}, do: func(w *watched) { w.run(time.Minute); w.Watch([]Disk{a, b}, false) }, why: "/pool2/b.raw of VM " + string(vmB) + ": not read yet"},
 		{name: "readings that arrive out of order", disks: []Disk{a}, do: func(w *watched) {
 			w.run(40 * time.Second)

@@ -137,17 +137,17 @@ func (m *Machine) decide(now time.Time, in Input) (State, string) {
 	case in.Majority == haven.Yes:
 		return Connected, "it reaches a majority of the hosts"
 	case in.Direct:
-		return Connected, "others answer, though no majority"
+		return Connected, "it reaches some hosts, but not a majority"
 	case in.Gossip:
 		// Gossip gives the last one up after some seconds.
-		return Connected, "gossip still has others, though no majority"
+		return Connected, "gossip lists some hosts, but not a majority"
 	case (in.Unusable != "" || len(in.Addresses) == 0) && now.Sub(m.doubt) < m.window():
 		// An agent that has just started has not had the time to see anybody.
-		return Alone, "nobody is seen, not for long; there is nothing else to ask"
+		return Alone, "it has just lost all other hosts, and has no isolation address"
 	case in.Unusable != "":
-		return Isolated, "nobody is seen; isolation addresses cannot be asked: " + in.Unusable
+		return Isolated, "no other host answers; the isolation addresses cannot be pinged: " + in.Unusable
 	case len(in.Addresses) == 0:
-		return Isolated, "nobody is seen; there is no isolation address to ask"
+		return Isolated, "no other host answers; no isolation address is configured"
 	}
 	return m.askAddresses(now, in.Addresses)
 }
@@ -164,7 +164,7 @@ func (m *Machine) askAddresses(now time.Time, addresses []string) (State, string
 		case a == nil || now.Sub(a.latest.Ended) >= m.window():
 			open = addr
 		case !a.answered.IsZero() && now.Sub(a.answered) < m.window():
-			return Partitioned, "nobody is seen, but isolation address " + addr + " answers"
+			return Partitioned, "no other host answers, but isolation address " + addr + " answers"
 		case a.latest.Result == haven.Unknown:
 			unknown = addr + ": " + a.latest.Why
 		case now.Sub(a.since) < m.window():
@@ -173,11 +173,11 @@ func (m *Machine) askAddresses(now time.Time, addresses []string) (State, string
 	}
 	switch {
 	case unknown != "":
-		return Isolated, "nobody is seen; an isolation address cannot be asked: " + unknown
+		return Isolated, "no other host answers; an isolation address cannot be pinged: " + unknown
 	case open != "" && now.Sub(m.doubt) < 2*m.window():
-		return Alone, "nobody is seen; isolation addresses are being asked"
+		return Alone, "no other host answers; pinging the isolation addresses"
 	case open != "":
-		return Isolated, "nobody is seen; asking isolation address " + open + " does not end"
+		return Isolated, "no other host answers; the ping of isolation address " + open + " hangs"
 	}
-	return Isolated, fmt.Sprintf("nobody is seen, and no isolation address answered for %s: %s", m.window(), strings.Join(addresses, ", "))
+	return Isolated, fmt.Sprintf("no other host answers, and no isolation address answered for %.0f s: %s", m.window().Seconds(), strings.Join(addresses, ", "))
 }

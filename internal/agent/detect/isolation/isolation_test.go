@@ -164,10 +164,10 @@ func TestStep(t *testing.T) {
 		steps []step
 		why   string
 	}{
-		{"somebody reports", []step{want(with(no, func(i *Input) { i.Direct = true }), Connected)}, "others answer"},
+		{"somebody reports", []step{want(with(no, func(i *Input) { i.Direct = true }), Connected)}, "some hosts"},
 		{"gossip still has others", []step{want(with(no, func(i *Input) { i.Gossip = true }), Connected)}, "gossip"},
 		{"the last of three, two proved dead", []step{want(with(silent, func(i *Input) { i.Majority = haven.Yes }), Connected)}, "majority"},
-		{"isolated after the window", []step{want(silent, Alone), want(no, Alone), want(no, Alone), want(no, Isolated)}, "no isolation address answered for 3s: gw"},
+		{"isolated after the window", []step{want(silent, Alone), want(no, Alone), want(no, Alone), want(no, Isolated)}, "no isolation address answered for 3 s: gw"},
 		{"the gateway answers", []step{want(silent, Alone), want(yes, Partitioned)}, "gw answers"},
 		{"its last answer counts for the window", []step{want(silent, Alone), want(yes, Partitioned), want(no, Partitioned), want(no, Partitioned), want(no, Isolated)}, ""},
 		{"pings that began before the doubt do not count", []step{want(with(no, func(i *Input) { i.Direct = true }), Connected), want(yes, Alone)}, ""},
@@ -176,9 +176,9 @@ func TestStep(t *testing.T) {
 			want(with(no, func(i *Input) { i.Gossip = true }), Connected), want(no, Isolated),
 		}, ""},
 		{"no permission: the old rule", lasting(func(i *Input) { i.Unusable = "no permission" }, Alone, Alone, Alone, Isolated), "no permission"},
-		{"no gateway: the old rule", lasting(func(i *Input) { i.Addresses = nil }, Alone, Alone, Alone, Isolated), "no isolation address to ask"},
-		{"one that cannot be asked: the old rule", []step{want(silent, Alone), want(unknown, Isolated)}, "cannot be asked: gw"},
-		{"pings that never end", []step{want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Isolated)}, "does not end"},
+		{"no gateway: the old rule", lasting(func(i *Input) { i.Addresses = nil }, Alone, Alone, Alone, Isolated), "no isolation address is configured"},
+		{"one that cannot be asked: the old rule", []step{want(silent, Alone), want(unknown, Isolated)}, "cannot be pinged: gw"},
+		{"pings that never end", []step{want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Isolated)}, "hangs"},
 		{"another address answers", []step{
 			want(with(silent, func(i *Input) { i.Addresses = []string{"gw", "gw-2"} }), Alone),
 			want(with(no, func(i *Input) {
