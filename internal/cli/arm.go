@@ -65,7 +65,7 @@ at once, and their VMs are started elsewhere.`,
 
 func (a *app) disarm() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "disarm --reason WHY", Short: "Disable fencing and restarts until 'haven arm'", Args: cobra.NoArgs,
+		Use: "disarm", Short: "Disable fencing and restarts until 'haven arm'", Args: cobra.NoArgs,
 		Long: `Disable recovery in the whole cluster. Detection continues, but nothing is
 fenced or started until 'haven arm'.
 
@@ -74,13 +74,9 @@ VMs run, and 'haven status' shows it as pending. --now stops that too, before
 its next step.`,
 		Example: "  haven disarm --reason \"work on the core switch until 14:00\"\n  haven disarm --now --reason \"stop it\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log (required)")
+	f := a.actAsking(cmd, "Reason for disarming", true)
 	now := cmd.Flags().Bool("now", false, "also stop recoveries that are in progress, before their next step")
-	must(cmd.MarkFlagRequired("reason"))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if f.reason == "" {
-			return usagef("--reason is empty; say why recovery is being disarmed")
-		}
 		if err := f.do(cmd.Context(), "/v1/disarm", client.Act{Now: *now}, "Recovery is disarmed: nothing is fenced or started until 'haven arm'."); err != nil {
 			return err
 		}

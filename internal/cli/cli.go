@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/netx"
 )
 
 // Exit codes. They are part of what programs may rely on; docs/reference/cli.md lists them.
@@ -53,6 +55,8 @@ type Env struct {
 	Terminal Terminal
 	// Width is the number of columns of the standard output, or 0 unless that is a terminal.
 	Width int
+	// Dial connects to the local agent's socket. If it is nil, the operating system does.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // app is one run of the tool.
@@ -70,6 +74,9 @@ type app struct {
 
 // Run carries out one command line and returns its exit code.
 func Run(ctx context.Context, env Env) int {
+	if env.Dial == nil {
+		env.Dial = netx.Real{}.DialContext
+	}
 	a := &app{Env: env}
 	root := a.tree()
 	root.SetArgs(env.Args)

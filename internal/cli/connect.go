@@ -104,7 +104,7 @@ func (t *target) choose(s *session) error {
 		}
 	}
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return netx.Real{}.DialContext(ctx, "unix", s.addr)
+		return t.a.Dial(ctx, "unix", s.addr)
 	}}
 	s.client, s.host, s.idle = client.NewAt(transport, "http://local"), "this host", transport.CloseIdleConnections
 	return nil

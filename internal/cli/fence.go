@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +28,7 @@ func hostPath(name, verb string) (string, error) {
 
 func (a *app) fenceConfirm() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "confirm HOST --reason WHY", Short: "Confirm that a host is off when no device can prove it", Args: cobra.ExactArgs(1),
+		Use: "confirm HOST", Short: "Confirm that a host is off when no device can prove it", Args: cobra.ExactArgs(1),
 		Long: `Confirm that a host is off. This counts as a proof, and its VMs start elsewhere
 at once. Check the machine first: if it is still running, its VMs run twice and
 corrupt their disks.
@@ -39,8 +38,7 @@ The command is refused while the host shows any sign of life, unless you pass
 you pass --yes.`,
 		Example: "  haven fence confirm kvm-03 --reason \"I pulled both plugs\"\n  haven fence confirm kvm-03 --reason \"the rack has no power\" --yes --by maria",
 	}
-	f := a.act(cmd, "how you know that it is off, for the audit log (required)")
-	must(cmd.MarkFlagRequired("reason"))
+	f := a.actAsking(cmd, "How you know that it is off", true)
 	force := cmd.Flags().Bool("force", false, "proceed even though the host shows signs of life")
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
@@ -49,8 +47,8 @@ you pass --yes.`,
 		if err != nil {
 			return err
 		}
-		if strings.TrimSpace(f.reason) == "" {
-			return usagef("--reason is empty; say how you know that %s is off", args[0])
+		if err := f.askName(cmd); err != nil {
+			return err
 		}
 		if !*yes {
 			if err := a.askToConfirm(cmd, f, args[0], *force); err != nil {
@@ -65,21 +63,17 @@ you pass --yes.`,
 
 func (a *app) fenceRelease() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "release HOST --reason WHY", Short: "Allow a fenced host to get VMs again", Args: cobra.ExactArgs(1),
+		Use: "release HOST", Short: "Allow a fenced host to get VMs again", Args: cobra.ExactArgs(1),
 		Long: `With fencing.release: manual, a fenced host gets no VMs until an operator
 releases it with this command. You can also release a host before it is back.`,
 		Example: "  haven fence release kvm-03 --reason \"new power supply, memory tested\"",
 	}
-	f := a.act(cmd, "what you found, for the audit log (required)")
-	must(cmd.MarkFlagRequired("reason"))
+	f := a.actAsking(cmd, "What was wrong with it", false)
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "fence/release")
 		if err != nil {
 			return err
-		}
-		if strings.TrimSpace(f.reason) == "" {
-			return usagef("--reason is empty; say what was wrong with %s", args[0])
 		}
 		return f.do(cmd.Context(), path, client.Act{}, fmt.Sprintf("%s is released and can run VMs again.", args[0]))
 	}

@@ -30,6 +30,9 @@ of life, unless you pass --force. Needs the admin role.`,
 		if err != nil {
 			return err
 		}
+		if err := f.askName(cmd); err != nil {
+			return err
+		}
 		return f.do(cmd.Context(), path, client.Act{Force: *force}, fmt.Sprintf("%s is released.", args[0]))
 	}
 	return cmd

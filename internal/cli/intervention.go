@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/holds"
 )
 
 // showActionsRequired prints what waits for an operator. A command stays on one line, so that
@@ -19,5 +20,5 @@ func (a *app) showActionsRequired(all []client.ActionRequired) {
 // otherActions returns the actions that a summary does not cover. Whether to confirm a host is
 // left to the summary, which knows its signs of life.
 func otherActions(all []client.ActionRequired, s client.Summary) []client.ActionRequired {
-	return slices.DeleteFunc(slices.Clone(all), func(v client.ActionRequired) bool { return v.Command == s.Command || v.Step == "confirm-off" })
+	return slices.DeleteFunc(slices.Clone(all), func(v client.ActionRequired) bool { return v.Command == s.Command || v.Step == holds.StepConfirmOff })
 }

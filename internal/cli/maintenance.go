@@ -21,7 +21,7 @@ func (a *app) maintenance() *cobra.Command {
 
 func (a *app) maintenanceOn() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "on HOST --reason WHY", Short: "Put a host into maintenance, and optionally empty it", Args: cobra.ExactArgs(1),
+		Use: "on HOST", Short: "Put a host into maintenance, and optionally empty it", Args: cobra.ExactArgs(1),
 		Long: `Put a host into maintenance. It gets no VMs, is not fenced, and does not count
 towards the mass-failure limit.
 
@@ -43,19 +43,15 @@ maintenance off HOST' or 'haven fence confirm HOST'. If it boots again in
 maintenance, they start on other hosts.`,
 		Example: "  haven maintenance on kvm-03 --migrate --wait --reason \"new fans\"\n  haven maintenance on kvm-03 --reason \"flaky disk\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log (required)")
+	f := a.actAsking(cmd, "Reason for the maintenance", false)
 	migrate := cmd.Flags().Bool("migrate", false, "live-migrate its VMs to other hosts")
 	shutdown := cmd.Flags().Bool("shutdown", false, "shut its VMs down; they start there again after the maintenance")
 	cmd.Flags().Bool("leave", false, "leave its VMs where they are (the default)")
 	cmd.MarkFlagsMutuallyExclusive("migrate", "shutdown", "leave")
 	wait := cmd.Flags().Bool("wait", false, "show progress until the host is empty")
 	later := cmd.Flags().Bool("when-possible", false, "with --migrate: accept VMs that cannot migrate now")
-	must(cmd.MarkFlagRequired("reason"))
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if f.reason == "" {
-			return usagef("--reason is empty; say what work is planned on %s", args[0])
-		}
 		if *wait && !*migrate && !*shutdown {
 			return usagef("--wait needs --migrate or --shutdown; without them the VMs stay where they are")
 		}

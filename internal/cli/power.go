@@ -20,7 +20,7 @@ import (
 type powerVerb struct {
 	action            haven.FenceAction
 	short, long, mark string
-	reason            bool // is required
+	reason            bool // is asked for
 	force, all, light bool // are offered
 }
 
@@ -29,13 +29,12 @@ func (a *app) fencePower(v powerVerb) *cobra.Command {
 	if v.all {
 		use = string(v.action) + " {HOST | --all}"
 	}
-	if v.reason {
-		use += " --reason WHY"
-	}
 	cmd := &cobra.Command{Use: use, Short: v.short, Long: v.long, Args: cobra.MaximumNArgs(1), Example: v.mark}
-	f := a.act(cmd, "the reason, for the audit log"+map[bool]string{true: " (required)"}[v.reason])
+	var f *actFlags
 	if v.reason {
-		must(cmd.MarkFlagRequired("reason"))
+		f = a.actAsking(cmd, "Reason for powering it "+string(v.action), v.action == haven.ActionOff)
+	} else {
+		f = a.act(cmd, "the reason, for the audit log")
 	}
 	var force, all bool
 	if v.force {
@@ -55,8 +54,10 @@ func (a *app) fencePower(v powerVerb) *cobra.Command {
 		switch {
 		case all == (len(args) == 1):
 			return usagef("name exactly one host%s", map[bool]string{true: ", or give --all"}[v.all])
-		case v.reason && strings.TrimSpace(f.reason) == "":
-			return usagef("--reason is empty; say why, for the audit log")
+		case force:
+			if err := f.askName(cmd); err != nil {
+				return err
+			}
 		}
 		act := client.Act{Force: force}
 		if timed := cmd.Flags().Changed("for"); timed || dark {
@@ -266,18 +267,14 @@ func powerVerbs() []powerVerb {
 
 func (a *app) fenceCap() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "reset --reason WHY", Short: "Reset the count of power-offs", Args: cobra.NoArgs,
+		Use: "reset", Short: "Reset the count of power-offs", Args: cobra.NoArgs,
 		Long: `Haven powers off no more hosts once fencing.limit is reached. When you know why
 so many hosts failed, use this command to reset the count. Fencing that the
 limit was holding continues at once.`,
 		Example: "  haven fence cap reset --reason \"three faulty mainboards replaced\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log (required)")
-	must(cmd.MarkFlagRequired("reason"))
+	f := a.actAsking(cmd, "Reason for the reset", false)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if strings.TrimSpace(f.reason) == "" {
-			return usagef("--reason is empty; say why the count is being reset")
-		}
 		return f.do(cmd.Context(), client.PathCapReset, client.Act{}, "The count of power-offs is reset.")
 	}
 	return group("cap", "Manage the limit on power-offs", "  haven fence cap reset --reason \"three faulty mainboards replaced\"", cmd)

@@ -120,7 +120,7 @@ func (a *app) showBackup(path string, h backup.Header) error {
 
 func (a *app) snapshotRestore() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore FILE --reason WHY", Short: "Replace the ledger with a backup", Args: cobra.ExactArgs(1),
+		Use: "restore FILE", Short: "Replace the ledger with a backup", Args: cobra.ExactArgs(1),
 		Long: `Replace the running cluster's ledger with a backup. Policies, incidents and
 other records since the backup are lost. No VM is stopped. None is started until
 every host has reported, is proved dead or is released, because VMs may have
@@ -132,14 +132,10 @@ The command shows the backup and asks for the cluster's name, unless you pass
 docs/disaster-recovery.md.`,
 		Example: "  haven raft snapshot restore /root/haven.backup --reason \"all policies were deleted\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log (required)")
-	must(cmd.MarkFlagRequired("reason"))
+	f := a.actAsking(cmd, "Reason for the restore", true)
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	force := cmd.Flags().Bool("force", false, "restore even while VMs are being started or migrated")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if strings.TrimSpace(f.reason) == "" {
-			return usagef("--reason is empty; say why the ledger is being restored")
-		}
 		data, h, err := readBackup(args[0])
 		if err != nil {
 			return err

@@ -183,8 +183,7 @@ func (a *app) held(h client.Held, summarised bool) string {
 		what = strings.Join(h.VMs, ", ") + ": "
 	}
 	switch reason := h.Hold.Reason; {
-	case reason == haven.HoldMaintenance && h.Of == "host":
-		return fmt.Sprintf("%s%s. To end it, run: haven maintenance off %s", what, a.hold(h.Hold, h.HoldText), h.Host)
+	case reason == haven.HoldMaintenance && h.Of == "host": // A healthy host has no summary.
 	case summarised && reason != haven.HoldFlapping:
 		return what + a.hold(h.Hold, plain.HoldTitle(reason))
 	case summarised || h.Host == "" && len(h.VMs) == 0:
@@ -194,7 +193,7 @@ func (a *app) held(h client.Held, summarised bool) string {
 	if len(h.VMs) > 0 {
 		vm = h.VMs[0]
 	}
-	return what + a.hold(h.Hold, h.HoldText) + ". " + plain.HoldAdvice(h.Hold.Reason, h.Host, vm)
+	return what + a.hold(h.Hold, h.HoldText) + ". " + plain.HoldAdvice(h.Hold.Reason, h.Host, vm).String()
 }
 
 // watchdogText describes the answering host's watchdog.

@@ -26,7 +26,12 @@ func (a *app) guard(cmd *cobra.Command) {
 	if cmd.Args != nil {
 		cmd.Args = explainArgs(cmd.Args)
 	}
-	cmd.PreRunE = func(c *cobra.Command, _ []string) error { return checkFlags(c) }
+	cmd.PreRunE = func(c *cobra.Command, _ []string) error {
+		if err := a.completeAct(c); err != nil {
+			return err
+		}
+		return checkFlags(c)
+	}
 	run := cmd.RunE
 	cmd.RunE = func(c *cobra.Command, args []string) error {
 		if a.output = strings.ToLower(a.output); a.output == "yaml" {
@@ -209,7 +214,7 @@ func checkFlags(c *cobra.Command) error {
 		switch {
 		case !f.Changed && len(f.Annotations[cobra.BashCompOneRequiredFlag]) > 0:
 			_, usage := pflag.UnquoteUsage(f)
-			problems = append(problems, usagef("missing --%s: %s", f.Name, strings.TrimSuffix(usage, " (required)")))
+			problems = append(problems, usagef("missing --%s: %s", f.Name, strings.Split(usage, " (required")[0]))
 		case f.Changed && values != nil && value != f.DefValue && !slices.Contains(values, strings.ToLower(value)):
 			problems = append(problems, notOneOf("--"+f.Name, value, values))
 		}

@@ -18,7 +18,7 @@ type Summary struct {
 	Affected string `json:"affected"`
 	Next     string `json:"next"`
 	// Command is what Next refers to, if anything. Next then ends with a colon.
-	// Step is as in ActionRequired, if the command ends such a state.
+	// Step is as in ActionRequired, or power-off or release. It is empty if the command only shows something.
 	Command  string           `json:"command,omitempty"`
 	Step     string           `json:"step,omitempty"`
 	Host     haven.HostID     `json:"host,omitempty"`

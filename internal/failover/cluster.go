@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/recovery"
 )
@@ -23,7 +24,7 @@ func clusterFindings(f Facts) (all []finding) {
 	}
 	for _, id := range f.Unconfigured {
 		all = append(all, blocking(client.CauseHostNotConfigured, id, "in the ledger but not in the configuration, so every restart would wait for it",
-			"Add it to the hosts section again. If it is gone for good: haven fence confirm {host}, then haven host remove {host}"))
+			"Add it to the hosts section again. If it is gone for good: haven fence confirm {host} && haven host remove {host}"))
 	}
 	if f.Starting {
 		all = append(all, holdFinding("", haven.Hold{Reason: haven.HoldGrace}).at(client.LevelPending))
@@ -49,7 +50,7 @@ func certificate(f Facts, h Host) (finding, bool) {
 	expired := !h.CertificateEnds.IsZero() && !f.Now.Before(h.CertificateEnds)
 	return blocking(client.CauseCertificateExpired, h.ID,
 		"the certificate expired on "+h.CertificateEnds.UTC().Format(time.DateOnly)+", so new connections fail",
-		"Run haven pki renew, install the new files, then: systemctl reload havend haven-helper"), expired
+		"Run 'haven pki renew', install the new files, then: systemctl reload havend haven-helper"), expired
 }
 
 // dataDisk blocks on any host: a voter with a full disk cannot store the ledger, and a
@@ -65,10 +66,10 @@ func dataDisk(_ Facts, h Host) (finding, bool) {
 func configuration(f Facts, h Host) (finding, bool) {
 	if h.SettingsProblem != "" {
 		return blocking(client.CauseConfigDiffers, h.ID, "the cluster's settings are not fully in force: "+h.SettingsProblem,
-			"See the log of havend on {host}. It tries again by itself; haven config rollback undoes a change"), true
+			"See the log of havend on {host}. It tries again by itself; 'haven config rollback' undoes a change"), true
 	}
 	return blocking(client.CauseConfigDiffers, h.ID, "the configuration differs from that of the master, "+string(f.Master),
-		"Make haven.yaml the same on all hosts, then restart the agents one at a time. haven doctor names the sections that differ"), h.ConfigDiffers
+		"Make haven.yaml the same on all hosts, then restart the agents one at a time. For the sections that differ: haven doctor"), h.ConfigDiffers
 }
 
 const fixLibvirt = "On {host}: systemctl status libvirtd virtqemud"
@@ -92,7 +93,7 @@ func stores(f Facts) (all []finding) {
 	}
 	for i := range f.Hosts {
 		if h := &f.Hosts[i]; h.InService && h.StoreWorks == haven.No {
-			all = append(all, blocking(client.CauseNoStore, h.ID, "no heartbeat store is usable: "+h.StoreWhy, "On {host}: haven store check STORE").at(level))
+			all = append(all, blocking(client.CauseNoStore, h.ID, "no heartbeat store is usable: "+h.StoreWhy, holds.Of(haven.HoldStorageOutage).Before.Fix).at(level))
 		}
 	}
 	return all

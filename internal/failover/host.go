@@ -25,7 +25,9 @@ func hostFindings(h Host) (all []finding) {
 		byHold[vm.Hold] = append(byHold[vm.Hold], vm.Name)
 	}
 	for _, reason := range slices.Sorted(maps.Keys(byHold)) {
-		all = append(all, holdFinding(h.ID, haven.Hold{Reason: reason, Detail: recovery.SomeNames(byHold[reason])}))
+		x := holdFinding(h.ID, haven.Hold{Reason: reason, Detail: recovery.SomeNames(byHold[reason])})
+		x.fix = strings.ReplaceAll(x.fix, "{vm}", plain.ShellWord(byHold[reason][0]))
+		all = append(all, x)
 	}
 	for _, w := range h.Locks {
 		if w.ReleaseProblem {

@@ -33,7 +33,7 @@ func describe(o recovery.Obstacle) finding {
 			"Check the network of {host}, and there: systemctl status havend")
 	case recovery.FaultLevel:
 		x = blocking(client.CauseStorageCutOff, o.Host, "fencing.storage is not used until all hosts support ledger level 3",
-			"Upgrade all hosts, and remove those that are gone: haven host remove")
+			"Upgrade all hosts, and remove those that are gone. To see which: haven status")
 	case recovery.FaultWatchdogStore:
 		x = blocking(client.CauseNoStore, o.Host, "its watchdog would prove nothing, because no other host can use store "+o.Hold.Detail,
 			"On another host: haven store check "+plain.ShellWord(o.Hold.Detail))
@@ -51,7 +51,7 @@ func holdFinding(host haven.HostID, hold haven.Hold) finding {
 	cause := cmp.Or(client.Cause(row.Cause), client.CauseSafetyLimit)
 	if row.Problem == "" || host == "" && cause == client.CauseSafetyLimit {
 		return blocking(cause, host, "recovery is paused: "+plain.HoldTitle(hold.Reason)+" ("+hold.Detail+")",
-			strings.TrimSuffix(plain.HoldAdvice(hold.Reason, "", ""), "."))
+			strings.TrimSuffix(plain.HoldAdvice(hold.Reason, "", "").String(), "."))
 	}
 	return blocking(cause, host, strings.ReplaceAll(row.Problem, "{detail}", hold.Detail), row.Fix)
 }

@@ -129,11 +129,12 @@ func merge(all []finding) []client.ReadinessProblem {
 		}
 	}
 	for i, p := range problems {
-		name := "HOST"
-		if len(p.Hosts) == 1 {
-			name = string(p.Hosts[0])
+		if len(p.Hosts) > 1 && strings.Contains(p.Fix, "{host}") {
+			p.Fix += ". Do the same for the other hosts"
 		}
-		problems[i].Fix = strings.ReplaceAll(p.Fix, "{host}", name)
+		if len(p.Hosts) > 0 {
+			problems[i].Fix = strings.ReplaceAll(p.Fix, "{host}", string(p.Hosts[0]))
+		}
 	}
 	return problems
 }

@@ -5,7 +5,6 @@ package holds
 import (
 	"maps"
 	"slices"
-	"strings"
 )
 
 // Row describes one hold.
@@ -16,14 +15,13 @@ type Row struct {
 	Vague bool
 	// Ends is what ends the hold, as a noun phrase.
 	Ends string
-	// Advice is what an operator should do, with the command.
-	Advice string
+	// Advice is what an operator should do. ForVM, if set, replaces it when a VM is held.
+	Advice, ForVM Advice
+	// Passes is set if the hold ends by itself in a known time.
+	Passes bool
 	Before Before
 	Manual Manual
 }
-
-// NeedsConfirmation reports whether the advice is to confirm that the host is off.
-func (r Row) NeedsConfirmation() bool { return strings.Contains(r.Advice, confirmCommand) }
 
 // Before describes a hold that a failure would lead to. It is empty if Title and Advice will do.
 type Before struct {

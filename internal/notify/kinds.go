@@ -1,6 +1,11 @@
 package notify
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/holds"
+)
 
 // Class groups kinds, for receivers that sort by it; SNMP has a notification
 // type for each.
@@ -42,13 +47,14 @@ const (
 	seeIncident = "For details, run: haven explain {incident}"
 	seeStatus   = "For details, run: haven status"
 	seeVM       = "For details, run: haven vms {vm}"
-	arm         = "To resume failover, run: haven arm"
-	confirmOff  = `Make sure that {host} is off, then run: haven fence confirm {host} --reason "how you know" --by NAME`
 )
+
+// adviceOf returns the advice of a hold, with its names still to be filled in.
+func adviceOf(reason string) string { return holds.Of(reason).Advice.String() }
 
 // ImpostorAdvice says what to do about another machine that uses the name of {host}.
 const ImpostorAdvice = "Stop havend and haven-helper on the refused machine. If it replaces {host}, make sure instead that the old machine is off, " +
-	`then run: haven fence confirm {host} --reason "machine replaced" --by NAME`
+	"then run: haven fence confirm {host}"
 
 // The kinds of events that are no notices of the recovery.
 const (
@@ -105,7 +111,7 @@ func recoveryKinds() []Kind {
 		{"response", ClassIncident, Critical, true, "{host} is stopping its VMs for a restart elsewhere", seeIncident},
 
 		{"fencing", ClassFence, Critical, false, "Haven is fencing {host}", "Nothing yet: its VMs restart once it is confirmed down. " + seeIncident},
-		{"fence-blocked", ClassFence, Critical, true, "Fencing of {host} failed", confirmOff},
+		{"fence-blocked", ClassFence, Critical, true, "Fencing of {host} failed", adviceOf(haven.HoldFenceBlocked)},
 
 		{"storage-cut", ClassFence, Critical, false, "Haven is cutting {host} off from shared storage", seeIncident},
 		{
@@ -122,14 +128,8 @@ func recoveryKinds() []Kind {
 		},
 		{"host-readmitted", ClassFence, Info, false, "{host} has access to shared storage again", ""},
 
-		{
-			"awaits-release", ClassFence, Warning, true, "{host} is back, but gets no VMs until you release it",
-			`Check {host}, then run: haven fence release {host} --reason "what you checked"`,
-		},
-		{
-			"fence-device-mismatch", ClassFence, Critical, true, "A fence device of {host} may belong to another host",
-			"Check the device's address; 'haven fence blink {host}' shows which machine it controls. If it is the right one, run: haven host trust-bmc {host}",
-		},
+		{"awaits-release", ClassFence, Warning, true, "{host} is back, but gets no VMs until you release it", adviceOf(haven.HoldRelease)},
+		{"fence-device-mismatch", ClassFence, Critical, true, "A fence device of {host} may belong to another host", adviceOf(haven.HoldIdentity)},
 
 		{
 			KindLockReleaseFailed, ClassFence, Warning, true, "The disk locks of {host} could not be released",
@@ -141,9 +141,9 @@ func recoveryKinds() []Kind {
 		{"power-on-withheld", ClassFence, Info, true, "{host} stays powered off", seeIncident},
 		{
 			"power-on-failed", ClassFence, Warning, true, "{host} could not be powered on",
-			`Haven retries for some minutes, and for as long as a VM waits for it. To try now, run: haven fence on {host} --reason "why"`,
+			"Haven retries for some minutes, and for as long as a VM waits for it. To try now, run: haven fence on {host}",
 		},
-		{"blink", ClassFence, Critical, true, "{host} has failed and must be powered off by hand", confirmOff},
+		{"blink", ClassFence, Critical, true, "{host} has failed and must be powered off by hand", adviceOf(haven.HoldFenceBlocked)},
 
 		{"action-required", ClassHold, Critical, true, "Action required: {sentence}", seeStatus},
 		{"held", ClassHold, Warning, true, "Failover of {host} paused: {cause}", seeIncident},
@@ -152,8 +152,8 @@ func recoveryKinds() []Kind {
 		{KindHoldAlarm, ClassHold, Critical, true, "{subject} is still on hold: {cause}", seeStatus},
 		{"hold-over", ClassHold, Info, false, "{subject} is no longer on hold (was: {cause})", ""},
 		{"vm-held", ClassHold, Warning, true, "{subject} is on hold: {cause}", seeVM},
-		{"disarm-pending", ClassHold, Warning, true, "Recovery is being disarmed", arm},
-		{"disarmed", ClassHold, Warning, true, "Recovery is disarmed", arm},
+		{"disarm-pending", ClassHold, Warning, true, "Recovery is being disarmed", adviceOf(haven.HoldDisarmed)},
+		{"disarmed", ClassHold, Warning, true, "Recovery is disarmed", adviceOf(haven.HoldDisarmed)},
 	}
 }
 
@@ -185,10 +185,7 @@ func vmKinds() []Kind {
 		},
 		{"vm-firmware-replaced", ClassVM, Warning, false, "The UEFI and TPM state of {subject} was replaced", seeVM},
 		{"vm-ended", ClassVM, Warning, false, headline, seeVM},
-		{
-			"runs-twice", ClassVM, Critical, true, "{subject} is running twice",
-			"Stop the wrong copy NOW; Haven never does. Then check the VM's file systems. On the host with that copy, run: virsh destroy {vm}",
-		},
+		{"runs-twice", ClassVM, Critical, true, "{subject} is running twice", adviceOf(haven.HoldRunsTwice)},
 		{
 			KindCapacityLost, ClassVM, Warning, true, "Not all VMs could be restarted after a host failure",
 			"Free memory or add a host. For details, run: haven capacity",

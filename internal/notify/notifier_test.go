@@ -153,7 +153,7 @@ func TestLeastSeverityAndWhatIsFilledIn(t *testing.T) {
 		}
 		e := urgent.got[0].Event
 		if e.Cluster != "prod-a" || e.By != "kvm-01" || !e.Time.Equal(time.Now()) || e.Text != "a  Bcc: x " ||
-			e.Do != `Make sure that kvm-03 is off, then run: haven fence confirm kvm-03 --reason "how you know" --by NAME` ||
+			e.Do != `Make sure that kvm-03 is off, then run: haven fence confirm kvm-03` ||
 			e.Title != "Fencing of kvm-03 failed" {
 			t.Errorf("%+v", e)
 		}

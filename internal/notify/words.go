@@ -46,7 +46,7 @@ func (k Kind) title(e Event) string {
 func (k Kind) Advise(e Event) string {
 	do, vm := k.Do, cmp.Or(e.VMName, string(e.VM))
 	if e.Hold != "" && do != "" {
-		return plain.HoldAdvice(e.Hold, e.Host, vm)
+		return plain.HoldAdvice(e.Hold, e.Host, vm).String()
 	}
 	if e.Incident == "" {
 		do = strings.ReplaceAll(do, "haven explain {incident}", "haven incidents")

@@ -2,7 +2,6 @@ package plain
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/holds"
@@ -28,13 +27,10 @@ func (r renderer) hold(reason, detail string) string {
 }
 
 // HoldAdvice returns what an operator should do about a hold of a host, or of the named VM.
-func HoldAdvice(reason string, host haven.HostID, vm string) string {
-	advice := cmp.Or(holds.Of(reason).Advice, "For details, run: haven status")
-	if host == "" {
-		advice = strings.NewReplacer("haven explain {host}", "haven status", "If {host}", "If the host", "that {host}", "that the host", "on {host}", "on its host").Replace(advice)
-	}
+func HoldAdvice(reason string, host haven.HostID, vm string) holds.Advice {
+	row := holds.Of(reason)
 	if vm == "" {
-		advice = strings.ReplaceAll(advice, "haven vms {vm}", "haven vms")
+		return row.Advice.For(host, "")
 	}
-	return strings.NewReplacer("{host}", cmp.Or(string(host), "HOST"), "{vm}", ShellWord(cmp.Or(vm, "VM"))).Replace(advice)
+	return cmp.Or(row.ForVM, row.Advice).For(host, ShellWord(vm))
 }

@@ -70,7 +70,7 @@ func TestTypedValues(t *testing.T) {
 		{plain.Hold(haven.Hold{Reason: haven.HoldFenceBlocked, Detail: blocked}, nil), "Fencing failed: the BMC of h2 is unreachable. If h2 is off, run: " + confirm},
 		{plain.Hold(haven.Hold{Reason: "of-tomorrow", Detail: "soon"}, nil), "soon"},
 		{plain.Hold(haven.Hold{}, nil), ""},
-		{plain.HoldAdvice(haven.HoldIOError, "h2", "a'b; c"), `Repair the storage, then run on h2: virsh resume 'a'\''b; c'`},
+		{plain.HoldAdvice(haven.HoldIOError, "h2", "a'b; c").String(), `Repair the storage, then run on h2: virsh resume 'a'\''b; c'`},
 		{plain.Proof(haven.Proof{Kind: haven.ProofOperator, By: "maria", Detail: "proved dead"}), "Confirmed off by maria: proved dead"},
 		{plain.Refusal("refused: start-vm: command rejected by the ledger: VM vm1 is not one that its user stopped", nil), "vm1 is already running, or about to be started"},
 		{plain.Refusal("ask-move: command rejected by the ledger: VM "+vm1+" is on h2 already", names), "vm1 is already on h2"},
@@ -116,7 +116,7 @@ func FuzzText(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		for _, got := range []string{
 			plain.Text(s, names), plain.About(s, s, nil), plain.Refusal(s, names), plain.Sentence(s),
-			plain.Hold(haven.Hold{Reason: haven.HoldFenceBlocked, Detail: s}, nil), plain.HoldAdvice(s, haven.HostID(s), s),
+			plain.Hold(haven.Hold{Reason: haven.HoldFenceBlocked, Detail: s}, nil), plain.HoldAdvice(s, haven.HostID(s), s).String(),
 			plain.Event("incident-opened", "h2", "", s, nil), plain.Event("vm-held", "h2", vm1, "vm1"+s, names),
 			plain.Evidence(haven.Evidence{Kind: haven.EvidencePower, Detail: s}), plain.Proof(haven.Proof{Detail: s}),
 		} {

@@ -8,22 +8,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
-)
-
-// Step names what an operator does to end an intervention.
-type Step string
-
-// The steps. They are part of the API.
-const (
-	StepConfirmOff     Step = "confirm-off"
-	StepArm            Step = "arm"
-	StepEndMaintenance Step = "end-maintenance"
-	StepPowerOn        Step = "power-on"
-	StepRetry          Step = "retry"
-	StepReleaseHost    Step = "release-host"
-	StepVirsh          Step = "virsh"   // on the VM's host
-	StepInspect        Step = "inspect" // no single command ends it
 )
 
 // Intervention is a state in which recovery waits for an operator.
@@ -35,9 +21,9 @@ type Intervention struct {
 	// VMs are those that wait, by name. Down is false if they may still run.
 	VMs  []*ledger.VM
 	Down bool
-	// Why is the cause, Advice what to do or check first, and Command the command to run.
-	Why, Advice, Command string
-	Step                 Step
+	// Why is the cause.
+	Why    string
+	Advice holds.Advice
 }
 
 // Interventions lists what waits for an operator: failed hosts first, then VMs.
@@ -80,7 +66,7 @@ func (al *alerter) interventions(s *ledger.State) []Intervention {
 			if !ok {
 				continue
 			}
-			key := [3]string{iv.Reason, string(iv.Host), iv.Command}
+			key := [3]string{iv.Reason, string(iv.Host), iv.Advice.Command}
 			if i, known = groups[key]; !known {
 				i, groups[key] = len(all), len(all)
 				all = append(all, iv)
@@ -134,7 +120,7 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 	al.announced = map[Notice]announcement{}
 	for _, iv := range al.interventions(s) {
 		n := Notice{Kind: KindActionRequired, Alarm: true, Host: iv.Host, Incident: iv.Incident, About: begun(iv.Reason, iv.Since)}
-		if iv.Step == StepRetry || iv.Step == StepVirsh {
+		if step := iv.Advice.Step(); step == holds.StepRetry || step == holds.StepVirsh {
 			n.VM = iv.VMs[0].ID
 		}
 		key := n
@@ -145,7 +131,7 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 		settled := al.now.Sub(a.seen) >= announceAfter && al.now.Sub(al.firstStep) >= settleAfter
 		if settled && (a.sent.IsZero() || al.cfg.HoldAlarmEvery > 0 && al.now.Sub(a.sent) >= al.cfg.HoldAlarmEvery) {
 			a.sent = al.now
-			n.Text, n.Do = iv.Summary(), iv.Advice+": "+iv.Command
+			n.Text, n.Do = iv.Summary(), iv.Advice.String()
 			al.notice(n)
 		}
 		al.announced[key] = a

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // devicePatience is how long after the first suspicion a host's fence devices may stay silent
@@ -23,8 +25,7 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 	if view.Boot != h.Boot {
 		view = HostView{}
 	}
-	iv := confirmOff(h.ID)
-	iv.Incident, iv.Since = in.ID, in.SuspectedAt
+	iv := Intervention{Host: h.ID, Incident: in.ID, Since: in.SuspectedAt, Advice: holds.ConfirmOff().For(h.ID, "")}
 	if iv.Since.IsZero() {
 		iv.Since = in.OpenedAt
 	}
@@ -36,7 +37,7 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 	case !hasFailed(s, in, view):
 	case s.Stopped(in.ID):
 		iv.Reason, iv.Down, iv.Why = haven.HoldDisarmed, true, fmt.Sprintf("%s has failed, and %s disarmed recovery.", h.ID, s.Disarm.By)
-		iv.Step, iv.Advice, iv.Command = StepArm, "To let recovery go on, run", "haven arm"
+		iv.Advice = plain.HoldAdvice(iv.Reason, h.ID, "")
 		return iv, true
 	case h.Watchdog.Armed() && (!view.WatchdogStuck || al.now.Sub(iv.Since) < h.Watchdog.Bound):
 		// Its watchdog will give the proof.
@@ -48,14 +49,6 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 	}
 	iv.Why = fmt.Sprintf("%s does not respond, and Haven cannot confirm that it is off: %s.", h.ID, cause)
 	return iv, cause != ""
-}
-
-// confirmOff is the intervention that ends with the confirmation that a host is off.
-func confirmOff(host haven.HostID) Intervention {
-	return Intervention{
-		Host: host, Step: StepConfirmOff, Advice: fmt.Sprintf("Make sure that %s is off, then run", host),
-		Command: fmt.Sprintf(`haven fence confirm %s --reason "how you know" --by NAME`, host),
-	}
 }
 
 // inconclusive reports whether a verdict shows neither life nor death.
@@ -135,7 +128,7 @@ func IncidentHold(in *ledger.Incident) haven.Hold {
 		return in.Hold
 	}
 	return haven.Hold{Reason: haven.HoldFenceBlocked, Since: last.EndedAt, Detail: fmt.Sprintf(
-		"%s; attempt %d is running; if %s is off, run: %s", last.Detail, attempt.N, in.Host, confirmOff(in.Host).Command)}
+		"%s; attempt %d is running; if %s is off, run: %s", last.Detail, attempt.N, in.Host, holds.ConfirmOff().For(in.Host, "").Command)}
 }
 
 // AwaitingProof lists the protected VMs that an open incident's host has not given up yet.

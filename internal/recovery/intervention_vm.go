@@ -7,22 +7,23 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // holdPatience is how long a hold that often ends by itself may last before an operator is called.
 const holdPatience = 10 * time.Second
 
 // vmIntervention reports whether a held VM waits for an operator. Silent is the host whose
-// answer VMs wait for, if there is one.
+// answer VMs wait for, if there is one. The advice is that of the hold, unless the state allows better.
 func (al *alerter) vmIntervention(s *ledger.State, vm *ledger.VM, silent haven.HostID) (Intervention, bool) {
 	iv, ok := Intervention{}, false
 	switch {
 	case vm.Hold.Writer != "":
 		iv, ok = writerIntervention(vm.Hold), true
 	case vm.Hold.Reason == haven.HoldRunsTwice:
-		iv, ok = virsh(vm, "destroy"), true
-		iv.Down, iv.Why, iv.Advice = false, "It runs on two hosts at once, which destroys its disks.", "On the host with the wrong copy, run"
+		iv, ok = Intervention{Host: vm.Owner, Why: "It runs on two hosts at once, which destroys its disks."}, true
 	case vm.Phase == ledger.PhaseFreed:
 		iv, ok = al.startIntervention(s, vm, silent)
 		iv.Down = true
@@ -30,6 +31,7 @@ func (al *alerter) vmIntervention(s *ledger.State, vm *ledger.VM, silent haven.H
 		iv, ok = al.ownedIntervention(s, vm)
 	}
 	iv.Reason, iv.Since = vm.Hold.Reason, vm.Hold.Since
+	iv.Advice = cmp.Or(iv.Advice, plain.HoldAdvice(iv.Reason, iv.Host, vm.Name))
 	return iv, ok
 }
 
@@ -39,11 +41,10 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 	from := vm.Freed.Host
 	switch vm.Hold.Reason {
 	case haven.HoldDisarmed:
-		return Intervention{Why: "Recovery is disarmed.", Step: StepArm, Advice: "To let recovery go on, run", Command: "haven arm"}, s.Disarm != nil
+		return Intervention{Why: "Recovery is disarmed."}, s.Disarm != nil
 	case haven.HoldMaintenance: // VMs that the maintenance shut down are down on purpose.
 		return Intervention{
 			Host: from, Why: fmt.Sprintf("%s went off during its maintenance.", from),
-			Step: StepEndMaintenance, Advice: "To restart its VMs on other hosts, run", Command: "haven maintenance off " + string(from),
 		}, s.Kept(vm) && vm.Freed.By == ledger.FreedByProof
 	case haven.HoldNeedsOperator:
 		if vm.GaveUp == nil {
@@ -51,18 +52,16 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 		}
 		return Intervention{
 			Host: from, Incident: vm.Incident, Why: "Haven has stopped trying to start it: " + vm.GaveUp.Why + ".",
-			Step: StepRetry, Advice: "Fix the cause, then run", Command: "haven vm retry " + shellWord(vm.Name),
+			Advice: holds.Retry().For(from, plain.ShellWord(vm.Name)),
 		}, true
 	case haven.HoldOutdated:
 		return Intervention{
 			Host: vm.Revision.Seen.Host, Incident: vm.Incident, Why: "It may have newer disks than its recorded definition, so a start could lose data.",
-			Step: StepInspect, Advice: "To see how to go on, run", Command: "haven vms " + shellWord(vm.Name),
 		}, true
 	case haven.HoldGeneration:
 		for _, host := range s.AwaitedHosts() {
 			return Intervention{
-				Host: host, Why: fmt.Sprintf("%s has not reported since the ledger was restored.", host), Step: StepReleaseHost,
-				Advice: fmt.Sprintf("Start %s, or make sure that it is off and run", host), Command: fmt.Sprintf("haven host release %s --by NAME", host),
+				Host: host, Why: fmt.Sprintf("%s has not reported since the ledger was restored.", host), Advice: holds.ReleaseHost().For(host, ""),
 			}, lasts
 		}
 	case haven.HoldMaybeElsewhere, haven.HoldMigrating:
@@ -70,7 +69,9 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 			break
 		}
 		if al.in.Hosts[silent].Verdict == haven.VerdictShutdown {
-			return shutDownUnproved(silent), lasts
+			return Intervention{
+				Host: silent, Why: fmt.Sprintf("%s shut down and has not come back.", silent), Advice: plain.HoldAdvice(haven.HoldHostShutDown, silent, ""),
+			}, lasts
 		}
 		return inspect(silent, fmt.Sprintf("%s does not report which VMs it runs, so a start elsewhere is not safe.", silent)), lasts
 	case haven.HoldContradiction:
@@ -83,13 +84,12 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 
 // placementIntervention is for a VM that no running host can take.
 func (al *alerter) placementIntervention(s *ledger.State, vm *ledger.VM) Intervention {
-	iv := Intervention{Host: vm.Freed.Host, Incident: vm.Incident, Why: "No running host is suitable.", Step: StepInspect, Advice: "To see what each host lacks, run", Command: "haven vms"}
+	iv := Intervention{Host: vm.Freed.Host, Incident: vm.Incident, Why: "No running host is suitable."}
 	if vm.Hold.Reason == haven.HoldCapacity {
 		iv.Why = "No running host has enough capacity."
 	}
 	if h := s.Hosts[iv.Host]; h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff && al.cfg.Devices[h.ID] {
-		iv.Step, iv.Advice = StepPowerOn, fmt.Sprintf("See 'haven vms' for details. To bring %s back, run", h.ID)
-		iv.Command = fmt.Sprintf(`haven fence on %s --reason "why"`, h.ID)
+		iv.Advice = holds.PowerOn().For(h.ID, "")
 	}
 	return iv
 }
@@ -104,31 +104,29 @@ func (al *alerter) mayBeBooting(h *ledger.Host) bool {
 
 // ownedIntervention is for a VM that is still on its host.
 func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Intervention, bool) {
-	iv := virsh(vm, "resume")
+	iv := Intervention{Host: vm.Owner, Down: true}
 	untreated := remedyFor(s, vm, vm.Hold.Reason) == ""
 	lasts := al.now.Sub(vm.Hold.Since) >= holdPatience
 	switch vm.Hold.Reason {
 	case haven.HoldHostShutDown, haven.HoldMaybeElsewhere: // An older master sets the latter.
 		return al.strandedIntervention(s, vm), !al.in.Hosts[vm.Owner].Connected
 	case haven.HoldIOError:
-		iv.Why, iv.Advice = "It is paused after a disk I/O error.", fmt.Sprintf("Repair the storage, then run on %s", vm.Owner)
+		iv.Why = "It is paused after a disk I/O error."
 		return iv, untreated
 	case haven.HoldGuestHung:
-		iv = virsh(vm, "reset")
+		iv.Advice = plain.HoldAdvice(haven.HoldGuestHung, vm.Owner, vm.Name)
 		iv.Why = "Its guest hangs."
 		if info, _ := al.in.Hosts[vm.Owner].Inventory.Find(vm.ID); info.State == haven.VMPaused {
-			iv.Command += " && virsh resume " + shellWord(vm.Name)
+			iv.Advice.Command += " && virsh resume " + shellWord(vm.Name)
 		}
 		return iv, untreated
 	case haven.HoldRest:
-		iv = virsh(vm, "destroy")
 		iv.Down, iv.Why = false, fmt.Sprintf("A migration left an outdated, paused copy on %s. Never resume that copy.", vm.Owner)
 		return iv, true
 	case haven.HoldPaused, haven.HoldNeedsOperator, haven.HoldMigrating, haven.HoldStoppedRunning:
 		// These have several causes, and the right command depends on what the operator finds.
 		return Intervention{
 			Host: vm.Owner, Down: vm.Hold.Reason == haven.HoldPaused, Why: fmt.Sprintf("It is held on %s: %s.", vm.Owner, vm.Hold.Detail),
-			Step: StepInspect, Advice: "For details, run", Command: "haven vms " + shellWord(vm.Name),
 		}, lasts
 	}
 	return Intervention{}, false
@@ -163,19 +161,8 @@ func (al *alerter) firstSilent(s *ledger.State, hosts []haven.HostID, failed map
 	return silent
 }
 
-func shutDownUnproved(host haven.HostID) Intervention {
-	iv := confirmOff(host)
-	iv.Why = fmt.Sprintf("%s shut down and has not come back.", host)
-	iv.Advice = fmt.Sprintf("Power %s on, or make sure that it is off and run", host)
-	return iv
-}
-
 func inspect(host haven.HostID, why string) Intervention {
-	return Intervention{Host: host, Why: why, Step: StepInspect, Advice: fmt.Sprintf("Repair %s or power it off. For details, run", host), Command: "haven explain " + string(host)}
-}
-
-func virsh(vm *ledger.VM, verb string) Intervention {
-	return Intervention{Host: vm.Owner, Down: true, Step: StepVirsh, Advice: fmt.Sprintf("On %s, run", vm.Owner), Command: "virsh " + verb + " " + shellWord(vm.Name)}
+	return Intervention{Host: host, Why: why, Advice: holds.RepairHost().For(host, "")}
 }
 
 // shellWord quotes a VM's name for a command that an operator pastes into a shell.

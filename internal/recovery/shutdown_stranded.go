@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // A stranded VM went down with a host that shut down cleanly, and still belongs to it. Its hold is
@@ -59,7 +61,7 @@ func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 		sh.await(Timer{Kind: TimerShutdown, Host: h.ID}, end.Sub(sh.now))
 	}
 	sh.holdVM(vm, haven.Hold{Reason: haven.HoldHostShutDown, Detail: fmt.Sprintf(
-		"%[1]s was shut down. Power it on or, to start its VMs on other hosts, make sure that it is off and run: %[2]s", h.ID, confirmOff(h.ID).Command)})
+		"%[1]s was shut down. Power it on or, to start its VMs on other hosts, make sure that it is off and run: %[2]s", h.ID, holds.ConfirmOff().For(h.ID, "").Command)})
 }
 
 // restartsElsewhere reports whether a stranded VM is to start on another host as soon as its own is
@@ -99,9 +101,7 @@ func OverdueShutdowns(s *ledger.State, now time.Time, delay time.Duration) map[h
 // strandedIntervention is for a VM that went down with its host.
 func (al *alerter) strandedIntervention(s *ledger.State, vm *ledger.VM) Intervention {
 	h := s.Hosts[vm.Owner]
-	iv := confirmOff(h.ID)
-	iv.Down, iv.Why = true, fmt.Sprintf("%s was shut down.", h.ID)
-	iv.Advice = fmt.Sprintf("Power %s on or, to start its VMs on other hosts, make sure that it is off and run", h.ID)
+	iv := Intervention{Host: h.ID, Down: true, Why: fmt.Sprintf("%s was shut down.", h.ID), Advice: plain.HoldAdvice(haven.HoldHostShutDown, h.ID, "")}
 	if h.Over() {
 		iv.Why = fmt.Sprintf("%s was shut down and is off.", h.ID)
 	}

@@ -9,7 +9,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/diskid"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // writersLevel is the ledger level that records VMs' writable disks, and the writer in a hold.
@@ -139,7 +141,7 @@ func (wt *writerTracker) alarm(s *ledger.State, c diskConflict) conflictAlarm {
 	iv := writerIntervention(hold)
 	wt.notice(Notice{
 		Kind: "runs-twice", Alarm: true, VM: c.first.VM, Host: c.first.Host, About: string(c.second.VM),
-		Text: hold.Detail, Do: iv.Advice + ": " + iv.Command,
+		Text: hold.Detail, Do: iv.Advice.String(),
 	})
 	return conflictAlarm{since: a.since, raised: true}
 }
@@ -228,13 +230,12 @@ func (wt *writerTracker) awaitsReport(s *ledger.State, vm *ledger.VM) bool {
 
 // writerIntervention returns the advice for a hold that names a second writer.
 func writerIntervention(hold haven.Hold) Intervention {
-	iv := Intervention{Host: hold.WriterHost, Step: StepVirsh, Command: "virsh destroy " + shellWord(string(hold.Writer))}
+	iv := Intervention{Host: hold.WriterHost, Advice: holds.StopWriter().For(hold.WriterHost, plain.ShellWord(string(hold.Writer)))}
 	if hold.Reason == haven.HoldDiskInUse {
 		iv.Down, iv.Why = true, "It is not started because "+hold.Detail+"."
-		iv.Advice = fmt.Sprintf("It starts by itself once the other VM stops or detaches the disk. If that VM is the wrong one, run on %s", iv.Host)
+		iv.Advice.Text = fmt.Sprintf("It starts by itself once the other VM stops or detaches the disk. If that VM is the wrong one, run on %s", iv.Host)
 		return iv
 	}
 	iv.Why = "Data is at risk because " + hold.Detail + "."
-	iv.Advice = fmt.Sprintf("Stop the wrong VM now. Then undefine it, keeping the disk, and check the file systems. To stop the second one, run on %s", iv.Host)
 	return iv
 }

@@ -115,7 +115,7 @@ func checkDisksFree(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error 
 	if hold.Reason == "" {
 		return nil
 	}
-	return fmt.Errorf("%s; stop that VM first, or detach the disk from it. If it is the wrong one, run on %s: %s", hold.Detail, hold.WriterHost, writerIntervention(hold).Command)
+	return fmt.Errorf("%s; stop that VM first, or detach the disk from it. If it is the wrong one, run on %s: %s", hold.Detail, hold.WriterHost, writerIntervention(hold).Advice.Command)
 }
 
 // lacksWrites reports whether a VM's owner reports writable disks and the ledger has none, as after

@@ -73,7 +73,7 @@ func (w *writerWorld) wantHold(reason string, writer haven.VMID) {
 	if h := w.web.Hold; h.Reason != reason || h.Writer != writer || runs == (reason == haven.HoldDiskInUse) {
 		w.t.Fatalf("web runs: %t, with hold %+v; want %q for %q", runs, h, reason, writer)
 	}
-	if ivs := Interventions(w.state, w.input(), w.cfg); writer != "" && (len(ivs) != 1 || ivs[0].Command != "virsh destroy "+string(writer)) {
+	if ivs := Interventions(w.state, w.input(), w.cfg); writer != "" && (len(ivs) != 1 || ivs[0].Advice.Command != "virsh destroy "+string(writer)) {
 		w.t.Fatalf("interventions: %+v", ivs)
 	}
 }

@@ -5,14 +5,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/plain"
-)
-
-// The steps of client.ActionRequired that need care.
-const (
-	stepConfirmOff  = "confirm-off"
-	stepReleaseHost = "release-host"
-	stepPowerOn     = "power-on"
 )
 
 // advice is the last third of a summary.
@@ -32,7 +26,25 @@ func advise(severity client.Severity, format string, args ...any) advice {
 
 func (a advice) run(format string, args ...any) advice {
 	a.command = fmt.Sprintf(format, args...)
+	if a.step = (holds.Advice{Command: a.command}).Step(); a.step == holds.StepInspect {
+		a.step = ""
+	}
 	return a
+}
+
+// forHold returns the advice of the table. It leaves out a confirmation, because only an action
+// says for which host that is safe.
+func forHold(severity client.Severity, reason string, host haven.HostID, vm string) advice {
+	a := plain.HoldAdvice(reason, host, vm)
+	switch {
+	case holds.Of(reason).Passes:
+		return advice{severity: client.SeverityWorking, next: a.Text}
+	case a.Command == "":
+		return advice{severity: severity, next: a.Text}
+	case a.DeclaresOff():
+		a = plain.HoldAdvice(haven.HoldMaybeElsewhere, host, vm)
+	}
+	return advise(severity, "%s:", a.Text).run("%s", a.Command)
 }
 
 func waitFor(format string, args ...any) advice {
@@ -52,11 +64,7 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 	switch {
 	case f.Stale:
 		return restoreMaster()
-	case a.Step == stepPowerOn:
-		out.next = fmt.Sprintf("Make room on another host ('haven vms' shows what each one lacks), or check that %s is fit to run and power it on:", a.Host)
-	case a.Command == "haven explain "+string(a.Host): // That alone would show this summary again.
-		out.command += " --verbose"
-	case a.Step != stepConfirmOff && a.Step != stepReleaseHost:
+	case a.Step != holds.StepConfirmOff && a.Step != holds.StepReleaseHost:
 	case showsLife(h) && a.Reason == haven.HoldHostShutDown:
 		return advise(client.SeverityWarning, "Do not treat %s as off: it is still shutting down, or is booting again. In a minute, run:", a.Host).
 			run("haven status")
@@ -64,7 +72,7 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 		return advise(client.SeverityCritical, "Do not treat %s as off: it shows signs of life. Check its console, and see the evidence with:", a.Host).
 			run("haven explain %s --verbose", a.Host)
 	default:
-		out.next = checkOff(h, a.Reason == haven.HoldHostShutDown || a.Step == stepReleaseHost || h.Verdict == haven.VerdictShutdown)
+		out.next = checkOff(h, a.Reason == haven.HoldHostShutDown || a.Step == holds.StepReleaseHost || h.Verdict == haven.VerdictShutdown)
 	}
 	return out
 }
@@ -85,37 +93,10 @@ func checkOff(h client.Host, mayBoot bool) string {
 
 // forVMHold returns the advice for a held VM about which no operator has been called.
 func (f Facts) forVMHold(hold haven.Hold, host haven.HostID, vm string) advice {
-	switch hold.Reason {
-	case "":
+	if hold.Reason == "" {
 		return waitFor("Haven is restarting the VMs.")
-	case haven.HoldStartAfter:
-		return waitFor("Haven starts the VMs in the order that their policies ask for.")
-	case haven.HoldGrace:
-		return waitFor("the cluster has just started, and Haven goes on by itself.")
-	case haven.HoldLocked, haven.HoldStartFailed, haven.HoldPlatform:
-		return advise(client.SeverityWarning, "Haven keeps trying. If this lasts, fix the cause that this shows:").run("haven vms")
-	case haven.HoldCapacity, haven.HoldNoHost:
-		return advise(client.SeverityWarning, "Make room on another host, or bring one back. To see what each host lacks, run:").run("haven vms")
-	case haven.HoldMaybeElsewhere, haven.HoldMigrating, haven.HoldOrderUnknown, haven.HoldStoppedRunning, haven.HoldGeneration,
-		haven.HoldHostShutDown, haven.HoldNotCovered:
-		// A confirmation can end these, but only an action says for which host that is safe.
-		return advise(client.SeverityWarning, "Haven waits until a start is safe. If this lasts, repair the host that this names:").run("haven vms")
-	case haven.HoldMaintenance:
-		return advise(client.SeverityWarning, "When the work on %s is done, run:", host).run("haven maintenance off %s", host)
-	case haven.HoldActionNone:
-		return advise(client.SeverityWarning, "Haven is configured not to restart %s. Start it yourself if it should run.", vm)
-	case haven.HoldDisarmed:
-		return rearm()
-	case haven.HoldIOError, haven.HoldGuestHung, haven.HoldPaused, haven.HoldRest, haven.HoldRunsTwice:
-		return advise(client.SeverityWarning, "%s", plain.HoldAdvice(hold.Reason, host, vm))
 	}
-	return advise(client.SeverityWarning, "To see what %s waits for, run:", vm).run("haven vms %s", plain.ShellWord(vm))
-}
-
-func rearm() advice {
-	a := advise(client.SeverityWarning, "When the reason for disarming is gone, run:").run("haven arm")
-	a.step = "arm"
-	return a
+	return forHold(client.SeverityWarning, hold.Reason, host, vm)
 }
 
 // forSilentHost returns the advice for a silent host about which no operator has been called.
@@ -123,19 +104,11 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 	id := h.Host
 	switch hold.Reason {
 	case haven.HoldContradiction, haven.HoldIdentity:
-		return advise(client.SeverityCritical, "Assume that %s is running. Its fence device may belong to another host; check its address with:", id).
-			run("haven fence status %s", id)
-	case haven.HoldDumpWait:
-		return waitFor("Haven gives the crash kernel of %s time to report before it powers the host off.", id)
-	case haven.HoldDump:
-		return advise(client.SeverityWarning, "Wait until %s has written its crash dump and rebooted. To give up the dump, run:", id).
-			run(`haven fence off %s --reason "why"`, id)
-	case haven.HoldDisarmed:
-		return rearm()
-	case haven.HoldStorageOutage, haven.HoldMassFailure, haven.HoldObserver:
-		return clusterHold(hold.Reason).advice
-	case haven.HoldGrace:
-		return waitFor("the cluster has just started, and no host is fenced until the start-up grace period ends.")
+		return forHold(client.SeverityCritical, haven.HoldContradiction, id, "")
+	case haven.HoldStorageOutage, haven.HoldMassFailure:
+		return forHold(client.SeverityCritical, hold.Reason, id, "")
+	case haven.HoldDumpWait, haven.HoldDump, haven.HoldDisarmed, haven.HoldObserver, haven.HoldGrace:
+		return forHold(client.SeverityWarning, hold.Reason, id, "")
 	}
 	switch w := h.Watchdog; {
 	case h.Role == haven.RoleWitness:
@@ -164,14 +137,9 @@ func (f Facts) forDeadHost(h client.Host, proof haven.ProofKind) advice {
 	case proof == haven.ProofDevice: // 'haven fence on' is refused after it.
 	case h.Power.State == string(haven.PowerOff):
 		return advise(client.SeverityWarning, "Find out why %s went down. To power it on and let it rejoin, run:", id).
-			run(`haven fence on %s --reason "why"`, id)
+			run(`haven fence on %s`, id)
 	case h.Power.State == string(haven.PowerOn) || proof == haven.ProofReboot || proof == haven.ProofKdump:
 		return advise(client.SeverityWarning, "%s has not rejoined yet. If it is not back after a boot, check its console and havend there.", id)
 	}
 	return advise(client.SeverityWarning, "Repair %s and boot it; it rejoins by itself.", id)
-}
-
-func release(id haven.HostID) advice {
-	return advise(client.SeverityWarning, "%s gets no VMs until you release it. Find out why it failed, then run:", id).
-		run(`haven fence release %s --reason "what you found"`, id)
 }

@@ -110,23 +110,22 @@ func clusterHold(reason string) clusterTrouble {
 		return clusterTrouble{
 			"Shared storage is down", "The hosts lost access to every heartbeat store%s, so failover is paused.",
 			"VMs with disks on that storage may hang or pause. " + unfenced,
-			advise(client.SeverityCritical, "Leave the hosts on, and repair the storage server or its network. Failover resumes by itself. To test the stores, run:").
-				run("haven doctor"),
+			forHold(client.SeverityCritical, reason, "", ""),
 		}
 	case haven.HoldMassFailure:
 		return clusterTrouble{
 			"Many hosts are in trouble at once", "Too many hosts got into trouble together%s, so fencing is paused.", unfenced,
-			advise(client.SeverityCritical, "Look for a shared cause: a switch, the storage or the power. To see which hosts, run:").run("haven hosts"),
+			forHold(client.SeverityCritical, reason, "", ""),
 		}
 	case haven.HoldObserver:
 		return clusterTrouble{
 			"The master cannot check the hosts", "The master lost sight of the other hosts or the stores, or became overloaded%s.", unfenced,
-			advise(client.SeverityWarning, "Check the master's network, load and storage. To test them, run:").run("haven doctor"),
+			forHold(client.SeverityWarning, reason, "", ""),
 		}
 	case haven.HoldGrace:
 		return clusterTrouble{
 			"The cluster has just started", "The master's agent started%s with the cluster, and gives the other hosts time to come up.", unfenced,
-			waitFor("fencing resumes by itself."),
+			forHold(client.SeverityWorking, reason, "", ""),
 		}
 	}
 	return clusterTrouble{}
@@ -142,7 +141,7 @@ func (f Facts) ofClusterHolds(st client.Status) (all []client.Summary) {
 		if st.DisarmReason != "" {
 			why = " (" + st.DisarmReason + ")"
 		}
-		all = append(all, rearm().into(client.Summary{
+		all = append(all, forHold(client.SeverityWarning, haven.HoldDisarmed, "", "").into(client.Summary{
 			Of: "cluster", Title: "Recovery is disarmed", Happened: fmt.Sprintf("%s disarmed recovery%s%s.", st.DisarmedBy, f.ago(st.DisarmedAt), why),
 			Affected: "Running VMs are not touched, but those of a host that fails now are not restarted.",
 		}))
@@ -193,8 +192,9 @@ func (f Facts) withoutQuorum(s client.Summary, st client.Status, lost []haven.Ho
 		s.Affected += " " + counted(names, len(names), "was on an unreachable host and may be down.", "were on the unreachable hosts and may be down.")
 	}
 	if i := slices.IndexFunc(lost, f.readsOff); i >= 0 {
+		s.Host = lost[i]
 		return advise(client.SeverityCritical, "Bring %s back. The BMC of %s reports that it is off; unless that is on purpose, power it on:", hosts, lost[i]).
-			run(`haven fence on %s --reason "why"`, lost[i]).into(s)
+			run(`haven fence on %s`, lost[i]).into(s)
 	}
 	if st.Local.Reached == 1 {
 		s.Title = fmt.Sprintf("%s reaches no other host", st.Self)

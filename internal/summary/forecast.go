@@ -133,11 +133,11 @@ func Cause(reason string) string {
 func Fix(reason string, host haven.HostID, vm string) string {
 	row := holds.Of(reason)
 	switch {
-	case row.NeedsConfirmation():
+	case row.Advice.DeclaresOff():
 		return fmt.Sprintf("An operator would have to check that %s is off and confirm it with 'haven fence confirm'. "+
 			"To see how to recover without an operator, run: haven doctor", host)
 	case row.Before.Fix != "" && reason != haven.HoldMaybeElsewhere: // That fix is about another host.
-		return strings.NewReplacer("{host}", string(host), "set VM", "set "+plain.ShellWord(cmp.Or(vm, "VM"))).Replace(row.Before.Fix)
+		return holds.Advice{Text: row.Before.Fix}.For(host, plain.ShellWord(vm)).Text
 	}
 	return "To see what would prevent a failover, run: haven status"
 }

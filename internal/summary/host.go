@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/plain"
 )
 
@@ -90,7 +91,7 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 		return f.OfIncident(*latest)
 	}
 	for _, a := range f.Actions {
-		if a.Host == h.Host && (h.Verdict != haven.VerdictHealthy || a.Step == "inspect") {
+		if a.Host == h.Host && (h.Verdict != haven.VerdictHealthy || a.Step == holds.StepInspect) {
 			return f.ofAction(a)
 		}
 	}
@@ -141,17 +142,18 @@ func (f Facts) healthyHost(h client.Host) (title, happened string, a advice) {
 		return fmt.Sprintf("%s is cut off from its storage", id), fmt.Sprintf("%s responds, but Haven has cut it off from its storage.", id),
 			f.adviceFor(h, h.Verdict, h.Hold)
 	case h.Fenced != nil:
-		return fmt.Sprintf("%s waits for its release", id), fmt.Sprintf("%s was fenced%s, and has rejoined.", id, f.ago(h.Fenced.At)), release(id)
+		return fmt.Sprintf("%s waits for its release", id), fmt.Sprintf("%s was fenced%s, and has rejoined.", id, f.ago(h.Fenced.At)),
+			forHold(client.SeverityWarning, haven.HoldRelease, id, "")
 	case h.WrongDevice != "":
 		return fmt.Sprintf("%s cannot be fenced", id), fmt.Sprintf("%s is healthy, but its fence device may belong to another host.", id),
-			advise(client.SeverityWarning, "Check the device's address with:").run("haven fence status %s", id)
+			forHold(client.SeverityWarning, haven.HoldIdentity, id, "")
 	case h.Quarantine != "":
 		return fmt.Sprintf("%s is unstable", id), fmt.Sprintf("%s is healthy now, but has dropped out repeatedly, so Haven avoids it for new VMs.", id),
-			advise(client.SeverityWarning, "Check the cables, switch port and load of %s. Haven uses it again once it is stable.", id)
+			forHold(client.SeverityWarning, haven.HoldFlapping, id, "")
 	case h.Maintenance != nil:
 		m := h.Maintenance
 		return fmt.Sprintf("%s is in maintenance", id), fmt.Sprintf("%s put %s into maintenance%s, so it gets no VMs and is not fenced.", m.By, id, f.ago(m.At)),
-			advise(client.SeverityOK, "When the work is done, run:").run("haven maintenance off %s", id)
+			forHold(client.SeverityOK, haven.HoldMaintenance, id, "")
 	}
 	return fmt.Sprintf("%s is healthy", id), fmt.Sprintf("%s responds normally.", id), advise(client.SeverityOK, "Nothing.")
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/holds"
 )
 
 // ofImpostor summarises a host whose name another machine uses. It leaves out the host's verdict, which
@@ -20,6 +21,7 @@ func (f Facts) ofImpostor(s client.Summary, h client.Host) client.Summary {
 		return advise(client.SeverityWarning, stop).into(s)
 	}
 	s.Happened += " The registered machine does not report."
-	return advise(client.SeverityCritical, stop+" If it replaces %s, check instead that the old machine is off: confirming a running host corrupts its VMs' disks. Then run:", h.Host).
-		run(`haven fence confirm %s --reason "machine replaced" --by NAME`, h.Host).into(s)
+	a := advise(client.SeverityCritical, stop+" If it replaces %s, check instead that the old machine is off: confirming a running host corrupts its VMs' disks. Then run:", h.Host)
+	a.command = holds.ConfirmOff().For(h.Host, "").Command // Without a step, the dashboard offers no button.
+	return a.into(s)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/plain"
 )
 
@@ -45,7 +46,7 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	}
 	if i := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return concerns(r, in) }); i >= 0 {
 		a = f.forAction(f.Actions[i])
-		if r := f.Actions[i]; r.Incident != in.ID || r.Step == "retry" {
+		if r := f.Actions[i]; r.Incident != in.ID || r.Step == holds.StepRetry {
 			s.Affected += " " + cause(r.Reason, cmp.Or(r.Why, r.Summary))
 		}
 	}
@@ -169,7 +170,7 @@ func (f Facts) afterProof(in client.Incident, h client.Host) advice {
 	case stillDown(in, h):
 		return f.forDeadHost(h, in.Proof.Kind)
 	case h.Fenced != nil && h.Fenced.Incident == in.ID:
-		return release(in.Host)
+		return forHold(client.SeverityWarning, haven.HoldRelease, in.Host, "")
 	case h.Boot != "" && h.Boot != in.Boot:
 		return advise(client.SeverityOK, "Nothing: %s has rejoined. Its logs may show why it went down.", in.Host)
 	}

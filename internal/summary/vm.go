@@ -124,7 +124,7 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 // ofHeldVMs summarises VMs that are held for one reason.
 func (f Facts) ofHeldVMs(h client.Held) client.Summary {
 	return f.forVMHold(h.Hold, h.Host, h.VMs[0]).into(client.Summary{
-		Of: "vm", Title: plain.Count(h.Count, "VM") + number(h.Count, " is waiting", " are waiting"),
+		Of: "vm", Host: h.Host, Title: plain.Count(h.Count, "VM") + number(h.Count, " is waiting", " are waiting"),
 		Happened: cause(h.Hold.Reason, plain.Hold(h.Hold, f.Names)), Affected: counted(h.VMs, h.Count, "is affected.", "are affected."),
 	})
 }

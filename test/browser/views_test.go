@@ -180,7 +180,7 @@ func (s *suite) longIncident(t *testing.T) {
 	chart.Lanes = slices.Insert(chart.Lanes, 30, client.Lane{Kind: "vm", VM: "odd", Label: hostile, Spans: []client.Span{{From: start, To: end, State: "down", Text: hostile}}})
 	api.set("/v1/incidents/i1", client.Incident{
 		ID: "i1", Host: "kvm-002", OpenedAt: start, Chart: chart,
-		Summary: client.Summary{Severity: client.SeverityWarning, Title: "kvm-002 failed", Happened: hostile, Next: "Run:", Command: `haven fence release kvm-002 --reason "checked"`},
+		Summary: client.Summary{Severity: client.SeverityWarning, Title: "kvm-002 failed", Happened: hostile, Next: "Run:", Command: "haven fence release kvm-002", Step: "release", Host: "kvm-002"},
 	})
 	p.view("#/incidents/i1", "kvm-002 failed")
 	p.until("the VM that is down is first, and stays text", says(lane("vm"), hostile)+" && "+has(0, "img"))

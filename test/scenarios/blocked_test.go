@@ -17,7 +17,7 @@ import (
 )
 
 // confirmCommand is what a hold tells operators to type.
-var confirmCommand = regexp.MustCompile(`haven fence confirm (\S+) --reason "how you know" --by NAME`)
+var confirmCommand = regexp.MustCompile(`haven fence confirm (\S+)`)
 
 // TestMainsCut: a host and its BMC lose their power together, and there is no
 // watchdog. Nothing can prove the host off, so it is held, with the reason and the

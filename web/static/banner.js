@@ -2,7 +2,7 @@
 // The next step, with its button: at the top of every page, and under each problem on the overview.
 
 import { el, link } from "./dom.js";
-import { commandButton, stepButton } from "./required.js";
+import { stepButton } from "./required.js";
 
 /**
  * @typedef {object} Summary
@@ -12,7 +12,7 @@ import { commandButton, stepButton } from "./required.js";
  * @property {string} [affected]
  * @property {string} next ends with a colon if there is a command
  * @property {string} [command]
- * @property {string} [step] what the command does, if it ends a wait for an operator
+ * @property {string} [step] what the command does, if a button may do the same
  * @property {string} [host]
  * @property {string} [incident]
  */
@@ -50,8 +50,7 @@ function step(summary, status) {
   const { command } = summary;
   if (!command) return [summary.next];
   const action = status.action_required?.find((a) => a.command === command);
-  const unsafe = command.startsWith("haven fence confirm") && !summary.step; // The host may be alive.
-  return [summary.next, " ", el("code", null, command), " ", !unsafe && (action ? stepButton(action) : commandButton(command))];
+  return [summary.next, " ", el("code", null, command), " ", summary.step && stepButton(action || summary)];
 }
 
 /**

@@ -16,31 +16,18 @@ import { commandWithButton } from "./format.js";
  */
 
 /** @type {Object<string, string>} The page's action for each step that has one. */
-export const BUTTONS = { "confirm-off": "confirm-dead", arm: "arm", "end-maintenance": "maintenance-end", "power-on": "power-on", retry: "retry" };
-
-/** @type {Array<[RegExp, string]>} Commands that have an action. The group is the host. */
-const COMMANDS = [
-  [/^haven fence confirm ([^ ]+)/, "confirm-dead"], [/^haven fence off ([^ ]+)/, "power-off"],
-  [/^haven fence on ([^ ]+)/, "power-on"], [/^haven fence release ([^ ]+)/, "release"],
-  [/^haven fence test ([^ -][^ ]*)/, "fence-test"], [/^haven maintenance off ([^ ]+)/, "maintenance-end"], [/^haven arm\b/, "arm"],
-];
+const BUTTONS = {
+  "confirm-off": "confirm-dead", arm: "arm", "end-maintenance": "maintenance-end", "power-on": "power-on", "power-off": "power-off", release: "release", retry: "retry",
+};
 
 /**
- * @param {string} command
- * @returns {HTMLElement | null} the button that does the same, if there is one
+ * @param {{step?: string, host?: string, vms?: {vm: string, name: string}[]}} advice an action or a summary
+ * @returns {HTMLElement | null} the button that does the same as its command, if there is one
  */
-export function commandButton(command) {
-  const found = COMMANDS.find(([pattern]) => pattern.test(command));
-  return found ? button(found[1], { host: found[0].exec(command)?.[1] || "" }) : null;
-}
-
-/**
- * @param {ActionRequired} a
- * @returns {HTMLElement | null}
- */
-export function stepButton(a) {
-  if (!BUTTONS[a.step]) return commandButton(a.command);
-  return button(BUTTONS[a.step], { host: a.host || "", vm: a.vms?.[0]?.vm || "", name: a.vms?.[0]?.name || "" });
+export function stepButton({ step = "", host = "", vms }) {
+  const vm = vms?.[0];
+  if (!BUTTONS[step] || (step === "retry" && !vm)) return null;
+  return button(BUTTONS[step], { host, vm: vm?.vm || "", name: vm?.name || "" });
 }
 
 /**

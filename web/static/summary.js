@@ -2,7 +2,7 @@
 
 import { el } from "./dom.js";
 import { commandWithButton } from "./format.js";
-import { actionsRequired, commandButton, stepButton } from "./required.js";
+import { actionsRequired, stepButton } from "./required.js";
 
 /**
  * @typedef {object} Summary
@@ -12,6 +12,8 @@ import { actionsRequired, commandButton, stepButton } from "./required.js";
  * @property {string} affected
  * @property {string} next
  * @property {string} [command]
+ * @property {string} [step]
+ * @property {string} [host]
  */
 
 /** @typedef {import("./required.js").ActionRequired} ActionRequired */
@@ -42,7 +44,7 @@ export function sentences(summary, required = []) {
       line("What happened", null, summary.happened),
       summary.affected && line("Affected VMs", null, summary.affected),
       line("What to do", summary.severity === "critical" ? "required" : null, summary.next,
-        command && commandWithButton(command, own ? stepButton(own) : commandButton(command)))),
+        command && commandWithButton(command, stepButton(own || summary)))),
     ...actionsRequired(required.filter((a) => a.command !== command && a.step !== "confirm-off")),
   ];
 }

@@ -44,7 +44,7 @@ func TestNoticesHaveStableIDs(t *testing.T) {
 			t.Errorf("%+v, want %s", n.events[i], want)
 		}
 	}
-	if want := `Wait until fencing.limit allows the next one. If h2 is off, run: haven fence confirm h2 --reason "how you know" --by NAME`; n.events[2].Do != want {
+	if want := `Wait until fencing.limit allows the next one. If h2 is off, run: haven fence confirm h2`; n.events[2].Do != want {
 		t.Errorf("%q, want %q", n.events[2].Do, want)
 	}
 }

@@ -108,7 +108,7 @@ func (cm *Commands) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (c
 // requireName refuses a confirmation that is not attributed to a named person.
 func requireName(q client.Act) error {
 	if q.By == api.ByLocal {
-		return api.BadRequest(errors.New("this confirmation must be recorded under a person's name, not root: use --by NAME"))
+		return api.BadRequest(errors.New("this confirmation must be recorded under a person's name, not root: add --by with your name"))
 	}
 	return nil
 }
@@ -116,14 +116,17 @@ func requireName(q client.Act) error {
 // CheckConfirmation returns an error unless an operator's confirmation is enough to assume that the
 // host runs no VMs.
 func (cm *Commands) CheckConfirmation(id haven.HostID, q client.Act) error {
-	over := false
+	over, known := false, false
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
-			over = h.Boot != "" && h.Over()
+			over, known = h.Boot != "" && h.Over(), h.Boot != "" || h.Released != ""
 		}
 	})
-	if err := requireName(q); err != nil || over || q.Force {
+	if err := requireName(q); err != nil && !known { // For any other host, the ledger wants a proof or a release.
 		return err
+	}
+	if over || q.Force {
+		return nil
 	}
 	return cm.checkSilent(id)
 }

@@ -229,7 +229,7 @@ func (cm *Commands) mayOperate(id haven.HostID, action haven.FenceAction, q clie
 	case id == cm.d.Host:
 		return api.Refused("%s is the master and cannot power itself off; first run: haven raft transfer", id)
 	case q.Force && q.By == api.ByLocal:
-		return api.BadRequest(errors.New("a forced power-off must be recorded under a person's name, not root: use --by NAME"))
+		return api.BadRequest(errors.New("a forced power-off must be recorded under a person's name, not root: add --by with your name"))
 	case q.Force:
 		return nil
 	}

@@ -37,7 +37,7 @@ func (p *Manager) Problems() (all []client.ReadinessProblem) {
 		return nil
 	case p.d.Ledger.Level() < ledger.PlatformLevel:
 		return append(all, problem(client.CausePlatformUpgrade, client.LevelBlocking, "", title+" is not used until all hosts support ledger level 3",
-			"Upgrade all hosts, and remove those that are gone: haven host remove"))
+			"Upgrade all hosts, and remove those that are gone. To see which: haven status"))
 	case s == nil:
 		return append(all, problem(client.CauseStarting, client.LevelPending, "", title+" has not been checked yet", ""))
 	case s.err != nil:

@@ -126,7 +126,7 @@ func (st *Store) Reseal(ctx context.Context, keyID string) error {
 	for _, h := range pending {
 		hosts = append(hosts, h.Host)
 	}
-	return api.Refused("%s may still need key %s for the secrets in its cache: 'haven readiness' shows why it has not saved the latest settings", some(hosts), keyID)
+	return api.Refused("%s may still need key %s for the secrets in its cache: 'haven status --verbose' shows why it has not saved the latest settings", some(hosts), keyID)
 }
 
 func resealed(keys [][]byte, sealed map[string][]byte, keyID string) (all []ledger.NewSecret, _ error) {

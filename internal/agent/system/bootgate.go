@@ -94,7 +94,7 @@ func Removable(dataDir string) error {
 	slices.Sort(names)
 	return fmt.Errorf(`the cluster protects VMs on this host: %s
 They could run twice after its next boot. Before Haven is removed, do one of these:
-  haven maintenance on HOST --migrate --wait --reason WHY   moves them away
+  haven maintenance on HOST --migrate --wait   moves them away
   haven vm unprotect VM                        returns one VM to this host's control
   havend --give-back                           returns all VMs; only when the whole cluster is retired and no agent is running`,
 		strings.Join(names, ", "))

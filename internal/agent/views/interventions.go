@@ -31,7 +31,7 @@ func (vw *Views) ActionsRequired(s *ledger.State) []client.ActionRequired {
 	for _, iv := range slices.Concat(recovery.Interventions(s, in, vw.d.Master.RecoveryConfig()), unrecorded) {
 		v := client.ActionRequired{
 			Reason: iv.Reason, Host: iv.Host, Incident: iv.Incident, Since: iv.Since, Count: len(iv.VMs), Down: iv.Down,
-			Summary: iv.Summary(), Advice: iv.Advice, Command: iv.Command, Step: string(iv.Step), Why: iv.Why,
+			Summary: iv.Summary(), Advice: iv.Advice.Text, Command: iv.Advice.Command, Step: iv.Advice.Step(), Why: iv.Why,
 		}
 		for _, vm := range iv.VMs[:min(len(iv.VMs), maxActionVMs)] {
 			v.VMs = append(v.VMs, client.NamedVM{VM: vm.ID, Name: vm.Name})

@@ -37,7 +37,7 @@ func TestShutDownHostIsAnnounced(t *testing.T) {
 				if tt.master {
 					h = c.Master()
 				}
-				command := fmt.Sprintf(`haven fence confirm %s --reason "how you know" --by NAME`, h.ID)
+				command := fmt.Sprintf(`haven fence confirm %s`, h.ID)
 				announced := func() {
 					all, _ := required(c)
 					if len(all) != 1 || all[0].Reason != haven.HoldHostShutDown || all[0].Count != 2 || !all[0].Down || all[0].Command != command {

@@ -123,8 +123,8 @@ func (m OtherMaster) Problem(generation uint64) client.ReadinessProblem {
 	case m.Generation > generation:
 		p.Fix = fmt.Sprintf("The ledger here is obsolete. Its hosts rejoin by themselves once they reach %s. %s", m.Master, byHand)
 	default:
-		p.Fix = "The quorum was recovered twice. On the master whose ledger you want to keep, run 'haven raft snapshot save FILE', " +
-			"then 'haven raft snapshot restore FILE --reason TEXT'. The other hosts then rejoin it"
+		p.Fix = "The quorum was recovered twice. On the master whose ledger you want to keep, run 'haven raft snapshot save /root/haven.backup', " +
+			"then 'haven raft snapshot restore /root/haven.backup'. The other hosts then rejoin it"
 	}
 	return p
 }

@@ -1,0 +1,66 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// askKey is the annotation of a flag that a terminal asks for. Its value is the question.
+const askKey = "haven-ask"
+
+// actAsking is act for a command that asks for the reason on a terminal. Without one, a command
+// that is not risky runs with no reason, so that advice works as printed.
+func (a *app) actAsking(cmd *cobra.Command, question string, risky bool) *actFlags {
+	f := a.act(cmd, "the reason, for the audit log (asked for on a terminal)")
+	must(cmd.Flags().SetAnnotation("reason", askKey, []string{question}))
+	if risky {
+		cmd.Flag("reason").Usage = "the reason, for the audit log (required without a terminal)"
+		must(cmd.MarkFlagRequired("reason"))
+	}
+	return f
+}
+
+// completeAct asks for a missing reason, and refuses a reason or name that says nothing.
+func (a *app) completeAct(c *cobra.Command) error {
+	reason, by := c.Flag("reason"), c.Flag("by")
+	if reason == nil || by == nil {
+		return nil
+	}
+	if question := reason.Annotations[askKey]; question != nil {
+		text := strings.TrimSpace(reason.Value.String())
+		q := questions{ctx: c.Context(), a: a, allowed: !reason.Changed && a.Terminal != nil}
+		if reason.Changed || q.allowed {
+			if q.need(&text, question[0], "--reason is empty; say why, for the audit log"); q.err != nil {
+				return q.err
+			}
+			must(c.Flags().Set("reason", text))
+		}
+	}
+	if err := refusePlaceholder("reason", reason.Value.String()); err != nil {
+		return err
+	}
+	return refusePlaceholder("by", by.Value.String())
+}
+
+// refusePlaceholder refuses what usage lines, and the advice of older agents, have in place of a value.
+func refusePlaceholder(flag, value string) error {
+	if slices.Contains([]string{"why", "how you know", "what you found", "what you checked", "name", "your name", "text", "...", "…"},
+		strings.ToLower(strings.Trim(value, " <>"))) || value == "REASON" {
+		return usagef("--%s %q is a placeholder; replace it with %s", flag, value, map[string]string{"by": "your name", "reason": "the real reason"}[flag])
+	}
+	return nil
+}
+
+// askName asks root for a name, before an action that the cluster records only under a person's.
+func (f *actFlags) askName(c *cobra.Command) error {
+	if f.a.Terminal == nil || f.server != "" || f.a.Getenv("SUDO_USER") != "" {
+		return nil
+	}
+	q := questions{ctx: c.Context(), a: f.a, allowed: true}
+	if q.need(&f.by, "Your name, for the audit log", "no name was given; nothing was done"); q.err != nil {
+		return q.err
+	}
+	return refusePlaceholder("by", f.by)
+}
