@@ -142,7 +142,7 @@ func (c Config) Validate() error {
 	check(c.Rounds < 1 || c.Silence/time.Duration(c.Rounds) >= c.Round, "silence %v: must hold %d rounds of %v", c.Silence, c.Rounds, c.Round)
 	check(c.OffReadings >= 2, "off readings %d: a proof needs at least 2", c.OffReadings)
 	check(c.OffGap >= 300*time.Millisecond, "off gap %v: must be at least 300ms", c.OffGap)
-	check(c.OffBeatAge >= 1.25 && c.OffBeatAge <= 100, "off beat age %v: must be from 1.25 to 100 intervals", c.OffBeatAge)
+	check(c.OffBeatAge >= 1.25 && c.OffBeatAge <= 100, "heartbeat age for a power-off proof %v: must be from 1.25 to 100 intervals", c.OffBeatAge)
 	check(c.OffFresh >= time.Duration(max(c.OffReadings, 1))*(c.OffGap+c.PowerEvery), "off fresh %v: must hold %d readings, %v and %v apart", c.OffFresh, c.OffReadings, c.OffGap, c.PowerEvery)
 	check(c.PowerEvery >= c.OffGap, "power every %v: must be at least the off gap %v", c.PowerEvery, c.OffGap)
 	check(c.ProbeCount >= 1, "probe count %d: must be at least 1", c.ProbeCount)

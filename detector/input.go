@@ -192,7 +192,7 @@ func (w *Writer) UnmarshalText(b []byte) error {
 	case WriterHelper.String():
 		*w = WriterHelper
 	default:
-		return fmt.Errorf("writer of a beat %q: want agent or helper", b)
+		return fmt.Errorf("heartbeat writer %q: want agent or helper", b)
 	}
 	return nil
 }

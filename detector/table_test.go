@@ -525,7 +525,7 @@ func TestValidate(t *testing.T) {
 		"beat stale":         func(c *Config) { c.StaleAfter = c.BeatInterval },
 		"off readings":       func(c *Config) { c.OffReadings = 1 },
 		"off gap":            func(c *Config) { c.OffGap = time.Millisecond },
-		"off beat age":       func(c *Config) { c.OffBeatAge = 0.5 },
+		"heartbeat age":       func(c *Config) { c.OffBeatAge = 0.5 },
 		"off fresh":          func(c *Config) { c.OffFresh = time.Second },
 		"power every":        func(c *Config) { c.PowerEvery = 0 },
 		"probe count":        func(c *Config) { c.ProbeCount = 0 },
