@@ -24,6 +24,8 @@ const (
 	// host left in buffers comes in one burst; a live host goes on and on.
 	lifeSigns  = 3
 	lifeMargin = 2 * time.Second
+	// noRebootWithin is too short for a server to lose its power and answer again.
+	noRebootWithin = 5 * time.Second
 )
 
 // Trust decides whether what one device says about one host may be a proof.
@@ -34,6 +36,7 @@ const (
 // while any of these stands:
 //
 //   - it shares an address or a GUID with another host's device (CrossCheck);
+//   - it reported "off" between two answers of the host, and not "on" since;
 //   - its GUID is not the one that was recorded;
 //   - it said "off" about a host that went on living on the same boot.
 //
@@ -53,6 +56,11 @@ type Trust struct {
 	offBoot haven.BootID // the boot that it would be contradicted by, or empty
 	signAt  time.Time    // of the last sign of life that counts against it
 	signs   int
+
+	asked     time.Time // when the latest answered probe was sent
+	beforeOff time.Time // asked, as of the first "off" that no answered probe has followed yet
+	offRead   time.Time // when that reading ended; zero if there is none
+	falseOff  bool      // see Answered
 
 	conflict string // of the configuration; ends with it
 	distrust string // sticky
@@ -90,7 +98,7 @@ func (t *Trust) Conflict(why string) { t.conflict = why }
 // Clear forgets a sticky distrust, because an operator said so by name. The
 // GUID seen last becomes the recorded one, and is returned for the ledger.
 func (t *Trust) Clear() GUID {
-	t.distrust = ""
+	t.distrust, t.falseOff = "", false
 	t.offBoot = ""
 	if t.guid != "" {
 		t.recorded = t.guid
@@ -105,6 +113,9 @@ func (t *Trust) Distrusted() string { return t.distrust }
 // arrived at this moment of the reader's clock. Only what the host itself sent
 // or wrote counts, not what others remember of it.
 func (t *Trust) Alive(boot haven.BootID, at time.Time) {
+	if boot != t.boot {
+		t.falseOff, t.offRead = false, time.Time{}
+	}
 	if t.offBoot != "" && boot != t.offBoot {
 		t.offBoot = "" // it booted again: the "off" may well have been true
 	}
@@ -121,6 +132,17 @@ func (t *Trust) Alive(boot haven.BootID, at time.Time) {
 	if t.early.State == haven.PowerOn {
 		t.vouch(t.early)
 	}
+}
+
+// Answered records that the host's agent or helper answered a probe. Unlike a report, an answer cannot
+// be older than its request. So an "off" between two answers that are close together was false, and
+// the device proves nothing until it reports "on" or the host reboots.
+func (t *Trust) Answered(asked, answered time.Time) {
+	if !t.offRead.IsZero() && asked.After(t.offRead) {
+		t.falseOff = t.falseOff || answered.Sub(t.beforeOff) <= noRebootWithin
+		t.offRead = time.Time{}
+	}
+	t.asked = asked
 }
 
 // vouch takes an "on" for one about a live host, if the host lived near to it.
@@ -146,8 +168,12 @@ func (t *Trust) Read(r Reading) {
 	t.Meet(r.GUID)
 	switch r.State {
 	case haven.PowerOn:
+		t.falseOff, t.offRead = false, time.Time{}
 		t.vouch(r)
 	case haven.PowerOff:
+		if t.offRead.IsZero() {
+			t.beforeOff, t.offRead = t.asked, r.Finish
+		}
 		t.early = Reading{}
 		if t.boot != "" && t.offBoot == "" {
 			t.off, t.offBoot, t.signAt, t.signs = r, t.boot, r.Finish, 0
@@ -171,6 +197,8 @@ func (t *Trust) Judge(firstOff time.Time, guid GUID) (bool, string) {
 		return false, t.conflict
 	case t.distrust != "":
 		return false, t.distrust + "; after checking the device, clear this with 'haven host trust-bmc'"
+	case t.falseOff:
+		return false, "it reported off while the host was answering, and has not reported on since"
 	case t.recorded != "" && guid != "" && guid != t.recorded:
 		return false, "its GUID differs from the recorded one"
 	case t.recorded != "" && guid == t.recorded:

@@ -147,6 +147,9 @@ func (pr *Prober) takeProbes(observer, suspect haven.HostID, kinds []haven.Evide
 			}
 		}
 		pr.d.Evidence.AddProbes(suspect, p)
+		if p.Result == haven.Yes && kind != haven.EvidenceProbeTCP {
+			pr.d.Power.Readings.Answered(pr.d.Power.DeviceKeys(suspect), begun, time.Now())
+		}
 	}
 	pr.loop.Wake()
 }

@@ -30,6 +30,15 @@ func (p *Readings) Alive(host haven.HostID, keys []string, boot haven.BootID, at
 	}
 }
 
+// Answered records for all devices of a host that its agent or helper answered a probe.
+func (p *Readings) Answered(keys []string, asked, answered time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, key := range keys {
+		p.trustOf(key).Answered(asked, answered)
+	}
+}
+
 // LastAlive returns when a report or heartbeat last showed the host alive, or zero.
 func (p *Readings) LastAlive(host haven.HostID) time.Time {
 	p.mu.Lock()

@@ -33,8 +33,7 @@ type BMC struct {
 	instead  *BMC             // the board that has taken its address
 	next     *BMC             // the BMC that takes its address right before the next command
 	history  []powerMark
-	password string    // that it demands; empty for any
-	liedOff  time.Time // when it last reported a false "off"
+	password string // that it demands; empty for any
 	// miscabled counts the faults that have an outlet feed something else than its machine,
 	// or that keep a BMC working meanwhile; see Miscable.
 	miscabled int
@@ -130,13 +129,6 @@ func (c *Cluster) SwapAtCommand(h, other *Host) {
 	h.BMC.change(func(b *BMC) { b.next = other.BMC })
 }
 
-// justLiedOff reports whether a false "off" of the BMC may still be waiting to be contradicted.
-func (b *BMC) justLiedOff() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return time.Since(b.liedOff) < 10*time.Second
-}
-
 // says is the board's word on the chassis.
 func (b *BMC) says(now time.Time) haven.PowerState {
 	if b.truthful() {
@@ -222,9 +214,6 @@ func (d driver) Power(ctx context.Context) (fencing.Reading, error) {
 	r.State, r.GUID = d.b.says(r.Finish), d.b.guid
 	if r.State == haven.PowerOn && d.b.truth() == haven.PowerOff && d.b.h.broken.Load() {
 		d.b.h.c.latent("a fence device reads on for a host that is off")
-	}
-	if d.b.lies == haven.PowerOff {
-		d.b.liedOff = r.Finish
 	}
 	if r.State == haven.PowerOff {
 		d.l.h.c.trace.add(Event{At: d.l.h.c.Now(), What: BMCReadOff, Host: d.b.h.ID, By: d.l.h.ID, Text: "its BMC says off"})

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // mishaps are the rarer kinds of faults.
@@ -92,8 +93,9 @@ func (c *Cluster) repeat(every time.Duration, f, end func()) (mend func()) {
 	return c.lasting(func() { close(over) })
 }
 
-// lieFault has a BMC say off, whenever its host has shown life for a while. Of such a lie about a
-// host that is silent on every path nothing is promised: see docs/limits.md.
+// lieFault has a BMC say off, whenever its host has shown life for a while. Once Haven has noticed,
+// the BMC goes on when the host falls silent. A first lie about a host that is silent on every path
+// cannot be told from a power failure: see docs/limits.md.
 func lieFault(c *Cluster, r *rand.Rand) func() {
 	h, silent := c.anyHypervisor(r), c.Now()
 	var says haven.PowerState
@@ -104,13 +106,19 @@ func lieFault(c *Cluster, r *rand.Rand) func() {
 		}
 	}
 	return c.repeat(100*time.Millisecond, func() {
-		if !c.showsLife(h) {
+		if !c.showsLife(h) && !c.distrusts(h) {
 			silent = c.Now()
 			say("")
 		} else if c.Now()-silent >= 2*time.Second {
 			say(haven.PowerOff)
 		}
 	}, func() { say("") })
+}
+
+// distrusts reports whether the ledger distrusts a host's BMC.
+func (c *Cluster) distrusts(h *Host) (yes bool) {
+	c.Ledger(func(s *ledger.State) { yes = s.Hosts[h.ID] != nil && s.Hosts[h.ID].Power.Distrust != "" })
+	return yes
 }
 
 // showsLife says whether a program of a host runs, and the network or a store is whole for all.

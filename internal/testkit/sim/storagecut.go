@@ -325,11 +325,10 @@ func cutDeviceFault(c *Cluster, r *rand.Rand) func() {
 }
 
 // stallFault silences a host whose BMC is dead, so that only a cut recovers its VMs. Half of the
-// time it returns half-way: its agent reports, and its libvirt hangs for a while. It spares
-// a host whose BMC has just lied: nothing could tell that from a power-off; see docs/limits.md.
+// time it returns half-way: its agent reports, and its libvirt hangs for a while.
 func stallFault(c *Cluster, r *rand.Rand) func() {
 	h, hangs := c.anyHypervisor(r), time.Duration(r.IntN(2)*r.IntN(40))*time.Second
-	if h.Boot() == "" || h.frozen() || h.BMC.justLiedOff() {
+	if h.Boot() == "" || h.frozen() {
 		return nil
 	}
 	Kill(h.BMC)
