@@ -3,11 +3,13 @@ package consensus
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/storagebeat"
 )
 
 // RunBootstrap takes part in bootstrapping the cluster until a ledger exists.
@@ -25,13 +27,19 @@ func (nd *Node) mustRememberMaster() bool {
 // founders returns the configured hosts, and how many of them must agree to bootstrap the cluster.
 // A cluster with settings began with one host and grew by joins. Most of its hosts may have no
 // ledger, so a majority could found a second cluster while the others are away: all must agree.
-// The same holds if a ledger is known to have existed, and no store could show that it still does.
+// The same holds if a ledger is known to have existed, unless the stores show that it is gone.
 func (nd *Node) founders() (hosts []haven.HostID, expect int) {
 	hosts, cfg := nd.d.Hosts.All(), nd.d.Config.Current()
-	if cfg.Managed() || len(cfg.Heartbeat.Stores) == 0 && nd.NewestGeneration() > 0 {
+	if cfg.Managed() || nd.NewestGeneration() > 0 && !nd.readsAllStores() {
 		return hosts, len(hosts)
 	}
 	return hosts, cfg.BootstrapExpect
+}
+
+// readsAllStores reports whether this host has stores, and can read each.
+func (nd *Node) readsAllStores() bool {
+	snaps := nd.d.Snapshots()
+	return len(snaps) > 0 && !slices.ContainsFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Health.Readable != haven.Yes })
 }
 
 // LiveHosts returns this host and the others that gossip considers alive.

@@ -63,11 +63,12 @@ func TestNonVotersCreateNoSecondLedger(t *testing.T) {
 // P7: most hosts lose their logs while the only host with the ledger is away, and no store shows it.
 func TestWipedLogsCreateNoSecondLedger(t *testing.T) {
 	t.Parallel()
-	run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: true, Script: func(c *sim.Cluster) {
+	script := func(c *sim.Cluster) {
 		c.Until("three voters", 2*time.Minute, func() bool { return len(c.Voters()) == 3 })
 		for _, h := range c.Hosts() {
 			h.KillAgent()
 		}
+		c.AllStores(sim.StoreFails)
 		for _, h := range c.Hosts()[1:] {
 			h.LoseLog()
 			h.StartAgent()
@@ -77,5 +78,8 @@ func TestWipedLogsCreateNoSecondLedger(t *testing.T) {
 			c.Broken("%s is the master of an empty ledger", m.ID)
 		}
 		c.RecoverQuorum(c.At(1))
-	}})
+	}
+	for _, noStore := range []bool{true, false} {
+		run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: noStore, PoolApart: true, Script: script})
+	}
 }
