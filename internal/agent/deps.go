@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/agent/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/platform"
@@ -58,6 +59,8 @@ type Deps struct {
 	// Taken stores the autostart flags that Haven switched off. If nil, they are kept in memory
 	// only.
 	Taken vms.TakenStore
+	// Departures stores the outgoing migrations. If nil, they are kept in memory only.
+	Departures inventory.DepartureStore
 	// PendingActsFile keeps audit entries until there is a master; empty keeps them in memory.
 	PendingActsFile string
 	// Hypervisor is nil on a witness.

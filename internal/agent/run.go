@@ -41,6 +41,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.runMembershipParts(part)
 	a.runVMParts(part)
 	a.runFencingParts(part)
+	part("departures", infallible(a.watch.RestoreDepartures(a.d.Departures, a.log)))
 	part("inventory", infallible(a.watch.Run))
 	part("notifications", infallible(func(ctx context.Context) { a.notices.Run(ctx, a.cfg) }))
 	if a.d.Disks != nil {

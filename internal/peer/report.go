@@ -54,6 +54,8 @@ type Report struct {
 	Refuses string `json:"refuses,omitempty"`
 	// Released are the VMs that the agent stopped for a configured response.
 	Released []haven.VMID `json:"released,omitempty"`
+	// Departed are the VMs that migrated away, also in earlier boots. It is sent until the host is registered.
+	Departed haven.Departures `json:"departed,omitzero"`
 	// Leaving is set by an agent's last reports.
 	Leaving haven.LeaveReason `json:"leaving,omitempty"`
 	// Number counts the reports of one incarnation. A higher number supersedes a lower one.

@@ -29,7 +29,7 @@ func (c *Client) recallStopReason(vm *haven.VMInfo) {
 	}
 	if lines := lifecycleLine.FindAllSubmatch(tail, -1); len(lines) > 0 {
 		switch reason := string(lines[len(lines)-1][1]); reason {
-		case "shutdown", "destroyed", "saved":
+		case "shutdown", "destroyed", "saved", "migrated":
 			vm.Reason = reason
 		case "from snapshot":
 			vm.Reason = "from-snapshot"

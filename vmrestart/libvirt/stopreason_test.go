@@ -14,6 +14,7 @@ func TestStopReasonFromTheLog(t *testing.T) {
 	for name, tt := range map[string]struct{ log, rotated, want string }{
 		"shut down":           {start + stop + "shutdown\n", "", "shutdown"},
 		"destroyed":           {strings.Repeat(start, 100) + stop + "destroyed\nqemu: terminating on signal 15\n", "", "destroyed"},
+		"migrated":            {start + stop + "migrated\n", "", "migrated"},
 		"crashed":             {stop + "shutdown\n" + start + stop + "crashed\n", "", ""},
 		"ended without trace": {stop + "shutdown\n" + start, "", ""},
 		"rotated since":       {"", start + stop + "shutdown\n", "shutdown"},

@@ -61,15 +61,20 @@ func (bc *BootCheck) active(h *ledger.Host, snaps []storagebeat.Snapshot) bool {
 // unrecordedDepartures reports whether the last heartbeats of a host's registered boot show the
 // migration of a VM that the ledger has there and not migrating.
 func unrecordedDepartures(s *ledger.State, h *ledger.Host, snaps []storagebeat.Snapshot) bool {
-	for _, v := range lastRecords(h, snaps) {
-		if v.Beat.Departed == (haven.Departures{}) {
-			continue
-		}
-		for id, vm := range s.VMs {
-			if vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && !vm.OnTheMove() && v.Beat.Departed.Has(id) {
-				return true
-			}
+	return slices.ContainsFunc(lastRecords(h, snaps), func(v storagebeat.View) bool { return len(recordDepartures(s, h, v.Beat.Departed)) > 0 })
+}
+
+// recordDepartures returns the commands that mark the departed VMs as migrating, if the ledger has
+// them running on the host.
+func recordDepartures(s *ledger.State, h *ledger.Host, departed haven.Departures) (cmds []ledger.Command) {
+	if departed == (haven.Departures{}) {
+		return nil
+	}
+	for _, id := range s.VMIDs() {
+		vm := s.VMs[id]
+		if vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredStopped && !vm.OnTheMove() && departed.Has(id) {
+			cmds = append(cmds, ledger.ObserveVM{VM: id, Epoch: vm.Epoch, Host: h.ID, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
 		}
 	}
-	return false
+	return cmds
 }

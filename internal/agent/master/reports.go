@@ -46,7 +46,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		return ack, nil
 	}
 	ack.Settings = sv.d.Settings.Heard(r.Host, r.Settings)
-	if why := sv.register(ctx, r.Identity); why != nil {
+	if why := sv.register(ctx, r.Identity, r.Departed); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {
 			ack.Rejected, ack.WantInventory = why.Error(), !sv.d.Evidence.AddRejectedReport(r, time.Now())
 			return ack, nil
@@ -99,14 +99,18 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 }
 
 // register records a host's identity in the ledger, unless it is there already.
-func (sv *Server) register(ctx context.Context, id peer.Identity) error {
+func (sv *Server) register(ctx context.Context, id peer.Identity, departed haven.Departures) error {
 	known := false
+	var first []ledger.Command
 	id.UUID, id.Version = fencing.CleanUUID(id.UUID), report.CleanVersion(id.Version)
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[id.Host]
 		known = s.Knows(id.Host, id.Boot, id.State) && h.Incarnation == id.Incarnation && h.Generation == s.Generation &&
 			h.Role == id.Role && h.Address == id.Address && (id.UUID == "" || h.UUID == id.UUID) &&
 			h.Version == id.Version && h.Level == max(id.Level, 1)
+		if h != nil && h.Boot != id.Boot {
+			first = recordDepartures(s, h, departed) // The new boot frees the VMs of the old one (P1).
+		}
 	})
 	if known {
 		return nil
@@ -114,14 +118,14 @@ func (sv *Server) register(ctx context.Context, id peer.Identity) error {
 	if why := sv.d.Evidence.LastRejection(id, time.Now()); why != nil {
 		return why
 	}
-	errs, err := sv.d.Consensus.Commit(ctx, ledger.RegisterHost{
+	errs, err := sv.d.Consensus.Commit(ctx, append(first, ledger.RegisterHost{
 		Host: id.Host, Role: id.Role, Address: id.Address, Boot: id.Boot, State: id.State, Incarnation: id.Incarnation,
 		UUID: id.UUID, Version: id.Version, Level: id.Level, At: time.Now(),
-	})
+	})...)
 	if err != nil {
 		return err
 	}
-	if errs[0] == nil {
+	if errs = errs[len(first):]; errs[0] == nil {
 		sv.d.Log.Info("host registered", "host", id.Host, "boot", id.Boot, "incarnation", id.Incarnation)
 		sv.d.Detector.Wake()
 	} else {

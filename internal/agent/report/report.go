@@ -190,6 +190,9 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.Ready = rp.d.Health.Conditions.Report(time.Now(), rp.d.Inventory.RunningSince)
 	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)
 	rp.number(rep)
+	if !rp.Registered() {
+		rep.Departed, _ = rp.d.Inventory.Departed()
+	}
 	rep.DataDisk = rp.d.DataDisk.Problem()
 	switch {
 	case rp.d.Hypervisor == nil:

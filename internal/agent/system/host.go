@@ -187,6 +187,7 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 	d.Journal, d.Room = orders, orders.Room
 	d.Space = func() (diskspace.Usage, error) { return diskspace.Of(dir) }
 	d.Taken = vms.TakenFile(filepath.Join(dir, vms.TakenName))
+	d.Departures = inventory.DepartureFile(filepath.Join(dir, inventory.DeparturesName))
 	d.PendingActsFile = filepath.Join(dir, "pending-audit.json")
 	d.Recordings = flight.Dir(filepath.Join(dir, "flight"))
 	return nil

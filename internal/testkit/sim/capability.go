@@ -245,6 +245,7 @@ type disk struct {
 	incarnation haven.Incarnation
 	settings    *config.Cache
 	wiped       int
+	departed    haven.Departures
 }
 
 // room says whether the machine's disk takes new files.

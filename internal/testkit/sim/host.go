@@ -357,7 +357,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		Config:    c.config, Host: h.ID, Boot: l.boot, UUID: h.UUID, Version: "sim", State: state, Incarnation: incarnation,
 		Net: p.net, Credentials: h.creds, GossipKeys: []cluster.Key{c.key},
 		Raft:    election.WithFaults(h.raft, func(op election.Op) error { return h.diskWaits(l, op) }),
-		Journal: journal{l}, Taken: taken{l}, Room: h.room, Fences: l.fences,
+		Journal: journal{l}, Taken: taken{l}, Departures: departures{l}, Room: h.room, Fences: l.fences,
 		Boottime: h.uptimeClock(), Metrics: prom.NewMetrics(),
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
 		Applied: func(at ledger.Position, entry []byte, words []error) {

@@ -47,12 +47,30 @@ func TestTakenOutsideBeforeReboot(t *testing.T) {
 		c.Isolate(h, true)
 		c.Isolate(master, true)
 		c.Sleep(10 * time.Second)
+		h.KillAgent() // It would save the migration.
 		c.TakeOutside(h, h.N(), false)
 		h.PowerOff(false)
+		h.StartAgent()
 		h.PowerOn()
 		c.Sleep(15 * time.Second)
 		c.Isolate(h, false)
 		c.Isolate(master, false)
 		c.Recovered(3*time.Minute, h.N()+3)
+	}})
+}
+
+// P1: a VM leaves the cluster unheard, and all hosts reboot. Only the source's disk shows the migration.
+func TestTakenOutsideBeforeOutage(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 6, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		h := c.Slave()
+		c.Isolate(h, true)
+		c.TakeOutside(h, h.N(), false)
+		for _, o := range c.Hosts() {
+			o.PowerOff(false)
+			o.PowerOn()
+		}
+		c.Isolate(h, false)
+		c.Recovered(time.Minute, h.N()+3)
 	}})
 }

@@ -1,0 +1,107 @@
+package inventory
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/blockio"
+)
+
+// DepartureStore keeps this host's outgoing migrations across a reboot, which overwrites the
+// heartbeats that show them. They are on disk when Save returns.
+type DepartureStore interface {
+	Load() (haven.Departures, error)
+	Save(all haven.Departures) error
+}
+
+// DepartureFile is a DepartureStore in one file, which is replaced atomically.
+type DepartureFile string
+
+// DeparturesName is the file's name in the data directory.
+const DeparturesName = "departures.json"
+
+const (
+	departuresVersion = 1
+	saveAgainAfter    = 5 * time.Second
+)
+
+type departureRecord struct {
+	Version int              `json:"version"`
+	VMs     haven.Departures `json:"vms"`
+}
+
+// Load reads the file. A missing file counts as empty.
+func (f DepartureFile) Load() (none haven.Departures, _ error) {
+	data, err := os.ReadFile(string(f))
+	if errors.Is(err, fs.ErrNotExist) {
+		return none, nil
+	}
+	if err != nil {
+		return none, err
+	}
+	var r departureRecord
+	if err := json.Unmarshal(data, &r); err != nil {
+		return none, fmt.Errorf("%s is damaged: %w", f, err)
+	}
+	if r.Version != departuresVersion {
+		return none, fmt.Errorf("%s has version %d, this agent reads %d", f, r.Version, departuresVersion)
+	}
+	return r.VMs, nil
+}
+
+// Save replaces the file.
+func (f DepartureFile) Save(all haven.Departures) error {
+	data, err := json.Marshal(departureRecord{departuresVersion, all})
+	if err != nil {
+		return err
+	}
+	return blockio.ReplaceFile(string(f), data)
+}
+
+// RestoreDepartures loads the saved migrations, and returns the loop that saves each change. Call it
+// before Run and before the first report. The store may be nil.
+func (w *Watcher) RestoreDepartures(store DepartureStore, log *slog.Logger) (save func(context.Context)) {
+	if store == nil {
+		return func(ctx context.Context) { <-ctx.Done() }
+	}
+	saved, err := store.Load()
+	if err != nil {
+		log.Warn("cannot read which VMs migrated away from this host; the next migration replaces the file", "error", err)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.left = saved
+	return func(ctx context.Context) { w.saveDepartures(ctx, store, saved, log) }
+}
+
+func (w *Watcher) saveDepartures(ctx context.Context, store DepartureStore, saved haven.Departures, log *slog.Logger) {
+	for warned := false; ctx.Err() == nil; {
+		w.mu.Lock()
+		left, changed := w.left, w.changed
+		w.mu.Unlock()
+		var again <-chan time.Time
+		if left != saved {
+			err := store.Save(left)
+			if err != nil && !warned {
+				log.Warn("cannot save which VMs migrated away from this host; check the data directory", "error", err)
+			}
+			if warned = err != nil; warned {
+				again = time.After(saveAgainAfter)
+			} else {
+				saved = left
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-again:
+		}
+	}
+}
