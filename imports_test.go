@@ -99,6 +99,7 @@ var ranks = map[string]int{
 	"internal/setup":  8, // haven init and haven join
 
 	"internal/peer": 7, // the protocol between agents
+	"internal/hook": 7, // what libvirt runs before a start
 
 	"internal/sys/diskspace":          1,
 	"internal/agent/operator/pending": 8, // audit entries that wait for a master
@@ -121,6 +122,7 @@ var ranks = map[string]int{
 	"internal/agent/vms":          20,
 	"internal/agent/keyring":      21,
 	"internal/agent/readmit":      21,
+	"internal/agent/startguard":   21,
 	"internal/agent/report":       22,
 	"internal/agent/lockcheck":    22,
 	"internal/agent/platform":     23,

@@ -76,6 +76,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if len(args) > 0 && args[0] == lockChild {
 		return exitCode(diagnose.LockChildMain(os.Stdin, stdout), stderr)
 	}
+	if len(args) == 3 && args[0] == libvirtHook {
+		return runHook(args[1], args[2], os.Stdin, stderr)
+	}
 	if len(args) > 0 && args[0] == holdWatchdog {
 		stop := make(chan os.Signal, 1)
 		signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
@@ -93,6 +96,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 	giveBack := flags.Bool("give-back", false, "restore libvirt's autostart of this host's VMs, and exit; use it when the host leaves Haven permanently")
 	recoverBy := flags.String("recover-quorum", "", "make this host the only voter after most voters are permanently lost; stop the agent first, and give your `name` for the audit log; asks for confirmation")
 	drop := flags.String("drop-hosts", "", "remove these comma-separated `hosts` from this host's copy of the settings after all voters are lost; stop the agent first")
+	allow := flags.String("allow-start", "", "override the start guard for the next start of the VM with this `UUID` on this host, and exit; needs no agent or master, and is audited")
+	reason := flags.String("reason", "", "with --allow-start: `text` for the audit log")
 	removable := flags.Bool("removable", false, "check whether Haven can be uninstalled from this host; exits with 1 while the host has protected VMs")
 	examine := flags.Bool("examine", false, "inspect this host without a running agent, print the results as JSON, and exit; used by 'haven doctor'")
 	showVersion := flags.Bool("version", false, "print the version and exit")
@@ -105,6 +110,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return exitOK
 	case *gate != "":
 		return exitCode(system.BootGate(*gate, libvirt.SystemBootFiles(), stdout), stderr)
+	case *allow != "" || *reason != "":
+		return exitCode(allowStart(*path, *allow, *reason, stdout), stderr)
 	case *removable:
 		return exitCode(removableFrom(*path), stderr)
 	case *check:

@@ -30,6 +30,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/settings"
+	"github.com/haven-ha/haven/internal/agent/startguard"
 	"github.com/haven-ha/haven/internal/agent/telemetry"
 	"github.com/haven-ha/haven/internal/agent/transition"
 	"github.com/haven-ha/haven/internal/agent/views"
@@ -64,6 +65,7 @@ type Agent struct {
 	kdump      *kdump.Listener
 	transition *transition.Tracker
 	vms        *vms.Parts
+	guard      *startguard.Guard
 	readmit    *readmit.Server
 	keyring    *keyring.Ring
 	report     *report.Reporter

@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/startguard"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/config"
@@ -90,6 +91,8 @@ type Deps struct {
 	Histories vms.Histories
 	// Starts carries out orders; without it, a VM is started if its disks are readable.
 	Starts vms.Starts
+	// Guard connects the start guard to libvirt's hook. Optional.
+	Guard *startguard.Host
 	// Revisions keeps VMs from starting with outdated disks. Optional.
 	Revisions vms.Revisions
 	// Disks reads the disks of other hosts' VMs. Optional.

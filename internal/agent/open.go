@@ -101,6 +101,7 @@ func (a *Agent) assemble() {
 	if a.d.WritableDisks != nil {
 		a.writers = a.watch.TrackWriters(a.vms.Orders.WritableDisks)
 	}
+	a.guard = a.newStartGuard()
 	a.readmit = a.newReadmit()
 	a.keyring = a.newKeyring()
 	a.report = a.newReport()

@@ -90,6 +90,8 @@ var rights = map[string]string{
 	"POST /v1/agent/shut-down":              "host",
 	"POST /v1/vms/{vm}/migrate":             "operator admin local",
 	"POST /v1/master/treat":                 "host",
+	"POST /v1/master/claim":                 "host",
+	"POST /v1/master/guard":                 "host",
 	"POST /v1/agent/take-over":              "host",
 	"GET /v1/incidents/{id}":                "host viewer operator admin local",
 	"GET /v1/incidents/{id}/recording":      "host viewer operator admin local",

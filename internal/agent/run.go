@@ -154,6 +154,10 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 			part("firmware state", infallible(a.vms.Orders.RunFirmwareReplication))
 		}
 	}
+	if a.d.Guard != nil {
+		part("start guard", infallible(a.guard.Run))
+		part("libvirt hook", infallible(a.guard.Serve))
+	}
 	if a.d.VMStorage != nil {
 		part("storage tests", infallible(a.d.VMStorage.Run))
 	}

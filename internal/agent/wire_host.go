@@ -190,6 +190,6 @@ func (a *Agent) newReport() *report.Reporter {
 		Evidence: a.ev, Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
 		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.Definitions,
 		Detector: a.detect.Loop, Health: a.vms.Health, Heartbeats: a.heartbeat, Hosts: a.members,
-		Orders: a.vms.Orders, SelfFence: a.selffence, Transition: a.transition, Settings: a.settings,
+		Guard: a.guard, Orders: a.vms.Orders, SelfFence: a.selffence, Transition: a.transition, Settings: a.settings,
 	})
 }

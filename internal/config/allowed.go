@@ -178,7 +178,7 @@ func NeedsAdmin(key string) bool {
 		"heartbeat.interval", "heartbeat.stale_after", "heartbeat.io_timeout",
 		"fencing.action", "fencing.release", "fencing.limit", "fencing.check_interval", "fencing.verify_timeout",
 		"restart.protect", "restart.max_starts_in_flight", "restart.max_starts_total", "restart.memory_reserve_mib", "restart.memory_overhead_mib",
-		"restart.memory_percent", "restart.vcpu_ratio", "restart.host_failures", "restart.wait_for_dark_hosts",
+		"restart.memory_percent", "restart.vcpu_ratio", "restart.host_failures", "restart.admission", "restart.wait_for_dark_hosts",
 		"notify.min_severity", "notify.messages_per_minute", "notify.remind_every", "notify.queue",
 	}, func(harmless string) bool { return Within(key, harmless) })
 }

@@ -272,6 +272,8 @@ type Restart struct {
 	WaitForDarkHosts bool `json:",omitempty"`
 	// ReleaseNFSLocks turns the built-in release of NFSv4 locks on. See fingerprinted for the tag.
 	ReleaseNFSLocks bool `json:"-"`
+	// StartGuard and Admission govern starts by hand.
+	StartGuard, Admission GuardMode `json:"-"`
 }
 
 // Recorder bounds the recordings of incidents.

@@ -45,7 +45,7 @@ func Default(p Profile) *Config {
 			Watchdog:      defaultWatchdog(),
 			Kdump:         defaultKdump(),
 		},
-		Restart: Restart{Protect: "all", MaxStartsInFlight: 4, ReleaseNFSLocks: true, MaxStartsTotal: 64, MemoryReserveMiB: 512, MemoryOverheadMiB: 64, MemoryPercent: 100, HostFailures: 1},
+		Restart: Restart{Protect: "all", MaxStartsInFlight: 4, ReleaseNFSLocks: true, MaxStartsTotal: 64, MemoryReserveMiB: 512, MemoryOverheadMiB: 64, MemoryPercent: 100, HostFailures: 1, StartGuard: GuardWarn, Admission: GuardWarn},
 
 		Migration: Migration{PerHost: 2, Total: 8, Timeout: time.Hour, FailbackDelay: defaultFailbackDelay, FailbackMax: defaultFailbackMax},
 

@@ -129,7 +129,7 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	}
 	if vm.arrives(c) {
 		err = s.sourceLeft(vm, c.Absent)
-	} else {
+	} else if !s.StoppedAndClaimedBy(vm, c.Host) {
 		err = s.covered(absent, Roll{}, c.Host)
 	}
 	if err != nil {
@@ -262,6 +262,8 @@ func (s *State) orderFits(vm *VM, o haven.Order, at Position) error {
 		return reject("host %s has not reported in generation %d", awaited[0], s.Generation)
 	case vm.Phase != PhaseFreed || vm.Freed == nil || vm.Desired != DesiredRunning:
 		return reject("VM %s is not free: %s, desired %s", vm.ID, vm.Phase, vm.Desired)
+	case s.ClaimOn(vm.ID).Host != "":
+		return reject("VM %s is being started by hand on %s", vm.ID, s.ClaimOn(vm.ID).Host)
 	case vm.GaveUp != nil:
 		return reject("VM %s was given up: %s", vm.ID, vm.GaveUp.Why)
 	case o.Epoch != vm.Epoch+1 || o.ID != OrderID(vm.ID, o.Epoch):

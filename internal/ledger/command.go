@@ -375,7 +375,7 @@ func decodeOne(e envelope) (Command, error) {
 	case "close-incident":
 		return body[CloseIncident](e)
 	}
-	return decodeAboutCut(e)
+	return decodeAboutClaim(e)
 }
 
 // decodeAboutCut decodes the commands about storage cuts and stale copies.

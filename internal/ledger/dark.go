@@ -30,6 +30,8 @@ func (s *State) MustAnswer(vm *VM, h *Host) string {
 		return "it is the VM's last owner"
 	case m != nil && (m.From == h.ID || m.To == h.ID):
 		return "it is one end of an open migration of the VM"
+	case s.ClaimOn(vm.ID).Host == h.ID:
+		return "the VM was being started there by hand"
 	case s.Level < DarkLevel:
 		return "not all hosts are upgraded yet"
 	}

@@ -194,7 +194,9 @@ func (s *State) dropFirmware(vm *VM) {
 // firmwareAtManualStart notes a start with whatever files a host had. Call it before runsOn.
 func (s *State) firmwareAtManualStart(vm *VM, host haven.HostID) {
 	h := &vm.FirmwareHistory
-	if s.Level >= FirmwareHistoryLevel && len(vm.Firmware.Data) > 0 && (host != vm.LastHost || vm.RestoresFirmware()) {
+	if c := s.ClaimOn(vm.ID); c.Host == host && c.Firmware {
+		s.firmwareAtOrderedStart(vm, host)
+	} else if s.Level >= FirmwareHistoryLevel && len(vm.Firmware.Data) > 0 && (host != vm.LastHost || vm.RestoresFirmware()) {
 		h.Pin, h.PinHost, h.Restore = FirmwareManualStart, host, PendingRestore{}
 	}
 }

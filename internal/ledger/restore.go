@@ -79,6 +79,7 @@ func (s *State) Renew(r Renewal) error {
 		s.learnVMs(p, newer, r.At)
 		s.learnHosts(p, newer, r.At)
 		s.learnBrakes(p)
+		s.Claims = p.Claims
 		s.learnSigner(p)
 		s.learnSettings(p, generation+1)
 	}

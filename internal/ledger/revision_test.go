@@ -82,6 +82,9 @@ func revisionHistory() (all []happened) {
 	for i, c := range with(diedAfter(noteDisks(2, 20)), revise(2, ""),
 		order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), report(vm1, 2, "b", "b1", haven.OrderStarted),
 		SetLockTests{Host: "b", Tests: LockTests{Boot: "b1", Owners: []string{"b"}, Mounts: []NFSMount{{Point: "/srv", Server: "10.0.0.9:2049", Address: "10.0.0.2", Minor: 2, Owner: "b", Problem: "no answer"}}, Steps: []StepTest{{Name: "nfs1", Passed: true}}}},
+		ReportGuard{Host: "b", Guard: Guard{Boot: "b1", Enforced: true, Problem: "none"}},
+		ClaimStart{Claim{VM: vm1, Name: "db", Host: "b", Boot: "b1", MemoryMiB: 64, VCPUs: 1, Writes: []haven.WritableDisk{{Name: "/d", ID: "d"}}, Firmware: true, Index: 1}},
+		EndClaim{VM: vm1, Index: 1},
 		RefuseBoot{Host: "b", Impostor: Impostor{Boot: "x1", Concurrent: true}, Why: "it is a clone", At: stamp}) {
 		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
 	}

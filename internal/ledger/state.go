@@ -66,6 +66,8 @@ type State struct {
 	Signer      *Signer                  `json:"signer,omitempty" level:"3"`
 	// Settings is nil while the cluster is configured by the hosts' files.
 	Settings *Settings `json:"settings,omitempty" level:"3"`
+	// Claims are the starts by hand that are in progress; see [State.ClaimOn].
+	Claims map[haven.VMID]Claim `json:"claims,omitempty" level:"4"`
 }
 
 // Host is what the ledger knows of one host.
@@ -141,6 +143,8 @@ type Host struct {
 	// LockTests say how its storage locks can be released. LockTestsIndex is the log index of their last change.
 	LockTests      LockTests `json:"lock_tests,omitzero" level:"4"`
 	LockTestsIndex uint64    `json:"lock_tests_index,omitempty" level:"4"`
+	// Guard is what it last reported of its start guard.
+	Guard Guard `json:"guard,omitzero" level:"4"`
 }
 
 // ProvedDead says whether the boot that the ledger knows of is proved over.

@@ -56,6 +56,12 @@ func adviceOf(reason string) string { return holds.Of(reason).Advice.String() }
 const ImpostorAdvice = "Stop havend and haven-helper on the refused machine. If it replaces {host}, make sure instead that the old machine is off, " +
 	"then run: haven fence confirm {host}"
 
+// The kinds of the start guard.
+const (
+	KindAdmission      = "admission-warning"
+	KindUncheckedStart = "unchecked-start"
+)
+
 // The kinds of events that are no notices of the recovery.
 const (
 	KindTest       = "test"
@@ -174,6 +180,8 @@ func vmKinds() []Kind {
 		{"vm-treated", ClassVM, Warning, false, headline, seeVM},
 		{"vm-treatment-over", ClassVM, Info, false, headline, ""},
 		{"vm-undefined", ClassVM, Info, false, headline, ""},
+		{KindAdmission, ClassVM, Warning, false, "A start on {host} leaves too little room for a failover", "For details, run: haven capacity"},
+		{KindUncheckedStart, ClassVM, Warning, false, "A start on {host} was not checked", seeStatus},
 		{"vm-unprotected", ClassVM, Info, false, headline, "If it should be protected, run: haven vm show {vm}"},
 		{
 			"vm-autostart-waits", ClassVM, Warning, true, "The autostart of {subject} is still off",

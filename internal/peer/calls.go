@@ -55,6 +55,8 @@ type Calls struct {
 	LookUpToken        *Endpoint[TokenLookup, client.Token]
 	LockInputs         *Endpoint[None, LockInputs]
 	SaveLockTests      *Endpoint[ledger.LockTests, None]
+	Claim              *Endpoint[ClaimRequest, ClaimAnswer]
+	Guard              *Endpoint[GuardReport, GuardList]
 
 	// The master to a host. A migration's source also calls FinishMigration.
 	Inventory       *Endpoint[uint64, haven.Inventory]
@@ -124,6 +126,8 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.LookUpToken = add[TokenLookup, client.Token](c, "POST "+PathTokenLookup, small, large, strict)
 	c.LockInputs = add[None, LockInputs](c, "GET "+PathLockTests, 0, large, noRequest)
 	c.SaveLockTests = add[ledger.LockTests, None](c, "POST "+PathLockTests, MaxOrderBytes, small, lenient)
+	c.Claim = add[ClaimRequest, ClaimAnswer](c, "POST "+PathClaim, MaxOrderBytes, large, strict)
+	c.Guard = add[GuardReport, GuardList](c, "POST "+PathGuard, small, large, lenient)
 
 	c.addMastersCalls()
 

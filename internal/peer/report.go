@@ -172,6 +172,8 @@ type BeatView struct {
 type Ack struct {
 	Master haven.HostID `json:"master"`
 	Term   haven.Term   `json:"term"`
+	// GuardSum is the checksum of the current GuardList.
+	GuardSum string `json:"guard_sum,omitempty"`
 	// Settled is the ID of a Pace that all live hosts run.
 	Settled string `json:"settled,omitempty"`
 	// Transition is the master's, for an agent that has none and may be the next master.

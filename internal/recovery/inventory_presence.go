@@ -79,7 +79,7 @@ func (ic *inventoryCache) surveyHosts(s *ledger.State) *hostSurvey {
 // already gives the answer.
 func (ic *inventoryCache) presenceOfFreed(s *ledger.State, vm *ledger.VM) presence {
 	r, since := ic.surveyHosts(s), ic.phases[vm.ID].since
-	if ic.staleAnywhere(s, vm.ID) {
+	if ic.staleAnywhere(s, vm.ID) || s.ClaimOn(vm.ID).Host != "" {
 		return ic.presenceOf(s, vm)
 	}
 	awaitsDark := len(r.dark) > 0 && (vm.OnTheMove() || fromRestore(s, vm) || ic.darkHosts[vm.Owner].host != nil)
@@ -147,6 +147,9 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 				continue
 			}
 			said.vmSpecific = true
+		}
+		if has == haven.No && s.ClaimOn(vm.ID).Host == host {
+			has, answered = haven.Unknown, false // The list may be older than the claim.
 		}
 		// A host that answered a moment ago may answer again in a moment.
 		patience := ic.now.Add(-2 * ic.cfg.AbsenceAge)

@@ -28,6 +28,7 @@ type Machine struct {
 	inventories *inventoryCache
 	locations   *vmLocator
 	writers     *writerTracker
+	claims      *claimTracker
 	placement   *placer
 
 	// Hosts.
@@ -54,6 +55,7 @@ func New(cfg Config) *Machine {
 	m := &Machine{stepContext: sc, inventories: newInventoryCache(sc), fencing: newFencer(sc), alerts: newAlerter(sc)}
 	m.cuts = newCutter(sc, m.fencing, m.inventories)
 	m.locations = newVMLocator(sc, m.inventories)
+	m.claims = &claimTracker{stepContext: sc, inventories: m.inventories, locations: m.locations, seen: map[haven.VMID]seenClaim{}}
 	m.writers = &writerTracker{stepContext: sc, unlisted: map[haven.VMID]time.Time{}}
 	m.placement = newPlacer(sc, func(vm *ledger.VM) int { return m.responses.stopRequests(vm) })
 	m.responses = newResponder(sc, m.inventories, m.locations, m.placement)
@@ -100,6 +102,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.revisions.step(s)
 	m.locations.findCopies(s)
 	m.writers.step(s)
+	m.claims.step(s)
 	for _, id := range m.vmIDs {
 		m.protection.clearStale(s, s.VMs[id])
 		m.stepVM(s, s.VMs[id])
@@ -219,7 +222,7 @@ func (m *Machine) stepVM(s *ledger.State, vm *ledger.VM) {
 		m.migrations.follow(s, vm) // The two ends report at different times, so both may seem to have it.
 		return
 	}
-	if m.locations.runsTwice(s, vm) || m.writers.sharesDisk(s, vm) {
+	if m.locations.runsTwice(s, vm) || m.writers.sharesDisk(s, vm) || m.claims.follows(s, vm) {
 		return
 	}
 	switch vm.Phase {

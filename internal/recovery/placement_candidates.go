@@ -80,6 +80,12 @@ func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy 
 		}
 		return all[id]
 	}
+	for id := range s.Claims {
+		if c := s.ClaimOn(id); c.Host != "" && !mayRun(s, s.VMs[id]) && in.Hosts[c.Host].Inventory.Has(id) != haven.Yes {
+			at(c.Host).promised += c.MemoryMiB + cfg.OverheadMiB
+			at(c.Host).vcpus += c.VCPUs
+		}
+	}
 	for _, vm := range s.VMs {
 		if mig := vm.Moving(); mig != nil && vm.Phase == ledger.PhaseOwned { // it is at both ends for a while
 			t := at(mig.To)

@@ -173,7 +173,7 @@ func (wt *writerTracker) describe(s *ledger.State, w *diskid.Writer) string {
 	if vm := s.VMs[w.VM]; vm != nil {
 		info.Name = vm.Name
 	}
-	return fmt.Sprintf("%s on %s (UUID=%s)", cmp.Or(info.Name, "a VM"), w.Host, w.VM)
+	return fmt.Sprintf("%s on %s (UUID=%s)", cmp.Or(info.Name, s.Claims[w.VM].Name, "a VM"), w.Host, w.VM)
 }
 
 // sharesDisk holds a running VM while another one writes to its disk, and ends that hold. It

@@ -19,7 +19,8 @@ type diskGuard struct {
 
 	answered diskid.Index[haven.HostID] // from inventory queries, which may be newer than reports
 	recorded diskid.Index[haven.VMID]   // from the ledger: starts in progress, and VMs on silent hosts
-	current  bool                       // both were updated in this step
+	claimed  diskid.Index[haven.VMID]   // from starts by hand
+	current  bool                       // all were updated in this step
 }
 
 func (g *diskGuard) beginStep() { g.current = false }
@@ -37,6 +38,11 @@ func (g *diskGuard) update(s *ledger.State) {
 		}
 		g.answered.Set(id, id, list, g.now)
 	}
+	g.claimed.Prune(func(id haven.VMID) bool { return s.ClaimOn(id).Host == "" })
+	for id := range s.Claims {
+		c := s.ClaimOn(id)
+		g.claimed.Set(id, c.Host, appendWriters(nil, id, c.Writes), g.now)
+	}
 	g.recorded.Prune(func(id haven.VMID) bool { return !mayRun(s, s.VMs[id]) })
 	for _, vm := range s.VMs {
 		if mayRun(s, vm) {
@@ -51,11 +57,15 @@ func mayRun(s *ledger.State, vm *ledger.VM) bool {
 }
 
 func (g *diskGuard) record(vm *ledger.VM) {
-	list := make([]haven.DiskWriter, 0, 8)
-	for _, disk := range vm.Facts.Needs.Writes {
-		list = append(list, haven.DiskWriter{VM: vm.ID, Disk: disk})
-	}
+	list := appendWriters(make([]haven.DiskWriter, 0, 8), vm.ID, vm.Facts.Needs.Writes)
 	g.recorded.Set(vm.ID, cmp.Or(vm.LastHost, vm.Owner), list, g.now)
+}
+
+func appendWriters(list []haven.DiskWriter, id haven.VMID, disks []haven.WritableDisk) []haven.DiskWriter {
+	for _, disk := range disks {
+		list = append(list, haven.DiskWriter{VM: id, Disk: disk})
+	}
+	return list
 }
 
 // conflict returns the hold of a VM whose disk another VM may write to, or no hold.
@@ -69,6 +79,7 @@ func (g *diskGuard) conflict(s *ledger.State, vm *ledger.VM) haven.Hold {
 			recorded = append(recorded, g.recorded.AtPath(w)...)
 		}
 		others = slices.DeleteFunc(others, func(o *diskid.Writer) bool { return g.writers.writes(s, o) == haven.No })
+		others = append(others, g.claimed.Conflicts(w)...)
 		for _, o := range recorded {
 			others = append(others, &diskid.Writer{DiskWriter: o.DiskWriter, Host: s.VMs[o.VM].Owner})
 		}

@@ -281,6 +281,7 @@ func (p Plan) settings(id haven.HostID) (config.Settings, error) {
 		// These are not the keys' defaults, so that an upgrade does not change an existing cluster.
 		{"response.shutdown.restart_after", "10m"},
 		{"response.shutdown.fence", "true"},
+		{"restart.start_guard", string(config.GuardEnforce)},
 	}
 	if p.BMC != "" {
 		pairs = append(pairs, [][2]string{

@@ -35,14 +35,10 @@ func (c *Client) FirmwarePaths(ctx context.Context, xml []byte) (nvram, tpmDir s
 	if err != nil {
 		return "", "", failed(op, err)
 	}
-	var d libvirtxml.Domain
-	if err := d.Unmarshal(text); err != nil {
+	if nvram, tpmDir, err = c.FirmwarePathsIn([]byte(text)); err != nil {
 		return "", "", fmt.Errorf("%s: %w", op, err)
 	}
-	if nvram, err = c.opts.nvramPath(&d); err != nil {
-		return "", "", fmt.Errorf("%s: %w", op, err)
-	}
-	return nvram, c.opts.tpmPath(&d), nil
+	return nvram, tpmDir, nil
 }
 
 func (o Options) nvramPath(d *libvirtxml.Domain) (string, error) {

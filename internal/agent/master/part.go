@@ -82,6 +82,7 @@ type Reconciler struct {
 	phases  *prom.Histogram
 	writes  writesCache
 	awaited atomic.Pointer[map[haven.HostID][]recovery.Condition]
+	guarded atomic.Value  // the latest guardSum
 	turn    chan struct{} // held during a reconcile pass, and during a restore of the ledger
 	term    *Term         // guarded by turn
 	decided atomic.Uint64 // the ledger's index after the latest decisions
@@ -95,6 +96,8 @@ type Server struct {
 	reconciler *Reconciler
 
 	checksums checksums
+	claiming  chan struct{} // held while a claim is decided
+	planning  sync.Mutex    // held while its admission check runs, which may take longer
 }
 
 // Surveyor asks hosts whether they meet the needs of VMs.
@@ -124,7 +127,7 @@ func New(d Deps) *Parts {
 	return &Parts{
 		Actions:    actions,
 		Reconciler: reconciler,
-		Server:     &Server{d: &d, reconciler: reconciler},
+		Server:     &Server{d: &d, reconciler: reconciler, claiming: make(chan struct{}, 1)},
 		Surveyor:   &Surveyor{d: &d, actions: actions, reconciler: reconciler},
 	}
 }

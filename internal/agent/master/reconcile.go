@@ -71,6 +71,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		out = m.machine.Step(s, in)
 		awaited := recovery.Awaited(s)
 		rn.awaited.Store(&awaited)
+		rn.guarded.Store(guardSum(s))
 		m.input.Store(&in)
 		m.unrecorded.Store(new(out.Unrecorded))
 		m.timers.Store(new(out.Timers))

@@ -68,6 +68,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	}
 	sv.d.Transition.Observe(r.Host, r.Pace, &ack)
 	ack.Ready = sv.reconciler.awaitedOn(r.Host)
+	ack.GuardSum, _ = sv.reconciler.guarded.Load().(string)
 	sv.d.Power.Readings.Alive(r.Host, sv.d.Power.DeviceKeys(r.Host), r.Boot, time.Now())
 	rep := sv.d.Evidence.ReportOf(r.Host)
 	if rep == nil { // This agent has just lost leadership, and dropped all reports.

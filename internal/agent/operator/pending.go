@@ -20,6 +20,9 @@ func (au *Audit) OpenPendingActs() {
 	}
 }
 
+// RecordLater keeps an audit entry until a master has recorded it.
+func (au *Audit) RecordLater(act ledger.Act) error { return au.pendingActs.Put(act) }
+
 // pendingEvery is how often audit entries that wait for a master are offered to one.
 const pendingEvery = 2 * time.Second
 

@@ -32,6 +32,7 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 	rp.setRegistered()
 	rp.d.Heartbeats.SetWatched(ack.Watch)
 	rp.d.Health.Conditions.Want(ack.Ready)
+	rp.d.Guard.Follow(ack.GuardSum)
 	if ack.WantInventory {
 		return true // The master lacks the inventory, so its lists of VMs mean nothing yet.
 	}

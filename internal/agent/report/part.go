@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/settings"
+	"github.com/haven-ha/haven/internal/agent/startguard"
 	"github.com/haven-ha/haven/internal/agent/transition"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
@@ -54,6 +55,7 @@ type Deps struct {
 	Consensus    *consensus.Node
 	DataDisk     *datadisk.Monitor
 	Definitions  *vms.Definitions
+	Guard        *startguard.Guard
 	Detector     *detect.Loop
 	Health       *vms.Health
 	Heartbeats   *heartbeat.Stores

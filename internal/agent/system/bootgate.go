@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/hook"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -68,6 +69,9 @@ func GiveBack(ctx context.Context, cfg *config.Config, out io.Writer) (err error
 	boot, err := service.BootID("")
 	if err != nil {
 		return err
+	}
+	if err := hook.DirIn(cfg.DataDir).Save(hook.Saved{Mode: config.GuardOff}); err != nil {
+		return fmt.Errorf("turn the start guard off: %w", err)
 	}
 	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Net: netx.Real{}})
 	defer virt.Close()

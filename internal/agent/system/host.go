@@ -222,6 +222,7 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	*closers = append(*closers, storage.Close)
 	d.VMStorage = storagewatch.New(storage)
 	r.openVMParts(d, hyp, disks)
+	r.openGuard(d, virt, closers)
 	d.Revisions = revision.Host{ID: r.Host, Hypervisor: hyp, Images: disks, Needs: d.Needs, WritableDisks: d.WritableDisks, Uptime: d.Boottime, Log: r.Log}
 	d.OpenStore = storeset.ChildOpener(r.StoreChild, cfg.Cluster)
 	d.Stores, err = d.OpenStore.All(cfg) // A child starts with its first operation, and ends with the agent's Run.

@@ -83,6 +83,8 @@ type Deps struct {
 type Orders struct {
 	d           *Deps
 	definitions *Definitions
+
+	calling sync.Map // VM IDs; see CallsLibvirtFor
 }
 
 // Definitions keeps libvirt's definitions and autostart flags in line with the ledger.

@@ -15,11 +15,19 @@ func (od *Orders) WritableDisks(ctx context.Context, id haven.VMID) ([]haven.Wri
 	if err != nil {
 		return nil, err // The VM is gone, or the inventory reports that libvirt does not answer.
 	}
-	defer od.d.DiskProbe.Reads.Used()
-	disks, err := od.d.WritableDisks(ctx, xml)
+	disks, err := od.WritableDisksOf(ctx, xml)
 	if err != nil {
 		od.d.Throttle.Warn(ctx, od.d.Log, "writable/"+string(id), "cannot identify a VM's disks, so a second writer may go unnoticed; check its storage",
 			"vm", od.d.Inventory.Name(id), "error", err)
 	}
 	return disks, err
+}
+
+// WritableDisksOf identifies the disks to which a VM with this definition would write.
+func (od *Orders) WritableDisksOf(ctx context.Context, xml []byte) ([]haven.WritableDisk, error) {
+	if od.d.WritableDisks == nil {
+		return nil, nil
+	}
+	defer od.d.DiskProbe.Reads.Used()
+	return od.d.WritableDisks(ctx, xml)
 }

@@ -9,6 +9,9 @@ import (
 	"strings"
 )
 
+// AllowStart, followed by a UUID, is the What of an override of the start guard.
+const AllowStart = "havend --allow-start "
+
 // Entry is what the ledger stores about one action.
 type Entry struct {
 	By string
@@ -66,6 +69,11 @@ func actionOf(e Entry) action {
 	switch {
 	case e.What == "":
 		a = ledgerAction(e.Action, e.Host)
+	case strings.HasPrefix(e.What, AllowStart):
+		if name = strings.TrimPrefix(e.What, AllowStart); e.VMName != nil {
+			name = cmp.Or(e.VMName(name), name)
+		}
+		a = action{"override", "overrode", "the start guard for " + name + " on " + e.Host}
 	case kind == "hosts":
 		a = hostAction(route, name, d)
 	case kind == "vms":

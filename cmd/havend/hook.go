@@ -1,0 +1,58 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/hook"
+)
+
+// libvirtHook is the hidden argument of packaging/libvirt-hook. The operation and the
+// configuration file follow.
+const libvirtHook = "libvirt-hook"
+
+// maxReason is the longest reason that the audit log keeps.
+const maxReason = 500
+
+func runHook(operation, path string, stdin io.Reader, stderr io.Writer) int {
+	xml, err := io.ReadAll(stdin)
+	if err != nil {
+		return exitCode(err, stderr)
+	}
+	dir, err := config.DataDir(path)
+	if err != nil {
+		return exitCode(err, stderr)
+	}
+	if err := hook.System(dir).Run(context.Background(), operation, xml); err != nil {
+		fmt.Fprintln(stderr, err)
+		return hook.ExitRefused
+	}
+	return exitOK
+}
+
+// allowStart overrides the start guard for the next start of a VM.
+func allowStart(path, uuid, reason string, stdout io.Writer) error {
+	id, err := haven.ParseVMID(uuid)
+	if err != nil {
+		return fmt.Errorf("--allow-start needs the VM's UUID, not %q; 'virsh list --all --uuid --name' shows it", uuid)
+	}
+	if len(reason) > maxReason {
+		return fmt.Errorf("--reason is longer than %d bytes", maxReason)
+	}
+	dir, err := config.DataDir(path)
+	if err != nil {
+		return err
+	}
+	by := cmp.Or(os.Getenv("SUDO_USER"), os.Getenv("USER"), "root")
+	if err := hook.DirIn(dir).Allow(hook.Record{VM: id, By: by, Reason: reason, At: time.Now()}); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(stdout, "VM %s may start once on this host in the next %.0f minutes.\nMake sure that nothing else uses its disks: a second writer destroys them.\n", id, hook.OverrideFor.Minutes())
+	return err
+}

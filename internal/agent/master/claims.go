@@ -1,0 +1,209 @@
+package master
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+const (
+	// admitWithin is how long a start waits for the planner. After that it is admitted.
+	admitWithin = 500 * time.Millisecond
+	// firstReportsWithin is how long a new master waits for all hosts' reports before it allows a start.
+	firstReportsWithin = time.Second
+)
+
+// ServeClaim decides on a start by hand, and records it before it is allowed.
+func (sv *Server) ServeClaim(ctx context.Context, from haven.HostID, q peer.ClaimRequest) (peer.ClaimAnswer, error) {
+	m := sv.reconciler.CurrentTerm()
+	if m == nil {
+		return peer.ClaimAnswer{}, haven.ErrNotMaster
+	}
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+	defer cancel()
+	if in := m.LastInput(); q.MaybeIncoming && in != nil && recovery.Departing(*in, q.Claim.VM, from) {
+		return peer.ClaimAnswer{}, nil
+	}
+	q.Claim.Host = from
+	refusal, err := sv.claim(ctx, m, q)
+	if err != nil || refusal != "" {
+		return peer.ClaimAnswer{Refusal: refusal}, err
+	}
+	firmware, err := sv.firmwareFor(ctx, m, q.Claim)
+	return peer.ClaimAnswer{Firmware: firmware}, err
+}
+
+// acquire takes a lock that is a channel with one place.
+func acquire(ctx context.Context, lock chan struct{}) bool {
+	select {
+	case lock <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// claim commits a claim, or returns why not. Claims are decided one at a time, so that each counts
+// the earlier ones. Recovery waits for the conflict check and the commit, but not for the planner.
+func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refusal string, err error) {
+	if !acquire(ctx, sv.claiming) {
+		return "", ctx.Err()
+	}
+	defer func() { <-sv.claiming }()
+	shortage := sv.shortage(ctx, m, q.Claim)
+	if !acquire(ctx, sv.reconciler.turn) {
+		return "", ctx.Err()
+	}
+	defer func() { <-sv.reconciler.turn }()
+	c, settings := q.Claim, sv.d.Config.Current().Restart
+	sv.view(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) {
+		unheard := slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool { return !in.Hosts[id].Connected })
+		if !s.Boots(c.Host, c.Boot) || unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin {
+			err = fmt.Errorf("the master is waiting for this or another host to register: %w", haven.ErrUnavailable)
+			return
+		}
+		vm := s.VMs[c.VM]
+		if q.Unidentified && vm != nil {
+			c.Writes = vm.Facts.Needs.Writes
+		}
+		c.Firmware = needsFirmware(vm, c.Host) && vm.Firmware.Current() && !q.Override
+		switch conflict := recovery.CheckClaim(s, in, cfg, c, q.Departed); {
+		case q.Override:
+		case conflict != nil:
+			refusal = conflict.Error()
+		case needsFirmware(vm, c.Host) && vm.LacksFirmware() && settings.StartGuard == config.GuardEnforce:
+			refusal = fmt.Sprintf("only %s has its current UEFI variables and TPM state. Start it there, or run: haven vms %s", vm.LastHost, plain.ShellWord(vm.Name))
+		case shortage != "" && settings.Admission == config.GuardEnforce:
+			refusal = shortage + ". Stop another VM or add a host. For details, run: haven capacity"
+		}
+	})
+	if err != nil || refusal != "" {
+		return refusal, err
+	}
+	if sv.d.Ledger.Level() < ledger.ClaimLevel {
+		err = sv.d.Consensus.VerifyLeadership(ctx, m.Leadership)
+	} else if err = sv.commit(ctx, ledger.ClaimStart{Claim: c}); errors.Is(err, ledger.ErrRejected) {
+		return err.Error(), nil
+	}
+	if err == nil && shortage != "" {
+		sv.d.Notices.Publish(recovery.Notice{
+			Kind: notify.KindAdmission, Alarm: true, Host: c.Host, About: string(c.VM),
+			Text: fmt.Sprintf("%s is being started on %s although %s.", c.Name, c.Host, shortage),
+		})
+	}
+	return "", err
+}
+
+// view calls read with what the recovery machine would see now.
+func (sv *Server) view(m *Term, read func(*ledger.State, recovery.Input, recovery.Config)) {
+	cfg := sv.reconciler.RecoveryConfig()
+	in, reports := sv.reconciler.CurrentInput(m)
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		sv.reconciler.FillLedgerViews(s, &in, reports)
+		read(s, in, cfg)
+	})
+}
+
+func (sv *Server) commit(ctx context.Context, c ledger.Command) error {
+	rejected, err := sv.d.Consensus.Commit(ctx, c)
+	sv.d.Detector.Wake()
+	return errors.Join(append(rejected, err)...)
+}
+
+// shortage runs the admission check. It returns "" if the planner takes too long.
+func (sv *Server) shortage(ctx context.Context, m *Term, c ledger.Claim) string {
+	ctx, cancel := context.WithTimeout(ctx, admitWithin)
+	defer cancel()
+	failures := sv.d.Config.Current().Restart.HostFailures
+	if failures == 0 || !sv.planning.TryLock() {
+		return ""
+	}
+	result := make(chan string, 1)
+	sv.d.Tasks.Go(func() {
+		var a recovery.Admission
+		sv.view(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) { a = recovery.Admit(s, in, cfg, c) })
+		shortage := a.Shortage(failures)
+		sv.planning.Unlock()
+		result <- shortage
+	})
+	select {
+	case shortage := <-result:
+		return shortage
+	case <-ctx.Done():
+		return ""
+	}
+}
+
+// needsFirmware reports whether a host's own files are not a VM's newest firmware state.
+func needsFirmware(vm *ledger.VM, host haven.HostID) bool {
+	return vm != nil && vm.Facts.Needs.FirmwareState && (vm.LastHost != host || vm.RestoresFirmware())
+}
+
+// firmwareFor returns the state that a claimant must restore, with the guest's last changes.
+func (sv *Server) firmwareFor(ctx context.Context, m *Term, c ledger.Claim) ([]byte, error) {
+	read := func() (vm ledger.VM) {
+		sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+			if v := s.VMs[c.VM]; needsFirmware(v, c.Host) && v.Firmware.Current() {
+				vm = *v
+			}
+		})
+		return vm
+	}
+	vm := read()
+	if vm.ID == "" {
+		return nil, nil
+	}
+	xml, err := vm.Definition.Unpack()
+	if err == nil {
+		err = sv.reconciler.actions.collectFirmware(ctx, m, &vm, xml)
+	}
+	return read().Firmware.Data, err
+}
+
+// ServeGuard records the state of a host's start guard, and updates its list of protected VMs.
+func (sv *Server) ServeGuard(ctx context.Context, from haven.HostID, q peer.GuardReport) (list peer.GuardList, err error) {
+	m := sv.d.Consensus.Leading()
+	if m == nil {
+		return list, haven.ErrNotMaster
+	}
+	if err := sv.d.Consensus.VerifyLeadership(ctx, m); err != nil {
+		return list, err
+	}
+	changed := false
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		changed = s.Level >= ledger.ClaimLevel && (s.Hosts[from] == nil || s.Hosts[from].Guard != q.Guard)
+		if list.Sum = guardSum(s); list.Sum != q.Sum {
+			list.VMs = slices.DeleteFunc(s.VMIDs(), func(id haven.VMID) bool { return s.VMs[id].Passenger })
+		}
+	})
+	if changed {
+		err = sv.commit(ctx, ledger.ReportGuard{Host: from, Guard: q.Guard})
+	}
+	return list, err
+}
+
+// guardSum changes whenever hosts should call ServeGuard again.
+func guardSum(s *ledger.State) string {
+	sum, h := uint64(0), fnv.New64a()
+	var buf []byte
+	for id, vm := range s.VMs {
+		if !vm.Passenger {
+			buf = append(buf[:0], id...)
+			h.Reset()
+			_, _ = h.Write(buf)
+			sum += h.Sum64() * h.Sum64() // The plain sums of consecutive UUIDs collide.
+		}
+	}
+	return fmt.Sprintf("%d.%d.%x", s.Generation, s.Level, sum)
+}

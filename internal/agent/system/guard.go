@@ -1,0 +1,94 @@
+package system
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/startguard"
+	"github.com/haven-ha/haven/internal/agent/vms/firmware"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/hook"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
+)
+
+// openGuard connects the start guard to libvirt's hook. d.Firmware must be set. The agent starts
+// even if the socket cannot be opened.
+func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() error) {
+	dir, store := hook.DirIn(r.Config.DataDir), d.Firmware
+	socket := cmp.Or(r.Config.API.Socket, filepath.Join(r.Config.DataDir, "agent")) + ".hook"
+	listener, deaf := listenLocal(socket)
+	if deaf == nil {
+		*closers = append(*closers, listener.Close)
+	}
+	saved, _ := dir.Load() // If it is lost, the master sends the list again.
+	test := &hookTest{virt: virt, deaf: deaf}
+	d.Guard = &startguard.Host{
+		Saved: saved, Listener: listener, Drain: dir.Drain, Test: test.run,
+		Save: func(s hook.Saved) error {
+			if s.Socket = socket; deaf != nil {
+				s.Mode = config.GuardOff // Otherwise the hook would refuse failovers.
+			}
+			return dir.Save(s)
+		},
+		PlaceFirmware: func(ctx context.Context, xml []byte, state firmware.State) error {
+			nvram, tpmDir, err := virt.FirmwarePathsIn(xml)
+			if err != nil {
+				return err
+			}
+			if err := state.Fits(firmware.Location{NVRAM: nvram, TPMDir: tpmDir}, xml); err != nil {
+				return err
+			}
+			return store.Restore(ctx, state, false)
+		},
+	}
+}
+
+// Each test leaves an error in libvirt's log, so it is seldom repeated.
+const (
+	retestPassed = 24 * time.Hour
+	retestFailed = time.Minute
+)
+
+// hookTest checks that libvirt calls the hook.
+type hookTest struct {
+	virt *libvirt.Client
+	deaf error // why the agent has no socket for the hook
+
+	mu       sync.Mutex
+	result   error
+	modified time.Time // of the hook that was tested
+	until    time.Time
+}
+
+func (t *hookTest) run(ctx context.Context, fresh bool) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	file, err := os.Stat(hook.Path)
+	switch {
+	case t.deaf != nil:
+		return t.deaf
+	case err != nil || file.Mode()&0o100 == 0:
+		t.until = time.Time{}
+		return fmt.Errorf("%s is missing or not executable", hook.Path)
+	case !fresh && file.ModTime().Equal(t.modified) && time.Now().Before(t.until):
+		return t.result
+	}
+	reached, err := t.virt.TestHook(ctx)
+	t.result, t.modified, t.until = err, file.ModTime(), time.Now().Add(retestFailed)
+	if reached {
+		t.until = time.Now().Add(retestPassed)
+	} else if err == nil {
+		t.result = errors.New("libvirt does not call the hook, or the hook does not reach the agent")
+	} else if errors.Is(err, haven.ErrUnavailable) {
+		t.until = time.Time{}
+	}
+	return t.result
+}

@@ -1,0 +1,126 @@
+package hook
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/sys/blockio"
+)
+
+// OverrideFor is how long an unused override is valid.
+const OverrideFor = 5 * time.Minute
+
+// Saved is what the agent saves for the hook.
+type Saved struct {
+	Socket string           `json:"socket"`
+	Mode   config.GuardMode `json:"mode"`
+	// Protected has the protected VMs of the whole cluster, and Sum is the master's checksum of them.
+	Protected []haven.VMID `json:"protected"`
+	Sum       string       `json:"sum"`
+}
+
+// Refuses reports whether a VM is refused when there is no answer.
+func (s Saved) Refuses(id haven.VMID) bool {
+	return s.Mode == config.GuardEnforce && slices.Contains(s.Protected, id)
+}
+
+// Record is an override or, without By, a start that could not be checked. It waits in a file
+// until the agent takes it for the audit log.
+type Record struct {
+	VM     haven.VMID `json:"vm"`
+	By     string     `json:"by,omitempty"`
+	Reason string     `json:"reason,omitempty"`
+	At     time.Time  `json:"at"`
+}
+
+// Dir is the directory that the agent and the hook share.
+type Dir string
+
+// DirIn returns that directory within an agent's data directory.
+func DirIn(dataDir string) Dir { return Dir(filepath.Join(dataDir, "start-guard")) }
+
+// Names and prefixes of its files.
+const (
+	savedName      = "state.json"
+	overridePrefix = "allow-"
+	recordPrefix   = "audit-"
+)
+
+func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
+
+func (d Dir) read(name string, v any) error {
+	data, err := os.ReadFile(d.path(name))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(data, v)
+}
+
+func (d Dir) write(name string, v any) error {
+	data, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(string(d), 0o700); err != nil {
+		return err
+	}
+	return blockio.ReplaceFile(d.path(name), data)
+}
+
+// Load returns what the agent saved last.
+func (d Dir) Load() (s Saved, err error) {
+	err = d.read(savedName, &s)
+	return s, err
+}
+
+// Save replaces it.
+func (d Dir) Save(s Saved) error { return d.write(savedName, s) }
+
+// Allow lets the next start of a VM on this host pass. It fails if that cannot be recorded.
+func (d Dir) Allow(r Record) error {
+	if _, err := d.Load(); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("the start guard is not set up in %s; if the agent uses another configuration file, name it with --config", d)
+	}
+	if err := d.write(fmt.Sprint(recordPrefix, r.At.UnixNano(), ".json"), r); err != nil {
+		return fmt.Errorf("cannot record the override: %w", err)
+	}
+	return d.write(overridePrefix+string(r.VM), r)
+}
+
+// takeOverride uses up a VM's override, and reports whether it was valid.
+func (d Dir) takeOverride(id haven.VMID) bool {
+	var r Record
+	name := overridePrefix + string(id)
+	return d.read(name, &r) == nil && os.Remove(d.path(name)) == nil && time.Since(r.At).Abs() < OverrideFor
+}
+
+// Drain passes each record to keep, and deletes those that it accepts.
+func (d Dir) Drain(keep func(Record) error) error {
+	files, err := os.ReadDir(string(d))
+	for _, f := range files {
+		if !strings.HasPrefix(f.Name(), recordPrefix) || filepath.Ext(f.Name()) != ".json" {
+			continue
+		}
+		var r Record
+		failed := d.read(f.Name(), &r)
+		if failed == nil {
+			failed = keep(r)
+		}
+		if failed == nil {
+			failed = os.Remove(d.path(f.Name()))
+		}
+		if failed != nil {
+			err = fmt.Errorf("%s: %w", d.path(f.Name()), failed)
+		}
+	}
+	return err
+}

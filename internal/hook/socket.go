@@ -1,0 +1,87 @@
+package hook
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/netx"
+)
+
+// Timeout is how long the hook waits for the agent.
+const Timeout = 3 * time.Second
+
+const (
+	maxMessage = 16 << 20
+	// maxAtOnce is more than the workers of libvirt, each of which runs one hook at a time.
+	maxAtOnce = 64
+)
+
+// Start is a start that libvirt is about to make.
+type Start struct {
+	VM        haven.VMID `json:"vm"`
+	Name      string     `json:"name"`
+	MemoryMiB uint64     `json:"memory_mib"`
+	VCPUs     int        `json:"vcpus"`
+	XML       []byte     `json:"xml"`
+	// Override is set if an operator has allowed it. It goes ahead whatever the answer is.
+	Override bool `json:"override,omitempty"`
+	// MaybeIncoming is set if libvirt announced a migration of the VM, but so long ago that it may have failed.
+	MaybeIncoming bool `json:"maybe_incoming,omitempty"`
+}
+
+type answer struct {
+	Refusal string `json:"refusal,omitempty"`
+}
+
+// ask sends a start to the agent.
+func ask(ctx context.Context, socket string, s Start) (a answer, err error) {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	conn, err := netx.Real{}.DialContext(ctx, "unix", socket)
+	if err != nil {
+		return a, err
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	if err = json.NewEncoder(conn).Encode(s); err == nil {
+		err = json.NewDecoder(io.LimitReader(conn, maxMessage)).Decode(&a)
+	}
+	return a, err
+}
+
+// Serve answers hooks until ctx ends. An error from check refuses the start.
+func Serve(ctx context.Context, l net.Listener, check func(context.Context, Start) error) {
+	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	busy := make(chan struct{}, maxAtOnce)
+	for {
+		conn, err := l.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil { // such as too many open files
+			<-time.After(100 * time.Millisecond)
+			continue
+		}
+		busy <- struct{}{}
+		calls.Go(func() {
+			defer func() { _ = conn.Close(); <-busy }()
+			_ = conn.SetDeadline(time.Now().Add(Timeout))
+			var s Start
+			if json.NewDecoder(io.LimitReader(conn, maxMessage)).Decode(&s) != nil {
+				return
+			}
+			var a answer
+			if err := check(ctx, s); err != nil {
+				a.Refusal = err.Error()
+			}
+			_ = json.NewEncoder(conn).Encode(a) // The hook may have given up.
+		})
+	}
+}

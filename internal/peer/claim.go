@@ -1,0 +1,43 @@
+package peer
+
+import (
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Routes of the start guard.
+const (
+	PathClaim = "/v1/master/claim"
+	PathGuard = "/v1/master/guard"
+)
+
+// ClaimRequest asks whether a VM may be started by hand on the calling host.
+type ClaimRequest struct {
+	Claim ledger.Claim `json:"claim"`
+	// Unidentified is set if the host could not identify the VM's disks in time.
+	Unidentified bool `json:"unidentified,omitempty"`
+	// Departed is set if the VM last left the host by a migration.
+	Departed bool `json:"departed,omitempty"`
+	// Override and MaybeIncoming are as in hook.Start.
+	Override      bool `json:"override,omitempty"`
+	MaybeIncoming bool `json:"maybe_incoming,omitempty"`
+}
+
+// ClaimAnswer allows a start unless it has a refusal.
+type ClaimAnswer struct {
+	Refusal string `json:"refusal,omitempty"`
+	// Firmware is the encrypted state that the host must restore first.
+	Firmware []byte `json:"firmware,omitempty"`
+}
+
+// GuardReport has the state of a host's start guard, and the checksum of its list of protected VMs.
+type GuardReport struct {
+	Guard ledger.Guard `json:"guard"`
+	Sum   string       `json:"sum"`
+}
+
+// GuardList has all protected VMs, unless the caller's checksum is current.
+type GuardList struct {
+	Sum string       `json:"sum"`
+	VMs []haven.VMID `json:"vms,omitempty"`
+}

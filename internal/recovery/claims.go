@@ -1,0 +1,88 @@
+package recovery
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// protectWithin is how long the claim of a running VM stays while the VM may be about to become
+// protected.
+const protectWithin = 10 * time.Second
+
+// claimTracker follows starts by hand to their end.
+//
+// libvirt marks a domain as active before it calls the hook that makes the claim. So if an inventory
+// that was requested after the claim lacks the VM, that start is over, however slow it was.
+type claimTracker struct {
+	*stepContext
+	inventories *inventoryCache
+	locations   *vmLocator
+
+	seen map[haven.VMID]seenClaim
+}
+
+// seenClaim records since when this master has known a claim.
+type seenClaim struct {
+	index uint64
+	since time.Time
+}
+
+func (ct *claimTracker) step(s *ledger.State) {
+	maps.DeleteFunc(ct.seen, func(id haven.VMID, c seenClaim) bool { return s.Claims[id].Index != c.index })
+	for _, id := range slices.Sorted(maps.Keys(s.Claims)) {
+		c := s.Claims[id]
+		if _, known := ct.seen[id]; !known {
+			ct.seen[id] = seenClaim{c.Index, ct.now}
+		}
+		if s.ClaimOn(id).Host == "" || ct.ended(s, c) {
+			ct.propose(ledger.EndClaim{VM: id, Index: c.Index})
+		}
+	}
+}
+
+// inventory returns the claimant's inventory from after the claim, or an incomplete one.
+func (ct *claimTracker) inventory(c ledger.Claim) haven.Inventory {
+	if !ct.in.Hosts[c.Host].Connected {
+		return haven.Inventory{}
+	}
+	since := ct.seen[c.VM].since
+	answered, _ := ct.inventories.lastAnswer(c.Host).Find(c.VM)
+	if reported, _ := ct.latest(c.Host).Find(c.VM); reported.State != answered.State {
+		since = later(since, ct.now.Add(-queryEvery)) // The answer may be outdated.
+		ct.wake(queryEvery)
+	}
+	if inv, ok := ct.inventories.query(c.Host, since); ok && inv.Boot == c.Boot {
+		return inv
+	}
+	return haven.Inventory{}
+}
+
+// ended reports whether a start has failed, or the VM is known to run without its claim.
+func (ct *claimTracker) ended(s *ledger.State, c ledger.Claim) bool {
+	has := ct.inventory(c).Has(c.VM)
+	if has != haven.Yes || ct.latest(c.Host).Has(c.VM) != haven.Yes {
+		return has == haven.No
+	}
+	if vm := s.VMs[c.VM]; vm != nil {
+		return mayRun(s, vm) && vm.Owner == c.Host
+	}
+	return ct.now.Sub(ct.seen[c.VM].since) > protectWithin
+}
+
+// follows reports whether a stopped VM is being started on another host than its owner, and gives
+// it to that host once it is up.
+func (ct *claimTracker) follows(s *ledger.State, vm *ledger.VM) bool {
+	c := s.ClaimOn(vm.ID)
+	if c.Host == "" || c.Host == vm.Owner || !s.StoppedAndClaimedBy(vm, c.Host) {
+		return false
+	}
+	if info, _ := ct.inventory(c).Find(vm.ID); info.State != haven.VMRunning {
+		return false
+	}
+	ct.locations.adopt(s, vm, presence{present: []haven.HostID{c.Host}}, "now")
+	return true
+}

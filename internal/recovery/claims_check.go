@@ -1,0 +1,95 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/diskid"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// CheckClaim returns why a start by hand could make a second writer, and what to do. departed says
+// that the VM last left the claimant by a migration.
+//
+// It uses only what the master knows already. libvirt lists no VMs while a hook runs, so two hosts
+// that start a VM at once would wait for each other's inventory.
+func CheckClaim(s *ledger.State, in Input, cfg Config, c ledger.Claim, departed bool) error {
+	m := dryRun(s, in, cfg)
+	if other := m.otherHost(s, c); other != "" {
+		if !in.Hosts[other].Connected {
+			return fmt.Errorf("it may be running on %[1]s, which does not respond. To see what Haven waits for, run: haven hosts %[1]s", other)
+		}
+		return fmt.Errorf("it is running or starting on %s. Shut it down there first, or run: haven vm migrate %s --to %s", other, shellWord(c.Name), c.Host)
+	}
+	if vm := s.VMs[c.VM]; vm != nil {
+		if err := m.checkLocated(s, vm, c.Host, departed); err != nil {
+			return fmt.Errorf("%w. For details, run: haven vms %s", err, shellWord(vm.Name))
+		}
+	}
+	m.writers.step(s)
+	writer := &ledger.VM{ID: c.VM, LastHost: c.Host}
+	writer.Facts.Needs.Writes = c.Writes
+	if hold := m.restarts.disks.conflict(s, writer); hold.Reason != "" {
+		return fmt.Errorf("%s. Stop that VM first, or mark the disk as shareable in both VMs", hold.Detail)
+	}
+	return nil
+}
+
+// otherHost returns a host other than the claimant that has a VM according to the ledger, a report
+// or a heartbeat. For an unprotected VM, the last report of a silent host does not count.
+func (m *Machine) otherHost(s *ledger.State, c ledger.Claim) haven.HostID {
+	if holder := s.Holder(c.VM, c.Host); holder != "" {
+		return holder
+	}
+	for _, id := range m.hostIDs {
+		view := m.in.Hosts[id]
+		if id == c.Host || s.Hosts[id].HasStaleCopy(c.VM) {
+			continue
+		}
+		writes := m.writers.writes(s, &diskid.Writer{DiskWriter: haven.DiskWriter{VM: c.VM}, Host: id})
+		info, listed := view.Inventory.Find(c.VM)
+		reported := listed && info.State.Present() || view.Inventory.Has(c.VM) == haven.Yes
+		if writes == haven.Yes && (reported || !view.Connected) {
+			return id
+		}
+		if s.VMs[c.VM] == nil || view.Connected {
+			continue
+		}
+		unregistered, _ := m.inventories.unregisteredVMs(s, id)
+		inHeartbeat := !s.Hosts[id].Over() && slices.Contains(view.Beat.VMs, c.VM)
+		if reported && writes != haven.No || inHeartbeat || slices.Contains(unregistered, c.VM) {
+			return id
+		}
+	}
+	return ""
+}
+
+// checkLocated returns an error if the ledger cannot rule out another copy of a protected VM.
+func (m *Machine) checkLocated(s *ledger.State, vm *ledger.VM, host haven.HostID, departed bool) error {
+	switch awaited := s.AwaitedHosts(); {
+	case len(awaited) > 0:
+		return fmt.Errorf("the ledger was restored, and %s has not reported its VMs since", awaited[0])
+	case s.Hosts[host].Excluded():
+		return errors.New("this host was cut off from its storage, and is not readmitted yet")
+	case vm.MayBeOutside():
+		return errors.New("it may be running outside the cluster")
+	case vm.OnTheMove(), departed && vm.Runs():
+		return errors.New("it was being migrated, and Haven does not know yet where it is")
+	case vm.Phase != ledger.PhaseFreed:
+	case m.restarts.contradictionHold(s, vm).Reason != "", m.inventories.lapsedCutHold(s, vm).Reason != "":
+		return fmt.Errorf("%s may still be writing to its disks", vm.Freed.Host)
+	}
+	return nil
+}
+
+// Departing reports whether a host other than target reports that it is migrating a VM away.
+func Departing(in Input, id haven.VMID, target haven.HostID) bool {
+	for host, view := range in.Hosts {
+		if info, _ := view.Inventory.Find(id); host != target && view.Connected && info.State == haven.VMMigrating {
+			return true
+		}
+	}
+	return false
+}
