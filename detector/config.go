@@ -7,52 +7,45 @@ import (
 	"time"
 )
 
-// Config holds the numbers of judgement. Normal, Fast and Calm give whole sets
-// that fit together; Validate checks the relations between them. In JSON, every
-// time is in nanoseconds.
+// Config holds the detector's timeouts and limits. Normal, Fast and Calm return consistent sets, and
+// Validate checks any other. In JSON, durations are in nanoseconds.
 type Config struct {
-	// SuspectAfter is how long a host's reports may be missing before it is
-	// looked at. A wrong suspicion costs a few probes and one BMC reading.
+	// SuspectAfter is how long a host's reports may be missing before it is probed. A false suspicion
+	// costs only a few probes and one BMC reading.
 	SuspectAfter time.Duration `json:"suspect_after"`
-	// Silence is how long a path must have been silent before it counts as
-	// dead, and how long all of them must have been before a host is failed.
+	// Silence is how long a path must be silent to count as down, and how long all paths must be silent
+	// before a host is failed.
 	Silence time.Duration `json:"silence"`
-	// Rounds is how many rounds in a row must find every path dead before a
-	// host is failed.
+	// Rounds is how many consecutive probe rounds must find no sign of life before a host is failed.
 	Rounds int `json:"rounds"`
-	// Round is the least length of a round. Probes should end within it.
+	// Round is the minimum length of a round. Probes should end within it.
 	Round time.Duration `json:"round"`
-	// BeatInterval is the time between two beats of one writer. A beat that
-	// carries a longer interval of its own is judged by that one.
+	// BeatInterval is the time between two storage heartbeats of one writer. For a power-off proof, a
+	// longer interval in the heartbeat itself takes precedence.
 	BeatInterval time.Duration `json:"beat_interval"`
-	// StaleAfter is how long a beat may stand still before it is stale, and
-	// how old another observer's words may be before they are unknown.
+	// StaleAfter is how long a heartbeat may stay unchanged before it is stale. It is also the maximum age
+	// of an observer's self-check and heartbeat readings.
 	StaleAfter time.Duration `json:"stale_after"`
-	// OffReadings is how many power-off readings, each with a request of its
-	// own, make a proof. At least 2.
+	// OffReadings is how many power-off readings, from separate requests, a proof needs. At least 2.
 	OffReadings int `json:"off_readings"`
-	// OffGap is the least time from the end of one such reading to the start
-	// of the next.
+	// OffGap is the minimum time from the end of one such reading to the start of the next.
 	OffGap time.Duration `json:"off_gap"`
-	// OffBeatAge is how many beat intervals the newest beat of a host must be
-	// old before a power-off reading is believed. At least 1.
+	// OffBeatAge is the age, in heartbeat intervals, that a host's newest heartbeat must reach before a
+	// power-off reading is accepted. At least 1.25.
 	OffBeatAge float64 `json:"off_beat_age"`
 	// OffFresh is how old a power-off reading may be and still count.
 	OffFresh time.Duration `json:"off_fresh"`
-	// PowerEvery is the least time between two BMC readings of a suspect, but
-	// for the second reading after an off. It grows to 5 s after half a
-	// minute of suspicion and to 30 s after five.
+	// PowerEvery is the time between two BMC readings of a suspect; an "off" is repeated sooner. It grows
+	// to 5 s after 30 s of suspicion, and to 30 s after 5 minutes.
 	PowerEvery time.Duration `json:"power_every"`
 	// ProbeCount is how many neighbours are asked at a time.
 	ProbeCount int `json:"probe_count"`
-	// ProbeFresh is how long an agent's answer to a probe stands for a live
-	// network path.
+	// ProbeFresh is how long an answered agent probe shows that the network path is up.
 	ProbeFresh time.Duration `json:"probe_fresh"`
-	// GossipLag is how long gossip may go on holding a dead host for alive.
-	// Within it, its word is merely late; after it, its word is a sign of life.
+	// GossipLag is how long gossip may take to notice a dead host. If gossip still lists the host as alive
+	// after that, this is a sign of life.
 	GossipLag time.Duration `json:"gossip_lag"`
-	// WaitForGossip makes a host failed only once gossip no longer holds it
-	// for alive. Off, a late word of gossip is not waited for.
+	// WaitForGossip delays the verdict failed until gossip no longer lists the host as alive.
 	WaitForGossip bool `json:"wait_for_gossip"`
 	// Stores is the number of configured stores; 0 means that there are none.
 	Stores int `json:"stores"`
@@ -64,13 +57,13 @@ type Config struct {
 	// ProveInGrace lets a BMC prove a host off during that time. Every profile sets
 	// it; recordings from versions without it replay with their own rule.
 	ProveInGrace bool `json:"prove_in_grace,omitzero"`
-	// MassFailureShare is the share of the hypervisors that may be bad at
-	// once, above 0 and at most 1. One host always may be.
+	// MassFailureShare is the share of the hypervisors that may be in trouble at once, above 0 and at most
+	// 1. One host is always allowed.
 	MassFailureShare float64 `json:"mass_failure_share"`
-	// MassFailureCalm is how long the number of bad hypervisors must have stayed
-	// within the share before the mass-failure brake, once closed, opens again.
+	// MassFailureCalm is how long the number of hypervisors in trouble must stay within that share before
+	// fencing resumes.
 	MassFailureCalm time.Duration `json:"mass_failure_calm"`
-	// FlapCount falls from health within FlapWindow put a host in quarantine.
+	// FlapCount dropouts within FlapWindow put a host in quarantine.
 	FlapCount  int           `json:"flap_count"`
 	FlapWindow time.Duration `json:"flap_window"`
 	// FlapCalm is how long a host in quarantine must be healthy without a break
@@ -80,12 +73,12 @@ type Config struct {
 	HoldAlarm time.Duration `json:"hold_alarm"`
 }
 
-// maxFlapCount bounds what is kept per host to tell that it flaps.
+// maxFlapCount is the number of dropouts that are recorded per host.
 const maxFlapCount = 16
 
-// Normal returns the default numbers, for one or more stores. They follow from
-// measurements: a stall of a host longer than 4 s looks dead to gossip alone,
-// gossip may need up to 13 s to tell, and an agent reports every 500 ms.
+// Normal returns the default settings, for one or more stores. They follow from measurements: gossip takes
+// a stall of over 4 s for a failure and may need 13 s to report a real one, and an agent reports every 500
+// ms.
 func Normal() Config {
 	return Config{
 		SuspectAfter: time.Second, Silence: 8 * time.Second, Rounds: 3, Round: time.Second,
@@ -98,8 +91,8 @@ func Normal() Config {
 	}
 }
 
-// Fast returns numbers for sites that accept more false suspicions. Beats
-// must be written every 500 ms and probes end within 500 ms.
+// Fast returns settings for sites that accept more false suspicions. Heartbeats must be written every 500
+// ms, and probes must end within 500 ms.
 func Fast() Config {
 	c := Normal()
 	c.SuspectAfter = 600 * time.Millisecond
@@ -111,7 +104,7 @@ func Fast() Config {
 	return c
 }
 
-// Calm returns numbers for slow or overloaded networks and storage.
+// Calm returns settings for slow or overloaded networks and storage.
 func Calm() Config {
 	c := Normal()
 	c.SuspectAfter = 3 * time.Second
@@ -123,8 +116,7 @@ func Calm() Config {
 	return c
 }
 
-// Validate checks every number and the relations between them, and returns all
-// faults at once.
+// Validate checks each setting and the relations between them, and returns all errors at once.
 func (c Config) Validate() error {
 	var errs []error
 	check := func(ok bool, format string, args ...any) {
@@ -159,8 +151,8 @@ func (c Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// MassFailureAllowed returns how many of n hypervisors may be bad at once
-// before the mass-failure brake holds.
+// MassFailureAllowed returns how many of n hypervisors may be in trouble at once without tripping the
+// mass-failure limit.
 func (c Config) MassFailureAllowed(n int) int {
 	return max(1, int(math.Floor(c.MassFailureShare*float64(n)+1e-9)))
 }

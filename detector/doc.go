@@ -1,132 +1,138 @@
-// Package detector judges hosts: evidence in, verdicts out. It is pure. One
-// Machine looks at all hosts of the cluster with each Step; it has no clock, no
-// goroutine and does no I/O. The master acts on its verdicts; every voter runs
-// one too, so that a new master starts with what it has seen itself.
+// Package detector turns evidence about hosts into verdicts. A [Machine] evaluates all hosts in
+// each [Machine.Step], and has no clock, goroutine or I/O. The master acts on the verdicts. Every
+// voter runs a Machine too, so that a new master starts with its own observations.
+//
+// Two verdicts lead to a failover. A host is failed if every path to it is down, and may then be
+// powered off. It is dead if there is a proof that it is off, and its VMs may then restart.
+//
+// The sentences in the output are for display. Nothing may parse them, and replays ignore them.
+//
+// # When a host is powered off
+//
+// [Judgement.MayFence] is true only if all of this holds in the current Step:
+//
+//   - This agent is the master, and passes its self-check.
+//   - The host is a registered hypervisor, is not in maintenance, and has not announced a stop.
+//   - Its network path, storage heartbeat and helper are down, and its disks are not active.
+//     Without a store, the disks must be idle unless FenceWithoutStore is set.
+//   - All paths have been silent for Silence. That time starts at the last sign of life, when the
+//     self-check began to pass, or when a store came back, whichever is latest.
+//   - Rounds consecutive probe rounds found no sign of life.
+//   - With WaitForGossip, gossip no longer lists the host as alive.
+//   - No hold applies, such as the start-up grace period or the mass-failure limit.
+//
+// The verdict failed is latched: it outlasts Steps that would give suspect or unknown only for lack
+// of evidence. It ends with a sign of life, a proof, an announced stop, a new boot, the end of the
+// suspicion or a failed self-check. The permission to fence is never latched.
+//
+// A round lasts between Round and twice that. It counts at the first Step in that time at which,
+// since its start, the agent and helper probes of every neighbour asked have failed (at least one
+// of each), both heartbeats are unchanged on stores that have worked for StaleAfter, and no disk is
+// active. Otherwise the count restarts. So it does, at once, on a sign of life or a failed
+// self-check. A Step completes at most one round, because unobserved time proves nothing.
+//
+// # When a BMC proves that a host is off
+//
+// The verdict dead needs no rounds, but all of this:
+//
+//   - One trusted device gave OffReadings "off" readings in separate requests, OffGap apart. All
+//     began after the last sign of life and the last "on", and none is older than OffFresh.
+//     A reading with another host's GUID is not trusted.
+//   - This agent passes its self-check, and the host is registered and silent on the network.
+//   - After the first "off", the agent probes of every neighbour asked have failed.
+//   - On every usable store, both heartbeats are older than OffBeatAge intervals, and were read
+//     again near the end of that time.
+//
+// If stores are configured and none works, no heartbeat can reveal that the BMC belongs to another
+// host, so its GUID must match instead. A storage outage blocks only power commands, not this proof.
+//
+// Activity of the same boot more than OffBeatAge intervals after those readings is a contradiction.
+// It sets a hold and [Judgement.Distrust], and the other paths decide the verdict.
+//
+// A heartbeat that was read late may be the last one of a host that died in the meantime. Against a
+// BMC or a proof in the ledger, it therefore counts from its earliest possible time. Restarts still
+// wait ([Judgement.MayOutlive]) until it advances again or is stale.
 //
 // # Paths
 //
-// Each path is alive (Yes), silent for certain (No) or Unknown. Yes is believed
-// from anybody. No counts only from an observer that vouches for the path it
-// looked through: it reaches a majority of the configured hosts, its loop is in
-// time, and its words are no older than StaleAfter. Everything else is Unknown,
-// and Unknown is never dead, off or idle (P5).
+// Each path is up (Yes), down (No) or Unknown. Yes is accepted from any observer. No is accepted
+// only from a reliable one: it reaches a majority of the configured hosts, its loop runs on time,
+// and its self-check is no older than StaleAfter. Unknown never counts as down, off or idle (P5).
 //
-//	network  alive: a report within SuspectAfter, an agent's answer to a probe
-//	         within ProbeFresh, a rise to alive in gossip, or gossip still
-//	         holding it for alive GossipLag after its last other word.
-//	         dead: nothing of this for Silence, and the latest probe of every
-//	         neighbour asked failed, of at least one that is not this agent.
-//	beats    alive: a sequence moves on any store, read by anybody.
-//	         stale: it stood still for more than StaleAfter on every store that
-//	         somebody can vouch for (own beat read back, another host's moves,
-//	         not hung), and at least one such store has been so for StaleAfter.
-//	         If no other host is due to write (two hosts and a witness, or all
-//	         others proved dead, left or in maintenance), the reader's own beat
-//	         is enough. The suspect's own words about stores do not count.
-//	helper   alive: its beat moves, or it or the host's network stack answered
-//	         a probe within half of Silence. dead: no life for Silence, probes
-//	         failed as above, and its beat is stale or was never written.
-//	disk     active: anybody saw a disk change within Silence. idle: somebody
-//	         who vouches saw all of them idle, and nobody saw one change. A
-//	         host that was unreachable counts as active until it is idle:
-//	         guests write in bursts, and a pause that nobody measured is no end.
-//	power    off: OffReadings trusted readings of one device, each a request
-//	         of its own begun OffGap after the one before ended, all begun after
-//	         the last sign of life on any path and after the last on, none older
-//	         than OffFresh. A reading with another host's GUID is not trusted.
+//	network    up: a report within SuspectAfter, an answered agent probe within ProbeFresh,
+//	           a change to alive in gossip, or still alive in gossip after GossipLag.
+//	           down: none of these for Silence, and the latest probe of every neighbour
+//	           asked has failed, including at least one besides this agent.
+//	heartbeat  up: any reader sees its sequence number advance on any store.
+//	           down (stale): unchanged for more than StaleAfter on every usable store.
+//	           There must be one, and each must have been usable for StaleAfter.
+//	helper     up: its heartbeat advances, or it or the kernel answered a probe within half
+//	           of Silence.
+//	           down: silent for Silence, probes failed as above, and its heartbeat is stale
+//	           or was never written.
+//	disks      active: any observer saw a disk change within Silence. After the verdict
+//	           unreachable they count as active until they are idle: guests write in bursts.
+//	           idle: a reliable observer saw all of them idle, and none saw a change.
+//
+// A store is usable if a reliable observer reads its own heartbeat back, sees another host's
+// advance, and is not hung on it. The reader's own heartbeat is enough if no third host should
+// write: with two hosts and a witness, or if all others are dead, stopped or in maintenance.
+// The suspect's own readings do not count.
 //
 // # Verdicts
 //
-// The first row that fits is the verdict.
+// The first matching row applies.
 //
-//	observer not trusted                       unknown, hold observer
-//	the ledger holds a proof for its boot      dead, until a newer boot registers
-//	left, host shutting down                   shutdown, for as long as it is gone
-//	power off, and all of the below            dead (proved)
-//	left, said so                              stopped
-//	network alive, beat moves or unknown       healthy
-//	network alive, beat stale                  storage-lost
-//	not silent for long enough                 as before, or unknown
-//	network silent, not yet dead               suspect
-//	dead, beat changed, nobody knows when      unknown, or still unreachable; in all
-//	                                           other rules it is a beat that moves
-//	dead, beat moves and says isolated         isolated
-//	dead, beat moves                           partitioned
-//	dead, beat unknown                         unknown, perhaps hold storage-outage
-//	dead, stale, helper alive                  agent-down
-//	dead, stale, disk active                   unreachable
-//	dead, stale, helper unknown                unknown (suspect while it lived a moment ago)
-//	dead, stale, helper dead, no store at all  unknown, hold needs-operator, unless
-//	                                           the disks are idle or FenceWithoutStore
-//	dead, stale, helper dead, too few rounds   suspect
-//	dead, stale, helper dead, Rounds in a row  failed
+//	this agent fails its self-check         unknown, hold observer
+//	the ledger has a proof for its boot     dead, until a newer boot registers
+//	it announced a shutdown                 shutdown
+//	its BMC proves that it is off           dead
+//	its agent announced a stop              stopped
+//	network up, heartbeat up or unknown     healthy
+//	network up, heartbeat stale             storage-lost
+//	not yet suspected                       as before, or unknown
+//	network silent, but not yet down        suspect
+//	network down, and the heartbeat
+//	  changed at an unknown time            unknown, or still unreachable; for all other
+//	                                        rules, this heartbeat is up
+//	  is up and reports isolation           isolated
+//	  is up                                 partitioned
+//	  is unknown                            unknown, perhaps hold storage-outage
+//	network down, heartbeat stale, and
+//	  helper up                             agent-down
+//	  disks active                          unreachable
+//	  helper unknown                        unknown; suspect if it was up within Silence
+//	  helper down, no store configured      unknown, hold needs-operator, unless the disks
+//	                                        are idle or FenceWithoutStore is set
+//	  helper down, not for long enough      suspect
+//	  helper down                           failed
 //
-// Dead by the BMC needs, besides the readings: a trusted observer, a silent
-// network, a boot that registered, failing probes of the agent by all neighbours
-// asked after the first off, and every beat older than OffBeatAge intervals on every
-// store somebody can vouch for and read again near the end of that time. If stores are configured
-// and none works, the BMC's GUID must be known to be the host's: the beat that
-// would unmask an off of the wrong chassis cannot be read. A storage outage does
-// not hold such a proof back, because what it holds back are power commands.
+// Stopping an agent never starts a recovery, but its host can still fail. A stopped host becomes
+// dead only by a BMC proof that includes a failed probe of the helper. A host that shuts down keeps
+// the verdict shutdown, and [Judgement.PowerOff] shows when no restart needs to wait for its report.
+// An announcement ends when the agent rejoins gossip or is heard more than SuspectAfter later, or
+// when the host has rebooted without it. A shutdown also ends with [Host.ShutdownOverdue].
 //
-// Failed needs, besides its row: all paths silent for Silence, counted from the
-// last sign of life, from when the observer became trusted and from when the
-// stores came back, whichever is latest; gossip not holding the host for alive
-// (WaitForGossip); a boot that registered; no start-up grace. Once reached, it
-// stands through Steps that only failed to see everything (suspect or unknown by
-// their own evidence): a sign of life on any path, a proof, a leave, another boot,
-// the end of the suspicion or of the observer's trust end it. The permission to
-// fence never stands: MayFence needs all of the above at this very Step, and adds
-// the mass-failure brake, mastership, and that it is a hypervisor not in
-// maintenance.
+// # Holds
 //
-// A round lasts from Round to twice that. It succeeds at the first Step in that
-// time that finds agent and helper probes of every neighbour asked failed since
-// its start (at least one of each), the agent's and the helper's beat unchanged
-// since then on stores that have worked for a while, and no disk active; otherwise
-// it fails and the count is zero. That the beats are stale is asked at the end. Any sign of life and
-// any Step of an untrusted observer set it to zero at once. At most one round
-// ends per Step: time in which nobody looked proves nothing.
+//	start-up-grace  For StartupGrace after the start of the cluster, or until Self.Running.
+//	                No host is failed, but a BMC can still prove one off.
+//	observer        This agent fails its self-check, and evaluates no host. Afterwards every
+//	                host gets the full Silence again.
+//	storage-outage  No store works for any reader, and at least two readers report that (one,
+//	                if this agent has no store). Heartbeats are unknown.
+//	mass-failure    Too many hosts are in trouble: suspect, isolated, partitioned, unreachable,
+//	                failed, dead (however long ago), or unknown while suspected. Witnesses and
+//	                hosts in maintenance do not count. It blocks power commands, never proofs.
+//	                It begins at once, and ends after MassFailureCalm within the limit with a
+//	                passing self-check, so that flapping hosts leave no gap.
+//	contradiction   A host is active although its BMC or the ledger has it off.
 //
-// A host whose agent left on purpose is stopped for as long as its helper or
-// anything else lives, or nothing is known. It is dead only by a BMC's proof that
-// includes a failing probe of the helper: a stop never starts a recovery, but the
-// host under stopped agents can die. A host that shuts down stays shutdown; that
-// its power is off is told by PowerOff, so that nobody waits for its word. The leave ends
-// with a return in gossip, or words of the agent later than SuspectAfter after it.
-// A shutdown also ends with Host.ShutdownOverdue.
+// A hold becomes an alarm after HoldAlarm (see [Hold.Alarm]), and [Output.Ended] reports why it
+// ended. A host that drops out FlapCount times within FlapWindow is in quarantine until it has been
+// continuously healthy for FlapCalm. It should get no VMs; the quarantine blocks nothing else.
 //
-// Life of the same boot well after enough offs (OffBeatAge intervals) is a
-// contradiction: hold, and Distrust of the BMC. The verdict is then what the
-// other paths say. Against offs, and against a proof in the ledger, a beat that was
-// read late counts as of the earliest time at which it may have changed: it may be
-// the last one of a host that died while the reader could not read. What the proof frees waits
-// for it all the same (MayOutlive), until it moves again or is stale.
-//
-// # Brakes
-//
-//	start-up-grace   StartupGrace after the start of the cluster, or until
-//	                 Self.Running. No host is failed; a BMC still proves one off.
-//	observer         the observer rule fails: nobody is judged. Afterwards every
-//	                 host has its whole window again.
-//	storage-outage   no store works for any reader, and at least two readers say
-//	                 so (one, if this agent has no store): beats are unknown.
-//	mass-failure     more hosts are bad than may be: suspect, isolated,
-//	                 partitioned, unreachable, failed, dead or unknown while
-//	                 suspected. Hosts long dead count; witnesses and hosts in
-//	                 maintenance do not. Holds power commands, never proofs.
-//	                 It closes at once, and opens when a trusted observer has
-//	                 seen no more than may be for MassFailureCalm without a
-//	                 break: hosts that flap around the share open no gap.
-//	contradiction    see above.
-//
-// A hold carries what is, what may be, what releases it and its age. It is an alarm
-// once it has lasted for HoldAlarm (see Hold.Alarm), and Output.Ended tells why it
-// ended. A host that falls from health FlapCount times within FlapWindow is in
-// quarantine until it has been healthy for FlapCalm without a break: it should be
-// given no VMs. That holds back nothing else.
-//
-// # Numbers
+// # Profiles
 //
 //	                         fast     normal   calm
 //	SuspectAfter             0.6 s    1 s      3 s
@@ -146,7 +152,7 @@
 //	FlapCount in FlapWindow  3 in 10 min, FlapCalm 10 min in all
 //	HoldAlarm                1 min in all
 //
-// Bad hypervisors allowed at once, by MassFailureShare 0.5 (at least one):
+// Hypervisors that may be in trouble at once, with MassFailureShare 0.5 (at least one):
 //
 //	hypervisors  2  3  5  16  50
 //	allowed      1  1  2  8   25

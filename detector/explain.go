@@ -8,14 +8,14 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// powerListed is how many power readings are listed: the last ones.
+// powerListed is how many of the latest power readings the evidence lists.
 const powerListed = 4
 
-// probesListed is how many probes are, as a rule: the latest of three kinds by four observers.
+// probesListed is the usual number of listed probes: three kinds from each of four observers.
 const probesListed = 12
 
 // evidence lists what is known of the host, path by path (P9).
-func (s *sight) evidence() []haven.Evidence {
+func (s *hostView) evidence() []haven.Evidence {
 	now, self, h := s.now, s.in.Self.Host, s.h
 	list := make([]haven.Evidence, 0, 3+min(len(h.Probes), probesListed)+len(h.Beats)*3/2+len(h.Disks)+min(len(h.Power), powerListed))
 	add := func(e haven.Evidence, at time.Duration) {
@@ -48,7 +48,7 @@ func (s *sight) evidence() []haven.Evidence {
 		add(haven.Evidence{Kind: p.Kind, Observer: p.Observer, Value: p.Result, Detail: p.Detail}, p.Finished)
 	}
 	for i := range h.Beats {
-		list = appendBeat(list, now, h.ID, &h.Beats[i])
+		list = appendHeartbeat(list, now, h.ID, &h.Beats[i])
 	}
 	for i := range h.Disks {
 		d := &h.Disks[i]
@@ -70,7 +70,7 @@ func (s *sight) evidence() []haven.Evidence {
 	return list
 }
 
-// detail is the observer's reason, or at least how long it looked.
+// detail returns the observer's reason, or else how long it watched.
 func (d *Disk) detail() string {
 	if d.Why != "" {
 		return d.Why
@@ -78,8 +78,8 @@ func (d *Disk) detail() string {
 	return "over " + plain.Duration(d.Span)
 }
 
-// appendBeat dates a beat by its last change: that is what its age means.
-func appendBeat(list []haven.Evidence, now time.Duration, subject haven.HostID, b *Beat) []haven.Evidence {
+// appendHeartbeat appends the evidence in a heartbeat. Its age is that of the last change.
+func appendHeartbeat(list []haven.Evidence, now time.Duration, subject haven.HostID, b *Beat) []haven.Evidence {
 	e := haven.Evidence{Subject: subject, Observer: b.Reader, Store: b.Store, Kind: b.Writer.kind(), Value: b.Moving, Age: max(0, now-b.ChangedAt)}
 	if b.Absent {
 		e.Value, e.Age, e.Detail = haven.Unknown, max(0, now-b.ReadAt), "never written"

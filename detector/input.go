@@ -7,78 +7,77 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// All instants in the input and the output are durations since one origin that
-// the caller chooses once for a Machine, by one monotonic clock. An age that
-// another host told is turned into an instant when it arrives: arrival − age.
-// An instant in the future is never believed. In JSON, each is in nanoseconds;
-// what was written is read back without loss, so that a record can be replayed.
+// All instants in the input and output are durations since one origin on one monotonic clock, which the
+// caller chooses for each Machine. An age reported by another host becomes an instant on arrival: arrival
+// − age. Instants in the future are ignored or taken as now. JSON has them in nanoseconds, so that a
+// recording replays exactly.
 
 // Input is everything the detector may know at one Step.
 type Input struct {
 	Self      Self       `json:"self,omitzero"`
-	Observers []Observer `json:"observers,omitzero"` // whose words are used; Self.Host's own entry among them
+	Observers []Observer `json:"observers,omitzero"` // the self-checks of all observers, including Self.Host
 	Hosts     []Host     `json:"hosts,omitzero"`     // every host, in the order wanted for Output.Hosts; ids are unique
 }
 
-// Self says who judges.
+// Self describes the agent that runs the detector.
 type Self struct {
 	Host haven.HostID `json:"host,omitzero"`
-	// Master says that this agent is the master, and MasterSince since when.
-	// A master expects reports from every host from that moment on.
+	// Master is set if this agent has been the master since MasterSince. From then on it expects reports
+	// from every host.
 	Master      bool          `json:"master,omitzero"`
 	MasterSince time.Duration `json:"master_since,omitzero"`
 	// Started is when the cluster started or, if that is unknown, this process.
 	Started time.Duration `json:"started,omitzero"`
-	// ColdStart says that the whole cluster came up at ColdStarted: there was
-	// no master before. A change of master is no cold start.
+	// ColdStart is set if the whole cluster came up at ColdStarted, with no master before. A change of
+	// master is not a cold start.
 	ColdStart   bool          `json:"cold_start,omitzero"`
 	ColdStarted time.Duration `json:"cold_started,omitzero"`
 	// Running ends the start-up grace early: no host is still booting.
 	Running bool `json:"running,omitzero"`
 }
 
-// Observer is what an agent says about its own paths. What an observer did not
-// see counts only if it can vouch for the path it looked through.
+// Observer is an agent's self-check. Silence that an agent observes counts only if its self-check shows
+// that the path works.
 type Observer struct {
 	Host     haven.HostID  `json:"host,omitzero"`
-	At       time.Duration `json:"at,omitzero"`       // when it said so
+	At       time.Duration `json:"at,omitzero"`       // when it made the check
 	Majority haven.Tri     `json:"majority,omitzero"` // it reaches a majority of the configured hosts
 	LoopOK   haven.Tri     `json:"loop_ok,omitzero"`  // its own loop is not lagging
 	Stores   []StoreView   `json:"stores,omitzero"`   // the stores it reads; empty if it has none
-	// NewStoreWorks says that it reads its own heartbeat back from a store that
-	// other hosts may not write to yet. Such a store is not among Stores.
+	// NewStoreWorks is set if it reads its own heartbeat back from a store that other hosts may not write
+	// to yet. Such a store is not in Stores.
 	NewStoreWorks bool `json:"new_store_works,omitzero"`
 }
 
 // StoreView is how one observer sees one store.
 type StoreView struct {
 	Store   string    `json:"store,omitzero"`
-	OwnBack haven.Tri `json:"own_back,omitzero"` // it reads back its own beat, lately written
-	Others  haven.Tri `json:"others,omitzero"`   // it sees the beat of a host other than itself move
-	Hung    bool      `json:"hung,omitzero"`     // its last operation did not come back in time
+	OwnBack haven.Tri `json:"own_back,omitzero"` // it reads back its own recent heartbeat
+	Others  haven.Tri `json:"others,omitzero"`   // it sees another host's heartbeat advance
+	Hung    bool      `json:"hung,omitzero"`     // its last operation timed out
 }
 
-// usableFor tells whether stillness read here means anything. If nobody else
-// is due to write, the reader's own beat is the only sign that the store works.
-func (v *StoreView) usableFor(othersDue bool) bool {
-	return v.OwnBack == haven.Yes && !v.Hung && (!othersDue || v.Others == haven.Yes)
+// usableFor reports whether a stopped heartbeat that this observer reads here is evidence. If no other
+// host is expected to write, the reader's own heartbeat is enough to show that the store works.
+func (v *StoreView) usableFor(otherWriters bool) bool {
+	return v.OwnBack == haven.Yes && !v.Hung && (!otherWriters || v.Others == haven.Yes)
 }
 
-// dead tells whether the observer says outright that the store does not work.
-func (v *StoreView) dead() bool {
+// down reports whether the observer found that the store does not work, as opposed to not knowing.
+func (v *StoreView) down() bool {
 	return v.OwnBack == haven.No || v.Hung || v.Others == haven.No
 }
 
 // Host is the evidence about one host.
 type Host struct {
 	ID          haven.HostID `json:"id,omitzero"`
-	Configured  bool         `json:"configured,omitzero"` // a host that is not configured is never judged
+	Configured  bool         `json:"configured,omitzero"` // otherwise its verdict is always unknown
 	Role        haven.Role   `json:"role,omitzero"`
-	Storeless   bool         `json:"storeless,omitzero"`   // it is not to write beats (a witness without a store)
+	Storeless   bool         `json:"storeless,omitzero"`   // it writes no storage heartbeats, like a witness without a store
 	Maintenance bool         `json:"maintenance,omitzero"` // an operator put it in maintenance
-	// Boot is the newest boot of it that registered; empty if none ever did.
+	// Boot is the host's newest registered boot, or empty if it never registered.
 	Boot haven.BootID `json:"boot,omitzero"`
-	// Proved says that the ledger holds a proof that Boot is over.
+	// Proved is set if the ledger has a proof that Boot has ended.
 	Proved bool `json:"proved,omitzero"`
 	// ShutdownOverdue is set if Boot announced a shutdown, and the time for its return is over.
 	// The announcement then no longer explains its silence, and a kernel that
@@ -93,16 +92,16 @@ type Host struct {
 	Power  []PowerReading `json:"power,omitzero"` // the last few, 10 s worth or more
 }
 
-// Report is the latest direct word of the host's agent to this one: a report to
-// the master or, on another agent, what the master last sent it.
+// Report is the latest direct message from the host's agent. On the master it is a report; on another
+// agent it is the master's answer.
 type Report struct {
 	Heard    bool          `json:"heard,omitzero"`
 	At       time.Duration `json:"at,omitzero"`
 	Boot     haven.BootID  `json:"boot,omitzero"`
-	Expected bool          `json:"expected,omitzero"` // this agent is due such words; a master is due them from all
+	Expected bool          `json:"expected,omitzero"` // this agent expects such messages; the master always does
 }
 
-// GossipState is what the gossip layer holds a host for.
+// GossipState is a host's state according to gossip.
 type GossipState uint8
 
 // The states of a host in gossip.
@@ -110,7 +109,7 @@ const (
 	GossipUnknown GossipState = iota // not known: never seen, or forgotten
 	GossipAlive
 	GossipDead
-	GossipLeft // it left; Gossip.Left may tell why
+	GossipLeft // it left; Gossip.Left may give the reason
 )
 
 // String is "alive", "dead", "left" or "unknown".
@@ -141,33 +140,32 @@ func (s *GossipState) UnmarshalText(b []byte) error {
 	return fmt.Errorf("state in gossip %q: want unknown, alive, dead or left", b)
 }
 
-// Gossip is the word of the gossip layer.
+// Gossip is what gossip reports about a host.
 type Gossip struct {
 	State GossipState       `json:"state,omitzero"`
 	Since time.Duration     `json:"since,omitzero"` // when it entered the state, as seen here
 	Left  haven.LeaveReason `json:"left,omitzero"`
 }
 
-// Probe is one question to the host by one observer.
+// Probe is one observer's attempt to reach the host.
 type Probe struct {
 	Observer haven.HostID       `json:"observer,omitzero"`
 	Kind     haven.EvidenceKind `json:"kind,omitzero"` // EvidenceProbeAgent, EvidenceProbeHelper or EvidenceProbeTCP
-	// Result is Yes for an answer; No if the observer could ask and got none;
-	// Unknown if the observer did not tell.
+	// Result is Yes if the host answered, No if the probe was sent and not answered, and Unknown if the
+	// observer reported neither.
 	Result haven.Tri `json:"result,omitzero"`
-	// Started is an instant not later than the true start: when this agent
-	// asked the observer. Finished is when its word came back.
+	// Started is when this agent asked the observer, so it is never later than the real start. Finished is
+	// when the result arrived.
 	Started  time.Duration `json:"started,omitzero"`
 	Finished time.Duration `json:"finished,omitzero"`
-	// Detail is what the answer told, for people only: a helper tells how the
-	// agent's unit is.
+	// Detail is for display only. A helper's answer has the state of the agent's systemd unit.
 	Detail string `json:"detail,omitzero"`
 }
 
-// Writer says which process of a host writes a beat.
+// Writer identifies the process that writes a storage heartbeat.
 type Writer uint8
 
-// The writers of beats.
+// The writers of storage heartbeats.
 const (
 	WriterAgent Writer = iota
 	WriterHelper
@@ -204,29 +202,29 @@ func (w Writer) kind() haven.EvidenceKind {
 	return haven.EvidenceAgentBeat
 }
 
-// Beat is one host's beat on one store as one observer reads it.
+// Beat is one storage heartbeat of a host on one store, as one observer reads it.
 type Beat struct {
 	Store  string       `json:"store,omitzero"`
 	Writer Writer       `json:"writer"`
 	Reader haven.HostID `json:"reader,omitzero"`
-	// ReadAt is when the slot was last read whole, or seen to be empty.
+	// ReadAt is when the slot was last read intact, or found empty.
 	ReadAt time.Duration `json:"read_at,omitzero"`
-	// Absent says that the slot was never written.
+	// Absent is set if the slot was never written.
 	Absent bool `json:"absent,omitzero"`
-	// Moving is Yes if the sequence changed lately, No if the reader watched
-	// it stand still for longer than a beat may take, Unknown otherwise.
+	// Moving is Yes if the sequence number changed recently, No if the reader saw it unchanged for long
+	// enough to be stale, and otherwise Unknown.
 	Moving haven.Tri `json:"moving,omitzero"`
-	// Changed says that the reader saw the sequence change, at ChangedAt for
-	// the last time. If it never did, ChangedAt is when it first read the slot.
+	// Changed is set if the reader has seen the sequence number change, most recently at ChangedAt.
+	// Otherwise ChangedAt is when it first read the slot.
 	Changed   bool          `json:"changed,omitzero"`
 	ChangedAt time.Duration `json:"changed_at,omitzero"`
-	// Undated says that the change may be much older than ChangedAt: the reader had
-	// not seen the slot for longer than a beat may take.
+	// Undated is set if the change may be much older than ChangedAt, because the reader had not read the
+	// slot for longer than a heartbeat takes to go stale.
 	Undated bool `json:"undated,omitzero"`
-	// Late is by how much the reader may have seen the change later than one that
-	// reads each interval. An older agent does not tell it.
+	// Late is how much later the reader may have seen the change than one that reads every interval. Older
+	// agents do not report it.
 	Late time.Duration `json:"late,omitzero"`
-	// The rest is what the record says.
+	// The remaining fields come from the heartbeat record.
 	Boot       haven.BootID      `json:"boot,omitzero"`
 	Interval   time.Duration     `json:"interval,omitzero"`
 	Isolated   haven.Tri         `json:"isolated,omitzero"`
@@ -234,29 +232,29 @@ type Beat struct {
 	Left       haven.LeaveReason `json:"left,omitzero"`        // the clean-stop flag
 }
 
-// changedAfter says whether the change is known to be of after an instant, as well as it is to a
-// reader that is in time. That it may be is enough to hold back; to accuse a proof or a BMC it is not.
+// changedAfter reports whether even a punctual reader would have seen the change after t. A change that
+// only may be later is enough to delay an action, but not to contradict a proof or a BMC.
 func (b *Beat) changedAfter(t time.Duration) bool {
-	at := b.surelyAt()
+	at := b.earliestChange()
 	return at.ok && at.at > t
 }
 
-// surelyAt is the earliest ChangedAt that a reader that is in time could have told.
-func (b *Beat) surelyAt() moment {
+// earliestChange returns the earliest ChangedAt that a punctual reader could have reported. It is unset if
+// the change is undated and the reader's delay is unknown.
+func (b *Beat) earliestChange() moment {
 	return moment{b.Late > 0 || !b.Undated, b.ChangedAt - max(0, b.Late)}
 }
 
 // Disk is what one observer sees of the disks of the host's VMs.
 type Disk struct {
 	Observer haven.HostID `json:"observer,omitzero"`
-	// Active is Yes if any disk changed between two readings of the observer not
-	// longer ago than a disk must be still to be idle, No if all were explicitly
-	// idle for that long, Unknown otherwise.
+	// Active is Yes if the observer saw any disk change within the idle time, No if it saw all of them
+	// unchanged for that long, and otherwise Unknown.
 	Active haven.Tri     `json:"active,omitzero"`
 	At     time.Duration `json:"at,omitzero"`   // when the latest of the readings ended
 	Span   time.Duration `json:"span,omitzero"` // how long the readings span
-	// Quiet is how long before At a change was last found, with Active Yes: that,
-	// and not At, is the sign of life.
+	// Quiet is how long before At the last change was found, if Active is Yes. The sign of life dates from
+	// then, not from At.
 	Quiet time.Duration `json:"quiet,omitzero"`
 	Why   string        `json:"why,omitzero"` // the observer's reason in one line
 }
@@ -269,10 +267,10 @@ type PowerReading struct {
 	State    haven.PowerState `json:"state,omitzero"`
 	Started  time.Duration    `json:"started,omitzero"`
 	Finished time.Duration    `json:"finished,omitzero"`
-	// Trusted says that this BMC's off may be believed: it is known to be this
-	// host's, and was never wrong about it. Why tells the reason either way.
+	// Trusted is set if an "off" from this BMC can be accepted: it is known to belong to this host, and
+	// has never been wrong about it. Why gives the reason in either case.
 	Trusted bool   `json:"trusted,omitzero"`
 	Why     string `json:"why,omitzero"`
-	// GUID tells whether the BMC's GUID matches the host's.
+	// GUID is whether the BMC's GUID matches the host's.
 	GUID haven.Tri `json:"guid,omitzero"`
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// again writes v as JSON, reads it into a new value, and returns that.
-func again[T any](t *testing.T, v T) T {
+// roundTrip returns v after encoding it as JSON and decoding it.
+func roundTrip[T any](t *testing.T, v T) T {
 	t.Helper()
 	data, err := json.Marshal(v)
 	if err != nil {
@@ -32,7 +32,7 @@ func TestJSONLosesNothing(t *testing.T) {
 	}
 	for seed := range n {
 		h := newHistory(seed + 9<<40)
-		if got := again(t, h.cfg); got != h.cfg {
+		if got := roundTrip(t, h.cfg); got != h.cfg {
 			t.Fatalf("seed %d: configuration\n got %+v\nwant %+v", seed, got, h.cfg)
 		}
 		m, err := New(h.cfg)
@@ -41,31 +41,30 @@ func TestJSONLosesNothing(t *testing.T) {
 		}
 		for k := range 25 {
 			r := h.next()
-			if got := again(t, r.in); !reflect.DeepEqual(got, r.in) {
+			if got := roundTrip(t, r.in); !reflect.DeepEqual(got, r.in) {
 				t.Fatalf("seed %d step %d: input\n got %+v\nwant %+v", seed, k, got, r.in)
 			}
 			out := m.Step(r.now, r.in)
-			if got := again(t, out); !reflect.DeepEqual(got, out) {
+			if got := roundTrip(t, out); !reflect.DeepEqual(got, out) {
 				t.Fatalf("seed %d step %d: output\n got %+v\nwant %+v", seed, k, got, out)
 			}
 		}
 	}
 }
 
-// TestJSONHasEverything fills every field there is, so that a new one without a
-// form in JSON is found, and checks that no wall clock is among the evidence: a
-// clock that is moved cannot be seen by what is not there.
+// TestJSONHasEverything fills every field, to find one that JSON drops. It also checks that the evidence
+// has no wall-clock time, which could jump.
 func TestJSONHasEverything(t *testing.T) {
 	in := filled[Input](t)
-	if got := again(t, in); !reflect.DeepEqual(got, in) {
+	if got := roundTrip(t, in); !reflect.DeepEqual(got, in) {
 		t.Errorf("input\n got %+v\nwant %+v", got, in)
 	}
 	out := filled[Output](t)
-	if got := again(t, out); !reflect.DeepEqual(got, out) {
+	if got := roundTrip(t, out); !reflect.DeepEqual(got, out) {
 		t.Errorf("output\n got %+v\nwant %+v", got, out)
 	}
 	cfg := filled[Config](t)
-	if got := again(t, cfg); got != cfg {
+	if got := roundTrip(t, cfg); got != cfg {
 		t.Errorf("configuration\n got %+v\nwant %+v", got, cfg)
 	}
 	var s GossipState

@@ -6,11 +6,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Machine judges all hosts of one cluster as one agent sees them. It has no
-// clock, no goroutine and does no I/O, and is not safe for concurrent use.
-// What it remembers between steps is only ever the latest signs of life, the
-// count of rounds and what it asked for; a new Machine starts knowing nothing
-// and is therefore slower to act, never quicker.
+// Machine evaluates all hosts of a cluster from one agent's point of view. It has no clock, goroutine or
+// I/O, and is not safe for concurrent use. Between steps it keeps the latest signs of life, the round
+// counts and its requests for evidence. A new Machine has observed no silence yet, so it fails a host
+// later, never sooner.
 type Machine struct {
 	cfg   Config
 	now   time.Duration
@@ -19,17 +18,17 @@ type Machine struct {
 
 	trusted      bool
 	trustedSince time.Duration
-	holds        []Hold // the cluster's, as the Step before told them
-	mass         massBrake
+	holds        []Hold // the cluster-wide holds of the previous Step
+	mass         massFailure
 
 	storeSince map[string]time.Duration // since when each store has been usable
 
-	vouching map[haven.HostID]*Observer // reused by each Step
-	stores   []string                   // likewise: see view.stores
-	sight    sight                      // likewise, by each host
+	reliable map[haven.HostID]*Observer // observers that pass their self-check; rebuilt by each Step
+	stores   []string                   // buffer for clusterView.stores
+	view     hostView                   // reused for each host
 }
 
-// New returns a Machine that judges by cfg, or the faults Validate finds in it.
+// New returns a Machine that uses cfg, or the errors of [Config.Validate].
 func New(cfg Config) (*Machine, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -38,11 +37,11 @@ func New(cfg Config) (*Machine, error) {
 		cfg:        cfg,
 		hosts:      make(map[haven.HostID]*hostState),
 		storeSince: make(map[string]time.Duration),
-		vouching:   make(map[haven.HostID]*Observer),
+		reliable:   make(map[haven.HostID]*Observer),
 	}, nil
 }
 
-// Config returns the numbers that m uses.
+// Config returns the settings that m uses.
 func (m *Machine) Config() Config { return m.cfg }
 
 // SetConfig makes m use cfg from the next Step on, and keeps what it remembers. If cfg is invalid,
@@ -55,58 +54,58 @@ func (m *Machine) SetConfig(cfg Config) error {
 	return nil
 }
 
-// hostState is what is remembered of one host.
+// hostState is what a Machine keeps about one host between steps.
 type hostState struct {
-	seenAt uint64 // the Step it was last part of; others are forgotten
-	writer bool   // it is due to write beats
+	seenAt uint64 // the last Step whose input had the host
+	writer bool   // it is expected to write storage heartbeats
 
-	since0   time.Duration // when it was first judged
-	net      moment        // last sign of life of its agent on the network
-	helper   moment        // … of its helper or network stack, by net or beat
-	life     moment        // … on any path
-	sure     moment        // … with beats as of when they surely changed: see Beat.surelyAt
-	boot     haven.BootID  // the newest that registered
-	bootAt   moment        // when that was seen, if another one was known before
-	provedAt moment        // since when the ledger has held a proof of this boot's end
-	expected bool          // its direct words were due at the last Step
-	due      time.Duration // since when they are
-	alive    moment        // since when its agent has lived on the network without a break
+	firstSeen      time.Duration // when it was first evaluated
+	lastNetwork    moment        // last sign of life of its agent on the network
+	lastHelper     moment        // last sign of life of its helper or kernel, on the network or a store
+	lastActive     moment        // last sign of life on any path
+	lastCertain    moment        // the same, with heartbeats dated by Beat.earliestChange
+	boot           haven.BootID  // its newest registered boot
+	bootAt         moment        // when that boot replaced an earlier one
+	provedAt       moment        // since when the ledger has held a proof of this boot's end
+	expected       bool          // its reports were expected at the last Step
+	expectedSince  time.Duration // since when they have been expected
+	connectedSince moment        // since when its agent has been continuously up on the network
 
 	suspected      bool
 	suspectedSince time.Duration
 	rounds         int
 	roundStart     time.Duration
-	countStart     time.Duration // of the first of these rounds
+	countStart     time.Duration // when the first of these rounds began
 
-	failed bool // it was found failed, and nothing showed life since
-	wrote  bool // it was unreachable: see sight.wrote
+	failed         bool // see hostView.latchFailed
+	wasUnreachable bool // see hostView.mayStillWrite
 
-	left    haven.LeaveReason
-	leftAt  time.Duration
-	up      moment // since when its helper has beaten in a boot that is not registered
-	verdict haven.Verdict
-	since   time.Duration
-	hold    Hold
-	falls   [maxFlapCount]time.Duration
-	fallen  int    // how often it fell; the last ones are in falls
-	calm    moment // since when it has been healthy without a break
+	left         haven.LeaveReason
+	leftAt       time.Duration
+	rebootedAt   moment // since when its helper has sent heartbeats from an unregistered boot
+	verdict      haven.Verdict
+	since        time.Duration
+	hold         Hold
+	dropouts     [maxFlapCount]time.Duration
+	dropoutCount int    // in total; dropouts is a ring of the latest
+	healthySince moment // since when it has been healthy without a break
 
 	quarantine Hold
 
-	probed moment // when probes were last asked for
-	alone  bool   // … and there was no neighbour who could have looked
-	read   moment // when a power reading was last asked for
-	offAt  moment // end of the first off for which probes were asked
+	probed      moment // when probes were last asked for
+	probedAlone bool   // no neighbour was available then
+	powerRead   moment // when a power reading was last asked for
+	offAt       moment // end of the first "off" reading, once probes were requested for it
 }
 
-// moment is an instant that may not have come yet.
+// moment is an optional instant.
 type moment struct {
 	ok bool
 	at time.Duration
 }
 
-// raise moves m to t if t is later, and tells whether it did.
-func (m *moment) raise(t time.Duration) bool {
+// advance sets m to t if m is unset or earlier, and reports whether it did.
+func (m *moment) advance(t time.Duration) bool {
 	if m.ok && t <= m.at {
 		return false
 	}
@@ -114,36 +113,35 @@ func (m *moment) raise(t time.Duration) bool {
 	return true
 }
 
-// within says whether m lies less than d before now.
+// within reports whether m is set and less than d before now.
 func (m moment) within(now, d time.Duration) bool { return m.ok && now-m.at < d }
 
-// Step judges every host at the instant now. It may be called at any rate: a
-// round is never completed by time in which nobody looked, so a lower rate only
-// makes judgement slower. Once per 100 ms, and whenever evidence arrives, is
-// meant. An instant before that of the last Step counts as that one.
+// Step evaluates every host at the instant now. Call it about every 100 ms and when evidence arrives. Any
+// rate is safe: time between calls completes no rounds, so a lower rate only delays verdicts. An instant
+// before that of the previous Step is taken as that one.
 func (m *Machine) Step(now time.Duration, in Input) Output {
 	m.now = max(m.now, now)
 	m.steps++
-	v := m.survey(&in)
+	v := m.viewCluster(&in)
 	out := Output{Trusted: v.trusted, Hosts: make([]Judgement, len(in.Hosts))}
 	for i := range in.Hosts {
-		m.judge(&v, &in.Hosts[i], &out.Hosts[i])
+		m.evaluate(&v, &in.Hosts[i], &out.Hosts[i])
 	}
-	m.brake(&v, &in, &out)
+	m.applyLimits(&v, &in, &out)
 	for i := range in.Hosts {
-		m.settle(&v, &in.Hosts[i], &out, &out.Hosts[i])
+		m.commit(&v, &in.Hosts[i], &out, &out.Hosts[i])
 	}
 	m.forget(&out)
 	return out
 }
 
-// judge finds the verdict on one host, without the brakes that look at all.
-func (m *Machine) judge(v *view, h *Host, j *Judgement) {
+// evaluate finds the verdict of one host, before the limits that depend on all hosts.
+func (m *Machine) evaluate(v *clusterView, h *Host, j *Judgement) {
 	st := m.hosts[h.ID]
-	s := &m.sight
-	*s = sight{view: v, h: h, st: st}
-	s.look()
-	newLife := s.remember()
+	s := &m.view
+	*s = hostView{clusterView: v, h: h, st: st}
+	s.readPaths()
+	newActivity := s.recordActivity()
 	if !h.Proved || st.boot != h.Boot {
 		st.provedAt = moment{}
 	}
@@ -156,88 +154,89 @@ func (m *Machine) judge(v *view, h *Host, j *Judgement) {
 		}
 		st.boot, st.failed = h.Boot, false
 	}
-	if !s.agentFresh {
-		st.alive = moment{}
-	} else if !st.alive.ok {
-		st.alive = moment{true, s.now}
+	if !s.connected {
+		st.connectedSince = moment{}
+	} else if !st.connectedSince.ok {
+		st.connectedSince = moment{true, s.now}
 	}
-	m.suspect(s)
-	m.countRounds(s, newLife)
-	s.off = s.readPower()
+	m.updateSuspicion(s)
+	m.countRounds(s, newActivity)
+	s.power = s.evaluatePower()
 	*j = Judgement{
-		Host: h.ID, Was: st.verdict, Left: st.left, Hold: Hold{},
+		Host: h.ID, Was: st.verdict, Left: st.left,
 		Suspected: st.suspected, SuspectedSince: st.suspectedSince,
 		Rounds: st.rounds, RoundsNeeded: m.cfg.Rounds,
 	}
-	s.conclude(j)
-	s.stick(j, newLife)
-	s.want(j)
+	s.decide(j)
+	s.latchFailed(j, newActivity)
+	s.requestEvidence(j)
 	if j.Verdict != haven.VerdictHealthy || j.Verdict != st.verdict || j.Hold.Held() {
 		j.Evidence = s.evidence()
 	}
 }
 
-// suspect begins or ends the suspicion of a host. It begins early, because all
-// that follows from it is looking.
-func (m *Machine) suspect(s *sight) {
+// updateSuspicion starts or ends the suspicion of a host. It starts early, because a suspicion only causes
+// probes and BMC readings.
+func (m *Machine) updateSuspicion(s *hostView) {
 	st, now := s.st, s.now
-	silent := s.expected && now-max(s.reportAt(), st.due) > m.cfg.SuspectAfter
-	gone := !s.reportFresh && (s.h.Gossip.State == GossipDead || s.agentBeat == haven.No)
+	silent := s.expected && now-max(s.reportAt(), st.expectedSince) > m.cfg.SuspectAfter
+	gone := !s.reportFresh && (s.h.Gossip.State == GossipDead || s.agentHeartbeat == haven.No)
 	switch {
 	case !s.h.Configured || s.h.ID == s.in.Self.Host || st.left != haven.LeaveNone:
 		st.suspected = false
 	case !st.suspected && (silent || gone):
 		st.suspected, st.suspectedSince = true, now
-		st.count(now)
-	case st.suspected && (s.reportFresh || !s.expected && s.agentFresh && !gone):
+		st.restartRounds(now)
+	case st.suspected && (s.reportFresh || !s.expected && s.connected && !gone):
 		st.suspected = false
 	}
 	if !st.suspected {
 		st.rounds = 0
 	}
 	if !st.suspected || s.disk == haven.No {
-		st.wrote = false
+		st.wasUnreachable = false
 	}
 }
 
-// count starts the count of rounds again.
-func (st *hostState) count(now time.Duration) { st.rounds, st.roundStart, st.countStart = 0, now, now }
+func (st *hostState) restartRounds(now time.Duration) {
+	st.rounds, st.roundStart, st.countStart = 0, now, now
+}
 
-// countRounds completes at most one round. It ends once it lasted long enough
-// and found every path dead; if it did not within twice that time, it failed.
-// That, life on any path since the first round began, or an observer that cannot
-// trust itself, starts the count again. Of older life one may hear late.
-func (m *Machine) countRounds(s *sight, newLife bool) {
+// countRounds completes at most one probe round. A round counts once it has lasted Config.Round without a
+// sign of life. The count restarts if a round is still inconclusive after twice that time, if this agent
+// fails its self-check, or on a sign of life since the first round began. An older sign of life, which was
+// only reported late, does not restart it.
+func (m *Machine) countRounds(s *hostView, newActivity bool) {
 	st, now := s.st, s.now
 	switch {
 	case !st.suspected:
-	case newLife && st.life.at > st.countStart || !s.trusted:
-		st.count(now)
+	case newActivity && st.lastActive.at > st.countStart || !s.trusted:
+		st.restartRounds(now)
 	case now-st.roundStart < m.cfg.Round:
-	case s.roundDead(st.roundStart):
+	case s.roundSilent(st.roundStart):
 		st.rounds, st.roundStart = min(st.rounds+1, m.cfg.Rounds), now
 	case now-st.roundStart >= 2*m.cfg.Round:
-		st.count(now)
+		st.restartRounds(now)
 	}
 }
 
-// settle records the verdict after all brakes and fills in what depends on it.
-func (m *Machine) settle(v *view, h *Host, out *Output, j *Judgement) {
+// commit stores the final verdict, and updates the host's hold and quarantine.
+func (m *Machine) commit(v *clusterView, h *Host, out *Output, j *Judgement) {
 	st := m.hosts[h.ID]
 	j.Changed = j.Verdict != st.verdict
-	fell := j.Changed && st.verdict == haven.VerdictHealthy && isFall(j.Verdict)
+	droppedOut := j.Changed && st.verdict == haven.VerdictHealthy && isDropout(j.Verdict)
 	if j.Changed {
 		st.verdict, st.since = j.Verdict, v.now
 	}
 	j.Since = st.since
-	m.keep(out, h.ID, &st.hold, &j.Hold, func() string { return endOf(st.hold.Reason, j) })
+	m.trackHold(out, h.ID, &st.hold, &j.Hold, func() string { return whyEnded(st.hold.Reason, j) })
 	j.Hold.Alarm = j.Hold.Alarm || j.Distrust
-	m.quarantine(st, out, j, fell)
+	m.quarantine(st, out, j, droppedOut)
 }
 
-// isFall says whether going from health to v counts for flapping. Leaving on
-// purpose does not, nor does what the observer has only itself to blame for.
-func isFall(v haven.Verdict) bool {
+// isDropout reports whether a change from healthy to v counts as flapping. An announced stop does not. Nor
+// does unknown, which may be the observer's fault.
+func isDropout(v haven.Verdict) bool {
 	switch v {
 	case haven.VerdictUnknown, haven.VerdictHealthy, haven.VerdictStopped, haven.VerdictShutdown:
 		return false

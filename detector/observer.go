@@ -9,31 +9,31 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// view is what one Step knows before it looks at any single host.
-type view struct {
+// clusterView is the part of a Step's evaluation that is common to all hosts.
+type clusterView struct {
 	m            *Machine
 	cfg          *Config
 	in           *Input
 	now          time.Duration
 	trusted      bool
 	trustedSince time.Duration
-	distrust     Hold // why the observer is not trusted
-	outage       Hold // why the storage counts as failed for everybody
-	grace        Hold // how long the start-up grace lasts
-	writers      int  // hosts due to write beats
-	// stores are those at least one observer can vouch for while other hosts
-	// write; see usableStores.
+	observerHold Hold // set if this agent fails its self-check
+	outage       Hold // set if shared storage is down for all readers
+	grace        Hold // set during the start-up grace period
+	writers      int  // hosts that are expected to write storage heartbeats
+	// stores are those on which a reliable observer sees both its own heartbeat and another host's
+	// advance. See usableStores.
 	stores []string
 }
 
-// survey learns who can vouch for what.
-func (m *Machine) survey(in *Input) view {
-	v := view{m: m, cfg: &m.cfg, in: in, now: m.now}
+// viewCluster finds the reliable observers, the usable stores and the cluster-wide holds.
+func (m *Machine) viewCluster(in *Input) clusterView {
+	v := clusterView{m: m, cfg: &m.cfg, in: in, now: m.now}
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
 		st := m.hosts[h.ID]
 		if st == nil {
-			st = &hostState{since0: m.now}
+			st = &hostState{firstSeen: m.now}
 			m.hosts[h.ID] = st
 		}
 		st.seenAt = m.steps
@@ -42,14 +42,14 @@ func (m *Machine) survey(in *Input) view {
 			v.writers++
 		}
 	}
-	clear(m.vouching)
+	clear(m.reliable)
 	m.stores = m.stores[:0]
 	for i := range in.Observers {
 		o := &in.Observers[i]
 		if !v.recent(o.At) || o.Majority != haven.Yes || o.LoopOK != haven.Yes {
 			continue
 		}
-		m.vouching[o.Host] = o
+		m.reliable[o.Host] = o
 		for k := range o.Stores {
 			s := &o.Stores[k]
 			if s.usableFor(true) && !slices.Contains(m.stores, s.Store) {
@@ -58,26 +58,26 @@ func (m *Machine) survey(in *Input) view {
 		}
 	}
 	v.stores = m.stores
-	v.dateStores()
-	v.outage, v.distrust = v.judgeSelf()
-	v.trusted = !v.distrust.Held()
+	v.trackStores()
+	v.outage, v.observerHold = v.selfCheck()
+	v.trusted = !v.observerHold.Held()
 	if v.trusted && !m.trusted {
 		m.trustedSince = m.now
 	}
 	m.trusted, v.trustedSince = v.trusted, m.trustedSince
-	v.grace = v.judgeGrace()
+	v.grace = v.graceHold()
 	return v
 }
 
-// recent says whether words of the instant at are still worth something.
-func (v *view) recent(at time.Duration) bool {
+// recent reports whether an observation made at the given time is still valid.
+func (v *clusterView) recent(at time.Duration) bool {
 	return at <= v.now && v.now-at <= v.cfg.StaleAfter
 }
 
-// judgeSelf applies the observer rule: the master judges only through paths it
-// can vouch for, its own or those of live agents. If every reader's stores are
-// dead, it is the storage that failed, and not this observer.
-func (v *view) judgeSelf() (outage, distrust Hold) {
+// selfCheck applies the observer rule: an agent evaluates hosts only through paths that it or another
+// reliable observer has verified. If no store works and several readers report theirs down, the storage
+// has failed and not this agent. At most one of the two holds is set.
+func (v *clusterView) selfCheck() (outage, observerHold Hold) {
 	self := v.in.Self.Host
 	var own *Observer
 	for i := range v.in.Observers {
@@ -98,7 +98,7 @@ func (v *view) judgeSelf() (outage, distrust Hold) {
 		return Hold{}, Hold{}
 	}
 	dead, readers, newStoreWorks := 0, 0, false
-	for _, o := range v.m.vouching {
+	for _, o := range v.m.reliable {
 		newStoreWorks = newStoreWorks || o.NewStoreWorks
 		if len(o.Stores) == 0 {
 			continue
@@ -106,10 +106,10 @@ func (v *view) judgeSelf() (outage, distrust Hold) {
 		readers++
 		allDead := true
 		for k := range o.Stores {
-			if o.Stores[k].usableFor(v.severalDue(o.Host)) {
+			if o.Stores[k].usableFor(v.severalWriters(o.Host)) {
 				return Hold{}, Hold{}
 			}
-			allDead = allDead && o.Stores[k].dead()
+			allDead = allDead && o.Stores[k].down()
 		}
 		if allDead {
 			dead++
@@ -134,7 +134,7 @@ func storeHold(reason, cause string) Hold {
 }
 
 // noMajority returns the hold for an agent that is not known to reach a majority.
-func (v *view) noMajority(majority haven.Tri) Hold {
+func (v *clusterView) noMajority(majority haven.Tri) Hold {
 	cause := "this agent does not reach a majority of the hosts"
 	if majority == haven.Unknown {
 		cause = "this agent may not reach a majority of the hosts"
@@ -152,9 +152,9 @@ func (v *view) noMajority(majority haven.Tri) Hold {
 	return hold.withDetail(fmt.Sprintf(" (it needs %d of %d, or half of them with most of the voters)", n/2+1, n))
 }
 
-// severalDue says whether several hosts other than reader are to write beats.
-// With one other writer at most, its silence is not everybody's.
-func (v *view) severalDue(reader haven.HostID) bool {
+// severalWriters reports whether at least two hosts besides reader should write heartbeats. If only one
+// does, its silence does not suggest that the store has failed.
+func (v *clusterView) severalWriters(reader haven.HostID) bool {
 	n := v.writers
 	if st := v.m.hosts[reader]; st != nil && st.writer {
 		n--
@@ -162,13 +162,13 @@ func (v *view) severalDue(reader haven.HostID) bool {
 	return n > 1
 }
 
-// dateStores keeps since when each store has been usable without a break. When
-// a store comes back, its writers need time to come back as well.
-func (v *view) dateStores() {
+// trackStores records since when each store has been continuously usable. After an outage, the writers
+// need time to resume.
+func (v *clusterView) trackStores() {
 	usable := func(name string) bool {
-		for _, o := range v.m.vouching {
+		for _, o := range v.m.reliable {
 			for k := range o.Stores {
-				if s := &o.Stores[k]; s.Store == name && s.usableFor(v.severalDue(o.Host)) {
+				if s := &o.Stores[k]; s.Store == name && s.usableFor(v.severalWriters(o.Host)) {
 					return true
 				}
 			}
@@ -180,19 +180,19 @@ func (v *view) dateStores() {
 			delete(v.m.storeSince, name)
 		}
 	}
-	for _, o := range v.m.vouching {
+	for _, o := range v.m.reliable {
 		for k := range o.Stores {
 			s := &o.Stores[k]
-			if _, dated := v.m.storeSince[s.Store]; !dated && s.usableFor(v.severalDue(o.Host)) {
+			if _, dated := v.m.storeSince[s.Store]; !dated && s.usableFor(v.severalWriters(o.Host)) {
 				v.m.storeSince[s.Store] = v.now
 			}
 		}
 	}
 }
 
-// judgeGrace tells whether the start-up grace lasts. A change of master begins
-// none: the new master has watched all along.
-func (v *view) judgeGrace() Hold {
+// graceHold returns the hold of the start-up grace period while that lasts. A change of master does not
+// start one, because the new master has been observing all along.
+func (v *clusterView) graceHold() Hold {
 	from := v.in.Self.Started
 	if v.in.Self.ColdStart {
 		from = max(from, v.in.Self.ColdStarted)
@@ -204,15 +204,15 @@ func (v *view) judgeGrace() Hold {
 	return Hold{}
 }
 
-// usableStores are the stores on which stillness of subject's beats means
-// something, as somebody who is not the subject can vouch.
-func (v *view) usableStores(subject *Host, buf []string) []string {
+// usableStores returns the stores on which a stopped heartbeat of subject is evidence, because another
+// host has verified that the store works.
+func (v *clusterView) usableStores(subject *Host, buf []string) []string {
 	if v.writers > 2 {
-		return v.stores // Somebody else is always due to write.
+		return v.stores // There is always a third writer.
 	}
-	for _, o := range v.m.vouching {
+	for _, o := range v.m.reliable {
 		for k := range o.Stores {
-			if s := &o.Stores[k]; o.Host != subject.ID && s.usableFor(v.othersDue(o.Host, subject)) && !slices.Contains(buf, s.Store) {
+			if s := &o.Stores[k]; o.Host != subject.ID && s.usableFor(v.otherWriters(o.Host, subject)) && !slices.Contains(buf, s.Store) {
 				buf = append(buf, s.Store)
 			}
 		}
@@ -221,8 +221,8 @@ func (v *view) usableStores(subject *Host, buf []string) []string {
 	return buf
 }
 
-// othersDue says whether any host but reader and subject is to write beats.
-func (v *view) othersDue(reader haven.HostID, subject *Host) bool {
+// otherWriters reports whether any host besides reader and subject should write heartbeats.
+func (v *clusterView) otherWriters(reader haven.HostID, subject *Host) bool {
 	n := v.writers
 	if st := v.m.hosts[subject.ID]; st.writer {
 		n--
@@ -233,15 +233,15 @@ func (v *view) othersDue(reader haven.HostID, subject *Host) bool {
 	return n > 0
 }
 
-// vouches says whether reader can vouch for what it does not see on store.
-func (v *view) vouches(reader haven.HostID, store string, subject *Host) bool {
-	o := v.m.vouching[reader]
+// readsReliably reports whether reader is believed if it finds subject's heartbeat stopped on store.
+func (v *clusterView) readsReliably(reader haven.HostID, store string, subject *Host) bool {
+	o := v.m.reliable[reader]
 	if o == nil || reader == subject.ID {
 		return false
 	}
 	for k := range o.Stores {
 		if o.Stores[k].Store == store {
-			return o.Stores[k].usableFor(v.othersDue(reader, subject))
+			return o.Stores[k].usableFor(v.otherWriters(reader, subject))
 		}
 	}
 	return false

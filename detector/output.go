@@ -7,127 +7,120 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Output is what one Step concludes. Nothing in it is reused by a later Step.
+// Output is the result of one Step. Later steps do not reuse its memory.
 type Output struct {
-	// Trusted says that the observer rule holds for this agent.
+	// Trusted is set if this agent passes its self-check.
 	Trusted bool `json:"trusted"`
-	// Holds are the brakes that hold for the whole cluster at this moment.
+	// Holds are the current cluster-wide holds.
 	Holds []Hold `json:"holds,omitzero"`
-	// Ended are the holds, of the cluster and of hosts, and the quarantines, that
-	// the Step before knew and this one does not. Each is told once.
+	// Ended lists the cluster holds, host holds and quarantines that ended with this Step.
 	Ended []EndedHold `json:"ended,omitzero"`
-	// Hosts are the judgements, in the order of Input.Hosts.
+	// Hosts has the result for each host, in the order of Input.Hosts.
 	Hosts []Judgement `json:"hosts,omitzero"`
-	// Bad, Counted and Allowed are the numbers of the mass-failure brake: bad
-	// hosts, of how many, and how many of these may be bad.
+	// For the mass-failure limit: Bad of Counted hosts are in trouble, and at most Allowed may be.
 	Bad     int `json:"bad"`
 	Counted int `json:"counted"`
 	Allowed int `json:"allowed"`
 }
 
-// Hold says what holds judgement or action back, its numbers, and what releases
-// it. No hold ends by being forgotten: see Output.Ended.
+// Hold is a condition that blocks a verdict or an action. Its end is always reported in Output.Ended.
 type Hold struct {
-	Reason string `json:"reason,omitzero"` // one of the haven.Hold… words; empty if nothing holds
-	// Detail is all of it in one line for people: Is, May and Release.
+	Reason string `json:"reason,omitzero"` // a haven.Hold constant, or empty for no hold
+	// Detail is the line to display: the cause and, where it helps, the limit and what ends the hold.
 	Detail  string `json:"detail,omitzero"`
-	Is      string `json:"is,omitzero"`      // what is: "3 of 5 hypervisors are bad at once"
-	May     string `json:"may,omitzero"`     // what may be: "at most 2 may be"; may be empty
-	Release string `json:"release,omitzero"` // what ends it: "no more than that have been bad for 10s"
+	Is      string `json:"is,omitzero"`      // the cause: "3 of 5 hypervisors failed at once"
+	May     string `json:"may,omitzero"`     // the limit or requirement, if any: "the limit is 2"
+	Release string `json:"release,omitzero"` // what ends the hold: "a store works again"
 
 	Since time.Duration `json:"since,omitzero"`
 	Age   time.Duration `json:"age,omitzero"` // how long it has held
-	// Alarm says that people should look: it has held for Config.HoldAlarm. The
-	// start-up grace may last its whole length, and a quarantine FlapCalm more. A
-	// BMC that contradicts a live boot is an alarm at once; what an operator asked
-	// for (action-none) never is.
+	// Alarm is set once the hold has lasted for Config.HoldAlarm. The start-up grace period gets its full
+	// length, and a quarantine gets FlapCalm more. A BMC that reports off for a running boot is an alarm
+	// at once. A hold that an operator chose (action-none) never is.
 	Alarm bool `json:"alarm,omitzero"`
 }
 
-// Held says whether anything holds.
+// Held reports whether h is a hold, and not empty.
 func (h Hold) Held() bool { return h.Reason != "" }
 
 // EndedHold is a hold that ended.
 type EndedHold struct {
-	Host haven.HostID  `json:"host,omitzero"` // whose it was; empty if the cluster's
-	Hold Hold          `json:"hold"`          // as the last Step that knew it told it
+	Host haven.HostID  `json:"host,omitzero"` // empty for a cluster-wide hold
+	Hold Hold          `json:"hold"`          // as last reported
 	At   time.Duration `json:"at"`            // when it was found to have ended
 	Why  string        `json:"why"`           // why it ended, for people
 }
 
-// Judgement is the conclusion about one host.
+// Judgement is the detector's result for one host.
 type Judgement struct {
 	Host    haven.HostID  `json:"host,omitzero"`
 	Verdict haven.Verdict `json:"verdict,omitzero"`
 	Since   time.Duration `json:"since,omitzero"`   // when the verdict was reached
-	Was     haven.Verdict `json:"was,omitzero"`     // the verdict of the Step before; empty on the first
-	Changed bool          `json:"changed,omitzero"` // the verdict is not that of the Step before
+	Was     haven.Verdict `json:"was,omitzero"`     // the previous Step's verdict; empty at first
+	Changed bool          `json:"changed,omitzero"` // Verdict differs from Was
 
 	// Why is the verdict's reason in one line.
 	Why string `json:"why,omitzero"`
 	// Evidence led to it. It is left out while a host stays healthy.
 	Evidence []haven.Evidence `json:"evidence,omitzero"`
-	// Missing is what an actionable verdict still lacks.
+	// Missing lists what is still needed for the verdict failed or dead.
 	Missing []string `json:"missing,omitzero"`
 
 	Suspected      bool          `json:"suspected,omitzero"`
 	SuspectedSince time.Duration `json:"suspected_since,omitzero"` // meaningful if Suspected
-	Rounds         int           `json:"rounds,omitzero"`          // rounds in a row that found every path dead
+	Rounds         int           `json:"rounds,omitzero"`          // consecutive probe rounds without a sign of life
 	RoundsNeeded   int           `json:"rounds_needed,omitzero"`
 	// SilentFor is how long all paths have been silent, if this Step confirmed the verdict failed.
 	SilentFor time.Duration `json:"silent_for,omitzero"`
 
-	// MayBeat says that the host would be partitioned or isolated if the change of its
-	// beat could be dated. What these verdicts hold back is to be held back (P5).
+	// MayBeat is set if the host would be partitioned or isolated, except that its last heartbeat cannot
+	// be dated. Callers must block whatever those verdicts block (P5).
 	MayBeat bool `json:"may_beat,omitzero"`
-	// MayOutlive says that the ledger holds a proof, and a beat of that boot moves which may be
-	// younger. One that was read late accuses nobody, but what the proof frees has to wait (P1).
+	// MayOutlive is set if the ledger has a proof, but a heartbeat of that boot may be newer than the
+	// proof. One that was read late does not contradict the proof, but restarts must wait (P1).
 	MayOutlive bool `json:"may_outlive,omitzero"`
-	// Hold holds this host's verdict, or the power command it asks for, back.
+	// Hold blocks this host's verdict, or the power command that would follow from it.
 	Hold Hold `json:"hold,omitzero"`
-	// Left is why the agent left on purpose, as long as it is gone.
+	// Left is the reason that the agent announced when it stopped, until it returns.
 	Left haven.LeaveReason `json:"left,omitzero"`
-	// PowerOff says that all conditions of a proof by the BMC hold. It is true
-	// with VerdictDead, unless that rests on the ledger, and may be true with
-	// VerdictShutdown.
+	// PowerOff is set if all conditions of a proof by the BMC are met. That is so with VerdictDead, unless
+	// the verdict comes from the ledger, and may be so with VerdictShutdown.
 	PowerOff bool `json:"power_off,omitzero"`
-	// Distrust says that the BMC said off while this same boot lived on: its
-	// word is to be distrusted until an operator clears it.
+	// Distrust is set if the BMC reported off while the same boot kept running. The caller must stop
+	// trusting that BMC until an operator clears it.
 	Distrust bool `json:"distrust,omitzero"`
-	// Flapping says that the host fell from health too often, and has not been
-	// calm for long enough since: it is in quarantine and should be given no VMs.
+	// Flapping is set if the host dropped out too often and has not been stable since. It is in
+	// quarantine, and should get no VMs.
 	Flapping bool `json:"flapping,omitzero"`
-	// Quarantine tells why, with its numbers; its reason is haven.HoldFlapping.
-	// It ends at QuarantineUntil if the host stays healthy until then.
+	// Quarantine has the details, with the reason haven.HoldFlapping. It ends at QuarantineUntil if the
+	// host stays healthy.
 	Quarantine      Hold          `json:"quarantine,omitzero"`
 	QuarantineUntil time.Duration `json:"quarantine_until,omitzero"`
 
-	// WantProbes are the questions neighbours should now be asked, and
-	// WantNeighbours how many neighbours. WantPower asks for a BMC reading in
-	// a new request. A want is given once and again when it is due again.
+	// WantProbes requests these probes from WantNeighbours neighbours. WantPower requests a new BMC
+	// reading. A request appears in one Step only, and again when it is next due.
 	WantProbes     []haven.EvidenceKind `json:"want_probes,omitzero"`
 	WantNeighbours int                  `json:"want_neighbours,omitzero"`
 	WantPower      bool                 `json:"want_power,omitzero"`
 
-	// FenceAllowed is what MayFence tells; NoFence is why it is not allowed.
+	// FenceAllowed is the result of MayFence. NoFence explains a refusal.
 	FenceAllowed bool   `json:"fence_allowed,omitzero"`
 	NoFence      string `json:"no_fence,omitzero"`
 }
 
-// MayFence says whether the verdict asks for a power command and no brake known
-// to the detector holds it back: the host is failed, every path was found dead
-// at this very Step too, this agent is the master, and the host is a hypervisor
-// that is not in maintenance. A verdict of failed alone is no permission. The
-// cap, the disarm switch and the verification of leadership are the caller's.
+// MayFence reports whether the detector permits powering the host off. The verdict failed is not enough:
+// this Step must also have found every path down, no hold may apply, this agent must be the master, and
+// the host must be a hypervisor that is not in maintenance. The caller checks the power-off limit, the
+// disarm switch and its own leadership.
 func (j *Judgement) MayFence() bool { return j.Verdict == haven.VerdictFailed && j.FenceAllowed }
 
-// Proved says whether VMs of the host's boot may be given to others: no hold of
-// the detector withdraws a proof.
+// Proved reports whether the VMs of the host's boot may restart elsewhere. No hold of the detector
+// withdraws a proof.
 func (j *Judgement) Proved() bool { return j.Verdict == haven.VerdictDead }
 
-// exact is Evidence with its age in nanoseconds: its own form in JSON keeps
-// milliseconds, and a record must be read back without loss.
-type exact struct {
+// exactEvidence is haven.Evidence with its age in nanoseconds. The usual JSON form has milliseconds, but
+// recordings must be lossless.
+type exactEvidence struct {
 	Kind     haven.EvidenceKind `json:"kind"`
 	Subject  haven.HostID       `json:"subject"`
 	Observer haven.HostID       `json:"observer,omitzero"`
@@ -141,14 +134,14 @@ type judgementAlias Judgement
 
 type judgementJSON struct {
 	judgementAlias
-	Evidence []exact `json:"evidence,omitzero"`
+	Evidence []exactEvidence `json:"evidence,omitzero"`
 }
 
-// MarshalJSON writes all of the judgement, times in nanoseconds.
+// MarshalJSON writes all fields, with times in nanoseconds.
 func (j Judgement) MarshalJSON() ([]byte, error) {
 	out := judgementJSON{judgementAlias: judgementAlias(j)}
 	for _, e := range j.Evidence {
-		out.Evidence = append(out.Evidence, exact(e))
+		out.Evidence = append(out.Evidence, exactEvidence(e))
 	}
 	return json.Marshal(out)
 }

@@ -8,91 +8,89 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// powerSight is what the BMC's readings come to.
-type powerSight struct {
-	state   haven.PowerState // of the newest reading that told
-	first   moment           // end of the first off that counts and is not contradicted
-	count   int              // such offs in a row, far enough apart
-	off     bool             // enough of them
-	proved  bool             // all conditions of a proof hold
-	lacks   string           // what a proof still lacks, once there was an off
-	against bool             // enough offs, and signs of life well after them
-	doubt   bool             // … of this very boot
+// powerResult is the evaluation of a host's BMC readings.
+type powerResult struct {
+	state        haven.PowerState // of the newest reading that was on or off
+	first        moment           // end of the first reading in the best series of "off" readings
+	count        int              // length of that series
+	complete     bool             // it has Config.OffReadings readings
+	proved       bool             // all conditions of a proof are met
+	missing      string           // the first unmet condition, once there is an "off"
+	contradicted bool             // there was a sign of life well after a full series
+	sameBoot     bool             // and it came from the registered boot, so the BMC is wrong
 }
 
-// readPower weighs the readings. Power off is proof at once if trusted readings
-// repeat it, nothing shows life since, and everybody who can look agrees.
-func (s *sight) readPower() powerSight {
-	var p powerSight
+// evaluatePower evaluates the BMC readings. A power-off is proved, without probe rounds, if a trusted BMC
+// repeats it, there is no sign of life since, and the other observers agree.
+func (s *hostView) evaluatePower() powerResult {
+	var p powerResult
 	p.state = s.powerState()
 	lastOn := s.lastOn()
-	// Offs that began before the last sign of life are not proof of anything
-	// that happened after it.
+	// A reading that began before the last sign of life proves nothing.
 	since := lastOn
-	if s.st.life.ok {
-		since.raise(s.st.life.at)
+	if s.st.lastActive.ok {
+		since.advance(s.st.lastActive.at)
 	}
-	if s.h.ShutdownOverdue && s.st.sure.ok { // A kernel that answers has power.
-		since.raise(s.st.sure.at)
+	if s.h.ShutdownOverdue && s.st.lastCertain.ok { // A kernel that answers has power.
+		since.advance(s.st.lastCertain.at)
 	}
 	for i := range s.h.Power {
 		r := &s.h.Power[i]
-		if !s.counts(r, since) {
+		if !s.validOff(r, since) {
 			continue
 		}
-		p.consider(s, s.chain(r, since, false))
+		p.consider(s, s.seriesFrom(r, since, false))
 		if len(s.stores) == 0 && r.GUID == haven.Yes {
-			// Only such readings will do; others among them must not be in the way.
-			p.consider(s, s.chain(r, since, true))
+			// Without a store only readings with a matching GUID prove anything, so try them alone.
+			p.consider(s, s.seriesFrom(r, since, true))
 		}
 	}
-	p.against, p.doubt = s.contradicted(lastOn)
+	p.contradicted, p.sameBoot = s.contradicted(lastOn)
 	return p
 }
 
-// consider takes a row of offs into account. Any one row may prove; of the
-// others the longest, and of these the earliest, is kept for people.
-func (p *powerSight) consider(s *sight, r row) {
-	lacks := s.proofLacks(r)
+// consider keeps the best series: any that is a proof, or else the longest and then the earliest.
+func (p *powerResult) consider(s *hostView, r offSeries) {
+	missing := s.missingForProof(r)
 	better := r.count > p.count || r.count == p.count && r.first.at < p.first.at
-	if p.proved || lacks != "" && !better {
+	if p.proved || missing != "" && !better {
 		return
 	}
-	p.first, p.count, p.off = r.first, r.count, r.count >= s.cfg.OffReadings
-	p.lacks, p.proved = lacks, lacks == ""
+	p.first, p.count, p.complete = r.first, r.count, r.count >= s.cfg.OffReadings
+	p.missing, p.proved = missing, missing == ""
 }
 
-// counts says whether r is a fresh, believable off that began after since.
-func (s *sight) counts(r *PowerReading, since moment) bool {
+// validOff reports whether r is a fresh, trusted "off" that began after since.
+func (s *hostView) validOff(r *PowerReading, since moment) bool {
 	return r.State == haven.PowerOff && r.Trusted && r.GUID != haven.No &&
 		r.Started <= r.Finished && r.Finished <= s.now && s.now-r.Started <= s.cfg.OffFresh &&
 		(!since.ok || r.Started > since.at)
 }
 
-// row is a row of offs of one device, each from another request than the one
-// before and begun a gap after that one ended.
-type row struct {
-	first moment // end of the first
-	count int    // at most as many as a proof needs
-	nth   moment // end of the one that made the number full
-	guid  bool   // each by a BMC whose GUID is the host's
+// offSeries is a series of "off" readings from one device. Each is a separate request, and began at least
+// OffGap after the previous one ended.
+type offSeries struct {
+	first     moment // end of the first reading
+	count     int    // at most as many as a proof needs
+	completed moment // end of the reading that completed the series
+	guid      bool   // every reading had the host's GUID
 }
 
-// chain is the row that begins with start and takes the earliest next each time;
-// if known, only of those by a BMC whose GUID is the host's.
-func (s *sight) chain(start *PowerReading, since moment, known bool) row {
-	w := row{first: moment{true, start.Finished}, guid: true}
+// seriesFrom returns the series that begins with start and always takes the earliest next reading. If
+// known is set, it takes only readings with the host's GUID.
+func (s *hostView) seriesFrom(start *PowerReading, since moment, known bool) offSeries {
+	w := offSeries{first: moment{true, start.Finished}, guid: true}
 	for r := start; r != nil; {
 		w.count++
 		w.guid = w.guid && r.GUID == haven.Yes
 		if w.count == s.cfg.OffReadings {
-			w.nth = moment{true, r.Finished}
+			w.completed = moment{true, r.Finished}
 			break
 		}
 		var next *PowerReading
 		for i := range s.h.Power {
 			q := &s.h.Power[i]
-			if s.counts(q, since) && (!known || q.GUID == haven.Yes) && q.Device == r.Device && q.Session != r.Session &&
+			if s.validOff(q, since) && (!known || q.GUID == haven.Yes) && q.Device == r.Device && q.Session != r.Session &&
 				q.Started-r.Finished >= s.cfg.OffGap && (next == nil || q.Finished < next.Finished) {
 				next = q
 			}
@@ -102,32 +100,31 @@ func (s *sight) chain(start *PowerReading, since moment, known bool) row {
 	return w
 }
 
-// lastOn is the end of the last reading that said on. Whoever's word it is, an
-// on breaks a row of offs.
-func (s *sight) lastOn() (on moment) {
+// lastOn returns the end of the last "on" reading. Even an untrusted one breaks a series.
+func (s *hostView) lastOn() (on moment) {
 	for i := range s.h.Power {
 		if r := &s.h.Power[i]; r.State == haven.PowerOn && r.Finished <= s.now {
-			on.raise(r.Finished)
+			on.advance(r.Finished)
 		}
 	}
 	return on
 }
 
-func (s *sight) powerState() haven.PowerState {
+func (s *hostView) powerState() haven.PowerState {
 	state, newest := haven.PowerUnknown, never
 	for i := range s.h.Power {
 		r := &s.h.Power[i]
-		told := r.State == haven.PowerOn || r.State == haven.PowerOff
-		if told && r.Finished <= s.now && s.now-r.Finished <= s.cfg.OffFresh && r.Finished >= newest {
+		reported := r.State == haven.PowerOn || r.State == haven.PowerOff
+		if reported && r.Finished <= s.now && s.now-r.Finished <= s.cfg.OffFresh && r.Finished >= newest {
 			state, newest = r.State, r.Finished
 		}
 	}
 	return state
 }
 
-// beatMargin is how old the host's newest beat must be before an off is
-// believed, and how long after an off life must show to contradict it.
-func (s *sight) beatMargin() time.Duration {
+// heartbeatMargin is how old the host's newest heartbeat must be before an "off" is accepted. It is also
+// how long after an "off" a sign of life must come to contradict it.
+func (s *hostView) heartbeatMargin() time.Duration {
 	interval := s.cfg.BeatInterval
 	for i := range s.h.Beats {
 		if b := &s.h.Beats[i]; !b.Absent {
@@ -137,14 +134,14 @@ func (s *sight) beatMargin() time.Duration {
 	return time.Duration(s.cfg.OffBeatAge * float64(interval))
 }
 
-// proofLacks names the first condition of a proof that does not hold.
-func (s *sight) proofLacks(p row) string {
+// missingForProof returns the first unmet condition of a proof, or "" if the host is proved off.
+func (s *hostView) missingForProof(p offSeries) string {
 	switch {
 	case p.count < s.cfg.OffReadings:
 		return fmt.Sprintf("%s (%d so far)", plain.Count(s.cfg.OffReadings, "power-off reading"), p.count)
 	case !s.trusted:
 		return "a master that passes its self-check"
-	case s.reportFresh || s.agentFresh:
+	case s.reportFresh || s.connected:
 		return "a silent network"
 	case s.h.Boot == "":
 		return "a registration (it never joined the cluster)"
@@ -153,12 +150,12 @@ func (s *sight) proofLacks(p row) string {
 	if s.probes(haven.EvidenceProbeAgent, never, asked) != haven.No {
 		return "a failed probe after the first power-off reading"
 	}
-	// A stopped agent answers nobody: its silence says nothing of the host.
+	// A stopped agent never answers, so only the helper can show whether the host is up.
 	if s.st.left != haven.LeaveNone && s.probes(haven.EvidenceProbeHelper, never, asked) != haven.No {
 		return "a failed probe of its helper after the first power-off reading"
 	}
-	if lacks := s.beatsOld(p.guid); lacks != "" {
-		return lacks
+	if missing := s.missingFromStores(p.guid); missing != "" {
+		return missing
 	}
 	if s.grace.Held() && !s.cfg.ProveInGrace {
 		return "the end of the start-up grace"
@@ -166,10 +163,10 @@ func (s *sight) proofLacks(p row) string {
 	return ""
 }
 
-// beatsOld checks the beats against an off. If stores are configured and nobody
-// can vouch for any, the one thing that would show a BMC to be another host's
-// is missing: then only a matching GUID makes its word a proof.
-func (s *sight) beatsOld(guid bool) string {
+// missingFromStores returns what the storage heartbeats still lack to agree with an "off", or "". They are
+// what would reveal that the BMC belongs to another host. So if stores are configured and none is usable,
+// only a BMC with a matching GUID gives a proof.
+func (s *hostView) missingFromStores(guid bool) string {
 	if s.storeless {
 		return ""
 	}
@@ -179,7 +176,7 @@ func (s *sight) beatsOld(guid bool) string {
 		}
 		return "a readable store, or a BMC whose GUID is known to be this host's"
 	}
-	margin := s.beatMargin()
+	margin := s.heartbeatMargin()
 	for i := range s.h.Beats {
 		if b := &s.h.Beats[i]; !b.Absent && b.Changed && s.now-b.ChangedAt <= margin {
 			return fmt.Sprintf("no heartbeat on store %s for %s", b.Store, plain.Duration(margin))
@@ -187,7 +184,7 @@ func (s *sight) beatsOld(guid bool) string {
 	}
 	for _, store := range s.stores {
 		for _, w := range [...]Writer{WriterAgent, WriterHelper} {
-			if !s.stillOn(store, w, margin, lookedAgain) {
+			if !s.stoppedOn(store, w, margin, reread) {
 				return "a reading of its heartbeat on store " + store
 			}
 		}
@@ -195,28 +192,26 @@ func (s *sight) beatsOld(guid bool) string {
 	return ""
 }
 
-// contradicted says whether life showed well after enough offs, and whether it
-// was of the very boot the offs were about. Words that were under way while the
-// power went are late by less than the margin. Offs that were read before the
-// present boot registered were about the one before, and life of the present one
-// does not contradict them.
-func (s *sight) contradicted(lastOn moment) (against, sameBoot bool) {
+// contradicted reports whether there was a sign of life well after a full series of "off" readings, and
+// whether it came from the registered boot. Messages in flight at a power loss arrive within the margin.
+// Readings from before the current boot registered are about the previous boot, and are ignored.
+func (s *hostView) contradicted(lastOn moment) (contradicted, sameBoot bool) {
 	if s.st.bootAt.ok {
-		lastOn.raise(s.st.bootAt.at)
+		lastOn.advance(s.st.bootAt.at)
 	}
 	var full moment
 	for i := range s.h.Power {
-		if r := &s.h.Power[i]; s.counts(r, lastOn) {
-			if w := s.chain(r, lastOn, false); w.nth.ok && (!full.ok || w.nth.at < full.at) {
-				full = w.nth
+		if r := &s.h.Power[i]; s.validOff(r, lastOn) {
+			if w := s.seriesFrom(r, lastOn, false); w.completed.ok && (!full.ok || w.completed.at < full.at) {
+				full = w.completed
 			}
 		}
 	}
-	if !full.ok || !s.st.sure.ok {
+	if !full.ok || !s.st.lastCertain.ok {
 		return false, false
 	}
-	after := full.at + s.beatMargin()
-	against = s.st.sure.at > after
+	after := full.at + s.heartbeatMargin()
+	contradicted = s.st.lastCertain.at > after
 	if r := &s.h.Report; r.Heard && r.Boot != "" && r.Boot == s.h.Boot && s.reportAt() > after {
 		sameBoot = true
 	}
@@ -226,5 +221,5 @@ func (s *sight) contradicted(lastOn moment) (against, sameBoot bool) {
 			sameBoot = true
 		}
 	}
-	return against, against && sameBoot
+	return contradicted, contradicted && sameBoot
 }

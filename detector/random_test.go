@@ -40,11 +40,11 @@ type history struct {
 	noise float64
 	now   time.Duration
 	dies  map[haven.HostID]time.Duration
-	lives map[haven.HostID]string // what goes on living after that
+	lives map[haven.HostID]string // what keeps running after that
 	off   map[haven.HostID]bool
 	flap  map[haven.HostID]time.Duration // it comes and goes for so long each time
 	boots map[haven.HostID]bool          // it boots when it comes back
-	guid  haven.Tri                      // of the boards
+	guid  haven.Tri                      // of the BMCs
 	// The times of a storage outage and of a master that lags.
 	outage, lag [2]time.Duration
 	power       map[haven.HostID][]PowerReading
@@ -132,7 +132,7 @@ func (h *history) begin(seed uint64) {
 	}
 }
 
-// ways are what goes on living of a host that died.
+// ways lists what may keep running on a failed host.
 var ways = [...]string{"", "", "", "", "agent-beat", "helper", "disk", "disk-pause", "stopped", "shutdown", "report"}
 
 // sometimes draws a stretch of time, in one history of four.
@@ -146,8 +146,7 @@ func (h *history) sometimes() [2]time.Duration {
 
 func (h *history) during(t [2]time.Duration) bool { return t[0] <= h.now && h.now < t[1] }
 
-// fate says whether the host lives at this step, since when that is so, and how
-// often it came back.
+// fate returns whether the host is up at this step, since when, and how often it came back.
 func (h *history) fate(id haven.HostID) (alive bool, since time.Duration, returns int) {
 	dies, mortal := h.dies[id]
 	switch {
@@ -283,7 +282,7 @@ func (h *history) beat(store string, reader haven.HostID, boot haven.BootID, w W
 	if h.odd() {
 		b.Left, b.Boot = haven.LeaveShutdown, "y"
 	}
-	if h.odd() { // It was read late; an older agent does not tell by how much.
+	if h.odd() { // It was read late; an older agent does not report by how much.
 		b.Late = time.Duration(h.r.IntN(8)) * h.cfg.BeatInterval
 		b.Undated = b.Late == 0 || b.Late >= h.cfg.StaleAfter
 	}
@@ -329,7 +328,7 @@ func lastOf[T any](all []T, n int) []T {
 	return all[:n]
 }
 
-// How many histories TestDumbTwinAgrees compares.
+// How many histories TestReferenceAgrees compares.
 const (
 	bulk      = 100_000
 	shortBulk = 2_000 // with -short
@@ -337,10 +336,9 @@ const (
 
 var histories = flag.Int("histories", 0, "compare the two implementations on so many random histories")
 
-// TestDumbTwinAgrees compares the machine with the dumb one on 100 000 random
-// histories of evidence (P2, P4, P5, P6). It also counts what was reached, so
-// that the comparison cannot become empty.
-func TestDumbTwinAgrees(t *testing.T) {
+// TestReferenceAgrees compares the Machine with the reference on 100 000 random histories (P2, P4, P5,
+// P6). It also counts the cases reached, so that the comparison cannot become vacuous.
+func TestReferenceAgrees(t *testing.T) {
 	n := cmp.Or(*histories, bulk)
 	if testing.Short() {
 		n = cmp.Or(*histories, shortBulk)
@@ -372,7 +370,7 @@ func TestDumbTwinAgrees(t *testing.T) {
 // tally counts what the histories came to.
 type tally struct {
 	histories, steps, judgements   int
-	fences, proofs, stuck, flaps   int // judgements
+	fences, proofs, stuck, flaps   int // host results
 	massHeld, ended, contradictory int
 	verdicts                       map[haven.Verdict]int
 }
@@ -440,7 +438,7 @@ func compareOne(t *testing.T, h *history, seed uint64, c *tally) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := newDumb(h.cfg)
+	d := newReference(h.cfg)
 	c.histories++
 	var hist []rec
 	for range 20 + h.r.IntN(11) {
@@ -460,7 +458,7 @@ func compareOne(t *testing.T, h *history, seed uint64, c *tally) {
 func shrink(cfg Config, hist []rec) []rec {
 	fails := func(hist []rec) bool {
 		m, _ := New(cfg)
-		d := newDumb(cfg)
+		d := newReference(cfg)
 		for _, r := range hist {
 			out := m.Step(r.now, r.in)
 			if d.disagrees(r, &out) != "" {
@@ -590,7 +588,7 @@ func weaken(r *rand.Rand, now time.Duration, in *Input, i int) string {
 	return "a BMC that is not trusted"
 }
 
-// actionable ranks judgements by what may follow from them.
+// actionable ranks results by the action that may follow.
 func actionable(j *Judgement) int {
 	n := 0
 	if j.Verdict == haven.VerdictFailed {
@@ -661,10 +659,9 @@ func cloneInput(in Input) Input {
 	return in
 }
 
-// TestNoLiveHostIsCondemned lets faults of every kind hit a cluster whose BMCs
-// do not lie, and checks against the truth: a proof only about a host without
-// power, a fence only for one that has not been able to show life (P2, P4, P6).
-func TestNoLiveHostIsCondemned(t *testing.T) {
+// TestLiveHostIsNeverFenced injects all kinds of faults into a cluster with correct BMCs. Only a host
+// without power may get a proof, and only one that could give no sign of life may be fenced (P2, P4, P6).
+func TestLiveHostIsNeverFenced(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := Normal()
 		cfg.StartupGrace = 0
@@ -677,7 +674,7 @@ func TestNoLiveHostIsCondemned(t *testing.T) {
 			fault(t, w)
 			w.run(t, time.Duration(rapid.IntRange(1, 150).Draw(t, "ticks"))*tick, shows)
 		}
-		checkDumb(t, cfg, w.trace)
+		checkReference(t, cfg, w.trace)
 	})
 }
 
@@ -728,8 +725,8 @@ func fault(t *rapid.T, w *world) {
 	}
 }
 
-// run moves the world and compares each judgement with the truth. shows keeps
-// since when each host has been able to show life without a break.
+// run advances the world and checks each result. shows records since when each host has continuously been
+// able to give a sign of life.
 func (w *world) run(t *rapid.T, d time.Duration, shows map[haven.HostID]time.Duration) {
 	for end := w.now + d; w.now < end; {
 		w.step()
@@ -744,7 +741,7 @@ func (w *world) run(t *rapid.T, d time.Duration, shows map[haven.HostID]time.Dur
 			} else if _, ok := shows[h.id]; !ok && shows != nil {
 				shows[h.id] = w.now
 			}
-			// It needs up to a beat, or a round with its probes, to be seen.
+			// Seeing it takes up to one heartbeat, or one round of probes.
 			if since, ok := shows[h.id]; ok && j.MayFence() && w.now-since > 2500*time.Millisecond {
 				t.Fatalf("%v: %s may be fenced, and has been able to show life since %v: %s", w.now, h.id, since, j.Why)
 			}

@@ -14,10 +14,9 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the transcripts in testdata")
 
-// TestScenarios replays the transcripts in testdata. A line at the margin is a
-// command to the world; the indented lines below it are what the machine then
-// concluded, each with its virtual time. Every step is checked by the dumb
-// machine as well. They guard P2, P4, P5, P6 and P9.
+// TestScenarios replays the transcripts in testdata. A line at the margin is a command to the world; the
+// indented lines below it are the Machine's results, with their virtual time. The reference checks every
+// step too. They guard P2, P4, P5, P6 and P9.
 func TestScenarios(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) < 15 {
@@ -178,7 +177,7 @@ func (p *player) cluster(f []string) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	w.m, w.twin = m, newDumb(w.cfg)
+	w.m, w.twin = m, newReference(w.cfg)
 	p.w, p.last = w, map[haven.HostID]string{}
 }
 

@@ -9,9 +9,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Snapshot is all that a Machine remembers between two steps. A Machine that is
-// given it back judges what comes next exactly as the first one does. It is for
-// recordings of the past: an agent never begins with one (see Machine).
+// Snapshot is a Machine's state between two steps. A Machine restored from it gives exactly the same
+// results. It is for replaying recordings: an agent always starts with a new Machine.
 type Snapshot struct {
 	Now          time.Duration            `json:"now"`
 	Trusted      bool                     `json:"trusted,omitempty"`
@@ -22,15 +21,14 @@ type Snapshot struct {
 	Hosts        []HostSnapshot           `json:"hosts,omitempty"` // in order of their names
 }
 
-// MassSnapshot is what a Machine remembers of its mass-failure brake.
+// MassSnapshot is the state of the mass-failure limit. Closed means that it has tripped.
 type MassSnapshot struct {
 	Closed bool           `json:"closed,omitempty"`
-	Shown  bool           `json:"shown,omitempty"` // it has held something back
+	Shown  bool           `json:"shown,omitempty"` // it has blocked fencing
 	Calm   *time.Duration `json:"calm,omitempty"`
 }
 
-// HostSnapshot is what a Machine remembers of one host. An instant that has not
-// come yet is nil.
+// HostSnapshot is a Machine's state of one host. An unset instant is nil.
 type HostSnapshot struct {
 	Host           haven.HostID      `json:"host"`
 	Writer         bool              `json:"writer,omitempty"`
@@ -56,7 +54,7 @@ type HostSnapshot struct {
 	Verdict        haven.Verdict     `json:"verdict,omitempty"`
 	Since          time.Duration     `json:"since,omitempty"`
 	Hold           Hold              `json:"hold,omitzero"`
-	Failed         bool              `json:"failed,omitempty"` // found failed, and no life since
+	Failed         bool              `json:"failed,omitempty"` // found failed, with no sign of life since
 	Wrote          bool              `json:"wrote,omitempty"`  // found unreachable, and not idle since
 	Quarantine     Hold              `json:"quarantine,omitzero"`
 	Calm           *time.Duration    `json:"calm,omitempty"`
@@ -68,23 +66,23 @@ type HostSnapshot struct {
 	OffAt          *time.Duration    `json:"off_at,omitempty"`
 }
 
-// Snapshot copies what m remembers.
+// Snapshot returns a copy of m's state.
 func (m *Machine) Snapshot() Snapshot {
 	s := Snapshot{
 		Now: m.now, Trusted: m.trusted, TrustedSince: m.trustedSince,
-		Holds: slices.Clone(m.holds), Mass: MassSnapshot{m.mass.closed, m.mass.shown, m.mass.calm.copied()}, StoreSince: maps.Clone(m.storeSince),
+		Holds: slices.Clone(m.holds), Mass: MassSnapshot{m.mass.tripped, m.mass.blocked, m.mass.withinLimit.copied()}, StoreSince: maps.Clone(m.storeSince),
 		Hosts: make([]HostSnapshot, 0, len(m.hosts)),
 	}
 	for id, st := range m.hosts {
 		h := HostSnapshot{
-			Host: id, Writer: st.writer, First: st.since0,
-			Net: st.net.copied(), Helper: st.helper.copied(), Life: st.life.copied(), Sure: st.sure.copied(), Boot: st.boot, BootAt: st.bootAt.copied(), ProvedAt: st.provedAt.copied(),
-			Expected: st.expected, Due: st.due, Alive: st.alive.copied(), Suspected: st.suspected, SuspectedSince: st.suspectedSince,
-			Rounds: st.rounds, RoundStart: st.roundStart, CountStart: st.countStart, Left: st.left, LeftAt: st.leftAt, Up: st.up.copied(), Verdict: st.verdict, Since: st.since,
-			Hold: st.hold, Failed: st.failed, Wrote: st.wrote, Quarantine: st.quarantine, Calm: st.calm.copied(), Fallen: st.fallen, Probed: st.probed.copied(), Alone: st.alone, Read: st.read.copied(), OffAt: st.offAt.copied(),
+			Host: id, Writer: st.writer, First: st.firstSeen,
+			Net: st.lastNetwork.copied(), Helper: st.lastHelper.copied(), Life: st.lastActive.copied(), Sure: st.lastCertain.copied(), Boot: st.boot, BootAt: st.bootAt.copied(), ProvedAt: st.provedAt.copied(),
+			Expected: st.expected, Due: st.expectedSince, Alive: st.connectedSince.copied(), Suspected: st.suspected, SuspectedSince: st.suspectedSince,
+			Rounds: st.rounds, RoundStart: st.roundStart, CountStart: st.countStart, Left: st.left, LeftAt: st.leftAt, Up: st.rebootedAt.copied(), Verdict: st.verdict, Since: st.since,
+			Hold: st.hold, Failed: st.failed, Wrote: st.wasUnreachable, Quarantine: st.quarantine, Calm: st.healthySince.copied(), Fallen: st.dropoutCount, Probed: st.probed.copied(), Alone: st.probedAlone, Read: st.powerRead.copied(), OffAt: st.offAt.copied(),
 		}
-		if st.fallen > 0 {
-			h.Falls = slices.Clone(st.falls[:min(st.fallen, maxFlapCount)])
+		if st.dropoutCount > 0 {
+			h.Falls = slices.Clone(st.dropouts[:min(st.dropoutCount, maxFlapCount)])
 		}
 		s.Hosts = append(s.Hosts, h)
 	}
@@ -92,8 +90,7 @@ func (m *Machine) Snapshot() Snapshot {
 	return s
 }
 
-// Restore returns a Machine that judges by cfg and remembers s, or the faults of
-// cfg.
+// Restore returns a Machine with the settings cfg and the state s, or the errors in cfg.
 func Restore(cfg Config, s Snapshot) (*Machine, error) {
 	m, err := New(cfg)
 	if err != nil {
@@ -101,17 +98,17 @@ func Restore(cfg Config, s Snapshot) (*Machine, error) {
 	}
 	m.now, m.trusted, m.trustedSince = s.Now, s.Trusted, s.TrustedSince
 	m.holds = slices.Clone(s.Holds)
-	m.mass = massBrake{closed: s.Mass.Closed, shown: s.Mass.Shown, calm: momentOf(s.Mass.Calm)}
+	m.mass = massFailure{tripped: s.Mass.Closed, blocked: s.Mass.Shown, withinLimit: momentOf(s.Mass.Calm)}
 	maps.Copy(m.storeSince, s.StoreSince)
 	for _, h := range s.Hosts {
 		st := &hostState{
-			writer: h.Writer, since0: h.First,
-			net: momentOf(h.Net), helper: momentOf(h.Helper), life: momentOf(h.Life), sure: momentOf(h.Sure), boot: h.Boot, bootAt: momentOf(h.BootAt), provedAt: momentOf(h.ProvedAt),
-			expected: h.Expected, due: h.Due, alive: momentOf(h.Alive), suspected: h.Suspected, suspectedSince: h.SuspectedSince,
-			rounds: h.Rounds, roundStart: h.RoundStart, countStart: h.CountStart, left: h.Left, leftAt: h.LeftAt, up: momentOf(h.Up), verdict: h.Verdict, since: h.Since,
-			hold: h.Hold, failed: h.Failed, wrote: h.Wrote, quarantine: h.Quarantine, calm: momentOf(h.Calm), fallen: max(0, h.Fallen), probed: momentOf(h.Probed), alone: h.Alone, read: momentOf(h.Read), offAt: momentOf(h.OffAt),
+			writer: h.Writer, firstSeen: h.First,
+			lastNetwork: momentOf(h.Net), lastHelper: momentOf(h.Helper), lastActive: momentOf(h.Life), lastCertain: momentOf(h.Sure), boot: h.Boot, bootAt: momentOf(h.BootAt), provedAt: momentOf(h.ProvedAt),
+			expected: h.Expected, expectedSince: h.Due, connectedSince: momentOf(h.Alive), suspected: h.Suspected, suspectedSince: h.SuspectedSince,
+			rounds: h.Rounds, roundStart: h.RoundStart, countStart: h.CountStart, left: h.Left, leftAt: h.LeftAt, rebootedAt: momentOf(h.Up), verdict: h.Verdict, since: h.Since,
+			hold: h.Hold, failed: h.Failed, wasUnreachable: h.Wrote, quarantine: h.Quarantine, healthySince: momentOf(h.Calm), dropoutCount: max(0, h.Fallen), probed: momentOf(h.Probed), probedAlone: h.Alone, powerRead: momentOf(h.Read), offAt: momentOf(h.OffAt),
 		}
-		copy(st.falls[:], h.Falls)
+		copy(st.dropouts[:], h.Falls)
 		m.hosts[h.Host] = st
 	}
 	return m, nil

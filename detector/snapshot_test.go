@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestSnapshotGoesOn guards recordings (P9): a Machine that was given the memory
-// of another, through JSON, judges whatever comes next exactly as that one does.
-func TestSnapshotGoesOn(t *testing.T) {
+// TestRestoredMachineAgrees guards recordings (P9): a Machine restored through JSON gives the same results
+// as the original.
+func TestRestoredMachineAgrees(t *testing.T) {
 	n := uint64(500)
 	if testing.Short() {
 		n = 100
@@ -50,15 +50,14 @@ func TestSnapshotGoesOn(t *testing.T) {
 	}
 }
 
-// TestSnapshotIsWhole fails when a Machine remembers something new: Snapshot must
-// copy it, or be told here why it need not.
-func TestSnapshotIsWhole(t *testing.T) {
+// TestSnapshotHasEveryField fails when a Machine gains state. Add the field to Snapshot, or list it here.
+func TestSnapshotHasEveryField(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
 		state, saved any
 		not          []string // not memory between steps
 	}{
-		{"machine", Machine{}, Snapshot{}, []string{"cfg", "steps", "vouching", "stores", "sight"}},
+		{"machine", Machine{}, Snapshot{}, []string{"cfg", "steps", "reliable", "stores", "view"}},
 		{"host", hostState{}, HostSnapshot{Host: "its key"}, []string{"seenAt"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

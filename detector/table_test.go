@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// testWorld is a cluster of five with one store, 20 s old, with an old BMC word.
+// testWorld is a cluster of five with one store, 20 s old, with an old BMC reading.
 func testWorld(t testing.TB, change func(*world)) *world {
 	cfg := Normal()
 	cfg.StartupGrace = 0
@@ -114,7 +114,7 @@ func TestVerdictTable(t *testing.T) {
 			if j.MayFence() != (tc.verdict == haven.VerdictFailed) {
 				t.Errorf("may be fenced: %t", j.MayFence())
 			}
-			checkDumb(t, w.cfg, w.trace)
+			checkReference(t, w.cfg, w.trace)
 		})
 	}
 }
@@ -205,7 +205,7 @@ func TestFailedNeedsEverything(t *testing.T) {
 					t.Fatalf("at %v: %s: %s", w.now, j.Verdict, j.Why)
 				}
 			}
-			checkDumb(t, w.cfg, w.trace)
+			checkReference(t, w.cfg, w.trace)
 		})
 	}
 	t.Run("nothing missing", func(t *testing.T) {
@@ -281,7 +281,7 @@ func TestProofNeedsEverything(t *testing.T) {
 					t.Fatalf("at %v: %s: %s", w.now, j.Verdict, j.Why)
 				}
 			}
-			checkDumb(t, w.cfg, w.trace)
+			checkReference(t, w.cfg, w.trace)
 		})
 	}
 	t.Run("nothing missing", func(t *testing.T) {
@@ -294,7 +294,7 @@ func TestProofNeedsEverything(t *testing.T) {
 	})
 }
 
-// readItself lets the suspect's own last words vouch for its own beats.
+// readItself makes the suspect the reader of its own heartbeats.
 func readItself(in *Input) {
 	o := in.Observers[1]
 	o.Host, o.At = "c", in.Observers[0].At
@@ -304,7 +304,7 @@ func readItself(in *Input) {
 	}
 }
 
-// slowBeats makes the host one that beats every four seconds only.
+// slowBeats gives the host a heartbeat interval of four seconds.
 func slowBeats(in *Input) {
 	for i := range in.Hosts[2].Beats {
 		b := &in.Hosts[2].Beats[i]
@@ -349,10 +349,9 @@ func noStoreNoGUID(in *Input) {
 	}
 }
 
-// TestLedgerProofStands: a host whose boot is proved over is neither failed nor
-// asked about while it boots, however long that takes; life of the same boot is
-// a contradiction, life of another one is not (P2).
-func TestLedgerProofStands(t *testing.T) {
+// TestLedgerProofStaysValid: a host with a proof is neither failed nor probed while it boots, however long
+// that takes. Activity of the same boot is a contradiction; that of another is not (P2).
+func TestLedgerProofStaysValid(t *testing.T) {
 	w := testWorld(t, nil)
 	c := w.host("c")
 	c.power, c.agent, c.helper = false, false, false
@@ -457,7 +456,7 @@ func TestOwnStoreAlone(t *testing.T) {
 	if j := w.judgement("b"); j.Verdict != haven.VerdictUnknown || j.Hold.Reason != haven.HoldObserver || w.out.Trusted {
 		t.Fatalf("%s held %q: %s", j.Verdict, j.Hold.Reason, j.Why)
 	}
-	checkDumb(t, w.cfg, w.trace)
+	checkReference(t, w.cfg, w.trace)
 }
 
 // TestOnlyNewStores: while every store counts as new, the master still evaluates
@@ -481,9 +480,9 @@ func TestOnlyNewStores(t *testing.T) {
 	}
 }
 
-// TestWantsAreBounded: a host that stays silent for an hour costs a bounded
-// number of probes and BMC readings.
-func TestWantsAreBounded(t *testing.T) {
+// TestRequestsAreBounded: a host that stays silent for an hour costs a bounded number of probes and BMC
+// readings.
+func TestRequestsAreBounded(t *testing.T) {
 	whole := time.Hour
 	if testing.Short() {
 		whole = 10 * time.Minute
@@ -525,7 +524,7 @@ func TestValidate(t *testing.T) {
 		"beat stale":         func(c *Config) { c.StaleAfter = c.BeatInterval },
 		"off readings":       func(c *Config) { c.OffReadings = 1 },
 		"off gap":            func(c *Config) { c.OffGap = time.Millisecond },
-		"heartbeat age":       func(c *Config) { c.OffBeatAge = 0.5 },
+		"heartbeat age":      func(c *Config) { c.OffBeatAge = 0.5 },
 		"off fresh":          func(c *Config) { c.OffFresh = time.Second },
 		"power every":        func(c *Config) { c.PowerEvery = 0 },
 		"probe count":        func(c *Config) { c.ProbeCount = 0 },
@@ -548,9 +547,8 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// TestReturnSoonAfterOff: a host that was proved off and boots anew within the
-// time in which the readings of off still count is no contradiction, and its BMC
-// told the truth (P2).
+// TestReturnSoonAfterOff: a host that was proved off and boots while the "off" readings are still fresh
+// does not contradict its BMC (P2).
 func TestReturnSoonAfterOff(t *testing.T) {
 	w := testWorld(t, nil)
 	c := w.host("c")

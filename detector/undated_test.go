@@ -21,9 +21,9 @@ func withUndated(in Input, undated bool) Input {
 	return in
 }
 
-// TestLateBeatsContradict guards P1 and P2: a reader that is late each time still shows a proof to be
-// wrong, by a change that it saw after a read that came after the proof.
-func TestLateBeatsContradict(t *testing.T) {
+// TestLateHeartbeatsContradictAProof guards P1 and P2: a reader that is always late still refutes a proof,
+// if it sees a change between two reads that both follow the proof.
+func TestLateHeartbeatsContradictAProof(t *testing.T) {
 	for name, tt := range map[string]struct {
 		late time.Duration
 		want string
@@ -51,9 +51,9 @@ func TestLateBeatsContradict(t *testing.T) {
 	}
 }
 
-// TestUndatedChangesOnlyWords guards P2 and P5: a change that cannot be dated is never told as a
-// beat that moves, and every round, question, proof and fence comes when it would with one.
-func TestUndatedChangesOnlyWords(t *testing.T) {
+// TestUndatedHeartbeatChangesNoAction guards P2 and P5: an undated change is never reported as an
+// advancing heartbeat, but rounds, probes, proofs and fencing are timed as if it were one.
+func TestUndatedHeartbeatChangesNoAction(t *testing.T) {
 	moves := func(v haven.Verdict) bool { return v == haven.VerdictPartitioned || v == haven.VerdictIsolated }
 	deeds := func(j Judgement) []any {
 		return []any{j.Rounds, j.FenceAllowed, j.PowerOff, j.Distrust, j.WantPower, j.WantProbes, j.Hold.Reason}
@@ -64,7 +64,7 @@ func TestUndatedChangesOnlyWords(t *testing.T) {
 		h.begin(seed)
 		dated, _ := New(h.cfg)
 		undated, _ := New(h.cfg)
-		twin := newDumb(h.cfg)
+		twin := newReference(h.cfg)
 		for range 30 {
 			r := h.next()
 			r.in = withUndated(r.in, false)

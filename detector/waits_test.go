@@ -16,7 +16,7 @@ func TestProofDuringGrace(t *testing.T) {
 		if j := w.judgement("c"); j.Proved() != prove || (j.Hold.Reason == haven.HoldGrace) == prove {
 			t.Errorf("ProveInGrace %t: %s, held by %q", prove, j.Verdict, j.Hold.Reason)
 		}
-		checkDumb(t, w.cfg, w.trace)
+		checkReference(t, w.cfg, w.trace)
 	}
 }
 

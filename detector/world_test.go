@@ -28,13 +28,13 @@ type world struct {
 	stores  []*worldStore
 	session uint64
 	out     Output
-	trace   []rec // what the machine was told, for the dumb one
-	forgets bool  // it keeps no trace
-	twin    *dumb // if there is one, it checks each step
+	trace   []rec      // the Machine's inputs, for the reference
+	forgets bool       // it keeps no trace
+	twin    *reference // if there is one, it checks each step
 	differs string
 	tamper  func(*Input)
-	stalled bool // self's process does not run: nobody judges
-	mumbles bool // self does not tell of its own paths
+	stalled bool // self's process is stopped, so nothing is evaluated
+	mumbles bool // self reports no self-check
 	probes  int
 	reads   int
 }
@@ -117,7 +117,7 @@ func (h *worldHost) oneWay() bool               { return h.deaf || h.unheard }
 func (s *worldStore) works(h haven.HostID) bool { return !s.hung[""] && !s.hung[h] }
 func bootID(n int) haven.BootID                 { return haven.BootID(fmt.Sprintf("boot-%d", n)) }
 
-// step moves the world by one tick and lets the machine judge it.
+// step advances the world by one tick and runs the Machine.
 func (w *world) step() {
 	w.now += tick
 	self := w.host(w.self)
@@ -269,7 +269,7 @@ func (w *world) readBeats(r *worldHost) {
 	}
 }
 
-// The sequence last seen is kept beside what the machine is told.
+// The last sequence number is kept apart from the Machine's input.
 func (b *Beat) seq() haven.BootID { return haven.BootID(fmt.Sprint(int64(b.Interval))) }
 func (b *Beat) setSeq(n int)      { b.Interval = time.Duration(n) }
 
@@ -371,7 +371,7 @@ func (w *world) observer(r *worldHost, majority haven.Tri) Observer {
 	return o
 }
 
-// disk tells what neighbour by sees: change within 3 s, idle after 35 s.
+// disk returns what neighbour by sees: a change within 3 s, idle after 35 s.
 func (w *world) disk(h *worldHost, by haven.HostID) Disk {
 	d := Disk{Observer: by, At: w.now, Span: w.now - h.active}
 	switch {

@@ -26,12 +26,12 @@ func mutants() []mutant {
 			old: "\t\tif !t.reads(k.host) {\n", new: "\t\tif false {\n", tests: "storagebeat",
 		},
 		{
-			name: "rounds are counted on a store that is only just back", promise: "P4", file: "detector/sight.go",
+			name: "rounds are counted on a store that is only just back", promise: "P4", file: "detector/paths.go",
 			old: "if s.now-s.m.storeSince[store] <= s.cfg.StaleAfter {\n\t\t\treturn false // It is back", new: "if false {\n\t\t\treturn false // It is back", tests: "detector",
 		},
 		{
-			name: "the mass-failure brake does not close", promise: "P6", file: "detector/brakes.go",
-			old: "b.closed, b.calm = true, moment{}", new: "b.calm = moment{}", tests: "detector",
+			name: "the mass-failure brake does not close", promise: "P6", file: "detector/holds.go",
+			old: "b.tripped, b.withinLimit = true, moment{}", new: "b.withinLimit = moment{}", tests: "detector",
 		},
 		{
 			name: "an NFS denial does not wait for requests in progress", promise: "P1", file: "internal/sys/nfsd/drain.go",
@@ -306,7 +306,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a beat stands still that nobody has read again", promise: "P2", file: "detector/power.go",
-			old: "margin, lookedAgain)", new: "margin, lastKnown)", tests: "detector",
+			old: "margin, reread)", new: "margin, lastKnown)", tests: "detector",
 		},
 		{
 			name: "a VM that its user stopped is started again", promise: "P4", file: "internal/recovery/monitor.go",

@@ -21,7 +21,7 @@ func waitMutants() []mutant {
 		},
 		{
 			name: "an overdue host that answers is proved off", promise: "P2", file: "detector/power.go",
-			old: "s.h.ShutdownOverdue && s.st.sure.ok", new: "false", tests: "detector", only: "TestOverdueHost",
+			old: "s.h.ShutdownOverdue && s.st.lastCertain.ok", new: "false", tests: "detector", only: "TestOverdueHost",
 		},
 		{
 			name: "a watchdog proves an overdue host dead although it answers", promise: "P2", file: "internal/recovery/incident_proof.go",

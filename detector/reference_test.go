@@ -24,19 +24,18 @@ func (r rec) MarshalJSON() ([]byte, error) {
 	}{r.now, r.in})
 }
 
-// dumb is the second implementation: slow, obvious, written from the verdict
-// table over the raw history. It looks back over everything it was ever told
-// at every step, and keeps only what the rules themselves count.
-type dumb struct {
+// reference is a second, deliberately naive implementation of the verdict table. Each step searches the
+// whole input history; it keeps only the counts that the rules name.
+type reference struct {
 	cfg    Config
 	hist   []rec
-	hosts  map[haven.HostID]*dumbHost
+	hosts  map[haven.HostID]*refHost
 	trust  []bool // per step
-	over   []bool // per step: more hosts were bad than may be
+	over   []bool // per step: too many hosts were in trouble
 	stores map[string][]bool
 }
 
-type dumbHost struct {
+type refHost struct {
 	first     int                      // the step it first appeared in
 	last      map[string]time.Duration // its last sign of life by path, "" for any
 	suspect   bool
@@ -48,18 +47,18 @@ type dumbHost struct {
 	rounds    int
 	left      haven.LeaveReason
 	leftAt    time.Duration
-	upFor     []time.Duration // its helper beats in another boot
+	upFor     []time.Duration // its helper sends heartbeats from another boot
 	aliveAt   time.Duration
 	alive     bool
 	verdict   haven.Verdict
-	story     []dumbMoment // since it first appeared
+	story     []refStep // since it first appeared
 }
 
-// dumbMoment is what a step came to for one host.
-type dumbMoment struct {
+// refStep is the result of one step for one host.
+type refStep struct {
 	now     time.Duration
 	raw     haven.Verdict // by this step's evidence alone
-	told    haven.Verdict // … and by what stands from before
+	told    haven.Verdict // with a latched verdict failed
 	newLife bool
 	keeps   bool // suspected by a trusted observer, configured, same boot, no proof in the ledger
 	boot    haven.BootID
@@ -67,26 +66,26 @@ type dumbMoment struct {
 	suspect bool
 }
 
-// dumbVerdict is what the dumb one concludes, and a claim to be checked.
-type dumbVerdict struct {
+// refVerdict is the reference's result for one host.
+type refVerdict struct {
 	verdict  haven.Verdict
-	fresh    bool // this very step's evidence says so
+	fresh    bool // this step's evidence confirms it
 	proof    bool
 	fence    bool
 	flapping bool
 }
 
-func newDumb(cfg Config) *dumb {
-	return &dumb{cfg: cfg, hosts: map[haven.HostID]*dumbHost{}, stores: map[string][]bool{}}
+func newReference(cfg Config) *reference {
+	return &reference{cfg: cfg, hosts: map[haven.HostID]*refHost{}, stores: map[string][]bool{}}
 }
 
-// step judges one more step.
-func (d *dumb) step(r rec) []dumbVerdict {
+// step evaluates one more step.
+func (d *reference) step(r rec) []refVerdict {
 	k := len(d.hist)
 	d.hist = append(d.hist, r)
 	for i := range r.in.Hosts {
 		if d.hosts[r.in.Hosts[i].ID] == nil {
-			d.hosts[r.in.Hosts[i].ID] = &dumbHost{first: k, last: map[string]time.Duration{}}
+			d.hosts[r.in.Hosts[i].ID] = &refHost{first: k, last: map[string]time.Duration{}}
 		}
 	}
 	due := d.writersDue(r) // before this step's leaves are known
@@ -101,7 +100,7 @@ func (d *dumb) step(r rec) []dumbVerdict {
 	for name := range d.stores {
 		d.stores[name] = append(d.stores[name], d.storeWorks(r, name, due))
 	}
-	out := make([]dumbVerdict, len(r.in.Hosts))
+	out := make([]refVerdict, len(r.in.Hosts))
 	for i := range r.in.Hosts {
 		out[i] = d.judge(k, &r.in.Hosts[i], due)
 	}
@@ -109,7 +108,7 @@ func (d *dumb) step(r rec) []dumbVerdict {
 	return out
 }
 
-func (d *dumb) writersDue(r rec) map[haven.HostID]bool {
+func (d *reference) writersDue(r rec) map[haven.HostID]bool {
 	due := map[haven.HostID]bool{}
 	for _, h := range r.in.Hosts {
 		if h.Configured && !h.Storeless && !h.Proved && !h.Maintenance && d.hosts[h.ID].left == "" {
@@ -129,12 +128,12 @@ func without(due map[haven.HostID]bool, ids ...haven.HostID) int {
 	return n
 }
 
-func (d *dumb) sane(r rec, o *Observer) bool {
+func (d *reference) sane(r rec, o *Observer) bool {
 	age := r.now - o.At
 	return age >= 0 && age <= d.cfg.StaleAfter && o.Majority == haven.Yes && o.LoopOK == haven.Yes
 }
 
-func (d *dumb) saneBy(r rec, id haven.HostID) *Observer {
+func (d *reference) saneBy(r rec, id haven.HostID) *Observer {
 	for i := range r.in.Observers {
 		if o := &r.in.Observers[i]; o.Host == id && d.sane(r, o) {
 			return o
@@ -147,7 +146,7 @@ func seen(v StoreView, others int, limit int) bool {
 	return v.OwnBack == haven.Yes && !v.Hung && (others <= limit || v.Others == haven.Yes)
 }
 
-func (d *dumb) storeWorks(r rec, name string, due map[haven.HostID]bool) bool {
+func (d *reference) storeWorks(r rec, name string, due map[haven.HostID]bool) bool {
 	for i := range r.in.Observers {
 		o := &r.in.Observers[i]
 		for _, v := range o.Stores {
@@ -160,7 +159,7 @@ func (d *dumb) storeWorks(r rec, name string, due map[haven.HostID]bool) bool {
 }
 
 // trusted is the observer rule; a storage outage is not the observer's fault.
-func (d *dumb) trusted(r rec, due map[haven.HostID]bool) bool {
+func (d *reference) trusted(r rec, due map[haven.HostID]bool) bool {
 	self := d.saneBy(r, r.in.Self.Host)
 	if self == nil {
 		return false
@@ -191,16 +190,16 @@ func (d *dumb) trusted(r rec, due map[haven.HostID]bool) bool {
 	return dead >= 2 || dead == 1 && len(self.Stores) == 0
 }
 
-// life is one instant at which a host was seen to live, and on which path.
-type life struct {
+// activity is a sign of life, with its time and path.
+type activity struct {
 	at   time.Duration
 	path string // net, helper or other
 }
 
-// lives lists every sign of life of a host in one step's evidence.
-func lives(r rec, h *Host) []life {
-	var all []life
-	add := func(at time.Duration, path string) { all = append(all, life{min(at, r.now), path}) }
+// activities lists every sign of life of a host in one step's evidence.
+func activities(r rec, h *Host) []activity {
+	var all []activity
+	add := func(at time.Duration, path string) { all = append(all, activity{min(at, r.now), path}) }
 	if h.ID == r.in.Self.Host {
 		add(r.now, "net")
 	} else if h.Report.Heard {
@@ -235,14 +234,14 @@ func lives(r rec, h *Host) []life {
 	return all
 }
 
-// lastLife is the last sign of life on a path ("" for any) told so far.
-func (d *dumb) lastLife(id haven.HostID, path string) (time.Duration, bool) {
+// lastLife is the last sign of life so far on a path ("" for any).
+func (d *reference) lastLife(id haven.HostID, path string) (time.Duration, bool) {
 	last, ever := d.hosts[id].last[path]
 	return last, ever
 }
 
 // note keeps a sign of life.
-func (st *dumbHost) note(l life) {
+func (st *refHost) note(l activity) {
 	for _, path := range []string{l.path, ""} {
 		if last, ever := st.last[path]; !ever || l.at > last {
 			st.last[path] = l.at
@@ -251,7 +250,7 @@ func (st *dumbHost) note(l life) {
 }
 
 // silence is how long a path has been silent while a trusted observer watched.
-func (d *dumb) silence(k int, id haven.HostID, path string) time.Duration {
+func (d *reference) silence(k int, id haven.HostID, path string) time.Duration {
 	now := d.hist[k].now
 	since := d.hist[d.hosts[id].first].now
 	if at, ok := d.lastLife(id, path); ok {
@@ -261,7 +260,7 @@ func (d *dumb) silence(k int, id haven.HostID, path string) time.Duration {
 }
 
 // trustedAt is when the present (or else the last) run of trust began.
-func (d *dumb) trustedAt(k int) time.Duration {
+func (d *reference) trustedAt(k int) time.Duration {
 	for k >= 0 && !d.trust[k] {
 		k--
 	}
@@ -274,7 +273,7 @@ func (d *dumb) trustedAt(k int) time.Duration {
 	return d.hist[k].now
 }
 
-func (d *dumb) workingSince(k int, store string) (time.Duration, bool) {
+func (d *reference) workingSince(k int, store string) (time.Duration, bool) {
 	if !d.stores[store][k] {
 		return 0, false
 	}
@@ -285,7 +284,7 @@ func (d *dumb) workingSince(k int, store string) (time.Duration, bool) {
 }
 
 // asked sums up the latest answers of neighbours.
-func (d *dumb) asked(k int, h *Host, kind haven.EvidenceKind, pick func(p Probe) bool) haven.Tri {
+func (d *reference) asked(k int, h *Host, kind haven.EvidenceKind, pick func(p Probe) bool) haven.Tri {
 	r := d.hist[k]
 	type answer struct {
 		p     Probe
@@ -321,8 +320,8 @@ func (d *dumb) asked(k int, h *Host, kind haven.EvidenceKind, pick func(p Probe)
 	return haven.Unknown
 }
 
-// goodStores are those whose stillness means something for the host.
-func (d *dumb) goodStores(k int, h *Host, due map[haven.HostID]bool) []string {
+// goodStores are those on which a stopped heartbeat of the host is evidence.
+func (d *reference) goodStores(k int, h *Host, due map[haven.HostID]bool) []string {
 	var names []string
 	for name := range d.stores {
 		for i := range d.hist[k].in.Observers {
@@ -336,7 +335,7 @@ func (d *dumb) goodStores(k int, h *Host, due map[haven.HostID]bool) []string {
 	return names
 }
 
-func (d *dumb) readerGood(k int, h *Host, reader haven.HostID, store string, due map[haven.HostID]bool) bool {
+func (d *reference) readerGood(k int, h *Host, reader haven.HostID, store string, due map[haven.HostID]bool) bool {
 	o := d.saneBy(d.hist[k], reader)
 	if o == nil {
 		return false
@@ -349,13 +348,13 @@ func (d *dumb) readerGood(k int, h *Host, reader haven.HostID, store string, due
 	return false
 }
 
-func (d *dumb) fresh(k int, at time.Duration) bool {
+func (d *reference) fresh(k int, at time.Duration) bool {
 	age := d.hist[k].now - at
 	return age >= 0 && age <= d.cfg.StaleAfter
 }
 
-// still says whether somebody good saw the beat stand still on the store.
-func (d *dumb) still(k int, h *Host, store string, w Writer, age time.Duration, stale bool, due map[haven.HostID]bool) bool {
+// stopped reports whether a reliable reader saw the heartbeat unchanged on the store.
+func (d *reference) stopped(k int, h *Host, store string, w Writer, age time.Duration, stale bool, due map[haven.HostID]bool) bool {
 	for _, b := range h.Beats {
 		if b.Store != store || b.Writer != w || b.Reader == h.ID || !d.fresh(k, b.ReadAt) || !d.readerGood(k, h, b.Reader, store, due) {
 			continue
@@ -370,7 +369,7 @@ func (d *dumb) still(k int, h *Host, store string, w Writer, age time.Duration, 
 	return false
 }
 
-func (d *dumb) beat(k int, h *Host, w Writer, due map[haven.HostID]bool) haven.Tri {
+func (d *reference) beat(k int, h *Host, w Writer, due map[haven.HostID]bool) haven.Tri {
 	for _, b := range h.Beats {
 		if b.Writer == w && b.Moving == haven.Yes && !b.Absent && b.Left == "" && d.fresh(k, b.ReadAt) {
 			return haven.Yes
@@ -379,7 +378,7 @@ func (d *dumb) beat(k int, h *Host, w Writer, due map[haven.HostID]bool) haven.T
 	good := d.goodStores(k, h, due)
 	for _, store := range good {
 		since, ok := d.workingSince(k, store)
-		if !ok || d.hist[k].now-since <= d.cfg.StaleAfter || !d.still(k, h, store, w, d.cfg.StaleAfter, true, due) {
+		if !ok || d.hist[k].now-since <= d.cfg.StaleAfter || !d.stopped(k, h, store, w, d.cfg.StaleAfter, true, due) {
 			return haven.Unknown
 		}
 	}
@@ -389,15 +388,15 @@ func (d *dumb) beat(k int, h *Host, w Writer, due map[haven.HostID]bool) haven.T
 	return haven.No
 }
 
-// stillSince says whether no beat changed after an instant, on any store that counts.
-func (d *dumb) stillSince(k int, h *Host, at time.Duration, due map[haven.HostID]bool) bool {
+// stoppedSince reports whether no heartbeat changed after an instant, on any usable store.
+func (d *reference) stoppedSince(k int, h *Host, at time.Duration, due map[haven.HostID]bool) bool {
 	good := d.goodStores(k, h, due)
 	for _, store := range good {
 		if since, ok := d.workingSince(k, store); !ok || d.hist[k].now-since <= d.cfg.StaleAfter {
 			return false
 		}
 		for _, w := range []Writer{WriterAgent, WriterHelper} {
-			if !d.still(k, h, store, w, d.hist[k].now-at-1, false, due) {
+			if !d.stopped(k, h, store, w, d.hist[k].now-at-1, false, due) {
 				return false
 			}
 		}
@@ -405,7 +404,7 @@ func (d *dumb) stillSince(k int, h *Host, at time.Duration, due map[haven.HostID
 	return len(good) > 0
 }
 
-func (d *dumb) disk(k int, h *Host) haven.Tri {
+func (d *reference) disk(k int, h *Host) haven.Tri {
 	r, t := d.hist[k], haven.Unknown
 	for _, x := range h.Disks {
 		if x.At > r.now || r.now-x.At >= d.cfg.Silence {
@@ -422,19 +421,19 @@ func (d *dumb) disk(k int, h *Host) haven.Tri {
 }
 
 // leave applies what the host said about leaving on purpose.
-func (d *dumb) leave(k int, h *Host) {
+func (d *reference) leave(k int, h *Host) {
 	r, st := d.hist[k], d.hosts[h.ID]
-	said := func(reason haven.LeaveReason, at time.Duration) {
+	announced := func(reason haven.LeaveReason, at time.Duration) {
 		if reason != "" && at <= r.now && (st.left == "" || at > st.leftAt) {
 			st.left, st.leftAt = reason, at
 		}
 	}
 	if h.Gossip.State == GossipLeft {
-		said(h.Gossip.Left, h.Gossip.Since)
+		announced(h.Gossip.Left, h.Gossip.Since)
 	}
 	for _, b := range h.Beats {
 		if b.Writer == WriterAgent && !b.Absent && d.fresh(k, b.ReadAt) && (b.Boot == "" || h.Boot == "" || b.Boot == h.Boot) {
-			said(b.Left, b.ChangedAt)
+			announced(b.Left, b.ChangedAt)
 		}
 	}
 	back := func(at time.Duration) bool { return at > st.leftAt+d.cfg.SuspectAfter }
@@ -460,8 +459,8 @@ func (d *dumb) leave(k int, h *Host) {
 	}
 }
 
-// netAlive says whether the agent lives on the network at this step.
-func (d *dumb) netAlive(k int, h *Host, due bool) (alive, reported bool) {
+// netAlive reports whether the agent is up on the network at this step.
+func (d *reference) netAlive(k int, h *Host, due bool) (alive, reported bool) {
 	r, st := d.hist[k], d.hosts[h.ID]
 	if h.ID == r.in.Self.Host {
 		return true, true
@@ -485,20 +484,20 @@ func (d *dumb) netAlive(k int, h *Host, due bool) (alive, reported bool) {
 		}
 		if r.now-heard >= d.cfg.GossipLag || !due && !st.suspect {
 			alive = true
-			st.note(life{r.now, "net"})
+			st.note(activity{r.now, "net"})
 		}
 	}
 	return alive, reported
 }
 
-func (d *dumb) judge(k int, h *Host, due map[haven.HostID]bool) dumbVerdict {
+func (d *reference) judge(k int, h *Host, due map[haven.HostID]bool) refVerdict {
 	r, st := d.hist[k], d.hosts[h.ID]
 	c := d.cfg
 	before, had := time.Duration(0), false
 	if k > st.first {
 		before, had = d.lastLife(h.ID, "")
 	}
-	for _, l := range lives(r, h) {
+	for _, l := range activities(r, h) {
 		st.note(l)
 	}
 	expected := r.in.Self.Master || h.Report.Expected
@@ -512,7 +511,7 @@ func (d *dumb) judge(k int, h *Host, due map[haven.HostID]bool) dumbVerdict {
 	d.leave(k, h)
 	alive, reported := d.netAlive(k, h, expected)
 	after, has := d.lastLife(h.ID, "")
-	newLife := has && (!had || after > before)
+	newActivity := has && (!had || after > before)
 	if alive && !st.alive {
 		st.aliveAt = r.now
 	}
@@ -543,7 +542,7 @@ func (d *dumb) judge(k int, h *Host, due map[haven.HostID]bool) dumbVerdict {
 
 	// Rounds.
 	wrote := st.suspect && disk != haven.No && st.wrote()
-	pathsDead := disk != haven.Yes && !wrote && d.stillSince(k, h, st.roundAt, due)
+	pathsDead := disk != haven.Yes && !wrote && d.stoppedSince(k, h, st.roundAt, due)
 	if noStore {
 		pathsDead = disk == haven.No || disk == haven.Unknown && c.FenceWithoutStore && c.Stores == 0 && !wrote
 	}
@@ -553,7 +552,7 @@ func (d *dumb) judge(k int, h *Host, due map[haven.HostID]bool) dumbVerdict {
 	switch {
 	case !st.suspect:
 		st.rounds = 0
-	case newLife && after > st.countAt || !d.trust[k]:
+	case newActivity && after > st.countAt || !d.trust[k]:
 		st.rounds, st.roundAt, st.countAt = 0, r.now, r.now
 	case r.now-st.roundAt >= c.Round && allDead:
 		st.rounds, st.roundAt = st.rounds+1, r.now
@@ -568,15 +567,15 @@ func (d *dumb) judge(k int, h *Host, due map[haven.HostID]bool) dumbVerdict {
 	if r.in.Self.Running {
 		grace = r.now
 	}
-	out := dumbVerdict{}
+	out := refVerdict{}
 	out.proof = d.trust[k] && (c.ProveInGrace || r.now >= grace) && !alive && h.Boot != "" && d.proof(k, h, noStore, after, has, due)
 	out.verdict = d.verdict(k, h, situation{alive, expected, noStore, agent, helper, disk, out.proof, grace, pathsDead, wrote, due})
 	out.fresh = true
-	st.story = append(st.story, dumbMoment{
-		now: r.now, raw: out.verdict, newLife: newLife, boot: h.Boot, idle: disk == haven.No, suspect: st.suspect,
+	st.story = append(st.story, refStep{
+		now: r.now, raw: out.verdict, newLife: newActivity, boot: h.Boot, idle: disk == haven.No, suspect: st.suspect,
 		keeps: st.suspect && d.trust[k] && h.Configured && !h.Proved && agent != haven.Yes && helper != haven.Yes && disk != haven.Yes,
 	})
-	if out.verdict != haven.VerdictFailed && st.standsFailed() {
+	if out.verdict != haven.VerdictFailed && st.staysFailed() {
 		out.verdict, out.fresh = haven.VerdictFailed, false
 	}
 	st.story[len(st.story)-1].told = out.verdict
@@ -587,7 +586,7 @@ func (d *dumb) judge(k int, h *Host, due map[haven.HostID]bool) dumbVerdict {
 
 // wrote says whether the host was unreachable in the course of this suspicion,
 // and not idle since.
-func (st *dumbHost) wrote() bool {
+func (st *refHost) wrote() bool {
 	for _, m := range slices.Backward(st.story) {
 		switch {
 		case m.told == haven.VerdictUnreachable:
@@ -599,9 +598,9 @@ func (st *dumbHost) wrote() bool {
 	return false
 }
 
-// standsFailed says whether an earlier step found the host failed, and all steps
-// since then, this one included, only failed to see anything.
-func (st *dumbHost) standsFailed() bool {
+// staysFailed reports whether an earlier step found the host failed, and all later steps only lacked
+// evidence.
+func (st *refHost) staysFailed() bool {
 	boot := st.story[len(st.story)-1].boot
 	for _, m := range slices.Backward(st.story) {
 		switch {
@@ -616,13 +615,13 @@ func (st *dumbHost) standsFailed() bool {
 	return false
 }
 
-// flaps says whether there was a step at which the host had fallen from health
-// too often, with no long enough time of health after it.
-func (st *dumbHost) flaps(c Config) bool {
+// flaps reports whether the host once dropped out too often, and has not been healthy for long enough
+// since.
+func (st *refHost) flaps(c Config) bool {
 	var falls []time.Duration
 	flaps, healthy := false, 0 // healthy: the step since which it is
 	for i, m := range st.story {
-		if i > 0 && st.story[i-1].told == haven.VerdictHealthy && isFall(m.told) {
+		if i > 0 && st.story[i-1].told == haven.VerdictHealthy && isDropout(m.told) {
 			falls = append(falls, m.now)
 			if n := len(falls) - c.FlapCount; n >= 0 && m.now-falls[n] < c.FlapWindow {
 				flaps = true
@@ -649,7 +648,7 @@ type situation struct {
 }
 
 // provedSince walks back to the first of the steps in a row that knew the proof.
-func (d *dumb) provedSince(k int, h *Host) time.Duration {
+func (d *reference) provedSince(k int, h *Host) time.Duration {
 	since := d.hist[k].now
 	for i := k - 1; i >= d.hosts[h.ID].first; i-- {
 		var before *Host
@@ -666,7 +665,7 @@ func (d *dumb) provedSince(k int, h *Host) time.Duration {
 	return since
 }
 
-// writtenAfter says whether a reader that is in time could not have seen a change by an instant.
+// writtenAfter reports whether a punctual reader could not have seen the change by an instant.
 func writtenAfter(b Beat, at time.Duration) bool {
 	if b.Late > 0 {
 		return b.ChangedAt > at+b.Late
@@ -674,9 +673,9 @@ func writtenAfter(b Beat, at time.Duration) bool {
 	return b.ChangedAt > at && !b.Undated
 }
 
-// mayAccuse says whether any step so far told of life, other than by a beat that may be older, well
-// after an off that this step has. Without that no BMC is in the wrong.
-func (d *dumb) mayAccuse(k int, h *Host) bool {
+// mayContradict reports whether any step had a sign of life well after one of this step's "off" readings,
+// apart from heartbeats that may be older. Without one, no BMC is wrong.
+func (d *reference) mayContradict(k int, h *Host) bool {
 	return slices.ContainsFunc(h.Power, func(p PowerReading) bool {
 		after := p.Finished + time.Duration(d.cfg.OffBeatAge*float64(d.cfg.BeatInterval))
 		return p.State == haven.PowerOff && slices.ContainsFunc(d.hist[:k+1], func(r rec) bool {
@@ -687,15 +686,15 @@ func (d *dumb) mayAccuse(k int, h *Host) bool {
 				beats := e.Beats
 				e.Beats = nil
 				return e.Gossip.State == GossipAlive && r.now > after || // it may count as of this step
-					slices.ContainsFunc(lives(r, &e), func(l life) bool { return l.at > after }) ||
+					slices.ContainsFunc(activities(r, &e), func(l activity) bool { return l.at > after }) ||
 					slices.ContainsFunc(beats, func(b Beat) bool { return b.Changed && writtenAfter(b, after) })
 			})
 		})
 	})
 }
 
-// mayOutlive says whether a beat was seen to change after a proof, however late it was read.
-func (d *dumb) mayOutlive(k int, h *Host) bool {
+// mayOutlive reports whether a heartbeat was seen to change after a proof, however late it was read.
+func (d *reference) mayOutlive(k int, h *Host) bool {
 	for _, b := range h.Beats {
 		own := !b.Absent && b.Boot != "" && b.Boot == h.Boot
 		if h.Proved && own && b.Moving == haven.Yes && d.fresh(k, b.ReadAt) && b.ChangedAt-d.provedSince(k, h) > 2*d.cfg.BeatInterval {
@@ -706,7 +705,7 @@ func (d *dumb) mayOutlive(k int, h *Host) bool {
 }
 
 // verdict goes down the table.
-func (d *dumb) verdict(k int, h *Host, s situation) haven.Verdict {
+func (d *reference) verdict(k int, h *Host, s situation) haven.Verdict {
 	r, st, c := d.hist[k], d.hosts[h.ID], d.cfg
 	window := func(p Probe) bool { return p.Finished > r.now-c.Silence }
 	if !h.Configured || !d.trust[k] {
@@ -765,7 +764,7 @@ func (d *dumb) verdict(k int, h *Host, s situation) haven.Verdict {
 		return haven.VerdictUnknown
 	}
 
-	// The agent is dead on every path. Does anything else live?
+	// The agent is down on every path. Check the rest of the host.
 	helperLives := s.helper == haven.Yes
 	for i, p := range h.Probes {
 		if p.Kind != haven.EvidenceProbeAgent && p.Result == haven.Yes && p.Finished <= r.now && r.now-p.Finished <= c.Silence/2 {
@@ -804,7 +803,7 @@ func (d *dumb) verdict(k int, h *Host, s situation) haven.Verdict {
 	return haven.VerdictFailed
 }
 
-func (d *dumb) aliveVerdict(k int, h *Host, s situation) haven.Verdict {
+func (d *reference) aliveVerdict(k int, h *Host, s situation) haven.Verdict {
 	r, st := d.hist[k], d.hosts[h.ID]
 	switch {
 	case s.noStore, s.agent == haven.Yes:
@@ -836,8 +835,8 @@ func (d *dumb) aliveVerdict(k int, h *Host, s situation) haven.Verdict {
 	return haven.VerdictHealthy
 }
 
-// proof looks for offs enough, each followed by the next after the gap.
-func (d *dumb) proof(k int, h *Host, noStore bool, life time.Duration, lived bool, due map[haven.HostID]bool) bool {
+// proof looks for enough "off" readings, each OffGap after the previous one.
+func (d *reference) proof(k int, h *Host, noStore bool, life time.Duration, lived bool, due map[haven.HostID]bool) bool {
 	r := d.hist[k]
 	var chains [][]PowerReading
 	for _, p := range h.Power {
@@ -871,7 +870,7 @@ func (d *dumb) proof(k int, h *Host, noStore bool, life time.Duration, lived boo
 	return false
 }
 
-func (d *dumb) chainProves(k int, h *Host, chain []PowerReading, noStore bool, due map[haven.HostID]bool) bool {
+func (d *reference) chainProves(k int, h *Host, chain []PowerReading, noStore bool, due map[haven.HostID]bool) bool {
 	r := d.hist[k]
 	from := max(chain[0].Finished, d.trustedAt(k))
 	after := func(p Probe) bool { return p.Started >= from }
@@ -905,7 +904,7 @@ func (d *dumb) chainProves(k int, h *Host, chain []PowerReading, noStore bool, d
 			return false
 		}
 	}
-	looked := *h // without the readings that came too early to show the next beat
+	looked := *h // without the readings that came too early to show the next heartbeat
 	looked.Beats = nil
 	for _, b := range h.Beats {
 		if b.Absent || b.Moving == haven.No || 10*(b.ReadAt-b.ChangedAt) >= 9*margin {
@@ -913,7 +912,7 @@ func (d *dumb) chainProves(k int, h *Host, chain []PowerReading, noStore bool, d
 		}
 	}
 	for _, store := range good {
-		if !d.still(k, &looked, store, WriterAgent, margin, false, due) || !d.still(k, &looked, store, WriterHelper, margin, false, due) {
+		if !d.stopped(k, &looked, store, WriterAgent, margin, false, due) || !d.stopped(k, &looked, store, WriterHelper, margin, false, due) {
 			return false
 		}
 	}
@@ -921,7 +920,7 @@ func (d *dumb) chainProves(k int, h *Host, chain []PowerReading, noStore bool, d
 }
 
 // fences works out which failed hosts may be fenced.
-func (d *dumb) fences(k int, r rec, out []dumbVerdict) {
+func (d *reference) fences(k int, r rec, out []refVerdict) {
 	n, down := 0, 0
 	for i, h := range r.in.Hosts {
 		if !h.Configured || h.Role == haven.RoleWitness || h.Maintenance {
@@ -946,9 +945,9 @@ func (d *dumb) fences(k int, r rec, out []dumbVerdict) {
 	}
 }
 
-// massHolds says whether more hosts were ever bad than may be, and no long enough
-// time in which a trusted observer saw no more than that has passed since.
-func (d *dumb) massHolds(k int) bool {
+// massHolds reports whether the mass-failure limit was ever exceeded, and a trusted observer has not seen
+// it kept for long enough since.
+func (d *reference) massHolds(k int) bool {
 	last := -1
 	for i := range k + 1 {
 		if d.over[i] {
@@ -976,47 +975,46 @@ type fataler interface {
 	Fatalf(format string, args ...any)
 }
 
-// disagrees takes one more step and compares every conclusion. The two agree
-// exactly: there is no granularity in which they may differ.
-func (d *dumb) disagrees(r rec, out *Output) string {
+// disagrees takes one more step and compares all results, with no tolerance.
+func (d *reference) disagrees(r rec, out *Output) string {
 	k := len(d.hist)
 	want := d.step(r)
 	if out.Trusted != d.trust[k] {
-		return fmt.Sprintf("step %d at %v: trusted %t, the dumb one says %t", k, r.now, out.Trusted, d.trust[k])
+		return fmt.Sprintf("step %d at %v: trusted %t, the reference says %t", k, r.now, out.Trusted, d.trust[k])
 	}
 	for i := range want {
 		j := &out.Hosts[i]
 		if j.Verdict != want[i].verdict {
-			return fmt.Sprintf("step %d at %v: %s is %s (%s, missing %v), the dumb one says %s", k, r.now, j.Host, j.Verdict, j.Why, j.Missing, want[i].verdict)
+			return fmt.Sprintf("step %d at %v: %s is %s (%s, missing %v), the reference says %s", k, r.now, j.Host, j.Verdict, j.Why, j.Missing, want[i].verdict)
 		}
 		if j.PowerOff && !want[i].proof {
-			return fmt.Sprintf("step %d at %v: power off of %s proved, the dumb one disagrees", k, r.now, j.Host)
+			return fmt.Sprintf("step %d at %v: power off of %s proved, the reference disagrees", k, r.now, j.Host)
 		}
 		if h := &r.in.Hosts[i]; j.MayOutlive != d.mayOutlive(k, h) {
-			return fmt.Sprintf("step %d at %v: %s may outlive its proof: %t, the dumb one disagrees", k, r.now, j.Host, j.MayOutlive)
+			return fmt.Sprintf("step %d at %v: %s may outlive its proof: %t, the reference disagrees", k, r.now, j.Host, j.MayOutlive)
 		}
-		if j.Distrust && !d.mayAccuse(k, &r.in.Hosts[i]) {
-			return fmt.Sprintf("step %d at %v: the BMC of %s is distrusted, the dumb one knows of no life after an off", k, r.now, j.Host)
+		if j.Distrust && !d.mayContradict(k, &r.in.Hosts[i]) {
+			return fmt.Sprintf("step %d at %v: the BMC of %s is distrusted, the reference knows of no life after an off", k, r.now, j.Host)
 		}
 		if j.Flapping != want[i].flapping {
-			return fmt.Sprintf("step %d at %v: %s flapping: %t, the dumb one says %t", k, r.now, j.Host, j.Flapping, want[i].flapping)
+			return fmt.Sprintf("step %d at %v: %s flapping: %t, the reference says %t", k, r.now, j.Host, j.Flapping, want[i].flapping)
 		}
-		// A contradiction may hold the real one back, never urge it on.
+		// A contradiction may delay the Machine, but never make it act sooner.
 		if j.MayFence() && !want[i].fence || want[i].fence && !j.MayFence() && j.Hold.Reason != haven.HoldContradiction {
-			return fmt.Sprintf("step %d at %v: %s may be fenced: %t (%v, %s), the dumb one says %t", k, r.now, j.Host, j.MayFence(), j.Hold, j.NoFence, want[i].fence)
+			return fmt.Sprintf("step %d at %v: %s may be fenced: %t (%v, %s), the reference says %t", k, r.now, j.Host, j.MayFence(), j.Hold, j.NoFence, want[i].fence)
 		}
 	}
 	return ""
 }
 
-// checkDumb runs the history through both machines and compares them.
-func checkDumb(t fataler, cfg Config, hist []rec) {
+// checkReference runs the history through both implementations and compares them.
+func checkReference(t fataler, cfg Config, hist []rec) {
 	t.Helper()
 	m, err := New(cfg)
 	if err != nil {
 		t.Fatalf("config: %v", err)
 	}
-	d := newDumb(cfg)
+	d := newReference(cfg)
 	for _, r := range hist {
 		out := m.Step(r.now, r.in)
 		if complaint := d.disagrees(r, &out); complaint != "" {

@@ -10,42 +10,40 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// massBrake is the mass-failure brake. It closes as soon as more hypervisors are
-// bad than may be, whether or not it holds anything back at that moment, and
-// opens only after a calm: hosts that flap around the threshold must not open a
-// gap through which one of them is fenced.
-type massBrake struct {
-	closed bool
-	shown  bool   // it has held something back since it closed
-	calm   moment // since when no more are bad than may be
+// massFailure is the state of the mass-failure limit. It trips as soon as too many hypervisors are in
+// trouble, even if none is due to be fenced, and resets only after MassFailureCalm within the limit.
+// Otherwise hosts that flap around the limit would leave gaps in which one is fenced.
+type massFailure struct {
+	tripped     bool
+	blocked     bool   // it has blocked fencing since it tripped
+	withinLimit moment // since when the count has been within the limit
 }
 
-// turn moves the brake by one Step. What an observer that is not trusted counts
-// may close it and does not open it.
-func (b *massBrake) turn(now time.Duration, over, trusted bool, calm time.Duration) {
+// update applies the count of one Step. An untrusted observer can trip the limit, but not reset it.
+func (b *massFailure) update(now time.Duration, over, trusted bool, calm time.Duration) {
 	switch {
 	case over:
-		b.closed, b.calm = true, moment{}
-	case !b.closed:
+		b.tripped, b.withinLimit = true, moment{}
+	case !b.tripped:
 	case !trusted:
-		b.calm = moment{}
-	case !b.calm.ok:
-		b.calm = moment{true, now}
+		b.withinLimit = moment{}
+	case !b.withinLimit.ok:
+		b.withinLimit = moment{true, now}
 	}
-	if b.calm.ok && now-b.calm.at >= calm {
-		*b = massBrake{}
+	if b.withinLimit.ok && now-b.withinLimit.at >= calm {
+		*b = massFailure{}
 	}
 }
 
 // MassFailureEnds returns when the mass-failure hold ends if no further host gets into trouble.
 // It returns false if there is no such hold, or too many hosts are still in trouble.
 func (m *Machine) MassFailureEnds() (time.Duration, bool) {
-	return m.mass.calm.at + m.cfg.MassFailureCalm, m.mass.shown && m.mass.calm.ok
+	return m.mass.withinLimit.at + m.cfg.MassFailureCalm, m.mass.blocked && m.mass.withinLimit.ok
 }
 
-// bad says whether the verdict counts for the mass-failure brake. A host that
-// is down and proved dead counts as well, so that a slow cascade does.
-func bad(h *Host, j *Judgement) bool {
+// troubled reports whether a host counts against the mass-failure limit. Hosts with a proof count too, so
+// that a slow cascade trips it.
+func troubled(h *Host, j *Judgement) bool {
 	switch j.Verdict {
 	case haven.VerdictSuspect, haven.VerdictIsolated, haven.VerdictPartitioned,
 		haven.VerdictUnreachable, haven.VerdictFailed, haven.VerdictDead:
@@ -59,28 +57,27 @@ func bad(h *Host, j *Judgement) bool {
 }
 
 // Troubled reports whether the verdict counts against the mass-failure limit.
-func (j *Judgement) Troubled() bool { return bad(&Host{}, j) }
+func (j *Judgement) Troubled() bool { return troubled(&Host{}, j) }
 
-// counted says whether the mass-failure brake looks at the host at all.
+// counted reports whether the mass-failure limit applies to the host.
 func counted(h *Host) bool {
 	return h.Configured && h.Role != haven.RoleWitness && !h.Maintenance
 }
 
-// brake applies what looks at all hosts at once, and says of every host why it
-// may not be fenced.
-func (m *Machine) brake(v *view, in *Input, out *Output) {
+// applyLimits adds the holds that depend on all hosts, and then decides which hosts may be fenced.
+func (m *Machine) applyLimits(v *clusterView, in *Input, out *Output) {
 	for i := range in.Hosts {
 		if counted(&in.Hosts[i]) {
 			out.Counted++
-			if bad(&in.Hosts[i], &out.Hosts[i]) {
+			if troubled(&in.Hosts[i], &out.Hosts[i]) {
 				out.Bad++
 			}
 		}
 	}
 	out.Allowed = m.cfg.MassFailureAllowed(out.Counted)
-	m.mass.turn(m.now, out.Bad > out.Allowed, v.trusted, m.cfg.MassFailureCalm)
+	m.mass.update(m.now, out.Bad > out.Allowed, v.trusted, m.cfg.MassFailureCalm)
 	var mass Hold
-	if m.mass.closed {
+	if m.mass.tripped {
 		mass = m.massHold(out)
 	}
 	for i := range in.Hosts {
@@ -92,32 +89,31 @@ func (m *Machine) brake(v *view, in *Input, out *Output) {
 			case h.Maintenance:
 				j.Hold = newHold(haven.HoldActionNone, "the host is in maintenance, so it is not fenced", "", "the maintenance ends")
 			case mass.Held():
-				j.Hold, m.mass.shown = mass, true
+				j.Hold, m.mass.blocked = mass, true
 			}
 		}
-		m.withhold(in, j)
+		m.decideFencing(in, j)
 	}
-	if !m.mass.shown {
-		mass = Hold{} // A brake that has held nothing back is no hold.
+	if !m.mass.blocked {
+		mass = Hold{} // A limit that has blocked nothing is not reported as a hold.
 	}
-	m.clusterHolds(out, v.grace, mass, v.distrust, v.outage)
+	m.clusterHolds(out, v.grace, mass, v.observerHold, v.outage)
 }
 
-// massHold puts the numbers of the closed brake into words.
+// massHold returns the hold of the tripped mass-failure limit.
 func (m *Machine) massHold(out *Output) Hold {
 	is := fmt.Sprintf("%d of %d hypervisors failed at once", out.Bad, out.Counted)
-	if m.mass.calm.ok {
-		is = fmt.Sprintf("%d of %d hypervisors are down, and too many were until %s ago", out.Bad, out.Counted, plain.Duration(m.now-m.mass.calm.at))
+	if m.mass.withinLimit.ok {
+		is = fmt.Sprintf("%d of %d hypervisors are down, and too many were until %s ago", out.Bad, out.Counted, plain.Duration(m.now-m.mass.withinLimit.at))
 	}
 	limit, calm := fmt.Sprintf("the limit is %d", out.Allowed), plain.Duration(m.cfg.MassFailureCalm)
 	return newHold(haven.HoldMassFailure, is, limit, "the number of failed hosts has been within the limit for "+calm).
 		withDetail(" (" + limit + "). Failover resumes after " + calm + " within the limit; hosts in maintenance do not count")
 }
 
-// withhold says why no power command may follow. A verdict of failed stands
-// through a moment in which something could not be looked at; a permission does
-// not.
-func (m *Machine) withhold(in *Input, j *Judgement) {
+// decideFencing permits a power command, or records why not. The verdict failed outlasts a gap in the
+// evidence, but the permission does not.
+func (m *Machine) decideFencing(in *Input, j *Judgement) {
 	switch {
 	case j.Verdict != haven.VerdictFailed:
 		j.NoFence = "it has not failed"
@@ -132,8 +128,7 @@ func (m *Machine) withhold(in *Input, j *Judgement) {
 	}
 }
 
-// clusterHolds tells the cluster-wide holds, in a fixed order, and which of those
-// told before have ended.
+// clusterHolds reports the current cluster-wide holds in a fixed order, and those that have ended.
 func (m *Machine) clusterHolds(out *Output, now ...Hold) {
 	for _, was := range m.holds {
 		var h Hold
@@ -143,10 +138,10 @@ func (m *Machine) clusterHolds(out *Output, now ...Hold) {
 			}
 		}
 		if !h.Held() {
-			m.end(out, "", was, endOfCluster(was.Reason, out.Trusted))
+			m.endHold(out, "", was, whyClusterHoldEnded(was.Reason, out.Trusted))
 		}
 	}
-	var told []Hold
+	var reported []Hold
 	for _, h := range now {
 		if !h.Held() {
 			continue
@@ -157,14 +152,14 @@ func (m *Machine) clusterHolds(out *Output, now ...Hold) {
 				was = w
 			}
 		}
-		m.date(was, &h)
-		told = append(told, h)
+		m.setAge(was, &h)
+		reported = append(reported, h)
 	}
-	m.holds = told
-	out.Holds = append(out.Holds, told...)
+	m.holds = reported
+	out.Holds = append(out.Holds, reported...)
 }
 
-// newHold puts what holds, what may be, and what releases it into a hold.
+// newHold returns a hold with its cause, its limit and what ends it.
 func newHold(reason, is, may, release string) Hold {
 	return Hold{Reason: reason, Is: is, May: may, Release: release, Detail: is}
 }
@@ -175,7 +170,7 @@ func (h Hold) withDetail(text string) Hold {
 	return h
 }
 
-// orHold returns h, or other if h holds nothing.
+// orHold returns h, or other if h is empty.
 func orHold(h, other Hold) Hold {
 	if h.Held() {
 		return h
@@ -183,23 +178,23 @@ func orHold(h, other Hold) Hold {
 	return other
 }
 
-// keep dates the hold that stands now by the one that was told before, tells
-// the end of that one if it ended, and remembers the new one. The observer's hold
-// is on all hosts at once: its end is told once, as the cluster's.
-func (m *Machine) keep(out *Output, host haven.HostID, was, is *Hold, why func() string) {
+// trackHold replaces a host's previous hold with its current one. It carries the start time over, or
+// reports that the previous one ended. The observer hold is on all hosts at once, so its end is reported
+// only for the cluster.
+func (m *Machine) trackHold(out *Output, host haven.HostID, was, is *Hold, why func() string) {
 	if was.Held() && was.Reason != is.Reason && was.Reason != haven.HoldObserver {
-		m.end(out, host, *was, why())
+		m.endHold(out, host, *was, why())
 	}
-	m.date(*was, is)
+	m.setAge(*was, is)
 	*was = *is
 }
 
-func (m *Machine) end(out *Output, host haven.HostID, was Hold, why string) {
+func (m *Machine) endHold(out *Output, host haven.HostID, was Hold, why string) {
 	out.Ended = append(out.Ended, EndedHold{Host: host, Hold: was, At: m.now, Why: why})
 }
 
-// date fills in since when a hold holds, and whether that is an alarm.
-func (m *Machine) date(was Hold, is *Hold) {
+// setAge sets a hold's Since, Age and Alarm, given the hold of the previous Step.
+func (m *Machine) setAge(was Hold, is *Hold) {
 	if !is.Held() {
 		*is = Hold{}
 		return
@@ -221,8 +216,8 @@ func (m *Machine) date(was Hold, is *Hold) {
 	is.Alarm = is.Age >= limit
 }
 
-// endOf says why a host's hold ended.
-func endOf(reason string, j *Judgement) string {
+// whyEnded explains the end of a host's hold.
+func whyEnded(reason string, j *Judgement) string {
 	switch {
 	case j.Hold.Held():
 		return "replaced by another hold: " + j.Hold.Reason
@@ -236,8 +231,8 @@ func endOf(reason string, j *Judgement) string {
 	return fmt.Sprintf("the host is %s: %s", plain.Verdict(j.Verdict), j.Why)
 }
 
-// endOfCluster says why a cluster-wide hold ended.
-func endOfCluster(reason string, trusted bool) string {
+// whyClusterHoldEnded explains the end of a cluster-wide hold.
+func whyClusterHoldEnded(reason string, trusted bool) string {
 	switch {
 	case reason == haven.HoldGrace:
 		return "the start-up grace period is over"
@@ -251,17 +246,17 @@ func endOfCluster(reason string, trusted bool) string {
 	return "this agent passes its self-check again"
 }
 
-// stick keeps the verdict failed, once it was reached, through Steps that could
-// not look everywhere: it ends with a sign of life, also an old one, a proof, a leave, a new boot
-// or the loss of trust. The permission to fence does not stick: see withhold.
-func (s *sight) stick(j *Judgement, newLife bool) {
+// latchFailed keeps the verdict failed through Steps with incomplete evidence. It ends with a newly
+// reported sign of life (even an old one), a proof, an announced stop, a new boot or a failed self-check.
+// The permission to fence is not latched: see decideFencing.
+func (s *hostView) latchFailed(j *Judgement, newActivity bool) {
 	st := s.st
 	silent := j.Verdict == haven.VerdictSuspect || j.Verdict == haven.VerdictUnknown
-	silent = silent && s.agentBeat != haven.Yes && s.helperState() != haven.Yes && s.disk != haven.Yes
+	silent = silent && s.agentHeartbeat != haven.Yes && s.helperState() != haven.Yes && s.disk != haven.Yes
 	switch {
-	case s.fresh:
+	case s.failedNow:
 		st.failed = true
-	case st.failed && silent && !newLife && s.trusted && st.suspected && s.h.Configured && !s.h.Proved:
+	case st.failed && silent && !newActivity && s.trusted && st.suspected && s.h.Configured && !s.h.Proved:
 		j.Verdict, j.Why = haven.VerdictFailed, "no activity since it failed; now: "+j.Why
 		if len(j.Missing) == 0 {
 			j.Missing = []string{"a new check of all heartbeats"}
@@ -270,56 +265,56 @@ func (s *sight) stick(j *Judgement, newLife bool) {
 		st.failed = false
 	}
 	if j.Verdict == haven.VerdictUnreachable {
-		st.wrote = true
+		st.wasUnreachable = true
 	}
 }
 
-// quarantine keeps a host that fell from health too often from being given VMs
-// until it has been healthy for long enough.
-func (m *Machine) quarantine(st *hostState, out *Output, j *Judgement, fell bool) {
+// quarantine marks a host that dropped out too often, so that it gets no VMs until it has been healthy for
+// FlapCalm.
+func (m *Machine) quarantine(st *hostState, out *Output, j *Judgement, droppedOut bool) {
 	cfg, now := &m.cfg, m.now
-	if fell {
-		st.falls[st.fallen%maxFlapCount] = now
-		st.fallen++
+	if droppedOut {
+		st.dropouts[st.dropoutCount%maxFlapCount] = now
+		st.dropoutCount++
 	}
 	if j.Verdict != haven.VerdictHealthy {
-		st.calm = moment{}
-	} else if !st.calm.ok {
-		st.calm = moment{true, now}
+		st.healthySince = moment{}
+	} else if !st.healthySince.ok {
+		st.healthySince = moment{true, now}
 	}
 	in := st.quarantine.Held()
-	if n := cfg.FlapCount; fell && st.fallen >= n && now-st.falls[(st.fallen-n)%maxFlapCount] < cfg.FlapWindow {
+	if n := cfg.FlapCount; droppedOut && st.dropoutCount >= n && now-st.dropouts[(st.dropoutCount-n)%maxFlapCount] < cfg.FlapWindow {
 		in = true
 	}
 	if !in {
 		return
 	}
 	until := now + cfg.FlapCalm
-	if st.calm.ok {
-		until = st.calm.at + cfg.FlapCalm
+	if st.healthySince.ok {
+		until = st.healthySince.at + cfg.FlapCalm
 	}
 	var h Hold
 	stable := "stable for " + plain.Duration(cfg.FlapCalm)
-	if !st.calm.ok || now < until {
-		is := fmt.Sprintf("unstable (%s in %s)", plain.Count(st.recentFalls(now, cfg.FlapWindow), "dropout"), plain.Duration(cfg.FlapWindow))
+	if !st.healthySince.ok || now < until {
+		is := fmt.Sprintf("unstable (%s in %s)", plain.Count(st.recentDropouts(now, cfg.FlapWindow), "dropout"), plain.Duration(cfg.FlapWindow))
 		h = newHold(haven.HoldFlapping, is, fmt.Sprintf("the limit is %d", cfg.FlapCount-1), "it has been "+stable).withDetail(": gets no VMs until " + stable)
 		j.Flapping, j.QuarantineUntil = true, until
 	}
-	m.keep(out, j.Host, &st.quarantine, &h, func() string { return "it has been " + stable })
+	m.trackHold(out, j.Host, &st.quarantine, &h, func() string { return "it has been " + stable })
 	j.Quarantine = h
 }
 
-// recentFalls counts the remembered falls within the window.
-func (st *hostState) recentFalls(now, window time.Duration) (n int) {
-	for i := range min(st.fallen, maxFlapCount) {
-		if now-st.falls[i] < window {
+// recentDropouts counts the recorded dropouts within the window.
+func (st *hostState) recentDropouts(now, window time.Duration) (n int) {
+	for i := range min(st.dropoutCount, maxFlapCount) {
+		if now-st.dropouts[i] < window {
 			n++
 		}
 	}
 	return n
 }
 
-// forget drops hosts that are no longer among those judged. Their holds end.
+// forget drops the hosts that are no longer in the input, and ends their holds.
 func (m *Machine) forget(out *Output) {
 	var gone []haven.HostID
 	for id, st := range m.hosts {
@@ -331,7 +326,7 @@ func (m *Machine) forget(out *Output) {
 	for _, id := range gone {
 		for _, was := range [...]Hold{m.hosts[id].hold, m.hosts[id].quarantine} {
 			if was.Held() {
-				m.end(out, id, was, "the host is no longer monitored")
+				m.endHold(out, id, was, "the host is no longer monitored")
 			}
 		}
 		delete(m.hosts, id)

@@ -1,0 +1,442 @@
+package detector
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// hostView is the state of each path to one host during one Step.
+type hostView struct {
+	*clusterView
+	h  *Host
+	st *hostState
+
+	expected        bool // this agent expects reports from it
+	reportFresh     bool
+	connected       bool // its agent is up on the network
+	agentHeartbeat  haven.Tri
+	helperHeartbeat haven.Tri
+	disk            haven.Tri
+	storeless       bool // it writes no storage heartbeats
+	power           powerResult
+	failedNow       bool     // this Step met every condition of the verdict failed
+	stores          []string // where a stopped heartbeat of it is evidence
+	storeBuf        [4]string
+}
+
+// readPaths evaluates the reports, storage heartbeats and disks.
+func (s *hostView) readPaths() {
+	s.storeless = s.cfg.Stores == 0 || s.h.Storeless
+	s.expected = s.in.Self.Master || s.h.Report.Expected
+	s.reportFresh = s.h.ID == s.in.Self.Host || s.h.Report.Heard && s.now-s.reportAt() <= s.cfg.SuspectAfter
+	if !s.storeless {
+		s.stores = s.usableStores(s.h, s.storeBuf[:0])
+		s.agentHeartbeat = s.heartbeatState(WriterAgent)
+		s.helperHeartbeat = s.heartbeatState(WriterHelper)
+	}
+	s.disk = s.diskActivity()
+}
+
+// reportAt is when the host's agent was last heard directly.
+func (s *hostView) reportAt() time.Duration {
+	if s.h.ID == s.in.Self.Host {
+		return s.now
+	}
+	if !s.h.Report.Heard {
+		return s.st.firstSeen
+	}
+	return min(s.h.Report.At, s.now)
+}
+
+// recordActivity updates the times of the last signs of life, and reports whether there is a new one.
+// These times only advance, so the caller may drop old evidence.
+func (s *hostView) recordActivity() bool {
+	st := s.st
+	if s.expected && !st.expected {
+		st.expectedSince = s.now
+		if s.in.Self.Master {
+			st.expectedSince = min(s.in.Self.MasterSince, s.now)
+		}
+	}
+	st.expected = s.expected
+
+	newActivity := false
+	possiblyActive := func(mark *moment, at time.Duration) {
+		if mark != nil {
+			mark.advance(at)
+		}
+		newActivity = st.lastActive.advance(at) || newActivity
+	}
+	certainlyActive := func(mark *moment, at time.Duration) {
+		at = min(at, s.now)
+		possiblyActive(mark, at)
+		st.lastCertain.advance(at)
+	}
+	var agent moment // its last report or answered probe
+	if s.h.Report.Heard || s.h.ID == s.in.Self.Host {
+		certainlyActive(&st.lastNetwork, s.reportAt())
+		agent.advance(s.reportAt())
+	}
+	for i := range s.h.Probes {
+		p := &s.h.Probes[i]
+		if p.Result != haven.Yes || p.Finished > s.now {
+			continue
+		}
+		switch {
+		case p.Kind == haven.EvidenceProbeAgent:
+			certainlyActive(&st.lastNetwork, p.Finished)
+			agent.advance(p.Finished)
+		case p.Kind == haven.EvidenceProbeTCP && s.h.ShutdownOverdue:
+			st.lastCertain.advance(p.Finished)
+		default:
+			certainlyActive(&st.lastHelper, p.Finished)
+		}
+	}
+	agentHeartbeat := s.recordHeartbeats(possiblyActive)
+	for i := range s.h.Disks {
+		if d := &s.h.Disks[i]; d.Active == haven.Yes && d.At <= s.now {
+			certainlyActive(nil, d.At-max(0, d.Quiet))
+		}
+	}
+	s.recordLeave(agent, agentHeartbeat)
+	s.recordGossip(agent, certainlyActive)
+	s.connected = s.connected || s.reportFresh || s.answersProbe()
+	return newActivity
+}
+
+// recordHeartbeats records heartbeat changes as signs of life. It returns the time of the agent's last
+// heartbeat that did not announce a stop.
+func (s *hostView) recordHeartbeats(possiblyActive func(*moment, time.Duration)) (agent moment) {
+	for i := range s.h.Beats {
+		b := &s.h.Beats[i]
+		if b.Absent || !b.Changed || b.ChangedAt > s.now {
+			continue
+		}
+		if sure := b.earliestChange(); sure.ok {
+			s.st.lastCertain.advance(sure.at)
+		}
+		if b.Writer == WriterHelper {
+			possiblyActive(&s.st.lastHelper, b.ChangedAt)
+			continue
+		}
+		possiblyActive(nil, b.ChangedAt)
+		if b.Left == haven.LeaveNone && b.Moving == haven.Yes {
+			agent.advance(b.ChangedAt)
+		}
+	}
+	return agent
+}
+
+// recordLeave keeps an announced stop until the agent returns: gossip forgets the announcement, and a
+// restarted agent must be evaluated like any other. Messages that were in flight at the stop arrive
+// shortly after it, and do not count as a return.
+func (s *hostView) recordLeave(agent, beat moment) {
+	st, g := s.st, &s.h.Gossip
+	announced := func(reason haven.LeaveReason, at time.Duration) {
+		if reason != haven.LeaveNone && at <= s.now && (st.left == haven.LeaveNone || at > st.leftAt) {
+			st.left, st.leftAt = reason, at
+		}
+	}
+	if g.State == GossipLeft {
+		announced(g.Left, g.Since)
+	}
+	for i := range s.h.Beats {
+		b := &s.h.Beats[i]
+		foreign := b.Boot != "" && s.h.Boot != "" && b.Boot != s.h.Boot
+		if b.Writer == WriterAgent && !b.Absent && !foreign && s.recent(b.ReadAt) {
+			announced(b.Left, b.ChangedAt)
+		}
+	}
+	returned := func(at moment) bool { return at.ok && at.at > st.leftAt+s.cfg.SuspectAfter }
+	rejoined := g.State == GossipAlive && g.Since > st.leftAt && g.Since <= s.now
+	overdue := st.left == haven.LeaveShutdown && s.h.ShutdownOverdue
+	if up := s.rebootedWithoutAgent(); st.left != haven.LeaveNone && (returned(agent) || returned(beat) || up || rejoined || overdue) {
+		st.left = haven.LeaveNone
+	}
+}
+
+// agentStartTimeout is how long after a boot the helper may run without the agent, which starts later.
+const agentStartTimeout = time.Minute
+
+// rebootedWithoutAgent reports whether the helper has sent heartbeats from an unregistered boot for
+// agentStartTimeout.
+func (s *hostView) rebootedWithoutAgent() bool {
+	up := false
+	for i := range s.h.Beats {
+		b := &s.h.Beats[i]
+		up = up || b.Writer == WriterHelper && !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.Boot != "" && s.h.Boot != "" && b.Boot != s.h.Boot
+	}
+	if !up {
+		s.st.rebootedAt = moment{}
+	} else if !s.st.rebootedAt.ok {
+		s.st.rebootedAt.advance(s.now)
+	}
+	return up && s.now-s.st.rebootedAt.at >= agentStartTimeout
+}
+
+// recordGossip evaluates the gossip state alive. The change to alive is a sign of life. That the state
+// persists may only mean that gossip is slow: for a host that is suspected or should report here, it
+// counts only after GossipLag.
+func (s *hostView) recordGossip(agent moment, certainlyActive func(*moment, time.Duration)) {
+	g, st := &s.h.Gossip, s.st
+	if g.State != GossipAlive || g.Since > s.now {
+		return
+	}
+	certainlyActive(&st.lastNetwork, g.Since)
+	last := max(st.firstSeen, g.Since)
+	if agent.ok {
+		last = max(last, agent.at)
+	}
+	if st.suspected {
+		last = max(last, st.suspectedSince)
+	}
+	if s.now-last >= s.cfg.GossipLag || !s.expected && !st.suspected {
+		s.connected = true
+		certainlyActive(&st.lastNetwork, s.now)
+	}
+}
+
+// answersProbe reports whether the agent answered any observer within ProbeFresh.
+func (s *hostView) answersProbe() bool {
+	for i := range s.h.Probes {
+		p := &s.h.Probes[i]
+		if p.Kind == haven.EvidenceProbeAgent && p.Result == haven.Yes && p.Finished <= s.now && s.now-p.Finished <= s.cfg.ProbeFresh {
+			return true
+		}
+	}
+	return false
+}
+
+// silentSince returns the start of a path's silence: its last sign of life, or when this agent began to
+// observe the host reliably, whichever is later.
+func (s *hostView) silentSince(mark moment) time.Duration {
+	since := max(s.st.firstSeen, s.trustedSince)
+	if mark.ok {
+		since = max(since, mark.at)
+	}
+	return since
+}
+
+// allSilentSince returns since when all paths have been both observable and silent.
+func (s *hostView) allSilentSince() time.Duration {
+	since := s.silentSince(s.st.lastActive)
+	for _, store := range s.stores {
+		since = max(since, s.m.storeSince[store])
+	}
+	return since
+}
+
+// networkDown reports whether the agent has been silent for Config.Silence and answers no neighbour.
+func (s *hostView) networkDown() bool {
+	return !s.connected && s.now-s.silentSince(s.st.lastNetwork) >= s.cfg.Silence &&
+		s.probes(haven.EvidenceProbeAgent, s.now-s.cfg.Silence, never) == haven.No
+}
+
+const never = time.Duration(-1 << 62)
+
+// probes combines the probes of one kind that finished later than after and started no earlier than start.
+// Any answer gives Yes, whoever got it. No needs the latest probe of every reliable observer to have
+// failed, including at least one besides this agent. Failures that unreliable observers report are
+// ignored.
+func (s *hostView) probes(kind haven.EvidenceKind, after, start time.Duration) haven.Tri {
+	neighbour, reported := false, true
+	for i := range s.h.Probes {
+		p := &s.h.Probes[i]
+		if p.Kind != kind || p.Finished > s.now || p.Finished <= after || p.Started < start {
+			continue
+		}
+		if p.Result == haven.Yes {
+			return haven.Yes
+		}
+		if s.m.reliable[p.Observer] == nil || p.Observer == s.h.ID || s.h.superseded(i, s.now) {
+			continue
+		}
+		if p.Result == haven.Unknown {
+			reported = false
+		}
+		neighbour = neighbour || p.Result == haven.No && p.Observer != s.in.Self.Host
+	}
+	if neighbour && reported {
+		return haven.No
+	}
+	return haven.Unknown
+}
+
+// superseded reports whether the same observer made a later probe of the same kind. On a tie, the one
+// later in the list wins.
+func (h *Host) superseded(i int, now time.Duration) bool {
+	p := &h.Probes[i]
+	for k := len(h.Probes) - 1; k >= 0; k-- { // The newest are usually last.
+		q := &h.Probes[k]
+		if (q.Finished > p.Finished || q.Finished == p.Finished && k > i) && q.Finished <= now &&
+			q.Kind == p.Kind && q.Observer == p.Observer {
+			return true
+		}
+	}
+	return false
+}
+
+// heartbeatState combines one writer's heartbeats. It is Yes if any reader sees one advance. It is No if
+// there is a usable store and the heartbeat is stale on every such store, and otherwise Unknown. A helper
+// that never wrote to a store counts as stale there.
+func (s *hostView) heartbeatState(w Writer) haven.Tri {
+	for i := range s.h.Beats {
+		b := &s.h.Beats[i]
+		if b.Writer == w && !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) {
+			if b.Left == haven.LeaveNone {
+				return haven.Yes
+			}
+		}
+	}
+	if len(s.stores) == 0 {
+		return haven.Unknown
+	}
+	for _, store := range s.stores {
+		back, dated := s.m.storeSince[store]
+		if !dated || s.now-back <= s.cfg.StaleAfter || !s.stoppedOn(store, w, s.cfg.StaleAfter, reportedStale) {
+			return haven.Unknown
+		}
+	}
+	return haven.No
+}
+
+// heartbeatDated reports whether any reader that saw the agent's heartbeat advance knows that the change
+// is recent.
+func (s *hostView) heartbeatDated() bool {
+	for i := range s.h.Beats {
+		b := &s.h.Beats[i]
+		if b.Writer == WriterAgent && !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.Left == haven.LeaveNone && !b.Undated {
+			return true
+		}
+	}
+	return false
+}
+
+// certainty is how firmly a heartbeat must be known to have stopped.
+type certainty int
+
+const (
+	lastKnown certainty = iota // no newer one is known
+	// reread needs a read in the last tenth of the required age, or later. A read from before the next
+	// heartbeat was due does not show that none came (P2).
+	reread
+	reportedStale // the reader itself reports it stale
+)
+
+// stoppedOn reports whether a reliable reader has seen the writer's heartbeat on the store unchanged for
+// longer than age.
+func (s *hostView) stoppedOn(store string, w Writer, age time.Duration, how certainty) bool {
+	for i := range s.h.Beats {
+		b := &s.h.Beats[i]
+		if b.Writer != w || b.Store != store || !s.recent(b.ReadAt) || !s.readsReliably(b.Reader, store, s.h) {
+			continue
+		}
+		if b.Absent {
+			if w == WriterHelper || how != reportedStale {
+				return true
+			}
+			continue
+		}
+		known := b.Moving == haven.No || how == lastKnown || how == reread && b.ReadAt-b.ChangedAt >= age-age/10
+		if b.ChangedAt <= s.now && s.now-b.ChangedAt > age && known {
+			return true
+		}
+	}
+	return false
+}
+
+// isolationFlags returns the flags in the agent's newest advancing heartbeat.
+func (s *hostView) isolationFlags() (isolated, seesOthers haven.Tri) {
+	newest := never
+	for i := range s.h.Beats {
+		b := &s.h.Beats[i]
+		if b.Writer == WriterAgent && !b.Absent && b.Moving == haven.Yes && b.ChangedAt > newest {
+			newest, isolated, seesOthers = b.ChangedAt, b.Isolated, b.SeesOthers
+		}
+	}
+	return isolated, seesOthers
+}
+
+// diskActivity combines the disk observations. Activity counts from any observer, but idleness only from a
+// reliable one.
+func (s *hostView) diskActivity() haven.Tri {
+	idle := haven.Unknown
+	for i := range s.h.Disks {
+		d := &s.h.Disks[i]
+		if d.At > s.now || s.now-d.At >= s.cfg.Silence {
+			continue
+		}
+		switch {
+		case d.Active == haven.Yes:
+			return haven.Yes
+		case d.Active == haven.No && s.m.reliable[d.Observer] != nil:
+			idle = haven.No
+		}
+	}
+	return idle
+}
+
+// helperState reports whether the host runs apart from its agent: it combines the helper's probes and
+// heartbeat with the kernel's answers to TCP probes.
+func (s *hostView) helperState() haven.Tri {
+	switch {
+	case s.helperHeartbeat == haven.Yes, s.answered(haven.EvidenceProbeHelper), s.answered(haven.EvidenceProbeTCP) && !s.h.ShutdownOverdue:
+		return haven.Yes
+	case s.st.lastHelper.within(s.now, s.cfg.Silence):
+		return haven.Unknown // It has not been silent for long enough.
+	case s.probes(haven.EvidenceProbeHelper, s.now-s.cfg.Silence, never) == haven.No && (s.storeless || s.helperHeartbeat == haven.No):
+		return haven.No
+	}
+	return haven.Unknown
+}
+
+// answered reports whether any observer's latest probe of this kind was answered within half of
+// Config.Silence. Probes repeat every quarter of it.
+func (s *hostView) answered(kind haven.EvidenceKind) bool {
+	for i := range s.h.Probes {
+		p := &s.h.Probes[i]
+		if p.Kind == kind && p.Result == haven.Yes && p.Finished <= s.now && s.now-p.Finished <= s.cfg.Silence/2 && !s.h.superseded(i, s.now) {
+			return true
+		}
+	}
+	return false
+}
+
+// roundSilent reports whether the round from start until now found no sign of life on any path. Heartbeats
+// need not be stale yet. The verdict checks that separately, so the two waits overlap.
+func (s *hostView) roundSilent(start time.Duration) bool {
+	return !s.connected &&
+		s.probes(haven.EvidenceProbeAgent, start, never) == haven.No &&
+		s.probes(haven.EvidenceProbeHelper, start, never) == haven.No &&
+		(s.h.ShutdownOverdue || s.probes(haven.EvidenceProbeTCP, start, never) != haven.Yes) &&
+		s.storageSilent(start)
+}
+
+// storageSilent is the part of roundSilent that checks heartbeats and disks.
+func (s *hostView) storageSilent(start time.Duration) bool {
+	if s.storeless {
+		return s.disksAllowFailure()
+	}
+	for _, store := range s.stores {
+		if s.now-s.m.storeSince[store] <= s.cfg.StaleAfter {
+			return false // It is back for some readers, but perhaps not yet for the host.
+		}
+		// A change exactly at start belongs to the previous round.
+		if age := s.now - start - 1; !s.stoppedOn(store, WriterAgent, age, lastKnown) || !s.stoppedOn(store, WriterHelper, age, lastKnown) {
+			return false
+		}
+	}
+	return len(s.stores) > 0 && s.disk != haven.Yes && !s.mayStillWrite()
+}
+
+// disksAllowFailure reports whether the disks of a host without storage heartbeats allow the verdict
+// failed: they are idle, or FenceWithoutStore waives that.
+func (s *hostView) disksAllowFailure() bool {
+	return s.disk == haven.No || s.disk == haven.Unknown && s.cfg.FenceWithoutStore && s.cfg.Stores == 0 && !s.mayStillWrite()
+}
+
+// mayStillWrite reports whether the host had the verdict unreachable during this suspicion, and its disks
+// have not been found idle since. Guests write in bursts, so a lack of readings does not show that they
+// stopped.
+func (s *hostView) mayStillWrite() bool { return s.st.wasUnreachable && s.disk != haven.No }
